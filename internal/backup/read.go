@@ -28,61 +28,145 @@ func Read(src io.Reader, visit func(PartKind, []byte) error) (Metadata, Totals, 
 	return about, totals, nil
 }
 
-// readMetadata reads the header and the Metadata at the start of a backup.
-func (r *reader) readMetadata() (about Metadata, err error) {
-	if err := r.readHeader(); err != nil {
-		return about, err
-	}
-	kind, body, err := r.readPart()
-	if err == nil && kind != KindMetadata {
-		err = fmt.Errorf("%w: it has no description", ErrDamaged)
-	}
-	if err == nil {
-		err = wrapInErrDamaged(decMode.Unmarshal(body, &about))
-	}
-	return about, err
-}
-
-func wrapInErrDamaged(err error) error {
-	if err != nil {
-		return fmt.Errorf("%w: %w", ErrDamaged, err)
-	}
-	return nil
-}
-
 type reader struct {
 	src      *bufio.Reader
 	checksum hash.Hash
 	buf      []byte
 }
 
+// readMetadata reads the header and the Metadata at the start of a backup.
+func (r *reader) readMetadata() (about Metadata, err error) {
+	if err := r.readHeader(); err != nil {
+		return about, err
+	}
+	kind, body, err := r.readPart()
+	if err != nil {
+		return about, err
+	}
+	if kind != KindMetadata {
+		return about, fmt.Errorf("%w: it has no description", ErrDamaged)
+	}
+	if err := decMode.Unmarshal(body, &about); err != nil {
+		return about, wrapInErrDamaged(err)
+	}
+	return about, nil
+}
+
+// readHeader reads and checks the magic string and the one-byte format version that follows it.
 func (r *reader) readHeader() error {
 	header := make([]byte, len(magic)+1)
 	n, err := io.ReadFull(r.src, header)
-	switch {
-	case n < len(magic) || string(header[:len(magic)]) != magic:
+	hasMagic := n >= len(magic) && string(header[:len(magic)]) == magic
+	if !hasMagic {
 		if err != nil && !isEOF(err) {
 			return err
 		}
 		return ErrNotBackup
-	case err != nil:
-		return fmt.Errorf("%w: it is cut short", ErrDamaged)
-	case header[len(magic)] == 0:
+	}
+	if err != nil {
+		return errCutShort
+	}
+
+	version := header[len(magic)]
+	if version == 0 {
 		return fmt.Errorf("%w: format version 0", ErrDamaged)
-	case header[len(magic)] > formatVersion:
-		return fmt.Errorf("%w: version %d (supported: %d)", ErrNewerFormat, header[len(magic)], formatVersion)
+	}
+	if version > formatVersion {
+		return fmt.Errorf("%w: version %d (supported: %d)", ErrNewerFormat, version, formatVersion)
 	}
 	r.checksum.Write(header)
 	return nil
 }
 
-func isEOF(err error) bool { return errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) }
-
-func eofToErrDamaged(err error) error {
-	if isEOF(err) {
-		return fmt.Errorf("%w: it is cut short", ErrDamaged)
+// readParts reads all remaining parts, and verifies the totals and the checksum.
+func (r *reader) readParts(visit func(PartKind, []byte) error) (Totals, error) {
+	var counted Totals
+	for {
+		kind, body, err := r.readPart()
+		if err != nil {
+			return Totals{}, err
+		}
+		if kind == KindEnd {
+			return r.verifyTrailer(body, counted)
+		}
+		if err := counted.addPart(kind, body); err != nil {
+			return Totals{}, err
+		}
+		if visit == nil {
+			continue
+		}
+		if err := visit(kind, body); err != nil {
+			return Totals{}, err
+		}
 	}
-	return err
+}
+
+// addPart adds one snapshot part or output part to the totals. Any other kind of part is an error.
+func (t *Totals) addPart(kind PartKind, body []byte) error {
+	switch kind {
+	case KindSnapshot:
+		t.Record += uint64(len(body)) // Record is the size of the snapshot
+	case KindOutput:
+		frames, err := DecodeFrames(body)
+		if err != nil {
+			return err
+		}
+		t.Frames += uint64(len(frames))
+		for i := range frames {
+			t.Output += uint64(len(frames[i].Data))
+		}
+	default:
+		return fmt.Errorf("%w: a part of kind %d", ErrDamaged, kind)
+	}
+	t.Parts++
+	return nil
+}
+
+// verifyTrailer checks the totals and the checksum at the end of a backup, and returns the totals. lastPart is the body
+// of the KindEnd part, and counted holds the totals of the parts that were actually read.
+func (r *reader) verifyTrailer(lastPart []byte, counted Totals) (Totals, error) {
+	var declared Totals
+	if err := decMode.Unmarshal(lastPart, &declared); err != nil {
+		return Totals{}, wrapInErrDamaged(err)
+	}
+
+	want := r.checksum.Sum(nil)
+	got := make([]byte, checksumSize)
+	if _, err := io.ReadFull(r.src, got); err != nil {
+		return Totals{}, eofToErrDamaged(err)
+	}
+	if string(got) != string(want) || counted != declared {
+		return Totals{}, fmt.Errorf("%w: the checksum is wrong", ErrDamaged)
+	}
+
+	if _, err := r.src.ReadByte(); !errors.Is(err, io.EOF) {
+		return Totals{}, fmt.Errorf("%w: it has trailing data", ErrDamaged)
+	}
+	declared.SHA256 = hex.EncodeToString(want)
+	return declared, nil
+}
+
+// readPart returns the kind and body of the next part. The body is valid until the next call.
+func (r *reader) readPart() (PartKind, []byte, error) {
+	size, err := binary.ReadUvarint(r) // includes the byte for the kind
+	switch {
+	case isEOF(err):
+		return 0, nil, errCutShort
+	case err != nil:
+		return 0, nil, wrapInErrDamaged(err)
+	case size == 0 || size > MaxPartSize:
+		return 0, nil, fmt.Errorf("%w: a part of %d bytes", ErrDamaged, size)
+	}
+
+	if uint64(cap(r.buf)) < size {
+		r.buf = make([]byte, size)
+	}
+	part := r.buf[:size]
+	if _, err := io.ReadFull(r.src, part); err != nil {
+		return 0, nil, eofToErrDamaged(err)
+	}
+	r.checksum.Write(part)
+	return PartKind(part[0]), part[1:], nil
 }
 
 // ReadByte reads one byte and adds it to the checksum. It implements io.ByteReader for binary.ReadUvarint.
@@ -94,80 +178,15 @@ func (r *reader) ReadByte() (byte, error) {
 	return b, err
 }
 
-// readPart returns the kind and body of the next part. The body is valid until the next call.
-func (r *reader) readPart() (PartKind, []byte, error) {
-	n, err := binary.ReadUvarint(r)
-	switch {
-	case err != nil && !isEOF(err):
-		return 0, nil, wrapInErrDamaged(err)
-	case err != nil:
-		return 0, nil, eofToErrDamaged(err)
-	case n == 0 || n > MaxPartSize:
-		return 0, nil, fmt.Errorf("%w: a part of %d bytes", ErrDamaged, n)
+var errCutShort = fmt.Errorf("%w: it is cut short", ErrDamaged)
+
+func wrapInErrDamaged(err error) error { return fmt.Errorf("%w: %w", ErrDamaged, err) }
+
+func eofToErrDamaged(err error) error {
+	if isEOF(err) {
+		return errCutShort
 	}
-	if uint64(cap(r.buf)) < n {
-		r.buf = make([]byte, n)
-	}
-	b := r.buf[:n]
-	if _, err := io.ReadFull(r.src, b); err != nil {
-		return 0, nil, eofToErrDamaged(err)
-	}
-	r.checksum.Write(b)
-	return PartKind(b[0]), b[1:], nil
+	return err
 }
 
-// readParts reads all remaining parts, and verifies the totals and the checksum.
-func (r *reader) readParts(visit func(PartKind, []byte) error) (Totals, error) {
-	var counted, declared Totals
-	for {
-		kind, body, err := r.readPart()
-		if err != nil {
-			return declared, err
-		}
-		switch kind {
-		case KindEnd:
-			if err := wrapInErrDamaged(decMode.Unmarshal(body, &declared)); err != nil {
-				return declared, err
-			}
-			return r.verifyTrailer(counted, declared)
-		case KindSnapshot:
-			counted.Record += uint64(len(body))
-		case KindOutput:
-			frames, err := DecodeFrames(body)
-			if err != nil {
-				return declared, err
-			}
-			counted.Frames += uint64(len(frames))
-			for i := range frames {
-				counted.Output += uint64(len(frames[i].Data))
-			}
-		default:
-			return declared, fmt.Errorf("%w: a part of kind %d", ErrDamaged, kind)
-		}
-		counted.Parts++
-		if visit == nil {
-			continue
-		}
-		if err := visit(kind, body); err != nil {
-			return declared, err
-		}
-	}
-}
-
-// verifyTrailer checks the end of a backup. The checksum after the last part must be correct, the counted totals must
-// match the declared totals, and no bytes may follow.
-func (r *reader) verifyTrailer(counted, declared Totals) (Totals, error) {
-	want := r.checksum.Sum(nil)
-	got := make([]byte, checksumSize)
-	if _, err := io.ReadFull(r.src, got); err != nil {
-		return declared, eofToErrDamaged(err)
-	}
-	if string(got) != string(want) || counted != declared {
-		return declared, fmt.Errorf("%w: the checksum is wrong", ErrDamaged)
-	}
-	if _, err := r.src.ReadByte(); !errors.Is(err, io.EOF) {
-		return declared, fmt.Errorf("%w: it has trailing data", ErrDamaged)
-	}
-	declared.SHA256 = hex.EncodeToString(want)
-	return declared, nil
-}
+func isEOF(err error) bool { return errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) }

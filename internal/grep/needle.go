@@ -21,10 +21,11 @@ type needle struct {
 
 // requiredNeedles returns a set of literal strings (needles) for ruling out text quickly: every match of re contains at
 // least one of them. It returns nil if it can't find such a set.
-func requiredNeedles(re *syntax.Regexp) (best []needle) {
+func requiredNeedles(re *syntax.Regexp) []needle {
 	switch re.Op {
 	case syntax.OpLiteral:
-		if n := newNeedle(re.Rune, re.Flags&syntax.FoldCase != 0); len(n.text) > 0 {
+		ignoreCase := re.Flags&syntax.FoldCase != 0
+		if n := newNeedle(re.Rune, ignoreCase); len(n.text) > 0 {
 			return []needle{n}
 		}
 	case syntax.OpCapture, syntax.OpPlus:
@@ -34,91 +35,110 @@ func requiredNeedles(re *syntax.Regexp) (best []needle) {
 			return requiredNeedles(re.Sub[0])
 		}
 	case syntax.OpConcat:
+		// A match contains every subexpression, so the needles of any one will do. Longer needles rule out more text.
+		var best []needle
 		for _, sub := range re.Sub {
-			if needles := requiredNeedles(sub); minNeedleLength(needles) > minNeedleLength(best) {
+			needles := requiredNeedles(sub)
+			if minNeedleLength(needles) > minNeedleLength(best) {
 				best = needles
 			}
 		}
+		return best
 	case syntax.OpAlternate:
+		// Any alternative may match, so each one must contribute needles.
+		var all []needle
 		for _, sub := range re.Sub {
 			needles := requiredNeedles(sub)
-			best = append(best, needles...)
-			if needles == nil || len(best) > maxNeedles {
+			all = append(all, needles...)
+			if needles == nil || len(all) > maxNeedles {
 				return nil
 			}
 		}
+		return all
 	}
-	return best
+	return nil
 }
 
 func minNeedleLength(needles []needle) int {
 	if len(needles) == 0 {
 		return 0
 	}
-	return len(slices.MinFunc(needles, func(a, b needle) int { return len(a.text) - len(b.text) }).text)
+	shortest := slices.MinFunc(needles, func(a, b needle) int { return len(a.text) - len(b.text) })
+	return len(shortest.text)
 }
 
-// newNeedle converts a literal to a needle, a byte string for fast searching.
-//
-// Some characters have a different byte length in upper and lower case. A case-insensitive needle can't represent them,
-// so it covers only the longest part of the literal without these characters.
+// newNeedle returns the needle for a literal string. The needle may cover only a part of the literal.
 func newNeedle(literal []rune, ignoreCase bool) needle {
-	var best needle
+	// Some characters can't be part of a needle. They split the literal into parts, and the longest part is used.
+	var longest needle
 	part := needle{exact: true}
 	for _, r := range literal {
 		text, mask, ok := encodeWithCaseMask(r, ignoreCase)
 		if !ok {
-			part, best.exact = needle{}, false
+			part = needle{}
+			longest.exact = false
 			continue
 		}
 		part.text = append(part.text, text...)
 		part.mask = append(part.mask, mask...)
-		part.exact = part.exact && (!ignoreCase || r < utf8.RuneSelf)
-		if len(part.text) > len(best.text) {
-			best = part
+		if ignoreCase && r >= utf8.RuneSelf {
+			part.exact = false // outside ASCII, the mask may also let unrelated characters match
+		}
+		if len(part.text) > len(longest.text) {
+			longest = part
 		}
 	}
-	return best
+	return longest
 }
 
-// encodeWithCaseMask encodes r for a bytewise search. If ignoreCase is true, mask holds the bits that differ between
-// upper and lower case. For example, 'A' gives the text "a" and the mask 0x20. ok is false if no mask can represent r.
-//
-// An input byte b matches position i if b|mask[i] == text[i].
-//
-// Unlike in Unicode case folding, k does not match the Kelvin sign, and s does not match the long s.
+// encodeWithCaseMask returns the text and the mask of a needle for the single character r. For example, if case is
+// ignored, 'A' gives the text "a" and the mask 0x20. ok is false if a needle can't represent r.
 func encodeWithCaseMask(r rune, ignoreCase bool) (text, mask []byte, ok bool) {
 	text = utf8.AppendRune(nil, r)
 	mask = make([]byte, len(text))
-	for other := unicode.SimpleFold(r); ignoreCase && other != r; other = unicode.SimpleFold(other) {
-		encoded := utf8.AppendRune(nil, other)
-		if len(encoded) == len(text) {
+	if ignoreCase {
+		// SimpleFold cycles through the other cases of r.
+		for other := unicode.SimpleFold(r); other != r; other = unicode.SimpleFold(other) {
+			encoded := utf8.AppendRune(nil, other)
+			if len(encoded) != len(text) {
+				// A mask can't cover a case of a different length. For ASCII letters, such cases are skipped: k does
+				// not match the Kelvin sign, and s does not match the long s.
+				if r < utf8.RuneSelf {
+					continue
+				}
+				return nil, nil, false
+			}
 			for i := range text {
 				mask[i] |= text[i] ^ encoded[i]
 			}
-		} else if r >= utf8.RuneSelf {
-			return nil, nil, false
 		}
 	}
 	for i := range text {
 		text[i] |= mask[i]
 	}
-	return text, mask, utf8.ValidRune(r) && r != utf8.RuneError // RuneError also matches any invalid byte
+
+	// In a regular expression, RuneError also matches any invalid byte. A needle can't do that.
+	ok = utf8.ValidRune(r) && r != utf8.RuneError
+	return text, mask, ok
 }
 
-// These 64-bit words have every byte set to 0x01 and 0x80, respectively.
 const (
-	lowBits  = 0x0101010101010101
+	// lowBits is a 64-bit word in which the lowest bit of every byte is set.
+	lowBits = 0x0101010101010101
+	// highBits is a 64-bit word in which the highest bit of every byte is set.
 	highBits = 0x8080808080808080
+	// offsetsPerStep is the number of offsets that findCandidateOffset tests at once, in two 64-bit words.
+	offsetsPerStep = 16
 )
 
 // index returns the first offset in s at which the needle matches, or -1.
 func (n *needle) index(s []byte) int {
 	last := len(n.text) - 1
 	i := 0
-	for ; i+last+16 <= len(s); i++ {
-		skipped, found := findCandidateOffset(s[i:len(s)-last], s[i+last:], n.text[0], n.mask[0], n.text[last],
-			n.mask[last])
+	for ; i+last+offsetsPerStep <= len(s); i++ {
+		firstBytes := s[i : len(s)-last]
+		lastBytes := s[i+last:]
+		skipped, found := findCandidateOffset(firstBytes, lastBytes, n.text[0], n.mask[0], n.text[last], n.mask[last])
 		i += skipped
 		if !found {
 			break
@@ -135,36 +155,44 @@ func (n *needle) index(s []byte) int {
 	return -1
 }
 
-// findCandidateOffset finds the first offset where a search string might occur. It compares only the string's first and
-// last byte, and ignores the bits in the masks. For a string of n bytes, startBytes begins at text[0] and endBytes at
-// text[n-1].
+// findCandidateOffset returns the first offset i at which firstBytes[i] matches first and lastBytes[i] matches last.
+// The comparisons ignore the bits in the masks.
 //
-// It tests 16 offsets at a time, so a few may be left over. If found is false, the caller must check the rest, starting
-// at the returned offset.
-func findCandidateOffset(startBytes, endBytes []byte, first, firstMask, last, lastMask byte) (offset int, found bool) {
-	firstWord := lowBits * uint64(first)
-	firstMaskWord := lowBits * uint64(firstMask)
-	lastWord := lowBits * uint64(last)
-	lastMaskWord := lowBits * uint64(lastMask)
-	endBytes = endBytes[:len(startBytes)]
+// A few offsets at the end may remain untested. If found is false, offset is the first untested one.
+func findCandidateOffset(firstBytes, lastBytes []byte, first, firstMask, last, lastMask byte) (offset int, found bool) {
+	// Multiplying a byte by lowBits repeats it in all eight bytes of a word.
+	wantFirst := lowBits * uint64(first)
+	firstMasks := lowBits * uint64(firstMask)
+	wantLast := lowBits * uint64(last)
+	lastMasks := lowBits * uint64(lastMask)
+	lastBytes = lastBytes[:len(firstBytes)] // lets the compiler omit a bounds check in the loop
+
 	i := 0
-	for ; i <= len(startBytes)-16; i += 16 {
-		a := (*[16]byte)(startBytes[i : i+16])
-		b := (*[16]byte)(endBytes[i : i+16])
-		x := (binary.LittleEndian.Uint64(a[:8]) | firstMaskWord ^ firstWord) |
-			(binary.LittleEndian.Uint64(b[:8]) | lastMaskWord ^ lastWord)
-		y := (binary.LittleEndian.Uint64(a[8:]) | firstMaskWord ^ firstWord) |
-			(binary.LittleEndian.Uint64(b[8:]) | lastMaskWord ^ lastWord)
-		x, y = (x-lowBits)&^x, (y-lowBits)&^y // the lowest high bit that is set marks the first zero byte
-		if (x|y)&highBits == 0 {
+	for ; i <= len(firstBytes)-offsetsPerStep; i += offsetsPerStep {
+		firsts := (*[offsetsPerStep]byte)(firstBytes[i : i+offsetsPerStep])
+		lasts := (*[offsetsPerStep]byte)(lastBytes[i : i+offsetsPerStep])
+
+		// Each byte of these words stands for one offset. It is zero if both ends of the needle match there.
+		lowerDiff := maskedDiff(firsts[:8], firstMasks, wantFirst) | maskedDiff(lasts[:8], lastMasks, wantLast)
+		upperDiff := maskedDiff(firsts[8:], firstMasks, wantFirst) | maskedDiff(lasts[8:], lastMasks, wantLast)
+
+		// This is the usual test for a zero byte in a word: the first zero byte is the first to get its high bit set.
+		lower := (lowerDiff - lowBits) &^ lowerDiff
+		upper := (upperDiff - lowBits) &^ upperDiff
+		if (lower|upper)&highBits == 0 {
 			continue
 		}
-		if x&highBits != 0 {
-			return i + bits.TrailingZeros64(x&highBits)/8, true
+		if lower&highBits != 0 {
+			return i + bits.TrailingZeros64(lower&highBits)/8, true
 		}
-		return i + 8 + bits.TrailingZeros64(y&highBits)/8, true
+		return i + 8 + bits.TrailingZeros64(upper&highBits)/8, true
 	}
 	return i, false
+}
+
+// maskedDiff compares eight bytes of b with want, and ignores the bits in mask. Each matching byte is 0 in the result.
+func maskedDiff(b []byte, mask, want uint64) uint64 {
+	return (binary.LittleEndian.Uint64(b) | mask) ^ want
 }
 
 func (n *needle) matchesPrefix(s []byte) bool {

@@ -66,15 +66,16 @@ func Compile(text string, isRegexp, ignoreCase bool) (*Pattern, error) {
 // May is a quick check of a block of lines. It returns false only if none of the lines can match the pattern. It is
 // much faster than calling Match on each line.
 func (p *Pattern) May(lines []byte) bool {
-	if len(p.needles) > 0 {
-		lines = withoutEscapes(lines)
+	if len(p.needles) == 0 {
+		return true // there is no quick way to rule out a match
 	}
+	lines = withoutEscapes(lines)
 	for i := range p.needles {
 		if p.needles[i].index(lines) >= 0 {
 			return true
 		}
 	}
-	return len(p.needles) == 0
+	return false
 }
 
 // Match reports whether line matches. It ignores a trailing carriage return.
@@ -83,13 +84,43 @@ func (p *Pattern) Match(line []byte) bool {
 	return p.May(line) && (p.re == nil || p.re.Match(line))
 }
 
-// withoutEscapes returns text without its escape sequences. It copies text only if there are any.
-func withoutEscapes(text []byte) []byte {
-	if bytes.IndexByte(text, '\x1b') < 0 {
-		return text
+// Excerpt returns the part of a matching line to show to the user, without escape sequences or control characters. A
+// long line is cut to about maxBytes around the match.
+func (p *Pattern) Excerpt(line []byte, maxBytes int) string {
+	line = bytes.TrimSuffix(withoutEscapes(line), []byte{'\r'})
+	if bytes.IndexByte(line, '\r') >= 0 {
+		line = p.matchingUpdate(line)
 	}
-	var scanner plain.EscapeScanner
-	return scanner.AppendWithoutEscapes(make([]byte, 0, len(text)), text)
+	if len(line) <= maxBytes {
+		return plain.SingleLine(string(line), maxBytes)
+	}
+
+	// If the match is far into the line, start shortly before the match, at a character boundary.
+	start := 0
+	ellipsis := ""
+	if matchAt := p.matchOffset(line); matchAt > maxBytes/2 {
+		start = matchAt - maxBytes/4
+		ellipsis = "…"
+		for start < matchAt && !utf8.RuneStart(line[start]) {
+			start++
+		}
+	}
+
+	// Take more than maxBytes, because SingleLine removes control characters before it cuts the text.
+	end := min(start+2*maxBytes, len(line))
+	return ellipsis + plain.SingleLine(string(line[start:end]), maxBytes)
+}
+
+// matchingUpdate returns the part of a line that is between two carriage returns and contains the match. In a progress
+// bar, each such part is one update.
+func (p *Pattern) matchingUpdate(line []byte) []byte {
+	matchAt := p.matchOffset(line)
+	searchFrom := min(matchAt+1, len(line))
+	if i := bytes.IndexByte(line[searchFrom:], '\r'); i >= 0 {
+		line = line[:searchFrom+i]
+	}
+	start := bytes.LastIndexByte(line[:matchAt], '\r') + 1
+	return line[start:]
 }
 
 // matchOffset returns the offset of the first match in line, or 0 if there is none.
@@ -103,27 +134,11 @@ func (p *Pattern) matchOffset(line []byte) int {
 	return 0
 }
 
-// Excerpt returns the part of a matching line to show to the user, without escape sequences or control characters. If
-// the line is a progress bar redrawn with carriage returns, the excerpt is the update that matched. If the line is
-// long, the excerpt is about maxBytes around the match.
-func (p *Pattern) Excerpt(line []byte, maxBytes int) string {
-	line = bytes.TrimSuffix(withoutEscapes(line), []byte{'\r'})
-	if bytes.IndexByte(line, '\r') >= 0 {
-		matchAt := p.matchOffset(line)
-		if end := bytes.IndexByte(line[min(matchAt+1, len(line)):], '\r'); end >= 0 {
-			line = line[:matchAt+1+end]
-		}
-		line = line[bytes.LastIndexByte(line[:matchAt], '\r')+1:]
+// withoutEscapes returns text without its escape sequences. It copies text only if there are any.
+func withoutEscapes(text []byte) []byte {
+	if bytes.IndexByte(text, '\x1b') < 0 {
+		return text
 	}
-	if len(line) <= maxBytes {
-		return plain.SingleLine(string(line), maxBytes)
-	}
-	from, ellipsis := 0, ""
-	if matchAt := p.matchOffset(line); matchAt > maxBytes/2 {
-		from, ellipsis = matchAt-maxBytes/4, "…"
-		for from < matchAt && !utf8.RuneStart(line[from]) {
-			from++
-		}
-	}
-	return ellipsis + plain.SingleLine(string(line[from:min(from+2*maxBytes, len(line))]), maxBytes)
+	var scanner plain.EscapeScanner
+	return scanner.AppendWithoutEscapes(make([]byte, 0, len(text)), text)
 }

@@ -20,13 +20,39 @@ type frameChain struct {
 	scannedTo int64 // file offset at which the next scan starts
 }
 
+// noNextFrame is the value in frameChain.next for the last frame of a key.
+const noNextFrame = -1
+
+// nextOffsetsOfSameKey returns the offsets of up to limit frames that follow the frame at off and have the same key.
+func (c *frameChain) nextOffsetsOfSameKey(v *segmentView, off int64, limit int) ([]uint32, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.scannedTo < v.info.Bytes {
+		if err := c.linkNewFrames(v); err != nil {
+			return nil, err
+		}
+		if !v.isHead {
+			c.lastByKey = nil // the segment can't grow, so there will be nothing more to link
+		}
+	}
+	i, ok := slices.BinarySearch(c.offsets, uint32(off))
+	if !ok {
+		return nil, &CorruptError{Segment: v.info.No, Offset: off, Err: errFormat}
+	}
+	var offsets []uint32
+	for n := c.next[i]; n != noNextFrame && len(offsets) < limit; n = c.next[n] {
+		offsets = append(offsets, c.offsets[n])
+	}
+	return offsets, nil
+}
+
 // linkNewFrames adds to the chain any frames in v that it has not scanned yet.
 func (c *frameChain) linkNewFrames(v *segmentView) error {
 	c.scannedTo = max(c.scannedTo, magicLen)
 	if c.lastByKey == nil {
 		c.lastByKey = make(map[Key]int32)
 	}
-	scan := newFrameScanner(v, c.scannedTo, 4*readBufferSize, nil)
+	scan := newFrameScanner(v, c.scannedTo, bulkBufferSize, nil)
 	for {
 		r, off, err := scan.next()
 		if errors.Is(err, io.EOF) {
@@ -45,31 +71,8 @@ func (c *frameChain) linkNewFrames(v *segmentView) error {
 		}
 		c.lastByKey[r.key] = pos
 		c.offsets = append(c.offsets, uint32(off))
-		c.next = append(c.next, -1)
+		c.next = append(c.next, noNextFrame)
 	}
-}
-
-// nextOffsetsOfSameKey returns the offsets of up to limit frames that follow the frame at off and have the same key.
-func (c *frameChain) nextOffsetsOfSameKey(v *segmentView, off int64, limit int, sealed bool) ([]uint32, error) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.scannedTo < v.info.Bytes {
-		if err := c.linkNewFrames(v); err != nil {
-			return nil, err
-		}
-		if sealed {
-			c.lastByKey = nil
-		}
-	}
-	i, ok := slices.BinarySearch(c.offsets, uint32(off))
-	if !ok {
-		return nil, &CorruptError{Segment: v.info.No, Offset: off, Err: errFormat}
-	}
-	var offsets []uint32
-	for n := c.next[i]; n >= 0 && len(offsets) < limit; n = c.next[n] {
-		offsets = append(offsets, c.offsets[n])
-	}
-	return offsets, nil
 }
 
 // frameChainCache caches the frameChain (links between frames with the same key) of each recently used segment. A chain
@@ -93,17 +96,19 @@ const maxCachedChains = 4
 func (c *frameChainCache) get(fileName string, restoreCount uint64) *frameChain {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	i := slices.IndexFunc(c.entries, func(other *cachedFrameChain) bool {
-		return other.name == fileName && other.epoch == restoreCount
-	})
-	cached := &cachedFrameChain{name: fileName, epoch: restoreCount}
-	switch {
-	case i >= 0:
-		cached = c.entries[i]
-		c.entries = slices.Delete(c.entries, i, i+1)
-	case len(c.entries) == maxCachedChains:
-		c.entries = slices.Delete(c.entries, 0, 1)
+	for i, cached := range c.entries {
+		if cached.name == fileName && cached.epoch == restoreCount {
+			// Move the entry to the end, as the most recently used one.
+			c.entries = slices.Delete(c.entries, i, i+1)
+			c.entries = append(c.entries, cached)
+			return &cached.frameChain
+		}
 	}
+
+	if len(c.entries) == maxCachedChains {
+		c.entries = slices.Delete(c.entries, 0, 1) // the least recently used entry
+	}
+	cached := &cachedFrameChain{name: fileName, epoch: restoreCount}
 	c.entries = append(c.entries, cached)
 	return &cached.frameChain
 }

@@ -101,16 +101,21 @@ func (c *CrashFS) Crash() {
 			lost[change.name] = true
 			continue
 		}
-		c.durable[change.name] = change.node
-		if change.node == nil {
-			delete(c.durable, change.name)
-		}
+		c.makeDirChangeDurable(change)
 	}
 	c.pendingChanges = nil
 	for _, node := range nodes {
 		c.applyPendingWritesRandomly(node)
 	}
 	c.names = maps.Clone(c.durable)
+}
+
+func (c *CrashFS) makeDirChangeDurable(change unsyncedDirChange) {
+	if change.node == nil {
+		delete(c.durable, change.name)
+		return
+	}
+	c.durable[change.name] = change.node
 }
 
 // inodesThatMaySurviveCrash returns all files that may survive a crash. The order is deterministic, so that the outcome
@@ -130,13 +135,22 @@ func (c *CrashFS) inodesThatMaySurviveCrash() []*inode {
 
 // applyPendingWritesRandomly keeps, loses or shortens each unsynced write to a file, at random.
 func (c *CrashFS) applyPendingWritesRandomly(node *inode) {
-	keepAll := c.rand.IntN(3) == 0
+	const (
+		keep = iota
+		lose
+		shorten
+		numOutcomes
+	)
+	keepAll := c.rand.IntN(3) == 0 // one file in three keeps all its writes
 	for _, w := range node.pending {
-		draw := c.rand.IntN(3) // 0: keep, 1: lose, 2: shorten
-		if !keepAll && draw == 1 {
+		outcome := c.rand.IntN(numOutcomes)
+		if keepAll {
+			outcome = keep
+		}
+		if outcome == lose {
 			continue
 		}
-		if !keepAll && draw == 2 && !w.truncate && len(w.data) > 0 {
+		if outcome == shorten && !w.truncate && len(w.data) > 0 {
 			w.data = w.data[:c.rand.IntN(len(w.data))]
 		}
 		node.durable = w.apply(node.durable)
@@ -179,10 +193,10 @@ func (c *CrashFS) Open(name string, create bool) (File, error) {
 	defer c.mu.Unlock()
 	name = filepath.Clean(name)
 	node := c.names[name]
-	switch {
-	case node == nil && !create:
+	if node == nil && !create {
 		return nil, &fs.PathError{Op: "open", Path: name, Err: fs.ErrNotExist}
-	case create:
+	}
+	if create {
 		if err := c.writeFaults.errForNextOperation(); err != nil {
 			return nil, &fs.PathError{Op: "create", Path: name, Err: err}
 		}
@@ -208,7 +222,7 @@ func (c *CrashFS) Remove(name string) error {
 		return &fs.PathError{Op: "remove", Path: name, Err: fs.ErrNotExist}
 	}
 	delete(c.names, name)
-	c.pendingChanges = append(c.pendingChanges, unsyncedDirChange{name, nil})
+	c.pendingChanges = append(c.pendingChanges, unsyncedDirChange{name: name, node: nil})
 	return nil
 }
 
@@ -241,10 +255,7 @@ func (c *CrashFS) SyncDir(dir string) error {
 		if !strings.HasPrefix(change.name, prefix) {
 			return false
 		}
-		c.durable[change.name] = change.node
-		if change.node == nil {
-			delete(c.durable, change.name)
-		}
+		c.makeDirChangeDurable(change)
 		return true
 	})
 	return nil

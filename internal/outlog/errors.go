@@ -3,6 +3,8 @@ package outlog
 import (
 	"errors"
 	"fmt"
+	"io"
+	"io/fs"
 )
 
 var (
@@ -52,3 +54,21 @@ func (e *CorruptError) Error() string {
 
 // Unwrap returns ErrCorrupt and the cause.
 func (e *CorruptError) Unwrap() []error { return []error{ErrCorrupt, e.Err} }
+
+// isMissingOrCorrupt reports whether err means that the expected data is absent or wrong, as opposed to a disk error.
+func isMissingOrCorrupt(err error) bool {
+	return errors.Is(err, fs.ErrNotExist) || errors.Is(err, ErrMismatch) || errors.Is(err, ErrCorrupt) ||
+		errors.Is(err, io.ErrUnexpectedEOF)
+}
+
+func segmentMismatchError(segNo uint64, err error) error {
+	return fmt.Errorf("segment %d: %w: %w", segNo, ErrMismatch, err)
+}
+
+// ignoreErr returns nil if err matches expected, and err otherwise.
+func ignoreErr(expected, err error) error {
+	if errors.Is(err, expected) {
+		return nil
+	}
+	return err
+}

@@ -6,6 +6,9 @@ import "slices"
 // other respects it behaves like a Store. In particular, only the goroutine that applies Raft entries may change it.
 type Feed struct{ *Store }
 
+// feedKey is the key under which a Feed stores all its records, as one frame each.
+var feedKey = Key{}
+
 // FeedBounds describes the range of records in a Feed.
 type FeedBounds struct {
 	First   uint64 // number of the oldest record, or Next if the feed is empty
@@ -33,10 +36,11 @@ func (f *Feed) Append(seq uint64, rec []byte, maxBytes int64) error {
 	if len(rec) > MaxData {
 		return ErrTooLarge
 	}
-	if err := f.writeFrame(Key{}, Frame{Seq: seq, Kind: Data, Data: rec}); err != nil {
+	if err := f.writeFrame(feedKey, Frame{Seq: seq, Kind: Data, Data: rec}); err != nil {
 		return err
 	}
-	if f.updateStatsAfterFeedAppend(seq) > maxBytes {
+	totalBytes := f.updateStatsAfterFeedAppend(seq)
+	if totalBytes > maxBytes {
 		return f.trimOldestSegments(maxBytes)
 	}
 	return nil
@@ -70,10 +74,11 @@ func (f *Feed) Bounds() FeedBounds {
 // Store.Frames, except ErrNoOutput.
 func (f *Feed) Read(fromSeq uint64, yield func(seq uint64, rec []byte) bool) error {
 	bounds := f.Bounds()
-	if fromSeq >= bounds.Next || bounds.First == bounds.Next {
+	isEmpty := bounds.First == bounds.Next
+	if isEmpty || fromSeq >= bounds.Next {
 		return nil
 	}
-	return f.Frames(Key{}, fromSeq, func(frame Frame) bool { return yield(frame.Seq, frame.Data) })
+	return f.Frames(feedKey, fromSeq, func(frame Frame) bool { return yield(frame.Seq, frame.Data) })
 }
 
 // updateStatsAfterFeedAppend adds record number seq to the newest segment's record count and sequence range. It returns
@@ -90,54 +95,39 @@ func (s *Store) updateStatsAfterFeedAppend(seq uint64) int64 {
 	return s.segs.totalBytes()
 }
 
-func (l segmentList) totalBytes() int64 {
-	var n int64
-	for _, seg := range l {
-		n += seg.Bytes
-	}
-	return n
-}
-
-// trimOldestSegments removes the oldest segments from the list until the rest fit in maxBytes, but always keeps the
-// newest. DeleteObsoleteSegments deletes their files later.
-func (s *Store) trimOldestSegments(maxBytes int64) error {
-	s.mu.Lock()
-	n := 0
-	for total := s.segs.totalBytes(); total > maxBytes && n < len(s.segs)-1; n++ {
-		total -= s.segs[n].Bytes
-		s.dropped += s.segs[n].Records
-	}
-	s.retired = append(s.retired, s.segs[:n]...)
-	s.segs = slices.Clone(s.segs[n:])
-	if s.complete {
-		s.index.dropExtentsBeforeSegment(Key{}, uint32(s.segs[0].No))
-	}
-	s.mu.Unlock()
-	return s.reindexToleratingDamage() // the missing segments may be the ones that were just dropped
-}
-
-// dropExtentsBeforeSegment removes the extents (frame ranges) of k that are in segments numbered below firstKeptSeg.
-func (idx *frameIndex) dropExtentsBeforeSegment(k Key, firstKeptSeg uint32) {
-	e, ok := idx.find(k)
-	if !ok {
-		return
-	}
-	o := idx.getOrCreateOverflow(&e)
-	idx.saveEntry(&e)
-	i := slices.IndexFunc(o.extents, func(ext extent) bool { return ext.seg >= firstKeptSeg })
-	if i < 0 {
-		i = len(o.extents)
-	}
-	for _, ext := range o.extents[:i] {
-		delete(idx.liveBytes, ext.seg)
-	}
-	o.extents = slices.Clone(o.extents[i:])
-}
-
 // Trim drops the oldest segments until the feed fits in maxBytes, as Append does.
 func (f *Feed) Trim(maxBytes int64) error {
 	if f.Usage().Total <= maxBytes {
 		return nil
 	}
 	return f.trimOldestSegments(maxBytes)
+}
+
+// trimOldestSegments drops the oldest segments until the rest fit in maxBytes. It always keeps the newest segment.
+func (s *Store) trimOldestSegments(maxBytes int64) error {
+	s.mu.Lock()
+	total := s.segs.totalBytes()
+	count := 0
+	for total > maxBytes && count < len(s.segs)-1 {
+		total -= s.segs[count].Bytes
+		count++
+	}
+	s.retireOldestSegments(count)
+	if s.complete {
+		s.index.dropExtentsBeforeSegment(feedKey, uint32(s.segs[0].No))
+	}
+	s.mu.Unlock()
+
+	// If the dropped segments were the only ones missing on this node, the index can be built now.
+	return s.reindexToleratingDamage()
+}
+
+// retireOldestSegments removes the first count segments from a feed, and counts their records as dropped.
+// DeleteObsoleteSegments deletes their files later. The caller must hold s.mu.
+func (s *Store) retireOldestSegments(count int) {
+	for _, seg := range s.segs[:count] {
+		s.dropped += seg.Records
+	}
+	s.retired = append(s.retired, s.segs[:count]...)
+	s.segs = slices.Clone(s.segs[count:])
 }

@@ -73,28 +73,6 @@ func (c *fileCache) acquireCached(name string, create bool) *fileHandle {
 	return h
 }
 
-func (c *fileCache) addRef(h *fileHandle) {
-	h.refs++
-	if h.idleElem != nil {
-		c.idle.Remove(h.idleElem)
-		h.idleElem = nil
-	}
-}
-
-// evict removes h from the cache. The file is closed now if it is idle, and otherwise when its last user releases it.
-// Close errors are ignored, because data that must be durable has already been synced.
-func (c *fileCache) evict(h *fileHandle) {
-	delete(c.open, h.name)
-	h.evicted = true
-	if h.idleElem != nil {
-		c.idle.Remove(h.idleElem)
-		h.idleElem = nil
-	}
-	if h.refs == 0 {
-		_ = h.Close()
-	}
-}
-
 func (c *fileCache) release(h *fileHandle) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -108,7 +86,8 @@ func (c *fileCache) release(h *fileHandle) {
 	}
 	h.idleElem = c.idle.PushBack(h)
 	for c.idle.Len() > c.maxIdle {
-		c.evict(c.idle.Front().Value.(*fileHandle))
+		oldest := c.idle.Front().Value.(*fileHandle)
+		c.evict(oldest)
 	}
 }
 
@@ -130,5 +109,28 @@ func (c *fileCache) close() {
 	defer c.mu.Unlock()
 	for _, h := range c.open {
 		c.evict(h)
+	}
+}
+
+func (c *fileCache) addRef(h *fileHandle) {
+	h.refs++
+	c.removeFromIdleList(h)
+}
+
+func (c *fileCache) removeFromIdleList(h *fileHandle) {
+	if h.idleElem != nil {
+		c.idle.Remove(h.idleElem)
+		h.idleElem = nil
+	}
+}
+
+// evict removes h from the cache. The file is closed now if it is idle, and otherwise when its last user releases it.
+// Close errors are ignored, because data that must be durable has already been synced.
+func (c *fileCache) evict(h *fileHandle) {
+	delete(c.open, h.name)
+	h.evicted = true
+	c.removeFromIdleList(h)
+	if h.refs == 0 {
+		_ = h.Close()
 	}
 }

@@ -4,7 +4,6 @@ import (
 	"encoding/binary"
 	"hash/crc32"
 	"math"
-	"math/bits"
 )
 
 // MaxData is the maximum size in bytes of the data in one frame or feed record.
@@ -50,6 +49,7 @@ type Frame struct {
 // uvarints. A Skip frame ends with Skipped as a uvarint, and a Data frame ends with its data.
 const (
 	frameHeaderLen = 8
+	crcLen         = 4
 	bodyLenBits    = 28
 	maxBodyLen     = MaxData + 5*binary.MaxVarintLen64
 	segmentMagic   = "splog\x00\x01\n"
@@ -82,9 +82,12 @@ func appendRecord(dst []byte, k Key, f Frame) []byte {
 		dst = binary.AppendUvarint(dst, f.Skipped)
 	}
 	dst = append(dst, f.Data...)
-	bodyLen := uint32(len(dst) - start - frameHeaderLen)
-	binary.LittleEndian.PutUint32(dst[start+4:], uint32(f.Kind)<<bodyLenBits|bodyLen)
-	binary.LittleEndian.PutUint32(dst[start:], crc32.Checksum(dst[start+4:], castagnoli))
+
+	// Fill in the header, now that the body is known.
+	encoded := dst[start:]
+	bodyLen := uint32(len(encoded) - frameHeaderLen)
+	binary.LittleEndian.PutUint32(encoded[crcLen:], uint32(f.Kind)<<bodyLenBits|bodyLen)
+	binary.LittleEndian.PutUint32(encoded, crc32.Checksum(encoded[crcLen:], castagnoli))
 	return dst
 }
 
@@ -97,16 +100,18 @@ func FrameOverhead(k Key, f *Frame) int {
 	return n
 }
 
-func varintLen(v uint64) int { return (bits.Len64(v|1) + 6) / 7 }
-
 // recordSize returns a frame's size on disk, given its first frameHeaderLen bytes.
 func recordSize(header []byte) (int, error) {
-	kindAndLen := binary.LittleEndian.Uint32(header[4:])
-	bodyLen := int(kindAndLen & (1<<bodyLenBits - 1))
-	if k := FrameKind(kindAndLen >> bodyLenBits); k < Data || k > kindDropRun || bodyLen > maxBodyLen {
+	kind, bodyLen := decodeKindAndBodyLen(header)
+	if kind < Data || kind > kindDropRun || bodyLen > maxBodyLen {
 		return 0, errFormat
 	}
 	return frameHeaderLen + bodyLen, nil
+}
+
+func decodeKindAndBodyLen(header []byte) (kind FrameKind, bodyLen int) {
+	kindAndLen := binary.LittleEndian.Uint32(header[crcLen:])
+	return FrameKind(kindAndLen >> bodyLenBits), int(kindAndLen & (1<<bodyLenBits - 1))
 }
 
 // decodeRecord decodes b, which must contain exactly one frame. The result's Data aliases b.
@@ -121,11 +126,11 @@ func decodeRecord(b []byte) (record, error) {
 	if n != len(b) {
 		return record{}, errTruncated
 	}
-	if crc32.Checksum(b[4:], castagnoli) != binary.LittleEndian.Uint32(b) {
+	if crc32.Checksum(b[crcLen:], castagnoli) != binary.LittleEndian.Uint32(b) {
 		return record{}, errChecksum
 	}
 	r := record{size: n}
-	r.Kind = FrameKind(binary.LittleEndian.Uint32(b[4:]) >> bodyLenBits)
+	r.Kind, _ = decodeKindAndBodyLen(b)
 	d := varintDecoder{buf: b[frameHeaderLen:]}
 	r.key.Run = d.uvarint()
 	r.key.Target = d.uint32()
@@ -136,36 +141,12 @@ func decodeRecord(b []byte) (record, error) {
 	if r.Kind == Skip {
 		r.Skipped = d.uvarint()
 	}
-	if d.failed || (r.Kind != Data && len(d.buf) > 0) {
+	hasExtraBytes := r.Kind != Data && len(d.buf) > 0
+	if d.failed || hasExtraBytes {
 		return record{}, errFormat
 	}
 	if r.Kind == Data {
 		r.Data = d.buf
 	}
 	return r, nil
-}
-
-// varintDecoder reads numbers from the front of buf. After the first missing or invalid number, its failed field stays
-// true.
-type varintDecoder struct {
-	buf    []byte
-	failed bool
-}
-
-func (d *varintDecoder) uvarint() uint64 {
-	v, n := binary.Uvarint(d.buf)
-	if n <= 0 {
-		d.failed, d.buf = true, nil
-		return 0
-	}
-	d.buf = d.buf[n:]
-	return v
-}
-
-func (d *varintDecoder) uint32() uint32 {
-	v := d.uvarint()
-	if v > math.MaxUint32 {
-		d.failed = true
-	}
-	return uint32(v)
 }

@@ -19,6 +19,12 @@ type FS interface {
 	SyncDir(dir string) error
 }
 
+// Values for the create argument of FS.Open and fileCache.acquire.
+const (
+	openExisting     = false
+	createOrTruncate = true
+)
+
 // File is an open file. ReadAt and WriteAt may be called from several goroutines.
 type File interface {
 	io.ReaderAt

@@ -9,18 +9,26 @@ type hashTable struct {
 	count int
 }
 
+// minHashTableSlots is the size of a hashTable after the first insertion. The size is always a power of two.
+const minHashTableSlots = 16
+
+// idAt returns the ID in the given slot, which must not be empty.
+func (t *hashTable) idAt(slot int) uint32 { return t.slots[slot] - 1 }
+
+func (t *hashTable) setID(slot int, id uint32) { t.slots[slot] = id + 1 }
+
 func (t *hashTable) homeSlot(hash uint64) int { return int(hash & uint64(len(t.slots)-1)) }
 
 func (t *hashTable) nextSlot(i int) int { return (i + 1) & (len(t.slots) - 1) }
 
 // find looks up an entry ID by its hash, and calls matches to test each candidate. It returns the ID's position in the
 // table, and whether it was found.
-func (t *hashTable) find(hash uint64, matches func(id uint32) bool) (int, bool) {
+func (t *hashTable) find(hash uint64, matches func(id uint32) bool) (slot int, found bool) {
 	if t.count == 0 {
 		return 0, false
 	}
 	for i := t.homeSlot(hash); t.slots[i] != 0; i = t.nextSlot(i) {
-		if matches(t.slots[i] - 1) {
+		if matches(t.idAt(i)) {
 			return i, true
 		}
 	}
@@ -40,32 +48,39 @@ func (t *hashTable) storeInFreeSlot(hash uint64, id uint32) {
 	for t.slots[i] != 0 {
 		i = t.nextSlot(i)
 	}
-	t.slots[i] = id + 1
+	t.setID(i, id)
 }
 
 func (t *hashTable) grow(hashOf func(id uint32) uint64) {
-	old := t.slots
-	t.slots = make([]uint32, max(16, 2*len(old)))
-	for _, s := range old {
-		if s != 0 {
-			t.storeInFreeSlot(hashOf(s-1), s-1)
+	old := *t
+	t.slots = make([]uint32, max(minHashTableSlots, 2*len(old.slots)))
+	for i := range old.slots {
+		if old.slots[i] != 0 {
+			id := old.idAt(i)
+			t.storeInFreeSlot(hashOf(id), id)
 		}
 	}
 }
 
-// remove empties a slot and shifts later IDs into the gap, so that no probe sequence ends early.
+// remove deletes the ID in the given slot. It may move other IDs to different slots.
 func (t *hashTable) remove(slot int, hashOf func(id uint32) uint64) {
 	t.count--
-	mask := len(t.slots) - 1
-	for i := t.nextSlot(slot); t.slots[i] != 0; i = t.nextSlot(i) {
-		home := t.homeSlot(hashOf(t.slots[i] - 1))
-		if (i-home)&mask >= (i-slot)&mask {
-			t.slots[slot] = t.slots[i]
-			slot = i
+
+	// A lookup stops at the first empty slot, so a gap would hide the IDs behind it. Move each ID into the gap if the
+	// gap is on the way from the ID's home slot to its current slot.
+	gap := slot
+	for i := t.nextSlot(gap); t.slots[i] != 0; i = t.nextSlot(i) {
+		home := t.homeSlot(hashOf(t.idAt(i)))
+		if t.distance(home, i) >= t.distance(gap, i) {
+			t.slots[gap] = t.slots[i]
+			gap = i
 		}
 	}
-	t.slots[slot] = 0
+	t.slots[gap] = 0
 }
+
+// distance returns the number of steps from one slot forward to another, wrapping around at the end of the table.
+func (t *hashTable) distance(from, to int) int { return (to - from) & (len(t.slots) - 1) }
 
 func hashRun(run uint64) uint64 {
 	hi, lo := bits.Mul64(run^0x9e3779b97f4a7c15, 0xd1342543de82ef95)

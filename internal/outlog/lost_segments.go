@@ -1,6 +1,6 @@
 package outlog
 
-import "errors"
+import "slices"
 
 // DiscardLostSegments gives up on segments that are missing on all nodes, and replaces them with empty segments.
 // Partial local copies are discarded. Reads work again once the store has all other segments.
@@ -23,13 +23,10 @@ func (s *Store) DiscardLostSegments(lost []SegmentInfo) error {
 	return s.reindexToleratingDamage()
 }
 
-// sealIfNewestSegment prepares a segment to be emptied or dropped. Neither is allowed for the newest segment. So if
-// info describes the newest segment, a new segment is started.
+// sealIfNewestSegment starts a new segment if info describes the newest one. Call it before emptying or dropping a
+// segment, because the newest segment must always be available for appends.
 func (s *Store) sealIfNewestSegment(info SegmentInfo) error {
-	s.mu.RLock()
-	isHead := s.segs.newest().isSameGeneration(info)
-	s.mu.RUnlock()
-	if !isHead {
+	if !s.isNewestSegment(info) {
 		return nil
 	}
 	if err := s.flush(); err != nil {
@@ -45,14 +42,11 @@ func (s *Store) replaceWithEmptySegment(info SegmentInfo) {
 		if !seg.isSameGeneration(info) {
 			continue
 		}
-		s.segs = append(segmentList{}, s.segs...) // copy, because readers and Supply hold the old list
-		s.segs[i] = &segment{
-			SegmentInfo: SegmentInfo{No: seg.No, Last: seg.Last, Gen: seg.Gen + 1}, segmentStats: newSegmentStats(),
-		}
+		s.segs = slices.Clone(s.segs) // readers and Supply may still use the old list
+		s.segs[i] = newSegment(SegmentInfo{No: seg.No, Last: seg.Last, Gen: seg.Gen + 1})
 		s.retired = append(s.retired, seg)
 		s.dirDirty = true
-		s.complete = false
-		s.index = nil
+		s.discardIndex()
 		return
 	}
 }
@@ -77,24 +71,14 @@ func (f *Feed) DiscardLostSegments(lost []SegmentInfo) error {
 		s.mu.RUnlock()
 	}
 	s.mu.Lock()
-	n := 0
-	for ; n < len(s.segs)-1 && s.segs[n].Last <= lastLost; n++ {
-		s.dropped += s.segs[n].Records
+	count := 0
+	for count < len(s.segs)-1 && s.segs[count].Last <= lastLost {
+		count++
 	}
-	if n > 0 {
-		s.retired = append(s.retired, s.segs[:n]...)
-		s.segs = append(segmentList{}, s.segs[n:]...)
-		s.complete, s.index = false, nil
+	if count > 0 {
+		s.retireOldestSegments(count)
+		s.discardIndex()
 	}
 	s.mu.Unlock()
 	return s.reindexToleratingDamage()
-}
-
-// reindexToleratingDamage rebuilds the index if necessary. A damaged segment is marked as missing and causes no error.
-// It is meant for the goroutine that applies Raft entries.
-func (s *Store) reindexToleratingDamage() error {
-	if err := s.reindex(); err != nil && !errors.Is(err, ErrMismatch) {
-		return err
-	}
-	return nil
 }

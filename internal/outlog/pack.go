@@ -2,10 +2,8 @@ package outlog
 
 import (
 	"encoding/binary"
-	"errors"
 	"math"
 	"slices"
-	"sort"
 )
 
 // A pack holds the outputs of all targets of a run under one key, and stores identical texts only once. It is appended
@@ -20,8 +18,14 @@ import (
 //     its difference from the previous Seq (doubled, plus 1 for a Skip), its time and its size.
 //   - Each text is followed by a line feed. Texts are not compressed, so a search can scan them directly.
 const (
-	packTarget    = math.MaxUint32
+	// packTarget is the Key.Target under which a run's merged output is stored. No real target has this number.
+	packTarget = math.MaxUint32
+
 	packHeaderLen = 9
+	// packDirLenOffset is the offset of the directory's length in the header of a pack.
+	packDirLenOffset = 4
+	// packSkipFlagOffset is the offset of the skip flag in the header of a pack.
+	packSkipFlagOffset = 8
 
 	// LastPart is the sequence number that marks the final frame of a pack (a run's merged outputs). The pack's earlier
 	// frames are numbered from 1.
@@ -54,7 +58,8 @@ func (s *Store) BuildPack(run uint64) ([]byte, error) {
 	}
 	w := packWriter{textIDs: make(map[string]int)}
 	for _, target := range targets {
-		if err := s.Frames(Key{run, target}, 0, w.addFrame); err != nil {
+		const fromSeq = 0
+		if err := s.Frames(Key{run, target}, fromSeq, w.addFrame); err != nil {
 			return nil, err
 		}
 		if w.size() > maxPackSize {
@@ -69,6 +74,19 @@ func (s *Store) BuildPack(run uint64) ([]byte, error) {
 		return nil, nil
 	}
 	return w.encode(), nil
+}
+
+// UnpackedTargets returns the targets that have output outside the run's pack (merged output), in ascending order. The
+// only possible error is ErrSegmentsMissing.
+func (s *Store) UnpackedTargets(run uint64) ([]uint32, error) {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	if !s.complete {
+		return nil, ErrSegmentsMissing
+	}
+	targets := s.index.unpackedTargets(run)
+	slices.Sort(targets)
+	return targets, nil
 }
 
 // packWriter merges the outputs of a run's targets, one at a time, into a pack that stores identical texts only once.
@@ -90,16 +108,19 @@ type packWriter struct {
 func (w *packWriter) size() int { return w.textBytes + len(w.entries) + len(w.text) + len(w.frames) }
 
 func (w *packWriter) isPackingWorthwhile() bool {
-	return w.size() <= max(w.inputBytes/2, w.targetCount*maxAlwaysPackedOutputSize)
+	savesHalf := w.size() <= w.inputBytes/2
+	isSmallPerTarget := w.size() <= w.targetCount*maxAlwaysPackedOutputSize
+	return savesHalf || isSmallPerTarget
 }
 
-func (w *packWriter) addFrame(f Frame) bool {
+func (w *packWriter) addFrame(f Frame) (fits bool) {
 	seqDelta := (f.Seq - w.lastSeq) * 2
 	if f.Kind == Skip {
 		seqDelta++
 		w.skipFlag = 1
 	}
-	w.frames = appendUvarints(w.frames, seqDelta, f.AtMillis, f.Skipped+uint64(len(f.Data)))
+	size := f.Skipped + uint64(len(f.Data)) // a frame has only one of the two
+	w.frames = appendUvarints(w.frames, seqDelta, f.AtMillis, size)
 	w.text = append(w.text, f.Data...)
 	w.frameCount++
 	w.lastSeq = f.Seq
@@ -126,146 +147,27 @@ func (w *packWriter) finishTargetOutput(target uint32) {
 	w.lastSeq = 0
 }
 
+// encode returns the finished pack.
 func (w *packWriter) encode() []byte {
-	b := appendUvarints(make([]byte, packHeaderLen, packHeaderLen+w.size()+4*len(w.texts)+4), uint64(len(w.texts)))
+	// Leave room for the header. The capacity allows 4 bytes for the number of texts, and 4 for each text's length.
+	capacity := packHeaderLen + w.size() + 4*(1+len(w.texts))
+	b := make([]byte, packHeaderLen, capacity)
+
+	b = appendUvarints(b, uint64(len(w.texts)))
 	for _, text := range w.texts {
 		b = appendUvarints(b, uint64(len(text)))
 	}
 	b = append(b, w.entries...)
-	binary.LittleEndian.PutUint32(b[4:], uint32(len(b)-packHeaderLen))
+	directoryLen := len(b) - packHeaderLen
+
 	for _, text := range w.texts {
-		b = append(append(b, text...), '\n')
+		b = append(b, text...)
+		b = append(b, '\n')
 	}
+
+	// Fill in the header.
 	binary.LittleEndian.PutUint32(b, uint32(len(b)))
-	b[8] = w.skipFlag
+	binary.LittleEndian.PutUint32(b[packDirLenOffset:], uint32(directoryLen))
+	b[packSkipFlagOffset] = w.skipFlag
 	return b
-}
-
-func appendUvarints(b []byte, numbers ...uint64) []byte {
-	for _, n := range numbers {
-		b = binary.AppendUvarint(b, n)
-	}
-	return b
-}
-
-// errIncompletePack means that the bytes are not a whole pack, because some of its parts were in lost segments.
-var errIncompletePack = errors.New("pack incomplete")
-
-// parsePackHeader parses the header of a pack (a run's merged outputs), given its first bytes and its total size. It
-// returns the offset at which the output texts start, and whether any output was omitted.
-func parsePackHeader(prefix []byte, packSize uint64) (textsStart int, hasSkips bool, err error) {
-	if len(prefix) < packHeaderLen || uint64(binary.LittleEndian.Uint32(prefix)) != packSize {
-		return 0, false, errIncompletePack
-	}
-	end := packHeaderLen + uint64(binary.LittleEndian.Uint32(prefix[4:]))
-	if end > packSize {
-		return 0, false, errIncompletePack
-	}
-	return int(end), prefix[8] != 0, nil
-}
-
-// packDirectory locates each target's text and frames in a pack, which holds a run's merged outputs. It is immutable.
-type packDirectory struct {
-	data        []byte               // the first bytes of the pack, including the whole directory
-	textOffsets []uint32             // start of each text, followed by the end of the last text
-	outputs     []packDirectoryEntry // sorted by target
-}
-
-// packDirectoryEntry locates one target's output within the merged outputs of a run.
-type packDirectoryEntry struct {
-	target, textID         uint32
-	framesStart, framesEnd uint32 // byte range in packDirectory.data that describes the frames
-}
-
-// parsePackDirectory parses and validates the directory of a pack (a run's merged outputs), given its first bytes and
-// its total size. The result retains the prefix slice.
-func parsePackDirectory(prefix []byte, packSize uint64) (*packDirectory, error) {
-	end, _, err := parsePackHeader(prefix, packSize)
-	if err != nil || end > len(prefix) {
-		return nil, errIncompletePack
-	}
-	d := varintDecoder{buf: prefix[packHeaderLen:end]}
-	p := &packDirectory{data: prefix, textOffsets: []uint32{uint32(end)}}
-	textOffset := uint64(end)
-	for n := d.uvarint(); n > 0 && !d.failed && textOffset <= packSize; n-- {
-		textOffset += uint64(d.uint32()) + 1
-		p.textOffsets = append(p.textOffsets, uint32(textOffset))
-	}
-	for target := uint32(0); len(d.buf) > 0; {
-		target += d.uint32()
-		output := packDirectoryEntry{target: target, textID: d.uint32()}
-		count, stored := d.uvarint(), uint64(0)
-		output.framesStart = uint32(end - len(d.buf))
-		for ; count > 0 && !d.failed; count-- {
-			_, n := d.decodePackFrame(0)
-			stored += uint64(n)
-		}
-		if int(output.textID) >= len(p.textOffsets)-1 || stored != uint64(p.textLen(output)) {
-			return nil, errIncompletePack
-		}
-		output.framesEnd = uint32(end - len(d.buf))
-		p.outputs = append(p.outputs, output)
-	}
-	if d.failed || textOffset != packSize {
-		return nil, errIncompletePack
-	}
-	return p, nil
-}
-
-// decodePackFrame decodes the next frame from the directory of a pack (a run's merged outputs). It returns the frame
-// without its data, and the length of that data. prevSeq is the previous frame's sequence number.
-func (d *varintDecoder) decodePackFrame(prevSeq uint64) (Frame, int) {
-	seqDelta := d.uvarint()
-	f := Frame{Seq: prevSeq + seqDelta/2, Kind: Data, AtMillis: d.uvarint()}
-	if seqDelta%2 == 0 {
-		return f, int(d.uint32())
-	}
-	f.Kind, f.Skipped = Skip, d.uvarint()
-	return f, 0
-}
-
-// findTarget returns the directory entry of the given target. A nil directory has no entries.
-func (p *packDirectory) findTarget(target uint32) (packDirectoryEntry, bool) {
-	if p == nil {
-		return packDirectoryEntry{}, false
-	}
-	i := sort.Search(len(p.outputs), func(i int) bool { return p.outputs[i].target >= target })
-	if i == len(p.outputs) || p.outputs[i].target != target {
-		return packDirectoryEntry{}, false
-	}
-	return p.outputs[i], true
-}
-
-// textLen returns the length of the output's text in bytes.
-func (p *packDirectory) textLen(output packDirectoryEntry) int {
-	return int(p.textOffsets[output.textID+1]-p.textOffsets[output.textID]) - 1
-}
-
-// forEachFrame calls yield for each frame of one target's output, until yield returns false. f.Data is left empty.
-// Instead, textStart and textEnd locate the frame's data in the target's text, as a half-open range.
-func (p *packDirectory) forEachFrame(output packDirectoryEntry, yield func(f Frame, textStart, textEnd int) bool) {
-	d := varintDecoder{buf: p.data[output.framesStart:output.framesEnd]}
-	var prevSeq uint64
-	pos := 0
-	for len(d.buf) > 0 {
-		f, n := d.decodePackFrame(prevSeq)
-		if !yield(f, pos, pos+n) {
-			return
-		}
-		prevSeq = f.Seq
-		pos += n
-	}
-}
-
-// UnpackedTargets returns the targets that have output outside the run's pack (merged output), in ascending order. The
-// only possible error is ErrSegmentsMissing.
-func (s *Store) UnpackedTargets(run uint64) ([]uint32, error) {
-	s.mu.RLock()
-	defer s.mu.RUnlock()
-	if !s.complete {
-		return nil, ErrSegmentsMissing
-	}
-	targets := s.index.unpackedTargets(run)
-	slices.Sort(targets)
-	return targets, nil
 }

@@ -5,9 +5,18 @@ import (
 	"fmt"
 	"hash/crc32"
 	"io"
-	"slices"
 	"sort"
 )
+
+// SegmentStore is the interface through which nodes exchange segments. Store implements it.
+type SegmentStore interface {
+	Verify(segNo uint64) error
+	Segment(segNo uint64) (*SegmentReader, error)
+	Missing() []SegmentInfo
+	Supply(info SegmentInfo, r io.Reader) error
+	Complete() bool
+	Reindex() error
+}
 
 // SegmentReader reads a segment as it was when the reader was opened. The caller must close it.
 type SegmentReader struct {
@@ -42,7 +51,7 @@ func (s *Store) Segment(segNo uint64) (*SegmentReader, error) {
 	if v.info.isEmpty() {
 		return &SegmentReader{Info: v.info, view: v}, nil
 	}
-	h, err := s.files.acquire(v.info.fileName(), false)
+	h, err := s.files.acquire(v.info.fileName(), openExisting)
 	if err != nil {
 		return nil, fmt.Errorf("open segment %d: %w", segNo, err)
 	}
@@ -82,16 +91,6 @@ func (s *Store) Verify(segNo uint64) error {
 		return s.markMissingIfDamaged(seg, err)
 	}
 	return nil
-}
-
-// SegmentStore is the interface through which nodes exchange segments. Store implements it.
-type SegmentStore interface {
-	Verify(segNo uint64) error
-	Segment(segNo uint64) (*SegmentReader, error)
-	Missing() []SegmentInfo
-	Supply(info SegmentInfo, r io.Reader) error
-	Complete() bool
-	Reindex() error
 }
 
 // Missing returns the segments that this node has yet to fetch. While there are any, reads return ErrSegmentsMissing.
@@ -149,36 +148,45 @@ func (s *Store) Supply(info SegmentInfo, r io.Reader) error {
 		seg.CRC = info.CRC
 		seg.flushed = info.Bytes
 	}
-	seg.Hole, seg.HoleCRC = 0, 0
+	seg.Hole = 0
+	seg.HoleCRC = 0
 	s.dirDirty = true
 	s.mu.Unlock()
 	return s.reindex()
 }
 
-// receiveSegment copies the missing bytes of a segment from r to its file, verifies them and syncs the file.
+// receiveSegment copies the missing bytes of a segment from r to its file, verifies them and syncs the file. want is
+// this node's description of the segment, and offered is the peer's.
 func (s *Store) receiveSegment(want, offered SegmentInfo, r io.Reader) error {
 	if want.Unknown && offered.isEmpty() {
-		return nil
+		return nil // an empty segment has no file
 	}
+
+	// Fetch only the hole, unless this node doesn't know the segment's size.
 	size, crc := want.Hole, want.HoleCRC
 	if want.Unknown {
 		size, crc = offered.Bytes, offered.CRC
 	}
-	wholeFile := want.Unknown || want.Hole == want.Bytes
-	if offered.isMissing() || offered.Bytes < size || size < magicLen || size > maxOffset {
+	peerLacksBytes := offered.isMissing() || offered.Bytes < size
+	if peerLacksBytes || size < magicLen || size > maxOffset {
 		return segmentMismatchError(want.No, errTruncated)
 	}
+
+	// Never truncate the newest segment's file, because this node may be appending to it.
+	wholeFile := want.Unknown || want.Hole == want.Bytes
 	isHead := s.isNewestSegment(want)
-	h, err := s.files.acquire(want.fileName(), wholeFile && !isHead)
+	create := wholeFile && !isHead
+	h, err := s.files.acquire(want.fileName(), create)
 	if err != nil {
 		return s.markFailed(fmt.Errorf("open segment %d: %w", want.No, err))
 	}
 	defer s.files.release(h)
-	got, err := s.copyToFile(h, io.LimitReader(r, size))
+
+	gotSize, gotCRC, err := s.copyToFile(h, io.LimitReader(r, size))
 	if err != nil {
 		return fmt.Errorf("supply segment %d: %w", want.No, err)
 	}
-	if got.off != size || got.crc != crc {
+	if gotSize != size || gotCRC != crc {
 		return segmentMismatchError(want.No, errChecksum)
 	}
 	// The manifest has no checksum for an Unknown segment, so verify each of its frames.
@@ -187,6 +195,7 @@ func (s *Store) receiveSegment(want, offered SegmentInfo, r io.Reader) error {
 			return segmentMismatchError(want.No, err)
 		}
 	}
+
 	err = h.Sync()
 	// Sync the directory too, or a power loss could remove the new file and force another fetch.
 	if err == nil && wholeFile {
@@ -204,128 +213,21 @@ func (s *Store) isNewestSegment(info SegmentInfo) bool {
 	return s.segs.newest().isSameGeneration(info)
 }
 
-// copyToFile copies r to the start of f. The result holds the CRC and the number of bytes copied.
-func (s *Store) copyToFile(f File, r io.Reader) (checksumReader, error) {
-	var sum checksumReader
-	buf := make([]byte, 4*readBufferSize)
+// copyToFile copies r to the start of f, and returns the size and the CRC32C of the copied bytes.
+func (s *Store) copyToFile(f File, r io.Reader) (size int64, crc uint32, err error) {
+	buf := make([]byte, bulkBufferSize)
 	for {
-		n, err := io.ReadFull(r, buf)
-		if _, writeErr := f.WriteAt(buf[:n], sum.off); writeErr != nil {
-			return sum, s.markFailed(writeErr)
+		n, readErr := io.ReadFull(r, buf)
+		if _, writeErr := f.WriteAt(buf[:n], size); writeErr != nil {
+			return size, crc, s.markFailed(writeErr)
 		}
-		sum.crc = crc32.Update(sum.crc, castagnoli, buf[:n])
-		sum.off += int64(n)
-		if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
-			return sum, nil
+		crc = crc32.Update(crc, castagnoli, buf[:n])
+		size += int64(n)
+		if errors.Is(readErr, io.EOF) || errors.Is(readErr, io.ErrUnexpectedEOF) {
+			return size, crc, nil
 		}
-		if err != nil {
-			return sum, err
-		}
-	}
-}
-
-// Reindex retries building the index. The store normally builds the index when the last missing segment arrives. If
-// that fails, reads keep failing until Reindex succeeds.
-func (s *Store) Reindex() error {
-	s.supplyMu.Lock()
-	defer s.supplyMu.Unlock()
-	return s.reindex()
-}
-
-// reindex rebuilds the index. It does nothing if the index is already complete or segments are still missing.
-func (s *Store) reindex() error {
-	for {
-		s.mu.RLock()
-		sealed := s.segs[:len(s.segs)-1]
-		done := s.complete || s.segs.anyMissing()
-		s.mu.RUnlock()
-		if done {
-			return nil
-		}
-		idx := newFrameIndex()
-		allStats := make([]segmentStats, 0, len(sealed))
-		for _, seg := range sealed {
-			summary, err := s.loadSummary(s.lockAndViewSegment(seg))
-			if err != nil {
-				return s.markMissingIfDamaged(seg, err)
-			}
-			idx.addSummary(uint32(seg.No), summary)
-			allStats = append(allStats, summary.segmentStats)
-		}
-		if done, err := s.finishReindex(idx, sealed, allStats); done || err != nil {
-			return err
+		if readErr != nil {
+			return size, crc, readErr
 		}
 	}
-}
-
-func (s *Store) lockAndViewSegment(seg *segment) *segmentView {
-	s.mu.RLock()
-	defer s.mu.RUnlock()
-	return s.viewOfSegment(seg)
-}
-
-func (s *Store) loadSummary(v *segmentView) (*segmentSummary, error) {
-	if v.info.isEmpty() {
-		return &segmentSummary{segmentStats: newSegmentStats()}, nil
-	}
-	if summary, ok := s.readIndexFile(v.info); ok {
-		return summary, nil
-	}
-	return s.scanSegmentFile(v)
-}
-
-// scanSegmentFile reads and verifies a segment's whole file, and returns its summary.
-func (s *Store) scanSegmentFile(v *segmentView) (*segmentSummary, error) {
-	h, err := s.files.acquire(v.info.fileName(), false)
-	if err != nil {
-		return nil, err
-	}
-	defer s.files.release(h)
-	v.file = h
-	return summarizeSegment(v)
-}
-
-// markMissingIfDamaged handles an error from reading seg. If the file is absent or corrupt, the segment is marked as
-// missing, to be fetched from a peer. If the segment and its file were removed from the store in the meantime, the
-// result is ErrStale.
-func (s *Store) markMissingIfDamaged(seg *segment, err error) error {
-	if !isMissingOrCorrupt(err) {
-		return fmt.Errorf("read segment %d: %w", seg.No, err)
-	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.segs.find(seg.No) != seg {
-		return fmt.Errorf("read segment %d: %w", seg.No, ErrStale)
-	}
-	seg.Hole = seg.Bytes
-	seg.HoleCRC = seg.CRC
-	seg.synced = false
-	s.complete, s.index = false, nil
-	return segmentMismatchError(seg.No, err)
-}
-
-// finishReindex completes the partly rebuilt index idx, and makes it the store's index. indexedSegs lists the segments
-// that idx already covers. It returns false if the store's segment list no longer starts with indexedSegs.
-//
-// Appends are blocked while it reads the newest segment, because it holds s.mu. This pause occurs once after a node is
-// restored from a snapshot.
-func (s *Store) finishReindex(idx *frameIndex, indexedSegs []*segment, allStats []segmentStats) (bool, error) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if len(s.segs) <= len(indexedSegs) || !slices.Equal(s.segs[:len(indexedSegs)], indexedSegs) || s.segs.anyMissing() {
-		return false, nil
-	}
-	for _, seg := range s.segs[len(indexedSegs):] {
-		summary, err := s.loadSummary(s.viewOfSegment(seg))
-		if err != nil {
-			return false, fmt.Errorf("read segment %d: %w", seg.No, err)
-		}
-		idx.addSummary(uint32(seg.No), summary)
-		allStats = append(allStats, summary.segmentStats)
-	}
-	for i, seg := range s.segs {
-		seg.segmentStats = allStats[i]
-	}
-	s.index, s.complete = idx, true
-	return true, nil
 }

@@ -1,7 +1,6 @@
 package outlog
 
 import (
-	"errors"
 	"io"
 	"sort"
 )
@@ -20,59 +19,14 @@ type readPlan struct {
 	epoch   uint64
 }
 
-// lookupIndexEntry returns the index entry for k. The caller must hold s.mu.
-//
-// A run's outputs can be packed (merged) in the middle of a read. wantPacked is the state that the caller expects. If
-// the run's actual state differs, the error is errPackChanged.
-func (s *Store) lookupIndexEntry(k Key, wantPacked bool) (indexEntry, error) {
-	if !s.complete {
-		return indexEntry{}, ErrSegmentsMissing
-	}
-	if s.index.isPacked(k.Run) != wantPacked {
-		return indexEntry{}, errPackChanged
-	}
-	e, ok := s.index.find(k)
-	if !ok {
-		return indexEntry{}, ErrNoOutput
-	}
-	return e, nil
-}
-
-// planRead returns a plan for reading part of k's output. selectRange chooses the part: it receives all of k's extents
-// (frame ranges), and the plan covers extents[i:j].
-func (s *Store) planRead(k Key, wantPacked bool, selectRange func([]extent) (i, j int)) (*readPlan, error) {
-	s.mu.RLock()
-	defer s.mu.RUnlock()
-	e, err := s.lookupIndexEntry(k, wantPacked)
-	if err != nil {
-		return nil, err
-	}
-	var buf [1]extent
-	exts := s.index.extents(&e, buf[:0])
-	i, j := selectRange(exts)
-	plan := &readPlan{parts: make([]extentToRead, 0, j-i), lastSeq: e.lastSeq, size: e.storedBytes, epoch: s.epoch}
-	var v *segmentView
-	for _, ext := range exts[i:j] {
-		if v == nil || v.info.No != uint64(ext.seg) {
-			v = s.viewOfSegment(s.segs.find(uint64(ext.seg)))
-		}
-		plan.parts = append(plan.parts, extentToRead{ext, v})
-	}
-	return plan, nil
-}
-
-// isReadPlanStale reports whether a read plan is out of date. That happens when the store is restored, or when v's
-// segment is compacted. If a read fails with a stale plan, the caller must ignore the error and make a new plan.
-func (s *Store) isReadPlanStale(plan *readPlan, v *segmentView) bool {
-	s.mu.RLock()
-	defer s.mu.RUnlock()
-	return s.epoch != plan.epoch || s.segs.findSameGeneration(v.info) == nil
-}
+// expectPacked is the wantPacked argument of a read that expects the run's outputs to be merged into a pack.
+const expectPacked = true
 
 // forEachRawFrame calls yield for each frame stored directly under k, starting at fromSeq. Unlike Frames, it
 // does not look inside the run's pack (merged output).
 func (s *Store) forEachRawFrame(k Key, wantPacked bool, fromSeq uint64, yield func(Frame) bool) error {
-	nextSeq, stopped := fromSeq, false
+	nextSeq := fromSeq
+	stopped := false
 	visit := func(r *record) bool {
 		if r.Seq < nextSeq {
 			return true
@@ -89,9 +43,10 @@ func (s *Store) forEachRawFrame(k Key, wantPacked bool, fromSeq uint64, yield fu
 			return err
 		}
 		replan, err := s.visitFramesUsingPlan(k, plan, visit)
-		if !replan || stopped {
-			return err
+		if replan && !stopped {
+			continue
 		}
+		return err
 	}
 }
 
@@ -132,10 +87,11 @@ func (s *Store) readRawOutputAt(k Key, wantPacked bool, p []byte, off int64) (in
 }
 
 // findExtentsByPos returns the half-open range of extents that contain the bytes [startPos, endPos) of a key's output.
-func findExtentsByPos(exts []extent, startPos, endPos uint64) (int, int) {
-	i := sort.Search(len(exts), func(i int) bool { return exts[i].pos > startPos })
-	j := sort.Search(len(exts), func(i int) bool { return exts[i].pos >= endPos })
-	return max(i-1, 0), max(j, i)
+func findExtentsByPos(exts []extent, startPos, endPos uint64) (start, end int) {
+	afterStart := sort.Search(len(exts), func(i int) bool { return exts[i].pos > startPos })
+	atEnd := sort.Search(len(exts), func(i int) bool { return exts[i].pos >= endPos })
+	// The byte at startPos is in the extent before the first one that starts after it.
+	return max(afterStart-1, 0), max(atEnd, afterStart)
 }
 
 // outputRangeCopier fills dst with a key's output, starting at byte startPos of that output.
@@ -146,7 +102,7 @@ type outputRangeCopier struct {
 	copied   int
 }
 
-func (c *outputRangeCopier) copyRecordData(r *record) bool {
+func (c *outputRangeCopier) copyRecordData(r *record) (more bool) {
 	start := c.pos
 	c.pos += uint64(len(r.Data))
 	if c.pos > c.startPos {
@@ -159,12 +115,53 @@ func (c *outputRangeCopier) copyRecordData(r *record) bool {
 	return c.copied < len(c.dst)
 }
 
-func (s *Store) copyOutputUsingPlan(k Key, plan *readPlan, c *outputRangeCopier) (bool, error) {
+func (s *Store) copyOutputUsingPlan(k Key, plan *readPlan, c *outputRangeCopier) (replan bool, err error) {
 	if len(plan.parts) == 0 || len(c.dst) == 0 {
 		return false, nil
 	}
 	c.pos = plan.parts[0].ext.pos
 	return s.visitFramesUsingPlan(k, plan, c.copyRecordData)
+}
+
+// planRead returns a plan for reading part of k's output. selectRange chooses the part: it receives all of k's extents
+// (frame ranges), and the plan covers extents[i:j].
+func (s *Store) planRead(k Key, wantPacked bool, selectRange func([]extent) (i, j int)) (*readPlan, error) {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	e, err := s.lookupIndexEntry(k, wantPacked)
+	if err != nil {
+		return nil, err
+	}
+	var buf [1]extent
+	exts := s.index.extents(&e, buf[:0])
+	i, j := selectRange(exts)
+	plan := &readPlan{parts: make([]extentToRead, 0, j-i), lastSeq: e.lastSeq, size: e.storedBytes, epoch: s.epoch}
+	var v *segmentView
+	for _, ext := range exts[i:j] {
+		if v == nil || v.info.No != uint64(ext.seg) {
+			v = s.viewOfSegment(s.segs.find(uint64(ext.seg)))
+		}
+		plan.parts = append(plan.parts, extentToRead{ext, v})
+	}
+	return plan, nil
+}
+
+// lookupIndexEntry returns the index entry for k. The caller must hold s.mu.
+//
+// A run's outputs can be packed (merged) in the middle of a read. wantPacked is the state that the caller expects. If
+// the run's actual state differs, the error is errPackChanged.
+func (s *Store) lookupIndexEntry(k Key, wantPacked bool) (indexEntry, error) {
+	if !s.complete {
+		return indexEntry{}, ErrSegmentsMissing
+	}
+	if s.index.isPacked(k.Run) != wantPacked {
+		return indexEntry{}, errPackChanged
+	}
+	e, ok := s.index.find(k)
+	if !ok {
+		return indexEntry{}, ErrNoOutput
+	}
+	return e, nil
 }
 
 // visitFramesUsingPlan calls visit for each frame that the plan covers, in order. It returns replan = true if the plan
@@ -187,96 +184,18 @@ func (s *Store) visitFramesUsingPlan(k Key, plan *readPlan, visit func(*record) 
 	return false, nil
 }
 
+// isReadPlanStale reports whether a read plan is out of date. That happens when the store is restored, or when v's
+// segment is compacted. If a read fails with a stale plan, the caller must ignore the error and make a new plan.
+func (s *Store) isReadPlanStale(plan *readPlan, v *segmentView) bool {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	return s.epoch != plan.epoch || s.segs.findSameGeneration(v.info) == nil
+}
+
 func (s *Store) getBuffer() *[]byte {
 	if b, ok := s.bufPool.Get().(*[]byte); ok {
 		return b
 	}
 	b := make([]byte, 0, readBufferSize)
 	return &b
-}
-
-// maxScanGap limits how many bytes a read wastes on the frames of other keys. Past the limit, the read stops scanning,
-// and uses the segment's frameChain to jump to the frames that it needs.
-const maxScanGap = 32 << 10
-
-// visitExtentFrames calls visit for each frame of k in one extent. It returns false if visit returned false.
-func (s *Store) visitExtentFrames(
-	k Key, part extentToRead, restoreCount uint64, buf *[]byte, visit func(*record) bool,
-) (bool, error) {
-	v := *part.view
-	if int64(part.ext.off) < v.flushed {
-		h, err := s.files.acquire(v.info.fileName(), false)
-		if err != nil {
-			return false, err
-		}
-		defer s.files.release(h)
-		v.file = h
-	}
-	remaining := part.ext.diskBytes()
-	lastOff := int64(part.ext.off)
-	scan := newFrameScanner(&v, lastOff, min(remaining, readBufferSize), *buf)
-	defer func() { *buf = scan.buf[:0] }()
-	for limit := lastOff + maxScanGap; remaining > 0 && scan.off < limit; {
-		r, off, err := scan.next()
-		if errors.Is(err, io.EOF) {
-			err = &CorruptError{Segment: v.info.No, Offset: off, Err: errTruncated}
-		}
-		if err != nil {
-			return false, err
-		}
-		if r.key != k || r.isDeletionMarker() {
-			continue
-		}
-		lastOff = off
-		remaining -= r.size
-		limit += int64(r.size)
-		if !visit(&r) {
-			return false, nil
-		}
-	}
-	if remaining == 0 {
-		return true, nil
-	}
-	// The extent is not flushed yet, but building the chain reads the segment's file from the start.
-	if v.file == nil && v.flushed > 0 {
-		h, err := s.files.acquire(v.info.fileName(), false)
-		if err != nil {
-			return false, err
-		}
-		defer s.files.release(h)
-		v.file = h
-	}
-	chain := s.chains.get(v.info.fileName(), restoreCount)
-	offsets, err := chain.nextOffsetsOfSameKey(&v, lastOff, remaining/frameHeaderLen, !v.isHead)
-	if err != nil {
-		return false, err
-	}
-	return s.visitFramesAtOffsets(k, scan, offsets, remaining, visit)
-}
-
-// visitFramesAtOffsets calls visit for the frames at the given offsets, until their sizes add up to remainingBytes.
-func (s *Store) visitFramesAtOffsets(
-	k Key, scan *frameScanner, offsets []uint32, remainingBytes int, visit func(*record) bool,
-) (bool, error) {
-	for _, off := range offsets {
-		if remainingBytes == 0 {
-			break
-		}
-		scan.seek(int64(off), remainingBytes)
-		r, _, err := scan.next()
-		if err != nil {
-			return false, err
-		}
-		if r.key != k || r.isDeletionMarker() {
-			return false, &CorruptError{Segment: scan.seg, Offset: int64(off), Err: errFormat}
-		}
-		remainingBytes -= r.size
-		if !visit(&r) {
-			return false, nil
-		}
-	}
-	if remainingBytes != 0 {
-		return false, &CorruptError{Segment: scan.seg, Offset: scan.off, Err: errTruncated}
-	}
-	return true, nil
 }

@@ -3,8 +3,6 @@ package outlog
 import (
 	"errors"
 	"io"
-	"slices"
-	"sync"
 )
 
 // The output of a key consists of its frames in the run's pack, followed by its unpacked frames. A read restarts if the
@@ -38,7 +36,8 @@ func (s *Store) Stat(k Key) (st OutputSize, ok bool) {
 		}
 		s.mu.RLock()
 		defer s.mu.RUnlock()
-		e, err := s.lookupIndexEntry(k, p != nil)
+		runIsPacked := p != nil
+		e, err := s.lookupIndexEntry(k, runIsPacked)
 		if err == nil {
 			st.LastSeq = e.lastSeq
 			st.Stored += e.storedBytes
@@ -67,22 +66,26 @@ func (s *Store) Frames(k Key, fromSeq uint64, yield func(Frame) bool) error {
 	return s.withPackDirectory(k, func(p *packDirectory) error {
 		output, inPack := p.findTarget(k.Target)
 		if !inPack {
-			return s.forEachRawFrame(k, p != nil, fromSeq, visit)
+			runIsPacked := p != nil
+			return s.forEachRawFrame(k, runIsPacked, fromSeq, visit)
 		}
 		text := make([]byte, p.textLen(output))
 		if err := s.readPackBytes(k.Run, p.data, text, int(p.textOffsets[output.textID])); err != nil {
 			return err
 		}
 		p.forEachFrame(output, func(f Frame, from, to int) bool {
+			if f.Seq < fromSeq {
+				return true
+			}
 			if f.Kind == Data {
 				f.Data = text[from:to]
 			}
-			return f.Seq < fromSeq || visit(f)
+			return visit(f)
 		})
 		if !more {
 			return nil
 		}
-		return ignoreErr(ErrNoOutput, s.forEachRawFrame(k, true, fromSeq, visit))
+		return ignoreErr(ErrNoOutput, s.forEachRawFrame(k, expectPacked, fromSeq, visit))
 	})
 }
 
@@ -93,7 +96,8 @@ func (s *Store) Frames(k Key, fromSeq uint64, yield func(Frame) bool) error {
 //
 // It returns the same errors as Frames.
 func (s *Store) RawFramesOfPackedRun(k Key, yield func(Frame) bool) error {
-	return ignoreErr(errPackChanged, s.forEachRawFrame(k, true, 0, yield))
+	const fromSeq = 0
+	return ignoreErr(errPackChanged, s.forEachRawFrame(k, expectPacked, fromSeq, yield))
 }
 
 // ReadAt reads from the concatenated Data frames of k, like io.ReaderAt. It returns io.EOF if it reaches the current
@@ -102,39 +106,39 @@ func (s *Store) ReadAt(k Key, b []byte, off int64) (n int, err error) {
 	if off < 0 {
 		return 0, errors.New("read output: negative offset")
 	}
-	err = s.withPackDirectory(k, func(p *packDirectory) (err error) {
-		output, inPack := p.findTarget(k.Target)
-		n = 0
-		if !inPack {
-			n, err = s.readRawOutputAt(k, p != nil, b, off)
-			return err
-		}
-		size := int64(p.textLen(output))
-		packedPart := b[:min(int64(len(b)), max(size-off, 0))]
-		packOff := int(int64(p.textOffsets[output.textID]) + min(off, size))
-		if err := s.readPackBytes(k.Run, p.data, packedPart, packOff); err != nil {
-			return err
-		}
-		n = len(packedPart)
-		if n == len(b) {
-			return nil
-		}
-		unpackedBytes, err := s.readRawOutputAt(k, true, b[n:], max(off-size, 0))
-		n += unpackedBytes
-		if errors.Is(err, ErrNoOutput) {
-			return io.EOF
-		}
-		return err
+	err = s.withPackDirectory(k, func(p *packDirectory) (readErr error) {
+		n, readErr = s.readOutputAt(k, p, b, off)
+		return readErr
 	})
 	return n, err
 }
 
-// ignoreErr returns nil if err matches expected, and err otherwise.
-func ignoreErr(expected, err error) error {
-	if errors.Is(err, expected) {
-		return nil
+// readOutputAt makes one attempt at ReadAt. p is the table of contents of the run's pack, or nil if there is no pack.
+func (s *Store) readOutputAt(k Key, p *packDirectory, b []byte, off int64) (int, error) {
+	output, inPack := p.findTarget(k.Target)
+	if !inPack {
+		runIsPacked := p != nil
+		return s.readRawOutputAt(k, runIsPacked, b, off)
 	}
-	return err
+
+	// Read the part of the range that is in the pack. That part may be empty.
+	textLen := int64(p.textLen(output))
+	offInText := min(off, textLen)
+	packedBytes := int(min(int64(len(b)), textLen-offInText))
+	offInPack := int(int64(p.textOffsets[output.textID]) + offInText)
+	if err := s.readPackBytes(k.Run, p.data, b[:packedBytes], offInPack); err != nil {
+		return 0, err
+	}
+	if packedBytes == len(b) {
+		return packedBytes, nil
+	}
+
+	// Read the rest from the frames that arrived after the pack was written.
+	unpackedBytes, err := s.readRawOutputAt(k, expectPacked, b[packedBytes:], off-offInText)
+	if errors.Is(err, ErrNoOutput) {
+		err = io.EOF
+	}
+	return packedBytes + unpackedBytes, err
 }
 
 // withPackDirectory finds the pack (merged output) of k.Run, and calls fn with the pack's table of contents. It passes
@@ -155,10 +159,10 @@ func (s *Store) withPackDirectory(k Key, fn func(*packDirectory) error) error {
 // nil if the run has no pack. It is empty if the pack is incomplete or invalid.
 func (s *Store) loadPackDirectory(k Key) (*packDirectory, error) {
 	s.mu.RLock()
-	e, err := s.lookupIndexEntry(PackKey(k.Run), true)
+	e, err := s.lookupIndexEntry(PackKey(k.Run), expectPacked)
 	var id packCacheKey
 	if err == nil {
-		id = packCacheKey{k.Run, s.epoch, e.storedBytes, s.index.firstExtent(&e)}
+		id = packCacheKey{run: k.Run, epoch: s.epoch, size: e.storedBytes, firstExtent: s.index.firstExtent(&e)}
 	}
 	s.mu.RUnlock()
 	if err != nil {
@@ -188,58 +192,13 @@ func (s *Store) loadPackDirectory(k Key) (*packDirectory, error) {
 // readPackBytes fills dst from offset off of a run's pack (merged outputs). knownPrefix is optional, and holds the
 // pack's first bytes if the caller already has them.
 func (s *Store) readPackBytes(run uint64, knownPrefix, dst []byte, off int) error {
-	if len(dst) == 0 || off+len(dst) <= len(knownPrefix) {
-		copy(dst, knownPrefix[min(off, len(knownPrefix)):])
+	if len(dst) == 0 {
 		return nil
 	}
-	_, err := s.readRawOutputAt(PackKey(run), true, dst, int64(off))
+	if off+len(dst) <= len(knownPrefix) {
+		copy(dst, knownPrefix[off:])
+		return nil
+	}
+	_, err := s.readRawOutputAt(PackKey(run), expectPacked, dst, int64(off))
 	return err
-}
-
-// packCacheKey identifies one version of a run's pack (merged outputs).
-type packCacheKey struct {
-	run, epoch, size uint64
-	firstExtent      extent
-}
-
-// packDirectoryCache caches the most recently loaded directories (tables of contents) of packs, which hold a run's
-// merged outputs. It helps because the targets of a run are usually read one after another.
-type packDirectoryCache struct {
-	mu      sync.Mutex            // guards entries
-	entries []cachedPackDirectory // newest last
-}
-
-type cachedPackDirectory struct {
-	id packCacheKey
-	*packDirectory
-}
-
-const (
-	maxCachedPacks     = 16
-	maxCachedPackBytes = 2 << 20 // total size, not counting the newest pack
-)
-
-func (c *packDirectoryCache) get(id packCacheKey) *packDirectory {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if i := slices.IndexFunc(c.entries, func(cached cachedPackDirectory) bool { return cached.id == id }); i >= 0 {
-		return c.entries[i].packDirectory
-	}
-	return nil
-}
-
-func (c *packDirectoryCache) put(id packCacheKey, p *packDirectory) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	keepFrom := len(c.entries)
-	budget := maxCachedPackBytes
-	for keepFrom > 0 && len(c.entries)-keepFrom < maxCachedPacks-1 {
-		size := len(c.entries[keepFrom-1].data)
-		if size > budget {
-			break
-		}
-		budget -= size
-		keepFrom--
-	}
-	c.entries = append(slices.Delete(c.entries, 0, keepFrom), cachedPackDirectory{id, p})
 }

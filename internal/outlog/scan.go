@@ -8,6 +8,9 @@ import (
 // readBufferSize is the number of bytes that a frameScanner normally reads at once.
 const readBufferSize = 64 << 10
 
+// bulkBufferSize is the buffer size in bytes for operations that read or write a whole segment.
+const bulkBufferSize = 4 * readBufferSize
+
 // frameScanner reads and verifies the frames of a segment in order. It reuses its buffer, so a frame is valid only
 // until the next call.
 type frameScanner struct {
@@ -54,7 +57,8 @@ func (s *frameScanner) next() (record, int64, error) {
 func (s *frameScanner) seek(off int64, readSize int) {
 	s.off = off
 	s.readSize = min(readSize, readBufferSize)
-	s.buf, s.bufStart = s.buf[:0], 0
+	s.buf = s.buf[:0]
+	s.bufStart = 0
 }
 
 // rawBytes returns the on-disk bytes of r, which must be the most recently scanned frame.
@@ -67,25 +71,33 @@ func (s *frameScanner) wrapCorrupt(off int64, err error) error {
 	return err
 }
 
-// fill ensures that the buffer holds the n bytes at s.off.
+// fill reads from the segment until the buffer holds at least n bytes, starting at the next frame.
 func (s *frameScanner) fill(n int) error {
 	buffered := len(s.buf) - s.bufStart
 	if buffered >= n {
 		return nil
 	}
-	if s.end-s.off < int64(n) {
+	leftInSegment := s.end - s.off
+	if leftInSegment < int64(n) {
 		return errTruncated
 	}
-	want := int(min(int64(max(n, s.readSize)), s.end-s.off))
-	s.readSize = readBufferSize
-	if cap(s.buf) < want {
-		grown := make([]byte, buffered, max(want, readBufferSize))
-		copy(grown, s.buf[s.bufStart:])
-		s.buf = grown
-	} else {
-		copy(s.buf[:buffered], s.buf[s.bufStart:])
+
+	// Read ahead, but not past the end of the segment.
+	want := max(n, s.readSize)
+	if int64(want) > leftInSegment {
+		want = int(leftInSegment)
 	}
-	s.bufStart, s.buf = 0, s.buf[:want]
+	s.readSize = readBufferSize
+
+	// Move the unread bytes to the front of a buffer that is large enough.
+	unread := s.buf[s.bufStart:]
+	if cap(s.buf) < want {
+		s.buf = make([]byte, max(want, readBufferSize))
+	}
+	s.buf = s.buf[:want]
+	copy(s.buf, unread)
+	s.bufStart = 0
+
 	got, err := s.r.ReadAt(s.buf[buffered:], s.off+int64(buffered))
 	if got == want-buffered {
 		return nil

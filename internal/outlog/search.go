@@ -1,7 +1,6 @@
 package outlog
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"io"
@@ -10,10 +9,6 @@ import (
 )
 
 const (
-	// maxLineLen is the maximum length of a line that is assembled from several frames. A longer line is searched in
-	// parts, which overlap by lineOverlap bytes.
-	maxLineLen  = 64 << 10
-	lineOverlap = 1 << 10
 	// maxPinnedFiles is how many segment files a search opens in advance, so that a compaction or a snapshot cannot
 	// delete them before they are read.
 	maxPinnedFiles = 512
@@ -64,25 +59,7 @@ type SearchStats struct {
 // It returns ErrSegmentsMissing while segments are missing, ErrStale if the store is restored during the search, and
 // ctx.Err() if ctx is done.
 func (s *Store) Search(ctx context.Context, q *SearchQuery) (SearchStats, error) {
-	sr := &searcher{
-		store:             s,
-		query:             q,
-		lineByKey:         make(map[Key]int32),
-		continuations:     make(map[Key]MatchedLine),
-		nextContinuations: make(map[Key]MatchedLine),
-		packedSince:       make(map[Key]extent),
-	}
-	s.mu.Lock()
-	sr.epoch = s.epoch
-	s.searches = append(s.searches, sr)
-	if s.complete {
-		for i := len(s.segs) - 1; i >= 0; i-- {
-			if seg := s.segs[i]; seg.dataBytes > 0 && (q.Segment == nil || q.Segment(seg.minRun, seg.maxRun)) {
-				sr.views = append(sr.views, s.viewOfSegment(seg))
-			}
-		}
-	}
-	s.mu.Unlock()
+	sr := s.startSearch(q)
 	defer sr.close()
 	for i, v := range sr.views {
 		sr.keepSegmentFilesOpen(i + maxPinnedFiles)
@@ -111,35 +88,6 @@ func (s *Store) Search(ctx context.Context, q *SearchQuery) (SearchStats, error)
 	return sr.stats, nil
 }
 
-// isFrameLive reports whether a frame of k still exists, given the frame's segment and offset. With off = 0, it reports
-// whether k has any frames in earlier segments.
-func (sr *searcher) isFrameLive(k Key, seg uint64, off int64) bool {
-	s := sr.store
-	s.mu.RLock()
-	defer s.mu.RUnlock()
-	if !s.complete {
-		return false
-	}
-	packed := k.Target != packTarget && s.index.isPacked(k.Run)
-	if packed && sr.inPack {
-		return true
-	}
-	first, packedLater := sr.packedSince[k]
-	if !packed || !packedLater {
-		e, ok := s.index.find(k)
-		if !ok {
-			return false
-		}
-		// The key's output starts in the run's pack.
-		if packed {
-			e, _ = s.index.find(PackKey(k.Run))
-		}
-		first = s.index.firstExtent(&e)
-	}
-	// A deletion always removes a key's oldest frames, so all frames from the first remaining one onward are live.
-	return uint64(first.seg) < seg || (uint64(first.seg) == seg && int64(first.off) <= off)
-}
-
 // searcher holds the state of one call to Search.
 type searcher struct {
 	store       *Store
@@ -166,52 +114,34 @@ type searcher struct {
 	continuations, nextContinuations map[Key]MatchedLine
 }
 
-// partialLine is a line of output that may continue in a later frame. While a search reads a segment, it keeps one
-// partialLine for each key.
-type partialLine struct {
-	MatchedLine
-	isContinuation bool // the line may start in an earlier segment
-	reported       bool // the line exceeds maxLineLen, and an earlier part already matched
-}
-
-func (sr *searcher) checkStoreStillSearchable() error {
-	sr.store.mu.RLock()
-	defer sr.store.mu.RUnlock()
-	switch {
-	case sr.store.epoch != sr.epoch:
-		return ErrStale
-	case !sr.store.complete:
-		return ErrSegmentsMissing
+// startSearch registers a new search with the store, and selects the segments that it will read, newest first. The
+// caller must close the searcher.
+func (s *Store) startSearch(q *SearchQuery) *searcher {
+	sr := &searcher{
+		store:             s,
+		query:             q,
+		lineByKey:         make(map[Key]int32),
+		continuations:     make(map[Key]MatchedLine),
+		nextContinuations: make(map[Key]MatchedLine),
+		packedSince:       make(map[Key]extent),
 	}
-	return nil
-}
 
-// keepSegmentFilesOpen opens segment files ahead of the search, so that they stay readable even if they are deleted. It
-// covers the first count segments in search order, and opens each file only once.
-func (sr *searcher) keepSegmentFilesOpen(count int) {
-	for ; sr.pinnedViews < min(count, len(sr.views)); sr.pinnedViews++ {
-		v := sr.views[sr.pinnedViews]
-		// If the file cannot be opened, searchSegment fails for this view.
-		if h, err := sr.store.files.acquire(v.info.fileName(), false); err == nil {
-			v.file = h
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	sr.epoch = s.epoch
+	s.searches = append(s.searches, sr)
+	if !s.complete {
+		return sr // checkStoreStillSearchable reports the error
+	}
+	for _, seg := range slices.Backward(s.segs) {
+		if seg.dataBytes <= 0 {
+			continue
+		}
+		if q.Segment == nil || q.Segment(seg.minRun, seg.maxRun) {
+			sr.views = append(sr.views, s.viewOfSegment(seg))
 		}
 	}
-}
-
-func (sr *searcher) close() {
-	for _, v := range sr.views {
-		sr.releaseFile(v)
-	}
-	sr.store.mu.Lock()
-	defer sr.store.mu.Unlock()
-	sr.store.searches = slices.DeleteFunc(sr.store.searches, func(other *searcher) bool { return other == sr })
-}
-
-func (sr *searcher) releaseFile(v *segmentView) {
-	if h, open := v.file.(*fileHandle); open {
-		sr.store.files.release(h)
-		v.file = nil
-	}
+	return sr
 }
 
 func (sr *searcher) searchSegment(ctx context.Context, v *segmentView) error {
@@ -228,12 +158,14 @@ func (sr *searcher) searchSegment(ctx context.Context, v *segmentView) error {
 	scan := newFrameScanner(v, magicLen, readBufferSize, *buf)
 	defer func() { *buf = scan.buf[:0] }()
 	var scanErr error
-	for nextYield := int64(0); ; {
+	var nextYield int64
+	for {
 		r, off, err := scan.next()
+		if errors.Is(err, io.EOF) {
+			break
+		}
 		if err != nil {
-			if !errors.Is(err, io.EOF) {
-				scanErr = err
-			}
+			scanErr = err
 			break
 		}
 		if off >= nextYield {
@@ -260,167 +192,85 @@ func (sr *searcher) searchSegment(ctx context.Context, v *segmentView) error {
 	return scanErr
 }
 
-// searchFrame searches the text of a frame. The frame's last line may continue in a later frame.
-func (sr *searcher) searchFrame(r *record, off int64) {
-	text := r.Data
-	if r.Kind == Skip {
-		text = []byte{'\n'} // do not join the text around a gap into one line
+func (sr *searcher) checkStoreStillSearchable() error {
+	sr.store.mu.RLock()
+	defer sr.store.mu.RUnlock()
+	switch {
+	case sr.store.epoch != sr.epoch:
+		return ErrStale
+	case !sr.store.complete:
+		return ErrSegmentsMissing
 	}
-	last := sr.lineContinuedByFrame(r, off)
-	if last != nil && (last.isContinuation || len(last.Text) > 0) {
-		end := bytes.IndexByte(text, '\n')
-		if end < 0 {
-			sr.extendLine(last, text)
-			return
-		}
-		sr.extendLine(last, text[:end])
-		sr.finishLine(last)
-		text, off = text[end+1:], off+int64(end)+1
-	}
-	end := bytes.LastIndexByte(text, '\n') + 1
-	if end > 0 && sr.query.Lines.May(text[:end]) {
-		sr.searchLines(MatchedLine{Key: r.key, AtMillis: r.AtMillis, Segment: sr.seg, Position: off, Text: text[:end]})
-	}
-	if end == len(text) {
-		return
-	}
-	if last == nil {
-		last = sr.addPartialLine(r.key)
-	}
-	last.AtMillis = r.AtMillis
-	last.Position = off + int64(end)
-	sr.extendLine(last, text[end:])
+	return nil
 }
 
-// lineContinuedByFrame returns the unfinished line that frame r continues, or nil if there is none.
-func (sr *searcher) lineContinuedByFrame(r *record, off int64) *partialLine {
-	if i, known := sr.lineByKey[r.key]; known {
-		last := &sr.lastLines[i]
-		// The key was dropped and is being reused.
-		if r.Seq == 1 {
-			last.Text = last.Text[:0]
-			last.isContinuation = false
-			last.reported = false
-		}
-		return last
-	}
-	if r.Seq == 1 {
-		return nil
-	}
-	last := sr.addPartialLine(r.key)
-	last.AtMillis = r.AtMillis
-	last.Position = off
-	last.isContinuation = sr.isFrameLive(r.key, sr.seg, 0)
-	return last
-}
-
-// addPartialLine adds an empty partialLine for k. It reuses memory left over from a previously searched segment.
-func (sr *searcher) addPartialLine(k Key) *partialLine {
-	n := len(sr.lastLines)
-	sr.lineByKey[k] = int32(n)
-	if n == cap(sr.lastLines) {
-		sr.lastLines = append(sr.lastLines, partialLine{})
-	}
-	sr.lastLines = sr.lastLines[:n+1]
-	last := &sr.lastLines[n]
-	text := last.Text[:0]
-	if cap(text) > lineOverlap {
-		text = nil
-	}
-	*last = partialLine{MatchedLine: MatchedLine{Key: k, Segment: sr.seg, Text: text}}
-	return last
-}
-
-// extendLine appends text to a line. A line that exceeds maxLineLen is searched in overlapping parts.
-func (sr *searcher) extendLine(last *partialLine, text []byte) {
-	for len(last.Text)+len(text) > maxLineLen {
-		n := maxLineLen - len(last.Text)
-		last.Text = append(last.Text, text[:n]...)
-		text = text[n:]
-		reported := sr.finishLine(last)
-		last.Text = append(last.Text, last.Text[:maxLineLen][maxLineLen-lineOverlap:]...)
-		last.reported = reported
-	}
-	last.Text = append(last.Text, text...)
-}
-
-// finishLine searches a line that has ended, clears the line's buffer, and reports whether the line matched.
-//
-// The start of the line may be in an earlier segment, which the search has yet to read. In that case, finishLine only
-// saves the text for later.
-func (sr *searcher) finishLine(last *partialLine) bool {
-	reported := last.reported
-	if last.isContinuation {
-		sr.saveLineContinuation(last.MatchedLine)
-	} else if !reported {
-		reported = sr.searchLine(&last.MatchedLine)
-	}
-	last.Text = last.Text[:0]
-	last.isContinuation = false
-	last.reported = false
-	return reported
-}
-
-// saveLineContinuation saves a copy of the second part of a line that spans segments. The search runs from the newest
-// segment to the oldest, so it finds the first part later.
-func (sr *searcher) saveLineContinuation(line MatchedLine) {
-	line.Text = bytes.Clone(line.Text)
-	sr.nextContinuations[line.Key] = line
-}
-
-// searchLastLinesOfSegment searches each key's last line in the current segment. A line may continue in a newer
-// segment. The search has already saved that continuation, and joins the two parts here.
-func (sr *searcher) searchLastLinesOfSegment() {
-	for k, continuation := range sr.continuations {
-		i, inSegment := sr.lineByKey[k]
-		if inSegment && len(sr.lastLines[i].Text) > 0 {
-			// Dropped output must not become the beginning of a later line.
-			inSegment = sr.isFrameLive(k, sr.seg, sr.lastLines[i].Position)
-		}
-		switch {
-		case !inSegment && sr.isFrameLive(k, sr.seg, 0):
-			sr.nextContinuations[k] = continuation
-		case !inSegment || len(sr.lastLines[i].Text)+len(continuation.Text) > maxLineLen:
-			sr.searchLine(&continuation)
-		case len(sr.lastLines[i].Text) == 0 && !sr.lastLines[i].isContinuation:
-			sr.searchLine(&continuation)
-		default:
-			last := &sr.lastLines[i]
-			last.Text = append(last.Text, continuation.Text...)
+// keepSegmentFilesOpen opens segment files ahead of the search, so that they stay readable even if they are deleted. It
+// covers the first count segments in search order, and opens each file only once.
+func (sr *searcher) keepSegmentFilesOpen(count int) {
+	for ; sr.pinnedViews < min(count, len(sr.views)); sr.pinnedViews++ {
+		v := sr.views[sr.pinnedViews]
+		// If the file cannot be opened, searchSegment fails for this view.
+		if h, err := sr.store.files.acquire(v.info.fileName(), openExisting); err == nil {
+			v.file = h
 		}
 	}
-	for i := range sr.lastLines {
-		if last := &sr.lastLines[i]; len(last.Text) > 0 {
-			sr.finishLine(last)
-		}
-	}
-	sr.continuations, sr.nextContinuations = sr.nextContinuations, sr.continuations
-	clear(sr.nextContinuations)
 }
 
-// searchLines searches each of the complete lines in line.Text.
-func (sr *searcher) searchLines(line MatchedLine) {
-	for rest := line.Text; len(rest) > 0; {
-		end := bytes.IndexByte(rest, '\n')
-		line.Text = rest[:end]
-		if sr.query.Lines.Match(line.Text) {
-			sr.reportMatchUnlessDeleted(&line)
-		}
-		rest = rest[end+1:]
-		line.Position += int64(end) + 1
+func (sr *searcher) releaseFile(v *segmentView) {
+	if h, open := v.file.(*fileHandle); open {
+		sr.store.files.release(h)
+		v.file = nil
 	}
 }
 
-// searchLine calls SearchQuery.Found with the line if it matches and has not been deleted. It reports whether it made
-// that call.
-func (sr *searcher) searchLine(line *MatchedLine) bool {
-	return sr.query.Lines.May(line.Text) && sr.query.Lines.Match(line.Text) && sr.reportMatchUnlessDeleted(line)
+func (sr *searcher) close() {
+	for _, v := range sr.views {
+		sr.releaseFile(v)
+	}
+	sr.store.mu.Lock()
+	defer sr.store.mu.Unlock()
+	sr.store.searches = slices.DeleteFunc(sr.store.searches, func(other *searcher) bool { return other == sr })
 }
 
-func (sr *searcher) reportMatchUnlessDeleted(line *MatchedLine) bool {
-	live := sr.isFrameLive(line.Key, line.Segment, line.Position)
-	if live {
-		sr.query.Found(*line)
+// isFrameLive reports whether the frame of k at offset off of segment seg is live, which means not deleted.
+func (sr *searcher) isFrameLive(k Key, seg uint64, off int64) bool {
+	s := sr.store
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	if !s.complete {
+		return false
 	}
-	return live
+	packed := k.Target != packTarget && s.index.isPacked(k.Run)
+	if packed && sr.inPack {
+		return true
+	}
+
+	// A deletion always removes a key's oldest frames, so all frames from the first remaining one onward are live.
+	first, ok := sr.firstLiveExtent(k, packed)
+	return ok && !first.startsAfter(seg, off)
+}
+
+// firstLiveExtent returns the extent (frame range) at which k's output starts, as this search sees it. packed means
+// that the outputs of k's run have been merged into a pack. The caller must hold Store.mu.
+func (sr *searcher) firstLiveExtent(k Key, packed bool) (first extent, ok bool) {
+	first, packedDuringSearch := sr.packedSince[k]
+	if packed && packedDuringSearch {
+		return first, true
+	}
+
+	idx := sr.store.index
+	e, ok := idx.find(k)
+	if !ok {
+		return extent{}, false
+	}
+	if packed {
+		e, _ = idx.find(PackKey(k.Run)) // the key's output starts in the run's pack
+	}
+	return idx.firstExtent(&e), true
+}
+
+// hasOutputInOlderSegments reports whether k has undeleted output in segments older than the one being searched.
+func (sr *searcher) hasOutputInOlderSegments(k Key) bool {
+	const startOfSegment = 0
+	return sr.isFrameLive(k, sr.seg, startOfSegment)
 }

@@ -5,17 +5,6 @@ import (
 	"slices"
 )
 
-// saveFirstFramePositions remembers where each target's output starts, just before a run's outputs are merged
-// into a pack. The merge removes the original frames from the index. Without the saved positions, a running search
-// would mistake those frames for deleted output. The caller must hold Store.mu.
-func (sr *searcher) saveFirstFramePositions(run uint64) {
-	idx := sr.store.index
-	for _, target := range idx.unpackedTargets(run) {
-		e, _ := idx.find(Key{run, target})
-		sr.packedSince[e.key()] = idx.firstExtent(&e)
-	}
-}
-
 // bufferPackAndSearchIfComplete buffers one frame of a pack (a run's merged outputs). After the last frame, it searches
 // the whole pack.
 func (sr *searcher) bufferPackAndSearchIfComplete(r *record, off int64) error {
@@ -27,7 +16,8 @@ func (sr *searcher) bufferPackAndSearchIfComplete(r *record, off int64) error {
 		sr.packBuf = append(sr.packBuf, r.Data...)
 		return nil
 	}
-	b, size := r.Data, sr.packSize(r.key, off)
+	size := sr.packSize(r.key, off)
+	b := r.Data
 	if len(b) < size {
 		sr.packBuf = append(sr.packBuf, b...)
 		b = sr.packBuf
@@ -55,7 +45,7 @@ func (sr *searcher) packSize(k Key, off int64) int {
 	}
 	sr.store.mu.RLock()
 	defer sr.store.mu.RUnlock()
-	e, _ := sr.store.lookupIndexEntry(k, true)
+	e, _ := sr.store.lookupIndexEntry(k, expectPacked)
 	return int(e.storedBytes)
 }
 
@@ -67,7 +57,10 @@ func (sr *searcher) searchPack(run uint64, b []byte, off int64) error {
 	if err := errors.Join(err, targetsErr); err != nil {
 		return err
 	}
-	if !hasSkips && len(unpacked) == 0 && !sr.query.Lines.May(b[textsStart:]) {
+
+	// Normally the texts contain every line of the run's output. One quick check can then rule out the whole pack.
+	textsHaveAllLines := !hasSkips && len(unpacked) == 0
+	if textsHaveAllLines && !sr.query.Lines.May(b[textsStart:]) {
 		return nil
 	}
 	p, err := parsePackDirectory(b, uint64(len(b)))
@@ -82,8 +75,8 @@ func (sr *searcher) searchPack(run uint64, b []byte, off int64) error {
 	defer func() { sr.inPack = false }()
 	for _, output := range p.outputs {
 		_, hasUnpacked := slices.BinarySearch(unpacked, output.target)
-		// A target's lines differ from the shared text if it has frames outside the pack, or omitted output. The quick
-		// check can't rule it out then.
+		// The quick check of the text is not enough if the target has frames outside the pack, or omitted output. Both
+		// change where its lines start and end.
 		if mayMatch[output.textID] || hasUnpacked || (hasSkips && p.hasOmittedOutput(output)) {
 			sr.searchPackedOutput(Key{run, output.target}, p, output, off, hasUnpacked)
 		}
@@ -116,11 +109,13 @@ func (sr *searcher) searchPackedOutput(
 	sr.lastLines = sr.lastLines[:len(sr.lastLines)-1]
 }
 
-// hasOmittedOutput reports whether a target's output has any Skip frames, which stand for omitted bytes.
-func (p *packDirectory) hasOmittedOutput(output packDirectoryEntry) (found bool) {
-	p.forEachFrame(output, func(f Frame, _, _ int) bool {
-		found = f.Kind == Skip
-		return !found
-	})
-	return found
+// saveFirstFramePositions remembers where each target's output starts, just before a run's outputs are merged
+// into a pack. The merge removes the original frames from the index. Without the saved positions, a running search
+// would mistake those frames for deleted output. The caller must hold Store.mu.
+func (sr *searcher) saveFirstFramePositions(run uint64) {
+	idx := sr.store.index
+	for _, target := range idx.unpackedTargets(run) {
+		e, _ := idx.find(Key{run, target})
+		sr.packedSince[e.key()] = idx.firstExtent(&e)
+	}
 }

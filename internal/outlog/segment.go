@@ -15,6 +15,10 @@ type segment struct {
 	compactErr error // error that prevented compaction from reading the segment
 }
 
+func newSegment(info SegmentInfo) *segment {
+	return &segment{SegmentInfo: info, segmentStats: newSegmentStats()}
+}
+
 func (seg *segment) isMissing() bool { return seg.SegmentInfo.isMissing() }
 
 // segmentView is the contents of a segment at one point in time. It can be read without a lock.
@@ -34,9 +38,10 @@ func (v *segmentView) ReadAt(p []byte, off int64) (int, error) {
 	}
 	n := 0
 	if off < v.flushed {
-		fromFile, err := v.file.ReadAt(p[:min(int64(len(p)), v.flushed-off)], off)
-		n += fromFile
-		if off+int64(fromFile) < v.flushed && fromFile < len(p) {
+		filePart := p[:min(int64(len(p)), v.flushed-off)]
+		var err error
+		n, err = v.file.ReadAt(filePart, off)
+		if n < len(filePart) {
 			if err == nil {
 				err = io.ErrUnexpectedEOF
 			}
@@ -44,7 +49,8 @@ func (v *segmentView) ReadAt(p []byte, off int64) (int, error) {
 		}
 	}
 	if n < len(p) {
-		n += copy(p[n:], v.tail[off+int64(n)-v.flushed:])
+		tailOff := off + int64(n) - v.flushed
+		n += copy(p[n:], v.tail[tailOff:])
 	}
 	if n < want {
 		return n, io.EOF
@@ -56,6 +62,9 @@ func (v *segmentView) ReadAt(p []byte, off int64) (int, error) {
 type segmentList []*segment
 
 func (l segmentList) newest() *segment { return l[len(l)-1] }
+
+// sealed returns all segments except the newest, which still grows.
+func (l segmentList) sealed() segmentList { return l[:len(l)-1] }
 
 // find returns the segment whose No field equals segNo, or nil.
 func (l segmentList) find(segNo uint64) *segment {
@@ -77,12 +86,30 @@ func (l segmentList) anyMissing() bool { return slices.ContainsFunc(l, (*segment
 
 // findSealedSegments returns the half-open range of list positions that holds the segments numbered firstNo to lastNo.
 // It never includes the newest segment, which is still being written.
-func (l segmentList) findSealedSegments(firstNo, lastNo uint64) (int, int) {
-	sealed := l[:len(l)-1]
-	i := sort.Search(len(sealed), func(i int) bool { return sealed[i].No >= firstNo })
-	j := i
-	for j < len(sealed) && sealed[j].Last <= lastNo {
-		j++
+func (l segmentList) findSealedSegments(firstNo, lastNo uint64) (start, end int) {
+	sealed := l.sealed()
+	start = sort.Search(len(sealed), func(i int) bool { return sealed[i].No >= firstNo })
+	end = start
+	for end < len(sealed) && sealed[end].Last <= lastNo {
+		end++
 	}
-	return i, j
+	return start, end
+}
+
+func (l segmentList) totalBytes() int64 {
+	var n int64
+	for _, seg := range l {
+		n += seg.Bytes
+	}
+	return n
+}
+
+// viewOfSegment returns a point-in-time view of seg, without opening its file.
+func (s *Store) viewOfSegment(seg *segment) *segmentView {
+	v := &segmentView{info: seg.SegmentInfo, flushed: seg.flushed}
+	if seg == s.segs.newest() {
+		v.isHead = true
+		v.tail = s.tail
+	}
+	return v
 }

@@ -52,37 +52,26 @@ func (s *Store) syncNthSegment(m *Manifest, n int) error {
 	if stale {
 		return fmt.Errorf("sync segment %d: %w", m.Segments[n].No, ErrStale)
 	}
-	return s.syncSegment(m.Segments[n], n < len(m.Segments)-1)
-}
-
-func (s *Store) syncDir() error {
-	s.mu.Lock()
-	needsSync := s.dirDirty
-	s.dirDirty = false
-	s.mu.Unlock()
-	if !needsSync {
-		return nil
-	}
-	if err := s.fs.SyncDir(s.dir); err != nil {
-		return s.markFailed(fmt.Errorf("sync output directory: %w", err))
-	}
-	return nil
+	sealed := n < len(m.Segments)-1
+	return s.syncSegment(m.Segments[n], sealed)
 }
 
 func (s *Store) syncSegment(info SegmentInfo, sealed bool) error {
 	s.mu.RLock()
 	seg := s.findCurrentOrRetiredSegment(info)
 	var v *segmentView
+	var alreadySynced bool
 	if seg != nil {
 		v = s.viewOfSegment(seg)
+		alreadySynced = seg.synced
 	}
-	noLocalBytes := info.Unknown || info.isEmpty() || (sealed && info.Hole == info.Bytes)
-	done := seg != nil && (seg.synced || noLocalBytes)
 	s.mu.RUnlock()
 	if seg == nil || v.info.Bytes < info.Bytes {
 		return fmt.Errorf("sync segment %d: %w", info.No, ErrStale)
 	}
-	if done {
+
+	entirelyMissing := info.Unknown || (sealed && info.Hole == info.Bytes)
+	if alreadySynced || entirelyMissing || info.isEmpty() {
 		return nil
 	}
 	if err := s.syncSegmentFile(v, info); err != nil {
@@ -113,19 +102,10 @@ func (s *Store) findCurrentOrRetiredSegment(info SegmentInfo) *segment {
 	return nil
 }
 
-// viewOfSegment returns a point-in-time view of seg, without opening its file.
-func (s *Store) viewOfSegment(seg *segment) *segmentView {
-	v := &segmentView{info: seg.SegmentInfo, flushed: seg.flushed}
-	if seg == s.segs.newest() {
-		v.isHead, v.tail = true, s.tail
-	}
-	return v
-}
-
 // syncSegmentFile makes the first info.Bytes bytes of a segment durable. If some of them are still buffered in memory,
 // it writes them to the file first. They stay in the buffer, so the next flush writes the same bytes again.
 func (s *Store) syncSegmentFile(v *segmentView, info SegmentInfo) error {
-	h, err := s.files.acquire(info.fileName(), false)
+	h, err := s.files.acquire(info.fileName(), openExisting)
 	if err != nil {
 		return s.markFailed(fmt.Errorf("open segment %d: %w", info.No, err))
 	}
@@ -152,7 +132,21 @@ func (s *Store) ensureIndexFile(info SegmentInfo) error {
 	if err != nil {
 		return s.markFailed(fmt.Errorf("check segment %d: %w", info.No, err))
 	}
-	return s.writeIndexFile(info, summary, true)
+	return s.writeIndexFile(info, summary, withSync)
+}
+
+func (s *Store) syncDir() error {
+	s.mu.Lock()
+	needsSync := s.dirDirty
+	s.dirDirty = false
+	s.mu.Unlock()
+	if !needsSync {
+		return nil
+	}
+	if err := s.fs.SyncDir(s.dir); err != nil {
+		return s.markFailed(fmt.Errorf("sync output directory: %w", err))
+	}
+	return nil
 }
 
 // DeleteObsoleteSegments deletes segment files that are no longer needed. m must be the manifest in the newest durable
@@ -184,7 +178,9 @@ func (s *Store) DeleteObsoleteSegments(m Manifest) error {
 func (m Manifest) makesSegmentObsolete(info SegmentInfo) bool {
 	i := sort.Search(len(m.Segments), func(i int) bool { return m.Segments[i].Last >= info.No })
 	if i == len(m.Segments) {
-		return false
+		return false // the segment is newer than m, and a snapshot in progress may still need it
 	}
-	return m.Segments[i].No > info.No || m.Segments[i].Gen > info.Gen
+	dropped := m.Segments[i].No > info.No
+	compacted := m.Segments[i].Gen > info.Gen
+	return dropped || compacted
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"hash/crc32"
+	"slices"
 	"sync"
 )
 
@@ -24,13 +25,15 @@ type Options struct {
 const (
 	defaultSegmentBytes = 16 << 20
 	maxSegmentBytes     = 1 << 30
+	defaultMaxOpenFiles = 64
 	// flushThreshold is the size in bytes at which the write buffer is flushed to the newest segment's file.
 	flushThreshold = 64 << 10
 )
 
 func (o Options) withDefaults() Options {
-	o.SegmentBytes = min(cmp.Or(o.SegmentBytes, defaultSegmentBytes), maxSegmentBytes)
-	o.MaxOpenFiles = cmp.Or(o.MaxOpenFiles, 64)
+	o.SegmentBytes = cmp.Or(o.SegmentBytes, defaultSegmentBytes)
+	o.SegmentBytes = min(o.SegmentBytes, maxSegmentBytes)
+	o.MaxOpenFiles = cmp.Or(o.MaxOpenFiles, defaultMaxOpenFiles)
 	return o
 }
 
@@ -125,7 +128,8 @@ func (s *Store) writeFrame(k Key, f Frame) error {
 		return err
 	}
 	r := record{Frame: f, key: k, size: len(s.scratch)}
-	if s.bufferFrame(&r) < flushThreshold {
+	bufferedBytes := s.bufferFrame(&r)
+	if bufferedBytes < flushThreshold {
 		return nil
 	}
 	return s.flush()
@@ -166,7 +170,8 @@ func (s *Store) startSegmentIfFull(n int64) error {
 	s.mu.RLock()
 	head := s.segs.newest().SegmentInfo
 	s.mu.RUnlock()
-	if head.Bytes == magicLen || head.Bytes+n <= s.opts.SegmentBytes {
+	hasNoFrames := head.Bytes == magicLen // such a segment accepts a frame of any size
+	if hasNoFrames || head.Bytes+n <= s.opts.SegmentBytes {
 		return nil
 	}
 	if err := s.flush(); err != nil {
@@ -177,14 +182,10 @@ func (s *Store) startSegmentIfFull(n int64) error {
 
 // startSegment creates the segment with the given number. New frames are appended to it from now on.
 func (s *Store) startSegment(segNo uint64) error {
-	seg := &segment{
-		SegmentInfo: SegmentInfo{
-			No: segNo, Last: segNo, Bytes: magicLen, CRC: crc32.Checksum([]byte(segmentMagic), castagnoli),
-		},
-		segmentStats: newSegmentStats(),
-		flushed:      magicLen,
-	}
-	h, err := s.files.acquire(seg.fileName(), true)
+	magicCRC := crc32.Checksum([]byte(segmentMagic), castagnoli)
+	seg := newSegment(SegmentInfo{No: segNo, Last: segNo, Bytes: magicLen, CRC: magicCRC})
+	seg.flushed = magicLen
+	h, err := s.files.acquire(seg.fileName(), createOrTruncate)
 	if err != nil {
 		return s.markFailed(fmt.Errorf("create segment %d: %w", segNo, err))
 	}
@@ -194,7 +195,7 @@ func (s *Store) startSegment(segNo uint64) error {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.segs = append(s.segs[:len(s.segs):len(s.segs)], seg)
+	s.segs = append(slices.Clip(s.segs), seg) // Clip forces a copy, because readers may still use the old list
 	s.dirDirty = true
 	return nil
 }
@@ -205,7 +206,7 @@ func (s *Store) flush() error {
 	s.mu.RLock()
 	seg := s.segs.newest()
 	tail := s.tail
-	off := s.segs.newest().flushed
+	off := seg.flushed
 	s.mu.RUnlock()
 	if len(tail) == 0 {
 		return nil
@@ -221,7 +222,7 @@ func (s *Store) flush() error {
 }
 
 func (s *Store) writeAt(name string, p []byte, off int64) error {
-	h, err := s.files.acquire(name, false)
+	h, err := s.files.acquire(name, openExisting)
 	if err != nil {
 		return s.markFailed(fmt.Errorf("open %s: %w", name, err))
 	}

@@ -1,7 +1,6 @@
 package outlog
 
 import (
-	"encoding/binary"
 	"errors"
 	"hash/crc32"
 	"io"
@@ -53,7 +52,7 @@ func summarizeSegment(v *segmentView) (*segmentSummary, error) {
 	if err := checkSegmentMagic(crcReader, v.info.No); err != nil {
 		return nil, err
 	}
-	scan := newFrameScanner(v, magicLen, 4*readBufferSize, nil)
+	scan := newFrameScanner(v, magicLen, bulkBufferSize, nil)
 	scan.r = crcReader
 	builder := segmentSummaryBuilder{lastByKey: make(map[Key]int32), runDropAt: make(map[uint64]int32)}
 	for {
@@ -125,31 +124,54 @@ func (b *segmentSummaryBuilder) add(r *record, off int64) {
 }
 
 func (b *segmentSummaryBuilder) addData(r *record, off int64) {
-	// The last part of a pack is a separate item, and no extent of the run extends past it.
+	// The last part of a pack deletes the run's other output. So it starts a new item, and ends all items of the run.
 	if isLastPackPart(r.key, r.Seq) {
 		b.runDropAt[r.key.Run] = int32(len(b.items))
 	}
-	n, ok := b.lastByKey[r.key]
-	if ok && len(b.runDropAt) > 0 {
-		if drop, dropped := b.runDropAt[r.key.Run]; dropped && n < drop {
-			ok = false
-		}
+
+	item := b.openItem(r.key)
+	if item != nil && item.canExtend(off, r.size) {
+		item.diskBytes += uint32(r.size)
+		item.lastSeq = r.Seq
+		item.storedBytes += uint64(len(r.Data))
+		item.skippedBytes += r.Skipped
+		return
 	}
-	if ok {
-		it := &b.items[n]
-		if newExtent(0, 0, 0, it.off, int(it.diskBytes)).canExtend(0, off, r.size) {
-			it.diskBytes += uint32(r.size)
-			it.lastSeq = r.Seq
-			it.storedBytes += uint64(len(r.Data))
-			it.skippedBytes += r.Skipped
-			return
-		}
-	}
+
 	b.lastByKey[r.key] = int32(len(b.items))
 	b.items = append(b.items, segmentSummaryItem{
-		kind: Data, key: r.key, off: off, diskBytes: uint32(r.size),
-		firstSeq: r.Seq, lastSeq: r.Seq, storedBytes: uint64(len(r.Data)), skippedBytes: r.Skipped,
+		kind:         Data,
+		key:          r.key,
+		off:          off,
+		diskBytes:    uint32(r.size),
+		firstSeq:     r.Seq,
+		lastSeq:      r.Seq,
+		storedBytes:  uint64(len(r.Data)),
+		skippedBytes: r.Skipped,
 	})
+}
+
+// openItem returns k's newest item, to which further frames may be added. It returns nil if k has no item, or if a
+// deletion has ended that item.
+func (b *segmentSummaryBuilder) openItem(k Key) *segmentSummaryItem {
+	i, ok := b.lastByKey[k]
+	if !ok {
+		return nil
+	}
+	if len(b.runDropAt) > 0 {
+		dropAt, dropped := b.runDropAt[k.Run]
+		if dropped && i < dropAt {
+			return nil
+		}
+	}
+	return &b.items[i]
+}
+
+// canExtend reports whether a frame of the given size, at offset off of the same segment, can be added to the item.
+func (item *segmentSummaryItem) canExtend(off int64, size int) bool {
+	ext := extent{off: uint32(item.off)}
+	ext.extend(int(item.diskBytes))
+	return ext.canExtend(ext.seg, off, size)
 }
 
 // addSummary adds the items of segment seg to the index. Segments must be added in order.
@@ -170,94 +192,4 @@ func (idx *frameIndex) addSummary(seg uint32, summary *segmentSummary) {
 			idx.saveEntry(&e)
 		}
 	}
-}
-
-// indexFileMagic is the first bytes of an index file. Then come uvarints for the segment's SegmentInfo (No, Last, Gen,
-// Bytes and CRC), its stats, the number of items, and the items. The file ends with the CRC32C of all preceding bytes.
-const indexFileMagic = "spidx\x00\x01\n"
-
-func encodeSummary(info SegmentInfo, summary *segmentSummary) []byte {
-	b := make([]byte, 0, 64+16*len(summary.items))
-	b = append(b, indexFileMagic...)
-	for _, v := range []uint64{
-		info.No, info.Last, uint64(info.Gen), uint64(info.Bytes), uint64(info.CRC),
-		summary.minRun, summary.maxRun, uint64(summary.dataBytes), uint64(summary.dropBytes),
-		uint64(len(summary.items)),
-	} {
-		b = binary.AppendUvarint(b, v)
-	}
-	prevOff := int64(0)
-	for n := range summary.items {
-		it := &summary.items[n]
-		b = append(b, byte(it.kind))
-		for _, v := range [...]uint64{it.key.Run, uint64(it.key.Target), uint64(it.off - prevOff)} {
-			b = binary.AppendUvarint(b, v)
-		}
-		if it.kind == Data {
-			for _, v := range [...]uint64{
-				uint64(it.diskBytes), it.firstSeq, it.lastSeq - it.firstSeq, it.storedBytes, it.skippedBytes,
-			} {
-				b = binary.AppendUvarint(b, v)
-			}
-		}
-		prevOff = it.off
-	}
-	return binary.LittleEndian.AppendUint32(b, crc32.Checksum(b, castagnoli))
-}
-
-// decodeSummary decodes an index file. It returns false if the file is damaged or does not match info.
-func decodeSummary(b []byte, info SegmentInfo) (*segmentSummary, bool) {
-	end := len(b) - 4
-	if end < len(indexFileMagic) || string(b[:len(indexFileMagic)]) != indexFileMagic ||
-		crc32.Checksum(b[:end], castagnoli) != binary.LittleEndian.Uint32(b[end:]) {
-		return nil, false
-	}
-	d := varintDecoder{buf: b[len(indexFileMagic):end]}
-	for _, want := range []uint64{info.No, info.Last, uint64(info.Gen), uint64(info.Bytes), uint64(info.CRC)} {
-		if d.uvarint() != want || d.failed {
-			return nil, false
-		}
-	}
-	summary := &segmentSummary{}
-	summary.minRun, summary.maxRun = d.uvarint(), d.uvarint()
-	summary.dataBytes, summary.dropBytes = int64(d.uvarint()), int64(d.uvarint())
-	count := d.uvarint()
-	if d.failed || count > uint64(len(d.buf)) {
-		return nil, false
-	}
-	summary.items = make([]segmentSummaryItem, count)
-	prevOff := int64(0)
-	for n := range summary.items {
-		if !d.decodeSummaryItem(&summary.items[n], prevOff, info.Bytes) {
-			return nil, false
-		}
-		prevOff = summary.items[n].off
-	}
-	return summary, len(d.buf) == 0
-}
-
-func (d *varintDecoder) decodeSummaryItem(it *segmentSummaryItem, prevOff, segmentBytes int64) bool {
-	if len(d.buf) == 0 {
-		return false
-	}
-	it.kind, d.buf = FrameKind(d.buf[0]), d.buf[1:]
-	it.key.Run, it.key.Target = d.uvarint(), d.uint32()
-	delta := d.uvarint()
-	if delta > uint64(segmentBytes) {
-		return false
-	}
-	it.off = prevOff + int64(delta)
-	switch it.kind {
-	case kindDropKey, kindDropRun:
-	case Data:
-		it.diskBytes, it.firstSeq = d.uint32(), d.uvarint()
-		it.lastSeq = it.firstSeq + d.uvarint()
-		it.storedBytes, it.skippedBytes = d.uvarint(), d.uvarint()
-		if it.diskBytes == 0 || it.diskBytes >= 1<<extentSizeBits {
-			return false
-		}
-	default:
-		return false
-	}
-	return !d.failed && it.off < segmentBytes
 }

@@ -9,17 +9,24 @@ import (
 // minBlockSize is the smallest unit in which disk space is given back to the file system, in bytes.
 const minBlockSize = 4096
 
+// minSlotSize is the least space that is reserved for a byte string, in bytes.
+const minSlotSize = 256
+
 // fileSlot is the part of the file that is reserved for one item.
 type fileSlot struct {
 	offset int64
 	size   int
 }
 
-// slotSizeFor returns how many bytes to reserve for an item. It rounds the size up to a size class, so that later items
-// can reuse the space. There are up to eight classes for each doubling of the size.
+// slotSizeFor returns how many bytes of the file to reserve for size bytes of data. It rounds up, so that a freed slot
+// can be reused for data of a similar size.
 func slotSizeFor(size int) int {
-	step := 1 << max(bits.Len(uint(size))-4, 8)
-	return (max(size, 1) + step - 1) / step * step
+	// Round up to a multiple of step. There are eight steps from one power of two to the next, unless that would make a
+	// step smaller than minSlotSize.
+	nextPowerOfTwo := 1 << bits.Len(uint(size))
+	step := max(nextPowerOfTwo/16, minSlotSize)
+	steps := (max(size, 1) + step - 1) / step
+	return steps * step
 }
 
 // blockRange returns the first and last file system block that a slot overlaps.

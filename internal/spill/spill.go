@@ -69,20 +69,28 @@ func RangeChecksum(part []byte) uint16 { return uint16(crc32.Checksum(part, cast
 
 // Put stores a copy of data. If the disk is full or the write fails, the copy stays on the heap.
 func (f *File) Put(data []byte) *StoredBytes {
-	if f != nil && (f.FreeSpace == nil || f.FreeSpace() >= uint64(len(data))) {
-		region := f.allocate(slotSizeFor(len(data)))
-		if _, err := f.file.WriteAt(data, region.offset); err == nil {
-			item := &StoredBytes{
-				spill:    f,
-				offset:   region.offset,
-				size:     len(data),
-				checksum: crc32.Checksum(data, castagnoli),
-			}
-			runtime.AddCleanup(item, f.freeSlot, region)
-			return item
-		}
-		f.freeSlot(region)
+	if f == nil || !f.hasSpaceFor(len(data)) {
+		return copyToHeap(data)
 	}
+	slot := f.allocate(slotSizeFor(len(data)))
+	if _, err := f.file.WriteAt(data, slot.offset); err != nil {
+		f.freeSlot(slot)
+		return copyToHeap(data)
+	}
+
+	stored := &StoredBytes{
+		spill:    f,
+		offset:   slot.offset,
+		size:     len(data),
+		checksum: crc32.Checksum(data, castagnoli),
+	}
+	runtime.AddCleanup(stored, f.freeSlot, slot) // frees the slot once stored is unreachable
+	return stored
+}
+
+func (f *File) hasSpaceFor(size int) bool { return f.FreeSpace == nil || f.FreeSpace() >= uint64(size) }
+
+func copyToHeap(data []byte) *StoredBytes {
 	return &StoredBytes{heap: slices.Clone(data), size: len(data)}
 }
 

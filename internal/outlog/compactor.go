@@ -1,0 +1,167 @@
+package outlog
+
+import (
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"io"
+	"slices"
+)
+
+// compactor copies the frames that are still needed from several segments into one new segment.
+type compactor struct {
+	store       *Store
+	index       *frameIndex
+	earlierDead []segmentStats // stats of the segments before the range that have dead frames
+	relocations map[Key]*relocatedFrames
+	out         *segment
+	outFile     *fileHandle
+	buf         []byte
+}
+
+// relocatedFrames records where a compaction has written one key's frames in the new segment.
+type relocatedFrames struct {
+	pos     uint64 // position of the next frame's data in the key's stream
+	extents []extent
+}
+
+func (c *compactor) run(sources []*segment) error {
+	earlierSegmentsClean := len(c.earlierDead) == 0
+	for _, seg := range sources {
+		if seg.isFullyReclaimable(c.index, earlierSegmentsClean) {
+			continue
+		}
+		if err := c.copySegment(seg); err != nil {
+			return err
+		}
+	}
+	return c.flush()
+}
+
+func (c *compactor) copySegment(seg *segment) error {
+	h, err := c.store.files.acquire(seg.fileName(), openExisting)
+	if err != nil {
+		return err
+	}
+	defer c.store.files.release(h)
+	view := &segmentView{info: seg.SegmentInfo, flushed: seg.Bytes, file: h}
+	scan := newFrameScanner(view, magicLen, bulkBufferSize, nil)
+	for {
+		r, off, err := scan.next()
+		if errors.Is(err, io.EOF) {
+			return nil
+		}
+		if err != nil {
+			return err
+		}
+
+		var keep bool
+		if r.isDeletionMarker() {
+			keep = c.mustKeepDeletionMarker(r.key.Run)
+		} else {
+			keep = c.recordNewLocationIfLive(&r, uint32(seg.No), off)
+		}
+		if !keep {
+			continue
+		}
+		if err := c.writeRecord(&r, scan.rawBytes(&r)); err != nil {
+			return err
+		}
+	}
+}
+
+// mustKeepDeletionMarker reports whether a run's deletion marker is still needed. It is needed while an earlier segment
+// may hold deleted frames of the run.
+func (c *compactor) mustKeepDeletionMarker(run uint64) bool {
+	return slices.ContainsFunc(c.earlierDead, func(s segmentStats) bool { return s.minRun <= run && run <= s.maxRun })
+}
+
+// recordNewLocationIfLive reports whether frame r is live (not deleted). If so, it also records where the frame will be
+// in the new segment. oldSeg and oldOff are the frame's current location.
+func (c *compactor) recordNewLocationIfLive(r *record, oldSeg uint32, oldOff int64) bool {
+	// Once one frame of a key is live, all its later frames are live too.
+	reloc := c.relocations[r.key]
+	if reloc == nil {
+		pos, live := c.positionOfFirstLiveFrame(r.key, oldSeg, oldOff)
+		if !live {
+			return false
+		}
+		reloc = &relocatedFrames{pos: pos}
+		c.relocations[r.key] = reloc
+	}
+
+	outSeg := uint32(c.out.No)
+	outOff := max(c.out.Bytes, magicLen) // the magic string is written together with the first frame
+	last := len(reloc.extents) - 1
+	if last >= 0 && reloc.extents[last].canExtend(outSeg, outOff, r.size) {
+		reloc.extents[last].extend(r.size)
+	} else {
+		reloc.extents = append(reloc.extents, newExtent(reloc.pos, r.Seq, outSeg, outOff, r.size))
+	}
+	reloc.pos += uint64(len(r.Data))
+	return true
+}
+
+// positionOfFirstLiveFrame looks up the frame of k at offset off of segment seg. If the frame is live, pos is the
+// position of its data in k's output. No earlier frame of k in that segment may be live.
+func (c *compactor) positionOfFirstLiveFrame(k Key, seg uint32, off int64) (pos uint64, live bool) {
+	e, ok := c.index.find(k)
+	if !ok {
+		return 0, false
+	}
+	var buf [1]extent
+	exts := c.index.extents(&e, buf[:0])
+	if exts[0].startsAfter(uint64(seg), off) {
+		return 0, false // the key was dropped after this frame and then reused
+	}
+	i := slices.IndexFunc(exts, func(ext extent) bool { return ext.seg >= seg })
+	return exts[i].pos, true
+}
+
+func (c *compactor) writeRecord(r *record, raw []byte) error {
+	if c.out.Bytes == 0 {
+		if err := c.appendBytes([]byte(segmentMagic)); err != nil {
+			return err
+		}
+	}
+	if c.out.Bytes+int64(r.size) > maxSegmentBytes {
+		return fmt.Errorf("compact segment %d: %w", c.out.No, ErrTooLarge)
+	}
+	c.out.countRecord(r)
+	return c.appendBytes(raw)
+}
+
+func (c *compactor) appendBytes(p []byte) error {
+	c.buf = append(c.buf, p...)
+	c.out.Bytes += int64(len(p))
+	c.out.CRC = crc32.Update(c.out.CRC, castagnoli, p)
+	if len(c.buf) < bulkBufferSize {
+		return nil
+	}
+	return c.flush()
+}
+
+func (c *compactor) flush() error {
+	if len(c.buf) == 0 {
+		return nil
+	}
+	if c.outFile == nil {
+		h, err := c.store.files.acquire(c.out.fileName(), createOrTruncate)
+		if err != nil {
+			return c.store.markFailed(fmt.Errorf("create segment %d: %w", c.out.No, err))
+		}
+		c.outFile = h
+	}
+	if _, err := c.outFile.WriteAt(c.buf, c.out.flushed); err != nil {
+		return c.store.markFailed(fmt.Errorf("write segment %d: %w", c.out.No, err))
+	}
+	c.out.flushed += int64(len(c.buf))
+	c.buf = c.buf[:0]
+	return nil
+}
+
+func (c *compactor) close() {
+	if c.outFile != nil {
+		c.store.files.release(c.outFile)
+	}
+}

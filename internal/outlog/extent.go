@@ -1,0 +1,53 @@
+package outlog
+
+// extent locates a series of one key's frames within a segment.
+type extent struct {
+	pos        uint64 // position of the first frame's data in the key's stream
+	seqAndSize uint64 // first frame's Seq (upper 40 bits, saturating) and size on disk (lower 24 bits)
+	seg        uint32
+	off        uint32
+}
+
+const (
+	// extentSizeBits is the number of low bits of extent.seqAndSize that hold the size.
+	extentSizeBits = 24
+	// maxExtentSeq is the highest sequence number that an extent can record. Higher numbers are stored as this value.
+	maxExtentSeq = 1<<(64-extentSizeBits) - 1
+
+	// maxSparseExtent is the size limit in bytes for an extent (a series of one key's frames) that has other keys'
+	// frames in between. It is large enough to keep the index below 1% of the size of the data.
+	maxSparseExtent = 4 << 10
+	// maxDenseExtent is the size limit in bytes for an extent (a series of one key's frames) that has no other frames
+	// in between.
+	maxDenseExtent = 128 << 10
+)
+
+func newExtent(pos, seq uint64, seg uint32, off int64, diskBytes int) extent {
+	firstSeq := min(seq, maxExtentSeq)
+	return extent{pos: pos, seqAndSize: firstSeq<<extentSizeBits | uint64(diskBytes), seg: seg, off: uint32(off)}
+}
+
+func (e extent) diskBytes() int { return int(e.seqAndSize & (1<<extentSizeBits - 1)) }
+
+func (e extent) firstSeq() uint64 { return e.seqAndSize >> extentSizeBits }
+
+// canExtend reports whether a frame of the given size, at offset off of segment seg, can be added to e.
+func (e extent) canExtend(seg uint32, off int64, size int) bool {
+	if e.seg != seg {
+		return false
+	}
+	total := e.diskBytes() + size
+	contiguous := int64(e.off)+int64(e.diskBytes()) == off
+	return total <= maxSparseExtent || (contiguous && total <= maxDenseExtent)
+}
+
+// extend adds a frame to the end of e. size is the frame's size on disk.
+func (e *extent) extend(size int) { e.seqAndSize += uint64(size) }
+
+// startsAfter reports whether e's first frame was written after the frame at offset off of segment seg.
+func (e extent) startsAfter(seg uint64, off int64) bool {
+	if uint64(e.seg) != seg {
+		return uint64(e.seg) > seg
+	}
+	return int64(e.off) > off
+}

@@ -1,0 +1,60 @@
+package outlog
+
+import (
+	"slices"
+	"sync"
+)
+
+const (
+	// maxCachedPacks is the maximum number of entries in a packDirectoryCache.
+	maxCachedPacks = 16
+	// maxCachedPackBytes limits the total size of the entries in a packDirectoryCache. The newest entry is always kept,
+	// and does not count toward the limit.
+	maxCachedPackBytes = 2 << 20
+)
+
+// packDirectoryCache caches the most recently loaded directories (tables of contents) of packs, which hold a run's
+// merged outputs. It helps because the targets of a run are usually read one after another.
+type packDirectoryCache struct {
+	mu      sync.Mutex            // guards entries
+	entries []cachedPackDirectory // newest last
+}
+
+type cachedPackDirectory struct {
+	id packCacheKey
+	*packDirectory
+}
+
+// packCacheKey identifies one version of a run's pack (merged outputs).
+type packCacheKey struct {
+	run, epoch, size uint64
+	firstExtent      extent
+}
+
+func (c *packDirectoryCache) get(id packCacheKey) *packDirectory {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, cached := range c.entries {
+		if cached.id == id {
+			return cached.packDirectory
+		}
+	}
+	return nil
+}
+
+func (c *packDirectoryCache) put(id packCacheKey, p *packDirectory) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	keepFrom := len(c.entries)
+	budget := maxCachedPackBytes
+	for keepFrom > 0 && len(c.entries)-keepFrom < maxCachedPacks-1 {
+		size := len(c.entries[keepFrom-1].data)
+		if size > budget {
+			break
+		}
+		budget -= size
+		keepFrom--
+	}
+	c.entries = slices.Delete(c.entries, 0, keepFrom)
+	c.entries = append(c.entries, cachedPackDirectory{id, p})
+}

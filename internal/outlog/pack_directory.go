@@ -1,0 +1,144 @@
+package outlog
+
+import (
+	"encoding/binary"
+	"errors"
+	"sort"
+)
+
+// packDirectory locates each target's text and frames in a pack, which holds a run's merged outputs. It is immutable.
+type packDirectory struct {
+	data        []byte               // the first bytes of the pack, including the whole directory
+	textOffsets []uint32             // start of each text, followed by the end of the last text
+	outputs     []packDirectoryEntry // sorted by target
+}
+
+// packDirectoryEntry locates one target's output within the merged outputs of a run.
+type packDirectoryEntry struct {
+	target, textID         uint32
+	framesStart, framesEnd uint32 // byte range in packDirectory.data that describes the frames
+}
+
+// errIncompletePack means that the bytes are not a whole pack, because some of its parts were in lost segments.
+var errIncompletePack = errors.New("pack incomplete")
+
+// parsePackHeader parses the header of a pack (a run's merged outputs), given its first bytes and its total size. It
+// returns the offset at which the output texts start, and whether any output was omitted.
+func parsePackHeader(prefix []byte, packSize uint64) (textsStart int, hasSkips bool, err error) {
+	if len(prefix) < packHeaderLen || uint64(binary.LittleEndian.Uint32(prefix)) != packSize {
+		return 0, false, errIncompletePack
+	}
+	directoryLen := binary.LittleEndian.Uint32(prefix[packDirLenOffset:])
+	end := packHeaderLen + uint64(directoryLen)
+	if end > packSize {
+		return 0, false, errIncompletePack
+	}
+	return int(end), prefix[packSkipFlagOffset] != 0, nil
+}
+
+// parsePackDirectory parses and validates the directory (table of contents) of a pack. prefix holds the first bytes of
+// the pack, and packSize is the size of the whole pack. The result keeps a reference to prefix.
+func parsePackDirectory(prefix []byte, packSize uint64) (*packDirectory, error) {
+	textsStart, _, err := parsePackHeader(prefix, packSize)
+	if err != nil || textsStart > len(prefix) {
+		return nil, errIncompletePack
+	}
+	d := varintDecoder{buf: prefix[packHeaderLen:textsStart]}
+	p := &packDirectory{data: prefix, textOffsets: []uint32{uint32(textsStart)}}
+
+	// Turn the lengths of the texts into offsets.
+	textOffset := uint64(textsStart)
+	for textsLeft := d.uvarint(); textsLeft > 0 && !d.failed && textOffset <= packSize; textsLeft-- {
+		textOffset += uint64(d.uint32()) + 1 // a line feed follows each text
+		p.textOffsets = append(p.textOffsets, uint32(textOffset))
+	}
+	textCount := len(p.textOffsets) - 1
+
+	// The rest of the directory has one entry for each target.
+	var target uint32
+	for len(d.buf) > 0 {
+		target += d.uint32()
+		output := packDirectoryEntry{target: target, textID: d.uint32()}
+		frameCount := d.uvarint()
+		output.framesStart = uint32(textsStart - len(d.buf))
+		dataLen := d.skipPackFrames(frameCount)
+		output.framesEnd = uint32(textsStart - len(d.buf))
+		if int(output.textID) >= textCount || dataLen != uint64(p.textLen(output)) {
+			return nil, errIncompletePack
+		}
+		p.outputs = append(p.outputs, output)
+	}
+
+	if d.failed || textOffset != packSize {
+		return nil, errIncompletePack
+	}
+	return p, nil
+}
+
+// skipPackFrames reads past count frames in the directory of a pack, and returns the total length of their data.
+func (d *varintDecoder) skipPackFrames(count uint64) (dataLen uint64) {
+	for ; count > 0 && !d.failed; count-- {
+		_, n := d.decodePackFrame(0) // the sequence numbers don't matter here
+		dataLen += uint64(n)
+	}
+	return dataLen
+}
+
+// decodePackFrame decodes the next frame in the directory (table of contents) of a pack. The frame's Data is left
+// empty. prevSeq is the sequence number of the previous frame.
+func (d *varintDecoder) decodePackFrame(prevSeq uint64) (f Frame, dataLen int) {
+	// The first number is twice the increase in Seq, plus 1 for a Skip frame.
+	seqAndKind := d.uvarint()
+	isSkip := seqAndKind%2 == 1
+	f.Seq = prevSeq + seqAndKind/2
+	f.AtMillis = d.uvarint()
+	if isSkip {
+		f.Kind = Skip
+		f.Skipped = d.uvarint()
+		return f, 0
+	}
+	f.Kind = Data
+	return f, int(d.uint32())
+}
+
+// findTarget returns the directory entry of the given target. A nil directory has no entries.
+func (p *packDirectory) findTarget(target uint32) (packDirectoryEntry, bool) {
+	if p == nil {
+		return packDirectoryEntry{}, false
+	}
+	i := sort.Search(len(p.outputs), func(i int) bool { return p.outputs[i].target >= target })
+	if i == len(p.outputs) || p.outputs[i].target != target {
+		return packDirectoryEntry{}, false
+	}
+	return p.outputs[i], true
+}
+
+// textLen returns the length of the output's text in bytes.
+func (p *packDirectory) textLen(output packDirectoryEntry) int {
+	return int(p.textOffsets[output.textID+1]-p.textOffsets[output.textID]) - 1
+}
+
+// forEachFrame calls yield for each frame of one target's output, until yield returns false. f.Data is left empty.
+// Instead, textStart and textEnd locate the frame's data in the target's text, as a half-open range.
+func (p *packDirectory) forEachFrame(output packDirectoryEntry, yield func(f Frame, textStart, textEnd int) bool) {
+	d := varintDecoder{buf: p.data[output.framesStart:output.framesEnd]}
+	var prevSeq uint64
+	pos := 0
+	for len(d.buf) > 0 {
+		f, n := d.decodePackFrame(prevSeq)
+		if !yield(f, pos, pos+n) {
+			return
+		}
+		prevSeq = f.Seq
+		pos += n
+	}
+}
+
+// hasOmittedOutput reports whether a target's output has any Skip frames, which stand for omitted bytes.
+func (p *packDirectory) hasOmittedOutput(output packDirectoryEntry) (found bool) {
+	p.forEachFrame(output, func(f Frame, _, _ int) bool {
+		found = f.Kind == Skip
+		return !found
+	})
+	return found
+}
