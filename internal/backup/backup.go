@@ -5,10 +5,16 @@
 // splits into parts that are small enough for a Raft log entry. It starts no goroutines and holds at most one part in
 // memory.
 //
-// A file consists of a magic string, a format version and a sequence of parts. Each part has a length (unsigned
-// varint), a kind (1 byte) and a body. The first part is the description, and the last part holds the totals. The file
-// ends with the 32-byte SHA-256 of everything before it, so any truncation, change or extension is detected. Old format
-// versions must stay readable forever (see testdata).
+// A file has this layout:
+//
+//	magic string, format version
+//	one part with the Metadata
+//	any number of parts with snapshot bytes or command output
+//	one part with the Totals
+//	the 32-byte SHA-256 of everything above
+//
+// Each part has a length (unsigned varint), a kind (1 byte) and a body. The checksum detects any truncation, change or
+// extension. Old format versions must stay readable forever (see testdata).
 package backup
 
 import (
@@ -21,11 +27,11 @@ import (
 const (
 	magic         = "saltpeter backup\n"
 	formatVersion = 1
-	// PartSize is the approximate number of bytes of snapshot or output in one part.
+	checksumSize  = 32
+	// PartSize is the usual size of one part (section) of a backup file, in bytes.
 	PartSize = 96 << 10
-	// MaxPartSize is the maximum size of a part, in bytes.
-	MaxPartSize  = 240 << 10
-	checksumSize = 32
+	// MaxPartSize is the maximum size of one part (section) of a backup file, in bytes.
+	MaxPartSize = 240 << 10
 )
 
 // Errors returned when reading a backup.
@@ -44,21 +50,25 @@ type PartKind byte
 
 // The kinds of parts.
 const (
-	KindEnd      PartKind = 0 // the totals
-	KindMetadata PartKind = 1 // the description
-	KindSnapshot PartKind = 2 // a chunk of the snapshot of the replicated state
-	KindOutput   PartKind = 3 // frames of output; see DecodeFrames
+	// KindEnd marks the last part of a backup file, which holds the Totals.
+	KindEnd PartKind = 0
+	// KindMetadata marks the first part of a backup file, which holds the Metadata.
+	KindMetadata PartKind = 1
+	// KindSnapshot marks a part of a backup file that holds a chunk of the state machine's snapshot.
+	KindSnapshot PartKind = 2
+	// KindOutput marks a part of a backup file that holds command output. DecodeFrames decodes it.
+	KindOutput PartKind = 3
 )
 
 // Metadata describes a backup. Times are in Unix milliseconds.
 type Metadata struct {
 	Cluster string `cbor:"1,keyasint" json:"cluster"`           // the cluster's UUID
-	Epoch   uint64 `cbor:"2,keyasint" json:"epoch"`             // the cluster's epoch
+	Epoch   uint64 `cbor:"2,keyasint" json:"epoch"`             // advances with each restore or recovery
 	Index   uint64 `cbor:"3,keyasint" json:"index"`             // last Raft index in the snapshot
 	Term    uint64 `cbor:"4,keyasint" json:"term"`              // Raft term at the time of the backup
-	Created int64  `cbor:"5,keyasint" json:"created_ms"`        // by the clock of the saving node
+	Created int64  `cbor:"5,keyasint" json:"created_ms"`        // time of the backup, by the saving node's clock
 	Node    string `cbor:"6,keyasint,omitempty" json:"node"`    // name of the saving node
-	Program string `cbor:"7,keyasint,omitempty" json:"program"` // version of the saving node
+	Program string `cbor:"7,keyasint,omitempty" json:"program"` // Saltpeter version of the saving node
 	Jobs    int    `cbor:"8,keyasint" json:"jobs"`              // number of active jobs
 	Runs    int    `cbor:"9,keyasint" json:"runs"`
 	Targets int    `cbor:"10,keyasint" json:"targets"`
@@ -67,15 +77,15 @@ type Metadata struct {
 
 // Totals summarizes the contents of a backup file.
 type Totals struct {
-	Parts  int    `cbor:"1,keyasint" json:"parts"`  // snapshot and output parts
-	Record uint64 `cbor:"2,keyasint" json:"record"` // bytes of the snapshot
-	Frames uint64 `cbor:"3,keyasint" json:"frames"` // frames of output
-	Output uint64 `cbor:"4,keyasint" json:"output"` // bytes of output
+	Parts  int    `cbor:"1,keyasint" json:"parts"`  // number of snapshot parts and output parts
+	Record uint64 `cbor:"2,keyasint" json:"record"` // size of the snapshot in bytes
+	Frames uint64 `cbor:"3,keyasint" json:"frames"` // number of output frames
+	Output uint64 `cbor:"4,keyasint" json:"output"` // size of the output in bytes
 	SHA256 string `cbor:"-" json:"sha256"`          // hex checksum of the file, excluding the checksum itself
 }
 
-// Frame is a numbered chunk of a target's output, as stored in the replicated state. A frame whose Skip field is true
-// has no data, and instead records how many bytes were omitted.
+// Frame is a numbered chunk of a command's output on one machine. If Skip is true, the frame has no data. It then marks
+// a gap in the output, and Skipped is the number of omitted bytes.
 type Frame struct {
 	_        struct{} `cbor:",toarray"`
 	Run      uint64
@@ -96,18 +106,16 @@ func DecodeFrames(body []byte) ([]Frame, error) {
 	return frames, nil
 }
 
-// decMode is the CBOR decoding mode for backups. Its limits keep a malicious file from causing huge allocations. Valid
-// files stay within the limits, because each part has at most MaxPartSize bytes.
+// decMode is the CBOR decoding mode for backups. Its limits keep a malicious file from causing huge allocations.
 var decMode = mustDecMode(cbor.DecOptions{
 	DupMapKey:        cbor.DupMapKeyEnforcedAPF,
-	MaxArrayElements: MaxPartSize,
+	MaxArrayElements: MaxPartSize, // a valid part can't have more elements than bytes
 	MaxMapPairs:      1 << 10,
 	MaxNestedLevels:  8,
 	UTF8:             cbor.UTF8DecodeInvalid,
 })
 
-// mustDecMode returns the CBOR decoding mode for the given options, and panics if they are invalid. The options are
-// constant, so a mistake in them fails every test.
+// mustDecMode returns the CBOR decoding mode for the given options. It panics if they are invalid.
 func mustDecMode(o cbor.DecOptions) cbor.DecMode {
 	m, err := o.DecMode()
 	if err != nil {

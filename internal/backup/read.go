@@ -11,8 +11,9 @@ import (
 	"io"
 )
 
-// Read reads and verifies a whole backup. It passes each snapshot part and output part, in file order, to the optional
-// visit function. The caller must not act on the parts until Read has returned without an error.
+// Read reads and verifies a whole backup. If visit is not nil, Read calls it for each part (section) of the file that
+// holds snapshot bytes or command output, in order. The caller must not act on that data until Read has returned
+// without an error.
 //
 // The error wraps ErrNotBackup, ErrNewerFormat or ErrDamaged, or comes from visit or src.
 func Read(src io.Reader, visit func(PartKind, []byte) error) (Metadata, Totals, error) {
@@ -28,6 +29,7 @@ func Read(src io.Reader, visit func(PartKind, []byte) error) (Metadata, Totals, 
 	return about, totals, nil
 }
 
+// reader reads a backup file, and computes the checksum of the bytes that it has read.
 type reader struct {
 	src      *bufio.Reader
 	checksum hash.Hash
@@ -78,7 +80,7 @@ func (r *reader) readHeader() error {
 	return nil
 }
 
-// readParts reads all remaining parts, and verifies the totals and the checksum.
+// readParts reads the rest of the backup file after the Metadata, and verifies the totals and the checksum.
 func (r *reader) readParts(visit func(PartKind, []byte) error) (Totals, error) {
 	var counted Totals
 	for {
@@ -146,7 +148,8 @@ func (r *reader) verifyTrailer(lastPart []byte, counted Totals) (Totals, error) 
 	return declared, nil
 }
 
-// readPart returns the kind and body of the next part. The body is valid until the next call.
+// readPart reads the next part (section) of the backup file, and returns its kind and body. The body is valid until the
+// next call.
 func (r *reader) readPart() (PartKind, []byte, error) {
 	size, err := binary.ReadUvarint(r) // includes the byte for the kind
 	switch {

@@ -13,13 +13,15 @@ import (
 )
 
 const (
-	// maxFrameData is the most data that one frame may hold, in bytes. It leaves room in the part for the encoding.
+	// maxFrameData is the most data that one frame may hold, in bytes. With more, the encoded frame might exceed
+	// MaxPartSize.
 	maxFrameData = MaxPartSize - 1024
 	// frameOverhead is the estimated size of an encoded frame without its data, in bytes.
 	frameOverhead = 32
 )
 
-// Writer writes a backup file. Its first error is sticky, so callers only need to check the error from Close.
+// Writer writes a backup file. After an error, it writes nothing more and Close returns that error. So callers only
+// need to check the result of Close.
 type Writer struct {
 	buffered *bufio.Writer
 	dst      io.Writer
@@ -27,6 +29,7 @@ type Writer struct {
 	err      error
 	totals   Totals
 
+	// Snapshot bytes and frames are buffered here until there are enough for one part of the file.
 	snapshotBuf []byte
 	frames      []Frame
 	frameBytes  int // estimated encoded size of frames
@@ -42,7 +45,7 @@ func NewWriter(dst io.Writer, about Metadata) *Writer {
 	return w
 }
 
-// Write appends bytes to the snapshot of the replicated state.
+// Write adds the next bytes of the state machine's snapshot to the backup.
 func (w *Writer) Write(p []byte) (int, error) {
 	n := len(p)
 	for len(p) > 0 && w.err == nil {
@@ -56,7 +59,8 @@ func (w *Writer) Write(p []byte) (int, error) {
 	return n - len(p), w.err
 }
 
-// WriteFrame appends a chunk of output, and copies f.Data. The frames of one target must be written in sequence order.
+// WriteFrame adds a chunk of command output to the backup. It copies f.Data. The frames of each target must be written
+// in order of Seq.
 func (w *Writer) WriteFrame(f Frame) error {
 	if len(f.Data) > maxFrameData {
 		// A restore sends each part in one Raft log entry. This frame would not fit, so record it as omitted output.
@@ -64,6 +68,8 @@ func (w *Writer) WriteFrame(f Frame) error {
 		f.Skipped = uint64(len(f.Data))
 		f.Data = nil
 	}
+
+	// Start a new part if the frame does not fit into the current one.
 	if w.frameBytes+len(f.Data) > PartSize {
 		w.flushFrames()
 	}
@@ -83,6 +89,8 @@ func (w *Writer) Close() (Totals, error) {
 	w.flushFrames()
 	w.flushSnapshot()
 	w.writeCBORPart(KindEnd, w.totals)
+
+	// Flush the buffer to complete the checksum. Then write the checksum straight to dst, so that it is not hashed.
 	if w.err == nil {
 		w.err = w.buffered.Flush()
 	}
@@ -92,9 +100,10 @@ func (w *Writer) Close() (Totals, error) {
 	if w.err != nil {
 		return Totals{}, fmt.Errorf("write backup: %w", w.err)
 	}
-	out := w.totals
-	out.SHA256 = hex.EncodeToString(w.checksum.Sum(nil))
-	return out, nil
+
+	totals := w.totals
+	totals.SHA256 = hex.EncodeToString(w.checksum.Sum(nil))
+	return totals, nil
 }
 
 func (w *Writer) flushSnapshot() {

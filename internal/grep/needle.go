@@ -9,18 +9,24 @@ import (
 	"unicode/utf8"
 )
 
-// maxNeedles limits the number of literal strings that [Pattern.May] looks for, because it searches for them one at a
-// time.
+// Running a regular expression on every line is slow, so a Pattern first looks for needles. A needle is a literal
+// string that a match must contain. For example, every match of `refused|timeout \d+` contains "refused" or "timeout ".
+// Text that contains no needle is ruled out without running the expression.
+
+// maxNeedles is the most literal strings that [Pattern.May] looks for. Each one costs a pass over the text.
 const maxNeedles = 32
 
-// needle is a byte string to search for. To ignore case, it masks the bits in which upper and lower case differ.
+// needle is a literal string to search for, possibly ignoring case.
 type needle struct {
-	text, mask []byte // byte b matches at position i if b|mask[i] == text[i]
-	exact      bool   // the needle matches its source literal and nothing else
+	// An input byte b matches position i if b|mask[i] == text[i]. To ignore case, mask has the bits in which upper and
+	// lower case differ.
+	text, mask []byte
+	// exact is true if the needle matches the whole literal that it was made from, and nothing else.
+	exact bool
 }
 
-// requiredNeedles returns a set of literal strings (needles) for ruling out text quickly: every match of re contains at
-// least one of them. It returns nil if it can't find such a set.
+// requiredNeedles returns literal strings (needles), at least one of which occurs in every match of re. It returns nil
+// if it can't find such strings.
 func requiredNeedles(re *syntax.Regexp) []needle {
 	switch re.Op {
 	case syntax.OpLiteral:
@@ -134,6 +140,8 @@ const (
 // index returns the first offset in s at which the needle matches, or -1.
 func (n *needle) index(s []byte) int {
 	last := len(n.text) - 1
+
+	// Skip ahead to each offset where the first and last bytes match, and compare the whole needle only there.
 	i := 0
 	for ; i+last+offsetsPerStep <= len(s); i++ {
 		firstBytes := s[i : len(s)-last]
@@ -147,6 +155,8 @@ func (n *needle) index(s []byte) int {
 			return i
 		}
 	}
+
+	// Check the last few offsets one by one.
 	for ; i+last < len(s); i++ {
 		if n.matchesPrefix(s[i:]) {
 			return i

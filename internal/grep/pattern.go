@@ -16,14 +16,17 @@ import (
 	"github.com/syscollective/saltpeter/internal/plain"
 )
 
-// MaxPatternBytes is the maximum length of a search text, in bytes. Very long lines are searched in overlapping parts.
-// The overlap exceeds this limit, so a literal match always fits in one part.
+// MaxPatternBytes is the maximum length of a search text, in bytes. It is less than the overlap between the parts in
+// which the output store searches a very long line. A literal match therefore always fits in one part.
 const MaxPatternBytes = 1000
 
 // Pattern is a compiled search that matches lines. It is safe for concurrent use.
 type Pattern struct {
-	needles []needle       // prefilter: every matching line contains one; empty if unknown
-	re      *regexp.Regexp // nil if a single exact needle decides the match
+	// needles holds literal strings, at least one of which occurs in every matching line. It is empty if no such
+	// strings are known.
+	needles []needle
+	// re is nil if the pattern is a plain literal, for which finding needles[0] is enough.
+	re *regexp.Regexp
 }
 
 // Compile returns a Pattern that searches for a literal text, or for a regular expression in RE2 syntax.
@@ -38,24 +41,27 @@ func Compile(text string, isRegexp, ignoreCase bool) (*Pattern, error) {
 	case strings.Contains(text, "\n"):
 		return nil, errors.New("the search text contains a line break, but output is searched line by line")
 	}
+
+	// Parse the expression to find its needles, and compile it for matching.
 	expr := text
 	flags := syntax.Perl
-	prefix := ""
+	flagPrefix := ""
 	if !isRegexp {
 		expr = regexp.QuoteMeta(text)
 	}
 	if ignoreCase {
 		flags |= syntax.FoldCase
-		prefix = "(?i)"
+		flagPrefix = "(?i)"
 	}
 	tree, err := syntax.Parse(expr, flags)
 	if syntaxErr, ok := errors.AsType[*syntax.Error](err); ok {
 		return nil, fmt.Errorf("the regular expression is not valid: %s: %q", syntaxErr.Code, syntaxErr.Expr)
 	}
 	p := &Pattern{}
-	if p.re, err = regexp.Compile(prefix + expr); err != nil {
+	if p.re, err = regexp.Compile(flagPrefix + expr); err != nil {
 		return nil, fmt.Errorf("the regular expression is not valid: %w", err)
 	}
+
 	p.needles = requiredNeedles(tree)
 	if tree.Op == syntax.OpLiteral && len(p.needles) == 1 && p.needles[0].exact {
 		p.re = nil

@@ -2,13 +2,15 @@ package grep
 
 import "github.com/syscollective/saltpeter"
 
-// LineMatcher decides which lines of output match in a scan (see ScanRequest). Pattern implements it.
+// LineMatcher decides which lines of output match a search. Pattern implements it.
 type LineMatcher interface {
+	// May is a quick check of a block of lines. It returns false only if none of them can match.
 	May(lines []byte) bool
 	Match(line []byte) bool
 }
 
-// ScanRequest describes one pass over stored output. Its callbacks all run on the goroutine that requested the scan.
+// ScanRequest describes one search through the stored output of runs. All its callbacks run on the goroutine that
+// started the search.
 type ScanRequest struct {
 	Matcher LineMatcher
 	// MinRun and MaxRun are the inclusive range of run numbers to read.
@@ -17,9 +19,8 @@ type ScanRequest struct {
 	WantsRun func(run uint64) bool
 	// OnMatch is called for each matching line, in no particular order.
 	OnMatch func(MatchedLine)
-	// OnProgress is told how far the scan has come, and reports whether to continue. At each call, all matches in the
-	// runs numbered above runNum have been found. The first call happens when the scan is ready to start, and the last
-	// call passes 0.
+	// OnProgress is called once all matches in the runs above runNum have been found. It returns false to stop the
+	// scan. The first call happens when the scan is ready to start, and the last call passes 0.
 	OnProgress func(runNum uint64) bool
 }
 

@@ -7,23 +7,22 @@ import (
 	"sync"
 )
 
-// frameChain links each frame in a segment to the next frame with the same key.
-//
-// Frames of many keys are interleaved in a segment, and the store's index records only byte ranges. The links let a
-// read jump over the frames of other keys. They are built by scanning the segment once, and are then cached.
+// frameChain links each frame in a segment to the next frame with the same key. A segment mixes the frames of many
+// keys, and the links let a read jump over the frames that it doesn't need.
 type frameChain struct {
 	// mu guards the fields below. One reader builds the chain while the others wait.
 	mu        sync.Mutex
-	offsets   []uint32 // file offset of each Data and Skip frame
-	next      []int32  // index in offsets of the same key's next frame, or -1 if there is none yet
-	lastByKey map[Key]int32
-	scannedTo int64 // file offset at which the next scan starts
+	offsets   []uint32      // file offset of each Data and Skip frame
+	next      []int32       // index in offsets of the same key's next frame, or noNextFrame
+	lastByKey map[Key]int32 // index in offsets of each key's last frame so far
+	scannedTo int64         // file offset at which the next scan starts
 }
 
 // noNextFrame is the value in frameChain.next for the last frame of a key.
 const noNextFrame = -1
 
-// nextOffsetsOfSameKey returns the offsets of up to limit frames that follow the frame at off and have the same key.
+// nextOffsetsOfSameKey returns the offsets of the frames that come after the frame at off and have the same key. It
+// returns at most limit offsets. The first call scans the segment to build the links.
 func (c *frameChain) nextOffsetsOfSameKey(v *segmentView, off int64, limit int) ([]uint32, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -35,23 +34,25 @@ func (c *frameChain) nextOffsetsOfSameKey(v *segmentView, off int64, limit int) 
 			c.lastByKey = nil // the segment can't grow, so there will be nothing more to link
 		}
 	}
+
 	i, ok := slices.BinarySearch(c.offsets, uint32(off))
 	if !ok {
 		return nil, &CorruptError{Segment: v.info.No, Offset: off, Err: errFormat}
 	}
 	var offsets []uint32
-	for n := c.next[i]; n != noNextFrame && len(offsets) < limit; n = c.next[n] {
-		offsets = append(offsets, c.offsets[n])
+	for next := c.next[i]; next != noNextFrame && len(offsets) < limit; next = c.next[next] {
+		offsets = append(offsets, c.offsets[next])
 	}
 	return offsets, nil
 }
 
-// linkNewFrames adds to the chain any frames in v that it has not scanned yet.
+// linkNewFrames scans the part of segment v that c does not cover yet, and adds its frames to c.
 func (c *frameChain) linkNewFrames(v *segmentView) error {
 	c.scannedTo = max(c.scannedTo, magicLen)
 	if c.lastByKey == nil {
 		c.lastByKey = make(map[Key]int32)
 	}
+
 	scan := newFrameScanner(v, c.scannedTo, bulkBufferSize, nil)
 	for {
 		r, off, err := scan.next()
@@ -65,6 +66,7 @@ func (c *frameChain) linkNewFrames(v *segmentView) error {
 		if r.isDeletionMarker() {
 			continue
 		}
+
 		pos := int32(len(c.offsets))
 		if prev, ok := c.lastByKey[r.key]; ok {
 			c.next[prev] = pos
@@ -75,8 +77,8 @@ func (c *frameChain) linkNewFrames(v *segmentView) error {
 	}
 }
 
-// frameChainCache caches the frameChain (links between frames with the same key) of each recently used segment. A chain
-// costs 8 bytes per frame. For the newest segment, it also costs a few dozen bytes per key.
+// frameChainCache keeps the frameChain (links between frames with the same key) of each recently read segment. A chain
+// costs 8 bytes per frame. The newest segment's chain also costs a few dozen bytes per key.
 type frameChainCache struct {
 	// mu guards entries.
 	mu      sync.Mutex
@@ -85,19 +87,19 @@ type frameChainCache struct {
 
 type cachedFrameChain struct {
 	frameChain
-	name  string
-	epoch uint64
+	name         string
+	restoreCount uint64
 }
 
 const maxCachedChains = 4
 
-// get returns the cached chain for a segment file, or adds an empty one. restoreCount is part of the cache key, so that
-// no chain is reused after a Restore.
+// get returns the chain for a segment file, and adds an empty chain if none is cached. restoreCount is the number of
+// times that the store was restored. Chains from before a restore are never reused.
 func (c *frameChainCache) get(fileName string, restoreCount uint64) *frameChain {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for i, cached := range c.entries {
-		if cached.name == fileName && cached.epoch == restoreCount {
+		if cached.name == fileName && cached.restoreCount == restoreCount {
 			// Move the entry to the end, as the most recently used one.
 			c.entries = slices.Delete(c.entries, i, i+1)
 			c.entries = append(c.entries, cached)
@@ -108,7 +110,7 @@ func (c *frameChainCache) get(fileName string, restoreCount uint64) *frameChain 
 	if len(c.entries) == maxCachedChains {
 		c.entries = slices.Delete(c.entries, 0, 1) // the least recently used entry
 	}
-	cached := &cachedFrameChain{name: fileName, epoch: restoreCount}
+	cached := &cachedFrameChain{name: fileName, restoreCount: restoreCount}
 	c.entries = append(c.entries, cached)
 	return &cached.frameChain
 }

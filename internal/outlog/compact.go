@@ -6,18 +6,20 @@ import (
 	"slices"
 )
 
-// Compact merges the sealed segments numbered firstNo to lastNo into one new segment, which may be empty. It discards
-// deleted frames and unneeded deletion markers. Compact is called from a replicated command, so all nodes end up with
-// the same segment.
+// Compaction replaces a range of sealed segments (all but the newest) with one new segment that holds only the frames
+// that are still needed. Every node runs the same compaction from the Raft log, and gets the same bytes. A node that
+// can't read the sources records the new segment as Unknown, and fetches it from a peer later.
+
+// Compact merges the segments numbered firstNo to lastNo into one new segment, and leaves out deleted output. It never
+// includes the newest segment. It runs in a replicated command, so all nodes end up with the same segment.
 //
-// A node can't build the new segment in two cases:
-//   - The node has yet to fetch some segments. It marks the new segment as missing, to be fetched from a peer.
-//   - A source segment is corrupt. With Options.PeersHaveCopies, the node marks the new segment as missing. Otherwise
-//     it keeps the source segments, and CompactionErr reports the error.
+// Failing to read a source is not an error. This node then either fetches the new segment from a peer, or keeps the
+// sources and reports the failure through CompactionErr.
 func (s *Store) Compact(firstNo, lastNo uint64) error {
 	if err := s.Err(); err != nil {
 		return err
 	}
+
 	s.mu.RLock()
 	start, end := s.segs.findSealedSegments(firstNo, lastNo)
 	sources := s.segs[start:end:end]
@@ -27,19 +29,24 @@ func (s *Store) Compact(firstNo, lastNo uint64) error {
 	if len(sources) == 0 {
 		return nil
 	}
+
 	out := newMergedSegment(sources)
 	if !complete {
+		// This node has yet to fetch some segments, so it can't build the new one. It will fetch that too.
 		out.Unknown = true
 		s.replaceSegments(sources, out, nil)
 		return nil
 	}
+
 	c := compactor{store: s, out: out, index: idx, relocations: make(map[Key]*relocatedFrames)}
 	defer c.close()
+	// Note the earlier segments that still hold deleted frames. The markers that deleted those frames must be kept.
 	for _, seg := range s.segs[:start] {
 		if seg.dataBytes > c.index.liveBytes[uint32(seg.No)] {
 			c.earlierDead = append(c.earlierDead, seg.segmentStats)
 		}
 	}
+
 	if err := c.run(sources); err != nil {
 		return s.abortCompaction(sources, out, err)
 	}
@@ -57,34 +64,37 @@ func newMergedSegment(sources []*segment) *segment {
 	return newSegment(info)
 }
 
-// abortCompaction handles an error during compaction:
-//   - A write error fails the store permanently.
-//   - If source data is absent or corrupt and other nodes have copies, the result is marked as missing, to be fetched
-//     from a peer.
-//   - After any other read error, the source segments are kept unchanged.
+// abortCompaction cleans up after a compaction that failed with err. out is the unfinished new segment. It returns an
+// error only if the store has failed permanently.
 func (s *Store) abortCompaction(sources []*segment, out *segment, err error) error {
+	// A write error has already failed the store.
 	if storeErr := s.Err(); storeErr != nil {
 		return storeErr
 	}
 	if removeErr := s.files.remove(out.fileName()); removeErr != nil {
 		return s.markFailed(fmt.Errorf("remove segment %d: %w", out.No, removeErr))
 	}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
+	// If a source is absent or corrupt, fetch the new segment from a peer instead of building it.
 	if s.opts.PeersHaveCopies && isMissingOrCorrupt(err) {
 		missing := newSegment(SegmentInfo{No: out.No, Last: out.Last, Gen: out.Gen, Unknown: true})
 		s.discardIndex()
 		s.replaceSegmentsLocked(sources, missing, nil)
 		return nil
 	}
+
+	// Otherwise keep the sources unchanged, and remember the error.
 	for _, seg := range sources {
 		seg.compactErr = err
 	}
 	return nil
 }
 
-// CompactionErr returns the read errors that aborted earlier compactions, or nil. Compact can't return these errors: it
-// runs in a Raft command, and one node's read error must not fail the command.
+// CompactionErr returns the read errors that aborted earlier compactions, or nil. Compact does not return them itself,
+// because a read error on one node must not fail a replicated command.
 func (s *Store) CompactionErr() error {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
@@ -102,11 +112,14 @@ func (s *Store) replaceSegments(sources []*segment, merged *segment, relocations
 	s.replaceSegmentsLocked(sources, merged, relocations)
 }
 
+// replaceSegmentsLocked is replaceSegments for a caller that holds s.mu. relocations holds the new locations of each
+// key's frames, and may be nil.
 func (s *Store) replaceSegmentsLocked(sources []*segment, merged *segment, relocations map[Key]*relocatedFrames) {
 	i := slices.Index(s.segs, sources[0])
 	s.segs = slices.Concat(s.segs[:i], []*segment{merged}, s.segs[i+len(sources):])
 	s.retired = append(s.retired, sources...)
 	s.dirDirty = true
+
 	if s.index == nil {
 		return
 	}

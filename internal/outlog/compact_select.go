@@ -1,9 +1,13 @@
 package outlog
 
-// NextCompaction returns the first range of segment numbers that is worth passing to Compact. Two kinds of range
-// qualify:
-//   - Segments that are each at least half deleted. Their remaining frames must fit into one segment.
-//   - Small segments. Together, their remaining frames must fit into half a segment.
+// This file chooses the segments that are worth compacting. Compaction rewrites sealed segments (all but the newest) to
+// free two kinds of bytes:
+//   - Dead frames, which hold deleted output. They can always be freed.
+//   - Deletion markers, which record that earlier frames were deleted. A marker can be freed only when those frames are
+//     gone from the disk. That is certain if all earlier segments are clean, which means that they have no dead frames.
+
+// NextCompaction returns the first range of segments that is worth passing to Compact. A range qualifies if its
+// segments are at least half deleted, or are small enough to merge. ok is false if there is no such range.
 //
 // Once no range is left, the store is at most twice as large as its undeleted frames.
 func (s *Store) NextCompaction() (firstNo, lastNo uint64, ok bool) {
@@ -12,8 +16,8 @@ func (s *Store) NextCompaction() (firstNo, lastNo uint64, ok bool) {
 	if !s.complete {
 		return 0, 0, false
 	}
+
 	sealed := s.segs.sealed()
-	// Until a segment with dead frames is found, drop frames have nothing to delete and can be reclaimed too.
 	earlierSegmentsClean := true
 	for i, seg := range sealed {
 		if !seg.isEmpty() && s.isAtLeastHalfReclaimable(seg, earlierSegmentsClean) {
@@ -30,9 +34,8 @@ func (s *Store) NextCompaction() (firstNo, lastNo uint64, ok bool) {
 	return 0, 0, false
 }
 
-// NextDeletionMarkerCleanup picks a segment to compact so that deletion markers can be freed. A marker can be freed
-// only after its deleted frames are gone from the disk, so it picks the oldest segment with deleted frames. ok is true
-// only if the markers in sealed segments take more space than one full segment.
+// NextDeletionMarkerCleanup returns a segment to compact when deletion markers (records of deleted output) have piled
+// up. ok is false unless the markers take more space than one full segment.
 //
 // Do not call it in a loop until ok is false. The loop could rewrite one segment after another.
 func (s *Store) NextDeletionMarkerCleanup() (firstNo, lastNo uint64, ok bool) {
@@ -41,22 +44,25 @@ func (s *Store) NextDeletionMarkerCleanup() (firstNo, lastNo uint64, ok bool) {
 	if !s.complete {
 		return 0, 0, false
 	}
+
+	// A marker can be freed only after the frames that it deleted are gone, so pick the oldest segment with dead
+	// frames.
 	var oldest *segment
-	var dropBytes int64
+	var markerBytes int64
 	for _, seg := range s.segs.sealed() {
 		if oldest == nil && seg.compactErr == nil && s.deadBytes(seg) > 0 {
 			oldest = seg
 		}
-		dropBytes += seg.dropBytes
+		markerBytes += seg.markerBytes
 	}
-	if oldest == nil || dropBytes <= s.opts.SegmentBytes {
+	if oldest == nil || markerBytes <= s.opts.SegmentBytes {
 		return 0, 0, false
 	}
 	return oldest.No, oldest.Last, true
 }
 
-// widenCompactionRange returns a range of segment numbers to compact. The range holds sealed[i], which must be at least
-// half reclaimable, and any neighbors that are worth compacting with it.
+// widenCompactionRange returns a range of segment numbers to compact. The range holds sealed[i] and any neighbors that
+// are worth compacting with it. The caller has checked that compaction would free at least half of sealed[i].
 func (s *Store) widenCompactionRange(sealed []*segment, i int, earlierSegmentsClean bool) (firstNo, lastNo uint64) {
 	// Add the following segments while they are at least half reclaimable too.
 	var keptBytes, readBytes int64
@@ -85,14 +91,11 @@ func (s *Store) widenCompactionRange(sealed []*segment, i int, earlierSegmentsCl
 	return sealed[start].No, sealed[end-1].Last
 }
 
-// countMergeableSegments returns how many segments from the start of the list are small enough to merge into one. There
-// are two limits:
-//   - The result must fit into half a segment.
-//   - At most one segment's worth of bytes may be read, because reading blocks appends.
+// countMergeableSegments returns how many segments at the start of the list are small enough to merge into one.
 func (s *Store) countMergeableSegments(sealed []*segment) int {
 	var keptBytes, readBytes int64
 	for i, seg := range sealed {
-		keptBytes += s.index.liveBytes[uint32(seg.No)] + seg.dropBytes
+		keptBytes += s.index.liveBytes[uint32(seg.No)] + seg.markerBytes
 		readBytes += seg.Bytes
 		// The result must fit into half a segment. Reading is limited too, because it blocks appends.
 		tooLarge := keptBytes*2 > s.opts.SegmentBytes || readBytes > s.opts.SegmentBytes
@@ -103,26 +106,29 @@ func (s *Store) countMergeableSegments(sealed []*segment) int {
 	return len(sealed)
 }
 
+// isAtLeastHalfReclaimable reports whether a compaction would free at least half of seg. It returns false if an earlier
+// compaction failed to read seg.
 func (s *Store) isAtLeastHalfReclaimable(seg *segment, earlierSegmentsClean bool) bool {
 	return seg.compactErr == nil && s.reclaimableBytes(seg, earlierSegmentsClean)*2 >= seg.Bytes
 }
 
-// isFullyReclaimable reports whether compaction can discard all of seg without reading it. earlierSegmentsClean means
-// that all earlier segments are free of deleted frames.
+// isFullyReclaimable reports whether compaction can discard all of seg without reading it. earlierSegmentsClean must be
+// true only if no earlier segment holds deleted frames.
 func (seg *segment) isFullyReclaimable(idx *frameIndex, earlierSegmentsClean bool) bool {
-	return idx.liveBytes[uint32(seg.No)] == 0 && (earlierSegmentsClean || seg.dropBytes == 0)
+	return idx.liveBytes[uint32(seg.No)] == 0 && (earlierSegmentsClean || seg.markerBytes == 0)
 }
 
-// reclaimableBytes returns how many bytes compacting seg would free. Compaction always frees deleted frames. If all
-// earlier segments are clean (free of deleted frames), it also frees seg's deletion markers.
+// reclaimableBytes returns how many bytes a compaction of seg would free. earlierSegmentsClean must be true only if no
+// earlier segment holds deleted frames.
 func (s *Store) reclaimableBytes(seg *segment, earlierSegmentsClean bool) int64 {
 	if earlierSegmentsClean {
-		return s.deadBytes(seg) + seg.dropBytes
+		return s.deadBytes(seg) + seg.markerBytes
 	}
 	return s.deadBytes(seg)
 }
 
-// deadBytes returns the total size of the frames in seg that were deleted, or replaced by their run's merged output.
+// deadBytes returns the total size of the deleted frames in seg. That includes frames that were replaced when their
+// run's outputs were merged.
 func (s *Store) deadBytes(seg *segment) int64 {
 	return seg.dataBytes - s.index.liveBytes[uint32(seg.No)]
 }

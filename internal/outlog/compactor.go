@@ -8,20 +8,24 @@ import (
 	"slices"
 )
 
+// A compactor reads each source segment in order, and copies two kinds of frames unchanged: frames with live
+// (undeleted) output, and deletion markers that are still needed. It also notes where each key's frames end up, so that
+// the index can be updated afterward.
+
 // compactor copies the frames that are still needed from several segments into one new segment.
 type compactor struct {
 	store       *Store
 	index       *frameIndex
-	earlierDead []segmentStats // stats of the segments before the range that have dead frames
+	earlierDead []segmentStats // one element for each segment that comes before the sources and holds deleted frames
 	relocations map[Key]*relocatedFrames
-	out         *segment
+	out         *segment // the new segment
 	outFile     *fileHandle
-	buf         []byte
+	buf         []byte // bytes not yet written to outFile
 }
 
 // relocatedFrames records where a compaction has written one key's frames in the new segment.
 type relocatedFrames struct {
-	pos     uint64 // position of the next frame's data in the key's stream
+	pos     uint64 // position of the next frame's data in the key's output
 	extents []extent
 }
 
@@ -44,6 +48,7 @@ func (c *compactor) copySegment(seg *segment) error {
 		return err
 	}
 	defer c.store.files.release(h)
+
 	view := &segmentView{info: seg.SegmentInfo, flushed: seg.Bytes, file: h}
 	scan := newFrameScanner(view, magicLen, bulkBufferSize, nil)
 	for {
@@ -70,8 +75,8 @@ func (c *compactor) copySegment(seg *segment) error {
 	}
 }
 
-// mustKeepDeletionMarker reports whether a run's deletion marker is still needed. It is needed while an earlier segment
-// may hold deleted frames of the run.
+// mustKeepDeletionMarker reports whether the record that a run's output was deleted is still needed. It is needed while
+// an earlier segment may hold the deleted frames, which would otherwise reappear when the index is rebuilt.
 func (c *compactor) mustKeepDeletionMarker(run uint64) bool {
 	return slices.ContainsFunc(c.earlierDead, func(s segmentStats) bool { return s.minRun <= run && run <= s.maxRun })
 }
@@ -102,8 +107,9 @@ func (c *compactor) recordNewLocationIfLive(r *record, oldSeg uint32, oldOff int
 	return true
 }
 
-// positionOfFirstLiveFrame looks up the frame of k at offset off of segment seg. If the frame is live, pos is the
-// position of its data in k's output. No earlier frame of k in that segment may be live.
+// positionOfFirstLiveFrame reports whether the frame of k at offset off of segment seg is live (not deleted). If so,
+// pos is where the frame's data starts in k's output. The caller must pass k's frames in order, and stop at the first
+// live one.
 func (c *compactor) positionOfFirstLiveFrame(k Key, seg uint32, off int64) (pos uint64, live bool) {
 	e, ok := c.index.find(k)
 	if !ok {
@@ -118,6 +124,7 @@ func (c *compactor) positionOfFirstLiveFrame(k Key, seg uint32, off int64) (pos 
 	return exts[i].pos, true
 }
 
+// writeRecord appends frame r to the new segment. raw is the frame's encoding.
 func (c *compactor) writeRecord(r *record, raw []byte) error {
 	if c.out.Bytes == 0 {
 		if err := c.appendBytes([]byte(segmentMagic)); err != nil {
@@ -141,6 +148,7 @@ func (c *compactor) appendBytes(p []byte) error {
 	return c.flush()
 }
 
+// flush writes the buffered bytes to the new segment's file. It creates the file only when there is something to write.
 func (c *compactor) flush() error {
 	if len(c.buf) == 0 {
 		return nil

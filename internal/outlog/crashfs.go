@@ -11,11 +11,10 @@ import (
 	"sync"
 )
 
-// CrashFS is an in-memory file system that simulates power loss. Crash may lose anything that was not synced: writes
-// (completely, partly or out of order), truncations and directory entries. CrashFS can also inject errors.
-//
-// It starts no goroutines and uses no clock, so it works in testing/synctest bubbles. The zero value is not usable. Use
+// CrashFS is an in-memory file system for tests. It can simulate a power loss and inject errors. Create one with
 // NewCrashFS.
+//
+// It starts no goroutines and uses no clock, so it works with testing/synctest.
 type CrashFS struct {
 	// mu guards the fields below and all files.
 	mu             sync.Mutex
@@ -28,6 +27,7 @@ type CrashFS struct {
 	syncFaults     faultInjector
 }
 
+// faultInjector makes operations fail with err, after a number of them have succeeded.
 type faultInjector struct {
 	err       error
 	remaining int // number of operations that succeed before the failures start
@@ -45,9 +45,10 @@ func (f *faultInjector) errForNextOperation() error {
 	return f.err
 }
 
+// inode is the contents of one file.
 type inode struct {
-	data    []byte // contents as the running process sees them
-	durable []byte
+	data    []byte      // contents as the running process sees them
+	durable []byte      // contents as of the last sync
 	pending []fileWrite // writes that are not synced yet
 }
 
@@ -58,6 +59,7 @@ type fileWrite struct {
 	truncate bool
 }
 
+// unsyncedDirChange records that a file was created or removed after its directory was last synced.
 type unsyncedDirChange struct {
 	name string
 	node *inode // nil if the name was removed
@@ -72,28 +74,30 @@ func NewCrashFS(seed uint64) *CrashFS {
 	}
 }
 
-// FailWrites lets n more writes, truncations or file creations succeed, and makes all later ones fail with err. A nil
-// err stops the failures. A failed write may be partly applied.
+// FailWrites makes writes fail with err after n more have succeeded. Truncations and file creations count as writes. A
+// failed write may be partly applied. A nil err stops the failures.
 func (c *CrashFS) FailWrites(err error, n int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.writeFaults = faultInjector{err, n}
 }
 
-// FailSyncs lets n more syncs succeed, and makes all later ones fail with err. A nil err stops the failures.
+// FailSyncs makes syncs fail with err after n more have succeeded. A nil err stops the failures.
 func (c *CrashFS) FailSyncs(err error, n int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.syncFaults = faultInjector{err, n}
 }
 
-// Crash simulates a power loss. Each unsynced change is kept, lost or partly applied. Files that were open become
-// invalid.
+// Crash simulates a power loss. Each unsynced write, truncation or directory change is randomly kept or lost, and a
+// write may also be cut short. Files that were open become invalid.
 func (c *CrashFS) Crash() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.crashCount++
 	nodes := c.inodesThatMaySurviveCrash()
+
+	// Decide which file creations and removals survive.
 	lost := make(map[string]bool)
 	for _, change := range c.pendingChanges {
 		// Changes to one name survive in order. Once a change is lost, all later changes to that name are lost too.
@@ -104,6 +108,8 @@ func (c *CrashFS) Crash() {
 		c.makeDirChangeDurable(change)
 	}
 	c.pendingChanges = nil
+
+	// Decide which writes survive.
 	for _, node := range nodes {
 		c.applyPendingWritesRandomly(node)
 	}
@@ -133,7 +139,8 @@ func (c *CrashFS) inodesThatMaySurviveCrash() []*inode {
 	return nodes
 }
 
-// applyPendingWritesRandomly keeps, loses or shortens each unsynced write to a file, at random.
+// applyPendingWritesRandomly simulates the effect of a power loss on one file. Each unsynced write is randomly kept,
+// lost or cut short.
 func (c *CrashFS) applyPendingWritesRandomly(node *inode) {
 	const (
 		keep = iota
@@ -159,6 +166,7 @@ func (c *CrashFS) applyPendingWritesRandomly(node *inode) {
 	node.data = slices.Clone(node.durable)
 }
 
+// apply makes the change to the file contents b, and returns the new contents.
 func (w fileWrite) apply(b []byte) []byte {
 	end := w.off + int64(len(w.data))
 	if grow := end - int64(len(b)); grow > 0 {
@@ -171,8 +179,8 @@ func (w fileWrite) apply(b []byte) []byte {
 	return b
 }
 
-// Corrupt damages one byte of a file by XORing it with mask, in both the durable and the visible contents. It reports
-// whether the file has a byte at that offset.
+// Corrupt damages the byte at offset off of a file by XORing it with mask. The damage survives a Crash if the byte was
+// synced. It returns false if there is no such byte.
 func (c *CrashFS) Corrupt(name string, off int64, mask byte) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -201,6 +209,7 @@ func (c *CrashFS) Open(name string, create bool) (File, error) {
 			return nil, &fs.PathError{Op: "create", Path: name, Err: err}
 		}
 	}
+
 	if node == nil {
 		node = &inode{}
 		c.names[name] = node
@@ -250,6 +259,8 @@ func (c *CrashFS) SyncDir(dir string) error {
 	if err := c.syncFaults.errForNextOperation(); err != nil {
 		return &fs.PathError{Op: "sync", Path: dir, Err: err}
 	}
+
+	// Make the changes in dir durable, and remove them from the pending list.
 	prefix := filepath.Clean(dir) + string(filepath.Separator)
 	c.pendingChanges = slices.DeleteFunc(c.pendingChanges, func(change unsyncedDirChange) bool {
 		if !strings.HasPrefix(change.name, prefix) {
@@ -303,7 +314,7 @@ func (f *crashFSFile) WriteAt(p []byte, off int64) (int, error) {
 		return 0, err
 	}
 	if err := f.fs.writeFaults.errForNextOperation(); err != nil {
-		n := f.fs.rand.IntN(len(p) + 1)
+		n := f.fs.rand.IntN(len(p) + 1) // a failed write still stores a random prefix
 		f.applyUnsyncedWrite(fileWrite{off: off, data: slices.Clone(p[:n])})
 		return n, err
 	}

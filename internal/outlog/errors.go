@@ -8,14 +8,12 @@ import (
 )
 
 var (
-	// ErrFailed means that a write or a sync failed. It is returned together with the cause. The failure is permanent
-	// for the Store or Feed, because the contents of the disk are unknown until the process restarts and reopens the
-	// files.
+	// ErrFailed means that a write or a sync failed. The Store or Feed then rejects all changes until the process
+	// restarts, because the contents of its files are unknown. The returned error also wraps the cause.
 	ErrFailed = errors.New("output store failed")
-	// ErrCorrupt matches every *CorruptError in errors.Is.
+	// ErrCorrupt means that a segment file is damaged. errors.Is matches it with every *CorruptError.
 	ErrCorrupt = errors.New("output segment corrupt")
-	// ErrMismatch means that a segment listed in this node's own manifest is absent from the disk or has different
-	// contents.
+	// ErrMismatch means that a segment is absent or differs from its description in the manifest (list of segments).
 	ErrMismatch = errors.New("output segments differ from the manifest")
 	// ErrSegmentsMissing means that this node was restored from a snapshot and does not have all segments yet. The
 	// caller should try another node.
@@ -24,8 +22,8 @@ var (
 	ErrNoOutput = errors.New("no such output")
 	// ErrSegmentDropped means that a Feed has dropped the requested segment.
 	ErrSegmentDropped = errors.New("output segment gone")
-	// ErrStale means that an argument is out of date, because the segment has since been compacted or the whole store
-	// has been restored.
+	// ErrStale means that a call refers to an outdated state. Either the segment has since been compacted, or the whole
+	// store has been restored from a snapshot.
 	ErrStale = errors.New("output segment superseded")
 	// ErrBadManifest means that a manifest is unreadable or inconsistent.
 	ErrBadManifest = errors.New("bad output manifest")
@@ -41,7 +39,7 @@ var (
 	errFormat    = errors.New("frame malformed")
 )
 
-// CorruptError reports the position at which a segment's bytes differ from what was written. It matches ErrCorrupt.
+// CorruptError reports where a segment file is damaged. errors.Is matches it with ErrCorrupt.
 type CorruptError struct {
 	Segment uint64
 	Offset  int64 // byte offset of the frame in the segment file
@@ -55,7 +53,8 @@ func (e *CorruptError) Error() string {
 // Unwrap returns ErrCorrupt and the cause.
 func (e *CorruptError) Unwrap() []error { return []error{ErrCorrupt, e.Err} }
 
-// isMissingOrCorrupt reports whether err means that the expected data is absent or wrong, as opposed to a disk error.
+// isMissingOrCorrupt reports whether err means that a file is absent or has the wrong contents. It returns false for
+// other errors, such as a failing disk.
 func isMissingOrCorrupt(err error) bool {
 	return errors.Is(err, fs.ErrNotExist) || errors.Is(err, ErrMismatch) || errors.Is(err, ErrCorrupt) ||
 		errors.Is(err, io.ErrUnexpectedEOF)

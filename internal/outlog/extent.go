@@ -1,11 +1,15 @@
 package outlog
 
-// extent locates a series of one key's frames within a segment.
+// extent locates a series of one key's frames within a segment. It records where the first frame starts, and the total
+// size of the frames. Frames of other keys may lie in between, and don't count toward that size.
 type extent struct {
-	pos        uint64 // position of the first frame's data in the key's stream
-	seqAndSize uint64 // first frame's Seq (upper 40 bits, saturating) and size on disk (lower 24 bits)
-	seg        uint32
-	off        uint32
+	// pos is the byte position in the key's output at which the first frame's data starts.
+	pos uint64
+	// seqAndSize holds two numbers, to save memory. The upper 40 bits are the first frame's Seq, capped at
+	// maxExtentSeq. The lower 24 bits are the size of all the frames on disk.
+	seqAndSize uint64
+	seg        uint32 // segment number
+	off        uint32 // offset of the first frame in the segment's file
 }
 
 const (

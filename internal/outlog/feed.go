@@ -2,8 +2,8 @@ package outlog
 
 import "slices"
 
-// Feed is an append-only log of numbered records, which drops its oldest segments when it exceeds a size limit. In all
-// other respects it behaves like a Store. In particular, only the goroutine that applies Raft entries may change it.
+// Feed is an append-only log of numbered records. It drops its oldest segments (files) to stay within a size limit. As
+// with a Store, only the goroutine that applies Raft entries may change it.
 type Feed struct{ *Store }
 
 // feedKey is the key under which a Feed stores all its records, as one frame each.
@@ -31,7 +31,7 @@ func OpenFeed(fs FS, dir string, opts Options, m *Manifest) (*Feed, error) {
 // Append does nothing if the feed already has a record numbered seq or higher.
 func (f *Feed) Append(seq uint64, rec []byte, maxBytes int64) error {
 	if seq < f.Bounds().Next {
-		return f.Err()
+		return f.Err() // a duplicate is not an error, but a failed store still is
 	}
 	if len(rec) > MaxData {
 		return ErrTooLarge
@@ -39,6 +39,7 @@ func (f *Feed) Append(seq uint64, rec []byte, maxBytes int64) error {
 	if err := f.writeFrame(feedKey, Frame{Seq: seq, Kind: Data, Data: rec}); err != nil {
 		return err
 	}
+
 	totalBytes := f.updateStatsAfterFeedAppend(seq)
 	if totalBytes > maxBytes {
 		return f.trimOldestSegments(maxBytes)
@@ -46,10 +47,13 @@ func (f *Feed) Append(seq uint64, rec []byte, maxBytes int64) error {
 	return nil
 }
 
-// Bounds returns the range of record numbers in the feed. The result is exact even while segments are missing.
+// Bounds returns the range of record numbers in the feed. The result is exact even if this node has yet to fetch some
+// of the records.
 func (f *Feed) Bounds() FeedBounds {
 	f.mu.RLock()
 	defer f.mu.RUnlock()
+
+	// A segment can have no records, so look for the newest and the oldest one that has any.
 	bounds := FeedBounds{Next: 1, Dropped: f.dropped}
 	for _, seg := range slices.Backward(f.segs) {
 		if seg.Records > 0 {
@@ -67,11 +71,10 @@ func (f *Feed) Bounds() FeedBounds {
 	return bounds
 }
 
-// Read calls yield for each record numbered fromSeq or higher, in order, until yield returns false. It starts at the
-// oldest record if fromSeq was already dropped.
+// Read calls yield for each record numbered fromSeq or higher, in order, until yield returns false. If fromSeq was
+// already dropped, it starts at the oldest record. It does not see records that are appended during the call.
 //
-// Records appended during the call are not included, and rec is valid only until yield returns. The errors are those of
-// Store.Frames, except ErrNoOutput.
+// rec is valid only until yield returns. The error is ErrSegmentsMissing, a *CorruptError or a disk error.
 func (f *Feed) Read(fromSeq uint64, yield func(seq uint64, rec []byte) bool) error {
 	bounds := f.Bounds()
 	isEmpty := bounds.First == bounds.Next
@@ -81,8 +84,8 @@ func (f *Feed) Read(fromSeq uint64, yield func(seq uint64, rec []byte) bool) err
 	return f.Frames(feedKey, fromSeq, func(frame Frame) bool { return yield(frame.Seq, frame.Data) })
 }
 
-// updateStatsAfterFeedAppend adds record number seq to the newest segment's record count and sequence range. It returns
-// the total size of all segments.
+// updateStatsAfterFeedAppend counts the newly appended record seq in the newest segment. It returns the total size of
+// all segments in bytes.
 func (s *Store) updateStatsAfterFeedAppend(seq uint64) int64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -95,7 +98,7 @@ func (s *Store) updateStatsAfterFeedAppend(seq uint64) int64 {
 	return s.segs.totalBytes()
 }
 
-// Trim drops the oldest segments until the feed fits in maxBytes, as Append does.
+// Trim drops the oldest segments until the feed fits in maxBytes. It never drops the newest segment.
 func (f *Feed) Trim(maxBytes int64) error {
 	if f.Usage().Total <= maxBytes {
 		return nil

@@ -8,8 +8,8 @@ import (
 	"sync"
 )
 
-// fileCache keeps a limited number of idle files from one directory open. Handles that are in use do not count toward
-// the limit, because their number depends on the number of readers.
+// fileCache keeps recently used files of one directory open. It limits the number of idle files, but not the number of
+// files in use.
 type fileCache struct {
 	fs      FS
 	dir     string
@@ -26,24 +26,27 @@ type fileHandle struct {
 	File
 	name     string
 	refs     int
-	evicted  bool // removed from the cache; closed when the last user releases it
-	idleElem *list.Element
+	evicted  bool          // removed from the cache; closed when the last user releases it
+	idleElem *list.Element // element in fileCache.idle, or nil if the file is not idle
 }
 
 func newFileCache(fs FS, dir string, maxIdle int) *fileCache {
 	return &fileCache{fs: fs, dir: dir, maxIdle: maxIdle, open: make(map[string]*fileHandle), idle: list.New()}
 }
 
-// acquire returns an open file, which the caller must later pass to c.release. If create is true, acquire creates or
-// truncates the file. The caller must then be sure that the old contents are no longer needed.
+// acquire returns an open file, which the caller must pass to c.release when it is done. If create is true, the file is
+// created, or truncated if it exists.
 func (c *fileCache) acquire(name string, create bool) (*fileHandle, error) {
 	if h := c.acquireCached(name, create); h != nil {
 		return h, nil
 	}
+
+	// Open the file without holding the lock.
 	f, err := c.fs.Open(filepath.Join(c.dir, name), create)
 	if err != nil {
 		return nil, err
 	}
+
 	c.mu.Lock()
 	h := c.open[name]
 	if h == nil {
@@ -58,6 +61,8 @@ func (c *fileCache) acquire(name string, create bool) (*fileHandle, error) {
 	return h, nil
 }
 
+// acquireCached returns the file if it is already open, and nil otherwise. If create is true, it evicts the file and
+// returns nil, so that the caller opens it anew.
 func (c *fileCache) acquireCached(name string, create bool) *fileHandle {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -73,6 +78,7 @@ func (c *fileCache) acquireCached(name string, create bool) *fileHandle {
 	return h
 }
 
+// release ends one use of h. After the last use, the file stays open as an idle file, unless it was evicted.
 func (c *fileCache) release(h *fileHandle) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -84,6 +90,7 @@ func (c *fileCache) release(h *fileHandle) {
 		_ = h.Close()
 		return
 	}
+
 	h.idleElem = c.idle.PushBack(h)
 	for c.idle.Len() > c.maxIdle {
 		oldest := c.idle.Front().Value.(*fileHandle)
@@ -124,13 +131,13 @@ func (c *fileCache) removeFromIdleList(h *fileHandle) {
 	}
 }
 
-// evict removes h from the cache. The file is closed now if it is idle, and otherwise when its last user releases it.
-// Close errors are ignored, because data that must be durable has already been synced.
+// evict removes h from the cache. It closes the file if it is idle. Otherwise the last call to release closes it. The
+// caller must hold c.mu.
 func (c *fileCache) evict(h *fileHandle) {
 	delete(c.open, h.name)
 	h.evicted = true
 	c.removeFromIdleList(h)
 	if h.refs == 0 {
-		_ = h.Close()
+		_ = h.Close() // the error doesn't matter, because data that must be durable has already been synced
 	}
 }

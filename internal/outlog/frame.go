@@ -15,10 +15,12 @@ type FrameKind byte
 const (
 	// Data is the kind of a frame that contains output.
 	Data FrameKind = 1
-	// Skip is the kind of a frame that replaces omitted output. Frame.Skipped is the number of omitted bytes.
+	// Skip is the kind of a frame that marks a gap in the output. Frame.Skipped is the number of omitted bytes.
 	Skip FrameKind = 2
 
+	// kindDropKey is the kind of a frame that deletes all earlier frames with the same key.
 	kindDropKey FrameKind = 3
+	// kindDropRun is the kind of a frame that deletes all earlier frames of the same run.
 	kindDropRun FrameKind = 4
 )
 
@@ -47,14 +49,18 @@ type Frame struct {
 //
 // The body starts with the run and the target as uvarints. Data and Skip frames continue with Seq and AtMillis as
 // uvarints. A Skip frame ends with Skipped as a uvarint, and a Data frame ends with its data.
+
 const (
 	frameHeaderLen = 8
 	crcLen         = 4
 	bodyLenBits    = 28
-	maxBodyLen     = MaxData + 5*binary.MaxVarintLen64
-	segmentMagic   = "splog\x00\x01\n"
-	magicLen       = int64(len(segmentMagic))
-	maxOffset      = math.MaxUint32
+	// maxBodyLen is the maximum size of an encoded frame without its header. It allows for the data and five varints.
+	maxBodyLen = MaxData + 5*binary.MaxVarintLen64
+	// segmentMagic is the string with which every segment file starts.
+	segmentMagic = "splog\x00\x01\n"
+	magicLen     = int64(len(segmentMagic))
+	// maxOffset is the highest file offset or segment number that the index can store.
+	maxOffset = math.MaxUint32
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -119,17 +125,19 @@ func decodeRecord(b []byte) (record, error) {
 	if len(b) < frameHeaderLen {
 		return record{}, errTruncated
 	}
-	n, err := recordSize(b)
+	size, err := recordSize(b)
 	if err != nil {
 		return record{}, err
 	}
-	if n != len(b) {
+	if size != len(b) {
 		return record{}, errTruncated
 	}
 	if crc32.Checksum(b[crcLen:], castagnoli) != binary.LittleEndian.Uint32(b) {
 		return record{}, errChecksum
 	}
-	r := record{size: n}
+
+	// The frame is intact, so decode its body.
+	r := record{size: size}
 	r.Kind, _ = decodeKindAndBodyLen(b)
 	d := varintDecoder{buf: b[frameHeaderLen:]}
 	r.key.Run = d.uvarint()

@@ -8,8 +8,8 @@ import (
 
 // FS is the file system interface that a Store uses. Names are operating system paths.
 type FS interface {
-	// Open opens a file for reading and writing. If create is set, the file is created or truncated. Otherwise a file
-	// that does not exist causes an error that matches fs.ErrNotExist.
+	// Open opens a file for reading and writing. If create is true, the file is created or truncated. If create is
+	// false and the file does not exist, the error matches fs.ErrNotExist.
 	Open(name string, create bool) (File, error)
 	Remove(name string) error
 	// Names returns the sorted base names of the entries in dir.

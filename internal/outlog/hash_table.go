@@ -2,8 +2,10 @@ package outlog
 
 import "math/bits"
 
-// hashTable is an open-addressed hash table of entry IDs with linear probing. It uses 4 bytes per slot and is at most
-// 3/4 full. It stores no keys, so the caller passes functions that compare and hash the entry behind an ID.
+// hashTable is a compact hash table of 32-bit IDs, each of which stands for an entry that is stored elsewhere. The
+// table holds no keys. Instead, its methods take functions that compare or hash the entry with a given ID.
+//
+// It uses open addressing with linear probing, and is at most 3/4 full.
 type hashTable struct {
 	slots []uint32 // ID + 1, or 0 for an empty slot
 	count int
@@ -17,12 +19,12 @@ func (t *hashTable) idAt(slot int) uint32 { return t.slots[slot] - 1 }
 
 func (t *hashTable) setID(slot int, id uint32) { t.slots[slot] = id + 1 }
 
+// homeSlot returns the slot at which a lookup of the given hash starts.
 func (t *hashTable) homeSlot(hash uint64) int { return int(hash & uint64(len(t.slots)-1)) }
 
 func (t *hashTable) nextSlot(i int) int { return (i + 1) & (len(t.slots) - 1) }
 
-// find looks up an entry ID by its hash, and calls matches to test each candidate. It returns the ID's position in the
-// table, and whether it was found.
+// find returns the slot of the ID that has the given hash and for which matches returns true.
 func (t *hashTable) find(hash uint64, matches func(id uint32) bool) (slot int, found bool) {
 	if t.count == 0 {
 		return 0, false
@@ -35,6 +37,8 @@ func (t *hashTable) find(hash uint64, matches func(id uint32) bool) (slot int, f
 	return 0, false
 }
 
+// insert adds an ID, which must not be in the table yet. If the table has to grow, it calls hashOf to rehash the other
+// IDs.
 func (t *hashTable) insert(hash uint64, id uint32, hashOf func(id uint32) uint64) {
 	if (t.count+1)*4 > len(t.slots)*3 {
 		t.grow(hashOf)
@@ -82,6 +86,7 @@ func (t *hashTable) remove(slot int, hashOf func(id uint32) uint64) {
 // distance returns the number of steps from one slot forward to another, wrapping around at the end of the table.
 func (t *hashTable) distance(from, to int) int { return (to - from) & (len(t.slots) - 1) }
 
+// hashRun hashes a run number. The constants are arbitrary, and only serve to mix the bits.
 func hashRun(run uint64) uint64 {
 	hi, lo := bits.Mul64(run^0x9e3779b97f4a7c15, 0xd1342543de82ef95)
 	return hi ^ lo

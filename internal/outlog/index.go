@@ -2,28 +2,35 @@ package outlog
 
 import "slices"
 
+// The index has an entry for every key (one run on one target), so it is built to use little memory. An entry is stored
+// in one of two places:
+//   - In smallEntriesByRun, which has room for one small entry per run. Most runs need no more.
+//   - Otherwise in the slab, a pool of full-size entries that are identified by their position (ID). One hash table
+//     finds an entry by its key. Another finds a run's ring, a circular list of the run's entries in the slab.
+//
+// Entries contain no pointers, so the garbage collector does not scan them.
+
 const entriesPerSlabBlock = 4096
 
-// frameIndex maps each key to the locations of its frames, and counts the undeleted bytes of each segment.
-//
-// A key's entry is stored in one of two places: in the memory-saving smallEntriesByRun if it fits there, and otherwise
-// in idx.slab, a pool of full-size entries. Two hash tables find the entries in the pool, one by key and one by run.
-// Entries contain no pointers, so the garbage collector does not scan them.
+// frameIndex maps each key to the locations of its frames. It also counts the undeleted bytes in each segment.
 type frameIndex struct {
-	compact       smallEntriesByRun
-	slab          [][]indexEntry
-	slabUsed      uint32 // number of slab entries allocated so far, including freed ones
-	freeIDs       []uint32
-	byKey         hashTable
-	byRun         hashTable
+	small smallEntriesByRun
+
+	slab     [][]indexEntry // full-size entries, in blocks of entriesPerSlabBlock
+	slabUsed uint32         // number of slab entries allocated so far, including freed ones
+	freeIDs  []uint32
+	byKey    hashTable // ID of each key's entry in the slab
+	byRun    hashTable // ID of one entry in each run's ring
+
 	overflows     []indexEntryOverflow
-	freeOverflows []uint32
-	liveBytes     map[uint32]int64 // total size of the live frames, by segment number
+	freeOverflows []uint32 // unused positions in overflows
+
+	liveBytes map[uint32]int64 // total size of the undeleted frames, by segment number
 }
 
 func newFrameIndex() *frameIndex {
 	return &frameIndex{
-		compact:   smallEntriesByRun{pages: make(map[uint64]runIndexPage)},
+		small:     smallEntriesByRun{pages: make(map[uint64]runIndexPage)},
 		liveBytes: make(map[uint32]int64),
 	}
 }
@@ -32,7 +39,7 @@ func (idx *frameIndex) entryAt(id uint32) *indexEntry {
 	return &idx.slab[id/entriesPerSlabBlock][id%entriesPerSlabBlock]
 }
 
-func (idx *frameIndex) len() int { return idx.byKey.count + idx.compact.count }
+func (idx *frameIndex) len() int { return idx.byKey.count + idx.small.count }
 
 func (idx *frameIndex) findKeySlot(k Key) (int, bool) {
 	return idx.byKey.find(hashKey(k), func(id uint32) bool { return idx.entryAt(id).key() == k })
@@ -48,7 +55,7 @@ func (idx *frameIndex) runHashOf(id uint32) uint64 { return hashRun(idx.entryAt(
 
 // find returns a copy of the entry for k.
 func (idx *frameIndex) find(k Key) (indexEntry, bool) {
-	if e, ok := idx.compact.get(k.Run); ok && e.target == k.Target {
+	if e, ok := idx.small.get(k.Run); ok && e.target == k.Target {
 		return e, true
 	}
 	slot, ok := idx.findKeySlot(k)
@@ -58,8 +65,8 @@ func (idx *frameIndex) find(k Key) (indexEntry, bool) {
 	return *idx.entryAt(idx.byKey.idAt(slot)), true
 }
 
-// findOrNew returns a copy of the entry for k, or a new entry if there is none. The caller must pass the modified entry
-// to idx.saveEntry before it changes any other key.
+// findOrNew returns a copy of the entry for k, or a new entry if there is none. To store changes, pass the entry to
+// saveEntry. No other key may change in between.
 func (idx *frameIndex) findOrNew(k Key) indexEntry {
 	e, _ := idx.find(k)
 	e.run, e.target = k.Run, k.Target
@@ -74,7 +81,7 @@ func (idx *frameIndex) saveEntry(e *indexEntry) {
 		*idx.entryAt(idx.byKey.idAt(slot)) = *e
 		return
 	}
-	if idx.compact.put(e) {
+	if idx.small.put(e) {
 		return
 	}
 
@@ -94,6 +101,7 @@ func (idx *frameIndex) saveEntry(e *indexEntry) {
 	first.nextInRun = id
 }
 
+// allocEntry returns the ID of an unused entry in the slab.
 func (idx *frameIndex) allocEntry() uint32 {
 	if n := len(idx.freeIDs); n > 0 {
 		id := idx.freeIDs[n-1]
@@ -109,9 +117,9 @@ func (idx *frameIndex) allocEntry() uint32 {
 
 // drop removes k from the index.
 func (idx *frameIndex) drop(k Key) {
-	if e, ok := idx.compact.get(k.Run); ok && e.target == k.Target {
+	if e, ok := idx.small.get(k.Run); ok && e.target == k.Target {
 		idx.releaseEntry(&e)
-		idx.compact.remove(k.Run)
+		idx.small.remove(k.Run)
 		return
 	}
 
@@ -125,7 +133,7 @@ func (idx *frameIndex) drop(k Key) {
 	idx.removeFromRing(id)
 }
 
-// removeFromRing removes an entry from the circular list of its run's entries, and frees one entry of the slab.
+// removeFromRing removes an entry from the circular list of its run's entries. This can change the ID of another entry.
 func (idx *frameIndex) removeFromRing(id uint32) {
 	e := idx.entryAt(id)
 	runSlot, _ := idx.findRunSlot(e.run)
@@ -149,7 +157,7 @@ func (idx *frameIndex) removeFromRing(id uint32) {
 
 // dropRun removes all keys of run from the index.
 func (idx *frameIndex) dropRun(run uint64) {
-	if e, ok := idx.compact.get(run); ok {
+	if e, ok := idx.small.get(run); ok {
 		idx.drop(e.key())
 	}
 
@@ -176,9 +184,10 @@ func (idx *frameIndex) dropRun(run uint64) {
 	}
 }
 
-// unpackedTargets returns the targets that have output outside the run's pack (merged output), in no particular order.
+// unpackedTargets returns the targets of a run that have output of their own, which has not been merged into the run's
+// pack. The order is undefined.
 func (idx *frameIndex) unpackedTargets(run uint64) (targets []uint32) {
-	if e, ok := idx.compact.get(run); ok {
+	if e, ok := idx.small.get(run); ok {
 		targets = append(targets, e.target)
 	}
 	if slot, ok := idx.findRunSlot(run); ok {
@@ -197,8 +206,8 @@ func (idx *frameIndex) unpackedTargets(run uint64) (targets []uint32) {
 	return slices.DeleteFunc(targets, func(t uint32) bool { return t == packTarget })
 }
 
-// dropKeysReplacedByPack checks whether frame seq of k completes a run's pack (merged output). If so, it removes the
-// keys of the run's targets, because the pack now holds their output.
+// dropKeysReplacedByPack removes the keys of a run's targets once a pack (merged output) replaces them. It does nothing
+// unless frame seq of k is the last frame of a pack.
 func (idx *frameIndex) dropKeysReplacedByPack(k Key, seq uint64) {
 	if !isLastPackPart(k, seq) {
 		return

@@ -2,18 +2,21 @@ package outlog
 
 import "slices"
 
-// indexEntry records the size and location of one key's output. It occupies 48 bytes, unless it is stored as a
-// smallIndexEntry.
+// An index entry locates a key's output as a list of extents, each of which is a series of frames in one segment. Most
+// keys have just one extent, which is stored inline in the entry. A key with more extents, or with omitted output,
+// keeps all its extents in an overflow record instead.
+
+// indexEntry records the size and location of one key's output, in 48 bytes.
 type indexEntry struct {
-	run, lastSeq, storedBytes uint64
+	run, lastSeq, storedBytes uint64 // storedBytes counts only the frames' data
 	target                    uint32
 	nextInRun                 uint32 // ID of the next entry in the run's circular list
 	seg, off, diskBytes       uint32 // the key's only extent, if overflowID is 0
 	overflowID                uint32 // position in frameIndex.overflows plus 1, or 0 for none
 }
 
-// indexEntryOverflow holds the data that does not fit in an indexEntry. A key needs one if it has several extents
-// (frame ranges) or some of its output was omitted.
+// indexEntryOverflow holds the data that does not fit in an indexEntry. A key needs one if its output is stored in
+// several places or has gaps.
 type indexEntryOverflow struct {
 	skippedBytes uint64
 	extents      []extent
@@ -32,7 +35,8 @@ func (e *indexEntry) setInlineExtent(ext extent) {
 	e.diskBytes = uint32(ext.diskBytes())
 }
 
-// addRecord indexes the Data or Skip frame r, which is stored at offset off of segment seg.
+// addRecord adds frame r to the index. The frame is stored at offset off of segment seg, and must be a Data or Skip
+// frame.
 func (idx *frameIndex) addRecord(r *record, seg uint32, off int64) {
 	idx.dropKeysReplacedByPack(r.key, r.Seq)
 
@@ -48,7 +52,7 @@ func (idx *frameIndex) addRecord(r *record, seg uint32, off int64) {
 	idx.saveEntry(&e)
 }
 
-// appendExtent adds ext as the last extent of e.
+// appendExtent adds ext to the end of e's extents (frame ranges), and counts its bytes as undeleted.
 func (idx *frameIndex) appendExtent(e *indexEntry, ext extent) {
 	idx.liveBytes[ext.seg] += int64(ext.diskBytes())
 	hasNoExtents := e.overflowID == 0 && e.diskBytes == 0
@@ -56,8 +60,8 @@ func (idx *frameIndex) appendExtent(e *indexEntry, ext extent) {
 		e.setInlineExtent(ext)
 		return
 	}
-	o := idx.getOrCreateOverflow(e)
-	o.extents = append(o.extents, ext)
+	overflow := idx.getOrCreateOverflow(e)
+	overflow.extents = append(overflow.extents, ext)
 }
 
 func (idx *frameIndex) extendLastExtent(e *indexEntry, size int) {
@@ -77,7 +81,7 @@ func (idx *frameIndex) addFrameSizesToEntry(e *indexEntry, seq, stored, skipped 
 	}
 }
 
-// extents returns the extents of e in order. The result aliases either the index's memory or buf.
+// extents returns the extents (frame ranges) of e, in order. The result shares memory with either the index or buf.
 func (idx *frameIndex) extents(e *indexEntry, buf []extent) []extent {
 	if e.overflowID != 0 {
 		return idx.overflows[e.overflowID-1].extents
@@ -112,8 +116,8 @@ func (idx *frameIndex) omittedOutputBytes(e *indexEntry) uint64 {
 	return idx.overflows[e.overflowID-1].skippedBytes
 }
 
-// getOrCreateOverflow returns the extra storage of entry e. If e has none, it allocates some and copies e's only extent
-// (frame range) there.
+// getOrCreateOverflow returns the record that holds the data that does not fit in e. If e has none, it creates one and
+// copies e's inline extent (frame range) into it.
 func (idx *frameIndex) getOrCreateOverflow(e *indexEntry) *indexEntryOverflow {
 	if e.overflowID != 0 {
 		return &idx.overflows[e.overflowID-1]
@@ -125,15 +129,15 @@ func (idx *frameIndex) getOrCreateOverflow(e *indexEntry) *indexEntryOverflow {
 		idx.overflows = append(idx.overflows, indexEntryOverflow{})
 		e.overflowID = uint32(len(idx.overflows))
 	}
-	o := &idx.overflows[e.overflowID-1]
+	overflow := &idx.overflows[e.overflowID-1]
 	if e.diskBytes > 0 {
-		o.extents = append(make([]extent, 0, 2), e.inlineExtent())
+		overflow.extents = append(make([]extent, 0, 2), e.inlineExtent())
 	}
-	return o
+	return overflow
 }
 
-// releaseEntry frees the overflow storage of a deleted entry, and subtracts the entry's frames from each segment's
-// count of live bytes.
+// releaseEntry does the accounting for an entry that is being deleted. It subtracts the entry's frames from
+// idx.liveBytes, and frees the entry's overflow record.
 func (idx *frameIndex) releaseEntry(e *indexEntry) {
 	for _, ext := range idx.extents(e, nil) {
 		idx.liveBytes[ext.seg] -= int64(ext.diskBytes())
@@ -144,8 +148,8 @@ func (idx *frameIndex) releaseEntry(e *indexEntry) {
 	}
 }
 
-// replaceExtents updates the locations of k's frames after a compaction. Within the segments numbered firstSeg to
-// lastSeg, it replaces k's extents (frame ranges) with newExtents.
+// replaceExtents records where a compaction has moved k's frames. newExtents replaces all of k's extents (frame ranges)
+// in the segments firstSeg to lastSeg.
 func (idx *frameIndex) replaceExtents(k Key, firstSeg, lastSeg uint32, newExtents []extent) {
 	e := idx.findOrNew(k)
 	defer idx.saveEntry(&e)
@@ -153,19 +157,21 @@ func (idx *frameIndex) replaceExtents(k Key, firstSeg, lastSeg uint32, newExtent
 		e.setInlineExtent(newExtents[0])
 		return
 	}
-	o := idx.getOrCreateOverflow(&e)
-	kept := make([]extent, 0, len(o.extents))
+
+	// Keep the extents before and after the compacted segments, and put the new ones in between.
+	overflow := idx.getOrCreateOverflow(&e)
+	updated := make([]extent, 0, len(overflow.extents))
 	i := 0
-	for ; i < len(o.extents) && o.extents[i].seg < firstSeg; i++ {
-		kept = append(kept, o.extents[i])
+	for ; i < len(overflow.extents) && overflow.extents[i].seg < firstSeg; i++ {
+		updated = append(updated, overflow.extents[i])
 	}
-	kept = append(kept, newExtents...)
-	for ; i < len(o.extents); i++ {
-		if o.extents[i].seg > lastSeg {
-			kept = append(kept, o.extents[i])
+	updated = append(updated, newExtents...)
+	for ; i < len(overflow.extents); i++ {
+		if overflow.extents[i].seg > lastSeg {
+			updated = append(updated, overflow.extents[i])
 		}
 	}
-	o.extents = kept
+	overflow.extents = updated
 }
 
 // dropExtentsBeforeSegment removes the extents (frame ranges) of k that are in segments numbered below firstKeptSeg.
@@ -174,14 +180,15 @@ func (idx *frameIndex) dropExtentsBeforeSegment(k Key, firstKeptSeg uint32) {
 	if !ok {
 		return
 	}
-	o := idx.getOrCreateOverflow(&e)
+	overflow := idx.getOrCreateOverflow(&e)
 	idx.saveEntry(&e)
-	i := slices.IndexFunc(o.extents, func(ext extent) bool { return ext.seg >= firstKeptSeg })
-	if i < 0 {
-		i = len(o.extents)
+
+	firstKept := slices.IndexFunc(overflow.extents, func(ext extent) bool { return ext.seg >= firstKeptSeg })
+	if firstKept < 0 {
+		firstKept = len(overflow.extents)
 	}
-	for _, ext := range o.extents[:i] {
+	for _, ext := range overflow.extents[:firstKept] {
 		delete(idx.liveBytes, ext.seg)
 	}
-	o.extents = slices.Clone(o.extents[i:])
+	overflow.extents = slices.Clone(overflow.extents[firstKept:])
 }

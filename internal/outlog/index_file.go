@@ -8,8 +8,19 @@ import (
 	"path/filepath"
 )
 
-// indexFileMagic is the first bytes of an index file. Then come uvarints for the segment's SegmentInfo (No, Last, Gen,
-// Bytes and CRC), its stats, the number of items, and the items. The file ends with the CRC32C of all preceding bytes.
+// An index file (.idx) stores the summary of one segment, so that Open doesn't have to read the segment itself. Its
+// layout is below. All numbers are uvarints, except for the kind (1 byte) and the final checksum (4 bytes).
+//
+//	indexFileMagic
+//	No, Last, Gen, Bytes and CRC of the segment
+//	minRun, maxRun, dataBytes, markerBytes
+//	number of items
+//	for each item:
+//		kind, run, target, offset minus the previous item's offset
+//		for kind Data only: diskBytes, firstSeq, lastSeq minus firstSeq, storedBytes, skippedBytes
+//	CRC32C of everything above
+
+// indexFileMagic is the string with which every index file starts.
 const indexFileMagic = "spidx\x00\x01\n"
 
 // maxIndexFileBytes is the size above which an index file is considered damaged.
@@ -40,6 +51,7 @@ func (s *Store) readIndexFile(info SegmentInfo) (*segmentSummary, bool) {
 	return decodeSummary(b, info)
 }
 
+// writeIndexFile saves a segment's summary in its index file. Any error makes the store fail permanently.
 func (s *Store) writeIndexFile(info SegmentInfo, summary *segmentSummary, sync bool) error {
 	f, err := s.fs.Open(filepath.Join(s.dir, info.indexFileName()), createOrTruncate)
 	if err != nil {
@@ -59,7 +71,7 @@ func encodeSummary(info SegmentInfo, summary *segmentSummary) []byte {
 	b := make([]byte, 0, 64+16*len(summary.items)) // the capacity is an estimate
 	b = append(b, indexFileMagic...)
 	b = appendUvarints(b, info.No, info.Last, uint64(info.Gen), uint64(info.Bytes), uint64(info.CRC))
-	b = appendUvarints(b, summary.minRun, summary.maxRun, uint64(summary.dataBytes), uint64(summary.dropBytes))
+	b = appendUvarints(b, summary.minRun, summary.maxRun, uint64(summary.dataBytes), uint64(summary.markerBytes))
 	b = appendUvarints(b, uint64(len(summary.items)))
 
 	prevOff := int64(0)
@@ -85,21 +97,25 @@ func decodeSummary(b []byte, info SegmentInfo) (*segmentSummary, bool) {
 	if crc32.Checksum(b[:end], castagnoli) != binary.LittleEndian.Uint32(b[end:]) {
 		return nil, false
 	}
+
+	// The file must describe exactly this segment.
 	d := varintDecoder{buf: b[len(indexFileMagic):end]}
 	for _, want := range []uint64{info.No, info.Last, uint64(info.Gen), uint64(info.Bytes), uint64(info.CRC)} {
 		if d.uvarint() != want || d.failed {
 			return nil, false
 		}
 	}
+
 	summary := &segmentSummary{}
 	summary.minRun = d.uvarint()
 	summary.maxRun = d.uvarint()
 	summary.dataBytes = int64(d.uvarint())
-	summary.dropBytes = int64(d.uvarint())
+	summary.markerBytes = int64(d.uvarint())
 	count := d.uvarint()
 	if d.failed || count > uint64(len(d.buf)) {
 		return nil, false
 	}
+
 	summary.items = make([]segmentSummaryItem, count)
 	prevOff := int64(0)
 	for n := range summary.items {
@@ -111,32 +127,36 @@ func decodeSummary(b []byte, info SegmentInfo) (*segmentSummary, bool) {
 	return summary, len(d.buf) == 0
 }
 
-func (d *varintDecoder) decodeSummaryItem(it *segmentSummaryItem, prevOff, segmentBytes int64) bool {
+// decodeSummaryItem decodes the next item of an index file, and reports whether it is valid. prevOff is the previous
+// item's offset in the segment, and segmentBytes is the segment's size.
+func (d *varintDecoder) decodeSummaryItem(item *segmentSummaryItem, prevOff, segmentBytes int64) bool {
 	if len(d.buf) == 0 {
 		return false
 	}
-	it.kind = FrameKind(d.buf[0])
+	item.kind = FrameKind(d.buf[0])
 	d.buf = d.buf[1:]
-	it.key.Run = d.uvarint()
-	it.key.Target = d.uint32()
-	delta := d.uvarint()
-	if delta > uint64(segmentBytes) {
+	item.key.Run = d.uvarint()
+	item.key.Target = d.uint32()
+	offDelta := d.uvarint()
+	if offDelta > uint64(segmentBytes) {
 		return false
 	}
-	it.off = prevOff + int64(delta)
-	switch it.kind {
+	item.off = prevOff + int64(offDelta)
+
+	switch item.kind {
 	case kindDropKey, kindDropRun:
+		// A deletion marker has no further fields.
 	case Data:
-		it.diskBytes = d.uint32()
-		it.firstSeq = d.uvarint()
-		it.lastSeq = it.firstSeq + d.uvarint()
-		it.storedBytes = d.uvarint()
-		it.skippedBytes = d.uvarint()
-		if it.diskBytes == 0 || it.diskBytes >= 1<<extentSizeBits {
+		item.diskBytes = d.uint32()
+		item.firstSeq = d.uvarint()
+		item.lastSeq = item.firstSeq + d.uvarint()
+		item.storedBytes = d.uvarint()
+		item.skippedBytes = d.uvarint()
+		if item.diskBytes == 0 || item.diskBytes >= 1<<extentSizeBits {
 			return false
 		}
 	default:
 		return false
 	}
-	return !d.failed && it.off < segmentBytes
+	return !d.failed && item.off < segmentBytes
 }

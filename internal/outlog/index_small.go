@@ -6,8 +6,7 @@ import (
 	"slices"
 )
 
-// smallIndexEntry is a 16-byte form of indexEntry. It can describe only one small range of frames, and has no room to
-// record omitted output.
+// smallIndexEntry is a 16-byte form of indexEntry, for output that is small, is stored in one place, and has no gaps.
 type smallIndexEntry struct {
 	seg, off                        uint32
 	diskBytes, storedBytes, lastSeq uint16
@@ -29,25 +28,25 @@ func toSmallIndexEntry(e *indexEntry) (small smallIndexEntry, fits bool) {
 	return small, e.overflowID == 0 && targetFits && numbersFit
 }
 
-func (c smallIndexEntry) toIndexEntry(run uint64) indexEntry {
+func (e smallIndexEntry) toIndexEntry(run uint64) indexEntry {
 	return indexEntry{
 		run:         run,
-		target:      uint32(c.target),
-		lastSeq:     uint64(c.lastSeq),
-		storedBytes: uint64(c.storedBytes),
-		seg:         c.seg,
-		off:         c.off,
-		diskBytes:   uint32(c.diskBytes),
+		target:      uint32(e.target),
+		lastSeq:     uint64(e.lastSeq),
+		storedBytes: uint64(e.storedBytes),
+		seg:         e.seg,
+		off:         e.off,
+		diskBytes:   uint32(e.diskBytes),
 	}
 }
 
 // smallEntriesByRun is a memory-saving index with room for only one key per run. Most runs have only one key, because
 // they ran on one machine or their outputs were merged.
 //
-// Entries are grouped into pages of 64 consecutive run numbers. Run numbers have few gaps, so a key costs little more
+// It groups the entries into pages of consecutive run numbers. Run numbers have few gaps, so a key costs little more
 // than its 16-byte entry.
 type smallEntriesByRun struct {
-	pages map[uint64]runIndexPage // keyed by run / 64
+	pages map[uint64]runIndexPage // keyed by run / runsPerPage
 	count int
 }
 
@@ -65,32 +64,32 @@ type runIndexPage struct {
 
 // findPageAndPosition returns the page for the given run. The run's entry is page.entries[i] if found is true, and
 // would be inserted there otherwise.
-func (ci *smallEntriesByRun) findPageAndPosition(run uint64) (page runIndexPage, i int, found bool) {
-	page = ci.pages[run/runsPerPage]
+func (t *smallEntriesByRun) findPageAndPosition(run uint64) (page runIndexPage, i int, found bool) {
+	page = t.pages[run/runsPerPage]
 	bit := runBit(run)
 	earlierRuns := page.runBits & (bit - 1)
 	return page, bits.OnesCount64(earlierRuns), page.runBits&bit != 0
 }
 
-func (ci *smallEntriesByRun) get(run uint64) (indexEntry, bool) {
-	page, i, ok := ci.findPageAndPosition(run)
+func (t *smallEntriesByRun) get(run uint64) (indexEntry, bool) {
+	page, i, ok := t.findPageAndPosition(run)
 	if !ok {
 		return indexEntry{}, false
 	}
 	return page.entries[i].toIndexEntry(run), true
 }
 
-// put stores e if there is room for it, and reports whether it did. If not, the caller must store e elsewhere, and no
-// older entry for e's key remains here.
-func (ci *smallEntriesByRun) put(e *indexEntry) bool {
-	page, i, occupied := ci.findPageAndPosition(e.run)
+// put stores e if it can, and reports whether it did. If it returns false, it has removed any older entry for e's key,
+// and the caller must store e elsewhere.
+func (t *smallEntriesByRun) put(e *indexEntry) bool {
+	page, i, occupied := t.findPageAndPosition(e.run)
 	if occupied && uint32(page.entries[i].target) != e.target {
 		return false // another key of the same run is stored here
 	}
 	small, fits := toSmallIndexEntry(e)
 	if !fits {
 		if occupied {
-			ci.remove(e.run) // the entry has outgrown the small form
+			t.remove(e.run) // the entry has outgrown the small form
 		}
 		return false
 	}
@@ -101,24 +100,24 @@ func (ci *smallEntriesByRun) put(e *indexEntry) bool {
 	}
 	page.runBits |= runBit(e.run)
 	page.entries = slices.Insert(page.entries, i, small)
-	ci.pages[e.run/runsPerPage] = page
-	ci.count++
+	t.pages[e.run/runsPerPage] = page
+	t.count++
 	return true
 }
 
-// remove deletes the entry of run, which must exist.
-func (ci *smallEntriesByRun) remove(run uint64) {
-	page, i, _ := ci.findPageAndPosition(run)
+// remove deletes the given run's entry, which must exist.
+func (t *smallEntriesByRun) remove(run uint64) {
+	page, i, _ := t.findPageAndPosition(run)
 	page.runBits &^= runBit(run)
 	page.entries = slices.Delete(page.entries, i, i+1)
-	ci.count--
+	t.count--
 
 	if page.runBits == 0 {
-		delete(ci.pages, run/runsPerPage)
+		delete(t.pages, run/runsPerPage)
 		return
 	}
 	if len(page.entries) <= cap(page.entries)/4 {
 		page.entries = slices.Clone(page.entries) // releases the unused capacity
 	}
-	ci.pages[run/runsPerPage] = page
+	t.pages[run/runsPerPage] = page
 }

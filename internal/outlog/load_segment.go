@@ -7,11 +7,14 @@ import (
 	"io"
 )
 
-// loadSegment checks a segment's file against its manifest entry, and returns the segment and its summary. ownManifest
-// means that this node wrote the manifest.
+// This file checks the segment files on disk against a manifest, when a store is opened or restored. A node that was
+// restored from another node's snapshot keeps appending to the newest segment, even before it has fetched that
+// segment's earlier bytes. Those absent bytes at the start of a file are called the hole.
+
+// loadSegment checks a segment's file against its manifest entry. It returns the segment and a summary of its frames.
+// The summary is nil if the segment has to be fetched from a peer.
 //
-// An absent or different file is an error if the manifest shows that this node had the segment. Otherwise the segment
-// is marked as missing, to be fetched from a peer.
+// sealed is true for every segment but the newest. ownManifest is true if this node wrote the manifest.
 func (s *Store) loadSegment(info SegmentInfo, sealed, ownManifest bool) (*segment, *segmentSummary, error) {
 	want := info
 	if !ownManifest && !info.Unknown {
@@ -27,6 +30,8 @@ func (s *Store) loadSegment(info SegmentInfo, sealed, ownManifest bool) (*segmen
 	if want.isEmpty() {
 		return seg, &segmentSummary{segmentStats: newSegmentStats()}, nil
 	}
+
+	// A file that matches the manifest is complete, even if the manifest lists a hole.
 	summary, err := s.recoverSegmentFile(seg, sealed)
 	if err == nil {
 		seg.Hole = 0
@@ -56,9 +61,8 @@ func (s *Store) loadSegment(info SegmentInfo, sealed, ownManifest bool) (*segmen
 	return seg, nil, s.createEmptySegmentFile(seg)
 }
 
-// recoverSegmentFile checks that a segment's file has the expected contents, truncates it to seg.Bytes, and returns its
-// summary. A sealed segment with a valid index file is not read here. Its frames are verified later, when they are
-// read.
+// recoverSegmentFile checks a segment's file and truncates it to seg.Bytes. It returns a summary of the file's frames.
+// sealed is true for every segment but the newest.
 func (s *Store) recoverSegmentFile(seg *segment, sealed bool) (*segmentSummary, error) {
 	h, err := s.files.acquire(seg.fileName(), openExisting)
 	if err != nil {
@@ -72,11 +76,14 @@ func (s *Store) recoverSegmentFile(seg *segment, sealed bool) (*segmentSummary, 
 	if size < seg.Bytes {
 		return nil, fmt.Errorf("%w: %d bytes of %d", ErrMismatch, size, seg.Bytes)
 	}
+
+	// If the index file is valid, don't read the segment. Its frames are verified later, whenever they are read.
 	if sealed && size == seg.Bytes {
 		if summary, ok := s.readIndexFile(seg.SegmentInfo); ok {
 			return summary, nil
 		}
 	}
+
 	summary, err := summarizeSegment(&segmentView{info: seg.SegmentInfo, flushed: seg.Bytes, file: h})
 	if err != nil {
 		return nil, err
@@ -89,21 +96,24 @@ func (s *Store) recoverSegmentFile(seg *segment, sealed bool) (*segmentSummary, 
 	if !sealed {
 		return summary, nil
 	}
-	// An index file may only describe bytes that are durable.
+
+	// Write the index file for next time. It may only describe bytes that are durable, so sync the segment first.
 	if err := h.Sync(); err != nil {
 		return nil, fmt.Errorf("sync: %w", err)
 	}
 	return summary, s.writeIndexFile(seg.SegmentInfo, summary, withoutSync)
 }
 
-// verifyPartlyMissingSegment verifies a segment whose beginning is missing on this node (see SegmentInfo.Hole). It
-// checks the CRC of the remaining bytes, and truncates the file to seg.Bytes.
+// verifyPartlyMissingSegment checks the file of a segment whose first seg.Hole bytes this node has yet to fetch. It
+// verifies the CRC of the remaining bytes, and truncates the file to seg.Bytes.
 func (s *Store) verifyPartlyMissingSegment(seg *segment) error {
 	h, err := s.files.acquire(seg.fileName(), openExisting)
 	if err != nil {
 		return segmentMismatchError(seg.No, err)
 	}
 	defer s.files.release(h)
+
+	// Continuing from the hole's CRC must give the CRC of the whole segment.
 	rest := io.NewSectionReader(h, seg.Hole, seg.Bytes-seg.Hole)
 	crc := seg.HoleCRC
 	buf := make([]byte, readBufferSize)

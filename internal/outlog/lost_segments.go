@@ -2,13 +2,14 @@ package outlog
 
 import "slices"
 
-// DiscardLostSegments gives up on segments that are missing on all nodes, and replaces them with empty segments.
-// Partial local copies are discarded. Reads work again once the store has all other segments.
+// A node normally fetches a missing or damaged segment from a peer. If no node has the segment, it is lost, and reads
+// would fail forever. A replicated command then makes all nodes discard it, so that the remaining data can be read
+// again.
+
+// DiscardLostSegments replaces segments that no node has with empty segments. Reads work again once this node has all
+// other segments. It runs in a replicated command, so all nodes end up with the same segment list.
 //
-// Each listed segment must match one of the store's by number and generation (compaction count), or it is ignored. The
-// call comes from a replicated command, so all nodes end up with the same segment list.
-//
-// A lost segment may have held deletion markers, so deleted frames may reappear in the index. That is harmless, because
+// Deleted frames may reappear, because the record of their deletion may have been lost. That is harmless, because
 // callers never read or count those frames.
 func (s *Store) DiscardLostSegments(lost []SegmentInfo) error {
 	if err := s.Err(); err != nil {
@@ -35,6 +36,8 @@ func (s *Store) sealIfNewestSegment(info SegmentInfo) error {
 	return s.startSegment(info.No + 1)
 }
 
+// replaceWithEmptySegment replaces the segment that info describes with an empty one, and discards any partial local
+// copy. It does nothing if the store has no such segment, or has compacted it since.
 func (s *Store) replaceWithEmptySegment(info SegmentInfo) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -52,13 +55,16 @@ func (s *Store) replaceWithEmptySegment(info SegmentInfo) {
 }
 
 // DiscardLostSegments drops segments that no node has. It also drops all older segments, because a feed must not have
-// gaps. Their records are counted as dropped. The caller must append at least one record afterward, and numbering
-// continues from that record.
+// gaps. Their records count as dropped.
+//
+// The caller must then append at least one record, from which the feed's numbering continues.
 func (f *Feed) DiscardLostSegments(lost []SegmentInfo) error {
 	s := f.Store
 	if err := s.Err(); err != nil {
 		return err
 	}
+
+	// Find the newest lost segment that is still in the feed.
 	var lastLost uint64
 	for _, info := range lost {
 		if err := s.sealIfNewestSegment(info); err != nil {
@@ -70,6 +76,8 @@ func (f *Feed) DiscardLostSegments(lost []SegmentInfo) error {
 		}
 		s.mu.RUnlock()
 	}
+
+	// Drop that segment and all older ones.
 	s.mu.Lock()
 	count := 0
 	for count < len(s.segs)-1 && s.segs[count].Last <= lastLost {

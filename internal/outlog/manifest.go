@@ -8,33 +8,34 @@ const manifestVersion = 1
 
 // Manifest lists the segments of a Store or Feed at one point in time. It is stored in a Raft snapshot.
 //
-// The same changes produce the same manifest on every node. Only Origin and the fields about missing data can differ.
+// Nodes that applied the same changes have the same manifest, except for Origin and the fields that describe data that
+// a node has yet to fetch.
 type Manifest struct {
 	Version uint `cbor:"1,keyasint"`
-	// Origin is the Options.Origin of the store that created the manifest. A store expects the segments of its own
-	// manifest to be on its disk, and treats an absent one as damage. Segments of another node's manifest may be
-	// absent.
+	// Origin names the node that created the manifest (see Options.Origin). On that node, an absent segment means
+	// damage. Any other node fetches absent segments from a peer.
 	Origin   string        `cbor:"2,keyasint,omitempty"`
-	Segments []SegmentInfo `cbor:"3,keyasint"` // in ascending order; the last is the head, which still grows
-	Dropped  uint64        `cbor:"4,keyasint,omitempty"`
+	Segments []SegmentInfo `cbor:"3,keyasint"`           // in ascending order; the last is the head, which still grows
+	Dropped  uint64        `cbor:"4,keyasint,omitempty"` // number of records that a Feed has dropped
 
-	epoch uint64 // value of Store.epoch when the manifest was created
+	restoreCount uint64 // value of Store.restoreCount when the manifest was created
 }
 
-// SegmentInfo describes one segment. A segment that compaction has merged from several others covers the range of
-// segment numbers [No, Last].
+// SegmentInfo describes one segment, which is one file of a Store or Feed. Segments are numbered consecutively. If
+// compaction merged several segments into this one, No and Last are the first and last of their numbers. Otherwise the
+// two are equal.
 type SegmentInfo struct {
 	No    uint64 `cbor:"1,keyasint"`
 	Last  uint64 `cbor:"2,keyasint"`
-	Gen   uint32 `cbor:"3,keyasint,omitempty"` // number of times compacted
+	Gen   uint32 `cbor:"3,keyasint,omitempty"` // generation: the number of times compacted
 	Bytes int64  `cbor:"4,keyasint"`           // file size, or 0 for an empty segment without a file
 	CRC   uint32 `cbor:"5,keyasint"`           // CRC32C of the file's contents
 	// Hole is the number of bytes at the start of the segment that this node is missing, and HoleCRC is their CRC32C.
 	// The bytes after the hole were appended on this node.
 	Hole    int64  `cbor:"6,keyasint,omitempty"`
 	HoleCRC uint32 `cbor:"7,keyasint,omitempty"`
-	// Unknown means that the segment is the result of a compaction for which this node was missing data. Bytes and CRC
-	// are not known until a peer supplies the segment.
+	// Unknown means that a compaction created the segment, but this node lacked the data to build it. Bytes and CRC are
+	// not known until a peer supplies the segment.
 	Unknown bool `cbor:"8,keyasint,omitempty"`
 	// FirstSeq, LastSeq and Records describe the records in the segment. They are set only in a Feed.
 	FirstSeq uint64 `cbor:"9,keyasint,omitempty"`
@@ -42,18 +43,17 @@ type SegmentInfo struct {
 	Records  uint64 `cbor:"11,keyasint,omitempty"`
 }
 
-// isEmpty reports whether compaction left no frames in the segment.
-//
-// An empty segment has no file, but stays in the segment list. The list must be the same on all nodes, and a node with
-// missing data can't tell which segments are empty.
+// isEmpty reports whether the segment has no frames left. Such a segment has no file, but stays in the segment list.
+// Removing it would make the list differ between nodes, because a node with missing data can't tell that it is empty.
 func (i SegmentInfo) isEmpty() bool { return i.Bytes == 0 && !i.Unknown }
 
+// isMissing reports whether this node has yet to fetch all or part of the segment from a peer.
 func (i SegmentInfo) isMissing() bool { return i.Hole > 0 || i.Unknown }
 
 func (i SegmentInfo) fileName() string      { return fmt.Sprintf("%010d.%04d.seg", i.No, i.Gen) }
 func (i SegmentInfo) indexFileName() string { return fmt.Sprintf("%010d.%04d.idx", i.No, i.Gen) }
 
-// isSameGeneration reports whether both values describe the same segment, compacted the same number of times. Their
+// isSameGeneration reports whether i and other describe the same segment, compacted the same number of times. Their
 // lengths may differ.
 func (i SegmentInfo) isSameGeneration(other SegmentInfo) bool {
 	return i.No == other.No && i.Last == other.Last && i.Gen == other.Gen
@@ -78,6 +78,8 @@ func (m Manifest) Validate() error {
 	return nil
 }
 
+// validate checks one segment of a manifest. prevLast is the Last field of the previous segment, and isHead is true for
+// the newest segment.
 func (i SegmentInfo) validate(prevLast uint64, isHead bool) error {
 	switch {
 	case i.No <= prevLast || i.Last < i.No || i.Last >= maxOffset:

@@ -6,11 +6,15 @@ import (
 	"strings"
 )
 
-// Open opens the store in dir and restores the state that manifest m describes. A nil manifest means an empty store.
-// Open truncates the files to the listed lengths, and removes segments that are not listed.
+// A manifest lists the store's segments (files) and their lengths, and is saved in each Raft snapshot. Opening or
+// restoring a store makes the files match a manifest. Bytes that were written later are removed, because Raft applies
+// those entries again. Segments that this node lacks are marked as missing, and are fetched from a peer.
+
+// Open opens the store in dir, in the state that manifest m describes. It truncates the segment files to the lengths in
+// m, and removes those that m does not list. A nil manifest means an empty store.
 //
-// If a listed segment is not on disk, the result depends on which node wrote the manifest (see Manifest.Origin). For
-// this node's own manifest, Open returns ErrMismatch. For another node's, Store.Missing reports the segment.
+// If this node wrote m, a listed segment that is not on disk causes ErrMismatch. If another node wrote m, Open
+// succeeds, and Store.Missing reports the segment.
 func Open(fs FS, dir string, opts Options, m *Manifest) (*Store, error) {
 	opts = opts.withDefaults()
 	s := &Store{fs: fs, dir: dir, opts: opts, files: newFileCache(fs, dir, opts.MaxOpenFiles)}
@@ -37,7 +41,8 @@ func (s *Store) open(m *Manifest) error {
 }
 
 // Restore replaces the store's contents with the segments listed in m. The manifest comes from another node's snapshot,
-// or from an earlier snapshot of this node. Matching local segments are kept, and the others are reported by Missing.
+// or from an earlier snapshot of this node. Restore keeps the local segments that match m. Missing then lists the
+// segments that this node has to fetch.
 func (s *Store) Restore(m Manifest) error {
 	if err := s.Err(); err != nil {
 		return err
@@ -48,11 +53,14 @@ func (s *Store) Restore(m Manifest) error {
 	if err := s.flush(); err != nil {
 		return err
 	}
+
 	s.filesMu.Lock()
 	defer s.filesMu.Unlock()
+
+	// A segment is Unknown if the node that wrote m lacked the data to compact it. This node may have the result, and
+	// can then fill in the details.
 	m.Segments = slices.Clone(m.Segments)
 	s.mu.RLock()
-	// This node may have a compacted segment that the manifest's node could not produce itself.
 	for i, info := range m.Segments {
 		seg := s.segs.findSameGeneration(info)
 		if info.Unknown && seg != nil && !seg.isMissing() {
@@ -60,6 +68,7 @@ func (s *Store) Restore(m Manifest) error {
 		}
 	}
 	s.mu.RUnlock()
+
 	if err := s.loadManifest(m); err != nil {
 		return s.markFailed(err) // files may already have been truncated
 	}
@@ -71,6 +80,7 @@ func (s *Store) loadManifest(m Manifest) error {
 	if err := m.Validate(); err != nil {
 		return err
 	}
+
 	ownManifest := m.Origin != "" && m.Origin == s.opts.Origin
 	segs := make(segmentList, 0, len(m.Segments))
 	idx := newFrameIndex()
@@ -91,6 +101,7 @@ func (s *Store) loadManifest(m Manifest) error {
 	if err := s.removeUnusedFiles(segs); err != nil {
 		return fmt.Errorf("remove old segments: %w", err)
 	}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.segs = segs
@@ -99,14 +110,12 @@ func (s *Store) loadManifest(m Manifest) error {
 	s.tail = nil
 	s.retired = nil
 	s.dropped = m.Dropped
-	s.epoch++
+	s.restoreCount++
 	s.dirDirty = true
 	return nil
 }
 
-// removeUnusedFiles removes all segment and index files that the given segments do not need. It then syncs the
-// directory. Otherwise a removed index file could reappear after a power loss, and be trusted for a segment with
-// different contents.
+// removeUnusedFiles removes all segment files and index files that the given segments do not need.
 func (s *Store) removeUnusedFiles(segs segmentList) error {
 	keep := make(map[string]bool, 2*len(segs))
 	for i, seg := range segs {
@@ -116,6 +125,7 @@ func (s *Store) removeUnusedFiles(segs segmentList) error {
 		keep[seg.fileName()] = isHead || hasAllBytes || hasBytesAfterHole
 		keep[seg.indexFileName()] = !isHead && !seg.isMissing()
 	}
+
 	names, err := s.fs.Names(s.dir)
 	if err != nil {
 		return fmt.Errorf("list output directory: %w", err)
@@ -134,5 +144,8 @@ func (s *Store) removeUnusedFiles(segs segmentList) error {
 	if !removed {
 		return nil
 	}
+
+	// Without a sync, a removed index file could reappear after a power loss. It might then be trusted for a segment
+	// with different contents.
 	return s.fs.SyncDir(s.dir)
 }

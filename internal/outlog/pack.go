@@ -6,40 +6,50 @@ import (
 	"slices"
 )
 
-// A pack holds the outputs of all targets of a run under one key, and stores identical texts only once. It is appended
-// in parts, which are frames of PackKey. The last part deletes the existing frames of the run's other keys. From then
-// on, reads of those keys find the frames in the pack.
+// The targets of a run often print the same text. A pack merges the outputs of all targets, and stores each distinct
+// text only once. It is appended to the store in parts, as frames of the run's PackKey. The last part deletes the
+// targets' own frames. From then on, reads find their output in the pack.
 //
-// A pack consists of a header, a directory and the texts:
-//   - The header has the length of the pack and the length of the directory (4 bytes each, little endian), and then one
-//     byte that is 1 if any frame is a Skip and 0 otherwise.
-//   - The directory is a list of uvarints. It starts with the number of texts and their lengths. Each target then has
-//     its difference from the previous target, the ID of its text, and its number of frames. Each of those frames has
-//     its difference from the previous Seq (doubled, plus 1 for a Skip), its time and its size.
-//   - Each text is followed by a line feed. Texts are not compressed, so a search can scan them directly.
+// A pack has this layout:
+//
+//	header:
+//		length of the pack (4 bytes, little endian)
+//		length of the directory (4 bytes, little endian)
+//		skip flag (1 byte): 1 if any frame is a Skip, and 0 otherwise
+//	directory (all uvarints):
+//		number of texts, and the length of each
+//		for each target:
+//			target minus the previous target, ID of its text, number of frames
+//			for each frame:
+//				twice the increase in Seq, plus 1 for a Skip frame
+//				AtMillis, size
+//	texts, each followed by a line feed
+//
+// The texts are not compressed, so a search can scan them directly.
+
 const (
 	// packTarget is the Key.Target under which a run's merged output is stored. No real target has this number.
 	packTarget = math.MaxUint32
 
 	packHeaderLen = 9
-	// packDirLenOffset is the offset of the directory's length in the header of a pack.
+	// packDirLenOffset is the offset of the directory's length in the header of a pack (a run's merged output).
 	packDirLenOffset = 4
-	// packSkipFlagOffset is the offset of the skip flag in the header of a pack.
+	// packSkipFlagOffset is the offset of the header byte that tells whether a pack (a run's merged output) has gaps.
 	packSkipFlagOffset = 8
 
-	// LastPart is the sequence number that marks the final frame of a pack (a run's merged outputs). The pack's earlier
-	// frames are numbered from 1.
+	// LastPart is the sequence number of the final frame of a pack (a run's merged output). The pack's other frames are
+	// numbered from 1.
 	LastPart = math.MaxUint16
-	// PartBytes is the size of each part of a pack except the last.
+	// PartBytes is the size of the frames into which a pack (a run's merged output) is split. The last frame may be
+	// smaller.
 	PartBytes = 64 << 10
 
 	maxPackSize = 32 << 20
-	// maxAlwaysPackedOutputSize is the size limit for a small output, in bytes. If a run's outputs are small on
-	// average, they are always merged into a pack, to save index entries. For larger outputs that saving is negligible,
-	// so they are merged only to remove duplicates.
+	// maxAlwaysPackedOutputSize is a size per target, in bytes. If a run's merged output needs no more than this,
+	// merging is worthwhile even without duplicates, because it saves index entries.
 	maxAlwaysPackedOutputSize = 4 << 10
-	// packEarlyCheckSize limits wasted work in BuildPack. Once a pack grows beyond this many bytes, BuildPack checks
-	// the savings after each target, and gives up if they are too small.
+	// packEarlyCheckSize is the size in bytes from which BuildPack checks its savings after each target. It can then
+	// give up early on a large run that is not worth merging.
 	packEarlyCheckSize = 2 << 20
 )
 
@@ -49,13 +59,15 @@ func PackKey(run uint64) Key { return Key{Run: run, Target: packTarget} }
 // isLastPackPart reports whether k and seq identify the final frame of a pack, which holds a run's merged outputs.
 func isLastPackPart(k Key, seq uint64) bool { return k.Target == packTarget && seq == LastPart }
 
-// BuildPack merges the outputs of all of a run's targets into an encoded pack, which stores identical texts only once.
-// It returns nil if that would save too little. It does not modify the store, and returns the same errors as Frames.
+// BuildPack merges the outputs of a run's targets into a pack, which stores identical texts only once. It returns the
+// encoded pack, or nil if the pack would be too large or save too little. It does not modify the store, and returns the
+// same errors as Frames.
 func (s *Store) BuildPack(run uint64) ([]byte, error) {
 	targets, err := s.UnpackedTargets(run)
 	if err != nil || len(targets) < 2 {
 		return nil, err
 	}
+
 	w := packWriter{textIDs: make(map[string]int)}
 	for _, target := range targets {
 		const fromSeq = 0
@@ -70,14 +82,15 @@ func (s *Store) BuildPack(run uint64) ([]byte, error) {
 			return nil, nil
 		}
 	}
+
 	if !w.isPackingWorthwhile() {
 		return nil, nil
 	}
 	return w.encode(), nil
 }
 
-// UnpackedTargets returns the targets that have output outside the run's pack (merged output), in ascending order. The
-// only possible error is ErrSegmentsMissing.
+// UnpackedTargets returns the targets of a run that have output of their own, which has not been merged into the run's
+// pack. They are in ascending order. The only possible error is ErrSegmentsMissing.
 func (s *Store) UnpackedTargets(run uint64) ([]uint32, error) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
@@ -89,16 +102,17 @@ func (s *Store) UnpackedTargets(run uint64) ([]uint32, error) {
 	return targets, nil
 }
 
-// packWriter merges the outputs of a run's targets, one at a time, into a pack that stores identical texts only once.
+// packWriter builds a pack, which merges the outputs of a run's targets and stores identical texts only once. For each
+// target, call addFrame for every frame and then finishTargetOutput. Finally, call encode.
 type packWriter struct {
 	texts       []string
 	textIDs     map[string]int // position of each text in texts
-	textBytes   int
-	entries     []byte
+	textBytes   int            // total size of texts, with a line feed after each
+	entries     []byte         // encoded directory entries of the finished targets
 	targetCount int
 	prevTarget  uint32 // the most recently finished target
 	inputBytes  int    // total size of all outputs before deduplication
-	skipFlag    byte
+	skipFlag    byte   // 1 if any frame is a Skip
 
 	// These fields describe the current target.
 	text, frames        []byte
@@ -113,20 +127,23 @@ func (w *packWriter) isPackingWorthwhile() bool {
 	return savesHalf || isSmallPerTarget
 }
 
+// addFrame adds a frame to the current target's output. It returns false if the pack has become too large.
 func (w *packWriter) addFrame(f Frame) (fits bool) {
-	seqDelta := (f.Seq - w.lastSeq) * 2
+	seqAndKind := (f.Seq - w.lastSeq) * 2
 	if f.Kind == Skip {
-		seqDelta++
+		seqAndKind++
 		w.skipFlag = 1
 	}
 	size := f.Skipped + uint64(len(f.Data)) // a frame has only one of the two
-	w.frames = appendUvarints(w.frames, seqDelta, f.AtMillis, size)
+	w.frames = appendUvarints(w.frames, seqAndKind, f.AtMillis, size)
 	w.text = append(w.text, f.Data...)
 	w.frameCount++
 	w.lastSeq = f.Seq
 	return w.size() <= maxPackSize
 }
 
+// finishTargetOutput ends the current target, and adds its entry to the directory. It stores the target's text only if
+// no earlier target had the same one.
 func (w *packWriter) finishTargetOutput(target uint32) {
 	textID, known := w.textIDs[string(w.text)]
 	if !known {
@@ -136,18 +153,21 @@ func (w *packWriter) finishTargetOutput(target uint32) {
 		w.textIDs[text] = textID
 		w.textBytes += len(text) + 1
 	}
+
 	w.entries = appendUvarints(w.entries, uint64(target-w.prevTarget), uint64(textID), w.frameCount)
 	w.entries = append(w.entries, w.frames...)
 	w.targetCount++
 	w.prevTarget = target
 	w.inputBytes += len(w.text)
+
+	// Prepare for the next target.
 	w.text = w.text[:0]
 	w.frames = w.frames[:0]
 	w.frameCount = 0
 	w.lastSeq = 0
 }
 
-// encode returns the finished pack.
+// encode returns the bytes of the finished pack.
 func (w *packWriter) encode() []byte {
 	// Leave room for the header. The capacity allows 4 bytes for the number of texts, and 4 for each text's length.
 	capacity := packHeaderLen + w.size() + 4*(1+len(w.texts))

@@ -13,8 +13,8 @@ const (
 	maxCachedPackBytes = 2 << 20
 )
 
-// packDirectoryCache caches the most recently loaded directories (tables of contents) of packs, which hold a run's
-// merged outputs. It helps because the targets of a run are usually read one after another.
+// packDirectoryCache keeps the tables of contents of recently read packs (merged outputs of runs). It helps because the
+// targets of a run are usually read one after another.
 type packDirectoryCache struct {
 	mu      sync.Mutex            // guards entries
 	entries []cachedPackDirectory // newest last
@@ -27,8 +27,8 @@ type cachedPackDirectory struct {
 
 // packCacheKey identifies one version of a run's pack (merged outputs).
 type packCacheKey struct {
-	run, epoch, size uint64
-	firstExtent      extent
+	run, restoreCount, size uint64
+	firstExtent             extent
 }
 
 func (c *packDirectoryCache) get(id packCacheKey) *packDirectory {
@@ -42,9 +42,12 @@ func (c *packDirectoryCache) get(id packCacheKey) *packDirectory {
 	return nil
 }
 
+// put adds an entry, and evicts the oldest entries to stay within the limits.
 func (c *packDirectoryCache) put(id packCacheKey, p *packDirectory) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
+	// Going from newest to oldest, find the entries that fit within the limits. Leave room for the new one.
 	keepFrom := len(c.entries)
 	budget := maxCachedPackBytes
 	for keepFrom > 0 && len(c.entries)-keepFrom < maxCachedPacks-1 {
@@ -55,6 +58,7 @@ func (c *packDirectoryCache) put(id packCacheKey, p *packDirectory) {
 		budget -= size
 		keepFrom--
 	}
+
 	c.entries = slices.Delete(c.entries, 0, keepFrom)
 	c.entries = append(c.entries, cachedPackDirectory{id, p})
 }

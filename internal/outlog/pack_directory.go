@@ -6,7 +6,12 @@ import (
 	"sort"
 )
 
-// packDirectory locates each target's text and frames in a pack, which holds a run's merged outputs. It is immutable.
+// A pack holds the merged output of all targets of a run (see pack.go for the layout). It stores each distinct text
+// once, where a text is the data of all of one target's frames, joined together. The directory at the start of the pack
+// tells which text belongs to each target, and how that text was divided into frames.
+
+// packDirectory is the table of contents of a pack (a run's merged output). It locates each target's text and frames,
+// and is immutable.
 type packDirectory struct {
 	data        []byte               // the first bytes of the pack, including the whole directory
 	textOffsets []uint32             // start of each text, followed by the end of the last text
@@ -19,11 +24,13 @@ type packDirectoryEntry struct {
 	framesStart, framesEnd uint32 // byte range in packDirectory.data that describes the frames
 }
 
-// errIncompletePack means that the bytes are not a whole pack, because some of its parts were in lost segments.
+// errIncompletePack means that a pack (a run's merged output) can't be parsed. That happens if part of it was in a
+// segment that has been lost.
 var errIncompletePack = errors.New("pack incomplete")
 
-// parsePackHeader parses the header of a pack (a run's merged outputs), given its first bytes and its total size. It
-// returns the offset at which the output texts start, and whether any output was omitted.
+// parsePackHeader parses the header of a pack (a run's merged output). prefix holds the pack's first bytes, and
+// packSize is its total size. textsStart is the offset of the first output text, and hasSkips is true if any output has
+// gaps.
 func parsePackHeader(prefix []byte, packSize uint64) (textsStart int, hasSkips bool, err error) {
 	if len(prefix) < packHeaderLen || uint64(binary.LittleEndian.Uint32(prefix)) != packSize {
 		return 0, false, errIncompletePack
@@ -36,8 +43,8 @@ func parsePackHeader(prefix []byte, packSize uint64) (textsStart int, hasSkips b
 	return int(end), prefix[packSkipFlagOffset] != 0, nil
 }
 
-// parsePackDirectory parses and validates the directory (table of contents) of a pack. prefix holds the first bytes of
-// the pack, and packSize is the size of the whole pack. The result keeps a reference to prefix.
+// parsePackDirectory parses and validates the table of contents of a pack (a run's merged output). prefix holds the
+// pack's first bytes, and packSize is its total size. The result keeps a reference to prefix.
 func parsePackDirectory(prefix []byte, packSize uint64) (*packDirectory, error) {
 	textsStart, _, err := parsePackHeader(prefix, packSize)
 	if err != nil || textsStart > len(prefix) {
@@ -75,7 +82,8 @@ func parsePackDirectory(prefix []byte, packSize uint64) (*packDirectory, error) 
 	return p, nil
 }
 
-// skipPackFrames reads past count frames in the directory of a pack, and returns the total length of their data.
+// skipPackFrames reads past count frames in the table of contents of a pack (a run's merged output). It returns the
+// total length of their data.
 func (d *varintDecoder) skipPackFrames(count uint64) (dataLen uint64) {
 	for ; count > 0 && !d.failed; count-- {
 		_, n := d.decodePackFrame(0) // the sequence numbers don't matter here
@@ -84,8 +92,8 @@ func (d *varintDecoder) skipPackFrames(count uint64) (dataLen uint64) {
 	return dataLen
 }
 
-// decodePackFrame decodes the next frame in the directory (table of contents) of a pack. The frame's Data is left
-// empty. prevSeq is the sequence number of the previous frame.
+// decodePackFrame decodes the next frame in the table of contents of a pack (a run's merged output). The frame's Data
+// is left empty. prevSeq is the sequence number of the previous frame.
 func (d *varintDecoder) decodePackFrame(prevSeq uint64) (f Frame, dataLen int) {
 	// The first number is twice the increase in Seq, plus 1 for a Skip frame.
 	seqAndKind := d.uvarint()
@@ -101,7 +109,7 @@ func (d *varintDecoder) decodePackFrame(prevSeq uint64) (f Frame, dataLen int) {
 	return f, int(d.uint32())
 }
 
-// findTarget returns the directory entry of the given target. A nil directory has no entries.
+// findTarget returns the entry of the given target, and reports whether there is one. p may be nil.
 func (p *packDirectory) findTarget(target uint32) (packDirectoryEntry, bool) {
 	if p == nil {
 		return packDirectoryEntry{}, false
@@ -113,13 +121,13 @@ func (p *packDirectory) findTarget(target uint32) (packDirectoryEntry, bool) {
 	return p.outputs[i], true
 }
 
-// textLen returns the length of the output's text in bytes.
+// textLen returns the length of one target's output in bytes, without the line feed that the pack adds.
 func (p *packDirectory) textLen(output packDirectoryEntry) int {
 	return int(p.textOffsets[output.textID+1]-p.textOffsets[output.textID]) - 1
 }
 
-// forEachFrame calls yield for each frame of one target's output, until yield returns false. f.Data is left empty.
-// Instead, textStart and textEnd locate the frame's data in the target's text, as a half-open range.
+// forEachFrame calls yield for each frame of one target's output, until yield returns false. f.Data is left empty. The
+// frame's data is the range [textStart, textEnd) of the target's text.
 func (p *packDirectory) forEachFrame(output packDirectoryEntry, yield func(f Frame, textStart, textEnd int) bool) {
 	d := varintDecoder{buf: p.data[output.framesStart:output.framesEnd]}
 	var prevSeq uint64

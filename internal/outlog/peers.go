@@ -8,6 +8,13 @@ import (
 	"sort"
 )
 
+// A Raft snapshot only lists the store's segments (files), so a node that receives one must fetch their contents from
+// its peers. The sending node calls Verify and Segment. The receiving node calls Missing and Supply. A missing segment
+// is in one of two states:
+//   - It has a hole. Its first Hole bytes are absent, and any later bytes were appended on this node.
+//   - It is Unknown. It is the result of a compaction that this node lacked the data for, so even its size is not
+//     known.
+
 // SegmentStore is the interface through which nodes exchange segments. Store implements it.
 type SegmentStore interface {
 	Verify(segNo uint64) error
@@ -37,7 +44,7 @@ func (r *SegmentReader) Close() error {
 	return nil
 }
 
-// Segment opens the segment whose first number is segNo, to send it to a peer that is missing it. The error wraps:
+// Segment opens a segment in order to send it to a peer. segNo is the segment's SegmentInfo.No. The error wraps:
 //   - ErrSegmentDropped if a feed has dropped the segment.
 //   - ErrStale if compaction has merged the segment into an earlier one.
 //   - ErrSegmentsMissing if this node is missing the segment too, or has not created it yet.
@@ -59,6 +66,8 @@ func (s *Store) Segment(segNo uint64) (*SegmentReader, error) {
 	return &SegmentReader{Info: v.info, view: v, files: s.files, handle: h}, nil
 }
 
+// segmentViewByNumber returns a view of the segment whose No is segNo, or an error that tells why there is none. The
+// caller must hold s.mu.
 func (s *Store) segmentViewByNumber(segNo uint64) (*segmentView, error) {
 	i := sort.Search(len(s.segs), func(i int) bool { return s.segs[i].Last >= segNo })
 	switch {
@@ -74,8 +83,8 @@ func (s *Store) segmentViewByNumber(segNo uint64) (*segmentView, error) {
 	return s.viewOfSegment(s.segs[i]), nil
 }
 
-// Verify reads a segment from disk and checks it for damage. Call it before sending the segment to a peer. segNo is the
-// segment's SegmentInfo.No. If the segment is damaged, Verify marks it as missing and returns an error.
+// Verify checks a segment's file for damage. Call it before sending the segment to a peer. If the file is damaged,
+// Verify marks the segment as missing and returns an error. It does not check the newest segment, which still grows.
 func (s *Store) Verify(segNo uint64) error {
 	s.mu.RLock()
 	v, err := s.segmentViewByNumber(segNo)
@@ -84,6 +93,7 @@ func (s *Store) Verify(segNo uint64) error {
 	if err != nil {
 		return fmt.Errorf("segment %d: %w", segNo, err)
 	}
+
 	if v.isHead || v.info.isEmpty() {
 		return nil
 	}
@@ -113,17 +123,17 @@ func (s *Store) Complete() bool {
 	return s.complete
 }
 
-// Supply stores a missing segment that was fetched from a peer. info is the Info of the peer's SegmentReader, and r
-// reads the segment from its first byte. The bytes are checked against the manifest. When the last missing segment is
-// supplied, Supply rebuilds the index, and reads work again.
+// Supply stores a missing segment that was fetched from a peer. info is the peer's description of the segment, and r
+// reads the segment from its first byte. Once no segment is missing, Supply rebuilds the index, and reads work again.
 //
 // Its errors include:
-//   - ErrMismatch if the peer's copy is damaged, or was compacted a different number of times.
-//   - ErrStale if the segment is no longer needed.
-//   - ErrCorrupt if rebuilding the index found another local segment damaged. That segment is now marked as missing.
+//   - ErrMismatch if the peer's copy is damaged or incomplete.
+//   - ErrStale if the segment is no longer needed, or the peer's copy was compacted a different number of times.
+//   - ErrCorrupt if another local segment turns out to be damaged. That segment is then marked as missing.
 func (s *Store) Supply(info SegmentInfo, r io.Reader) error {
 	s.supplyMu.Lock()
 	defer s.supplyMu.Unlock()
+
 	s.mu.RLock()
 	seg := s.segs.findSameGeneration(info)
 	var want SegmentInfo
@@ -134,9 +144,12 @@ func (s *Store) Supply(info SegmentInfo, r io.Reader) error {
 	if seg == nil || !want.isMissing() {
 		return fmt.Errorf("supply segment %d: %w", info.No, ErrStale)
 	}
+
 	if err := s.receiveSegment(want, info, r); err != nil {
 		return err
 	}
+
+	// Mark the segment as present, unless it changed during the transfer.
 	s.mu.Lock()
 	if s.segs.findSameGeneration(info) != seg || seg.Hole != want.Hole {
 		s.mu.Unlock()
@@ -152,6 +165,7 @@ func (s *Store) Supply(info SegmentInfo, r io.Reader) error {
 	seg.HoleCRC = 0
 	s.dirDirty = true
 	s.mu.Unlock()
+
 	return s.reindex()
 }
 

@@ -5,18 +5,26 @@ import (
 	"sort"
 )
 
-// extentToRead is a range of frames that a read will visit, with a snapshot of the segment that holds them.
+// A read must not hold the store's lock while it waits for the disk. So it first copies the key's extents (frame
+// ranges) from the index into a plan, and then follows the plan without the lock. If a compaction or a restore removes
+// a file in the meantime, the read makes a new plan and continues where it stopped.
+//
+// The reads in this file are raw: they see only the frames stored directly under a key. read_packed.go adds the output
+// that was merged into the run's pack.
+
+// extentToRead is a series of frames that a read will visit, together with a view of the segment that holds them.
 type extentToRead struct {
 	ext  extent
 	view *segmentView
 }
 
-// readPlan lists the segment ranges that one read must visit. It is copied from the index.
+// readPlan lists the places on disk that one read must visit. It is a copy of data from the index, so it can be used
+// without a lock.
 type readPlan struct {
-	parts   []extentToRead
-	lastSeq uint64 // Seq of the key's last frame
-	size    uint64 // length of the key's stream in bytes
-	epoch   uint64
+	parts        []extentToRead
+	lastSeq      uint64 // Seq of the key's last frame
+	size         uint64 // length of the key's output in bytes
+	restoreCount uint64
 }
 
 // expectPacked is the wantPacked argument of a read that expects the run's outputs to be merged into a pack.
@@ -35,6 +43,7 @@ func (s *Store) forEachRawFrame(k Key, wantPacked bool, fromSeq uint64, yield fu
 		stopped = !yield(r.Frame)
 		return !stopped
 	}
+
 	for {
 		plan, err := s.planRead(k, wantPacked, func(exts []extent) (int, int) {
 			return findExtentBySeq(exts, nextSeq), len(exts)
@@ -50,8 +59,11 @@ func (s *Store) forEachRawFrame(k Key, wantPacked bool, fromSeq uint64, yield fu
 	}
 }
 
-// findExtentBySeq returns the position of the first extent that may contain frame seq or a later frame.
+// findExtentBySeq returns the position in exts at which a read must start in order to find frame number seq and all
+// later frames.
 func findExtentBySeq(exts []extent, seq uint64) int {
+	// Start one extent before the first that begins after seq. An extent whose number was capped at maxExtentSeq may
+	// begin after seq too.
 	i := sort.Search(len(exts), func(i int) bool {
 		return exts[i].firstSeq() > seq || exts[i].firstSeq() == maxExtentSeq
 	})
@@ -71,9 +83,10 @@ func (s *Store) readRawOutputAt(k Key, wantPacked bool, p []byte, off int64) (in
 		if err != nil {
 			return n, err
 		}
-		c := outputRangeCopier{dst: p[n:], startPos: from}
-		replan, err := s.copyOutputUsingPlan(k, plan, &c)
-		n += c.copied
+
+		copier := outputRangeCopier{dst: p[n:], startPos: from}
+		replan, err := s.copyOutputUsingPlan(k, plan, &copier)
+		n += copier.copied
 		switch {
 		case replan:
 			continue
@@ -86,7 +99,7 @@ func (s *Store) readRawOutputAt(k Key, wantPacked bool, p []byte, off int64) (in
 	}
 }
 
-// findExtentsByPos returns the half-open range of extents that contain the bytes [startPos, endPos) of a key's output.
+// findExtentsByPos returns the range exts[start:end] that holds the bytes [startPos, endPos) of a key's output.
 func findExtentsByPos(exts []extent, startPos, endPos uint64) (start, end int) {
 	afterStart := sort.Search(len(exts), func(i int) bool { return exts[i].pos > startPos })
 	atEnd := sort.Search(len(exts), func(i int) bool { return exts[i].pos >= endPos })
@@ -98,10 +111,12 @@ func findExtentsByPos(exts []extent, startPos, endPos uint64) (start, end int) {
 type outputRangeCopier struct {
 	dst      []byte
 	startPos uint64
-	pos      uint64 // stream position of the next frame's data
+	pos      uint64 // position of the next frame's data in the key's output
 	copied   int
 }
 
+// copyRecordData copies the wanted part of r's data to c.dst, and reports whether c.dst has room for more. It must be
+// called for consecutive frames.
 func (c *outputRangeCopier) copyRecordData(r *record) (more bool) {
 	start := c.pos
 	c.pos += uint64(len(r.Data))
@@ -123,8 +138,8 @@ func (s *Store) copyOutputUsingPlan(k Key, plan *readPlan, c *outputRangeCopier)
 	return s.visitFramesUsingPlan(k, plan, c.copyRecordData)
 }
 
-// planRead returns a plan for reading part of k's output. selectRange chooses the part: it receives all of k's extents
-// (frame ranges), and the plan covers extents[i:j].
+// planRead returns a plan for reading part of k's output. It passes all of k's extents (frame ranges) to selectRange,
+// which returns the range [i, j) of those to read.
 func (s *Store) planRead(k Key, wantPacked bool, selectRange func([]extent) (i, j int)) (*readPlan, error) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
@@ -132,24 +147,31 @@ func (s *Store) planRead(k Key, wantPacked bool, selectRange func([]extent) (i, 
 	if err != nil {
 		return nil, err
 	}
+
 	var buf [1]extent
 	exts := s.index.extents(&e, buf[:0])
 	i, j := selectRange(exts)
-	plan := &readPlan{parts: make([]extentToRead, 0, j-i), lastSeq: e.lastSeq, size: e.storedBytes, epoch: s.epoch}
-	var v *segmentView
+
+	plan := &readPlan{
+		parts:        make([]extentToRead, 0, j-i),
+		lastSeq:      e.lastSeq,
+		size:         e.storedBytes,
+		restoreCount: s.restoreCount,
+	}
+	var view *segmentView
 	for _, ext := range exts[i:j] {
-		if v == nil || v.info.No != uint64(ext.seg) {
-			v = s.viewOfSegment(s.segs.find(uint64(ext.seg)))
+		if view == nil || view.info.No != uint64(ext.seg) {
+			view = s.viewOfSegment(s.segs.find(uint64(ext.seg)))
 		}
-		plan.parts = append(plan.parts, extentToRead{ext, v})
+		plan.parts = append(plan.parts, extentToRead{ext, view})
 	}
 	return plan, nil
 }
 
 // lookupIndexEntry returns the index entry for k. The caller must hold s.mu.
 //
-// A run's outputs can be packed (merged) in the middle of a read. wantPacked is the state that the caller expects. If
-// the run's actual state differs, the error is errPackChanged.
+// wantPacked tells whether the caller believes that the outputs of k's run are merged into a pack. That can change
+// during a read. If the caller is wrong, the error is errPackChanged.
 func (s *Store) lookupIndexEntry(k Key, wantPacked bool) (indexEntry, error) {
 	if !s.complete {
 		return indexEntry{}, ErrSegmentsMissing
@@ -164,13 +186,13 @@ func (s *Store) lookupIndexEntry(k Key, wantPacked bool) (indexEntry, error) {
 	return e, nil
 }
 
-// visitFramesUsingPlan calls visit for each frame that the plan covers, in order. It returns replan = true if the plan
-// became outdated, so that the caller needs a new one for the remaining frames.
+// visitFramesUsingPlan calls visit for each frame in the plan, in order, until visit returns false. replan is true if
+// the plan became outdated. The caller must then make a new plan for the remaining frames.
 func (s *Store) visitFramesUsingPlan(k Key, plan *readPlan, visit func(*record) bool) (replan bool, err error) {
 	buf := s.getBuffer()
 	defer s.bufPool.Put(buf)
 	for _, part := range plan.parts {
-		more, err := s.visitExtentFrames(k, part, plan.epoch, buf, visit)
+		more, err := s.visitExtentFrames(k, part, plan.restoreCount, buf, visit)
 		if err != nil {
 			if s.isReadPlanStale(plan, part.view) {
 				return true, nil
@@ -184,12 +206,12 @@ func (s *Store) visitFramesUsingPlan(k Key, plan *readPlan, visit func(*record) 
 	return false, nil
 }
 
-// isReadPlanStale reports whether a read plan is out of date. That happens when the store is restored, or when v's
-// segment is compacted. If a read fails with a stale plan, the caller must ignore the error and make a new plan.
+// isReadPlanStale reports whether the store was restored, or segment v was compacted or dropped, after the plan was
+// made. A read error is then expected, and the caller must make a new plan.
 func (s *Store) isReadPlanStale(plan *readPlan, v *segmentView) bool {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	return s.epoch != plan.epoch || s.segs.findSameGeneration(v.info) == nil
+	return s.restoreCount != plan.restoreCount || s.segs.findSameGeneration(v.info) == nil
 }
 
 func (s *Store) getBuffer() *[]byte {

@@ -5,14 +5,20 @@ import (
 	"io"
 )
 
-// maxScanGap limits how many bytes a read wastes on the frames of other keys. Past the limit, the read stops scanning,
-// and uses the segment's frameChain to jump to the frames that it needs.
+// An extent is a series of one key's frames in a segment. The index records only where the extent starts and how many
+// bytes its frames have, and frames of other keys may lie in between. A read first scans forward and skips those
+// frames. If there are too many, it looks up the offsets of its own frames in the segment's frameChain.
+
+// maxScanGap is how many bytes of other keys' frames a read may scan past. Beyond that, it looks up the offsets of its
+// own frames and jumps to them.
 const maxScanGap = 32 << 10
 
-// visitExtentFrames calls visit for each frame of k in one extent. It returns false if visit returned false.
+// visitExtentFrames calls visit for each frame of k in one extent (frame range). It stops with more = false as soon as
+// visit returns false. buf is a reusable read buffer.
 func (s *Store) visitExtentFrames(
 	k Key, part extentToRead, restoreCount uint64, buf *[]byte, visit func(*record) bool,
 ) (more bool, err error) {
+	// The file is needed only if the extent starts in the part of the segment that has been written to disk.
 	v := *part.view
 	if int64(part.ext.off) < v.flushed {
 		h, err := s.files.acquire(v.info.fileName(), openExisting)
@@ -22,12 +28,14 @@ func (s *Store) visitExtentFrames(
 		defer s.files.release(h)
 		v.file = h
 	}
+
+	// Scan forward until the extent ends, or too many bytes have belonged to other keys.
 	remaining := part.ext.diskBytes()
 	lastOff := int64(part.ext.off)
 	scan := newFrameScanner(&v, lastOff, min(remaining, readBufferSize), *buf)
 	defer func() { *buf = scan.buf[:0] }()
-	limit := lastOff + maxScanGap
-	for remaining > 0 && scan.off < limit {
+	scanLimit := lastOff + maxScanGap
+	for remaining > 0 && scan.off < scanLimit {
 		r, off, err := scan.next()
 		if errors.Is(err, io.EOF) {
 			err = &CorruptError{Segment: v.info.No, Offset: off, Err: errTruncated}
@@ -40,7 +48,7 @@ func (s *Store) visitExtentFrames(
 		}
 		lastOff = off
 		remaining -= r.size
-		limit += int64(r.size)
+		scanLimit += int64(r.size) // k's own frames don't count toward the gap
 		if !visit(&r) {
 			return false, nil
 		}
@@ -48,7 +56,9 @@ func (s *Store) visitExtentFrames(
 	if remaining == 0 {
 		return true, nil
 	}
-	// The extent is not flushed yet, but building the chain reads the segment's file from the start.
+
+	// Jump to the remaining frames. Building the chain reads the segment from its start, so it needs the file even if
+	// the extent is still in memory.
 	if v.file == nil && v.flushed > 0 {
 		h, err := s.files.acquire(v.info.fileName(), openExisting)
 		if err != nil {
@@ -66,7 +76,8 @@ func (s *Store) visitExtentFrames(
 	return s.visitFramesAtOffsets(k, scan, offsets, remaining, visit)
 }
 
-// visitFramesAtOffsets calls visit for the frames at the given offsets, until their sizes add up to remainingBytes.
+// visitFramesAtOffsets calls visit for the frames of k at the given offsets, until it has read remainingBytes bytes of
+// frames. It stops with more = false as soon as visit returns false.
 func (s *Store) visitFramesAtOffsets(
 	k Key, scan *frameScanner, offsets []uint32, remainingBytes int, visit func(*record) bool,
 ) (more bool, err error) {

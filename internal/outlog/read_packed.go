@@ -5,8 +5,10 @@ import (
 	"io"
 )
 
-// The output of a key consists of its frames in the run's pack, followed by its unpacked frames. A read restarts if the
-// run is packed or dropped while the read is in progress.
+// When a run has finished, the outputs of its targets may be merged into one pack (see pack.go). The pack starts with a
+// directory, which locates each target's text. Output that arrives later is stored under the target's own key again, as
+// raw frames. The reads in this file hide the difference: they return a key's frames from the pack, followed by its raw
+// frames. A read restarts if the pack is created or deleted while the read is in progress.
 
 // errPackChanged means that a run's pack (merged output) was created or deleted during a read.
 var errPackChanged = errors.New("the run was packed or its pack was dropped during the read")
@@ -19,21 +21,24 @@ type OutputSize struct {
 	Total   uint64 // Stored + Skipped
 }
 
-// Stat returns the size of a key's output without reading the output. ok is false if the key has no output, if segments
-// are missing on this node, or if the run's pack cannot be read.
+// Stat returns the size of k's output without reading it. ok is false if k has no output, or if the size is not
+// available. That happens while this node has yet to fetch some segments, or after a read error.
 func (s *Store) Stat(k Key) (st OutputSize, ok bool) {
 	err := s.withPackDirectory(k, func(p *packDirectory) error {
+		// Count the output in the pack. Reset st first, because this function may be called again.
 		st = OutputSize{}
 		output, inPack := p.findTarget(k.Target)
 		ok = inPack
 		if inPack {
-			p.forEachFrame(output, func(f Frame, _, to int) bool {
+			p.forEachFrame(output, func(f Frame, _, textEnd int) bool {
 				st.LastSeq = f.Seq
-				st.Stored = uint64(to)
+				st.Stored = uint64(textEnd)
 				st.Skipped += f.Skipped
 				return true
 			})
 		}
+
+		// Add the output outside the pack.
 		s.mu.RLock()
 		defer s.mu.RUnlock()
 		runIsPacked := p != nil
@@ -60,48 +65,52 @@ func (s *Store) Frames(k Key, fromSeq uint64, yield func(Frame) bool) error {
 	more := true
 	visit := func(f Frame) bool {
 		more = yield(f)
-		fromSeq = f.Seq + 1
+		fromSeq = f.Seq + 1 // if the read restarts, it continues here
 		return more
 	}
+
 	return s.withPackDirectory(k, func(p *packDirectory) error {
 		output, inPack := p.findTarget(k.Target)
 		if !inPack {
 			runIsPacked := p != nil
 			return s.forEachRawFrame(k, runIsPacked, fromSeq, visit)
 		}
+
+		// Yield the frames in the pack.
 		text := make([]byte, p.textLen(output))
 		if err := s.readPackBytes(k.Run, p.data, text, int(p.textOffsets[output.textID])); err != nil {
 			return err
 		}
-		p.forEachFrame(output, func(f Frame, from, to int) bool {
+		p.forEachFrame(output, func(f Frame, textStart, textEnd int) bool {
 			if f.Seq < fromSeq {
 				return true
 			}
 			if f.Kind == Data {
-				f.Data = text[from:to]
+				f.Data = text[textStart:textEnd]
 			}
 			return visit(f)
 		})
 		if !more {
 			return nil
 		}
+
+		// Yield any frames that arrived after the pack was written.
 		return ignoreErr(ErrNoOutput, s.forEachRawFrame(k, expectPacked, fromSeq, visit))
 	})
 }
 
-// RawFramesOfPackedRun calls yield for each frame of k, exactly as it is stored. The run's outputs must have been
-// merged into a pack. The frames depend on k:
-//   - For the run's PackKey, they are the chunks of the encoded pack.
-//   - For a target's key, they are the output that arrived after the merge.
+// RawFramesOfPackedRun calls yield for each frame of k, exactly as it is stored. It is for a run whose outputs have
+// been merged into a pack, and yields nothing for other runs. It returns the same errors as Frames.
 //
-// It returns the same errors as Frames.
+// If k is the run's PackKey, the frames are the chunks of the encoded pack. If k is a target's key, they are the output
+// that arrived after the merge.
 func (s *Store) RawFramesOfPackedRun(k Key, yield func(Frame) bool) error {
 	const fromSeq = 0
 	return ignoreErr(errPackChanged, s.forEachRawFrame(k, expectPacked, fromSeq, yield))
 }
 
-// ReadAt reads from the concatenated Data frames of k, like io.ReaderAt. It returns io.EOF if it reaches the current
-// end of the output before b is full. Other errors are the same as for Frames.
+// ReadAt reads k's output like io.ReaderAt. Offsets count only stored bytes, not omitted ones. It returns io.EOF if it
+// reaches the current end of the output before b is full. Other errors are the same as for Frames.
 func (s *Store) ReadAt(k Key, b []byte, off int64) (n int, err error) {
 	if off < 0 {
 		return 0, errors.New("read output: negative offset")
@@ -113,7 +122,8 @@ func (s *Store) ReadAt(k Key, b []byte, off int64) (n int, err error) {
 	return n, err
 }
 
-// readOutputAt makes one attempt at ReadAt. p is the table of contents of the run's pack, or nil if there is no pack.
+// readOutputAt makes one attempt at ReadAt. p is the table of contents of the run's pack (merged output), or nil if the
+// run has no pack.
 func (s *Store) readOutputAt(k Key, p *packDirectory, b []byte, off int64) (int, error) {
 	output, inPack := p.findTarget(k.Target)
 	if !inPack {
@@ -141,8 +151,8 @@ func (s *Store) readOutputAt(k Key, p *packDirectory, b []byte, off int64) (int,
 	return packedBytes + unpackedBytes, err
 }
 
-// withPackDirectory finds the pack (merged output) of k.Run, and calls fn with the pack's table of contents. It passes
-// nil if the run has no pack. If the pack changes during the call, fn is called again.
+// withPackDirectory calls fn with the table of contents of k.Run's pack (merged output), or with nil if the run has no
+// pack. If the pack is created or deleted during the call, it calls fn again.
 func (s *Store) withPackDirectory(k Key, fn func(*packDirectory) error) error {
 	for {
 		p, err := s.loadPackDirectory(k)
@@ -155,42 +165,50 @@ func (s *Store) withPackDirectory(k Key, fn func(*packDirectory) error) error {
 	}
 }
 
-// loadPackDirectory finds the pack (merged output) of k.Run, and returns the pack's table of contents. The result is
-// nil if the run has no pack. It is empty if the pack is incomplete or invalid.
+// loadPackDirectory returns the table of contents of k.Run's pack (merged output), or nil if the run has no pack. If
+// the pack is incomplete or invalid, the result has no entries.
 func (s *Store) loadPackDirectory(k Key) (*packDirectory, error) {
 	s.mu.RLock()
 	e, err := s.lookupIndexEntry(PackKey(k.Run), expectPacked)
-	var id packCacheKey
+	var cacheKey packCacheKey
 	if err == nil {
-		id = packCacheKey{run: k.Run, epoch: s.epoch, size: e.storedBytes, firstExtent: s.index.firstExtent(&e)}
+		cacheKey = packCacheKey{
+			run:          k.Run,
+			restoreCount: s.restoreCount,
+			size:         e.storedBytes,
+			firstExtent:  s.index.firstExtent(&e),
+		}
 	}
 	s.mu.RUnlock()
 	if err != nil {
-		return nil, ignoreErr(errPackChanged, err)
+		return nil, ignoreErr(errPackChanged, err) // here, errPackChanged just means that the run has no pack
 	}
-	if p := s.packs.get(id); p != nil {
+	if p := s.packs.get(cacheKey); p != nil {
 		return p, nil
 	}
-	b := make([]byte, min(id.size, PartBytes))
-	if err := s.readPackBytes(k.Run, nil, b, 0); err != nil {
+
+	// Read the start of the pack. If the header shows that the directory is longer, read again.
+	prefix := make([]byte, min(cacheKey.size, PartBytes))
+	if err := s.readPackBytes(k.Run, nil, prefix, 0); err != nil {
 		return nil, err
 	}
-	if end, _, _ := parsePackHeader(b, id.size); end > len(b) {
-		b = make([]byte, end)
-		if err := s.readPackBytes(k.Run, nil, b, 0); err != nil {
+	if directoryEnd, _, _ := parsePackHeader(prefix, cacheKey.size); directoryEnd > len(prefix) {
+		prefix = make([]byte, directoryEnd)
+		if err := s.readPackBytes(k.Run, nil, prefix, 0); err != nil {
 			return nil, err
 		}
 	}
-	p, err := parsePackDirectory(b, id.size)
+
+	p, err := parsePackDirectory(prefix, cacheKey.size)
 	if err != nil {
 		p = new(packDirectory)
 	}
-	s.packs.put(id, p)
+	s.packs.put(cacheKey, p)
 	return p, nil
 }
 
-// readPackBytes fills dst from offset off of a run's pack (merged outputs). knownPrefix is optional, and holds the
-// pack's first bytes if the caller already has them.
+// readPackBytes fills dst with the bytes at offset off of a run's pack (merged output). If the caller already has the
+// pack's first bytes, it can pass them as knownPrefix to save a disk read.
 func (s *Store) readPackBytes(run uint64, knownPrefix, dst []byte, off int) error {
 	if len(dst) == 0 {
 		return nil

@@ -6,6 +6,10 @@ import (
 	"slices"
 )
 
+// The in-memory index must cover every segment, so the store discards it whenever a segment is missing or damaged. Once
+// all segments are back, the index is rebuilt from a summary of each segment. Most of that work happens without the
+// store's lock, so that appends can continue.
+
 // Reindex retries building the index. The store normally builds the index when the last missing segment arrives. If
 // that fails, reads keep failing until Reindex succeeds.
 func (s *Store) Reindex() error {
@@ -14,7 +18,8 @@ func (s *Store) Reindex() error {
 	return s.reindex()
 }
 
-// reindex rebuilds the index. It does nothing if the index is already complete or segments are still missing.
+// reindex rebuilds the index. It does nothing if the index is already built, or if this node has yet to fetch some
+// segments.
 func (s *Store) reindex() error {
 	for {
 		s.mu.RLock()
@@ -24,6 +29,8 @@ func (s *Store) reindex() error {
 		if done {
 			return nil
 		}
+
+		// Index the sealed segments (all but the newest) without holding the lock.
 		idx := newFrameIndex()
 		allStats := make([]segmentStats, 0, len(sealed))
 		for _, seg := range sealed {
@@ -34,6 +41,7 @@ func (s *Store) reindex() error {
 			idx.addSummary(uint32(seg.No), summary)
 			allStats = append(allStats, summary.segmentStats)
 		}
+
 		finished, err := s.finishReindex(idx, sealed, allStats)
 		if finished || err != nil {
 			return err
@@ -41,18 +49,19 @@ func (s *Store) reindex() error {
 	}
 }
 
-// finishReindex completes the partly rebuilt index idx, and makes it the store's index. indexedSegs lists the segments
-// that idx already covers. It returns false if the store's segment list no longer starts with indexedSegs.
-//
-// Appends are blocked while it reads the newest segment, because it holds s.mu. This pause occurs once after a node is
-// restored from a snapshot.
+// finishReindex adds the remaining segments to idx, and makes it the store's index. idx already covers indexedSegs, and
+// allStats holds their stats. It returns false if those segments have changed since, and the caller must then start
+// over.
 func (s *Store) finishReindex(idx *frameIndex, indexedSegs []*segment, allStats []segmentStats) (bool, error) {
+	// The lock blocks appends while the newest segment is read. This pause occurs once after a node is restored from a
+	// snapshot.
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	unchanged := len(s.segs) > len(indexedSegs) && slices.Equal(s.segs[:len(indexedSegs)], indexedSegs)
 	if !unchanged || s.segs.anyMissing() {
 		return false, nil
 	}
+
 	for _, seg := range s.segs[len(indexedSegs):] {
 		summary, err := s.loadSummary(s.viewOfSegment(seg))
 		if err != nil {
@@ -61,6 +70,7 @@ func (s *Store) finishReindex(idx *frameIndex, indexedSegs []*segment, allStats 
 		idx.addSummary(uint32(seg.No), summary)
 		allStats = append(allStats, summary.segmentStats)
 	}
+
 	for i, seg := range s.segs {
 		seg.segmentStats = allStats[i]
 	}
@@ -69,8 +79,8 @@ func (s *Store) finishReindex(idx *frameIndex, indexedSegs []*segment, allStats 
 	return true, nil
 }
 
-// reindexToleratingDamage rebuilds the index if necessary. A damaged segment is marked as missing and causes no error.
-// It is meant for the goroutine that applies Raft entries.
+// reindexToleratingDamage is like reindex, but a damaged segment is not an error, because it can be fetched from a
+// peer. It is for the goroutine that applies Raft entries.
 func (s *Store) reindexToleratingDamage() error {
 	if err := s.reindex(); err != nil && !errors.Is(err, ErrMismatch) {
 		return err
@@ -90,6 +100,8 @@ func (s *Store) lockAndViewSegment(seg *segment) *segmentView {
 	return s.viewOfSegment(seg)
 }
 
+// loadSummary returns a summary of a segment's frames. It uses the segment's index file if that is valid, and reads the
+// whole segment otherwise.
 func (s *Store) loadSummary(v *segmentView) (*segmentSummary, error) {
 	if v.info.isEmpty() {
 		return &segmentSummary{segmentStats: newSegmentStats()}, nil
@@ -111,18 +123,21 @@ func (s *Store) scanSegmentFile(v *segmentView) (*segmentSummary, error) {
 	return summarizeSegment(v)
 }
 
-// markMissingIfDamaged handles an error from reading seg. If the file is absent or corrupt, the segment is marked as
-// missing, to be fetched from a peer. If the segment and its file were removed from the store in the meantime, the
-// result is ErrStale.
+// markMissingIfDamaged handles an error from reading seg, and returns the error to report. If the file is absent or
+// corrupt, it marks the segment as missing, so that it is fetched from a peer.
 func (s *Store) markMissingIfDamaged(seg *segment, err error) error {
 	if !isMissingOrCorrupt(err) {
 		return fmt.Errorf("read segment %d: %w", seg.No, err)
 	}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.segs.find(seg.No) != seg {
+		// The segment and its file were removed from the store during the read, so nothing is damaged.
 		return fmt.Errorf("read segment %d: %w", seg.No, ErrStale)
 	}
+
+	// A hole is the part of a segment that this node lacks. Make it cover the whole segment.
 	seg.Hole = seg.Bytes
 	seg.HoleCRC = seg.CRC
 	seg.synced = false

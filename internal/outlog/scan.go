@@ -11,18 +11,20 @@ const readBufferSize = 64 << 10
 // bulkBufferSize is the buffer size in bytes for operations that read or write a whole segment.
 const bulkBufferSize = 4 * readBufferSize
 
-// frameScanner reads and verifies the frames of a segment in order. It reuses its buffer, so a frame is valid only
-// until the next call.
+// frameScanner reads and verifies the frames of a segment in order. It reuses its buffer, so a frame's data is valid
+// only until the next frame is read.
 type frameScanner struct {
 	r        io.ReaderAt
-	seg      uint64
-	off      int64 // file offset of the next frame
-	end      int64
-	readSize int // size of the next read; later reads use readBufferSize
+	seg      uint64 // segment number, for error messages
+	off      int64  // file offset of the next frame
+	end      int64  // size of the segment
+	readSize int    // size of the next read; later reads use readBufferSize
 	buf      []byte
 	bufStart int // buf[bufStart:] holds the bytes at off
 }
 
+// newFrameScanner returns a scanner that starts at offset from of segment v. Its first read requests firstReadSize
+// bytes. buf is a buffer to reuse, and may be nil.
 func newFrameScanner(v *segmentView, from int64, firstReadSize int, buf []byte) *frameScanner {
 	return &frameScanner{r: v, seg: v.info.No, off: from, end: v.info.Bytes, readSize: firstReadSize, buf: buf[:0]}
 }
@@ -34,26 +36,29 @@ func (s *frameScanner) next() (record, int64, error) {
 	if off == s.end {
 		return record{}, off, io.EOF
 	}
+
+	// Read the header to learn the frame's size, and then read the whole frame.
 	if err := s.fill(frameHeaderLen); err != nil {
 		return record{}, off, s.wrapCorrupt(off, err)
 	}
-	n, err := recordSize(s.buf[s.bufStart:])
+	size, err := recordSize(s.buf[s.bufStart:])
 	if err != nil {
 		return record{}, off, s.wrapCorrupt(off, err)
 	}
-	if err := s.fill(n); err != nil {
+	if err := s.fill(size); err != nil {
 		return record{}, off, s.wrapCorrupt(off, err)
 	}
-	r, err := decodeRecord(s.buf[s.bufStart : s.bufStart+n])
+	r, err := decodeRecord(s.buf[s.bufStart : s.bufStart+size])
 	if err != nil {
 		return record{}, off, s.wrapCorrupt(off, err)
 	}
-	s.bufStart += n
-	s.off += int64(n)
+
+	s.bufStart += size
+	s.off += int64(size)
 	return r, off, nil
 }
 
-// seek moves to the frame at off. readSize is the number of bytes to request in the next read.
+// seek moves the scanner to the frame at offset off. readSize is a hint for how many bytes to read from there.
 func (s *frameScanner) seek(off int64, readSize int) {
 	s.off = off
 	s.readSize = min(readSize, readBufferSize)
@@ -64,6 +69,7 @@ func (s *frameScanner) seek(off int64, readSize int) {
 // rawBytes returns the on-disk bytes of r, which must be the most recently scanned frame.
 func (s *frameScanner) rawBytes(r *record) []byte { return s.buf[s.bufStart-r.size : s.bufStart] }
 
+// wrapCorrupt turns an error about invalid bytes into a *CorruptError. It returns other errors unchanged.
 func (s *frameScanner) wrapCorrupt(off int64, err error) error {
 	if errors.Is(err, errTruncated) || errors.Is(err, errChecksum) || errors.Is(err, errFormat) {
 		return &CorruptError{Segment: s.seg, Offset: off, Err: err}

@@ -8,11 +8,17 @@ import (
 	"slices"
 )
 
+// A search has no text index, so it reads whole segment files, from the newest to the oldest. It takes a view of each
+// segment at the start, and holds no lock while it reads. Segments still contain deleted output, so each match is
+// checked against the store's index before it is reported.
+//
+// search_lines.go assembles lines from frames, and search_pack.go searches packs (the merged outputs of runs).
+
 const (
-	// maxPinnedFiles is how many segment files a search opens in advance, so that a compaction or a snapshot cannot
-	// delete them before they are read.
+	// maxPinnedFiles is how many segment files a search opens in advance. An open file stays readable, even if it is
+	// deleted after a compaction.
 	maxPinnedFiles = 512
-	// bytesPerYield is how many bytes a search scans before it yields the processor.
+	// bytesPerYield is how many bytes a search scans before it lets other goroutines run.
 	bytesPerYield = 256 << 10
 )
 
@@ -36,8 +42,8 @@ type MatchedLine struct {
 // SearchQuery describes a search through all stored output.
 type SearchQuery struct {
 	Lines LineMatcher
-	// Segment reports whether to read a segment, given the lowest and highest run that it has output of. If it is nil,
-	// all segments are read.
+	// Segment reports whether to read a segment that holds output of the runs minRun to maxRun. If it is nil, all
+	// segments are read.
 	Segment func(minRun, maxRun uint64) bool
 	// Run reports whether to search the output of a run. If it is nil, all runs are searched.
 	Run func(run uint64) bool
@@ -53,14 +59,15 @@ type SearchStats struct {
 	Unread int // number of segments that could not be read completely
 }
 
-// Search finds matching lines in the output that is stored at the time of the call, from the newest segment to the
-// oldest. It does not find dropped output, and holds no lock while it reads.
+// Search finds the matching lines in the output that is stored at the time of the call. It never reports dropped
+// output. It reads the segments from the newest to the oldest, and holds no lock while it reads.
 //
-// It returns ErrSegmentsMissing while segments are missing, ErrStale if the store is restored during the search, and
-// ctx.Err() if ctx is done.
+// It returns ErrSegmentsMissing if this node has yet to fetch some segments, ErrStale if the store is restored during
+// the search, and ctx.Err() if ctx is done.
 func (s *Store) Search(ctx context.Context, q *SearchQuery) (SearchStats, error) {
 	sr := s.startSearch(q)
 	defer sr.close()
+
 	for i, v := range sr.views {
 		sr.keepSegmentFilesOpen(i + maxPinnedFiles)
 		err := sr.searchSegment(ctx, v)
@@ -80,7 +87,8 @@ func (s *Store) Search(ctx context.Context, q *SearchQuery) (SearchStats, error)
 	if err := sr.checkStoreStillSearchable(); err != nil {
 		return sr.stats, err
 	}
-	// The beginnings of the remaining lines could not be read, so search their ends alone.
+
+	// These are the ends of lines whose beginnings could not be read. Search the ends alone.
 	for _, line := range sr.continuations {
 		sr.searchLine(&line)
 	}
@@ -90,27 +98,28 @@ func (s *Store) Search(ctx context.Context, q *SearchQuery) (SearchStats, error)
 
 // searcher holds the state of one call to Search.
 type searcher struct {
-	store       *Store
-	query       *SearchQuery
-	epoch       uint64
-	views       []*segmentView
-	pinnedViews int // number of views whose files keepSegmentFilesOpen has tried to open
-	stats       SearchStats
-	// packedSince holds the first extent of each key that was packed after the search started. The search does not see
-	// those packs, so it still treats the keys' unpacked frames as live. Store.mu guards the map.
+	store        *Store
+	query        *SearchQuery
+	restoreCount uint64         // value of Store.restoreCount when the search started
+	views        []*segmentView // segments to search, newest first
+	pinnedViews  int            // number of views whose files keepSegmentFilesOpen has tried to open
+	stats        SearchStats
+	// packedSince records where each key's output started, if the key was merged into a pack during the search. The
+	// search does not see such a pack, so it must still report matches in the original frames. Store.mu guards the map.
 	packedSince map[Key]extent
 
 	packKey Key // key of the pack whose parts are being collected in packBuf
 	packBuf []byte
-	inPack  bool // the frames being searched come from a live pack
+	inPack  bool // the frames being searched come from a pack that has not been deleted
 
-	// These fields describe the current segment. A key has an entry in lastLines if one of its frames ended in the
-	// middle of a line or was not the key's first frame.
-	seg       uint64
-	lineByKey map[Key]int32 // position in lastLines
+	seg uint64 // number of the segment being searched
+	// lastLines holds the unfinished line of each key in the current segment. A key gets an element only once a line
+	// may span two of its frames.
 	lastLines []partialLine
-	// A line can start in one segment and end in a later one. continuations holds such line endings from the later
-	// segments, which were searched first. nextContinuations collects them for the segment that is searched next.
+	lineByKey map[Key]int32 // position in lastLines
+
+	// A line can start in one segment and end in a newer one, which is searched first. continuations holds the ends of
+	// such lines from newer segments. nextContinuations collects the ends for the next, older segment.
 	continuations, nextContinuations map[Key]MatchedLine
 }
 
@@ -128,7 +137,7 @@ func (s *Store) startSearch(q *SearchQuery) *searcher {
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	sr.epoch = s.epoch
+	sr.restoreCount = s.restoreCount
 	s.searches = append(s.searches, sr)
 	if !s.complete {
 		return sr // checkStoreStillSearchable reports the error
@@ -144,19 +153,23 @@ func (s *Store) startSearch(q *SearchQuery) *searcher {
 	return sr
 }
 
+// searchSegment searches all frames of one segment. If it returns an error, part of the segment was not searched.
 func (sr *searcher) searchSegment(ctx context.Context, v *segmentView) error {
 	defer sr.releaseFile(v)
 	if v.file == nil {
-		return ErrSegmentsMissing
+		return ErrSegmentsMissing // keepSegmentFilesOpen could not open the file
 	}
+
 	sr.seg = v.info.No
 	clear(sr.lineByKey)
 	sr.lastLines = sr.lastLines[:0]
 	sr.packBuf = sr.packBuf[:0]
+
 	buf := sr.store.getBuffer()
 	defer sr.store.bufPool.Put(buf)
 	scan := newFrameScanner(v, magicLen, readBufferSize, *buf)
 	defer func() { *buf = scan.buf[:0] }()
+
 	var scanErr error
 	var nextYield int64
 	for {
@@ -168,6 +181,7 @@ func (sr *searcher) searchSegment(ctx context.Context, v *segmentView) error {
 			scanErr = err
 			break
 		}
+
 		if off >= nextYield {
 			if ctx.Err() != nil {
 				return ctx.Err()
@@ -175,6 +189,7 @@ func (sr *searcher) searchSegment(ctx context.Context, v *segmentView) error {
 			runtime.Gosched()
 			nextYield = off + bytesPerYield
 		}
+
 		if r.isDeletionMarker() {
 			continue
 		}
@@ -187,6 +202,7 @@ func (sr *searcher) searchSegment(ctx context.Context, v *segmentView) error {
 			sr.searchFrame(&r, off)
 		}
 	}
+
 	sr.stats.Bytes += scan.off
 	sr.searchLastLinesOfSegment()
 	return scanErr
@@ -196,7 +212,7 @@ func (sr *searcher) checkStoreStillSearchable() error {
 	sr.store.mu.RLock()
 	defer sr.store.mu.RUnlock()
 	switch {
-	case sr.store.epoch != sr.epoch:
+	case sr.store.restoreCount != sr.restoreCount:
 		return ErrStale
 	case !sr.store.complete:
 		return ErrSegmentsMissing
@@ -204,8 +220,8 @@ func (sr *searcher) checkStoreStillSearchable() error {
 	return nil
 }
 
-// keepSegmentFilesOpen opens segment files ahead of the search, so that they stay readable even if they are deleted. It
-// covers the first count segments in search order, and opens each file only once.
+// keepSegmentFilesOpen opens the files of the first count segments in sr.views, unless it has already done so. They
+// then stay readable, even if they are deleted before the search reaches them.
 func (sr *searcher) keepSegmentFilesOpen(count int) {
 	for ; sr.pinnedViews < min(count, len(sr.views)); sr.pinnedViews++ {
 		v := sr.views[sr.pinnedViews]
@@ -242,7 +258,7 @@ func (sr *searcher) isFrameLive(k Key, seg uint64, off int64) bool {
 	}
 	packed := k.Target != packTarget && s.index.isPacked(k.Run)
 	if packed && sr.inPack {
-		return true
+		return true // the frame comes from the run's pack, which still exists
 	}
 
 	// A deletion always removes a key's oldest frames, so all frames from the first remaining one onward are live.

@@ -2,6 +2,13 @@ package outlog
 
 import "bytes"
 
+// A search matches whole lines, but output is stored in frames that can end in the middle of a line. The searcher
+// therefore keeps each key's unfinished line until a later frame completes it.
+//
+// A line can also span two segments. Segments are searched from the newest to the oldest, so the search sees the end of
+// such a line first. It saves that end, called a continuation, and joins it to the start when it reaches the older
+// segment.
+
 const (
 	// maxLineLen is the maximum length of a line that is assembled from several frames. A longer line is searched in
 	// parts, which overlap by lineOverlap bytes.
@@ -60,29 +67,32 @@ func (sr *searcher) searchFrame(r *record, off int64) {
 	sr.extendLine(line, text[end:])
 }
 
-// lineContinuedByFrame returns the unfinished line that frame r continues, or nil if there is none.
+// lineContinuedByFrame returns the unfinished line that frame r continues, or nil if there is none. The line may have
+// no text yet.
 func (sr *searcher) lineContinuedByFrame(r *record, off int64) *partialLine {
 	if i, known := sr.lineByKey[r.key]; known {
-		last := &sr.lastLines[i]
-		// The key was dropped and is being reused.
+		line := &sr.lastLines[i]
 		if r.Seq == 1 {
-			last.Text = last.Text[:0]
-			last.isContinuation = false
-			last.reported = false
+			// The key was dropped and is being reused, so forget the old line.
+			line.Text = line.Text[:0]
+			line.isContinuation = false
+			line.reported = false
 		}
-		return last
+		return line
 	}
 	if r.Seq == 1 {
 		return nil
 	}
-	last := sr.addPartialLine(r.key)
-	last.AtMillis = r.AtMillis
-	last.Position = off
-	last.isContinuation = sr.hasOutputInOlderSegments(r.key)
-	return last
+
+	// The key has earlier frames, so the line may have started in an older segment.
+	line := sr.addPartialLine(r.key)
+	line.AtMillis = r.AtMillis
+	line.Position = off
+	line.isContinuation = sr.hasOutputInOlderSegments(r.key)
+	return line
 }
 
-// addPartialLine adds an empty partialLine for k. It reuses memory left over from a previously searched segment.
+// addPartialLine adds an empty unfinished line for k to sr.lastLines, and returns it.
 func (sr *searcher) addPartialLine(k Key) *partialLine {
 	n := len(sr.lastLines)
 	sr.lineByKey[k] = int32(n)
@@ -90,50 +100,51 @@ func (sr *searcher) addPartialLine(k Key) *partialLine {
 		sr.lastLines = append(sr.lastLines, partialLine{})
 	}
 	sr.lastLines = sr.lastLines[:n+1]
-	last := &sr.lastLines[n]
-	text := last.Text[:0]
+
+	// The element may be left over from a previous segment. Reuse its buffer, unless that is large.
+	line := &sr.lastLines[n]
+	text := line.Text[:0]
 	if cap(text) > lineOverlap {
 		text = nil
 	}
-	*last = partialLine{MatchedLine: MatchedLine{Key: k, Segment: sr.seg, Text: text}}
-	return last
+	*line = partialLine{MatchedLine: MatchedLine{Key: k, Segment: sr.seg, Text: text}}
+	return line
 }
 
 // extendLine appends text to a line. A line that exceeds maxLineLen is searched in overlapping parts.
-func (sr *searcher) extendLine(last *partialLine, text []byte) {
-	for len(last.Text)+len(text) > maxLineLen {
-		n := maxLineLen - len(last.Text)
-		last.Text = append(last.Text, text[:n]...)
+func (sr *searcher) extendLine(line *partialLine, text []byte) {
+	for len(line.Text)+len(text) > maxLineLen {
+		n := maxLineLen - len(line.Text)
+		line.Text = append(line.Text, text[:n]...)
 		text = text[n:]
 
 		// Search the full buffer, and start the next part with the buffer's last bytes.
-		overlap := last.Text[maxLineLen-lineOverlap:]
-		reported := sr.finishLine(last)
-		last.Text = append(last.Text, overlap...)
-		last.reported = reported
+		overlap := line.Text[maxLineLen-lineOverlap:]
+		reported := sr.finishLine(line)
+		line.Text = append(line.Text, overlap...)
+		line.reported = reported
 	}
-	last.Text = append(last.Text, text...)
+	line.Text = append(line.Text, text...)
 }
 
-// finishLine searches a line that has ended, clears the line's buffer, and reports whether the line matched.
-//
-// The start of the line may be in an earlier segment, which the search has yet to read. In that case, finishLine only
-// saves the text for later.
-func (sr *searcher) finishLine(last *partialLine) bool {
-	reported := last.reported
-	if last.isContinuation {
-		sr.saveLineContinuation(last.MatchedLine)
+// finishLine searches a line that has ended, and resets it for the key's next line. It returns true if the line has
+// been reported as a match.
+func (sr *searcher) finishLine(line *partialLine) bool {
+	reported := line.reported
+	if line.isContinuation {
+		// The start of the line may be in an older segment, so it can't be searched yet.
+		sr.saveLineContinuation(line.MatchedLine)
 	} else if !reported {
-		reported = sr.searchLine(&last.MatchedLine)
+		reported = sr.searchLine(&line.MatchedLine)
 	}
-	last.Text = last.Text[:0]
-	last.isContinuation = false
-	last.reported = false
+	line.Text = line.Text[:0]
+	line.isContinuation = false
+	line.reported = false
 	return reported
 }
 
-// saveLineContinuation saves a copy of the second part of a line that spans segments. The search runs from the newest
-// segment to the oldest, so it finds the first part later.
+// saveLineContinuation saves a copy of the end of a line that started in an older segment. The search reads that
+// segment later, and then joins the two parts.
 func (sr *searcher) saveLineContinuation(line MatchedLine) {
 	line.Text = bytes.Clone(line.Text)
 	sr.nextContinuations[line.Key] = line
@@ -154,8 +165,9 @@ func (sr *searcher) searchLastLinesOfSegment() {
 	clear(sr.nextContinuations)
 }
 
-// joinContinuation appends the end of a line, saved from a newer segment, to k's last line in the current segment. If
-// the two can't be joined, it searches the end alone or saves it for an older segment.
+// joinContinuation appends continuation to k's last line in the current segment. continuation is the end of a line, and
+// was saved from a newer segment. If the two can't be joined, continuation is searched alone or saved for an older
+// segment.
 func (sr *searcher) joinContinuation(k Key, continuation MatchedLine) {
 	i, inSegment := sr.lineByKey[k]
 	if inSegment && len(sr.lastLines[i].Text) > 0 {
@@ -193,8 +205,7 @@ func (sr *searcher) searchLines(line MatchedLine) {
 	}
 }
 
-// searchLine calls SearchQuery.Found with the line if it matches and has not been deleted. It reports whether it made
-// that call.
+// searchLine passes the line to SearchQuery.Found if it matches and has not been deleted.
 func (sr *searcher) searchLine(line *MatchedLine) (reported bool) {
 	return sr.query.Lines.May(line.Text) && sr.query.Lines.Match(line.Text) && sr.reportMatchUnlessDeleted(line)
 }

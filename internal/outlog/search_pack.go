@@ -5,8 +5,12 @@ import (
 	"slices"
 )
 
-// bufferPackAndSearchIfComplete buffers one frame of a pack (a run's merged outputs). After the last frame, it searches
-// the whole pack.
+// A pack holds the merged output of all targets of a run, and stores identical texts only once (see pack.go). It is
+// written as a series of frames, which a search collects and then searches together. A target can also have unpacked
+// output, which arrived after the pack was written and continues the target's text.
+
+// bufferPackAndSearchIfComplete collects one frame of a pack (a run's merged output). If it is the last frame, the
+// whole pack is searched.
 func (sr *searcher) bufferPackAndSearchIfComplete(r *record, off int64) error {
 	if r.Seq == 1 || r.key != sr.packKey {
 		sr.packKey = r.key
@@ -16,29 +20,32 @@ func (sr *searcher) bufferPackAndSearchIfComplete(r *record, off int64) error {
 		sr.packBuf = append(sr.packBuf, r.Data...)
 		return nil
 	}
+
+	// This is the last frame. A small pack has no others, and is searched without copying it.
 	size := sr.packSize(r.key, off)
-	b := r.Data
-	if len(b) < size {
-		sr.packBuf = append(sr.packBuf, b...)
-		b = sr.packBuf
+	pack := r.Data
+	if len(pack) < size {
+		sr.packBuf = append(sr.packBuf, pack...)
+		pack = sr.packBuf
 	}
 	sr.packBuf = sr.packBuf[:0]
 	if size == 0 {
-		return nil
+		return nil // the pack was deleted
 	}
-	// The pack starts in an earlier segment.
-	if len(b) != size {
+
+	// If some frames are in an older segment, read the whole pack from the store.
+	if len(pack) != size {
 		sr.packBuf = slices.Grow(sr.packBuf, size)
-		b = sr.packBuf[:size]
-		if err := sr.store.readPackBytes(r.key.Run, nil, b, 0); err != nil {
+		pack = sr.packBuf[:size]
+		if err := sr.store.readPackBytes(r.key.Run, nil, pack, 0); err != nil {
 			return ignoreErr(errPackChanged, err)
 		}
 	}
-	return ignoreErr(errIncompletePack, sr.searchPack(r.key.Run, b, off))
+	return ignoreErr(errIncompletePack, sr.searchPack(r.key.Run, pack, off))
 }
 
-// packSize returns the size of a pack (a run's merged outputs), or 0 if it was deleted. off is the offset of the pack's
-// last frame in the current segment.
+// packSize returns the size of a pack (a run's merged output), or 0 if the pack was deleted. off is the offset of the
+// pack's last frame in the current segment.
 func (sr *searcher) packSize(k Key, off int64) int {
 	if !sr.isFrameLive(k, sr.seg, off) {
 		return 0
@@ -49,10 +56,10 @@ func (sr *searcher) packSize(k Key, off int64) int {
 	return int(e.storedBytes)
 }
 
-// searchPack searches b, the complete pack (merged outputs) of a run. Targets with identical output share one text in
-// the pack, so one quick check of that text can rule them all out.
-func (sr *searcher) searchPack(run uint64, b []byte, off int64) error {
-	textsStart, hasSkips, err := parsePackHeader(b, uint64(len(b)))
+// searchPack searches the output of all targets of a run. pack holds their merged output, and off is the offset of its
+// last frame in the current segment.
+func (sr *searcher) searchPack(run uint64, pack []byte, off int64) error {
+	textsStart, hasSkips, err := parsePackHeader(pack, uint64(len(pack)))
 	unpacked, targetsErr := sr.store.UnpackedTargets(run)
 	if err := errors.Join(err, targetsErr); err != nil {
 		return err
@@ -60,17 +67,20 @@ func (sr *searcher) searchPack(run uint64, b []byte, off int64) error {
 
 	// Normally the texts contain every line of the run's output. One quick check can then rule out the whole pack.
 	textsHaveAllLines := !hasSkips && len(unpacked) == 0
-	if textsHaveAllLines && !sr.query.Lines.May(b[textsStart:]) {
+	if textsHaveAllLines && !sr.query.Lines.May(pack[textsStart:]) {
 		return nil
 	}
-	p, err := parsePackDirectory(b, uint64(len(b)))
+
+	// Check each distinct text once, for all targets that share it.
+	p, err := parsePackDirectory(pack, uint64(len(pack)))
 	if err != nil {
 		return err
 	}
 	mayMatch := make([]bool, len(p.textOffsets)-1)
 	for i := range mayMatch {
-		mayMatch[i] = sr.query.Lines.May(b[p.textOffsets[i]:p.textOffsets[i+1]])
+		mayMatch[i] = sr.query.Lines.May(pack[p.textOffsets[i]:p.textOffsets[i+1]])
 	}
+
 	sr.inPack = true
 	defer func() { sr.inPack = false }()
 	for _, output := range p.outputs {
@@ -84,21 +94,26 @@ func (sr *searcher) searchPack(run uint64, b []byte, off int64) error {
 	return nil
 }
 
-// searchPackedOutput searches one target's output in a pack (a run's merged outputs). p.data must hold the whole pack.
+// searchPackedOutput searches one target's output in a pack (a run's merged output). p.data must hold the whole pack.
+// hasUnpacked is true if the target has more output outside the pack.
 func (sr *searcher) searchPackedOutput(
 	k Key, p *packDirectory, output packDirectoryEntry, off int64, hasUnpacked bool,
 ) {
-	// Discard a partial line left over from the key's dead frames.
+	// Discard a partial line left over from the key's original frames, which the pack has replaced.
 	if i, known := sr.lineByKey[k]; known {
 		sr.lastLines[i].Text = nil
 	}
+
 	line := sr.addPartialLine(k)
 	text := p.data[p.textOffsets[output.textID]:]
-	p.forEachFrame(output, func(frame Frame, from, to int) bool {
-		frame.Data = text[from:to]
-		sr.searchFrame(&record{Frame: frame, key: k}, off+int64(from))
+	p.forEachFrame(output, func(frame Frame, textStart, textEnd int) bool {
+		frame.Data = text[textStart:textEnd]
+		sr.searchFrame(&record{Frame: frame, key: k}, off+int64(textStart))
 		return true
 	})
+
+	// If more output follows the pack, it may continue the last line. Otherwise that line is complete, and the element
+	// that addPartialLine added can be removed.
 	if hasUnpacked {
 		return
 	}
@@ -109,9 +124,9 @@ func (sr *searcher) searchPackedOutput(
 	sr.lastLines = sr.lastLines[:len(sr.lastLines)-1]
 }
 
-// saveFirstFramePositions remembers where each target's output starts, just before a run's outputs are merged
-// into a pack. The merge removes the original frames from the index. Without the saved positions, a running search
-// would mistake those frames for deleted output. The caller must hold Store.mu.
+// saveFirstFramePositions records where the output of each of a run's targets starts. The store calls it just before it
+// merges those outputs, which removes their frames from the index. Without the record, a running search would mistake
+// the frames for deleted output. The caller must hold Store.mu.
 func (sr *searcher) saveFirstFramePositions(run uint64) {
 	idx := sr.store.index
 	for _, target := range idx.unpackedTargets(run) {

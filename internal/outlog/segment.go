@@ -6,12 +6,12 @@ import (
 	"sort"
 )
 
-// segment is the store's in-memory state for one segment. Store.mu guards it.
+// segment is the store's in-memory state for one of its files. Store.mu guards it.
 type segment struct {
 	SegmentInfo
 	segmentStats
-	flushed    int64 // bytes written to the file; the rest of the head is in Store.tail
-	synced     bool  // the segment is sealed, and its file and index file are durable
+	flushed    int64 // number of bytes written to the file; any others are buffered in Store.tail
+	synced     bool  // the segment no longer grows, and its file and index file are durable
 	compactErr error // error that prevented compaction from reading the segment
 }
 
@@ -21,10 +21,11 @@ func newSegment(info SegmentInfo) *segment {
 
 func (seg *segment) isMissing() bool { return seg.SegmentInfo.isMissing() }
 
-// segmentView is the contents of a segment at one point in time. It can be read without a lock.
+// segmentView is a snapshot of a segment's contents, including bytes that have not been written to its file yet. It can
+// be read without a lock.
 type segmentView struct {
 	info    SegmentInfo
-	flushed int64
+	flushed int64  // number of bytes written to the file
 	tail    []byte // unflushed bytes, starting at offset flushed
 	isHead  bool   // the segment may still grow
 	file    io.ReaderAt
@@ -36,6 +37,8 @@ func (v *segmentView) ReadAt(p []byte, off int64) (int, error) {
 	if remaining := max(v.info.Bytes-off, 0); int64(want) > remaining {
 		p = p[:remaining]
 	}
+
+	// The first v.flushed bytes come from the file.
 	n := 0
 	if off < v.flushed {
 		filePart := p[:min(int64(len(p)), v.flushed-off)]
@@ -48,10 +51,13 @@ func (v *segmentView) ReadAt(p []byte, off int64) (int, error) {
 			return n, err
 		}
 	}
+
+	// The rest comes from memory.
 	if n < len(p) {
 		tailOff := off + int64(n) - v.flushed
 		n += copy(p[n:], v.tail[tailOff:])
 	}
+
 	if n < want {
 		return n, io.EOF
 	}
@@ -75,6 +81,7 @@ func (l segmentList) find(segNo uint64) *segment {
 	return l[i]
 }
 
+// findSameGeneration returns the segment that info describes, or nil if it has since been compacted or dropped.
 func (l segmentList) findSameGeneration(info SegmentInfo) *segment {
 	if seg := l.find(info.No); seg != nil && seg.isSameGeneration(info) {
 		return seg
@@ -84,8 +91,8 @@ func (l segmentList) findSameGeneration(info SegmentInfo) *segment {
 
 func (l segmentList) anyMissing() bool { return slices.ContainsFunc(l, (*segment).isMissing) }
 
-// findSealedSegments returns the half-open range of list positions that holds the segments numbered firstNo to lastNo.
-// It never includes the newest segment, which is still being written.
+// findSealedSegments returns the range l[start:end] that holds the segments numbered firstNo to lastNo. It never
+// includes the newest segment, which is still being written.
 func (l segmentList) findSealedSegments(firstNo, lastNo uint64) (start, end int) {
 	sealed := l.sealed()
 	start = sort.Search(len(sealed), func(i int) bool { return sealed[i].No >= firstNo })
@@ -104,7 +111,7 @@ func (l segmentList) totalBytes() int64 {
 	return n
 }
 
-// viewOfSegment returns a point-in-time view of seg, without opening its file.
+// viewOfSegment returns a snapshot of seg's contents, without opening its file. The caller must hold s.mu.
 func (s *Store) viewOfSegment(seg *segment) *segmentView {
 	v := &segmentView{info: seg.SegmentInfo, flushed: seg.flushed}
 	if seg == s.segs.newest() {

@@ -7,11 +7,16 @@ import (
 	"sort"
 )
 
+// A Raft snapshot does not contain the store's data. It holds only a manifest, which lists the segment files and their
+// lengths. To take a snapshot, the caller gets a Manifest, makes the listed bytes durable with Sync, writes the
+// snapshot, and calls DeleteObsoleteSegments. Until that last step, the files of retired (compacted or dropped)
+// segments are kept, because the previous snapshot may still list them.
+
 // Manifest returns a manifest of the store's current contents. It does no I/O and costs one small copy per segment.
 func (s *Store) Manifest() Manifest {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	m := Manifest{Version: manifestVersion, Origin: s.opts.Origin, Dropped: s.dropped, epoch: s.epoch}
+	m := Manifest{Version: manifestVersion, Origin: s.opts.Origin, Dropped: s.dropped, restoreCount: s.restoreCount}
 	m.Segments = make([]SegmentInfo, len(s.segs))
 	for i, seg := range s.segs {
 		m.Segments[i] = seg.SegmentInfo
@@ -19,14 +24,10 @@ func (s *Store) Manifest() Manifest {
 	return m
 }
 
-// Sync makes all segments listed in m durable. It must succeed before m is written to a snapshot. It may run
-// concurrently with appends.
+// Sync makes all segments listed in m durable. It must succeed before m is written to a snapshot, and may run
+// concurrently with appends. If it finds a damaged segment, the store rejects all changes until it is restarted.
 //
 // m must come from s.Manifest. If the store has been restored since that call, Sync returns ErrStale.
-//
-// A snapshot must never refer to unreadable data, so Sync also verifies each sealed segment once and writes the
-// segment's index file. If a segment is damaged, the store rejects all further changes. Only a restart can rewrite the
-// segment from the Raft log.
 func (s *Store) Sync(m Manifest) error {
 	if err := s.Err(); err != nil {
 		return err
@@ -41,13 +42,13 @@ func (s *Store) Sync(m Manifest) error {
 	return s.syncDir()
 }
 
-// syncNthSegment syncs the segment m.Segments[n]. It holds filesMu so that a concurrent Restore can't remove the
-// file, which would look like a disk failure.
+// syncNthSegment syncs the segment m.Segments[n]. It returns ErrStale if the store was restored after m was created.
 func (s *Store) syncNthSegment(m *Manifest, n int) error {
+	// Keep a concurrent Restore from removing the file, which would look like a disk failure.
 	s.filesMu.Lock()
 	defer s.filesMu.Unlock()
 	s.mu.RLock()
-	stale := s.epoch != m.epoch
+	stale := s.restoreCount != m.restoreCount
 	s.mu.RUnlock()
 	if stale {
 		return fmt.Errorf("sync segment %d: %w", m.Segments[n].No, ErrStale)
@@ -56,6 +57,8 @@ func (s *Store) syncNthSegment(m *Manifest, n int) error {
 	return s.syncSegment(m.Segments[n], sealed)
 }
 
+// syncSegment makes the bytes that info describes durable. sealed is true if the segment had stopped growing when info
+// was taken.
 func (s *Store) syncSegment(info SegmentInfo, sealed bool) error {
 	s.mu.RLock()
 	seg := s.findCurrentOrRetiredSegment(info)
@@ -77,12 +80,15 @@ func (s *Store) syncSegment(info SegmentInfo, sealed bool) error {
 	if err := s.syncSegmentFile(v, info); err != nil {
 		return err
 	}
+
+	// A snapshot must never refer to unreadable data, so verify each sealed segment once.
 	if !sealed || info.isMissing() {
 		return nil
 	}
 	if err := s.ensureIndexFile(info); err != nil {
 		return err
 	}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	seg.synced = true
@@ -91,7 +97,7 @@ func (s *Store) syncSegment(info SegmentInfo, sealed bool) error {
 }
 
 // findCurrentOrRetiredSegment returns the segment that matches info, or nil. It also finds retired segments, which were
-// compacted or dropped but whose files are still kept for a snapshot.
+// compacted or dropped but still have a file. The caller must hold s.mu.
 func (s *Store) findCurrentOrRetiredSegment(info SegmentInfo) *segment {
 	if seg := s.segs.findSameGeneration(info); seg != nil {
 		return seg
@@ -102,14 +108,16 @@ func (s *Store) findCurrentOrRetiredSegment(info SegmentInfo) *segment {
 	return nil
 }
 
-// syncSegmentFile makes the first info.Bytes bytes of a segment durable. If some of them are still buffered in memory,
-// it writes them to the file first. They stay in the buffer, so the next flush writes the same bytes again.
+// syncSegmentFile makes the first info.Bytes bytes of a segment durable, including any that are still buffered in
+// memory.
 func (s *Store) syncSegmentFile(v *segmentView, info SegmentInfo) error {
 	h, err := s.files.acquire(info.fileName(), openExisting)
 	if err != nil {
 		return s.markFailed(fmt.Errorf("open segment %d: %w", info.No, err))
 	}
 	defer s.files.release(h)
+
+	// Write any buffered bytes first. They stay in the buffer, so the next flush writes the same bytes again.
 	if unflushed := info.Bytes - v.flushed; unflushed > 0 {
 		if _, err := h.WriteAt(v.tail[:unflushed], v.flushed); err != nil {
 			return s.markFailed(fmt.Errorf("write segment %d: %w", info.No, err))
@@ -121,7 +129,8 @@ func (s *Store) syncSegmentFile(v *segmentView, info SegmentInfo) error {
 	return nil
 }
 
-// ensureIndexFile verifies a sealed segment and writes its index file, unless a valid index file already exists.
+// ensureIndexFile verifies a segment and writes its index file, unless a valid index file already exists. The segment
+// must no longer grow.
 func (s *Store) ensureIndexFile(info SegmentInfo) error {
 	if _, ok := s.readIndexFile(info); ok {
 		return nil // the segment was verified before a restart or Restore
@@ -149,9 +158,8 @@ func (s *Store) syncDir() error {
 	return nil
 }
 
-// DeleteObsoleteSegments deletes segment files that are no longer needed. m must be the manifest in the newest durable
-// snapshot. A segment is obsolete if it was compacted or dropped before m was created. If a deletion fails, the next
-// Open removes the file.
+// DeleteObsoleteSegments deletes the files of the segments that were compacted or dropped before m was created. m must
+// be the manifest of the newest durable snapshot. If a deletion fails, the next Open removes the file.
 func (s *Store) DeleteObsoleteSegments(m Manifest) error {
 	s.mu.Lock()
 	var obsolete []*segment
@@ -163,6 +171,7 @@ func (s *Store) DeleteObsoleteSegments(m Manifest) error {
 		return isObsolete
 	})
 	s.mu.Unlock()
+
 	var errs []error
 	for _, seg := range obsolete {
 		errs = append(errs, s.files.remove(seg.fileName()), s.files.remove(seg.indexFileName()))
@@ -173,9 +182,9 @@ func (s *Store) DeleteObsoleteSegments(m Manifest) error {
 	return nil
 }
 
-// makesSegmentObsolete reports whether m shows that the given segment has been compacted or dropped. A segment newer
-// than m is never obsolete, because a snapshot in progress may still need it.
+// makesSegmentObsolete reports whether the given segment had already been compacted or dropped when m was created.
 func (m Manifest) makesSegmentObsolete(info SegmentInfo) bool {
+	// Find the segment of m that covers the same number, or else the next one.
 	i := sort.Search(len(m.Segments), func(i int) bool { return m.Segments[i].Last >= info.No })
 	if i == len(m.Segments) {
 		return false // the segment is newer than m, and a snapshot in progress may still need it

@@ -10,15 +10,16 @@ import (
 
 // Options configures a Store. SegmentBytes must be the same on all nodes.
 type Options struct {
-	// SegmentBytes is the size at which a segment is sealed. The default is 16 MiB and the maximum is 1 GiB.
+	// SegmentBytes is the size at which a new segment is started. The default is 16 MiB and the maximum is 1 GiB.
 	SegmentBytes int64
 	// Origin is this node's name, by which the store recognizes its own manifests (see Manifest.Origin). If it is
 	// empty, the store treats every manifest as another node's.
 	Origin string
 	// MaxOpenFiles is the number of idle files that are kept open. The default is 64.
 	MaxOpenFiles int
-	// PeersHaveCopies means that other nodes have the same segments. A damaged segment is then marked as missing and
-	// fetched from them. Otherwise it is kept, because most of its frames can still be read.
+	// PeersHaveCopies means that other nodes have the same segments. If a compaction finds a damaged segment, its
+	// result is then fetched from them. Otherwise the damaged segment is kept, because most of its frames can still be
+	// read.
 	PeersHaveCopies bool
 }
 
@@ -37,8 +38,11 @@ func (o Options) withDefaults() Options {
 	return o
 }
 
-// Store keeps the output of runs in append-only segment files, as a sequence of numbered frames for each Key. See the
-// package comment for the concurrency rules.
+// Store keeps the output of runs in append-only files, called segments. Each Key has a sequence of numbered frames
+// (chunks of output).
+//
+// Only one goroutine, called the writer, may change the output. Any goroutine may read it. The package comment has the
+// details.
 type Store struct {
 	fs      FS
 	dir     string
@@ -47,34 +51,34 @@ type Store struct {
 	scratch []byte // encoding buffer, used only by the writer
 
 	// syncMu serializes calls to Sync, and supplyMu serializes calls to Supply and Reindex. They guard no memory, and
-	// the writer never acquires them. filesMu is held by Restore, which removes files, and by Sync for each segment.
+	// the writer never acquires them.
+	// filesMu keeps Restore from removing a file while Sync is syncing it.
 	syncMu, supplyMu, filesMu sync.Mutex
 
 	// mu guards the fields below. Apart from the writer, only Supply, Reindex, Verify, Sync, DeleteObsoleteSegments and
 	// Search change them.
-	mu       sync.RWMutex
-	segs     segmentList
-	tail     []byte     // unflushed bytes of the head; never overwritten in place
-	retired  []*segment // removed from segs, but kept for the newest durable snapshot
-	index    *frameIndex
-	complete bool   // no segment is missing, and index covers all of them
-	epoch    uint64 // incremented by each Restore
-	dirDirty bool   // files were created since the directory was last synced
-	dropped  uint64 // number of records dropped, in a Feed
-	failErr  error
-	searches []*searcher // searches in progress
+	mu           sync.RWMutex
+	segs         segmentList
+	tail         []byte     // write buffer of the newest segment; readers share it, so it is never overwritten
+	retired      []*segment // compacted or dropped segments whose files a snapshot may still need
+	index        *frameIndex
+	complete     bool   // this node has every segment, and index covers all of them
+	restoreCount uint64 // incremented each time Open or Restore loads a manifest
+	dirDirty     bool   // files were created since the directory was last synced
+	dropped      uint64 // number of records that a Feed has dropped
+	failErr      error
+	searches     []*searcher // searches in progress
 
 	bufPool sync.Pool // read buffers of type *[]byte
 	chains  frameChainCache
 	packs   packDirectoryCache
 }
 
-// Append adds a frame to the output of k. f.Seq must be higher than the key's last sequence number, or the frame is
-// ignored as a duplicate.
+// Append adds a frame to the output of k. It ignores the frame as a duplicate unless f.Seq is higher than k's last
+// sequence number.
 //
-// The caller must check for duplicates too, because the store misses them in two cases:
-//   - Segments are missing on this node.
-//   - The original frame has been moved into the run's pack (merged output).
+// The caller must check for duplicates too. The store can't detect them while this node has yet to fetch some segments,
+// or after the run's outputs have been merged into a pack.
 func (s *Store) Append(k Key, f Frame) error {
 	validData := f.Kind == Data && f.Skipped == 0
 	validSkip := f.Kind == Skip && len(f.Data) == 0
@@ -85,7 +89,7 @@ func (s *Store) Append(k Key, f Frame) error {
 		return ErrTooLarge
 	}
 	if s.hasFrame(k, f.Seq) {
-		return s.Err()
+		return s.Err() // a duplicate is not an error, but a failed store still is
 	}
 	return s.writeFrame(k, f)
 }
@@ -100,11 +104,11 @@ func (s *Store) hasFrame(k Key, seq uint64) bool {
 	return ok && seq <= e.lastSeq
 }
 
-// Drop deletes the output of the given keys. To delete output in a run's pack (merged output), use DropRun instead.
-//
-// Drop writes a small deletion marker for every key, even one without output. All nodes must write the same bytes, and
-// a node with missing segments can't tell which keys have output.
+// Drop deletes the output of the given keys. It does not delete output that has been merged into a run's pack. Use
+// DropRun for that.
 func (s *Store) Drop(keys ...Key) error {
+	// Write a deletion marker even for a key without output. All nodes must write the same bytes, and a node with
+	// missing segments can't tell which keys have output.
 	for _, k := range keys {
 		if err := s.writeFrame(k, Frame{Kind: kindDropKey}); err != nil {
 			return err
@@ -113,7 +117,7 @@ func (s *Store) Drop(keys ...Key) error {
 	return nil
 }
 
-// DropRun deletes the output of all targets of a run by writing a single deletion marker.
+// DropRun deletes the output of all targets of a run.
 func (s *Store) DropRun(run uint64) error {
 	return s.writeFrame(Key{Run: run}, Frame{Kind: kindDropRun})
 }
@@ -127,6 +131,7 @@ func (s *Store) writeFrame(k Key, f Frame) error {
 	if err := s.startSegmentIfFull(int64(len(s.scratch))); err != nil {
 		return err
 	}
+
 	r := record{Frame: f, key: k, size: len(s.scratch)}
 	bufferedBytes := s.bufferFrame(&r)
 	if bufferedBytes < flushThreshold {
@@ -146,9 +151,14 @@ func (s *Store) bufferFrame(r *record) int {
 	seg.Bytes += int64(r.size)
 	seg.CRC = crc32.Update(seg.CRC, castagnoli, s.scratch)
 	seg.countRecord(r)
+
+	// Update the index. There is none while segments are missing.
 	if !s.complete {
 		return len(s.tail)
 	}
+
+	// The last frame of a pack (a run's merged output) removes the run's other frames from the index. Running searches
+	// still need to know where those frames were.
 	if isLastPackPart(r.key, r.Seq) {
 		for _, sr := range s.searches {
 			sr.saveFirstFramePositions(r.key.Run)
@@ -185,6 +195,7 @@ func (s *Store) startSegment(segNo uint64) error {
 	magicCRC := crc32.Checksum([]byte(segmentMagic), castagnoli)
 	seg := newSegment(SegmentInfo{No: segNo, Last: segNo, Bytes: magicLen, CRC: magicCRC})
 	seg.flushed = magicLen
+
 	h, err := s.files.acquire(seg.fileName(), createOrTruncate)
 	if err != nil {
 		return s.markFailed(fmt.Errorf("create segment %d: %w", segNo, err))
@@ -193,6 +204,7 @@ func (s *Store) startSegment(segNo uint64) error {
 	if _, err := h.WriteAt([]byte(segmentMagic), 0); err != nil {
 		return s.markFailed(fmt.Errorf("write segment %d: %w", segNo, err))
 	}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.segs = append(slices.Clip(s.segs), seg) // Clip forces a copy, because readers may still use the old list
@@ -211,12 +223,17 @@ func (s *Store) flush() error {
 	if len(tail) == 0 {
 		return nil
 	}
+
 	if err := s.writeAt(seg.fileName(), tail, off); err != nil {
 		return err
 	}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	seg.flushed += int64(len(tail))
+
+	// Use a new buffer, because readers may still use the old one. The extra room is for the frame that crosses the
+	// threshold.
 	s.tail = make([]byte, 0, flushThreshold+flushThreshold/8)
 	return nil
 }
@@ -241,8 +258,8 @@ func (s *Store) Err() error {
 	return s.failErr
 }
 
-// markFailed marks the store as permanently failed with err, unless it has already failed. It returns the first
-// failure.
+// markFailed makes the store reject all further changes because of err. It returns the store's first failure, which may
+// be an earlier one.
 func (s *Store) markFailed(err error) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -263,15 +280,15 @@ func (s *Store) Close() error {
 type Usage struct {
 	Live     int64 // size of the frames that can be read
 	Dead     int64 // size of the frames that were dropped
-	Total    int64 // size of all segments, including drop frames and missing segments
+	Total    int64 // size of all segments, including deletion markers and missing segments
 	Local    int64 // the part of Total that is on this node's disk
 	Retired  int64 // size of the files that are waiting for DeleteObsoleteSegments to delete them
 	Segments int
 	Missing  int // number of segments that are missing
-	Keys     int
+	Keys     int // number of keys that have output
 }
 
-// Usage returns the store's disk usage. Live and Dead are zero while segments are missing.
+// Usage returns the store's disk usage. Live and Dead are zero while this node has yet to fetch some segments.
 func (s *Store) Usage() Usage {
 	s.mu.RLock()
 	defer s.mu.RUnlock()

@@ -7,25 +7,29 @@ import (
 	"math"
 )
 
-// segmentSummary lists a segment's frame ranges and deletion markers in offset order, for building the index. It comes
-// either from reading the whole segment or from the segment's index file.
+// The store's in-memory index is rebuilt from one summary per segment. A summary is much smaller than its segment,
+// because it describes a whole series of one key's frames (an extent) as one item. It also lists the deletion markers,
+// so replaying the summaries in order gives the same index as appending the frames did.
+
+// segmentSummary describes the contents of a segment in enough detail to rebuild the index. It comes either from
+// reading the whole segment or from the segment's index file.
 type segmentSummary struct {
 	segmentStats
-	items []segmentSummaryItem
+	items []segmentSummaryItem // ordered by offset
 }
 
-// segmentStats holds totals for all frames of a segment, both live and dead.
+// segmentStats holds totals for all frames in a segment, including deleted ones.
 type segmentStats struct {
 	minRun, maxRun uint64 // range of runs in Data and Skip frames; minRun > maxRun if there are none
 	dataBytes      int64  // total size of Data and Skip frames
-	dropBytes      int64  // total size of drop frames
+	markerBytes    int64  // total size of deletion markers
 }
 
 func newSegmentStats() segmentStats { return segmentStats{minRun: math.MaxUint64} }
 
 func (s *segmentStats) countRecord(r *record) {
 	if r.isDeletionMarker() {
-		s.dropBytes += int64(r.size)
+		s.markerBytes += int64(r.size)
 		return
 	}
 	s.dataBytes += int64(r.size)
@@ -33,8 +37,8 @@ func (s *segmentStats) countRecord(r *record) {
 	s.maxRun = max(s.maxRun, r.key.Run)
 }
 
-// segmentSummaryItem describes one part of a segment: either a range of one key's frames (if kind is Data) or a
-// deletion marker.
+// segmentSummaryItem is one element of a segmentSummary. If kind is Data, it describes a series of one key's frames.
+// Otherwise it records the deletion of a key or run.
 type segmentSummaryItem struct {
 	kind                      FrameKind
 	diskBytes                 uint32
@@ -52,6 +56,8 @@ func summarizeSegment(v *segmentView) (*segmentSummary, error) {
 	if err := checkSegmentMagic(crcReader, v.info.No); err != nil {
 		return nil, err
 	}
+
+	// Scan the frames through crcReader, so that the same pass computes the segment's checksum.
 	scan := newFrameScanner(v, magicLen, bulkBufferSize, nil)
 	scan.r = crcReader
 	builder := segmentSummaryBuilder{lastByKey: make(map[Key]int32), runDropAt: make(map[uint64]int32)}
@@ -66,6 +72,7 @@ func summarizeSegment(v *segmentView) (*segmentSummary, error) {
 		summary.countRecord(&r)
 		builder.add(&r, off)
 	}
+
 	if crcReader.crc != v.info.CRC {
 		return nil, segmentMismatchError(v.info.No, errChecksum)
 	}
@@ -92,22 +99,25 @@ type checksumReader struct {
 	off int64
 }
 
-func (s *checksumReader) ReadAt(p []byte, off int64) (int, error) {
-	n, err := s.r.ReadAt(p, off)
-	if off != s.off {
+func (c *checksumReader) ReadAt(p []byte, off int64) (int, error) {
+	n, err := c.r.ReadAt(p, off)
+	if off != c.off {
 		return 0, errFormat
 	}
-	s.off += int64(n)
-	s.crc = crc32.Update(s.crc, castagnoli, p[:n])
+	c.off += int64(n)
+	c.crc = crc32.Update(c.crc, castagnoli, p[:n])
 	return n, err
 }
 
 // segmentSummaryBuilder collects the items of a segmentSummary. It groups frames into extents (frame ranges) exactly as
 // the in-memory index does.
 type segmentSummaryBuilder struct {
-	items     []segmentSummaryItem
-	lastByKey map[Key]int32    // position in items of each key's newest extent
-	runDropAt map[uint64]int32 // position in items before which each run's items are dead
+	items []segmentSummaryItem
+	// lastByKey holds the position in items of each key's newest extent.
+	lastByKey map[Key]int32
+	// runDropAt holds the position in items at which each run's output was last deleted or merged. The run's earlier
+	// items must not be extended.
+	runDropAt map[uint64]int32
 }
 
 func (b *segmentSummaryBuilder) add(r *record, off int64) {
@@ -124,7 +134,8 @@ func (b *segmentSummaryBuilder) add(r *record, off int64) {
 }
 
 func (b *segmentSummaryBuilder) addData(r *record, off int64) {
-	// The last part of a pack deletes the run's other output. So it starts a new item, and ends all items of the run.
+	// The last frame of a pack (a run's merged output) deletes the run's other output. So it ends all items of the run,
+	// and starts a new one.
 	if isLastPackPart(r.key, r.Seq) {
 		b.runDropAt[r.key.Run] = int32(len(b.items))
 	}
@@ -174,21 +185,21 @@ func (item *segmentSummaryItem) canExtend(off int64, size int) bool {
 	return ext.canExtend(ext.seg, off, size)
 }
 
-// addSummary adds the items of segment seg to the index. Segments must be added in order.
+// addSummary adds the contents of segment number seg to the index. Segments must be added in order.
 func (idx *frameIndex) addSummary(seg uint32, summary *segmentSummary) {
-	idx.liveBytes[seg] += 0
+	idx.liveBytes[seg] += 0 // creates the map entry, even if the segment has no output
 	for i := range summary.items {
-		it := &summary.items[i]
-		switch it.kind {
+		item := &summary.items[i]
+		switch item.kind {
 		case kindDropKey:
-			idx.drop(it.key)
+			idx.drop(item.key)
 		case kindDropRun:
-			idx.dropRun(it.key.Run)
+			idx.dropRun(item.key.Run)
 		default:
-			idx.dropKeysReplacedByPack(it.key, it.lastSeq)
-			e := idx.findOrNew(it.key)
-			idx.appendExtent(&e, newExtent(e.storedBytes, it.firstSeq, seg, it.off, int(it.diskBytes)))
-			idx.addFrameSizesToEntry(&e, it.lastSeq, it.storedBytes, it.skippedBytes)
+			idx.dropKeysReplacedByPack(item.key, item.lastSeq)
+			e := idx.findOrNew(item.key)
+			idx.appendExtent(&e, newExtent(e.storedBytes, item.firstSeq, seg, item.off, int(item.diskBytes)))
+			idx.addFrameSizesToEntry(&e, item.lastSeq, item.storedBytes, item.skippedBytes)
 			idx.saveEntry(&e)
 		}
 	}

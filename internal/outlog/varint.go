@@ -6,6 +6,7 @@ import (
 	"math/bits"
 )
 
+// varintLen returns the number of bytes in the uvarint encoding of v. Each byte holds 7 bits.
 func varintLen(v uint64) int { return (bits.Len64(v|1) + 6) / 7 }
 
 func appendUvarints(b []byte, numbers ...uint64) []byte {
@@ -15,8 +16,8 @@ func appendUvarints(b []byte, numbers ...uint64) []byte {
 	return b
 }
 
-// varintDecoder reads numbers from the front of buf. After the first missing or invalid number, its failed field stays
-// true.
+// varintDecoder reads varints from the front of buf. If one is missing or invalid, it sets failed, which then stays
+// set. So callers can read several numbers and check once.
 type varintDecoder struct {
 	buf    []byte
 	failed bool

@@ -6,13 +6,17 @@ import (
 	"golang.org/x/sys/unix"
 )
 
+// Each byte string occupies one slot, which is a range of the file. A freed slot is reused for the next string that
+// needs a slot of the same size. Until then, its disk blocks are given back to the file system by punching a hole in
+// the file. Neighboring slots can share a block, so File.blockUsers counts the slots in each block.
+
 // minBlockSize is the smallest unit in which disk space is given back to the file system, in bytes.
 const minBlockSize = 4096
 
 // minSlotSize is the least space that is reserved for a byte string, in bytes.
 const minSlotSize = 256
 
-// fileSlot is the part of the file that is reserved for one item.
+// fileSlot is the range of a File that is reserved for one byte string.
 type fileSlot struct {
 	offset int64
 	size   int
@@ -30,42 +34,44 @@ func slotSizeFor(size int) int {
 }
 
 // blockRange returns the first and last file system block that a slot overlaps.
-func (f *File) blockRange(region fileSlot) (first, last int64) {
-	return region.offset / f.blockSize, (region.offset + int64(region.size) - 1) / f.blockSize
+func (f *File) blockRange(slot fileSlot) (first, last int64) {
+	return slot.offset / f.blockSize, (slot.offset + int64(slot.size) - 1) / f.blockSize
 }
 
-// allocate returns a free slot of the given size, or a new one at the end of the file.
+// allocate reserves a slot (range) of the given size in the file. It reuses a freed slot, or else extends the file.
 func (f *File) allocate(size int) fileSlot {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	region := fileSlot{offset: f.end, size: size}
+	slot := fileSlot{offset: f.end, size: size}
 	if free := f.free[size]; len(free) > 0 {
-		region.offset = free[len(free)-1]
+		slot.offset = free[len(free)-1]
 		f.free[size] = free[:len(free)-1]
 	} else {
 		f.end += int64(size)
 	}
-	first, last := f.blockRange(region)
+
+	first, last := f.blockRange(slot)
 	for int64(len(f.blockUsers)) <= last {
 		f.blockUsers = append(f.blockUsers, 0)
 	}
 	for block := first; block <= last; block++ {
 		f.blockUsers[block]++
 	}
-	return region
+	return slot
 }
 
-// freeSlot makes an item's part of the file reusable. It punches a hole in the file to release the disk blocks that no
-// other item uses. It holds f.mu throughout, so that a concurrent Put can't write to a block that is about to be
-// released.
-func (f *File) freeSlot(region fileSlot) {
+// freeSlot makes a slot (range) of the file reusable, and releases the disk blocks that no other slot uses.
+func (f *File) freeSlot(slot fileSlot) {
+	// Hold the lock throughout, so that a concurrent Put can't write to a block that is about to be released.
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	first, last := f.blockRange(region)
+
+	first, last := f.blockRange(slot)
 	for block := first; block <= last; block++ {
 		f.blockUsers[block]--
 	}
-	// Only the two outer blocks can be shared with other slots.
+
+	// Punch a hole over the unused blocks. Only the first and the last block can be shared with other slots.
 	if f.blockUsers[first] > 0 {
 		first++
 	}
@@ -77,7 +83,8 @@ func (f *File) freeSlot(region fileSlot) {
 		const mode = unix.FALLOC_FL_PUNCH_HOLE | unix.FALLOC_FL_KEEP_SIZE
 		_ = unix.Fallocate(int(f.file.Fd()), mode, first*f.blockSize, (last-first+1)*f.blockSize)
 	}
-	f.free[region.size] = append(f.free[region.size], region.offset)
+
+	f.free[slot.size] = append(f.free[slot.size], slot.offset)
 }
 
 // DiskUsage returns the bytes that the file occupies on disk, or 0 if there is no file or its size is unknown.

@@ -1,9 +1,9 @@
 // Package spill stores immutable bytes in a file instead of on the heap, for as long as the process refers to them.
-// [File.Put] stores bytes and returns an [StoredBytes] from which to read them.
+// [File.Put] stores bytes and returns a [StoredBytes] from which to read them.
 //
 // The file is unlinked and disappears with the process, because nothing in it needs to survive. Recently used parts
-// stay in the kernel's page cache, which evicts them when the host needs memory. An item's disk space is released once
-// the garbage collector finds the item unreachable.
+// stay in the kernel's page cache, which evicts them when the host needs memory. The disk space of a StoredBytes is
+// released once the garbage collector finds it unreachable.
 //
 // The package starts a goroutine only to call File.OnReadError.
 package spill
@@ -20,8 +20,10 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// File is a temporary file that holds byte strings to keep them off the heap. A nil *File is valid, and keeps them on
-// the heap. There is no Close method, because items may be read until the process exits.
+// File is a temporary file that holds byte strings to keep them off the heap. It has no Close method, because the
+// strings may be read until the process exits.
+//
+// A nil *File is valid, and stores the strings on the heap.
 type File struct {
 	// FreeSpace, if set, returns how many more bytes may be written to the disk. Set it before the first Put.
 	FreeSpace func() uint64
@@ -33,8 +35,8 @@ type File struct {
 	file      *os.File
 	blockSize int64 // block size of the file system
 
-	mu         sync.Mutex // guards the fields below
-	end        int64
+	mu         sync.Mutex      // guards the fields below
+	end        int64           // offset just past the last slot (reserved range) of the file
 	free       map[int][]int64 // offsets of free slots, by size
 	blockUsers []int32         // for each block of the file, how many allocated slots overlap it
 }
@@ -64,7 +66,7 @@ type StoredBytes struct {
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// RangeChecksum returns the checksum that StoredBytes.ReadRange needs to verify a part of an item.
+// RangeChecksum returns the checksum of a range of bytes. Pass it to StoredBytes.ReadRange to read that range later.
 func RangeChecksum(part []byte) uint16 { return uint16(crc32.Checksum(part, castagnoli)) }
 
 // Put stores a copy of data. If the disk is full or the write fails, the copy stays on the heap.
@@ -94,35 +96,36 @@ func copyToHeap(data []byte) *StoredBytes {
 	return &StoredBytes{heap: slices.Clone(data), size: len(data)}
 }
 
-// Bytes returns the item's bytes, which the caller must not modify. Like ReadRange, it panics if the disk fails or
-// returns corrupted data. Such a failure is as bad as faulty memory, so the process can't continue.
-func (it *StoredBytes) Bytes() []byte {
-	if it.spill == nil {
-		return it.heap
+// Bytes returns the stored bytes, which the caller must not modify. It panics if the disk fails or returns corrupted
+// data. Such a failure is as bad as faulty memory, so the process can't continue.
+func (s *StoredBytes) Bytes() []byte {
+	if s.spill == nil {
+		return s.heap
 	}
-	return it.readAndVerify(0, it.size, func(b []byte) bool { return crc32.Checksum(b, castagnoli) == it.checksum })
+	return s.readAndVerify(0, s.size, func(b []byte) bool { return crc32.Checksum(b, castagnoli) == s.checksum })
 }
 
-// ReadRange returns the item's bytes in the range [start, end). The checksum must be the result of RangeChecksum for
-// those bytes.
-func (it *StoredBytes) ReadRange(start, end int, checksum uint16) []byte {
-	if it.spill == nil {
-		return it.heap[start:end]
+// ReadRange returns the stored bytes in the range [start, end). checksum must be the result of RangeChecksum for those
+// bytes. Like Bytes, it panics if the read fails.
+func (s *StoredBytes) ReadRange(start, end int, checksum uint16) []byte {
+	if s.spill == nil {
+		return s.heap[start:end]
 	}
-	return it.readAndVerify(start, end, func(b []byte) bool { return RangeChecksum(b) == checksum })
+	return s.readAndVerify(start, end, func(b []byte) bool { return RangeChecksum(b) == checksum })
 }
 
-func (it *StoredBytes) readAndVerify(from, to int, isIntact func([]byte) bool) []byte {
-	b := make([]byte, to-from)
-	_, err := it.spill.file.ReadAt(b, it.offset+int64(from))
-	runtime.KeepAlive(it) // otherwise the item's slot could be reused during the read
+func (s *StoredBytes) readAndVerify(start, end int, isIntact func([]byte) bool) []byte {
+	b := make([]byte, end-start)
+	_, err := s.spill.file.ReadAt(b, s.offset+int64(start))
+	runtime.KeepAlive(s) // otherwise the slot could be freed and reused during the read
 	if err == nil && !isIntact(b) {
 		err = errors.New("wrong checksum")
 	}
+
 	if err != nil {
 		err = fmt.Errorf("read history from the data disk, which may be failing: %w", err)
-		if it.spill.OnReadError != nil {
-			go it.spill.OnReadError(err)
+		if s.spill.OnReadError != nil {
+			go s.spill.OnReadError(err)
 		}
 		panic(err)
 	}
