@@ -70,6 +70,11 @@ type Token struct {
 	Groups []string `cbor:"10,keyasint,omitempty" since:"29,a role that is limited to groups"`
 }
 
+// ValidAt reports whether the token is neither revoked nor expired at the given time, in Unix milliseconds.
+func (t *Token) ValidAt(atMillis int64) bool {
+	return t.RevokedMillis == 0 && (t.ExpiresMillis == 0 || atMillis < t.ExpiresMillis)
+}
+
 // RoleSpec returns the token's role and groups as text, such as "operator:db,web".
 func (t *Token) RoleSpec() string { return FormatRoleSpec(t.Role, t.Groups) }
 
@@ -122,11 +127,6 @@ func CheckGroups(groups []string) error {
 	return nil
 }
 
-// ValidAt reports whether the token is neither revoked nor expired at the given time, in Unix milliseconds.
-func (t *Token) ValidAt(atMillis int64) bool {
-	return t.RevokedMillis == 0 && (t.ExpiresMillis == 0 || atMillis < t.ExpiresMillis)
-}
-
 // CheckTokenName returns an error unless name is 1 to [MaxTokenName] bytes long and contains only ASCII letters, digits
 // and the characters "._-@".
 func CheckTokenName(name string) error {
@@ -141,11 +141,14 @@ func CheckTokenName(name string) error {
 	return nil
 }
 
-// LaunchKey records a switch to another cluster key. From is the ID of the first launch that uses the new key.
-//
-// A launch starts one batch of a run's machines. The launch's credentials are derived from the cluster key.
-type LaunchKey struct {
-	_    struct{} `cbor:",toarray"`
-	From LaunchID
-	Key  string // ID of the key; it does not reveal the key
+// Actor identifies who requested a change, and from where. Every command in the replicated log carries an Actor.
+type Actor struct {
+	// Name is "schedule", the name of a token, or the name of a user of the Unix socket.
+	Name string
+	// Origin is the source of the request, such as "node sp-1", "unix socket" or a network address.
+	Origin string
+	// Request is the request ID, which is used in logs.
+	Request string
+	// Groups limits the actor to the jobs in these groups. If it is empty, the actor may act on all jobs.
+	Groups []string `cbor:",omitempty"`
 }

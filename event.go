@@ -1,7 +1,6 @@
 package saltpeter
 
 import (
-	"encoding/json"
 	"fmt"
 	"maps"
 	"slices"
@@ -156,80 +155,35 @@ type Event struct {
 	Window *Window `cbor:"24,keyasint,omitempty"`
 }
 
-// AlertKind identifies the problem that an [Alert] is about.
-type AlertKind string
+// FeedReader holds the cursor and status of a change feed reader, which delivers events to a destination such as a
+// search server. It is replicated, so that a new leader continues from the same position.
+type FeedReader struct {
+	Name string `cbor:"1,keyasint"`
+	// Next is the sequence number of the first event that has not been delivered.
+	Next uint64 `cbor:"2,keyasint"`
+	// Millis is the time when the cursor last advanced.
+	Millis int64 `cbor:"3,keyasint,omitempty"`
+	// Refused counts the events that the destination rejected permanently, and Refusal is the reason for the last
+	// rejection. Dropped counts the events that were deleted before delivery because of the feed_total limit.
+	Refused uint64 `cbor:"4,keyasint,omitempty"`
+	Refusal string `cbor:"5,keyasint,omitempty"`
+	Dropped uint64 `cbor:"6,keyasint,omitempty"`
+	// Problem describes why delivery is stalled. Since is the time when the problem began, in Unix milliseconds.
+	Problem string `cbor:"7,keyasint,omitempty"`
+	Since   int64  `cbor:"8,keyasint,omitempty"`
+	// RefusedMillis is the time when the destination last rejected an event.
+	RefusedMillis int64 `cbor:"9,keyasint,omitempty" since:"38,when a place refused something"`
+	// NotTold holds the sequence numbers of the most recently rejected events.
+	NotTold RecentNumbers `cbor:"10,keyasint,omitempty" since:"38,what a place refused"`
+}
 
-// The alert kinds. They are stored in snapshots and log entries and sent in notifications, so their meanings must never
-// change.
+// The names of the change feed readers that don't belong to a notification channel.
 const (
-	// AlertFailed means that a run of the job failed.
-	AlertFailed AlertKind = "failed"
-	// AlertMissed means that the job missed a scheduled start.
-	AlertMissed AlertKind = "missed"
-	// AlertLate means that the job did not finish in time.
-	AlertLate AlertKind = "late"
-
-	// AlertQuorum means that the cluster can't survive the loss of another node.
-	AlertQuorum AlertKind = "quorum"
-	// AlertSalt means that no Salt master is working.
-	AlertSalt AlertKind = "salt"
-	// AlertConfig means that the configuration files have errors.
-	AlertConfig AlertKind = "config"
-	// AlertMaintenance means that a maintenance window seems to have been forgotten.
-	AlertMaintenance AlertKind = "maintenance"
-	// AlertCertificate means that the API's TLS certificate has expired, will expire soon, or can't be used.
-	AlertCertificate AlertKind = "certificate"
-	// AlertHistory means that history is being deleted, or is about to be, because of a lowered limit or a full disk.
-	AlertHistory AlertKind = "history"
+	ReaderElasticsearch = "elasticsearch"
+	ReaderOpensearch    = "opensearch"
+	// ReaderHeartbeat is the reader that calls each job's heartbeat_url.
+	ReaderHeartbeat = "heartbeat"
 )
-
-// Alert is an unresolved problem that users were notified about. When it is resolved, the same channels are notified
-// again.
-type Alert struct {
-	Kind     AlertKind `cbor:"1,keyasint"`
-	Run      string    `cbor:"2,keyasint,omitempty"` // ID of the affected run
-	Text     string    `cbor:"3,keyasint,omitempty"` // description of the problem
-	Millis   int64     `cbor:"4,keyasint"`           // when the alert began
-	Channels []string  `cbor:"5,keyasint,omitempty"`
-	// Name is the subject of an alert that is about neither a job nor the whole cluster.
-	Name string `cbor:"6,keyasint,omitempty"`
-}
-
-// JobAlert is an [Alert] together with the name and group of its job. The job name is empty for an alert about the
-// cluster.
-type JobAlert struct {
-	Alert
-	Job, Group string
-}
-
-// The possible values of [Channel.Kind].
-const (
-	ChannelWebhook      = "webhook"
-	ChannelEmail        = "email"
-	ChannelAlertmanager = "alertmanager"
-)
-
-// Channel is a destination for notifications, as configured in saltpeter_notify. It contains no secrets, only the files
-// or environment variables from which each node reads them.
-type Channel struct {
-	Name string `json:"name"`
-	Kind string `json:"kind"`
-	// URLs lists the addresses that notifications are sent to. A webhook whose URL is secret uses URLFile or URLEnv
-	// instead.
-	URLs    []string        `json:"urls,omitempty"`
-	URLFile string          `json:"url_file,omitempty"`
-	URLEnv  string          `json:"url_env,omitempty"`
-	Body    json.RawMessage `json:"body,omitempty"` // template for a webhook's request body
-	// Server, Plain, From and To apply to email. Server is the mail server's host:port, and Plain disables TLS.
-	Server string       `json:"server,omitempty"`
-	Plain  bool         `json:"plain,omitempty"`
-	From   string       `json:"from,omitempty"`
-	To     []string     `json:"to,omitempty"`
-	Access SearchAccess `json:"access,omitzero"`
-}
-
-// ChannelWords lists the variables that a webhook's body template can use, such as $title.
-var ChannelWords = []string{"title", "text", "link", "state", "cluster", "id"}
 
 const (
 	channelReaderPrefix = "notify:"
@@ -253,28 +207,6 @@ func ChannelOfReader(reader string) string {
 // IsChannelReader reports whether the named reader delivers to a notification channel.
 func IsChannelReader(reader string) bool { return strings.HasPrefix(reader, channelReaderPrefix) }
 
-// FeedReader holds the cursor and status of a change feed reader, which delivers events to a destination such as a
-// search server. It is replicated, so that a new leader continues from the same position.
-type FeedReader struct {
-	Name string `cbor:"1,keyasint"`
-	// Next is the sequence number of the first event that has not been delivered.
-	Next uint64 `cbor:"2,keyasint"`
-	// Millis is the time when the cursor last advanced.
-	Millis int64 `cbor:"3,keyasint,omitempty"`
-	// Refused counts the events that the destination rejected permanently, and Refusal is the reason for the last
-	// rejection. Dropped counts the events that were deleted before delivery because of the feed_total limit.
-	Refused uint64 `cbor:"4,keyasint,omitempty"`
-	Refusal string `cbor:"5,keyasint,omitempty"`
-	Dropped uint64 `cbor:"6,keyasint,omitempty"`
-	// Problem describes why delivery is stalled. Since is the time when the problem began, in Unix milliseconds.
-	Problem string `cbor:"7,keyasint,omitempty"`
-	Since   int64  `cbor:"8,keyasint,omitempty"`
-	// RefusedMillis is the time when the destination last rejected an event.
-	RefusedMillis int64 `cbor:"9,keyasint,omitempty" since:"38,when a place refused something"`
-	// NotTold holds the sequence numbers of the most recently rejected events.
-	NotTold RecentNumbers `cbor:"10,keyasint,omitempty" since:"38,what a place refused"`
-}
-
 // RecentNumbers is a list of numbers that drops its oldest entries when it gets too long. It is stored as a string in
 // which each number is followed by a space, such as "7 12 ".
 type RecentNumbers string
@@ -296,14 +228,6 @@ func (n RecentNumbers) With(number uint64) RecentNumbers {
 func (n RecentNumbers) Has(number uint64) bool {
 	return strings.Contains(" "+string(n), " "+strconv.FormatUint(number, 10)+" ")
 }
-
-// The names of the change feed readers that don't belong to a notification channel.
-const (
-	ReaderElasticsearch = "elasticsearch"
-	ReaderOpensearch    = "opensearch"
-	// ReaderHeartbeat is the reader that calls each job's heartbeat_url.
-	ReaderHeartbeat = "heartbeat"
-)
 
 // JobProblems maps a job's name to a description of why its events can't be delivered. It is used by change feed
 // readers that deliver each job's events separately. They store the map as text in [FeedReader.Problem].

@@ -7,99 +7,9 @@ import (
 	"encoding/json"
 	"fmt"
 	"math/bits"
-	"strconv"
-	"strings"
 	"time"
 	"unicode"
 	"unicode/utf8"
-)
-
-// MaxJobName is the maximum length of a job's name, in bytes.
-const MaxJobName = 128
-
-// AllowOverlapPhrase is the only value of allow_overlap that allows runs to overlap. It is inherited from the Python
-// Saltpeter.
-const AllowOverlapPhrase = "i know what i am doing!"
-
-// Schedule specifies when a job is due. It holds the seven cron fields as the user wrote them, their time zone, and the
-// rule for combining day of month with day of week.
-type Schedule struct {
-	Sec      string `json:"sec"`
-	Min      string `json:"min"`
-	Hour     string `json:"hour"`
-	Dom      string `json:"dom"`
-	Mon      string `json:"mon"`
-	Dow      string `json:"dow"`
-	Year     string `json:"year"`
-	Timezone string `json:"timezone,omitempty"`  // IANA name; empty means UTC
-	MatchAny bool   `json:"match_any,omitempty"` // true for "day_match: or"
-	Written  string `json:"written,omitempty"`   // the short form, if the job uses one
-
-	// Every is an interval with a start date, such as "2 weeks from 2026-01-10".
-	Every string `json:"every,omitempty" since:"38,every"`
-	// Except lists the days on which the job is not due, with the names of their calendars. An example is "holidays(25
-	// dec,2027-03-26),2026-12-24".
-	Except string `json:"except,omitempty" since:"38,except"`
-	// LastWorking reports whether the day-of-month field uses LW (last working day), which older versions can't read.
-	LastWorking bool `json:"last_working,omitempty" since:"38,LW"`
-	// PackedDays reports whether the list of excepted days contains a calendar in packed form, which older versions
-	// can't read.
-	PackedDays bool `json:"packed_days,omitempty" since:"42,a calendar of more than 1000 dates"`
-}
-
-// Batch is the size of a batch, either as a number of machines or as a percentage of the run's machines. The zero value
-// runs all machines at once.
-type Batch struct {
-	Size    int  `json:"size,omitempty"`
-	Percent bool `json:"percent,omitempty"`
-}
-
-// SizeFor returns the batch size for a run on n machines. The size is n if there is no limit, and otherwise between 1
-// and n.
-func (b Batch) SizeFor(n int) int {
-	size := b.Size
-	if b.Percent {
-		size = (n*b.Size + 99) / 100
-	}
-	if b.Size == 0 || size > n {
-		return n
-	}
-	return max(size, 1)
-}
-
-// OverlapMachine is the value of [Job.Overlap] that skips only the machines on which the job's previous run is still
-// active.
-const OverlapMachine = "machine"
-
-// The possible values of [Job.Queue], which apply when a job is due while its previous run is still active.
-const (
-	// QueueWait makes the new run wait for the previous run to finish.
-	QueueWait = "wait"
-	// QueueReplace kills the previous run and then starts the new run.
-	QueueReplace = "replace"
-)
-
-// Predecessors returns the names of the jobs whose success triggers this job.
-func (j *Job) Predecessors() []string {
-	if j.After != "" {
-		return []string{j.After}
-	}
-	return j.AfterAll
-}
-
-// MayOverlap reports whether a run of the job may start while another is still active.
-func (j *Job) MayOverlap() bool { return j.AllowOverlap || j.Overlap == OverlapMachine }
-
-// ExecJob is the job name under which runs of spctl exec are stored.
-const ExecJob = "exec"
-
-// The possible values of [Job.Start], which selects how a job's command reaches the machine.
-const (
-	// StartClaim means that the wrapper receives the command together with its permission to start (the grant). This is
-	// the default.
-	StartClaim = "claim"
-	// StartDirect means that the command is passed in the wrapper's environment, as in the Python Saltpeter.
-	StartDirect = "direct"
 )
 
 // Job is the complete definition of a job. Defaults from the settings are already filled in, so a run needs nothing
@@ -221,6 +131,91 @@ type Job struct {
 	Source string `json:"-"`
 }
 
+// AllowOverlapPhrase is the only value of allow_overlap that allows runs to overlap. It is inherited from the Python
+// Saltpeter.
+const AllowOverlapPhrase = "i know what i am doing!"
+
+// OverlapMachine is the value of [Job.Overlap] that skips only the machines on which the job's previous run is still
+// active.
+const OverlapMachine = "machine"
+
+// The possible values of [Job.Queue], which apply when a job is due while its previous run is still active.
+const (
+	// QueueWait makes the new run wait for the previous run to finish.
+	QueueWait = "wait"
+	// QueueReplace kills the previous run and then starts the new run.
+	QueueReplace = "replace"
+)
+
+// The possible values of [Job.Start], which selects how a job's command reaches the machine.
+const (
+	// StartClaim means that the wrapper receives the command together with its permission to start (the grant). This is
+	// the default.
+	StartClaim = "claim"
+	// StartDirect means that the command is passed in the wrapper's environment, as in the Python Saltpeter.
+	StartDirect = "direct"
+)
+
+// ExecJob is the job name under which runs of spctl exec are stored.
+const ExecJob = "exec"
+
+// Predecessors returns the names of the jobs whose success triggers this job.
+func (j *Job) Predecessors() []string {
+	if j.After != "" {
+		return []string{j.After}
+	}
+	return j.AfterAll
+}
+
+// MayOverlap reports whether a run of the job may start while another is still active.
+func (j *Job) MayOverlap() bool { return j.AllowOverlap || j.Overlap == OverlapMachine }
+
+// Schedule specifies when a job is due. It holds the seven cron fields as the user wrote them, their time zone, and the
+// rule for combining day of month with day of week.
+type Schedule struct {
+	Sec      string `json:"sec"`
+	Min      string `json:"min"`
+	Hour     string `json:"hour"`
+	Dom      string `json:"dom"`
+	Mon      string `json:"mon"`
+	Dow      string `json:"dow"`
+	Year     string `json:"year"`
+	Timezone string `json:"timezone,omitempty"`  // IANA name; empty means UTC
+	MatchAny bool   `json:"match_any,omitempty"` // true for "day_match: or"
+	Written  string `json:"written,omitempty"`   // the short form, if the job uses one
+
+	// Every is an interval with a start date, such as "2 weeks from 2026-01-10".
+	Every string `json:"every,omitempty" since:"38,every"`
+	// Except lists the days on which the job is not due, with the names of their calendars. An example is "holidays(25
+	// dec,2027-03-26),2026-12-24".
+	Except string `json:"except,omitempty" since:"38,except"`
+	// LastWorking reports whether the day-of-month field uses LW (last working day), which older versions can't read.
+	LastWorking bool `json:"last_working,omitempty" since:"38,LW"`
+	// PackedDays reports whether the list of excepted days contains a calendar in packed form, which older versions
+	// can't read.
+	PackedDays bool `json:"packed_days,omitempty" since:"42,a calendar of more than 1000 dates"`
+}
+
+// Batch is the size of a batch, either as a number of machines or as a percentage of the run's machines. The zero value
+// runs all machines at once.
+type Batch struct {
+	Size    int  `json:"size,omitempty"`
+	Percent bool `json:"percent,omitempty"`
+}
+
+// SizeFor returns the batch size for a run on n machines. The size is n if there is no limit, and otherwise between 1
+// and n.
+func (b Batch) SizeFor(n int) int {
+	size := b.Size
+	if b.Percent {
+		size = (n*b.Size + 99) / 100
+	}
+	if b.Size == 0 || size > n {
+		return n
+	}
+	return max(size, 1)
+}
+
 // Digest is a SHA-256 hash. It usually identifies the content of a job definition.
 type Digest [sha256.Size]byte
 
@@ -248,6 +243,9 @@ func DecodeJob(b []byte) (*Job, error) {
 // DigestOf returns the digest of an encoded job definition.
 func DigestOf(encoded []byte) Digest { return sha256.Sum256(encoded) }
 
+// MaxJobName is the maximum length of a job's name, in bytes.
+const MaxJobName = 128
+
 // CheckJobName returns an error unless name is 1 to [MaxJobName] bytes of UTF-8 without control characters.
 func CheckJobName(name string) error {
 	switch {
@@ -264,56 +262,6 @@ func CheckJobName(name string) error {
 		}
 	}
 	return nil
-}
-
-// KnownFailure records that a user marked a failing job as a known failure. The mark lasts until the job's next
-// success.
-type KnownFailure struct {
-	Remark string `cbor:"1,keyasint,omitempty"`
-	Actor  string `cbor:"2,keyasint,omitempty"`
-	Millis int64  `cbor:"3,keyasint,omitempty"`
-}
-
-// JobStatus is an active job's definition together with its status in the replicated state.
-type JobStatus struct {
-	Job    *Job
-	Digest Digest
-	// Revision is the configuration revision that introduced this definition.
-	Revision uint64
-	// Mark is the job's high-water mark: all ticks up to and including this time have been run or skipped.
-	Mark int64
-	// Active is the number of runs that a new run would overlap with. It counts the unfinished runs, and also finished
-	// runs in which a wrapper reconnected after the leader had assumed its result.
-	Active int
-	// LastRun is the most recently claimed run, or nil if no run is in the history.
-	LastRun *Run
-	// LastEnd is the finished run that represents the job's status. It is the newest failed run while the job is
-	// failing, and otherwise the last run. It is nil if no such run is in the history.
-	LastEnd *Run
-	// FailsOn lists the first few machines on which the job has failed and not succeeded since. An empty name means
-	// that the job failed as a whole.
-	FailsOn []string
-	// Failures is the number of consecutive failed runs and missed starts.
-	Failures int
-	// LastSuccessMillis is when the job last succeeded as a whole, or 0 if it never did. It is the end of a successful
-	// run on all of the job's machines, or of the run that cleared the job's last open failure. It stays when that run
-	// is deleted.
-	LastSuccessMillis int64
-	// LastDurationMillis is how long the last run on all of the job's machines took from its first launch, or 0 if
-	// there was none. Runs that were killed, or in which no command ended, don't count.
-	LastDurationMillis int64
-	// LastFail is the number of the newest run that did not succeed, or 0 if no such run is in the history.
-	LastFail uint64
-	Paused   *Window
-	// Known is set if a user marked the job's failure as known.
-	Known *KnownFailure
-	// Skipped is the total number of ticks that were skipped for any reason since the job was added.
-	Skipped uint64
-	// Trimmed reports whether the job has reached the per-job limit on stored runs or skips. If so, its history may be
-	// shorter than that of other jobs.
-	Trimmed bool
-	// AfterMissing lists the jobs in [Job.AfterAll] that must still succeed before this job starts.
-	AfterMissing []string
 }
 
 // The standard locations of sp_wrapper on a machine.
@@ -352,61 +300,4 @@ type SplayProgress struct {
 	NextMillis  int64  `cbor:"2,keyasint,omitempty"` // when the next delay ends; 0 if the batch has none left
 	Due         uint32 `cbor:"3,keyasint,omitempty"` // the first target whose delay isn't over
 	BatchEnd    uint32 `cbor:"4,keyasint,omitempty"` // the first target of the next batch
-}
-
-// Share is a fraction of a run's machines, in hundredths of a percent.
-type Share uint16
-
-// FullShare is a [Share] of 100%.
-const FullShare Share = 100_00
-
-// ParseShare parses a percentage such as "2%" or "99.5%".
-func ParseShare(text string) (Share, error) {
-	number, hasPercent := strings.CutSuffix(strings.TrimSpace(text), "%")
-	integer, decimals, hasDot := strings.Cut(strings.TrimSpace(number), ".")
-	badDecimals := (hasDot && decimals == "") || len(decimals) > 2
-	if !hasPercent || badDecimals || strings.ContainsAny(integer+decimals, "+-_ ") {
-		return 0, fmt.Errorf("%q is not a percentage with at most two decimals", text)
-	}
-	n, err := strconv.ParseUint(integer+(decimals + "00")[:2], 10, 16)
-	if err != nil || integer == "" || n > uint64(FullShare) {
-		return 0, fmt.Errorf("%q is not between 0%% and 100%%", text)
-	}
-	return Share(n), nil
-}
-
-// String formats the share as a percentage that [ParseShare] accepts.
-func (s Share) String() string { return strconv.FormatFloat(float64(s)/100, 'f', -1, 64) + "%" }
-
-// CompareRatio compares the ratio n/total with the share, without rounding. The result is negative if the ratio is
-// smaller, 0 if the two are equal, and positive if the ratio is larger.
-func (s Share) CompareRatio(n, total int) int { return n*int(FullShare) - int(s)*total }
-
-// MachineLimit is a threshold, either as a number of machines or as a share of them. The zero value means no limit.
-type MachineLimit struct {
-	Machines int   `json:"machines,omitempty"`
-	Share    Share `json:"share,omitempty"`
-}
-
-// Reached reports whether n out of total machines reach or exceed the limit.
-func (l MachineLimit) Reached(n, total int) bool {
-	if n <= 0 {
-		return false
-	}
-	if l.Machines > 0 && n >= l.Machines {
-		return true
-	}
-	return l.Share > 0 && l.Share.CompareRatio(n, total) >= 0
-}
-
-// String formats the limit as it is written in the configuration. It returns "" if there is no limit.
-func (l MachineLimit) String() string {
-	switch {
-	case l.Share > 0:
-		return l.Share.String()
-	case l.Machines > 0:
-		return strconv.Itoa(l.Machines)
-	default:
-		return ""
-	}
 }

@@ -56,6 +56,15 @@ type Launch struct {
 	Variables map[string]string
 }
 
+// LaunchKey records a switch to another cluster key. From is the ID of the first launch that uses the new key.
+//
+// A launch starts one batch of a run's machines. The launch's credentials are derived from the cluster key.
+type LaunchKey struct {
+	_    struct{} `cbor:",toarray"`
+	From LaunchID
+	Key  string // ID of the key; it does not reveal the key
+}
+
 // UnreachedError reports that a launch reached only some of its machines. It maps each unreached machine to the reason.
 type UnreachedError map[string]string
 

@@ -4,98 +4,8 @@ import (
 	"fmt"
 	"maps"
 	"math"
-	"slices"
-	"strings"
 	"time"
 )
-
-// RunState is the state of a run.
-type RunState uint8
-
-// The states of a run. Their values are stored in snapshots and log entries, so add new states only at the end.
-const (
-	// RunClaimed means that the run was created, but its targets are not known yet.
-	RunClaimed RunState = iota
-	// RunRunning means that the targets are known, and some have no outcome yet.
-	RunRunning
-	// RunOK means that enough of the run's machines succeeded. By default, all that were not skipped must succeed. See
-	// [Job.Success].
-	RunOK
-	// RunFailed means that too few of the run's machines succeeded.
-	RunFailed
-	// RunKilled means that the run was killed, by a user or by a newer run that replaced it.
-	RunKilled
-	// RunLaunchFailed means that the run ended before it had targets, usually because the launcher could not resolve
-	// them.
-	RunLaunchFailed
-	// RunNoTargets means that no machine matched, or that every machine was skipped, for example because of
-	// maintenance. Run.Text has the reason.
-	RunNoTargets
-)
-
-var runStateNames = [...]string{
-	RunClaimed:      "claimed",
-	RunRunning:      "running",
-	RunOK:           "ok",
-	RunFailed:       "failed",
-	RunKilled:       "killed",
-	RunLaunchFailed: "launch-failed",
-	RunNoTargets:    "no-targets",
-}
-
-// String returns the state's name as used in messages, the API and the manual.
-func (s RunState) String() string {
-	if int(s) < len(runStateNames) {
-		return runStateNames[s]
-	}
-	return fmt.Sprintf("state %d", uint8(s))
-}
-
-// ParseRunState returns the run state with the given name, and whether there is such a state.
-func ParseRunState(name string) (RunState, bool) {
-	for i, stateName := range runStateNames {
-		if stateName == name {
-			return RunState(i), true
-		}
-	}
-	return 0, false
-}
-
-// HeartbeatInterval returns the interval at which the run's wrappers send heartbeats.
-func (r *Run) HeartbeatInterval() time.Duration {
-	return time.Duration(r.HeartbeatMillis) * time.Millisecond
-}
-
-// LostAfter returns the minimum time that one of the run's wrappers must be silent before it is assumed lost.
-func (r *Run) LostAfter() time.Duration { return time.Duration(r.LostAfterMillis) * time.Millisecond }
-
-// Final reports whether the run is finished.
-func (s RunState) Final() bool { return s >= RunOK }
-
-// Counts holds the number of a run's targets in each state. It is indexed by [TargetState].
-type Counts [Unmatched + 1]uint32
-
-// Total returns the number of targets in all states.
-func (c *Counts) Total() int {
-	var total uint32
-	for _, count := range c {
-		total += count
-	}
-	return int(total)
-}
-
-// Unfinished returns the number of targets that have no outcome yet.
-func (c *Counts) Unfinished() int { return int(c[Waiting] + c[Launched] + c[Granted] + c[Started]) }
-
-// Skipped returns the number of skipped targets, which took no part in the run.
-func (c *Counts) Skipped() int { return int(c[InMaintenance] + c[Overlapping] + c[Unmatched]) }
-
-// Counted returns the number of targets that determine whether the run succeeds. These are the targets that have an
-// outcome and were not skipped.
-func (c *Counts) Counted() int { return c.Total() - c.Unfinished() - c.Skipped() }
-
-// NotAllOK reports whether any target has an outcome other than [OK], ignoring skipped targets.
-func (c *Counts) NotAllOK() bool { return c.Counted() > int(c[OK]) }
 
 // Run is one execution of a job, on one or more machines.
 //
@@ -178,6 +88,26 @@ type Run struct {
 	Backs int `cbor:"23,keyasint,omitempty"`
 }
 
+// KilledByNextStart is the prefix of [Run.KilledBy] when a run was killed because the job's next run replaced it.
+const KilledByNextStart = "the next start, "
+
+// HeartbeatInterval returns the interval at which the run's wrappers send heartbeats.
+func (r *Run) HeartbeatInterval() time.Duration {
+	return time.Duration(r.HeartbeatMillis) * time.Millisecond
+}
+
+// LostAfter returns the minimum time that one of the run's wrappers must be silent before it is assumed lost.
+func (r *Run) LostAfter() time.Duration { return time.Duration(r.LostAfterMillis) * time.Millisecond }
+
+// ActiveUntilMillis returns when r ended. It returns math.MaxInt64 if r is unfinished or waits for a retry.
+func (r *Run) ActiveUntilMillis() int64 {
+	awaitsRetry := r.Attempt != nil && r.Attempt.RetryMillis != 0
+	if !r.State.Final() || awaitsRetry {
+		return math.MaxInt64
+	}
+	return max(r.EndedMillis, r.ClaimedMillis)
+}
+
 // TriggeringRunID returns the ID of the run whose outcome triggered this run. That run belongs to another job. A retry
 // or rerun has the same trigger as its original run.
 func (r *Run) TriggeringRunID() string {
@@ -212,136 +142,85 @@ type RunBatch struct {
 	Targets []uint32 // indexes into the run's targets; may be empty once the run has finished
 }
 
-// RunFilter selects runs. A field with its zero value matches all runs.
-type RunFilter struct {
-	Before                   uint64 // matches run numbers below this value
-	Lowest                   uint64 // matches run numbers at or above this value
-	Job, Machine             string
-	SinceMillis, UntilMillis int64 // matches runs claimed in [SinceMillis, UntilMillis)
-	ActiveSinceMillis        int64 // matches runs whose [Run.ActiveUntilMillis] is at or after this time
-	State                    func(RunState) bool
-	Jobs                     func(name string) bool
-	Group                    string
-	Causes                   []string
-	Person                   string // matches runs that this user started or killed
-	NotAllOK                 bool   // matches runs in which a counted target did not succeed
-	Killed                   bool   // matches runs that were killed, whatever their state
-	OutputDropped            bool   // matches runs whose output is gone
-}
+// RunState is the state of a run.
+type RunState uint8
 
-// ActiveUntilMillis returns when r ended. It returns math.MaxInt64 if r is unfinished or waits for a retry.
-func (r *Run) ActiveUntilMillis() int64 {
-	awaitsRetry := r.Attempt != nil && r.Attempt.RetryMillis != 0
-	if !r.State.Final() || awaitsRetry {
-		return math.MaxInt64
-	}
-	return max(r.EndedMillis, r.ClaimedMillis)
-}
-
-// KilledByNextStart is the prefix of [Run.KilledBy] when a run was killed because the job's next run replaced it.
-const KilledByNextStart = "the next start, "
-
-// Passes reports whether r matches the filter. It ignores the filter's Machine field.
-func (f *RunFilter) Passes(r *Run) bool {
-	return (f.Before == 0 || r.Num < f.Before) &&
-		f.PassesJob(r.Job, r.Group) &&
-		f.PassesCause(r.Cause) &&
-		(f.State == nil || f.State(r.State)) &&
-		r.ClaimedMillis >= f.SinceMillis &&
-		(f.ActiveSinceMillis == 0 || r.ActiveUntilMillis() >= f.ActiveSinceMillis) &&
-		(f.UntilMillis == 0 || r.ClaimedMillis < f.UntilMillis) &&
-		(f.Person == "" || r.Actor == f.Person || r.KilledBy == f.Person) &&
-		(!f.NotAllOK || r.Counts.NotAllOK()) &&
-		r.Num >= f.Lowest &&
-		(!f.Killed || r.KilledBy != "") &&
-		(!f.OutputDropped || r.OutputDropped)
-}
-
-// PassesJob reports whether runs of the given job and group can match the filter.
-func (f *RunFilter) PassesJob(job, group string) bool {
-	return (f.Job == "" || job == f.Job) &&
-		(f.Group == "" || group == f.Group) &&
-		(f.Jobs == nil || f.Jobs(job))
-}
-
-// PassesCause reports whether runs with the given cause can match the filter.
-func (f *RunFilter) PassesCause(cause string) bool {
-	return len(f.Causes) == 0 || slices.Contains(f.Causes, cause)
-}
-
-// SkipReason is the reason why a job was not run at a scheduled time (tick).
-type SkipReason uint8
-
-// The reasons for skipping a tick. Their values are stored in snapshots and log entries, so add new reasons only at the
-// end.
+// The states of a run. Their values are stored in snapshots and log entries, so add new states only at the end.
 const (
-	// SkipMaintenance means that a maintenance window covered the job.
-	SkipMaintenance SkipReason = iota + 1
-	// SkipOverlap means that an earlier run of the job was still active.
-	SkipOverlap
-	// SkipPaused means that the job was paused.
-	SkipPaused
-	// SkipMissed means that the leader handled the scheduled time too late: the delay exceeded the job's misfire_grace.
-	SkipMissed
-	// SkipNoLauncher means that no launcher was configured to start wrappers.
-	SkipNoLauncher
-	// SkipShadow means that another scheduler runs the job, and this cluster only records the tick.
-	SkipShadow
-	// SkipChanged means that a change to the job prevented the start. There are two cases:
-	//
-	//   - The job was deleted or rescheduled while all nodes were down.
-	//   - An edit of the job prevented a [PlannedStart].
-	SkipChanged
+	// RunClaimed means that the run was created, but its targets are not known yet.
+	RunClaimed RunState = iota
+	// RunRunning means that the targets are known, and some have no outcome yet.
+	RunRunning
+	// RunOK means that enough of the run's machines succeeded. By default, all that were not skipped must succeed. See
+	// [Job.Success].
+	RunOK
+	// RunFailed means that too few of the run's machines succeeded.
+	RunFailed
+	// RunKilled means that the run was killed, by a user or by a newer run that replaced it.
+	RunKilled
+	// RunLaunchFailed means that the run ended before it had targets, usually because the launcher could not resolve
+	// them.
+	RunLaunchFailed
+	// RunNoTargets means that no machine matched, or that every machine was skipped, for example because of
+	// maintenance. Run.Text has the reason.
+	RunNoTargets
 )
 
-var skipReasonNames = [...]string{
-	SkipMaintenance: "maintenance",
-	SkipOverlap:     "overlap",
-	SkipPaused:      "paused",
-	SkipMissed:      "missed",
-	SkipNoLauncher:  "no-launcher",
-	SkipShadow:      "shadow",
-	SkipChanged:     "changed",
+var runStateNames = [...]string{
+	RunClaimed:      "claimed",
+	RunRunning:      "running",
+	RunOK:           "ok",
+	RunFailed:       "failed",
+	RunKilled:       "killed",
+	RunLaunchFailed: "launch-failed",
+	RunNoTargets:    "no-targets",
 }
 
-// String returns the reason's name as used in messages, the API and the manual.
-func (r SkipReason) String() string {
-	if r > 0 && int(r) < len(skipReasonNames) {
-		return skipReasonNames[r]
+// String returns the state's name as used in messages, the API and the manual.
+func (s RunState) String() string {
+	if int(s) < len(runStateNames) {
+		return runStateNames[s]
 	}
-	return fmt.Sprintf("reason %d", uint8(r))
+	return fmt.Sprintf("state %d", uint8(s))
 }
 
-// Skip records consecutive scheduled times (ticks) of one job that were skipped for the same reason.
-type Skip struct {
-	_      struct{} `cbor:",toarray"`
-	Reason SkipReason
-	First  int64 // first skipped tick
-	Last   int64 // last skipped tick
-	Count  uint64
-	// Detail describes the cause. For an overlap it names the active run, and possibly a machine on which that run is
-	// active. Otherwise it may describe the maintenance window or pause.
-	Detail string
-	// BlockingRun is the ID of the active run that caused an overlap. Older records lack it, so use
-	// [Skip.BlockingRunID].
-	BlockingRun string `cbor:"-"`
-	// PlannedStart is the ID of the planned start that was skipped. It is empty for other kinds of start.
-	PlannedStart string `cbor:"-"`
+// ParseRunState returns the run state with the given name, and whether there is such a state.
+func ParseRunState(name string) (RunState, bool) {
+	for i, stateName := range runStateNames {
+		if stateName == name {
+			return RunState(i), true
+		}
+	}
+	return 0, false
 }
 
-// BlockingRunID returns the ID of the earlier run that was still active and so caused the skip. It applies to skips
-// with the reason [SkipOverlap].
-func (s *Skip) BlockingRunID() string {
-	if s.BlockingRun != "" {
-		return s.BlockingRun
+// Final reports whether the run is finished.
+func (s RunState) Final() bool { return s >= RunOK }
+
+// Counts holds the number of a run's targets in each state. It is indexed by [TargetState].
+type Counts [Unmatched + 1]uint32
+
+// Total returns the number of targets in all states.
+func (c *Counts) Total() int {
+	var total uint32
+	for _, count := range c {
+		total += count
 	}
-	// Records from before fsm.Rules5 have only the text "ID[ on MACHINE][ goes on; ...]".
-	run, _, _ := strings.Cut(s.Detail, " goes on")
-	if i := strings.LastIndex(run, " on "); i >= 0 {
-		run = run[:i]
-	}
-	return run
+	return int(total)
 }
+
+// Unfinished returns the number of targets that have no outcome yet.
+func (c *Counts) Unfinished() int { return int(c[Waiting] + c[Launched] + c[Granted] + c[Started]) }
+
+// Skipped returns the number of skipped targets, which took no part in the run.
+func (c *Counts) Skipped() int { return int(c[InMaintenance] + c[Overlapping] + c[Unmatched]) }
+
+// Counted returns the number of targets that determine whether the run succeeds. These are the targets that have an
+// outcome and were not skipped.
+func (c *Counts) Counted() int { return c.Total() - c.Unfinished() - c.Skipped() }
+
+// NotAllOK reports whether any target has an outcome other than [OK], ignoring skipped targets.
+func (c *Counts) NotAllOK() bool { return c.Counted() > int(c[OK]) }
 
 // Retry is a job's policy for automatically retrying failed runs. The zero value disables retries.
 type Retry struct {

@@ -3,31 +3,8 @@ package saltpeter
 import (
 	"cmp"
 	"encoding/json"
-	"maps"
 	"slices"
 	"time"
-)
-
-// The possible values of the launcher setting.
-const (
-	LauncherSalt  = "salt"
-	LauncherLocal = "local"
-)
-
-// The possible values of the salt_launch setting, which selects the Salt function that starts wrappers.
-const (
-	// SaltLaunchRunAll starts wrappers with a Salt function that is built into every minion.
-	SaltLaunchRunAll = "cmd.run_all"
-	// SaltLaunchModule starts wrappers with Saltpeter's own Salt module, which must be installed on all minions.
-	SaltLaunchModule = "saltpeter.launch"
-)
-
-// The possible values of the wrapper_identity setting, which selects how machines prove their identity.
-const (
-	// IdentitySaltKey authenticates a machine with its Salt minion key.
-	IdentitySaltKey = "salt-key"
-	// IdentityToken does not authenticate the machine. The launch's start token is sufficient.
-	IdentityToken = "token"
 )
 
 // Settings holds the cluster-wide settings from saltpeter_config. They are replicated as part of a [Revision]. Zero
@@ -108,57 +85,82 @@ type Settings struct {
 	Written []byte `json:"written,omitempty"`
 }
 
-// Resource limits how many commands may use something at the same time.
-type Resource struct {
-	// Most is the number of slots.
-	Most int `json:"most"`
-	// Each reports whether the limit applies to each machine separately, rather than to the whole cluster.
-	Each bool `json:"each,omitempty"`
+// The possible values of the launcher setting.
+const (
+	LauncherSalt  = "salt"
+	LauncherLocal = "local"
+)
+
+// The possible values of the salt_launch setting, which selects the Salt function that starts wrappers.
+const (
+	// SaltLaunchRunAll starts wrappers with a Salt function that is built into every minion.
+	SaltLaunchRunAll = "cmd.run_all"
+	// SaltLaunchModule starts wrappers with Saltpeter's own Salt module, which must be installed on all minions.
+	SaltLaunchModule = "saltpeter.launch"
+)
+
+// The possible values of the wrapper_identity setting, which selects how machines prove their identity.
+const (
+	// IdentitySaltKey authenticates a machine with its Salt minion key.
+	IdentitySaltKey = "salt-key"
+	// IdentityToken does not authenticate the machine. The launch's start token is sufficient.
+	IdentityToken = "token"
+)
+
+// DefaultSettings returns the settings for an empty configuration.
+//
+// Its history limits are low enough for every released version. The cluster raises them with
+// [Settings.WithMonthOfHistory] once all nodes can store history compactly.
+func DefaultSettings() Settings {
+	return Settings{
+		Launcher:           LauncherSalt,
+		Auth:               "token",
+		APIRead:            "token",
+		LogDir:             "/var/log/saltpeter",
+		APIPort:            8888,
+		APIBind:            "0.0.0.0",
+		WrapperPort:        8889,
+		WrapperBind:        "0.0.0.0",
+		WrapperIdentity:    IdentitySaltKey,
+		SaltLaunch:         SaltLaunchRunAll,
+		Heartbeat:          5 * time.Second,
+		LostAfter:          time.Minute,
+		StartWindow:        time.Minute,
+		MisfireGrace:       time.Minute,
+		KillGrace:          10 * time.Second,
+		SilenceToPing:      5 * time.Second,
+		PingTimeout:        15 * time.Second,
+		ResolveRetry:       time.Minute,
+		OutputLimit:        1 << 20,
+		HistoryAge:         30 * 24 * time.Hour,
+		HistoryRuns:        1000,
+		HistoryTargets:     1_000_000,
+		OutputTotal:        2 << 30,
+		FeedTotal:          256 << 20,
+		ElasticsearchIndex: "saltpeter",
+		OpensearchIndex:    "saltpeter",
+	}
 }
 
-// ResourceNames returns the names of the configured resources, sorted.
-func (s *Settings) ResourceNames() []string { return slices.Sorted(maps.Keys(s.Resources)) }
+// DefaultLocalMinions returns the machines that the local launcher simulates if the configuration lists none.
+func DefaultLocalMinions() []string { return []string{"local-1", "local-2", "local-3"} }
 
-// ResourceUse describes which runs hold the slots of a resource, and which runs are waiting for slots.
-type ResourceUse struct {
-	Name string
-	Resource
-	Used    int // number of slots in use
-	Holders []SlotUsage
-	Waiting []SlotUsage // in the order in which free slots are assigned
-}
-
-// SlotUsage is the number of a run's machines that hold, or are waiting for, a slot of a resource.
-type SlotUsage struct {
-	Run, Job string
-	Machines int
-}
-
-// AllJobsResource is the name of the resource that all jobs use implicitly.
-const AllJobsResource = "*"
-
-// SaltAPI describes a salt-api server (rest_cherrypy) that provides access to a Salt master. It contains no secrets,
-// only the file or environment variable from which each node reads the password.
-type SaltAPI struct {
-	URL          string `json:"url"`   // such as "https://10.0.0.5:8000"
-	EAuth        string `json:"eauth"` // name of a Salt external_auth module
-	User         string `json:"user"`
-	PasswordFile string `json:"password_file,omitempty"` // alternative to PasswordEnv
-	PasswordEnv  string `json:"password_env,omitempty"`
-	CAFile       string `json:"ca_file,omitempty"` // PEM file; empty to use the system's CAs
-	Insecure     bool   `json:"insecure,omitempty"`
-}
-
-// SearchAccess specifies how nodes authenticate to a search server. It contains no secrets, only the files or
-// environment variables from which each node reads them.
-type SearchAccess struct {
-	User         string `json:"user,omitempty"`
-	PasswordFile string `json:"password_file,omitempty"`
-	PasswordEnv  string `json:"password_env,omitempty"`
-	APIKeyFile   string `json:"api_key_file,omitempty"`
-	APIKeyEnv    string `json:"api_key_env,omitempty"`
-	CAFile       string `json:"ca_file,omitempty"` // PEM file; empty to use the system's CAs
-	Insecure     bool   `json:"insecure,omitempty"`
+// WithMonthOfHistory returns a copy of the settings with history limits that keep about a month of runs. Limits set in
+// the configuration files are left unchanged.
+func (s Settings) WithMonthOfHistory() Settings {
+	// All nodes must delete the same runs, even if their releases differ. These values are therefore part of
+	// fsm.Rules4, and changing them requires a new rules version.
+	defaults := DefaultSettings()
+	if s.HistoryAge == defaults.HistoryAge && !s.IsSet("history_age") {
+		s.HistoryAge = 35 * 24 * time.Hour
+	}
+	if s.HistoryRuns == defaults.HistoryRuns && !s.IsSet("history_runs") {
+		s.HistoryRuns = 60_000
+	}
+	if s.HistoryTargets == defaults.HistoryTargets && !s.IsSet("history_targets") {
+		s.HistoryTargets = 50_000_000
+	}
+	return s
 }
 
 // AllowsStandby reports whether wrappers may be started in advance to wait for launches. A waiting wrapper must
@@ -211,61 +213,29 @@ func (s *Settings) IsSet(key string) bool {
 	return json.Unmarshal(s.Written, &written) == nil && written[key] != nil
 }
 
-// WithMonthOfHistory returns a copy of the settings with history limits that keep about a month of runs. Limits set in
-// the configuration files are left unchanged.
-func (s Settings) WithMonthOfHistory() Settings {
-	// All nodes must delete the same runs, even if their releases differ. These values are therefore part of
-	// fsm.Rules4, and changing them requires a new rules version.
-	defaults := DefaultSettings()
-	if s.HistoryAge == defaults.HistoryAge && !s.IsSet("history_age") {
-		s.HistoryAge = 35 * 24 * time.Hour
-	}
-	if s.HistoryRuns == defaults.HistoryRuns && !s.IsSet("history_runs") {
-		s.HistoryRuns = 60_000
-	}
-	if s.HistoryTargets == defaults.HistoryTargets && !s.IsSet("history_targets") {
-		s.HistoryTargets = 50_000_000
-	}
-	return s
+// SaltAPI describes a salt-api server (rest_cherrypy) that provides access to a Salt master. It contains no secrets,
+// only the file or environment variable from which each node reads the password.
+type SaltAPI struct {
+	URL          string `json:"url"`   // such as "https://10.0.0.5:8000"
+	EAuth        string `json:"eauth"` // name of a Salt external_auth module
+	User         string `json:"user"`
+	PasswordFile string `json:"password_file,omitempty"` // alternative to PasswordEnv
+	PasswordEnv  string `json:"password_env,omitempty"`
+	CAFile       string `json:"ca_file,omitempty"` // PEM file; empty to use the system's CAs
+	Insecure     bool   `json:"insecure,omitempty"`
 }
 
-// DefaultSettings returns the settings for an empty configuration.
-//
-// Its history limits are low enough for every released version. The cluster raises them with
-// [Settings.WithMonthOfHistory] once all nodes can store history compactly.
-func DefaultSettings() Settings {
-	return Settings{
-		Launcher:           LauncherSalt,
-		Auth:               "token",
-		APIRead:            "token",
-		LogDir:             "/var/log/saltpeter",
-		APIPort:            8888,
-		APIBind:            "0.0.0.0",
-		WrapperPort:        8889,
-		WrapperBind:        "0.0.0.0",
-		WrapperIdentity:    IdentitySaltKey,
-		SaltLaunch:         SaltLaunchRunAll,
-		Heartbeat:          5 * time.Second,
-		LostAfter:          time.Minute,
-		StartWindow:        time.Minute,
-		MisfireGrace:       time.Minute,
-		KillGrace:          10 * time.Second,
-		SilenceToPing:      5 * time.Second,
-		PingTimeout:        15 * time.Second,
-		ResolveRetry:       time.Minute,
-		OutputLimit:        1 << 20,
-		HistoryAge:         30 * 24 * time.Hour,
-		HistoryRuns:        1000,
-		HistoryTargets:     1_000_000,
-		OutputTotal:        2 << 30,
-		FeedTotal:          256 << 20,
-		ElasticsearchIndex: "saltpeter",
-		OpensearchIndex:    "saltpeter",
-	}
+// SearchAccess specifies how nodes authenticate to a search server. It contains no secrets, only the files or
+// environment variables from which each node reads them.
+type SearchAccess struct {
+	User         string `json:"user,omitempty"`
+	PasswordFile string `json:"password_file,omitempty"`
+	PasswordEnv  string `json:"password_env,omitempty"`
+	APIKeyFile   string `json:"api_key_file,omitempty"`
+	APIKeyEnv    string `json:"api_key_env,omitempty"`
+	CAFile       string `json:"ca_file,omitempty"` // PEM file; empty to use the system's CAs
+	Insecure     bool   `json:"insecure,omitempty"`
 }
-
-// DefaultLocalMinions returns the machines that the local launcher simulates if the configuration lists none.
-func DefaultLocalMinions() []string { return []string{"local-1", "local-2", "local-3"} }
 
 // OIDC configures sign-in through an OpenID Connect provider. It contains no secrets, only the file or environment
 // variable from which each node reads the client secret.
@@ -285,58 +255,4 @@ type OIDC struct {
 	GroupsClaim string   `json:"groups_claim" since:"-"`
 	// Roles maps the provider's groups to roles. The group "*" matches every user.
 	Roles map[string]string `json:"roles" since:"-"`
-}
-
-// Revision is a numbered version of the cluster's configuration. Its settings and jobs were either pushed by a user, or
-// loaded from the files of the node that was the leader at the time.
-type Revision struct {
-	Number uint64 `cbor:"1,keyasint,omitempty"`
-	Millis int64  `cbor:"2,keyasint,omitempty"`
-	// Actor is the node whose files were loaded, or a user.
-	Actor string `cbor:"3,keyasint,omitempty"`
-	// Proposal is the ID of the proposal that created the revision.
-	Proposal string `cbor:"4,keyasint,omitempty"`
-	// FilesDigest is the SHA-256 hash of the configuration files, in hexadecimal.
-	FilesDigest string `cbor:"5,keyasint,omitempty"`
-	// Settings is stored in snapshots as JSON, under key 6.
-	Settings    Settings        `cbor:"-"`
-	Maintenance FileMaintenance `cbor:"7,keyasint,omitzero"`
-	Jobs        []JobDigest     `cbor:"8,keyasint,omitempty"` // sorted by name
-	// Pushed reports whether a user pushed the revision. If so, the nodes don't apply their own files.
-	Pushed bool `cbor:"9,keyasint,omitempty"`
-}
-
-// PastRevision is the summary of a revision in the configuration history. The history includes the active revision.
-type PastRevision struct {
-	Number      uint64 `cbor:"1,keyasint"`
-	Millis      int64  `cbor:"2,keyasint"`
-	Actor       string `cbor:"3,keyasint,omitempty"`
-	FilesDigest string `cbor:"4,keyasint,omitempty"`
-	Jobs        int    `cbor:"5,keyasint,omitempty"`
-	// Added, Changed and Removed count the jobs that differ from the previous revision.
-	Added   int `cbor:"6,keyasint,omitempty"`
-	Changed int `cbor:"7,keyasint,omitempty"`
-	Removed int `cbor:"8,keyasint,omitempty"`
-	// Pushed reports whether a user pushed the revision, as opposed to a node loading it from its files.
-	Pushed bool `cbor:"9,keyasint,omitempty"`
-	// By is the user who requested that a node's files be loaded. It is empty if the files were loaded automatically
-	// after a change.
-	By string `cbor:"10,keyasint,omitempty"`
-}
-
-// JobDigest identifies one job definition in a [Revision].
-type JobDigest struct {
-	_      struct{} `cbor:",toarray"`
-	Name   string
-	Digest Digest
-}
-
-// FileMaintenance is the saltpeter_maintenance section, merged from all configuration files. Its lists are sorted, and
-// the names in them may contain wildcards. See [IsPattern].
-type FileMaintenance struct {
-	Global   bool     `json:"global" cbor:"1,keyasint,omitempty"`
-	Machines []string `json:"machines,omitempty" cbor:"2,keyasint,omitempty"`
-	// Groups lists groups of jobs.
-	Groups []string `json:"groups,omitempty" cbor:"3,keyasint,omitempty" since:"29,groups in saltpeter_maintenance"`
-	Jobs   []string `json:"jobs,omitempty" cbor:"4,keyasint,omitempty" since:"29,jobs in saltpeter_maintenance"`
 }

@@ -228,3 +228,16 @@ type Target struct {
 func (t *Target) WasRequestedButUnmatched() bool {
 	return t.State == NotStarted && t.EndReason == ReasonNotMatched
 }
+
+// TargetEnd is an outcome that the leader assigns to one machine of a run, in place of a reported result. It is used if
+// the machine has been silent for too long, or if the command is known not to have started.
+type TargetEnd struct {
+	Target uint32 `cbor:"1,keyasint"`
+	// From is the state that the target is expected to be in. The state machine rejects the outcome if the target is in
+	// another state.
+	From TargetState `cbor:"2,keyasint"`
+	// State is the new state, such as [NotStarted], [Unreachable], [Unmatched] or [Lost]. It is [Failed] if the machine
+	// rebooted.
+	State TargetState `cbor:"3,keyasint"`
+	Text  string      `cbor:"4,keyasint,omitempty"`
+}

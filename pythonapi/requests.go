@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/rand"
 	"encoding/json"
+	"net/http"
 
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
@@ -66,9 +67,16 @@ func parseJobNames(raw json.RawMessage) (names []string, isString bool) {
 	return names, false
 }
 
-func forbiddenError() error {
-	return saltpeter.Errorf(saltpeter.CodeForbidden, "you have read-only access").
-		WithHint("a token with the role operator may do this")
+// postKill kills all unfinished runs of a job.
+func (s *legacyAPIService) postKill(r *http.Request, pageReq *server.PageRequest) (any, error) {
+	var body struct{ Job string }
+	if err := json.NewDecoder(http.MaxBytesReader(nil, r.Body, 64<<10)).Decode(&body); err != nil || body.Job == "" {
+		return nil, saltpeter.Errorf(saltpeter.CodeInvalid, "the body names no job").WithHint(`send {"job": "NAME"}`)
+	}
+	if err := s.killRuns(r.Context(), pageReq, body.Job, "", nil); err != nil {
+		return nil, err
+	}
+	return map[string]string{"status": "ok", "message": "Kill signal sent to job: " + body.Job}, nil
 }
 
 // killRuns kills the unfinished runs of a job. If runID is not empty, only that run is killed. If the machine list is
@@ -102,4 +110,9 @@ func (s *legacyAPIService) killRuns(
 		}
 	}
 	return nil
+}
+
+func forbiddenError() error {
+	return saltpeter.Errorf(saltpeter.CodeForbidden, "you have read-only access").
+		WithHint("a token with the role operator may do this")
 }

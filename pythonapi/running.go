@@ -20,40 +20,6 @@ type activeRun struct {
 	Stop     bool     `json:"stop_signal"`
 }
 
-// orderedObjectEntry is one key and value of an orderedObject.
-type orderedObjectEntry struct {
-	key   string
-	value any
-}
-
-// orderedObject is a JSON object that keeps its keys in order. The order matters because the old UI shows only the
-// first of a job's runs.
-type orderedObject []orderedObjectEntry
-
-// MarshalJSON encodes the entries in order.
-func (o orderedObject) MarshalJSON() ([]byte, error) {
-	var b bytes.Buffer
-	b.WriteByte('{')
-	for i, e := range o {
-		if i > 0 {
-			b.WriteByte(',')
-		}
-		key, err := json.Marshal(e.key)
-		if err != nil {
-			return nil, err
-		}
-		value, err := json.Marshal(e.value)
-		if err != nil {
-			return nil, err
-		}
-		b.Write(key)
-		b.WriteByte(':')
-		b.Write(value)
-	}
-	b.WriteByte('}')
-	return b.Bytes(), nil
-}
-
 func (s *legacyAPIService) getActiveRuns(r *http.Request, _ *server.PageRequest) (any, error) {
 	view, err := s.Node.Read(r.Context(), true)
 	if err != nil {
@@ -137,14 +103,36 @@ func (s *legacyAPIService) cachedStatus(view summary.View, requireCurrent bool) 
 	return fresh
 }
 
-// postKill kills all unfinished runs of a job.
-func (s *legacyAPIService) postKill(r *http.Request, pageReq *server.PageRequest) (any, error) {
-	var body struct{ Job string }
-	if err := json.NewDecoder(http.MaxBytesReader(nil, r.Body, 64<<10)).Decode(&body); err != nil || body.Job == "" {
-		return nil, saltpeter.Errorf(saltpeter.CodeInvalid, "the body names no job").WithHint(`send {"job": "NAME"}`)
+// orderedObject is a JSON object that keeps its keys in order. The order matters because the old UI shows only the
+// first of a job's runs.
+type orderedObject []orderedObjectEntry
+
+// orderedObjectEntry is one key and value of an orderedObject.
+type orderedObjectEntry struct {
+	key   string
+	value any
+}
+
+// MarshalJSON encodes the entries in order.
+func (o orderedObject) MarshalJSON() ([]byte, error) {
+	var b bytes.Buffer
+	b.WriteByte('{')
+	for i, e := range o {
+		if i > 0 {
+			b.WriteByte(',')
+		}
+		key, err := json.Marshal(e.key)
+		if err != nil {
+			return nil, err
+		}
+		value, err := json.Marshal(e.value)
+		if err != nil {
+			return nil, err
+		}
+		b.Write(key)
+		b.WriteByte(':')
+		b.Write(value)
 	}
-	if err := s.killRuns(r.Context(), pageReq, body.Job, "", nil); err != nil {
-		return nil, err
-	}
-	return map[string]string{"status": "ok", "message": "Kill signal sent to job: " + body.Job}, nil
+	b.WriteByte('}')
+	return b.Bytes(), nil
 }

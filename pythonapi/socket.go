@@ -145,47 +145,6 @@ func (c *browserConn) serve(ctx context.Context) error {
 
 var errConnectionDone = errors.New("the connection is closing")
 
-// waitForWork blocks until there is something to send to the browser. To limit the rate of updates, it waits at least
-// minUpdateInterval. If the browser sends a request, waitForWork handles it and returns immediately.
-func (c *browserConn) waitForWork(ctx context.Context, changed <-chan struct{}) error {
-	pause := time.After(minUpdateInterval)
-	keepAlive := time.After(keepAliveInterval)
-	var changedAfterPause <-chan struct{} // nil until the pause is over
-	for {
-		select {
-		case req := <-c.requests:
-			return c.handleRequest(ctx, req)
-		case <-pause:
-			changedAfterPause = changed
-			if c.hasPendingUpdates() {
-				return nil
-			}
-		case <-changedAfterPause:
-			return nil
-		case <-keepAlive:
-			c.sentStatus = nil
-			return nil
-		case <-c.pageReq.Stopping():
-			return errConnectionDone
-		case <-ctx.Done():
-			return ctx.Err()
-		}
-	}
-}
-
-// hasPendingUpdates reports whether there is more to send even if the state does not change again.
-func (c *browserConn) hasPendingUpdates() bool {
-	if c.statusStale {
-		return true
-	}
-	for _, sub := range c.subscriptions {
-		if sub.hasMore {
-			return true
-		}
-	}
-	return false
-}
-
 // sendUpdates sends all changes to the configuration, the status and the subscribed jobs.
 func (c *browserConn) sendUpdates(ctx context.Context) error {
 	if c.pageReq.TokenInvalidated() {
@@ -252,6 +211,47 @@ func (c *browserConn) sendStatus(ctx context.Context, status *statusSnapshot, fi
 		running = slices.Insert(others, 0, *first)
 	}
 	return c.send(ctx, map[string]any{"type": "status", "running": running, "last_state": status.lastRuns})
+}
+
+// waitForWork blocks until there is something to send to the browser. To limit the rate of updates, it waits at least
+// minUpdateInterval. If the browser sends a request, waitForWork handles it and returns immediately.
+func (c *browserConn) waitForWork(ctx context.Context, changed <-chan struct{}) error {
+	pause := time.After(minUpdateInterval)
+	keepAlive := time.After(keepAliveInterval)
+	var changedAfterPause <-chan struct{} // nil until the pause is over
+	for {
+		select {
+		case req := <-c.requests:
+			return c.handleRequest(ctx, req)
+		case <-pause:
+			changedAfterPause = changed
+			if c.hasPendingUpdates() {
+				return nil
+			}
+		case <-changedAfterPause:
+			return nil
+		case <-keepAlive:
+			c.sentStatus = nil
+			return nil
+		case <-c.pageReq.Stopping():
+			return errConnectionDone
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+}
+
+// hasPendingUpdates reports whether there is more to send even if the state does not change again.
+func (c *browserConn) hasPendingUpdates() bool {
+	if c.statusStale {
+		return true
+	}
+	for _, sub := range c.subscriptions {
+		if sub.hasMore {
+			return true
+		}
+	}
+	return false
 }
 
 func (c *browserConn) send(ctx context.Context, message any) error {

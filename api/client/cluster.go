@@ -8,6 +8,16 @@ import (
 	"github.com/syscollective/saltpeter/api"
 )
 
+// Status returns the status of the responding node.
+func (c *Client) Status(ctx context.Context) (Answer[api.Status], error) {
+	return getJSON[api.Status](ctx, c, "status")
+}
+
+// Version returns the version of the responding node.
+func (c *Client) Version(ctx context.Context) (Answer[api.Version], error) {
+	return getJSON[api.Version](ctx, c, "version")
+}
+
 // Cluster returns the state of the cluster's members, as seen by the responding node.
 func (c *Client) Cluster(ctx context.Context) (Answer[api.Cluster], error) {
 	return doJSONRequest[api.Cluster](ctx, c, request{method: http.MethodGet, path: "cluster"})

@@ -26,6 +26,11 @@ func (c *Client) ConfigSource(ctx context.Context) (Answer[api.ConfigSource], er
 	return got, explainNotFoundAsOldNode(err)
 }
 
+// History lists the revisions of the configuration, newest first.
+func (c *Client) History(ctx context.Context, limit int) (List[api.Revision], error) {
+	return listAll[api.Revision](ctx, c, "config/history", nil, limit)
+}
+
 // PushConfig uploads the configuration files in p, and makes the cluster use them instead of the files on its nodes. If
 // p.DryRun is set, it only reports what would change. The call is safe to repeat: pushing the configuration that is
 // already active changes nothing.

@@ -55,18 +55,38 @@ func (c *Client) BeginMaintenance(ctx context.Context, scope, name string, p Pla
 	return got, err
 }
 
+// Span specifies the duration and reason of a maintenance window or pause.
+type Span struct {
+	For    time.Duration // 0 means until a user ends it
+	Reason string
+}
+
+// MaintenanceOn starts a maintenance window. It replaces any window with the same scope and name.
+func (c *Client) MaintenanceOn(ctx context.Context, scope, name string, s Span) (Answer[api.Window], error) {
+	return doJSONRequest[api.Window](ctx, c, request{
+		method: http.MethodPut, path: windowPath(scope, name), body: Plan{For: s.For, Reason: s.Reason}.body(),
+	})
+}
+
+// MaintenanceOff ends a maintenance window.
+func (c *Client) MaintenanceOff(ctx context.Context, scope, name string) (Answer[api.Lifted], error) {
+	return doJSONRequest[api.Lifted](ctx, c, request{method: http.MethodDelete, path: windowPath(scope, name)})
+}
+
+func windowPath(scope, name string) string {
+	if name == "" {
+		return "maintenance/" + pathEscape(scope)
+	}
+	return "maintenance/" + pathEscape(scope) + "/" + pathEscape(name)
+}
+
+// Maintenance lists the active maintenance windows.
+func (c *Client) Maintenance(ctx context.Context) (List[api.Window], error) {
+	return listAll[api.Window](ctx, c, "maintenance", nil, 0)
+}
+
 // PlannedMaintenance lists the active and the scheduled maintenance windows.
 func (c *Client) PlannedMaintenance(ctx context.Context) (List[api.Window], error) {
 	all, err := listAll[api.Window](ctx, c, "maintenance", url.Values{"all": {"1"}}, 0)
 	return all.Where(func(w *api.Window) bool { return w.Active || w.Planned }), err
-}
-
-// AllSkips lists the skipped starts of all jobs, newest first. A limit of 0 means no limit.
-func (c *Client) AllSkips(ctx context.Context, query url.Values, limit int) (List[api.JobSkip], error) {
-	return listAll[api.JobSkip](ctx, c, "skips", query, limit)
-}
-
-// Fleet lists all known machines.
-func (c *Client) Fleet(ctx context.Context) (List[api.FleetMachine], error) {
-	return listAll[api.FleetMachine](ctx, c, "machines", nil, 0)
 }

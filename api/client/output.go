@@ -9,28 +9,10 @@ import (
 	"net/http"
 	"net/url"
 	"strconv"
-	"time"
 
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 )
-
-// These timeouts limit how long a broken stream is retried without receiving any data. Retrying helps because a node
-// may be restarting, or the cluster may be electing a leader.
-const (
-	followRetryTimeout = 2 * time.Minute
-	streamRetryTimeout = 10 * time.Second
-)
-
-// streamIdleTimeout is how long a stream may deliver nothing before the client reconnects, in case the node has
-// stopped.
-const streamIdleTimeout = 30 * time.Second
-
-// errStreamIdle means that a stream was aborted because it delivered nothing for streamIdleTimeout.
-var errStreamIdle = errors.New("the stream was idle for too long")
-
-// errWriteOutput wraps the errors of the writer that a stream is copied to.
-var errWriteOutput = errors.New("write output")
 
 // Output writes a machine's raw output to w, starting at offset. If follow is true, it keeps writing new output until
 // the machine has a result. A broken stream is resumed at the same position, on another node if there is one.
@@ -51,8 +33,46 @@ func (c *Client) Output(ctx context.Context, run, machine string, offset int64, 
 	return err
 }
 
-func outputPath(run, machine string) string {
-	return "runs/" + pathEscape(run) + "/machines/" + pathEscape(machine) + "/output"
+func (c *Client) copyOutput(
+	ctx context.Context, run, machine string, offset int64, follow bool, w io.Writer,
+) (n int64, done bool, err error) {
+	query := url.Values{"format": {"raw"}}
+	if offset > 0 {
+		query.Set("offset", strconv.FormatInt(offset, 10))
+	}
+	if follow {
+		query.Set("follow", "true")
+	}
+	resp, err := c.send(ctx, request{
+		method: http.MethodGet, path: outputPath(run, machine), query: query, neverStale: follow,
+	})
+	if err != nil {
+		return 0, false, err
+	}
+	defer resp.Body.Close() //nolint:errcheck // the body was only read
+	body := newIdleTimeoutReader(resp)
+	n, err = io.Copy(outputWriter{w}, body)
+	switch {
+	case err != nil:
+		return n, false, err
+	case follow && resp.Trailer.Get("X-Saltpeter-Output-Final") != "true":
+		return n, false, errStreamBroken
+	}
+	return n, true, nil
+}
+
+// errWriteOutput wraps the errors of the writer that a stream is copied to.
+var errWriteOutput = errors.New("write output")
+
+// outputWriter wraps the errors of a writer in errWriteOutput, to distinguish them from connection errors.
+type outputWriter struct{ w io.Writer }
+
+func (o outputWriter) Write(p []byte) (int, error) {
+	n, err := o.w.Write(p)
+	if err != nil {
+		return n, fmt.Errorf("%w: %w", errWriteOutput, err)
+	}
+	return n, nil
 }
 
 // Pieces calls handle with each chunk of a machine's output, encoded as the JSON of an api.OutputPiece. If follow is
@@ -107,114 +127,6 @@ func (c *Client) followOutputChunks(ctx context.Context, path, next string, hand
 	})
 }
 
-// retryStream calls read repeatedly until the stream is done, so that a broken stream is resumed. It gives up on a
-// permanent error, or when the timeout passes without progress.
-//
-// If onError is not nil, it is called with the error before each retry. It is not called if the connection merely
-// broke, because the next attempt usually fixes that.
-func (c *Client) retryStream(
-	ctx context.Context, timeout time.Duration, onError func(error), read func() (progressed, done bool, err error),
-) error {
-	lastProgress, failures := time.Now(), 0
-	for {
-		progressed, done, err := read()
-		if progressed || errors.Is(err, errStreamIdle) {
-			lastProgress, failures = time.Now(), 0
-		}
-		switch {
-		case done || (err != nil && !isResumableStreamError(err)):
-			return err
-		case ctx.Err() != nil:
-			return c.explainError(ctx, err)
-		case time.Since(lastProgress) > timeout && errors.Is(err, errStreamBroken):
-			return saltpeter.Errorf(saltpeter.CodeUnavailable, "%w", err)
-		case time.Since(lastProgress) > timeout:
-			return err
-		case onError != nil && !errors.Is(err, errStreamBroken):
-			// A broken connection alone is not worth reporting, because the next attempt usually fixes it.
-			onError(err)
-		}
-		if !sleepWithJitter(ctx, min(initialBackoff<<failures, 5*time.Second)) {
-			return c.explainError(ctx, ctx.Err())
-		}
-		failures = min(failures+1, 10)
-	}
-}
-
-// errStreamBroken means that a stream ended prematurely.
-var errStreamBroken = errors.New("the connection was interrupted")
-
-func isResumableStreamError(err error) bool {
-	return errors.Is(err, errStreamBroken) || saltpeter.CodeOf(err) == saltpeter.CodeUnavailable ||
-		saltpeter.CodeOf(err) == saltpeter.CodeNoLeader
-}
-
-func (c *Client) copyOutput(
-	ctx context.Context, run, machine string, offset int64, follow bool, w io.Writer,
-) (n int64, done bool, err error) {
-	query := url.Values{"format": {"raw"}}
-	if offset > 0 {
-		query.Set("offset", strconv.FormatInt(offset, 10))
-	}
-	if follow {
-		query.Set("follow", "true")
-	}
-	resp, err := c.send(ctx, request{
-		method: http.MethodGet, path: outputPath(run, machine), query: query, neverStale: follow,
-	})
-	if err != nil {
-		return 0, false, err
-	}
-	defer resp.Body.Close() //nolint:errcheck // the body was only read
-	body := newIdleTimeoutReader(resp)
-	n, err = io.Copy(outputWriter{w}, body)
-	switch {
-	case err != nil:
-		return n, false, err
-	case follow && resp.Trailer.Get("X-Saltpeter-Output-Final") != "true":
-		return n, false, errStreamBroken
-	}
-	return n, true, nil
-}
-
-// idleTimeoutReader reads the body of a stream, and aborts the request if a read blocks for streamIdleTimeout. It wraps
-// all read errors in errStreamBroken.
-type idleTimeoutReader struct {
-	body  io.Reader
-	timer *time.Timer // runs only during Read, because the caller may be slow to write the data
-}
-
-func newIdleTimeoutReader(resp *http.Response) *idleTimeoutReader {
-	abort := func() { resp.Body.(*cancelableBody).cancel(errStreamIdle) }
-	r := &idleTimeoutReader{resp.Body, time.AfterFunc(streamIdleTimeout, abort)}
-	r.timer.Stop()
-	return r
-}
-
-func (r *idleTimeoutReader) Read(p []byte) (int, error) {
-	r.timer.Reset(streamIdleTimeout)
-	n, err := r.body.Read(p)
-	timedOut := !r.timer.Stop()
-	switch {
-	case err == nil || err == io.EOF:
-		return n, err
-	case timedOut:
-		err = errStreamIdle
-	}
-	return n, fmt.Errorf("%w: %w", errStreamBroken, err)
-}
-
-// outputWriter wraps the errors of a writer in errWriteOutput, to distinguish them from connection errors.
-type outputWriter struct{ w io.Writer }
-
-func (o outputWriter) Write(p []byte) (int, error) {
-	n, err := o.w.Write(p)
-	if err != nil {
-		return n, fmt.Errorf("%w: %w", errWriteOutput, err)
-	}
-	return n, nil
-}
-
 // TailOffset returns the byte offset from which to read a machine's output in order to get only its end, like tail -n.
 // The lines parameter is the number of lines wanted.
 func (c *Client) TailOffset(ctx context.Context, run, machine string, lines int) (int64, error) {
@@ -226,7 +138,6 @@ func (c *Client) TailOffset(ctx context.Context, run, machine string, lines int)
 	return chunk.Value.Offset, err
 }
 
-// RunGroups returns a run with its machines grouped by outcome and output.
-func (c *Client) RunGroups(ctx context.Context, id string) (Answer[api.RunDetail], error) {
-	return getJSON[api.RunDetail](ctx, c, "runs/"+pathEscape(id)+"/groups")
+func outputPath(run, machine string) string {
+	return "runs/" + pathEscape(run) + "/machines/" + pathEscape(machine) + "/output"
 }

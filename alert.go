@@ -1,0 +1,78 @@
+package saltpeter
+
+import "encoding/json"
+
+// AlertKind identifies the problem that an [Alert] is about.
+type AlertKind string
+
+// The alert kinds. They are stored in snapshots and log entries and sent in notifications, so their meanings must never
+// change.
+const (
+	// AlertFailed means that a run of the job failed.
+	AlertFailed AlertKind = "failed"
+	// AlertMissed means that the job missed a scheduled start.
+	AlertMissed AlertKind = "missed"
+	// AlertLate means that the job did not finish in time.
+	AlertLate AlertKind = "late"
+
+	// AlertQuorum means that the cluster can't survive the loss of another node.
+	AlertQuorum AlertKind = "quorum"
+	// AlertSalt means that no Salt master is working.
+	AlertSalt AlertKind = "salt"
+	// AlertConfig means that the configuration files have errors.
+	AlertConfig AlertKind = "config"
+	// AlertMaintenance means that a maintenance window seems to have been forgotten.
+	AlertMaintenance AlertKind = "maintenance"
+	// AlertCertificate means that the API's TLS certificate has expired, will expire soon, or can't be used.
+	AlertCertificate AlertKind = "certificate"
+	// AlertHistory means that history is being deleted, or is about to be, because of a lowered limit or a full disk.
+	AlertHistory AlertKind = "history"
+)
+
+// Alert is an unresolved problem that users were notified about. When it is resolved, the same channels are notified
+// again.
+type Alert struct {
+	Kind     AlertKind `cbor:"1,keyasint"`
+	Run      string    `cbor:"2,keyasint,omitempty"` // ID of the affected run
+	Text     string    `cbor:"3,keyasint,omitempty"` // description of the problem
+	Millis   int64     `cbor:"4,keyasint"`           // when the alert began
+	Channels []string  `cbor:"5,keyasint,omitempty"`
+	// Name is the subject of an alert that is about neither a job nor the whole cluster.
+	Name string `cbor:"6,keyasint,omitempty"`
+}
+
+// JobAlert is an [Alert] together with the name and group of its job. The job name is empty for an alert about the
+// cluster.
+type JobAlert struct {
+	Alert
+	Job, Group string
+}
+
+// Channel is a destination for notifications, as configured in saltpeter_notify. It contains no secrets, only the files
+// or environment variables from which each node reads them.
+type Channel struct {
+	Name string `json:"name"`
+	Kind string `json:"kind"`
+	// URLs lists the addresses that notifications are sent to. A webhook whose URL is secret uses URLFile or URLEnv
+	// instead.
+	URLs    []string        `json:"urls,omitempty"`
+	URLFile string          `json:"url_file,omitempty"`
+	URLEnv  string          `json:"url_env,omitempty"`
+	Body    json.RawMessage `json:"body,omitempty"` // template for a webhook's request body
+	// Server, Plain, From and To apply to email. Server is the mail server's host:port, and Plain disables TLS.
+	Server string       `json:"server,omitempty"`
+	Plain  bool         `json:"plain,omitempty"`
+	From   string       `json:"from,omitempty"`
+	To     []string     `json:"to,omitempty"`
+	Access SearchAccess `json:"access,omitzero"`
+}
+
+// The possible values of [Channel.Kind].
+const (
+	ChannelWebhook      = "webhook"
+	ChannelEmail        = "email"
+	ChannelAlertmanager = "alertmanager"
+)
+
+// ChannelWords lists the variables that a webhook's body template can use, such as $title.
+var ChannelWords = []string{"title", "text", "link", "state", "cluster", "id"}

@@ -1,0 +1,146 @@
+package client
+
+import (
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"mime"
+	"net"
+	"net/http"
+	"net/url"
+	"strings"
+
+	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/api"
+)
+
+// errBadGateway means that a proxy forwarded the request, but got no response from the node.
+var errBadGateway = errors.New("the proxy got no response from the node")
+
+// errResponseTimeout means that a node accepted the connection, but did not respond in time.
+var errResponseTimeout = errors.New("no answer in time")
+
+// unreachableError is the error for a node that did not respond.
+type unreachableError struct {
+	addr string
+	err  error
+}
+
+func (e *unreachableError) Error() string {
+	err := e.err
+	if u, ok := errors.AsType[*url.Error](err); ok {
+		err = u.Err // omit the URL, which does not help users
+	}
+	if errors.Is(err, context.DeadlineExceeded) {
+		err = errResponseTimeout
+	}
+	if certErr, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
+		return fmt.Sprintf("%s has a certificate that is not trusted: %v", e.addr, certErr.Err)
+	}
+	return fmt.Sprintf("%s does not answer: %v", e.addr, err)
+}
+func (e *unreachableError) Unwrap() error { return e.err }
+
+// wasNeverSent reports whether err proves that the request did not reach a node.
+func wasNeverSent(err error) bool {
+	if _, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
+		return true
+	}
+	op, ok := errors.AsType[*net.OpError](err)
+	return ok && op.Op == "dial"
+}
+
+// isPermanentNodeError reports whether err is a node's final response to the request, rather than a connection error or
+// a temporary failure.
+func isPermanentNodeError(err error) bool {
+	_, isUnreachable := errors.AsType[*unreachableError](err)
+	return !isUnreachable && !api.Retryable(saltpeter.CodeOf(err))
+}
+
+// outcomeUnknownError converts err into a timeout error, with the hint that the change may or may not have been made.
+func outcomeUnknownError(err error) error {
+	if e, ok := errors.AsType[*saltpeter.Error](err); ok && e.Code == saltpeter.CodeTimeout && e.Hint != "" {
+		return e
+	}
+	return saltpeter.Errorf(saltpeter.CodeTimeout, "%w", err).WithHint(api.LookFirst)
+}
+
+// explainError converts the last error of a request into an error for users, with a hint where possible.
+func (c *Client) explainError(ctx context.Context, err error) error {
+	if cause := ctx.Err(); cause != nil {
+		if errors.Is(cause, context.DeadlineExceeded) {
+			return saltpeter.Errorf(saltpeter.CodeTimeout, "gave up waiting").
+				WithHint("%s", "the last failure: "+errorText(err))
+		}
+		return cause
+	}
+	if errors.Is(err, fs.ErrPermission) {
+		return saltpeter.Errorf(saltpeter.CodeForbidden, "no permission to open the socket: %w", err).
+			WithHint("run as root or as a member of the group saltpeter")
+	}
+	if certErr, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
+		return saltpeter.Errorf(saltpeter.CodeUnavailable, "%w", err).WithHint("%s", certificateHint(certErr))
+	}
+	if _, ok := errors.AsType[*unreachableError](err); ok {
+		names := make([]string, len(c.nodes))
+		for i, n := range c.nodes {
+			names[i] = n.addr.String()
+		}
+		return saltpeter.Errorf(saltpeter.CodeUnavailable, "%w", err).
+			WithHint("is saltpeter running there? tried: %s; other addresses: SPCTL_ADDR or --addr",
+				strings.Join(names, ", "))
+	}
+	return err
+}
+
+// certificateHint returns advice on how to fix a certificate that failed verification.
+func certificateHint(certErr *tls.CertificateVerificationError) string {
+	invalid, _ := errors.AsType[x509.CertificateInvalidError](certErr.Err)
+	if _, wrongHost := errors.AsType[x509.HostnameError](certErr.Err); wrongHost {
+		return "use an address that the certificate covers"
+	}
+	if invalid.Cert != nil && invalid.Reason == x509.Expired {
+		return "on the node, " + api.CertificateHint + " (or is this host's clock wrong?)"
+	}
+	return "pass the CA certificate with --ca-file or SPCTL_CA_FILE"
+}
+
+func errorText(err error) string {
+	if err == nil {
+		return "none"
+	}
+	return err.Error()
+}
+
+// decodeError converts an error response into an error, and closes its body.
+func decodeError(a Addr, resp *http.Response) error {
+	defer drainAndClose(resp.Body)
+	var p api.Problem
+	mediaType, _, _ := mime.ParseMediaType(resp.Header.Get("Content-Type"))
+	if mediaType == "application/problem+json" &&
+		json.NewDecoder(io.LimitReader(resp.Body, 1<<20)).Decode(&p) == nil && p.Code != "" {
+		return p.Err()
+	}
+	e := saltpeter.Errorf(saltpeter.CodeInternal, "%s answers %.100s and does not look like a saltpeter node",
+		a, resp.Status).
+		WithHint("is this the address of the HTTP API?")
+	switch resp.StatusCode {
+	case http.StatusServiceUnavailable:
+		e.Code = saltpeter.CodeUnavailable
+	case http.StatusBadGateway, http.StatusGatewayTimeout:
+		e.Code = saltpeter.CodeUnavailable
+		e.Err = errBadGateway
+	}
+	return e
+}
+
+// drainAndClose reads the rest of a small response body and closes it, so that the connection can be reused.
+func drainAndClose(body io.ReadCloser) {
+	io.Copy(io.Discard, io.LimitReader(body, 64<<10)) //nolint:errcheck // the body is not needed
+	body.Close()                                      //nolint:errcheck // the body is not needed
+}

@@ -1,0 +1,77 @@
+package client
+
+import (
+	"context"
+	"net/http"
+	"net/url"
+	"strconv"
+	"time"
+
+	"github.com/syscollective/saltpeter/api"
+)
+
+// Jobs lists the jobs in the active configuration. A limit of 0 means no limit.
+func (c *Client) Jobs(ctx context.Context, query url.Values, limit int) (List[api.Job], error) {
+	return listAll[api.Job](ctx, c, "jobs", query, limit)
+}
+
+// Job returns the named job.
+func (c *Client) Job(ctx context.Context, name string) (Answer[api.Job], error) {
+	return getJSON[api.Job](ctx, c, "jobs/"+pathEscape(name))
+}
+
+// NextOf returns the next n scheduled times of a job after the given time. The result also lists days that match the
+// schedule but are excluded from it, for example by a calendar.
+func (c *Client) NextOf(ctx context.Context, job string, after time.Time, n int) (Answer[api.NextStarts], error) {
+	return doJSONRequest[api.NextStarts](ctx, c, request{
+		method: http.MethodGet,
+		path:   "jobs/" + pathEscape(job) + "/next",
+		query:  url.Values{"after": {after.UTC().Format(time.RFC3339)}, "n": {strconv.Itoa(n)}},
+	})
+}
+
+// Skips lists the scheduled times of a job that did not become runs.
+func (c *Client) Skips(ctx context.Context, job string, limit int) (List[api.Skip], error) {
+	return listAll[api.Skip](ctx, c, "jobs/"+pathEscape(job)+"/skips", nil, limit)
+}
+
+// AllSkips lists the skipped starts of all jobs, newest first. A limit of 0 means no limit.
+func (c *Client) AllSkips(ctx context.Context, query url.Values, limit int) (List[api.JobSkip], error) {
+	return listAll[api.JobSkip](ctx, c, "skips", query, limit)
+}
+
+// FailingMachines returns the machines on which a job is failing. It returns a conflict if the job is not failing.
+func (c *Client) FailingMachines(ctx context.Context, job string) (Answer[api.FailingMachines], error) {
+	return getJSON[api.FailingMachines](ctx, c, "jobs/"+pathEscape(job)+"/failing")
+}
+
+// Pause pauses a job, so that its scheduled starts are skipped.
+func (c *Client) Pause(ctx context.Context, job string, s Span) (Answer[api.Window], error) {
+	return doJSONRequest[api.Window](ctx, c, request{
+		method: http.MethodPost,
+		path:   "jobs/" + pathEscape(job) + "/pause",
+		body:   api.PauseBody{For: api.Duration(max(s.For, 0)), Reason: s.Reason},
+	})
+}
+
+// Resume resumes a paused job.
+func (c *Client) Resume(ctx context.Context, job string) (Answer[api.Lifted], error) {
+	return doJSONRequest[api.Lifted](ctx, c, request{
+		method: http.MethodPost, path: "jobs/" + pathEscape(job) + "/resume", body: struct{}{},
+	})
+}
+
+// MarkKnown marks a failing job as a known failure, which shows that a user is aware of the problem. The mark lasts
+// until the job's next success.
+func (c *Client) MarkKnown(ctx context.Context, job, remark string) (Answer[api.KnownJob], error) {
+	return doJSONRequest[api.KnownJob](ctx, c, request{
+		method: http.MethodPut, path: "jobs/" + pathEscape(job) + "/known", body: api.KnownBody{Remark: remark},
+	})
+}
+
+// UnmarkKnown removes the mark that MarkKnown set.
+func (c *Client) UnmarkKnown(ctx context.Context, job string) (Answer[api.KnownJob], error) {
+	return doJSONRequest[api.KnownJob](ctx, c, request{
+		method: http.MethodDelete, path: "jobs/" + pathEscape(job) + "/known",
+	})
+}

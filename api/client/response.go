@@ -1,0 +1,120 @@
+package client
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"maps"
+	"net/http"
+	"net/url"
+	"strconv"
+
+	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/internal/bounded"
+)
+
+// Answer is a node's response, both decoded and as raw JSON.
+type Answer[T any] struct {
+	Value T
+	Raw   json.RawMessage
+}
+
+func getJSON[T any](ctx context.Context, c *Client, path string) (Answer[T], error) {
+	return doJSONRequest[T](ctx, c, request{method: http.MethodGet, path: path})
+}
+
+// doJSONRequest sends a request and decodes its JSON response.
+func doJSONRequest[T any](ctx context.Context, c *Client, r request) (Answer[T], error) {
+	resp, err := c.send(ctx, r)
+	if err != nil {
+		return Answer[T]{}, err
+	}
+	defer resp.Body.Close() //nolint:errcheck // the body was only read
+	result, err := decodeResponse[T](resp)
+	if r.isWrite() && saltpeter.CodeOf(err) == saltpeter.CodeUnavailable {
+		return result, outcomeUnknownError(err)
+	}
+	return result, err
+}
+
+// decodeResponse decodes a JSON response. The caller must close its body.
+func decodeResponse[T any](resp *http.Response) (Answer[T], error) {
+	var result Answer[T]
+	raw, err := bounded.ReadAll(resp.Body, maxResponseBytes)
+	if errors.Is(err, bounded.ErrTooLarge) {
+		return result, saltpeter.Errorf(saltpeter.CodeInternal, "%w", err).
+			WithHint("is this the address of the HTTP API?")
+	}
+	if err != nil {
+		return result, saltpeter.Errorf(saltpeter.CodeUnavailable, "the response was cut short: %w", err)
+	}
+	if err := json.Unmarshal(raw, &result.Value); err != nil {
+		return result, saltpeter.Errorf(saltpeter.CodeInternal,
+			"the answer does not look like a saltpeter node's: %w", err).
+			WithHint("is this the address of the HTTP API?")
+	}
+	result.Raw = bytes.TrimSpace(raw)
+	return result, nil
+}
+
+// List holds the items from all fetched pages of a list, both decoded and as raw JSON.
+type List[T any] struct {
+	Items []T
+	Raw   []json.RawMessage
+	Next  string // cursor of the next page; empty at the end of the list
+	Index uint64
+	Notes *api.FilterNotes // combined from all pages; nil if there are none
+}
+
+// Where returns a copy of the list with only the items for which keep returns true.
+func (l List[T]) Where(keep func(*T) bool) List[T] {
+	kept := List[T]{Items: []T{}, Raw: []json.RawMessage{}, Next: l.Next, Index: l.Index, Notes: l.Notes}
+	for i := range l.Items {
+		if keep(&l.Items[i]) {
+			kept.Items = append(kept.Items, l.Items[i])
+			kept.Raw = append(kept.Raw, l.Raw[i])
+		}
+	}
+	return kept
+}
+
+// listAll fetches pages until it has limit items or the list ends. A limit of 0 means no limit.
+func listAll[T any](ctx context.Context, c *Client, path string, query url.Values, limit int) (List[T], error) {
+	params := url.Values{}
+	maps.Copy(params, query)
+	result := List[T]{Items: []T{}, Raw: []json.RawMessage{}}
+	for {
+		pageSize := 1000
+		if limit > 0 {
+			pageSize = min(pageSize, limit-len(result.Raw))
+		}
+		params.Set("limit", strconv.Itoa(pageSize))
+		page, err := doJSONRequest[api.Page[json.RawMessage]](ctx, c,
+			request{method: http.MethodGet, path: path, query: params})
+		if err != nil {
+			return result, err
+		}
+		result.Raw = append(result.Raw, page.Value.Items...)
+		result.Next = page.Value.NextCursor
+		result.Index = page.Value.Index
+		if notes := page.Value.Notes; notes != nil { // the first page has the names, and the last has HistoryFrom
+			result.Notes = cmp.Or(result.Notes, notes)
+			result.Notes.HistoryFrom = notes.HistoryFrom
+		}
+		if result.Next == "" || (limit > 0 && len(result.Raw) >= limit) {
+			break
+		}
+		params.Set("cursor", result.Next)
+	}
+	for _, raw := range result.Raw {
+		var item T
+		if err := json.Unmarshal(raw, &item); err != nil {
+			return result, saltpeter.Errorf(saltpeter.CodeInternal, "can't decode an item of %s: %w", path, err)
+		}
+		result.Items = append(result.Items, item)
+	}
+	return result, nil
+}

@@ -1,0 +1,134 @@
+package client
+
+import (
+	"context"
+	"net/http"
+	"net/url"
+	"strconv"
+	"time"
+
+	"github.com/syscollective/saltpeter/api"
+)
+
+// Runs lists runs, newest first. The query may contain job, group, machine, state, outcome, cause, person, since and
+// until. If it selects a single machine, each run has that machine's result in its Machine field.
+func (c *Client) Runs(ctx context.Context, query url.Values, limit int) (List[api.Run], error) {
+	return listAll[api.Run](ctx, c, "runs", query, limit)
+}
+
+// Run returns the run with the given ID.
+func (c *Client) Run(ctx context.Context, id string) (Answer[api.Run], error) {
+	return getJSON[api.Run](ctx, c, "runs/"+pathEscape(id))
+}
+
+// RunGroups returns a run with its machines grouped by outcome and output.
+func (c *Client) RunGroups(ctx context.Context, id string) (Answer[api.RunDetail], error) {
+	return getJSON[api.RunDetail](ctx, c, "runs/"+pathEscape(id)+"/groups")
+}
+
+// WaitRun long-polls a run until its ETag differs from tag, and returns the run and its new ETag. If the run does not
+// change within the duration wait, it returns an empty result and the same tag. Pass an empty tag in the first call to
+// get the run immediately.
+func (c *Client) WaitRun(
+	ctx context.Context, id, tag string, wait time.Duration,
+) (result Answer[api.Run], newTag string, err error) {
+	return longPoll[api.Run](ctx, c, "runs/"+pathEscape(id), url.Values{}, tag, wait)
+}
+
+// WaitNewest long-polls a job's newest run. The result is a list with that one run, or an empty list if the job has
+// never run. See [Client.WaitRun] for the tag and wait parameters.
+func (c *Client) WaitNewest(
+	ctx context.Context, job, tag string, wait time.Duration,
+) (result Answer[api.Page[api.Run]], newTag string, err error) {
+	return longPoll[api.Page[api.Run]](ctx, c, "runs", url.Values{"job": {job}, "limit": {"1"}}, tag, wait)
+}
+
+func longPoll[T any](
+	ctx context.Context, c *Client, path string, query url.Values, tag string, wait time.Duration,
+) (result Answer[T], newTag string, err error) {
+	r := request{method: http.MethodGet, path: path, query: query, header: http.Header{}, neverStale: true}
+	if tag != "" {
+		r.query.Set("wait", strconv.Itoa(int(wait.Seconds())))
+		r.header.Set("If-None-Match", tag)
+		r.extraTimeout = wait
+	}
+	resp, err := c.send(ctx, r)
+	if err != nil {
+		return result, tag, err
+	}
+	defer resp.Body.Close() //nolint:errcheck // the body was only read
+	if resp.StatusCode == http.StatusNotModified {
+		return result, tag, nil
+	}
+	result, err = decodeResponse[T](resp)
+	return result, resp.Header.Get("Etag"), err
+}
+
+// Machines lists the machines of a run, in the order in which the run selected them.
+func (c *Client) Machines(ctx context.Context, run string, query url.Values, limit int) (List[api.Machine], error) {
+	return listAll[api.Machine](ctx, c, "runs/"+pathEscape(run)+"/machines", query, limit)
+}
+
+// Machine returns the state of one machine in a run.
+func (c *Client) Machine(ctx context.Context, run, machine string) (Answer[api.Machine], error) {
+	return getJSON[api.Machine](ctx, c, "runs/"+pathEscape(run)+"/machines/"+pathEscape(machine))
+}
+
+// Start is a request for a manual run.
+type Start struct {
+	Job      string
+	Key      string // idempotency key; without one, a request with an unknown outcome is not retried
+	Note     string
+	Machines []string // nil means all; an empty list is rejected
+	Parent   string   // ID of the run that this run repeats
+	FailedOf string   // ID of a run to repeat on its failed machines; replaces Machines and Parent
+
+	Parameters map[string]string // values for the job's parameters
+}
+
+// Start starts a manual run of a job.
+func (c *Client) Start(ctx context.Context, s Start) (Answer[api.Run], error) {
+	return doJSONRequest[api.Run](ctx, c, newStartRequest(s, nil))
+}
+
+// newStartRequest returns the request that starts s at the given time, or now if at is nil.
+func newStartRequest(s Start, at *api.Time) request {
+	body := api.StartBody{
+		Note: s.Note, Machines: s.Machines, Parent: s.Parent, FailedOf: s.FailedOf, Parameters: s.Parameters, At: at,
+	}
+	r := request{
+		method:        http.MethodPost,
+		path:          "jobs/" + pathEscape(s.Job) + "/runs",
+		body:          body,
+		header:        http.Header{},
+		nonIdempotent: s.Key == "",
+	}
+	if s.Key != "" {
+		r.header.Set("Idempotency-Key", s.Key)
+	}
+	return r
+}
+
+// Exec runs a one-off command that belongs to no job. The key is an idempotency key: requests that repeat it return the
+// same run. If it is empty, a request that may have taken effect is not retried.
+func (c *Client) Exec(ctx context.Context, body api.ExecBody, key string) (Answer[api.Run], error) {
+	r := request{method: http.MethodPost, path: "exec", body: body, header: http.Header{}, nonIdempotent: key == ""}
+	if key != "" {
+		r.header.Set("Idempotency-Key", key)
+	}
+	return doJSONRequest[api.Run](ctx, c, r)
+}
+
+// Resources lists the shared resources, each with the runs that use it or wait for it. A resource has a number of
+// slots, which limits how many commands may use it at the same time.
+func (c *Client) Resources(ctx context.Context) (List[api.ResourceUse], error) {
+	return listAll[api.ResourceUse](ctx, c, "resources", nil, 0)
+}
+
+// Kill kills a run on the named machines, or on all of them if machines is nil. An empty list is rejected. If
+// run is the ID of a planned start, Kill cancels that start.
+func (c *Client) Kill(ctx context.Context, run string, machines []string) (Answer[api.Killed], error) {
+	return doJSONRequest[api.Killed](ctx, c, request{
+		method: http.MethodPost, path: "runs/" + pathEscape(run) + "/kill", body: api.MachinesBody{Machines: machines},
+	})
+}

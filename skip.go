@@ -1,0 +1,80 @@
+package saltpeter
+
+import (
+	"fmt"
+	"strings"
+)
+
+// Skip records consecutive scheduled times (ticks) of one job that were skipped for the same reason.
+type Skip struct {
+	_      struct{} `cbor:",toarray"`
+	Reason SkipReason
+	First  int64 // first skipped tick
+	Last   int64 // last skipped tick
+	Count  uint64
+	// Detail describes the cause. For an overlap it names the active run, and possibly a machine on which that run is
+	// active. Otherwise it may describe the maintenance window or pause.
+	Detail string
+	// BlockingRun is the ID of the active run that caused an overlap. Older records lack it, so use
+	// [Skip.BlockingRunID].
+	BlockingRun string `cbor:"-"`
+	// PlannedStart is the ID of the planned start that was skipped. It is empty for other kinds of start.
+	PlannedStart string `cbor:"-"`
+}
+
+// BlockingRunID returns the ID of the earlier run that was still active and so caused the skip. It applies to skips
+// with the reason [SkipOverlap].
+func (s *Skip) BlockingRunID() string {
+	if s.BlockingRun != "" {
+		return s.BlockingRun
+	}
+	// Records from before fsm.Rules5 have only the text "ID[ on MACHINE][ goes on; ...]".
+	run, _, _ := strings.Cut(s.Detail, " goes on")
+	if i := strings.LastIndex(run, " on "); i >= 0 {
+		run = run[:i]
+	}
+	return run
+}
+
+// SkipReason is the reason why a job was not run at a scheduled time (tick).
+type SkipReason uint8
+
+// The reasons for skipping a tick. Their values are stored in snapshots and log entries, so add new reasons only at the
+// end.
+const (
+	// SkipMaintenance means that a maintenance window covered the job.
+	SkipMaintenance SkipReason = iota + 1
+	// SkipOverlap means that an earlier run of the job was still active.
+	SkipOverlap
+	// SkipPaused means that the job was paused.
+	SkipPaused
+	// SkipMissed means that the leader handled the scheduled time too late: the delay exceeded the job's misfire_grace.
+	SkipMissed
+	// SkipNoLauncher means that no launcher was configured to start wrappers.
+	SkipNoLauncher
+	// SkipShadow means that another scheduler runs the job, and this cluster only records the tick.
+	SkipShadow
+	// SkipChanged means that a change to the job prevented the start. There are two cases:
+	//
+	//   - The job was deleted or rescheduled while all nodes were down.
+	//   - An edit of the job prevented a [PlannedStart].
+	SkipChanged
+)
+
+var skipReasonNames = [...]string{
+	SkipMaintenance: "maintenance",
+	SkipOverlap:     "overlap",
+	SkipPaused:      "paused",
+	SkipMissed:      "missed",
+	SkipNoLauncher:  "no-launcher",
+	SkipShadow:      "shadow",
+	SkipChanged:     "changed",
+}
+
+// String returns the reason's name as used in messages, the API and the manual.
+func (r SkipReason) String() string {
+	if r > 0 && int(r) < len(skipReasonNames) {
+		return skipReasonNames[r]
+	}
+	return fmt.Sprintf("reason %d", uint8(r))
+}
