@@ -289,7 +289,11 @@ func WrapperSearchPaths(configuredPath string) (first, second string) {
 // [Job.Splay], and is the same in every run.
 func (j *Job) SplayDelay(machine string) time.Duration {
 	sum := sha256.Sum256([]byte(j.Name + "\x00" + machine))
-	delay, _ := bits.Mul64(binary.BigEndian.Uint64(sum[:]), uint64(max(j.Splay, 0)))
+	hash := binary.BigEndian.Uint64(sum[:])
+	splay := uint64(max(j.Splay, 0))
+
+	// Scale the hash to the range [0, splay). The high half of the 128-bit product is hash * splay / 2^64.
+	delay, _ := bits.Mul64(hash, splay)
 	return time.Duration(delay) //nolint:gosec // less than Splay
 }
 

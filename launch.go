@@ -17,7 +17,7 @@ func LaunchIDAt(t time.Time) LaunchID { return LaunchID(t.UnixMicro()) }
 
 // String formats the ID as a 20-digit Salt job ID.
 func (l LaunchID) String() string {
-	t := time.UnixMicro(int64(l)).UTC()
+	t := l.Time()
 	return fmt.Sprintf("%s%06d", t.Format(jidLayout), t.Nanosecond()/1000)
 }
 
@@ -29,11 +29,13 @@ func ParseLaunchID(s string) (LaunchID, error) {
 	if len(s) != 20 {
 		return 0, fmt.Errorf("parse launch id %q: want 20 digits", s)
 	}
-	t, err := time.ParseInLocation(jidLayout, s[:14], time.UTC)
+
+	secondsText, microsText := s[:len(jidLayout)], s[len(jidLayout):]
+	t, err := time.ParseInLocation(jidLayout, secondsText, time.UTC)
 	if err != nil {
 		return 0, fmt.Errorf("parse launch id %q: %w", s, err)
 	}
-	micros, err := strconv.ParseUint(s[14:], 10, 32)
+	micros, err := strconv.ParseUint(microsText, 10, 32)
 	if err != nil {
 		return 0, fmt.Errorf("parse launch id %q: %w", s, err)
 	}

@@ -53,13 +53,16 @@ func matchFirstChar(pattern, name string) (patternLen, nameLen int) {
 	case '?':
 		return 1, size
 	case '[':
-		if matched, length := matchCharClass(pattern, r); length > 0 {
-			if matched {
-				return length, size
-			}
+		matched, classLen := matchCharClass(pattern, r)
+		if classLen == 0 {
+			break // the "[" is never closed, so it is a literal
+		}
+		if !matched {
 			return 0, 0
 		}
+		return classLen, size
 	}
+
 	// Literals are compared byte by byte. Later calls compare the rest of a multibyte character.
 	if pattern[0] == name[0] {
 		return 1, 1
@@ -70,25 +73,43 @@ func matchFirstChar(pattern, name string) (patternLen, nameLen int) {
 // matchCharClass reports whether r matches the character class, such as "[a-c]", at the start of pattern. It also
 // returns the length of the class in bytes, or 0 if the class is never closed.
 func matchCharClass(pattern string, r rune) (matched bool, length int) {
-	start := 1
+	start := 1 // after the "["
 	negated := strings.HasPrefix(pattern[start:], "!")
 	if negated {
 		start++
 	}
-	// A "]" in the first position is a member of the class and does not close it.
-	end := strings.IndexByte(pattern[min(start+1, len(pattern)):], ']')
-	if end < 0 {
+
+	// Find the closing "]". A "]" in the first position is a member of the class and does not close it.
+	searchFrom := start + 1
+	if searchFrom >= len(pattern) {
 		return false, 0
 	}
-	end += start + 1
-	chars := []rune(pattern[start:end])
-	for i := 0; i < len(chars); i++ {
-		if i+2 < len(chars) && chars[i+1] == '-' {
-			matched = matched || (chars[i] <= r && r <= chars[i+2])
-			i += 2
-			continue
-		}
-		matched = matched || chars[i] == r
+	distance := strings.IndexByte(pattern[searchFrom:], ']')
+	if distance < 0 {
+		return false, 0
 	}
-	return matched != negated, end + 1
+	end := searchFrom + distance
+
+	matched = charClassContains(pattern[start:end], r)
+	if negated {
+		matched = !matched
+	}
+	return matched, end + 1
+}
+
+// charClassContains reports whether r is in members, a list of single characters and ranges such as "a-cx".
+func charClassContains(members string, r rune) bool {
+	chars := []rune(members)
+	for i := 0; i < len(chars); i++ {
+		low, high := chars[i], chars[i]
+		isRange := i+2 < len(chars) && chars[i+1] == '-'
+		if isRange {
+			high = chars[i+2]
+			i += 2
+		}
+		if low <= r && r <= high {
+			return true
+		}
+	}
+	return false
 }

@@ -124,13 +124,15 @@ func (r *Run) TriggeringRunID() string {
 //
 // SP_AFTER holds the ID of the triggering run. It is empty if the trigger was a missed start.
 func (r *Run) Variables() map[string]string {
-	after := r.TriggeringRunID()
-	if after == "" && r.Cause != CauseAfter {
+	triggerID := r.TriggeringRunID()
+	wasTriggered := triggerID != "" || r.Cause == CauseAfter
+	if !wasTriggered {
 		return r.Parameters
 	}
+
 	variables := make(map[string]string)
 	maps.Copy(variables, r.Parameters)
-	variables["SP_AFTER"] = after
+	variables["SP_AFTER"] = triggerID
 	return variables
 }
 

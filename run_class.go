@@ -23,20 +23,29 @@ const (
 
 // Class returns the run's class.
 func (r *Run) Class() RunClass {
-	switch {
-	case !r.State.Final():
+	if !r.State.Final() {
 		return ClassUnfinished
-	case r.State == RunOK:
+	}
+	switch r.State {
+	case RunOK:
 		return ClassOK
-	case r.State == RunKilled:
+	case RunKilled:
 		return ClassKilled
-	case r.State != RunNoTargets:
+	case RunNoTargets:
+		return r.classWithoutTargets()
+	default:
 		return ClassFailed
+	}
+}
+
+// classWithoutTargets returns the class of a run that had no machine to run on. The class depends on why it had none.
+func (r *Run) classWithoutTargets() RunClass {
+	switch {
 	case r.Counts[InMaintenance] > 0:
 		return ClassSkipped
 	case r.Cause == CauseCatchUp:
 		return ClassEmptyCatchUp
-	case r.Counts[Overlapping] > 0, r.EndReason == ReasonCanceled:
+	case r.Counts[Overlapping] > 0 || r.EndReason == ReasonCanceled:
 		return ClassSkipped
 	default:
 		return ClassFailed

@@ -172,26 +172,25 @@ func (s *Settings) AllowsStandby() bool { return !s.NoneWaits && s.WrapperIdenti
 // Commands must not inherit these variables.
 func (s *Settings) SecretVariables() []string {
 	var names []string
-	for i := range s.SaltAPI {
-		if name := s.SaltAPI[i].PasswordEnv; name != "" {
-			names = append(names, name)
+	addIfSet := func(candidates ...string) {
+		for _, name := range candidates {
+			if name != "" {
+				names = append(names, name)
+			}
 		}
 	}
-	candidates := []string{
-		s.ElasticsearchAccess.PasswordEnv, s.ElasticsearchAccess.APIKeyEnv,
-		s.OpensearchAccess.PasswordEnv, s.OpensearchAccess.APIKeyEnv,
+
+	for i := range s.SaltAPI {
+		addIfSet(s.SaltAPI[i].PasswordEnv)
 	}
+	addIfSet(s.ElasticsearchAccess.PasswordEnv, s.ElasticsearchAccess.APIKeyEnv)
+	addIfSet(s.OpensearchAccess.PasswordEnv, s.OpensearchAccess.APIKeyEnv)
 	for i := range s.Channels {
 		channel := &s.Channels[i]
-		candidates = append(candidates, channel.URLEnv, channel.Access.PasswordEnv, channel.Access.APIKeyEnv)
+		addIfSet(channel.URLEnv, channel.Access.PasswordEnv, channel.Access.APIKeyEnv)
 	}
 	if s.OIDC != nil {
-		candidates = append(candidates, s.OIDC.SecretEnv)
-	}
-	for _, name := range candidates {
-		if name != "" {
-			names = append(names, name)
-		}
+		addIfSet(s.OIDC.SecretEnv)
 	}
 	return names
 }

@@ -20,11 +20,14 @@ func ParseShare(text string) (Share, error) {
 	if !hasPercent || badDecimals || strings.ContainsAny(integer+decimals, "+-_ ") {
 		return 0, fmt.Errorf("%q is not a percentage with at most two decimals", text)
 	}
-	n, err := strconv.ParseUint(integer+(decimals + "00")[:2], 10, 16)
-	if err != nil || integer == "" || n > uint64(FullShare) {
+
+	// With exactly two decimals, the digits are the number of hundredths: "99.5" becomes "9950".
+	twoDecimals := decimals + strings.Repeat("0", 2-len(decimals))
+	hundredths, err := strconv.ParseUint(integer+twoDecimals, 10, 16)
+	if err != nil || integer == "" || hundredths > uint64(FullShare) {
 		return 0, fmt.Errorf("%q is not between 0%% and 100%%", text)
 	}
-	return Share(n), nil
+	return Share(hundredths), nil
 }
 
 // String formats the share as a percentage that [ParseShare] accepts.

@@ -3,6 +3,7 @@ package saltpeter
 import (
 	"encoding/binary"
 	"fmt"
+	"slices"
 )
 
 // TargetState is the state of one machine in one run. The states up to [Started] mean that the target is in progress.
@@ -53,24 +54,33 @@ var targetStateTable = [...]struct {
 	code  int
 	next  []TargetState
 }{
-	Waiting: {"waiting", false, 0, []TargetState{
-		Launched, Killed, NotStarted, Unreachable, Lost, InMaintenance,
-	}},
-	Launched: {"launched", false, 0, []TargetState{
-		Granted, Killed, NotStarted, Unreachable, Lost, InMaintenance, Unmatched,
-	}},
-	Granted:       {"granted", false, 0, []TargetState{Started, Killed, NotStarted, Lost, Unmatched}},
-	Started:       {"started", false, 0, []TargetState{OK, Failed, TimedOut, Killed, Lost}},
-	OK:            {"ok", true, 0, nil},
-	Failed:        {"failed", true, 1, nil},
-	TimedOut:      {"timeout", true, 124, nil},
-	Killed:        {"killed", true, 143, nil},
-	Lost:          {"lost", true, 253, nil},
-	NotStarted:    {"not-started", true, 254, nil},
-	Unreachable:   {"unreachable", true, 255, nil},
-	InMaintenance: {"maintenance", true, 0, nil},
-	Overlapping:   {"overlap", true, 0, nil},
-	Unmatched:     {"unmatched", true, 0, nil},
+	Waiting: {
+		name: "waiting",
+		next: []TargetState{Launched, Killed, NotStarted, Unreachable, Lost, InMaintenance},
+	},
+	Launched: {
+		name: "launched",
+		next: []TargetState{Granted, Killed, NotStarted, Unreachable, Lost, InMaintenance, Unmatched},
+	},
+	Granted: {
+		name: "granted",
+		next: []TargetState{Started, Killed, NotStarted, Lost, Unmatched},
+	},
+	Started: {
+		name: "started",
+		next: []TargetState{OK, Failed, TimedOut, Killed, Lost},
+	},
+
+	OK:            {name: "ok", final: true, code: 0},
+	Failed:        {name: "failed", final: true, code: 1},
+	TimedOut:      {name: "timeout", final: true, code: 124},
+	Killed:        {name: "killed", final: true, code: 143},
+	Lost:          {name: "lost", final: true, code: 253},
+	NotStarted:    {name: "not-started", final: true, code: 254},
+	Unreachable:   {name: "unreachable", final: true, code: 255},
+	InMaintenance: {name: "maintenance", final: true, code: 0},
+	Overlapping:   {name: "overlap", final: true, code: 0},
+	Unmatched:     {name: "unmatched", final: true, code: 0},
 }
 
 // TargetStates returns all target states in numerical order.
@@ -123,15 +133,7 @@ func (s TargetState) Code() int {
 
 // CanBecome reports whether a target may move from this state to the given state.
 func (s TargetState) CanBecome(next TargetState) bool {
-	if !s.Valid() {
-		return false
-	}
-	for _, n := range targetStateTable[s].next {
-		if n == next {
-			return true
-		}
-	}
-	return false
+	return s.Valid() && slices.Contains(targetStateTable[s].next, next)
 }
 
 // Successors returns the states that a target may move to from s.
@@ -139,7 +141,7 @@ func (s TargetState) Successors() []TargetState {
 	if !s.Valid() {
 		return nil
 	}
-	return append([]TargetState(nil), targetStateTable[s].next...)
+	return slices.Clone(targetStateTable[s].next)
 }
 
 // Nonce identifies the wrapper that got permission to start a command. It is the SHA-256 hash of a random secret that

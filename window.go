@@ -59,7 +59,8 @@ type Window struct {
 
 // End returns the time when the window ends or ended, in Unix milliseconds. It returns 0 if the window has no end yet.
 func (w *Window) End() int64 {
-	if w.OffMillis != 0 && (w.UntilMillis == 0 || w.OffMillis < w.UntilMillis) {
+	canceledEarly := w.OffMillis != 0 && (w.UntilMillis == 0 || w.OffMillis < w.UntilMillis)
+	if canceledEarly {
 		return w.OffMillis
 	}
 	return w.UntilMillis
@@ -71,12 +72,15 @@ func (w *Window) UntilText(nowMillis int64) string {
 	if w.UntilMillis == 0 {
 		return ""
 	}
+
+	const day = 24 * time.Hour
 	until := time.UnixMilli(w.UntilMillis).UTC()
-	layout := " until 2006-01-02 15:04:05 UTC"
-	if until.Truncate(24 * time.Hour).Equal(time.UnixMilli(nowMillis).UTC().Truncate(24 * time.Hour)) {
-		layout = " until 15:04:05 UTC"
+	now := time.UnixMilli(nowMillis).UTC()
+	endsToday := until.Truncate(day).Equal(now.Truncate(day))
+	if endsToday {
+		return until.Format(" until 15:04:05 UTC")
 	}
-	return until.Format(layout)
+	return until.Format(" until 2006-01-02 15:04:05 UTC")
 }
 
 // ActiveAt reports whether the window is active at the given time, in Unix milliseconds. The start is inclusive and the

@@ -29,7 +29,7 @@ type maintenanceStatus struct {
 }
 
 func (s *legacyAPIService) getConfig(r *http.Request, _ *server.PageRequest) (any, error) {
-	view, err := s.Node.Read(r.Context(), true)
+	view, err := s.Node.Read(r.Context(), readLocal)
 	if err != nil {
 		return nil, err
 	}
@@ -38,9 +38,8 @@ func (s *legacyAPIService) getConfig(r *http.Request, _ *server.PageRequest) (an
 
 func (s *legacyAPIService) buildConfig(view summary.View) configResponse {
 	config := configResponse{
-		Crons:       map[string]map[string]any{},
-		Settings:    maskedSettings(view.Settings()),
-		Maintenance: maintenanceStatus{Machines: []string{}},
+		Crons:    map[string]map[string]any{},
+		Settings: maskedSettings(view.Settings()),
 	}
 	if rev := view.Revision(); rev != nil {
 		config.Serial = float64(rev.Millis) / 1000
@@ -49,33 +48,37 @@ func (s *legacyAPIService) buildConfig(view summary.View) configResponse {
 		config.Crons[j.Job.Name] = jobInLegacyFormat(j.Job)
 		return true
 	})
-	now := s.Now().UnixMilli()
+	config.Maintenance = maintenanceAt(view, s.Now().UnixMilli())
+	return config
+}
+
+// maintenanceAt returns the maintenance that is active at the given time. The old format can't express the maintenance
+// of groups or jobs, so those windows are left out.
+func maintenanceAt(view summary.View, nowMillis int64) maintenanceStatus {
+	status := maintenanceStatus{Machines: []string{}}
 	for _, w := range view.Windows() {
-		hasEnded := w.End() != 0 && w.End() <= now
-		if w.Pause || w.FromMillis > now || hasEnded {
+		if w.Pause || !w.ActiveAt(nowMillis) {
 			continue
 		}
 		switch w.Scope {
 		case saltpeter.ScopeAll:
-			config.Maintenance.Global = true
+			status.Global = true
 		case saltpeter.ScopeMachine:
-			config.Maintenance.Machines = append(config.Maintenance.Machines, w.Name)
+			status.Machines = append(status.Machines, w.Name)
 		}
 	}
-	slices.Sort(config.Maintenance.Machines)
-	config.Maintenance.Machines = slices.Compact(config.Maintenance.Machines)
-	return config
+	slices.Sort(status.Machines)
+	status.Machines = slices.Compact(status.Machines)
+	return status
 }
 
 // jobInLegacyFormat returns a job's definition as the user wrote it, plus the Python Saltpeter's defaults. It masks the
 // heartbeat URL and the values of environment variables.
 func jobInLegacyFormat(j *saltpeter.Job) map[string]any {
-	out := map[string]any{}
-	if json.Unmarshal(j.Written, &out) != nil || out == nil {
-		out = map[string]any{}
-	}
+	out := decodeObjectOrEmpty(j.Written)
+
 	// The old UI shows the seven schedule fields even if the user wrote the schedule in another form.
-	for key, value := range map[string]any{
+	defaults := map[string]any{
 		"sec":     j.Schedule.Sec,
 		"min":     j.Schedule.Min,
 		"hour":    j.Schedule.Hour,
@@ -85,13 +88,17 @@ func jobInLegacyFormat(j *saltpeter.Job) map[string]any {
 		"year":    j.Schedule.Year,
 		"utc":     false,
 		"timeout": int64(j.Timeout.Seconds()),
-	} {
+	}
+	for key, value := range defaults {
 		if _, written := out[key]; !written {
 			out[key] = value
 		}
 	}
-	// These must be strings. Any other type leaves the old UI's job list empty.
-	out["command"], out["group"] = j.Command, j.Group
+
+	// The command and the group must be strings. Any other type leaves the old UI's job list empty.
+	out["command"] = j.Command
+	out["group"] = j.Group
+
 	if _, written := out["heartbeat_url"]; written { // anyone who has the URL can report a success
 		out["heartbeat_url"] = maskedValue
 	}
@@ -106,11 +113,16 @@ func jobInLegacyFormat(j *saltpeter.Job) map[string]any {
 // maskedSettings returns the saltpeter_config section of the configuration as the user wrote it, but with secrets
 // masked.
 func maskedSettings(s *saltpeter.Settings) map[string]any {
-	out := map[string]any{}
-	if json.Unmarshal(s.Written, &out) != nil || out == nil {
+	return maskSecrets(decodeObjectOrEmpty(s.Written)).(map[string]any)
+}
+
+// decodeObjectOrEmpty decodes a JSON object. It returns an empty map if data is not an object.
+func decodeObjectOrEmpty(data []byte) map[string]any {
+	var object map[string]any
+	if json.Unmarshal(data, &object) != nil || object == nil {
 		return map[string]any{}
 	}
-	return maskSecrets(out).(map[string]any)
+	return object
 }
 
 // maskSecrets masks possible secrets in a decoded JSON value: strings whose key suggests a secret, and passwords in
@@ -130,19 +142,28 @@ func maskSecrets(value any) any {
 			v[i] = maskSecrets(v[i])
 		}
 	case string:
-		if u, err := url.Parse(v); err == nil && u.User != nil {
-			u.User = url.UserPassword(u.User.Username(), maskedValue)
-			return strings.Replace(u.String(), url.QueryEscape(maskedValue), maskedValue, 1)
-		}
+		return maskURLPassword(v)
 	}
 	return value
 }
 
+// maskURLPassword masks the password if text is a URL with credentials. It returns any other text unchanged.
+func maskURLPassword(text string) string {
+	u, err := url.Parse(text)
+	if err != nil || u.User == nil {
+		return text
+	}
+	u.User = url.UserPassword(u.User.Username(), maskedValue)
+	// u.String escapes the asterisks of the mask, so restore them.
+	return strings.Replace(u.String(), url.QueryEscape(maskedValue), maskedValue, 1)
+}
+
+// isSecretKey reports whether the name of a setting suggests that its value is a secret.
 func isSecretKey(key string) bool {
 	key = strings.ToLower(key)
 	if strings.HasSuffix(key, "_file") || strings.HasSuffix(key, "_env") {
-		return false
+		return false // the value only says where the secret is stored
 	}
-	return slices.ContainsFunc([]string{"password", "secret", "token", "api_key", "apikey"},
-		func(word string) bool { return strings.Contains(key, word) })
+	secretWords := []string{"password", "secret", "token", "api_key", "apikey"}
+	return slices.ContainsFunc(secretWords, func(word string) bool { return strings.Contains(key, word) })
 }

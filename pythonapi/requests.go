@@ -14,38 +14,53 @@ import (
 // handleRequest performs one request from the browser. A rejection is sent as an error message, which the old UI shows
 // only in the browser's console.
 func (c *browserConn) handleRequest(ctx context.Context, req browserRequest) error {
-	var err error
+	var rejection error
 	switch {
 	case req.Run != "":
-		if !c.pageReq.May(server.NeedStart) {
-			err = forbiddenError()
-			break
-		}
-		_, err = c.pageReq.Start(ctx, saltpeter.StartRequest{Job: req.Run, Key: "ws-" + rand.Text()})
+		rejection = c.startRun(ctx, req.Run)
 	case req.KillCron != "":
-		err = c.killRuns(ctx, c.pageReq, req.KillCron, "", nil)
+		rejection = c.killRuns(ctx, c.pageReq, killScope{job: req.KillCron})
 	case req.KillMachine != nil && req.KillMachine.Machine != "":
-		err = c.killRuns(ctx, c.pageReq, req.KillMachine.Cron, req.KillMachine.Instance,
-			[]string{req.KillMachine.Machine})
+		kill := req.KillMachine
+		scope := killScope{job: kill.Cron, runID: kill.Instance, machines: []string{kill.Machine}}
+		rejection = c.killRuns(ctx, c.pageReq, scope)
 	case req.Timeline != nil:
 		return c.sendTimeline(ctx, req.Timeline)
 	}
-	if err != nil {
-		c.Log.Info("refused what the Python program's web UI asked for", "err", err)
-		return c.send(ctx, map[string]string{"type": "error", "message": api.NewProblem(err).Detail})
+	if rejection != nil {
+		c.Log.Info("refused what the Python program's web UI asked for", "err", rejection)
+		return c.send(ctx, map[string]string{"type": "error", "message": api.NewProblem(rejection).Detail})
 	}
-	names, isString := parseJobNames(req.Subscribe)
-	c.isVersion31 = c.isVersion31 || isString
-	for _, job := range names {
+
+	c.updateSubscriptions(req)
+	return nil
+}
+
+// startRun starts a manual run of a job, if the user has permission.
+func (c *browserConn) startRun(ctx context.Context, job string) error {
+	if !c.pageReq.May(server.NeedStart) {
+		return forbiddenError()
+	}
+	_, err := c.pageReq.Start(ctx, saltpeter.StartRequest{Job: job, Key: "ws-" + rand.Text()})
+	return err
+}
+
+// updateSubscriptions adds and removes the job subscriptions that req names.
+func (c *browserConn) updateSubscriptions(req browserRequest) {
+	added, isString := parseJobNames(req.Subscribe)
+	if isString {
+		c.isVersion31 = true
+	}
+	for _, job := range added {
 		if c.subscriptions[job] == nil && len(c.subscriptions) < maxSubscriptions {
 			c.subscriptions[job] = &jobOutputSubscription{browserConn: c, job: job}
 		}
 	}
-	names, _ = parseJobNames(req.Unsubscribe)
-	for _, job := range names {
+
+	removed, _ := parseJobNames(req.Unsubscribe)
+	for _, job := range removed {
 		delete(c.subscriptions, job)
 	}
-	return nil
 }
 
 // parseJobNames parses the job names of a subscribe or unsubscribe request. Version 3.2 of the old UI sends a list, and
@@ -70,42 +85,49 @@ func parseJobNames(raw json.RawMessage) (names []string, isString bool) {
 // postKill kills all unfinished runs of a job.
 func (s *legacyAPIService) postKill(r *http.Request, pageReq *server.PageRequest) (any, error) {
 	var body struct{ Job string }
-	if err := json.NewDecoder(http.MaxBytesReader(nil, r.Body, 64<<10)).Decode(&body); err != nil || body.Job == "" {
+	err := json.NewDecoder(http.MaxBytesReader(nil, r.Body, maxRequestBytes)).Decode(&body)
+	if err != nil || body.Job == "" {
 		return nil, saltpeter.Errorf(saltpeter.CodeInvalid, "the body names no job").WithHint(`send {"job": "NAME"}`)
 	}
-	if err := s.killRuns(r.Context(), pageReq, body.Job, "", nil); err != nil {
+	if err := s.killRuns(r.Context(), pageReq, killScope{job: body.Job}); err != nil {
 		return nil, err
 	}
 	return map[string]string{"status": "ok", "message": "Kill signal sent to job: " + body.Job}, nil
 }
 
-// killRuns kills the unfinished runs of a job. If runID is not empty, only that run is killed. If the machine list is
-// not nil, the command is killed only on those machines.
-func (s *legacyAPIService) killRuns(
-	ctx context.Context, pageReq *server.PageRequest, job, runID string, machines []string,
-) error {
+// killScope selects the runs of a job, and the machines in those runs, that killRuns kills.
+type killScope struct {
+	job      string
+	runID    string   // empty means all unfinished runs of the job
+	machines []string // nil means all machines
+}
+
+// killRuns kills the unfinished runs that scope selects, if the user has permission.
+func (s *legacyAPIService) killRuns(ctx context.Context, pageReq *server.PageRequest, scope killScope) error {
 	if !pageReq.May(server.NeedKill) {
 		return forbiddenError()
 	}
-	view, err := s.Node.Read(ctx, false)
+	view, err := s.Node.Read(ctx, readLatest)
 	if err != nil {
 		return err
 	}
-	if _, found := view.Job(job); !found {
-		return saltpeter.Errorf(saltpeter.CodeNotFound, "job %q not found", job)
+	if _, found := view.Job(scope.job); !found {
+		return saltpeter.Errorf(saltpeter.CodeNotFound, "job %q not found", scope.job)
 	}
+
 	var runIDs []string
 	view.Unfinished(func(r *saltpeter.Run) bool {
-		if r.Job == job && (runID == "" || r.ID == runID) {
+		if r.Job == scope.job && (scope.runID == "" || r.ID == scope.runID) {
 			runIDs = append(runIDs, r.ID)
 		}
 		return true
 	})
 	if len(runIDs) == 0 {
-		return saltpeter.Errorf(saltpeter.CodeConflict, "job %q does not run", job)
+		return saltpeter.Errorf(saltpeter.CodeConflict, "job %q does not run", scope.job)
 	}
+
 	for _, id := range runIDs {
-		if _, err := pageReq.Kill(ctx, id, machines); err != nil {
+		if _, err := pageReq.Kill(ctx, id, scope.machines); err != nil {
 			return err
 		}
 	}

@@ -21,7 +21,7 @@ type activeRun struct {
 }
 
 func (s *legacyAPIService) getActiveRuns(r *http.Request, _ *server.PageRequest) (any, error) {
-	view, err := s.Node.Read(r.Context(), true)
+	view, err := s.Node.Read(r.Context(), readLocal)
 	if err != nil {
 		return nil, err
 	}
@@ -32,7 +32,7 @@ func (s *legacyAPIService) getActiveRuns(r *http.Request, _ *server.PageRequest)
 func listActiveRuns(view summary.View) orderedObject {
 	out := orderedObject{}
 	view.Unfinished(func(r *saltpeter.Run) bool {
-		out = append(out, orderedObjectEntry{r.ID, newActiveRun(r, unfinishedMachines(view, r))})
+		out = append(out, orderedObjectEntry{key: r.ID, value: newActiveRun(r, unfinishedMachines(view, r))})
 		return true
 	})
 	slices.Reverse(out)
@@ -73,20 +73,30 @@ type statusSnapshot struct {
 // statusCacheTTL is how long all connections reuse a statusSnapshot.
 const statusCacheTTL = time.Second
 
-// cachedStatus returns the status snapshot that all connections share. The snapshot may lag behind the given view,
-// unless requireCurrent is true. It is never older than a snapshot returned earlier.
-func (s *legacyAPIService) cachedStatus(view summary.View, requireCurrent bool) *statusSnapshot {
+// currentStatus returns a status snapshot that is at least as new as view.
+func (s *legacyAPIService) currentStatus(view summary.View) *statusSnapshot {
+	const maxAge = 0
+	return s.cachedStatus(view, maxAge)
+}
+
+// cachedStatus returns the status snapshot that all connections share. The snapshot lags behind view only if it was
+// built less than maxAge ago. It is never older than a snapshot returned earlier.
+func (s *legacyAPIService) cachedStatus(view summary.View, maxAge time.Duration) *statusSnapshot {
 	s.statusMu.Lock()
 	defer s.statusMu.Unlock()
+
 	if cached := s.status; cached != nil {
-		if cached.index >= view.Index() {
-			return cached
-		}
-		if !requireCurrent && time.Since(cached.createdAt) < statusCacheTTL {
+		isCurrent := cached.index >= view.Index()
+		if isCurrent || time.Since(cached.createdAt) < maxAge {
 			return cached
 		}
 	}
-	fresh := &statusSnapshot{
+	s.status = newStatusSnapshot(view)
+	return s.status
+}
+
+func newStatusSnapshot(view summary.View) *statusSnapshot {
+	snapshot := &statusSnapshot{
 		index:     view.Index(),
 		createdAt: time.Now(),
 		running:   listActiveRuns(view),
@@ -94,13 +104,13 @@ func (s *legacyAPIService) cachedStatus(view summary.View, requireCurrent bool) 
 	}
 	view.Jobs("", func(j saltpeter.JobStatus) bool {
 		if j.LastRun != nil {
+			// LastRun may be unfinished, so the result comes from LastEnd, which is a finished run.
 			ok := j.LastEnd == nil || j.LastEnd.State == saltpeter.RunOK
-			fresh.lastRuns[j.Job.Name] = lastRunSummary{formatTime(j.LastRun.ClaimedMillis), ok}
+			snapshot.lastRuns[j.Job.Name] = lastRunSummary{Run: formatTime(j.LastRun.ClaimedMillis), OK: ok}
 		}
 		return true
 	})
-	s.status = fresh
-	return fresh
+	return snapshot
 }
 
 // orderedObject is a JSON object that keeps its keys in order. The order matters because the old UI shows only the
@@ -135,4 +145,10 @@ func (o orderedObject) MarshalJSON() ([]byte, error) {
 	}
 	b.WriteByte('}')
 	return b.Bytes(), nil
+}
+
+// withFirst returns a copy of o that begins with the given entry. Any other entry with the same key is removed.
+func (o orderedObject) withFirst(key string, value any) orderedObject {
+	others := slices.DeleteFunc(slices.Clone(o), func(e orderedObjectEntry) bool { return e.key == key })
+	return slices.Insert(others, 0, orderedObjectEntry{key: key, value: value})
 }

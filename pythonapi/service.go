@@ -34,6 +34,14 @@ type Config struct {
 	Now     func() time.Time
 }
 
+// The values for the "stale" argument of [server.Node.Read].
+const (
+	// readLocal reads the node's own copy of the state, which works even without a leader.
+	readLocal = true
+	// readLatest waits until the node's copy of the state includes all acknowledged writes.
+	readLatest = false
+)
+
 type legacyAPIService struct {
 	Config
 
@@ -48,14 +56,16 @@ func Mount(cfg Config) {
 	if s.Now == nil {
 		s.Now = time.Now
 	}
-	for path, rt := range map[string]httpRoute{
+
+	routes := map[string]httpRoute{
 		"/version":  {server.NeedRead, http.MethodGet, s.getVersion},
 		"/config":   {server.NeedRead, http.MethodGet, s.getConfig},
 		"/running":  {server.NeedRead, http.MethodGet, s.getActiveRuns},
 		"/timeline": {server.NeedRead, http.MethodGet, s.getTimeline},
 		"/status":   {server.NeedRead, http.MethodGet, s.getStatus},
 		"/kill":     {server.NeedKill, http.MethodPost, s.postKill},
-	} {
+	}
+	for path, rt := range routes {
 		s.Server.Mount(path, func(origin server.Origin) http.Handler { return s.handler(origin, rt) })
 	}
 	s.Server.Mount("/ws", func(origin server.Origin) http.Handler {
@@ -81,11 +91,14 @@ func (s *legacyAPIService) handler(origin server.Origin, rt httpRoute) http.Hand
 			w.WriteHeader(http.StatusNoContent)
 			return
 		}
-		if rt.method == http.MethodGet && r.URL.Path == "/timeline" &&
-			strings.Contains(r.Header.Get("Accept"), "text/html") {
+
+		// A user who opens /timeline in a browser is sent to the timeline page of the current UI.
+		wantsHTML := strings.Contains(r.Header.Get("Accept"), "text/html")
+		if rt.method == http.MethodGet && r.URL.Path == "/timeline" && wantsHTML {
 			http.Redirect(w, r, "/ui/timeline", http.StatusSeeOther)
 			return
 		}
+
 		response, err := s.callRouteHandler(w, r, origin, rt)
 		if err != nil {
 			s.sendError(w, err)
@@ -101,7 +114,8 @@ func (s *legacyAPIService) handler(origin server.Origin, rt httpRoute) http.Hand
 func (s *legacyAPIService) callRouteHandler(
 	w http.ResponseWriter, r *http.Request, origin server.Origin, rt httpRoute,
 ) (any, error) {
-	if r.Method != rt.method && (r.Method != http.MethodHead || rt.method != http.MethodGet) {
+	isHeadOfGet := r.Method == http.MethodHead && rt.method == http.MethodGet
+	if r.Method != rt.method && !isHeadOfGet {
 		w.Header().Set("Allow", rt.method)
 		return nil, saltpeter.Errorf(saltpeter.CodeInvalid, "%s requires the method %s", r.URL.Path, rt.method)
 	}

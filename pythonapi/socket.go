@@ -7,7 +7,6 @@ import (
 	"net"
 	"net/http"
 	"net/url"
-	"slices"
 	"time"
 
 	"github.com/coder/websocket"
@@ -29,14 +28,16 @@ const (
 // browserConn is one WebSocket connection to /ws.
 type browserConn struct {
 	*legacyAPIService
-	ws               *websocket.Conn
-	pageReq          *server.PageRequest
-	requests         chan browserRequest
-	subscriptions    map[string]*jobOutputSubscription
-	sentConfigSerial float64 // configVersionNumber of the last config message
-	isVersion31      bool    // the browser subscribed like version 3.1 of the old UI
-	sentStatus       *statusSnapshot
-	statusStale      bool // the cached status is older than the state
+	ws       *websocket.Conn
+	pageReq  *server.PageRequest // the HTTP request that opened the connection; it holds the user's permissions
+	requests chan browserRequest // passes the browser's messages from readRequests to serve
+
+	subscriptions map[string]*jobOutputSubscription // by job name
+	isVersion31   bool                              // the browser subscribed like version 3.1 of the old UI
+
+	sentConfig  float64         // the configFingerprint of the last config message
+	sentStatus  *statusSnapshot // the last status that was sent; nil makes the next update send the status again
+	statusStale bool            // the last update used a cached status that was older than the node's state
 }
 
 // browserRequest is a JSON message from the browser. A field stays empty if its key is missing. If any value has the
@@ -87,8 +88,12 @@ func (s *legacyAPIService) serveWebSocket(w http.ResponseWriter, r *http.Request
 		requests:         make(chan browserRequest),
 		subscriptions:    map[string]*jobOutputSubscription{},
 	}
-	go func() { defer cancel(); c.readRequests(ctx) }()
-	s.Log.Debug("websocket ended", "why", c.serve(ctx))
+	go func() {
+		defer cancel()
+		c.readRequests(ctx)
+	}()
+	reason := c.serve(ctx)
+	s.Log.Debug("websocket ended", "why", reason)
 	_ = ws.Close(websocket.StatusGoingAway, "") //nolint:errcheck // the connection is ending anyway
 }
 
@@ -98,11 +103,16 @@ func isOriginSameHost(r *http.Request) bool {
 		return true // not a browser
 	}
 	originURL, err := url.Parse(origin)
+	if err != nil || originURL.Hostname() == "" {
+		return false
+	}
+
+	// Ignore the ports, because the old UI's example nginx configuration strips the port from the Host header.
 	host := r.Host
-	if name, _, splitErr := net.SplitHostPort(host); splitErr == nil {
+	if name, _, err := net.SplitHostPort(host); err == nil {
 		host = name
 	}
-	return err == nil && originURL.Hostname() != "" && originURL.Hostname() == host
+	return originURL.Hostname() == host
 }
 
 // readRequests forwards the browser's messages to c.requests until the connection ends. It skips invalid JSON.
@@ -150,33 +160,32 @@ func (c *browserConn) sendUpdates(ctx context.Context) error {
 	if c.pageReq.TokenInvalidated() {
 		return errConnectionDone // the user's token is no longer valid
 	}
-	view, err := c.Node.Read(ctx, true)
+	view, err := c.Node.Read(ctx, readLocal)
 	if err != nil {
 		return err
 	}
-	if serial := c.configVersionNumber(view); serial != c.sentConfigSerial {
-		cfg := c.buildConfig(view)
-		if err := c.send(ctx, map[string]any{"type": "config", "config": cfg, "sp_version": c.Version}); err != nil {
-			return err
-		}
-		// A config message resets all jobs to "not run" in the old UI, so a status must follow.
-		c.sentConfigSerial = serial
-		c.sentStatus = nil
+
+	// The configuration must come first. The old UI reloads its page if a status arrives before it.
+	if err := c.sendConfigIfChanged(ctx, view); err != nil {
+		return err
 	}
-	status := c.cachedStatus(view, false)
-	// Another connection computed the status from a newer state. The messages below must cover the same runs.
+
+	status := c.cachedStatus(view, statusCacheTTL)
 	if status.index > view.Index() {
-		if view, err = c.Node.Read(ctx, true); err != nil {
+		// Another connection built the status from a newer state. Catch up, so that the subscriptions below see all of
+		// the runs in the status.
+		if view, err = c.Node.Read(ctx, readLocal); err != nil {
 			return err
 		}
 	}
 	c.statusStale = status.index != view.Index()
 	if status != c.sentStatus {
-		if err := c.sendStatus(ctx, status, nil); err != nil {
+		if err := c.sendStatus(ctx, status.running, status.lastRuns); err != nil {
 			return err
 		}
 		c.sentStatus = status
 	}
+
 	for _, sub := range c.subscriptions {
 		if err := sub.sendUpdates(ctx, view); err != nil {
 			return err
@@ -185,32 +194,44 @@ func (c *browserConn) sendUpdates(ctx context.Context) error {
 	return nil
 }
 
-// configVersionNumber returns a number that changes whenever the content of the config message changes.
-func (c *browserConn) configVersionNumber(view summary.View) float64 {
-	serial := 1.0
-	if rev := view.Revision(); rev != nil {
-		serial += float64(rev.Number)
+func (c *browserConn) sendConfigIfChanged(ctx context.Context, view summary.View) error {
+	fingerprint := c.configFingerprint(view)
+	if fingerprint == c.sentConfig {
+		return nil
 	}
-	now := c.Now().UnixMilli()
-	for _, w := range view.Windows() {
-		hasEnded := w.End() != 0 && w.End() <= now
-		if !w.Pause && w.FromMillis <= now && !hasEnded {
-			serial += float64(w.FromMillis) / 1e15
-		}
+	message := map[string]any{"type": "config", "config": c.buildConfig(view), "sp_version": c.Version}
+	if err := c.send(ctx, message); err != nil {
+		return err
 	}
-	return serial
+	c.sentConfig = fingerprint
+
+	// A config message resets all jobs to "not run" in the old UI, so a status must follow.
+	c.sentStatus = nil
+	return nil
 }
 
-// sendStatus sends the list of active runs to the browser. first is an optional run to put at the top of the list, even
-// if it has finished.
-func (c *browserConn) sendStatus(ctx context.Context, status *statusSnapshot, first *orderedObjectEntry) error {
-	running := status.running
-	if first != nil {
-		others := slices.DeleteFunc(slices.Clone(running),
-			func(e orderedObjectEntry) bool { return e.key == first.key })
-		running = slices.Insert(others, 0, *first)
+// configFingerprint returns a number that changes when a new configuration becomes active, or when a maintenance window
+// begins or ends.
+func (c *browserConn) configFingerprint(view summary.View) float64 {
+	// The integer part identifies the configuration. It starts at 1, because 0 means that nothing was sent yet.
+	fingerprint := 1.0
+	if rev := view.Revision(); rev != nil {
+		fingerprint += float64(rev.Number)
 	}
-	return c.send(ctx, map[string]any{"type": "status", "running": running, "last_state": status.lastRuns})
+
+	// Each active window adds a small fraction that depends on its start time.
+	now := c.Now().UnixMilli()
+	for _, w := range view.Windows() {
+		if !w.Pause && w.ActiveAt(now) {
+			fingerprint += float64(w.FromMillis) / 1e15
+		}
+	}
+	return fingerprint
+}
+
+// sendStatus sends a status message, which lists the active runs and the last run of each job.
+func (c *browserConn) sendStatus(ctx context.Context, running orderedObject, lastRuns map[string]lastRunSummary) error {
+	return c.send(ctx, map[string]any{"type": "status", "running": running, "last_state": lastRuns})
 }
 
 // waitForWork blocks until there is something to send to the browser. To limit the rate of updates, it waits at least

@@ -1,7 +1,6 @@
 package pythonapi
 
 import (
-	"cmp"
 	"context"
 	"io"
 	"math"
@@ -41,7 +40,7 @@ type machineResult struct {
 }
 
 func (s *legacyAPIService) getStatus(r *http.Request, _ *server.PageRequest) (any, error) {
-	view, err := s.Node.Read(r.Context(), true)
+	view, err := s.Node.Read(r.Context(), readLocal)
 	if err != nil {
 		return nil, err
 	}
@@ -61,33 +60,54 @@ func (s *legacyAPIService) getStatus(r *http.Request, _ *server.PageRequest) (an
 // buildJobState returns the state of a job, without the machines' output.
 func (s *legacyAPIService) buildJobState(view summary.View, j *saltpeter.JobStatus) jobState {
 	out := jobState{Group: j.Job.Group, Targets: []string{}, Results: map[string]machineResult{}}
-	if next, due := cronexpr.CompileCached(&j.Job.Schedule).Next(s.Now()); due && j.Paused == nil {
+
+	next, hasNext := cronexpr.CompileCached(&j.Job.Schedule).Next(s.Now())
+	if hasNext && j.Paused == nil {
 		out.Next = formatTime(next.UnixMilli())
 	}
-	r := j.LastRun
-	if r != nil {
-		out.Last = formatTime(r.ClaimedMillis)
-		view.TargetsOf(r.Num, 0, func(t saltpeter.Target) bool {
+
+	if run := j.LastRun; run != nil {
+		out.Last = formatTime(run.ClaimedMillis)
+		view.TargetsOf(run.Num, 0, func(t saltpeter.Target) bool {
 			// Include machines that are down, because the old UI shows only the machines in this list.
 			out.Targets = append(out.Targets, t.Machine)
-			out.Results[t.Machine] = newMachineResult(r, &t)
+			out.Results[t.Machine] = newMachineResult(run, &t)
 			return true
 		})
 	}
-	if skips := view.LastSkips(j.Job.Name, math.MaxInt64, 1); len(skips) > 0 {
-		newest := skips[len(skips)-1]
-		out.Overlap = newest.Reason == saltpeter.SkipOverlap && (r == nil || newest.Last*1000 >= r.ClaimedMillis)
-	}
+
+	out.Overlap = lastStartOverlapped(view, j)
 	return out
 }
 
-func newMachineResult(run *saltpeter.Run, t *saltpeter.Target) machineResult {
-	started := cmp.Or(max(t.StartedMillis, t.GrantedMillis, t.LaunchedMillis), run.ClaimedMillis)
-	r := machineResult{Started: formatTime(started), Code: "", Version: t.WrapperVersion}
-	if t.State.Final() {
-		r.Code, r.Ended = t.Code, formatTime(t.EndedMillis)
+// lastStartOverlapped reports whether the job's most recent start was skipped because an earlier run was still active.
+func lastStartOverlapped(view summary.View, j *saltpeter.JobStatus) bool {
+	// No skip is as recent as sinceTick, so LastSkips is asked only for the newest one.
+	const sinceTick, minCount = math.MaxInt64, 1
+	skips := view.LastSkips(j.Job.Name, sinceTick, minCount)
+	if len(skips) == 0 {
+		return false
 	}
-	return r
+
+	newest := skips[len(skips)-1]
+	skippedMillis := newest.Last * 1000
+	ranSince := j.LastRun != nil && j.LastRun.ClaimedMillis > skippedMillis
+	return newest.Reason == saltpeter.SkipOverlap && !ranSince
+}
+
+func newMachineResult(run *saltpeter.Run, t *saltpeter.Target) machineResult {
+	// If the command has not started, show the time of the latest step toward its start.
+	started := max(t.StartedMillis, t.GrantedMillis, t.LaunchedMillis)
+	if started == 0 {
+		started = run.ClaimedMillis
+	}
+
+	result := machineResult{Started: formatTime(started), Code: "", Version: t.WrapperVersion}
+	if t.State.Final() {
+		result.Code = t.Code
+		result.Ended = formatTime(t.EndedMillis)
+	}
+	return result
 }
 
 // addOutputToResults fills in each machine's output in the given results. The budget argument is the number of bytes

@@ -11,6 +11,14 @@ import (
 	"github.com/syscollective/saltpeter/api/summary"
 )
 
+// This file sends a job's output to the old UI, the web UI of the Python Saltpeter. That UI ignores chunks that overlap
+// output it already has, so the previous output must be cleared first. The UI clears a machine's output when the
+// machine newly appears in a status message. So every run, even a finished one, is sent in three steps:
+//
+//   1. A status message that shows the run as active on all of its machines.
+//   2. The output in chunks, from the beginning.
+//   3. The job's details, which include each machine's result.
+
 // maxChunkBytes limits the output in one message. maxBytesPerTurn limits the output that one subscription sends before
 // the others get their turn.
 const (
@@ -19,22 +27,14 @@ const (
 )
 
 // jobOutputSubscription streams the output and details of a job's newest run to one browser.
-//
-// The old UI ignores chunks that overlap output it already has, so old output must be cleared first. The UI clears a
-// machine's output when the machine newly appears in a status message. So every run, even a finished one, is sent in
-// these steps:
-//   - For the subscription's first run only: a status message without machines, in case the UI already shows the run.
-//   - A status message with all of the run's machines.
-//   - The output, from the beginning.
-//   - The job's details.
 type jobOutputSubscription struct {
 	*browserConn
-	job         string
-	polled      bool                  // sendUpdates has run before, so the UI can't have shown a new run yet
-	runNum      uint64                // the run that is being sent
-	sentDetails jobDetailsFingerprint // identifies the details that were sent last
-	positions   map[uint32]sentOutputOffset
-	hasMore     bool // some output did not fit into the last turn
+	job             string
+	pastFirstUpdate bool                        // sendUpdates has run before
+	runNum          uint64                      // the number of the run that is being sent
+	sentDetails     jobDetailsFingerprint       // identifies the details that were sent last
+	positions       map[uint32]sentOutputOffset // by the machine's index in the run
+	hasMore         bool                        // some output did not fit into the last turn
 }
 
 // jobDetailsFingerprint is used to avoid sending the same job details twice. Compare versions with ==. Comparing the
@@ -51,70 +51,91 @@ type jobDetailsFingerprint struct {
 // that the old UI counts.
 type sentOutputOffset struct{ bytes, units int64 }
 
+// sendUpdates sends the browser whatever is new about the job since the previous call.
 func (s *jobOutputSubscription) sendUpdates(ctx context.Context, view summary.View) error {
-	defer func() { s.polled = true }()
-	j, found := view.Job(s.job)
-	if !found || j.LastRun == nil {
-		return s.sendJobDetailsIfChanged(ctx, view, &j, found)
+	defer func() { s.pastFirstUpdate = true }()
+
+	job, found := view.Job(s.job)
+	if !found {
+		return nil
 	}
-	if r := j.LastRun; r.Num != s.runNum {
-		if r.Counts.Total() == 0 && !r.State.Final() {
+	run := job.LastRun
+	if run == nil {
+		return s.sendJobDetailsIfChanged(ctx, view, &job)
+	}
+
+	if run.Num != s.runNum {
+		if run.Counts.Total() == 0 && !run.State.Final() {
 			return nil // the run's machines are not known yet
 		}
-		if err := s.sendStatusForNewRun(ctx, view, r); err != nil {
+		if err := s.switchToRun(ctx, view, run); err != nil {
 			return err
 		}
 	}
 	if err := s.sendOutput(ctx, view); err != nil {
 		return err
 	}
-	return s.sendJobDetailsIfChanged(ctx, view, &j, true)
+	return s.sendJobDetailsIfChanged(ctx, view, &job)
 }
 
-func (s *jobOutputSubscription) sendStatusForNewRun(ctx context.Context, view summary.View, r *saltpeter.Run) error {
-	s.runNum = r.Num
+// switchToRun makes the subscription follow run, and makes the old UI clear the output of the run's machines.
+func (s *jobOutputSubscription) switchToRun(ctx context.Context, view summary.View, run *saltpeter.Run) error {
+	s.runNum = run.Num
 	s.sentDetails = jobDetailsFingerprint{}
 	s.positions = map[uint32]sentOutputOffset{}
+
 	allMachines := []string{}
-	view.TargetsOf(r.Num, 0, func(t saltpeter.Target) bool {
+	view.TargetsOf(run.Num, 0, func(t saltpeter.Target) bool {
 		allMachines = append(allMachines, t.Machine)
 		return true
 	})
-	current := s.cachedStatus(view, true) // an older status would lack this run or its machines
-	machineLists := [][]string{{}, allMachines}
-	if s.polled {
-		machineLists = machineLists[1:]
+
+	// The UI shows only the first of a job's active runs, so list this run first, even if it has finished.
+	status := s.currentStatus(view) // an older status would lack this run or its machines
+	showAsActiveOn := func(machines []string) error {
+		running := status.running.withFirst(run.ID, newActiveRun(run, machines))
+		return s.sendStatus(ctx, running, status.lastRuns)
 	}
-	for _, machines := range machineLists {
-		if err := s.sendStatus(ctx, current, &orderedObjectEntry{r.ID, newActiveRun(r, machines)}); err != nil {
+	if !s.pastFirstUpdate {
+		// The UI may have shown the run before it subscribed. Remove the machines, so that they can newly appear.
+		if err := showAsActiveOn([]string{}); err != nil {
 			return err
 		}
 	}
+	if err := showAsActiveOn(allMachines); err != nil {
+		return err
+	}
+
 	s.sentStatus = nil // forces the real status to be sent next
 	return nil
 }
 
 // sendOutput sends the output that the run's machines have produced since the previous call, up to about
 // maxBytesPerTurn.
-func (s *jobOutputSubscription) sendOutput(ctx context.Context, view summary.View) (err error) {
+func (s *jobOutputSubscription) sendOutput(ctx context.Context, view summary.View) error {
+	var sendErr error
 	budget := maxBytesPerTurn
 	s.hasMore = false
 	view.TargetsOf(s.runNum, 0, func(t saltpeter.Target) bool {
 		stored := int64(t.Stored) //nolint:gosec // the size fits in an int64
-		for err == nil && s.positions[t.Ref.Target].bytes < stored {
+		for s.positions[t.Ref.Target].bytes < stored {
 			if budget <= 0 {
 				s.hasMore = true
 				return false
 			}
-			var n int
-			if n, err = s.sendNextOutputChunk(ctx, &t); n == 0 {
-				break
+			sent, err := s.sendNextOutputChunk(ctx, &t)
+			if err != nil {
+				sendErr = err
+				return false
 			}
-			budget -= n
+			if sent == 0 {
+				break // this machine's output can't be read now
+			}
+			budget -= sent
 		}
-		return err == nil
+		return true
 	})
-	return err
+	return sendErr
 }
 
 // sendNextOutputChunk sends the next chunk of a machine's output, and returns its length in bytes. It returns 0 if no
@@ -131,15 +152,20 @@ func (s *jobOutputSubscription) sendNextOutputChunk(ctx context.Context, t *salt
 		return 0, nil
 	}
 	buf = buf[:n]
-	if !t.State.Final() || n == maxChunkBytes {
+
+	// If the chunk ends in the middle of a character, leave that character for the next chunk.
+	moreMayFollow := !t.State.Final() || n == maxChunkBytes
+	if moreMayFollow {
 		buf = trimPartialRune(buf)
 	}
 	if len(buf) == 0 {
 		return 0, nil
 	}
+
 	end := pos.bytes + int64(len(buf))
-	text, units := textWithUTF16Length(
-		api.Marked(buf, pos.bytes, output.Gaps(), t.State.Final() && end >= output.Size()))
+	isLastChunk := t.State.Final() && end >= output.Size()
+	withGapMarkers := api.Marked(buf, pos.bytes, output.Gaps(), isLastChunk)
+	text, units := textWithUTF16Length(withGapMarkers)
 	err = s.send(ctx, map[string]any{
 		"type":         "output_chunk",
 		"cron":         s.job,
@@ -149,19 +175,21 @@ func (s *jobOutputSubscription) sendNextOutputChunk(ctx context.Context, t *salt
 		"total_length": pos.units + units,
 		"is_complete":  false,
 	})
-	s.positions[t.Ref.Target] = sentOutputOffset{end, pos.units + units}
+	s.positions[t.Ref.Target] = sentOutputOffset{bytes: end, units: pos.units + units}
 	return len(buf), err
 }
 
 // trimPartialRune removes an incomplete UTF-8 character from the end of p.
 func trimPartialRune(p []byte) []byte {
 	for i := len(p) - 1; i >= 0 && i >= len(p)-utf8.UTFMax; i-- {
-		if utf8.RuneStart(p[i]) {
-			if !utf8.FullRune(p[i:]) {
-				return p[:i]
-			}
-			break
+		if !utf8.RuneStart(p[i]) {
+			continue
 		}
+		// The last character starts at i.
+		if utf8.FullRune(p[i:]) {
+			return p
+		}
+		return p[:i]
 	}
 	return p
 }
@@ -175,25 +203,30 @@ func textWithUTF16Length(p []byte) (text string, units int64) {
 
 // sendJobDetailsIfChanged sends the state of the job and its machines, if it has changed.
 func (s *jobOutputSubscription) sendJobDetailsIfChanged(
-	ctx context.Context, view summary.View, j *saltpeter.JobStatus, found bool,
+	ctx context.Context, view summary.View, j *saltpeter.JobStatus,
 ) error {
-	key := jobDetailsFingerprint{run: j.LastRun, paused: j.Paused, skipped: j.Skipped, valid: true}
+	fingerprint := jobDetailsFingerprint{run: j.LastRun, paused: j.Paused, skipped: j.Skipped, valid: true}
 	if s.isVersion31 {
 		for _, pos := range s.positions {
-			key.outputBytes += pos.bytes
+			fingerprint.outputBytes += pos.bytes
 		}
 	}
-	if !found || s.sentDetails == key {
+	if fingerprint == s.sentDetails {
 		return nil
 	}
-	s.sentDetails = key
+	s.sentDetails = fingerprint
+
 	state := s.buildJobState(view, j)
-	err := s.send(ctx, map[string]any{"type": "details", "cron": s.job, "data": state})
-	if err != nil || !s.isVersion31 {
+	if err := s.send(ctx, map[string]any{"type": "details", "cron": s.job, "data": state}); err != nil {
 		return err
 	}
-	budget := maxBytesPerTurn // version 3.1 expects the complete output in this message
+	if !s.isVersion31 {
+		return nil
+	}
+
+	// Version 3.1 of the old UI expects the details under the job's name, together with the complete output.
 	if j.LastRun != nil {
+		budget := maxBytesPerTurn
 		s.addOutputToResults(ctx, view, j.LastRun.Num, state.Results, &budget)
 	}
 	return s.send(ctx, map[string]any{s.job: state})

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/api/summary"
 	"github.com/syscollective/saltpeter/internal/units"
 )
 
@@ -32,30 +33,52 @@ type timelineEvent struct {
 
 // sendTimeline sends the events of the requested period from the replicated history, in chronological order.
 func (c *browserConn) sendTimeline(ctx context.Context, req *timelineRequest) error {
+	// The default period is the last hour.
 	from := c.parseTime(req.Start, -time.Hour)
 	to := c.parseTime(req.End, 0)
-	view, err := c.Node.Read(ctx, true)
+	view, err := c.Node.Read(ctx, readLocal)
 	if err != nil {
 		return err
 	}
+
+	events := collectTimelineEvents(ctx, view, from, to)
+	slices.SortStableFunc(events, func(a, b timelineEvent) int { return strings.Compare(a.Time, b.Time) })
+	return c.send(ctx, map[string]any{"timeline": map[string]any{"id": req.ID, "content": events}})
+}
+
+// collectTimelineEvents returns an event for each launch and each result of a machine between two times. The times are
+// in Unix milliseconds, and both are inclusive.
+func collectTimelineEvents(ctx context.Context, view summary.View, from, to int64) []timelineEvent {
 	events := []timelineEvent{}
-	view.FindRuns(saltpeter.RunFilter{UntilMillis: max(to, 0) + 1}, func(r *saltpeter.Run, _ *saltpeter.Target) bool {
-		if r.EndedMillis != 0 && r.EndedMillis < from && r.ClaimedMillis < from-time.Hour.Milliseconds() {
+	inPeriod := func(millis int64) bool { return from <= millis && millis <= to }
+
+	// UntilMillis is exclusive. It must be positive, because 0 would match all runs.
+	filter := saltpeter.RunFilter{UntilMillis: max(to, 0) + 1}
+	view.FindRuns(filter, func(r *saltpeter.Run, _ *saltpeter.Target) bool {
+		// Runs arrive newest first. Stop at the first one that began over an hour before the period and did not last
+		// into it.
+		beganLongBefore := r.ClaimedMillis < from-time.Hour.Milliseconds()
+		endedBefore := r.EndedMillis != 0 && r.EndedMillis < from
+		if beganLongBefore && endedBefore {
 			return false
 		}
+
 		view.TargetsOf(r.Num, 0, func(t saltpeter.Target) bool {
-			if at := t.LaunchedMillis; at >= from && at <= to {
-				events = append(events, timelineEvent{r.Job, r.ID, formatTime(at), "", "machine_start"})
+			if inPeriod(t.LaunchedMillis) {
+				events = append(events, timelineEvent{
+					Type: "machine_start", Job: r.Job, Run: r.ID, Time: formatTime(t.LaunchedMillis), Code: "",
+				})
 			}
-			if at := t.EndedMillis; t.State.Final() && at >= from && at <= to {
-				events = append(events, timelineEvent{r.Job, r.ID, formatTime(at), t.Code, "machine_result"})
+			if t.State.Final() && inPeriod(t.EndedMillis) {
+				events = append(events, timelineEvent{
+					Type: "machine_result", Job: r.Job, Run: r.ID, Time: formatTime(t.EndedMillis), Code: t.Code,
+				})
 			}
 			return len(events) < maxTimelineEvents
 		})
 		return len(events) < maxTimelineEvents && ctx.Err() == nil
 	})
-	slices.SortStableFunc(events, func(a, b timelineEvent) int { return strings.Compare(a.Time, b.Time) })
-	return c.send(ctx, map[string]any{"timeline": map[string]any{"id": req.ID, "content": events}})
+	return events
 }
 
 // parseTime parses a time from the old UI into Unix milliseconds. For invalid text, it returns now plus defaultOffset.

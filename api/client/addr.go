@@ -63,21 +63,30 @@ func parseAddr(text string) (Addr, error) {
 	if strings.HasPrefix(text, "/") { // the path of a socket
 		return Addr{Socket: text}, nil
 	}
+	return parseHTTPAddr(text)
+}
+
+// parseHTTPAddr parses an HTTP or HTTPS URL, or the short form HOST[:PORT].
+func parseHTTPAddr(text string) (Addr, error) {
 	hasScheme := strings.Contains(text, "://")
 	if !hasScheme {
-		if strings.Count(text, ":") > 1 && !strings.HasPrefix(text, "[") { // a bare IPv6 address
+		isBareIPv6 := strings.Count(text, ":") > 1 && !strings.HasPrefix(text, "[")
+		if isBareIPv6 {
 			text = "[" + text + "]"
 		}
 		text = "http://" + text
 	}
+
 	u, err := url.Parse(text)
 	if err != nil {
 		return Addr{}, invalidAddrError(text)
 	}
 	isHTTP := u.Scheme == "http" || u.Scheme == "https"
-	if !isHTTP || u.Hostname() == "" || u.RawQuery != "" || u.Fragment != "" || u.User != nil {
+	hasExtraParts := u.RawQuery != "" || u.Fragment != "" || u.User != nil
+	if !isHTTP || u.Hostname() == "" || hasExtraParts {
 		return Addr{}, invalidAddrError(text)
 	}
+
 	// A full URL keeps the default port of its scheme, because it may point to a proxy.
 	if u.Port() == "" && !hasScheme {
 		u.Host = net.JoinHostPort(u.Hostname(), defaultPort)

@@ -20,12 +20,12 @@ func (c *Client) Version(ctx context.Context) (Answer[api.Version], error) {
 
 // Cluster returns the state of the cluster's members, as seen by the responding node.
 func (c *Client) Cluster(ctx context.Context) (Answer[api.Cluster], error) {
-	return doJSONRequest[api.Cluster](ctx, c, request{method: http.MethodGet, path: "cluster"})
+	return getJSON[api.Cluster](ctx, c, "cluster")
 }
 
 // Health returns the results of the responding node's health checks for the cluster.
 func (c *Client) Health(ctx context.Context) (Answer[api.Health], error) {
-	return doJSONRequest[api.Health](ctx, c, request{method: http.MethodGet, path: "cluster/health"})
+	return getJSON[api.Health](ctx, c, "cluster/health")
 }
 
 // InitCluster makes the node at the first address the first member of a new cluster. The node restarts after it

@@ -19,6 +19,16 @@ import (
 	"github.com/syscollective/saltpeter/api"
 )
 
+const (
+	// maxProblemBytes limits the size of the JSON in an error response.
+	maxProblemBytes = 1 << 20
+	// maxDrainBytes limits how much of an unneeded response body is read in order to reuse the connection.
+	maxDrainBytes = 64 << 10
+)
+
+// wrongAddressHint is the hint for a response that doesn't seem to come from a node.
+const wrongAddressHint = "is this the address of the HTTP API?"
+
 // errBadGateway means that a proxy forwarded the request, but got no response from the node.
 var errBadGateway = errors.New("the proxy got no response from the node")
 
@@ -75,7 +85,7 @@ func (c *Client) explainError(ctx context.Context, err error) error {
 	if cause := ctx.Err(); cause != nil {
 		if errors.Is(cause, context.DeadlineExceeded) {
 			return saltpeter.Errorf(saltpeter.CodeTimeout, "gave up waiting").
-				WithHint("%s", "the last failure: "+errorText(err))
+				WithHint("the last failure: %s", errorText(err))
 		}
 		return cause
 	}
@@ -91,19 +101,19 @@ func (c *Client) explainError(ctx context.Context, err error) error {
 		for i, n := range c.nodes {
 			names[i] = n.addr.String()
 		}
+		tried := strings.Join(names, ", ")
 		return saltpeter.Errorf(saltpeter.CodeUnavailable, "%w", err).
-			WithHint("is saltpeter running there? tried: %s; other addresses: SPCTL_ADDR or --addr",
-				strings.Join(names, ", "))
+			WithHint("is saltpeter running there? tried: %s; other addresses: SPCTL_ADDR or --addr", tried)
 	}
 	return err
 }
 
 // certificateHint returns advice on how to fix a certificate that failed verification.
 func certificateHint(certErr *tls.CertificateVerificationError) string {
-	invalid, _ := errors.AsType[x509.CertificateInvalidError](certErr.Err)
 	if _, wrongHost := errors.AsType[x509.HostnameError](certErr.Err); wrongHost {
 		return "use an address that the certificate covers"
 	}
+	invalid, _ := errors.AsType[x509.CertificateInvalidError](certErr.Err)
 	if invalid.Cert != nil && invalid.Reason == x509.Expired {
 		return "on the node, " + api.CertificateHint + " (or is this host's clock wrong?)"
 	}
@@ -118,17 +128,22 @@ func errorText(err error) string {
 }
 
 // decodeError converts an error response into an error, and closes its body.
-func decodeError(a Addr, resp *http.Response) error {
+func decodeError(addr Addr, resp *http.Response) error {
 	defer drainAndClose(resp.Body)
-	var p api.Problem
+
+	// A node describes its errors as JSON problem details.
 	mediaType, _, _ := mime.ParseMediaType(resp.Header.Get("Content-Type"))
-	if mediaType == "application/problem+json" &&
-		json.NewDecoder(io.LimitReader(resp.Body, 1<<20)).Decode(&p) == nil && p.Code != "" {
-		return p.Err()
+	if mediaType == "application/problem+json" {
+		var problem api.Problem
+		err := json.NewDecoder(io.LimitReader(resp.Body, maxProblemBytes)).Decode(&problem)
+		if err == nil && problem.Code != "" {
+			return problem.Err()
+		}
 	}
-	e := saltpeter.Errorf(saltpeter.CodeInternal, "%s answers %.100s and does not look like a saltpeter node",
-		a, resp.Status).
-		WithHint("is this the address of the HTTP API?")
+
+	// Any other response comes from a proxy or from an unrelated server.
+	const format = "%s answers %.100s and does not look like a saltpeter node"
+	e := saltpeter.Errorf(saltpeter.CodeInternal, format, addr, resp.Status).WithHint(wrongAddressHint)
 	switch resp.StatusCode {
 	case http.StatusServiceUnavailable:
 		e.Code = saltpeter.CodeUnavailable
@@ -141,6 +156,6 @@ func decodeError(a Addr, resp *http.Response) error {
 
 // drainAndClose reads the rest of a small response body and closes it, so that the connection can be reused.
 func drainAndClose(body io.ReadCloser) {
-	io.Copy(io.Discard, io.LimitReader(body, 64<<10)) //nolint:errcheck // the body is not needed
-	body.Close()                                      //nolint:errcheck // the body is not needed
+	io.Copy(io.Discard, io.LimitReader(body, maxDrainBytes)) //nolint:errcheck // the body is not needed
+	body.Close()                                             //nolint:errcheck // the body is not needed
 }

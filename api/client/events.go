@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"net/http"
 	"net/url"
 	"strings"
 
@@ -29,14 +30,11 @@ type StreamEvent struct {
 // Events calls handle for each of the cluster's events, in order, and stops if handle returns an error. If the stream
 // breaks, it resumes after the last event, on another node if there is one.
 func (c *Client) Events(ctx context.Context, opts EventsAfter, handle func(StreamEvent) error) error {
-	timeout := streamRetryTimeout
-	if opts.Follow {
-		timeout = followRetryTimeout
-	}
-	return c.retryStream(ctx, timeout, opts.Trouble, func() (progressed, done bool, err error) {
+	retry := retryOptions{follow: opts.Follow, onError: opts.Trouble}
+	return c.retryStream(ctx, retry, func() (streamStatus, error) {
 		previous := opts.Since
-		done, err = c.readEvents(ctx, &opts, handle)
-		return opts.Since != previous, done, err
+		done, err := c.readEvents(ctx, &opts, handle)
+		return streamStatus{progressed: opts.Since != previous, done: done}, err
 	})
 }
 
@@ -54,12 +52,20 @@ func (c *Client) readEvents(
 	if opts.Since != "" {
 		query.Set("since", opts.Since)
 	}
-	stopped, err := c.streamEvents(ctx, "events", query, opts.Follow,
-		func(e sseEvent) error { return opts.handleEvent(e, handle) })
-	if err == nil && opts.Follow {
-		return false, errStreamBroken // a node ends its streams when it shuts down
+
+	r := request{method: http.MethodGet, path: "events", query: query, neverStale: opts.Follow}
+	handlerFailed, err := c.streamEvents(ctx, r, func(e sseEvent) error { return opts.handleEvent(e, handle) })
+	switch {
+	case handlerFailed:
+		return true, err
+	case err != nil:
+		return false, err
+	case opts.Follow:
+		// The stream should have stayed open, but a node ends its streams when it shuts down.
+		return false, errStreamBroken
+	default:
+		return true, nil
 	}
-	return stopped || err == nil, err
 }
 
 // handleEvent decodes an event, passes it to handle, and advances opts.Since past it.

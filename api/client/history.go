@@ -4,8 +4,8 @@ import (
 	"cmp"
 	"context"
 	"maps"
-	"net/http"
 	"net/url"
+	"strconv"
 
 	"github.com/syscollective/saltpeter/api"
 )
@@ -14,17 +14,18 @@ import (
 // back the history goes.
 func (c *Client) CountRuns(ctx context.Context, query url.Values) (api.RunCounts, error) {
 	params := url.Values{}
+	maps.Copy(params, query)
+
+	// A node counts a long history in several parts. Add up their counts, and keep the first notes.
 	states := map[string]int{}
 	var notes *api.FilterNotes
-	maps.Copy(params, query)
 	for {
-		part, err := doJSONRequest[api.RunCounts](ctx, c, request{
-			method: http.MethodGet, path: "summaries/runs", query: params,
-		})
+		part, err := getJSONWithQuery[api.RunCounts](ctx, c, "summaries/runs", params)
 		for state, n := range part.Value.States {
 			states[state] += n
 		}
 		notes = cmp.Or(notes, part.Value.Notes)
+
 		if err != nil || part.Value.NextCursor == "" {
 			part.Value.Notes = notes
 			part.Value.States = states
@@ -36,21 +37,17 @@ func (c *Client) CountRuns(ctx context.Context, query url.Values) (api.RunCounts
 
 // FailedRuns groups the failed runs that match query by job and message. The query takes the same filters as Runs.
 func (c *Client) FailedRuns(ctx context.Context, query url.Values) (Answer[api.FailedRuns], error) {
-	return doJSONRequest[api.FailedRuns](ctx, c, request{
-		method: http.MethodGet, path: "summaries/failed-runs", query: query,
-	})
+	return getJSONWithQuery[api.FailedRuns](ctx, c, "summaries/failed-runs", query)
 }
 
 // JobSummaries lists the summaries of the jobs that match query. The query may contain the filters "q", "state" and
 // "group".
 func (c *Client) JobSummaries(ctx context.Context, query url.Values) ([]api.JobSummary, error) {
-	params := url.Values{"limit": {"1000"}}
+	params := url.Values{"limit": {strconv.Itoa(maxPageSize)}}
 	maps.Copy(params, query)
 	var jobs []api.JobSummary
 	for {
-		page, err := doJSONRequest[api.JobList](ctx, c, request{
-			method: http.MethodGet, path: "summaries/jobs", query: params,
-		})
+		page, err := getJSONWithQuery[api.JobList](ctx, c, "summaries/jobs", params)
 		jobs = append(jobs, page.Value.Jobs...)
 		if err != nil || page.Value.NextCursor == "" {
 			return jobs, err
@@ -62,9 +59,7 @@ func (c *Client) JobSummaries(ctx context.Context, query url.Values) ([]api.JobS
 // RankMachines lists the machines on which runs failed. Machines that fail while the others in the same run succeed
 // come first. The query takes the same filters as Runs, and an optional limit.
 func (c *Client) RankMachines(ctx context.Context, query url.Values) (Answer[api.MachineRanking], error) {
-	return doJSONRequest[api.MachineRanking](ctx, c, request{
-		method: http.MethodGet, path: "summaries/failures", query: query,
-	})
+	return getJSONWithQuery[api.MachineRanking](ctx, c, "summaries/failures", query)
 }
 
 // JobDetail returns a job's recent history and its trend.
@@ -86,5 +81,5 @@ func (c *Client) Activity(ctx context.Context, query url.Values, limit int) (Lis
 // Plan returns a forecast of the runs in a period, by default the next 24 hours. The query may contain the parameters
 // "from", "to", "q" and "group".
 func (c *Client) Plan(ctx context.Context, query url.Values) (Answer[api.Plan], error) {
-	return doJSONRequest[api.Plan](ctx, c, request{method: http.MethodGet, path: "summaries/plan", query: query})
+	return getJSONWithQuery[api.Plan](ctx, c, "summaries/plan", query)
 }

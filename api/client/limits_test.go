@@ -24,7 +24,8 @@ func TestStreamLimitsEventOfManyLines(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer c.Close()
-	_, err = c.streamEvents(t.Context(), "events", nil, false, func(sseEvent) error { return nil })
+	r := request{method: http.MethodGet, path: "events"}
+	_, err = c.streamEvents(t.Context(), r, func(sseEvent) error { return nil })
 	if !errors.Is(err, bufio.ErrTooLong) {
 		t.Errorf("error = %v, want bufio.ErrTooLong", err)
 	}

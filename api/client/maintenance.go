@@ -20,17 +20,16 @@ type Plan struct {
 }
 
 func (p Plan) body() api.MaintenanceBody {
-	body := api.MaintenanceBody{PauseBody: api.PauseBody{Reason: p.Reason, For: api.Duration(p.For)}}
+	body := api.MaintenanceBody{PauseBody: api.PauseBody{Reason: p.Reason}}
 	if !p.From.IsZero() {
 		body.From = api.TimeOf(p.From)
 	}
-	if p.For > 0 {
-		return body
-	}
-	body.For = 0
-	if p.Until.IsZero() {
+	switch {
+	case p.For > 0:
+		body.For = api.Duration(p.For)
+	case p.Until.IsZero():
 		body.Forever = true
-	} else {
+	default:
 		body.Until = api.TimeOf(p.Until)
 	}
 	return body
@@ -42,17 +41,22 @@ func (c *Client) BeginMaintenance(ctx context.Context, scope, name string, p Pla
 	got, err := doJSONRequest[api.Maintenance](ctx, c, request{
 		method: http.MethodPut, path: windowPath(scope, name), body: p.body(),
 	})
+	if err != nil {
+		return got, err
+	}
+
+	// An old node knows neither lists nor wildcards. It has started a window for the literal name, so undo that.
+	isOldNode := got.Value.Windows == nil
 	isPatternOrList := saltpeter.IsPattern(name) || strings.Contains(name, ",")
-	if err == nil && got.Value.Windows == nil && isPatternOrList {
-		// An older node has taken the name literally, so undo that window.
+	if isOldNode && isPatternOrList {
 		if _, err := c.MaintenanceOff(ctx, scope, name); err != nil {
 			return got, err
 		}
-		return got, saltpeter.Errorf(saltpeter.CodeConflict,
-			"the node that answered is too old for lists and wildcards: no maintenance was started").
+		const message = "the node that answered is too old for lists and wildcards: no maintenance was started"
+		return got, saltpeter.Errorf(saltpeter.CodeConflict, message).
 			WithHint("name one %s at a time, or upgrade the node", scope)
 	}
-	return got, err
+	return got, nil
 }
 
 // Span specifies the duration and reason of a maintenance window or pause.
@@ -82,11 +86,11 @@ func windowPath(scope, name string) string {
 
 // Maintenance lists the active maintenance windows.
 func (c *Client) Maintenance(ctx context.Context) (List[api.Window], error) {
-	return listAll[api.Window](ctx, c, "maintenance", nil, 0)
+	return listAll[api.Window](ctx, c, "maintenance", nil, noLimit)
 }
 
 // PlannedMaintenance lists the active and the scheduled maintenance windows.
 func (c *Client) PlannedMaintenance(ctx context.Context) (List[api.Window], error) {
-	all, err := listAll[api.Window](ctx, c, "maintenance", url.Values{"all": {"1"}}, 0)
+	all, err := listAll[api.Window](ctx, c, "maintenance", url.Values{"all": {"1"}}, noLimit)
 	return all.Where(func(w *api.Window) bool { return w.Active || w.Planned }), err
 }

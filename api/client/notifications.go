@@ -9,7 +9,7 @@ import (
 
 // Notifications returns the notification channels, the open alerts and the recent notifications.
 func (c *Client) Notifications(ctx context.Context) (Answer[api.Notifications], error) {
-	return doJSONRequest[api.Notifications](ctx, c, request{method: http.MethodGet, path: "notifications"})
+	return getJSON[api.Notifications](ctx, c, "notifications")
 }
 
 // TestChannel makes every node send a test message to a notification channel.

@@ -17,14 +17,10 @@ import (
 // Output writes a machine's raw output to w, starting at offset. If follow is true, it keeps writing new output until
 // the machine has a result. A broken stream is resumed at the same position, on another node if there is one.
 func (c *Client) Output(ctx context.Context, run, machine string, offset int64, follow bool, w io.Writer) error {
-	timeout := streamRetryTimeout
-	if follow {
-		timeout = followRetryTimeout
-	}
-	err := c.retryStream(ctx, timeout, nil, func() (progressed, done bool, err error) {
-		n, done, err := c.copyOutput(ctx, run, machine, offset, follow, w)
-		offset += n
-		return n > 0, done, err
+	err := c.retryStream(ctx, retryOptions{follow: follow}, func() (streamStatus, error) {
+		written, err := c.copyOutput(ctx, outputPath(run, machine), offset, follow, w)
+		offset += written
+		return streamStatus{progressed: written > 0, done: err == nil}, err
 	})
 	if errors.Is(err, errStreamBroken) {
 		return saltpeter.Errorf(saltpeter.CodeUnavailable, "the output of %s was interrupted at byte %d: %w",
@@ -33,9 +29,9 @@ func (c *Client) Output(ctx context.Context, run, machine string, offset int64, 
 	return err
 }
 
-func (c *Client) copyOutput(
-	ctx context.Context, run, machine string, offset int64, follow bool, w io.Writer,
-) (n int64, done bool, err error) {
+// copyOutput requests the raw output at path once, and copies it to w. It returns the number of bytes written. The
+// error is nil only if all of the requested output has arrived.
+func (c *Client) copyOutput(ctx context.Context, path string, offset int64, follow bool, w io.Writer) (int64, error) {
 	query := url.Values{"format": {"raw"}}
 	if offset > 0 {
 		query.Set("offset", strconv.FormatInt(offset, 10))
@@ -43,22 +39,21 @@ func (c *Client) copyOutput(
 	if follow {
 		query.Set("follow", "true")
 	}
-	resp, err := c.send(ctx, request{
-		method: http.MethodGet, path: outputPath(run, machine), query: query, neverStale: follow,
-	})
+	resp, err := c.send(ctx, request{method: http.MethodGet, path: path, query: query, neverStale: follow})
 	if err != nil {
-		return 0, false, err
+		return 0, err
 	}
 	defer resp.Body.Close() //nolint:errcheck // the body was only read
-	body := newIdleTimeoutReader(resp)
-	n, err = io.Copy(outputWriter{w}, body)
-	switch {
-	case err != nil:
-		return n, false, err
-	case follow && resp.Trailer.Get("X-Saltpeter-Output-Final") != "true":
-		return n, false, errStreamBroken
+
+	written, err := io.Copy(outputWriter{w}, newIdleTimeoutReader(resp))
+	if err != nil {
+		return written, err
 	}
-	return n, true, nil
+	// Without this trailer, the node ended the stream although more output may follow.
+	if follow && resp.Trailer.Get("X-Saltpeter-Output-Final") != "true" {
+		return written, errStreamBroken
+	}
+	return written, nil
 }
 
 // errWriteOutput wraps the errors of the writer that a stream is copied to.
@@ -88,53 +83,63 @@ func (c *Client) Pieces(
 func (c *Client) PiecesFrom(
 	ctx context.Context, run, machine string, offset int64, follow bool, handle func(json.RawMessage) error,
 ) error {
-	from := strconv.FormatInt(offset, 10)
+	path := outputPath(run, machine)
 	if follow {
-		return c.followOutputChunks(ctx, outputPath(run, machine), from, handle)
+		return c.followOutputChunks(ctx, path, offset, handle)
 	}
-	query := url.Values{"offset": {from}}
+
 	for {
-		chunk, err := doJSONRequest[api.OutputPiece](ctx, c, request{
-			method: http.MethodGet, path: outputPath(run, machine), query: query,
-		})
+		query := url.Values{"offset": {strconv.FormatInt(offset, 10)}}
+		chunk, err := getJSONWithQuery[api.OutputPiece](ctx, c, path, query)
 		if err != nil {
 			return err
 		}
-		if err := handle(chunk.Raw); err != nil || chunk.Value.Next >= chunk.Value.Size {
+		if err := handle(chunk.Raw); err != nil {
 			return err
 		}
-		query.Set("offset", strconv.FormatInt(chunk.Value.Next, 10))
+		offset = chunk.Value.Next
+		if offset >= chunk.Value.Size {
+			return nil
+		}
 	}
 }
 
-func (c *Client) followOutputChunks(ctx context.Context, path, next string, handle func(json.RawMessage) error) error {
-	return c.retryStream(ctx, followRetryTimeout, nil, func() (progressed, done bool, err error) {
-		from, ended := next, false
-		query := url.Values{"format": {"sse"}, "offset": {from}}
-		stopped, err := c.streamEvents(ctx, path, query, true, func(e sseEvent) error {
-			next, ended = e.id, e.kind == "end"
+// followOutputChunks calls handle with each chunk of the output at path, until the node reports the end of the output.
+func (c *Client) followOutputChunks(
+	ctx context.Context, path string, offset int64, handle func(json.RawMessage) error,
+) error {
+	// Each chunk arrives as a server-sent event, whose ID is the offset of the next chunk.
+	nextOffset := strconv.FormatInt(offset, 10)
+	return c.retryStream(ctx, retryOptions{follow: true}, func() (streamStatus, error) {
+		startOffset := nextOffset
+		query := url.Values{"format": {"sse"}, "offset": {startOffset}}
+		r := request{method: http.MethodGet, path: path, query: query, neverStale: true}
+
+		ended := false
+		handlerFailed, err := c.streamEvents(ctx, r, func(e sseEvent) error {
+			nextOffset = e.id
+			ended = e.kind == "end"
 			return handle(e.data)
 		})
-		switch {
-		case stopped:
-			return true, true, err
-		case ended:
-			return true, true, nil
-		case err == nil:
-			err = errStreamBroken
+		if handlerFailed {
+			return streamStatus{done: true}, err
 		}
-		return next != from, false, err
+		if ended {
+			return streamStatus{done: true}, nil
+		}
+		if err == nil {
+			err = errStreamBroken // the response had no "end" event
+		}
+		return streamStatus{progressed: nextOffset != startOffset}, err
 	})
 }
 
 // TailOffset returns the byte offset from which to read a machine's output in order to get only its end, like tail -n.
 // The lines parameter is the number of lines wanted.
 func (c *Client) TailOffset(ctx context.Context, run, machine string, lines int) (int64, error) {
-	chunk, err := doJSONRequest[api.OutputPiece](ctx, c, request{
-		method: http.MethodGet,
-		path:   "runs/" + pathEscape(run) + "/machines/" + pathEscape(machine) + "/output",
-		query:  url.Values{"tail": {strconv.Itoa(lines)}, "limit": {"1"}},
-	})
+	// Only the chunk's offset is needed, so ask for as little data as possible.
+	query := url.Values{"tail": {strconv.Itoa(lines)}, "limit": {"1"}}
+	chunk, err := getJSONWithQuery[api.OutputPiece](ctx, c, outputPath(run, machine), query)
 	return chunk.Value.Offset, err
 }
 

@@ -1,7 +1,6 @@
 package client
 
 import (
-	"cmp"
 	"context"
 	"net/url"
 	"time"
@@ -13,13 +12,17 @@ import (
 // made before, it returns the current state of that planned start instead of planning another. Use [Client.Kill] to
 // cancel the start.
 func (c *Client) PlanStart(ctx context.Context, s Start, at time.Time) (Answer[api.StartAccepted], error) {
-	// The time 0 would be sent as null, which starts the job now.
-	return doJSONRequest[api.StartAccepted](ctx, c, newStartRequest(s, new(cmp.Or(api.TimeOf(at), -1))))
+	startTime := api.TimeOf(at)
+	if startTime == 0 {
+		// The Unix time 0 would be sent as null, which starts the job now. Send one millisecond earlier instead.
+		startTime = -1
+	}
+	return doJSONRequest[api.StartAccepted](ctx, c, newStartRequest(s, &startTime))
 }
 
 // PlannedStarts lists the starts that are waiting for their time, earliest first. The query may contain job and group.
 func (c *Client) PlannedStarts(ctx context.Context, query url.Values) (List[api.PlannedManualStart], error) {
-	return listAll[api.PlannedManualStart](ctx, c, "planned-starts", query, 0)
+	return listAll[api.PlannedManualStart](ctx, c, "planned-starts", query, noLimit)
 }
 
 // PlannedStart returns the planned start with the given ID, even if it was skipped or canceled or has become a run.

@@ -50,27 +50,33 @@ type request struct {
 }
 
 // send sends a request and returns the response. The caller must close the body. Any status other than 2xx and 304
-// becomes an error.
-//
-// A normal read fails while the cluster has no leader. If the client allows stale reads, send then asks for the node's
-// local state instead. Later reads use this fallback at once, without waiting for a leader.
+// becomes an error. If the cluster has no leader and [Config.Stale] is set, a read returns the node's local state.
 func (c *Client) send(ctx context.Context, r request) (*http.Response, error) {
-	if !c.allowStale || r.method != http.MethodGet || r.neverStale {
-		resp, err := c.sendWithRetries(ctx, r)
-		if r.neverStale && err == nil {
-			c.leaderless.Store(false)
-		}
-		return resp, err
+	if c.allowStale && r.method == http.MethodGet && !r.neverStale {
+		return c.readWithStaleFallback(ctx, r)
 	}
+
+	resp, err := c.sendWithRetries(ctx, r)
+	if err == nil && r.neverStale {
+		// Assume that the cluster has a leader again, so later reads need no fallback.
+		c.leaderless.Store(false)
+	}
+	return resp, err
+}
+
+// readWithStaleFallback sends a GET request. If the cluster has no leader, it asks for a node's local state instead.
+func (c *Client) readWithStaleFallback(ctx context.Context, r request) (*http.Response, error) {
+	// Try a normal read first, unless an earlier read found no leader. The nodes would only wait for one again.
 	if !c.leaderless.Load() {
 		resp, err := c.sendWithRetries(ctx, r)
 		if saltpeter.CodeOf(err) != saltpeter.CodeNoLeader {
 			return resp, err
 		}
 	}
-	query := url.Values{"consistency": {"stale"}}
-	maps.Copy(query, r.query)
-	r.query = query
+
+	staleQuery := url.Values{"consistency": {"stale"}}
+	maps.Copy(staleQuery, r.query)
+	r.query = staleQuery
 	resp, err := c.sendWithRetries(ctx, r)
 	if err == nil {
 		c.leaderless.Store(true)
@@ -80,34 +86,38 @@ func (c *Client) send(ctx context.Context, r request) (*http.Response, error) {
 
 // sendWithRetries tries the nodes in turn, and returns the response of the first one that serves the request.
 func (c *Client) sendWithRetries(ctx context.Context, r request) (*http.Response, error) {
-	var body bytes.Buffer
-	if r.body != nil {
-		encoder := json.NewEncoder(&body)
-		encoder.SetEscapeHTML(false) // an escaped "<" would count as six bytes toward the request size limit
-		if err := encoder.Encode(r.body); err != nil {
-			return nil, fmt.Errorf("encode request: %w", err)
-		}
+	body, err := r.encodeBody()
+	if err != nil {
+		return nil, err
 	}
-	var lastErr, ambiguousErr error // ambiguousErr is from an attempt that may have taken effect
+
+	var errToReport error
+	var ambiguousErr error // the error of an attempt that may have taken effect
 	firstNode := int(c.lastNode.Load())
 	started := time.Now()
 	for attempt := range maxRounds * len(c.nodes) {
-		if attempt > 0 && attempt%len(c.nodes) == 0 {
+		// A round tries each node once.
+		round, position := attempt/len(c.nodes), attempt%len(c.nodes)
+		if round > 0 && position == 0 {
 			if time.Since(started) >= api.LeaderWait {
 				break // the nodes have already waited for a leader
 			}
-			if !sleepWithJitter(ctx, initialBackoff<<(attempt/len(c.nodes)-1)) {
+			if !sleepWithJitter(ctx, initialBackoff<<(round-1)) {
 				break
 			}
 		}
-		nodeIndex := (firstNode + attempt) % len(c.nodes)
-		resp, retry, err := c.sendToNode(ctx, c.nodes[nodeIndex], r, body.Bytes())
+
+		nodeIndex := (firstNode + position) % len(c.nodes)
+		resp, retry, err := c.sendToNode(ctx, c.nodes[nodeIndex], r, body)
 		if err == nil {
 			c.lastNode.Store(int64(nodeIndex))
 			return resp, nil
 		}
-		if saltpeter.CodeOf(lastErr) != saltpeter.CodeNoLeader || isPermanentNodeError(err) {
-			lastErr = err // "no leader" is more informative than a later node being down
+
+		// Report the newest error, except that "no leader" says more than a later temporary failure.
+		keepNoLeader := saltpeter.CodeOf(errToReport) == saltpeter.CodeNoLeader && !isPermanentNodeError(err)
+		if !keepNoLeader {
+			errToReport = err
 		}
 		if r.mayHaveApplied(err) {
 			ambiguousErr = err
@@ -116,10 +126,27 @@ func (c *Client) sendWithRetries(ctx context.Context, r request) (*http.Response
 			break
 		}
 	}
-	if ambiguousErr != nil && !isPermanentNodeError(lastErr) && !errors.Is(ctx.Err(), context.Canceled) {
+
+	// If an attempt may have taken effect and no node gave a final response afterward, the user must know.
+	outcomeUnknown := ambiguousErr != nil && !isPermanentNodeError(errToReport)
+	if outcomeUnknown && !errors.Is(ctx.Err(), context.Canceled) {
 		return nil, outcomeUnknownError(ambiguousErr)
 	}
-	return nil, c.explainError(ctx, lastErr)
+	return nil, c.explainError(ctx, errToReport)
+}
+
+// encodeBody returns r.body as JSON, or nil if the request has no body.
+func (r *request) encodeBody() ([]byte, error) {
+	if r.body == nil {
+		return nil, nil
+	}
+	var encoded bytes.Buffer
+	encoder := json.NewEncoder(&encoded)
+	encoder.SetEscapeHTML(false) // an escaped "<" would count as six bytes toward the request size limit
+	if err := encoder.Encode(r.body); err != nil {
+		return nil, fmt.Errorf("encode request: %w", err)
+	}
+	return encoded.Bytes(), nil
 }
 
 // sleepWithJitter sleeps for a random time between d/2 and 3d/2. It returns false if ctx ends first.
@@ -129,22 +156,60 @@ func sleepWithJitter(ctx context.Context, d time.Duration) bool {
 
 // sendToNode sends the request to one node. retry reports whether another attempt is safe and may succeed.
 func (c *Client) sendToNode(
-	ctx context.Context, n *nodeClient, r request, body []byte,
+	ctx context.Context, node *nodeClient, r request, body []byte,
 ) (resp *http.Response, retry bool, err error) {
-	target := n.addr.baseURL() + "/api/v1/" + r.path
-	if len(r.query) > 0 {
-		target += "?" + r.query.Encode()
-	}
+	// The context must stay alive while the caller reads the response. Closing the response body cancels it.
 	ctx, cancel := context.WithCancelCause(ctx)
+	req, err := c.newHTTPRequest(ctx, node.addr, r, body)
+	if err != nil {
+		cancel(nil)
+		return nil, false, err
+	}
+
+	// The timeout covers only the wait for the response headers, because the body may be a long stream.
+	timer := time.AfterFunc(responseTimeout+r.extraTimeout, func() { cancel(errResponseTimeout) })
+	resp, err = node.http.Do(req)
+	timer.Stop()
+	if err != nil {
+		if errors.Is(context.Cause(ctx), errResponseTimeout) {
+			err = errResponseTimeout
+		}
+		cancel(nil)
+		isRepeatable := r.stream == nil && !r.nonIdempotent
+		retry = wasNeverSent(err) || isRepeatable
+		return nil, retry, &unreachableError{addr: node.addr.String(), err: err}
+	}
+	resp.Body = &cancelableBody{ReadCloser: resp.Body, cancel: cancel}
+
+	// Record what the headers say about the node, for Client.Unguarded and Client.Age.
+	if resp.Header.Get("X-Saltpeter-Auth") == "none" {
+		node.authDisabled.Store(true)
+	}
+	ageMillis, _ := strconv.ParseInt(resp.Header.Get("X-Saltpeter-Last-Contact"), 10, 64)
+	c.ageMillis.Store(ageMillis)
+
+	if resp.StatusCode < 300 || resp.StatusCode == http.StatusNotModified {
+		return resp, false, nil
+	}
+	err = decodeError(node.addr, resp)
+	return nil, r.shouldRetry(err), err
+}
+
+// newHTTPRequest builds the HTTP request that sends r to the node at addr. body is the JSON encoding of r.body.
+func (c *Client) newHTTPRequest(ctx context.Context, addr Addr, r request, body []byte) (*http.Request, error) {
+	fullURL := addr.baseURL() + "/api/v1/" + r.path
+	if len(r.query) > 0 {
+		fullURL += "?" + r.query.Encode()
+	}
 	var reader io.Reader = bytes.NewReader(body)
 	if r.stream != nil {
 		reader = io.NopCloser(r.stream)
 	}
-	req, err := http.NewRequestWithContext(ctx, r.method, target, reader)
+	req, err := http.NewRequestWithContext(ctx, r.method, fullURL, reader)
 	if err != nil {
-		cancel(nil)
-		return nil, false, fmt.Errorf("make request: %w", err)
+		return nil, fmt.Errorf("make request: %w", err)
 	}
+
 	maps.Copy(req.Header, r.header)
 	switch {
 	case r.stream != nil:
@@ -158,27 +223,7 @@ func (c *Client) sendToNode(
 	if c.token != "" {
 		req.Header.Set("Authorization", "Bearer "+c.token)
 	}
-	timer := time.AfterFunc(responseTimeout+r.extraTimeout, func() { cancel(errResponseTimeout) })
-	resp, err = n.http.Do(req)
-	timer.Stop()
-	if err != nil {
-		if errors.Is(context.Cause(ctx), errResponseTimeout) {
-			err = errResponseTimeout
-		}
-		cancel(nil)
-		return nil, wasNeverSent(err) || (r.stream == nil && !r.nonIdempotent), &unreachableError{n.addr.String(), err}
-	}
-	if resp.Header.Get("X-Saltpeter-Auth") == "none" {
-		n.authDisabled.Store(true)
-	}
-	age, _ := strconv.ParseInt(resp.Header.Get("X-Saltpeter-Last-Contact"), 10, 64)
-	c.ageMillis.Store(age)
-	resp.Body = &cancelableBody{resp.Body, cancel}
-	if resp.StatusCode < 300 || resp.StatusCode == http.StatusNotModified {
-		return resp, false, nil
-	}
-	err = decodeError(n.addr, resp)
-	return nil, r.shouldRetry(err), err
+	return req, nil
 }
 
 // shouldRetry reports whether it is safe and useful to send the request again after a node responded with err.

@@ -26,6 +26,11 @@ func getJSON[T any](ctx context.Context, c *Client, path string) (Answer[T], err
 	return doJSONRequest[T](ctx, c, request{method: http.MethodGet, path: path})
 }
 
+// getJSONWithQuery is like getJSON, but adds query parameters to the request.
+func getJSONWithQuery[T any](ctx context.Context, c *Client, path string, query url.Values) (Answer[T], error) {
+	return doJSONRequest[T](ctx, c, request{method: http.MethodGet, path: path, query: query})
+}
+
 // doJSONRequest sends a request and decodes its JSON response.
 func doJSONRequest[T any](ctx context.Context, c *Client, r request) (Answer[T], error) {
 	resp, err := c.send(ctx, r)
@@ -45,16 +50,14 @@ func decodeResponse[T any](resp *http.Response) (Answer[T], error) {
 	var result Answer[T]
 	raw, err := bounded.ReadAll(resp.Body, maxResponseBytes)
 	if errors.Is(err, bounded.ErrTooLarge) {
-		return result, saltpeter.Errorf(saltpeter.CodeInternal, "%w", err).
-			WithHint("is this the address of the HTTP API?")
+		return result, saltpeter.Errorf(saltpeter.CodeInternal, "%w", err).WithHint(wrongAddressHint)
 	}
 	if err != nil {
 		return result, saltpeter.Errorf(saltpeter.CodeUnavailable, "the response was cut short: %w", err)
 	}
 	if err := json.Unmarshal(raw, &result.Value); err != nil {
-		return result, saltpeter.Errorf(saltpeter.CodeInternal,
-			"the answer does not look like a saltpeter node's: %w", err).
-			WithHint("is this the address of the HTTP API?")
+		const format = "the answer does not look like a saltpeter node's: %w"
+		return result, saltpeter.Errorf(saltpeter.CodeInternal, format, err).WithHint(wrongAddressHint)
 	}
 	result.Raw = bytes.TrimSpace(raw)
 	return result, nil
@@ -81,34 +84,44 @@ func (l List[T]) Where(keep func(*T) bool) List[T] {
 	return kept
 }
 
+// noLimit is the limit that makes listAll fetch the whole list.
+const noLimit = 0
+
+// maxPageSize is the largest number of items that the client requests in one page.
+const maxPageSize = 1000
+
 // listAll fetches pages until it has limit items or the list ends. A limit of 0 means no limit.
 func listAll[T any](ctx context.Context, c *Client, path string, query url.Values, limit int) (List[T], error) {
 	params := url.Values{}
 	maps.Copy(params, query)
 	result := List[T]{Items: []T{}, Raw: []json.RawMessage{}}
 	for {
-		pageSize := 1000
+		pageSize := maxPageSize
 		if limit > 0 {
 			pageSize = min(pageSize, limit-len(result.Raw))
 		}
 		params.Set("limit", strconv.Itoa(pageSize))
-		page, err := doJSONRequest[api.Page[json.RawMessage]](ctx, c,
-			request{method: http.MethodGet, path: path, query: params})
+		page, err := getJSONWithQuery[api.Page[json.RawMessage]](ctx, c, path, params)
 		if err != nil {
 			return result, err
 		}
+
 		result.Raw = append(result.Raw, page.Value.Items...)
 		result.Next = page.Value.NextCursor
 		result.Index = page.Value.Index
-		if notes := page.Value.Notes; notes != nil { // the first page has the names, and the last has HistoryFrom
+		if notes := page.Value.Notes; notes != nil {
+			// Only the first page has notes about the names in the filters. Only the last page has HistoryFrom.
 			result.Notes = cmp.Or(result.Notes, notes)
 			result.Notes.HistoryFrom = notes.HistoryFrom
 		}
-		if result.Next == "" || (limit > 0 && len(result.Raw) >= limit) {
+
+		reachedLimit := limit > 0 && len(result.Raw) >= limit
+		if result.Next == "" || reachedLimit {
 			break
 		}
 		params.Set("cursor", result.Next)
 	}
+
 	for _, raw := range result.Raw {
 		var item T
 		if err := json.Unmarshal(raw, &item); err != nil {

@@ -122,7 +122,7 @@ func (c *Client) Exec(ctx context.Context, body api.ExecBody, key string) (Answe
 // Resources lists the shared resources, each with the runs that use it or wait for it. A resource has a number of
 // slots, which limits how many commands may use it at the same time.
 func (c *Client) Resources(ctx context.Context) (List[api.ResourceUse], error) {
-	return listAll[api.ResourceUse](ctx, c, "resources", nil, 0)
+	return listAll[api.ResourceUse](ctx, c, "resources", nil, noLimit)
 }
 
 // Kill kills a run on the named machines, or on all of them if machines is nil. An empty list is rejected. If

@@ -1,12 +1,12 @@
 package client
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
+	"math"
 	"net/http"
 	"net/url"
 	"strconv"
@@ -24,79 +24,115 @@ const messagesTimeout = 20 * time.Second
 func (c *Client) Search(
 	ctx context.Context, query url.Values, limit int, handle func(Answer[api.FoundRun]) error,
 ) (api.SearchEnd, error) {
-	s := searchStream{query: url.Values{"format": {"sse"}}, handle: handle}
+	if limit == 0 {
+		limit = math.MaxInt32
+	}
+	s := searchStream{client: c, query: url.Values{"format": {"sse"}}, limit: limit, handle: handle}
 	maps.Copy(s.query, query)
-	limit = cmp.Or(limit, 1<<31-1)
-	unreadable := 0
-	var missing api.MissingOutput
+
 	for {
-		s.end = nil
-		err := c.retryStream(ctx, streamRetryTimeout, nil, func() (progressed, done bool, err error) {
-			cursor := s.query.Get("cursor")
-			if s.runCount == limit { // the stream broke just before its end event
-				s.end = &api.SearchEnd{NextCursor: cursor}
-				return true, true, nil
-			}
-			s.query.Set("limit", strconv.Itoa(limit-s.runCount))
-			stopped, err := c.streamEvents(ctx, "search", s.query, false, s.handleEvent)
-			if s.end != nil {
-				return true, true, nil
-			}
-			progressed = s.query.Get("cursor") != cursor
-			// The count for the runs searched so far was in the end event, which was lost.
-			missing.AtLeast = missing.AtLeast || progressed
-			return progressed, stopped && !errors.Is(err, errStreamBroken), cmp.Or(err, errStreamBroken)
-		})
+		s.pageEnd = nil
+		err := c.retryStream(ctx, retryOptions{}, func() (streamStatus, error) { return s.readPage(ctx) })
 		if err != nil {
 			return api.SearchEnd{}, err
 		}
-		missing.Deleted += s.end.Missing.Deleted
-		missing.NotRestored += s.end.Missing.NotRestored
-		missing.AtLeast = missing.AtLeast || s.end.Missing.AtLeast
-		s.end.Missing = missing
-		unreadable = max(unreadable, s.end.Unreadable)
-		if s.end.NextCursor == "" || s.runCount == limit {
-			s.end.Unreadable = unreadable
-			s.end.Complete = s.end.Complete && unreadable == 0
-			return *s.end, nil
+		s.addPageToTotals()
+
+		if s.pageEnd.NextCursor == "" || s.runCount == limit {
+			end := *s.pageEnd
+			end.Missing = s.missing
+			end.Unreadable = s.unreadable
+			end.Complete = end.Complete && s.unreadable == 0
+			return end, nil
 		}
 	}
 }
 
-// searchStream tracks the progress of a streaming output search. Its query holds the cursor of the last event received.
+// searchStream tracks the progress of one call to [Client.Search], across pages and broken connections.
 type searchStream struct {
-	query    url.Values
-	handle   func(Answer[api.FoundRun]) error
-	runCount int
-	end      *api.SearchEnd
+	client *Client
+	query  url.Values // the search parameters, with the cursor of the last event received
+	limit  int        // the maximum number of runs to deliver
+	handle func(Answer[api.FoundRun]) error
+
+	pageEnd    *api.SearchEnd    // the "end" event of the current page; nil until it arrives
+	runCount   int               // the number of runs delivered so far
+	missing    api.MissingOutput // the runs whose output is no longer stored, summed over all pages
+	unreadable int               // the highest number of damaged output files that a page reported
+}
+
+// readPage makes one attempt to read the rest of the current page. It sets s.pageEnd once the page is complete.
+func (s *searchStream) readPage(ctx context.Context) (streamStatus, error) {
+	startCursor := s.query.Get("cursor")
+	if s.runCount == s.limit {
+		// The previous attempt delivered all wanted runs, and broke just before its "end" event.
+		s.pageEnd = &api.SearchEnd{NextCursor: startCursor}
+		return streamStatus{done: true}, nil
+	}
+
+	s.query.Set("limit", strconv.Itoa(s.limit-s.runCount))
+	r := request{method: http.MethodGet, path: "search", query: s.query}
+	handlerFailed, err := s.client.streamEvents(ctx, r, s.handleEvent)
+	if s.pageEnd != nil {
+		return streamStatus{done: true}, nil
+	}
+
+	progressed := s.query.Get("cursor") != startCursor
+	if progressed {
+		// Only the "end" event counts the missing output of the runs just searched, so the total may be too low.
+		s.missing.AtLeast = true
+	}
+	if err == nil {
+		err = errStreamBroken // the response had no "end" event
+	}
+	// handleEvent returns errStreamBroken for a node's temporary error. Its other errors end the search.
+	done := handlerFailed && !errors.Is(err, errStreamBroken)
+	return streamStatus{progressed: progressed, done: done}, err
+}
+
+// addPageToTotals adds the counts in s.pageEnd to the totals of the whole search.
+func (s *searchStream) addPageToTotals() {
+	page := s.pageEnd
+	s.missing.Deleted += page.Missing.Deleted
+	s.missing.NotRestored += page.Missing.NotRestored
+	s.missing.AtLeast = s.missing.AtLeast || page.Missing.AtLeast
+	s.unreadable = max(s.unreadable, page.Unreadable)
 }
 
 func (s *searchStream) handleEvent(e sseEvent) error {
 	if e.id != "" {
 		s.query.Set("cursor", e.id)
 	}
-	var err error
+
 	switch e.kind {
 	case "run":
 		found := Answer[api.FoundRun]{Raw: e.data}
-		if err = json.Unmarshal(e.data, &found.Value); err == nil {
-			s.runCount++
-			return s.handle(found)
+		if err := decodeSearchEvent(e, &found.Value); err != nil {
+			return err
 		}
+		s.runCount++
+		return s.handle(found)
 	case "end":
 		var end api.SearchEnd
-		if err = json.Unmarshal(e.data, &end); err == nil {
-			s.end = &end
+		if err := decodeSearchEvent(e, &end); err != nil {
+			return err
 		}
+		s.pageEnd = &end
 	case "error":
-		var p api.Problem
-		if err = json.Unmarshal(e.data, &p); err == nil && p.Retryable {
-			return fmt.Errorf("%w: %w", errStreamBroken, p.Err())
-		} else if err == nil {
-			return p.Err()
+		var problem api.Problem
+		if err := decodeSearchEvent(e, &problem); err != nil {
+			return err
 		}
+		if problem.Retryable {
+			return fmt.Errorf("%w: %w", errStreamBroken, problem.Err())
+		}
+		return problem.Err()
 	}
-	if err != nil {
+	return nil
+}
+
+func decodeSearchEvent(e sseEvent, dest any) error {
+	if err := json.Unmarshal(e.data, dest); err != nil {
 		return fmt.Errorf("read event %q of the search: %w", e.kind, err)
 	}
 	return nil

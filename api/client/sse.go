@@ -3,8 +3,6 @@ package client
 import (
 	"bufio"
 	"context"
-	"net/http"
-	"net/url"
 	"strings"
 )
 
@@ -17,35 +15,36 @@ type sseEvent struct {
 	data     []byte
 }
 
-// streamEvents sends one request, and calls handle for each server-sent event in the response. If handle returns an
-// error, the stream ends and stopped is true.
-//
-// Set follow for a stream that stays open for new events. This disables the fallback to stale reads.
+// streamEvents sends r, and calls handle for each server-sent event in the response. If handle returns an error,
+// streamEvents returns that error with handlerFailed set to true.
 func (c *Client) streamEvents(
-	ctx context.Context, path string, query url.Values, follow bool, handle func(sseEvent) error,
-) (stopped bool, err error) {
-	resp, err := c.send(ctx, request{method: http.MethodGet, path: path, query: query, neverStale: follow})
+	ctx context.Context, r request, handle func(sseEvent) error,
+) (handlerFailed bool, err error) {
+	resp, err := c.send(ctx, r)
 	if err != nil {
 		return false, err
 	}
 	defer resp.Body.Close() //nolint:errcheck // the body was only read
+
 	scanner := bufio.NewScanner(newIdleTimeoutReader(resp))
 	scanner.Buffer(nil, maxEventBytes)
-	var e sseEvent
+	var event sseEvent
 	for scanner.Scan() {
-		if scanner.Text() != "" {
-			e.parseLine(scanner.Text())
-			if len(e.data) > maxEventBytes {
+		if line := scanner.Text(); line != "" {
+			event.parseLine(line)
+			if len(event.data) > maxEventBytes {
 				return false, bufio.ErrTooLong
 			}
 			continue
 		}
-		if e.id != "" || len(e.data) > 0 {
-			if err := handle(e); err != nil {
+
+		// An empty line ends the event.
+		if event.id != "" || len(event.data) > 0 {
+			if err := handle(event); err != nil {
 				return true, err
 			}
 		}
-		e = sseEvent{}
+		event = sseEvent{}
 	}
 	return false, scanner.Err()
 }

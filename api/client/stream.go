@@ -14,8 +14,14 @@ import (
 // These timeouts limit how long a broken stream is retried without receiving any data. Retrying helps because a node
 // may be restarting, or the cluster may be electing a leader.
 const (
-	followRetryTimeout = 2 * time.Minute
+	// streamRetryTimeout is how long the client tries to resume a broken stream without receiving any data.
 	streamRetryTimeout = 10 * time.Second
+	// followRetryTimeout replaces streamRetryTimeout for a stream that stays open for new data.
+	followRetryTimeout = 2 * time.Minute
+	// maxStreamBackoff limits the pause between two attempts to resume a stream, before jitter is applied.
+	maxStreamBackoff = 5 * time.Second
+	// maxBackoffDoublings limits how often the pause between attempts is doubled, to prevent an overflow.
+	maxBackoffDoublings = 10
 )
 
 // streamIdleTimeout is how long a stream may deliver nothing before the client reconnects, in case the node has
@@ -28,43 +34,68 @@ var errStreamBroken = errors.New("the connection was interrupted")
 // errStreamIdle means that a stream was aborted because it delivered nothing for streamIdleTimeout.
 var errStreamIdle = errors.New("the stream was idle for too long")
 
-// retryStream calls read repeatedly until the stream is done, so that a broken stream is resumed. It gives up on a
-// permanent error, or when the timeout passes without progress.
-//
-// If onError is not nil, it is called with the error before each retry. It is not called if the connection merely
-// broke, because the next attempt usually fixes that.
-func (c *Client) retryStream(
-	ctx context.Context, timeout time.Duration, onError func(error), read func() (progressed, done bool, err error),
-) error {
-	lastProgress, failures := time.Now(), 0
+// retryOptions controls how retryStream handles a failed attempt.
+type retryOptions struct {
+	// follow is true for a stream that stays open for new data. Such a stream is retried for longer.
+	follow bool
+	// onError, if set, is called with the error before each retry, unless the error is errStreamBroken.
+	onError func(error)
+}
+
+// streamStatus says how far one attempt to read a stream got.
+type streamStatus struct {
+	progressed bool // the attempt advanced the position in the stream
+	done       bool // the stream must not be resumed, even if the attempt failed
+}
+
+// retryStream calls read until the stream is done. Each call must continue where the previous call stopped. retryStream
+// gives up on a permanent error, or if there has been no progress for too long.
+func (c *Client) retryStream(ctx context.Context, opts retryOptions, read func() (streamStatus, error)) error {
+	timeout := streamRetryTimeout
+	if opts.follow {
+		timeout = followRetryTimeout
+	}
+
+	lastProgress := time.Now()
+	doublings := 0
 	for {
-		progressed, done, err := read()
-		if progressed || errors.Is(err, errStreamIdle) {
-			lastProgress, failures = time.Now(), 0
+		status, err := read()
+		// The time spent waiting on an idle stream does not count toward the timeout.
+		if status.progressed || errors.Is(err, errStreamIdle) {
+			lastProgress = time.Now()
+			doublings = 0
 		}
-		switch {
-		case done || (err != nil && !isResumableStreamError(err)):
+
+		failedPermanently := err != nil && !isResumableStreamError(err)
+		if status.done || failedPermanently {
 			return err
-		case ctx.Err() != nil:
+		}
+		if ctx.Err() != nil {
 			return c.explainError(ctx, err)
-		case time.Since(lastProgress) > timeout && errors.Is(err, errStreamBroken):
-			return saltpeter.Errorf(saltpeter.CodeUnavailable, "%w", err)
-		case time.Since(lastProgress) > timeout:
-			return err
-		case onError != nil && !errors.Is(err, errStreamBroken):
-			// A broken connection alone is not worth reporting, because the next attempt usually fixes it.
-			onError(err)
 		}
-		if !sleepWithJitter(ctx, min(initialBackoff<<failures, 5*time.Second)) {
+		connectionBroke := errors.Is(err, errStreamBroken)
+		if time.Since(lastProgress) > timeout {
+			if connectionBroke {
+				return saltpeter.Errorf(saltpeter.CodeUnavailable, "%w", err)
+			}
+			return err
+		}
+
+		// A broken connection alone is not worth reporting, because the next attempt usually fixes it.
+		if opts.onError != nil && !connectionBroke {
+			opts.onError(err)
+		}
+		backoff := min(initialBackoff<<doublings, maxStreamBackoff)
+		if !sleepWithJitter(ctx, backoff) {
 			return c.explainError(ctx, ctx.Err())
 		}
-		failures = min(failures+1, 10)
+		doublings = min(doublings+1, maxBackoffDoublings)
 	}
 }
 
 func isResumableStreamError(err error) bool {
-	return errors.Is(err, errStreamBroken) || saltpeter.CodeOf(err) == saltpeter.CodeUnavailable ||
-		saltpeter.CodeOf(err) == saltpeter.CodeNoLeader
+	code := saltpeter.CodeOf(err)
+	return errors.Is(err, errStreamBroken) || code == saltpeter.CodeUnavailable || code == saltpeter.CodeNoLeader
 }
 
 // idleTimeoutReader reads the body of a stream, and aborts the request if a read blocks for streamIdleTimeout. It wraps
@@ -76,7 +107,7 @@ type idleTimeoutReader struct {
 
 func newIdleTimeoutReader(resp *http.Response) *idleTimeoutReader {
 	abort := func() { resp.Body.(*cancelableBody).cancel(errStreamIdle) }
-	r := &idleTimeoutReader{resp.Body, time.AfterFunc(streamIdleTimeout, abort)}
+	r := &idleTimeoutReader{body: resp.Body, timer: time.AfterFunc(streamIdleTimeout, abort)}
 	r.timer.Stop()
 	return r
 }
@@ -85,10 +116,10 @@ func (r *idleTimeoutReader) Read(p []byte) (int, error) {
 	r.timer.Reset(streamIdleTimeout)
 	n, err := r.body.Read(p)
 	timedOut := !r.timer.Stop()
-	switch {
-	case err == nil || err == io.EOF:
+	if err == nil || err == io.EOF {
 		return n, err
-	case timedOut:
+	}
+	if timedOut {
 		err = errStreamIdle
 	}
 	return n, fmt.Errorf("%w: %w", errStreamBroken, err)

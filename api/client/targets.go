@@ -34,7 +34,7 @@ func (c *Client) Match(ctx context.Context, targetType string, targets []string)
 
 // Fleet lists all known machines.
 func (c *Client) Fleet(ctx context.Context) (List[api.FleetMachine], error) {
-	return listAll[api.FleetMachine](ctx, c, "machines", nil, 0)
+	return listAll[api.FleetMachine](ctx, c, "machines", nil, noLimit)
 }
 
 // DoctorAll checks the connections to all machines, one page per call. The node chooses the page size. To get the next

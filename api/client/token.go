@@ -11,7 +11,7 @@ import (
 
 // Whoami returns the caller's name and role.
 func (c *Client) Whoami(ctx context.Context) (Answer[api.Whoami], error) {
-	return doJSONRequest[api.Whoami](ctx, c, request{method: http.MethodGet, path: "auth/me"})
+	return getJSON[api.Whoami](ctx, c, "auth/me")
 }
 
 // Tokens lists the API tokens. With all, it includes recently revoked tokens.
@@ -20,7 +20,7 @@ func (c *Client) Tokens(ctx context.Context, all bool) (List[api.Token], error) 
 	if all {
 		query.Set("all", "true")
 	}
-	return listAll[api.Token](ctx, c, "tokens", query, 0)
+	return listAll[api.Token](ctx, c, "tokens", query, noLimit)
 }
 
 // CreateToken creates an API token that expires after the given duration, or never if that is 0. The response contains
