@@ -14,7 +14,7 @@ type Role uint8
 const (
 	// RoleViewer has read-only access.
 	RoleViewer Role = iota + 1
-	// RoleOperator may also start and kill runs, pause jobs and set maintenance windows.
+	// RoleOperator has read access, and may start and kill runs, pause jobs and set maintenance windows.
 	RoleOperator
 	// RoleAdmin may do everything, including managing members, configuration, tokens and snapshots.
 	RoleAdmin
@@ -55,13 +55,13 @@ const (
 	MaxTokenName = 64
 )
 
-// Token describes an API bearer token in the replicated state. It contains only the hash of the secret.
+// Token describes an API bearer token in the replicated state. The token's secret is not stored, only its hash.
 type Token struct {
 	Name          string `cbor:"1,keyasint"`
 	Role          Role   `cbor:"2,keyasint"`
-	Hash          Digest `cbor:"3,keyasint"` // SHA-256 of the secret
-	Actor         string `cbor:"4,keyasint,omitempty"`
-	Origin        string `cbor:"5,keyasint,omitempty"`
+	Hash          Digest `cbor:"3,keyasint"`           // SHA-256 of the secret
+	Actor         string `cbor:"4,keyasint,omitempty"` // who created the token
+	Origin        string `cbor:"5,keyasint,omitempty"` // where the creator's request came from
 	CreatedMillis int64  `cbor:"6,keyasint"`
 	ExpiresMillis int64  `cbor:"7,keyasint,omitempty"` // 0 = never
 	RevokedMillis int64  `cbor:"8,keyasint,omitempty"` // 0 = not revoked
@@ -100,6 +100,7 @@ func ParseRoleSpec(text string) (Role, []string, error) {
 	case role != RoleOperator:
 		return 0, nil, fmt.Errorf("only the operator role can be limited to groups, not %s", role)
 	}
+
 	var groups []string
 	for group := range strings.SplitSeq(groupList, ",") {
 		group = strings.TrimSpace(group)
@@ -143,7 +144,7 @@ func CheckTokenName(name string) error {
 
 // Actor identifies who requested a change, and from where. Every command in the replicated log carries an Actor.
 type Actor struct {
-	// Name is "schedule", the name of a token, or the name of a user of the Unix socket.
+	// Name is the name of a token or of a user of the Unix socket. It is "schedule" if the cluster acted by itself.
 	Name string
 	// Origin is the source of the request, such as "node sp-1", "unix socket" or a network address.
 	Origin string

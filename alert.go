@@ -17,27 +17,30 @@ const (
 
 	// AlertQuorum means that the cluster can't survive the loss of another node.
 	AlertQuorum AlertKind = "quorum"
-	// AlertSalt means that no Salt master is working.
+	// AlertSalt means that the cluster has no working Salt master.
 	AlertSalt AlertKind = "salt"
 	// AlertConfig means that the configuration files have errors.
 	AlertConfig AlertKind = "config"
-	// AlertMaintenance means that a maintenance window seems to have been forgotten.
+	// AlertMaintenance means that a maintenance window without an end time has been active for so long that it may have
+	// been forgotten.
 	AlertMaintenance AlertKind = "maintenance"
 	// AlertCertificate means that the API's TLS certificate has expired, will expire soon, or can't be used.
 	AlertCertificate AlertKind = "certificate"
-	// AlertHistory means that history is being deleted, or is about to be, because of a lowered limit or a full disk.
+	// AlertHistory means that the history of runs is being deleted early, or is about to be. The cause is a full disk,
+	// or a history limit that a user lowered.
 	AlertHistory AlertKind = "history"
 )
 
-// Alert is an unresolved problem that users were notified about. When it is resolved, the same channels are notified
-// again.
+// Alert is an unresolved problem that users were notified about. When the problem is resolved, a second notification
+// goes to the same channels.
 type Alert struct {
 	Kind     AlertKind `cbor:"1,keyasint"`
 	Run      string    `cbor:"2,keyasint,omitempty"` // ID of the affected run
 	Text     string    `cbor:"3,keyasint,omitempty"` // description of the problem
 	Millis   int64     `cbor:"4,keyasint"`           // when the alert began
 	Channels []string  `cbor:"5,keyasint,omitempty"`
-	// Name is the subject of an alert that is about neither a job nor the whole cluster.
+	// Name says what the alert is about, if that is neither a job nor the whole cluster. An example is a maintenance
+	// window.
 	Name string `cbor:"6,keyasint,omitempty"`
 }
 
@@ -48,11 +51,11 @@ type JobAlert struct {
 	Job, Group string
 }
 
-// Channel is a destination for notifications, as configured in saltpeter_notify. It contains no secrets, only the files
-// or environment variables from which each node reads them.
+// Channel is a destination for notifications, as configured in saltpeter_notify. It contains no secrets. Instead, it
+// names the files or environment variables from which each node reads them.
 type Channel struct {
 	Name string `json:"name"`
-	Kind string `json:"kind"`
+	Kind string `json:"kind"` // ChannelWebhook, ChannelEmail or ChannelAlertmanager
 	// URLs lists the addresses that notifications are sent to. A webhook whose URL is secret uses URLFile or URLEnv
 	// instead.
 	URLs    []string        `json:"urls,omitempty"`
@@ -60,10 +63,11 @@ type Channel struct {
 	URLEnv  string          `json:"url_env,omitempty"`
 	Body    json.RawMessage `json:"body,omitempty"` // template for a webhook's request body
 	// Server, Plain, From and To apply to email. Server is the mail server's host:port, and Plain disables TLS.
-	Server string       `json:"server,omitempty"`
-	Plain  bool         `json:"plain,omitempty"`
-	From   string       `json:"from,omitempty"`
-	To     []string     `json:"to,omitempty"`
+	Server string   `json:"server,omitempty"`
+	Plain  bool     `json:"plain,omitempty"`
+	From   string   `json:"from,omitempty"`
+	To     []string `json:"to,omitempty"`
+	// Access says how nodes authenticate to the destination.
 	Access SearchAccess `json:"access,omitzero"`
 }
 

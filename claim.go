@@ -1,28 +1,32 @@
 package saltpeter
 
+// When a job is due, the leader proposes a claim for that scheduled time, or "tick". The replicated state machine then
+// either creates a run or records a skip. It decides each tick only once, so a job does not start twice if a claim is
+// repeated or the leader changes.
+
 // Claim asks the state machine to create the run for one scheduled time (tick) of a job, or to record why that tick is
 // skipped.
 type Claim struct {
 	Job string `cbor:"1,keyasint"`
-	// Digest identifies the job definition that the claim was planned with. The claim is rejected if another definition
-	// is active.
+	// Digest identifies the job definition from which the leader computed the tick. The claim is rejected if another
+	// definition is active.
 	Digest Digest `cbor:"2,keyasint"`
 	Tick   int64  `cbor:"3,keyasint"` // Unix seconds
-	// Skip is the reason for skipping the tick, or 0 to request a run. Only reasons that the state machine can't know
-	// by itself appear here: [SkipMissed], [SkipNoLauncher] and [SkipChanged].
+	// Skip is the reason for skipping the tick, or 0 to request a run. It can be [SkipMissed], [SkipNoLauncher] or
+	// [SkipChanged]. The state machine detects the other reasons by itself.
 	Skip SkipReason `cbor:"4,keyasint,omitempty"`
-	// Last and Count let one claim skip several consecutive ticks. They give the last of these ticks and their number.
-	// The Tick field holds the first.
+	// Last and Count let one claim skip several consecutive ticks. The claim then covers Count ticks, from Tick to
+	// Last.
 	Last  int64  `cbor:"5,keyasint,omitempty"`
 	Count uint64 `cbor:"6,keyasint,omitempty"`
-	Cause string `cbor:"7,keyasint,omitempty"`
+	Cause string `cbor:"7,keyasint,omitempty"` // such as CauseTick
 }
 
 // The possible values of [Claim.Cause] and [Run.Cause], which record why a run was started.
 const (
 	// CauseTick means that the run was started on schedule.
 	CauseTick = "tick"
-	// CauseMisfire means that the run is a late start for a scheduled time that could not be handled on time.
+	// CauseMisfire means that the cluster missed the scheduled time, and started the run late.
 	CauseMisfire = "misfire"
 	// CauseRetry means that the run is an automatic retry of a failed run.
 	CauseRetry = "retry"
@@ -32,9 +36,10 @@ const (
 	CauseExec = "exec"
 	// CauseManual means that a user started the job.
 	CauseManual = "manual"
-	// CauseRerun means that a user started the job again on machines of an earlier run.
+	// CauseRerun means that a user repeated an earlier run, on some or all of its machines.
 	CauseRerun = "rerun"
-	// CauseCatchUp means that the run is for machines that were unreachable in a scheduled run. See [Job.CatchUp].
+	// CauseCatchUp means that the run repeats a scheduled run on the machines that were unreachable then. See
+	// [Job.CatchUp].
 	CauseCatchUp = "catch-up"
 )
 
@@ -43,24 +48,25 @@ type ClaimOutcome uint8
 
 // The possible outcomes of a claim.
 const (
-	// ClaimRun means that a run was created for the scheduled time, by this claim or by an earlier copy of it.
+	// ClaimRun means that the scheduled time has a run. Either this claim created the run, or an earlier claim for the
+	// same time did.
 	ClaimRun ClaimOutcome = iota + 1
-	// ClaimSkipped means that the tick was recorded as skipped.
+	// ClaimSkipped means that the scheduled time gets no run, and is recorded as skipped.
 	ClaimSkipped
-	// ClaimDecided means that the claim came too late to create a run. The job's schedule (its high-water mark) has
-	// already reached or passed the claimed time, and no run exists for that time.
+	// ClaimDecided means that the claim came too late to create a run. The job's schedule has already moved past the
+	// claimed time, and the history has neither a run nor a skip for that time.
 	ClaimDecided
 	// ClaimStale means that the claim is based on an outdated job definition. The caller must recompute the job's
 	// schedule.
 	ClaimStale
-	// ClaimEarly means that the claimed time is still in the future, according to the log entry's timestamp.
+	// ClaimEarly means that the claim was made too soon: its log entry has a timestamp before the job's scheduled time.
 	ClaimEarly
 )
 
 // ClaimResult is the state machine's response to one [Claim].
 type ClaimResult struct {
 	Outcome ClaimOutcome
-	Run     uint64 // the run's number
+	Run     uint64 // the run's number, if Outcome is ClaimRun
 	RunID   string
-	Skip    SkipReason
+	Skip    SkipReason // the reason, if Outcome is ClaimSkipped
 }

@@ -17,5 +17,7 @@
 // packages are in package app. All values are plain data. Callers must not modify a value that they got from a view of
 // the replicated state.
 //
+// A "since" struct tag marks a field that older versions don't know. See package internal/since.
+//
 // A timestamp whose name contains Millis is in Unix milliseconds. A tick is in whole Unix seconds.
 package saltpeter

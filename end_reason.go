@@ -1,23 +1,26 @@
 package saltpeter
 
-// EndReason says why a run or a target (one machine of a run) ended, in the cases where its state alone is ambiguous.
-// It is meant for programs to check; users are shown the text that is stored with it. The zero value means that no
-// reason was recorded.
+// EndReason says why a run, or one machine's part in it, ended. It is recorded only where the state alone is ambiguous,
+// and is zero otherwise. Programs check the reason, while users are shown a separate text.
 type EndReason uint8
 
 // The end reasons. Their values are stored in snapshots, so add new reasons only at the end.
 const (
-	// ReasonReplaced means that the job's next run killed this run (overlap: replace). It counts as a failure.
+	// ReasonReplaced means that the run was killed to make way for the job's next run, because the job has the setting
+	// "overlap: replace". The killed run counts as a failure.
 	ReasonReplaced EndReason = iota + 1
-	// ReasonCanceled means that the start was called off while it waited, for example because of maintenance.
+	// ReasonCanceled means that the start was called off while it waited for its turn, for example because of
+	// maintenance.
 	ReasonCanceled
 	// ReasonTooLate means that the command could not start before the job's start_within deadline.
 	ReasonTooLate
-	// ReasonJobChanged means that the job was edited while the run waited, and no longer accepts the run's parameters.
+	// ReasonJobChanged means that the job was edited while the run waited to start. The edited job does not accept the
+	// run's parameters.
 	ReasonJobChanged
-	// ReasonRestored means that the cluster was restored or recovered while the run was unfinished.
+	// ReasonRestored means that the run was still unfinished when the cluster was restored from a backup, or recovered
+	// after losing most of its nodes.
 	ReasonRestored
-	// ReasonNotMatched means that a user named a machine that the job's targets don't match.
+	// ReasonNotMatched means that a user asked to run the job on a machine that is not among the job's targets.
 	ReasonNotMatched
 	// ReasonDeclined means that the machine's wrapper responded, but did not start the command.
 	ReasonDeclined

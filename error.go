@@ -12,32 +12,41 @@ type ErrorCode string
 // The error codes.
 const (
 	// CodeInvalid means that the request is malformed, or is not allowed regardless of the cluster's state.
-	CodeInvalid  ErrorCode = "invalid"
+	CodeInvalid ErrorCode = "invalid"
+	// CodeNotFound means that the requested job, run or other object does not exist.
 	CodeNotFound ErrorCode = "not-found"
 	// CodeConflict means that the current state prevents the request, for example because of maintenance, an
 	// overlapping run or a run that has already finished.
 	CodeConflict ErrorCode = "conflict"
 	// CodeMismatch means that an idempotency key was reused with a different request.
-	CodeMismatch        ErrorCode = "key-reused"
+	CodeMismatch ErrorCode = "key-reused"
+	// CodeUnauthenticated means that the request has no valid credentials.
 	CodeUnauthenticated ErrorCode = "unauthenticated"
-	CodeForbidden       ErrorCode = "forbidden"
-	CodeTooLarge        ErrorCode = "too-large"
-	CodeTooMany         ErrorCode = "too-many"
-	CodeNoLeader        ErrorCode = "no-leader"
-	CodeUnavailable     ErrorCode = "unavailable"
+	// CodeForbidden means that the caller lacks permission for the request.
+	CodeForbidden ErrorCode = "forbidden"
+	// CodeTooLarge means that the request exceeds a size limit.
+	CodeTooLarge ErrorCode = "too-large"
+	// CodeTooMany means that there are too many requests. A later retry may succeed.
+	CodeTooMany ErrorCode = "too-many"
+	// CodeNoLeader means that the request needs a leader, and the node knows of none.
+	CodeNoLeader ErrorCode = "no-leader"
+	// CodeUnavailable means that the node can't serve the request now.
+	CodeUnavailable ErrorCode = "unavailable"
 	// CodeTimeout means that there was no response in time. The request may still have taken effect.
-	CodeTimeout  ErrorCode = "timeout"
-	CodeConfig   ErrorCode = "invalid-config"
+	CodeTimeout ErrorCode = "timeout"
+	// CodeConfig means that the configuration is not valid.
+	CodeConfig ErrorCode = "invalid-config"
+	// CodeInternal means that something failed unexpectedly.
 	CodeInternal ErrorCode = "internal"
 )
 
 // Error is an error that is shown to users. It describes the problem and can suggest a fix.
 type Error struct {
 	Code     ErrorCode
-	Message  string // one sentence in lowercase, without a period
-	Hint     string // suggested next step, or the allowed values; may be empty
-	Problems []Problem
-	Err      error // underlying cause; may be nil
+	Message  string    // one sentence in lowercase, without a period
+	Hint     string    // suggested next step, or the allowed values; may be empty
+	Problems []Problem // problems in the configuration files, if any
+	Err      error     // underlying cause; may be nil
 }
 
 // Error returns the message.
@@ -77,10 +86,11 @@ type Problem struct {
 	Level   string `json:"level"`          // "error", "warning" or "note"
 	Message string `json:"message"`
 	Hint    string `json:"hint,omitempty"`   // allowed values, or a suggested replacement
-	Source  string `json:"source,omitempty"` // text of the line, shown above the caret
-	// Python reports whether the problem only points out a difference from the Python Saltpeter.
+	Source  string `json:"source,omitempty"` // text of the affected line
+	// Python is true if the problem only points out a difference from the Python Saltpeter, this program's predecessor.
 	Python bool `json:"-"`
-	// Always reports whether the warning applies to the Python Saltpeter too, so that it is not caused by migrating.
+	// Always is true if the job would have the same problem in the Python Saltpeter. It tells users who migrate that
+	// the problem is not new.
 	Always bool `json:"-"`
 }
 

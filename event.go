@@ -8,56 +8,75 @@ import (
 	"strings"
 )
 
+// The change feed is the cluster's ordered list of events, such as "a run finished". The state machine appends the
+// events. Feed readers deliver them to destinations such as notification channels and search servers. Each reader has a
+// name, and a cursor that records how far it has got.
+
 // EventType identifies the kind of an [Event] in the change feed.
 type EventType uint8
 
 // The event types. Their values are stored on disk, so add new types only at the end.
 const (
+	// EventRunClaimed means that a run was created.
 	EventRunClaimed EventType = iota + 1
-	// EventMachineStarted means that a target was launched. The job log shows it as "Starting … on …".
+	// EventMachineStarted means that a run was launched on one machine. The job log shows the event as "Starting … on
+	// …".
 	EventMachineStarted
-	// EventMachineResult means that a machine in a run has a result. If the leader only assumed the result because the
-	// machine went silent, a second event with the confirmed result may follow.
+	// EventMachineResult means that a machine in a run has a result. The leader assumes a result for a machine that
+	// goes silent. If that machine later reports its real result, a second event follows.
 	EventMachineResult
+	// EventRunFinished means that a run has ended. [Event.State] holds its outcome.
 	EventRunFinished
 	// EventOverlap means that a scheduled start was skipped because an earlier run was still active. [Event.Text] names
 	// the earlier run.
 	EventOverlap
 	// EventNoTargets means that the job matched no machines.
 	EventNoTargets
-	// EventLauncherError means that a request to the launcher failed.
+	// EventLauncherError means that a request failed in the launcher, which finds machines and starts commands on them.
 	EventLauncherError
+	// EventMachineMaintenance means that a run skipped a machine that is under maintenance.
 	EventMachineMaintenance
-	// EventSkipped means that a tick was skipped for a reason other than overlap.
+	// EventSkipped means that a scheduled start was skipped. A start that was skipped because an earlier run was still
+	// active gets [EventOverlap] instead.
 	EventSkipped
+	// EventWindowSet means that a maintenance window or a job's pause was set.
 	EventWindowSet
+	// EventWindowLifted means that a maintenance window or a job's pause was canceled.
 	EventWindowLifted
+	// EventRunKilled means that [Event.Actor] asked to kill a run.
 	EventRunKilled
+	// EventConfigApplied means that a new revision of the configuration became active.
 	EventConfigApplied
+	// EventSoftTimeout means that a machine's command exceeded the job's soft_timeout.
 	EventSoftTimeout
+	// EventNodeChanged means that a node was added, updated or removed, or that stored data is on no node any more.
 	EventNodeChanged
+	// EventEpochBegun means that the cluster was restored from a backup, or recovered after losing most of its nodes.
 	EventEpochBegun
+	// EventTokenCreated means that an API token was created.
 	EventTokenCreated
+	// EventTokenRevoked means that an API token was revoked.
 	EventTokenRevoked
-	// EventKnownFailureSet means that a user marked a job's failure as known.
+	// EventKnownFailureSet means that a user marked a failing job as a [KnownFailure].
 	EventKnownFailureSet
 	// EventKnownFailureCleared means that a job's failure is no longer marked as known, because a user removed the mark
 	// or the job succeeded.
 	EventKnownFailureCleared
-	// EventRetryDropped means that the planned retry of a failed run was canceled. The run-finished event had announced
-	// this retry. The failure is now final, unless [Event.State] is "ok".
+	// EventRetryDropped means that a failed run will not be retried after all, although its [EventRunFinished]
+	// announced a retry. The failure is now final, unless [Event.State] is "ok".
 	EventRetryDropped
 	// EventAlertRaised means that an [Alert] began and users should be notified. [Event.State] holds the alert's kind.
 	EventAlertRaised
 	// EventAlertEnded means that an [Alert] is resolved and users should be notified.
 	EventAlertEnded
-	// EventOutput means that a run has output to send to [Event.Channels]. It covers the machines that succeeded and
-	// printed something. [Event.OK] counts these machines, and [Event.Ref] identifies the first.
+	// EventOutput means that a run has output to send to the notification channels in [Event.Channels]. One event
+	// covers all machines that succeeded and printed something. [Event.OK] counts these machines, and [Event.Ref]
+	// identifies the first.
 	//
-	// If a machine's result arrives late ([Target.Replaced]), the machine gets a separate event instead, with
-	// [Event.Again] set.
+	// A machine that reports its result late gets an event of its own, with [Event.Again] set.
 	EventOutput
-	// EventStartPlanned means that a user created a [PlannedStart]. [Event.Run] is its ID, and [Event.Since] its time.
+	// EventStartPlanned means that a user created a [PlannedStart]. [Event.Run] holds the start's ID, and [Event.Since]
+	// holds the planned time.
 	EventStartPlanned
 	// EventStartDropped means that a [PlannedStart] did not run on some or all of its machines. The fields are:
 	//
@@ -119,7 +138,7 @@ type Event struct {
 	Ref    TargetRef `cbor:"7,keyasint,omitzero"`
 	// Machine is empty if the event is about a whole run.
 	Machine string `cbor:"8,keyasint,omitempty"`
-	Code    int    `cbor:"9,keyasint,omitempty"`
+	Code    int    `cbor:"9,keyasint,omitempty"`  // a machine's exit code
 	State   string `cbor:"10,keyasint,omitempty"` // name of the target's or run's state
 	Text    string `cbor:"11,keyasint,omitempty"`
 	// OK is the number of targets that succeeded, in a run-finished event.
@@ -128,45 +147,44 @@ type Event struct {
 	// start-dropped event, it is 0 unless the start has run on some machines.
 	Counted int    `cbor:"13,keyasint,omitempty"`
 	Actor   string `cbor:"14,keyasint,omitempty"`
-	// Again reports whether a confirmed result replaced an assumed result.
+	// Again is true if the machine's real result replaced a result that the leader had assumed.
 	Again bool `cbor:"15,keyasint,omitempty"`
-	// Stored and LeftOut count the output bytes that had been stored and omitted when a machine-result event was
-	// created. More output may arrive after an assumed result, so the sizes are recorded here to give feed readers the
-	// same output whenever they process the event.
+	// Stored and LeftOut are set in a machine-result event. They count the bytes of output that had been stored and
+	// omitted by then. More output may arrive later, but feed readers must see the same output no matter when they
+	// process the event.
 	Stored  uint64 `cbor:"16,keyasint,omitempty"`
 	LeftOut uint64 `cbor:"17,keyasint,omitempty"`
 	// Request is the ID of the request that caused the event, or empty if no request did.
 	Request string `cbor:"18,keyasint,omitempty"`
-	// RetryMillis is set in a run-finished event if the run will be retried, and is the time of the retry. The job's
-	// final outcome is then still open.
+	// RetryMillis is set in a run-finished event if the run will be retried. It holds the time of the retry.
 	RetryMillis int64 `cbor:"19,keyasint,omitempty"`
-	// Channels lists the notification channels of an alert. Since is the time when the alert began, in Unix
-	// milliseconds.
+	// Channels lists the notification channels that the event is sent to.
 	Channels []string `cbor:"20,keyasint,omitempty"`
-	Since    int64    `cbor:"21,keyasint,omitempty"`
-	// Name is the subject of an alert that is about neither a job nor the whole cluster. See also
-	// [EventStartDropped].
+	// Since is the time when an alert began, or the time of a planned start, in Unix milliseconds.
+	Since int64 `cbor:"21,keyasint,omitempty"`
+	// Name says what an alert is about, if that is neither a job nor the whole cluster. [EventStartDropped] uses the
+	// field for a user's name.
 	Name string `cbor:"22,keyasint,omitempty"`
 	// Success is "yes" or "no" in a run-finished event, depending on whether the job counts as successful after the
-	// run. It is empty in events that an older version of the state machine's rules created.
+	// run. It is empty in events from older versions.
 	Success string `cbor:"23,keyasint,omitempty"`
-	// Window is the maintenance window or pause that the event sets or ends. It is nil in events that an older version
-	// of the state machine's rules created.
+	// Window is the maintenance window or pause that the event sets or ends. It is nil in events from older versions.
 	Window *Window `cbor:"24,keyasint,omitempty"`
 }
 
-// FeedReader holds the cursor and status of a change feed reader, which delivers events to a destination such as a
-// search server. It is replicated, so that a new leader continues from the same position.
+// FeedReader holds the position and status of one reader of the change feed. A reader delivers events to a destination
+// such as a search server. This record is replicated, so a new leader continues from the same position.
 type FeedReader struct {
 	Name string `cbor:"1,keyasint"`
 	// Next is the sequence number of the first event that has not been delivered.
 	Next uint64 `cbor:"2,keyasint"`
-	// Millis is the time when the cursor last advanced.
+	// Millis is the time when Next last advanced.
 	Millis int64 `cbor:"3,keyasint,omitempty"`
-	// Refused counts the events that the destination rejected permanently, and Refusal is the reason for the last
-	// rejection. Dropped counts the events that were deleted before delivery because of the feed_total limit.
+	// Refused counts the events that the destination rejected permanently. Refusal is the reason for the last
+	// rejection.
 	Refused uint64 `cbor:"4,keyasint,omitempty"`
 	Refusal string `cbor:"5,keyasint,omitempty"`
+	// Dropped counts the events that were deleted before delivery because of the feed_total limit.
 	Dropped uint64 `cbor:"6,keyasint,omitempty"`
 	// Problem describes why delivery is stalled. Since is the time when the problem began, in Unix milliseconds.
 	Problem string `cbor:"7,keyasint,omitempty"`
@@ -186,16 +204,19 @@ const (
 )
 
 const (
+	// channelReaderPrefix begins the name of each feed reader that delivers to a notification channel.
 	channelReaderPrefix = "notify:"
-	outputReaderSuffix  = "/output" // channel names contain no slash
+	// outputReaderSuffix ends the name of each feed reader that delivers job output. It can't be mistaken for part of a
+	// channel's name, because channel names contain no slash.
+	outputReaderSuffix = "/output"
 )
 
 // ReaderOfChannel returns the name of the change feed reader that delivers events to the named channel.
 func ReaderOfChannel(name string) string { return channelReaderPrefix + name }
 
-// OutputReaderOfChannel returns the name of the change feed reader that delivers job output ([EventOutput]) to the
-// named notification channel. Output has its own reader so that it never delays an alert. That reader is created when
-// the channel first has output to deliver.
+// OutputReaderOfChannel returns the name of the change feed reader that delivers job output to the named notification
+// channel. The channel gets this second reader when it first has output to deliver, so that output never delays an
+// alert.
 func OutputReaderOfChannel(name string) string { return ReaderOfChannel(name) + outputReaderSuffix }
 
 // ChannelOfReader returns the name of the notification channel that a change feed reader delivers to. It is the inverse
@@ -229,12 +250,11 @@ func (n RecentNumbers) Has(number uint64) bool {
 	return strings.Contains(" "+string(n), " "+strconv.FormatUint(number, 10)+" ")
 }
 
-// JobProblems maps a job's name to a description of why its events can't be delivered. It is used by change feed
-// readers that deliver each job's events separately. They store the map as text in [FeedReader.Problem].
+// JobProblems maps a job's name to the reason why the job's events can't be delivered. A feed reader that delivers each
+// job's events separately stores this map, as text, in [FeedReader.Problem].
 type JobProblems map[string]string
 
-// maxJobProblemsBytes is the maximum length of the text form of [JobProblems]. Change feed readers don't store longer
-// texts.
+// maxJobProblemsBytes limits the text that [JobProblems.String] returns. [FeedReader.Problem] can't store more.
 const maxJobProblemsBytes = 1000
 
 // String returns one line per job, sorted by job name. It omits the lines that don't fit in the size limit.

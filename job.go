@@ -12,6 +12,10 @@ import (
 	"unicode/utf8"
 )
 
+// A "since" tag marks a field that older versions don't know. The cluster refuses a job that uses such a field until
+// all nodes are upgraded. The tag holds the number of the upgrade, and the feature's name for users. With since:"-",
+// older nodes may ignore the field.
+
 // Job is the complete definition of a job. Defaults from the settings are already filled in, so a run needs nothing
 // else.
 //
@@ -24,7 +28,7 @@ type Job struct {
 
 	Schedule Schedule `json:"schedule"`
 
-	// Command is the shell command. For a job with a function, it is only for display.
+	// Command is the shell command. If Function is set, Command is only for display.
 	Command string `json:"command"`
 	// Function is a Salt function and its arguments, written as they would follow salt-call in a shell.
 	Function string            `json:"function,omitempty" since:"42,function"`
@@ -51,19 +55,21 @@ type Job struct {
 	// Unreachable is the largest share of machines that may be unreachable without counting as failed. With 0, every
 	// unreachable machine is a failure. With 100%, unreachable machines are always ignored.
 	Unreachable Share `json:"unreachable,omitempty" since:"29,unreachable"`
-	// Success is the share of counted machines that must succeed for the run to succeed. With 0, all must succeed.
+	// Success is the share of machines that must succeed for the run to succeed. Skipped machines don't count. With 0,
+	// all must succeed.
 	Success Share `json:"success,omitempty" since:"29,success"`
 	// StopAfter is the number or share of failed machines at which no more batches are launched.
 	StopAfter MachineLimit `json:"stop_after_failures,omitzero" since:"34,stop_after_failures"`
 
 	Retry Retry `json:"retry,omitzero" since:"34,retry"`
-	// CatchUp is how long after a scheduled time a machine that was unreachable may still run the job, or 0 for never.
+	// CatchUp lets a machine that was unreachable at the scheduled time run the job later. It is the longest such
+	// delay, or 0 to disable late runs.
 	CatchUp time.Duration `json:"catch_up,omitempty" since:"42,catch_up"`
 
 	// After names a job whose success starts this job, in addition to this job's own schedule.
 	After string `json:"after,omitempty" since:"34,after"`
-	// AfterAll replaces the After field when several jobs are named. This job starts once all of them have succeeded
-	// since it last started.
+	// AfterAll is used instead of After when this job depends on several jobs. This job starts once each of them has
+	// succeeded since this job's last start.
 	AfterAll []string `json:"after_all,omitempty" since:"38,several jobs in after"`
 	// AfterFailure names a job whose failure starts this job.
 	AfterFailure string `json:"after_failure,omitempty" since:"38,after_failure"`
@@ -86,7 +92,8 @@ type Job struct {
 	Timeout     time.Duration `json:"timeout,omitempty"`      // 0 = none
 	SoftTimeout time.Duration `json:"soft_timeout,omitempty"` // 0 = none; only logs and alerts
 	KillGrace   time.Duration `json:"kill_grace"`             // delay between SIGTERM and SIGKILL
-	// MisfireGrace is how long after its scheduled time a missed tick is still run. With 0, missed ticks are not run.
+	// MisfireGrace is how late a job may still start if the cluster missed its scheduled time. With 0, missed starts
+	// are skipped.
 	MisfireGrace time.Duration `json:"misfire_grace"`
 
 	AllowOverlap bool `json:"allow_overlap,omitempty"`
@@ -95,15 +102,15 @@ type Job struct {
 	Overlap string `json:"overlap,omitempty" since:"34,overlap"`
 	// Lockfile is the path of the job's lock file. If it is empty, the wrapper uses its default for the job.
 	Lockfile string `json:"lockfile,omitempty"`
-	// WaitForChildren keeps the run active until no process holds the command's output open any more.
+	// WaitForChildren keeps the run active until the command's child processes have closed its output too.
 	WaitForChildren bool `json:"wait_for_children"`
 	// OutputLimit is the maximum size of each target's stored output, in bytes.
 	OutputLimit int64 `json:"output_limit"`
 
-	// Notify names the channels that are notified about the job. NotifyAfter is the number of consecutive failures at
-	// which notifications begin, with 0 meaning the first failure.
-	Notify      []string `json:"notify,omitempty" since:"34,notify"`
-	NotifyAfter int      `json:"notify_after,omitempty" since:"34,notify_after"`
+	// Notify names the channels that are notified about the job.
+	Notify []string `json:"notify,omitempty" since:"34,notify"`
+	// NotifyAfter is the number of consecutive failures at which notifications begin. With 0, they begin at the first.
+	NotifyAfter int `json:"notify_after,omitempty" since:"34,notify_after"`
 	// NotifyOutput names the channels that receive the output of the job's successful machines.
 	NotifyOutput []string `json:"notify_output,omitempty" since:"42,notify_output"`
 	// FinishWithin is how long after its scheduled time the job must be finished before users are alerted. With 0,
@@ -116,12 +123,14 @@ type Job struct {
 	// Such a command has the job name [ExecJob].
 	OneOff bool `json:"one_off,omitempty" since:"38,spctl exec"`
 
+	// UseWrapper runs the command under sp_wrapper, the program that supervises it on each machine.
 	UseWrapper      bool   `json:"use_wrapper"`
 	Start           string `json:"start"`        // StartClaim or StartDirect
 	WrapperPath     string `json:"wrapper_path"` // see WrapperSearchPaths
 	WrapperLogLevel string `json:"wrapper_loglevel"`
 	WrapperLogDir   string `json:"wrapper_logdir"`
-	ServerHost      string `json:"saltpeter_server_host,omitempty"`
+	// ServerHost is the HOST[:PORT] that wrappers try first to reach the cluster, such as a load balancer.
+	ServerHost string `json:"saltpeter_server_host,omitempty"`
 
 	// Written is the job's YAML mapping as the user wrote it, converted to JSON and including unknown keys. The /config
 	// route shows it.
@@ -131,12 +140,12 @@ type Job struct {
 	Source string `json:"-"`
 }
 
-// AllowOverlapPhrase is the only value of allow_overlap that allows runs to overlap. It is inherited from the Python
-// Saltpeter.
+// AllowOverlapPhrase is the text that a job's allow_overlap key must have to let the job's runs overlap. The phrase
+// comes from the Python Saltpeter, this program's predecessor.
 const AllowOverlapPhrase = "i know what i am doing!"
 
-// OverlapMachine is the value of [Job.Overlap] that skips only the machines on which the job's previous run is still
-// active.
+// OverlapMachine is the value of [Job.Overlap] that checks each machine separately. A new run then skips the machines
+// on which the previous run is still active, and starts on the others.
 const OverlapMachine = "machine"
 
 // The possible values of [Job.Queue], which apply when a job is due while its previous run is still active.
@@ -149,14 +158,15 @@ const (
 
 // The possible values of [Job.Start], which selects how a job's command reaches the machine.
 const (
-	// StartClaim means that the wrapper receives the command together with its permission to start (the grant). This is
-	// the default.
+	// StartClaim means that the machine's wrapper asks the cluster for permission to start, and receives the command in
+	// the response. This is the default.
 	StartClaim = "claim"
-	// StartDirect means that the command is passed in the wrapper's environment, as in the Python Saltpeter.
+	// StartDirect means that the machine's wrapper receives the command in its environment variables, as it did in the
+	// Python Saltpeter.
 	StartDirect = "direct"
 )
 
-// ExecJob is the job name under which runs of spctl exec are stored.
+// ExecJob is the job name that is recorded for one-off commands, which users run with "spctl exec".
 const ExecJob = "exec"
 
 // Predecessors returns the names of the jobs whose success triggers this job.
@@ -176,23 +186,24 @@ type Schedule struct {
 	Sec      string `json:"sec"`
 	Min      string `json:"min"`
 	Hour     string `json:"hour"`
-	Dom      string `json:"dom"`
+	Dom      string `json:"dom"` // day of month
 	Mon      string `json:"mon"`
-	Dow      string `json:"dow"`
+	Dow      string `json:"dow"` // day of week
 	Year     string `json:"year"`
-	Timezone string `json:"timezone,omitempty"`  // IANA name; empty means UTC
-	MatchAny bool   `json:"match_any,omitempty"` // true for "day_match: or"
-	Written  string `json:"written,omitempty"`   // the short form, if the job uses one
+	Timezone string `json:"timezone,omitempty"` // IANA name; empty means UTC
+	// MatchAny is true if a day needs to match only one of Dom and Dow, rather than both ("day_match: or").
+	MatchAny bool `json:"match_any,omitempty"`
+	// Written is the text of the job's "schedule" key, if the job uses that short form.
+	Written string `json:"written,omitempty"`
 
 	// Every is an interval with a start date, such as "2 weeks from 2026-01-10".
 	Every string `json:"every,omitempty" since:"38,every"`
-	// Except lists the days on which the job is not due, with the names of their calendars. An example is "holidays(25
-	// dec,2027-03-26),2026-12-24".
+	// Except lists the days on which the job is not due. Days from a calendar are in parentheses after its name, as in
+	// "holidays(25 dec,2027-03-26),2026-12-24".
 	Except string `json:"except,omitempty" since:"38,except"`
 	// LastWorking reports whether the day-of-month field uses LW (last working day), which older versions can't read.
 	LastWorking bool `json:"last_working,omitempty" since:"38,LW"`
-	// PackedDays reports whether the list of excepted days contains a calendar in packed form, which older versions
-	// can't read.
+	// PackedDays reports whether Except contains a compressed list of days, which older versions can't read.
 	PackedDays bool `json:"packed_days,omitempty" since:"42,a calendar of more than 1000 dates"`
 }
 
@@ -203,12 +214,11 @@ type Batch struct {
 	Percent bool `json:"percent,omitempty"`
 }
 
-// SizeFor returns the batch size for a run on n machines. The size is n if there is no limit, and otherwise between 1
-// and n.
+// SizeFor returns how many machines go into each batch of a run on n machines. The zero Batch puts all n into one.
 func (b Batch) SizeFor(n int) int {
 	size := b.Size
 	if b.Percent {
-		size = (n*b.Size + 99) / 100
+		size = (n*b.Size + 99) / 100 // rounded up
 	}
 	if b.Size == 0 || size > n {
 		return n
@@ -272,9 +282,8 @@ const (
 	PackagedWrapperPath = "/usr/bin/sp_wrapper"
 )
 
-// WrapperSearchPaths returns the two paths at which to look for a job's wrapper binary: configuredPath and a fallback.
-// [WrapperPath] and [PackagedWrapperPath] are each other's fallback. A custom path has no fallback, and is returned
-// twice.
+// WrapperSearchPaths returns where to look for a job's wrapper binary. The first path is always configuredPath. If that
+// is one of the two standard locations, the second path is the other one. Otherwise both paths are the same.
 func WrapperSearchPaths(configuredPath string) (first, second string) {
 	switch configuredPath {
 	case WrapperPath:
@@ -297,11 +306,14 @@ func (j *Job) SplayDelay(machine string) time.Duration {
 	return time.Duration(delay) //nolint:gosec // less than Splay
 }
 
-// SplayProgress tracks the staggered start of a run's machines. Each machine waits for its own delay (see [Job.Splay]).
-// The Due and BatchEnd fields are indexes into the run's targets.
+// SplayProgress tracks a run whose machines start one after another, each after its own delay (see [Job.Splay]).
 type SplayProgress struct {
-	BeganMillis int64  `cbor:"1,keyasint,omitempty"` // when the current batch's delays began
-	NextMillis  int64  `cbor:"2,keyasint,omitempty"` // when the next delay ends; 0 if the batch has none left
-	Due         uint32 `cbor:"3,keyasint,omitempty"` // the first target whose delay isn't over
-	BatchEnd    uint32 `cbor:"4,keyasint,omitempty"` // the first target of the next batch
+	// BeganMillis is the time from which the delays of the current batch are measured.
+	BeganMillis int64 `cbor:"1,keyasint,omitempty"`
+	// NextMillis is the time when the next delay ends, or 0 if the current batch has no delays left.
+	NextMillis int64 `cbor:"2,keyasint,omitempty"`
+	// Due is the index of the run's first target whose delay is not over.
+	Due uint32 `cbor:"3,keyasint,omitempty"`
+	// BatchEnd is the index of the first target of the next batch.
+	BatchEnd uint32 `cbor:"4,keyasint,omitempty"`
 }

@@ -6,12 +6,13 @@ type JobStatus struct {
 	Digest Digest
 	// Revision is the configuration revision that introduced this definition.
 	Revision uint64
-	// Mark is the job's high-water mark: all ticks up to and including this time have been run or skipped.
+	// Mark is how far the job's schedule has got, in Unix seconds. Every scheduled time up to and including Mark has
+	// been run or skipped.
 	Mark int64
-	// Active is the number of runs that a new run would overlap with. It counts the unfinished runs, and also finished
-	// runs in which a wrapper reconnected after the leader had assumed its result.
+	// Active is the number of runs that a new run would overlap with. These are the unfinished runs, plus any finished
+	// run with a machine that was assumed lost but is still running the command.
 	Active int
-	// LastRun is the most recently claimed run, or nil if no run is in the history.
+	// LastRun is the job's newest run, or nil if no run is in the history.
 	LastRun *Run
 	// LastEnd is the finished run that represents the job's status. It is the newest failed run while the job is
 	// failing, and otherwise the last run. It is nil if no such run is in the history.
@@ -21,19 +22,21 @@ type JobStatus struct {
 	FailsOn []string
 	// Failures is the number of consecutive failed runs and missed starts.
 	Failures int
-	// LastSuccessMillis is when the job last succeeded as a whole, or 0 if it never did. It is the end of a successful
-	// run on all of the job's machines, or of the run that cleared the job's last open failure. It stays when that run
-	// is deleted.
+	// LastSuccessMillis is when the job last succeeded as a whole, or 0 if it never did. Either one run succeeded on
+	// all of the job's machines, or a run succeeded on the last machines that were still failing. The field holds the
+	// end of that run, even after the run is deleted.
 	LastSuccessMillis int64
-	// LastDurationMillis is how long the last run on all of the job's machines took from its first launch, or 0 if
-	// there was none. Runs that were killed, or in which no command ended, don't count.
+	// LastDurationMillis is the duration of the last run that covered all of the job's machines, or 0 if there was
+	// none. It is measured from the run's first launch. Runs that were killed, or in which no command ended, don't
+	// count.
 	LastDurationMillis int64
 	// LastFail is the number of the newest run that did not succeed, or 0 if no such run is in the history.
 	LastFail uint64
-	Paused   *Window
+	// Paused is the job's pause, or nil if the job is not paused.
+	Paused *Window
 	// Known is set if a user marked the job's failure as known.
 	Known *KnownFailure
-	// Skipped is the total number of ticks that were skipped for any reason since the job was added.
+	// Skipped is the total number of scheduled times that were skipped since the job was added.
 	Skipped uint64
 	// Trimmed reports whether the job has reached the per-job limit on stored runs or skips. If so, its history may be
 	// shorter than that of other jobs.

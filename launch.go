@@ -6,16 +6,17 @@ import (
 	"time"
 )
 
-// LaunchID identifies a launch. It is a time in Unix microseconds, which the state machine makes unique and increasing
-// by using max(last+1, now). In Salt it appears as a 20-digit job ID (jid) of the form YYYYMMDDhhmmssµµµµµµ, in UTC.
+// LaunchID identifies a [Launch]. It is the time of the launch in Unix microseconds, increased if necessary so that it
+// exceeds all earlier IDs. Salt sees it as a job ID; see [LaunchID.String].
 type LaunchID int64
 
+// jidLayout is the time layout of a Salt job ID (jid), without its last six digits, which are microseconds.
 const jidLayout = "20060102150405"
 
 // LaunchIDAt returns the launch ID that corresponds to t.
 func LaunchIDAt(t time.Time) LaunchID { return LaunchID(t.UnixMicro()) }
 
-// String formats the ID as a 20-digit Salt job ID.
+// String formats the ID as a 20-digit Salt job ID: YYYYMMDDhhmmss in UTC, followed by the microseconds.
 func (l LaunchID) String() string {
 	t := l.Time()
 	return fmt.Sprintf("%s%06d", t.Format(jidLayout), t.Nanosecond()/1000)
@@ -42,29 +43,28 @@ func ParseLaunchID(s string) (LaunchID, error) {
 	return LaunchID(t.UnixMicro() + int64(micros)), nil
 }
 
-// Launch is a request to a launcher to start a run's job on one batch of machines.
+// Launch is a request to start a run's job on one batch of machines. A launcher carries it out, usually through Salt.
 type Launch struct {
 	ID       LaunchID
-	Run      uint64
+	Run      uint64 // the run's number
 	RunID    string
 	Job      string
 	Machines []string
 	Targets  []uint32 // for each machine, its index among the run's targets
-	// AllMatched reports whether the batch originally contained every machine that the job's target expression matched.
-	// A launcher may then publish to the expression instead of a list of machines, even if the launch has since been
-	// narrowed to fewer machines.
+	// AllMatched reports whether the batch was created with every machine that the job's target expression matched. The
+	// launcher may then send to that expression instead of listing the machines. This holds even if some machines have
+	// since been removed from the Machines field.
 	AllMatched bool
 	// Variables is the result of [Run.Variables]. It is needed for commands that run without the wrapper.
 	Variables map[string]string
 }
 
-// LaunchKey records a switch to another cluster key. From is the ID of the first launch that uses the new key.
-//
-// A launch starts one batch of a run's machines. The launch's credentials are derived from the cluster key.
+// LaunchKey records that the cluster switched to a new secret key. The credentials of each [Launch] are derived from
+// the key that was in use at the time.
 type LaunchKey struct {
 	_    struct{} `cbor:",toarray"`
-	From LaunchID
-	Key  string // ID of the key; it does not reveal the key
+	From LaunchID // the first launch that uses the new key
+	Key  string   // ID of the key; it does not reveal the key
 }
 
 // UnreachedError reports that a launch reached only some of its machines. It maps each unreached machine to the reason.
@@ -74,8 +74,8 @@ func (u UnreachedError) Error() string {
 	return fmt.Sprintf("%d machines could not be reached", len(u))
 }
 
-// UnstartedError reports that some machines of a launch can't start a wrapper. Retrying on those machines would not
-// help.
+// UnstartedError reports that a launch failed permanently on some machines, because they can't start a wrapper.
+// Retrying on those machines would not help.
 type UnstartedError struct {
 	// Why maps each machine that can't start a wrapper to the reason.
 	Why map[string]string
@@ -102,11 +102,12 @@ type WrapperlessResult struct {
 	Declined bool
 	// Text explains why the command could not be run. It may be empty.
 	Text string
-	// Unmatched reports that the machine declined because its own grains or pillar don't match the job's targets.
+	// Unmatched reports that the machine declined because its own Salt data (grains or pillar) doesn't match the job's
+	// targets.
 	Unmatched bool
 }
 
-// ResolvedMachine is a machine that a launcher matched with a target expression.
+// ResolvedMachine is a machine that matches a job's target expression, as found by a launcher.
 type ResolvedMachine struct {
 	Machine string
 	Up      bool

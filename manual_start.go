@@ -10,12 +10,13 @@ type StartRequest struct {
 	Machines []string `cbor:"4,keyasint,omitempty"`
 	// Parent is the ID of the run that the new run repeats, if any.
 	Parent string `cbor:"5,keyasint,omitempty"`
-	// Parameters holds variables for the command. The caller must have validated them against the job definition named
-	// by the Digest field. The request is rejected if another definition is active.
+	// Parameters holds variables for the command, which the caller must have validated.
 	Parameters map[string]string `cbor:"6,keyasint,omitempty" since:"38,parameters"`
-	Digest     string            `cbor:"7,keyasint,omitempty" since:"38,parameters"`
+	// Digest identifies the job definition against which the parameters were validated. The request is rejected if
+	// another definition is active.
+	Digest string `cbor:"7,keyasint,omitempty" since:"38,parameters"`
 	// At is the time at which to start, in Unix seconds, or 0 to start now. If it is set, the request creates a
-	// [PlannedStart], and the key stays valid until 24 hours after that start has ended.
+	// [PlannedStart]. The idempotency key then stays valid until 24 hours after the planned start has ended.
 	At int64 `cbor:"8,keyasint,omitempty" since:"42,spctl start --at"`
 }
 
@@ -39,10 +40,10 @@ type PlannedStart struct {
 
 // The possible values of [PlannedStart.State].
 const (
-	// StartPlanned means that the start is waiting for its time.
+	// StartPlanned means that the planned start is not due yet.
 	StartPlanned = "planned"
-	// StartSkipped means that something prevented the start when it was due.
+	// StartSkipped means that the planned start was due, but something prevented it.
 	StartSkipped = "skipped"
-	// StartCanceled means that the start was called off before it was due.
+	// StartCanceled means that the planned start was called off before it was due.
 	StartCanceled = "canceled"
 )

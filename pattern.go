@@ -5,7 +5,7 @@ import (
 	"unicode/utf8"
 )
 
-// IsPattern reports whether a name contains the wildcards of [MatchPattern], and so may stand for many names.
+// IsPattern reports whether name contains any of the wildcards that [MatchPattern] supports.
 func IsPattern(name string) bool { return strings.ContainsAny(name, "*?[") }
 
 // MatchPattern reports whether pattern matches all of name, using Salt's glob syntax:
@@ -18,8 +18,9 @@ func IsPattern(name string) bool { return strings.ContainsAny(name, "*?[") }
 // Nodes use it to decide what a maintenance window covers, so the result for a given input must never change.
 func MatchPattern(pattern, name string) bool {
 	patternPos, namePos := 0, 0
-	// lastStar is the index of the most recent * in pattern. starEnd is the index in name where its match currently
-	// ends.
+
+	// Each "*" first matches nothing, and takes one more character whenever the rest of the pattern fails. lastStar is
+	// the index of the most recent "*" in pattern, or -1. starEnd is the index in name where its match ends.
 	lastStar, starEnd := -1, 0
 	for namePos < len(name) {
 		if patternPos < len(pattern) && pattern[patternPos] == '*' {
@@ -32,6 +33,8 @@ func MatchPattern(pattern, name string) bool {
 			namePos += nameLen
 			continue
 		}
+
+		// The characters differ. Let the last "*" take one more character, and continue after it.
 		if lastStar < 0 {
 			return false
 		}
@@ -39,11 +42,13 @@ func MatchPattern(pattern, name string) bool {
 		starEnd += size
 		patternPos, namePos = lastStar+1, starEnd
 	}
+
+	// All of name is matched. The rest of the pattern must be able to match empty text.
 	return strings.Trim(pattern[patternPos:], "*") == ""
 }
 
-// matchFirstChar matches the first element of pattern, which must not be *, against the first character of name. It
-// returns the number of bytes consumed from each, or zeros if they don't match.
+// matchFirstChar matches the first character of name against the start of pattern, which must not be "*". It returns
+// how many bytes of each string the match used, or two zeros if there is no match.
 func matchFirstChar(pattern, name string) (patternLen, nameLen int) {
 	if pattern == "" {
 		return 0, 0

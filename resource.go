@@ -5,7 +5,8 @@ import (
 	"slices"
 )
 
-// Resource limits how many commands may use something at the same time.
+// Resource limits how many commands may use something, such as a database, at the same time. A resource has a number of
+// slots, and each command that uses the resource holds one.
 type Resource struct {
 	// Most is the number of slots.
 	Most int `json:"most"`
@@ -13,7 +14,8 @@ type Resource struct {
 	Each bool `json:"each,omitempty"`
 }
 
-// AllJobsResource is the name of the resource that all jobs use implicitly.
+// AllJobsResource is the name of a special resource that every job uses without listing it. Its slots limit the total
+// number of running commands.
 const AllJobsResource = "*"
 
 // ResourceNames returns the names of the configured resources, sorted.
@@ -28,7 +30,7 @@ type ResourceUse struct {
 	Waiting []SlotUsage // in the order in which free slots are assigned
 }
 
-// SlotUsage is the number of a run's machines that hold, or are waiting for, a slot of a resource.
+// SlotUsage says how many slots of a resource one run holds or waits for. The run needs one slot for each machine.
 type SlotUsage struct {
 	Run, Job string
 	Machines int

@@ -1,13 +1,13 @@
 package saltpeter
 
-// Revision is a numbered version of the cluster's configuration. Its settings and jobs were either pushed by a user, or
-// loaded from the files of the node that was the leader at the time.
+// Revision is a numbered version of the cluster's configuration: its settings and its jobs. A revision comes either
+// from the leader's configuration files, or from files that a user uploaded (pushed) through the API.
 type Revision struct {
 	Number uint64 `cbor:"1,keyasint,omitempty"`
 	Millis int64  `cbor:"2,keyasint,omitempty"`
 	// Actor is the node whose files were loaded, or a user.
 	Actor string `cbor:"3,keyasint,omitempty"`
-	// Proposal is the ID of the proposal that created the revision.
+	// Proposal is the ID of the proposed log entry that created the revision.
 	Proposal string `cbor:"4,keyasint,omitempty"`
 	// FilesDigest is the SHA-256 hash of the configuration files, in hexadecimal.
 	FilesDigest string `cbor:"5,keyasint,omitempty"`
@@ -19,13 +19,13 @@ type Revision struct {
 	Pushed bool `cbor:"9,keyasint,omitempty"`
 }
 
-// PastRevision is the summary of a revision in the configuration history. The history includes the active revision.
+// PastRevision summarizes one revision in the configuration history. Despite the name, the active revision has one too.
 type PastRevision struct {
 	Number      uint64 `cbor:"1,keyasint"`
 	Millis      int64  `cbor:"2,keyasint"`
 	Actor       string `cbor:"3,keyasint,omitempty"`
 	FilesDigest string `cbor:"4,keyasint,omitempty"`
-	Jobs        int    `cbor:"5,keyasint,omitempty"`
+	Jobs        int    `cbor:"5,keyasint,omitempty"` // number of jobs
 	// Added, Changed and Removed count the jobs that differ from the previous revision.
 	Added   int `cbor:"6,keyasint,omitempty"`
 	Changed int `cbor:"7,keyasint,omitempty"`
@@ -44,8 +44,8 @@ type JobDigest struct {
 	Digest Digest
 }
 
-// FileMaintenance is the saltpeter_maintenance section, merged from all configuration files. Its lists are sorted, and
-// the names in them may contain wildcards. See [IsPattern].
+// FileMaintenance is the maintenance that the configuration files declare, merged from all of their
+// saltpeter_maintenance sections. Its lists are sorted, and the names in them may contain wildcards.
 type FileMaintenance struct {
 	Global   bool     `json:"global" cbor:"1,keyasint,omitempty"`
 	Machines []string `json:"machines,omitempty" cbor:"2,keyasint,omitempty"`

@@ -7,11 +7,11 @@ import (
 	"time"
 )
 
-// Run is one execution of a job, on one or more machines.
-//
-// The CBOR keys are part of the snapshot format. Package fsm stores additional fields of a run under other key numbers,
-// so the two sets of keys must not collide.
+// Run is one execution of a job, on one or more machines. Within a run, each machine is called a [Target].
 type Run struct {
+	// The CBOR keys are part of the snapshot format. Package fsm stores more fields of a run under other key numbers,
+	// so a new key must not collide with those.
+
 	Num   uint64 `cbor:"1,keyasint"` // cluster-wide run number; never reused
 	ID    string `cbor:"2,keyasint"` // unique; has the form "<job>_<unix seconds>"
 	Job   string `cbor:"3,keyasint"`
@@ -31,12 +31,13 @@ type Run struct {
 	Actor string `cbor:"11,keyasint,omitempty"`
 	// Origin is the node, socket or address from which the run was started.
 	Origin string `cbor:"12,keyasint,omitempty"`
-	// Parent is the ID of the run that this run repeats, catches up on or was triggered by, if any.
+	// Parent is the ID of the earlier run that led to this run, if any. This run repeats that run, or was triggered by
+	// it.
 	Parent string `cbor:"13,keyasint,omitempty"`
 	// Cause is one of the Cause constants, such as [CauseTick].
 	Cause string `cbor:"14,keyasint,omitempty"`
-	// Followed reports whether the jobs that depend on this job were started for this run. From version 3 of the state
-	// machine's rules (fsm.Rules3), it is also true if no job depends on this one.
+	// Followed reports whether this run's success has been passed on to the jobs that depend on this job (see
+	// [Job.After]). It is true even if there are no such jobs, except in runs from before fsm.Rules3.
 	Followed bool `cbor:"38,keyasint,omitempty"`
 	// Parameters holds the parameter values of a manual run. Retries use the same values.
 	Parameters map[string]string `cbor:"40,keyasint,omitempty"`
@@ -46,31 +47,32 @@ type Run struct {
 	// OutputDropped reports that the run's output is gone, either deleted to free space or missing from a backup (see
 	// [Run.OutputNotRestored]). A machine that was assumed lost may have sent more output since then.
 	OutputDropped bool `cbor:"44,keyasint,omitempty"`
-	// OutputNotRestored reports that the run was restored from a backup that lacked its output. It is recorded from
-	// version 5 of the state machine's rules (fsm.Rules5).
+	// OutputNotRestored reports that the run was restored from a backup that lacked its output. Versions before
+	// fsm.Rules5 don't record this.
 	OutputNotRestored bool `cbor:"51,keyasint,omitempty"`
-	// After is the ID of the other job's run that triggered the original run. It is set only on retries and reruns.
+	// After is set on a retry or rerun whose original run was triggered by another job. It holds the ID of that job's
+	// run. Use [Run.TriggeringRunID] to read it.
 	After string `cbor:"48,keyasint,omitempty"`
-	// PlannedMillis is the time when a user requested the run, if it comes from a [PlannedStart].
+	// PlannedMillis and PlannedFor are set if the run comes from a [PlannedStart]. PlannedMillis is when the user made
+	// the request. PlannedFor is the requested start time, in Unix seconds.
 	PlannedMillis int64 `cbor:"52,keyasint,omitempty"`
-	// PlannedFor is the time for which that start was planned, in Unix seconds.
-	PlannedFor int64 `cbor:"53,keyasint,omitempty"`
-	// Splay is set on an unfinished run whose machines are launched only after their splay delay.
+	PlannedFor    int64 `cbor:"53,keyasint,omitempty"`
+	// Splay tracks the progress of an unfinished run whose machines start at different times. See [Job.Splay].
 	Splay *SplayProgress `cbor:"49,keyasint,omitempty"`
 	// Attempt links the run to its retries and earlier attempts. It is nil if there are none and will be none.
 	Attempt *Attempt `cbor:"36,keyasint,omitempty"`
 
-	// HeartbeatMillis and LostAfterMillis are the heartbeat and lost_after settings at the time when the run was
-	// created. The run's wrappers keep this heartbeat interval even if the settings change, so they are always allowed
-	// at least this much silence.
+	// HeartbeatMillis and LostAfterMillis copy the heartbeat and lost_after settings from when the run was created. The
+	// run's wrappers keep their heartbeat interval if the settings change, so the run must keep the matching timeout.
 	HeartbeatMillis int64 `cbor:"33,keyasint,omitempty"`
 	LostAfterMillis int64 `cbor:"34,keyasint,omitempty"`
 
+	// ClaimedMillis is the time when the run was created.
 	ClaimedMillis int64 `cbor:"15,keyasint,omitempty"`
 	// StartedMillis is the time when the first target was launched, or 0 if none has been.
 	StartedMillis int64      `cbor:"16,keyasint,omitempty"`
 	EndedMillis   int64      `cbor:"17,keyasint,omitempty"`
-	Term          uint64     `cbor:"18,keyasint,omitempty"`
+	Term          uint64     `cbor:"18,keyasint,omitempty"` // the Raft term in which the run was created
 	Counts        Counts     `cbor:"-"`
 	Batches       []RunBatch `cbor:"19,keyasint,omitempty"`
 	// Ignored is the number of unreachable machines that don't count as failed because of [Job.Unreachable]. It is set
@@ -83,12 +85,13 @@ type Run struct {
 	EndReason    EndReason `cbor:"41,keyasint,omitempty"`
 	KilledBy     string    `cbor:"21,keyasint,omitempty"` // empty if the run was not killed
 	KilledMillis int64     `cbor:"22,keyasint,omitempty"`
-	// Backs counts the targets whose wrapper reconnected after the leader had assumed their result. While the count is
-	// positive, the run is still active for overlap checks.
+	// Backs counts the machines that were assumed lost, but reconnected and are still running the command. While it is
+	// positive, overlap checks treat the run as active.
 	Backs int `cbor:"23,keyasint,omitempty"`
 }
 
-// KilledByNextStart is the prefix of [Run.KilledBy] when a run was killed because the job's next run replaced it.
+// KilledByNextStart marks a run that was killed to make way for the job's next run. [Run.KilledBy] then holds this
+// text, followed by the ID of the next run.
 const KilledByNextStart = "the next start, "
 
 // HeartbeatInterval returns the interval at which the run's wrappers send heartbeats.
@@ -96,10 +99,11 @@ func (r *Run) HeartbeatInterval() time.Duration {
 	return time.Duration(r.HeartbeatMillis) * time.Millisecond
 }
 
-// LostAfter returns the minimum time that one of the run's wrappers must be silent before it is assumed lost.
+// LostAfter returns how long one of the run's machines must at least be silent before the leader assumes it is lost.
 func (r *Run) LostAfter() time.Duration { return time.Duration(r.LostAfterMillis) * time.Millisecond }
 
-// ActiveUntilMillis returns when r ended. It returns math.MaxInt64 if r is unfinished or waits for a retry.
+// ActiveUntilMillis returns the time when r ended. It returns math.MaxInt64 if r is unfinished, or if a retry is
+// pending.
 func (r *Run) ActiveUntilMillis() int64 {
 	awaitsRetry := r.Attempt != nil && r.Attempt.RetryMillis != 0
 	if !r.State.Final() || awaitsRetry {
@@ -108,8 +112,8 @@ func (r *Run) ActiveUntilMillis() int64 {
 	return max(r.EndedMillis, r.ClaimedMillis)
 }
 
-// TriggeringRunID returns the ID of the run whose outcome triggered this run. That run belongs to another job. A retry
-// or rerun has the same trigger as its original run.
+// TriggeringRunID returns the ID of the other job's run that triggered this run, or "" if there is none. For a retry or
+// rerun, it returns the run that triggered the original.
 func (r *Run) TriggeringRunID() string {
 	if r.Cause == CauseAfter {
 		return r.Parent
@@ -117,12 +121,8 @@ func (r *Run) TriggeringRunID() string {
 	return r.After
 }
 
-// Variables returns the environment variables that are specific to this run:
-//
-//   - the run's parameters
-//   - SP_AFTER, if another job triggered this run
-//
-// SP_AFTER holds the ID of the triggering run. It is empty if the trigger was a missed start.
+// Variables returns the environment variables that are specific to this run. These are the run's parameters, plus
+// SP_AFTER if another job triggered the run.
 func (r *Run) Variables() map[string]string {
 	triggerID := r.TriggeringRunID()
 	wasTriggered := triggerID != "" || r.Cause == CauseAfter
@@ -130,6 +130,7 @@ func (r *Run) Variables() map[string]string {
 		return r.Parameters
 	}
 
+	// SP_AFTER is set but empty if the trigger was the other job's missed start, which has no run.
 	variables := make(map[string]string)
 	maps.Copy(variables, r.Parameters)
 	variables["SP_AFTER"] = triggerID
@@ -160,8 +161,8 @@ const (
 	RunFailed
 	// RunKilled means that the run was killed, by a user or by a newer run that replaced it.
 	RunKilled
-	// RunLaunchFailed means that the run ended before it had targets, usually because the launcher could not resolve
-	// them.
+	// RunLaunchFailed means that the run ended before its machines were known, usually because the attempt to look
+	// them up failed.
 	RunLaunchFailed
 	// RunNoTargets means that no machine matched, or that every machine was skipped, for example because of
 	// maintenance. Run.Text has the reason.
@@ -221,15 +222,16 @@ func (c *Counts) Skipped() int { return int(c[InMaintenance] + c[Overlapping] + 
 // outcome and were not skipped.
 func (c *Counts) Counted() int { return c.Total() - c.Unfinished() - c.Skipped() }
 
-// NotAllOK reports whether any target has an outcome other than [OK], ignoring skipped targets.
+// NotAllOK reports whether any target has ended without success. Skipped targets are ignored.
 func (c *Counts) NotAllOK() bool { return c.Counted() > int(c[OK]) }
 
 // Retry is a job's policy for automatically retrying failed runs. The zero value disables retries.
 type Retry struct {
-	Times int `json:"times,omitempty"`
+	Times int `json:"times,omitempty"` // maximum number of retries
 	// Delay is the time between the end of a failed run and its retry.
 	Delay time.Duration `json:"delay,omitempty"`
-	// Lost enables retries on machines whose failure is only assumed. The command may then run twice on those machines.
+	// Lost also retries machines that went silent, so that their failure is only assumed. The command may then run
+	// twice on those machines.
 	Lost bool `json:"lost,omitempty"`
 }
 
@@ -240,7 +242,8 @@ type Attempt struct {
 	First  string `cbor:"2,keyasint,omitempty"` // ID of the original run
 	// Whole reports whether the original run was for all machines that the job matches.
 	Whole bool `cbor:"3,keyasint,omitempty"`
-	// Before counts the machines from earlier attempts that are not being retried, by their outcome in those attempts.
+	// Before counts the machines that this attempt does not retry. Each is counted under its outcome in an earlier
+	// attempt.
 	Before Counts `cbor:"4,keyasint,omitzero"`
 	// RetryMillis is the time when the failed machines will be retried, or 0 if no retry is pending.
 	RetryMillis int64 `cbor:"5,keyasint,omitempty"`
@@ -248,12 +251,12 @@ type Attempt struct {
 	Next string `cbor:"6,keyasint,omitempty"`
 	// Dropped is the reason why the failed machines were not retried.
 	Dropped string `cbor:"7,keyasint,omitempty"`
-	// Instead lists the machines that this attempt replaces with other machines. A job with number_of_targets picks its
-	// machines again for each attempt.
+	// Instead lists the failed machines of a job with number_of_targets. Such a job picks its machines again for each
+	// attempt, and the newly picked machines stand in for these.
 	Instead []string `cbor:"8,keyasint,omitempty"`
 }
 
-// TriedAgain reports whether the run has been or will be retried, so that a later run determines the outcome.
+// TriedAgain reports whether the run has been or will be retried. If so, a later run determines the final outcome.
 func (r *Run) TriedAgain() bool {
 	return r.Attempt != nil && (r.Attempt.RetryMillis != 0 || r.Attempt.Next != "")
 }

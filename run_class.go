@@ -13,11 +13,11 @@ const (
 	ClassFailed
 	// ClassKilled means that the run was killed.
 	ClassKilled
-	// ClassSkipped means that the run started nowhere, because its machines were busy or under maintenance, or because
-	// it was canceled while it waited. [Run.Text] says which. It counts as a skipped start.
+	// ClassSkipped means that the run did not start on any machine, and counts as a skipped start. Either its machines
+	// were busy or under maintenance, or the run was canceled while it waited. [Run.Text] says which.
 	ClassSkipped
-	// ClassEmptyCatchUp means that a catch-up run found its machines still unavailable. Statistics omit the run, so
-	// that the machines are counted only once, in the scheduled run.
+	// ClassEmptyCatchUp means that a late run for unreachable machines (see [Job.CatchUp]) found them still
+	// unavailable. Statistics omit this run, because the scheduled run has already counted those machines.
 	ClassEmptyCatchUp
 )
 
@@ -55,6 +55,6 @@ func (r *Run) classWithoutTargets() RunClass {
 // IsUnsuccessful reports whether runs of this class failed or were killed.
 func (c RunClass) IsUnsuccessful() bool { return c == ClassFailed || c == ClassKilled }
 
-// DidNotRun reports whether runs of this class were skipped on all machines. A run that failed to start counts as
-// failed instead.
+// DidNotRun reports whether runs of this class were skipped on all machines. It is false for a run that tried to start
+// and failed.
 func (c RunClass) DidNotRun() bool { return c == ClassSkipped || c == ClassEmptyCatchUp }

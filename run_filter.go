@@ -7,20 +7,22 @@ type RunFilter struct {
 	Before                   uint64 // matches run numbers below this value
 	Lowest                   uint64 // matches run numbers at or above this value
 	Job, Machine             string
-	SinceMillis, UntilMillis int64 // matches runs claimed in [SinceMillis, UntilMillis)
+	SinceMillis, UntilMillis int64 // matches runs created in [SinceMillis, UntilMillis)
 	ActiveSinceMillis        int64 // matches runs whose [Run.ActiveUntilMillis] is at or after this time
 	State                    func(RunState) bool
 	Jobs                     func(name string) bool
 	Group                    string
 	Causes                   []string
 	Person                   string // matches runs that this user started or killed
-	NotAllOK                 bool   // matches runs in which a counted target did not succeed
+	NotAllOK                 bool   // matches runs in which a machine ended without success
 	Killed                   bool   // matches runs that were killed, whatever their state
 	OutputDropped            bool   // matches runs whose output is gone
 }
 
-// Passes reports whether r matches the filter. It ignores the filter's Machine field.
+// Passes reports whether r matches the filter. The caller must check f.Machine itself, because a Run does not include
+// its targets.
 func (f *RunFilter) Passes(r *Run) bool {
+	// Each line checks one condition. Most have the form "the field is not set, or the run matches it".
 	return (f.Before == 0 || r.Num < f.Before) &&
 		f.PassesJob(r.Job, r.Group) &&
 		f.PassesCause(r.Cause) &&

@@ -11,14 +11,15 @@ import (
 // durations and sizes are replaced by their defaults when the revision is created.
 type Settings struct {
 	Launcher     string   `json:"launcher"`
-	LocalMinions []string `json:"local_minions,omitempty"`
+	LocalMinions []string `json:"local_minions,omitempty"` // the machines that LauncherLocal simulates
 
 	Auth    string `json:"auth"`     // "token" (default) or "none"
 	APIRead string `json:"api_read"` // "token" (default) or "open"
 
 	LogDir string `json:"logdir"`
-	APIWS  bool   `json:"api_ws"`
-	Debug  bool   `json:"debug,omitempty"`
+	// APIWS serves the API and the web pages on the network, not only on the loopback interface.
+	APIWS bool `json:"api_ws"`
+	Debug bool `json:"debug,omitempty"`
 
 	APIPort     int    `json:"api_ws_port"`
 	APIBind     string `json:"api_ws_bind_addr"`
@@ -31,21 +32,28 @@ type Settings struct {
 
 	SaltAPI []SaltAPI `json:"salt_api,omitempty"`
 
-	Heartbeat     time.Duration `json:"heartbeat"`
-	LostAfter     time.Duration `json:"lost_after"`
-	StartWindow   time.Duration `json:"start_window"`
-	MisfireGrace  time.Duration `json:"misfire_grace"`
-	KillGrace     time.Duration `json:"kill_grace"`
+	// Heartbeat is how often wrappers report to the cluster.
+	Heartbeat time.Duration `json:"heartbeat"`
+	// LostAfter is how long a machine may be silent during a command before it is assumed lost.
+	LostAfter time.Duration `json:"lost_after"`
+	// StartWindow is how long a machine has to start the command after a launch.
+	StartWindow time.Duration `json:"start_window"`
+	// MisfireGrace and KillGrace are the defaults for [Job.MisfireGrace] and [Job.KillGrace].
+	MisfireGrace time.Duration `json:"misfire_grace"`
+	KillGrace    time.Duration `json:"kill_grace"`
+	// SilenceToPing is how long a machine has to react to a launch before it is pinged. If it does not answer the ping
+	// within PingTimeout, it is unreachable.
 	SilenceToPing time.Duration `json:"silence_to_ping"`
 	PingTimeout   time.Duration `json:"ping_timeout"`
-	ResolveRetry  time.Duration `json:"resolve_retry"` // how long to retry resolving targets after a launcher error
+	// ResolveRetry is how long to keep trying if the launcher fails to look up a job's machines.
+	ResolveRetry time.Duration `json:"resolve_retry"`
 
-	OutputLimit    int64         `json:"output_limit"`
-	HistoryAge     time.Duration `json:"history_age"`
-	HistoryRuns    int           `json:"history_runs"`
-	HistoryTargets int           `json:"history_targets"`
-	OutputTotal    int64         `json:"output_total"`
-	FeedTotal      int64         `json:"feed_total"`
+	OutputLimit    int64         `json:"output_limit"`    // default for Job.OutputLimit
+	HistoryAge     time.Duration `json:"history_age"`     // how long runs are kept
+	HistoryRuns    int           `json:"history_runs"`    // runs kept per job
+	HistoryTargets int           `json:"history_targets"` // machine results kept across all runs
+	OutputTotal    int64         `json:"output_total"`    // bytes of output kept across all runs
+	FeedTotal      int64         `json:"feed_total"`      // bytes of events kept in the change feed
 	// HistoryDelay is 0 if the default applies. Use [Settings.DeletionDelay] to read it.
 	HistoryDelay time.Duration `json:"history_delay,omitempty" since:"42,history_delay"`
 
@@ -59,8 +67,8 @@ type Settings struct {
 	// ClusterName is the cluster's display name.
 	ClusterName string `json:"cluster_name,omitempty" since:"-"`
 
-	// Shadow reports that another scheduler still runs the jobs. The TakenOver field lists the job groups that this
-	// cluster runs nevertheless.
+	// Shadow reports that another scheduler still runs the jobs, so this cluster must not start them. TakenOver lists
+	// the exceptions: the job groups that this cluster already runs.
 	Shadow    bool     `json:"shadow,omitempty" since:"34,shadow"`
 	TakenOver []string `json:"taken_over,omitempty" since:"34,taken_over"` // group names; may contain wildcards
 
@@ -71,7 +79,8 @@ type Settings struct {
 
 	OIDC *OIDC `json:"oidc,omitempty" since:"-"` // nil if users can sign in only with tokens
 
-	// NoneWaits disables standby wrappers, so that every launch starts new wrappers.
+	// NoneWaits disables standby wrappers, which are started in advance and wait for launches. Every launch then starts
+	// new wrappers.
 	NoneWaits bool `json:"none_waits,omitempty" since:"34,waiting_wrappers: false"`
 	// Channels lists the notification channels, sorted by name.
 	Channels []Channel `json:"saltpeter_notify,omitempty" since:"34,saltpeter_notify"`
@@ -103,14 +112,15 @@ const (
 const (
 	// IdentitySaltKey authenticates a machine with its Salt minion key.
 	IdentitySaltKey = "salt-key"
-	// IdentityToken does not authenticate the machine. The launch's start token is sufficient.
+	// IdentityToken accepts any machine that presents the token that was sent with the launch. The machine does not
+	// have to prove its own identity.
 	IdentityToken = "token"
 )
 
 // DefaultSettings returns the settings for an empty configuration.
 //
-// Its history limits are low enough for every released version. The cluster raises them with
-// [Settings.WithMonthOfHistory] once all nodes can store history compactly.
+// The default history limits are low, so that nodes of any released version can handle them. Once all nodes are new
+// enough, the cluster raises the limits with [Settings.WithMonthOfHistory].
 func DefaultSettings() Settings {
 	return Settings{
 		Launcher:           LauncherSalt,
@@ -163,13 +173,15 @@ func (s Settings) WithMonthOfHistory() Settings {
 	return s
 }
 
-// AllowsStandby reports whether wrappers may be started in advance to wait for launches. A waiting wrapper must
-// authenticate with its machine's key. A token would not work, because it identifies a single launch rather than a
-// machine.
-func (s *Settings) AllowsStandby() bool { return !s.NoneWaits && s.WrapperIdentity != IdentityToken }
+// AllowsStandby reports whether wrappers may be started in advance, to wait on their machines for launches.
+func (s *Settings) AllowsStandby() bool {
+	// A waiting wrapper must authenticate with its machine's key. A token would not work, because it identifies a
+	// single launch rather than a machine.
+	return !s.NoneWaits && s.WrapperIdentity != IdentityToken
+}
 
-// SecretVariables returns the names of the nodes' environment variables that hold secrets under these settings.
-// Commands must not inherit these variables.
+// SecretVariables returns the names of the environment variables from which nodes read secrets, such as passwords. A
+// job's command must not inherit these variables.
 func (s *Settings) SecretVariables() []string {
 	var names []string
 	addIfSet := func(candidates ...string) {
@@ -202,8 +214,8 @@ func (s *Settings) IsGroupInShadowMode(group string) bool {
 	return s.Shadow && !slices.ContainsFunc(s.TakenOver, isTakenOver)
 }
 
-// DeletionDelay returns the history_delay setting or its default. It is how long the cluster waits before it deletes
-// history because of a lowered limit or a full disk.
+// DeletionDelay returns how long the cluster waits before it deletes history because a limit was lowered or a disk is
+// full. It is the history_delay setting, or one hour by default.
 func (s *Settings) DeletionDelay() time.Duration { return cmp.Or(s.HistoryDelay, time.Hour) }
 
 // IsSet reports whether the configuration files set the given key of saltpeter_config.
@@ -212,8 +224,8 @@ func (s *Settings) IsSet(key string) bool {
 	return json.Unmarshal(s.Written, &written) == nil && written[key] != nil
 }
 
-// SaltAPI describes a salt-api server (rest_cherrypy) that provides access to a Salt master. It contains no secrets,
-// only the file or environment variable from which each node reads the password.
+// SaltAPI describes a salt-api server (rest_cherrypy) that provides access to a Salt master. It does not contain the
+// password. Instead, it names the file or environment variable from which each node reads the password.
 type SaltAPI struct {
 	URL          string `json:"url"`   // such as "https://10.0.0.5:8000"
 	EAuth        string `json:"eauth"` // name of a Salt external_auth module
@@ -224,8 +236,8 @@ type SaltAPI struct {
 	Insecure     bool   `json:"insecure,omitempty"`
 }
 
-// SearchAccess specifies how nodes authenticate to a search server. It contains no secrets, only the files or
-// environment variables from which each node reads them.
+// SearchAccess specifies how nodes authenticate to a search server or a notification channel. It contains no secrets.
+// Instead, it names the files or environment variables from which each node reads them.
 type SearchAccess struct {
 	User         string `json:"user,omitempty"`
 	PasswordFile string `json:"password_file,omitempty"`
@@ -236,8 +248,8 @@ type SearchAccess struct {
 	Insecure     bool   `json:"insecure,omitempty"`
 }
 
-// OIDC configures sign-in through an OpenID Connect provider. It contains no secrets, only the file or environment
-// variable from which each node reads the client secret.
+// OIDC configures sign-in through an OpenID Connect provider. It does not contain the client secret. Instead, it names
+// the file or environment variable from which each node reads the secret.
 type OIDC struct {
 	Issuer string `json:"issuer" since:"-"`
 	// URL is the address at which browsers reach the web UI. If it is empty, the address is taken from the request.

@@ -33,8 +33,8 @@ func ParseShare(text string) (Share, error) {
 // String formats the share as a percentage that [ParseShare] accepts.
 func (s Share) String() string { return strconv.FormatFloat(float64(s)/100, 'f', -1, 64) + "%" }
 
-// CompareRatio compares the ratio n/total with the share, without rounding. The result is negative if the ratio is
-// smaller, 0 if the two are equal, and positive if the ratio is larger.
+// CompareRatio compares n/total with the share, without rounding. The result is negative if n/total is less than the
+// share, 0 if the two are equal, and positive if n/total is greater.
 func (s Share) CompareRatio(n, total int) int { return n*int(FullShare) - int(s)*total }
 
 // MachineLimit is a threshold, either as a number of machines or as a share of them. The zero value means no limit.
@@ -43,7 +43,7 @@ type MachineLimit struct {
 	Share    Share `json:"share,omitempty"`
 }
 
-// Reached reports whether n out of total machines reach or exceed the limit.
+// Reached reports whether n machines, in a run with total machines, are enough to reach the limit.
 func (l MachineLimit) Reached(n, total int) bool {
 	if n <= 0 {
 		return false

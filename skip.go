@@ -22,13 +22,15 @@ type Skip struct {
 	PlannedStart string `cbor:"-"`
 }
 
-// BlockingRunID returns the ID of the earlier run that was still active and so caused the skip. It applies to skips
-// with the reason [SkipOverlap].
+// BlockingRunID returns the ID of the earlier run that was still active when the start was skipped. It is meaningful
+// only if the skip's reason is [SkipOverlap].
 func (s *Skip) BlockingRunID() string {
 	if s.BlockingRun != "" {
 		return s.BlockingRun
 	}
-	// Records from before fsm.Rules5 have only the text "ID[ on MACHINE][ goes on; ...]".
+
+	// Records from before fsm.Rules5 have the ID only in Detail. That text has the form "ID on MACHINE goes on; ...",
+	// where both parts after the ID are optional.
 	run, _, _ := strings.Cut(s.Detail, " goes on")
 	if i := strings.LastIndex(run, " on "); i >= 0 {
 		run = run[:i]
@@ -48,11 +50,12 @@ const (
 	SkipOverlap
 	// SkipPaused means that the job was paused.
 	SkipPaused
-	// SkipMissed means that the leader handled the scheduled time too late: the delay exceeded the job's misfire_grace.
+	// SkipMissed means that the cluster missed the scheduled time by more than the job's misfire_grace setting allows.
 	SkipMissed
-	// SkipNoLauncher means that no launcher was configured to start wrappers.
+	// SkipNoLauncher means that the cluster could not start commands, because no launcher (such as Salt) was
+	// configured.
 	SkipNoLauncher
-	// SkipShadow means that another scheduler runs the job, and this cluster only records the tick.
+	// SkipShadow means that another scheduler still runs the job. This cluster only records when the job was due.
 	SkipShadow
 	// SkipChanged means that a change to the job prevented the start. There are two cases:
 	//

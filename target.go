@@ -6,6 +6,13 @@ import (
 	"slices"
 )
 
+// A target is one machine in one run. It normally passes through these states:
+//
+//	Waiting -> Launched -> Granted -> Started -> OK or Failed
+//
+// The launch starts a wrapper, the program that runs the command on the machine. The wrapper then asks the leader for
+// permission to start the command. This permission is called the grant, and only one wrapper per target gets it.
+
 // TargetState is the state of one machine in one run. The states up to [Started] mean that the target is in progress.
 // All later states are outcomes.
 type TargetState uint8
@@ -14,8 +21,8 @@ type TargetState uint8
 const (
 	// Waiting means that the machine was selected, but its batch has not been launched.
 	Waiting TargetState = iota
-	// Launched means that the launch is committed, so a wrapper may request permission to start the command (the
-	// grant).
+	// Launched means that the cluster has recorded the launch of the machine's batch. The machine's wrapper may now ask
+	// for permission to start the command.
 	Launched
 	// Granted means that one wrapper has permission to start the command, and may be starting it.
 	Granted
@@ -39,19 +46,19 @@ const (
 	InMaintenance
 	// Overlapping means that the machine was skipped because the job's previous run is still active there.
 	Overlapping
-	// Unmatched means that the machine was skipped because its own grains or pillar don't match the job's targets.
+	// Unmatched means that the machine was skipped because its own Salt data (grains or pillar) doesn't match the job's
+	// targets.
 	Unmatched
 )
 
-// targetStateTable describes each target state: its display name, whether it is final, its default exit code, and the
-// allowed next states. A Failed target uses the command's own exit code.
+// targetStateTable describes each target state and lists the states that may follow it.
 //
-// The table omits one transition. When a wrapper goes silent, the leader assumes a result. A confirmed result may later
-// replace the assumed result, once.
+// A final state has no next states, with one exception that the table omits. If the leader only assumed a result
+// because the machine went silent, the machine's real result may replace it, once.
 var targetStateTable = [...]struct {
 	name  string
-	final bool
-	code  int
+	final bool // the state is an outcome
+	code  int  // the exit code that stands for the state
 	next  []TargetState
 }{
 	Waiting: {
@@ -113,7 +120,7 @@ func ParseTargetState(name string) (TargetState, bool) {
 // Valid reports whether s is a defined state.
 func (s TargetState) Valid() bool { return int(s) < len(targetStateTable) }
 
-// Final reports whether s is an outcome, as opposed to a state in progress.
+// Final reports whether a target in this state has an outcome, and is no longer in progress.
 func (s TargetState) Final() bool { return s.Valid() && targetStateTable[s].final }
 
 // IsSkipped reports whether s means that the machine was skipped. A skipped machine does not count toward the run's
@@ -122,8 +129,8 @@ func (s TargetState) IsSkipped() bool {
 	return s == InMaintenance || s == Overlapping || s == Unmatched
 }
 
-// Code returns the exit code that is reported for the state. For [Failed] it returns 1; the command's actual exit code
-// is stored with the target.
+// Code returns the exit code that stands for the state, such as 124 for [TimedOut]. For [Failed] it returns 1. The real
+// exit code of a failed command is in [Target.Code].
 func (s TargetState) Code() int {
 	if !s.Valid() {
 		return 0
@@ -144,29 +151,26 @@ func (s TargetState) Successors() []TargetState {
 	return slices.Clone(targetStateTable[s].next)
 }
 
-// Nonce identifies the wrapper that got permission to start a command. It is the SHA-256 hash of a random secret that
-// the wrapper generates for its request. The wrapper later proves its identity by presenting the secret.
+// Nonce identifies the wrapper that got permission to start a command. The wrapper generates a random secret, and the
+// nonce is the SHA-256 hash of that secret. The wrapper later proves its identity by presenting the secret.
 type Nonce [32]byte
 
-// executionNoncePrefix is the start of every nonce returned by [WrapperlessNonce]. It is infeasible to find a secret
-// whose hash has this prefix.
-const executionNoncePrefix = "granted by its launch "
+// wrapperlessNoncePrefix is the start of every nonce that [WrapperlessNonce] returns. Real nonces are hashes, so in
+// practice none of them starts with this text.
+const wrapperlessNoncePrefix = "granted by its launch "
 
-// WrapperlessNonce returns the placeholder nonce for a launch that runs the command without a wrapper. The launch
-// itself is the permission to start.
-//
-// A real nonce is the hash of a wrapper's secret. The placeholder matches no known secret, so a wrapper can't use it to
-// send reports.
+// WrapperlessNonce returns a placeholder nonce for a launch that runs the command without a wrapper. No wrapper can use
+// the placeholder to send reports, because it is not the hash of any known secret.
 func WrapperlessNonce(launch LaunchID) Nonce {
 	var n Nonce
-	copy(n[:], executionNoncePrefix)
+	copy(n[:], wrapperlessNoncePrefix)
 	binary.BigEndian.PutUint64(n[len(n)-8:], uint64(launch)) //nolint:gosec // only the bits matter, not the sign
 	return n
 }
 
 // IsWrapperless reports whether n was returned by [WrapperlessNonce].
 func (n Nonce) IsWrapperless() bool {
-	return string(n[:len(executionNoncePrefix)]) == executionNoncePrefix
+	return string(n[:len(wrapperlessNoncePrefix)]) == wrapperlessNoncePrefix
 }
 
 // TargetRef identifies a target within the cluster by its run's number and its index in that run.
@@ -188,14 +192,14 @@ type Target struct {
 	// Presumed reports that the result is only assumed, because the machine went silent after it got permission to
 	// start. The command may have run, or may still be running.
 	Presumed bool
-	// Replaced reports that a confirmed result replaced an assumed result.
+	// Replaced reports that the machine's real result replaced a result that the leader had assumed.
 	Replaced bool
 	// Back reports that the wrapper reconnected after the leader had assumed its result, and that its command is still
 	// running.
 	Back bool
-	// TwoHosts reports that wrappers with two different boot IDs made requests under this machine's name.
+	// TwoHosts reports that two hosts seem to share this machine's name, because its wrappers sent different boot IDs.
 	TwoHosts bool
-	// Done reports that the grant holder's final result is in the replicated state.
+	// Done reports that the wrapper's final result is in the replicated state.
 	Done bool
 	// Won reports that a wrapper holds the permission to start (the grant) and has not sent its final result yet. The
 	// Nonce field identifies that wrapper.
@@ -231,10 +235,10 @@ func (t *Target) WasRequestedButUnmatched() bool {
 	return t.State == NotStarted && t.EndReason == ReasonNotMatched
 }
 
-// TargetEnd is an outcome that the leader assigns to one machine of a run, in place of a reported result. It is used if
-// the machine has been silent for too long, or if the command is known not to have started.
+// TargetEnd is an outcome that the leader assigns to a machine that has not reported a result. The leader does so if
+// the machine has been silent for too long, or if the command certainly did not start.
 type TargetEnd struct {
-	Target uint32 `cbor:"1,keyasint"`
+	Target uint32 `cbor:"1,keyasint"` // the machine's index in the run
 	// From is the state that the target is expected to be in. The state machine rejects the outcome if the target is in
 	// another state.
 	From TargetState `cbor:"2,keyasint"`

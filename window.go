@@ -39,7 +39,8 @@ func ParseScope(name string) (Scope, bool) {
 // Window is a maintenance window or a job's pause. It prevents starts from FromMillis until UntilMillis, or until it is
 // canceled.
 //
-// An ended window is kept for a while. The leader may handle a scheduled time late, and must still know to skip it.
+// The cluster keeps a window for a while after its end. If the leader is late in handling a start that was due during
+// the window, it can then still skip that start.
 type Window struct {
 	Scope       Scope  `cbor:"1,keyasint"`
 	Name        string `cbor:"2,keyasint,omitempty"` // name of the group, job or machine; empty for ScopeAll
@@ -90,8 +91,8 @@ func (w *Window) ActiveAt(millis int64) bool {
 	return millis >= w.FromMillis && (end == 0 || millis < end)
 }
 
-// CoversJob reports whether the window applies to a job, either by the job's name, through its group, or because the
-// window covers everything.
+// CoversJob reports whether the window applies to a job. It does if it names the job or the job's group, or if it
+// covers everything.
 func (w *Window) CoversJob(job, group string) bool {
 	switch w.Scope {
 	case ScopeAll:

@@ -5,6 +5,14 @@ import (
 	"time"
 )
 
+// This file defines the messages between the leader and a wrapper, the program that runs a command on one machine:
+//
+//   1. The wrapper connects and describes itself in a [WrapperInfo]. It learns about its run from a [LaunchedRun].
+//   2. It sends a [GrantRequest] for permission to start the command. This permission is called the grant. Only one
+//      wrapper per machine and run gets it, and that wrapper is the grant holder.
+//   3. The grant holder runs the command, and sends its output and result as [Update] values, batched in a [Report].
+//   4. If its connection breaks, the wrapper reconnects and sends a [ResumeRequest].
+
 // WrapperInfo is the information that a wrapper sends about itself when it connects.
 type WrapperInfo struct {
 	Launch  LaunchID `cbor:"1,keyasint"`
@@ -13,22 +21,23 @@ type WrapperInfo struct {
 	Host    string   `cbor:"4,keyasint,omitempty"`
 	// Version is the version of the wrapper.
 	Version string `cbor:"5,keyasint,omitempty"`
-	// Remark is a warning based on the wrapper's journal, such as "command may still be running: …".
+	// Remark is a warning about an earlier run that the wrapper found in its records on the machine, such as "command
+	// may still be running: …".
 	Remark string `cbor:"6,keyasint,omitempty"`
 }
 
-// StandbyInfo is the information that a standby wrapper sends about itself. A standby wrapper stays connected and waits
-// for its machine's launches.
+// StandbyInfo is the information that a standby wrapper sends about itself. A standby wrapper is started in advance,
+// stays connected, and waits until a job is launched on its machine.
 type StandbyInfo struct {
 	Machine string `cbor:"1,keyasint"`
 	BootID  string `cbor:"2,keyasint,omitempty"`
 	Host    string `cbor:"3,keyasint,omitempty"`
 	Version string `cbor:"4,keyasint,omitempty"`
-	// Place is a key that the launcher assigned, usually the wrapper's install path. The wrapper accepts only launches
-	// of jobs with the same key.
+	// Place selects the jobs that the wrapper can run. The launcher computes such a key for every job, usually the path
+	// of the job's wrapper binary. The wrapper accepts a launch only if the job's key equals Place.
 	Place string `cbor:"5,keyasint,omitempty"`
-	// Since is the wrapper's start time on the machine's CLOCK_BOOTTIME. If a machine has two standby wrappers, the
-	// newer wrapper gets the launches.
+	// Since is when the wrapper started, measured from the machine's boot (CLOCK_BOOTTIME). If a machine has two
+	// standby wrappers, the newer wrapper gets the launches.
 	Since time.Duration `cbor:"6,keyasint,omitempty"`
 }
 
@@ -47,14 +56,13 @@ type LaunchedRun struct {
 	After time.Duration `cbor:"9,keyasint,omitempty"`
 }
 
-// GrantRequest is a wrapper's request for permission (a grant) to run one target's command. It is also called a start
-// claim.
+// GrantRequest is a wrapper's request for permission to run the command on its machine. The permission is called a
+// grant, and the request is also known as a start claim.
 type GrantRequest struct {
-	Sight WrapperInfo `cbor:"1,keyasint"`
+	Sight WrapperInfo `cbor:"1,keyasint"` // the wrapper that sends the request
 	Ref   TargetRef   `cbor:"2,keyasint"`
 	Nonce Nonce       `cbor:"3,keyasint"`
-	// Ask is the number of this request among the wrapper's requests, starting at 1. A grant repeats the number of the
-	// request that it answers.
+	// Ask numbers the wrapper's requests, starting at 1. A grant repeats the number of the request that it answers.
 	Ask uint32 `cbor:"4,keyasint"`
 }
 
@@ -67,12 +75,13 @@ type GrantResponse struct {
 	Spec    *CommandSpec `cbor:"3,keyasint,omitempty"`
 	// Kill reports that a kill has been committed, so the wrapper must decline to run the command.
 	Kill bool `cbor:"4,keyasint,omitempty"`
-	// After is how long the wrapper must wait before it repeats its request. It is set only if the machine's splay
-	// delay is not over, in which case nothing was decided.
+	// After is how long the wrapper must wait before it repeats its request. It is set only if the machine's start
+	// delay (see [Job.Splay]) is not over. The request is then neither granted nor rejected.
 	After time.Duration `cbor:"5,keyasint,omitempty"`
 }
 
-// CommandSpec contains everything that a wrapper needs to run the command. It is sent with the grant.
+// CommandSpec contains everything that a wrapper needs to run the command. The leader sends it together with the
+// permission to start.
 type CommandSpec struct {
 	Ref     TargetRef         `cbor:"1,keyasint" json:"-"`
 	Run     string            `cbor:"2,keyasint" json:"run"`
@@ -91,7 +100,7 @@ type CommandSpec struct {
 	LogDir          string        `cbor:"14,keyasint,omitempty" json:"log_dir,omitempty"`
 	LogLevel        string        `cbor:"15,keyasint,omitempty" json:"log_level,omitempty"`
 	Heartbeat       time.Duration `cbor:"16,keyasint" json:"heartbeat"`
-	// ExecWithin is the [GrantTTL] for the cluster's lost_after setting, with 0 meaning 20 seconds. Use
+	// ExecWithin is how long the wrapper has to start the command; see [GrantTTL]. With 0, [MaxExecWithin] applies. Use
 	// [CommandSpec.StartTimeout] to read it.
 	ExecWithin time.Duration `cbor:"17,keyasint,omitempty" json:"exec_within,omitempty"`
 	// Script holds the command if the job needs features that old wrappers lack, such as secrets or limits. The Command
@@ -112,7 +121,8 @@ type Secret struct {
 }
 
 // Limits maps the names of a command's resource limits to their values. The "memory" limit is in bytes, and "cpus" is
-// in thousandths of a CPU. The other names are items of limits.conf, with values in bytes, seconds or counts.
+// in thousandths of a CPU. The other names are those of limits.conf(5), such as "nofile". Their values are in bytes,
+// seconds or counts.
 type Limits map[string]int64
 
 // Special keys and values of [Limits]. The kernel applies LimitMemory and LimitCPUs to the command as a whole. All
@@ -128,14 +138,16 @@ const (
 const TooOldCommand = "echo 'sp_wrapper on this machine is too old for this job: nothing was run. Upgrade it.' >&2; " +
 	"exit 78"
 
-// MaxExecWithin is the maximum time between a grant request and the start of the command, regardless of lost_after.
+// MaxExecWithin is the longest time that a wrapper may take to start the command after asking for permission.
+// [GrantTTL] never returns more.
 const MaxExecWithin = 20 * time.Second
 
-// GrantTTL returns how long a wrapper has to start the command, measured from its request for permission (a grant).
-//
-// A machine is recorded as lost once its wrapper has been silent for lostAfter. The command must never start after that
-// point. The result is therefore a third of lostAfter, capped at [MaxExecWithin].
-func GrantTTL(lostAfter time.Duration) time.Duration { return min(MaxExecWithin, lostAfter/3) }
+// GrantTTL returns how long a wrapper has to start the command, measured from its request for permission. lostAfter is
+// how long the wrapper may be silent before its machine is recorded as lost.
+func GrantTTL(lostAfter time.Duration) time.Duration {
+	// The command must never start after its machine was recorded as lost, so stay well below lostAfter.
+	return min(MaxExecWithin, lostAfter/3)
+}
 
 // StartTimeout returns how long the wrapper has to start the command, measured from its request for permission.
 func (s *CommandSpec) StartTimeout() time.Duration {
@@ -145,31 +157,32 @@ func (s *CommandSpec) StartTimeout() time.Duration {
 	return MaxExecWithin
 }
 
-// ResumeRequest is a reconnected wrapper's request to continue its work on a target. The wrapper sends its secret to
-// the gateway as proof of identity. The gateway sets Nonce to the hash of the secret.
+// ResumeRequest is a wrapper's request to continue its work on a run after reconnecting. The wrapper proves its
+// identity by sending its secret. The node that it connects to puts the hash of that secret in Nonce.
 type ResumeRequest struct {
 	Ref   TargetRef `cbor:"1,keyasint"`
 	Nonce Nonce     `cbor:"2,keyasint"`
 }
 
-// ResumeResponse is the leader's response to a [ResumeRequest]. The leader first waits until all earlier commits are
-// applied, so the response is up to date.
+// ResumeResponse is the leader's response to a [ResumeRequest]. It is up to date, because the leader applies all
+// committed log entries before it responds.
 type ResumeResponse struct {
 	// Unknown reports that the run is not in the replicated state, or no longer is. The command keeps running, and its
 	// output goes to the job's log on the machine.
 	Unknown bool        `cbor:"1,keyasint,omitempty"`
 	State   TargetState `cbor:"2,keyasint,omitempty"`
-	// Winner reports whether the nonce belongs to the grant holder. Any other wrapper may request the grant if State is
-	// [Launched].
+	// Winner reports whether the requesting wrapper is the grant holder. If it is not, and State is [Launched], the
+	// wrapper may still request the grant.
 	Winner bool `cbor:"3,keyasint,omitempty"`
 	// Done reports whether the grant holder's final result is in the replicated state. After that, the target has no
 	// grant holder.
 	Done bool `cbor:"4,keyasint,omitempty"`
 	// Next is the sequence number that the next update must have.
 	Next uint64 `cbor:"5,keyasint,omitempty"`
-	// Spec repeats the grant while the target is in state [Granted].
+	// Spec repeats the command's details while the target is in state [Granted].
 	Spec *CommandSpec `cbor:"6,keyasint,omitempty"`
-	Kill bool         `cbor:"7,keyasint,omitempty"`
+	// Kill reports that the wrapper must stop the command.
+	Kill bool `cbor:"7,keyasint,omitempty"`
 }
 
 // UpdateKind identifies the kind of an [Update].
@@ -180,8 +193,8 @@ const (
 	// UpdateStarted reports that the command was started. It has no sequence number, and is sent again after a
 	// reconnect.
 	//
-	// For a command without a wrapper, [Update.AtMillis] is a delay: from the permission to start until Salt sent out
-	// the command.
+	// If the command runs without a wrapper, [Update.AtMillis] holds the delay between the permission to start and the
+	// moment when Salt sent out the command.
 	UpdateStarted UpdateKind = iota + 1
 	// UpdateOutput carries a chunk of output.
 	UpdateOutput
@@ -202,23 +215,26 @@ type EndCause uint8
 
 // The reasons why a command can end. Their values are stored in log entries, so add new reasons only at the end.
 const (
-	// EndExit means that the command exited by itself, or by a signal that Saltpeter did not send.
+	// EndExit means that the command exited by itself, or was ended by a signal that Saltpeter did not send.
 	EndExit EndCause = iota
 	// EndTimeout means that the wrapper stopped the command because it timed out.
 	EndTimeout
 	// EndKill means that the wrapper stopped the command because of a kill request.
 	EndKill
-	// EndUnmatched means that the command was declined because the machine's own grains or pillar don't match the job's
-	// targets.
+	// EndUnmatched means that the wrapper did not start the command, because the machine's own Salt data (grains or
+	// pillar) doesn't match the job's targets.
 	EndUnmatched
 )
 
-// Upper limits for [Update.Seq], [Update.Covers] and [Update.Skipped]. A correct wrapper never reaches them. They are
-// low enough that sums of these fields can't overflow.
+// The limits on the numbers in an [Update]. A correct wrapper never reaches them. They are low enough that sums of
+// these numbers can't overflow.
 const (
-	MaxSeq      = 1 << 62
+	// MaxSeq is the upper limit for [Update.Seq].
+	MaxSeq = 1 << 62
+	// MaxSkipSpan is the upper limit for [Update.Covers].
 	MaxSkipSpan = 1 << 32
-	MaxSkipped  = 1 << 50 // bytes
+	// MaxSkipped is the upper limit for [Update.Skipped], in bytes.
+	MaxSkipped = 1 << 50
 )
 
 // Update is one message from a wrapper about the command that it was permitted to start. Updates that have a sequence
@@ -228,8 +244,8 @@ type Update struct {
 	// Seq is the sequence number of an output, skip or result update. It starts at 1.
 	Seq      uint64   `cbor:"2,keyasint,omitempty"`
 	AtMillis uint64   `cbor:"3,keyasint,omitempty"` // milliseconds since the command started
-	Data     []byte   `cbor:"4,keyasint,omitempty"`
-	Skipped  uint64   `cbor:"5,keyasint,omitempty"`
+	Data     []byte   `cbor:"4,keyasint,omitempty"` // the output, in an output update
+	Skipped  uint64   `cbor:"5,keyasint,omitempty"` // bytes of omitted output, in a skip update
 	Code     int      `cbor:"6,keyasint,omitempty"` // exit code, or 128+n for signal n
 	Signal   int      `cbor:"7,keyasint,omitempty"`
 	Cause    EndCause `cbor:"8,keyasint,omitempty"`
@@ -246,15 +262,15 @@ type Report struct {
 	Updates []Update  `cbor:"3,keyasint"`
 }
 
-// ReportResponse is the leader's response to a committed [Report]. It acknowledges all updates whose sequence number is
-// less than the Next field.
+// ReportResponse is the leader's response to a committed [Report]. It acknowledges all updates with a sequence number
+// below Next.
 type ReportResponse struct {
 	Ref     TargetRef `cbor:"1,keyasint"`
 	Next    uint64    `cbor:"2,keyasint,omitempty"`
-	Started bool      `cbor:"3,keyasint,omitempty"`
+	Started bool      `cbor:"3,keyasint,omitempty"` // the command's start is recorded
 	// Done reports whether the grant holder's final result is in the replicated state.
 	Done bool `cbor:"4,keyasint,omitempty"`
-	Kill bool `cbor:"5,keyasint,omitempty"`
+	Kill bool `cbor:"5,keyasint,omitempty"` // the wrapper must stop the command
 	// Refused is the reason why the report was rejected, such as "unknown run" or "not the winner".
 	Refused string `cbor:"6,keyasint,omitempty"`
 	// Later reports that the leader is not accepting output right now. The wrapper must wait and then resend the
@@ -265,7 +281,7 @@ type ReportResponse struct {
 // LockRefusal is a wrapper's message that it can't start the command because another run holds the job's lock on the
 // machine.
 type LockRefusal struct {
-	Sight WrapperInfo `cbor:"1,keyasint"`
+	Sight WrapperInfo `cbor:"1,keyasint"` // the wrapper that sends the message
 	Ref   TargetRef   `cbor:"2,keyasint"`
 	Text  string      `cbor:"3,keyasint"`
 }

@@ -12,14 +12,17 @@ import (
 	"github.com/syscollective/saltpeter/api/summary"
 )
 
+// This file shows the configuration in the format of the Python Saltpeter, this program's predecessor. Users' scripts
+// and that program's web UI (the "old UI") read it. Anyone with read access can see it, so secrets are masked.
+
 // maskedValue replaces secrets in responses.
 const maskedValue = "***"
 
 // configResponse is the response of /config.
 type configResponse struct {
-	Crons       map[string]map[string]any `json:"crons"`
+	Crons       map[string]map[string]any `json:"crons"` // job definitions, by job name
 	Maintenance maintenanceStatus         `json:"maintenance"`
-	Serial      float64                   `json:"serial"`
+	Serial      float64                   `json:"serial"` // time of the revision, in Unix seconds
 	Settings    map[string]any            `json:"saltpeter_config"`
 }
 
@@ -72,8 +75,8 @@ func maintenanceAt(view summary.View, nowMillis int64) maintenanceStatus {
 	return status
 }
 
-// jobInLegacyFormat returns a job's definition as the user wrote it, plus the Python Saltpeter's defaults. It masks the
-// heartbeat URL and the values of environment variables.
+// jobInLegacyFormat returns a job's definition as the user wrote it, and fills in the keys that the old UI expects. It
+// masks the heartbeat URL and the values of environment variables.
 func jobInLegacyFormat(j *saltpeter.Job) map[string]any {
 	out := decodeObjectOrEmpty(j.Written)
 

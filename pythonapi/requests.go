@@ -11,8 +11,14 @@ import (
 	"github.com/syscollective/saltpeter/api/server"
 )
 
-// handleRequest performs one request from the browser. A rejection is sent as an error message, which the old UI shows
-// only in the browser's console.
+// The old UI, the web UI of the Python Saltpeter, sends its requests as JSON messages over a WebSocket. For example:
+//
+//	{"run": "backup"}
+//	{"killCron": "backup"}
+//	{"subscribe": ["backup", "cleanup"]}
+
+// handleRequest performs one request from the browser. If the request is rejected, the browser gets an error message,
+// which the old UI shows only in its console. An error from handleRequest itself ends the connection.
 func (c *browserConn) handleRequest(ctx context.Context, req browserRequest) error {
 	var rejection error
 	switch {
@@ -63,13 +69,14 @@ func (c *browserConn) updateSubscriptions(req browserRequest) {
 	}
 }
 
-// parseJobNames parses the job names of a subscribe or unsubscribe request. Version 3.2 of the old UI sends a list, and
-// version 3.1 sends a single string.
+// parseJobNames parses the job names of a subscribe or unsubscribe request. Version 3.2 of the old UI sends a list.
+// Version 3.1 sends a single string, in which case isString is true.
 func parseJobNames(raw json.RawMessage) (names []string, isString bool) {
 	var single string
 	if json.Unmarshal(raw, &single) == nil && single != "" {
 		return []string{single}, true
 	}
+
 	var values []any
 	if json.Unmarshal(raw, &values) != nil {
 		return nil, false

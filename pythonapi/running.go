@@ -12,12 +12,16 @@ import (
 	"github.com/syscollective/saltpeter/api/summary"
 )
 
+// This file lists the active runs in the format of the Python Saltpeter, for the /running route and for the status
+// messages that its web UI (the "old UI") receives. All WebSocket connections need the same status, so they share one
+// cached snapshot of it.
+
 // activeRun is one run in the response of /running.
 type activeRun struct {
 	Started  string   `json:"started"`
-	Name     string   `json:"name"`
-	Machines []string `json:"machines"` // machines that have not finished
-	Stop     bool     `json:"stop_signal"`
+	Name     string   `json:"name"`        // the job's name
+	Machines []string `json:"machines"`    // machines that have not finished
+	Stop     bool     `json:"stop_signal"` // a kill was requested
 }
 
 func (s *legacyAPIService) getActiveRuns(r *http.Request, _ *server.PageRequest) (any, error) {
@@ -28,7 +32,7 @@ func (s *legacyAPIService) getActiveRuns(r *http.Request, _ *server.PageRequest)
 	return listActiveRuns(view), nil
 }
 
-// listActiveRuns returns the unfinished runs by ID, newest first.
+// listActiveRuns returns a JSON object that maps the ID of each unfinished run to its activeRun, newest first.
 func listActiveRuns(view summary.View) orderedObject {
 	out := orderedObject{}
 	view.Unfinished(func(r *saltpeter.Run) bool {
@@ -57,17 +61,17 @@ func unfinishedMachines(view summary.View, r *saltpeter.Run) []string {
 
 // lastRunSummary holds the start time and result that the old UI shows for a job in its list.
 type lastRunSummary struct {
-	Run string `json:"last_run"`
+	Run string `json:"last_run"` // start time
 	OK  bool   `json:"result_ok"`
 }
 
 // statusSnapshot holds the content of a status message: the active runs, and the last run of each job. It is computed
 // once and shared by all connections.
 type statusSnapshot struct {
-	index     uint64
+	index     uint64 // log index of the state that the snapshot was built from
 	createdAt time.Time
 	running   orderedObject
-	lastRuns  map[string]lastRunSummary
+	lastRuns  map[string]lastRunSummary // by job name
 }
 
 // statusCacheTTL is how long all connections reuse a statusSnapshot.
@@ -113,8 +117,8 @@ func newStatusSnapshot(view summary.View) *statusSnapshot {
 	return snapshot
 }
 
-// orderedObject is a JSON object that keeps its keys in order. The order matters because the old UI shows only the
-// first of a job's runs.
+// orderedObject is a JSON object that keeps its keys in order. Lists of runs need this, because the old UI shows only
+// the first run that it finds for each job.
 type orderedObject []orderedObjectEntry
 
 // orderedObjectEntry is one key and value of an orderedObject.

@@ -1,13 +1,13 @@
-// Package pythonapi serves the HTTP routes and the WebSocket of the Python Saltpeter on every node, so that its web UI
-// ("the old UI") and users' scripts keep working.
+// Package pythonapi imitates the API of the Python Saltpeter, this program's predecessor. Every node serves that API's
+// HTTP routes and WebSocket, so that users' scripts and the predecessor's web UI ("the old UI") keep working.
 //
 // [Mount] adds the routes to an API server. They translate the API's data into the old formats, and require the same
 // permissions as the API. They read from the node's own copy of the replicated state, so they also respond while there
 // is no leader. Secrets that the API hides from viewers are masked here too.
 //
-// Each WebSocket is a connection, with one subscription for each job that the browser follows. The form and order of
-// its messages depend on how the old UI processes them; see subscribe.go. A connection uses two goroutines, which its
-// HTTP request owns.
+// A WebSocket connection has one subscription for each job that the browser follows. The form and order of the messages
+// depend on how the old UI processes them; see subscribe.go. Each connection uses two goroutines, which belong to its
+// HTTP request.
 package pythonapi
 
 import (
@@ -24,7 +24,7 @@ import (
 	"github.com/syscollective/saltpeter/api/server"
 )
 
-// Config configures the routes. All fields except Log and Now are required.
+// Config holds the dependencies of the routes that [Mount] adds. All fields except Log and Now are required.
 type Config struct {
 	Server  *server.Server
 	Node    server.Node
@@ -42,6 +42,7 @@ const (
 	readLatest = false
 )
 
+// legacyAPIService serves the routes of the Python Saltpeter on one node.
 type legacyAPIService struct {
 	Config
 
@@ -65,8 +66,8 @@ func Mount(cfg Config) {
 		"/status":   {server.NeedRead, http.MethodGet, s.getStatus},
 		"/kill":     {server.NeedKill, http.MethodPost, s.postKill},
 	}
-	for path, rt := range routes {
-		s.Server.Mount(path, func(origin server.Origin) http.Handler { return s.handler(origin, rt) })
+	for path, route := range routes {
+		s.Server.Mount(path, func(origin server.Origin) http.Handler { return s.handler(origin, route) })
 	}
 	s.Server.Mount("/ws", func(origin server.Origin) http.Handler {
 		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { s.serveWebSocket(w, r, origin) })
@@ -75,58 +76,61 @@ func Mount(cfg Config) {
 
 // httpRoute describes one HTTP route. Its handle function returns the value to send as JSON.
 type httpRoute struct {
-	need   server.Need
+	need   server.Need // the permission that the caller must have
 	method string
 	handle func(r *http.Request, pageReq *server.PageRequest) (any, error)
 }
 
-func (s *legacyAPIService) handler(origin server.Origin, rt httpRoute) http.Handler {
+// handler returns the HTTP handler for one route. origin is the kind of listener on which its requests arrive.
+func (s *legacyAPIService) handler(origin server.Origin, route httpRoute) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		h := w.Header()
-		// The Python Saltpeter sent this header too. The wildcard does not let other sites use a user's cookie.
-		h.Set("Access-Control-Allow-Origin", "*")
+		header := w.Header()
+		// Allow requests from any site, as the Python Saltpeter did. With "*", other sites can't use a user's cookie.
+		header.Set("Access-Control-Allow-Origin", "*")
 		if r.Method == http.MethodOptions {
-			h.Set("Access-Control-Allow-Methods", rt.method)
-			h.Set("Access-Control-Allow-Headers", "Authorization, Content-Type")
+			header.Set("Access-Control-Allow-Methods", route.method)
+			header.Set("Access-Control-Allow-Headers", "Authorization, Content-Type")
 			w.WriteHeader(http.StatusNoContent)
 			return
 		}
 
 		// A user who opens /timeline in a browser is sent to the timeline page of the current UI.
 		wantsHTML := strings.Contains(r.Header.Get("Accept"), "text/html")
-		if rt.method == http.MethodGet && r.URL.Path == "/timeline" && wantsHTML {
+		if route.method == http.MethodGet && r.URL.Path == "/timeline" && wantsHTML {
 			http.Redirect(w, r, "/ui/timeline", http.StatusSeeOther)
 			return
 		}
 
-		response, err := s.callRouteHandler(w, r, origin, rt)
+		response, err := s.callRouteHandler(w, r, origin, route)
 		if err != nil {
 			s.sendError(w, err)
 			return
 		}
-		h.Set("Content-Type", "application/json")
+		header.Set("Content-Type", "application/json")
 		if err := json.NewEncoder(w).Encode(response); err != nil {
 			s.Log.Debug("client is gone", "path", r.URL.Path, "err", err)
 		}
 	})
 }
 
+// callRouteHandler checks the request's method and the caller's permission, and then calls the route's handle function.
 func (s *legacyAPIService) callRouteHandler(
-	w http.ResponseWriter, r *http.Request, origin server.Origin, rt httpRoute,
+	w http.ResponseWriter, r *http.Request, origin server.Origin, route httpRoute,
 ) (any, error) {
-	isHeadOfGet := r.Method == http.MethodHead && rt.method == http.MethodGet
-	if r.Method != rt.method && !isHeadOfGet {
-		w.Header().Set("Allow", rt.method)
-		return nil, saltpeter.Errorf(saltpeter.CodeInvalid, "%s requires the method %s", r.URL.Path, rt.method)
+	isHeadOfGet := r.Method == http.MethodHead && route.method == http.MethodGet
+	if r.Method != route.method && !isHeadOfGet {
+		w.Header().Set("Allow", route.method)
+		return nil, saltpeter.Errorf(saltpeter.CodeInvalid, "%s requires the method %s", r.URL.Path, route.method)
 	}
-	pageReq, err := s.Server.AuthorizePage(w, r, origin, rt.need)
+	pageReq, err := s.Server.AuthorizePage(w, r, origin, route.need)
 	if err != nil {
 		return nil, err
 	}
-	return rt.handle(r, pageReq)
+	return route.handle(r, pageReq)
 }
 
-// sendError sends err in the Python Saltpeter's format, with the HTTP status that the API uses for it.
+// sendError sends err as JSON in the Python Saltpeter's format. The HTTP status is the one that the current API would
+// use.
 func (s *legacyAPIService) sendError(w http.ResponseWriter, err error) {
 	problem := api.NewProblem(err)
 	w.Header().Set("Content-Type", "application/json")
@@ -144,6 +148,7 @@ func (s *legacyAPIService) getVersion(*http.Request, *server.PageRequest) (any, 
 	return map[string]string{"version": s.Version, "last_build": s.Built.UTC().Format(time.DateOnly)}, nil
 }
 
+// getTimeline serves /timeline, which is always empty. The old UI gets its timeline over the WebSocket.
 func (s *legacyAPIService) getTimeline(*http.Request, *server.PageRequest) (any, error) {
 	return struct{}{}, nil
 }

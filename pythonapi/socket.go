@@ -16,13 +16,23 @@ import (
 	"github.com/syscollective/saltpeter/api/summary"
 )
 
-// Limits and intervals of a WebSocket connection.
+// The old UI, the web UI of the Python Saltpeter, gets its live updates over a WebSocket. Whenever the node's state
+// changes, the node sends what is new: the configuration, the status (a list of active runs), and the output of the
+// jobs that the browser has subscribed to.
+//
+// One goroutine (readRequests) reads from the WebSocket. Another (serve) handles the requests and does all the writing.
+
 const (
-	maxRequestBytes   = 64 << 10 // per message from the browser
-	writeTimeout      = 30 * time.Second
-	minUpdateInterval = 300 * time.Millisecond // between updates while the state is changing
-	keepAliveInterval = 10 * time.Second       // proxies close idle connections
-	maxSubscriptions  = 100                    // jobs per connection
+	// maxRequestBytes limits the size of one request from a browser or script.
+	maxRequestBytes = 64 << 10
+	// writeTimeout is how long it may take to send one message to the browser.
+	writeTimeout = 30 * time.Second
+	// minUpdateInterval is the pause between two updates to the browser while the state keeps changing.
+	minUpdateInterval = 300 * time.Millisecond
+	// keepAliveInterval is how often the status is resent if nothing changes, so that proxies keep the connection open.
+	keepAliveInterval = 10 * time.Second
+	// maxSubscriptions is the number of jobs that one connection may subscribe to.
+	maxSubscriptions = 100
 )
 
 // browserConn is one WebSocket connection to /ws.
@@ -54,8 +64,8 @@ type browserRequest struct {
 	Timeline *timelineRequest `json:"getTimeline"`
 }
 
-// serveWebSocket serves /ws. Its origin check compares host names and ignores ports, because the old UI's example nginx
-// configuration strips the port from the Host header.
+// serveWebSocket serves /ws. It authorizes the request, upgrades it to a WebSocket, and serves the browser until the
+// connection ends.
 func (s *legacyAPIService) serveWebSocket(w http.ResponseWriter, r *http.Request, origin server.Origin) {
 	pageReq, err := s.Server.AuthorizePage(w, r, origin, server.NeedRead)
 	if err == nil && !isOriginSameHost(r) {
@@ -65,12 +75,14 @@ func (s *legacyAPIService) serveWebSocket(w http.ResponseWriter, r *http.Request
 		s.sendError(w, err)
 		return
 	}
+
 	release, err := pageReq.BeginStream()
 	if err != nil {
 		s.sendError(w, err)
 		return
 	}
 	defer release()
+
 	// The library's origin check is skipped, because isOriginSameHost has already checked the origin.
 	ws, err := websocket.Accept(w, r, &websocket.AcceptOptions{InsecureSkipVerify: true})
 	if err != nil {
@@ -79,6 +91,7 @@ func (s *legacyAPIService) serveWebSocket(w http.ResponseWriter, r *http.Request
 	}
 	defer ws.CloseNow()
 	ws.SetReadLimit(maxRequestBytes)
+
 	ctx, cancel := context.WithCancel(r.Context())
 	defer cancel()
 	c := &browserConn{
@@ -97,6 +110,7 @@ func (s *legacyAPIService) serveWebSocket(w http.ResponseWriter, r *http.Request
 	_ = ws.Close(websocket.StatusGoingAway, "") //nolint:errcheck // the connection is ending anyway
 }
 
+// isOriginSameHost reports whether the page that made the request was loaded from the host that the request is for.
 func isOriginSameHost(r *http.Request) bool {
 	origin := r.Header.Get("Origin")
 	if origin == "" {
@@ -124,7 +138,7 @@ func (c *browserConn) readRequests(ctx context.Context) {
 		}
 		var req browserRequest
 		if json.Unmarshal(text, &req) != nil {
-			// One key of the wrong type must not invalidate the subscription keys.
+			// One value may have the wrong type. The subscription keys must still take effect then.
 			var fields map[string]json.RawMessage
 			if json.Unmarshal(text, &fields) != nil {
 				continue
@@ -139,8 +153,8 @@ func (c *browserConn) readRequests(ctx context.Context) {
 	}
 }
 
-// serve sends all messages to the browser until the connection ends, and returns the reason. The configuration is sent
-// first, because the old UI reloads its page if a status arrives before it.
+// serve sends updates to the browser and handles its requests until the connection ends. It returns the reason why the
+// connection ended.
 func (c *browserConn) serve(ctx context.Context) error {
 	for {
 		changed := c.Node.Changed()
@@ -234,12 +248,14 @@ func (c *browserConn) sendStatus(ctx context.Context, running orderedObject, las
 	return c.send(ctx, map[string]any{"type": "status", "running": running, "last_state": lastRuns})
 }
 
-// waitForWork blocks until there is something to send to the browser. To limit the rate of updates, it waits at least
-// minUpdateInterval. If the browser sends a request, waitForWork handles it and returns immediately.
+// waitForWork blocks until the next update to the browser is due. If the browser sends a request in the meantime,
+// waitForWork handles it and returns immediately. The changed channel signals a change in the node's state.
 func (c *browserConn) waitForWork(ctx context.Context, changed <-chan struct{}) error {
+	// To limit the rate of updates, changes are ignored until the pause is over.
 	pause := time.After(minUpdateInterval)
 	keepAlive := time.After(keepAliveInterval)
 	var changedAfterPause <-chan struct{} // nil until the pause is over
+
 	for {
 		select {
 		case req := <-c.requests:
@@ -252,7 +268,7 @@ func (c *browserConn) waitForWork(ctx context.Context, changed <-chan struct{}) 
 		case <-changedAfterPause:
 			return nil
 		case <-keepAlive:
-			c.sentStatus = nil
+			c.sentStatus = nil // makes the next update send the status again
 			return nil
 		case <-c.pageReq.Stopping():
 			return errConnectionDone
@@ -262,7 +278,7 @@ func (c *browserConn) waitForWork(ctx context.Context, changed <-chan struct{}) 
 	}
 }
 
-// hasPendingUpdates reports whether there is more to send even if the state does not change again.
+// hasPendingUpdates reports whether the last update left something unsent, such as more output or a newer status.
 func (c *browserConn) hasPendingUpdates() bool {
 	if c.statusStale {
 		return true

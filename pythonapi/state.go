@@ -13,26 +13,32 @@ import (
 	"github.com/syscollective/saltpeter/internal/cronexpr"
 )
 
-// maxOutputBytes limits the total output in one response. Outputs beyond it are truncated and marked as such.
+// This file describes each job and its last run in the format of the Python Saltpeter, this program's predecessor. The
+// /status route returns this state for all jobs. The predecessor's web UI (the "old UI") gets it for the jobs that it
+// subscribes to.
+
+// maxOutputBytes limits the total size of the machines' output in one response. Output that doesn't fit is cut off.
 const maxOutputBytes = 16 << 20
 
+// truncationNotice is added to a machine's output where it was cut off.
 const truncationNotice = "\n[cut: this answer holds 16 MiB at most; /api/v1 and spctl logs have everything]\n"
 
 // jobState is the state of a job in the Python Saltpeter's format.
 type jobState struct {
 	Next    string                   `json:"next_run"`
 	Last    string                   `json:"last_run"`
-	Overlap bool                     `json:"overlap"`
+	Overlap bool                     `json:"overlap"` // the last start was skipped because of an overlap
 	Group   string                   `json:"group"`
 	Targets []string                 `json:"targets"`
-	Results map[string]machineResult `json:"results"`
+	Results map[string]machineResult `json:"results"` // by machine name
 }
 
-// machineResult is one machine's result in the old UI's format. While the command is still running, Code and Ended are
-// empty strings instead of null, because the old UI shows null as a failure.
+// machineResult is one machine's result in the old UI's format.
 type machineResult struct {
-	Started   string `json:"starttime"`
-	Ended     string `json:"endtime"`
+	Started string `json:"starttime"`
+	Ended   string `json:"endtime"`
+	// Code is the exit code. While the command is running, Code and Ended are "", because the old UI would show null as
+	// a failure.
 	Code      any    `json:"retcode"`
 	Output    string `json:"ret"`
 	Version   string `json:"wrapper_version"`
@@ -44,6 +50,7 @@ func (s *legacyAPIService) getStatus(r *http.Request, _ *server.PageRequest) (an
 	if err != nil {
 		return nil, err
 	}
+
 	budget := maxOutputBytes
 	states := map[string]jobState{}
 	view.Jobs("", func(j saltpeter.JobStatus) bool {
@@ -110,33 +117,34 @@ func newMachineResult(run *saltpeter.Run, t *saltpeter.Target) machineResult {
 	return result
 }
 
-// addOutputToResults fills in each machine's output in the given results. The budget argument is the number of bytes
-// still allowed, and is reduced by the bytes added. Output beyond the budget is truncated.
+// addOutputToResults fills in each machine's output in results. budget points to the number of bytes that may still be
+// added. The function cuts off any output beyond that, and subtracts what it added.
 func (s *legacyAPIService) addOutputToResults(
 	ctx context.Context, view summary.View, run uint64, results map[string]machineResult, budget *int,
 ) {
 	view.TargetsOf(run, 0, func(t saltpeter.Target) bool {
-		r := results[t.Machine]
+		result := results[t.Machine]
 		switch {
 		case t.Stored == 0:
-			r.Output = t.Text
+			result.Output = t.Text // there is no output, so show the explanation of the machine's state
 		case *budget <= 0:
-			r.Output = truncationNotice
+			result.Output = truncationNotice
 		default:
 			text, complete := s.readOutput(ctx, t.Ref, *budget)
 			*budget -= len(text)
-			r.Output = text
+			result.Output = text
 			if !complete {
-				r.Output += truncationNotice
+				result.Output += truncationNotice
 			}
 		}
-		results[t.Machine] = r
+		results[t.Machine] = result
 		return ctx.Err() == nil
 	})
 }
 
-// readOutput returns up to limit bytes from the start of a machine's stored output. complete is false if the limit or
-// an error cut it short.
+// readOutput returns up to limit bytes from the start of a machine's stored output, with a marker line at each gap.
+// complete is false if the limit or a read error cut the output short. If the output can't be opened at all, text is a
+// notice that says so.
 func (s *legacyAPIService) readOutput(
 	ctx context.Context, ref saltpeter.TargetRef, limit int,
 ) (text string, complete bool) {
@@ -144,6 +152,7 @@ func (s *legacyAPIService) readOutput(
 	if err != nil {
 		return "[its output can't be read now]\n", true
 	}
+
 	buf := make([]byte, min(output.Size(), int64(limit)))
 	n, err := output.ReadAt(buf, 0)
 	if err != nil && err != io.EOF { //nolint:errorlint // io.ReaderAt returns io.EOF unwrapped

@@ -19,10 +19,11 @@ import (
 //   2. The output in chunks, from the beginning.
 //   3. The job's details, which include each machine's result.
 
-// maxChunkBytes limits the output in one message. maxBytesPerTurn limits the output that one subscription sends before
-// the others get their turn.
 const (
-	maxChunkBytes   = 64 << 10
+	// maxChunkBytes limits the output in one message.
+	maxChunkBytes = 64 << 10
+	// maxBytesPerTurn limits the output that one subscription sends before the connection's other subscriptions get
+	// their turn.
 	maxBytesPerTurn = 1 << 20
 )
 
@@ -37,18 +38,18 @@ type jobOutputSubscription struct {
 	hasMore         bool                        // some output did not fit into the last turn
 }
 
-// jobDetailsFingerprint is used to avoid sending the same job details twice. Compare versions with ==. Comparing the
-// pointer fields is enough, because the values they point to are immutable.
+// jobDetailsFingerprint identifies one version of a job's details, so that the same details are not sent twice.
+// Fingerprints can be compared with ==, because the values that they point to never change.
 type jobDetailsFingerprint struct {
 	run         *saltpeter.Run
 	paused      *saltpeter.Window
 	skipped     uint64
 	outputBytes int64 // only set for version 3.1 of the old UI
-	valid       bool
+	valid       bool  // false in the zero value, which stands for "nothing sent yet"
 }
 
-// sentOutputOffset records how much of a machine's output has been sent, both in bytes and in the UTF-16 code units
-// that the old UI counts.
+// sentOutputOffset records how much of a machine's output has been sent. The node counts in bytes, while the old UI
+// counts in UTF-16 code units, so both are needed.
 type sentOutputOffset struct{ bytes, units int64 }
 
 // sendUpdates sends the browser whatever is new about the job since the previous call.
@@ -194,14 +195,14 @@ func trimPartialRune(p []byte) []byte {
 	return p
 }
 
-// textWithUTF16Length converts p to valid text, and returns it with its length in UTF-16 code units, as JavaScript
-// counts.
+// textWithUTF16Length converts p to valid UTF-8 text. It also returns the text's length in UTF-16 code units, which is
+// the length that JavaScript sees.
 func textWithUTF16Length(p []byte) (text string, units int64) {
 	runes := []rune(string(p)) // each invalid byte becomes U+FFFD
 	return string(runes), int64(len(utf16.Encode(runes)))
 }
 
-// sendJobDetailsIfChanged sends the state of the job and its machines, if it has changed.
+// sendJobDetailsIfChanged sends the browser the state of the job and its machines, unless the browser already has it.
 func (s *jobOutputSubscription) sendJobDetailsIfChanged(
 	ctx context.Context, view summary.View, j *saltpeter.JobStatus,
 ) error {

@@ -11,15 +11,15 @@ import (
 	"github.com/syscollective/saltpeter/internal/units"
 )
 
-// maxTimelineEvents limits the events in one timeline response. The newest events are kept.
+// maxTimelineEvents limits the events in one timeline response. The events of the newest runs are kept.
 const maxTimelineEvents = 5000
 
-// timelineRequest asks for the timeline events between two times. Version 3.1 of the old UI sends it. Each time is
-// either in ISO format or relative, like "now-5m".
+// timelineRequest asks for the events between two times. It comes from version 3.1 of the old UI, the web UI of the
+// Python Saltpeter. Each time is either in ISO format or relative, like "now-5m".
 type timelineRequest struct {
 	Start string `json:"start_date"`
 	End   string `json:"end_date"`
-	ID    any    `json:"id"`
+	ID    any    `json:"id"` // repeated in the response
 }
 
 // timelineEvent is one event on the old UI's timeline.
@@ -27,7 +27,7 @@ type timelineEvent struct {
 	Job  string `json:"cron"`
 	Run  string `json:"job_instance"`
 	Time string `json:"timestamp"`
-	Code any    `json:"ret_code"`
+	Code any    `json:"ret_code"` // exit code, or "" in a start event
 	Type string `json:"msg_type"`
 }
 
@@ -87,10 +87,11 @@ func (c *browserConn) parseTime(text string, defaultOffset time.Duration) int64 
 	if ago, ok := strings.CutPrefix(text, "now"); ok {
 		d, err := units.ParseDuration(strings.TrimPrefix(ago, "-"))
 		if err != nil {
-			d = 0
+			d = 0 // a plain "now", or an invalid duration
 		}
 		return now.Add(-d).UnixMilli()
 	}
+
 	for _, layout := range []string{time.RFC3339Nano, "2006-01-02T15:04:05", "2006-01-02T15:04", time.DateOnly} {
 		if at, err := time.Parse(layout, text); err == nil {
 			return at.UnixMilli()

@@ -22,6 +22,7 @@ func (a Addr) String() string {
 	return a.URL
 }
 
+// baseURL returns the start of the node's request URLs. A Unix socket has no host name, so it gets a placeholder.
 func (a Addr) baseURL() string {
 	if a.Socket != "" {
 		return "http://saltpeter"

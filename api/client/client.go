@@ -43,11 +43,14 @@ type Client struct {
 	userAgent  string
 	token      string
 	lastNode   atomic.Int64 // index of the node that responded last
-	allowStale bool         // Config.Stale
-	leaderless atomic.Bool  // set by a stale read, cleared by the next successful neverStale request
-	ageMillis  atomic.Int64 // time since the last responding node had contact with a leader; 0 if not reported
+	allowStale bool         // copied from Config.Stale
+	// leaderless is true while the client assumes that the cluster has no leader, and so asks for stale reads at once.
+	leaderless atomic.Bool
+	// ageMillis is the value that Age returns, in milliseconds.
+	ageMillis atomic.Int64
 }
 
+// nodeClient holds the connections to one node.
 type nodeClient struct {
 	addr         Addr
 	http         *http.Client
@@ -73,7 +76,7 @@ func (c *Client) First() *Client {
 	return &Client{nodes: c.nodes[:1], userAgent: c.userAgent, token: c.token}
 }
 
-// Unguarded reports whether any node that the client has contacted has authentication turned off (auth: none).
+// Unguarded reports whether the client has contacted a node that has authentication turned off ("auth: none").
 func (c *Client) Unguarded() bool {
 	return slices.ContainsFunc(c.nodes, func(n *nodeClient) bool { return n.authDisabled.Load() })
 }
@@ -81,8 +84,8 @@ func (c *Client) Unguarded() bool {
 // Stale reports whether the last read came from a node's local state because there was no leader.
 func (c *Client) Stale() bool { return c.leaderless.Load() }
 
-// Age returns how outdated the result of the last read may be: the time since the node that answered last heard from a
-// leader. It returns 0 if the node did not report that time.
+// Age returns how outdated the last response may be. This is how long the responding node had been without contact to a
+// leader. Age returns 0 if the node did not report it.
 func (c *Client) Age() time.Duration { return time.Duration(c.ageMillis.Load()) * time.Millisecond }
 
 // Close closes idle connections.

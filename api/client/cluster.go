@@ -28,24 +28,24 @@ func (c *Client) Health(ctx context.Context) (Answer[api.Health], error) {
 	return getJSON[api.Health](ctx, c, "cluster/health")
 }
 
-// InitCluster makes the node at the first address the first member of a new cluster. The node restarts after it
-// responds. The request never fails over, because a second node would create a second cluster that runs the same jobs.
+// InitCluster creates a new cluster, whose only member is the node at the client's first address. That node restarts
+// after it responds. No other address is tried, because that could create two clusters that run the same jobs.
 func (c *Client) InitCluster(ctx context.Context) (Answer[api.ClusterBegun], error) {
 	return doJSONRequest[api.ClusterBegun](ctx, c.First(), request{
 		method: http.MethodPost, path: "cluster/init", body: struct{}{},
 	})
 }
 
-// InitClusterBeside forces the creation of a new cluster. Unlike InitCluster, it proceeds even if the node's configured
-// peers don't respond or already belong to another cluster.
+// InitClusterBeside is like InitCluster, but forces the creation of the new cluster. It proceeds even if the node's
+// configured peers don't respond, or already belong to another cluster.
 func (c *Client) InitClusterBeside(ctx context.Context) (Answer[api.ClusterBegun], error) {
 	return doJSONRequest[api.ClusterBegun](ctx, c.First(), request{
 		method: http.MethodPost, path: "cluster/init", body: api.ForceBody{Force: true},
 	})
 }
 
-// ConfirmMove confirms that the network address of a node has changed, and that no other node is running with the same
-// data directory. The request goes only to the client's first address, which must be that of the moved node.
+// ConfirmMove tells a node that its network address was changed on purpose, and that no other node uses the same data
+// directory. The request goes only to the client's first address, which must belong to the moved node.
 func (c *Client) ConfirmMove(ctx context.Context) (Answer[api.Member], error) {
 	return doJSONRequest[api.Member](ctx, c.First(), request{
 		method: http.MethodPost, path: "cluster/moved", body: struct{}{},
@@ -53,21 +53,18 @@ func (c *Client) ConfirmMove(ctx context.Context) (Answer[api.Member], error) {
 }
 
 // TransferLeader makes the named member the leader. If the name is empty, the current leader chooses its successor.
-//
-// If a node answers that it knows no leader, the request is sent to the next node. This is safe, because no transfer
-// has begun.
 func (c *Client) TransferLeader(ctx context.Context, to string) (Answer[api.Transferred], error) {
 	return doJSONRequest[api.Transferred](ctx, c, request{
 		method:             http.MethodPost,
 		path:               "cluster/transfer-leader",
 		body:               api.ToBody{To: to},
 		nonIdempotent:      true,
-		retryIfUnavailable: true,
+		retryIfUnavailable: true, // a node that knows no leader has not begun a transfer
 	})
 }
 
-// RemoveMember removes a member from the cluster. node is the member's name or ID. If force is true, it overrides
-// safety checks, such as whether the cluster could still survive the loss of another node.
+// RemoveMember removes a member from the cluster. node is the member's name or ID. Setting force skips the safety
+// checks, such as the check that the cluster can still survive the loss of another node.
 func (c *Client) RemoveMember(ctx context.Context, node string, force bool) (Answer[api.Removed], error) {
 	r := request{method: http.MethodDelete, path: "cluster/members/" + pathEscape(node), nonIdempotent: true}
 	if force {
@@ -76,7 +73,8 @@ func (c *Client) RemoveMember(ctx context.Context, node string, force bool) (Ans
 	return doJSONRequest[api.Removed](ctx, c, r)
 }
 
-// LeaveCluster removes the node at the first address from the cluster. The request never fails over to another node.
+// LeaveCluster makes the node at the client's first address leave the cluster. No other address is tried. For force,
+// see [Client.RemoveMember].
 func (c *Client) LeaveCluster(ctx context.Context, force bool) (Answer[api.Removed], error) {
 	return doJSONRequest[api.Removed](ctx, c.First(), request{
 		method: http.MethodPost, path: "cluster/leave", body: api.ForceBody{Force: force}, nonIdempotent: true,

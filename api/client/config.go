@@ -9,11 +9,11 @@ import (
 	"github.com/syscollective/saltpeter/api"
 )
 
-// reloadTimeout is how long the leader may take to read its configuration files, in addition to responseTimeout.
+// reloadTimeout is the extra time that the client allows for the leader to read configuration files.
 const reloadTimeout = 20 * time.Second
 
-// Reload makes the leader read its configuration files immediately. With force, it activates them even if they are
-// older than the active configuration.
+// Reload makes the leader read its configuration files immediately. If force is true, the leader activates the files
+// even if they are older than the active configuration.
 func (c *Client) Reload(ctx context.Context, force bool) (Answer[api.Reloaded], error) {
 	return doJSONRequest[api.Reloaded](ctx, c, request{
 		method: http.MethodPost, path: "config/reload", body: api.ForceBody{Force: force}, extraTimeout: reloadTimeout,
@@ -35,6 +35,7 @@ func (c *Client) History(ctx context.Context, limit int) (List[api.Revision], er
 // p.DryRun is set, it only reports what would change. The call is safe to repeat: pushing the configuration that is
 // already active changes nothing.
 func (c *Client) PushConfig(ctx context.Context, p api.ConfigPush) (Answer[api.ConfigPushed], error) {
+	// The append turns a nil list of files into an empty one.
 	body := api.PushBody{Files: append(api.ConfigFiles{}, p.Files...), From: &p.From, DryRun: p.DryRun}
 	got, err := doJSONRequest[api.ConfigPushed](ctx, c, request{
 		method: http.MethodPut, path: "config", body: body, readOnly: p.DryRun, extraTimeout: reloadTimeout,
@@ -42,11 +43,11 @@ func (c *Client) PushConfig(ctx context.Context, p api.ConfigPush) (Answer[api.C
 	return got, explainNotFoundAsOldNode(err)
 }
 
-// UseFiles switches the cluster back to the configuration files on its nodes. This discards the configuration that was
-// pushed through the API. With dryRun, UseFiles only reports what would change.
+// UseFiles discards the configuration that was pushed through the API, and switches the cluster back to the files on
+// its nodes. If dryRun is true, it only reports what would change.
 //
-// To guard against a concurrent push, set from to the revision number that you mean to discard. Nothing changes if
-// another revision is active. Pass 0 to skip this check.
+// Set from to the number of the revision that you mean to discard, or to 0 for any revision. If another revision is
+// active, for example after a concurrent push, nothing changes.
 func (c *Client) UseFiles(ctx context.Context, from uint64, dryRun bool) (Answer[api.Reloaded], error) {
 	got, err := doJSONRequest[api.Reloaded](ctx, c, request{
 		method:       http.MethodPost,
@@ -58,8 +59,8 @@ func (c *Client) UseFiles(ctx context.Context, from uint64, dryRun bool) (Answer
 	return got, explainNotFoundAsOldNode(err)
 }
 
-// explainNotFoundAsOldNode replaces a "not found" error with an error saying that the node's version is too old for the
-// request.
+// explainNotFoundAsOldNode replaces a "not found" error with an error that says the node is too old. Use it for API
+// routes that older versions lack.
 func explainNotFoundAsOldNode(err error) error {
 	if err == nil || saltpeter.CodeOf(err) != saltpeter.CodeNotFound {
 		return err

@@ -54,6 +54,7 @@ func (e *unreachableError) Error() string {
 	}
 	return fmt.Sprintf("%s does not answer: %v", e.addr, err)
 }
+
 func (e *unreachableError) Unwrap() error { return e.err }
 
 // wasNeverSent reports whether err proves that the request did not reach a node.
@@ -65,14 +66,15 @@ func wasNeverSent(err error) bool {
 	return ok && op.Op == "dial"
 }
 
-// isPermanentNodeError reports whether err is a node's final response to the request, rather than a connection error or
-// a temporary failure.
+// isPermanentNodeError reports whether a node responded with err, and would do so again. It is false for connection
+// errors and temporary failures.
 func isPermanentNodeError(err error) bool {
 	_, isUnreachable := errors.AsType[*unreachableError](err)
 	return !isUnreachable && !api.Retryable(saltpeter.CodeOf(err))
 }
 
-// outcomeUnknownError converts err into a timeout error, with the hint that the change may or may not have been made.
+// outcomeUnknownError converts the error of a write request into a timeout error. Its hint warns the user that the
+// request may have taken effect.
 func outcomeUnknownError(err error) error {
 	if e, ok := errors.AsType[*saltpeter.Error](err); ok && e.Code == saltpeter.CodeTimeout && e.Hint != "" {
 		return e

@@ -13,14 +13,19 @@ import (
 
 // EventsAfter selects the events that Client.Events delivers.
 type EventsAfter struct {
-	Since  string   // ID of the last known event; "0" starts at the oldest, and "" at the next new event
-	Topics []string // each may be a comma-separated list; empty means all topics
-	Follow bool     // keep waiting for new events until the context ends
-	// Trouble, if set, is called with the error before each retry while no node responds.
+	// Since is the ID of the event after which delivery starts. Use "0" to start at the oldest event, or "" to get only
+	// new events.
+	Since string
+	// Topics selects the topics to deliver, or all if it is empty. Each element may be a comma-separated list.
+	Topics []string
+	// Follow keeps waiting for new events until the context ends.
+	Follow bool
+	// Trouble is an optional callback for when no node responds. It is called with the error before each retry.
 	Trouble func(error)
 }
 
-// StreamEvent is either an event or a gap, which marks missing events.
+// StreamEvent is one item of the event stream. It is either an event, or a gap that stands for events that are no
+// longer stored.
 type StreamEvent struct {
 	Event api.Event
 	Gap   *api.EventGap   // if not nil, Event is unset
@@ -70,10 +75,12 @@ func (c *Client) readEvents(
 
 // handleEvent decodes an event, passes it to handle, and advances opts.Since past it.
 func (opts *EventsAfter) handleEvent(raw sseEvent, handle func(StreamEvent) error) error {
+	// An event without data only reports the stream's position.
 	if len(raw.data) == 0 {
 		opts.Since = raw.id
 		return nil
 	}
+
 	e := StreamEvent{Raw: raw.data}
 	var dest any = &e.Event
 	if raw.kind == "gap" {
@@ -86,6 +93,7 @@ func (opts *EventsAfter) handleEvent(raw sseEvent, handle func(StreamEvent) erro
 	if err := handle(e); err != nil {
 		return err
 	}
+
 	switch {
 	case raw.id != "":
 		opts.Since = raw.id

@@ -10,8 +10,8 @@ import (
 	"github.com/syscollective/saltpeter/api"
 )
 
-// CountRuns counts the runs that match query, which takes the same filters as Runs. The result also reports how far
-// back the history goes.
+// CountRuns counts the runs that match query, which takes the same filters as [Client.Runs]. The result also reports
+// how far back the history goes.
 func (c *Client) CountRuns(ctx context.Context, query url.Values) (api.RunCounts, error) {
 	params := url.Values{}
 	maps.Copy(params, query)
@@ -35,7 +35,8 @@ func (c *Client) CountRuns(ctx context.Context, query url.Values) (api.RunCounts
 	}
 }
 
-// FailedRuns groups the failed runs that match query by job and message. The query takes the same filters as Runs.
+// FailedRuns returns the failed runs that match query, grouped by job and by error message. The query takes the same
+// filters as [Client.Runs].
 func (c *Client) FailedRuns(ctx context.Context, query url.Values) (Answer[api.FailedRuns], error) {
 	return getJSONWithQuery[api.FailedRuns](ctx, c, "summaries/failed-runs", query)
 }
@@ -56,24 +57,25 @@ func (c *Client) JobSummaries(ctx context.Context, query url.Values) ([]api.JobS
 	}
 }
 
-// RankMachines lists the machines on which runs failed. Machines that fail while the others in the same run succeed
-// come first. The query takes the same filters as Runs, and an optional limit.
+// RankMachines lists the machines on which runs failed. At the top are the machines that failed while others in the
+// same run succeeded. The query takes the same filters as [Client.Runs], and an optional "limit".
 func (c *Client) RankMachines(ctx context.Context, query url.Values) (Answer[api.MachineRanking], error) {
 	return getJSONWithQuery[api.MachineRanking](ctx, c, "summaries/failures", query)
 }
 
-// JobDetail returns a job's recent history and its trend.
+// JobDetail returns a job's recent history, and how its duration has changed over time.
 func (c *Client) JobDetail(ctx context.Context, job string) (Answer[api.JobDetail], error) {
 	return getJSON[api.JobDetail](ctx, c, "summaries/jobs/"+pathEscape(job))
 }
 
-// JobWarnings returns the warnings about a job in the node's configuration files. The job need not be active.
+// JobWarnings returns the warnings that the responding node's configuration files cause for a job. The job need not be
+// in the active configuration.
 func (c *Client) JobWarnings(ctx context.Context, job string) (Answer[api.JobWarnings], error) {
 	return getJSON[api.JobWarnings](ctx, c, "summaries/jobs/"+pathEscape(job)+"/warnings")
 }
 
-// Activity lists up to limit user actions, newest first, or all if limit is 0. The query takes the filters person, kind
-// and group.
+// Activity lists the actions of users, newest first. A limit of 0 means no limit. The query may contain the filters
+// "person", "kind" and "group".
 func (c *Client) Activity(ctx context.Context, query url.Values, limit int) (List[api.Action], error) {
 	return listAll[api.Action](ctx, c, "activity", query, limit)
 }

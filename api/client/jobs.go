@@ -40,7 +40,8 @@ func (c *Client) AllSkips(ctx context.Context, query url.Values, limit int) (Lis
 	return listAll[api.JobSkip](ctx, c, "skips", query, limit)
 }
 
-// FailingMachines returns the machines on which a job is failing. It returns a conflict if the job is not failing.
+// FailingMachines returns the machines on which a job is failing. If the job is not failing, it returns an error with
+// the code [saltpeter.CodeConflict].
 func (c *Client) FailingMachines(ctx context.Context, job string) (Answer[api.FailingMachines], error) {
 	return getJSON[api.FailingMachines](ctx, c, "jobs/"+pathEscape(job)+"/failing")
 }

@@ -13,9 +13,12 @@ import (
 
 // Plan specifies the period and reason of a maintenance window.
 type Plan struct {
-	From   time.Time     // zero means immediately
-	For    time.Duration // measured by the node's clock; overrides Until
-	Until  time.Time     // zero means until a user ends the window
+	// From is when the window begins. If it is zero, the window begins immediately.
+	From time.Time
+	// For is the length of the window, measured by the node's clock. If it is positive, Until is ignored.
+	For time.Duration
+	// Until is when the window ends. If For and Until are both zero, the window lasts until a user ends it.
+	Until  time.Time
 	Reason string
 }
 

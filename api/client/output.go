@@ -56,10 +56,10 @@ func (c *Client) copyOutput(ctx context.Context, path string, offset int64, foll
 	return written, nil
 }
 
-// errWriteOutput wraps the errors of the writer that a stream is copied to.
+// errWriteOutput means that output arrived from the node, but could not be written to the caller's writer.
 var errWriteOutput = errors.New("write output")
 
-// outputWriter wraps the errors of a writer in errWriteOutput, to distinguish them from connection errors.
+// outputWriter adds errWriteOutput to every error of w, so that a failed write is not mistaken for a broken connection.
 type outputWriter struct{ w io.Writer }
 
 func (o outputWriter) Write(p []byte) (int, error) {
@@ -70,16 +70,16 @@ func (o outputWriter) Write(p []byte) (int, error) {
 	return n, nil
 }
 
-// Pieces calls handle with each chunk of a machine's output, encoded as the JSON of an api.OutputPiece. If follow is
-// true, it keeps delivering new output until the machine has a result. It delivers at least one chunk, even if there is
-// no output.
+// Pieces calls handle with each chunk of a machine's output. A chunk is an [api.OutputPiece] in JSON. There is at least
+// one chunk, even if the output is empty. If follow is true, Pieces waits for new output until the machine has a
+// result.
 func (c *Client) Pieces(
 	ctx context.Context, run, machine string, follow bool, handle func(json.RawMessage) error,
 ) error {
 	return c.PiecesFrom(ctx, run, machine, 0, follow, handle)
 }
 
-// PiecesFrom is like Pieces, but starts at offset.
+// PiecesFrom is like [Client.Pieces], but starts at the given byte offset in the output.
 func (c *Client) PiecesFrom(
 	ctx context.Context, run, machine string, offset int64, follow bool, handle func(json.RawMessage) error,
 ) error {
@@ -134,8 +134,8 @@ func (c *Client) followOutputChunks(
 	})
 }
 
-// TailOffset returns the byte offset from which to read a machine's output in order to get only its end, like tail -n.
-// The lines parameter is the number of lines wanted.
+// TailOffset returns the byte offset at which the last lines of a machine's output begin. The lines argument says how
+// many, as in "tail -n".
 func (c *Client) TailOffset(ctx context.Context, run, machine string, lines int) (int64, error) {
 	// Only the chunk's offset is needed, so ask for as little data as possible.
 	query := url.Values{"tail": {strconv.Itoa(lines)}, "limit": {"1"}}

@@ -8,9 +8,9 @@ import (
 	"github.com/syscollective/saltpeter/api"
 )
 
-// PlanStart schedules a manual run of a job for a later time. If a request with the same idempotency key (s.Key) was
-// made before, it returns the current state of that planned start instead of planning another. Use [Client.Kill] to
-// cancel the start.
+// PlanStart schedules a manual run of a job for a later time. Use [Client.Kill] to cancel it.
+//
+// Repeating a request with the same idempotency key (s.Key) returns the existing planned start instead of a new one.
 func (c *Client) PlanStart(ctx context.Context, s Start, at time.Time) (Answer[api.StartAccepted], error) {
 	startTime := api.TimeOf(at)
 	if startTime == 0 {
@@ -20,7 +20,8 @@ func (c *Client) PlanStart(ctx context.Context, s Start, at time.Time) (Answer[a
 	return doJSONRequest[api.StartAccepted](ctx, c, newStartRequest(s, &startTime))
 }
 
-// PlannedStarts lists the starts that are waiting for their time, earliest first. The query may contain job and group.
+// PlannedStarts lists the manual runs that are scheduled for a later time, earliest first. The query may contain the
+// filters "job" and "group".
 func (c *Client) PlannedStarts(ctx context.Context, query url.Values) (List[api.PlannedManualStart], error) {
 	return listAll[api.PlannedManualStart](ctx, c, "planned-starts", query, noLimit)
 }

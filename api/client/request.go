@@ -19,14 +19,23 @@ import (
 	"github.com/syscollective/saltpeter/internal/sleep"
 )
 
-// Retry settings and limits of a request.
+// A request can go to any node of the cluster. If one node fails, the client tries the next, unless that could apply a
+// change twice.
+//
+// A normal read needs a leader, so that its result is up to date. A "stale" read returns the node's local state
+// instead, which may be outdated. The client can fall back to stale reads while the cluster has no leader.
+
 const (
-	maxRounds        = 3 // passes over all addresses
-	initialBackoff   = 100 * time.Millisecond
-	dialTimeout      = 3 * time.Second
-	maxResponseBytes = 256 << 20 // per JSON response
-	// responseTimeout is how long to wait for a node's response before trying another node. A stopped process still
-	// accepts connections, so the dial timeout is not enough.
+	// maxRounds is how many times a request is tried on each node, at most.
+	maxRounds = 3
+	// initialBackoff is the first pause before a request or stream is retried. Each later pause is twice as long.
+	initialBackoff = 100 * time.Millisecond
+	// dialTimeout is how long to wait for a connection to a node.
+	dialTimeout = 3 * time.Second
+	// maxResponseBytes limits the size of one JSON response.
+	maxResponseBytes = 256 << 20
+	// responseTimeout is how long to wait for a node's response before trying another node. The dial timeout alone is
+	// not enough, because a frozen process still accepts connections.
 	responseTimeout = 10 * time.Second
 )
 
@@ -35,16 +44,16 @@ type request struct {
 	method        string
 	path          string // escaped, and relative to /api/v1/
 	query         url.Values
-	body          any
-	stream        io.Reader // replaces body; it can be read only once, so only one node receives it
+	body          any       // sent as JSON
+	stream        io.Reader // raw data to send instead of body; only one node can receive it
 	header        http.Header
-	nonIdempotent bool // must not be retried if it may have taken effect
-	readOnly      bool // changes nothing, although its method is not GET
+	nonIdempotent bool // the request must not be retried if it may have taken effect
+	readOnly      bool // the request changes nothing, although its method is not GET
 	// neverStale disables the automatic fallback to a stale read. It is set for requests that wait for changes, and for
 	// responses that will be stored.
 	neverStale bool
-	// retryIfUnavailable allows a nonIdempotent request to be retried after a "no leader" or "unavailable" response,
-	// because the node has done nothing in that case.
+	// retryIfUnavailable allows a nonIdempotent request to be retried after a "no leader" or "unavailable" response.
+	// Set it only if the node has done nothing in those cases.
 	retryIfUnavailable bool
 	extraTimeout       time.Duration // added to responseTimeout if the node is expected to take long
 }
@@ -236,7 +245,7 @@ func (r *request) shouldRetry(err error) bool {
 	return api.Retryable(code)
 }
 
-// mayHaveApplied reports whether the request may have changed something, although it failed with err.
+// mayHaveApplied reports whether a request that failed with err may still have changed something in the cluster.
 func (r *request) mayHaveApplied(err error) bool {
 	if !r.isWrite() {
 		return false

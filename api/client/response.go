@@ -22,6 +22,7 @@ type Answer[T any] struct {
 	Raw   json.RawMessage
 }
 
+// getJSON sends a GET request for path, and decodes the JSON response.
 func getJSON[T any](ctx context.Context, c *Client, path string) (Answer[T], error) {
 	return doJSONRequest[T](ctx, c, request{method: http.MethodGet, path: path})
 }
@@ -38,7 +39,9 @@ func doJSONRequest[T any](ctx context.Context, c *Client, r request) (Answer[T],
 		return Answer[T]{}, err
 	}
 	defer resp.Body.Close() //nolint:errcheck // the body was only read
+
 	result, err := decodeResponse[T](resp)
+	// If the response to a write was cut short, the write may have taken effect.
 	if r.isWrite() && saltpeter.CodeOf(err) == saltpeter.CodeUnavailable {
 		return result, outcomeUnknownError(err)
 	}
@@ -63,12 +66,12 @@ func decodeResponse[T any](resp *http.Response) (Answer[T], error) {
 	return result, nil
 }
 
-// List holds the items from all fetched pages of a list, both decoded and as raw JSON.
+// List holds the items of a paginated list, both decoded and as raw JSON. It combines all pages that were fetched.
 type List[T any] struct {
 	Items []T
 	Raw   []json.RawMessage
-	Next  string // cursor of the next page; empty at the end of the list
-	Index uint64
+	Next  string           // cursor of the next page; empty at the end of the list
+	Index uint64           // log index of the state from which the last page was read
 	Notes *api.FilterNotes // combined from all pages; nil if there are none
 }
 

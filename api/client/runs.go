@@ -10,8 +10,10 @@ import (
 	"github.com/syscollective/saltpeter/api"
 )
 
-// Runs lists runs, newest first. The query may contain job, group, machine, state, outcome, cause, person, since and
-// until. If it selects a single machine, each run has that machine's result in its Machine field.
+// Runs lists runs, newest first. A limit of 0 means no limit.
+//
+// The query may contain the filters "job", "group", "machine", "state", "outcome", "cause", "person", "since" and
+// "until". If the query selects a single machine, each run has that machine's result in its Machine field.
 func (c *Client) Runs(ctx context.Context, query url.Values, limit int) (List[api.Run], error) {
 	return listAll[api.Run](ctx, c, "runs", query, limit)
 }
@@ -26,23 +28,24 @@ func (c *Client) RunGroups(ctx context.Context, id string) (Answer[api.RunDetail
 	return getJSON[api.RunDetail](ctx, c, "runs/"+pathEscape(id)+"/groups")
 }
 
-// WaitRun long-polls a run until its ETag differs from tag, and returns the run and its new ETag. If the run does not
-// change within the duration wait, it returns an empty result and the same tag. Pass an empty tag in the first call to
-// get the run immediately.
+// WaitRun waits for a run to change, and returns the run and its new ETag. Pass the ETag from the previous call as tag,
+// or "" to get the run immediately. If the run does not change within the given time, WaitRun returns an empty result
+// and the same tag.
 func (c *Client) WaitRun(
 	ctx context.Context, id, tag string, wait time.Duration,
 ) (result Answer[api.Run], newTag string, err error) {
 	return longPoll[api.Run](ctx, c, "runs/"+pathEscape(id), url.Values{}, tag, wait)
 }
 
-// WaitNewest long-polls a job's newest run. The result is a list with that one run, or an empty list if the job has
-// never run. See [Client.WaitRun] for the tag and wait parameters.
+// WaitNewest is like [Client.WaitRun], but watches the newest run of a job. The result is a list with that one run, or
+// an empty list if the job has never run.
 func (c *Client) WaitNewest(
 	ctx context.Context, job, tag string, wait time.Duration,
 ) (result Answer[api.Page[api.Run]], newTag string, err error) {
 	return longPoll[api.Page[api.Run]](ctx, c, "runs", url.Values{"job": {job}, "limit": {"1"}}, tag, wait)
 }
 
+// longPoll gets the JSON at path as soon as its ETag differs from tag. See [Client.WaitRun] for the results.
 func longPoll[T any](
 	ctx context.Context, c *Client, path string, query url.Values, tag string, wait time.Duration,
 ) (result Answer[T], newTag string, err error) {
@@ -52,11 +55,13 @@ func longPoll[T any](
 		r.header.Set("If-None-Match", tag)
 		r.extraTimeout = wait
 	}
+
 	resp, err := c.send(ctx, r)
 	if err != nil {
 		return result, tag, err
 	}
 	defer resp.Body.Close() //nolint:errcheck // the body was only read
+
 	if resp.StatusCode == http.StatusNotModified {
 		return result, tag, nil
 	}
@@ -91,7 +96,7 @@ func (c *Client) Start(ctx context.Context, s Start) (Answer[api.Run], error) {
 	return doJSONRequest[api.Run](ctx, c, newStartRequest(s, nil))
 }
 
-// newStartRequest returns the request that starts s at the given time, or now if at is nil.
+// newStartRequest returns the API request for a manual run. at is the time to start the run, or nil to start it now.
 func newStartRequest(s Start, at *api.Time) request {
 	body := api.StartBody{
 		Note: s.Note, Machines: s.Machines, Parent: s.Parent, FailedOf: s.FailedOf, Parameters: s.Parameters, At: at,
@@ -109,8 +114,10 @@ func newStartRequest(s Start, at *api.Time) request {
 	return r
 }
 
-// Exec runs a one-off command that belongs to no job. The key is an idempotency key: requests that repeat it return the
-// same run. If it is empty, a request that may have taken effect is not retried.
+// Exec runs a one-off command that belongs to no job.
+//
+// key is an optional idempotency key: requests with the same key return the same run. Without a key, Exec does not
+// retry a request that may have taken effect.
 func (c *Client) Exec(ctx context.Context, body api.ExecBody, key string) (Answer[api.Run], error) {
 	r := request{method: http.MethodPost, path: "exec", body: body, header: http.Header{}, nonIdempotent: key == ""}
 	if key != "" {
@@ -125,8 +132,8 @@ func (c *Client) Resources(ctx context.Context) (List[api.ResourceUse], error) {
 	return listAll[api.ResourceUse](ctx, c, "resources", nil, noLimit)
 }
 
-// Kill kills a run on the named machines, or on all of them if machines is nil. An empty list is rejected. If
-// run is the ID of a planned start, Kill cancels that start.
+// Kill kills a run on the named machines. Pass nil for all machines; an empty list is rejected. If run is the ID of a
+// planned start, Kill cancels that start.
 func (c *Client) Kill(ctx context.Context, run string, machines []string) (Answer[api.Killed], error) {
 	return doJSONRequest[api.Killed](ctx, c, request{
 		method: http.MethodPost, path: "runs/" + pathEscape(run) + "/kill", body: api.MachinesBody{Machines: machines},

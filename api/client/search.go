@@ -15,12 +15,19 @@ import (
 	"github.com/syscollective/saltpeter/api"
 )
 
-// messagesTimeout is how long a node may take to compute the response to Messages or SaltStates.
+// A node sends search results in pages. Each page is a stream of server-sent events: a "run" event for each match, and
+// then an "end" or "error" event. The ID of each event is a cursor. The client sends the last cursor back, both to get
+// the next page and to resume a broken stream.
+
+// messagesTimeout is the extra time that the client allows a node for [Client.Messages] and [Client.SaltStates], which
+// scan the output of many runs.
 const messagesTimeout = 20 * time.Second
 
-// Search calls handle for each run whose output matches, newest first, as the runs are found. It stops after limit
-// runs; 0 means no limit. The query must contain q, and may contain regexp, ignore_case, lines, cursor and the filters
-// of Runs. If the stream breaks, the search resumes at the same position, on another node if there is one.
+// Search searches the output of runs, and calls handle for each run that matches, newest first. It stops after limit
+// runs; 0 means no limit. If the connection breaks, the search resumes where it stopped.
+//
+// The query parameter "q" holds the search text. The query may also contain "regexp", "ignore_case", "lines", "cursor"
+// and the filters of [Client.Runs].
 func (c *Client) Search(
 	ctx context.Context, query url.Values, limit int, handle func(Answer[api.FoundRun]) error,
 ) (api.SearchEnd, error) {
@@ -138,16 +145,18 @@ func decodeSearchEvent(e sseEvent, dest any) error {
 	return nil
 }
 
-// Messages searches the output of runs, and returns the matching lines with similar ones grouped together. The query
-// parameter "q" is the search text. Without it, Messages groups the last output line of each failed machine. If one
-// response can't cover the whole history, use the result's NextCursor to continue with older runs.
+// Messages searches the output of runs for the text in the query parameter "q". It returns the matching lines, with
+// similar lines grouped together. Without "q", it groups the last line of output of each failed machine.
+//
+// One response may not cover the whole history. Use its NextCursor to continue with older runs.
 func (c *Client) Messages(ctx context.Context, query url.Values) (Answer[api.Messages], error) {
 	return doJSONRequest[api.Messages](ctx, c, request{
 		method: http.MethodGet, path: "messages", query: query, extraTimeout: messagesTimeout,
 	})
 }
 
-// SaltStates returns the Salt states that changed, would change or failed in the runs that query selects.
+// SaltStates returns the Salt states that changed or failed in the runs that query selects. It includes the states that
+// a test run would have changed.
 func (c *Client) SaltStates(ctx context.Context, query url.Values) (Answer[api.SaltStates], error) {
 	return doJSONRequest[api.SaltStates](ctx, c, request{
 		method: http.MethodGet, path: "salt-states", query: query, extraTimeout: messagesTimeout,

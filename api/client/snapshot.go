@@ -19,7 +19,7 @@ const restoreTimeout = 30 * time.Minute
 // SaveSnapshot writes a backup of the cluster to w. If withOutput is true, the backup includes the output of runs. If
 // stale is true, the node uses its local state without waiting for a leader.
 //
-// The caller should read the backup back to verify it, because only its end shows whether it is complete.
+// The caller should verify the backup by reading it to its end. That is the only way to tell whether it is complete.
 func (c *Client) SaveSnapshot(ctx context.Context, w io.Writer, withOutput, stale bool) error {
 	query := url.Values{}
 	if withOutput {
@@ -35,6 +35,7 @@ func (c *Client) SaveSnapshot(ctx context.Context, w io.Writer, withOutput, stal
 		return err
 	}
 	defer resp.Body.Close() //nolint:errcheck // the body was only read
+
 	body := newIdleTimeoutReader(resp)
 	_, err = io.Copy(w, body)
 	if errors.Is(err, errStreamBroken) {

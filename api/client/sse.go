@@ -6,6 +6,12 @@ import (
 	"strings"
 )
 
+// A node streams data as server-sent events (SSE). Each event is a few "field: value" lines, followed by an empty line:
+//
+//	event: output
+//	id: 4096
+//	data: {"offset":0,"next_offset":4096,...}
+
 // maxEventBytes limits the size of one server-sent event, and of each of its lines.
 const maxEventBytes = 8 << 20
 
@@ -49,6 +55,7 @@ func (c *Client) streamEvents(
 	return false, scanner.Err()
 }
 
+// parseLine stores the value of one "field: value" line in e. It ignores comments and unknown fields.
 func (e *sseEvent) parseLine(text string) {
 	field, value, _ := strings.Cut(text, ":")
 	value = strings.TrimPrefix(value, " ")

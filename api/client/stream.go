@@ -11,8 +11,10 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// These timeouts limit how long a broken stream is retried without receiving any data. Retrying helps because a node
-// may be restarting, or the cluster may be electing a leader.
+// Output, events and search results arrive as long HTTP responses, called streams. A stream can break or stall when a
+// node restarts or the cluster elects a leader. The client then requests the rest of the stream, from another node if
+// necessary.
+
 const (
 	// streamRetryTimeout is how long the client tries to resume a broken stream without receiving any data.
 	streamRetryTimeout = 10 * time.Second
@@ -24,8 +26,8 @@ const (
 	maxBackoffDoublings = 10
 )
 
-// streamIdleTimeout is how long a stream may deliver nothing before the client reconnects, in case the node has
-// stopped.
+// streamIdleTimeout is how long the client waits for more data on a stream. After that, it assumes that the node has
+// stopped, and reconnects.
 const streamIdleTimeout = 30 * time.Second
 
 // errStreamBroken means that a stream ended prematurely.

@@ -8,11 +8,11 @@ import (
 	"github.com/syscollective/saltpeter/api"
 )
 
-// diagnoseTimeout is how long a node may take to query machines, in addition to responseTimeout.
+// diagnoseTimeout is the extra time that the client allows for a node to contact machines or notification channels.
 const diagnoseTimeout = 30 * time.Second
 
-// Targets returns the machines that a job would run on if it started now. With ping, the node also checks which of them
-// are up.
+// Targets returns the machines that a job would run on if it started now. If ping is true, the node also checks which
+// of those machines are up.
 func (c *Client) Targets(ctx context.Context, job string, ping bool) (Answer[api.JobTargets], error) {
 	r := request{method: http.MethodGet, path: "jobs/" + pathEscape(job) + "/targets"}
 	if ping {
@@ -37,8 +37,8 @@ func (c *Client) Fleet(ctx context.Context) (List[api.FleetMachine], error) {
 	return listAll[api.FleetMachine](ctx, c, "machines", nil, noLimit)
 }
 
-// DoctorAll checks the connections to all machines, one page per call. The node chooses the page size. To get the next
-// page, pass the response's Next field as the after argument.
+// DoctorAll diagnoses the connections to all machines, one page of machines per call. Pass "" as after for the first
+// page, and then the Next field of the previous response.
 func (c *Client) DoctorAll(ctx context.Context, after string) (Answer[api.Diagnosis], error) {
 	body := api.DoctorBody{All: true, After: after}
 	return doJSONRequest[api.Diagnosis](ctx, c, request{

@@ -14,7 +14,7 @@ func (c *Client) Whoami(ctx context.Context) (Answer[api.Whoami], error) {
 	return getJSON[api.Whoami](ctx, c, "auth/me")
 }
 
-// Tokens lists the API tokens. With all, it includes recently revoked tokens.
+// Tokens lists the API tokens. If all is true, the list includes recently revoked tokens.
 func (c *Client) Tokens(ctx context.Context, all bool) (List[api.Token], error) {
 	query := url.Values{}
 	if all {
