@@ -40,7 +40,10 @@ func (r *limitedReader) Read(p []byte) (int, error) {
 	if remaining < 0 {
 		return 0, tooLargeError(r.limit)
 	}
-	n, err := r.source.Read(p[:min(int64(len(p)), remaining+1)]) // one more byte shows whether the limit is exceeded
+
+	// Ask for one extra byte, to find out whether the source exceeds the limit. That byte is never returned.
+	size := min(int64(len(p)), remaining+1)
+	n, err := r.source.Read(p[:size])
 	r.bytesRead += int64(n)
 	if r.bytesRead > r.limit {
 		return n - 1, tooLargeError(r.limit)

@@ -63,7 +63,9 @@ type TailBuffer struct{ data []byte }
 // Write implements io.Writer. It never fails.
 func (t *TailBuffer) Write(p []byte) (int, error) {
 	t.data = append(t.data, p...)
-	t.data = t.data[max(len(t.data)-maxTailBytes, 0):]
+	if excess := len(t.data) - maxTailBytes; excess > 0 {
+		t.data = t.data[excess:]
+	}
 	return len(p), nil
 }
 

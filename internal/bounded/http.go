@@ -25,7 +25,7 @@ func (t *limitedTransport) RoundTrip(req *http.Request) (*http.Response, error) 
 	if err != nil {
 		return nil, err
 	}
-	resp.Body = limitedBody{&limitedReader{source: resp.Body, limit: t.limit}, resp.Body}
+	resp.Body = limitedBody{Reader: &limitedReader{source: resp.Body, limit: t.limit}, Closer: resp.Body}
 	return resp, nil
 }
 

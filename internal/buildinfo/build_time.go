@@ -11,7 +11,10 @@ import (
 func BuildTime() time.Time {
 	if info, ok := debug.ReadBuildInfo(); ok {
 		for _, setting := range info.Settings {
-			if commitTime, err := time.Parse(time.RFC3339, setting.Value); setting.Key == "vcs.time" && err == nil {
+			if setting.Key != "vcs.time" {
+				continue
+			}
+			if commitTime, err := time.Parse(time.RFC3339, setting.Value); err == nil {
 				return commitTime
 			}
 		}

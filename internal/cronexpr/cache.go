@@ -12,15 +12,15 @@ const (
 	// maxCachedSchedules limits the size of scheduleCache. Eviction is harmless: most entries belong to old
 	// configurations, and callers keep their own references to the schedules in use.
 	maxCachedSchedules = 50_000
-	// maxCachedDates limits the size of datesCache. Each entry takes 6 KB.
-	maxCachedDates = 1000
+	// maxCachedCalendars limits the size of calendarsCache. Each entry takes 6 KB.
+	maxCachedCalendars = 1000
 )
 
 // These caches hold the schedules compiled by [CompileCached], and their lists of excluded days. Thousands of jobs
 // share a few schedules, and a new cluster leader needs all of them at once.
 var (
-	scheduleCache = cache.New[saltpeter.Schedule, *Schedule](maxCachedSchedules)
-	datesCache    = cache.New[string, *Calendars](maxCachedDates)
+	scheduleCache  = cache.New[saltpeter.Schedule, *Schedule](maxCachedSchedules)
+	calendarsCache = cache.New[string, *Calendars](maxCachedCalendars)
 )
 
 // CompileCached returns the compiled form of a job's schedule. If the schedule cannot be compiled, the result is never
@@ -49,7 +49,8 @@ func compileJobSchedule(s *saltpeter.Schedule) *Schedule {
 
 // invalidSchedule returns a Schedule that is never due and whose Err method returns err.
 func invalidSchedule(err error) *Schedule {
-	return &Schedule{err: err, loc: time.UTC, lastWallSecond: math.MinInt64 / 2}
+	const distantPast = math.MinInt64 / 2 // halved, so that arithmetic on it can't overflow
+	return &Schedule{err: err, loc: time.UTC, lastWallSecond: distantPast}
 }
 
 // Err returns the reason why the schedule could not be compiled, or nil.
@@ -57,12 +58,12 @@ func (s *Schedule) Err() error { return s.err }
 
 // parseCalendarsCached is like ParseCalendars, but caches the result because many jobs share the same text.
 func parseCalendarsCached(text string) (*Calendars, error) {
-	if d, ok := datesCache.Get(text); ok {
-		return d, nil
+	if cached, ok := calendarsCache.Get(text); ok {
+		return cached, nil
 	}
-	d, err := ParseCalendars(text)
+	calendars, err := ParseCalendars(text)
 	if err != nil {
 		return nil, err
 	}
-	return datesCache.Add(text, d), nil
+	return calendarsCache.Add(text, calendars), nil
 }

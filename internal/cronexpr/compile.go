@@ -1,40 +1,52 @@
 package cronexpr
 
-import (
-	"fmt"
-	"strconv"
-	"time"
+// This file compiles a schedule's parsed fields into bit sets. Each field is a list of items: `1-5,L` has the items
+// `1-5` and `L`. For most fields, the bit set simply has a bit for each matching value.
+//
+// The day-of-month (dom) and day-of-week (dow) fields are different, because items such as "the last Friday" depend on
+// the month. They are compiled together, once for each possible layout of a month: four lengths times seven weekdays.
 
-	"github.com/adhocore/gronx"
-)
+// monthLayout holds the facts about a month that decide which of its days a schedule matches.
+type monthLayout struct {
+	length       int    // 28 to 31 days
+	firstWeekday int    // the weekday on which the month starts; 0 is Sunday
+	excludedDays uint32 // bit d is set if day d doesn't count as a working day, such as a holiday
+}
 
-// compileFieldsToBitSets compiles the parsed fields into the schedule's bit sets. It also cross-checks them with the
-// gronx cron library.
-func (s *Schedule) compileFieldsToBitSets(items [7][]fieldItem, eitherDay bool) Errors {
-	s.sec = matchingValueBits(&fieldSpecs[0], items[0])[0]
-	s.min = matchingValueBits(&fieldSpecs[1], items[1])[0]
-	s.hour = uint32(matchingValueBits(&fieldSpecs[2], items[2])[0])
-	s.mon = uint16(matchingValueBits(&fieldSpecs[4], items[4])[0] << 1)
-	s.years = matchingValueBits(&fieldSpecs[6], items[6])
-	eitherDay = s.combinesDayFieldsWithOr(eitherDay)
+// minMonthLength is the number of days in the shortest month.
+const minMonthLength = 28
+
+// compileFieldsToBitSets fills the schedule's bit sets from the parsed items of its seven fields. It returns an error
+// for each item that a second parser, the gronx cron library, rejects.
+func (s *Schedule) compileFieldsToBitSets(items [7][]fieldItem, orRequested bool) Errors {
+	valueBits := func(pos int) [3]uint64 { return matchingValueBits(&fieldSpecs[pos], items[pos]) }
+
+	// Only the years need more than the first 64 bits.
+	s.sec = valueBits(posSec)[0]
+	s.min = valueBits(posMin)[0]
+	s.hour = uint32(valueBits(posHour)[0])
+	s.mon = uint16(valueBits(posMon)[0] << 1) // shifted so that January is bit 1
+	s.years = valueBits(posYear)
+
+	matchEither := s.combinesDayFieldsWithOr(orRequested)
 	for i := range s.days {
 		for firstWeekday := range s.days[i] {
-			dom := matchingDayBits(items[posDom], false, 28+i, firstWeekday, 0)
-			dow := matchingDayBits(items[posDow], true, 28+i, firstWeekday, 0)
-			s.days[i][firstWeekday] = combineDayFieldBits(dom, dow, eitherDay)
+			month := monthLayout{length: minMonthLength + i, firstWeekday: firstWeekday}
+			s.days[i][firstWeekday] = month.matchDayFields(items[posDom], items[posDow], matchEither)
 		}
 	}
+
 	return crossCheckWithGronxParser(items)
 }
 
 // combinesDayFieldsWithOr reports whether the schedule means "day of month OR day of week", as opposed to AND.
 // orRequested is the value of Options.Or.
 func (s *Schedule) combinesDayFieldsWithOr(orRequested bool) bool {
-	return orRequested && !startsWithWildcard(s.fields.Dom) && !startsWithWildcard(s.fields.Dow)
+	return orRequested && restrictsBothDayFields(s.fields)
 }
 
-// matchingValueBits returns a bit set of the values that a field's items match. Bit 0 stands for the field's minimum.
-// The day-of-month and day-of-week fields use matchingDayBits instead.
+// matchingValueBits returns the values that a cron field's items match, as a set of 192 bits. Bit 0 stands for the
+// field's smallest value. It doesn't support the day-of-month and day-of-week fields.
 func matchingValueBits(spec *fieldSpec, items []fieldItem) (set [3]uint64) {
 	for _, it := range items {
 		if it.kind == kindAny {
@@ -44,134 +56,115 @@ func matchingValueBits(spec *fieldSpec, items []fieldItem) (set [3]uint64) {
 		}
 		for v := it.lo; v <= it.hi; v += it.step {
 			bit := v - spec.min
-			set[bit>>6] |= 1 << (bit & 63)
+			set[bit/64] |= 1 << (bit % 64)
 		}
 	}
 	return set
 }
 
-// matchingDayBits returns the days of a month that a day-of-month or day-of-week field matches, with bit d set for day
-// d. firstWeekday is the weekday on which the month starts. excludedDays has a bit for each day that doesn't count as a
-// working day.
-func matchingDayBits(items []fieldItem, isDow bool, monthLength, firstWeekday int, excludedDays uint32) (set uint32) {
-	monthMask := uint32(1<<(monthLength+1) - 2)
+// matchDayFields returns the days of the month that match both the day-of-month and the day-of-week field, with bit d
+// set for day d. If matchEither is true, a day needs to match only one of the fields.
+func (m monthLayout) matchDayFields(domItems, dowItems []fieldItem, matchEither bool) uint32 {
+	dom := m.matchDayField(posDom, domItems)
+	dow := m.matchDayField(posDow, dowItems)
+	if matchEither {
+		return dom | dow
+	}
+	return dom & dow
+}
+
+// matchDayField returns the days of the month that the items of one cron field match, with bit d set for day d. pos
+// says which field it is: the day of the month (posDom) or the day of the week (posDow).
+func (m monthLayout) matchDayField(pos int, items []fieldItem) (set uint32) {
+	const everySeventhDay = 1 | 1<<7 | 1<<14 | 1<<21 | 1<<28
+	allDays := uint32(1<<(m.length+1) - 2) // bits 1 to m.length
+
 	for _, it := range items {
 		switch it.kind {
 		case kindAny:
-			set |= monthMask
+			set |= allDays
 		case kindSpan:
 			for v := it.lo; v <= it.hi; v += it.step {
-				if isDow {
-					set |= everyWeekBits << firstDateOfWeekdayInMonth(v, firstWeekday)
+				if pos == posDow {
+					set |= everySeventhDay << m.nthDateOfWeekday(v, 1)
 				} else {
 					set |= 1 << v
 				}
 			}
 		case kindLast:
-			set |= 1 << monthLength
+			set |= 1 << m.length
 		case kindBeforeLast:
-			set |= (1<<(monthLength-it.lo+1) - 1) &^ (1<<(monthLength-it.hi) - 1)
+			for daysBefore := it.lo; daysBefore <= it.hi; daysBefore++ {
+				set |= 1 << (m.length - daysBefore)
+			}
 		case kindNearestWorkday:
-			set |= 1 << nearestWorkday(it.lo, monthLength, firstWeekday, excludedDays)
+			set |= 1 << m.nearestWorkday(it.lo)
 		case kindLastWorkday:
-			set |= 1 << lastWorkday(monthLength, firstWeekday, excludedDays)
+			set |= 1 << m.lastWorkday()
 		case kindLastDow:
-			for v := it.lo; v <= it.hi; v++ {
-				day := firstDateOfWeekdayInMonth(v, firstWeekday)
-				set |= 1 << (day + (monthLength-day)/7*7)
+			for dow := it.lo; dow <= it.hi; dow++ {
+				set |= 1 << m.lastDateOfWeekday(dow)
 			}
 		case kindNthDow:
-			set |= 1 << (firstDateOfWeekdayInMonth(it.lo, firstWeekday) + 7*(it.hi-1))
+			dow, nth := it.lo, it.hi
+			set |= 1 << m.nthDateOfWeekday(dow, nth)
 		}
 	}
-	return set & monthMask
+
+	// Drop the days after the end of the month, and day 0, which stands for "no such day".
+	return set & allDays
 }
 
-// everyWeekBits is the bit set of days 0, 7, 14, 21 and 28.
-const everyWeekBits = 1 | 1<<7 | 1<<14 | 1<<21 | 1<<28
-
-// firstDateOfWeekdayInMonth returns the day of the month (1 to 7) on which the given weekday first occurs.
-func firstDateOfWeekdayInMonth(weekday, monthStartWeekday int) int {
-	return 1 + (weekday-monthStartWeekday+7)%7
+// nthDateOfWeekday returns the day of the month on which the weekday dow occurs for the nth time, counting from 1. The
+// result may be after the end of the month.
+func (m monthLayout) nthDateOfWeekday(dow, nth int) int {
+	first := 1 + (dow-m.firstWeekday+7)%7
+	return first + 7*(nth-1)
 }
 
-// nearestWorkday returns the working day that is closest to targetDay within the same month, preferring the earlier of
-// two. It returns 0 if the month doesn't contain targetDay or has no working day.
-func nearestWorkday(targetDay, monthLength, firstWeekday int, excluded uint32) int {
-	if targetDay > monthLength {
+// lastDateOfWeekday returns the day of the month on which the weekday dow occurs for the last time.
+func (m monthLayout) lastDateOfWeekday(dow int) int {
+	if fifth := m.nthDateOfWeekday(dow, 5); fifth <= m.length {
+		return fifth
+	}
+	return m.nthDateOfWeekday(dow, 4)
+}
+
+// nearestWorkday returns the month's working day that is closest to targetDay. If two are equally close, it returns the
+// earlier one. It returns 0 if the month doesn't contain targetDay or has no working day.
+func (m monthLayout) nearestWorkday(targetDay int) int {
+	if targetDay > m.length {
 		return 0
 	}
-	for distance := range monthLength {
-		if isWorkday(targetDay-distance, monthLength, firstWeekday, excluded) {
+	for distance := range m.length {
+		if m.isWorkday(targetDay - distance) {
 			return targetDay - distance
 		}
-		if isWorkday(targetDay+distance, monthLength, firstWeekday, excluded) {
+		if m.isWorkday(targetDay + distance) {
 			return targetDay + distance
 		}
 	}
 	return 0
 }
 
-// lastWorkday returns the last working day of a month, or 0 if there is none.
-func lastWorkday(monthLength, firstWeekday int, excluded uint32) int {
-	day := monthLength
-	for day > 0 && !isWorkday(day, monthLength, firstWeekday, excluded) {
+// lastWorkday returns the last working day of the month, or 0 if there is none.
+func (m monthLayout) lastWorkday() int {
+	day := m.length
+	for day > 0 && !m.isWorkday(day) {
 		day--
 	}
 	return day
 }
 
-// isWorkday reports whether the given day exists in the month, falls on Monday to Friday, and is not in the bit set
-// excludedDays.
-func isWorkday(day, monthLength, firstWeekday int, excludedDays uint32) bool {
-	dow := (firstWeekday + day - 1 + 7) % 7
-	return day >= 1 && day <= monthLength && dow > 0 && dow < 6 && excludedDays>>day&1 == 0
+// isWorkday reports whether the given day exists in the month, falls on Monday to Friday, and is not excluded.
+func (m monthLayout) isWorkday(day int) bool {
+	if day < 1 || day > m.length {
+		return false
+	}
+	const sunday, saturday = 0, 6
+	dow := (m.firstWeekday + day - 1) % 7
+	return dow != saturday && dow != sunday && !hasBit(m.excludedDays, day)
 }
 
-// crossCheckWithGronxParser cross-checks each item with a second parser, the gronx cron library. A schedule is
-// unreliable if the two parsers disagree.
-func crossCheckWithGronxParser(items [7][]fieldItem) (errs Errors) {
-	var checker gronx.SegmentChecker
-	checker.SetRef(time.Date(2024, 1, 1, 0, 0, 0, 0, time.UTC))
-	for pos, list := range items {
-		// Check one item at a time, because gronx stops parsing a list at the first item that is due.
-		for _, it := range list {
-			// gronx lacks the forms Zn (days before the month's end) and LW (last working day).
-			if it.kind == kindBeforeLast || it.kind == kindLastWorkday {
-				continue
-			}
-			if _, err := checker.CheckDue(it.formatForGronxParser(), pos); err != nil {
-				errs = append(errs, FieldError{
-					Field:  fieldSpecs[pos].name,
-					Offset: it.offset,
-					Len:    len(it.text),
-					Text:   it.text,
-					Msg:    "the meaning is unclear: " + err.Error(),
-					Hint:   "write the values as a list",
-				})
-			}
-		}
-	}
-	return errs
-}
-
-// formatForGronxParser formats the item for the gronx cron library. It writes both ends of every range, because
-// `N/step` has no upper bound in gronx.
-func (it fieldItem) formatForGronxParser() string {
-	switch {
-	case it.kind == kindAny:
-		return "*"
-	case it.kind == kindLast:
-		return "L"
-	case it.kind == kindNearestWorkday:
-		return strconv.Itoa(it.lo) + "W"
-	case it.kind == kindNthDow:
-		return fmt.Sprintf("%d#%d", it.lo, it.hi)
-	case it.kind == kindLastDow:
-		// gronx has no range form, so check only the first weekday.
-		return strconv.Itoa(it.lo) + "L"
-	case it.lo == it.hi:
-		return strconv.Itoa(it.lo)
-	}
-	return addStepSuffix(formatRange(it.lo, it.hi), it.step)
-}
+// hasBit reports whether bit n of set is 1. Bit 0 is the lowest.
+func hasBit[T uint16 | uint32 | uint64](set T, n int) bool { return set>>n&1 != 0 }

@@ -78,13 +78,15 @@ const (
 )
 
 // Compile compiles a schedule that is given as separate fields. The error is of type Errors and lists every problem in
-// every field. Its offsets are relative to the start of each field's text.
+// every field. Each problem's Offset is relative to the start of its field.
 func Compile(fields Fields, opts Options) (*Schedule, error) {
-	fields.Sec, fields.Year = cmp.Or(fields.Sec, "0"), cmp.Or(fields.Year, "*")
+	fields.Sec = cmp.Or(fields.Sec, "0")
+	fields.Year = cmp.Or(fields.Year, "*")
 	parsed, errs := parseFields(fields)
 	if len(errs) > 0 {
 		return nil, errs
 	}
+
 	s := &Schedule{fields: fields, fixedTime: !hasWildcardTimeField(fields)}
 	if errs := s.compileFieldsToBitSets(parsed, opts.Or); len(errs) > 0 {
 		return nil, errs
@@ -92,15 +94,22 @@ func Compile(fields Fields, opts Options) (*Schedule, error) {
 	if errs := s.compileDayFilter(parsed, opts); len(errs) > 0 {
 		return nil, errs
 	}
-	if !opts.Or && !opts.And && restrictsBothDayFields(fields) {
+	if isDayMatchAmbiguous(fields, opts) {
 		s.warnings = append(s.warnings, "dom and dow are both restricted: the job runs only on days that match both "+
 			"(write day_match: and to say so, or day_match: or for days that match either)")
 	}
+
 	s.setZone(opts.Location)
 	s.firstTimeOfDay = int64(s.nextTimeOfDay(0))
 	s.lastWallSecond = s.endOfLastMatchingDay()
 	s.description = s.describe()
 	return s, nil
+}
+
+// isDayMatchAmbiguous reports whether a schedule restricts both the day of the month and the day of the week, without
+// saying whether a day must match both or only one. Vixie cron would require one, whereas Saltpeter requires both.
+func isDayMatchAmbiguous(fields Fields, opts Options) bool {
+	return !opts.Or && !opts.And && restrictsBothDayFields(fields)
 }
 
 // Next returns the first time after the given time at which the schedule is due, as a whole second in the schedule's

@@ -25,6 +25,9 @@ const (
 // is in the set.
 type daySet [12 * (maxYear - minYear + 1)]uint32
 
+// monthIndex returns the index of d's month in a daySet.
+func monthIndex(d date) int { return (d.year-minYear)*12 + d.month - 1 }
+
 // addSpan adds the days in the inclusive range from..to, counted from 1970-01-01. It ignores days outside the supported
 // years.
 func (s *daySet) addSpan(from, to int64) {
@@ -33,15 +36,18 @@ func (s *daySet) addSpan(from, to int64) {
 		if d.year > maxYear {
 			return
 		}
-		n := min(int64(monthLen(d.year, d.month)-d.day), to-day) + 1
-		s[(d.year-minYear)*12+d.month-1] |= (1<<n - 1) << d.day
-		day += n
+
+		// Add the part of the range that is in this month, by setting count bits from bit d.day on.
+		daysLeftInMonth := int64(monthLen(d.year, d.month) - d.day + 1)
+		count := min(daysLeftInMonth, to-day+1)
+		s[monthIndex(d)] |= (1<<count - 1) << d.day
+		day += count
 	}
 }
 
 func (s *daySet) contains(day int64) bool {
 	d := dateFromEpochDay(day)
-	return day >= 0 && d.year <= maxYear && s[(d.year-minYear)*12+d.month-1]>>d.day&1 != 0
+	return day >= 0 && d.year <= maxYear && hasBit(s[monthIndex(d)], d.day)
 }
 
 // FormatDateSpans formats spans of days as a comma-separated list in the syntax of [Calendars]. Each span is a first

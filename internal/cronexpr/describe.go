@@ -18,8 +18,7 @@ func (s *Schedule) describe() string {
 	if s.fields == macros[Never] {
 		return Never
 	}
-	description := s.describeInWordsIfSimple()
-	description = cmp.Or(description, s.fields.shortestExpr())
+	description := cmp.Or(s.describeInWordsIfSimple(), s.fields.shortestExpr())
 	if s.filter != nil {
 		description += s.filter.describe()
 	}
@@ -37,14 +36,15 @@ func (f Fields) shortestExpr() string {
 		texts[i] = trimSpace(text)
 	}
 	switch {
-	case texts[6] != "*":
+	case texts[posYear] != "*":
 		return strings.Join(texts[:], " ")
-	case texts[0] != "0":
-		return strings.Join(texts[:6], " ")
+	case texts[posSec] != "0":
+		return strings.Join(texts[posSec:posYear], " ")
 	}
-	return strings.Join(texts[1:6], " ")
+	return strings.Join(texts[posMin:posYear], " ")
 }
 
+// describeInWordsIfSimple returns a description such as "Mon 04:30", or "" if the schedule is too complex for one.
 func (s *Schedule) describeInWordsIfSimple() string {
 	if trimSpace(s.fields.Year) != "*" || trimSpace(s.fields.Mon) != "*" {
 		return ""
@@ -53,19 +53,29 @@ func (s *Schedule) describeInWordsIfSimple() string {
 	if !ok {
 		return ""
 	}
-	if bits.OnesCount64(s.sec) == 1 && bits.OnesCount64(s.min) == 1 && bits.OnesCount32(s.hour) == 1 {
-		timeOfDay := formatTimeOfDay(bits.TrailingZeros32(s.hour), bits.TrailingZeros64(s.min),
-			bits.TrailingZeros64(s.sec))
-		if days == "" {
+	isEveryDay := days == ""
+
+	second, hasOneSecond := onlyValue(s.sec)
+	minute, hasOneMinute := onlyValue(s.min)
+	hour, hasOneHour := onlyValue(uint64(s.hour))
+	if hasOneSecond && hasOneMinute && hasOneHour {
+		timeOfDay := formatTimeOfDay(hour, minute, second)
+		if isEveryDay {
 			return timeOfDay + " daily"
 		}
 		return days + " " + timeOfDay
 	}
-	every := s.describeInterval()
-	if every == "" || days == "" {
-		return every
+
+	interval := s.describeInterval()
+	if interval == "" || isEveryDay {
+		return interval
 	}
-	return days + " " + every
+	return days + " " + interval
+}
+
+// onlyValue returns the value in a bit set. ok is false unless the set holds exactly one value.
+func onlyValue(set uint64) (value int, ok bool) {
+	return bits.TrailingZeros64(set), bits.OnesCount64(set) == 1
 }
 
 func formatTimeOfDay(h, m, sec int) string {
@@ -77,44 +87,50 @@ func formatTimeOfDay(h, m, sec int) string {
 
 // describeInterval describes a schedule whose times are evenly spaced within a day. It returns "" for other schedules.
 func (s *Schedule) describeInterval() string {
-	sec := trimSpace(s.fields.Sec)
-	minute := trimSpace(s.fields.Min)
-	hour := trimSpace(s.fields.Hour)
-	switch {
-	case bits.OnesCount64(s.sec) != 1:
-		if minute != "*" || hour != "*" {
+	secField := trimSpace(s.fields.Sec)
+	minField := trimSpace(s.fields.Min)
+	hourField := trimSpace(s.fields.Hour)
+
+	// Several times a minute, as in "every 10 s".
+	second, hasOneSecond := onlyValue(s.sec)
+	if !hasOneSecond {
+		if minField != "*" || hourField != "*" {
 			return ""
 		}
-		return describeStep(sec, 60, "s", "every second")
-	case bits.OnesCount64(s.min) != 1:
-		if hour != "*" {
+		return describeStep(secField, 60, "s", "every second")
+	}
+
+	// Several times an hour, as in "every 5 min".
+	minute, hasOneMinute := onlyValue(s.min)
+	if !hasOneMinute {
+		if hourField != "*" {
 			return ""
 		}
-		return joinIntervalAndOffset(describeStep(minute, 60, "min", "every minute"), s.describeSecondsField(minute))
+		interval := describeStep(minField, 60, "min", "every minute")
+		return joinIntervalAndOffset(interval, describeSecond(second, minField))
 	}
-	offset := fmt.Sprintf(":%02d", bits.TrailingZeros64(s.min))
+
+	// At most once an hour, as in "every 2 h at :15".
+	var offset string
 	switch {
-	case s.sec != 1:
-		offset += fmt.Sprintf(":%02d", bits.TrailingZeros64(s.sec))
-	case s.min == 1:
-		offset = ""
+	case second != 0:
+		offset = fmt.Sprintf(":%02d:%02d", minute, second)
+	case minute != 0:
+		offset = fmt.Sprintf(":%02d", minute)
 	}
-	return joinIntervalAndOffset(describeStep(hour, 24, "h", "hourly"), offset)
+	return joinIntervalAndOffset(describeStep(hourField, 24, "h", "hourly"), offset)
 }
 
-// describeSecondsField describes the schedule's seconds field, which must hold a single value. minute is the text of
-// the minutes field. The result is:
-//   - "" for second 0.
-//   - A form such as ":15" if minute is "*".
-//   - A form such as "second 15" otherwise, because "every 5 min at :15" would suggest minute 15.
-func (s *Schedule) describeSecondsField(minute string) string {
-	second := bits.TrailingZeros64(s.sec)
+// describeSecond returns the text for the second at which a schedule is due, such as ":15" or "second 15". It returns
+// "" for second 0. minField is the schedule's minutes field.
+func describeSecond(second int, minField string) string {
 	switch {
 	case second == 0:
 		return ""
-	case minute == "*":
+	case minField == "*":
 		return fmt.Sprintf(":%02d", second)
 	default:
+		// "every 5 min at :15" would suggest minute 15.
 		return fmt.Sprintf("second %d", second)
 	}
 }
@@ -171,10 +187,13 @@ func (s *Schedule) describeDays() (string, bool) {
 // describeWeekdays lists the matching weekdays, starting with Monday. Three or more consecutive days are written as a
 // range.
 func (s *Schedule) describeWeekdays() string {
-	week := s.days[0][1] >> 1 & 0x7f // the first week of a month that begins on a Monday
+	// In a month that begins on a Monday, days 1 to 7 are Monday to Sunday. Shift them so that Monday is bit 0.
+	const sevenDays = 1<<7 - 1
+	week := (s.days[0][time.Monday] >> 1) & sevenDays
+
 	var parts []string
 	for day := 0; day < 7; day++ {
-		consecutive := bits.TrailingZeros32(^(week >> day))
+		consecutive := bits.TrailingZeros32(^(week >> day)) // the number of matching days in a row, from day on
 		switch {
 		case consecutive >= 7:
 			return "Mon-Sun"

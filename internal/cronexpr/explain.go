@@ -33,11 +33,16 @@ type SkippedDay struct {
 // because of an excluded date.
 func (d SkippedDay) SkippedByRecurrence() bool { return strings.HasPrefix(d.For, "every ") }
 
-// ScheduleText is a schedule as the user writes it. Zone is an IANA time zone name, or "" for UTC.
-//
-// Match is the day_match setting. It says whether a day must match both the day-of-month and the day-of-week field
-// ("and"), or only one of them ("or"). It may be empty if the expression is unambiguous.
-type ScheduleText struct{ Expr, Zone, Match, Every, Except string }
+// ScheduleText is a schedule as the user writes it.
+type ScheduleText struct {
+	Expr string // the cron expression
+	Zone string // an IANA time zone name, or "" for UTC
+	// Match is the day_match setting. It says whether a day must match both the day-of-month and the day-of-week field
+	// ("and"), or only one of them ("or"). It may be empty if the expression is unambiguous.
+	Match  string
+	Every  string // an interval such as "2 weeks from 2026-01-10" (see [Options.Every])
+	Except string // the excluded days (see [Options.Except])
+}
 
 // maxExplanationItems is the maximum length of each list in an Explanation: the scheduled times and the skipped days.
 const maxExplanationItems = 1000
@@ -46,10 +51,9 @@ const maxExplanationItems = 1000
 // and fewer if the schedule ends.
 func Explain(def ScheduleText, after time.Time, n int) Explanation {
 	loc, zoneErr := LoadLocation(def.Zone)
-	_, s, err := Parse(def.Expr, Options{
-		Location: loc, Or: def.Match == "or", And: def.Match == "and", Every: def.Every, Except: def.Except,
-	})
-	if err := errors.Join(err, zoneErr); err != nil {
+	opts := Options{Location: loc, Or: def.Match == "or", And: def.Match == "and", Every: def.Every, Except: def.Except}
+	_, s, parseErr := Parse(def.Expr, opts)
+	if err := errors.Join(parseErr, zoneErr); err != nil {
 		return Explanation{Errors: collectFieldErrors(err)}
 	}
 	return s.Explain(after, n)
@@ -66,16 +70,17 @@ func (s *Schedule) Explain(after time.Time, n int) Explanation {
 		Next:     []time.Time{},
 		Warnings: append([]string{}, s.Warnings()...),
 	}
-	start := after
+
+	last := after
 	for range min(n, maxExplanationItems) {
-		next, ok := s.Next(after)
+		next, ok := s.Next(last)
 		if !ok {
 			break
 		}
 		e.Next = append(e.Next, next.UTC())
-		after = next
+		last = next
 	}
-	e.Off = s.skippedDaysBetween(start, after)
+	e.Off = s.skippedDaysBetween(after, last)
 	return e
 }
 
@@ -95,10 +100,11 @@ func collectFieldErrors(err error) (errs Errors) {
 // MarshalJSON writes only the keys that apply, depending on whether the schedule is valid.
 func (e Explanation) MarshalJSON() ([]byte, error) {
 	if !e.Valid {
-		return json.Marshal(struct {
+		type invalid struct {
 			Valid  bool   `json:"valid"`
 			Errors Errors `json:"errors"`
-		}{false, e.Errors})
+		}
+		return json.Marshal(invalid{Valid: false, Errors: e.Errors})
 	}
 	type valid struct {
 		Valid    bool         `json:"valid"`
@@ -107,5 +113,5 @@ func (e Explanation) MarshalJSON() ([]byte, error) {
 		Off      []SkippedDay `json:"off,omitempty"`
 		Warnings []string     `json:"warnings"`
 	}
-	return json.Marshal(valid{true, e.Never, e.Next, e.Off, e.Warnings})
+	return json.Marshal(valid{Valid: true, Never: e.Never, Next: e.Next, Off: e.Off, Warnings: e.Warnings})
 }

@@ -7,70 +7,17 @@ import (
 	"strings"
 )
 
-// fieldSpec describes the values that one field allows.
-type fieldSpec struct {
-	name           string
-	pos            int // position among the seven fields, which is also gronx's segment number
-	min, max       int
-	wildcardMax    int      // last value of `*` and `a/n`; 6 for dow, whose max of 7 is Sunday again
-	names          []string // in lower case; names[0] has the value firstNameValue
-	firstNameValue int
-}
-
-var (
-	monthNames = []string{"jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec"}
-	dayNames   = []string{"sun", "mon", "tue", "wed", "thu", "fri", "sat"}
-
-	fieldSpecs = [7]fieldSpec{
-		{name: "sec", pos: 0, max: 59, wildcardMax: 59},
-		{name: "min", pos: 1, max: 59, wildcardMax: 59},
-		{name: "hour", pos: 2, max: 23, wildcardMax: 23},
-		{name: "dom", pos: 3, min: 1, max: 31, wildcardMax: 31},
-		{name: "mon", pos: 4, min: 1, max: 12, wildcardMax: 12, names: monthNames, firstNameValue: 1},
-		{name: "dow", pos: 5, max: 7, wildcardMax: 6, names: dayNames},
-		{name: "year", pos: 6, min: minYear, max: maxYear, wildcardMax: maxYear},
-	}
-)
-
 const (
-	posDom = 3
-	posDow = 5
-
 	// maxFieldLen is the maximum length of a field's text.
 	maxFieldLen = 256
 	// maxDaysBeforeLast is the largest n in the form Zn, which means n days before the last day of the month.
 	maxDaysBeforeLast = 7
 )
 
-type fieldItemKind int
-
-const (
-	kindAny            fieldItemKind = iota // `*` or `?`
-	kindSpan                                // lo, lo+step … hi
-	kindLast                                // dom: L
-	kindBeforeLast                          // dom: Zlo-hi
-	kindNearestWorkday                      // dom: loW
-	kindLastWorkday                         // dom: LW
-	kindLastDow                             // dow: Llo-hi
-	kindNthDow                              // dow: lo#hi
-)
-
-// fieldItem is one element of a cron field's comma-separated list.
-type fieldItem struct {
-	kind         fieldItemKind
-	lo, hi, step int
-	offset       int // byte offset of text within the field
-	text         string
-}
-
 // fieldParser parses one field and collects its errors.
 type fieldParser struct {
 	*fieldSpec
 	errs Errors
-}
-
-func (f Fields) texts() [7]string {
-	return [7]string{f.Sec, f.Min, f.Hour, f.Dom, f.Mon, f.Dow, f.Year}
 }
 
 func parseFields(f Fields) (items [7][]fieldItem, errs Errors) {
@@ -80,25 +27,6 @@ func parseFields(f Fields) (items [7][]fieldItem, errs Errors) {
 		errs = append(errs, p.errs...)
 	}
 	return items, errs
-}
-
-// hasWildcardTimeField reports whether the second, minute or hour field starts with `*`. Such a schedule simply follows
-// the wall clock when daylight saving time begins or ends (see utcOffsetPeriod).
-func hasWildcardTimeField(f Fields) bool {
-	return slices.ContainsFunc([]string{f.Sec, f.Min, f.Hour}, func(text string) bool {
-		return strings.HasPrefix(trimSpace(text), "*")
-	})
-}
-
-// restrictsBothDayFields reports whether the day-of-month and day-of-week fields are both restricted. Vixie cron then
-// runs on days that match either field, whereas Saltpeter requires both by default.
-func restrictsBothDayFields(f Fields) bool {
-	return !startsWithWildcard(f.Dom) && !startsWithWildcard(f.Dow)
-}
-
-func startsWithWildcard(text string) bool {
-	text = trimSpace(text)
-	return strings.HasPrefix(text, "*") || strings.HasPrefix(text, "?")
 }
 
 func trimSpace(text string) string { return strings.Trim(text, " \t\r\n") }
@@ -129,13 +57,15 @@ func (p *fieldParser) parse(text string) []fieldItem {
 			fmt.Sprintf("write %q", strings.Join(strings.Fields(truncateText(body)), "")))
 		return nil
 	}
+
 	var items []fieldItem
-	for text := range strings.SplitSeq(body, ",") {
-		if it, ok := p.parseItem(text, offset); ok {
-			it.offset, it.text = offset, text
+	for itemText := range strings.SplitSeq(body, ",") {
+		if it, ok := p.parseItem(itemText, offset); ok {
+			it.offset = offset
+			it.text = itemText
 			items = append(items, it)
 		}
-		offset += len(text) + 1
+		offset += len(itemText) + len(",")
 	}
 	return items
 }
@@ -170,15 +100,20 @@ func (p *fieldParser) parseRangeWithStep(text string, offset int) (fieldItem, bo
 	it, isRange, ok := p.parseValueOrRange(body, offset)
 	if hasStep {
 		step, stepOK := p.parseStep(stepText, text, offset)
-		it.step, ok = step, ok && stepOK
-		if !isRange {
+		it.step = step
+		ok = ok && stepOK
+		if !isRange { // `a/n` continues to the field's last value
 			it.hi = p.wildcardMax
 		}
 	}
-	switch {
-	case !ok || (isRange && !p.checkRangeAscending(it, text, offset)):
+	if !ok {
 		return fieldItem{}, false
-	case hasStep && it.lo+it.step > p.max:
+	}
+
+	if isRange && !p.checkRangeAscending(it, text, offset) {
+		return fieldItem{}, false
+	}
+	if hasStep && it.lo+it.step > p.max {
 		p.addError(offset, text,
 			fmt.Sprintf("only the first value matches: the next step exceeds the field's maximum %d", p.max),
 			fmt.Sprintf("write %q to match only that value", strconv.Itoa(it.lo)))
@@ -187,32 +122,42 @@ func (p *fieldParser) parseRangeWithStep(text string, offset int) (fieldItem, bo
 	return it, true
 }
 
-func (p *fieldParser) parseValueOrRange(body string, offset int) (it fieldItem, isRange, ok bool) {
-	if body == "*" {
+// parseValueOrRange parses `a`, `a-b` or `*`. The wildcard counts as a range.
+func (p *fieldParser) parseValueOrRange(text string, offset int) (it fieldItem, isRange, ok bool) {
+	if text == "*" {
 		return fieldItem{kind: kindSpan, lo: p.min, hi: p.wildcardMax, step: 1}, true, true
 	}
-	from, to, isRange := strings.Cut(body, "-")
-	if !isRange {
-		lo, ok := p.parseValue(from, offset)
-		return fieldItem{kind: kindSpan, lo: lo, hi: lo, step: 1}, false, ok
+	isRange = strings.Contains(text, "-")
+	if isRange {
+		it, ok = p.parseRange(text, offset)
+		return it, isRange, ok
 	}
+	value, ok := p.parseValue(text, offset)
+	return fieldItem{kind: kindSpan, lo: value, hi: value, step: 1}, isRange, ok
+}
+
+// parseRange parses `a-b`. It doesn't check that the range is ascending.
+func (p *fieldParser) parseRange(text string, offset int) (fieldItem, bool) {
+	from, to, _ := strings.Cut(text, "-")
 	if strings.Contains(to, "-") {
-		p.addError(offset, body, "a range can have only one hyphen",
+		p.addError(offset, text, "a range can have only one hyphen",
 			fmt.Sprintf("write a range such as %q, several of them with commas", p.exampleRange()))
-		return fieldItem{}, true, false
+		return fieldItem{}, false
 	}
 	if from == "" || to == "" {
-		p.addError(offset, body, "a range needs a start and an end, and values can't be negative",
+		p.addError(offset, text, "a range needs a start and an end, and values can't be negative",
 			fmt.Sprintf("write a number from %d to %d", p.min, p.max))
-		return fieldItem{}, true, false
+		return fieldItem{}, false
 	}
-	lo, ok := p.parseValue(from, offset)
-	hi, hiOK := p.parseValue(to, offset+len(from)+1)
-	if !ok || !hiOK {
-		return fieldItem{}, true, false
+
+	lo, loOK := p.parseValue(from, offset)
+	hi, hiOK := p.parseValue(to, offset+len(from)+len("-"))
+	if !loOK || !hiOK {
+		return fieldItem{}, false
 	}
-	it = fieldItem{kind: kindSpan, lo: lo, hi: hi, step: 1}
-	return it, true, p.normalizeSunday(&it, body, offset)
+	it := fieldItem{kind: kindSpan, lo: lo, hi: hi, step: 1}
+	ok := p.normalizeSunday(&it, text, offset)
+	return it, ok
 }
 
 // normalizeSunday changes a 0 (Sunday) at the end of a day-of-week range to 7. It rejects the ambiguous range 0-0.
@@ -244,25 +189,6 @@ func (p *fieldParser) checkRangeAscending(it fieldItem, text string, offset int)
 	return false
 }
 
-// suggestForBackwardRange returns a valid replacement for a backward range, such as "22-23,0-2" for the hours 22-2. It
-// assumes that the range was meant to wrap around. For years, it swaps the two ends instead.
-func (p *fieldParser) suggestForBackwardRange(it fieldItem) string {
-	switch {
-	case p.wildcardMax == maxYear:
-		return addStepSuffix(formatRange(it.hi, it.lo), it.step)
-	case p.pos == posDow && it.lo == 7:
-		return addStepSuffix(formatRange(0, it.hi), it.step)
-	case it.step > 1:
-		var values []string
-		size := p.wildcardMax - p.min + 1
-		for v := it.lo; v <= it.hi+size; v += it.step {
-			values = append(values, strconv.Itoa((v-p.min)%size+p.min))
-		}
-		return strings.Join(values, ",")
-	}
-	return formatRange(it.lo, p.wildcardMax) + "," + formatRange(p.min, it.hi)
-}
-
 func formatRange(lo, hi int) string {
 	if lo == hi {
 		return strconv.Itoa(lo)
@@ -287,8 +213,8 @@ func (p *fieldParser) parseStep(stepText, itemText string, offset int) (int, boo
 	case n == 0:
 		p.addError(stepOffset, stepText, "the step can't be 0", `write "*" for every value, or a step from 1`)
 	case n > p.max:
-		first, _, _ := strings.Cut(itemText, "/")
-		first, _, _ = strings.Cut(first, "-")
+		valueOrRange, _, _ := strings.Cut(itemText, "/")
+		first, _, _ := strings.Cut(valueOrRange, "-")
 		if first == "*" {
 			first = strconv.Itoa(p.min)
 		}

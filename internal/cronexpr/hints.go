@@ -59,7 +59,7 @@ func (p *fieldParser) explainBadName(lower string) (msg, hint string) {
 		return "", ""
 	}
 	short := lower[:3]
-	for _, other := range []*fieldSpec{&fieldSpecs[4], &fieldSpecs[5]} {
+	for _, other := range []*fieldSpec{&fieldSpecs[posMon], &fieldSpecs[posDow]} {
 		i := slices.Index(other.names, short)
 		if i < 0 || !strings.HasPrefix(fullMonthOrWeekdayName(other.names, i), lower) {
 			continue
@@ -92,3 +92,23 @@ func (p *fieldParser) allowedNamesHint() string {
 
 // exampleRange returns a range that the field accepts, for use in hints.
 func (p *fieldParser) exampleRange() string { return formatRange(p.min+1, p.min+3) }
+
+// suggestForBackwardRange returns a valid replacement for a backward range, such as "22-23,0-2" for the hours 22-2. It
+// assumes that the range was meant to wrap around. For years, it swaps the two ends instead.
+func (p *fieldParser) suggestForBackwardRange(it fieldItem) string {
+	switch {
+	case p.pos == posYear:
+		return addStepSuffix(formatRange(it.hi, it.lo), it.step)
+	case p.pos == posDow && it.lo == 7: // Sunday can also be written as 0
+		return addStepSuffix(formatRange(0, it.hi), it.step)
+	case it.step > 1: // list the values, because the step continues across the wrap
+		var values []string
+		valueCount := p.wildcardMax - p.min + 1
+		for v := it.lo; v <= it.hi+valueCount; v += it.step {
+			wrapped := p.min + (v-p.min)%valueCount
+			values = append(values, strconv.Itoa(wrapped))
+		}
+		return strings.Join(values, ",")
+	}
+	return formatRange(it.lo, p.wildcardMax) + "," + formatRange(p.min, it.hi)
+}

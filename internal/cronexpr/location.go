@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 	"time"
+	"unicode"
 
 	"github.com/syscollective/saltpeter/internal/zones"
 )
@@ -22,14 +23,15 @@ func LoadLocation(name string) (*time.Location, error) {
 	fail := func(msg, hint string) (*time.Location, error) {
 		return nil, FieldError{Field: zoneField, Len: len(name), Text: truncateText(name), Msg: msg, Hint: hint}
 	}
+	const ianaHint = `write an IANA name such as "Europe/Bucharest", or "UTC"`
+
 	switch {
 	case name == "" || name == "UTC":
 		return time.UTC, nil
-	case slices.Contains(hostSpecificZones, name) || strings.HasPrefix(name, "posix/") ||
-		strings.HasPrefix(name, "right/"):
-		return fail("the zone is not the same on every host", `write an IANA name such as "Europe/Bucharest", or "UTC"`)
+	case isHostSpecificZone(name):
+		return fail("the zone is not the same on every host", ianaHint)
 	case len(name) > maxFieldLen || !isASCII(name):
-		return fail("this is not the name of a zone", `write an IANA name such as "Europe/Bucharest", or "UTC"`)
+		return fail("this is not the name of a zone", ianaHint)
 	}
 	if loc, err := zones.Load(name); err == nil {
 		return loc, nil
@@ -46,22 +48,28 @@ func LoadLocation(name string) (*time.Location, error) {
 			return fail("the zone is not known", fmt.Sprintf("write %q", normalized))
 		}
 	}
-	return fail("the zone is not known", `write an IANA name such as "Europe/Bucharest", or "UTC"`)
+	return fail("the zone is not known", ianaHint)
+}
+
+func isHostSpecificZone(name string) bool {
+	return slices.Contains(hostSpecificZones, name) ||
+		strings.HasPrefix(name, "posix/") ||
+		strings.HasPrefix(name, "right/")
 }
 
 // normalizeZoneCase capitalizes name like most zone names, so that europe/bucharest becomes Europe/Bucharest. It also
 // replaces spaces with underscores.
 func normalizeZoneCase(name string) string {
-	capitalize := true
+	startsWord := true
 	return strings.Map(func(r rune) rune {
-		s := strings.ToLower(string(r))
-		if capitalize {
-			s = strings.ToUpper(s)
-		}
-		capitalize = r == '/' || r == '_' || r == ' '
 		if r == ' ' {
-			return '_'
+			r = '_'
 		}
-		return []rune(s)[0]
+		r = unicode.ToLower(r)
+		if startsWord {
+			r = unicode.ToUpper(r)
+		}
+		startsWord = r == '/' || r == '_'
+		return r
 	}, name)
 }

@@ -30,14 +30,14 @@ func (s *Schedule) matchesLocalTime(wall int64) bool {
 		return false
 	}
 	timeOfDay := int(wall % daySeconds)
-	if s.sec>>(timeOfDay%60)&1 == 0 || s.min>>(timeOfDay/60%60)&1 == 0 || s.hour>>(timeOfDay/3600)&1 == 0 {
-		return false
-	}
-	return s.dayMatches(dateFromEpochDay(wall / daySeconds))
+	return hasBit(s.sec, timeOfDay%60) &&
+		hasBit(s.min, timeOfDay/60%60) &&
+		hasBit(s.hour, timeOfDay/3600) &&
+		s.dayMatches(dateFromEpochDay(wall/daySeconds))
 }
 
 func (s *Schedule) dayMatches(d date) bool {
-	return s.dueDaysInMonth(d)>>d.day&1 != 0
+	return hasBit(s.dueDaysInMonth(d), d.day)
 }
 
 // dueDaysInMonth returns the days of d's month on which the schedule is due, as a bit set.
@@ -52,44 +52,62 @@ func (s *Schedule) dueDaysInMonth(d date) uint32 {
 // daysMatchingCronFields returns the days of d's month that match the cron fields, ignoring Options.Every and
 // Options.Except. The bit set is empty if the month or the year does not match.
 func (s *Schedule) daysMatchingCronFields(d date) uint32 {
-	y := d.year - minYear
-	if s.mon>>d.month&1 == 0 || uint(y) >= uint(64*len(s.years)) || s.years[y>>6]>>(y&63)&1 == 0 {
+	if !hasBit(s.mon, d.month) || !s.yearMatches(d.year) {
 		return 0
 	}
-	return s.days[monthLen(d.year, d.month)-28][weekday(d.monthStart)]
+	return s.days[monthLen(d.year, d.month)-minMonthLength][weekday(d.monthStart)]
 }
 
-// nextTimeOfDay returns the first matching second of the day at or after timeOfDay, or -1 if there is none.
+func (s *Schedule) yearMatches(year int) bool {
+	bit := uint(year - minYear) // an earlier year wraps around to a huge number
+	word := bit / 64
+	return word < uint(len(s.years)) && hasBit(s.years[word], int(bit%64))
+}
+
+// nextTimeOfDay returns the first time at or after timeOfDay that the schedule matches, or -1 if the day has no more
+// matches. Both times are in seconds since midnight.
 func (s *Schedule) nextTimeOfDay(timeOfDay int) int {
-	h := timeOfDay / 3600
-	m := timeOfDay / 60 % 60
-	sec := timeOfDay % 60
-	if s.hour>>h&1 != 0 {
-		if s.min>>m&1 != 0 {
-			if rest := s.sec >> sec; rest != 0 {
-				return timeOfDay + bits.TrailingZeros64(rest)
-			}
+	hour := timeOfDay / 3600
+	minute := timeOfDay / 60 % 60
+	second := timeOfDay % 60
+
+	if hasBit(s.hour, hour) {
+		// Try the rest of this minute.
+		remainingSeconds := s.sec >> second
+		if hasBit(s.min, minute) && remainingSeconds != 0 {
+			return timeOfDay + bits.TrailingZeros64(remainingSeconds)
 		}
-		if rest := s.min >> (m + 1); rest != 0 {
-			return h*3600 + (m+1+bits.TrailingZeros64(rest))*60 + bits.TrailingZeros64(s.sec)
+
+		// Try the later minutes of this hour.
+		if laterMinutes := s.min >> (minute + 1); laterMinutes != 0 {
+			nextMinute := minute + 1 + bits.TrailingZeros64(laterMinutes)
+			firstSecond := bits.TrailingZeros64(s.sec)
+			return hour*3600 + nextMinute*60 + firstSecond
 		}
 	}
-	rest := s.hour >> (h + 1)
-	if rest == 0 {
+
+	// Try the later hours.
+	laterHours := s.hour >> (hour + 1)
+	if laterHours == 0 {
 		return -1
 	}
-	return (h+1+bits.TrailingZeros32(rest))*3600 + bits.TrailingZeros64(s.min)*60 + bits.TrailingZeros64(s.sec)
+	nextHour := hour + 1 + bits.TrailingZeros32(laterHours)
+	firstMinute := bits.TrailingZeros64(s.min)
+	firstSecond := bits.TrailingZeros64(s.sec)
+	return nextHour*3600 + firstMinute*60 + firstSecond
 }
 
-// nextMatchingDay returns the first matching day after d, as days since 1970-01-01.
+// nextMatchingDay returns the first matching day after d, as days since 1970-01-01. It returns false if there is none.
 func (s *Schedule) nextMatchingDay(d date) (int64, bool) {
-	if rest := s.dueDaysInMonth(d) >> (d.day + 1); rest != 0 {
-		return d.monthStart + int64(d.day+bits.TrailingZeros32(rest)), true
+	if laterDays := s.dueDaysInMonth(d) >> (d.day + 1); laterDays != 0 {
+		nextDay := d.day + 1 + bits.TrailingZeros32(laterDays)
+		return d.monthStart + int64(nextDay) - 1, true
 	}
+
+	// Step through the matching months until one has a matching day.
 	for {
-		rest := s.mon >> (d.month + 1)
-		if rest != 0 {
-			d.month += 1 + bits.TrailingZeros16(rest)
+		if laterMonths := s.mon >> (d.month + 1); laterMonths != 0 {
+			d.month += 1 + bits.TrailingZeros16(laterMonths)
 		} else {
 			d.year++
 			d.month = bits.TrailingZeros16(s.mon)
@@ -97,75 +115,28 @@ func (s *Schedule) nextMatchingDay(d date) (int64, bool) {
 		if d.year > maxYear {
 			return 0, false
 		}
+
 		d.monthStart = epochDayOfMonthStart(d.year, d.month)
 		if days := s.dueDaysInMonth(d); days != 0 {
-			return d.monthStart + int64(bits.TrailingZeros32(days)) - 1, true
+			firstDay := bits.TrailingZeros32(days)
+			return d.monthStart + int64(firstDay) - 1, true
 		}
 	}
 }
 
-// endOfLastMatchingDay returns the last second of the last day that the schedule matches, in local time, or -1 if no
-// day matches. The result lets queries return immediately for a schedule that has ended or is never due.
+// endOfLastMatchingDay returns the local time at which the schedule ends: the last second of its last matching day. It
+// returns -1 if no day matches.
 func (s *Schedule) endOfLastMatchingDay() int64 {
-	for y := maxYear; y >= minYear; y-- {
-		for m := 12; m >= 1; m-- {
-			monthStart := epochDayOfMonthStart(y, m)
-			if days := s.dueDaysInMonth(date{year: y, month: m, monthStart: monthStart}); days != 0 {
-				return (monthStart+int64(bits.Len32(days))-1)*daySeconds - 1
+	for year := maxYear; year >= minYear; year-- {
+		for month := 12; month >= 1; month-- {
+			monthStart := epochDayOfMonthStart(year, month)
+			days := s.dueDaysInMonth(date{year: year, month: month, monthStart: monthStart})
+			if days != 0 {
+				lastDay := bits.Len32(days) - 1
+				nextMidnight := (monthStart + int64(lastDay)) * daySeconds
+				return nextMidnight - 1
 			}
 		}
 	}
 	return -1
 }
-
-// date is a calendar day. monthStart is the first day of its month, in days since 1970-01-01.
-type date struct {
-	year, month, day int
-	monthStart       int64
-}
-
-// dateFromEpochDay converts a non-negative number of days since 1970-01-01 to a date. The calculation starts each year
-// in March, so that the leap day comes last and every five months have 153 days.
-func dateFromEpochDay(day int64) date {
-	days := uint64(day) + 719468 // days since 0000-03-01
-	era := days / 146097
-	dayOfEra := days % 146097
-	yearOfEra := (dayOfEra - dayOfEra/1460 + dayOfEra/36524 - dayOfEra/146096) / 365
-	dayOfYear := dayOfEra - (365*yearOfEra + yearOfEra/4 - yearOfEra/100)
-	monthFromMarch := (5*dayOfYear + 2) / 153
-	d := int(dayOfYear-(153*monthFromMarch+2)/5) + 1
-	m := int(monthFromMarch) + 3
-	y := int(yearOfEra + era*400)
-	if m > 12 {
-		m -= 12
-		y++
-	}
-	return date{year: y, month: m, day: d, monthStart: day - int64(d) + 1}
-}
-
-// epochDayOfMonthStart returns the first day of the given month, in days since 1970-01-01. year must be at least 1.
-func epochDayOfMonthStart(year, month int) int64 {
-	if month <= 2 {
-		month += 12
-		year--
-	}
-	return int64(365*year+year/4-year/100+year/400+(153*(month-3)+2)/5) - 719468
-}
-
-// weekday returns the weekday of epochDay, where 0 is Sunday. Days are counted from 1970-01-01, which was a Thursday.
-func weekday(epochDay int64) int { return int((epochDay + 4) % 7) }
-
-func monthLen(year, month int) int {
-	switch month {
-	case 2:
-		if isLeap(year) {
-			return 29
-		}
-		return 28
-	case 4, 6, 9, 11:
-		return 30
-	}
-	return 31
-}
-
-func isLeap(year int) bool { return year%4 == 0 && (year%100 != 0 || year%400 == 0) }

@@ -43,53 +43,53 @@ const (
 // The error is of type Errors, and its offsets are relative to the start of expr.
 func Parse(expr string, opts Options) (Fields, *Schedule, error) {
 	if len(expr) > maxExprLen {
-		return Fields{}, nil, errorForWholeExpr(expr, fmt.Sprintf("the expression is longer than %d bytes", maxExprLen),
-			"write ranges and steps instead of long lists")
+		msg := fmt.Sprintf("the expression is longer than %d bytes", maxExprLen)
+		return Fields{}, nil, errorForWholeExpr(expr, msg, "write ranges and steps instead of long lists")
 	}
 	body := trimSpace(expr)
 	if strings.HasPrefix(body, "@") || body == Never {
 		return parseMacro(expr, body, opts)
 	}
+
 	fields, offsets, err := splitFields(expr)
 	if err != nil {
 		return Fields{}, nil, err
 	}
 	s, err := Compile(fields, opts)
+
+	// Compile locates each error within its field. Locate it within the expression instead.
 	errs, _ := errors.AsType[Errors](err)
 	for i := range errs {
 		errs[i].Offset += offsets[errs[i].Field]
 	}
-	if offsets["year"] == 0 && !opts.Or && !opts.And && restrictsBothDayFields(fields) {
+
+	_, hasYear := offsets["year"]
+	if !hasYear && isDayMatchAmbiguous(fields, opts) {
+		start := offsets["dom"]
+		end := offsets["dow"] + len(fields.Dow)
 		errs = append(errs, FieldError{
 			Field:  scheduleField,
-			Offset: offsets["dom"],
-			Len:    offsets["dow"] + len(fields.Dow) - offsets["dom"],
-			Text:   truncateText(expr[offsets["dom"] : offsets["dow"]+len(fields.Dow)]),
+			Offset: start,
+			Len:    end - start,
+			Text:   truncateText(expr[start:end]),
 			Msg: "dom and dow are both restricted: cron runs this on days that match either, " +
 				"Saltpeter on days that match both",
 			Hint: `set day_match to "or" or "and"`,
 		})
 	}
+
 	if len(errs) > 0 {
 		return Fields{}, nil, errs
 	}
 	return fields, s, nil
 }
 
-func parseMacro(expr, text string, opts Options) (Fields, *Schedule, error) {
-	fields, ok := macros[text]
+// parseMacro compiles a macro such as @daily. name is expr without the white space around it.
+func parseMacro(expr, name string, opts Options) (Fields, *Schedule, error) {
+	fields, ok := macros[name]
 	if !ok {
-		hint := "write one of " + macroNames
-		lower := strings.ToLower(text)
-		if _, ok := macros[lower]; ok {
-			hint = fmt.Sprintf("write %q", lower)
-		} else if lower == "@annually" {
-			hint = `write "@yearly"`
-		} else if lower == "@"+Never {
-			hint = fmt.Sprintf("write %q", Never)
-		}
-		errs := errorForWholeExpr(text, "there is no such macro", hint)
-		errs[0].Offset = strings.Index(expr, text)
+		errs := errorForWholeExpr(name, "there is no such macro", unknownMacroHint(name))
+		errs[0].Offset = strings.Index(expr, name)
 		return Fields{}, nil, errs
 	}
 	s, err := Compile(fields, opts)
@@ -99,41 +99,60 @@ func parseMacro(expr, text string, opts Options) (Fields, *Schedule, error) {
 	return fields, s, nil
 }
 
+func unknownMacroHint(name string) string {
+	lower := strings.ToLower(name)
+	_, isOnlyWrongCase := macros[lower]
+	switch {
+	case isOnlyWrongCase:
+		return fmt.Sprintf("write %q", lower)
+	case lower == "@annually":
+		return `write "@yearly"`
+	case lower == "@"+Never:
+		return fmt.Sprintf("write %q", Never)
+	}
+	return "write one of " + macroNames
+}
+
 // splitFields splits expr into its fields. It also returns the byte offset of each field, by field name.
 func splitFields(expr string) (Fields, map[string]int, error) {
-	var texts []string
-	var starts []int
-	for pos := 0; pos < len(expr); {
-		rest := expr[pos:]
-		if n := len(rest) - len(strings.TrimLeft(rest, " \t\r\n")); n > 0 {
-			pos += n
-			continue
-		}
-		n := strings.IndexAny(rest, " \t\r\n")
-		if n < 0 {
-			n = len(rest)
-		}
-		texts = append(texts, rest[:n])
-		starts = append(starts, pos)
-		pos += n
-	}
-	firstField := 0
-	switch len(texts) {
-	case 5:
-		firstField = 1
-	case 6, 7:
-	default:
-		return Fields{}, nil, errorForWholeExpr(expr, "the expression has "+units.FormatCount(len(texts), "field"),
+	words, starts := splitWords(expr)
+	if len(words) < 5 || len(words) > 7 {
+		return Fields{}, nil, errorForWholeExpr(expr, "the expression has "+units.FormatCount(len(words), "field"),
 			`write 5 (min hour dom mon dow), 6 (sec first) or 7 (sec min hour dom mon dow year), or one of `+macroNames)
 	}
-	all := [7]string{0: "0", 6: "*"}
-	offsets := make(map[string]int, len(all))
-	for i, text := range texts {
-		all[firstField+i] = text
-		offsets[fieldSpecs[firstField+i].name] = starts[i]
+	firstPos := posSec
+	if len(words) == 5 {
+		firstPos = posMin
 	}
-	fields := Fields{Sec: all[0], Min: all[1], Hour: all[2], Dom: all[3], Mon: all[4], Dow: all[5], Year: all[6]}
+
+	texts := [7]string{posSec: "0", posYear: "*"} // defaults for the optional fields
+	offsets := make(map[string]int, len(texts))
+	for i, word := range words {
+		pos := firstPos + i
+		texts[pos] = word
+		offsets[fieldSpecs[pos].name] = starts[i]
+	}
+
+	fields := Fields{
+		Sec: texts[posSec], Min: texts[posMin], Hour: texts[posHour],
+		Dom: texts[posDom], Mon: texts[posMon], Dow: texts[posDow], Year: texts[posYear],
+	}
 	return fields, offsets, nil
+}
+
+// splitWords splits text at white space. It also returns the byte offset at which each word starts.
+func splitWords(text string) (words []string, starts []int) {
+	const whiteSpace = " \t\r\n"
+	for rest := strings.TrimLeft(text, whiteSpace); rest != ""; {
+		length := strings.IndexAny(rest, whiteSpace)
+		if length < 0 {
+			length = len(rest)
+		}
+		words = append(words, rest[:length])
+		starts = append(starts, len(text)-len(rest))
+		rest = strings.TrimLeft(rest[length:], whiteSpace)
+	}
+	return words, starts
 }
 
 func errorForWholeExpr(expr, msg, hint string) Errors {

@@ -14,7 +14,8 @@ func isSpecialDayOfMonth(lower string) bool {
 // isSpecialDayOfWeek reports whether a lowercase day-of-week item looks like a special form, such as L5, L1-5, 5L or
 // 5#2.
 func isSpecialDayOfWeek(lower string) bool {
-	hasTrailingL := strings.HasSuffix(lower, "l") && lower != "jul" && lower != "april"
+	isMonthName := lower == "jul" || lower == "april"
+	hasTrailingL := strings.HasSuffix(lower, "l") && !isMonthName
 	return strings.HasPrefix(lower, "l") || hasTrailingL || strings.Contains(lower, "#")
 }
 
@@ -37,24 +38,26 @@ func (p *fieldParser) parseSpecialDayOfMonth(lower, text string, offset int) (fi
 			`write "LW" for the last working day, "Z1" for the day before the last`)
 		return fieldItem{}, false
 	}
-	n, ok := parseDigits(lower[:len(lower)-1])
+
+	// Only forms such as 15W are left.
+	day, ok := parseDigits(lower[:len(lower)-1])
 	if !ok || lower == "w" {
 		p.addError(offset, text, "nW needs one day of the month before the W", domHint)
 		return fieldItem{}, false
 	}
-	return fieldItem{kind: kindNearestWorkday, lo: n}, p.checkValueInBounds(n, text[:len(text)-1], offset)
+	return fieldItem{kind: kindNearestWorkday, lo: day}, p.checkValueInBounds(day, text[:len(text)-1], offset)
 }
 
 // parseDaysBeforeMonthEnd parses forms such as Z3 and Z0-3, which count days before the last day of the month.
 func (p *fieldParser) parseDaysBeforeMonthEnd(lower, text string, offset int) (fieldItem, bool) {
 	from, to, isRange := strings.Cut(lower[1:], "-")
-	lo, ok := parseDigits(from)
-	hi, hiOK := lo, ok
-	if isRange {
-		hi, hiOK = parseDigits(to)
+	if !isRange {
+		to = from
 	}
+	lo, loOK := parseDigits(from)
+	hi, hiOK := parseDigits(to)
 	switch {
-	case !ok || !hiOK:
+	case !loOK || !hiOK:
 		p.addError(offset, text, "Z needs a number of days before the last", domHint)
 	case lo > maxDaysBeforeLast || hi > maxDaysBeforeLast:
 		p.addError(offset, text, fmt.Sprintf("Z counts up to %d days before the last", maxDaysBeforeLast), domHint)
@@ -73,13 +76,12 @@ func (p *fieldParser) parseSpecialDayOfWeek(lower, text string, offset int) (fie
 	if strings.Contains(lower, "#") {
 		return p.parseNthWeekday(lower, text, offset)
 	}
-	body := text[1:]
-	bodyOffset := offset + 1
-	hasLeadingL := true
-	if lower[0] != 'l' {
-		body = text[:len(text)-1]
-		bodyOffset = offset
-		hasLeadingL = false
+
+	// Remove the L, which is at the start or at the end. The body is then a weekday or a range of weekdays.
+	hasLeadingL := lower[0] == 'l'
+	body, bodyOffset := text[:len(text)-1], offset
+	if hasLeadingL {
+		body, bodyOffset = text[1:], offset+1
 	}
 	switch {
 	case body == "" || strings.ContainsAny(body, "/*"):
@@ -104,12 +106,12 @@ func (p *fieldParser) parseSpecialDayOfWeek(lower, text string, offset int) (fie
 
 // parseNthWeekday parses a form such as 5#2, which is the second Friday (weekday 5) of the month.
 func (p *fieldParser) parseNthWeekday(lower, text string, offset int) (fieldItem, bool) {
-	day, count, _ := strings.Cut(lower, "#")
-	k, ok := parseDigits(count)
-	if day == "" || !ok || k < 1 || k > 5 {
+	dowText, nthText, _ := strings.Cut(lower, "#")
+	nth, ok := parseDigits(nthText)
+	if dowText == "" || !ok || nth < 1 || nth > 5 {
 		p.addError(offset, text, "n#k needs a weekday and a count from 1 to 5", dowHint)
 		return fieldItem{}, false
 	}
-	n, ok := p.parseValue(text[:len(day)], offset)
-	return fieldItem{kind: kindNthDow, lo: n, hi: k}, ok
+	dow, ok := p.parseValue(text[:len(dowText)], offset)
+	return fieldItem{kind: kindNthDow, lo: dow, hi: nth}, ok
 }

@@ -32,38 +32,49 @@ const (
 // NextUnix is like Next, but takes and returns Unix seconds. It returns false if the schedule is never due again. It
 // allocates only to look up a UTC offset that is not cached.
 func (s *Schedule) NextUnix(after int64) (int64, bool) {
-	if after > s.lastWallSecond+maxOffsetDiff {
+	if after > s.lastWallSecond+maxOffsetDiff { // the schedule has ended in every time zone
 		return 0, false
 	}
+	// candidate is the earliest time that could be the result. No schedule is due before 1970, local time.
 	candidate := max(after, -maxOffsetDiff) + 1
+
 	if s.constantOffset {
 		wall, ok := s.nextMatchingLocalTime(candidate + s.offset)
 		return wall - s.offset, ok
 	}
-	for period := s.cachedUTCOffsetPeriodAt(candidate); ; period = utcOffsetPeriodAt(s.loc, candidate) {
+
+	// Search one period at a time, because local time advances steadily only within a period.
+	period := s.cachedUTCOffsetPeriodAt(candidate)
+	for {
 		if s.fixedTime {
 			if candidate == period.start && s.matchesTimeSkippedByClockChange(period) {
 				return candidate, true
 			}
-			candidate = max(candidate, period.start+period.secondsRepeatedByClockChange())
+			endOfRepeatedTimes := period.start + period.secondsRepeatedByClockChange()
+			candidate = max(candidate, endOfRepeatedTimes)
 		}
+
 		wall, ok := s.nextMatchingLocalTime(candidate + period.offset)
-		if ok && wall-period.offset < period.end {
-			return wall - period.offset, true
+		match := wall - period.offset
+		if ok && match < period.end {
+			return match, true
 		}
-		if period.end == math.MaxInt64 {
+
+		// This period has no match. Decide where to continue.
+		switch {
+		case period.end == math.MaxInt64:
 			return 0, false
-		}
-		if period.end-candidate <= maxOffsetDiff {
+		case period.end-candidate <= maxOffsetDiff:
+			// The period ends so soon that the clocks might go back to local times that have not been searched.
 			candidate = period.end
-			continue
-		}
-		// After the period ends, the wall clock shows only times later than the candidate's, so no match comes before
-		// wall.
-		if !ok {
+		case !ok:
 			return 0, false
+		default:
+			// All later periods show local times after the candidate's, so wall is the next match. Skip to the earliest
+			// moment at which any time zone could show it.
+			candidate = max(period.end, wall-maxOffsetDiff)
 		}
-		candidate = max(period.end, wall-maxOffsetDiff)
+		period = utcOffsetPeriodAt(s.loc, candidate)
 	}
 }
 
@@ -80,7 +91,8 @@ func (s *Schedule) Due(unix int64) bool {
 		if unix == period.start && s.matchesTimeSkippedByClockChange(period) {
 			return true
 		}
-		if unix < period.start+period.secondsRepeatedByClockChange() {
+		isRepeatedTime := unix < period.start+period.secondsRepeatedByClockChange()
+		if isRepeatedTime {
 			return false
 		}
 	}
@@ -90,11 +102,14 @@ func (s *Schedule) Due(unix int64) bool {
 // matchesTimeSkippedByClockChange reports whether the clocks jumped over a scheduled time at the start of the period.
 // For example, a jump from 02:00 to 03:00 skips 02:30.
 func (s *Schedule) matchesTimeSkippedByClockChange(period utcOffsetPeriod) bool {
-	if shift := period.offset - period.prevOffset; shift <= 0 || shift > maxClockShift {
+	shift := period.offset - period.prevOffset
+	if shift <= 0 || shift > maxClockShift {
 		return false
 	}
-	wall, ok := s.nextMatchingLocalTime(period.start + period.prevOffset)
-	return ok && wall < period.start+period.offset
+	jumpFrom := period.start + period.prevOffset
+	jumpTo := period.start + period.offset
+	wall, ok := s.nextMatchingLocalTime(jumpFrom)
+	return ok && wall < jumpTo
 }
 
 // secondsRepeatedByClockChange returns how far the clocks went back at the start of the period, in seconds. It returns
@@ -108,8 +123,9 @@ func (z utcOffsetPeriod) secondsRepeatedByClockChange() int64 {
 
 // cachedUTCOffsetPeriodAt is like utcOffsetPeriodAt, but caches the most recent result.
 func (s *Schedule) cachedUTCOffsetPeriodAt(unix int64) utcOffsetPeriod {
-	if period := s.cachedPeriod.Load(); period != nil && period.start <= unix && unix < period.end {
-		return *period
+	cached := s.cachedPeriod.Load()
+	if cached != nil && cached.start <= unix && unix < cached.end {
+		return *cached
 	}
 	period := utcOffsetPeriodAt(s.loc, unix)
 	s.cachedPeriod.Store(&period)

@@ -8,7 +8,6 @@ package dnscache
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"net"
 	"os"
@@ -24,8 +23,6 @@ const (
 	cacheTTL = 2 * time.Second
 	// maxRefreshWait is how long a caller waits for a lookup before it falls back to stale addresses.
 	maxRefreshWait = 100 * time.Millisecond
-	// dialDelay is the delay between connection attempts to the addresses of one host.
-	dialDelay = 250 * time.Millisecond
 	// lookupTimeout limits a DNS lookup for a host that has no cached addresses.
 	lookupTimeout = 10 * time.Second
 	// refreshTimeout limits a DNS lookup that refreshes cached addresses. It is short, so that a query lost in a DNS
@@ -68,13 +65,23 @@ func Open(file string, lookup LookupFunc) *Cache {
 	}
 	c := &Cache{lookup: lookup, file: file, hosts: map[string]*hostEntry{}}
 	c.ctx, c.cancel = context.WithCancel(context.Background())
-	var saved map[string][]string
-	if data, err := os.ReadFile(file); err == nil && json.Unmarshal(data, &saved) == nil {
-		for name, addrs := range saved {
-			c.hosts[name] = &hostEntry{addrs: addrs}
-		}
-	}
+	c.load()
 	return c
+}
+
+// load fills the cache from its file. It ignores a file that is missing or invalid.
+func (c *Cache) load() {
+	data, err := os.ReadFile(c.file)
+	if err != nil {
+		return
+	}
+	var saved map[string][]string
+	if err := json.Unmarshal(data, &saved); err != nil {
+		return
+	}
+	for name, addrs := range saved {
+		c.hosts[name] = &hostEntry{addrs: addrs}
+	}
 }
 
 // Close cancels the running lookups and waits for them to end.
@@ -131,10 +138,13 @@ func (c *Cache) getOrRefresh(name string) (addrs []string, lookupDone <-chan str
 		entry = &hostEntry{}
 		c.hosts[name] = entry
 	}
-	switch {
-	case !entry.updatedAt.IsZero() && time.Since(entry.updatedAt) < cacheTTL && len(entry.addrs) > 0:
+
+	isFresh := !entry.updatedAt.IsZero() && time.Since(entry.updatedAt) < cacheTTL
+	if isFresh && len(entry.addrs) > 0 {
 		return entry.addrs, nil
-	case entry.lookupDone == nil:
+	}
+
+	if entry.lookupDone == nil {
 		entry.lookupDone = make(chan struct{})
 		timeout := lookupTimeout
 		if len(entry.addrs) > 0 {
@@ -150,7 +160,8 @@ func (c *Cache) refresh(name string, entry *hostEntry, timeout time.Duration) {
 	ctx, cancel := context.WithTimeout(c.ctx, timeout)
 	defer cancel()
 	addrs, err := c.lookup(ctx, name)
-	if c.recordLookupResult(entry, addrs, err) {
+	changed := c.recordLookupResult(entry, addrs, err)
+	if changed {
 		c.save()
 	}
 }
@@ -196,69 +207,4 @@ func (c *Cache) snapshot() map[string][]string {
 		}
 	}
 	return resolved
-}
-
-// Dial opens a TCP connection to addr, which has the form host:port. If one of the host's addresses does not respond
-// quickly, Dial tries the next one in parallel.
-func (c *Cache) Dial(ctx context.Context, addr string) (net.Conn, error) {
-	name, port, err := net.SplitHostPort(addr)
-	if err != nil {
-		return nil, err
-	}
-	addrs, err := c.Addresses(ctx, name)
-	if err != nil {
-		return nil, err
-	}
-	hostPorts := make([]string, len(addrs))
-	for i, ip := range addrs {
-		hostPorts[i] = net.JoinHostPort(ip, port)
-	}
-	return dialAny(ctx, hostPorts, new(net.Dialer).DialContext)
-}
-
-// dialAny dials addrs in order, returns the first connection that succeeds, and closes any others. It starts the next
-// attempt after dialDelay, or as soon as an attempt fails.
-func dialAny(
-	ctx context.Context, addrs []string, dial func(ctx context.Context, network, addr string) (net.Conn, error),
-) (net.Conn, error) {
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	type result struct {
-		conn net.Conn
-		err  error
-	}
-	results := make(chan result, len(addrs))
-	nextDial := time.NewTimer(0)
-	defer nextDial.Stop()
-	var errs []error
-	for started := 0; len(errs) < len(addrs); {
-		select {
-		case <-nextDial.C:
-			if started == len(addrs) {
-				continue
-			}
-			addr := addrs[started]
-			go func() {
-				conn, err := dial(ctx, "tcp", addr)
-				results <- result{conn, err}
-			}()
-			started++
-			nextDial.Reset(dialDelay)
-		case r := <-results:
-			if r.err != nil {
-				errs = append(errs, r.err)
-				nextDial.Reset(0)
-				continue
-			}
-			go func() {
-				for range started - len(errs) - 1 {
-					if late := <-results; late.err == nil {
-						late.conn.Close()
-					}
-				}
-			}()
-			return r.conn, nil
-		}
-	}
-	return nil, errors.Join(errs...)
 }

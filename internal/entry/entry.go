@@ -56,12 +56,13 @@ func SplitCommands(data []byte) ([][]byte, error) {
 	rest := data[1:]
 	cmds := make([][]byte, 0, 1)
 	for len(rest) > 0 {
-		size, n := binary.Uvarint(rest)
-		if n <= 0 || n != LengthPrefixSize(int(size)) || size > uint64(len(rest)-n) {
+		size, prefixSize := binary.Uvarint(rest)
+		isValidPrefix := prefixSize > 0 && prefixSize == LengthPrefixSize(int(size)) // only the shortest form is valid
+		if !isValidPrefix || size > uint64(len(rest)-prefixSize) {
 			return nil, fmt.Errorf("%w: length of command %d at byte %d", ErrMalformed, len(cmds), len(data)-len(rest))
 		}
-		end := n + int(size)
-		cmds = append(cmds, rest[n:end:end])
+		end := prefixSize + int(size)
+		cmds = append(cmds, rest[prefixSize:end:end]) // cap the slice, so that an append can't overwrite what follows
 		rest = rest[end:]
 	}
 	return cmds, nil

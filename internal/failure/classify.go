@@ -99,18 +99,20 @@ func classify(line string) lineKind {
 // normalizeLine converts line to lower case and replaces each number with 1, except for a plain 0. For example, "Exit
 // 137, 0 retries" becomes "exit 1, 0 retries".
 func normalizeLine(line string) string {
-	simple := make([]byte, 0, len(line))
+	normalized := make([]byte, 0, len(line))
 	for i, c := range []byte(line) {
 		switch {
-		case isDigit(c) && i > 0 && isDigit(line[i-1]):
-			simple[len(simple)-1] = '1'
-		case isDigit(c):
-			simple = append(simple, min(c, '1'))
+		case !isDigit(c):
+			normalized = append(normalized, c)
+		case i > 0 && isDigit(line[i-1]): // a number with several digits
+			normalized[len(normalized)-1] = '1'
+		case c == '0':
+			normalized = append(normalized, '0')
 		default:
-			simple = append(simple, c)
+			normalized = append(normalized, '1')
 		}
 	}
-	return strings.ToLower(string(simple))
+	return strings.ToLower(string(normalized))
 }
 
 // logPrefixPattern matches a timestamp at the start of a line, optionally followed by syslog's host and program name.
@@ -118,25 +120,28 @@ func normalizeLine(line string) string {
 var logPrefixPattern = regexp.MustCompile(`^\[?(\w{3} +|\d[-/]\d[-/])\d[ t]\d:\d:\d\S* +(\S+ \S+\[\d\]: )?`)
 
 func classifyNormalizedLine(line string) lineKind {
-	line = line[len(logPrefixPattern.FindString(line)):]
+	line = strings.TrimPrefix(line, logPrefixPattern.FindString(line))
 	switch {
 	case framePattern.MatchString(line):
 		return kindFrame
 	case closingPattern.MatchString(line):
 		return kindClosing
-	case harmlessPattern.MatchString(line):
+	case harmlessPattern.MatchString(line), cleanupErrorPattern.MatchString(line):
 		return kindOther
 	}
-	hasReason := reasonPattern.MatchString(line) || exceptionPattern.MatchString(line)
-	withoutCounts := zeroErrorsPattern.ReplaceAllString(line, " ")
-	switch {
-	case cleanupErrorPattern.MatchString(line):
-		return kindOther
-	case hasReason && !strings.Contains(line, "retrying"):
+
+	if reasonPattern.MatchString(line) || exceptionPattern.MatchString(line) {
+		if strings.Contains(line, "retrying") { // the program may have recovered from this error
+			return kindSummary
+		}
 		return kindReason
-	case hasReason || summaryPattern.MatchString(withoutCounts):
+	}
+
+	withoutHarmlessWords := zeroErrorsPattern.ReplaceAllString(line, " ")
+	switch {
+	case summaryPattern.MatchString(withoutHarmlessWords):
 		return kindSummary
-	case errorPattern.MatchString(withoutCounts):
+	case errorPattern.MatchString(withoutHarmlessWords):
 		return kindError
 	}
 	return kindOther
@@ -148,8 +153,13 @@ var cleanupErrorPattern = regexp.MustCompile(`^(rm|rmdir|umount|kill): |(^|: )(m
 
 // isQuotedPythonSource reports whether the last of the given lines is source code that is quoted in a Python traceback.
 func isQuotedPythonSource(lines []string) bool {
+	// Python indents the source code by four spaces, below a line that names the file. Search upward for that line.
 	const maxQuotedLines = 10
-	for i := len(lines) - 1; i > max(len(lines)-1-maxQuotedLines, 0) && strings.HasPrefix(lines[i], "    "); i-- {
+	last := len(lines) - 1
+	for i := last; i > 0 && i > last-maxQuotedLines; i-- {
+		if !strings.HasPrefix(lines[i], "    ") {
+			return false
+		}
 		if strings.HasPrefix(lines[i-1], `  File "`) {
 			return true
 		}
@@ -159,8 +169,9 @@ func isQuotedPythonSource(lines []string) bool {
 
 // trimProgressMeter removes the progress meter that curl leaves before its error.
 func trimProgressMeter(line string) string {
-	if i := strings.Index(line, "curl: ("); i > 0 && strings.Contains(line[:i], "--:--") {
-		return line[i:]
+	errorStart := strings.Index(line, "curl: (")
+	if errorStart > 0 && strings.Contains(line[:errorStart], "--:--") {
+		return line[errorStart:]
 	}
 	return line
 }

@@ -24,30 +24,32 @@ const (
 	joinedLines = 2
 )
 
-// MessageForTarget returns a one-line message that explains a target's result. tail is the end of the target's output.
-// The message depends on the result:
-//   - Exited with an error: the most likely cause in tail (see [FindMessage]), or else t.Text.
-//   - Succeeded or unfinished: the last line of tail, or else t.Text.
-//   - Anything else, such as a timeout: t.Text, or else the last line of tail.
+// MessageForTarget returns a one-line message that explains a run's result on one machine. The message comes either
+// from tail, which is the end of the machine's output, or from the reason recorded in t.Text.
 func MessageForTarget(t *saltpeter.Target, tail string) string {
-	reason := plain.SingleLine(t.Text, MaxMessageBytes)
+	recordedReason := plain.SingleLine(t.Text, MaxMessageBytes)
 	switch {
 	case t.State == saltpeter.Failed && t.Signal == 0:
-		return cmp.Or(FindMessage(tail), reason)
+		// The command exited with an error, so its output most likely names the cause.
+		return cmp.Or(FindMessage(tail), recordedReason)
 	case t.State == saltpeter.OK || !t.State.Final():
-		return cmp.Or(LastLine(tail), reason)
+		return cmp.Or(LastLine(tail), recordedReason)
+	default:
+		// In other cases, such as a timeout, the recorded reason says more than the output.
+		return cmp.Or(recordedReason, LastLine(tail))
 	}
-	return cmp.Or(reason, LastLine(tail))
 }
 
-// TrimPartialFirstLine removes the first line of tail, because that line may be incomplete. tail is the end of an
-// output of outputSize bytes. The line is kept if tail is the whole output, or if all other lines are blank.
+// TrimPartialFirstLine takes the tail of an output of outputSize bytes, and removes its first line, which may be
+// incomplete. It keeps the line if tail is the whole output, or if all other lines are blank.
 func TrimPartialFirstLine(tail []byte, outputSize uint64) string {
 	text := string(tail)
-	if _, rest, _ := strings.Cut(text, "\n"); outputSize > uint64(len(tail)) && strings.TrimSpace(rest) != "" {
-		return rest
+	_, otherLines, _ := strings.Cut(text, "\n")
+	isWholeOutput := outputSize <= uint64(len(tail))
+	if isWholeOutput || strings.TrimSpace(otherLines) == "" {
+		return text
 	}
-	return text
+	return otherLines
 }
 
 // WasCanceledBeforeStart reports whether target t was canceled while it was waiting to start. This does not count as a
@@ -56,14 +58,15 @@ func WasCanceledBeforeStart(t *saltpeter.Target) bool {
 	return t.State == saltpeter.NotStarted && t.EndReason == saltpeter.ReasonCanceled
 }
 
-// LastLine returns the last line of output that shows any text.
+// LastLine returns the last line of output that is not blank, as plain text of limited length.
 func LastLine(output string) string {
 	for output != "" {
 		start := strings.LastIndexByte(output, '\n') + 1
-		if line := plain.SingleLine(plain.RenderTerminalLine(output[start:]), MaxMessageBytes); line != "" {
+		line := plain.SingleLine(plain.RenderTerminalLine(output[start:]), MaxMessageBytes)
+		if line != "" {
 			return line
 		}
-		output = output[:max(start-1, 0)]
+		output = strings.TrimSuffix(output[:start], "\n")
 	}
 	return ""
 }
@@ -76,18 +79,25 @@ var stateLinePattern = regexp.MustCompile(
 // don't count as meaningful.
 func FindMessage(output string) string {
 	last := LastLine(output)
-	if last == "" || stateLinePattern.MatchString(last) { // the summary of a state run ends with the cause
+	if last == "" {
+		return ""
+	}
+	if stateLinePattern.MatchString(last) { // a job that applies Salt states always prints the cause last
 		return last
 	}
-	lines := classifyLastLines(output)
-	if i := slices.IndexFunc(lines, outputLine.explainsFailure); i >= 0 {
-		i += indexOfMostInformativeError(lines[i:])
-		if strings.HasSuffix(lines[i].text, ":") && i > 0 { // the reason is on the next line
-			return plain.SingleLine(lines[i].text+" "+lines[i-1].text, MaxMessageBytes)
-		}
-		return lines[i].text
+
+	lines := classifyLastLines(output) // the last line comes first
+	newestError := slices.IndexFunc(lines, outputLine.explainsFailure)
+	if newestError < 0 {
+		return cmp.Or(joinLastLines(lines), last)
 	}
-	return cmp.Or(joinLastLines(lines), last)
+
+	best := newestError + indexOfMostInformativeError(lines[newestError:])
+	message := lines[best].text
+	if strings.HasSuffix(message, ":") && best > 0 { // the reason is on the line that was printed next
+		return plain.SingleLine(message+" "+lines[best-1].text, MaxMessageBytes)
+	}
+	return message
 }
 
 // outputLine is a non-blank line of output with its classification.
@@ -98,29 +108,36 @@ type outputLine struct {
 
 func (l outputLine) explainsFailure() bool { return l.kind >= kindError }
 
-// classifyLastLines classifies the lines at the end of output, and returns them last line first. It reads backward to
-// the nearest error that gives a cause. It also includes any errors directly above that line. It reads at most
-// maxLookBack lines, not counting stack frames.
+// classifyLastLines classifies the non-blank lines at the end of output, as far back as needed to find the cause of a
+// failure. It returns them in reverse order, with the last line first.
 func classifyLastLines(output string) (lines []outputLine) {
-	raw := strings.Split(output, "\n")
+	rawLines := strings.Split(output, "\n")
 	foundCause := false
-	for i, counted := len(raw)-1, 0; i >= 0 && counted < maxLookBack; i-- {
-		text := plain.SingleLine(trimProgressMeter(plain.RenderTerminalLine(raw[i])), MaxMessageBytes)
+	counted := 0
+	for i := len(rawLines) - 1; i >= 0 && counted < maxLookBack; i-- {
+		visible := trimProgressMeter(plain.RenderTerminalLine(rawLines[i]))
+		text := plain.SingleLine(visible, MaxMessageBytes)
 		if text == "" {
 			continue
 		}
-		kind := classify(text)
-		if isQuotedPythonSource(raw[:i+1]) {
-			kind = kindFrame
+		line := outputLine{text: text, kind: classify(text)}
+		if isQuotedPythonSource(rawLines[:i+1]) {
+			line.kind = kindFrame
 		}
-		if foundCause && kind < kindSummary {
+
+		// After finding a cause, include only the errors directly above it.
+		isError := line.kind >= kindSummary
+		if foundCause && !isError {
 			break
 		}
-		foundCause = foundCause || kind >= kindError
-		if kind != kindFrame {
+		if line.explainsFailure() {
+			foundCause = true
+		}
+
+		if line.kind != kindFrame {
 			counted++
 		}
-		lines = append(lines, outputLine{text, kind})
+		lines = append(lines, line)
 	}
 	return lines
 }

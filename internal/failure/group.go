@@ -34,31 +34,25 @@ type valueCount struct {
 	count int
 }
 
-func (v *valueCounts) add(text string, count int) {
-	i := slices.IndexFunc(v.counts, func(c valueCount) bool { return c.text == text })
-	switch {
-	case i >= 0:
-		v.counts[i].count += count
-	case len(v.counts) < maxListedValues:
-		v.counts = append(v.counts, valueCount{text, count})
-	default:
-		v.overflow = true
-	}
-}
-
 // Add adds a line to the group. It keeps no reference to m.
 func (g *Group) Add(m *ParsedLine) {
-	if g.countLinesAndCheckSameKey(m, 1) {
-		for i, v := range m.values {
-			g.values[i].add(m.Line[v.start:v.end], 1)
-		}
+	g.countLines(m, 1)
+	if g.isVaried {
+		return
+	}
+	for i, v := range m.values {
+		g.values[i].add(m.Line[v.start:v.end], 1)
 	}
 }
 
 // Merge adds the lines of other to the group.
 func (g *Group) Merge(other *Group) {
 	g.isVaried = g.isVaried || other.isVaried
-	if other.count == 0 || !g.countLinesAndCheckSameKey(&other.first, other.count) {
+	if other.count == 0 {
+		return
+	}
+	g.countLines(&other.first, other.count)
+	if g.isVaried {
 		return
 	}
 	for i, v := range other.values {
@@ -69,16 +63,15 @@ func (g *Group) Merge(other *Group) {
 	}
 }
 
-// countLinesAndCheckSameKey counts m as count more lines of the group. It reports whether all lines still have the same
-// fixed text, ignoring values such as numbers and IDs. Recording m's values is left to the caller.
-func (g *Group) countLinesAndCheckSameKey(m *ParsedLine, count int) bool {
+// countLines adds count lines that look like m to the group's total. It sets g.isVaried if m's fixed text differs from
+// that of the group's first line. It doesn't record m's values.
+func (g *Group) countLines(m *ParsedLine, count int) {
 	if g.count == 0 {
 		g.first = ParsedLine{Line: m.Line, Key: slices.Clone(m.Key), values: slices.Clone(m.values)}
 		g.values = make([]valueCounts, len(m.values))
 	}
 	g.count += count
 	g.isVaried = g.isVaried || !slices.Equal(m.Key, g.first.Key) || len(m.values) != len(g.values)
-	return !g.isVaried
 }
 
 // Count returns the number of lines.
@@ -130,4 +123,16 @@ func (v *valueCounts) describe(isMachine bool) string {
 		texts = append(texts, c.text)
 	}
 	return "[" + strings.Join(texts, " | ") + "]"
+}
+
+func (v *valueCounts) add(text string, count int) {
+	i := slices.IndexFunc(v.counts, func(c valueCount) bool { return c.text == text })
+	switch {
+	case i >= 0:
+		v.counts[i].count += count
+	case len(v.counts) < maxListedValues:
+		v.counts = append(v.counts, valueCount{text, count})
+	default:
+		v.overflow = true
+	}
 }

@@ -48,37 +48,40 @@ func (m *ParsedLine) Parse(line, machine string) {
 func (m *ParsedLine) parse(line string, nameLengthAt func(start int) int) {
 	*m = ParsedLine{Line: line, Key: m.Key[:0], values: m.values[:0]}
 	for i := 0; i < len(line); {
-		nameLength, n := nameLengthAt(i), 1
-		switch c := line[i]; {
-		case c <= ' ':
+		c := line[i]
+		nameLength := nameLengthAt(i)
+		consumed := 1
+		switch {
+		case c <= ' ': // collapse white space and control characters into one space
 			if len(m.Key) > 0 && m.Key[len(m.Key)-1] != ' ' {
 				m.Key = append(m.Key, ' ')
 			}
 		case nameLength > 0:
-			n = nameLength
-			m.addMachineName(i, i+n)
-		case c == '#':
+			m.addMachineName(i, i+nameLength)
+			consumed = nameLength
+		case c == '#': // in the key, "#" must always stand for a value
 			m.addValue(i, i+1)
-		case !isAlnum(c):
-			m.Key = append(m.Key, c)
+		case isAlnum(c):
+			consumed = m.parseWordAt(i)
 		default:
-			n = m.parseWordAt(i)
+			m.Key = append(m.Key, c)
 		}
-		i += n
+		i += consumed
 	}
 	m.Key = bytes.TrimRight(m.Key, " ")
 }
 
 func (m *ParsedLine) addMachineName(start, end int) {
 	m.Key = append(m.Key, machinePlaceholder...)
-	m.values = append(m.values, valueSpan{start, end, true})
+	m.values = append(m.values, valueSpan{start: start, end: end, isMachine: true})
 }
 
 // parseWordAt parses the word or address that begins at m.Line[start], and returns its length. It adds fixed text to
 // m.Key, and records addresses, numbers and IDs as values.
 func (m *ParsedLine) parseWordAt(start int) (length int) {
 	rest := m.Line[start:]
-	if length = leadingAddressLength(rest); length > 0 {
+	length = leadingAddressLength(rest)
+	if length > 0 {
 		m.addValue(start, start+length)
 		return length
 	}
@@ -98,15 +101,17 @@ func (m *ParsedLine) parseWordAt(start int) (length int) {
 	return length
 }
 
-// addValue records m.Line[start:end] as a value, such as a number, an ID or an address. The machine's name uses
-// addMachineName instead. Values that are separated only by spaces or punctuation are merged into one, as in "5.25",
-// "1,024" and "10.0.0.1:443".
+// addValue records m.Line[start:end] as a value, such as a number, an ID or an address.
 func (m *ParsedLine) addValue(start, end int) {
-	if before := bytes.TrimRight(m.Key, ".,:/+- "); bytes.HasSuffix(before, []byte{'#'}) {
-		m.Key = before
+	// Extend the previous value if only spaces or punctuation are in between. That makes one value of "5.25", "1,024"
+	// or "10.0.0.1:443".
+	trimmedKey := bytes.TrimRight(m.Key, ".,:/+- ")
+	if bytes.HasSuffix(trimmedKey, []byte{'#'}) {
+		m.Key = trimmedKey
 		m.values[len(m.values)-1].end = end
 		return
 	}
+
 	m.Key = append(m.Key, '#')
 	m.values = append(m.values, valueSpan{start: start, end: end})
 }
@@ -115,9 +120,12 @@ func (m *ParsedLine) addValue(start, end int) {
 // machine's name. Together with m.Key, the result identifies a message regardless of when and where it was printed.
 func (m *ParsedLine) AppendValues(dst []byte) []byte {
 	for _, v := range m.values {
-		if text := m.Line[v.start:v.end]; !v.isMachine && !isTime(text) {
-			dst = append(append(dst, text...), '\n')
+		text := m.Line[v.start:v.end]
+		if v.isMachine || isTime(text) {
+			continue
 		}
+		dst = append(dst, text...)
+		dst = append(dst, '\n')
 	}
 	return dst
 }
@@ -126,9 +134,11 @@ var timePattern = regexp.MustCompile(`\d\d:\d\d:\d\d|\d{4}-\d\d-\d\d`)
 
 func isTime(value string) bool { return timePattern.MatchString(value) }
 
-func isDigit(c byte) bool { return c-'0' < 10 }
-func isHex(c byte) bool   { return isDigit(c) || c|0x20-'a' < 6 }
-func isAlnum(c byte) bool { return isDigit(c) || c|0x20-'a' < 26 }
+func isDigit(c byte) bool { return '0' <= c && c <= '9' }
+func isUpper(c byte) bool { return 'A' <= c && c <= 'Z' }
+func isLower(c byte) bool { return 'a' <= c && c <= 'z' }
+func isAlnum(c byte) bool { return isLower(c) || isDigit(c) || isUpper(c) }
+func isHex(c byte) bool   { return isDigit(c) || ('a' <= c && c <= 'f') || ('A' <= c && c <= 'F') }
 
 // hasWordPrefix reports whether s starts with the given word, and no letter or digit follows it.
 func hasWordPrefix(s, word string) bool {
@@ -174,7 +184,9 @@ func looksLikeNumberOrID(word string) bool {
 	if isDigit(word[0]) {
 		return true
 	}
-	allHex, transitions := true, 0
+
+	allHex := true
+	transitions := 0 // changes from a letter to a digit or back
 	for i := range len(word) {
 		allHex = allHex && isHex(word[i])
 		if i > 0 && isDigit(word[i]) != isDigit(word[i-1]) {
@@ -190,8 +202,9 @@ func looksLikeNumberOrID(word string) bool {
 // "Mon Jan 2".
 func startsWithDate(s string) bool {
 	const names = "Mon Tue Wed Thu Fri Sat Sun Jan Feb Mar Apr May Jun Jul Aug Sep Oct Nov Dec "
-	for range 2 {
-		if s == "" || s[0]-'A' >= 26 || wordLength(s) != 3 || !strings.Contains(names, s[:3]) {
+	for range 2 { // a weekday and a month may both come before the number
+		startsWithName := s != "" && isUpper(s[0]) && wordLength(s) == 3 && strings.Contains(names, s[:3])
+		if !startsWithName {
 			return false
 		}
 		s = strings.TrimLeft(s[3:], " ,/-")

@@ -6,83 +6,101 @@ import "slices"
 // ReparseMachineNameAsText tries every combination of the mentions, so it considers only this many.
 const maxReparsedNames = 3
 
-// ReparseMachineNameAsText tries to read the machine's name in the group's lines as ordinary text.
+// ReparseMachineNameAsText parses the group's first line again, treating the machine's name as ordinary text instead of
+// a value. For example, "cannot reach db1" then has the same Key on db1 as on all other machines.
 //
-// Suppose that all machines print "cannot reach db1". On db1 itself, the line is parsed as "cannot reach <machine>",
-// and ends up in a separate group. ReparseMachineNameAsText can give that group the same Key as the rest. Call it after
-// all lines are grouped.
-//
-// Reparse calls accept with each alternative reading of the first line. Typically, accept looks for another group with
-// the same Key. The group adopts the first accepted reading, and ReparseMachineNameAsText reports whether the group
-// changed. A name is read as text only if it is the same in all of the group's lines.
+// It offers each possible result to accept, which typically checks whether another group has that Key. The group adopts
+// the first accepted result. The method reports whether the group changed. Call it after all lines are grouped.
 func (g *Group) ReparseMachineNameAsText(accept func(*ParsedLine) bool) bool {
 	if g.isVaried {
 		return false
 	}
-	var names []valueSpan
+
+	// A mention of the name can become text only if it is the same in all of the group's lines.
+	var mentions []valueSpan
 	for i, v := range g.first.values {
-		if v.isMachine && len(g.values[i].counts) == 1 && len(names) < maxReparsedNames {
-			names = append(names, v)
+		isSameInAllLines := len(g.values[i].counts) == 1
+		if v.isMachine && isSameInAllLines && len(mentions) < maxReparsedNames {
+			mentions = append(mentions, v)
 		}
 	}
-	for asText := 1; asText < 1<<len(names); asText++ { // bit i stands for names[i]
-		var m ParsedLine
-		m.parse(g.first.Line, func(start int) int {
-			for _, v := range g.first.values {
-				if v.start != start || !v.isMachine {
-					continue
-				}
-				if i := slices.Index(names, v); i < 0 || asText&(1<<i) == 0 {
-					return v.end - v.start
-				}
-			}
-			return 0
+
+	// Try every non-empty subset of the mentions. Bit i of subset is set if mentions[i] becomes text.
+	for subset := 1; subset < 1<<len(mentions); subset++ {
+		reparsed := g.reparseFirstLine(func(name valueSpan) bool {
+			i := slices.Index(mentions, name)
+			return i >= 0 && subset&(1<<i) != 0
 		})
-		if values, ok := g.remapValueCounts(&m); ok && !slices.Equal(m.Key, g.first.Key) && accept(&m) {
-			*g = Group{first: m, count: g.count, values: values}
+		values, ok := g.remapValueCounts(&reparsed)
+		if !ok || slices.Equal(reparsed.Key, g.first.Key) {
+			continue
+		}
+		if accept(&reparsed) {
+			*g = Group{first: reparsed, count: g.count, values: values}
 			return true
 		}
 	}
 	return false
 }
 
-// remapValueCounts converts the group's value counts to fit m, a new parse of the group's first line.
-//
-// A value that varies between lines must keep its exact position in m. If m splits or extends the value, the new counts
-// are unknown, and remapValueCounts returns false.
-func (g *Group) remapValueCounts(m *ParsedLine) ([]valueCounts, bool) {
-	values := make([]valueCounts, len(m.values))
-	for i, v := range m.values {
-		values[i].add(m.Line[v.start:v.end], g.count)
+// reparseFirstLine parses the group's first line again. For each mention of the machine's name, isText decides whether
+// it is treated as ordinary text.
+func (g *Group) reparseFirstLine(isText func(name valueSpan) bool) (reparsed ParsedLine) {
+	nameLengthAt := func(start int) int {
+		for _, v := range g.first.values {
+			if v.start == start && v.isMachine && !isText(v) {
+				return v.end - v.start
+			}
+		}
+		return 0
 	}
-	for i, old := range g.values {
+	reparsed.parse(g.first.Line, nameLengthAt)
+	return reparsed
+}
+
+// remapValueCounts returns the counts that the group would have for each value if reparsed replaced its first line. It
+// returns false if they can't be derived from the current counts.
+func (g *Group) remapValueCounts(reparsed *ParsedLine) ([]valueCounts, bool) {
+	// Start by assuming that all lines have the same values as the first.
+	values := make([]valueCounts, len(reparsed.values))
+	for i, v := range reparsed.values {
+		values[i].add(reparsed.Line[v.start:v.end], g.count)
+	}
+
+	// Copy the counts of the values that vary between lines. Such a value must keep its exact position. If the new
+	// parse splits or extends it, the counts are unknown.
+	for oldIndex, old := range g.values {
 		if len(old.counts) == 1 {
 			continue
 		}
-		j := slices.Index(m.values, g.first.values[i])
-		if j < 0 {
+		newIndex := slices.Index(reparsed.values, g.first.values[oldIndex])
+		if newIndex < 0 {
 			return nil, false
 		}
-		values[j] = valueCounts{slices.Clone(old.counts), old.overflow}
+		values[newIndex] = valueCounts{counts: slices.Clone(old.counts), overflow: old.overflow}
 	}
 	return values, true
 }
 
-// UnifyEquivalentCauses repairs the grouping of failures whose message happens to name their own machine. For example,
-// "cannot reach db1" is parsed as "cannot reach <machine>" on db1 only. UnifyEquivalentCauses gives db1's failure the
-// same Kind as on the other machines.
+// UnifyEquivalentCauses gives failures the same Kind if they differ only because the message happens to name one of the
+// failed machines. For example, "cannot reach db1" is parsed as "cannot reach <machine>" on db1 only.
 //
-// It stores changed copies in the slice, and leaves the original Cause values intact.
+// It replaces elements of the slice with changed copies, and leaves the original Cause values intact.
 func UnifyEquivalentCauses(causes []*Cause) {
 	_, byKind := mergeByKind(causes)
 	for i, c := range causes {
-		if byKind[c.Kind].SeveralMachines { // each of them names itself
+		// If several machines have this Kind, a name in the message is each machine's own, and not a coincidence.
+		if byKind[c.Kind].SeveralMachines {
 			continue
 		}
-		isKnown := func(m *ParsedLine) bool { return byKind[Kind{c.State, c.Code, string(m.Key)}] != nil }
-		if aligned := *c; aligned.ReparseMachineNameAsText(isKnown) {
-			aligned.Key = string(aligned.first.Key)
-			causes[i] = &aligned
+
+		hasKnownKind := func(m *ParsedLine) bool {
+			return byKind[Kind{State: c.State, Code: c.Code, Key: string(m.Key)}] != nil
+		}
+		copied := *c
+		if copied.ReparseMachineNameAsText(hasKnownKind) {
+			copied.Key = string(copied.first.Key)
+			causes[i] = &copied
 		}
 	}
 }

@@ -13,33 +13,43 @@ import (
 // such a link to redirect writes to a different file.
 var ErrUntrustedLink = errors.New("refusing to open a hard link or untrusted symlink")
 
-// OpenAppend opens a file for appending, with optional extra flags such as os.O_CREATE. As in most programs, the
-// process's umask decides who may read a new file. isSymlink reports whether path is a symbolic link.
+// OpenAppend opens a file for appending, with optional extra flags such as os.O_CREATE. isSymlink reports whether path
+// is a symbolic link.
 //
-// OpenAppend is meant for directories that other users can write to, where a name may be a link to any file. It rejects
-// a file that has several hard links. It follows a symbolic link only if the link belongs to this user or root, and no
-// other user can replace it.
+// It is meant for directories that other users can write to, so it rejects a file that has several hard links. It
+// follows a symbolic link only if the link belongs to this user or root, and no other user can replace it.
 func OpenAppend(path string, extraFlags int) (f *os.File, isSymlink bool, err error) {
+	const mode = 0o666 // as in most programs, the process's umask decides who may read a new file
 	flags := os.O_WRONLY | os.O_APPEND | extraFlags
-	f, err = os.OpenFile(path, flags|unix.O_NOFOLLOW, 0o666)
+
+	f, err = os.OpenFile(path, flags|unix.O_NOFOLLOW, mode)
 	isSymlink = errors.Is(err, unix.ELOOP)
 	if isSymlink {
 		if !isTrustedSymlink(path) {
-			return nil, true, fmt.Errorf("open %s: %w", path, ErrUntrustedLink)
+			return nil, isSymlink, fmt.Errorf("open %s: %w", path, ErrUntrustedLink)
 		}
-		f, err = os.OpenFile(path, flags, 0o666)
-	}
-	if err != nil || isSymlink {
+		f, err = os.OpenFile(path, flags, mode)
 		return f, isSymlink, err
 	}
-	var st unix.Stat_t
-	if err = unix.Fstat(int(f.Fd()), &st); err == nil && st.Nlink > 1 {
-		err = fmt.Errorf("open %s: %w", path, ErrUntrustedLink)
-	}
 	if err != nil {
-		return nil, false, errors.Join(err, f.Close())
+		return nil, isSymlink, err
 	}
-	return f, false, nil
+
+	if err := checkNoHardLinks(f); err != nil {
+		return nil, isSymlink, errors.Join(err, f.Close())
+	}
+	return f, isSymlink, nil
+}
+
+func checkNoHardLinks(f *os.File) error {
+	var stat unix.Stat_t
+	if err := unix.Fstat(int(f.Fd()), &stat); err != nil {
+		return err
+	}
+	if stat.Nlink > 1 {
+		return fmt.Errorf("open %s: %w", f.Name(), ErrUntrustedLink)
+	}
+	return nil
 }
 
 // isTrustedSymlink reports whether the link at path belongs to this user or root, and is in a directory where no other
@@ -49,7 +59,9 @@ func isTrustedSymlink(path string) bool {
 	if unix.Lstat(path, &link) != nil || unix.Stat(filepath.Dir(path), &dir) != nil {
 		return false
 	}
-	othersCanReplace := dir.Mode&0o022 != 0 && dir.Mode&unix.S_ISVTX == 0
+	othersCanWrite := dir.Mode&(unix.S_IWGRP|unix.S_IWOTH) != 0
+	isSticky := dir.Mode&unix.S_ISVTX != 0 // users can then replace only their own files, as in /tmp
+	othersCanReplace := othersCanWrite && !isSticky
 	return isTrustedUser(link.Uid) && isTrustedUser(dir.Uid) && !othersCanReplace
 }
 

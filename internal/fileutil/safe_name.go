@@ -23,12 +23,30 @@ func SafeName(name string) string {
 	if isAlreadySafeName(name) {
 		return name
 	}
+	escaped := escapeName(name)
+	if escaped == "" {
+		return "%"
+	}
+	if len(escaped) <= MaxNameLen {
+		return escaped
+	}
+
+	// Truncate the name, and append a hash to keep it unique. Escaping never produces "%-".
+	sum := sha256.Sum256([]byte(name))
+	suffix := "%-" + hex.EncodeToString(sum[:16])
+	truncated := strings.ToValidUTF8(escaped[:MaxNameLen-len(suffix)], "") // drop a partial character
+	return truncated + suffix
+}
+
+// escapeName writes each byte that is unsafe in a file name as %XX. It also escapes "%", so the result is reversible.
+func escapeName(name string) string {
 	var b strings.Builder
 	for i := 0; i < len(name); {
 		r, n := utf8.DecodeRuneInString(name[i:])
 		isInvalidUTF8 := r == utf8.RuneError && n == 1
 		isLeadingDot := r == '.' && i == 0
-		if isInvalidUTF8 || isLeadingDot || r == '/' || r == '%' || r < ' ' || r == 0x7f {
+		isControl := r < ' ' || r == 0x7f
+		if isInvalidUTF8 || isLeadingDot || isControl || r == '/' || r == '%' {
 			fmt.Fprintf(&b, "%%%02X", name[i])
 			i++
 			continue
@@ -36,17 +54,7 @@ func SafeName(name string) string {
 		b.WriteString(name[i : i+n])
 		i += n
 	}
-	escaped := b.String()
-	switch {
-	case escaped == "":
-		return "%"
-	case len(escaped) <= MaxNameLen:
-		return escaped
-	default:
-		sum := sha256.Sum256([]byte(name))
-		suffix := "%-" + hex.EncodeToString(sum[:16])
-		return strings.ToValidUTF8(escaped[:MaxNameLen-len(suffix)], "") + suffix // drop a partial character
-	}
+	return b.String()
 }
 
 // isAlreadySafeName is the fast path of SafeName. It reports whether name is ASCII and needs no escaping, like nearly

@@ -41,18 +41,21 @@ func MakeStateDir(program, dir string) error {
 	return makePrivateDir(StateDir(program), dir, os.Geteuid())
 }
 
-func makePrivateDir(base, dir string, uid int) error {
-	// For root, no other user can create the directory in /var/lib first.
-	if uid != 0 && strings.HasPrefix(filepath.Clean(dir)+"/", base+"/") {
-		if err := os.MkdirAll(base, 0o700); err != nil {
+func makePrivateDir(defaultDir, dir string, uid int) error {
+	// The default directory may be under /tmp. An attacker could create it first, and plant links to make this user
+	// overwrite or remove files. Root is safe, because no other user can create its directory in /var/lib.
+	isInDefaultDir := strings.HasPrefix(filepath.Clean(dir)+"/", defaultDir+"/")
+	if uid != 0 && isInDefaultDir {
+		if err := os.MkdirAll(defaultDir, 0o700); err != nil {
 			return err
 		}
-		info, err := os.Lstat(base)
+		info, err := os.Lstat(defaultDir)
 		if err != nil {
 			return err
 		}
-		if st, ok := info.Sys().(*syscall.Stat_t); !ok || int(st.Uid) != uid {
-			return fmt.Errorf("%s belongs to another user: remove it, or set HOME", base)
+		stat, ok := info.Sys().(*syscall.Stat_t)
+		if !ok || int(stat.Uid) != uid {
+			return fmt.Errorf("%s belongs to another user: remove it, or set HOME", defaultDir)
 		}
 	}
 	return os.MkdirAll(dir, 0o700)

@@ -30,13 +30,14 @@ func Check(job *saltpeter.Job, values map[string]string) *InvalidParam {
 		pattern, ok := job.Parameters[name]
 		if !ok {
 			hint := "known: " + cmp.Or(strings.Join(known, ", "), "none")
-			return &InvalidParam{name + " is not a parameter of the job", hint}
+			return &InvalidParam{Message: name + " is not a parameter of the job", Hint: hint}
 		}
 		value := values[name]
 		anchored, err := regexp.Compile(`^(?:` + pattern + `)$`)
-		if err != nil || !anchored.MatchString(value) || strings.ContainsRune(value, 0) {
+		if err != nil || !anchored.MatchString(value) || strings.ContainsRune(value, '\x00') {
 			return &InvalidParam{
-				fmt.Sprintf("%s=%q is not allowed", name, value), "the whole value must match " + pattern,
+				Message: fmt.Sprintf("%s=%q is not allowed", name, value),
+				Hint:    "the whole value must match " + pattern,
 			}
 		}
 	}
@@ -45,7 +46,7 @@ func Check(job *saltpeter.Job, values map[string]string) *InvalidParam {
 		_, hasDefault := job.Env[name]
 		if !isSet && !hasDefault {
 			example := plain.SpctlCommand("start", job.Name) + " " + name + "=…"
-			return &InvalidParam{name + " is missing", "such as: " + example}
+			return &InvalidParam{Message: name + " is missing", Hint: "such as: " + example}
 		}
 	}
 	return nil

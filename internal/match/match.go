@@ -62,10 +62,11 @@ func filterMachinesByRegexp(machines []string, targetType, expr, pattern string)
 		return nil, saltpeter.Errorf(saltpeter.CodeInvalid, "the local launcher can't read %q as %s: %w",
 			expr, targetType, err)
 	}
-	return slices.DeleteFunc(slices.Clone(machines), func(m string) bool {
-		loc := re.FindStringIndex(m)
-		return loc == nil || loc[0] > 0
-	}), nil
+	lacksMatchAtStart := func(machine string) bool {
+		position := re.FindStringIndex(machine)
+		return position == nil || position[0] > 0
+	}
+	return slices.DeleteFunc(slices.Clone(machines), lacksMatchAtStart), nil
 }
 
 // globToRegexp converts a glob in the syntax of Python's fnmatch to a regular expression. The wildcards * and ? also
@@ -89,22 +90,23 @@ func globToRegexp(glob string) string {
 	return b.String()
 }
 
-// translateCharClass converts the glob character class at the start of s to regexp syntax. It also returns the number
-// of bytes that it consumed.
-func translateCharClass(s string) (string, int) {
-	start := 1
-	if start < len(s) && s[start] == '!' {
-		start++
+// translateCharClass converts the glob character class at the start of s, such as [!a-z], to regexp syntax. It also
+// returns the length of the class in s.
+func translateCharClass(s string) (class string, length int) {
+	opening := "["
+	if strings.HasPrefix(s, "[!") {
+		opening = "[^"
 	}
-	// A ] at the very start of the class is a literal.
-	end := strings.IndexByte(s[min(start+1, len(s)):], ']')
-	if end < 0 {
-		return `\[`, 1
+	bodyStart := len(opening)
+
+	// Find the closing bracket. Skip the first character of the body, because a ] there is a literal.
+	searchStart := min(bodyStart+1, len(s))
+	distance := strings.IndexByte(s[searchStart:], ']')
+	if distance < 0 {
+		return `\[`, 1 // an unclosed bracket is a literal
 	}
-	end += start + 1
-	body := strings.NewReplacer(`\`, `\\`, `[`, `\[`, `]`, `\]`, `^`, `\^`).Replace(s[start:end])
-	if start == 2 {
-		return "[^" + body + "]", end + 1
-	}
-	return "[" + body + "]", end + 1
+	bodyEnd := searchStart + distance
+
+	body := strings.NewReplacer(`\`, `\\`, `[`, `\[`, `]`, `\]`, `^`, `\^`).Replace(s[bodyStart:bodyEnd])
+	return opening + body + "]", bodyEnd + 1
 }

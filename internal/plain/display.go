@@ -6,7 +6,8 @@ import "strings"
 // text that carriage returns and backspaces overwrite.
 func RenderTerminalLine(line string) string {
 	line = strings.TrimRight(StripEscapes(line), "\r")
-	return applyBackspaces(line[strings.LastIndexByte(line, '\r')+1:])
+	afterLastReturn := line[strings.LastIndexByte(line, '\r')+1:]
+	return applyBackspaces(afterLastReturn)
 }
 
 // applyBackspaces removes the characters that backspaces erase. It ignores backspaces at the end of the line, because

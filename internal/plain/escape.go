@@ -32,19 +32,35 @@ func (s *EscapeScanner) Scan(c byte) bool {
 	return true
 }
 
+// next returns the scanner's state after c, a byte that belongs to an escape sequence.
 func (s *EscapeScanner) next(c byte) EscapeScanner {
-	switch {
-	case c == escapeByte:
+	if c == escapeByte {
 		return afterEscape
-	case *s == inControlSequence && (c < 0x40 || c > 0x7e), *s == inControlString && c != '\a':
-		return *s
-	case *s == inControlSequence, *s == inControlString:
-		return inText
-	case *s == afterEscape && c == '[':
+	}
+
+	switch *s {
+	case inControlSequence:
+		isFinalByte := '@' <= c && c <= '~'
+		if isFinalByte {
+			return inText
+		}
 		return inControlSequence
-	case *s == afterEscape && strings.IndexByte("]P_^X", c) >= 0:
+	case inControlString:
+		if c == '\a' { // BEL
+			return inText
+		}
 		return inControlString
-	case c >= 0x20 && c <= 0x2f:
+	case afterEscape:
+		switch c {
+		case '[':
+			return inControlSequence
+		case ']', 'P', '_', '^', 'X':
+			return inControlString
+		}
+	}
+
+	isIntermediateByte := ' ' <= c && c <= '/'
+	if isIntermediateByte {
 		return inIntermediates
 	}
 	return inText
@@ -63,10 +79,11 @@ func StripEscapes(text string) string {
 // dst. To filter in place, pass part[:0] as dst.
 func (s *EscapeScanner) AppendWithoutEscapes(dst, part []byte) []byte {
 	for len(part) > 0 {
-		if *s == inText {
+		if *s == inText { // copy everything up to the next sequence at once
 			text, _, _ := bytes.Cut(part, []byte{escapeByte})
 			dst = append(dst, text...)
-			if part = part[len(text):]; len(part) == 0 {
+			part = part[len(text):]
+			if len(part) == 0 {
 				break
 			}
 		}

@@ -35,6 +35,7 @@ func MultiLine(text string) string {
 // removeControls returns text as valid UTF-8 without escape sequences or control characters. All white space, including
 // line breaks, becomes spaces.
 func removeControls(text string) string {
+	text = strings.ToValidUTF8(StripEscapes(text), "\uFFFD")
 	return strings.Map(func(r rune) rune {
 		switch {
 		case unicode.IsSpace(r):
@@ -43,7 +44,7 @@ func removeControls(text string) string {
 			return -1
 		}
 		return r
-	}, strings.ToValidUTF8(StripEscapes(text), "\uFFFD"))
+	}, text)
 }
 
 // ShellQuote quotes name, if necessary, for use as a single shell argument.

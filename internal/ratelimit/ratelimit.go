@@ -50,14 +50,17 @@ func (r *RateLimiter[K]) Delay(key K) time.Duration {
 func (r *RateLimiter[K]) Available(key K) int {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.burst - int((time.Until(r.bucketFullAt(key))+r.interval-1)/r.interval)
+	untilFull := time.Until(r.bucketFullAt(key))
+	missingTokens := int((untilFull + r.interval - 1) / r.interval) // rounded up
+	return r.burst - missingTokens
 }
 
 // ForceTake consumes the given number of key's tokens, even if fewer are available.
 func (r *RateLimiter[K]) ForceTake(key K, tokens int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.setBucketFullAt(key, r.bucketFullAt(key).Add(time.Duration(tokens)*r.interval))
+	refillTime := time.Duration(tokens) * r.interval
+	r.setBucketFullAt(key, r.bucketFullAt(key).Add(refillTime))
 }
 
 // bucketFullAt returns the time at which key's token bucket will be full, or the current time if it is full already.
@@ -76,16 +79,18 @@ func (r *RateLimiter[K]) bucketFullAt(key K) time.Time {
 // timeUntilNextToken returns how long to wait for a token, given the time at which the bucket will be full. r.mu must
 // be held.
 func (r *RateLimiter[K]) timeUntilNextToken(fullAt time.Time) time.Duration {
-	return max(0, time.Until(fullAt)-time.Duration(r.burst-1)*r.interval)
+	// The bucket has its first token when only burst-1 tokens are still missing.
+	timeForOtherTokens := time.Duration(r.burst-1) * r.interval
+	return max(0, time.Until(fullAt)-timeForOtherTokens)
 }
 
-// setBucketFullAt records when the key's token bucket will be full. r.mu must be held.
-//
-// To limit memory, keys are kept in two maps. When r.current is full, it becomes r.previous, and a new r.current is
-// started. Keys that were only in the old r.previous are forgotten.
+// setBucketFullAt records when key's token bucket will be full. r.mu must be held.
 func (r *RateLimiter[K]) setBucketFullAt(key K, fullAt time.Time) {
-	if _, found := r.current[key]; !found && len(r.current) >= maxKeysPerGeneration {
-		r.current, r.previous = make(map[K]time.Time, maxKeysPerGeneration), r.current
+	// If there is no room for the key, start a new generation. That forgets the keys that are only in r.previous.
+	_, found := r.current[key]
+	if !found && len(r.current) >= maxKeysPerGeneration {
+		r.previous = r.current
+		r.current = make(map[K]time.Time, maxKeysPerGeneration)
 	}
 	r.current[key] = fullAt
 }

@@ -23,8 +23,8 @@ type CallResult struct {
 	messages     []string      // texts that Salt returned in place of state results, such as compile errors
 	lacksTopFile bool          // no top file matches the minion, or the top file is broken
 
-	// An answer with the keys that surround an orchestration's states is incomplete without those states.
-	looksLikeOrchestration, hasOrchestration bool
+	looksLikeOrchestration bool // the answer has the key "outputter" or "retcode", as an orchestration's does
+	hasOrchestration       bool // the answer has an orchestration's state results, under the key "data"
 }
 
 // MaskSecretsFunc is a function that hides the secrets in a text. Every text from Salt must be masked before it is
@@ -33,10 +33,10 @@ type MaskSecretsFunc func(text string) string
 
 type stateID struct{ function, id string }
 
-// answerStart recognizes the start of salt-call's JSON output. It matches the "local" key after the opening brace.
-var answerStart = regexp.MustCompile(`^\s{0,32}"local"\s{0,8}:`)
+// answerStartPattern recognizes the start of salt-call's JSON output. It matches the "local" key after the opening brace.
+var answerStartPattern = regexp.MustCompile(`^\s{0,32}"local"\s{0,8}:`)
 
-// maxAnswerStartBytes is the maximum length of a match of answerStart.
+// maxAnswerStartBytes is the maximum length of a match of answerStartPattern.
 const maxAnswerStartBytes = 48
 
 // ReadCallResult reads the standard output of `salt-call --out=json` to its end, and returns the last JSON result in
@@ -53,7 +53,7 @@ func ReadCallResult(stdout io.Reader, mask MaskSecretsFunc) CallResult {
 		if err != nil {
 			return answer
 		}
-		if next, _ := in.Peek(maxAnswerStartBytes); !answerStart.Match(next) {
+		if next, _ := in.Peek(maxAnswerStartBytes); !answerStartPattern.Match(next) {
 			continue
 		}
 		dec := json.NewDecoder(io.MultiReader(strings.NewReader("{"), &pythonJSONReader{in: in}))
@@ -73,8 +73,9 @@ func decodeAnswer(dec *json.Decoder, mask MaskSecretsFunc) CallResult {
 	answer := CallResult{mask: mask, isComplete: true, runNumbers: map[stateID][]float64{}}
 	err := answer.decodeReturnValue(dec)
 	end, endErr := dec.Token()
+	isWellFormed := err == nil && endErr == nil && end == json.Delim('}')
 	lacksStates := answer.looksLikeOrchestration && !answer.hasOrchestration
-	if err != nil || endErr != nil || end != json.Delim('}') || lacksStates {
+	if !isWellFormed || lacksStates {
 		answer.isComplete = false
 	}
 	return answer
@@ -123,29 +124,35 @@ func decodeMembers(dec *json.Decoder, decode func(dec *json.Decoder, key string)
 	return err
 }
 
-// decodeReturnObjectMember decodes one member of the mapping that a state function returned.
+// decodeReturnObjectMember decodes the value of one key in the object that a Salt function returned. The value is
+// usually the result of one state.
 func (a *CallResult) decodeReturnObjectMember(dec *json.Decoder, key string) error {
-	switch {
-	case strings.Contains(key, keySeparator):
+	if strings.Contains(key, keySeparator) {
 		return a.decodeState(dec, key)
-	case key == "data": // an orchestration wraps its states
+	}
+	switch key {
+	case "data": // an orchestration wraps its states
 		return a.decodeOrchestration(dec)
-	case key == "outputter", key == "retcode":
+	case "outputter", "retcode":
 		a.looksLikeOrchestration = true
-		return dec.Decode(new(json.RawMessage))
-	case key == "name", key == "comment", key == "error": // Salt explains why it ran no states
+		return skipValue(dec)
+	case "name", "comment", "error": // Salt explains why it ran no states
 		a.isComplete = false
 		return a.decodeMessage(dec)
 	default:
 		a.isComplete = false
-		return dec.Decode(new(json.RawMessage))
+		return skipValue(dec)
 	}
 }
+
+func skipValue(dec *json.Decoder) error { return dec.Decode(new(json.RawMessage)) }
 
 // decodeOrchestration decodes the "data" object in the result of a Salt orchestration. The object maps the master's ID
 // to the results of the orchestration's states.
 func (a *CallResult) decodeOrchestration(dec *json.Decoder) error {
-	if token, err := dec.Token(); err != nil || token != json.Delim('{') || !dec.More() {
+	token, err := dec.Token()
+	isNonEmptyObject := err == nil && token == json.Delim('{') && dec.More()
+	if !isNonEmptyObject {
 		return errors.Join(err, errors.New("the orchestration has no result"))
 	}
 	a.hasOrchestration = true
@@ -193,7 +200,8 @@ func isEmptyJSON(value []byte) bool {
 	if len(value) > longestEmpty {
 		return false
 	}
-	switch string(bytes.Join(bytes.Fields(value), nil)) {
+	withoutSpaces := bytes.Join(bytes.Fields(value), nil)
+	switch string(withoutSpaces) {
 	case "", "null", "false", "{}", "[]", `""`:
 		return true
 	}

@@ -94,7 +94,9 @@ func (c CallArgs) HasQueueTrue() bool { return c.acceptsQueueArg() && isTrue(c.k
 //   - The Salt function doesn't accept "queue".
 func (c CallArgs) WithWaitInQueue() CallArgs {
 	queue := c.keywordArg("queue")
-	if _, err := strconv.Atoi(queue); err == nil || isFalse(queue) || !c.acceptsQueueArg() {
+	_, err := strconv.Atoi(queue)
+	isNumber := err == nil
+	if isNumber || isFalse(queue) || !c.acceptsQueueArg() {
 		return c
 	}
 	isQueue := func(arg string) bool { return strings.HasPrefix(arg, "queue=") }

@@ -38,9 +38,7 @@ func (l SummaryLine) String() string {
 		return string(Error) + ": " + l.Cause
 	}
 	id := l.ID
-	isAmbiguous := id == "" || id != strings.TrimSpace(id) || strings.HasPrefix(id, `"`) ||
-		strings.Contains(id+" ", ": ") || strings.ContainsFunc(id, func(r rune) bool { return !unicode.IsPrint(r) })
-	if isAmbiguous {
+	if needsQuotes(id) {
 		id = strconv.Quote(id)
 	}
 	text := string(l.Outcome) + " " + l.Function + " " + id
@@ -48,6 +46,17 @@ func (l SummaryLine) String() string {
 		text += ": " + l.Cause
 	}
 	return text
+}
+
+// needsQuotes reports whether a state's ID must be quoted so that its line can be parsed again.
+func needsQuotes(id string) bool {
+	isUnprintable := func(r rune) bool { return !unicode.IsPrint(r) }
+	return id == "" ||
+		id != strings.TrimSpace(id) ||
+		strings.HasPrefix(id, `"`) ||
+		strings.Contains(id, ": ") ||
+		strings.HasSuffix(id, ":") ||
+		strings.ContainsFunc(id, isUnprintable)
 }
 
 // ErrorLine returns the output line "error: CAUSE", for an error that concerns the whole run and not a single state.
@@ -63,16 +72,18 @@ func ParseSummaryLine(text string) (SummaryLine, bool) {
 		if !ok {
 			continue
 		}
-		function, rest, _ := strings.Cut(rest, " ")
-		id, cause := splitStateIDAndCause(rest)
-		return SummaryLine{outcome, function, id, cause}, strings.Contains(function, ".") && rest != ""
+		function, idAndCause, _ := strings.Cut(rest, " ")
+		id, cause := splitStateIDAndCause(idAndCause)
+		isValid := strings.Contains(function, ".") && idAndCause != ""
+		return SummaryLine{Outcome: outcome, Function: function, ID: id, Cause: cause}, isValid
 	}
 	return SummaryLine{}, false
 }
 
 // splitStateIDAndCause splits text of the form "ID: CAUSE". The ID may be quoted, and the cause may be absent.
 func splitStateIDAndCause(text string) (id, cause string) {
-	if quoted, err := strconv.QuotedPrefix(text); err == nil && text[0] == '"' {
+	quoted, err := strconv.QuotedPrefix(text)
+	if err == nil && strings.HasPrefix(quoted, `"`) { // other kinds of quotes are part of the ID
 		id, _ = strconv.Unquote(quoted) // QuotedPrefix has validated the syntax
 		return id, strings.TrimPrefix(text[len(quoted):], ": ")
 	}

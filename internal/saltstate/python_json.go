@@ -6,10 +6,13 @@ import "io"
 // which JSON doesn't allow. The reader replaces each with a zero of the same length, such as 0.0 for NaN. That does no
 // harm, because these numbers are never shown.
 type pythonJSONReader struct {
-	in                  io.Reader
-	inString, isEscaped bool
-	// word and zero are the unread rest of the word that is being overwritten, and the rest of its replacement.
-	word, zero string
+	in        io.Reader
+	inString  bool // the next byte is inside a JSON string
+	isEscaped bool // the next byte follows a backslash in a string
+
+	// A replacement can span several reads. After the N of NaN, for example, word is "aN" and zero is ".0".
+	word string // the rest of the word that is being replaced
+	zero string // the rest of its replacement
 }
 
 func (r *pythonJSONReader) Read(p []byte) (int, error) {
@@ -32,7 +35,9 @@ func (r *pythonJSONReader) Read(p []byte) (int, error) {
 // replaceNaNAndInfinity rewrites NaN to 0.0 and Infinity to 0.000000, one byte per call. It returns all other bytes
 // unchanged. It treats every N or I as the start of NaN or Infinity, so c must be outside a JSON string.
 func (r *pythonJSONReader) replaceNaNAndInfinity(c byte) byte {
-	if r.word == "" || r.word[0] != c {
+	continuesWord := r.word != "" && r.word[0] == c
+	if !continuesWord {
+		// Outside a string, N and I can only be the start of NaN and Infinity.
 		switch c {
 		case 'N':
 			r.word, r.zero = "NaN", "0.0"

@@ -35,7 +35,8 @@ func shortenQuotedSource(message string) string {
 	for _, pattern := range quotedSourcePatterns {
 		message = pattern.ReplaceAllStringFunc(message, func(match string) string {
 			groups := pattern.FindStringSubmatch(match)
-			return groups[1] + keepFirstWord(groups[2]) + groups[3]
+			before, quotation, after := groups[1], groups[2], groups[3]
+			return before + keepFirstWord(quotation) + after
 		})
 	}
 	return cycleNamePattern.ReplaceAllString(message, "")

@@ -2,13 +2,9 @@ package saltstate
 
 import (
 	"bytes"
-	"cmp"
 	"encoding/json"
-	"fmt"
-	"regexp"
 	"slices"
 	"strings"
-	"unicode"
 )
 
 // keySeparator separates the four parts of a state's key: module, ID, name and function.
@@ -31,12 +27,6 @@ func takesCommandAsNameArg(function string) bool {
 	hasPrefix := func(prefix string) bool { return strings.HasPrefix(function, prefix) }
 	return slices.ContainsFunc(commandFunctionPrefixes, hasPrefix)
 }
-
-// maxCommandLines is the maximum number of lines shown from the end of a failed command's output.
-const maxCommandLines = 2
-
-// maxCauseBytes limits the explanation of one failure.
-const maxCauseBytes = 400
 
 // rawState is the result of one state, as Salt encodes it.
 type rawState struct {
@@ -61,47 +51,76 @@ type stateResult struct {
 	isPrediction bool
 }
 
-// toResult converts s to a stateResult. key is the state's key in Salt's output, which holds its module, ID, name and
-// function. It returns false if the state succeeded without changes.
-func (s *rawState) toResult(key string, mask MaskSecretsFunc) (stateResult, bool) {
-	parts := strings.Split(key, keySeparator)
-	function := strings.Join(strings.Fields(parts[0]+"."+parts[len(parts)-1]), "_")
-	idAndName := strings.Split(mask(strings.Join(parts[1:max(len(parts)-1, 2)], keySeparator)), keySeparator)
-	result := stateResult{SummaryLine: SummaryLine{Function: function, ID: idAndName[0]}, runNumber: s.RunNumber}
-	if id, ok := s.ID.(string); ok && strings.Contains(id, keySeparator) {
+// toResult interprets Salt's result for the state with the given key. isNotable is false if the state succeeded without
+// changing anything.
+func (s *rawState) toResult(key string, mask MaskSecretsFunc) (result stateResult, isNotable bool) {
+	module, function, idAndName := splitStateKey(key, mask)
+	result = stateResult{SummaryLine: SummaryLine{Function: function, ID: idAndName[0]}, runNumber: s.RunNumber}
+
+	// If the ID itself contains the separator, the key is ambiguous. Use the ID from the result instead.
+	id, _ := s.ID.(string)
+	if strings.Contains(id, keySeparator) {
 		result.ID = mask(id)
 	}
+
 	var command string
 	if takesCommandAsNameArg(function) {
 		command = strings.Join(idAndName[1:], keySeparator)
 	} else if len(idAndName) == 2 {
 		result.name = idAndName[1]
 	}
+
 	switch string(s.Result) {
 	case "true":
 		result.Outcome = Changed
 		return result, !isEmptyJSON(s.Changes)
 	case "null":
 		result.Outcome = WouldChange
-		result.isPrediction = s.StartTime == nil
+		result.isPrediction = s.StartTime == nil // a state with "test: True" does have a start time
 	default:
 		result.Outcome = Failed
-		result.hasChanges = s.hasChangesDespiteFailure(parts[0])
-		// Salt 3006 has no skip reasons.
-		result.notRun = s.SkipReason == "require_failed" ||
-			strings.HasPrefix(s.commentText(), "One or more requisite failed")
-		comment := mask(s.commentText())
-		if command != result.ID && strings.Contains(command, " ") { // a single word could be part of any message
-			comment = strings.ReplaceAll(comment, command, "…")
-		}
-		if strings.HasPrefix(comment, "State '"+function+"' was not found") { // it may be a misspelled cmd.run
-			result.name = keepFirstWord(result.name)
-		}
-		result.Cause = cmp.Or(describeCommandFailure(s.Changes, mask),
-			s.describeOrchestrationFailure(function, result.name, mask),
-			describeFirstFailedFile(comment, result.name), condenseMessage(comment))
+		s.addFailureDetails(&result, module, command, mask)
 	}
 	return result, true
+}
+
+// splitStateKey splits a key such as "pkg_|-web_|-nginx_|-installed" into the module ("pkg"), the full function name
+// ("pkg.installed"), and the parts in between. Those are normally the ID and the name, and their secrets are masked.
+func splitStateKey(key string, mask MaskSecretsFunc) (module, function string, idAndName []string) {
+	parts := strings.Split(key, keySeparator)
+	last := len(parts) - 1
+	module = parts[0]
+
+	// White space in the function would break the format of the summary line.
+	function = strings.Join(strings.Fields(module+"."+parts[last]), "_")
+
+	middle := parts[1:max(last, 2)] // at least one part, even in a malformed key
+	// Mask the parts together, because a secret may contain the separator.
+	masked := mask(strings.Join(middle, keySeparator))
+	return module, function, strings.Split(masked, keySeparator)
+}
+
+// addFailureDetails completes the result of a failed state. command is the state's command line, or "" if it has none.
+func (s *rawState) addFailureDetails(result *stateResult, module, command string, mask MaskSecretsFunc) {
+	result.hasChanges = s.hasChangesDespiteFailure(module)
+
+	// Salt 3006 has no skip reasons, so check the comment too.
+	comment := s.commentText()
+	result.notRun = s.SkipReason == "require_failed" || strings.HasPrefix(comment, "One or more requisite failed")
+
+	// Hide the command, unless it is shown anyway as the state's ID. Don't replace a command of a single word, because
+	// that word could be part of any message.
+	comment = mask(comment)
+	if command != result.ID && strings.Contains(command, " ") {
+		comment = strings.ReplaceAll(comment, command, "…")
+	}
+
+	// An unknown function may be a misspelled cmd.run, so its name may be a command too.
+	if strings.HasPrefix(comment, "State '"+result.Function+"' was not found") {
+		result.name = keepFirstWord(result.name)
+	}
+
+	result.Cause = s.describeFailure(result.Function, result.name, comment, mask)
 }
 
 // hasChangesDespiteFailure reports whether a failed state of the given module changed something.
@@ -109,7 +128,10 @@ func (s *rawState) hasChangesDespiteFailure(module string) bool {
 	if !slices.Contains(modulesReturningOutput, module) {
 		return !isEmptyJSON(s.Changes)
 	}
-	// The output of an orchestration step holds the results of the states that it applied.
+
+	// The output may hold the results of other states, as it does for an orchestration step. Search it at any depth
+	// for a state that changed something.
+	hideAll := func(string) string { return "" } // none of the nested text is shown
 	dec := json.NewDecoder(bytes.NewReader(s.Changes))
 	dec.UseNumber()
 	for {
@@ -118,11 +140,15 @@ func (s *rawState) hasChangesDespiteFailure(module string) bool {
 			return false
 		}
 		key, _ := token.(string)
-		var nested rawState
-		if !strings.Contains(key, keySeparator) || dec.Decode(&nested) != nil {
+		if !strings.Contains(key, keySeparator) {
 			continue
 		}
-		result, isNotable := nested.toResult(key, func(string) string { return "" }) // none of its text is shown
+
+		var nested rawState
+		if dec.Decode(&nested) != nil {
+			continue
+		}
+		result, isNotable := nested.toResult(key, hideAll)
 		if result.hasChanges || (isNotable && result.Outcome == Changed) {
 			return true
 		}
@@ -141,114 +167,4 @@ func (s *rawState) commentText() string {
 		}
 	}
 	return strings.Join(texts, "\n")
-}
-
-// describeCommandFailure returns the exit code and last output lines of a failed command, given the "changes" field of
-// its Salt state. It returns "" if that field describes no failed command. The state's "comment" field is not used,
-// because it only repeats the command, which may contain a secret.
-func describeCommandFailure(changes json.RawMessage, mask MaskSecretsFunc) string {
-	var command struct {
-		Retcode        int
-		Stdout, Stderr string
-		CacheError     bool `json:"cache_error"` // cmd.script couldn't get its source
-	}
-	if json.Unmarshal(changes, &command) != nil || command.Retcode == 0 || command.CacheError {
-		return ""
-	}
-	cause := fmt.Sprintf("exit code %d", command.Retcode)
-	stdout := strings.TrimSpace(mask(command.Stdout))
-	if timeout := commandTimeoutPattern.FindString(stdout); timeout != "" {
-		return cause + ": " + timeout // the text before it is the command
-	}
-	output := strings.TrimSpace(stdout + "\n" + strings.TrimSpace(mask(command.Stderr)))
-	if output == "" {
-		return cause
-	}
-	return cause + ": " + joinLastOutputLines(output)
-}
-
-var commandTimeoutPattern = regexp.MustCompile(`Timed out after [0-9.]+ seconds$`)
-
-// joinLastOutputLines joins the last lines of a failed command's output into one line. The limits are maxCommandLines
-// and maxCauseBytes. The last line alone is often too little: systemctl, for example, prints the problem and then a
-// line of advice.
-func joinLastOutputLines(output string) string {
-	lines := strings.Split(output, "\n")
-	last := len(lines) - 1
-	text := condenseMessage(lines[last])
-	for _, line := range slices.Backward(lines[max(len(lines)-maxCommandLines, 0):last]) {
-		// Stop at an empty or indented line. Indented lines are source code or details.
-		if line == "" || unicode.IsSpace(rune(line[0])) || len(line)+len(text) > maxCauseBytes {
-			break
-		}
-		text = condenseMessage(line) + " / " + text
-	}
-	return text
-}
-
-// describeFirstFailedFile extracts the cause of a failed file.recurse state from Salt's comment. The comment has a
-// section for each file below dir. The result shows the first failed file in alphabetical order, followed by a count
-// such as "(and 2 more)". It is "" if the comment has a different format.
-func describeFirstFailedFile(comment, dir string) string {
-	heading := "#### " + strings.TrimRight(dir, "/")
-	if dir == "" || !strings.HasPrefix(comment, heading) {
-		return ""
-	}
-	sections := strings.Split(comment[len(heading):], "\n\n"+heading)
-	sections = slices.DeleteFunc(sections, func(s string) bool { return strings.Contains(s, " is set to be changed") })
-	if len(sections) == 0 {
-		return ""
-	}
-	cause := condenseMessage(heading + slices.Min(sections)) // Salt's order varies between runs
-	if len(sections) > 1 {
-		cause += fmt.Sprintf(" (and %d more)", len(sections)-1)
-	}
-	return cause
-}
-
-// These match the parts of a URL that often hold a password or a token.
-var (
-	urlUserPattern  = regexp.MustCompile(`(://)[^/\s]+@`)
-	urlQueryPattern = regexp.MustCompile(`((?:https?://|url: /)[^\s?]*\?)[^\s'")]+`)
-)
-
-// commandStartErrorPattern matches the command line and the environment in Salt's error about starting a command.
-var commandStartErrorPattern = regexp.MustCompile(`(?s)(Unable to run command) '.*' with the context '.*', reason:`)
-
-// condenseMessage returns a message from Salt as one short line. It drops source code, diffs and the credentials in
-// URLs, and reduces a Python traceback to its exception.
-func condenseMessage(message string) string {
-	message, _, _ = strings.Cut(message, "\n---") // first, because the source code may quote another traceback
-	if before, traceback, ok := strings.Cut(message, "Traceback (most recent call last):\n"); ok {
-		message = before + " " + lastException(traceback)
-	}
-	message = commandStartErrorPattern.ReplaceAllString(colorPattern.ReplaceAllString(message, ""), "$1:")
-	isSeparator := func(r rune) bool { return unicode.IsSpace(r) || unicode.IsControl(r) }
-	message = shortenQuotedSource(strings.Join(strings.FieldsFunc(message, isSeparator), " "))
-	message = urlUserPattern.ReplaceAllString(message, "${1}…@")
-	message = urlQueryPattern.ReplaceAllString(message, "${1}…")
-	if len(message) > maxCauseBytes {
-		return strings.ToValidUTF8(message[:maxCauseBytes], "") + "…"
-	}
-	return message
-}
-
-// yamlCrash is a misleading exception from Salt 3007, which can crash while reporting a YAML error in a template. The
-// real YAML error is earlier in the traceback.
-const yamlCrash = "AttributeError: 'NoneType' object has no attribute 'splitlines'"
-
-var yamlErrorPattern = regexp.MustCompile(`(?m)^yaml\.\w+\.\w+Error: .*(\n.+)*`)
-
-// lastException returns the text that follows the last stack frame of a Python traceback.
-func lastException(traceback string) string {
-	if yamlError := yamlErrorPattern.FindString(traceback); yamlError != "" && strings.Contains(traceback, yamlCrash) {
-		return yamlError
-	}
-	if i := strings.LastIndex(traceback, "\n  File \""); i >= 0 {
-		traceback = traceback[i+1:]
-	}
-	for strings.HasPrefix(traceback, " ") {
-		_, traceback, _ = strings.Cut(traceback, "\n")
-	}
-	return traceback
 }

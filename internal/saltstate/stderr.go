@@ -54,15 +54,16 @@ type StderrFilter struct {
 	line     []byte // the unfinished line
 	messages []string
 
-	hasLogged    bool // unrecognized lines may continue a record, an exception or an exit message
-	inKeptRecord bool // the last message is the first line of the current record
-	inTraceback  bool // a stack frame has been read, and its exception has not
+	ignorePlainLines bool // unrecognized lines may continue a record, an exception or an exit message
+	inKeptRecord     bool // the last message is the first line of the current record
+	inTraceback      bool // a stack frame has been read, and its exception has not
 }
 
 // Write implements io.Writer. It never fails.
 func (f *StderrFilter) Write(p []byte) (int, error) {
 	for part := range bytes.Lines(p) {
-		f.line = append(f.line, part[:min(len(part), maxStderrLineBytes-len(f.line))]...)
+		room := maxStderrLineBytes - len(f.line)
+		f.line = append(f.line, part[:min(len(part), room)]...)
 		if part[len(part)-1] == '\n' {
 			f.endLine()
 		}
@@ -76,46 +77,56 @@ func (f *StderrFilter) Messages() []string {
 	return f.messages
 }
 
+// endLine processes the line in f.line, and keeps it if it is an error message.
 func (f *StderrFilter) endLine() {
 	line := strings.TrimRight(string(f.line), "\r\n")
 	f.line = f.line[:0]
 	if strings.Contains(line, "\x1b") {
 		line = colorPattern.ReplaceAllString(line, "")
 	}
+
 	if record := logRecordPattern.FindStringSubmatch(line); record != nil {
-		f.beginLogRecord(strings.TrimSpace(record[1]), record[2])
+		level, message := strings.TrimSpace(record[1]), record[2]
+		f.beginLogRecord(level, message)
 		return
 	}
+
 	switch {
 	case strings.HasPrefix(line, `  File "`):
-		f.hasLogged = true
+		// A stack frame of a Python traceback.
+		f.ignorePlainLines = true
 		f.inKeptRecord = false
 		f.inTraceback = true
 	case f.inKeptRecord && yamlDetailPattern.MatchString(line):
+		// A detail of a YAML error, such as its line and column. Append it to the record's message.
 		last := &f.messages[len(f.messages)-1]
 		*last = condenseMessage(*last + yamlDetailPattern.ReplaceAllString(line, ", $1$2"))
 	case line == "", line[0] == ' ', line[0] == '\t', strings.HasPrefix(line, "Traceback ("):
 		return
 	case f.inTraceback:
+		// The first line without indentation ends a traceback, and names the exception.
 		f.inTraceback = false
 		if exceptionPattern.MatchString(line) {
 			f.recordErrorMessage(line)
 		}
 	case exitMessagePattern.MatchString(line):
-		f.hasLogged = true
+		// A known message that salt-call prints just before it exits.
+		f.ignorePlainLines = true
 		f.inKeptRecord = false
 		f.recordErrorMessage(line)
-	case f.hasLogged || otherLogPattern.MatchString(line):
-		f.hasLogged = true
+	case f.ignorePlainLines || otherLogPattern.MatchString(line):
+		// The rest of a log record, or a record in a custom format.
+		f.ignorePlainLines = true
 		f.inKeptRecord = false
 	default:
+		// A plain message before the first log record.
 		f.recordErrorMessage(line)
 	}
 }
 
 func (f *StderrFilter) beginLogRecord(level, message string) {
 	isError := level == "ERROR" || level == "CRITICAL"
-	f.hasLogged = true
+	f.ignorePlainLines = true
 	f.inTraceback = false
 	f.inKeptRecord = isError && sentencePattern.MatchString(message) && !stateDetailPattern.MatchString(message)
 	if f.inKeptRecord {
@@ -129,5 +140,7 @@ func (f *StderrFilter) recordErrorMessage(line string) {
 		return
 	}
 	f.messages = append(f.messages, message)
-	f.messages = f.messages[max(len(f.messages)-maxStderrLines, 0):]
+	if len(f.messages) > maxStderrLines {
+		f.messages = f.messages[1:]
+	}
 }

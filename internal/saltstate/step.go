@@ -44,11 +44,14 @@ func (s *rawState) describeOrchestrationFailure(function, name string, mask Mask
 	}
 	minions := strings.Split(match[1], ", ")
 	first := slices.Min(minions) // Salt's order varies between runs
+	result := changes.ByMinion[first]
+	returnedFalse := string(result) == "false" // Salt also reports false for a minion that didn't answer
+
 	var cause string
-	switch result := changes.ByMinion[first]; {
-	case string(result) == "false" && appliesStates:
+	switch {
+	case returnedFalse && appliesStates:
 		cause = "no answer"
-	case string(result) == "false":
+	case returnedFalse:
 		cause = "returned False, or no answer"
 	case appliesStates:
 		cause = describeNestedStatesFailure(result, mask)
@@ -74,7 +77,10 @@ func describeNestedStatesFailure(result json.RawMessage, mask MaskSecretsFunc) s
 	if answer.decodeReturnValue(dec) != nil {
 		return ""
 	}
-	lines, exitCode := answer.summarizeStates(false)
+
+	// Summarize the states like those of a job. The summary's last line names the cause.
+	const isTest = false
+	lines, exitCode := answer.summarizeStates(isTest)
 	if exitCode != ExitStateFailed {
 		lines = answer.messagesAsErrorLines()
 	}

@@ -31,7 +31,8 @@ type SaltCallExit struct {
 // (see [CallArgs.IsTest]).
 func (a CallResult) Summarize(process SaltCallExit, isTest bool) (lines []string, exitCode int) {
 	lines, exitCode = a.summarizeStates(isTest)
-	if a.isComplete && (process.ExitCode == 0 || exitCode == ExitStateFailed) {
+	statesExplainExit := process.ExitCode == 0 || exitCode == ExitStateFailed
+	if a.isComplete && statesExplainExit {
 		return lines, exitCode
 	}
 	lines = append(lines, a.describeError(process)...)
@@ -47,9 +48,10 @@ func (a CallResult) summarizeStates(isTest bool) (lines []string, exitCode int) 
 	states := slices.SortedStableFunc(slices.Values(a.states), func(x, y stateResult) int {
 		return cmp.Compare(x.runNumber, y.runNumber)
 	})
+	hasFailure := slices.ContainsFunc(states, func(s stateResult) bool { return s.Outcome == Failed })
+
 	var changes, pending, failures []string
 	notRun := 0
-	hasFailure := slices.ContainsFunc(states, func(s stateResult) bool { return s.Outcome == Failed })
 	for _, state := range states {
 		if isTest && state.Outcome == Changed {
 			state.Outcome = WouldChange
@@ -152,7 +154,8 @@ func (a CallResult) messagesAsErrorLines() (lines []string) {
 	heading := ""
 	for _, message := range a.messages {
 		message = condenseMessage(message)
-		if strings.HasSuffix(message, ":") && heading == "" && len(a.messages) > 1 {
+		isHeading := heading == "" && len(a.messages) > 1 && strings.HasSuffix(message, ":")
+		if isHeading {
 			heading = message + " "
 		} else if message != "" {
 			lines = append(lines, ErrorLine(heading+message))

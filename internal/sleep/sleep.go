@@ -22,13 +22,15 @@ func For(ctx context.Context, d time.Duration) bool {
 // pollOffset shifts polling by half a second. Jobs are due on whole seconds, and polls should not compete with them.
 const pollOffset = 500 * time.Millisecond
 
-// UntilNextPoll sleeps until the clock reaches the next multiple of interval, shifted by pollOffset. It returns false
-// if ctx is done first.
+// UntilNextPoll sleeps until the next poll is due, in a loop that polls once per interval. It returns false if ctx is
+// done first.
 //
-// The alignment makes all polling loops wake at the same moment. In an idle process, one shared wakeup costs much less
-// CPU time than many separate ones.
+// The polls are aligned to the clock, so that polling loops wake at the same moment. In an idle process, one shared
+// wakeup costs much less CPU time than many separate ones.
 func UntilNextPoll(ctx context.Context, interval time.Duration) bool {
-	return For(ctx, interval-time.Duration(time.Now().Add(pollOffset).UnixNano())%interval)
+	sinceEpoch := time.Duration(time.Now().Add(pollOffset).UnixNano())
+	sinceLastPoll := sinceEpoch % interval
+	return For(ctx, interval-sinceLastPoll)
 }
 
 // NotifyNonBlocking signals the goroutine that receives from c, without blocking. c must have a buffer of one, so that

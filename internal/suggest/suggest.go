@@ -29,14 +29,14 @@ func Nearest(input string, names []string) (best []string) {
 			dist = min(dist, maxDistance)
 		}
 		if dist < bestDistance {
-			best, bestDistance = nil, dist
+			best = nil
+			bestDistance = dist
 		}
 		if dist == bestDistance {
 			best = append(best, name)
 		}
 	}
-	slices.Sort(best)
-	return best[:min(len(best), maxSuggestions)]
+	return sortAndLimit(best)
 }
 
 // Similar suggests job or machine names for a mistyped or partial input. It tries three searches in order, and stops at
@@ -45,28 +45,50 @@ func Nearest(input string, names []string) (best []string) {
 //   - Names that contain the input ("dump" finds "nightly_dump").
 //   - Names with a similar spelling before the first dot ("db07" finds "db-07.example.net").
 func Similar(input string, names []string) []string {
-	if nearest := Nearest(input, names); len(nearest) > 0 || input == "" {
+	if input == "" {
+		return nil
+	}
+	if nearest := Nearest(input, names); len(nearest) > 0 {
 		return nearest
 	}
-	lowerInput := strings.ToLower(input)
-	var similar []string
-	byFirstLabel := map[string][]string{}
+	if containing := namesContaining(input, names); len(containing) > 0 {
+		return sortAndLimit(containing)
+	}
+	return sortAndLimit(nearestWithoutDomain(input, names))
+}
+
+// namesContaining returns the names that contain input, ignoring case.
+func namesContaining(input string, names []string) (found []string) {
+	input = strings.ToLower(input)
 	for _, name := range names {
-		if strings.Contains(strings.ToLower(name), lowerInput) {
-			similar = append(similar, name)
-		}
-		if label, _, hasDomain := strings.Cut(name, "."); hasDomain {
-			byFirstLabel[label] = append(byFirstLabel[label], name)
+		if strings.Contains(strings.ToLower(name), input) {
+			found = append(found, name)
 		}
 	}
-	if len(similar) == 0 {
-		inputLabel, _, _ := strings.Cut(input, ".")
-		for _, label := range Nearest(inputLabel, slices.Collect(maps.Keys(byFirstLabel))) {
-			similar = append(similar, byFirstLabel[label]...)
+	return found
+}
+
+// nearestWithoutDomain is like Nearest, but compares only the parts before the first dot. It ignores names without one.
+func nearestWithoutDomain(input string, names []string) (found []string) {
+	namesByHost := map[string][]string{}
+	for _, name := range names {
+		if host, _, hasDomain := strings.Cut(name, "."); hasDomain {
+			namesByHost[host] = append(namesByHost[host], name)
 		}
 	}
-	slices.Sort(similar)
-	return similar[:min(len(similar), maxSuggestions)]
+
+	inputHost, _, _ := strings.Cut(input, ".")
+	hosts := slices.Collect(maps.Keys(namesByHost))
+	for _, host := range Nearest(inputHost, hosts) {
+		found = append(found, namesByHost[host]...)
+	}
+	return found
+}
+
+// sortAndLimit sorts names in place, and returns at most maxSuggestions of them.
+func sortAndLimit(names []string) []string {
+	slices.Sort(names)
+	return names[:min(len(names), maxSuggestions)]
 }
 
 // DidYouMean returns "did you mean …?" with the names nearest to word, or "" if there are none.
@@ -102,7 +124,8 @@ func editDistance(a, b string, maxDistance int) int {
 				cost = 0
 			}
 			row[j] = min(previousRow[j]+1, row[j-1]+1, previousRow[j-1]+cost)
-			if i > 1 && j > 1 && from[i-1] == to[j-2] && from[i-2] == to[j-1] {
+			isSwap := i > 1 && j > 1 && from[i-1] == to[j-2] && from[i-2] == to[j-1]
+			if isSwap {
 				row[j] = min(row[j], twoRowsAgo[j-2]+1)
 			}
 		}

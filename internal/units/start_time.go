@@ -6,30 +6,46 @@ import (
 	"time"
 )
 
-// ParseStartTime parses the time of a one-time start. It accepts the same text as [ParseTimeSpec]. A recurring time
-// such as "22:00" means its next occurrence after now. A fixed time may be in the past.
+// ParseStartTime parses the time at which a job should start once. It accepts the same text as [ParseTimeSpec]. A
+// recurring time such as "22:00" means its next occurrence after now. A fixed time may be in the past.
 //
 // It rejects a local time that is skipped or repeated when the clocks change for daylight saving. If err is not nil,
 // hint says what to write instead.
 func ParseStartTime(text string, now time.Time, zone *time.Location) (at time.Time, hint string, err error) {
 	spec, err := ParseTimeSpec(text, now, zone)
+	if err != nil {
+		// If the clocks skip the requested time, ParseTimeSpec returns a nearby time along with the error.
+		if nearby := spec.fixedTime; !nearby.IsZero() {
+			return time.Time{}, hintForTimeInDSTGap(nearby), err
+		}
+		return time.Time{}, TimeSpecHint, err
+	}
+
 	switch {
-	case err != nil && spec.fixedTime.IsZero():
-		return at, TimeSpecHint, err
-	case err != nil:
-		return at, hintForTimeInDSTGap(spec.fixedTime), err
-	case spec.zone == nil: // the text has a UTC offset
+	case spec.zone == nil: // the text has a UTC offset, so it is unambiguous
 		return spec.fixedTime, "", nil
 	case spec.IsFixed():
 		return resolveWallTime(relabelAsUTC(spec.fixedTime), spec.zone)
+	default:
+		return resolveWallTime(spec.nextWallTime(now), spec.zone)
 	}
-	for day := dateAsUTCMidnight(now.In(spec.zone)); ; day = day.AddDate(0, 0, 1) {
-		wall := day.Add(spec.timeOfDay)
-		isRightDay := spec.periodDays == 1 || day.Weekday() == spec.weekday
-		isAhead := wall.After(relabelAsUTC(now.In(spec.zone))) ||
-			slices.ContainsFunc(findWallTimeInstants(wall, spec.zone), now.Before)
-		if isRightDay && isAhead {
-			return resolveWallTime(wall, spec.zone)
+}
+
+// nextWallTime returns the local date and time of the recurring time's next occurrence after now. The clocks may skip
+// or repeat that local time.
+func (m TimeSpec) nextWallTime(now time.Time) time.Time {
+	localNow := now.In(m.zone)
+	for day := dateAsUTCMidnight(localNow); ; day = day.AddDate(0, 0, 1) {
+		if !m.occursOn(day) {
+			continue
+		}
+		wall := day.Add(m.timeOfDay)
+		if wall.After(relabelAsUTC(localNow)) {
+			return wall
+		}
+		// A time that the clock has already shown is still ahead if the clocks are about to go back.
+		if slices.ContainsFunc(findWallTimeInstants(wall, m.zone), now.Before) {
+			return wall
 		}
 	}
 }

@@ -15,12 +15,24 @@ const TimeSpecHint = `write it like 22:00, tomorrow 06:00, sat 22:00, 2026-12-24
 // TimeSpec is a time as a user specifies it. It is either a fixed time, or a time of day that recurs daily or on one
 // weekday.
 type TimeSpec struct {
-	fixedTime  time.Time // set only if periodDays is 0
-	timeOfDay  time.Duration
-	weekday    time.Weekday
-	periodDays int // 0 for a fixed time, 1 for daily, 7 for weekly
-	zone       *time.Location
+	repeats   repetition
+	fixedTime time.Time      // set only for a fixed time
+	timeOfDay time.Duration  // the time since midnight; set only for a recurring time
+	weekday   time.Weekday   // set only for a weekly time
+	zone      *time.Location // nil if the text had its own UTC offset
 }
+
+// repetition says how often a TimeSpec recurs.
+type repetition int
+
+const (
+	once repetition = iota
+	daily
+	weekly
+)
+
+// relativeDays maps words such as "tomorrow" to their distance from today, in days.
+var relativeDays = map[string]int{"yesterday": -1, "today": 0, "tomorrow": 1}
 
 // ParseTimeSpec parses a time such as "22:00", "6am", "tomorrow 06:00", "sat 22:00" or "2026-12-24 22:00" (see
 // TimeSpecHint). The day may come before or after the time of day. It uses the given time zone unless the text names
@@ -34,42 +46,60 @@ func ParseTimeSpec(text string, now time.Time, zone *time.Location) (TimeSpec, e
 	if at, err := time.Parse(time.RFC3339, text); err == nil {
 		return TimeSpec{fixedTime: at}, nil
 	}
+
+	// The last word may name a time zone.
 	if i := strings.LastIndexByte(text, ' '); i > 0 {
 		if namedZone, err := zones.Load(text[i+1:]); err == nil {
 			text, zone = text[:i], namedZone
 		}
 	}
+
 	for _, layout := range []string{"2006-01-02T15:04", "2006-01-02T15:04:05"} {
 		if wall, err := time.Parse(layout, text); err == nil {
-			at, err := wallTimeInZone(wall, zone)
-			return TimeSpec{fixedTime: at, zone: zone}, err
+			return fixedTimeSpec(wall, zone)
 		}
 	}
-	m := TimeSpec{periodDays: 1, zone: zone}
-	dayName, timeOfDay, ok := splitDayAndTime(strings.ToLower(text))
+
+	// All other forms consist of a day, a time of day, or both.
+	day, timeOfDay, ok := splitDayAndTime(strings.ToLower(text))
+	recurring := TimeSpec{repeats: daily, timeOfDay: timeOfDay, zone: zone}
 	if !ok {
-		return m, invalidErr
+		return recurring, invalidErr
 	}
-	m.timeOfDay = timeOfDay
-	if date, err := time.Parse(time.DateOnly, dayName); err == nil {
-		at, err := wallTimeInZone(date.Add(timeOfDay), zone)
-		return TimeSpec{fixedTime: at, zone: zone}, err
+	if day == "" {
+		return recurring, nil
 	}
-	dayOffset, isRelativeDay := map[string]int{"yesterday": -1, "today": 0, "tomorrow": 1}[dayName]
-	switch {
-	case dayName == "":
-		return m, nil
-	case isRelativeDay:
-		at, err := wallTimeInZone(dateAsUTCMidnight(now.In(zone)).AddDate(0, 0, dayOffset).Add(m.timeOfDay), zone)
-		return TimeSpec{fixedTime: at, zone: zone}, err
+	if date, err := time.Parse(time.DateOnly, day); err == nil {
+		return fixedTimeSpec(date.Add(timeOfDay), zone)
 	}
+	if daysFromToday, ok := relativeDays[day]; ok {
+		date := dateAsUTCMidnight(now.In(zone)).AddDate(0, 0, daysFromToday)
+		return fixedTimeSpec(date.Add(timeOfDay), zone)
+	}
+	if weekday, ok := parseWeekday(day); ok {
+		recurring.repeats = weekly
+		recurring.weekday = weekday
+		return recurring, nil
+	}
+	return recurring, invalidErr
+}
+
+// fixedTimeSpec returns the TimeSpec for wall's date and time of day in the given zone. If the clocks skip that time,
+// it returns a nearby time together with an error.
+func fixedTimeSpec(wall time.Time, zone *time.Location) (TimeSpec, error) {
+	at, err := wallTimeInZone(wall, zone)
+	return TimeSpec{fixedTime: at, zone: zone}, err
+}
+
+// parseWeekday parses a lowercase weekday name, such as "saturday" or "sat".
+func parseWeekday(word string) (time.Weekday, bool) {
 	for day := time.Sunday; day <= time.Saturday; day++ {
-		if name := strings.ToLower(day.String()); dayName == name || dayName == name[:3] {
-			m.weekday, m.periodDays = day, 7
-			return m, nil
+		name := strings.ToLower(day.String())
+		if word == name || word == name[:3] {
+			return day, true
 		}
 	}
-	return m, invalidErr
+	return 0, false
 }
 
 // splitDayAndTime splits lower-case text into a day and a time of day, which may come in either order. One of them may
@@ -101,7 +131,8 @@ func parseTimeOfDay(word string) (time.Duration, bool) {
 	}
 	for _, layout := range []string{"15:04", "15:04:05", "3pm", "3:04pm", "3:04:05pm"} {
 		if wall, err := time.Parse(layout, word); err == nil {
-			return wall.Sub(wall.Truncate(24 * time.Hour)), true
+			midnight := wall.Truncate(24 * time.Hour)
+			return wall.Sub(midnight), true
 		}
 	}
 	return 0, false
@@ -128,46 +159,76 @@ func wallTimeInZone(wall time.Time, zone *time.Location) (time.Time, error) {
 func (m TimeSpec) Zone() *time.Location { return m.zone }
 
 // IsFixed reports whether m is a single point in time, as opposed to a recurring time.
-func (m TimeSpec) IsFixed() bool { return m.periodDays == 0 }
+func (m TimeSpec) IsFixed() bool { return m.repeats == once }
 
-// NextAfter returns the first occurrence of m after t. For a fixed time, it returns that time.
-func (m TimeSpec) NextAfter(t time.Time) time.Time { return m.findOccurrence(t, +1) }
+// occursOn reports whether the recurring time m has an occurrence on the given day.
+func (m TimeSpec) occursOn(day time.Time) bool {
+	return m.repeats == daily || day.Weekday() == m.weekday
+}
 
-// LastAtOrBefore returns the last occurrence of m at or before t. For a fixed time, it returns that time.
-func (m TimeSpec) LastAtOrBefore(t time.Time) time.Time { return m.findOccurrence(t, -1) }
-
-func (m TimeSpec) findOccurrence(t time.Time, direction int) time.Time {
+// NextAfter returns the first occurrence of m after t. If m is a fixed time, it returns that time, whatever t is.
+func (m TimeSpec) NextAfter(t time.Time) time.Time {
 	if m.IsFixed() {
 		return m.fixedTime
 	}
-	for day := dateAsUTCMidnight(t.In(m.zone)).AddDate(0, 0, -direction); ; day = day.AddDate(0, 0, direction) {
-		if m.periodDays == 7 && day.Weekday() != m.weekday {
+	dayBefore := dateAsUTCMidnight(t.In(m.zone)).AddDate(0, 0, -1)
+	for day := dayBefore; ; day = day.AddDate(0, 0, 1) {
+		if !m.occursOn(day) {
 			continue
 		}
-		at, _ := wallTimeInZone(day.Add(m.timeOfDay), m.zone) // if clocks skip this time, the result is off by an hour
-		if at.After(t) == (direction > 0) {
+		if at := m.timeOn(day); at.After(t) {
 			return at
 		}
 	}
 }
 
+// LastAtOrBefore returns the last occurrence of m at or before t. If m is a fixed time, it returns that time, whatever
+// t is.
+func (m TimeSpec) LastAtOrBefore(t time.Time) time.Time {
+	if m.IsFixed() {
+		return m.fixedTime
+	}
+	dayAfter := dateAsUTCMidnight(t.In(m.zone)).AddDate(0, 0, 1)
+	for day := dayAfter; ; day = day.AddDate(0, 0, -1) {
+		if !m.occursOn(day) {
+			continue
+		}
+		if at := m.timeOn(day); !at.After(t) {
+			return at
+		}
+	}
+}
+
+// timeOn returns the instant of m's time of day on the given day. If the clocks skip that time, the result is off by
+// an hour.
+func (m TimeSpec) timeOn(day time.Time) time.Time {
+	at, _ := wallTimeInZone(day.Add(m.timeOfDay), m.zone)
+	return at
+}
+
 // ResolveRange converts two TimeSpecs to a concrete time range. For recurring times, it returns the first range that
 // has not ended yet. For example, 22:00 to 06:00 is the current night, even after midnight.
 func ResolveRange(startSpec, endSpec TimeSpec, now time.Time) (start, end time.Time) {
+	// With a fixed start, a recurring end is its first occurrence after both the start and now.
 	if startSpec.IsFixed() {
-		start = startSpec.NextAfter(now)
+		start = startSpec.fixedTime
 		if now.After(start) {
 			return start, endSpec.NextAfter(now)
 		}
 		return start, endSpec.NextAfter(start)
 	}
-	if startSpec.periodDays == 7 && endSpec.periodDays == 1 { // as in "sat 22:00" to "06:00"
+
+	// In a range such as "sat 22:00" to "06:00", the start decides the day.
+	if startSpec.repeats == weekly && endSpec.repeats == daily {
 		start = startSpec.LastAtOrBefore(now)
-		if !endSpec.NextAfter(start).After(now) {
+		hasEnded := !endSpec.NextAfter(start).After(now)
+		if hasEnded {
 			start = startSpec.NextAfter(now)
 		}
 		return start, endSpec.NextAfter(start)
 	}
+
+	// Otherwise, take the next end, and the last start before it.
 	end = endSpec.NextAfter(now)
-	return startSpec.LastAtOrBefore(end.Add(-1)), end
+	return startSpec.LastAtOrBefore(end.Add(-time.Nanosecond)), end
 }

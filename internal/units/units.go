@@ -80,17 +80,16 @@ func secondsToDuration(s float64) (time.Duration, error) {
 // cutNumberWithUnit splits off the leading number and unit of s. For example, it splits "5m30s" into "5", "m" and
 // "30s".
 func cutNumberWithUnit(s string) (number, unit, rest string) {
-	i := strings.IndexFunc(s, func(r rune) bool { return (r < '0' || r > '9') && r != '.' })
-	if i < 0 {
-		return s, "", ""
-	}
-	number, s = s[:i], strings.TrimLeft(s[i:], " ")
-	isNotLetter := func(r rune) bool { return r < 'A' || (r > 'Z' && r < 'a') || r > 'z' }
-	if j := strings.IndexFunc(s, isNotLetter); j >= 0 {
-		return number, s[:j], s[j:]
-	}
-	return number, s, ""
+	afterNumber := strings.TrimLeft(s, "0123456789.")
+	number = strings.TrimSuffix(s, afterNumber)
+
+	unitAndRest := strings.TrimLeft(afterNumber, " ")
+	rest = strings.TrimLeftFunc(unitAndRest, isASCIILetter)
+	unit = strings.TrimSuffix(unitAndRest, rest)
+	return number, unit, rest
 }
+
+func isASCIILetter(r rune) bool { return ('a' <= r && r <= 'z') || ('A' <= r && r <= 'Z') }
 
 // SizeHint explains to users how to write a size.
 const SizeHint = `use a number of bytes, or a size such as 64KiB, 1MiB, 2GiB`
@@ -163,9 +162,11 @@ func FormatRoundedDuration(d time.Duration) string {
 	if d < 0 {
 		return "0"
 	}
-	for i, u := range displayUnits[:len(displayUnits)-1] {
-		if next := displayUnits[i+1].unit; d.Round(next) >= u.unit {
-			return FormatDuration(d.Round(next))
+	// Find the largest unit that d reaches when it is rounded to the next smaller unit.
+	for i := range len(displayUnits) - 1 {
+		larger, smaller := displayUnits[i].unit, displayUnits[i+1].unit
+		if rounded := d.Round(smaller); rounded >= larger {
+			return FormatDuration(rounded)
 		}
 	}
 	return FormatDuration(d.Round(time.Second))
@@ -187,10 +188,11 @@ func FormatRoundedSize[T int64 | uint64](n T) string {
 
 // FormatSize formats a size exactly, in the largest unit that divides it, such as "64KiB".
 func FormatSize(n int64) string {
-	for _, u := range []struct {
+	largestFirst := []struct {
 		unit int64
 		name string
-	}{{1 << 40, "TiB"}, {1 << 30, "GiB"}, {1 << 20, "MiB"}, {1 << 10, "KiB"}} {
+	}{{1 << 40, "TiB"}, {1 << 30, "GiB"}, {1 << 20, "MiB"}, {1 << 10, "KiB"}}
+	for _, u := range largestFirst {
 		if n >= u.unit && n%u.unit == 0 {
 			return fmt.Sprintf("%d%s", n/u.unit, u.name)
 		}

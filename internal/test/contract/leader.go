@@ -36,6 +36,7 @@ type StateView interface {
 // state's current view.
 func TestLeader(t *testing.T, newLeader func(t *testing.T, j *saltpeter.Job) (Leader, func() StateView)) {
 	synctest.Test(t, func(t *testing.T) {
+		// The job is due every second, and each run uses two of the machines.
 		job := &saltpeter.Job{
 			Name:            "j",
 			Targets:         []string{"*"},
@@ -50,119 +51,192 @@ func TestLeader(t *testing.T, newLeader func(t *testing.T, j *saltpeter.Job) (Le
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		leader, view := newLeader(t, job)
-		startUnix := time.Now().Unix()
-		time.Sleep(time.Minute)
-		// The steps refer to runs by their index in runs, because a skipped start may use up a run number.
-		runs := []uint64{0}
-		claim := func(c saltpeter.Claim) string {
-			c.Job = "j"
-			c.Tick = startUnix + c.Tick
-			c.Cause = saltpeter.CauseTick
-			if c.Last != 0 {
-				c.Last += startUnix
-			}
-			if c.Digest == (saltpeter.Digest{}) {
-				c.Digest = saltpeter.DigestOf(encoded)
-			}
-			got, err := leader.Claim(t.Context(), []saltpeter.Claim{c})
-			if err != nil || len(got) != 1 {
-				return fmt.Sprint(got, err)
-			}
-			outcomes := []string{"", "run", "skipped", "decided", "stale", "early"}
-			if !slices.Contains(runs, got[0].Run) {
-				runs = append(runs, got[0].Run)
-			}
-			return fmt.Sprint(outcomes[got[0].Outcome], " ", slices.Index(runs, got[0].Run))
+		d := &leaderDriver{
+			ctx:       t.Context(),
+			leader:    leader,
+			view:      view,
+			jobDigest: saltpeter.DigestOf(encoded),
+			startUnix: time.Now().Unix(),
+			runs:      []uint64{0},
 		}
-		describeRun := func(run int, err error) string {
-			if err != nil {
-				return err.Error()
-			}
-			r, _ := view().Run(runs[run])
-			text := r.State.String()
-			view().TargetsOf(runs[run], 0, func(target saltpeter.Target) bool {
-				text += " " + target.Machine + ":" + target.State.String()
-				return true
-			})
-			return text
-		}
-		setTargets := func(run int, machines ...saltpeter.ResolvedMachine) string {
-			return describeRun(run, leader.SetTargets(t.Context(), runs[run], machines))
-		}
-		var ids []saltpeter.LaunchID
-		launch := func(run, batch int) string {
-			got, err := leader.LaunchBatch(t.Context(), runs[run], batch)
-			switch {
-			case err != nil:
-				return string(saltpeter.CodeOf(err))
-			case got == nil:
-				return "none"
-			}
-			ids = append(ids, got.ID)
-			return strings.Join(got.Machines, " ")
-		}
-		setTargetsAndLaunch := func(run int, machines ...saltpeter.ResolvedMachine) string {
-			got, err := leader.SetTargetsAndLaunch(t.Context(), runs[run], machines)
-			if got == nil {
-				return "no launch; " + describeRun(run, err)
-			}
-			return strings.Join(got.Machines, " ") + "; " + describeRun(run, err)
-		}
-		endTarget := func(run int, e saltpeter.TargetEnd) string {
-			return describeRun(run, leader.EndTargets(t.Context(), runs[run], []saltpeter.TargetEnd{e}))
-		}
-		for i, step := range []struct{ got, want string }{
-			{claim(saltpeter.Claim{Tick: 10}), "run 1"},
-			{claim(saltpeter.Claim{Tick: 10}), "run 1"},
-			{claim(saltpeter.Claim{Tick: 9}), "decided 0"},
-			{claim(saltpeter.Claim{Tick: 11, Digest: saltpeter.Digest{1}}), "stale 0"},
-			{claim(saltpeter.Claim{Tick: 61}), "early 0"},
-			{claim(saltpeter.Claim{Tick: 12, Last: 20, Count: 9, Skip: saltpeter.SkipMissed}), "skipped 0"},
-			{claim(saltpeter.Claim{Tick: 20}), "skipped 0"},
-			{claim(saltpeter.Claim{Tick: 21}), "run 2"},
-			{claim(saltpeter.Claim{Tick: 22}), "run 3"},
-			{claim(saltpeter.Claim{Tick: 60}), "run 4"},
-			{fmt.Sprint(leader.PullMarks(t.Context(), startUnix+20)), "<nil>"},
-			{claim(saltpeter.Claim{Tick: 21}), "run 2"},
-			{claim(saltpeter.Claim{Tick: 60}), "run 4"},
-			{claim(saltpeter.Claim{Tick: 59}), "decided 0"},
+		time.Sleep(time.Minute) // the first 60 scheduled times can now be claimed
 
-			{launch(1, 0), "none"},
-			{setTargets(1, saltpeter.ResolvedMachine{Machine: "a", Up: true}, saltpeter.ResolvedMachine{Machine: "b"},
-				saltpeter.ResolvedMachine{Machine: "c", Up: true}, saltpeter.ResolvedMachine{Machine: "d", Up: true}),
-				"running a:waiting c:waiting"},
-			{setTargets(1, saltpeter.ResolvedMachine{Machine: "e", Up: true}), "running a:waiting c:waiting"},
-			{launch(1, 0), "a c"},
-			{launch(1, 0), "a c"},
-			{launch(1, 1), "conflict"}, // the first batch has not finished
-			{endTarget(1, saltpeter.TargetEnd{Target: 0, From: saltpeter.Waiting, State: saltpeter.Unreachable}),
-				"running a:launched c:launched"},
-			{endTarget(1, saltpeter.TargetEnd{Target: 0, From: saltpeter.Launched, State: saltpeter.NotStarted}),
-				"running a:not-started c:launched"},
-			{endTarget(1, saltpeter.TargetEnd{Target: 0, From: saltpeter.Launched, State: saltpeter.Unreachable}),
-				"running a:not-started c:launched"},
-			{launch(1, 1), "conflict"},
-			{endTarget(1, saltpeter.TargetEnd{Target: 1, From: saltpeter.Launched, State: saltpeter.Unreachable}),
-				"failed a:not-started c:unreachable"},
-			{describeRun(1, leader.EndRun(t.Context(), runs[1], saltpeter.RunNoTargets, "")),
-				"failed a:not-started c:unreachable"},
-
-			{setTargets(2, saltpeter.ResolvedMachine{Machine: "a", Up: true}, saltpeter.ResolvedMachine{Machine: "b"}),
-				"running a:waiting b:unreachable"},
-			{describeRun(3, leader.EndRun(t.Context(), runs[3], saltpeter.RunNoTargets, "")), "no-targets"},
-			{setTargets(3, saltpeter.ResolvedMachine{Machine: "a", Up: true}), "no-targets"},
-			{setTargetsAndLaunch(3, saltpeter.ResolvedMachine{Machine: "a", Up: true}), "no launch; no-targets"},
-
-			{setTargetsAndLaunch(4, saltpeter.ResolvedMachine{Machine: "a", Up: true},
-				saltpeter.ResolvedMachine{Machine: "b"}), "a; running a:launched b:unreachable"},
-		} {
+		for i, step := range slices.Concat(claimSteps(d), launchSteps(d)) {
 			if step.got != step.want {
 				t.Errorf("step %d: %q, want %q", i+1, step.got, step.want)
 			}
 		}
-		if len(ids) != 2 || ids[0] != ids[1] {
-			t.Errorf("launch IDs = %v, want the same ID for both launches of the batch", ids)
+		if len(d.launchIDs) != 2 || d.launchIDs[0] != d.launchIDs[1] {
+			t.Errorf("launch IDs = %v, want the same ID for both launches of the batch", d.launchIDs)
 		}
 	})
+}
+
+// leaderStep holds the result of one call of a Leader, and the expected result.
+type leaderStep struct{ got, want string }
+
+// claimSteps creates runs 1 to 4. A claim asks the state to create the run for one scheduled time (tick) of the job.
+func claimSteps(d *leaderDriver) []leaderStep {
+	return []leaderStep{
+		// A repeated claim returns the same run.
+		{d.claim(saltpeter.Claim{Tick: 10}), "run 1"},
+		{d.claim(saltpeter.Claim{Tick: 10}), "run 1"},
+
+		// A claim gets no run if it comes too late, is based on another job definition, or is for a future time.
+		{d.claim(saltpeter.Claim{Tick: 9}), "decided 0"},
+		{d.claim(saltpeter.Claim{Tick: 11, Digest: saltpeter.Digest{1}}), "stale 0"},
+		{d.claim(saltpeter.Claim{Tick: 61}), "early 0"},
+
+		// One claim can skip several ticks. They stay skipped, and later ticks get runs.
+		{d.claim(saltpeter.Claim{Tick: 12, Last: 20, Count: 9, Skip: saltpeter.SkipMissed}), "skipped 0"},
+		{d.claim(saltpeter.Claim{Tick: 20}), "skipped 0"},
+		{d.claim(saltpeter.Claim{Tick: 21}), "run 2"},
+		{d.claim(saltpeter.Claim{Tick: 22}), "run 3"},
+		{d.claim(saltpeter.Claim{Tick: 60}), "run 4"},
+
+		// PullMarks rewinds the job's schedule. That doesn't create a second run for any tick.
+		{fmt.Sprint(d.leader.PullMarks(d.ctx, d.startUnix+20)), "<nil>"},
+		{d.claim(saltpeter.Claim{Tick: 21}), "run 2"},
+		{d.claim(saltpeter.Claim{Tick: 60}), "run 4"},
+		{d.claim(saltpeter.Claim{Tick: 59}), "decided 0"},
+	}
+}
+
+// launchSteps assigns machines to runs 1 to 4, launches them and ends them.
+func launchSteps(d *leaderDriver) []leaderStep {
+	up := func(name string) saltpeter.ResolvedMachine { return saltpeter.ResolvedMachine{Machine: name, Up: true} }
+	down := func(name string) saltpeter.ResolvedMachine { return saltpeter.ResolvedMachine{Machine: name} }
+	const firstBatch, secondBatch = 0, 1
+	const targetA, targetC = 0, 1
+
+	return []leaderStep{
+		// Run 1 can't be launched without targets. It picks two machines that are up, and keeps them.
+		{d.launch(1, firstBatch), "none"},
+		{d.setTargets(1, up("a"), down("b"), up("c"), up("d")), "running a:waiting c:waiting"},
+		{d.setTargets(1, up("e")), "running a:waiting c:waiting"},
+
+		// A launch can be repeated, but the second batch must wait until the first has finished.
+		{d.launch(1, firstBatch), "a c"},
+		{d.launch(1, firstBatch), "a c"},
+		{d.launch(1, secondBatch), "conflict"},
+
+		// A target ends only if it is in the state that the caller expects.
+		{d.endTarget(1, targetA, saltpeter.Waiting, saltpeter.Unreachable), "running a:launched c:launched"},
+		{d.endTarget(1, targetA, saltpeter.Launched, saltpeter.NotStarted), "running a:not-started c:launched"},
+		{d.endTarget(1, targetA, saltpeter.Launched, saltpeter.Unreachable), "running a:not-started c:launched"},
+		{d.launch(1, secondBatch), "conflict"},
+
+		// The run ends with its last target, and can't be ended again.
+		{d.endTarget(1, targetC, saltpeter.Launched, saltpeter.Unreachable), "failed a:not-started c:unreachable"},
+		{d.endRun(1, saltpeter.RunNoTargets), "failed a:not-started c:unreachable"},
+
+		// If too few machines are up, run 2 includes one that is down.
+		{d.setTargets(2, up("a"), down("b")), "running a:waiting b:unreachable"},
+
+		// Run 3 accepts no targets after it has ended.
+		{d.endRun(3, saltpeter.RunNoTargets), "no-targets"},
+		{d.setTargets(3, up("a")), "no-targets"},
+		{d.setTargetsAndLaunch(3, up("a")), "no launch; no-targets"},
+
+		// Run 4 gets its targets and is launched in one call.
+		{d.setTargetsAndLaunch(4, up("a"), down("b")), "a; running a:launched b:unreachable"},
+	}
+}
+
+// leaderDriver calls a Leader, and describes each result as text that a test can compare.
+type leaderDriver struct {
+	ctx       context.Context
+	leader    Leader
+	view      func() StateView
+	jobDigest saltpeter.Digest
+	startUnix int64 // when the job became active
+
+	// runs holds the run numbers in the order in which they appeared. The steps refer to runs by their index here,
+	// because a skipped start may use up a run number. Index 0 means "no run".
+	runs      []uint64
+	launchIDs []saltpeter.LaunchID // the IDs that LaunchBatch has returned
+}
+
+// claim submits c, whose Tick and Last fields are in seconds since the job became active. It returns the outcome and
+// the run's index, such as "run 1".
+func (d *leaderDriver) claim(c saltpeter.Claim) string {
+	c.Job = "j"
+	c.Cause = saltpeter.CauseTick
+	c.Tick += d.startUnix
+	if c.Last != 0 {
+		c.Last += d.startUnix
+	}
+	if c.Digest == (saltpeter.Digest{}) {
+		c.Digest = d.jobDigest
+	}
+
+	results, err := d.leader.Claim(d.ctx, []saltpeter.Claim{c})
+	if err != nil || len(results) != 1 {
+		return fmt.Sprint(results, err)
+	}
+
+	result := results[0]
+	if !slices.Contains(d.runs, result.Run) {
+		d.runs = append(d.runs, result.Run)
+	}
+	return fmt.Sprint(outcomeNames[result.Outcome], " ", slices.Index(d.runs, result.Run))
+}
+
+var outcomeNames = []string{
+	saltpeter.ClaimRun:     "run",
+	saltpeter.ClaimSkipped: "skipped",
+	saltpeter.ClaimDecided: "decided",
+	saltpeter.ClaimStale:   "stale",
+	saltpeter.ClaimEarly:   "early",
+}
+
+func (d *leaderDriver) setTargets(run int, machines ...saltpeter.ResolvedMachine) string {
+	return d.describeRun(run, d.leader.SetTargets(d.ctx, d.runs[run], machines))
+}
+
+// launch launches one batch of a run. It returns the launched machines, "none", or an error code.
+func (d *leaderDriver) launch(run, batch int) string {
+	launch, err := d.leader.LaunchBatch(d.ctx, d.runs[run], batch)
+	switch {
+	case err != nil:
+		return string(saltpeter.CodeOf(err))
+	case launch == nil:
+		return "none"
+	}
+	d.launchIDs = append(d.launchIDs, launch.ID)
+	return strings.Join(launch.Machines, " ")
+}
+
+func (d *leaderDriver) setTargetsAndLaunch(run int, machines ...saltpeter.ResolvedMachine) string {
+	launch, err := d.leader.SetTargetsAndLaunch(d.ctx, d.runs[run], machines)
+	if launch == nil {
+		return "no launch; " + d.describeRun(run, err)
+	}
+	return strings.Join(launch.Machines, " ") + "; " + d.describeRun(run, err)
+}
+
+func (d *leaderDriver) endTarget(run int, target uint32, from, to saltpeter.TargetState) string {
+	ends := []saltpeter.TargetEnd{{Target: target, From: from, State: to}}
+	return d.describeRun(run, d.leader.EndTargets(d.ctx, d.runs[run], ends))
+}
+
+func (d *leaderDriver) endRun(run int, state saltpeter.RunState) string {
+	return d.describeRun(run, d.leader.EndRun(d.ctx, d.runs[run], state, ""))
+}
+
+// describeRun returns the state of a run and of each of its targets, such as "running a:waiting c:waiting". If err is
+// not nil, it returns the error's text instead.
+func (d *leaderDriver) describeRun(run int, err error) string {
+	if err != nil {
+		return err.Error()
+	}
+	r, _ := d.view().Run(d.runs[run])
+	text := r.State.String()
+	d.view().TargetsOf(d.runs[run], 0, func(target saltpeter.Target) bool {
+		text += " " + target.Machine + ":" + target.State.String()
+		return true
+	})
+	return text
 }

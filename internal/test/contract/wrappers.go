@@ -51,6 +51,7 @@ func newResultUpdate(seq uint64) saltpeter.Update {
 var (
 	startedUpdate  = saltpeter.Update{Kind: saltpeter.UpdateStarted}
 	declinedUpdate = saltpeter.Update{Kind: saltpeter.UpdateDeclined, Code: 1}
+	skip3To6Update = saltpeter.Update{Kind: saltpeter.UpdateSkip, Seq: 3, Covers: 4, Skipped: 9}
 )
 
 var scenarios = map[string][]scenarioStep{
@@ -67,8 +68,7 @@ var scenarios = map[string][]scenarioStep{
 		{0, actionReport, updateList(startedUpdate, newOutputUpdate(1)), "next 2, started"},
 		{0, actionReport, updateList(newOutputUpdate(3)), "next 2, started"},
 		{0, actionReport, updateList(newOutputUpdate(1), newOutputUpdate(2)), "next 3, started"},
-		{0, actionReport, updateList(saltpeter.Update{Kind: saltpeter.UpdateSkip, Seq: 3, Covers: 4, Skipped: 9}),
-			"next 7, started"},
+		{0, actionReport, updateList(skip3To6Update), "next 7, started"},
 		{0, actionReport, updateList(newResultUpdate(8)), "next 7, started"},
 		{0, actionReport, updateList(newOutputUpdate(7), newResultUpdate(8)), "next 9, started, done"},
 	},
@@ -126,49 +126,70 @@ func TestWrappers(
 	}
 }
 
-// execute makes the step's call and returns a summary of the response in the format of s.want.
+// execute makes the step's call, and returns a summary of the response for comparison with s.want.
 func (s *scenarioStep) execute(t *testing.T, backend WrapperBackend, req saltpeter.GrantRequest) string {
 	t.Helper()
 	switch s.action {
 	case actionStart:
-		resp, err := backend.Start(t.Context(), req)
-		switch {
-		case err != nil:
-			return err.Error()
-		case resp.Granted && resp.Spec != nil:
-			return "granted"
-		}
-		return "refused"
+		return callStart(t.Context(), backend, req)
 	case actionResume:
-		resp, err := backend.Resume(t.Context(), saltpeter.ResumeRequest{Ref: req.Ref, Nonce: req.Nonce})
-		switch {
-		case err != nil:
-			return err.Error()
-		case resp.Done:
-			return "done"
-		case !resp.Winner && resp.State > saltpeter.Launched:
-			return "another's"
-		case !resp.Winner:
-			return resp.State.String()
-		}
-		return fmt.Sprintf("next %d", resp.Next) + textIfTrue(", granted", resp.Spec != nil)
+		return callResume(t.Context(), backend, saltpeter.ResumeRequest{Ref: req.Ref, Nonce: req.Nonce})
+	default:
+		return callReport(t.Context(), backend, saltpeter.Report{Ref: req.Ref, Nonce: req.Nonce, Updates: s.updates})
 	}
-	resp, err := backend.Report(t.Context(), []saltpeter.Report{{Ref: req.Ref, Nonce: req.Nonce, Updates: s.updates}})
+}
+
+func callStart(ctx context.Context, backend WrapperBackend, req saltpeter.GrantRequest) string {
+	resp, err := backend.Start(ctx, req)
 	switch {
 	case err != nil:
 		return err.Error()
-	case len(resp) != 1 || resp[0].Ref != req.Ref:
-		return fmt.Sprintf("answers %+v", resp)
-	case resp[0].Refused != "":
-		return "refused"
+	case resp.Granted && resp.Spec != nil:
+		return "granted"
 	}
-	return fmt.Sprintf("next %d", resp[0].Next) + textIfTrue(", started", resp[0].Started) + textIfTrue(", done",
-		resp[0].Done)
+	return "refused"
 }
 
-func textIfTrue(text string, condition bool) string {
-	if condition {
-		return text
+func callResume(ctx context.Context, backend WrapperBackend, req saltpeter.ResumeRequest) string {
+	resp, err := backend.Resume(ctx, req)
+	holdsGrant := resp.Winner
+	switch {
+	case err != nil:
+		return err.Error()
+	case resp.Done:
+		return "done"
+	case !holdsGrant && resp.State > saltpeter.Launched: // the other wrapper has the grant
+		return "another's"
+	case !holdsGrant:
+		return resp.State.String()
 	}
-	return ""
+
+	summary := fmt.Sprintf("next %d", resp.Next)
+	if resp.Spec != nil {
+		summary += ", granted"
+	}
+	return summary
+}
+
+func callReport(ctx context.Context, backend WrapperBackend, report saltpeter.Report) string {
+	responses, err := backend.Report(ctx, []saltpeter.Report{report})
+	if err != nil {
+		return err.Error()
+	}
+	if len(responses) != 1 || responses[0].Ref != report.Ref {
+		return fmt.Sprintf("answers %+v", responses)
+	}
+	resp := responses[0]
+	if resp.Refused != "" {
+		return "refused"
+	}
+
+	summary := fmt.Sprintf("next %d", resp.Next)
+	if resp.Started {
+		summary += ", started"
+	}
+	if resp.Done {
+		summary += ", done"
+	}
+	return summary
 }

@@ -17,7 +17,6 @@ import (
 // command that regenerates the file.
 func CheckTables(t testing.TB, path, updateCommand string, tables map[string]string) {
 	t.Helper()
-	update := flag.Lookup("update")
 	original, err := os.ReadFile(path)
 	if err != nil {
 		t.Fatal(err)
@@ -36,7 +35,10 @@ func CheckTables(t testing.TB, path, updateCommand string, tables map[string]str
 	if page == string(original) {
 		return
 	}
-	if update == nil || update.Value.String() != "true" {
+
+	updateFlag := flag.Lookup("update") // nil unless the calling test's package defines it
+	shouldUpdate := updateFlag != nil && updateFlag.Value.String() == "true"
+	if !shouldUpdate {
 		t.Errorf("%s differs from the code: run %s", path, updateCommand)
 		return
 	}

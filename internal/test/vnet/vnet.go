@@ -11,14 +11,8 @@
 package vnet
 
 import (
-	"context"
-	"errors"
-	"fmt"
 	"math/rand/v2"
-	"net"
-	"strconv"
 	"sync"
-	"syscall"
 	"time"
 )
 
@@ -69,7 +63,10 @@ func (n *Network) Cut(from, to string) {
 }
 
 // CutBoth blocks traffic between two hosts in both directions, like two calls to Cut.
-func (n *Network) CutBoth(a, b string) { n.Cut(a, b); n.Cut(b, a) }
+func (n *Network) CutBoth(a, b string) {
+	n.Cut(a, b)
+	n.Cut(b, a)
+}
 
 // Heal restores the path from one host to another, and delivers the traffic that was held.
 func (n *Network) Heal(from, to string) {
@@ -157,165 +154,3 @@ func (n *Network) arrivalTime(p directedLink) (at time.Time, lost bool) {
 	lost = n.loss > 0 && p.from != p.to && n.random.Float64() < n.loss
 	return time.Now().Add(n.delay[p]), lost
 }
-
-// Host is a machine on the network.
-type Host struct {
-	network *Network
-	name    string
-}
-
-// Host returns the host with the given name. Hosts don't have to be created first.
-func (n *Network) Host(name string) *Host { return &Host{network: n, name: name} }
-
-// Addr is an address of the form "host:port". It implements net.Addr.
-type Addr string
-
-// Network implements net.Addr.
-func (Addr) Network() string { return "vnet" }
-
-func (a Addr) String() string { return string(a) }
-
-// Listen listens on a port of the host. If port is 0, it picks one.
-func (h *Host) Listen(port int) (net.Listener, error) {
-	n := h.network
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	if port == 0 {
-		n.nextPort++
-		port = n.nextPort
-	}
-	addr := net.JoinHostPort(h.name, strconv.Itoa(port))
-	if n.listeners[addr] != nil {
-		return nil, &net.OpError{Op: "listen", Net: "vnet", Addr: Addr(addr), Err: syscall.EADDRINUSE}
-	}
-	l := &listener{
-		network: n, host: h.name, addr: Addr(addr), backlog: make(chan *conn, 128), closed: make(chan struct{}),
-	}
-	n.listeners[addr] = l
-	return l, nil
-}
-
-// Dial connects to addr. While the path is cut in either direction, it blocks until the path is healed or ctx is done.
-func (h *Host) Dial(ctx context.Context, addr string) (net.Conn, error) {
-	c, err := h.dial(ctx, addr)
-	if err != nil {
-		return nil, &net.OpError{Op: "dial", Net: "vnet", Addr: Addr(addr), Err: err}
-	}
-	return c, nil
-}
-
-func (h *Host) dial(ctx context.Context, addr string) (net.Conn, error) {
-	n := h.network
-	remoteHost, _, err := net.SplitHostPort(addr)
-	if err != nil {
-		return nil, err
-	}
-	if err := h.handshake(ctx, remoteHost); err != nil {
-		return nil, err
-	}
-	n.mu.Lock()
-	l := n.listeners[addr]
-	n.nextPort++
-	local := Addr(net.JoinHostPort(h.name, strconv.Itoa(n.nextPort)))
-	n.mu.Unlock()
-	if l == nil {
-		return nil, syscall.ECONNREFUSED
-	}
-	client, server := newConnPair(n, directedLink{h.name, remoteHost}, local, l.addr)
-	select {
-	case <-l.closed:
-		return nil, syscall.ECONNREFUSED
-	case l.backlog <- server:
-	default:
-		return nil, errors.New("backlog is full")
-	}
-	n.mu.Lock()
-	n.conns[client], n.conns[server] = true, true
-	n.mu.Unlock()
-	return client, nil
-}
-
-// handshake blocks until both paths between h and the other host are open, and then for one round trip. It succeeds
-// even if the other host is paused, because a stopped process's kernel still responds.
-func (h *Host) handshake(ctx context.Context, to string) error {
-	n := h.network
-	for {
-		n.mu.Lock()
-		forward := directedLink{h.name, to}
-		backward := directedLink{to, h.name}
-		reachable := !n.cut[forward] && !n.cut[backward] && !n.paused[h.name]
-		roundTrip := n.delay[forward] + n.delay[backward]
-		changed := n.changed
-		n.mu.Unlock()
-		if reachable && roundTrip == 0 {
-			return ctx.Err()
-		}
-		var elapsed <-chan time.Time
-		if reachable {
-			timer := time.NewTimer(roundTrip)
-			defer timer.Stop()
-			elapsed = timer.C
-		}
-		select {
-		case <-ctx.Done():
-			return ctx.Err()
-		case <-elapsed:
-			return nil
-		case <-changed:
-		}
-	}
-}
-
-type listener struct {
-	network   *Network
-	host      string
-	addr      Addr
-	backlog   chan *conn
-	closeOnce sync.Once
-	closed    chan struct{}
-}
-
-// Accept implements net.Listener.
-func (l *listener) Accept() (net.Conn, error) {
-	for {
-		running, changed := l.network.isLinkOpen(directedLink{l.host, l.host})
-		backlog := l.backlog
-		if !running {
-			backlog = nil
-		}
-		select {
-		case <-l.closed:
-			return nil, &net.OpError{Op: "accept", Net: "vnet", Addr: l.addr, Err: net.ErrClosed}
-		case c := <-backlog:
-			return c, nil
-		case <-changed:
-		}
-	}
-}
-
-// Close implements net.Listener. Connections in the backlog are reset.
-func (l *listener) Close() error {
-	err := error(&net.OpError{Op: "close", Net: "vnet", Addr: l.addr, Err: net.ErrClosed})
-	l.closeOnce.Do(func() {
-		close(l.closed)
-		l.network.mu.Lock()
-		delete(l.network.listeners, string(l.addr))
-		l.network.mu.Unlock()
-		for {
-			select {
-			case c := <-l.backlog:
-				c.reset()
-				continue
-			default:
-			}
-			break
-		}
-		err = nil
-	})
-	return err
-}
-
-// Addr implements net.Listener.
-func (l *listener) Addr() net.Addr { return l.addr }
-
-func (l *listener) String() string { return fmt.Sprintf("listener on %s", l.addr) }
