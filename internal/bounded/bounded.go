@@ -13,10 +13,11 @@ import (
 	"github.com/syscollective/saltpeter/internal/plain"
 )
 
-// maxErrorBytes is the length to which an error message is shortened.
+// maxErrorBytes is the length to which ShortenError truncates an error message.
 const maxErrorBytes = 300
 
-// ErrTooLarge is wrapped by every error about an exceeded limit.
+// ErrTooLarge means that another program sent more data than the limit allows. This package wraps it in an error that
+// also gives the limit.
 var ErrTooLarge = errors.New("the answer is too large")
 
 func tooLargeError(limit int64) error {

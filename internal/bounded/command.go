@@ -7,7 +7,7 @@ import (
 )
 
 const (
-	// maxTailBytes is how much a TailBuffer keeps.
+	// maxTailBytes is how many bytes a TailBuffer keeps from the end of its input.
 	maxTailBytes = 4 << 10
 	// pipeCloseTimeout limits the wait for a command's output pipes to close after the command exits or is killed.
 	// Child processes can keep the pipes open.
@@ -33,7 +33,7 @@ func CombinedOutput(cmd *exec.Cmd) ([]byte, error) {
 	cmd.Stderr = &out
 	cmd.WaitDelay = pipeCloseTimeout
 	err := cmd.Run()
-	if errors.Is(err, exec.ErrWaitDelay) { // cmd itself succeeded
+	if errors.Is(err, exec.ErrWaitDelay) { // cmd succeeded, but one of its child processes kept the pipes open
 		err = nil
 	}
 	return out.data, err

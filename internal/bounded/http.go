@@ -9,8 +9,8 @@ import (
 // default is 10 MiB.
 const MaxHeaderBytes = 64 << 10
 
-// Transport returns a transport whose response bodies fail with ErrTooLarge after limit bytes, counted after
-// decompression. It is for libraries that read whole responses.
+// Transport wraps next so that reading a response body fails with ErrTooLarge after limit bytes. The limit applies to
+// the decompressed body. Use it with libraries that read whole responses into memory.
 func Transport(next http.RoundTripper, limit int64) http.RoundTripper {
 	return &limitedTransport{next: next, limit: limit}
 }

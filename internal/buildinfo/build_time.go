@@ -19,6 +19,7 @@ func BuildTime() time.Time {
 			}
 		}
 	}
+
 	path, err := os.Executable()
 	if err != nil {
 		return time.Time{}

@@ -9,10 +9,10 @@ import (
 )
 
 const (
-	// maxCachedSchedules limits the size of scheduleCache. Eviction is harmless: most entries belong to old
-	// configurations, and callers keep their own references to the schedules in use.
+	// maxCachedSchedules limits the number of compiled schedules in the cache. Clearing a full cache is harmless: most
+	// entries belong to old configurations, and callers keep their own references to the schedules in use.
 	maxCachedSchedules = 50_000
-	// maxCachedCalendars limits the size of calendarsCache. Each entry takes 6 KB.
+	// maxCachedCalendars limits the number of parsed Calendars values in the cache. Each takes 6 KB.
 	maxCachedCalendars = 1000
 )
 
@@ -27,7 +27,7 @@ var (
 // due and its Err method returns the reason.
 func CompileCached(s *saltpeter.Schedule) *Schedule {
 	key := *s
-	key.Written = "" // redundant with the other fields
+	key.Written = "" // the expression as the user wrote it adds nothing to the other fields
 	if cached, ok := scheduleCache.Get(key); ok {
 		return cached
 	}

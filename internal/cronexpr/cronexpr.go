@@ -2,8 +2,8 @@
 //
 // [Parse] compiles a cron expression, [Compile] compiles separate [Fields], and [CompileCached] compiles the schedule
 // of a job. Each returns a [Schedule]. The package has its own strict grammar, and its errors suggest what to write
-// instead. The gronx library must accept the items too, and the tests compare their meaning with gronx's. A compiled
-// schedule consists of bit sets, so finding the next time takes a few bit scans and no allocation.
+// instead. As a cross-check, the gronx cron library must also accept the fields, and the tests compare the results with
+// gronx's. A compiled schedule consists of bit sets, so finding the next time takes a few bit scans and no allocation.
 //
 // The package starts no goroutines and does not read the clock. A Schedule is safe for concurrent use, and every result
 // is a pure function of the fields, the options and the given time. Its only mutable state is a cache of the most
@@ -45,23 +45,27 @@ type Options struct {
 
 // Schedule is a compiled schedule. Create it with CompileCached, Compile or Parse; it is safe for concurrent use.
 type Schedule struct {
+	// In these bit sets, bit n is set if second, minute, hour or month n matches.
 	sec, min uint64
 	hour     uint32
 	mon      uint16
 	years    [3]uint64 // bit y-minYear is set if year y matches
-	// days is indexed by the month's length minus 28 and by the weekday of its first day. Bit d is set if day d
-	// matches.
+	// days holds the matching days for each possible layout of a month. The first index is the month's length minus
+	// 28, and the second is the weekday on which the month starts. Bit d is set if day d matches.
 	days [4][7]uint32
 
 	filter *dayFilter // nil if neither Options.Every nor Options.Except is set
 
-	firstTimeOfDay int64 // seconds from midnight to the first matching time of day
-	lastWallSecond int64 // last wall second of the last matching day, or negative if no day matches
+	// firstTimeOfDay is the first matching time of day, in seconds since midnight.
+	firstTimeOfDay int64
+	// lastWallSecond is the last second of the last matching day, counted from 1970-01-01 00:00 on the local clock. It
+	// is negative if no day matches. It lets queries return immediately for a schedule that has ended.
+	lastWallSecond int64
 
 	loc            *time.Location
 	constantOffset bool                            // the zone's UTC offset never changes after 1969
 	offset         int64                           // seconds east of UTC, used if constantOffset is set
-	fixedTime      bool                            // this is a fixed-time schedule (see utcOffsetPeriod)
+	fixedTime      bool                            // none of the fields Sec, Min and Hour starts with `*`
 	cachedPeriod   atomic.Pointer[utcOffsetPeriod] // result of the most recent zone lookup
 
 	fields      Fields
@@ -112,8 +116,8 @@ func isDayMatchAmbiguous(fields Fields, opts Options) bool {
 	return !opts.Or && !opts.And && restrictsBothDayFields(fields)
 }
 
-// Next returns the first time after the given time at which the schedule is due, as a whole second in the schedule's
-// time zone. It returns false if there is no such time.
+// Next returns the schedule's next due time that is later than after. The result is a whole second, in the schedule's
+// time zone. Next returns false if there is no such time.
 func (s *Schedule) Next(after time.Time) (time.Time, bool) {
 	unix, ok := s.NextUnix(after.Unix())
 	if !ok {
@@ -140,6 +144,8 @@ func (s *Schedule) Location() *time.Location { return s.loc }
 
 func (s *Schedule) setZone(loc *time.Location) {
 	s.loc = cmp.Or(loc, time.UTC)
+
+	// The offset is constant if the period that covers the start of 1970 never ends.
 	first := utcOffsetPeriodAt(s.loc, -maxOffsetDiff)
 	s.constantOffset = first.end == math.MaxInt64
 	s.offset = first.offset

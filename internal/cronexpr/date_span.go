@@ -89,6 +89,7 @@ func (span dateSpan) String() string {
 	return from + ".." + to
 }
 
+// parseDay parses a date of the form YYYY-MM-DD, and returns it as days since 1970-01-01.
 func parseDay(text string) (int64, error) {
 	text = strings.TrimSpace(text)
 	t, err := time.Parse(time.DateOnly, text)

@@ -9,12 +9,16 @@ import (
 	"strings"
 )
 
+// This file holds sets of days, such as holiday calendars, and converts them to and from text. A short list is written
+// as plain dates: `2026-12-24,2026-12-28..2026-12-31`. Every job stores a copy of its calendars, so a long list is
+// compressed instead, and written as "packed:" followed by base64.
+
 const (
-	// maxListedSpans is the maximum number of spans that FormatDateSpans writes as plain dates. Longer lists are
-	// compressed. Plain dates are preferred, because all Saltpeter releases can read them.
+	// maxListedSpans is the maximum number of date ranges that FormatDateSpans writes as plain text. It compresses
+	// longer lists. Plain text is preferred, because all Saltpeter releases can read it.
 	maxListedSpans = 1000
-	// packedPrefix starts the text form of a packed daySet. The rest is the set's uint32 values in little-endian order,
-	// compressed with DEFLATE and encoded as URL-safe base64.
+	// packedPrefix starts the text of a compressed set of days. The rest of the text is the daySet's uint32 values in
+	// little-endian order, compressed with DEFLATE and encoded as URL-safe base64.
 	packedPrefix = "packed:"
 	// maxPackedSets limits the number of compressed day sets in a Calendars value. It bounds memory use: each set can
 	// expand from a few bytes of text to 6 KB.
@@ -50,9 +54,9 @@ func (s *daySet) contains(day int64) bool {
 	return day >= 0 && d.year <= maxYear && hasBit(s[monthIndex(d)], d.day)
 }
 
-// FormatDateSpans formats spans of days as a comma-separated list in the syntax of [Calendars]. Each span is a first
-// and a last day, counted from 1970-01-01. A long list is compressed into one "packed:" item of at most 9 KB, because
-// every job stores a copy of its calendars.
+// FormatDateSpans formats ranges of days as a comma-separated list, which [ParseCalendars] can read. Each range is a
+// first and a last day, counted from 1970-01-01. A long list is compressed to at most 9 KB, because every job stores a
+// copy of its calendars.
 func FormatDateSpans(spans [][2]int64) string {
 	if len(spans) <= maxListedSpans {
 		items := make([]string, len(spans))
@@ -61,11 +65,13 @@ func FormatDateSpans(spans [][2]int64) string {
 		}
 		return strings.Join(items, ",")
 	}
+
 	var set daySet
 	for _, span := range spans {
 		set.addSpan(span[0], span[1])
 	}
-	// The level is valid and the destination is in memory, so none of these calls can fail.
+
+	// The compression level is valid and the destination is in memory, so none of these calls can fail.
 	var packed bytes.Buffer
 	w, _ := flate.NewWriter(&packed, flate.BestCompression)
 	_ = binary.Write(w, binary.LittleEndian, set[:])
@@ -73,8 +79,8 @@ func FormatDateSpans(spans [][2]int64) string {
 	return packedPrefix + base64.RawURLEncoding.EncodeToString(packed.Bytes())
 }
 
-// HasCompressedDays reports whether text, in the syntax of [Calendars], contains a list of days that [FormatDateSpans]
-// compressed.
+// HasCompressedDays reports whether the text of a [Calendars] value contains a compressed list of days (see
+// [FormatDateSpans]).
 func HasCompressedDays(text string) bool { return strings.Contains(text, packedPrefix) }
 
 // decompressDaySet decodes a set of days that FormatDateSpans compressed. text must not include the "packed:" prefix.

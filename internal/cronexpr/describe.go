@@ -9,6 +9,9 @@ import (
 	"time"
 )
 
+// This file describes schedules in words. It reads both the text of the fields and the compiled bit sets s.sec, s.min
+// and s.hour, in which bit n is set if the value n matches.
+
 // Description returns a short description of the schedule for use in a table, such as "every 10 s", "02:00 daily" or
 // "Mon 04:30". A more complex schedule is shown as its shortest expression. A time zone other than UTC is appended, as
 // in "02:00 daily (Europe/Bucharest)".
@@ -144,11 +147,9 @@ func joinIntervalAndOffset(interval, offset string) string {
 	return interval + " at " + offset
 }
 
-// describeStep describes a cron field of the form `*` or `*/n`. For example, `*/5` becomes "every 5 min". everyUnit is
-// the text for a step of 1, such as "every minute". valueCount is the number of values in the field, such as 60.
-//
-// It returns "" for other forms, and for uneven steps. For example, `*/7` minutes is uneven because 7 does not divide
-// 60.
+// describeStep describes a cron field of the form `*/n` as "every n UNIT", such as "every 5 min". For `*` and `*/1`, it
+// returns everyUnit, such as "every minute". It returns "" for other forms, and if n doesn't divide valueCount, the
+// number of values that the field has.
 func describeStep(text string, valueCount int, unit, everyUnit string) string {
 	if text == "*" || text == "*/1" {
 		return everyUnit

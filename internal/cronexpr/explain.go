@@ -14,9 +14,9 @@ import (
 //	{"valid":false,"errors":[…]}
 type Explanation struct {
 	Valid    bool         `json:"valid"`
-	Never    bool         `json:"never"`    // the schedule is never due after the given time
+	Never    bool         `json:"never"`    // the schedule is never due again
 	Next     []time.Time  `json:"next"`     // the next scheduled times, in UTC
-	Off      []SkippedDay `json:"off"`      // days skipped by every or except, up to the last time in Next
+	Off      []SkippedDay `json:"off"`      // the skipped days, up to the last time in Next
 	Warnings []string     `json:"warnings"` // messages for the user
 	Errors   Errors       `json:"errors"`
 }
@@ -59,7 +59,8 @@ func Explain(def ScheduleText, after time.Time, n int) Explanation {
 	return s.Explain(after, n)
 }
 
-// Explain is like the package-level Explain function, but for a compiled schedule.
+// Explain lists the schedule's next n scheduled times after the given time. It lists at most 1,000 times, and fewer if
+// the schedule ends.
 func (s *Schedule) Explain(after time.Time, n int) Explanation {
 	if s.err != nil {
 		return Explanation{Errors: collectFieldErrors(s.err)}

@@ -81,16 +81,15 @@ func (f Fields) texts() [7]string {
 	return [7]string{f.Sec, f.Min, f.Hour, f.Dom, f.Mon, f.Dow, f.Year}
 }
 
-// hasWildcardTimeField reports whether the second, minute or hour field starts with `*`. Such a schedule simply follows
-// the wall clock when daylight saving time begins or ends (see utcOffsetPeriod).
+// hasWildcardTimeField reports whether the second, minute or hour field starts with `*`. Such a schedule is not
+// adjusted when daylight saving time begins or ends. It simply follows the local clock.
 func hasWildcardTimeField(f Fields) bool {
 	return slices.ContainsFunc([]string{f.Sec, f.Min, f.Hour}, func(text string) bool {
 		return strings.HasPrefix(trimSpace(text), "*")
 	})
 }
 
-// restrictsBothDayFields reports whether the day-of-month and day-of-week fields are both restricted. Vixie cron then
-// runs on days that match either field, whereas Saltpeter requires both by default.
+// restrictsBothDayFields reports whether neither the day-of-month nor the day-of-week field starts with `*` or `?`.
 func restrictsBothDayFields(f Fields) bool {
 	return !startsWithWildcard(f.Dom) && !startsWithWildcard(f.Dow)
 }

@@ -7,10 +7,18 @@ import (
 	"strings"
 )
 
+// This file parses the fields of a cron expression. A field is a comma-separated list of items:
+//
+//	5,10-20,30-50/5,*/15
+//
+// The parser collects all errors instead of stopping at the first. A parse method that returns false has already added
+// its error to the parser. An offset argument is the position of the text within its field, for use in errors.
+
 const (
-	// maxFieldLen is the maximum length of a field's text.
+	// maxFieldLen is the maximum length of a cron field's text, in bytes.
 	maxFieldLen = 256
-	// maxDaysBeforeLast is the largest n in the form Zn, which means n days before the last day of the month.
+	// maxDaysBeforeLast is the largest number that may follow Z in a cron item. For example, `Z3` means three days
+	// before the last day of the month.
 	maxDaysBeforeLast = 7
 )
 
@@ -37,6 +45,7 @@ func (p *fieldParser) addError(offset int, text, msg, hint string) {
 	})
 }
 
+// parse parses the text of a whole field, and returns its valid items.
 func (p *fieldParser) parse(text string) []fieldItem {
 	body := trimSpace(text)
 	offset := strings.Index(text, body)
@@ -76,7 +85,7 @@ func (p *fieldParser) parseItem(text string, offset int) (fieldItem, bool) {
 	case text == "":
 		p.addError(offset, text, "an item of the list is missing", "remove the extra comma")
 		return fieldItem{}, false
-	case !isASCII(text):
+	case !isPrintableASCII(text):
 		p.addError(offset, text, "only ASCII characters are allowed", "write digits as 0-9 and a hyphen as -")
 		return fieldItem{}, false
 	case text == "*", text == "?" && p.isDayField():
@@ -160,7 +169,8 @@ func (p *fieldParser) parseRange(text string, offset int) (fieldItem, bool) {
 	return it, ok
 }
 
-// normalizeSunday changes a 0 (Sunday) at the end of a day-of-week range to 7. It rejects the ambiguous range 0-0.
+// normalizeSunday rewrites a day-of-week range that ends on Sunday, so that 5-0 becomes 5-7. Both 0 and 7 mean Sunday.
+// It returns false and adds an error for the ambiguous range 0-0.
 func (p *fieldParser) normalizeSunday(it *fieldItem, text string, offset int) bool {
 	if p.pos != posDow || it.hi != 0 {
 		return true
@@ -226,7 +236,7 @@ func (p *fieldParser) parseStep(stepText, itemText string, offset int) (int, boo
 	return 0, false
 }
 
-// parseValue parses a number or one of the field's names.
+// parseValue parses a number, or a name that the field allows, such as "jan" or "fri".
 func (p *fieldParser) parseValue(text string, offset int) (int, bool) {
 	if n, ok := parseDigits(text); ok {
 		return n, p.checkValueInBounds(n, text, offset)
@@ -261,7 +271,7 @@ func parseDigits(text string) (int, bool) {
 	return n, true
 }
 
-func isASCII(text string) bool {
+func isPrintableASCII(text string) bool {
 	for i := range len(text) {
 		if text[i] < ' ' || text[i] > '~' {
 			return false

@@ -8,8 +8,8 @@ import (
 	"github.com/adhocore/gronx"
 )
 
-// crossCheckWithGronxParser cross-checks each item with a second parser, the gronx cron library. A schedule is
-// unreliable if the two parsers disagree.
+// crossCheckWithGronxParser returns an error for each item that a second parser, the gronx cron library, rejects. If
+// the two parsers disagree about an item, its meaning is unclear.
 func crossCheckWithGronxParser(items [7][]fieldItem) (errs Errors) {
 	var checker gronx.SegmentChecker
 	checker.SetRef(time.Date(2024, 1, 1, 0, 0, 0, 0, time.UTC))
@@ -35,8 +35,7 @@ func crossCheckWithGronxParser(items [7][]fieldItem) (errs Errors) {
 	return errs
 }
 
-// formatForGronxParser formats the item for the gronx cron library. It writes both ends of every range, because
-// `N/step` has no upper bound in gronx.
+// formatForGronxParser formats the item in the syntax of the gronx cron library.
 func (it fieldItem) formatForGronxParser() string {
 	switch {
 	case it.kind == kindAny:
@@ -53,5 +52,7 @@ func (it fieldItem) formatForGronxParser() string {
 	case it.lo == it.hi:
 		return strconv.Itoa(it.lo)
 	}
+
+	// Always write both ends of the range, because `N/step` has no upper bound in gronx.
 	return addStepSuffix(formatRange(it.lo, it.hi), it.step)
 }

@@ -8,6 +8,10 @@ import (
 	"time"
 )
 
+// This file writes the messages and hints for invalid cron fields. A hint tells the user what to write instead. The
+// messages call the day-of-month field "dom" and the day-of-week field "dow". An argument named lower is the invalid
+// text in lower case.
+
 // outOfRangeHint suggests what to write instead of n, which is outside the field's range.
 func (p *fieldParser) outOfRangeHint(n int) string {
 	switch {
@@ -40,7 +44,7 @@ func (p *fieldParser) explainBadValue(lower string) (msg, hint string) {
 		return `"?" can't be combined with anything else`, `write "*" before a step`
 	case strings.Contains(lower, "*"):
 		return `"*" can only be used alone or before a step`, `write "*" or "*/n"`
-	case strings.HasPrefix(lower, "h"):
+	case strings.HasPrefix(lower, "h"): // Jenkins uses H to spread jobs over time
 		return "hashed values are not supported", fmt.Sprintf("write a number from %d to %d", p.min, p.max)
 	case lower == "l" || strings.ContainsAny(lower, "wz"):
 		return "this form is not supported in this field",
@@ -52,12 +56,13 @@ func (p *fieldParser) explainBadValue(lower string) (msg, hint string) {
 		fmt.Sprintf("write a whole decimal number from %d to %d%s", p.min, p.max, p.allowedNamesHint())
 }
 
-// explainBadName returns the error message and hint for a month or weekday name that is too long or belongs to another
-// field. For any other text it returns empty strings.
+// explainBadName returns the error message and hint for a misused month or weekday name. The name may be too long, such
+// as "january", or in the wrong field. For any other text, both results are empty.
 func (p *fieldParser) explainBadName(lower string) (msg, hint string) {
 	if len(lower) < 3 || strings.Trim(lower, "abcdefghijklmnopqrstuvwxyz") != "" {
 		return "", ""
 	}
+
 	short := lower[:3]
 	for _, other := range []*fieldSpec{&fieldSpecs[posMon], &fieldSpecs[posDow]} {
 		i := slices.Index(other.names, short)
@@ -74,7 +79,7 @@ func (p *fieldParser) explainBadName(lower string) (msg, hint string) {
 	return "", ""
 }
 
-// fullMonthOrWeekdayName returns the full lowercase form of the abbreviation names[i]. The slice must be monthNames or
+// fullMonthOrWeekdayName expands the abbreviation names[i], such as "jan" to "january". names must be monthNames or
 // dayNames.
 func fullMonthOrWeekdayName(names []string, i int) string {
 	if len(names) == len(monthNames) {

@@ -30,12 +30,14 @@ func LoadLocation(name string) (*time.Location, error) {
 		return time.UTC, nil
 	case isHostSpecificZone(name):
 		return fail("the zone is not the same on every host", ianaHint)
-	case len(name) > maxFieldLen || !isASCII(name):
+	case len(name) > maxFieldLen || !isPrintableASCII(name):
 		return fail("this is not the name of a zone", ianaHint)
 	}
 	if loc, err := zones.Load(name); err == nil {
 		return loc, nil
 	}
+
+	// The name is unknown. Guess what the user meant, to give the most useful hint.
 	if strings.EqualFold(name, "utc") || strings.EqualFold(name, "z") {
 		return fail("the zone is not known", `write "UTC"`)
 	}

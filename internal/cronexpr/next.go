@@ -2,7 +2,11 @@ package cronexpr
 
 import "math/bits"
 
-// A wall second is a local date and time, expressed as seconds since 1970-01-01 00:00:00 as if the local time were UTC.
+// This file finds the local times that a schedule matches. It ignores time zones, which zone.go handles. A local time
+// ("wall" time) is counted in seconds since 1970-01-01 00:00 on the local clock.
+//
+// The schedule's seconds, minutes, hours, months and days are bit sets, with bit n set if the value n matches. So the
+// search for the next match shifts out the earlier values, and counts the zeros before the next set bit.
 
 // nextMatchingLocalTime returns the first local time at or after startLocal that the schedule matches. Both times are
 // in seconds since 1970-01-01 00:00 on the local clock.
@@ -13,6 +17,8 @@ func (s *Schedule) nextMatchingLocalTime(startLocal int64) (int64, bool) {
 	startLocal = max(startLocal, 0)
 	day := startLocal / daySeconds
 	timeOfDay := startLocal % daySeconds
+
+	// Try the rest of the same day, and then the first time on the next matching day.
 	d := dateFromEpochDay(day)
 	if s.dayMatches(d) {
 		if t := s.nextTimeOfDay(int(timeOfDay)); t >= 0 {

@@ -26,8 +26,9 @@ func parseRecurrence(text string) (*recurrence, error) {
 	if len(tokens) < 2 {
 		return nil, fmt.Errorf("%q is not a valid interval", truncateText(text))
 	}
+
 	n, ok := parseDigits(tokens[0])
-	unit := strings.TrimSuffix(tokens[1], "s") + "s"
+	unit := strings.TrimSuffix(tokens[1], "s") + "s" // the singular is accepted too
 	switch {
 	case !ok || n < 1 || !slices.Contains([]string{"days", "weeks", "months"}, unit):
 		return nil, fmt.Errorf("%q is not a valid interval", truncateText(text))
@@ -37,6 +38,7 @@ func parseRecurrence(text string) (*recurrence, error) {
 	case len(tokens) != 4 || tokens[2] != "from":
 		return nil, fmt.Errorf("%q has no start date", truncateText(text))
 	}
+
 	from, err := parseDay(tokens[3])
 	return &recurrence{n: n, unit: unit, from: from}, err
 }
@@ -76,6 +78,7 @@ func (r *recurrence) selectedDaysInMonth(d date) (set uint32) {
 	return set
 }
 
-// weeksSinceEpoch returns the number of the week that contains epochDay. Both days and weeks are counted from
-// 1970-01-01, and weeks start on Monday.
-func weeksSinceEpoch(epochDay int64) int64 { return (epochDay + 3) / 7 }
+// weeksSinceEpoch converts a day, counted from 1970-01-01, to the number of its week. Weeks start on Monday.
+func weeksSinceEpoch(epochDay int64) int64 {
+	return (epochDay + 3) / 7 // 1970-01-01 was a Thursday, three days into its week
+}

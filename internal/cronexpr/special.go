@@ -5,14 +5,25 @@ import (
 	"strings"
 )
 
-// isSpecialDayOfMonth reports whether a lowercase day-of-month item looks like a special form, such as L, LW, Z3, Z0-3
-// or 15W. It returns false for weekday names.
+// This file parses the special items of the day-of-month (dom) and day-of-week (dow) fields:
+//
+//	dom  L        the last day of the month
+//	dom  Z3       three days before the last day; Z0-3 is the last four days
+//	dom  15W      the working day nearest to the 15th; LW is the last working day
+//	dow  L5, 5L   the last Friday (weekday 5); L1-5 is the last of each weekday from Monday to Friday
+//	dow  5#2      the second Friday
+//
+// Each method gets the item's text, the same text in lower case, and its offset within the field. A method that returns
+// false has added an error to the parser.
+
+// isSpecialDayOfMonth reports whether an item of a cron day-of-month field uses the letter L, Z or W, as in L, Z3 or
+// 15W. The item must be in lower case. The result is false for weekday names, such as "wed".
 func isSpecialDayOfMonth(lower string) bool {
 	return strings.HasPrefix(lower, "l") || strings.HasPrefix(lower, "z") || strings.HasSuffix(lower, "w")
 }
 
-// isSpecialDayOfWeek reports whether a lowercase day-of-week item looks like a special form, such as L5, L1-5, 5L or
-// 5#2.
+// isSpecialDayOfWeek reports whether an item of a cron day-of-week field uses L or #, as in 5L (the last Friday) or 5#2
+// (the second Friday). The item must be in lower case.
 func isSpecialDayOfWeek(lower string) bool {
 	isMonthName := lower == "jul" || lower == "april"
 	hasTrailingL := strings.HasSuffix(lower, "l") && !isMonthName
@@ -91,6 +102,7 @@ func (p *fieldParser) parseSpecialDayOfWeek(lower, text string, offset int) (fie
 		p.addError(offset, text, "weekdays after L must be numbers", dowHint)
 		return fieldItem{}, false
 	}
+
 	it, isRange, ok := p.parseValueOrRange(body, bodyOffset)
 	it.kind = kindLastDow
 	if !ok || !p.checkRangeAscending(it, body, bodyOffset) {

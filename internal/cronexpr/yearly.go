@@ -2,8 +2,12 @@ package cronexpr
 
 import "fmt"
 
-// weekdayCycleYears is the number of years after which dates fall on the same weekdays again. It holds between 1901 and
-// 2099.
+// A yearly span is a range of days that recurs every year, such as "24 dec..2 jan". Either end may be a weekday, such
+// as "4th thu nov" for the fourth Thursday of November. The dates of such a span differ from year to year, and even the
+// order of its two ends can change.
+
+// weekdayCycleYears is the number of years after which all dates fall on the same weekdays again. This is true between
+// 1901 and 2099.
 const weekdayCycleYears = 28
 
 // newYearlySpan returns a span of days that recurs every year. If lastDay always comes before firstDay, as in

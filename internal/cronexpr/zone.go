@@ -5,16 +5,17 @@ import (
 	"time"
 )
 
-// utcOffsetPeriod is a range [start, end) of Unix seconds during which a time zone's UTC offset is constant.
-//
-// Clocks may change between periods, as for daylight saving time. A fixed-time schedule, such as 02:30 daily, is then
-// adjusted:
+// This file applies a schedule's time zone. The schedule itself matches local ("wall") times, and clock changes such as
+// daylight saving time can skip or repeat those. A fixed-time schedule, such as 02:30 daily, is then adjusted:
 //   - If the clocks skip 02:30, the schedule is due once, at the moment of the change.
 //   - If the clocks repeat 02:30, the schedule is due only the first time.
 //
-// A schedule simply follows the wall clock in two cases:
-//   - It is an interval schedule: its second, minute or hour field starts with `*`.
+// A schedule is not adjusted, and simply follows the wall clock, in two cases:
+//   - Its second, minute or hour field starts with `*`, so it is not a fixed-time schedule.
 //   - The change is larger than maxClockShift, as when a zone skips a date.
+
+// utcOffsetPeriod is a range [start, end) of Unix seconds during which a time zone's UTC offset is constant. The clocks
+// may change at either end, as they do for daylight saving time.
 type utcOffsetPeriod struct {
 	start, end         int64 // math.MinInt64 or math.MaxInt64 if the period is unbounded on that side
 	offset, prevOffset int64 // seconds east of UTC during the period, and just before start
@@ -22,7 +23,7 @@ type utcOffsetPeriod struct {
 
 const (
 	// maxClockShift is the largest clock change, in seconds, that is treated like daylight saving time. Schedules are
-	// not adjusted for larger changes (see utcOffsetPeriod).
+	// not adjusted for larger changes, as when a zone skips a date.
 	maxClockShift = 3 * 60 * 60
 	// maxOffsetDiff is an upper bound on the difference between any two UTC offsets, in seconds. All offsets are within
 	// 16 hours of UTC.
@@ -86,6 +87,7 @@ func (s *Schedule) Due(unix int64) bool {
 	if s.constantOffset {
 		return s.matchesLocalTime(unix + s.offset)
 	}
+
 	period := s.cachedUTCOffsetPeriodAt(unix)
 	if s.fixedTime {
 		if unix == period.start && s.matchesTimeSkippedByClockChange(period) {
@@ -132,10 +134,10 @@ func (s *Schedule) cachedUTCOffsetPeriodAt(unix int64) utcOffsetPeriod {
 	return period
 }
 
-// utcOffsetPeriodAt returns the period around the given time during which loc's UTC offset is constant. Adjacent
-// periods may have the same offset, because the time package also splits them at year ends and at changes of the zone's
-// name.
+// utcOffsetPeriodAt returns a period that contains the given time, and during which loc's UTC offset is constant. The
+// next period may have the same offset.
 func utcOffsetPeriodAt(loc *time.Location, unix int64) utcOffsetPeriod {
+	// ZoneBounds may also end a period at the end of a year, or where only the zone's name changes.
 	t := time.Unix(unix, 0).In(loc)
 	start, end := t.ZoneBounds()
 	period := utcOffsetPeriod{start: math.MinInt64, end: math.MaxInt64}
@@ -148,8 +150,10 @@ func utcOffsetPeriodAt(loc *time.Location, unix int64) utcOffsetPeriod {
 	if !end.IsZero() {
 		period.end = end.Unix()
 	}
+
+	// For dates beyond its table of clock changes, the time package assumes that a year has 365 days. So on the last
+	// day of a leap year, it can report an end that has already passed. Use the next midnight UTC instead.
 	if period.end <= unix {
-		// Beyond its table of transitions, the time package assumes 365-day years when it computes the end.
 		period.end = (unix/daySeconds + 1) * daySeconds
 	}
 	return period

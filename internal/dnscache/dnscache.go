@@ -19,7 +19,7 @@ import (
 )
 
 const (
-	// cacheTTL is how long a result is used without a new lookup.
+	// cacheTTL is how long the result of a DNS lookup is used before the host is looked up again.
 	cacheTTL = 2 * time.Second
 	// maxRefreshWait is how long a caller waits for a lookup before it falls back to stale addresses.
 	maxRefreshWait = 100 * time.Millisecond
@@ -28,7 +28,7 @@ const (
 	// refreshTimeout limits a DNS lookup that refreshes cached addresses. It is short, so that a query lost in a DNS
 	// outage can be retried soon.
 	refreshTimeout = 3 * time.Second
-	// maxHosts limits the size of the cache. A cluster has only a few node names.
+	// maxHosts limits the number of host names in the cache. A cluster has only a few.
 	maxHosts = 256
 )
 
@@ -100,6 +100,8 @@ func (c *Cache) Addresses(ctx context.Context, name string) ([]string, error) {
 	if lookupDone == nil {
 		return addrs, nil
 	}
+
+	// A lookup is running. If there are stale addresses to fall back on, wait for it only briefly.
 	var giveUp <-chan time.Time
 	if len(addrs) > 0 {
 		timer := time.NewTimer(maxRefreshWait)
@@ -113,6 +115,8 @@ func (c *Cache) Addresses(ctx context.Context, name string) ([]string, error) {
 	case <-ctx.Done():
 		return nil, fmt.Errorf("look up %s: %w", name, ctx.Err())
 	}
+
+	// The lookup has ended. The entry may be gone if the cache was cleared in the meantime.
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	entry := c.hosts[name]
@@ -126,7 +130,7 @@ func (c *Cache) Addresses(ctx context.Context, name string) ([]string, error) {
 }
 
 // getOrRefresh returns the cached addresses of a host. If they are stale or missing, it also makes sure that a lookup
-// is running. lookupDone is then closed when that lookup ends.
+// is running, and returns a channel that is closed when the lookup ends. Otherwise the channel is nil.
 func (c *Cache) getOrRefresh(name string) (addrs []string, lookupDone <-chan struct{}) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -166,9 +170,8 @@ func (c *Cache) refresh(name string, entry *hostEntry, timeout time.Duration) {
 	}
 }
 
-// recordLookupResult stores the result of a lookup, and reports whether the addresses have changed. After a failed
-// lookup, it keeps the old addresses and treats them as fresh again, so that repeated dials don't each wait for the DNS
-// server.
+// recordLookupResult stores the result of a lookup, and reports whether the addresses have changed. A failed lookup
+// keeps the old addresses.
 func (c *Cache) recordLookupResult(entry *hostEntry, addrs []string, err error) (changed bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -176,6 +179,8 @@ func (c *Cache) recordLookupResult(entry *hostEntry, addrs []string, err error) 
 		changed = !slices.Equal(entry.addrs, addrs)
 		entry.addrs = addrs
 	}
+
+	// Treat the addresses as fresh even after a failure, so that repeated dials don't each wait for the DNS server.
 	entry.updatedAt = time.Now()
 	entry.lookupErr = err
 	close(entry.lookupDone)
@@ -183,8 +188,8 @@ func (c *Cache) recordLookupResult(entry *hostEntry, addrs []string, err error) 
 	return changed
 }
 
-// save writes the cache to its file without blocking lookups. It ignores errors, because the file only makes the node
-// faster after a restart.
+// save writes the cache to its file without blocking lookups. It ignores errors, because the file is only an
+// optimization: it avoids waiting for DNS after a restart.
 func (c *Cache) save() {
 	if c.file == "" {
 		return

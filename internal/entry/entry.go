@@ -4,8 +4,8 @@
 // millisecond or two into one entry with [AppendCommand]. The state machine separates them with [SplitCommands].
 //
 // The first byte is the format version, so that one release can either read or cleanly reject another release's log.
-// Each command follows as its length (unsigned varint) and its bytes. An entry without commands is valid, and is used
-// for barriers and the leader's tick.
+// Each command follows as its length (unsigned varint) and its bytes. An entry without commands is valid. The leader
+// commits one as its periodic tick, or as a barrier to be sure that it has seen all earlier entries.
 //
 // The package starts no goroutines and keeps no state.
 package entry
@@ -38,14 +38,14 @@ func AppendCommand(dst, cmd []byte) []byte {
 // LengthPrefixSize returns the size of the length prefix that AppendCommand adds to a command of n bytes.
 func LengthPrefixSize(n int) int {
 	size := 1
-	for v := uint64(n); v >= 0x80; v >>= 7 {
+	for v := uint64(n); v >= 0x80; v >>= 7 { // a varint holds seven bits per byte
 		size++
 	}
 	return size
 }
 
-// SplitCommands returns the commands in a Raft log entry, in order. The results point into data, so the caller must not
-// modify it while they are in use. Any error wraps ErrMalformed.
+// SplitCommands returns the commands in a Raft log entry, in order. The commands share memory with data, so the caller
+// must not modify data while they are in use. Any error wraps ErrMalformed.
 func SplitCommands(data []byte) ([][]byte, error) {
 	if len(data) == 0 {
 		return nil, fmt.Errorf("%w: empty", ErrMalformed)
@@ -53,6 +53,7 @@ func SplitCommands(data []byte) ([][]byte, error) {
 	if data[0] != Version {
 		return nil, fmt.Errorf("%w: version %d (known: %d)", ErrMalformed, data[0], Version)
 	}
+
 	rest := data[1:]
 	cmds := make([][]byte, 0, 1)
 	for len(rest) > 0 {

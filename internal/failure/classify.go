@@ -7,16 +7,25 @@ import (
 	"github.com/syscollective/saltpeter/internal/cache"
 )
 
+// This file rates lines of a failed command's output, to find the line that best explains the failure. Each line is
+// normalized first (lower case, simplified numbers), and then matched against patterns for typical output.
+
 // lineKind classifies a line of output by how well it explains a failure. A higher value means a better explanation.
 type lineKind uint8
 
 const (
-	kindFrame   lineKind = iota // part of a stack trace
-	kindClosing                 // printed at the end regardless of the cause, such as "cleaning up"
-	kindOther                   // doesn't look like an error
-	kindSummary                 // says that something failed, but not why
-	kindError                   // an error that says what went wrong
-	kindReason                  // an error with a well-known reason, such as "permission denied"
+	// kindFrame is a line of a stack trace.
+	kindFrame lineKind = iota
+	// kindClosing is a line that a program prints at its end, whatever happened, such as "cleaning up".
+	kindClosing
+	// kindOther is an ordinary line of output, which doesn't look like an error.
+	kindOther
+	// kindSummary is a line that says that something failed, but not why, such as "backup failed".
+	kindSummary
+	// kindError is an error message that says what went wrong.
+	kindError
+	// kindReason is an error message with a well-known reason, such as "permission denied".
+	kindReason
 )
 
 // anyOf compiles a pattern that matches any of the alternatives.
@@ -24,8 +33,9 @@ func anyOf(alternatives ...string) *regexp.Regexp {
 	return regexp.MustCompile(strings.Join(alternatives, "|"))
 }
 
-// These patterns are matched against the result of simplify.
+// The following patterns expect a line that normalizeLine has converted.
 var (
+	// framePattern matches the lines of stack traces in several programming languages.
 	framePattern = anyOf(
 		`^at \S+( \(.*\)|\(.*\)( ~?\[.*\])?|:\d+)?( \{)?$`, `^at .* \(.*:\d+\)( \{)?$`, // Java, JavaScript
 		`^\.\.\. \d+ (more|common frames)`, `^suppressed: `,
@@ -35,33 +45,42 @@ var (
 		`^from \S+:\d+:in `, `^#\d+ `, `^stack trace:$`, `^thrown in `, // Ruby, PHP
 		`^(errno|code|syscall|path|address|port): \S+$`, `^\W*$`, // the fields of a JavaScript error
 	)
+
+	// closingPattern matches lines that programs print at their end, such as "done" or "exit status 1".
 	closingPattern = anyOf(
 		`^\W*([\d\s:.,tz+-]+\W*)?(done|finished|exiting|bye|clean(ing|ed)? ?up( \w+)?)\W*$`,
 		`^exit(ing|ed)?( with)?( status| code)?:? \d+\W*$`, `^\++ `, `^(real|user|sys)\s+\d`, `^node\.js v\d`,
 		`^connection to \S+ closed`, `^make\S*: leaving directory`,
 	)
+
 	// harmlessPattern matches warnings, hints and similar lines. They are harmless even if they mention an error.
 	harmlessPattern = anyOf(
 		`^(\W*[\d\s:.,/tz+-]*\W*|\S+: )(warn(ing)?|info|debug|notice|note|hint)\b`, `^w: `,
 		`level\W{1,4}(warn(ing)?|info|debug)\b`, `\(ignored\)$`, `^(see|run|try|for more) `, `^\w+warning: `,
 		`(command|query) was: `,
 	)
+
 	// zeroErrorsPattern matches harmless uses of words like "error", as in "0 errors" or "error.log".
 	zeroErrorsPattern = anyOf(
 		`\b(0|no|without) (errors?|fail(ed|ures?))\b`, `\b(errors?|fail(ed|ures?)|unreachable) ?[:=] ?0\b`,
 		`[/_.-]errors?\b`, `\berrors?[._/-]\w+`,
 	)
+
+	// errorPattern matches words that are typical of error messages, such as "fatal" or "cannot".
 	errorPattern = anyOf(
 		`(error|exception)\b|\berrors\b|\b(fatal|panic|critical|emerg|err|abort(ed|ing)?|fail(s|ed|ure)?)\b`, `^e: `,
 		`\b(cannot|can't|could not|couldn't|unable to|invalid|unknown|missing|unexpected|mismatch|refus(ed|ing))\b`,
 		`^curl: \(\d+\)`, `^caused by: `,
 	)
+
+	// reasonPattern matches well-known reasons for a failure, such as "permission denied".
 	reasonPattern = anyOf(
 		`no (such (file|host|device)|space left|route to host)|(permission|access) denied|not (found|permitted)`,
 		`connection (refused|reset)|timed out|(is|network) unreachable|resolve host|name resolution|read-only file`,
 		`out of memory|allocate memory|(disk|is) full|quota exceeded|input/output error|too many open|does not exist`,
 		`authentication failed|unauthorized|forbidden|expired|segmentation fault|unbound variable|held by process`,
 	)
+
 	// summaryPattern matches errors that report a failure without its cause, such as "exited with code 1" or
 	// "aborting due to previous errors".
 	summaryPattern = anyOf(
@@ -70,21 +89,22 @@ var (
 		`previous errors|see above|errors were encountered|some index files|unable to fetch some|\bretrying\b`,
 		`^make\S*: \*\*\* \[`, `^rsync error: `, `^failed \((failures|errors)=`, `complete log of this run`,
 		`^(\w+: )?\W*\d+ (\w+ )?(errors?|fail\w+)\b`, `\b(errors?|failed) ?[:=] ?\d+\W*$`, `\bfailed=\d`,
-		// What a script announces after an error.
+		// Messages in which a script says what it does after an error.
 		`(fail(ed|ure)|errors?|occurred)\W+(clean(ing)? ?up|rolling back|reverting|exiting|giving up)\b[\w ]*\W*$`,
 		`\b(finished|completed|ended|done|terminat(ed|ing)) with (\d+ )?(errors?|fail)`,
 		`\b(sending|sent) (\w+ ){0,2}(notification|alert|e?-?mail|report)\b[^:]*$`,
 	)
+
 	// exceptionPattern matches errors that give only a name or code as the reason, such as "MemoryError" or
 	// "curl: (7)".
 	exceptionPattern = regexp.MustCompile(`\w(error|exception)$|returned error: \d|^curl: \(\d+\)`)
 )
 
-// maxCachedKinds limits the size of kindCache.
+// maxCachedKinds limits the number of lines whose classification is cached.
 const maxCachedKinds = 10_000
 
-// kindCache holds the results of classifyNormalizedLine. The patterns are slow, and a run's machines print nearly the
-// same lines.
+// kindCache remembers the classification of each normalized line. Matching the patterns is slow, and the machines of a
+// run print nearly the same lines.
 var kindCache = cache.New[string, lineKind](maxCachedKinds)
 
 // classify returns how well a line of output explains a failure. The caller must remove the line's indentation first.
@@ -116,7 +136,7 @@ func normalizeLine(line string) string {
 }
 
 // logPrefixPattern matches a timestamp at the start of a line, optionally followed by syslog's host and program name.
-// The line must come from normalizeLine.
+// It expects a line from normalizeLine, in which every number is a single digit.
 var logPrefixPattern = regexp.MustCompile(`^\[?(\w{3} +|\d[-/]\d[-/])\d[ t]\d:\d:\d\S* +(\S+ \S+\[\d\]: )?`)
 
 func classifyNormalizedLine(line string) lineKind {

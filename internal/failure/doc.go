@@ -5,6 +5,6 @@
 // its values, such as numbers. [Group] describes similar lines with one text, and [CauseCounter] groups a run's
 // failures. The package does no I/O and starts no goroutines.
 //
-// [Group.ReparseMachineNameAsText] finds the other group for a line that names its own machine, if other machines name
-// it too.
+// A machine's own name counts as a value. So "cannot reach db1" is parsed differently on db1 than on other machines.
+// [Group.ReparseMachineNameAsText] lets the caller group such lines together.
 package failure

@@ -12,13 +12,14 @@ import (
 )
 
 const (
-	// TailBytes is how much of the end of an output is searched for a message. It fits most stack traces.
+	// TailBytes is how many bytes at the end of a command's output are searched for a failure message. That is enough
+	// for most stack traces.
 	TailBytes = 16 << 10
-	// MaxMessageBytes is the length at which a message is truncated.
+	// MaxMessageBytes is the length at which a failure message is truncated.
 	MaxMessageBytes = 300
 
-	// maxLookBack is the number of lines at the end of an output to search for a failure message. Stack frames don't
-	// count.
+	// maxLookBack is the number of lines at the end of an output to search for a failure message. The lines of a stack
+	// trace don't count toward the limit.
 	maxLookBack = 30
 	// joinedLines is the number of lines to show from the end of an output when the cause of a failure can't be found.
 	joinedLines = 2
@@ -71,6 +72,7 @@ func LastLine(output string) string {
 	return ""
 }
 
+// stateLinePattern matches a line about a Salt state that failed or would change, such as "failed pkg.installed web".
 var stateLinePattern = regexp.MustCompile(
 	`^(` + string(saltstate.Failed) + `|` + string(saltstate.WouldChange) + `) \w+\.\w+ `)
 
@@ -142,12 +144,10 @@ func classifyLastLines(output string) (lines []outputLine) {
 	return lines
 }
 
-// indexOfMostInformativeError returns the index of the most informative of several consecutive error lines. The lines
-// are ordered newest first.
-//
-// It picks the newest line with a well-known reason, such as "permission denied". Later errors are often just
-// consequences. If no line has a well-known reason, it returns 0.
+// indexOfMostInformativeError picks one of several consecutive error lines, which are ordered newest first. It prefers
+// the newest line with a well-known reason, such as "permission denied", and otherwise picks the newest line of all.
 func indexOfMostInformativeError(lines []outputLine) int {
+	// Errors that are printed after a well-known reason are often just its consequences.
 	for i, line := range lines {
 		if line.kind == kindReason {
 			return i
@@ -157,18 +157,21 @@ func indexOfMostInformativeError(lines []outputLine) int {
 }
 
 // joinLastLines joins the last meaningful lines of an output into one message. It is the fallback when the cause of a
-// failure can't be found. The lines are ordered newest first. Output after a summary such as "backup failed" is
-// ignored.
+// failure can't be found. lines must be ordered newest first.
 func joinLastLines(lines []outputLine) string {
+	// Ignore everything that was printed after a summary such as "backup failed".
 	if i := slices.IndexFunc(lines, func(l outputLine) bool { return l.kind == kindSummary }); i >= 0 {
 		lines = lines[i:]
 	}
+
 	var texts []string
 	for _, line := range lines {
 		if line.kind > kindClosing && len(texts) < joinedLines {
 			texts = append(texts, line.text)
 		}
 	}
+
+	// Share the length limit between the lines, and put them back in the order in which they were printed.
 	for i := range texts {
 		texts[i] = plain.SingleLine(texts[i], MaxMessageBytes/len(texts))
 	}

@@ -7,19 +7,24 @@ import (
 	"strings"
 )
 
-// Limits on the differing values that a group's text lists.
+// This file summarizes similar lines from many machines in one line. Each line is split into fixed text and values,
+// such as numbers and IDs (see ParsedLine). Its Key is the fixed text with a placeholder for each value. If all lines
+// have the same Key, the summary shows the text once, and lists the values that differ.
+
 const (
+	// maxListedValues is the maximum number of different values that a group's text lists at one position.
 	maxListedValues = 4
-	maxValueBytes   = 24
+	// maxValueBytes is the length of the longest value that a group's text lists.
+	maxValueBytes = 24
 )
 
 // Group collects similar lines of output and summarizes them in one text, such as "HTTP [503 ×5 | 401]". The zero value
 // is an empty group.
 type Group struct {
-	first    ParsedLine
-	count    int
-	values   []valueCounts // for each value of the first message
-	isVaried bool          // some lines differ in more than their values
+	first    ParsedLine    // the first line that was added
+	count    int           // the number of lines
+	values   []valueCounts // values[i] counts the values that the lines have in place of first.values[i]
+	isVaried bool          // some lines differ in their fixed text, so values is incomplete
 }
 
 // valueCounts counts how often each value occurs at one position in a group's lines. For "HTTP 503" and "HTTP 401", the
@@ -87,9 +92,8 @@ func (g *Group) AllLinesEqual() bool {
 	return !g.isVaried
 }
 
-// Text returns one line that summarizes all lines of the group. Where their values (numbers, IDs and so on) differ, it
-// lists them, as in "HTTP [503 ×5 | 401]". It writes "[…]" instead of the list if the values are times, too long or too
-// many. It returns "" if the lines also differ in their fixed text.
+// Text returns one line that summarizes all lines of the group. It lists the values that differ between the lines, as
+// in "HTTP [503 ×5 | 401]". It returns "" if the lines differ in more than values such as numbers and IDs.
 func (g *Group) Text() string {
 	if g.isVaried {
 		return ""
@@ -104,6 +108,8 @@ func (g *Group) Text() string {
 	return b.String() + g.first.Line[end:]
 }
 
+// describe returns the text that stands for the counted values in a group's summary, such as "[503 ×5 | 401]". It
+// returns "[…]" if the values are times, too long or too many. isMachine means that they are the machines' own names.
 func (v *valueCounts) describe(isMachine bool) string {
 	isUnhelpful := func(c valueCount) bool { return len(c.text) > maxValueBytes || isTime(c.text) }
 	switch {
@@ -114,6 +120,7 @@ func (v *valueCounts) describe(isMachine bool) string {
 	case v.overflow || slices.ContainsFunc(v.counts, isUnhelpful):
 		return "[…]"
 	}
+
 	var texts []string
 	byCount := func(a, b valueCount) int { return cmp.Compare(b.count, a.count) }
 	for _, c := range slices.SortedStableFunc(slices.Values(v.counts), byCount) {

@@ -6,11 +6,18 @@ import (
 	"strings"
 )
 
+// This file splits a line of output into fixed text and values, so that similar lines can be grouped. On machine web1:
+//
+//	Line: web1: HTTP 503 from 10.0.0.1:443
+//	Key:  <machine>: HTTP # from #
+//
+// Lines with the same Key are considered the same message.
+
 // machinePlaceholder represents the name of the machine that printed a line.
 const machinePlaceholder = "<machine>"
 
 // ParsedLine is a line of output, split into its fixed text and its values. Values are numbers, IDs, addresses, times
-// and the machine's own name. One ParsedLine can parse many lines in turn.
+// and the name of the machine that printed the line. A ParsedLine can be reused for one line after another.
 type ParsedLine struct {
 	Line string
 	// Key is equal for lines that differ only in values and white space. It has "<machine>" for the machine's name, and
@@ -28,6 +35,7 @@ type valueSpan struct {
 // Parse splits a line of output into fixed text and values, and replaces the contents of m with the result. machine is
 // the name of the machine that printed the line.
 func (m *ParsedLine) Parse(line, machine string) {
+	// The line may name the machine in full, or without its domain.
 	host, _, _ := strings.Cut(machine, ".")
 	if host == "" || isDigit(host[0]) { // the machine is named by an IP address
 		host = machine
@@ -85,12 +93,15 @@ func (m *ParsedLine) parseWordAt(start int) (length int) {
 		m.addValue(start, start+length)
 		return length
 	}
+
 	length = wordLength(rest)
 	isTempSuffix := strings.HasSuffix(m.Line[:start], "/tmp.") // mktemp appends random characters to this prefix
 	if looksLikeNumberOrID(rest[:length]) || startsWithDate(rest) || isTempSuffix {
 		m.addValue(start, start+length)
 		return length
 	}
+
+	// In an ordinary word such as "disk2", only the digits are values.
 	for i := start; i < start+length; i++ {
 		if isDigit(m.Line[i]) {
 			m.addValue(i, i+1)
@@ -158,6 +169,8 @@ func wordLength(s string) (n int) {
 // leadingAddressLength returns the length of the UUID, MAC address or IPv6 address at the start of s, or 0 if there is
 // none.
 func leadingAddressLength(s string) (length int) {
+	// An address consists of hex digits and at least two separators. It must contain a decimal digit, and must not end
+	// in the middle of a word.
 	const maxLength = 64
 	separators, hasDigit := 0, false
 	for i := 0; i < min(len(s), maxLength); i++ {

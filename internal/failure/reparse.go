@@ -2,8 +2,15 @@ package failure
 
 import "slices"
 
-// maxReparsedNames limits the work of ReparseMachineNameAsText when a line mentions the machine's name many times.
-// ReparseMachineNameAsText tries every combination of the mentions, so it considers only this many.
+// Lines of output are grouped by their Key, which has placeholders for values such as numbers and the machine's own
+// name. That goes wrong if a machine's name is part of a message that all machines print. "cannot reach db1" gets the
+// Key "cannot reach <machine>" on db1 only, so db1 ends up in a group of its own.
+//
+// This file repairs that after grouping. It parses the line again with the name as ordinary text, and keeps the result
+// if another group already has that Key.
+
+// maxReparsedNames limits how many mentions of a machine's name in one line can be parsed again as ordinary text. The
+// limit is low because every combination of the mentions is tried.
 const maxReparsedNames = 3
 
 // ReparseMachineNameAsText parses the group's first line again, treating the machine's name as ordinary text instead of

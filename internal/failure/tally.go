@@ -12,7 +12,7 @@ import (
 type Kind struct {
 	State string
 	Code  int
-	Key   string // the [ParsedLine.Key], which is empty if there was no message
+	Key   string // the message with placeholders for its values (see [ParsedLine.Key]); empty if there was none
 }
 
 // Cause is a group of failures that have the same state and exit code, and similar messages.
@@ -20,17 +20,17 @@ type Cause struct {
 	Kind
 	Group
 	Machine         string // the machine of the first failure
-	SeveralMachines bool   // some failures are on other machines
+	SeveralMachines bool   // the failures are not all on the same machine
 }
 
-// NewCause returns the cause of a single failure.
+// NewCause returns a Cause that holds a single failure. code is the exit code.
 func NewCause(machine, state string, code int, message string) *Cause {
 	var tally CauseCounter
 	tally.Add(machine, state, code, message)
 	return tally.causes[0]
 }
 
-// Merge adds the failures of other, which must have the same Key.
+// Merge adds the failures of other to c. Their messages must have the same Key (fixed text), unless c is empty.
 func (c *Cause) Merge(other *Cause) {
 	if c.Count() == 0 {
 		c.Kind = other.Kind
@@ -49,17 +49,19 @@ func (c *Cause) DescribeMachines() string {
 	return c.Machine
 }
 
-// CauseCounter groups failures by their kind. The zero value is empty.
+// CauseCounter groups failures that have the same state, the same exit code and similar messages. The zero value is
+// ready to use.
 type CauseCounter struct {
 	byKind  map[Kind]*Cause
 	causes  []*Cause
 	message ParsedLine // reused to avoid allocations
 }
 
-// Add adds a machine's failure.
+// Add records a machine's failure. code is the exit code.
 func (t *CauseCounter) Add(machine, state string, code int, message string) {
 	t.message.Parse(message, machine)
 	kind := Kind{state, code, string(t.message.Key)}
+
 	cause := t.byKind[kind]
 	if cause == nil {
 		if t.byKind == nil {
@@ -69,6 +71,7 @@ func (t *CauseCounter) Add(machine, state string, code int, message string) {
 		t.byKind[kind] = cause
 		t.causes = append(t.causes, cause)
 	}
+
 	cause.SeveralMachines = cause.SeveralMachines || machine != cause.Machine
 	cause.Add(&t.message)
 }
@@ -83,8 +86,8 @@ func (t *CauseCounter) Causes() []*Cause {
 	return causes
 }
 
-// mergeByKind merges causes of the same Kind into new Cause values. It returns them as a slice in order of first
-// appearance, and also as a map.
+// mergeByKind combines causes that have the same Kind, without modifying the originals. It returns the combined causes
+// twice: in order of first appearance, and indexed by Kind.
 func mergeByKind(causes []*Cause) (merged []*Cause, byKind map[Kind]*Cause) {
 	byKind = make(map[Kind]*Cause, len(causes))
 	for _, c := range causes {

@@ -9,8 +9,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// ErrUntrustedLink is wrapped by the error for a hard link or an untrusted symbolic link. Another user may have created
-// such a link to redirect writes to a different file.
+// ErrUntrustedLink means that a file was not opened because it is a hard link or an untrusted symbolic link. Another
+// user may have created such a link to redirect writes to a different file.
 var ErrUntrustedLink = errors.New("refusing to open a hard link or untrusted symlink")
 
 // OpenAppend opens a file for appending, with optional extra flags such as os.O_CREATE. isSymlink reports whether path

@@ -49,7 +49,8 @@ func NewAtomicFile(path string) (*AtomicFile, error) {
 // Replace syncs and closes the file, and renames it to its final path, replacing any existing file.
 func (f *AtomicFile) Replace() error { return f.commit(os.Rename) }
 
-// commit syncs and closes the file, calls install to rename or link it to its final path, and syncs the directory.
+// commit makes the file durable at its final path, and closes it. install puts the file there: os.Rename replaces an
+// existing file, and os.Link fails if there is one.
 func (f *AtomicFile) commit(install func(from, to string) error) error {
 	if err := errors.Join(f.Sync(), f.Close()); err != nil {
 		return err
@@ -60,7 +61,7 @@ func (f *AtomicFile) commit(install func(from, to string) error) error {
 	return SyncDir(filepath.Dir(f.path))
 }
 
-// Discard closes the file and removes its temporary name.
+// Discard closes and removes the temporary file. It doesn't affect the file at the final path.
 func (f *AtomicFile) Discard() {
 	f.Close()
 	os.Remove(f.Name())
@@ -73,7 +74,7 @@ func SyncDir(dir string) error {
 		return err
 	}
 	err = d.Sync()
-	if errors.Is(err, syscall.EINVAL) {
+	if errors.Is(err, syscall.EINVAL) { // the file system can't sync directories
 		err = nil
 	}
 	return errors.Join(err, d.Close())

@@ -12,13 +12,10 @@ import (
 // room for a prefix, a suffix, and an extension added by log rotation.
 const MaxNameLen = 200
 
-// SafeName converts any name, such as that of a job or machine, to a file name. It is a pure function.
+// SafeName converts any name, such as that of a job or machine, to a file name. It escapes unsafe bytes as %XX, and
+// shortens a name that would be too long. It is a pure function.
 //
-// It escapes unsafe bytes, "%" and a leading dot as %XX, and keeps everything else. A result that would be too long is
-// truncated, and ends in "%-" and a hash.
-//
-// Different names always have different results, so that a user who can name a job can't reach another job's log or
-// lock file. The escaping is reversible, and the hash distinguishes truncated names.
+// Different names always give different results, so a user who can name a job can't reach another job's files.
 func SafeName(name string) string {
 	if isAlreadySafeName(name) {
 		return name

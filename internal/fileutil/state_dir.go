@@ -8,8 +8,8 @@ import (
 	"syscall"
 )
 
-// WrapperProgram is the name to pass to StateDir to get the wrapper's state directory. All wrappers on a host share the
-// directory. That includes the wrappers that the local launcher starts for simulated machines.
+// WrapperProgram is the name to pass to StateDir to get the state directory of sp_wrapper, the program that runs a
+// job's command. All wrappers on a host share the directory, even those that run for simulated machines.
 const WrapperProgram = "sp_wrapper"
 
 // StateDir returns the default directory in which a program keeps its state on this host. That is /var/lib/PROGRAM for
@@ -32,11 +32,8 @@ func userStateDir(program string) string {
 	return filepath.Join(os.TempDir(), fmt.Sprintf("%s-%d", program, os.Geteuid()))
 }
 
-// MakeStateDir creates dir and its parents, accessible only to this user.
-//
-// The default state directory, StateDir(program), may be under /tmp. An attacker could create it first, and plant links
-// to make this user overwrite or remove files. So if another user owns the default directory, MakeStateDir rejects any
-// dir inside it.
+// MakeStateDir creates dir and its parents, accessible only to this user. It fails if dir is inside the program's
+// default state directory (see [StateDir]), and that directory belongs to another user.
 func MakeStateDir(program, dir string) error {
 	return makePrivateDir(StateDir(program), dir, os.Geteuid())
 }

@@ -26,6 +26,8 @@ type InvalidParam struct {
 // Check validates parameter values against the parameters that the job declares. It returns the first problem, or nil.
 func Check(job *saltpeter.Job, values map[string]string) *InvalidParam {
 	known := slices.Sorted(maps.Keys(job.Parameters))
+
+	// Every value must belong to a parameter, and match its pattern.
 	for _, name := range slices.Sorted(maps.Keys(values)) {
 		pattern, ok := job.Parameters[name]
 		if !ok {
@@ -41,6 +43,8 @@ func Check(job *saltpeter.Job, values map[string]string) *InvalidParam {
 			}
 		}
 	}
+
+	// Every parameter needs a value, unless the job's environment has a default for it.
 	for _, name := range known {
 		_, isSet := values[name]
 		_, hasDefault := job.Env[name]

@@ -10,7 +10,7 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// TargetTypes lists the target types that this package supports.
+// TargetTypes lists the types of Salt target expressions that this package can evaluate.
 var TargetTypes = []string{"glob", "list", "pcre"}
 
 // Machines returns the machines that a target expression selects. It follows Salt's rules for each targetType:

@@ -9,9 +9,8 @@ import (
 // subcommand.
 var runsSubcommands = []string{"show", "machines"}
 
-// SpctlCommand returns the shell command "spctl COMMAND NAME OPTIONS", for use in hints. It quotes the name and the
-// options where the shell needs it. If spctl would mistake the name for an option or a subcommand, the result is "spctl
-// COMMAND OPTIONS -- NAME".
+// SpctlCommand returns the shell command "spctl COMMAND NAME OPTIONS", for use in hints. It quotes the arguments where
+// the shell needs it. A name that spctl would mistake for an option or a subcommand goes at the end, after "--".
 func SpctlCommand(command, name string, options ...string) string {
 	args := append([]string{name}, options...)
 	isSubcommand := command == "runs" && slices.Contains(runsSubcommands, name)

@@ -5,23 +5,35 @@ import (
 	"strings"
 )
 
-// EscapeScanner recognizes terminal escape sequences (ECMA-48) in a stream. The zero value is outside a sequence.
+// Terminal escape sequences start with the byte ESC, and have three forms:
+//
+//	ESC [ 3 1 m            a control sequence, which ends with a byte from @ to ~; this one selects red
+//	ESC ] 0 ; title BEL    a control string, which ends with BEL or ESC \; this one sets the window title
+//	ESC ( B                any number of "intermediate" bytes, from space to /, and then one final byte
+
+// EscapeScanner recognizes terminal escape sequences (ECMA-48) in a stream of bytes. The zero value is ready to use.
 type EscapeScanner uint8
 
 // The states of an EscapeScanner.
 const (
-	inText            EscapeScanner = iota
-	afterEscape                     // after the ESC byte that starts a sequence
-	inIntermediates                 // before the final byte of a sequence such as ESC ( B, which "tput sgr0" prints
-	inControlSequence               // after ESC [, before the final byte
-	inControlString                 // before BEL or ESC \
+	inText EscapeScanner = iota
+	// afterEscape means that the scanner has just read the ESC byte that starts an escape sequence.
+	afterEscape
+	// inIntermediates means that the scanner is waiting for the final byte of an escape sequence such as "ESC ( B",
+	// which "tput sgr0" prints.
+	inIntermediates
+	// inControlSequence means that the scanner has read "ESC [", and is waiting for the sequence's final byte.
+	inControlSequence
+	// inControlString means that the scanner is inside an escape sequence that carries text, such as a window title.
+	// The text ends with the byte BEL or with "ESC \".
+	inControlString
 )
 
 const escapeByte = 0x1b
 
-// Scan takes the next byte of the stream, and reports whether it is part of an escape sequence. A line feed ends an
-// unterminated sequence, which would otherwise hide all further output.
+// Scan takes the next byte of the stream, and reports whether it is part of an escape sequence.
 func (s *EscapeScanner) Scan(c byte) bool {
+	// A line feed ends an unterminated sequence, which would otherwise hide all further output.
 	if c == '\n' {
 		*s = inText
 	}

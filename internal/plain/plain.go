@@ -41,7 +41,7 @@ func removeControls(text string) string {
 		case unicode.IsSpace(r):
 			return ' '
 		case unicode.IsControl(r), unicode.In(r, unicode.Bidi_Control):
-			return -1
+			return -1 // drop the character
 		}
 		return r
 	}, text)

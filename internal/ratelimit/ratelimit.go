@@ -7,16 +7,22 @@ import (
 	"time"
 )
 
-// maxKeysPerGeneration limits the keys in each of a RateLimiter's two maps, the current and the previous generation.
+// Each key has a bucket that holds up to burst tokens, and gains one token per interval. Every event takes a token.
+// Instead of a token count, the limiter stores the time at which the bucket will be full again. Taking a token moves
+// that time one interval further into the future, so no timer is needed for refills.
+
+// maxKeysPerGeneration limits a RateLimiter's memory use. The limiter keeps two maps of keys, the current and the
+// previous generation, and each holds at most this many.
 const maxKeysPerGeneration = 4096
 
-// RateLimiter keeps a token bucket for each key. A bucket is stored as the time at which it will be full again. When
-// there are many keys, the limiter forgets those that have been idle for a long time.
+// RateLimiter limits the rate of events for each key, with one token bucket per key. When there are many keys, it
+// forgets those that have been idle for a long time.
 type RateLimiter[K comparable] struct {
 	interval time.Duration
 	burst    int
 
-	mu                sync.Mutex // guards the maps
+	mu sync.Mutex // guards the maps
+	// current and previous hold the time at which each key's bucket will be full. An entry in current takes precedence.
 	current, previous map[K]time.Time
 }
 

@@ -10,14 +10,21 @@ import (
 	"strings"
 )
 
+// This file decodes the answer that `salt-call --out=json` prints after applying Salt states:
+//
+//	{"local": {"pkg_|-web_|-nginx_|-installed": {"result": true, "changes": {...}, "comment": "..."}, ...}}
+//
+// An orchestration (states that run on the Salt master) nests its results under "data" and the master's ID. If Salt
+// can't apply any states, the value of "local" holds error messages instead.
+
 // CallResult is what salt-call returned after applying Salt states, without the diffs of changed files. The zero value
 // means that Salt gave no result.
 type CallResult struct {
 	mask MaskSecretsFunc
 	// isComplete is true if the whole answer was read, and consisted only of state results.
 	isComplete bool
-	// runNumbers holds the run number of each result of each state, including those that were already correct. A state
-	// with "names" has one result per name.
+	// runNumbers holds each state's positions in the order of execution. It includes the states that were already
+	// correct. A state with a "names" list runs once for each name, so it has several positions.
 	runNumbers   map[stateID][]float64
 	states       []stateResult // only those that changed, would change or failed
 	messages     []string      // texts that Salt returned in place of state results, such as compile errors
@@ -27,16 +34,17 @@ type CallResult struct {
 	hasOrchestration       bool // the answer has an orchestration's state results, under the key "data"
 }
 
-// MaskSecretsFunc is a function that hides the secrets in a text. Every text from Salt must be masked before it is
-// split, shortened or reformatted.
+// MaskSecretsFunc hides the secrets in a text. Every text from Salt must be masked before it is split, shortened or
+// reformatted, because a secret might not be recognized afterward.
 type MaskSecretsFunc func(text string) string
 
 type stateID struct{ function, id string }
 
-// answerStartPattern recognizes the start of salt-call's JSON output. It matches the "local" key after the opening brace.
+// answerStartPattern recognizes salt-call's JSON output, which starts with `{"local":`. It matches the text after the
+// opening brace.
 var answerStartPattern = regexp.MustCompile(`^\s{0,32}"local"\s{0,8}:`)
 
-// maxAnswerStartBytes is the maximum length of a match of answerStartPattern.
+// maxAnswerStartBytes is how many bytes after an opening brace are needed to recognize salt-call's JSON output.
 const maxAnswerStartBytes = 48
 
 // ReadCallResult reads the standard output of `salt-call --out=json` to its end, and returns the last JSON result in
@@ -46,6 +54,7 @@ func ReadCallResult(stdout io.Reader, mask MaskSecretsFunc) CallResult {
 	var answer CallResult
 	in := bufio.NewReader(stdout)
 	for {
+		// Skip to the next opening brace that starts an answer.
 		_, err := in.ReadSlice('{')
 		if errors.Is(err, bufio.ErrBufferFull) {
 			continue
@@ -56,9 +65,13 @@ func ReadCallResult(stdout io.Reader, mask MaskSecretsFunc) CallResult {
 		if next, _ := in.Peek(maxAnswerStartBytes); !answerStartPattern.Match(next) {
 			continue
 		}
+
+		// Put the brace back, and decode the answer.
 		dec := json.NewDecoder(io.MultiReader(strings.NewReader("{"), &pythonJSONReader{in: in}))
 		dec.UseNumber() // Python's integers can exceed a float64
 		answer = decodeAnswer(dec, mask)
+
+		// The decoder reads ahead, so continue with the bytes that it hasn't used.
 		in = bufio.NewReader(io.MultiReader(dec.Buffered(), in))
 	}
 }
@@ -70,6 +83,7 @@ func decodeAnswer(dec *json.Decoder, mask MaskSecretsFunc) CallResult {
 			return CallResult{}
 		}
 	}
+
 	answer := CallResult{mask: mask, isComplete: true, runNumbers: map[stateID][]float64{}}
 	err := answer.decodeReturnValue(dec)
 	end, endErr := dec.Token()
@@ -81,8 +95,8 @@ func decodeAnswer(dec *json.Decoder, mask MaskSecretsFunc) CallResult {
 	return answer
 }
 
-// decodeReturnValue decodes the return value of a Salt function such as state.apply into a. The value is normally an
-// object with the result of each state. It may also be a list of errors or a string.
+// decodeReturnValue decodes and records the return value of a Salt function such as state.apply. The value is normally
+// an object with the result of each state. It may also be a list of errors or a string.
 func (a *CallResult) decodeReturnValue(dec *json.Decoder) error {
 	token, err := dec.Token()
 	if err != nil {
@@ -98,7 +112,7 @@ func (a *CallResult) decodeReturnValue(dec *json.Decoder) error {
 				return err
 			}
 		}
-		_, err = dec.Token()
+		_, err = dec.Token() // the closing bracket
 		return err
 	}
 	a.isComplete = false
@@ -108,7 +122,8 @@ func (a *CallResult) decodeReturnValue(dec *json.Decoder) error {
 	return nil
 }
 
-// decodeMembers calls decode for each member of an object whose opening brace has been read.
+// decodeMembers reads the rest of a JSON object after its opening brace. It calls decode for each key, and decode must
+// consume the key's value.
 func decodeMembers(dec *json.Decoder, decode func(dec *json.Decoder, key string) error) error {
 	for dec.More() {
 		token, err := dec.Token()
@@ -120,7 +135,7 @@ func decodeMembers(dec *json.Decoder, decode func(dec *json.Decoder, key string)
 			return err
 		}
 	}
-	_, err := dec.Token()
+	_, err := dec.Token() // the closing brace
 	return err
 }
 
@@ -159,7 +174,8 @@ func (a *CallResult) decodeOrchestration(dec *json.Decoder) error {
 	return decodeMembers(dec, func(dec *json.Decoder, _ string) error { return a.decodeReturnValue(dec) })
 }
 
-// decodeMessage decodes the next JSON value. If it is a string, it masks its secrets and adds it to a.messages.
+// decodeMessage decodes the next JSON value. A string is added to a.messages, with its secrets masked. Any other value
+// is ignored.
 func (a *CallResult) decodeMessage(dec *json.Decoder) error {
 	var value any
 	err := dec.Decode(&value)
@@ -179,12 +195,14 @@ func (a *CallResult) decodeState(dec *json.Decoder, key string) error {
 	if raw.Result == nil {
 		return errors.New("a state has no result")
 	}
+
 	if key == noTopFileKey {
 		a.lacksTopFile = true
 		a.isComplete = false
 		a.messages = append(a.messages, a.mask(raw.commentText()))
 		return nil
 	}
+
 	state, isNotable := raw.toResult(key, a.mask)
 	id := stateID{state.Function, state.ID}
 	a.runNumbers[id] = append(a.runNumbers[id], state.runNumber)
@@ -194,7 +212,7 @@ func (a *CallResult) decodeState(dec *json.Decoder, key string) error {
 	return nil
 }
 
-// isEmptyJSON reports whether value is absent, null, false, or an empty object, list or text.
+// isEmptyJSON reports whether value is absent, null, false, or an empty object, list or string.
 func isEmptyJSON(value []byte) bool {
 	const longestEmpty = 64 // allows for indentation
 	if len(value) > longestEmpty {

@@ -21,20 +21,20 @@ var stateFunctions = []string{
 	"state.high", "state.template", "state.template_str", "state.run_request",
 }
 
-// unqueuedStateFunctions apply states on the minion, but have no argument "queue".
+// unqueuedStateFunctions are the Salt functions that apply states on the minion, but don't accept the argument "queue".
 var unqueuedStateFunctions = []string{"state.orchestrate", "state.pkg"}
 
-// orchestrationRunners lists the aliases of Salt's orchestration runner, which applies states on the master.
+// orchestrationRunners lists the names of Salt's orchestration function, which applies states on the Salt master.
 var orchestrationRunners = []string{"state.orchestrate", "state.orch", "state.sls"}
 
-// stateFunctionPattern matches the names of Salt functions and runners that apply states, such as state.apply. It
-// matches anywhere in a text, so it also finds a name in the arguments of salt.execute.
+// stateFunctionPattern matches the name of any Salt function that applies states, such as state.apply. It is not
+// anchored, so it also finds a name inside an argument, as in a call of salt.execute.
 var stateFunctionPattern = regexp.MustCompile(
 	`\b(state|chroot|docker)\.(apply|highstate|high|low|sls|sls_id|single|top|request|` +
 		`orch|orchestrate(_single|_high)?)\b`)
 
-// waitInQueue is the argument that makes salt-call wait for other state runs on the machine. Up to 100 runs may be
-// ahead in the queue. The usual queue=True would not wait: salt-call would hand the work to the minion and exit with 0.
+// waitInQueue is the argument that makes salt-call wait until other state runs on the machine have finished. Up to 100
+// runs may be ahead of it. With the usual queue=True, salt-call would hand the work to the minion and exit with 0.
 const waitInQueue = "queue=100"
 
 // AppliesStates reports whether the call applies Salt states and returns a result for each, as state.apply does.
@@ -49,7 +49,7 @@ func (c CallArgs) AppliesStatesWithoutSummary() bool {
 	return !c.AppliesStates() && slices.ContainsFunc(c, stateFunctionPattern.MatchString)
 }
 
-// StateFunctions returns the names of the functions whose results can be summarized.
+// StateFunctions returns the names of the Salt functions whose results this package can summarize, such as state.apply.
 func StateFunctions() []string { return slices.Concat(stateFunctions, unqueuedStateFunctions) }
 
 // IsMock reports whether the call applies states with mock=True. Salt then runs none of the states, and reports success
@@ -71,6 +71,7 @@ func (c CallArgs) runnerName() string {
 	if name := c.keywordArg("name"); name != "" {
 		return name
 	}
+	// Otherwise, the name is the first positional argument that looks like "module.function".
 	for _, arg := range c[1:] {
 		if strings.Contains(arg, ".") && !strings.ContainsAny(arg, "=/") {
 			return arg
@@ -84,8 +85,8 @@ func (c CallArgs) IsTest() bool {
 	return c.isOneOf("state.test") || isPythonTruthy(c.keywordArg("test"))
 }
 
-// HasQueueTrue reports whether the call applies states with the argument queue=True. If another state run is active,
-// such a call hands its work to the minion, and salt-call exits with 0 before any state is applied.
+// HasQueueTrue reports whether the call applies states with the argument queue=True. Such a call doesn't wait if Salt
+// is busy with another state run. It hands its work to the minion, and exits with 0 before any state is applied.
 func (c CallArgs) HasQueueTrue() bool { return c.acceptsQueueArg() && isTrue(c.keywordArg("queue")) }
 
 // WithWaitInQueue returns the call with queue=100 added, so that salt-call waits for other state runs on the machine.
@@ -103,8 +104,8 @@ func (c CallArgs) WithWaitInQueue() CallArgs {
 	return append(slices.DeleteFunc(slices.Clone(c), isQueue), waitInQueue)
 }
 
-// WithoutFullReturn returns a copy of a Salt runner call without its "full_return" argument. Other calls are copied
-// unchanged. The argument makes Salt wrap the state results in extra data, which the summary doesn't need.
+// WithoutFullReturn returns a copy of the call. If the call starts a Salt runner, the copy has no "full_return"
+// argument. That argument would wrap the state results in extra data, which the summary doesn't need.
 func (c CallArgs) WithoutFullReturn() CallArgs {
 	return slices.DeleteFunc(slices.Clone(c), func(arg string) bool {
 		return c.runnerName() != "" && strings.HasPrefix(arg, "full_return=")
@@ -121,7 +122,7 @@ func (c CallArgs) keywordArg(name string) string {
 	return ""
 }
 
-// isPythonTruthy reports whether text is a boolean or number that Python treats as true.
+// isPythonTruthy reports whether Salt treats an argument's value as true: it is a YAML true or a non-zero integer.
 func isPythonTruthy(text string) bool {
 	number, _ := strconv.Atoi(text)
 	return isTrue(text) || number != 0

@@ -24,10 +24,10 @@ func (s *rawState) describeFailure(function, name, comment string, mask MaskSecr
 	)
 }
 
-// describeCommandFailure returns the exit code and last output lines of a failed command, given the "changes" field of
-// its Salt state. It returns "" if that field describes no failed command. The state's "comment" field is not used,
-// because it only repeats the command, which may contain a secret.
+// describeCommandFailure returns the exit code and the last output lines of a failed command. It reads them from the
+// "changes" field of the command's Salt state, and returns "" if that field describes no failed command.
 func describeCommandFailure(changes json.RawMessage, mask MaskSecretsFunc) string {
+	// The state's comment is of no use here. It only repeats the command, which may contain a secret.
 	var command struct {
 		Retcode        int
 		Stdout, Stderr string
@@ -36,11 +36,13 @@ func describeCommandFailure(changes json.RawMessage, mask MaskSecretsFunc) strin
 	if json.Unmarshal(changes, &command) != nil || command.Retcode == 0 || command.CacheError {
 		return ""
 	}
+
 	cause := fmt.Sprintf("exit code %d", command.Retcode)
 	stdout := strings.TrimSpace(mask(command.Stdout))
 	if timeout := commandTimeoutPattern.FindString(stdout); timeout != "" {
 		return cause + ": " + timeout // the text before it is the command
 	}
+
 	output := strings.TrimSpace(stdout + "\n" + strings.TrimSpace(mask(command.Stderr)))
 	if output == "" {
 		return cause
@@ -53,9 +55,8 @@ var commandTimeoutPattern = regexp.MustCompile(`Timed out after [0-9.]+ seconds$
 // maxCommandLines is the maximum number of lines shown from the end of a failed command's output.
 const maxCommandLines = 2
 
-// joinLastOutputLines joins the last lines of a failed command's output into one line. The limits are maxCommandLines
-// and maxCauseBytes. The last line alone is often too little: systemctl, for example, prints the problem and then a
-// line of advice.
+// joinLastOutputLines joins the last lines of a failed command's output into one short line. The last line alone often
+// says too little. For example, systemctl prints the problem and then a line of advice.
 func joinLastOutputLines(output string) string {
 	lines := strings.Split(output, "\n")
 	last := len(lines) - 1
@@ -72,10 +73,11 @@ func joinLastOutputLines(output string) string {
 	return text
 }
 
-// describeFirstFailedFile extracts the cause of a failed file.recurse state from Salt's comment. The comment has a
-// section for each file below dir. The result shows the first failed file in alphabetical order, followed by a count
-// such as "(and 2 more)". It is "" if the comment has a different format.
+// describeFirstFailedFile explains why Salt's file.recurse state failed to copy files to dir. It returns the error of
+// the alphabetically first file, followed by a count such as "(and 2 more)". It returns "" if the comment doesn't have
+// the format that file.recurse uses.
 func describeFirstFailedFile(comment, dir string) string {
+	// The comment has a section for each file. Each section starts with "#### " and the file's path.
 	heading := "#### " + strings.TrimRight(dir, "/")
 	if dir == "" || !strings.HasPrefix(comment, heading) {
 		return ""
@@ -86,6 +88,7 @@ func describeFirstFailedFile(comment, dir string) string {
 	if len(sections) == 0 {
 		return ""
 	}
+
 	cause := condenseMessage(heading + slices.Min(sections)) // Salt's order varies between runs
 	if len(sections) > 1 {
 		cause += fmt.Sprintf(" (and %d more)", len(sections)-1)

@@ -6,10 +6,10 @@ import (
 	"unicode"
 )
 
-// maxCauseBytes limits the explanation of one failure.
+// maxCauseBytes is the length at which the explanation of a Salt state's failure is truncated.
 const maxCauseBytes = 400
 
-// These match the parts of a URL that often hold a password or a token.
+// These patterns match the parts of a URL that often hold a password or a token.
 var (
 	urlUserPattern  = regexp.MustCompile(`(://)[^/\s]+@`)
 	urlQueryPattern = regexp.MustCompile(`((?:https?://|url: /)[^\s?]*\?)[^\s'")]+`)

@@ -10,7 +10,7 @@ import (
 // with it.
 type Outcome string
 
-// The outcomes that get a line. States that were already correct get none.
+// These outcomes appear in a job's output. A Salt state that was already correct is not shown.
 const (
 	Changed     Outcome = "changed"
 	WouldChange Outcome = "would change"
@@ -23,8 +23,12 @@ const (
 // LinePattern is a regular expression that matches the beginning of every [SummaryLine].
 const LinePattern = `^(changed |would change |failed |error: )`
 
-// SummaryLine is the line of a job's output that describes one Salt state. Its text has the form "OUTCOME FUNCTION ID[:
-// CAUSE]". The manual documents this format, and the output of past runs is stored in it.
+// SummaryLine is the line of a job's output that describes one Salt state. It has one of these forms:
+//
+//	OUTCOME FUNCTION ID
+//	OUTCOME FUNCTION ID: CAUSE
+//
+// The format must stay stable, because the manual documents it and the stored output of past runs uses it.
 type SummaryLine struct {
 	Outcome  Outcome
 	Function string // such as "file.managed"
@@ -62,7 +66,7 @@ func needsQuotes(id string) bool {
 // ErrorLine returns the output line "error: CAUSE", for an error that concerns the whole run and not a single state.
 func ErrorLine(cause string) string { return SummaryLine{Outcome: Error, Cause: cause}.String() }
 
-// ParseSummaryLine is the inverse of [SummaryLine.String]. It returns false for any other text.
+// ParseSummaryLine parses a line that [SummaryLine.String] wrote. It returns false for any other text.
 func ParseSummaryLine(text string) (SummaryLine, bool) {
 	if cause, ok := strings.CutPrefix(text, string(Error)+": "); ok {
 		return SummaryLine{Outcome: Error, Cause: cause}, true

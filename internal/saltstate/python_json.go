@@ -32,8 +32,8 @@ func (r *pythonJSONReader) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// replaceNaNAndInfinity rewrites NaN to 0.0 and Infinity to 0.000000, one byte per call. It returns all other bytes
-// unchanged. It treats every N or I as the start of NaN or Infinity, so c must be outside a JSON string.
+// replaceNaNAndInfinity takes the next byte outside a JSON string, and returns the byte to use in its place. Over
+// several calls, NaN becomes 0.0 and Infinity becomes 0.000000. All other bytes stay the same.
 func (r *pythonJSONReader) replaceNaNAndInfinity(c byte) byte {
 	continuesWord := r.word != "" && r.word[0] == c
 	if !continuesWord {

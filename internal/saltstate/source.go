@@ -2,11 +2,18 @@ package saltstate
 
 import "regexp"
 
-// quotedSourcePatterns match Salt errors that quote an SLS file and so could reveal a command line. Capture group 2 is
-// the quotation. In a truncated message, the group may extend to the end.
+// Some of Salt's errors quote the SLS file in which a state is defined. The quotation may be a command line with a
+// password, so this file shortens it to its first word:
+//
+//	before: ... in state [dump -pSECRET] in SLS [db]
+//	after:  ... in state [dump…] in SLS [db]
+
+// quotedSourcePatterns match Salt errors that quote a state file (SLS), and so could reveal a command line. Each
+// pattern has three groups: the text before the quotation, the quotation, and the text after it. The third group may be
+// empty, as in a truncated message.
 var quotedSourcePatterns = []*regexp.Regexp{
-	// Unknown requisites. Salt 3008 identifies the state by its name. An argument that is indented too far becomes a
-	// requisite.
+	// Unknown requisites (dependencies on other states). Salt 3008 quotes the state's name, which may be a command. And
+	// if an argument such as "unless" is indented too far, Salt takes it for a requisite and quotes its value.
 	regexp.MustCompile(`(\] in state \[)(.*?)(\] in SLS \[|$)`),
 	regexp.MustCompile(`((?:for requisite \[\w+: \(|requisites were not found:.*? )(?:cmd|cron|name|unless|onlyif): )` +
 		`(.*?)(\)\] in state \[|$)`),
@@ -14,7 +21,7 @@ var quotedSourcePatterns = []*regexp.Regexp{
 	regexp.MustCompile(`(Requisite declaration )(.*?)( in state | in SLS |$)`),
 	regexp.MustCompile(`(Illegal requisite ")(.*?)(", please check|" in SLS |$)`),
 	regexp.MustCompile(`(found in include of ')(.*?)(' within SLS |$)`),
-	// An argument without its colon is read as a function.
+	// If an argument lacks its colon, Salt takes it for a function and quotes it.
 	regexp.MustCompile(`(The function ")(.*)(" in state ")`),
 	regexp.MustCompile(`(Too many functions declared .*? one of the following: (?:[\w.]+, )*)(.*)()`),
 	// YAML and JSON errors.
@@ -23,14 +30,14 @@ var quotedSourcePatterns = []*regexp.Regexp{
 	regexp.MustCompile(`(Unable to load (?:json|yaml) from )(.*?)(; line \d+$|$)`),
 }
 
-// cycleNamePattern matches the 'NAME' field in Salt 3008's error about a dependency cycle. The field can be removed,
-// because the error also gives each state's ID.
+// cycleNamePattern matches the 'NAME' field in Salt 3008's error about a dependency cycle. The field may hold a command
+// line, so it is removed. The error still identifies each state by its ID.
 var cycleNamePattern = regexp.MustCompile(`, 'NAME': ('(\\.|[^'\\])*('|$)|"(\\.|[^"\\])*("|$))`)
 
 var firstWordPattern = regexp.MustCompile(`^[\w./-]*`)
 
-// shortenQuotedSource hides SLS source code in a one-line error from Salt, because the code may be a command line. It
-// keeps only the first word of each quotation.
+// shortenQuotedSource hides the parts of a one-line Salt error that quote a state file (SLS), because they may contain
+// a command line. It keeps only the first word of each quotation.
 func shortenQuotedSource(message string) string {
 	for _, pattern := range quotedSourcePatterns {
 		message = pattern.ReplaceAllStringFunc(message, func(match string) string {

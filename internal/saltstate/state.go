@@ -7,14 +7,22 @@ import (
 	"strings"
 )
 
-// keySeparator separates the four parts of a state's key: module, ID, name and function.
+// This file interprets the result of one Salt state. In Salt's JSON output, a result looks like this:
+//
+//	"pkg_|-web_|-nginx_|-installed": {"result": true, "changes": {...}, "comment": "...", "__run_num__": 0}
+//
+// The key holds the state's module (pkg), its ID (web), its "name" argument (nginx) and its function (installed). For
+// some functions, such as cmd.run, the name is a command line. It may contain a secret, so it is not shown.
+
+// keySeparator separates the four parts of a Salt state's key: module, ID, name and function. An example key is
+// "pkg_|-web_|-nginx_|-installed".
 const keySeparator = "_|-"
 
-// noTopFileKey is the key of the placeholder state that a highstate returns if no top file matches the minion.
+// noTopFileKey is the key of the placeholder result that Salt returns if its top file assigns no states to the minion.
 const noTopFileKey = "no_|-states_|-states_|-None"
 
-// modulesReturningOutput lists the Salt state modules that put their output in the "changes" field. They fill the field
-// even if nothing changed.
+// modulesReturningOutput lists the Salt state modules that report their output in a result's "changes" field. For these
+// modules, a non-empty field doesn't mean that anything changed.
 var modulesReturningOutput = []string{"cmd", "module", "salt"}
 
 // commandFunctionPrefixes identifies Salt state functions such as cmd.run, whose "name" argument usually holds a
@@ -46,8 +54,8 @@ type stateResult struct {
 	hasChanges bool    // the state failed after it had changed something
 	runNumber  float64 // position in the order of execution
 	notRun     bool    // the state failed only because a state that it requires failed
-	// isPrediction is true if the result comes only from the test run that Salt makes for a "prereq". Salt returns that
-	// result if the other state then fails. Unlike the result of a state with "test: True", it has no start time.
+	// isPrediction is true if the state never really ran. Salt only tested it, because another state names it as a
+	// "prereq". Salt returns the result of that test if the other state then fails.
 	isPrediction bool
 }
 
@@ -155,6 +163,7 @@ func (s *rawState) hasChangesDespiteFailure(module string) bool {
 	}
 }
 
+// commentText returns the state's comment as one string. Salt may give it as a list of lines.
 func (s *rawState) commentText() string {
 	list, isList := s.Comment.([]any)
 	if !isList {

@@ -6,56 +6,70 @@ import (
 	"strings"
 )
 
+// The standard error of salt-call mixes log records, Python tracebacks and plain messages. A log record starts with its
+// level, and may continue over many lines:
+//
+//	[ERROR   ] Rendering SLS 'base:db' failed: while parsing a block mapping
+//	  in "<unicode string>", line 4, column 3
+//
+// Some of that text may hold secrets, so the filter keeps only the lines that it recognizes as error messages.
+
 const (
-	// maxStderrLines limits the messages that are kept from Salt's standard error. They are shown if Salt gives no
-	// result.
+	// maxStderrLines is the maximum number of error messages that are kept from salt-call's standard error. The
+	// messages are shown if Salt gives no result.
 	maxStderrLines = 10
-	// maxStderrLineBytes is how much of each line of the standard error is read.
+	// maxStderrLineBytes is the length at which a line of salt-call's standard error is truncated.
 	maxStderrLineBytes = 4 << 10
 )
 
 var (
+	// colorPattern matches the terminal escape sequences that set colors.
 	colorPattern = regexp.MustCompile(`\x1b\[[0-9;]*m`)
+
 	// logRecordPattern matches the first line of a log record in Salt's default format.
 	logRecordPattern = regexp.MustCompile(`^\[([A-Z][A-Z ]{7})\] (.*)`)
+
 	// otherLogPattern matches Salt log lines in a custom format (Salt's log_fmt_console setting).
 	otherLogPattern = regexp.MustCompile(`\b(CRITICAL|ERROR|WARNING|INFO|PROFILE|DEBUG|TRACE|GARBAGE)\b|` +
 		`^(\{|---|(stdout|stderr|output): )|File changed:|Made the following changes:|Command ['"]`)
-	// sentencePattern matches a message that begins with a capitalized word. This separates Salt's error messages from
-	// logged data, such as changes or command output.
+
+	// sentencePattern matches a message that begins with a capitalized word. Salt's error messages do, whereas logged
+	// data, such as changes or command output, usually doesn't.
 	sentencePattern = regexp.MustCompile(`^[A-Z][A-Za-z]*:? `)
+
 	// stateDetailPattern matches log messages that reveal a Salt state's changes or command, such as "File changed:".
 	stateDetailPattern = regexp.MustCompile(`^(File changed:|Made the following changes:)|[Cc]ommand:? ['"\[]`)
+
 	// exitMessagePattern matches salt-call's fatal errors, such as "Passed invalid arguments". They are printed as
 	// plain text, not as log records.
 	exitMessagePattern = regexp.MustCompile(`^(Passed invalid arguments|Error running '|Command required for '|` +
 		`'[\w.]+' is not available|Unable to sign_in to master|Attempt to authenticate |No master could be reached|` +
 		`Minion failed to authenticate |(Pillar|Message) timed out|Cannot write to process directory)`)
+
+	// exceptionPattern matches the line that ends a Python traceback, such as "KeyError: 'name'".
 	exceptionPattern = regexp.MustCompile(`^[A-Za-z_][\w.]*(: |$)`)
+
 	// yamlDetailPattern matches the lines of a YAML error that give its position or the missing token.
 	yamlDetailPattern = regexp.MustCompile(
 		`^  in "[^"]*", (line \d+, column \d+):?$|^((?:did|could) not find expected .{1,30})$`)
+
 	// pythonDataPattern matches the start of a Python dictionary or list, and the rest of the line.
 	pythonDataPattern = regexp.MustCompile(`[{\[]\(?b?['"][\w/].*`)
 )
 
-// StderrFilter is a writer that extracts error messages from the standard error of salt-call. Salt also logs diffs,
-// source code and commands there, so the filter keeps only:
+// StderrFilter is a writer that extracts error messages from the standard error of salt-call. It drops the diffs,
+// source code and commands that Salt also logs there.
 //
-//   - the first line of a log record at level ERROR or CRITICAL, if it looks like a sentence and not like data;
-//   - the line and column of a YAML error in such a record;
-//   - the exception at the end of a Python traceback;
-//   - plain messages that come before the first log record;
-//   - the known messages that salt-call prints just before it exits.
-//
-// It must receive the output from its beginning, because the later lines of a log record can't be recognized on their
-// own. Secrets must already be masked, because the filter shortens lines.
+// The filter must receive the output from its beginning, because it can't recognize the middle of a log record. Secrets
+// must already be masked, because the filter shortens lines.
 type StderrFilter struct {
 	line     []byte // the unfinished line
 	messages []string
 
-	ignorePlainLines bool // unrecognized lines may continue a record, an exception or an exit message
-	inKeptRecord     bool // the last message is the first line of the current record
+	// ignorePlainLines is set after the first log record, traceback or exit message. From then on, an unrecognized line
+	// may be the continuation of one of those, and not a message of its own.
+	ignorePlainLines bool
+	inKeptRecord     bool // the current log record's first line was kept, and is the last element of messages
 	inTraceback      bool // a stack frame has been read, and its exception has not
 }
 
@@ -71,7 +85,7 @@ func (f *StderrFilter) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// Messages returns the last messages that were kept, oldest first. Call it after the last write.
+// Messages returns the most recent error messages, oldest first. Call it after the last write.
 func (f *StderrFilter) Messages() []string {
 	f.endLine()
 	return f.messages
@@ -124,6 +138,8 @@ func (f *StderrFilter) endLine() {
 	}
 }
 
+// beginLogRecord processes the first line of a log record. It keeps the line if it is an error that looks like a
+// sentence, and not like data.
 func (f *StderrFilter) beginLogRecord(level, message string) {
 	isError := level == "ERROR" || level == "CRITICAL"
 	f.ignorePlainLines = true

@@ -10,19 +10,23 @@ import (
 	"strings"
 )
 
+// An orchestration is a list of Salt states that runs on the Salt master. Each of its steps starts other work:
+// salt.state applies states on minions, salt.function calls a function on minions, and salt.runner calls a function on
+// the master. If a step fails, Salt's comment only lists the failed minions. This file finds the real cause in the
+// results that are nested in the step's "changes" field.
+
 var (
-	// failedMinionsPattern matches the list of minions in the comment of a failed salt.state or salt.function.
+	// failedMinionsPattern extracts the list of minions from a message such as "Run failed on minions: web1, web2".
+	// Salt gives that message for a failed step of an orchestration.
 	failedMinionsPattern = regexp.MustCompile(`failed on minions: ([^\s,]+(?:, [^\s,]+)*)`)
 	// functionErrorPattern matches the errors that a minion returns in place of a function's result.
 	functionErrorPattern = regexp.MustCompile(
 		`^(ERROR\b|The minion function caused an exception|Passed invalid arguments|'[\w.]+' is not available)`)
 )
 
-// describeOrchestrationFailure returns the reason why a step of a Salt orchestration failed. It reads the step's nested
-// results, because Salt's own comment only lists the failed minions. It returns "" for an ordinary state, or if the
-// reason is unknown.
-//
-// function is the step's Salt function, such as salt.state. name is the step's "name" argument.
+// describeOrchestrationFailure returns the reason why a step of a Salt orchestration failed. It returns "" if s is not
+// such a step, or if the reason is unknown. function is the step's Salt function, such as salt.state, and name is its
+// "name" argument.
 func (s *rawState) describeOrchestrationFailure(function, name string, mask MaskSecretsFunc) string {
 	if !slices.Contains([]string{"salt.state", "salt.function", "salt.runner"}, function) {
 		return ""
@@ -34,10 +38,13 @@ func (s *rawState) describeOrchestrationFailure(function, name string, mask Mask
 	if json.Unmarshal(s.Changes, &changes) != nil {
 		return ""
 	}
+
 	appliesStates := function == "salt.state" || strings.HasPrefix(name, "state.")
 	if function == "salt.runner" && appliesStates {
 		return describeNestedStatesFailure(changes.ByRunner, mask)
 	}
+
+	// Explain the failure of one minion, and only count the others.
 	match := failedMinionsPattern.FindStringSubmatch(mask(s.commentText()))
 	if match == nil {
 		return ""
@@ -61,15 +68,15 @@ func (s *rawState) describeOrchestrationFailure(function, name string, mask Mask
 	if cause == "" {
 		return ""
 	}
+
 	if len(minions) > 1 {
 		first += fmt.Sprintf(" (and %d more)", len(minions)-1)
 	}
 	return condenseMessage(first) + ": " + cause
 }
 
-// describeNestedStatesFailure explains in one line why an orchestration step failed. result holds the results of the
-// step's Salt states. It summarizes them like a job's states, and returns the summary's last line. It returns "" if
-// nothing failed.
+// describeNestedStatesFailure explains in one line why the Salt states that an orchestration step applied have failed.
+// result is the JSON with their results. It returns "" if nothing failed.
 func describeNestedStatesFailure(result json.RawMessage, mask MaskSecretsFunc) string {
 	dec := json.NewDecoder(bytes.NewReader(result))
 	dec.UseNumber()
@@ -90,16 +97,17 @@ func describeNestedStatesFailure(result json.RawMessage, mask MaskSecretsFunc) s
 	return lines[len(lines)-1]
 }
 
-// describeFunctionFailure returns the reason why a Salt function failed. That is either the end of a command's output
-// or an error from Salt. Any other result could contain a secret, so it returns "" instead.
+// describeFunctionFailure returns the reason why a Salt function failed: the end of a command's output, or an error
+// from Salt. For any other kind of result it returns "", because the result could contain a secret.
 func describeFunctionFailure(function string, result json.RawMessage, mask MaskSecretsFunc) string {
 	var text string
-	if json.Unmarshal(result, &text) != nil {
+	if json.Unmarshal(result, &text) != nil { // not a string, so it may be an object with an exit code and output
 		return describeCommandFailure(result, mask)
 	}
+
 	text = strings.TrimSpace(mask(text))
 	if strings.HasPrefix(text, "Passed invalid arguments") {
-		text, _, _ = strings.Cut(text, "\n") // the function's manual follows
+		text, _, _ = strings.Cut(text, "\n") // drop the function's documentation, which follows
 	}
 	if strings.HasPrefix(function, "cmd.") {
 		return cmp.Or(commandTimeoutPattern.FindString(text), joinLastOutputLines(text))

@@ -7,17 +7,22 @@ import (
 	"strings"
 )
 
-// The exit codes of a state job. All but ExitDrift are also Salt's own.
+// These are the exit codes of a job that applies Salt states. Salt itself uses the same codes, except for ExitDrift.
 const (
-	ExitOK          = 0
-	ExitNoResult    = 1 // the states didn't compile, or Salt gave no result
+	// ExitOK is the exit code of a job whose Salt states all succeeded.
+	ExitOK = 0
+	// ExitNoResult is the exit code of a job whose Salt states didn't compile, or for which Salt gave no result.
+	ExitNoResult = 1
+	// ExitStateFailed is the exit code of a job in which a Salt state failed.
 	ExitStateFailed = 2
-	ExitDrift       = 3 // a state would change
+	// ExitDrift is the exit code of a job in which a Salt state would change something, as in a dry run.
+	ExitDrift = 3
+	// ExitPillarError is the exit code of a job for which Salt couldn't load the pillar, the minion's private data.
 	ExitPillarError = 5
 )
 
-// brokenTopFileMessage is the start of Salt's log message about a YAML or Jinja error in the top file. Only the log
-// shows this cause. Salt's JSON result just says that no top file matches.
+// brokenTopFileMessage starts the message that Salt logs if its top file, which assigns states to minions, has a YAML
+// or Jinja error. Only the log shows this cause. Salt's JSON result just says that no top file matches.
 const brokenTopFileMessage = "Unable to render top file"
 
 // SaltCallExit describes how the salt-call process ended: its exit code and its error messages.
@@ -57,14 +62,19 @@ func (a CallResult) summarizeStates(isTest bool) (lines []string, exitCode int) 
 			state.Outcome = WouldChange
 		}
 		state.ID += a.suffixForDuplicateStateID(state)
+
+		// A state that changed something before it failed gets a line for the change too.
 		if state.hasChanges && !isTest {
 			changes = append(changes, SummaryLine{Outcome: Changed, Function: state.Function, ID: state.ID}.String())
 		}
+
+		// States that another failure prevented from running are only counted.
 		isBlockedByPrereq := state.isPrediction && hasFailure && !isTest
 		if state.notRun || isBlockedByPrereq {
 			notRun++
 			continue
 		}
+
 		switch state.Outcome {
 		case Changed:
 			changes = append(changes, state.String())
@@ -74,6 +84,7 @@ func (a CallResult) summarizeStates(isTest bool) (lines []string, exitCode int) 
 			failures = append(failures, state.String())
 		}
 	}
+
 	lines = slices.Concat(changes, pending)
 	if notRun > 0 {
 		lines = append(lines, formatNotRunCount(notRun))
@@ -89,11 +100,8 @@ func (a CallResult) summarizeStates(isTest bool) (lines []string, exitCode int) 
 	}
 }
 
-// suffixForDuplicateStateID returns a suffix that tells apart results with the same state ID. A Salt state with a
-// "names" list has one result for each name. For all other states, the suffix is "".
-//
-// The suffix is normally the name, such as " (nginx)". Commands may contain secrets, so they are numbered in execution
-// order instead, as in " (command 2)".
+// suffixForDuplicateStateID returns a suffix such as " (nginx)" that tells apart results with the same state ID. A Salt
+// state with a "names" list has one result for each name. For a state with a single result, the suffix is "".
 func (a CallResult) suffixForDuplicateStateID(state stateResult) string {
 	runNumbers := a.runNumbers[stateID{state.Function, state.ID}]
 	if len(runNumbers) == 1 {
@@ -102,19 +110,21 @@ func (a CallResult) suffixForDuplicateStateID(state stateResult) string {
 	if state.name != "" {
 		return " (" + condenseMessage(state.name) + ")"
 	}
+
+	// The name is a command, which may contain a secret. Number the commands in the order of execution instead.
 	position := 1
 	for _, runNumber := range runNumbers {
 		if runNumber < state.runNumber {
 			position++
 		}
 	}
-	// The total for "2 of 5" is unknown: Salt doesn't return the names that its failhard option skips.
+	// "2 of 5" is not possible, because Salt omits the commands that it skips after a failure (its failhard option).
 	return fmt.Sprintf(" (command %d)", position)
 }
 
-// formatNotRunCount returns a line such as "3 states not run because others failed". It doesn't use units.FormatCount,
-// because importing that package would add the time zone database to sp_wrapper.
+// formatNotRunCount returns a line such as "3 states not run because others failed".
 func formatNotRunCount(count int) string {
+	// units.FormatCount would do this, but importing that package would add the time zone database to sp_wrapper.
 	if count == 1 {
 		return "1 state not run because others failed"
 	}
@@ -135,9 +145,11 @@ func (a CallResult) describeError(process SaltCallExit) (lines []string) {
 	if lines = a.messagesAsErrorLines(); len(lines) > 0 {
 		return lines
 	}
+
+	// Fall back to standard error. Its last message is usually the cause, so it goes into the last line.
 	last := ErrorLine(fmt.Sprintf("no usable result from salt-call (exit code %d)", process.ExitCode))
 	stderr := process.Stderr
-	// salt-call exits with 0 on SIGTERM. Its last message is then about an earlier state, and is not the cause.
+	// The exception is SIGTERM, on which salt-call exits with 0. The last message is then about an earlier state.
 	if len(stderr) > 0 && process.ExitCode != 0 {
 		last += ": " + stderr[len(stderr)-1]
 		stderr = stderr[:len(stderr)-1]
@@ -149,8 +161,9 @@ func (a CallResult) describeError(process SaltCallExit) (lines []string) {
 }
 
 // messagesAsErrorLines returns an error line for each message that Salt returned in place of state results. The first
-// message is moved to the end, because overviews of runs show only the last line.
+// message comes last, because lists of runs show only the last line of output.
 func (a CallResult) messagesAsErrorLines() (lines []string) {
+	// A message that ends with a colon introduces the following ones, and is repeated before each of them.
 	heading := ""
 	for _, message := range a.messages {
 		message = condenseMessage(message)

@@ -1,7 +1,7 @@
 // Package since finds the fields of a value that are set but unknown to older versions. It starts no goroutines.
 //
-// A field that was added after the first release has a tag such as `since:"29,unreachable"`. The tag holds the code of
-// the command that introduced the field's rules (see fsm/rules.go), and the name to show to users.
+// A field that was added after the first release has a tag such as `since:"29,unreachable"`. The number is the code of
+// the Raft command that introduced the field (see fsm/rules.go), and the text is the name to show to users.
 package since
 
 import (
@@ -32,11 +32,12 @@ type sinceTag struct {
 	name string
 }
 
-// sinceTagScanner searches v for non-zero fields with a `since` tag, and keeps the highest tag in *newest. Each Go
-// type has its own scanner. The scanner is nil for a type without `since` tags, so that no search is needed.
+// sinceTagScanner searches a value of one Go type, including its nested values, for non-zero fields with a `since` tag.
+// It stores the tag with the highest code in *newest.
 type sinceTagScanner func(v reflect.Value, newest *sinceTag)
 
-var scannerCache sync.Map // caches the sinceTagScanner of each reflect.Type
+// scannerCache maps each reflect.Type to its sinceTagScanner, so that a type's tags are parsed only once.
+var scannerCache sync.Map
 
 func cachedSinceTagScanner(t reflect.Type) sinceTagScanner {
 	if scan, ok := scannerCache.Load(t); ok {
@@ -47,6 +48,8 @@ func cachedSinceTagScanner(t reflect.Type) sinceTagScanner {
 	return scan
 }
 
+// buildSinceTagScanner returns the scanner for values of type t. It returns nil if there is nothing to search for,
+// because the type contains no `since` tags.
 func buildSinceTagScanner(t reflect.Type) sinceTagScanner {
 	switch t.Kind() {
 	case reflect.Struct:
@@ -72,6 +75,7 @@ func buildSinceTagScanner(t reflect.Type) sinceTagScanner {
 }
 
 func buildStructSinceTagScanner(t reflect.Type) sinceTagScanner {
+	// Each field may need two scanners: one for its own tag, and one for the tags inside its value.
 	var scans []sinceTagScanner
 	for i := range t.NumField() {
 		field := t.Field(i)
@@ -86,6 +90,7 @@ func buildStructSinceTagScanner(t reflect.Type) sinceTagScanner {
 			scans = append(scans, func(v reflect.Value, newest *sinceTag) { scanInner(v.Field(i), newest) })
 		}
 	}
+
 	if scans == nil {
 		return nil
 	}

@@ -19,7 +19,8 @@ func For(ctx context.Context, d time.Duration) bool {
 	}
 }
 
-// pollOffset shifts polling by half a second. Jobs are due on whole seconds, and polls should not compete with them.
+// pollOffset moves polling loops half a second away from whole seconds. Jobs are due on whole seconds, and polls should
+// not compete with them.
 const pollOffset = 500 * time.Millisecond
 
 // UntilNextPoll sleeps until the next poll is due, in a loop that polls once per interval. It returns false if ctx is

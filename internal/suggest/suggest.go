@@ -9,7 +9,8 @@ import (
 
 const (
 	maxSuggestions = 3
-	maxWordBytes   = 64 // longer words get no suggestions
+	// maxWordBytes is the length of the longest input for which similar spellings are suggested.
+	maxWordBytes = 64
 )
 
 // Nearest returns the names that are most similar to the user's input, ignoring case. The result is empty if all names
@@ -20,11 +21,14 @@ func Nearest(input string, names []string) (best []string) {
 		return nil
 	}
 	input = strings.ToLower(input)
+
+	// Allow one typo for every three characters.
 	maxDistance := max(1, len([]rune(input))/3)
 	bestDistance := maxDistance
 	for _, name := range names {
 		lowerName := strings.ToLower(name)
 		dist := editDistance(input, lowerName, bestDistance)
+		// An incomplete name or an extra domain is always close enough, but a smaller typo still wins.
 		if strings.HasPrefix(lowerName, input) || strings.HasPrefix(input, lowerName+".") {
 			dist = min(dist, maxDistance)
 		}
@@ -110,12 +114,16 @@ func editDistance(a, b string, maxDistance int) int {
 	if lengthDiff := max(len(from)-len(to), len(to)-len(from)); lengthDiff > maxDistance {
 		return lengthDiff
 	}
+
+	// Fill a table row by row. In row i, column j is the distance from the first i characters of a to the first j of b.
+	// Only the last three rows are kept.
 	twoRowsAgo := make([]int, len(to)+1)
 	previousRow := make([]int, len(to)+1)
 	row := make([]int, len(to)+1)
 	for j := range previousRow {
 		previousRow[j] = j
 	}
+
 	for i := 1; i <= len(from); i++ {
 		row[0] = i
 		for j := 1; j <= len(to); j++ {
@@ -123,12 +131,14 @@ func editDistance(a, b string, maxDistance int) int {
 			if from[i-1] == to[j-1] {
 				cost = 0
 			}
-			row[j] = min(previousRow[j]+1, row[j-1]+1, previousRow[j-1]+cost)
+			row[j] = min(previousRow[j]+1, row[j-1]+1, previousRow[j-1]+cost) // delete, insert or replace
 			isSwap := i > 1 && j > 1 && from[i-1] == to[j-2] && from[i-2] == to[j-1]
 			if isSwap {
 				row[j] = min(row[j], twoRowsAgo[j-2]+1)
 			}
 		}
+
+		// Later rows build on these two, so they can't have a smaller distance.
 		if lowerBound := min(slices.Min(previousRow), slices.Min(row)); lowerBound > maxDistance {
 			return lowerBound
 		}

@@ -6,6 +6,9 @@ import (
 	"time"
 )
 
+// In this file, a "wall" time is a local date and time of day without a zone. It is stored as a time.Time in UTC. When
+// the clocks change for daylight saving, a wall time may occur twice, or not at all.
+
 // ParseStartTime parses the time at which a job should start once. It accepts the same text as [ParseTimeSpec]. A
 // recurring time such as "22:00" means its next occurrence after now. A fixed time may be in the past.
 //
@@ -70,15 +73,15 @@ func hintForTimeInDSTGap(nearby time.Time) string {
 	return "choose another time, or give a UTC offset: " + nearby.Format(time.RFC3339)
 }
 
-// relabelAsUTC returns t's local date and time of day, relabeled as UTC. For example, 14:00 in Zurich becomes 14:00
-// UTC.
+// relabelAsUTC returns the UTC time that has the same date and clock reading as t. For example, 14:00 in Zurich becomes
+// 14:00 UTC.
 func relabelAsUTC(t time.Time) time.Time {
 	_, offset := t.Zone()
 	return t.UTC().Add(time.Duration(offset) * time.Second)
 }
 
-// findWallTimeInstants returns the instants that have the given local date and time of day in zone, earliest first.
-// There is usually one, but there are none or two when the clocks change.
+// findWallTimeInstants returns the instants at which the clocks in zone show wall's date and time, earliest first.
+// There is usually one, but there may be none or two when the clocks change.
 func findWallTimeInstants(wall time.Time, zone *time.Location) (instants []time.Time) {
 	for _, days := range []int{-1, 1} { // try the offsets from before and after any change of the clocks
 		_, offset := wall.AddDate(0, 0, days).In(zone).Zone()

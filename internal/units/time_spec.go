@@ -102,8 +102,8 @@ func parseWeekday(word string) (time.Weekday, bool) {
 	return 0, false
 }
 
-// splitDayAndTime splits lower-case text into a day and a time of day, which may come in either order. One of them may
-// be missing. The day is not validated.
+// splitDayAndTime splits lowercase text such as "sat 22:00" or "6 pm tomorrow" into a day and a time of day. Either
+// part may be missing. The day is returned as written, and is not validated.
 func splitDayAndTime(text string) (day string, timeOfDay time.Duration, ok bool) {
 	text = strings.NewReplacer(" am", "am", " pm", "pm", ", ", " ").Replace(text)
 	hasTime := false
@@ -155,7 +155,8 @@ func wallTimeInZone(wall time.Time, zone *time.Location) (time.Time, error) {
 	return at, nil
 }
 
-// Zone returns the time zone in which m was parsed, or nil if the text had its own UTC offset.
+// Zone returns the time zone in which m was parsed. It returns nil if m was written with a UTC offset, as in
+// "2026-12-24T22:00:00Z".
 func (m TimeSpec) Zone() *time.Location { return m.zone }
 
 // IsFixed reports whether m is a single point in time, as opposed to a recurring time.

@@ -25,6 +25,7 @@ func ParseDuration(text string) (time.Duration, error) {
 	if seconds, err := strconv.ParseFloat(rest, 64); err == nil {
 		return secondsToDuration(seconds)
 	}
+
 	total := 0.0
 	for rest != "" {
 		n, unit, after := cutNumberWithUnit(rest)
@@ -57,12 +58,14 @@ var durationUnits = map[string]float64{
 	"week":   7 * 86400,
 }
 
+// unitSeconds returns the length in seconds of a unit such as "h", "hour" or "hours".
 func unitSeconds(word string) (scale float64, ok bool) {
 	word = strings.ToLower(word)
 	scale, ok = durationUnits[word]
 	if ok {
 		return scale, true
 	}
+	// Try the word as a plural. One-letter units have none, so "hs" is not a unit.
 	scale, ok = durationUnits[strings.TrimSuffix(word, "s")]
 	return scale, ok && len(word) > 2
 }

@@ -40,6 +40,7 @@ func Load(name string) (*time.Location, error) {
 	if loc, found := locationCache.Load(name); found {
 		return loc.(*time.Location), nil
 	}
+
 	archive, err := openArchive()
 	if err != nil {
 		return nil, fmt.Errorf("read time zones: %w", err)

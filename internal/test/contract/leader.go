@@ -12,7 +12,7 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// Leader is the interface through which the leader's scheduler changes the replicated state.
+// Leader is the interface through which the scheduler changes the replicated state while its node leads the cluster.
 type Leader interface {
 	Claim(ctx context.Context, claims []saltpeter.Claim) ([]saltpeter.ClaimResult, error)
 	SetTargets(ctx context.Context, run uint64, machines []saltpeter.ResolvedMachine) error

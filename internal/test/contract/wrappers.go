@@ -13,15 +13,20 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// WrapperBackend is the interface through which wrappers and gateways use the replicated state.
+// A wrapper is the program that runs a job's command on a machine. Two wrappers may compete for the same machine, and
+// only one gets the grant, which is the permission to run the command. It then reports numbered updates, such as output
+// and the result. After a lost connection, a wrapper resumes by asking which update the state expects next.
+
+// WrapperBackend is the part of the replicated state that wrappers use, through a node's gateway. A wrapper asks for
+// permission to start its command, resumes after a lost connection, and reports the command's progress.
 type WrapperBackend interface {
 	Start(ctx context.Context, req saltpeter.GrantRequest) (saltpeter.GrantResponse, error)
 	Resume(ctx context.Context, req saltpeter.ResumeRequest) (saltpeter.ResumeResponse, error)
 	Report(ctx context.Context, reports []saltpeter.Report) ([]saltpeter.ReportResponse, error)
 }
 
-// WrapperSecrets holds the secrets of the two wrappers in TestWrappers. A wrapper's nonce is the SHA-256 hash of its
-// secret.
+// WrapperSecrets holds the secrets of the two wrappers that TestWrappers simulates. Each wrapper identifies itself with
+// a nonce, which is the SHA-256 hash of its secret.
 var WrapperSecrets = [2][]byte{[]byte("first"), []byte("second")}
 
 const (
@@ -30,12 +35,11 @@ const (
 	actionReport
 )
 
-// scenarioStep is one backend call in a test scenario with two wrappers. It specifies the calling wrapper, the updates
-// to send, and the expected response.
+// scenarioStep is one call that a wrapper makes in a test scenario, together with the expected response.
 type scenarioStep struct {
-	wrapper, action int
-	updates         []saltpeter.Update
-	want            string
+	wrapper, action int                // the calling wrapper (0 or 1), and the call that it makes
+	updates         []saltpeter.Update // the updates to report, for actionReport
+	want            string             // a summary of the response; "next 2" means that update 2 is expected next
 }
 
 func updateList(list ...saltpeter.Update) []saltpeter.Update { return list }
@@ -66,7 +70,7 @@ var scenarios = map[string][]scenarioStep{
 	"words in their order": {
 		{0, actionStart, nil, "granted"},
 		{0, actionReport, updateList(startedUpdate, newOutputUpdate(1)), "next 2, started"},
-		{0, actionReport, updateList(newOutputUpdate(3)), "next 2, started"},
+		{0, actionReport, updateList(newOutputUpdate(3)), "next 2, started"}, // ignored, because update 2 is missing
 		{0, actionReport, updateList(newOutputUpdate(1), newOutputUpdate(2)), "next 3, started"},
 		{0, actionReport, updateList(skip3To6Update), "next 7, started"},
 		{0, actionReport, updateList(newResultUpdate(8)), "next 7, started"},
@@ -90,7 +94,7 @@ var scenarios = map[string][]scenarioStep{
 	},
 }
 
-// nonHolderScenario checks that reports from a wrapper that does not hold the grant are rejected.
+// nonHolderScenario checks that a wrapper's reports are rejected unless it has permission to run the command.
 var nonHolderScenario = []scenarioStep{
 	{0, actionReport, updateList(startedUpdate), "refused"},
 	{0, actionStart, nil, "granted"},
@@ -100,11 +104,12 @@ var nonHolderScenario = []scenarioStep{
 }
 
 // TestWrappers checks that an implementation of the replicated state behaves as wrappers and gateways expect.
-// newBackend must return a state in which a run has been launched on one machine, and the request with which a wrapper
-// asks for permission to start there.
 //
-// Set onlyHolderReports if the implementation lets only the wrapper that holds this permission send reports. The
-// scenario in which another wrapper reports is then skipped.
+// newBackend must return a state in which a run has been launched on one machine. It also returns the request that a
+// wrapper sends to get permission to start there.
+//
+// Set onlyHolderReports if a wrapper without that permission has no way to send reports in this implementation. The
+// scenario that tests such reports is then skipped.
 func TestWrappers(
 	t *testing.T, onlyHolderReports bool, newBackend func(t *testing.T) (WrapperBackend, saltpeter.GrantRequest),
 ) {

@@ -21,6 +21,7 @@ func CheckTables(t testing.TB, path, updateCommand string, tables map[string]str
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	page := string(original)
 	for name, table := range tables {
 		begin := fmt.Sprintf("<!-- %s: written by %s -->\n", name, updateCommand)

@@ -13,8 +13,8 @@ import (
 // strict makes a missing requirement fail the test instead of skipping it. The build tag "system" sets it.
 var strict bool
 
-// SkipOrFail skips a test because this host lacks something that it needs, which the requirement argument names. With
-// the build tag "system", it fails the test instead.
+// SkipOrFail skips a test because this host lacks a requirement, such as "root". With the build tag "system", it fails
+// the test instead.
 func SkipOrFail(t testing.TB, requirement string) {
 	t.Helper()
 	if strict {
@@ -23,7 +23,7 @@ func SkipOrFail(t testing.TB, requirement string) {
 	t.Skipf("this test needs %s", requirement)
 }
 
-// RequireRoot skips or fails the test unless it runs as root.
+// RequireRoot skips the test unless it runs as root. With the build tag "system", it fails the test instead.
 func RequireRoot(t testing.TB) {
 	t.Helper()
 	if os.Geteuid() != 0 {
@@ -31,8 +31,8 @@ func RequireRoot(t testing.TB) {
 	}
 }
 
-// RequireProgram returns the path of the named program on the PATH or in /usr/sbin. It skips or fails the test if the
-// program is not installed.
+// RequireProgram returns the path of the named program on the PATH or in /usr/sbin. If the program is not installed, it
+// skips the test, or fails it with the build tag "system".
 func RequireProgram(t testing.TB, name string) string {
 	t.Helper()
 	for _, candidate := range []string{name, "/usr/sbin/" + name} {

@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// conn is one end of a connection.
+// conn is one end of a simulated TCP connection. It shares two pipes with the other end, one for each direction.
 type conn struct {
 	network       *Network
 	in, out       *pipe
@@ -51,7 +51,7 @@ func (c *conn) wrapError(op string, err error) error {
 
 // Close implements net.Conn. The peer can still read the data that was already sent, and then gets io.EOF.
 func (c *conn) Close() error {
-	err := c.wrapError("close", net.ErrClosed)
+	err := c.wrapError("close", net.ErrClosed) // the result of every call but the first
 	c.closeOnce.Do(func() {
 		err = nil
 		arrivesAt, _ := c.network.arrivalTime(c.out.path)
@@ -116,6 +116,7 @@ func (c *conn) SetWriteDeadline(t time.Time) error {
 	})
 }
 
+// setDeadline calls set with the pipe locked. It returns an error if set reports that this end of the pipe is closed.
 func (c *conn) setDeadline(p *pipe, set func(*pipe) (closed bool)) error {
 	closed := false
 	p.updateAndNotify(func(p *pipe) { closed = set(p) })

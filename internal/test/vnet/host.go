@@ -73,6 +73,7 @@ func (h *Host) dial(ctx context.Context, addr string) (net.Conn, error) {
 	if err := h.handshake(ctx, remoteHost); err != nil {
 		return nil, err
 	}
+
 	n.mu.Lock()
 	l := n.listeners[addr]
 	n.nextPort++
@@ -81,6 +82,8 @@ func (h *Host) dial(ctx context.Context, addr string) (net.Conn, error) {
 	if l == nil {
 		return nil, syscall.ECONNREFUSED
 	}
+
+	// Hand the server's end to the listener.
 	client, server := newConnPair(n, directedLink{h.name, remoteHost}, local, l.addr)
 	select {
 	case <-l.closed:
@@ -89,24 +92,27 @@ func (h *Host) dial(ctx context.Context, addr string) (net.Conn, error) {
 	default:
 		return nil, errors.New("backlog is full")
 	}
+
 	n.mu.Lock()
 	n.conns[client], n.conns[server] = true, true
 	n.mu.Unlock()
 	return client, nil
 }
 
-// handshake blocks until both paths between h and the other host are open, and then for one round trip. It succeeds
-// even if the other host is paused, because a stopped process's kernel still responds.
+// handshake simulates the start of a TCP connection. It waits until the path to the other host is open in both
+// directions, and then waits for one round trip.
 func (h *Host) handshake(ctx context.Context, to string) error {
 	n := h.network
 	for {
 		n.mu.Lock()
 		forward := directedLink{h.name, to}
 		backward := directedLink{to, h.name}
+		// The other host may be paused, because the kernel of a stopped process still responds.
 		reachable := !n.cut[forward] && !n.cut[backward] && !n.paused[h.name]
 		roundTrip := n.delay[forward] + n.delay[backward]
 		changed := n.changed
 		n.mu.Unlock()
+
 		if reachable && roundTrip == 0 {
 			return ctx.Err()
 		}
@@ -138,6 +144,7 @@ type listener struct {
 // Accept implements net.Listener.
 func (l *listener) Accept() (net.Conn, error) {
 	for {
+		// A paused host accepts nothing. Its path to itself is then not open, and a nil backlog blocks below.
 		running, changed := l.network.isLinkOpen(directedLink{l.host, l.host})
 		backlog := l.backlog
 		if !running {

@@ -27,5 +27,6 @@ func ReserveLoopbackSubnet() string {
 	panic(fmt.Sprintf("vnet: no loopback addresses are free: %v", err))
 }
 
-// reservations keeps the listeners reachable, because the garbage collector would otherwise close them.
+// reservations holds the listeners that reserve loopback subnets. Without a reference to them, the garbage collector
+// would close them.
 var reservations = make(chan net.Listener, 10_000)

@@ -21,17 +21,17 @@ type pipe struct {
 	network *Network
 	path    directedLink
 
-	mu                          sync.Mutex // guards the fields below
-	chunks                      []inFlightChunk
-	size                        int
-	eof                         bool // no more data follows the chunks
-	eofAt                       time.Time
-	resetErr                    error // the error that the reader gets from resetAt on
-	resetAt                     time.Time
-	writerClosed, readerClosed  bool // that end was closed locally
-	writerReset, readerReset    bool // that end was reset locally
+	mu                          sync.Mutex      // guards the fields below
+	chunks                      []inFlightChunk // data that has been written but not read
+	size                        int             // total bytes in chunks
+	eof                         bool            // no more data follows the chunks
+	eofAt                       time.Time       // when the EOF reaches the reader
+	resetErr                    error           // the error that the reader gets after the writer's reset, or nil
+	resetAt                     time.Time       // when the reset reaches the reader
+	writerClosed, readerClosed  bool            // that end was closed locally
+	writerReset, readerReset    bool            // that end was reset locally
 	readDeadline, writeDeadline time.Time
-	changed                     chan struct{}
+	changed                     chan struct{} // closed and replaced whenever the pipe changes
 }
 
 type inFlightChunk struct {
@@ -113,6 +113,7 @@ func (p *pipe) firstChunkArrival() time.Time {
 	return p.chunks[0].arrivesAt
 }
 
+// consumeLocked moves the data that has arrived by now into buf, as far as it fits. The caller must hold p.mu.
 func (p *pipe) consumeLocked(buf []byte, now time.Time) int {
 	n := 0
 	for len(p.chunks) > 0 && n < len(buf) && !now.Before(p.chunks[0].arrivesAt) {
@@ -148,8 +149,9 @@ func (p *pipe) write(data []byte, arrivesAt time.Time) (int, error) {
 	}
 }
 
-// tryWrite queues as much data as fits in the buffer, without blocking. It reports a closed reader only if
-// returnPathOpen is true, that is, if traffic from the reader can reach the writer. The caller must hold p.mu.
+// tryWrite queues as much data as fits in the buffer, without blocking. returnPathOpen says whether traffic can flow
+// from the reader back to the writer. Only then can the writer notice that the reader is gone. The caller must hold
+// p.mu.
 func (p *pipe) tryWrite(data []byte, arrivesAt time.Time, returnPathOpen bool) (int, error) {
 	switch {
 	case p.writerClosed:
@@ -161,10 +163,13 @@ func (p *pipe) tryWrite(data []byte, arrivesAt time.Time, returnPathOpen bool) (
 	case hasExpired(p.writeDeadline, time.Now()):
 		return 0, os.ErrDeadlineExceeded
 	}
+
 	n := min(len(data), bufferSize-p.size)
 	if n == 0 {
 		return 0, nil
 	}
+
+	// Data never overtakes earlier data, even if the delay has been reduced.
 	if last := len(p.chunks) - 1; last >= 0 && arrivesAt.Before(p.chunks[last].arrivesAt) {
 		arrivesAt = p.chunks[last].arrivesAt
 	}
@@ -174,8 +179,8 @@ func (p *pipe) tryWrite(data []byte, arrivesAt time.Time, returnPathOpen bool) (
 	return n, nil
 }
 
-// waitForChange blocks until one of the channels is closed or nextArrival is reached. It returns os.ErrDeadlineExceeded
-// if the deadline passes first. Zero times are ignored.
+// waitForChange blocks until the network path or the pipe changes, or until the time nextArrival. It returns
+// os.ErrDeadlineExceeded if the deadline passes first. A zero deadline or nextArrival is ignored.
 func waitForChange(deadline, nextArrival time.Time, pathChanged, pipeChanged <-chan struct{}) error {
 	wakeAt := earlierOf(nextArrival, deadline)
 	var timeout <-chan time.Time

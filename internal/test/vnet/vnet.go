@@ -16,16 +16,16 @@ import (
 	"time"
 )
 
-// Network connects hosts. Its methods are safe for concurrent use.
+// Network is a simulated network between hosts, in which a test can inject faults. It is safe for concurrent use.
 type Network struct {
 	mu        sync.Mutex // guards the fields below
 	random    *rand.Rand
-	listeners map[string]*listener
+	listeners map[string]*listener // by address
 	cut       map[directedLink]bool
 	delay     map[directedLink]time.Duration
-	paused    map[string]bool
-	loss      float64
-	conns     map[*conn]bool // both ends of each connection
+	paused    map[string]bool // by host name
+	loss      float64         // the probability that a write resets its connection
+	conns     map[*conn]bool  // both ends of each connection
 	nextPort  int
 	changed   chan struct{} // closed and replaced when a path or host changes
 }
@@ -33,7 +33,7 @@ type Network struct {
 // directedLink is the network path from one host to another, in that direction only.
 type directedLink struct{ from, to string }
 
-// New returns an empty network. The seed makes the random connection resets that SetLoss enables reproducible.
+// New returns an empty network. The seed determines which writes are lost after a call to SetLoss.
 func New(seed uint64) *Network {
 	return &Network{
 		random:    rand.New(rand.NewPCG(seed, 0)),
@@ -91,7 +91,7 @@ func (n *Network) SetDelay(from, to string, d time.Duration) {
 	n.updateAndNotify(func() { n.delay[directedLink{from, to}] = d })
 }
 
-// SetLoss makes every write between different hosts reset its connection with probability p.
+// SetLoss simulates packet loss. Each write between different hosts then resets its connection with probability p.
 func (n *Network) SetLoss(p float64) { n.updateAndNotify(func() { n.loss = p }) }
 
 // Pause makes host look like a process that was stopped with SIGSTOP.
@@ -139,15 +139,16 @@ func (n *Network) Crash(host string) {
 	}
 }
 
-// isLinkOpen reports whether data can currently pass over p. The returned channel is closed when that may have changed.
+// isLinkOpen reports whether data can currently pass over the path p. It also returns a channel that is closed when the
+// answer may have changed.
 func (n *Network) isLinkOpen(p directedLink) (bool, <-chan struct{}) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return !n.cut[p] && !n.paused[p.from] && !n.paused[p.to], n.changed
 }
 
-// arrivalTime returns when data would arrive if it were sent over p now. If lost is true, the data is lost, and the
-// caller must reset the connection.
+// arrivalTime returns when data would arrive if it were sent over the path p now. It also decides at random whether the
+// data is lost. If so, the caller must reset the connection.
 func (n *Network) arrivalTime(p directedLink) (at time.Time, lost bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
