@@ -34,19 +34,6 @@ func (s *state) earlierOverlappingRuns(r *run) (nums []uint64) {
 	return nums
 }
 
-// killReplacedRunsAtCreation kills the earlier runs that the newly created run r replaces. It is legacy behavior, and
-// does nothing once the cluster has upgraded to Rules5.
-func (a *applier) killReplacedRunsAtCreation(r *run) {
-	if a.s.rulesActive(CodeRules5) || !a.s.replacesEarlierRuns(r) {
-		return
-	}
-	for _, num := range a.s.earlierOverlappingRuns(r) {
-		earlier := a.s.mutableRun(num)
-		all, _ := earlier.targetIndexes(nil)
-		a.killReplacedTargets(earlier, all, r)
-	}
-}
-
 // killCommandsBeingReplaced implements "overlap: replace" for the new run r. On each machine that r has matched, it
 // kills the job's earlier commands. The list of matched machines, r.draft, must be complete.
 //
@@ -112,6 +99,19 @@ func (a *applier) describeMaintenanceConflict(r *run) string {
 		}
 	}
 	return ""
+}
+
+// killReplacedRunsAtCreation kills the earlier runs that the newly created run r replaces. It is legacy behavior, and
+// does nothing once the cluster has upgraded to Rules5.
+func (a *applier) killReplacedRunsAtCreation(r *run) {
+	if a.s.rulesActive(CodeRules5) || !a.s.replacesEarlierRuns(r) {
+		return
+	}
+	for _, num := range a.s.earlierOverlappingRuns(r) {
+		earlier := a.s.mutableRun(num)
+		all, _ := earlier.targetIndexes(nil)
+		a.killReplacedTargets(earlier, all, r)
+	}
 }
 
 // killReplacedTargets kills the given targets of an earlier run, to make way for the replacement run. If these include

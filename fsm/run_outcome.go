@@ -14,6 +14,19 @@ type runOutcome struct {
 	text    string // summary for users, if the job has thresholds or the run is a retry
 }
 
+// decideFinalRunState computes the outcome of a run whose targets have all ended, and returns the run's final state.
+// The caller must set that state. decideFinalRunState itself sets r.Ignored, the number of unreachable machines that
+// don't count, and may set the explanation in r.Text.
+func (a *applier) decideFinalRunState(r *run) saltpeter.RunState {
+	job := a.s.definitionByDigest(r.Digest).job
+	outcome := r.computeOutcome(job)
+	r.Ignored = outcome.ignored
+	if (hasThresholds(job) || r.retryNumber() > 0 || r.Ignored > 0) && outcome.state != saltpeter.RunNoTargets {
+		r.Text = outcome.text
+	}
+	return outcome.state
+}
+
 // computeOutcome returns the outcome of r according to the job's thresholds. All targets must have ended.
 func (r *run) computeOutcome(job *saltpeter.Job) runOutcome {
 	tally := r.CumulativeCounts()
@@ -37,6 +50,13 @@ func (r *run) computeOutcome(job *saltpeter.Job) runOutcome {
 			formatRetryCountSuffix(n)
 	}
 	return outcome
+}
+
+func formatRetryCountSuffix(n int) string {
+	if n == 1 {
+		return ", after a retry"
+	}
+	return fmt.Sprintf(", after %d retries", n)
 }
 
 // outcomeIgnoringUnreachable returns the outcome of a catch-up run in which some machines were unreachable again. Those
@@ -88,17 +108,4 @@ func outcomeByThresholds(job *saltpeter.Job, succeeded, unreachable, counted int
 		outcome.text += fmt.Sprintf("; %s needed", needed)
 	}
 	return outcome
-}
-
-// decideFinalRunState computes the outcome of a run whose targets have all ended, and returns the run's final state.
-// The caller must set that state. decideFinalRunState itself sets r.Ignored, the number of unreachable machines that
-// don't count, and may set the explanation in r.Text.
-func (a *applier) decideFinalRunState(r *run) saltpeter.RunState {
-	job := a.s.definitionByDigest(r.Digest).job
-	outcome := r.computeOutcome(job)
-	r.Ignored = outcome.ignored
-	if (hasThresholds(job) || r.retryNumber() > 0 || r.Ignored > 0) && outcome.state != saltpeter.RunNoTargets {
-		r.Text = outcome.text
-	}
-	return outcome.state
 }

@@ -175,6 +175,13 @@ func (a *applier) unmatchedTargets(r *run, matched []target) (unmatched []target
 	return unmatched
 }
 
+// isRetryOfEditedJob reports whether r is a retry, and the job's definition has changed since the previous attempt. It
+// always returns false until the cluster has upgraded to Rules5.
+func (s *state) isRetryOfEditedJob(r *run) bool {
+	repeated := s.runs.findByID(r.Parent)
+	return s.rulesActive(CodeRules5) && r.retryNumber() > 0 && repeated != nil && repeated.Digest != r.Digest
+}
+
 // setStateAndExitCode sets the state and its standard exit code. It updates no counts, so t must not be part of a run
 // yet.
 func (t *target) setStateAndExitCode(state saltpeter.TargetState) {

@@ -122,6 +122,23 @@ func (l *snapshotLoader) loadHeaderRecord(body []byte) error {
 	return nil
 }
 
+func (l *snapshotLoader) loadRestoreStatusRecord(record *restoreStatusRecord) {
+	s := l.s
+	s.lastRestore = record.lastRestoreResult
+	if record.NextPart == 0 {
+		return
+	}
+	s.restoreDraft = &partialRestoreUpload{
+		id:             record.DraftID,
+		nextPart:       record.NextPart,
+		lastPartMillis: record.Millis,
+		outputKeys:     new(btree.Map[uint64, uint64]),
+	}
+	for _, pair := range record.Keys {
+		s.restoreDraft.outputKeys.Set(pair[0], pair[1])
+	}
+}
+
 func (l *snapshotLoader) loadDefinitionRecord(body []byte) error {
 	var encoded []byte
 	if err := snapshotDecoder.Unmarshal(body, &encoded); err != nil {
@@ -336,21 +353,4 @@ func (l *snapshotLoader) indexRun(r *run) (*job, error) {
 		s.trackRetry(r)
 	}
 	return j, nil
-}
-
-func (l *snapshotLoader) loadRestoreStatusRecord(record *restoreStatusRecord) {
-	s := l.s
-	s.lastRestore = record.lastRestoreResult
-	if record.NextPart == 0 {
-		return
-	}
-	s.restoreDraft = &partialRestoreUpload{
-		id:             record.DraftID,
-		nextPart:       record.NextPart,
-		lastPartMillis: record.Millis,
-		outputKeys:     new(btree.Map[uint64, uint64]),
-	}
-	for _, pair := range record.Keys {
-		s.restoreDraft.outputKeys.Set(pair[0], pair[1])
-	}
 }

@@ -53,6 +53,33 @@ func (v *View) addSlotUsage(use *saltpeter.ResourceUse, num uint64) {
 	}
 }
 
+// UsesOf returns the names of the resources that a run uses.
+func (v *View) UsesOf(num uint64) []string {
+	r, ok := v.s.runs.Get(num)
+	if !ok {
+		return nil
+	}
+	return v.s.resourcesOf(r)
+}
+
+// FindsPlace reports whether a waiting target of the run could get its resource slots and start now.
+func (v *View) FindsPlace(num uint64) bool {
+	r, ok := v.s.runs.Get(num)
+	if !ok || !v.s.isWaitingForSlot(r) {
+		return false
+	}
+	slots := v.s.resourceSlotBudgetFor(r)
+	for i := r.launchCursor; i < r.numTargetsPastSplayDelay(); i++ {
+		if t := r.targetAt(i); t.State == saltpeter.Waiting && slots.hasSlotFor(t.machine.Value(), 0) {
+			return true
+		}
+	}
+	return false
+}
+
+// maxReportedAhead caps the number of runs that are reported as being ahead in a resource queue.
+const maxReportedAhead = 999
+
 // WaitsFor describes what a run's machines are waiting for: another run of the job, a splay delay, or resources. It
 // returns "" if they are not waiting.
 func (v *View) WaitsFor(num uint64) string {
@@ -106,6 +133,3 @@ func (s *state) machineOfResourceQueue(r *run, resource string) string {
 	}
 	return r.firstTargetReadyToLaunch().machine.Value()
 }
-
-// maxReportedAhead caps the number of runs that are reported as being ahead in a resource queue.
-const maxReportedAhead = 999

@@ -4,97 +4,7 @@ import (
 	"slices"
 
 	"github.com/syscollective/saltpeter"
-	"github.com/tidwall/btree"
 )
-
-// endedWindowTTLMillis is how long a maintenance window is kept after it has ended. The leader may handle a scheduled
-// time late, and then still needs the window. The value exceeds the longest possible delay.
-const endedWindowTTLMillis = 25 * 3600 * 1000
-
-// maxStoredWindows limits the number of stored maintenance windows. Above the limit, ended windows are deleted early,
-// oldest first.
-const maxStoredWindows = 10_000
-
-// windowSet holds the maintenance windows and pauses. It indexes them by scope and name, so that starting or listing a
-// job does not have to scan unrelated windows.
-//
-// Its slices are only appended to or replaced, never changed in place, so that views of the state can share them.
-type windowSet struct {
-	list    []*saltpeter.Window // in the order in which they were set
-	byScope *btree.BTreeG[windowsOfScope]
-	// patterns holds the windows whose names contain wildcards, because a lookup in byScope can't match those. A
-	// machine pattern is removed once it is canceled.
-	patterns      []*saltpeter.Window
-	lastOffMillis int64 // latest OffMillis of any window
-}
-
-// windowsOfScope holds all maintenance windows and pauses with one scope and name.
-type windowsOfScope struct {
-	scope   saltpeter.Scope
-	name    string
-	windows []*saltpeter.Window
-}
-
-func newWindowSet(list []*saltpeter.Window) windowSet {
-	less := func(a, b windowsOfScope) bool { return a.scope < b.scope || (a.scope == b.scope && a.name < b.name) }
-	ws := windowSet{list: list, byScope: btree.NewBTreeGOptions(less, btree.Options{NoLocks: true})}
-	for _, win := range list {
-		ws.addToIndex(win)
-	}
-	return ws
-}
-
-func (ws *windowSet) addToIndex(win *saltpeter.Window) {
-	ws.byScope.Set(windowsOfScope{win.Scope, win.Name, append(ws.forScope(win.Scope, win.Name), win)})
-	ws.lastOffMillis = max(ws.lastOffMillis, win.OffMillis)
-	if needsPatternMatch(win) {
-		ws.patterns = append(ws.patterns, win)
-	}
-}
-
-func needsPatternMatch(w *saltpeter.Window) bool {
-	return w.Pattern && (w.Scope != saltpeter.ScopeMachine || w.OffMillis == 0)
-}
-
-// forScope returns the windows with exactly this scope and name, including those that have ended.
-func (ws *windowSet) forScope(scope saltpeter.Scope, name string) []*saltpeter.Window {
-	entry, _ := ws.byScope.Get(windowsOfScope{scope: scope, name: name})
-	return entry.windows
-}
-
-// forJob returns the windows that cover a job, including those that have ended.
-func (ws *windowSet) forJob(name, group string) []*saltpeter.Window {
-	matching := slices.Concat(ws.forScope(saltpeter.ScopeAll, ""), ws.forScope(saltpeter.ScopeGroup, group),
-		ws.forScope(saltpeter.ScopeJob, name))
-	for _, win := range ws.patterns {
-		if win.CoversJob(name, group) {
-			matching = append(matching, win)
-		}
-	}
-	return matching
-}
-
-// replace swaps oldWindow for newWindow, which must have the same scope and name.
-func (ws *windowSet) replace(oldWindow, newWindow *saltpeter.Window) {
-	replaceIn := func(list []*saltpeter.Window) []*saltpeter.Window {
-		list = slices.Clone(list)
-		list[slices.Index(list, oldWindow)] = newWindow
-		return list
-	}
-	ws.list = replaceIn(ws.list)
-	ws.byScope.Set(windowsOfScope{
-		newWindow.Scope, newWindow.Name, replaceIn(ws.forScope(newWindow.Scope, newWindow.Name)),
-	})
-	ws.lastOffMillis = max(ws.lastOffMillis, newWindow.OffMillis)
-	if oldWindow.Pattern || newWindow.Pattern {
-		ws.patterns = nil // build a new slice, because views share the old one
-		for _, win := range ws.list {
-			if needsPatternMatch(win) {
-				ws.patterns = append(ws.patterns, win)
-			}
-		}
-	}
-}
 
 // isActiveOrPlanned reports whether w has neither been canceled nor expired at nowMillis.
 func isActiveOrPlanned(w *saltpeter.Window, nowMillis int64) bool {
@@ -123,49 +33,6 @@ func windowBlocksScheduledRun(w *saltpeter.Window, tick, nowMillis int64) bool {
 	return isWindowActive(w, nowMillis) || w.ActiveAt(tick*1000) || canceledAfterTick
 }
 
-// findBlockingWindow returns a maintenance window or pause that covers the job and satisfies isBlocking, or nil. If
-// both kinds qualify, it returns the maintenance window.
-func (ws *windowSet) findBlockingWindow(
-	jobName, group string, isBlocking func(*saltpeter.Window) bool,
-) *saltpeter.Window {
-	var pause *saltpeter.Window
-	for _, win := range ws.forJob(jobName, group) {
-		if !isBlocking(win) {
-			continue
-		}
-		if !win.Pause {
-			return win
-		}
-		pause = win
-	}
-	return pause
-}
-
-// activeForJob returns a maintenance window that covers the job at nowMillis, or nil. It ignores pauses.
-func (ws *windowSet) activeForJob(jobName, group string, nowMillis int64) *saltpeter.Window {
-	for _, win := range ws.forJob(jobName, group) {
-		if !win.Pause && isWindowActive(win, nowMillis) {
-			return win
-		}
-	}
-	return nil
-}
-
-// activeForMachine returns a maintenance window that covers the machine at nowMillis, or nil.
-func (ws *windowSet) activeForMachine(machine string, nowMillis int64) *saltpeter.Window {
-	for _, win := range ws.forScope(saltpeter.ScopeMachine, machine) {
-		if isWindowActive(win, nowMillis) {
-			return win
-		}
-	}
-	for _, win := range ws.patterns {
-		if isWindowActive(win, nowMillis) && win.CoversMachine(machine) {
-			return win
-		}
-	}
-	return nil
-}
-
 // setWindow adds a maintenance window or pause. It returns the stored window, and whether anything changed.
 //
 // win may replace an old window with the same scope, name, kind and source:
@@ -192,6 +59,12 @@ func (s *state) setWindow(win saltpeter.Window) (saltpeter.Window, bool) {
 	s.windows.list = append(s.windows.list, &win)
 	s.windows.addToIndex(&win)
 	return win, true
+}
+
+// areEquivalentWindows reports whether two windows have the same scope, name, kind (pause or maintenance) and source
+// (files or user). Their times may differ.
+func areEquivalentWindows(a, b *saltpeter.Window) bool {
+	return a.Scope == b.Scope && a.Name == b.Name && a.Pause == b.Pause && a.File == b.File
 }
 
 // canceledWindow returns a copy of w that is canceled at nowMillis.
@@ -247,6 +120,14 @@ func (s *state) clampFutureWindowCancellations(now int64) {
 	s.windows = newWindowSet(list)
 }
 
+// endedWindowTTLMillis is how long a maintenance window is kept after it has ended. The leader may handle a scheduled
+// time late, and then still needs the window. The value exceeds the longest possible delay.
+const endedWindowTTLMillis = 25 * 3600 * 1000
+
+// maxStoredWindows limits the number of stored maintenance windows. Above the limit, ended windows are deleted early,
+// oldest first.
+const maxStoredWindows = 10_000
+
 // pruneWindows deletes the windows that ended long ago. If more than maxStoredWindows remain, it also deletes recently
 // ended ones to get down to that limit.
 func (s *state) pruneWindows(millis int64) {
@@ -263,69 +144,4 @@ func (s *state) pruneWindows(millis int64) {
 	if len(list) != len(s.windows.list) {
 		s.windows = newWindowSet(list)
 	}
-}
-
-// areEquivalentWindows reports whether two windows have the same scope, name, kind (pause or maintenance) and source
-// (files or user). Their times may differ.
-func areEquivalentWindows(a, b *saltpeter.Window) bool {
-	return a.Scope == b.Scope && a.Name == b.Name && a.Pause == b.Pause && a.File == b.File
-}
-
-// windowsFromConfigFiles returns the maintenance windows that the configuration files define.
-func (s *state) windowsFromConfigFiles(maintenance saltpeter.FileMaintenance) []saltpeter.Window {
-	var list []saltpeter.Window
-	add := func(scope saltpeter.Scope, names ...string) {
-		for _, name := range names {
-			// Before Rules1, every name was treated literally.
-			pattern := s.rulesActive(CodeRules1) && saltpeter.IsPattern(name)
-			list = append(list, saltpeter.Window{Scope: scope, Name: name, Pattern: pattern, File: true})
-		}
-	}
-	if maintenance.Global {
-		add(saltpeter.ScopeAll, "")
-	}
-	add(saltpeter.ScopeGroup, maintenance.Groups...)
-	add(saltpeter.ScopeJob, maintenance.Jobs...)
-	add(saltpeter.ScopeMachine, maintenance.Machines...)
-	return list
-}
-
-// configFileWindowKey identifies a window that the configuration files define.
-type configFileWindowKey struct {
-	scope   saltpeter.Scope
-	name    string
-	pattern bool
-}
-
-func configFileWindowKeyOf(w *saltpeter.Window) configFileWindowKey {
-	return configFileWindowKey{w.Scope, w.Name, w.Pattern}
-}
-
-// syncConfigFileWindows starts and cancels maintenance windows to match the configuration files. Windows set by users
-// are not affected.
-func (s *state) syncConfigFileWindows(maintenance saltpeter.FileMaintenance, millis int64, actor string) {
-	requested := s.windowsFromConfigFiles(maintenance)
-	want := map[configFileWindowKey]bool{}
-	for i := range requested {
-		want[configFileWindowKeyOf(&requested[i])] = true
-	}
-	list := slices.Clone(s.windows.list)
-	for i, old := range list {
-		if !old.File || !isWindowActive(old, millis) {
-			continue
-		}
-		if key := configFileWindowKeyOf(old); want[key] {
-			delete(want, key)
-			continue
-		}
-		list[i] = canceledWindow(old, millis)
-	}
-	for _, w := range requested {
-		if key := configFileWindowKeyOf(&w); want[key] {
-			w.FromMillis, w.Actor = millis, actor
-			list = append(list, &w)
-			delete(want, key)
-		}
-	}
-	s.windows = newWindowSet(list)
 }

@@ -1,0 +1,132 @@
+package fsm
+
+import (
+	"slices"
+
+	"github.com/syscollective/saltpeter"
+	"github.com/tidwall/btree"
+)
+
+// windowSet holds the maintenance windows and pauses. It indexes them by scope and name, so that starting or listing a
+// job does not have to scan unrelated windows.
+//
+// Its slices are only appended to or replaced, never changed in place, so that views of the state can share them.
+type windowSet struct {
+	list    []*saltpeter.Window // in the order in which they were set
+	byScope *btree.BTreeG[windowsOfScope]
+	// patterns holds the windows whose names contain wildcards, because a lookup in byScope can't match those. A
+	// machine pattern is removed once it is canceled.
+	patterns      []*saltpeter.Window
+	lastOffMillis int64 // latest OffMillis of any window
+}
+
+// windowsOfScope holds all maintenance windows and pauses with one scope and name.
+type windowsOfScope struct {
+	scope   saltpeter.Scope
+	name    string
+	windows []*saltpeter.Window
+}
+
+func newWindowSet(list []*saltpeter.Window) windowSet {
+	less := func(a, b windowsOfScope) bool { return a.scope < b.scope || (a.scope == b.scope && a.name < b.name) }
+	ws := windowSet{list: list, byScope: btree.NewBTreeGOptions(less, btree.Options{NoLocks: true})}
+	for _, win := range list {
+		ws.addToIndex(win)
+	}
+	return ws
+}
+
+func (ws *windowSet) addToIndex(win *saltpeter.Window) {
+	ws.byScope.Set(windowsOfScope{win.Scope, win.Name, append(ws.forScope(win.Scope, win.Name), win)})
+	ws.lastOffMillis = max(ws.lastOffMillis, win.OffMillis)
+	if needsPatternMatch(win) {
+		ws.patterns = append(ws.patterns, win)
+	}
+}
+
+func needsPatternMatch(w *saltpeter.Window) bool {
+	return w.Pattern && (w.Scope != saltpeter.ScopeMachine || w.OffMillis == 0)
+}
+
+// replace swaps oldWindow for newWindow, which must have the same scope and name.
+func (ws *windowSet) replace(oldWindow, newWindow *saltpeter.Window) {
+	replaceIn := func(list []*saltpeter.Window) []*saltpeter.Window {
+		list = slices.Clone(list)
+		list[slices.Index(list, oldWindow)] = newWindow
+		return list
+	}
+	ws.list = replaceIn(ws.list)
+	ws.byScope.Set(windowsOfScope{
+		newWindow.Scope, newWindow.Name, replaceIn(ws.forScope(newWindow.Scope, newWindow.Name)),
+	})
+	ws.lastOffMillis = max(ws.lastOffMillis, newWindow.OffMillis)
+	if oldWindow.Pattern || newWindow.Pattern {
+		ws.patterns = nil // build a new slice, because views share the old one
+		for _, win := range ws.list {
+			if needsPatternMatch(win) {
+				ws.patterns = append(ws.patterns, win)
+			}
+		}
+	}
+}
+
+// forScope returns the windows with exactly this scope and name, including those that have ended.
+func (ws *windowSet) forScope(scope saltpeter.Scope, name string) []*saltpeter.Window {
+	entry, _ := ws.byScope.Get(windowsOfScope{scope: scope, name: name})
+	return entry.windows
+}
+
+// forJob returns the windows that cover a job, including those that have ended.
+func (ws *windowSet) forJob(name, group string) []*saltpeter.Window {
+	matching := slices.Concat(ws.forScope(saltpeter.ScopeAll, ""), ws.forScope(saltpeter.ScopeGroup, group),
+		ws.forScope(saltpeter.ScopeJob, name))
+	for _, win := range ws.patterns {
+		if win.CoversJob(name, group) {
+			matching = append(matching, win)
+		}
+	}
+	return matching
+}
+
+// findBlockingWindow returns a maintenance window or pause that covers the job and satisfies isBlocking, or nil. If
+// both kinds qualify, it returns the maintenance window.
+func (ws *windowSet) findBlockingWindow(
+	jobName, group string, isBlocking func(*saltpeter.Window) bool,
+) *saltpeter.Window {
+	var pause *saltpeter.Window
+	for _, win := range ws.forJob(jobName, group) {
+		if !isBlocking(win) {
+			continue
+		}
+		if !win.Pause {
+			return win
+		}
+		pause = win
+	}
+	return pause
+}
+
+// activeForJob returns a maintenance window that covers the job at nowMillis, or nil. It ignores pauses.
+func (ws *windowSet) activeForJob(jobName, group string, nowMillis int64) *saltpeter.Window {
+	for _, win := range ws.forJob(jobName, group) {
+		if !win.Pause && isWindowActive(win, nowMillis) {
+			return win
+		}
+	}
+	return nil
+}
+
+// activeForMachine returns a maintenance window that covers the machine at nowMillis, or nil.
+func (ws *windowSet) activeForMachine(machine string, nowMillis int64) *saltpeter.Window {
+	for _, win := range ws.forScope(saltpeter.ScopeMachine, machine) {
+		if isWindowActive(win, nowMillis) {
+			return win
+		}
+	}
+	for _, win := range ws.patterns {
+		if isWindowActive(win, nowMillis) && win.CoversMachine(machine) {
+			return win
+		}
+	}
+	return nil
+}
