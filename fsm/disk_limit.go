@@ -18,9 +18,17 @@ type DiskLimit struct {
 // differsFrom reports whether d differs enough from other to justify a log entry. Small differences are ignored,
 // because free disk space changes constantly.
 func (d DiskLimit) differsFrom(other DiskLimit) bool {
-	differ := func(a, b int64) bool { return max(a, b)-min(a, b) > max(a, b)/10 }
-	return d.Node != other.Node || d.SinceMillis != other.SinceMillis ||
-		differ(d.Bytes, other.Bytes) || differ(d.Allows, other.Allows) || differ(d.LowerTo, other.LowerTo)
+	if d.Node != other.Node || d.SinceMillis != other.SinceMillis {
+		return true
+	}
+	return differByOverTenPercent(d.Bytes, other.Bytes) ||
+		differByOverTenPercent(d.Allows, other.Allows) ||
+		differByOverTenPercent(d.LowerTo, other.LowerTo)
+}
+
+func differByOverTenPercent(a, b int64) bool {
+	larger, smaller := max(a, b), min(a, b)
+	return larger-smaller > larger/10
 }
 
 // DiskLimit returns the disk-based limit on stored output, as recorded by the last Retain command.

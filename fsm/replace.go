@@ -34,55 +34,80 @@ func (s *state) earlierOverlappingRuns(r *run) (nums []uint64) {
 	return nums
 }
 
-// killCommandsBeingReplaced implements "overlap: replace" for the new run r. On each machine that r has matched, it
-// kills the job's earlier commands. The list of matched machines, r.draft, must be complete.
+// killCommandsBeingReplaced kills the commands of the job's earlier runs on the machines that the new run r has matched
+// ("overlap: replace"). The list of these machines, r.draft, must be complete.
 //
-// It returns true if r can proceed now, and false if r must wait or has been ended.
-func (a *applier) killCommandsBeingReplaced(r *run) bool {
-	draft, digest := r.draft, r.Digest
-	r.ReplaceAttempt = draft.Attempt
-	if !a.refreshQueuedRunDefinition(a.s.mutableJob(r.Job), r) || r.Digest != digest {
+// canProceed is false if r must wait for those commands to end, or if r itself has ended.
+func (a *applier) killCommandsBeingReplaced(r *run) (canProceed bool) {
+	matched := r.draft
+	r.ReplaceAttempt = matched.Attempt
+
+	// If the job was edited in the meantime, its machines must be matched again.
+	oldDigest := r.Digest
+	canStart := a.refreshQueuedRunDefinition(a.s.mutableJob(r.Job), r)
+	if !canStart || r.Digest != oldDigest {
 		return false
 	}
-	if deadline := a.s.startDeadline(r); deadline != 0 && a.env.Millis >= deadline &&
-		len(a.s.earlierOverlappingRuns(r)) > 0 {
-		// Don't kill earlier commands for a run that is too late to start.
+
+	// Don't kill earlier commands for a run that is too late to start.
+	deadline := a.s.startDeadline(r)
+	isTooLate := deadline != 0 && a.env.Millis >= deadline
+	if isTooLate && len(a.s.earlierOverlappingRuns(r)) > 0 {
 		a.s.setRunEndReason(r, saltpeter.ReasonTooLate, a.s.describeMissedStartDeadline(r))
 		a.finishRun(r, saltpeter.RunLaunchFailed)
 		return false
 	}
-	available := make(map[string]bool, len(draft.Machines))
-	for i, name := range draft.Machines {
-		if !draft.Down[i] && a.s.windows.activeForMachine(name, a.env.Millis) == nil {
-			available[name] = true
-		}
-	}
+
+	// Normally r replaces commands only on the machines where it can start. With number_of_targets, any machine can do
+	// the job's work. If r can start somewhere, it then replaces the commands on all machines.
+	available := a.availableMachines(matched)
 	isReplaced := func(machine string) bool { return available[machine] }
-	if a.s.definitionByDigest(r.Digest).job.NumberOfTargets > 0 && len(a.s.overlapScope(r)) == 0 {
-		// The machines are interchangeable, so the new run replaces the earlier commands on all machines.
+	anyMachineWillDo := a.s.definitionByDigest(r.Digest).job.NumberOfTargets > 0 && len(a.s.overlapScope(r)) == 0
+	if anyMachineWillDo {
 		if reason := a.describeMaintenanceConflict(r); reason != "" {
 			a.cancelWaitingTargets(r, reason)
 			return false
 		}
 		isReplaced = func(string) bool { return len(available) > 0 }
 	}
-	for _, num := range a.s.earlierOverlappingRuns(r) {
+	a.killEarlierCommandsOn(isReplaced, r)
+
+	if a.s.blockingRun(r) != nil {
+		r.draft = nil // the leader matches the machines again after the wait
+		return false
+	}
+	return true
+}
+
+// availableMachines returns the set of matched machines that are neither down nor under maintenance.
+func (a *applier) availableMachines(matched *partialMachineList) map[string]bool {
+	available := make(map[string]bool, len(matched.Machines))
+	for i, name := range matched.Machines {
+		if !matched.Down[i] && a.s.windows.activeForMachine(name, a.env.Millis) == nil {
+			available[name] = true
+		}
+	}
+	return available
+}
+
+// killEarlierCommandsOn makes way for the replacement run. It kills the commands of the job's earlier runs on each
+// machine for which isReplaced returns true.
+func (a *applier) killEarlierCommandsOn(isReplaced func(machine string) bool, replacement *run) {
+	for _, num := range a.s.earlierOverlappingRuns(replacement) {
 		earlier := a.s.mutableRun(num)
 		var indexes []uint32
 		for i := range earlier.numTargets() {
-			if t := earlier.targetAt(i); isReplaced(t.machine.Value()) && (t.isInProgress() || t.nonce != nil) {
+			t := earlier.targetAt(i)
+			// A target keeps its nonce until it reports a result, so this includes lost machines.
+			mayBeRunning := t.isInProgress() || t.nonce != nil
+			if mayBeRunning && isReplaced(t.machine.Value()) {
 				indexes = append(indexes, i)
 			}
 		}
 		if len(indexes) > 0 {
-			a.killReplacedTargets(earlier, indexes, r)
+			a.killReplacedTargets(earlier, indexes, replacement)
 		}
 	}
-	if a.s.blockingRun(r) != nil {
-		r.draft = nil
-		return false
-	}
-	return true
 }
 
 // describeMaintenanceConflict returns a message if an earlier run of r's job is still running on a machine under
@@ -92,8 +117,8 @@ func (a *applier) describeMaintenanceConflict(r *run) string {
 		earlier, _ := a.s.runs.Get(num)
 		for i := range earlier.numTargets() {
 			t := earlier.targetAt(i)
-			if t.isInProgress() && t.nonce != nil &&
-				a.s.windows.activeForMachine(t.machine.Value(), a.env.Millis) != nil {
+			isRunning := t.isInProgress() && t.nonce != nil // the nonce is set with the permission to start
+			if isRunning && a.s.windows.activeForMachine(t.machine.Value(), a.env.Millis) != nil {
 				return earlier.ID + " still runs on " + t.machine.Value() + ", which is under maintenance"
 			}
 		}
@@ -109,8 +134,8 @@ func (a *applier) killReplacedRunsAtCreation(r *run) {
 	}
 	for _, num := range a.s.earlierOverlappingRuns(r) {
 		earlier := a.s.mutableRun(num)
-		all, _ := earlier.targetIndexes(nil)
-		a.killReplacedTargets(earlier, all, r)
+		allTargets, _ := earlier.targetIndexes(nil)
+		a.killReplacedTargets(earlier, allTargets, r)
 	}
 }
 
@@ -120,9 +145,13 @@ func (a *applier) killReplacedTargets(earlier *run, indexes []uint32, replacemen
 	actor := saltpeter.KilledByNextStart + replacement.ID
 	survivors := earlier.Counts.Unfinished()
 	for _, i := range indexes {
-		survivors -= boolToInt(!earlier.targetAt(i).State.Final())
+		if !earlier.targetAt(i).State.Final() {
+			survivors--
+		}
 	}
-	if survivors == 0 && earlier.KilledBy == "" && !earlier.State.Final() { // a finished run keeps its outcome
+
+	// A run that was already killed or has finished keeps its outcome.
+	if survivors == 0 && earlier.KilledBy == "" && !earlier.State.Final() {
 		earlier.KilledBy = actor
 		earlier.KilledMillis = a.env.Millis
 		earlier.EndReason = saltpeter.ReasonReplaced
@@ -136,19 +165,16 @@ func (a *applier) killReplacedTargets(earlier *run, indexes []uint32, replacemen
 	a.finishRunIfDone(earlier)
 }
 
-// blocksReplacementOn reports whether a run that replaces r on the given machines must still wait. An empty list means
-// all machines. It must wait in two cases:
-//
-//   - r has no targets yet.
-//   - r's command is still being killed on one of the machines.
+// blocksReplacementOn reports whether a newer run must keep waiting for r before it can replace r on the given
+// machines. An empty list means all machines.
 func (r *run) blocksReplacementOn(machines []string) bool {
 	if r.State == saltpeter.RunClaimed {
-		return true
+		return true // r has no targets yet, so there is nothing to kill so far
 	}
 	for i := range r.numTargets() {
 		t := r.targetAt(i)
-		isDying := t.hasFlag(flagKilling) && t.isInProgress()
-		if isDying && (len(machines) == 0 || slices.Contains(machines, t.machine.Value())) {
+		isBeingKilled := t.hasFlag(flagKilling) && t.isInProgress()
+		if isBeingKilled && (len(machines) == 0 || slices.Contains(machines, t.machine.Value())) {
 			return true
 		}
 	}

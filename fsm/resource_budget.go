@@ -5,21 +5,28 @@ import (
 	"slices"
 )
 
-// resourceSlotBudget describes how many resource slots a run may take. Slots that are reserved for runs further ahead
-// in a queue are excluded.
+// unlimitedSlots is the number of free slots where no limit applies.
+const unlimitedSlots = math.MaxInt
+
+// resourceSlotBudget determines how many resource slots a run may take. It excludes the slots that are reserved for
+// runs further ahead in a queue.
 type resourceSlotBudget struct {
-	s          *state
-	run        *run
-	resources  []string
+	s         *state
+	run       *run
+	resources []string
+	// fleetSlots is how many machines the fleet-wide resources allow the run to launch.
 	fleetSlots int
 }
 
 func (s *state) resourceSlotBudgetFor(r *run) resourceSlotBudget {
-	budget := resourceSlotBudget{s, r, s.resourcesOf(r), math.MaxInt}
+	budget := resourceSlotBudget{s: s, run: r, resources: s.resourcesOf(r), fleetSlots: unlimitedSlots}
 	for _, resource := range budget.resources {
-		if free := s.freeResourceSlots(resource, ""); free != math.MaxInt {
-			budget.fleetSlots = min(budget.fleetSlots, free-s.countReservationsAhead(r, resource, "", free))
+		free := s.freeResourceSlots(resource, fleetWide)
+		if free == unlimitedSlots {
+			continue
 		}
+		reserved := s.countReservationsAhead(r, resource, fleetWide, free)
+		budget.fleetSlots = min(budget.fleetSlots, free-reserved)
 	}
 	return budget
 }
@@ -29,23 +36,34 @@ func (s *state) resourceSlotBudgetFor(r *run) resourceSlotBudget {
 func (b *resourceSlotBudget) hasSlotFor(machine string, numPicked int) bool {
 	for _, resource := range b.resources {
 		free := b.s.freeResourceSlots(resource, machine)
-		if free != math.MaxInt && free <= b.s.countReservationsAhead(b.run, resource, machine, free) {
+		if free == unlimitedSlots {
+			continue
+		}
+		reserved := b.s.countReservationsAhead(b.run, resource, machine, free)
+		if reserved >= free {
 			return false
 		}
 	}
 	return numPicked < b.fleetSlots
 }
 
-// freeResourceSlots returns the number of unused slots of a resource, including reserved ones. It counts the slots on
-// the given machine, or the fleet-wide slots if the machine name is empty. It returns math.MaxInt if the resource has
-// no such limit.
+// freeResourceSlots returns the number of unused slots of a resource, including reserved ones. machine is a machine
+// name, or fleetWide for the slots that all machines share. The result is unlimitedSlots if the resource has no limit
+// of that kind.
 func (s *state) freeResourceSlots(resource, machine string) int {
-	config, ok := s.revision.Settings.Resources[resource]
-	if !ok || config.Each != (machine != "") {
-		return math.MaxInt
+	limit, ok := s.revision.Settings.Resources[resource]
+	if !ok {
+		return unlimitedSlots
 	}
-	n, _ := s.usage.inUse.Get(slotUsageKey(resource, machine))
-	return max(config.Most-n, 0)
+	limitIsPerMachine := limit.Each
+	slotIsPerMachine := machine != fleetWide
+	if limitIsPerMachine != slotIsPerMachine {
+		return unlimitedSlots
+	}
+
+	totalSlots := limit.Most
+	inUse, _ := s.usage.inUse.Get(slotUsageKey(resource, machine))
+	return max(totalSlots-inUse, 0)
 }
 
 // countReservationsAhead returns how many slots of a resource are reserved for runs ahead of r in the queue. It stops
@@ -55,37 +73,43 @@ func (s *state) countReservationsAhead(r *run, resource, machine string, limit i
 		if num == r.Num || n >= limit {
 			return false
 		}
-		n += boolToInt(s.mayReserveResourceSlot(num, machine))
+		if s.mayReserveResourceSlot(num, machine) {
+			n++
+		}
 		return true
 	})
 	return n
 }
 
-// mayReserveResourceSlot reports whether the waiting run runNum may reserve a free resource slot on the given machine.
-// An empty machine name means a fleet-wide slot.
-//
-// Normally it may. Without reservations, a run that needs two busy resources might never get both. Since the Rules5
-// upgrade, reservations are restricted for runs that mix per-machine and fleet-wide resources.
+// mayReserveResourceSlot reports whether the waiting run with number runNum may keep a free resource slot from the runs
+// behind it in the queue. machine is the slot's machine, or fleetWide.
 func (s *state) mayReserveResourceSlot(runNum uint64, machine string) bool {
+	// Only runs that use both per-machine and fleet-wide resources are restricted. Clusters that haven't activated
+	// Rules5 don't restrict those either.
 	if !s.rulesActive(CodeRules5) {
 		return true
 	}
 	r, _ := s.runs.Get(runNum)
 	uses := s.resourcesOf(r)
-	isOtherKind := func(name string) bool {
-		resource, limited := s.revision.Settings.Resources[name]
-		return limited && resource.Each == (machine == "")
+	slotIsPerMachine := machine != fleetWide
+	isOtherKind := func(resource string) bool {
+		limit, ok := s.revision.Settings.Resources[resource]
+		return ok && limit.Each != slotIsPerMachine
 	}
 	if !slices.ContainsFunc(uses, isOtherKind) {
 		return true
 	}
-	next := r.firstTargetReadyToLaunch().machine.Value()
-	if machine != "" {
-		// Reserve only on the machine that is launched next. The run's other machines may wait for hours.
-		return machine == next
+
+	// Reserve a per-machine slot only on the machine that is launched next. The run's other machines may wait for
+	// hours.
+	nextMachine := r.firstTargetReadyToLaunch().machine.Value()
+	if slotIsPerMachine {
+		return machine == nextMachine
 	}
+
 	// Reserve a fleet-wide slot only if the next machine can get its per-machine slots. Two runs could otherwise
 	// deadlock, because the two kinds of queue are ordered differently.
-	unlimited := resourceSlotBudget{s, r, uses, math.MaxInt}
-	return unlimited.hasSlotFor(next, 0)
+	perMachineOnly := resourceSlotBudget{s: s, run: r, resources: uses, fleetSlots: unlimitedSlots}
+	const numPicked = 0
+	return perMachineOnly.hasSlotFor(nextMachine, numPicked)
 }

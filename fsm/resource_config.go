@@ -5,7 +5,7 @@ import "github.com/syscollective/saltpeter"
 // applyResourceChange recomputes the resource usage after the settings have changed. New settings can affect existing
 // runs, by adding a limit for all jobs or per machine. It also makes the leader check all waiting runs again.
 func (a *applier) applyResourceChange(old *saltpeter.Settings) {
-	if len(old.Resources)+len(a.s.revision.Settings.Resources) == 0 {
+	if len(old.Resources) == 0 && len(a.s.revision.Settings.Resources) == 0 {
 		return
 	}
 	a.s.rebuildResourceUsage()
@@ -16,7 +16,8 @@ func (a *applier) applyResourceChange(old *saltpeter.Settings) {
 // launched, or no targets yet.
 func (a *applier) wakeAllWaitingRuns() {
 	a.s.unfinished.Scan(func(num uint64, _ struct{}) bool {
-		if r, _ := a.s.runs.Get(num); r.Counts[saltpeter.Waiting] > 0 || r.State == saltpeter.RunClaimed {
+		r, _ := a.s.runs.Get(num)
+		if r.Counts[saltpeter.Waiting] > 0 || r.State == saltpeter.RunClaimed {
 			a.markRunChanged(num)
 		}
 		return true
@@ -31,16 +32,13 @@ func (a *applier) endRunsOfRemovedResources() {
 	if !a.s.rulesActive(CodeRules5) {
 		return
 	}
-	var nums []uint64
-	a.s.unfinished.Scan(func(num uint64, _ struct{}) bool {
-		nums = append(nums, num)
-		return true
-	})
-	for _, num := range nums {
+	for _, num := range a.s.unfinishedRunNumbers() {
 		r, _ := a.s.runs.Get(num)
-		j, ok := a.s.jobs.Get(r.Job)
-		if r.State.Final() || (ok && j.Active) {
-			continue
+		if r.State.Final() {
+			continue // the run has ended as a result of an earlier iteration
+		}
+		if j, ok := a.s.jobs.Get(r.Job); ok && j.Active {
+			continue // the job is still in the configuration
 		}
 		for _, resource := range a.s.definitionByDigest(r.Digest).job.Uses {
 			if _, exists := a.s.revision.Settings.Resources[resource]; !exists {
@@ -55,7 +53,8 @@ func (a *applier) endRunsOfRemovedResources() {
 // Launched targets are not affected.
 func (a *applier) cancelWaitingTargets(r *run, reason string) {
 	if r.State == saltpeter.RunClaimed {
-		r.Text, r.EndReason = reason, saltpeter.ReasonCanceled
+		r.Text = reason
+		r.EndReason = saltpeter.ReasonCanceled
 		a.finishRun(r, saltpeter.RunNoTargets)
 		return
 	}

@@ -1,35 +1,54 @@
 package fsm
 
 import (
-	"math"
+	"cmp"
 
 	"github.com/syscollective/saltpeter"
 )
 
-// resourceQueueEntry is a run's place in the queue for a resource. There are two kinds of queue:
-//
-//   - In a per-machine queue, the oldest run goes first.
-//   - In a fleet-wide queue, the run with the fewest slots goes first. The lower turn wins a tie (see
-//     resourceQueueTieBreaker). The machine field is empty.
+// resourceQueueEntry is a run's place in the queue for a resource.
 type resourceQueueEntry struct {
+	// resource and machine identify the queue. For the queue that all machines share, machine is fleetWide.
 	resource, machine string
-	rank              int
-	turn              saltpeter.LaunchID
-	num               uint64
+	// rank and turn order a fleet-wide queue, lowest first. They are copies of the run's queueRank and queueTurn. Both
+	// are 0 in a per-machine queue.
+	rank int
+	turn saltpeter.LaunchID
+	// num is the number of the run.
+	num uint64
 }
 
-// queueForResources adds r to the queues of its resources, and records that the resource usage has changed. It ignores
-// r's targets before index from.
-func (a *applier) queueForResources(r *run, from uint32) {
-	a.s.queueForResources(r, from)
-	a.usageChanged = a.usageChanged || len(a.s.resourcesOf(r)) > 0
+// notQueued is the queueRank of a run that is in no fleet-wide resource queue.
+const notQueued = 0
+
+// less sorts the entries by queue, and then by their position in that queue.
+func (e resourceQueueEntry) less(other resourceQueueEntry) bool {
+	return cmp.Or(
+		cmp.Compare(e.resource, other.resource),
+		cmp.Compare(e.machine, other.machine),
+		cmp.Compare(e.rank, other.rank),
+		cmp.Compare(e.turn, other.turn),
+		cmp.Compare(e.num, other.num),
+	) < 0
 }
 
-// queueForResources adds r to the queues of its resources. For a per-machine resource, each waiting target is queued
-// separately, starting at index firstTarget. A target is queued only once its splay (start delay) has elapsed.
+// queueForResources adds r to the queues of its resources, and makes sure that the queues are checked at the end of the
+// command. The targets before index firstTarget are not queued again.
+func (a *applier) queueForResources(r *run, firstTarget uint32) {
+	a.s.queueForResources(r, firstTarget)
+	if len(a.s.resourcesOf(r)) > 0 {
+		a.usageChanged = true
+	}
+}
+
+// queueForResources adds r to the queues of its resources. The targets before index firstTarget are not queued again.
 func (s *state) queueForResources(r *run, firstTarget uint32) {
 	for _, resource := range s.resourcesOf(r) {
-		for i := firstTarget; s.revision.Settings.Resources[resource].Each && i < r.numTargetsPastSplayDelay(); i++ {
+		if !s.isPerMachineResource(resource) {
+			continue
+		}
+		// Each waiting target joins the queue on its own machine, once its start delay (splay) is over.
+		for i := firstTarget; i < r.numTargetsPastSplayDelay(); i++ {
 			if t := r.targetAt(i); t.State == saltpeter.Waiting {
 				s.usage.queues.Set(resourceQueueEntry{resource: resource, machine: t.machine.Value(), num: r.Num})
 			}
@@ -40,33 +59,36 @@ func (s *state) queueForResources(r *run, firstTarget uint32) {
 
 func (s *state) removeFromPerMachineQueues(r *run, t *target) {
 	for _, resource := range s.resourcesOf(r) {
-		if s.revision.Settings.Resources[resource].Each {
+		if s.isPerMachineResource(resource) {
 			s.usage.queues.Delete(resourceQueueEntry{resource: resource, machine: t.machine.Value(), num: r.Num})
 		}
 	}
 }
 
-// updateFleetResourceQueues updates r's place in the queues of its fleet-wide resources. Depending on its current
-// state, r is added, moved or removed.
+// updateFleetResourceQueues adds r to the fleet-wide queues of its resources, moves it within them, or removes it, to
+// match r's current state.
 func (s *state) updateFleetResourceQueues(r *run) {
-	uses, rank := s.resourcesOf(r), 0
+	uses := s.resourcesOf(r)
+	rank := notQueued
 	var turn saltpeter.LaunchID
 	if len(uses) > 0 && s.isWaitingForSlot(r) {
-		rank = r.numTargetsHoldingSlots() + 1
+		rank = r.numTargetsHoldingSlots() + 1 // adding 1 keeps the rank above notQueued
 		turn = s.resourceQueueTieBreaker(r)
 	}
 	if rank == r.queueRank && turn == r.queueTurn {
 		return
 	}
+
 	for _, resource := range uses {
-		if r.queueRank > 0 {
-			s.usage.queues.Delete(resourceQueueEntry{resource, "", r.queueRank, r.queueTurn, r.Num})
+		if r.queueRank != notQueued {
+			s.usage.queues.Delete(resourceQueueEntry{resource, fleetWide, r.queueRank, r.queueTurn, r.Num})
 		}
-		if rank > 0 {
-			s.usage.queues.Set(resourceQueueEntry{resource, "", rank, turn, r.Num})
+		if rank != notQueued {
+			s.usage.queues.Set(resourceQueueEntry{resource, fleetWide, rank, turn, r.Num})
 		}
 	}
-	r.queueRank, r.queueTurn = rank, turn
+	r.queueRank = rank
+	r.queueTurn = turn
 }
 
 // resourceQueueTieBreaker returns r's sort key for ties in a resource queue. Runs tie if they hold equally many slots.
@@ -91,34 +113,40 @@ func (s *state) isWaitingForSlot(r *run) bool {
 	return r.Splay == nil || r.firstTargetReadyToLaunch() != nil
 }
 
-// canLaunchNextBatch reports whether r's next batch may be launched. Normally the previous batch must have ended.
-//
-// Some runs are launched in parts because of start delays (splay) or scarce resource slots, rather than batch_size.
-// These runs only wait until every target has left the state Launched.
+// canLaunchNextBatch reports whether r's earlier batches of machines are far enough along to launch the next batch.
 func (s *state) canLaunchNextBatch(r *run) bool {
-	counts := &r.Counts
-	job := s.definitionByDigest(r.Digest).job
-	// Without the wrapper, the leader tracks only one launch at a time.
-	limitedBySlotsOnly := len(s.resourcesOf(r)) > 0 && job.Batch.Size == 0 && job.UseWrapper
+	launched := r.Counts[saltpeter.Launched] // launched, but without permission to start yet
+	running := r.Counts[saltpeter.Granted] + r.Counts[saltpeter.Started]
+
+	// Some runs are launched in parts only because of start delays (splay) or scarce resource slots. Their earlier
+	// commands may keep running. That needs the wrapper: without it, the leader tracks only one launch at a time.
+	def := s.definitionByDigest(r.Digest).job
+	limitedBySlotsOnly := len(s.resourcesOf(r)) > 0 && def.Batch.Size == 0 && def.UseWrapper
 	if r.Splay != nil || limitedBySlotsOnly {
-		return counts[saltpeter.Launched] == 0
+		return launched == 0
 	}
-	return counts[saltpeter.Launched]+counts[saltpeter.Granted]+counts[saltpeter.Started] == 0
+
+	// Otherwise the previous batch must have ended.
+	return launched+running == 0
 }
 
-// eachRunQueuedForResource calls yield, in queue order, for each run that waits for the resource and is ready to use a
-// slot. An empty machine name selects the fleet-wide queue.
+// eachRunQueuedForResource calls yield, in queue order, for each run that waits for a slot of the resource and could
+// use it now. machine selects the queue: it is a machine name, or fleetWide.
 func (s *state) eachRunQueuedForResource(resource, machine string, yield func(num uint64) bool) {
-	s.usage.queues.Ascend(resourceQueueEntry{resource: resource, machine: machine},
-		func(entry resourceQueueEntry) bool {
-			if entry.resource != resource || entry.machine != machine {
-				return false
-			}
-			if r, ok := s.runs.Get(entry.num); ok && (machine == "" || s.isWaitingForSlot(r)) {
-				return yield(entry.num)
-			}
+	front := resourceQueueEntry{resource: resource, machine: machine}
+	s.usage.queues.Ascend(front, func(entry resourceQueueEntry) bool {
+		if entry.resource != resource || entry.machine != machine {
+			return false
+		}
+		// A fleet-wide queue holds only runs that are ready. A per-machine queue also holds the targets of later
+		// batches.
+		r, ok := s.runs.Get(entry.num)
+		isReady := ok && (machine == fleetWide || s.isWaitingForSlot(r))
+		if !isReady {
 			return true
-		})
+		}
+		return yield(entry.num)
+	})
 }
 
 // wakePerMachineResourceQueues wakes the runs that wait for one of r's per-machine resources on the given machine. An
@@ -126,7 +154,7 @@ func (s *state) eachRunQueuedForResource(resource, machine string, yield func(nu
 func (a *applier) wakePerMachineResourceQueues(r *run, machine string) {
 	for _, resource := range a.s.resourcesOf(r) {
 		a.usageChanged = true
-		if !a.s.revision.Settings.Resources[resource].Each {
+		if !a.s.isPerMachineResource(resource) {
 			continue
 		}
 		if machine != "" {
@@ -139,32 +167,43 @@ func (a *applier) wakePerMachineResourceQueues(r *run, machine string) {
 	}
 }
 
-// wakeFleetResourceQueues wakes the first runs in every fleet-wide resource queue, if the resource usage has changed.
-// It is called after each command.
-//
-// It checks all queues, because a change on one machine can affect the reservations of any other resource.
+// wakeFleetResourceQueues prompts the leader to launch the runs that can get a fleet-wide resource slot now. It is
+// called after each command.
 func (a *applier) wakeFleetResourceQueues() {
-	for from, more := "", a.usageChanged; more; {
-		more = false
-		a.s.usage.queues.Ascend(resourceQueueEntry{resource: from}, func(entry resourceQueueEntry) bool {
-			a.wakeResourceQueue(entry.resource, "")
-			from, more = entry.resource+"\x00", true // continue at the next resource
-			return false
-		})
+	if !a.usageChanged {
+		return
+	}
+	// Check all queues, because a change on one machine can affect the reservations of any other resource.
+	resource, ok := a.s.firstQueuedResourceFrom("")
+	for ok {
+		a.wakeResourceQueue(resource, fleetWide)
+		resource, ok = a.s.firstQueuedResourceFrom(resource + "\x00") // the lowest string after this name
 	}
 	a.usageChanged = false
+}
+
+// firstQueuedResourceFrom returns the first resource, in order of name, that has a waiting run and whose name is at
+// least minName.
+func (s *state) firstQueuedResourceFrom(minName string) (resource string, ok bool) {
+	s.usage.queues.Ascend(resourceQueueEntry{resource: minName}, func(entry resourceQueueEntry) bool {
+		resource, ok = entry.resource, true
+		return false
+	})
+	return resource, ok
 }
 
 // wakeResourceQueue wakes one run for each free slot of a resource, starting at the front of the queue. Waking marks a
 // run as changed, which prompts the leader to launch it.
 func (a *applier) wakeResourceQueue(resource, machine string) {
 	free := a.s.freeResourceSlots(resource, machine)
-	if free == math.MaxInt || free == 0 {
+	if free == unlimitedSlots || free == 0 {
 		return
 	}
 	a.s.eachRunQueuedForResource(resource, machine, func(num uint64) bool {
 		a.markRunChanged(num)
-		free -= boolToInt(a.s.mayReserveResourceSlot(num, machine))
+		if a.s.mayReserveResourceSlot(num, machine) {
+			free--
+		}
 		return free > 0
 	})
 }

@@ -1,7 +1,6 @@
 package fsm
 
 import (
-	"cmp"
 	"slices"
 
 	"github.com/syscollective/saltpeter"
@@ -13,6 +12,9 @@ import (
 // waits in a queue, and releasing a slot wakes the runs that wait for it. All of this is derived from the runs and the
 // settings, so snapshots don't store it.
 
+// fleetWide takes the place of a machine name to select the slots or the queue that all machines share.
+const fleetWide = ""
+
 // resourceUsage tracks which resource slots are in use, and which runs wait for one.
 type resourceUsage struct {
 	inUse  *btree.Map[string, int]           // number of slots in use, keyed by slotUsageKey
@@ -20,21 +22,20 @@ type resourceUsage struct {
 }
 
 func newResourceUsage() resourceUsage {
-	less := func(a, b resourceQueueEntry) bool {
-		return cmp.Or(
-			cmp.Compare(a.resource, b.resource),
-			cmp.Compare(a.machine, b.machine),
-			cmp.Compare(a.rank, b.rank),
-			cmp.Compare(a.turn, b.turn),
-			cmp.Compare(a.num, b.num),
-		) < 0
+	return resourceUsage{
+		inUse:  new(btree.Map[string, int]),
+		queues: btree.NewBTreeGOptions(resourceQueueEntry.less, btree.Options{NoLocks: true}),
 	}
-	return resourceUsage{new(btree.Map[string, int]), btree.NewBTreeGOptions(less, btree.Options{NoLocks: true})}
 }
 
 func (u resourceUsage) clone() resourceUsage { return resourceUsage{u.inUse.Copy(), u.queues.Copy()} }
 
 func slotUsageKey(resource, machine string) string { return resource + "\x00" + machine }
+
+// isPerMachineResource reports whether each machine has its own slots of the resource.
+func (s *state) isPerMachineResource(resource string) bool {
+	return s.revision.Settings.Resources[resource].Each
+}
 
 // holdsResourceSlots reports whether the target occupies resource slots, because its command may be running or about to
 // start.
@@ -45,10 +46,12 @@ func (t *target) holdsResourceSlots() bool {
 
 // numTargetsHoldingSlots returns how many of the run's targets hold resource slots.
 func (r *run) numTargetsHoldingSlots() int {
-	return int(r.Counts[saltpeter.Launched]+r.Counts[saltpeter.Granted]+r.Counts[saltpeter.Started]) + r.Backs
+	inProgress := r.Counts[saltpeter.Launched] + r.Counts[saltpeter.Granted] + r.Counts[saltpeter.Started]
+	reconnected := r.Backs // lost machines that came back with the command still running
+	return int(inProgress) + reconnected
 }
 
-// resourcesOf returns the resources that r uses. It returns nil immediately if the settings define no resources.
+// resourcesOf returns the names of the resources that r uses. It is cheap if the settings define no resources.
 func (s *state) resourcesOf(r *run) []string {
 	limits := s.revision.Settings.Resources
 	if len(limits) == 0 {
@@ -59,80 +62,102 @@ func (s *state) resourcesOf(r *run) []string {
 	if _, limitsEveryJob := limits[saltpeter.AllJobsResource]; limitsEveryJob {
 		uses = def.usesWithEveryJob
 	}
+
+	// Add the resources that the job has gained since r was created. This keeps r limited when a resource is renamed.
+	// Clusters that haven't activated Rules5 don't add them.
 	if !s.rulesActive(CodeRules5) {
 		return uses
 	}
-	// Since Rules5, a run also uses the resources that its job has gained since the claim, so that it stays limited
-	// when a resource is renamed.
 	j, ok := s.jobs.Get(r.Job)
-	if !ok || !j.Active || j.Digest == r.Digest || def.job.OneOff {
+	jobWasEdited := ok && j.Active && j.Digest != r.Digest
+	if !jobWasEdited || def.job.OneOff {
 		return uses
 	}
 	for _, resource := range s.definitionByDigest(j.Digest).job.Uses {
 		if !slices.Contains(uses, resource) {
-			uses = append(slices.Clip(uses), resource)
+			uses = append(slices.Clip(uses), resource) // Clip protects the definition's own slice
 		}
 	}
 	return uses
 }
 
-// rebuildResourceUsage recomputes the resource usage and the queues from the active runs.
+// rebuildResourceUsage recomputes the slot counts and the queues of all resources from the runs.
 func (s *state) rebuildResourceUsage() {
 	s.usage = newResourceUsage()
-	var nums []uint64
-	s.unfinished.Scan(func(num uint64, _ struct{}) bool {
-		nums = append(nums, num)
-		return true
-	})
+	for _, num := range s.runsThatMayUseSlots() {
+		r := s.mutableRun(num)
+		if len(s.resourcesOf(r)) > 0 {
+			for i := range r.numTargets() {
+				if t := r.targetAt(i); t.holdsResourceSlots() {
+					s.addSlotsInUse(r, t, +1)
+				}
+			}
+		}
+
+		// The new queues are empty, so forget r's place in the old ones.
+		r.queueRank = notQueued
+		r.queueTurn = 0
+		const firstTarget = 0
+		s.queueForResources(r, firstTarget)
+	}
+}
+
+// runsThatMayUseSlots returns the numbers of all runs that can hold or wait for resource slots. These are the
+// unfinished runs, followed by the finished runs in which a lost machine has come back.
+func (s *state) runsThatMayUseSlots() []uint64 {
+	nums := s.unfinishedRunNumbers()
 	s.reconnectedRuns.Scan(func(num uint64, _ struct{}) bool {
 		if _, isUnfinished := s.unfinished.Get(num); !isUnfinished {
 			nums = append(nums, num)
 		}
 		return true
 	})
-	for _, num := range nums {
-		r := s.mutableRun(num)
-		r.queueRank, r.queueTurn = 0, 0
-		for i := uint32(0); i < r.numTargets() && len(s.resourcesOf(r)) > 0; i++ {
-			if t := r.targetAt(i); t.holdsResourceSlots() {
-				s.addSlotsInUse(r, t, +1)
-			}
-		}
-		s.queueForResources(r, 0)
-	}
+	return nums
 }
 
-// addSlotsInUse adds delta to the number of slots in use for each of r's resources, both fleet-wide and on t's machine.
+// addSlotsInUse adds delta to the number of slots in use for each resource that r uses. It updates both the fleet-wide
+// count and the count for t's machine.
 func (s *state) addSlotsInUse(r *run, t *target, delta int) {
 	for _, resource := range s.resourcesOf(r) {
-		for _, key := range []string{slotUsageKey(resource, ""), slotUsageKey(resource, t.machine.Value())} {
-			if n, _ := s.usage.inUse.Get(key); n+delta != 0 {
-				s.usage.inUse.Set(key, n+delta)
-			} else {
+		for _, key := range []string{slotUsageKey(resource, fleetWide), slotUsageKey(resource, t.machine.Value())} {
+			count, _ := s.usage.inUse.Get(key)
+			count += delta
+			if count == 0 {
 				s.usage.inUse.Delete(key)
+			} else {
+				s.usage.inUse.Set(key, count)
 			}
 		}
 	}
 }
 
-// updateResourceUsage updates the slot counts and resource queues after t has changed. oldState and heldSlots describe
-// t before the change.
+// updateResourceUsage updates the slot counts and resource queues after r's target t has changed. oldState is t's state
+// before the change, and heldSlots is true if t held resource slots then.
 func (a *applier) updateResourceUsage(r *run, t *target, oldState saltpeter.TargetState, heldSlots bool) {
 	if len(a.s.resourcesOf(r)) == 0 {
 		return
 	}
 	a.usageChanged = true
-	if holdsSlots := t.holdsResourceSlots(); holdsSlots != heldSlots {
-		a.s.addSlotsInUse(r, t, boolToInt(holdsSlots)-boolToInt(heldSlots))
+
+	holdsSlots := t.holdsResourceSlots()
+	switch {
+	case holdsSlots && !heldSlots:
+		a.s.addSlotsInUse(r, t, +1)
+	case heldSlots && !holdsSlots:
+		a.s.addSlotsInUse(r, t, -1)
 	}
-	if oldState == saltpeter.Waiting && t.State != oldState {
+
+	wasWaiting := oldState == saltpeter.Waiting
+	if wasWaiting && t.State != saltpeter.Waiting {
 		a.s.removeFromPerMachineQueues(r, t)
 	}
-	oldRank := r.queueRank
+	wasInFleetQueues := r.queueRank != notQueued
 	a.s.updateFleetResourceQueues(r)
-	gaveUpSlots := (heldSlots || oldState == saltpeter.Waiting) && !t.holdsResourceSlots()
-	leftQueues := oldRank > 0 && r.queueRank == 0
-	if gaveUpSlots || leftQueues {
+
+	// Another run may now be able to start on t's machine.
+	gaveUpSlots := (heldSlots || wasWaiting) && !holdsSlots
+	leftFleetQueues := wasInFleetQueues && r.queueRank == notQueued
+	if gaveUpSlots || leftFleetQueues {
 		a.wakePerMachineResourceQueues(r, t.machine.Value())
 	}
 }

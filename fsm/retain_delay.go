@@ -41,48 +41,67 @@ func (l retentionLimits) fieldwiseMax(other retentionLimits) retentionLimits {
 // isLowerThan reports whether any limit in l is lower than its value in other.
 func (l retentionLimits) isLowerThan(other retentionLimits) bool { return l.fieldwiseMax(other) != l }
 
-// retentionLimitsOf returns the history limits that the settings specify. Since the Rules4 upgrade, history is stored
-// compactly, and the default limits keep a month of runs.
+// retentionLimitsOf returns the history limits that the settings specify.
 func (s *state) retentionLimitsOf(settings saltpeter.Settings) retentionLimits {
+	// By default, a month of runs is kept, and the output limit grows with the disks. Clusters that haven't activated
+	// Rules4 have lower, fixed defaults.
 	byDisk := false
 	if s.rulesActive(CodeRules4) {
 		settings = settings.WithMonthOfHistory()
 		byDisk = settings.OutputTotal == saltpeter.DefaultSettings().OutputTotal && !settings.IsSet("output_total")
 	}
 	return retentionLimits{
-		AgeMillis: settings.HistoryAge.Milliseconds(), Runs: settings.HistoryRuns, Targets: settings.HistoryTargets,
-		Output: settings.OutputTotal, ByDisk: byDisk, Feed: settings.FeedTotal,
+		AgeMillis: settings.HistoryAge.Milliseconds(),
+		Runs:      settings.HistoryRuns,
+		Targets:   settings.HistoryTargets,
+		Output:    settings.OutputTotal,
+		ByDisk:    byDisk,
+		Feed:      settings.FeedTotal,
 	}
 }
 
-// applyHistoryLimitChange updates the history limits after the settings have changed. Once the cluster has upgraded to
-// Rules5, a lowered limit only takes effect after history_delay.
+// applyHistoryLimitChange updates the history limits after the settings have changed. A lowered limit takes effect only
+// after history_delay.
 func (a *applier) applyHistoryLimitChange(old saltpeter.Settings) {
 	s := a.s
-	if s.rulesActive(CodeRules5) {
-		oldLimits := s.retentionLimitsOf(old)
-		newLimits := s.retentionLimitsOf(s.revision.Settings)
-		switch {
-		case newLimits.isLowerThan(oldLimits) && s.runs.Len() > 0:
-			s.DelayedLimits = delayedRetentionLimits{s.activeLimits, a.env.Millis}
-		case !newLimits.isLowerThan(s.DelayedLimits.Limits):
-			s.DelayedLimits = delayedRetentionLimits{}
-		}
-		if newLimits.Targets > oldLimits.Targets {
-			s.DroppedEarly = 0 // the warning asked for a higher history_targets, so reset it
-		}
+	// Clusters that haven't activated Rules5 apply all limits at once.
+	if !s.rulesActive(CodeRules5) {
+		s.updateHistoryLimits()
+		return
+	}
+
+	oldLimits := s.retentionLimitsOf(old)
+	newLimits := s.retentionLimitsOf(s.revision.Settings)
+	switch {
+	case newLimits.isLowerThan(oldLimits) && s.runs.Len() > 0:
+		// Start the delay, or restart it.
+		s.DelayedLimits = delayedRetentionLimits{Limits: s.activeLimits, SinceMillis: a.env.Millis}
+	case !newLimits.isLowerThan(s.DelayedLimits.Limits):
+		// The limits are back at their previous values or higher, so there is nothing left to delay.
+		s.DelayedLimits = delayedRetentionLimits{}
+	}
+
+	// DroppedEarly causes a warning that asks users to raise history_targets. Clear it once they have.
+	if newLimits.Targets > oldLimits.Targets {
+		s.DroppedEarly = 0
 	}
 	s.updateHistoryLimits()
 }
 
-// delayDeletionAfterRestore protects the runs of a restored backup from age-based deletion, for the duration of the
-// history_delay setting. It does nothing until the cluster has upgraded to Rules5.
+// delayDeletionAfterRestore keeps the runs of a restored backup from being deleted for their age, until history_delay
+// has passed.
 func (a *applier) delayDeletionAfterRestore() {
-	if s := a.s; s.rulesActive(CodeRules5) {
-		s.DelayedLimits = delayedRetentionLimits{s.activeLimits, a.env.Millis}
-		s.DelayedLimits.Limits.AgeMillis = math.MaxInt64 / 2
-		s.updateHistoryLimits()
+	s := a.s
+	// Clusters that haven't activated Rules5 have no delay.
+	if !s.rulesActive(CodeRules5) {
+		return
 	}
+
+	const unlimitedAgeMillis = math.MaxInt64 / 2 // halved so that calculations with it can't overflow
+	limits := s.activeLimits
+	limits.AgeMillis = unlimitedAgeMillis
+	s.DelayedLimits = delayedRetentionLimits{Limits: limits, SinceMillis: a.env.Millis}
+	s.updateHistoryLimits()
 }
 
 // deletionDelayEndMillis returns the time at which a lowered history limit will take effect, in Unix milliseconds. It
@@ -95,12 +114,14 @@ func (s *state) deletionDelayEndMillis() int64 {
 }
 
 // endDeletionDelayIfDue activates the lowered history limits once history_delay has passed.
-func (s *state) endDeletionDelayIfDue(now int64) {
-	if ends := s.deletionDelayEndMillis(); ends != 0 && now >= ends {
-		s.DelayedLimits = delayedRetentionLimits{}
-		s.updateHistoryLimits()
-		s.trackJobsOverRunLimit()
+func (s *state) endDeletionDelayIfDue(nowMillis int64) {
+	endMillis := s.deletionDelayEndMillis()
+	if endMillis == 0 || nowMillis < endMillis {
+		return
 	}
+	s.DelayedLimits = delayedRetentionLimits{}
+	s.updateHistoryLimits()
+	s.trackJobsOverRunLimit()
 }
 
 // DeletionDelayEndMillis returns the time at which a lowered history limit will take effect, in Unix milliseconds. It

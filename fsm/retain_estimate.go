@@ -26,66 +26,109 @@ func (v *View) EstimateDeletion(newSettings saltpeter.Settings, nowMillis int64)
 	}
 	proposed := v.s.estimateExcessHistory(limits, nowMillis)
 	current := v.s.estimateExcessHistory(v.s.activeLimits, nowMillis)
-	return DeletionEstimate{Runs: max(proposed.Runs-current.Runs, 0), Output: max(proposed.Output-current.Output, 0)}
+	return DeletionEstimate{
+		Runs:   max(proposed.Runs-current.Runs, 0),
+		Output: max(proposed.Output-current.Output, 0),
+	}
 }
 
 // estimateExcessHistory estimates how much history the given limits would delete at nowMillis.
 func (s *state) estimateExcessHistory(limits retentionLimits, nowMillis int64) (excess DeletionEstimate) {
-	results := s.targetCount + s.emptyRuns
-	remove := func(sample weightedRunSample) {
+	targetsLeft := s.targetCount + s.emptyRuns // a run without targets counts as one target
+	countAsDeleted := func(sample weightedRunSample) {
 		excess.Runs += sample.count
 		excess.Output += int64(sample.count) * sample.output
-		results -= sample.count * sample.results
+		targetsLeft -= sample.count * sample.targets
 	}
+
+	// Apply the limits on the age of runs and on the number of runs per job.
 	var kept []weightedRunSample
 	s.jobs.Scan(func(_ string, j *job) bool {
-		total := len(j.Runs)
-		expired := sort.Search(total, func(i int) bool {
-			r, _ := s.runs.Get(j.Runs[i])
-			return r.ClaimedMillis >= nowMillis-limits.AgeMillis
-		})
-		dropCount := max(min(max(expired, total-limits.Runs), total-boolToInt(j.Active)), 0)
+		dropCount := s.countRunsBeyondJobLimits(j, limits, nowMillis)
 		for _, sample := range s.sampleRuns(j.Runs[:dropCount]) {
-			remove(sample)
+			countAsDeleted(sample)
 		}
-		if results > limits.Targets {
+		if targetsLeft > limits.Targets { // otherwise the next step needs no samples
 			kept = append(kept, s.sampleRuns(j.Runs[dropCount:])...)
 		}
 		return true
 	})
-	slices.SortFunc(kept, func(a, b weightedRunSample) int {
-		return cmp.Or(cmp.Compare(boolToInt(a.deletedLast), boolToInt(b.deletedLast)), cmp.Compare(a.num, b.num))
-	})
+
+	// Apply the cluster-wide limit on targets to the remaining runs.
+	slices.SortFunc(kept, compareDeletionOrder)
 	for _, sample := range kept {
-		if results <= limits.Targets {
+		excessTargets := targetsLeft - limits.Targets
+		if excessTargets <= 0 {
 			break
 		}
-		sample.count = min(sample.count, (results-limits.Targets+sample.results-1)/sample.results)
-		remove(sample)
+		runsNeeded := (excessTargets + sample.targets - 1) / sample.targets // rounded up
+		sample.count = min(sample.count, runsNeeded)
+		countAsDeleted(sample)
 	}
+
+	// Apply the limit on output, unless it depends on the size of the disks.
 	if !limits.ByDisk {
 		excess.Output = max(excess.Output, int64(s.outputBytes)-limits.Output)
 	}
 	return excess
 }
 
-// weightedRunSample is one run that stands in for several consecutive runs of its job in an estimate. The count field
-// says how many.
+// countRunsBeyondJobLimits returns how many of j's oldest runs exceed the limit on age or the limit on runs per job.
+func (s *state) countRunsBeyondJobLimits(j *job, limits retentionLimits, nowMillis int64) int {
+	total := len(j.Runs)
+	tooOld := sort.Search(total, func(i int) bool {
+		r, _ := s.runs.Get(j.Runs[i])
+		return r.ClaimedMillis >= nowMillis-limits.AgeMillis
+	})
+	tooMany := total - limits.Runs
+	count := max(tooOld, tooMany)
+
+	// A job that is still in the configuration keeps at least one run.
+	deletable := total
+	if j.Active && total > 0 {
+		deletable--
+	}
+	return min(count, deletable)
+}
+
+// weightedRunSample is one run that represents several consecutive runs of its job in an estimate.
 type weightedRunSample struct {
-	num         uint64
-	count       int
-	results     int   // how much the run counts toward history_targets
-	output      int64 // bytes
+	// num is the number of the sampled run.
+	num uint64
+	// count is how many runs the sample represents.
+	count int
+	// targets is how much one of these runs counts toward the history_targets limit.
+	targets int
+	// output is the size of one run's output, in bytes.
+	output int64
+	// deletedLast is true if the run has priority, for example as its job's newest failure.
 	deletedLast bool
+}
+
+// compareDeletionOrder sorts samples oldest first, except that runs with priority come after all others.
+func compareDeletionOrder(a, b weightedRunSample) int {
+	switch {
+	case a.deletedLast == b.deletedLast:
+		return cmp.Compare(a.num, b.num)
+	case a.deletedLast:
+		return +1
+	default:
+		return -1
+	}
 }
 
 // sampleRuns returns evenly spaced samples of the runs with the given numbers. Together, the samples represent all of
 // those runs.
 func (s *state) sampleRuns(nums []uint64) (samples []weightedRunSample) {
-	for group := range slices.Chunk(nums, 1+s.runs.Len()/maxSamples) {
-		r, _ := s.runs.Get(group[(len(group)-1)/2])
+	runsPerSample := 1 + s.runs.Len()/maxSamples
+	for group := range slices.Chunk(nums, runsPerSample) {
+		middle := (len(group) - 1) / 2
+		r, _ := s.runs.Get(group[middle])
 		samples = append(samples, weightedRunSample{
-			num: r.Num, count: len(group), results: max(int(r.numTargets()), 1), output: int64(r.outputSize()),
+			num:         r.Num,
+			count:       len(group),
+			targets:     max(int(r.numTargets()), 1),
+			output:      int64(r.outputSize()),
 			deletedLast: s.hasRetentionPriority(r),
 		})
 	}

@@ -7,35 +7,28 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// enforceOutputLimit deletes output until the total fits in output_total. It reports whether work remains for another
-// Retain command. It is used since the Rules5 upgrade.
-//
-// Each job's newest success and newest failure are protected: they lose their output last. A run that exceeds the whole
-// limit on its own gets no protection. The steps are:
-//
-//   - Give each job a fair share of the limit, and delete its oldest output beyond that share.
-//   - Subtract the protected output from the limit, and repeat the first step.
-//   - Delete the output of each job's newest success.
-//   - Delete the output of each job's newest failure.
+// enforceOutputLimit deletes output until the total fits in the output_total limit. Each job's newest success and
+// newest failure lose their output last. It reports whether work remains for another Retain command.
 func (rt *retentionPass) enforceOutputLimit() (more bool) {
 	if !rt.exceedsOutputLimit() {
 		return false
 	}
 	s := rt.s
-	var exempt uint64
-	if failure := s.newestFailedRunWithOutput(); failure != nil && s.DiskLimit.Node == "" {
-		// Keep the output of the most recent failure even above the limit, because users are about to read it. It
-		// counts for at most half of the limit, so that it doesn't displace everything else. This exemption does not
-		// apply when a disk is low on space.
-		exempt = failure.Num
-		rt.outputLimit += max(int64(failure.outputSize())-rt.outputLimit/2, 0)
+
+	// A run that exceeds the whole limit on its own is not protected, unless it is the newest failure of all.
+	exemptRunNum := rt.exemptNewestFailure()
+	isProtected := func(r *run) bool {
+		if r.Num == exemptRunNum {
+			return true
+		}
+		return s.hasRetentionPriority(r) && int64(r.outputSize()) <= rt.outputLimit
 	}
-	keep := func(r *run) bool {
-		return r.Num == exempt || (s.hasRetentionPriority(r) && int64(r.outputSize()) <= rt.outputLimit)
-	}
-	if rt.trimOutputToFairShares(noExemptBytes, keep) {
+
+	// Step 1: Give each job a fair share of the limit, and delete its oldest unprotected output beyond that share.
+	if rt.trimOutputToFairShares(noExemptBytes, isProtected) {
 		return true
 	}
+
 	// Don't count unfinished runs from here on: a command that floods its output must not cause other jobs' output to
 	// be deleted while it runs.
 	s.unfinished.Scan(func(num uint64, _ struct{}) bool {
@@ -43,39 +36,74 @@ func (rt *retentionPass) enforceOutputLimit() (more bool) {
 		rt.outputLimit += int64(r.outputSize())
 		return true
 	})
-	if rt.trimOutputToFairShares(func(j *job) uint64 { return s.protectedOutputBytes(j, keep) }, keep) {
+
+	// Step 2: Repeat step 1 with smaller shares. Only the space that the protected output leaves is divided.
+	protectedBytes := func(j *job) uint64 { return s.protectedOutputBytes(j, isProtected) }
+	if rt.trimOutputToFairShares(protectedBytes, isProtected) {
 		return true
 	}
-	for _, inPass := range [...]func(*run) bool{
-		func(r *run) bool { return r.State == saltpeter.RunOK },
-		func(*run) bool { return true },
-	} {
-		if !rt.exceedsOutputLimit() {
-			break
-		}
-		canDrop := func(r *run) bool { return r.isFullyFinished() && r.Num != exempt && inPass(r) }
-		nums := rt.oldestDroppableRuns(true, canDrop, math.MaxInt64)
-		for _, num := range nums {
-			if rt.exceedsOutputLimit() && rt.dropOutput(num) {
-				return true
-			}
-		}
-		if len(nums) == maxDropsPerRound && rt.exceedsOutputLimit() {
-			return true // this pass may have more runs to process
-		}
+
+	// Step 3: Delete protected output too, that of successful runs first.
+	canDrop := func(r *run) bool { return r.isFullyFinished() && r.Num != exemptRunNum }
+	isDroppableSuccess := func(r *run) bool { return canDrop(r) && r.State == saltpeter.RunOK }
+	if rt.dropOldestOutput(isDroppableSuccess) {
+		return true
 	}
-	return false
+	return rt.dropOldestOutput(canDrop)
 }
 
-// protectedOutputBytes returns how many bytes of j's output must be kept. The output of active runs is always kept.
-// isProtected decides about three more runs: the job's newest success, its newest failure, and j.StatusRun.
+// exemptNewestFailure makes room for the output of the newest failed run of all jobs, because users are about to read
+// it. It returns the number of that run, whose output must be kept, or 0 if no run is exempt.
+func (rt *retentionPass) exemptNewestFailure() (runNum uint64) {
+	failure := rt.s.newestFailedRunWithOutput()
+	isDiskLow := rt.s.DiskLimit.Node != "" // Node names a node whose disk is too small
+	if failure == nil || isDiskLow {
+		return 0
+	}
+
+	// Let the run count for at most half of the limit, so that it doesn't displace all other output.
+	bytesBeyondHalf := int64(failure.outputSize()) - rt.outputLimit/2
+	if bytesBeyondHalf > 0 {
+		rt.outputLimit += bytesBeyondHalf
+	}
+	return failure.Num
+}
+
+// dropOldestOutput deletes the output of the runs that canDrop accepts, oldest first, until the total is within the
+// limit. It reports whether work remains for another Retain command.
+func (rt *retentionPass) dropOldestOutput(canDrop func(*run) bool) (more bool) {
+	if !rt.exceedsOutputLimit() {
+		return false
+	}
+	const anyEndTime = math.MaxInt64
+	nums := rt.oldestDroppableRuns(amongRunsWithOutput, canDrop, anyEndTime)
+	for _, num := range nums {
+		if !rt.exceedsOutputLimit() {
+			return false
+		}
+		if budgetSpent := rt.dropOutput(num); budgetSpent {
+			return true
+		}
+	}
+	listMayBeIncomplete := len(nums) == maxDropsPerRound
+	return listMayBeIncomplete && rt.exceedsOutputLimit()
+}
+
+// protectedOutputBytes returns how many bytes of j's output must be kept. That is the output of j's active runs, and of
+// the finished runs that isProtected accepts.
 func (s *state) protectedOutputBytes(j *job, isProtected func(*run) bool) (bytes uint64) {
 	s.eachActiveRun(j.Name, func(r *run) bool {
 		bytes += r.outputSize()
 		return true
 	})
-	for _, num := range slices.Compact(slices.Sorted(slices.Values([]uint64{j.LastOK, j.LastFail, j.StatusRun}))) {
-		if r, ok := s.runs.Get(num); ok && r.isFullyFinished() && isProtected(r) {
+
+	// Only three finished runs can be protected: the newest success, the newest failure, and the run that is shown as
+	// the job's status. One run may have two of these roles, so remove duplicates.
+	candidates := []uint64{j.LastOK, j.LastFail, j.StatusRun}
+	slices.Sort(candidates)
+	for _, num := range slices.Compact(candidates) {
+		r, ok := s.runs.Get(num)
+		if ok && r.isFullyFinished() && isProtected(r) {
 			bytes += r.outputSize()
 		}
 	}

@@ -5,72 +5,46 @@ import (
 	"slices"
 )
 
-// updateOutputTotals adjusts the byte counts of the state and of r's job after r's output size has changed from
-// oldSize.
-func (s *state) updateOutputTotals(r *run, oldSize uint64) {
-	s.outputBytes += r.outputSize() - oldSize
-	j := s.mutableJob(r.Job)
-	if j == nil {
-		return
-	}
-	j.outputBytes += r.outputSize() - oldSize
-	if i, listed := slices.BinarySearch(j.untrimmed, r.Num); !listed && r.Num < j.trimCursor && r.outputSize() > 0 {
-		j.untrimmed = slices.Insert(slices.Clone(j.untrimmed), i, r.Num)
-	}
-}
-
-// markOutputMissing records that r's output is no longer stored, by counting all of it as truncated. It returns the
-// number of bytes affected.
-func (s *state) markOutputMissing(r *run) (bytes uint64) {
-	for i := uint32(0); i < r.numTargets() && r.storedBytes > 0; i++ {
-		t := r.mutableTarget(i)
-		t.TruncatedBytes += t.StoredBytes
-		t.StoredBytes = 0
-	}
-	oldSize := r.outputSize()
-	bytes = r.storedBytes
-	r.storedBytes = 0
-	r.PackedBytes = 0
-	r.OutputOverhead = 0
-	s.updateOutputTotals(r, oldSize)
-	return bytes
-}
-
-// trimOutputToFairShares deletes output until the total is within the limit, but keeps the runs. It reports whether
-// work remains for another Retain command.
+// trimOutputToFairShares deletes the oldest output of the jobs that exceed their fair share of the output limit. It
+// keeps the runs themselves, and reports whether work remains for another Retain command.
 //
-// Each job gets a fair share of the limit, plus exemptBytes(job). Jobs above that amount are trimmed, largest first.
-// Trimming a job takes one pass per function in keepFuncs. The function returns true for the runs to spare in that
-// pass.
+// exemptBytes returns how much output a job may keep on top of its share. Each job is trimmed once per function in
+// keepFuncs, and that function returns true for the runs whose output must be kept.
 func (rt *retentionPass) trimOutputToFairShares(
 	exemptBytes func(*job) uint64, keepFuncs ...func(*run) bool,
 ) (more bool) {
 	if !rt.exceedsOutputLimit() {
 		return false
 	}
+
+	// Set the exempt output aside. The jobs share what is left of the limit.
 	type jobUsage struct {
-		name             string
-		shared, reserved uint64
+		name           string
+		shared, exempt uint64 // bytes of output
 	}
 	var jobs []jobUsage
 	available := uint64(rt.outputLimit)
 	rt.s.jobs.Scan(func(name string, j *job) bool {
 		if j.outputBytes > 0 {
-			reservedBytes := exemptBytes(j)
-			jobs = append(jobs, jobUsage{name, j.outputBytes - reservedBytes, reservedBytes})
-			available -= min(available, reservedBytes)
+			exempt := exemptBytes(j)
+			jobs = append(jobs, jobUsage{name: name, shared: j.outputBytes - exempt, exempt: exempt})
+			available -= min(available, exempt)
 		}
 		return true
 	})
+
+	// Jobs that are within their share keep everything. The space that they don't use is divided among the others.
 	slices.SortStableFunc(jobs, func(a, b jobUsage) int { return cmp.Compare(a.shared, b.shared) })
-	// Space that small jobs don't use is divided among the others.
-	for len(jobs) > 1 && jobs[0].shared <= available/uint64(len(jobs)) {
+	fairShare := func() uint64 { return available / uint64(len(jobs)) }
+	for len(jobs) > 1 && jobs[0].shared <= fairShare() {
 		available -= jobs[0].shared
 		jobs = jobs[1:]
 	}
+
+	// Trim the remaining jobs, largest first.
 	for _, usage := range slices.Backward(jobs) {
 		for _, keep := range keepFuncs {
-			if rt.trimJobOutput(usage.name, usage.reserved+available/uint64(len(jobs)), keep) {
+			if rt.trimJobOutput(usage.name, usage.exempt+fairShare(), keep) {
 				return true
 			}
 		}
@@ -80,33 +54,43 @@ func (rt *retentionPass) trimOutputToFairShares(
 
 func noExemptBytes(*job) uint64 { return 0 }
 
-// trimJobOutput deletes the output of a job's oldest runs. It stops when the job's output fits in share bytes, or when
-// the total output is within the limit. It reports whether work remains for another Retain command.
-func (rt *retentionPass) trimJobOutput(name string, share uint64, keep func(*run) bool) (more bool) {
+// trimJobOutput deletes the output of a job's oldest runs, except those for which keep returns true. It stops when the
+// job's output fits in maxBytes, or the total output is within its limit. It reports whether work remains for another
+// Retain command.
+func (rt *retentionPass) trimJobOutput(name string, maxBytes uint64, keep func(*run) bool) (more bool) {
 	j := rt.s.mutableJob(name)
-	from, _ := slices.BinarySearch(j.Runs, j.trimCursor)
-	recheck, kept := j.untrimmed, []uint64(nil)
-	for j.outputBytes > share && rt.exceedsOutputLimit() && !more {
-		if len(recheck) == 0 && from >= len(j.Runs) {
-			break
-		}
+
+	// Earlier calls have visited all runs before j.trimCursor. Of those, only the runs in j.untrimmed can have output.
+	toRevisit := j.untrimmed
+	firstUnvisited, _ := slices.BinarySearch(j.Runs, j.trimCursor)
+	unvisited := j.Runs[firstUnvisited:]
+
+	var kept []uint64
+	for j.outputBytes > maxBytes && rt.exceedsOutputLimit() && len(toRevisit)+len(unvisited) > 0 {
+		// Take the oldest run that may have output.
 		var num uint64
-		if len(recheck) > 0 {
-			num, recheck = recheck[0], recheck[1:]
+		if len(toRevisit) > 0 {
+			num, toRevisit = toRevisit[0], toRevisit[1:]
 		} else {
-			num, from = j.Runs[from], from+1
+			num, unvisited = unvisited[0], unvisited[1:]
 			j.trimCursor = num + 1
 		}
 		if !rt.s.runs.hasOutput(num) {
 			continue
 		}
-		if r, _ := rt.s.runs.Get(num); !r.isFullyFinished() || keep(r) {
+
+		r, _ := rt.s.runs.Get(num)
+		if !r.isFullyFinished() || keep(r) {
 			kept = append(kept, num)
 			continue
 		}
-		more = rt.dropOutput(num)
+		if budgetSpent := rt.dropOutput(num); budgetSpent {
+			more = true
+			break
+		}
 	}
-	j.untrimmed = append(kept, recheck...) //nolint:gocritic // the old list is shared with views
+
+	j.untrimmed = append(kept, toRevisit...) //nolint:gocritic // the old list is shared with views
 	return more
 }
 
@@ -116,6 +100,51 @@ func (rt *retentionPass) dropOutput(num uint64) (budgetSpent bool) {
 	rt.s.markOutputMissing(r)
 	r.OutputDropped = true
 	rt.a.effects.dropOutput(r.outputStoreKey())
-	rt.trimmedTargets += max(int(r.numTargets()), 4)
-	return rt.trimmedTargets >= 10*maxDropsPerRound
+
+	// The work is measured in targets. Even a small run has a fixed cost.
+	const (
+		minTargetsPerRun   = 4
+		maxTargetsPerRound = 10 * maxDropsPerRound
+	)
+	rt.trimmedTargets += max(int(r.numTargets()), minTargetsPerRun)
+	return rt.trimmedTargets >= maxTargetsPerRound
+}
+
+// markOutputMissing records that r's output is no longer stored, by counting all of it as truncated. It returns the
+// number of bytes affected.
+func (s *state) markOutputMissing(r *run) (bytes uint64) {
+	if r.storedBytes > 0 {
+		for i := range r.numTargets() {
+			t := r.mutableTarget(i)
+			t.TruncatedBytes += t.StoredBytes
+			t.StoredBytes = 0
+		}
+	}
+
+	oldSize := r.outputSize()
+	bytes = r.storedBytes
+	r.storedBytes = 0
+	r.PackedBytes = 0
+	r.OutputOverhead = 0
+	s.updateOutputTotals(r, oldSize)
+	return bytes
+}
+
+// updateOutputTotals updates the total output size of the state and of r's job. Call it after the size of r's output
+// has changed from oldSize.
+func (s *state) updateOutputTotals(r *run, oldSize uint64) {
+	change := r.outputSize() - oldSize // if the output shrank, this wraps around, and adding it subtracts
+	s.outputBytes += change
+	j := s.mutableJob(r.Job)
+	if j == nil {
+		return
+	}
+	j.outputBytes += change
+
+	// trimJobOutput must come back to a run that it has already passed, if that run has output now.
+	if r.Num < j.trimCursor && r.outputSize() > 0 {
+		if i, isListed := slices.BinarySearch(j.untrimmed, r.Num); !isListed {
+			j.untrimmed = slices.Insert(slices.Clone(j.untrimmed), i, r.Num) // views share the old list
+		}
+	}
 }

@@ -21,6 +21,7 @@ func (c *RetryRuns) apply(a *applier) any {
 		return refusal
 	}
 	a.s.clampFutureWindowCancellations(a.env.Tick() * 1000)
+
 	result := RetryRunsResult{Runs: make([]uint64, len(c.Runs))}
 	for i, num := range c.Runs {
 		r := a.s.mutableRun(num)
@@ -46,49 +47,66 @@ func (r *run) retryNumber() int {
 	return r.Attempt.Number
 }
 
-// startRetry starts the scheduled retry of r, postpones it, or cancels it and records the reason.
+// startRetry handles the failed run r once its retry is due. It starts the retry, postpones it, or cancels it.
 func (a *applier) startRetry(r *run) {
 	j := a.s.mutableJob(r.Job)
 	if j == nil || !j.Active {
 		a.cancelRetry(r, a.s.wordingForClusterVersion(jobRemovedText))
 		return
 	}
+	// Wait while another run may still make the retry unnecessary.
 	if a.s.catchUpBlocksRetry(r) || a.s.manualRunMaySupersede(r) {
 		a.postponeRetry(r)
 		return
 	}
+
+	// The retry uses the job's current definition. It leaves out the machines on which a newer run is in progress.
 	def := a.s.definitionByDigest(j.Digest).job
 	a.s.reassignFailuresToNewerRuns(r, def)
 	machines, others := a.s.partitionMachinesForRetry(r, def.Retry.Lost)
+
 	if reason := a.retryCancelReason(j, def, r, machines); reason != "" {
 		a.cancelRetry(r, reason)
 		return
 	}
-	a.s.untrackRetry(r)
-	attempt := *r.Attempt
-	next := a.newRun(j, def, a.env.Tick())
-	next.Machines = machines
-	next.Parent = r.ID
-	next.Cause = saltpeter.CauseRetry
-	next.Actor = a.env.Actor
-	next.Origin = a.env.Origin
-	next.Parameters = r.Parameters
-	a.s.inheritTriggeringRun(next, r)
-	next.Attempt = &saltpeter.Attempt{
-		Number: attempt.Number + 1, First: attempt.First, Whole: attempt.Whole, Before: others,
+	a.createRetryRun(j, def, r, machines, others)
+}
+
+// createRetryRun creates the retry of a failed run, on the given machines. others counts the results of all other
+// machines, which the retry includes in its own outcome.
+func (a *applier) createRetryRun(j *job, def *saltpeter.Job, failed *run, machines []string, others saltpeter.Counts) {
+	a.s.untrackRetry(failed)
+
+	retry := a.newRun(j, def, a.env.Tick())
+	retry.Machines = machines
+	retry.Parent = failed.ID
+	retry.Cause = saltpeter.CauseRetry
+	retry.Actor = a.env.Actor
+	retry.Origin = a.env.Origin
+	retry.Parameters = failed.Parameters
+	a.s.inheritTriggeringRun(retry, failed)
+	retry.Attempt = &saltpeter.Attempt{
+		Number: failed.Attempt.Number + 1,
+		First:  failed.Attempt.First,
+		Whole:  failed.Attempt.Whole,
+		Before: others,
 	}
-	if a.retryPicksNewMachines(def, r) {
-		next.Machines = nil
-		next.Attempt.Instead = machines
+	if a.retryPicksNewMachines(def, failed) {
+		retry.Machines = nil
+		retry.Attempt.Instead = machines // the failed machines, which other machines may replace
 	}
-	next.Key = fmt.Sprintf("retry %d of %s", next.Attempt.Number, attempt.First)
+	retry.Key = fmt.Sprintf("retry %d of %s", retry.Attempt.Number, retry.Attempt.First)
+
+	// Link the failed run to its retry. Modify a copy, because views share failed.Attempt.
+	attempt := *failed.Attempt
 	attempt.RetryMillis = 0
-	attempt.Next = next.ID
-	r.Attempt = &attempt
+	attempt.Next = retry.ID
+	failed.Attempt = &attempt
+	a.markRunChanged(failed.Num)
+
 	a.s.namedMachines += len(machines)
-	a.markRunChanged(r.Num)
-	a.s.reassignFailuresToRetry(r, next)
-	a.registerNewRun(j, next)
+	a.s.reassignFailuresToRetry(failed, retry)
+	a.registerNewRun(j, retry)
 }
 
 // retryPostponementMillis is the delay before a retry is tried again, when another run is in its way.
@@ -110,20 +128,18 @@ const nothingToRetryText = "each of its machines has succeeded or failed in anot
 
 // retryCancelReason returns why r can't be retried on the given machines now, or "" if it can.
 func (a *applier) retryCancelReason(j *job, def *saltpeter.Job, r *run, machines []string) string {
-	if a.s.rulesActive(CodeRules3) && r.State == saltpeter.RunFailed && len(machines) == 0 &&
-		!a.s.hasConfirmedFailure(j.Name, r.Num) {
+	if len(machines) == 0 && a.s.otherRunsHandledAllFailures(r) {
 		return nothingToRetryText
 	}
-	if r.State == saltpeter.RunLaunchFailed && len(machines) == 0 && len(r.Machines) > 0 {
-		return nothingToRetryText
-	}
-	anyRetryable, anyOpen := a.s.hasRetryableTargets(r, def.Retry.Lost)
-	if anyRetryable && !anyOpen && a.s.rulesActive(CodeRules5) {
+	// Clusters that haven't activated Rules5 don't hand failures over to runs in progress.
+	anyRetryable, anyLeftToRetry := a.s.hasRetryableTargets(r, def.Retry.Lost)
+	if anyRetryable && !anyLeftToRetry && a.s.rulesActive(CodeRules5) {
 		return "a newer run is in progress on its machines"
 	}
 	if reason := a.s.describeParameterMismatch(j, r); reason != "" {
 		return reason
 	}
+
 	skip := a.checkJobCanStart(j, def, machines, r)
 	switch {
 	case r.retryNumber() >= def.Retry.Times:
@@ -136,5 +152,20 @@ func (a *applier) retryCancelReason(j *job, def *saltpeter.Job, r *run, machines
 		return a.s.wordingForClusterVersion(tooManyUnresolvedText)
 	default:
 		return ""
+	}
+}
+
+// otherRunsHandledAllFailures reports whether other runs are the reason why the failed run r has no machine to retry.
+// Call it only if r's list of machines to retry is empty.
+func (s *state) otherRunsHandledAllFailures(r *run) bool {
+	switch r.State {
+	case saltpeter.RunFailed:
+		// Clusters that haven't activated Rules3 don't track failures, so they can't tell.
+		return s.rulesActive(CodeRules3) && !s.hasConfirmedFailure(r.Job, r.Num)
+	case saltpeter.RunLaunchFailed:
+		// If r named no machines, the empty list means that the retry runs on all of them.
+		return len(r.Machines) > 0
+	default:
+		return false
 	}
 }

@@ -6,36 +6,48 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// propagateLateResultToRetries passes a late result for target i on to r's retries. A retry's counts and outcome
-// include the results of earlier attempts, so they must be corrected. oldState is the target's state before the late
-// result.
-//
-// A retry that ran on the target's machine has its own result, and is left unchanged.
+// propagateLateResultToRetries corrects the counts and outcomes of r's retries, after target i of r has reported a late
+// result. oldState is the state that was assumed for the target until then.
 func (a *applier) propagateLateResultToRetries(r *run, i uint32, oldState saltpeter.TargetState) {
 	machine := r.targetAt(i).machine.Value()
 	newState := r.targetAt(i).State
-	for r.Attempt != nil && r.Attempt.Next != "" {
-		r = a.s.mutableRun(a.s.runs.runNumByID(r.Attempt.Next))
-		if r == nil || r.Attempt == nil {
+
+	for retry := a.s.mutableRetryOf(r); retry != nil; retry = a.s.mutableRetryOf(retry) {
+		// Stop at the first retry that doesn't count the old result. A retry for this machine has a result of its own.
+		if retry.Attempt.Before[oldState] == 0 || slices.Contains(retry.requestedMachines(), machine) {
 			return
 		}
-		if r.Attempt.Before[oldState] == 0 || slices.Contains(r.requestedMachines(), machine) {
+		// If the machine's failure is no longer open, another run has succeeded there, and that is already counted.
+		// Clusters that haven't activated Rules3 don't track failures.
+		failure, isOpen := a.s.openFailures.Get(openFailure{Job: retry.Job, Machine: machine})
+		if a.s.rulesActive(CodeRules3) && !isOpen && retry.State != saltpeter.RunOK {
 			return
 		}
-		failure, isOpen := a.s.openFailures.Get(openFailure{Job: r.Job, Machine: machine})
-		if a.s.rulesActive(CodeRules3) && !isOpen && r.State != saltpeter.RunOK {
-			return // another run succeeded on the machine earlier, and that is already counted
-		}
-		if isOpen && failure.LastRun == r.Num && newState == saltpeter.OK {
+
+		// A late success clears the failure that the retry has inherited.
+		if isOpen && failure.LastRun == retry.Num && newState == saltpeter.OK {
 			a.s.openFailures.Delete(failure)
 		}
-		attempt := *r.Attempt
+
+		attempt := *retry.Attempt // modify a copy, because views share retry.Attempt
 		attempt.Before[oldState]--
 		attempt.Before[newState]++
-		r.Attempt = &attempt
-		a.markRunChanged(r.Num)
-		if r.State.Final() && r.State != saltpeter.RunLaunchFailed {
-			a.recomputeOutcome(r)
+		retry.Attempt = &attempt
+		a.markRunChanged(retry.Num)
+		if retry.State.Final() && retry.State != saltpeter.RunLaunchFailed {
+			a.recomputeOutcome(retry)
 		}
 	}
+}
+
+// mutableRetryOf returns the run that retried r, for modification. It returns nil if there is none.
+func (s *state) mutableRetryOf(r *run) *run {
+	if r.Attempt == nil || r.Attempt.Next == "" {
+		return nil
+	}
+	retry := s.mutableRun(s.runs.runNumByID(r.Attempt.Next))
+	if retry == nil || retry.Attempt == nil {
+		return nil
+	}
+	return retry
 }

@@ -6,15 +6,17 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// partitionMachinesForRetry returns the machines on which to retry r, in target order. It also returns the result
-// counts of all other machines, including machines from earlier attempts.
+// partitionMachinesForRetry returns the machines on which to retry r, in target order. others counts the results of all
+// remaining machines, including those from earlier attempts. If retryLost is true, lost machines are retried too.
 func (s *state) partitionMachinesForRetry(r *run, retryLost bool) (machines []string, others saltpeter.Counts) {
 	others = r.Attempt.Before
 	if r.State == saltpeter.RunLaunchFailed { // the run never got any targets
 		return s.machinesToRetryAfterFailedLaunch(r), others
 	}
+
 	for i := range r.numTargets() {
-		if t := r.targetAt(i); t.isRetryable(retryLost) && s.ownsUnresolvedFailure(r, t) {
+		t := r.targetAt(i)
+		if t.isRetryable(retryLost) && s.ownsUnresolvedFailure(r, t) {
 			machines = append(machines, t.machine.Value())
 		} else {
 			others[s.effectiveTargetState(r, t)]++
@@ -23,47 +25,52 @@ func (s *state) partitionMachinesForRetry(r *run, retryLost bool) (machines []st
 	return machines, others
 }
 
-// machinesToRetryAfterFailedLaunch returns the machines for a retry of r, a run whose launch failed entirely. Normally
-// these are the machines that r was created with.
-//
-// If the job sets catch_up, newer runs may have handled some of the machines in the meantime. Those machines are left
-// out.
+// machinesToRetryAfterFailedLaunch returns the machines on which to retry r, a run that could not be launched at all.
 func (s *state) machinesToRetryAfterFailedLaunch(r *run) []string {
 	if len(r.Machines) == 0 || s.definitionByDigest(r.Digest).job.CatchUp == 0 {
 		return r.requestedMachines()
 	}
-	return slices.DeleteFunc(slices.Clone(r.Machines), func(machine string) bool {
+
+	// With the catch_up setting, newer runs may have handled some of the machines in the meantime.
+	isHandledByOtherRun := func(machine string) bool {
 		failure, _ := s.openFailures.Get(openFailure{Job: r.Job, Machine: machine})
 		return failure.LastRun != r.Num
-	})
+	}
+	return slices.DeleteFunc(slices.Clone(r.Machines), isHandledByOtherRun)
 }
 
-// hasRetryableTargets reports whether the finished run r has anything to retry.
-//
-//   - anyRetryable is true if some target failed in a way that allows a retry.
-//   - anyOpen is true if one of those failures still needs the retry. Newer runs may have fixed or taken over the rest.
-func (s *state) hasRetryableTargets(r *run, retryLost bool) (anyRetryable, anyOpen bool) {
-	for i := uint32(0); i < r.numTargets() && !anyOpen; i++ {
+// hasRetryableTargets reports whether the finished run r has anything to retry. anyRetryable is true if a target failed
+// in a way that allows a retry. anyLeftToRetry is true if such a failure remains, because no newer run has fixed it or
+// taken it over.
+func (s *state) hasRetryableTargets(r *run, retryLost bool) (anyRetryable, anyLeftToRetry bool) {
+	for i := range r.numTargets() {
 		t := r.targetAt(i)
 		if !t.isRetryable(retryLost) {
 			continue
 		}
+		// A requested machine that the job doesn't match is no failure. Clusters that haven't activated Rules5 count it
+		// anyway.
 		if t.isFailure() || !s.rulesActive(CodeRules5) {
 			anyRetryable = true
 		}
-		anyOpen = s.ownsUnresolvedFailure(r, t)
+		if s.ownsUnresolvedFailure(r, t) {
+			anyLeftToRetry = true
+			break
+		}
 	}
-	return anyRetryable, anyOpen
+	return anyRetryable, anyLeftToRetry
 }
 
-// isRetryable reports whether the target has failed and is safe to retry.
-//
-// A lost target may still be running its command, so a retry could run the command twice. Set retryLost to accept that
-// risk. A lost target that has reconnected is never retryable.
+// isRetryable reports whether the target has failed and is safe to retry. If retryLost is true, a machine that went
+// silent counts as safe, although its command may then run twice.
 func (t *target) isRetryable(retryLost bool) bool {
 	switch t.State {
 	case saltpeter.Failed, saltpeter.TimedOut, saltpeter.NotStarted, saltpeter.Unreachable, saltpeter.Lost:
-		return !t.hasFlag(flagReconnected) && (retryLost || !t.hasFlag(flagAssumed))
+		if t.hasFlag(flagReconnected) {
+			return false // the machine is back, and the command is still running
+		}
+		mayBeRunning := t.hasFlag(flagAssumed)
+		return retryLost || !mayBeRunning
 	default:
 		return false
 	}

@@ -2,35 +2,45 @@ package fsm
 
 import "github.com/syscollective/saltpeter"
 
-// scheduleRetry schedules a retry of r, if r has failed and its job allows another attempt.
+// scheduleRetry schedules a retry of the finished run r, if r has failed and its job j allows another attempt.
 func (a *applier) scheduleRetry(j *job, r *run) {
-	failed := r.State == saltpeter.RunFailed || r.State == saltpeter.RunLaunchFailed
+	failedOnMachines := r.State == saltpeter.RunFailed
+	failed := failedOnMachines || r.State == saltpeter.RunLaunchFailed
+	// a.changingEpoch is true while a restore or a recovery ends the unfinished runs.
 	if !failed || r.KilledBy != "" || !j.Active || a.changingEpoch {
 		return
 	}
-	retry := a.s.definitionByDigest(j.Digest).job.Retry
-	anyRetryable, anyOpen := a.s.hasRetryableTargets(r, retry.Lost)
-	if r.retryNumber() >= retry.Times || (r.State == saltpeter.RunFailed && !anyRetryable) {
+	policy := a.s.definitionByDigest(j.Digest).job.Retry
+	if r.retryNumber() >= policy.Times {
 		return
 	}
+	anyRetryable, anyLeftToRetry := a.s.hasRetryableTargets(r, policy.Lost)
+	if failedOnMachines && !anyRetryable {
+		return
+	}
+
+	// Modify a copy, because views share r.Attempt.
 	attempt := saltpeter.Attempt{First: r.ID, Whole: len(r.Machines) == 0}
 	if r.Attempt != nil {
 		attempt = *r.Attempt
 	}
 	r.Attempt = &attempt
+
+	// If the retry is unnecessary or too late, Dropped tells users why there is none.
 	if newer := a.s.supersedingRun(j, r); newer != nil {
 		attempt.Dropped = supersededRetryMessage(newer)
 		return
 	}
-	if r.State == saltpeter.RunFailed && !anyOpen {
+	if failedOnMachines && !anyLeftToRetry {
 		attempt.Dropped = nothingToRetryText
 		return
 	}
-	retryAt := a.env.Millis + retry.Delay.Milliseconds()
+	retryAt := a.env.Millis + policy.Delay.Milliseconds()
 	if deadline := a.s.startDeadline(r); deadline != 0 && retryAt > deadline {
 		attempt.Dropped = "a retry would start too late (start_within)"
 		return
 	}
+
 	attempt.RetryMillis = retryAt
 	a.s.trackRetry(r)
 }
@@ -51,29 +61,34 @@ func (r *run) retryTimeKey() timeKey[uint64] { return timeKey[uint64]{r.Attempt.
 // runsAwaitingRetry returns the job's runs that have a scheduled retry, oldest first.
 func (s *state) runsAwaitingRetry(job string) (nums []uint64) {
 	s.retriesByJob.Ascend(jobRunKey{job: job}, func(key jobRunKey) bool {
-		if key.job == job {
-			nums = append(nums, key.num)
+		if key.job != job {
+			return false
 		}
-		return key.job == job
+		nums = append(nums, key.num)
+		return true
 	})
 	return nums
 }
 
-// cancelRetry cancels the scheduled retry of r and records the reason. r's outcome is now final, so it also updates the
-// job's health and alert.
+// cancelRetry cancels the scheduled retry of r and records the reason. This makes r's failure final, so cancelRetry
+// also updates the job's status and alert.
 func (a *applier) cancelRetry(r *run, reason string) {
 	a.s.untrackRetry(r)
-	attempt := *r.Attempt
+	attempt := *r.Attempt // modify a copy, because views share r.Attempt
 	attempt.RetryMillis = 0
 	attempt.Dropped = reason
 	r.Attempt = &attempt
 	a.markRunChanged(r.Num)
 	a.emitRunEvent(r, saltpeter.Event{Type: saltpeter.EventRetryDropped, State: r.State.String(), Text: reason})
-	if j := a.s.mutableJob(r.Job); j != nil && a.s.rulesActive(CodeRules3) {
+
+	j := a.s.mutableJob(r.Job)
+	if j != nil && a.s.rulesActive(CodeRules3) {
 		a.updateJobHealth(j, r, outcomeChange{})
 		return
 	}
-	a.updateJobAlertLegacy(r, false)
+	// Clusters that haven't activated Rules3 update only the alert.
+	const alreadyFailed = false
+	a.updateJobAlertLegacy(r, alreadyFailed)
 }
 
 // cancelJobRetries cancels all scheduled retries of a job.

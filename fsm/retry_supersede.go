@@ -6,86 +6,102 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// supersedingRun returns a newer run that makes retrying r unnecessary, or nil. Since the Rules3 upgrade, only the
-// first attempt of a full run qualifies.
+// supersedesRetries reports whether r makes the retries of its job's older runs unnecessary. That is the case if r does
+// all of the job's work, and is not a retry itself.
+func (s *state) supersedesRetries(r *run) bool {
+	// In clusters that haven't activated Rules3, every run does. A job then has at most one scheduled retry.
+	if !s.rulesActive(CodeRules3) {
+		return true
+	}
+	return s.isFullRunOfJob(r) && r.retryNumber() == 0
+}
+
+// supersedingRun returns a newer run of j that makes a retry of r unnecessary, or nil.
 func (s *state) supersedingRun(j *job, r *run) *run {
 	for _, num := range slices.Backward(j.Runs) {
 		newer, ok := s.runs.Get(num)
 		if !ok || num <= r.Num {
 			return nil
 		}
-		if newer.Counts[saltpeter.Overlapping] > 0 && s.rulesActive(CodeRules5) {
-			continue // the newer run skipped busy machines, which r may still have to retry
+		// If the newer run skipped busy machines, r may still have to retry those. Clusters that haven't activated
+		// Rules5 don't check this.
+		skippedBusyMachines := newer.Counts[saltpeter.Overlapping] > 0
+		if skippedBusyMachines && s.rulesActive(CodeRules5) {
+			continue
 		}
-		if !s.rulesActive(CodeRules3) || (s.isFullRunOfJob(newer) && newer.retryNumber() == 0) {
+		if s.supersedesRetries(newer) {
 			return newer
 		}
 	}
 	return nil
 }
 
-// cancelSupersededRetries cancels j's scheduled retries if the newer run makes them unnecessary.
-//
-// Since the Rules3 upgrade, only the first attempt of a full run has this effect. Before the upgrade, every new run
-// does, so a job has at most one scheduled retry.
+// cancelSupersededRetries cancels the scheduled retries of j's older runs, if the newer run makes them unnecessary.
 func (a *applier) cancelSupersededRetries(j *job, newer *run) {
-	if a.s.rulesActive(CodeRules3) {
-		if a.s.isFullRunOfJob(newer) && newer.retryNumber() == 0 {
-			for _, num := range a.s.runsAwaitingRetry(j.Name) {
-				if num < newer.Num {
-					a.cancelRetry(a.s.mutableRun(num), supersededRetryMessage(newer))
-				}
-			}
+	if !a.s.rulesActive(CodeRules3) {
+		a.cancelRetryOfLastRunLegacy(j, newer)
+		return
+	}
+	if !a.s.supersedesRetries(newer) {
+		return
+	}
+	for _, num := range a.s.runsAwaitingRetry(j.Name) {
+		if num < newer.Num {
+			a.cancelRetry(a.s.mutableRun(num), supersededRetryMessage(newer))
 		}
-		return
-	}
-	if len(j.Runs) == 0 {
-		return
-	}
-	last := j.Runs[len(j.Runs)-1]
-	if r, ok := a.s.runs.Get(last); ok && r.awaitsRetry() {
-		a.cancelRetry(a.s.mutableRun(last), supersededRetryMessage(newer))
 	}
 }
 
-// manualRunMaySupersede reports whether a newer manual run may replace the retry of r, once it has its targets. That
-// depends on how many of its machines turn out to be available. Before the Rules5 upgrade, the result is false.
+// manualRunMaySupersede reports whether a newer manual run may yet make the retry of r unnecessary.
 func (s *state) manualRunMaySupersede(r *run) (found bool) {
+	// Clusters that haven't activated Rules5 decide this as soon as the manual run is created.
 	if !s.rulesActive(CodeRules5) {
 		return false
 	}
+
+	// A run on named machines does all of the job's work only if enough of them are available. That is unknown until
+	// the run has its targets.
 	s.eachActiveRun(r.Job, func(other *run) bool {
-		isUnresolved := other.State == saltpeter.RunClaimed && len(other.Machines) > 0
-		found = other.Num > r.Num && isUnresolved && other.retryNumber() == 0 && s.isRequestedAsFullRun(other)
+		isNewerFirstAttempt := other.Num > r.Num && other.retryNumber() == 0
+		namesMachines := len(other.Machines) > 0
+		awaitsTargets := other.State == saltpeter.RunClaimed
+		found = isNewerFirstAttempt && namesMachines && awaitsTargets && s.isRequestedAsFullRun(other)
 		return !found
 	})
 	return found
 }
 
-// endSupersededRetries makes older retries give way to a newer full run on the given machines. It cancels only targets
-// that have yet to start. A retry may have outdated parameters, so the newer run takes priority.
-//
-// It does nothing before the Rules5 upgrade.
+// endSupersededRetries frees the given machines for a newer run on all of the job's machines. It cancels the targets
+// that older retries have yet to start there, because a retry may have outdated parameters.
 func (a *applier) endSupersededRetries(newer *run, machines []string) {
-	if !a.s.rulesActive(CodeRules5) || len(newer.Machines) > 0 || newer.retryNumber() > 0 {
+	// Clusters that haven't activated Rules5 let these targets start.
+	if !a.s.rulesActive(CodeRules5) {
 		return
 	}
-	var retries []uint64
+	if len(newer.Machines) > 0 || newer.retryNumber() > 0 {
+		return // a run on named machines has no priority, and neither has another retry
+	}
+
+	var olderRetries []uint64
 	a.s.eachActiveRun(newer.Job, func(r *run) bool {
-		if r.Num < newer.Num && r.retryNumber() > 0 && r.State == saltpeter.RunRunning {
-			retries = append(retries, r.Num)
+		if r.Num >= newer.Num {
+			return false
 		}
-		return r.Num < newer.Num
+		if r.retryNumber() > 0 && r.State == saltpeter.RunRunning {
+			olderRetries = append(olderRetries, r.Num)
+		}
+		return true
 	})
-	for _, num := range retries {
-		r := a.s.mutableRun(num)
+
+	for _, num := range olderRetries {
+		retry := a.s.mutableRun(num)
 		for _, machine := range machines {
-			if r.isRetryWaitingToStartOn(machine) {
-				i, _ := r.findMachine(machine)
-				a.endTarget(r, i, notStartedResult(saltpeter.ReasonCanceled, supersededRetryMessage(newer)))
+			if retry.isRetryWaitingToStartOn(machine) {
+				i, _ := retry.findMachine(machine)
+				a.endTarget(retry, i, notStartedResult(saltpeter.ReasonCanceled, supersededRetryMessage(newer)))
 			}
 		}
-		a.finishRunIfDone(r)
+		a.finishRunIfDone(retry)
 	}
 }
 
@@ -99,9 +115,23 @@ func (r *run) isRetryWaitingToStartOn(machine string) bool {
 	return state == saltpeter.Waiting || state == saltpeter.Launched
 }
 
-func supersededRetryMessage(r *run) string {
-	if r.Tick != 0 {
-		return "the next start came first: " + r.ID
+// supersededRetryMessage returns the text that tells users which newer run made a retry unnecessary.
+func supersededRetryMessage(newer *run) string {
+	isScheduled := newer.Tick != 0
+	if isScheduled {
+		return "the next start came first: " + newer.ID
 	}
-	return "another start came first: " + r.ID
+	return "another start came first: " + newer.ID
+}
+
+// cancelRetryOfLastRunLegacy is the version of cancelSupersededRetries for clusters that haven't been upgraded to
+// Rules3. There, every new run cancels the scheduled retry, so only j's last run can have one.
+func (a *applier) cancelRetryOfLastRunLegacy(j *job, newer *run) {
+	if len(j.Runs) == 0 {
+		return
+	}
+	lastNum := j.Runs[len(j.Runs)-1]
+	if last, ok := a.s.runs.Get(lastNum); ok && last.awaitsRetry() {
+		a.cancelRetry(a.s.mutableRun(lastNum), supersededRetryMessage(newer))
+	}
 }

@@ -86,8 +86,14 @@ type targetStatus struct {
 	Text           string
 }
 
+// noBatch is the value of targetStatus.Batch for a target that has not been launched.
+const noBatch = -1
+
 // hostInfo is what a wrapper reported about the host that runs its command. Equal values are interned to save memory.
 type hostInfo struct{ bootID, host, version string }
+
+// noHostInfo stands for a host that no wrapper has reported.
+var noHostInfo = unique.Make(hostInfo{})
 
 // targetFlags holds a target's flags in its low byte, and its end reason in its high byte (see endReasonShift).
 type targetFlags uint16
@@ -116,7 +122,8 @@ func (t *target) hasFlag(f targetFlags) bool { return t.Flags&f != 0 }
 // targetAt returns target i, for reading only.
 func (r *run) targetAt(i uint32) *target {
 	if r.packed != nil {
-		return new(r.decodeTargetAt(r.packed.columns(), int(i)))
+		decoded := r.decodeTargetAt(r.packed.columns(), int(i))
+		return &decoded
 	}
 	return &r.pages[i/pageSize].targets[i%pageSize]
 }
@@ -144,7 +151,8 @@ func (r *run) numTargets() uint32 {
 	if len(r.pages) == 0 {
 		return 0
 	}
-	return uint32((len(r.pages)-1)*pageSize + len(r.pages[len(r.pages)-1].targets))
+	last := len(r.pages) - 1 // all earlier pages are full
+	return uint32(last*pageSize + len(r.pages[last].targets))
 }
 
 // setTargets sets the run's targets. It copies them into pages that have no spare capacity.

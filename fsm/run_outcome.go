@@ -1,7 +1,6 @@
 package fsm
 
 import (
-	"cmp"
 	"fmt"
 
 	"github.com/syscollective/saltpeter"
@@ -14,40 +13,55 @@ type runOutcome struct {
 	text    string // summary for users, if the job has thresholds or the run is a retry
 }
 
-// decideFinalRunState computes the outcome of a run whose targets have all ended, and returns the run's final state.
-// The caller must set that state. decideFinalRunState itself sets r.Ignored, the number of unreachable machines that
-// don't count, and may set the explanation in r.Text.
+// decideFinalRunState returns the final state of a run whose targets have all ended. The caller must store that state.
+// The function also stores the details of the outcome in r.Ignored and r.Text.
 func (a *applier) decideFinalRunState(r *run) saltpeter.RunState {
 	job := a.s.definitionByDigest(r.Digest).job
 	outcome := r.computeOutcome(job)
 	r.Ignored = outcome.ignored
-	if (hasThresholds(job) || r.retryNumber() > 0 || r.Ignored > 0) && outcome.state != saltpeter.RunNoTargets {
+
+	needsExplanation := hasThresholds(job) || r.retryNumber() > 0 || outcome.ignored > 0
+	if needsExplanation && outcome.state != saltpeter.RunNoTargets {
 		r.Text = outcome.text
 	}
 	return outcome.state
 }
 
-// computeOutcome returns the outcome of r according to the job's thresholds. All targets must have ended.
+// computeOutcome decides whether r has succeeded or failed. All of its targets must have ended.
 func (r *run) computeOutcome(job *saltpeter.Job) runOutcome {
-	tally := r.CumulativeCounts()
-	counted := tally.Counted()
-	succeeded := int(tally[saltpeter.OK])
-	outcome := runOutcome{state: saltpeter.RunFailed}
-	switch {
-	case r.KilledBy != "" && (r.Counts[saltpeter.Killed] > 0 || r.numTargets() == 0):
+	wasKilled := r.KilledBy != "" && (r.Counts[saltpeter.Killed] > 0 || r.numTargets() == 0)
+	if wasKilled {
 		return runOutcome{state: saltpeter.RunKilled}
-	case r.Counts.Counted() == 0:
-		return runOutcome{state: saltpeter.RunNoTargets}
-	case r.Cause == saltpeter.CauseCatchUp && tally[saltpeter.Unreachable] > 0:
-		outcome = outcomeIgnoringUnreachable(job, succeeded, int(tally[saltpeter.Unreachable]), counted)
-	case hasThresholds(job):
-		outcome = outcomeByThresholds(job, succeeded, int(tally[saltpeter.Unreachable]), counted)
-	case counted == succeeded:
-		outcome.state = saltpeter.RunOK
 	}
-	if n := r.retryNumber(); n > 0 {
-		outcome.text = cmp.Or(outcome.text, fmt.Sprintf("%d of %d machines ok", succeeded, counted)) +
-			formatRetryCountSuffix(n)
+	if r.Counts.Counted() == 0 { // there are no machines, or all were skipped
+		return runOutcome{state: saltpeter.RunNoTargets}
+	}
+
+	// For a retry, these counts include the results of the earlier attempts.
+	counts := r.CumulativeCounts()
+	counted := counts.Counted()
+	succeeded := int(counts[saltpeter.OK])
+	unreachable := int(counts[saltpeter.Unreachable])
+
+	var outcome runOutcome
+	switch {
+	case r.Cause == saltpeter.CauseCatchUp && unreachable > 0:
+		// A catch-up run starts the job late on machines that were unreachable at the scheduled time. If they are
+		// unreachable again, they don't count, because the scheduled run has already counted them.
+		outcome = outcomeIgnoringUnreachable(job, succeeded, unreachable, counted)
+	case hasThresholds(job):
+		outcome = outcomeByThresholds(job, succeeded, unreachable, counted)
+	case succeeded == counted:
+		outcome.state = saltpeter.RunOK
+	default:
+		outcome.state = saltpeter.RunFailed
+	}
+
+	if retries := r.retryNumber(); retries > 0 {
+		if outcome.text == "" {
+			outcome.text = fmt.Sprintf("%d of %d machines ok", succeeded, counted)
+		}
+		outcome.text += formatRetryCountSuffix(retries)
 	}
 	return outcome
 }
@@ -84,7 +98,8 @@ func outcomeByThresholds(job *saltpeter.Job, succeeded, unreachable, counted int
 		return runOutcome{state: saltpeter.RunFailed, text: "no machine was reached"}
 	}
 	outcome := runOutcome{state: saltpeter.RunOK}
-	if job.Unreachable.CompareRatio(unreachable, counted) <= 0 {
+	toleratesUnreachable := job.Unreachable.CompareRatio(unreachable, counted) <= 0
+	if toleratesUnreachable {
 		outcome.ignored = unreachable
 	}
 	if succeeded < counted {
@@ -103,7 +118,8 @@ func outcomeByThresholds(job *saltpeter.Job, succeeded, unreachable, counted int
 	if needed == 0 {
 		needed = saltpeter.FullShare
 	}
-	if needed.CompareRatio(succeeded, counted-outcome.ignored) < 0 {
+	tooFewSucceeded := needed.CompareRatio(succeeded, counted-outcome.ignored) < 0
+	if tooFewSucceeded {
 		outcome.state = saltpeter.RunFailed
 		outcome.text += fmt.Sprintf("; %s needed", needed)
 	}

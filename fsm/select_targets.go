@@ -8,59 +8,72 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-var noHostInfo = unique.Make(hostInfo{})
-
-// selectTargets creates r's targets from its matched machines. The list of matches, r.draft, must be complete.
-//
-// It selects the first number_of_targets available machines. If the run names its machines, all of them are selected.
-//
-// A machine gets its result immediately if it is under maintenance, busy or down. So does a named machine that the job
-// does not match. If enough machines are available, the busy and down machines are left out instead.
+// selectTargets creates r's targets from the machines that its job has matched. The list of these machines, r.draft,
+// must be complete.
 func (a *applier) selectTargets(r *run) {
 	matched := r.draft
 	def := a.s.definitionByDigest(r.Digest).job
 	if r.replacesFailedMachines() {
 		a.orderMachinesForRetry(r, matched, def.Retry.Lost)
 	}
-	r.draft, r.ReplaceAttempt = nil, ""
+	r.draft = nil
+	r.ReplaceAttempt = ""
 	r.State = saltpeter.RunRunning
 
+	// Pick the machines, and decide which of the unavailable ones count against the run.
 	limit := a.s.targetLimit(r, def)
+	hasLimit := limit > 0
 	targets := a.pickTargets(r, def, matched, limit)
 	switch {
-	case limit > 0 && r.Selected == limit:
+	case hasLimit && r.Selected == limit:
+		// Enough machines are available, so leave out those that are down or busy.
 		targets = slices.DeleteFunc(targets, func(t target) bool {
 			return t.State == saltpeter.Unreachable || t.State == saltpeter.Overlapping
 		})
-	case limit > 0 && a.s.rulesActive(CodeRules5):
+	case hasLimit && a.s.rulesActive(CodeRules5):
+		// Too few are available. In clusters that haven't activated Rules5, every machine that is down counts.
 		targets = a.recordMachineShortage(r, targets, limit-r.Selected)
 	case len(r.Machines) > 0, len(targets) == 0:
+		// Each requested machine gets a result, even if the job doesn't match it.
 		targets = append(targets, a.unmatchedTargets(r, targets)...)
 	}
+	a.storeSelectedTargets(r, def, targets)
 
+	// Only now is it known whether a run on named machines does all of the job's work. Clusters that haven't activated
+	// Rules5 decide that when the run is created.
+	if len(r.Machines) > 0 && a.s.rulesActive(CodeRules5) {
+		a.cancelSupersededRetries(a.s.mutableJob(r.Job), r)
+	}
+
+	// Handle the targets that already have a result, and let the others wait for their launch.
+	for i := range r.numTargets() {
+		a.s.updateFailuresFromTarget(r, r.targetAt(i))
+		a.emitEventIfTargetEnded(r, i)
+	}
+	const firstTarget = 0
+	a.queueForResources(r, firstTarget)
+	a.markRunChanged(r.Num)
+	a.finishRunIfDone(r)
+}
+
+// storeSelectedTargets stores the targets in r, in launch order, and updates the counters that depend on them.
+func (a *applier) storeSelectedTargets(r *run, def *saltpeter.Job, targets []target) {
 	r.BatchSize = def.Batch.SizeFor(r.Selected)
 	if a.s.waitsForSplayBeforeLaunch(r) {
 		r.Splay = new(saltpeter.SplayProgress)
 		sortBySplay(targets, def, r.BatchSize)
 	}
 	r.setTargets(targets)
+
+	// Clusters that haven't activated Rules2 don't record this count.
 	if a.s.rulesActive(CodeRules2) {
 		r.DownAtStart = int(r.Counts[saltpeter.Unreachable])
 	}
+	// namedMachines counts the requested machines only of runs that have no targets.
 	if len(targets) > 0 {
 		a.s.namedMachines -= len(r.requestedMachines())
 	}
 	a.s.targetCount += len(targets)
-	if len(r.Machines) > 0 && a.s.rulesActive(CodeRules5) { // only now is it known whether r is a full run
-		a.cancelSupersededRetries(a.s.mutableJob(r.Job), r)
-	}
-	for i := range r.numTargets() {
-		a.s.updateFailuresFromTarget(r, r.targetAt(i))
-		a.emitEventIfTargetEnded(r, i)
-	}
-	a.queueForResources(r, 0)
-	a.markRunChanged(r.Num)
-	a.finishRunIfDone(r)
 }
 
 // targetLimit returns how many machines r should run on, or 0 for all that it matches.
@@ -85,7 +98,8 @@ func (s *state) targetLimit(r *run, def *saltpeter.Job) int {
 // r.AllSelected.
 func (a *applier) pickTargets(r *run, def *saltpeter.Job, matched *partialMachineList, limit int) []target {
 	var busy map[unique.Handle[string]]string
-	if !def.AllowOverlap && (def.Overlap == saltpeter.OverlapMachine || a.s.rulesActive(CodeRules3)) {
+	skipsBusyMachines := def.Overlap == saltpeter.OverlapMachine || a.s.rulesActive(CodeRules3)
+	if skipsBusyMachines && !def.AllowOverlap {
 		a.endSupersededRetries(r, matched.Machines)
 		busy = a.s.machinesBusyWithOtherRuns(r)
 	}
@@ -98,7 +112,8 @@ func (a *applier) pickTargets(r *run, def *saltpeter.Job, matched *partialMachin
 		}
 		seen[name] = true
 		t := a.newTarget(name, matched.Down[i])
-		if busyRunID := busy[t.machine]; busyRunID != "" && !t.State.IsSkipped() {
+		busyRunID := busy[t.machine]
+		if busyRunID != "" && !t.State.IsSkipped() {
 			t.setStateAndExitCode(saltpeter.Overlapping)
 			t.EndedMillis = a.env.Millis
 			t.Text = fmt.Sprintf(a.s.wordingForClusterVersion(machineBusyFormat), busyRunID)
@@ -120,34 +135,35 @@ func (a *applier) pickTargets(r *run, def *saltpeter.Job, matched *partialMachin
 	return targets
 }
 
-// recordMachineShortage handles a run that found fewer available machines than number_of_targets. The missing argument
-// is the shortfall. Up to that many unavailable machines count as failed, chosen in this order:
-//
-//   - machines that failed in the previous attempt, and are now busy or under maintenance
-//   - machines that are down
-//   - machines that failed in the previous attempt, and no longer match the job
-//
-// Any further machines that are down are removed from the returned targets.
-func (a *applier) recordMachineShortage(r *run, targets []target, missing int) []target {
+// recordMachineShortage handles a run that has found fewer available machines than number_of_targets asks for. It makes
+// up to shortfall unavailable machines count as failed, and returns the run's final list of targets.
+func (a *applier) recordMachineShortage(r *run, targets []target, shortfall int) []target {
 	unmatched := a.unmatchedTargets(r, targets)
+
+	// First count the machines that failed in the previous attempt, and are now busy or under maintenance.
 	for i := range targets {
 		t := &targets[i]
-		if missing > 0 && t.State.IsSkipped() && a.s.retriesFailureOn(r, t.machine.Value()) {
+		if shortfall > 0 && t.State.IsSkipped() && a.s.retriesFailureOn(r, t.machine.Value()) {
 			t.setStateAndExitCode(saltpeter.NotStarted)
-			missing--
+			shortfall--
 		}
 	}
+
+	// Then count the machines that are down. Leave out those beyond the shortfall.
 	kept := targets[:0]
 	for _, t := range targets {
 		if t.State == saltpeter.Unreachable {
-			if missing == 0 {
+			if shortfall == 0 {
 				continue
 			}
-			missing--
+			shortfall--
 		}
 		kept = append(kept, t)
 	}
-	return append(kept, unmatched[:min(missing, len(unmatched))]...)
+
+	// Finally count the machines that failed in the previous attempt, and no longer match the job.
+	numUnmatched := min(shortfall, len(unmatched))
+	return append(kept, unmatched[:numUnmatched]...)
 }
 
 // unmatchedTargets returns a target for each of r's requested machines that is missing from matched. These targets have
@@ -175,11 +191,14 @@ func (a *applier) unmatchedTargets(r *run, matched []target) (unmatched []target
 	return unmatched
 }
 
-// isRetryOfEditedJob reports whether r is a retry, and the job's definition has changed since the previous attempt. It
-// always returns false until the cluster has upgraded to Rules5.
+// isRetryOfEditedJob reports whether r is a retry whose job was edited after the previous attempt.
 func (s *state) isRetryOfEditedJob(r *run) bool {
-	repeated := s.runs.findByID(r.Parent)
-	return s.rulesActive(CodeRules5) && r.retryNumber() > 0 && repeated != nil && repeated.Digest != r.Digest
+	// Clusters that haven't activated Rules5 treat such a retry like any other.
+	if !s.rulesActive(CodeRules5) || r.retryNumber() <= 0 {
+		return false
+	}
+	previous := s.runs.findByID(r.Parent)
+	return previous != nil && previous.Digest != r.Digest
 }
 
 // setStateAndExitCode sets the state and its standard exit code. It updates no counts, so t must not be part of a run
@@ -190,7 +209,11 @@ func (t *target) setStateAndExitCode(state saltpeter.TargetState) {
 }
 
 func newWaitingTarget(name string) target {
-	return target{machine: unique.Make(name), host: noHostInfo, targetStatus: targetStatus{Batch: -1, NextSeq: 1}}
+	return target{
+		machine:      unique.Make(name),
+		host:         noHostInfo,
+		targetStatus: targetStatus{Batch: noBatch, NextSeq: 1},
+	}
 }
 
 // newTarget returns the target for a matched machine. Normally the target is waiting for its launch. If the machine is

@@ -21,9 +21,10 @@ import (
 // A snapshot contains the manifests of the segments, but not the output itself. testdata has a snapshot of each format
 // version, and all of them must always remain loadable.
 const (
-	snapshotMagic   = "saltpeter snapshot\n"
-	snapshotVersion = 1
-	maxRecordBytes  = 64 << 20
+	snapshotMagic       = "saltpeter snapshot\n"
+	snapshotVersion     = 1
+	maxRecordBytes      = 64 << 20
+	snapshotBufferBytes = 256 << 10
 )
 
 type recordKind byte
@@ -64,8 +65,12 @@ func (st *Store) Snapshot() (raft.FSMSnapshot, error) {
 		}
 	}
 	return &snapshot{
-		state: st.state.immutableCopy(), output: st.output, feed: st.feed, size: &st.snapshotSize,
-		outputManifest: st.output.Manifest(), feedManifest: st.feed.Manifest(),
+		state:          st.state.immutableCopy(),
+		output:         st.output,
+		feed:           st.feed,
+		outputManifest: st.output.Manifest(),
+		feedManifest:   st.feed.Manifest(),
+		size:           &st.snapshotSize,
 	}, nil
 }
 
@@ -105,7 +110,7 @@ func (s *snapshot) persist(w io.Writer) error {
 // write writes the whole snapshot: the magic string, the version, the records and the checksum.
 func (s *snapshot) write(w io.Writer) error {
 	sw := &snapshotWriter{sum: sha256.New()}
-	sw.w = bufio.NewWriterSize(io.MultiWriter(w, sw.sum), 256<<10)
+	sw.w = bufio.NewWriterSize(io.MultiWriter(w, sw.sum), snapshotBufferBytes)
 	sw.writeRaw([]byte(snapshotMagic))
 	sw.writeRaw([]byte{snapshotVersion})
 	s.writeRecords(sw)
@@ -157,18 +162,21 @@ func (w *snapshotWriter) writeRecord(kind recordKind, v any) bool {
 	if w.err != nil {
 		return false
 	}
-	b, err := cborEncoder.Marshal(v)
-	// Fail now, rather than write a snapshot that can't be read back.
-	if err == nil && len(b) >= maxRecordBytes {
-		err = fmt.Errorf("a record of kind %d has %d bytes", kind, len(b))
-	}
+	body, err := cborEncoder.Marshal(v)
 	if err != nil {
 		w.err = err
 		return false
 	}
-	w.buf = binary.AppendUvarint(w.buf[:0], uint64(len(b))+1)
+	// Fail now, rather than write a snapshot that can't be read back.
+	length := 1 + len(body) // the kind and the body
+	if length > maxRecordBytes {
+		w.err = fmt.Errorf("a record of kind %d has %d bytes", kind, len(body))
+		return false
+	}
+
+	w.buf = binary.AppendUvarint(w.buf[:0], uint64(length))
 	w.writeRaw(append(w.buf, byte(kind)))
-	w.writeRaw(b)
+	w.writeRaw(body)
 	return w.err == nil
 }
 

@@ -4,9 +4,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"math"
 	"slices"
-	"unique"
 
 	"github.com/syscollective/saltpeter"
 	"github.com/tidwall/btree"
@@ -44,8 +42,6 @@ func (l *snapshotLoader) loadRecord(kind recordKind, body []byte) error {
 		}
 	}
 	switch kind {
-	case kindRows:
-		return l.loadEncodedRunsRecord(body)
 	case kindHead:
 		return l.loadHeaderRecord(body)
 	case kindDefinition:
@@ -56,30 +52,19 @@ func (l *snapshotLoader) loadRecord(kind recordKind, body []byte) error {
 		return l.loadRunRecord(body)
 	case kindPage:
 		return l.loadTargetPageRecord(body)
+	case kindRows:
+		return l.loadEncodedRunsRecord(body)
 	case kindStartKey:
-		var k idempotencyRecord
-		if err := snapshotDecoder.Unmarshal(body, &k); err != nil {
-			return fmt.Errorf("key: %w", err)
-		}
-		l.s.addIdempotencyRecord(k)
+		return l.loadIdempotencyRecord(body)
 	case kindPlannedStart:
 		return l.loadPlannedStartRecord(body)
 	case kindNode:
-		var n NodeRecord
-		if err := snapshotDecoder.Unmarshal(body, &n); err != nil {
-			return fmt.Errorf("node: %w", err)
-		}
-		l.s.nodes.Set(n.ID, n)
+		return l.loadNodeRecord(body)
 	case kindRestoreChunk:
-		var chunk []byte
-		if err := snapshotDecoder.Unmarshal(body, &chunk); err != nil || l.s.restoreDraft == nil {
-			return errors.Join(errors.New("a backup chunk is out of order"), err)
-		}
-		l.s.restoreDraft.stateChunks = append(l.s.restoreDraft.stateChunks, chunk)
+		return l.loadRestoreChunkRecord(body)
 	default:
 		return fmt.Errorf("%w: record kind %d", ErrNewer, kind)
 	}
-	return nil
 }
 
 func (l *snapshotLoader) loadHeaderRecord(body []byte) error {
@@ -135,7 +120,8 @@ func (l *snapshotLoader) loadRestoreStatusRecord(record *restoreStatusRecord) {
 		outputKeys:     new(btree.Map[uint64, uint64]),
 	}
 	for _, pair := range record.Keys {
-		s.restoreDraft.outputKeys.Set(pair[0], pair[1])
+		runNum, outputKey := pair[0], pair[1]
+		s.restoreDraft.outputKeys.Set(runNum, outputKey)
 	}
 }
 
@@ -194,57 +180,34 @@ func (l *snapshotLoader) loadPlannedStartRecord(body []byte) error {
 	return nil
 }
 
-func (l *snapshotLoader) loadRunRecord(body []byte) error {
-	var record runRecord
+func (l *snapshotLoader) loadIdempotencyRecord(body []byte) error {
+	var record idempotencyRecord
 	if err := snapshotDecoder.Unmarshal(body, &record); err != nil {
-		return fmt.Errorf("run: %w", err)
+		return fmt.Errorf("key: %w", err)
 	}
-	r := &run{}
-	*r = record.run // copy only the run, not the draft that the same record holds
-	r.gen = l.s.gen
-	if record.NextPart > 0 {
-		r.draft = &record.partialMachineList
-	}
-	l.currentRun = r
+	l.s.addIdempotencyRecord(record)
 	return nil
 }
 
-func (l *snapshotLoader) loadTargetPageRecord(body []byte) error {
-	var record targetPageRecord
+func (l *snapshotLoader) loadNodeRecord(body []byte) error {
+	var record NodeRecord
 	if err := snapshotDecoder.Unmarshal(body, &record); err != nil {
-		return fmt.Errorf("page: %w", err)
+		return fmt.Errorf("node: %w", err)
 	}
-	r := l.currentRun
-	if r == nil || r.Num != record.Run || r.numTargets()%pageSize != 0 || len(record.Targets) == 0 ||
-		len(record.Targets) > pageSize {
-		return fmt.Errorf("a page of run %d with %d targets is out of order", record.Run, len(record.Targets))
-	}
-	targets := make([]target, len(record.Targets))
-	for i := range record.Targets {
-		t := targetFromRecord(&record.Targets[i])
-		if !t.State.Valid() || t.Batch < -1 || int(t.Batch) >= len(r.Batches) {
-			return fmt.Errorf("target %d of run %d has state %d, batch %d",
-				int(r.numTargets())+i, r.Num, t.State, t.Batch)
-		}
-		r.assumedCount += boolToInt(t.hasFlag(flagAssumed))
-		r.storedBytes += t.StoredBytes
-		targets[i] = t
-	}
-	r.addTargetPage(targets)
+	l.s.nodes.Set(record.ID, record)
 	return nil
 }
 
-func targetFromRecord(record *targetRecord) target {
-	t := target{
-		machine:      unique.Make(record.Machine),
-		host:         unique.Make(hostInfo{record.BootID, record.Host, record.Version}),
-		targetStatus: record.targetStatus,
+// loadRestoreChunkRecord loads one chunk of a backup that was being uploaded when the snapshot was taken.
+func (l *snapshotLoader) loadRestoreChunkRecord(body []byte) error {
+	var chunk []byte
+	err := snapshotDecoder.Unmarshal(body, &chunk)
+	upload := l.s.restoreDraft
+	if err != nil || upload == nil {
+		return errors.Join(errors.New("a backup chunk is out of order"), err)
 	}
-	if len(record.Nonce) == len(saltpeter.Nonce{}) {
-		n := saltpeter.Nonce(record.Nonce)
-		t.nonce = &n
-	}
-	return t
+	upload.stateChunks = append(upload.stateChunks, chunk)
+	return nil
 }
 
 // finish builds the derived parts of the state. It returns an error if the records contradict each other, because
@@ -254,12 +217,8 @@ func (l *snapshotLoader) finish() error {
 		return err
 	}
 	l.finishRunBlock()
-	for bucket := uint16(0); bucket < runIDBuckets && len(l.idBuckets) > 0; bucket++ {
-		if entries := l.idBuckets[bucket]; entries != nil {
-			l.s.runs.byID.Load(bucket, slices.Clone(entries))
-			delete(l.idBuckets, bucket)
-		}
-	}
+	l.finishRunIDIndex()
+
 	for _, jd := range l.s.revision.Jobs {
 		l.s.addDefinitionRef(jd.Digest, +1)
 	}
@@ -273,84 +232,21 @@ func (l *snapshotLoader) finish() error {
 		sortByTick(j.futureTicks)
 		return err == nil
 	})
-	if err == nil {
-		l.s.rebuildResourceUsage()
+	if err != nil {
+		return err
 	}
-	return err
-}
 
-// finishCurrentRun validates currentRun and adds it to the history, after all of its pages have been read.
-func (l *snapshotLoader) finishCurrentRun() error {
-	r := l.currentRun
-	l.currentRun = nil
-	if r == nil {
-		return nil
-	}
-	for _, batch := range r.Batches {
-		for _, i := range batch.Targets {
-			if i >= r.numTargets() {
-				return fmt.Errorf("a batch of run %d has target %d of %d", r.Num, i, r.numTargets())
-			}
-		}
-	}
-	if _, err := l.indexRun(r); err != nil {
-		return fmt.Errorf("run %d: %w", r.Num, err)
-	}
-	l.s.runs.addInMemoryRun(r)
-	if !r.State.Final() {
-		r.indexMachines()
-	}
-	// A snapshot from before Rules4 has no rows, so its runs are packed while it loads, to save memory. That must not
-	// happen for a newer snapshot, because finishRunBlock would overwrite the blocks that packSomeFinishedRuns creates.
-	if !l.s.rulesActive(CodeRules4) {
-		l.s.packSomeFinishedRuns()
-	}
+	l.s.rebuildResourceUsage()
 	return nil
 }
 
-// indexRun adds r to the state's counters and indexes, but does not store the run itself. It returns r's job, or nil if
-// the state doesn't have that job.
-func (l *snapshotLoader) indexRun(r *run) (*job, error) {
-	s := l.s
-	def := l.definitions[r.Digest]
-	j := l.jobs[r.Job]
-	switch {
-	case def == nil:
-		return nil, errors.New("it has no definition")
-	case r.Num <= s.runs.highestNum || r.Num > math.MaxInt64 || r.State > saltpeter.RunNoTargets:
-		return nil, fmt.Errorf("invalid state %d, or out of order after run %d", r.State, s.runs.highestNum)
-	}
-	bucket, entry := runIDBucketAndEntry(r.ID, r.Num)
-	s.runs.count++
-	s.runs.highestNum = r.Num
-	l.idBuckets[bucket] = append(l.idBuckets[bucket], entry)
-	def.refs++ // safe in place, because no view exists yet
-	s.targetCount += r.Counts.Total()
-	s.outputBytes += r.outputSize()
-	if j != nil {
-		j.outputBytes += r.outputSize()
-		if r.Tick > max(j.HighWaterMark, 0) {
-			j.futureTicks = append(j.futureTicks, scheduledRunRef{r.Tick, r.Num})
+// finishRunIDIndex moves the collected entries into the index that finds runs by ID.
+func (l *snapshotLoader) finishRunIDIndex() {
+	// Count through the buckets instead of ranging over the map, because Load expects ascending keys.
+	for bucket := uint16(0); bucket < runIDBuckets && len(l.idBuckets) > 0; bucket++ {
+		if entries := l.idBuckets[bucket]; entries != nil {
+			l.s.runs.byID.Load(bucket, slices.Clone(entries)) // the clone has less spare capacity
+			delete(l.idBuckets, bucket)
 		}
 	}
-	if r.Counts.Total() == 0 {
-		s.namedMachines += len(r.requestedMachines())
-		s.emptyRuns += boolToInt(r.State.Final())
-	}
-	if !r.State.Final() {
-		s.unfinished.Set(r.Num, struct{}{})
-	}
-	if r.Backs > 0 {
-		s.reconnectedRuns.Set(r.Num, struct{}{})
-	}
-	if r.isActive() {
-		s.trackActiveRun(r)
-	}
-	if r.assumedCount > 0 {
-		s.updateAssumedResultIndex(r)
-	}
-	if r.awaitsRetry() {
-		s.trackRetry(r)
-	}
-	return j, nil
 }

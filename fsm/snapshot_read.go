@@ -18,11 +18,15 @@ import (
 func (st *Store) Restore(rc io.ReadCloser) error {
 	defer rc.Close()
 	var size byteCounter
-	s, head, err := readSnapshot(io.TeeReader(rc, &size), st.View().s.runs.runPackingConfig)
+	packing := st.View().s.runs.runPackingConfig
+	s, head, err := readSnapshot(io.TeeReader(rc, &size), packing)
 	if err != nil {
 		return err
 	}
 	st.snapshotSize.Store(int64(size))
+
+	// A node that has just replayed its log can be ahead of the leader's snapshot. Readers must never see the state go
+	// backward.
 	if st.AppliedIndex() > s.Index {
 		return nil
 	}
@@ -30,7 +34,8 @@ func (st *Store) Restore(rc io.ReadCloser) error {
 	if err := st.replaceState(s, head); err != nil {
 		return err
 	}
-	st.opts.Changed(Change{Index: s.Index, Plan: true, Whole: true, Epoch: oldEpoch != 0 && oldEpoch != s.Epoch})
+	epochChanged := oldEpoch != 0 && oldEpoch != s.Epoch // the epoch of an empty state is 0
+	st.opts.Changed(Change{Index: s.Index, Plan: true, Whole: true, Epoch: epochChanged})
 	return nil
 }
 
@@ -41,77 +46,104 @@ func (st *Store) replaceState(s *state, head *snapshotHeaderRecord) (err error) 
 	defer st.mu.Unlock()
 	if st.output == nil {
 		err = st.openSegments(&head.Outputs, &head.Events)
-	} else if err = errors.Join(st.output.Restore(head.Outputs), st.feed.Restore(head.Events)); err != nil {
-		st.halt(err) // the segments may already have been replaced, so the old state is unusable
+	} else {
+		err = errors.Join(st.output.Restore(head.Outputs), st.feed.Restore(head.Events))
+		if err != nil {
+			st.halt(err) // the files may already have been replaced, so the old state is unusable
+		}
 	}
 	if err != nil {
 		return fmt.Errorf("restore segments: %w", err)
 	}
-	st.state, st.view = s, nil
+
+	st.state = s
+	st.view = nil
 	return nil
 }
 
-// readSnapshot reads and validates a whole snapshot.
-func readSnapshot(r io.Reader, p runPackingConfig) (*state, *snapshotHeaderRecord, error) {
-	br := bufio.NewReaderSize(r, 256<<10)
-	sr := &snapshotReader{r: br, sum: sha256.New()}
-	magic := sr.readBytes(len(snapshotMagic) + 1)
-	if sr.err != nil {
-		return nil, nil, fmt.Errorf("%w: %w", ErrSnapshot, sr.err)
-	}
-	if string(magic[:len(snapshotMagic)]) != snapshotMagic {
-		return nil, nil, fmt.Errorf("%w: not a snapshot of this program", ErrSnapshot)
-	}
-	if v := magic[len(snapshotMagic)]; v != snapshotVersion {
-		return nil, nil, fmt.Errorf("%w: %w: format version %d (this program reads %d)",
-			ErrSnapshot, ErrNewer, v, snapshotVersion)
-	}
-	loader := newSnapshotLoader(p)
-	for {
-		kind, body := sr.readRecord()
-		if sr.err != nil {
-			return nil, nil, fmt.Errorf("%w: %w", ErrSnapshot, sr.err)
-		}
-		if kind == kindEnd {
-			break
-		}
-		if err := loader.loadRecord(kind, body); err != nil {
-			return nil, nil, fmt.Errorf("%w: %w", ErrSnapshot, err)
-		}
-	}
-	want := sr.sum.Sum(nil)
-	got := make([]byte, len(want))
-	if _, err := io.ReadFull(br, got); err != nil || string(got) != string(want) {
-		return nil, nil, fmt.Errorf("%w: the checksum is wrong", ErrSnapshot)
-	}
-	if _, err := br.ReadByte(); err != io.EOF {
-		return nil, nil, fmt.Errorf("%w: bytes after its end", ErrSnapshot)
-	}
-	if err := loader.finish(); err != nil {
+// readSnapshot reads and validates a whole snapshot. Every error wraps ErrSnapshot.
+func readSnapshot(r io.Reader, packing runPackingConfig) (*state, *snapshotHeaderRecord, error) {
+	reader := &snapshotReader{r: bufio.NewReaderSize(r, snapshotBufferBytes), sum: sha256.New()}
+	loader := newSnapshotLoader(packing)
+	if err := reader.readInto(loader); err != nil {
 		return nil, nil, fmt.Errorf("%w: %w", ErrSnapshot, err)
 	}
 	return loader.s, loader.head, nil
 }
 
+// snapshotReader reads a snapshot and computes its checksum. It keeps the first read error in err.
 type snapshotReader struct {
 	r   *bufio.Reader
 	sum hash.Hash
 	err error
 }
 
+// readInto reads the whole snapshot, and passes its records to loader.
+func (r *snapshotReader) readInto(loader *snapshotLoader) error {
+	if err := r.checkMagicAndVersion(); err != nil {
+		return err
+	}
+	for {
+		kind, body := r.readRecord()
+		if r.err != nil {
+			return r.err
+		}
+		if kind == kindEnd {
+			break
+		}
+		if err := loader.loadRecord(kind, body); err != nil {
+			return err
+		}
+	}
+	if err := r.checkChecksumAndEnd(); err != nil {
+		return err
+	}
+	return loader.finish()
+}
+
+func (r *snapshotReader) checkMagicAndVersion() error {
+	prefix := r.readBytes(len(snapshotMagic) + 1)
+	if r.err != nil {
+		return r.err
+	}
+	magic := prefix[:len(snapshotMagic)]
+	version := prefix[len(snapshotMagic)]
+	if string(magic) != snapshotMagic {
+		return errors.New("not a snapshot of this program")
+	}
+	if version != snapshotVersion {
+		return fmt.Errorf("%w: format version %d (this program reads %d)", ErrNewer, version, snapshotVersion)
+	}
+	return nil
+}
+
+func (r *snapshotReader) checkChecksumAndEnd() error {
+	want := r.sum.Sum(nil)
+	got := make([]byte, len(want))
+	if _, err := io.ReadFull(r.r, got); err != nil || string(got) != string(want) {
+		return errors.New("the checksum is wrong")
+	}
+	if _, err := r.r.ReadByte(); err != io.EOF {
+		return errors.New("bytes after its end")
+	}
+	return nil
+}
+
 // readBytes reads n bytes into a new slice, and adds them to the checksum.
 func (r *snapshotReader) readBytes(n int) []byte {
 	b := make([]byte, n)
-	if r.err == nil {
-		if _, r.err = io.ReadFull(r.r, b); errors.Is(r.err, io.EOF) {
-			r.err = io.ErrUnexpectedEOF
-		}
-		r.sum.Write(b)
+	if r.err != nil {
+		return b
 	}
+	_, r.err = io.ReadFull(r.r, b)
+	if errors.Is(r.err, io.EOF) {
+		r.err = io.ErrUnexpectedEOF
+	}
+	r.sum.Write(b)
 	return b
 }
 
-func (r *snapshotReader) readRecord() (recordKind, []byte) {
+func (r *snapshotReader) readRecord() (kind recordKind, body []byte) {
 	n, err := binary.ReadUvarint(r)
 	if err != nil {
 		r.err = errors.Join(r.err, err)

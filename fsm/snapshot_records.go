@@ -50,54 +50,6 @@ type restoreStatusRecord struct {
 	Keys     [][2]uint64 // pairs of a run number in the backup and its output key, sorted by run
 }
 
-type jobRecord struct {
-	job
-	Skips        []saltpeter.Skip `cbor:"13,keyasint,omitempty"`
-	OpenFailures []openFailure    `cbor:"19,keyasint,omitempty"`
-	// BlockingRuns maps an index in Skips to that skip's BlockingRun, for which the encoding of a skip has no room.
-	BlockingRuns map[int]string           `cbor:"21,keyasint,omitempty"`
-	Awaited      []machineAwaitingCatchUp `cbor:"23,keyasint,omitempty"`
-	// SkippedPlannedStarts is like BlockingRuns, for a skip's PlannedStart.
-	SkippedPlannedStarts map[int]string `cbor:"26,keyasint,omitempty"`
-}
-
-func (s *state) newJobRecord(j *job) *jobRecord {
-	record := &jobRecord{job: *j, Skips: j.skipHistory(), OpenFailures: s.openFailuresOf(j.Name)}
-	record.Awaited = s.machinesAwaitingCatchUp(j.Name)
-	record.BlockingRuns = map[int]string{}
-	record.SkippedPlannedStarts = map[int]string{}
-	for i, skip := range record.Skips {
-		if skip.BlockingRun != "" {
-			record.BlockingRuns[i] = skip.BlockingRun
-		}
-		if skip.PlannedStart != "" {
-			record.SkippedPlannedStarts[i] = skip.PlannedStart
-		}
-	}
-	return record
-}
-
-type runRecord struct {
-	run
-	partialMachineList
-}
-
-type targetPageRecord struct {
-	_       struct{} `cbor:",toarray"`
-	Run     uint64
-	Targets []targetRecord
-}
-
-type targetRecord struct {
-	_       struct{} `cbor:",toarray"`
-	Machine string
-	targetStatus
-	BootID  string
-	Host    string
-	Version string
-	Nonce   []byte
-}
-
 func newSnapshotHeaderRecord(s *state, outputs, events outlog.Manifest) *snapshotHeaderRecord {
 	h := &snapshotHeaderRecord{
 		clusterMetadata: s.clusterMetadata,
@@ -124,12 +76,64 @@ func newSnapshotHeaderRecord(s *state, outputs, events outlog.Manifest) *snapsho
 	return h
 }
 
+type jobRecord struct {
+	job
+	Skips        []saltpeter.Skip `cbor:"13,keyasint,omitempty"`
+	OpenFailures []openFailure    `cbor:"19,keyasint,omitempty"`
+	// BlockingRuns maps an index in Skips to that skip's BlockingRun, for which the encoding of a skip has no room.
+	BlockingRuns map[int]string           `cbor:"21,keyasint,omitempty"`
+	Awaited      []machineAwaitingCatchUp `cbor:"23,keyasint,omitempty"`
+	// SkippedPlannedStarts is like BlockingRuns, for a skip's PlannedStart.
+	SkippedPlannedStarts map[int]string `cbor:"26,keyasint,omitempty"`
+}
+
+func (s *state) newJobRecord(j *job) *jobRecord {
+	record := &jobRecord{
+		job:                  *j,
+		Skips:                j.skipHistory(),
+		OpenFailures:         s.openFailuresOf(j.Name),
+		Awaited:              s.machinesAwaitingCatchUp(j.Name),
+		BlockingRuns:         map[int]string{},
+		SkippedPlannedStarts: map[int]string{},
+	}
+	for i, skip := range record.Skips {
+		if skip.BlockingRun != "" {
+			record.BlockingRuns[i] = skip.BlockingRun
+		}
+		if skip.PlannedStart != "" {
+			record.SkippedPlannedStarts[i] = skip.PlannedStart
+		}
+	}
+	return record
+}
+
+type runRecord struct {
+	run
+	partialMachineList
+}
+
 func newRunRecord(r *run) *runRecord {
 	record := &runRecord{run: *r}
 	if r.draft != nil {
 		record.partialMachineList = *r.draft
 	}
 	return record
+}
+
+type targetPageRecord struct {
+	_       struct{} `cbor:",toarray"`
+	Run     uint64
+	Targets []targetRecord
+}
+
+type targetRecord struct {
+	_       struct{} `cbor:",toarray"`
+	Machine string
+	targetStatus
+	BootID  string
+	Host    string
+	Version string
+	Nonce   []byte
 }
 
 func newTargetPageRecord(num uint64, p *targetPage) *targetPageRecord {

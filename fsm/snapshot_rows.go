@@ -36,33 +36,40 @@ type encodedRunsWriter struct {
 	row            []byte // the row that is being encoded
 }
 
-// writeRuns writes all runs to the snapshot. Until the cluster has upgraded to Rules4, it writes every run in unpacked
-// form, because older versions can't read packed runs.
+// writeRuns writes all runs to the snapshot, oldest first.
 func (w *snapshotWriter) writeRuns(s *state) {
+	// Clusters that haven't activated Rules4 may have members that can't read rows.
 	if !s.rulesActive(CodeRules4) {
 		s.runs.Scan(func(r *run) bool { return w.writeRunAndTargetPages(*r) })
 		return
 	}
 	writer := &encodedRunsWriter{snapshotWriter: w, symbols: newStringTable()}
-	s.runs.scanWithoutDecoding(func(r *run) bool {
-		if !r.isFullyFinished() {
-			return writer.flush() && w.writeRunAndTargetPages(*r)
-		}
-		writer.row = appendEncodedRun(writer.row[:0], r, writer.symbols)
-		if r.numTargets() > 0 {
-			writer.row = appendEncodedTargets(writer.row, r, writer.symbols)
-		}
-		return writer.addEncodedRun(r.Num, int(r.numTargets()), func() *run { return r })
-	}, func(b *runBlock, i int, row *encodedRun) bool {
-		writer.row = row.appendWithRemappedSymbols(writer.row[:0], b.symbols, writer.symbols)
-		if large := b.separatelyStoredTargetsAt(i); large != nil {
-			writer.row = appendTargetsWithNewSymbols(
-				writer.row, large.bytes(), large.count, large.symbols, writer.symbols,
-			)
-		}
-		return writer.addEncodedRun(b.runNumber(i), row.targetCount, func() *run { return b.decodeRun(i, row) })
-	})
+	s.runs.scanWithoutDecoding(writer.addRunFromMemory, writer.addRunFromBlock)
 	writer.flush()
+}
+
+// addRunFromMemory adds r to the snapshot, and reports whether it succeeded.
+func (w *encodedRunsWriter) addRunFromMemory(r *run) bool {
+	// A row can't hold a run that is still active. Flush the earlier rows first, to keep the runs in order.
+	if !r.isFullyFinished() {
+		return w.flush() && w.writeRunAndTargetPages(*r)
+	}
+
+	w.row = appendEncodedRun(w.row[:0], r, w.symbols)
+	if r.numTargets() > 0 {
+		w.row = appendEncodedTargets(w.row, r, w.symbols)
+	}
+	return w.addEncodedRun(r.Num, int(r.numTargets()), func() *run { return r })
+}
+
+// addRunFromBlock adds run i of the block b to the snapshot, and reports whether it succeeded. row is that run's
+// encoding, which is copied with only its symbol numbers changed.
+func (w *encodedRunsWriter) addRunFromBlock(b *runBlock, i int, row *encodedRun) bool {
+	w.row = row.appendWithRemappedSymbols(w.row[:0], b.symbols, w.symbols)
+	if targets := b.separatelyStoredTargetsAt(i); targets != nil {
+		w.row = appendTargetsWithNewSymbols(w.row, targets.bytes(), targets.count, targets.symbols, w.symbols)
+	}
+	return w.addEncodedRun(b.runNumber(i), row.targetCount, func() *run { return b.decodeRun(i, row) })
 }
 
 // addEncodedRun adds the encoded run in w.row to the current snapshot record, and reports whether it succeeded. A run
@@ -71,10 +78,15 @@ func (w *encodedRunsWriter) addEncodedRun(num uint64, targetCount int, loadRun f
 	if targetCount > maxRowTargets || len(w.row) > maxRowBytes {
 		return w.flush() && w.writeRunAndTargetPages(*loadRun())
 	}
-	w.rows = binary.AppendUvarint(binary.AppendUvarint(w.rows, num-w.lastNum), uint64(len(w.row)))
+
+	w.rows = binary.AppendUvarint(w.rows, num-w.lastNum)
+	w.rows = binary.AppendUvarint(w.rows, uint64(len(w.row)))
 	w.rows = append(w.rows, w.row...)
 	w.lastNum = num
-	return len(w.rows) < packedRunsFlushBytes || w.flush()
+	if len(w.rows) >= packedRunsFlushBytes {
+		return w.flush()
+	}
+	return true
 }
 
 func (w *encodedRunsWriter) flush() bool {
@@ -107,77 +119,101 @@ func (l *snapshotLoader) loadEncodedRunsRecord(body []byte) error {
 		return fmt.Errorf("rows: %w", err)
 	}
 	for _, fields := range record.Symbols {
-		l.symbols = append(l.symbols,
-			newHashedSymbol(internedSymbol{
-				unique.Make(fields[0]), unique.Make(hostInfo{fields[1], fields[2], fields[3]}),
-			}))
+		host := hostInfo{bootID: fields[1], host: fields[2], version: fields[3]}
+		symbol := internedSymbol{text: unique.Make(fields[0]), host: unique.Make(host)}
+		l.symbols = append(l.symbols, newHashedSymbol(symbol))
 	}
-	// One run is reused for validation, because most rows are copied into blocks unchanged.
-	r := new(run)
-	for c, num := (runFieldCodec{buf: record.Rows}), uint64(0); len(c.buf) > 0; {
-		num += readOrWriteNumber(&c, new(uint64))
+
+	// Most rows are decoded only to validate and index them, so one run struct serves for all.
+	scratch := new(run)
+	reader := runFieldCodec{buf: record.Rows}
+	var num uint64
+	for len(reader.buf) > 0 {
+		var numDelta uint64
+		num += readOrWriteNumber(&reader, &numDelta)
+		rowBytes := reader.readOrWriteBytes(nil) // the argument is only for writing
+
 		var row encodedRun
-		if !row.parse(c.readOrWriteBytes(nil)) || c.malformed {
+		if !row.parse(rowBytes) || reader.malformed {
 			return fmt.Errorf("run %d: %w", num, errMalformedPacked)
 		}
-		if err := l.loadEncodedRun(num, &row, r); err != nil {
+		if err := l.loadEncodedRun(num, &row, scratch); err != nil {
 			return fmt.Errorf("run %d: %w", num, err)
 		}
 	}
 	return nil
 }
 
-// loadEncodedRun validates one encoded run and adds it to the history. It uses r as scratch space.
+// loadEncodedRun validates one encoded run and adds it to the history. It overwrites r, which it uses as scratch space.
 func (l *snapshotLoader) loadEncodedRun(num uint64, row *encodedRun, r *run) error {
+	if err := l.decodeAndValidateRow(num, row, r); err != nil {
+		return err
+	}
+	j, err := l.indexRun(r)
+	if err != nil {
+		return err
+	}
+
+	// The targets of a large run are stored on disk, separately from the run.
+	history := &l.s.runs
+	var separateTargets *encodedTargets
+	if uint32(row.targetCount) >= history.minLargeTargets {
+		spilled := history.spillFile.Put(row.targets)
+		separateTargets = &encodedTargets{count: row.targetCount, symbols: l.symbols, spilled: spilled}
+		row.targets = nil
+	}
+
+	if l.s.shouldKeepRunInMemory(j, r) {
+		inMemory := *r
+		inMemory.setEncodedTargets(separateTargets)
+		if len(row.targets) > 0 {
+			inMemory.packed = &encodedTargets{count: row.targetCount, symbols: l.symbols, inline: row.targets}
+			inMemory.decodeTargetsInPlace()
+		}
+		history.addInMemoryRun(&inMemory)
+		return nil
+	}
+
+	// Any other run stays encoded, and goes into the block on disk that covers its number.
+	blockStart := history.firstRunNumberOfBlock(num)
+	if l.block == nil || l.block.first != blockStart {
+		l.finishRunBlock()
+		l.block = newBlockBuilder(blockStart, nil)
+	}
+	l.block.data = row.appendTo(l.block.data)
+	l.block.addRunAndUpdateSummary(r, separateTargets)
+	return nil
+}
+
+// decodeAndValidateRow decodes the run with the given number from row into r. It validates the run's targets too, but
+// leaves them encoded.
+func (l *snapshotLoader) decodeAndValidateRow(num uint64, row *encodedRun, r *run) error {
 	*r = run{}
 	if err := row.decodeInto(r, l.symbols); err != nil {
 		return err
 	}
 	r.Num = num
-	if !r.isFullyFinished() || slices.Max(r.Counts[:]) > maxRowTargets || r.Counts.Total() != row.targetCount {
+
+	hasValidCounts := slices.Max(r.Counts[:]) <= maxRowTargets && r.Counts.Total() == row.targetCount
+	if !r.isFullyFinished() || !hasValidCounts {
 		return errMalformedPacked
 	}
 	if row.targetCount == 0 && len(row.targets) > 0 {
 		return errMalformedPacked
 	}
 	if row.targetCount > 0 {
-		if err := r.validateEncodedTargets(row.targets, len(l.symbols)); err != nil {
-			return err
-		}
+		return r.validateEncodedTargets(row.targets, len(l.symbols))
 	}
-	j, err := l.indexRun(r)
-	if err != nil {
-		return err
-	}
-	h := &l.s.runs
-	var large *encodedTargets
-	if uint32(row.targetCount) >= h.minLargeTargets {
-		large = &encodedTargets{count: row.targetCount, symbols: l.symbols, spilled: h.spillFile.Put(row.targets)}
-		row.targets = nil
-	}
-	if l.s.shouldKeepRunInMemory(j, r) {
-		unpacked := *r
-		unpacked.setEncodedTargets(large)
-		if len(row.targets) > 0 {
-			unpacked.packed = &encodedTargets{count: row.targetCount, symbols: l.symbols, inline: row.targets}
-			unpacked.decodeTargetsInPlace()
-		}
-		h.addInMemoryRun(&unpacked)
-		return nil
-	}
-	if l.block == nil || l.block.first != h.firstRunNumberOfBlock(num) {
-		l.finishRunBlock()
-		l.block = newBlockBuilder(h.firstRunNumberOfBlock(num), nil)
-	}
-	l.block.data = row.appendTo(l.block.data)
-	l.block.addRunAndUpdateSummary(r, large)
 	return nil
 }
 
 // finishRunBlock adds the block that is being built, if there is one, to the history.
 func (l *snapshotLoader) finishRunBlock() {
-	if h := &l.s.runs; l.block != nil {
-		h.replaceBlock(nil, l.block.finish(h.spillFile, l.symbols, nil))
-		l.block = nil
+	if l.block == nil {
+		return
 	}
+	history := &l.s.runs
+	block := l.block.finish(history.spillFile, l.symbols, nil)
+	history.replaceBlock(nil, block) // there is no old block to replace
+	l.block = nil
 }

@@ -19,18 +19,22 @@ func (s *state) waitsForSplayBeforeLaunch(r *run) bool {
 	return s.rulesActive(CodeRules5) && s.definitionByDigest(r.Digest).job.Splay > 0 && len(s.resourcesOf(r)) > 0
 }
 
-// sortBySplay moves the waiting targets to the front, and sorts each batch of them by splay delay.
+// sortBySplay moves the waiting targets to the front. It then sorts each batch of them by start delay (splay), shortest
+// first.
 func sortBySplay(targets []target, def *saltpeter.Job, batchSize int) {
 	slices.SortStableFunc(targets, func(a, b target) int {
-		return boolToInt(a.State.Final()) - boolToInt(b.State.Final())
+		return cmp.Compare(boolToInt(a.State.Final()), boolToInt(b.State.Final())) // ended targets go last
 	})
+
 	delays := make(map[string]int64, len(targets))
 	for _, t := range targets {
 		if !t.State.Final() {
 			delays[t.machine.Value()] = def.SplayDelay(t.machine.Value()).Milliseconds()
 		}
 	}
-	for batch := range slices.Chunk(targets[:len(delays)], max(batchSize, 1)) {
+
+	waiting := targets[:len(delays)]
+	for batch := range slices.Chunk(waiting, max(batchSize, 1)) {
 		slices.SortStableFunc(batch, func(a, b target) int {
 			return cmp.Compare(delays[a.machine.Value()], delays[b.machine.Value()])
 		})
@@ -56,8 +60,8 @@ func (r *run) firstTargetReadyToLaunch() *target {
 	return nil
 }
 
-// releaseTargetsPastSplayDelay finds the targets of r whose splay (per-machine start delay) has elapsed, and adds them
-// to the resource queues. The delays of a batch begin when the previous batch has ended.
+// releaseTargetsPastSplayDelay finds the targets of r whose start delay (splay) is over, and adds them to the resource
+// queues.
 func (a *applier) releaseTargetsPastSplayDelay(r *run) {
 	if r.Splay == nil || r.Counts[saltpeter.Waiting] == 0 {
 		return
@@ -66,22 +70,28 @@ func (a *applier) releaseTargetsPastSplayDelay(r *run) {
 	before := *r.Splay
 	splay := before // modify a copy, because views share r.Splay
 	splay.NextMillis = 0
-	for splay.Due < r.numTargets() && splay.NextMillis == 0 {
+
+	// splay.Due is the index of the first target that is not released yet. Advance it until a target has to wait.
+	for splay.Due < r.numTargets() {
+		// The delays of a batch begin when the previous batch has ended.
 		if splay.Due == splay.BatchEnd {
 			if r.hasUnfinishedTargetBefore(splay.BatchEnd) {
 				break
 			}
+			batchSize := uint32(max(r.BatchSize, 1))
 			splay.BeganMillis = a.env.Millis
-			splay.BatchEnd = min(splay.BatchEnd+uint32(max(r.BatchSize, 1)), r.numTargets())
+			splay.BatchEnd = min(splay.BatchEnd+batchSize, r.numTargets())
 		}
+
 		t := r.targetAt(splay.Due)
-		due := splay.BeganMillis + def.SplayDelay(t.machine.Value()).Milliseconds()
-		if t.State == saltpeter.Waiting && due > a.env.Millis {
-			splay.NextMillis = due
-		} else {
-			splay.Due++
+		delayEndMillis := splay.BeganMillis + def.SplayDelay(t.machine.Value()).Milliseconds()
+		if t.State == saltpeter.Waiting && delayEndMillis > a.env.Millis {
+			splay.NextMillis = delayEndMillis
+			break
 		}
+		splay.Due++
 	}
+
 	if splay != before {
 		r.Splay = &splay
 		a.queueForResources(r, before.Due)
@@ -92,7 +102,8 @@ func (a *applier) releaseTargetsPastSplayDelay(r *run) {
 // hasUnfinishedTargetBefore reports whether any target with an index below endIndex is unfinished. It assumes that none
 // of the later targets has been launched.
 func (r *run) hasUnfinishedTargetBefore(endIndex uint32) bool {
-	if r.Counts.Unfinished() > int(r.Counts[saltpeter.Waiting]) {
+	launchedButUnfinished := r.Counts.Unfinished() - int(r.Counts[saltpeter.Waiting])
+	if launchedButUnfinished > 0 {
 		return true
 	}
 	for i := r.launchCursor; i < endIndex; i++ {

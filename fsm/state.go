@@ -302,6 +302,9 @@ func (s *state) mutableJob(name string) *job {
 // mutableRun returns the run with the given number for modification, or nil if it doesn't exist.
 func (s *state) mutableRun(num uint64) *run { return s.runs.getMutableRun(num, s.gen) }
 
+// unfinishedRunNumbers returns the numbers of all unfinished runs in a new slice, oldest first.
+func (s *state) unfinishedRunNumbers() []uint64 { return s.unfinished.Keys() }
+
 // definitionByDigest returns the job definition with the given digest, or nil.
 func (s *state) definitionByDigest(d saltpeter.Digest) *jobDefinition {
 	def, _ := s.definitions.Get(string(d[:]))

@@ -119,7 +119,8 @@ func (st *Store) openSegments(output, feed *outlog.Manifest) error {
 	if err != nil {
 		return errors.Join(fmt.Errorf("open change feed: %w", err), store.Close())
 	}
-	st.output, st.feed = store, f
+	st.output = store
+	st.feed = f
 	return nil
 }
 
@@ -128,8 +129,10 @@ func (st *Store) openSegments(output, feed *outlog.Manifest) error {
 // returns an error instead.
 func (st *Store) Apply(log *raft.Log) any {
 	cmds, err := entry.SplitCommands(log.Data)
+
 	st.mu.Lock()
-	if err == nil && st.haltErr == nil && st.output == nil {
+	needsOpening := st.output == nil && st.haltErr == nil // no snapshot or earlier entry has opened the files
+	if err == nil && needsOpening {
 		err = st.openSegments(nil, nil)
 	}
 	if err != nil {
@@ -160,21 +163,22 @@ func (st *Store) Apply(log *raft.Log) any {
 // because the time 0 means "not yet" throughout the state.
 const maxMillis = 253_402_300_799_999
 
-func (st *Store) applyCommand(a *applier, index uint64, cmd []byte) any {
+// applyCommand applies one command of the log entry with the given index, and returns its result. st.mu must be held.
+func (st *Store) applyCommand(a *applier, index uint64, encoded []byte) any {
 	if st.haltErr != nil {
 		return st.haltErr
 	}
-	env, c, err := Decode(cmd)
+	env, cmd, err := Decode(encoded)
 	if err != nil {
 		st.halt(fmt.Errorf("entry %d: %w", index, err))
 		return st.haltErr
 	}
 	env.Millis = min(max(env.Millis, 1), maxMillis)
 	a.env = &env
-	if code := c.Code(); code > BaseCode {
+	if code := cmd.Code(); code > BaseCode {
 		a.s.raiseHighestCommandCode(code)
 	}
-	result := c.apply(a)
+	result := cmd.apply(a)
 	a.wakeFleetResourceQueues()
 	if st.haltErr != nil { // a write to the output store or the change feed failed
 		return st.haltErr
@@ -225,37 +229,4 @@ func (st *Store) Feed() *outlog.Feed {
 	st.mu.RLock()
 	defer st.mu.RUnlock()
 	return st.feed
-}
-
-// outputAndFeedWriter implements the outputAndFeedSink interface for a Store. It writes to the output store and the
-// change feed. Any error halts the Store.
-type outputAndFeedWriter Store
-
-func (e *outputAndFeedWriter) haltOnError(err error) {
-	if err != nil {
-		e.halt(err)
-	}
-}
-
-func (e *outputAndFeedWriter) halt(err error)  { (*Store)(e).halt(err) }
-func (e *outputAndFeedWriter) reportProgress() { e.progress.Add(1) }
-
-func (e *outputAndFeedWriter) appendOutput(k outlog.Key, frame outlog.Frame) {
-	e.haltOnError(e.output.Append(k, frame))
-}
-func (e *outputAndFeedWriter) dropOutput(run uint64) { e.haltOnError(e.output.DropRun(run)) }
-func (e *outputAndFeedWriter) dropKey(k outlog.Key)  { e.haltOnError(e.output.Drop(k)) }
-func (e *outputAndFeedWriter) compactOutput(from, to uint64) {
-	e.haltOnError(e.output.Compact(from, to))
-}
-func (e *outputAndFeedWriter) markSegmentsLost(feed bool, lost []outlog.SegmentInfo) {
-	if feed {
-		e.haltOnError(e.feed.DiscardLostSegments(lost))
-		return
-	}
-	e.haltOnError(e.output.DiscardLostSegments(lost))
-}
-func (e *outputAndFeedWriter) trimFeed(limit int64) { e.haltOnError(e.feed.Trim(limit)) }
-func (e *outputAndFeedWriter) appendEvent(seq uint64, b []byte, limit int64) {
-	e.haltOnError(e.feed.Append(seq, b, limit))
 }

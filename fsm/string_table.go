@@ -60,32 +60,46 @@ func (st *stringTable) internText(text string) uint64 {
 	return uint64(n)
 }
 
-// remapSymbolNumbers converts each element of numbers, in place, from an index into oldSymbols to an index into this
-// table. Missing symbols are added to the table.
+// remapSymbolNumbers changes each element of numbers from an index into oldSymbols to the index of the same symbol in
+// this table. It adds the symbols that the table lacks.
 func (st *stringTable) remapSymbolNumbers(numbers []uint64, oldSymbols []hashedSymbol) {
-	if len(st.list) > 0 && &oldSymbols[0] == &st.list[0] {
-		return
+	// Lists are only appended to, so the address of the first element identifies a list.
+	oldList := &oldSymbols[0]
+	if len(st.list) > 0 && oldList == &st.list[0] {
+		return // the numbers already refer to this table
 	}
-	cache := st.renumberCache[&oldSymbols[0]]
+
+	// Size the cache for the list's capacity, because a later call may pass a longer slice of the same list.
+	cache := st.renumberCache[oldList]
 	if len(cache) < len(oldSymbols) {
 		cache = append(cache, make([]uint32, cap(oldSymbols)-len(cache))...)
-		st.renumberCache[&oldSymbols[0]] = cache
+		st.renumberCache[oldList] = cache
 	}
-	for i, n := range numbers {
-		if cache[n] == 0 {
-			cache[n] = uint32(st.intern(oldSymbols[n].internedSymbol)) + 1
+
+	// The cache holds each new number plus 1, so that 0 can mean "not looked up yet".
+	for i, old := range numbers {
+		if cache[old] == 0 {
+			cache[old] = uint32(st.intern(oldSymbols[old].internedSymbol)) + 1
 		}
-		numbers[i] = uint64(cache[n] - 1)
+		numbers[i] = uint64(cache[old] - 1)
 	}
 }
 
-// hashString computes FNV-1a with an extra mixing step. That step spreads the last bytes, where names usually differ,
-// over all bits.
+// hashString returns a 64-bit hash of text. It is FNV-1a with an extra mixing step.
 func hashString(text string) uint64 {
-	h := uint64(14695981039346656037)
+	const (
+		fnvOffsetBasis = 14695981039346656037
+		fnvPrime       = 1099511628211
+		goldenRatio    = 0x9e3779b97f4a7c15
+	)
+	h := uint64(fnvOffsetBasis)
 	for i := range len(text) {
-		h = (h ^ uint64(text[i])) * 1099511628211
+		h = (h ^ uint64(text[i])) * fnvPrime
 	}
-	h = (h ^ h>>32) * 0x9e3779b97f4a7c15
-	return h ^ h>>32
+
+	// Names usually differ in their last bytes, so spread those over all bits.
+	h ^= h >> 32
+	h *= goldenRatio
+	h ^= h >> 32
+	return h
 }

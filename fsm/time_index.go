@@ -14,7 +14,12 @@ type timeKey[T cmp.Ordered] struct {
 }
 
 func newTimeIndex[T cmp.Ordered]() *btree.BTreeG[timeKey[T]] {
-	less := func(a, b timeKey[T]) bool { return a.millis < b.millis || (a.millis == b.millis && a.id < b.id) }
+	less := func(a, b timeKey[T]) bool {
+		if a.millis != b.millis {
+			return a.millis < b.millis
+		}
+		return a.id < b.id
+	}
 	return btree.NewBTreeGOptions(less, btree.Options{NoLocks: true})
 }
 

@@ -12,27 +12,31 @@ import (
 // Resources returns each resource with the runs that hold its slots and the runs that wait for one.
 func (v *View) Resources() (list []saltpeter.ResourceUse) {
 	settings := &v.s.revision.Settings
-	for _, name := range settings.ResourceNames() {
+	names := settings.ResourceNames()
+	if len(names) == 0 {
+		return nil
+	}
+
+	runNums := v.s.runsThatMayUseSlots()
+	for _, name := range names {
 		use := saltpeter.ResourceUse{Name: name, Resource: settings.Resources[name]}
-		v.s.unfinished.Scan(func(num uint64, _ struct{}) bool {
+		for _, num := range runNums {
 			v.addSlotUsage(&use, num)
-			return true
-		})
-		v.s.reconnectedRuns.Scan(func(num uint64, _ struct{}) bool {
-			if _, isUnfinished := v.s.unfinished.Get(num); !isUnfinished {
-				v.addSlotUsage(&use, num)
-			}
-			return true
-		})
-		slices.SortStableFunc(use.Waiting, func(a, b saltpeter.SlotUsage) int {
-			x := v.s.runs.findByID(a.Run)
-			y := v.s.runs.findByID(b.Run)
-			return cmp.Or(cmp.Compare(x.numTargetsHoldingSlots(), y.numTargetsHoldingSlots()),
-				cmp.Compare(v.s.resourceQueueTieBreaker(x), v.s.resourceQueueTieBreaker(y)))
-		})
+		}
+		slices.SortStableFunc(use.Waiting, v.compareQueuePositions)
 		list = append(list, use)
 	}
 	return list
+}
+
+// compareQueuePositions orders two waiting runs like a fleet-wide resource queue: the run with fewer slots comes first.
+func (v *View) compareQueuePositions(a, b saltpeter.SlotUsage) int {
+	runA := v.s.runs.findByID(a.Run)
+	runB := v.s.runs.findByID(b.Run)
+	return cmp.Or(
+		cmp.Compare(runA.numTargetsHoldingSlots(), runB.numTargetsHoldingSlots()),
+		cmp.Compare(v.s.resourceQueueTieBreaker(runA), v.s.resourceQueueTieBreaker(runB)),
+	)
 }
 
 func (v *View) addSlotUsage(use *saltpeter.ResourceUse, num uint64) {
@@ -46,7 +50,9 @@ func (v *View) addSlotUsage(use *saltpeter.ResourceUse, num uint64) {
 	}
 	waiting := int(r.Counts[saltpeter.Waiting])
 	for i := r.numTargetsPastSplayDelay(); i < r.numTargets(); i++ {
-		waiting -= boolToInt(r.targetAt(i).State == saltpeter.Waiting)
+		if r.targetAt(i).State == saltpeter.Waiting {
+			waiting--
+		}
 	}
 	if waiting > 0 {
 		use.Waiting = append(use.Waiting, saltpeter.SlotUsage{Run: r.ID, Job: r.Job, Machines: waiting})
@@ -69,8 +75,10 @@ func (v *View) FindsPlace(num uint64) bool {
 		return false
 	}
 	slots := v.s.resourceSlotBudgetFor(r)
+	const numPicked = 0 // one target is enough, so no other takes a slot first
 	for i := r.launchCursor; i < r.numTargetsPastSplayDelay(); i++ {
-		if t := r.targetAt(i); t.State == saltpeter.Waiting && slots.hasSlotFor(t.machine.Value(), 0) {
+		t := r.targetAt(i)
+		if t.State == saltpeter.Waiting && slots.hasSlotFor(t.machine.Value(), numPicked) {
 			return true
 		}
 	}
@@ -90,7 +98,8 @@ func (v *View) WaitsFor(num uint64) string {
 	if blocker := v.s.blockingRun(r); blocker != nil {
 		return "the end of " + blocker.ID
 	}
-	if r.Splay != nil && r.Splay.NextMillis != 0 && r.firstTargetReadyToLaunch() == nil {
+	hasPendingDelay := r.Splay != nil && r.Splay.NextMillis != 0
+	if hasPendingDelay && r.firstTargetReadyToLaunch() == nil {
 		return "the delay of splay"
 	}
 	uses := v.s.resourcesOf(r)
@@ -98,22 +107,26 @@ func (v *View) WaitsFor(num uint64) string {
 		return ""
 	}
 	var parts []string
-	for _, name := range uses {
-		limit := v.s.revision.Settings.Resources[name]
-		if limit.Most == 0 || !v.s.isBlockedByResource(r, name) {
-			continue
+	for _, resource := range uses {
+		isLimited := v.s.revision.Settings.Resources[resource].Most != 0 // Most is the number of slots
+		if isLimited && v.s.isBlockedByResource(r, resource) {
+			parts = append(parts, v.s.describeResourceWait(r, resource))
 		}
-		part := name
-		if name == saltpeter.AllJobsResource {
-			part = "the limit for all jobs"
-		}
-		if ahead := v.s.countReservationsAhead(r, name, v.s.machineOfResourceQueue(r, name),
-			maxReportedAhead); ahead > 0 {
-			part += " (" + units.FormatOrdinal(ahead+1) + " in line)"
-		}
-		parts = append(parts, part)
 	}
 	return strings.Join(parts, ", ")
+}
+
+// describeResourceWait names a resource that r waits for, and gives r's place in the queue, such as "db (3rd in line)".
+func (s *state) describeResourceWait(r *run, resource string) string {
+	text := resource
+	if resource == saltpeter.AllJobsResource {
+		text = "the limit for all jobs"
+	}
+	machine := s.machineOfResourceQueue(r, resource)
+	if ahead := s.countReservationsAhead(r, resource, machine, maxReportedAhead); ahead > 0 {
+		text += " (" + units.FormatOrdinal(ahead+1) + " in line)"
+	}
+	return text
 }
 
 // isBlockedByResource reports whether the waiting run r can't get a slot of the given resource for its next machine.
@@ -128,8 +141,8 @@ func (s *state) isBlockedByResource(r *run, resource string) bool {
 // one queue per machine, and the result is r's next machine to launch. A fleet-wide resource has a single queue, and
 // the result is "".
 func (s *state) machineOfResourceQueue(r *run, resource string) string {
-	if !s.revision.Settings.Resources[resource].Each {
-		return ""
+	if !s.isPerMachineResource(resource) {
+		return fleetWide
 	}
 	return r.firstTargetReadyToLaunch().machine.Value()
 }

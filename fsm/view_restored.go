@@ -1,5 +1,7 @@
 package fsm
 
+import "math"
+
 // RestoredKey is the lowest key under which output from a backup is stored. All other output is stored under its run's
 // number.
 const RestoredKey = restoredKeyBit
@@ -10,8 +12,13 @@ const RestoredKey = restoredKeyBit
 // The call is expensive, because it reads every run that has output. A second call finds nothing new until [View.Epoch]
 // changes.
 func (v *View) RestoredOutputs(yield func(key, num uint64) bool) {
+	const newestRun = math.MaxUint64
+	anyBlock := func(*runBlock) bool { return true }
 	hasOutput := func(ref encodedRunRef) bool { return ref.flags&rowHasOutput != 0 }
-	v.s.runs.scanBackward(1<<64-1, func(*runBlock) bool { return true }, hasOutput, func(r *run) bool {
-		return r.OutputKey == 0 || yield(r.OutputKey, r.Num)
+	v.s.runs.scanBackward(newestRun, anyBlock, hasOutput, func(r *run) bool {
+		if r.OutputKey == 0 {
+			return true // the output was not restored, and is stored under the run's number
+		}
+		return yield(r.OutputKey, r.Num)
 	})
 }

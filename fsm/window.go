@@ -6,49 +6,52 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// isActiveOrPlanned reports whether w has neither been canceled nor expired at nowMillis.
+// isCanceled reports whether the maintenance window w has been canceled. If so, w.OffMillis says when.
+func isCanceled(w *saltpeter.Window) bool { return w.OffMillis != 0 }
+
+// isActiveOrPlanned reports whether the maintenance window w is in effect at nowMillis, or will be later.
 func isActiveOrPlanned(w *saltpeter.Window, nowMillis int64) bool {
-	return w.OffMillis == 0 && (w.UntilMillis == 0 || nowMillis < w.UntilMillis)
+	hasExpired := w.UntilMillis != 0 && nowMillis >= w.UntilMillis
+	return !isCanceled(w) && !hasExpired
 }
 
 // isWindowActive reports whether the maintenance window w is in effect at unixMillis.
-//
-// A window that was planned for later begins at its start time. All other windows begin as soon as they are committed,
-// even if the current leader's clock is behind. A cancellation also takes effect at once.
 func isWindowActive(w *saltpeter.Window, unixMillis int64) bool {
-	return isActiveOrPlanned(w, unixMillis) && (!w.Planned || unixMillis >= w.FromMillis)
+	// Only a window that was planned for later waits for its start time. Any other window begins as soon as it is
+	// committed, even if the current leader's clock is behind. A cancellation also takes effect at once.
+	startsLater := w.Planned && unixMillis < w.FromMillis
+	return isActiveOrPlanned(w, unixMillis) && !startsLater
 }
 
-// windowBlocksScheduledRun reports whether the maintenance window w prevents the run scheduled at tick (Unix seconds).
-// That is true in three cases:
-//
-//   - w is active at nowMillis.
-//   - w was active at tick.
-//   - w was canceled after tick. This keeps overdue runs from starting when a window is canceled. They are recorded as
-//     skipped.
+// windowBlocksScheduledRun reports whether the maintenance window w prevents the run that is scheduled for tick (Unix
+// seconds). The current time, nowMillis, may be later than that.
 func windowBlocksScheduledRun(w *saltpeter.Window, tick, nowMillis int64) bool {
+	tickMillis := tick * 1000
+	if isWindowActive(w, nowMillis) || w.ActiveAt(tickMillis) {
+		return true
+	}
+
+	// A window that was canceled after the scheduled time blocks the run too. Otherwise, overdue runs would start the
+	// moment that a window is canceled.
+	canceledAfterTick := isCanceled(w) && tickMillis < w.OffMillis && w.OffMillis <= nowMillis
 	hadStarted := !w.Planned || w.OffMillis > w.FromMillis
-	canceled := w.OffMillis != 0 && w.OffMillis <= nowMillis && hadStarted
-	canceledAfterTick := canceled && tick*1000 < w.OffMillis
-	return isWindowActive(w, nowMillis) || w.ActiveAt(tick*1000) || canceledAfterTick
+	return canceledAfterTick && hadStarted
 }
 
-// setWindow adds a maintenance window or pause. It returns the stored window, and whether anything changed.
-//
-// win may replace an old window with the same scope, name, kind and source:
-//
-//   - If win starts now, it replaces the active window and inherits that window's start time.
-//   - If win starts later, it replaces the window planned for the same time.
-func (s *state) setWindow(win saltpeter.Window) (saltpeter.Window, bool) {
+// setWindow adds the maintenance window or pause win, or updates an existing window that win replaces. It returns the
+// window as it is now stored.
+func (s *state) setWindow(win saltpeter.Window) (stored saltpeter.Window, changed bool) {
+	// A window that starts later replaces the one planned for the same time. A window that starts now replaces the
+	// active one.
 	replaces := func(old *saltpeter.Window) bool {
 		if win.Planned {
-			return old.Planned && old.OffMillis == 0 && old.FromMillis == win.FromMillis
+			return old.Planned && !isCanceled(old) && old.FromMillis == win.FromMillis
 		}
 		return isWindowActive(old, win.FromMillis)
 	}
 	for _, old := range s.windows.forScope(win.Scope, win.Name) {
 		if areEquivalentWindows(old, &win) && replaces(old) {
-			win.FromMillis = old.FromMillis
+			win.FromMillis = old.FromMillis // keep the original start time
 			if *old == win {
 				return win, false
 			}
@@ -56,6 +59,7 @@ func (s *state) setWindow(win saltpeter.Window) (saltpeter.Window, bool) {
 			return win, true
 		}
 	}
+
 	s.windows.list = append(s.windows.list, &win)
 	s.windows.addToIndex(&win)
 	return win, true
@@ -101,20 +105,20 @@ func (s *state) cancelWindows(template saltpeter.Window, nowMillis int64) (chang
 // out of order.
 const maxClockSkewMillis = 2000
 
-// clampFutureWindowCancellations repairs maintenance windows that were canceled while a clock was ahead. Their
-// cancellation time is in the future, so they are hidden from users but still cause skipped runs. The repair sets the
-// cancellation time to now.
-//
-// It is called when a scheduled run is claimed. At that point, a majority of nodes has confirmed the current time.
-func (s *state) clampFutureWindowCancellations(now int64) {
-	// Tolerate maxClockSkewMillis: such a cancellation may really have come after the run's scheduled time.
-	if s.windows.lastOffMillis <= now+maxClockSkewMillis {
+// clampFutureWindowCancellations repairs maintenance windows that were canceled while a clock was ahead, by moving
+// their cancellation time back to nowMillis. Call it only with a time that a majority of nodes has confirmed.
+func (s *state) clampFutureWindowCancellations(nowMillis int64) {
+	// A cancellation that is only slightly in the future may be real, because correct clocks differ too.
+	latestPlausible := nowMillis + maxClockSkewMillis
+	if s.windows.lastOffMillis <= latestPlausible {
 		return
 	}
+
+	// Without the repair, users would no longer see these windows, but scheduled runs would still be skipped.
 	list := slices.Clone(s.windows.list)
 	for i, w := range list {
-		if w.OffMillis > now+maxClockSkewMillis {
-			list[i] = canceledWindow(w, now)
+		if w.OffMillis > latestPlausible {
+			list[i] = canceledWindow(w, nowMillis)
 		}
 	}
 	s.windows = newWindowSet(list)
@@ -128,19 +132,21 @@ const endedWindowTTLMillis = 25 * 3600 * 1000
 // oldest first.
 const maxStoredWindows = 10_000
 
-// pruneWindows deletes the windows that ended long ago. If more than maxStoredWindows remain, it also deletes recently
-// ended ones to get down to that limit.
-func (s *state) pruneWindows(millis int64) {
-	expired := func(w *saltpeter.Window) bool { return w.End() != 0 && w.End() < millis-endedWindowTTLMillis }
-	list := slices.DeleteFunc(slices.Clone(s.windows.list), expired)
+// pruneWindows deletes the maintenance windows that ended long ago. If more than maxStoredWindows remain, it also
+// deletes recently ended ones to get down to that limit.
+func (s *state) pruneWindows(nowMillis int64) {
+	endedLongAgo := func(w *saltpeter.Window) bool { return w.End() != 0 && w.End() < nowMillis-endedWindowTTLMillis }
+	list := slices.DeleteFunc(slices.Clone(s.windows.list), endedLongAgo)
+
 	excess := len(list) - maxStoredWindows
 	list = slices.DeleteFunc(list, func(w *saltpeter.Window) bool {
-		drop := excess > 0 && !isActiveOrPlanned(w, millis)
-		if drop {
-			excess--
+		if excess <= 0 || isActiveOrPlanned(w, nowMillis) {
+			return false
 		}
-		return drop
+		excess--
+		return true
 	})
+
 	if len(list) != len(s.windows.list) {
 		s.windows = newWindowSet(list)
 	}

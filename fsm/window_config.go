@@ -8,28 +8,33 @@ import (
 
 // syncConfigFileWindows starts and cancels maintenance windows to match the configuration files. Windows set by users
 // are not affected.
-func (s *state) syncConfigFileWindows(maintenance saltpeter.FileMaintenance, millis int64, actor string) {
+func (s *state) syncConfigFileWindows(maintenance saltpeter.FileMaintenance, nowMillis int64, actor string) {
 	requested := s.windowsFromConfigFiles(maintenance)
-	want := map[configFileWindowKey]bool{}
+	missing := map[configFileWindowKey]bool{} // the requested windows for which no active window was found so far
 	for i := range requested {
-		want[configFileWindowKeyOf(&requested[i])] = true
+		missing[configFileWindowKeyOf(&requested[i])] = true
 	}
+
+	// Keep the active windows that the files still define, and cancel those that they no longer do.
 	list := slices.Clone(s.windows.list)
 	for i, old := range list {
-		if !old.File || !isWindowActive(old, millis) {
+		if !old.File || !isWindowActive(old, nowMillis) {
 			continue
 		}
-		if key := configFileWindowKeyOf(old); want[key] {
-			delete(want, key)
-			continue
+		if key := configFileWindowKeyOf(old); missing[key] {
+			delete(missing, key)
+		} else {
+			list[i] = canceledWindow(old, nowMillis)
 		}
-		list[i] = canceledWindow(old, millis)
 	}
+
+	// Start the new windows.
 	for _, w := range requested {
-		if key := configFileWindowKeyOf(&w); want[key] {
-			w.FromMillis, w.Actor = millis, actor
+		if key := configFileWindowKeyOf(&w); missing[key] {
+			w.FromMillis = nowMillis
+			w.Actor = actor
 			list = append(list, &w)
-			delete(want, key)
+			delete(missing, key)
 		}
 	}
 	s.windows = newWindowSet(list)

@@ -28,7 +28,12 @@ type windowsOfScope struct {
 }
 
 func newWindowSet(list []*saltpeter.Window) windowSet {
-	less := func(a, b windowsOfScope) bool { return a.scope < b.scope || (a.scope == b.scope && a.name < b.name) }
+	less := func(a, b windowsOfScope) bool {
+		if a.scope != b.scope {
+			return a.scope < b.scope
+		}
+		return a.name < b.name
+	}
 	ws := windowSet{list: list, byScope: btree.NewBTreeGOptions(less, btree.Options{NoLocks: true})}
 	for _, win := range list {
 		ws.addToIndex(win)
@@ -37,15 +42,19 @@ func newWindowSet(list []*saltpeter.Window) windowSet {
 }
 
 func (ws *windowSet) addToIndex(win *saltpeter.Window) {
-	ws.byScope.Set(windowsOfScope{win.Scope, win.Name, append(ws.forScope(win.Scope, win.Name), win)})
+	sameScope := append(ws.forScope(win.Scope, win.Name), win)
+	ws.byScope.Set(windowsOfScope{scope: win.Scope, name: win.Name, windows: sameScope})
 	ws.lastOffMillis = max(ws.lastOffMillis, win.OffMillis)
 	if needsPatternMatch(win) {
 		ws.patterns = append(ws.patterns, win)
 	}
 }
 
+// needsPatternMatch reports whether w belongs in windowSet.patterns.
 func needsPatternMatch(w *saltpeter.Window) bool {
-	return w.Pattern && (w.Scope != saltpeter.ScopeMachine || w.OffMillis == 0)
+	// A canceled window can still block a job's overdue runs. For machines, only active windows matter.
+	isObsolete := w.Scope == saltpeter.ScopeMachine && isCanceled(w)
+	return w.Pattern && !isObsolete
 }
 
 // replace swaps oldWindow for newWindow, which must have the same scope and name.
@@ -56,9 +65,8 @@ func (ws *windowSet) replace(oldWindow, newWindow *saltpeter.Window) {
 		return list
 	}
 	ws.list = replaceIn(ws.list)
-	ws.byScope.Set(windowsOfScope{
-		newWindow.Scope, newWindow.Name, replaceIn(ws.forScope(newWindow.Scope, newWindow.Name)),
-	})
+	sameScope := replaceIn(ws.forScope(newWindow.Scope, newWindow.Name))
+	ws.byScope.Set(windowsOfScope{scope: newWindow.Scope, name: newWindow.Name, windows: sameScope})
 	ws.lastOffMillis = max(ws.lastOffMillis, newWindow.OffMillis)
 	if oldWindow.Pattern || newWindow.Pattern {
 		ws.patterns = nil // build a new slice, because views share the old one
@@ -78,8 +86,11 @@ func (ws *windowSet) forScope(scope saltpeter.Scope, name string) []*saltpeter.W
 
 // forJob returns the windows that cover a job, including those that have ended.
 func (ws *windowSet) forJob(name, group string) []*saltpeter.Window {
-	matching := slices.Concat(ws.forScope(saltpeter.ScopeAll, ""), ws.forScope(saltpeter.ScopeGroup, group),
-		ws.forScope(saltpeter.ScopeJob, name))
+	matching := slices.Concat(
+		ws.forScope(saltpeter.ScopeAll, ""),
+		ws.forScope(saltpeter.ScopeGroup, group),
+		ws.forScope(saltpeter.ScopeJob, name),
+	)
 	for _, win := range ws.patterns {
 		if win.CoversJob(name, group) {
 			matching = append(matching, win)

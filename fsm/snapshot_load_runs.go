@@ -1,0 +1,150 @@
+package fsm
+
+import (
+	"errors"
+	"fmt"
+	"math"
+	"unique"
+
+	"github.com/syscollective/saltpeter"
+)
+
+func (l *snapshotLoader) loadRunRecord(body []byte) error {
+	var record runRecord
+	if err := snapshotDecoder.Unmarshal(body, &record); err != nil {
+		return fmt.Errorf("run: %w", err)
+	}
+	r := &run{}
+	*r = record.run // copy only the run, not the draft that the same record holds
+	r.gen = l.s.gen
+	if record.NextPart > 0 {
+		r.draft = &record.partialMachineList
+	}
+	l.currentRun = r
+	return nil
+}
+
+func (l *snapshotLoader) loadTargetPageRecord(body []byte) error {
+	var record targetPageRecord
+	if err := snapshotDecoder.Unmarshal(body, &record); err != nil {
+		return fmt.Errorf("page: %w", err)
+	}
+	r := l.currentRun
+	// The page must belong to the current run, and all earlier pages of that run must be full.
+	continuesRun := r != nil && r.Num == record.Run && r.numTargets()%pageSize == 0
+	hasValidSize := len(record.Targets) > 0 && len(record.Targets) <= pageSize
+	if !continuesRun || !hasValidSize {
+		return fmt.Errorf("a page of run %d with %d targets is out of order", record.Run, len(record.Targets))
+	}
+	targets := make([]target, len(record.Targets))
+	for i := range record.Targets {
+		t := targetFromRecord(&record.Targets[i])
+		hasValidBatch := t.Batch >= noBatch && int(t.Batch) < len(r.Batches)
+		if !t.State.Valid() || !hasValidBatch {
+			return fmt.Errorf("target %d of run %d has state %d, batch %d",
+				int(r.numTargets())+i, r.Num, t.State, t.Batch)
+		}
+		if t.hasFlag(flagAssumed) {
+			r.assumedCount++
+		}
+		r.storedBytes += t.StoredBytes
+		targets[i] = t
+	}
+	r.addTargetPage(targets)
+	return nil
+}
+
+func targetFromRecord(record *targetRecord) target {
+	t := target{
+		machine:      unique.Make(record.Machine),
+		host:         unique.Make(hostInfo{record.BootID, record.Host, record.Version}),
+		targetStatus: record.targetStatus,
+	}
+	if len(record.Nonce) == len(saltpeter.Nonce{}) {
+		n := saltpeter.Nonce(record.Nonce)
+		t.nonce = &n
+	}
+	return t
+}
+
+// finishCurrentRun validates currentRun and adds it to the history, after all of its pages have been read.
+func (l *snapshotLoader) finishCurrentRun() error {
+	r := l.currentRun
+	l.currentRun = nil
+	if r == nil {
+		return nil
+	}
+	for _, batch := range r.Batches {
+		for _, i := range batch.Targets {
+			if i >= r.numTargets() {
+				return fmt.Errorf("a batch of run %d has target %d of %d", r.Num, i, r.numTargets())
+			}
+		}
+	}
+	if _, err := l.indexRun(r); err != nil {
+		return fmt.Errorf("run %d: %w", r.Num, err)
+	}
+	l.s.runs.addInMemoryRun(r)
+	if !r.State.Final() {
+		r.indexMachines()
+	}
+	// A snapshot from before Rules4 has no rows, so its runs are packed while it loads, to save memory. That must not
+	// happen for a newer snapshot, because finishRunBlock would overwrite the blocks that packSomeFinishedRuns creates.
+	if !l.s.rulesActive(CodeRules4) {
+		l.s.packSomeFinishedRuns()
+	}
+	return nil
+}
+
+// indexRun adds r to the state's counters and indexes, but does not store the run itself. It returns r's job, or nil if
+// the state doesn't have that job.
+func (l *snapshotLoader) indexRun(r *run) (*job, error) {
+	s := l.s
+	def := l.definitions[r.Digest]
+	j := l.jobs[r.Job]
+	if def == nil {
+		return nil, errors.New("it has no definition")
+	}
+	hasValidNumber := r.Num > s.runs.highestNum && r.Num <= math.MaxInt64
+	hasValidState := r.State <= saltpeter.RunNoTargets // the highest state
+	if !hasValidNumber || !hasValidState {
+		return nil, fmt.Errorf("invalid state %d, or out of order after run %d", r.State, s.runs.highestNum)
+	}
+	bucket, entry := runIDBucketAndEntry(r.ID, r.Num)
+	s.runs.count++
+	s.runs.highestNum = r.Num
+	l.idBuckets[bucket] = append(l.idBuckets[bucket], entry)
+	def.refs++ // safe in place, because no view exists yet
+	s.targetCount += r.Counts.Total()
+	s.outputBytes += r.outputSize()
+	if j != nil {
+		j.outputBytes += r.outputSize()
+		// A scheduled run is beyond the job's high-water mark if the mark was lowered after the run was created.
+		isScheduled := r.Tick > 0
+		if isScheduled && r.Tick > j.HighWaterMark {
+			j.futureTicks = append(j.futureTicks, scheduledRunRef{r.Tick, r.Num})
+		}
+	}
+	if r.Counts.Total() == 0 {
+		s.namedMachines += len(r.requestedMachines())
+		if r.State.Final() {
+			s.emptyRuns++
+		}
+	}
+	if !r.State.Final() {
+		s.unfinished.Set(r.Num, struct{}{})
+	}
+	if r.Backs > 0 {
+		s.reconnectedRuns.Set(r.Num, struct{}{})
+	}
+	if r.isActive() {
+		s.trackActiveRun(r)
+	}
+	if r.assumedCount > 0 {
+		s.updateAssumedResultIndex(r)
+	}
+	if r.awaitsRetry() {
+		s.trackRetry(r)
+	}
+	return j, nil
+}

@@ -1,0 +1,117 @@
+package fsm
+
+import (
+	"slices"
+
+	"github.com/syscollective/saltpeter"
+)
+
+// JobCount returns the number of active jobs.
+func (v *View) JobCount() int { return len(v.s.revision.Jobs) }
+
+// Job returns the status of an active job.
+func (v *View) Job(name string) (saltpeter.JobStatus, bool) {
+	j, ok := v.s.jobs.Get(name)
+	if !ok || !j.Active {
+		return saltpeter.JobStatus{}, false
+	}
+	return v.jobStatus(j), true
+}
+
+// Jobs calls yield for each active job whose name sorts after the given name, in order of name.
+func (v *View) Jobs(after string, yield func(saltpeter.JobStatus) bool) {
+	v.s.jobs.Ascend(after, func(name string, j *job) bool {
+		if name == after || !j.Active {
+			return true
+		}
+		return yield(v.jobStatus(j))
+	})
+}
+
+// InactiveJobs calls yield, in name order, for each job that has runs but is not in the active configuration.
+func (v *View) InactiveJobs(yield func(name, group string)) {
+	v.s.jobs.Scan(func(name string, j *job) bool {
+		if !j.Active && len(j.Runs) > 0 {
+			yield(name, j.Group)
+		}
+		return true
+	})
+}
+
+// Definition returns the job definition with the given digest. Old definitions remain available while a run refers to
+// them.
+func (v *View) Definition(d saltpeter.Digest) (*saltpeter.Job, bool) {
+	def := v.s.definitionByDigest(d)
+	if def == nil {
+		return nil, false
+	}
+	return def.job, true
+}
+
+// Skips returns a job's history of skipped runs, oldest first. Each element covers consecutive scheduled times.
+func (v *View) Skips(name string) []saltpeter.Skip {
+	j, ok := v.s.jobs.Get(name)
+	if !ok {
+		return nil
+	}
+	return j.skipHistory()
+}
+
+func (v *View) jobStatus(j *job) saltpeter.JobStatus {
+	status := saltpeter.JobStatus{
+		Job:                v.s.definitionByDigest(j.Digest).job,
+		Digest:             j.Digest,
+		Revision:           j.Revision,
+		Mark:               j.HighWaterMark,
+		Active:             j.ActiveRuns,
+		Skipped:            j.SkippedTicks,
+		LastFail:           j.LastFail,
+		Known:              j.KnownFailure,
+		Failures:           j.FailureStreak,
+		LastSuccessMillis:  j.LastSuccessMillis,
+		LastDurationMillis: j.LastDurationMillis,
+		Trimmed:            len(j.Runs) >= v.s.limits.Runs || v.s.isSkipHistoryFull(j),
+	}
+	for _, name := range status.Job.AfterAll {
+		if !slices.Contains(j.SucceededDeps, name) {
+			status.AfterMissing = append(status.AfterMissing, name)
+		}
+	}
+	if len(j.Runs) > 0 {
+		status.LastRun, _ = v.Run(j.Runs[len(j.Runs)-1])
+	}
+	if j.StatusRun != 0 {
+		status.LastEnd = v.runShownAsJobStatus(j)
+	}
+	if status.LastEnd != nil && status.LastEnd.State != saltpeter.RunOK {
+		status.FailsOn = v.s.failingMachines(j.Name)
+	}
+	for _, w := range v.s.windows.forScope(saltpeter.ScopeJob, j.Name) {
+		if w.Pause && !isCanceled(w) {
+			status.Paused = w
+		}
+	}
+	return status
+}
+
+// maxLookBackRuns limits how many of a job's recent runs a backward search examines.
+const maxLookBackRuns = 200
+
+// runShownAsJobStatus returns the run whose outcome users see as j's status, or nil.
+func (v *View) runShownAsJobStatus(j *job) *saltpeter.Run {
+	statusRun, _ := v.Run(j.StatusRun)
+	if statusRun == nil || !statusRun.TriedAgain() {
+		return statusRun
+	}
+
+	// The run is being retried, so its outcome is not final. Keep showing the last outcome that is.
+	end, _ := slices.BinarySearch(j.Runs, j.StatusRun)
+	start := max(0, end-maxLookBackRuns)
+	for _, num := range slices.Backward(j.Runs[start:end]) {
+		r, ok := v.Run(num)
+		if ok && r.State.Final() && !r.TriedAgain() {
+			return r
+		}
+	}
+	return nil
+}

@@ -1,0 +1,176 @@
+package fsm
+
+import (
+	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/outlog"
+)
+
+// Run returns the run with the given number.
+func (v *View) Run(num uint64) (*saltpeter.Run, bool) {
+	r, ok := v.s.runs.Get(num)
+	if !ok {
+		return nil, false
+	}
+	return &r.Run, true
+}
+
+// RunByID returns the run with the given ID.
+func (v *View) RunByID(id string) (*saltpeter.Run, bool) {
+	r := v.s.runs.findByID(id)
+	if r == nil {
+		return nil, false
+	}
+	return &r.Run, true
+}
+
+// Runs calls yield for each run with a number less than beforeNum, newest first. If beforeNum is 0, it starts at the
+// newest run.
+func (v *View) Runs(beforeNum uint64, yield func(*saltpeter.Run) bool) {
+	v.FindRuns(saltpeter.RunFilter{Before: beforeNum}, func(r *saltpeter.Run, _ *saltpeter.Target) bool {
+		return yield(r)
+	})
+}
+
+// RunsOfJob calls yield for each run of the named job with a number less than beforeNum, newest first. If beforeNum is
+// 0, it starts at the newest run. The job may have been removed from the configuration.
+func (v *View) RunsOfJob(name string, beforeNum uint64, yield func(*saltpeter.Run) bool) {
+	if name == "" {
+		return // a filter without a job would match all runs
+	}
+	v.FindRuns(saltpeter.RunFilter{Job: name, Before: beforeNum}, func(r *saltpeter.Run, _ *saltpeter.Target) bool {
+		return yield(r)
+	})
+}
+
+// Unfinished calls yield for each unfinished run, oldest first.
+func (v *View) Unfinished(yield func(*saltpeter.Run) bool) {
+	v.s.unfinished.Scan(func(num uint64, _ struct{}) bool {
+		r, ok := v.Run(num)
+		return !ok || yield(r)
+	})
+}
+
+// Backs calls yield, oldest first, for each run with a machine that was assumed lost, but came back and is still
+// running the command. The run may be finished.
+func (v *View) Backs(yield func(*saltpeter.Run) bool) {
+	v.s.reconnectedRuns.Scan(func(num uint64, _ struct{}) bool {
+		r, ok := v.Run(num)
+		return !ok || yield(r)
+	})
+}
+
+// Retries returns the runs whose retry is due at nowMillis, up to the given limit. next is the due time of the first
+// remaining retry, or 0 if none remains.
+func (v *View) Retries(nowMillis int64, limit int) (due []uint64, next int64) {
+	return dueEntries(v.s.retriesByTime, nowMillis, limit)
+}
+
+// HasIdempotencyKey reports whether a manual run was started with this idempotency key.
+func (v *View) HasIdempotencyKey(key string) bool {
+	_, ok := v.s.startKeys.Get(key)
+	return ok
+}
+
+// UnfinishedCount returns the number of unfinished runs.
+func (v *View) UnfinishedCount() int { return v.s.unfinished.Len() }
+
+// TargetCount returns the number of targets in all runs.
+func (v *View) TargetCount() int { return v.s.targetCount }
+
+// Target returns the target that ref identifies.
+func (v *View) Target(ref saltpeter.TargetRef) (saltpeter.Target, bool) {
+	r, ok := v.s.runs.Get(ref.Run)
+	if !ok || ref.Target >= r.numTargets() {
+		return saltpeter.Target{}, false
+	}
+	return r.exportTarget(ref.Target), true
+}
+
+// FindTarget returns the target for machine in the run with the given number.
+func (v *View) FindTarget(num uint64, machine string) (saltpeter.Target, bool) {
+	r, ok := v.s.runs.Get(num)
+	if !ok {
+		return saltpeter.Target{}, false
+	}
+	i, ok := r.findMachine(machine)
+	if !ok {
+		return saltpeter.Target{}, false
+	}
+	return r.exportTarget(i), true
+}
+
+// TargetsOf calls yield for each target of a run in order, starting at firstIndex.
+func (v *View) TargetsOf(num uint64, firstIndex uint32, yield func(saltpeter.Target) bool) {
+	r, ok := v.s.runs.Get(num)
+	if !ok {
+		return
+	}
+	for i := firstIndex; i < r.numTargets(); i++ {
+		if !yield(r.exportTarget(i)) {
+			return
+		}
+	}
+}
+
+// TargetsOfLaunchOnMachine returns the target that the given launch started on machine, as a slice with one element. It
+// returns nil if there is no such target.
+func (v *View) TargetsOfLaunchOnMachine(id saltpeter.LaunchID, machine string) []saltpeter.Target {
+	r := v.s.runs.findByLaunch(id)
+	if r == nil {
+		return nil
+	}
+	t, ok := v.FindTarget(r.Num, machine)
+	if !ok || t.Launch != id {
+		return nil
+	}
+	return []saltpeter.Target{t}
+}
+
+// OutputKey returns the key of a target's output in the output store, or false if the run doesn't exist.
+func (v *View) OutputKey(ref saltpeter.TargetRef) (outlog.Key, bool) {
+	r, ok := v.s.runs.Get(ref.Run)
+	if !ok {
+		return outlog.Key{}, false
+	}
+	return outlog.Key{Run: r.outputStoreKey(), Target: ref.Target}, true
+}
+
+// exportTarget returns target i as a saltpeter.Target.
+func (r *run) exportTarget(i uint32) saltpeter.Target {
+	t := r.targetAt(i)
+	out := saltpeter.Target{
+		Ref:           saltpeter.TargetRef{Run: r.Num, Target: i},
+		Machine:       t.machine.Value(),
+		State:         t.State,
+		Code:          int(t.Code),
+		Signal:        int(t.Signal),
+		Text:          t.Text,
+		EndReason:     t.endReason(),
+		Presumed:      t.hasFlag(flagAssumed),
+		Replaced:      t.hasFlag(flagReplaced),
+		Back:          t.hasFlag(flagReconnected),
+		TwoHosts:      t.hasFlag(flagTwoHosts),
+		Killing:       t.hasFlag(flagKilling),
+		Done:          t.hasFlag(flagDone),
+		GrantedMillis: t.GrantedMillis,
+		StartedMillis: t.StartedMillis,
+		EndedMillis:   t.EndedMillis,
+		NextSeq:       t.NextSeq,
+		Stored:        t.StoredBytes,
+		LeftOut:       t.TruncatedBytes,
+	}
+	info := t.host.Value()
+	out.BootID = info.bootID
+	out.Host = info.host
+	out.WrapperVersion = info.version
+	if t.nonce != nil {
+		out.Nonce = *t.nonce
+		out.Won = true // a wrapper has the permission to start, and has not sent its result yet
+	}
+	if t.Batch >= 0 {
+		b := r.Batches[t.Batch]
+		out.Launch = b.Launch
+		out.LaunchedMillis = b.Millis
+	}
+	return out
+}
