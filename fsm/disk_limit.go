@@ -1,17 +1,20 @@
 package fsm
 
-// DiskLimit describes how the nodes' disks limit the stored output. The leader computes it, and Retain records it.
+// DiskLimit describes how much output fits on the nodes' disks. The leader computes it, and stores it in the replicated
+// state with each Retain command.
 type DiskLimit struct {
-	Bytes int64 `cbor:"1,keyasint,omitempty" since:"-"` // the active limit
-	// Node names the node whose small disk keeps the limit below output_total. It is only set if output is deleted as a
-	// result.
+	// Bytes is the limit on stored output that is in effect.
+	Bytes int64 `cbor:"1,keyasint,omitempty" since:"-"`
+	// Node names the node whose small disk keeps the limit below output_total. It is set only if that causes output to
+	// be deleted.
 	Node string `cbor:"2,keyasint,omitempty" since:"-"`
-	// Allows is how many bytes fit on that node's disk. It is only set if more output than that is already stored. In
-	// that case, the active limit is not lowered any further.
+	// Allows is how many bytes fit on the disk of Node. It is set only if the stored output already exceeds that. The
+	// limit in effect is then not lowered any further.
 	Allows int64 `cbor:"3,keyasint,omitempty" since:"-"`
-	// LowerTo is a pending lower limit, set when the stored output no longer fits on the disks of most nodes. It
-	// becomes the active limit once history_delay has passed since SinceMillis.
-	LowerTo     int64 `cbor:"4,keyasint,omitempty" since:"-"`
+	// LowerTo is a lower limit that is not in effect yet. It is set when the stored output no longer fits on the disks
+	// of most nodes, and takes effect after history_delay.
+	LowerTo int64 `cbor:"4,keyasint,omitempty" since:"-"`
+	// SinceMillis is when the delay for LowerTo began.
 	SinceMillis int64 `cbor:"5,keyasint,omitempty" since:"-"`
 }
 

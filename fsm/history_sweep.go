@@ -62,7 +62,7 @@ func (s *state) startSweep() {
 	if len(h.symbols.list) > maxSymbols+2*s.jobs.Len() {
 		h.symbols = newStringTable()
 	}
-	clear(h.symbols.renumberCache) // otherwise the cache would keep old symbol lists alive
+	clear(h.symbols.remapCache) // otherwise the cache would keep old symbol lists alive
 }
 
 // packNextRunBlock moves up to one block of finished runs from memory to disk, and advances h.sweepCursor. It returns

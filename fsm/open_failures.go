@@ -286,9 +286,9 @@ func (s *state) retriesFailureOn(r *run, machine string) bool {
 	return failure.LastRun == r.Num && failure.ConfirmedRun != 0
 }
 
-// ownsUnresolvedFailure reports whether r is responsible for an unresolved failure on t's machine. Responsibility lies
-// with the newest run that failed on the machine, until a retry or a newer run takes over.
-func (s *state) ownsUnresolvedFailure(r *run, t *target) bool {
+// isResponsibleForFailure reports whether the job has an open failure on t's machine for which r is responsible.
+// Responsibility lies with the newest run that failed on the machine, until a retry or a newer run takes over.
+func (s *state) isResponsibleForFailure(r *run, t *target) bool {
 	// Clusters that haven't activated Rules3 don't track failures, so each run stays responsible for its own.
 	if !s.rulesActive(CodeRules3) {
 		return true

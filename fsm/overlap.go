@@ -60,14 +60,14 @@ func (s *state) findOverlapBlocker(
 	if onAllMachines {
 		machines = s.predictMatchedMachines(j, def)
 	}
-	// A new run on all machines cancels retries that have yet to start (see endSupersededRetries), so their machines
+	// A new run on all machines cancels retries that have yet to start (see preemptOlderRetries), so their machines
 	// count as free. Clusters that haven't activated Rules5 don't cancel them.
-	supersedesRetries := onAllMachines && ignoredRun == nil && s.rulesActive(CodeRules5)
+	cancelsWaitingRetries := onAllMachines && ignoredRun == nil && s.rulesActive(CodeRules5)
 	busy := s.busyMachines(j.Name)
 	var firstBlocker overlapBlocker
 	for _, name := range machines {
 		runID := busy[unique.Make(name)]
-		isFree := runID == "" || (supersedesRetries && s.runs.findByID(runID).isRetryWaitingToStartOn(name))
+		isFree := runID == "" || (cancelsWaitingRetries && s.runs.findByID(runID).isRetryWaitingToStartOn(name))
 		if isFree {
 			return overlapBlocker{}
 		}

@@ -6,20 +6,22 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// With overlap: replace, a new run kills the commands of the job's earlier runs. Before Rules5, it killed those runs
-// entirely as soon as it was claimed. Since Rules5, it waits for its list of machines, and kills only the commands on
-// those machines. It then stays in state RunClaimed until they have ended, and the leader resolves its machines again.
+// With "overlap: replace", a new run kills the commands of its job's earlier runs. It first waits until the leader has
+// matched its machines, and kills only the commands on those machines. It then stays in state RunClaimed, without
+// targets, until those commands have ended. After that, the leader matches its machines again.
+//
+// Clusters that haven't activated Rules5 instead kill the earlier runs entirely, as soon as the new run is created.
 
-// replacesEarlierRuns reports whether r kills and replaces earlier runs of its job (overlap: replace). A retry never
-// does.
+// replacesEarlierRuns reports whether r kills the earlier runs of its job and takes their place ("overlap: replace"). A
+// retry never does.
 func (s *state) replacesEarlierRuns(r *run) bool {
 	return s.definitionByDigest(r.Digest).job.Queue == saltpeter.QueueReplace && r.retryNumber() == 0
 }
 
-// replacesOnlyOnSharedMachines reports whether r kills earlier runs of its job only on the machines that r needs. Since
-// the Rules5 upgrade, this is how "overlap: replace" works. Before the upgrade, earlier runs are killed on all
-// machines.
+// replacesOnlyOnSharedMachines reports whether r replaces its job's earlier runs ("overlap: replace"), and kills their
+// commands only on the machines that r needs.
 func (s *state) replacesOnlyOnSharedMachines(r *run) bool {
+	// Clusters that haven't activated Rules5 kill the commands on all machines.
 	return s.rulesActive(CodeRules5) && s.replacesEarlierRuns(r)
 }
 
@@ -126,8 +128,8 @@ func (a *applier) describeMaintenanceConflict(r *run) string {
 	return ""
 }
 
-// killReplacedRunsAtCreation kills the earlier runs that the newly created run r replaces. It is legacy behavior, and
-// does nothing once the cluster has upgraded to Rules5.
+// killReplacedRunsAtCreation kills the earlier runs that the newly created run r replaces, on all of their machines.
+// Only clusters that haven't been upgraded to Rules5 do this. In the others, the function does nothing.
 func (a *applier) killReplacedRunsAtCreation(r *run) {
 	if a.s.rulesActive(CodeRules5) || !a.s.replacesEarlierRuns(r) {
 		return
@@ -143,6 +145,8 @@ func (a *applier) killReplacedRunsAtCreation(r *run) {
 // all of the earlier run's unfinished targets, the whole run counts as killed.
 func (a *applier) killReplacedTargets(earlier *run, indexes []uint32, replacement *run) {
 	actor := saltpeter.KilledByNextStart + replacement.ID
+
+	// Count the unfinished targets that are not being killed.
 	survivors := earlier.Counts.Unfinished()
 	for _, i := range indexes {
 		if !earlier.targetAt(i).State.Final() {
@@ -157,6 +161,7 @@ func (a *applier) killReplacedTargets(earlier *run, indexes []uint32, replacemen
 		earlier.EndReason = saltpeter.ReasonReplaced
 		a.emitRunEvent(earlier, saltpeter.Event{Type: saltpeter.EventRunKilled, Actor: actor})
 	}
+
 	a.killTargets(earlier, indexes, actor)
 	a.markRunChanged(earlier.Num)
 	if earlier.State == saltpeter.RunClaimed {

@@ -5,6 +5,10 @@ import (
 	"slices"
 )
 
+// This file decides how many resource slots a run may take right now. A free slot is not always available: each run
+// that is further ahead in the resource's queue reserves one. Without these reservations, a run that needs two busy
+// resources might never get both.
+
 // unlimitedSlots is the number of free slots where no limit applies.
 const unlimitedSlots = math.MaxInt
 
@@ -66,8 +70,8 @@ func (s *state) freeResourceSlots(resource, machine string) int {
 	return max(totalSlots-inUse, 0)
 }
 
-// countReservationsAhead returns how many slots of a resource are reserved for runs ahead of r in the queue. It stops
-// counting at limit.
+// countReservationsAhead returns how many slots of a resource are reserved for the runs ahead of r in the queue, up to
+// limit. machine selects the queue: it is a machine name, or fleetWide.
 func (s *state) countReservationsAhead(r *run, resource, machine string, limit int) (n int) {
 	s.eachRunQueuedForResource(resource, machine, func(num uint64) bool {
 		if num == r.Num || n >= limit {

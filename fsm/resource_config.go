@@ -2,18 +2,21 @@ package fsm
 
 import "github.com/syscollective/saltpeter"
 
-// applyResourceChange recomputes the resource usage after the settings have changed. New settings can affect existing
-// runs, by adding a limit for all jobs or per machine. It also makes the leader check all waiting runs again.
+// Resources limit how many commands run at the same time (see resources.go). This file adapts the existing runs when a
+// new configuration changes or removes resources.
+
+// applyResourceChange recomputes the resource usage after the settings have changed, and makes the leader check all
+// waiting runs again. old holds the previous settings.
 func (a *applier) applyResourceChange(old *saltpeter.Settings) {
 	if len(old.Resources) == 0 && len(a.s.revision.Settings.Resources) == 0 {
 		return
 	}
+	// New settings can affect existing runs, for example by adding a limit for all jobs.
 	a.s.rebuildResourceUsage()
 	a.wakeAllWaitingRuns()
 }
 
-// wakeAllWaitingRuns makes the leader check every waiting run again. A run is waiting if it has targets that are not
-// launched, or no targets yet.
+// wakeAllWaitingRuns makes the leader check again each run that still has machines to launch, or has no targets yet.
 func (a *applier) wakeAllWaitingRuns() {
 	a.s.unfinished.Scan(func(num uint64, _ struct{}) bool {
 		r, _ := a.s.runs.Get(num)
@@ -24,14 +27,14 @@ func (a *applier) wakeAllWaitingRuns() {
 	})
 }
 
-// endRunsOfRemovedResources handles runs whose job and resource were both removed from the configuration. Nothing would
-// limit these runs any more, so it cancels their waiting targets.
-//
-// It must be called after applyResourceChange. It does nothing before the Rules5 upgrade.
+// endRunsOfRemovedResources cancels the waiting targets of a run if both its job and one of its resources were removed
+// from the configuration. Nothing would limit such a run any more. Call it after applyResourceChange.
 func (a *applier) endRunsOfRemovedResources() {
+	// Clusters that haven't activated Rules5 let these runs continue.
 	if !a.s.rulesActive(CodeRules5) {
 		return
 	}
+
 	for _, num := range a.s.unfinishedRunNumbers() {
 		r, _ := a.s.runs.Get(num)
 		if r.State.Final() {
@@ -40,6 +43,7 @@ func (a *applier) endRunsOfRemovedResources() {
 		if j, ok := a.s.jobs.Get(r.Job); ok && j.Active {
 			continue // the job is still in the configuration
 		}
+
 		for _, resource := range a.s.definitionByDigest(r.Digest).job.Uses {
 			if _, exists := a.s.revision.Settings.Resources[resource]; !exists {
 				a.cancelWaitingTargets(a.s.mutableRun(num), "the job and its resource "+resource+" were removed")

@@ -6,6 +6,15 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
+// A run that needs a slot of a resource waits in a queue. There are two kinds of queue:
+//
+//   - A per-machine resource has one queue on each machine. The oldest run goes first.
+//   - A fleet-wide resource has a single queue. The run that holds the fewest slots goes first, and tied runs take
+//     turns.
+//
+// When slots become free, the first runs in the queue are woken. Waking a run marks it as changed, which prompts the
+// leader to try to launch it.
+
 // resourceQueueEntry is a run's place in the queue for a resource.
 type resourceQueueEntry struct {
 	// resource and machine identify the queue. For the queue that all machines share, machine is fleetWide.
@@ -91,14 +100,16 @@ func (s *state) updateFleetResourceQueues(r *run) {
 	r.queueTurn = turn
 }
 
-// resourceQueueTieBreaker returns r's sort key for ties in a resource queue. Runs tie if they hold equally many slots.
-//
-// The key is the time of r's last launch, or r's creation time before the first launch. The lowest key goes first, so
-// tied runs take turns. Before the Rules5 upgrade, the key is always 0, and the oldest run wins.
+// resourceQueueTieBreaker returns the key that orders r among the queued runs that hold equally many resource slots.
+// The lowest key goes first.
 func (s *state) resourceQueueTieBreaker(r *run) saltpeter.LaunchID {
+	// In clusters that haven't activated Rules5, the oldest run always goes first.
 	if !s.rulesActive(CodeRules5) {
 		return 0
 	}
+
+	// Use the time of r's last launch, so that tied runs take turns. Before its first launch, use its creation time. A
+	// launch ID is a time in microseconds.
 	if len(r.Batches) > 0 {
 		return r.Batches[len(r.Batches)-1].Launch
 	}
@@ -149,8 +160,8 @@ func (s *state) eachRunQueuedForResource(resource, machine string, yield func(nu
 	})
 }
 
-// wakePerMachineResourceQueues wakes the runs that wait for one of r's per-machine resources on the given machine. An
-// empty machine name means all of r's machines. Call it after r has released a slot or left a queue.
+// wakePerMachineResourceQueues prompts the leader to launch the runs that wait on the given machine for a resource that
+// r uses. An empty machine name means all of r's machines. Call it after r has released a slot or left a queue.
 func (a *applier) wakePerMachineResourceQueues(r *run, machine string) {
 	for _, resource := range a.s.resourcesOf(r) {
 		a.usageChanged = true
@@ -192,8 +203,8 @@ func (s *state) firstQueuedResourceFrom(minName string) (resource string, ok boo
 	return resource, ok
 }
 
-// wakeResourceQueue wakes one run for each free slot of a resource, starting at the front of the queue. Waking marks a
-// run as changed, which prompts the leader to launch it.
+// wakeResourceQueue prompts the leader to launch the first runs in a resource's queue, as many as there are free slots.
+// machine selects the queue: it is a machine name, or fleetWide.
 func (a *applier) wakeResourceQueue(resource, machine string) {
 	free := a.s.freeResourceSlots(resource, machine)
 	if free == unlimitedSlots || free == 0 {
@@ -201,6 +212,7 @@ func (a *applier) wakeResourceQueue(resource, machine string) {
 	}
 	a.s.eachRunQueuedForResource(resource, machine, func(num uint64) bool {
 		a.markRunChanged(num)
+		// A run that may not reserve a slot leaves it to the next run.
 		if a.s.mayReserveResourceSlot(num, machine) {
 			free--
 		}

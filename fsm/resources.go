@@ -8,17 +8,20 @@ import (
 )
 
 // A job can use resources, each of which has a limited number of slots, either fleet-wide or per machine. A target
-// holds one slot of each of its job's resources from its launch until its result. A target that finds no free slot
-// waits in a queue, and releasing a slot wakes the runs that wait for it. All of this is derived from the runs and the
-// settings, so snapshots don't store it.
+// holds one slot of each of its job's resources from its launch until its result. This file counts the slots in use. A
+// target that finds no free slot waits in a queue (see resource_queue.go).
+//
+// The counts and the queues are derived from the runs and the settings, so snapshots don't store them.
 
 // fleetWide takes the place of a machine name to select the slots or the queue that all machines share.
 const fleetWide = ""
 
 // resourceUsage tracks which resource slots are in use, and which runs wait for one.
 type resourceUsage struct {
-	inUse  *btree.Map[string, int]           // number of slots in use, keyed by slotUsageKey
-	queues *btree.BTreeG[resourceQueueEntry] // the waiting runs of all resources
+	// inUse holds the number of slots in use, for each resource and machine (see slotUsageKey).
+	inUse *btree.Map[string, int]
+	// queues holds the queues of all resources in one tree.
+	queues *btree.BTreeG[resourceQueueEntry]
 }
 
 func newResourceUsage() resourceUsage {
@@ -30,6 +33,7 @@ func newResourceUsage() resourceUsage {
 
 func (u resourceUsage) clone() resourceUsage { return resourceUsage{u.inUse.Copy(), u.queues.Copy()} }
 
+// slotUsageKey returns the key in resourceUsage.inUse for a resource. machine is a machine name, or fleetWide.
 func slotUsageKey(resource, machine string) string { return resource + "\x00" + machine }
 
 // isPerMachineResource reports whether each machine has its own slots of the resource.

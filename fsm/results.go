@@ -5,7 +5,7 @@ import "github.com/syscollective/saltpeter"
 // Every command returns one of the types in this file, or a *Refusal. Results are plain values, because they may be
 // sent to another node.
 
-// Refusal is the result of a rejected command. The state is unchanged.
+// Refusal is the result of a command that was rejected, and so has not changed the state.
 type Refusal struct {
 	Code    saltpeter.ErrorCode `cbor:"1,keyasint"`
 	Message string              `cbor:"2,keyasint"`
@@ -23,19 +23,21 @@ func (r *Refusal) AsError() error {
 // Done is the result of commands that return no data.
 type Done struct{}
 
-// ClaimRunsResult is the result of ClaimRuns. It has one result per claim, in order.
+// ClaimRunsResult is the result of ClaimRuns. It has one element for each scheduled time that the command claimed, in
+// the same order.
 type ClaimRunsResult struct {
 	Results []saltpeter.ClaimResult
 }
 
-// RetryRunsResult is the result of RetryRuns. For each requested run, it has the number of the retry, or 0 if there is
-// none.
+// RetryRunsResult is the result of RetryRuns.
 type RetryRunsResult struct {
+	// Runs has one element for each run in the command: the number of the run that retries it, or 0 if there is none.
 	Runs []uint64
 }
 
-// RunStarted is the result of StartRun and RunCommand. For a planned start, Run is 0.
+// RunStarted is the result of StartRun and RunCommand.
 type RunStarted struct {
+	// Run is the number of the new run. It is 0 if the start is planned for later, because no run exists yet.
 	Run   uint64
 	RunID string
 }
@@ -45,10 +47,12 @@ type BatchLaunched struct {
 	Launch *saltpeter.Launch
 }
 
-// GrantResult is the result of StartTarget. It holds either the grant or the reason why it was denied.
+// GrantResult is the result of StartTarget. It answers a machine's request for permission to start its command.
 type GrantResult struct {
 	Granted bool
-	Kill    bool
+	// Kill is true if permission was granted, but a kill of the command has been requested since.
+	Kill bool
+	// Refusal says why permission was denied.
 	Refusal string
 }
 
@@ -57,10 +61,11 @@ type ReportResult struct {
 	Answers []saltpeter.ReportResponse
 }
 
-// KillResult is the result of Kill. Ended counts the targets that ended immediately, and Pending those whose commands
-// still have to be killed.
+// KillResult is the result of Kill.
 type KillResult struct {
-	Ended   int
+	// Ended counts the targets that ended immediately.
+	Ended int
+	// Pending counts the targets whose commands still have to be killed.
 	Pending int
 }
 
@@ -79,17 +84,23 @@ type TokenResult struct {
 	Token saltpeter.Token
 }
 
-// LiftWindowResult is the result of LiftWindow.
+// LiftWindowResult is the result of LiftWindow, which cancels maintenance windows or pauses.
 type LiftWindowResult struct {
+	// Count is the number of canceled windows.
 	Count int
-	File  bool // a window from the configuration files with this scope and name is still active
+	// File is true if the configuration files keep a window with the same scope and name active.
+	File bool
 }
 
-// Retained is the result of Retain. Snapshots store it as an array, so its fields must not change.
+// Retained is the result of Retain, which deletes old history. Snapshots store it as an array, so its fields must not
+// change.
 type Retained struct {
+	// Runs and Targets count the deleted runs and their targets.
 	Runs, Targets int
-	Early         int  // how many of Runs were deleted only because a hard total was exceeded
-	More          bool // the limits are still exceeded, so another round is needed
+	// Early counts the runs that were deleted before they expired, because a cluster-wide limit was exceeded.
+	Early int
+	// More is true if work remains for another Retain command.
+	More bool
 }
 
 // RestorePartResult is the result of RestorePart.

@@ -6,17 +6,20 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// Since Rules5, a lowered limit only takes effect after history_delay, so that a mistake can be undone before it
-// deletes anything. Until then, the previous limits stay active.
+// Lowering a limit such as history_age deletes history for good. A lowered limit therefore takes effect only after the
+// time in the history_delay setting, so that a mistake can still be undone. Until then, the previous limits stay
+// active. The state keeps them in DelayedLimits.
 
-// retentionLimits holds all the limits that cause history to be deleted.
+// retentionLimits holds all the limits that cause history to be deleted. Each number comes from the setting that is
+// named next to it.
 type retentionLimits struct {
-	AgeMillis int64 `cbor:"1,keyasint,omitempty"`
-	Runs      int   `cbor:"2,keyasint,omitempty"`
-	Targets   int   `cbor:"3,keyasint,omitempty"`
-	Output    int64 `cbor:"4,keyasint,omitempty"`
-	ByDisk    bool  `cbor:"5,keyasint,omitempty"` // large disks may raise Output
-	Feed      int64 `cbor:"6,keyasint,omitempty"`
+	AgeMillis int64 `cbor:"1,keyasint,omitempty"` // history_age
+	Runs      int   `cbor:"2,keyasint,omitempty"` // history_runs
+	Targets   int   `cbor:"3,keyasint,omitempty"` // history_targets
+	Output    int64 `cbor:"4,keyasint,omitempty"` // output_total
+	// ByDisk is true if the output limit may grow beyond Output on large disks.
+	ByDisk bool  `cbor:"5,keyasint,omitempty"`
+	Feed   int64 `cbor:"6,keyasint,omitempty"` // feed_total
 }
 
 // delayedRetentionLimits holds the previous history limits after a limit was lowered. They stay in effect for the
@@ -128,8 +131,8 @@ func (s *state) endDeletionDelayIfDue(nowMillis int64) {
 // returns 0 if no lowered limit is pending.
 func (v *View) DeletionDelayEndMillis() int64 { return v.s.deletionDelayEndMillis() }
 
-// OutputAndFeedLimits returns the size limits in effect for output (output_total) and for the change feed (feed_total).
-// If a limit was lowered recently, its previous value applies until the deletion delay is over.
+// OutputAndFeedLimits returns the size limits in effect for output (output_total) and for the change feed (feed_total),
+// in bytes. A lowered limit keeps its previous value until history_delay has passed.
 func (v *View) OutputAndFeedLimits() (output, feed int64) {
 	return v.s.activeLimits.Output, v.s.activeLimits.Feed
 }

@@ -8,7 +8,10 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// maxSamples is roughly how many runs an estimate samples. In a smaller history, it reads every run.
+// Before users lower a history limit, they are told roughly how much history that would delete. The history can hold
+// millions of runs, so the estimate reads only evenly spaced samples, and lets each represent its neighbors.
+
+// maxSamples is roughly how many runs EstimateDeletion reads as samples. If the history has fewer runs, all are read.
 const maxSamples = 2000
 
 // DeletionEstimate is an estimate of how much history a set of limits would delete.

@@ -7,6 +7,10 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
+// When the stored output exceeds its limit, the Retain command deletes the output of old runs. Users are most likely to
+// read each job's newest success and newest failure, so the output of these runs is protected: it is deleted only if
+// nothing else helps.
+
 // enforceOutputLimit deletes output until the total fits in the output_total limit. Each job's newest success and
 // newest failure lose their output last. It reports whether work remains for another Retain command.
 func (rt *retentionPass) enforceOutputLimit() (more bool) {
@@ -43,7 +47,7 @@ func (rt *retentionPass) enforceOutputLimit() (more bool) {
 		return true
 	}
 
-	// Step 3: Delete protected output too, that of successful runs first.
+	// Step 3: Delete protected output too. Successful runs go first.
 	canDrop := func(r *run) bool { return r.isFullyFinished() && r.Num != exemptRunNum }
 	isDroppableSuccess := func(r *run) bool { return canDrop(r) && r.State == saltpeter.RunOK }
 	if rt.dropOldestOutput(isDroppableSuccess) {
@@ -52,8 +56,8 @@ func (rt *retentionPass) enforceOutputLimit() (more bool) {
 	return rt.dropOldestOutput(canDrop)
 }
 
-// exemptNewestFailure makes room for the output of the newest failed run of all jobs, because users are about to read
-// it. It returns the number of that run, whose output must be kept, or 0 if no run is exempt.
+// exemptNewestFailure makes room for the output of the most recent failure among all jobs, because users are about to
+// read it. It returns the number of the failed run, whose output must be kept, or 0 if no run is exempt.
 func (rt *retentionPass) exemptNewestFailure() (runNum uint64) {
 	failure := rt.s.newestFailedRunWithOutput()
 	isDiskLow := rt.s.DiskLimit.Node != "" // Node names a node whose disk is too small

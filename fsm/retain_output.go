@@ -94,7 +94,8 @@ func (rt *retentionPass) trimJobOutput(name string, maxBytes uint64, keep func(*
 	return more
 }
 
-// dropOutput deletes a run's output, and reports whether the current Retain command has reached its work limit.
+// dropOutput deletes the output of a run. budgetSpent is true once the current Retain command has deleted as much as
+// one command may.
 func (rt *retentionPass) dropOutput(num uint64) (budgetSpent bool) {
 	r := rt.s.mutableRun(num)
 	rt.s.markOutputMissing(r)
@@ -110,8 +111,8 @@ func (rt *retentionPass) dropOutput(num uint64) (budgetSpent bool) {
 	return rt.trimmedTargets >= maxTargetsPerRound
 }
 
-// markOutputMissing records that r's output is no longer stored, by counting all of it as truncated. It returns the
-// number of bytes affected.
+// markOutputMissing records that r's output is no longer stored, by counting all of it as truncated. It returns how
+// many bytes were stored before.
 func (s *state) markOutputMissing(r *run) (bytes uint64) {
 	if r.storedBytes > 0 {
 		for i := range r.numTargets() {

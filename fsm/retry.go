@@ -6,12 +6,14 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// A failed run is retried automatically if its job asks for that (see saltpeter.Retry). The run stores when its retry
-// is due, and the leader proposes RetryRuns at that time. The state machine decides exactly once whether the retry
-// starts, so a change of leader neither loses nor repeats it. A job can have several pending retries. Each one covers
-// only the machines that no newer run has handled.
+// A job can ask for its failed runs to be retried (see saltpeter.Retry). A retry is a new run on the machines that
+// failed. The failed run stores when its retry is due, and the leader proposes RetryRuns at that time. The state
+// machine decides exactly once whether the retry starts, so a change of leader neither loses nor repeats it.
+//
+// This file starts the retries that are due. See retry_schedule.go for when they are scheduled, retry_machines.go for
+// where they run, and retry_supersede.go for how newer runs make them unnecessary.
 
-// RetryRuns is the command that starts the retries of the given runs, if they are due.
+// RetryRuns is the command that retries failed runs, given by their numbers. It ignores a run whose retry is not due.
 type RetryRuns struct {
 	Runs []uint64 `cbor:"1,keyasint" since:"34,retry"`
 }
@@ -20,6 +22,8 @@ func (c *RetryRuns) apply(a *applier) any {
 	if refusal := a.checkLeaderTerm(); refusal != nil {
 		return refusal
 	}
+
+	// Repair maintenance windows that were canceled while a clock was ahead.
 	a.s.clampFutureWindowCancellations(a.env.Tick() * 1000)
 
 	result := RetryRunsResult{Runs: make([]uint64, len(c.Runs))}
@@ -55,7 +59,7 @@ func (a *applier) startRetry(r *run) {
 		return
 	}
 	// Wait while another run may still make the retry unnecessary.
-	if a.s.catchUpBlocksRetry(r) || a.s.manualRunMaySupersede(r) {
+	if a.s.catchUpBlocksRetry(r) || a.s.manualRunMaySupersedeRetry(r) {
 		a.postponeRetry(r)
 		return
 	}
@@ -88,7 +92,7 @@ func (a *applier) createRetryRun(j *job, def *saltpeter.Job, failed *run, machin
 	retry.Attempt = &saltpeter.Attempt{
 		Number: failed.Attempt.Number + 1,
 		First:  failed.Attempt.First,
-		Whole:  failed.Attempt.Whole,
+		Whole:  failed.Attempt.Whole, // true if the first attempt was for all of the job's machines
 		Before: others,
 	}
 	if a.retryPicksNewMachines(def, failed) {
@@ -109,21 +113,20 @@ func (a *applier) createRetryRun(j *job, def *saltpeter.Job, failed *run, machin
 	a.registerNewRun(j, retry)
 }
 
-// retryPostponementMillis is the delay before a retry is tried again, when another run is in its way.
+// retryPostponementMillis is how long a due retry is postponed while another run may still make it unnecessary.
 const retryPostponementMillis = 30_000
 
-// postponeRetry reschedules the retry of r for retryPostponementMillis from now. It is used while a catch-up run or a
-// manual run may still make the retry unnecessary.
+// postponeRetry reschedules the retry of r for retryPostponementMillis from now.
 func (a *applier) postponeRetry(r *run) {
 	a.s.untrackRetry(r)
-	attempt := *r.Attempt
+	attempt := *r.Attempt // modify a copy, because views share r.Attempt
 	attempt.RetryMillis = a.env.Millis + retryPostponementMillis
 	r.Attempt = &attempt
 	a.s.trackRetry(r)
 	a.markRunChanged(r.Num)
 }
 
-// nothingToRetryText explains a canceled retry: other runs have already handled all the failed machines.
+// nothingToRetryText tells users that a retry was canceled because other runs have handled all the failed machines.
 const nothingToRetryText = "each of its machines has succeeded or failed in another run since"
 
 // retryCancelReason returns why r can't be retried on the given machines now, or "" if it can.
@@ -131,11 +134,14 @@ func (a *applier) retryCancelReason(j *job, def *saltpeter.Job, r *run, machines
 	if len(machines) == 0 && a.s.otherRunsHandledAllFailures(r) {
 		return nothingToRetryText
 	}
-	// Clusters that haven't activated Rules5 don't hand failures over to runs in progress.
+
+	// Newer runs may have taken over all the failures without fixing them yet. Clusters that haven't activated Rules5
+	// don't hand failures over.
 	anyRetryable, anyLeftToRetry := a.s.hasRetryableTargets(r, def.Retry.Lost)
 	if anyRetryable && !anyLeftToRetry && a.s.rulesActive(CodeRules5) {
 		return "a newer run is in progress on its machines"
 	}
+
 	if reason := a.s.describeParameterMismatch(j, r); reason != "" {
 		return reason
 	}
@@ -149,7 +155,8 @@ func (a *applier) retryCancelReason(j *job, def *saltpeter.Job, r *run, machines
 	case len(machines) == 0 && r.State == saltpeter.RunFailed:
 		return a.s.wordingForClusterVersion(noMachineToRetryText)
 	case a.s.namedMachines+len(machines) > a.s.maxInMemoryTargets():
-		return a.s.wordingForClusterVersion(tooManyUnresolvedText)
+		// Too many machine names are held by runs that have no targets yet.
+		return a.s.wordingForClusterVersion(tooManyNamedMachinesText)
 	default:
 		return ""
 	}

@@ -6,6 +6,10 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
+// A machine that was assumed lost can still report its real result, even after its run has been retried on other
+// machines. A retry's outcome includes the results of the earlier attempts, which it counts in Attempt.Before. So a
+// late result must also be passed on to the retries.
+
 // propagateLateResultToRetries corrects the counts and outcomes of r's retries, after target i of r has reported a late
 // result. oldState is the state that was assumed for the target until then.
 func (a *applier) propagateLateResultToRetries(r *run, i uint32, oldState saltpeter.TargetState) {

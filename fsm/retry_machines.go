@@ -6,6 +6,12 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
+// This file decides on which machines a failed run is retried. A machine must meet two conditions:
+//
+//   - Its result allows a retry (isRetryable).
+//   - The run is still responsible for the failure there (isResponsibleForFailure). It no longer is once a newer run
+//     has succeeded on the machine, has failed there too, or has taken the failure over (see open_failures.go).
+
 // partitionMachinesForRetry returns the machines on which to retry r, in target order. others counts the results of all
 // remaining machines, including those from earlier attempts. If retryLost is true, lost machines are retried too.
 func (s *state) partitionMachinesForRetry(r *run, retryLost bool) (machines []string, others saltpeter.Counts) {
@@ -16,7 +22,7 @@ func (s *state) partitionMachinesForRetry(r *run, retryLost bool) (machines []st
 
 	for i := range r.numTargets() {
 		t := r.targetAt(i)
-		if t.isRetryable(retryLost) && s.ownsUnresolvedFailure(r, t) {
+		if t.isRetryable(retryLost) && s.isResponsibleForFailure(r, t) {
 			machines = append(machines, t.machine.Value())
 		} else {
 			others[s.effectiveTargetState(r, t)]++
@@ -53,7 +59,7 @@ func (s *state) hasRetryableTargets(r *run, retryLost bool) (anyRetryable, anyLe
 		if t.isFailure() || !s.rulesActive(CodeRules5) {
 			anyRetryable = true
 		}
-		if s.ownsUnresolvedFailure(r, t) {
+		if s.isResponsibleForFailure(r, t) {
 			anyLeftToRetry = true
 			break
 		}

@@ -2,6 +2,9 @@ package fsm
 
 import "github.com/syscollective/saltpeter"
 
+// A retry is scheduled by storing its due time in the failed run (Attempt.RetryMillis). Two indexes list these runs:
+// one by due time, for the leader, and one by job. A job can have several scheduled retries, for different machines.
+
 // scheduleRetry schedules a retry of the finished run r, if r has failed and its job j allows another attempt.
 func (a *applier) scheduleRetry(j *job, r *run) {
 	failedOnMachines := r.State == saltpeter.RunFailed

@@ -6,6 +6,14 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
+// A newer run that does all of a job's work supersedes the retries of older runs: it makes them unnecessary. Depending
+// on how far a retry has got, one of these functions handles that:
+//
+//   - The retry is about to be scheduled: supersedingRun looks for such a run.
+//   - It is scheduled: cancelSupersededRetries cancels it when such a run appears.
+//   - It is due: manualRunMaySupersedeRetry tells whether to wait, because a manual run may turn out to be such a run.
+//   - It is running: preemptOlderRetries cancels it on the machines where it has yet to start.
+
 // supersedesRetries reports whether r makes the retries of its job's older runs unnecessary. That is the case if r does
 // all of the job's work, and is not a retry itself.
 func (s *state) supersedesRetries(r *run) bool {
@@ -52,8 +60,8 @@ func (a *applier) cancelSupersededRetries(j *job, newer *run) {
 	}
 }
 
-// manualRunMaySupersede reports whether a newer manual run may yet make the retry of r unnecessary.
-func (s *state) manualRunMaySupersede(r *run) (found bool) {
+// manualRunMaySupersedeRetry reports whether a newer manual run may yet make the retry of r unnecessary.
+func (s *state) manualRunMaySupersedeRetry(r *run) (found bool) {
 	// Clusters that haven't activated Rules5 decide this as soon as the manual run is created.
 	if !s.rulesActive(CodeRules5) {
 		return false
@@ -71,9 +79,9 @@ func (s *state) manualRunMaySupersede(r *run) (found bool) {
 	return found
 }
 
-// endSupersededRetries frees the given machines for a newer run on all of the job's machines. It cancels the targets
-// that older retries have yet to start there, because a retry may have outdated parameters.
-func (a *applier) endSupersededRetries(newer *run, machines []string) {
+// preemptOlderRetries cancels older retries on the given machines, if they have yet to start there and the newer run is
+// for all of the job's machines. The newer run has priority because a retry may have outdated parameters.
+func (a *applier) preemptOlderRetries(newer *run, machines []string) {
 	// Clusters that haven't activated Rules5 let these targets start.
 	if !a.s.rulesActive(CodeRules5) {
 		return
@@ -105,7 +113,8 @@ func (a *applier) endSupersededRetries(newer *run, machines []string) {
 	}
 }
 
-// isRetryWaitingToStartOn reports whether r is a retry that has yet to get permission to start on the given machine.
+// isRetryWaitingToStartOn reports whether r is a retry that is to run on the given machine, but has no permission to
+// start there yet.
 func (r *run) isRetryWaitingToStartOn(machine string) bool {
 	i, ok := r.findMachine(machine)
 	if !ok || r.retryNumber() <= 0 {

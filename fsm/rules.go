@@ -5,18 +5,20 @@ package fsm
 // which changes nothing else. The leader proposes that command automatically once every member supports it. Earlier
 // entries are always applied under the old rules, including when the log is replayed.
 
-// Rules1 is the command that activates the state machine's first set of behavior changes.
+// Rules1 is the command that activates the state machine's first set of behavior changes. These include limits on
+// maintenance windows and manual runs, and wildcards in the names of maintenance windows.
 type Rules1 struct{}
 
-// Rules2 is the command that activates the state machine's second set of behavior changes.
+// Rules2 is the command that activates the state machine's second set of behavior changes. These include alerts, and
+// groups of jobs that are left to another scheduler.
 type Rules2 struct{}
 
-// Rules3 is the command that activates the state machine's third set of behavior changes, which includes tracking a
-// job's unresolved failures per machine.
+// Rules3 is the command that activates the state machine's third set of behavior changes. With these, the state tracks
+// on which machines each job is failing.
 type Rules3 struct{}
 
-// Rules4 is the command that activates the state machine's fourth set of behavior changes, which allows a month of
-// history:
+// Rules4 is the command that activates the state machine's fourth set of behavior changes. These make it possible to
+// keep a month of history:
 //
 //   - Snapshots store finished runs in compact form.
 //   - Output can be deleted without deleting its run.
@@ -34,11 +36,11 @@ type Rules5 struct{}
 // AllRules returns the commands that activate each set of behavior changes, from Rules1 to the newest.
 func AllRules() []Command { return []Command{&Rules1{}, &Rules2{}, &Rules3{}, &Rules4{}, &Rules5{}} }
 
-// NewestRules returns the command that activates the newest rules.
+// NewestRules returns the command that activates the state machine's newest set of behavior changes.
 func NewestRules() Command { return &Rules5{} }
 
-// RulesCommandForFeature returns the upgrade command, such as Rules3, that enables a feature. code is the number in the
-// feature's `since` struct tag. The result is the oldest upgrade command with Code() >= code.
+// RulesCommandForFeature returns the command, such as Rules3, that a cluster must apply before it can use a feature.
+// code is the number in the feature's `since` struct tag.
 func RulesCommandForFeature(code Code) Command {
 	for _, rules := range AllRules() {
 		if rules.Code() >= code {
@@ -63,15 +65,16 @@ func (*Rules4) Code() Code { return CodeRules4 }
 // Code implements [Command].
 func (*Rules5) Code() Code { return CodeRules5 }
 
-// apply has nothing to do, here and in Rules2 to Rules4. Store.applyCommand records the code of every command, and that
-// alone activates the rules.
+// The commands have little or nothing to do when they are applied. Store.applyCommand records the highest code of all
+// commands, and that alone activates the rules.
+
 func (*Rules1) apply(*applier) any { return Done{} }
 func (*Rules2) apply(*applier) any { return Done{} }
 func (*Rules3) apply(*applier) any { return Done{} }
 func (*Rules4) apply(*applier) any { return Done{} }
 
 func (*Rules5) apply(a *applier) any {
-	a.wakeAllWaitingRuns() // the new rules may change their order in the resource queues
+	a.wakeAllWaitingRuns() // the new rules may change the order of the resource queues
 	return Done{}
 }
 
@@ -89,6 +92,7 @@ func (s *state) raiseHighestCommandCode(code Code) {
 	hadRules4 := s.rulesActive(CodeRules4)
 	hadRules5 := s.rulesActive(CodeRules5)
 	s.HighestCode = max(s.HighestCode, code)
+
 	if !hadRules3 && s.rulesActive(CodeRules3) {
 		s.rebuildOpenFailures()
 	}

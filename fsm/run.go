@@ -8,64 +8,80 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// pageSize is the number of targets in one copy-on-write page. Copying 10,000 targets for one change takes 0.6 ms,
-// while copying a page of 256 takes 10 µs (see BenchmarkApplyReport).
+// A run has one target for each of its machines, and can have thousands. Readers share the targets with the state, so a
+// target must be copied before it is modified. To keep that cheap, the targets are stored in pages, and only the
+// affected page is copied. Some time after a run has finished, a compact encoding replaces its pages (see history.go).
+
+// pageSize is the number of targets in one targetPage. Changing a target copies its whole page. That takes 10 µs,
+// whereas copying 10,000 targets would take 0.6 ms (see BenchmarkApplyReport).
 const pageSize = 256
 
 // run is a saltpeter.Run with its targets and internal bookkeeping. Its CBOR field numbers must not collide with those
 // of saltpeter.Run.
 type run struct {
+	// gen is the copy-on-write generation in which this copy of the run was made (see state.gen).
 	gen uint64
 	saltpeter.Run
+	// BatchSize is the maximum number of targets that are launched together.
 	BatchSize int `cbor:"25,keyasint,omitempty"`
-	// Selected is the number of targets that were selected for launch when the machine list was complete.
+	// Selected is the number of machines that were picked to run the command.
 	Selected int `cbor:"26,keyasint,omitempty"`
 	// AllSelected is true if no matching machine was skipped or omitted.
 	AllSelected bool `cbor:"27,keyasint,omitempty"`
 	// OutputKey is the key of the run's output in the output store, or 0 if that key is Num.
 	OutputKey uint64 `cbor:"32,keyasint,omitempty"`
-	// OutputOverhead is the bytes that the output store uses for the framing of the run's chunks, counted since Rules2.
-	// For a run with packed output, it includes the whole pack.
+	// OutputOverhead is how many bytes the run occupies in the output store besides its plain output. That is the
+	// headers of its chunks, and its pack (see PackedBytes). Clusters that haven't activated Rules2 don't count the
+	// headers.
 	OutputOverhead uint64 `cbor:"37,keyasint,omitempty"`
 	// DownAtStart counts the machines that were known to be unreachable before the first launch.
 	DownAtStart int `cbor:"39,keyasint,omitempty"`
 	// OnFailureStarted is true once this run has started the jobs that depend on its failure.
 	OnFailureStarted bool `cbor:"42,keyasint,omitempty"`
-	// PackedBytes is how many of storedBytes are in the run's output pack, or 0 if it has no pack.
+	// PackedBytes is how much of storedBytes has been moved into a pack, which stores equal outputs of the run's
+	// machines only once. It is 0 if the run has no pack.
 	PackedBytes uint64 `cbor:"47,keyasint,omitempty"`
-	// ReplaceAttempt identifies a machine list (by its SetTargets.Attempt) that was used only to kill the commands of
-	// earlier runs.
+	// ReplaceAttempt is the SetTargets.Attempt of a list of machines that was used only to kill the commands of earlier
+	// runs ("overlap: replace"). The run does not take its targets from that list.
 	ReplaceAttempt string `cbor:"50,keyasint,omitempty"`
 
-	pages  []*targetPage
-	packed *encodedTargets // replaces pages once the run is packed
+	// pages holds the targets, unless packed does.
+	pages []*targetPage
+	// packed holds the targets in compact form, once the run has been finished for a while.
+	packed *encodedTargets
 	// byMachine maps each machine to its target index. It is nil for small runs and finished runs. It is written only
 	// once, when the targets are set, so all generations share it.
-	byMachine    map[unique.Handle[string]]uint32
-	launchCursor uint32 // no target before this index is waiting
-	draft        *partialMachineList
-	assumedCount int    // number of targets with an assumed result
-	storedBytes  uint64 // bytes of output stored for all targets
-	queueRank    int    // slots held plus 1 while the run is in resource queues, otherwise 0
-
-	queueTurn saltpeter.LaunchID // orders runs with the same queueRank; see state.resourceQueueTieBreaker
+	byMachine map[unique.Handle[string]]uint32
+	// launchCursor is where the search for waiting targets begins. No target before this index is waiting.
+	launchCursor uint32
+	// draft collects the machines that the job has matched, until the run gets its targets.
+	draft *partialMachineList
+	// assumedCount is the number of targets with flagAssumed.
+	assumedCount int
+	// storedBytes is the size of the stored output of all targets.
+	storedBytes uint64
+	// queueRank orders the run in the fleet-wide resource queues. It is the number of slots held plus 1, or notQueued.
+	queueRank int
+	// queueTurn orders runs with the same queueRank (see state.resourceQueueTieBreaker).
+	queueTurn saltpeter.LaunchID
 }
 
 // outputSize returns how many bytes the run's output occupies in the output store.
 func (r *run) outputSize() uint64 { return r.storedBytes - r.PackedBytes + r.OutputOverhead }
 
-// targetPage holds up to pageSize targets of a run. It is the unit of copy-on-write.
+// targetPage holds up to pageSize targets of a run. If a reader shares the page, it is copied before a target changes.
 type targetPage struct {
 	gen     uint64
 	targets []target
 }
 
-// target is the state of one machine in one run. It takes 104 bytes of memory, until its run is packed into the compact
-// encoding.
+// target is the state of one machine in one run. The struct takes 104 bytes.
 type target struct {
 	machine unique.Handle[string]
 	host    unique.Handle[hostInfo]
-	nonce   *saltpeter.Nonce // the grant holder's nonce; cleared by its final result
+	// nonce identifies the wrapper that has permission to start the command. It is nil before the permission is given,
+	// and after that wrapper has reported its result.
+	nonce *saltpeter.Nonce
 	targetStatus
 }
 
@@ -76,7 +92,7 @@ type targetStatus struct {
 	Flags          targetFlags
 	Code           int32
 	Signal         uint8
-	Batch          int32 // index in Run.Batches, -1 while waiting
+	Batch          int32 // index in Run.Batches, or noBatch
 	GrantedMillis  int64
 	StartedMillis  int64
 	EndedMillis    int64
@@ -89,29 +105,31 @@ type targetStatus struct {
 // noBatch is the value of targetStatus.Batch for a target that has not been launched.
 const noBatch = -1
 
-// hostInfo is what a wrapper reported about the host that runs its command. Equal values are interned to save memory.
+// hostInfo describes the host that runs a target's command, as reported by the wrapper there. Targets with equal values
+// share one copy.
 type hostInfo struct{ bootID, host, version string }
 
-// noHostInfo stands for a host that no wrapper has reported.
+// noHostInfo is the empty hostInfo. A target has it until its machine reports.
 var noHostInfo = unique.Make(hostInfo{})
 
-// targetFlags holds a target's flags in its low byte, and its end reason in its high byte (see endReasonShift).
+// targetFlags holds a target's flags in its low byte. The high byte holds the reason why the target ended (see
+// endReasonShift).
 type targetFlags uint16
 
 const (
-	// flagAssumed means that the leader inferred the result, because the machine reported none.
+	// flagAssumed means that the leader inferred the target's result, because the machine reported none.
 	flagAssumed targetFlags = 1 << iota
-	// flagReplaced means that a confirmed result replaced an assumed one.
+	// flagReplaced means that the machine reported its real result after the leader had already assumed one.
 	flagReplaced
 	// flagReconnected means that the machine was assumed lost, but its wrapper is back and still running the command.
 	flagReconnected
-	// flagTwoHosts means that wrappers with two different boot IDs used this machine's ID.
+	// flagTwoHosts means that two hosts seem to use this machine's name, because requests came with different boot IDs.
 	flagTwoHosts
 	// flagKilling means that a kill was requested, and the command may still be running.
 	flagKilling
 	// flagDone means that the target's wrapper has reported its final result.
 	flagDone
-	// flagSoftTimeout means that the soft timeout event has been emitted.
+	// flagSoftTimeout means that the command has run longer than its soft timeout, and an event has reported that.
 	flagSoftTimeout
 	// flagRebooted means that the machine rebooted while the command was running.
 	flagRebooted
@@ -128,7 +146,7 @@ func (r *run) targetAt(i uint32) *target {
 	return &r.pages[i/pageSize].targets[i%pageSize]
 }
 
-// mutableTarget returns target i for modification. r must come from mutableRun.
+// mutableTarget returns target i for modification. The caller must have obtained r from state.mutableRun.
 func (r *run) mutableTarget(i uint32) *target {
 	r.decodeTargetsInPlace()
 	p := r.pages[i/pageSize]
@@ -170,8 +188,8 @@ func (r *run) addTargetPage(targets []target) {
 	}
 }
 
-// minIndexedTargets is the number of targets at which a run gets a byMachine map. Below it, a scan takes less than a
-// microsecond, and a map for each of thousands of small runs would waste memory.
+// minIndexedTargets is how many targets a run needs to get a map from machines to targets (run.byMachine). Smaller runs
+// are searched in less than a microsecond, so a map for each would waste memory.
 const minIndexedTargets = pageSize
 
 func (r *run) indexMachines() {

@@ -73,8 +73,7 @@ func formatRetryCountSuffix(n int) string {
 	return fmt.Sprintf(", after %d retries", n)
 }
 
-// outcomeIgnoringUnreachable returns the outcome of a catch-up run in which some machines were unreachable again. Those
-// machines don't count as failures, because the scheduled run has already counted them.
+// outcomeIgnoringUnreachable computes a run's outcome as if the job tolerated any number of unreachable machines.
 func outcomeIgnoringUnreachable(job *saltpeter.Job, succeeded, unreachable, counted int) runOutcome {
 	if unreachable == counted {
 		return runOutcome{state: saltpeter.RunNoTargets, ignored: unreachable}
@@ -87,21 +86,22 @@ func outcomeIgnoringUnreachable(job *saltpeter.Job, succeeded, unreachable, coun
 // some machines don't.
 func hasThresholds(job *saltpeter.Job) bool { return job.Unreachable != 0 || job.Success != 0 }
 
-// outcomeByThresholds computes a run's outcome from its machine counts and the job's two thresholds:
-//
-//   - "unreachable": up to this share, unreachable machines are ignored. If there are more, they all count as failed.
-//   - "success": this share of the counted machines must succeed.
-//
-// Exceeding "unreachable" does not by itself fail the run, so adding that threshold never makes an outcome worse.
+// outcomeByThresholds computes a run's outcome from the job's "unreachable" and "success" thresholds. counted is the
+// number of machines that were not skipped. It includes those that succeeded and those that were unreachable.
 func outcomeByThresholds(job *saltpeter.Job, succeeded, unreachable, counted int) runOutcome {
 	if unreachable == counted { // a run that reached no machine never succeeds
 		return runOutcome{state: saltpeter.RunFailed, text: "no machine was reached"}
 	}
+
+	// Up to the "unreachable" threshold, unreachable machines are ignored. Above it, they all count as failed. That
+	// alone doesn't fail the run, so setting the threshold never makes an outcome worse.
 	outcome := runOutcome{state: saltpeter.RunOK}
 	toleratesUnreachable := job.Unreachable.CompareRatio(unreachable, counted) <= 0
 	if toleratesUnreachable {
 		outcome.ignored = unreachable
 	}
+
+	// Describe the result for users.
 	if succeeded < counted {
 		outcome.text = fmt.Sprintf("%d of %d machines ok", succeeded, counted)
 	}
@@ -114,6 +114,8 @@ func outcomeByThresholds(job *saltpeter.Job, succeeded, unreachable, counted int
 			outcome.text += fmt.Sprintf(" (more than %s: counted)", job.Unreachable)
 		}
 	}
+
+	// The "success" threshold is the share of the remaining machines that must succeed. By default, all of them must.
 	needed := job.Success
 	if needed == 0 {
 		needed = saltpeter.FullShare

@@ -8,6 +8,12 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
+// Once the leader has found the machines that match a job, the run turns them into targets. Normally it runs on all of
+// them. A job with number_of_targets picks only that many, unless the run names its machines.
+//
+// A machine is unavailable if it is down, under maintenance, or busy with another run of the job. Its target gets a
+// result immediately, and is never launched.
+
 // selectTargets creates r's targets from the machines that its job has matched. The list of these machines, r.draft,
 // must be complete.
 func (a *applier) selectTargets(r *run) {
@@ -69,7 +75,7 @@ func (a *applier) storeSelectedTargets(r *run, def *saltpeter.Job, targets []tar
 	if a.s.rulesActive(CodeRules2) {
 		r.DownAtStart = int(r.Counts[saltpeter.Unreachable])
 	}
-	// namedMachines counts the requested machines only of runs that have no targets.
+	// namedMachines counts a run's requested machines only while the run has no targets.
 	if len(targets) > 0 {
 		a.s.namedMachines -= len(r.requestedMachines())
 	}
@@ -78,12 +84,16 @@ func (a *applier) storeSelectedTargets(r *run, def *saltpeter.Job, targets []tar
 
 // targetLimit returns how many machines r should run on, or 0 for all that it matches.
 func (s *state) targetLimit(r *run, def *saltpeter.Job) int {
+	// A run on named machines uses all of them.
 	if len(r.Machines) > 0 {
 		return 0
 	}
 	if !r.replacesFailedMachines() {
 		return def.NumberOfTargets
 	}
+
+	// r is a retry that picks one machine for each that failed. Clusters that haven't activated Rules5 always pick that
+	// many.
 	failed := len(r.Attempt.Instead)
 	if !s.rulesActive(CodeRules5) {
 		return failed
@@ -93,16 +103,18 @@ func (s *state) targetLimit(r *run, def *saltpeter.Job) int {
 	return min(failed, stillNeeded)
 }
 
-// pickTargets creates targets for the matched machines. Available machines get a waiting target, until limit is reached
-// (0 means no limit). Each unavailable machine gets a target that has already ended. It also sets r.Selected and
-// r.AllSelected.
+// pickTargets returns a waiting target for each available machine in matched, up to limit (0 means no limit). For each
+// unavailable machine, it returns a target that has already ended. It also sets r.Selected and r.AllSelected.
 func (a *applier) pickTargets(r *run, def *saltpeter.Job, matched *partialMachineList, limit int) []target {
+	// Find the machines on which other runs of the job are in progress, and the IDs of those runs. Clusters that
+	// haven't activated Rules3 do this only for "overlap: machine".
 	var busy map[unique.Handle[string]]string
 	skipsBusyMachines := def.Overlap == saltpeter.OverlapMachine || a.s.rulesActive(CodeRules3)
 	if skipsBusyMachines && !def.AllowOverlap {
-		a.endSupersededRetries(r, matched.Machines)
+		a.preemptOlderRetries(r, matched.Machines)
 		busy = a.s.machinesBusyWithOtherRuns(r)
 	}
+
 	r.AllSelected = !r.replacesFailedMachines()
 	seen := make(map[string]bool, len(matched.Machines))
 	targets := make([]target, 0, len(matched.Machines))
@@ -111,6 +123,7 @@ func (a *applier) pickTargets(r *run, def *saltpeter.Job, matched *partialMachin
 			continue
 		}
 		seen[name] = true
+
 		t := a.newTarget(name, matched.Down[i])
 		busyRunID := busy[t.machine]
 		if busyRunID != "" && !t.State.IsSkipped() {
@@ -118,9 +131,11 @@ func (a *applier) pickTargets(r *run, def *saltpeter.Job, matched *partialMachin
 			t.EndedMillis = a.env.Millis
 			t.Text = fmt.Sprintf(a.s.wordingForClusterVersion(machineBusyFormat), busyRunID)
 		}
-		if t.State.IsSkipped() && limit == 0 { // with a limit, another machine may take its place
+		// Skipping a machine can count as a failure for a retry. With a limit, another machine may take its place.
+		if t.State.IsSkipped() && limit == 0 {
 			t.setStateAndExitCode(a.s.stateForSkippedTarget(r, name, t.State))
 		}
+
 		switch {
 		case t.State.Final():
 			r.AllSelected = false
@@ -166,8 +181,8 @@ func (a *applier) recordMachineShortage(r *run, targets []target, shortfall int)
 	return append(kept, unmatched[:numUnmatched]...)
 }
 
-// unmatchedTargets returns a target for each of r's requested machines that is missing from matched. These targets have
-// already ended.
+// unmatchedTargets returns a target for each machine that was requested for r, but is missing from matched. These
+// targets have already ended.
 func (a *applier) unmatchedTargets(r *run, matched []target) (unmatched []target) {
 	seen := make(map[string]bool, len(matched))
 	for i := range matched {
@@ -183,7 +198,8 @@ func (a *applier) unmatchedTargets(r *run, matched []target) (unmatched []target
 		t.EndedMillis = a.env.Millis
 		t.Text = notMatchedText
 		a.s.setTargetEndReason(&t, saltpeter.ReasonNotMatched)
-		if a.s.isRetryOfEditedJob(r) || r.Cause == saltpeter.CauseCatchUp { // the job no longer matches it
+		// If the job has stopped matching the machine since an earlier run, the machine is skipped and does not fail.
+		if a.s.isRetryOfEditedJob(r) || r.Cause == saltpeter.CauseCatchUp {
 			t.setStateAndExitCode(saltpeter.Unmatched)
 		}
 		unmatched = append(unmatched, t)
@@ -201,8 +217,8 @@ func (s *state) isRetryOfEditedJob(r *run) bool {
 	return previous != nil && previous.Digest != r.Digest
 }
 
-// setStateAndExitCode sets the state and its standard exit code. It updates no counts, so t must not be part of a run
-// yet.
+// setStateAndExitCode sets t's state, and the exit code that goes with that state. It does not update a run's counts,
+// so t must not be part of a run yet.
 func (t *target) setStateAndExitCode(state saltpeter.TargetState) {
 	t.State = state
 	t.Code = int32(state.Code())

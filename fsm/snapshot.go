@@ -18,8 +18,12 @@ import (
 // varint), a kind (one byte) and a CBOR body. The last record has kindEnd, and is followed by the 32-byte SHA-256 of
 // all preceding bytes.
 //
-// A snapshot contains the manifests of the segments, but not the output itself. testdata has a snapshot of each format
-// version, and all of them must always remain loadable.
+// The output of commands and the change feed are not part of a snapshot. They are stored in separate files, called
+// segments, and the snapshot only lists those files in two manifests.
+//
+// This file writes snapshots, and snapshot_read.go reads them. testdata has a snapshot of each format version, and all
+// of them must always remain loadable.
+
 const (
 	snapshotMagic       = "saltpeter snapshot\n"
 	snapshotVersion     = 1
@@ -27,6 +31,7 @@ const (
 	snapshotBufferBytes = 256 << 10
 )
 
+// recordKind says what a snapshot record contains. The values are stored, so new kinds must be added at the end.
 type recordKind byte
 
 const (
@@ -39,8 +44,10 @@ const (
 	kindStartKey
 	kindNode
 	kindRestoreChunk
-	kindRows         // since Rules4
-	kindPlannedStart // since Rules5
+	// kindRows marks a record with many finished runs in compact form. Only clusters with Rules4 write it.
+	kindRows
+	// kindPlannedStart marks a record with a start that is planned for later. Only clusters with Rules5 write it.
+	kindPlannedStart
 )
 
 var (
@@ -50,8 +57,8 @@ var (
 	ErrNewer = errors.New("a newer program is needed")
 )
 
-// Snapshot implements raft.FSM. It copies the state in O(1). It also copies the lists of segment files (manifests) of
-// the output store and the change feed, in O(number of segments).
+// Snapshot implements raft.FSM. It returns quickly: it copies the state in O(1), and only lists the files that hold the
+// output and the change feed.
 func (st *Store) Snapshot() (raft.FSMSnapshot, error) {
 	st.mu.Lock()
 	defer st.mu.Unlock()
@@ -59,11 +66,13 @@ func (st *Store) Snapshot() (raft.FSMSnapshot, error) {
 		return nil, st.haltErr
 	}
 	if st.output == nil {
+		// No entry or snapshot has been applied yet, so there are no manifests.
 		if err := st.openSegments(nil, nil); err != nil {
 			st.halt(err)
 			return nil, st.haltErr
 		}
 	}
+
 	return &snapshot{
 		state:          st.state.immutableCopy(),
 		output:         st.output,
@@ -74,16 +83,18 @@ func (st *Store) Snapshot() (raft.FSMSnapshot, error) {
 	}, nil
 }
 
+// snapshot is a copy of the state that raft can write to disk while new entries are applied.
 type snapshot struct {
 	state          *state
 	output         *outlog.Store
 	feed           *outlog.Feed
 	outputManifest outlog.Manifest
 	feedManifest   outlog.Manifest
-	size           *atomic.Int64 // set after the snapshot is written
+	size           *atomic.Int64 // receives the snapshot's size once it is written
 }
 
-// Persist implements raft.FSMSnapshot. It syncs the segments to disk, and then writes the snapshot to sink.
+// Persist implements raft.FSMSnapshot. It syncs the output and the change feed to disk, and then writes the snapshot to
+// sink.
 func (s *snapshot) Persist(sink raft.SnapshotSink) error {
 	var size byteCounter
 	if err := s.persist(io.MultiWriter(sink, &size)); err != nil {
@@ -93,6 +104,7 @@ func (s *snapshot) Persist(sink raft.SnapshotSink) error {
 		return fmt.Errorf("close snapshot: %w", err)
 	}
 	s.size.Store(int64(size))
+
 	// The snapshot is durable now, so segments that only older snapshots need can be deleted.
 	return errors.Join(s.output.DeleteObsoleteSegments(s.outputManifest), s.feed.DeleteObsoleteSegments(s.feedManifest))
 }
@@ -100,6 +112,7 @@ func (s *snapshot) Persist(sink raft.SnapshotSink) error {
 // Release implements raft.FSMSnapshot. It does nothing, because a snapshot holds only memory.
 func (s *snapshot) Release() {}
 
+// persist syncs the files that the snapshot refers to, and then writes the snapshot to w.
 func (s *snapshot) persist(w io.Writer) error {
 	if err := errors.Join(s.output.Sync(s.outputManifest), s.feed.Sync(s.feedManifest)); err != nil {
 		return fmt.Errorf("sync segments: %w", err)
@@ -121,6 +134,8 @@ func (s *snapshot) write(w io.Writer) error {
 	if sw.err != nil {
 		return fmt.Errorf("write snapshot: %w", sw.err)
 	}
+
+	// The checksum bypasses sw, because it does not cover itself.
 	if _, err := w.Write(sw.sum.Sum(nil)); err != nil {
 		return fmt.Errorf("write snapshot: %w", err)
 	}
@@ -144,6 +159,7 @@ func (s *snapshot) writeRecords(w *snapshotWriter) {
 	}
 }
 
+// snapshotWriter writes a snapshot and computes its checksum. After the first error, it writes nothing more.
 type snapshotWriter struct {
 	w   *bufio.Writer
 	sum hash.Hash
@@ -157,7 +173,7 @@ func (w *snapshotWriter) writeRaw(b []byte) {
 	}
 }
 
-// writeRecord writes one record, and reports whether it succeeded. The first error is kept in w.err.
+// writeRecord writes v as one record, and reports whether it succeeded. If not, w.err holds the error.
 func (w *snapshotWriter) writeRecord(kind recordKind, v any) bool {
 	if w.err != nil {
 		return false

@@ -10,17 +10,26 @@ import (
 	"github.com/tidwall/btree"
 )
 
-// snapshotLoader builds a state from the records of a snapshot. Each runRecord must be directly followed by the
-// targetPageRecords that hold the run's targets.
-type snapshotLoader struct {
-	s          *state
-	head       *snapshotHeaderRecord
-	currentRun *run                // the run whose pages are being read
-	symbols    []hashedSymbol      // all symbols read so far
-	block      *blockBuilder       // the block that is being filled
-	idBuckets  map[uint16][]uint64 // collected for runHistory.byID, where each insert would copy a bucket
+// A snapshot stores only the essential parts of the state, as a sequence of records (see snapshot_records.go). Loading
+// it also rebuilds the state's indexes and counters. This file handles all records except those of runs (see
+// snapshot_load_runs.go and snapshot_rows.go).
 
-	// These maps are faster than the state's B-trees, which matters for a million runs.
+// snapshotLoader builds a state from the records of a snapshot. Call loadRecord for each record in order, and then
+// finish.
+type snapshotLoader struct {
+	s    *state
+	head *snapshotHeaderRecord
+	// currentRun is the run whose pages of targets are being read, or nil.
+	currentRun *run
+	// symbols holds the strings that the encoded runs share, as far as they have been read.
+	symbols []hashedSymbol
+	// block collects consecutive finished runs, which are stored on disk together.
+	block *blockBuilder
+	// idBuckets collects the entries for the index runHistory.byID. Inserting them there one by one would copy a bucket
+	// each time.
+	idBuckets map[uint16][]uint64
+
+	// definitions and jobs duplicate the state's B-trees. Maps are faster, which matters for a million runs.
 	definitions map[saltpeter.Digest]*jobDefinition
 	jobs        map[string]*job
 }
@@ -36,11 +45,13 @@ func newSnapshotLoader(p runPackingConfig) *snapshotLoader {
 }
 
 func (l *snapshotLoader) loadRecord(kind recordKind, body []byte) error {
+	// The pages of a run directly follow that run, so any other record completes it.
 	if kind != kindPage {
 		if err := l.finishCurrentRun(); err != nil {
 			return err
 		}
 	}
+
 	switch kind {
 	case kindHead:
 		return l.loadHeaderRecord(body)
@@ -81,6 +92,7 @@ func (l *snapshotLoader) loadHeaderRecord(body []byte) error {
 	if slices.Contains(head.Windows, nil) {
 		return errors.New("head: an empty window")
 	}
+
 	s := l.s
 	s.clusterMetadata = head.clusterMetadata
 	s.settingsJSON = head.Revision.Settings
@@ -91,10 +103,12 @@ func (l *snapshotLoader) loadHeaderRecord(body []byte) error {
 	for _, name := range head.Overfull {
 		s.overfullJobs.Set(name, struct{}{})
 	}
-	if draft := head.partialConfigUpload; draft.NextPart > 0 {
+	if draft := head.partialConfigUpload; draft.NextPart > 0 { // an upload was in progress
 		s.configDraft = &draft
 	}
 	l.loadRestoreStatusRecord(&head.Restored)
+
+	// The settings are stored as JSON. Those that it omits keep their defaults.
 	rev := head.Revision.Revision
 	rev.Settings = saltpeter.DefaultSettings()
 	s.revision = &rev
@@ -111,7 +125,7 @@ func (l *snapshotLoader) loadRestoreStatusRecord(record *restoreStatusRecord) {
 	s := l.s
 	s.lastRestore = record.lastRestoreResult
 	if record.NextPart == 0 {
-		return
+		return // no restore was in progress
 	}
 	s.restoreDraft = &partialRestoreUpload{
 		id:             record.DraftID,
@@ -147,6 +161,8 @@ func (l *snapshotLoader) loadJobRecord(body []byte) error {
 	}
 	j := record.job
 	j.gen = l.s.gen
+
+	// The record stores two fields of each skip separately. The job keeps its newest skip apart from the others.
 	for i := range record.Skips {
 		record.Skips[i].BlockingRun = record.BlockingRuns[i]
 		record.Skips[i].PlannedStart = record.SkippedPlannedStarts[i]
@@ -155,6 +171,8 @@ func (l *snapshotLoader) loadJobRecord(body []byte) error {
 		j.skips = record.Skips[:n-1]
 		j.lastSkip = record.Skips[n-1]
 	}
+
+	// The stored entries omit the job's name.
 	for _, failure := range record.OpenFailures {
 		failure.Job = j.Name
 		l.s.openFailures.Set(failure)
@@ -163,6 +181,7 @@ func (l *snapshotLoader) loadJobRecord(body []byte) error {
 		m.Job = j.Name
 		l.s.awaited.Set(m)
 	}
+
 	l.s.jobs.Set(j.Name, &j)
 	l.jobs[j.Name] = &j
 	return nil
@@ -210,8 +229,8 @@ func (l *snapshotLoader) loadRestoreChunkRecord(body []byte) error {
 	return nil
 }
 
-// finish builds the derived parts of the state. It returns an error if the records contradict each other, because
-// applying commands assumes a consistent state.
+// finish completes the state after the last record. It returns an error if the records contradict each other, because
+// commands can only be applied to a consistent state.
 func (l *snapshotLoader) finish() error {
 	if err := l.finishCurrentRun(); err != nil {
 		return err
@@ -223,6 +242,7 @@ func (l *snapshotLoader) finish() error {
 		l.s.addDefinitionRef(jd.Digest, +1)
 	}
 	l.s.dependents = l.s.buildDependentJobIndex()
+
 	var err error
 	l.s.jobs.Scan(func(_ string, j *job) bool {
 		if j.Active && l.s.definitionByDigest(j.Digest) == nil {

@@ -9,15 +9,19 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
+// A snapshot stores a run in one of two forms. This file loads the plain form: a runRecord, directly followed by the
+// targetPageRecords that hold the run's targets. Most finished runs use the compact form instead (see
+// snapshot_rows.go).
+
 func (l *snapshotLoader) loadRunRecord(body []byte) error {
 	var record runRecord
 	if err := snapshotDecoder.Unmarshal(body, &record); err != nil {
 		return fmt.Errorf("run: %w", err)
 	}
 	r := &run{}
-	*r = record.run // copy only the run, not the draft that the same record holds
+	*r = record.run // a pointer into the record would keep the whole record in memory
 	r.gen = l.s.gen
-	if record.NextPart > 0 {
+	if record.NextPart > 0 { // the run has received a part of its list of machines
 		r.draft = &record.partialMachineList
 	}
 	l.currentRun = r
@@ -29,6 +33,7 @@ func (l *snapshotLoader) loadTargetPageRecord(body []byte) error {
 	if err := snapshotDecoder.Unmarshal(body, &record); err != nil {
 		return fmt.Errorf("page: %w", err)
 	}
+
 	r := l.currentRun
 	// The page must belong to the current run, and all earlier pages of that run must be full.
 	continuesRun := r != nil && r.Num == record.Run && r.numTargets()%pageSize == 0
@@ -36,6 +41,7 @@ func (l *snapshotLoader) loadTargetPageRecord(body []byte) error {
 	if !continuesRun || !hasValidSize {
 		return fmt.Errorf("a page of run %d with %d targets is out of order", record.Run, len(record.Targets))
 	}
+
 	targets := make([]target, len(record.Targets))
 	for i := range record.Targets {
 		t := targetFromRecord(&record.Targets[i])
@@ -67,7 +73,8 @@ func targetFromRecord(record *targetRecord) target {
 	return t
 }
 
-// finishCurrentRun validates currentRun and adds it to the history, after all of its pages have been read.
+// finishCurrentRun validates l.currentRun, if there is one, and adds it to the history. Call it once all of that run's
+// targets have been read.
 func (l *snapshotLoader) finishCurrentRun() error {
 	r := l.currentRun
 	l.currentRun = nil
@@ -81,6 +88,7 @@ func (l *snapshotLoader) finishCurrentRun() error {
 			}
 		}
 	}
+
 	if _, err := l.indexRun(r); err != nil {
 		return fmt.Errorf("run %d: %w", r.Num, err)
 	}
@@ -88,8 +96,9 @@ func (l *snapshotLoader) finishCurrentRun() error {
 	if !r.State.Final() {
 		r.indexMachines()
 	}
-	// A snapshot from before Rules4 has no rows, so its runs are packed while it loads, to save memory. That must not
-	// happen for a newer snapshot, because finishRunBlock would overwrite the blocks that packSomeFinishedRuns creates.
+
+	// A snapshot from before Rules4 has all runs in plain form. Move them to disk while loading, to save memory. Don't
+	// do that for a newer snapshot: finishRunBlock would overwrite the blocks that packSomeFinishedRuns creates.
 	if !l.s.rulesActive(CodeRules4) {
 		l.s.packSomeFinishedRuns()
 	}
@@ -110,6 +119,8 @@ func (l *snapshotLoader) indexRun(r *run) (*job, error) {
 	if !hasValidNumber || !hasValidState {
 		return nil, fmt.Errorf("invalid state %d, or out of order after run %d", r.State, s.runs.highestNum)
 	}
+
+	// Add r to the index of run IDs, and to the totals.
 	bucket, entry := runIDBucketAndEntry(r.ID, r.Num)
 	s.runs.count++
 	s.runs.highestNum = r.Num
@@ -125,16 +136,18 @@ func (l *snapshotLoader) indexRun(r *run) (*job, error) {
 			j.futureTicks = append(j.futureTicks, scheduledRunRef{r.Tick, r.Num})
 		}
 	}
-	if r.Counts.Total() == 0 {
+	if r.Counts.Total() == 0 { // r has no targets
 		s.namedMachines += len(r.requestedMachines())
 		if r.State.Final() {
 			s.emptyRuns++
 		}
 	}
+
+	// Add r to the indexes of runs that still need attention.
 	if !r.State.Final() {
 		s.unfinished.Set(r.Num, struct{}{})
 	}
-	if r.Backs > 0 {
+	if r.Backs > 0 { // Backs counts the lost machines that came back
 		s.reconnectedRuns.Set(r.Num, struct{}{})
 	}
 	if r.isActive() {

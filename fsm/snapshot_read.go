@@ -10,11 +10,11 @@ import (
 	"io"
 )
 
-// Restore implements raft.FSM. It builds a new state from the snapshot, and then replaces the current state with it. On
-// an error, the current state is kept.
-//
-// The current state is also kept if it is newer than the snapshot. A node that has just replayed its log can be ahead
-// of the leader's snapshot, and readers must never see the state go backward.
+// This file reads a snapshot and verifies its framing (see snapshot.go for the format). A snapshotLoader builds the
+// state from the records.
+
+// Restore implements raft.FSM. It replaces the current state with the one in the snapshot. It keeps the current state
+// on an error, and also if that state is newer than the snapshot.
 func (st *Store) Restore(rc io.ReadCloser) error {
 	defer rc.Close()
 	var size byteCounter
@@ -30,6 +30,7 @@ func (st *Store) Restore(rc io.ReadCloser) error {
 	if st.AppliedIndex() > s.Index {
 		return nil
 	}
+
 	oldEpoch := st.View().Epoch()
 	if err := st.replaceState(s, head); err != nil {
 		return err
@@ -39,8 +40,8 @@ func (st *Store) Restore(rc io.ReadCloser) error {
 	return nil
 }
 
-// replaceState makes s the current state. It also resets the output store and the change feed to the segments listed in
-// the snapshot's header.
+// replaceState makes s the current state. It also resets the output store and the change feed to the files that the
+// snapshot's header lists.
 func (st *Store) replaceState(s *state, head *snapshotHeaderRecord) (err error) {
 	st.mu.Lock()
 	defer st.mu.Unlock()
@@ -157,7 +158,7 @@ func (r *snapshotReader) readRecord() (kind recordKind, body []byte) {
 	return recordKind(b[0]), b[1:]
 }
 
-// ReadByte implements io.ByteReader, so that the bytes that binary.ReadUvarint reads are added to the checksum.
+// ReadByte implements io.ByteReader for binary.ReadUvarint. It adds the byte to the checksum.
 func (r *snapshotReader) ReadByte() (byte, error) {
 	b := r.readBytes(1)
 	return b[0], r.err

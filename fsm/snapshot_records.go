@@ -8,8 +8,15 @@ import (
 	"github.com/syscollective/saltpeter/internal/outlog"
 )
 
-// snapshotDecoder decodes snapshot records. Unlike commandDecoder, it puts no practical limit on the length of arrays;
-// the size of a record limits them.
+// This file defines the records of snapshot format version 1. Most embed a type of the state, and add related data that
+// the state keeps elsewhere.
+//
+// Fields are identified by their CBOR numbers, which a record shares with the types that it embeds. New fields may be
+// added, but a number must never change its meaning or be reused. The retired numbers are 6 in snapshotHeaderRecord, 7
+// in jobRecord and 24 in runRecord.
+
+// snapshotDecoder decodes snapshot records. It allows arrays of practically any length, because the size limit on a
+// record already bounds them.
 var snapshotDecoder = must(cbor.DecOptions{
 	DupMapKey:        cbor.DupMapKeyEnforcedAPF,
 	MaxArrayElements: math.MaxInt32,
@@ -17,20 +24,15 @@ var snapshotDecoder = must(cbor.DecOptions{
 	UTF8:             cbor.UTF8DecodeInvalid,
 }.DecMode())
 
-// This file defines the records of snapshot format version 1. Each one embeds a type of the state, and adds the related
-// data that the state keeps elsewhere. Fields are keyed by number. New fields may be added, but a number must never
-// change its meaning or be reused. The retired numbers are 6 in snapshotHeaderRecord, 7 in jobRecord and 24 in
-// runRecord.
-
 // snapshotHeaderRecord is the first record of a snapshot. It holds the cluster-wide part of the state.
 type snapshotHeaderRecord struct {
 	clusterMetadata
 	partialConfigUpload
 	Revision revisionRecord      `cbor:"8,keyasint"`
 	Windows  []*saltpeter.Window `cbor:"12,keyasint,omitempty"`
-	Overfull []string            `cbor:"13,keyasint,omitempty"`
-	Outputs  outlog.Manifest     `cbor:"14,keyasint"`
-	Events   outlog.Manifest     `cbor:"15,keyasint"`
+	Overfull []string            `cbor:"13,keyasint,omitempty"` // jobs with more runs than history_runs
+	Outputs  outlog.Manifest     `cbor:"14,keyasint"`           // the files of the output store
+	Events   outlog.Manifest     `cbor:"15,keyasint"`           // the files of the change feed
 	Tokens   []saltpeter.Token   `cbor:"21,keyasint,omitempty"`
 	Restored restoreStatusRecord `cbor:"24,keyasint,omitzero"`
 }
@@ -44,10 +46,13 @@ type revisionRecord struct {
 type restoreStatusRecord struct {
 	_ struct{} `cbor:",toarray"`
 	lastRestoreResult
+	// DraftID, NextPart and Millis describe the upload of a backup that is in progress (see partialRestoreUpload).
+	// NextPart is 0 if there is none.
 	DraftID  string
 	NextPart int
 	Millis   int64
-	Keys     [][2]uint64 // pairs of a run number in the backup and its output key, sorted by run
+	// Keys pairs each run number in that backup with the run's key in the output store. It is sorted by run number.
+	Keys [][2]uint64
 }
 
 func newSnapshotHeaderRecord(s *state, outputs, events outlog.Manifest) *snapshotHeaderRecord {
@@ -80,10 +85,11 @@ type jobRecord struct {
 	job
 	Skips        []saltpeter.Skip `cbor:"13,keyasint,omitempty"`
 	OpenFailures []openFailure    `cbor:"19,keyasint,omitempty"`
-	// BlockingRuns maps an index in Skips to that skip's BlockingRun, for which the encoding of a skip has no room.
-	BlockingRuns map[int]string           `cbor:"21,keyasint,omitempty"`
-	Awaited      []machineAwaitingCatchUp `cbor:"23,keyasint,omitempty"`
-	// SkippedPlannedStarts is like BlockingRuns, for a skip's PlannedStart.
+	// BlockingRuns holds the BlockingRun fields of Skips, by index. A skip's own encoding does not include that field.
+	BlockingRuns map[int]string `cbor:"21,keyasint,omitempty"`
+	// Awaited lists the unreachable machines that the job waits for (see catch_up.go).
+	Awaited []machineAwaitingCatchUp `cbor:"23,keyasint,omitempty"`
+	// SkippedPlannedStarts holds the PlannedStart fields of Skips, by index, for the same reason as BlockingRuns.
 	SkippedPlannedStarts map[int]string `cbor:"26,keyasint,omitempty"`
 }
 
@@ -107,6 +113,8 @@ func (s *state) newJobRecord(j *job) *jobRecord {
 	return record
 }
 
+// runRecord holds a run without its targets. If the run is still receiving its list of machines, the record holds the
+// parts received so far.
 type runRecord struct {
 	run
 	partialMachineList
@@ -120,6 +128,7 @@ func newRunRecord(r *run) *runRecord {
 	return record
 }
 
+// targetPageRecord holds up to pageSize targets of the run in the preceding runRecord.
 type targetPageRecord struct {
 	_       struct{} `cbor:",toarray"`
 	Run     uint64

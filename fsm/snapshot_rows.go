@@ -7,33 +7,47 @@ import (
 	"unique"
 )
 
-// encodedRunsRecord is a snapshot record that holds finished runs in compact form. For each run, Rows holds the
-// delta-encoded run number, followed by the length-prefixed encodedRun.
+// A snapshot can contain millions of finished runs, so it stores them compactly. Each run is one row of bytes (see
+// encoded_run.go), and one record holds many rows. A row refers to common strings, such as machine names, by number.
+// These strings are called symbols.
 //
-// Equal states must produce identical snapshots on all nodes. Shared strings (symbols) are therefore renumbered in
-// order of their first use in the snapshot.
+// Equal states must produce identical snapshots on all nodes, but each node numbers its symbols differently. The writer
+// therefore renumbers the symbols in the order of their first use in the snapshot.
+
+// encodedRunsRecord is a snapshot record that holds many finished runs in compact form.
 type encodedRunsRecord struct {
-	_       struct{}    `cbor:",toarray"`
-	Symbols [][4]string // symbols that this record introduces: text, boot ID, host, version
-	Rows    []byte
+	_ struct{} `cbor:",toarray"`
+	// Symbols lists the shared strings that this record is the first to use. Each has a text, a boot ID, a host name
+	// and a version.
+	Symbols [][4]string
+	// Rows holds three values for each run: the difference between its number and that of the previous run in this
+	// record, the length of its encodedRun, and that encodedRun.
+	Rows []byte
 }
 
 const (
-	packedRunsFlushBytes = 256 << 10 // size at which an encodedRunsRecord is flushed
-	// maxRowTargets and maxRowBytes limit the size of one run in an encodedRunsRecord. A larger run is written as a
-	// runRecord, followed by pages of targets.
+	// rowsFlushBytes is the size at which an encodedRunsRecord is written out, and a new one begins.
+	rowsFlushBytes = 256 << 10
+	// maxRowTargets is the most targets that a run in an encodedRunsRecord may have. A larger run gets records of its
+	// own.
 	maxRowTargets = 100_000
-	maxRowBytes   = 16 << 20
+	// maxRowBytes is the largest size that a run in an encodedRunsRecord may have. A larger run gets records of its
+	// own.
+	maxRowBytes = 16 << 20
 )
 
-// encodedRunsWriter batches compactly encoded runs into snapshot records.
+// encodedRunsWriter collects finished runs in compact form, and writes them to a snapshot as encodedRunsRecords.
 type encodedRunsWriter struct {
 	*snapshotWriter
-	symbols        *stringTable
+	symbols *stringTable
+	// symbolsWritten is how many of the symbols earlier records contain.
 	symbolsWritten int
-	lastNum        uint64 // number of the last run in rows
-	rows           []byte
-	row            []byte // the row that is being encoded
+	// lastNum is the number of the last run in rows, or 0 if rows is empty.
+	lastNum uint64
+	// rows holds the runs for the next record.
+	rows []byte
+	// row holds the run that is being encoded.
+	row []byte
 }
 
 // writeRuns writes all runs to the snapshot, oldest first.
@@ -72,8 +86,8 @@ func (w *encodedRunsWriter) addRunFromBlock(b *runBlock, i int, row *encodedRun)
 	return w.addEncodedRun(b.runNumber(i), row.targetCount, func() *run { return b.decodeRun(i, row) })
 }
 
-// addEncodedRun adds the encoded run in w.row to the current snapshot record, and reports whether it succeeded. A run
-// that is too large is instead fetched with loadRun and written as separate records.
+// addEncodedRun adds the encoded run in w.row to the next record, and reports whether it succeeded. If the run is too
+// large for that, it calls loadRun, and writes the result as separate records.
 func (w *encodedRunsWriter) addEncodedRun(num uint64, targetCount int, loadRun func() *run) bool {
 	if targetCount > maxRowTargets || len(w.row) > maxRowBytes {
 		return w.flush() && w.writeRunAndTargetPages(*loadRun())
@@ -83,12 +97,13 @@ func (w *encodedRunsWriter) addEncodedRun(num uint64, targetCount int, loadRun f
 	w.rows = binary.AppendUvarint(w.rows, uint64(len(w.row)))
 	w.rows = append(w.rows, w.row...)
 	w.lastNum = num
-	if len(w.rows) >= packedRunsFlushBytes {
+	if len(w.rows) >= rowsFlushBytes {
 		return w.flush()
 	}
 	return true
 }
 
+// flush writes the collected runs as one record, and reports whether it succeeded.
 func (w *encodedRunsWriter) flush() bool {
 	if len(w.rows) == 0 {
 		return true
@@ -104,6 +119,8 @@ func (w *encodedRunsWriter) flush() bool {
 	return w.writeRecord(kindRows, &record)
 }
 
+// writeRunAndTargetPages writes r as a runRecord followed by its targets, and reports whether it succeeded. It takes a
+// copy of the run, because it decodes the targets in place.
 func (w *snapshotWriter) writeRunAndTargetPages(r run) bool {
 	r.decodeTargetsInPlace()
 	w.writeRecord(kindRun, newRunRecord(&r))
@@ -207,7 +224,7 @@ func (l *snapshotLoader) decodeAndValidateRow(num uint64, row *encodedRun, r *ru
 	return nil
 }
 
-// finishRunBlock adds the block that is being built, if there is one, to the history.
+// finishRunBlock writes the runs collected in l.block to disk, and adds them to the history.
 func (l *snapshotLoader) finishRunBlock() {
 	if l.block == nil {
 		return

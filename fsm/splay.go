@@ -7,15 +7,16 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// Normally all machines are launched at once, and each wrapper waits for its own splay delay. But a launched machine
-// holds its resource slots. So if a run uses resources, each machine is launched only after its delay (see Run.Splay).
-// The targets within each batch are sorted by delay, so the targets that are due always form a prefix of the list.
-
-// waitsForSplayBeforeLaunch reports whether the leader handles the splay (per-machine start delay) of the new run r.
+// A job's splay setting spreads its starts over time, by giving each machine its own start delay. Normally all machines
+// are launched at once, and each one waits out its delay itself. But a launched machine holds its resource slots. So if
+// a run uses resources, the leader launches each machine only after its delay. Run.Splay tracks that progress.
 //
-// Normally each machine is launched at once, and its wrapper waits. If the job uses resources, the leader delays the
-// launch instead. This requires the Rules5 upgrade.
+// The targets within each batch are sorted by delay, so those whose delay is over always come first in the run's list.
+
+// waitsForSplayBeforeLaunch reports whether the leader launches each machine of the new run r only after that machine's
+// start delay (splay). Otherwise the machines are launched at once, and wait by themselves.
 func (s *state) waitsForSplayBeforeLaunch(r *run) bool {
+	// Clusters that haven't activated Rules5 always launch at once.
 	return s.rulesActive(CodeRules5) && s.definitionByDigest(r.Digest).job.Splay > 0 && len(s.resourcesOf(r)) > 0
 }
 
@@ -41,8 +42,8 @@ func sortBySplay(targets []target, def *saltpeter.Job, batchSize int) {
 	}
 }
 
-// numTargetsPastSplayDelay returns the number of targets whose splay (per-machine start delay) has elapsed. These
-// targets always come first in the run's list.
+// numTargetsPastSplayDelay returns how many of r's targets are not held back by their start delay (splay). These
+// targets come first in r's list.
 func (r *run) numTargetsPastSplayDelay() uint32 {
 	if r.Splay == nil {
 		return r.numTargets()
@@ -50,7 +51,7 @@ func (r *run) numTargetsPastSplayDelay() uint32 {
 	return r.Splay.Due
 }
 
-// firstTargetReadyToLaunch returns the first waiting target whose splay (per-machine start delay) has elapsed, or nil.
+// firstTargetReadyToLaunch returns the first waiting target that is not held back by its start delay (splay), or nil.
 func (r *run) firstTargetReadyToLaunch() *target {
 	for i := r.launchCursor; i < r.numTargetsPastSplayDelay(); i++ {
 		if t := r.targetAt(i); t.State == saltpeter.Waiting {

@@ -5,87 +5,95 @@ import (
 	"github.com/tidwall/btree"
 )
 
-// state is the replicated state.
+// Readers work on immutable copies of the state, called views. Making a copy takes O(1), because the state's maps are
+// B-trees that share their nodes. Jobs, runs and pages of targets are shared too. Each records the generation in which
+// it was created, and every view starts a new generation. An object from an older generation must be copied before it
+// is modified (see mutableJob and mutableRun).
 //
-// Views share it through copy-on-write. Its maps are B-trees, which can be copied in O(1). Each job, run and page of
-// targets records the generation that created it, and must be copied before a later generation modifies it.
+// Snapshots store the exported fields of the types in this file (see snapshot_records.go). Unexported fields are stored
+// as separate records, or derived when a snapshot is loaded.
+
+// state is the data that raft replicates to all nodes: the configuration, the jobs, their runs, and indexes over them.
 //
-// Exported fields of the types in this file are stored in snapshots (see snapshot_records.go). Unexported fields are
-// stored as separate records, or derived when a snapshot is loaded.
+// Readers share it with the writer through copy-on-write (see immutableCopy).
 type state struct {
-	gen uint64 // current generation, incremented for every view
+	// gen is the current copy-on-write generation. It is incremented for every view.
+	gen uint64
 	clusterMetadata
 
-	revision     *saltpeter.Revision // immutable
-	settingsJSON []byte              // the settings as committed; revision has them decoded
+	revision     *saltpeter.Revision // the active configuration; immutable
+	settingsJSON []byte              // revision.Settings, as committed in the log
 	limits       HistoryLimits
-	configDraft  *partialConfigUpload // parts received of an incomplete revision
+	configDraft  *partialConfigUpload // the configuration that is being uploaded, or nil
 	definitions  *btree.Map[string, *jobDefinition]
 	jobs         *btree.Map[string, *job]
-	dependents   dependentJobIndex // never modified in place
+	dependents   dependentJobIndex // the jobs that follow each job; never modified in place
 
 	runs            runHistory
 	unfinished      *btree.Map[uint64, struct{}]
-	reconnectedRuns *btree.Map[uint64, struct{}]          // runs with a reconnected target
-	activeRuns      *btree.BTreeG[jobRunKey]              // runs that count for overlap, by job
+	reconnectedRuns *btree.Map[uint64, struct{}]          // runs with a lost machine that came back
+	activeRuns      *btree.BTreeG[jobRunKey]              // unfinished and reconnected runs, by job
 	assumedRuns     *btree.BTreeG[timeKey[uint64]]        // finished runs with an assumed result, by end time
 	retriesByTime   *btree.BTreeG[timeKey[uint64]]        // runs that await a retry, by due time
 	retriesByJob    *btree.BTreeG[jobRunKey]              // runs that await a retry, by job
-	openFailures    *btree.BTreeG[openFailure]            // see open_failures.go
-	awaited         *btree.BTreeG[machineAwaitingCatchUp] // see catch_up.go
+	openFailures    *btree.BTreeG[openFailure]            // machines on which a job is failing (open_failures.go)
+	awaited         *btree.BTreeG[machineAwaitingCatchUp] // unreachable machines to run on later (catch_up.go)
 	planned         plannedStartSet
 	overfullJobs    *btree.Map[string, struct{}] // jobs with more runs than history_runs
 	removedJobs     *btree.Map[string, struct{}] // inactive jobs that have no runs
 	usage           resourceUsage
+	// startKeys and startKeysByTime hold the idempotency keys of manual runs.
 	startKeys       *btree.Map[string, idempotencyRecord]
 	startKeysByTime *btree.BTreeG[timeKey[string]]
 	targetCount     int // number of targets in all runs
-	emptyRuns       int // finished runs without targets; each counts as one target
-	namedMachines   int // machines named by runs that have no targets
-	// outputBytes is the output size of all runs. The output store's own figure can't be used, because it differs on a
-	// node that lacks segments.
+	emptyRuns       int // number of finished runs without targets; history_targets counts each as one
+	namedMachines   int // number of machines requested by runs that have no targets
+	// outputBytes is the output size of all runs. The output store knows its size too, but that differs on a node that
+	// lacks some of the files.
 	outputBytes uint64
 
-	restoreDraft *partialRestoreUpload // parts received of an unfinished restore; replaced on every change
+	restoreDraft *partialRestoreUpload // the backup that is being uploaded, or nil; replaced on every change
 	lastRestore  lastRestoreResult
 
-	activeLimits retentionLimits // limits from the settings, or the delayed limits where those are higher
+	// activeLimits holds the history limits in effect. They can exceed the settings for a while after a limit is
+	// lowered (see retain_delay.go).
+	activeLimits retentionLimits
 
 	windows windowSet
 	nodes   *btree.Map[string, NodeRecord]
 	tokens  *btree.Map[string, saltpeter.Token] // keyed by hash
 }
 
-// clusterMetadata holds the state's cluster-wide counters and lists, which are stored unchanged in the first record of
-// a snapshot. Its slices are never modified in place.
+// clusterMetadata holds the state's cluster-wide counters and lists. Snapshots store it in their first record. Its
+// slices are never modified in place.
 type clusterMetadata struct {
 	ClusterID  string             `cbor:"1,keyasint,omitempty"`
 	Epoch      uint64             `cbor:"2,keyasint,omitempty"`
 	Index      uint64             `cbor:"3,keyasint,omitempty"`
 	LastRun    uint64             `cbor:"4,keyasint,omitempty"`
 	LastLaunch saltpeter.LaunchID `cbor:"5,keyasint,omitempty"`
-	// FeedNext is the sequence number of the next event. The feed's manifest has the number of the oldest event that is
-	// kept.
+	// FeedNext is the sequence number of the next event in the change feed.
 	FeedNext uint64 `cbor:"7,keyasint,omitempty"`
-	// FilesDigests identifies the configuration files of recent revisions, newest last.
-	FilesDigests []string            `cbor:"16,keyasint,omitempty"`
-	LastRetain   lastRetentionResult `cbor:"17,keyasint,omitzero"`
-	// RetainCursor is the job at which enforceRunsPerJob resumes.
+	// FilesDigests lists the digests of the configuration files of recent revisions, newest last.
+	FilesDigests []string `cbor:"16,keyasint,omitempty"`
+	// LastRetain records the last Retain command, so that a repeat of it gets the same result.
+	LastRetain lastRetentionResult `cbor:"17,keyasint,omitzero"`
+	// RetainCursor names the job at which the next Retain command continues to enforce history_runs.
 	RetainCursor string `cbor:"18,keyasint,omitempty"`
 	// DroppedEarly counts the runs that were deleted early because history_targets or output_total was exceeded.
 	DroppedEarly uint64 `cbor:"19,keyasint,omitempty"`
 	// HighestCode is the highest command code that was ever applied, or 0 if none was above BaseCode.
 	HighestCode Code `cbor:"20,keyasint,omitempty"`
-	// LaunchKeys is sorted by the first launch that uses each key.
+	// LaunchKeys records which cluster key each launch uses. It is sorted by the first launch that uses each key.
 	LaunchKeys []saltpeter.LaunchKey `cbor:"22,keyasint,omitempty"`
-	// LastOutputKey is the counter for the keys of output that is restored from backups.
+	// LastOutputKey is the counter from which restored output gets its keys in the output store.
 	LastOutputKey uint64 `cbor:"23,keyasint,omitempty"`
-	// LastLossRound is the Round number of the last LoseSegments command, which is used to detect repeats.
+	// LastLossRound is the Round number of the last LoseSegments command. It serves to detect a repeated command.
 	LastLossRound uint64 `cbor:"25,keyasint,omitempty"`
 	// PastRevisions lists the recent configuration revisions, newest last.
 	PastRevisions []saltpeter.PastRevision `cbor:"27,keyasint,omitempty"`
-	// RetentionClock is the time, in Unix milliseconds, that retention uses to compute ages. It follows the wall clock
-	// in limited steps, and is 0 before the first round.
+	// RetentionClock is the time against which the age of runs is measured, in Unix milliseconds. It follows the wall
+	// clock in limited steps, and is 0 before the first Retain command.
 	RetentionClock int64 `cbor:"28,keyasint,omitempty"`
 	// Readers lists the change feed readers, sorted by name.
 	Readers []saltpeter.FeedReader `cbor:"29,keyasint,omitempty"`
@@ -107,7 +115,7 @@ type jobDefinition struct {
 	usesWithEveryJob []string // job.Uses plus the resource saltpeter.AllJobsResource; nil for a one-off job
 }
 
-// job is the state of one job. It remains after the job is removed from the configuration, with the Active field false.
+// job is the state of one job. When the job is removed from the configuration, this state remains, with Active false.
 type job struct {
 	gen    uint64
 	Name   string           `cbor:"1,keyasint"`
@@ -116,20 +124,22 @@ type job struct {
 	Digest saltpeter.Digest `cbor:"4,keyasint"`
 	// Revision is the revision that introduced the current definition.
 	Revision uint64 `cbor:"5,keyasint,omitempty"`
-	// HighWaterMark is the newest tick that has been decided.
+	// HighWaterMark is the newest scheduled time that has led to a run or a skip, in Unix seconds.
 	HighWaterMark int64 `cbor:"6,keyasint,omitempty"`
-	// ActiveRuns counts the runs that are unfinished or have a reconnected target.
-	ActiveRuns int      `cbor:"8,keyasint,omitempty"`
-	Runs       []uint64 `cbor:"9,keyasint,omitempty"`
-	LastOK     uint64   `cbor:"10,keyasint,omitempty"`
-	LastFail   uint64   `cbor:"11,keyasint,omitempty"`
-	// StatusRun is the finished run that represents the job's health. Since the Rules3 upgrade, it stays at the newest
-	// failed run until that run's failures are resolved. Before the upgrade, it is the run that finished last.
+	// ActiveRuns counts the runs that are unfinished, or in which a lost machine has come back.
+	ActiveRuns int `cbor:"8,keyasint,omitempty"`
+	// Runs lists the numbers of the job's stored runs, oldest first.
+	Runs []uint64 `cbor:"9,keyasint,omitempty"`
+	// LastOK and LastFail are the numbers of the newest run that succeeded and the newest that did not, or 0.
+	LastOK   uint64 `cbor:"10,keyasint,omitempty"`
+	LastFail uint64 `cbor:"11,keyasint,omitempty"`
+	// StatusRun is the number of the finished run that is shown as the job's status. While the job is failing, that is
+	// its newest failed run. In clusters that haven't activated Rules3, it is always the run that finished last.
 	StatusRun uint64 `cbor:"12,keyasint,omitempty"`
-	// SkipSeriesOpen is true if lastSkip may be extended, because no run has been claimed since.
+	// SkipSeriesOpen is true if further skips may be added to lastSkip, because no run was created after it.
 	SkipSeriesOpen bool   `cbor:"14,keyasint,omitempty"`
 	SkippedTicks   uint64 `cbor:"15,keyasint,omitempty"`
-	// KnownFailure is set by MarkKnown. The value is immutable.
+	// KnownFailure is set if a user has marked the job's failure as known. The value is immutable.
 	KnownFailure *saltpeter.KnownFailure `cbor:"16,keyasint,omitempty"`
 	// Alert is the job's open alert, or nil. The value is immutable.
 	Alert *saltpeter.Alert `cbor:"17,keyasint,omitempty"`
@@ -138,25 +148,27 @@ type job struct {
 	// LastSuccessMillis and LastDurationMillis are described in [saltpeter.JobStatus]. They are 0 before Rules5.
 	LastSuccessMillis  int64 `cbor:"24,keyasint,omitempty"`
 	LastDurationMillis int64 `cbor:"25,keyasint,omitempty"`
-	// SucceededDeps lists the jobs in AfterAll that have succeeded since this job last started. It is never modified in
-	// place.
+	// SucceededDeps lists the jobs that this job depends on (AfterAll) and that have succeeded since it last started.
+	// The slice is never modified in place.
 	SucceededDeps []string `cbor:"20,keyasint,omitempty"`
-	// CatchUp is nil until a scheduled run finishes while the job has catch_up. It can outlive that key to explain why
-	// the wait ended.
+	// CatchUp tracks the job's wait for machines that were unreachable in a scheduled run (the catch_up setting), or is
+	// nil. It can remain after that setting is removed, to tell users why the wait ended.
 	CatchUp *catchUpState `cbor:"22,keyasint,omitempty"`
 
-	runsGen uint64           // generation in which Runs was last copied, and may be modified in place
-	skips   []saltpeter.Skip // all series of skipped ticks except the newest
-	// lastSkip is the newest series of skipped ticks, or has Count 0 if there is none. It is separate from skips
-	// because it is extended in place, and views share skips.
+	// runsGen is the generation in which Runs was last copied. Only that generation may modify its elements.
+	runsGen uint64
+	// skips holds the older series of skipped runs. A series covers consecutive scheduled times.
+	skips []saltpeter.Skip
+	// lastSkip is the newest series of skipped runs, or has Count 0 if there is none. It is extended in place, so it
+	// can't be part of skips, which views share.
 	lastSkip    saltpeter.Skip
 	outputBytes uint64 // output size of all of the job's runs
 	// trimCursor and untrimmed let retention find runs with output without scanning all runs. A run numbered below
 	// trimCursor has no output, unless it is in the untrimmed list.
 	trimCursor uint64
 	untrimmed  []uint64 // sorted; never modified in place
-	// futureTicks lists, in order, the ticks that already had a run when PullMarks lowered the high-water mark below
-	// them. The mark may have passed some of them since. The slice is never modified in place.
+	// futureTicks lists, in order, the scheduled times that already had a run when PullMarks lowered HighWaterMark
+	// below them. HighWaterMark may have passed some of them since. The slice is never modified in place.
 	futureTicks []scheduledRunRef
 }
 
@@ -166,7 +178,8 @@ type scheduledRunRef struct {
 	run  uint64
 }
 
-// idempotencyRecord holds the idempotency key of a manual run, and the run that it created.
+// idempotencyRecord maps the idempotency key of a manual start to the run that the start created. A repeated request
+// then gets the same run.
 type idempotencyRecord struct {
 	_             struct{} `cbor:",toarray"`
 	Key           string
@@ -203,7 +216,7 @@ type lastRestoreResult struct {
 	Restored
 }
 
-// partialConfigUpload collects the parts of an ApplyConfig until the last one arrives.
+// partialConfigUpload collects a configuration that arrives in several ApplyConfig commands.
 type partialConfigUpload struct {
 	ID          string                    `cbor:"9,keyasint,omitempty"`
 	NextPart    int                       `cbor:"10,keyasint,omitempty"`
@@ -211,7 +224,7 @@ type partialConfigUpload struct {
 	Maintenance saltpeter.FileMaintenance `cbor:"26,keyasint,omitzero"`
 }
 
-// partialMachineList collects the machines that a run matched, until the last part of the SetTargets command arrives.
+// partialMachineList collects the machines that match a run's job. A long list arrives in several SetTargets commands.
 type partialMachineList struct {
 	Attempt  string   `cbor:"28,keyasint,omitempty"`
 	NextPart int      `cbor:"29,keyasint,omitempty"`
@@ -311,15 +324,15 @@ func (s *state) definitionByDigest(d saltpeter.Digest) *jobDefinition {
 	return def
 }
 
-// addDefinitionRef changes the reference count of a job definition by delta.
-//
-// A definition with a count of 0 is kept until the next configuration revision is activated. Uploads omit the
-// definitions that the cluster already has, so an upload in progress may rely on this definition.
+// addDefinitionRef changes the reference count of a job definition by delta. It never deletes the definition.
 func (s *state) addDefinitionRef(d saltpeter.Digest, delta int) {
 	def := s.definitionByDigest(d)
 	if def == nil {
 		return
 	}
+
+	// A definition with a count of 0 is kept until the next configuration is activated. Uploads omit the definitions
+	// that the cluster already has, so an upload in progress may rely on this one.
 	c := *def
 	c.refs += delta
 	s.definitions.Set(string(d[:]), &c)

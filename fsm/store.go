@@ -12,24 +12,25 @@ import (
 	"github.com/syscollective/saltpeter/internal/spill"
 )
 
-// ErrHalted is wrapped by every error from a Store that has halted, either on an entry that it doesn't understand or on
-// a storage failure. A halted Store applies nothing more, and the process must exit.
+// ErrHalted is wrapped by every error from a Store that has halted. A Store halts if it doesn't understand a log entry,
+// or if its storage fails. It then applies nothing more, and the process must exit.
 var ErrHalted = errors.New("state machine halted")
 
 // Options configures a Store.
 type Options struct {
 	FS  outlog.FS // the file system; outlog.OS() except in tests
 	Dir string    // contains the directories "output" and "feed"
-	// Output and Feed configure the segments of the output store and of the change feed.
+	// Output and Feed configure the files of the output store and of the change feed.
 	Output outlog.Options
 	Feed   outlog.Options
-	// Shelf is the spill file that keeps packed history out of the heap. If it is nil, the history stays in memory. A
-	// read error on it halts the Store.
+	// Shelf is the temporary file that finished runs are moved to, to save memory. If it is nil, they stay in memory.
+	// An error in reading it halts the Store.
 	Shelf *spill.File
-	// PackAtOnce packs each run as soon as it is inactive, so that tests with few runs exercise packed runs.
+	// PackAtOnce converts each run to its compact form as soon as it has finished. It lets tests with few runs exercise
+	// that form.
 	PackAtOnce bool
-	// Changed is called from raft's goroutine after each entry. It must not block or call the Store. It is also called
-	// after a Restore, with Change.Plan set.
+	// Changed is called from raft's goroutine after each entry, and after a Restore. It must not block or call the
+	// Store. After a Restore, Change.Plan and Change.Whole are set.
 	Changed func(Change)
 }
 
@@ -47,8 +48,8 @@ type Store struct {
 	progress     atomic.Uint64
 	snapshotSize atomic.Int64
 
-	// output and feed are opened by the first Apply or Restore, because a snapshot's manifests determine which of their
-	// data is valid.
+	// output and feed are nil until the first Apply, Snapshot or Restore. They can't be opened earlier, because a
+	// snapshot determines which of their data is valid.
 	output *outlog.Store
 	feed   *outlog.Feed
 }
@@ -59,14 +60,14 @@ func New(opts Options) *Store {
 	if opts.Changed == nil {
 		opts.Changed = func(Change) {}
 	}
-	p := defaultRunPackingConfig(opts.Shelf)
+	packing := defaultRunPackingConfig(opts.Shelf)
 	if opts.PackAtOnce {
-		p.runsPerBlock = 4
-		p.minLargeTargets = 3
-		p.sweepThreshold = 1
-		p.eager = true
+		packing.runsPerBlock = 4
+		packing.minLargeTargets = 3
+		packing.sweepThreshold = 1
+		packing.eager = true
 	}
-	st := &Store{opts: opts, state: newState(p), haltCh: make(chan struct{})}
+	st := &Store{opts: opts, state: newState(packing), haltCh: make(chan struct{})}
 	if opts.Shelf != nil {
 		opts.Shelf.OnReadError = st.lockAndHalt
 	}
@@ -108,8 +109,8 @@ func (st *Store) Close() error {
 	return errors.Join(st.output.Close(), st.feed.Close())
 }
 
-// openSegments opens the output store and the change feed with the manifests from a snapshot, which are nil if there is
-// no snapshot. st.mu must be held.
+// openSegments opens the files of the output store and of the change feed. output and feed are a snapshot's lists of
+// those files, or nil if there is no snapshot. st.mu must be held.
 func (st *Store) openSegments(output, feed *outlog.Manifest) error {
 	store, err := outlog.Open(st.opts.FS, st.opts.Dir+"/output", st.opts.Output, output)
 	if err != nil {
@@ -124,9 +125,10 @@ func (st *Store) openSegments(output, feed *outlog.Manifest) error {
 	return nil
 }
 
-// Apply implements raft.FSM. It applies one log entry, which is a batch of commands. It returns a []any with one
-// element per command: a result type from this package, or a *Refusal. If the Store has halted, it applies nothing and
-// returns an error instead.
+// Apply implements raft.FSM. It applies one log entry, which is a batch of commands.
+//
+// It returns a []any with one result per command: a type from this package, such as Done or *Refusal. If the Store has
+// halted, it returns an error instead.
 func (st *Store) Apply(log *raft.Log) any {
 	cmds, err := entry.SplitCommands(log.Data)
 
@@ -138,6 +140,8 @@ func (st *Store) Apply(log *raft.Log) any {
 	if err != nil {
 		st.halt(fmt.Errorf("entry %d: %w", log.Index, err))
 	}
+
+	// Once the Store has halted, applyCommand applies nothing.
 	results := make([]any, len(cmds))
 	a := &applier{s: st.state, term: log.Term, effects: (*outputAndFeedWriter)(st)}
 	a.changed.Index = log.Index
@@ -145,6 +149,7 @@ func (st *Store) Apply(log *raft.Log) any {
 	for i, cmd := range cmds {
 		results[i] = st.applyCommand(a, log.Index, cmd)
 	}
+
 	haltErr := st.haltErr
 	if haltErr == nil {
 		st.state.Index = log.Index
@@ -152,6 +157,7 @@ func (st *Store) Apply(log *raft.Log) any {
 	}
 	st.view = nil
 	st.mu.Unlock()
+
 	if haltErr != nil {
 		return haltErr
 	}
@@ -159,8 +165,7 @@ func (st *Store) Apply(log *raft.Log) any {
 	return results
 }
 
-// maxMillis is the last millisecond of the year 9999. Command times are clamped to the range from 1 to maxMillis,
-// because the time 0 means "not yet" throughout the state.
+// maxMillis is the latest time that a command can have. It is the last millisecond of the year 9999.
 const maxMillis = 253_402_300_799_999
 
 // applyCommand applies one command of the log entry with the given index, and returns its result. st.mu must be held.
@@ -173,11 +178,14 @@ func (st *Store) applyCommand(a *applier, index uint64, encoded []byte) any {
 		st.halt(fmt.Errorf("entry %d: %w", index, err))
 		return st.haltErr
 	}
+
+	// Keep the time above 0, because 0 means "not yet" throughout the state.
 	env.Millis = min(max(env.Millis, 1), maxMillis)
 	a.env = &env
 	if code := cmd.Code(); code > BaseCode {
 		a.s.raiseHighestCommandCode(code)
 	}
+
 	result := cmd.apply(a)
 	a.wakeFleetResourceQueues()
 	if st.haltErr != nil { // a write to the output store or the change feed failed
@@ -194,6 +202,8 @@ func (st *Store) View() *View {
 	if v != nil {
 		return v
 	}
+
+	// Making a view starts a new copy-on-write generation, which needs the write lock.
 	st.mu.Lock()
 	defer st.mu.Unlock()
 	if st.view == nil {
@@ -209,8 +219,8 @@ func (st *Store) AppliedIndex() uint64 {
 	return st.state.Index
 }
 
-// Worked returns a progress counter, which keeps increasing while a slow command is being applied. Callers watch it to
-// distinguish a slow command from a hung disk. For example, restoring a million runs can take longer than the disk
+// Worked returns a counter that keeps increasing while a slow command is being applied. Callers use it to tell a slow
+// command from a hung disk. One such command is the restore of a million runs, which can take longer than the disk
 // timeout (see BenchmarkRestoreMillionTargets).
 func (st *Store) Worked() uint64 { return st.progress.Load() }
 

@@ -2,8 +2,8 @@ package fsm
 
 import "github.com/syscollective/saltpeter/internal/outlog"
 
-// outputAndFeedWriter implements the outputAndFeedSink interface for a Store. It writes to the output store and the
-// change feed. Any error halts the Store.
+// outputAndFeedWriter lets commands write to a Store's output store and change feed. It implements outputAndFeedSink.
+// Any error halts the Store.
 type outputAndFeedWriter Store
 
 func (w *outputAndFeedWriter) appendOutput(key outlog.Key, frame outlog.Frame) {

@@ -1,7 +1,7 @@
 package fsm
 
-// oldAndNewWording holds the old and the current wording of a message that is stored in the replicated state. All
-// nodes must store the same text, so they use the old wording until the cluster has upgraded to Rules5.
+// oldAndNewWording holds two wordings of a message that is stored in the replicated state. All nodes must store the
+// same text, even while some still run an older version. Use state.wordingForClusterVersion to pick one.
 type oldAndNewWording struct{ old, current string }
 
 var (
@@ -18,7 +18,7 @@ var (
 		"no machine is left on which it certainly ended",
 		"it has no failed machine that can be retried",
 	}
-	tooManyUnresolvedText = oldAndNewWording{
+	tooManyNamedMachinesText = oldAndNewWording{
 		"too many machines are named by runs that have none yet (history_targets)",
 		"too many machines are waiting in unresolved runs (history_targets)",
 	}
@@ -31,9 +31,9 @@ var (
 	nodeRemovedText = oldAndNewWording{"no member any more", "removed from the cluster"}
 )
 
-// wordingForClusterVersion returns the current wording of a message if the cluster has upgraded to Rules5, and
-// otherwise the old wording.
+// wordingForClusterVersion returns the wording of a stored message that all nodes of the cluster agree on.
 func (s *state) wordingForClusterVersion(text oldAndNewWording) string {
+	// Clusters that haven't activated Rules5 may have members that know only the old wording.
 	if s.rulesActive(CodeRules5) {
 		return text.current
 	}

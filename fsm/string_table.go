@@ -2,6 +2,10 @@ package fsm
 
 import "unique"
 
+// Finished runs are stored in a compact encoding (see encoded_run.go). Strings that recur in many runs, such as machine
+// names, are stored only once, in a table. Such a string is called a symbol, and a run refers to it by its index in the
+// table. When a run moves to another table, for example that of a snapshot, its symbol numbers must be remapped.
+
 // internedSymbol is a value that many encoded runs share and refer to by number. It is either a machine name with its
 // host information, or a plain string such as the name of a job, group or user.
 type internedSymbol struct {
@@ -9,7 +13,7 @@ type internedSymbol struct {
 	host unique.Handle[hostInfo]
 }
 
-// hashedSymbol is an entry of the string table, together with the hash of its text.
+// hashedSymbol is an entry of a stringTable, together with the hash of its text.
 type hashedSymbol struct {
 	internedSymbol
 	hash uint64
@@ -19,27 +23,28 @@ func newHashedSymbol(sym internedSymbol) hashedSymbol {
 	return hashedSymbol{sym, hashString(sym.text.Value())}
 }
 
-// stringTable assigns numbers to shared strings (symbols), so that encoded runs can refer to them compactly. Its list
-// is append-only, so readers can keep a slice of the list without locking.
+// stringTable assigns numbers to strings that many runs share (symbols), so that encoded runs can refer to them
+// compactly.
 type stringTable struct {
+	// list holds the symbols by number. It is only appended to, so readers can keep a slice of it without locking.
 	list    []hashedSymbol
 	numbers map[internedSymbol]uint32
-	texts   map[string]uint32 // cache for plain strings, which avoids unique.Make
+	// texts caches the numbers of plain strings, which saves a call to unique.Make.
+	texts map[string]uint32
 
-	// renumberCache caches the results of renumber for each foreign symbol list, keyed by the address of the list's
-	// first element. The value has one entry per symbol of that list: its number in this table plus 1, or 0 if it has
-	// not been looked up yet.
-	renumberCache map[*hashedSymbol][]uint32
+	// remapCache remembers the results of remapSymbolNumbers. It has one entry for each symbol list of another table.
+	remapCache map[*hashedSymbol][]uint32
 }
 
 func newStringTable() *stringTable {
 	return &stringTable{
-		numbers:       make(map[internedSymbol]uint32),
-		texts:         make(map[string]uint32),
-		renumberCache: make(map[*hashedSymbol][]uint32),
+		numbers:    make(map[internedSymbol]uint32),
+		texts:      make(map[string]uint32),
+		remapCache: make(map[*hashedSymbol][]uint32),
 	}
 }
 
+// intern returns the number of sym, and adds sym to the table if it is new.
 func (st *stringTable) intern(sym internedSymbol) uint64 {
 	n, ok := st.numbers[sym]
 	if !ok {
@@ -50,6 +55,7 @@ func (st *stringTable) intern(sym internedSymbol) uint64 {
 	return uint64(n)
 }
 
+// internText returns the number of a plain string, and adds the string to the table if it is new.
 func (st *stringTable) internText(text string) uint64 {
 	n, ok := st.texts[text]
 	if !ok {
@@ -70,10 +76,10 @@ func (st *stringTable) remapSymbolNumbers(numbers []uint64, oldSymbols []hashedS
 	}
 
 	// Size the cache for the list's capacity, because a later call may pass a longer slice of the same list.
-	cache := st.renumberCache[oldList]
+	cache := st.remapCache[oldList]
 	if len(cache) < len(oldSymbols) {
 		cache = append(cache, make([]uint32, cap(oldSymbols)-len(cache))...)
-		st.renumberCache[oldList] = cache
+		st.remapCache[oldList] = cache
 	}
 
 	// The cache holds each new number plus 1, so that 0 can mean "not looked up yet".

@@ -6,8 +6,10 @@ import (
 	"github.com/tidwall/btree"
 )
 
-// timeKey is an index key that sorts by time, then by ID. Insertion order does not matter, so an entry with a wrong
-// future date can't hold up other entries.
+// Several parts of the state expire or become due at some time, such as retries. They are indexed by that time rather
+// than queued in order of insertion. That way, an entry that a wrong clock dated in the future can't hold up others.
+
+// timeKey is the key of an index that sorts by time, and then by ID.
 type timeKey[T cmp.Ordered] struct {
 	millis int64
 	id     T
@@ -23,8 +25,8 @@ func newTimeIndex[T cmp.Ordered]() *btree.BTreeG[timeKey[T]] {
 	return btree.NewBTreeGOptions(less, btree.Options{NoLocks: true})
 }
 
-// dueEntries returns the IDs of the index entries that are due at nowMillis, up to the given limit. next is the due
-// time of the first remaining entry, or 0 if none remains.
+// dueEntries returns the IDs of up to limit index entries that are due at nowMillis. next is the due time of the
+// earliest entry that is not returned, or 0 if there is none.
 func dueEntries[T cmp.Ordered](index *btree.BTreeG[timeKey[T]], nowMillis int64, limit int) (due []T, next int64) {
 	index.Scan(func(key timeKey[T]) bool {
 		if key.millis > nowMillis || len(due) == limit {

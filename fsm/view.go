@@ -6,6 +6,9 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
+// This file has the View's methods for the cluster as a whole. See view_jobs.go for jobs, and view_runs.go for runs and
+// their targets.
+
 // View is an immutable view of the replicated state at one log index. The values that its methods return are shared,
 // and must not be modified.
 type View struct{ s *state }
@@ -13,7 +16,8 @@ type View struct{ s *state }
 // Index returns the index of the last log entry that the view includes.
 func (v *View) Index() uint64 { return v.s.Index }
 
-// Epoch returns the cluster's epoch, a counter that starts at 1 and increases with each restore or recovery.
+// Epoch returns the cluster's epoch. It starts at 1, and increases each time that the cluster is restored from a backup
+// or recovers from a lost majority.
 func (v *View) Epoch() uint64 { return v.s.Epoch }
 
 // ClusterID returns the cluster's UUID, or "" if the cluster is not initialized yet.
@@ -28,8 +32,8 @@ func (v *View) Revision() *saltpeter.Revision { return v.s.revision }
 // History returns the most recent configuration revisions, newest last, including the active one.
 func (v *View) History() []saltpeter.PastRevision { return v.s.PastRevisions }
 
-// HasAppliedConfigDigest reports whether the configuration files with this digest are active now or were active
-// earlier.
+// HasAppliedConfigDigest reports whether the configuration files with this digest are active now, or were in a recent
+// revision.
 func (v *View) HasAppliedConfigDigest(digest string) bool {
 	return slices.Contains(v.s.FilesDigests, digest)
 }
@@ -40,8 +44,8 @@ func (v *View) NextRetentionNumber() uint64 { return v.s.LastRetain.Round + 1 }
 // NextLossRound returns the number to put in the Round field of the next LoseSegments command.
 func (v *View) NextLossRound() uint64 { return v.s.LastLossRound + 1 }
 
-// HighestUsedCode returns the highest command code that was ever applied, and at least BaseCode. Every member must
-// support it.
+// HighestUsedCode returns the highest command code that was ever applied, or BaseCode if that is higher. Every member
+// of the cluster must support the code.
 func (v *View) HighestUsedCode() Code { return max(v.s.HighestCode, BaseCode) }
 
 // DroppedEarly returns how many runs were deleted before they expired, because the history exceeded a cluster-wide
@@ -58,7 +62,8 @@ func (v *View) Windows() []saltpeter.Window {
 	return out
 }
 
-// KeptFrom returns a description of the maintenance window that covers machine at nowMillis, or "" if there is none.
+// KeptFrom describes the maintenance window that keeps jobs from running on machine at nowMillis. It returns "" if
+// there is none.
 func (v *View) KeptFrom(machine string, nowMillis int64) string {
 	if w := v.s.windows.activeForMachine(machine, nowMillis); w != nil {
 		return describeWindow(w)
@@ -66,7 +71,7 @@ func (v *View) KeptFrom(machine string, nowMillis int64) string {
 	return ""
 }
 
-// Keeps reports whether a maintenance window or a pause prevents job from running at nowMillis.
+// Keeps reports whether a maintenance window or a pause keeps job from running at nowMillis.
 func (v *View) Keeps(job *saltpeter.Job, nowMillis int64) bool {
 	isActive := func(w *saltpeter.Window) bool { return isWindowActive(w, nowMillis) }
 	return v.s.windows.findBlockingWindow(job.Name, job.Group, isActive) != nil
@@ -83,8 +88,8 @@ func (v *View) Token(hash saltpeter.Digest) (saltpeter.Token, bool) {
 // Tokens returns all tokens, including recently revoked ones, in no particular order.
 func (v *View) Tokens() []saltpeter.Token { return v.s.tokens.Values() }
 
-// LaunchKey returns the ID of the cluster key that the given launch uses, or "" if no key was set for it. The launch
-// may be a past or a future one.
+// LaunchKey returns the ID of the cluster key for the given launch, which may be a past or a future one. It returns ""
+// if no key was set at that point.
 func (v *View) LaunchKey(id saltpeter.LaunchID) string {
 	if i := v.s.launchKeyIndex(id); i >= 0 {
 		return v.s.LaunchKeys[i].Key
@@ -92,11 +97,11 @@ func (v *View) LaunchKey(id saltpeter.LaunchID) string {
 	return ""
 }
 
-// RunsByLaunchKey maps the ID of each cluster key to the runs that still need the key at nowMillis, in no particular
-// order.
+// RunsByLaunchKey returns the runs that still need a cluster key at nowMillis, by key ID and in no particular order.
+// Runs that were launched before the first key was set are listed under "".
 //
-// A run needs its launch key for as long as it may be running. With a lost machine, that is until a week after the
-// run's end. The empty ID holds the runs from before the first key was set.
+// A run needs the key of its launch for as long as its command may be running. If a machine was lost, that is until a
+// week after the run's end.
 func (v *View) RunsByLaunchKey(nowMillis int64) map[string][]*saltpeter.Run {
 	out := make(map[string][]*saltpeter.Run)
 	v.s.eachRunExpectingReports(nowMillis, func(r *run) {
@@ -113,8 +118,8 @@ func (v *View) RunsByLaunchKey(nowMillis int64) map[string][]*saltpeter.Run {
 	return out
 }
 
-// NewestLaunchKey returns the ID of the key that new launches use.
+// NewestLaunchKey returns the ID of the cluster key that new launches use.
 func (v *View) NewestLaunchKey() string { return currentLaunchKey(v.s.LaunchKeys) }
 
-// NextEventSeq returns the sequence number of the next event. The first event has number 1.
+// NextEventSeq returns the sequence number of the next event in the change feed. The first event has number 1.
 func (v *View) NextEventSeq() uint64 { return v.s.FeedNext }

@@ -6,10 +6,10 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// JobCount returns the number of active jobs.
+// JobCount returns the number of jobs in the active configuration.
 func (v *View) JobCount() int { return len(v.s.revision.Jobs) }
 
-// Job returns the status of an active job.
+// Job returns the status of the named job, or false if the job is not in the active configuration.
 func (v *View) Job(name string) (saltpeter.JobStatus, bool) {
 	j, ok := v.s.jobs.Get(name)
 	if !ok || !j.Active {
@@ -18,7 +18,7 @@ func (v *View) Job(name string) (saltpeter.JobStatus, bool) {
 	return v.jobStatus(j), true
 }
 
-// Jobs calls yield for each active job whose name sorts after the given name, in order of name.
+// Jobs calls yield for each job in the active configuration, in order of name. It starts after the given name.
 func (v *View) Jobs(after string, yield func(saltpeter.JobStatus) bool) {
 	v.s.jobs.Ascend(after, func(name string, j *job) bool {
 		if name == after || !j.Active {
@@ -72,11 +72,15 @@ func (v *View) jobStatus(j *job) saltpeter.JobStatus {
 		LastDurationMillis: j.LastDurationMillis,
 		Trimmed:            len(j.Runs) >= v.s.limits.Runs || v.s.isSkipHistoryFull(j),
 	}
+
+	// List the jobs that must still succeed before this job starts.
 	for _, name := range status.Job.AfterAll {
 		if !slices.Contains(j.SucceededDeps, name) {
 			status.AfterMissing = append(status.AfterMissing, name)
 		}
 	}
+
+	// LastRun is the newest run, and LastEnd is the finished run that determines the job's status.
 	if len(j.Runs) > 0 {
 		status.LastRun, _ = v.Run(j.Runs[len(j.Runs)-1])
 	}
@@ -86,6 +90,7 @@ func (v *View) jobStatus(j *job) saltpeter.JobStatus {
 	if status.LastEnd != nil && status.LastEnd.State != saltpeter.RunOK {
 		status.FailsOn = v.s.failingMachines(j.Name)
 	}
+
 	for _, w := range v.s.windows.forScope(saltpeter.ScopeJob, j.Name) {
 		if w.Pause && !isCanceled(w) {
 			status.Paused = w
@@ -94,7 +99,7 @@ func (v *View) jobStatus(j *job) saltpeter.JobStatus {
 	return status
 }
 
-// maxLookBackRuns limits how many of a job's recent runs a backward search examines.
+// maxLookBackRuns is the most runs that a search through a job's recent runs examines.
 const maxLookBackRuns = 200
 
 // runShownAsJobStatus returns the run whose outcome users see as j's status, or nil.

@@ -39,6 +39,8 @@ func (v *View) compareQueuePositions(a, b saltpeter.SlotUsage) int {
 	)
 }
 
+// addSlotUsage adds the run with the given number to the holders of a resource, to its waiting runs, or to both. It
+// does nothing if the run doesn't use the resource.
 func (v *View) addSlotUsage(use *saltpeter.ResourceUse, num uint64) {
 	r, _ := v.s.runs.Get(num)
 	if !slices.Contains(v.s.resourcesOf(r), use.Name) {
@@ -48,6 +50,8 @@ func (v *View) addSlotUsage(use *saltpeter.ResourceUse, num uint64) {
 		use.Used += n
 		use.Holders = append(use.Holders, saltpeter.SlotUsage{Run: r.ID, Job: r.Job, Machines: n})
 	}
+
+	// A target doesn't wait for a slot until its start delay (splay) is over.
 	waiting := int(r.Counts[saltpeter.Waiting])
 	for i := r.numTargetsPastSplayDelay(); i < r.numTargets(); i++ {
 		if r.targetAt(i).State == saltpeter.Waiting {
@@ -68,7 +72,8 @@ func (v *View) UsesOf(num uint64) []string {
 	return v.s.resourcesOf(r)
 }
 
-// FindsPlace reports whether a waiting target of the run could get its resource slots and start now.
+// FindsPlace reports whether the run with the given number has a waiting target that could get its resource slots and
+// start now.
 func (v *View) FindsPlace(num uint64) bool {
 	r, ok := v.s.runs.Get(num)
 	if !ok || !v.s.isWaitingForSlot(r) {
@@ -85,11 +90,11 @@ func (v *View) FindsPlace(num uint64) bool {
 	return false
 }
 
-// maxReportedAhead caps the number of runs that are reported as being ahead in a resource queue.
+// maxReportedAhead is where counting stops when users are told how many runs are ahead of theirs in a resource queue.
 const maxReportedAhead = 999
 
-// WaitsFor describes what a run's machines are waiting for: another run of the job, a splay delay, or resources. It
-// returns "" if they are not waiting.
+// WaitsFor describes what a run's machines are waiting for: another run of the job, their start delay (splay), or
+// resources. It returns "" if they are not waiting.
 func (v *View) WaitsFor(num uint64) string {
 	r, ok := v.s.runs.Get(num)
 	if !ok {
@@ -102,6 +107,8 @@ func (v *View) WaitsFor(num uint64) string {
 	if hasPendingDelay && r.firstTargetReadyToLaunch() == nil {
 		return "the delay of splay"
 	}
+
+	// List the resources that have no slot for r.
 	uses := v.s.resourcesOf(r)
 	if len(uses) == 0 || !v.s.isWaitingForSlot(r) || v.FindsPlace(num) {
 		return ""
@@ -137,9 +144,8 @@ func (s *state) isBlockedByResource(r *run, resource string) bool {
 	return free <= s.countReservationsAhead(r, resource, machine, free)
 }
 
-// machineOfResourceQueue returns the machine name that identifies r's queue for a resource. A per-machine resource has
-// one queue per machine, and the result is r's next machine to launch. A fleet-wide resource has a single queue, and
-// the result is "".
+// machineOfResourceQueue returns the machine on which r waits for a resource, which is the next machine that r will
+// launch. It returns fleetWide if all machines share the resource.
 func (s *state) machineOfResourceQueue(r *run, resource string) string {
 	if !s.isPerMachineResource(resource) {
 		return fleetWide

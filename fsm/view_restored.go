@@ -2,14 +2,14 @@ package fsm
 
 import "math"
 
-// RestoredKey is the lowest key under which output from a backup is stored. All other output is stored under its run's
-// number.
+// RestoredKey is the lowest key in the output store for output that was restored from a backup. All other output has
+// its run's number as its key.
 const RestoredKey = restoredKeyBit
 
 // RestoredOutputs calls yield for each run whose output was restored from a backup. It passes the output's key in the
 // output store, and the run's number.
 //
-// The call is expensive, because it reads every run that has output. A second call finds nothing new until [View.Epoch]
+// The call is expensive, because it reads every run that has output. There is no need to repeat it until [View.Epoch]
 // changes.
 func (v *View) RestoredOutputs(yield func(key, num uint64) bool) {
 	const newestRun = math.MaxUint64

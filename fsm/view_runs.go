@@ -50,8 +50,8 @@ func (v *View) Unfinished(yield func(*saltpeter.Run) bool) {
 	})
 }
 
-// Backs calls yield, oldest first, for each run with a machine that was assumed lost, but came back and is still
-// running the command. The run may be finished.
+// Backs calls yield for each run in which a lost machine has come back with its command still running, oldest first.
+// Such a run may already count as finished.
 func (v *View) Backs(yield func(*saltpeter.Run) bool) {
 	v.s.reconnectedRuns.Scan(func(num uint64, _ struct{}) bool {
 		r, ok := v.Run(num)
@@ -59,8 +59,8 @@ func (v *View) Backs(yield func(*saltpeter.Run) bool) {
 	})
 }
 
-// Retries returns the runs whose retry is due at nowMillis, up to the given limit. next is the due time of the first
-// remaining retry, or 0 if none remains.
+// Retries returns the numbers of up to limit runs whose retry is due at nowMillis. next is the due time of the earliest
+// retry that is not returned, or 0 if there is none.
 func (v *View) Retries(nowMillis int64, limit int) (due []uint64, next int64) {
 	return dueEntries(v.s.retriesByTime, nowMillis, limit)
 }
@@ -112,8 +112,8 @@ func (v *View) TargetsOf(num uint64, firstIndex uint32, yield func(saltpeter.Tar
 	}
 }
 
-// TargetsOfLaunchOnMachine returns the target that the given launch started on machine, as a slice with one element. It
-// returns nil if there is no such target.
+// TargetsOfLaunchOnMachine returns the target that belongs to the given launch and machine, as a slice with one
+// element. It returns nil if there is no such target.
 func (v *View) TargetsOfLaunchOnMachine(id saltpeter.LaunchID, machine string) []saltpeter.Target {
 	r := v.s.runs.findByLaunch(id)
 	if r == nil {
@@ -159,6 +159,7 @@ func (r *run) exportTarget(i uint32) saltpeter.Target {
 		Stored:        t.StoredBytes,
 		LeftOut:       t.TruncatedBytes,
 	}
+
 	info := t.host.Value()
 	out.BootID = info.bootID
 	out.Host = info.host

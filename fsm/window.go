@@ -6,6 +6,12 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
+// A maintenance window keeps runs from starting. Its scope is all jobs, a group, a job or a machine. A job's pause is
+// stored as a window too. A window begins at once or is planned for later, and ends when it expires or is canceled.
+//
+// An ended window is kept for a while, because the leader may handle a scheduled time late, and must still skip it.
+// Views share the stored windows, so a change always replaces a window with a modified copy.
+
 // isCanceled reports whether the maintenance window w has been canceled. If so, w.OffMillis says when.
 func isCanceled(w *saltpeter.Window) bool { return w.OffMillis != 0 }
 
@@ -65,8 +71,8 @@ func (s *state) setWindow(win saltpeter.Window) (stored saltpeter.Window, change
 	return win, true
 }
 
-// areEquivalentWindows reports whether two windows have the same scope, name, kind (pause or maintenance) and source
-// (files or user). Their times may differ.
+// areEquivalentWindows reports whether two maintenance windows serve the same purpose, whatever their times. They must
+// have the same scope and name, the same kind (pause or maintenance), and the same source (files or user).
 func areEquivalentWindows(a, b *saltpeter.Window) bool {
 	return a.Scope == b.Scope && a.Name == b.Name && a.Pause == b.Pause && a.File == b.File
 }
@@ -78,11 +84,11 @@ func canceledWindow(w *saltpeter.Window, nowMillis int64) *saltpeter.Window {
 	return &c
 }
 
-// cancelWindows cancels the active and planned windows with the same scope, name, kind and source as template. changed
-// is true if this call canceled a window.
+// cancelWindows cancels the active and planned windows that are equivalent to template (see areEquivalentWindows).
+// changed is true if there were any.
 //
-// count is the number of windows canceled at exactly nowMillis, by this call or an earlier one. A repeated command
-// therefore gets the same count.
+// count also includes the windows that an earlier call canceled at exactly nowMillis. A repeated command therefore gets
+// the same count.
 func (s *state) cancelWindows(template saltpeter.Window, nowMillis int64) (changed bool, count int) {
 	for _, old := range s.windows.forScope(template.Scope, template.Name) {
 		if !areEquivalentWindows(old, &template) {
@@ -100,9 +106,8 @@ func (s *state) cancelWindows(template saltpeter.Window, nowMillis int64) (chang
 	return changed, count
 }
 
-// maxClockSkewMillis is how far timestamps in the log may go backward while all clocks count as correct. Two leaders'
-// clocks can differ slightly, even if a majority of nodes agrees with each. One leader's commands can also be committed
-// out of order.
+// maxClockSkewMillis is how far the time may go backward between log entries even though all clocks are correct. That
+// happens because the clocks of two leaders differ slightly, or because commands are committed out of order.
 const maxClockSkewMillis = 2000
 
 // clampFutureWindowCancellations repairs maintenance windows that were canceled while a clock was ahead, by moving
@@ -124,8 +129,8 @@ func (s *state) clampFutureWindowCancellations(nowMillis int64) {
 	s.windows = newWindowSet(list)
 }
 
-// endedWindowTTLMillis is how long a maintenance window is kept after it has ended. The leader may handle a scheduled
-// time late, and then still needs the window. The value exceeds the longest possible delay.
+// endedWindowTTLMillis is how long a maintenance window is kept after it has ended. The leader needs the window if it
+// handles a scheduled time late, so the value exceeds the longest possible delay.
 const endedWindowTTLMillis = 25 * 3600 * 1000
 
 // maxStoredWindows limits the number of stored maintenance windows. Above the limit, ended windows are deleted early,

@@ -6,8 +6,8 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// syncConfigFileWindows starts and cancels maintenance windows to match the configuration files. Windows set by users
-// are not affected.
+// syncConfigFileWindows starts and cancels maintenance windows to match the configuration files. It leaves alone the
+// windows that users have set.
 func (s *state) syncConfigFileWindows(maintenance saltpeter.FileMaintenance, nowMillis int64, actor string) {
 	requested := s.windowsFromConfigFiles(maintenance)
 	missing := map[configFileWindowKey]bool{} // the requested windows for which no active window was found so far
@@ -45,7 +45,7 @@ func (s *state) windowsFromConfigFiles(maintenance saltpeter.FileMaintenance) []
 	var list []saltpeter.Window
 	add := func(scope saltpeter.Scope, names ...string) {
 		for _, name := range names {
-			// Before Rules1, every name was treated literally.
+			// Clusters that haven't activated Rules1 don't support wildcards.
 			pattern := s.rulesActive(CodeRules1) && saltpeter.IsPattern(name)
 			list = append(list, saltpeter.Window{Scope: scope, Name: name, Pattern: pattern, File: true})
 		}

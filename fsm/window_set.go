@@ -7,20 +7,21 @@ import (
 	"github.com/tidwall/btree"
 )
 
-// windowSet holds the maintenance windows and pauses. It indexes them by scope and name, so that starting or listing a
-// job does not have to scan unrelated windows.
+// windowSet holds the maintenance windows and pauses. It indexes them by scope (such as job or machine) and name, so
+// that a lookup does not have to scan unrelated windows.
 //
-// Its slices are only appended to or replaced, never changed in place, so that views of the state can share them.
+// Views of the state share its slices. A slice may therefore be appended to or replaced, but never changed in place.
 type windowSet struct {
-	list    []*saltpeter.Window // in the order in which they were set
+	// list holds all windows, in the order in which they were set.
+	list    []*saltpeter.Window
 	byScope *btree.BTreeG[windowsOfScope]
-	// patterns holds the windows whose names contain wildcards, because a lookup in byScope can't match those. A
-	// machine pattern is removed once it is canceled.
-	patterns      []*saltpeter.Window
-	lastOffMillis int64 // latest OffMillis of any window
+	// patterns holds the windows whose names contain wildcards, because a lookup in byScope can't match those.
+	patterns []*saltpeter.Window
+	// lastOffMillis is the latest time at which any window was canceled.
+	lastOffMillis int64
 }
 
-// windowsOfScope holds all maintenance windows and pauses with one scope and name.
+// windowsOfScope holds all maintenance windows and pauses that have the same scope and name, such as those of one job.
 type windowsOfScope struct {
 	scope   saltpeter.Scope
 	name    string
@@ -68,6 +69,7 @@ func (ws *windowSet) replace(oldWindow, newWindow *saltpeter.Window) {
 	sameScope := replaceIn(ws.forScope(newWindow.Scope, newWindow.Name))
 	ws.byScope.Set(windowsOfScope{scope: newWindow.Scope, name: newWindow.Name, windows: sameScope})
 	ws.lastOffMillis = max(ws.lastOffMillis, newWindow.OffMillis)
+
 	if oldWindow.Pattern || newWindow.Pattern {
 		ws.patterns = nil // build a new slice, because views share the old one
 		for _, win := range ws.list {
