@@ -13,66 +13,41 @@ import (
 )
 
 const (
-	// MaxClockSkew is the maximum clock skew with which a node may be the leader.
+	// MaxClockSkew is how far a node's clock may be off. A node whose clock is further off must not be the leader.
 	MaxClockSkew = 5 * time.Second
-	// MinFreeDiskPercent is the percentage of free space below which the data directory's file system fails the disk
-	// check.
-	MinFreeDiskPercent  = 3
+	// MinFreeDiskPercent is the free disk space, in percent, that a node needs to pass the health check.
+	MinFreeDiskPercent = 3
+	// warnFreeDiskPercent is the free disk space, in percent, below which the health check warns.
 	warnFreeDiskPercent = 10
-	warnLagEntries      = 1000
+	// warnLagEntries is how many log entries a member may be behind the leader before the health check warns.
+	warnLagEntries = 1000
 )
 
-// HostReport is a node's report on its own health. Its CBOR keys are numbers, so that later versions can add fields.
-type HostReport struct {
-	// DiskFree and DiskAll are the free and total bytes of the data directory's file system.
-	DiskFree uint64 `cbor:"1,keyasint"`
-	DiskAll  uint64 `cbor:"2,keyasint"`
-	// Missing is the number of segments that the node still has to fetch.
-	Missing int `cbor:"3,keyasint,omitempty"`
-	// Errors is the number of errors in the node's configuration files.
-	Errors int `cbor:"4,keyasint,omitempty"`
-	// Faults describes each of the node's current failures.
-	Faults []string `cbor:"5,keyasint,omitempty"`
-	// Wrappers is the number of wrapper connections.
-	Wrappers int `cbor:"6,keyasint,omitempty"`
-	// Leads is set only by the leader.
-	Leads *LeaderStats `cbor:"7,keyasint,omitempty"`
-	// Damaged describes the segments that can't be read and that no other node has a copy of.
-	Damaged string `cbor:"8,keyasint,omitempty"`
-	// Zones is the version of the node's time zone data. It is empty for older versions, which use the host's data.
-	Zones string `cbor:"9,keyasint,omitempty"`
-
-	// Trip is the longest round trip to another node, in milliseconds. It is measured only while the node is the
-	// leader.
-	Trip int64 `cbor:"10,keyasint,omitempty"`
-	// Slow is the node's raft_multiplier.
-	Slow int `cbor:"11,keyasint,omitempty"`
-	// Elections is the number of leaders in the last ten minutes.
-	Elections int `cbor:"12,keyasint,omitempty"`
-
-	// OutputRoom is how many bytes of output the node's disk can hold, or 0 if that is unknown.
-	OutputRoom uint64 `cbor:"13,keyasint,omitempty"`
-
-	// Certificate describes a problem with the API's TLS certificate, if there is one.
-	Certificate string `cbor:"14,keyasint,omitempty"`
-	// NoTLS is set if clients already reject that certificate.
-	NoTLS bool `cbor:"15,keyasint,omitempty"`
-}
-
-// LeaderStats is the part of a health report that only the leader can provide.
-type LeaderStats struct {
-	Millis  int64  `cbor:"1,keyasint"`           // how long the node has been the leader
-	Next    int64  `cbor:"2,keyasint,omitempty"` // next tick, or 0 if there is none
-	NextJob string `cbor:"3,keyasint,omitempty"`
-	Claims  int    `cbor:"4,keyasint,omitempty"` // number of claims that Lag is based on
-	Lag     int64  `cbor:"5,keyasint,omitempty"` // 99th percentile of the claim lag, in ms
-}
-
-// CheckCluster turns the cluster's status and the members' reports into health checks, the most severe first. The
-// duplicates argument lists the nodes of other clusters that use this cluster's key. It maps each node's address to its
-// cluster ID.
+// CheckCluster evaluates the cluster's status and its members' reports. It returns the findings, the most severe first.
+//
+// duplicates lists the nodes that use this cluster's key but belong to another cluster. It maps each node's address to
+// the ID of its cluster.
 func CheckCluster(status *api.Cluster, reports map[string]HostReport, duplicates map[string]string) api.Health {
 	var f Findings
+	f.checkMembership(status, duplicates)
+
+	// A node that is still joining can't know whether the cluster has a leader.
+	isWorkingMember := status.Forming == ""
+	if isWorkingMember || status.Leader != "" {
+		f.checkQuorum(status)
+	}
+
+	f.checkNetworkLinks(reports)
+	f.checkAllMembers(status, reports)
+	if status.ConfigSource == api.SourcePushed {
+		f.addPushedConfigFinding(status)
+	}
+	return f.Health()
+}
+
+// checkMembership adds a failure for each problem with this node's membership, and for each node of a duplicate
+// cluster.
+func (f *Findings) checkMembership(status *api.Cluster, duplicates map[string]string) {
 	if status.Forming != "" {
 		f.Add(api.LevelFail, "member", "", "", "this node is not a working member: %s", status.Forming)
 	}
@@ -86,38 +61,42 @@ func CheckCluster(status *api.Cluster, reports map[string]HostReport, duplicates
 			"the node at %s belongs to cluster %s, with the same key: both clusters start the jobs",
 			addr, duplicates[addr])
 	}
-	// A node that is still joining can't know whether the cluster has a leader.
-	if status.Forming == "" || status.Leader != "" {
-		f.checkQuorum(status)
-	}
-	f.checkNetworkLinks(reports)
+}
+
+// checkAllMembers adds the problems of each member. A member without problems gets one finding that says so.
+func (f *Findings) checkAllMembers(status *api.Cluster, reports map[string]HostReport) {
 	var leader *api.ClusterMember
 	for i := range status.Members {
 		if status.Members[i].Leader {
 			leader = &status.Members[i]
 		}
 	}
-	leaderZones := ""
+
+	leaderZones := "" // version of the leader's time zone data
 	if leader != nil {
 		leaderZones = reports[leader.ID].Zones
 	}
 	if leaderZones != "" {
 		f.Add(api.LevelOK, "zones", "", "", "schedules use the time zone data of %s", leaderZones)
 	}
+
 	for i := range status.Members {
-		countBefore := len(f)
 		m := &status.Members[i]
+		countBefore := len(*f)
+
 		f.checkMember(m, leader)
 		report, ok := reports[m.ID]
 		if ok {
 			f.checkHostReport(m.Name, &report)
 			f.checkTimeZones(m.Name, report.Zones, leaderZones)
 		}
-		// Skip files with errors, which checkHostReport has reported, and files that are ignored after a push.
+		// Configuration files with errors were reported above. After a user has pushed a configuration, the files are
+		// ignored.
 		if report.Errors == 0 && status.ConfigSource != api.SourcePushed {
 			f.checkConfigFiles(m, status.ConfigDigest)
 		}
-		if len(f) > countBefore {
+
+		if len(*f) > countBefore {
 			continue // the member has a problem
 		}
 		if leader == nil {
@@ -126,10 +105,6 @@ func CheckCluster(status *api.Cluster, reports map[string]HostReport, duplicates
 			f.Add(api.LevelOK, "member", m.Name, "", "is reachable, caught up, and consistent with the leader")
 		}
 	}
-	if status.ConfigSource == api.SourcePushed {
-		f.addPushedConfigFinding(status)
-	}
-	return f.Health()
 }
 
 func (f *Findings) checkQuorum(status *api.Cluster) {
@@ -187,7 +162,8 @@ func (f *Findings) checkMember(m, leader *api.ClusterMember) {
 // checkConfigFiles warns if a node's configuration files differ from the active configuration. It does not compare them
 // with the leader's files, because those may be outdated too.
 func (f *Findings) checkConfigFiles(m *api.ClusterMember, activeDigest string) {
-	if m.State == "unreachable" || m.ConfigDigest == "" || activeDigest == "" || m.ConfigDigest == activeDigest {
+	canCompare := m.State != "unreachable" && m.ConfigDigest != "" && activeDigest != ""
+	if !canCompare || m.ConfigDigest == activeDigest {
 		return
 	}
 	hint := "copy the newest files to all nodes"
@@ -202,7 +178,8 @@ func (f *Findings) checkConfigFiles(m *api.ClusterMember, activeDigest string) {
 func (f *Findings) addPushedConfigFinding(status *api.Cluster) {
 	var differing []string
 	for i := range status.Members {
-		if m := &status.Members[i]; m.ConfigDigest != "" && m.ConfigDigest != status.ConfigDigest {
+		m := &status.Members[i]
+		if m.ConfigDigest != "" && m.ConfigDigest != status.ConfigDigest {
 			differing = append(differing, m.Name)
 		}
 	}

@@ -34,17 +34,23 @@ func (c *ClaimStats) EndLeaderTerm() {
 	c.leaderSince = time.Time{}
 }
 
-// Record adds a lag sample for each claim that created a run. The lag is the delay from the run's scheduled time to
-// claimedMillis.
+// Record measures how late the scheduler created runs. Each claim is a request to create a run, and results[i] is the
+// outcome of claims[i]. claimedMillis is the time of the claims, in Unix milliseconds.
 func (c *ClaimStats) Record(claimedMillis int64, claims []saltpeter.Claim, results []saltpeter.ClaimResult) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	for i := range min(len(claims), len(results)) {
-		if results[i].Run != 0 {
-			c.lagMillis = append(c.lagMillis, max(claimedMillis-claims[i].Tick*1000, 0))
+		if results[i].Run == 0 {
+			continue // the claim created no run
 		}
+		scheduledMillis := claims[i].Tick * 1000
+		c.lagMillis = append(c.lagMillis, max(claimedMillis-scheduledMillis, 0))
 	}
-	c.lagMillis = c.lagMillis[max(len(c.lagMillis)-maxClaimSamples, 0):]
+
+	if excess := len(c.lagMillis) - maxClaimSamples; excess > 0 {
+		c.lagMillis = c.lagMillis[excess:]
+	}
 }
 
 // Stats returns how long this node has been the leader, the number of lag samples, and their 99th percentile in
@@ -56,7 +62,8 @@ func (c *ClaimStats) Stats() (leaderFor time.Duration, claims int, p99 int64, is
 		return 0, 0, 0, false
 	}
 	if n := len(c.lagMillis); n > 0 {
-		p99 = slices.Sorted(slices.Values(c.lagMillis))[(n*99-1)/100]
+		sorted := slices.Sorted(slices.Values(c.lagMillis))
+		p99 = sorted[(n*99-1)/100]
 	}
 	return time.Since(c.leaderSince), len(c.lagMillis), p99, true
 }

@@ -13,8 +13,6 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/cluster"
 	"github.com/syscollective/saltpeter/internal/sleep"
 )
 
@@ -53,12 +51,62 @@ func NewDiskGuard(dir string, stat func() (free, total uint64), log *slog.Logger
 	return &DiskGuard{dir: dir, stat: stat, log: log}
 }
 
-// NearlyFull reports whether the disk is so full that output must not be accepted.
-func (g *DiskGuard) NearlyFull() bool { return g.nearlyFull.Load() }
+// Watch checks the free space periodically until ctx ends. It creates the reserve file once there is enough space for
+// it.
+func (g *DiskGuard) Watch(ctx context.Context) error {
+	for sleep.UntilNextPoll(ctx, diskCheckInterval) {
+		free, total := g.Free()
+		if total == 0 {
+			continue
+		}
+		g.lowOnSpace.Store(free < targetFreeBytes(total))
+		minFree := minFreeBytes(total)
+		nearlyFull := free < minFree
+		wasNearlyFull := g.nearlyFull.Swap(nearlyFull)
+		switch {
+		case nearlyFull && !wasNearlyFull:
+			g.log.Error("the disk is nearly full: output is no longer accepted and waits on the machines",
+				"free", free, "floor", minFree)
+		case wasNearlyFull && !nearlyFull:
+			g.log.Info("the disk has room again: output is accepted", "free", free)
+		}
+		if hasAmpleSpace(free, total) {
+			g.createReserveFile(int64(reserveFileSize(total)))
+		}
+	}
+	return nil
+}
 
-// LowOnSpace reports whether the disk has less free space than it should (see targetFreeBytes). If so, the caller
-// should reclaim any space that it can right away.
-func (g *DiskGuard) LowOnSpace() bool { return g.lowOnSpace.Load() }
+// TransferIfNearlyFull runs until ctx ends. When this node's disk is nearly full, it transfers leadership to a voter
+// with free space. If there is none, this node remains the leader and [DiskGuard.Problem] reports that.
+func (g *DiskGuard) TransferIfNearlyFull(ctx context.Context, voters Voters) error {
+	defer g.noSuccessor.Store(false)
+	for sleep.UntilNextPoll(ctx, diskCheckInterval) {
+		if !g.nearlyFull.Load() {
+			g.noSuccessor.Store(false)
+			continue
+		}
+
+		successor := voters.pickSuccessorByFreeSpace(ctx)
+		if successor == "" {
+			g.noSuccessor.Store(true)
+			continue
+		}
+		if err := voters.transferTo(ctx, successor); err != nil {
+			g.noSuccessor.Store(true)
+			continue
+		}
+
+		g.log.Warn("leadership transferred: this node's disk is nearly full", "node", voters.Roster.NameOf(successor))
+		<-ctx.Done() // the cluster cancels ctx after a transfer
+		return nil
+	}
+	return nil
+}
+
+// diskFullProblem is the message for a leader whose disk is nearly full while no other node can take over.
+const diskFullProblem = "the leader's disk is nearly full and no node with free space can take over: " +
+	"output waits on the machines, and commands that printed something are not recorded as ended"
 
 // Problem returns a warning if this leader's disk is nearly full and no other node can take over. Otherwise it returns
 // "".
@@ -68,6 +116,13 @@ func (g *DiskGuard) Problem() string {
 	}
 	return ""
 }
+
+// NearlyFull reports whether the disk is so full that output must not be accepted.
+func (g *DiskGuard) NearlyFull() bool { return g.nearlyFull.Load() }
+
+// LowOnSpace reports whether the disk has less free space than it should (see targetFreeBytes). If so, the caller
+// should reclaim any space that it can right away.
+func (g *DiskGuard) LowOnSpace() bool { return g.lowOnSpace.Load() }
 
 // Free returns the free and total size of the data directory's file system in bytes, or zeros if they are unknown. As
 // in df(1), blocks that are reserved for other users count toward neither.
@@ -79,7 +134,10 @@ func (g *DiskGuard) Free() (free, total uint64) {
 	if err := unix.Statfs(g.dir, &disk); err != nil {
 		return 0, 0
 	}
-	return disk.Bavail * uint64(disk.Bsize), (disk.Blocks - disk.Bfree + disk.Bavail) * uint64(disk.Bsize)
+
+	blockSize := uint64(disk.Bsize)
+	usedBlocks := disk.Blocks - disk.Bfree
+	return disk.Bavail * blockSize, (usedBlocks + disk.Bavail) * blockSize
 }
 
 // Available returns how many more bytes can be stored before the disk is nearly full. It returns math.MaxUint64 if the
@@ -89,106 +147,7 @@ func (g *DiskGuard) Available() uint64 {
 	if total == 0 {
 		return math.MaxUint64
 	}
-	return free - min(free, minFreeBytes(total))
-}
-
-func (g *DiskGuard) reserveFilePath() string { return filepath.Join(g.dir, "reserve") }
-
-// minFreeBytes returns how many bytes must be free on a disk of the given size for output to be accepted.
-func minFreeBytes(total uint64) uint64 {
-	return min(minFreeBytesForOutput, total*MinFreeDiskPercent/100)
-}
-
-// hasAmpleSpace reports whether there is enough free space to create the reserve file and still accept output for a
-// while.
-func hasAmpleSpace(free, total uint64) bool {
-	return free > minFreeBytes(total)+2*reserveFileSize(total)
-}
-
-// reserveFileSize returns the size in bytes of the reserve file, which holds back space for emergencies, on a disk of
-// the given size. On a small disk, the file takes only a small fraction of the space.
-func reserveFileSize(total uint64) uint64 { return min(maxReserveBytes, total/64) }
-
-// targetFreeBytes returns how many bytes should stay free on a disk of the given size. The oldest output is deleted to
-// keep that much free.
-//
-// The result is well above minFreeBytes, the level at which output is refused. The margin leaves room for a few seconds
-// of incoming output.
-func targetFreeBytes(total uint64) uint64 {
-	return minFreeBytes(total) + min(minFreeBytesForOutput, total/8)
-}
-
-// minOutputBytes is the amount of job output that is kept even on a full disk. It is too small to be the reason why the
-// disk is full.
-const minOutputBytes = 16 << 20
-
-// OutputCapacity returns how many bytes of job output the disk can hold, including the outputBytes already stored. It
-// returns 0 if the disk's size is unknown. It reserves snapshotBytes for the next snapshot, which is written before
-// older ones are deleted.
-func (g *DiskGuard) OutputCapacity(outputBytes, snapshotBytes int64) uint64 {
-	free, total := g.Free()
-	if total == 0 {
-		return 0
-	}
-	capacity := free + uint64(outputBytes)                     //nolint:gosec // never negative
-	keepFree := targetFreeBytes(total) + uint64(snapshotBytes) //nolint:gosec // never negative
-	return max(capacity-min(capacity, keepFree), minOutputBytes)
-}
-
-// If no file sets output_total, that limit is raised to a tenth of the smallest disk, up to maxAutoOutputBytes. The cap
-// exists because more stored output makes the index larger in memory and searches slower.
-const (
-	outputDiskDivisor  = 10
-	maxAutoOutputBytes = 8 << 30
-)
-
-// StorageLimits derives size limits, in bytes, from the nodes' disks. The results are:
-//   - output: the limit for stored output, or 0 to use the output_total setting. It exceeds that setting only if
-//     mayRaiseOutput is true.
-//   - feed: the limit for the change feed, or 0 to use the feed_total setting.
-//   - node: the ID of the node with the least room for output. It is set only if that node lowers the limit.
-func StorageLimits(
-	hosts map[string]HostReport, settings *saltpeter.Settings, mayRaiseOutput bool,
-) (output, feed int64, node string) {
-	outputLimit, feedLimit := uint64(settings.OutputTotal), uint64(settings.FeedTotal) //nolint:gosec // never negative
-	// Start at the maximum, so that no stored output is deleted just because no node responded.
-	autoOutput := uint64(maxAutoOutputBytes)
-	for _, host := range hosts {
-		if host.DiskAll > 0 {
-			autoOutput = min(autoOutput, host.DiskAll/outputDiskDivisor)
-		}
-	}
-	if mayRaiseOutput && autoOutput > outputLimit {
-		outputLimit = autoOutput
-		output = int64(autoOutput) //nolint:gosec // at most maxAutoOutputBytes
-	}
-	for id, host := range hosts {
-		if host.OutputRoom > 0 && host.OutputRoom < outputLimit {
-			outputLimit = host.OutputRoom
-			output = int64(host.OutputRoom) //nolint:gosec // less than the previous limit
-			node = id
-		}
-		feedShare := max(host.DiskAll/16, minFeedBytes)
-		if host.DiskAll > 0 && feedShare < feedLimit {
-			feedLimit = feedShare
-			feed = int64(feedShare) //nolint:gosec // less than the previous limit
-		}
-	}
-	return output, feed, node
-}
-
-// minFeedBytes is how many bytes of events are kept even on the smallest disk.
-const minFeedBytes = 32 << 20
-
-// LimitRaftLog changes the Raft settings in timings so that a node with a small disk keeps fewer log entries. This
-// matters because each entry can take up to 256 KiB, and the log file never shrinks.
-func (g *DiskGuard) LimitRaftLog(timings *cluster.Timings) {
-	_, total := g.Free()
-	if total == 0 || total >= 4<<30 || timings.TrailingLogs != 0 || timings.SnapshotBytes != 0 {
-		return
-	}
-	timings.TrailingLogs = max(total>>22, 32)            // at most 1/16 of the disk
-	timings.SnapshotBytes = int64(min(total/16, 32<<20)) //nolint:gosec // at most 32 MiB
+	return subtractOrZero(free, minFreeBytes(total))
 }
 
 // ReleaseReserve deletes the reserve file if the disk is almost completely full. That file holds back space for this
@@ -208,33 +167,6 @@ func (g *DiskGuard) ReleaseReserve() error {
 	return err
 }
 
-// Watch checks the free space periodically until ctx ends. It creates the reserve file once there is enough space for
-// it.
-func (g *DiskGuard) Watch(ctx context.Context) error {
-	for sleep.UntilNextPoll(ctx, diskCheckInterval) {
-		free, total := g.Free()
-		if total == 0 {
-			continue
-		}
-		g.lowOnSpace.Store(free < targetFreeBytes(total))
-		minFree := minFreeBytes(total)
-		nearlyFull := free < minFree
-		wasNearlyFull := g.nearlyFull.Swap(nearlyFull)
-		if nearlyFull != wasNearlyFull {
-			if nearlyFull {
-				g.log.Error("the disk is nearly full: output is no longer accepted and waits on the machines",
-					"free", free, "floor", minFree)
-			} else {
-				g.log.Info("the disk has room again: output is accepted", "free", free)
-			}
-		}
-		if hasAmpleSpace(free, total) {
-			g.createReserveFile(int64(reserveFileSize(total)))
-		}
-	}
-	return nil
-}
-
 // createReserveFile creates the file that holds back disk space for emergencies, if it does not exist. Errors are not
 // fatal, because the node also works without the file.
 func (g *DiskGuard) createReserveFile(size int64) {
@@ -252,27 +184,30 @@ func (g *DiskGuard) createReserveFile(size int64) {
 	}
 }
 
-// diskFullProblem is the message for a leader whose disk is nearly full while no other node can take over.
-const diskFullProblem = "the leader's disk is nearly full and no node with free space can take over: " +
-	"output waits on the machines, and commands that printed something are not recorded as ended"
+func (g *DiskGuard) reserveFilePath() string { return filepath.Join(g.dir, "reserve") }
 
-// TransferIfNearlyFull runs until ctx ends. When this node's disk is nearly full, it transfers leadership to a voter
-// with free space. If there is none, this node remains the leader and [DiskGuard.Problem] reports that.
-func (g *DiskGuard) TransferIfNearlyFull(ctx context.Context, voters Voters) error {
-	defer g.noSuccessor.Store(false)
-	for sleep.UntilNextPoll(ctx, diskCheckInterval) {
-		if !g.nearlyFull.Load() {
-			g.noSuccessor.Store(false)
-			continue
-		}
-		if successor := voters.pickSuccessorByFreeSpace(ctx); successor != "" &&
-			voters.transferTo(ctx, successor) == nil {
-			g.log.Warn("leadership transferred: this node's disk is nearly full",
-				"node", voters.Roster.NameOf(successor))
-			<-ctx.Done() // the cluster cancels ctx after a transfer
-			return nil
-		}
-		g.noSuccessor.Store(true)
-	}
-	return nil
+// reserveFileSize returns the size in bytes of the reserve file, which holds back space for emergencies, on a disk of
+// the given size. On a small disk, the file takes only a small fraction of the space.
+func reserveFileSize(total uint64) uint64 { return min(maxReserveBytes, total/64) }
+
+// minFreeBytes returns how many bytes must be free on a disk of the given size for output to be accepted.
+func minFreeBytes(total uint64) uint64 {
+	return min(minFreeBytesForOutput, total*MinFreeDiskPercent/100)
 }
+
+// hasAmpleSpace reports whether there is enough free space to create the reserve file and still accept output for a
+// while.
+func hasAmpleSpace(free, total uint64) bool {
+	return free > minFreeBytes(total)+2*reserveFileSize(total)
+}
+
+// targetFreeBytes returns how many bytes should stay free on a disk of the given size. The oldest output is deleted to
+// keep that much free.
+func targetFreeBytes(total uint64) uint64 {
+	// Stay well above the level at which output is refused. The margin holds a few seconds of incoming output.
+	margin := min(minFreeBytesForOutput, total/8)
+	return minFreeBytes(total) + margin
+}
+
+// subtractOrZero returns a - b, or 0 if b is larger than a.
+func subtractOrZero(a, b uint64) uint64 { return a - min(a, b) }

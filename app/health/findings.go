@@ -17,21 +17,11 @@ func (f *Findings) Add(level, check, node, hint, format string, args ...any) {
 	*f = append(*f, api.Check{Level: level, Check: check, Node: node, Hint: hint, Text: fmt.Sprintf(format, args...)})
 }
 
-// Health sorts the checks in place, the most severe first, and returns them. The result is healthy if no check failed.
-func (f Findings) Health() api.Health {
-	rank := map[string]int{api.LevelFail: 0, api.LevelWarn: 1, api.LevelOK: 2}
-	slices.SortStableFunc(f, func(x, y api.Check) int { return cmp.Compare(rank[x.Level], rank[y.Level]) })
-	return api.Health{Checks: f, Healthy: len(f) == 0 || f[0].Level != api.LevelFail}
-}
-
 // AddMachine appends a check about the machine with the given ID.
 func (f *Findings) AddMachine(level, check, id, hint, format string, args ...any) {
 	f.Add(level, check, "", hint, format, args...)
 	(*f)[len(*f)-1].Machine = id
 }
-
-// OneLine formats a multi-line error, such as the joined errors of several masters, as a single line.
-func OneLine(err error) string { return strings.ReplaceAll(err.Error(), "\n", "; ") }
 
 // AddMasters appends a check result for each Salt master that has a problem. A master fails the check if none of its
 // minions respond. Other problems are only warnings, because running commands can continue for an hour without a
@@ -49,3 +39,15 @@ func (f *Findings) AddMasters(masters []api.SaltMaster) {
 		f.Add(level, "salt", "", "see: spctl doctor", "%s", m.Problem)
 	}
 }
+
+// Health returns the findings and the overall verdict, which is healthy if no check failed. It sorts the findings in
+// place, the most severe first.
+func (f Findings) Health() api.Health {
+	rank := map[string]int{api.LevelFail: 0, api.LevelWarn: 1, api.LevelOK: 2}
+	slices.SortStableFunc(f, func(x, y api.Check) int { return cmp.Compare(rank[x.Level], rank[y.Level]) })
+	anyFailed := len(f) > 0 && f[0].Level == api.LevelFail
+	return api.Health{Checks: f, Healthy: !anyFailed}
+}
+
+// OneLine formats a multi-line error, such as the joined errors of several masters, as a single line.
+func OneLine(err error) string { return strings.ReplaceAll(err.Error(), "\n", "; ") }

@@ -25,9 +25,13 @@ func (f *Findings) checkNetworkLinks(reports map[string]HostReport) {
 	for _, r := range reports {
 		roundTrip = max(roundTrip, r.Trip)
 		elections = max(elections, r.Elections)
-		multiplier = min(multiplier, max(r.Slow, 1))
+		nodeMultiplier := max(r.Slow, 1)
+		multiplier = min(multiplier, nodeMultiplier)
 	}
-	suggested := min(max(int(roundTrip+99)/100, multiplier+1), maxRaftMultiplier)
+
+	// Suggest a multiplier of 1 for every 100 ms of round trip, rounded up. It must also exceed the current one.
+	suggested := max(int(roundTrip+99)/100, multiplier+1)
+	suggested = min(suggested, maxRaftMultiplier)
 	hint := fmt.Sprintf("set raft_multiplier: %d in the node file of every node, and restart them one after the other",
 		suggested)
 	switch {

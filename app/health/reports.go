@@ -81,21 +81,25 @@ func (r NodeReportExchange) QueryAll(ctx context.Context, members []cluster.Memb
 	})
 }
 
-// Query requests one member's status. It measures the clock offset against the midpoint between request and response.
-// It discards a response that took longer than peer.StatusTimeout, as happens when this process was suspended.
+// Query requests one member's status, and compares the member's clock with this node's.
 func (r NodeReportExchange) Query(ctx context.Context, m cluster.Member) (report Report) {
 	wallStart, start := r.wall(), time.Now()
 	status, err := peer.Ask[peer.NodeStatus](ctx, r.peers, m.ID, peer.Status, nil)
 	elapsed := time.Since(start)
+	// Discard a late response too. It can arrive if this process was suspended.
 	if err != nil || elapsed > peer.StatusTimeout {
 		return Report{Key: errors.Is(err, keys.ErrOtherKey)}
 	}
+
 	r.applied.mu.Lock()
 	r.applied.byNodeID[m.ID] = max(r.applied.byNodeID[m.ID], status.Applied)
 	r.applied.mu.Unlock()
-	report.NodeStatus, report.OK = status, true
-	report.Ahead = time.Unix(0, report.Wall).Sub(wallStart.Round(0).Add(elapsed / 2))
-	return report
+
+	// Assume that the member read its clock halfway between the request and the response. Round(0) strips the monotonic
+	// clock reading.
+	ownTime := wallStart.Round(0).Add(elapsed / 2)
+	memberTime := time.Unix(0, status.Wall)
+	return Report{NodeStatus: status, OK: true, Ahead: memberTime.Sub(ownTime)}
 }
 
 // QueryHostReports requests the members' health reports concurrently, and returns them by node ID. Members that don't
@@ -113,7 +117,7 @@ func (r NodeReportExchange) AvailableSpace(ctx context.Context) map[string]uint6
 	out := map[string]uint64{}
 	for id, host := range r.QueryHostReports(ctx, r.node.Members()) {
 		if host.DiskAll > 0 {
-			out[id] = host.DiskFree - min(host.DiskFree, minFreeBytes(host.DiskAll))
+			out[id] = subtractOrZero(host.DiskFree, minFreeBytes(host.DiskAll))
 		}
 	}
 	return out

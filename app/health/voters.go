@@ -22,32 +22,41 @@ func (v Voters) otherVoters() []cluster.Member {
 
 // transferTo transfers leadership to a voter. Losing leadership in some other way also counts as success.
 func (v Voters) transferTo(ctx context.Context, id string) error {
-	if err := v.Reports.node.TransferTo(ctx, id); !errors.Is(err, cluster.ErrNotLeader) && ctx.Err() == nil {
-		return err
+	err := v.Reports.node.TransferTo(ctx, id)
+	lostLeadership := errors.Is(err, cluster.ErrNotLeader) || ctx.Err() != nil
+	if lostLeadership {
+		return nil
 	}
-	return nil
+	return err
 }
 
-// pickSuccessorByFreeSpace returns the ID of the other voter with the most free disk space, or "" if none has enough.
-// It skips voters with a wrong clock, because they would transfer leadership back.
+// pickSuccessorByFreeSpace returns the ID of the other voter with the most free disk space. It considers only voters
+// that have ample space and a correct clock, and returns "" if there is none.
 func (v Voters) pickSuccessorByFreeSpace(ctx context.Context) (id string) {
 	others := v.otherVoters()
 	reports := v.Reports.QueryAll(ctx, others)
+
+	// The median of the voters' clocks counts as the correct time.
 	offsets := []time.Duration{0} // this node's own offset
 	for _, report := range reports {
 		if report.OK {
 			offsets = append(offsets, report.Ahead)
 		}
 	}
-	ahead, err := offsetFromMedian(offsets, len(others)+1)
+	ownSkew, err := offsetFromMedian(offsets, len(others)+1)
 	if err != nil {
 		return ""
 	}
+
 	maxFree := uint64(0)
 	for otherID, host := range v.Reports.QueryHostReports(ctx, others) {
+		// A voter with a wrong clock would only transfer leadership back.
 		report := reports[otherID]
-		if report.OK && (report.Ahead+ahead).Abs() <= MaxClockSkew && hasAmpleSpace(host.DiskFree, host.DiskAll) &&
-			host.DiskFree > maxFree {
+		skew := report.Ahead + ownSkew
+		if !report.OK || skew.Abs() > MaxClockSkew {
+			continue
+		}
+		if hasAmpleSpace(host.DiskFree, host.DiskAll) && host.DiskFree > maxFree {
 			id, maxFree = otherID, host.DiskFree
 		}
 	}

@@ -78,14 +78,16 @@ func GatewayURL(node *config.Node, ln net.Listener, localOnly bool) string {
 	if err != nil {
 		return ""
 	}
-	if advertised := node.AdvertiseHost(); node.Advertise != "" {
-		host = advertised
-	} else if ip := net.ParseIP(host); ip != nil && ip.IsUnspecified() {
-		// The listener is bound to all addresses.
+
+	ip := net.ParseIP(host)
+	listensOnAllAddresses := ip != nil && ip.IsUnspecified()
+	switch {
+	case node.Advertise != "":
+		host = node.AdvertiseHost()
+	case listensOnAllAddresses && localOnly:
+		host = "127.0.0.1"
+	case listensOnAllAddresses:
 		host = node.Name
-		if localOnly {
-			host = "127.0.0.1"
-		}
 	}
 	return "wss://" + net.JoinHostPort(host, port)
 }

@@ -113,19 +113,22 @@ func (k *LaunchKeys) checkKeyringHasNeededKeys() error {
 			runIDs = append(runIDs, r.ID)
 		}
 		slices.Sort(runIDs)
-		ellipsis := ""
-		if len(runIDs) > maxRunsInError {
-			ellipsis = ", …"
-		}
 		return saltpeter.Errorf(saltpeter.CodeConfig,
 			"%s does not list the key %s, which is needed by runs that are unfinished or whose lost machines may "+
-				"come back (%d): %s%s",
-			k.Path, key, len(runIDs), strings.Join(runIDs[:min(len(runIDs), maxRunsInError)], ", "), ellipsis).
-			WithHint(
-				"put that key's line back below the first until they finish (up to a week for a lost machine), " +
-					"or kill them on another node: spctl kill RUN")
+				"come back (%d): %s",
+			k.Path, key, len(runIDs), formatRunIDs(runIDs)).
+			WithHint("put that key's line back below the first until they finish (up to a week for a lost machine), " +
+				"or kill them on another node: spctl kill RUN")
 	}
 	return nil
+}
+
+// formatRunIDs joins run IDs for an error message, and shortens the list if it is long.
+func formatRunIDs(ids []string) string {
+	if len(ids) > maxRunsInError {
+		return strings.Join(ids[:maxRunsInError], ", ") + ", …"
+	}
+	return strings.Join(ids, ", ")
 }
 
 // Verify checks the token that a wrapper presents for a launch. If the check fails, Verify catches up with the leader

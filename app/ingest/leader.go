@@ -76,9 +76,13 @@ func (l *Leader) Hello(ctx context.Context, info saltpeter.WrapperInfo) ([]saltp
 		if !ok {
 			continue
 		}
+
+		// The job's splay gives each machine a delay. The wrapper waits for it, unless the launch already did.
 		var delay time.Duration
-		if run.Splay == nil { // if run.Splay is set, the splay delay has already passed before the launch
-			delay = max(l.remainingDelaySinceLaunch(&target, job.SplayDelay(target.Machine)), 0)
+		waitedBeforeLaunch := run.Splay != nil
+		if !waitedBeforeLaunch {
+			remaining := l.remainingDelaySinceLaunch(&target, job.SplayDelay(target.Machine))
+			delay = max(remaining, 0)
 		}
 		runs = append(runs, saltpeter.LaunchedRun{
 			Ref:          target.Ref,
@@ -95,45 +99,36 @@ func (l *Leader) Hello(ctx context.Context, info saltpeter.WrapperInfo) ([]saltp
 	return runs, nil
 }
 
-// lookupRunAndJob returns a target's run and the job definition of that run. ok is false if either is no longer in the
-// replicated state.
-func lookupRunAndJob(view *fsm.View, ref saltpeter.TargetRef) (run *saltpeter.Run, job *saltpeter.Job, ok bool) {
-	run, ok = view.Run(ref.Run)
-	if ok {
-		job, ok = view.Definition(run.Digest)
-	}
-	return run, job, ok
-}
-
 // Start decides whether a wrapper may start its command. If so, the response includes the command to run.
-//
-// Start normally commits the request to the Raft log. If the replicated state already determines the answer, Start only
-// waits for a Raft barrier.
 func (l *Leader) Start(ctx context.Context, req saltpeter.GrantRequest) (saltpeter.GrantResponse, error) {
-	// A granted target's silence is measured from its request, so record the contact before the commit. A request for
-	// another machine's target does not count as contact.
+	wrapper := &req.Sight
 	target, ok := l.options.State.View().Target(req.Ref)
-	if ok && target.Launch == req.Sight.Launch && target.Machine == req.Sight.Machine {
-		l.options.Launched(req.Sight)
+	isOwnTarget := ok && target.Launch == wrapper.Launch && target.Machine == wrapper.Machine
+	if isOwnTarget {
+		l.options.Launched(*wrapper)
+		// Record the sign of life before the commit, because the grant holder's silence is measured from its request.
 		if target.State == saltpeter.Launched || target.Nonce == req.Nonce {
 			l.options.Scheduler.Contact(req.Ref)
 		}
+		// If the wrapper is too early, tell it when to ask again.
 		if delay := l.remainingSplayDelay(&target); delay > 0 {
 			return saltpeter.GrantResponse{After: delay}, nil
 		}
 	}
-	outcome, decided, err := l.lookupGrantDecision(ctx, req.Ref, &req.Sight, req.Nonce)
+
+	// Commit the request, unless the answer is already known.
+	outcome, decided, err := l.lookupGrantDecision(ctx, req.Ref, wrapper, req.Nonce)
 	if err != nil {
 		return saltpeter.GrantResponse{}, err
 	}
 	if !decided {
-		committer := l.options.Committer
-		result, err := committer.Propose(ctx, cluster.High, committer.WrapperEnvelope(), &fsm.StartTarget{Ask: req})
+		result, err := l.propose(ctx, cluster.High, &fsm.StartTarget{Ask: req})
 		if err != nil {
 			return saltpeter.GrantResponse{}, err
 		}
 		outcome = result.(fsm.GrantResult)
 	}
+
 	resp := saltpeter.GrantResponse{Granted: outcome.Granted, Refusal: outcome.Refusal, Kill: outcome.Kill}
 	if outcome.Granted {
 		resp.Spec = l.buildCommandSpec(req.Ref)
@@ -165,33 +160,6 @@ func (l *Leader) lookupGrantDecision(
 	}
 	outcome, decided = l.options.State.View().DecidedGrant(ref, info, nonce)
 	return outcome, decided, nil
-}
-
-// remainingDelaySinceLaunch returns how much is left of a delay that began when the target was launched. The result
-// never exceeds the full delay, even if the clock was set back.
-func (l *Leader) remainingDelaySinceLaunch(target *saltpeter.Target, delay time.Duration) time.Duration {
-	return delay - time.Duration(max(l.options.Committer.WrapperEnvelope().Millis-target.LaunchedMillis,
-		0))*time.Millisecond
-}
-
-// maxOldWrapperDelay is the longest start delay (splay) that the leader can impose on an old wrapper. Old wrappers
-// don't delay the start themselves, and they stop asking for permission after this time.
-const maxOldWrapperDelay = 14 * time.Minute
-
-// remainingSplayDelay returns how much is left of the target's splay, a per-machine delay before the command starts.
-//
-// Old wrappers don't apply the splay themselves, so the leader tells them to ask again later. These wrappers give up
-// after maxOldWrapperDelay. A longer splay is scaled down to fit that limit.
-func (l *Leader) remainingSplayDelay(target *saltpeter.Target) time.Duration {
-	run, job, ok := lookupRunAndJob(l.options.State.View(), target.Ref)
-	if !ok || target.State != saltpeter.Launched || job.Splay == 0 || run.Splay != nil {
-		return 0
-	}
-	delay := job.SplayDelay(target.Machine)
-	if job.Splay > maxOldWrapperDelay {
-		delay = time.Duration(delay.Seconds() / job.Splay.Seconds() * float64(maxOldWrapperDelay))
-	}
-	return l.remainingDelaySinceLaunch(target, delay)
 }
 
 // buildCommandSpec returns everything that a wrapper needs to run a target's command, or nil if the replicated state no
@@ -227,11 +195,13 @@ func (l *Leader) buildCommandSpec(ref saltpeter.TargetRef) *saltpeter.CommandSpe
 		Secrets:         job.Secrets,
 		Limits:          job.Limits,
 	}
-	// An older wrapper would ignore the function, secrets and limits, so it gets a command that fails instead.
+
+	// An old wrapper would ignore Function, Secrets and Limits, and simply run Command. If the job uses any of them,
+	// Command is replaced by one that fails. A current wrapper runs Function or Script instead.
 	if job.Function != "" {
 		spec.Function = job.Function
 		spec.Command = saltpeter.TooOldCommand
-	} else if len(spec.Secrets)+len(spec.Limits) > 0 {
+	} else if len(spec.Secrets) > 0 || len(spec.Limits) > 0 {
 		spec.Script = spec.Command
 		spec.Command = saltpeter.TooOldCommand
 	}
@@ -254,8 +224,11 @@ func commandEnv(run *saltpeter.Run, job *saltpeter.Job) map[string]string {
 // Resume returns a target's state to a wrapper that has reconnected. It waits for a Raft barrier first, so that the
 // state is current.
 func (l *Leader) Resume(ctx context.Context, req saltpeter.ResumeRequest) (saltpeter.ResumeResponse, error) {
+	// Anyone can send this request, so only the grant holder bypasses the rate limit for barriers.
 	barrier := l.sharedBarrier
-	if target, _ := l.options.State.View().Target(req.Ref); target.Won && target.Nonce == req.Nonce {
+	target, _ := l.options.State.View().Target(req.Ref)
+	isGrantHolder := target.Won && target.Nonce == req.Nonce
+	if isGrantHolder {
 		barrier = l.options.Barrier
 	}
 	if err := barrier(ctx); err != nil {
@@ -286,68 +259,82 @@ func (l *Leader) Resume(ctx context.Context, req saltpeter.ResumeRequest) (saltp
 // RefuseLock records that a wrapper did not start its command, because another run holds the job's lock on that
 // machine.
 func (l *Leader) RefuseLock(ctx context.Context, refusal saltpeter.LockRefusal) (struct{}, error) {
-	l.options.Launched(refusal.Sight)
-	_, decided, err := l.lookupGrantDecision(ctx, refusal.Ref, &refusal.Sight, saltpeter.Nonce{})
-	if err == nil && !decided {
-		_, err = l.options.Committer.Propose(ctx, cluster.Normal, l.options.Committer.WrapperEnvelope(),
-			&fsm.RefuseLock{Refusal: refusal})
+	wrapper := &refusal.Sight
+	l.options.Launched(*wrapper)
+
+	// If the target's start is already decided, there is nothing to record.
+	_, decided, err := l.lookupGrantDecision(ctx, refusal.Ref, wrapper, saltpeter.Nonce{})
+	if err != nil || decided {
+		return struct{}{}, err
 	}
+	_, err = l.propose(ctx, cluster.Normal, &fsm.RefuseLock{Refusal: refusal})
 	return struct{}{}, err
 }
 
-// Heartbeats records that the wrappers of the given targets are still alive.
-//
-// A target may have been assumed lost. It must then be marked as running again, to prevent overlapping runs. That takes
-// a "started" report, which a wrapper sends only once. So Heartbeats commits the report itself.
+// Heartbeats records that the wrappers of the given targets are still alive. If one of these targets was assumed lost,
+// Heartbeats marks it as running again.
 func (l *Leader) Heartbeats(ctx context.Context, refs []saltpeter.TargetRef) (struct{}, error) {
 	view := l.options.State.View()
-	var reconnected []saltpeter.Report
+	var startedReports []saltpeter.Report
 	for _, ref := range refs {
 		l.options.Scheduler.Contact(ref)
+
+		// A target that is wrongly assumed lost would allow overlapping runs. A "started" report corrects that. The
+		// wrapper sends its report only once, so repeat it on the wrapper's behalf.
 		target, ok := view.Target(ref)
-		if ok && target.Presumed && target.Won && !target.Back && target.StartedMillis != 0 {
-			reconnected = append(reconnected, saltpeter.Report{
+		assumedLost := ok && target.Presumed && !target.Back
+		wasRunning := target.Won && target.StartedMillis != 0
+		if assumedLost && wasRunning {
+			startedReports = append(startedReports, saltpeter.Report{
 				Ref: ref, Nonce: target.Nonce, Updates: []saltpeter.Update{{Kind: saltpeter.UpdateStarted}},
 			})
 		}
 	}
-	for _, part := range commit.Split(reconnected, func(saltpeter.Report) int { return 80 }) {
-		if _, err := l.Report(ctx, part); err != nil {
+
+	const bytesPerReport = 80
+	batches := commit.Split(startedReports, func(saltpeter.Report) int { return bytesPerReport })
+	for _, batch := range batches {
+		if _, err := l.Report(ctx, batch); err != nil {
 			return struct{}{}, err
 		}
 	}
 	return struct{}{}, nil
 }
 
-// Report commits updates, such as output and results, from the wrappers that run commands.
+// Report commits updates from wrappers, such as output and results.
 //
-// It may postpone some updates. It then sets the response's Later field, and the wrapper resends them. If disk space is
-// low, it postpones the first update that carries output and those that follow it. If a machine sends too many small
-// chunks of output, it postpones the chunks that exceed the rate limit.
+// It postpones some updates if disk space is low, or if a machine sends too many small chunks of output. The response's
+// Later field then tells the wrapper to send them again.
 func (l *Leader) Report(ctx context.Context, reports []saltpeter.Report) ([]saltpeter.ReportResponse, error) {
 	// The local gateway keeps using its slice until the updates are committed, so modify a copy.
 	reports = slices.Clone(reports)
-	admitted := make([]throttledReport, len(reports))
+
+	// Reduce each report to the updates that may be committed now.
+	throttled := make([]throttledReport, len(reports))
 	view := l.options.State.View()
-	diskShort := l.options.DiskShort()
+	diskNearlyFull := l.options.DiskShort()
 	for i := range reports {
-		deferred := false
-		if diskShort {
-			reports[i].Updates, deferred = keepUpdatesBeforeOutput(reports[i].Updates)
+		postponedForDisk := false
+		if diskNearlyFull {
+			reports[i].Updates, postponedForDisk = keepUpdatesBeforeOutput(reports[i].Updates)
 		}
-		admitted[i] = l.throttleReport(view, &reports[i])
-		admitted[i].deferred = admitted[i].deferred || deferred
-		reports[i].Updates = admitted[i].updates
+		throttled[i] = l.throttleReport(view, &reports[i])
+		if postponedForDisk {
+			throttled[i].postponed = true
+		}
+		reports[i].Updates = throttled[i].updates
 	}
-	result, err := l.options.Committer.Propose(ctx, cluster.Low, l.options.Committer.WrapperEnvelope(),
-		&fsm.Report{Reports: reports})
+
+	result, err := l.propose(ctx, cluster.Low, &fsm.Report{Reports: reports})
 	if err != nil {
 		return nil, err
 	}
+
+	// Charge the committed chunks to the rate limit, and count each accepted report as a sign of life.
 	responses := slices.Clone(result.(fsm.ReportResult).Answers) // the state machine's result is read-only
 	for i := range responses {
-		responses[i].Later = admitted[i].deferred
-		if cost := admitted[i].cost; cost > 0 {
+		responses[i].Later = throttled[i].postponed
+		if cost := throttled[i].cost; cost > 0 {
 			l.chunkLimiter.ForceTake(responses[i].Ref, cost)
 		}
 		if responses[i].Refused == "" {
@@ -357,15 +344,18 @@ func (l *Leader) Report(ctx context.Context, reports []saltpeter.Report) ([]salt
 	return responses, nil
 }
 
-// keepUpdatesBeforeOutput cuts the list before the first update with output, and reports whether there was one. The
-// wrapper resends the dropped updates later. Updates without a sequence number are never resent, so they are always
-// kept.
-func keepUpdatesBeforeOutput(updates []saltpeter.Update) (kept []saltpeter.Update, deferred bool) {
-	for i := range updates {
-		deferred = deferred || len(updates[i].Data) > 0
-		if !deferred || updates[i].Seq == 0 {
-			kept = append(kept, updates[i])
-		}
+// propose commits a command on behalf of a wrapper, and returns the state machine's result.
+func (l *Leader) propose(ctx context.Context, prio cluster.Priority, cmd fsm.Command) (any, error) {
+	committer := l.options.Committer
+	return committer.Propose(ctx, prio, committer.WrapperEnvelope(), cmd)
+}
+
+// lookupRunAndJob returns a target's run and the job definition of that run. ok is false if either is no longer in the
+// replicated state.
+func lookupRunAndJob(view *fsm.View, ref saltpeter.TargetRef) (run *saltpeter.Run, job *saltpeter.Job, ok bool) {
+	run, ok = view.Run(ref.Run)
+	if ok {
+		job, ok = view.Definition(run.Digest)
 	}
-	return kept, deferred
+	return run, job, ok
 }

@@ -7,43 +7,56 @@ import (
 	"github.com/syscollective/saltpeter/fsm"
 )
 
-// The rate limit for small chunks of output.
+// The state machine limits the bytes of output per machine and run (fsm.MaxStoredOutput), but a broken or hostile
+// machine could still fill the Raft log with tiny chunks. The leader therefore limits the rate of small chunks. A
+// correct wrapper stays far below that limit: it merges the small chunks that are waiting, and sends at most ten per
+// second.
 //
-// The state machine limits the bytes stored per machine and run (fsm.MaxStoredOutput), but a broken or hostile machine
-// could still fill the Raft log with tiny chunks. A correct wrapper stays far below this limit. It sends at most ten
-// chunks per second, even while catching up, because it merges the small chunks that are waiting.
+// Updates with output or a result have a sequence number, and are committed in that order. If the leader postpones one,
+// the wrapper sends it again later. Other updates have the number 0, and are never sent again.
+
 const (
-	// chunksExemptFromLimit is how many chunks of output a target may send before the rate limit applies. Most commands
-	// send fewer.
+	// chunksExemptFromLimit is how many chunks of output a command may send before the rate limit applies. Most
+	// commands send fewer.
 	chunksExemptFromLimit = 1000
-	chunkInterval         = 50 * time.Millisecond // average time between chunks at the limit
-	chunkBurst            = 500
-	// Chunks of at least largeChunkBytes are not rate limited, because output_limit already bounds their number.
+	// chunkInterval is the shortest average time between a command's chunks of output that the rate limit allows.
+	chunkInterval = 50 * time.Millisecond
+	// chunkBurst is how many chunks of output the rate limit allows a command to send at once.
+	chunkBurst = 500
+	// largeChunkBytes is the size from which a chunk of output is exempt from the rate limit. The job's output_limit
+	// already bounds the number of such chunks.
 	largeChunkBytes = 4 << 10
 )
 
-// throttledReport is the part of a wrapper's report that the output limits allow to be committed now.
+// throttledReport is the part of a wrapper's report that may be committed now.
 type throttledReport struct {
-	updates  []saltpeter.Update
-	cost     int  // charged to the rate limit after the commit
-	deferred bool // some numbered updates were omitted and must be sent again
+	updates   []saltpeter.Update
+	cost      int  // number of chunks to charge to the rate limit after the commit
+	postponed bool // some updates were left out, and the wrapper must send them again
 }
 
 // throttleReport applies the output limits to a wrapper's report, and returns the updates to commit now. Updates over
 // the rate limit are postponed. Output over the storage limit is discarded, and only its size is recorded.
 func (l *Leader) throttleReport(view *fsm.View, report *saltpeter.Report) (result throttledReport) {
 	target, known := view.Target(report.Ref)
-	if target.Done || (target.Won && target.Nonce != report.Nonce) {
+	grantedToOtherWrapper := target.Won && target.Nonce != report.Nonce
+	if target.Done || grantedToOtherWrapper {
 		return throttledReport{} // the state machine would reject all updates
 	}
-	maxStored := maxStoredOutputBytes(view, report.Ref)
+
+	maxStoredBytes := maxStoredOutputBytes(view, report.Ref)
 	allowance := l.chunkLimiter.Available(report.Ref)
+	storedBytes := target.Stored
 	nextSeq := target.NextSeq
 	for _, update := range report.Updates {
-		if update.Seq != 0 && result.deferred {
+		// Once a numbered update is postponed, all later ones must wait too.
+		isNumbered := update.Seq != 0
+		if isNumbered && result.postponed {
 			continue
 		}
-		if known && target.Stored+uint64(len(update.Data)) > maxStored {
+
+		// Apply the storage limit.
+		if known && storedBytes+uint64(len(update.Data)) > maxStoredBytes {
 			update = saltpeter.Update{
 				Kind:     saltpeter.UpdateSkip,
 				Seq:      update.Seq,
@@ -51,15 +64,19 @@ func (l *Leader) throttleReport(view *fsm.View, report *saltpeter.Report) (resul
 				Skipped:  uint64(len(update.Data)),
 			}
 		}
+
+		// Apply the rate limit.
 		cost := outputRateLimitCost(&update, nextSeq)
 		if cost > 0 && result.cost+cost > allowance {
-			result.deferred = true
+			result.postponed = true
 			continue
 		}
-		if update.Seq != 0 {
+
+		if isNumbered {
 			result.cost += cost
-			nextSeq = max(nextSeq, update.Seq+max(update.Covers, 1))
-			target.Stored += uint64(len(update.Data))
+			numbersUsed := max(update.Covers, 1) // a skip update can stand for several chunks
+			nextSeq = max(nextSeq, update.Seq+numbersUsed)
+			storedBytes += uint64(len(update.Data))
 		}
 		result.updates = append(result.updates, update)
 	}
@@ -86,4 +103,20 @@ func maxStoredOutputBytes(view *fsm.View, ref saltpeter.TargetRef) uint64 {
 		return fsm.MaxStoredOutput(job)
 	}
 	return 0
+}
+
+// keepUpdatesBeforeOutput returns the updates that may be committed while the disk has no room for output. It leaves
+// out the first update that carries output, and all numbered updates after it. postponed is true if there was any
+// output.
+func keepUpdatesBeforeOutput(updates []saltpeter.Update) (kept []saltpeter.Update, postponed bool) {
+	for i := range updates {
+		if len(updates[i].Data) > 0 {
+			postponed = true
+		}
+		// Always keep an update without a sequence number, because the wrapper would not send it again.
+		if !postponed || updates[i].Seq == 0 {
+			kept = append(kept, updates[i])
+		}
+	}
+	return kept, postponed
 }

@@ -44,30 +44,41 @@ func (m *Membership) Addresses(ctx context.Context) []string {
 	return out
 }
 
-// addressesToJoin returns the configured addresses for joining a cluster (--join), except this node's own. A host name
-// with several IP addresses yields one entry for each.
+// addressesToJoin returns the addresses from the --join flag, except this node's own. A host name with several IP
+// addresses yields one entry for each.
 func (m *Membership) addressesToJoin(ctx context.Context) (out []string) {
 	if len(m.opts.Node.Join) == 0 {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
+
 	self, _ := m.AdvertiseAddr() // on error, self is empty and matches no address
-	for _, addr := range m.opts.Node.JoinAddresses() {
-		expanded := []string{addr}
-		if host, port, err := net.SplitHostPort(addr); err == nil {
-			if ips, err := m.opts.Lookup(ctx, host); err == nil && len(ips) > 1 {
-				expanded = nil
-				for _, ip := range ips {
-					expanded = append(expanded, net.JoinHostPort(ip, port))
-				}
-			}
-		}
-		for _, candidate := range expanded {
-			if candidate != self && !slices.Contains(out, candidate) {
-				out = append(out, candidate)
+	for _, configured := range m.opts.Node.JoinAddresses() {
+		for _, addr := range m.expandAddress(ctx, configured) {
+			if addr != self && !slices.Contains(out, addr) {
+				out = append(out, addr)
 			}
 		}
 	}
 	return out
+}
+
+// expandAddress returns one address for each IP address of the host in addr. Unless the host resolves to several IP
+// addresses, the result is just addr.
+func (m *Membership) expandAddress(ctx context.Context, addr string) []string {
+	host, port, err := net.SplitHostPort(addr)
+	if err != nil {
+		return []string{addr}
+	}
+	ips, err := m.opts.Lookup(ctx, host)
+	if err != nil || len(ips) <= 1 {
+		return []string{addr}
+	}
+
+	var expanded []string
+	for _, ip := range ips {
+		expanded = append(expanded, net.JoinHostPort(ip, port))
+	}
+	return expanded
 }

@@ -53,37 +53,47 @@ func (o *ClusterAdmin) Remove(ctx context.Context, by saltpeter.Actor, node stri
 
 // Leave removes this node from the cluster.
 func (o *ClusterAdmin) Leave(ctx context.Context, by saltpeter.Actor, force bool) (api.Removed, error) {
-	if state := o.Membership.Standing; state == Waiting || state == Removed {
+	state := o.Membership.Standing
+	if state == Waiting || state == Removed {
 		return api.Removed{}, saltpeter.Errorf(saltpeter.CodeConflict, "this node is not a member of a cluster")
 	}
 	return o.Remove(ctx, by, o.Roster.ID, force)
 }
 
-// Transfer asks the leader to transfer leadership, and waits until the new leader is known.
+// Transfer asks the leader to transfer leadership to the given node, and waits until the new leader is known. If node
+// is empty, any voter may take over.
 func (o *ClusterAdmin) Transfer(ctx context.Context, by saltpeter.Actor, node string) (api.Transferred, error) {
 	start := time.Now()
-	before := o.Membership.node.Status()
-	if before.LeaderID == "" {
+	oldLeaderID := o.Membership.node.Status().LeaderID
+	if oldLeaderID == "" {
 		return api.Transferred{}, peer.NoLeaderError(errors.New("no leader is known"))
 	}
+
+	// An unknown outcome is no failure yet. The wait below shows whether the leader has changed.
 	resp, err := peer.AskLeader[AdminResponse](ctx, o.Peers, peer.TransferLeadership, AdminRequest{By: by, Node: node})
 	if err != nil && !errors.Is(err, cluster.ErrUnknown) {
-		return api.Transferred{}, peer.ToUserError(err, false)
+		const wasRetried = false
+		return api.Transferred{}, peer.ToUserError(err, wasRetried)
 	}
-	out := api.Transferred{From: o.Roster.NameOf(before.LeaderID)}
-	// The requested node is already the leader.
-	if resp.ID != "" {
+
+	out := api.Transferred{From: o.Roster.NameOf(oldLeaderID)}
+	wasAlreadyLeader := resp.ID != ""
+	if wasAlreadyLeader {
 		out.To, out.Term = resp.Name, resp.Term
 		return out, nil
 	}
+
+	// Wait for a different leader.
+	const pollInterval = 5 * time.Millisecond
 	for {
-		if status := o.Membership.node.Status(); status.LeaderID != "" && status.LeaderID != before.LeaderID {
+		status := o.Membership.node.Status()
+		if status.LeaderID != "" && status.LeaderID != oldLeaderID {
 			out.To = o.Roster.NameOf(status.LeaderID)
 			out.Term = status.Term
 			out.Millis = time.Since(start).Milliseconds()
 			return out, nil
 		}
-		if !sleep.For(ctx, 5*time.Millisecond) {
+		if !sleep.For(ctx, pollInterval) {
 			return out, peer.OutcomeUnknownError(ctx.Err())
 		}
 	}

@@ -36,46 +36,6 @@ type Admitter struct {
 	Log        *slog.Logger
 }
 
-// nonMemberIDs returns the IDs of the nodes that have a record but are not members.
-func nonMemberIDs(members []cluster.Member, nodes []fsm.NodeRecord) (ids []string) {
-	for _, n := range nodes {
-		if !slices.ContainsFunc(members, func(m cluster.Member) bool { return m.ID == n.ID }) {
-			ids = append(ids, n.ID)
-		}
-	}
-	return ids
-}
-
-// ForgetFormerMembers deletes the records of non-members, such as removed or rejected nodes, from the replicated state.
-// It does nothing while any member runs a version that does not support this.
-//
-// It scans all records, so it also cleans up after a removal that was interrupted by a crash. It blocks membership
-// changes while it runs. Otherwise it could delete the record of a joining node, which is written just before the node
-// becomes a member.
-func (a *Admitter) ForgetFormerMembers(ctx context.Context, env fsm.Envelope) error {
-	if len(nonMemberIDs(a.Node.Members(), a.Roster.State.View().Nodes())) == 0 {
-		return nil
-	}
-	if !fsm.LocalCapabilities().Supports(fsm.CodeForgetNode) {
-		return nil
-	}
-	err := a.Node.HoldMembers(ctx, func(members []cluster.Member) error {
-		for _, id := range nonMemberIDs(members, a.Roster.State.View().Nodes()) {
-			if _, err := a.Committer.ProposeWithMembers(ctx, members, cluster.Normal, env,
-				&fsm.ForgetNode{ID: id}); err != nil {
-				return err
-			}
-			a.Log.Info("removed the record of a former member", "node", id)
-		}
-		return nil
-	})
-	if errors.Is(err, commit.ErrTooOld) {
-		a.Log.Debug("can't remove the records of former members yet", "err", err)
-		return nil
-	}
-	return err
-}
-
 // ValidateJoin checks a joining node's name and version. It returns the reason for rejecting the node, or "" to admit
 // it.
 //
@@ -114,20 +74,6 @@ type AdminResponse struct {
 	ID, Name string
 	Left     int // number of voters that remain after a removal
 	Term     uint64
-}
-
-// findMember returns the member with the given name or ID.
-func (a *Admitter) findMember(nameOrID string) (cluster.Member, error) {
-	var names []string
-	members := a.Node.Members()
-	for _, m := range members {
-		if m.ID == nameOrID || a.Roster.NameOf(m.ID) == nameOrID {
-			return m, nil
-		}
-		names = append(names, a.Roster.NameOf(m.ID))
-	}
-	return cluster.Member{}, saltpeter.Errorf(saltpeter.CodeNotFound, "there is no member %q", nameOrID).
-		WithHint("members: %s", strings.Join(names, ", "))
 }
 
 // Remove handles [ClusterAdmin.Remove] on the leader.
@@ -178,8 +124,8 @@ func (a *Admitter) TransferLeadership(ctx context.Context, req AdminRequest) (Ad
 		if !a.Node.Alive(ctx)[successor.ID] {
 			reason = "does not answer"
 		}
-		return AdminResponse{}, saltpeter.Errorf(saltpeter.CodeConflict, "%s %s",
-			a.Roster.NameOf(successor.ID), reason).
+		name := a.Roster.NameOf(successor.ID)
+		return AdminResponse{}, saltpeter.Errorf(saltpeter.CodeConflict, "%s %s", name, reason).
 			WithHint("name another node, or name none to let the cluster choose")
 	}
 	if err != nil {
@@ -187,6 +133,61 @@ func (a *Admitter) TransferLeadership(ctx context.Context, req AdminRequest) (Ad
 	}
 	a.Log.Info("leadership transferred on request", "actor", req.By.Name)
 	return AdminResponse{}, nil
+}
+
+// ForgetFormerMembers deletes the records of all nodes that are not members from the replicated state. These are
+// removed or rejected nodes, including any whose removal was interrupted by a crash.
+//
+// It does nothing while any member is too old to support the deletion.
+func (a *Admitter) ForgetFormerMembers(ctx context.Context, env fsm.Envelope) error {
+	if len(nonMemberIDs(a.Node.Members(), a.Roster.State.View().Nodes())) == 0 {
+		return nil
+	}
+	if !fsm.LocalCapabilities().Supports(fsm.CodeForgetNode) {
+		return nil
+	}
+
+	// Block membership changes meanwhile. A joining node gets its record just before it becomes a member, and that
+	// record must not be deleted.
+	err := a.Node.HoldMembers(ctx, func(members []cluster.Member) error {
+		for _, id := range nonMemberIDs(members, a.Roster.State.View().Nodes()) {
+			_, err := a.Committer.ProposeWithMembers(ctx, members, cluster.Normal, env, &fsm.ForgetNode{ID: id})
+			if err != nil {
+				return err
+			}
+			a.Log.Info("removed the record of a former member", "node", id)
+		}
+		return nil
+	})
+	if errors.Is(err, commit.ErrTooOld) {
+		a.Log.Debug("can't remove the records of former members yet", "err", err)
+		return nil
+	}
+	return err
+}
+
+// nonMemberIDs returns the IDs of the nodes that have a record but are not members.
+func nonMemberIDs(members []cluster.Member, nodes []fsm.NodeRecord) (ids []string) {
+	for _, n := range nodes {
+		if !slices.ContainsFunc(members, func(m cluster.Member) bool { return m.ID == n.ID }) {
+			ids = append(ids, n.ID)
+		}
+	}
+	return ids
+}
+
+// findMember returns the member with the given name or ID.
+func (a *Admitter) findMember(nameOrID string) (cluster.Member, error) {
+	var names []string
+	members := a.Node.Members()
+	for _, m := range members {
+		if m.ID == nameOrID || a.Roster.NameOf(m.ID) == nameOrID {
+			return m, nil
+		}
+		names = append(names, a.Roster.NameOf(m.ID))
+	}
+	return cluster.Member{}, saltpeter.Errorf(saltpeter.CodeNotFound, "there is no member %q", nameOrID).
+		WithHint("members: %s", strings.Join(names, ", "))
 }
 
 // toUserError converts a rejection from package cluster into an error for users. It returns other errors unchanged.

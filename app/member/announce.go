@@ -53,23 +53,33 @@ func (a *Announcer) OwnRecord() fsm.NodeRecord {
 	return self
 }
 
-// Run updates this node's record whenever it differs from [Announcer.OwnRecord], until ctx ends.
+// Run keeps this node's record in the replicated state equal to [Announcer.OwnRecord], until ctx ends.
 func (a *Announcer) Run(ctx context.Context) error {
 	var tracker trailingAppliedIndex
 	for {
-		a.agedLogIndex.Store(tracker.update(time.Now(), a.Roster.State.AppliedIndex()))
-		if self := a.OwnRecord(); a.Roster.Lookup(self.ID) != self {
-			by := saltpeter.Actor{Name: self.Name, Origin: "node " + self.Name}
-			callCtx, cancel := context.WithTimeout(ctx, announceTimeout)
-			_, err := commit.ProposeViaLeader[fsm.Done](callCtx, a.Peers, by, &fsm.SetNode{Node: self})
-			cancel()
-			if err != nil && ctx.Err() == nil {
-				a.Log.Debug("failed to update this node's record, will retry", "err", err)
-			}
+		agedIndex := tracker.update(time.Now(), a.Roster.State.AppliedIndex())
+		a.agedLogIndex.Store(agedIndex)
+
+		self := a.OwnRecord()
+		if a.Roster.Lookup(self.ID) != self {
+			a.commitRecord(ctx, self)
 		}
+
 		if !sleep.UntilNextPoll(ctx, announceInterval) {
 			return nil
 		}
+	}
+}
+
+// commitRecord asks the leader to store this node's record. It only logs a failure, because Run tries again.
+func (a *Announcer) commitRecord(ctx context.Context, self fsm.NodeRecord) {
+	callCtx, cancel := context.WithTimeout(ctx, announceTimeout)
+	defer cancel()
+
+	by := saltpeter.Actor{Name: self.Name, Origin: "node " + self.Name}
+	_, err := commit.ProposeViaLeader[fsm.Done](callCtx, a.Peers, by, &fsm.SetNode{Node: self})
+	if err != nil && ctx.Err() == nil {
+		a.Log.Debug("failed to update this node's record, will retry", "err", err)
 	}
 }
 

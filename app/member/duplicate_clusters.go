@@ -12,6 +12,11 @@ import (
 	"github.com/syscollective/saltpeter/cluster"
 )
 
+// Nodes that were meant to form one cluster can end up in two, for example after "spctl cluster init --force". Both
+// clusters then start the same jobs. Such a duplicate cluster uses the same cluster key, but has a different ID. A node
+// notices it when it probes the addresses from its --join flag, or when the other cluster sends it a request. It then
+// reports a fault to the user.
+
 const (
 	// duplicateClusterScanInterval is how often a node looks for other clusters that use its key. It probes the join
 	// addresses that belong to no member.
@@ -20,6 +25,8 @@ const (
 	identifyTimeout = 3 * time.Second
 	// duplicateClusterTTL is how long to remember a sighting of another cluster that uses this cluster's key.
 	duplicateClusterTTL = 30 * time.Second
+	// maxDuplicateClusterNodes is how many nodes of other clusters this node remembers.
+	maxDuplicateClusterNodes = 64
 )
 
 // duplicateClusterNodes tracks, by address, the nodes of other clusters that use this cluster's key. Such a duplicate
@@ -38,7 +45,7 @@ type duplicateClusterSighting struct {
 func (s *duplicateClusterNodes) add(addr, clusterID string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if len(s.seen) < 64 {
+	if len(s.seen) < maxDuplicateClusterNodes {
 		s.seen[addr] = duplicateClusterSighting{clusterID, time.Now()}
 	}
 }
@@ -92,27 +99,33 @@ func (m *Membership) unconfirmedAddressFaults() []string {
 
 // RecordDuplicateCluster records that this node received a request from another cluster that uses the same key.
 func (m *Membership) RecordDuplicateCluster(req cluster.JoinRequest) {
-	// Ignore a node that ran alone and is now configured to join. It has no address and is idle.
-	if m.Standing == Clustered && req.Addr != req.ID {
+	// A formerly standalone node sends its ID in place of an address. It is no duplicate, because it starts no jobs
+	// while it is configured to join.
+	senderIsStandalone := req.Addr == req.ID
+	if m.Standing == Clustered && !senderIsStandalone {
 		m.duplicates.add(req.Addr, req.ClusterID)
 	}
 }
 
-// scanForDuplicateClusters looks for other clusters that use this cluster's key, and records what it finds. It probes
-// the join addresses that belong to no member.
+// scanForDuplicateClusters looks for other clusters that use this cluster's key, and records what it finds.
 func (m *Membership) scanForDuplicateClusters(ctx context.Context) {
 	members := m.node.Members()
-	addrs := slices.DeleteFunc(m.addressesToJoin(ctx), func(addr string) bool {
-		return slices.ContainsFunc(members, func(m cluster.Member) bool { return m.Addr == addr })
-	})
-	// Probe the known duplicates too, because they may have been fixed.
+	belongsToMember := func(addr string) bool {
+		return slices.ContainsFunc(members, func(member cluster.Member) bool { return member.Addr == addr })
+	}
+
+	// Probe the join addresses that belong to no member. Also probe the known duplicates, which may have been fixed.
+	addrs := slices.DeleteFunc(m.addressesToJoin(ctx), belongsToMember)
 	addrs = slices.AppendSeq(addrs, maps.Keys(m.DuplicateClusters()))
 	slices.Sort(addrs)
-	for addr, resp := range m.identifyNodes(ctx, slices.Compact(addrs)) {
+	addrs = slices.Compact(addrs)
+
+	for addr, resp := range m.identifyNodes(ctx, addrs) {
 		if resp.err != nil {
 			continue
 		}
-		if resp.ClusterID != "" && !resp.Idle && resp.ClusterID != m.ClusterID {
+		inActiveCluster := resp.ClusterID != "" && !resp.Idle
+		if inActiveCluster && resp.ClusterID != m.ClusterID {
 			m.duplicates.add(addr, resp.ClusterID)
 		} else {
 			m.duplicates.remove(addr)
@@ -129,14 +142,20 @@ type joinResponseOrError struct {
 // identifyNodes asks the node at each address to identify itself, and returns the responses by address. An address that
 // turns out to be this node's own is omitted.
 func (m *Membership) identifyNodes(ctx context.Context, addrs []string) map[string]joinResponseOrError {
+	// AskAllWithin returns the responses by ID, so use each address as an ID.
 	var nodes []cluster.Member
 	for _, addr := range addrs {
 		nodes = append(nodes, cluster.Member{ID: addr, Addr: addr})
 	}
-	return peer.AskAllWithin(ctx, identifyTimeout, nodes,
-		func(ctx context.Context, node cluster.Member) (joinResponseOrError, bool) {
-			verdict, err := m.node.Who(ctx, node.Addr)
-			isSelf := err == nil && verdict.Instance != "" && verdict.Instance == m.node.Instance()
-			return joinResponseOrError{verdict, err}, !isSelf
-		})
+
+	identify := func(ctx context.Context, node cluster.Member) (result joinResponseOrError, keep bool) {
+		result.JoinResponse, result.err = m.node.Who(ctx, node.Addr)
+		return result, !m.isOwnResponse(result)
+	}
+	return peer.AskAllWithin(ctx, identifyTimeout, nodes, identify)
+}
+
+// isOwnResponse reports whether this node's request reached this very process.
+func (m *Membership) isOwnResponse(resp joinResponseOrError) bool {
+	return resp.err == nil && resp.Instance != "" && resp.Instance == m.node.Instance()
 }

@@ -30,29 +30,45 @@ func (NoGossip) Peers() []gossip.Peer { return nil }
 // Close does nothing.
 func (NoGossip) Close() error { return nil }
 
-// OpenGossip opens the gossip port if this node is in a multi-node cluster. The filesDigest function returns the digest
-// of the node's configuration files. If the port can't be opened, the node runs without gossip, because nothing depends
-// on it.
+// OpenGossip opens the port on which this node gossips with the other members. It returns [NoGossip] if the node is not
+// in a multi-node cluster, or if the port can't be opened.
+//
+// filesDigest returns the digest of the node's configuration files, and wall returns its wall clock time.
 func (m *Membership) OpenGossip(keys [][]byte, listen string, filesDigest func() string, wall func() time.Time) Gossip {
 	if m.Standing != Clustered {
 		return NoGossip{}
 	}
 	advertise, err := m.AdvertiseAddr()
-	if err == nil {
-		var g *gossip.Gossip
-		g, err = gossip.Open(gossip.Config{
-			ID: m.NodeID, Cluster: m.ClusterID, Keys: keys, Listen: listen, Advertise: advertise,
-			About: func() gossip.NodeMetadata {
-				return gossip.NodeMetadata{
-					Name: m.opts.Node.Name, Node: advertise, Version: buildinfo.Version(), Files: filesDigest(),
-				}
-			},
-			Members: m.memberHosts, Elsewhere: m.hostsToJoin, Lookup: m.opts.Lookup, Wall: wall, Log: m.opts.Log,
-		})
-		if err == nil {
-			return g
+	if err != nil {
+		return m.continueWithoutGossip(err)
+	}
+
+	metadata := func() gossip.NodeMetadata {
+		return gossip.NodeMetadata{
+			Name: m.opts.Node.Name, Node: advertise, Version: buildinfo.Version(), Files: filesDigest(),
 		}
 	}
+	g, err := gossip.Open(gossip.Config{
+		ID:        m.NodeID,
+		Cluster:   m.ClusterID,
+		Keys:      keys,
+		Listen:    listen,
+		Advertise: advertise,
+		About:     metadata,
+		Members:   m.memberHosts,
+		Elsewhere: m.hostsToJoin,
+		Lookup:    m.opts.Lookup,
+		Wall:      wall,
+		Log:       m.opts.Log,
+	})
+	if err != nil {
+		return m.continueWithoutGossip(err)
+	}
+	return g
+}
+
+// continueWithoutGossip logs why gossip is unavailable, and returns [NoGossip]. The node works without gossip.
+func (m *Membership) continueWithoutGossip(err error) Gossip {
 	m.opts.Log.Warn("gossip is unavailable: cluster status will not show which nodes see each other", "err", err)
 	return NoGossip{}
 }
@@ -89,8 +105,9 @@ func (m *Membership) AlternateAddresses(g Gossip) []string {
 		return out
 	}
 	for _, p := range g.Peers() {
-		if p.About.Node != "" && !slices.Contains(out, p.About.Node) {
-			out = append(out, p.About.Node)
+		addr := p.About.Node
+		if addr != "" && !slices.Contains(out, addr) {
+			out = append(out, addr)
 		}
 	}
 	return out

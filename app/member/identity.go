@@ -77,26 +77,35 @@ func (id *nodeIdentity) save(dir string) error {
 	return fileutil.WriteAtomic(identityPath(dir), append(text, '\n'))
 }
 
-// loadOrCreateIdentity reads node.json from the data directory, or creates the file with the given IDs. An empty ID is
-// replaced with a random one. If isJoining is true, a new node gets no cluster ID until it has joined.
+// loadOrCreateIdentity reads the node's identity from node.json in dir, and creates the file if it is missing.
+//
+// nodeID and clusterID are optional. If they are set, an existing identity must match them. If they are empty, a new
+// identity gets random IDs. If isJoining is true, no cluster ID is assigned, because the node gets one when it is
+// admitted.
 func loadOrCreateIdentity(dir, nodeID, clusterID string, isJoining bool) (nodeIdentity, error) {
 	id, exists, err := readIdentity(dir)
 	if err != nil {
 		return id, err
 	}
+
 	if exists {
-		otherNode := nodeID != "" && id.NodeID != nodeID
-		otherCluster := clusterID != "" && id.ClusterID != clusterID
-		if otherNode || otherCluster {
+		wrongNode := nodeID != "" && id.NodeID != nodeID
+		wrongCluster := clusterID != "" && id.ClusterID != clusterID
+		if wrongNode || wrongCluster {
 			return id, fmt.Errorf("data directory %s belongs to node %s of cluster %s", dir, id.NodeID, id.ClusterID)
 		}
-		if id.ClusterID != "" || isJoining {
-			return id, nil
-		}
-	} else {
+	}
+
+	// A node that has no cluster and isn't joining one forms a cluster by itself.
+	needsClusterID := id.ClusterID == "" && !isJoining
+	if exists && !needsClusterID {
+		return id, nil
+	}
+
+	if !exists {
 		id.NodeID = cmp.Or(nodeID, uuid.New())
 	}
-	if !isJoining {
+	if needsClusterID {
 		id.ClusterID = cmp.Or(clusterID, uuid.New())
 	}
 	return id, id.save(dir)

@@ -11,26 +11,36 @@ import (
 	"github.com/syscollective/saltpeter/internal/uuid"
 )
 
-// Init makes this node the first member of a new cluster, and then restarts the node. It fails if another cluster may
-// exist at the join addresses. Set force to skip that check, but only if no such cluster exists or ever will.
+// Init makes this node the first member of a new cluster, and then restarts the node.
+//
+// It fails if a node named by --join may already belong to a cluster. force overrides that check. Use it only if no
+// such cluster exists or ever will.
 func (m *Membership) Init(ctx context.Context, force bool) (clusterID string, err error) {
 	if m.Standing == Removed {
 		return "", saltpeter.Errorf(saltpeter.CodeConflict, "%w", ErrRemoved).
 			WithHint("empty its data directory to reuse it")
 	}
+	// Repeating Init is harmless as long as no other node has joined.
 	if m.Standing == Clustered || m.opts.Static {
 		return m.identity().ClusterID, m.checkIsSoleMember()
 	}
-	if err := m.checkNoExistingCluster(ctx); err != nil && !force {
+
+	err = m.checkNoExistingCluster(ctx)
+	if err != nil && !force {
 		return "", err
 	}
-	if m.Standing == Waiting {
-		return m.saveClusterIDAndRestart(uuid.New(), true)
+
+	// A waiting node has no cluster yet, so it founds one.
+	isFounder := m.Standing == Waiting
+	if isFounder {
+		return m.saveClusterIDAndRestart(uuid.New(), isFounder)
 	}
+
+	// A standalone node keeps its cluster and its data, and opens its port to other nodes.
 	if err := m.opts.TryPort(); err != nil {
 		return "", err
 	}
-	return m.saveClusterIDAndRestart(m.ClusterID, false)
+	return m.saveClusterIDAndRestart(m.ClusterID, isFounder)
 }
 
 // checkNoExistingCluster returns an error if a cluster exists, or might exist, at the join addresses. Two clusters

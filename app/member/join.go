@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -31,29 +30,42 @@ func (m *Membership) joinUntilAdmitted(ctx context.Context) error {
 	for {
 		verdict, reason := m.sendJoinRequests(ctx)
 		if verdict.Outcome == cluster.Admitted {
-			m.opts.Log.Info("admitted", "cluster", verdict.ClusterID)
-			_, err := m.saveClusterIDAndRestart(verdict.ClusterID, false)
-			// The node has just entered another cluster and is already restarting.
-			if saltpeter.CodeOf(err) == saltpeter.CodeConflict {
-				m.opts.Log.Warn("admitted, but this node has already joined another cluster", "err", err)
-				return nil
-			}
-			return err
+			return m.restartAsMember(verdict.ClusterID)
 		}
 		if verdict.NewID && m.Standing == Waiting {
 			return m.restartWithNewID(reason)
 		}
-		if (verdict.Outcome == cluster.RetryLater || verdict.Outcome == outcomeKeyMismatch) && m.Standing == Undecided {
+
+		// Tell the user why the node is still waiting. Log the reason only when it changes.
+		noDecision := verdict.Outcome == cluster.RetryLater || verdict.Outcome == outcomeKeyMismatch
+		if noDecision && m.Standing == Undecided {
 			reason = "this node ran alone and is now set to join others, so it is idle: run spctl cluster init to " +
 				"start a cluster with its data, or empty its data directory to let it join"
 		}
-		if ctx.Err() == nil && m.setProblem(reason) {
-			m.opts.Log.Warn("not part of a cluster yet", "reason", reason)
+		if ctx.Err() == nil {
+			if changed := m.setProblem(reason); changed {
+				m.opts.Log.Warn("not part of a cluster yet", "reason", reason)
+			}
 		}
+
 		if !sleep.For(ctx, joinInterval) {
 			return nil
 		}
 	}
+}
+
+// restartAsMember records that a cluster has admitted this node, and restarts the node.
+func (m *Membership) restartAsMember(clusterID string) error {
+	m.opts.Log.Info("admitted", "cluster", clusterID)
+
+	const isFounder = false
+	_, err := m.saveClusterIDAndRestart(clusterID, isFounder)
+	// A conflict means that the node has just entered another cluster, and is already restarting.
+	if saltpeter.CodeOf(err) == saltpeter.CodeConflict {
+		m.opts.Log.Warn("admitted, but this node has already joined another cluster", "err", err)
+		return nil
+	}
+	return err
 }
 
 // restartWithNewID gives this node a new ID and restarts it. This resolves an ID conflict between cloned hosts. A node
@@ -98,12 +110,13 @@ func (m *Membership) sendJoinRequests(ctx context.Context) (verdict cluster.Join
 //   - cluster.RetryLater.
 func (m *Membership) summarizeJoinResponses(
 	addrs []string, responses []joinResponseOrError,
-) (cluster.JoinResponse, string) {
+) (verdict cluster.JoinResponse, reason string) {
+	// If any node says that this node is admitted or was removed, that settles it.
 	var messages []string
 	var rejection *joinResponseOrError
 	for i, resp := range responses {
-		if resp.err == nil && resp.Instance != "" && resp.Instance == m.node.Instance() {
-			continue // the response came from this node
+		if m.isOwnResponse(resp) {
+			continue
 		}
 		switch {
 		case errors.Is(resp.err, keys.ErrPeer):
@@ -119,15 +132,24 @@ func (m *Membership) summarizeJoinResponses(
 			messages = append(messages, fmt.Sprintf("%s: %s", addrs[i], resp.Reason))
 		}
 	}
+
+	// Otherwise, the first rejection counts.
 	if rejection != nil {
 		return rejection.JoinResponse, rejection.Reason
 	}
-	keyMayMatch := func(r joinResponseOrError) bool { return !errors.Is(r.err, keys.ErrOtherKey) }
-	if len(addrs) > 0 && !slices.ContainsFunc(responses, keyMayMatch) {
+
+	keyMismatches := 0
+	for _, resp := range responses {
+		if errors.Is(resp.err, keys.ErrOtherKey) {
+			keyMismatches++
+		}
+	}
+	if keyMismatches > 0 && keyMismatches == len(responses) {
 		return cluster.JoinResponse{Outcome: outcomeKeyMismatch},
 			"all other nodes have a different key: copy the key file from one of them, and restart this node"
 	}
-	reason := "not part of a cluster yet: run spctl cluster init on one node"
+
+	reason = "not part of a cluster yet: run spctl cluster init on one node"
 	if len(messages) > 0 {
 		reason = "waiting to be admitted: " + strings.Join(messages, "; ") + " (once, on one node: spctl cluster init)"
 	}

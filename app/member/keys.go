@@ -20,9 +20,9 @@ func KeyPath(n *config.Node) string {
 // LoadKeys reads the cluster's keys. A standalone node that uses the default key file creates it if it is missing. Any
 // other node must be provided with the file.
 func (m *Membership) LoadKeys() (*keys.Keyring, error) {
-	n := m.opts.Node
-	path := KeyPath(n)
-	if n.KeyFile == "" && m.IsStandalone() {
+	path := KeyPath(m.opts.Node)
+	isDefaultPath := m.opts.Node.KeyFile == ""
+	if isDefaultPath && m.IsStandalone() {
 		keyring, err := keys.LoadOrCreate(path)
 		if err != nil {
 			return nil, fmt.Errorf("read this node's key: %w", err)

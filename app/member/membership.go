@@ -1,7 +1,6 @@
 package member
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"log/slog"
@@ -10,22 +9,16 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/app/peer"
 	"github.com/syscollective/saltpeter/cluster"
 	"github.com/syscollective/saltpeter/config"
-	"github.com/syscollective/saltpeter/internal/plain"
 )
 
 // ErrRestart is returned by [Membership.Run] when the node's [State] has changed because it was admitted, was
 // removed or founded a cluster. The caller must then rebuild all of the node's components.
 var ErrRestart = errors.New("the node is restarting")
 
-var (
-	// ErrRemoved means that this node is no longer a member of its cluster.
-	ErrRemoved   = errors.New("this node was removed from its cluster")
-	errNotMember = errors.New("this node is not part of a cluster yet")
-)
+// ErrRemoved means that this node is no longer a member of its cluster.
+var ErrRemoved = errors.New("this node was removed from its cluster")
 
 // Cluster is the subset of cluster.Node that a [Membership] uses.
 type Cluster interface {
@@ -185,8 +178,11 @@ func (m *Membership) IsStandalone() bool { return m.Standing == Standalone || m.
 
 // CheckWorking returns nil if this node is a working member, and otherwise an error that explains why it is not.
 func (m *Membership) CheckWorking() error {
-	if reason := m.Problem(); reason != "" || !m.IsServing() {
-		return errors.New(cmp.Or(reason, errNotMember.Error()))
+	if reason := m.Problem(); reason != "" {
+		return errors.New(reason)
+	}
+	if !m.IsServing() {
+		return errors.New("this node is not part of a cluster yet")
 	}
 	return nil
 }
@@ -205,49 +201,4 @@ func (m *Membership) setProblem(reason string) bool {
 	changed := m.problem != reason
 	m.problem = reason
 	return changed
-}
-
-// checkAndRecordRaftLogExists detects a lost Raft log. Once the log has entries, it records that fact in node.json. If
-// a later call finds the log empty, it returns an error. A node that has lost its log must not vote, because it has
-// forgotten the entries that it acknowledged.
-func (m *Membership) checkAndRecordRaftLogExists() error {
-	if m.Standing != Clustered {
-		return nil
-	}
-	hasLog := m.node.Status().LastIndex > 0
-	switch {
-	case hasLog == m.identity().Log:
-		return nil
-	case !hasLog:
-		return m.newDataLossError("the raft log of this node is gone from %s", m.opts.Node.DataDir)
-	}
-	return m.updateIdentity(func(id *nodeIdentity) error {
-		id.Log, id.Found = true, false
-		return nil
-	})
-}
-
-// checkLogNotOutdated returns an error if the other members report that this node runs on an old copy of its data
-// directory. Such a node must not vote, because it has forgotten entries that it acknowledged.
-func (m *Membership) checkLogNotOutdated() error {
-	ctx, cancel := context.WithTimeout(context.Background(), peer.StatusTimeout)
-	defer cancel()
-	reason, originalAddr := m.node.Outdated(ctx)
-	switch {
-	case originalAddr != "":
-		return saltpeter.Errorf(saltpeter.CodeConflict,
-			"%s is an older copy of the data directory of the node that runs at %s: %s",
-			m.opts.Node.DataDir, originalAddr, reason).
-			WithHint("to add this node to the cluster, empty the directory and start with --join")
-	case reason != "":
-		return m.newDataLossError("%s is an older copy of this node's data directory: %s", m.opts.Node.DataDir, reason)
-	}
-	return nil
-}
-
-// newDataLossError returns the error for a member that has lost log entries that it had acknowledged.
-func (m *Membership) newDataLossError(format string, args ...any) error {
-	return saltpeter.Errorf(saltpeter.CodeConflict, format, args...).
-		WithHint("on another node: %s; then empty this data directory and start with --join",
-			plain.SpctlCommand("cluster remove", m.opts.Node.Name))
 }

@@ -41,44 +41,71 @@ func (o *ClusterAdmin) Cluster(ctx context.Context) (api.Cluster, error) {
 	if len(status.Members) == 0 {
 		return status, nil
 	}
+
 	status.Schedules = SummarizeSchedules(o.Roster.State.View(), o.Wall())
 	for i := range status.Members {
-		if host, ok := hosts[status.Members[i].ID]; ok && status.Members[i].Leader && host.Leads != nil {
-			addLeaderStats(&status, host.Leads)
+		member := &status.Members[i]
+		leaderStats := hosts[member.ID].Leads
+		if member.Leader && leaderStats != nil {
+			addLeaderStats(&status, leaderStats)
 		}
 	}
 	return status, nil
 }
 
-// Inspect queries every member, and returns the cluster's status and the members' health reports. The status lacks the
-// summary of job schedules, which is too costly for a method that the leader calls every few seconds.
+// Health checks the cluster and all its members.
+func (o *ClusterAdmin) Health(ctx context.Context) (api.Health, error) {
+	if o.Membership.Standing == Clustered {
+		o.Membership.scanForDuplicateClusters(ctx)
+	}
+	status, reports := o.Inspect(ctx)
+	// Omit the faults about duplicate clusters, because CheckCluster reports those in more detail.
+	status.Faults = o.Membership.unconfirmedAddressFaults()
+	clusterHealth := health.CheckCluster(&status, reports, o.Membership.DuplicateClusters())
+
+	findings := health.Findings(clusterHealth.Checks)
+	if o.Masters != nil {
+		findings.AddMasters(o.Masters(ctx))
+	}
+	if o.Retention != nil {
+		for _, w := range o.Retention() {
+			findings.Add(api.LevelWarn, "history", "", "", "%s", w.Text)
+		}
+	}
+	return findings.Health(), nil
+}
+
+// Inspect queries every member, and returns the cluster's status and the members' health reports by node ID.
+//
+// Unlike [ClusterAdmin.Cluster], it leaves out the costly summary of the schedules. The leader can therefore call it
+// every few seconds.
 func (o *ClusterAdmin) Inspect(ctx context.Context) (api.Cluster, map[string]health.HostReport) {
 	out := api.Cluster{ID: o.Membership.ClusterID, Members: []api.ClusterMember{}, Forming: o.Membership.Problem()}
 	if !o.Membership.IsServing() {
 		return out, nil
 	}
-	// A node that has just started may not know the other members' names yet, so it catches up first. Without a leader,
-	// it reports what it knows.
-	// The leader is already up to date, and a barrier would only add a log entry.
-	if !o.Membership.node.Status().Serving {
-		barrierCtx, cancel := context.WithTimeout(ctx, peer.StatusTimeout)
-		_ = o.Peers.Barrier(barrierCtx)
-		cancel()
-	}
+
+	// A node that has just started may not know the other members' names yet.
+	o.tryToCatchUp(ctx)
 	nodeStatus := o.Membership.node.Status()
+	leaderID := nodeStatus.LeaderID
 	out.Term = nodeStatus.Term
+
+	// Ask all members for their health and their status at the same time.
 	var hosts map[string]health.HostReport
 	var wg sync.WaitGroup
 	wg.Go(func() { hosts = o.Reports.QueryHostReports(ctx, nodeStatus.Members) })
 	reports := o.Reports.QueryAll(ctx, nodeStatus.Members)
 	gossipPeers := GossipPeersByID(o.Gossip)
 	wg.Wait()
-	alive := map[string]bool{}
+
 	out.Faults = o.Membership.Faults()
-	out.Healthy = nodeStatus.LeaderID != "" && len(out.Faults) == 0
+	out.Healthy = leaderID != "" && len(out.Faults) == 0
+	alive := map[string]bool{}
 	for _, m := range nodeStatus.Members {
-		member := memberStatus(m, o.Roster.Lookup(m.ID), reports[m.ID], reports[nodeStatus.LeaderID],
-			m.ID == nodeStatus.LeaderID)
+		// Combine everything that is known about the member.
+		isLeader := m.ID == leaderID
+		member := memberStatus(m, o.Roster.Lookup(m.ID), reports[m.ID], reports[leaderID], isLeader)
 		if gossipPeer, ok := gossipPeers[m.ID]; ok {
 			addGossipToStatus(&member, gossipPeer)
 		}
@@ -86,7 +113,10 @@ func (o *ClusterAdmin) Inspect(ctx context.Context) (api.Cluster, map[string]hea
 			addHostReport(&member, &host)
 		}
 		member.Name = cmp.Or(o.Roster.NameOf(m.ID), gossipPeers[m.ID].About.Name, m.ID)
-		if member.Leader {
+		out.Members = append(out.Members, member)
+
+		// Update the facts about the whole cluster.
+		if isLeader {
 			out.Leader = member.Name
 		}
 		if m.Voter {
@@ -94,24 +124,51 @@ func (o *ClusterAdmin) Inspect(ctx context.Context) (api.Cluster, map[string]hea
 		}
 		alive[m.ID] = reports[m.ID].OK
 		caughtUp := member.Lag == nil || *member.Lag <= api.HealthyLag
-		out.Healthy = out.Healthy && alive[m.ID] && m.Voter && caughtUp && hosts[m.ID].Missing == 0
-		out.Members = append(out.Members, member)
+		hasAllOutput := hosts[m.ID].Missing == 0
+		memberHealthy := alive[m.ID] && m.Voter && caughtUp && hasAllOutput
+		if !memberHealthy {
+			out.Healthy = false
+		}
 	}
 	slices.SortFunc(out.Members, func(x, y api.ClusterMember) int { return strings.Compare(x.Name, y.Name) })
 	out.CanLose = max(cluster.FailureTolerance(nodeStatus.Members, alive), 0)
-	view := o.Roster.State.View()
-	out.ConfigDigest, out.ConfigSource = view.Revision().FilesDigest, api.SourceOf(view.Revision())
+
+	revision := o.Roster.State.View().Revision()
+	out.ConfigDigest = revision.FilesDigest
+	out.ConfigSource = api.SourceOf(revision)
 	return out, hosts
 }
 
-// memberStatus builds a member's status from its record in the replicated state, its own report and the leader's
-// report.
+// tryToCatchUp waits briefly for this node to apply all committed log entries.
+func (o *ClusterAdmin) tryToCatchUp(ctx context.Context) {
+	isLeader := o.Membership.node.Status().Serving
+	if isLeader {
+		return // already up to date, so a barrier would only add a log entry
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, peer.StatusTimeout)
+	defer cancel()
+	_ = o.Peers.Barrier(ctx) // without a leader, the caller reports what this node knows
+}
+
+// memberStatus builds a member's status from its record in the replicated state and from its own report. The leader's
+// report is the reference for the member's lag and clock offset.
 func memberStatus(
 	m cluster.Member, record fsm.NodeRecord, report, leader health.Report, isLeader bool,
 ) api.ClusterMember {
-	out := api.ClusterMember{Self: m.Self, State: "unreachable", Member: api.Member{ID: m.ID, Address: m.Addr,
-		Voter: m.Voter, Leader: isLeader, Version: record.Version, ConfigDigest: record.Files}}
-	// A standalone node has no address.
+	out := api.ClusterMember{
+		Self:  m.Self,
+		State: "unreachable",
+		Member: api.Member{
+			ID:           m.ID,
+			Address:      m.Addr,
+			Voter:        m.Voter,
+			Leader:       isLeader,
+			Version:      record.Version,
+			ConfigDigest: record.Files,
+		},
+	}
+	// A standalone node has its ID in place of an address.
 	if m.Addr == m.ID {
 		out.Address = ""
 	}
@@ -121,16 +178,22 @@ func memberStatus(
 	if !report.OK {
 		return out
 	}
+
 	out.State = report.Role
 	out.Version = report.Version
 	out.Applied = &report.Applied
-	if !isLeader && report.Contact >= 0 {
+	if isLeader {
+		return out
+	}
+
+	// Compare the follower with the leader.
+	if report.Contact >= 0 { // -1 means that it never had contact with a leader
 		out.ContactMillis = &report.Contact
 	}
-	if !isLeader && leader.OK {
+	if leader.OK {
 		lag := max(int64(leader.Applied)-int64(report.Applied), 0)
-		clock := (report.Ahead - leader.Ahead).Milliseconds()
-		out.Lag, out.ClockMillis = &lag, &clock
+		clockOffset := (report.Ahead - leader.Ahead).Milliseconds()
+		out.Lag, out.ClockMillis = &lag, &clockOffset
 	}
 	return out
 }
@@ -165,7 +228,9 @@ func GossipPeersByID(g Gossip) map[string]gossip.Peer {
 // hours.
 func SummarizeSchedules(view *fsm.View, now time.Time) *api.Schedules {
 	out := &api.Schedules{Jobs: view.JobCount(), Running: view.UnfinishedCount()}
-	since := now.Unix() - 24*3600
+
+	const secondsPerDay = 24 * 3600
+	since := now.Unix() - secondsPerDay
 	view.Jobs("", func(job saltpeter.JobStatus) bool {
 		for _, skip := range view.LastSkips(job.Job.Name, since, 0) {
 			if skip.Reason == saltpeter.SkipMissed && skip.Last >= since {
@@ -197,24 +262,4 @@ func addHostReport(out *api.ClusterMember, host *health.HostReport) {
 		used := int(100 - 100*host.DiskFree/host.DiskAll)
 		out.DiskUsed = &used
 	}
-}
-
-// Health checks the cluster and all its members.
-func (o *ClusterAdmin) Health(ctx context.Context) (api.Health, error) {
-	if o.Membership.Standing == Clustered {
-		o.Membership.scanForDuplicateClusters(ctx)
-	}
-	status, reports := o.Inspect(ctx)
-	// Omit the faults about duplicate clusters, because CheckCluster reports those in more detail.
-	status.Faults = o.Membership.unconfirmedAddressFaults()
-	findings := health.Findings(health.CheckCluster(&status, reports, o.Membership.DuplicateClusters()).Checks)
-	if o.Masters != nil {
-		findings.AddMasters(o.Masters(ctx))
-	}
-	if o.Retention != nil {
-		for _, w := range o.Retention() {
-			findings.Add(api.LevelWarn, "history", "", "", "%s", w.Text)
-		}
-	}
-	return findings.Health(), nil
 }

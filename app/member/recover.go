@@ -54,6 +54,40 @@ func Recover(n config.Node) error {
 	return explainRecoveryError(n, err)
 }
 
+// FinishRecovery completes the work of [Recover], by calling beginEpoch to start a new epoch (generation) of the
+// replicated state. It does nothing if no recovery is pending. A new leader must call it before any other work.
+func (m *Membership) FinishRecovery(currentEpoch uint64, beginEpoch func(epoch uint64) error) error {
+	id := m.identity()
+	if !id.Recovered {
+		return nil
+	}
+
+	// If there are still other members, Recover was interrupted before it removed them, and no new epoch is needed.
+	if len(m.node.Members()) == 1 {
+		// Save the epoch's number first, so that a retry after a crash does not start a second epoch.
+		newEpoch := id.Epoch
+		if newEpoch == 0 {
+			newEpoch = currentEpoch + 1
+			err := m.updateIdentity(func(id *nodeIdentity) error {
+				id.Epoch = newEpoch
+				return nil
+			})
+			if err != nil {
+				return err
+			}
+		}
+		if err := beginEpoch(newEpoch); err != nil {
+			return err
+		}
+	}
+
+	return m.updateIdentity(func(id *nodeIdentity) error {
+		id.Recovered = false
+		id.Epoch = 0
+		return nil
+	})
+}
+
 // loadRecoverableNode returns the node's identity and Raft directory, or an error if the node can't be recovered.
 func loadRecoverableNode(n config.Node) (nodeIdentity, string, error) {
 	id, exists, err := readIdentity(n.DataDir)
@@ -83,33 +117,4 @@ func explainRecoveryError(n config.Node, err error) error {
 			WithHint("the node must be stopped, and its data directory %s intact", n.DataDir)
 	}
 	return err
-}
-
-// FinishRecovery completes a manual recovery from quorum loss. It must run before any other work of the leader.
-//
-// It calls beginEpoch to start a new epoch (generation) of the replicated state. The epoch's number is saved first, so
-// that a retry after a crash does not start a second epoch.
-func (m *Membership) FinishRecovery(currentEpoch uint64, beginEpoch func(epoch uint64) error) error {
-	id := m.identity()
-	if !id.Recovered {
-		return nil
-	}
-	if len(m.node.Members()) == 1 {
-		if id.Epoch == 0 {
-			id.Epoch = currentEpoch + 1
-			if err := m.updateIdentity(func(current *nodeIdentity) error {
-				current.Epoch = id.Epoch
-				return nil
-			}); err != nil {
-				return err
-			}
-		}
-		if err := beginEpoch(id.Epoch); err != nil {
-			return err
-		}
-	}
-	return m.updateIdentity(func(current *nodeIdentity) error {
-		current.Recovered, current.Epoch = false, 0
-		return nil
-	})
 }

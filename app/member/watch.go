@@ -13,40 +13,31 @@ import (
 // was removed.
 const leaderContactTimeout = 5 * time.Second
 
-// watchMembership monitors this node's membership until ctx ends. It records when the node first has a Raft log, looks
-// for other clusters with the same key, and detects whether the node was removed.
+// watchMembership monitors this node's membership until ctx ends. If the node was removed, it triggers a restart.
 func (m *Membership) watchMembership(ctx context.Context) error {
 	var lastScan time.Time
 	for sleep.UntilNextPoll(ctx, joinInterval) {
+		// A new member has no Raft log at first. Record when it gets one, so that a later loss can be detected.
 		if !m.identity().Log {
 			if err := m.checkAndRecordRaftLogExists(); err != nil {
 				return err
 			}
 		}
+
 		if time.Since(lastScan) > duplicateClusterScanInterval {
 			m.scanForDuplicateClusters(ctx)
 			lastScan = time.Now()
 		}
+
 		if !m.mayHaveBeenRemoved() {
-			m.setProblem("")
+			m.setProblem("") // all is well
 			continue
 		}
-		wasUnconfirmed := m.node.Status().Silent != ""
-		verdict, reason := m.sendJoinRequests(ctx)
-		if verdict.Outcome == cluster.Removed {
+		if removed, reason := m.askWhetherRemoved(ctx); removed {
 			return m.restartWithUpdatedIdentity(func(id *nodeIdentity) error {
-				id.Removed = verdict.Reason
+				id.Removed = reason
 				return nil
 			})
-		}
-		if verdict.Outcome == outcomeKeyMismatch {
-			m.setProblem(reason)
-		}
-		// A node whose address is unconfirmed is also rejected. Ignore that rejection, because the node already reports
-		// a more precise reason.
-		if verdict.Outcome == cluster.Refused && !wasUnconfirmed && m.node.Status().Silent == "" &&
-			m.setProblem(reason) {
-			m.opts.Log.Error("the cluster does not accept this node as a member", "reason", reason)
 		}
 	}
 	return nil
@@ -55,12 +46,43 @@ func (m *Membership) watchMembership(ctx context.Context) error {
 // mayHaveBeenRemoved reports whether there are signs that this node is no longer a member.
 func (m *Membership) mayHaveBeenRemoved() bool {
 	status := m.node.Status()
-	if len(status.Members) > 0 && !slices.ContainsFunc(status.Members, func(m cluster.Member) bool { return m.Self }) {
+
+	isListed := slices.ContainsFunc(status.Members, func(member cluster.Member) bool { return member.Self })
+	if len(status.Members) > 0 && !isListed {
 		return true
 	}
-	if status.Silent != "" {
+	if isAddressUnconfirmed(status) {
 		return true
 	}
+
+	justStarted := time.Since(m.startedAt) <= leaderContactTimeout
 	lostContact := !status.ContactKnown || status.ContactAge > leaderContactTimeout
-	return time.Since(m.startedAt) > leaderContactTimeout && lostContact
+	return lostContact && !justStarted
 }
+
+// askWhetherRemoved asks the other nodes whether this node was removed from the cluster, and why. If they reject it for
+// another reason, it records that reason for [Membership.Problem].
+func (m *Membership) askWhetherRemoved(ctx context.Context) (removed bool, reason string) {
+	wasUnconfirmed := isAddressUnconfirmed(m.node.Status())
+
+	// The answer to a join request shows whether the cluster still accepts this node.
+	verdict, problem := m.sendJoinRequests(ctx)
+	switch verdict.Outcome {
+	case cluster.Removed:
+		return true, verdict.Reason
+	case outcomeKeyMismatch:
+		m.setProblem(problem)
+	case cluster.Refused:
+		// A node with an unconfirmed address is refused too, but it already reports a more precise reason.
+		if wasUnconfirmed || isAddressUnconfirmed(m.node.Status()) {
+			break
+		}
+		if changed := m.setProblem(problem); changed {
+			m.opts.Log.Error("the cluster does not accept this node as a member", "reason", problem)
+		}
+	}
+	return false, ""
+}
+
+// isAddressUnconfirmed reports whether the other members have yet to confirm this node's address.
+func isAddressUnconfirmed(status cluster.Status) bool { return status.Silent != "" }

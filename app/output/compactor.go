@@ -6,6 +6,7 @@ import (
 
 	"github.com/syscollective/saltpeter/cluster"
 	"github.com/syscollective/saltpeter/fsm"
+	"github.com/syscollective/saltpeter/internal/outlog"
 	"github.com/syscollective/saltpeter/internal/sleep"
 )
 
@@ -44,30 +45,47 @@ func NewCompactor(state *fsm.Store, lowOnSpace func() bool) Compactor {
 	return Compactor{state, lowOnSpace}
 }
 
-// Compact proposes a compaction for each range of output segments (storage files) that would benefit from one. It stops
-// when none is left, or after maxCompactDuration.
+// Compact reclaims disk space, by proposing to rewrite the output's storage files (segments) where that is worthwhile.
+// It stops when no such file is left, or after maxCompactDuration.
 func (c Compactor) Compact(ctx context.Context, leader Leadership) error {
 	store := c.state.Output()
-	for deadline := time.Now().Add(maxCompactDuration); time.Now().Before(deadline); {
-		if c.bytesAwaitingDeletion() >= maxRetiredBytes || (c.lowOnSpace() && c.bytesAwaitingDeletion() > 0) {
+	deadline := time.Now().Add(maxCompactDuration)
+	for time.Now().Before(deadline) {
+		if c.mustWaitForDeletion() {
 			if !sleep.For(ctx, pausedCompactionPollInterval) {
 				return nil
 			}
 			continue
 		}
+
 		from, to, ok := store.NextCompaction()
 		if !ok {
-			from, to, ok = store.NextDeletionMarkerCleanup()
-			if !ok {
-				return nil
-			}
-			deadline = time.Time{} // compact only one such segment per round
+			return cleanUpDeletionMarkers(ctx, leader, store)
 		}
 		if _, err := leader.Propose(ctx, cluster.Low, &fsm.CompactOutput{From: from, To: to}); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// cleanUpDeletionMarkers proposes one compaction if the markers that record deleted output take too much space. Call it
+// only once per round, because a loop could rewrite one segment after another.
+func cleanUpDeletionMarkers(ctx context.Context, leader Leadership, store *outlog.Store) error {
+	from, to, ok := store.NextDeletionMarkerCleanup()
+	if !ok {
+		return nil
+	}
+	_, err := leader.Propose(ctx, cluster.Low, &fsm.CompactOutput{From: from, To: to})
+	return err
+}
+
+// mustWaitForDeletion reports whether compaction must pause until the files that it has replaced are deleted.
+func (c Compactor) mustWaitForDeletion() bool {
+	if c.bytesAwaitingDeletion() >= maxRetiredBytes {
+		return true
+	}
+	return c.lowOnSpace() && c.bytesAwaitingDeletion() > 0
 }
 
 // bytesAwaitingDeletion returns the size of the obsolete segment files, which will be deleted after the next snapshot.
@@ -96,5 +114,7 @@ func shouldSnapshotToFreeSpace(retiredBytes, snapshotBytes int64, sinceSnapshot 
 	case lowOnSpace || sinceSnapshot >= smallCleanupSnapshotInterval:
 		return true
 	}
-	return sinceSnapshot >= cleanupSnapshotInterval && retiredBytes >= snapshotBytes
+
+	freesAsMuchAsItWrites := retiredBytes >= snapshotBytes
+	return freesAsMuchAsItWrites && sinceSnapshot >= cleanupSnapshotInterval
 }

@@ -21,6 +21,161 @@ import (
 // the segment missing on all members. A single check could be wrong, because the members answer at different times.
 const missingChecksBeforeAbandon = 2
 
+// maxLostSegmentsPerCommand limits the size of one LoseSegments command, so that it fits into a log entry.
+const maxLostSegmentsPerCommand = 5000
+
+// Leadership proposes commands as the leader. It is implemented by commit.Leadership.
+type Leadership interface {
+	Propose(ctx context.Context, prio cluster.Priority, c fsm.Command) (any, error)
+}
+
+// LossTracker finds the storage files (segments) that no member has, and marks them as lost.
+type LossTracker struct {
+	segments SegmentReplicator
+	// missingInOutput and missingInFeed count, for each segment, the consecutive checks in which all members lacked it.
+	missingInOutput, missingInFeed map[fsm.LostSegment]int
+}
+
+// NewLossTracker returns a LossTracker. A node needs a new one each time it becomes the leader.
+func (s SegmentReplicator) NewLossTracker() *LossTracker {
+	return &LossTracker{segments: s}
+}
+
+// AbandonLost gives up on the storage files (segments) that no member has, so that the nodes stop waiting for them. The
+// leader calls it periodically. It abandons nothing unless all members respond.
+func (l *LossTracker) AbandonLost(ctx context.Context, leader Leadership) error {
+	s := l.segments
+	for _, isFeed := range []bool{outputSegments, feedSegments} {
+		lost := l.findLostSegments(ctx, isFeed)
+		if len(lost) == 0 {
+			continue
+		}
+		if len(lost) > maxLostSegmentsPerCommand {
+			lost = lost[:maxLostSegmentsPerCommand] // the next call handles the rest
+		}
+
+		cmd := &fsm.LoseSegments{Round: s.state.View().NextLossRound(), Feed: isFeed, Segments: lost}
+		_, err := leader.Propose(ctx, cluster.Normal, cmd)
+		if errors.Is(err, commit.ErrTooOld) {
+			s.log.Debug("can't mark segments as lost until all nodes are upgraded", "err", err)
+			continue
+		}
+		if err != nil {
+			return err
+		}
+		s.log.Error("marked output segments as lost: no member has a copy",
+			"component", "outlog", "count", len(cmd.Segments), "feed", isFeed)
+	}
+	return nil
+}
+
+// findLostSegments asks all members which segments they lack. It returns the segments that have now been missing on all
+// members for enough consecutive calls.
+func (l *LossTracker) findLostSegments(ctx context.Context, isFeed bool) (lost []fsm.LostSegment) {
+	s := l.segments
+	allMembers := append([]string{s.roster.ID}, s.peers.OtherNodeIDs()...)
+	missingOnAll := s.findSegmentsMissingOnAll(ctx, isFeed, allMembers)
+
+	savedCounts := &l.missingInOutput
+	if isFeed {
+		savedCounts = &l.missingInFeed
+	}
+
+	// Build a new map, so that the count starts over for a segment that is no longer missing everywhere.
+	counts := map[fsm.LostSegment]int{}
+	for _, segment := range missingOnAll {
+		counts[segment] = (*savedCounts)[segment] + 1
+		// If there is only one member, one check is enough.
+		if counts[segment] >= missingChecksBeforeAbandon || len(s.peers.Members()) == 1 {
+			lost = append(lost, segment)
+		}
+	}
+	*savedCounts = counts
+	return lost
+}
+
+// CheckRemoval returns an error if removing a member would lose output, because no other member has a copy. If the
+// leaving member does not respond, force allows the removal anyway.
+func (s SegmentReplicator) CheckRemoval(ctx context.Context, leaving cluster.Member, force bool) error {
+	var remaining []string
+	for _, m := range s.peers.Members() {
+		if m.ID != leaving.ID {
+			remaining = append(remaining, m.ID)
+		}
+	}
+
+	// Count the segments that only the leaving member has. If it does not respond, assume that it has all segments.
+	soleCopies := 0
+	responded := true
+	for _, isFeed := range []bool{outputSegments, feedSegments} {
+		missingOnRemaining := s.findSegmentsMissingOnAll(ctx, isFeed, remaining)
+		if len(missingOnRemaining) == 0 {
+			continue
+		}
+		missingOnLeaving, err := s.askForMissingSegments(ctx, isFeed, leaving.ID)
+		if err != nil {
+			responded = false
+		}
+		alreadyLost := intersectSegments(missingOnRemaining, missingOnLeaving)
+		soleCopies += len(missingOnRemaining) - len(alreadyLost)
+	}
+	if soleCopies == 0 || (force && !responded) {
+		return nil
+	}
+
+	hint := "the other nodes are fetching them: wait until spctl cluster health no longer mentions segments"
+	if !responded {
+		hint = "start it and wait until the others have fetched them, or use --force to give them up"
+	}
+	return saltpeter.Errorf(saltpeter.CodeConflict, "%s has the only copy of %s of output",
+		s.roster.NameOf(leaving.ID), units.FormatCount(soleCopies, "segment")).
+		WithHint("%s", hint)
+}
+
+// findSegmentsMissingOnAll returns the segments that all the given members lack. It returns nil if any member does not
+// respond, because that member may have every segment.
+func (s SegmentReplicator) findSegmentsMissingOnAll(ctx context.Context, isFeed bool, ids []string) []fsm.LostSegment {
+	var missingOnAll []fsm.LostSegment
+	for i, id := range ids {
+		missing, err := s.askForMissingSegments(ctx, isFeed, id)
+		if err != nil {
+			return nil
+		}
+		if i == 0 {
+			missingOnAll = missing
+		} else {
+			missingOnAll = intersectSegments(missingOnAll, missing)
+		}
+		if len(missingOnAll) == 0 {
+			return nil
+		}
+	}
+	return missingOnAll
+}
+
+// askForMissingSegments asks the node with the given ID which segments it lacks.
+func (s SegmentReplicator) askForMissingSegments(
+	ctx context.Context, isFeed bool, id string,
+) ([]fsm.LostSegment, error) {
+	req := missingSegmentsRequest{Feed: isFeed}
+	resp, err := peer.Ask[missingSegmentsResponse](ctx, s.peers, id, peer.MissingSegments, req)
+	return resp.Segments, err
+}
+
+// intersectSegments returns the segments that are in both x and y, in the order of x.
+func intersectSegments(x, y []fsm.LostSegment) (out []fsm.LostSegment) {
+	inY := make(map[fsm.LostSegment]bool, len(y))
+	for _, segment := range y {
+		inY[segment] = true
+	}
+	for _, segment := range x {
+		if inY[segment] {
+			out = append(out, segment)
+		}
+	}
+	return out
+}
+
 // missingSegmentsRequest asks a node which segment files it lacks. If Feed is true, it asks about the change feed's
 // segments instead of the output's.
 type missingSegmentsRequest struct {
@@ -53,132 +208,4 @@ func (s SegmentReplicator) listMissingSegments(req missingSegmentsRequest) (miss
 
 func toLostSegment(segment outlog.SegmentInfo) fsm.LostSegment {
 	return fsm.LostSegment{No: segment.No, Last: segment.Last, Gen: segment.Gen}
-}
-
-// Leadership proposes commands as the leader. It is implemented by commit.Leadership.
-type Leadership interface {
-	Propose(ctx context.Context, prio cluster.Priority, c fsm.Command) (any, error)
-}
-
-// LossTracker tracks the segments that the leader has found missing on all members.
-type LossTracker struct {
-	segments SegmentReplicator
-	// missingRounds counts the consecutive checks in which each segment was missing. The outer key is true for the
-	// change feed and false for output.
-	missingRounds map[bool]map[fsm.LostSegment]int
-}
-
-// NewLossTracker returns a new tracker for the segments that no member has. Use it for one leader term only.
-func (s SegmentReplicator) NewLossTracker() *LossTracker {
-	return &LossTracker{s, map[bool]map[fsm.LostSegment]int{}}
-}
-
-// AbandonLost asks all members which segments (storage files) they lack. Once a segment has been missing everywhere for
-// several consecutive calls, it proposes marking the segment as lost. A member that does not or can't answer is assumed
-// to have every segment.
-func (l *LossTracker) AbandonLost(ctx context.Context, leader Leadership) error {
-	s := l.segments
-	for _, feed := range []bool{false, true} {
-		missingOnAll := s.findSegmentsMissingOnAll(ctx, feed, append([]string{s.roster.ID}, s.peers.OtherNodeIDs()...))
-		counts := map[fsm.LostSegment]int{}
-		var lost []fsm.LostSegment
-		for _, segment := range missingOnAll {
-			counts[segment] = l.missingRounds[feed][segment] + 1
-			if counts[segment] >= missingChecksBeforeAbandon || len(s.peers.Members()) == 1 {
-				lost = append(lost, segment)
-			}
-		}
-		l.missingRounds[feed] = counts
-		if len(lost) == 0 {
-			continue
-		}
-		cmd := &fsm.LoseSegments{
-			Round:    s.state.View().NextLossRound(),
-			Feed:     feed,
-			Segments: lost[:min(len(lost), maxLostSegmentsPerCommand)],
-		}
-		_, err := leader.Propose(ctx, cluster.Normal, cmd)
-		if errors.Is(err, commit.ErrTooOld) {
-			s.log.Debug("can't mark segments as lost until all nodes are upgraded", "err", err)
-			continue
-		}
-		if err != nil {
-			return err
-		}
-		s.log.Error("marked output segments as lost: no member has a copy",
-			"component", "outlog", "count", len(cmd.Segments), "feed", feed)
-	}
-	return nil
-}
-
-// maxLostSegmentsPerCommand limits the size of one LoseSegments command, so that it fits into a log entry.
-const maxLostSegmentsPerCommand = 5000
-
-// findSegmentsMissingOnAll returns the segments that all the given members lack. It returns nil if any member does not
-// respond, because that member may have every segment.
-func (s SegmentReplicator) findSegmentsMissingOnAll(ctx context.Context, feed bool, ids []string) []fsm.LostSegment {
-	var missingOnAll []fsm.LostSegment
-	for i, id := range ids {
-		resp, err := peer.Ask[missingSegmentsResponse](ctx, s.peers, id, peer.MissingSegments,
-			missingSegmentsRequest{feed})
-		if err != nil {
-			return nil
-		}
-		if i == 0 {
-			missingOnAll = resp.Segments
-		} else {
-			missingOnAll = intersectSegments(missingOnAll, resp.Segments)
-		}
-		if len(missingOnAll) == 0 {
-			return nil
-		}
-	}
-	return missingOnAll
-}
-
-// CheckRemoval returns an error if the leaving member has the only copy of an output segment. If that member does not
-// respond, force allows the removal anyway, and the output is lost.
-func (s SegmentReplicator) CheckRemoval(ctx context.Context, leaving cluster.Member, force bool) error {
-	var remaining []string
-	for _, m := range s.peers.Members() {
-		if m.ID != leaving.ID {
-			remaining = append(remaining, m.ID)
-		}
-	}
-	soleCopies := 0
-	responded := true
-	for _, feed := range []bool{false, true} {
-		missingOnAll := s.findSegmentsMissingOnAll(ctx, feed, remaining)
-		if len(missingOnAll) == 0 {
-			continue
-		}
-		resp, err := peer.Ask[missingSegmentsResponse](ctx, s.peers, leaving.ID, peer.MissingSegments,
-			missingSegmentsRequest{feed})
-		responded = responded && err == nil
-		soleCopies += len(missingOnAll) - len(intersectSegments(missingOnAll, resp.Segments))
-	}
-	if soleCopies == 0 || (force && !responded) {
-		return nil
-	}
-	e := saltpeter.Errorf(saltpeter.CodeConflict, "%s has the only copy of %s of output",
-		s.roster.NameOf(leaving.ID), units.FormatCount(soleCopies, "segment"))
-	if responded {
-		return e.WithHint(
-			"the other nodes are fetching them: wait until spctl cluster health no longer mentions segments")
-	}
-	return e.WithHint("start it and wait until the others have fetched them, or use --force to give them up")
-}
-
-// intersectSegments returns the segments that are in both x and y, in the order of x.
-func intersectSegments(x, y []fsm.LostSegment) (out []fsm.LostSegment) {
-	inY := make(map[fsm.LostSegment]bool, len(y))
-	for _, segment := range y {
-		inY[segment] = true
-	}
-	for _, segment := range x {
-		if inY[segment] {
-			out = append(out, segment)
-		}
-	}
-	return out
 }

@@ -64,53 +64,73 @@ func NewPacker(state *fsm.Store, log *slog.Logger) *Packer {
 func (p *Packer) Pack(ctx context.Context, leader Leadership) error {
 	view := p.state.View()
 	store := p.state.Output()
-	if !view.RulesActive(fsm.CodeRules4) || store == nil || !store.Complete() {
-		return nil
+	if !view.RulesActive(fsm.CodeRules4) {
+		return nil // clusters that haven't activated Rules4 don't pack
 	}
-	newRuns, _ := view.RunsToPack(p.nextRun, 0, math.MaxInt)
-	p.newQueue, p.nextRun = append(p.newQueue, newRuns...), view.NextRunNumber()
-	if len(p.oldQueue) == 0 && p.oldRunsBelow > 0 {
-		p.oldQueue, p.oldRunsBelow = view.RunsToPack(0, p.oldRunsBelow, maxOldRunsPerScan)
+	if store == nil || !store.Complete() {
+		return nil // this node can't read the output yet
 	}
-	var retry []uint64
-	err := p.packQueuedRunOutput(ctx, leader, &p.oldQueue, &retry, oldRunsPackTimeLimit)
-	// Pack new runs last, so that few runs end between packing and retention.
+
+	p.queueRuns(view)
+
+	// Pack the new runs last. Old output is deleted right after packing, and few runs should end in between.
+	var recheckLater []uint64
+	err := p.packQueuedRunOutput(ctx, leader, &p.oldQueue, &recheckLater, oldRunsPackTimeLimit)
 	if err == nil {
-		err = p.packQueuedRunOutput(ctx, leader, &p.newQueue, &retry, newRunsPackTimeLimit)
+		err = p.packQueuedRunOutput(ctx, leader, &p.newQueue, &recheckLater, newRunsPackTimeLimit)
 	}
-	p.newQueue = append(p.newQueue, retry...)
+	p.newQueue = append(p.newQueue, recheckLater...)
+
 	if errors.Is(err, commit.ErrTooOld) {
-		return nil
+		return nil // a member is too old to support packing
 	}
 	return err
 }
 
-// packQueuedRunOutput packs (merges and deduplicates) the output of each queued run, until the queue is empty or
-// the time limit has passed. Runs that need another look in the next call of [Packer.Pack] are appended to
-// *recheckLater.
+// queueRuns queues the runs that were created since the last call. If no old runs are queued, it also queues the next
+// batch of those.
+func (p *Packer) queueRuns(view *fsm.View) {
+	const noBound = 0
+
+	newRuns, _ := view.RunsToPack(p.nextRun, noBound, math.MaxInt)
+	p.newQueue = append(p.newQueue, newRuns...)
+	p.nextRun = view.NextRunNumber()
+
+	if len(p.oldQueue) == 0 && p.oldRunsBelow > 0 {
+		p.oldQueue, p.oldRunsBelow = view.RunsToPack(noBound, p.oldRunsBelow, maxOldRunsPerScan)
+	}
+}
+
+// packQueuedRunOutput takes runs from *queue and packs their output, until the queue is empty or timeLimit has passed.
+// If a run needs another look later, it is appended to *recheckLater.
 func (p *Packer) packQueuedRunOutput(
 	ctx context.Context, leader Leadership, queue, recheckLater *[]uint64, timeLimit time.Duration,
 ) error {
 	deadline := time.Now().Add(timeLimit)
 	for len(*queue) > 0 && time.Now().Before(deadline) && ctx.Err() == nil {
 		run := (*queue)[0]
-		parts, wait, err := p.state.BuildOutputPackParts(run)
+		parts, stillActive, err := p.state.BuildOutputPackParts(run)
 		switch {
-		case wait || len(parts) > 0 || errors.Is(err, outlog.ErrSegmentsMissing):
-			// Even a packed run is checked again, because late output can invalidate its parts.
+		case stillActive || errors.Is(err, outlog.ErrSegmentsMissing):
+			*recheckLater = append(*recheckLater, run)
+		case len(parts) > 0:
+			// Check even a packed run again, because late output can invalidate its parts.
 			*recheckLater = append(*recheckLater, run)
 		case err != nil && !errors.Is(err, outlog.ErrNoOutput):
 			p.log.Warn("the output of a run can't be read, so it isn't packed",
 				"component", "outlog", "run", run, "err", err)
 		}
+
+		// Add the parts to the pending command. Propose the command whenever it is full.
 		for _, part := range parts {
-			if p.pendingBytes+len(part.Data)+partOverheadBytes > maxPackCommandBytes {
+			partBytes := len(part.Data) + partOverheadBytes
+			if p.pendingBytes+partBytes > maxPackCommandBytes {
 				if err := p.flushPackedOutput(ctx, leader); err != nil {
 					return err
 				}
 			}
 			p.pending.Parts = append(p.pending.Parts, part)
-			p.pendingBytes += len(part.Data) + partOverheadBytes
+			p.pendingBytes += partBytes
 		}
 		*queue = (*queue)[1:]
 	}

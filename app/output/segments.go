@@ -27,6 +27,12 @@ const (
 	maxChunkBytes = 256 << 10
 )
 
+// Job output and the change feed have separate segments. These values for an isFeed parameter select one or the other.
+const (
+	outputSegments = false
+	feedSegments   = true
+)
+
 // segmentRequest asks another node for a chunk of a segment file. No is the segment's number and Off is the byte
 // offset. If Feed is true, the segment belongs to the change feed instead of the output.
 type segmentRequest struct {
@@ -67,12 +73,13 @@ func (s SegmentReplicator) WithSpaceLimit(available func() uint64) SegmentReplic
 	return s
 }
 
-// MissingCount returns how many segment files this node still has to fetch. It adds up the output store and the change
-// feed's store. A store that is still indexing its files adds at least 1.
+// MissingCount returns how many storage files (segments) this node still has to fetch. The result is 0 only if they
+// have all been fetched and indexed.
 func (s SegmentReplicator) MissingCount() (n int) {
-	for _, feed := range []bool{false, true} {
-		if store := s.segmentStore(feed); store != nil && !store.Complete() {
-			n += max(len(store.Missing()), 1)
+	for _, isFeed := range []bool{outputSegments, feedSegments} {
+		store := s.segmentStore(isFeed)
+		if store != nil && !store.Complete() {
+			n += max(len(store.Missing()), 1) // a store that is still indexing its files counts as 1
 		}
 	}
 	return n
@@ -81,12 +88,15 @@ func (s SegmentReplicator) MissingCount() (n int) {
 // segmentStore returns the change feed's store if isFeed is true, and otherwise the output store. It returns nil before
 // the first log entry is applied.
 func (s SegmentReplicator) segmentStore(isFeed bool) outlog.SegmentStore {
+	// The nil checks keep a nil pointer from becoming a non-nil interface.
 	if isFeed {
-		if f := s.state.Feed(); f != nil {
-			return f
+		if feed := s.state.Feed(); feed != nil {
+			return feed
 		}
-	} else if out := s.state.Output(); out != nil {
-		return out
+		return nil
+	}
+	if output := s.state.Output(); output != nil {
+		return output
 	}
 	return nil
 }
@@ -101,33 +111,38 @@ func (s SegmentReplicator) readChunk(req segmentRequest) (segmentChunk, error) {
 	if store == nil {
 		return segmentChunk{}, outlog.ErrSegmentsMissing
 	}
+
+	// Check the segment for damage before sending its first chunk.
 	if req.Off == 0 {
 		if err := store.Verify(req.No); err != nil {
 			return segmentChunk{}, err
 		}
 	}
-	r, err := store.Segment(req.No)
+
+	segment, err := store.Segment(req.No)
 	if err != nil {
 		return segmentChunk{}, err
 	}
-	defer r.Close()
-	chunk := segmentChunk{Info: r.Info, Data: make([]byte, max(0, min(maxChunkBytes, r.Info.Bytes-req.Off)))}
-	if req.Off < 0 || len(chunk.Data) == 0 {
-		chunk.Data = nil
-		return chunk, nil
+	defer segment.Close()
+	if req.Off < 0 || req.Off >= segment.Info.Bytes {
+		return segmentChunk{Info: segment.Info}, nil
 	}
-	n, err := r.ReadAt(chunk.Data, req.Off)
-	if err != nil && (!errors.Is(err, io.EOF) || n < len(chunk.Data)) {
+
+	data := make([]byte, min(segment.Info.Bytes-req.Off, maxChunkBytes))
+	n, err := segment.ReadAt(data, req.Off)
+	readUpToEnd := errors.Is(err, io.EOF) && n == len(data)
+	if err != nil && !readUpToEnd {
 		return segmentChunk{}, fmt.Errorf("read segment %d: %w", req.No, err)
 	}
-	return chunk, nil
+	return segmentChunk{Info: segment.Info, Data: data}, nil
 }
 
 // Fetch keeps fetching the segments that this node lacks, until ctx ends.
 func (s SegmentReplicator) Fetch(ctx context.Context) error {
-	for interval := minFetchInterval; sleep.UntilNextPoll(ctx, interval); {
-		outputOK := s.fetchMissingSegments(ctx, s.segmentStore(false), false)
-		feedOK := s.fetchMissingSegments(ctx, s.segmentStore(true), true)
+	interval := minFetchInterval
+	for sleep.UntilNextPoll(ctx, interval) {
+		outputOK := s.fetchMissingSegments(ctx, s.segmentStore(outputSegments), outputSegments)
+		feedOK := s.fetchMissingSegments(ctx, s.segmentStore(feedSegments), feedSegments)
 		if outputOK && feedOK {
 			interval = minFetchInterval
 		} else {
@@ -171,22 +186,25 @@ func (s SegmentReplicator) fetchMissingSegments(ctx context.Context, store outlo
 	return remaining < len(missing)
 }
 
+// fetchSegment copies one segment into store. It tries the other nodes in turn, until one of them supplies it.
 func (s SegmentReplicator) fetchSegment(
-	ctx context.Context, store outlog.SegmentStore, feed bool, want outlog.SegmentInfo,
+	ctx context.Context, store outlog.SegmentStore, isFeed bool, want outlog.SegmentInfo,
 ) error {
-	errs := []error{}
+	var errs []error
 	for _, id := range s.peers.OtherNodeIDs() {
 		stream := &remoteSegmentReader{
-			ctx: ctx, peers: s.peers, peerID: id, req: segmentRequest{Feed: feed, No: want.No},
+			ctx: ctx, peers: s.peers, peerID: id, req: segmentRequest{Feed: isFeed, No: want.No},
 		}
+
+		// The first chunk reveals the segment's size.
 		err := stream.fetchChunk()
-		// Leave half of the available space for new output.
-		if err == nil && !feed && s.available != nil && 2*uint64(max(stream.info.Bytes, 0)) > s.available() {
-			return errors.New("the disk has no room for it: see spctl cluster health")
-		}
 		if err == nil {
+			if !isFeed && !s.hasRoomFor(stream.info) {
+				return errors.New("the disk has no room for it: see spctl cluster health")
+			}
 			err = store.Supply(stream.info, stream)
 		}
+
 		// ErrStale means that the segment is no longer needed.
 		if err == nil || errors.Is(err, outlog.ErrStale) {
 			return nil
@@ -197,6 +215,15 @@ func (s SegmentReplicator) fetchSegment(
 		}
 	}
 	return errors.Join(errs...)
+}
+
+// hasRoomFor reports whether a segment fits into half of the available space. The other half is left for new output.
+func (s SegmentReplicator) hasRoomFor(segment outlog.SegmentInfo) bool {
+	if s.available == nil {
+		return true
+	}
+	size := uint64(max(segment.Bytes, 0))
+	return 2*size <= s.available()
 }
 
 // remoteSegmentReader reads a segment from another node, one chunk at a time. It stores a context, so it must not
@@ -217,11 +244,13 @@ func (r *remoteSegmentReader) fetchChunk() error {
 	if err != nil {
 		return err
 	}
-	if r.req.Off > 0 && (chunk.Info.Gen != r.info.Gen || chunk.Info.Last != r.info.Last) {
-		return fmt.Errorf("read segment %d of %s: %w", r.req.No, r.peerID, outlog.ErrMismatch)
-	}
+
 	if r.req.Off == 0 {
 		r.info = chunk.Info
+	}
+	wasRewritten := chunk.Info.Gen != r.info.Gen || chunk.Info.Last != r.info.Last
+	if wasRewritten {
+		return fmt.Errorf("read segment %d of %s: %w", r.req.No, r.peerID, outlog.ErrMismatch)
 	}
 	r.data = chunk.Data
 	r.req.Off += int64(len(chunk.Data))

@@ -25,113 +25,6 @@ func NewStore(state *fsm.Store, peers *peer.Client, changes *commit.StateChangeN
 	return Store{state: state, peers: peers, changes: changes}
 }
 
-// outputKey returns the key under which a target's output is stored. It returns false if the target is not in the
-// replicated state.
-func (s Store) outputKey(ref saltpeter.TargetRef) (outlog.Key, bool) {
-	return s.state.View().OutputKey(ref)
-}
-
-// readLocalOutput reads a target's output from this node's store. It returns io.EOF at the end, or immediately if
-// nothing is stored.
-func (s Store) readLocalOutput(ref saltpeter.TargetRef, p []byte, off int64) (int, error) {
-	store := s.state.Output()
-	key, known := s.outputKey(ref)
-	if store == nil || !known {
-		return 0, io.EOF
-	}
-	n, err := store.ReadAt(key, p, off)
-	if errors.Is(err, outlog.ErrNoOutput) {
-		return 0, io.EOF
-	}
-	return n, err
-}
-
-// findOutputGaps returns the places where a target's output is missing, in order. Two kinds of gap have no recorded
-// position:
-//   - Deleted or unrestored output becomes a gap at the beginning. A lost machine may come back and append more output
-//     after that gap.
-//   - Any other missing bytes become a gap at the end.
-func (s Store) findOutputGaps(ref saltpeter.TargetRef) ([]saltpeter.OutputGap, error) {
-	view := s.state.View()
-	store := s.state.Output()
-	target, known := view.Target(ref)
-	if store == nil || !known {
-		return nil, nil
-	}
-	var out []saltpeter.OutputGap
-	var off int64
-	var skipped uint64
-	key, _ := view.OutputKey(ref)
-	err := store.Frames(key, 0, func(f outlog.Frame) bool {
-		switch f.Kind {
-		case outlog.Data:
-			off += int64(len(f.Data))
-		case outlog.Skip:
-			out = append(out, saltpeter.OutputGap{Offset: off, Bytes: f.Skipped})
-			skipped += f.Skipped
-		}
-		return true
-	})
-	if errors.Is(err, outlog.ErrNoOutput) {
-		err = nil
-	}
-	if run, _ := view.Run(ref.Run); err == nil && run.OutputDropped && skipped < target.LeftOut {
-		dropped := saltpeter.OutputGap{
-			Bytes:       target.LeftOut - skipped,
-			Dropped:     true,
-			NotRestored: run.OutputNotRestored,
-		}
-		out = slices.Insert(out, 0, dropped)
-		skipped = target.LeftOut
-	}
-	have := uint64(off) + skipped
-	want := target.Stored + target.LeftOut
-	if err == nil && have < want {
-		out = append(out, saltpeter.OutputGap{Offset: off, Bytes: want - have})
-	}
-	return out, err
-}
-
-// localOutputReader reads a target's output from this node's store only.
-type localOutputReader struct {
-	store Store
-	ref   saltpeter.TargetRef
-}
-
-func (o localOutputReader) ReadAt(p []byte, off int64) (int, error) {
-	return o.store.readLocalOutput(o.ref, p, off)
-}
-
-func (o localOutputReader) Size() int64 {
-	if store := o.store.state.Output(); store != nil {
-		key, _ := o.store.outputKey(o.ref)
-		if stat, ok := store.Stat(key); ok {
-			return int64(stat.Stored)
-		}
-		// The pack is damaged. Use the size from the replicated state, so that a read returns the error.
-		if _, err := store.ReadAt(key, nil, 0); errors.Is(err, outlog.ErrCorrupt) {
-			target, _ := o.store.state.View().Target(o.ref)
-			return int64(target.Stored)
-		}
-	}
-	return 0
-}
-
-func (o localOutputReader) Gaps() []saltpeter.OutputGap {
-	gaps, err := o.store.findOutputGaps(o.ref)
-	if err != nil {
-		return nil // reading the output itself reports the error
-	}
-	return gaps
-}
-
-func (o localOutputReader) Final() bool {
-	target, ok := o.store.state.View().Target(o.ref)
-	return !ok || (target.State.Final() && !target.Back)
-}
-
-func (o localOutputReader) More() <-chan struct{} { return o.store.changes.Next() }
-
 // Output implements sinks.OutputStore. It reads a target's output from this node's store.
 func (s Store) Output(ref saltpeter.TargetRef, off int64, p []byte) (int, error) {
 	n, err := s.readLocalOutput(ref, p, off)
@@ -158,3 +51,125 @@ func (s Store) toSinkError(ref saltpeter.TargetRef, err error) error {
 	}
 	return err
 }
+
+// outputKey returns the key under which a target's output is stored. It returns false if the target is not in the
+// replicated state.
+func (s Store) outputKey(ref saltpeter.TargetRef) (outlog.Key, bool) {
+	return s.state.View().OutputKey(ref)
+}
+
+// readLocalOutput reads a target's output from this node's store. It returns io.EOF at the end, or immediately if
+// nothing is stored.
+func (s Store) readLocalOutput(ref saltpeter.TargetRef, p []byte, off int64) (int, error) {
+	store := s.state.Output()
+	key, known := s.outputKey(ref)
+	if store == nil || !known {
+		return 0, io.EOF
+	}
+	n, err := store.ReadAt(key, p, off)
+	if errors.Is(err, outlog.ErrNoOutput) {
+		return 0, io.EOF
+	}
+	return n, err
+}
+
+// findOutputGaps returns the places where a target's output is missing, in order.
+func (s Store) findOutputGaps(ref saltpeter.TargetRef) ([]saltpeter.OutputGap, error) {
+	view := s.state.View()
+	store := s.state.Output()
+	target, known := view.Target(ref)
+	if store == nil || !known {
+		return nil, nil
+	}
+
+	// Collect the gaps that are recorded in the output itself.
+	var gaps []saltpeter.OutputGap
+	var dataBytes int64
+	var gapBytes uint64
+	key, _ := view.OutputKey(ref)
+	err := store.Frames(key, 0, func(f outlog.Frame) bool {
+		switch f.Kind {
+		case outlog.Data:
+			dataBytes += int64(len(f.Data))
+		case outlog.Skip:
+			gaps = append(gaps, saltpeter.OutputGap{Offset: dataBytes, Bytes: f.Skipped})
+			gapBytes += f.Skipped
+		}
+		return true
+	})
+	if err != nil && !errors.Is(err, outlog.ErrNoOutput) {
+		return gaps, err
+	}
+
+	// Output that was deleted, or not restored from a backup, becomes a gap at the beginning. Any stored output came
+	// later, from a lost machine that reconnected.
+	run, _ := view.Run(ref.Run)
+	if run.OutputDropped && gapBytes < target.LeftOut {
+		dropped := saltpeter.OutputGap{
+			Bytes:       target.LeftOut - gapBytes,
+			Dropped:     true,
+			NotRestored: run.OutputNotRestored,
+		}
+		gaps = slices.Insert(gaps, 0, dropped)
+		gapBytes = target.LeftOut
+	}
+
+	// Any other missing bytes become a gap at the end.
+	accountedFor := uint64(dataBytes) + gapBytes
+	expected := target.Stored + target.LeftOut
+	if accountedFor < expected {
+		gaps = append(gaps, saltpeter.OutputGap{Offset: dataBytes, Bytes: expected - accountedFor})
+	}
+	return gaps, nil
+}
+
+// localOutputReader reads a target's output from this node's store only.
+type localOutputReader struct {
+	store Store
+	ref   saltpeter.TargetRef
+}
+
+func (o localOutputReader) ReadAt(p []byte, off int64) (int, error) {
+	return o.store.readLocalOutput(o.ref, p, off)
+}
+
+// Size returns the current size of the stored output in bytes.
+func (o localOutputReader) Size() int64 {
+	store := o.store.state.Output()
+	if store == nil {
+		return 0
+	}
+	key, _ := o.store.outputKey(o.ref)
+	if stat, ok := store.Stat(key); ok {
+		return int64(stat.Stored)
+	}
+
+	// The output is either absent or damaged, and an empty read tells which. For damaged output, return the expected
+	// size. The caller then tries to read, and gets the error.
+	_, err := store.ReadAt(key, nil, 0)
+	if errors.Is(err, outlog.ErrCorrupt) {
+		target, _ := o.store.state.View().Target(o.ref)
+		return int64(target.Stored)
+	}
+	return 0
+}
+
+func (o localOutputReader) Gaps() []saltpeter.OutputGap {
+	gaps, err := o.store.findOutputGaps(o.ref)
+	if err != nil {
+		return nil // reading the output itself reports the error
+	}
+	return gaps
+}
+
+// Final reports whether the command has ended, and no more output is expected.
+func (o localOutputReader) Final() bool {
+	target, ok := o.store.state.View().Target(o.ref)
+	if !ok {
+		return true
+	}
+	// A target that was assumed lost has a final state, but continues if its wrapper comes back.
+	return target.State.Final() && !target.Back
+}
+
+func (o localOutputReader) More() <-chan struct{} { return o.store.changes.Next() }

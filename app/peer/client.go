@@ -46,8 +46,9 @@ func NewClient(c Cluster, checkMembership func() error) *Client { return &Client
 // AskLeader sends req to the leader once and returns the response. If the error is cluster.ErrUnknown, the request may
 // have been handled, or may still be handled later.
 func AskLeader[Resp any](ctx context.Context, c *Client, kind LeaderKind, req any) (resp Resp, err error) {
-	raw, err := c.cluster.Call(ctx, kind.priority, kind.Number, req,
-		func() ([]byte, error) { return cbor.Marshal(req) })
+	// The request is encoded only if the leader is another node.
+	encode := func() ([]byte, error) { return cbor.Marshal(req) }
+	raw, err := c.cluster.Call(ctx, kind.priority, kind.Number, req, encode)
 	if err != nil {
 		return resp, err
 	}
@@ -79,11 +80,15 @@ func AskLeaderWithRetry[Resp any](
 	}
 	for {
 		resp, err = AskLeader[Resp](ctx, c, kind, req)
-		if !errors.Is(err, cluster.ErrUnknown) || !sleep.For(ctx, retryDelay) {
-			return resp, retried, ToUserError(err, retried)
+		if !errors.Is(err, cluster.ErrUnknown) {
+			break
+		}
+		if !sleep.For(ctx, retryDelay) {
+			break
 		}
 		retried = true
 	}
+	return resp, retried, ToUserError(err, retried)
 }
 
 // withLeaderWaitTimeout returns a context that limits the wait for a leader to api.LeaderWait, so that users get a

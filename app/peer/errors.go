@@ -25,8 +25,11 @@ func OutcomeUnknownError(err error) error {
 func ToUserError(err error, wasRetried bool) error {
 	closed := errors.Is(err, cluster.ErrClosed)
 	leaderless := errors.Is(err, cluster.ErrNotLeader)
+	// These two errors say that the last attempt had no effect, but say nothing about earlier attempts.
+	maybeHandledEarlier := wasRetried && (closed || leaderless)
+
 	switch {
-	case errors.Is(err, cluster.ErrUnknown), wasRetried && (closed || leaderless):
+	case errors.Is(err, cluster.ErrUnknown) || maybeHandledEarlier:
 		return OutcomeUnknownError(err)
 	case closed:
 		return &saltpeter.Error{

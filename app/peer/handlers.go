@@ -26,7 +26,7 @@ type Handlers struct {
 // NewHandlers returns a Handlers. leaderHandlers are used only while this node is the leader, and nodeHandlers at all
 // times.
 func NewHandlers(leaderHandlers map[LeaderKind]LeaderHandler, nodeHandlers map[Kind]Handler) Handlers {
-	h := Handlers{map[byte]LeaderHandler{}, map[byte]Handler{}}
+	h := Handlers{leader: map[byte]LeaderHandler{}, node: map[byte]Handler{}}
 	for kind, handler := range leaderHandlers {
 		h.leader[kind.Number] = handler
 	}
@@ -68,18 +68,21 @@ type leaderResponse struct {
 	localBody any
 }
 
-// NewLeaderHandler adapts a typed function to a LeaderHandler. A *saltpeter.Error from f is sent to the caller inside
-// the response. Any other error means that the request may be retried.
+// NewLeaderHandler adapts a typed function to a LeaderHandler. If f returns a *saltpeter.Error, the sender of the
+// request receives it as the leader's answer. After any other error, the sender may retry.
 func NewLeaderHandler[Req, Resp any](f func(context.Context, Req) (Resp, error)) LeaderHandler {
 	return func(ctx context.Context, in any) (any, error) {
+		_, isRemote := in.([]byte) // only requests from other nodes are encoded
 		req, err := convertMessageTo[Req](in)
 		if err != nil {
 			return nil, fmt.Errorf("decode request: %w", err)
 		}
-		var envelope leaderResponse
+
 		resp, err := f(ctx, req)
+
+		// Wrap the response, or an error for the user, in an envelope.
+		var envelope leaderResponse
 		userErr, isUserErr := errors.AsType[*saltpeter.Error](err)
-		_, isRemote := in.([]byte)
 		switch {
 		case isUserErr:
 			envelope.Code = userErr.Code
@@ -87,17 +90,33 @@ func NewLeaderHandler[Req, Resp any](f func(context.Context, Req) (Resp, error))
 			envelope.Hint = userErr.Hint
 		case err != nil:
 			return nil, err
-		case !isRemote:
-			envelope.localBody = resp
-		default:
+		case isRemote:
 			if envelope.Body, err = cbor.Marshal(resp); err != nil {
 				return nil, fmt.Errorf("encode answer: %w", err)
 			}
+		default:
+			envelope.localBody = resp
 		}
-		if !isRemote {
-			return envelope, nil
+
+		if isRemote {
+			return cbor.Marshal(envelope)
 		}
-		return cbor.Marshal(envelope)
+		return envelope, nil
+	}
+}
+
+// NewNodeHandler adapts a typed function to a Handler. Errors from f are returned unchanged.
+func NewNodeHandler[Req, Resp any](f func(Req) (Resp, error)) Handler {
+	return func(_ context.Context, payload []byte) ([]byte, error) {
+		var req Req
+		if err := cbor.Unmarshal(payload, &req); err != nil {
+			return nil, fmt.Errorf("decode request: %w", err)
+		}
+		resp, err := f(req)
+		if err != nil {
+			return nil, err
+		}
+		return cbor.Marshal(resp)
 	}
 }
 
@@ -115,19 +134,4 @@ func convertMessageTo[T any](v any) (out T, err error) {
 	}
 	err = cbor.Unmarshal(payload, &out)
 	return out, err
-}
-
-// NewNodeHandler adapts a typed function to a Handler. Errors from f are returned unchanged.
-func NewNodeHandler[Req, Resp any](f func(Req) (Resp, error)) Handler {
-	return func(_ context.Context, payload []byte) ([]byte, error) {
-		var req Req
-		if err := cbor.Unmarshal(payload, &req); err != nil {
-			return nil, fmt.Errorf("decode request: %w", err)
-		}
-		resp, err := f(req)
-		if err != nil {
-			return nil, err
-		}
-		return cbor.Marshal(resp)
-	}
 }

@@ -1,7 +1,6 @@
 package salt
 
 import (
-	"cmp"
 	"context"
 	"crypto/ed25519"
 	"errors"
@@ -10,7 +9,6 @@ import (
 	"log/slog"
 	"math/rand/v2"
 	"slices"
-	"strings"
 	"sync/atomic"
 	"time"
 
@@ -18,7 +16,6 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/app/peer"
 	"github.com/syscollective/saltpeter/cluster"
 	"github.com/syscollective/saltpeter/config"
@@ -80,29 +77,13 @@ func New(opts Options) *Connections {
 }
 
 // Run maintains the connection to the Salt master on this host, if any, and monitors all masters until ctx is done. It
-// first waits until the active settings select Salt, because a cluster that only simulates machines must not touch this
-// host's master.
+// does not contact Salt until the active settings select it.
 func (c *Connections) Run(ctx context.Context) error {
-	// Wait for a barrier first, because a starting node replays outdated settings from its log.
-	for {
-		if _, err := c.opts.Cluster.Barrier(ctx); err == nil {
-			break
-		}
-		if !sleep.For(ctx, time.Second) {
-			return nil
-		}
+	// A cluster that only simulates machines must not touch this host's master.
+	if !c.waitUntilSaltIsSelected(ctx) {
+		return nil
 	}
-	for {
-		changed := c.opts.Changed()
-		if rev := c.opts.State.View().Revision(); rev.Number > 0 && rev.Settings.Launcher == saltpeter.LauncherSalt {
-			break
-		}
-		select {
-		case <-changed:
-		case <-ctx.Done():
-			return nil
-		}
-	}
+
 	g, ctx := errgroup.WithContext(ctx)
 	if c.opts.Own != nil {
 		g.Go(func() error { return c.opts.Own.Run(ctx) })
@@ -111,12 +92,32 @@ func (c *Connections) Run(ctx context.Context) error {
 	return g.Wait()
 }
 
-// These are the message and hint that users see when the settings select Salt but no master is available.
-const (
-	NoMaster     = "no Salt connection: no node runs on a Salt master and no salt-api endpoint is configured"
-	NoMasterHint = "start a node on a Salt master, set salt_api in saltpeter_config, " +
-		"or set launcher: local in saltpeter_config to simulate the machines on this host"
-)
+// waitUntilSaltIsSelected blocks until the active settings select Salt. It returns false if ctx ends first.
+func (c *Connections) waitUntilSaltIsSelected(ctx context.Context) bool {
+	// Catch up with the leader first, because a starting node replays outdated settings from its log.
+	for {
+		if _, err := c.opts.Cluster.Barrier(ctx); err == nil {
+			break
+		}
+		if !sleep.For(ctx, time.Second) {
+			return false
+		}
+	}
+
+	for {
+		changed := c.opts.Changed()
+		revision := c.opts.State.View().Revision()
+		isConfigured := revision.Number > 0
+		if isConfigured && revision.Settings.Launcher == saltpeter.LauncherSalt {
+			return true
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return false
+		}
+	}
+}
 
 // Keys yields the public keys that the masters have accepted for a machine. See wsgateway.SaltKeySource.
 func (c *Connections) Keys(ctx context.Context, machine string) iter.Seq2[[]byte, error] {
@@ -130,78 +131,6 @@ func (c *Connections) Keys(ctx context.Context, machine string) iter.Seq2[[]byte
 			}
 		}
 	}
-}
-
-// Problem returns a user-facing explanation of why no machine can be reached, or "" if machines are reachable.
-func (c *Connections) Problem() string {
-	if c.opts.State.View().Settings().Launcher == saltpeter.LauncherLocal {
-		return ""
-	}
-	states := c.Client.States()
-	if len(states) == 0 {
-		return NoMaster + ", so scheduled times are skipped (" + NoMasterHint + ")"
-	}
-	var problems []string
-	expectation := "works"
-	for _, s := range states {
-		if s.Failing == "" && !s.Silent {
-			return ""
-		}
-		if s.Silent {
-			expectation = "reaches a machine"
-		}
-		problems = append(problems, cmp.Or(s.Failing, silentMasterProblem(s.Name, s.Health.Minions)))
-	}
-	return "no Salt master " + expectation + ": " + strings.Join(problems, "; ")
-}
-
-// Status returns the status of each Salt master as this node sees it.
-func (c *Connections) Status() []api.SaltMaster { return toAPIMasters(c.Client.States()) }
-
-func toAPIMasters(states []saltclient.MasterState) (out []api.SaltMaster) {
-	for _, s := range states {
-		m := api.SaltMaster{
-			Name:       s.Name,
-			Version:    s.Health.Version,
-			Problem:    s.Failing,
-			Notes:      s.Health.Notes,
-			Since:      api.Time(s.Since.UnixMilli()),
-			PingMillis: s.Health.Took.Milliseconds(),
-			Minions:    s.Health.Minions,
-			Silent:     s.Silent,
-			Waiting:    s.Waiting,
-			InFlight:   s.InFlight,
-		}
-		if s.Unasked {
-			m.Problem = s.Name + ": not asked yet"
-		}
-		out = append(out, m)
-	}
-	return out
-}
-
-// flagMastersWithSilentMinions sets the Problem field of each working Salt master whose minions are all unresponsive.
-//
-// Minions may be connected to just one of several masters. So if any master gets responses, the silent masters get only
-// a note.
-func flagMastersWithSilentMinions(masters []api.SaltMaster) {
-	anyResponsive := slices.ContainsFunc(masters, func(m api.SaltMaster) bool { return m.Problem == "" && !m.Silent })
-	for i := range masters {
-		m := &masters[i]
-		if !m.Silent || m.Problem != "" {
-			continue
-		}
-		if anyResponsive {
-			m.Notes = strings.TrimPrefix(m.Notes+"; no minion answers through it", "; ")
-		} else {
-			m.Problem = silentMasterProblem(m.Name, m.Minions)
-		}
-	}
-}
-
-func silentMasterProblem(master string, minions int) string {
-	return fmt.Sprintf("%s answers, but none of its minions respond (accepted keys: %d): run spctl doctor",
-		master, minions)
 }
 
 // buildLaunchPublication returns the Salt publication (a command sent to minions) that starts the wrappers for a
@@ -231,17 +160,19 @@ func (c *Connections) newPublicationBuilder() *saltclient.PublicationBuilder {
 	}
 }
 
-// NewQueryID returns a random Salt job ID for a request that launches nothing, such as a ping.
-//
-// Salt job IDs are timestamps, and minions ignore an ID that they have seen before. So the ID avoids two collisions:
-//   - With a future launch, which would be lost. Launches use the current time, whereas this ID is one to two hours
-//     in the past. Only a leader's clock that is an hour off could produce it again.
-//   - With a known past launch on the given machines. That would only lose this request's response.
+// NewQueryID returns a random Salt job ID for a request that starts no command, such as a ping. The ID avoids those of
+// the launches on the given machines, because a minion ignores an ID that it has seen before.
 func (c *Connections) NewQueryID(machines []string) saltpeter.LaunchID {
-	v := c.opts.State.View()
+	view := c.opts.State.View()
 	for {
-		id := saltpeter.LaunchIDAt(c.opts.Wall().Add(-time.Hour - rand.N(time.Hour)))
-		if !slices.ContainsFunc(machines, func(m string) bool { return len(v.TargetsOfLaunchOnMachine(id, m)) > 0 }) {
+		// Salt job IDs are timestamps, and launches use the current time. A future launch with the same ID would be
+		// lost, so go back one to two hours. Only a leader whose clock is an hour off could produce this ID again.
+		age := time.Hour + rand.N(time.Hour)
+		id := saltpeter.LaunchIDAt(c.opts.Wall().Add(-age))
+
+		// Also avoid the past launches that are still known. A collision with one only loses this request's response.
+		usedOnMachine := func(machine string) bool { return len(view.TargetsOfLaunchOnMachine(id, machine)) > 0 }
+		if !slices.ContainsFunc(machines, usedOnMachine) {
 			return id
 		}
 	}

@@ -26,13 +26,18 @@ func (p *saltAPIPool) syncConnections(entries []saltpeter.SaltAPI) []saltclient.
 		conn := p.conns[entry]
 		if conn == nil {
 			conn = saltclient.NewAPI(saltclient.APIOptions{
-				URL: entry.URL, EAuth: entry.EAuth, User: entry.User, CAFile: entry.CAFile, Insecure: entry.Insecure,
+				URL:      entry.URL,
+				EAuth:    entry.EAuth,
+				User:     entry.User,
+				CAFile:   entry.CAFile,
+				Insecure: entry.Insecure,
 				Password: func() (string, error) {
 					return secret.Read("password", entry.PasswordFile, entry.PasswordEnv)
 				},
 			})
 		}
-		current[entry], masters[i] = conn, conn
+		current[entry] = conn
+		masters[i] = conn
 	}
 	for entry, conn := range p.conns {
 		if current[entry] == nil {

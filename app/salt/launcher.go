@@ -25,10 +25,11 @@ func (c *Connections) Launcher(settings *saltpeter.Settings) scheduler.Launcher 
 // localLauncherFor returns the launcher that simulates machines on this host. The launcher is cached until the settings
 // pointer changes.
 func (c *Connections) localLauncherFor(settings *saltpeter.Settings) *local.Launcher {
-	if cached := c.localLauncher.Load(); cached != nil && cached.settings == settings {
+	cached := c.localLauncher.Load()
+	if cached != nil && cached.settings == settings {
 		return cached.Launcher
 	}
-	cached := &cachedLocalLauncher{settings: settings, Launcher: c.newLocalLauncher(settings)}
+	cached = &cachedLocalLauncher{settings: settings, Launcher: c.newLocalLauncher(settings)}
 	c.localLauncher.Store(cached)
 	return cached.Launcher
 }

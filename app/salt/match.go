@@ -10,7 +10,6 @@ import (
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/app/health"
-	"github.com/syscollective/saltpeter/app/peer"
 	"github.com/syscollective/saltpeter/saltclient"
 	"github.com/syscollective/saltpeter/scheduler"
 )
@@ -18,31 +17,8 @@ import (
 // pingTimeout is how long Match waits for machines to respond to a ping.
 const pingTimeout = 10 * time.Second
 
-// Masters returns the status of each Salt master as this node sees it. The counts of waiting and in-flight requests
-// come from the leader, because only the leader launches commands. If the leader does not respond, this node's own
-// counts are used.
-func (c *Connections) Masters(ctx context.Context) []api.SaltMaster {
-	if c.opts.State.View().Settings().Launcher != saltpeter.LauncherSalt {
-		return nil
-	}
-	masters := c.Status()
-	ctx, cancel := context.WithTimeout(ctx, peer.StatusTimeout)
-	defer cancel()
-	leaderMasters, _ := peer.Ask[[]api.SaltMaster](ctx, c.opts.Peers, c.opts.Cluster.Status().LeaderID,
-		peer.SaltMasters, nil)
-	for _, onLeader := range leaderMasters {
-		if i := slices.IndexFunc(masters, func(m api.SaltMaster) bool { return m.Name == onLeader.Name }); i >= 0 {
-			masters[i].Waiting = onLeader.Waiting
-			masters[i].InFlight = onLeader.InFlight
-			masters[i].Silent = onLeader.Silent
-		}
-	}
-	flagMastersWithSilentMinions(masters)
-	return masters
-}
-
-// Match returns the machines that a target expression matches now, and pings them if shouldPing is true. It works on
-// any node, because all nodes have access to the same masters.
+// Match returns the machines that a Salt target expression currently matches. If shouldPing is true, it also pings
+// them. It works on any node, because all nodes have access to the same masters.
 func (c *Connections) Match(
 	ctx context.Context, targetType string, targets []string, shouldPing bool,
 ) (api.Matched, error) {
@@ -51,6 +27,7 @@ func (c *Connections) Match(
 	if launcher == nil {
 		return api.Matched{}, noMasterError(c.Problem())
 	}
+
 	result := api.Matched{
 		TargetType: targetType,
 		Targets:    targets,
@@ -60,15 +37,15 @@ func (c *Connections) Match(
 	}
 	var err error
 	if settings.Launcher == saltpeter.LauncherLocal {
-		var found []saltpeter.ResolvedMachine
-		found, err = launcher.Resolve(ctx, saltpeter.Job{TargetType: targetType, Targets: targets}, nil, false)
-		addLocalMatches(&result, found)
+		err = addLocalMatches(ctx, launcher, &result)
 	} else {
 		err = c.addSaltMatches(ctx, &result)
 	}
 	if err != nil {
 		return api.Matched{}, err
 	}
+
+	// An expression can list machines that don't exist. Count those, and ping only the others.
 	var known []string
 	for _, m := range result.Machines {
 		if m.Known {
@@ -79,6 +56,7 @@ func (c *Connections) Match(
 	if !shouldPing {
 		return result, nil
 	}
+
 	up, err := pingMachines(ctx, launcher, known)
 	if err != nil {
 		return api.Matched{}, saltpeter.Errorf(saltpeter.CodeUnavailable, "can't ping the machines: %w", err).
@@ -104,13 +82,21 @@ func pingMachines(ctx context.Context, launcher scheduler.Launcher, machines []s
 	return up, err
 }
 
-// addLocalMatches adds the simulated machines that matched to the result. A machine that was listed by name but is not
-// simulated on this host is added as unknown.
-func addLocalMatches(result *api.Matched, found []saltpeter.ResolvedMachine) {
-	for _, f := range found {
-		result.Machines = append(result.Machines, api.MatchedMachine{Machine: f.Machine, Known: f.Up})
+// addLocalMatches evaluates the target expression in result against the simulated machines, and adds the matches.
+func addLocalMatches(ctx context.Context, launcher scheduler.Launcher, result *api.Matched) error {
+	const needUp = false
+	job := saltpeter.Job{TargetType: result.TargetType, Targets: result.Targets}
+	matches, err := launcher.Resolve(ctx, job, nil, needUp)
+	if err != nil {
+		return err
+	}
+
+	// The launcher reports a machine as down if the expression names it but this host does not simulate it.
+	for _, match := range matches {
+		result.Machines = append(result.Machines, api.MatchedMachine{Machine: match.Machine, Known: match.Up})
 	}
 	slices.SortFunc(result.Machines, func(a, b api.MatchedMachine) int { return strings.Compare(a.Machine, b.Machine) })
+	return nil
 }
 
 // addSaltMatches asks the Salt masters to evaluate the result's target expression, and adds the matching machines to

@@ -7,18 +7,12 @@ import (
 	"slices"
 	"sync"
 	"time"
-
-	"github.com/syscollective/saltpeter"
 )
 
-const (
-	// initialSyncTimeout is how long a new leader waits for all nodes to report their standby wrappers. Launches may be
-	// delayed meanwhile. The time counts from the start of the leadership.
-	initialSyncTimeout = 300 * time.Millisecond
-	// dispatchTimeout limits the delivery of a launch to one node. After a timeout, some wrappers may still have
-	// received the launch. The leader finds out when they ask for permission to start.
-	dispatchTimeout = time.Second
-)
+// A standby wrapper is a process that waits on a machine for a command to run, while it stays connected to one node.
+// The leader needs to know which node that is. A new leader asks every node for its full list of wrappers, and from
+// then on the nodes send only their changes. Each node numbers its changes, so the leader notices if it has missed one,
+// and asks for the full list again.
 
 // LeaderRegistry is the leader's list of all standby wrappers, which are wrapper processes that wait on a machine for a
 // command to run. For each one, it records the node that the wrapper is connected to. All exported fields are required.
@@ -85,9 +79,18 @@ func (r *LeaderRegistry) Lead(ctx context.Context) error {
 	return nil
 }
 
+// Waits reports whether the machine has a standby wrapper for the given place. A place is usually the path of the
+// wrapper binary. Waits implements scheduler.StandbyWrappers.
+func (r *LeaderRegistry) Waits(machine, place string) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return len(r.wrappers[machineAndWrapperPath{machine, place}]) > 0
+}
+
 // HandleUpdate applies an update from a node's LocalRegistry and returns the leader's response.
 func (r *LeaderRegistry) HandleUpdate(_ context.Context, update StandbyListUpdate) (UpdateResponse, error) {
-	return UpdateResponse{Again: !r.applyUpdateAndNotify(&update), Stay: r.Stay()}, nil
+	needsFullList := !r.applyUpdateAndNotify(&update)
+	return UpdateResponse{Again: needsFullList, Stay: r.Stay()}, nil
 }
 
 // applyUpdateAndNotify applies a node's update, and passes the machines that have new standby wrappers to the r.Came
@@ -109,50 +112,73 @@ func (r *LeaderRegistry) applyUpdate(update *StandbyListUpdate) (added []string,
 	if r.nodes == nil {
 		return nil, false
 	}
+
+	// The numbers of a node's changes are comparable only if the node has not restarted in between.
 	state := r.nodes[update.Node]
 	sameIncarnation := state != nil && state.incarnation == update.Life
-	switch {
-	case update.All && sameIncarnation && state.lastChange > update.To: // a stale update
-		return nil, true
-	case update.All && sameIncarnation:
-		for id := range state.keys {
-			_, stillConnected := slices.BinarySearchFunc(update.Came, id, func(wrapper StandbyWrapper, id uint64) int {
-				return cmp.Compare(wrapper.ID, id)
-			})
-			if !stillConnected {
-				r.removeWrapper(update.Node, state, id)
-			}
-		}
-	case update.All:
-		r.removeNode(update.Node)
-		state = &standbyWrappersOnNode{incarnation: update.Life, keys: make(map[uint64]machineAndWrapperPath)}
-		r.nodes[update.Node] = state
-	case !sameIncarnation || update.From > state.lastChange:
+	isFullList := update.All
+	missedChanges := !sameIncarnation || update.From > state.lastChange
+	isOutdated := sameIncarnation && update.To < state.lastChange
+	if missedChanges && !isFullList {
 		return nil, false
-	case update.To < state.lastChange:
+	}
+	if isOutdated {
 		return nil, true
 	}
+
+	// A full list replaces what the leader knew about the node.
+	if isFullList {
+		if sameIncarnation {
+			r.removeUnlistedWrappers(update.Node, state, update.Came)
+		} else {
+			r.removeNode(update.Node)
+			state = &standbyWrappersOnNode{incarnation: update.Life, keys: make(map[uint64]machineAndWrapperPath)}
+			r.nodes[update.Node] = state
+		}
+	}
+
 	state.lastChange = update.To
 	for _, id := range update.Gone {
 		r.removeWrapper(update.Node, state, id)
 	}
 	for i := range update.Came {
-		id := update.Came[i].ID
-		info := &update.Came[i].Sight
-		if _, known := state.keys[id]; known {
-			continue
+		wrapper := &update.Came[i]
+		if _, known := state.keys[wrapper.ID]; !known {
+			r.addWrapper(update.Node, state, wrapper)
+			added = append(added, wrapper.Sight.Machine)
 		}
-		key := machineAndWrapperPath{info.Machine, info.Place}
-		r.lastSeq++
-		state.keys[id] = key
-		entries := append(slices.Clone(r.wrappers[key]), registeredStandbyWrapper{
-			node: update.Node, id: id, bootID: info.BootID, startTime: info.Since, seq: r.lastSeq,
-		})
-		slices.SortFunc(entries, compareNewestFirst)
-		r.wrappers[key] = entries
-		added = append(added, info.Machine)
 	}
 	return added, true
+}
+
+// addWrapper adds one wrapper of a node. The caller must hold r.mu.
+func (r *LeaderRegistry) addWrapper(node string, state *standbyWrappersOnNode, wrapper *StandbyWrapper) {
+	info := &wrapper.Sight
+	key := machineAndWrapperPath{info.Machine, info.Place}
+	state.keys[wrapper.ID] = key
+
+	r.lastSeq++
+	entries := append(slices.Clone(r.wrappers[key]), registeredStandbyWrapper{
+		node: node, id: wrapper.ID, bootID: info.BootID, startTime: info.Since, seq: r.lastSeq,
+	})
+	slices.SortFunc(entries, compareNewestFirst)
+	r.wrappers[key] = entries
+}
+
+// compareNewestFirst orders the standby wrappers of one machine from the newest to the oldest.
+func compareNewestFirst(a, b registeredStandbyWrapper) int {
+	return cmp.Or(cmp.Compare(b.startTime, a.startTime), cmp.Compare(b.seq, a.seq))
+}
+
+// removeUnlistedWrappers removes a node's wrappers, except for those in listed. That list must be sorted by ID. The
+// caller must hold r.mu.
+func (r *LeaderRegistry) removeUnlistedWrappers(node string, state *standbyWrappersOnNode, listed []StandbyWrapper) {
+	compareID := func(wrapper StandbyWrapper, id uint64) int { return cmp.Compare(wrapper.ID, id) }
+	for id := range state.keys {
+		if _, isListed := slices.BinarySearchFunc(listed, id, compareID); !isListed {
+			r.removeWrapper(node, state, id)
+		}
+	}
 }
 
 // removeNode removes a node and all its wrappers. The caller must hold r.mu.
@@ -182,114 +208,4 @@ func (r *LeaderRegistry) removeWrapper(node string, state *standbyWrappersOnNode
 	} else {
 		r.wrappers[key] = entries
 	}
-}
-
-// Waits reports whether the machine has a standby wrapper for the given place. A place is usually the path of the
-// wrapper binary. Waits implements scheduler.StandbyWrappers.
-func (r *LeaderRegistry) Waits(machine, place string) bool {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return len(r.wrappers[machineAndWrapperPath{machine, place}]) > 0
-}
-
-// newestStandbyPerHost returns the newest standby wrapper on each host. The entries must all have the same machine
-// name, and be sorted newest first. Hosts are identified by boot ID.
-//
-// Normally there is only one host. If several hosts share a machine name, all must get the launch so that the conflict
-// is detected.
-func newestStandbyPerHost(entries []registeredStandbyWrapper) []registeredStandbyWrapper {
-	if len(entries) < 2 {
-		return entries
-	}
-	var newest []registeredStandbyWrapper
-	for _, entry := range entries {
-		if !slices.ContainsFunc(newest, func(other registeredStandbyWrapper) bool {
-			return other.bootID == entry.bootID
-		}) {
-			newest = append(newest, entry)
-		}
-	}
-	return newest
-}
-
-// Hand sends a launch (a request to start a run's command) to the standby wrappers on the launch's machines. It returns
-// the targets that definitely did not receive it. Hand implements scheduler.StandbyWrappers.
-func (r *LeaderRegistry) Hand(
-	ctx context.Context, place string, launch *saltpeter.Launch, run saltpeter.LaunchedRun,
-) (missed []uint32) {
-	dispatches, missed := r.splitLaunchByNode(place, launch, run)
-	if len(missed) > 0 && r.waitForInitialSync(ctx) {
-		dispatches, missed = r.splitLaunchByNode(place, launch, run)
-	}
-	results := make(chan []uint32, len(dispatches))
-	for node, dispatch := range dispatches {
-		go func() { results <- r.dispatchToNode(ctx, node, dispatch) }()
-	}
-	for range dispatches {
-		missed = append(missed, <-results...)
-	}
-	slices.Sort(missed)
-	return slices.Compact(missed)
-}
-
-// waitForInitialSync waits until every node has reported its standby wrappers to this new leader. The deadline is
-// initialSyncTimeout after the start of the leadership.
-//
-// The result says whether the call came before that deadline, not whether all nodes have reported.
-func (r *LeaderRegistry) waitForInitialSync(ctx context.Context) bool {
-	r.mu.Lock()
-	ready := r.ready
-	remaining := time.Until(r.leadingSince.Add(initialSyncTimeout))
-	r.mu.Unlock()
-	if ready == nil || remaining <= 0 {
-		return false
-	}
-	select {
-	case <-ready:
-	case <-time.After(remaining):
-	case <-ctx.Done():
-	}
-	return true
-}
-
-// splitLaunchByNode splits a launch into one Dispatch for each node that has standby wrappers for it. The second result
-// lists the targets that have no standby wrapper.
-func (r *LeaderRegistry) splitLaunchByNode(
-	place string, launch *saltpeter.Launch, run saltpeter.LaunchedRun,
-) (dispatches map[string]*Dispatch, missed []uint32) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	dispatches = make(map[string]*Dispatch)
-	for i, machine := range launch.Machines {
-		entries := newestStandbyPerHost(r.wrappers[machineAndWrapperPath{machine, place}])
-		if len(entries) == 0 {
-			missed = append(missed, launch.Targets[i])
-		}
-		for _, entry := range entries {
-			dispatch := dispatches[entry.node]
-			if dispatch == nil {
-				dispatch = &Dispatch{Launch: launch.ID, Run: run}
-				dispatches[entry.node] = dispatch
-			}
-			dispatch.IDs = append(dispatch.IDs, entry.id)
-			dispatch.Targets = append(dispatch.Targets, launch.Targets[i])
-		}
-	}
-	return dispatches, missed
-}
-
-// dispatchToNode sends a launch to a node and returns the targets that definitely did not receive it. A node that does
-// not respond is removed from the registry until its next update.
-func (r *LeaderRegistry) dispatchToNode(ctx context.Context, node string, dispatch *Dispatch) []uint32 {
-	callCtx, cancel := context.WithTimeout(ctx, dispatchTimeout)
-	defer cancel()
-	missed, err := r.HandAt(callCtx, node, *dispatch)
-	if err == nil {
-		return missed
-	}
-	r.Log.Debug("failed to forward launch to node", "node", node, "err", err)
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.removeNode(node)
-	return nil // the launch may have been delivered
 }

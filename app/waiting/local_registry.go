@@ -1,7 +1,6 @@
 package waiting
 
 import (
-	"cmp"
 	"context"
 	"log/slog"
 	"maps"
@@ -15,6 +14,10 @@ import (
 	"github.com/syscollective/saltpeter/internal/sleep"
 	"github.com/syscollective/saltpeter/wsgateway"
 )
+
+// A standby wrapper is a process that waits on a machine for a command to run, while it stays connected to one node.
+// Each node tells the leader when such wrappers connect and disconnect. It numbers these changes, and resends them
+// until the leader acknowledges them. If the leader has missed earlier changes, the node sends its full list instead.
 
 const (
 	// coalesceDelay is how long changes are collected before they are sent to the leader in one update.
@@ -102,20 +105,72 @@ func (r *LocalRegistry) Gone(w wsgateway.StandbyWrapper) {
 	sleep.NotifyNonBlocking(r.wake)
 }
 
-// FullUpdate returns an update that lists all standby wrappers on this node. A new leader requests it from every node.
-func (r *LocalRegistry) FullUpdate(struct{}) (StandbyListUpdate, error) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.fullUpdateLocked(), nil
+// Deliver sends a launch to standby wrappers on this node. It returns the targets whose wrappers definitely did not
+// receive it.
+func (r *LocalRegistry) Deliver(dispatch Dispatch) (missed []uint32, err error) {
+	run := dispatch.Run
+	for i := range min(len(dispatch.IDs), len(dispatch.Targets)) {
+		r.mu.Lock()
+		wrapper := r.wrappers[dispatch.IDs[i]]
+		r.mu.Unlock()
+
+		run.Ref.Target = dispatch.Targets[i]
+		delivered := wrapper != nil && wrapper.Launch(dispatch.Launch, []saltpeter.LaunchedRun{run})
+		if !delivered {
+			missed = append(missed, run.Ref.Target)
+		}
+	}
+	return missed, nil
 }
 
-// fullUpdateLocked returns an update that lists all standby wrappers. The caller must hold r.mu.
-func (r *LocalRegistry) fullUpdateLocked() StandbyListUpdate {
-	update := StandbyListUpdate{Node: r.options.Node, Life: r.incarnation, To: r.lastChange, All: true}
-	for _, id := range slices.Sorted(maps.Keys(r.wrappers)) {
-		update.Came = append(update.Came, StandbyWrapper{ID: id, Sight: r.wrappers[id].Sight()})
+// Run sends every change to the leader until ctx is canceled.
+func (r *LocalRegistry) Run(ctx context.Context) error {
+	ticker := time.NewTicker(keepaliveInterval)
+	defer ticker.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-ticker.C:
+			if r.isIdle() {
+				continue
+			}
+		case <-r.wake:
+			sleep.For(ctx, coalesceDelay)
+		}
+		r.syncWithLeader(ctx)
 	}
-	return update
+}
+
+// isIdle reports whether this node has no standby wrappers and no changes left to send.
+func (r *LocalRegistry) isIdle() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return len(r.wrappers) == 0 && len(r.unacked) == 0
+}
+
+// syncWithLeader sends updates until the leader is up to date, a call fails, or ctx is canceled.
+func (r *LocalRegistry) syncWithLeader(ctx context.Context) {
+	for ctx.Err() == nil {
+		update := r.nextUpdate()
+		callCtx, cancel := context.WithTimeout(ctx, updateTimeout)
+		resp, err := r.options.Tell(callCtx, update)
+		cancel()
+		// The leader may have applied the update anyway, but sending it again is harmless.
+		if err != nil {
+			r.options.Log.Debug("failed to report standby wrappers to the leader", "err", err)
+			sleep.For(ctx, updateRetryDelay)
+			return
+		}
+		r.applyResponse(&update, resp)
+		if !resp.Again {
+			return
+		}
+		// If even a full update was not applied, the leader is newly elected and will request the list itself.
+		if update.All {
+			sleep.For(ctx, updateRetryDelay)
+		}
+	}
 }
 
 // nextUpdate returns the update to send to the leader: the unacknowledged changes, or the full list if the leader needs
@@ -149,74 +204,18 @@ func (r *LocalRegistry) applyResponse(update *StandbyListUpdate, resp UpdateResp
 	maps.DeleteFunc(r.unacked, func(_, number uint64) bool { return number <= update.To })
 }
 
-// Run sends every change to the leader until ctx is canceled.
-func (r *LocalRegistry) Run(ctx context.Context) error {
-	ticker := time.NewTicker(keepaliveInterval)
-	defer ticker.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-ticker.C:
-			if r.isIdle() {
-				continue
-			}
-		case <-r.wake:
-			sleep.For(ctx, coalesceDelay)
-		}
-		r.syncWithLeader(ctx)
-	}
-}
-
-// isIdle reports whether this node has no standby wrappers and no changes left to send.
-func (r *LocalRegistry) isIdle() bool {
+// FullUpdate returns an update that lists all standby wrappers on this node. A new leader requests it from every node.
+func (r *LocalRegistry) FullUpdate(struct{}) (StandbyListUpdate, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return len(r.wrappers)+len(r.unacked) == 0
+	return r.fullUpdateLocked(), nil
 }
 
-// syncWithLeader sends updates until the leader is up to date, a call fails, or ctx is canceled.
-func (r *LocalRegistry) syncWithLeader(ctx context.Context) {
-	for ctx.Err() == nil {
-		update := r.nextUpdate()
-		callCtx, cancel := context.WithTimeout(ctx, updateTimeout)
-		resp, err := r.options.Tell(callCtx, update)
-		cancel()
-		// The leader may have applied the update anyway, but sending it again is harmless.
-		if err != nil {
-			r.options.Log.Debug("failed to report standby wrappers to the leader", "err", err)
-			sleep.For(ctx, updateRetryDelay)
-			return
-		}
-		r.applyResponse(&update, resp)
-		if !resp.Again {
-			return
-		}
-		// If even a full update was not applied, the leader is newly elected and will request the list itself.
-		if update.All {
-			sleep.For(ctx, updateRetryDelay)
-		}
+// fullUpdateLocked returns an update that lists all standby wrappers. The caller must hold r.mu.
+func (r *LocalRegistry) fullUpdateLocked() StandbyListUpdate {
+	update := StandbyListUpdate{Node: r.options.Node, Life: r.incarnation, To: r.lastChange, All: true}
+	for _, id := range slices.Sorted(maps.Keys(r.wrappers)) {
+		update.Came = append(update.Came, StandbyWrapper{ID: id, Sight: r.wrappers[id].Sight()})
 	}
-}
-
-// Deliver sends a launch to standby wrappers on this node. It returns the targets whose wrappers definitely did not
-// receive it.
-func (r *LocalRegistry) Deliver(dispatch Dispatch) (missed []uint32, err error) {
-	run := dispatch.Run
-	for i, id := range dispatch.IDs[:min(len(dispatch.IDs), len(dispatch.Targets))] {
-		r.mu.Lock()
-		wrapper := r.wrappers[id]
-		r.mu.Unlock()
-		run.Ref.Target = dispatch.Targets[i]
-		if wrapper == nil || !wrapper.Launch(dispatch.Launch, []saltpeter.LaunchedRun{run}) {
-			missed = append(missed, run.Ref.Target)
-		}
-	}
-	return missed, nil
-}
-
-// compareNewestFirst orders the standby wrappers of one machine so that the newest, which receives the launches, comes
-// first.
-func compareNewestFirst(a, b registeredStandbyWrapper) int {
-	return cmp.Or(cmp.Compare(b.startTime, a.startTime), cmp.Compare(b.seq, a.seq))
+	return update
 }

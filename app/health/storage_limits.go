@@ -1,0 +1,121 @@
+package health
+
+import (
+	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/cluster"
+)
+
+// Every node stores all job output, the change feed (the events of all runs) and the Raft log. This file derives size
+// limits for each of them from the size of the disks.
+
+const (
+	// minOutputBytes is how much job output is kept even on a full disk. Deleting so little would not solve the
+	// problem.
+	minOutputBytes = 16 << 20
+	// outputDiskDivisor sets the automatic limit for job output to a tenth of the smallest disk. The automatic limit
+	// can apply only if the user has not set output_total.
+	outputDiskDivisor = 10
+	// maxAutoOutputBytes caps the automatic limit for job output. More output would need a larger index in memory, and
+	// would slow down searches.
+	maxAutoOutputBytes = 8 << 30
+
+	// minFeedBytes is how many bytes of events the change feed may keep even on the smallest disk.
+	minFeedBytes = 32 << 20
+	// feedDiskDivisor limits the change feed to a sixteenth of the smallest disk.
+	feedDiskDivisor = 16
+)
+
+// StorageLimits returns how many bytes of job output and of events (the change feed) the cluster may store, given the
+// disks of its nodes. A result of 0 means that the configured limit applies: output_total for output, and feed_total
+// for feed.
+//
+// The output limit can exceed output_total only if mayRaiseOutput is true. If a node's lack of space lowers the output
+// limit, node is the ID of that node.
+func StorageLimits(
+	hosts map[string]HostReport, settings *saltpeter.Settings, mayRaiseOutput bool,
+) (output, feed int64, node string) {
+	output, node = outputLimitForDisks(hosts, settings, mayRaiseOutput)
+	return output, feedLimitForDisks(hosts, settings), node
+}
+
+// outputLimitForDisks returns the limit for job output in bytes, or 0 if the output_total setting applies. If a node's
+// lack of space lowers the limit, node is the ID of that node.
+func outputLimitForDisks(
+	hosts map[string]HostReport, settings *saltpeter.Settings, mayRaise bool,
+) (override int64, node string) {
+	limit := uint64(settings.OutputTotal) //nolint:gosec // never negative
+
+	// Raise the limit if all disks are large. If no node has responded, the maximum applies, because silence is no
+	// reason to delete output.
+	autoLimit := uint64(maxAutoOutputBytes)
+	for _, host := range hosts {
+		if host.DiskAll > 0 {
+			autoLimit = min(autoLimit, host.DiskAll/outputDiskDivisor)
+		}
+	}
+	if mayRaise && autoLimit > limit {
+		limit = autoLimit
+		override = int64(limit) //nolint:gosec // at most maxAutoOutputBytes
+	}
+
+	// Lower the limit to fit the node with the least room.
+	for id, host := range hosts {
+		if host.OutputRoom > 0 && host.OutputRoom < limit {
+			limit = host.OutputRoom
+			override = int64(limit) //nolint:gosec // less than the previous limit
+			node = id
+		}
+	}
+	return override, node
+}
+
+// feedLimitForDisks returns the limit for the change feed in bytes, or 0 if the feed_total setting applies.
+func feedLimitForDisks(hosts map[string]HostReport, settings *saltpeter.Settings) (override int64) {
+	limit := uint64(settings.FeedTotal) //nolint:gosec // never negative
+	for _, host := range hosts {
+		shareOfDisk := max(host.DiskAll/feedDiskDivisor, minFeedBytes)
+		if host.DiskAll > 0 && shareOfDisk < limit {
+			limit = shareOfDisk
+			override = int64(limit) //nolint:gosec // less than the previous limit
+		}
+	}
+	return override
+}
+
+// OutputCapacity returns how many bytes of job output the disk can hold in total, or 0 if the disk's size is unknown.
+// outputBytes is the size of the output that is already stored, and snapshotBytes is the size of a Raft snapshot.
+func (g *DiskGuard) OutputCapacity(outputBytes, snapshotBytes int64) uint64 {
+	free, total := g.Free()
+	if total == 0 {
+		return 0
+	}
+
+	// Leave room for the next snapshot, which is written before older ones are deleted.
+	keepFree := targetFreeBytes(total) + uint64(snapshotBytes) //nolint:gosec // never negative
+	usable := free + uint64(outputBytes)                       //nolint:gosec // never negative
+	return max(subtractOrZero(usable, keepFree), minOutputBytes)
+}
+
+// LimitRaftLog adjusts timings so that Raft keeps fewer log entries if the disk is small. It changes nothing if timings
+// already limits the log. The limit matters because the log file never shrinks.
+func (g *DiskGuard) LimitRaftLog(timings *cluster.Timings) {
+	const (
+		smallDiskBytes       = 4 << 30
+		maxEntryBytes        = 256 << 10
+		minTrailingLogs      = 32
+		defaultSnapshotBytes = 32 << 20
+	)
+
+	_, total := g.Free()
+	isSmallDisk := total > 0 && total < smallDiskBytes
+	alreadyLimited := timings.TrailingLogs != 0 || timings.SnapshotBytes != 0
+	if !isSmallDisk || alreadyLimited {
+		return
+	}
+
+	// Allow a sixteenth of the disk for the entries that remain after a snapshot, and as much again for the entries
+	// between two snapshots.
+	budget := total / 16
+	timings.TrailingLogs = max(budget/maxEntryBytes, minTrailingLogs)
+	timings.SnapshotBytes = int64(min(budget, defaultSnapshotBytes)) //nolint:gosec // at most 32 MiB
+}

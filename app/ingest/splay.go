@@ -1,0 +1,44 @@
+package ingest
+
+import (
+	"time"
+
+	"github.com/syscollective/saltpeter"
+)
+
+// A job's splay spreads its start over time: each machine waits for a delay of its own before it runs the command.
+// Normally the machine is launched only after that delay, or its wrapper waits by itself. Old wrappers can't do that,
+// and ask for permission to start at once. The leader then tells them to ask again later.
+
+// maxOldWrapperDelay is the longest time for which the leader can make an old wrapper wait before it starts its
+// command. After this time, an old wrapper stops asking for permission.
+const maxOldWrapperDelay = 14 * time.Minute
+
+// remainingSplayDelay returns how much longer a target must wait because of its job's splay, a random delay for each
+// machine. A result of zero or less means that the target may start now.
+func (l *Leader) remainingSplayDelay(target *saltpeter.Target) time.Duration {
+	run, job, ok := lookupRunAndJob(l.options.State.View(), target.Ref)
+	if !ok || target.State != saltpeter.Launched {
+		return 0
+	}
+	waitedBeforeLaunch := run.Splay != nil
+	if job.Splay == 0 || waitedBeforeLaunch {
+		return 0
+	}
+
+	delay := job.SplayDelay(target.Machine)
+	if job.Splay > maxOldWrapperDelay {
+		// Scale the delay down, so that it ends before an old wrapper gives up.
+		fraction := delay.Seconds() / job.Splay.Seconds()
+		delay = time.Duration(fraction * float64(maxOldWrapperDelay))
+	}
+	return l.remainingDelaySinceLaunch(target, delay)
+}
+
+// remainingDelaySinceLaunch returns how much is left of a delay that began when the target was launched. The result is
+// negative if the delay is over.
+func (l *Leader) remainingDelaySinceLaunch(target *saltpeter.Target, delay time.Duration) time.Duration {
+	nowMillis := l.options.Committer.WrapperEnvelope().Millis
+	elapsedMillis := max(nowMillis-target.LaunchedMillis, 0) // the clock may have been set back
+	return delay - time.Duration(elapsedMillis)*time.Millisecond
+}

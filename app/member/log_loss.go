@@ -1,0 +1,60 @@
+package member
+
+import (
+	"context"
+
+	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/app/peer"
+	"github.com/syscollective/saltpeter/internal/plain"
+)
+
+// Raft relies on a node to remember every log entry that it has acknowledged. A node that has forgotten entries must
+// not vote, because it could elect a leader that lacks committed data. This file detects two ways of forgetting: the
+// log was deleted, or the data directory was replaced by an older copy.
+
+// checkAndRecordRaftLogExists returns an error if this node once had a Raft log and has lost it. To be able to tell, it
+// records in node.json when the log first has entries.
+func (m *Membership) checkAndRecordRaftLogExists() error {
+	if m.Standing != Clustered {
+		return nil
+	}
+
+	hasLog := m.node.Status().LastIndex > 0
+	hadLog := m.identity().Log
+	switch {
+	case hadLog && !hasLog:
+		return m.newDataLossError("the raft log of this node is gone from %s", m.opts.Node.DataDir)
+	case hasLog && !hadLog:
+		return m.updateIdentity(func(id *nodeIdentity) error {
+			id.Log = true
+			id.Found = false // a founder has written its first entry by now
+			return nil
+		})
+	}
+	return nil
+}
+
+// checkLogNotOutdated returns an error if the other members report that this node runs on an old copy of its data
+// directory. Such a node must not vote, because it has forgotten entries that it acknowledged.
+func (m *Membership) checkLogNotOutdated() error {
+	ctx, cancel := context.WithTimeout(context.Background(), peer.StatusTimeout)
+	defer cancel()
+	reason, originalAddr := m.node.Outdated(ctx)
+	switch {
+	case originalAddr != "":
+		return saltpeter.Errorf(saltpeter.CodeConflict,
+			"%s is an older copy of the data directory of the node that runs at %s: %s",
+			m.opts.Node.DataDir, originalAddr, reason).
+			WithHint("to add this node to the cluster, empty the directory and start with --join")
+	case reason != "":
+		return m.newDataLossError("%s is an older copy of this node's data directory: %s", m.opts.Node.DataDir, reason)
+	}
+	return nil
+}
+
+// newDataLossError returns the error for a member that has lost log entries that it had acknowledged.
+func (m *Membership) newDataLossError(format string, args ...any) error {
+	return saltpeter.Errorf(saltpeter.CodeConflict, format, args...).
+		WithHint("on another node: %s; then empty this data directory and start with --join",
+			plain.SpctlCommand("cluster remove", m.opts.Node.Name))
+}

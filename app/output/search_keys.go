@@ -1,0 +1,143 @@
+package output
+
+import (
+	"cmp"
+	"context"
+	"slices"
+
+	"github.com/syscollective/saltpeter/fsm"
+	"github.com/syscollective/saltpeter/internal/grep"
+	"github.com/syscollective/saltpeter/internal/outlog"
+)
+
+// A search selects runs by number, but the output store knows only storage keys. Usually they are the same, because a
+// run's output is stored with the run's number as its key. The exception is output that was restored from a backup,
+// whose keys start at fsm.RestoredKey. This file translates keys to run numbers.
+//
+// Output is stored in files called segments. A segment is "mixed" if it holds both ordinary and restored output.
+
+// storageKeyRange is the lowest and the highest key under which one segment file stores the output of a run.
+type storageKeyRange struct{ low, high uint64 }
+
+// runsByStorageKey tells a search which run's output is stored under which key.
+type runsByStorageKey struct {
+	restored restoredRuns
+	// highestOrdinaryRun holds, for each mixed segment, the highest run number among the output that was not restored.
+	// The segment's key range does not show this number, because restored output has higher keys.
+	highestOrdinaryRun map[storageKeyRange]uint64
+}
+
+// indexRunsByStorageKey builds the mapping from storage keys to run numbers that a search needs. It has to read segment
+// files only if some output was restored from a backup.
+func (s *Scanner) indexRunsByStorageKey(
+	ctx context.Context, view *fsm.View, store *outlog.Store, scan *grep.ScanRequest,
+) (runsByStorageKey, error) {
+	index := runsByStorageKey{highestOrdinaryRun: map[storageKeyRange]uint64{}}
+	anyRestored := false
+	var unread []storageKeyRange // the mixed segments that are still to be read, in order
+	var highestRun uint64        // the highest ordinary run in unread[0] so far
+
+	// This search matches no lines. It serves only to list the keys in the mixed segments.
+	_, err := store.Search(ctx, &outlog.SearchQuery{
+		Lines: scan.Matcher,
+
+		// Segment is called for all segments first, and selects those to read.
+		Segment: func(low, high uint64) bool {
+			if high < fsm.RestoredKey {
+				return false
+			}
+			anyRestored = true
+			if low > scan.MaxRun {
+				return false // the search needs no ordinary output from this segment
+			}
+			unread = append(unread, storageKeyRange{low, high})
+			return true
+		},
+
+		// Run is called for the keys in the segment that is being read.
+		Run: func(key uint64) bool {
+			if key < fsm.RestoredKey {
+				highestRun = max(highestRun, key)
+			}
+			return false
+		},
+
+		// Next is called after each segment.
+		Next: func() bool {
+			if len(unread) > 0 {
+				// Several segments can have the same key range, so keep the maximum.
+				segment := unread[0]
+				index.highestOrdinaryRun[segment] = max(index.highestOrdinaryRun[segment], highestRun)
+				unread = unread[1:]
+				highestRun = 0
+			}
+			return true
+		},
+	})
+
+	if anyRestored {
+		index.restored = s.loadRestoredRuns(view)
+	}
+	return index, err
+}
+
+// newestRunInSegment returns the highest run number from scan.MinRun to scan.MaxRun that a segment file may contain. It
+// returns 0 if the file contains none of these runs.
+func (k runsByStorageKey) newestRunInSegment(segment storageKeyRange, scan *grep.ScanRequest) (newest uint64) {
+	// Consider the ordinary output, whose keys are run numbers.
+	highestRun := k.highestOrdinaryRun[segment]
+	if highestRun == 0 {
+		highestRun = segment.high
+	}
+	if segment.low <= scan.MaxRun && highestRun >= scan.MinRun {
+		newest = min(highestRun, scan.MaxRun)
+	}
+
+	// Consider the restored output.
+	start := k.restored.firstIndexAtOrAboveKey(segment.low)
+	end := k.restored.firstIndexAtOrAboveKey(segment.high + 1)
+	for _, r := range k.restored[start:end] {
+		if scan.MinRun <= r.num && r.num <= scan.MaxRun {
+			newest = max(newest, r.num)
+		}
+	}
+	return newest
+}
+
+// restoredRuns lists the runs whose output was restored from a backup, sorted by the key under which that output is
+// stored.
+type restoredRuns []restoredRun
+
+type restoredRun struct{ key, num uint64 }
+
+func (s *Scanner) loadRestoredRuns(view *fsm.View) restoredRuns {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.restored == nil || s.epoch != view.Epoch() {
+		s.epoch = view.Epoch()
+		s.restored = restoredRuns{}
+		view.RestoredOutputs(func(key, num uint64) bool {
+			s.restored = append(s.restored, restoredRun{key, num})
+			return true
+		})
+		slices.SortFunc(s.restored, func(a, b restoredRun) int { return cmp.Compare(a.key, b.key) })
+	}
+	return s.restored
+}
+
+// firstIndexAtOrAboveKey returns the index of the first run whose storage key is at least minKey.
+func (rs restoredRuns) firstIndexAtOrAboveKey(minKey uint64) int {
+	i, _ := slices.BinarySearchFunc(rs, minKey, func(r restoredRun, key uint64) int { return cmp.Compare(r.key, key) })
+	return i
+}
+
+// runForKey returns the number of the run whose output has the given storage key, or 0 if there is none.
+func (rs restoredRuns) runForKey(key uint64) uint64 {
+	if key < fsm.RestoredKey {
+		return key
+	}
+	if i := rs.firstIndexAtOrAboveKey(key); i < len(rs) && rs[i].key == key {
+		return rs[i].num
+	}
+	return 0
+}

@@ -1,0 +1,124 @@
+package waiting
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/syscollective/saltpeter"
+)
+
+// A launch is the message that starts a run's command on a set of machines, its targets. If a machine has a standby
+// wrapper, which is already connected to some node, the launch need not go through Salt. The leader splits the launch
+// by node, and each node passes its share (a Dispatch) on to its wrappers. Targets that can't be reached this way are
+// "missed", and the caller launches them in the ordinary way.
+
+const (
+	// initialSyncTimeout is how long a new leader may delay launches while it waits for the nodes to report their
+	// standby wrappers. The time counts from when it became the leader.
+	initialSyncTimeout = 300 * time.Millisecond
+	// dispatchTimeout is how long the leader waits for a node to pass a launch on to its wrappers. Some wrappers may
+	// receive the launch despite a timeout. The leader finds out when they ask for permission to start.
+	dispatchTimeout = time.Second
+)
+
+// Hand sends a launch (a request to start a run's command) to the standby wrappers on the launch's machines. It returns
+// the targets that definitely did not receive it. Hand implements scheduler.StandbyWrappers.
+func (r *LeaderRegistry) Hand(
+	ctx context.Context, place string, launch *saltpeter.Launch, run saltpeter.LaunchedRun,
+) (missed []uint32) {
+	dispatches, missed := r.splitLaunchByNode(place, launch, run)
+	if len(missed) > 0 && r.waitForInitialSync(ctx) {
+		dispatches, missed = r.splitLaunchByNode(place, launch, run)
+	}
+	results := make(chan []uint32, len(dispatches))
+	for node, dispatch := range dispatches {
+		go func() { results <- r.dispatchToNode(ctx, node, dispatch) }()
+	}
+	for range dispatches {
+		missed = append(missed, <-results...)
+	}
+	slices.Sort(missed)
+	return slices.Compact(missed)
+}
+
+// splitLaunchByNode splits a launch into one Dispatch for each node that has standby wrappers for it. The second result
+// lists the targets that have no standby wrapper.
+func (r *LeaderRegistry) splitLaunchByNode(
+	place string, launch *saltpeter.Launch, run saltpeter.LaunchedRun,
+) (dispatches map[string]*Dispatch, missed []uint32) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	dispatches = make(map[string]*Dispatch)
+	for i, machine := range launch.Machines {
+		entries := newestStandbyPerHost(r.wrappers[machineAndWrapperPath{machine, place}])
+		if len(entries) == 0 {
+			missed = append(missed, launch.Targets[i])
+		}
+		for _, entry := range entries {
+			dispatch := dispatches[entry.node]
+			if dispatch == nil {
+				dispatch = &Dispatch{Launch: launch.ID, Run: run}
+				dispatches[entry.node] = dispatch
+			}
+			dispatch.IDs = append(dispatch.IDs, entry.id)
+			dispatch.Targets = append(dispatch.Targets, launch.Targets[i])
+		}
+	}
+	return dispatches, missed
+}
+
+// newestStandbyPerHost picks the standby wrappers that receive a machine's launch: the newest one on each host. entries
+// holds the machine's wrappers, the newest first.
+func newestStandbyPerHost(entries []registeredStandbyWrapper) []registeredStandbyWrapper {
+	if len(entries) < 2 {
+		return entries
+	}
+
+	// Normally there is only one host. If several hosts share a machine name, they have different boot IDs. All of them
+	// must get the launch, so that the conflict is detected.
+	var newest []registeredStandbyWrapper
+	for _, entry := range entries {
+		onSameHost := func(other registeredStandbyWrapper) bool { return other.bootID == entry.bootID }
+		if !slices.ContainsFunc(newest, onSameHost) {
+			newest = append(newest, entry)
+		}
+	}
+	return newest
+}
+
+// waitForInitialSync waits until every node has reported its standby wrappers to this new leader. The deadline is
+// initialSyncTimeout after the start of the leadership.
+//
+// The result says whether the call came before that deadline, not whether all nodes have reported.
+func (r *LeaderRegistry) waitForInitialSync(ctx context.Context) bool {
+	r.mu.Lock()
+	ready := r.ready
+	remaining := time.Until(r.leadingSince.Add(initialSyncTimeout))
+	r.mu.Unlock()
+	if ready == nil || remaining <= 0 {
+		return false
+	}
+	select {
+	case <-ready:
+	case <-time.After(remaining):
+	case <-ctx.Done():
+	}
+	return true
+}
+
+// dispatchToNode sends a launch to a node and returns the targets that definitely did not receive it. A node that does
+// not respond is removed from the registry until its next update.
+func (r *LeaderRegistry) dispatchToNode(ctx context.Context, node string, dispatch *Dispatch) []uint32 {
+	callCtx, cancel := context.WithTimeout(ctx, dispatchTimeout)
+	defer cancel()
+	missed, err := r.HandAt(callCtx, node, *dispatch)
+	if err == nil {
+		return missed
+	}
+	r.Log.Debug("failed to forward launch to node", "node", node, "err", err)
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.removeNode(node)
+	return nil // the launch may have been delivered
+}
