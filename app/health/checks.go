@@ -107,6 +107,7 @@ func (f *Findings) checkAllMembers(status *api.Cluster, reports map[string]HostR
 	}
 }
 
+// checkQuorum checks that the cluster has a leader, and that it could survive the loss of a voter.
 func (f *Findings) checkQuorum(status *api.Cluster) {
 	if status.Leader == "" {
 		f.Add(api.LevelFail, "leader", "",
@@ -127,6 +128,7 @@ func (f *Findings) checkQuorum(status *api.Cluster) {
 // checkMember checks that a member responds, votes, keeps up with the log, and matches the leader's clock and version.
 // The leader argument is nil if no leader is known.
 func (f *Findings) checkMember(m, leader *api.ClusterMember) {
+	// Problem is set if the member has a different cluster key.
 	if m.Problem != "" {
 		f.Add(api.LevelFail, "member", m.Name, "copy the key file of another node there, and restart it",
 			"answers, but %s", m.Problem)
@@ -141,6 +143,7 @@ func (f *Findings) checkMember(m, leader *api.ClusterMember) {
 		f.Add(api.LevelFail, "member", m.Name, hint, "does not answer")
 		return
 	}
+
 	if !m.Voter {
 		f.Add(api.LevelWarn, "member", m.Name, "it gets its vote once it has caught up", "does not vote yet")
 	}
@@ -150,6 +153,7 @@ func (f *Findings) checkMember(m, leader *api.ClusterMember) {
 	if m.ClockMillis != nil {
 		f.CheckClock(m.Name, time.Duration(*m.ClockMillis)*time.Millisecond)
 	}
+
 	if leader == nil || m.Leader {
 		return
 	}
@@ -173,8 +177,8 @@ func (f *Findings) checkConfigFiles(m *api.ClusterMember, activeDigest string) {
 	f.Add(api.LevelWarn, "files", m.Name, hint, "its configuration files differ from the active configuration")
 }
 
-// addPushedConfigFinding adds a note that a pushed configuration overrides the nodes' own files. The note lists the
-// nodes whose files differ from that configuration.
+// addPushedConfigFinding notes that the active configuration was uploaded (pushed) by a user, and overrides the nodes'
+// own files. The note lists the nodes whose files differ from it.
 func (f *Findings) addPushedConfigFinding(status *api.Cluster) {
 	var differing []string
 	for i := range status.Members {
@@ -183,6 +187,7 @@ func (f *Findings) addPushedConfigFinding(status *api.Cluster) {
 			differing = append(differing, m.Name)
 		}
 	}
+
 	text := "the active configuration was pushed, so the nodes' own files are ignored"
 	if len(differing) > 0 {
 		text += "; the files differ from it on " + strings.Join(differing, ", ")
@@ -217,6 +222,7 @@ func (f *Findings) checkHostReport(node string, report *HostReport) {
 	if len(report.Faults) > 0 {
 		f.Add(api.LevelFail, "node", node, "see its log", "%s", strings.Join(report.Faults, "; "))
 	}
+
 	if report.DiskAll > 0 {
 		freePercent := 100 * report.DiskFree / report.DiskAll
 		switch {
@@ -229,6 +235,7 @@ func (f *Findings) checkHostReport(node string, report *HostReport) {
 				"%d %% of its disk is free", freePercent)
 		}
 	}
+
 	if report.Missing > 0 {
 		f.Add(api.LevelWarn, "segments", node, "it fetches them from the others", "lacks %s of output",
 			units.FormatCount(report.Missing, "segment"))
@@ -237,6 +244,7 @@ func (f *Findings) checkHostReport(node string, report *HostReport) {
 		f.Add(api.LevelWarn, "segments", node, "check the disk and its file system; all other output can be read",
 			"damaged output: %s", report.Damaged)
 	}
+
 	if report.Certificate != "" {
 		level := api.LevelWarn
 		if report.NoTLS {
@@ -244,6 +252,7 @@ func (f *Findings) checkHostReport(node string, report *HostReport) {
 		}
 		f.Add(level, "certificate", node, api.CertificateHint, "API: %s", report.Certificate)
 	}
+
 	if report.Errors > 0 {
 		f.Add(api.LevelWarn, "files", node, "see spctl status on that node",
 			"%s in its configuration files: the last good ones stay active", units.FormatCount(report.Errors, "error"))

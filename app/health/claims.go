@@ -8,16 +8,15 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// maxClaimSamples is how many samples of scheduler lag the leader keeps. A sample is the delay from a run's scheduled
-// time to its creation.
+// maxClaimSamples is how many measurements of the scheduler's lag the leader keeps.
 const maxClaimSamples = 1000
 
-// ClaimStats measures the scheduler's lag: the delay between a run's scheduled time and its claim (the log entry that
-// creates the run). It also tracks how long this node has been the leader.
+// ClaimStats measures the scheduler's lag, which is the delay between a run's scheduled time and its creation. (The log
+// entry that creates a run is called a claim.) ClaimStats also tracks how long this node has been the leader.
 type ClaimStats struct {
 	mu          sync.Mutex // guards the fields below
 	leaderSince time.Time  // zero if this node is not the leader
-	lagMillis   []int64    // oldest first
+	lagMillis   []int64    // the most recent samples, oldest first
 }
 
 // BeginLeaderTerm records that this node became the leader, and resets the statistics.

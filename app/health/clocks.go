@@ -47,8 +47,8 @@ type ClockSkewMonitor struct {
 	problem atomic.Pointer[string] // set while this node remains the leader although its clock is off
 }
 
-// Problem returns a warning if this node keeps leading with a clock that may be wrong, and "" otherwise. This happens
-// when a leadership transfer fails, or when no majority agrees on the time.
+// Problem returns a warning if this node is the leader although its clock may be wrong. That happens when a leadership
+// transfer fails, or when no majority agrees on the time. Otherwise Problem returns "".
 func (c *ClockSkewMonitor) Problem() string {
 	if reason := c.problem.Load(); reason != nil {
 		return *reason
@@ -97,14 +97,14 @@ func (c *ClockSkewMonitor) Watch(ctx context.Context) error {
 	return nil
 }
 
-// handleClockSkew transfers leadership if the result shows that this node's clock is too far off, and reports whether
-// it did. If no other node can take over, or no majority agrees on the time, this node remains the leader and records a
-// problem. Exiting instead would only cause a restart loop.
+// handleClockSkew transfers leadership if result shows that this node's clock is too far off, and reports whether it
+// did. If no other node can take over, it records the warning that Problem returns.
 func (c *ClockSkewMonitor) handleClockSkew(ctx context.Context, result clockComparison) (transferred bool) {
 	if !result.skewed {
 		c.problem.Store(nil)
 		return false
 	}
+
 	ahead := result.ahead.Round(time.Millisecond)
 	reason := errClocksDisagree.Error() + ": set their clocks"
 	if result.successor != "" {
@@ -118,6 +118,8 @@ func (c *ClockSkewMonitor) handleClockSkew(ctx context.Context, result clockComp
 			"this node's wall clock is %s ahead of the median of the nodes, and leadership can't be transferred: %v",
 			ahead, err)
 	}
+
+	// Remain the leader. Exiting would only cause a restart loop.
 	if old := c.problem.Swap(&reason); old == nil {
 		c.Log.Error("this node is the leader although its wall clock is off", "err", reason)
 	}
@@ -257,16 +259,17 @@ func withOwnOffset(others map[string]time.Duration) []time.Duration {
 	return append(slices.Collect(maps.Values(others)), 0)
 }
 
-// offsetFromMedian returns how far this node's clock is ahead of the voters' median. Each given offset is a voter's
-// clock minus this node's, and the list must include a zero for this node.
+// offsetFromMedian returns how far this node's clock is ahead of the median of the voters' clocks. It fails unless a
+// majority of the voters is close to that median.
 //
-// It returns errClocksDisagree unless a majority of the voters is close to the median. Without such a majority, there
-// is no telling which clock is wrong.
+// offsets holds how far each voter's clock is ahead of this node's. It must include a zero for this node.
 func offsetFromMedian(offsets []time.Duration, voters int) (time.Duration, error) {
 	n := len(offsets)
 	if n <= voters/2 {
 		return 0, fmt.Errorf("compare clocks: %d of %d voters answer", n, voters)
 	}
+
+	// Unless a majority is close to the median, there is no telling which clocks are wrong.
 	median := medianOf(offsets)
 	near := 0
 	for _, offset := range offsets {

@@ -20,17 +20,17 @@ import (
 // a full disk from stopping the schedule:
 //
 //   - When its disk is nearly full, the leader stops accepting output, which then waits on the machines.
-//   - Updates are accepted in order, so the result of any command that printed output waits too, and jobs would stall.
-//     The leader therefore transfers leadership to a node with free space.
+//   - A command's result is accepted only after its output, so jobs would stall. The leader therefore transfers
+//     leadership to a node with free space.
 //   - A reserve file holds back some space. A node that starts on a full disk deletes it.
 
 const (
 	diskCheckInterval = time.Second
-	// maxReserveBytes is the size of the reserve file on a large disk. It is enough for a snapshot and for hours of
-	// claims, starts and results.
+	// maxReserveBytes is the most disk space that a node holds back for emergencies. It is enough for a snapshot, and
+	// for hours of log entries without job output.
 	maxReserveBytes = 64 << 20
-	// minFreeBytesForOutput is the free disk space that a node needs to accept output. On a small disk,
-	// MinFreeDiskPercent applies instead.
+	// minFreeBytesForOutput is the free disk space that a node needs to accept job output. On a small disk,
+	// MinFreeDiskPercent of the disk is enough.
 	minFreeBytesForOutput = 4 * maxReserveBytes
 )
 
@@ -45,20 +45,21 @@ type DiskGuard struct {
 	noSuccessor atomic.Bool // this node leads with a nearly full disk, because no other node has space
 }
 
-// NewDiskGuard returns a DiskGuard for a data directory. If stat is not nil, it is used instead of querying the file
-// system.
+// NewDiskGuard returns a DiskGuard for a data directory. stat is optional. If it is set, the guard calls it to get the
+// disk's free and total bytes, instead of asking the file system.
 func NewDiskGuard(dir string, stat func() (free, total uint64), log *slog.Logger) *DiskGuard {
 	return &DiskGuard{dir: dir, stat: stat, log: log}
 }
 
-// Watch checks the free space periodically until ctx ends. It creates the reserve file once there is enough space for
-// it.
+// Watch measures the free disk space periodically until ctx ends. When there is ample space, it also creates the
+// reserve file, which holds back some space for emergencies.
 func (g *DiskGuard) Watch(ctx context.Context) error {
 	for sleep.UntilNextPoll(ctx, diskCheckInterval) {
 		free, total := g.Free()
 		if total == 0 {
 			continue
 		}
+
 		g.lowOnSpace.Store(free < targetFreeBytes(total))
 		minFree := minFreeBytes(total)
 		nearlyFull := free < minFree
@@ -77,8 +78,8 @@ func (g *DiskGuard) Watch(ctx context.Context) error {
 	return nil
 }
 
-// TransferIfNearlyFull runs until ctx ends. When this node's disk is nearly full, it transfers leadership to a voter
-// with free space. If there is none, this node remains the leader and [DiskGuard.Problem] reports that.
+// TransferIfNearlyFull waits for this node's disk to become nearly full, and then transfers leadership to a voter with
+// free space. While there is no such voter, [DiskGuard.Problem] returns a warning. The call returns when ctx ends.
 func (g *DiskGuard) TransferIfNearlyFull(ctx context.Context, voters Voters) error {
 	defer g.noSuccessor.Store(false)
 	for sleep.UntilNextPoll(ctx, diskCheckInterval) {
@@ -124,8 +125,8 @@ func (g *DiskGuard) NearlyFull() bool { return g.nearlyFull.Load() }
 // should reclaim any space that it can right away.
 func (g *DiskGuard) LowOnSpace() bool { return g.lowOnSpace.Load() }
 
-// Free returns the free and total size of the data directory's file system in bytes, or zeros if they are unknown. As
-// in df(1), blocks that are reserved for other users count toward neither.
+// Free returns the free and total bytes of the data directory's file system, or zeros if they are unknown. Like df(1),
+// it leaves out the blocks that are reserved for other users.
 func (g *DiskGuard) Free() (free, total uint64) {
 	if g.stat != nil {
 		return g.stat()
@@ -150,13 +151,14 @@ func (g *DiskGuard) Available() uint64 {
 	return subtractOrZero(free, minFreeBytes(total))
 }
 
-// ReleaseReserve deletes the reserve file if the disk is almost completely full. That file holds back space for this
-// emergency, so that the node can still start.
+// ReleaseReserve lets a node start on a full disk. If almost no space is left, it deletes the reserve file, which
+// exists only to hold back space for this emergency.
 func (g *DiskGuard) ReleaseReserve() error {
 	free, total := g.Free()
 	if total == 0 || free >= reserveFileSize(total) {
 		return nil
 	}
+
 	err := os.Remove(g.reserveFilePath())
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
@@ -174,10 +176,12 @@ func (g *DiskGuard) createReserveFile(size int64) {
 	if err != nil {
 		return // usually because the file already exists
 	}
+
 	err = unix.Fallocate(int(f.Fd()), 0, 0, size)
 	if err = errors.Join(err, f.Close()); err != nil {
 		g.log.Debug("can't reserve disk space on this file system", "err", err)
-		// The file prevents further attempts, which is right only if the file system can never allocate space.
+		// Remove the file, so that the next check tries again. If the file system can't allocate space at all, keep the
+		// file to prevent further attempts.
 		if !errors.Is(err, errors.ErrUnsupported) {
 			_ = os.Remove(g.reserveFilePath())
 		}
@@ -186,8 +190,7 @@ func (g *DiskGuard) createReserveFile(size int64) {
 
 func (g *DiskGuard) reserveFilePath() string { return filepath.Join(g.dir, "reserve") }
 
-// reserveFileSize returns the size in bytes of the reserve file, which holds back space for emergencies, on a disk of
-// the given size. On a small disk, the file takes only a small fraction of the space.
+// reserveFileSize returns how many bytes to hold back for emergencies on a disk of the given size.
 func reserveFileSize(total uint64) uint64 { return min(maxReserveBytes, total/64) }
 
 // minFreeBytes returns how many bytes must be free on a disk of the given size for output to be accepted.
@@ -195,8 +198,7 @@ func minFreeBytes(total uint64) uint64 {
 	return min(minFreeBytesForOutput, total*MinFreeDiskPercent/100)
 }
 
-// hasAmpleSpace reports whether there is enough free space to create the reserve file and still accept output for a
-// while.
+// hasAmpleSpace reports whether a disk could hold back its emergency reserve and still accept job output for a while.
 func hasAmpleSpace(free, total uint64) bool {
 	return free > minFreeBytes(total)+2*reserveFileSize(total)
 }

@@ -12,26 +12,28 @@ import (
 // Findings is a list of health check results.
 type Findings []api.Check
 
-// Add appends a check result. Pass an empty node name if the result is not about a single node.
+// Add appends a finding. level is its severity, check is the name of the check, and hint suggests a fix. node is empty
+// unless the finding is about a single node. format and args produce the finding's text.
 func (f *Findings) Add(level, check, node, hint, format string, args ...any) {
 	*f = append(*f, api.Check{Level: level, Check: check, Node: node, Hint: hint, Text: fmt.Sprintf(format, args...)})
 }
 
-// AddMachine appends a check about the machine with the given ID.
+// AddMachine appends a finding about the machine with the given ID. The other arguments are those of [Findings.Add].
 func (f *Findings) AddMachine(level, check, id, hint, format string, args ...any) {
 	f.Add(level, check, "", hint, format, args...)
 	(*f)[len(*f)-1].Machine = id
 }
 
-// AddMasters appends a check result for each Salt master that has a problem. A master fails the check if none of its
-// minions respond. Other problems are only warnings, because running commands can continue for an hour without a
-// master.
+// AddMasters appends a finding for each Salt master that has a problem.
 func (f *Findings) AddMasters(masters []api.SaltMaster) {
 	for i := range masters {
 		m := &masters[i]
 		if m.Problem == "" {
 			continue
 		}
+
+		// It is a failure if none of the master's minions respond. Other problems are only warnings, because running
+		// commands can continue for an hour without a master.
 		level := api.LevelWarn
 		if m.Silent {
 			level = api.LevelFail

@@ -5,27 +5,27 @@ type HostReport struct {
 	// DiskFree and DiskAll are the free and total bytes of the data directory's file system.
 	DiskFree uint64 `cbor:"1,keyasint"`
 	DiskAll  uint64 `cbor:"2,keyasint"`
-	// Missing is the number of segments that the node still has to fetch.
+	// Missing is the number of storage files (segments) that the node still has to fetch from other nodes.
 	Missing int `cbor:"3,keyasint,omitempty"`
 	// Errors is the number of errors in the node's configuration files.
 	Errors int `cbor:"4,keyasint,omitempty"`
 	// Faults describes each of the node's current failures.
 	Faults []string `cbor:"5,keyasint,omitempty"`
-	// Wrappers is the number of wrapper connections.
+	// Wrappers is the number of wrappers that are connected to the node.
 	Wrappers int `cbor:"6,keyasint,omitempty"`
-	// Leads is set only by the leader.
+	// Leads holds the leader's statistics. It is nil if the node is not the leader.
 	Leads *LeaderStats `cbor:"7,keyasint,omitempty"`
-	// Damaged describes the segments that can't be read and that no other node has a copy of.
+	// Damaged describes the node's unreadable storage files, if no other node has a copy of them.
 	Damaged string `cbor:"8,keyasint,omitempty"`
-	// Zones is the version of the node's time zone data. It is empty for older versions, which use the host's data.
+	// Zones is the version of the node's time zone data. It is empty on older nodes, which use their host's data.
 	Zones string `cbor:"9,keyasint,omitempty"`
 
 	// Trip is the longest round trip to another node, in milliseconds. It is measured only while the node is the
 	// leader.
 	Trip int64 `cbor:"10,keyasint,omitempty"`
-	// Slow is the node's raft_multiplier.
+	// Slow is the node's raft_multiplier setting, which lengthens Raft's timeouts.
 	Slow int `cbor:"11,keyasint,omitempty"`
-	// Elections is the number of leaders in the last ten minutes.
+	// Elections is how many leaders the node has seen in the last ten minutes.
 	Elections int `cbor:"12,keyasint,omitempty"`
 
 	// OutputRoom is how many bytes of output the node's disk can hold, or 0 if that is unknown.
@@ -33,15 +33,22 @@ type HostReport struct {
 
 	// Certificate describes a problem with the API's TLS certificate, if there is one.
 	Certificate string `cbor:"14,keyasint,omitempty"`
-	// NoTLS is set if clients already reject that certificate.
+	// NoTLS is true if clients already reject the API's certificate.
 	NoTLS bool `cbor:"15,keyasint,omitempty"`
 }
 
 // LeaderStats is the part of a health report that only the leader can provide.
 type LeaderStats struct {
-	Millis  int64  `cbor:"1,keyasint"`           // how long the node has been the leader
-	Next    int64  `cbor:"2,keyasint,omitempty"` // next tick, or 0 if there is none
+	// Millis is how long the node has been the leader, in milliseconds.
+	Millis int64 `cbor:"1,keyasint"`
+
+	// Next is the next time at which a job is due, in Unix seconds, or 0 if no job is scheduled.
+	Next int64 `cbor:"2,keyasint,omitempty"`
+	// NextJob is the name of the job that is due next.
 	NextJob string `cbor:"3,keyasint,omitempty"`
-	Claims  int    `cbor:"4,keyasint,omitempty"` // number of claims that Lag is based on
-	Lag     int64  `cbor:"5,keyasint,omitempty"` // 99th percentile of the claim lag, in ms
+
+	// Claims is the number of recent runs for which the scheduler's lag was measured.
+	Claims int `cbor:"4,keyasint,omitempty"`
+	// Lag is the 99th percentile of the delay between a run's scheduled time and its creation, in milliseconds.
+	Lag int64 `cbor:"5,keyasint,omitempty"`
 }

@@ -7,18 +7,20 @@ import (
 )
 
 const (
-	// maxRoundTripMillis is the highest acceptable round-trip time between nodes. A slower network can make leadership
-	// unstable. The value is multiplied by the raft_multiplier setting.
+	// maxRoundTripMillis is the highest acceptable round-trip time between nodes, if raft_multiplier is 1. The limit
+	// grows in proportion to that setting. A slower network can make leadership unstable.
 	maxRoundTripMillis = 150
 	// electionWarningThreshold is how many elections within ten minutes trigger a warning. A rolling restart of all
 	// nodes stays below this number.
 	electionWarningThreshold = 6
-	maxRaftMultiplier        = 10
+	// maxRaftMultiplier is the highest value of the raft_multiplier setting, which lengthens Raft's timeouts.
+	maxRaftMultiplier = 10
 )
 
 // checkNetworkLinks warns if the network between the nodes is too slow for Raft's timeouts. The signs are long round
 // trips and frequent leader changes.
 func (f *Findings) checkNetworkLinks(reports map[string]HostReport) {
+	// Find the worst value that any node reports.
 	roundTrip := int64(0)
 	multiplier := maxRaftMultiplier
 	elections := 0
@@ -34,6 +36,7 @@ func (f *Findings) checkNetworkLinks(reports map[string]HostReport) {
 	suggested = min(suggested, maxRaftMultiplier)
 	hint := fmt.Sprintf("set raft_multiplier: %d in the node file of every node, and restart them one after the other",
 		suggested)
+
 	switch {
 	case roundTrip > maxRoundTripMillis*int64(multiplier):
 		f.Add(api.LevelWarn, "links", "", hint,

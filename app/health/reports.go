@@ -19,7 +19,8 @@ type Cluster interface {
 	TransferTo(ctx context.Context, id string) error
 }
 
-// NodeReportExchange exchanges status and health reports between nodes.
+// NodeReportExchange asks the members for their status and health reports, and answers their requests for this node's
+// status.
 type NodeReportExchange struct {
 	peers   *peer.Client
 	node    Cluster
@@ -35,8 +36,8 @@ func NewNodeReportExchange(peers *peer.Client, node Cluster, wall func() time.Ti
 	}
 }
 
-// appliedIndexCache remembers the highest applied Raft log index that each node has reported. That node is known to
-// have the entries up to this index on disk. The cache starts empty when this node starts.
+// appliedIndexCache remembers the highest Raft log index that each node has reported as applied. A node has all entries
+// up to that index on disk. The cache is not saved across restarts.
 type appliedIndexCache struct {
 	mu       sync.Mutex // guards byNodeID
 	byNodeID map[string]uint64
@@ -57,7 +58,7 @@ func (r NodeReportExchange) Status(struct{}) (peer.NodeStatus, error) {
 		Role:    status.State,
 		Term:    status.Term,
 		Applied: status.AppliedIndex,
-		Contact: -1,
+		Contact: -1, // no contact with a leader yet
 		Wall:    r.wall().UnixNano(),
 	}
 	if status.ContactKnown {
@@ -70,7 +71,7 @@ func (r NodeReportExchange) Status(struct{}) (peer.NodeStatus, error) {
 type Report struct {
 	peer.NodeStatus
 	OK    bool          // the member responded in time
-	Key   bool          // the member responded, but has none of this node's keys
+	Key   bool          // the member responded, but has a different cluster key
 	Ahead time.Duration // how far the member's wall clock is ahead of this node's
 }
 

@@ -14,10 +14,10 @@ import (
 	"github.com/syscollective/saltpeter/internal/sleep"
 )
 
-// announceInterval is how often this node's gateway receives the current list of gateway URLs.
+// announceInterval is how often this node refreshes the list of gateway URLs that it gives to wrappers.
 const announceInterval = 2 * time.Second
 
-// Gateways provides the gateway URLs that wrappers can dial.
+// Gateways lists the URLs of the cluster's gateways. A gateway is the part of a node that wrappers connect to.
 type Gateways struct {
 	Roster  commit.NodeDirectory
 	Members func() []cluster.Member
@@ -26,10 +26,8 @@ type Gateways struct {
 	Own string
 }
 
-// URLsForJob returns the gateway URLs for a job's wrappers: first this node's, then those of the other members.
-//
-// A job can set saltpeter_server_host, for example to a load balancer. That address then leads the list and appears
-// twice, which marks it as preferred. This spares wrappers a timeout when the nodes are behind a firewall.
+// URLsForJob returns the gateway URLs that a job's wrappers should dial. If the job sets saltpeter_server_host, that
+// address comes first. It is followed by this node's URL, and then by those of the other members.
 func (g *Gateways) URLsForJob(job *saltpeter.Job) []string {
 	urls := g.All()
 	own, err := url.Parse(urls[0])
@@ -40,6 +38,9 @@ func (g *Gateways) URLsForJob(job *saltpeter.Job) []string {
 	if err != nil { // the config package already warns about an invalid address
 		return urls
 	}
+
+	// The job's address may be a load balancer, with the nodes behind a firewall. Listing it twice tells wrappers to
+	// prefer it, which spares them a timeout.
 	preferred := "wss://" + addr
 	return slices.Insert(urls, 0, preferred, preferred)
 }
@@ -57,8 +58,8 @@ func (g *Gateways) All() []string {
 	return urls
 }
 
-// Announce periodically passes all gateway URLs to setURLs until ctx is canceled. The gateway forwards them to its
-// wrappers, so they know which other nodes they can dial.
+// Announce calls setURLs periodically with the URLs of all gateways, until ctx is canceled. This is how connected
+// wrappers learn which other nodes they can dial.
 func (g *Gateways) Announce(ctx context.Context, setURLs func(urls []string)) error {
 	for {
 		setURLs(g.All())
@@ -68,8 +69,8 @@ func (g *Gateways) Announce(ctx context.Context, setURLs func(urls []string)) er
 	}
 }
 
-// GatewayURL returns the URL at which wrappers reach the gateway that listens on ln, or "" if ln is nil. localOnly
-// means that all wrappers run on this host.
+// GatewayURL returns the URL at which wrappers reach the gateway that listens on ln, or "" if ln is nil. Set localOnly
+// if all wrappers run on this host.
 func GatewayURL(node *config.Node, ln net.Listener, localOnly bool) string {
 	if ln == nil {
 		return ""

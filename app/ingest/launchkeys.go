@@ -20,14 +20,19 @@ import (
 	"github.com/syscollective/saltpeter/wsgateway"
 )
 
+// A launch starts wrappers on machines, and gives them a token with which they authenticate to a node. The token is
+// derived from a cluster key. While keys are rotated, a node's key file lists several of them, the newest first. The
+// replicated state records which key each launch uses, so that all nodes derive the same token.
+
 const (
-	// setLaunchKeyTimeout limits how long recording the launch key can delay a leader's other work.
+	// setLaunchKeyTimeout limits how long RecordNewestKey waits for its commit, because the leader has other work.
 	setLaunchKeyTimeout = 2 * time.Second
 	// maxRunsInError limits how many run IDs an error message lists.
 	maxRunsInError = 10
 )
 
-// LaunchKeys uses the cluster's keys to create and verify the credentials of launches.
+// LaunchKeys creates and verifies the credentials that wrappers receive when they are launched. It derives them from
+// the cluster's keys.
 type LaunchKeys struct {
 	Keyring *keys.Keyring
 	// Path is the file that Keyring was loaded from.
@@ -41,18 +46,19 @@ type LaunchKeys struct {
 	Log     *slog.Logger
 }
 
-// RecordNewestKey makes the newest cluster key the one that all nodes use for new launches. It commits the key's ID, so
-// that the choice survives a change of leader. The newest key is the first one in the leader's key file.
-//
-// Nothing is committed while any member runs a version that does not support this. Until an ID is committed, each node
-// uses the first key in its own file.
+// RecordNewestKey makes all nodes use the newest cluster key for future launches. The newest key is the first one in
+// the leader's key file. Its ID is committed, so the choice survives a change of leader.
 func (k *LaunchKeys) RecordNewestKey(ctx context.Context, lead *commit.Leadership) error {
 	if k.State.View().NewestLaunchKey() == k.Keyring.NewestID() {
 		return nil
 	}
+
 	proposeCtx, cancel := context.WithTimeout(ctx, setLaunchKeyTimeout)
 	defer cancel()
 	_, err := lead.Propose(proposeCtx, cluster.Normal, &fsm.SetLaunchKey{Key: k.Keyring.NewestID()})
+
+	// The commit can wait if it timed out, or if a member is too old to support it. Until an ID is committed, each node
+	// uses the first key in its own file.
 	timedOut := proposeCtx.Err() != nil && ctx.Err() == nil
 	if errors.Is(err, commit.ErrTooOld) || timedOut {
 		k.Log.Debug("launch key not recorded yet, will retry", "err", err)
@@ -61,8 +67,8 @@ func (k *LaunchKeys) RecordNewestKey(ctx context.Context, lead *commit.Leadershi
 	return err
 }
 
-// Secrets returns the credentials for a launch's wrappers: the start token, and the pin (fingerprint) of the gateway's
-// CA. They derive from the key that the replicated state has recorded for that launch.
+// Secrets returns the credentials for a launch's wrappers. The token authenticates a wrapper to the node. The pin is
+// the fingerprint of the CA that authenticates the node to the wrapper.
 func (k *LaunchKeys) Secrets(id saltpeter.LaunchID) (token, pin string, err error) {
 	view := k.State.View()
 	key := view.LaunchKey(id)
@@ -74,8 +80,10 @@ func (k *LaunchKeys) Secrets(id saltpeter.LaunchID) (token, pin string, err erro
 	return token, caPin.String(), nil
 }
 
-// LocalMachineKey returns the name and the private key with which a simulated machine proves its identity during a
-// launch. All nodes derive the same key. ok is false while any member is too old to derive keys.
+// LocalMachineKey returns the private key with which a simulated machine proves its identity during a launch. All nodes
+// derive the same private key from a cluster key, and name is that cluster key's ID.
+//
+// ok is false if this node lacks the cluster key, or if any member is too old to derive keys.
 func (k *LaunchKeys) LocalMachineKey(
 	launch saltpeter.LaunchID, machine string,
 ) (name string, key ed25519.PrivateKey, ok bool) {
@@ -88,10 +96,10 @@ func (k *LaunchKeys) LocalMachineKey(
 	return name, key, ok
 }
 
-// CheckKeyFile checks that the key file has the keys for all unfinished runs. Without a run's key, this node can't
-// accept that run's wrappers, so an error stops the node. CheckKeyFile first catches up with the leader, to get the
-// current list of runs.
+// CheckKeyFile returns an error if the key file lacks a key that an unfinished run needs. The error stops the node,
+// because the node could not accept that run's wrappers.
 func (k *LaunchKeys) CheckKeyFile(ctx context.Context) error {
+	// Catch up with the leader first, to get the current list of runs.
 	for {
 		if err := k.Barrier(ctx); err == nil {
 			return k.checkKeyringHasNeededKeys()
@@ -108,6 +116,7 @@ func (k *LaunchKeys) checkKeyringHasNeededKeys() error {
 		if k.Keyring.HasKey(key) { // HasKey also returns true for the empty key
 			continue
 		}
+
 		var runIDs []string
 		for _, r := range runs {
 			runIDs = append(runIDs, r.ID)
@@ -131,13 +140,14 @@ func formatRunIDs(ids []string) string {
 	return strings.Join(ids, ", ")
 }
 
-// Verify checks the token that a wrapper presents for a launch. If the check fails, Verify catches up with the leader
-// and checks again. This is needed because a restore or recovery changes which tokens are valid, and this node may not
-// have seen it yet.
+// Verify checks the token that a wrapper presents for a launch.
 func (k *LaunchKeys) Verify(ctx context.Context, launch saltpeter.LaunchID, token string) error {
 	if k.verifyTokenWithLocalState(launch, token) == nil {
 		return nil
 	}
+
+	// A restore or recovery changes which tokens are valid, and this node may not have seen it yet. Catch up with the
+	// leader, and check again.
 	if err := k.Barrier(ctx); err != nil {
 		return fmt.Errorf("%w: %w", wsgateway.ErrTokenUnchecked, err)
 	}

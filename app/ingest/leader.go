@@ -14,12 +14,20 @@ import (
 	"github.com/syscollective/saltpeter/internal/ratelimit"
 )
 
+// A wrapper is the program that runs commands on a machine. Within one run, that machine is called a target. The
+// wrapper calls Hello to learn its runs, Start to get permission to run a command, and Report to deliver the output and
+// the result. Only one wrapper per target gets that permission, the grant. The grant holder is recognized by the secret
+// nonce in its requests.
+//
+// This node's state may be stale. Answers that are final for a wrapper therefore wait for a commit, or for a Raft
+// barrier.
+
 // Scheduler is the part of the scheduler that tracks signs of life from the wrappers that run commands.
 type Scheduler interface {
 	// Contact records a sign of life from the target's wrapper.
 	Contact(ref saltpeter.TargetRef)
-	// Doubts reports whether the wrapper that was allowed to start the target has gone silent on a machine that may
-	// have rebooted.
+	// Doubts reports whether the wrapper that was allowed to run the target's command has been silent for so long that
+	// its machine may have rebooted.
 	Doubts(ref saltpeter.TargetRef) bool
 }
 
@@ -36,7 +44,8 @@ type Options struct {
 // Leader handles the requests that the gateways of all nodes forward to the cluster's leader.
 type Leader struct {
 	options Options
-	// sharedBarrier is the barrier for requests that do not appear to change anything. See SharedBarrier.
+	// sharedBarrier is a rate-limited Raft barrier. It serves the requests that will probably change nothing. See
+	// SharedBarrier.
 	sharedBarrier func(context.Context) error
 	// chunkLimiter limits the rate of small output chunks per target.
 	chunkLimiter *ratelimit.RateLimiter[saltpeter.TargetRef]
@@ -51,15 +60,14 @@ func NewLeader(options Options) *Leader {
 	}
 }
 
-// Hello tells a newly connected wrapper which runs were launched on its machine.
-//
-// This node's state may be stale. So before answering "not found", Hello waits for a Raft barrier and looks again.
-// Returning stale runs is harmless, because the wrapper still needs the leader's permission to start each one.
+// Hello tells a newly connected wrapper which runs were launched on its machine. The list may be stale. That is
+// harmless, because the wrapper still needs the leader's permission to start each run.
 func (l *Leader) Hello(ctx context.Context, info saltpeter.WrapperInfo) ([]saltpeter.LaunchedRun, error) {
 	l.options.Launched(info)
 	view := l.options.State.View()
 	targets := view.TargetsOfLaunchOnMachine(info.Launch, info.Machine)
 	if len(targets) == 0 {
+		// "Not found" is final for the wrapper, so bring the state up to date and look again.
 		if err := l.sharedBarrier(ctx); err != nil {
 			return nil, err
 		}
@@ -70,6 +78,7 @@ func (l *Leader) Hello(ctx context.Context, info saltpeter.WrapperInfo) ([]saltp
 				info.Launch, info.Machine)
 		}
 	}
+
 	runs := make([]saltpeter.LaunchedRun, 0, len(targets))
 	for _, target := range targets {
 		run, job, ok := lookupRunAndJob(view, target.Ref)
@@ -139,22 +148,24 @@ func (l *Leader) Start(ctx context.Context, req saltpeter.GrantRequest) (saltpet
 	return resp, nil
 }
 
-// lookupGrantDecision tries to answer a wrapper's start request without a commit. decided is false if a commit is
-// needed. An answer from the replicated state waits for a Raft barrier.
-//
-// One case is refused at once: another wrapper already has the permission, but has stopped responding. The machine may
-// have rebooted. A commit would mistake the two wrappers for two hosts with the same machine name.
+// lookupGrantDecision tries to answer a wrapper's request for permission to start, without committing anything. decided
+// is false if the request has to be committed.
 func (l *Leader) lookupGrantDecision(
 	ctx context.Context, ref saltpeter.TargetRef, info *saltpeter.WrapperInfo, nonce saltpeter.Nonce,
 ) (outcome fsm.GrantResult, decided bool, err error) {
+	// If the grant holder has gone silent and a different wrapper asks, the machine may have rebooted. Refuse at once.
+	// The state machine would mistake the two wrappers for two hosts with the same machine name.
 	target, _ := l.options.State.View().Target(ref)
 	if l.options.Scheduler.Doubts(ref) && target.Nonce != nonce {
 		return fsm.GrantResult{Refusal: "another wrapper was granted this start and is not responding"}, true, nil
 	}
+
 	_, decided = l.options.State.View().DecidedGrant(ref, info, nonce)
 	if !decided {
 		return fsm.GrantResult{}, false, nil
 	}
+
+	// The state has an answer, but may be stale. Bring it up to date and look again.
 	if err := l.sharedBarrier(ctx); err != nil {
 		return fsm.GrantResult{}, true, err
 	}
@@ -174,6 +185,7 @@ func (l *Leader) buildCommandSpec(ref saltpeter.TargetRef) *saltpeter.CommandSpe
 	if !ok {
 		return nil
 	}
+
 	spec := &saltpeter.CommandSpec{
 		Ref:             ref,
 		Run:             run.ID,
@@ -208,8 +220,8 @@ func (l *Leader) buildCommandSpec(ref saltpeter.TargetRef) *saltpeter.CommandSpe
 	return spec
 }
 
-// commandEnv returns the environment variables for a command: the job's, overridden by the run's. A run's variables are
-// set by a user, or identify the upstream run that triggered it.
+// commandEnv returns the environment variables for a command. They are the job's variables plus the run's, and the
+// run's take precedence. A run has variables if a user set them, or if another run triggered it.
 func commandEnv(run *saltpeter.Run, job *saltpeter.Job) map[string]string {
 	variables := run.Variables()
 	if len(variables) == 0 {
@@ -245,7 +257,8 @@ func (l *Leader) Resume(ctx context.Context, req saltpeter.ResumeRequest) (saltp
 		Next:   target.NextSeq,
 		Kill:   target.Killing,
 	}
-	// Anyone can send a resume, so it is not a sign of life unless it comes from the grant holder.
+
+	// Only a request from the grant holder (the winner) counts as a sign of life.
 	if !resp.Winner {
 		return resp, nil
 	}

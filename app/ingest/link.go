@@ -13,7 +13,7 @@ type LeaderClient struct {
 	Alive func([]saltpeter.TargetRef) // called with the targets whose heartbeats this node forwards
 }
 
-// Hello asks the leader which runs of a launch are meant for a machine.
+// Hello asks the leader for the list of runs that a newly connected wrapper should execute.
 func (l LeaderClient) Hello(ctx context.Context, info saltpeter.WrapperInfo) ([]saltpeter.LaunchedRun, error) {
 	return peer.AskLeader[[]saltpeter.LaunchedRun](ctx, l.Peers, peer.Hello, info)
 }
@@ -23,7 +23,7 @@ func (l LeaderClient) Start(ctx context.Context, req saltpeter.GrantRequest) (sa
 	return peer.AskLeader[saltpeter.GrantResponse](ctx, l.Peers, peer.Start, req)
 }
 
-// Resume asks the leader for the state of a reconnected wrapper's target.
+// Resume asks the leader where a wrapper that has reconnected should continue.
 func (l LeaderClient) Resume(ctx context.Context, req saltpeter.ResumeRequest) (saltpeter.ResumeResponse, error) {
 	return peer.AskLeader[saltpeter.ResumeResponse](ctx, l.Peers, peer.Resume, req)
 }
@@ -40,7 +40,8 @@ func (l LeaderClient) Lock(ctx context.Context, refusal saltpeter.LockRefusal) e
 	return err
 }
 
-// Heard forwards the given targets' heartbeats to the leader, after passing them to the l.Alive callback.
+// Heard forwards heartbeats to the leader. refs lists the targets whose wrappers sent them. Heard also passes refs to
+// the Alive callback.
 func (l LeaderClient) Heard(ctx context.Context, refs []saltpeter.TargetRef) error {
 	l.Alive(refs)
 	_, err := peer.AskLeader[struct{}](ctx, l.Peers, peer.Heartbeats, refs)

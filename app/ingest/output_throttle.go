@@ -83,14 +83,14 @@ func (l *Leader) throttleReport(view *fsm.View, report *saltpeter.Report) (resul
 	return result
 }
 
-// outputRateLimitCost returns how many chunks a wrapper's update counts toward the output rate limit.
-//
-// Large updates are free, and so are a target's first updates. To be free, they must arrive in order: their sequence
-// number must be nextSeq.
+// outputRateLimitCost returns how many chunks to charge to the rate limit for a wrapper's update. nextSeq is the
+// sequence number that the update has if it arrives in order.
 func outputRateLimitCost(update *saltpeter.Update, nextSeq uint64) int {
 	if update.Seq == 0 {
 		return 0
 	}
+
+	// A command's first chunks are free, and so are large ones, but only if they arrive in order.
 	exempt := update.Seq <= chunksExemptFromLimit || len(update.Data) >= largeChunkBytes
 	if update.Seq == nextSeq && exempt {
 		return 0

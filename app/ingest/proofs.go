@@ -10,8 +10,8 @@ import (
 	"github.com/syscollective/saltpeter/wsgateway"
 )
 
-// ProofVerifier verifies a machine's proof of identity. The active settings choose the method, regardless of the kind
-// of proof that the wrapper offers.
+// ProofVerifier checks that a wrapper runs on the machine that it claims to run on. The cluster's settings decide which
+// kind of proof is required, so a wrapper can't choose a weaker one.
 type ProofVerifier struct {
 	settings func() *saltpeter.Settings
 	barrier  func(context.Context) error // blocks until this node has caught up with the leader
@@ -28,9 +28,7 @@ func NewProofVerifier(
 	return &ProofVerifier{settings: settings, barrier: barrier, fileKeys: fileKeys, saltKeys: saltKeys}
 }
 
-// Verify implements wsgateway.IdentityVerifier. A rejection is final for the wrapper, so Verify catches up with the
-// leader and checks again before it rejects a proof. A node that is behind may have outdated settings or miss some Salt
-// masters.
+// Verify checks a wrapper's proof that it runs on the given machine. It implements wsgateway.IdentityVerifier.
 func (p *ProofVerifier) Verify(
 	ctx context.Context, machine string, proof *wire.IdentityProof, transcript []byte,
 ) error {
@@ -38,6 +36,9 @@ func (p *ProofVerifier) Verify(
 	if !errors.Is(err, wsgateway.ErrIdentityRefused) {
 		return err
 	}
+
+	// A rejection is final for the wrapper, so catch up with the leader and check again. A node that is behind may have
+	// outdated settings, or may not know all Salt masters.
 	if barrierErr := p.barrier(ctx); barrierErr != nil {
 		return fmt.Errorf("%w: the replicated state may be older than the launch: %w",
 			wsgateway.ErrIdentityUnavailable, barrierErr)

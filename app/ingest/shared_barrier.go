@@ -8,7 +8,7 @@ import (
 	"github.com/syscollective/saltpeter/internal/sleep"
 )
 
-// minBarrierInterval is the shortest time between the starts of two shared barriers.
+// minBarrierInterval is the shortest time between two Raft barriers that [SharedBarrier] starts.
 const minBarrierInterval = 100 * time.Millisecond
 
 // SharedBarrier wraps a Raft barrier function so that concurrent callers share one call. It makes at most ten calls per
@@ -20,6 +20,8 @@ func SharedBarrier(barrier func(context.Context) error) func(context.Context) er
 	return (&barrierCoalescer{barrier: barrier}).wait
 }
 
+// barrierCoalescer combines concurrent requests for a Raft barrier into one call. The first caller makes the call.
+// Others can join it only until it starts, because a barrier that began earlier could miss writes that they must see.
 type barrierCoalescer struct {
 	barrier func(context.Context) error
 
@@ -28,14 +30,13 @@ type barrierCoalescer struct {
 	lastStart time.Time          // when the previous call started
 }
 
-// sharedBarrierCall is one barrier call and its result, shared by all callers that joined before it started.
+// sharedBarrierCall holds the result of one Raft barrier, which several callers wait for.
 type sharedBarrierCall struct {
 	done chan struct{} // closed once err is set
 	err  error
 }
 
-// wait blocks until the next Raft barrier has completed, and returns its result. Concurrent callers share that barrier,
-// which runs with the first caller's context. If that context is canceled, all callers get the error and have to retry.
+// wait blocks until the next Raft barrier has completed, and returns its result. Concurrent callers share one barrier.
 func (g *barrierCoalescer) wait(ctx context.Context) error {
 	g.mu.Lock()
 	call := g.next
@@ -46,9 +47,13 @@ func (g *barrierCoalescer) wait(ctx context.Context) error {
 		g.next = call
 	}
 	g.mu.Unlock()
+
+	// The barrier runs with the first caller's context. If that context is canceled, all callers get the error and have
+	// to retry.
 	if isFirst {
 		g.runSharedCall(ctx, call, delay)
 	}
+
 	select {
 	case <-call.done:
 		return call.err
@@ -57,10 +62,13 @@ func (g *barrierCoalescer) wait(ctx context.Context) error {
 	}
 }
 
+// runSharedCall waits for delay, runs the Raft barrier, and publishes the result in call.
 func (g *barrierCoalescer) runSharedCall(ctx context.Context, call *sharedBarrierCall, delay time.Duration) {
 	if delay > 0 {
 		sleep.For(ctx, delay)
 	}
+
+	// From now on, new callers need a new barrier.
 	g.mu.Lock()
 	g.next, g.lastStart = nil, time.Now()
 	g.mu.Unlock()

@@ -14,7 +14,7 @@ import (
 // command. After this time, an old wrapper stops asking for permission.
 const maxOldWrapperDelay = 14 * time.Minute
 
-// remainingSplayDelay returns how much longer a target must wait because of its job's splay, a random delay for each
+// remainingSplayDelay returns how much longer a target must wait because of its job's splay, a separate delay for each
 // machine. A result of zero or less means that the target may start now.
 func (l *Leader) remainingSplayDelay(target *saltpeter.Target) time.Duration {
 	run, job, ok := lookupRunAndJob(l.options.State.View(), target.Ref)

@@ -10,7 +10,7 @@ import (
 // lookupTimeout limits the wait for a DNS lookup whose result is not cached yet.
 const lookupTimeout = 5 * time.Second
 
-// AdvertiseAddr returns the address at which other nodes reach this node's cluster port.
+// AdvertiseAddr returns the host:port at which other nodes reach this node.
 func (m *Membership) AdvertiseAddr() (string, error) {
 	return m.opts.Node.AdvertiseHostPort(func(host string) ([]string, error) {
 		ctx, cancel := context.WithTimeout(context.Background(), lookupTimeout)
@@ -24,11 +24,11 @@ func (m *Membership) AdvertiseAddr() (string, error) {
 	})
 }
 
-// stubDNSLookup replaces a DNS lookup with one that always succeeds. It returns a placeholder address for any name.
+// stubDNSLookup is a DNS lookup that always succeeds. It returns a placeholder address for any name.
 func stubDNSLookup(string) ([]string, error) { return []string{"0.0.0.0"}, nil }
 
-// Addresses returns the addresses at which other nodes may be found: first those of the members, then the join
-// addresses.
+// Addresses returns the addresses at which other nodes may be found. The members' addresses come first, followed by
+// those from the --join flag.
 func (m *Membership) Addresses(ctx context.Context) []string {
 	var out []string
 	for _, other := range m.node.Members() {

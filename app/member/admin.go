@@ -26,8 +26,8 @@ func (o *ClusterAdmin) Init(ctx context.Context, by saltpeter.Actor, force bool)
 	return out, nil
 }
 
-// Moved makes the cluster accept this node's new address. By calling it, a user confirms that the node has moved, and
-// that no other node runs with a copy of its data directory.
+// Moved forces the cluster to accept this node's new address. It acts on a user's assurance that the node has really
+// moved, and that no other node runs on a copy of its data directory.
 func (o *ClusterAdmin) Moved(ctx context.Context, by saltpeter.Actor) (api.Member, error) {
 	if o.Membership.Standing != Clustered {
 		return api.Member{}, saltpeter.Errorf(saltpeter.CodeConflict,
@@ -36,6 +36,7 @@ func (o *ClusterAdmin) Moved(ctx context.Context, by saltpeter.Actor) (api.Membe
 	if reason := o.Membership.node.Insist(ctx); reason != "" {
 		return api.Member{}, saltpeter.Errorf(saltpeter.CodeConflict, "%s", reason)
 	}
+
 	addr, err := o.Membership.AdvertiseAddr()
 	o.Log.Info("the address of this node is confirmed", "addr", addr, "actor", by.Name)
 	return api.Member{Name: o.Roster.Name, ID: o.Roster.ID, Address: addr, Voter: true}, err
@@ -43,9 +44,10 @@ func (o *ClusterAdmin) Moved(ctx context.Context, by saltpeter.Actor) (api.Membe
 
 // Remove asks the leader to remove a member, specified by name or ID.
 func (o *ClusterAdmin) Remove(ctx context.Context, by saltpeter.Actor, node string, force bool) (api.Removed, error) {
-	resp, repeated, err := peer.AskLeaderWithRetry[AdminResponse](ctx, o.Peers, peer.RemoveMember,
+	resp, retried, err := peer.AskLeaderWithRetry[AdminResponse](ctx, o.Peers, peer.RemoveMember,
 		AdminRequest{By: by, Node: node, Force: force})
-	if repeated && saltpeter.CodeOf(err) == saltpeter.CodeNotFound {
+	// If a retry finds no such member, assume that the earlier attempt removed it.
+	if retried && saltpeter.CodeOf(err) == saltpeter.CodeNotFound {
 		return api.Removed{Name: node}, nil
 	}
 	return api.Removed{ID: resp.ID, Name: resp.Name, Voters: resp.Left}, err

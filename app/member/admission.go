@@ -36,27 +36,28 @@ type Admitter struct {
 	Log        *slog.Logger
 }
 
-// ValidateJoin checks a joining node's name and version. It returns the reason for rejecting the node, or "" to admit
-// it.
-//
-// It commits the name and version of an accepted node. This reserves the name, and ensures that the version is known as
-// soon as the node is a member.
+// ValidateJoin checks the name and version of a node that wants to join. It returns the reason for rejecting the node.
+// If the node is acceptable, ValidateJoin records it in the replicated state and returns "".
 func (a *Admitter) ValidateJoin(ctx context.Context, req cluster.JoinRequest) (reason string, err error) {
 	if a.Membership.Recovering() {
 		return "", errors.New("a new epoch is about to begin")
 	}
+
 	for _, m := range a.Node.Members() {
 		if m.ID != req.ID && a.Roster.NameOf(m.ID) == req.Name {
 			return fmt.Sprintf("the name %s is taken by the member at %s: give this node another --name",
 				req.Name, m.Addr), nil
 		}
 	}
-	program := commit.DecodeVersionInfo(req.Program)
-	if reason := a.Committer.CheckVersion(program); reason != "" {
+	version := commit.DecodeVersionInfo(req.Program)
+	if reason := a.Committer.CheckVersion(version); reason != "" {
 		return reason, nil
 	}
+
+	// Commit the node's record now. This reserves its name, and ensures that its version is known as soon as it is a
+	// member.
 	env := fsm.Envelope{Millis: a.Wall().UnixMilli(), Actor: req.Name, Origin: "node " + req.Name}
-	_, err = a.Committer.Propose(ctx, cluster.High, env, &fsm.SetNode{Node: program.ToNodeRecord(req.ID, req.Name)})
+	_, err = a.Committer.Propose(ctx, cluster.High, env, &fsm.SetNode{Node: version.ToNodeRecord(req.ID, req.Name)})
 	return "", err
 }
 
@@ -71,18 +72,19 @@ type AdminRequest struct {
 // AdminResponse is the leader's response to an [AdminRequest].
 type AdminResponse struct {
 	_        struct{} `cbor:",toarray"`
-	ID, Name string
-	Left     int // number of voters that remain after a removal
+	ID, Name string   // the removed node, or the requested successor if it is the leader already
+	Left     int      // number of voters that remain after a removal
 	Term     uint64
 }
 
-// Remove handles [ClusterAdmin.Remove] on the leader.
+// Remove removes a member from the cluster. It is the leader's side of [ClusterAdmin.Remove].
 func (a *Admitter) Remove(ctx context.Context, req AdminRequest) (AdminResponse, error) {
 	m, err := a.findMember(req.Node)
 	if err != nil {
 		return AdminResponse{}, err
 	}
 	name := a.Roster.NameOf(m.ID)
+
 	if err := a.KeepCopies(ctx, m, req.Force); err != nil {
 		return AdminResponse{}, err
 	}
@@ -90,6 +92,7 @@ func (a *Admitter) Remove(ctx context.Context, req AdminRequest) (AdminResponse,
 		return AdminResponse{}, toUserError(err)
 	}
 	a.Log.Info("member removed", "node", name, "actor", req.By.Name)
+
 	out := AdminResponse{ID: m.ID, Name: name, Term: a.Node.Status().Term}
 	// If this fails, the leader's housekeeping tries again.
 	if err := a.ForgetFormerMembers(ctx, a.Committer.LeaderEnvelope(out.Term)); err != nil {
@@ -103,8 +106,9 @@ func (a *Admitter) Remove(ctx context.Context, req AdminRequest) (AdminResponse,
 	return out, nil
 }
 
-// TransferLeadership handles [ClusterAdmin.Transfer] on the leader.
+// TransferLeadership lets another node take over as the leader. It is the leader's side of [ClusterAdmin.Transfer].
 func (a *Admitter) TransferLeadership(ctx context.Context, req AdminRequest) (AdminResponse, error) {
+	// If the request names no node, successor stays empty and any voter may take over.
 	var successor cluster.Member
 	if req.Node != "" {
 		var err error
@@ -118,6 +122,7 @@ func (a *Admitter) TransferLeadership(ctx context.Context, req AdminRequest) (Ad
 			return AdminResponse{}, saltpeter.Errorf(saltpeter.CodeConflict, "%s has no vote yet", req.Node)
 		}
 	}
+
 	err := a.Node.TransferTo(ctx, successor.ID)
 	if errors.Is(err, cluster.ErrNoSuccessor) && successor.ID != "" {
 		reason := "can't take over leadership yet"
@@ -131,6 +136,7 @@ func (a *Admitter) TransferLeadership(ctx context.Context, req AdminRequest) (Ad
 	if err != nil {
 		return AdminResponse{}, toUserError(err)
 	}
+
 	a.Log.Info("leadership transferred on request", "actor", req.By.Name)
 	return AdminResponse{}, nil
 }
@@ -166,7 +172,7 @@ func (a *Admitter) ForgetFormerMembers(ctx context.Context, env fsm.Envelope) er
 	return err
 }
 
-// nonMemberIDs returns the IDs of the nodes that have a record but are not members.
+// nonMemberIDs returns the IDs that occur in nodes but not in members.
 func nonMemberIDs(members []cluster.Member, nodes []fsm.NodeRecord) (ids []string) {
 	for _, n := range nodes {
 		if !slices.ContainsFunc(members, func(m cluster.Member) bool { return m.ID == n.ID }) {

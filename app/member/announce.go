@@ -20,11 +20,11 @@ const (
 	announceTimeout = 10 * time.Second
 )
 
-// NodeInfo is the information that a node announces in addition to its name and version.
+// NodeInfo is what a node publishes about itself in the replicated state, in addition to its name and version.
 type NodeInfo struct {
 	Gateway string // URL at which wrappers reach the node; empty if it has no gateway
 	Files   string // digest of the node's configuration files
-	Over    string // digest of the files that were active when the node's files last changed
+	Over    string // digest of the configuration that was active when the node's own files last changed
 	Salt    bool   // the node runs on a Salt master's host
 }
 
@@ -35,20 +35,23 @@ type Announcer struct {
 	Facts  func() NodeInfo
 	Log    *slog.Logger
 
-	agedLogIndex atomic.Uint64 // a log index that is at least minAnnouncedIndexAge old
+	agedLogIndex atomic.Uint64 // an index that this node's log reached at least minAnnouncedIndexAge ago
 }
 
-// OwnRecord returns this node's up-to-date node record, as it should appear in the replicated state.
+// OwnRecord returns the record that the replicated state should have for this node.
 func (a *Announcer) OwnRecord() fsm.NodeRecord {
 	self := commit.LocalVersionInfo().ToNodeRecord(a.Roster.ID, a.Roster.Name)
 	facts := a.Facts()
 	self.Gateway = facts.Gateway
 	self.Files = facts.Files
 	self.Salt = facts.Salt
-	// An older leader would drop this field, so the node would keep announcing it.
+
+	// An older leader would drop this field. The stored record would then never match, and Run would send it forever.
 	if a.Roster.State.View().RulesActive(fsm.CodeRules2) {
 		self.FilesOver = facts.Over
 	}
+
+	// The announced log index never decreases, not even after a restart.
 	self.Log = max(a.agedLogIndex.Load(), a.Roster.Lookup(self.ID).Log)
 	return self
 }
@@ -83,18 +86,20 @@ func (a *Announcer) commitRecord(ctx context.Context, self fsm.NodeRecord) {
 	}
 }
 
-// minAnnouncedIndexAge is how long a node waits before announcing that its Raft log has reached an index. A node whose
-// log later falls short of that index is rejected as outdated. The delay lets a cluster start from disk backups taken
-// at slightly different times.
+// minAnnouncedIndexAge is how long a node waits before it announces that its Raft log has reached an index.
+//
+// If the node later starts with a shorter log than it announced, the cluster rejects it as an outdated copy. The wait
+// allows a whole cluster to start from disk backups that were taken at slightly different times.
 const minAnnouncedIndexAge = time.Hour
 
-// trailingAppliedIndex trails this node's applied Raft log index by at least minAnnouncedIndexAge. The node announces
-// this older index to the cluster.
+// trailingAppliedIndex tracks a Raft log index that this node applied at least minAnnouncedIndexAge ago.
 type trailingAppliedIndex struct {
-	aged, candidate uint64
-	candidateAt     time.Time // when the log reached candidate
+	aged        uint64    // an index that is old enough to announce
+	candidate   uint64    // the index that replaces aged once it is old enough too
+	candidateAt time.Time // when candidate was recorded
 }
 
+// update takes the index that this node has applied by now, and returns an earlier one that is old enough to announce.
 func (t *trailingAppliedIndex) update(now time.Time, applied uint64) (aged uint64) {
 	if now.Sub(t.candidateAt) >= minAnnouncedIndexAge {
 		t.aged = t.candidate

@@ -18,8 +18,7 @@ import (
 // reports a fault to the user.
 
 const (
-	// duplicateClusterScanInterval is how often a node looks for other clusters that use its key. It probes the join
-	// addresses that belong to no member.
+	// duplicateClusterScanInterval is how often a node looks for other clusters that use the same cluster key.
 	duplicateClusterScanInterval = 5 * time.Second
 	// identifyTimeout is how long a node may take to identify itself. It allows for slow links.
 	identifyTimeout = 3 * time.Second
@@ -29,9 +28,7 @@ const (
 	maxDuplicateClusterNodes = 64
 )
 
-// duplicateClusterNodes tracks, by address, the nodes of other clusters that use this cluster's key. Such a duplicate
-// cluster starts the same jobs a second time. This node finds these nodes when it probes its join addresses, or when
-// one of them sends it a request.
+// duplicateClusterNodes remembers, by address, the nodes that use this cluster's key but belong to another cluster.
 type duplicateClusterNodes struct {
 	mu   sync.Mutex // guards seen
 	seen map[string]duplicateClusterSighting
@@ -57,14 +54,16 @@ func (s *duplicateClusterNodes) remove(addr string) {
 	delete(s.seen, addr)
 }
 
-// DuplicateClusters returns the other clusters that use this cluster's key, as a map from a node's address to its
-// cluster ID.
+// DuplicateClusters returns the recently seen nodes that use this cluster's key but belong to another cluster. It maps
+// each node's address to the ID of its cluster.
 func (m *Membership) DuplicateClusters() map[string]string {
 	m.duplicates.mu.Lock()
 	defer m.duplicates.mu.Unlock()
+
 	maps.DeleteFunc(m.duplicates.seen, func(_ string, node duplicateClusterSighting) bool {
 		return time.Since(node.lastSeen) > duplicateClusterTTL
 	})
+
 	out := map[string]string{}
 	for addr, node := range m.duplicates.seen {
 		out[addr] = node.clusterID
@@ -72,11 +71,11 @@ func (m *Membership) DuplicateClusters() map[string]string {
 	return out
 }
 
-// Faults returns messages about two kinds of membership problem:
-//   - This node can't take part in elections, because its address is unconfirmed.
+// Faults returns a message for each of these problems:
+//   - This node can't take part in elections, because the other members have not confirmed its address.
 //   - Another cluster uses the same key.
 //
-// [Membership.Problem] reports all other kinds.
+// [Membership.Problem] reports all other problems with the membership.
 func (m *Membership) Faults() []string {
 	faults := m.unconfirmedAddressFaults()
 	duplicates := m.DuplicateClusters()
@@ -88,8 +87,8 @@ func (m *Membership) Faults() []string {
 	return faults
 }
 
-// unconfirmedAddressFaults returns a message if this node can't take part in elections because its address is not
-// confirmed yet. Otherwise it returns nil.
+// unconfirmedAddressFaults returns a message if the other members have not confirmed this node's address yet, and
+// otherwise nil. Until they do, the node can't take part in elections.
 func (m *Membership) unconfirmedAddressFaults() []string {
 	if reason := m.node.Status().Silent; reason != "" {
 		return []string{reason}
@@ -133,7 +132,8 @@ func (m *Membership) scanForDuplicateClusters(ctx context.Context) {
 	}
 }
 
-// joinResponseOrError is the result of asking the node at one address to admit this node or to identify itself.
+// joinResponseOrError is another node's answer to a request to join or to identify itself. If the request failed, err
+// is set.
 type joinResponseOrError struct {
 	cluster.JoinResponse
 	err error

@@ -19,19 +19,19 @@ type nodeIdentity struct {
 	NodeID    string `json:"node_id"`    // UUID
 	ClusterID string `json:"cluster_id"` // UUID; empty while the node waits to be admitted
 
-	// Several is set if the node's cluster may have several nodes, so that its node port is open.
+	// Several is true if the node's cluster may have several nodes. The node then accepts connections from other nodes.
 	Several bool `json:"several,omitempty"`
-	// Found is set if the node founds the cluster and has yet to write the first log entry.
+	// Found is true if the node is the founder of its cluster, and has yet to write the first log entry.
 	Found bool `json:"found,omitempty"`
 	// Log is set once the node has a Raft log. If that log is lost, the node must not continue under this ID.
 	Log bool `json:"log,omitempty"`
 	// Removed is the reason why the node was removed from its cluster, if it was.
 	Removed string `json:"removed,omitempty"`
 
-	// Recovered is set if a manual recovery made this node the only member. It starts a new epoch when it becomes the
-	// leader.
+	// Recovered is true if a manual recovery has made this node the only member. When the node becomes the leader, it
+	// starts a new epoch (generation) of the replicated state.
 	Recovered bool `json:"recovered,omitempty"`
-	// Epoch is the number of that new epoch, once it has been chosen.
+	// Epoch is the number of the epoch that follows the recovery, or 0 if it has not been chosen yet.
 	Epoch uint64 `json:"epoch,omitempty"`
 }
 
@@ -40,16 +40,16 @@ type State int
 
 // The possible member states.
 const (
-	// Standalone is a single-node cluster whose node port is closed.
+	// Standalone means that the node forms a cluster by itself, and accepts no connections from other nodes.
 	Standalone State = iota
-	// Undecided is a formerly standalone node that is now configured to join other nodes. It starts no jobs, because
+	// Undecided means that a formerly standalone node is now configured to join other nodes. It starts no jobs, because
 	// those nodes may already be running the same jobs.
 	Undecided
-	// Waiting is a node that is asking to be admitted. It never forms a cluster on its own.
+	// Waiting means that the node is asking to be admitted to a cluster. It never forms a cluster on its own.
 	Waiting
-	// Clustered is a member of a cluster that may have several nodes. Its node port is open.
+	// Clustered means that the node belongs to a cluster that may have several nodes, and accepts their connections.
 	Clustered
-	// Removed is a former member.
+	// Removed means that the node was removed from its cluster.
 	Removed
 )
 

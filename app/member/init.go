@@ -43,11 +43,12 @@ func (m *Membership) Init(ctx context.Context, force bool) (clusterID string, er
 	return m.saveClusterIDAndRestart(m.ClusterID, isFounder)
 }
 
-// checkNoExistingCluster returns an error if a cluster exists, or might exist, at the join addresses. Two clusters
-// would start the same jobs.
+// checkNoExistingCluster returns an error if any node named by --join belongs to a cluster, or might belong to one. A
+// second cluster would start the same jobs again.
 func (m *Membership) checkNoExistingCluster(ctx context.Context) error {
 	addrs := m.addressesToJoin(ctx)
 	responses := m.identifyNodes(ctx, addrs)
+
 	var clustered, unreachable []string
 	for _, addr := range addrs {
 		resp, ok := responses[addr]
@@ -63,6 +64,7 @@ func (m *Membership) checkNoExistingCluster(ctx context.Context) error {
 			clustered = append(clustered, fmt.Sprintf("%s belongs to cluster %s", addr, resp.ClusterID))
 		}
 	}
+
 	const forceHint = "to run two separate clusters that both start the jobs: spctl cluster init --force"
 	switch {
 	case len(clustered) > 0:
@@ -78,15 +80,13 @@ func (m *Membership) checkNoExistingCluster(ctx context.Context) error {
 	return nil
 }
 
-// saveClusterIDAndRestart records this node's membership in a cluster, triggers a restart, and returns the saved
-// cluster ID.
-//
-// Set isFounder if this node is creating the cluster. If two calls race to create it, the first clusterID wins and both
-// calls return that ID.
+// saveClusterIDAndRestart records that this node belongs to a cluster, triggers a restart, and returns the saved
+// cluster ID. Set isFounder if this node is creating the cluster.
 func (m *Membership) saveClusterIDAndRestart(clusterID string, isFounder bool) (string, error) {
 	err := m.restartWithUpdatedIdentity(func(id *nodeIdentity) error {
 		switch {
 		case isFounder && id.Found:
+			// A concurrent call has just founded the cluster. Its ID wins.
 			clusterID = id.ClusterID
 		case id.ClusterID != "" && id.ClusterID != clusterID:
 			return saltpeter.Errorf(saltpeter.CodeConflict, "this node has just become a member of cluster %s",

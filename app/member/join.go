@@ -22,7 +22,7 @@ const (
 	joinTimeout = 5 * time.Second
 )
 
-// outcomeKeyMismatch is the outcome of a join attempt in which every other node has a different cluster key.
+// outcomeKeyMismatch means that this node can't join, because all other nodes have a different cluster key.
 const outcomeKeyMismatch cluster.JoinOutcome = "other key"
 
 // joinUntilAdmitted sends join requests until a cluster admits this node or ctx ends.
@@ -68,11 +68,11 @@ func (m *Membership) restartAsMember(clusterID string) error {
 	return err
 }
 
-// restartWithNewID gives this node a new ID and restarts it. This resolves an ID conflict between cloned hosts. A node
-// that has already joined a cluster keeps its ID, because data is tied to that ID.
+// restartWithNewID gives this node a new ID and restarts it. This resolves an ID conflict between cloned hosts.
 func (m *Membership) restartWithNewID(reason string) error {
 	m.opts.Log.Warn("assigning a new id to this node", "reason", reason)
 	return m.restartWithUpdatedIdentity(func(id *nodeIdentity) error {
+		// A node that has joined a cluster in the meantime keeps its ID, because its data is tied to that ID.
 		if id.ClusterID == "" {
 			id.NodeID = uuid.New()
 		}
@@ -80,13 +80,14 @@ func (m *Membership) restartWithNewID(reason string) error {
 	})
 }
 
-// sendJoinRequests asks all other nodes concurrently to admit this node. It stops early if a response says that this
-// node is admitted or was removed. It returns the overall outcome and a description for users.
+// sendJoinRequests asks all other nodes concurrently to admit this node. It returns the overall outcome, and an
+// explanation for users.
 func (m *Membership) sendJoinRequests(ctx context.Context) (verdict cluster.JoinResponse, reason string) {
 	// Resolve the addresses first, so that a slow DNS server does not use up the requests' timeout.
 	addrs := m.Addresses(ctx)
 	ctx, cancel := context.WithTimeout(ctx, joinTimeout)
 	defer cancel()
+
 	responses := make([]joinResponseOrError, len(addrs))
 	var wg sync.WaitGroup
 	for i, addr := range addrs {
@@ -102,12 +103,8 @@ func (m *Membership) sendJoinRequests(ctx context.Context) (verdict cluster.Join
 	return m.summarizeJoinResponses(addrs, responses)
 }
 
-// summarizeJoinResponses reduces the responses to this node's join requests to one outcome and a message for users. The
-// outcome is the first of these that applies:
-//   - cluster.Admitted or cluster.Removed, if any node gave that answer.
-//   - cluster.Refused, if any node refused.
-//   - outcomeKeyMismatch, if all other nodes have a different key.
-//   - cluster.RetryLater.
+// summarizeJoinResponses reduces the responses to this node's join requests to one outcome, and an explanation for
+// users. responses[i] is the response from addrs[i].
 func (m *Membership) summarizeJoinResponses(
 	addrs []string, responses []joinResponseOrError,
 ) (verdict cluster.JoinResponse, reason string) {

@@ -17,8 +17,8 @@ func KeyPath(n *config.Node) string {
 	return cmp.Or(n.KeyFile, filepath.Join(n.DataDir, "key"))
 }
 
-// LoadKeys reads the cluster's keys. A standalone node that uses the default key file creates it if it is missing. Any
-// other node must be provided with the file.
+// LoadKeys reads the cluster's keys from the key file. A missing file is an error, except on a standalone node that
+// uses the default path. There, LoadKeys creates the file.
 func (m *Membership) LoadKeys() (*keys.Keyring, error) {
 	path := KeyPath(m.opts.Node)
 	isDefaultPath := m.opts.Node.KeyFile == ""
@@ -29,6 +29,7 @@ func (m *Membership) LoadKeys() (*keys.Keyring, error) {
 		}
 		return keyring, nil
 	}
+
 	keyring, err := keys.Load(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, saltpeter.Errorf(saltpeter.CodeConfig, "the cluster's key is not at %s: %w", path, err).

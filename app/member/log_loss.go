@@ -35,10 +35,12 @@ func (m *Membership) checkAndRecordRaftLogExists() error {
 }
 
 // checkLogNotOutdated returns an error if the other members report that this node runs on an old copy of its data
-// directory. Such a node must not vote, because it has forgotten entries that it acknowledged.
+// directory.
 func (m *Membership) checkLogNotOutdated() error {
 	ctx, cancel := context.WithTimeout(context.Background(), peer.StatusTimeout)
 	defer cancel()
+
+	// originalAddr is set if the node that the directory was copied from is still running.
 	reason, originalAddr := m.node.Outdated(ctx)
 	switch {
 	case originalAddr != "":

@@ -13,8 +13,8 @@ import (
 	"github.com/syscollective/saltpeter/config"
 )
 
-// ErrRestart is returned by [Membership.Run] when the node's [State] has changed because it was admitted, was
-// removed or founded a cluster. The caller must then rebuild all of the node's components.
+// ErrRestart means that the node's [State] has changed, for example because a cluster admitted or removed it.
+// [Membership.Run] returns this error, and its caller must then rebuild all of the node's components.
 var ErrRestart = errors.New("the node is restarting")
 
 // ErrRemoved means that this node is no longer a member of its cluster.
@@ -37,14 +37,14 @@ type Options struct {
 	NodeID    string       // set only in a statically configured cluster
 	ClusterID string       // set only in a statically configured cluster
 	Static    bool         // the cluster is statically configured, so its membership never changes
-	TryPort   func() error // checks whether the node port can be opened
+	TryPort   func() error // checks whether the port for other nodes can be opened
 	// Lookup resolves a host name. It must cache its results, so that it never blocks for long.
 	Lookup func(ctx context.Context, host string) ([]string, error)
 	Log    *slog.Logger
 }
 
-// Membership manages this node's identity and cluster membership, which are stored in node.json. If the node is not a
-// working member, Membership also tracks the reason.
+// Membership manages this node's identity and its place in a cluster. It stores both in node.json. If the node is not a
+// working member, [Membership.Problem] explains why.
 type Membership struct {
 	// NodeID, ClusterID and Standing hold the node's identity and state at startup. They change only on a restart.
 	NodeID, ClusterID string
@@ -65,10 +65,10 @@ type Membership struct {
 
 // Open loads this node's identity from its data directory, or creates a new identity.
 func Open(opts Options) (*Membership, error) {
-	join := len(opts.Node.Join) > 0
-	id, err := loadOrCreateIdentity(opts.Node.DataDir, opts.NodeID, opts.ClusterID, join)
+	isJoining := len(opts.Node.Join) > 0
+	id, err := loadOrCreateIdentity(opts.Node.DataDir, opts.NodeID, opts.ClusterID, isJoining)
 	state := id.state()
-	if state == Standalone && join {
+	if state == Standalone && isJoining {
 		state = Undecided
 	}
 	return &Membership{
@@ -83,8 +83,8 @@ func Open(opts Options) (*Membership, error) {
 	}, err
 }
 
-// Attach connects the Membership to the cluster node once that is open. It returns an error if the node has lost its
-// Raft log, or is running on an outdated copy of its data directory.
+// Attach gives the Membership its Raft node. Call it after opening that node. Attach returns an error if the node has
+// lost its Raft log, or is running on an outdated copy of its data directory.
 func (m *Membership) Attach(node Cluster) error {
 	m.node = node
 	if err := m.checkAndRecordRaftLogExists(); err != nil {
@@ -136,6 +136,7 @@ func (m *Membership) identity() nodeIdentity {
 func (m *Membership) updateIdentity(update func(*nodeIdentity) error) error {
 	m.saveMu.Lock()
 	defer m.saveMu.Unlock()
+
 	id := m.identity()
 	if err := update(&id); err != nil {
 		return err
@@ -143,6 +144,7 @@ func (m *Membership) updateIdentity(update func(*nodeIdentity) error) error {
 	if err := id.save(m.opts.Node.DataDir); err != nil {
 		return err
 	}
+
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.id = id
@@ -161,16 +163,15 @@ func (m *Membership) restartWithUpdatedIdentity(update func(*nodeIdentity) error
 	return nil
 }
 
-// Recovering reports whether a manual recovery from quorum loss is still unfinished on this node. Such a node serves no
-// requests and admits no members. [Membership.FinishRecovery] ends that state.
+// Recovering reports whether this node is in the middle of a manual recovery, after its cluster lost the majority. The
+// node serves no requests and admits no members until [Membership.FinishRecovery] is done.
 func (m *Membership) Recovering() bool { return m.identity().Recovered }
 
-// IsFounder reports whether this node has to write the first entry of its cluster's log.
+// IsFounder reports whether this node is creating a new cluster, and has yet to write the first log entry.
 func (m *Membership) IsFounder() bool { return m.identity().Found }
 
-// IsServing reports whether this node is standalone or a member of a cluster. A node in any other state, such as one
-// that waits to be admitted or was removed, accepts no wrappers. It also has no logs and no meaningful replicated
-// state.
+// IsServing reports whether this node is standalone or a member of a cluster. If not, the node accepts no wrappers, and
+// has no meaningful logs or replicated state.
 func (m *Membership) IsServing() bool { return m.Standing == Standalone || m.Standing == Clustered }
 
 // IsStandalone reports whether this node is standalone, meaning that no other node connects to it.

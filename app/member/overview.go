@@ -29,7 +29,7 @@ type ClusterAdmin struct {
 	Gossip     Gossip
 	// Masters returns the status of the Salt masters. If it is nil, they are not checked.
 	Masters func(context.Context) []api.SaltMaster
-	// Retention returns the warnings about history that is deleted early.
+	// Retention returns warnings if run history is being deleted earlier than configured. It may be nil.
 	Retention func() []saltpeter.Alert
 	Wall      func() time.Time
 	Log       *slog.Logger
@@ -58,6 +58,7 @@ func (o *ClusterAdmin) Health(ctx context.Context) (api.Health, error) {
 	if o.Membership.Standing == Clustered {
 		o.Membership.scanForDuplicateClusters(ctx)
 	}
+
 	status, reports := o.Inspect(ctx)
 	// Omit the faults about duplicate clusters, because CheckCluster reports those in more detail.
 	status.Faults = o.Membership.unconfirmedAddressFaults()
@@ -198,13 +199,14 @@ func memberStatus(
 	return out
 }
 
-// addGossipToStatus adds the information from gossip to a member's status. If the member did not respond, gossip also
-// supplies its version, configuration digest and clock offset.
+// addGossipToStatus adds what is known about a member through gossip to its status.
 func addGossipToStatus(out *api.ClusterMember, p gossip.Peer) {
 	out.Seen, out.SeenAddress = p.State, cmp.Or(p.About.Node, p.Gossip)
 	if out.State != "unreachable" {
 		return
 	}
+
+	// The member did not respond, so gossip has to stand in for its report.
 	if !p.Left.IsZero() {
 		out.GoneSince = api.TimeOf(p.Left)
 	}
@@ -246,7 +248,7 @@ func SummarizeSchedules(view *fsm.View, now time.Time) *api.Schedules {
 func addLeaderStats(out *api.Cluster, stats *health.LeaderStats) {
 	out.LedMillis = &stats.Millis
 	if stats.Next != 0 {
-		next := api.Time(stats.Next * 1000)
+		next := api.Time(stats.Next * 1000) // seconds to milliseconds
 		out.Schedules.Next = &next
 		out.Schedules.NextJob = stats.NextJob
 	}
@@ -259,7 +261,7 @@ func addLeaderStats(out *api.Cluster, stats *health.LeaderStats) {
 func addHostReport(out *api.ClusterMember, host *health.HostReport) {
 	out.Wrappers = &host.Wrappers
 	if host.DiskAll > 0 {
-		used := int(100 - 100*host.DiskFree/host.DiskAll)
-		out.DiskUsed = &used
+		usedPercent := int(100 - 100*host.DiskFree/host.DiskAll)
+		out.DiskUsed = &usedPercent
 	}
 }

@@ -9,11 +9,16 @@ import (
 	"github.com/syscollective/saltpeter/config"
 )
 
-// RecoveryPreview describes the effect of recovering a stopped node after its cluster lost the majority.
+// A cluster that has lost its majority for good can't elect a leader. To recover, a user stops one surviving node and
+// calls Recover, which makes that node the only member. Committed entries that it never received are lost, so the
+// replicated state must begin a new generation, called an epoch. FinishRecovery does that after the node has restarted
+// and become the leader.
+
+// RecoveryPreview describes what [Recover] would do to a stopped node.
 type RecoveryPreview struct {
 	NodeID, ClusterID string
-	cluster.Lost
-	Pending bool // the node was already recovered, but has not started its new epoch yet
+	cluster.Lost           // the node's last known members, and the end of its log
+	Pending           bool // the node was already recovered, but has not started its new epoch yet
 }
 
 // InspectRecovery returns what [Recover] would do to the stopped node, without changing anything. Errors that are meant
@@ -23,29 +28,30 @@ func InspectRecovery(n config.Node) (RecoveryPreview, error) {
 	if err != nil {
 		return RecoveryPreview{}, err
 	}
-	lost, err := cluster.InspectDataDir(raftDir, id.NodeID)
-	recovery := RecoveryPreview{NodeID: id.NodeID, ClusterID: id.ClusterID, Lost: lost, Pending: id.Recovered}
-	return recovery, explainRecoveryError(n, err)
+	raftState, err := cluster.InspectDataDir(raftDir, id.NodeID)
+	preview := RecoveryPreview{NodeID: id.NodeID, ClusterID: id.ClusterID, Lost: raftState, Pending: id.Recovered}
+	return preview, explainRecoveryError(n, err)
 }
 
-// Recover makes the stopped node the only member of its cluster. On its next start, the node begins a new epoch
-// (generation) of the replicated state. A crash during Recover leaves the node either unchanged or recovered, and it is
-// safe to call Recover again.
+// Recover makes a stopped node the only member of its cluster. Use it after the cluster has lost its majority for good.
+//
+// A crash during Recover leaves the node either unchanged or recovered, and it is safe to call Recover again.
 func Recover(n config.Node) error {
 	id, raftDir, err := loadRecoverableNode(n)
 	if err != nil {
 		return err
 	}
-	lost, err := cluster.InspectDataDir(raftDir, id.NodeID)
+	raftState, err := cluster.InspectDataDir(raftDir, id.NodeID)
 	if err != nil {
 		return explainRecoveryError(n, err)
 	}
-	if lost.Alone && !id.Recovered {
+	if raftState.Alone && !id.Recovered {
 		return saltpeter.Errorf(saltpeter.CodeConflict, "this node is the only member of its cluster already").
 			WithHint("start it")
 	}
-	// Save the flag first, because a node that is the only member must not continue in the old epoch. A node that still
-	// has other members ignores the flag.
+
+	// Set Recovered before removing the other members, because the only member must not continue in the old epoch. A
+	// crash in between is harmless: a node that still has other members ignores the flag.
 	id.Recovered = true
 	if err := id.save(n.DataDir); err != nil {
 		return err

@@ -10,37 +10,35 @@ import (
 	"github.com/syscollective/saltpeter/internal/sleep"
 )
 
-// The disk space of output that retention drops is reclaimed in two steps. First the leader proposes compacting the
-// segments, which retires their old files. Then each node deletes the retired files once its own snapshot no longer
-// refers to them.
+// Job output is stored in files called segments. Deleting old output leaves unused space in them, which is reclaimed in
+// two steps. First the leader proposes a compaction, which rewrites some segments and retires their old files. Then
+// each node takes a Raft snapshot that no longer refers to the retired files, and deletes them.
 
 const (
-	// maxRetiredBytes limits the total size of old segment files that await deletion after the next snapshot.
-	// Compaction pauses at this limit. The files that replace them take at most half as much space.
+	// maxRetiredBytes is how many bytes of obsolete files may await deletion before compaction pauses. The files that
+	// replace them are at most half as large.
 	maxRetiredBytes = 256 << 20
-	// cleanupSnapshotInterval is the minimum time between snapshots that are taken to free disk space. Old segment
-	// files can be deleted only after a snapshot, but each snapshot writes the whole replicated state. The interval is
-	// ignored once the old files reach maxRetiredBytes.
+	// cleanupSnapshotInterval is the usual minimum time between Raft snapshots that are taken to free disk space. Such
+	// snapshots are costly, because each one writes the whole replicated state.
 	cleanupSnapshotInterval = time.Minute
-	// smallCleanupSnapshotInterval is the minimum time between snapshots that are taken to free only a little space,
-	// meaning less than the snapshot's own size.
+	// smallCleanupSnapshotInterval is the minimum time between Raft snapshots if a snapshot would write more bytes than
+	// it frees.
 	smallCleanupSnapshotInterval = time.Hour
 	// maxCompactDuration limits one round of compaction. The leader starts a round every five seconds. The pause
 	// between rounds gives a lagging node time to fetch the rewritten segments.
 	maxCompactDuration = 5 * time.Second / 2
-	// pausedCompactionPollInterval is how often paused compaction checks whether the old segment files have been
-	// deleted.
+	// pausedCompactionPollInterval is how often compaction checks whether it may continue, while it waits for old files
+	// to be deleted.
 	pausedCompactionPollInterval = 100 * time.Millisecond
 )
 
-// Compactor reclaims the disk space of output that retention has dropped.
+// Compactor reclaims the disk space of job output that has been deleted.
 type Compactor struct {
 	state      *fsm.Store
 	lowOnSpace func() bool
 }
 
-// NewCompactor returns a Compactor for a state machine. The lowOnSpace function reports whether the disk's free space
-// is below its target.
+// NewCompactor returns a Compactor for a state machine. lowOnSpace reports whether the disk is running out of space.
 func NewCompactor(state *fsm.Store, lowOnSpace func() bool) Compactor {
 	return Compactor{state, lowOnSpace}
 }
@@ -99,8 +97,8 @@ func (c Compactor) bytesAwaitingDeletion() (bytes int64) {
 	return bytes
 }
 
-// SnapshotDue reports whether a snapshot should be taken now, so that the old files of compacted segments can be
-// deleted.
+// SnapshotDue reports whether this node should take a Raft snapshot now to free disk space. The files that compaction
+// has replaced can be deleted only after a snapshot. sinceSnapshot is the time since the last one.
 func (c Compactor) SnapshotDue(sinceSnapshot time.Duration) bool {
 	return shouldSnapshotToFreeSpace(c.bytesAwaitingDeletion(), c.state.SnapshotSize(), sinceSnapshot, c.lowOnSpace())
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/syscollective/saltpeter/sinks"
 )
 
-// Feed reads the change feed, which contains the events of all runs, for the sinks and the API.
+// Feed reads the change feed, a log of the events of all runs. The API and package sinks use it.
 type Feed struct {
 	state   *fsm.Store
 	changes *commit.StateChangeNotifier
@@ -25,7 +25,7 @@ func NewFeed(state *fsm.Store, changes *commit.StateChangeNotifier) Feed { retur
 func (f Feed) Bounds() (first, next uint64) {
 	store := f.state.Feed()
 	if store == nil {
-		return 1, 1
+		return 1, 1 // no events yet; sequence numbers start at 1
 	}
 	bounds := store.Bounds()
 	return bounds.First, bounds.Next
@@ -36,13 +36,14 @@ func (f Feed) Events(firstSeq uint64, yield func(saltpeter.Event) bool) error {
 	return f.Records(firstSeq, func(r sinks.Record) bool { return yield(r.Event) })
 }
 
-// Records calls yield for each event in order, starting at sequence number firstSeq, until yield returns false. Each
-// record includes the event's stored bytes, which are valid only until yield returns.
+// Records is like [Feed.Events], but also passes each event's encoded bytes. The bytes are valid only until yield
+// returns.
 func (f Feed) Records(firstSeq uint64, yield func(sinks.Record) bool) error {
 	store := f.state.Feed()
 	if store == nil {
 		return nil
 	}
+
 	var decodeErr error
 	var record sinks.Record // reused for all events, because decoding makes it escape to the heap
 	err := store.Read(firstSeq, func(seq uint64, data []byte) bool {

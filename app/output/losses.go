@@ -13,12 +13,13 @@ import (
 	"github.com/syscollective/saltpeter/internal/units"
 )
 
-// After a cluster loses its majority, the surviving node may refer to segments that only the lost nodes had. They can't
-// be recovered, and no output can be read at all while the node waits for them. The leader therefore asks every member,
-// and abandons the segments that all members lack.
+// Job output and events are stored in files called segments. A node can't read any output until it has fetched all of
+// its missing segments. After a cluster has lost its majority, some segments may have existed only on the lost nodes,
+// and the wait would never end. The leader therefore asks every member what it lacks, and abandons the segments that no
+// member has.
 
-// missingChecksBeforeAbandon is how many consecutive checks it takes to declare a segment lost. Each check must find
-// the segment missing on all members. A single check could be wrong, because the members answer at different times.
+// missingChecksBeforeAbandon is how many times in a row all members must report a storage file (segment) as missing
+// before it counts as lost. A single check could be wrong, because the members answer at different times.
 const missingChecksBeforeAbandon = 2
 
 // maxLostSegmentsPerCommand limits the size of one LoseSegments command, so that it fits into a log entry.
@@ -176,8 +177,8 @@ func intersectSegments(x, y []fsm.LostSegment) (out []fsm.LostSegment) {
 	return out
 }
 
-// missingSegmentsRequest asks a node which segment files it lacks. If Feed is true, it asks about the change feed's
-// segments instead of the output's.
+// missingSegmentsRequest asks a node which storage files (segments) it lacks. Feed selects the files that hold events,
+// instead of those that hold job output.
 type missingSegmentsRequest struct {
 	Feed bool `cbor:"1,keyasint,omitempty"`
 }
@@ -187,13 +188,13 @@ type missingSegmentsResponse struct {
 	Segments []fsm.LostSegment `cbor:"1,keyasint,omitempty"`
 }
 
-// HandleMissing handles a peer.MissingSegments request.
+// HandleMissing tells another node which storage files (segments) this node lacks. It handles peer.MissingSegments.
 func (s SegmentReplicator) HandleMissing(ctx context.Context, payload []byte) ([]byte, error) {
 	return peer.NewNodeHandler(s.listMissingSegments)(ctx, payload)
 }
 
-// listMissingSegments returns the segments (storage files) that this node must fetch from other nodes. A segment does
-// not count if applying the rest of the Raft log will create it.
+// listMissingSegments returns the storage files (segments) that this node must fetch from other nodes. It leaves out
+// the files that the node will write itself when it applies the rest of the Raft log.
 func (s SegmentReplicator) listMissingSegments(req missingSegmentsRequest) (missingSegmentsResponse, error) {
 	var out missingSegmentsResponse
 	store := s.segmentStore(req.Feed)

@@ -14,32 +14,40 @@ import (
 	"github.com/syscollective/saltpeter/internal/outlog"
 )
 
+// When a job runs on many machines, they often print the same text. Packing replaces the outputs of a finished run with
+// one pack, which stores each distinct text only once. The leader builds the pack, and commits it in parts that each
+// fit into a Raft command.
+//
+// A run is "new" if it was unfinished when this node became the leader, or started later. All other runs are "old".
+
 const (
-	// newRunsPackTimeLimit is how long one call of Pack may spend on runs that ended during this leader term. It is
-	// checked before each run.
+	// newRunsPackTimeLimit is how long one call of Pack may spend on runs that ended since this node became the leader.
+	// Pack checks the limit before each run.
 	newRunsPackTimeLimit = 3 * time.Second
-	// oldRunsPackTimeLimit is how long one call of Pack may spend on runs that ended before this leader term.
+	// oldRunsPackTimeLimit is how long one call of Pack may spend on runs that ended before this node became the
+	// leader.
 	oldRunsPackTimeLimit = time.Second / 2
-	// maxOldRunsPerScan limits how many old runs are scanned per call of Pack. A run is old if it predates this
-	// leader's term.
+	// maxOldRunsPerScan is how many old runs one call of Pack may examine. A run is old if it predates this leader.
 	maxOldRunsPerScan = 20_000
-	// maxPackCommandBytes is how many bytes of packed output one command may carry.
+	// maxPackCommandBytes is how many bytes of output one PackOutput command may carry.
 	maxPackCommandBytes = cluster.MaxCommand - 4<<10
-	// partOverheadBytes is the space that one part of the packed output needs in a command, in addition to its data.
+	// partOverheadBytes is the space that each part of a PackOutput command needs in addition to its data.
 	partOverheadBytes = 48
 )
 
-// Packer saves space by packing the output of finished runs: it merges the outputs of a run's machines, and stores
+// Packer saves disk space by packing the output of finished runs. It merges the outputs of a run's machines, and stores
 // identical texts only once.
 //
-// A Packer serves one leader term. It scans new runs as they appear, and works through older runs gradually, newest
-// first.
+// A node needs a new Packer each time it becomes the leader.
 type Packer struct {
 	state *fsm.Store
 	log   *slog.Logger
 
-	// Runs numbered nextRun and up, and runs numbered below oldRunsBelow, have not been scanned yet.
-	nextRun, oldRunsBelow uint64
+	// nextRun is the number of the first new run that has not been scanned yet. New runs are scanned as they appear.
+	nextRun uint64
+	// oldRunsBelow is where the scan of old runs continues: it has yet to see the runs with lower numbers. Old runs are
+	// scanned gradually, newest first.
+	oldRunsBelow uint64
 	// newQueue and oldQueue hold the scanned runs that are waiting to be packed or to end.
 	newQueue, oldQueue []uint64
 
@@ -47,7 +55,7 @@ type Packer struct {
 	pendingBytes int
 }
 
-// NewPacker returns a Packer for a new leader term.
+// NewPacker returns a Packer for a node that has just become the leader.
 func NewPacker(state *fsm.Store, log *slog.Logger) *Packer {
 	view := state.View()
 	p := &Packer{state: state, log: log, nextRun: view.NextRunNumber(), oldRunsBelow: view.NextRunNumber()}
@@ -137,8 +145,7 @@ func (p *Packer) packQueuedRunOutput(
 	return p.flushPackedOutput(ctx, leader)
 }
 
-// flushPackedOutput proposes the packed (merged and deduplicated) output that is buffered in p.pending as one Raft
-// command. It does nothing if the buffer is empty.
+// flushPackedOutput proposes the command in p.pending, unless it is empty, and starts a new one.
 func (p *Packer) flushPackedOutput(ctx context.Context, leader Leadership) error {
 	cmd := p.pending
 	p.pending = fsm.PackOutput{}

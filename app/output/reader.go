@@ -16,7 +16,7 @@ import (
 // has fetched them, and can't read any output in the meantime. Reader hides this by reading from another node. A new
 // snapshot can arrive at any moment, so a Reader checks on every call whether the local copy is complete.
 
-// Reader reads one target's output. It reads from other nodes until this node has all segments.
+// Reader reads the output of one run on one machine. While this node's copy is incomplete, it reads from other nodes.
 type Reader struct {
 	localOutputReader
 	ctx      context.Context //nolint:containedctx // the request's context; ReadAt has no context parameter
@@ -25,8 +25,8 @@ type Reader struct {
 	remote outputChunk
 }
 
-// Open returns a Reader for a target's output. While this node's copy is incomplete, the Reader uses another node. Open
-// fails if no node can serve the output.
+// Open returns a Reader for a target's output. It fails if this node's copy is incomplete and no other node can serve
+// the output.
 func (s Store) Open(ctx context.Context, ref saltpeter.TargetRef) (*Reader, error) {
 	r := &Reader{localOutputReader: localOutputReader{s, ref}, ctx: ctx}
 	if !s.Incomplete() {
@@ -182,7 +182,7 @@ type outputChunk struct {
 	Gaps  []saltpeter.OutputGap
 }
 
-// HandleOutput handles a peer.Output request.
+// HandleOutput serves a chunk of stored output to another node. It handles peer.Output.
 func (s Store) HandleOutput(ctx context.Context, payload []byte) ([]byte, error) {
 	return peer.NewNodeHandler(s.readChunk)(ctx, payload)
 }
@@ -201,7 +201,8 @@ func (s Store) readChunk(req outputRequest) (outputChunk, error) {
 	if err != nil && !errors.Is(err, io.EOF) {
 		return outputChunk{}, fmt.Errorf("read output: %w", err)
 	}
-	// A snapshot was installed during the read.
+
+	// Check again, in case a snapshot was installed during the read.
 	if s.Incomplete() {
 		return outputChunk{}, outlog.ErrSegmentsMissing
 	}

@@ -17,9 +17,9 @@ import (
 type Scanner struct {
 	state *fsm.Store
 
-	mu       sync.Mutex // guards the fields below
-	epoch    uint64
-	restored restoredRuns // cached for that epoch; nil until first needed
+	mu       sync.Mutex   // guards the fields below
+	epoch    uint64       // the state's epoch when restored was loaded; a restore or recovery starts a new epoch
+	restored restoredRuns // the runs whose output came from a backup; nil until first needed
 }
 
 // NewScanner returns a Scanner for a state machine. It starts no goroutines.

@@ -108,11 +108,15 @@ func (k runsByStorageKey) newestRunInSegment(segment storageKeyRange, scan *grep
 // stored.
 type restoredRuns []restoredRun
 
+// restoredRun pairs a run's number with the key under which its restored output is stored.
 type restoredRun struct{ key, num uint64 }
 
+// loadRestoredRuns returns the runs whose output was restored from a backup. Listing them is expensive, so the result
+// is cached until the epoch changes, as it does after a restore.
 func (s *Scanner) loadRestoredRuns(view *fsm.View) restoredRuns {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if s.restored == nil || s.epoch != view.Epoch() {
 		s.epoch = view.Epoch()
 		s.restored = restoredRuns{}

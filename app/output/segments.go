@@ -15,8 +15,9 @@ import (
 	"github.com/syscollective/saltpeter/internal/sleep"
 )
 
-// A node that was initialized from a snapshot has the replicated state, but not the segments that contain the output.
-// It fetches the missing segments from other nodes, and forwards reads to them in the meantime.
+// Segments are the files in which a node stores job output and the change feed (the events of all runs). They are
+// identical on all nodes. A Raft snapshot names the segments but does not contain them. A node that receives a snapshot
+// therefore fetches the segments from other nodes, one chunk at a time.
 
 const (
 	// minFetchInterval is how often a node checks for missing segments. While fetching makes no progress, the interval
@@ -33,13 +34,12 @@ const (
 	feedSegments   = true
 )
 
-// segmentRequest asks another node for a chunk of a segment file. No is the segment's number and Off is the byte
-// offset. If Feed is true, the segment belongs to the change feed instead of the output.
+// segmentRequest asks another node for a chunk of a storage file (segment).
 type segmentRequest struct {
 	_    struct{} `cbor:",toarray"`
-	Feed bool
-	No   uint64
-	Off  int64
+	Feed bool     // the segment holds events instead of job output
+	No   uint64   // the segment's number
+	Off  int64    // the chunk's byte offset in the segment
 }
 
 // segmentChunk is the response to a segmentRequest.
@@ -49,8 +49,8 @@ type segmentChunk struct {
 	Data []byte
 }
 
-// SegmentReplicator copies the segments (storage files) of the output and the change feed between nodes. It fetches
-// those that this node lacks, and serves this node's own to others.
+// SegmentReplicator copies segments, the files that store job output and events, between nodes. It fetches the segments
+// that this node lacks, and serves segments to other nodes.
 type SegmentReplicator struct {
 	peers     *peer.Client
 	state     *fsm.Store
@@ -66,7 +66,7 @@ func NewSegmentReplicator(
 	return SegmentReplicator{state: state, peers: peers, roster: roster, log: log}
 }
 
-// WithSpaceLimit returns a copy of s that postpones fetching instead of filling the disk. The available function
+// WithSpaceLimit returns a copy of s that does not fetch job output while the disk has no room for it. available
 // returns how many more bytes may be stored.
 func (s SegmentReplicator) WithSpaceLimit(available func() uint64) SegmentReplicator {
 	s.available = available
@@ -101,7 +101,7 @@ func (s SegmentReplicator) segmentStore(isFeed bool) outlog.SegmentStore {
 	return nil
 }
 
-// HandleSegment handles a peer.Segment request.
+// HandleSegment serves a chunk of a storage file (segment) to another node. It handles peer.Segment.
 func (s SegmentReplicator) HandleSegment(ctx context.Context, payload []byte) ([]byte, error) {
 	return peer.NewNodeHandler(s.readChunk)(ctx, payload)
 }
@@ -154,28 +154,31 @@ func (s SegmentReplicator) Fetch(ctx context.Context) error {
 
 // fetchMissingSegments makes one attempt to fetch every missing segment, trying each node in turn. It returns true if
 // it made progress or if nothing is missing.
-func (s SegmentReplicator) fetchMissingSegments(ctx context.Context, store outlog.SegmentStore, feed bool) bool {
+func (s SegmentReplicator) fetchMissingSegments(ctx context.Context, store outlog.SegmentStore, isFeed bool) bool {
 	if store == nil {
 		return true
 	}
-	log := s.log.With("component", "outlog", "feed", feed)
+	log := s.log.With("component", "outlog", "feed", isFeed)
 	missing := store.Missing()
 	if len(missing) == 0 {
+		// All segments are here, but indexing them may have failed. If so, try again.
 		err := store.Reindex()
 		if err != nil {
 			log.Warn("segments are stored here but can't be read yet", "err", err)
 		}
 		return err == nil
 	}
+
 	var firstErr error
 	for _, want := range missing {
-		if err := s.fetchSegment(ctx, store, feed, want); err != nil && firstErr == nil {
+		if err := s.fetchSegment(ctx, store, isFeed, want); err != nil && firstErr == nil {
 			firstErr = fmt.Errorf("segment %d: %w", want.No, err)
 		}
 		if ctx.Err() != nil {
 			return false
 		}
 	}
+
 	remaining := len(store.Missing())
 	switch {
 	case remaining == 0:
@@ -232,9 +235,9 @@ type remoteSegmentReader struct {
 	ctx    context.Context //nolint:containedctx // Read has no context parameter
 	peers  *peer.Client
 	peerID string
-	req    segmentRequest
-	info   outlog.SegmentInfo
-	data   []byte // fetched but not yet read
+	req    segmentRequest     // the request for the next chunk
+	info   outlog.SegmentInfo // describes the segment; set by the first chunk
+	data   []byte             // fetched but not yet read
 }
 
 // fetchChunk fetches the next chunk. It fails if the segment was rewritten meanwhile, because the chunk then belongs to

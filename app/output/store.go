@@ -13,7 +13,8 @@ import (
 	"github.com/syscollective/saltpeter/sinks"
 )
 
-// Store reads the stored output of all targets. While this node lacks segments, it reads from other nodes.
+// Store reads the stored output of commands. If this node has not fetched all output yet, [Store.Open] reads from other
+// nodes.
 type Store struct {
 	peers   *peer.Client
 	state   *fsm.Store
@@ -37,9 +38,10 @@ func (s Store) Gaps(ref saltpeter.TargetRef) ([]saltpeter.OutputGap, error) {
 	return gaps, s.toSinkError(ref, err)
 }
 
-// toSinkError translates the error from reading a target's output for package sinks. It returns sinks.ErrOutputPending
-// if this node has yet to fetch the output, and sinks.ErrOutputGone if the target was deleted. Otherwise it returns
-// err.
+// toSinkError converts the error from reading a target's output into the one that package sinks expects:
+//   - sinks.ErrOutputPending if this node has yet to fetch the output.
+//   - sinks.ErrOutputGone if the target was deleted.
+//   - err itself in all other cases.
 func (s Store) toSinkError(ref saltpeter.TargetRef, err error) error {
 	switch {
 	case errors.Is(err, outlog.ErrSegmentsMissing):
@@ -172,4 +174,5 @@ func (o localOutputReader) Final() bool {
 	return target.State.Final() && !target.Back
 }
 
+// More returns a channel that is closed when there may be new output.
 func (o localOutputReader) More() <-chan struct{} { return o.store.changes.Next() }

@@ -18,9 +18,9 @@ import (
 const (
 	// StatusTimeout is how long a node may take to respond to a status request.
 	StatusTimeout = time.Second
-	// requestTimeout is how long Ask waits for a node, so that the caller can try another one.
+	// requestTimeout is how long Ask waits for a node to respond. After that, the caller can try another node.
 	requestTimeout = 5 * time.Second
-	// retryDelay is how long to wait before repeating a request after an unknown outcome.
+	// retryDelay is the pause before repeating a request that the leader may or may not have handled.
 	retryDelay = 50 * time.Millisecond
 )
 
@@ -38,9 +38,10 @@ type Client struct {
 	checkMembership func() error
 }
 
-// NewClient returns a Client. The checkMembership function must return nil if this node is a working member of a
-// cluster, and otherwise an error that explains why it is not. Requests then fail with that error instead of waiting
-// for a leader.
+// NewClient returns a Client.
+//
+// checkMembership must return an error while this node is not a working member of a cluster. [AskLeaderWithRetry] and
+// [Client.Barrier] then fail with that error, instead of waiting for a leader.
 func NewClient(c Cluster, checkMembership func() error) *Client { return &Client{c, checkMembership} }
 
 // AskLeader sends req to the leader once and returns the response. If the error is cluster.ErrUnknown, the request may
@@ -52,6 +53,7 @@ func AskLeader[Resp any](ctx context.Context, c *Client, kind LeaderKind, req an
 	if err != nil {
 		return resp, err
 	}
+
 	envelope, err := convertMessageTo[leaderResponse](raw)
 	if err != nil {
 		return resp, fmt.Errorf("decode answer: %w", err)
@@ -59,9 +61,9 @@ func AskLeader[Resp any](ctx context.Context, c *Client, kind LeaderKind, req an
 	switch {
 	case envelope.Code != "":
 		return resp, &saltpeter.Error{Code: envelope.Code, Message: envelope.Message, Hint: envelope.Hint}
-	case envelope.Body != nil:
+	case envelope.Body != nil: // the leader is another node
 		resp, err = convertMessageTo[Resp]([]byte(envelope.Body))
-	default:
+	default: // the leader is this node
 		resp, err = convertMessageTo[Resp](envelope.localBody)
 	}
 	if err != nil {
@@ -70,8 +72,9 @@ func AskLeader[Resp any](ctx context.Context, c *Client, kind LeaderKind, req an
 	return resp, nil
 }
 
-// AskLeaderWithRetry sends an idempotent request to the leader, and repeats it while the outcome is unknown and ctx is
-// not done. The second result is true if an earlier attempt may have been handled. Errors are suitable for users.
+// AskLeaderWithRetry sends a request to the leader, and repeats it until the outcome is known or ctx is done. The
+// request must be idempotent. If retried is true, the leader may have handled it more than once. Errors are suitable
+// for users.
 func AskLeaderWithRetry[Resp any](
 	ctx context.Context, c *Client, kind LeaderKind, req any,
 ) (resp Resp, retried bool, err error) {
@@ -91,9 +94,10 @@ func AskLeaderWithRetry[Resp any](
 	return resp, retried, ToUserError(err, retried)
 }
 
-// withLeaderWaitTimeout returns a context that limits the wait for a leader to api.LeaderWait, so that users get a
-// response before their client gives up. It fails at once if this node is not a working member, because no leader would
-// ever appear.
+// withLeaderWaitTimeout returns a context that limits the wait for a leader to api.LeaderWait. Users then get a
+// response before their client gives up.
+//
+// It returns an error if this node is not a working member of a cluster, because no leader would ever appear.
 func (c *Client) withLeaderWaitTimeout(ctx context.Context) (context.Context, error) {
 	if reason := c.checkMembership(); reason != nil {
 		return ctx, saltpeter.Errorf(saltpeter.CodeUnavailable, "%w", reason).
@@ -102,8 +106,8 @@ func (c *Client) withLeaderWaitTimeout(ctx context.Context) (context.Context, er
 	return cluster.WithLeaderWait(ctx, api.LeaderWait), nil
 }
 
-// Barrier waits until this node has applied all entries that were acknowledged before the call. Errors are suitable for
-// users.
+// Barrier waits until this node has applied every write that the cluster acknowledged before the call. Errors are
+// suitable for users.
 func (c *Client) Barrier(ctx context.Context) error {
 	ctx, err := c.withLeaderWaitTimeout(ctx)
 	if err != nil {
@@ -115,11 +119,12 @@ func (c *Client) Barrier(ctx context.Context) error {
 	return nil
 }
 
-// Ask sends req once to the node with the given ID, which need not be the leader, and returns the response. req may be
-// nil if the kind needs no arguments.
+// Ask sends req once to the node with the given ID, and returns the response. The node need not be the leader. req may
+// be nil if this kind of request has no arguments.
 func Ask[Resp any](ctx context.Context, c *Client, id string, kind Kind, req any) (resp Resp, err error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
+
 	payload, err := cbor.Marshal(req)
 	if err != nil {
 		return resp, fmt.Errorf("encode request: %w", err)
@@ -134,8 +139,8 @@ func Ask[Resp any](ctx context.Context, c *Client, id string, kind Kind, req any
 	return resp, nil
 }
 
-// AskBytes sends an already encoded request to the node with the given ID, and returns the raw response. Only ctx
-// limits the wait.
+// AskBytes sends an already encoded request to the node with the given ID, and returns the raw response. Unlike [Ask],
+// it has no timeout of its own.
 func (c *Client) AskBytes(ctx context.Context, id string, kind Kind, payload []byte) ([]byte, error) {
 	return c.cluster.Ask(ctx, id, kind.priority, kind.Number, payload)
 }
@@ -175,6 +180,7 @@ func AskAllWithin[T any](
 ) map[string]T {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
+
 	var (
 		wg        sync.WaitGroup
 		mu        sync.Mutex // guards responses

@@ -19,9 +19,10 @@ func OutcomeUnknownError(err error) error {
 	return &saltpeter.Error{Code: saltpeter.CodeTimeout, Message: "no leader confirmed the change in time", Err: err}
 }
 
-// ToUserError converts these cluster errors into user-facing ones: no leader, shutting down, unknown outcome and
-// request too large. It returns other errors unchanged. Set wasRetried if an earlier attempt of the request may have
-// been handled.
+// ToUserError converts the error of a request to the leader into one that users understand. Unrecognized errors are
+// returned unchanged.
+//
+// Set wasRetried if the request was sent more than once. The leader may then have handled it despite the error.
 func ToUserError(err error, wasRetried bool) error {
 	closed := errors.Is(err, cluster.ErrClosed)
 	leaderless := errors.Is(err, cluster.ErrNotLeader)

@@ -13,8 +13,8 @@ import (
 // Handler serves one kind of request to a specific node.
 type Handler func(ctx context.Context, payload []byte) ([]byte, error)
 
-// LeaderHandler serves one kind of request to the leader. For a request from another node, req and the response are
-// encoded, as a []byte. For a request from this node, req is the caller's original value. See cluster.Handler.
+// LeaderHandler serves one kind of request to the leader. If the request comes from another node, req and the response
+// are both encoded as a []byte. If it comes from this node, neither is encoded. See cluster.Handler.
 type LeaderHandler func(ctx context.Context, req any) (any, error)
 
 // Handlers maps each kind of request to its handler on this node.
@@ -23,8 +23,8 @@ type Handlers struct {
 	node   map[byte]Handler
 }
 
-// NewHandlers returns a Handlers. leaderHandlers are used only while this node is the leader, and nodeHandlers at all
-// times.
+// NewHandlers returns the Handlers for a node. It uses leaderHandlers only while the node is the leader, and
+// nodeHandlers at all times.
 func NewHandlers(leaderHandlers map[LeaderKind]LeaderHandler, nodeHandlers map[Kind]Handler) Handlers {
 	h := Handlers{leader: map[byte]LeaderHandler{}, node: map[byte]Handler{}}
 	for kind, handler := range leaderHandlers {
@@ -36,7 +36,7 @@ func NewHandlers(leaderHandlers map[LeaderKind]LeaderHandler, nodeHandlers map[K
 	return h
 }
 
-// ServeLeader dispatches a request that was sent to this node because it is the leader.
+// ServeLeader handles a request to the leader. number identifies the request's [LeaderKind].
 func (h *Handlers) ServeLeader(ctx context.Context, number byte, req any) (any, error) {
 	if handler, ok := h.leader[number]; ok {
 		return handler(ctx, req)
@@ -44,7 +44,7 @@ func (h *Handlers) ServeLeader(ctx context.Context, number byte, req any) (any, 
 	return nil, unknownKindError(number)
 }
 
-// ServeNode dispatches a request that was sent to this specific node, whether or not it is the leader.
+// ServeNode handles a request to this specific node. number identifies the request's [Kind].
 func (h *Handlers) ServeNode(ctx context.Context, number byte, payload []byte) ([]byte, error) {
 	if handler, ok := h.node[number]; ok {
 		return handler(ctx, payload)
@@ -120,14 +120,15 @@ func NewNodeHandler[Req, Resp any](f func(Req) (Resp, error)) Handler {
 	}
 }
 
-// convertMessageTo converts a request or response to type T. It returns a T unchanged, and decodes a []byte as CBOR.
-// Any other value makes a round trip through CBOR, as if it had been sent to another node.
+// convertMessageTo converts a request or response to type T. The message v may be a T already, or its CBOR encoding.
 func convertMessageTo[T any](v any) (out T, err error) {
 	if typed, ok := v.(T); ok {
 		return typed, nil
 	}
-	payload, ok := v.([]byte)
-	if !ok {
+
+	payload, isEncoded := v.([]byte)
+	if !isEncoded {
+		// Convert a value of any other type through CBOR, as if it had been sent to another node.
 		if payload, err = cbor.Marshal(v); err != nil {
 			return out, err
 		}

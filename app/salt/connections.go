@@ -43,6 +43,7 @@ type Options struct {
 	Peers   *peer.Client
 	Term    func() uint64                 // returns the term in which this node leads, or 0
 	URLs    func(*saltpeter.Job) []string // returns the gateway URLs for a job's wrappers
+	// Secrets returns the credentials for a launch's wrappers.
 	Secrets func(saltpeter.LaunchID) (token, pin string, err error)
 	// PlayedKey returns the key with which a simulated machine on this host proves its identity. See local.Options.Key.
 	PlayedKey func(launch saltpeter.LaunchID, machine string) (name string, key ed25519.PrivateKey, ok bool)
@@ -51,7 +52,8 @@ type Options struct {
 	Metrics   prometheus.Registerer
 }
 
-// Connections manages this node's ways of reaching machines: the Salt masters and the local launcher.
+// Connections lets this node reach machines. It uses Salt masters for real machines, and the local launcher for
+// machines that are simulated on this host.
 type Connections struct {
 	Client *saltclient.Masters
 
@@ -133,16 +135,15 @@ func (c *Connections) Keys(ctx context.Context, machine string) iter.Seq2[[]byte
 	}
 }
 
-// buildLaunchPublication returns the Salt publication (a command sent to minions) that starts the wrappers for a
-// launch.
+// buildLaunchPublication returns the Salt command (publication) that starts the wrappers on a launch's machines.
 func (c *Connections) buildLaunchPublication(
 	launch *saltpeter.Launch, job *saltpeter.Job, window time.Duration,
 ) (*saltclient.Publication, error) {
 	return c.newPublicationBuilder().Publication(launch, job, window)
 }
 
-// buildStandbyPublication returns the Salt publication (a command sent to minions) that starts a job's wrappers in
-// advance, as standbys.
+// buildStandbyPublication returns the Salt command (publication) that starts a job's wrappers before the job is due.
+// The wrappers connect at different times within spread.
 func (c *Connections) buildStandbyPublication(
 	job *saltpeter.Job, spread time.Duration,
 ) (*saltclient.Publication, error) {

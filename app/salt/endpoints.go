@@ -8,8 +8,8 @@ import (
 	"github.com/syscollective/saltpeter/saltclient"
 )
 
-// saltAPIPool caches connections to salt-api. A connection keeps its session for as long as its entry in the settings
-// is unchanged.
+// saltAPIPool caches connections to salt-api, Salt's HTTP interface. A connection keeps its login session until the
+// settings for its endpoint change.
 type saltAPIPool struct {
 	mu    sync.Mutex // guards conns
 	conns map[saltpeter.SaltAPI]*saltclient.API
@@ -20,6 +20,7 @@ type saltAPIPool struct {
 func (p *saltAPIPool) syncConnections(entries []saltpeter.SaltAPI) []saltclient.Master {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	current := make(map[saltpeter.SaltAPI]*saltclient.API, len(entries))
 	masters := make([]saltclient.Master, len(entries))
 	for i, entry := range entries {
@@ -39,6 +40,7 @@ func (p *saltAPIPool) syncConnections(entries []saltpeter.SaltAPI) []saltclient.
 		current[entry] = conn
 		masters[i] = conn
 	}
+
 	for entry, conn := range p.conns {
 		if current[entry] == nil {
 			conn.Close()

@@ -10,7 +10,8 @@ import (
 	"github.com/syscollective/saltpeter/scheduler"
 )
 
-// Launcher returns the launcher that settings select, or nil if they select Salt and no master is available.
+// Launcher returns the launcher that starts commands under the given settings. It uses either Salt or machines that are
+// simulated on this host. The result is nil if the settings select Salt but no master is available.
 func (c *Connections) Launcher(settings *saltpeter.Settings) scheduler.Launcher {
 	switch {
 	case settings.Launcher == saltpeter.LauncherLocal:
@@ -22,8 +23,8 @@ func (c *Connections) Launcher(settings *saltpeter.Settings) scheduler.Launcher 
 	}
 }
 
-// localLauncherFor returns the launcher that simulates machines on this host. The launcher is cached until the settings
-// pointer changes.
+// localLauncherFor returns the launcher that simulates machines on this host. It reuses the previous launcher if
+// settings is the same pointer as last time.
 func (c *Connections) localLauncherFor(settings *saltpeter.Settings) *local.Launcher {
 	cached := c.localLauncher.Load()
 	if cached != nil && cached.settings == settings {
@@ -53,8 +54,8 @@ func (c *Connections) newLocalLauncher(settings *saltpeter.Settings) *local.Laun
 	})
 }
 
-// CheckLocalWrapper runs the wrapper binary at path in check mode, to test whether it would work on a simulated machine
-// on this host. See local.Launcher.Check.
+// CheckLocalWrapper tests whether the wrapper binary at path would work on a machine that this host simulates. It runs
+// the wrapper's self-check. See local.Launcher.Check.
 func (c *Connections) CheckLocalWrapper(
 	ctx context.Context, path, machine string, urls []string, pin string,
 ) ([]byte, error) {

@@ -16,17 +16,19 @@ import (
 	"github.com/syscollective/saltpeter/saltclient"
 )
 
-// Master is a Salt master on this host. Run maintains the connection to it.
+// Master is a connection to the Salt master on this host. Its Run method keeps the connection alive.
 type Master interface {
 	saltclient.Master
 	Run(ctx context.Context) error
 }
 
-// FindLocalMaster returns a bridge to the Salt master on this host, or nil if there is none.
+// FindLocalMaster returns a client for the Salt master on this host, or nil if there is none.
 func FindLocalMaster(n *config.Node, log *slog.Logger) (Master, error) {
 	if n.SaltConfig == "" {
 		return nil, nil
 	}
+
+	// A host has a master if it has the master's configuration file.
 	_, err := os.Stat(filepath.Join(n.SaltConfig, "master"))
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
@@ -34,13 +36,14 @@ func FindLocalMaster(n *config.Node, log *slog.Logger) (Master, error) {
 	case err != nil:
 		return nil, fmt.Errorf("look for a Salt master's configuration: %w", err)
 	}
+
 	return saltclient.NewBridge(saltclient.BridgeOptions{
 		Name: n.Name, Config: n.SaltConfig, Python: n.SaltPython, Logger: log.With("component", "saltclient"),
 	}), nil
 }
 
-// listMasters returns all known masters: first the one on this host, then the salt-api endpoints, then those on other
-// nodes' hosts.
+// listMasters returns all known Salt masters. The master on this host comes first, then the salt-api endpoints, and
+// then the masters on other nodes' hosts.
 func (c *Connections) listMasters() []saltclient.Master {
 	var masters []saltclient.Master
 	if c.opts.Own != nil {
@@ -70,7 +73,7 @@ func (c *Connections) newRemoteMasterClient(name, id string, term func() uint64)
 	return &saltclient.RemoteMaster{Node: name, Ask: send, Term: term}
 }
 
-// Serve handles another node's request for the Salt master on this host.
+// Serve passes another node's request to the Salt master on this host, and returns the response.
 func (c *Connections) Serve(ctx context.Context, request []byte) ([]byte, error) {
 	if c.opts.Own == nil {
 		return nil, errors.New("this node does not run on a Salt master")

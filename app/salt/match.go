@@ -99,8 +99,7 @@ func addLocalMatches(ctx context.Context, launcher scheduler.Launcher, result *a
 	return nil
 }
 
-// addSaltMatches asks the Salt masters to evaluate the result's target expression, and adds the matching machines to
-// the result.
+// addSaltMatches asks the Salt masters to evaluate the target expression in result, and adds the matches.
 func (c *Connections) addSaltMatches(ctx context.Context, result *api.Matched) error {
 	matches, failed, err := c.Client.MatchMinions(ctx, saltclient.TargetExpression{
 		Type: result.TargetType, Text: result.Targets,
@@ -116,12 +115,13 @@ func (c *Connections) addSaltMatches(ctx context.Context, result *api.Matched) e
 	case err != nil:
 		return err
 	}
-	for _, f := range failed {
-		result.Failed = append(result.Failed, f.Error())
+
+	for _, failure := range failed {
+		result.Failed = append(result.Failed, failure.Error())
 	}
-	for _, s := range matches {
+	for _, match := range matches {
 		result.Machines = append(result.Machines, api.MatchedMachine{
-			Machine: s.Machine, Masters: s.Masters, Known: len(s.Masters) > 0,
+			Machine: match.Machine, Masters: match.Masters, Known: len(match.Masters) > 0,
 		})
 	}
 	return nil

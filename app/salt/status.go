@@ -32,6 +32,8 @@ func (c *Connections) Problem() string {
 	if len(states) == 0 {
 		return NoMaster + ", so scheduled times are skipped (" + NoMasterHint + ")"
 	}
+
+	// One master that works and reaches its minions is enough.
 	var problems []string
 	anySilent := false
 	for _, s := range states {

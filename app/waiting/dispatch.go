@@ -22,15 +22,17 @@ const (
 	dispatchTimeout = time.Second
 )
 
-// Hand sends a launch (a request to start a run's command) to the standby wrappers on the launch's machines. It returns
-// the targets that definitely did not receive it. Hand implements scheduler.StandbyWrappers.
+// Hand starts a run through the standby wrappers that already wait on the machines in launch. It returns the targets
+// that it definitely did not reach. Hand implements scheduler.StandbyWrappers.
 func (r *LeaderRegistry) Hand(
 	ctx context.Context, place string, launch *saltpeter.Launch, run saltpeter.LaunchedRun,
 ) (missed []uint32) {
 	dispatches, missed := r.splitLaunchByNode(place, launch, run)
+	// A new leader may not know all wrappers yet. If so, wait for the nodes to report them, and look again.
 	if len(missed) > 0 && r.waitForInitialSync(ctx) {
 		dispatches, missed = r.splitLaunchByNode(place, launch, run)
 	}
+
 	results := make(chan []uint32, len(dispatches))
 	for node, dispatch := range dispatches {
 		go func() { results <- r.dispatchToNode(ctx, node, dispatch) }()
@@ -38,17 +40,19 @@ func (r *LeaderRegistry) Hand(
 	for range dispatches {
 		missed = append(missed, <-results...)
 	}
+
 	slices.Sort(missed)
 	return slices.Compact(missed)
 }
 
-// splitLaunchByNode splits a launch into one Dispatch for each node that has standby wrappers for it. The second result
-// lists the targets that have no standby wrapper.
+// splitLaunchByNode groups a launch's machines by the node that their standby wrappers are connected to. It returns one
+// Dispatch for each node. missed lists the targets that have no standby wrapper.
 func (r *LeaderRegistry) splitLaunchByNode(
 	place string, launch *saltpeter.Launch, run saltpeter.LaunchedRun,
 ) (dispatches map[string]*Dispatch, missed []uint32) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	dispatches = make(map[string]*Dispatch)
 	for i, machine := range launch.Machines {
 		entries := newestStandbyPerHost(r.wrappers[machineAndWrapperPath{machine, place}])
@@ -87,10 +91,8 @@ func newestStandbyPerHost(entries []registeredStandbyWrapper) []registeredStandb
 	return newest
 }
 
-// waitForInitialSync waits until every node has reported its standby wrappers to this new leader. The deadline is
-// initialSyncTimeout after the start of the leadership.
-//
-// The result says whether the call came before that deadline, not whether all nodes have reported.
+// waitForInitialSync waits briefly for the nodes to report their standby wrappers, if this node has only just become
+// the leader. It returns true in that case, even if some nodes fail to report.
 func (r *LeaderRegistry) waitForInitialSync(ctx context.Context) bool {
 	r.mu.Lock()
 	ready := r.ready
@@ -99,6 +101,7 @@ func (r *LeaderRegistry) waitForInitialSync(ctx context.Context) bool {
 	if ready == nil || remaining <= 0 {
 		return false
 	}
+
 	select {
 	case <-ready:
 	case <-time.After(remaining):
@@ -107,8 +110,7 @@ func (r *LeaderRegistry) waitForInitialSync(ctx context.Context) bool {
 	return true
 }
 
-// dispatchToNode sends a launch to a node and returns the targets that definitely did not receive it. A node that does
-// not respond is removed from the registry until its next update.
+// dispatchToNode sends a node its share of a launch, and returns the targets that definitely did not receive it.
 func (r *LeaderRegistry) dispatchToNode(ctx context.Context, node string, dispatch *Dispatch) []uint32 {
 	callCtx, cancel := context.WithTimeout(ctx, dispatchTimeout)
 	defer cancel()
@@ -116,6 +118,8 @@ func (r *LeaderRegistry) dispatchToNode(ctx context.Context, node string, dispat
 	if err == nil {
 		return missed
 	}
+
+	// Forget the node's wrappers until it reports them again.
 	r.Log.Debug("failed to forward launch to node", "node", node, "err", err)
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -14,14 +14,15 @@ import (
 // then on the nodes send only their changes. Each node numbers its changes, so the leader notices if it has missed one,
 // and asks for the full list again.
 
-// LeaderRegistry is the leader's list of all standby wrappers, which are wrapper processes that wait on a machine for a
-// command to run. For each one, it records the node that the wrapper is connected to. All exported fields are required.
+// LeaderRegistry is the leader's list of standby wrappers, which wait on machines for a command to run. It records
+// which node each wrapper is connected to. All exported fields are required.
 type LeaderRegistry struct {
 	// Ask requests the list of standby wrappers from every node, and calls onUpdate as each response arrives.
 	Ask func(ctx context.Context, onUpdate func(StandbyListUpdate))
-	// HandAt delivers a launch to the standby wrappers on a node. See LocalRegistry.Deliver.
+	// HandAt delivers a launch to the standby wrappers on a node, and returns the targets that did not receive it. See
+	// LocalRegistry.Deliver.
 	HandAt func(ctx context.Context, node string, dispatch Dispatch) ([]uint32, error)
-	// Came is called with the machines on which a standby wrapper has connected.
+	// Came is called when standby wrappers have connected. It receives the names of their machines.
 	Came func(machines []string)
 	// Stay reports whether standby wrappers should keep running even if they receive no launches.
 	Stay func() bool
@@ -31,32 +32,32 @@ type LeaderRegistry struct {
 	ready        chan struct{} // closed when Ask has returned
 	leadingSince time.Time
 	nodes        map[string]*standbyWrappersOnNode // nil while this node is not the leader
-	// each list is sorted with the newest wrapper first
+	// wrappers lists the standby wrappers of each machine and path, the newest first.
 	wrappers map[machineAndWrapperPath][]registeredStandbyWrapper
-	lastSeq  uint64
+	lastSeq  uint64 // seq of the wrapper that was added last
 }
 
-// machineAndWrapperPath identifies a group of interchangeable standby wrappers. The place field is usually the path of
-// the wrapper binary (see scheduler.Prestarter).
+// machineAndWrapperPath identifies a group of interchangeable standby wrappers. They run on the same machine and have
+// the same place, which is usually the path of the wrapper binary (see scheduler.Prestarter).
 type machineAndWrapperPath struct{ machine, place string }
 
 // registeredStandbyWrapper describes one standby wrapper and the node that it is connected to.
 type registeredStandbyWrapper struct {
 	node      string
-	id        uint64
-	bootID    string
-	startTime time.Duration
-	seq       uint64 // order in which the leader learned of the wrappers
+	id        uint64        // unique within the node
+	bootID    string        // boot ID of the wrapper's host
+	startTime time.Duration // when the wrapper started, measured from the host's boot
+	seq       uint64        // order in which the leader learned of the wrappers
 }
 
 // standbyWrappersOnNode is the leader's view of the standby wrappers that are connected to one node.
 type standbyWrappersOnNode struct {
-	incarnation, lastChange uint64
-	keys                    map[uint64]machineAndWrapperPath
+	incarnation uint64                           // a random number that changes when the node restarts
+	lastChange  uint64                           // number of the node's latest change that the leader has applied
+	keys        map[uint64]machineAndWrapperPath // each wrapper's key in LeaderRegistry.wrappers, by wrapper ID
 }
 
-// Lead runs the registry for one leader term, until ctx is canceled. It begins by asking every node for its list of
-// standby wrappers.
+// Lead maintains the registry while this node is the leader. It returns when ctx is canceled.
 func (r *LeaderRegistry) Lead(ctx context.Context) error {
 	ready := make(chan struct{})
 	r.mu.Lock()
@@ -65,12 +66,17 @@ func (r *LeaderRegistry) Lead(ctx context.Context) error {
 	r.nodes = make(map[string]*standbyWrappersOnNode)
 	r.wrappers = make(map[machineAndWrapperPath][]registeredStandbyWrapper)
 	r.mu.Unlock()
+
+	// Ask every node for its full list.
 	go func() {
 		defer close(ready)
 		r.Ask(ctx, func(update StandbyListUpdate) { r.applyUpdateAndNotify(&update) })
 	}()
 	defer func() { <-ready }()
+
 	<-ctx.Done()
+
+	// Clear the registry, unless a later call of Lead has already taken it over.
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.ready == ready {
@@ -79,8 +85,10 @@ func (r *LeaderRegistry) Lead(ctx context.Context) error {
 	return nil
 }
 
-// Waits reports whether the machine has a standby wrapper for the given place. A place is usually the path of the
-// wrapper binary. Waits implements scheduler.StandbyWrappers.
+// Waits reports whether the machine has a standby wrapper that is ready for a command. The wrapper must match place,
+// which is usually the path of the wrapper binary.
+//
+// Waits implements scheduler.StandbyWrappers.
 func (r *LeaderRegistry) Waits(machine, place string) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -93,9 +101,8 @@ func (r *LeaderRegistry) HandleUpdate(_ context.Context, update StandbyListUpdat
 	return UpdateResponse{Again: needsFullList, Stay: r.Stay()}, nil
 }
 
-// applyUpdateAndNotify applies a node's update, and passes the machines that have new standby wrappers to the r.Came
-// callback. It returns false if the update can't be applied, in which case the node has to send its full list of
-// wrappers.
+// applyUpdateAndNotify applies a node's update, and calls r.Came if it adds any wrappers. It returns false if the
+// update can't be applied. The node must then send its full list of wrappers.
 func (r *LeaderRegistry) applyUpdateAndNotify(update *StandbyListUpdate) bool {
 	added, ok := r.applyUpdate(update)
 	if len(added) > 0 {

@@ -20,10 +20,10 @@ import (
 // until the leader acknowledges them. If the leader has missed earlier changes, the node sends its full list instead.
 
 const (
-	// coalesceDelay is how long changes are collected before they are sent to the leader in one update.
+	// coalesceDelay is how long a node collects changes to its list of wrappers, before it sends them to the leader.
 	coalesceDelay = 2 * time.Millisecond
-	// keepaliveInterval is how often an update is sent even if nothing has changed, because a new leader may not know
-	// about this node yet.
+	// keepaliveInterval is how often a node with standby wrappers sends an update even if nothing has changed. A new
+	// leader may not know about these wrappers yet.
 	keepaliveInterval = 2 * time.Second
 	// updateTimeout limits one call to the leader.
 	updateTimeout = 5 * time.Second
@@ -42,17 +42,19 @@ type LocalRegistryOptions struct {
 	Log  *slog.Logger
 }
 
-// LocalRegistry tracks the standby wrappers that are connected to this node's gateway, and reports them to the leader.
+// LocalRegistry tracks the standby wrappers that are connected to this node, waiting for a command to run. It reports
+// them to the leader.
 type LocalRegistry struct {
 	options     LocalRegistryOptions
-	incarnation uint64
-	wake        chan struct{} // capacity 1
-	stay        atomic.Bool
+	incarnation uint64        // a random number that tells the leader when this node has restarted
+	wake        chan struct{} // signals a change to Run; capacity 1
+	stay        atomic.Bool   // the leader's last response asked idle wrappers to keep running
 
 	mu       sync.Mutex // guards the fields below
 	ids      map[wsgateway.StandbyWrapper]uint64
 	wrappers map[uint64]wsgateway.StandbyWrapper
-	// unacked maps a wrapper's ID to the number of its latest change, if the leader may not know that change yet.
+	// unacked holds the changes that the leader has not acknowledged yet. It maps a wrapper's ID to the number of its
+	// latest change.
 	unacked map[uint64]uint64
 	// lastChange is the number of the latest change. A wrapper's ID is the number of the change that added it.
 	lastChange uint64
@@ -81,7 +83,7 @@ func (r *LocalRegistry) Wanted() bool { return r.options.Wanted() }
 // Stay implements wsgateway.StandbyRegistry. It reports whether idle standby wrappers should keep running.
 func (r *LocalRegistry) Stay() bool { return r.stay.Load() && r.options.Wanted() }
 
-// Came implements wsgateway.StandbyRegistry. It registers a standby wrapper.
+// Came registers a standby wrapper that has connected. It implements wsgateway.StandbyRegistry.
 func (r *LocalRegistry) Came(w wsgateway.StandbyWrapper) {
 	r.mu.Lock()
 	r.lastChange++
@@ -93,7 +95,7 @@ func (r *LocalRegistry) Came(w wsgateway.StandbyWrapper) {
 	sleep.NotifyNonBlocking(r.wake)
 }
 
-// Gone implements wsgateway.StandbyRegistry. It unregisters a standby wrapper.
+// Gone unregisters a standby wrapper that has disconnected. It implements wsgateway.StandbyRegistry.
 func (r *LocalRegistry) Gone(w wsgateway.StandbyWrapper) {
 	r.mu.Lock()
 	id := r.ids[w]
@@ -105,8 +107,8 @@ func (r *LocalRegistry) Gone(w wsgateway.StandbyWrapper) {
 	sleep.NotifyNonBlocking(r.wake)
 }
 
-// Deliver sends a launch to standby wrappers on this node. It returns the targets whose wrappers definitely did not
-// receive it.
+// Deliver passes a run to the standby wrappers that dispatch names. It returns the targets whose wrappers definitely
+// did not receive it.
 func (r *LocalRegistry) Deliver(dispatch Dispatch) (missed []uint32, err error) {
 	run := dispatch.Run
 	for i := range min(len(dispatch.IDs), len(dispatch.Targets)) {
@@ -123,7 +125,7 @@ func (r *LocalRegistry) Deliver(dispatch Dispatch) (missed []uint32, err error) 
 	return missed, nil
 }
 
-// Run sends every change to the leader until ctx is canceled.
+// Run keeps the leader informed about this node's standby wrappers, until ctx is canceled.
 func (r *LocalRegistry) Run(ctx context.Context) error {
 	ticker := time.NewTicker(keepaliveInterval)
 	defer ticker.Stop()
@@ -156,17 +158,20 @@ func (r *LocalRegistry) syncWithLeader(ctx context.Context) {
 		callCtx, cancel := context.WithTimeout(ctx, updateTimeout)
 		resp, err := r.options.Tell(callCtx, update)
 		cancel()
-		// The leader may have applied the update anyway, but sending it again is harmless.
 		if err != nil {
+			// Run will send the changes again. That is harmless even if the leader did apply them.
 			r.options.Log.Debug("failed to report standby wrappers to the leader", "err", err)
 			sleep.For(ctx, updateRetryDelay)
 			return
 		}
+
 		r.applyResponse(&update, resp)
 		if !resp.Again {
 			return
 		}
-		// If even a full update was not applied, the leader is newly elected and will request the list itself.
+
+		// The leader wants the full list. If this update already was the full list, the leader is newly elected and not
+		// ready yet. Retrying is not urgent, because it will request the list itself.
 		if update.All {
 			sleep.For(ctx, updateRetryDelay)
 		}
@@ -181,6 +186,7 @@ func (r *LocalRegistry) nextUpdate() StandbyListUpdate {
 	if r.needsFullUpdate {
 		return r.fullUpdateLocked()
 	}
+
 	update := StandbyListUpdate{Node: r.options.Node, Life: r.incarnation, From: r.lastAcked, To: r.lastChange}
 	for _, id := range slices.Sorted(maps.Keys(r.unacked)) {
 		if wrapper := r.wrappers[id]; wrapper != nil {
@@ -192,6 +198,8 @@ func (r *LocalRegistry) nextUpdate() StandbyListUpdate {
 	return update
 }
 
+// applyResponse records the leader's response to an update. Unless the leader asks for the full list, the changes in
+// the update count as acknowledged.
 func (r *LocalRegistry) applyResponse(update *StandbyListUpdate, resp UpdateResponse) {
 	r.stay.Store(resp.Stay)
 	r.mu.Lock()

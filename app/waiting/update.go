@@ -6,27 +6,35 @@ import (
 
 // Nodes of different versions exchange the types in this file, so fields may be added but never changed or removed.
 
-// StandbyListUpdate tells the leader which standby wrappers have connected to or disconnected from one node. The node
-// numbers these changes, starting from 1 again after each restart. It also picks a new random value for Life at each
-// start, so that the leader can tell the sequences apart.
+// StandbyListUpdate tells the leader which standby wrappers have connected to one node, and which have disconnected.
 type StandbyListUpdate struct {
-	Node string           `cbor:"1,keyasint"`
-	Life uint64           `cbor:"2,keyasint"`
-	From uint64           `cbor:"3,keyasint,omitempty"` // number of the last change before this update
-	To   uint64           `cbor:"4,keyasint,omitempty"` // number of the last change in this update
-	All  bool             `cbor:"5,keyasint,omitempty"` // Came is the full list and replaces earlier updates
-	Came []StandbyWrapper `cbor:"6,keyasint,omitempty"` // wrappers that connected, sorted by ID
-	Gone []uint64         `cbor:"7,keyasint,omitempty"`
+	// Node is the ID of the node that sends the update.
+	Node string `cbor:"1,keyasint"`
+	// Life is a random number that the node picks at each start. It tells the leader when the node has restarted, and
+	// is numbering its changes from 1 again.
+	Life uint64 `cbor:"2,keyasint"`
+
+	// From is the number of the node's last change before this update.
+	From uint64 `cbor:"3,keyasint,omitempty"`
+	// To is the number of the last change in this update.
+	To uint64 `cbor:"4,keyasint,omitempty"`
+
+	// All is true if Came lists all of the node's wrappers. The update then replaces all earlier ones.
+	All bool `cbor:"5,keyasint,omitempty"`
+	// Came lists the wrappers that have connected, sorted by ID.
+	Came []StandbyWrapper `cbor:"6,keyasint,omitempty"`
+	// Gone lists the IDs of the wrappers that have disconnected.
+	Gone []uint64 `cbor:"7,keyasint,omitempty"`
 }
 
 // StandbyWrapper describes a wrapper process that waits on a machine for a command to run. Its ID is unique within the
 // node that it is connected to.
 type StandbyWrapper struct {
 	ID    uint64                `cbor:"1,keyasint"`
-	Sight saltpeter.StandbyInfo `cbor:"2,keyasint"`
+	Sight saltpeter.StandbyInfo `cbor:"2,keyasint"` // what the wrapper reported about itself
 }
 
-// UpdateResponse is the leader's response to an StandbyListUpdate.
+// UpdateResponse is the leader's response to a StandbyListUpdate.
 type UpdateResponse struct {
 	// Again asks the node for a full update, because the leader lacks the earlier changes.
 	Again bool `cbor:"1,keyasint,omitempty"`
