@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
-	"slices"
 )
 
 // errDirUnwritable means that no file can be created in the log directory.
@@ -27,13 +26,14 @@ type bufferedLogFile struct {
 // read-only directory, wrap errDirUnwritable.
 func (a *bufferedLogFile) open() error {
 	fileSystem := a.batch.logs.disk
-	f, err := fileSystem.open(a.path, true)
+	const create = true
+	f, err := fileSystem.open(a.path, create)
 	if isNotExist(err) {
 		if mkdirErr := fileSystem.mkdir(a.batch.dir); mkdirErr != nil {
 			return fmt.Errorf("%w: %w", errDirUnwritable, mkdirErr)
 		}
 		a.batch.markDirUnsynced(filepath.Dir(a.batch.dir))
-		f, err = fileSystem.open(a.path, true)
+		f, err = fileSystem.open(a.path, create)
 	}
 	if err != nil {
 		if probeErr := fileSystem.checkWritable(a.batch.dir); probeErr != nil {
@@ -50,13 +50,6 @@ func (a *bufferedLogFile) open() error {
 		a.batch.markDirUnsynced(a.batch.dir)
 	}
 	return nil
-}
-
-// markDirUnsynced records that dir may have a new entry, so that the batch syncs the directory.
-func (b *logWriteBatch) markDirUnsynced(dir string) {
-	if !slices.Contains(b.unsyncedDirs, dir) {
-		b.unsyncedDirs = append(b.unsyncedDirs, dir)
-	}
 }
 
 func (a *bufferedLogFile) currentCheckpoint() fileCheckpoint {
@@ -82,9 +75,11 @@ func (a *bufferedLogFile) endRecord() error {
 	if !a.midRecord {
 		return nil
 	}
-	err := a.flush()
-	a.midRecord = err != nil
-	return err
+	if err := a.flush(); err != nil {
+		return err
+	}
+	a.midRecord = false
+	return nil
 }
 
 // flush writes the buffer to the file. At a record boundary, it first checks whether the file was rotated.

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
+	"slices"
 
 	"golang.org/x/sync/errgroup"
 )
@@ -13,22 +14,23 @@ import (
 type logWriteBatch struct {
 	logs         *LogFiles
 	dir          string
-	onOpenError  func(name string, seq uint64, err error) error
-	files        map[string]*bufferedLogFile
+	onOpenError  openErrorHandler
+	files        map[string]*bufferedLogFile // by log name; the value is nil if the file could not be opened
 	opened       []*bufferedLogFile
 	byteCount    int64    // bytes rendered so far
 	unsyncedDirs []string // directories that may have new, unsynced entries
 }
 
+// openErrorHandler decides what a batch does when the named log file can't be opened. It returns nil to skip the file,
+// or an error to abort the batch. firstSeq is the sequence number of the batch's first event for that file.
+type openErrorHandler func(name string, firstSeq uint64, err error) error
+
 // writeBatch writes events to the log files in dir and syncs the files. Its results are:
 //   - next: the sequence number of the first unprocessed event.
 //   - waitErr: set if the batch stopped early to wait for command output to reach this node.
 //   - err: set if writing failed. The files' contents are then undefined and must be rolled back.
-//
-// onOpenError is called for each file that can't be opened. It receives the file's name, the sequence number of the
-// file's first event, and the error. It returns nil to skip the file, or an error to abort the batch.
 func (l *LogFiles) writeBatch(
-	ctx context.Context, dir string, events eventRange, onOpenError func(string, uint64, error) error,
+	ctx context.Context, dir string, events eventRange, onOpenError openErrorHandler,
 ) (next uint64, waitErr, err error) {
 	b := &logWriteBatch{logs: l, dir: dir, onOpenError: onOpenError, files: make(map[string]*bufferedLogFile)}
 	defer func() { err = errors.Join(err, b.close()) }()
@@ -141,12 +143,37 @@ func (b *logWriteBatch) updateCheckpoint(file *bufferedLogFile) error {
 func (b *logWriteBatch) close() error {
 	var errs []error
 	for _, file := range b.opened {
-		if cap(file.buf) <= 8*b.logs.limits.flushBytes && len(b.logs.freeBuffers) < maxFreeBuffers {
-			b.logs.freeBuffers = append(b.logs.freeBuffers, file.buf[:0])
-		}
+		b.logs.recycleWriteBuffer(file.buf)
 		if file.file != nil {
 			errs = append(errs, file.file.Close())
 		}
 	}
 	return errors.Join(errs...)
+}
+
+// markDirUnsynced records that dir may have a new entry, so that the batch syncs the directory.
+func (b *logWriteBatch) markDirUnsynced(dir string) {
+	if !slices.Contains(b.unsyncedDirs, dir) {
+		b.unsyncedDirs = append(b.unsyncedDirs, dir)
+	}
+}
+
+// getWriteBuffer returns a recycled empty buffer, or nil if there is none. It doesn't preallocate, because most files
+// receive only a few records.
+func (l *LogFiles) getWriteBuffer() []byte {
+	n := len(l.freeBuffers)
+	if n == 0 {
+		return nil
+	}
+	b := l.freeBuffers[n-1]
+	l.freeBuffers = l.freeBuffers[:n-1]
+	return b
+}
+
+// recycleWriteBuffer keeps buf for a later batch, unless it is unusually large or there are enough spare buffers.
+func (l *LogFiles) recycleWriteBuffer(buf []byte) {
+	maxCapacity := 8 * l.limits.flushBytes
+	if cap(buf) <= maxCapacity && len(l.freeBuffers) < maxFreeBuffers {
+		l.freeBuffers = append(l.freeBuffers, buf[:0])
+	}
 }

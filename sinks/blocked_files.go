@@ -51,8 +51,11 @@ func (l *LogFiles) backfillBlockedFile(ctx context.Context, dir, name string) er
 	if err := l.rollBackPartialWrites(name); err != nil {
 		return err
 	}
-	for from := l.current.Blocked[name]; from < l.current.Next; from = l.current.Blocked[name] {
-		events, err := l.readEventRange(from, l.current.Next, name, func(n string) bool { return n == name })
+
+	isThisFile := func(other string) bool { return other == name }
+	for l.current.Blocked[name] < l.current.Next {
+		from := l.current.Blocked[name]
+		events, err := l.readEventRange(from, l.current.Next, name, isThisFile)
 		if err != nil {
 			return fmt.Errorf("read change feed: %w", err)
 		}
@@ -74,23 +77,6 @@ func (l *LogFiles) backfillBlockedFile(ctx context.Context, dir, name string) er
 		if waitErr != nil {
 			return waitErr
 		}
-	}
-	return nil
-}
-
-// rollBackPartialWrites removes half-written records from the named log file, after an earlier rollback failed. The
-// cursor holds a checkpoint for each failed rollback. A checkpoint is deleted once its rollback succeeds.
-func (l *LogFiles) rollBackPartialWrites(name string) error {
-	for i := 0; i < len(l.current.Torn); {
-		torn := &l.current.Torn[i]
-		if torn.escapedJobName() != name {
-			i++
-			continue
-		}
-		if err := torn.rollBack(l.disk); err != nil {
-			return fmt.Errorf("%w: %w", errStillBlocked, err)
-		}
-		l.current.Torn = slices.Delete(l.current.Torn, i, i+1)
 	}
 	return nil
 }

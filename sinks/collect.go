@@ -70,8 +70,9 @@ func (l *LogFiles) readEventRange(
 				textBytes += len(e.Text)
 			}
 		}
-		return len(events.items) < maxItems && len(names) < maxFiles && textBytes < maxTextBytes &&
-			scanned < maxScannedEvents
+
+		isFull := len(events.items) >= maxItems || len(names) >= maxFiles || textBytes >= maxTextBytes
+		return !isFull && scanned < maxScannedEvents
 	})
 	return events, err
 }

@@ -62,12 +62,16 @@ func (f *carriageReturnFilter) reset() {
 
 // write filters the next bytes of the stream.
 func (f *carriageReturnFilter) write(p []byte) error {
-	if i := bytes.LastIndexByte(p, '\n'); i >= 0 && f.previous.size == 0 && bytes.IndexByte(p[:i], '\r') < 0 {
-		if err := f.writeLinesWithoutCR(p[:i+1]); err != nil {
+	// Most output has no carriage returns, so its complete lines can pass through unchanged.
+	wholeLines := p[:bytes.LastIndexByte(p, '\n')+1]
+	if len(wholeLines) > 0 && f.previous.size == 0 && bytes.IndexByte(wholeLines, '\r') < 0 {
+		if err := f.writeLinesWithoutCR(wholeLines); err != nil {
 			return err
 		}
-		p = p[i+1:]
+		p = p[len(wholeLines):]
 	}
+
+	// Handle the rest one segment at a time.
 	for len(p) > 0 {
 		i := bytes.IndexAny(p, "\r\n")
 		if i < 0 {

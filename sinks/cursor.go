@@ -9,7 +9,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"syscall"
 )
 
 // logFilesCursor records how far the log files have been written. It is stored as JSON in the node's data directory.
@@ -63,6 +62,66 @@ func (c *logFilesCursor) setCheckpoint(updated fileCheckpoint) {
 	c.Files = append(slices.DeleteFunc(c.Files, isSameFile), updated)
 }
 
+// saveCursorIfNeeded saves the cursor between two batches, if the copy on disk is out of date. If only the position in
+// the feed has changed, it saves only after an advance of at least minAdvance events.
+func (l *LogFiles) saveCursorIfNeeded(minAdvance uint64) error {
+	hasOldCheckpoints := len(l.saved.Files) > 0
+	blockedFilesChanged := !maps.Equal(l.saved.Blocked, l.current.Blocked) || len(l.saved.Torn) != len(l.current.Torn)
+	hasAdvanced := l.current.Next-l.saved.Next >= minAdvance
+	if !hasOldCheckpoints && !blockedFilesChanged && !hasAdvanced {
+		return nil
+	}
+
+	c := l.current.clone()
+	c.Files = nil // checkpoints are only needed to roll back an unfinished batch
+	if err := l.persistCursor(c); err != nil {
+		l.consistent = false
+		return err
+	}
+	return nil
+}
+
+func (l *LogFiles) saveCursorOnShutdown() error {
+	if !l.consistent {
+		return nil // the next start repairs the files
+	}
+	return l.saveCursorIfNeeded(1)
+}
+
+// ensureCursorLoaded makes sure that l.saved and the cursor file agree. At startup it reads the file. After a failed
+// save it rewrites the file from l.saved.
+func (l *LogFiles) ensureCursorLoaded() error {
+	if l.saveFailed {
+		return l.persistCursor(l.saved)
+	}
+	if l.saved.Next > 0 {
+		return nil
+	}
+	c, err := loadCursor(l.disk, l.opts.Cursor)
+	_, unreadable := errors.AsType[*fs.PathError](err)
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		return nil
+	case unreadable:
+		return err
+	case err != nil:
+		l.log.Error("job log cursor is unreadable: the logs restart from the oldest event", "err", err)
+		return nil
+	}
+	l.saved = c
+	return nil
+}
+
+func (l *LogFiles) persistCursor(c logFilesCursor) error {
+	l.saveFailed = true
+	if err := saveCursor(l.disk, l.opts.Cursor, &c); err != nil {
+		return err
+	}
+	l.saveFailed = false
+	l.saved = c
+	return nil
+}
+
 // loadCursor reads the cursor file. The error wraps fs.ErrNotExist if there is none.
 func loadCursor(d fileSystem, path string) (logFilesCursor, error) {
 	var c logFilesCursor
@@ -83,36 +142,6 @@ func saveCursor(d fileSystem, path string, c *logFilesCursor) error {
 	}
 	if err != nil {
 		return fmt.Errorf("save log cursor: %w", err)
-	}
-	return nil
-}
-
-// isNotExist reports whether err means that a path does not exist, or that one of its parents is not a directory.
-func isNotExist(err error) bool {
-	return errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR)
-}
-
-// rollBack truncates the log file to its size at the checkpoint. It leaves a rotated file alone: one that is missing,
-// was replaced, or has shrunk.
-func (c *fileCheckpoint) rollBack(d fileSystem) error {
-	id, size, err := d.stat(c.Path)
-	wasRotated := err == nil && (id != c.fileID || size < c.Size)
-	if isNotExist(err) || wasRotated {
-		return nil
-	}
-	file, err := d.open(c.Path, false)
-	if err != nil {
-		return fmt.Errorf("repair log: %w", err)
-	}
-	if id, size, statErr := file.stat(); statErr != nil || id != c.fileID || size < c.Size {
-		return errors.Join(statErr, file.Close())
-	}
-	// Truncate and sync even if the size is already right, because an earlier attempt may have stopped between the two.
-	if err = file.Truncate(c.Size); err == nil {
-		err = file.Sync()
-	}
-	if err = errors.Join(err, file.Close()); err != nil {
-		return fmt.Errorf("repair log: %w", err)
 	}
 	return nil
 }

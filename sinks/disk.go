@@ -99,3 +99,8 @@ func (osFileSystem) syncDir(dir string) error { return fileutil.SyncDir(dir) }
 func (osFileSystem) read(path string) ([]byte, error) { return os.ReadFile(path) }
 
 func (osFileSystem) replace(path string, data []byte) error { return fileutil.WriteAtomic(path, data) }
+
+// isNotExist reports whether err means that a path does not exist, or that one of its parents is not a directory.
+func isNotExist(err error) bool {
+	return errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR)
+}

@@ -3,13 +3,8 @@ package sinks
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
-	"io/fs"
 	"log/slog"
-	"maps"
-	"path/filepath"
-	"slices"
 	"time"
 )
 
@@ -34,10 +29,10 @@ type Options struct {
 const (
 	// warnInterval is the minimum time between two log messages about the same kind of problem.
 	warnInterval = time.Minute
-	// dutyCycleDivisor limits writing to a tenth of the time, through a pause after each batch. The pause is capped at
-	// maxIdleIntervals * Options.Interval.
-	dutyCycleDivisor = 10
-	maxIdleIntervals = 5
+	// pauseFactor makes the pause after a batch nine times as long as the batch, so writing takes a tenth of the time.
+	pauseFactor = 9
+	// maxPauseIntervals limits the pause after a batch to this multiple of Options.Interval.
+	maxPauseIntervals = 5
 	// maxUnsavedEvents forces a save of the cursor after this many events, even if nothing was written to a log file.
 	maxUnsavedEvents = 4096
 )
@@ -109,9 +104,66 @@ func (l *LogFiles) Run(ctx context.Context) error {
 	return nil
 }
 
+// processNewEvents writes at most one batch of new events, and reports whether more are ready. After the last batch, it
+// retries the log files that could not be opened, and saves the cursor if necessary.
+func (l *LogFiles) processNewEvents(ctx context.Context) (more bool, err error) {
+	if err := l.rollBackUnfinishedBatch(); err != nil {
+		return false, err
+	}
+	first, next := l.opts.Feed.Bounds()
+	if l.current.Next == 0 {
+		if first == next {
+			return false, nil
+		}
+		l.current.Next = first // a new node starts with the oldest event in the feed
+	}
+	// Read the directory after the bounds, so that it comes from settings that are at least as new as the events.
+	dir := l.opts.Dir()
+	if l.current.Next < next {
+		more, err = l.writeNextBatch(ctx, dir, next)
+		if err != nil || more {
+			return more, err
+		}
+	}
+
+	if err := l.retryBlockedFiles(ctx, dir); err != nil {
+		return false, err
+	}
+	return false, l.saveCursorIfNeeded(maxUnsavedEvents)
+}
+
+// writeNextBatch writes one batch of events, starting at the cursor and stopping before endSeq. It reports whether more
+// events are ready.
+func (l *LogFiles) writeNextBatch(ctx context.Context, dir string, endSeq uint64) (more bool, err error) {
+	from := l.current.Next
+	isWritable := func(name string) bool {
+		_, blocked := l.current.Blocked[name]
+		return !blocked
+	}
+	events, err := l.readEventRange(from, endSeq, systemLogName, isWritable)
+	if err != nil {
+		return false, fmt.Errorf("read change feed: %w", err)
+	}
+	if dir == "" {
+		events.items = nil
+	}
+	next, waitErr, err := l.writeBatch(ctx, dir, events, l.skipBlockedFile)
+	if err != nil {
+		l.consistent = false
+		return false, err
+	}
+	l.current.Next = next
+	if waitErr != nil {
+		return false, waitErr
+	}
+	hasAdvanced := next > from
+	return hasAdvanced && next < endSeq, nil
+}
+
 // pauseAfterBatch returns the minimum pause before the next batch, given how long the last batch took.
 func (l *LogFiles) pauseAfterBatch(elapsed time.Duration) time.Duration {
-	return min(max((dutyCycleDivisor-1)*elapsed, l.opts.Interval), maxIdleIntervals*l.opts.Interval)
+	pause := max(pauseFactor*elapsed, l.opts.Interval)
+	return min(pause, maxPauseIntervals*l.opts.Interval)
 }
 
 // maxWaitForEvents returns how long to wait for new events, or 0 for no limit. The wait is limited only while blocked
@@ -136,159 +188,10 @@ func waitForWakeOrTimeout(ctx context.Context, wake <-chan struct{}, d time.Dura
 	}
 }
 
-// processNewEvents writes at most one batch of new events, and reports whether more are ready. After the last batch, it
-// retries the log files that could not be opened, and saves the cursor if necessary.
-func (l *LogFiles) processNewEvents(ctx context.Context) (more bool, err error) {
-	if err := l.rollBackUnfinishedBatch(); err != nil {
-		return false, err
-	}
-	first, next := l.opts.Feed.Bounds()
-	if l.current.Next == 0 {
-		if first == next {
-			return false, nil
-		}
-		l.current.Next = first // a new node starts with the oldest event in the feed
-	}
-	// Read the directory after the bounds, so that it comes from settings that are at least as new as the events.
-	dir := l.opts.Dir()
-	if l.current.Next < next {
-		more, err = l.writeNextBatch(ctx, dir, next)
-	}
-	if err == nil && !more {
-		if err = l.retryBlockedFiles(ctx, dir); err == nil {
-			err = l.saveCursorIfNeeded(maxUnsavedEvents)
-		}
-	}
-	return more, err
-}
-
-// writeNextBatch writes one batch of events, starting at the cursor and stopping before endSeq. It reports whether more
-// events are ready.
-func (l *LogFiles) writeNextBatch(ctx context.Context, dir string, endSeq uint64) (more bool, err error) {
-	from := l.current.Next
-	events, err := l.readEventRange(from, endSeq, systemLogName, func(name string) bool {
-		_, blocked := l.current.Blocked[name]
-		return !blocked
-	})
-	if err != nil {
-		return false, fmt.Errorf("read change feed: %w", err)
-	}
-	if dir == "" {
-		events.items = nil
-	}
-	next, waitErr, err := l.writeBatch(ctx, dir, events, l.skipBlockedFile)
-	if err != nil {
-		l.consistent = false
-		return false, err
-	}
-	l.current.Next = next
-	return next > from && next < endSeq && waitErr == nil, waitErr
-}
-
-// saveCursorIfNeeded saves the cursor between batches. It leaves out the file checkpoints, which are only needed to
-// roll back an unfinished batch. It saves in any of these cases:
-//   - The cursor on disk still has the last batch's checkpoints.
-//   - The set of blocked or partly written files has changed.
-//   - The cursor has advanced by at least minAdvance events.
-func (l *LogFiles) saveCursorIfNeeded(minAdvance uint64) error {
-	sameBlockedFiles := maps.Equal(l.saved.Blocked, l.current.Blocked) && len(l.saved.Torn) == len(l.current.Torn)
-	if len(l.saved.Files) == 0 && sameBlockedFiles && l.current.Next-l.saved.Next < minAdvance {
-		return nil
-	}
-	c := l.current.clone()
-	c.Files = nil
-	if err := l.persistCursor(c); err != nil {
-		l.consistent = false
-		return err
-	}
-	return nil
-}
-
-func (l *LogFiles) saveCursorOnShutdown() error {
-	if !l.consistent {
-		return nil // the next start repairs the files
-	}
-	return l.saveCursorIfNeeded(1)
-}
-
-// rollBackUnfinishedBatch truncates the log files to the sizes recorded in the saved cursor. This is needed at startup
-// and after every failed write. A file that can't be truncated is marked as blocked, to be retried later.
-func (l *LogFiles) rollBackUnfinishedBatch() error {
-	if l.consistent {
-		return nil
-	}
-	if err := l.ensureCursorLoaded(); err != nil {
-		return err
-	}
-	current := l.saved.clone()
-	current.Files, current.Torn = nil, nil
-	for _, f := range slices.Concat(l.saved.Torn, l.saved.Files) {
-		err := f.rollBack(l.disk)
-		if err == nil {
-			continue
-		}
-		if probeErr := l.disk.checkWritable(filepath.Dir(f.Path)); probeErr != nil {
-			return fmt.Errorf("%w: %w", errDirUnwritable, probeErr)
-		}
-		current.markFileBlocked(f.escapedJobName(), current.Next)
-		current.Torn = append(current.Torn, f)
-		l.warnThrottled(blockedWarning, "err", err)
-	}
-	l.current = current
-	l.consistent = true
-	return nil
-}
-
-// ensureCursorLoaded makes sure that l.saved and the cursor file agree. At startup it reads the file. After a failed
-// save it rewrites the file from l.saved.
-func (l *LogFiles) ensureCursorLoaded() error {
-	if l.saveFailed {
-		return l.persistCursor(l.saved)
-	}
-	if l.saved.Next > 0 {
-		return nil
-	}
-	c, err := loadCursor(l.disk, l.opts.Cursor)
-	_, unreadable := errors.AsType[*fs.PathError](err)
-	switch {
-	case errors.Is(err, fs.ErrNotExist):
-		return nil
-	case unreadable:
-		return err
-	case err != nil:
-		l.log.Error("job log cursor is unreadable: the logs restart from the oldest event", "err", err)
-		return nil
-	}
-	l.saved = c
-	return nil
-}
-
-func (l *LogFiles) persistCursor(c logFilesCursor) error {
-	l.saveFailed = true
-	if err := saveCursor(l.disk, l.opts.Cursor, &c); err != nil {
-		return err
-	}
-	l.saveFailed = false
-	l.saved = c
-	return nil
-}
-
 func (l *LogFiles) warnThrottled(msg string, args ...any) {
 	if last, warned := l.lastWarned[msg]; warned && time.Since(last) < warnInterval {
 		return
 	}
 	l.lastWarned[msg] = time.Now()
 	l.log.Warn(msg, args...)
-}
-
-// getWriteBuffer returns a recycled empty buffer, or nil if there is none. It doesn't preallocate, because most files
-// receive only a few records.
-func (l *LogFiles) getWriteBuffer() []byte {
-	n := len(l.freeBuffers)
-	if n == 0 {
-		return nil
-	}
-	b := l.freeBuffers[n-1]
-	l.freeBuffers = l.freeBuffers[:n-1]
-	return b
 }

@@ -42,8 +42,11 @@ func (r *Renderer) writeOutput(ctx context.Context, w io.Writer, e *saltpeter.Ev
 	r.ctxErr = ctx.Err
 	r.writeErr = nil
 	r.filter.reset()
+
+	// If the output was deleted after the event, write only a placeholder with its size at the time of the event.
 	gaps, err := r.outputs.Gaps(e.Ref)
-	if len(gaps) > 0 && gaps[0].Dropped && e.LeftOut < gaps[0].Bytes { // the output was dropped after the event
+	wasDeletedLater := len(gaps) > 0 && gaps[0].Dropped && e.LeftOut < gaps[0].Bytes
+	if wasDeletedLater {
 		dropped := gaps[0]
 		dropped.Bytes = e.Stored + e.LeftOut
 		return true, r.write([]byte(dropped.Placeholder()))
@@ -52,10 +55,16 @@ func (r *Renderer) writeOutput(ctx context.Context, w io.Writer, e *saltpeter.Ev
 	if err == nil {
 		err = r.writeFilteredOutput(gaps, int64(e.Stored))
 	}
-	if err == nil || r.writeErr != nil || errors.Is(err, ErrOutputPending) || ctx.Err() != nil {
+	if err == nil {
+		return true, nil
+	}
+
+	// The caller must handle these errors. Any other error means that the output is unreadable.
+	if r.writeErr != nil || errors.Is(err, ErrOutputPending) || ctx.Err() != nil {
 		return true, err
 	}
-	return true, r.writeReadError(err, r.filter.offset > 0 || len(gaps) > 0)
+	followsOutput := r.filter.offset > 0 || len(gaps) > 0
+	return true, r.writeReadError(err, followsOutput)
 }
 
 // outputGapsAtEventTime returns the gaps (omitted parts) that a command's output had at the time of an event.
@@ -71,17 +80,20 @@ func outputGapsAtEventTime(gaps []saltpeter.OutputGap, omittedBytes uint64) []sa
 	return gaps
 }
 
-// writeReadError writes a note that explains why the output, or the rest of it, is missing.
-func (r *Renderer) writeReadError(readErr error, hasOutput bool) error {
+// writeReadError writes a note that explains why the output, or the rest of it, is missing. If followsOutput is true,
+// the note gets a line of its own.
+func (r *Renderer) writeReadError(readErr error, followsOutput bool) error {
+	// The flush may fail to read the output again. Only a failed write matters here.
 	if err := r.filter.flush(); r.writeErr != nil {
 		return err
 	}
+
 	text := "output can't be read: " + ApplyCarriageReturns(readErr.Error())
 	if errors.Is(readErr, ErrOutputGone) {
 		text = "output is gone: this run was deleted to stay within the history limits"
 	}
-	if hasOutput {
-		return r.write([]byte(noteInBrackets(text, "")))
+	if followsOutput {
+		return r.write([]byte(noteInBrackets(text)))
 	}
 	return r.write([]byte("[" + text + "]"))
 }
@@ -95,18 +107,20 @@ func (r *Renderer) write(p []byte) error {
 // overwrite. At each gap, where bytes were omitted, it writes a note.
 func (r *Renderer) writeFilteredOutput(gaps []saltpeter.OutputGap, storedBytes int64) error {
 	for _, g := range gaps {
-		err := r.readOutputRange(r.readBuf, r.filter.offset, g.Offset-r.filter.offset, r.filter.write)
-		if err == nil {
-			err = r.filter.flush()
+		if err := r.filterOutputUpTo(g.Offset); err != nil {
+			return err
 		}
-		if err == nil {
-			err = r.write(fmt.Appendf(nil, "\n%s\n", g.Placeholder()))
-		}
-		if err != nil {
+		if err := r.write(fmt.Appendf(nil, "\n%s\n", g.Placeholder())); err != nil {
 			return err
 		}
 	}
-	if err := r.readOutputRange(r.readBuf, r.filter.offset, storedBytes-r.filter.offset, r.filter.write); err != nil {
+	return r.filterOutputUpTo(storedBytes)
+}
+
+// filterOutputUpTo passes the unread output up to offset end through r.filter, and then flushes the filter.
+func (r *Renderer) filterOutputUpTo(end int64) error {
+	start := r.filter.offset
+	if err := r.readOutputRange(r.readBuf, start, end-start, r.filter.write); err != nil {
 		return err
 	}
 	return r.filter.flush()
@@ -120,17 +134,18 @@ func (r *Renderer) copyOutputRange(start, size int64) error {
 // readOutputRange reads size bytes of output from offset start and passes them to consume. It returns
 // io.ErrUnexpectedEOF if the output ends early.
 func (r *Renderer) readOutputRange(buf []byte, start, size int64, consume func([]byte) error) error {
-	for off := start; off < start+size; {
+	end := start + size
+	for off := start; off < end; {
 		if err := r.ctxErr(); err != nil {
 			return err
 		}
-		p := buf[:min(int64(len(buf)), start+size-off)]
+		p := buf[:min(int64(len(buf)), end-off)]
 		n, err := r.outputs.Output(r.ref, off, p)
 		off += int64(n)
 		if consumeErr := consume(p[:n]); consumeErr != nil {
 			return consumeErr
 		}
-		if err != nil && off < start+size {
+		if err != nil && off < end {
 			if errors.Is(err, io.EOF) {
 				err = io.ErrUnexpectedEOF
 			}

@@ -3,14 +3,13 @@ package sinks
 import (
 	"bytes"
 	"context"
-	"crypto/sha256"
-	"encoding/base64"
 	"errors"
 	"log/slog"
 	"strings"
 	"time"
 
 	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/sleep"
 )
 
 // Intervals and limits of a Reader.
@@ -30,31 +29,6 @@ const (
 	coalesceDelay        = 500 * time.Millisecond // between a change of the feed and the next read
 	coalesceSaveInterval = time.Minute            // between cursor saves while there is nothing to deliver
 )
-
-// Record is an event from the change feed, together with its encoded bytes. Those bytes are the same on every node.
-type Record struct {
-	saltpeter.Event
-	Stored []byte
-}
-
-// ID returns an identifier for the event that stays the same when any node delivers it again. It hashes the cluster ID
-// and the encoded event. A sequence number would not do, because it may be reused after a cluster recovery.
-func (r *Record) ID(cluster string) string {
-	h := sha256.New()
-	h.Write([]byte(cluster))
-	h.Write([]byte{0})
-	h.Write(r.Stored)
-	return base64.RawURLEncoding.EncodeToString(h.Sum(nil))
-}
-
-// RecordFeed is the part of the change feed that a Reader needs.
-type RecordFeed interface {
-	// Records calls yield for each event from sequence number from on, until yield returns false. If that event was
-	// dropped, it starts with the oldest remaining event. Record.Stored is valid only during the call to yield.
-	Records(from uint64, yield func(Record) bool) error
-	// Moved returns a channel that is closed when new events may be available.
-	Moved() <-chan struct{}
-}
 
 // CursorStore stores the cursors of Readers in the replicated state.
 type CursorStore interface {
@@ -123,17 +97,27 @@ type Reader struct {
 	hasWorkerProblem bool      // the BackgroundWorker's last status had a problem
 }
 
+// readerRound is the outcome of one round of a Reader's loop, in which it reads the feed and delivers the events.
+type readerRound struct {
+	feedMoved <-chan struct{} // closed if the feed has changed since the round began
+	delivered bool            // the destination received events
+	advanced  bool            // the cursor moved, so the feed may have more events
+
+	workDelay    time.Duration // time until the BackgroundWorker wants to run again, or 0 if it can wait for an event
+	workResolved bool          // the BackgroundWorker has just cleared its backlog or recovered from a problem
+}
+
 // Run delivers events until ctx is done, and always returns nil. It starts no goroutines.
 func (r *Reader) Run(ctx context.Context) error {
 	if err := r.initCursor(ctx); err != nil {
 		return nil //nolint:nilerr // ctx has ended
 	}
 	for ctx.Err() == nil {
-		moved := r.Feed.Moved()
+		round := readerRound{feedMoved: r.Feed.Moved()}
 		events, next, dropped, err := r.readWantedEvents()
 		if err != nil {
 			r.reportProblem(ctx, "the change feed can't be read: "+err.Error())
-			waitForWakeOrTimeout(ctx, nil, minRetryDelay)
+			sleep.For(ctx, minRetryDelay)
 			continue
 		}
 		if dropped > 0 {
@@ -141,49 +125,74 @@ func (r *Reader) Run(ctx context.Context) error {
 			r.Log.Warn("events were dropped before delivery: feed_total was too small for the outage",
 				"reader", r.Name, "events", dropped)
 		}
+
 		if len(events) > 0 {
-			err := r.Place.Bring(ctx, events, r.newReporter(ctx))
-			if err != nil {
+			if err := r.Place.Bring(ctx, events, r.newReporter(ctx)); err != nil {
 				return nil //nolint:nilerr // ctx has ended
 			}
+			round.delivered = true
 		}
-		more := next > r.cursor.Next
+
 		// Do background work before the cursor advances, because the destination may have postponed some events.
-		delay, resolved := r.doBackgroundWork(ctx, len(events) > 0)
+		round.workDelay, round.workResolved = r.doBackgroundWork(ctx, round.delivered)
+		round.advanced = next > r.cursor.Next
 		r.cursor.Next = next
+
 		if r.Every > 0 {
-			// Save the cursor after each delivery, so that a new leader repeats at most one delivery. Otherwise save it
-			// rarely, because rescanning unwanted events is harmless.
-			isSaveDue := r.cursorForNextLeader() != r.saved && time.Since(r.savedAt) >= coalesceSaveInterval
-			if len(events) > 0 || resolved || isSaveDue {
-				r.replicateCursor(ctx)
-			}
-			r.waitToBatchEvents(ctx, moved, delay, len(events) > 0, more)
-			continue
+			r.finishCoalescingRound(ctx, round)
+		} else {
+			r.finishRound(ctx, round)
 		}
-		if more && time.Since(r.savedAt) < busySaveInterval {
-			continue
-		}
-		if !more {
-			if r.cursorForNextLeader() == r.saved {
-				waitForWakeOrTimeout(ctx, moved, delay)
-				continue
-			}
-			waitForWakeOrTimeout(ctx, moved, idleSaveDelay)
-			if time.Since(r.savedAt) < idleSaveDelay {
-				continue
-			}
-		}
-		r.replicateCursor(ctx)
 	}
 	return nil
 }
 
-// doBackgroundWork runs the destination's pending work, such as retries, if the destination is a BackgroundWorker. It
-// then updates the delivery problem stored in the cursor. Set delivered if events were just delivered.
+// finishRound saves the cursor if a save is due, and waits for new events if the feed has no more. It is for a Reader
+// that delivers events as they arrive.
+func (r *Reader) finishRound(ctx context.Context, round readerRound) {
+	switch {
+	case round.advanced:
+		// More events may be ready, so don't wait.
+		if time.Since(r.savedAt) >= busySaveInterval {
+			r.replicateCursor(ctx)
+		}
+	case r.cursorForNextLeader() == r.saved:
+		// There is nothing to read and nothing to save.
+		waitForWakeOrTimeout(ctx, round.feedMoved, round.workDelay)
+	default:
+		// The cursor is unsaved. Wait briefly, because more events may follow.
+		waitForWakeOrTimeout(ctx, round.feedMoved, idleSaveDelay)
+		if time.Since(r.savedAt) >= idleSaveDelay {
+			r.replicateCursor(ctx)
+		}
+	}
+}
+
+// finishCoalescingRound saves the cursor if a save is due. It then pauses, so that events accumulate into one delivery.
+// It requires r.Every to be set.
+func (r *Reader) finishCoalescingRound(ctx context.Context, round readerRound) {
+	// Save the cursor after each delivery, so that a new leader repeats at most one delivery. Otherwise save it rarely,
+	// because rescanning unwanted events is harmless.
+	isSaveDue := r.cursorForNextLeader() != r.saved && time.Since(r.savedAt) >= coalesceSaveInterval
+	if round.delivered || round.workResolved || isSaveDue {
+		r.replicateCursor(ctx)
+	}
+
+	switch {
+	case round.delivered:
+		sleep.For(ctx, r.Every)
+	case !round.advanced:
+		// The feed has no more events. Wait for the next one, and then let a few more arrive.
+		waitForWakeOrTimeout(ctx, round.feedMoved, round.workDelay)
+		sleep.For(ctx, coalesceDelay)
+	}
+}
+
+// doBackgroundWork lets the destination do its pending work, such as retries, and updates the delivery problem that
+// operators see. delivered says whether the destination has just received events.
 //
-// delay is the time until the worker wants to run again. resolved is true if the worker has just cleared its backlog or
-// recovered from a problem.
+// It returns the delay until more work is due, and whether the destination has just cleared its backlog or recovered
+// from a problem.
 func (r *Reader) doBackgroundWork(ctx context.Context, delivered bool) (delay time.Duration, resolved bool) {
 	var status WorkStatus
 	if worker, ok := r.Place.(BackgroundWorker); ok {
@@ -192,10 +201,13 @@ func (r *Reader) doBackgroundWork(ctx context.Context, delivered bool) (delay ti
 	if ctx.Err() != nil {
 		return 0, false
 	}
+
 	pendingFinished := r.oldestPending != 0 && status.Oldest == 0
 	problemCleared := r.hasWorkerProblem && status.Problem == ""
 	resolved = pendingFinished || problemCleared
 	r.oldestPending = status.Oldest
+
+	// Clear a recorded problem only with evidence: a delivery has succeeded, or the worker no longer reports it.
 	mayHaveRecovered := delivered || r.hasWorkerProblem
 	switch {
 	case status.Problem != "" && status.Problem != r.cursor.Problem:
@@ -206,24 +218,6 @@ func (r *Reader) doBackgroundWork(ctx context.Context, delivered bool) (delay ti
 	}
 	r.hasWorkerProblem = status.Problem != ""
 	return status.Again, resolved
-}
-
-// waitToBatchEvents pauses before the next read of the feed, so that events accumulate into one delivery. It requires
-// r.Every to be set.
-//   - After a delivery, it waits for r.Every.
-//   - At the end of the feed, it waits for new events, with delay as the timeout (0 means none). It then waits for
-//     coalesceDelay, to let more events arrive.
-//   - Otherwise it returns immediately.
-func (r *Reader) waitToBatchEvents(
-	ctx context.Context, moved <-chan struct{}, delay time.Duration, delivered, more bool,
-) {
-	switch {
-	case delivered:
-		waitForWakeOrTimeout(ctx, nil, r.Every)
-	case !more:
-		waitForWakeOrTimeout(ctx, moved, delay)
-		waitForWakeOrTimeout(ctx, nil, coalesceDelay)
-	}
 }
 
 func (r *Reader) newReporter(ctx context.Context) StatusReporter {
@@ -240,22 +234,25 @@ func (r *Reader) newReporter(ctx context.Context) StatusReporter {
 
 // initCursor loads the reader's replicated cursor, or creates one at the end of the feed. It retries until ctx is done.
 func (r *Reader) initCursor(ctx context.Context) error {
-	for warned := false; ; {
+	warned := false
+	for {
 		r.cursor = r.Marks.Mark(r.Name)
 		if r.cursor.Next != 0 {
 			r.saved, r.savedAt = r.cursor, time.Now()
 			return nil
 		}
+
+		// Create the cursor, and load it in the next iteration.
 		err := r.Marks.Move(ctx, saltpeter.FeedReader{Name: r.Name, Next: r.Marks.Begin()})
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
-		if err != nil && !warned {
-			r.Log.Warn("event delivery is delayed", "reader", r.Name, "err", err)
-			warned = true
-		}
 		if err != nil {
-			waitForWakeOrTimeout(ctx, nil, busySaveInterval) // Move fails until the last node is upgraded
+			if !warned {
+				r.Log.Warn("event delivery is delayed", "reader", r.Name, "err", err)
+				warned = true
+			}
+			sleep.For(ctx, busySaveInterval) // Move fails until the last node is upgraded
 		}
 	}
 }
@@ -313,14 +310,16 @@ func (r *Reader) replicateCursor(ctx context.Context) {
 // reportProblem logs a delivery problem and saves it in the replicated cursor, so that every node can show it. An
 // unchanged problem is reported at most once per problemInterval.
 func (r *Reader) reportProblem(ctx context.Context, text string) {
-	if errors.Is(ctx.Err(), context.Canceled) || (r.cursor.Problem == text && time.Since(r.savedAt) < problemInterval) {
+	recentlyReported := r.cursor.Problem == text && time.Since(r.savedAt) < problemInterval
+	if errors.Is(ctx.Err(), context.Canceled) || recentlyReported {
 		return
 	}
+
 	if r.cursor.Problem == "" {
 		r.cursor.Since = time.Now().UnixMilli()
 	}
 	r.cursor.Problem = text
-	r.Log.Warn("event delivery failed",
-		"reader", r.Name, "problem", strings.NewReplacer("\t", ": ", "\n", "; ").Replace(text))
+	singleLine := strings.NewReplacer("\t", ": ", "\n", "; ").Replace(text)
+	r.Log.Warn("event delivery failed", "reader", r.Name, "problem", singleLine)
 	r.replicateCursor(ctx)
 }

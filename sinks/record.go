@@ -23,24 +23,6 @@ const (
 	textLost        = "SALTPETER ERROR: Job lost connection"
 )
 
-// isLogged reports whether events of type t produce a record in a log file.
-func isLogged(t saltpeter.EventType) bool {
-	switch t {
-	case saltpeter.EventRunClaimed, saltpeter.EventMachineStarted, saltpeter.EventMachineResult,
-		saltpeter.EventRunFinished, saltpeter.EventOverlap, saltpeter.EventNoTargets, saltpeter.EventLauncherError,
-		saltpeter.EventMachineMaintenance, saltpeter.EventSoftTimeout, gapEvent:
-		return true
-	default:
-		return false
-	}
-}
-
-// formatTimestamp formats Unix milliseconds in UTC with six fractional digits, even if they are all zero. This matches
-// the timestamps in the Python Saltpeter's logs.
-func formatTimestamp(millis int64) string {
-	return time.UnixMilli(millis).UTC().Format("2006-01-02 15:04:05.000000-07:00")
-}
-
 // writeRecord writes the log record for one event to w. The error is a write error, ErrOutputPending or the context's
 // error.
 func (r *Renderer) writeRecord(ctx context.Context, w io.Writer, e *saltpeter.Event) error {
@@ -112,25 +94,43 @@ func (r *Renderer) WriteResultBody(ctx context.Context, w io.Writer, e *saltpete
 	return err
 }
 
-// exitReasonNote returns the text that is logged after a command's output. If the command did not exit by itself, the
-// text says why it ended.
+// exitReasonNote returns the text to log after a command's output, or "" if there is none. If the command was killed,
+// timed out or was lost, the text says so.
 func exitReasonNote(e *saltpeter.Event, hasOutput bool) string {
 	text := ApplyCarriageReturns(e.Text)
 	switch e.State {
 	case saltpeter.Killed.String():
-		return noteInBrackets(text, textKilled)
+		return noteInBrackets(cmp.Or(text, textKilled))
 	case saltpeter.TimedOut.String():
-		return noteInBrackets(text, textTimeout)
+		return noteInBrackets(cmp.Or(text, textTimeout))
 	case saltpeter.Lost.String():
-		if text != "" {
-			text = textLost + " - " + text
+		if text == "" {
+			return noteInBrackets(textLost)
 		}
-		return noteInBrackets(text, textLost)
+		return noteInBrackets(textLost + " - " + text)
 	}
 	if text == "" || !hasOutput {
 		return text
 	}
-	return noteInBrackets(text, "")
+	return noteInBrackets(text)
 }
 
-func noteInBrackets(text, fallback string) string { return "\n[" + cmp.Or(text, fallback) + "]\n" }
+func noteInBrackets(text string) string { return "\n[" + text + "]\n" }
+
+// isLogged reports whether events of type t produce a record in a log file.
+func isLogged(t saltpeter.EventType) bool {
+	switch t {
+	case saltpeter.EventRunClaimed, saltpeter.EventMachineStarted, saltpeter.EventMachineResult,
+		saltpeter.EventRunFinished, saltpeter.EventOverlap, saltpeter.EventNoTargets, saltpeter.EventLauncherError,
+		saltpeter.EventMachineMaintenance, saltpeter.EventSoftTimeout, gapEvent:
+		return true
+	default:
+		return false
+	}
+}
+
+// formatTimestamp formats Unix milliseconds in UTC with six fractional digits, even if they are all zero. This matches
+// the timestamps in the Python Saltpeter's logs.
+func formatTimestamp(millis int64) string {
+	return time.UnixMilli(millis).UTC().Format("2006-01-02 15:04:05.000000-07:00")
+}

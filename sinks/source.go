@@ -1,6 +1,8 @@
 package sinks
 
 import (
+	"crypto/sha256"
+	"encoding/base64"
 	"errors"
 
 	"github.com/syscollective/saltpeter"
@@ -34,4 +36,29 @@ type OutputStore interface {
 	Output(ref saltpeter.TargetRef, off int64, p []byte) (int, error)
 	// Gaps returns, in order, the positions where bytes were omitted because of the job's output limit.
 	Gaps(ref saltpeter.TargetRef) ([]saltpeter.OutputGap, error)
+}
+
+// Record is an event from the change feed, together with its encoded bytes. Those bytes are the same on every node.
+type Record struct {
+	saltpeter.Event
+	Stored []byte
+}
+
+// ID returns an identifier for the event that stays the same when any node delivers it again. It hashes the cluster ID
+// and the encoded event. A sequence number would not do, because it may be reused after a cluster recovery.
+func (r *Record) ID(cluster string) string {
+	h := sha256.New()
+	h.Write([]byte(cluster))
+	h.Write([]byte{0})
+	h.Write(r.Stored)
+	return base64.RawURLEncoding.EncodeToString(h.Sum(nil))
+}
+
+// RecordFeed is the part of the change feed that a Reader needs.
+type RecordFeed interface {
+	// Records calls yield for each event from sequence number from on, until yield returns false. If that event was
+	// dropped, it starts with the oldest remaining event. Record.Stored is valid only during the call to yield.
+	Records(from uint64, yield func(Record) bool) error
+	// Moved returns a channel that is closed when new events may be available.
+	Moved() <-chan struct{}
 }

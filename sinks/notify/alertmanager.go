@@ -52,9 +52,41 @@ var alertNames = map[saltpeter.AlertKind]string{
 	kindStartDropped:           "SaltpeterStartDropped", // never repeated, so it expires after alertTTL
 }
 
-// Send posts the message's alerts to all Alertmanager instances concurrently. One accepting instance counts as success,
-// because alerts are resent periodically. A test message, however, must be accepted by every instance.
+// Send posts the message's alerts to all Alertmanager instances concurrently. It succeeds if at least one instance
+// accepts them, because alerts are resent periodically. For a test message, every instance must accept.
 func (a *Alertmanager) Send(ctx context.Context, m *Message) error {
+	bodies, err := encodeAlertRequests(m)
+	if err != nil {
+		return err
+	}
+
+	errs := make([]error, len(a.Addresses))
+	var group sync.WaitGroup
+	for i, address := range a.Addresses {
+		group.Go(func() { errs[i] = a.postToInstance(ctx, address, bodies) })
+	}
+	group.Wait()
+
+	anyAccepted := slices.Contains(errs, nil)
+	if anyAccepted && !m.isTest() {
+		return nil
+	}
+	return errors.Join(errs...)
+}
+
+// postToInstance posts the request bodies to one Alertmanager instance, and stops at the first error.
+func (a *Alertmanager) postToInstance(ctx context.Context, address string, bodies [][]byte) error {
+	endpoint := strings.TrimSuffix(address, "/") + "/api/v2/alerts"
+	for _, body := range bodies {
+		if err := postJSON(ctx, a.Client, endpoint, body, a.Authorize); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// encodeAlertRequests converts the changes in m to request bodies of at most maxAlertsPerRequest alerts each.
+func encodeAlertRequests(m *Message) ([][]byte, error) {
 	var bodies [][]byte
 	for changes := range slices.Chunk(m.Changes, maxAlertsPerRequest) {
 		alerts := make([]alertmanagerAlert, len(changes))
@@ -63,38 +95,27 @@ func (a *Alertmanager) Send(ctx context.Context, m *Message) error {
 		}
 		body, err := encodeJSON(alerts)
 		if err != nil {
-			return err
+			return nil, err
 		}
 		bodies = append(bodies, body)
 	}
-	errs := make([]error, len(a.Addresses))
-	var group sync.WaitGroup
-	for i, address := range a.Addresses {
-		group.Go(func() {
-			endpoint := strings.TrimSuffix(address, "/") + "/api/v2/alerts"
-			for _, body := range bodies {
-				errs[i] = postJSON(ctx, a.Client, endpoint, body, a.Authorize)
-				if errs[i] != nil {
-					return
-				}
-			}
-		})
-	}
-	group.Wait()
-	if m.isTest() || !slices.Contains(errs, nil) {
-		return errors.Join(errs...)
-	}
-	return nil
+	return bodies, nil
 }
 
 func toAlertmanagerAlert(cluster string, c *Change, now time.Time) alertmanagerAlert {
 	out := alertmanagerAlert{
 		Labels: map[string]string{
-			"alertname": alertNames[c.Kind], "cluster": cluster, "job_name": c.Job, "group": c.Group, "name": c.Name,
-			"start": c.Start,
+			"alertname": alertNames[c.Kind],
+			"cluster":   cluster,
+			"job_name":  c.Job,
+			"group":     c.Group,
+			"name":      c.Name,
+			"start":     c.Start,
 		},
 		Annotations: map[string]string{
-			"summary": c.Title, "description": strings.TrimSpace(c.Reason + "\n" + c.Output), "command": c.Command,
+			"summary":         c.Title,
+			"description":     strings.TrimSpace(c.Reason + "\n" + c.Output),
+			"command":         c.Command,
 			"job_description": c.Description,
 		},
 		StartsAt: c.Since,

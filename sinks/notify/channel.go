@@ -69,47 +69,6 @@ type Channel struct {
 	resolved   []sinks.Record // recently resolved alerts, which are still repeated
 }
 
-// Keep implements sinks.BackgroundWorker. It resends the open and recently resolved alerts once per repeatInterval. It
-// does nothing if c.Active is nil.
-func (c *Channel) Keep(ctx context.Context, _ sinks.StatusReporter) sinks.WorkStatus {
-	if c.Active == nil {
-		return sinks.WorkStatus{}
-	}
-	if wait := repeatInterval - time.Since(c.lastRepeat); wait > 0 {
-		return sinks.WorkStatus{Again: wait}
-	}
-	if c.lastRepeat.IsZero() {
-		c.resolved = append(c.Ended(), c.resolved...)
-	}
-	c.resolved = slices.DeleteFunc(c.resolved, func(r sinks.Record) bool {
-		return time.Since(time.UnixMilli(r.Millis)) >= alertTTL
-	})
-	c.resolved = c.resolved[max(len(c.resolved)-maxResolvedAlerts, 0):]
-	if events := slices.Concat(c.resolved, c.Active()); len(events) > 0 {
-		// An alert that has reopened must not be sent as resolved.
-		c.resendAlerts(ctx, latestChangePerJobOrAlert(c.Composer.compose(events).Changes))
-	}
-	c.lastRepeat = time.Now()
-	return sinks.WorkStatus{Again: repeatInterval}
-}
-
-// resendAlerts sends alerts again so that they don't expire at the receiver. A message whose content is rejected is
-// split, so that one bad alert does not hold back the others.
-//
-// Other errors are ignored: regular deliveries report them, and the alerts are resent a minute later.
-func (c *Channel) resendAlerts(ctx context.Context, changes []Change) {
-	parts := [][]Change{changes}
-	for splits := 0; len(parts) > 0; {
-		part := parts[0]
-		parts = parts[1:]
-		err := c.Sender.Send(ctx, c.Composer.newMessage(part))
-		if isContentRejection(err) && len(part) > 1 && splits < maxSplits {
-			parts = slices.Insert(parts, 0, part[:len(part)/2], part[len(part)/2:])
-			splits++
-		}
-	}
-}
-
 // Wants implements sinks.Destination. It reports whether the event is addressed to this channel.
 func (c *Channel) Wants(e *saltpeter.Event) bool {
 	isOutput := e.Type == saltpeter.EventOutput
@@ -138,4 +97,50 @@ func (c *Channel) sendAsOneMessage(ctx context.Context, events []sinks.Record, r
 	d.outageGraceEnd = time.Now().Add(outageGracePeriod)
 	d.restartAsOneMessage(events)
 	return d.sendAll(ctx)
+}
+
+// Keep implements sinks.BackgroundWorker. It resends the open and recently resolved alerts once per repeatInterval. It
+// does nothing if c.Active is nil.
+func (c *Channel) Keep(ctx context.Context, _ sinks.StatusReporter) sinks.WorkStatus {
+	if c.Active == nil {
+		return sinks.WorkStatus{}
+	}
+	if wait := repeatInterval - time.Since(c.lastRepeat); wait > 0 {
+		return sinks.WorkStatus{Again: wait}
+	}
+	if c.lastRepeat.IsZero() {
+		c.resolved = append(c.Ended(), c.resolved...)
+	}
+	c.resolved = slices.DeleteFunc(c.resolved, func(r sinks.Record) bool {
+		return time.Since(time.UnixMilli(r.Millis)) >= alertTTL
+	})
+	if excess := len(c.resolved) - maxResolvedAlerts; excess > 0 {
+		c.resolved = c.resolved[excess:]
+	}
+	if events := slices.Concat(c.resolved, c.Active()); len(events) > 0 {
+		// Keep only the latest changes, because an alert that has reopened must not be sent as resolved.
+		changes := latestChangePerJobOrAlert(c.Composer.compose(events).Changes)
+		c.resendAlerts(ctx, changes)
+	}
+	c.lastRepeat = time.Now()
+	return sinks.WorkStatus{Again: repeatInterval}
+}
+
+// resendAlerts sends alerts again so that they don't expire at the receiver. A message whose content is rejected is
+// split, so that one bad alert does not hold back the others.
+//
+// Other errors are ignored: regular deliveries report them, and the alerts are resent a minute later.
+func (c *Channel) resendAlerts(ctx context.Context, changes []Change) {
+	parts := [][]Change{changes}
+	splits := 0
+	for len(parts) > 0 {
+		part := parts[0]
+		parts = parts[1:]
+		err := c.Sender.Send(ctx, c.Composer.newMessage(part))
+		if isContentRejection(err) && len(part) > 1 && splits < maxSplits {
+			half := len(part) / 2
+			parts = slices.Insert(parts, 0, part[:half], part[half:])
+			splits++
+		}
+	}
 }

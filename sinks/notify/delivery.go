@@ -12,6 +12,14 @@ import (
 	"github.com/syscollective/saltpeter/sinks"
 )
 
+// A receiver may reject a message, for example for its length or a forbidden word. Delivery then tries these steps:
+//   - Shorten the message, as long as the text still names every change (each event becomes one Change).
+//   - Split the message in half.
+//   - If even a single change is rejected at every length, send a "notice": a short "could not be delivered" message.
+//
+// An accepted notice proves that the receiver works, so the rejected change is dropped. After a rejected notice,
+// nothing is dropped, and all remaining events are retried as one message.
+
 const (
 	// maxSplits limits how often a rejected message is split in half. Otherwise thousands of failing jobs could flood a
 	// receiver with short messages.
@@ -21,33 +29,25 @@ const (
 	maxSmallMessageChanges = 5
 )
 
-// messageDelivery sends one batch of events to a channel, in order. Each event becomes one Change in a message.
-//
-// A receiver may reject a message, for example for its length or a forbidden word. The delivery then tries these steps:
-//   - Shorten the message, as long as the text still names every change.
-//   - Split the message in half.
-//   - If even a single change is rejected at every length, send a short "could not be delivered" notice.
-//
-// An accepted notice proves that the receiver works, so the rejected change is dropped. After a rejected notice,
-// nothing is dropped, and all remaining events are retried as one message.
+// messageDelivery is the state of sending one batch of events to a channel, in order and with retries.
 type messageDelivery struct {
 	channel  *Channel
 	reporter sinks.StatusReporter
 
 	parts         [][]sinks.Record // the events still to send; each part is one message
-	splits        int
-	receiverWorks bool // a notice has been delivered
+	splits        int              // how often a message has been split in half
+	receiverWorks bool             // the receiver has accepted a notice
 	attempts      int
 	retryDelay    time.Duration
-	// outageGraceEnd is outageGracePeriod after the delivery began, or after the receiver was found to work.
+	// outageGraceEnd is the time until which a message is retried unchanged while the receiver seems to be down.
 	outageGraceEnd time.Time
 
 	// The remaining fields describe the message for parts[0].
 	message         *Message
-	form            int
-	formAfterNotice int
-	noticeDelivered bool
-	rejectionErr    error
+	form            messageForm // the form to send next
+	formAfterNotice messageForm // the form to continue with if the receiver accepts a notice
+	noticeDelivered bool        // the receiver has accepted a notice about this message
+	rejectionErr    error       // the error with which the message last failed
 }
 
 // sendAll sends messages until every event has been delivered or dropped. It returns an error only if ctx is done.
@@ -61,12 +61,19 @@ func (d *messageDelivery) sendAll(ctx context.Context) error {
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
-		if d.prepareNextAttempt(err) {
+		if err == nil {
+			d.handleSuccess()
 			continue
 		}
+		if retryNow := d.handleFailure(err); retryNow {
+			continue
+		}
+
+		// Report the error, and back off before the next attempt.
 		d.reporter.Problem(err.Error())
 		d.dropExpiredEvents(err)
-		if len(d.parts) > 0 && !sleep.For(ctx, max(d.retryDelay, requestedRetryDelay(err))) {
+		delay := max(d.retryDelay, requestedRetryDelay(err))
+		if len(d.parts) > 0 && !sleep.For(ctx, delay) {
 			return ctx.Err()
 		}
 		d.attempts++
@@ -75,41 +82,52 @@ func (d *messageDelivery) sendAll(ctx context.Context) error {
 	return nil
 }
 
-// prepareNextAttempt chooses what to send next, given the error of the last attempt. It reports whether the next
-// attempt can be made immediately.
-func (d *messageDelivery) prepareNextAttempt(err error) bool {
+// handleSuccess chooses what to send next, after the receiver has accepted a message or a notice.
+func (d *messageDelivery) handleSuccess() {
 	switch {
-	case err == nil && d.form == formNotice:
+	case d.form == formNotice:
 		if !d.receiverWorks {
 			d.outageGraceEnd = time.Now().Add(outageGracePeriod)
 		}
 		d.receiverWorks = true
 		d.noticeDelivered = true
 		d.form = d.formAfterNotice
-	case err == nil && d.form == formTitleOnly && len(d.parts[0]) > 1:
-		// The title only counted the changes, without naming them.
+	case d.form == formTitleOnly && len(d.parts[0]) > 1:
+		// The title only counted the changes without naming them, so they don't count as delivered.
 		d.dropRejectedMessage()
-	case err == nil:
+	default:
 		d.setPendingMessages(d.parts[1:])
-	case requestedRetryDelay(err) > 0: // the receiver is busy, regardless of the message
+	}
+}
+
+// handleFailure chooses what to send next, after an attempt has failed with err. It reports whether the next attempt
+// can be made immediately.
+func (d *messageDelivery) handleFailure(err error) (retryNow bool) {
+	switch {
+	case requestedRetryDelay(err) > 0:
+		// The receiver is busy, regardless of the message.
 		return false
 	case d.form == formNotice:
+		// Even the notice failed, so the receiver is at fault.
 		d.recombineSplitMessages()
 		return false
 	case d.suggestsOutage(err) && time.Now().Before(d.outageGraceEnd):
 		return false
 	case d.receiverWorks || isContentRejection(err):
+		// The message is at fault.
 		d.rejectionErr = err
 		d.shortenOrSplitMessage()
+		return true
 	case d.attempts%probeAfterFailures == 0:
+		// The cause is still unclear. Send a notice to test the receiver, and then try the full message again.
 		d.rejectionErr = err
 		d.form = formNotice
 		d.formAfterNotice = formFull
 		d.attempts++
+		return true
 	default:
 		return false
 	}
-	return true
 }
 
 // suggestsOutage reports whether err suggests that the receiver is temporarily down. If so, the message should be
@@ -128,8 +146,8 @@ func (d *messageDelivery) suggestsOutage(err error) bool {
 // half, or as a last resort replaces it with a failure notice.
 func (d *messageDelivery) shortenOrSplitMessage() {
 	d.form++
-	d.formAfterNotice = formNotice
-	if d.channel.Active != nil { // a shorter message would lack alerts
+	d.formAfterNotice = formNotice // once the notice is accepted, sendAll drops the message
+	if d.channel.Active != nil {   // a receiver such as Alertmanager needs every alert, so don't shorten the message
 		d.form = formNotice
 	}
 	part := d.parts[0]
@@ -145,7 +163,10 @@ func (d *messageDelivery) shortenOrSplitMessage() {
 // calling it, set d.form to the level of detail to try.
 func (d *messageDelivery) canShortenWithoutSplitting() bool {
 	changes := d.message.Changes
-	if d.form > formNoOutput || (d.form == formNoOutput && len(changes) <= maxSmallMessageChanges) {
+	if d.form > formNoOutput { // the shorter forms don't list the changes
+		return false
+	}
+	if d.form == formNoOutput && len(changes) <= maxSmallMessageChanges { // better to split it and keep the output
 		return false
 	}
 	short := d.channel.Composer.shortenMessage(d.message, d.form)

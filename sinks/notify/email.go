@@ -7,16 +7,13 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"net"
 	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
 	"github.com/wneessen/go-mail"
 
-	"github.com/syscollective/saltpeter/internal/bounded"
 	"github.com/syscollective/saltpeter/internal/plain"
 )
 
@@ -44,16 +41,12 @@ type Email struct {
 // mailbox. The limit applies only if other recipients already have the message.
 const deferredRecipientTimeout = 15 * time.Minute
 
-// maxReplyBytes limits how much is read from the server on one connection.
-const maxReplyBytes = 1 << 20
-
-// implicitTLSPort is the port on which connections start with TLS. Other ports use STARTTLS.
-const implicitTLSPort = 465
-
 // Send implements Sender. A permanently rejected recipient does not block the others, and a retry skips recipients that
 // already have the message.
 func (e *Email) Send(ctx context.Context, m *Message) error {
-	if e.currentID == "" || !strings.HasPrefix(m.ID, e.currentID) { // the ID of a notice starts with its message's ID
+	// A new message resets e.done. A "could not be delivered" notice does not: its ID starts with its message's ID.
+	isNewMessage := e.currentID == "" || !strings.HasPrefix(m.ID, e.currentID)
+	if isNewMessage {
 		e.currentID = m.ID
 		e.done = map[string]bool{}
 	}
@@ -76,10 +69,14 @@ func (e *Email) Send(ctx context.Context, m *Message) error {
 		mails = append(mails, msg)
 		recipients = append(recipients, address)
 	}
-	err = client.DialAndSendWithContext(ctx, mails...)
-	if err := e.recordRecipientResults(m.ID, mails, recipients, err); err != nil {
-		return err
+
+	sendErr := client.DialAndSendWithContext(ctx, mails...)
+	results := e.recordRecipientResults(m.ID, mails, recipients)
+	if results.mustRetry || !results.delivered {
+		return e.newRejection(results, sendErr)
 	}
+
+	// If only some recipients failed, a test message returns the error. A real message only logs it.
 	err = undeliveredError(mails, recipients)
 	if m.isTest() {
 		return err
@@ -88,160 +85,6 @@ func (e *Email) Send(ctx context.Context, m *Message) error {
 		e.Log.Warn("a notification did not reach all recipients", "err", err)
 	}
 	return nil
-}
-
-// undeliveredError returns an error that lists the recipients that did not get the message, or nil if there are none.
-func undeliveredError(mails []*mail.Msg, recipients []string) error {
-	var errs []error
-	for i, msg := range mails {
-		if err := msg.SendError(); err != nil && !msg.IsDelivered() {
-			reason, _, _ := strings.Cut(err.Error(), ", affected ") // the rest repeats the address and message ID
-			errs = append(errs,
-				fmt.Errorf("not delivered to %s: %s", recipients[i], plain.SingleLine(reason, maxLineBytes)))
-		}
-	}
-	if errs == nil {
-		return nil
-	}
-	return errors.New(strings.ReplaceAll(errors.Join(errs...).Error(), "\n", "; "))
-}
-
-var messageIDPattern = regexp.MustCompile(`, affected message ID: \S+`)
-
-// recordRecipientResults records which recipients accepted or rejected the message. It returns an error if sending must
-// be retried, or if nobody has received the message.
-func (e *Email) recordRecipientResults(id string, mails []*mail.Msg, recipients []string, err error) error {
-	delivered := len(mails) < len(e.To)
-	mustRetry := false
-	contentRejected := false
-	sentContent := false
-	for i, msg := range mails {
-		sendErr, _ := errors.AsType[*mail.SendError](msg.SendError())
-		contentStages := []mail.SendErrReason{mail.ErrSMTPData, mail.ErrWriteContent, mail.ErrSMTPDataClose}
-		isContentErr := sendErr != nil && slices.Contains(contentStages, sendErr.Reason)
-		sentContent = sentContent || isContentErr
-		switch {
-		case msg.IsDelivered(): // ignore errors that occurred after delivery
-			e.done[id+recipients[i]] = true
-			delivered = true
-			delete(e.deferredSince, recipients[i])
-		case sendErr != nil && sendErr.ErrorCode() >= 500:
-			e.done[id+recipients[i]] = true
-			contentRejected = contentRejected || isContentErr
-		default:
-			if e.recordTemporaryFailure(recipients[i]) {
-				mustRetry = true
-			}
-		}
-	}
-	if delivered && !mustRetry {
-		return nil
-	}
-	// Try all recipients again, because an operator may fix the problem, or a shorter message may be accepted.
-	if !delivered && !mustRetry {
-		clear(e.done)
-	}
-	err = cmp.Or(err, errors.New("the mail server did not accept it"))
-	reason := strings.ReplaceAll(messageIDPattern.ReplaceAllString(err.Error(), ""), "\n", "; ")
-	rejection := &RejectionError{
-		Err:     fmt.Errorf("%s: %s%s", e.Server, plain.SingleLine(reason, 2*maxLineBytes), e.errorHint(err)),
-		Content: contentRejected && !delivered && !mustRetry,
-	}
-	if delivered || !sentContent { // the failure is unrelated to the message's content
-		rejection.Wait = minRetryDelay
-	}
-	return rejection
-}
-
-// recordTemporaryFailure notes that sending to address failed temporarily. It reports whether that recipient should
-// still be retried.
-func (e *Email) recordTemporaryFailure(address string) bool {
-	if e.deferredSince == nil {
-		e.deferredSince = map[string]time.Time{}
-	}
-	if e.deferredSince[address].IsZero() {
-		e.deferredSince[address] = time.Now()
-	}
-	return time.Since(e.deferredSince[address]) < deferredRecipientTimeout
-}
-
-// errorHint returns advice on how to fix err, or "" if there is none.
-func (e *Email) errorHint(err error) string {
-	text := err.Error()
-	noTLS := strings.Contains(text, "does not support STARTTLS")
-	switch {
-	case noTLS && e.User == "":
-		return " (tls: false sends without it)"
-	case noTLS, e.TLS == nil && strings.Contains(strings.ToUpper(text), "SMTP AUTH"):
-		return " (a login needs TLS: leave out tls: false, or user if the server takes mail without a login)"
-	}
-	return certificateHint(err)
-}
-
-func (e *Email) newClient(ctx context.Context) (*mail.Client, error) {
-	host, portText, err := net.SplitHostPort(e.Server)
-	if err != nil {
-		return nil, err
-	}
-	port, err := strconv.Atoi(portText)
-	if err != nil {
-		return nil, err
-	}
-	policy := mail.NoTLS
-	switch {
-	case e.TLS != nil && port == implicitTLSPort:
-		policy = mail.TLSOpportunistic // the connection already uses TLS
-	case e.TLS != nil:
-		policy = mail.TLSMandatory
-	}
-	options := []mail.Option{
-		mail.WithPort(port), mail.WithTimeout(sendTimeout), mail.WithTLSPolicy(policy),
-		mail.WithDialContextFunc(func(_ context.Context, network, address string) (net.Conn, error) {
-			return e.dial(ctx, network, address, port == implicitTLSPort)
-		}),
-	}
-	if e.TLS != nil {
-		config := e.TLS.Clone()
-		config.ServerName = host
-		options = append(options, mail.WithTLSConfig(config))
-	}
-	if e.User != "" {
-		password, err := e.Password()
-		if err != nil {
-			return nil, err
-		}
-		// Without TLS, only use mechanisms that keep the password secret.
-		login := mail.WithSMTPAuth(mail.SMTPAuthAutoDiscover)
-		if e.TLS != nil {
-			// Prefer these mechanisms to others, such as NTLM, that a server may offer although they don't work.
-			login = mail.WithOpportunisticSMTPAuth(mail.SMTPAuthPlain, mail.SMTPAuthLogin)
-		}
-		options = append(options, login, mail.WithUsername(e.User), mail.WithPassword(password))
-	}
-	return mail.NewClient(host, options...)
-}
-
-// dial opens a connection that is closed when ctx is done. The mail library's own deadlines only cover single steps.
-func (e *Email) dial(ctx context.Context, network, address string, implicitTLS bool) (net.Conn, error) {
-	raw, err := (&net.Dialer{}).DialContext(ctx, network, address)
-	if err != nil {
-		return nil, err
-	}
-	context.AfterFunc(ctx, func() { _ = raw.Close() })
-	// Apply the limit below TLS, because the library detects encryption by the type *tls.Conn.
-	conn := bounded.LimitConn(raw, maxReplyBytes)
-	if !implicitTLS || e.TLS == nil {
-		return conn, nil
-	}
-	config := e.TLS.Clone()
-	if config.ServerName, _, err = net.SplitHostPort(address); err != nil {
-		return nil, err
-	}
-	tlsConn := tls.Client(conn, config)
-	if err := tlsConn.HandshakeContext(ctx); err != nil {
-		return nil, err
-	}
-	return tlsConn, nil
 }
 
 func (e *Email) newMail(m *Message, to string) (*mail.Msg, error) {
@@ -262,4 +105,115 @@ func (e *Email) newMail(m *Message, to string) (*mail.Msg, error) {
 	}
 	msg.SetBodyString(mail.TypeTextPlain, text+"\n")
 	return msg, nil
+}
+
+// mailResults summarizes one attempt to send a message to its recipients.
+type mailResults struct {
+	delivered       bool // a recipient got the message, or was finished with in an earlier attempt
+	mustRetry       bool // a recipient failed temporarily, and should be tried again
+	contentFailed   bool // an error occurred while the message's content was being sent
+	contentRejected bool // the server rejected the content permanently
+}
+
+// contentStages lists the steps of an SMTP session that transfer the content of a message.
+var contentStages = []mail.SendErrReason{mail.ErrSMTPData, mail.ErrWriteContent, mail.ErrSMTPDataClose}
+
+// recordRecipientResults records which recipients accepted or rejected the message with the given ID. mails[i] is the
+// email that was sent to recipients[i].
+func (e *Email) recordRecipientResults(id string, mails []*mail.Msg, recipients []string) mailResults {
+	results := mailResults{delivered: len(mails) < len(e.To)}
+	for i, msg := range mails {
+		sendErr, _ := errors.AsType[*mail.SendError](msg.SendError())
+		isContentErr := sendErr != nil && slices.Contains(contentStages, sendErr.Reason)
+		if isContentErr {
+			results.contentFailed = true
+		}
+
+		switch {
+		case msg.IsDelivered(): // ignore errors that occurred after delivery
+			e.done[id+recipients[i]] = true
+			results.delivered = true
+			delete(e.deferredSince, recipients[i])
+		case sendErr != nil && sendErr.ErrorCode() >= 500: // in SMTP, 5xx means a permanent failure
+			e.done[id+recipients[i]] = true
+			if isContentErr {
+				results.contentRejected = true
+			}
+		default:
+			if e.recordTemporaryFailure(recipients[i]) {
+				results.mustRetry = true
+			}
+		}
+	}
+
+	// If every recipient has failed for good, the next attempt tries them all again. An operator may fix the problem,
+	// or a shorter message may be accepted.
+	if results.allFailed() {
+		clear(e.done)
+	}
+	return results
+}
+
+// allFailed reports whether no recipient got the message, and none is left to retry.
+func (r mailResults) allFailed() bool { return !r.delivered && !r.mustRetry }
+
+// recordTemporaryFailure notes that sending to address failed temporarily. It reports whether that recipient should
+// still be retried.
+func (e *Email) recordTemporaryFailure(address string) bool {
+	if e.deferredSince == nil {
+		e.deferredSince = map[string]time.Time{}
+	}
+	if e.deferredSince[address].IsZero() {
+		e.deferredSince[address] = time.Now()
+	}
+	return time.Since(e.deferredSince[address]) < deferredRecipientTimeout
+}
+
+var messageIDPattern = regexp.MustCompile(`, affected message ID: \S+`)
+
+// newRejection returns the error for a failed attempt. sendErr is the mail library's error, and may be nil.
+func (e *Email) newRejection(results mailResults, sendErr error) *RejectionError {
+	sendErr = cmp.Or(sendErr, errors.New("the mail server did not accept it"))
+	reason := messageIDPattern.ReplaceAllString(sendErr.Error(), "")
+	reason = plain.SingleLine(strings.ReplaceAll(reason, "\n", "; "), 2*maxLineBytes)
+	rejection := &RejectionError{
+		Err:     fmt.Errorf("%s: %s%s", e.Server, reason, e.errorHint(sendErr)),
+		Content: results.contentRejected && results.allFailed(),
+	}
+
+	// If the failure is unrelated to the content, request a delay. The message is then retried unchanged.
+	if results.delivered || !results.contentFailed {
+		rejection.Wait = minRetryDelay
+	}
+	return rejection
+}
+
+// undeliveredError returns an error that lists the recipients that did not get the message, or nil if there are none.
+func undeliveredError(mails []*mail.Msg, recipients []string) error {
+	var errs []error
+	for i, msg := range mails {
+		if err := msg.SendError(); err != nil && !msg.IsDelivered() {
+			reason, _, _ := strings.Cut(err.Error(), ", affected ") // the rest repeats the address and message ID
+			reason = plain.SingleLine(reason, maxLineBytes)
+			errs = append(errs, fmt.Errorf("not delivered to %s: %s", recipients[i], reason))
+		}
+	}
+	if errs == nil {
+		return nil
+	}
+	return errors.New(strings.ReplaceAll(errors.Join(errs...).Error(), "\n", "; "))
+}
+
+// errorHint returns advice on how to fix err, or "" if there is none.
+func (e *Email) errorHint(err error) string {
+	text := err.Error()
+	serverLacksTLS := strings.Contains(text, "does not support STARTTLS")
+	loginFailedWithoutTLS := e.TLS == nil && strings.Contains(strings.ToUpper(text), "SMTP AUTH")
+	switch {
+	case serverLacksTLS && e.User == "":
+		return " (tls: false sends without it)"
+	case serverLacksTLS, loginFailedWithoutTLS:
+		return " (a login needs TLS: leave out tls: false, or user if the server takes mail without a login)"
+	}
+	return certificateHint(err)
 }

@@ -12,8 +12,12 @@ import (
 )
 
 const (
-	maxListedCauses = 3   // failure messages in one change
-	maxCauseReads   = 300 // failed machines of one run whose messages are compared
+	// maxNamedMachines is how many failed machines a notification lists by name.
+	maxNamedMachines = 5
+	// maxListedCauses is how many different failure messages a notification lists for one run.
+	maxListedCauses = 3
+	// maxCauseReads limits how many failed machines are examined to find a run's most frequent failure messages.
+	maxCauseReads = 300
 )
 
 // describeFailure fills in a notification about a failed run. It lists the failed machines, and gives the reason for
@@ -25,19 +29,21 @@ func (c *Composer) describeFailure(change *Change, e *saltpeter.Event, detailed 
 	change.Command = plain.SpctlCommand("why", e.Job)
 	change.Retries = c.Runs.Retries(e.Ref.Run)
 	failures := c.Runs.Wrong(e.Ref.Run, max(change.Failed, 1))
-	if slices.ContainsFunc(failures, func(t saltpeter.Target) bool { return !failure.WasCanceledBeforeStart(&t) }) {
+
+	// Machines that were canceled before they started are only counted, unless no other machine failed.
+	wasCanceled := func(t saltpeter.Target) bool { return failure.WasCanceledBeforeStart(&t) }
+	isOtherFailure := func(t saltpeter.Target) bool { return !wasCanceled(t) }
+	if slices.ContainsFunc(failures, isOtherFailure) {
 		count := len(failures)
-		failures = slices.DeleteFunc(failures, func(t saltpeter.Target) bool {
-			return failure.WasCanceledBeforeStart(&t)
-		})
+		failures = slices.DeleteFunc(failures, wasCanceled)
 		change.NotStarted = count - len(failures)
 	}
 	for i := range failures[:min(len(failures), maxNamedMachines)] {
 		change.FailedOn = append(change.FailedOn, failures[i].Machine)
 	}
 	change.Title = change.failureTitle()
-	if e.Code > 1 {
-		change.Title += fmt.Sprintf(" (%d times in a row)", e.Code)
+	if failuresInARow := e.Code; failuresInARow > 1 {
+		change.Title += fmt.Sprintf(" (%d times in a row)", failuresInARow)
 	}
 	if len(failures) == 0 {
 		return
@@ -52,8 +58,9 @@ func (c *Composer) describeFailure(change *Change, e *saltpeter.Event, detailed 
 func (c *Change) failureTitle() string {
 	failed := c.Failed - c.NotStarted
 	names := strings.Join(c.FailedOn, ", ")
-	if more := failed - len(c.FailedOn); names != "" && more > 0 {
-		names += fmt.Sprintf(" and %d more", more)
+	unnamed := failed - len(c.FailedOn)
+	if names != "" && unnamed > 0 {
+		names += fmt.Sprintf(" and %d more", unnamed)
 	}
 	switch {
 	case failed == 0:

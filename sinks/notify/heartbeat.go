@@ -80,45 +80,18 @@ func (h *Heartbeats) Bring(ctx context.Context, events []sinks.Record, reporter 
 // Keep implements sinks.BackgroundWorker. It sends the heartbeats that are due, and schedules retries for those that
 // fail.
 func (h *Heartbeats) Keep(ctx context.Context, reporter sinks.StatusReporter) (status sinks.WorkStatus) {
-	var group errgroup.Group
-	group.SetLimit(maxConcurrentHeartbeats)
 	now := time.Now()
+	h.sendDue(ctx, now)
 	for job, beat := range h.pending {
-		if address := h.Address(job); address != "" && !beat.nextAttempt.After(now) {
-			h.lastURL[job] = address
-			group.Go(func() error {
-				beat.lastErr = h.send(ctx, address)
-				return nil
-			})
+		if beat.isDue(now) {
+			h.finishOrReschedule(job, beat, reporter)
 		}
 	}
-	_ = group.Wait() // each heartbeat stores its own error
-	for job, beat := range h.pending {
-		if !beat.nextAttempt.After(now) {
-			if beat.lastErr == nil {
-				delete(h.pending, job)
-				delete(h.Failing, job)
-				continue
-			}
-			if time.Since(beat.pendingSince) >= maxHeartbeatAge {
-				reporter.Refused(beat.seq, fmt.Sprintf("%s: %v", job, beat.lastErr))
-				delete(h.pending, job)
-				continue
-			}
-			beat.nextAttempt = time.Now().Add(beat.retryDelay)
-			beat.retryDelay = min(2*beat.retryDelay, maxHeartbeatRetryDelay)
-			h.Failing[job] = beat.lastErr.Error()
-		}
+	h.forgetErrorsOfChangedURLs()
+
+	for _, beat := range h.pending {
 		if status.Oldest == 0 || beat.seq < status.Oldest {
 			status.Oldest = beat.seq
-		}
-	}
-	for job := range h.Failing {
-		// Forget the error if the job's URL was removed or changed.
-		address := h.Address(job)
-		hasChanged := h.lastURL[job] != "" && address != h.lastURL[job]
-		if address == "" || hasChanged {
-			delete(h.Failing, job)
 		}
 	}
 	status.Problem = h.Failing.String()
@@ -126,6 +99,54 @@ func (h *Heartbeats) Keep(ctx context.Context, reporter sinks.StatusReporter) (s
 		status.Again = minHeartbeatRetryDelay
 	}
 	return status
+}
+
+func (b *pendingHeartbeat) isDue(now time.Time) bool { return !b.nextAttempt.After(now) }
+
+// sendDue concurrently sends the heartbeats that are due, and waits for them. It stores each result in lastErr.
+func (h *Heartbeats) sendDue(ctx context.Context, now time.Time) {
+	var group errgroup.Group
+	group.SetLimit(maxConcurrentHeartbeats)
+	for job, beat := range h.pending {
+		address := h.Address(job)
+		if address == "" || !beat.isDue(now) {
+			continue
+		}
+		h.lastURL[job] = address
+		group.Go(func() error {
+			beat.lastErr = h.send(ctx, address)
+			return nil
+		})
+	}
+	_ = group.Wait() // each heartbeat stores its own error
+}
+
+// finishOrReschedule removes a heartbeat that has succeeded or has been failing for too long. Otherwise it schedules
+// the next attempt.
+func (h *Heartbeats) finishOrReschedule(job string, beat *pendingHeartbeat, reporter sinks.StatusReporter) {
+	switch {
+	case beat.lastErr == nil:
+		delete(h.pending, job)
+		delete(h.Failing, job)
+	case time.Since(beat.pendingSince) >= maxHeartbeatAge:
+		reporter.Refused(beat.seq, fmt.Sprintf("%s: %v", job, beat.lastErr))
+		delete(h.pending, job)
+	default:
+		beat.nextAttempt = time.Now().Add(beat.retryDelay)
+		beat.retryDelay = min(2*beat.retryDelay, maxHeartbeatRetryDelay)
+		h.Failing[job] = beat.lastErr.Error()
+	}
+}
+
+// forgetErrorsOfChangedURLs clears the error of each job whose heartbeat URL was removed or changed.
+func (h *Heartbeats) forgetErrorsOfChangedURLs() {
+	for job := range h.Failing {
+		address := h.Address(job)
+		hasChanged := h.lastURL[job] != "" && address != h.lastURL[job]
+		if address == "" || hasChanged {
+			delete(h.Failing, job)
+		}
+	}
 }
 
 func (h *Heartbeats) send(ctx context.Context, address string) error {

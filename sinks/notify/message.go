@@ -1,15 +1,11 @@
 package notify
 
 import (
-	"cmp"
 	"fmt"
-	"maps"
-	"slices"
 	"strings"
 	"time"
 
 	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/units"
 )
 
 // Message is one notification on a channel. Its JSON form is the default body of a webhook (see docs/notifications.md).
@@ -69,27 +65,18 @@ const (
 	maxMailTextBytes = 100 << 10
 )
 
-// The forms of a message, from longest to shortest. When a receiver rejects one form, the next is tried.
-const (
-	formFull     = iota
-	formBrief    // shorter text, and only the first changes
-	formNoOutput // no output or reasons, which may contain a word that a filter rejects
-	formTitleOnly
-	formNotice // only a notice that the receiver rejects a message
-)
-
-// maxTextBytesByForm limits the text of a shortened message, for each level of detail. The limits suit Discord, which
-// accepts 2,000 characters, and services that accept only 1,024.
-var maxTextBytesByForm = map[int]int{formBrief: 1400, formNoOutput: 900}
-
 // formatChanges renders alert changes as text of at most maxBytes. As space runs out, it switches from full details to
 // titles only, and finally to a count of the remaining changes.
 func formatChanges(changes []Change, maxBytes int) string {
+	maxDetailBytes := maxBytes * 2 / 3 // the last third is for titles only
+	maxListBytes := maxBytes - len("and 10000 more\n")
+
 	var b strings.Builder
 	for i := range changes {
-		part := formatChangeToFit(changes[i], maxBytes*2/3-b.Len(), len(changes)-i)
-		if b.Len()+len(part) > maxBytes-len("and 10000 more\n") {
-			fmt.Fprintf(&b, "and %d more\n", len(changes)-i)
+		remaining := len(changes) - i
+		part := formatChangeToFit(changes[i], maxDetailBytes-b.Len(), remaining)
+		if b.Len()+len(part) > maxListBytes {
+			fmt.Fprintf(&b, "and %d more\n", remaining)
 			break
 		}
 		b.WriteString(part)
@@ -137,9 +124,10 @@ func (c *Change) format() string {
 	if c.Kind == kindOutput && c.Output != "" {
 		output = "\n" + c.Output + "\n"
 	}
-	for _, line := range []string{
+	details := []string{
 		c.formatTimeAndRetries(), c.formatMessages(), c.Reason, output, c.Description, c.Link, c.Command,
-	} {
+	}
+	for _, line := range details {
 		if line != "" {
 			lines = append(lines, line)
 		}
@@ -178,97 +166,4 @@ func (c *Change) formatTimeAndRetries() string {
 		text += fmt.Sprintf(", after %d retries", c.Retries)
 	}
 	return text
-}
-
-// latestChangePerJobOrAlert removes outdated alert changes. It keeps only the latest change for each job and for each
-// cluster alert. Run output and dropped starts are always kept.
-func latestChangePerJobOrAlert(changes []Change) []Change {
-	type subject struct{ job, name, kind, id string }
-	subjectOf := func(c *Change) subject {
-		if c.Kind == kindOutput || c.Kind == kindStartDropped {
-			return subject{id: c.ID}
-		}
-		if c.Job != "" {
-			return subject{job: c.Job}
-		}
-		return subject{name: c.Name, kind: string(c.Kind)}
-	}
-	last := make(map[subject]int, len(changes))
-	for i := range changes {
-		last[subjectOf(&changes[i])] = i
-	}
-	if len(last) == len(changes) {
-		return changes
-	}
-	result := make([]Change, 0, len(last))
-	for i := range changes {
-		if last[subjectOf(&changes[i])] == i {
-			result = append(result, changes[i])
-		}
-	}
-	return result
-}
-
-// countFormats holds the phrases that count each kind of change in a title, in the order in which they appear.
-var countFormats = []struct {
-	kind             saltpeter.AlertKind
-	singular, plural string
-}{
-	{saltpeter.AlertFailed, "1 job failed", "%d jobs failed"},
-	{saltpeter.AlertMissed, "1 job was not started", "%d jobs were not started"},
-	{saltpeter.AlertLate, "1 job did not finish in time", "%d jobs did not finish in time"},
-	{kindStartDropped, "1 start did not go as planned", "%d starts did not go as planned"},
-}
-
-// isJobRemoval reports whether an alert ended because its job was removed. An empty c.Run distinguishes this from a
-// recovery, which always names the successful run.
-func (c *Change) isJobRemoval() bool { return c.Over && c.Job != "" && c.Run == "" }
-
-// summaryTitle returns one title for several changes. Only the latest change of each job or cluster alert counts.
-func summaryTitle(changes []Change) string {
-	changes = latestChangePerJobOrAlert(changes)
-	if len(changes) == 1 {
-		return changes[0].Title
-	}
-	var parts []string
-	resolved, removed := 0, 0
-	jobsWithOutput := make(map[string]bool)
-	count := make(map[saltpeter.AlertKind]int)
-	for i := range changes {
-		c := &changes[i]
-		switch {
-		case c.isJobRemoval():
-			removed++
-		case c.Over:
-			resolved++
-		case c.Kind == kindOutput:
-			jobsWithOutput[c.Job] = true
-		case c.Job == "":
-			parts = append(parts, c.Title)
-		default:
-			count[c.Kind]++
-		}
-	}
-	if len(parts) > 2 {
-		parts = append(parts[:2], fmt.Sprintf("%d more cluster alerts", len(parts)-2))
-	}
-	for _, s := range countFormats {
-		if n := count[s.kind]; n == 1 {
-			parts = append(parts, s.singular)
-		} else if n > 0 {
-			parts = append(parts, fmt.Sprintf(s.plural, n))
-		}
-	}
-	if resolved > 0 {
-		parts = append(parts, fmt.Sprintf("%d ok again", resolved))
-	}
-	if removed > 0 {
-		parts = append(parts, units.FormatCount(removed, "job")+" removed")
-	}
-	if jobs := slices.Collect(maps.Keys(jobsWithOutput)); len(jobs) == 1 {
-		parts = append(parts, "Output of "+jobs[0])
-	} else if len(jobs) > 1 {
-		parts = append(parts, fmt.Sprintf("Output of %d jobs", len(jobs)))
-	}
-	return cmp.Or(strings.Join(parts, ", "), units.FormatCount(len(changes), "change"))
 }

@@ -37,10 +37,14 @@ const (
 // sendOutputs delivers output events, in one message for each run.
 func (c *Channel) sendOutputs(ctx context.Context, events []sinks.Record, reporter sinks.StatusReporter) error {
 	runs := groupEventsByRun(events)
-	runsPerMessage := max((len(runs)+maxOutputMessages-1)/maxOutputMessages, 1)
+	runsPerMessage := 1
+	if len(runs) > maxOutputMessages {
+		runsPerMessage = (len(runs) + maxOutputMessages - 1) / maxOutputMessages // rounded up
+	}
 	deadline := time.Now().Add(maxPendingOutputWait)
 	for part := range slices.Chunk(runs, runsPerMessage) {
-		for c.Composer.isOutputPending(part[0][0].Ref) && time.Now().Before(deadline) {
+		firstTarget := part[0][0].Ref
+		for c.Composer.isOutputPending(firstTarget) && time.Now().Before(deadline) {
 			reporter.Problem("output is delayed: the leader is still fetching it from other nodes")
 			if !sleep.For(ctx, minRetryDelay) {
 				return ctx.Err()
@@ -120,22 +124,33 @@ func (c *Composer) describeOutput(change *Change, e *saltpeter.Event, budget *ou
 }
 
 // collectOutput reads the command output for event e, and groups the machines that printed the same text. It keeps only
-// as many outputs as could be shown in maxBytes.
+// as many different outputs as could be shown in maxBytes.
 func (c *Composer) collectOutput(e *saltpeter.Event, budget *outputBudget, maxBytes int) *runOutput {
 	collector := outputCollector{
-		composer: c, budget: budget, maxBytes: maxBytes, groupByHash: make(map[[sha256.Size]byte]*identicalOutputGroup),
+		composer:    c,
+		budget:      budget,
+		maxBytes:    maxBytes,
+		groupByHash: make(map[[sha256.Size]byte]*identicalOutputGroup),
 		groupByText: make(map[[sha256.Size]byte]*identicalOutputGroup),
 	}
+
+	// The event covers e.OK machines that succeeded and printed something, starting at e.Ref. A machine whose result
+	// arrived late is not among them, and has an event of its own.
+	expected, isLateEvent := e.OK, e.Again
 	found := 0
 	c.Targets(e.Run, e.Ref.Target, func(t saltpeter.Target) bool {
-		if t.State == saltpeter.OK && t.Stored+t.LeftOut > 0 && t.Replaced == e.Again {
+		hasOutput := t.Stored+t.LeftOut > 0
+		isLateResult := t.Replaced
+		if t.State == saltpeter.OK && hasOutput && isLateResult == isLateEvent {
 			found++
 			collector.addTarget(&t)
 		}
-		return found < e.OK && !e.Again
+		return found < expected && !isLateEvent
 	})
+
+	// Machines are missing if the run was deleted, or replaced by an earlier state from a backup.
 	output := collector.output
-	output.deleted += e.OK - found // the run was deleted, or replaced by an earlier state from a backup
+	output.deleted += expected - found
 	slices.SortStableFunc(output.groups, func(a, b *identicalOutputGroup) int {
 		return len(b.machines) - len(a.machines)
 	})
@@ -168,7 +183,8 @@ func (c *outputCollector) addTarget(t *saltpeter.Target) {
 	case err != nil:
 		c.output.unreadable++
 	default:
-		c.addToGroup(machineLabel(t.Machine), printed, size == t.Stored)
+		isComplete := size == t.Stored
+		c.addToGroup(machineLabel(t.Machine), printed, isComplete)
 	}
 }
 

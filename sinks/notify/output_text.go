@@ -4,8 +4,6 @@ import (
 	"fmt"
 	"sort"
 	"strings"
-	"unicode"
-	"unicode/utf8"
 
 	"github.com/syscollective/saltpeter/internal/plain"
 	"github.com/syscollective/saltpeter/internal/units"
@@ -43,7 +41,8 @@ type identicalOutputGroup struct {
 // fairShareOfBytes divides the available bytes equally among count changes, and returns one share. A share is at least
 // minShareBytes, but never more than is available.
 func fairShareOfBytes(available, count int) int {
-	return max(available/count, min(available, minShareBytes))
+	smallestShare := min(available, minShareBytes)
+	return max(available/count, smallestShare)
 }
 
 func (o *runOutput) machineCount() int {
@@ -66,7 +65,10 @@ func (o *runOutput) format(maxBytes int) string {
 	for i, group := range o.groups {
 		sizes[i] = group.size()
 	}
+
+	// Find how many groups fit when each is shortened as far as allowed.
 	shown := sort.Search(len(sizes), func(i int) bool { return sumOfCapped(sizes[:i+1], minGroupBytes) > available })
+	// Find the largest limit per group at which those groups still fit. It shortens only the longest ones.
 	groupBytes := sort.Search(available, func(n int) bool { return sumOfCapped(sizes[:shown], n+1) > available })
 	var b strings.Builder
 	for _, group := range o.groups[:shown] {
@@ -108,7 +110,9 @@ func (g *identicalOutputGroup) size() int {
 // machines first. Don't use it to shorten a group to less than minGroupBytes.
 func (g *identicalOutputGroup) format(maxBytes int) string {
 	available := maxBytes - groupPunctuationBytes
-	names := joinMachines(g.machines, max(available/4, available-len(g.text)))
+	// The names get the space that the text leaves, but at least a quarter.
+	maxNameBytes := max(available-len(g.text), available/4)
+	names := joinMachines(g.machines, maxNameBytes)
 	return names + ":\n" + truncateText(g.text, available-len(names)) + "\n\n"
 }
 
@@ -137,55 +141,12 @@ func truncateText(text string, maxBytes int) string {
 	if len(text) <= maxBytes {
 		return text
 	}
-	text = strings.ToValidUTF8(text[:max(maxBytes-len("\n"+cutMarker), 0)], "")
+	keptBytes := max(maxBytes-len("\n"+cutMarker), 0)
+	text = strings.ToValidUTF8(text[:keptBytes], "")
 	if end := strings.LastIndexByte(text, '\n'); end > len(text)/2 {
 		text = text[:end]
 	}
 	return text + "\n" + cutMarker
-}
-
-// sanitizeText returns text as a terminal would show it, as valid UTF-8 without escape sequences or control characters.
-// Unlike visibleLines, it preserves the layout of a report: tabs, indentation, long lines and inner blank lines.
-func sanitizeText(text string) string {
-	var b strings.Builder
-	// Each line is handled separately, so that an unterminated escape sequence can't hide the lines after it.
-	for line := range strings.SplitSeq(decodeInvalidBytesAsLatin1(text), "\n") {
-		line = plain.RenderTerminalLine(line)
-		b.WriteString(strings.TrimRight(strings.Map(sanitizeRune, line), " \t"))
-		b.WriteByte('\n')
-	}
-	return strings.Trim(b.String(), "\n")
-}
-
-// decodeInvalidBytesAsLatin1 returns text as valid UTF-8. It reads other bytes as Latin-1, which old scripts and file
-// names often use. Bytes that are not printable in Latin-1 become U+FFFD.
-func decodeInvalidBytesAsLatin1(text string) string {
-	if utf8.ValidString(text) {
-		return text
-	}
-	const firstPrintable = 0xa0
-	var b strings.Builder
-	for i, r := range text {
-		if r == utf8.RuneError && text[i] >= firstPrintable && !strings.HasPrefix(text[i:], "\uFFFD") {
-			r = rune(text[i])
-		}
-		b.WriteRune(r)
-	}
-	return b.String()
-}
-
-// sanitizeRune is a mapping for strings.Map that removes the characters that could break or reorder a line.
-func sanitizeRune(r rune) rune {
-	switch {
-	case r == '\t', r >= ' ' && r <= '~':
-		return r
-	case unicode.IsSpace(r):
-		return ' '
-	case unicode.IsControl(r), unicode.Is(unicode.Bidi_Control, r):
-		return -1
-	default:
-		return r
-	}
 }
 
 // indent indents each line of text that is not empty.

@@ -68,28 +68,34 @@ func (w *Writer) Keep(ctx context.Context, reporter sinks.StatusReporter) (statu
 // index rejects a whole batch again.
 func (w *Writer) retryBlockedIndex(ctx context.Context, index string, reporter sinks.StatusReporter) error {
 	previous := w.blockedIndices[index]
-	for from := previous.firstSeq; ; {
+	from := previous.firstSeq
+	for {
 		events, first, next, err := w.readEventsForIndex(index, from)
 		if err != nil {
+			// Keep the index blocked, so that the remaining events are retried later.
 			if w.blockedIndices[index] == nil {
-				w.blockedIndices[index] = &blockedIndex{from, previous.reason}
+				w.blockedIndices[index] = &blockedIndex{firstSeq: from, reason: previous.reason}
 			}
 			return err
 		}
-		if from == previous.firstSeq {
-			delete(w.blockedIndices, index) // the index is blocked again if it still rejects documents
+
+		isFirstBatch := from == previous.firstSeq
+		if isFirstBatch {
+			delete(w.blockedIndices, index) // Bring blocks the index again if it still rejects documents
 			if first != from {
 				w.Log.Warn("documents were dropped before their index accepted them: feed_total was too small",
 					"index", index)
 				reporter.Refused(from, index+": feed_total was reached, so its pending documents were dropped")
 			}
 		}
+
 		storedBefore := w.storedCount
 		if err := w.Bring(ctx, events, reporter); err != nil {
 			return err
 		}
+		isLastBatch := len(events) < retryBatchSize
 		stillBlocked := w.storedCount == storedBefore && w.blockedIndices[index] != nil
-		if len(events) < retryBatchSize || stillBlocked {
+		if isLastBatch || stillBlocked {
 			return nil
 		}
 		from = next
@@ -112,7 +118,10 @@ func (w *Writer) readEventsForIndex(
 			r.Stored = bytes.Clone(r.Stored)
 			events = append(events, r)
 		}
-		return len(events) < retryBatchSize && indexName(w.Server.Index, r.Millis-maxClockSkew.Milliseconds()) <= index
+
+		// Index names sort by date. Stop after the index's day, with a margin for the clocks of different leaders.
+		isPastIndexDay := indexName(w.Server.Index, r.Millis-maxClockSkew.Milliseconds()) > index
+		return len(events) < retryBatchSize && !isPastIndexDay
 	})
 	return events, first, next, err
 }

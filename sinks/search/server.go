@@ -9,7 +9,6 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"slices"
 	"strings"
 	"time"
 
@@ -55,12 +54,6 @@ func (s *Server) createIndex(ctx context.Context, index string) bool {
 	return err == nil && status < http.StatusInternalServerError && status != http.StatusTooManyRequests
 }
 
-// bulkItemResult is the server's response to one document of a bulk request.
-type bulkItemResult struct {
-	Status int
-	Error  *struct{ Type, Reason string }
-}
-
 func (s *Server) sendBulk(ctx context.Context, batch []*bulkItem) ([]bulkItemResult, error) {
 	var body bytes.Buffer
 	for _, item := range batch {
@@ -78,7 +71,8 @@ func (s *Server) sendBulk(ctx context.Context, batch []*bulkItem) ([]bulkItemRes
 	}
 	var decoded struct{ Items []map[string]bulkItemResult }
 	if err := json.Unmarshal(response, &decoded); err != nil || len(decoded.Items) != len(batch) {
-		excerpt := plain.SingleLine(string(response[:min(len(response), maxErrorResponseBytes)]), maxReasonBytes)
+		start := response[:min(len(response), maxErrorResponseBytes)]
+		excerpt := plain.SingleLine(string(start), maxReasonBytes)
 		return nil, fmt.Errorf("the server's response does not match the %d documents sent: %s", len(batch), excerpt)
 	}
 	results := make([]bulkItemResult, len(batch))
@@ -154,55 +148,4 @@ func errorReason(response []byte) string {
 		return e.Error.Type + ": " + e.Error.Reason
 	}
 	return string(response)
-}
-
-// documentErrorTypes lists the errors that are caused by the document itself, so that a retry can't help. Other errors
-// are problems of the server, such as a closed index or the shard limit.
-var documentErrorTypes = []string{
-	"mapper_parsing_exception", "document_parsing_exception", "strict_dynamic_mapping_exception",
-}
-
-// documentErrorPrefixes identifies errors caused by a bad document, by the start of their reason text. Their type,
-// illegal_argument_exception, is ambiguous. Servers also use that type for setup problems, such as a missing pipeline
-// or an alias without a write index.
-var documentErrorPrefixes = []string{"Document contains at least one immense term", "Limit of total fields"}
-
-func (r *bulkItemResult) isDocumentError() bool {
-	if r.Status != http.StatusBadRequest || r.Error == nil {
-		return false
-	}
-	return slices.Contains(documentErrorTypes, r.Error.Type) ||
-		slices.ContainsFunc(documentErrorPrefixes, func(prefix string) bool {
-			return strings.HasPrefix(r.Error.Reason, prefix)
-		})
-}
-
-// bulkItemOutcome classifies the server's response to one document.
-type bulkItemOutcome int
-
-const (
-	outcomeStored       bulkItemOutcome = iota
-	outcomeRejected                     // the server will never accept the document
-	outcomeIndexBlocked                 // the index is read-only, closed or can't be created; needs an administrator
-	outcomeRetry                        // the server is busy
-)
-
-func (r *bulkItemResult) outcome() bulkItemOutcome {
-	isClientError := r.Status/100 == 4 && r.Status != http.StatusTooManyRequests
-	switch {
-	case r.Status == http.StatusConflict || r.Status/100 == 2:
-		return outcomeStored
-	case r.isDocumentError():
-		return outcomeRejected
-	case r.Error != nil && (r.Error.Type == "cluster_block_exception" || isClientError):
-		return outcomeIndexBlocked
-	}
-	return outcomeRetry
-}
-
-func (r *bulkItemResult) reason() string {
-	if r.Error == nil {
-		return fmt.Sprintf("the server returned HTTP %d", r.Status)
-	}
-	return plain.SingleLine(r.Error.Type+": "+r.Error.Reason, maxReasonBytes)
 }

@@ -48,38 +48,56 @@ func (w *Writer) Wants(e *saltpeter.Event) bool { return documentTypes[e.Type] !
 
 // Bring implements sinks.Destination. It sends the events' documents in bulk requests.
 func (w *Writer) Bring(ctx context.Context, events []sinks.Record, reporter sinks.StatusReporter) error {
-	if w.renderer == nil {
+	if w.renderer == nil { // this is the first call
 		w.renderer = sinks.NewRenderer(w.Outputs)
 		w.createdIndices = map[string]bool{}
 		w.strictIndices = map[string]bool{}
 		w.blockedIndices = map[string]*blockedIndex{}
 	}
+
 	for len(events) > 0 {
-		var batch []*bulkItem
-		size := 0
-		for len(events) > 0 && len(batch) < maxBulkItems && size < maxBulkBytes {
-			item, err := w.newBulkItem(ctx, w.Server.Index, &events[0])
-			if errors.Is(err, sinks.ErrOutputPending) {
-				reporter.Problem("output is not on this node yet")
-				if err = w.backOff(ctx); err == nil {
-					continue
-				}
-			}
-			if err == nil && w.strictIndices[item.index] {
-				err = item.keepOnlyLegacyFields()
-			}
-			if err != nil {
-				return err
-			}
-			batch = append(batch, item)
-			size += len(item.encoded)
-			events = events[1:]
+		batch, err := w.buildBatch(ctx, events, reporter)
+		if err != nil {
+			return err
 		}
+		events = events[len(batch):]
 		if err := w.sendWithRetries(ctx, batch, reporter); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// buildBatch converts the first events to documents, one for each event, until it has enough for one bulk request. It
+// waits for any command output that has not reached this node yet.
+func (w *Writer) buildBatch(
+	ctx context.Context, events []sinks.Record, reporter sinks.StatusReporter,
+) ([]*bulkItem, error) {
+	var batch []*bulkItem
+	size := 0
+	for len(events) > 0 && len(batch) < maxBulkItems && size < maxBulkBytes {
+		item, err := w.newBulkItem(ctx, w.Server.Index, &events[0])
+		if errors.Is(err, sinks.ErrOutputPending) {
+			reporter.Problem("output is not on this node yet")
+			if err := w.backOff(ctx); err != nil {
+				return nil, err
+			}
+			continue
+		}
+		if err != nil {
+			return nil, err
+		}
+
+		if w.strictIndices[item.index] {
+			if err := item.keepOnlyLegacyFields(); err != nil {
+				return nil, err
+			}
+		}
+		batch = append(batch, item)
+		size += len(item.encoded)
+		events = events[1:]
+	}
+	return batch, nil
 }
 
 // sendWithRetries sends batch until each document is stored, permanently rejected, or postponed because its index
@@ -143,11 +161,8 @@ func (w *Writer) resendOversizedBatch(ctx context.Context, batch []*bulkItem, re
 	return w.sendWithRetries(ctx, batch, reporter)
 }
 
-// handleBulkResults processes the results of a bulk request. It returns the documents to send again, and whether the
-// caller should back off first.
-//
-// A rejected document is retried once with only the fields that the Python Saltpeter wrote, because a strict index
-// mapping may allow no others.
+// handleBulkResults processes the results of a bulk request. It returns the documents to send again. busy is true if
+// the server is busy, so the caller should pause first.
 func (w *Writer) handleBulkResults(
 	batch []*bulkItem, results []bulkItemResult, reporter sinks.StatusReporter,
 ) (remaining []*bulkItem, busy bool) {
@@ -155,12 +170,18 @@ func (w *Writer) handleBulkResults(
 	for i, item := range batch {
 		switch result := &results[i]; result.outcome() {
 		case outcomeStored:
-			w.strictIndices[item.index] = w.strictIndices[item.index] || item.legacyFieldsOnly
+			if item.legacyFieldsOnly {
+				w.strictIndices[item.index] = true
+			}
 			w.storedCount++
 		case outcomeRejected:
-			if !item.legacyFieldsOnly && item.keepOnlyLegacyFields() == nil {
-				remaining = append(remaining, item)
-				continue
+			// Retry once with only the fields that the Python Saltpeter wrote, because a strict index mapping may allow
+			// no others.
+			if !item.legacyFieldsOnly {
+				if err := item.keepOnlyLegacyFields(); err == nil {
+					remaining = append(remaining, item)
+					continue
+				}
 			}
 			w.reportRejected(item, result.reason(), reporter)
 		case outcomeIndexBlocked:
@@ -185,7 +206,8 @@ func (w *Writer) reportRejected(item *bulkItem, reason string, reporter sinks.St
 
 // backOff sleeps before the next attempt, with exponential backoff. It returns an error only if ctx is done.
 func (w *Writer) backOff(ctx context.Context) error {
-	w.retryDelay = min(max(2*w.retryDelay, minRetryDelay), maxRetryDelay)
+	doubled := max(2*w.retryDelay, minRetryDelay)
+	w.retryDelay = min(doubled, maxRetryDelay)
 	sleep.For(ctx, w.retryDelay)
 	return ctx.Err()
 }

@@ -1,0 +1,174 @@
+package notify
+
+import (
+	"cmp"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/plain"
+	"github.com/syscollective/saltpeter/internal/units"
+	"github.com/syscollective/saltpeter/sinks"
+)
+
+// maxDescriptionBytes limits the description of a job in a notification.
+const maxDescriptionBytes = 1000
+
+func (c *Composer) changeFromEvent(r *sinks.Record, detailed bool) Change {
+	e := &r.Event
+	change := Change{
+		ID:     r.ID(c.Cluster),
+		Time:   formatTimestamp(e.Millis),
+		Kind:   saltpeter.AlertKind(e.State),
+		Over:   e.Type == saltpeter.EventAlertEnded,
+		Since:  formatTimestamp(e.Since),
+		Job:    e.Job,
+		Group:  e.Group,
+		Run:    e.Run,
+		Name:   e.Name,
+		Reason: plain.SingleLine(e.Text, maxLineBytes),
+		Link:   c.Page(e.Job, e.Run),
+	}
+	if c.Description != nil && e.Job != "" {
+		change.Description = shortenDescription(sanitizeText(c.Description(e.Job)))
+	}
+	switch {
+	case e.Type == saltpeter.EventStartDropped:
+		c.describeDroppedStart(&change, e)
+	case e.Job == "":
+		change.fillFromClusterAlertEvent(e)
+	case change.Over:
+		change.fillFromResolvedEvent(e)
+		change.Title += c.describeSkippedMachines(e.Run)
+	case change.Kind == saltpeter.AlertLate:
+		change.fillFromLateRunEvent(e)
+	case change.Kind == saltpeter.AlertFailed:
+		c.describeFailure(&change, e, detailed)
+	case change.Kind == saltpeter.AlertMissed:
+		change.fillFromMissedRunEvent(e)
+	}
+	return change
+}
+
+// describeDroppedStart sets the title and other fields of a notification about a planned start that did not run, on
+// some or all of its machines.
+func (c *Composer) describeDroppedStart(change *Change, e *saltpeter.Event) {
+	change.Title = fmt.Sprintf("%s: the start planned for %s", e.Job, time.UnixMilli(e.Since).UTC().Format(timeLayout))
+	if e.Actor != "" {
+		change.Title += " by " + plain.SingleLine(e.Actor, maxLineBytes)
+	}
+	change.Title += " was "
+	if e.Counted > 0 { // some machines ran it
+		change.Title += "partly "
+	}
+	change.Title += cmp.Or(e.State, saltpeter.StartSkipped)
+	if change.Reason != "" {
+		change.Title += ": " + change.Reason
+	}
+	change.Kind = kindStartDropped
+	change.Reason = ""
+	change.Run = ""
+	change.Start = e.Run
+	change.Planned = change.Since
+	change.Since = change.Time // Alertmanager rejects an alert that would begin after its end
+	change.Link = c.Page(e.Job, "")
+}
+
+// clusterAlertTexts holds, for each kind of cluster alert, the command that shows more details and the title to use
+// when the alert is resolved.
+var clusterAlertTexts = map[saltpeter.AlertKind]struct{ command, resolvedTitle string }{
+	saltpeter.AlertQuorum:      {"spctl cluster health", "The cluster can survive a node failure again"},
+	saltpeter.AlertSalt:        {"spctl doctor", "A Salt master works again"},
+	saltpeter.AlertConfig:      {"spctl config check", "The configuration files no longer have errors"},
+	saltpeter.AlertCertificate: {"spctl cluster health", "The API certificate is fine again"},
+	saltpeter.AlertHistory:     {"spctl status", "History deletion warning cleared: "},
+	saltpeter.AlertMaintenance: {"spctl maintenance", "Maintenance has ended or now has an end time: "},
+}
+
+func (c *Change) fillFromClusterAlertEvent(e *saltpeter.Event) {
+	texts := clusterAlertTexts[c.Kind]
+	c.Title = c.Reason
+	c.Reason = ""
+	c.Command = texts.command
+	if c.Over {
+		c.Title = texts.resolvedTitle + e.Name
+		c.Command = ""
+	}
+}
+
+func (c *Change) fillFromResolvedEvent(e *saltpeter.Event) {
+	duration := max(time.Duration(e.Millis-e.Since)*time.Millisecond, time.Second)
+	c.Title = fmt.Sprintf("%s is ok again, after %s", e.Job, units.FormatRoundedDuration(duration))
+	if c.isJobRemoval() {
+		c.Title = e.Job + ": " + e.Text
+		c.Reason = ""
+	}
+}
+
+// describeSkippedMachines returns a caveat for the title of a job's recovery, such as ", but skipped db1 (in
+// maintenance)". The job may still be broken on machines that were in maintenance. It returns "" if the run had none.
+func (c *Composer) describeSkippedMachines(run string) string {
+	if run == "" || c.Targets == nil {
+		return ""
+	}
+	count, machine := 0, ""
+	c.Targets(run, 0, func(t saltpeter.Target) bool {
+		if t.State == saltpeter.InMaintenance {
+			count++
+			machine = t.Machine
+		}
+		return true
+	})
+	switch count {
+	case 0:
+		return ""
+	case 1:
+		return ", but skipped " + machine + " (in maintenance)"
+	default:
+		return fmt.Sprintf(", but skipped %d machines in maintenance", count)
+	}
+}
+
+func (c *Change) fillFromLateRunEvent(e *saltpeter.Event) {
+	due := time.Unix(int64(e.Code), 0)
+	c.Command = plain.SpctlCommand("why", e.Job)
+	if e.Text != "" { // the run has finished by now
+		c.Title = e.Job + " " + c.Reason
+		c.Reason = "it was due at " + formatTimeOfDay(due.Unix())
+		return
+	}
+	overdue := units.FormatRoundedDuration(time.UnixMilli(e.Millis).Sub(due))
+	c.Title = fmt.Sprintf("%s has not finished %s after it was due at %s", e.Job, overdue, formatTimeOfDay(due.Unix()))
+}
+
+func (c *Change) fillFromMissedRunEvent(e *saltpeter.Event) {
+	firstMissedTime, missedCount := int64(e.Code), e.Counted
+	c.Title = fmt.Sprintf("%s was not started at %s", e.Job, formatTimeOfDay(firstMissedTime))
+	c.Command = plain.SpctlCommand("why", e.Job)
+	if missedCount > 1 {
+		c.Title += fmt.Sprintf(", and %s after that", units.FormatCount(missedCount-1, "time"))
+	}
+	c.Reason = "no node could start it in time"
+	if e.Text == saltpeter.SkipNoLauncher.String() {
+		c.Reason = "no Salt master was known"
+	}
+}
+
+// shortenDescription cuts a description to maxDescriptionBytes. It cuts between words if it can, because half of a link
+// would lead to the wrong page.
+func shortenDescription(text string) string {
+	if len(text) <= maxDescriptionBytes {
+		return text
+	}
+	text = strings.ToValidUTF8(text[:maxDescriptionBytes-len(" …")], "")
+	if end := strings.LastIndexAny(text, " \n"); end > 0 {
+		text = text[:end]
+	}
+	return text + " …"
+}
+
+func formatTimestamp(millis int64) string { return time.UnixMilli(millis).UTC().Format(time.RFC3339) }
+
+// formatTimeOfDay formats Unix seconds as a time of day for use in titles.
+func formatTimeOfDay(seconds int64) string { return time.Unix(seconds, 0).UTC().Format("15:04 UTC") }

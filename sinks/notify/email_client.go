@@ -1,0 +1,84 @@
+package notify
+
+import (
+	"context"
+	"crypto/tls"
+	"net"
+	"strconv"
+
+	"github.com/wneessen/go-mail"
+
+	"github.com/syscollective/saltpeter/internal/bounded"
+)
+
+// maxReplyBytes limits how much is read from the server on one connection.
+const maxReplyBytes = 1 << 20
+
+// implicitTLSPort is the port on which connections start with TLS. Other ports use STARTTLS.
+const implicitTLSPort = 465
+
+func (e *Email) newClient(ctx context.Context) (*mail.Client, error) {
+	host, portText, err := net.SplitHostPort(e.Server)
+	if err != nil {
+		return nil, err
+	}
+	port, err := strconv.Atoi(portText)
+	if err != nil {
+		return nil, err
+	}
+	policy := mail.NoTLS
+	switch {
+	case e.TLS != nil && port == implicitTLSPort:
+		policy = mail.TLSOpportunistic // the connection already uses TLS
+	case e.TLS != nil:
+		policy = mail.TLSMandatory
+	}
+	options := []mail.Option{
+		mail.WithPort(port), mail.WithTimeout(sendTimeout), mail.WithTLSPolicy(policy),
+		mail.WithDialContextFunc(func(_ context.Context, network, address string) (net.Conn, error) {
+			return e.dial(ctx, network, address, port == implicitTLSPort)
+		}),
+	}
+	if e.TLS != nil {
+		config := e.TLS.Clone()
+		config.ServerName = host
+		options = append(options, mail.WithTLSConfig(config))
+	}
+	if e.User != "" {
+		password, err := e.Password()
+		if err != nil {
+			return nil, err
+		}
+		// Without TLS, only use mechanisms that keep the password secret.
+		login := mail.WithSMTPAuth(mail.SMTPAuthAutoDiscover)
+		if e.TLS != nil {
+			// Prefer these mechanisms to others, such as NTLM, that a server may offer although they don't work.
+			login = mail.WithOpportunisticSMTPAuth(mail.SMTPAuthPlain, mail.SMTPAuthLogin)
+		}
+		options = append(options, login, mail.WithUsername(e.User), mail.WithPassword(password))
+	}
+	return mail.NewClient(host, options...)
+}
+
+// dial opens a connection that is closed when ctx is done. The mail library's own deadlines only cover single steps.
+func (e *Email) dial(ctx context.Context, network, address string, implicitTLS bool) (net.Conn, error) {
+	raw, err := (&net.Dialer{}).DialContext(ctx, network, address)
+	if err != nil {
+		return nil, err
+	}
+	context.AfterFunc(ctx, func() { _ = raw.Close() })
+	// Apply the limit below TLS, because the library detects encryption by the type *tls.Conn.
+	conn := bounded.LimitConn(raw, maxReplyBytes)
+	if !implicitTLS || e.TLS == nil {
+		return conn, nil
+	}
+	config := e.TLS.Clone()
+	if config.ServerName, _, err = net.SplitHostPort(address); err != nil {
+		return nil, err
+	}
+	tlsConn := tls.Client(conn, config)
+	if err := tlsConn.HandshakeContext(ctx); err != nil {
+		return nil, err
+	}
+	return tlsConn, nil
+}

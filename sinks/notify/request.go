@@ -1,0 +1,155 @@
+package notify
+
+import (
+	"bytes"
+	"context"
+	"crypto/x509"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"net/url"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/syscollective/saltpeter/internal/bounded"
+	"github.com/syscollective/saltpeter/internal/plain"
+)
+
+const (
+	sendTimeout      = 30 * time.Second
+	maxResponseBytes = 4 << 10
+)
+
+// errInvalidAddress omits the URL, because it may be a secret.
+var errInvalidAddress = errors.New("invalid URL")
+
+// postJSON posts body to address. Its errors mention only the host, because the rest of the URL may be a secret.
+func postJSON(
+	ctx context.Context, client *http.Client, address string, body []byte, prepareRequest func(*http.Request) error,
+) error {
+	ctx, cancel := context.WithTimeout(ctx, sendTimeout)
+	defer cancel()
+	req, err := http.NewRequestWithContext(ctx, http.MethodPost, address, bytes.NewReader(body))
+	if err != nil || req.URL.Host == "" {
+		return errInvalidAddress
+	}
+	req.Header.Set("Content-Type", "application/json")
+	if err := prepareRequest(req); err != nil {
+		return err
+	}
+	return doRequest(client, req)
+}
+
+// doRequest sends req, and returns an error unless the receiver accepted it.
+func doRequest(client *http.Client, req *http.Request) error {
+	req.Header.Set("User-Agent", "saltpeter")
+	resp, err := client.Do(req)
+	if err != nil {
+		return redactTransportError(req, err)
+	}
+	defer resp.Body.Close()
+	// A read error is harmless, because the body only adds details.
+	body, _ := io.ReadAll(io.LimitReader(resp.Body, maxResponseBytes))
+	return checkResponse(req, resp, body)
+}
+
+// redactTransportError converts the error of an HTTP client into a short error that contains no secrets.
+func redactTransportError(r *http.Request, err error) error {
+	if urlErr, ok := errors.AsType[*url.Error](err); ok {
+		err = urlErr.Err
+	}
+	if opErr, ok := errors.AsType[*net.OpError](err); ok {
+		err = opErr.Err
+		if opErr.Op == "proxyconnect" {
+			err = fmt.Errorf("the proxy can't be reached: %w", err)
+		}
+	}
+	// The error may quote a malformed response.
+	if redacted := redactRequestSecrets(r, err.Error()); redacted != err.Error() {
+		err = errors.New(redacted)
+	}
+	return fmt.Errorf("%s does not answer: %w%s", r.URL.Host, bounded.ShortenError(err), certificateHint(err))
+}
+
+// certificateHint returns advice for an error about an untrusted certificate, and "" for other errors.
+func certificateHint(err error) string {
+	if _, unknown := errors.AsType[x509.UnknownAuthorityError](err); unknown {
+		return " (set ca_file to the CA to trust)"
+	}
+	return ""
+}
+
+// checkResponse returns nil if the response means that the receiver accepted the request, and a descriptive error
+// otherwise.
+func checkResponse(req *http.Request, resp *http.Response, body []byte) error {
+	host := req.URL.Host
+	excerpt := plain.SingleLine(redactRequestSecrets(req, string(body)), maxLineBytes)
+	switch resp.StatusCode / 100 {
+	case 2:
+		if reason := rejectionReasonInBody(body, excerpt); reason != "" {
+			return &RejectionError{Err: fmt.Errorf("%s responded: %s", host, reason), Content: true}
+		}
+		return nil
+	case 3:
+		to := "elsewhere"
+		if location, err := resp.Location(); err == nil {
+			to = "to " + plain.SingleLine(location.Host, maxLineBytes)
+		}
+		return fmt.Errorf("%s returned HTTP %d and redirects %s: redirects are not followed; use the final address",
+			host, resp.StatusCode, to)
+	}
+
+	rejection := &RejectionError{
+		Err:  fmt.Errorf("%s returned HTTP %d: %s", host, resp.StatusCode, excerpt),
+		Wait: retryDelayInResponse(resp),
+	}
+	switch resp.StatusCode {
+	case http.StatusBadRequest, http.StatusRequestEntityTooLarge, http.StatusUnprocessableEntity:
+		rejection.Content = true
+	case http.StatusBadGateway, http.StatusServiceUnavailable, http.StatusGatewayTimeout:
+		rejection.unavailable = true
+	}
+	return rejection
+}
+
+// retryDelayInResponse returns how long resp asks the sender to wait, up to maxRequestedDelay. It returns 0 if resp
+// asks for no delay.
+func retryDelayInResponse(resp *http.Response) time.Duration {
+	const maxSeconds = int(maxRequestedDelay / time.Second)
+	seconds, err := strconv.Atoi(resp.Header.Get("Retry-After"))
+	switch {
+	case err == nil && seconds > 0:
+		return time.Duration(min(seconds, maxSeconds)) * time.Second
+	case resp.StatusCode == http.StatusTooManyRequests:
+		return minRetryDelay
+	default:
+		return 0
+	}
+}
+
+// rejectionReasonInBody returns the error text in the body of a 2xx response, or "" if there is none. It recognizes the
+// formats of these services:
+//   - Healthchecks: "OK (not found)"
+//   - Slack and Uptime Kuma: {"ok": false, …}
+//   - DingTalk and WeCom: {"errcode": 310000, …}
+func rejectionReasonInBody(body []byte, excerpt string) string {
+	if reason, found := strings.CutPrefix(excerpt, "OK ("); found {
+		return strings.TrimSuffix(reason, ")")
+	}
+	var status struct {
+		OK   *bool `json:"ok"`
+		Code int   `json:"errcode"`
+	}
+	if json.Unmarshal(body, &status) != nil {
+		return ""
+	}
+	isNotOK := status.OK != nil && !*status.OK
+	if isNotOK || status.Code != 0 {
+		return excerpt
+	}
+	return ""
+}

@@ -1,0 +1,108 @@
+package notify
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/units"
+)
+
+// summaryTitle returns one title for several changes. Only the latest change of each job or cluster alert counts.
+func summaryTitle(changes []Change) string {
+	changes = latestChangePerJobOrAlert(changes)
+	if len(changes) == 1 {
+		return changes[0].Title
+	}
+	var parts []string
+	resolved, removed := 0, 0
+	jobsWithOutput := make(map[string]bool)
+	count := make(map[saltpeter.AlertKind]int)
+	for i := range changes {
+		c := &changes[i]
+		switch {
+		case c.isJobRemoval():
+			removed++
+		case c.Over:
+			resolved++
+		case c.Kind == kindOutput:
+			jobsWithOutput[c.Job] = true
+		case c.Job == "":
+			parts = append(parts, c.Title)
+		default:
+			count[c.Kind]++
+		}
+	}
+
+	// So far, parts holds the titles of the cluster alerts. Keep the first of them, and count everything else.
+	const maxClusterTitles = 2
+	if more := len(parts) - maxClusterTitles; more > 0 {
+		parts = append(parts[:maxClusterTitles], fmt.Sprintf("%d more cluster alerts", more))
+	}
+	for _, phrase := range countFormats {
+		if n := count[phrase.kind]; n == 1 {
+			parts = append(parts, phrase.singular)
+		} else if n > 0 {
+			parts = append(parts, fmt.Sprintf(phrase.plural, n))
+		}
+	}
+	if resolved > 0 {
+		parts = append(parts, fmt.Sprintf("%d ok again", resolved))
+	}
+	if removed > 0 {
+		parts = append(parts, units.FormatCount(removed, "job")+" removed")
+	}
+	if jobs := slices.Collect(maps.Keys(jobsWithOutput)); len(jobs) == 1 {
+		parts = append(parts, "Output of "+jobs[0])
+	} else if len(jobs) > 1 {
+		parts = append(parts, fmt.Sprintf("Output of %d jobs", len(jobs)))
+	}
+	return cmp.Or(strings.Join(parts, ", "), units.FormatCount(len(changes), "change"))
+}
+
+// countFormats holds the phrases that count each kind of change in a title, in the order in which they appear.
+var countFormats = []struct {
+	kind             saltpeter.AlertKind
+	singular, plural string
+}{
+	{saltpeter.AlertFailed, "1 job failed", "%d jobs failed"},
+	{saltpeter.AlertMissed, "1 job was not started", "%d jobs were not started"},
+	{saltpeter.AlertLate, "1 job did not finish in time", "%d jobs did not finish in time"},
+	{kindStartDropped, "1 start did not go as planned", "%d starts did not go as planned"},
+}
+
+// isJobRemoval reports whether an alert ended because its job was removed. An empty c.Run distinguishes this from a
+// recovery, which always names the successful run.
+func (c *Change) isJobRemoval() bool { return c.Over && c.Job != "" && c.Run == "" }
+
+// latestChangePerJobOrAlert removes outdated alert changes. It keeps only the latest change for each job and for each
+// cluster alert. Run output and dropped starts are always kept.
+func latestChangePerJobOrAlert(changes []Change) []Change {
+	type subject struct{ job, name, kind, id string }
+	subjectOf := func(c *Change) subject {
+		if c.Kind == kindOutput || c.Kind == kindStartDropped {
+			return subject{id: c.ID}
+		}
+		if c.Job != "" {
+			return subject{job: c.Job}
+		}
+		return subject{name: c.Name, kind: string(c.Kind)}
+	}
+	last := make(map[subject]int, len(changes))
+	for i := range changes {
+		last[subjectOf(&changes[i])] = i
+	}
+	if len(last) == len(changes) {
+		return changes
+	}
+	result := make([]Change, 0, len(last))
+	for i := range changes {
+		if last[subjectOf(&changes[i])] == i {
+			result = append(result, changes[i])
+		}
+	}
+	return result
+}

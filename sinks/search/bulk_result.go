@@ -1,0 +1,65 @@
+package search
+
+import (
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+
+	"github.com/syscollective/saltpeter/internal/plain"
+)
+
+// bulkItemResult is the server's response to one document of a bulk request.
+type bulkItemResult struct {
+	Status int
+	Error  *struct{ Type, Reason string }
+}
+
+// bulkItemOutcome classifies the server's response to one document.
+type bulkItemOutcome int
+
+const (
+	outcomeStored       bulkItemOutcome = iota
+	outcomeRejected                     // the server will never accept the document
+	outcomeIndexBlocked                 // the index is read-only, closed or can't be created; needs an administrator
+	outcomeRetry                        // the server is busy
+)
+
+func (r *bulkItemResult) outcome() bulkItemOutcome {
+	isClientError := r.Status/100 == 4 && r.Status != http.StatusTooManyRequests
+	switch {
+	case r.Status == http.StatusConflict || r.Status/100 == 2:
+		return outcomeStored
+	case r.isDocumentError():
+		return outcomeRejected
+	case r.Error != nil && (r.Error.Type == "cluster_block_exception" || isClientError):
+		return outcomeIndexBlocked
+	}
+	return outcomeRetry
+}
+
+// documentErrorTypes lists the errors that are caused by the document itself, so that a retry can't help. Other errors
+// are problems of the server, such as a closed index or the shard limit.
+var documentErrorTypes = []string{
+	"mapper_parsing_exception", "document_parsing_exception", "strict_dynamic_mapping_exception",
+}
+
+// documentErrorPrefixes identifies errors caused by a bad document, by the start of their reason text. Their type,
+// illegal_argument_exception, is ambiguous. Servers also use that type for setup problems, such as a missing pipeline
+// or an alias without a write index.
+var documentErrorPrefixes = []string{"Document contains at least one immense term", "Limit of total fields"}
+
+func (r *bulkItemResult) isDocumentError() bool {
+	if r.Status != http.StatusBadRequest || r.Error == nil {
+		return false
+	}
+	startsReason := func(prefix string) bool { return strings.HasPrefix(r.Error.Reason, prefix) }
+	return slices.Contains(documentErrorTypes, r.Error.Type) || slices.ContainsFunc(documentErrorPrefixes, startsReason)
+}
+
+func (r *bulkItemResult) reason() string {
+	if r.Error == nil {
+		return fmt.Sprintf("the server returned HTTP %d", r.Status)
+	}
+	return plain.SingleLine(r.Error.Type+": "+r.Error.Reason, maxReasonBytes)
+}
