@@ -31,6 +31,13 @@ const (
 	exitUsage  = 2
 )
 
+// stderr is the writer for log and error messages. It keeps the node from blocking if the process that reads standard
+// error stalls.
+var stderr = newAsyncWriter(os.Stderr)
+
+// stdoutErr is the most recent error from writing to standard output, or nil.
+var stdoutErr error
+
 func main() {
 	code := runMain()
 	if code == 0 && stdoutErr != nil {
@@ -39,20 +46,6 @@ func main() {
 	}
 	stderr.flush()
 	os.Exit(code)
-}
-
-// stderr is the writer for log and error messages. It keeps the node from blocking if the process that reads standard
-// error stalls.
-var stderr = newAsyncWriter(os.Stderr)
-
-// stdoutErr is the most recent error from writing to standard output, or nil.
-var stdoutErr error
-
-// printStdout writes to standard output. It saves any error in stdoutErr, which main reports before it exits.
-func printStdout(format string, args ...any) {
-	if _, err := fmt.Printf(format, args...); err != nil {
-		stdoutErr = err
-	}
 }
 
 func runMain() int {
@@ -110,6 +103,13 @@ func parseFlags(fs *pflag.FlagSet, args []string) (exitCode int, ok bool) {
 		return exitUsage, false
 	}
 	return 0, true
+}
+
+// printStdout writes to standard output. It saves any error in stdoutErr, which main reports before it exits.
+func printStdout(format string, args ...any) {
+	if _, err := fmt.Printf(format, args...); err != nil {
+		stdoutErr = err
+	}
 }
 
 // printError prints err to standard error, followed by its hint if it has one.

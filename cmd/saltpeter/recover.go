@@ -30,7 +30,7 @@ func runRecover(args []string) int {
 		return code
 	}
 	node, problems := config.ReadNode(fs, os.Environ())
-	if printSettingsProblems(problems) {
+	if fatal := printSettingsProblems(problems); fatal {
 		return exitUsage
 	}
 	if err := recoverWithConfirmation(node, *assumeYes, *dryRun); err != nil {
@@ -88,7 +88,8 @@ func confirmClusterID(id string) error {
 	}
 	printStdout("Type the cluster's UUID to continue: ")
 	line, err := bufio.NewReader(os.Stdin).ReadString('\n')
-	if (err != nil && line == "") || strings.TrimSpace(line) != id {
+	nothingRead := err != nil && line == ""
+	if nothingRead || strings.TrimSpace(line) != id {
 		return saltpeter.Errorf(saltpeter.CodeConflict, "that is not the cluster's UUID: nothing was changed")
 	}
 	return nil

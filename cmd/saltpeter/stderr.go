@@ -76,7 +76,7 @@ func (w *asyncWriter) flush() {
 // enqueue queues text for writing. It returns the queued line, or nil if the queue is full, and reports whether that
 // line is first in the queue. The caller must hold w.mu.
 func (w *asyncWriter) enqueue(text []byte) (line *queuedLogLine, first bool) {
-	line = &queuedLogLine{bytes.Clone(text), w.dropped, make(chan struct{})}
+	line = &queuedLogLine{text: bytes.Clone(text), droppedBefore: w.dropped, written: make(chan struct{})}
 	first = w.pending.Add(1) == 1
 	select {
 	case w.queue <- line:

@@ -23,10 +23,20 @@ import (
 	"github.com/syscollective/saltpeter/config"
 )
 
+// Exit codes of the demo and its helper programs.
+const (
+	exitFailed      = 1
+	exitUsage       = 2
+	exitInterrupted = 130
+)
+
 // Options sets the addresses on which the demo listens.
 type Options struct {
-	Subnet                                     string // first three octets of the IP addresses
-	APIPort, WrapperPort, NodePort, GossipPort int    // ports
+	Subnet      string // first three octets of the IP addresses, such as "127.0.0"
+	APIPort     int
+	WrapperPort int
+	NodePort    int
+	GossipPort  int
 }
 
 // AddFlags registers a flag for each option on fs, and sets the defaults.
@@ -73,7 +83,7 @@ func Run(opts Options, out io.Writer) (code int, err error) {
 	signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE)
 	d := &demo{Options: opts, out: out, nodeExits: make(chan int, nodeCount)}
 	if err := d.prepare(); err != nil {
-		return 1, errors.Join(err, d.cleanUp())
+		return exitFailed, errors.Join(err, d.cleanUp())
 	}
 	err = runUntilInterrupt(interrupts, func(ctx context.Context) error {
 		token, err := d.startCluster(ctx)
@@ -100,9 +110,9 @@ func Run(opts Options, out io.Writer) (code int, err error) {
 	removeErr := d.cleanUp()
 	switch {
 	case shutdownErr != nil:
-		return 130, removeErr
+		return exitInterrupted, removeErr
 	case err != nil:
-		return 1, errors.Join(err, removeErr)
+		return exitFailed, errors.Join(err, removeErr)
 	default:
 		return 0, removeErr
 	}

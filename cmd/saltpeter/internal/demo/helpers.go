@@ -38,14 +38,15 @@ func RunHelperProgram(args []string, out io.Writer) (code int, err error) {
 	name := filepath.Base(args[0])
 	switch {
 	case d.dir == "":
-		return 1, fmt.Errorf("%s works only in the demo, and %s is not set", name, dirVariable)
+		return exitFailed, fmt.Errorf("%s works only in the demo, and %s is not set", name, dirVariable)
 	case name != killLeaderProgram:
 		return d.runSimulatedProgram(name, args[1:], out)
 	case len(args) > 1:
-		return 2, errors.New("kill-leader takes no arguments: it kills the demo's leader and waits for the next one")
+		const usage = "kill-leader takes no arguments: it kills the demo's leader and waits for the next one"
+		return exitUsage, errors.New(usage)
 	}
 	if err := d.killLeader(out); err != nil {
-		return 1, err
+		return exitFailed, err
 	}
 	return 0, nil
 }
@@ -55,25 +56,31 @@ func RunHelperProgram(args []string, out io.Writer) (code int, err error) {
 func (d demoDir) runSimulatedProgram(name string, args []string, out io.Writer) (code int, err error) {
 	text, err := os.ReadFile(d.path(startTimeFile))
 	if err != nil {
-		return 1, err
+		return exitFailed, err
 	}
 	demoStart, err := time.Parse(time.RFC3339, string(text))
 	if err != nil {
-		return 1, err
+		return exitFailed, err
 	}
 	_, cleanedErr := os.Stat(d.path(diskCleanedFile))
 	now := time.Now().In(demoStart.Location())
-	result := sample.ProgramCall{
-		Program: name, Args: args, Machine: os.Getenv("SP_MACHINE_ID"), Time: now, DemoStart: demoStart,
+	call := sample.ProgramCall{
+		Program:     name,
+		Args:        args,
+		Machine:     os.Getenv("SP_MACHINE_ID"),
+		Time:        now,
+		DemoStart:   demoStart,
 		DiskCleaned: cleanedErr == nil,
-	}.Simulate()
+	}
+	result := call.Simulate()
 	for i, line := range result.Lines {
-		time.Sleep(time.Until(now.Add(result.TimeUntilLine(i))))
+		due := now.Add(result.TimeUntilLine(i))
+		time.Sleep(time.Until(due))
 		fmt.Fprintln(out, line)
 	}
 	if result.CleansDisk {
 		if err := os.WriteFile(d.path(diskCleanedFile), nil, 0o644); err != nil {
-			return 1, err
+			return exitFailed, err
 		}
 	}
 	return result.ExitCode, nil
@@ -105,10 +112,11 @@ func (d demoDir) killLeader(out io.Writer) error {
 	fmt.Fprintf(out, "Killed the leader %s (kill -9 %d).\n", leader, pids[0])
 	for sleep.For(ctx, 50*time.Millisecond) {
 		status, err := nodes.Status(ctx)
-		if next := status.Value.Cluster.Leader; err == nil && next != "" && next != leader {
+		newLeader := status.Value.Cluster.Leader
+		if err == nil && newLeader != "" && newLeader != leader {
 			fmt.Fprintf(out, "%s took over after %.1f s. Running commands were not interrupted.\n"+
 				"%s starts again in %.0f seconds. Watch it with: spctl cluster status\n",
-				next, time.Since(killed).Seconds(), leader, restartDelay.Seconds())
+				newLeader, time.Since(killed).Seconds(), leader, restartDelay.Seconds())
 			return nil
 		}
 	}

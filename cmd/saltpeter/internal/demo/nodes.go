@@ -41,12 +41,21 @@ func (d *demo) startNode(n int) error {
 	}
 	defer log.Close()
 	cmd := exec.Command(d.executable,
-		"-c", d.path(configDir), "--name", fmt.Sprint("n", n), "--bind", d.nodeIP(n),
-		"--key-file", d.path("key"), "--join", strings.Join(d.nodeAddresses(d.NodePort), ","),
-		"--node-file", d.path("none.yaml"), "--data-dir", d.path("n%d", n), "--socket", d.path("n%d.sock", n),
-		"-l", d.path("log%d", n), "--local-state", d.path("machines"),
-		"-p", strconv.Itoa(d.APIPort), "-w", strconv.Itoa(d.WrapperPort),
-		"--node-port", strconv.Itoa(d.NodePort), "--gossip-port", strconv.Itoa(d.GossipPort))
+		"-c", d.path(configDir),
+		"--name", fmt.Sprint("n", n),
+		"--bind", d.nodeIP(n),
+		"--key-file", d.path("key"),
+		"--join", strings.Join(d.nodeAddresses(d.NodePort), ","),
+		"--node-file", d.path("none.yaml"),
+		"--data-dir", d.path("n%d", n),
+		"--socket", d.path("n%d.sock", n),
+		"-l", d.path("log%d", n),
+		"--local-state", d.path("machines"),
+		"-p", strconv.Itoa(d.APIPort),
+		"-w", strconv.Itoa(d.WrapperPort),
+		"--node-port", strconv.Itoa(d.NodePort),
+		"--gossip-port", strconv.Itoa(d.GossipPort),
+	)
 	// Jobs inherit the node's environment.
 	cmd.Env = append(os.Environ(), dirVariable+"="+d.dir, "PATH="+d.path(programDir)+":"+os.Getenv("PATH"))
 	cmd.Stderr = log

@@ -89,10 +89,14 @@ func (d *demo) writeConfig(wrapper string) error {
 	if err := os.Mkdir(d.path(configDir), 0o755); err != nil {
 		return err
 	}
-	if err := sample.WriteConfig(d.path(configDir), sample.HostSettings{
-		Zone: zone.String(), Wrapper: wrapper, WrapperLogDir: d.path("wrapper-log"), ProgramDir: d.path(programDir),
-		WebhookURL: "http://" + d.address() + webhookPath,
-	}); err != nil {
+	host := sample.HostSettings{
+		Zone:          zone.String(),
+		Wrapper:       wrapper,
+		WrapperLogDir: d.path("wrapper-log"),
+		ProgramDir:    d.path(programDir),
+		WebhookURL:    "http://" + d.address() + webhookPath,
+	}
+	if err := sample.WriteConfig(d.path(configDir), host); err != nil {
 		return err
 	}
 	d.files = config.Load(d.path(configDir))
@@ -112,11 +116,18 @@ func (d *demo) linkHelperPrograms(dir string, names ...string) error {
 	return err
 }
 
-// shellSetup returns the commands that point a user's shell at the demo.
+// shellSetup returns the shell commands that make spctl and kill-leader work with the demo in a user's terminal.
 func (d *demo) shellSetup() string {
-	return fmt.Sprintf("export SPCTL_ADDR=http://%s\nunset SPCTL_TOKEN SPCTL_TOKEN_FILE\n"+
-		"export %s=%s\nJOBS=%s\nPATH=%s:%s:$PATH\n",
-		d.address(), dirVariable, plain.ShellQuote(d.dir), plain.ShellQuote(d.path(configDir)),
+	const script = `export SPCTL_ADDR=http://%s
+unset SPCTL_TOKEN SPCTL_TOKEN_FILE
+export %s=%s
+JOBS=%s
+PATH=%s:%s:$PATH
+`
+	return fmt.Sprintf(script,
+		d.address(),
+		dirVariable, plain.ShellQuote(d.dir),
+		plain.ShellQuote(d.path(configDir)),
 		plain.ShellQuote(d.path(toolDir)), plain.ShellQuote(filepath.Dir(d.executable)))
 }
 

@@ -122,7 +122,9 @@ func (p *proxy) dialNode(ctx context.Context, network, _ string) (conn net.Conn,
 func requireLocalHostName(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		host := (&url.URL{Host: r.Host}).Hostname()
-		if _, err := netip.ParseAddr(host); err != nil && !strings.EqualFold(host, "localhost") {
+		_, err := netip.ParseAddr(host)
+		isAllowed := err == nil || strings.EqualFold(host, "localhost")
+		if !isAllowed {
 			http.Error(w, "Open the demo by its IP address, or as localhost.", http.StatusForbidden)
 			return
 		}

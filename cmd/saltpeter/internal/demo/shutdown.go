@@ -42,7 +42,9 @@ func (d *demo) killRuns(ctx context.Context) {
 	if _, err := d.client.MaintenanceOn(maintenanceCtx, "all", "", client.Span{Reason: "demo shutdown"}); err != nil {
 		return
 	}
-	runs, err := d.client.Runs(ctx, url.Values{"state": {"running"}}, 1000)
+
+	const maxRuns = 1000
+	runs, err := d.client.Runs(ctx, url.Values{"state": {"running"}}, maxRuns)
 	if err != nil {
 		return
 	}
@@ -65,7 +67,7 @@ func (d *demo) killRuns(ctx context.Context) {
 func (d *demo) killAllProcesses() {
 	for range 50 {
 		nodes := d.nodePIDs()
-		wrappers := d.findPIDsByPathArgument(`/machines/.*/machines/[^/]*`)
+		wrappers := d.wrapperPIDs()
 		if len(nodes)+len(wrappers) == 0 {
 			return
 		}
@@ -84,6 +86,8 @@ func (d *demo) killAllProcesses() {
 }
 
 func (d *demo) nodePIDs() []int { return d.findPIDsByPathArgument(`/n[0-9]`) }
+
+func (d *demo) wrapperPIDs() []int { return d.findPIDsByPathArgument(`/machines/.*/machines/[^/]*`) }
 
 // findPIDsByPathArgument finds processes by a path on their command line. The path must be the demo's directory
 // followed by pattern, a regular expression. For example, "/n[0-9]" finds a process with the argument DIR/n1.
@@ -114,7 +118,11 @@ func childPIDs(parent int) []int {
 func findPIDs(matchesProcDir func(dir string) bool) (pids []int) {
 	dirs, _ := filepath.Glob("/proc/[0-9]*") // fails only for a malformed pattern
 	for _, dir := range dirs {
-		if pid, err := strconv.Atoi(filepath.Base(dir)); err == nil && pid != os.Getpid() && matchesProcDir(dir) {
+		pid, err := strconv.Atoi(filepath.Base(dir))
+		if err != nil || pid == os.Getpid() {
+			continue
+		}
+		if matchesProcDir(dir) {
 			pids = append(pids, pid)
 		}
 	}

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"slices"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -47,6 +46,44 @@ func (d *demo) startCluster(ctx context.Context) (token string, err error) {
 	return token, d.loadHistory(ctx, backup.Bytes())
 }
 
+// formCluster starts the nodes, initializes the cluster and waits until it is healthy. It leaves the cluster in
+// maintenance mode, so that no job starts before the sample history is restored.
+func (d *demo) formCluster(ctx context.Context) error {
+	for _, n := range allNodes {
+		if err := d.startNode(n); err != nil {
+			return err
+		}
+	}
+	if err := d.waitFor(ctx, "timed out waiting for the nodes to open their sockets", d.allSocketsExist); err != nil {
+		return err
+	}
+
+	if _, err := d.client.First().InitCluster(ctx); err != nil {
+		return fmt.Errorf("initialize the cluster: %w", err)
+	}
+	d.initialized = true
+
+	// No run may start yet. The restore would erase the run, but its command would still hold the job's lock.
+	beginMaintenance := func() error {
+		_, err := d.client.MaintenanceOn(ctx, "all", "", client.Span{Reason: "the demo is loading its sample history"})
+		return err
+	}
+	if err := d.retry(ctx, "begin maintenance", beginMaintenance); err != nil {
+		return err
+	}
+
+	return d.waitFor(ctx, "the cluster is not healthy", func() bool { return d.isHealthy(ctx) })
+}
+
+func (d *demo) allSocketsExist() bool {
+	for _, n := range allNodes {
+		if _, err := os.Stat(d.path("n%d.sock", n)); err != nil {
+			return false
+		}
+	}
+	return true
+}
+
 // loadHistory restores the backup with the sample history, ends the maintenance and starts the first live runs.
 func (d *demo) loadHistory(ctx context.Context, backup []byte) error {
 	setup, err := d.newSetupClient(ctx)
@@ -54,17 +91,22 @@ func (d *demo) loadHistory(ctx context.Context, backup []byte) error {
 		return err
 	}
 	defer setup.Close()
-	if err := d.retry(ctx, "restore the sample history", func() error {
-		const dryRun, foreign = false, true
-		_, err := setup.RestoreSnapshot(ctx, bytes.NewReader(backup), dryRun, foreign)
-		return err
-	}); err != nil {
+
+	restore := func() error {
+		const dryRun = false
+		const allowOtherCluster = true // the backup comes from a simulated cluster
+		_, err := setup.RestoreSnapshot(ctx, bytes.NewReader(backup), dryRun, allowOtherCluster)
 		return err
 	}
-	if err := d.retry(ctx, "end the maintenance after the restore", func() error {
+	if err := d.retry(ctx, "restore the sample history", restore); err != nil {
+		return err
+	}
+
+	endMaintenance := func() error {
 		_, err := setup.MaintenanceOff(ctx, "all", "")
 		return err
-	}); err != nil {
+	}
+	if err := d.retry(ctx, "end the maintenance after the restore", endMaintenance); err != nil {
 		return err
 	}
 	return d.retry(ctx, "start the first runs", func() error { return startFirstRuns(ctx, setup) })
@@ -90,42 +132,12 @@ func (d *demo) createToken(ctx context.Context, name string) (secret string, err
 		if _, err := d.client.RevokeToken(ctx, name); err != nil && saltpeter.CodeOf(err) != saltpeter.CodeNotFound {
 			return err
 		}
-		created, err := d.client.CreateToken(ctx, name, "admin", 0)
+		const neverExpires = 0
+		created, err := d.client.CreateToken(ctx, name, "admin", neverExpires)
 		secret = created.Value.Secret
 		return err
 	})
 	return secret, err
-}
-
-// formCluster starts the nodes, initializes the cluster and waits until it is healthy. It leaves the cluster in
-// maintenance mode, so that no job starts before the sample history is restored.
-func (d *demo) formCluster(ctx context.Context) error {
-	for _, n := range allNodes {
-		if err := d.startNode(n); err != nil {
-			return err
-		}
-	}
-	if err := d.waitFor(ctx, "timed out waiting for the nodes to open their sockets", func() bool {
-		return !slices.ContainsFunc(allNodes, func(n int) bool {
-			_, err := os.Stat(d.path("n%d.sock", n))
-			return err != nil
-		})
-	}); err != nil {
-		return err
-	}
-	if _, err := d.client.First().InitCluster(ctx); err != nil {
-		return fmt.Errorf("initialize the cluster: %w", err)
-	}
-	d.initialized = true
-	// The restore would forget a run that starts now, and its command would still hold the job's lock.
-	span := client.Span{Reason: "the demo is loading its sample history"}
-	if err := d.retry(ctx, "begin maintenance", func() error {
-		_, err := d.client.MaintenanceOn(ctx, "all", "", span)
-		return err
-	}); err != nil {
-		return err
-	}
-	return d.waitFor(ctx, "the cluster is not healthy", func() bool { return d.isHealthy(ctx) })
 }
 
 // startFirstRuns starts a few jobs, so that the demo begins with a run in progress and some new failures.
@@ -160,7 +172,8 @@ func (d *demo) retry(ctx context.Context, description string, step func() error)
 
 // waitFor polls condition until it is true. It returns an error if a node exits, a minute passes or ctx is canceled.
 func (d *demo) waitFor(ctx context.Context, timeoutMessage string, condition func() bool) error {
-	for deadline := time.Now().Add(time.Minute); !condition(); {
+	deadline := time.Now().Add(time.Minute)
+	for !condition() {
 		select {
 		case n := <-d.nodeExits:
 			return fmt.Errorf("n%d did not start; its log:\n%s", n, tailFile(d.path("n%d.log", n)))

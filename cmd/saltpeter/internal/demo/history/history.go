@@ -85,7 +85,11 @@ func (s *simulation) scheduleTicks(job *saltpeter.Job) {
 	if !ok {
 		return
 	}
-	if second, _ := schedule.NextUnix(tick); time.Duration(second-tick)*time.Second < frequentInterval {
+
+	// If the job runs very often, skip to the last part of the history.
+	nextTick, _ := schedule.NextUnix(tick)
+	interval := time.Duration(nextTick-tick) * time.Second
+	if interval < frequentInterval {
 		tick, ok = schedule.NextUnix(s.end.Add(-frequentHistoryLength).Unix())
 	}
 	status, _ := s.store.View().Job(job.Name)

@@ -54,6 +54,9 @@ func (s *simulation) setTargets(run *saltpeter.Run, job *saltpeter.Job) error {
 func (s *simulation) launchNextBatch(num uint64, job *saltpeter.Job) error {
 	view := s.store.View()
 	run, _ := view.Run(num)
+
+	// A batch may start once the previous one has ended, which leaves only waiting machines. A job that uses a shared
+	// resource needs a free slot of that resource instead.
 	mayLaunch := run.Counts.Unfinished() == int(run.Counts[saltpeter.Waiting])
 	if len(job.Uses) > 0 {
 		mayLaunch = view.FindsPlace(num)
@@ -97,13 +100,14 @@ func (s *simulation) startCommand(launch *saltpeter.Launch, i int, job *saltpete
 		return nil
 	})
 	wrapper := saltpeter.WrapperInfo{Launch: launch.ID, Machine: machine, BootID: "sample", Host: machine}
-	return s.apply(machine,
-		&fsm.StartTarget{Ask: saltpeter.GrantRequest{Ref: ref, Nonce: wrapperNonce, Ask: 1, Sight: wrapper}},
-		report(saltpeter.Update{Kind: saltpeter.UpdateStarted}))
+	firstRequest := saltpeter.GrantRequest{Ref: ref, Nonce: wrapperNonce, Ask: 1, Sight: wrapper}
+	started := report(saltpeter.Update{Kind: saltpeter.UpdateStarted})
+	return s.apply(machine, &fsm.StartTarget{Ask: firstRequest}, started)
 }
 
 func (s *simulation) startDueRetries() error {
-	due, _ := s.store.View().Retries(s.now.UnixMilli(), 100)
+	const maxRuns = 100
+	due, _ := s.store.View().Retries(s.now.UnixMilli(), maxRuns)
 	return s.apply(leaderActor, &fsm.RetryRuns{Runs: due})
 }
 
@@ -115,16 +119,15 @@ func (s *simulation) simulateCommand(
 ) sample.ProgramResult {
 	unquoted := strings.ReplaceAll(job.Command, `"`, "")
 	words := strings.Fields(os.Expand(unquoted, func(name string) string { return variables[name] }))
-	result := sample.ProgramCall{
-		Program: words[0], Args: words[1:], Machine: machine, Time: s.now, DemoStart: s.end,
-	}.Simulate()
+	call := sample.ProgramCall{Program: words[0], Args: words[1:], Machine: machine, Time: s.now, DemoStart: s.end}
+	result := call.Simulate()
 	if job.Function == "" {
 		return result
 	}
 	noMask := func(text string) string { return text }
 	answer := saltstate.ReadCallResult(strings.NewReader(strings.Join(result.Lines, "\n")), noMask)
-	result.Lines, result.ExitCode = answer.Summarize(
-		saltstate.SaltCallExit{ExitCode: result.ExitCode}, saltstate.CallArgs(words[1:]).IsTest())
+	isDryRun := saltstate.CallArgs(call.Args).IsTest()
+	result.Lines, result.ExitCode = answer.Summarize(saltstate.SaltCallExit{ExitCode: result.ExitCode}, isDryRun)
 	return result
 }
 

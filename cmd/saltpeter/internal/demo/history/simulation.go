@@ -55,7 +55,7 @@ func (s *simulation) scheduleAt(due time.Time, step func() error) {
 		due = s.end
 	}
 	s.eventCount++
-	s.events.Set(scheduledStep{due.In(s.end.Location()), s.eventCount, step})
+	s.events.Set(scheduledStep{time: due.In(s.end.Location()), number: s.eventCount, step: step})
 }
 
 // run executes the steps in order until none is left. After each one, the leader advances the unfinished runs.

@@ -65,7 +65,8 @@ func (c ProgramCall) Simulate() ProgramResult {
 
 // succeed returns a successful result with the given output. It randomly varies the given duration by up to 8%.
 func (c *ProgramCall) succeed(usual time.Duration, lines ...string) ProgramResult {
-	return ProgramResult{Lines: lines, Duration: usual * time.Duration(c.randomBetween(920, 1080)) / 1000}
+	perMille := c.randomBetween(920, 1080)
+	return ProgramResult{Lines: lines, Duration: usual * time.Duration(perMille) / 1000}
 }
 
 // fail returns a result with the given exit code and output. It randomly varies the given duration by up to 8%.

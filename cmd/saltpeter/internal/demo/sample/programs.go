@@ -51,12 +51,15 @@ func successfulProgram(usual time.Duration, format string, low, high int) func(*
 func simulateDatabaseDump(c *ProgramCall) ProgramResult {
 	lines := []string{`pg_dump: dumping contents of table "customers"`, `pg_dump: dumping contents of table "orders"`}
 	if c.isDiskFull() {
-		return c.fail(1, 2*time.Second, append(lines,
+		lines = append(lines,
 			"pg_dump: error: could not write to /var/backups/orders.dump: No space left on device",
-			"removing the incomplete dump")...)
+			"removing the incomplete dump")
+		return c.fail(1, 2*time.Second, lines...)
 	}
-	return c.succeed(3*time.Second, append(lines, `pg_dump: dumping contents of table "payments"`,
-		fmt.Sprintf("wrote /var/backups/orders.dump (%d MB)", c.randomBetween(410, 440)))...)
+	lines = append(lines,
+		`pg_dump: dumping contents of table "payments"`,
+		fmt.Sprintf("wrote /var/backups/orders.dump (%d MB)", c.randomBetween(410, 440)))
+	return c.succeed(3*time.Second, lines...)
 }
 
 func simulateDiskUsage(c *ProgramCall) ProgramResult {
@@ -90,7 +93,8 @@ func simulateBackupCopy(c *ProgramCall) ProgramResult {
 func simulateRatesDownload(c *ProgramCall) ProgramResult {
 	// A retry that is still pending when the history ends would be canceled.
 	endsHistory := c.isInPastPeriod(5*time.Minute, 5*time.Minute)
-	if c.Time.Minute() == 7 && c.Time.Hour()%7 == 3 && !endsHistory {
+	isOutage := c.Time.Minute() == 7 && c.Time.Hour()%7 == 3
+	if isOutage && !endsHistory {
 		return c.fail(22, 5*time.Second, "curl: (22) The requested URL returned error: 503")
 	}
 	return c.succeed(2*time.Second, fmt.Sprintf("31 rates updated; 1 EUR = 1.%04d USD", c.randomBetween(810, 890)))
@@ -107,9 +111,13 @@ func simulateStockImport(c *ProgramCall) ProgramResult {
 // simulateCatalogIndexing simulates indexing a growing product catalog. It gets slower over the last six days of the
 // sample history.
 func simulateCatalogIndexing(c *ProgramCall) ProgramResult {
-	growth := 1 - min(max(c.timeBeforeDemoStart().Hours()/(6*24), 0), 1)
+	// growth rises from 0, six days before the demo's start, to 1 at the start.
+	const growthHours = 6 * 24
+	hoursLeft := max(c.timeBeforeDemoStart().Hours(), 0)
+	growth := 1 - min(hoursLeft/growthHours, 1)
 	usual := 18*time.Minute + time.Duration(growth*float64(36*time.Minute))
-	return c.succeed(usual, progressLines("%d of %d products indexed", 10, 182000+int(growth*95)*1000)...)
+	products := 182000 + int(growth*95)*1000
+	return c.succeed(usual, progressLines("%d of %d products indexed", 10, products)...)
 }
 
 // brokenRelease is the version whose rollout stops after the first batch.
@@ -119,8 +127,10 @@ func simulateReleaseInstall(c *ProgramCall) ProgramResult {
 	version := c.firstArg()
 	lines := []string{"leaving the load balancer", "installing shop " + version, "restarting the shop"}
 	if version == brokenRelease {
-		return c.fail(1, 8*time.Second, append(lines,
-			`error: health check failed: column "gift_wrap" does not exist`, "rolled back to the previous release")...)
+		lines = append(lines,
+			`error: health check failed: column "gift_wrap" does not exist`,
+			"rolled back to the previous release")
+		return c.fail(1, 8*time.Second, lines...)
 	}
 	return c.succeed(6*time.Second, append(lines, "health check passed, back in the load balancer")...)
 }
