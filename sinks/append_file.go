@@ -6,6 +6,12 @@ import (
 	"path/filepath"
 )
 
+// Another process, such as logrotate, may rename or truncate a log file at any time. So before each write, the file is
+// checked for such changes. The exception is a long record that takes several writes: it must stay in one file.
+//
+// A file's "checkpoint" is its identity and size before the batch wrote to it. After a failure, the file is truncated
+// to that size (see rollback.go).
+
 // errDirUnwritable means that no file can be created in the log directory.
 var errDirUnwritable = errors.New("log directory is not writable")
 
@@ -18,124 +24,128 @@ type bufferedLogFile struct {
 	id        fileID
 	size      int64 // expected size, unless another process changed the file
 	buf       []byte
-	midRecord bool // buf starts in the middle of a record
+	midRecord bool // the start of the current record has already been written to the file
 	dirty     bool // written to since the last sync
 }
 
-// open opens the file, creating it and its directory if necessary. Errors that affect all log files, such as a
-// read-only directory, wrap errDirUnwritable.
-func (a *bufferedLogFile) open() error {
-	fileSystem := a.batch.logs.disk
+// open opens the file, creating it and its directory if necessary. If the problem affects all log files, as a read-only
+// directory does, the error wraps errDirUnwritable.
+func (f *bufferedLogFile) open() error {
+	fileSystem := f.batch.logs.disk
 	const create = true
-	f, err := fileSystem.open(a.path, create)
+	file, err := fileSystem.open(f.path, create)
 	if isNotExist(err) {
-		if mkdirErr := fileSystem.mkdir(a.batch.dir); mkdirErr != nil {
+		if mkdirErr := fileSystem.mkdir(f.batch.dir); mkdirErr != nil {
 			return fmt.Errorf("%w: %w", errDirUnwritable, mkdirErr)
 		}
-		a.batch.markDirUnsynced(filepath.Dir(a.batch.dir))
-		f, err = fileSystem.open(a.path, create)
+		f.batch.markDirUnsynced(filepath.Dir(f.batch.dir))
+		file, err = fileSystem.open(f.path, create)
 	}
 	if err != nil {
-		if probeErr := fileSystem.checkWritable(a.batch.dir); probeErr != nil {
+		// Find out whether only this file is affected, or the whole directory.
+		if probeErr := fileSystem.checkWritable(f.batch.dir); probeErr != nil {
 			return fmt.Errorf("%w: %w", errDirUnwritable, probeErr)
 		}
 		return fmt.Errorf("open log: %w", err)
 	}
-	a.file = f
-	if a.id, a.size, err = f.stat(); err != nil {
-		a.file = nil
-		return fmt.Errorf("%w: %w", errDirUnwritable, errors.Join(err, f.Close()))
+
+	f.file = file
+	if f.id, f.size, err = file.stat(); err != nil {
+		f.file = nil
+		return fmt.Errorf("%w: %w", errDirUnwritable, errors.Join(err, file.Close()))
 	}
-	if a.size == 0 { // the file may have just been created
-		a.batch.markDirUnsynced(a.batch.dir)
+	if f.size == 0 { // the file may have just been created
+		f.batch.markDirUnsynced(f.batch.dir)
 	}
 	return nil
 }
 
-func (a *bufferedLogFile) currentCheckpoint() fileCheckpoint {
-	return fileCheckpoint{Path: a.path, fileID: a.id, Size: a.size}
+func (f *bufferedLogFile) currentCheckpoint() fileCheckpoint {
+	return fileCheckpoint{Path: f.path, fileID: f.id, Size: f.size}
 }
 
 // Write buffers part of a record, and flushes the buffer once it is large enough.
-func (a *bufferedLogFile) Write(p []byte) (int, error) {
-	a.buf = append(a.buf, p...)
-	a.batch.byteCount += int64(len(p))
-	if len(a.buf) >= a.batch.logs.limits.flushBytes {
-		if err := a.flush(); err != nil {
+func (f *bufferedLogFile) Write(p []byte) (int, error) {
+	f.buf = append(f.buf, p...)
+	f.batch.byteCount += int64(len(p))
+	if len(f.buf) >= f.batch.logs.limits.flushBytes {
+		if err := f.flush(); err != nil {
 			return 0, err
 		}
-		a.midRecord = true
+		f.midRecord = true
 	}
 	return len(p), nil
 }
 
-// endRecord must be called after each record, so that log rotation never splits a record across files. If part of the
-// record has already been flushed, it flushes the rest to the same file.
-func (a *bufferedLogFile) endRecord() error {
-	if !a.midRecord {
+// endRecord must be called after each record. If part of the record is already in the file, it writes the rest right
+// away, so that log rotation can't split the record across two files.
+func (f *bufferedLogFile) endRecord() error {
+	if !f.midRecord {
 		return nil
 	}
-	if err := a.flush(); err != nil {
+	if err := f.flush(); err != nil {
 		return err
 	}
-	a.midRecord = false
+	f.midRecord = false
 	return nil
 }
 
 // flush writes the buffer to the file. At a record boundary, it first checks whether the file was rotated.
-func (a *bufferedLogFile) flush() error {
-	if len(a.buf) == 0 {
+func (f *bufferedLogFile) flush() error {
+	if len(f.buf) == 0 {
 		return nil
 	}
-	if !a.midRecord {
-		if err := a.reopenIfRotated(); err != nil {
+	if !f.midRecord {
+		if err := f.reopenIfRotated(); err != nil {
 			return err
 		}
 	}
-	n, err := a.file.Write(a.buf)
-	a.size += int64(n)
-	a.dirty = true
+	n, err := f.file.Write(f.buf)
+	f.size += int64(n)
+	f.dirty = true
 	if err != nil {
 		return fmt.Errorf("write log: %w", err)
 	}
-	a.buf = a.buf[:0]
+	f.buf = f.buf[:0]
 	return nil
 }
 
-// reopenIfRotated reopens the log file if another process has renamed or removed it. After any outside change to the
-// file's identity or size, it saves the current size as the new checkpoint for rollbacks.
-func (a *bufferedLogFile) reopenIfRotated() error {
-	id, size, err := a.batch.logs.disk.stat(a.path)
+// reopenIfRotated reopens the log file if another process has renamed or removed it. After any change by another
+// process, it saves a new checkpoint, so that a rollback does not undo that change.
+func (f *bufferedLogFile) reopenIfRotated() error {
+	id, size, err := f.batch.logs.disk.stat(f.path)
 	switch {
-	case err == nil && id == a.id && size == a.size:
+	case err == nil && id == f.id && size == f.size:
 		return nil
-	case err == nil && id == a.id: // truncated by copytruncate, or written by another process
-		a.size = size
-		return a.batch.updateCheckpoint(a)
+	case err == nil && id == f.id: // another process has truncated the file or written to it
+		f.size = size
+		return f.batch.updateCheckpoint(f)
 	case err != nil && !isNotExist(err):
 		return fmt.Errorf("stat log: %w", err)
 	}
-	if err := a.sync(); err != nil {
+
+	// The file was renamed or removed. Close it, and open the file that now belongs at its path.
+	if err := f.sync(); err != nil {
 		return err
 	}
-	f := a.file
-	a.file = nil
-	if err := f.Close(); err != nil {
+	file := f.file
+	f.file = nil
+	if err := file.Close(); err != nil {
 		return fmt.Errorf("close log: %w", err)
 	}
-	if err := a.open(); err != nil {
+	if err := f.open(); err != nil {
 		return err
 	}
-	return a.batch.updateCheckpoint(a)
+	return f.batch.updateCheckpoint(f)
 }
 
-func (a *bufferedLogFile) sync() error {
-	if !a.dirty {
+func (f *bufferedLogFile) sync() error {
+	if !f.dirty {
 		return nil
 	}
-	if err := a.file.Sync(); err != nil {
+	if err := f.file.Sync(); err != nil {
 		return fmt.Errorf("sync log: %w", err)
 	}
-	a.dirty = false
+	f.dirty = false
 	return nil
 }

@@ -10,6 +10,13 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
+// Log files are written in batches. A batch takes a range of events from the change feed and has three steps:
+//  1. Open the files, and save a checkpoint (the current size) of each in the cursor file.
+//  2. Append a record for each event.
+//  3. Sync the files.
+//
+// If a step fails or the node crashes, the files are truncated to their checkpoints and the events are written again.
+
 // logWriteBatch holds the state for writing one range of events to the log files.
 type logWriteBatch struct {
 	logs         *LogFiles
@@ -34,12 +41,14 @@ func (l *LogFiles) writeBatch(
 ) (next uint64, waitErr, err error) {
 	b := &logWriteBatch{logs: l, dir: dir, onOpenError: onOpenError, files: make(map[string]*bufferedLogFile)}
 	defer func() { err = errors.Join(err, b.close()) }()
+
 	if err := b.openFiles(events.items); err != nil {
 		return 0, nil, err
 	}
 	if len(b.opened) == 0 {
 		return events.next, nil, nil
 	}
+
 	next, waitErr, err = b.writeRecords(ctx, events)
 	if err == nil {
 		err = b.sync()
@@ -47,14 +56,15 @@ func (l *LogFiles) writeBatch(
 	return next, waitErr, err
 }
 
-// openFiles opens the log file of every item. It then saves the cursor with each file's current size, so that the batch
-// can be rolled back.
+// openFiles opens the log file of every item. It then saves each file's current size in the cursor file, so that the
+// batch can be rolled back.
 func (b *logWriteBatch) openFiles(items []eventWithLogName) error {
 	for i := range items {
 		name := items[i].name
 		if _, seen := b.files[name]; seen {
 			continue
 		}
+
 		file := &bufferedLogFile{batch: b, path: filepath.Join(b.dir, name+logSuffix)}
 		err := file.open()
 		if errors.Is(err, errDirUnwritable) {
@@ -67,6 +77,7 @@ func (b *logWriteBatch) openFiles(items []eventWithLogName) error {
 			b.files[name] = nil
 			continue
 		}
+
 		file.buf = b.logs.getWriteBuffer()
 		b.files[name] = file
 		b.opened = append(b.opened, file)
@@ -74,6 +85,7 @@ func (b *logWriteBatch) openFiles(items []eventWithLogName) error {
 	if len(b.opened) == 0 {
 		return nil
 	}
+
 	updated := b.logs.current.clone()
 	updated.Files = nil
 	for _, file := range b.opened {
@@ -82,8 +94,9 @@ func (b *logWriteBatch) openFiles(items []eventWithLogName) error {
 	return b.logs.persistCursor(updated)
 }
 
-// writeRecords renders events into the open log files, and returns the sequence number of the first unprocessed event.
-// It stops early if the batch is full, or with waitErr if an event's output is not available yet.
+// writeRecords appends a record for each event to its log file, and returns the sequence number of the first
+// unprocessed event. It stops early if the batch is full. It also stops if an event's output has not reached this node
+// yet, and then sets waitErr.
 func (b *logWriteBatch) writeRecords(ctx context.Context, events eventRange) (next uint64, waitErr, err error) {
 	for i := range events.items {
 		e := &events.items[i].event
@@ -91,6 +104,7 @@ func (b *logWriteBatch) writeRecords(ctx context.Context, events eventRange) (ne
 		if file == nil { // the file could not be opened
 			continue
 		}
+
 		recordStart := len(file.buf)
 		err := b.logs.renderer.writeRecord(ctx, file, e)
 		if err == nil {
@@ -98,6 +112,7 @@ func (b *logWriteBatch) writeRecords(ctx context.Context, events eventRange) (ne
 		}
 		switch {
 		case errors.Is(err, ErrOutputPending) && !file.midRecord:
+			// Discard the incomplete record. A later batch starts with this event.
 			file.buf = file.buf[:recordStart]
 			return e.Seq, err, nil
 		case err != nil:
@@ -116,6 +131,7 @@ func (b *logWriteBatch) sync() error {
 			return err
 		}
 	}
+
 	// Sync concurrently, so that the file system can combine many syncs into one journal commit.
 	var g errgroup.Group
 	g.SetLimit(b.logs.limits.maxSyncs)
@@ -125,6 +141,7 @@ func (b *logWriteBatch) sync() error {
 	if err := g.Wait(); err != nil {
 		return err
 	}
+
 	for _, dir := range b.unsyncedDirs {
 		if err := b.logs.disk.syncDir(dir); err != nil {
 			return fmt.Errorf("sync log directory: %w", err)
@@ -133,7 +150,8 @@ func (b *logWriteBatch) sync() error {
 	return nil
 }
 
-// updateCheckpoint saves a new checkpoint for a file that another process changed during the batch.
+// updateCheckpoint saves the current size of a file as its new rollback point. It is called when another process has
+// changed the file during the batch.
 func (b *logWriteBatch) updateCheckpoint(file *bufferedLogFile) error {
 	updated := b.logs.saved.clone()
 	updated.setCheckpoint(file.currentCheckpoint())

@@ -9,9 +9,15 @@ import (
 	"time"
 )
 
+// A log file is "blocked" if it can't be opened although its directory is writable, for example because it has the
+// wrong owner. One such file must not hold up the others. So the cursor moves on, and remembers the first event that
+// the file lacks (logFilesCursor.Blocked). Once the file can be opened, the missing events are read from the feed
+// again.
+
 // blockedRetryInterval is how often LogFiles retries the log files that it could not open.
 const blockedRetryInterval = 10 * time.Second
 
+// errStillBlocked means that a retry of a blocked log file has failed again.
 var errStillBlocked = errors.New("log still can't be opened")
 
 const blockedWarning = "a job log can't be opened: its records wait in the change feed"
@@ -45,8 +51,7 @@ func (l *LogFiles) retryBlockedFiles(ctx context.Context, dir string) error {
 	return nil
 }
 
-// backfillBlockedFile catches up a log file that could not be opened earlier. It writes the missed records until the
-// file reaches the current cursor.
+// backfillBlockedFile writes the records that a log file missed while it could not be opened.
 func (l *LogFiles) backfillBlockedFile(ctx context.Context, dir, name string) error {
 	if err := l.rollBackPartialWrites(name); err != nil {
 		return err
@@ -62,15 +67,16 @@ func (l *LogFiles) backfillBlockedFile(ctx context.Context, dir, name string) er
 		if events.next == from { // the feed has no more events before the cursor
 			return nil
 		}
-		if dir == "" {
+		if dir == "" { // job logs are turned off
 			events.items = nil
 		}
+
 		next, waitErr, err := l.writeBatch(ctx, dir, events, abortBatchOnOpenError)
 		switch {
 		case errors.Is(err, errStillBlocked):
 			return err
 		case err != nil:
-			l.consistent = false
+			l.consistent = false // roll the files back before the next batch
 			return err
 		}
 		l.current.Blocked[name] = next
@@ -81,8 +87,8 @@ func (l *LogFiles) backfillBlockedFile(ctx context.Context, dir, name string) er
 	return nil
 }
 
-// abortBatchOnOpenError is a callback for writeBatch that aborts the batch with errStillBlocked. It is used when
-// retrying a log file that could not be opened earlier.
+// abortBatchOnOpenError is the openErrorHandler for retrying a blocked log file. It aborts the batch with
+// errStillBlocked.
 func abortBatchOnOpenError(_ string, _ uint64, err error) error {
 	return fmt.Errorf("%w: %w", errStillBlocked, err)
 }

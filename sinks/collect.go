@@ -6,21 +6,28 @@ import (
 )
 
 const (
-	// systemLogName is the name of the log file for records that belong to no job. It can't collide with a job's log
-	// file, because a % in a job name is escaped.
+	// systemLogName names the log file for records that belong to no job. No job's log file can have this name, because
+	// a % in a job's name is escaped.
 	systemLogName = "%saltpeter"
 	logSuffix     = ".log"
 )
 
-// Limits of one batch, whose files are all open at the same time. A batch is large enough for several seconds of runs
-// from thousands of jobs, so that each file is opened and synced only once for all of them. With smaller batches,
-// opening and syncing used a third of a node's CPU in the cluster-runs benchmark.
+// These limits apply to one batch of events, whose log files are all open at the same time.
+//
+// They are large enough for several seconds of runs from thousands of jobs, so that each file is opened and synced only
+// once in that time. With smaller batches, opening and syncing used a third of a node's CPU in the cluster-runs
+// benchmark.
 const (
-	maxItems         = 1 << 15
-	maxFiles         = 2048
-	maxTextBytes     = 1 << 20 // total size of the events' Text fields
-	maxScannedEvents = 1 << 17 // including events that produce no record
-	maxFreeBuffers   = 256     // buffers kept for reuse by the next batch
+	// maxItems limits the number of records in one batch.
+	maxItems = 1 << 15
+	// maxFiles limits the number of log files in one batch.
+	maxFiles = 2048
+	// maxTextBytes limits the total size of the Text fields of the events in one batch.
+	maxTextBytes = 1 << 20
+	// maxScannedEvents limits how many events are read for one batch, including those that produce no record.
+	maxScannedEvents = 1 << 17
+	// maxFreeBuffers is how many write buffers are kept for reuse by the next batch.
+	maxFreeBuffers = 256
 )
 
 // eventWithLogName pairs an event with the name of the log file that it belongs in.
@@ -29,16 +36,16 @@ type eventWithLogName struct {
 	event saltpeter.Event
 }
 
-// eventRange holds the events to be logged from one range of the change feed. The next field is the first sequence
-// number after that range.
+// eventRange holds the events to be logged from one range of the change feed.
 type eventRange struct {
 	items []eventWithLogName
-	next  uint64
+	next  uint64 // first sequence number after the range
 }
 
-// readEventRange reads one batch of events from the change feed, with sequence numbers in [from, to). includeFile
-// filters the events by the name of their log file. If the feed has already dropped some events, the batch gets a
-// record about the gap. That record goes to the log file gapLogName.
+// readEventRange reads one batch of events from the change feed, with sequence numbers in [from, to). It keeps an event
+// only if includeFile accepts the name of the event's log file.
+//
+// If the feed has already dropped some of the events, the log file named gapLogName gets a record that says so.
 func (l *LogFiles) readEventRange(
 	from, to uint64, gapLogName string, includeFile func(name string) bool,
 ) (eventRange, error) {
@@ -46,6 +53,7 @@ func (l *LogFiles) readEventRange(
 	// allocations in the cluster-runs benchmark.
 	events := eventRange{next: from, items: make([]eventWithLogName, 0, l.lastItemCount)}
 	defer func() { l.lastItemCount = len(events.items) }()
+
 	names := make(map[string]bool)
 	textBytes, scanned := 0, 0
 	err := l.opts.Feed.Events(from, func(e saltpeter.Event) bool {
@@ -55,12 +63,15 @@ func (l *LogFiles) readEventRange(
 		if e.Seq < events.next {
 			return true
 		}
-		// The gap gets the last dropped number, so that writing the gap record does not move the cursor past e.
+
+		// If the feed has dropped the events before e, add a record about this gap. It gets the sequence number just
+		// before e, so that writing it does not move the cursor past e.
 		if e.Seq > events.next {
 			gap := saltpeter.Event{Seq: e.Seq - 1, Millis: e.Millis, Type: gapEvent, Code: int(e.Seq - events.next)}
 			events.items = append(events.items, eventWithLogName{gapLogName, gap})
 			names[gapLogName] = true
 		}
+
 		events.next = e.Seq + 1
 		scanned++
 		if isLogged(e.Type) && e.Job != "" {

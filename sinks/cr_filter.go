@@ -5,11 +5,17 @@ import (
 	"strings"
 )
 
-// maxSegmentBytes is how much of a line segment is held in memory. A longer segment is read again when its line ends.
+// Progress bars redraw a line by printing a carriage return (\r) and then the new text. A log should hold only the
+// final text. The carriage returns divide a line into "segments", and only the last non-empty segment is kept:
+//
+//	"10%\r20%\r100%\r\ndone\n" becomes "100%\ndone\n"
+
+// maxSegmentBytes is how much of an unfinished line of output is held in memory. Longer text is read again from the
+// stored output when the line ends.
 const maxSegmentBytes = 64 << 10
 
-// ApplyCarriageReturns removes the text that carriage returns overwrite. Each line keeps only its last non-empty
-// segment, so "10%\r20%\r" becomes "20%". For a stream, use carriageReturnFilter.
+// ApplyCarriageReturns removes the text that carriage returns overwrite in each line, so "10%\r20%\r" becomes "20%".
+// Use carriageReturnFilter to do the same for a stream.
 func ApplyCarriageReturns(text string) string {
 	if !strings.Contains(text, "\r") {
 		return text
@@ -26,10 +32,12 @@ var newline = []byte{'\n'}
 
 // crDelimitedSegment is a piece of a line of output: consecutive bytes without a carriage return or newline.
 type crDelimitedSegment struct {
-	start, size int64
-	data        []byte // the segment's bytes, if size is within the limit
+	start, size int64  // offset and length in the stream
+	data        []byte // the segment's bytes, unless it is too long to hold in memory
 }
 
+// appendBytes extends the segment by p, which begins at the given offset in the stream. Once the segment is longer than
+// limit, the bytes are only counted.
 func (s *crDelimitedSegment) appendBytes(p []byte, offset, limit int64) {
 	if s.size == 0 {
 		s.start, s.data = offset, s.data[:0]
@@ -49,8 +57,9 @@ type carriageReturnFilter struct {
 	reread func(start, size int64) error // reads a range of the stream again and emits it
 	limit  int64                         // maxSegmentBytes, except in tests
 
-	offset            int64 // position in the stream
-	previous, current crDelimitedSegment
+	offset   int64              // position in the stream
+	previous crDelimitedSegment // the line's last non-empty segment before current
+	current  crDelimitedSegment // the segment that is being read
 }
 
 // reset prepares the filter for a new stream.
@@ -79,7 +88,7 @@ func (f *carriageReturnFilter) write(p []byte) error {
 			return nil
 		}
 		f.appendToSegment(p[:i])
-		f.offset++
+		f.offset++ // for the \r or \n
 		if p[i] == '\r' {
 			f.handleCarriageReturn()
 		} else if err := f.endLine(); err != nil {
@@ -107,7 +116,8 @@ func (f *carriageReturnFilter) appendToSegment(p []byte) {
 	}
 }
 
-// handleCarriageReturn ends the current segment of the line. A non-empty segment replaces the previous segment.
+// handleCarriageReturn starts a new segment of the line. The segment that has just ended replaces the one before it,
+// unless it is empty.
 func (f *carriageReturnFilter) handleCarriageReturn() {
 	if f.current.size > 0 {
 		f.previous, f.current = f.current, f.previous
@@ -124,7 +134,7 @@ func (f *carriageReturnFilter) endLine() error {
 
 // flush emits the part of the current line that no carriage return has overwritten. It adds no newline.
 func (f *carriageReturnFilter) flush() error {
-	f.handleCarriageReturn()
+	f.handleCarriageReturn() // moves the text to keep into f.previous
 	s := &f.previous
 	defer func() { s.size = 0 }()
 	switch {

@@ -15,7 +15,8 @@ import (
 type logFilesCursor struct {
 	// Next is the sequence number of the next event to write.
 	Next uint64 `json:"next"`
-	// Files has a checkpoint for each log file that may already contain records of event Next or later events.
+	// Files has a checkpoint for each log file that the current batch writes to. These files may already contain
+	// records of event Next or later events.
 	Files []fileCheckpoint `json:"files,omitempty"`
 	// Blocked lists the log files that can't be opened although their directory is writable. It maps each file's
 	// escaped job name to the sequence number of the first event that the file lacks.
@@ -32,7 +33,8 @@ type fileCheckpoint struct {
 	Size int64 `json:"size"`
 }
 
-// escapedJobName returns the log file's name without its directory and suffix, which is the job's name in escaped form.
+// escapedJobName returns the log file's name without its directory and suffix. This is the job's name, escaped for use
+// in a path.
 func (c *fileCheckpoint) escapedJobName() string {
 	return strings.TrimSuffix(filepath.Base(c.Path), logSuffix)
 }
@@ -85,26 +87,27 @@ func (l *LogFiles) saveCursorOnShutdown() error {
 	if !l.consistent {
 		return nil // the next start repairs the files
 	}
-	return l.saveCursorIfNeeded(1)
+	return l.saveCursorIfNeeded(1) // save any advance
 }
 
-// ensureCursorLoaded makes sure that l.saved and the cursor file agree. At startup it reads the file. After a failed
-// save it rewrites the file from l.saved.
+// ensureCursorLoaded makes the cursor in memory (l.saved) agree with the cursor file. At startup it reads the file.
+// After a failed save it rewrites the file.
 func (l *LogFiles) ensureCursorLoaded() error {
 	if l.saveFailed {
 		return l.persistCursor(l.saved)
 	}
-	if l.saved.Next > 0 {
+	if l.saved.Next > 0 { // already loaded
 		return nil
 	}
+
 	c, err := loadCursor(l.disk, l.opts.Cursor)
-	_, unreadable := errors.AsType[*fs.PathError](err)
+	_, isIOError := errors.AsType[*fs.PathError](err)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 		return nil
-	case unreadable:
+	case isIOError:
 		return err
-	case err != nil:
+	case err != nil: // the file is corrupt
 		l.log.Error("job log cursor is unreadable: the logs restart from the oldest event", "err", err)
 		return nil
 	}
@@ -112,6 +115,7 @@ func (l *LogFiles) ensureCursorLoaded() error {
 	return nil
 }
 
+// persistCursor writes c to the cursor file, and updates l.saved if that succeeds.
 func (l *LogFiles) persistCursor(c logFilesCursor) error {
 	l.saveFailed = true
 	if err := saveCursor(l.disk, l.opts.Cursor, &c); err != nil {

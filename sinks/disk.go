@@ -16,8 +16,8 @@ type fileID struct {
 	Inode uint64 `json:"inode"`
 }
 
-// fileSystem is the set of file system operations that LogFiles needs. Tests use an implementation that loses unsynced
-// data.
+// fileSystem is the set of file system operations that LogFiles needs. Tests replace it to simulate a crash that loses
+// unsynced data.
 type fileSystem interface {
 	// open opens a log file for appending. If create is true, a missing file is created.
 	open(path string, create bool) (logFile, error)
@@ -43,6 +43,7 @@ type logFile interface {
 	stat() (fileID, int64, error)
 }
 
+// osFileSystem implements fileSystem with the real disk.
 type osFileSystem struct{}
 
 type osFile struct{ *os.File }

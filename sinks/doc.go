@@ -1,4 +1,5 @@
-// Package sinks exports the change feed of the replicated state to places other than the API.
+// Package sinks writes the change feed, which is the cluster's ordered log of events, to files and external services. A
+// cursor records how far each consumer has read the feed.
 //
 // [LogFiles] writes each record of a job exactly once to {logdir}/{job}.log, in the format of the Python Saltpeter.
 // Every node writes its own files from its own copy of the replicated state. [Renderer] formats the records.

@@ -19,8 +19,7 @@ type Options struct {
 	Cursor string
 	Logger *slog.Logger // nil discards the messages
 	// Interval is the minimum pause between batches once the logs have caught up with the feed. The default is 1s.
-	// After a slow batch, such as one that synced many files, the pause grows to at most five times Interval, so that
-	// the logs don't compete with the replicated state for the disk.
+	// After a slow batch, the pause is up to five times as long. This keeps the disk free for the replicated state.
 	Interval time.Duration
 	// Retry is the pause after an error. The default is 1s.
 	Retry time.Duration
@@ -44,7 +43,8 @@ type batchLimits struct {
 	maxSyncs   int   // files that are synced concurrently
 }
 
-// LogFiles follows the change feed and writes one log file for each job.
+// LogFiles writes one log file for each job, from the events in the change feed. It writes the events in batches, and
+// keeps its position in the feed in a cursor file.
 type LogFiles struct {
 	opts     Options
 	log      *slog.Logger
@@ -53,15 +53,20 @@ type LogFiles struct {
 	limits   batchLimits
 
 	// The remaining fields are owned by the goroutine that calls Run.
-	consistent bool           // the files match saved, plus any batches completed since
-	saved      logFilesCursor // the cursor on disk
-	current    logFilesCursor // the cursor once all writes are durable; Files is unused
-	// saveFailed is true after a failed save, when the cursor on disk may be newer than saved.
-	saveFailed       bool
-	freeBuffers      [][]byte
+
+	// consistent is false if the log files may contain part of an unfinished batch, which must be rolled back.
+	consistent bool
+	// saved is the cursor as it was last written to disk.
+	saved logFilesCursor
+	// current is the cursor after the last finished batch. Its Files field is unused.
+	current logFilesCursor
+	// saveFailed is true after a failed save. The cursor on disk may then be newer than l.saved.
+	saveFailed bool
+
+	freeBuffers      [][]byte             // write buffers for reuse
 	lastItemCount    int                  // number of items in the last batch
 	lastWarned       map[string]time.Time // when each warning was last logged
-	lastBlockedRetry time.Time
+	lastBlockedRetry time.Time            // when the files that can't be opened were last retried
 }
 
 // NewLogFiles returns a LogFiles, which writes nothing until Run is called.
@@ -79,8 +84,8 @@ func NewLogFiles(o Options) *LogFiles {
 	}
 }
 
-// Run follows the change feed until ctx is done, and always returns nil. It retries after file errors, and logs them
-// once a minute.
+// Run writes the log files until ctx is done, and always returns nil. After a file error it tries again, and logs a
+// warning at most once a minute.
 func (l *LogFiles) Run(ctx context.Context) error {
 	for ctx.Err() == nil {
 		moved := l.opts.Feed.Moved()
@@ -89,34 +94,39 @@ func (l *LogFiles) Run(ctx context.Context) error {
 		if ctx.Err() != nil {
 			break
 		}
+
 		switch {
 		case err != nil:
 			l.warnThrottled("writing job logs failed, will retry", "err", err)
 			waitForWakeOrTimeout(ctx, nil, l.opts.Retry)
 		case !more:
+			// The logs have caught up. Pause, and then wait for new events.
 			waitForWakeOrTimeout(ctx, nil, l.pauseAfterBatch(time.Since(start)))
 			waitForWakeOrTimeout(ctx, moved, l.maxWaitForEvents())
 		}
 	}
+
 	if err := l.saveCursorOnShutdown(); err != nil {
 		l.log.Warn("failed to save the job log cursor: the last records will be repeated after a restart", "err", err)
 	}
 	return nil
 }
 
-// processNewEvents writes at most one batch of new events, and reports whether more are ready. After the last batch, it
+// processNewEvents writes at most one batch of new events, and reports whether more are ready. If none are, it also
 // retries the log files that could not be opened, and saves the cursor if necessary.
 func (l *LogFiles) processNewEvents(ctx context.Context) (more bool, err error) {
 	if err := l.rollBackUnfinishedBatch(); err != nil {
 		return false, err
 	}
+
 	first, next := l.opts.Feed.Bounds()
 	if l.current.Next == 0 {
-		if first == next {
+		if first == next { // the feed is empty
 			return false, nil
 		}
 		l.current.Next = first // a new node starts with the oldest event in the feed
 	}
+
 	// Read the directory after the bounds, so that it comes from settings that are at least as new as the events.
 	dir := l.opts.Dir()
 	if l.current.Next < next {
@@ -144,14 +154,16 @@ func (l *LogFiles) writeNextBatch(ctx context.Context, dir string, endSeq uint64
 	if err != nil {
 		return false, fmt.Errorf("read change feed: %w", err)
 	}
-	if dir == "" {
+	if dir == "" { // job logs are turned off
 		events.items = nil
 	}
+
 	next, waitErr, err := l.writeBatch(ctx, dir, events, l.skipBlockedFile)
 	if err != nil {
 		l.consistent = false
 		return false, err
 	}
+
 	l.current.Next = next
 	if waitErr != nil {
 		return false, waitErr
@@ -166,8 +178,8 @@ func (l *LogFiles) pauseAfterBatch(elapsed time.Duration) time.Duration {
 	return min(pause, maxPauseIntervals*l.opts.Interval)
 }
 
-// maxWaitForEvents returns how long to wait for new events, or 0 for no limit. The wait is limited only while blocked
-// log files need to be retried.
+// maxWaitForEvents returns how long to wait for new events, or 0 for no limit. There is a limit only while some log
+// files can't be opened, so that they are retried.
 func (l *LogFiles) maxWaitForEvents() time.Duration {
 	if len(l.current.Blocked) > 0 {
 		return blockedRetryInterval
@@ -175,7 +187,8 @@ func (l *LogFiles) maxWaitForEvents() time.Duration {
 	return 0
 }
 
-// waitForWakeOrTimeout blocks until wake is closed, d has elapsed or ctx is done. A d of 0 means no timeout.
+// waitForWakeOrTimeout blocks until wake is closed, d has elapsed or ctx is done. If wake is nil, it is a plain pause.
+// If d is 0, there is no timeout.
 func waitForWakeOrTimeout(ctx context.Context, wake <-chan struct{}, d time.Duration) {
 	var timeout <-chan time.Time
 	if d > 0 {

@@ -9,18 +9,24 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
+// This file copies a command's stored output into a log record. The stored output can have "gaps", where bytes were
+// omitted because of the job's output limit, or deleted later to free space. A placeholder line marks each gap.
+//
+// More output may arrive after an event. So the event records how many bytes had been stored (Stored) and omitted
+// (LeftOut) at its time, and the record shows only that much.
+
 // Renderer formats the records of job log files, one record at a time. It is not safe for concurrent use.
 type Renderer struct {
 	outputs OutputStore
+	filter  carriageReturnFilter
 
-	filter carriageReturnFilter
-	// These fields describe the current record: its writer, the target whose output is read, and the check for
-	// cancellation.
+	// These fields describe the record that is being written.
 	w        io.Writer
-	ref      saltpeter.TargetRef
-	ctxErr   func() error
-	writeErr error // result of the last write to w
-	// The filter may reread a segment in the middle of a read, so reads and rereads need separate buffers.
+	ref      saltpeter.TargetRef // the target whose output is read
+	ctxErr   func() error        // the Err method of the caller's context
+	writeErr error               // result of the last write to w
+
+	// The filter may reread a long line in the middle of a read, so reads and rereads need separate buffers.
 	readBuf, rereadBuf []byte
 }
 
@@ -31,12 +37,13 @@ func NewRenderer(o OutputStore) *Renderer {
 	return r
 }
 
-// writeOutput writes a target's output as it was at the time of the event, without the text that carriage returns
-// overwrite. It reports whether the target had any output. Output that can't be read is replaced by a note in brackets.
+// writeOutput writes a command's output as it was at the time of event e, and reports whether there was any. If the
+// output can't be read, it writes a note in brackets instead.
 func (r *Renderer) writeOutput(ctx context.Context, w io.Writer, e *saltpeter.Event) (hasOutput bool, err error) {
 	if e.Stored == 0 && e.LeftOut == 0 {
 		return false, nil
 	}
+
 	r.w = w
 	r.ref = e.Ref
 	r.ctxErr = ctx.Err
@@ -51,6 +58,7 @@ func (r *Renderer) writeOutput(ctx context.Context, w io.Writer, e *saltpeter.Ev
 		dropped.Bytes = e.Stored + e.LeftOut
 		return true, r.write([]byte(dropped.Placeholder()))
 	}
+
 	gaps = outputGapsAtEventTime(gaps, e.LeftOut)
 	if err == nil {
 		err = r.writeFilteredOutput(gaps, int64(e.Stored))
@@ -67,9 +75,8 @@ func (r *Renderer) writeOutput(ctx context.Context, w io.Writer, e *saltpeter.Ev
 	return true, r.writeReadError(err, followsOutput)
 }
 
-// outputGapsAtEventTime returns the gaps (omitted parts) that a command's output had at the time of an event.
-// omittedBytes is the total size of the gaps at that time. The result is the shortest prefix of gaps that reaches this
-// total.
+// outputGapsAtEventTime returns the gaps (omitted parts) that a command's output already had at the time of an event.
+// These are the first gaps, whose sizes add up to the event's omittedBytes.
 func outputGapsAtEventTime(gaps []saltpeter.OutputGap, omittedBytes uint64) []saltpeter.OutputGap {
 	for i, g := range gaps {
 		if omittedBytes == 0 {

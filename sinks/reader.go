@@ -12,29 +12,49 @@ import (
 	"github.com/syscollective/saltpeter/internal/sleep"
 )
 
+// The change feed is the cluster's ordered log of events. A Reader runs on the leader, and passes these events to one
+// Destination, such as a search server or a notification channel. Its "cursor" holds its position in the feed and its
+// current delivery problem. The cursor is replicated from time to time, so that the next leader can resume from it.
+//
+// If Reader.Every is set, the Reader "coalesces": it collects events for a while and delivers them together.
+
 // Intervals and limits of a Reader.
 const (
-	busySaveInterval = 5 * time.Second // between cursor saves while events keep arriving
-	idleSaveDelay    = time.Second     // between the last event and the cursor save
-	problemInterval  = time.Minute     // between reports of the same problem
-	minRetryDelay    = time.Second
-	maxReadEvents    = 2000 // events per delivery
-	maxReadScanned   = 50_000
-	maxReadBytes     = 4 << 20 // stored bytes of the events in one delivery
+	// busySaveInterval is how often a Reader saves its cursor while events keep arriving.
+	busySaveInterval = 5 * time.Second
+	// idleSaveDelay is how long a Reader waits for more events before it saves its cursor.
+	idleSaveDelay = time.Second
+	// problemInterval is the minimum time between two reports of the same delivery problem.
+	problemInterval = time.Minute
+	// minRetryDelay is the pause after a failure to read the feed.
+	minRetryDelay = time.Second
+
+	// maxReadEvents limits the number of events in one delivery.
+	maxReadEvents = 2000
+	// maxReadScanned limits how many events are read for one delivery, including those that are not wanted.
+	maxReadScanned = 50_000
+	// maxReadBytes limits the encoded size of the events in one delivery.
+	maxReadBytes = 4 << 20
 )
 
 // Intervals and limits of a Reader that coalesces events because Reader.Every is set.
 const (
-	maxCoalescedEvents   = 10_000
-	coalesceDelay        = 500 * time.Millisecond // between a change of the feed and the next read
-	coalesceSaveInterval = time.Minute            // between cursor saves while there is nothing to deliver
+	// maxCoalescedEvents limits the number of events in one delivery if Reader.Every is set.
+	maxCoalescedEvents = 10_000
+	// coalesceDelay is how long an idle Reader waits after a new event, so that it can deliver the following events
+	// with it. It applies if Reader.Every is set.
+	coalesceDelay = 500 * time.Millisecond
+	// coalesceSaveInterval is how often a Reader saves its cursor while it has nothing to deliver. It applies if
+	// Reader.Every is set.
+	coalesceSaveInterval = time.Minute
 )
 
-// CursorStore stores the cursors of Readers in the replicated state.
+// CursorStore stores each Reader's cursor, which is its position in the change feed, in the replicated state.
 type CursorStore interface {
-	// Mark returns the cursor of the named reader. Its Next is 0 if the reader has no cursor yet.
+	// Mark returns the cursor of the named reader. If the reader has no cursor yet, the result's Next field is 0.
 	Mark(name string) saltpeter.FeedReader
-	// Begin returns the sequence number of the feed's next event, where a new reader starts.
+	// Begin returns the sequence number at which a new reader starts. This is the number that the feed's next event
+	// will have.
 	Begin() uint64
 	// Move saves a reader's cursor.
 	Move(ctx context.Context, r saltpeter.FeedReader) error
@@ -90,11 +110,11 @@ type Reader struct {
 	// it is 0, events are delivered as they arrive.
 	Every time.Duration
 
-	cursor           saltpeter.FeedReader
-	saved            saltpeter.FeedReader
-	savedAt          time.Time // time of the last save
-	oldestPending    uint64    // first event that a BackgroundWorker still has pending, or 0
-	hasWorkerProblem bool      // the BackgroundWorker's last status had a problem
+	cursor           saltpeter.FeedReader // the current position and delivery problem
+	saved            saltpeter.FeedReader // the cursor as it was last saved
+	savedAt          time.Time            // time of the last save
+	oldestPending    uint64               // first event that a BackgroundWorker still has pending, or 0
+	hasWorkerProblem bool                 // the BackgroundWorker's last status had a problem
 }
 
 // readerRound is the outcome of one round of a Reader's loop, in which it reads the feed and delivers the events.
@@ -227,7 +247,7 @@ func (r *Reader) newReporter(ctx context.Context) StatusReporter {
 			r.cursor.Refused++
 			r.cursor.Refusal = text
 			r.cursor.RefusedMillis = time.Now().UnixMilli()
-			r.cursor.NotTold = r.cursor.NotTold.With(event)
+			r.cursor.NotTold = r.cursor.NotTold.With(event) // lists the most recently rejected events
 		},
 	}
 }
@@ -267,14 +287,16 @@ func (r *Reader) readWantedEvents() (events []Record, next, dropped uint64, err 
 	if r.Every > 0 {
 		maxEvents = maxCoalescedEvents
 	}
+
 	var candidate saltpeter.Event // reused for all calls of Wants, which rejects most events
 	err = r.Feed.Records(next, func(e Record) bool {
 		if e.Seq < next {
 			return true
 		}
-		dropped += e.Seq - next
+		dropped += e.Seq - next // sequence numbers are consecutive unless the feed has dropped events
 		next = e.Seq + 1
 		scanned++
+
 		candidate = e.Event
 		if r.Place.Wants(&candidate) {
 			e.Stored = bytes.Clone(e.Stored)
@@ -286,8 +308,8 @@ func (r *Reader) readWantedEvents() (events []Record, next, dropped uint64, err 
 	return events, next, dropped, err
 }
 
-// cursorForNextLeader returns the position in the feed from which the next leader must resume. If a BackgroundWorker
-// still has pending events, the position moves back to include them.
+// cursorForNextLeader returns the cursor from which the next leader must resume. If the destination has postponed some
+// events, the cursor points to the oldest of them.
 func (r *Reader) cursorForNextLeader() saltpeter.FeedReader {
 	resume := r.cursor
 	if r.oldestPending != 0 {

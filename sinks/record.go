@@ -10,8 +10,19 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// gapEvent is the type of a synthetic event that LogFiles creates when the feed dropped events before they were read.
-// The event's Code is the number of dropped events.
+// A job's log file has one record for each event, in the format of the Python Saltpeter. A run on one machine looks
+// like this:
+//
+//	###### Starting RUN at TIME ################
+//	###### Starting RUN on web-01 at TIME ################
+//	########## web-01 from RUN ################
+//	**** Exit Code 0 ******
+//	the command's output
+//	####### END web-01 from RUN at TIME #########
+//	###### Finished RUN at TIME ################
+
+// gapEvent is the type of an artificial event that stands in for events that the feed dropped before they were logged.
+// Its Code field holds the number of dropped events.
 const gapEvent saltpeter.EventType = 0
 
 // These messages are the same as in the Python Saltpeter.
@@ -43,7 +54,7 @@ func (r *Renderer) writeRecord(ctx context.Context, w io.Writer, e *saltpeter.Ev
 	case saltpeter.EventSoftTimeout:
 		_, err = fmt.Fprintf(w, "!!!!!! Soft timeout of %s on %s at %s !!!!!!\n", e.Run, e.Machine, timestamp)
 	case saltpeter.EventRunFinished:
-		// Text is set for jobs that tolerate failures on some machines.
+		// If the job tolerates failures on some machines, e.Text has a remark about the outcome.
 		isOKOrFailed := e.State == saltpeter.RunOK.String() || e.State == saltpeter.RunFailed.String()
 		if isOKOrFailed && e.Text != "" {
 			_, err = fmt.Fprintf(w, "!!!!!! %s: %s !!!!!!\n", e.Run, e.Text)

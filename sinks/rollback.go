@@ -7,8 +7,12 @@ import (
 	"slices"
 )
 
+// Each record must appear in its log file exactly once, even after a crash or a failed write. So before a batch of
+// events is written, the cursor file gets a "checkpoint" for each log file: its identity and size. If the batch does
+// not finish, the files are truncated to their checkpoints, and the events are written again.
+
 // rollBackUnfinishedBatch truncates the log files to the sizes recorded in the saved cursor. This is needed at startup
-// and after every failed write. A file that can't be truncated is marked as blocked, to be retried later.
+// and after every failed write. At other times it does nothing.
 func (l *LogFiles) rollBackUnfinishedBatch() error {
 	if l.consistent {
 		return nil
@@ -16,6 +20,7 @@ func (l *LogFiles) rollBackUnfinishedBatch() error {
 	if err := l.ensureCursorLoaded(); err != nil {
 		return err
 	}
+
 	current := l.saved.clone()
 	current.Files, current.Torn = nil, nil
 	for _, f := range slices.Concat(l.saved.Torn, l.saved.Files) {
@@ -23,6 +28,8 @@ func (l *LogFiles) rollBackUnfinishedBatch() error {
 		if err == nil {
 			continue
 		}
+
+		// If the whole directory is affected, fail. Otherwise mark only this file as blocked, to be retried later.
 		if probeErr := l.disk.checkWritable(filepath.Dir(f.Path)); probeErr != nil {
 			return fmt.Errorf("%w: %w", errDirUnwritable, probeErr)
 		}
@@ -30,13 +37,14 @@ func (l *LogFiles) rollBackUnfinishedBatch() error {
 		current.Torn = append(current.Torn, f)
 		l.warnThrottled(blockedWarning, "err", err)
 	}
+
 	l.current = current
 	l.consistent = true
 	return nil
 }
 
-// rollBackPartialWrites removes half-written records from the named log file, after an earlier rollback failed. The
-// cursor holds a checkpoint for each failed rollback. A checkpoint is deleted once its rollback succeeds.
+// rollBackPartialWrites removes half-written records from the named log file. It repeats the rollbacks of that file
+// that failed earlier, which l.current.Torn lists, and removes each one that succeeds from the list.
 func (l *LogFiles) rollBackPartialWrites(name string) error {
 	for i := 0; i < len(l.current.Torn); {
 		torn := &l.current.Torn[i]

@@ -9,18 +9,18 @@ import (
 )
 
 var (
-	// ErrOutputGone means that retention has dropped the run and its output.
+	// ErrOutputGone means that the run and its output were deleted to stay within the history limits.
 	ErrOutputGone = errors.New("output gone")
-	// ErrOutputPending means that this node does not have the output yet. The node received a snapshot and is still
-	// fetching the output from other nodes.
+	// ErrOutputPending means that this node does not have a command's output yet. This happens after the node has
+	// received a Raft snapshot, while it fetches the output from other nodes.
 	ErrOutputPending = errors.New("output not on this node yet")
 )
 
 // EventFeed is the part of the change feed (the cluster's ordered event log) that LogFiles needs. After a restart, the
 // newest events may be missing until the Raft log has been replayed.
 type EventFeed interface {
-	// Events calls yield in order for each event from sequence number from on, until yield returns false. It sees the
-	// feed as of the time of the call. If event from was dropped, it starts with the oldest remaining event.
+	// Events calls yield for each event in order, until yield returns false. It starts at the sequence number from, or
+	// at the oldest remaining event if that one was dropped. Events that are added during the call are not included.
 	Events(from uint64, yield func(saltpeter.Event) bool) error
 	// Bounds returns the sequence number of the oldest event in the feed, and the number that the next event will have.
 	Bounds() (first, next uint64)
@@ -31,8 +31,8 @@ type EventFeed interface {
 // OutputStore gives access to the stored output of commands. Its methods can fail with ErrOutputGone, ErrOutputPending
 // or a disk error.
 type OutputStore interface {
-	// Output reads a target's output from offset off, like io.ReaderAt. It returns io.EOF at the end, which is at
-	// offset 0 for a target that exists in the replicated state but never stored any output.
+	// Output reads a target's output into p, starting at offset off, like io.ReaderAt. It returns io.EOF at the end of
+	// the output. A target that exists but never stored any output counts as empty.
 	Output(ref saltpeter.TargetRef, off int64, p []byte) (int, error)
 	// Gaps returns, in order, the positions where bytes were omitted because of the job's output limit.
 	Gaps(ref saltpeter.TargetRef) ([]saltpeter.OutputGap, error)
@@ -44,9 +44,9 @@ type Record struct {
 	Stored []byte
 }
 
-// ID returns an identifier for the event that stays the same when any node delivers it again. It hashes the cluster ID
-// and the encoded event. A sequence number would not do, because it may be reused after a cluster recovery.
+// ID returns an identifier for the event that is the same on every node and in every delivery.
 func (r *Record) ID(cluster string) string {
+	// The sequence number can't serve as the ID, because it may be reused after a cluster recovery.
 	h := sha256.New()
 	h.Write([]byte(cluster))
 	h.Write([]byte{0})
@@ -56,8 +56,8 @@ func (r *Record) ID(cluster string) string {
 
 // RecordFeed is the part of the change feed that a Reader needs.
 type RecordFeed interface {
-	// Records calls yield for each event from sequence number from on, until yield returns false. If that event was
-	// dropped, it starts with the oldest remaining event. Record.Stored is valid only during the call to yield.
+	// Records calls yield for each event in order, until yield returns false. It starts at the sequence number from, or
+	// at the oldest remaining event if that one was dropped. Record.Stored is valid only during the call to yield.
 	Records(from uint64, yield func(Record) bool) error
 	// Moved returns a channel that is closed when new events may be available.
 	Moved() <-chan struct{}

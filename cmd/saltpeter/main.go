@@ -60,6 +60,8 @@ func runMain() int {
 			return runDemo(os.Args[2:])
 		}
 	}
+
+	// Without a subcommand, run a node.
 	fs := pflag.NewFlagSet("saltpeter", pflag.ContinueOnError)
 	config.AddFlags(fs)
 	fs.Usage = func() {
@@ -73,6 +75,7 @@ func runMain() int {
 	if code, ok := parseFlags(fs, os.Args[1:]); !ok {
 		return code
 	}
+
 	node, problems := config.ReadNode(fs, os.Environ())
 	if node.Version {
 		printStdout("[MAIN] Saltpeter version  %s\n", buildinfo.Version())
@@ -88,8 +91,8 @@ func runMain() int {
 	return 0
 }
 
-// parseFlags parses a command line that may contain only flags. It returns false if help was shown or the arguments are
-// invalid. The caller must then exit with exitCode.
+// parseFlags parses a command line that may contain only flags. If help was shown or the arguments are invalid, ok is
+// false, and the caller must exit with exitCode.
 func parseFlags(fs *pflag.FlagSet, args []string) (exitCode int, ok bool) {
 	err := fs.Parse(args)
 	switch {
@@ -155,7 +158,7 @@ func resolveAdvertiseAddr(node *config.Node) {
 
 // interfaceAddrs returns the IP addresses of this host's network interfaces.
 func interfaceAddrs() (list []netip.Addr) {
-	addrs, _ := net.InterfaceAddrs() // on error the list is empty, and the node reports the missing address
+	addrs, _ := net.InterfaceAddrs() // after an error the list is empty, and the node reports that it has no address
 	for _, a := range addrs {
 		if prefix, err := netip.ParsePrefix(a.String()); err == nil {
 			list = append(list, prefix.Addr())

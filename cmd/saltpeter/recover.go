@@ -29,6 +29,7 @@ func runRecover(args []string) int {
 	if code, ok := parseFlags(fs, args); !ok {
 		return code
 	}
+
 	node, problems := config.ReadNode(fs, os.Environ())
 	if fatal := printSettingsProblems(problems); fatal {
 		return exitUsage
@@ -40,15 +41,17 @@ func runRecover(args []string) int {
 	return 0
 }
 
+// recoverWithConfirmation explains what a recovery would do, asks the user to confirm, and then recovers the node.
 func recoverWithConfirmation(node config.Node, assumeYes, dryRun bool) error {
 	info, err := member.InspectRecovery(node)
 	if err != nil {
 		return err
 	}
-	if info.Pending && info.Alone {
+	if info.Pending && info.Alone { // the node is the only member, and has not been started since its recovery
 		printStdout("This node is already recovered: start it.\n")
 		return nil
 	}
+
 	printStdout("Cluster %s, according to node %s: %d members, log up to index %d (term %d).\n",
 		info.ClusterID, info.NodeID, len(info.Members), info.LastIndex, info.LastTerm)
 	for _, m := range info.Members {
@@ -63,6 +66,7 @@ func recoverWithConfirmation(node config.Node, assumeYes, dryRun bool) error {
 		"At its next start a new epoch begins: unfinished runs end as 253 (restored), " +
 		"earlier scheduled times are not caught up,\n" +
 		"and maintenance is on. Other nodes must join with empty data directories.\n")
+
 	switch {
 	case dryRun:
 		printStdout("Nothing was changed (--dry-run).\n")
@@ -82,10 +86,11 @@ func recoverWithConfirmation(node config.Node, assumeYes, dryRun bool) error {
 // confirmClusterID prompts the user to type the cluster's UUID. It returns an error if the input differs or if standard
 // input is not a terminal.
 func confirmClusterID(id string) error {
-	if _, err := unix.IoctlGetTermios(int(os.Stdin.Fd()), unix.TCGETS); err != nil {
+	if _, err := unix.IoctlGetTermios(int(os.Stdin.Fd()), unix.TCGETS); err != nil { // fails unless it is a terminal
 		return saltpeter.Errorf(saltpeter.CodeConflict, "this needs confirmation").
 			WithHint("no terminal to prompt on: use -y")
 	}
+
 	printStdout("Type the cluster's UUID to continue: ")
 	line, err := bufio.NewReader(os.Stdin).ReadString('\n')
 	nothingRead := err != nil && line == ""

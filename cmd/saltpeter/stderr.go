@@ -10,8 +10,10 @@ import (
 )
 
 const (
-	writeTimeout   = 100 * time.Millisecond // how long Write waits for a line to be written
-	maxQueuedLines = 4096                   // how far the reader may fall behind before lines are dropped
+	// writeTimeout is how long asyncWriter.Write waits for a log line to be written.
+	writeTimeout = 100 * time.Millisecond
+	// maxQueuedLines is how many log lines may wait to be written. Further lines are dropped.
+	maxQueuedLines = 4096
 )
 
 // asyncWriter writes log lines to a consumer that may hang, such as a log collector. Normally Write waits until its
@@ -19,17 +21,17 @@ const (
 // fit in the queue are dropped and counted.
 type asyncWriter struct {
 	queue   chan *queuedLogLine
-	pending atomic.Int64
+	pending atomic.Int64 // lines that are queued or being written
 
 	mu      sync.Mutex // guards the fields below
-	stalled bool
-	dropped int // lines dropped since the last one that was queued
+	stalled bool       // the last wait for a line timed out
+	dropped int        // lines dropped since the last one that was queued
 }
 
 type queuedLogLine struct {
 	text          []byte
-	droppedBefore int // number of lines dropped just before this one
-	written       chan struct{}
+	droppedBefore int           // number of lines dropped just before this one
+	written       chan struct{} // closed once the line has been written
 }
 
 // newAsyncWriter returns an asyncWriter for out. Its goroutine runs until the process exits.
@@ -54,11 +56,13 @@ func (w *asyncWriter) run(out io.Writer) {
 func (w *asyncWriter) Write(p []byte) (int, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+
 	line, first := w.enqueue(p)
 	switch {
 	case line == nil:
 		w.dropped++
 	case first || !w.stalled:
+		// Wait for the line, unless the consumer has stalled and has not caught up yet.
 		w.stalled = !line.waitWritten(writeTimeout)
 	}
 	return len(p), nil
@@ -68,13 +72,15 @@ func (w *asyncWriter) Write(p []byte) (int, error) {
 func (w *asyncWriter) flush() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+
+	// Lines are written in order, so it is enough to wait for an empty line at the end of the queue.
 	if line, _ := w.enqueue(nil); line != nil {
 		line.waitWritten(time.Second)
 	}
 }
 
-// enqueue queues text for writing. It returns the queued line, or nil if the queue is full, and reports whether that
-// line is first in the queue. The caller must hold w.mu.
+// enqueue queues text for writing. It returns the queued line, or nil if the queue is full. first is true if all
+// earlier lines have been written. The caller must hold w.mu.
 func (w *asyncWriter) enqueue(text []byte) (line *queuedLogLine, first bool) {
 	line = &queuedLogLine{text: bytes.Clone(text), droppedBefore: w.dropped, written: make(chan struct{})}
 	first = w.pending.Add(1) == 1
@@ -88,6 +94,7 @@ func (w *asyncWriter) enqueue(text []byte) (line *queuedLogLine, first bool) {
 	}
 }
 
+// waitWritten waits until the line has been written. It returns false if the timeout expires first.
 func (l *queuedLogLine) waitWritten(timeout time.Duration) bool {
 	select {
 	case <-l.written:

@@ -19,7 +19,8 @@ const alertTTL = time.Hour
 
 const maxAlertsPerRequest = 1000
 
-// Alertmanager is a Sender that posts changes as alerts to version 2 of the Alertmanager API. All fields are required.
+// Alertmanager is a Sender that posts alerts to Prometheus Alertmanager, using version 2 of its API. All fields are
+// required.
 type Alertmanager struct {
 	Addresses []string // instances of one cluster; each receives every alert
 	Client    *http.Client
@@ -35,8 +36,8 @@ type alertmanagerAlert struct {
 	Link        string            `json:"generatorURL,omitempty"`
 }
 
-// alertNames maps each kind of alert to its alertname label. Failed, missed and late runs share a label, so that each
-// job has a single alert. New problems update that alert, and the job's next success ends it.
+// alertNames maps each kind of alert to its "alertname" label in Alertmanager. Failed, missed and late runs share a
+// label, so that each job has a single alert. A new problem updates that alert, and the job's next success ends it.
 var alertNames = map[saltpeter.AlertKind]string{
 	saltpeter.AlertFailed:      "SaltpeterJobFailed",
 	saltpeter.AlertMissed:      "SaltpeterJobFailed",
@@ -49,7 +50,7 @@ var alertNames = map[saltpeter.AlertKind]string{
 	kindTest:                   "SaltpeterTest",
 	kindRejected:               "SaltpeterAlertRefused",
 	saltpeter.AlertHistory:     "SaltpeterHistoryDeleted",
-	kindStartDropped:           "SaltpeterStartDropped", // never repeated, so it expires after alertTTL
+	kindStartDropped:           "SaltpeterStartDropped", // never resent, so it expires after alertTTL
 }
 
 // Send posts the message's alerts to all Alertmanager instances concurrently. It succeeds if at least one instance
@@ -122,10 +123,13 @@ func toAlertmanagerAlert(cluster string, c *Change, now time.Time) alertmanagerA
 		EndsAt:   now.Add(alertTTL).UTC().Format(time.RFC3339),
 		Link:     c.Link,
 	}
-	// Alertmanager would not notify anyone of a test alert that is already resolved.
+
+	// End a resolved alert. A test alert stays open, because otherwise Alertmanager would not notify anyone of it.
 	if c.Over && c.Kind != kindTest {
 		out.EndsAt = c.Time
 	}
+
+	// Omit empty labels and annotations.
 	for _, fields := range []map[string]string{out.Labels, out.Annotations} {
 		maps.DeleteFunc(fields, func(_, text string) bool { return text == "" })
 	}

@@ -14,17 +14,22 @@ const (
 	// MinInterval is the minimum time between two messages on one channel.
 	MinInterval = 10 * time.Second
 
+	// repeatInterval is how often alerts are resent to a receiver at which they expire, such as Alertmanager.
 	repeatInterval = time.Minute
+	// maxResolvedAlerts limits how many resolved alerts a Channel keeps resending.
+	maxResolvedAlerts = 10_000
 
-	minRetryDelay     = time.Second
-	maxRetryDelay     = time.Minute
-	maxRequestedDelay = 15 * time.Minute // longest retry delay that a receiver may request
-	maxEventAge       = 24 * time.Hour
+	// minRetryDelay is the pause after the first failure to send a message. It doubles after each further failure.
+	minRetryDelay = time.Second
+	// maxRetryDelay is the longest pause between two attempts, unless the receiver requests a longer one.
+	maxRetryDelay = time.Minute
+	// maxRequestedDelay is the longest pause between two attempts that a receiver may request.
+	maxRequestedDelay = 15 * time.Minute
+	// maxEventAge is the age at which an undelivered event is dropped.
+	maxEventAge = 24 * time.Hour
 
-	maxResolvedAlerts = 10_000 // limit on the resolved alerts that are repeated
-
-	// probeAfterFailures is the number of failed attempts before a short notice is sent in place of the message. The
-	// notice tests whether the receiver or the message is at fault.
+	// probeAfterFailures is how many attempts to send a message may fail before a short notice is sent instead. The
+	// notice shows whether the fault lies with the receiver or with the message.
 	probeAfterFailures = 5
 	// outageGracePeriod is how long a message is retried unchanged while the receiver seems to be down. After that, the
 	// message itself is suspected of causing the errors. Without this limit, one bad message would hold up all later
@@ -42,7 +47,7 @@ type RejectionError struct {
 	Err error
 	// Content is true if the receiver rejected this message's content, and may accept a different message.
 	Content bool
-	// Wait is the delay before the next attempt that the receiver requested, or 0.
+	// Wait is how long the receiver asked the sender to wait before the next attempt, or 0.
 	Wait time.Duration
 
 	unavailable bool // the receiver, or a proxy in front of it, reported an outage
@@ -58,15 +63,16 @@ type Channel struct {
 	Name     string
 	Sender   Sender
 	Composer *Composer
-	// OutputOnly makes the channel deliver output events, instead of all other events.
+	// OutputOnly makes the channel deliver only the output of runs. If it is false, the channel delivers everything
+	// except that output.
 	OutputOnly bool
-	// Active and Ended are set only for a Sender whose alerts must be repeated, such as Alertmanager. Active returns
-	// the alerts that are still open. Ended returns the most recently resolved alerts, and is called once after this
-	// node becomes the leader.
+	// Active returns the alerts that are still open, and Ended returns the most recently resolved ones. Set both only
+	// if the receiver needs alerts to be resent periodically, as Alertmanager does. Ended is called only once, after
+	// this node becomes the leader.
 	Active, Ended func() []sinks.Record
 
 	lastRepeat time.Time
-	resolved   []sinks.Record // recently resolved alerts, which are still repeated
+	resolved   []sinks.Record // recently resolved alerts, which are still being resent
 }
 
 // Wants implements sinks.Destination. It reports whether the event is addressed to this channel.
@@ -75,15 +81,14 @@ func (c *Channel) Wants(e *saltpeter.Event) bool {
 	return isOutput == c.OutputOnly && slices.Contains(e.Channels, c.Name)
 }
 
-// Bring implements sinks.Destination. It combines the events into one message and sends it. If c.OutputOnly is set, it
-// sends one message per run instead, with the run's output.
-//
-// It retries with backoff until the events are a day old. If the receiver rejects a message, Bring shortens or splits
-// the message.
+// Bring implements sinks.Destination. It sends the events as one message, or as one message per run if c.OutputOnly is
+// set. It retries until the events are a day old, and shortens or splits a message that the receiver rejects.
 func (c *Channel) Bring(ctx context.Context, events []sinks.Record, reporter sinks.StatusReporter) error {
 	if c.OutputOnly {
 		return c.sendOutputs(ctx, events, reporter)
 	}
+
+	// Remember the resolved alerts, so that Keep can resend them.
 	for i := range events {
 		if c.Active != nil && events[i].Type == saltpeter.EventAlertEnded {
 			c.resolved = append(c.resolved, events[i])
@@ -99,8 +104,8 @@ func (c *Channel) sendAsOneMessage(ctx context.Context, events []sinks.Record, r
 	return d.sendAll(ctx)
 }
 
-// Keep implements sinks.BackgroundWorker. It resends the open and recently resolved alerts once per repeatInterval. It
-// does nothing if c.Active is nil.
+// Keep implements sinks.BackgroundWorker. If the receiver needs alerts to be repeated (c.Active is set), it resends the
+// open and recently resolved alerts once per repeatInterval.
 func (c *Channel) Keep(ctx context.Context, _ sinks.StatusReporter) sinks.WorkStatus {
 	if c.Active == nil {
 		return sinks.WorkStatus{}
@@ -108,6 +113,8 @@ func (c *Channel) Keep(ctx context.Context, _ sinks.StatusReporter) sinks.WorkSt
 	if wait := repeatInterval - time.Since(c.lastRepeat); wait > 0 {
 		return sinks.WorkStatus{Again: wait}
 	}
+
+	// Update the list of recently resolved alerts. The first call adds those from before this node became the leader.
 	if c.lastRepeat.IsZero() {
 		c.resolved = append(c.Ended(), c.resolved...)
 	}
@@ -117,6 +124,7 @@ func (c *Channel) Keep(ctx context.Context, _ sinks.StatusReporter) sinks.WorkSt
 	if excess := len(c.resolved) - maxResolvedAlerts; excess > 0 {
 		c.resolved = c.resolved[excess:]
 	}
+
 	if events := slices.Concat(c.resolved, c.Active()); len(events) > 0 {
 		// Keep only the latest changes, because an alert that has reopened must not be sent as resolved.
 		changes := latestChangePerJobOrAlert(c.Composer.compose(events).Changes)
@@ -126,16 +134,16 @@ func (c *Channel) Keep(ctx context.Context, _ sinks.StatusReporter) sinks.WorkSt
 	return sinks.WorkStatus{Again: repeatInterval}
 }
 
-// resendAlerts sends alerts again so that they don't expire at the receiver. A message whose content is rejected is
-// split, so that one bad alert does not hold back the others.
-//
-// Other errors are ignored: regular deliveries report them, and the alerts are resent a minute later.
+// resendAlerts sends alerts again so that they don't expire at the receiver. It reports no errors, because regular
+// deliveries do that, and the alerts are resent a minute later anyway.
 func (c *Channel) resendAlerts(ctx context.Context, changes []Change) {
 	parts := [][]Change{changes}
 	splits := 0
 	for len(parts) > 0 {
 		part := parts[0]
 		parts = parts[1:]
+
+		// Split a rejected message, so that one bad alert does not hold back the others.
 		err := c.Sender.Send(ctx, c.Composer.newMessage(part))
 		if isContentRejection(err) && len(part) > 1 && splits < maxSplits {
 			half := len(part) / 2

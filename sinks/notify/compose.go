@@ -18,24 +18,28 @@ const (
 	maxLineBytes = 300
 )
 
-// These kinds of changes are created by this package, and describe neither a job nor the cluster.
+// These kinds of changes are created by this package. They describe neither a job nor the cluster.
 const (
-	kindTest     saltpeter.AlertKind = "test"
+	// kindTest marks a test message that an operator requested.
+	kindTest saltpeter.AlertKind = "test"
+	// kindRejected marks a notice that another message could not be delivered.
 	kindRejected saltpeter.AlertKind = "refused"
 )
 
 // These kinds of changes concern a job, but are not alerts: nothing ends them, and they don't replace other changes.
 const (
-	kindOutput       saltpeter.AlertKind = "output"
+	// kindOutput marks a notification that carries the output of a run.
+	kindOutput saltpeter.AlertKind = "output"
+	// kindStartDropped marks a notification about a planned start that did not run, or ran only on some machines.
 	kindStartDropped saltpeter.AlertKind = "start-dropped"
 )
 
-// RunHistory looks up details of a run that events don't carry. They are available until the run is removed from the
-// history.
+// RunHistory looks up the details of a run that its events don't include. The details are available until the run is
+// removed from the history.
 type RunHistory interface {
-	// Wrong returns the first targets of a run that failed, up to limit.
+	// Wrong returns a run's failed targets, in order. It returns at most limit of them.
 	Wrong(run uint64, limit int) []saltpeter.Target
-	// Retries returns the number of attempts that preceded this run for the same start of the job.
+	// Retries returns how many failed attempts came before the given run. It returns 0 if the run is not a retry.
 	Retries(run uint64) int
 }
 
@@ -48,14 +52,15 @@ type Composer struct {
 	Page    func(job, run string) string
 	Runs    RunHistory
 	Outputs sinks.OutputStore
-	// Targets calls yield for the targets of the run with the given ID, from index first on, until yield returns false.
+	// Targets calls yield for each target of the run with the given ID, until yield returns false. It starts at the
+	// target with the index given in first.
 	Targets func(run string, first uint32, yield func(saltpeter.Target) bool)
 	// Description returns a job's description, or "" if it has none or no longer exists.
 	Description func(job string) string
 }
 
-// compose builds one message for the events. Only the first maxDetailedChanges events get failure details, such as an
-// excerpt of the output. Events that only report blank output are skipped. It returns nil if no events remain.
+// compose builds one message for the events, with one Change for each. It skips output events whose output is blank,
+// and returns nil if that leaves nothing to report.
 func (c *Composer) compose(events []sinks.Record) *Message {
 	changes := make([]Change, 0, len(events))
 	budget := newOutputBudget()
@@ -70,6 +75,7 @@ func (c *Composer) compose(events []sinks.Record) *Message {
 		}
 		changes = append(changes, change)
 	}
+
 	if len(changes) == 0 {
 		return nil
 	}
@@ -87,10 +93,12 @@ func (c *Composer) newMessage(changes []Change) *Message {
 		Changes: changes,
 	}
 	for _, change := range latestChangePerJobOrAlert(changes) {
-		if !change.Over && change.Kind != kindOutput {
+		if !change.Over && change.Kind != kindOutput { // Over means resolved
 			m.State = "problem"
 		}
 	}
+
+	// Derive the ID from the changes, so that it stays the same if the message is sent again.
 	if len(changes) == 1 {
 		m.ID = changes[0].ID
 		m.Link = changes[0].Link

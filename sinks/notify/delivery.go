@@ -24,8 +24,8 @@ const (
 	// maxSplits limits how often a rejected message is split in half. Otherwise thousands of failing jobs could flood a
 	// receiver with short messages.
 	maxSplits = 63
-	// maxSmallMessageChanges is the maximum number of changes in a "small" message. When a small message is rejected,
-	// splitting it is preferred to removing its command output.
+	// maxSmallMessageChanges decides what happens when a message is still rejected after shortening. With up to this
+	// many changes, the message is split. With more, removing its command output is tried first.
 	maxSmallMessageChanges = 5
 )
 
@@ -57,6 +57,7 @@ func (d *messageDelivery) sendAll(ctx context.Context) error {
 			d.dropRejectedMessage()
 			continue
 		}
+
 		err := d.channel.Sender.Send(ctx, d.channel.Composer.shortenMessage(d.message, d.form))
 		if ctx.Err() != nil {
 			return ctx.Err()
@@ -142,14 +143,15 @@ func (d *messageDelivery) suggestsOutage(err error) bool {
 	return ok && rejection.unavailable
 }
 
-// shortenOrSplitMessage makes a rejected message smaller for the next attempt. It shortens the message, splits it in
-// half, or as a last resort replaces it with a failure notice.
+// shortenOrSplitMessage makes a rejected message smaller for the next attempt. It shortens the message or splits it in
+// half. As a last resort, it replaces the message with a "could not be delivered" notice.
 func (d *messageDelivery) shortenOrSplitMessage() {
-	d.form++
+	d.form++                       // the next shorter form
 	d.formAfterNotice = formNotice // once the notice is accepted, sendAll drops the message
 	if d.channel.Active != nil {   // a receiver such as Alertmanager needs every alert, so don't shorten the message
 		d.form = formNotice
 	}
+
 	part := d.parts[0]
 	if len(part) == 1 || d.splits == maxSplits || d.canShortenWithoutSplitting() {
 		return
@@ -159,8 +161,8 @@ func (d *messageDelivery) shortenOrSplitMessage() {
 	d.setPendingMessages(slices.Replace(d.parts, 0, 1, part[:half], part[half:]))
 }
 
-// canShortenWithoutSplitting reports whether a rejected message can be shortened and still name every change. Before
-// calling it, set d.form to the level of detail to try.
+// canShortenWithoutSplitting reports whether the current message should be shortened to the level of detail in d.form,
+// rather than split. The shortened text must still name every change.
 func (d *messageDelivery) canShortenWithoutSplitting() bool {
 	changes := d.message.Changes
 	if d.form > formNoOutput { // the shorter forms don't list the changes
@@ -169,6 +171,7 @@ func (d *messageDelivery) canShortenWithoutSplitting() bool {
 	if d.form == formNoOutput && len(changes) <= maxSmallMessageChanges { // better to split it and keep the output
 		return false
 	}
+
 	short := d.channel.Composer.shortenMessage(d.message, d.form)
 	isOmitted := func(c Change) bool { return !strings.Contains(short.Text, c.Title) }
 	return short.LeftOut == 0 && !slices.ContainsFunc(changes, isOmitted)
@@ -207,20 +210,22 @@ func (d *messageDelivery) dropExpiredEvents(err error) {
 	}
 }
 
-// recombineSplitMessages starts over with one message for all remaining events.
+// recombineSplitMessages undoes all splitting and shortening, so that the next attempt sends the remaining events as
+// one message.
 func (d *messageDelivery) recombineSplitMessages() {
 	if d.splits > 0 {
 		d.restartAsOneMessage(slices.Concat(d.parts...))
 		return
 	}
-	// Reuse the message, because composing it again is expensive.
+
+	// Nothing was split. Reuse the message, because composing it again is expensive.
 	d.form = formFull
 	d.receiverWorks = false
 	d.noticeDelivered = false
 }
 
-// restartAsOneMessage starts the delivery over, with all of the given events in one message. It resets d.splits and
-// d.receiverWorks.
+// restartAsOneMessage starts the delivery over, with all of the given events in one message. It forgets earlier splits,
+// and whether the receiver was found to work.
 func (d *messageDelivery) restartAsOneMessage(events []sinks.Record) {
 	d.splits, d.receiverWorks = 0, false
 	if len(events) == 0 {

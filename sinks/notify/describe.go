@@ -12,9 +12,15 @@ import (
 	"github.com/syscollective/saltpeter/sinks"
 )
 
+// This file turns an event from the change feed into a Change, which is one item of a notification. Each kind of event
+// gets its own title, such as "backup was not started at 02:00 UTC" or "backup is ok again, after …". Failed runs are
+// described in failure.go, and the output of runs in output.go.
+
 // maxDescriptionBytes limits the description of a job in a notification.
 const maxDescriptionBytes = 1000
 
+// changeFromEvent converts an event to a Change. If detailed is true, a failed run also gets an excerpt of its output
+// and its most frequent failure messages.
 func (c *Composer) changeFromEvent(r *sinks.Record, detailed bool) Change {
 	e := &r.Event
 	change := Change{
@@ -33,6 +39,7 @@ func (c *Composer) changeFromEvent(r *sinks.Record, detailed bool) Change {
 	if c.Description != nil && e.Job != "" {
 		change.Description = shortenDescription(sanitizeText(c.Description(e.Job)))
 	}
+
 	switch {
 	case e.Type == saltpeter.EventStartDropped:
 		c.describeDroppedStart(&change, e)
@@ -51,9 +58,10 @@ func (c *Composer) changeFromEvent(r *sinks.Record, detailed bool) Change {
 	return change
 }
 
-// describeDroppedStart sets the title and other fields of a notification about a planned start that did not run, on
-// some or all of its machines.
+// describeDroppedStart fills in a notification about a planned start that did not run, or ran only on some of its
+// machines.
 func (c *Composer) describeDroppedStart(change *Change, e *saltpeter.Event) {
+	// The title reads "JOB: the start planned for TIME by USER was partly skipped: REASON".
 	change.Title = fmt.Sprintf("%s: the start planned for %s", e.Job, time.UnixMilli(e.Since).UTC().Format(timeLayout))
 	if e.Actor != "" {
 		change.Title += " by " + plain.SingleLine(e.Actor, maxLineBytes)
@@ -66,6 +74,8 @@ func (c *Composer) describeDroppedStart(change *Change, e *saltpeter.Event) {
 	if change.Reason != "" {
 		change.Title += ": " + change.Reason
 	}
+
+	// In this type of event, Run holds the ID of the planned start, and Since holds its time.
 	change.Kind = kindStartDropped
 	change.Reason = ""
 	change.Run = ""
@@ -75,8 +85,8 @@ func (c *Composer) describeDroppedStart(change *Change, e *saltpeter.Event) {
 	change.Link = c.Page(e.Job, "")
 }
 
-// clusterAlertTexts holds, for each kind of cluster alert, the command that shows more details and the title to use
-// when the alert is resolved.
+// clusterAlertTexts holds two texts for each kind of cluster alert: the command that shows more details, and the title
+// to use when the alert is resolved. The name of the alert's subject, if any, is appended to that title.
 var clusterAlertTexts = map[saltpeter.AlertKind]struct{ command, resolvedTitle string }{
 	saltpeter.AlertQuorum:      {"spctl cluster health", "The cluster can survive a node failure again"},
 	saltpeter.AlertSalt:        {"spctl doctor", "A Salt master works again"},
@@ -91,7 +101,7 @@ func (c *Change) fillFromClusterAlertEvent(e *saltpeter.Event) {
 	c.Title = c.Reason
 	c.Reason = ""
 	c.Command = texts.command
-	if c.Over {
+	if c.Over { // the alert is resolved
 		c.Title = texts.resolvedTitle + e.Name
 		c.Command = ""
 	}
@@ -106,8 +116,9 @@ func (c *Change) fillFromResolvedEvent(e *saltpeter.Event) {
 	}
 }
 
-// describeSkippedMachines returns a caveat for the title of a job's recovery, such as ", but skipped db1 (in
-// maintenance)". The job may still be broken on machines that were in maintenance. It returns "" if the run had none.
+// describeSkippedMachines returns text such as ", but skipped db1 (in maintenance)", or "" if the run skipped no
+// machines for maintenance. The text is appended to "JOB is ok again", because the job may still be broken on those
+// machines.
 func (c *Composer) describeSkippedMachines(run string) string {
 	if run == "" || c.Targets == nil {
 		return ""
@@ -131,7 +142,7 @@ func (c *Composer) describeSkippedMachines(run string) string {
 }
 
 func (c *Change) fillFromLateRunEvent(e *saltpeter.Event) {
-	due := time.Unix(int64(e.Code), 0)
+	due := time.Unix(int64(e.Code), 0) // in this kind of alert, Code holds the run's due time
 	c.Command = plain.SpctlCommand("why", e.Job)
 	if e.Text != "" { // the run has finished by now
 		c.Title = e.Job + " " + c.Reason

@@ -7,5 +7,5 @@
 // [Heartbeats] is a separate destination that calls a job's heartbeat URL after each success.
 //
 // The package starts no long-lived goroutines. Each channel has its own sinks.Reader, so a channel that hangs does not
-// delay the others. A second reader and [Channel] deliver its output, so that output never delays an alert.
+// delay the others. The output of jobs goes through a second reader and [Channel], so that it never delays an alert.
 package notify

@@ -26,14 +26,14 @@ type Email struct {
 	// Password is called for each message, so that a changed password file takes effect immediately.
 	Password func() (string, error)
 	TLS      *tls.Config // nil disables TLS
-	Cluster  string
+	Cluster  string      // used in the Message-ID header
 	// Log receives a warning if some recipients were rejected while others got the message. It may be nil.
 	Log *slog.Logger
 
-	// done has a key, the message ID followed by the address, for each recipient that has accepted or permanently
-	// rejected a message.
+	// done marks the recipients that have accepted or permanently rejected a message, so that a retry skips them. Each
+	// key is the message's ID followed by the recipient's address.
 	done          map[string]bool
-	currentID     string
+	currentID     string               // ID of the message that is being sent
 	deferredSince map[string]time.Time // by address: time of the first temporary failure
 }
 
@@ -41,8 +41,8 @@ type Email struct {
 // mailbox. The limit applies only if other recipients already have the message.
 const deferredRecipientTimeout = 15 * time.Minute
 
-// Send implements Sender. A permanently rejected recipient does not block the others, and a retry skips recipients that
-// already have the message.
+// Send implements Sender. If the server permanently rejects one recipient, the others still get the message. A retry
+// skips the recipients that already have it.
 func (e *Email) Send(ctx context.Context, m *Message) error {
 	// A new message resets e.done. A "could not be delivered" notice does not: its ID starts with its message's ID.
 	isNewMessage := e.currentID == "" || !strings.HasPrefix(m.ID, e.currentID)
@@ -50,12 +50,15 @@ func (e *Email) Send(ctx context.Context, m *Message) error {
 		e.currentID = m.ID
 		e.done = map[string]bool{}
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, 2*sendTimeout)
 	defer cancel()
 	client, err := e.newClient(ctx)
 	if err != nil {
 		return err
 	}
+
+	// Build one email for each recipient that still needs the message.
 	var mails []*mail.Msg
 	var recipients []string
 	for _, address := range e.To {
@@ -99,6 +102,8 @@ func (e *Email) newMail(m *Message, to string) (*mail.Msg, error) {
 	msg.Subject(subject + m.Title)
 	msg.SetMessageIDWithValue(m.ID + "@" + e.Cluster + ".saltpeter")
 	msg.SetGenHeader("Auto-Submitted", "auto-generated")
+
+	// An email has room for more text than a chat message, so render the changes again with a higher limit.
 	text := m.Text
 	if !m.shortened {
 		text = formatChanges(m.Changes, maxMailTextBytes)
@@ -109,7 +114,7 @@ func (e *Email) newMail(m *Message, to string) (*mail.Msg, error) {
 
 // mailResults summarizes one attempt to send a message to its recipients.
 type mailResults struct {
-	delivered       bool // a recipient got the message, or was finished with in an earlier attempt
+	delivered       bool // a recipient got the message, or this attempt skipped one that was already done
 	mustRetry       bool // a recipient failed temporarily, and should be tried again
 	contentFailed   bool // an error occurred while the message's content was being sent
 	contentRejected bool // the server rejected the content permanently
@@ -169,6 +174,7 @@ func (e *Email) recordTemporaryFailure(address string) bool {
 	return time.Since(e.deferredSince[address]) < deferredRecipientTimeout
 }
 
+// messageIDPattern matches the message ID in the mail library's errors, so that it can be removed from them.
 var messageIDPattern = regexp.MustCompile(`, affected message ID: \S+`)
 
 // newRejection returns the error for a failed attempt. sendErr is the mail library's error, and may be nil.

@@ -11,7 +11,7 @@ import (
 	"github.com/syscollective/saltpeter/internal/bounded"
 )
 
-// maxReplyBytes limits how much is read from the server on one connection.
+// maxReplyBytes limits how much is read from the mail server on one connection.
 const maxReplyBytes = 1 << 20
 
 // implicitTLSPort is the port on which connections start with TLS. Other ports use STARTTLS.
@@ -26,6 +26,7 @@ func (e *Email) newClient(ctx context.Context) (*mail.Client, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	policy := mail.NoTLS
 	switch {
 	case e.TLS != nil && port == implicitTLSPort:
@@ -44,6 +45,7 @@ func (e *Email) newClient(ctx context.Context) (*mail.Client, error) {
 		config.ServerName = host
 		options = append(options, mail.WithTLSConfig(config))
 	}
+
 	if e.User != "" {
 		password, err := e.Password()
 		if err != nil {
@@ -60,18 +62,21 @@ func (e *Email) newClient(ctx context.Context) (*mail.Client, error) {
 	return mail.NewClient(host, options...)
 }
 
-// dial opens a connection that is closed when ctx is done. The mail library's own deadlines only cover single steps.
+// dial opens a connection to the mail server, and closes it when ctx is done. This limits the whole session, whereas
+// the mail library's own deadlines only cover single steps.
 func (e *Email) dial(ctx context.Context, network, address string, implicitTLS bool) (net.Conn, error) {
 	raw, err := (&net.Dialer{}).DialContext(ctx, network, address)
 	if err != nil {
 		return nil, err
 	}
 	context.AfterFunc(ctx, func() { _ = raw.Close() })
-	// Apply the limit below TLS, because the library detects encryption by the type *tls.Conn.
+
+	// Limit the raw connection, not the TLS one. The library detects encryption by checking for the type *tls.Conn.
 	conn := bounded.LimitConn(raw, maxReplyBytes)
 	if !implicitTLS || e.TLS == nil {
 		return conn, nil
 	}
+
 	config := e.TLS.Clone()
 	if config.ServerName, _, err = net.SplitHostPort(address); err != nil {
 		return nil, err

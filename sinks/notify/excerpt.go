@@ -18,9 +18,10 @@ const (
 	excerptTailLines = 5
 )
 
-// outputExcerpt returns the first and last lines of a target's output. It omits output that can't be read immediately,
-// because sending the message is more urgent.
+// outputExcerpt returns the first and last lines of a target's output. It does not wait for output that can't be read
+// yet, because sending the notification is more urgent.
 func (c *Composer) outputExcerpt(t *saltpeter.Target) string {
+	// Read a short output in one piece. Show all of it if the "[…]" marker would replace only one line.
 	if t.Stored <= 2*outputReadBytes {
 		lines := visibleLines(c.readOutput(t, 0, t.Stored))
 		if len(lines) <= excerptHeadLines+excerptTailLines+1 {
@@ -28,6 +29,8 @@ func (c *Composer) outputExcerpt(t *saltpeter.Target) string {
 		}
 		return joinFirstAndLastLines(lines, lines)
 	}
+
+	// Read only the two ends of a long output.
 	head := c.readOutput(t, 0, outputReadBytes)
 	lastLineStart := strings.LastIndexByte(head, '\n') + 1
 	if strings.Contains(head[lastLineStart:], "\r") {
@@ -46,10 +49,12 @@ func (c *Composer) readOutput(t *saltpeter.Target, start int64, size uint64) str
 	return insertGapPlaceholders(string(b[:n]), start, gaps)
 }
 
-// insertGapPlaceholders inserts a placeholder line wherever output was omitted. text is an excerpt of a command's
-// output, and start is the excerpt's byte offset.
+// insertGapPlaceholders adds a line such as "[100 bytes left out]" to text at each gap in a command's output. text is
+// the part of the output that begins at byte offset start.
 func insertGapPlaceholders(text string, start int64, gaps []saltpeter.OutputGap) string {
 	size := int64(len(text))
+
+	// Go backward, so that an insertion does not shift the offsets that are still to come.
 	for _, g := range slices.Backward(gaps) {
 		offset := g.Offset - start
 		if offset >= 0 && offset <= size {

@@ -20,15 +20,14 @@ const (
 	maxCauseReads = 300
 )
 
-// describeFailure fills in a notification about a failed run. It lists the failed machines, and gives the reason for
-// the first machine's failure. If detailed is true, it adds an excerpt of that machine's output, and the run's most
-// frequent failure messages.
+// describeFailure fills in a notification about a failed run: the failed machines, and why the first one failed. If
+// detailed is true, it adds an excerpt of that machine's output, and the run's most frequent failure messages.
 func (c *Composer) describeFailure(change *Change, e *saltpeter.Event, detailed bool) {
 	change.Machines = e.Counted
 	change.Failed = e.Counted - e.OK
 	change.Command = plain.SpctlCommand("why", e.Job)
 	change.Retries = c.Runs.Retries(e.Ref.Run)
-	failures := c.Runs.Wrong(e.Ref.Run, max(change.Failed, 1))
+	failures := c.Runs.Wrong(e.Ref.Run, max(change.Failed, 1)) // the failed targets
 
 	// Machines that were canceled before they started are only counted, unless no other machine failed.
 	wasCanceled := func(t saltpeter.Target) bool { return failure.WasCanceledBeforeStart(&t) }
@@ -38,6 +37,7 @@ func (c *Composer) describeFailure(change *Change, e *saltpeter.Event, detailed 
 		failures = slices.DeleteFunc(failures, wasCanceled)
 		change.NotStarted = count - len(failures)
 	}
+
 	for i := range failures[:min(len(failures), maxNamedMachines)] {
 		change.FailedOn = append(change.FailedOn, failures[i].Machine)
 	}
@@ -45,6 +45,7 @@ func (c *Composer) describeFailure(change *Change, e *saltpeter.Event, detailed 
 	if failuresInARow := e.Code; failuresInARow > 1 {
 		change.Title += fmt.Sprintf(" (%d times in a row)", failuresInARow)
 	}
+
 	if len(failures) == 0 {
 		return
 	}
@@ -55,6 +56,7 @@ func (c *Composer) describeFailure(change *Change, e *saltpeter.Event, detailed 
 	}
 }
 
+// failureTitle returns a title such as "backup failed on 2 of 10 machines: db1, db2".
 func (c *Change) failureTitle() string {
 	failed := c.Failed - c.NotStarted
 	names := strings.Join(c.FailedOn, ", ")
@@ -62,6 +64,7 @@ func (c *Change) failureTitle() string {
 	if names != "" && unnamed > 0 {
 		names += fmt.Sprintf(" and %d more", unnamed)
 	}
+
 	switch {
 	case failed == 0:
 		return c.Job + " failed"
@@ -78,14 +81,16 @@ func (c *Change) failureTitle() string {
 	return title
 }
 
-// listCauses returns one line for each of the most frequent failure messages of the failed machines. A line starts with
-// the name of the machine that reported the message, or with the number of machines if there are several.
+// listCauses returns the most frequent failure messages of a run, one per line. Each line starts with the machine that
+// reported the message, or with the number of machines if there are several.
 func (c *Composer) listCauses(failures []saltpeter.Target) (lines []string) {
 	var tally failure.CauseCounter
 	for i := range failures[:min(len(failures), maxCauseReads)] {
 		t := &failures[i]
 		tally.Add(t.Machine, t.State.String(), t.Code, failure.MessageForTarget(t, c.readOutputTail(t)))
 	}
+
+	// Skip the failures that have no message.
 	causes := slices.DeleteFunc(tally.Causes(), func(cause *failure.Cause) bool { return cause.Key == "" })
 	for _, cause := range causes[:min(len(causes), maxListedCauses)] {
 		lines = append(lines, cause.DescribeMachines()+": "+cause.Text())

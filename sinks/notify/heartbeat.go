@@ -13,20 +13,26 @@ import (
 )
 
 const (
-	heartbeatTimeout        = 10 * time.Second
-	minHeartbeatRetryDelay  = 5 * time.Second // doubles after each failure
-	maxHeartbeatRetryDelay  = 5 * time.Minute
-	maxHeartbeatAge         = time.Hour
+	// heartbeatTimeout limits one request to a heartbeat URL.
+	heartbeatTimeout = 10 * time.Second
+	// minHeartbeatRetryDelay is the pause after a heartbeat first fails. It doubles after each further failure.
+	minHeartbeatRetryDelay = 5 * time.Second
+	// maxHeartbeatRetryDelay is the longest pause between two attempts to send a heartbeat.
+	maxHeartbeatRetryDelay = 5 * time.Minute
+	// maxHeartbeatAge is how long a failing heartbeat is retried.
+	maxHeartbeatAge = time.Hour
+
 	maxConcurrentHeartbeats = 64
 )
 
-// Heartbeats is a sinks.Destination that requests a job's heartbeat URL after each successful run. A request that hangs
-// delays the others by at most heartbeatTimeout.
+// Heartbeats is a sinks.Destination that requests a job's heartbeat URL after each successful run. An external monitor
+// can then raise an alarm when the requests stop. A request that hangs delays the others by at most heartbeatTimeout.
 type Heartbeats struct {
 	Client *http.Client
 	// Address returns a job's heartbeat URL, or "" if it has none.
 	Address func(job string) string
-	// OK reports whether a run counts as a success for its job. It is called after a late result.
+	// OK reports whether a run counts as a success for its job. It is called when a machine's result arrives late,
+	// because that may change the run's outcome.
 	OK func(run string) bool
 
 	// Failing holds the error of each job whose heartbeat URL is failing. The caller initializes it with the errors
@@ -46,10 +52,10 @@ type pendingHeartbeat struct {
 	lastErr      error // result of the last attempt
 }
 
-// Wants implements sinks.Destination. For jobs with a heartbeat URL, it selects two kinds of events: the end of a
-// successful run, and a machine's result that arrives late. A late result matters because it may have turned the run
-// into a success.
+// Wants implements sinks.Destination. For jobs with a heartbeat URL, it selects the end of each successful run. It also
+// selects a machine's result that arrives late, because that may turn the run into a success.
 func (h *Heartbeats) Wants(e *saltpeter.Event) bool {
+	// Events from older versions have no Success field, so the run's state decides.
 	ok := e.Success == "yes" || (e.Success == "" && e.State == saltpeter.RunOK.String())
 	succeeded := e.Type == saltpeter.EventRunFinished && ok
 	isLateResult := e.Type == saltpeter.EventMachineResult && e.Again
@@ -63,6 +69,7 @@ func (h *Heartbeats) Bring(ctx context.Context, events []sinks.Record, reporter 
 		h.pending = map[string]*pendingHeartbeat{}
 		h.lastURL = map[string]string{}
 	}
+
 	for i := range events {
 		e := &events[i].Event
 		if e.Type == saltpeter.EventRunFinished || h.OK(e.Run) {
@@ -73,7 +80,8 @@ func (h *Heartbeats) Bring(ctx context.Context, events []sinks.Record, reporter 
 			h.pending[e.Job] = beat
 		}
 	}
-	h.Keep(ctx, reporter)
+
+	h.Keep(ctx, reporter) // sends the new heartbeats
 	return ctx.Err()
 }
 

@@ -19,10 +19,13 @@ type Message struct {
 	Changes []Change `json:"changes"`
 	LeftOut int      `json:"left_out,omitempty"` // number of changes omitted to shorten the message
 
-	shortened bool // emails use Text instead of rendering Changes
+	// shortened is true if the message was shortened after a rejection. An email then uses Text as it is, instead of
+	// rendering Changes at full length.
+	shortened bool
 }
 
-// Change describes an alert that was raised or resolved, the output of a run, or a planned start that was dropped.
+// Change is one item of a Message. It describes an alert that was raised or resolved, the output of a run, or a planned
+// start that was dropped.
 type Change struct {
 	ID    string              `json:"id"` // stays the same if the change is sent again
 	Time  string              `json:"time"`
@@ -36,15 +39,15 @@ type Change struct {
 	Run      string   `json:"run,omitempty"`
 	Name     string   `json:"name,omitempty"`     // the alert's subject, if that is not a job
 	Retries  int      `json:"retries,omitempty"`  // retries before the run finally failed
-	Machines int      `json:"machines,omitempty"` // machines that count toward the run's result, or have output
+	Machines int      `json:"machines,omitempty"` // machines that count toward the run's result, or that have output
 	Failed   int      `json:"failed,omitempty"`   // how many of those machines failed
 	FailedOn []string `json:"failed_on,omitempty"`
 	// NotStarted is how many of the failed machines never started, because the run was stopped.
 	NotStarted int `json:"not_started,omitempty"`
-	// Messages lists the most frequent failure messages, each after its machine or the number of machines.
+	// Messages lists the most frequent failure messages. Each starts with its machine, or the number of machines.
 	Messages []string `json:"messages,omitempty"`
 	Reason   string   `json:"reason,omitempty"`
-	Output   string   `json:"output,omitempty"` // output by machine; for a failure, its first and last lines
+	Output   string   `json:"output,omitempty"` // command output; for a failure, only the first and last lines
 	Link     string   `json:"link,omitempty"`
 	Command  string   `json:"command,omitempty"` // spctl command that shows more details
 	// Description is the job's description.
@@ -53,15 +56,16 @@ type Change struct {
 	Start   string `json:"start,omitempty"`
 	Planned string `json:"planned,omitempty"`
 
-	runOutput *runOutput // the source of Output in a change of kindOutput
+	runOutput *runOutput // the data from which Output was rendered; set only if Kind is kindOutput
 }
 
 // timeLayout is the format of a date and time in the text of a message.
 const timeLayout = "2006-01-02 15:04 UTC"
 
-// Size limits for the text of a message.
 const (
-	maxChatTextBytes = 2900 // chat services accept at least 3,000 characters
+	// maxChatTextBytes limits Message.Text. It stays below 3,000 characters, which chat services accept.
+	maxChatTextBytes = 2900
+	// maxMailTextBytes limits the body of an email.
 	maxMailTextBytes = 100 << 10
 )
 
@@ -84,12 +88,10 @@ func formatChanges(changes []Change, maxBytes int) string {
 	return strings.TrimSpace(b.String())
 }
 
-// formatChangeToFit renders c with as much detail as fits in the available bytes. count is the number of changes that
-// must share those bytes, including c. It saves space in this order:
-//   - Shorten the run's output to a fair share of the bytes.
-//   - Omit the description.
-//   - Return only the title, even if the title is too long.
+// formatChangeToFit renders c with as much detail as fits in the available bytes. It always includes the title, even if
+// that does not fit. count is the number of changes that share the available bytes, including c.
 func formatChangeToFit(c Change, available, count int) string {
+	// Shorten a run's output to its fair share. Drop the job's description if it leaves too little room for output.
 	if c.runOutput != nil && c.Output != "" {
 		share := fairShareOfBytes(available, count)
 		if share-c.sizeWithoutOutput() < minOutputBytes {
@@ -97,9 +99,12 @@ func formatChangeToFit(c Change, available, count int) string {
 		}
 		c.limitRunOutput(share - c.sizeWithoutOutput())
 	}
+
 	if text := c.format(); len(text) <= available {
 		return text
 	}
+
+	// Try without the description, and finally fall back to the title alone.
 	c.Description = ""
 	if text := c.format(); len(text) <= available {
 		return text
@@ -110,7 +115,8 @@ func formatChangeToFit(c Change, available, count int) string {
 // sizeWithoutOutput returns the length in bytes of the formatted change, not counting c.Output.
 func (c *Change) sizeWithoutOutput() int { return len(c.format()) - len(c.Output) }
 
-// limitRunOutput shortens c.Output to maxBytes. It applies only to notifications of a run's output (kindOutput).
+// limitRunOutput shortens c.Output to maxBytes if c carries the output of a run. It leaves the output excerpt of a
+// failure alone.
 func (c *Change) limitRunOutput(maxBytes int) {
 	if c.runOutput != nil && len(c.Output) > maxBytes {
 		c.Output = c.runOutput.format(maxBytes)
@@ -132,6 +138,7 @@ func (c *Change) format() string {
 			lines = append(lines, line)
 		}
 	}
+
 	text := strings.Join(lines, "\n") + "\n"
 	if len(lines) > 1 {
 		text += "\n"
@@ -139,9 +146,9 @@ func (c *Change) format() string {
 	return text
 }
 
-// formatMessages returns the failure messages, one per line. To avoid repetition, it omits a lone machine's message if
-// c.Output or c.Reason already ends with the same text.
+// formatMessages returns the failure messages, one per line, or "" if they would only repeat other text of the change.
 func (c *Change) formatMessages() string {
+	// If only one machine failed, its message is often the end of the output or of the reason.
 	if len(c.FailedOn) == 1 && len(c.Messages) == 1 {
 		message := strings.TrimPrefix(c.Messages[0], c.FailedOn[0]+": ")
 		if strings.HasSuffix(c.Output, message) || strings.HasSuffix(c.Reason, message) {

@@ -16,18 +16,24 @@ import (
 	"github.com/syscollective/saltpeter/sinks"
 )
 
-// Limits on delivering the output of jobs with notify_output.
+// A job with the notify_output setting sends its command output to a channel. This file reads that output and adds it
+// to a message. A run may have thousands of machines, so machines that printed the same text form a group, and the text
+// is shown once. A budget limits how much is read and shown for one message.
+
 const (
 	// maxOutputMessages limits the messages sent for one batch of output events. If the batch has more runs than this,
 	// several runs share a message.
 	maxOutputMessages = 200
-	// maxPendingOutputWait is how long a new leader waits to fetch the output from other nodes.
+	// maxPendingOutputWait is how long messages wait for command output that a new leader is still fetching from other
+	// nodes.
 	maxPendingOutputWait = 10 * time.Minute
 
-	// These limits apply to one message.
-	maxOutputBytes     = 64 << 10
+	// maxOutputBytes limits how much command output one message shows.
+	maxOutputBytes = 64 << 10
+	// maxOutputReadBytes limits how much command output is read for one message.
 	maxOutputReadBytes = 32 << 20
-	maxOutputReadTime  = 5 * time.Second
+	// maxOutputReadTime limits the time spent reading command output for one message.
+	maxOutputReadTime = 5 * time.Second
 
 	// maxMachineReadBytes limits how much of one machine's output is read. A longer output can't be compared in full,
 	// so it is never grouped with other machines' output.
@@ -41,6 +47,7 @@ func (c *Channel) sendOutputs(ctx context.Context, events []sinks.Record, report
 	if len(runs) > maxOutputMessages {
 		runsPerMessage = (len(runs) + maxOutputMessages - 1) / maxOutputMessages // rounded up
 	}
+
 	deadline := time.Now().Add(maxPendingOutputWait)
 	for part := range slices.Chunk(runs, runsPerMessage) {
 		firstTarget := part[0][0].Ref
@@ -78,12 +85,11 @@ func (c *Composer) isOutputPending(ref saltpeter.TargetRef) bool {
 	return errors.Is(err, sinks.ErrOutputPending)
 }
 
-// outputBudget limits the command output in one message. It holds how many more bytes may be read and included, and a
-// deadline for reading.
+// outputBudget limits how much more command output may be read and shown for one message.
 type outputBudget struct {
-	textBytes int
-	readBytes int
-	deadline  time.Time
+	textBytes int       // bytes that may still be shown
+	readBytes int       // bytes that may still be read
+	deadline  time.Time // when reading must stop
 }
 
 func newOutputBudget() *outputBudget {
@@ -97,13 +103,15 @@ func (b *outputBudget) allowsReading() bool { return b.readBytes > 0 && time.Now
 // describeOutput fills in a notification with a run's output and a title. It returns false if the machines printed
 // nothing visible.
 //
-// All events in a message share budget. remainingEvents is the number of events that still need a share, including e.
+// The output gets a fair share of the message's budget. remainingEvents is the number of events that still need a
+// share, including e.
 func (c *Composer) describeOutput(change *Change, e *saltpeter.Event, budget *outputBudget, remainingEvents int) bool {
 	maxBytes := fairShareOfBytes(budget.textBytes, remainingEvents)
 	output := c.collectOutput(e, budget, maxBytes)
 	if output.machineCount() == 0 {
 		return false
 	}
+
 	change.Kind = kindOutput
 	change.Since = ""
 	change.Machines = output.machineCount()
@@ -112,8 +120,9 @@ func (c *Composer) describeOutput(change *Change, e *saltpeter.Event, budget *ou
 	change.Output = output.format(maxBytes)
 	change.runOutput = output
 	budget.textBytes -= len(change.Output)
+
 	switch {
-	case e.Again:
+	case e.Again: // one machine's result arrived late
 		change.Title = fmt.Sprintf("Output of %s on %s (late result)", e.Job, machineLabel(e.Machine))
 	case change.Machines == 1 && len(output.groups) == 1:
 		change.Title = fmt.Sprintf("Output of %s on %s", e.Job, output.groups[0].machines[0])
@@ -127,11 +136,11 @@ func (c *Composer) describeOutput(change *Change, e *saltpeter.Event, budget *ou
 // as many different outputs as could be shown in maxBytes.
 func (c *Composer) collectOutput(e *saltpeter.Event, budget *outputBudget, maxBytes int) *runOutput {
 	collector := outputCollector{
-		composer:    c,
-		budget:      budget,
-		maxBytes:    maxBytes,
-		groupByHash: make(map[[sha256.Size]byte]*identicalOutputGroup),
-		groupByText: make(map[[sha256.Size]byte]*identicalOutputGroup),
+		composer:       c,
+		budget:         budget,
+		maxBytes:       maxBytes,
+		groupByPrinted: make(map[[sha256.Size]byte]*identicalOutputGroup),
+		groupByShown:   make(map[[sha256.Size]byte]*identicalOutputGroup),
 	}
 
 	// The event covers e.OK machines that succeeded and printed something, starting at e.Ref. A machine whose result
@@ -157,16 +166,17 @@ func (c *Composer) collectOutput(e *saltpeter.Event, budget *outputBudget, maxBy
 	return &output
 }
 
-// outputCollector builds a runOutput from one target at a time.
+// outputCollector reads the output of a run's machines one at a time, and groups the machines that printed the same
+// text.
 type outputCollector struct {
 	composer *Composer
 	budget   *outputBudget
 	maxBytes int
 
-	output      runOutput
-	groupByHash map[[sha256.Size]byte]*identicalOutputGroup // by the hash of the output as it was printed
-	groupByText map[[sha256.Size]byte]*identicalOutputGroup // by the hash of the output as it is shown
-	minBytes    int                                         // size of the groups so far, when fully shortened
+	output         runOutput
+	groupByPrinted map[[sha256.Size]byte]*identicalOutputGroup // by the hash of the output as it was printed
+	groupByShown   map[[sha256.Size]byte]*identicalOutputGroup // by the hash of the output as it is shown
+	minBytes       int                                         // size of the groups so far, when fully shortened
 }
 
 func (c *outputCollector) addTarget(t *saltpeter.Target) {
@@ -188,13 +198,17 @@ func (c *outputCollector) addTarget(t *saltpeter.Target) {
 	}
 }
 
-// addToGroup adds a machine to the group with the same output, or to a new group if there is room for one.
+// addToGroup adds a machine to the group with the same output, or to a new group if there is room for one. isComplete
+// is false if printed is only the start of the output. Such a machine never shares a group.
 func (c *outputCollector) addToGroup(machine, printed string, isComplete bool) {
-	hash := sha256.Sum256([]byte(printed))
-	if group := c.groupByHash[hash]; group != nil && isComplete {
+	// Compare the raw output first, which avoids sanitizing the same text again.
+	printedHash := sha256.Sum256([]byte(printed))
+	if group := c.groupByPrinted[printedHash]; group != nil && isComplete {
 		group.machines = append(group.machines, machine)
 		return
 	}
+
+	// Outputs that differ only in invisible characters, such as colors, also belong together.
 	text := indent(sanitizeText(printed))
 	if !isComplete {
 		text += "\n" + cutMarker
@@ -202,12 +216,14 @@ func (c *outputCollector) addToGroup(machine, printed string, isComplete bool) {
 	if text == "" {
 		return
 	}
-	textHash := sha256.Sum256([]byte(text))
-	if group := c.groupByText[textHash]; group != nil && isComplete {
+	shownHash := sha256.Sum256([]byte(text))
+	if group := c.groupByShown[shownHash]; group != nil && isComplete {
 		group.machines = append(group.machines, machine)
-		c.groupByHash[hash] = group
+		c.groupByPrinted[printedHash] = group
 		return
 	}
+
+	// Start a new group, unless the existing ones already fill the space.
 	if c.minBytes >= c.maxBytes {
 		c.output.omitted++
 		return
@@ -216,8 +232,8 @@ func (c *outputCollector) addToGroup(machine, printed string, isComplete bool) {
 	c.output.groups = append(c.output.groups, group)
 	c.minBytes += min(group.size(), minGroupBytes)
 	if isComplete {
-		c.groupByHash[hash] = group
-		c.groupByText[textHash] = group
+		c.groupByPrinted[printedHash] = group
+		c.groupByShown[shownHash] = group
 	}
 }
 
@@ -227,12 +243,13 @@ func (c *Composer) readOutputStart(t *saltpeter.Target, size uint64) (string, er
 	b := make([]byte, size)
 	n, err := c.Outputs.Output(t.Ref, 0, b)
 	if n < len(b) {
-		if errors.Is(err, io.EOF) { // it was deleted after t was looked up
+		if errors.Is(err, io.EOF) { // the output was deleted after t was looked up
 			return "", sinks.ErrOutputGone
 		}
 		return "", err
 	}
-	if t.LeftOut == 0 {
+
+	if t.LeftOut == 0 { // there are no gaps
 		return string(b), nil
 	}
 	gaps, err := c.Outputs.Gaps(t.Ref)

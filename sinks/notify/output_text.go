@@ -9,10 +9,20 @@ import (
 	"github.com/syscollective/saltpeter/internal/units"
 )
 
+// This file renders the output of a run within a size limit. Machines that printed the same text form a group, and each
+// group gets one section. Notes at the end count the machines whose output is not shown:
+//
+//	web-01, web-02 and 7 more:
+//	  3 files removed
+//
+//	The output of 2 machines is left out.
+
 const (
-	// minShareBytes is the minimum space for each run's output in a message, until the message is full.
+	// minShareBytes is the least space that each run's output gets in a message, as long as the message has that much
+	// left.
 	minShareBytes = 1 << 10
-	// minGroupBytes is the minimum size of a shortened identicalOutputGroup. With less space, the group is left out.
+	// minGroupBytes is the smallest size to which one section of output is shortened. If there is less space, the
+	// section is left out.
 	minGroupBytes = 300
 	// outputNotesBytes is the space reserved for the notes about machines whose output is missing.
 	outputNotesBytes = 200
@@ -21,21 +31,22 @@ const (
 
 	maxMachineNameBytes = 100
 
+	// cutMarker is the last line of an output that was shortened.
 	cutMarker = "  [… the rest is left out]"
 )
 
-// runOutput is what the successful machines of a run printed. It is not modified after it was collected.
+// runOutput holds the text that a run's successful machines printed. It is read-only once it has been built.
 type runOutput struct {
-	groups []*identicalOutputGroup // those with the most machines first
+	groups []*identicalOutputGroup // sorted by number of machines, largest first
 	// These fields count the machines that are in no group. Their output exceeded a limit, was deleted, or could not be
 	// read.
 	omitted, deleted, unreadable int
 }
 
-// identicalOutputGroup is an output and the machines that printed it.
+// identicalOutputGroup is a group of machines that printed the same text.
 type identicalOutputGroup struct {
 	machines []string
-	text     string // sanitized, and indented so that it can't pass for a line of the message itself
+	text     string // sanitized, and indented so that it can't be mistaken for a line of the message itself
 }
 
 // fairShareOfBytes divides the available bytes equally among count changes, and returns one share. A share is at least
@@ -54,8 +65,8 @@ func (o *runOutput) machineCount() int {
 }
 
 // format renders the output in at most maxBytes, with one section for each group of machines that printed the same
-// text. If the sections don't fit, it shortens the longest ones. If that is not enough, it replaces the last ones with
-// a note. It returns "" if maxBytes is too small even for the notes about missing output.
+// text. Sections are shortened or left out as needed. It returns "" if there is not even room to say that output is
+// missing.
 func (o *runOutput) format(maxBytes int) string {
 	if maxBytes < outputNotesBytes {
 		return ""
@@ -70,10 +81,12 @@ func (o *runOutput) format(maxBytes int) string {
 	shown := sort.Search(len(sizes), func(i int) bool { return sumOfCapped(sizes[:i+1], minGroupBytes) > available })
 	// Find the largest limit per group at which those groups still fit. It shortens only the longest ones.
 	groupBytes := sort.Search(available, func(n int) bool { return sumOfCapped(sizes[:shown], n+1) > available })
+
 	var b strings.Builder
 	for _, group := range o.groups[:shown] {
 		b.WriteString(group.format(groupBytes))
 	}
+
 	omitted := o.omitted
 	for _, group := range o.groups[shown:] {
 		omitted += len(group.machines)
@@ -107,7 +120,7 @@ func (g *identicalOutputGroup) size() int {
 }
 
 // format renders the group's machine names and output in at most maxBytes. If space is short, it shortens the list of
-// machines first. Don't use it to shorten a group to less than minGroupBytes.
+// machines first. maxBytes must be at least minGroupBytes, unless the group fits in full.
 func (g *identicalOutputGroup) format(maxBytes int) string {
 	available := maxBytes - groupPunctuationBytes
 	// The names get the space that the text leaves, but at least a quarter.
@@ -116,12 +129,14 @@ func (g *identicalOutputGroup) format(maxBytes int) string {
 	return names + ":\n" + truncateText(g.text, available-len(names)) + "\n\n"
 }
 
-// joinMachines lists as many machines as fit in maxBytes, but at least one, and counts the others.
+// joinMachines returns a list such as "web-01, web-02 and 7 more". It names as many machines as fit in maxBytes, but at
+// least one.
 func joinMachines(machines []string, maxBytes int) string {
 	all := strings.Join(machines, ", ")
 	if len(all) <= maxBytes || len(machines) == 1 {
 		return all
 	}
+
 	named := 1
 	size := len(machines[0]) + len(" and 1000000 more")
 	for ; named < len(machines)-1; named++ {
@@ -135,8 +150,8 @@ func joinMachines(machines []string, maxBytes int) string {
 
 func machineLabel(machine string) string { return plain.SingleLine(machine, maxMachineNameBytes) }
 
-// truncateText shortens text to at most maxBytes, including a last line that says so. It cuts at the end of a line,
-// unless that would waste much of the space.
+// truncateText shortens text to at most maxBytes, and ends it with a line that says the rest is left out. It cuts at
+// the end of a line, unless that would waste much of the space.
 func truncateText(text string, maxBytes int) string {
 	if len(text) <= maxBytes {
 		return text

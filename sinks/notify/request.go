@@ -19,12 +19,16 @@ import (
 	"github.com/syscollective/saltpeter/internal/plain"
 )
 
+// This file sends the HTTP requests of webhooks, Alertmanager and heartbeats, and turns the responses into errors.
+// Users can read these errors, but the URL and credentials may be secret. So an error names only the host, and secrets
+// are removed from any text that it quotes.
+
 const (
 	sendTimeout      = 30 * time.Second
 	maxResponseBytes = 4 << 10
 )
 
-// errInvalidAddress omits the URL, because it may be a secret.
+// errInvalidAddress means that a receiver's URL is malformed. It does not quote the URL, which may be a secret.
 var errInvalidAddress = errors.New("invalid URL")
 
 // postJSON posts body to address. Its errors mention only the host, because the rest of the URL may be a secret.
@@ -59,6 +63,7 @@ func doRequest(client *http.Client, req *http.Request) error {
 
 // redactTransportError converts the error of an HTTP client into a short error that contains no secrets.
 func redactTransportError(r *http.Request, err error) error {
+	// Strip the wrappers that repeat the URL and the network address.
 	if urlErr, ok := errors.AsType[*url.Error](err); ok {
 		err = urlErr.Err
 	}
@@ -68,7 +73,8 @@ func redactTransportError(r *http.Request, err error) error {
 			err = fmt.Errorf("the proxy can't be reached: %w", err)
 		}
 	}
-	// The error may quote a malformed response.
+
+	// The error may quote a malformed response, which may in turn quote the request.
 	if redacted := redactRequestSecrets(r, err.Error()); redacted != err.Error() {
 		err = errors.New(redacted)
 	}
@@ -131,8 +137,8 @@ func retryDelayInResponse(resp *http.Response) time.Duration {
 	}
 }
 
-// rejectionReasonInBody returns the error text in the body of a 2xx response, or "" if there is none. It recognizes the
-// formats of these services:
+// rejectionReasonInBody returns the error text in the body of a 2xx response, or "" if there is none. excerpt is the
+// body as one line, with secrets removed. Some services report errors in this way:
 //   - Healthchecks: "OK (not found)"
 //   - Slack and Uptime Kuma: {"ok": false, …}
 //   - DingTalk and WeCom: {"errcode": 310000, …}
@@ -140,6 +146,7 @@ func rejectionReasonInBody(body []byte, excerpt string) string {
 	if reason, found := strings.CutPrefix(excerpt, "OK ("); found {
 		return strings.TrimSuffix(reason, ")")
 	}
+
 	var status struct {
 		OK   *bool `json:"ok"`
 		Code int   `json:"errcode"`

@@ -21,8 +21,8 @@ func sanitizeText(text string) string {
 	return strings.Trim(b.String(), "\n")
 }
 
-// decodeInvalidBytesAsLatin1 returns text as valid UTF-8. It reads other bytes as Latin-1, which old scripts and file
-// names often use. Bytes that are not printable in Latin-1 become U+FFFD.
+// decodeInvalidBytesAsLatin1 returns text as valid UTF-8. It interprets each invalid byte as Latin-1, which old scripts
+// and file names often use. A byte that is not printable in Latin-1 becomes U+FFFD.
 func decodeInvalidBytesAsLatin1(text string) string {
 	if utf8.ValidString(text) {
 		return text

@@ -22,8 +22,8 @@ const (
 	formNotice
 )
 
-// maxTextBytesByForm limits the text of a shortened message, for each level of detail. The limits suit Discord, which
-// accepts 2,000 characters, and services that accept only 1,024.
+// maxTextBytesByForm limits the text of a shortened message. The first limit suits Discord, which accepts 2,000
+// characters. The second suits services that accept only 1,024.
 var maxTextBytesByForm = map[messageForm]int{formBrief: 1400, formNoOutput: 900}
 
 // shortenMessage returns m reduced to the given level of detail. It does not modify m.

@@ -11,12 +11,14 @@ import (
 	"github.com/syscollective/saltpeter/internal/units"
 )
 
-// summaryTitle returns one title for several changes. Only the latest change of each job or cluster alert counts.
+// summaryTitle returns one title for several changes, such as "2 jobs failed, 1 ok again". It considers only the latest
+// change of each job or cluster alert.
 func summaryTitle(changes []Change) string {
 	changes = latestChangePerJobOrAlert(changes)
 	if len(changes) == 1 {
 		return changes[0].Title
 	}
+
 	var parts []string
 	resolved, removed := 0, 0
 	jobsWithOutput := make(map[string]bool)
@@ -63,7 +65,8 @@ func summaryTitle(changes []Change) string {
 	return cmp.Or(strings.Join(parts, ", "), units.FormatCount(len(changes), "change"))
 }
 
-// countFormats holds the phrases that count each kind of change in a title, in the order in which they appear.
+// countFormats holds the phrases with which a summary title counts each kind of change. They appear in the title in
+// this order.
 var countFormats = []struct {
 	kind             saltpeter.AlertKind
 	singular, plural string
@@ -74,8 +77,8 @@ var countFormats = []struct {
 	{kindStartDropped, "1 start did not go as planned", "%d starts did not go as planned"},
 }
 
-// isJobRemoval reports whether an alert ended because its job was removed. An empty c.Run distinguishes this from a
-// recovery, which always names the successful run.
+// isJobRemoval reports whether an alert ended because its job was removed. Such a change names no run, whereas a
+// recovery always names the run that succeeded.
 func (c *Change) isJobRemoval() bool { return c.Over && c.Job != "" && c.Run == "" }
 
 // latestChangePerJobOrAlert removes outdated alert changes. It keeps only the latest change for each job and for each
@@ -84,13 +87,14 @@ func latestChangePerJobOrAlert(changes []Change) []Change {
 	type subject struct{ job, name, kind, id string }
 	subjectOf := func(c *Change) subject {
 		if c.Kind == kindOutput || c.Kind == kindStartDropped {
-			return subject{id: c.ID}
+			return subject{id: c.ID} // unique, so nothing replaces this change
 		}
 		if c.Job != "" {
 			return subject{job: c.Job}
 		}
 		return subject{name: c.Name, kind: string(c.Kind)}
 	}
+
 	last := make(map[subject]int, len(changes))
 	for i := range changes {
 		last[subjectOf(&changes[i])] = i
@@ -98,6 +102,7 @@ func latestChangePerJobOrAlert(changes []Change) []Change {
 	if len(last) == len(changes) {
 		return changes
 	}
+
 	result := make([]Change, 0, len(last))
 	for i := range changes {
 		if last[subjectOf(&changes[i])] == i {

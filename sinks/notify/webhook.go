@@ -38,6 +38,8 @@ func (w *Webhook) encodeBody(m *Message) ([]byte, error) {
 	if w.Body == nil {
 		return encodeJSON(m)
 	}
+
+	// The template is JSON whose strings may contain variables, such as {"content": "$title: $text"}. "$$" gives "$".
 	var template any
 	if err := json.Unmarshal(w.Body, &template); err != nil {
 		return nil, err
@@ -57,8 +59,8 @@ func encodeJSON(v any) ([]byte, error) {
 	return b.Bytes(), err
 }
 
-// expandTemplate replaces the $variables in all strings of a decoded JSON template. The result is encoded afterwards,
-// so a value can never break out of its string.
+// expandTemplate replaces the $variables in all strings of a decoded JSON template. Because the caller encodes the
+// result as JSON afterwards, quotes in a variable's value can't change the structure of the JSON.
 func expandTemplate(template any, lookup func(string) string) any {
 	switch t := template.(type) {
 	case string:

@@ -11,11 +11,19 @@ import (
 	"github.com/syscollective/saltpeter/sinks"
 )
 
+// Each day's documents go to a search index of their own. An index is "blocked" if it accepts no documents, for example
+// because it is closed or read-only. It must not hold up the other indices. So the Writer skips its events and
+// remembers only the first sequence number. Later it reads the events from the change feed again, and retries them.
+
 const (
-	maxBlockedAge        = 7 * 24 * time.Hour // how long a document waits for a blocked index
+	// maxBlockedAge is how long after its event a document is still retried if its index accepts no documents.
+	maxBlockedAge = 7 * 24 * time.Hour
+	// blockedRetryInterval is how often the Writer retries an index that accepts no documents.
 	blockedRetryInterval = 30 * time.Second
-	retryBatchSize       = 100              // documents that are retried at a time
-	maxClockSkew         = 10 * time.Minute // between the clocks of successive leaders
+	// retryBatchSize is how many postponed documents are sent again at a time.
+	retryBatchSize = 100
+	// maxClockSkew is the largest expected difference between the clocks of two successive leaders.
+	maxClockSkew = 10 * time.Minute
 )
 
 // blockedIndex tracks a search index that currently accepts no documents. The events for that index wait in the change
@@ -25,15 +33,16 @@ type blockedIndex struct {
 	reason   string
 }
 
-// postponeUntilIndexUnblocks marks the item's index as blocked (not accepting documents), so that the item is retried
-// later. If the item's event is older than maxBlockedAge, it is reported as rejected instead.
+// postponeUntilIndexUnblocks arranges a later retry for a document whose index currently accepts no documents. If the
+// document's event is older than maxBlockedAge, it reports the document as rejected instead.
 func (w *Writer) postponeUntilIndexUnblocks(item *bulkItem, reason string, reporter sinks.StatusReporter) {
 	if time.Since(time.UnixMilli(item.event.Millis)) > maxBlockedAge {
 		w.reportRejected(item, reason, reporter)
 		return
 	}
+
 	if len(w.blockedIndices) == 0 {
-		w.lastBlockedRetry = time.Now()
+		w.lastBlockedRetry = time.Now() // wait a full interval before the first retry
 	}
 	if w.blockedIndices[item.index] == nil {
 		w.blockedIndices[item.index] = &blockedIndex{firstSeq: item.event.Seq}
@@ -43,7 +52,8 @@ func (w *Writer) postponeUntilIndexUnblocks(item *bulkItem, reason string, repor
 	blocked.reason = reason
 }
 
-// Keep implements sinks.BackgroundWorker. It retries the documents of blocked indices once per blockedRetryInterval.
+// Keep implements sinks.BackgroundWorker. Once per blockedRetryInterval, it retries the documents that were postponed
+// because their index accepted none.
 func (w *Writer) Keep(ctx context.Context, reporter sinks.StatusReporter) (status sinks.WorkStatus) {
 	if len(w.blockedIndices) > 0 && time.Since(w.lastBlockedRetry) >= blockedRetryInterval {
 		for _, index := range slices.Sorted(maps.Keys(w.blockedIndices)) {
@@ -53,6 +63,8 @@ func (w *Writer) Keep(ctx context.Context, reporter sinks.StatusReporter) (statu
 		}
 		w.lastBlockedRetry = time.Now()
 	}
+
+	// Report the indices that are still blocked.
 	for _, index := range slices.Sorted(maps.Keys(w.blockedIndices)) {
 		blocked := w.blockedIndices[index]
 		if status.Oldest == 0 || blocked.firstSeq < status.Oldest {

@@ -17,7 +17,7 @@ type bulkItem struct {
 	event            *saltpeter.Event
 	doc              *eventDocument
 	encoded          []byte // action line and document line for the _bulk API
-	legacyFieldsOnly bool   // the document has only the Python Saltpeter's fields
+	legacyFieldsOnly bool   // doc has only the fields that the Python Saltpeter wrote
 }
 
 func (w *Writer) newBulkItem(ctx context.Context, indexPrefix string, r *sinks.Record) (*bulkItem, error) {
@@ -29,11 +29,15 @@ func (w *Writer) newBulkItem(ctx context.Context, indexPrefix string, r *sinks.R
 	return item, item.encode()
 }
 
-// indexName returns the name of the daily index for a time in Unix milliseconds.
+// indexName returns the name of the daily index for a time in Unix milliseconds, such as "PREFIX-2026.12.22".
 func indexName(prefix string, millis int64) string {
 	return prefix + time.UnixMilli(millis).UTC().Format("-2006.01.02")
 }
 
+// encode sets item.encoded to the two lines that the _bulk API expects for one document:
+//
+//	{"create":{"_id":"ID","_index":"INDEX"}}
+//	{"job_name":"backup", …}
 func (item *bulkItem) encode() error {
 	var b bytes.Buffer
 	enc := json.NewEncoder(&b)

@@ -19,16 +19,22 @@ type bulkItemResult struct {
 type bulkItemOutcome int
 
 const (
-	outcomeStored       bulkItemOutcome = iota
-	outcomeRejected                     // the server will never accept the document
-	outcomeIndexBlocked                 // the index is read-only, closed or can't be created; needs an administrator
-	outcomeRetry                        // the server is busy
+	// outcomeStored means that the server has the document.
+	outcomeStored bulkItemOutcome = iota
+	// outcomeRejected means that the server will never accept the document.
+	outcomeRejected
+	// outcomeIndexBlocked means that the document's index is read-only, is closed or can't be created. An administrator
+	// must fix that.
+	outcomeIndexBlocked
+	// outcomeRetry means that the server is busy, and the document should be sent again.
+	outcomeRetry
 )
 
 func (r *bulkItemResult) outcome() bulkItemOutcome {
 	isClientError := r.Status/100 == 4 && r.Status != http.StatusTooManyRequests
 	switch {
 	case r.Status == http.StatusConflict || r.Status/100 == 2:
+		// A conflict means that an earlier delivery has already stored the document.
 		return outcomeStored
 	case r.isDocumentError():
 		return outcomeRejected
@@ -38,15 +44,15 @@ func (r *bulkItemResult) outcome() bulkItemOutcome {
 	return outcomeRetry
 }
 
-// documentErrorTypes lists the errors that are caused by the document itself, so that a retry can't help. Other errors
-// are problems of the server, such as a closed index or the shard limit.
+// documentErrorTypes lists the types of errors that the document itself causes. Sending the same document again can't
+// help. Other errors are problems of the server, such as a closed index or too many shards.
 var documentErrorTypes = []string{
 	"mapper_parsing_exception", "document_parsing_exception", "strict_dynamic_mapping_exception",
 }
 
-// documentErrorPrefixes identifies errors caused by a bad document, by the start of their reason text. Their type,
-// illegal_argument_exception, is ambiguous. Servers also use that type for setup problems, such as a missing pipeline
-// or an alias without a write index.
+// documentErrorPrefixes lists the beginnings of error messages that mean a document is invalid. These errors can't be
+// recognized by their type, illegal_argument_exception. Servers also use that type for setup problems, such as a
+// missing pipeline or an alias without a write index.
 var documentErrorPrefixes = []string{"Document contains at least one immense term", "Limit of total fields"}
 
 func (r *bulkItemResult) isDocumentError() bool {

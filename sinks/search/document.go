@@ -10,7 +10,8 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// maxOutputBytes limits the command output in one document. By default, servers accept requests of up to 100 MB.
+// maxOutputBytes limits the command output in one document. It stays well below the 100 MB that a server accepts in one
+// request by default.
 const maxOutputBytes = 16 << 20
 
 // eventDocument is the JSON that is indexed for one event. It starts with the fields that the Python Saltpeter wrote,
@@ -30,7 +31,8 @@ type eventDocument struct {
 	Duration *float64 `json:"duration,omitempty"` // seconds that the command or run took
 }
 
-// documentTypes maps event types to their msg_type in the Python Saltpeter. Other event types produce no document.
+// documentTypes maps each type of event to the msg_type field of its document, as the Python Saltpeter wrote it. Events
+// of other types produce no document.
 var documentTypes = map[saltpeter.EventType]string{
 	saltpeter.EventRunClaimed:         "start",
 	saltpeter.EventLauncherError:      "test_ping_failed",
@@ -42,11 +44,11 @@ var documentTypes = map[saltpeter.EventType]string{
 	saltpeter.EventOverlap:            "overlap",
 }
 
-// RunHistory looks up details of a run that events don't carry. They are available until the run is removed from the
-// history.
+// RunHistory looks up the details of a run that its events don't include. The details are available until the run is
+// removed from the history.
 type RunHistory interface {
-	// Took returns what started the event's run, and how long the command ran on the event's machine or how long the
-	// whole run took. The duration is negative if it is unknown.
+	// Took returns the cause of the event's run, such as the schedule, and a duration. For a machine's result, this is
+	// how long the command ran. For the end of a run, it is how long the whole run took. It is negative if unknown.
 	Took(e *saltpeter.Event) (cause string, elapsed time.Duration)
 }
 
@@ -62,12 +64,14 @@ func (w *Writer) newEventDocument(ctx context.Context, e *saltpeter.Event) (*eve
 		Type:    documentTypes[e.Type],
 		State:   e.State,
 	}
+
 	cause, elapsed := w.History.Took(e)
 	doc.Cause = cause
 	if elapsed >= 0 {
 		seconds := elapsed.Seconds()
 		doc.Duration = &seconds
 	}
+
 	switch e.Type {
 	case saltpeter.EventLauncherError:
 		doc.Output = e.Text

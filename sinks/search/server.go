@@ -21,7 +21,10 @@ const requestTimeout = time.Minute
 
 // Limits on how much of a response is read.
 const (
-	maxResponseBytes      = 4 * maxBulkBytes // an error may quote a document's value more than once
+	// maxResponseBytes limits the size of a successful response. It exceeds the size of a request, because the error
+	// for one document may quote that document's content several times.
+	maxResponseBytes = 4 * maxBulkBytes
+	// maxErrorResponseBytes limits how much of an error response is read.
 	maxErrorResponseBytes = 64 << 10
 )
 
@@ -43,22 +46,25 @@ type Server struct {
 	failovers int // number of failed requests; selects the current address
 }
 
-// indexMappings disables date detection in each new daily index. Otherwise, if the day's first output were
-// "2026-12-22", the server would expect a date in every later output. Users' index templates still apply.
+// indexMappings is the request body that creates a daily index. It turns off date detection. Otherwise, if the day's
+// first output were "2026-12-22", the server would expect a date in every later output. Users' index templates still
+// apply.
 const indexMappings = `{"mappings":{"date_detection":false,"properties":{"@timestamp":{"type":"date"}}}}`
 
-// createIndex tries to create a daily index. It returns false if the request should be repeated later. An existing
-// index or a missing permission counts as done, because documents can be sent anyway.
+// createIndex tries to create a daily index, and returns false if it should be tried again later. It also returns true
+// if the index exists or permission is denied, because documents can be sent anyway.
 func (s *Server) createIndex(ctx context.Context, index string) bool {
 	status, _, err := s.requestWithFailover(ctx, http.MethodPut, "/"+index, "application/json", []byte(indexMappings))
 	return err == nil && status < http.StatusInternalServerError && status != http.StatusTooManyRequests
 }
 
+// sendBulk sends the documents in one request, and returns one result for each, in the same order.
 func (s *Server) sendBulk(ctx context.Context, batch []*bulkItem) ([]bulkItemResult, error) {
 	var body bytes.Buffer
 	for _, item := range batch {
 		body.Write(item.encoded)
 	}
+
 	status, response, err := s.requestWithFailover(ctx, http.MethodPost, "/_bulk", "application/x-ndjson", body.Bytes())
 	switch {
 	case err != nil:
@@ -69,6 +75,7 @@ func (s *Server) sendBulk(ctx context.Context, batch []*bulkItem) ([]bulkItemRes
 		return nil, fmt.Errorf("the server returned HTTP %d: %s",
 			status, plain.SingleLine(errorReason(response), maxReasonBytes))
 	}
+
 	var decoded struct{ Items []map[string]bulkItemResult }
 	if err := json.Unmarshal(response, &decoded); err != nil || len(decoded.Items) != len(batch) {
 		start := response[:min(len(response), maxErrorResponseBytes)]
@@ -94,6 +101,7 @@ func (s *Server) requestWithFailover(
 		if err == nil && status < http.StatusInternalServerError {
 			return status, response, nil
 		}
+
 		s.failovers++
 		if err != nil {
 			errs = append(errs, err)
@@ -102,6 +110,8 @@ func (s *Server) requestWithFailover(
 			return 0, nil, ctx.Err()
 		}
 	}
+
+	// All addresses have failed. If the last one responded, return its 5xx response.
 	if status != 0 {
 		return status, response, nil
 	}
@@ -113,6 +123,7 @@ func (s *Server) requestOneAddress(
 ) (int, []byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
+
 	req, err := http.NewRequestWithContext(ctx, method, strings.TrimSuffix(address, "/")+path, bytes.NewReader(body))
 	if err != nil {
 		// Omit the URL, because it may contain a password.
@@ -122,12 +133,14 @@ func (s *Server) requestOneAddress(
 	if err := s.Authorize(req); err != nil {
 		return 0, nil, err
 	}
+
 	resp, err := s.Client.Do(req)
 	if err != nil {
 		err = cmp.Or(errors.Unwrap(err), err) // remove the URL that net/http adds
 		return 0, nil, fmt.Errorf("%s does not answer: %w", req.URL.Host, bounded.ShortenError(err))
 	}
 	defer resp.Body.Close()
+
 	var response []byte
 	if resp.StatusCode == http.StatusOK {
 		response, err = bounded.ReadAll(resp.Body, maxResponseBytes)

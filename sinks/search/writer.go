@@ -27,7 +27,7 @@ type Writer struct {
 	Server  Server
 	Outputs sinks.OutputStore
 	History RunHistory
-	// Feed is used to reread the events of documents that had to wait for a blocked index.
+	// Feed is the change feed. The Writer reads events from it again if their index did not accept them earlier.
 	Feed interface {
 		Records(from uint64, yield func(sinks.Record) bool) error
 	}
@@ -40,7 +40,7 @@ type Writer struct {
 
 	blockedIndices   map[string]*blockedIndex // by index name
 	lastBlockedRetry time.Time
-	storedCount      int // documents that the server has confirmed
+	storedCount      int // number of documents that the server has confirmed
 }
 
 // Wants implements sinks.Destination. It reports whether an event produces a document.
@@ -115,7 +115,7 @@ func (w *Writer) sendWithRetries(ctx context.Context, batch []*bulkItem, reporte
 			reporter.Problem(err.Error())
 		default:
 			remaining, busy := w.handleBulkResults(batch, results, reporter)
-			if len(remaining) < len(batch) {
+			if len(remaining) < len(batch) { // progress resets the backoff
 				w.retryDelay = 0
 			}
 			batch = remaining
@@ -123,6 +123,7 @@ func (w *Writer) sendWithRetries(ctx context.Context, batch []*bulkItem, reporte
 				continue
 			}
 		}
+
 		if err := w.backOff(ctx); err != nil {
 			return err
 		}
@@ -130,9 +131,9 @@ func (w *Writer) sendWithRetries(ctx context.Context, batch []*bulkItem, reporte
 	return nil
 }
 
-// createMissingIndices tries once to create each missing index that the batch needs.
+// createMissingIndices creates the indices that the batch needs. If that fails for an index, a later call tries again.
 func (w *Writer) createMissingIndices(ctx context.Context, batch []*bulkItem) {
-	lastIndex := ""
+	lastIndex := "" // avoids repeating a failed request for each of the index's documents
 	for _, item := range batch {
 		if !w.createdIndices[item.index] && item.index != lastIndex {
 			lastIndex = item.index
@@ -150,6 +151,7 @@ func (w *Writer) resendOversizedBatch(ctx context.Context, batch []*bulkItem, re
 		}
 		return w.sendWithRetries(ctx, batch[half:], reporter)
 	}
+
 	halved, err := batch[0].halveOutput()
 	if err != nil {
 		return err
@@ -166,7 +168,7 @@ func (w *Writer) resendOversizedBatch(ctx context.Context, batch []*bulkItem, re
 func (w *Writer) handleBulkResults(
 	batch []*bulkItem, results []bulkItemResult, reporter sinks.StatusReporter,
 ) (remaining []*bulkItem, busy bool) {
-	reason := ""
+	busyReason := ""
 	for i, item := range batch {
 		switch result := &results[i]; result.outcome() {
 		case outcomeStored:
@@ -188,12 +190,12 @@ func (w *Writer) handleBulkResults(
 			w.postponeUntilIndexUnblocks(item, result.reason(), reporter)
 		case outcomeRetry:
 			remaining = append(remaining, item)
-			reason = fmt.Sprintf("%s: %s", item.index, result.reason())
+			busyReason = fmt.Sprintf("%s: %s", item.index, result.reason())
 			busy = true
 		}
 	}
 	if busy {
-		reporter.Problem(reason)
+		reporter.Problem(busyReason)
 	}
 	return remaining, busy
 }

@@ -48,7 +48,7 @@ func (opts *Options) AddFlags(fs *pflag.FlagSet) {
 	fs.IntVar(&opts.GossipPort, "gossip-port", 8891, "port for gossip")
 }
 
-// address returns the HOST:PORT that users open.
+// address returns the HOST:PORT at which users reach the demo's web pages and API.
 func (opts *Options) address() string {
 	return net.JoinHostPort(opts.Subnet+".1", strconv.Itoa(opts.APIPort))
 }
@@ -57,20 +57,20 @@ func (opts *Options) address() string {
 type demo struct {
 	Options
 	demoDir
-	executable string
+	executable string         // path of the saltpeter program
 	started    time.Time      // when the sample history ends, in the time zone of the schedules
 	files      *config.Result // the sample configuration
 	client     *client.Client // uses the nodes' sockets
 	proxy      *proxy
 
 	nodeExits   chan int // receives the number of each node that exits
-	initialized bool
+	initialized bool     // the cluster has been initialized, so it may have runs
 
 	outMu sync.Mutex // guards out
 	out   io.Writer
 }
 
-// errForcedShutdown means that another interrupt cut the graceful shutdown short.
+// errForcedShutdown means that the user pressed Ctrl-C again before the graceful shutdown had finished.
 var errForcedShutdown = errors.New("shutdown was forced")
 
 // Run starts the nodes, prints commands to try, and waits for Ctrl-C. It then kills the runs and stops the nodes. A
@@ -79,12 +79,15 @@ func Run(opts Options, out io.Writer) (code int, err error) {
 	interrupts := make(chan os.Signal, 2)
 	signal.Notify(interrupts, syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP)
 	defer signal.Stop(interrupts)
-	// Without this, a message would kill the demo and leave its nodes running if the reader of out has exited.
+	// Catch SIGPIPE. If out is a closed pipe, printing would otherwise kill the demo and leave its nodes running.
 	signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE)
+
 	d := &demo{Options: opts, out: out, nodeExits: make(chan int, nodeCount)}
 	if err := d.prepare(); err != nil {
 		return exitFailed, errors.Join(err, d.cleanUp())
 	}
+
+	// Run the demo until the first interrupt.
 	err = runUntilInterrupt(interrupts, func(ctx context.Context) error {
 		token, err := d.startCluster(ctx)
 		if ctx.Err() != nil {
@@ -98,6 +101,7 @@ func Run(opts Options, out io.Writer) (code int, err error) {
 		d.restartStoppedNodes(ctx)
 		return nil
 	})
+
 	// A graceful shutdown takes a few seconds. Another interrupt aborts it.
 	shutdownErr := runUntilInterrupt(interrupts, func(ctx context.Context) error {
 		d.shutdown(ctx)
@@ -108,6 +112,7 @@ func Run(opts Options, out io.Writer) (code int, err error) {
 	})
 	d.killAllProcesses()
 	removeErr := d.cleanUp()
+
 	switch {
 	case shutdownErr != nil:
 		return exitInterrupted, removeErr
@@ -134,7 +139,8 @@ func runUntilInterrupt(interrupts <-chan os.Signal, f func(context.Context) erro
 	}
 }
 
-// cleanUp releases what prepare has created, even if prepare failed.
+// cleanUp closes the proxy and the API client, and removes the demo's directory. It is safe to call even if prepare
+// failed.
 func (d *demo) cleanUp() error {
 	if d.proxy != nil {
 		d.proxy.close()

@@ -18,7 +18,7 @@ import (
 // dirVariable is the environment variable from which the helper programs read the path of the demo's directory.
 const dirVariable = "SP_DEMO_DIR"
 
-// killLeaderProgram is the name of the helper that shows a failover.
+// killLeaderProgram is the name of the command with which a user kills the demo's leader, to watch a failover.
 const killLeaderProgram = "kill-leader"
 
 // failoverTimeout is how long kill-leader waits for a new leader.
@@ -51,8 +51,8 @@ func RunHelperProgram(args []string, out io.Writer) (code int, err error) {
 	return 0, nil
 }
 
-// runSimulatedProgram simulates the named program in real time. It prints each line of the program's output when that
-// line is due, and returns the exit code. It changes nothing outside the demo's directory.
+// runSimulatedProgram simulates the named program in real time, and returns its exit code. It prints the program's
+// output line by line, and changes nothing outside the demo's directory.
 func (d demoDir) runSimulatedProgram(name string, args []string, out io.Writer) (code int, err error) {
 	text, err := os.ReadFile(d.path(startTimeFile))
 	if err != nil {
@@ -62,6 +62,7 @@ func (d demoDir) runSimulatedProgram(name string, args []string, out io.Writer) 
 	if err != nil {
 		return exitFailed, err
 	}
+
 	_, cleanedErr := os.Stat(d.path(diskCleanedFile))
 	now := time.Now().In(demoStart.Location())
 	call := sample.ProgramCall{
@@ -73,6 +74,7 @@ func (d demoDir) runSimulatedProgram(name string, args []string, out io.Writer) 
 		DiskCleaned: cleanedErr == nil,
 	}
 	result := call.Simulate()
+
 	for i, line := range result.Lines {
 		due := now.Add(result.TimeUntilLine(i))
 		time.Sleep(time.Until(due))
@@ -86,7 +88,7 @@ func (d demoDir) runSimulatedProgram(name string, args []string, out io.Writer) 
 	return result.ExitCode, nil
 }
 
-// killLeader kills the leader's process, and reports how long the takeover took.
+// killLeader kills the leader's process, and prints how long it took another node to take over.
 func (d demoDir) killLeader(out io.Writer) error {
 	ctx, cancel := context.WithTimeout(context.Background(), failoverTimeout)
 	defer cancel()
@@ -95,6 +97,8 @@ func (d demoDir) killLeader(out io.Writer) error {
 		return err
 	}
 	defer nodes.Close()
+
+	// Find the leader's process by its data directory. Refuse to kill it if the cluster can't lose another node.
 	cluster, err := nodes.Cluster(ctx)
 	if err != nil {
 		return fmt.Errorf("find the leader: %w", err)
@@ -105,11 +109,14 @@ func (d demoDir) killLeader(out io.Writer) error {
 		return fmt.Errorf("a node is still down, and two nodes are needed to elect a leader: try again in %s",
 			restartDelay)
 	}
+
 	for _, pid := range pids {
 		_ = syscall.Kill(pid, syscall.SIGKILL) // the node may have just exited
 	}
 	killed := time.Now()
 	fmt.Fprintf(out, "Killed the leader %s (kill -9 %d).\n", leader, pids[0])
+
+	// Wait for a new leader.
 	for sleep.For(ctx, 50*time.Millisecond) {
 		status, err := nodes.Status(ctx)
 		newLeader := status.Value.Cluster.Leader

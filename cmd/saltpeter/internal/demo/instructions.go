@@ -7,7 +7,8 @@ import (
 	"github.com/syscollective/saltpeter/internal/plain"
 )
 
-// printInstructions prints the demo's address and three things to try. They fit a terminal of 80 by 24 characters.
+// printInstructions prints the demo's address and three things to try. The text fits a terminal of 80 columns and 24
+// lines.
 func (d *demo) printInstructions() {
 	d.printf(`
 Saltpeter runs on three nodes: open http://%s/
@@ -28,7 +29,7 @@ Notifications appear below. Ctrl-C stops the demo and removes its files.
 `, d.address(), len(d.files.Jobs), len(d.files.Settings.LocalMinions), plain.ShellQuote(d.path(shellSetupFile)))
 }
 
-// printEvent prints a line with the time of day.
+// printEvent prints a message on its own line, after the current time of day.
 func (d *demo) printEvent(format string, args ...any) {
 	d.printf("%s %s\n", time.Now().Format(time.TimeOnly), fmt.Sprintf(format, args...))
 }

@@ -22,7 +22,7 @@ const restartDelay = 15 * time.Second
 
 func (d *demo) nodeIP(n int) string { return fmt.Sprintf("%s.%d", d.Subnet, 10+n) }
 
-// nodeAddresses returns the HOST:PORT of the given port on each node.
+// nodeAddresses returns one HOST:PORT address for each node, using the given port.
 func (d *demo) nodeAddresses(port int) (addresses []string) {
 	for _, n := range allNodes {
 		addresses = append(addresses, net.JoinHostPort(d.nodeIP(n), strconv.Itoa(port)))
@@ -30,16 +30,14 @@ func (d *demo) nodeAddresses(port int) (addresses []string) {
 	return addresses
 }
 
-// startNode starts node n, and sends n to d.nodeExits when the node exits.
-//
-// The node must survive Ctrl-C, because the demo still needs it to kill the active runs. It therefore gets its own Unix
-// session.
+// startNode starts node n as a child process. When that process exits, n is sent to d.nodeExits.
 func (d *demo) startNode(n int) error {
 	log, err := os.OpenFile(d.path("n%d.log", n), os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o644)
 	if err != nil {
 		return fmt.Errorf("start n%d: %w", n, err)
 	}
 	defer log.Close()
+
 	cmd := exec.Command(d.executable,
 		"-c", d.path(configDir),
 		"--name", fmt.Sprint("n", n),
@@ -59,10 +57,13 @@ func (d *demo) startNode(n int) error {
 	// Jobs inherit the node's environment.
 	cmd.Env = append(os.Environ(), dirVariable+"="+d.dir, "PATH="+d.path(programDir)+":"+os.Getenv("PATH"))
 	cmd.Stderr = log
+
+	// Give the node its own Unix session, so that it survives Ctrl-C. The demo still needs it to kill the active runs.
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 	if err := cmd.Start(); err != nil {
 		return fmt.Errorf("start n%d: %w", n, err)
 	}
+
 	go func() {
 		_ = cmd.Wait() // the user may kill the node on purpose
 		d.nodeExits <- n
@@ -70,7 +71,8 @@ func (d *demo) startNode(n int) error {
 	return nil
 }
 
-// restartStoppedNodes starts each node again restartDelay after it exits, as systemd would, until ctx is done.
+// restartStoppedNodes restarts any node that exits, as systemd would, after waiting for restartDelay. It returns when
+// ctx is done.
 func (d *demo) restartStoppedNodes(ctx context.Context) {
 	due := make(chan int, nodeCount)
 	for {

@@ -16,19 +16,26 @@ import (
 	"github.com/syscollective/saltpeter/internal/zones"
 )
 
-// The names of files in the demo's directory that several functions use.
+// These are the names of files and directories inside the demo's directory.
 const (
-	configDir       = "config"
-	programDir      = "programs"     // the simulated programs, for the jobs' PATH
-	toolDir         = "bin"          // kill-leader, for the user's PATH
-	shellSetupFile  = "env"          // sets up the user's shell
-	startTimeFile   = "started"      // holds demo.started, in RFC 3339
-	diskCleanedFile = "disk-cleaned" // exists once the simulated full disk has been cleaned
+	// configDir holds the sample jobs and settings.
+	configDir = "config"
+	// programDir holds the simulated programs. It is added to the PATH of jobs.
+	programDir = "programs"
+	// toolDir holds the kill-leader command. It is added to the user's PATH.
+	toolDir = "bin"
+	// shellSetupFile is a script that sets up the user's shell to work with the demo.
+	shellSetupFile = "env"
+	// startTimeFile holds the time at which the demo started, in RFC 3339 format.
+	startTimeFile = "started"
+	// diskCleanedFile exists once a job has cleaned the simulated full disk.
+	diskCleanedFile = "disk-cleaned"
 )
 
 // demoDir is the temporary directory with all of the demo's files.
 type demoDir struct{ dir string }
 
+// path returns the path of a file in the demo's directory. The file's name is formatted as by fmt.Sprintf.
 func (d demoDir) path(format string, args ...any) string {
 	return filepath.Join(d.dir, fmt.Sprintf(format, args...))
 }
@@ -46,8 +53,8 @@ func (d demoDir) newClient(nodes ...int) (*client.Client, error) {
 	return client.New(client.Config{Addrs: addrs, UserAgent: "saltpeter-demo"})
 }
 
-// prepare sets up everything that the demo needs before its nodes start. It opens the proxy's port, and creates the API
-// client and the temporary directory with the configuration and the helper programs.
+// prepare sets up everything that the demo needs before its nodes start: the proxy's port, the API client, and a
+// temporary directory with the configuration and the helper programs.
 func (d *demo) prepare() (err error) {
 	if d.executable, err = os.Executable(); err != nil {
 		return fmt.Errorf("find the saltpeter executable: %w", err)
@@ -56,6 +63,7 @@ func (d *demo) prepare() (err error) {
 	if err != nil {
 		return err
 	}
+
 	if d.proxy, err = openProxy(d.address(), d.nodeAddresses(d.APIPort)); err != nil {
 		return err
 	}
@@ -65,6 +73,7 @@ func (d *demo) prepare() (err error) {
 	if d.client, err = d.newClient(allNodes...); err != nil {
 		return err
 	}
+
 	if err := d.writeConfig(wrapper); err != nil {
 		return err
 	}
@@ -86,6 +95,7 @@ func (d *demo) writeConfig(wrapper string) error {
 		return err
 	}
 	d.started = time.Now().In(zone).Truncate(time.Second)
+
 	if err := os.Mkdir(d.path(configDir), 0o755); err != nil {
 		return err
 	}
@@ -99,6 +109,7 @@ func (d *demo) writeConfig(wrapper string) error {
 	if err := sample.WriteConfig(d.path(configDir), host); err != nil {
 		return err
 	}
+
 	d.files = config.Load(d.path(configDir))
 	if !d.files.OK() {
 		return fmt.Errorf("load the sample jobs: %s", d.files)
@@ -106,8 +117,8 @@ func (d *demo) writeConfig(wrapper string) error {
 	return nil
 }
 
-// linkHelperPrograms creates a directory in which each of the names is a link to this executable. See
-// [RunHelperProgram].
+// linkHelperPrograms creates dir, and puts a symbolic link to this executable in it for each name. When the executable
+// is started through such a link, it runs the helper program of that name (see [RunHelperProgram]).
 func (d *demo) linkHelperPrograms(dir string, names ...string) error {
 	err := os.Mkdir(d.path("%s", dir), 0o755)
 	for _, name := range names {

@@ -31,19 +31,21 @@ type notification struct {
 	} `json:"changes"`
 }
 
-// proxy is the reverse proxy through which users reach the demo's nodes. It keeps using the same node for as long as
-// that node accepts connections, so that a user never sees older state from a node that lags behind. It also adds a
-// token to requests, so that users don't have to sign in.
+// proxy is the reverse proxy through which users reach the demo's nodes. It adds a token to requests, so that users
+// don't have to sign in.
+//
+// It stays with one node for as long as that node accepts connections. Switching nodes could show the user older state,
+// because a node may lag behind.
 type proxy struct {
 	listener  net.Listener
 	server    http.Server
 	transport http.Transport
 	nodes     []string     // HOST:PORT of each node's API
-	current   atomic.Int32 // index in nodes
+	current   atomic.Int32 // index in nodes of the node in use
 }
 
-// openProxy returns a proxy that listens on address and forwards to the given nodes. Connections wait until its start
-// method is called.
+// openProxy returns a proxy that listens on address and forwards to the given nodes. It serves no requests until start
+// is called.
 func openProxy(address string, nodes []string) (*proxy, error) {
 	listener, err := net.Listen("tcp", address)
 	if err != nil {
@@ -51,7 +53,7 @@ func openProxy(address string, nodes []string) (*proxy, error) {
 			WithHint("if another demo or node is running, use other addresses: NET=127.0.7 make demo, or --net 127.0.7")
 	}
 	p := &proxy{listener: listener, nodes: nodes}
-	// An idle connection to a node that has since died would fail a request that can't be repeated.
+	// Don't reuse connections. An idle one may lead to a node that has died, and not every request can be repeated.
 	p.transport.DisableKeepAlives = true
 	p.transport.DialContext = p.dialNode
 	return p, nil
@@ -69,22 +71,26 @@ func (p *proxy) start(token string, notify func(notification)) {
 		}
 		notify(message)
 	})
+
 	mux.Handle("/", &httputil.ReverseProxy{
 		Rewrite: func(r *httputil.ProxyRequest) {
 			r.Out.URL.Scheme = "http"
 			r.Out.URL.Host = r.In.Host // dialNode ignores it
-			// Nodes check that requests with a cookie come from the same site, which they don't for a bearer token.
+
+			// Send the token as a cookie, so that the nodes reject requests from other sites. They skip that check for
+			// a bearer token.
 			cookies := append([]string{"saltpeter=" + token}, r.In.Header.Values("Cookie")...)
 			r.Out.Header.Set("Cookie", strings.Join(cookies, "; "))
 		},
 		Transport:     p,
-		FlushInterval: -1,
-		ErrorLog:      log.New(io.Discard, "", 0), // a killed node breaks its streams
+		FlushInterval: -1,                         // flush after each write, for streamed responses
+		ErrorLog:      log.New(io.Discard, "", 0), // errors are expected when a node is killed
 		ErrorHandler: func(w http.ResponseWriter, _ *http.Request, err error) {
 			http.Error(w, fmt.Sprintf("No node answers (%v). Stopped nodes start again by themselves.", err),
 				http.StatusBadGateway)
 		},
 	})
+
 	p.server.Handler = requireLocalHostName(mux)
 	p.server.ReadHeaderTimeout = time.Minute
 	go func() { _ = p.server.Serve(p.listener) }() // returns when close is called
@@ -104,7 +110,8 @@ func (p *proxy) RoundTrip(r *http.Request) (*http.Response, error) {
 	return response, err
 }
 
-// dialNode connects to the current node, or else to the next one that is up, which becomes the current node.
+// dialNode connects to the node that the proxy used last. If that fails, it tries the other nodes in turn, and
+// remembers the one that accepts.
 func (p *proxy) dialNode(ctx context.Context, network, _ string) (conn net.Conn, err error) {
 	first := int(p.current.Load())
 	for i := range p.nodes {
@@ -117,8 +124,8 @@ func (p *proxy) dialNode(ctx context.Context, network, _ string) (conn net.Conn,
 	return nil, err
 }
 
-// requireLocalHostName rejects requests for any host but an IP address or localhost. Otherwise a web page could point
-// its own domain at this computer, and run commands through the proxy's token (DNS rebinding).
+// requireLocalHostName rejects a request unless its Host header is an IP address or localhost. This prevents DNS
+// rebinding, in which a web page points its own domain at this computer and runs commands with the proxy's token.
 func requireLocalHostName(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		host := (&url.URL{Host: r.Host}).Hostname()

@@ -16,13 +16,15 @@ import (
 	"github.com/syscollective/saltpeter/internal/sleep"
 )
 
-// shutdown kills the runs and then stops the nodes gracefully, with a timeout for each step. A step can fail, for
-// example if most nodes are down, so the caller must call killAllProcesses afterward.
+// shutdown kills the runs and then stops the nodes gracefully. Either step can fail or time out, for example if most
+// nodes are down, so the caller must call killAllProcesses afterward.
 func (d *demo) shutdown(ctx context.Context) {
 	if d.initialized {
 		d.printf("\nstopping runs … (press Ctrl-C again to stop immediately)\n")
 		d.killRuns(ctx)
 	}
+
+	// Ask the nodes to stop, and wait up to ten seconds for them.
 	for _, pid := range d.nodePIDs() {
 		_ = syscall.Kill(pid, syscall.SIGTERM) // the node may have just exited
 	}
@@ -33,12 +35,14 @@ func (d *demo) shutdown(ctx context.Context) {
 	}
 }
 
+// killRuns asks the cluster to kill all runs, and waits for them to end. It gives up if the cluster does not respond.
 func (d *demo) killRuns(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, 20*time.Second)
 	defer cancel()
+
+	// Prevent new runs from starting while the current ones are killed.
 	maintenanceCtx, cancelMaintenance := context.WithTimeout(ctx, 5*time.Second)
 	defer cancelMaintenance()
-	// Prevent new runs from starting while the current ones are killed.
 	if _, err := d.client.MaintenanceOn(maintenanceCtx, "all", "", client.Span{Reason: "demo shutdown"}); err != nil {
 		return
 	}
@@ -51,6 +55,7 @@ func (d *demo) killRuns(ctx context.Context) {
 	for i := range runs.Items {
 		_, _ = d.client.Kill(ctx, runs.Items[i].ID, nil) // the run may have finished already
 	}
+
 	for {
 		status, err := d.client.Status(ctx)
 		if err != nil || status.Value.Runs.Unfinished == 0 {
@@ -62,19 +67,21 @@ func (d *demo) killRuns(ctx context.Context) {
 	}
 }
 
-// killAllProcesses kills what remains of the demo: the nodes, the wrappers, and
-// the wrappers' commands. Each command leads its own session, so its process group is killed separately.
+// killAllProcesses kills what remains of the demo: the nodes, the wrappers, and the wrappers' commands.
 func (d *demo) killAllProcesses() {
+	// Repeat for about five seconds, until no process is left.
 	for range 50 {
 		nodes := d.nodePIDs()
 		wrappers := d.wrapperPIDs()
 		if len(nodes)+len(wrappers) == 0 {
 			return
 		}
+
 		for _, pid := range nodes {
 			_ = syscall.Kill(pid, syscall.SIGKILL)
 		}
 		for _, pid := range wrappers {
+			// Each command has its own process group, so it must be killed separately. A negative PID means the group.
 			for _, command := range childPIDs(pid) {
 				_ = syscall.Kill(-command, syscall.SIGKILL)
 				_ = syscall.Kill(command, syscall.SIGKILL)

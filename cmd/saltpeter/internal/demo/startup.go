@@ -18,16 +18,20 @@ import (
 	"github.com/syscollective/saltpeter/internal/sleep"
 )
 
-// The names of the demo's tokens. They differ so that users can distinguish their own actions from the demo's setup.
+// The demo uses two API tokens, so that users can distinguish their own actions from the demo's setup.
 const (
-	userName  = "demo" // the proxy signs in with it
-	setupName = "demo-setup"
+	// userTokenName is the name of the API token that the proxy adds to the user's requests.
+	userTokenName = "demo"
+	// setupTokenName is the name of the API token with which the demo sets up its cluster.
+	setupTokenName = "demo-setup"
 )
 
 // startCluster forms the cluster, restores the sample history into it and starts the first live runs. It returns an
 // admin token.
 func (d *demo) startCluster(ctx context.Context) (token string, err error) {
 	d.printf("Starting three nodes with a week of sample history …\n")
+
+	// Generate the sample history while the cluster forms.
 	var backup bytes.Buffer
 	group, groupCtx := errgroup.WithContext(ctx)
 	group.Go(func() error { return d.formCluster(groupCtx) })
@@ -40,7 +44,8 @@ func (d *demo) startCluster(ctx context.Context) (token string, err error) {
 	if err := group.Wait(); err != nil {
 		return "", err
 	}
-	if token, err = d.createToken(ctx, userName); err != nil {
+
+	if token, err = d.createToken(ctx, userTokenName); err != nil {
 		return "", err
 	}
 	return token, d.loadHistory(ctx, backup.Bytes())
@@ -84,7 +89,8 @@ func (d *demo) allSocketsExist() bool {
 	return true
 }
 
-// loadHistory restores the backup with the sample history, ends the maintenance and starts the first live runs.
+// loadHistory restores the backup that holds the sample history. It then turns maintenance mode off, and starts the
+// first live runs.
 func (d *demo) loadHistory(ctx context.Context, backup []byte) error {
 	setup, err := d.newSetupClient(ctx)
 	if err != nil {
@@ -109,12 +115,13 @@ func (d *demo) loadHistory(ctx context.Context, backup []byte) error {
 	if err := d.retry(ctx, "end the maintenance after the restore", endMaintenance); err != nil {
 		return err
 	}
+
 	return d.retry(ctx, "start the first runs", func() error { return startFirstRuns(ctx, setup) })
 }
 
-// newSetupClient returns a client whose actions are attributed to setupName.
+// newSetupClient returns an API client with a token of its own, so that its actions are not attributed to the user.
 func (d *demo) newSetupClient(ctx context.Context) (*client.Client, error) {
-	token, err := d.createToken(ctx, setupName)
+	token, err := d.createToken(ctx, setupTokenName)
 	if err != nil {
 		return nil, err
 	}
@@ -164,6 +171,7 @@ func (d *demo) retry(ctx context.Context, description string, step func() error)
 		d.printf("The nodes are slow to answer. Trying again to %s …\n", description)
 		return false
 	})
+
 	if err := errors.Join(stepErr, waitErr); err != nil {
 		return fmt.Errorf("%s: %w", description, err)
 	}

@@ -1,6 +1,6 @@
-// Package history invents the demo's past. [WriteSampleBackup] plays the leader, the wrappers and the users against the
-// real state machine in simulated time, and saves the result as a backup that the demo's cluster restores. The package
-// starts no goroutines.
+// Package history generates the demo's past runs. [WriteSampleBackup] simulates the leader, the wrappers and the users,
+// and applies their commands to the real state machine in simulated time. It saves the result as a backup, which the
+// demo's cluster restores. The package starts no goroutines.
 package history
 
 import (
@@ -20,16 +20,18 @@ import (
 	"github.com/syscollective/saltpeter/internal/outlog"
 )
 
-// Jobs that start more often than every frequentInterval have only frequentHistoryLength of history. A week of their
-// runs would slow down the demo's start, and the pages show at most a day of them at once.
 const (
-	frequentInterval      = 5 * time.Minute
+	// frequentInterval defines a frequent job: one whose runs start less than this far apart.
+	frequentInterval = 5 * time.Minute
+	// frequentHistoryLength is how much history is simulated for a job that runs very often. A week of its runs would
+	// slow down the demo's start, and the web pages show at most a day of them at once.
 	frequentHistoryLength = 25 * time.Hour
 )
 
-// WriteSampleBackup simulates the past runs of the jobs in the given configuration, and writes the resulting state to w
-// as a backup. The end parameter is the time at which this history stops. It must be in the same time zone as the jobs'
-// schedules. The state machine keeps its files in scratchDir.
+// WriteSampleBackup simulates the past runs of the configured jobs, and writes the resulting state to w as a backup.
+//
+// The simulated history stops at the time end, which must be in the same time zone as the jobs' schedules. The state
+// machine keeps its files in scratchDir.
 func WriteSampleBackup(
 	ctx context.Context, w io.Writer, files *config.Result, end time.Time, scratchDir string,
 ) (err error) {
@@ -64,6 +66,7 @@ func (s *simulation) activateConfig(files *config.Result) error {
 	if err != nil {
 		return fmt.Errorf("encode settings: %w", err)
 	}
+
 	definitions := &fsm.PutDefinitions{}
 	revision := &fsm.ApplyConfig{ID: "sample", Last: true, FilesDigest: files.Digest, Settings: settings}
 	for _, job := range files.Jobs {
@@ -74,11 +77,11 @@ func (s *simulation) activateConfig(files *config.Result) error {
 		definitions.Encoded = append(definitions.Encoded, encoded)
 		revision.Jobs = append(revision.Jobs, saltpeter.JobDigest{Name: job.Name, Digest: saltpeter.DigestOf(encoded)})
 	}
+
 	return s.apply("n1", &fsm.InitCluster{ClusterID: "sample"}, fsm.NewestRules(), definitions, revision)
 }
 
-// scheduleTicks makes the simulation start a run of the job at each scheduled time (tick). If the job runs very often,
-// only the end of its history is simulated. frequentHistoryLength is the length of that part.
+// scheduleTicks makes the simulation start a run of the job at each of its scheduled times (ticks).
 func (s *simulation) scheduleTicks(job *saltpeter.Job) {
 	schedule := cronexpr.CompileCached(&job.Schedule)
 	tick, ok := schedule.NextUnix(s.now.Unix())
@@ -92,6 +95,7 @@ func (s *simulation) scheduleTicks(job *saltpeter.Job) {
 	if interval < frequentInterval {
 		tick, ok = schedule.NextUnix(s.end.Add(-frequentHistoryLength).Unix())
 	}
+
 	status, _ := s.store.View().Job(job.Name)
 	for ; ok && tick < s.end.Unix(); tick, ok = schedule.NextUnix(tick) {
 		claim := saltpeter.Claim{Job: job.Name, Digest: status.Digest, Tick: tick, Cause: saltpeter.CauseTick}
@@ -104,7 +108,7 @@ func (s *simulation) scheduleTicks(job *saltpeter.Job) {
 // applyAction applies the state machine command for something that a user did in the sample history, such as starting a
 // job.
 func (s *simulation) applyAction(action sample.UserAction) error {
-	key := fmt.Sprint("sample-", s.index)
+	key := fmt.Sprint("sample-", s.index) // a unique idempotency key
 	switch {
 	case action.Exec != nil:
 		job := *action.Exec

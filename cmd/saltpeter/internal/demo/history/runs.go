@@ -13,16 +13,20 @@ import (
 	"github.com/syscollective/saltpeter/internal/saltstate"
 )
 
-// wrapperNonce identifies the simulated wrapper of every target.
+// This file simulates the life of a run. In a real cluster, the leader chooses the run's machines (its targets) and
+// launches them in batches. On each machine, a wrapper process asks for permission to start, runs the command and
+// reports the result. Here the simulation applies the commands of both sides directly to the state machine.
+
+// wrapperNonce is the ID with which every simulated wrapper identifies itself to the state machine.
 var wrapperNonce = saltpeter.Nonce{1}
 
-// advanceRuns does the leader's work for all unfinished runs. It assigns target machines to new runs, and launches each
-// run's next batch of machines if that batch may start.
+// advanceRuns does the leader's work for all unfinished runs. It assigns machines to new runs, and launches each batch
+// of machines that is ready to start.
 func (s *simulation) advanceRuns() error {
 	view := s.store.View()
 	for run := range view.Unfinished {
 		job, _ := view.Definition(run.Digest)
-		if run.State == saltpeter.RunClaimed {
+		if run.State == saltpeter.RunClaimed { // the run is new, and has no machines yet
 			if err := s.setTargets(run, job); err != nil {
 				return err
 			}
@@ -43,7 +47,9 @@ func (s *simulation) setTargets(run *saltpeter.Run, job *saltpeter.Job) error {
 		}
 		machines = matched
 	}
-	if job.NumberOfTargets > 0 { // the first machines are picked, so let them take turns
+
+	// A job that runs on only a few of its machines gets the first ones. Rotate the list, so that they take turns.
+	if job.NumberOfTargets > 0 {
 		first := int(run.Num) % len(machines)
 		machines = slices.Concat(machines[first:], machines[:first])
 	}
@@ -64,6 +70,7 @@ func (s *simulation) launchNextBatch(num uint64, job *saltpeter.Job) error {
 	if run.State != saltpeter.RunRunning || !mayLaunch {
 		return nil
 	}
+
 	result, err := s.applyForResult(leaderActor, &fsm.LaunchBatch{Run: num, Batch: len(run.Batches)})
 	if err != nil {
 		return err
@@ -80,14 +87,16 @@ func (s *simulation) launchNextBatch(num uint64, job *saltpeter.Job) error {
 	return nil
 }
 
-// startCommand simulates the wrapper on machine i of the launch. It reports now that the command has started, and
-// schedules a step for the command's end that reports all of the output and the result.
+// startCommand simulates the job's command on launch.Machines[i]. The command starts now. Its output and result are
+// reported together, at the simulated time when it ends.
 func (s *simulation) startCommand(launch *saltpeter.Launch, i int, job *saltpeter.Job) error {
 	machine := launch.Machines[i]
 	ref := saltpeter.TargetRef{Run: launch.Run, Target: launch.Targets[i]}
 	report := func(updates ...saltpeter.Update) *fsm.Report {
 		return &fsm.Report{Reports: []saltpeter.Report{{Ref: ref, Nonce: wrapperNonce, Updates: updates}}}
 	}
+
+	// Schedule the end of the command, and the run's retry if the command fails.
 	result := s.simulateCommand(job, machine, launch.Variables)
 	result.Duration = min(result.Duration, s.end.Sub(s.now))
 	s.scheduleAt(s.now.Add(result.Duration), func() error {
@@ -99,6 +108,8 @@ func (s *simulation) startCommand(launch *saltpeter.Launch, i int, job *saltpete
 		}
 		return nil
 	})
+
+	// Ask for permission to start, as a wrapper does, and report the start.
 	wrapper := saltpeter.WrapperInfo{Launch: launch.ID, Machine: machine, BootID: "sample", Host: machine}
 	firstRequest := saltpeter.GrantRequest{Ref: ref, Nonce: wrapperNonce, Ask: 1, Sight: wrapper}
 	started := report(saltpeter.Update{Kind: saltpeter.UpdateStarted})
@@ -111,9 +122,8 @@ func (s *simulation) startDueRetries() error {
 	return s.apply(leaderActor, &fsm.RetryRuns{Runs: due})
 }
 
-// simulateCommand returns the output, exit code and duration that a wrapper would report for the job's command. No
-// shell is involved, so the command may contain only plain words and references to the given variables, such as
-// $VERSION.
+// simulateCommand returns the output, exit code and duration that a wrapper would report for the job's command. It uses
+// no shell, so the command may contain only plain words and variables such as $VERSION.
 func (s *simulation) simulateCommand(
 	job *saltpeter.Job, machine string, variables map[string]string,
 ) sample.ProgramResult {
@@ -124,6 +134,8 @@ func (s *simulation) simulateCommand(
 	if job.Function == "" {
 		return result
 	}
+
+	// The job calls a Salt function. Summarize its JSON output, as the wrapper does. There are no secrets to mask.
 	noMask := func(text string) string { return text }
 	answer := saltstate.ReadCallResult(strings.NewReader(strings.Join(result.Lines, "\n")), noMask)
 	isDryRun := saltstate.CallArgs(call.Args).IsTest()

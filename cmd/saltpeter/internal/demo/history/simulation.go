@@ -13,7 +13,7 @@ import (
 	"github.com/syscollective/saltpeter/internal/entry"
 )
 
-// term is the Raft term of the whole history.
+// term is the Raft term of every command in the simulated history.
 const term = 1
 
 // leaderActor is the name recorded as the author of the simulated leader's commands.
@@ -22,11 +22,11 @@ const leaderActor = "schedule"
 // simulation applies commands to a state machine in simulated time.
 type simulation struct {
 	store    *fsm.Store
-	index    uint64 // of the last log entry
+	index    uint64 // Raft index of the last command
 	now, end time.Time
 
-	events     *btree.BTreeG[scheduledStep]
-	eventCount int
+	steps     *btree.BTreeG[scheduledStep] // the steps still to run, earliest first
+	stepCount int                          // number of steps scheduled so far
 }
 
 // scheduledStep is a step of the simulation that is due at a simulated time. Steps with the same time run in the order
@@ -42,26 +42,27 @@ func newSimulation(store *fsm.Store, end time.Time) *simulation {
 		store: store,
 		now:   end.Add(-sample.HistoryLength),
 		end:   end,
-		events: btree.NewBTreeG(func(a, b scheduledStep) bool {
+		steps: btree.NewBTreeG(func(a, b scheduledStep) bool {
 			return a.time.Before(b.time) || (a.time.Equal(b.time) && a.number < b.number)
 		}),
 	}
 }
 
-// scheduleAt schedules a step for the given simulated time, or for the end of the history if that is earlier. All runs
-// must finish within the history, because restoring it would report unfinished runs as lost.
+// scheduleAt schedules a step for the given simulated time, but no later than the end of the history.
 func (s *simulation) scheduleAt(due time.Time, step func() error) {
+	// All runs must finish within the history, because a restore would report unfinished runs as lost.
 	if due.After(s.end) {
 		due = s.end
 	}
-	s.eventCount++
-	s.events.Set(scheduledStep{time: due.In(s.end.Location()), number: s.eventCount, step: step})
+	s.stepCount++
+	s.steps.Set(scheduledStep{time: due.In(s.end.Location()), number: s.stepCount, step: step})
 }
 
-// run executes the steps in order until none is left. After each one, the leader advances the unfinished runs.
+// run executes the scheduled steps in order until none is left. After each step, it launches the runs that can proceed,
+// as the leader would.
 func (s *simulation) run(ctx context.Context) error {
 	for ctx.Err() == nil {
-		next, ok := s.events.PopMin()
+		next, ok := s.steps.PopMin()
 		if !ok {
 			return nil
 		}
@@ -92,6 +93,7 @@ func (s *simulation) applyForResult(actor string, command fsm.Command) (any, err
 	if err != nil {
 		return nil, err
 	}
+
 	s.index++
 	log := &raft.Log{Index: s.index, Term: term, Type: raft.LogCommand, Data: entry.AppendCommand(nil, encoded)}
 	results, ok := s.store.Apply(log).([]any)

@@ -6,26 +6,26 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// HistoryLength is how far the sample history goes back. It exceeds a week, because a job counts as slower only in
-// comparison with runs that are more than a week old.
+// HistoryLength is how far the sample history goes back. It exceeds a week so that the demo can show a job that has
+// become slower. Saltpeter detects that by comparing with runs that are more than a week old.
 const HistoryLength = 8 * day
 
-// UserAction is something that a person did in the sample history: starting a job (Start), running a one-off command
-// (Exec), setting a pause or maintenance window (Window), or marking a job's failure as known (KnownJob). Exactly one
-// of these fields is set.
+// UserAction is something that a person did in the sample history. Exactly one of Start, Exec, Window and KnownJob is
+// set.
 type UserAction struct {
 	Time     time.Time
 	Person   string
-	Start    *saltpeter.StartRequest
-	Exec     *saltpeter.Job // the command and the targets of spctl exec
-	Window   *saltpeter.Window
-	KnownJob string // the job whose failure is marked as known, with Remark
-	Remark   string
+	Start    *saltpeter.StartRequest // starts a job
+	Exec     *saltpeter.Job          // runs a one-off command, as spctl exec does
+	Window   *saltpeter.Window       // sets a pause or a maintenance window
+	KnownJob string                  // marks this job's failure as known
+	Remark   string                  // explains the known failure
 }
 
 // UserActions returns the manual actions of the sample history, such as deployments. They take place during office
 // hours on the days before demoStart, in demoStart's time zone.
 func UserActions(demoStart time.Time) []UserAction {
+	// at returns a time on the day that is the given number of days after demoStart. Negative days are in the past.
 	at := func(days, hour, minute int) time.Time {
 		y, m, d := demoStart.Date()
 		return time.Date(y, m, d+days, hour, minute, 0, 0, demoStart.Location())
@@ -35,6 +35,7 @@ func UserActions(demoStart time.Time) []UserAction {
 			Job: "deploy-shop", Note: note, Parameters: map[string]string{"VERSION": version},
 		}
 	}
+
 	return []UserAction{
 		{Time: at(-7, 11, 24), Person: "mara", Start: deploy("4.17.0", "new checkout page")},
 		{Time: at(-6, 9, 52), Person: "jonas", Start: &saltpeter.StartRequest{Job: "clean-disk"}},
@@ -69,8 +70,8 @@ func UserActions(demoStart time.Time) []UserAction {
 // StartupJobs returns the jobs to start when the demo begins. They provide two things that the restored sample history
 // can't:
 //   - A run in progress. One of the jobs takes a long time.
-//   - Failure notifications. The other jobs fail on a machine with a simulated full disk. Without these notifications,
-//     the user would not be notified when the jobs recover.
+//   - Open alerts. The other jobs fail on a machine with a simulated full disk. The user is notified of these failures,
+//     and again when the jobs recover.
 func StartupJobs() []string {
 	return []string{"backup-orders", "migrate-uploads", "check-disk-space", "highstate"}
 }

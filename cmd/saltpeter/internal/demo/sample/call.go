@@ -11,10 +11,11 @@ import (
 
 const day = 24 * time.Hour
 
-// The machine with the full disk, and how long before the demo's start the disk filled up.
 const (
+	// fullDiskMachine is the sample machine whose disk fills up.
 	fullDiskMachine = "db-02"
-	fullDiskAge     = 3 * time.Hour
+	// fullDiskAge is how long before the demo's start the disk of fullDiskMachine filled up.
+	fullDiskAge = 3 * time.Hour
 )
 
 // ProgramCall is one execution of a simulated program.
@@ -25,7 +26,7 @@ type ProgramCall struct {
 	Time    time.Time // in the schedules' time zone
 	// DemoStart is when the sample history ends. The incidents in the history are placed relative to it.
 	DemoStart time.Time
-	// DiskCleaned is true once a call has returned [ProgramResult.CleansDisk].
+	// DiskCleaned is true if an earlier call has freed the full disk (see [ProgramResult.CleansDisk]).
 	DiskCleaned bool
 
 	random *rand.Rand
@@ -39,8 +40,8 @@ type ProgramResult struct {
 	CleansDisk bool // the call has freed the full disk
 }
 
-// TimeUntilLine returns how long after its start the program prints line i. The lines are spread evenly, and the last
-// one comes at the end.
+// TimeUntilLine returns the time from the program's start until it prints line i. The lines are spread evenly over the
+// program's duration, and the last one comes at the end.
 func (r ProgramResult) TimeUntilLine(i int) time.Duration {
 	if len(r.Lines) < 2 {
 		return r.Duration
@@ -51,12 +52,15 @@ func (r ProgramResult) TimeUntilLine(i int) time.Duration {
 // ProgramNames returns the names of the simulated programs.
 func ProgramNames() []string { return slices.Sorted(maps.Keys(programs)) }
 
-// Simulate returns the result of the call, and has no side effects. Equal calls have equal results.
+// Simulate computes the program's output, duration and exit code. It has no side effects, and the same call always
+// gives the same result.
 func (c ProgramCall) Simulate() ProgramResult {
 	program, ok := programs[c.Program]
 	if !ok {
 		return ProgramResult{Lines: []string{c.Program + ": not found"}, ExitCode: 127}
 	}
+
+	// Seed the random numbers from the call, so that the result is repeatable.
 	seed := fnv.New64a()
 	fmt.Fprint(seed, c.Program, c.Machine)
 	c.random = rand.New(rand.NewPCG(seed.Sum64(), uint64(c.Time.Unix())))

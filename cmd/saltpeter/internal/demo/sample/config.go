@@ -1,6 +1,6 @@
-// Package sample defines the demo's invented company: its machines, its jobs and the programs that the jobs call. The
-// programs only compute what a real one would print, so the sample history and the live runs agree. The package starts
-// no goroutines.
+// Package sample defines the demo's invented company: its machines, its jobs and the programs that the jobs call. These
+// programs do no real work, and only compute their output. The sample history and the live runs use the same programs,
+// so they agree. The package starts no goroutines.
 package sample
 
 import (
@@ -54,10 +54,13 @@ func LocalZone() string {
 	if !isSet {
 		name = "/etc/localtime"
 	}
+
+	// A path is usually a link to a file such as /usr/share/zoneinfo/Europe/Berlin, which ends in the zone's name.
 	if filepath.IsAbs(name) {
 		target, _ := filepath.EvalSymlinks(name) // an error leaves the name empty
 		_, name, _ = strings.Cut(target, "/zoneinfo/")
 	}
+
 	if _, err := zones.Load(name); err != nil || name == "" || name == "Etc/UTC" {
 		return "UTC"
 	}

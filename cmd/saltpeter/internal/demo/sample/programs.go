@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// programs holds the simulated programs by name. They come first in every job's PATH, even in jobs that the user adds.
-// Their names are made up, so that they don't hide real programs. The only exception is salt-call.
+// programs holds the simulated programs by name. They come first in the PATH of every job, including the user's own
+// jobs. So their names are made up, to avoid hiding real programs. Only salt-call has a real program's name.
 var programs = map[string]func(*ProgramCall) ProgramResult{
 	"bill-customers":    successfulProgram(3*time.Minute, "%d invoices created and sent", 180, 260),
 	"compress-logs":     successfulProgram(12*time.Second, "%d log files compressed", 14, 40),
@@ -79,8 +79,8 @@ func simulateCoreDumpCleanup(c *ProgramCall) ProgramResult {
 	return result
 }
 
-// simulateBackupCopy simulates copying a directory to the backup storage. Only one job can use the storage at a time.
-// To demonstrate this, the backup-warehouse job copies for so long that backup-uploads has to wait.
+// simulateBackupCopy simulates copying a directory to the backup storage, which only one job can use at a time. The
+// backup-warehouse job copies for so long that the demo shows backup-uploads waiting for its turn.
 func simulateBackupCopy(c *ProgramCall) ProgramResult {
 	if c.firstArg() == "/srv/uploads" {
 		return c.succeed(35*time.Minute, progressLines("%d of %d GB copied", 10, c.randomBetween(310, 320))...)
@@ -88,12 +88,12 @@ func simulateBackupCopy(c *ProgramCall) ProgramResult {
 	return c.succeed(48*time.Minute, progressLines("%d of %d GB copied", 10, c.randomBetween(520, 540))...)
 }
 
-// simulateRatesDownload simulates an unreliable download of exchange rates. Every seventh hour, it fails during the
-// minute in which its job is scheduled. The job's retry, one minute later, succeeds.
+// simulateRatesDownload simulates an unreliable download of exchange rates. Every seventh hour, the scheduled run
+// fails, and its retry a minute later succeeds.
 func simulateRatesDownload(c *ProgramCall) ProgramResult {
-	// A retry that is still pending when the history ends would be canceled.
+	// Don't fail in the last minutes of the history, because a retry that is still pending at its end is canceled.
 	endsHistory := c.isInPastPeriod(5*time.Minute, 5*time.Minute)
-	isOutage := c.Time.Minute() == 7 && c.Time.Hour()%7 == 3
+	isOutage := c.Time.Minute() == 7 && c.Time.Hour()%7 == 3 // the job is scheduled for minute 7
 	if isOutage && !endsHistory {
 		return c.fail(22, 5*time.Second, "curl: (22) The requested URL returned error: 503")
 	}
@@ -120,7 +120,8 @@ func simulateCatalogIndexing(c *ProgramCall) ProgramResult {
 	return c.succeed(usual, progressLines("%d of %d products indexed", 10, products)...)
 }
 
-// brokenRelease is the version whose rollout stops after the first batch.
+// brokenRelease is the version of the sample shop that fails to install, which stops its deployment after the first
+// batch of machines.
 const brokenRelease = "4.18.0"
 
 func simulateReleaseInstall(c *ProgramCall) ProgramResult {

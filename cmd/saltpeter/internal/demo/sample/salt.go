@@ -10,9 +10,9 @@ import (
 
 // saltStateResult is the result of one Salt state, in the format of salt-call's JSON output.
 type saltStateResult struct {
-	function  string
+	function  string            // such as "pkg.installed"
 	ID        string            `json:"__id__"`
-	Result    *bool             `json:"result"` // nil means that the state would change
+	Result    *bool             `json:"result"` // nil in a dry run if the state would change
 	Changes   map[string]string `json:"changes"`
 	Comment   string            `json:"comment"`
 	RunNumber int               `json:"__run_num__"`
@@ -22,18 +22,21 @@ func changedState(function, id string) saltStateResult {
 	return saltStateResult{function: function, ID: id, Result: new(true), Changes: map[string]string{"diff": "updated"}}
 }
 
-// simulateSaltCall simulates "salt-call --out=json state.apply". The wrapper summarizes its output like that of a real
-// minion.
+// simulateSaltCall simulates "salt-call --out=json state.apply". It prints JSON in Salt's format, so the wrapper can
+// summarize it as it would on a real machine.
 func simulateSaltCall(c *ProgramCall) ProgramResult {
 	if !slices.Contains(c.Args, "state.apply") {
 		return c.fail(1, 0, "The demo has no Salt, and simulates only state.apply.")
 	}
+
 	states := []saltStateResult{{function: "pkg.installed", ID: "base-packages", Result: new(true)}}
 	if slices.Contains(c.Args, "test=True") {
 		states = append(states, driftedStates(c)...)
 	} else {
 		states = append(states, appliedStates(c)...)
 	}
+
+	// Salt stores each state's result under a key such as "pkg_|-base-packages_|-base-packages_|-installed".
 	result := c.succeed(4 * time.Second)
 	byKey := map[string]saltStateResult{}
 	for i, s := range states {
@@ -59,7 +62,8 @@ func driftedStates(c *ProgramCall) []saltStateResult {
 	return []saltStateResult{drifted}
 }
 
-// appliedStates returns the states that a highstate changes or fails to apply.
+// appliedStates returns the Salt states that a real run of state.apply, as opposed to a dry run, changes or fails to
+// apply.
 func appliedStates(c *ProgramCall) (states []saltStateResult) {
 	if c.isDiskFull() {
 		return []saltStateResult{{
