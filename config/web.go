@@ -99,8 +99,7 @@ func (r *mapReader) warnIfURLHasPath(publicURL string) {
 		"the web pages don't work under a path, such as %s", u.Path)
 }
 
-// readWebURL reads an HTTP or HTTPS URL. It must not have credentials, a query or a fragment, which could contain
-// secrets.
+// webURLHint is the hint shown when a URL setting is missing or invalid.
 const webURLHint = "for example, https://sso.example"
 
 // readRequiredWebURL is like readWebURL, but reports an error if the key is absent.

@@ -99,7 +99,7 @@ func (a *applier) markRunChanged(run uint64) {
 	if len(runs) > 0 && runs[len(runs)-1] == run {
 		return // the run was just marked
 	}
-	a.changed.Runs = append(runs, run)
+	a.changed.Runs = append(a.changed.Runs, run)
 }
 
 // maxEventTextBytes is the maximum length of each text field of an event.

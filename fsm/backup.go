@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"slices"
 
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/internal/backup"
@@ -98,7 +97,7 @@ func backUpPackedOutput(w *backup.Writer, r *run, store *outlog.Store) error {
 	if err != nil {
 		return err
 	}
-	for _, i := range slices.All(lateTargets) {
+	for _, i := range lateTargets {
 		if i >= r.numTargets() {
 			break
 		}

@@ -84,7 +84,7 @@ func (r *RemoteMaster) Ping(ctx context.Context, p Ping, answered func(string)) 
 	// The idle timeout starts at the first reply. So if no minion replied, the request has used all the time.
 	noneReplied := len(pending) == len(p.Minions)
 	if len(pending) == 0 || noneReplied || ctx.Err() != nil {
-		return nil
+		return nil //nolint:nilerr // a ping that runs out of time has not failed
 	}
 
 	// Give the slow minions the remaining time.

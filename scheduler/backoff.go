@@ -5,8 +5,6 @@ import (
 	"time"
 )
 
-// retryDelay returns how long to wait after the nth consecutive failure. The delay grows from 250-500 ms to 4-8 s. It
-// differs between runs, so that thousands of runs that failed together don't retry together.
 const (
 	// minRetryDelay is the delay after the first failure, before jitter is added.
 	minRetryDelay = 250 * time.Millisecond

@@ -113,23 +113,23 @@ func launchSteps(d *leaderDriver) []leaderStep {
 
 	return []leaderStep{
 		// Run 1 can't be launched without targets. It picks two machines that are up, and keeps them.
-		{d.launch(1, firstBatch), "none"},
+		{d.launchRun1(firstBatch), "none"},
 		{d.setTargets(1, up("a"), down("b"), up("c"), up("d")), "running a:waiting c:waiting"},
 		{d.setTargets(1, up("e")), "running a:waiting c:waiting"},
 
 		// A launch can be repeated, but the second batch must wait until the first has finished.
-		{d.launch(1, firstBatch), "a c"},
-		{d.launch(1, firstBatch), "a c"},
-		{d.launch(1, secondBatch), "conflict"},
+		{d.launchRun1(firstBatch), "a c"},
+		{d.launchRun1(firstBatch), "a c"},
+		{d.launchRun1(secondBatch), "conflict"},
 
 		// A target ends only if it is in the state that the caller expects.
-		{d.endTarget(1, targetA, saltpeter.Waiting, saltpeter.Unreachable), "running a:launched c:launched"},
-		{d.endTarget(1, targetA, saltpeter.Launched, saltpeter.NotStarted), "running a:not-started c:launched"},
-		{d.endTarget(1, targetA, saltpeter.Launched, saltpeter.Unreachable), "running a:not-started c:launched"},
-		{d.launch(1, secondBatch), "conflict"},
+		{d.endTargetOfRun1(targetA, saltpeter.Waiting, saltpeter.Unreachable), "running a:launched c:launched"},
+		{d.endTargetOfRun1(targetA, saltpeter.Launched, saltpeter.NotStarted), "running a:not-started c:launched"},
+		{d.endTargetOfRun1(targetA, saltpeter.Launched, saltpeter.Unreachable), "running a:not-started c:launched"},
+		{d.launchRun1(secondBatch), "conflict"},
 
 		// The run ends with its last target, and can't be ended again.
-		{d.endTarget(1, targetC, saltpeter.Launched, saltpeter.Unreachable), "failed a:not-started c:unreachable"},
+		{d.endTargetOfRun1(targetC, saltpeter.Launched, saltpeter.Unreachable), "failed a:not-started c:unreachable"},
 		{d.endRun(1, saltpeter.RunNoTargets), "failed a:not-started c:unreachable"},
 
 		// If too few machines are up, run 2 includes one that is down.
@@ -196,9 +196,9 @@ func (d *leaderDriver) setTargets(run int, machines ...saltpeter.ResolvedMachine
 	return d.describeRun(run, d.leader.SetTargets(d.ctx, d.runs[run], machines))
 }
 
-// launch launches one batch of a run. It returns the launched machines, "none", or an error code.
-func (d *leaderDriver) launch(run, batch int) string {
-	launch, err := d.leader.LaunchBatch(d.ctx, d.runs[run], batch)
+// launchRun1 launches one batch of run 1. It returns the launched machines, "none", or an error code.
+func (d *leaderDriver) launchRun1(batch int) string {
+	launch, err := d.leader.LaunchBatch(d.ctx, d.runs[1], batch)
 	switch {
 	case err != nil:
 		return string(saltpeter.CodeOf(err))
@@ -217,9 +217,9 @@ func (d *leaderDriver) setTargetsAndLaunch(run int, machines ...saltpeter.Resolv
 	return strings.Join(launch.Machines, " ") + "; " + d.describeRun(run, err)
 }
 
-func (d *leaderDriver) endTarget(run int, target uint32, from, to saltpeter.TargetState) string {
+func (d *leaderDriver) endTargetOfRun1(target uint32, from, to saltpeter.TargetState) string {
 	ends := []saltpeter.TargetEnd{{Target: target, From: from, State: to}}
-	return d.describeRun(run, d.leader.EndTargets(d.ctx, d.runs[run], ends))
+	return d.describeRun(1, d.leader.EndTargets(d.ctx, d.runs[1], ends))
 }
 
 func (d *leaderDriver) endRun(run int, state saltpeter.RunState) string {
