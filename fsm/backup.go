@@ -93,6 +93,7 @@ func backUpPackedOutput(w *backup.Writer, r *run, store *outlog.Store) error {
 	}
 
 	// Copy the output that arrived after the pack was made.
+	var lateTargets []uint32 // TestApplyIsPure needs the type, to see that this is not a map
 	lateTargets, err := store.UnpackedTargets(r.outputStoreKey())
 	if err != nil {
 		return err
