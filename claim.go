@@ -4,8 +4,8 @@ package saltpeter
 // either creates a run or records a skip. It decides each tick only once, so a job does not start twice if a claim is
 // repeated or the leader changes.
 
-// Claim asks the state machine to create the run for one scheduled time (tick) of a job, or to record why that tick is
-// skipped.
+// Claim asks the state machine to create a job's run for one scheduled time, or to record why that time is skipped. A
+// scheduled time is called a tick.
 type Claim struct {
 	Job string `cbor:"1,keyasint"`
 	// Digest identifies the job definition from which the leader computed the tick. The claim is rejected if another
@@ -48,18 +48,19 @@ type ClaimOutcome uint8
 
 // The possible outcomes of a claim.
 const (
-	// ClaimRun means that the scheduled time has a run. Either this claim created the run, or an earlier claim for the
-	// same time did.
+	// ClaimRun means that a run exists for the requested scheduled time. The run was created either by this request or
+	// by an earlier request for the same time.
 	ClaimRun ClaimOutcome = iota + 1
 	// ClaimSkipped means that the scheduled time gets no run, and is recorded as skipped.
 	ClaimSkipped
-	// ClaimDecided means that the claim came too late to create a run. The job's schedule has already moved past the
-	// claimed time, and the history has neither a run nor a skip for that time.
+	// ClaimDecided means that the claim came too late: the job has already moved past that scheduled time. No run is
+	// created, and the history does not show whether the job ran or was skipped at that time.
 	ClaimDecided
 	// ClaimStale means that the claim is based on an outdated job definition. The caller must recompute the job's
 	// schedule.
 	ClaimStale
-	// ClaimEarly means that the claim was made too soon: its log entry has a timestamp before the job's scheduled time.
+	// ClaimEarly means that the leader asked to start the job too soon: the request's log entry has a timestamp before
+	// the scheduled time.
 	ClaimEarly
 )
 

@@ -1,7 +1,7 @@
 package saltpeter
 
-// EndReason says why a run, or one machine's part in it, ended. It is recorded only where the state alone is ambiguous,
-// and is zero otherwise. Programs check the reason, while users are shown a separate text.
+// EndReason says why a run ended, either as a whole or on one machine. It is zero if the final state already makes the
+// reason clear. It is meant for programs; users see a separate text.
 type EndReason uint8
 
 // The end reasons. Their values are stored in snapshots, so add new reasons only at the end.
@@ -9,7 +9,7 @@ const (
 	// ReasonReplaced means that the run was killed to make way for the job's next run, because the job has the setting
 	// "overlap: replace". The killed run counts as a failure.
 	ReasonReplaced EndReason = iota + 1
-	// ReasonCanceled means that the start was called off while it waited for its turn, for example because of
+	// ReasonCanceled means that a run or command was canceled while it was waiting to start, for example because of
 	// maintenance.
 	ReasonCanceled
 	// ReasonTooLate means that the command could not start before the job's start_within deadline.

@@ -22,8 +22,8 @@ const (
 	// EventMachineStarted means that a run was launched on one machine. The job log shows the event as "Starting … on
 	// …".
 	EventMachineStarted
-	// EventMachineResult means that a machine in a run has a result. The leader assumes a result for a machine that
-	// goes silent. If that machine later reports its real result, a second event follows.
+	// EventMachineResult reports the result of a run on one machine. It can occur twice for a machine that goes silent:
+	// first with the result that the leader assumes, and later with the real result.
 	EventMachineResult
 	// EventRunFinished means that a run has ended. [Event.State] holds its outcome.
 	EventRunFinished
@@ -49,7 +49,8 @@ const (
 	EventConfigApplied
 	// EventSoftTimeout means that a machine's command exceeded the job's soft_timeout.
 	EventSoftTimeout
-	// EventNodeChanged means that a node was added, updated or removed, or that stored data is on no node any more.
+	// EventNodeChanged means that a node was added, updated or removed. It is also emitted when the last copy of some
+	// stored data is lost.
 	EventNodeChanged
 	// EventEpochBegun means that the cluster was restored from a backup, or recovered after losing most of its nodes.
 	EventEpochBegun
@@ -62,8 +63,8 @@ const (
 	// EventKnownFailureCleared means that a job's failure is no longer marked as known, because a user removed the mark
 	// or the job succeeded.
 	EventKnownFailureCleared
-	// EventRetryDropped means that a failed run will not be retried after all, although its [EventRunFinished]
-	// announced a retry. The failure is now final, unless [Event.State] is "ok".
+	// EventRetryDropped means that the retry of a failed run was canceled. An earlier [EventRunFinished] had announced
+	// that retry. [Event.State] holds the run's final state, which can be "ok".
 	EventRetryDropped
 	// EventAlertRaised means that an [Alert] began and users should be notified. [Event.State] holds the alert's kind.
 	EventAlertRaised
@@ -199,27 +200,28 @@ type FeedReader struct {
 const (
 	ReaderElasticsearch = "elasticsearch"
 	ReaderOpensearch    = "opensearch"
-	// ReaderHeartbeat is the reader that calls each job's heartbeat_url.
+	// ReaderHeartbeat names the event consumer that requests a job's heartbeat_url after each successful run.
 	ReaderHeartbeat = "heartbeat"
 )
 
 const (
-	// channelReaderPrefix begins the name of each feed reader that delivers to a notification channel.
+	// channelReaderPrefix is the name prefix of the event readers that send events to notification channels, as in
+	// "notify:ops".
 	channelReaderPrefix = "notify:"
-	// outputReaderSuffix ends the name of each feed reader that delivers job output. It can't be mistaken for part of a
-	// channel's name, because channel names contain no slash.
+	// outputReaderSuffix marks a change feed reader that delivers job output, as in "notify:ops/output". The suffix is
+	// unambiguous, because a channel's name can't contain a slash.
 	outputReaderSuffix = "/output"
 )
 
 // ReaderOfChannel returns the name of the change feed reader that delivers events to the named channel.
 func ReaderOfChannel(name string) string { return channelReaderPrefix + name }
 
-// OutputReaderOfChannel returns the name of the change feed reader that delivers job output to the named notification
-// channel. The channel gets this second reader when it first has output to deliver, so that output never delays an
-// alert.
+// OutputReaderOfChannel returns the name of the event reader that sends job output to the given notification channel.
+// Output and alerts have separate readers, so that output never delays an alert. The output reader is created when it
+// is first needed.
 func OutputReaderOfChannel(name string) string { return ReaderOfChannel(name) + outputReaderSuffix }
 
-// ChannelOfReader returns the name of the notification channel that a change feed reader delivers to. It is the inverse
+// ChannelOfReader converts the name of a change feed reader to the name of its notification channel. It is the inverse
 // of [ReaderOfChannel] and [OutputReaderOfChannel].
 func ChannelOfReader(reader string) string {
 	return strings.TrimSuffix(strings.TrimPrefix(reader, channelReaderPrefix), outputReaderSuffix)

@@ -140,7 +140,7 @@ type Job struct {
 	Source string `json:"-"`
 }
 
-// AllowOverlapPhrase is the text that a job's allow_overlap key must have to let the job's runs overlap. The phrase
+// AllowOverlapPhrase is the value that users must give the allow_overlap key to let runs of a job overlap. The phrase
 // comes from the Python Saltpeter, this program's predecessor.
 const AllowOverlapPhrase = "i know what i am doing!"
 
@@ -282,8 +282,9 @@ const (
 	PackagedWrapperPath = "/usr/bin/sp_wrapper"
 )
 
-// WrapperSearchPaths returns where to look for a job's wrapper binary. The first path is always configuredPath. If that
-// is one of the two standard locations, the second path is the other one. Otherwise both paths are the same.
+// WrapperSearchPaths returns the two paths at which to look for a job's wrapper binary. The first is always
+// configuredPath. WrapperPath and PackagedWrapperPath are fallbacks for each other. Any other path has no fallback, and
+// is returned twice.
 func WrapperSearchPaths(configuredPath string) (first, second string) {
 	switch configuredPath {
 	case WrapperPath:

@@ -40,7 +40,7 @@ type PlannedStart struct {
 
 // The possible values of [PlannedStart.State].
 const (
-	// StartPlanned means that the planned start is not due yet.
+	// StartPlanned is the state of a manual start that is waiting for its planned time.
 	StartPlanned = "planned"
 	// StartSkipped means that the planned start was due, but something prevented it.
 	StartSkipped = "skipped"

@@ -102,7 +102,8 @@ func matchCharClass(pattern string, r rune) (matched bool, length int) {
 	return matched, end + 1
 }
 
-// charClassContains reports whether r is in members, a list of single characters and ranges such as "a-cx".
+// charClassContains reports whether a character class contains the rune r. The members argument is the text between the
+// class's brackets. For example, "a-cx" contains a, b, c and x.
 func charClassContains(members string, r rune) bool {
 	chars := []rune(members)
 	for i := 0; i < len(chars); i++ {

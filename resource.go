@@ -30,7 +30,8 @@ type ResourceUse struct {
 	Waiting []SlotUsage // in the order in which free slots are assigned
 }
 
-// SlotUsage says how many slots of a resource one run holds or waits for. The run needs one slot for each machine.
+// SlotUsage says how much of a resource one run is holding or waiting for. Each of the run's machines needs one slot of
+// the resource.
 type SlotUsage struct {
 	Run, Job string
 	Machines int

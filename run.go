@@ -90,8 +90,8 @@ type Run struct {
 	Backs int `cbor:"23,keyasint,omitempty"`
 }
 
-// KilledByNextStart marks a run that was killed to make way for the job's next run. [Run.KilledBy] then holds this
-// text, followed by the ID of the next run.
+// KilledByNextStart is the prefix of [Run.KilledBy] for a run that was killed so that the job's next run could start.
+// The ID of the next run follows the prefix.
 const KilledByNextStart = "the next start, "
 
 // HeartbeatInterval returns the interval at which the run's wrappers send heartbeats.
@@ -99,7 +99,8 @@ func (r *Run) HeartbeatInterval() time.Duration {
 	return time.Duration(r.HeartbeatMillis) * time.Millisecond
 }
 
-// LostAfter returns how long one of the run's machines must at least be silent before the leader assumes it is lost.
+// LostAfter returns the run's silence timeout. The leader waits at least this long before it assumes that a silent
+// machine is lost.
 func (r *Run) LostAfter() time.Duration { return time.Duration(r.LostAfterMillis) * time.Millisecond }
 
 // ActiveUntilMillis returns the time when r ended. It returns math.MaxInt64 if r is unfinished, or if a retry is
@@ -112,8 +113,8 @@ func (r *Run) ActiveUntilMillis() int64 {
 	return max(r.EndedMillis, r.ClaimedMillis)
 }
 
-// TriggeringRunID returns the ID of the other job's run that triggered this run, or "" if there is none. For a retry or
-// rerun, it returns the run that triggered the original.
+// TriggeringRunID returns the ID of the run that triggered r through a job dependency, or "" if there is none. A retry
+// or rerun returns the same ID as the original run.
 func (r *Run) TriggeringRunID() string {
 	if r.Cause == CauseAfter {
 		return r.Parent

@@ -16,8 +16,10 @@ const (
 	// ClassSkipped means that the run did not start on any machine, and counts as a skipped start. Either its machines
 	// were busy or under maintenance, or the run was canceled while it waited. [Run.Text] says which.
 	ClassSkipped
-	// ClassEmptyCatchUp means that a late run for unreachable machines (see [Job.CatchUp]) found them still
-	// unavailable. Statistics omit this run, because the scheduled run has already counted those machines.
+	// ClassEmptyCatchUp is the class of a catch-up run whose machines were all still unavailable. A catch-up run is a
+	// late run for machines that missed the scheduled one (see [Job.CatchUp]).
+	//
+	// Statistics omit such a run, because its machines were already counted in the scheduled run.
 	ClassEmptyCatchUp
 )
 

@@ -102,7 +102,8 @@ const (
 
 // The possible values of the salt_launch setting, which selects the Salt function that starts wrappers.
 const (
-	// SaltLaunchRunAll starts wrappers with a Salt function that is built into every minion.
+	// SaltLaunchRunAll is the value of the salt_launch setting that uses Salt's built-in cmd.run_all function to start
+	// wrappers.
 	SaltLaunchRunAll = "cmd.run_all"
 	// SaltLaunchModule starts wrappers with Saltpeter's own Salt module, which must be installed on all minions.
 	SaltLaunchModule = "saltpeter.launch"
@@ -173,7 +174,8 @@ func (s Settings) WithMonthOfHistory() Settings {
 	return s
 }
 
-// AllowsStandby reports whether wrappers may be started in advance, to wait on their machines for launches.
+// AllowsStandby reports whether standby wrappers are allowed. A standby wrapper is started in advance, and waits on its
+// machine for a job to run.
 func (s *Settings) AllowsStandby() bool {
 	// A waiting wrapper must authenticate with its machine's key. A token would not work, because it identifies a
 	// single launch rather than a machine.

@@ -43,7 +43,7 @@ type MachineLimit struct {
 	Share    Share `json:"share,omitempty"`
 }
 
-// Reached reports whether n machines, in a run with total machines, are enough to reach the limit.
+// Reached reports whether n out of a run's total machines are enough to reach the limit.
 func (l MachineLimit) Reached(n, total int) bool {
 	if n <= 0 {
 		return false

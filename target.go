@@ -21,8 +21,8 @@ type TargetState uint8
 const (
 	// Waiting means that the machine was selected, but its batch has not been launched.
 	Waiting TargetState = iota
-	// Launched means that the cluster has recorded the launch of the machine's batch. The machine's wrapper may now ask
-	// for permission to start the command.
+	// Launched means that the cluster has recorded its decision to start a wrapper on the machine. That wrapper may now
+	// ask for permission to start the command.
 	Launched
 	// Granted means that one wrapper has permission to start the command, and may be starting it.
 	Granted
@@ -53,8 +53,8 @@ const (
 
 // targetStateTable describes each target state and lists the states that may follow it.
 //
-// A final state has no next states, with one exception that the table omits. If the leader only assumed a result
-// because the machine went silent, the machine's real result may replace it, once.
+// Final states have no successors in the table. However, the leader may assume a final state for a machine that goes
+// silent. The machine's real result may later replace that state, but only once.
 var targetStateTable = [...]struct {
 	name  string
 	final bool // the state is an outcome

@@ -36,11 +36,11 @@ func ParseScope(name string) (Scope, bool) {
 	return 0, false
 }
 
-// Window is a maintenance window or a job's pause. It prevents starts from FromMillis until UntilMillis, or until it is
-// canceled.
+// Window is a maintenance window or a job's pause. It keeps jobs from starting between FromMillis and UntilMillis,
+// unless it is canceled earlier.
 //
-// The cluster keeps a window for a while after its end. If the leader is late in handling a start that was due during
-// the window, it can then still skip that start.
+// The cluster keeps a window for a while after it ends. This way, a leader that is behind schedule still skips the runs
+// that were due during the window.
 type Window struct {
 	Scope       Scope  `cbor:"1,keyasint"`
 	Name        string `cbor:"2,keyasint,omitempty"` // name of the group, job or machine; empty for ScopeAll

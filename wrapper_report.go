@@ -157,8 +157,8 @@ func (s *CommandSpec) StartTimeout() time.Duration {
 	return MaxExecWithin
 }
 
-// ResumeRequest is a wrapper's request to continue its work on a run after reconnecting. The wrapper proves its
-// identity by sending its secret. The node that it connects to puts the hash of that secret in Nonce.
+// ResumeRequest is a wrapper's request to continue its work on a run after reconnecting. The wrapper identifies itself
+// to a node with a secret. That node sets Nonce to the hash of the secret.
 type ResumeRequest struct {
 	Ref   TargetRef `cbor:"1,keyasint"`
 	Nonce Nonce     `cbor:"2,keyasint"`
@@ -193,8 +193,8 @@ const (
 	// UpdateStarted reports that the command was started. It has no sequence number, and is sent again after a
 	// reconnect.
 	//
-	// If the command runs without a wrapper, [Update.AtMillis] holds the delay between the permission to start and the
-	// moment when Salt sent out the command.
+	// For a command without a wrapper, [Update.AtMillis] holds a duration: how long Salt took to send out the command
+	// after the start was permitted.
 	UpdateStarted UpdateKind = iota + 1
 	// UpdateOutput carries a chunk of output.
 	UpdateOutput
@@ -237,8 +237,8 @@ const (
 	MaxSkipped = 1 << 50
 )
 
-// Update is one message from a wrapper about the command that it was permitted to start. Updates that have a sequence
-// number are accepted only in order.
+// Update is a message in which a wrapper reports on its command, such as new output or the exit code. Updates that have
+// a sequence number are accepted only in order.
 type Update struct {
 	Kind UpdateKind `cbor:"1,keyasint"`
 	// Seq is the sequence number of an output, skip or result update. It starts at 1.

@@ -107,7 +107,7 @@ type (
 		Remark string `json:"remark,omitempty"`
 	}
 
-	// PushBody is the request to push a configuration: to upload files and activate them. They then apply instead of
+	// PushBody is the request to upload configuration files and activate them. The uploaded files take precedence over
 	// the files on the nodes' disks.
 	PushBody struct {
 		Files ConfigFiles `json:"files"`

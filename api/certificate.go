@@ -27,7 +27,7 @@ type TLSFiles struct {
 const CertificateHint = "renew the files that api_tls_cert and api_tls_key name; no restart is needed"
 
 const (
-	// expiryWarningPeriod is how long before a certificate expires users are normally warned.
+	// expiryWarningPeriod is how much advance warning users normally get that a certificate will expire.
 	expiryWarningPeriod = 21 * 24 * time.Hour
 	// shortLivedCertThreshold is the lifetime below which a certificate is assumed to be renewed automatically.
 	shortLivedCertThreshold = 60 * 24 * time.Hour
@@ -43,8 +43,7 @@ func (f TLSFiles) Check(now time.Time) Certificate {
 	return CertificateOf(&pair, now)
 }
 
-// CertificateOf returns the status of a certificate at the given time. A nil pair means that the certificate could not
-// be loaded.
+// CertificateOf returns the status of a certificate at the given time. Pass nil if the certificate could not be loaded.
 func CertificateOf(pair *tls.Certificate, now time.Time) Certificate {
 	if pair == nil {
 		return Certificate{Level: LevelFail}

@@ -30,8 +30,8 @@ var signalDescriptions = map[int]string{
 	25: "SIGXFSZ, a file size limit",
 }
 
-// SignalText names the signal that ended a failed command. If no signal was recorded, pass 0, and SignalText guesses
-// from the exit code: 143 means "probably SIGTERM". It returns "" if the exit code suggests no signal either.
+// SignalText names the signal that ended a failed command. If the signal argument is 0, it guesses from the exit code.
+// For example, code 143 gives "probably SIGTERM". It returns "" if it can't guess.
 func SignalText(code, signal int) string {
 	if description, ok := signalDescriptions[signal]; ok {
 		return description
@@ -62,8 +62,8 @@ func ExitCodeText(code, signal int) string {
 	return fmt.Sprintf("exit code %d", code)
 }
 
-// FailureText returns the text to show for a machine's failure, given the machine's state, exit code and error message.
-// For a command that failed, the text includes the exit code if the message is empty or the code suggests a signal.
+// FailureText returns the text to show for a machine's failure. This is normally the given error message. If the
+// command itself failed, the exit code is added when the message is empty or when the code suggests a signal.
 func FailureText(state string, code int, message string) string {
 	switch {
 	case state != saltpeter.Failed.String():

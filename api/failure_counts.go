@@ -48,8 +48,8 @@ func (r *RunSummary) FailureCounts() FailureCounts {
 	return counts
 }
 
-// Text formats the counts to follow the word "failed" or "killed", as in "on 1 of 6, 4 not started". It returns "" if
-// Failed, Killed and NotStarted are all 0.
+// Text formats the counts as a phrase such as "on 1 of 6, 4 not started". The caller puts "failed" or "killed" in front
+// of the phrase. Text returns "" if c.Failed, c.Killed and c.NotStarted are all 0.
 //
 // formatShare formats the first count ("1 of 6"), and formatNumber formats the others.
 func (c FailureCounts) Text(formatShare func(count, total int) string, formatNumber func(int) string) string {

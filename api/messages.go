@@ -22,7 +22,8 @@ type Message struct {
 	Chart []int `json:"chart"`
 }
 
-// Messages groups the output lines of many runs by [Message]. The message that occurs in the most runs comes first.
+// Messages summarizes the output of many runs. Similar lines are grouped into one [Message], and the message that
+// occurs in the most runs comes first.
 type Messages struct {
 	Items []Message `json:"items"`
 	// Messages, Runs, Machines, Jobs and Chart are totals. They include the messages beyond the requested limit.

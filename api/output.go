@@ -56,8 +56,8 @@ func Stretches(text []byte, chunkOffset int64, gaps []saltpeter.OutputGap, isLas
 	return append(parts, Stretch{Text: rest})
 }
 
-// Marked returns a chunk of output with a marker line at each gap, a place where bytes are missing. The marker says how
-// many. The parameters are the same as for [Stretches].
+// Marked returns a copy of a chunk of output, with a marker line inserted wherever bytes are missing. Each marker gives
+// the number of missing bytes. The parameters are the same as for [Stretches].
 func Marked(text []byte, chunkOffset int64, gaps []saltpeter.OutputGap, isLastChunk bool) []byte {
 	var out []byte
 	for _, part := range Stretches(text, chunkOffset, gaps, isLastChunk) {

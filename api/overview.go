@@ -58,8 +58,8 @@ type Planned struct {
 	PlannedStart *PlannedManualStart `json:"planned_start,omitempty"`
 }
 
-// MaintenanceText says how many machines the start will skip because they are in maintenance. It returns "" if there
-// are none.
+// MaintenanceText returns a note such as "skips 2 machines in maintenance". It returns "" if none of the planned run's
+// machines are in maintenance.
 func (p *Planned) MaintenanceText() string {
 	switch p.InMaintenance {
 	case 0:

@@ -13,8 +13,8 @@ type ResourceUse struct {
 	Waiting []PlacesOf `json:"waiting"` // in the order in which free slots are assigned
 }
 
-// PlacesOf counts the slots of a shared resource that one run holds or waits for. Each of the run's machines needs one
-// slot.
+// PlacesOf says how many slots of a shared resource one run is using or waiting for. The run needs one slot per
+// machine.
 type PlacesOf struct {
 	Run      string `json:"run"`
 	Job      string `json:"job"`

@@ -79,8 +79,8 @@ type MachineGroup struct {
 	SilentMillis int64 `json:"silent_ms"`
 }
 
-// NewLines lists the lines that a machine printed in a run, but that were not printed in the job's last successful run.
-// The comparison ignores numbers, IDs and times.
+// NewLines lists the lines of a machine's output that are new since the job's last successful run. The comparison
+// ignores numbers, IDs and times.
 type NewLines struct {
 	// Run and Machine identify the successful output that was used for the comparison. They are empty if the history
 	// has no earlier success with stored output.

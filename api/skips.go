@@ -21,7 +21,7 @@ type JobSkip struct {
 	Skip
 }
 
-// SkipSummary summarizes the starts of one or more jobs that were skipped for the same reason.
+// SkipSummary summarizes skipped starts that all have the same reason. They may belong to several jobs.
 type SkipSummary struct {
 	Reason   string   `json:"reason"`
 	Jobs     []string `json:"jobs"` // at most 20 job names

@@ -151,8 +151,8 @@ type Reader struct {
 	Since   Time   `json:"problem_since"`
 }
 
-// Shadow is set while the cluster is in shadow mode. In that mode, another scheduler still starts the jobs, and this
-// cluster only records when they are due.
+// Shadow describes the cluster's shadow mode, and is present only while that mode is on. In shadow mode, another
+// scheduler still starts the jobs, and this cluster only records when they are due.
 type Shadow struct {
 	TakenOver []string `json:"taken_over"` // the groups whose jobs this cluster already starts itself
 }

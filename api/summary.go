@@ -51,7 +51,7 @@ type Known struct {
 	Since  Time   `json:"since"`
 }
 
-// KnownJob is the response to marking a job's failure as a known problem, or to removing that mark.
+// KnownJob is the API response when a user marks or unmarks a job's failure as a known problem.
 type KnownJob struct {
 	Job   string `json:"job"`
 	Known *Known `json:"known"` // null if the failure is not marked as known

@@ -50,8 +50,8 @@ type Lane struct {
 	Killed  []Span `json:"killed,omitempty"`
 }
 
-// Span is a time range in a [Lane]. It stands for one run, start or maintenance window. Several of them share one Span
-// if they are too close together to be drawn separately.
+// Span is a time range in one row of a timeline (a [Lane]). It represents a run, a scheduled start or a maintenance
+// window. Items that are too close together to be drawn separately share one Span.
 type Span struct {
 	From Time `json:"from"`
 	To   Time `json:"to"`

@@ -132,8 +132,8 @@ func (b apiBackend) startRun(ctx context.Context, actor saltpeter.Actor, cmd fsm
 	return nil, saltpeter.Errorf(saltpeter.CodeNotFound, "run %s is no longer in the history", result.RunID)
 }
 
-// checkLauncherAvailable returns an error if the requested manual run could not start its commands, for example because
-// there is no Salt master. A scheduled run is skipped in that case, but a manual one would wait in vain.
+// checkLauncherAvailable returns an error if this node has no way to launch a manual run, for example because there is
+// no Salt master. Without this check, the run would wait in vain. Scheduled runs are skipped instead.
 func (b apiBackend) checkLauncherAvailable(ctx context.Context, req *saltpeter.StartRequest) error {
 	if b.launcherFor(b.state.View().Settings()) != nil {
 		return nil
@@ -173,8 +173,8 @@ func (b apiBackend) Kill(ctx context.Context, actor saltpeter.Actor, run uint64,
 	return result.Ended + result.Pending, err
 }
 
-// countKilledTargets counts the run's killed targets on the given machines, or on all machines if the list is empty.
-// wasKilled reports whether a kill took effect, which is possible even with a count of 0.
+// countKilledTargets returns on how many of the given machines a run was killed. An empty list means all machines.
+// wasKilled is true if the count is positive, or if the list is empty and the run as a whole was killed.
 func countKilledTargets(view *fsm.View, run uint64, machines []string) (count int, wasKilled bool) {
 	allMachines := len(machines) == 0
 	view.TargetsOf(run, 0, func(t saltpeter.Target) bool {
@@ -206,7 +206,8 @@ func (b apiBackend) SetWindows(
 	return result.Windows, err
 }
 
-// LiftWindow ends maintenance, or a job's pause if pause is true. It returns the number of windows that it ended.
+// LiftWindow ends the matching maintenance windows, and returns how many there were. If the pause argument is true, it
+// resumes a paused job instead.
 func (b apiBackend) LiftWindow(
 	ctx context.Context, actor saltpeter.Actor, scope saltpeter.Scope, name string, pause bool,
 ) (int, error) {
@@ -230,9 +231,10 @@ func (b apiBackend) PutToken(ctx context.Context, actor saltpeter.Actor, t saltp
 	return result.Token, err
 }
 
-// RevokeToken revokes an API token, and cancels the starts that were planned with that token.
+// RevokeToken revokes an API token, and cancels the future job starts that were requested with it.
 //
-// All nodes reject the token at once, except that a node that is cut off from the leader may still accept it for reads.
+// The revocation takes effect immediately. However, a node that is cut off from the leader may still accept the token
+// for reads.
 func (b apiBackend) RevokeToken(
 	ctx context.Context, actor saltpeter.Actor, hash saltpeter.Digest,
 ) (saltpeter.Token, error) {
@@ -294,8 +296,8 @@ func (b apiBackend) Contact() summary.LeaderContact {
 
 func (b apiBackend) Status(context.Context) summary.NodeStatus { return b.status() }
 
-// Reload makes the leader reread its configuration files. If this node is not the leader, it rereads its own files too.
-// The result then also reports whether those are invalid or differ from the active configuration.
+// Reload makes the leader reread its configuration files. If this node is a follower, it also rereads its local files.
+// The result's Here field is set if the local files are invalid or differ from the active configuration.
 func (b apiBackend) Reload(ctx context.Context, actor saltpeter.Actor, force bool) (api.FilesRead, error) {
 	req := files.ReloadRequest{Actor: actor, Force: force}
 	result, _, err := peer.AskLeaderWithRetry[api.FilesRead](ctx, b.peers, peer.ReloadFiles, req)
@@ -324,8 +326,8 @@ func (b apiBackend) PushConfig(ctx context.Context, actor saltpeter.Actor, p api
 	return files.Pusher{Files: b.files, Peers: b.peers, State: b.state}.Push(ctx, actor, p)
 }
 
-// UseFiles replaces a configuration that a user pushed with the leader's configuration files. The result lists the
-// nodes whose files differ from the leader's.
+// UseFiles switches the cluster from a user's uploaded configuration back to the configuration files on the leader. The
+// result lists the nodes whose files differ from the leader's.
 func (b apiBackend) UseFiles(
 	ctx context.Context, actor saltpeter.Actor, baseRevision uint64, dryRun bool,
 ) (api.FilesRead, error) {

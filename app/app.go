@@ -222,8 +222,8 @@ func (a *App) waitForBarrier(ctx context.Context) error {
 	return err
 }
 
-// waitForStateMachineHalt blocks until the state machine halts, and returns the cause. That error makes Run stop the
-// node. It returns nil when ctx is done.
+// waitForStateMachineHalt blocks until the state machine halts. It returns the cause as an error, which makes [App.Run]
+// stop the node. If ctx is done first, it returns nil.
 func (a *App) waitForStateMachineHalt(ctx context.Context) error {
 	select {
 	case <-a.state.Halted():

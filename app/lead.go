@@ -84,10 +84,10 @@ func (a *App) finishRecovery(ctx context.Context, leadership *commit.Leadership)
 // components, as if it had just been elected.
 var errNewEpoch = errors.New("a new epoch began")
 
-// runLeaderComponents runs the scheduler and the other leader-only components until leadership is lost. It returns
-// errNewEpoch if a restore or recovery replaces the replicated state in the meantime.
+// runLeaderComponents runs the scheduler and the other leader-only components until leadership is lost.
 //
-// Set wasRestored on the call after such an error. The configuration files then replace the restored configuration.
+// If a restore or recovery replaces the replicated state, it returns errNewEpoch. The caller should then call it again
+// with wasRestored set to true, so that the configuration files override the restored configuration.
 func (a *App) runLeaderComponents(ctx context.Context, leadership *commit.Leadership, wasRestored bool) error {
 	newEpoch := a.changes.NextEpoch()
 	upgradeErr := leadership.UpgradeToNewestRules(ctx)
@@ -177,8 +177,8 @@ func (a *App) runHousekeeping(ctx context.Context, leadership *commit.Leadership
 	}
 }
 
-// ignoreLeadershipLoss returns err, unless the leader's work has merely ended: this node is no longer the leader, or
-// ctx is done. In that case it waits for ctx and returns nil.
+// ignoreLeadershipLoss returns nil if err means that this node has lost leadership, or if ctx is done. It returns other
+// errors unchanged. After a loss of leadership, it blocks until ctx is done.
 func ignoreLeadershipLoss(ctx context.Context, err error) error {
 	if err == nil {
 		return nil

@@ -172,8 +172,8 @@ func hasFailedOrSkipped(status *saltpeter.JobStatus) bool {
 	return endedBadly || status.Failures > 0 || status.Skipped > 0
 }
 
-// feedReaderLag returns how far a reader of the change feed is behind, as the age of its next event. nextEventNum is
-// that event's sequence number. The result is 0 if the reader has read all events.
+// feedReaderLag returns the age of the oldest event that a change feed reader has not read yet, or 0 if the reader is
+// up to date. nextEventNum is the reader's position in the feed.
 func (c stateMetricsCollector) feedReaderLag(nextEventNum uint64) (age time.Duration) {
 	err := output.NewFeed(c.state, nil).Events(nextEventNum, func(e saltpeter.Event) bool {
 		age = max(c.wallClock().Sub(time.UnixMilli(e.Millis)), 0)

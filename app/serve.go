@@ -61,8 +61,8 @@ func Serve(ctx context.Context, opts Options) error {
 	}
 }
 
-// runAndClose runs the node and then closes it. It returns ErrRestart only if the node closed cleanly and ctx is not
-// done.
+// runAndClose runs the node and then closes it. If the node asks to be restarted, runAndClose returns ErrRestart,
+// unless closing failed or ctx is done.
 func (a *App) runAndClose(ctx context.Context) error {
 	done := make(chan error, 1)
 	go func() {

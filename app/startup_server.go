@@ -18,8 +18,8 @@ import (
 	"github.com/syscollective/saltpeter/ui"
 )
 
-// startupResponseDelay is how long API clients are kept waiting while the node starts. If the start takes longer, as it
-// does with thousands of jobs, they get an error that shows its progress.
+// startupResponseDelay is how long a starting node keeps API clients waiting. If startup takes longer, as it does with
+// thousands of jobs, the clients get an error that shows the node's progress.
 const startupResponseDelay = time.Second
 
 // startupProgressServer responds to API requests with "this node is starting" until the real API server is ready.

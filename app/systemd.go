@@ -15,21 +15,22 @@ const (
 	// statusInterval is how often the node reports its status to systemd, unless the watchdog requires a shorter
 	// interval.
 	statusInterval = 5 * time.Second
-	// progressTimeout is how long the leader may show no activity before this node counts as stuck, and stops pinging
-	// systemd's watchdog. The leader may be this node itself.
+	// progressTimeout is how long this node may go without hearing from its leader. After that, the node counts as
+	// stuck and stops pinging systemd's watchdog. If this node is the leader, it must hear from a majority instead.
 	progressTimeout = 10 * time.Second
 	// openTimeout is how long a node may take to open, which includes loading all of its stored data.
 	openTimeout = 5 * time.Minute
-	// pingsPerWatchdogTimeout is how often, at least, a healthy node pings systemd's watchdog within its timeout.
+	// pingsPerWatchdogTimeout is the minimum number of pings that a healthy node sends to systemd during one watchdog
+	// timeout.
 	pingsPerWatchdogTimeout = 3
 )
 
-// unsetEnvironment is an argument for package daemon. It is false because later calls need systemd's environment
-// variables too.
+// unsetEnvironment tells the functions in package daemon whether to clear systemd's environment variables. It is false
+// because later calls still need those variables.
 const unsetEnvironment = false
 
 // systemdNotifier reports the node's status to systemd, if systemd started this process. It pings systemd's watchdog
-// only while the node makes progress. If the node gets stuck without noticing, systemd therefore stops it.
+// only while the node makes progress, so that systemd stops a node that hangs.
 type systemdNotifier struct {
 	mu    sync.Mutex // guards the fields below
 	node  *App       // nil while the node is being opened

@@ -41,16 +41,17 @@ var errAddressUnconfirmed = errors.New("this node's address is not confirmed")
 // errNotReachedByPeer means that this node may not request votes yet, because no other node has connected to it.
 var errNotReachedByPeer = errors.New("no other node has reached this one at its address")
 
-// AddressStatus is a node's answer when a member asks it to check the member's address. It is empty if the node does
-// not approve the address.
+// AddressStatus is the answer that a member gets when it asks another node to check its address. An empty status means
+// that the address was not approved.
 type AddressStatus string
 
 // The results of an address check.
 const (
-	// AddressKnown means that the checking node reached the member at the address that it already had for that member.
+	// AddressKnown means that the member's address has not changed. The node that did the check reached the member at
+	// the address on record.
 	AddressKnown AddressStatus = "known"
-	// AddressFree means that the member has left its old address and responds at its new one. The checking node
-	// approves the move, but has not saved it yet.
+	// AddressFree means that the member has left its old address and responds at its new one. The node that reports
+	// this status approves the move, but has not saved the new address yet.
 	AddressFree AddressStatus = "free"
 	// AddressConfirmed means that the checking node has approved and saved the member's new address.
 	AddressConfirmed AddressStatus = "taken"
@@ -136,10 +137,10 @@ func (n *Node) waitUntilAddressCheckDue(ctx context.Context) bool {
 	}
 }
 
-// Insist forces this node's move to a new address when too few voters approve it. Approval by a simple majority is then
-// enough. Call Insist only after an operator has declared that no other node uses this node's ID.
+// Insist lowers the number of voters that must approve this node's new address to a simple majority, and checks the
+// address again. Call it only after an operator has declared that no other node uses this node's ID.
 //
-// It returns "" on success, and otherwise the reason why Raft traffic is still blocked.
+// It returns "" on success. Otherwise it returns the reason why this node's Raft traffic is still blocked.
 func (n *Node) Insist(ctx context.Context) (reason string) {
 	n.addrState.forced.Store(true)
 	n.checkOwnAddress(ctx)
@@ -176,8 +177,8 @@ func (n *Node) checkOwnAddress(ctx context.Context) {
 	}
 }
 
-// seekAddressConfirmation polls the other voters about this node's address. If the address is new and they approve it,
-// it also asks them to save it. It returns the reason why Raft traffic must be blocked, or "" if there is none.
+// seekAddressConfirmation asks the other voters to confirm this node's address. If they approve a new address, it asks
+// them to save that address too. It returns "" if Raft traffic may proceed, or else the reason to block the traffic.
 func (n *Node) seekAddressConfirmation(ctx context.Context) (reason string) {
 	confirmed := n.isOwnAddressConfirmed()
 	moved := false // whether any voter still has an old address for this node
@@ -212,8 +213,9 @@ func (n *Node) seekAddressConfirmation(ctx context.Context) (reason string) {
 	return ""
 }
 
-// confirmOwnAddress asks the other voters to save this node's new address, and then saves it locally. It returns the
-// reason for a failure, or "" on success. If alreadyConfirmed is set, the address needs no further approvals.
+// confirmOwnAddress asks the other voters to save this node's new address, and then saves the address locally. Enough
+// voters must approve the address, unless alreadyConfirmed is true. It returns "" on success, or else the reason for
+// the failure.
 func (n *Node) confirmOwnAddress(ctx context.Context, alreadyConfirmed bool) (reason string) {
 	poll := n.pollVotersAboutAddress(ctx, pollCheckAndSave)
 
@@ -260,7 +262,8 @@ func (n *Node) unconfirmedAddressReason(poll addressApprovalPoll) string {
 	return n.describeAddressChange(detail)
 }
 
-// describeAddressChange returns a message for operators that names this node's old and new address, followed by detail.
+// describeAddressChange returns a message that tells operators this node's old and new address. The detail argument is
+// appended to the message.
 func (n *Node) describeAddressChange(detail string) string {
 	return fmt.Sprintf("this node was at %s and is at %s now: it has moved, or its data directory is a copy; %s",
 		n.addrInRaftConfig(n.cfg.ID), n.cfg.Advertise, detail)

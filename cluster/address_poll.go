@@ -18,7 +18,7 @@ type addressApprovalPoll struct {
 	voters    int                     // number of voters, including this node
 }
 
-// addressPollMode selects what the other voters do when this node polls them about its address.
+// addressPollMode says whether the other Raft voters should only check this node's address, or also save it.
 type addressPollMode int
 
 const (
@@ -125,8 +125,8 @@ func (p addressApprovalPoll) allApprove(members []Member) bool {
 	return true
 }
 
-// requiredApprovals returns how many other voters must approve this node's new address. forced means that an operator
-// has declared that no copy of this node is running.
+// requiredApprovals returns how many other voters must approve this node's new address. The forced argument is true if
+// an operator has promised that no duplicate of this node is running.
 func (p addressApprovalPoll) requiredApprovals(forced bool) int {
 	quorum := p.voters/2 + 1
 	if forced {
@@ -138,8 +138,8 @@ func (p addressApprovalPoll) requiredApprovals(forced bool) int {
 	return p.voters - quorum + 1
 }
 
-// rejectionReason returns a voter's objection to this node, or "" if there is none. A voter objects if this node's data
-// directory is a duplicate or out of date.
+// rejectionReason returns the reason why a voter rejected this node, or "" if no voter did. A voter rejects a node
+// whose data directory is a duplicate or out of date.
 func (p addressApprovalPoll) rejectionReason() string {
 	// Sort the voters, so that the result is stable if several of them object.
 	for _, id := range slices.Sorted(maps.Keys(p.responses)) {
@@ -153,8 +153,9 @@ func (p addressApprovalPoll) rejectionReason() string {
 	return ""
 }
 
-// findCommitLostByMajority returns the highest commit index that any voter reported. missing is true if fewer than a
-// majority of the voters still have that entry. Some of them must then be running on old copies of their data.
+// findCommitLostByMajority checks whether a majority of the voters still have the last committed log entry. It returns
+// the highest commit index that any voter reported. missing is true if no majority has that entry, which means that
+// some voters are running on old copies of their data.
 func (p addressApprovalPoll) findCommitLostByMajority(ownLastIndex uint64) (commitIndex uint64, missing bool) {
 	for _, resp := range p.responses {
 		commitIndex = max(commitIndex, resp.Commit)

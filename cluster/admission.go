@@ -183,7 +183,8 @@ func (n *Node) admitNode(ctx context.Context, req JoinRequest) (JoinResponse, er
 	return JoinResponse{Outcome: Admitted}, nil
 }
 
-// noConflict is the preliminary outcome for a new node that does not conflict with any member. It is never sent.
+// noConflict means that a joining node does not conflict with any member. This outcome is internal, and is never sent
+// to the node.
 const noConflict JoinOutcome = ""
 
 // checkJoinRequest compares the sender of req with the current members, and returns the response. The outcome is
@@ -215,7 +216,7 @@ func (n *Node) checkJoinRequest(req JoinRequest) JoinResponse {
 	return JoinResponse{Outcome: noConflict}
 }
 
-// checkJoinWithMemberID returns the response to a join request whose sender has the same ID as the member m.
+// checkJoinWithMemberID answers a join request that uses the ID of an existing member, m.
 func (n *Node) checkJoinWithMemberID(req JoinRequest, m Member) JoinResponse {
 	hasEmptyLog := req.LastIndex == 0
 	switch {

@@ -84,8 +84,8 @@ func (d *idleAppendEntriesDelayer) waitForEntries(id raft.ServerID, args *raft.A
 	return nil
 }
 
-// delay blocks for up to maxRedundantAppendDelay, or until there is a reason to stop delaying the request. It returns
-// ErrClosed if the node is closing.
+// delay holds back an empty AppendEntries request for up to maxRedundantAppendDelay. It returns early if new log
+// entries arrive, or if leadership is lost or being transferred. It returns ErrClosed if the node is closing.
 func (d *idleAppendEntriesDelayer) delay(id raft.ServerID, args *raft.AppendEntriesRequest) error {
 	timer := time.NewTimer(maxRedundantAppendDelay)
 	defer timer.Stop()

@@ -64,7 +64,8 @@ type barrierBatcher struct {
 	next *sharedBarrierRequest // the request that has not been sent yet, or nil
 }
 
-// sharedBarrierRequest is one barrier request to the leader, shared by a batch of callers.
+// sharedBarrierRequest lets concurrent calls of [Node.Barrier] share one request to the leader. It holds the result of
+// that request.
 type sharedBarrierRequest struct {
 	done  chan struct{} // closed once index and err are set
 	index uint64

@@ -24,11 +24,11 @@ func WithLeaderWait(ctx context.Context, maxWait time.Duration) context.Context 
 
 // Call sends a request to the leader's Handler, and returns the Handler's result.
 //
-// If this node is the leader, Call passes req directly to the Handler. Otherwise it sends the bytes that encode
-// returns, and the result is a []byte.
+// If this node is the leader, Call passes req directly to the Handler. On any other node, it calls the encode function,
+// sends the encoded request, and returns the response as a []byte.
 //
-// Call retries until it reaches the leader, so ctx should have a deadline or come from WithLeaderWait. It never repeats
-// a request that may have been handled. In that case, the error wraps ErrUnknown.
+// Call retries until it reaches the leader, so ctx should have a deadline or come from WithLeaderWait. If the leader
+// may already have handled the request, Call stops retrying and returns an error that wraps ErrUnknown.
 func (n *Node) Call(
 	ctx context.Context, prio Priority, kind byte, req any, encode func() ([]byte, error),
 ) (any, error) {

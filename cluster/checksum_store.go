@@ -101,10 +101,10 @@ func (s *checksumStore) exitGoroutineOnFailure(err error) error {
 	return err
 }
 
-// runInOwnGoroutine runs f in a new goroutine and waits for it. Use it to call store methods that end their goroutine
-// on failure, such as Set and GetLog.
+// runInOwnGoroutine runs f in a new goroutine and waits for it. Use it for store methods such as Set and GetLog, which
+// call runtime.Goexit when they fail.
 //
-// It returns f's error joined with the store's failure, if any.
+// The returned error combines the error from f with any failure that the store has recorded.
 func (s *checksumStore) runInOwnGoroutine(f func() error) (err error) {
 	var group sync.WaitGroup
 	group.Go(func() { err = f() })

@@ -193,8 +193,9 @@ func (c *Config) validate() error {
 const (
 	defaultSnapshotBytes = 32 << 20
 	defaultSnapshotLogs  = 16384
-	// snapshotBytesPerEntry makes large snapshots less frequent. After a snapshot of N bytes, Raft waits for at least
-	// N/snapshotBytesPerEntry new log entries. Snapshots then write at most half as much as the log, where even the
-	// smallest entry costs 16 KiB.
+	// snapshotBytesPerEntry makes large snapshots less frequent. After a snapshot of N bytes, the next one waits for at
+	// least N/snapshotBytesPerEntry new log entries.
+	//
+	// Every log entry writes at least 16 KiB to disk, so snapshots write at most half as many bytes as the log does.
 	snapshotBytesPerEntry = 8 << 10
 )

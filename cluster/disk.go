@@ -72,8 +72,8 @@ func wrapBoltOpenErr(path string, err error) error {
 	}
 }
 
-// scanBoltPages reads every used page of a bbolt file, and panics if one is damaged. The caller can recover from that
-// panic. If bbolt found the damage later, it would panic in its own goroutine and crash the process.
+// scanBoltPages checks a bbolt file for damage by reading every used page. A damaged page causes a panic, which the
+// caller can recover from. Without this check, bbolt could panic later in its own goroutine and crash the process.
 func scanBoltPages(path string) error {
 	info, err := os.Stat(path)
 	isEmpty := err == nil && info.Size() == 0

@@ -27,8 +27,8 @@ func (p *diskProbe) start() {
 	}()
 }
 
-// check accesses the disk, and so blocks if the storage hangs. It ignores errors, because writing the next log entry
-// will reveal a real failure.
+// check probes the disk. If the storage hangs, the call hangs too. Errors are ignored, because a real failure will show
+// up when the next log entry is written.
 func (p *diskProbe) check() {
 	// Creating the existing directory normally fails at once, but blocks while the file system is frozen.
 	_ = os.Mkdir(p.dir, 0o700)

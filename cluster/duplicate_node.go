@@ -12,8 +12,9 @@ import (
 // The voter dials two addresses: the known address, which it has on record for the member, and the new address, which
 // the request names. Each process has a random Instance ID, so the responses show whether they come from the sender.
 
-// checkMemberAddress finds out whether the sender of req is at its known address, has moved, or is a copy of a running
-// member. It writes the answer to resp. If req.Settle is set, it also saves the new address of a moved sender.
+// checkMemberAddress checks the address of the member that sent req, and writes the verdict to resp. The sender may be
+// at its known address, may have moved, or may be a copy of a running member. If the sender has moved and req.Settle is
+// set, the new address is saved.
 func (n *Node) checkMemberAddress(ctx context.Context, req JoinRequest, resp *JoinResponse) {
 	configuredAddr := n.addrInRaftConfig(req.ID)
 	if configuredAddr == "" { // the sender is not a member
@@ -61,8 +62,8 @@ func (n *Node) checkMemberAddress(ctx context.Context, req JoinRequest, resp *Jo
 	}
 }
 
-// acceptMemberAddressChange saves req.Addr as the new address of the member that sent req. If saving fails, it replaces
-// the approval in resp with the error.
+// acceptMemberAddressChange saves the new address of the member that sent the request. If saving fails, it turns the
+// response into a rejection that includes the error.
 func (n *Node) acceptMemberAddressChange(req JoinRequest, resp *JoinResponse) {
 	if err := n.addressBook.saveAddressOverride(req.ID, req.Addr); err != nil {
 		resp.Place, resp.Reason = "", err.Error()

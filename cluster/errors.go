@@ -19,11 +19,11 @@ var (
 	ErrTooLarge = errors.New("too large")
 	// ErrNoSuccessor means that no reachable, up-to-date follower could take over leadership. Nothing was changed.
 	ErrNoSuccessor = errors.New("no follower can take over")
-	// ErrStore means that the Raft log, the stable store or a snapshot is damaged or can't be accessed. Open and Run
-	// wrap it in all such errors.
+	// ErrStore means that the Raft log, the stable store or a snapshot is damaged or can't be accessed. When Open or
+	// Run fails for one of these reasons, the error wraps ErrStore.
 	ErrStore = errors.New("store failed")
-	// ErrStalled means that the node stopped because it made no progress, for example on a hung disk. Run wraps it in
-	// its error.
+	// ErrStalled means that the node stopped because it made no progress, for example on a hung disk. [Node.Run] then
+	// returns an error that wraps ErrStalled.
 	ErrStalled = errors.New("node stalled")
 	// ErrHalted means that the node stopped because its state machine could not apply an entry. Run wraps it in its
 	// error.

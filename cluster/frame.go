@@ -24,7 +24,7 @@ const MaxPayload = 1 << 20
 type frameType uint8
 
 const (
-	// frameCall is a request for the leader's Config.Handler.
+	// frameCall marks a request that the leader passes to its Config.Handler.
 	frameCall frameType = 1 + iota
 	// frameBarrier asks the leader to commit a barrier entry and return its index.
 	frameBarrier

@@ -104,7 +104,9 @@ func (p *peerPortMux) serverHandshake(ctx context.Context, tracked *trackedConn)
 }
 
 // checkConnectionHeader returns an error if this node must reject a connection with the given header. certID is the
-// node ID in the caller's TLS certificate. It also records whether a member has reached this node by its ID.
+// node ID in the peer's TLS certificate.
+//
+// If the header shows that a cluster member dialed this node by ID, the method also sets the reachedByPeer flag.
 func (p *peerPortMux) checkConnectionHeader(header connectionHeader, certID string) error {
 	switch {
 	case header.kind != connKindRaft && header.kind != connKindLink && header.kind != connKindJoin:

@@ -86,7 +86,8 @@ type JoinResponse struct {
 	Term, Index uint64 `json:",omitempty"`
 }
 
-// approvesAddress reports whether the responder accepts the address of the node that asked for an address check.
+// approvesAddress reports whether r approves the requesting node's address. It applies to the response to an address
+// check.
 func (r JoinResponse) approvesAddress() bool { return r.Place != "" }
 
 // isFromOlderVersion reports whether the responder runs a version of Saltpeter that can't check addresses.
@@ -114,11 +115,11 @@ func (n *Node) Who(ctx context.Context, addr string) (JoinResponse, error) {
 	return n.sendJoinRequest(ctx, anyNodeID, addr, JoinRequest{Returns: true})
 }
 
-// Outdated asks the other members whether this node's data directory is an old copy. Such a node must not vote, because
-// it has lost log entries that it once acknowledged. Call Outdated before Run.
+// Outdated asks the other members whether this node's data directory is an old copy. A node with an old copy must not
+// vote, because it has lost log entries that it once acknowledged. Call Outdated before Run.
 //
-// reason is empty unless a member reports lost entries before ctx ends. If that member also finds another process with
-// this node's ID, originalAddr is the address of that process.
+// If a member says yes before ctx ends, Outdated returns a non-empty reason. If that member also knows of another
+// process with this node's ID, originalAddr is that process's address.
 func (n *Node) Outdated(ctx context.Context) (reason, originalAddr string) {
 	// A node at a new address gets the same check when it asks the voters to confirm that address.
 	if !n.isOwnAddressConfirmed() {

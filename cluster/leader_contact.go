@@ -69,7 +69,8 @@ func (n *Node) lastMajorityAckTime() time.Time {
 	return ackTimes[len(ackTimes)/2]
 }
 
-// heartbeatAcks records, for each follower, when the leader sent the last heartbeat that the follower acknowledged.
+// heartbeatAcks tracks the last heartbeat that each follower has acknowledged. It stores the time at which the leader
+// sent that heartbeat.
 type heartbeatAcks struct {
 	mu     sync.Mutex // guards sentAt
 	sentAt map[raft.ServerID]time.Time

@@ -28,7 +28,7 @@ const (
 	drainTimeout = 250 * time.Millisecond
 	// drainPollInterval is how often a link that is being closed checks whether all responses have arrived.
 	drainPollInterval = drainTimeout / 25
-	// pingsPerTimeout is how many keepalive pings a link sends within one Timings.RPC.
+	// pingsPerTimeout is how many keepalive pings a link sends per RPC timeout (Timings.RPC).
 	pingsPerTimeout = 4
 )
 
@@ -116,8 +116,8 @@ func (l *peerLink) roundTrip(
 	}
 }
 
-// abandonCall cancels a call whose context has ended, and returns the result for its caller. The error wraps ErrUnknown
-// if the request was already sent.
+// abandonCall cancels a call after its context has ended. It returns an error, unless the response has just arrived.
+// The error wraps ErrUnknown if the request was already sent.
 func (l *peerLink) abandonCall(ctx context.Context, id uint64, call *pendingCall) ([]byte, error) {
 	// A request that is still queued can be withdrawn.
 	if call.state.CompareAndSwap(stateQueued, stateAbandoned) {

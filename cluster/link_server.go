@@ -54,7 +54,8 @@ func servePeerLink(ctx context.Context, conn net.Conn, idleTimeout time.Duration
 	return s.readLoop(ctx, &group)
 }
 
-// readLoop reads frames until the connection fails. It starts a goroutine in group for each request.
+// readLoop reads messages until the connection fails. It handles each request in a new goroutine, which it adds to the
+// given WaitGroup.
 func (s *peerLinkServer) readLoop(ctx context.Context, group *sync.WaitGroup) error {
 	r := bufio.NewReaderSize(s.conn, readBufferSize)
 	for {

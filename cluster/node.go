@@ -203,8 +203,9 @@ func (n *Node) transferOnShutdown(ctx context.Context) {
 	}
 }
 
-// waitWithShutdownTimeout calls wait, and reports whether it returned within the shutdown timeout. If it did not, the
-// node is marked as failed. The timeout lets the process exit even if a hung disk blocks wait forever.
+// waitWithShutdownTimeout calls the given function, and reports whether it returned within the shutdown timeout. On a
+// timeout, the node is marked as failed. The timeout lets the process exit even if the function is stuck on a hung
+// disk.
 func (n *Node) waitWithShutdownTimeout(wait func()) bool {
 	done := make(chan struct{})
 	go func() { wait(); close(done) }()

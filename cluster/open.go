@@ -16,7 +16,7 @@ import (
 const (
 	// maxAppendEntries limits the log entries in one AppendEntries request, and so limits the request to 16 MiB.
 	maxAppendEntries = 64
-	// maxIdleConnsPerPeer is how many idle connections to each other node Raft keeps for reuse.
+	// maxIdleConnsPerPeer is how many idle connections Raft keeps open per peer, for reuse.
 	maxIdleConnsPerPeer = 3
 	// commitTimeout is how long an idle leader waits before it tells the followers about a new commit. Raft adds a
 	// random delay of up to the same length. Linearizable reads on followers wait for that message, so Raft's default
@@ -192,8 +192,8 @@ func (n *Node) setUpRaftTransport(raftLog *raftLogger) {
 	}
 }
 
-// startRaft configures and starts Raft, which restores the newest snapshot. initial lists the members of a new cluster,
-// and is ignored if the node already has a log.
+// startRaft configures and starts Raft, which restores the newest snapshot. The initial argument lists the members of a
+// new cluster. It is ignored if the node already has a log.
 func (n *Node) startRaft(initial raft.Configuration, snapshots *gaplessSnapshotStore, raftLog *raftLogger) error {
 	timings := n.cfg.Timings
 	raftConf := raft.DefaultConfig()

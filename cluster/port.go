@@ -147,7 +147,8 @@ func (p *peerPortMux) handleConn(ctx context.Context, raw net.Conn, releaseConnS
 	conn.Close()
 }
 
-// reject closes an accepted connection. It logs err, and counts the rejection under the metric label reason.
+// reject closes an incoming connection, logs err, and increments the metric for rejected connections. The reason
+// argument is the metric's label.
 func (p *peerPortMux) reject(conn net.Conn, reason string, err error) {
 	p.metrics.rejectedConns.WithLabelValues(reason).Inc()
 	p.log.Debug("connection on the node port refused", "remote", conn.RemoteAddr().String(), "err", err)

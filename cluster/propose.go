@@ -47,8 +47,8 @@ func (n *Node) Propose(ctx context.Context, prio Priority, cmd []byte) (Proposal
 	return ProposalResult{Index: result.index, Value: result.results[0]}, nil
 }
 
-// proposeBarrier commits a log entry without adding a command to it, and waits until this node has applied it. Success
-// proves that this node is the leader. The entry may contain other callers' commands.
+// proposeBarrier commits an empty proposal, and waits until this node has applied it. Success proves that this node is
+// the leader. The proposal may share a log entry with other callers' commands.
 func (n *Node) proposeBarrier(ctx context.Context) (commitResult, error) {
 	return n.submitProposal(ctx, &proposal{prio: High})
 }
@@ -94,7 +94,7 @@ type proposal struct {
 const (
 	// stateQueued means that a proposal or call is waiting to be sent, and can still be withdrawn.
 	stateQueued int32 = iota
-	// stateSent means that a proposal was passed to Raft, or that a call was passed to its connection.
+	// stateSent means that a proposal or call has been sent, and can no longer be withdrawn.
 	stateSent
 	// stateAbandoned means that a proposal or call was canceled before it was sent.
 	stateAbandoned

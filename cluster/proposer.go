@@ -131,8 +131,8 @@ func (p *proposer) run(ctx context.Context) {
 	}
 }
 
-// shouldSubmitBatch reports whether to pass the queued proposals to Raft now, instead of waiting for more. overdue
-// means that they have already waited for the linger time (see batchLingerTime).
+// shouldSubmitBatch reports whether to pass the queued proposals to Raft now, instead of waiting for more. The overdue
+// argument is true if the proposals have already waited long enough (see batchLingerTime).
 func (p *proposer) shouldSubmitBatch(overdue bool) bool {
 	if !p.hasQueuedProposals() {
 		return false
@@ -263,8 +263,8 @@ func (p *proposer) close() {
 	}
 }
 
-// deliverResults waits for each submitted log entry in turn, and returns the results to the callers whose proposals it
-// contains. It returns once the run method has exited and no entry is left.
+// deliverResults sends each proposal's result to its caller. It waits for the submitted log entries in order, and one
+// entry may hold several proposals. It returns once proposer.run has exited and all entries are handled.
 func (p *proposer) deliverResults() {
 	for batch := range p.submitted {
 		result, err := p.awaitEntry(batch)

@@ -83,8 +83,8 @@ func openStoppedNodeStores(dir string) (*stoppedNodeStores, error) {
 	return stores, nil
 }
 
-// openVerifiedSnapshots opens the snapshots. Like a starting node, it checks that they and the log are intact and
-// together cover all entries.
+// openVerifiedSnapshots opens the snapshot store, and runs the same checks as a node does at startup. The snapshots and
+// the Raft log must be intact, and together they must cover all entries.
 func (stores *stoppedNodeStores) openVerifiedSnapshots(dir string) (err error) {
 	discardLog := newRaftLogger(slog.New(slog.DiscardHandler))
 	if stores.snapshots, err = openSnapshots(dir, discardLog); err != nil {
@@ -99,8 +99,8 @@ func (stores *stoppedNodeStores) openVerifiedSnapshots(dir string) (err error) {
 	return stores.snapshots.verify()
 }
 
-// inspect returns the cluster's members and the end of its log. self is the member with the given ID, as the latest
-// Raft configuration lists it.
+// inspect reads the cluster's members and the last log index and term from a stopped node's stores. It also returns
+// that node's own entry in the latest Raft configuration, which it finds by the given ID.
 func (stores *stoppedNodeStores) inspect(id string) (info Lost, self raft.Server, err error) {
 	// Start from the newest usable snapshot, if there is one.
 	usable, err := stores.snapshots.List()

@@ -43,8 +43,8 @@ func (n *Node) replayCommittedEntries(ctx context.Context) {
 	}
 }
 
-// highestKnownCommittedIndex returns the highest log index that this node's own store proves to be committed, or 0 if
-// there is none. It reads only the entries from firstIndex to lastIndex.
+// highestKnownCommittedIndex returns the highest log index that is certainly committed, or 0 if there is none. It uses
+// only this node's store, and reads only the entries from firstIndex to lastIndex.
 func (s *checksumStore) highestKnownCommittedIndex(firstIndex, lastIndex uint64) uint64 {
 	saved, err := s.GetUint64([]byte(committedIndexKey))
 	if err != nil || saved > lastIndex { // no index was saved, or the log was truncated

@@ -53,7 +53,8 @@ func (s *gaplessSnapshotStore) loadLogRange(store *checksumStore) (err error) {
 	return store.verifyStoredTerm(s.lastLogIndex)
 }
 
-// List implements raft.SnapshotStore. During startup, it omits the snapshots that would lose entries.
+// List implements raft.SnapshotStore. During startup, it omits a snapshot if restoring that snapshot would lose log
+// entries.
 func (s *gaplessSnapshotStore) List() ([]*raft.SnapshotMeta, error) {
 	all, err := s.SnapshotStore.List()
 	if err != nil || s.started.Load() {
@@ -78,8 +79,8 @@ func (s *gaplessSnapshotStore) isUsable(meta *raft.SnapshotMeta) bool {
 	return meta.Index+1 >= s.firstLogIndex
 }
 
-// verify checks that the node can rebuild its state. That takes either an intact snapshot that connects to the log, or
-// a log that is complete from its first entry.
+// verify checks that the node can rebuild its state. The node needs either its complete log, or an intact snapshot and
+// all log entries after that snapshot.
 func (s *gaplessSnapshotStore) verify() error {
 	usable, err := s.List()
 	if err != nil {

@@ -29,8 +29,8 @@ type transport struct {
 	minHeartbeatInterval time.Duration
 }
 
-// heartbeatsPerTimeout limits how many heartbeats a follower gets within one Timings.Heartbeat. Raft would send about
-// seven, which would be most of an idle cluster's work.
+// heartbeatsPerTimeout limits how many heartbeats a follower gets per heartbeat timeout (Timings.Heartbeat). Without
+// the limit, Raft would send about seven, and an idle cluster would spend most of its effort on heartbeats.
 const heartbeatsPerTimeout = 3
 
 // RequestVote implements raft.Transport. It keeps a node that runs on a copied data directory from requesting votes.

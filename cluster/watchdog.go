@@ -19,12 +19,12 @@ import (
 // if it has work in progress but finished nothing since the previous tick. The watchdog counts ticks instead of elapsed
 // time, so that a process that was paused does not look hung.
 
-// idleTicksBeforeEmptyEntry is how many watchdog ticks an idle leader waits before it commits an empty entry, to test
-// that commits still work. In between, only diskProbe tests the disk.
+// idleTicksBeforeEmptyEntry sets how often an idle leader tests that commits still work. The leader commits an empty
+// entry after this many watchdog ticks. Between these commits, only diskProbe tests the disk.
 const idleTicksBeforeEmptyEntry = 300
 
-// yieldsBeforeStallRecheck is how many times the watchdog yields the processor, so that an operation that seems stalled
-// can finish. A commit needs about half this many yields.
+// yieldsBeforeStallRecheck is how many times the watchdog calls runtime.Gosched when an operation seems stalled. This
+// gives the operation a chance to finish before the next check. A commit needs about half this many calls.
 const yieldsBeforeStallRecheck = 32
 
 // watchdog monitors the node until ctx ends, and returns an error if the node stops making progress.
@@ -156,8 +156,8 @@ func (m *stuckCallMonitor) trackCall() func() {
 	}
 }
 
-// isStuck reports whether a call is running and no call has finished since the previous check. It stores the count of
-// finished calls in *lastFinished for the next check.
+// isStuck reports whether a call is in progress even though none has finished since the previous check. *lastFinished
+// holds the number of finished calls at that check, and isStuck updates it.
 func (m *stuckCallMonitor) isStuck(lastFinished *uint64) bool {
 	finished := m.finished.Load()
 	same := finished == *lastFinished

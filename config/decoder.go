@@ -267,8 +267,9 @@ func (b *yamlMapBuilder) set(f yamlField) {
 	b.mapping.fields = append(b.mapping.fields, f)
 }
 
-// applyMergeKey handles `<<: *x` and `<<: [*x, *y]`: it copies the keys of the mappings x and y into builder. n is the
-// node after the colon. The result is the decoded n, whose size the caller must count.
+// applyMergeKey handles a YAML merge key, as in `<<: *x` or `<<: [*x, *y]`. It decodes n, the value after the colon,
+// and copies the keys of the referenced mappings into builder. It returns the decoded value, so that the caller can
+// count its size.
 func (d *yamlDecoder) applyMergeKey(builder *yamlMapBuilder, n *yaml.Node, path string, depth int) yamlValueWithSize {
 	decoded := d.decode(n, path, depth+1)
 	sources := []*yamlValue{decoded.val}

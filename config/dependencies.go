@@ -116,8 +116,8 @@ func findCycles(jobs []yamlField, predecessorsOf func(name string) []string) (cy
 	return cycles
 }
 
-// cycleInTriggerOrder returns a copy of a cycle in which each job triggers the next one. In path, the order is the
-// opposite. Both lists begin with the same job.
+// cycleInTriggerOrder returns a reversed copy of a dependency cycle, so that each job triggers the next one. The first
+// job stays first: [a b c] becomes [a c b].
 func cycleInTriggerOrder(path []string) []string {
 	first, rest := path[0], path[1:]
 	if len(rest) > maxJobsInCycleMessage {

@@ -178,8 +178,8 @@ type subdirScanner struct {
 	remaining int      // number of entries that may still be scanned; negative if the scan was cut short
 }
 
-// walk adds the configuration files under relativePath to s.files. It reports whether it could scan that path as a
-// directory. ancestors lists the directories that lead to the path.
+// walk adds the configuration files under relativePath to s.files. It returns false if the path is not a directory that
+// can be scanned. The ancestors argument holds the parent directories, and is used to detect symlink loops.
 func (s *subdirScanner) walk(relativePath string, ancestors []os.FileInfo) (scanned bool) {
 	path := filepath.Join(s.dir, relativePath)
 	info, err := os.Stat(path)

@@ -119,8 +119,8 @@ func (r jobReader) checkFunctionCall(f yamlField, words []string) {
 	}
 }
 
-// otherStateFunctions lists the real Salt functions that begin with "state." but are missing from
-// [saltstate.StateFunctions], apart from state.show_*. The list keeps them from being reported as typos.
+// otherStateFunctions lists valid "state.*" Salt functions, so that they are not reported as typos. It leaves out
+// state.show_* and the functions in [saltstate.StateFunctions].
 var otherStateFunctions = []string{
 	"state.low", "state.request", "state.check_request", "state.clear_request", "state.clear_cache", "state.running",
 	"state.event", "state.enable", "state.disable", "state.list_disabled", "state.pause", "state.resume",
@@ -207,8 +207,8 @@ func shellVariablesIn(texts []string) (names []string) {
 	return names
 }
 
-// rejectSeparateSaltArgs reports an error for each separate key, such as "args" or "pillar", that tries to pass
-// arguments to the job's Salt function. The hint shows how to write the arguments in the "function" value instead.
+// rejectSeparateSaltArgs reports an error if a job passes arguments to its Salt function through keys such as "args" or
+// "pillar". The error's hint shows how to put the arguments in the "function" value instead.
 func (r jobReader) rejectSeparateSaltArgs() {
 	var found []yamlField
 	words := []string{r.job.Function}

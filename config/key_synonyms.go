@@ -110,8 +110,8 @@ var missingKeyEffects = map[string]string{
 	"batch_size":        "the job starts on all its machines at once",
 }
 
-// nextJobKeySynonyms lists the keys with which other schedulers name the job to run next. In Saltpeter, the later job
-// names the earlier one instead. The map's values are the keys that the later job needs.
+// nextJobKeySynonyms maps keys from other schedulers to the closest Saltpeter key. The keys work in opposite
+// directions: elsewhere, job A says "on_success: B", but in Saltpeter, job B says "after: A".
 var nextJobKeySynonyms = map[string]string{
 	"on_failure": "after_failure",
 	"onfailure":  "after_failure",
@@ -126,8 +126,8 @@ var nextJobKeySynonyms = map[string]string{
 // argumentKeys lists the keys with which other schedulers pass arguments to a command.
 var argumentKeys = []string{"args", "arguments", "options", "job_args"}
 
-// disablingValueByKey lists keys with which users try to disable a job, and the value that would mean "disabled".
-// Examples are "enabled: false" and "paused: true".
+// disablingValueByKey recognizes attempts to disable a job, such as "enabled: false" or "paused: true". It maps each
+// such key to the value that means "disabled".
 var disablingValueByKey = map[string]bool{
 	"enabled":  false,
 	"enable":   false,

@@ -129,9 +129,9 @@ func addressesOverlap(a, b string) bool {
 	return hostA == hostB || slices.Contains(wildcards, hostA) || slices.Contains(wildcards, hostB)
 }
 
-// ApplySearchOverrides returns a copy of the cluster settings s with this node's --elasticsearch, --opensearch and
-// --index options applied. Unlike all other node options, these three affect the whole cluster, because the node
-// proposes the result as the cluster's settings.
+// ApplySearchOverrides returns a copy of s with this node's --elasticsearch, --opensearch and --index options applied.
+// The node proposes that copy as the cluster's settings. These are therefore the only node options that affect the
+// whole cluster.
 func (n Node) ApplySearchOverrides(s saltpeter.Settings) saltpeter.Settings {
 	if n.isSet("elasticsearch") {
 		s.Elasticsearch = n.Elasticsearch

@@ -98,8 +98,8 @@ func (r *Result) AddTargetsProblem(job, level, message, hint string) {
 	r.addProblem(level, r.targetsPos[job], joinPath(job, "targets"), hint, message)
 }
 
-// AddMaintenanceProblem adds a problem that the caller found with a machine listed in saltpeter_maintenance. The
-// problem points at that list item.
+// AddMaintenanceProblem adds a problem about a machine in the saltpeter_maintenance list. The problem is reported at
+// the line where the machine is listed.
 func (r *Result) AddMaintenanceProblem(machine, level, message, hint string) {
 	r.addProblem(level, r.maintenancePos[machine], joinPath(maintenanceKey, "machines"), hint, message)
 }
@@ -109,8 +109,8 @@ func (r *Result) AddCertificateProblem(level, message, hint string) {
 	r.addProblem(level, r.certPos, joinPath(configKey, "api_tls_cert"), hint, message)
 }
 
-// AddSettingsProblem adds a problem that the caller found with the settings that limit the run history, such as
-// history_runs. The problem points at one of those settings, or at saltpeter_config if the files set none.
+// AddSettingsProblem records a problem with the history limits, such as history_runs. The problem is reported at the
+// position of one of those settings. If the files set none of them, it is reported at the saltpeter_config section.
 func (r *Result) AddSettingsProblem(level, message, hint string) {
 	r.addProblem(level, r.settingsPos, configKey, hint, message)
 }

@@ -14,8 +14,8 @@ import (
 // resort for a bad file that gets past the other limits.
 const loadTimeout = 2 * time.Minute
 
-// configLoadWatchdog is the state shared between the goroutine that loads the configuration and the caller that waits
-// for it. Through it, the caller can abandon a slow load, and see which file caused a timeout or a panic.
+// configLoadWatchdog lets a caller monitor the goroutine that loads the configuration. The caller can abandon a slow
+// load, and can see which file caused a timeout or a panic.
 type configLoadWatchdog struct {
 	file      atomic.Value // string: the name of the file being read
 	abandoned atomic.Bool  // the caller has stopped waiting

@@ -163,8 +163,8 @@ func notMappingMessage(f yamlField) string {
 	return fmt.Sprintf("is %s, expected a mapping", f.val.kind)
 }
 
-// posAtOffset returns the file position of one character in the field's value, given its byte offset in that value. If
-// the file spells the value differently, for example with escape sequences, it returns the position of the whole value.
+// posAtOffset converts a byte offset within the field's value to a position in the file. If the value is not written
+// verbatim in the file, for example because of escape sequences, the position covers the whole value.
 func (f yamlField) posAtOffset(offset int) sourcePosition {
 	pos := f.pos()
 	if pos.verbatim && offset < pos.length {

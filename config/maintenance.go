@@ -21,8 +21,8 @@ var maintenanceKeys = []string{"global", "machines", "groups", "jobs"}
 const (
 	// maxMaintenanceNames is the maximum number of machines, groups or jobs in one list of saltpeter_maintenance.
 	maxMaintenanceNames = 100_000
-	// maxMachinePositions is the length of the longest list of machines for which the loader remembers where each name
-	// is in the file.
+	// maxMachinePositions limits how many file positions the loader records for a list of machine names. For a longer
+	// list, it records none.
 	maxMachinePositions = 1000
 )
 
@@ -38,8 +38,8 @@ type maintenanceReader struct {
 // is nil if those names can't be determined from the configuration files.
 type validMaintenanceNames struct{ machines, groups, jobs map[string]bool }
 
-// readMaintenance merges the saltpeter_maintenance sections of all files, and warns about names that are not in known.
-// It also returns the file position of each machine name.
+// readMaintenance merges the saltpeter_maintenance sections of all files, and warns about unknown names. It also
+// returns the position of each machine name in the files.
 func readMaintenance(
 	rep *problemReport, sections []yamlField, known validMaintenanceNames,
 ) (saltpeter.FileMaintenance, map[string]sourcePosition) {
@@ -97,8 +97,8 @@ func (m *maintenanceReader) readGlobal(r *mapReader) {
 	}
 }
 
-// reportGlobal reminds the user if global maintenance is on. The reminder is a warning if another section says "global:
-// false".
+// reportGlobal adds a note to remind the user that global maintenance is on, if it is. If another section contradicts
+// this with "global: false", it adds a warning instead.
 func (m *maintenanceReader) reportGlobal() {
 	if m.globalOn == nil {
 		return
@@ -113,8 +113,8 @@ func (m *maintenanceReader) reportGlobal() {
 		"nothing starts on any machine: global is true here, whatever %s:%d says", offPos.src.name, offPos.line)
 }
 
-// readNames reads the list of machine, group or job names under key. A name that is not in known gets a warning with
-// the text unknownMessage.
+// readNames reads a list of machine, group or job names from the given key. If a name is missing from the known set,
+// readNames reports unknownMessage as a warning.
 func (m *maintenanceReader) readNames(
 	r *mapReader, key string, known map[string]bool, unknownMessage string,
 ) (out []string) {
@@ -174,8 +174,8 @@ func (m *maintenanceReader) warnIfUnknownName(
 	r.warn(f, didYouMean(m.problemReport, name, knownSet), "%s: %s", name, unknownMessage)
 }
 
-// collectMaintenanceNames returns the job, group and machine names that a saltpeter_maintenance section can refer to.
-// jobs holds the jobs without errors.
+// collectMaintenanceNames returns the names of the jobs, groups and machines that are valid in a saltpeter_maintenance
+// section. The jobs argument lists the jobs that loaded without errors.
 func (l *loader) collectMaintenanceNames(jobs []*saltpeter.Job, s *settingsWithJobDefaults) validMaintenanceNames {
 	known := validMaintenanceNames{groups: make(map[string]bool), jobs: make(map[string]bool)}
 	for _, j := range jobs {

@@ -25,8 +25,8 @@ import (
 // notifications begin.
 const maxNotifyAfter = 1000
 
-// minOutputInterval is the shortest time between runs that is reasonable for a job that sends its output to a
-// notification channel. A job that runs more often gets a warning, because it could flood the channel.
+// minOutputInterval is the threshold for a configuration warning. If a job sends its output to a notification channel
+// and runs more often than this, it could flood the channel.
 const minOutputInterval = 5 * time.Minute
 
 // notifyDefaults holds the notification settings from saltpeter_config, which apply to jobs that don't override them.

@@ -129,7 +129,8 @@ func (r channelReader) readEmailChannel(c *saltpeter.Channel) {
 	}
 }
 
-// checkEmailAddresses validates the email addresses that were read from key. It does nothing if the key is absent.
+// checkEmailAddresses reports an error at the given YAML key for each invalid address. It does nothing if the key is
+// absent.
 func (r channelReader) checkEmailAddresses(key string, addresses ...string) {
 	f, ok := r.lookUpKey(key)
 	if !ok {

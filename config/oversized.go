@@ -1,7 +1,8 @@
 package config
 
-// maxReadableSize is the size in bytes above which a job or settings section is rejected without being validated. It is
-// twice the real size limit, so that a job that is only slightly too large still has its other problems reported.
+// maxReadableSize is the size in bytes of the largest job or settings section that gets validated. Anything larger is
+// rejected right away. The value is twice the real size limit, so that users still see the other errors in a slightly
+// oversized job.
 const maxReadableSize = 2 * maxEncodedSize
 
 // rejectOversized reports an error and returns true if the value of f is larger than maxReadableSize.

@@ -41,9 +41,11 @@ func (n *Node) AdvertiseHost() string {
 	return bind
 }
 
-// AdvertiseHostPort returns the host:port at which other nodes reach this node. The host comes from --advertise, from
-// --bind, or else from the node's name. In the last case it resolves the name with lookup, and returns an error if
-// other nodes could not use the result.
+// AdvertiseHostPort returns the host:port at which other nodes reach this node. The host comes from the --advertise or
+// --bind flag, and defaults to the node's name.
+//
+// The lookup function resolves the node's name if that default is used. It is an error if the name does not resolve, or
+// resolves to a loopback address.
 func (n *Node) AdvertiseHostPort(lookup func(host string) ([]string, error)) (string, error) {
 	if _, _, err := net.SplitHostPort(n.Advertise); err == nil {
 		return n.Advertise, nil

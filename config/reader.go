@@ -29,7 +29,7 @@ func newMapReader(rep *problemReport, mapping *yamlValue, path string) *mapReade
 	}
 }
 
-// keyPath returns the dotted path by which problems name a key, such as "backup.retry.delay".
+// keyPath returns the full dotted path of a key, such as "backup.retry.delay", for use in error messages.
 func (r *mapReader) keyPath(key string) string { return joinPath(r.path, key) }
 
 // lookUpKey returns the field for key, and records the lookup so that the key is not reported as unknown. The boolean
@@ -57,8 +57,9 @@ func (r *mapReader) forEachUnknownKey(fn func(f yamlField)) {
 	}
 }
 
-// rejectUnknownKeys reports an error for every key that has not been looked up, so call it after reading all valid
-// keys. The errors say "X is not a key of mappingName", and suggest one of validKeys.
+// rejectUnknownKeys reports an error for every key that has not been looked up. Call it after reading all valid keys.
+//
+// Each error reads "<key> is not a key of <mappingName>". Its hint is based on validKeys.
 func (r *mapReader) rejectUnknownKeys(mappingName string, validKeys []string) {
 	r.forEachUnknownKey(func(f yamlField) {
 		r.errorf(f.key.pos(), r.keyPath(f.name), unknownKeyHint(f.name, validKeys), "%s is not a key of %s",
@@ -80,7 +81,7 @@ func unknownKeyHint(name string, known []string) string {
 	return "leave it out"
 }
 
-// requiredKeys holds the keys that are an error, rather than a warning, if a job leaves their value empty.
+// requiredKeys holds the keys that must not be empty in a job. Leaving any other key empty causes only a warning.
 var requiredKeys = setOf(append([]string{"schedule", "command", "targets"}, requiredScheduleFields...))
 
 // warnEmptyKeys warns about known keys that have no value, because the default may not be what the user intended.
@@ -98,7 +99,8 @@ func (r *mapReader) warnEmptyKeys() {
 	}
 }
 
-// valuePos returns the position of the value of f. The position is redacted if the mapping may contain a password.
+// valuePos returns the source position of the field's value. If the mapping may contain a password, the position is
+// marked so that error messages don't show the source line.
 func (r *mapReader) valuePos(f yamlField) sourcePosition {
 	if r.secret {
 		return f.pos().redacted()

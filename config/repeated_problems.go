@@ -24,8 +24,8 @@ type similarProblemCount struct {
 	summaryIndex int // index in problemReport.problems of the "N more problems" entry
 }
 
-// suppressExcessProblem counts p, and returns true if the caller should drop it because its YAML key already has
-// maxProblemsPerKey similar problems. It keeps one "N more problems" entry in the report for those that are dropped.
+// suppressExcessProblem reports whether the caller should drop p, because the same YAML key already has
+// maxProblemsPerKey similar problems. It counts the dropped problems in a single "N more problems" entry of the report.
 func (r *problemReport) suppressExcessProblem(p saltpeter.Problem) bool {
 	if p.Path == "" {
 		return false // the problem is not at a YAML key

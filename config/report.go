@@ -103,8 +103,8 @@ func newProblem(level string, pos sourcePosition, path, hint, message string) sa
 	return problem
 }
 
-// addProblem adds p, unless it is a duplicate or its YAML key already has too many problems. An error is counted either
-// way.
+// addProblem adds p to the report, unless p is a duplicate or its YAML key already has too many problems. If p is an
+// error, the error count goes up even when p is left out.
 func (r *problemReport) addProblem(p saltpeter.Problem) {
 	if p.Level == LevelError {
 		r.errorCount++
@@ -160,8 +160,8 @@ const maxSuggestionCandidates = 200
 
 // didYouMeanIfFewNames is like didYouMean, but returns "" if there are too many known names to search quickly.
 //
-// Use it while reading a job. Every job has a report of its own, so didYouMean's limit per report would not bound the
-// work for thousands of jobs.
+// Use it while reading a job. didYouMean only limits the work per report, and there may be thousands of jobs, each with
+// its own report.
 func didYouMeanIfFewNames[V any](r *problemReport, name string, known map[string]V) string {
 	if len(known) > maxSuggestionCandidates {
 		return ""

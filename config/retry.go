@@ -51,7 +51,7 @@ func (r jobReader) readRetry() {
 	}
 }
 
-// alwaysRecursWithin reports whether a schedule is due at least once every d, judging by its upcoming times.
+// alwaysRecursWithin reports whether the gaps between a schedule's upcoming times are all at most d.
 func alwaysRecursWithin(s *saltpeter.Schedule, d time.Duration) bool {
 	interval := longestUpcomingInterval(s)
 	return interval > 0 && interval <= d

@@ -205,8 +205,8 @@ func nonDecimalBase(text string) string {
 	return ""
 }
 
-// suggestDecimalSpelling guesses what the user meant by a number that YAML doesn't read as decimal. For the octal 010,
-// it returns 10. Other forms, such as 1:30, only lose their sign and underscores.
+// suggestDecimalSpelling rewrites a number that YAML doesn't read as decimal, for use in a hint. It removes the sign
+// and any underscores. It also removes the leading zeros of an octal number, so "010" becomes "10".
 func suggestDecimalSpelling(text string) string {
 	digits := strings.ReplaceAll(strings.TrimLeft(text, "+-"), "_", "")
 	if nonDecimalBase(text) == "octal" {

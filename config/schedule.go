@@ -239,8 +239,8 @@ func (s *scheduleReader) readDayFilters(input *scheduleInput) {
 	}
 }
 
-// toSchedule returns the job's schedule, given the result of compiling input. It also reports the errors and warnings
-// from compiling.
+// toSchedule builds the job's schedule from the raw input and its compiled form. It also reports any compile errors and
+// warnings.
 func (s *scheduleReader) toSchedule(input scheduleInput, result scheduleCompileResult) saltpeter.Schedule {
 	if result.err != nil {
 		s.reportScheduleError(result.err)
@@ -287,8 +287,8 @@ func (s *scheduleReader) reject(f yamlField, hint, format string, args ...any) {
 	s.reportError(f, hint, format, args...)
 }
 
-// firstPresentField returns the first of the named schedule keys that the job has, as the place to report a problem. If
-// the job has none of them, the result points at the job itself.
+// firstPresentField chooses where to report a problem with the schedule. It returns the field for the first of the
+// given keys that is present. If none is present, the returned field points at the whole job.
 func (s *scheduleReader) firstPresentField(names ...string) yamlField {
 	for _, n := range names {
 		if f, ok := s.fields[n]; ok {

@@ -25,7 +25,8 @@ func newScheduleCompiler() *scheduleCompiler {
 	return &scheduleCompiler{cache: make(map[scheduleInput]scheduleCompileResult)}
 }
 
-// compile compiles a schedule, or returns the cached result. loc must be the time zone that input names.
+// compile compiles a schedule, or returns the cached result. The loc argument must match the time zone name in the
+// input.
 func (c *scheduleCompiler) compile(input scheduleInput, loc *time.Location) scheduleCompileResult {
 	if cached, ok := c.cache[input]; ok {
 		return cached

@@ -13,8 +13,9 @@ var searchAccessKeys = []string{
 
 const searchAccessHint = "for example, {user: saltpeter, password_file: /etc/saltpeter-search}"
 
-// readSearchCredentials reads the login and TLS options for Elasticsearch or OpenSearch from the mapping under key. It
-// warns if serverURLs, a comma-separated list, includes an unencrypted http:// URL.
+// readSearchCredentials reads the login and TLS options for Elasticsearch or OpenSearch from the given configuration
+// key. serverURLs is a comma-separated list. If any of the URLs uses http://, it warns that the secret is sent
+// unencrypted.
 func (r settingsReader) readSearchCredentials(key, serverURLs string) (access saltpeter.SearchAccess) {
 	f, ok := r.lookUpKey(key)
 	if !ok {
@@ -63,8 +64,8 @@ func (r *mapReader) readCredentials(tokenPrefix, userHint string) saltpeter.Sear
 	return access
 }
 
-// checkCredentials reports an error at f if the login in access is incomplete or ambiguous. A valid login is either a
-// user with one source for the password, or one source for a token. Having no login is valid too.
+// checkCredentials reports an error at f if the credentials are incomplete or ambiguous. Credentials are optional. If
+// present, they must be either a user and a password, or a token. The password or token must have exactly one source.
 func (r *mapReader) checkCredentials(f yamlField, access *saltpeter.SearchAccess, tokenPrefix string) {
 	sources := countNonEmpty(access.PasswordFile, access.PasswordEnv, access.APIKeyFile, access.APIKeyEnv)
 	hasUser := access.User != ""

@@ -57,8 +57,8 @@ func (r jobReader) readSecret(entry yamlField) {
 	r.job.Secrets[entry.name] = r.readSecretSource(entry, path)
 }
 
-// readSecretSource reads where a machine finds one secret: in a file of its own, in a file of environment variables, or
-// in Salt's pillar data.
+// readSecretSource parses the setting that tells machines where to find a secret. The source is a dedicated file, a
+// file of environment variables, or Salt's pillar data.
 func (r jobReader) readSecretSource(entry yamlField, path string) saltpeter.Secret {
 	sub := newMapReader(r.problemReport, entry.val, path)
 	sub.secret = true

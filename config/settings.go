@@ -192,8 +192,8 @@ func (r settingsReader) readStorageLimits() {
 	}
 }
 
-// firstPresentField returns the first of the given keys that is set, as the place to report a problem. If none is set,
-// the result points at the settings section itself.
+// firstPresentField chooses where to report a problem with the settings. It returns the field for the first of the
+// given keys that is set. If none is set, the returned field points at the whole settings section.
 func (r settingsReader) firstPresentField(keys ...string) yamlField {
 	for _, k := range keys {
 		if f, ok := r.lookUpKey(k); ok {

@@ -29,7 +29,8 @@ func (r settingsReader) readListenAddresses() {
 	}
 }
 
-// readAddress returns the IP address to listen on that key specifies. If the value is a host name, it is resolved.
+// readAddress reads the setting with the given key as an IP address to listen on. It resolves a host name to its
+// address.
 func (r settingsReader) readAddress(key, fallback string) string {
 	text := r.readString(key, fallback)
 	addr, err := parseListenAddress(text)

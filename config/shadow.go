@@ -11,9 +11,9 @@ func (r settingsReader) readShadowMode() {
 	}
 }
 
-// warnUnknownTakenOverGroups warns if the "taken_over" setting names a job group that does not exist. The setting lists
-// the groups that have moved from another scheduler to this cluster, so a typo would leave a group's jobs with no
-// scheduler at all.
+// warnUnknownTakenOverGroups warns if the "taken_over" setting names a job group that does not exist. That setting
+// lists the groups that have moved here from another scheduler. If a name is misspelled, neither scheduler runs the
+// group's jobs.
 func warnUnknownTakenOverGroups(rep *problemReport, section *yamlValue, groups map[string]bool) {
 	if section == nil {
 		return

@@ -1,7 +1,7 @@
 package config
 
-// largestField returns the largest field of the mapping m, and its size in bytes as JSON. Some fields take more space
-// once they are stored. storedSizes gives their real sizes by name, and may be nil.
+// largestField returns the largest field of a YAML mapping, and the field's size in bytes. Fields are measured as JSON.
+// For fields that take more space in storage, the optional storedSizes map gives the real size by field name.
 func largestField(m *yamlValue, storedSizes map[string]int) (largest yamlField, size int) {
 	for _, f := range m.fields {
 		fieldSize := max(len(f.val.toJSON()), storedSizes[f.name])

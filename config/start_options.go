@@ -15,8 +15,8 @@ import (
 //   - "start_within" is the deadline for starting.
 //   - "overlap: replace" kills the previous run to make way for the new one.
 
-// readStopAfterFailures reads the "stop_after_failures" key: how many machines may fail before a run stops starting the
-// command on others. The value is a number or a percentage.
+// readStopAfterFailures reads the "stop_after_failures" key, which is a number or a percentage of machines. Once that
+// many have failed, the run starts no more commands.
 func (r jobReader) readStopAfterFailures() {
 	f, ok := r.lookUpKey("stop_after_failures")
 	if !ok {
@@ -52,8 +52,9 @@ func (r jobReader) readSplay() {
 	}
 }
 
-// warnRiskyOverlapReplace checks a job with "overlap: replace", where a new run kills the previous one. It warns if
-// another key could then keep the new run from starting on some machines.
+// warnRiskyOverlapReplace warns about job settings that are risky in combination with "overlap: replace". In that mode,
+// a new run kills the previous run. A setting such as start_within could then keep the new run from starting on some
+// machines.
 func (r jobReader) warnRiskyOverlapReplace() {
 	j := r.job
 	f, ok := r.lookUpKey("overlap")

@@ -19,8 +19,8 @@ import (
 const (
 	// maxSyntaxErrors is the maximum number of syntax errors reported for one file.
 	maxSyntaxErrors = 1000
-	// maxReparseBytes limits the work of locating one file's syntax errors, which parses parts of the file repeatedly.
-	// It is the number of bytes that may be parsed in addition to the file's own size.
+	// maxReparseBytes limits the search for syntax errors in one file. The search parses parts of the file repeatedly,
+	// and may parse at most the file's size plus this many bytes.
 	maxReparseBytes = 8 << 20
 )
 
@@ -125,8 +125,8 @@ type syntaxError struct {
 }
 
 var (
-	// yamlErrorPattern splits an error message of the YAML library into the line number, and either the name of an
-	// undefined anchor or the rest of the message.
+	// yamlErrorPattern matches an error message from the YAML library. Group 1 is the line number. Group 2 is the
+	// anchor's name if the error is about an unknown anchor. For any other error, group 3 is the message.
 	yamlErrorPattern = regexp.MustCompile(`^yaml: (?:line (\d+): )?(?:unknown anchor '(.*)' referenced|(.*))`)
 	// anchorPattern matches the definition of a YAML anchor, such as &defaults, and captures its name.
 	anchorPattern = regexp.MustCompile(`&([\w.-]+)`)
@@ -165,8 +165,9 @@ func (r *syntaxErrorRecoverer) parseLines(from, to int) (*yaml.Node, *syntaxErro
 	return nil, syntaxErr
 }
 
-// anchorStubLine returns a line of YAML, such as "? [&defaults 0]", with a dummy definition for each anchor that text
-// uses from earlier entries. It returns "" if text uses none.
+// anchorStubLine returns a line of YAML that defines dummy anchors, such as "? [&defaults 0]". The dummies stand in for
+// the anchors of earlier entries, so that the given text can be parsed on its own. The result is "" if the text uses no
+// such anchors.
 func (r *syntaxErrorRecoverer) anchorStubLine(text string) string {
 	var stubs []string
 	for _, use := range aliasUsePattern.FindAllStringSubmatch(text, -1) {

@@ -36,8 +36,8 @@ type starValue struct {
 	start int // the byte offset of the value in its line
 }
 
-// newStarValue returns the value that starValuePattern or inlineStarPattern found in lineText. loc holds the start and
-// end offsets of the pattern's groups.
+// newStarValue builds a starValue from a match of starValuePattern or inlineStarPattern in lineText. The loc argument
+// holds the submatch indexes.
 func newStarValue(lineText string, loc []int) starValue {
 	keyStart, keyEnd := loc[4], loc[5]
 	valueStart, valueEnd := loc[6], loc[7]
@@ -96,8 +96,8 @@ func (r *syntaxErrorRecoverer) quoteAsteriskValue(line int) bool {
 	return true
 }
 
-// quoteInlineAsteriskValues is like quoteAsteriskValue, but repairs the values inside {…} or […]. A line can have
-// several of them.
+// quoteInlineAsteriskValues adds quotes around YAML values that begin with * inside {…} or […], as in [*.web, *.db]. It
+// reports whether it changed the given line.
 func (r *syntaxErrorRecoverer) quoteInlineAsteriskValues(line int) bool {
 	text := r.line(line)
 	var repaired strings.Builder
@@ -139,7 +139,7 @@ func (r *syntaxErrorRecoverer) reportInlineAsteriskValue(line int, value starVal
 	r.reportError(pos, path, hint, unquotedAsteriskMessage)
 }
 
-// starValuePos returns the position of value, which is on the given line.
+// starValuePos returns the source position of a YAML value that begins with "*", on the given line.
 func (r *syntaxErrorRecoverer) starValuePos(line int, value starValue) sourcePosition {
 	return sourcePosition{
 		src:    r.original,

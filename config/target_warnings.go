@@ -54,7 +54,8 @@ var allMachinesWords = map[string]bool{"all": true, "any": true, "everybody": tr
 
 // These patterns recognize the different kinds of Salt target expressions.
 var (
-	simpleGlobPattern   = regexp.MustCompile(`^[\w.*?-]+$`)                                  // web*.example.com
+	// simpleGlobPattern matches a machine name with optional * and ? wildcards, such as "web*.example.com".
+	simpleGlobPattern   = regexp.MustCompile(`^[\w.*?-]+$`)
 	charClassPattern    = regexp.MustCompile(`\[[^\]]*\]`)                                   // [1-5] in web[1-5]
 	compoundExprPattern = regexp.MustCompile(`(?:^|[\s(])(?:[GEPILJSRN]@|(?:and|or|not)\s)`) // G@os:Debian and web*
 	cidrPattern         = regexp.MustCompile(`^[0-9a-fA-F.:]+/\d+$`)                         // 10.0.0.0/8

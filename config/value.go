@@ -28,8 +28,8 @@ type yamlField struct {
 	val  *yamlValue
 }
 
-// listItem returns a field for v, which is item i of the list in f. The field has a name such as "targets[2]", so that
-// a problem can point at that item.
+// listItem wraps the list item v in a field with a name such as "targets[2]", so that an error message can point at the
+// item. f is the list, and i is the item's index.
 func (f yamlField) listItem(i int, v *yamlValue) yamlField {
 	return yamlField{name: fmt.Sprintf("%s[%d]", f.name, i), key: f.key, val: v}
 }
@@ -64,8 +64,8 @@ func (v *yamlValue) pos() sourcePosition {
 	return pos
 }
 
-// startsWithKey reports whether v is a mapping that begins in the file with its first key, rather than with a { or an
-// anchor.
+// startsWithKey reports whether v is a mapping whose source text begins with its first key. That is true for "a: 1",
+// but not for "{a: 1}" or for a mapping that begins with an anchor.
 func (v *yamlValue) startsWithKey() bool {
 	if v.kind != kindMap || len(v.fields) == 0 {
 		return false
@@ -108,8 +108,8 @@ func (v *yamlValue) asList() []*yamlValue {
 	return []*yamlValue{v}
 }
 
-// describe returns a short description of v for an error message. That is its text in quotes or, if it has no short
-// text, its kind, such as "a list".
+// describe returns a short description of v for an error message. A short scalar is shown in quotes. Any other value is
+// described by its kind, such as "a list".
 func (v *yamlValue) describe() string {
 	const maxShownBytes = 40
 	if v.isListOrMap() || v.kind == kindNull {

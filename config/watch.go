@@ -16,8 +16,8 @@ import (
 const (
 	// minPollInterval is the minimum time between two polls of the directory.
 	minPollInterval = 2 * time.Second
-	// pollIntervalPerFile is the time between two polls for each file in the directory. Large directories are polled
-	// less often, because checking thousands of files takes noticeable CPU time.
+	// pollIntervalPerFile is multiplied by the number of files to get the time between polls. Large directories are
+	// polled less often, because checking thousands of files takes noticeable CPU time.
 	pollIntervalPerFile = 400 * time.Microsecond
 	// minQuietPolls is the number of polls for which a modified directory must stay unchanged before it is loaded. The
 	// wait lets an editor or a deployment finish writing.
@@ -123,9 +123,10 @@ func (w *Watcher) poll() {
 type deliveryMode int
 
 const (
-	// deliverAlways delivers every result.
+	// deliverAlways passes every result to the callback, even if nothing has changed.
 	deliverAlways deliveryMode = iota
-	// deliverIfChanged delivers a result only if it is new, and the directory did not change while it was being read.
+	// deliverIfChanged delivers a loaded configuration only if it differs from the last one delivered. It also skips
+	// delivery if the directory changed during the load.
 	deliverIfChanged
 )
 

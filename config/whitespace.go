@@ -21,8 +21,8 @@ const anySpaces = `(?: |` + unicodeSpaceClass + `)*`
 // unicodeIndentPattern matches the indentation and list dashes of a line, if they include a non-ASCII space.
 var unicodeIndentPattern = regexp.MustCompile(`^ *(?:- *)*` + unicodeSpaceClass + anySpaces)
 
-// unicodeColonPattern matches a line up to the start of its value, if the colon after the key is full-width (U+FF1A) or
-// has a non-ASCII space next to it.
+// unicodeColonPattern matches a YAML key that is followed by a faulty colon. The colon is either full-width (U+FF1A) or
+// next to a non-ASCII space. The match extends from the start of the line to the start of the value.
 var unicodeColonPattern = regexp.MustCompile(`^` +
 	`( *(?:- +)*)` + // group 1: the indentation and list dashes
 	`("[^"]*"|'[^']*'|[^\s'":#\x{FF1A}]+)` + // group 2: the key, with or without quotes
@@ -102,8 +102,8 @@ func normalizeYAMLLine(line string) string {
 	return line
 }
 
-// applyNormalizedLine replaces lines[i] with normalized, and warns about the first character in the original line that
-// only looks like ASCII.
+// applyNormalizedLine replaces line i with a version in which Unicode lookalikes have been converted to ASCII. It warns
+// about the first lookalike in the original line.
 func (s *sourceFile) applyNormalizedLine(i int, normalized string, original *sourceFile, rep *problemReport) {
 	offset, found := findLookalikeChar(original.lines[i])
 

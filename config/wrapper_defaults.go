@@ -9,9 +9,9 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// ApplyWrapperDefaults fills in j's options for sp_wrapper, the program that runs commands on machines, from the
-// defaults in the cluster settings s. It is meant for jobs that are not defined in a file, such as one-off commands
-// from "spctl exec".
+// ApplyWrapperDefaults sets a job's wrapper options to the cluster's defaults. The wrapper is the program that runs
+// commands on machines. Use this function for jobs that are not defined in a file, such as one-off commands from "spctl
+// exec".
 func ApplyWrapperDefaults(s *saltpeter.Settings, j *saltpeter.Job) error {
 	// Settings has no fields for these defaults, so read them from s.Written, which holds the settings as JSON.
 	var defaults struct {

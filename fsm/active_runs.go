@@ -11,7 +11,8 @@ import (
 // A run is active while its command may still run on some machine. Only active runs can keep their job from starting
 // again. The state has an index of them, activeRuns, so that finding them does not depend on the size of the history.
 
-// isActive reports whether the run is unfinished, or has a lost machine that came back and still runs the command.
+// isActive reports whether the run is still in progress. A finished run counts too, if a lost machine has reconnected
+// and is still running the command.
 func (r *run) isActive() bool {
 	return !r.State.Final() || r.Backs > 0 // Backs counts the lost machines that came back
 }
@@ -36,7 +37,7 @@ func (s *state) trackActiveRun(r *run) {
 	}
 }
 
-// eachActiveRun calls yield for each active run of job, oldest first.
+// eachActiveRun calls yield for each active run of the named job, oldest first.
 func (s *state) eachActiveRun(job string, yield func(*run) bool) {
 	s.activeRuns.Ascend(jobRunKey{job: job}, func(key jobRunKey) bool {
 		r, ok := s.runs.Get(key.num)
@@ -52,15 +53,15 @@ func (j *job) countActiveRunsExcept(ignoredRun *run) int {
 	return j.ActiveRuns
 }
 
-// busyMachines returns a map from each machine on which the job is in progress to the ID of the run there.
+// busyMachines returns the machines on which the job is in progress. It maps each machine's name to the ID of its run.
 func (s *state) busyMachines(job string) map[unique.Handle[string]]string {
 	// Ask on behalf of an imaginary run that is newer than all real ones.
 	futureRun := &run{Run: saltpeter.Run{Num: math.MaxUint64, Job: job}}
 	return s.machinesBusyWithOtherRuns(futureRun)
 }
 
-// machinesBusyWithOtherRuns returns a map from machine to run ID. It lists the machines on which r's job is in progress
-// in a run other than r.
+// machinesBusyWithOtherRuns finds the machines that are busy with another run of the same job as r. It maps each
+// machine to the ID of that other run.
 func (s *state) machinesBusyWithOtherRuns(r *run) map[unique.Handle[string]]string {
 	busy := make(map[unique.Handle[string]]string)
 	s.eachActiveRun(r.Job, func(other *run) bool {

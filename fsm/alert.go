@@ -14,15 +14,15 @@ import (
 // Alerts are decided from the replicated state alone. Users are therefore notified of each change exactly once,
 // whichever node is the leader.
 
-// minAlertEvents is how many recent notifications the state keeps for display. The list grows to twice this length
-// before it is trimmed. Besides alerts, it holds notifications that deliver a job's output.
+// minAlertEvents is how many recent notifications are kept when the list of them is trimmed. Trimming happens when the
+// list reaches twice this length. The list is for display, and holds both alerts and notifications with job output.
 const minAlertEvents = 100
 
-// updateJobAlertLegacy raises the job's alert if r failed, and ends it if r succeeded. Only clusters with older rules
-// use it; the others use updateJobHealth.
+// updateJobAlertLegacy raises the job's alert if the run failed, and ends the alert if the run succeeded. Clusters with
+// newer state machine rules use updateJobHealth instead.
 //
-// It is called when r finishes, and again if a late result changes r's outcome. alreadyFailed is true if the previous
-// outcome was a failure.
+// It is called when the run finishes, and again if a late result changes the outcome. alreadyFailed is true if the
+// previous outcome was a failure.
 func (a *applier) updateJobAlertLegacy(r *run, alreadyFailed bool) {
 	j := a.s.mutableJob(r.Job)
 	if j == nil || !j.Active {
@@ -47,8 +47,8 @@ func (a *applier) updateJobAlertLegacy(r *run, alreadyFailed bool) {
 	}
 }
 
-// recordFailureAndAlert adds the failed run r to the job's failure streak, and raises an alert. It is for runs that
-// will not be retried. If alreadyFailed is true, the streak already includes r and stays unchanged.
+// recordFailureAndAlert handles a failed run that will not be retried. It increments the job's count of consecutive
+// failures, and raises an alert. Set alreadyFailed if the run has been counted before, so that it isn't counted twice.
 func (a *applier) recordFailureAndAlert(j *job, r *run, alreadyFailed bool, event saltpeter.Event) {
 	if !alreadyFailed {
 		j.FailureStreak++
@@ -66,10 +66,11 @@ func (a *applier) recordFailureAndAlert(j *job, r *run, alreadyFailed bool, even
 	a.raiseAlertForFailureAt(j, saltpeter.AlertFailed, event, failedMillis)
 }
 
-// firstFailureMillis returns when the first attempt of r ended, or anyTime if r has no recorded attempts.
+// firstFailureMillis returns when the first attempt of r ended. It returns the sentinel anyTime if that time is
+// unknown.
 //
-// An alert waits for the last retry, but it uses this earlier time as the time of the failure. That way, maintenance
-// that begins between two attempts doesn't suppress the alert.
+// An alert is raised only after the last retry, but it treats the first attempt as the time of the failure. That way,
+// maintenance that begins between two attempts doesn't suppress the alert.
 func (s *state) firstFailureMillis(r *run) int64 {
 	// Clusters that haven't activated Rules5 ignore when the failure happened.
 	if !s.rulesActive(CodeRules5) || r.Attempt == nil {
@@ -81,8 +82,8 @@ func (s *state) firstFailureMillis(r *run) int64 {
 	return anyTime
 }
 
-// anyTime is the failure time to pass when the real time doesn't matter. Maintenance suppresses the alerts for failures
-// that happen after it begins. anyTime is later than every real time, so any active maintenance suppresses the alert.
+// anyTime is a placeholder for the time of a failure. Pass it to make any active maintenance suppress the alert. This
+// works because maintenance covers the failures after it begins, and anyTime is later than every real time.
 const anyTime = math.MaxInt64
 
 // runFailed reports whether r counts as a failure of its job. A run that a user killed does not count, and neither does
@@ -102,8 +103,8 @@ func runFailed(r *run) bool {
 	}
 }
 
-// failedOnlyUnderMaintenance reports whether all of r's failed machines are under maintenance at nowMillis. The
-// maintenance must have begun by the time of the failure, failedMillis.
+// failedOnlyUnderMaintenance reports whether every machine that failed in the run is under maintenance at nowMillis.
+// Maintenance that began after failedMillis doesn't count.
 func (s *state) failedOnlyUnderMaintenance(r *run, failedMillis, nowMillis int64) bool {
 	// The loop below sees only r's own machines, so give up if others failed in an earlier attempt.
 	allAttempts := r.CumulativeCounts()
@@ -128,7 +129,8 @@ func (s *state) failedOnlyUnderMaintenance(r *run, failedMillis, nowMillis int64
 	return anyFailed
 }
 
-// maxMissedStartsPerSkip is the most that one record of missed starts can add to a job's count of consecutive failures.
+// maxMissedStartsPerSkip caps how much a job's count of consecutive failures can grow at once. One Skip record can
+// cover many missed starts, and each of them counts as a failure.
 const maxMissedStartsPerSkip = 1 << 20
 
 // alertOnMissedStart treats a missed start as a failure of j: it extends j's failure streak and raises an alert. It
@@ -280,6 +282,6 @@ func (v *View) Alerts(yield func(saltpeter.JobAlert) bool) {
 	})
 }
 
-// Told returns the most recent notification events, such as an alert being raised or ended, newest last. The caller
-// must not modify the slice.
+// Told returns the recent history of notifications, oldest first. Each event records something like the start or end of
+// an alert. The caller must not modify the slice.
 func (v *View) Told() []saltpeter.Event { return v.s.AlertEvents }

@@ -20,14 +20,15 @@ type outputAndFeedSink interface {
 	dropKey(key outlog.Key)
 	// compactOutput merges the output store's segment files in the given range into one file.
 	compactOutput(from, to uint64)
-	// markSegmentsLost gives up on segment files that no node has any more. If feed is true, the files belong to the
-	// change feed. Otherwise they belong to the output store.
+	// markSegmentsLost records that the given segment files are gone from every node. The feed argument is true for
+	// files of the change feed, and false for files of the output store.
 	markSegmentsLost(feed bool, lost []outlog.SegmentInfo)
 	// appendEvent adds an event to the change feed, and trims the feed to limit bytes.
 	appendEvent(seq uint64, encoded []byte, limit int64)
 	// trimFeed deletes the oldest events until the change feed fits in limit bytes.
 	trimFeed(limit int64)
-	// halt stops the state machine with err. A command calls it if only a newer version can apply the command.
+	// halt stops the state machine with the given error. It is used when applying a command requires a newer version of
+	// Saltpeter.
 	halt(err error)
 	// reportProgress signals that a slow command is still making progress.
 	reportProgress()

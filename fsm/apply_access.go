@@ -2,8 +2,8 @@ package fsm
 
 import "github.com/syscollective/saltpeter"
 
-// maxRevokedTokens is how many revoked API tokens the state remembers. A repeated PutToken command can't bring a
-// remembered token back. The API can also tell a client that its token was revoked.
+// maxRevokedTokens is how many revoked API tokens the state remembers. Remembering a token keeps a repeated PutToken
+// command from making it valid again. It also lets the API tell a client that its token was revoked.
 const maxRevokedTokens = 250
 
 // apply creates the API token.
@@ -114,8 +114,8 @@ func (s *state) countRevokedTokens() int {
 	return n
 }
 
-// pruneRevokedTokens deletes the token that was revoked longest ago, if there are more than maxRevokedTokens. The token
-// with the hash justRevoked is always kept, because the command that revoked it may be repeated.
+// pruneRevokedTokens deletes the token with the oldest revocation if more than maxRevokedTokens tokens are revoked. The
+// justRevoked argument is the hash of a token that must be kept, because its revoke command may be repeated.
 func (s *state) pruneRevokedTokens(justRevoked saltpeter.Digest) {
 	if s.countRevokedTokens() <= maxRevokedTokens {
 		return

@@ -15,7 +15,8 @@ import (
 // A job's high-water mark is the newest tick that has been decided. A claim at or below the mark only gets the earlier
 // decision back, so no tick runs twice.
 
-// apply decides each claim in order, and returns the decisions.
+// apply handles the claims in order, and returns one result for each. A claim asks to create a run for one of a job's
+// scheduled times, or to skip that time.
 func (c *ClaimRuns) apply(a *applier) any {
 	if refusal := a.checkLeaderTerm(); refusal != nil {
 		return refusal
@@ -30,7 +31,8 @@ func (c *ClaimRuns) apply(a *applier) any {
 	return result
 }
 
-// applyClaim decides whether a scheduled time (tick) becomes a run or is skipped. It uses only the replicated state.
+// applyClaim handles the leader's request to run a job at one of its scheduled times. It decides whether the job runs
+// or is skipped, using only the replicated state.
 func (a *applier) applyClaim(claim *saltpeter.Claim) saltpeter.ClaimResult {
 	s := a.s
 	current, ok := s.jobs.Get(claim.Job)
@@ -83,8 +85,8 @@ func (a *applier) applyClaim(claim *saltpeter.Claim) saltpeter.ClaimResult {
 	return saltpeter.ClaimResult{Outcome: saltpeter.ClaimRun, Run: r.Num, RunID: r.ID}
 }
 
-// ticksCoveredByClaim returns the last scheduled time (tick) that claim covers, and how many ticks it covers. Only a
-// claim that asks for a skip can cover more than one.
+// ticksCoveredByClaim returns how many scheduled times (ticks) the given claim covers, and the last of those times. A
+// request to start a run covers exactly one. A request to skip can cover several.
 func (s *state) ticksCoveredByClaim(claim *saltpeter.Claim) (lastTick int64, count uint64) {
 	if !s.isLeaderSuppliedSkipReason(claim.Skip) {
 		return claim.Tick, 1
@@ -95,8 +97,8 @@ func (s *state) ticksCoveredByClaim(claim *saltpeter.Claim) (lastTick int64, cou
 	return lastTick, min(count, maxCount)
 }
 
-// previousClaimResult returns the decision that was already made for a scheduled time (tick) of j: a run or a skip.
-// decided is false if there is no decision yet.
+// previousClaimResult looks up whether the job was already run or skipped for a scheduled time, which the tick argument
+// gives. If that is still undecided, it returns false.
 func (s *state) previousClaimResult(j *job, tick int64) (result saltpeter.ClaimResult, decided bool) {
 	if tick <= 0 { // not a valid tick, so it must never get a run
 		return saltpeter.ClaimResult{Outcome: saltpeter.ClaimDecided}, true
@@ -117,8 +119,8 @@ func (s *state) previousClaimResult(j *job, tick int64) (result saltpeter.ClaimR
 	return saltpeter.ClaimResult{Outcome: saltpeter.ClaimDecided}, true
 }
 
-// isLeaderSuppliedSkipReason reports whether the leader may give this reason for skipping a run. Some reasons, such as
-// a missed start, are known only to the leader's scheduler. The state machine works out all other reasons itself.
+// isLeaderSuppliedSkipReason reports whether the leader may give this reason for skipping a run. The leader supplies
+// only the reasons that the state machine can't work out itself, such as a missed start.
 func (s *state) isLeaderSuppliedSkipReason(reason saltpeter.SkipReason) bool {
 	return isMissedStart(reason) || (reason == saltpeter.SkipChanged && s.rulesActive(CodeRules3))
 }
@@ -129,8 +131,8 @@ func isMissedStart(reason saltpeter.SkipReason) bool {
 	return reason == saltpeter.SkipMissed || reason == saltpeter.SkipNoLauncher
 }
 
-// checkScheduledRunCanStart decides whether j must skip the scheduled times from claim.Tick through lastTick. It
-// returns a Skip with the reason, or the zero Skip if a run can start.
+// checkScheduledRunCanStart returns the zero Skip if a scheduled run of j can start. Otherwise it returns the reason
+// for skipping the run. The decision covers all scheduled times from claim.Tick through lastTick.
 func (a *applier) checkScheduledRunCanStart(
 	j *job, def *saltpeter.Job, claim *saltpeter.Claim, lastTick int64,
 ) saltpeter.Skip {
@@ -170,8 +172,8 @@ func (a *applier) checkScheduledRunCanStart(
 	return saltpeter.Skip{}
 }
 
-// newSkipForWindow returns the record of a start that is skipped because of w, a maintenance window or pause. The
-// caller fills in the skipped times.
+// newSkipForWindow returns a Skip that gives w as the reason why a job did not start. w is a maintenance window or a
+// pause. The caller fills in which scheduled times were skipped.
 func newSkipForWindow(w *saltpeter.Window) saltpeter.Skip {
 	if w.Pause {
 		return saltpeter.Skip{Reason: saltpeter.SkipPaused, Detail: describeWindow(w)}
@@ -185,9 +187,9 @@ func (s *state) isInShadowMode(group string) bool {
 	return s.rulesActive(CodeRules2) && s.revision.Settings.IsGroupInShadowMode(group)
 }
 
-// overlapCountsAsMissedStart reports whether a start that overlaps an earlier run should be recorded as "missed". That
-// is the case if the scheduler was late: several overdue starts then arrive together, and collide through no fault of
-// the job.
+// overlapCountsAsMissedStart reports whether an overlap with an earlier run is the scheduler's fault, so that the
+// skipped start should be recorded as "missed". This happens when a late scheduler submits several overdue starts at
+// once.
 func (a *applier) overlapCountsAsMissedStart(j *job, claim *saltpeter.Claim, previousTick int64) bool {
 	if !a.s.rulesActive(CodeRules1) || !a.jobsWithBacklog[j.Name] {
 		return false
@@ -237,7 +239,8 @@ func (s *state) runForScheduledTime(j *job, tick int64) (found *run) {
 	return found
 }
 
-// apply rewinds the schedule of every job whose high-water mark is later than c.To.
+// apply rewinds the jobs' schedules to the time c.To. It affects only jobs that have already run or skipped a later
+// scheduled time.
 func (c *PullMarks) apply(a *applier) any {
 	if refusal := a.checkLeaderTerm(); refusal != nil {
 		return refusal
@@ -263,11 +266,10 @@ func (c *PullMarks) apply(a *applier) any {
 	return Done{}
 }
 
-// rebuildFutureRunIndex recomputes j.futureTicks, which lists the runs that were created before their scheduled time.
-//
-// The list is normally empty. It fills after a wrong clock has run j too early, and a PullMarks command has then
-// rewound j's schedule.
+// rebuildFutureRunIndex recomputes j.futureTicks, the list of runs that were created before their scheduled time. The
+// list is normally empty.
 func (s *state) rebuildFutureRunIndex(j *job) {
+	// Such runs exist if a clock was wrongly ahead, and a PullMarks command later rewound the job's schedule.
 	j.futureTicks = nil
 	firstTick := max(j.HighWaterMark, 0) + 1 // leaves out manual runs, whose tick is 0
 	s.runs.eachRunInTickRange(j.Runs, firstTick, math.MaxInt64, func(r *run) bool {

@@ -80,8 +80,8 @@ func (c *ApplyConfig) apply(a *applier) any {
 	return a.activateRevision(c, draft.Jobs, draft.Maintenance)
 }
 
-// activateRevision activates a new revision of the configuration. c is the last part of the revision's upload. jobs and
-// maintenance hold the combined contents of all parts.
+// activateRevision activates a new revision of the configuration. A revision is uploaded in parts, and c is the last
+// one. The jobs and maintenance arguments combine the contents of all parts.
 func (a *applier) activateRevision(
 	c *ApplyConfig, jobs []saltpeter.JobDigest, maintenance saltpeter.FileMaintenance,
 ) any {
@@ -272,7 +272,8 @@ func (s *state) trackJobsOverRunLimit() {
 }
 
 const (
-	// maxFilesDigests is how many digests of previously active configuration files are remembered.
+	// maxFilesDigests is how many past versions of the configuration files the cluster remembers. Each version is
+	// stored as a digest.
 	maxFilesDigests = 1000
 	// maxPastRevisions is how many revisions the configuration history keeps.
 	maxPastRevisions = 200

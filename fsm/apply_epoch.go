@@ -10,7 +10,8 @@ import "github.com/syscollective/saltpeter"
 // wrappers may still refer to them by number. The gap keeps new runs from reusing those numbers.
 const epochRunNumberGap = 1 << 32
 
-// apply begins the new epoch, unless the cluster has already reached it.
+// apply abandons all work in progress after a restore or a recovery. The epoch numbers these events, so the command
+// does nothing if the cluster has already reached c.Epoch.
 func (c *BeginEpoch) apply(a *applier) any {
 	s := a.s
 	if c.Epoch <= s.Epoch {
@@ -21,8 +22,8 @@ func (c *BeginEpoch) apply(a *applier) any {
 	return Done{}
 }
 
-// resetAfterRestoreOrRecovery abandons all work in progress, and puts all jobs under maintenance with the given reason.
-// It returns the number of unfinished targets that it ended.
+// resetAfterRestoreOrRecovery abandons all work in progress, and returns the number of targets that were still
+// unfinished. It also opens a maintenance window for all jobs, with the given reason.
 func (a *applier) resetAfterRestoreOrRecovery(reason string) (ended int) {
 	s := a.s
 	s.LastRun += epochRunNumberGap

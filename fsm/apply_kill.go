@@ -63,7 +63,8 @@ func (c *Kill) apply(a *applier) any {
 	return result
 }
 
-// targetIndexes returns the indexes of the targets for machines, or of all targets if machines is empty.
+// targetIndexes returns the positions of the given machines among the run's targets. If no machines are given, it
+// returns all positions.
 func (r *run) targetIndexes(machines []string) ([]uint32, *Refusal) {
 	var indexes []uint32
 	if len(machines) == 0 {
@@ -83,11 +84,11 @@ func (r *run) targetIndexes(machines []string) ([]uint32, *Refusal) {
 	return indexes, nil
 }
 
-// canKillFinishedRun reports whether to accept a Kill command for the given targets of the finished run r. It returns
-// true in two cases:
+// canKillFinishedRun reports whether to accept a Kill command even though the run r has finished. It returns true if
+// either of these holds for one of the given targets:
 //
-//   - A lost machine may still be running the job.
-//   - The Kill command is a repeat, and must get the same result as the first time.
+//   - The machine was lost, so the job may still be running there.
+//   - The same Kill command has already killed the target. A repeated command must get the same result.
 func (a *applier) canKillFinishedRun(r *run, indexes []uint32) bool {
 	return slices.ContainsFunc(indexes, func(i uint32) bool {
 		t := r.targetAt(i)
@@ -95,12 +96,12 @@ func (a *applier) canKillFinishedRun(r *run, indexes []uint32) bool {
 	})
 }
 
-// commandMayBeRunning reports whether t's machine has permission to run the command, and has not reported a result.
-// This includes a lost machine.
+// commandMayBeRunning reports whether t's machine was given permission to run the command and has not yet sent a
+// result. It stays true if the machine goes silent and is marked as lost.
 func (t *target) commandMayBeRunning() bool { return t.nonce != nil }
 
-// wasKilledByThisKillCommand reports whether the current Kill command ended t while t was still waiting for permission
-// to start. A repeat of the command has the same timestamp, and counts as the same command.
+// wasKilledByThisKillCommand reports whether the current Kill command ended the target before the target had permission
+// to start. Commands are compared by timestamp, so a retried Kill counts as the same command.
 func (a *applier) wasKilledByThisKillCommand(t *target) bool {
 	return t.State == saltpeter.Killed && t.GrantedMillis == 0 && t.EndedMillis == a.env.Millis
 }

@@ -62,7 +62,8 @@ func (a *applier) clearKnownFailure(j *job, actor string) {
 	j.KnownFailure = nil
 }
 
-// clearKnownFailureIfOK removes the job's known-failure mark if r is the job's last finished run and succeeded.
+// clearKnownFailureIfOK removes a job's "known failure" mark after the run r has succeeded. It does nothing unless r is
+// the job's latest finished run.
 func (a *applier) clearKnownFailureIfOK(r *run) {
 	j := a.s.mutableJob(r.Job)
 	if j != nil && r.State == saltpeter.RunOK && j.StatusRun == r.Num {

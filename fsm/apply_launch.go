@@ -13,7 +13,8 @@ type launchMethod int
 const (
 	// launchWithWrapper starts a wrapper on each machine. The wrapper must ask for permission to run the command.
 	launchWithWrapper launchMethod = iota
-	// launchWithoutWrapper lets Salt run the command directly. The machines get permission right away.
+	// launchWithoutWrapper lets Salt run the command directly. The machines get permission to start as soon as the
+	// command is launched.
 	launchWithoutWrapper
 )
 
@@ -88,8 +89,8 @@ func (a *applier) grantWithoutWrapper(r *run, i uint32) {
 	t.GrantedMillis = a.env.Millis
 }
 
-// pickNextBatchTargets returns the indexes of the waiting targets to launch next. It also ends the waiting targets that
-// must not start, for example because their machines are now under maintenance.
+// pickNextBatchTargets chooses the run's next batch of machines to launch, and returns their target indexes. It also
+// marks a machine as skipped if the command must not start there, for example because of maintenance.
 func (a *applier) pickNextBatchTargets(r *run) []uint32 {
 	// All targets before r.launchCursor have stopped waiting.
 	remaining := int(r.numTargets() - r.launchCursor)
@@ -141,8 +142,8 @@ func (a *applier) recheckRunWaitingForResource(r *run) string {
 	return reason
 }
 
-// targetSkipReason returns why the waiting target t must be skipped, or "" if it may start. If runCancelReason is set,
-// it returns that. Otherwise it checks whether the machine is under maintenance.
+// targetSkipReason returns the reason to skip a machine that is waiting to start, or "" if it may start. A machine is
+// skipped if the run was canceled (runCancelReason is not empty) or if the machine is under maintenance.
 func (a *applier) targetSkipReason(t *target, runCancelReason string) string {
 	if runCancelReason != "" {
 		return runCancelReason
@@ -153,8 +154,9 @@ func (a *applier) targetSkipReason(t *target, runCancelReason string) string {
 	return ""
 }
 
-// skipTarget ends the waiting target i without launching it. The target normally ends as InMaintenance. If r is a retry
-// of a failure on that machine, the target ends as NotStarted instead, so that it still counts as failed.
+// skipTarget ends target i of the run without launching it. The target must be waiting. Its final state is normally
+// InMaintenance. If the run retries a failure on that machine, the state is NotStarted, so that the machine still
+// counts as failed.
 func (a *applier) skipTarget(r *run, i uint32, reason string) {
 	r.AllSelected = false
 	state := a.s.stateForSkippedTarget(r, r.targetAt(i).machine.Value(), saltpeter.InMaintenance)

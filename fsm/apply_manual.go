@@ -54,7 +54,8 @@ func (c *StartRun) apply(a *applier) any {
 	return a.startManualRun(j, def, req, saltpeter.CauseManual, noOneOffDigest)
 }
 
-// checkManualStartOverlap refuses req if an active run of j is in the way, and the new run can't queue behind it.
+// checkManualStartOverlap refuses a manual start if an active run of the job blocks it. It returns nil if nothing
+// blocks the new run, or if the new run can wait in the job's queue.
 func (a *applier) checkManualStartOverlap(j *job, def *saltpeter.Job, req *saltpeter.StartRequest) *Refusal {
 	s := a.s
 	var noIgnoredRun *run
@@ -169,8 +170,8 @@ func (a *applier) checkIdempotencyKey(req *saltpeter.StartRequest, defDigest sal
 	}
 }
 
-// startManualRun starts the run that req asks for, and remembers the request's idempotency key. For a one-off job,
-// defDigest is the digest of its definition. For other jobs, defDigest is zero.
+// startManualRun starts the requested run and remembers the request's idempotency key. The defDigest argument
+// identifies the definition of a one-off job, and is zero for other jobs.
 func (a *applier) startManualRun(
 	j *job, def *saltpeter.Job, req *saltpeter.StartRequest, cause string, defDigest saltpeter.Digest,
 ) any {

@@ -87,8 +87,8 @@ func (a *applier) reportResponse(report *saltpeter.Report) saltpeter.ReportRespo
 	return resp
 }
 
-// applyWrapperUpdate applies one update from the wrapper that runs target i. An update that is out of order is ignored;
-// the response tells the wrapper which sequence number is expected.
+// applyWrapperUpdate applies one update from the wrapper of r's i-th target. It ignores output and results that arrive
+// out of order. The response then tells the wrapper which sequence number to send next.
 func (a *applier) applyWrapperUpdate(r *run, i uint32, update *saltpeter.Update) {
 	switch update.Kind {
 	case saltpeter.UpdateStarted:
@@ -119,8 +119,8 @@ func (a *applier) applyWrapperUpdate(r *run, i uint32, update *saltpeter.Update)
 	}
 }
 
-// checkUpdateInSequence reports whether the update has the sequence number that target i expects next. If it finds that
-// an update is missing, it also rejects the target's remaining numbered updates in the current Report command.
+// checkUpdateInSequence reports whether the update has the next expected sequence number for the i-th target. After a
+// gap in a target's numbers, it keeps returning false for that target until the current Report command ends.
 func (a *applier) checkUpdateInSequence(r *run, i uint32, update *saltpeter.Update) bool {
 	ref := saltpeter.TargetRef{Run: r.Num, Target: i}
 	next := r.targetAt(i).NextSeq
@@ -133,8 +133,8 @@ func (a *applier) checkUpdateInSequence(r *run, i uint32, update *saltpeter.Upda
 	return update.Seq == next && !a.seqGaps[ref]
 }
 
-// recordStarted records that the command of target i is running. If the leader had assumed that the machine was lost,
-// the target is marked as reconnected.
+// recordStarted records that the command is running on the run's i-th machine. If the leader had given up on that
+// machine as lost, the machine is marked as reconnected.
 func (a *applier) recordStarted(r *run, i uint32, update *saltpeter.Update) {
 	t := r.targetAt(i)
 	wasAssumedLost := t.State.Final() && t.hasFlag(flagAssumed)
@@ -246,8 +246,8 @@ func resultFromUpdate(update *saltpeter.Update) targetResult {
 	return result
 }
 
-// recordCommandNotStarted records that a wrapper got permission to run the command, but then declined to run it. It
-// does nothing if the command is known to have started.
+// recordCommandNotStarted records that a wrapper declined to run the command after getting permission. It does nothing
+// if the command is known to have started.
 func (a *applier) recordCommandNotStarted(r *run, i uint32, update *saltpeter.Update) {
 	t := r.targetAt(i)
 	if t.StartedMillis != 0 {
@@ -267,8 +267,8 @@ func (a *applier) recordCommandNotStarted(r *run, i uint32, update *saltpeter.Up
 	a.recordConfirmedResult(r, i, result)
 }
 
-// recordConfirmedResult records the result reported by the wrapper of target i. An unfinished target ends with this
-// result. If the leader had already assumed a result, the assumed result is replaced.
+// recordConfirmedResult records the result that a wrapper reported for the run's i-th machine, and marks that machine
+// as finished. If the leader had stopped waiting and guessed a result, the reported result replaces the guess.
 func (a *applier) recordConfirmedResult(r *run, i uint32, result targetResult) {
 	t := r.targetAt(i)
 	switch {

@@ -103,7 +103,7 @@ func (a *applier) stageBackupOutput(draft *partialRestoreUpload, frames []backup
 	}
 }
 
-// discardPartialRestore discards the parts and the output that an unfinished restore has uploaded.
+// discardPartialRestore discards everything that an unfinished restore has uploaded, including job output.
 func (a *applier) discardPartialRestore() {
 	if a.s.restoreDraft == nil {
 		return
@@ -152,8 +152,8 @@ func (c *Restore) apply(a *applier) any {
 	return result
 }
 
-// swapInRestoredState replaces the current state with one from a backup. It returns how many bytes of the restored
-// runs' output are missing, because neither the backup nor the output store has them.
+// swapInRestoredState replaces the current state with one from a backup. It returns how many bytes of command output
+// could not be restored, because they are in neither the backup nor the output store.
 func (a *applier) swapInRestoredState(restored *state) (missingBytes uint64) {
 	a.discardPartialOutputPack()
 	old := *a.s
@@ -172,8 +172,8 @@ func (a *applier) swapInRestoredState(restored *state) (missingBytes uint64) {
 	return missingBytes
 }
 
-// linkRestoredRunsToOutput points each restored run to its output in the output store. It returns the storage keys that
-// the restored runs use, and the size of the output that it could not find.
+// linkRestoredRunsToOutput gives each restored run the storage key of its output. It returns the set of those keys, and
+// how many bytes of output could not be found.
 func (a *applier) linkRestoredRunsToOutput(restored, old *state) (usedKeys map[uint64]bool, missingBytes uint64) {
 	usedKeys = make(map[uint64]bool)
 	// Scan a copy, because the loop modifies the runs.
@@ -213,8 +213,8 @@ func (a *applier) linkRestoredRunsToOutput(restored, old *state) (usedKeys map[u
 	return usedKeys, missingBytes
 }
 
-// discardReplacedRuns cleans up after the old state, which a restore replaces. It deletes all output except that under
-// usedKeys, and reports the old state's unfinished runs as changed.
+// discardReplacedRuns cleans up the old state after a restore has replaced it. It deletes any output whose key is not
+// in usedKeys. It also adds the old state's unfinished runs to the list of changed runs.
 func (a *applier) discardReplacedRuns(old *state, usedKeys map[uint64]bool) {
 	old.runs.Scan(func(r *run) bool {
 		a.effects.reportProgress()
@@ -236,8 +236,10 @@ func (a *applier) discardReplacedRuns(old *state, usedKeys map[uint64]bool) {
 	})
 }
 
-// carryOverJobProgress copies each job's position in its schedule, its last success and its alert from the old state
-// into the restored state s. It modifies the jobs in place, so no View may refer to s yet.
+// carryOverJobProgress preserves each job's progress across a restore. It copies the job's last scheduled time, last
+// success and current alert from the old state to s.
+//
+// It modifies the jobs in place, so call it before any View of s exists.
 func (s *state) carryOverJobProgress(old *state) {
 	old.jobs.Scan(func(name string, oldJob *job) bool {
 		j, ok := s.jobs.Get(name)
@@ -264,7 +266,8 @@ func (s *state) carryOverJobProgress(old *state) {
 	})
 }
 
-// carryOverClusterData copies the data that a restore must not roll back from the old state into the restored state s.
+// carryOverClusterData copies data such as members, tokens and counters from the old state into the restored state s.
+// Restoring a backup must not roll back that data.
 func (s *state) carryOverClusterData(old *state) {
 	// Use a copy-on-write generation that no existing object has. No view shares the restored state.
 	s.gen = max(old.gen, s.gen) + 1
@@ -297,8 +300,8 @@ func (s *state) carryOverClusterData(old *state) {
 	s.DiskLimit = old.DiskLimit
 }
 
-// hasSameOutput reports whether backupRun is finished and has the same output as currentRun, its counterpart in the
-// current state. If so, the output store already has that output.
+// hasSameOutput reports whether a run has the same output in a backup as in the current state. If so, the output does
+// not need to be restored. It returns false if backupRun is unfinished or currentRun is nil.
 func hasSameOutput(backupRun, currentRun *run) bool {
 	if currentRun == nil || currentRun.ID != backupRun.ID || currentRun.numTargets() != backupRun.numTargets() {
 		return false

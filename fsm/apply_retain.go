@@ -83,12 +83,12 @@ func (s *state) pruneIdempotencyKeys(nowMillis int64) {
 	}
 }
 
-// pruneRemovedJobs deletes the jobs that were removed from the configuration and have no runs left. It keeps a job that
-// still has planned starts, or whose last scheduled time is within removedJobTTLSeconds.
+// pruneRemovedJobs deletes the jobs that are no longer in the configuration and have no runs left.
 func (s *state) pruneRemovedJobs(nowSeconds int64) {
 	var names []string
 	s.removedJobs.Scan(func(name string, _ struct{}) bool {
 		j, ok := s.jobs.Get(name)
+		// Keep a job for a while after its last scheduled time, and for as long as it has planned starts.
 		expired := !ok || j.HighWaterMark < nowSeconds-removedJobTTLSeconds
 		if expired && len(s.planned.pendingOfJob(name)) == 0 {
 			names = append(names, name)
@@ -110,10 +110,11 @@ func (s *state) pruneRemovedJobs(nowSeconds int64) {
 // after a long shutdown.
 const maxRetentionClockStepMillis = 10 * 60 * 1000
 
-// overfullIntervalMillis is the interval between Retain commands while a job exceeds the history_runs limit.
+// overfullIntervalMillis is how often old runs are deleted while any job has more runs than the history_runs setting
+// allows.
 const overfullIntervalMillis = 60 * 1000
 
-// outputLimitFor returns how many bytes of output may remain stored after the Retain command c.
+// outputLimitFor returns the limit on stored output, in bytes, that the given Retain command should enforce.
 func (s *state) outputLimitFor(c *Retain) int64 {
 	limit := s.activeLimits.Output
 	if c.Output <= 0 || !s.rulesActive(CodeRules3) {
@@ -168,8 +169,9 @@ func (v *View) RetentionDue(nowMillis int64, proposal *Retain) bool {
 	return clockWentBack || elapsed >= maxRetentionClockStepMillis
 }
 
-// advanceRetentionClock moves the clock that determines the age of runs one step toward nowMillis. It returns the time
-// to measure ages against, which is never later than nowMillis.
+// advanceRetentionClock moves the retention clock toward nowMillis, by a limited amount per call. That clock decides
+// when runs are old enough to delete. The result is the time to measure ages against, and is never later than
+// nowMillis.
 func (s *state) advanceRetentionClock(nowMillis int64, clockSuspect bool) int64 {
 	// The clock stands still if the system time may be wrong, or if the previous round left work unfinished.
 	if clockSuspect || s.LastRetain.Retained.More {

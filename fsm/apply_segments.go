@@ -10,7 +10,7 @@ import (
 // Command output and the change feed are stored in segment files, which are identical on all nodes. Changes to those
 // files therefore go through the log, like any other change.
 
-// apply gives up on the listed segments, and emits an event about the loss.
+// apply marks the listed segments (files of output or events) as lost, and emits an event about the loss.
 func (c *LoseSegments) apply(a *applier) any {
 	if refusal := a.checkLeaderTerm(); refusal != nil { // only the current leader asks the members for their segments
 		return refusal

@@ -36,7 +36,8 @@ func (c *StartTarget) apply(a *applier) any {
 	return a.grantCommandStart(r, req)
 }
 
-// apply ends the target as not started, unless it has already ended or got permission to start.
+// apply records that a machine can't start the job because another process holds the job's lock. The machine's state
+// stays unchanged if it already has a result or permission to start.
 func (c *RefuseLock) apply(a *applier) any {
 	wrapper := &c.Refusal.Sight
 	r, reason := a.s.findRequestedRun(c.Refusal.Ref, wrapper)
@@ -54,11 +55,11 @@ func (c *RefuseLock) apply(a *applier) any {
 	return Done{}
 }
 
-// DecidedGrant tries to answer a wrapper's request for permission to start without writing a log entry. The view must
-// be up to date, so the caller must first wait for a raft barrier.
+// DecidedGrant handles a wrapper's request to start its command, if that is possible without a new Raft log entry. The
+// caller must first wait for a Raft barrier, so that the view is up to date.
 //
-// If decided is true, result is the answer that a StartTarget command would give. Otherwise the request would change
-// the state, and the caller must propose a StartTarget or RefuseLock command.
+// If decided is true, the result is the same as that of a StartTarget command. If it is false, the caller must propose
+// a StartTarget or RefuseLock command.
 func (v *View) DecidedGrant(
 	ref saltpeter.TargetRef, wrapper *saltpeter.WrapperInfo, nonce saltpeter.Nonce,
 ) (result GrantResult, decided bool) {
@@ -119,8 +120,8 @@ func (a *applier) grantCommandStart(r *run, req *saltpeter.GrantRequest) GrantRe
 	return GrantResult{Granted: true}
 }
 
-// responseToStartRequest answers a late or repeated request to start t's command, without changing anything. t must
-// already have ended, or have permission to start.
+// responseToStartRequest answers a wrapper's late or repeated request to start t's command. It changes no state. Call
+// it only if t has ended or was already given permission to start.
 func (t *target) responseToStartRequest(nonce saltpeter.Nonce) GrantResult {
 	isGrantHolder := t.nonce != nil && *t.nonce == nonce && !nonce.IsWrapperless()
 	switch {
@@ -147,8 +148,8 @@ func (a *applier) flagDuplicateMachineID(r *run, i uint32, wrapper *saltpeter.Wr
 	}
 }
 
-// isDuplicateMachineID reports whether wrapper runs on a different host than t's command, although both hosts use the
-// same machine ID. It returns false if t is already flagged for this.
+// isDuplicateMachineID reports whether two hosts are using the same machine ID. It compares the given wrapper's host
+// with the host that was allowed to run t's command. It returns false if t is already flagged as a duplicate.
 func (t *target) isDuplicateMachineID(wrapper *saltpeter.WrapperInfo) bool {
 	wasGranted := t.GrantedMillis != 0
 	if !wasGranted || t.hasFlag(flagTwoHosts) {

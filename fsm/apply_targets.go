@@ -21,8 +21,8 @@ func (c *SetTargets) apply(a *applier) any {
 	return result
 }
 
-// setTargets adds one part to the run's list of matched machines. After the last part, it selects the run's targets
-// from that list. It returns Done or a *Refusal.
+// setTargets stores the list of machines that match a run's job. The list may arrive in parts, one per command. After
+// the last part, setTargets selects the run's targets from the list. It returns Done or a *Refusal.
 func (a *applier) setTargets(c *SetTargets) any {
 	if refusal := a.checkLeaderTerm(); refusal != nil {
 		return refusal
@@ -122,8 +122,9 @@ func (c *EndTargets) apply(a *applier) any {
 	return Done{}
 }
 
-// applyTargetEnd gives t the result that the leader has inferred for it, if the leader may infer such a result.
-// deadlinePassed is true if r's deadline for starting (start_within) has passed.
+// applyTargetEnd ends the target t with a result that the leader inferred, for example because the machine went silent.
+// It ignores a result that the leader is not allowed to infer. deadlinePassed is true if the run's start_within
+// deadline has passed.
 func (a *applier) applyTargetEnd(r *run, t *target, end saltpeter.TargetEnd, deadlinePassed bool) {
 	isUnmatched := end.From == saltpeter.Launched && end.State == saltpeter.Unmatched && a.s.rulesActive(CodeRules2)
 	mayInfer := isValidEndForSilentMachine(end.From, end.State) || isUnmatched ||
@@ -146,7 +147,8 @@ func (a *applier) applyTargetEnd(r *run, t *target, end saltpeter.TargetEnd, dea
 }
 
 // isValidEndForSilentMachine reports whether a target may move from oldState to newState when its machine stops
-// responding. A machine that had permission to start becomes Lost. Any other becomes NotStarted or Unreachable.
+// responding. The new state must be Lost if the machine already had permission to start. If it had none, the new state
+// must be NotStarted or Unreachable.
 func isValidEndForSilentMachine(oldState, newState saltpeter.TargetState) bool {
 	switch oldState {
 	case saltpeter.Waiting, saltpeter.Launched:
@@ -164,8 +166,9 @@ func commandMayHaveRun(lastState saltpeter.TargetState) bool {
 	return lastState == saltpeter.Granted || lastState == saltpeter.Started
 }
 
-// canInferWrapperlessResult reports whether the leader may assume that t timed out or was killed. This is allowed only
-// for commands that Salt runs without a wrapper, because nothing else would report their result.
+// canInferWrapperlessResult reports whether the leader may mark t as timed out or killed without hearing from the
+// machine. The leader may do so only if Salt runs the command without a wrapper, because then no wrapper can report the
+// result.
 func canInferWrapperlessResult(t *target, newState saltpeter.TargetState) bool {
 	if t.nonce == nil || !t.nonce.IsWrapperless() {
 		return false
@@ -227,8 +230,8 @@ func (a *applier) emitEventIfTargetEnded(r *run, i uint32) {
 	}
 }
 
-// emitMachineResultEvent appends the result of target i to the change feed. replacesAssumed is true if the result
-// corrects one that the leader had assumed earlier.
+// emitMachineResultEvent appends the result of the run's i-th machine to the change feed. Set replacesAssumed if this
+// is the real result for a machine whose result the leader had only assumed.
 func (a *applier) emitMachineResultEvent(r *run, i uint32, replacesAssumed bool) {
 	t := r.targetAt(i)
 	a.emitTargetEvent(r, i, saltpeter.Event{

@@ -50,8 +50,8 @@ func (c *SetWindow) apply(a *applier) any {
 const (
 	// maxWindowsPerCommand is how many maintenance windows one SetWindows command may set.
 	maxWindowsPerCommand = 10_000
-	// maxPatternWindows is how many maintenance windows with wildcards users may have at once. The limit is low because
-	// every start is matched against each of them.
+	// maxPatternWindows limits the number of maintenance windows that use wildcards. The limit is low because all of
+	// these windows must be checked whenever a job starts.
 	maxPatternWindows = 200
 )
 
@@ -108,7 +108,8 @@ func (a *applier) validateWindows(list []saltpeter.Window) *Refusal {
 	return a.checkPatternWindowLimit(list)
 }
 
-// checkPatternWindowLimit refuses to add the windows in list if there would then be too many windows with wildcards.
+// checkPatternWindowLimit enforces the limit on maintenance windows that use wildcards. It returns a refusal if adding
+// the given windows would exceed the limit.
 func (a *applier) checkPatternWindowLimit(list []saltpeter.Window) *Refusal {
 	isOpen := func(w *saltpeter.Window) bool { return isActiveOrPlanned(w, a.env.Millis) }
 
@@ -147,7 +148,7 @@ func hasValidScope(w *saltpeter.Window) bool {
 	return w.Name != ""
 }
 
-// apply ends and starts the maintenance windows that the configuration files define.
+// apply ends the maintenance windows in c.Off, and starts the ones in c.On.
 func (c *MaintainFiles) apply(a *applier) any {
 	if refusal := a.checkLeaderTerm(); refusal != nil {
 		return refusal
@@ -225,8 +226,8 @@ func (c *LiftWindow) apply(a *applier) any {
 	return result
 }
 
-// emitWindowEvent emits the event that w.Actor has set or ended the maintenance window or pause w. eventType says which
-// of the two happened.
+// emitWindowEvent emits an event about a maintenance window or pause. eventType says whether the window was set or
+// ended, and w.Actor says by whom.
 func (a *applier) emitWindowEvent(eventType saltpeter.EventType, w saltpeter.Window) {
 	event := saltpeter.Event{Type: eventType, Actor: w.Actor, Text: describeWindow(&w)}
 	if a.s.rulesActive(CodeRules5) {

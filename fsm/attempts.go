@@ -11,12 +11,12 @@ import (
 // matching machine can do its work, so its retry picks machines again. This file uses the earlier attempts to decide
 // which machines such a retry may pick.
 
-// replacesFailedMachines reports whether r is a retry that may run on other machines than those that failed.
-// r.Attempt.Instead then lists the failed machines.
+// replacesFailedMachines reports whether r is a retry that may use different machines in place of the failed ones. If
+// so, r.Attempt.Instead lists the failed machines.
 func (r *run) replacesFailedMachines() bool { return r.Attempt != nil && len(r.Attempt.Instead) > 0 }
 
-// requestedMachines returns the machine names that r was created with, if any. For a retry, these are the failed
-// machines, even if the retry picks other machines to run on.
+// requestedMachines returns the machines that were named when r was created, if any. For a retry, it returns the
+// machines that failed, even if the retry runs on different ones.
 func (r *run) requestedMachines() []string {
 	if r.replacesFailedMachines() {
 		return r.Attempt.Instead
@@ -24,16 +24,16 @@ func (r *run) requestedMachines() []string {
 	return r.Machines
 }
 
-// retryPicksNewMachines reports whether a retry of r chooses its machines again, instead of using those that failed.
-// This applies to jobs with number_of_targets, unless a user named the machines.
+// retryPicksNewMachines reports whether a retry of r selects machines from scratch, instead of reusing the machines
+// that failed. That is the case if the job sets number_of_targets and no user named the machines.
 func (a *applier) retryPicksNewMachines(def *saltpeter.Job, r *run) bool {
 	// Clusters that haven't activated Rules3 always retry on the same machines. Attempt.Whole is false if the machines
 	// were named.
 	return a.s.rulesActive(CodeRules3) && def.NumberOfTargets > 0 && r.Attempt.Whole
 }
 
-// eachAttempt calls yield for the original run and each of its retries, up to and including r. If retention has deleted
-// one of these runs, the iteration jumps from there to r.
+// eachAttempt calls yield for each attempt in order, from the original run through its retries to r. If an attempt has
+// been deleted from the history, eachAttempt skips ahead to r.
 func (s *state) eachAttempt(r *run, yield func(*run) bool) {
 	id := r.ID
 	if r.Attempt != nil {
@@ -54,17 +54,22 @@ func (s *state) eachAttempt(r *run, yield func(*run) bool) {
 
 // These penalties rank the machines when a retry picks new ones. The machine with the lowest total is picked first.
 const (
-	// penaltyFailed is added to a machine's penalty for each attempt in which the job failed there.
+	// penaltyFailed makes a retry less likely to pick a machine on which the job has failed. It is added once per
+	// failed attempt.
 	penaltyFailed = 1
-	// penaltyUnreachable is added to a machine's penalty for each attempt in which it was lost or unreachable.
+	// penaltyUnreachable makes a retry avoid machines that were lost or unreachable. It is added to a machine's penalty
+	// once for each such attempt.
 	penaltyUnreachable = 1000
-	// penaltyNeverPick marks a machine that a retry must not pick. It is so low that the total stays negative, whatever
-	// later attempts add.
+	// penaltyNeverPick marks a machine that a retry must not pick. Any negative total excludes a machine, and this
+	// value is so low that adding other penalties can't make the total positive.
 	penaltyNeverPick = -1 << 40
 )
 
-// orderMachinesForRetry sorts the candidate machines in draft, best first, for a retry that picks new machines. It
-// removes the machines that the retry must not pick. If retryLost is true, a lost machine may be picked.
+// orderMachinesForRetry sorts draft.Machines so that the best machines for a retry come first. It removes any machine
+// that the retry must not use.
+//
+// The cluster may have lost contact with a machine during an earlier attempt. Such a machine is kept only if retryLost
+// is true.
 func (a *applier) orderMachinesForRetry(r *run, draft *partialMachineList, retryLost bool) {
 	penalty := a.s.machinePenaltiesForRetry(r, retryLost)
 	excluded := a.s.machinesExcludedFromRetry(r)
@@ -87,8 +92,9 @@ func (a *applier) orderMachinesForRetry(r *run, draft *partialMachineList, retry
 	draft.Down = down
 }
 
-// machinePenaltiesForRetry scores each machine by how it did in the attempts up to r. A machine with a higher penalty
-// is a worse choice for a retry. A machine with a negative penalty must not be picked at all.
+// machinePenaltiesForRetry scores the machines for a retry, based on their results in the given run and its earlier
+// attempts. A higher penalty makes a machine a worse choice. A negative penalty is a special value that means "never
+// pick this machine".
 func (s *state) machinePenaltiesForRetry(r *run, retryLost bool) map[string]int {
 	penalty := make(map[string]int)
 	s.eachAttempt(r, func(attempt *run) bool {

@@ -68,8 +68,8 @@ func backUpAllOutput(w *backup.Writer, s *state, store *outlog.Store) (err error
 	return err
 }
 
-// backUpUnpackedOutput writes the output of each of r's targets to the backup. It is for a run whose outputs are still
-// stored separately.
+// backUpUnpackedOutput writes a run's output to the backup, one machine at a time. Use it for a run whose output is
+// still stored separately for each machine.
 func backUpUnpackedOutput(w *backup.Writer, r *run, store *outlog.Store) error {
 	readAllFrames := func(key outlog.Key, yield func(outlog.Frame) bool) error {
 		const fromSeq = 0
@@ -83,8 +83,8 @@ func backUpUnpackedOutput(w *backup.Writer, r *run, store *outlog.Store) error {
 	return nil
 }
 
-// backUpPackedOutput writes r's output to the backup. It is for a run whose targets' outputs have been merged into one
-// record, called a pack.
+// backUpPackedOutput writes the output of a packed run to the backup. A run is packed once the output of its machines
+// has been merged into one record.
 func backUpPackedOutput(w *backup.Writer, r *run, store *outlog.Store) error {
 	// Copy the pack unchanged, so that the output is still packed after a restore.
 	packKey := outlog.PackKey(r.outputStoreKey())
@@ -120,8 +120,8 @@ func backUpTargetOutput(w *backup.Writer, r *run, i uint32, read frameReader) er
 	return backUpFrames(w, r, outlog.Key{Run: r.outputStoreKey(), Target: i}, t.NextSeq, read)
 }
 
-// backUpFrames copies the output that is stored under key to the backup. It stops before sequence number endSeq,
-// because later output is newer than the state that is being backed up.
+// backUpFrames copies the output with the given key into the backup. It leaves out the output from sequence number
+// endSeq on, which was written after the backup began.
 func backUpFrames(w *backup.Writer, r *run, key outlog.Key, endSeq uint64, read frameReader) error {
 	var writeErr error
 	err := read(key, func(f outlog.Frame) bool {

@@ -85,7 +85,8 @@ func (ref encodedRunRef) state() saltpeter.RunState {
 // valueRange is the smallest inclusive range that contains all added values.
 type valueRange struct{ lowest, highest int64 }
 
-// emptyRange is the range to which no value has been added yet.
+// emptyRange is a valueRange that contains no values. Its bounds are inverted, so that adding the first value sets
+// both.
 var emptyRange = valueRange{lowest: math.MaxInt64, highest: math.MinInt64}
 
 func (r *valueRange) add(v int64) {
@@ -97,7 +98,8 @@ func (r valueRange) overlaps(from, to int64) bool { return r.lowest <= to && r.h
 
 func (b *runBlock) runNumber(i int) uint64 { return b.first + uint64(b.rows[i].numOffset) }
 
-// separatelyStoredTargetsAt returns the targets of the i-th run if they are stored outside its row, and otherwise nil.
+// separatelyStoredTargetsAt returns the targets of the block's i-th run, if there are too many to store with the run
+// itself. Otherwise it returns nil.
 func (b *runBlock) separatelyStoredTargetsAt(i int) *encodedTargets {
 	if i >= len(b.largeTargets) {
 		return nil

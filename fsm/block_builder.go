@@ -60,8 +60,8 @@ type blockBuilder struct {
 	targetCount int
 }
 
-// newBlockBuilder returns a builder for a block whose run numbers start at first. old is the block that the new one
-// replaces, or nil. The new block inherits old's summary, which searches use to skip a block.
+// newBlockBuilder returns a builder for a block of runs that begins at the given run number. If the new block replaces
+// an existing block, pass the existing one as the old argument. Otherwise pass nil.
 func newBlockBuilder(first uint64, old *runBlock) *blockBuilder {
 	bb := &blockBuilder{
 		runBlock: runBlock{
@@ -69,6 +69,7 @@ func newBlockBuilder(first uint64, old *runBlock) *blockBuilder {
 		},
 		data: make([]byte, 0, 8<<10),
 	}
+	// Inherit the old block's summary, which lets a search skip the block without reading it.
 	if old != nil {
 		bb.minEndedMillis = old.minEndedMillis
 		bb.maxActiveUntilMillis = old.maxActiveUntilMillis
@@ -95,8 +96,8 @@ func (bb *blockBuilder) addRunAndUpdateSummary(r *run, large *encodedTargets) {
 	}
 }
 
-// addEncodedRun adds a row for the encoded run that the caller has just appended to bb.data. large holds the run's
-// targets if they are stored outside the row, and is otherwise nil.
+// addEncodedRun adds a row for a run. The caller must have just appended the encoded run to bb.data. The large argument
+// is nil unless the run's targets are stored separately.
 func (bb *blockBuilder) addEncodedRun(numOffset, flags uint8, targetCount int, large *encodedTargets) {
 	if large != nil {
 		// largeTargets is indexed by row, so pad it with nil up to this row.

@@ -31,7 +31,8 @@ func (f bloomFilter) mayContain(hash uint64) bool {
 	return *word&mask == mask
 }
 
-// wordAndBitMask returns the two bits that stand for a machine's hash. Both are in the same word of the filter.
+// wordAndBitMask locates the two filter bits for a machine's hash. It returns the word that contains both bits, and a
+// mask that selects them.
 func (f bloomFilter) wordAndBitMask(hash uint64) (word *uint64, mask uint64) {
 	// The upper half of the hash selects the word. The two lowest groups of six bits each select one bit in it.
 	index := (hash >> 32) & uint64(len(f)-1)

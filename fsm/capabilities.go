@@ -21,7 +21,8 @@ func LocalCapabilities() Capabilities {
 	return Capabilities{Commands: int(maxSupportedCode), Envelope: commandVersion, Snapshot: snapshotVersion}
 }
 
-// Supports reports whether a node with these capabilities can apply a log that uses commands up to code.
+// Supports reports whether a node with these capabilities can apply all Raft commands whose codes are at most the given
+// code.
 func (c Capabilities) Supports(code Code) bool {
 	// A field that is 0 stands for what the oldest version supports.
 	commands := max(c.Commands, int(BaseCode))

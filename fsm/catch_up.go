@@ -15,12 +15,12 @@ import (
 // No machine starts twice for one scheduled time. The scheduled run never starts on a machine that it has recorded as
 // unreachable. And a machine leaves the list as soon as any run of the job gets permission to start there.
 
-// maxCatchUpTries is the maximum number of catch-up runs for one unreachable machine. A broken machine may answer pings
-// but never start the job. Without the limit, it would cause a new run every minute.
+// maxCatchUpTries limits how many times a job is started late on a machine that missed a run. Without the limit, a
+// broken machine that answers pings but never starts the job would cause a new run every minute.
 const maxCatchUpTries = 10
 
-// catchUpState records which scheduled run a job is catching up on. Catching up means running the job later on the
-// machines that were unreachable in that run. A catchUpState is never modified in place.
+// catchUpState identifies a scheduled run that some machines missed because they were unreachable. The job will run on
+// those machines when they come back. A catchUpState is never modified in place.
 type catchUpState struct {
 	// Run, RunID and Tick are the number, ID and scheduled time of the run that the machines missed. If that run was
 	// retried, they refer to its first attempt.
@@ -35,8 +35,8 @@ type catchUpState struct {
 	EndText string `cbor:"6,keyasint,omitempty"`
 }
 
-// machineAwaitingCatchUp is a machine that was unreachable in a job's scheduled run. The job waits for it to come back,
-// and then runs there to catch up. Snapshots store the struct as an array.
+// machineAwaitingCatchUp is a machine that missed a job's scheduled run because it was unreachable. When the machine
+// comes back, the cluster runs the job on it. Snapshots store this struct as an array.
 type machineAwaitingCatchUp struct {
 	_       struct{} `cbor:",toarray"`
 	Job     string   `cbor:"-"`
@@ -45,7 +45,8 @@ type machineAwaitingCatchUp struct {
 	Tries int
 }
 
-// newCatchUpMachineIndex returns an empty set of machines that need to catch up, sorted by job and then by machine.
+// newCatchUpMachineIndex returns an empty index for the machines that need to catch up on a job. The index is sorted by
+// job and then by machine.
 func newCatchUpMachineIndex() *btree.BTreeG[machineAwaitingCatchUp] {
 	less := func(a, b machineAwaitingCatchUp) bool {
 		if a.Job != b.Job {
@@ -67,7 +68,8 @@ type CatchUp struct {
 // Code implements [Command].
 func (*CatchUp) Code() Code { return CodeCatchUp }
 
-// apply starts a catch-up run on the listed machines that are ready for it.
+// apply runs the job on machines that were unreachable at the scheduled time. It uses only those machines in c.Machines
+// that still need to run the job and can start it now.
 func (c *CatchUp) apply(a *applier) any {
 	if refusal := a.checkLeaderTerm(); refusal != nil {
 		return refusal
@@ -104,8 +106,8 @@ func (c *CatchUp) apply(a *applier) any {
 	return Done{}
 }
 
-// machinesReadyToCatchUp returns the machines that missed j's scheduled run and are allowed to catch up at nowMillis.
-// They are sorted by name.
+// machinesReadyToCatchUp returns the machines that missed a scheduled run of the job and may now make up for it. The
+// list is sorted by name.
 func (s *state) machinesReadyToCatchUp(j *job, nowMillis int64) (ready []machineAwaitingCatchUp) {
 	if nowMillis > s.catchUpDeadline(j) {
 		return nil
@@ -124,8 +126,8 @@ func (s *state) machinesReadyToCatchUp(j *job, nowMillis int64) (ready []machine
 	})
 }
 
-// isCatchUpBlockedByActiveRun reports whether j must wait for one of its active runs before it may start a catch-up
-// run.
+// isCatchUpBlockedByActiveRun reports whether an active run of j prevents a catch-up run from starting. A catch-up run
+// executes the job on machines that missed a scheduled run.
 func (s *state) isCatchUpBlockedByActiveRun(j *job, def *saltpeter.Job) (wait bool) {
 	// With batch_size, a second run would put too many machines to work at once. With a queue, a second run would wait
 	// for the active run or kill it.
@@ -142,8 +144,8 @@ func (s *state) isCatchUpBlockedByActiveRun(j *job, def *saltpeter.Job) (wait bo
 	return wait || j.ActiveRuns >= s.activeRunLimit(j)
 }
 
-// updateCatchUpMachines updates j's list of unreachable machines that still need to catch up. It is called when j's run
-// r has finished.
+// updateCatchUpMachines is called when a run of the job finishes. It updates the list of machines that were unreachable
+// and still have to make up for a missed run.
 func (a *applier) updateCatchUpMachines(j *job, r *run) {
 	s := a.s
 	if !j.Active || a.changingEpoch {
@@ -181,11 +183,10 @@ func (a *applier) updateCatchUpMachines(j *job, r *run) {
 	}
 }
 
-// planCatchUpForUnreachable records the machines that were unreachable in r, so that j can run on them when they come
-// back. The new list replaces any earlier list.
+// planCatchUpForUnreachable records which machines were unreachable in the run r, so that the job can run on them when
+// they come back. The new list replaces any earlier list.
 //
-// scheduled is the run that the schedule created. Normally that is r itself. If it got no machines at all, r is its
-// retry.
+// If r is a retry, pass its first attempt as the scheduled argument. Otherwise pass r for both.
 func (s *state) planCatchUpForUnreachable(j *job, scheduled, r *run) {
 	s.clearCatchUpMachines(j.Name)
 	def := s.definitionByDigest(r.Digest).job
@@ -223,8 +224,8 @@ func (s *state) planCatchUpForUnreachable(j *job, scheduled, r *run) {
 	}
 }
 
-// reasonNotToCatchUp returns why the machines that missed the finished scheduled run r may not run the job later. It
-// returns "" if they may.
+// reasonNotToCatchUp checks whether the machines that missed a scheduled run may run the job later. It returns "" if
+// they may, and otherwise the reason why not. The run must have finished.
 func (s *state) reasonNotToCatchUp(r *run) string {
 	def := s.definitionByDigest(r.Digest).job
 	switch {
@@ -239,8 +240,11 @@ func (s *state) reasonNotToCatchUp(r *run) string {
 	return ""
 }
 
-// recordCatchUpResults updates j's list of machines that need to catch up, after the catch-up run r has finished. It
-// ends the catch-up if too many machines have failed.
+// recordCatchUpResults handles the end of r, a catch-up run. Such a run repeats a job on machines that missed its
+// scheduled run.
+//
+// It updates the job's list of machines that still need to catch up. If too many machines have failed, the job stops
+// catching up.
 func (s *state) recordCatchUpResults(j *job, r *run) {
 	// Stop waiting for machines that the job no longer matches.
 	noneMatched := r.numTargets() == 0 && r.State == saltpeter.RunNoTargets && r.EndReason != saltpeter.ReasonCanceled
@@ -270,14 +274,15 @@ func (s *state) recordCatchUpResults(j *job, r *run) {
 	}
 }
 
-// reachedFailureLimit reports whether enough machines have failed in r alone to reach the job's stop_after_failures
-// limit.
+// reachedFailureLimit reports whether the given run has enough failed machines to reach the job's stop_after_failures
+// limit. Failures in other runs don't count.
 func (s *state) reachedFailureLimit(r *run) bool {
 	def := s.definitionByDigest(r.Digest).job
 	return def.StopAfter.Reached(r.countsForFailureLimit(def))
 }
 
-// wasStoppedEarly reports whether stop_after_failures has kept r from starting on some machines.
+// wasStoppedEarly reports whether the run left out some machines because it reached the job's stop_after_failures
+// limit.
 func (s *state) wasStoppedEarly(r *run) bool {
 	return r.Counts[saltpeter.NotStarted] > 0 && s.reachedFailureLimit(r)
 }
@@ -308,8 +313,8 @@ func (s *state) clearCatchUpMachines(job string) {
 	}
 }
 
-// failureLimitText tells users that a job has stopped catching up on unreachable machines, because it has reached its
-// stop_after_failures limit.
+// failureLimitText is shown to users when a job reaches its stop_after_failures limit. It explains why the job won't
+// run later on the machines that were unreachable.
 const failureLimitText = "too many machines failed (stop_after_failures)"
 
 // endCatchUp makes j stop waiting for unreachable machines to come back, and records the reason. It does nothing if j
@@ -332,12 +337,12 @@ func (s *state) endAllCatchUps(reason string) {
 	}
 }
 
-// describeKill returns a text such as "alice killed RUN_ID" for the killed run r. The text tells users why the job has
-// stopped waiting for unreachable machines.
+// describeKill says who killed the run, as in "alice killed RUN_ID". Users see this text as the reason why a job will
+// not catch up on machines that were unreachable.
 func (r *run) describeKill() string { return r.KilledBy + " killed " + r.ID }
 
-// catchUpDeadline returns when j stops waiting for unreachable machines to come back, in Unix milliseconds. It uses the
-// job's current catch_up setting. It returns 0 if j has no run to catch up on.
+// catchUpDeadline returns the time, in Unix milliseconds, until which machines that missed a run of j may still run it
+// late. The job's current catch_up setting determines the deadline. The result is 0 if there is no missed run.
 func (s *state) catchUpDeadline(j *job) int64 {
 	if j.CatchUp == nil || !j.Active {
 		return 0
@@ -370,8 +375,8 @@ func (s *state) endCatchUpIfDisabled(j *job) {
 	}
 }
 
-// firstAttemptOf returns the original run of which r is a retry, however many retries lie in between. It returns r
-// itself if r is not a retry, or if the original run was deleted.
+// firstAttemptOf returns the original run in r's chain of retries. It returns r itself if r is not a retry, or if the
+// original run was deleted.
 func (s *state) firstAttemptOf(r *run) *run {
 	if r.retryNumber() > 0 {
 		if first := s.runs.findByID(r.Attempt.First); first != nil {
@@ -397,23 +402,23 @@ func (s *state) isPartOfCatchUp(j *job, r *run) bool {
 	return isScheduledRun || isCatchUpRun
 }
 
-// hasPendingCatchUp reports whether any machine that missed the scheduled run r may still catch up. If so, r must stay
-// in the history: users see the missing machines there, and can kill r to cancel the catch-up.
+// hasPendingCatchUp reports whether a machine that missed the given scheduled run may still run the job late. If so,
+// the run must stay in the history. Users need the run to see which machines missed it, and to cancel the late start by
+// killing the run.
 func (s *state) hasPendingCatchUp(r *run, nowMillis int64) bool {
 	j, ok := s.jobs.Get(r.Job)
 	return ok && j.CatchUp != nil && j.CatchUp.Run == r.Num && s.killWouldEndCatchUp(r, nowMillis)
 }
 
-// killWouldEndCatchUp reports whether killing the whole run r would also stop its job from waiting for unreachable
-// machines. That is the case if the job is still waiting at nowMillis, and r belongs to that catch-up (see
-// isPartOfCatchUp).
+// killWouldEndCatchUp reports whether killing the whole run would also end its job's catch-up. In a catch-up, the job
+// waits for unreachable machines to come back, and then runs on them.
 func (s *state) killWouldEndCatchUp(r *run, nowMillis int64) bool {
 	j, _ := s.jobs.Get(r.Job)
 	return s.isPartOfCatchUp(j, r) && nowMillis <= s.catchUpDeadline(j) && s.hasMachinesToCatchUp(r.Job)
 }
 
-// hasMachinesToCatchUp reports whether the job is waiting for an unreachable machine to come back. The job gives up on
-// a machine after maxCatchUpTries catch-up runs. This function does not check the catch_up deadline.
+// hasMachinesToCatchUp reports whether a job is waiting to run on a machine that was unreachable. A machine no longer
+// counts after maxCatchUpTries attempts. This function ignores the job's catch_up deadline.
 func (s *state) hasMachinesToCatchUp(job string) (found bool) {
 	s.awaited.Ascend(machineAwaitingCatchUp{Job: job}, func(m machineAwaitingCatchUp) bool {
 		if m.Job != job {
@@ -425,7 +430,8 @@ func (s *state) hasMachinesToCatchUp(job string) (found bool) {
 	return found
 }
 
-// isCatchUpRunStillNeeded reports whether at least one machine of the catch-up run r still needs to catch up.
+// isCatchUpRunStillNeeded reports whether the job is still waiting for at least one of r's machines. r is a catch-up
+// run, which repeats a job on machines that missed it.
 func (s *state) isCatchUpRunStillNeeded(r *run) bool {
 	return slices.ContainsFunc(r.Machines, func(machine string) bool {
 		_, isAwaited := s.awaited.Get(machineAwaitingCatchUp{Job: r.Job, Machine: machine})

@@ -10,8 +10,8 @@ import (
 // catch-up run starts it late on the machines that were unreachable (see catch_up.go). This file calls such runs
 // siblings, and handles the cases in which they affect each other.
 
-// catchUpBlocksRetry reports whether a retry of r would collide with an unfinished catch-up run. They collide if
-// the catch-up run includes one of r's failed machines.
+// catchUpBlocksRetry reports whether a retry of r would collide with an unfinished catch-up run on a machine where r
+// failed. A catch-up run is a late run on machines that missed the scheduled one.
 func (s *state) catchUpBlocksRetry(r *run) (found bool) {
 	// Clusters that haven't activated Rules5 have no catch-up runs.
 	if !s.rulesActive(CodeRules5) {
@@ -30,8 +30,9 @@ func (s *state) catchUpBlocksRetry(r *run) (found bool) {
 	return found
 }
 
-// hasFailedSiblingCatchUp reports whether a machine has failed in a catch-up run that follows the same scheduled run as
-// the retry r. The retry leaves that machine out, so the job keeps failing even if r succeeds.
+// hasFailedSiblingCatchUp reports whether the job is still failing on a machine that the retry r leaves out. This
+// happens when a machine misses the original run, and then fails in a separate run that makes up for it (a catch-up
+// run).
 func (s *state) hasFailedSiblingCatchUp(r *run) (found bool) {
 	if r.retryNumber() == 0 {
 		return false
@@ -43,11 +44,11 @@ func (s *state) hasFailedSiblingCatchUp(r *run) (found bool) {
 	return found
 }
 
-// failedInSiblingCatchUp reports whether a machine's failure happened in a catch-up run that follows the same scheduled
-// run as the retry r. A success of r does not resolve such a failure.
+// failedInSiblingCatchUp reports whether the failure happened in a sibling of r, which is a retry of a scheduled run. A
+// sibling is a late run for the machines that missed the same scheduled run.
 //
-// For example, web-1 is unreachable in the scheduled run, and later fails in a catch-up run. The retry r then leaves
-// web-1 out. Even if r succeeds, web-1 is still failing.
+// Such a failure remains open even if r succeeds. For example, web-1 is unreachable at the scheduled time, and then
+// fails in the late run. The retry leaves web-1 out, so its success says nothing about web-1.
 func (s *state) failedInSiblingCatchUp(failure openFailure, r *run) bool {
 	failedRun, ok := s.runs.Get(failure.LastRun)
 	if !ok || r.retryNumber() == 0 {

@@ -197,8 +197,8 @@ type StartRun struct {
 	Request saltpeter.StartRequest `cbor:"1,keyasint"`
 }
 
-// SetTargets is the command that stores which machines a run matched, in order of preference. A long list is split
-// across several commands. If a run receives more than one list, it uses the first that is complete.
+// SetTargets is the command that stores the list of a run's machines, in order of preference. A long list is split
+// across several commands. If several lists are sent for one run, the first complete list wins.
 type SetTargets struct {
 	Run uint64 `cbor:"1,keyasint"`
 	// Attempt identifies the list, and is the same in all its parts.
@@ -327,8 +327,8 @@ type NodeRecord struct {
 	FilesOver string `cbor:"11,keyasint,omitempty" since:"-"`
 }
 
-// PullMarks is the command that rewinds the jobs' schedules after a clock was wrongly ahead. Each job has a high-water
-// mark: the latest scheduled time that it has run or skipped. The command lowers every mark that is later than To.
+// PullMarks is the command that rewinds the jobs' schedules after a clock was set too far ahead. Each job remembers the
+// latest scheduled time that it has run or skipped. If that time is later than the To field, the command moves it back.
 type PullMarks struct {
 	// To is the time to rewind to, in Unix seconds.
 	To int64 `cbor:"1,keyasint"`
@@ -394,7 +394,8 @@ type ForgetNode struct {
 	ID string `cbor:"1,keyasint"`
 }
 
-// LoseSegments is the command that gives up on files of output or events (segments) that no node has any more.
+// LoseSegments is the command that discards segments that are missing from every node. A segment is a file of output or
+// events.
 type LoseSegments struct {
 	// Round is a sequence number that makes the command safe to repeat (see View.NextLossRound).
 	Round uint64 `cbor:"1,keyasint"`
@@ -426,8 +427,10 @@ type SetWindows struct {
 	Windows []saltpeter.Window `cbor:"1,keyasint,omitempty" since:"29,lists, wildcards and plans of maintenance"`
 }
 
-// MaintainFiles is the command that starts (On) and ends (Off) maintenance windows from the configuration files. It
-// needs no new revision of the configuration, so it works even while one of the files has errors.
+// MaintainFiles is the command that starts and ends the maintenance windows defined in the configuration files. On
+// lists the windows to start, and Off lists the windows to end.
+//
+// The command doesn't need a new revision of the configuration, so it works even while a file has errors.
 type MaintainFiles struct {
 	On  saltpeter.FileMaintenance `cbor:"1,keyasint,omitzero" since:"29,wildcards and groups in saltpeter_maintenance"`
 	Off saltpeter.FileMaintenance `cbor:"2,keyasint,omitzero" since:"29,wildcards and groups in saltpeter_maintenance"`

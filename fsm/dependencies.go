@@ -94,8 +94,8 @@ func (s *state) recordDependencySuccess(j *job, dependency string) bool {
 	return true
 }
 
-// forgetDependencySuccess discards a job's earlier success after the job has failed. Jobs that wait for several
-// dependencies then wait for this one again.
+// forgetDependencySuccess is called when the given job fails. Other jobs may have counted its earlier success while
+// waiting for their remaining dependencies. Those jobs must now wait for it to succeed again.
 func (s *state) forgetDependencySuccess(job string) {
 	// Clusters that haven't activated Rules5 keep the success.
 	if !s.rulesActive(CodeRules5) {
@@ -147,8 +147,8 @@ func (a *applier) startDependentJob(j *job, parentID string) {
 	a.registerNewRun(j, next)
 }
 
-// inheritTriggeringRun makes the retry or rerun r remember which run triggered the original run. Commands see that
-// run's ID in the environment variable SP_AFTER. original may be nil.
+// inheritTriggeringRun copies the ID of the triggering run from the original run to r, which is a retry or rerun.
+// Commands see the ID in the environment variable SP_AFTER. The original run may be nil.
 func (s *state) inheritTriggeringRun(r, original *run) {
 	// Clusters that haven't activated Rules5 copy nothing.
 	if s.rulesActive(CodeRules5) && original != nil && original.Job == r.Job {

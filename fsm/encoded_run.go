@@ -132,8 +132,8 @@ func (row *encodedRun) appendTo(b []byte) []byte {
 	return append(b, row.targets...)
 }
 
-// parse splits the bytes of an encoded run into the fields of row, and reports whether they are well formed. row keeps
-// referring to b.
+// parse splits an encoded run into the receiver's fields, and reports whether the encoding is well formed. The fields
+// point into b; the bytes are not copied.
 func (row *encodedRun) parse(b []byte) (ok bool) {
 	c := runFieldCodec{buf: b}
 	for i := range row.symbols {
@@ -145,8 +145,8 @@ func (row *encodedRun) parse(b []byte) (ok bool) {
 	return !c.malformed
 }
 
-// appendWithRemappedSymbols appends a copy of the encoded run to b. An encoded run refers to shared strings by index
-// into a string table. The original uses the table oldSymbols, and the copy uses newTable.
+// appendWithRemappedSymbols appends a copy of the encoded run to b. An encoded run stores its strings as indexes into a
+// string table. This method translates those indexes from oldSymbols to newTable.
 func (row encodedRun) appendWithRemappedSymbols(b []byte, oldSymbols []hashedSymbol, newTable *stringTable) []byte {
 	// row is a copy, so it can be modified. Append it without its targets, which have symbols of their own.
 	targets := row.targets

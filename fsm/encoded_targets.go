@@ -133,8 +133,9 @@ func appendEncodedTargets(b []byte, r *run, table *stringTable) []byte {
 	return b
 }
 
-// appendTargetsWithNewSymbols appends a copy of n encoded targets to b. Encoded targets name their machines by index
-// into a string table. The original uses the table oldSymbols, and the copy uses newTable.
+// appendTargetsWithNewSymbols appends n encoded targets to b, and converts them to use a different string table. Each
+// target stores its machine as an index into such a table. The input refers to oldSymbols, and the output refers to
+// newTable.
 func appendTargetsWithNewSymbols(b, encoded []byte, n int, oldSymbols []hashedSymbol, newTable *stringTable) []byte {
 	// Only the first column, the hosts, refers to the string table.
 	var hostColumn column.Column
@@ -156,8 +157,8 @@ func (p *encodedTargets) bytes() []byte {
 	return p.inline
 }
 
-// batchBaseTime returns the launch time of one of r's batches, in Unix milliseconds. A negative batch means none, and
-// gives r's creation time. The times of encoded targets are stored as offsets from this time.
+// batchBaseTime returns the time at which r launched the given batch, in Unix milliseconds. For a negative batch number
+// (no batch), it returns r's creation time. Encoded targets store their times as offsets from the returned time.
 func (r *run) batchBaseTime(batch int32) int64 {
 	if batch < 0 {
 		return r.ClaimedMillis
@@ -179,8 +180,8 @@ func encodeTimeDelta(previous *int64, millis int64) uint64 {
 	return uint64(distance)
 }
 
-// decodeTimeDelta decodes a time that was stored as an offset from *previous, and sets *previous to the result. The
-// value 0 means "never", and leaves *previous unchanged.
+// decodeTimeDelta decodes v, an offset from the previous time, and returns the absolute time. It also stores that time
+// in *previous. If v is 0, which means "never", it returns 0 and leaves *previous unchanged.
 func decodeTimeDelta(previous *int64, v uint64) int64 {
 	if v == 0 {
 		return 0
@@ -255,7 +256,7 @@ func (p *encodedTargets) columns() *targetColumns {
 	return c
 }
 
-// decodeTargetAt decodes the run's target i from the columns c.
+// decodeTargetAt decodes one of the run's targets from the given columns. i is the target's index.
 func (r *run) decodeTargetAt(c *targetColumns, i int) target {
 	var v [columnCount]uint64
 	for col := range columnCount {

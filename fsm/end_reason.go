@@ -16,8 +16,7 @@ const (
 	notMatchedText = "not matched by the job's targets"
 )
 
-// endReasonShift is the bit position at which a target's flags hold the reason why the target ended. The reason
-// occupies the high byte.
+// endReasonShift is the bit offset of the EndReason in a target's flags. The EndReason occupies the high byte.
 const endReasonShift = 8
 
 // setTargetEndReason records why t ended, and replaces any earlier reason.
@@ -31,7 +30,8 @@ func (s *state) setTargetEndReason(t *target, reason saltpeter.EndReason) {
 	t.Flags |= targetFlags(reason) << endReasonShift
 }
 
-// setRunEndReason records why r ends without ever getting targets. It stores a reason code, and a text for users.
+// setRunEndReason records why the run r is ending before it has any targets. The text argument explains the reason to
+// users.
 func (s *state) setRunEndReason(r *run, reason saltpeter.EndReason, text string) {
 	r.Text = text
 	// Clusters that haven't activated Rules5 store only the text.
@@ -48,8 +48,8 @@ func (t *target) endReason() saltpeter.EndReason {
 	return t.endReasonBeforeRules5()
 }
 
-// endReasonBeforeRules5 infers why a target ended from its text and state. It is for targets from older versions, which
-// stored no reason.
+// endReasonBeforeRules5 infers why a target ended, using the target's text and state. It is needed because older
+// versions did not store the reason.
 func (t *target) endReasonBeforeRules5() saltpeter.EndReason {
 	switch {
 	case t.Text == restoredText:

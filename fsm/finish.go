@@ -94,8 +94,8 @@ func (a *applier) markRunFinished(r *run, state saltpeter.RunState) {
 	}
 }
 
-// updateJobAfterRun records the outcome of the finished run r in its job j. It also plans the runs that must follow r:
-// a retry of failed machines, and later runs on machines that were unreachable.
+// updateJobAfterRun records the outcome of a finished run in the run's job. It also plans any follow-up runs, to retry
+// failed machines or to catch up on unreachable ones.
 func (a *applier) updateJobAfterRun(j *job, r *run) {
 	s := a.s
 	if !r.isActive() {
@@ -132,7 +132,7 @@ func newRunFinishedEvent(r *run, state saltpeter.RunState) saltpeter.Event {
 	return event
 }
 
-// describeWhyNoMachineRan returns a text for users that explains why r ran its command on no machine.
+// describeWhyNoMachineRan returns a message for users that explains why r's command did not run on any machine.
 func (s *state) describeWhyNoMachineRan(r *run) string {
 	allUnmatched := r.Counts[saltpeter.Unmatched] == r.numTargets()
 	pickedMachines := r.Selected > 0 && s.targetLimit(r, s.definitionByDigest(r.Digest).job) > 0
@@ -196,8 +196,8 @@ func (a *applier) recomputeOutcome(r *run) {
 // isNewestRun reports whether r is the last run that j has created. j must have at least one run.
 func (j *job) isNewestRun(r *run) bool { return j.Runs[len(j.Runs)-1] == r.Num }
 
-// recordLatestOutcome records r as the job's newest success or newest failure, unless the job has a newer one. When old
-// history is deleted, those two runs go last.
+// recordLatestOutcome records r as the job's newest success or newest failure, unless the job has a newer one. These
+// two runs are the last to be deleted when the job's history is trimmed.
 func (j *job) recordLatestOutcome(r *run) {
 	// A late result can change r's outcome, so r may have been recorded as the opposite before.
 	if r.State == saltpeter.RunOK {

@@ -43,8 +43,8 @@ func (a *applier) endTarget(r *run, i uint32, result targetResult) {
 	a.emitEventIfTargetEnded(r, i)
 }
 
-// replaceAssumedResult records a late result for target i, in place of the result that the leader had assumed. It emits
-// a second result event and recomputes the run's outcome. The target's end time does not change.
+// replaceAssumedResult records the real result of target i when it arrives late, after the leader has already assumed a
+// result. It emits a second result event and recomputes the run's outcome. The target's end time does not change.
 func (a *applier) replaceAssumedResult(r *run, i uint32, result targetResult) {
 	assumedState := r.targetAt(i).State
 	t := a.setTargetState(r, i, result.state)
@@ -112,8 +112,9 @@ func (a *applier) setExitCodeAndResultFlags(r *run, t *target, result targetResu
 	}
 }
 
-// setReconnected sets or clears t's reconnected flag. The flag means that t's machine was assumed lost, but is back and
-// still running the command. While any of its targets has the flag, a run counts as active.
+// setReconnected sets or clears a target's reconnected flag. The flag means that the cluster lost contact with the
+// machine, but the machine is back and still running the command. A run stays active while any of its targets has the
+// flag.
 func (a *applier) setReconnected(r *run, t *target, reconnected bool) {
 	if t.hasFlag(flagReconnected) == reconnected {
 		return

@@ -2,7 +2,8 @@ package fsm
 
 import "github.com/syscollective/saltpeter"
 
-// isFullRunOfJob reports whether r does all of its job's work, unlike a run on a few named machines.
+// isFullRunOfJob reports whether r runs on enough machines to count as a complete run of its job. A run on a few
+// hand-picked machines usually does not.
 func (s *state) isFullRunOfJob(r *run) bool {
 	onAllMachines := len(r.Machines) == 0
 	firstAttemptOnAllMachines := r.Attempt != nil && r.Attempt.Whole
@@ -21,7 +22,8 @@ func (s *state) isFullRunOfJob(r *run) bool {
 	return meetsNumberOfTargets(s.definitionByDigest(r.Digest).job, machineCount)
 }
 
-// isRequestedAsFullRun reports whether r will do all of its job's work, provided that its machines are available.
+// isRequestedAsFullRun reports whether the run was requested on enough machines to do the job's whole work. Unlike
+// isFullRunOfJob, it also counts requested machines that turn out to be unavailable.
 func (s *state) isRequestedAsFullRun(r *run) bool {
 	return s.isFullRunOfJob(r) || meetsNumberOfTargets(s.definitionByDigest(r.Digest).job, len(r.Machines))
 }

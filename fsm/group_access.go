@@ -44,8 +44,9 @@ func (a *applier) checkWindowAccess(w *saltpeter.Window) *Refusal {
 	return a.checkScopeAccess(w.Scope, w.Name)
 }
 
-// checkScopeAccess rejects a scope, such as a machine or a group, if it could include jobs outside the requester's
-// permitted groups. The scope is rejected even if no such job exists yet, because one may be added later.
+// checkScopeAccess checks that the requester may act on every job in a scope, such as a machine or a job group. A
+// requester may be limited to certain groups. For such a requester, a scope is rejected if it could include jobs of
+// other groups, now or in the future.
 func (a *applier) checkScopeAccess(scope saltpeter.Scope, name string) *Refusal {
 	if len(a.env.Groups) == 0 {
 		return nil

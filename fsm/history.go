@@ -59,11 +59,12 @@ type runPackingConfig struct {
 	eager bool
 }
 
-// unpackedRunWeight is the estimated memory cost of a run without its targets. Each target costs 1.
+// unpackedRunWeight estimates the memory that a run takes, not counting its targets. The unit is the memory of one
+// target.
 const unpackedRunWeight = 128
 
-// defaultRunPackingConfig returns the configuration for production. With it, runs are moved to disk after about 500
-// small runs have finished, or after 16 runs with 4,000 machines each.
+// defaultRunPackingConfig returns the production settings for moving finished runs from memory to disk. The move begins
+// when about 500 small runs have accumulated, or 16 runs of 4,000 machines each.
 func defaultRunPackingConfig(file *spill.File) runPackingConfig {
 	return runPackingConfig{spillFile: file, runsPerBlock: 128, minLargeTargets: 16, sweepThreshold: 64 << 10}
 }
@@ -201,15 +202,15 @@ func (h *runHistory) indexFinishedRun(r *run) {
 	h.addToPackingBacklog(r)
 }
 
-// addToPackingBacklog counts the finished run r as waiting to be moved to disk. Runs are moved once their total memory
-// cost is high enough.
+// addToPackingBacklog adds a finished run's memory cost to a running total. When the total is high enough, finished
+// runs are moved from memory to disk.
 func (h *runHistory) addToPackingBacklog(r *run) {
 	h.pendingWeight += unpackedRunWeight + int(r.numTargets())
 	h.pendingInEntry++
 }
 
-// getMutableRun returns the run with the given number for modification, or nil if it doesn't exist. gen is the state's
-// current copy-on-write generation.
+// getMutableRun looks up a run by number, and returns a pointer that the caller may modify. It returns nil if the run
+// doesn't exist. The gen argument must be the state's current copy-on-write generation.
 func (h *runHistory) getMutableRun(num, gen uint64) *run {
 	r, isUnpacked := h.unpacked.Get(num)
 	if isUnpacked && r.gen == gen {

@@ -7,8 +7,8 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// HistoryFrom returns the time, in Unix milliseconds, since which the history of the named job has no gaps. An empty
-// name means all jobs. It returns 0 if there are no runs.
+// HistoryFrom returns the time at which the gap-free part of the named job's history begins, in Unix milliseconds. An
+// empty name means all jobs. It returns 0 if there are no runs.
 func (v *View) HistoryFrom(name string) int64 {
 	s := v.s
 	nothingDeleted := uint64(s.runs.Len()) == s.LastRun
@@ -77,8 +77,9 @@ func (s *state) mayHaveHistoryGap(first, last uint64) bool {
 	return true // give up, to limit the cost
 }
 
-// hasRetentionPriority reports whether r is among the last runs to go when old history is deleted. For each configured
-// job, these are the newest success, the newest failure, and the run that is shown as the job's status.
+// hasRetentionPriority reports whether r should be kept as long as possible when old history is deleted. Each
+// configured job has up to three such runs: its newest success, its newest failure, and the run that determines its
+// status.
 func (s *state) hasRetentionPriority(r *run) bool {
 	j, ok := s.jobs.Get(r.Job)
 	if !ok || !j.Active {
@@ -95,8 +96,8 @@ func (s *state) isSkipHistoryFull(j *job) bool {
 	return len(j.skips)+2 >= s.maxSkipHistoryEntries()
 }
 
-// LastSkips returns the end of the job's history of skipped runs, oldest first. It returns all entries that ended at or
-// after the Unix time sinceTick. If there are fewer than minCount of those, it adds older ones.
+// LastSkips returns the newest entries in the named job's history of skipped runs, sorted oldest first. It includes
+// every entry that ended at or after sinceTick, in Unix seconds. If necessary, it adds older entries to reach minCount.
 func (v *View) LastSkips(name string, sinceTick int64, minCount int) []saltpeter.Skip {
 	j, ok := v.s.jobs.Get(name)
 	if !ok || j.lastSkip.Count == 0 {

@@ -62,8 +62,8 @@ func (h *runHistory) scanBackward(
 	h.scanBackwardFiltered(maxNum, wantsBlock, wantsRow, anyEncodedRun, yield)
 }
 
-// scanBackwardFiltered is like scanBackward, with a third filter for the runs on disk. wantsEncodedRun sees a run after
-// it is read, and can reject it before it is decoded.
+// scanBackwardFiltered is like scanBackward, but takes one more filter, wantsEncodedRun. This filter can reject a run
+// that has been read from disk, which saves decoding that run.
 func (h *runHistory) scanBackwardFiltered(
 	maxNum uint64,
 	wantsBlock func(*runBlock) bool,
@@ -193,8 +193,8 @@ func (h *runHistory) scanListedRunsBackward(
 	}
 }
 
-// eachRunInTickRange calls yield for each listed run whose scheduled time (tick) is between minTick and maxTick,
-// inclusive. nums is a sorted list of run numbers, and the runs are visited newest first.
+// eachRunInTickRange calls yield for the runs in nums, newest first. It visits only runs whose scheduled time is
+// between minTick and maxTick, inclusive. nums must be a sorted list of run numbers.
 func (h *runHistory) eachRunInTickRange(nums []uint64, minTick, maxTick int64, yield func(*run) bool) {
 	// Runs that were not scheduled have the tick 0, which b.ticks leaves out.
 	wantsBlock := func(b *runBlock) bool { return b.ticks.overlaps(minTick, maxTick) || minTick <= 0 }

@@ -122,8 +122,8 @@ func (row *encodedRun) mayContainMachine(machine unique.Handle[string], symbols 
 	return false
 }
 
-// FindOutcomes calls yield with the name of each machine whose state in run number num satisfies wantsState. It is fast
-// if only a few machines match.
+// FindOutcomes searches one run for machines in certain states. It calls yield with the name of each machine whose
+// state passes the wantsState filter. It is fast if only a few machines match.
 func (v *View) FindOutcomes(num uint64, wantsState func(saltpeter.TargetState) bool, yield func(machine string)) {
 	r, ok := v.s.runs.Get(num)
 	if !ok {

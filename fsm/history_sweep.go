@@ -4,26 +4,27 @@ package fsm
 // A sweep is one pass over the runs in memory that packs those that are ready. It starts once enough runs have
 // finished. It then advances by a few blocks after each log entry, so that no single entry takes long.
 
-// maxSymbols is the base limit on the size of a string table. The runs on disk share such a table for strings like
-// machine names. When it is full, a new table is started.
+// maxSymbols is roughly how many strings a string table may hold before a new table is started. Runs that are stored on
+// disk share such a table for repeated strings, such as machine names.
 const maxSymbols = 128 << 10
 
 // These constants estimate the relative cost of the steps that move finished runs to disk.
 const (
-	// workToVisitRun is the work of checking whether a run can be moved to disk.
+	// workToVisitRun is the relative cost of checking whether one run can be moved to disk.
 	workToVisitRun = unpackedRunWeight / 8
-	// workToPackRun is the work of writing a run into a block.
+	// workToPackRun is the estimated relative cost of writing one finished run to a block on disk.
 	workToPackRun = unpackedRunWeight
-	// workToMoveTarget is the work of writing one target of a large run to disk.
+	// workToMoveTarget is the estimated relative cost of writing one of a large run's targets to disk.
 	workToMoveTarget = 8
 )
 
-// isFullyFinished reports whether the run is finished, and no lost machine has come back with the command still
-// running. Such a run is unlikely to change again.
+// isFullyFinished reports whether the run has finished and its command is not known to be running anywhere. A finished
+// run can still have a running command if a machine was presumed lost and then reconnected. A fully finished run is
+// unlikely to change again.
 func (r *run) isFullyFinished() bool { return r.State.Final() && r.Backs == 0 }
 
-// packSomeFinishedRuns moves some finished runs from memory to disk. It is called after each log entry, and its work is
-// roughly proportional to what that entry added.
+// packSomeFinishedRuns moves some finished runs from memory to disk. It is called after each Raft log entry. The more
+// runs the entry added to the backlog, the more runs it moves.
 func (s *state) packSomeFinishedRuns() {
 	h := &s.runs
 
@@ -65,8 +66,8 @@ func (s *state) startSweep() {
 	clear(h.symbols.remapCache) // otherwise the cache would keep old symbol lists alive
 }
 
-// packNextRunBlock moves up to one block of finished runs from memory to disk, and advances h.sweepCursor. It returns
-// an estimate of the work done (see workToPackRun).
+// packNextRunBlock moves up to one block of finished runs from memory to disk. Each call continues where the previous
+// call stopped. It returns an estimate of the work done (see workToPackRun).
 func (s *state) packNextRunBlock() (work int) {
 	h := &s.runs
 	runs := h.nextRunsToSweep()
@@ -105,7 +106,8 @@ func (s *state) packNextRunBlock() (work int) {
 	return work + runsInBlock*workToPackRun
 }
 
-// nextRunsToSweep returns the next in-memory runs, starting at h.sweepCursor. All of them belong in one block.
+// nextRunsToSweep returns the next group of in-memory runs, starting at h.sweepCursor. The group ends before the first
+// run that belongs to a different block of the history.
 func (h *runHistory) nextRunsToSweep() (runs []*run) {
 	h.unpacked.Ascend(h.sweepCursor, func(num uint64, r *run) bool {
 		if len(runs) > 0 && h.firstRunNumberOfBlock(num) != h.firstRunNumberOfBlock(runs[0].Num) {

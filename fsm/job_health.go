@@ -56,7 +56,8 @@ func (a *applier) updateJobHealth(j *job, r *run, change outcomeChange) {
 	}
 }
 
-// markJobHealthy records that j has no failures left after the run r. It updates j's alert and cancels j's retries.
+// markJobHealthy records that a job is no longer failing, now that the run r has finished. It updates the job's alert
+// and cancels the job's retries.
 func (a *applier) markJobHealthy(j *job, r *run, event saltpeter.Event) {
 	j.StatusRun = r.Num
 	// r may have failed on machines that other runs have fixed since. Show the last success then.
@@ -73,8 +74,8 @@ func (a *applier) markJobHealthy(j *job, r *run, event saltpeter.Event) {
 	a.cancelJobRetries(j.Name, nothingToRetryText)
 }
 
-// markJobFailing shows j's newest failed run as its status. If the run r caused one of the failures, it also raises an
-// alert and starts the jobs that depend on j's failure.
+// markJobFailing sets the job's status from its newest failed run. If the given run caused one of the job's failures,
+// markJobFailing also raises an alert and triggers the on-failure jobs.
 func (a *applier) markJobFailing(j *job, r *run, change outcomeChange, event saltpeter.Event) {
 	if newest := a.s.newestFailedRun(j.Name); newest != 0 {
 		j.StatusRun = newest
@@ -85,8 +86,8 @@ func (a *applier) markJobFailing(j *job, r *run, change outcomeChange, event sal
 	}
 }
 
-// updateStatusWithoutRecovery updates j's status after a run r that is neither a failure nor a recovery. An example is
-// a successful run on a few machines of a healthy job.
+// updateStatusWithoutRecovery updates a job's status after a run that neither makes the job fail nor makes it recover.
+// For example, the job was already healthy, and the run succeeded on a few selected machines.
 func (a *applier) updateStatusWithoutRecovery(j *job, r *run, change outcomeChange, event saltpeter.Event) {
 	s := a.s
 	succeeded := r.State == saltpeter.RunOK
@@ -124,8 +125,8 @@ func (s *state) isFailingOrAwaitingRetry(j *job) bool {
 	return j.FailureStreak > 0 || len(s.runsAwaitingRetry(j.Name)) > 0
 }
 
-// hasUnresolvedFullRunFailure reports whether j failed the last time that it ran as a whole, and has not recovered
-// since.
+// hasUnresolvedFullRunFailure reports whether the job's last full run failed and the job has not recovered since. A
+// full run does all of the job's work, unlike a run on a few named machines.
 func (s *state) hasUnresolvedFullRunFailure(j *job) bool {
 	// Clusters that haven't activated Rules5 rely on j.FailureStreak, which misses a failure that a manual run has
 	// taken over.

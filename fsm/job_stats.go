@@ -45,8 +45,8 @@ func (s *state) succeededAsFullRun(r *run) bool {
 	return r.State == saltpeter.RunOK && s.isFullRunOfJob(r) && r.CumulativeCounts()[saltpeter.Overlapping] == 0
 }
 
-// fullRunDurationMillis returns the time from r's first launch to its end, in milliseconds and at least 1. It returns 0
-// if r is no measure of how long its job takes, for example because r was killed.
+// fullRunDurationMillis returns the time from r's first launch to its end, in milliseconds. It returns 0 only if r does
+// not show how long the job normally takes, for example because r was killed.
 func (s *state) fullRunDurationMillis(r *run) int64 {
 	if r.State != saltpeter.RunOK && r.State != saltpeter.RunFailed {
 		return 0
@@ -83,8 +83,8 @@ func (s *state) rebuildJobStats() {
 	}
 }
 
-// findLastSuccessAndDuration searches j's recent runs for two values: when j last succeeded, and how long it last took
-// on all of its machines. A value that can't be found is 0.
+// findLastSuccessAndDuration returns the time of the job's last success, and the duration of its last run on all
+// machines. It searches the job's recent runs, and returns 0 for a value that it can't find.
 func (s *state) findLastSuccessAndDuration(j *job) (successMillis, durationMillis int64) {
 	// The last successful run is a candidate however old it is.
 	candidates := slices.Concat([]uint64{j.LastOK}, j.recentRunNumbers())

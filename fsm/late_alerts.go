@@ -11,8 +11,8 @@ import (
 // machine has no clock, so the leader polls LateRuns and proposes MarkLate for those runs. The state machine then
 // checks each run again, and raises a lateness alert. A job has at most one open alert.
 
-// stillRunningAlertText is the text of a lateness alert about a run that is still running or awaits a retry. It is
-// empty, unlike the text of an alert about a run that has finished late.
+// stillRunningAlertText is the empty text that marks a lateness alert whose run is still running or awaits a retry. An
+// alert has a real text only if its run has finished.
 const stillRunningAlertText = ""
 
 // MarkLate is the command that raises alerts for runs that have missed their job's finish_within deadline.
@@ -44,12 +44,12 @@ func (s *state) scheduledMillis(r *run) int64 {
 	return cmp.Or(r.dueSecond()*1000, r.ClaimedMillis)
 }
 
-// dueSecond returns the Unix time at which r was due, either by its job's schedule or because a user planned it for
-// that time. It returns 0 for any other run.
+// dueSecond returns the Unix time for which the run was scheduled, either by its job or by a user. It returns 0 if the
+// run was not scheduled.
 func (r *run) dueSecond() int64 { return cmp.Or(r.Tick, r.PlannedFor) }
 
-// needsLateAlert reports whether r needs a lateness alert at nowMillis, because it has missed its finish_within
-// deadline and is still running or awaits a retry.
+// needsLateAlert reports whether it is time to raise an alert about a late run. A run is late if it is still running or
+// waiting for a retry after its finish_within deadline.
 func (s *state) needsLateAlert(r *run, nowMillis int64) bool {
 	j, ok := s.jobs.Get(r.Job)
 	if !ok || !j.Active {
@@ -59,8 +59,8 @@ func (s *state) needsLateAlert(r *run, nowMillis int64) bool {
 	return pending && s.latenessMillis(j, r, nowMillis) >= 0 && s.shouldRaiseLateAlert(j, r, nowMillis)
 }
 
-// shouldRaiseLateAlert reports whether j may raise an alert about its late run r at nowMillis. For example, it may not
-// if it recently raised one about an earlier late run.
+// shouldRaiseLateAlert reports whether to raise an alert now because the run r is late. For example, it returns false
+// if the job recently had such an alert for an earlier run.
 func (s *state) shouldRaiseLateAlert(j *job, r *run, nowMillis int64) bool {
 	def := s.definitionByDigest(j.Digest).job
 	return s.shouldRaiseAlert(s.withoutStaleLateAlert(j, r, nowMillis), def, saltpeter.AlertLate, anyTime, nowMillis)
@@ -76,11 +76,11 @@ func (s *state) latenessMillis(j *job, r *run, unixMillis int64) int64 {
 	return unixMillis - s.scheduledMillis(r) - within.Milliseconds()
 }
 
-// lateAlertIntervalMillis is the minimum time between lateness alerts for a job that is late run after run.
+// lateAlertIntervalMillis is the minimum time between two alerts about a job that keeps running late.
 const lateAlertIntervalMillis = 3600 * 1000
 
-// withoutStaleLateAlert returns a copy of j without its alert, if that alert is a stale lateness alert. Otherwise it
-// returns j itself. Removing a stale alert lets the late run r raise a new one.
+// withoutStaleLateAlert drops the job's alert if it is an old one about a different late run. This lets the late run r
+// raise a new alert. It returns a copy of j without the alert, or j itself if there is nothing to drop.
 func (s *state) withoutStaleLateAlert(j *job, r *run, nowMillis int64) *job {
 	// In clusters that haven't activated Rules3, alerts never become stale.
 	alert := j.Alert
@@ -100,7 +100,8 @@ func (s *state) withoutStaleLateAlert(j *job, r *run, nowMillis int64) *job {
 	return &c
 }
 
-// inSameRetryChain reports whether r and the run with ID otherID are the same run, or attempts of the same first run.
+// inSameRetryChain reports whether r and the run with ID otherID belong to the same chain. A chain is an original run
+// and all of its retries.
 func (s *state) inSameRetryChain(r *run, otherID string) bool {
 	if r.ID == otherID {
 		return true
@@ -112,8 +113,8 @@ func (s *state) inSameRetryChain(r *run, otherID string) bool {
 	return other != nil && other.Attempt != nil && other.Attempt.First == r.Attempt.First
 }
 
-// updateAlertAfterSuccess ends j's alert after the run r has succeeded. If r finished late, j may keep or get a
-// lateness alert instead.
+// updateAlertAfterSuccess updates the job's alert after a successful run. Normally the alert ends. If the run finished
+// late, an alert about lateness may stay open or be raised.
 func (a *applier) updateAlertAfterSuccess(j *job, r *run, event saltpeter.Event) {
 	lateness := a.s.latenessMillis(j, r, r.EndedMillis)
 	if j.Alert != nil && j.Alert.Kind != saltpeter.AlertLate {

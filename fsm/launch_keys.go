@@ -16,11 +16,11 @@ import (
 // maxKeyIDBytes is the maximum length of the key ID in a SetLaunchKey command.
 const maxKeyIDBytes = 64
 
-// lostResultTimeoutMillis is how long after the end of a run the cluster still expects a result from a lost machine. A
-// disconnected site should be back within this time.
+// lostResultTimeoutMillis is how long the cluster waits for a result from a machine that has gone silent. It should be
+// long enough for a disconnected site to come back. The wait begins when the run ends, and stops early if the run is
+// killed.
 //
-// The machine needs the run's cluster key to authenticate, so that key can't be removed until the wait is over. Killing
-// the run ends the wait.
+// The cluster key that the run used can't be removed during the wait, because the machine needs it to authenticate.
 const lostResultTimeoutMillis = 7 * 24 * 3600 * 1000
 
 // apply switches future launches to the given cluster key, and forgets the keys that are no longer needed.
@@ -54,8 +54,8 @@ func currentLaunchKey(keys []saltpeter.LaunchKey) string {
 	return keys[len(keys)-1].Key
 }
 
-// launchKeysInUse returns the cluster keys that are still needed at nowMillis. A key is needed while a wrapper that was
-// launched with it may still report. The result is a new slice.
+// launchKeysInUse returns a new slice of the cluster keys that are still needed at nowMillis. Each wrapper is launched
+// with one of the keys. That key is needed for as long as the wrapper may still send reports.
 func (s *state) launchKeysInUse(nowMillis int64) []saltpeter.LaunchKey {
 	used := make(map[int]bool)
 	s.eachRunExpectingReports(nowMillis, func(r *run) {
@@ -106,8 +106,9 @@ func (s *state) eachRunExpectingReports(nowMillis int64, visit func(*run)) {
 	})
 }
 
-// mayGetResultFromLostMachine reports whether a lost machine of r may still send its result. That is the case if the
-// machine was lost while its wrapper ran the command, and no kill has been requested since.
+// mayGetResultFromLostMachine reports whether the run may still get a result from a machine that was declared lost. A
+// result can still arrive if the machine's wrapper was running the command, and nobody has asked to kill the command
+// since.
 func (r *run) mayGetResultFromLostMachine() bool {
 	if r.assumedCount == 0 {
 		return false

@@ -12,14 +12,15 @@ import (
 // oldest runs are deleted instead (see Retain).
 
 const (
-	// maxOpenWindows limits the maintenance windows and pauses that are active or planned. Those from the configuration
-	// files don't count.
+	// maxOpenWindows is the maximum number of active or planned maintenance windows, including pauses. Windows that are
+	// defined in the configuration files don't count.
 	maxOpenWindows = 20_000
 	// maxIdempotencyKeys limits the stored idempotency keys of manual runs. Each key is kept for a day.
 	maxIdempotencyKeys = 500_000
 	// maxActiveRunsLimit is the most active runs that one job may have.
 	maxActiveRunsLimit = 10_000
-	// minActiveRunsLimit is the number of active runs that a job may always have, however many machines it runs on.
+	// minActiveRunsLimit is the lower bound for a job's limit on active runs. A job with more machines gets a lower
+	// limit, but never less than this.
 	minActiveRunsLimit = 100
 )
 
@@ -59,8 +60,8 @@ func (s *state) updateHistoryLimits() {
 	s.limits.AllRuns = max(minAllRunsLimit, s.limits.Targets/targetsPerRun)
 }
 
-// maxInMemoryTargets returns the limit on the total number of targets in runs that must stay in memory. It is the
-// history_targets setting, but at most a million.
+// maxInMemoryTargets returns how many targets may be held in memory, summed over all runs that must stay there. The
+// limit is the value of the history_targets setting, capped at one million.
 func (s *state) maxInMemoryTargets() int {
 	// The cap keeps a long history from raising the limit. Clusters that haven't activated Rules4 have no cap.
 	if s.rulesActive(CodeRules4) {
@@ -69,12 +70,13 @@ func (s *state) maxInMemoryTargets() int {
 	return s.limits.Targets
 }
 
-// MaxStoredOutput returns the maximum number of output bytes that are stored for one machine in one run of job. It only
-// guards against faulty wrappers: a correct one sends at most 1.5 times the job's output_limit.
+// MaxStoredOutput returns how many bytes of output are stored at most for one machine in one run of the given job. The
+// limit only guards against faulty wrappers. A correct wrapper sends at most 1.5 times the job's output_limit.
 func MaxStoredOutput(job *saltpeter.Job) uint64 { return 3 * uint64(job.OutputLimit) }
 
-// maxStoredChunks returns the maximum number of output chunks that are stored for one machine in one run of job. It
-// only guards against faulty wrappers. A correct one sends no empty chunks, and only a few extra when it truncates.
+// maxStoredChunks returns the maximum number of output chunks to store per machine and run. The limit only guards
+// against faulty wrappers. A correct wrapper stays below it, because it sends no empty chunks and adds only a few when
+// it truncates output.
 func maxStoredChunks(job *saltpeter.Job) uint64 { return 2*uint64(job.OutputLimit) + 1000 }
 
 // checkWindowLimit rejects new maintenance windows and pauses if their total number would exceed maxOpenWindows.

@@ -10,12 +10,13 @@ import "github.com/syscollective/saltpeter"
 // rebootExitCode is the exit code that is recorded for a command that a reboot interrupted.
 const rebootExitCode = 137
 
-// EndsRestarted reports whether the leader may use EndTargets to end the targets of machines that have rebooted. It is
-// false until all nodes support that.
+// EndsRestarted reports whether all nodes support ending a run on a machine that has rebooted. Until they do, the
+// leader must not use the EndTargets command for that purpose.
 func (v *View) EndsRestarted() bool { return v.s.rulesActive(CodeRules3) }
 
-// Doubtful calls yield for each finished run in which a machine never reported its result, so that the leader had to
-// assume one. It visits the runs that ended later than after, in Unix milliseconds, oldest first.
+// Doubtful calls yield for each finished run that has an uncertain result, oldest first. A result is uncertain if the
+// machine never reported it and the leader had to assume it. Only runs that ended after the given time, in Unix
+// milliseconds, are included.
 func (v *View) Doubtful(after int64, yield func(*saltpeter.Run) bool) {
 	v.s.assumedRuns.Ascend(timeKey[uint64]{millis: after + 1}, func(key timeKey[uint64]) bool {
 		r, ok := v.Run(key.id)
@@ -26,8 +27,8 @@ func (v *View) Doubtful(after int64, yield func(*saltpeter.Run) bool) {
 	})
 }
 
-// updateAssumedResultIndex adds r to the index s.assumedRuns, or removes it. The index lists the finished runs in which
-// a machine never reported its result.
+// updateAssumedResultIndex keeps the entry for r in s.assumedRuns up to date. A run belongs there if it has finished,
+// but one of its machines never reported a result.
 func (s *state) updateAssumedResultIndex(r *run) {
 	if r.State.Final() && r.assumedCount > 0 {
 		s.assumedRuns.Set(r.endTimeKey())
@@ -61,8 +62,8 @@ func (s *state) canEndTargetAfterReboot(t *target) bool {
 	return hasWrapper && t.host.Value().bootID != ""
 }
 
-// endRebootedTarget ends target i because its machine rebooted. If the leader had already assumed a result for the
-// target, that result is replaced.
+// endRebootedTarget marks the run's target at index i as failed or killed, because its machine rebooted. This replaces
+// any result that the leader had guessed for the target.
 func (a *applier) endRebootedTarget(r *run, i uint32, text string) {
 	result := targetResult{state: saltpeter.Failed, code: rebootExitCode, text: text, final: true}
 	t := r.mutableTarget(i)

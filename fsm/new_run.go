@@ -7,8 +7,8 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// newRun returns a new run of j, which the caller must add to the state with registerNewRun. The run's ID is derived
-// from the Unix time idSecond.
+// newRun creates a run of the given job. The run's ID is derived from idSecond, a Unix time. The caller must add the
+// run to the state with registerNewRun.
 func (a *applier) newRun(j *job, def *saltpeter.Job, idSecond int64) *run {
 	s := a.s
 	s.LastRun++
@@ -51,8 +51,8 @@ func (a *applier) registerNewRun(j *job, r *run) {
 	a.killReplacedRunsAtCreation(r)
 }
 
-// unusedRunID returns a free run ID, made of the job's name and a Unix time in seconds. It tries the given second
-// first, and then later ones. An ID is not free if a start that is planned for later has reserved it.
+// unusedRunID returns a free run ID, made of the job's name and a Unix time in seconds. If the ID for the given time is
+// taken, it uses a later time. It also avoids IDs that are reserved for future manual runs.
 func (s *state) unusedRunID(job string, second int64) string {
 	idAt := func(offset int) string { return formatRunID(job, second+int64(offset)) }
 	isFree := func(offset int) bool {

@@ -62,8 +62,8 @@ func (a *applier) noRetryReason(j *job, r *run, retry *saltpeter.Retry) string {
 	return a.s.wordingForClusterVersion(noMachineToRetryText)
 }
 
-// describeLostMachines names the machines that were lost in r or its earlier attempts, in a text such as "web-1 was
-// lost". It returns "" if no machine was lost, or if r also has other failures that could be retried.
+// describeLostMachines returns a text such as "web-1 and 2 more were lost". It covers the run r and its earlier
+// attempts. It returns "" if no machine was lost, or if r also has a retryable failure of another kind.
 func (s *state) describeLostMachines(r *run) string {
 	const retryLost = false
 	var names []string

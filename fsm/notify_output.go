@@ -14,16 +14,16 @@ import (
 // changes again, so the reader finds the same machines whenever it reads the event.
 
 const (
-	// maxRecentOutputEvents limits the output events in the list of recent notifications. Without it, a frequent job
-	// would push the alerts out of that list.
+	// maxRecentOutputEvents is how many output events the list of recent notifications normally keeps. Without this
+	// limit, the output of a frequent job would push all alerts out of the list.
 	maxRecentOutputEvents = 20
-	// maxPendingOutputEvents is the higher limit for output events that have yet to be delivered. It lets users still
-	// see those events in the list of recent notifications.
+	// maxPendingOutputEvents is the hard limit on output events in the list of recent notifications. It is higher than
+	// the normal limit, maxRecentOutputEvents, so that undelivered events stay visible for longer.
 	maxPendingOutputEvents = 80
 )
 
-// emitRunOutputEvent emits an event that asks the job's channels to deliver the output of r's successful machines. It
-// is called when r finishes, even if r failed.
+// emitRunOutputEvent emits an event that sends a run's output to the job's notification channels. The event covers only
+// the machines that succeeded. The method is called whenever a run finishes, even if the run as a whole failed.
 func (a *applier) emitRunOutputEvent(r *run) {
 	// Emit nothing during a restore or recovery: the run may already have finished in the state that was lost.
 	channels := a.s.outputChannels(r)
@@ -49,8 +49,8 @@ func (a *applier) emitRunOutputEvent(r *run) {
 	}
 }
 
-// emitLateOutputEvent emits an event that asks the job's channels to deliver the output of target i, if the target
-// succeeded. It is called when the result of a lost machine arrives after all.
+// emitLateOutputEvent handles a result that arrives after its machine was declared lost. If the command succeeded, it
+// emits an event so that the job's notification channels deliver the output.
 func (a *applier) emitLateOutputEvent(r *run, i uint32) {
 	t := r.targetAt(i)
 	channels := a.s.outputChannels(r)
@@ -96,7 +96,8 @@ func (s *state) channelAcceptsOutput(name string) bool {
 	})
 }
 
-// emitOutputEvent emits e as an output event of r, and adds it to the list of recent notifications.
+// emitOutputEvent emits a notification event about the output of run r. It also adds the event to the list of recent
+// notifications.
 func (a *applier) emitOutputEvent(r *run, e saltpeter.Event) {
 	// Each channel needs its own change feed reader to deliver output. Create the reader on first use.
 	for _, channel := range e.Channels {
@@ -134,7 +135,7 @@ func (s *state) trimRecentOutputEvents() {
 	s.AlertEvents = kept
 }
 
-// isOutputPending reports whether any of the channels of the output event e has yet to receive it.
+// isOutputPending reports whether the given output event still has to be delivered to any of its notification channels.
 func (s *state) isOutputPending(e *saltpeter.Event) bool {
 	return slices.ContainsFunc(e.Channels, func(channel string) bool {
 		i, found := s.findFeedReader(saltpeter.OutputReaderOfChannel(channel))

@@ -43,7 +43,7 @@ type openFailure struct {
 	ConfirmedRun uint64
 }
 
-// noMachine is the machine name in the failure of a job that could not be started at all.
+// noMachine is a placeholder machine name. When a job can't be started at all, its failure is recorded under this name.
 const noMachine = ""
 
 // anyRun is the run number that makes hasConfirmedFailure consider the failures of all runs.
@@ -69,8 +69,8 @@ func (s *state) eachOpenFailure(job string, yield func(openFailure) bool) {
 	})
 }
 
-// hasConfirmedFailure reports whether the job has an unresolved failure that counts against its health. The failure
-// must come from run number runNum, unless runNum is anyRun.
+// hasConfirmedFailure reports whether the given run caused an unresolved failure that counts against the job's health.
+// Pass anyRun to check all of the job's runs.
 func (s *state) hasConfirmedFailure(job string, runNum uint64) (found bool) {
 	s.eachOpenFailure(job, func(failure openFailure) bool {
 		isConfirmed := failure.ConfirmedRun != 0
@@ -89,10 +89,11 @@ func (t *target) isFailure() bool {
 	return t.endReason() != saltpeter.ReasonNotMatched
 }
 
-// updateFailuresFromTarget records or clears the job's failure on t's machine, according to t's result.
+// updateFailuresFromTarget records that the job is failing on the target's machine, or clears that record if the target
+// succeeded.
 //
-// It is called as soon as t has a result, even if r is unfinished. That way, another run that succeeds on the machine
-// in the meantime can clear the failure.
+// It is called as soon as the target has a result, without waiting for the run to finish. That way, a later success on
+// the same machine can clear the failure even while this run is in progress.
 func (s *state) updateFailuresFromTarget(r *run, t *target) {
 	// Clusters that haven't activated Rules3 don't track failures.
 	if !s.rulesActive(CodeRules3) {
@@ -127,8 +128,8 @@ func (s *state) clearMachineFailure(job, machine string, okRun uint64) {
 	}
 }
 
-// updateFailuresFromRun updates the job's unresolved failures after r has finished. If r succeeded on the whole job,
-// the failures are cleared. If r failed, its failures start to count against the job's health.
+// updateFailuresFromRun updates a job's unresolved failures after its run r has finished. A successful run clears them,
+// unless the run did only part of the job's work. The failures of a failed run now count against the job's health.
 func (s *state) updateFailuresFromRun(r *run) {
 	// Clusters that haven't activated Rules3 don't track failures.
 	if !s.rulesActive(CodeRules3) {
@@ -181,8 +182,8 @@ func (s *state) recordLaunchFailure(r *run, machine string) {
 	s.openFailures.Set(failure)
 }
 
-// clearFailuresAfterFullRun clears the job's failures after r has succeeded on the whole job. It keeps the failures on
-// machines for which another run is responsible.
+// clearFailuresAfterFullRun clears a job's recorded failures after r, a full run of that job, has succeeded. A
+// machine's failure is kept if r left that machine to another run.
 func (s *state) clearFailuresAfterFullRun(r *run) {
 	failures := s.openFailuresOf(r.Job)
 	if len(failures) == 0 {
@@ -207,8 +208,8 @@ func (s *state) clearFailuresAfterFullRun(r *run) {
 	}
 }
 
-// countFailuresAgainstHealth makes the failures on r's machines count against the job's health, if r as a whole failed.
-// It leaves out unreachable machines that the job tolerates.
+// countFailuresAgainstHealth records that the failed machines of run r affect the job's health. It does nothing unless
+// the run as a whole failed. It ignores unreachable machines if the job tolerates them.
 func (s *state) countFailuresAgainstHealth(r *run) {
 	if !runFailed(r) {
 		return
@@ -228,7 +229,8 @@ func (s *state) countFailuresAgainstHealth(r *run) {
 	}
 }
 
-// reassignFailuresToRetry makes the retry responsible for the unresolved per-machine failures of failedRun.
+// reassignFailuresToRetry updates the job's unresolved machine failures when a run is retried. Failures that refer to
+// failedRun are changed to refer to the new run.
 func (s *state) reassignFailuresToRetry(failedRun, retry *run) {
 	for _, failure := range s.openFailuresOf(failedRun.Job) {
 		// Clusters that haven't activated Rules5 leave a failure unchanged once a newer run is responsible for it.
@@ -245,16 +247,15 @@ func (s *state) reassignFailuresToRetry(failedRun, retry *run) {
 	}
 }
 
-// reassignFailuresToNewerRuns hands r's failures over to newer runs, before r is retried.
-//
-// For example, r failed on web-1, and a newer run is now in progress on web-1. The retry then skips web-1. The newer
-// run either succeeds and clears the failure, or gets a retry of its own.
+// reassignFailuresToNewerRuns is called before the run r is retried. If r failed on a machine that a newer run of the
+// job is now using, the newer run takes over that failure, and the retry skips the machine.
 func (s *state) reassignFailuresToNewerRuns(r *run, def *saltpeter.Job) {
 	// Clusters that haven't activated Rules5 don't hand failures over.
 	if !s.rulesActive(CodeRules5) || def.AllowOverlap {
 		return
 	}
 
+	// No failure is lost: the newer run either succeeds and clears it, or gets a retry of its own.
 	busy := s.busyMachines(r.Job)
 	for _, failure := range s.openFailuresOf(r.Job) {
 		busyRunID := busy[unique.Make(failure.Machine)]
@@ -266,8 +267,9 @@ func (s *state) reassignFailuresToNewerRuns(r *run, def *saltpeter.Job) {
 	}
 }
 
-// stateForSkippedTarget returns the state to record for a machine that r must skip. Normally that is skipState, which
-// does not count as a failure. If r is a retry that needs the machine, it is NotStarted, which does count.
+// stateForSkippedTarget returns the state to record when the run r skips a machine. This is normally the skipState
+// argument. If r is a retry and the machine was meant to fix the failure, the state is NotStarted, which counts as a
+// failure.
 func (s *state) stateForSkippedTarget(r *run, machine string, skipState saltpeter.TargetState) saltpeter.TargetState {
 	// A retry must not clear a failure merely by skipping the failed machine, or a machine that was to replace it.
 	// Clusters that haven't activated Rules5 allow that.
@@ -286,19 +288,20 @@ func (s *state) retriesFailureOn(r *run, machine string) bool {
 	return failure.LastRun == r.Num && failure.ConfirmedRun != 0
 }
 
-// isResponsibleForFailure reports whether the job has an open failure on t's machine for which r is responsible.
-// Responsibility lies with the newest run that failed on the machine, until a retry or a newer run takes over.
+// isResponsibleForFailure reports whether the job has an unresolved failure on the target's machine, and that failure
+// belongs to the given run. A failure belongs to the newest run that failed on the machine.
 func (s *state) isResponsibleForFailure(r *run, t *target) bool {
 	// Clusters that haven't activated Rules3 don't track failures, so each run stays responsible for its own.
 	if !s.rulesActive(CodeRules3) {
 		return true
 	}
+	// A run stops being responsible when a retry or a newer run takes over the failure.
 	failure, isOpen := s.openFailures.Get(openFailure{Job: r.Job, Machine: t.machine.Value()})
 	return isOpen && failure.LastRun == r.Num
 }
 
-// effectiveTargetState returns the state of target t in the finished run r, taking later runs into account. If t failed
-// and another run has fixed the failure, the result is OK.
+// effectiveTargetState returns the state of target t in the finished run r. If t failed but a later run fixed the
+// failure, it returns saltpeter.OK instead.
 func (s *state) effectiveTargetState(r *run, t *target) saltpeter.TargetState {
 	_, isOpen := s.openFailures.Get(openFailure{Job: r.Job, Machine: t.machine.Value()})
 	// Clusters that haven't activated Rules3 don't track failures, so they can't tell that one was fixed.
@@ -308,8 +311,8 @@ func (s *state) effectiveTargetState(r *run, t *target) saltpeter.TargetState {
 	return t.State
 }
 
-// newestFailedRun returns the number of the newest run whose failure still counts against the job's health, or 0. It
-// ignores deleted, unfinished and retried runs.
+// newestFailedRun returns the number of the job's newest run with an unresolved failure, or 0 if there is none. It
+// ignores runs that were deleted, are still in progress, or have been retried.
 func (s *state) newestFailedRun(job string) (newest uint64) {
 	var lastChecked uint64 // many failures come from the same run, so avoid reading it again
 	s.eachOpenFailure(job, func(failure openFailure) bool {

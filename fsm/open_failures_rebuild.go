@@ -82,7 +82,7 @@ func (s *state) firstRunForFailureRebuild(j *job) (from uint64) {
 	return from
 }
 
-// rebuildFailuresFromRun updates the job's unresolved failures as if r had just run.
+// rebuildFailuresFromRun replays the results of r to update the unresolved failures of r's job.
 func (s *state) rebuildFailuresFromRun(r *run) {
 	// A retry first takes over the failures of the previous attempt.
 	if r.Attempt != nil && r.Attempt.Number > 0 {

@@ -11,8 +11,8 @@ import (
 // active runs block a new start. A run on all machines usually blocks the whole job. A run on a few named machines,
 // such as a retry, only makes those machines busy: the new run starts, and skips them.
 
-// overlapBlocker identifies the active run that keeps its job from starting again. The zero value means that no run
-// does.
+// overlapBlocker identifies an active run that prevents its job from starting again. The zero value means that the job
+// is not blocked.
 type overlapBlocker struct {
 	runID   string
 	machine string // a machine on which that run is busy, if known
@@ -26,8 +26,9 @@ func (b overlapBlocker) String() string {
 	return b.runID + " on " + b.machine
 }
 
-// findOverlapBlocker returns the active run that keeps j from starting on the given machines, or the zero value if j
-// may start. An empty list means all machines that the job matches. ignoredRun, which may be nil, never blocks.
+// findOverlapBlocker returns the active run that keeps j from starting on the given machines, or the zero value if
+// there is none. If no machines are given, it checks all of the job's machines. It disregards ignoredRun, which may be
+// nil.
 func (s *state) findOverlapBlocker(
 	j *job, def *saltpeter.Job, machines []string, ignoredRun *run, millis int64,
 ) overlapBlocker {
@@ -78,12 +79,12 @@ func (s *state) findOverlapBlocker(
 	return firstBlocker
 }
 
-// silentLaunchMillis is how long a machine may take to respond to a launch. After that time, the silent machine no
-// longer keeps the job's next run from starting on the other machines.
+// silentLaunchMillis is how long an unresponsive machine can block its job's next run, counted from the launch. After
+// that, the next run may start on the other machines.
 const silentLaunchMillis = 5000
 
-// blocksNewRunsOfJob reports whether the active run r keeps its job from starting on any machine. If it doesn't, a new
-// run can start, and skips only the machines on which r is busy.
+// blocksNewRunsOfJob reports whether the active run r blocks new runs of its job completely. If the result is false, a
+// new run may start, but must skip the machines where r is still busy.
 func (s *state) blocksNewRunsOfJob(r *run, millis int64) bool {
 	def := s.definitionByDigest(r.Digest).job
 
@@ -150,8 +151,8 @@ func (s *state) overlapScope(r *run) []string {
 	return s.overlapScopeOfRequest(s.definitionByDigest(r.Digest).job, &req)
 }
 
-// overlapScopeOfRequest returns the machines on which a manual start conflicts with other runs of its job. These are
-// normally the requested machines. An empty list means all machines.
+// overlapScopeOfRequest returns the machines to check for overlap between a manual run and the job's other runs. These
+// are normally the machines in the request. An empty list means all machines.
 func (s *state) overlapScopeOfRequest(def *saltpeter.Job, req *saltpeter.StartRequest) []string {
 	// A rerun on number_of_targets machines does the job's whole work. It conflicts on all machines, or else it could
 	// repeat the work that another run is doing elsewhere. Clusters that haven't activated Rules5 allow that.

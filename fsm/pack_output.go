@@ -13,14 +13,14 @@ import (
 // PackOutput commands. The nodes can't build the pack themselves, because some may lack part of the output. A run is
 // packed only once, so late output from a lost machine is stored separately.
 
-// PackOutput is the command that compacts the output of finished runs. It replaces the separate output of a run's
-// machines with a single pack, which the command carries in parts.
+// PackOutput is the command that compacts the output of finished runs. At first, each machine's output is stored
+// separately. The command replaces it with one combined copy per run, which is sent in parts.
 type PackOutput struct {
 	Parts []OutputPackPart `cbor:"1,keyasint" since:"40,packed output"`
 }
 
-// OutputPackPart is one part of a run's compacted output (a pack). The parts must arrive in order. The first part of a
-// new pack discards any pack that is still incomplete.
+// OutputPackPart carries one part of a pack, which is the compacted output of a run. The parts must arrive in order.
+// When a new pack begins, any incomplete pack is discarded.
 type OutputPackPart struct {
 	Run uint64 `cbor:"1,keyasint"`
 	// Key is the run's output key when the pack was built. The part is ignored if the key has changed since.
@@ -32,7 +32,8 @@ type OutputPackPart struct {
 	Data  []byte `cbor:"6,keyasint"`
 }
 
-// partialOutputPack tracks the upload of a run's compacted output (a pack) until its last part arrives.
+// partialOutputPack tracks an unfinished upload of a pack. A pack is the compacted output of one run, and is uploaded
+// in parts.
 type partialOutputPack struct {
 	Key        uint64 `cbor:"1,keyasint"` // output key under which the parts are stored
 	OutputSize uint64 `cbor:"2,keyasint"` // size of the run's output before it was compacted
@@ -105,8 +106,8 @@ func (a *applier) discardPartialOutputPack() {
 	a.s.PackDraft = partialOutputPack{}
 }
 
-// setPackedOutputSize records that packedBytes of r's output were compacted into a pack of packSize bytes. It also
-// updates the total output sizes.
+// setPackedOutputSize records the result of compacting r's output, and updates the total output sizes. packedBytes is
+// the size before compaction, and packSize is the size after it, in bytes.
 func (s *state) setPackedOutputSize(r *run, packedBytes, packSize uint64) {
 	oldSize := r.outputSize()
 	r.PackedBytes = packedBytes
@@ -122,8 +123,9 @@ func (r *run) hasOutputToPack() bool {
 // RunsToPack returns the numbers of the runs whose output is waiting to be compacted, oldest first. It includes active
 // runs, because they may need compacting later.
 //
-// One call examines up to limit runs. It goes backward from just before beforeNum, and stops at minNum. Pass 0 as
-// beforeNum to start at the newest run, and pass the result next to continue. next is 0 when the scan is complete.
+// It scans backward, one page per call, over the run numbers from beforeNum-1 down to minNum. The limit argument is how
+// many runs to examine per page. For the first page, pass 0 as beforeNum. For each later page, pass the previous call's
+// next value, which is 0 when the scan is complete.
 func (v *View) RunsToPack(minNum, beforeNum uint64, limit int) (nums []uint64, next uint64) {
 	maxNum := beforeNum - 1 // if beforeNum is 0, this wraps around to the highest number
 	remaining := limit
@@ -147,9 +149,9 @@ func (v *View) RunsToPack(minNum, beforeNum uint64, limit int) (nums []uint64, n
 // NextRunNumber returns the lowest number that a future run can get.
 func (v *View) NextRunNumber() uint64 { return v.s.LastRun + 1 }
 
-// BuildOutputPackParts compacts the output of run number num, and returns the result in parts for PackOutput commands.
-// It returns no parts if compacting would save nothing. If the run is still active, wait is true, and the caller should
-// try again later.
+// BuildOutputPackParts compacts the output of the given run, and splits the compacted data into parts for PackOutput
+// commands. It returns no parts if compacting would save no space. If the run is still active, it returns wait = true,
+// and the caller should try again later.
 //
 // For the possible errors, see outlog.Store.Frames.
 func (st *Store) BuildOutputPackParts(num uint64) (parts []OutputPackPart, wait bool, err error) {

@@ -17,11 +17,12 @@ import (
 
 const (
 	maxPlannedStartsPerJob = 100
-	// maxPlannedStarts limits the planned starts of all jobs together. Skipped and canceled starts count too, for the
-	// day that they are kept.
+	// maxPlannedStarts is the maximum number of manual runs that may be planned for later, across all jobs. A skipped
+	// or canceled one is kept for a day, and counts toward the limit during that time.
 	maxPlannedStarts    = 10_000
 	maxPlanAheadSeconds = 366 * 24 * 3600
-	// onTimeMillis is how late a planned start may be and still run, even if the job's misfire_grace is shorter.
+	// onTimeMillis is the minimum grace period for a planned start that is late. It applies if the job's misfire_grace
+	// is shorter.
 	onTimeMillis = 2000
 )
 
@@ -105,8 +106,8 @@ func (a *applier) checkPlannedStart(req *saltpeter.StartRequest) *Refusal {
 	}
 }
 
-// StartPlanned is the command that turns planned starts into runs, or records why they are skipped. It ignores starts
-// that are not due.
+// StartPlanned is the command that carries out one-time starts that users have planned. Each start either becomes a run
+// or is recorded as skipped. A start that is not due yet is ignored.
 type StartPlanned struct {
 	IDs []string `cbor:"1,keyasint" since:"42,spctl start --at"`
 }
@@ -137,8 +138,8 @@ func (c *StartPlanned) apply(a *applier) any {
 	return Done{}
 }
 
-// checkPlannedStartCanRun checks whether the planned start p, which is now due, can run. It returns a Skip with the
-// reason why not, or the zero Skip if p can run.
+// checkPlannedStartCanRun returns the reason to skip p, a manual start that was planned in advance and is now due. It
+// returns the zero Skip if p can run.
 func (a *applier) checkPlannedStartCanRun(j *job, p *plannedStart) saltpeter.Skip {
 	jobChanged := func(format string, args ...any) saltpeter.Skip {
 		return saltpeter.Skip{Reason: saltpeter.SkipChanged, Detail: fmt.Sprintf(format, args...)}
@@ -207,7 +208,8 @@ func (a *applier) skipPlannedStart(j *job, p *plannedStart, skip saltpeter.Skip)
 	a.recordUnscheduledSkip(j, skip, skipSecond)
 }
 
-// resetIdempotencyKeyExpiry makes the idempotency key of the planned start p expire one day after millis.
+// resetIdempotencyKeyExpiry sets a new expiry time for a planned start's idempotency key: one day after the given
+// timestamp.
 func (s *state) resetIdempotencyKeyExpiry(p *plannedStart, millis int64) {
 	record, ok := s.startKeys.Get(p.Request.Key)
 	if !ok || record.RunID != p.ID {
@@ -244,8 +246,8 @@ func (v *View) PlannedStarts(job string) []saltpeter.PlannedStart {
 	return list
 }
 
-// DuePlannedStarts returns the IDs of the planned starts that are due at nowMillis, up to the given limit. next is the
-// due time of the first remaining start, or 0 if none remains.
+// DuePlannedStarts returns the IDs of the planned starts that are due at nowMillis. It returns at most limit IDs. The
+// next result is the due time of the earliest start that was not returned, or 0 if there is none.
 func (v *View) DuePlannedStarts(nowMillis int64, limit int) (due []string, next int64) {
 	return dueEntries(v.s.planned.pending, nowMillis, limit)
 }

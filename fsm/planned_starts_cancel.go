@@ -66,8 +66,8 @@ func (a *applier) cancelPlannedStartsAfterRestore() {
 	}
 }
 
-// carryOverPlannedStarts copies the planned starts from the state before a restore, old, into the restored state s.
-// Pending starts can then be canceled with a notification, instead of vanishing silently.
+// carryOverPlannedStarts copies the planned starts into the restored state s. The old argument is the state before the
+// restore. Without the copy, pending starts would vanish silently instead of being canceled with a notification.
 func (s *state) carryOverPlannedStarts(old *state) {
 	for _, p := range slices.All(old.planned.byID.Values()) {
 		if replaced, ok := s.planned.byID.Get(p.ID); ok {
@@ -77,8 +77,8 @@ func (s *state) carryOverPlannedStarts(old *state) {
 	}
 }
 
-// dropPlannedStart ends the pending start p without a run, in the state StartSkipped or StartCanceled. It returns an
-// event that the caller must emit.
+// dropPlannedStart marks p as ended without creating a run. The state argument is StartSkipped or StartCanceled. The
+// caller must emit the returned event.
 func (a *applier) dropPlannedStart(p *plannedStart, state, reason string) saltpeter.Event {
 	ended := *p
 	ended.State = state
@@ -99,14 +99,16 @@ func (a *applier) dropPlannedStart(p *plannedStart, state, reason string) saltpe
 	}
 }
 
-// dropPlannedStartAndNotify ends the pending start p without a run, and notifies the job's channels.
+// dropPlannedStartAndNotify gives up on a planned start that has not run yet, and notifies the job's channels.
 func (a *applier) dropPlannedStartAndNotify(p *plannedStart, state, reason string) {
 	event := a.dropPlannedStart(p, state, reason)
 	a.emitPlannedStartDropped(event, p.Notify)
 }
 
-// notifyIfPlannedRunSkippedMachines notifies users if the finished run r was planned in advance and has skipped
-// machines. Otherwise nobody would notice: the run starts unattended, and no later run makes up for it.
+// notifyIfPlannedRunSkippedMachines notifies users if a run that was planned in advance did not run on all of its
+// machines. The run must be finished.
+//
+// Users could easily miss this, because a planned run starts unattended and no later run makes up for it.
 func (a *applier) notifyIfPlannedRunSkippedMachines(r *run) {
 	wasPlanned := r.PlannedMillis != 0
 	if !wasPlanned || r.KilledBy != "" {
@@ -138,8 +140,8 @@ func (a *applier) notifyIfPlannedRunSkippedMachines(r *run) {
 	a.emitPlannedStartDropped(event, def.Notify)
 }
 
-// describeSkippedMachines tells users how many machines r has skipped, and names one of them. It returns "" if r has
-// skipped none.
+// describeSkippedMachines returns a message that says how many machines the run skipped, and names one of them. It
+// returns "" if no machine was skipped.
 func (r *run) describeSkippedMachines() string {
 	var example string
 	count := 0

@@ -52,7 +52,8 @@ func (s *state) blockingRun(r *run) (blocker *run) {
 	return blocker
 }
 
-// mayWaitInQueue reports whether r has yet to start, and would wait if an earlier run of its job were in the way.
+// mayWaitInQueue reports whether the run r can be queued behind an earlier run of the same job. It returns false if r
+// has already started.
 func (s *state) mayWaitInQueue(r *run) bool {
 	if r.State != saltpeter.RunClaimed || s.definitionByDigest(r.Digest).job.Queue == "" {
 		return false
@@ -109,7 +110,7 @@ func (s *state) wasWaitingOnlyFor(r, endedRun *run) bool {
 	return endedRun.mayRunOnAny(s.overlapScope(r)) && s.blockingRun(r) == nil
 }
 
-// wakeQueuedRuns makes the leader check again the runs that may be waiting for r.
+// wakeQueuedRuns tells the leader to recheck any queued runs that may be waiting for run r.
 func (a *applier) wakeQueuedRuns(r *run) {
 	if a.s.definitionByDigest(r.Digest).job.AllowOverlap && !a.s.jobUsesQueue(r.Job) {
 		return // with allow_overlap there may be thousands of active runs, and none is queued
@@ -122,7 +123,8 @@ func (a *applier) wakeQueuedRuns(r *run) {
 	})
 }
 
-// jobUsesQueue reports whether the job is in the current configuration, and queues its runs.
+// jobUsesQueue reports whether the named job queues overlapping runs instead of skipping them. It returns false if the
+// job is not in the current configuration.
 func (s *state) jobUsesQueue(job string) bool {
 	j, ok := s.jobs.Get(job)
 	return ok && j.Active && s.definitionByDigest(j.Digest).job.Queue != ""
@@ -166,8 +168,8 @@ func (s *state) describeParameterMismatch(j *job, r *run) string {
 	return fmt.Sprintf(parametersChangedFormat, problem.Message)
 }
 
-// parametersChangedFormat is the message for a run whose parameters are no longer valid. Its argument is truncated,
-// because it may quote a long value.
+// parametersChangedFormat formats the message for a run whose parameters are no longer valid. It truncates the
+// validation error, which may quote a long value.
 const parametersChangedFormat = "the job's parameters have changed: %.300s"
 
 // waitingRunCancelReason returns why the waiting run r should no longer start, or "" if it still should.
@@ -196,7 +198,8 @@ func (a *applier) waitingRunCancelReason(j *job, r *run) string {
 	}
 }
 
-// Held returns the run for which the queued run with number num is waiting, or nil if it is not waiting.
+// Held returns the earlier run that is blocking a queued run, or nil if there is none. num is the number of the queued
+// run.
 func (v *View) Held(num uint64) *saltpeter.Run {
 	r, ok := v.s.runs.Get(num)
 	if !ok {

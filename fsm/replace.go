@@ -18,8 +18,8 @@ func (s *state) replacesEarlierRuns(r *run) bool {
 	return s.definitionByDigest(r.Digest).job.Queue == saltpeter.QueueReplace && r.retryNumber() == 0
 }
 
-// replacesOnlyOnSharedMachines reports whether r replaces its job's earlier runs ("overlap: replace"), and kills their
-// commands only on the machines that r needs.
+// replacesOnlyOnSharedMachines reports whether r kills earlier runs of its job only on the machines that r itself
+// needs. It is always false unless the job has "overlap: replace".
 func (s *state) replacesOnlyOnSharedMachines(r *run) bool {
 	// Clusters that haven't activated Rules5 kill the commands on all machines.
 	return s.rulesActive(CodeRules5) && s.replacesEarlierRuns(r)
@@ -36,10 +36,10 @@ func (s *state) earlierOverlappingRuns(r *run) (nums []uint64) {
 	return nums
 }
 
-// killCommandsBeingReplaced kills the commands of the job's earlier runs on the machines that the new run r has matched
-// ("overlap: replace"). The list of these machines, r.draft, must be complete.
+// killCommandsBeingReplaced implements "overlap: replace" for the new run r. If earlier runs of the job still have
+// commands on r's machines, it kills those commands. r.draft must already list all of r's machines.
 //
-// canProceed is false if r must wait for those commands to end, or if r itself has ended.
+// It returns false if r must wait for the commands to exit, or if r itself has ended.
 func (a *applier) killCommandsBeingReplaced(r *run) (canProceed bool) {
 	matched := r.draft
 	r.ReplaceAttempt = matched.Attempt
@@ -92,8 +92,8 @@ func (a *applier) availableMachines(matched *partialMachineList) map[string]bool
 	return available
 }
 
-// killEarlierCommandsOn makes way for the replacement run. It kills the commands of the job's earlier runs on each
-// machine for which isReplaced returns true.
+// killEarlierCommandsOn kills the commands of a job's earlier runs, so that a new run can replace them. It affects only
+// the machines for which isReplaced returns true.
 func (a *applier) killEarlierCommandsOn(isReplaced func(machine string) bool, replacement *run) {
 	for _, num := range a.s.earlierOverlappingRuns(replacement) {
 		earlier := a.s.mutableRun(num)
@@ -128,8 +128,8 @@ func (a *applier) describeMaintenanceConflict(r *run) string {
 	return ""
 }
 
-// killReplacedRunsAtCreation kills the earlier runs that the newly created run r replaces, on all of their machines.
-// Only clusters that haven't been upgraded to Rules5 do this. In the others, the function does nothing.
+// killReplacedRunsAtCreation handles a new run r that replaces earlier runs. It kills the earlier runs on all of their
+// machines. This is legacy behavior: the function does nothing once the cluster has been upgraded to Rules5.
 func (a *applier) killReplacedRunsAtCreation(r *run) {
 	if a.s.rulesActive(CodeRules5) || !a.s.replacesEarlierRuns(r) {
 		return
@@ -141,8 +141,8 @@ func (a *applier) killReplacedRunsAtCreation(r *run) {
 	}
 }
 
-// killReplacedTargets kills the given targets of an earlier run, to make way for the replacement run. If these include
-// all of the earlier run's unfinished targets, the whole run counts as killed.
+// killReplacedTargets kills the earlier run on some of its machines, so that the replacement run can start there. The
+// indexes select the machines. If this leaves no unfinished machine, the whole earlier run is marked as killed.
 func (a *applier) killReplacedTargets(earlier *run, indexes []uint32, replacement *run) {
 	actor := saltpeter.KilledByNextStart + replacement.ID
 
@@ -170,8 +170,8 @@ func (a *applier) killReplacedTargets(earlier *run, indexes []uint32, replacemen
 	a.finishRunIfDone(earlier)
 }
 
-// blocksReplacementOn reports whether a newer run must keep waiting for r before it can replace r on the given
-// machines. An empty list means all machines.
+// blocksReplacementOn reports whether a newer run that replaces r must still wait for r to be killed. It checks only
+// the given machines, or all machines if the list is empty.
 func (r *run) blocksReplacementOn(machines []string) bool {
 	if r.State == saltpeter.RunClaimed {
 		return true // r has no targets yet, so there is nothing to kill so far

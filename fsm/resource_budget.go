@@ -9,11 +9,11 @@ import (
 // that is further ahead in the resource's queue reserves one. Without these reservations, a run that needs two busy
 // resources might never get both.
 
-// unlimitedSlots is the number of free slots where no limit applies.
+// unlimitedSlots stands in for the number of free slots when there is no limit.
 const unlimitedSlots = math.MaxInt
 
-// resourceSlotBudget determines how many resource slots a run may take. It excludes the slots that are reserved for
-// runs further ahead in a queue.
+// resourceSlotBudget calculates how many slots of shared resources a run may take. A slot is not available if it is
+// reserved for a run that is further ahead in the queue.
 type resourceSlotBudget struct {
 	s         *state
 	run       *run
@@ -51,9 +51,10 @@ func (b *resourceSlotBudget) hasSlotFor(machine string, numPicked int) bool {
 	return numPicked < b.fleetSlots
 }
 
-// freeResourceSlots returns the number of unused slots of a resource, including reserved ones. machine is a machine
-// name, or fleetWide for the slots that all machines share. The result is unlimitedSlots if the resource has no limit
-// of that kind.
+// freeResourceSlots returns how many slots of a resource are unused. Reserved slots count as unused.
+//
+// Pass a machine's name to check a per-machine limit, or fleetWide to check a limit that all machines share. If the
+// resource has no such limit, the result is unlimitedSlots.
 func (s *state) freeResourceSlots(resource, machine string) int {
 	limit, ok := s.revision.Settings.Resources[resource]
 	if !ok {
@@ -70,8 +71,8 @@ func (s *state) freeResourceSlots(resource, machine string) int {
 	return max(totalSlots-inUse, 0)
 }
 
-// countReservationsAhead returns how many slots of a resource are reserved for the runs ahead of r in the queue, up to
-// limit. machine selects the queue: it is a machine name, or fleetWide.
+// countReservationsAhead returns how many slots of a resource are reserved for the runs queued ahead of r. It stops
+// counting at the given limit. Pass a machine name for that machine's queue, or fleetWide for the fleet's queue.
 func (s *state) countReservationsAhead(r *run, resource, machine string, limit int) (n int) {
 	s.eachRunQueuedForResource(resource, machine, func(num uint64) bool {
 		if num == r.Num || n >= limit {
@@ -85,8 +86,10 @@ func (s *state) countReservationsAhead(r *run, resource, machine string, limit i
 	return n
 }
 
-// mayReserveResourceSlot reports whether the waiting run with number runNum may keep a free resource slot from the runs
-// behind it in the queue. machine is the slot's machine, or fleetWide.
+// mayReserveResourceSlot reports whether a waiting run may reserve a free slot of a resource. Runs further back in the
+// queue can't take a reserved slot.
+//
+// The machine argument names the machine that has the slot. It is fleetWide if the whole fleet shares the slot.
 func (s *state) mayReserveResourceSlot(runNum uint64, machine string) bool {
 	// Only runs that use both per-machine and fleet-wide resources are restricted. Clusters that haven't activated
 	// Rules5 don't restrict those either.

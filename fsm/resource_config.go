@@ -16,7 +16,8 @@ func (a *applier) applyResourceChange(old *saltpeter.Settings) {
 	a.wakeAllWaitingRuns()
 }
 
-// wakeAllWaitingRuns makes the leader check again each run that still has machines to launch, or has no targets yet.
+// wakeAllWaitingRuns makes the leader reexamine all waiting runs. A run is waiting if it still has machines to launch,
+// or if its machines have not been chosen yet.
 func (a *applier) wakeAllWaitingRuns() {
 	a.s.unfinished.Scan(func(num uint64, _ struct{}) bool {
 		r, _ := a.s.runs.Get(num)
@@ -27,8 +28,9 @@ func (a *applier) wakeAllWaitingRuns() {
 	})
 }
 
-// endRunsOfRemovedResources cancels the waiting targets of a run if both its job and one of its resources were removed
-// from the configuration. Nothing would limit such a run any more. Call it after applyResourceChange.
+// endRunsOfRemovedResources handles the runs of removed jobs. If such a run uses a resource that was also removed,
+// nothing limits its concurrency anymore, so its waiting targets are canceled. Call this method after
+// applyResourceChange.
 func (a *applier) endRunsOfRemovedResources() {
 	// Clusters that haven't activated Rules5 let these runs continue.
 	if !a.s.rulesActive(CodeRules5) {
@@ -53,8 +55,8 @@ func (a *applier) endRunsOfRemovedResources() {
 	}
 }
 
-// cancelWaitingTargets ends the targets of r that have not been launched, or the whole run if it has no targets yet.
-// Launched targets are not affected.
+// cancelWaitingTargets cancels the run's targets that have not been launched yet. If the run has no targets yet, it
+// cancels the whole run.
 func (a *applier) cancelWaitingTargets(r *run, reason string) {
 	if r.State == saltpeter.RunClaimed {
 		r.Text = reason

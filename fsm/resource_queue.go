@@ -41,8 +41,8 @@ func (e resourceQueueEntry) less(other resourceQueueEntry) bool {
 	) < 0
 }
 
-// queueForResources adds r to the queues of its resources, and makes sure that the queues are checked at the end of the
-// command. The targets before index firstTarget are not queued again.
+// queueForResources makes the run wait in line for the resources that it needs. Targets before index firstTarget are
+// not queued again. The queues will be checked once the current Raft command has been applied.
 func (a *applier) queueForResources(r *run, firstTarget uint32) {
 	a.s.queueForResources(r, firstTarget)
 	if len(a.s.resourcesOf(r)) > 0 {
@@ -50,7 +50,8 @@ func (a *applier) queueForResources(r *run, firstTarget uint32) {
 	}
 }
 
-// queueForResources adds r to the queues of its resources. The targets before index firstTarget are not queued again.
+// queueForResources adds the run to the queue of each resource that it needs. For per-machine resources, only the
+// targets from index firstTarget onward are queued.
 func (s *state) queueForResources(r *run, firstTarget uint32) {
 	for _, resource := range s.resourcesOf(r) {
 		if !s.isPerMachineResource(resource) {
@@ -74,8 +75,8 @@ func (s *state) removeFromPerMachineQueues(r *run, t *target) {
 	}
 }
 
-// updateFleetResourceQueues adds r to the fleet-wide queues of its resources, moves it within them, or removes it, to
-// match r's current state.
+// updateFleetResourceQueues updates a run's place in the fleet-wide queue of each resource that it uses. Depending on
+// its current state, the run is added, moved or removed.
 func (s *state) updateFleetResourceQueues(r *run) {
 	uses := s.resourcesOf(r)
 	rank := notQueued
@@ -100,8 +101,8 @@ func (s *state) updateFleetResourceQueues(r *run) {
 	r.queueTurn = turn
 }
 
-// resourceQueueTieBreaker returns the key that orders r among the queued runs that hold equally many resource slots.
-// The lowest key goes first.
+// resourceQueueTieBreaker returns a sort key for the queued run r. The key breaks ties between runs that hold the same
+// number of resource slots. The lowest key goes first.
 func (s *state) resourceQueueTieBreaker(r *run) saltpeter.LaunchID {
 	// In clusters that haven't activated Rules5, the oldest run always goes first.
 	if !s.rulesActive(CodeRules5) {
@@ -124,7 +125,8 @@ func (s *state) isWaitingForSlot(r *run) bool {
 	return r.Splay == nil || r.firstTargetReadyToLaunch() != nil
 }
 
-// canLaunchNextBatch reports whether r's earlier batches of machines are far enough along to launch the next batch.
+// canLaunchNextBatch reports whether the run can launch its next batch of machines. The answer depends on the progress
+// of the earlier batches.
 func (s *state) canLaunchNextBatch(r *run) bool {
 	launched := r.Counts[saltpeter.Launched] // launched, but without permission to start yet
 	running := r.Counts[saltpeter.Granted] + r.Counts[saltpeter.Started]
@@ -141,8 +143,8 @@ func (s *state) canLaunchNextBatch(r *run) bool {
 	return launched+running == 0
 }
 
-// eachRunQueuedForResource calls yield, in queue order, for each run that waits for a slot of the resource and could
-// use it now. machine selects the queue: it is a machine name, or fleetWide.
+// eachRunQueuedForResource calls yield, in queue order, for each run that is waiting for the resource and is ready to
+// start. Pass a machine name to read that machine's queue, or fleetWide to read the shared queue.
 func (s *state) eachRunQueuedForResource(resource, machine string, yield func(num uint64) bool) {
 	front := resourceQueueEntry{resource: resource, machine: machine}
 	s.usage.queues.Ascend(front, func(entry resourceQueueEntry) bool {
@@ -160,8 +162,9 @@ func (s *state) eachRunQueuedForResource(resource, machine string, yield func(nu
 	})
 }
 
-// wakePerMachineResourceQueues prompts the leader to launch the runs that wait on the given machine for a resource that
-// r uses. An empty machine name means all of r's machines. Call it after r has released a slot or left a queue.
+// wakePerMachineResourceQueues tells the leader that r's resources may now be free on a machine, so that waiting runs
+// can launch. An empty machine name means all of r's machines. Call it after r has released a resource or stopped
+// waiting for one.
 func (a *applier) wakePerMachineResourceQueues(r *run, machine string) {
 	for _, resource := range a.s.resourcesOf(r) {
 		a.usageChanged = true
@@ -178,8 +181,8 @@ func (a *applier) wakePerMachineResourceQueues(r *run, machine string) {
 	}
 }
 
-// wakeFleetResourceQueues prompts the leader to launch the runs that can get a fleet-wide resource slot now. It is
-// called after each command.
+// wakeFleetResourceQueues checks the runs that are queued for a fleet-wide resource. If a run can now get its resource,
+// the leader is prompted to launch that run. It is called after each command.
 func (a *applier) wakeFleetResourceQueues() {
 	if !a.usageChanged {
 		return
@@ -193,8 +196,8 @@ func (a *applier) wakeFleetResourceQueues() {
 	a.usageChanged = false
 }
 
-// firstQueuedResourceFrom returns the first resource, in order of name, that has a waiting run and whose name is at
-// least minName.
+// firstQueuedResourceFrom returns the first resource for which a run is waiting. It searches in order of name, starting
+// at minName (inclusive).
 func (s *state) firstQueuedResourceFrom(minName string) (resource string, ok bool) {
 	s.usage.queues.Ascend(resourceQueueEntry{resource: minName}, func(entry resourceQueueEntry) bool {
 		resource, ok = entry.resource, true
@@ -203,8 +206,8 @@ func (s *state) firstQueuedResourceFrom(minName string) (resource string, ok boo
 	return resource, ok
 }
 
-// wakeResourceQueue prompts the leader to launch the first runs in a resource's queue, as many as there are free slots.
-// machine selects the queue: it is a machine name, or fleetWide.
+// wakeResourceQueue prompts the leader to launch runs that are waiting for a resource, one run for each free slot. The
+// machine argument selects the queue. It is either a machine's name or fleetWide.
 func (a *applier) wakeResourceQueue(resource, machine string) {
 	free := a.s.freeResourceSlots(resource, machine)
 	if free == unlimitedSlots || free == 0 {

@@ -106,8 +106,8 @@ func (s *state) rebuildResourceUsage() {
 	}
 }
 
-// runsThatMayUseSlots returns the numbers of all runs that can hold or wait for resource slots. These are the
-// unfinished runs, followed by the finished runs in which a lost machine has come back.
+// runsThatMayUseSlots returns the numbers of all runs that might be holding or waiting for resource slots. Unfinished
+// runs come first. A finished run is included only if one of its machines was lost and has reconnected.
 func (s *state) runsThatMayUseSlots() []uint64 {
 	nums := s.unfinishedRunNumbers()
 	s.reconnectedRuns.Scan(func(num uint64, _ struct{}) bool {
@@ -135,8 +135,8 @@ func (s *state) addSlotsInUse(r *run, t *target, delta int) {
 	}
 }
 
-// updateResourceUsage updates the slot counts and resource queues after r's target t has changed. oldState is t's state
-// before the change, and heldSlots is true if t held resource slots then.
+// updateResourceUsage updates the slot counts and queues of shared resources after one of a run's targets has changed.
+// oldState and heldSlots describe the target before the change.
 func (a *applier) updateResourceUsage(r *run, t *target, oldState saltpeter.TargetState, heldSlots bool) {
 	if len(a.s.resourcesOf(r)) == 0 {
 		return

@@ -23,7 +23,7 @@ func (r *Refusal) AsError() error {
 // Done is the result of commands that return no data.
 type Done struct{}
 
-// ClaimRunsResult is the result of ClaimRuns. It has one element for each scheduled time that the command claimed, in
+// ClaimRunsResult is the result of a ClaimRuns command. It holds one result for each scheduled time in the command, in
 // the same order.
 type ClaimRunsResult struct {
 	Results []saltpeter.ClaimResult

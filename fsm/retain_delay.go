@@ -22,14 +22,14 @@ type retentionLimits struct {
 	Feed   int64 `cbor:"6,keyasint,omitempty"` // feed_total
 }
 
-// delayedRetentionLimits holds the previous history limits after a limit was lowered. They stay in effect for the
-// duration of the history_delay setting.
+// delayedRetentionLimits holds the old history limits after a user lowers one of them. The old limits stay in effect
+// until history_delay has passed.
 type delayedRetentionLimits struct {
 	Limits      retentionLimits `cbor:"1,keyasint"`
 	SinceMillis int64           `cbor:"2,keyasint"` // when a limit was last lowered
 }
 
-// fieldwiseMax returns l with each limit raised to at least its value in other.
+// fieldwiseMax combines two sets of limits by taking the larger value of each field.
 func (l retentionLimits) fieldwiseMax(other retentionLimits) retentionLimits {
 	return retentionLimits{
 		AgeMillis: max(l.AgeMillis, other.AgeMillis),
@@ -91,8 +91,8 @@ func (a *applier) applyHistoryLimitChange(old saltpeter.Settings) {
 	s.updateHistoryLimits()
 }
 
-// delayDeletionAfterRestore keeps the runs of a restored backup from being deleted for their age, until history_delay
-// has passed.
+// delayDeletionAfterRestore suspends the age limit on runs after a backup is restored, so that the old runs aren't
+// deleted right away. The history_delay setting says for how long.
 func (a *applier) delayDeletionAfterRestore() {
 	s := a.s
 	// Clusters that haven't activated Rules5 have no delay.
@@ -116,7 +116,8 @@ func (s *state) deletionDelayEndMillis() int64 {
 	return s.DelayedLimits.SinceMillis + s.revision.Settings.DeletionDelay().Milliseconds()
 }
 
-// endDeletionDelayIfDue activates the lowered history limits once history_delay has passed.
+// endDeletionDelayIfDue ends the grace period (history_delay) if it has expired. This period begins when a user lowers
+// the limits on stored history. The lower limits take effect when it ends.
 func (s *state) endDeletionDelayIfDue(nowMillis int64) {
 	endMillis := s.deletionDelayEndMillis()
 	if endMillis == 0 || nowMillis < endMillis {
@@ -131,8 +132,9 @@ func (s *state) endDeletionDelayIfDue(nowMillis int64) {
 // returns 0 if no lowered limit is pending.
 func (v *View) DeletionDelayEndMillis() int64 { return v.s.deletionDelayEndMillis() }
 
-// OutputAndFeedLimits returns the size limits in effect for output (output_total) and for the change feed (feed_total),
-// in bytes. A lowered limit keeps its previous value until history_delay has passed.
+// OutputAndFeedLimits returns the size limits that currently apply to stored output and to the change feed, in bytes.
+// They come from the output_total and feed_total settings. When a user lowers a limit, the change takes effect only
+// after history_delay.
 func (v *View) OutputAndFeedLimits() (output, feed int64) {
 	return v.s.activeLimits.Output, v.s.activeLimits.Feed
 }

@@ -76,7 +76,8 @@ func (s *state) estimateExcessHistory(limits retentionLimits, nowMillis int64) (
 	return excess
 }
 
-// countRunsBeyondJobLimits returns how many of j's oldest runs exceed the limit on age or the limit on runs per job.
+// countRunsBeyondJobLimits returns how many of the job's oldest runs should be deleted, because they are too old or the
+// job has too many runs.
 func (s *state) countRunsBeyondJobLimits(j *job, limits retentionLimits, nowMillis int64) int {
 	total := len(j.Runs)
 	tooOld := sort.Search(total, func(i int) bool {
@@ -94,7 +95,8 @@ func (s *state) countRunsBeyondJobLimits(j *job, limits retentionLimits, nowMill
 	return min(count, deletable)
 }
 
-// weightedRunSample is one run that represents several consecutive runs of its job in an estimate.
+// weightedRunSample is a run that was sampled for an estimate. It stands in for several consecutive runs of the same
+// job.
 type weightedRunSample struct {
 	// num is the number of the sampled run.
 	num uint64
@@ -108,7 +110,8 @@ type weightedRunSample struct {
 	deletedLast bool
 }
 
-// compareDeletionOrder sorts samples oldest first, except that runs with priority come after all others.
+// compareDeletionOrder orders sampled runs by when they would be deleted, oldest first. Samples with deletedLast set
+// come after all the others.
 func compareDeletionOrder(a, b weightedRunSample) int {
 	switch {
 	case a.deletedLast == b.deletedLast:
@@ -120,8 +123,8 @@ func compareDeletionOrder(a, b weightedRunSample) int {
 	}
 }
 
-// sampleRuns returns evenly spaced samples of the runs with the given numbers. Together, the samples represent all of
-// those runs.
+// sampleRuns picks evenly spaced samples from the runs with the given numbers. Each sample records how many runs it
+// stands for.
 func (s *state) sampleRuns(nums []uint64) (samples []weightedRunSample) {
 	runsPerSample := 1 + s.runs.Len()/maxSamples
 	for group := range slices.Chunk(nums, runsPerSample) {

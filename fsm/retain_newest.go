@@ -56,8 +56,9 @@ func (rt *retentionPass) enforceOutputLimit() (more bool) {
 	return rt.dropOldestOutput(canDrop)
 }
 
-// exemptNewestFailure makes room for the output of the most recent failure among all jobs, because users are about to
-// read it. It returns the number of the failed run, whose output must be kept, or 0 if no run is exempt.
+// exemptNewestFailure protects the output of the newest failed run from deletion, because users are about to read it.
+// It may raise rt.outputLimit to make room. It returns the number of the run whose output the caller must keep, or 0 if
+// there is none.
 func (rt *retentionPass) exemptNewestFailure() (runNum uint64) {
 	failure := rt.s.newestFailedRunWithOutput()
 	isDiskLow := rt.s.DiskLimit.Node != "" // Node names a node whose disk is too small
@@ -73,8 +74,8 @@ func (rt *retentionPass) exemptNewestFailure() (runNum uint64) {
 	return failure.Num
 }
 
-// dropOldestOutput deletes the output of the runs that canDrop accepts, oldest first, until the total is within the
-// limit. It reports whether work remains for another Retain command.
+// dropOldestOutput deletes the output of runs, oldest first, until the stored output fits within its size limit. It
+// skips a run if canDrop returns false. It returns true if another Retain command is needed to finish the work.
 func (rt *retentionPass) dropOldestOutput(canDrop func(*run) bool) (more bool) {
 	if !rt.exceedsOutputLimit() {
 		return false
@@ -93,8 +94,8 @@ func (rt *retentionPass) dropOldestOutput(canDrop func(*run) bool) (more bool) {
 	return listMayBeIncomplete && rt.exceedsOutputLimit()
 }
 
-// protectedOutputBytes returns how many bytes of j's output must be kept. That is the output of j's active runs, and of
-// the finished runs that isProtected accepts.
+// protectedOutputBytes returns how many bytes of the job's output must not be deleted. It counts all active runs, plus
+// the finished runs for which isProtected returns true.
 func (s *state) protectedOutputBytes(j *job, isProtected func(*run) bool) (bytes uint64) {
 	s.eachActiveRun(j.Name, func(r *run) bool {
 		bytes += r.outputSize()

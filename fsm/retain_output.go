@@ -5,11 +5,11 @@ import (
 	"slices"
 )
 
-// trimOutputToFairShares deletes the oldest output of the jobs that exceed their fair share of the output limit. It
-// keeps the runs themselves, and reports whether work remains for another Retain command.
+// trimOutputToFairShares deletes the oldest output of each job that exceeds its fair share of the output limit. The
+// runs stay in the history. The result is true if work remains for another Retain command.
 //
-// exemptBytes returns how much output a job may keep on top of its share. Each job is trimmed once per function in
-// keepFuncs, and that function returns true for the runs whose output must be kept.
+// The exemptBytes callback returns how much a job may keep on top of its share. Each function in keepFuncs gets its own
+// pass over a job, and returns true to protect a run's output in that pass.
 func (rt *retentionPass) trimOutputToFairShares(
 	exemptBytes func(*job) uint64, keepFuncs ...func(*run) bool,
 ) (more bool) {
@@ -54,9 +54,9 @@ func (rt *retentionPass) trimOutputToFairShares(
 
 func noExemptBytes(*job) uint64 { return 0 }
 
-// trimJobOutput deletes the output of a job's oldest runs, except those for which keep returns true. It stops when the
-// job's output fits in maxBytes, or the total output is within its limit. It reports whether work remains for another
-// Retain command.
+// trimJobOutput deletes the output of a job's oldest runs until the job's output fits in maxBytes. It skips a run if
+// the keep function returns true, and stops early once the total output of all jobs is within its limit. It returns
+// true if another Retain command is needed to finish.
 func (rt *retentionPass) trimJobOutput(name string, maxBytes uint64, keep func(*run) bool) (more bool) {
 	j := rt.s.mutableJob(name)
 
@@ -94,8 +94,8 @@ func (rt *retentionPass) trimJobOutput(name string, maxBytes uint64, keep func(*
 	return more
 }
 
-// dropOutput deletes the output of a run. budgetSpent is true once the current Retain command has deleted as much as
-// one command may.
+// dropOutput deletes the output of the run with the given number. It returns true once the current Retain command has
+// reached its limit on deletions.
 func (rt *retentionPass) dropOutput(num uint64) (budgetSpent bool) {
 	r := rt.s.mutableRun(num)
 	rt.s.markOutputMissing(r)
@@ -111,8 +111,8 @@ func (rt *retentionPass) dropOutput(num uint64) (budgetSpent bool) {
 	return rt.trimmedTargets >= maxTargetsPerRound
 }
 
-// markOutputMissing records that r's output is no longer stored, by counting all of it as truncated. It returns how
-// many bytes were stored before.
+// markOutputMissing records that the run's output is no longer stored, and returns its former size in bytes. The
+// missing output is counted as truncated.
 func (s *state) markOutputMissing(r *run) (bytes uint64) {
 	if r.storedBytes > 0 {
 		for i := range r.numTargets() {

@@ -15,8 +15,8 @@ const (
 	// minRunAgeMillis is how long a finished run is safe from the history_age and history_runs settings. Only the
 	// cluster-wide size limits can delete it earlier.
 	minRunAgeMillis = 3600 * 1000
-	// minAssumedRunAgeMillis replaces minRunAgeMillis for a run with a lost machine, whose real result may still
-	// arrive.
+	// minAssumedRunAgeMillis is how long a finished run is safe from the history_age and history_runs settings if one
+	// of its machines was lost. It is longer than minRunAgeMillis, because that machine's real result may still arrive.
 	minAssumedRunAgeMillis = 24 * 3600 * 1000
 )
 
@@ -100,8 +100,8 @@ func (rt *retentionPass) dropRunsUntilWithinLimit(onlyWithOutput bool, isOverLim
 	return false
 }
 
-// enforceRunsPerJob deletes each job's runs beyond the history_runs limit. It reports whether work remains for another
-// Retain command.
+// enforceRunsPerJob deletes old runs from jobs that have more runs than the history_runs setting allows. It returns
+// true if another Retain command is needed to finish deleting them.
 func (rt *retentionPass) enforceRunsPerJob() (more bool) {
 	s := rt.s
 
@@ -134,8 +134,9 @@ func (rt *retentionPass) enforceRunsPerJob() (more bool) {
 	return false
 }
 
-// runsBeyondPerJobLimit returns the runs to delete so that the job fits its history_runs limit, oldest first. Runs from
-// the last hour are too young to delete. scanned is the number of runs examined.
+// runsBeyondPerJobLimit selects the oldest runs of the named job for deletion, to bring the job within the history_runs
+// limit. It never selects a run from the last hour. It returns the run numbers, oldest first, and how many runs it
+// examined.
 func (rt *retentionPass) runsBeyondPerJobLimit(name string) (nums []uint64, scanned int) {
 	j, ok := rt.s.jobs.Get(name)
 	if !ok || len(j.Runs) <= rt.s.limits.Runs {
@@ -176,9 +177,10 @@ func (rt *retentionPass) enforceMaxRunAge() (more bool) {
 	return false
 }
 
-// oldestDroppableRuns returns the numbers of the finished runs that canDrop accepts, oldest first, up to the limit for
-// one Retain command. It ignores runs that ended after maxEndMillis. If onlyWithOutput is true, it also ignores runs
-// without output.
+// oldestDroppableRuns returns the numbers of the oldest finished runs for which canDrop returns true. The list is
+// limited to what one Retain command may delete.
+//
+// It skips runs that ended after maxEndMillis. If onlyWithOutput is true, it also skips runs without output.
 func (rt *retentionPass) oldestDroppableRuns(
 	onlyWithOutput bool, canDrop func(*run) bool, maxEndMillis int64,
 ) []uint64 {
@@ -214,8 +216,8 @@ func (rt *retentionPass) mustKeepRun(r *run) bool {
 	return !r.State.Final() || hasReconnectedMachine || r.awaitsRetry() || isAheadOfSchedule
 }
 
-// dropRun deletes a run, and counts it in the result. mayContinue is false once the current Retain command has deleted
-// as much as one command may.
+// dropRun deletes a run and updates the counts in rt.result. It returns false when the current Retain command has
+// reached its deletion limit.
 func (rt *retentionPass) dropRun(num uint64) (mayContinue bool) {
 	r, _ := rt.s.runs.Get(num)
 	rt.result.Runs++
@@ -250,7 +252,8 @@ func (a *applier) dropRun(r *run) {
 	}
 }
 
-// removeRun removes all references to run number num from j. gen is the state's current copy-on-write generation.
+// removeRun removes the job's references to the run with the given number. gen is the state's current copy-on-write
+// generation.
 func (j *job) removeRun(num, gen uint64) {
 	if i := slices.Index(j.Runs, num); i >= 0 {
 		// Views may share j.Runs, so copy it once per generation before changing an element.

@@ -51,7 +51,7 @@ func (r *run) retryNumber() int {
 	return r.Attempt.Number
 }
 
-// startRetry handles the failed run r once its retry is due. It starts the retry, postpones it, or cancels it.
+// startRetry is called when it is time to retry a failed run. It starts, postpones or cancels the retry.
 func (a *applier) startRetry(r *run) {
 	j := a.s.mutableJob(r.Job)
 	if j == nil || !j.Active {
@@ -76,8 +76,8 @@ func (a *applier) startRetry(r *run) {
 	a.createRetryRun(j, def, r, machines, others)
 }
 
-// createRetryRun creates the retry of a failed run, on the given machines. others counts the results of all other
-// machines, which the retry includes in its own outcome.
+// createRetryRun creates a run that retries a failed run on the given machines. The others argument holds the result
+// counts of the machines that are not retried. Those results count toward the retry's outcome.
 func (a *applier) createRetryRun(j *job, def *saltpeter.Job, failed *run, machines []string, others saltpeter.Counts) {
 	a.s.untrackRetry(failed)
 
@@ -113,7 +113,8 @@ func (a *applier) createRetryRun(j *job, def *saltpeter.Job, failed *run, machin
 	a.registerNewRun(j, retry)
 }
 
-// retryPostponementMillis is how long a due retry is postponed while another run may still make it unnecessary.
+// retryPostponementMillis is how long a retry is put off when it is due, but another run in progress may make it
+// unnecessary.
 const retryPostponementMillis = 30_000
 
 // postponeRetry reschedules the retry of r for retryPostponementMillis from now.
@@ -162,8 +163,8 @@ func (a *applier) retryCancelReason(j *job, def *saltpeter.Job, r *run, machines
 	}
 }
 
-// otherRunsHandledAllFailures reports whether other runs are the reason why the failed run r has no machine to retry.
-// Call it only if r's list of machines to retry is empty.
+// otherRunsHandledAllFailures reports whether other runs have already dealt with every machine that failed in r. Call
+// it only if r's list of machines to retry is empty.
 func (s *state) otherRunsHandledAllFailures(r *run) bool {
 	switch r.State {
 	case saltpeter.RunFailed:

@@ -12,8 +12,9 @@ import (
 //   - The run is still responsible for the failure there (isResponsibleForFailure). It no longer is once a newer run
 //     has succeeded on the machine, has failed there too, or has taken the failure over (see open_failures.go).
 
-// partitionMachinesForRetry returns the machines on which to retry r, in target order. others counts the results of all
-// remaining machines, including those from earlier attempts. If retryLost is true, lost machines are retried too.
+// partitionMachinesForRetry splits the machines of run r into those to retry and the rest. It returns the names of the
+// former, in the run's order, and the result counts of the rest. The counts include earlier attempts. Lost machines are
+// retried only if retryLost is true.
 func (s *state) partitionMachinesForRetry(r *run, retryLost bool) (machines []string, others saltpeter.Counts) {
 	others = r.Attempt.Before
 	if r.State == saltpeter.RunLaunchFailed { // the run never got any targets
@@ -45,9 +46,9 @@ func (s *state) machinesToRetryAfterFailedLaunch(r *run) []string {
 	return slices.DeleteFunc(slices.Clone(r.Machines), isHandledByOtherRun)
 }
 
-// hasRetryableTargets reports whether the finished run r has anything to retry. anyRetryable is true if a target failed
-// in a way that allows a retry. anyLeftToRetry is true if such a failure remains, because no newer run has fixed it or
-// taken it over.
+// hasRetryableTargets reports whether the finished run r has anything to retry. anyRetryable is true if a target had a
+// retryable failure. anyLeftToRetry also requires that no newer run has fixed that failure or become responsible for
+// it.
 func (s *state) hasRetryableTargets(r *run, retryLost bool) (anyRetryable, anyLeftToRetry bool) {
 	for i := range r.numTargets() {
 		t := r.targetAt(i)
@@ -67,8 +68,8 @@ func (s *state) hasRetryableTargets(r *run, retryLost bool) (anyRetryable, anyLe
 	return anyRetryable, anyLeftToRetry
 }
 
-// isRetryable reports whether the target has failed and is safe to retry. If retryLost is true, a machine that went
-// silent counts as safe, although its command may then run twice.
+// isRetryable reports whether the target has failed and is safe to retry. A machine that stopped responding may still
+// be running the command, so it is retried only if retryLost is true.
 func (t *target) isRetryable(retryLost bool) bool {
 	switch t.State {
 	case saltpeter.Failed, saltpeter.TimedOut, saltpeter.NotStarted, saltpeter.Unreachable, saltpeter.Lost:

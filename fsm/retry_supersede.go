@@ -14,8 +14,8 @@ import (
 //   - It is due: manualRunMaySupersedeRetry tells whether to wait, because a manual run may turn out to be such a run.
 //   - It is running: preemptOlderRetries cancels it on the machines where it has yet to start.
 
-// supersedesRetries reports whether r makes the retries of its job's older runs unnecessary. That is the case if r does
-// all of the job's work, and is not a retry itself.
+// supersedesRetries reports whether the run r makes it unnecessary to retry older runs of the same job. That is the
+// case if r does all of the job's work and is not itself a retry.
 func (s *state) supersedesRetries(r *run) bool {
 	// In clusters that haven't activated Rules3, every run does. A job then has at most one scheduled retry.
 	if !s.rulesActive(CodeRules3) {
@@ -60,7 +60,8 @@ func (a *applier) cancelSupersededRetries(j *job, newer *run) {
 	}
 }
 
-// manualRunMaySupersedeRetry reports whether a newer manual run may yet make the retry of r unnecessary.
+// manualRunMaySupersedeRetry reports whether retrying r may become unnecessary because a newer manual run could do the
+// same work. That is undecided until the manual run's targets are known.
 func (s *state) manualRunMaySupersedeRetry(r *run) (found bool) {
 	// Clusters that haven't activated Rules5 decide this as soon as the manual run is created.
 	if !s.rulesActive(CodeRules5) {
@@ -79,8 +80,9 @@ func (s *state) manualRunMaySupersedeRetry(r *run) (found bool) {
 	return found
 }
 
-// preemptOlderRetries cancels older retries on the given machines, if they have yet to start there and the newer run is
-// for all of the job's machines. The newer run has priority because a retry may have outdated parameters.
+// preemptOlderRetries cancels a job's older retries on the given machines, so that a newer run can take their place.
+// The newer run has priority because a retry may have outdated parameters. A retry continues on any machine where it
+// has already started.
 func (a *applier) preemptOlderRetries(newer *run, machines []string) {
 	// Clusters that haven't activated Rules5 let these targets start.
 	if !a.s.rulesActive(CodeRules5) {
@@ -113,8 +115,8 @@ func (a *applier) preemptOlderRetries(newer *run, machines []string) {
 	}
 }
 
-// isRetryWaitingToStartOn reports whether r is a retry that is to run on the given machine, but has no permission to
-// start there yet.
+// isRetryWaitingToStartOn reports whether r is a retry that is still waiting for permission to start on the given
+// machine.
 func (r *run) isRetryWaitingToStartOn(machine string) bool {
 	i, ok := r.findMachine(machine)
 	if !ok || r.retryNumber() <= 0 {
@@ -133,12 +135,13 @@ func supersededRetryMessage(newer *run) string {
 	return "another start came first: " + newer.ID
 }
 
-// cancelRetryOfLastRunLegacy is the version of cancelSupersededRetries for clusters that haven't been upgraded to
-// Rules3. There, every new run cancels the scheduled retry, so only j's last run can have one.
+// cancelRetryOfLastRunLegacy cancels the pending retry of the job's last run. It replaces cancelSupersededRetries in
+// clusters that haven't been upgraded to Rules3.
 func (a *applier) cancelRetryOfLastRunLegacy(j *job, newer *run) {
 	if len(j.Runs) == 0 {
 		return
 	}
+	// Before Rules3, every new run cancels the pending retry, so no earlier run can still have one.
 	lastNum := j.Runs[len(j.Runs)-1]
 	if last, ok := a.s.runs.Get(lastNum); ok && last.awaitsRetry() {
 		a.cancelRetry(a.s.mutableRun(lastNum), supersededRetryMessage(newer))

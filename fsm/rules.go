@@ -5,16 +5,16 @@ package fsm
 // which changes nothing else. The leader proposes that command automatically once every member supports it. Earlier
 // entries are always applied under the old rules, including when the log is replayed.
 
-// Rules1 is the command that activates the state machine's first set of behavior changes. These include limits on
-// maintenance windows and manual runs, and wildcards in the names of maintenance windows.
+// Rules1 is the command that switches the state machine to version 1 of its rules. Among other changes, this version
+// adds limits on maintenance windows and on manual runs. It also allows wildcards in the names of maintenance windows.
 type Rules1 struct{}
 
-// Rules2 is the command that activates the state machine's second set of behavior changes. These include alerts, and
-// groups of jobs that are left to another scheduler.
+// Rules2 is the command that activates the second set of changes to how the state machine behaves. Among other things,
+// it enables alerts, and lets users leave a group of jobs to another scheduler.
 type Rules2 struct{}
 
-// Rules3 is the command that activates the state machine's third set of behavior changes. With these, the state tracks
-// on which machines each job is failing.
+// Rules3 is the command that activates the third set of changes to the state machine's behavior. Once they are active,
+// the state tracks the machines on which each job is failing.
 type Rules3 struct{}
 
 // Rules4 is the command that activates the state machine's fourth set of behavior changes. These make it possible to
@@ -36,7 +36,7 @@ type Rules5 struct{}
 // AllRules returns the commands that activate each set of behavior changes, from Rules1 to the newest.
 func AllRules() []Command { return []Command{&Rules1{}, &Rules2{}, &Rules3{}, &Rules4{}, &Rules5{}} }
 
-// NewestRules returns the command that activates the state machine's newest set of behavior changes.
+// NewestRules returns the command that switches the state machine to the newest version of its behavior.
 func NewestRules() Command { return &Rules5{} }
 
 // RulesCommandForFeature returns the command, such as Rules3, that a cluster must apply before it can use a feature.
@@ -78,15 +78,15 @@ func (*Rules5) apply(a *applier) any {
 	return Done{}
 }
 
-// rulesActive reports whether the cluster has activated a version of the state machine's behavior. rulesCode names the
-// version, such as CodeRules3.
+// rulesActive reports whether the cluster has activated the given version of the state machine's rules, such as
+// CodeRules3.
 func (s *state) rulesActive(rulesCode Code) bool {
 	// Any command with a higher code also activates the rules: a release that knows the command supports them too.
 	return s.HighestCode >= rulesCode
 }
 
-// raiseHighestCommandCode records that a command with this code was applied. If the code activates a new version of the
-// state machine's behavior, it also builds the data that this version needs.
+// raiseHighestCommandCode sets s.HighestCode to the given command code, if that code is higher. Some codes turn on new
+// behavior in the state machine. In that case, the method also builds the data that the new behavior needs.
 func (s *state) raiseHighestCommandCode(code Code) {
 	hadRules3 := s.rulesActive(CodeRules3)
 	hadRules4 := s.rulesActive(CodeRules4)
@@ -105,6 +105,6 @@ func (s *state) raiseHighestCommandCode(code Code) {
 	}
 }
 
-// RulesActive reports whether the cluster has activated a version of the state machine's behavior. The version is named
-// by its command code, such as CodeRules3.
+// RulesActive reports whether the cluster has activated the given set of changes to the state machine's behavior. Pass
+// the code of the command that activates the set, such as CodeRules3.
 func (v *View) RulesActive(rules Code) bool { return v.s.rulesActive(rules) }

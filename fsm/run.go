@@ -109,7 +109,7 @@ const noBatch = -1
 // share one copy.
 type hostInfo struct{ bootID, host, version string }
 
-// noHostInfo is the empty hostInfo. A target has it until its machine reports.
+// noHostInfo is the placeholder for a machine that has not reported its host information yet.
 var noHostInfo = unique.Make(hostInfo{})
 
 // targetFlags holds a target's flags in its low byte. The high byte holds the reason why the target ended (see
@@ -188,8 +188,8 @@ func (r *run) addTargetPage(targets []target) {
 	}
 }
 
-// minIndexedTargets is how many targets a run needs to get a map from machines to targets (run.byMachine). Smaller runs
-// are searched in less than a microsecond, so a map for each would waste memory.
+// minIndexedTargets is the number of targets at which a run gets a lookup map, run.byMachine. With fewer targets, a
+// search takes less than a microsecond, so the map would waste memory.
 const minIndexedTargets = pageSize
 
 func (r *run) indexMachines() {

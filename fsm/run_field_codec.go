@@ -21,11 +21,12 @@ type runFieldCodec struct {
 	malformed bool
 }
 
-// usualCreationDelaySeconds is the longest usual delay between a run's scheduled time and its creation. A scheduled
-// time is stored as an offset from the creation time minus this delay. That keeps the offset positive, and so short.
+// usualCreationDelaySeconds helps to encode a run's scheduled time compactly. A run is normally created within this
+// many seconds of its scheduled time. The encoding stores the scheduled time as an offset from a base, which is this
+// long before the run's creation. The offset is then small and positive.
 const usualCreationDelaySeconds = 60
 
-// readOrWriteRun encodes or decodes all common fields of r. r.Job must be set in both cases.
+// readOrWriteRun encodes or decodes the fields that most runs have. The caller must set r.Job first, even for decoding.
 func (c *runFieldCodec) readOrWriteRun(r *run) {
 	// The run's creation time comes first, because the other times are stored as offsets from it.
 	createdMillis := readOrWriteNumber(c, &r.ClaimedMillis)
@@ -61,7 +62,8 @@ func (c *runFieldCodec) readOrWriteRun(r *run) {
 	c.readOrWriteBatches(&r.Batches, createdMillis)
 }
 
-// readOrWriteNumber encodes or decodes *field as a varint, and returns its value. Encoding sets *field to zero.
+// readOrWriteNumber encodes or decodes *field as a varint, and returns the number. After encoding, it zeroes *field to
+// mark the field as written.
 func readOrWriteNumber[T ~uint8 | ~uint32 | ~int | ~int64 | ~uint64](c *runFieldCodec, field *T) T {
 	if c.writing {
 		v := *field

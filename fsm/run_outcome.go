@@ -86,8 +86,8 @@ func outcomeIgnoringUnreachable(job *saltpeter.Job, succeeded, unreachable, coun
 // some machines don't.
 func hasThresholds(job *saltpeter.Job) bool { return job.Unreachable != 0 || job.Success != 0 }
 
-// outcomeByThresholds computes a run's outcome from the job's "unreachable" and "success" thresholds. counted is the
-// number of machines that were not skipped. It includes those that succeeded and those that were unreachable.
+// outcomeByThresholds computes a run's outcome from the job's "unreachable" and "success" thresholds. The last three
+// arguments are numbers of machines. The "counted" argument is the run's total, excluding only skipped machines.
 func outcomeByThresholds(job *saltpeter.Job, succeeded, unreachable, counted int) runOutcome {
 	if unreachable == counted { // a run that reached no machine never succeeds
 		return runOutcome{state: saltpeter.RunFailed, text: "no machine was reached"}

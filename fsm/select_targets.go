@@ -14,8 +14,8 @@ import (
 // A machine is unavailable if it is down, under maintenance, or busy with another run of the job. Its target gets a
 // result immediately, and is never launched.
 
-// selectTargets creates r's targets from the machines that its job has matched. The list of these machines, r.draft,
-// must be complete.
+// selectTargets chooses the machines for a run, and creates a target for each one. It chooses from r.draft, which must
+// already list all machines that match the job.
 func (a *applier) selectTargets(r *run) {
 	matched := r.draft
 	def := a.s.definitionByDigest(r.Digest).job
@@ -82,7 +82,7 @@ func (a *applier) storeSelectedTargets(r *run, def *saltpeter.Job, targets []tar
 	a.s.targetCount += len(targets)
 }
 
-// targetLimit returns how many machines r should run on, or 0 for all that it matches.
+// targetLimit returns the number of machines that the run should use. Zero means all matching machines.
 func (s *state) targetLimit(r *run, def *saltpeter.Job) int {
 	// A run on named machines uses all of them.
 	if len(r.Machines) > 0 {
@@ -103,8 +103,9 @@ func (s *state) targetLimit(r *run, def *saltpeter.Job) int {
 	return min(failed, stillNeeded)
 }
 
-// pickTargets returns a waiting target for each available machine in matched, up to limit (0 means no limit). For each
-// unavailable machine, it returns a target that has already ended. It also sets r.Selected and r.AllSelected.
+// pickTargets creates the run's targets from the matched machines, and sets r.Selected and r.AllSelected. An available
+// machine gets a target in the waiting state, and an unavailable machine gets one in a final state. A nonzero limit
+// caps the number of waiting targets.
 func (a *applier) pickTargets(r *run, def *saltpeter.Job, matched *partialMachineList, limit int) []target {
 	// Find the machines on which other runs of the job are in progress, and the IDs of those runs. Clusters that
 	// haven't activated Rules3 do this only for "overlap: machine".
@@ -150,8 +151,9 @@ func (a *applier) pickTargets(r *run, def *saltpeter.Job, matched *partialMachin
 	return targets
 }
 
-// recordMachineShortage handles a run that has found fewer available machines than number_of_targets asks for. It makes
-// up to shortfall unavailable machines count as failed, and returns the run's final list of targets.
+// recordMachineShortage handles a run that has fewer available machines than its number_of_targets setting requires.
+// The shortfall argument is the number of missing machines, and at most that many unavailable machines are counted as
+// failed. It returns the run's final list of targets.
 func (a *applier) recordMachineShortage(r *run, targets []target, shortfall int) []target {
 	unmatched := a.unmatchedTargets(r, targets)
 
@@ -181,8 +183,8 @@ func (a *applier) recordMachineShortage(r *run, targets []target, shortfall int)
 	return append(kept, unmatched[:numUnmatched]...)
 }
 
-// unmatchedTargets returns a target for each machine that was requested for r, but is missing from matched. These
-// targets have already ended.
+// unmatchedTargets handles the machines that were requested for r but are not in the matched list. It returns one
+// target for each of them. These targets are already in a final state, so nothing will run there.
 func (a *applier) unmatchedTargets(r *run, matched []target) (unmatched []target) {
 	seen := make(map[string]bool, len(matched))
 	for i := range matched {
@@ -232,8 +234,8 @@ func newWaitingTarget(name string) target {
 	}
 }
 
-// newTarget returns the target for a matched machine. Normally the target is waiting for its launch. If the machine is
-// under maintenance or down, the target already has its result.
+// newTarget returns the record that tracks one machine in a run. The record normally begins in the waiting state. If
+// the machine is under maintenance or down, the record begins in a final state instead.
 func (a *applier) newTarget(name string, down bool) target {
 	t := newWaitingTarget(name)
 	if w := a.s.windows.activeForMachine(name, a.env.Millis); w != nil {

@@ -13,21 +13,23 @@ import (
 // These constants limit the length of each job's skip history. A series is one entry of that history, and covers
 // consecutive scheduled times that were skipped for the same reason.
 const (
-	// minSkipSeriesPerJob is how many series of skipped starts a job always keeps, however old they are.
+	// minSkipSeriesPerJob is how many entries of a job's skip history are kept regardless of their age. One entry
+	// covers consecutive starts that were skipped for the same reason.
 	minSkipSeriesPerJob = 100
-	// maxRecentSkipSeries is how many series of skipped starts from the last hour a job can keep. For comparison, a 1.5
-	// s command that is due every second creates 1,800 series per hour.
+	// maxRecentSkipSeries is how many entries from the last hour a job's skip history can keep. One entry covers
+	// consecutive skipped starts. For scale, a job that is due every second but takes 1.5 seconds adds 1,800 entries
+	// per hour.
 	maxRecentSkipSeries = 4000
-	// totalSkipSeriesBudget is how many series of skipped starts all jobs together can keep for the long term. Each job
-	// gets an equal share.
+	// totalSkipSeriesBudget limits the long-term history of skipped starts, in entries across all jobs. Each job gets
+	// an equal share.
 	totalSkipSeriesBudget = 1_000_000
-	// maxSkipSeriesPerJob caps one job's share of totalSkipSeriesBudget. It is enough for a month with one series of
-	// skipped starts every five minutes.
+	// maxSkipSeriesPerJob caps one job's share of totalSkipSeriesBudget. Consecutive skipped starts count as one
+	// series. The cap is enough for a month if a new series begins every five minutes.
 	maxSkipSeriesPerJob = 10_000
 )
 
-// recordSkip records scheduled times (ticks) that get no run. Consecutive skips with the same reason are merged into
-// one entry.
+// recordSkip records that the job did not run at one or more scheduled times. Consecutive skips with the same reason
+// are merged into one entry.
 func (a *applier) recordSkip(j *job, skip saltpeter.Skip) {
 	j.SkippedTicks += skip.Count
 

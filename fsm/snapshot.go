@@ -44,9 +44,11 @@ const (
 	kindStartKey
 	kindNode
 	kindRestoreChunk
-	// kindRows marks a record with many finished runs in compact form. Only clusters with Rules4 write it.
+	// kindRows marks a snapshot record that holds many finished runs in compact form. A cluster writes such records
+	// only after it has applied the Rules4 command.
 	kindRows
-	// kindPlannedStart marks a record with a start that is planned for later. Only clusters with Rules5 write it.
+	// kindPlannedStart is the kind of snapshot record that holds a manual run planned for later. It is written only
+	// after the cluster has activated Rules5.
 	kindPlannedStart
 )
 

@@ -28,11 +28,11 @@ type encodedRunsRecord struct {
 const (
 	// rowsFlushBytes is the size at which an encodedRunsRecord is written out, and a new one begins.
 	rowsFlushBytes = 256 << 10
-	// maxRowTargets is the most targets that a run in an encodedRunsRecord may have. A larger run gets records of its
-	// own.
+	// maxRowTargets is the size limit, in targets, for storing a run in an encodedRunsRecord. A larger run is written
+	// to the snapshot as separate records.
 	maxRowTargets = 100_000
-	// maxRowBytes is the largest size that a run in an encodedRunsRecord may have. A larger run gets records of its
-	// own.
+	// maxRowBytes limits the size of one run in an encodedRunsRecord. A larger run is written to the snapshot as
+	// separate records.
 	maxRowBytes = 16 << 20
 )
 
@@ -76,8 +76,8 @@ func (w *encodedRunsWriter) addRunFromMemory(r *run) bool {
 	return w.addEncodedRun(r.Num, int(r.numTargets()), func() *run { return r })
 }
 
-// addRunFromBlock adds run i of the block b to the snapshot, and reports whether it succeeded. row is that run's
-// encoding, which is copied with only its symbol numbers changed.
+// addRunFromBlock copies the block's i-th run into the snapshot, and reports whether it succeeded. The row argument is
+// that run in encoded form. Only its symbol numbers are changed in the copy.
 func (w *encodedRunsWriter) addRunFromBlock(b *runBlock, i int, row *encodedRun) bool {
 	w.row = row.appendWithRemappedSymbols(w.row[:0], b.symbols, w.symbols)
 	if targets := b.separatelyStoredTargetsAt(i); targets != nil {
@@ -86,9 +86,10 @@ func (w *encodedRunsWriter) addRunFromBlock(b *runBlock, i int, row *encodedRun)
 	return w.addEncodedRun(b.runNumber(i), row.targetCount, func() *run { return b.decodeRun(i, row) })
 }
 
-// addEncodedRun adds the encoded run in w.row to the next record, and reports whether it succeeded. If the run is too
-// large for that, it calls loadRun, and writes the result as separate records.
+// addEncodedRun adds the run that is encoded in w.row to the snapshot, and reports whether it succeeded. It calls
+// loadRun only if the run is too large to share a record with other runs.
 func (w *encodedRunsWriter) addEncodedRun(num uint64, targetCount int, loadRun func() *run) bool {
+	// A large run gets records of its own.
 	if targetCount > maxRowTargets || len(w.row) > maxRowBytes {
 		return w.flush() && w.writeRunAndTargetPages(*loadRun())
 	}
@@ -202,8 +203,8 @@ func (l *snapshotLoader) loadEncodedRun(num uint64, row *encodedRun, r *run) err
 	return nil
 }
 
-// decodeAndValidateRow decodes the run with the given number from row into r. It validates the run's targets too, but
-// leaves them encoded.
+// decodeAndValidateRow decodes a row into r, validates it, and sets the run's number to num. The run's targets are
+// validated too, but stay encoded.
 func (l *snapshotLoader) decodeAndValidateRow(num uint64, row *encodedRun, r *run) error {
 	*r = run{}
 	if err := row.decodeInto(r, l.symbols); err != nil {

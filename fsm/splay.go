@@ -13,15 +13,16 @@ import (
 //
 // The targets within each batch are sorted by delay, so those whose delay is over always come first in the run's list.
 
-// waitsForSplayBeforeLaunch reports whether the leader launches each machine of the new run r only after that machine's
-// start delay (splay). Otherwise the machines are launched at once, and wait by themselves.
+// waitsForSplayBeforeLaunch reports whether the leader handles the splay (per-machine start delay) of a new run. If
+// true, the leader launches each machine after its delay. If false, the leader launches the machines immediately, and
+// each machine does its own waiting.
 func (s *state) waitsForSplayBeforeLaunch(r *run) bool {
 	// Clusters that haven't activated Rules5 always launch at once.
 	return s.rulesActive(CodeRules5) && s.definitionByDigest(r.Digest).job.Splay > 0 && len(s.resourcesOf(r)) > 0
 }
 
-// sortBySplay moves the waiting targets to the front. It then sorts each batch of them by start delay (splay), shortest
-// first.
+// sortBySplay moves the waiting targets to the front of the slice, and divides them into batches of batchSize. Within
+// each batch, it sorts the targets by their start delay (splay), shortest first.
 func sortBySplay(targets []target, def *saltpeter.Job, batchSize int) {
 	slices.SortStableFunc(targets, func(a, b target) int {
 		return cmp.Compare(boolToInt(a.State.Final()), boolToInt(b.State.Final())) // ended targets go last
@@ -42,8 +43,8 @@ func sortBySplay(targets []target, def *saltpeter.Job, batchSize int) {
 	}
 }
 
-// numTargetsPastSplayDelay returns how many of r's targets are not held back by their start delay (splay). These
-// targets come first in r's list.
+// numTargetsPastSplayDelay returns the number of targets whose start delay (splay) is over. These targets come first in
+// the run's list. If the run has no delays, all targets count.
 func (r *run) numTargetsPastSplayDelay() uint32 {
 	if r.Splay == nil {
 		return r.numTargets()
@@ -61,8 +62,8 @@ func (r *run) firstTargetReadyToLaunch() *target {
 	return nil
 }
 
-// releaseTargetsPastSplayDelay finds the targets of r whose start delay (splay) is over, and adds them to the resource
-// queues.
+// releaseTargetsPastSplayDelay moves the run's machines to the resource queues once their start delay (splay) has
+// passed.
 func (a *applier) releaseTargetsPastSplayDelay(r *run) {
 	if r.Splay == nil || r.Counts[saltpeter.Waiting] == 0 {
 		return

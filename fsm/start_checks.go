@@ -6,10 +6,10 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// checkJobCanStart checks whether j can start right now on the given machines. It returns a Skip with the reason why
-// not, or the zero Skip if j can start.
+// checkJobCanStart returns the reason why the job can't start right now on the given machines. It returns the zero Skip
+// if the job can start.
 //
-// An empty list means all machines that the job matches. If ignoredRun is not nil, that run does not block the start.
+// An empty machine list means all of the job's machines. If ignoredRun is not nil, that run does not block the start.
 func (a *applier) checkJobCanStart(j *job, def *saltpeter.Job, machines []string, ignoredRun *run) saltpeter.Skip {
 	w := a.s.windows.findBlockingWindow(j.Name, j.Group, func(w *saltpeter.Window) bool {
 		return isWindowActive(w, a.env.Millis)
@@ -20,8 +20,8 @@ func (a *applier) checkJobCanStart(j *job, def *saltpeter.Job, machines []string
 	return a.checkShadowModeAndOverlap(j, def, machines, ignoredRun)
 }
 
-// checkShadowModeAndOverlap is like checkJobCanStart, but ignores maintenance windows and pauses. It checks only that
-// j's group is not left to another scheduler (shadow mode), and that no active run of j is in the way.
+// checkShadowModeAndOverlap is like checkJobCanStart, but ignores maintenance windows and pauses. Only two things can
+// block the job here: another scheduler is in charge of its group (shadow mode), or one of its runs is still active.
 func (a *applier) checkShadowModeAndOverlap(
 	j *job, def *saltpeter.Job, machines []string, ignoredRun *run,
 ) saltpeter.Skip {

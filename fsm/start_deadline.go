@@ -35,8 +35,8 @@ func (s *state) startDeadline(r *run) int64 {
 	return s.scheduledMillis(r) + within.Milliseconds()
 }
 
-// definitionForStartDeadline returns the job definition that supplies r's start_within setting. That is the job's
-// current definition while r is queued, and otherwise r's own definition.
+// definitionForStartDeadline returns the version of the job whose start_within setting applies to r. A queued run uses
+// the job's current definition. Any other run uses the definition that is recorded in the run.
 func (s *state) definitionForStartDeadline(r *run) *saltpeter.Job {
 	j, ok := s.jobs.Get(r.Job)
 	isConfigured := ok && j.Active
@@ -47,8 +47,8 @@ func (s *state) definitionForStartDeadline(r *run) *saltpeter.Job {
 	return s.definitionByDigest(r.Digest).job
 }
 
-// startDeadlineWithSplay is like startDeadline, but adds the time by which the job delays its machines on purpose (its
-// splay). It returns 0 if there is no deadline.
+// startDeadlineWithSplay is like startDeadline, but extends the deadline by the job's splay. The splay is a deliberate
+// delay that staggers the machines. It returns 0 if there is no deadline.
 func (s *state) startDeadlineWithSplay(r *run) int64 {
 	millis := s.startDeadline(r)
 	if millis == 0 {
@@ -87,8 +87,8 @@ func (s *state) describeMissedStartDeadline(r *run) string {
 // launchGraceMillis extends the start_within deadline, so that a last-moment launch has time to reach its machine.
 const launchGraceMillis = 5000
 
-// reasonTooLateToStart returns why it is too late for a machine of r to start, for example after an outage. It returns
-// "" if there is still time.
+// reasonTooLateToStart returns an explanation if the run's machines have missed their deadline for starting, for
+// example because of an outage. It returns "" if there is still time.
 func (s *state) reasonTooLateToStart(r *run, nowMillis int64) string {
 	// Clusters that haven't activated Rules5 let a launched machine start at any time.
 	if !s.rulesActive(CodeRules5) {

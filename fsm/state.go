@@ -178,8 +178,8 @@ type scheduledRunRef struct {
 	run  uint64
 }
 
-// idempotencyRecord maps the idempotency key of a manual start to the run that the start created. A repeated request
-// then gets the same run.
+// idempotencyRecord remembers which run was created for a request's idempotency key. If the request to start the job is
+// repeated, it gets the same run.
 type idempotencyRecord struct {
 	_             struct{} `cbor:",toarray"`
 	Key           string

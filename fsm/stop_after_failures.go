@@ -9,7 +9,8 @@ import (
 // A job that runs in batches can set stop_after_failures. Once that many machines have failed, the run launches no more
 // machines. Commands that are already running continue.
 
-// enforceStopAfterFailures ends all waiting targets of r if the run has reached the job's stop_after_failures limit.
+// enforceStopAfterFailures checks whether the run has reached the job's stop_after_failures limit. If so, it cancels
+// the run on all machines that are still waiting to start.
 func (a *applier) enforceStopAfterFailures(r *run) {
 	def := a.s.definitionByDigest(r.Digest).job
 	failed, total := r.countsForFailureLimit(def)
@@ -27,8 +28,8 @@ func (a *applier) enforceStopAfterFailures(r *run) {
 	}
 }
 
-// countsForFailureLimit returns how many of r's machines count as failed, and how many take part in r. The job's
-// stop_after_failures setting is checked against these two numbers.
+// countsForFailureLimit returns the two numbers needed to check the job's stop_after_failures setting: the number of
+// failed machines in the run, and the total number of machines that take part.
 func (r *run) countsForFailureLimit(def *saltpeter.Job) (failed, total int) {
 	counts := &r.Counts
 	total = counts.Total() - counts.Skipped()

@@ -219,8 +219,8 @@ func (st *Store) AppliedIndex() uint64 {
 	return st.state.Index
 }
 
-// Worked returns a counter that keeps increasing while a slow command is being applied. Callers use it to tell a slow
-// command from a hung disk. One such command is the restore of a million runs, which can take longer than the disk
+// Worked returns a progress counter, which keeps increasing while a slow command is being applied. It lets callers
+// distinguish a slow command from a hung disk. For example, restoring a million runs can take longer than the disk
 // timeout (see BenchmarkRestoreMillionTargets).
 func (st *Store) Worked() uint64 { return st.progress.Load() }
 

@@ -31,7 +31,8 @@ var (
 	nodeRemovedText = oldAndNewWording{"no member any more", "removed from the cluster"}
 )
 
-// wordingForClusterVersion returns the wording of a stored message that all nodes of the cluster agree on.
+// wordingForClusterVersion chooses between the old and the current wording of a stored message. It uses the old wording
+// until the whole cluster is upgraded, so that all nodes store the same text.
 func (s *state) wordingForClusterVersion(text oldAndNewWording) string {
 	// Clusters that haven't activated Rules5 may have members that know only the old wording.
 	if s.rulesActive(CodeRules5) {

@@ -23,8 +23,8 @@ func newHashedSymbol(sym internedSymbol) hashedSymbol {
 	return hashedSymbol{sym, hashString(sym.text.Value())}
 }
 
-// stringTable assigns numbers to strings that many runs share (symbols), so that encoded runs can refer to them
-// compactly.
+// stringTable assigns a number to each string that is common to many runs. An encoded run stores the number instead of
+// the string, to save space.
 type stringTable struct {
 	// list holds the symbols by number. It is only appended to, so readers can keep a slice of it without locking.
 	list    []hashedSymbol
@@ -44,7 +44,7 @@ func newStringTable() *stringTable {
 	}
 }
 
-// intern returns the number of sym, and adds sym to the table if it is new.
+// intern adds sym to the table if it is new, and returns the symbol's index.
 func (st *stringTable) intern(sym internedSymbol) uint64 {
 	n, ok := st.numbers[sym]
 	if !ok {
@@ -66,8 +66,8 @@ func (st *stringTable) internText(text string) uint64 {
 	return uint64(n)
 }
 
-// remapSymbolNumbers changes each element of numbers from an index into oldSymbols to the index of the same symbol in
-// this table. It adds the symbols that the table lacks.
+// remapSymbolNumbers converts indexes into oldSymbols to indexes into this table. It modifies the numbers slice in
+// place, and adds any missing symbols to the table.
 func (st *stringTable) remapSymbolNumbers(numbers []uint64, oldSymbols []hashedSymbol) {
 	// Lists are only appended to, so the address of the first element identifies a list.
 	oldList := &oldSymbols[0]

@@ -25,8 +25,8 @@ func newTimeIndex[T cmp.Ordered]() *btree.BTreeG[timeKey[T]] {
 	return btree.NewBTreeGOptions(less, btree.Options{NoLocks: true})
 }
 
-// dueEntries returns the IDs of up to limit index entries that are due at nowMillis. next is the due time of the
-// earliest entry that is not returned, or 0 if there is none.
+// dueEntries returns the IDs of the entries that are due at nowMillis, up to the given limit. It also returns the due
+// time of the next entry after those, or 0 if there is none.
 func dueEntries[T cmp.Ordered](index *btree.BTreeG[timeKey[T]], nowMillis int64, limit int) (due []T, next int64) {
 	index.Scan(func(key timeKey[T]) bool {
 		if key.millis > nowMillis || len(due) == limit {

@@ -32,8 +32,7 @@ func (v *View) Revision() *saltpeter.Revision { return v.s.revision }
 // History returns the most recent configuration revisions, newest last, including the active one.
 func (v *View) History() []saltpeter.PastRevision { return v.s.PastRevisions }
 
-// HasAppliedConfigDigest reports whether the configuration files with this digest are active now, or were in a recent
-// revision.
+// HasAppliedConfigDigest reports whether the digest matches the files of the active configuration, or of a recent one.
 func (v *View) HasAppliedConfigDigest(digest string) bool {
 	return slices.Contains(v.s.FilesDigests, digest)
 }
@@ -44,8 +43,8 @@ func (v *View) NextRetentionNumber() uint64 { return v.s.LastRetain.Round + 1 }
 // NextLossRound returns the number to put in the Round field of the next LoseSegments command.
 func (v *View) NextLossRound() uint64 { return v.s.LastLossRound + 1 }
 
-// HighestUsedCode returns the highest command code that was ever applied, or BaseCode if that is higher. Every member
-// of the cluster must support the code.
+// HighestUsedCode returns the highest command code that the cluster has ever applied. The result is at least BaseCode.
+// Every member must support the returned code.
 func (v *View) HighestUsedCode() Code { return max(v.s.HighestCode, BaseCode) }
 
 // DroppedEarly returns how many runs were deleted before they expired, because the history exceeded a cluster-wide
@@ -62,8 +61,8 @@ func (v *View) Windows() []saltpeter.Window {
 	return out
 }
 
-// KeptFrom describes the maintenance window that keeps jobs from running on machine at nowMillis. It returns "" if
-// there is none.
+// KeptFrom returns a description of the maintenance window that covers the given machine at nowMillis, or "" if there
+// is none. Such a window keeps jobs from running on the machine.
 func (v *View) KeptFrom(machine string, nowMillis int64) string {
 	if w := v.s.windows.activeForMachine(machine, nowMillis); w != nil {
 		return describeWindow(w)
@@ -71,7 +70,8 @@ func (v *View) KeptFrom(machine string, nowMillis int64) string {
 	return ""
 }
 
-// Keeps reports whether a maintenance window or a pause keeps job from running at nowMillis.
+// Keeps reports whether the given job is prevented from running at nowMillis, because it is paused or in a maintenance
+// window.
 func (v *View) Keeps(job *saltpeter.Job, nowMillis int64) bool {
 	isActive := func(w *saltpeter.Window) bool { return isWindowActive(w, nowMillis) }
 	return v.s.windows.findBlockingWindow(job.Name, job.Group, isActive) != nil
@@ -88,8 +88,8 @@ func (v *View) Token(hash saltpeter.Digest) (saltpeter.Token, bool) {
 // Tokens returns all tokens, including recently revoked ones, in no particular order.
 func (v *View) Tokens() []saltpeter.Token { return v.s.tokens.Values() }
 
-// LaunchKey returns the ID of the cluster key for the given launch, which may be a past or a future one. It returns ""
-// if no key was set at that point.
+// LaunchKey returns the ID of the cluster key that applies to the given launch. The launch does not need to have
+// happened yet. LaunchKey returns "" if the launch is older than all known keys.
 func (v *View) LaunchKey(id saltpeter.LaunchID) string {
 	if i := v.s.launchKeyIndex(id); i >= 0 {
 		return v.s.LaunchKeys[i].Key
@@ -97,11 +97,11 @@ func (v *View) LaunchKey(id saltpeter.LaunchID) string {
 	return ""
 }
 
-// RunsByLaunchKey returns the runs that still need a cluster key at nowMillis, by key ID and in no particular order.
-// Runs that were launched before the first key was set are listed under "".
+// RunsByLaunchKey groups runs by the ID of the cluster key that they were launched with. The ID is "" for runs that
+// were launched before any key was set. The lists are not sorted.
 //
-// A run needs the key of its launch for as long as its command may be running. If a machine was lost, that is until a
-// week after the run's end.
+// It includes only runs whose command may still be running at nowMillis, because those runs still need their key. A run
+// with a lost machine is included for a week after the run ends.
 func (v *View) RunsByLaunchKey(nowMillis int64) map[string][]*saltpeter.Run {
 	out := make(map[string][]*saltpeter.Run)
 	v.s.eachRunExpectingReports(nowMillis, func(r *run) {
@@ -118,7 +118,7 @@ func (v *View) RunsByLaunchKey(nowMillis int64) map[string][]*saltpeter.Run {
 	return out
 }
 
-// NewestLaunchKey returns the ID of the cluster key that new launches use.
+// NewestLaunchKey returns the ID of the cluster key to use for launching new runs.
 func (v *View) NewestLaunchKey() string { return currentLaunchKey(v.s.LaunchKeys) }
 
 // NextEventSeq returns the sequence number of the next event in the change feed. The first event has number 1.

@@ -12,8 +12,8 @@ import (
 // when they come back (see catch_up.go). This file tells the leader which machines to ping, and tells users how the
 // wait is going.
 
-// CatchUpCandidates calls yield for each job that could now run on machines that missed its scheduled run. It passes
-// the names of those machines, which may still be unreachable.
+// CatchUpCandidates calls yield for each job that is ready to make up for a scheduled run that some machines missed.
+// yield receives the names of those machines, which may still be unreachable.
 //
 // The call is cheap: it reads no finished runs, and visits only jobs that are waiting for machines.
 func (v *View) CatchUpCandidates(nowMillis int64, yield func(job string, machines []string)) {
@@ -27,8 +27,8 @@ func (v *View) CatchUpCandidates(nowMillis int64, yield func(job string, machine
 	}
 }
 
-// firstCatchUpMachineAfterJob finds the next job, in order of name, that has machines waiting to catch up. It returns
-// the first of those machines.
+// firstCatchUpMachineAfterJob returns the first machine that is waiting to make up a missed run. It looks only at jobs
+// whose names sort after the given name, in sorted order.
 func (s *state) firstCatchUpMachineAfterJob(job string) (first machineAwaitingCatchUp, found bool) {
 	nextName := job + "\x00" // the lowest string that sorts after job
 	s.awaited.Ascend(machineAwaitingCatchUp{Job: nextName}, func(m machineAwaitingCatchUp) bool {
@@ -39,8 +39,9 @@ func (s *state) firstCatchUpMachineAfterJob(job string) (first machineAwaitingCa
 	return first, found
 }
 
-// AwaitedMachines returns the machines that missed the given scheduled run and may still catch up, sorted by name.
-// untilMillis is their deadline, in Unix milliseconds. It returns nil if the job is not catching up on this run.
+// AwaitedMachines returns the machines that missed the given scheduled run and may still run the job late, sorted by
+// name. untilMillis is their deadline, in Unix milliseconds. The list is nil if the job is not waiting for any machine
+// of this run.
 func (v *View) AwaitedMachines(run *saltpeter.Run, nowMillis int64) (machines []string, untilMillis int64) {
 	j, ok := v.s.jobs.Get(run.Job)
 	if !ok || nowMillis > v.s.catchUpDeadline(j) || j.CatchUp == nil {

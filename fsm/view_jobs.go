@@ -18,7 +18,8 @@ func (v *View) Job(name string) (saltpeter.JobStatus, bool) {
 	return v.jobStatus(j), true
 }
 
-// Jobs calls yield for each job in the active configuration, in order of name. It starts after the given name.
+// Jobs calls yield for each job in the active configuration, sorted by name. It skips all names up to and including the
+// after argument.
 func (v *View) Jobs(after string, yield func(saltpeter.JobStatus) bool) {
 	v.s.jobs.Ascend(after, func(name string, j *job) bool {
 		if name == after || !j.Active {
@@ -99,7 +100,7 @@ func (v *View) jobStatus(j *job) saltpeter.JobStatus {
 	return status
 }
 
-// maxLookBackRuns is the most runs that a search through a job's recent runs examines.
+// maxLookBackRuns limits how far back a search goes in a job's history, as a number of runs.
 const maxLookBackRuns = 200
 
 // runShownAsJobStatus returns the run whose outcome users see as j's status, or nil.

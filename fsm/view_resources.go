@@ -29,7 +29,8 @@ func (v *View) Resources() (list []saltpeter.ResourceUse) {
 	return list
 }
 
-// compareQueuePositions orders two waiting runs like a fleet-wide resource queue: the run with fewer slots comes first.
+// compareQueuePositions compares two runs by their position in the queue for a fleet-wide resource. The run that holds
+// fewer slots comes first.
 func (v *View) compareQueuePositions(a, b saltpeter.SlotUsage) int {
 	runA := v.s.runs.findByID(a.Run)
 	runB := v.s.runs.findByID(b.Run)
@@ -39,8 +40,8 @@ func (v *View) compareQueuePositions(a, b saltpeter.SlotUsage) int {
 	)
 }
 
-// addSlotUsage adds the run with the given number to the holders of a resource, to its waiting runs, or to both. It
-// does nothing if the run doesn't use the resource.
+// addSlotUsage adds a run to a resource's usage report, if the run uses that resource. The run is listed in use.Holders
+// if some of its machines hold a slot, and in use.Waiting if some are waiting for one.
 func (v *View) addSlotUsage(use *saltpeter.ResourceUse, num uint64) {
 	r, _ := v.s.runs.Get(num)
 	if !slices.Contains(v.s.resourcesOf(r), use.Name) {
@@ -72,8 +73,8 @@ func (v *View) UsesOf(num uint64) []string {
 	return v.s.resourcesOf(r)
 }
 
-// FindsPlace reports whether the run with the given number has a waiting target that could get its resource slots and
-// start now.
+// FindsPlace reports whether the given run could start on one of its waiting machines now, because enough resource
+// slots are free.
 func (v *View) FindsPlace(num uint64) bool {
 	r, ok := v.s.runs.Get(num)
 	if !ok || !v.s.isWaitingForSlot(r) {
@@ -90,7 +91,8 @@ func (v *View) FindsPlace(num uint64) bool {
 	return false
 }
 
-// maxReportedAhead is where counting stops when users are told how many runs are ahead of theirs in a resource queue.
+// maxReportedAhead caps the count of runs that are ahead of a waiting run in a resource queue. The count is used to
+// show users their place in line.
 const maxReportedAhead = 999
 
 // WaitsFor describes what a run's machines are waiting for: another run of the job, their start delay (splay), or
@@ -136,16 +138,16 @@ func (s *state) describeResourceWait(r *run, resource string) string {
 	return text
 }
 
-// isBlockedByResource reports whether the waiting run r can't get a slot of the given resource for its next machine.
-// That is the case if no slot is free, or if all free slots are reserved for runs ahead of r.
+// isBlockedByResource reports whether a waiting run lacks a slot of the given resource for its next machine. A free
+// slot does not count if it is reserved for a run that is ahead in the queue.
 func (s *state) isBlockedByResource(r *run, resource string) bool {
 	machine := s.machineOfResourceQueue(r, resource)
 	free := s.freeResourceSlots(resource, machine)
 	return free <= s.countReservationsAhead(r, resource, machine, free)
 }
 
-// machineOfResourceQueue returns the machine on which r waits for a resource, which is the next machine that r will
-// launch. It returns fleetWide if all machines share the resource.
+// machineOfResourceQueue returns the machine in whose queue the run waits for the given resource. This is the run's
+// next machine to launch. If all machines share the resource, the result is fleetWide.
 func (s *state) machineOfResourceQueue(r *run, resource string) string {
 	if !s.isPerMachineResource(resource) {
 		return fleetWide

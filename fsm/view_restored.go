@@ -2,8 +2,8 @@ package fsm
 
 import "math"
 
-// RestoredKey is the lowest key in the output store for output that was restored from a backup. All other output has
-// its run's number as its key.
+// RestoredKey divides the keys of the output store into two ranges. Output that was restored from a backup has a key of
+// RestoredKey or higher. All other output is keyed by run number.
 const RestoredKey = restoredKeyBit
 
 // RestoredOutputs calls yield for each run whose output was restored from a backup. It passes the output's key in the

@@ -50,8 +50,8 @@ func (v *View) Unfinished(yield func(*saltpeter.Run) bool) {
 	})
 }
 
-// Backs calls yield for each run in which a lost machine has come back with its command still running, oldest first.
-// Such a run may already count as finished.
+// Backs calls yield for each run that lost contact with a machine and later found the command still running there. The
+// oldest run comes first. Such a run may already be marked as finished.
 func (v *View) Backs(yield func(*saltpeter.Run) bool) {
 	v.s.reconnectedRuns.Scan(func(num uint64, _ struct{}) bool {
 		r, ok := v.Run(num)
@@ -59,8 +59,8 @@ func (v *View) Backs(yield func(*saltpeter.Run) bool) {
 	})
 }
 
-// Retries returns the numbers of up to limit runs whose retry is due at nowMillis. next is the due time of the earliest
-// retry that is not returned, or 0 if there is none.
+// Retries returns the run numbers of the retries that are due at nowMillis, up to the given limit. It also returns when
+// the next retry after those is due, or 0 if there are no more.
 func (v *View) Retries(nowMillis int64, limit int) (due []uint64, next int64) {
 	return dueEntries(v.s.retriesByTime, nowMillis, limit)
 }
@@ -86,7 +86,7 @@ func (v *View) Target(ref saltpeter.TargetRef) (saltpeter.Target, bool) {
 	return r.exportTarget(ref.Target), true
 }
 
-// FindTarget returns the target for machine in the run with the given number.
+// FindTarget returns the given machine's target in run number num.
 func (v *View) FindTarget(num uint64, machine string) (saltpeter.Target, bool) {
 	r, ok := v.s.runs.Get(num)
 	if !ok {

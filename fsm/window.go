@@ -29,8 +29,8 @@ func isWindowActive(w *saltpeter.Window, unixMillis int64) bool {
 	return isActiveOrPlanned(w, unixMillis) && !startsLater
 }
 
-// windowBlocksScheduledRun reports whether the maintenance window w prevents the run that is scheduled for tick (Unix
-// seconds). The current time, nowMillis, may be later than that.
+// windowBlocksScheduledRun reports whether a maintenance window prevents a scheduled run. The tick argument is the
+// run's scheduled time in Unix seconds, which may be earlier than nowMillis.
 func windowBlocksScheduledRun(w *saltpeter.Window, tick, nowMillis int64) bool {
 	tickMillis := tick * 1000
 	if isWindowActive(w, nowMillis) || w.ActiveAt(tickMillis) {
@@ -44,8 +44,8 @@ func windowBlocksScheduledRun(w *saltpeter.Window, tick, nowMillis int64) bool {
 	return canceledAfterTick && hadStarted
 }
 
-// setWindow adds the maintenance window or pause win, or updates an existing window that win replaces. It returns the
-// window as it is now stored.
+// setWindow stores a maintenance window or a pause. If an equivalent window already exists, setWindow updates that one
+// instead. It returns the stored window, and whether anything changed.
 func (s *state) setWindow(win saltpeter.Window) (stored saltpeter.Window, changed bool) {
 	// A window that starts later replaces the one planned for the same time. A window that starts now replaces the
 	// active one.
@@ -84,11 +84,11 @@ func canceledWindow(w *saltpeter.Window, nowMillis int64) *saltpeter.Window {
 	return &c
 }
 
-// cancelWindows cancels the active and planned windows that are equivalent to template (see areEquivalentWindows).
-// changed is true if there were any.
+// cancelWindows cancels the active and planned maintenance windows that match the template (see areEquivalentWindows).
+// It returns whether it canceled any, and how many.
 //
-// count also includes the windows that an earlier call canceled at exactly nowMillis. A repeated command therefore gets
-// the same count.
+// The count includes windows that were already canceled at exactly nowMillis, so that a repeated command gets the same
+// count.
 func (s *state) cancelWindows(template saltpeter.Window, nowMillis int64) (changed bool, count int) {
 	for _, old := range s.windows.forScope(template.Scope, template.Name) {
 		if !areEquivalentWindows(old, &template) {
@@ -106,12 +106,12 @@ func (s *state) cancelWindows(template saltpeter.Window, nowMillis int64) (chang
 	return changed, count
 }
 
-// maxClockSkewMillis is how far the time may go backward between log entries even though all clocks are correct. That
-// happens because the clocks of two leaders differ slightly, or because commands are committed out of order.
+// maxClockSkewMillis is how far log entry timestamps may go backward in normal operation. They can go backward because
+// the clocks of two leaders differ slightly, or because commands are committed out of order.
 const maxClockSkewMillis = 2000
 
-// clampFutureWindowCancellations repairs maintenance windows that were canceled while a clock was ahead, by moving
-// their cancellation time back to nowMillis. Call it only with a time that a majority of nodes has confirmed.
+// clampFutureWindowCancellations repairs maintenance windows whose cancellation time is in the future because a clock
+// was ahead. It moves that time back to nowMillis. A majority of nodes must have agreed that nowMillis is correct.
 func (s *state) clampFutureWindowCancellations(nowMillis int64) {
 	// A cancellation that is only slightly in the future may be real, because correct clocks differ too.
 	latestPlausible := nowMillis + maxClockSkewMillis
@@ -129,8 +129,8 @@ func (s *state) clampFutureWindowCancellations(nowMillis int64) {
 	s.windows = newWindowSet(list)
 }
 
-// endedWindowTTLMillis is how long a maintenance window is kept after it has ended. The leader needs the window if it
-// handles a scheduled time late, so the value exceeds the longest possible delay.
+// endedWindowTTLMillis is how long a maintenance window is kept after it has ended. A leader that is behind schedule
+// must still know whether a job was due during the window. The value is longer than the leader can fall behind.
 const endedWindowTTLMillis = 25 * 3600 * 1000
 
 // maxStoredWindows limits the number of stored maintenance windows. Above the limit, ended windows are deleted early,

@@ -59,7 +59,7 @@ func (s *state) windowsFromConfigFiles(maintenance saltpeter.FileMaintenance) []
 	return list
 }
 
-// configFileWindowKey identifies a window that the configuration files define.
+// configFileWindowKey is the map key for a maintenance window that is defined in a configuration file.
 type configFileWindowKey struct {
 	scope   saltpeter.Scope
 	name    string

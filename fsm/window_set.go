@@ -51,7 +51,8 @@ func (ws *windowSet) addToIndex(win *saltpeter.Window) {
 	}
 }
 
-// needsPatternMatch reports whether w belongs in windowSet.patterns.
+// needsPatternMatch reports whether lookups must match the window's name as a wildcard pattern. Such windows are kept
+// in windowSet.patterns.
 func needsPatternMatch(w *saltpeter.Window) bool {
 	// A canceled window can still block a job's overdue runs. For machines, only active windows matter.
 	isObsolete := w.Scope == saltpeter.ScopeMachine && isCanceled(w)

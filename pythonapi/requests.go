@@ -102,7 +102,7 @@ func (s *legacyAPIService) postKill(r *http.Request, pageReq *server.PageRequest
 	return map[string]string{"status": "ok", "message": "Kill signal sent to job: " + body.Job}, nil
 }
 
-// killScope selects the runs of a job, and the machines in those runs, that killRuns kills.
+// killScope tells killRuns what to kill: which runs of a job, and on which machines.
 type killScope struct {
 	job      string
 	runID    string   // empty means all unfinished runs of the job

@@ -83,8 +83,8 @@ func (s *legacyAPIService) currentStatus(view summary.View) *statusSnapshot {
 	return s.cachedStatus(view, maxAge)
 }
 
-// cachedStatus returns the status snapshot that all connections share. The snapshot lags behind view only if it was
-// built less than maxAge ago. It is never older than a snapshot returned earlier.
+// cachedStatus returns the status snapshot that all connections share. It rebuilds the snapshot if the given view has
+// newer state and the snapshot's age is at least maxAge. Successive calls never go back to an older state.
 func (s *legacyAPIService) cachedStatus(view summary.View, maxAge time.Duration) *statusSnapshot {
 	s.statusMu.Lock()
 	defer s.statusMu.Unlock()

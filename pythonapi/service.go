@@ -36,9 +36,11 @@ type Config struct {
 
 // The values for the "stale" argument of [server.Node.Read].
 const (
-	// readLocal reads the node's own copy of the state, which works even without a leader.
+	// readLocal is an argument value that selects the node's own copy of the state. Reading that copy works even
+	// without a leader.
 	readLocal = true
-	// readLatest waits until the node's copy of the state includes all acknowledged writes.
+	// readLatest makes [server.Node.Read] wait until the node's copy of the state is up to date. It is a value for the
+	// "stale" argument.
 	readLatest = false
 )
 

@@ -117,8 +117,8 @@ func newMachineResult(run *saltpeter.Run, t *saltpeter.Target) machineResult {
 	return result
 }
 
-// addOutputToResults fills in each machine's output in results. budget points to the number of bytes that may still be
-// added. The function cuts off any output beyond that, and subtracts what it added.
+// addOutputToResults adds each machine's output to the results map. It adds at most *budget bytes of output, and
+// truncates the rest. It subtracts the added bytes from *budget.
 func (s *legacyAPIService) addOutputToResults(
 	ctx context.Context, view summary.View, run uint64, results map[string]machineResult, budget *int,
 ) {

@@ -79,7 +79,8 @@ func (s *jobOutputSubscription) sendUpdates(ctx context.Context, view summary.Vi
 	return s.sendJobDetailsIfChanged(ctx, view, &job)
 }
 
-// switchToRun makes the subscription follow run, and makes the old UI clear the output of the run's machines.
+// switchToRun points the subscription at the given run. It also makes the old UI clear the output that it shows for
+// that run's machines.
 func (s *jobOutputSubscription) switchToRun(ctx context.Context, view summary.View, run *saltpeter.Run) error {
 	s.runNum = run.Num
 	s.sentDetails = jobDetailsFingerprint{}

@@ -32,8 +32,8 @@ const defaultAPITimeout = 10 * time.Second
 // down, until concurrent publishes fail with HTTP 500.
 const maxConcurrentRunners = 4
 
-// maxConcurrentPingPolls limits the concurrent polls for ping replies to half of the allowed Salt runner calls.
-// Launches need runner calls too, and repeated polls for offline machines could otherwise use all of them.
+// maxConcurrentPingPolls limits how many Salt runner calls may poll for ping replies at once. Without the limit,
+// polling for offline machines could leave no runner calls for launching jobs.
 const maxConcurrentPingPolls = maxConcurrentRunners / 2
 
 // APIOptions holds the address and credentials of a salt-api endpoint. URL, EAuth, User and Password are required.

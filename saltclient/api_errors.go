@@ -54,8 +54,8 @@ func sessionMayHaveExpired(err error) bool {
 	return true
 }
 
-// newStatusError returns the error for a salt-api response with a status other than 200. If the status does not prove
-// that Salt executed nothing, the error wraps unknownOutcomeErr.
+// newStatusError returns the error for a salt-api response with a status other than 200. After some statuses, such as
+// 500, Salt may or may not have executed the request. The error then wraps unknownOutcomeErr.
 func newStatusError(resp *http.Response, body []byte, unknownOutcomeErr error) error {
 	status := resp.StatusCode
 	e := &statusError{class: unknownOutcomeErr, status: status, text: errorBodyText(body)}

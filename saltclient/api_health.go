@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// masterInfoTTL is how long to cache the details of a master that rarely change, such as its version and key count.
+// masterInfoTTL is how long to cache slow-changing information about a Salt master, such as its version and key count.
 const masterInfoTTL = 5 * time.Minute
 
 // noMinionTarget is a target that never matches, because a minion ID can't contain a slash.
@@ -25,7 +25,7 @@ type masterInfo struct {
 	loaded      bool          // at least one refresh has finished
 }
 
-// masterInfoPendingNote is the note in a health result whose details are missing because they are still being fetched.
+// masterInfoPendingNote is added to a health result while the master's details are still being fetched.
 const masterInfoPendingNote = "version, zmq_filtering and accepted keys are not known yet"
 
 // Health checks the master behind salt-api by publishing test.ping to a target that matches no minion. The publish

@@ -49,10 +49,12 @@ func (a *API) Resolve(ctx context.Context, e TargetExpression) (MatchResult, err
 	return MatchResult{Minions: minions}, err
 }
 
-// verifyMatchWithSampleMinion tests whether one of the candidates, sampleID, matches e. Either all candidates match or
-// none does, so it returns all of them or none. It returns ErrExpression if Salt can't evaluate e.
+// verifyMatchWithSampleMinion returns all of the candidates if the minion sampleID matches the expression e, and none
+// otherwise. One test is enough, because the candidates are known to either all match or all fail. It returns
+// ErrExpression if Salt can't evaluate e.
 //
-// compoundTerm must be e in the syntax of Salt's compound expressions.
+// sampleID must be one of the candidates. compoundTerm must be the same expression as e, written in Salt's compound
+// syntax.
 func (a *API) verifyMatchWithSampleMinion(
 	ctx context.Context, e TargetExpression, compoundTerm string, candidates []string, sampleID string,
 ) (MatchResult, error) {
@@ -80,8 +82,8 @@ func (a *API) verifyMatchWithSampleMinion(
 	return MatchResult{}, nil
 }
 
-// matchResultForListTarget splits the IDs of a list target into the minions that the master knows and those that it
-// doesn't. returnedIDs is the sorted result of Salt's cache.mine function for that list.
+// matchResultForListTarget determines which of the listed minion IDs the Salt master knows, and which are missing.
+// returnedIDs is what Salt's cache.mine function returned for those IDs, and must be sorted.
 func matchResultForListTarget(listedIDs, returnedIDs []string) MatchResult {
 	ids := sortUnique(slices.Clone(listedIDs))
 

@@ -31,8 +31,8 @@ type loginSession struct {
 	retryAt   time.Time // earliest time of the next login after a denied one
 }
 
-// getToken returns a valid salt-api token, and calls login if it needs a new one. expiredToken is a token that salt-api
-// has just rejected, or "". That token is not reused from the cache.
+// getToken returns the cached salt-api token, or calls login to get a new one. If salt-api has just rejected a token,
+// pass it as expiredToken so that it is not reused. Otherwise pass "".
 func (s *loginSession) getToken(
 	ctx context.Context, expiredToken string, login func(context.Context) (string, time.Duration, error),
 ) (string, error) {

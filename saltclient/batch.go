@@ -14,13 +14,14 @@ import (
 // Each master has its own queue of waiting launches. One goroutine empties the queue, and exits when nothing is left.
 
 const (
-	// maxMachinesPerBundledLaunch is the most machines that a launch may have if it is to share a Salt job with other
-	// launches. A larger launch would gain little, and is published on its own.
+	// maxMachinesPerBundledLaunch limits which launches can be combined into one Salt job. A launch with more machines
+	// gets its own Salt job, because combining it would save little.
 	maxMachinesPerBundledLaunch = 16
-	// maxBundleBytes limits the size of a bundle, a Salt job that carries several launches. Large bundles are costly,
-	// because every minion sends the job's whole command line back with its result.
+	// maxBundleBytes limits the size of a bundle. A bundle is a single Salt job that launches several runs. Large
+	// bundles are costly, because every minion includes the whole command line in its response.
 	maxBundleBytes = 32 << 10
-	// maxBundleMachines limits the number of machines in a bundle, a Salt job that carries several launches.
+	// maxBundleMachines limits the number of machines in a bundle. A bundle is a single Salt job that combines several
+	// requests to start wrappers.
 	maxBundleMachines = 200
 	// maxBundleOutputBytes limits how much of a minion's output is read for a Salt job that carries several launches.
 	maxBundleOutputBytes = 64 << 10

@@ -87,9 +87,9 @@ func groupLaunchesByMatchTerms(launches []*pendingLaunch) []*launchGroup {
 	return groups
 }
 
-// writeTemplate writes the part of the command template that lists the group's launches. Each machine renders it as "+"
-// or "-", followed by its own launches. "+" means that the machine matches g.matchTerms. A machine that has no launches
-// in the group renders nothing.
+// writeTemplate writes the Jinja code that tells each machine which of the group's launches it should run. On a
+// machine, the code renders as "+ launchID:token ...". The "+" becomes "-" if the machine does not match g.matchTerms.
+// On a machine with no launches, the code renders as nothing.
 func (g *launchGroup) writeTemplate(template *strings.Builder) {
 	// Look up the machine's ID in a table of all machines: {"web1": "launchID:token ...", ...}.
 	template.WriteString("{% set mine = {")
@@ -108,8 +108,8 @@ func (g *launchGroup) writeTemplate(template *strings.Builder) {
 	template.WriteString("{{ mine }} {% endif %}")
 }
 
-// extractLaunchFailure returns the failure of one launch, or nil if r reports none. r must be a minion's result of a
-// bundle, a Salt job that starts several launches.
+// extractLaunchFailure returns the failure of the given launch, or nil if r reports none. One Salt job can start
+// several launches, and r must be a minion's result for such a job.
 func (r *Return) extractLaunchFailure(launchID saltpeter.LaunchID) *Return {
 	// If Salt could not run the script, all launches have failed.
 	if r.Refused != "" {

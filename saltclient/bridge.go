@@ -23,11 +23,11 @@ const (
 	// bridgeStartTimeout is how long bridge.py may take to load Salt. Loading takes 0.2 s once Salt's files are in the
 	// page cache.
 	bridgeStartTimeout = 30 * time.Second
-	// bridgeHungTimeout limits the wait for a bridge.py that has gone silent. The process is killed this long after a
-	// call's deadline if it has sent nothing at all since the request.
+	// bridgeHungTimeout is how long to wait after a call's deadline before killing a hung bridge.py process. The
+	// process counts as hung if it has sent nothing since the call began.
 	bridgeHungTimeout = 5 * time.Second
-	// bridgeUnansweredCallTimeout limits the wait for a bridge.py that sends other messages but leaves a call
-	// unanswered. The process is killed this long after the call's deadline.
+	// bridgeUnansweredCallTimeout is how long after a call's deadline bridge.py is killed if it still has not answered.
+	// This catches a stuck process that keeps sending other messages.
 	bridgeUnansweredCallTimeout = 30 * time.Second
 	// minBridgeRestartDelay is the delay before the first restart of bridge.py. It doubles with each further restart.
 	minBridgeRestartDelay = 250 * time.Millisecond

@@ -43,7 +43,7 @@ var bridgeErrorClasses = map[string]error{
 	"nokey":       ErrNoKey,
 }
 
-// Resolve returns the minions that e matches according to the master's caches.
+// Resolve returns the minions that match the target expression. The answer comes from the master's caches.
 func (b *Bridge) Resolve(ctx context.Context, e TargetExpression) (MatchResult, error) {
 	var matched MatchResult
 	if err := e.validate(); err != nil {
@@ -154,8 +154,8 @@ func waitForBridgePingReplies(
 	return nil
 }
 
-// Returns implements Master. It returns the minions' results that have arrived on the master's event bus, and looks up
-// the missing ones in the master's job cache.
+// Returns collects the minions' results for a launch. It uses the results from the master's event bus, and looks up any
+// missing ones in the master's job cache. It implements Master.
 func (b *Bridge) Returns(
 	ctx context.Context, id saltpeter.LaunchID, minions []string, outputLimit int,
 ) ([]Return, error) {

@@ -29,7 +29,8 @@ const (
 	maxQueuedRequests = 1024
 	// bridgeExitTimeout is how long bridge.py may take to exit after its stdin is closed. After that, it is killed.
 	bridgeExitTimeout = 2 * time.Second
-	// hangChecksPerTimeout is how many times the node checks for a hanging bridge.py within bridgeHungTimeout.
+	// hangChecksPerTimeout sets how often the node checks whether bridge.py is hung. The interval is bridgeHungTimeout
+	// divided by this number.
 	hangChecksPerTimeout = 5
 )
 

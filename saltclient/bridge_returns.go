@@ -24,10 +24,11 @@ const (
 	maxCachedReturnBytes = 64 << 20
 	// minLookupInterval is the shortest time between two lookups of one Salt job in the master's job cache.
 	minLookupInterval = 5 * time.Second
-	// maxLookupInterval is the longest enforced wait between two lookups of one Salt job in the master's job cache.
+	// maxLookupInterval caps the delay before a Salt job may be looked up again in the master's job cache. The delay
+	// grows when lookups are slow.
 	maxLookupInterval = 20 * time.Second
-	// lookupDelayFactor spaces out slow job cache lookups. Each second that a lookup takes delays the next lookup by
-	// this many seconds.
+	// lookupDelayFactor makes lookups in Salt's job cache less frequent when they are slow. The next lookup is
+	// postponed by the duration of the last one, multiplied by this factor.
 	lookupDelayFactor = 20
 )
 
@@ -164,8 +165,9 @@ func (c *returnCache) addReturn(jid string, raw rawMinionReturn) {
 	c.evict()
 }
 
-// takeMinionsDueForLookup returns the minions whose results of a job are not cached yet. The caller must then look up
-// those results in the Salt master's job cache. It returns nil if the job's previous lookup was too recent.
+// takeMinionsDueForLookup returns those minions whose result for the given job is missing from c. The caller must then
+// request these results from the Salt master. To limit such requests, it returns nil if the previous request for this
+// job was too recent.
 func (c *returnCache) takeMinionsDueForLookup(jid string, minions []string, now time.Time) (missing []string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -185,8 +187,8 @@ func (c *returnCache) takeMinionsDueForLookup(jid string, minions []string, now 
 	return missing
 }
 
-// recordJobCacheLookupFailure records that a lookup in the master's job cache failed, so that the next lookup of that
-// job is allowed at once.
+// recordJobCacheLookupFailure notes a failed lookup in the Salt master's job cache. The next lookup of the same Salt
+// job may then happen without the usual delay.
 func (c *returnCache) recordJobCacheLookupFailure(jid string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -208,7 +210,7 @@ func (c *returnCache) recordJobCacheLookupSuccess(jid string, elapsed time.Durat
 // totalSize returns the combined length of r's output and minion ID, in bytes.
 func (r *Return) totalSize() int { return r.outputSize() + len(r.Minion) }
 
-// returnsForMinions returns the given minions' cached results of a job, sorted by minion.
+// returnsForMinions returns the cached results of the Salt job jid for the given minions, sorted by minion ID.
 func (c *returnCache) returnsForMinions(jid string, minions []string) []Return {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -231,8 +233,9 @@ func (c *returnCache) newPingID(now time.Time) string {
 	return fmt.Sprintf("%s_%d.%d", saltpeter.LaunchIDAt(now), os.Getpid(), c.pingCount)
 }
 
-// subscribe returns a channel that receives the ID of each given minion once, when its result of the job arrives. It
-// also returns a function that ends the subscription. Until then, the job's results are not cached.
+// subscribe reports which of the given minions have returned a result for the Salt job jid. The returned channel
+// receives each minion's ID at most once. The returned function ends the subscription. While the subscription is
+// active, the job's results are not cached.
 func (c *returnCache) subscribe(jid string, minions map[string]bool) (<-chan string, func()) {
 	replies := make(chan string, len(minions))
 	seen := make(map[string]bool, len(minions))

@@ -91,13 +91,13 @@ func queryMaster[T any](
 	return result, err
 }
 
-// publishDeadlineMargin is the time reserved for the master to respond to a publish. A healthy master needs less. A
-// Salt job is not sent if less time than this is left before its deadline.
+// publishDeadlineMargin is the time reserved for the master to respond when a Salt job is published. A job is not
+// published if its deadline is closer than this. A healthy master responds faster.
 const publishDeadlineMargin = 100 * time.Millisecond
 
-// grainsTargetPublishTimeout is the timeout for publishing a Salt job that selects minions by grains or pillar. Such a
-// publish is slow, because the master scans the data of all minions. The timeout still leaves a launch time to try
-// another master.
+// grainsTargetPublishTimeout is the timeout for publishing a Salt job that selects minions by grains or pillar.
+// Publishing such a job is slow, because the master scans the data of all minions. The timeout is still short enough
+// that the caller can try another master.
 const grainsTargetPublishTimeout = 15 * time.Second
 
 // publish sends a Salt job through this master once the load limits allow it, and returns the minions that the master

@@ -135,8 +135,8 @@ func (c *masterConnection) isWorking() bool {
 	return c.failureCount == 0
 }
 
-// updateLastLoggedHealth reports whether the master has started or stopped failing since the previous call. This lets
-// the caller log each change only once.
+// updateLastLoggedHealth records whether the master is failing, and reports whether that has changed since the previous
+// call. This lets the caller log each change only once.
 func (c *masterConnection) updateLastLoggedHealth(failing bool) (changed bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

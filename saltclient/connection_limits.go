@@ -31,9 +31,11 @@ func (limits Limits) withDefaults() Limits {
 	}
 }
 
-// waitForLoadLimits blocks until the master's load limits allow another call, and takes a slot in the given semaphore
-// unless that is nil. broadcastSize is how many bytes the call makes the master send to minions. The error wraps
-// ErrUnreachable.
+// waitForLoadLimits blocks until the rate and concurrency limits allow another call to the master. It also acquires the
+// slots semaphore, if one is given. broadcastSize is the number of bytes that the master will send to minions for this
+// call.
+//
+// Any error wraps ErrUnreachable.
 func (c *masterConnection) waitForLoadLimits(ctx context.Context, slots chan struct{}, broadcastSize int) error {
 	start := time.Now()
 	c.waitingCalls.Add(1)
@@ -46,8 +48,8 @@ func (c *masterConnection) waitForLoadLimits(ctx context.Context, slots chan str
 	return nil
 }
 
-// acquireCallQuota waits for the master's rate limiters, and then takes a slot in the semaphore. A query skips the rate
-// limiters by passing a broadcastSize of 0. A nil semaphore is skipped too.
+// acquireCallQuota waits until a call to the master is allowed. First it waits for the rate limiters, unless
+// broadcastSize is 0, as it is for queries. Then it takes a slot in the semaphore, unless the semaphore is nil.
 func (c *masterConnection) acquireCallQuota(
 	ctx context.Context, semaphore chan struct{}, broadcastSize int,
 ) error {

@@ -46,8 +46,10 @@ func (m *Masters) Execute(
 	return unreached, errors.Join(errs...)
 }
 
-// runCommandWithoutWrapper sends the Salt job p to the given machines through one master. It returns the machines that
-// certainly did not receive the job. keyCheckTimeout limits the preceding query for the machines that the master knows.
+// runCommandWithoutWrapper sends a Salt job to the given machines through one master. It returns the machines that
+// definitely did not receive the job.
+//
+// It first asks the master which of the machines it has keys for. keyCheckTimeout is the timeout for that query.
 func (m *Masters) runCommandWithoutWrapper(
 	ctx context.Context, c *masterConnection, p Publication, keyCheckTimeout time.Duration, machines []string,
 ) (unreached []string, err error) {
@@ -180,11 +182,11 @@ func (m *Masters) Running(
 	return running, nil
 }
 
-// Stop signals a launch's command and its child processes on the given machines. It sends SIGKILL if hard is true, and
-// SIGTERM otherwise. Minions send no result for a stopped command.
+// Stop signals the command of the given launch, and its child processes, on the given machines. It sends SIGKILL if the
+// hard argument is true, and SIGTERM otherwise. Minions send no result for a stopped command.
 //
-// Once SIGTERM has been sent, a later SIGKILL has no effect, even if the command survived. SIGTERM also ends the
-// minion's process for the job, and Salt needs that process to find the command.
+// If the command survives SIGTERM, a second call can't send it SIGKILL. Salt finds the command through the minion's job
+// process, and SIGTERM has already ended that process.
 func (m *Masters) Stop(ctx context.Context, launch *saltpeter.Launch, machines []string, hard bool) error {
 	function := "saltutil.term_job"
 	if hard {

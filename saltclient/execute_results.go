@@ -65,8 +65,8 @@ func (m *Masters) Returned(
 	return out, nil
 }
 
-// toWrapperlessResult converts a minion's result of a command that Salt ran directly, without the wrapper. shell is the
-// job's shell, which error messages mention.
+// toWrapperlessResult converts r to a WrapperlessResult, the result of a command that Salt ran without the wrapper. The
+// shell argument is the job's shell, for use in error messages.
 func (r Return) toWrapperlessResult(shell string) saltpeter.WrapperlessResult {
 	if r.TimedOut {
 		r.Stdout = shortenTimeoutMessage(r.Stdout)

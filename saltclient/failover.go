@@ -61,8 +61,8 @@ func (m *Masters) sendWithFailover(
 	return unreached, errs
 }
 
-// preferredMasterLookup returns a function that maps a machine to the name of the master that it listens to. The
-// function returns "" if that master is unknown or failing.
+// preferredMasterLookup returns a function that looks up which Salt master a machine listens to. The function returns
+// the master's name, or "" if the master is unknown or failing.
 func (m *Masters) preferredMasterLookup(conns []*masterConnection) func(machine string) string {
 	working := make(map[string]bool, len(conns))
 	for _, c := range conns {
@@ -76,7 +76,8 @@ func (m *Masters) preferredMasterLookup(conns []*masterConnection) func(machine 
 	}
 }
 
-// groupMachinesByConnection groups machines by the master connection to use in the given attempt, counted from 0.
+// groupMachinesByConnection chooses a Salt master connection for each machine, and groups the machines by that
+// connection. The choice depends on the attempt number, which starts at 0.
 func groupMachinesByConnection(
 	preferred func(machine string) string, conns []*masterConnection, attempt int, machines []string,
 ) map[*masterConnection][]string {

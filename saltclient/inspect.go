@@ -61,9 +61,10 @@ func (m *Masters) MatchMinions(
 	return matches, masterErrs, nil
 }
 
-// DiagnoseMasters checks the health of every master and returns their states. It also tries the queries that launches
-// need, because a healthy master may still deny them. If checkKeys is true, that includes reading a minion's key, which
-// is needed to verify a wrapper's identity.
+// DiagnoseMasters checks the health of every master and returns their states. It also tests whether each master permits
+// the queries that are needed to launch a job.
+//
+// If checkKeys is true, it also tests reading a minion's key. Those keys are used to verify the identity of wrappers.
 func (m *Masters) DiagnoseMasters(ctx context.Context, checkKeys bool) []MasterState {
 	m.checkHealth(ctx)
 	states := m.States()
@@ -92,8 +93,8 @@ func (m *Masters) DiagnoseMasters(ctx context.Context, checkKeys bool) []MasterS
 	return states
 }
 
-// AcceptedKeys returns the accepted keys of machines, indexed by machine and then by master name. masterErrs holds the
-// errors of the masters that failed. A missing key is not an error.
+// AcceptedKeys returns the public keys that the Salt masters have accepted for the given machines, as
+// keys[machine][master]. It also returns one error for each master that failed. A missing key is not an error.
 func (m *Masters) AcceptedKeys(
 	ctx context.Context, machines []string,
 ) (keys map[string]map[string][]byte, masterErrs []error) {

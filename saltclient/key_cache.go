@@ -19,8 +19,8 @@ import (
 const (
 	// keyBatchDelay is how long minion IDs are collected before their keys are requested together.
 	keyBatchDelay = 50 * time.Millisecond
-	// maxKeysRequestedByName is the largest number of minions that one request for keys names. For more minions, it is
-	// cheaper to fetch all keys, because Salt compares each name with every key that it has.
+	// maxKeysRequestedByName limits how many minion names go into one request for keys. Above this limit, fetching all
+	// keys is cheaper, because Salt compares each name with every key.
 	maxKeysRequestedByName = 100
 	// keyReadTimeout is the timeout of a key request. Salt 3008 needs 12 s for 10,000 keys.
 	keyReadTimeout = time.Minute
@@ -95,8 +95,8 @@ func (k *keyCache) fetch(ctx context.Context, minion string) ([]byte, error) {
 	return key, req.err
 }
 
-// joinOrCreateBatch returns the batch that will fetch the minion's key, and creates one if necessary. For a while after
-// Salt has denied a batch, it returns that failed batch instead.
+// joinOrCreateBatch returns the batch of requests that will fetch the minion's key, creating the batch if necessary. If
+// Salt has recently denied a batch, the caller gets that failed batch instead.
 func (k *keyCache) joinOrCreateBatch(ctx context.Context, minion string) *keyFetchBatch {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -136,8 +136,8 @@ func (k *keyCache) fetchPendingBatches(ctx context.Context) {
 	}
 }
 
-// startNextBatch marks the pending batch of key requests as running, and returns it. It also returns the minions whose
-// keys to read, or nil if all keys should be read.
+// startNextBatch marks the pending batch of key requests as running. It returns the batch and the IDs of the minions
+// whose keys are needed. A nil list means that all keys should be read.
 func (k *keyCache) startNextBatch() (req *keyFetchBatch, minions []string) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -150,7 +150,7 @@ func (k *keyCache) startNextBatch() (req *keyFetchBatch, minions []string) {
 	return req, slices.Sorted(maps.Keys(req.minions))
 }
 
-// finishBatch caches the keys that a batch has fetched, and wakes the callers that wait for it. It reports whether
+// finishBatch caches the keys that req has fetched, and wakes the callers that are waiting for them. It reports whether
 // another batch is pending.
 func (k *keyCache) finishBatch(req *keyFetchBatch, start time.Time) (morePending bool) {
 	k.mu.Lock()

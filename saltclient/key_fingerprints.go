@@ -30,8 +30,8 @@ type KeyFingerprints struct {
 
 // keyFingerprinter is an optional interface for masters that can cheaply detect changes to their accepted keys.
 type keyFingerprinter interface {
-	// KeyMarks returns the fingerprints of the accepted keys. It may omit them if the keys are unchanged since the call
-	// that returned knownState.
+	// KeyMarks returns the fingerprints of the master's accepted keys. Pass the State field of the previous result as
+	// knownState. If no key has changed since then, the fingerprints may be omitted.
 	KeyMarks(ctx context.Context, knownState string) (KeyFingerprints, error)
 }
 
@@ -163,7 +163,8 @@ func (r *RemoteMaster) KeyMarks(ctx context.Context, knownState string) (KeyFing
 // keyListInterval is how often the accepted keys are listed through salt-api.
 const keyListInterval = time.Minute
 
-// deniedKeyListDelay is the extra wait before the accepted keys are listed again after salt-api has denied the request.
+// deniedKeyListDelay is how long to back off after salt-api denies a request to list the accepted keys. It is added to
+// the usual interval.
 const deniedKeyListDelay = time.Hour
 
 // KeyMarks lists the minions whose keys the master has accepted. Reading the keys through salt-api is expensive, so

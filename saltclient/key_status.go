@@ -61,15 +61,15 @@ func (m *Masters) KeyStatuses(ctx context.Context, machines []string) map[string
 	return out
 }
 
-// Standings returns the problems with the given minions' keys or cached data. Minions without problems are omitted. It
-// implements keyStatusReader.
+// Standings checks the keys and cached data of the given minions. It returns a status for each minion that has a
+// problem. It implements keyStatusReader.
 func (b *Bridge) Standings(ctx context.Context, minions []string) (statuses map[string]KeyStatus, err error) {
 	err = b.query(ctx, "standings", map[string]any{"minions": minions}, &statuses)
 	return statuses, err
 }
 
-// Standings returns the problems with the given minions' keys or cached data. It queries the Salt master of the remote
-// node, and fails if that node's version is too old for the request. It implements keyStatusReader.
+// Standings asks the remote node's Salt master whether the given minions have problems with their keys or cached data.
+// It fails if the remote node is too old to support the request. It implements keyStatusReader.
 func (r *RemoteMaster) Standings(ctx context.Context, minions []string) (map[string]KeyStatus, error) {
 	resp, err := r.roundTrip(ctx, &remoteRequest{Kind: kindKeyStatuses, Minions: minions})
 	return resp.KeyStatuses, err

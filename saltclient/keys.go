@@ -16,11 +16,11 @@ import (
 // short, because a wrapper is waiting to connect and gives up after masterCallTimeout.
 const keyFallbackDelay = 500 * time.Millisecond
 
-// Keys returns an iterator over the public keys that the masters have accepted for a machine. Cached keys come first,
-// and the masters are queried only if the caller keeps iterating.
+// Keys returns an iterator over a machine's public keys, as accepted by the Salt masters. It yields cached keys first,
+// and queries the masters only if the caller keeps iterating.
 //
-// Each failing master yields an error. ErrNoKey is yielded in only two cases: no master has a key, or a master has
-// deleted the machine's key.
+// The iterator yields an error for each master that fails. It yields ErrNoKey only if no master has a key for the
+// machine, or if a master has deleted the key.
 func (m *Masters) Keys(ctx context.Context, machine string) iter.Seq2[[]byte, error] {
 	return func(yield func([]byte, error) bool) {
 		conns := m.connectionsHealthyFirst()
@@ -98,15 +98,16 @@ func (c *masterConnection) fetchKey(ctx context.Context, machine string) ([]byte
 	})
 }
 
-// readKeys returns the keys that this master has accepted for the given machines. It waits for the master's load limits
-// first.
+// readKeys returns the keys that this master has accepted for the given machines. It first waits until the master's
+// load limits allow another query.
 func (c *masterConnection) readKeys(ctx context.Context, machines []string) (map[string][]byte, error) {
 	return queryMaster(ctx, c, keyReadTimeout, func(ctx context.Context, m Master) (map[string][]byte, error) {
 		return readKeys(ctx, m, machines)
 	})
 }
 
-// readKeys returns the keys that master has accepted for machines. On error, it also returns the keys read so far.
+// readKeys asks a master for the accepted public keys of the given machines. If it fails, it returns the keys read so
+// far along with the error.
 func readKeys(ctx context.Context, master Master, machines []string) (map[string][]byte, error) {
 	if reader, isBulk := master.(bulkKeyReader); isBulk {
 		return reader.ReadKeys(ctx, machines)

@@ -80,7 +80,8 @@ func (s *PublicationBuilder) Publication(
 	}, nil
 }
 
-// cmdRunAllKwargs returns the keyword arguments with which Salt's cmd.run_all runs a command given as a Jinja template.
+// cmdRunAllKwargs returns the keyword arguments for Salt's cmd.run_all function. Salt renders the given command as a
+// Jinja template before running it.
 func cmdRunAllKwargs(command string, timeout time.Duration) map[string]any {
 	return map[string]any{
 		"cmd":      command,

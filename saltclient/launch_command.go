@@ -78,8 +78,8 @@ func (p *launchPayload) commandTemplate() string {
 	return jinjaIfMinionMatches(p.matchTerms, start, reportMismatch)
 }
 
-// wrapperShellCommand returns a command line that runs a shell script with the wrapper's path and args. It adds the
-// flags for the minion's key and state directory where they apply.
+// wrapperShellCommand returns a command line that runs the given shell script. The script's arguments are the wrapper's
+// path, followed by args. Flags for the minion's key and state directory are appended if needed.
 func (p *launchPayload) wrapperShellCommand(script string, args ...string) string {
 	if p.identity == saltpeter.IdentitySaltKey {
 		args = append(args, "--key", keyPathTemplate)

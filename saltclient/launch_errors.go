@@ -9,8 +9,8 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// Refused returns a failure for each of the given machines that could not start the launch's wrapper. It finds only the
-// failures that minions have reported to a master so far. It implements scheduler.LaunchErrorSource.
+// Refused returns a failure for each of the given machines on which the wrapper could not be started. A failure appears
+// only after the minion has reported it to a master. Refused implements scheduler.LaunchErrorSource.
 func (m *Masters) Refused(
 	ctx context.Context, launch saltpeter.LaunchID, machines []string,
 ) (failures []saltpeter.WrapperlessResult) {

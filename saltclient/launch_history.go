@@ -57,7 +57,7 @@ func (h *launchHistory) mastersAndBundleIDs(id saltpeter.LaunchID) (masters []st
 	return nil, nil
 }
 
-// recordPublish records that master published a launch to machines.
+// recordPublish records that a Salt master sent a launch request to the given machines.
 func (h *launchHistory) recordPublish(id saltpeter.LaunchID, master string, machines []string) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -144,8 +144,7 @@ func (h *launchHistory) recordPing(pinged, answered []string) {
 	}
 }
 
-// missedPingSince reports whether the machine failed to answer its most recent ping, and that was after the cutoff
-// time.
+// missedPingSince reports whether the machine missed a ping after the cutoff time, and has not answered one since.
 func (h *launchHistory) missedPingSince(machine string, cutoff time.Time) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -159,7 +158,7 @@ func (h *launchHistory) wrapperSeenSince(machine string, cutoff time.Time) bool 
 	return h.lastSeen[machine].After(cutoff)
 }
 
-// preferredMaster returns the name of the master that machine is known to listen to, or "" if it is unknown.
+// preferredMaster returns the name of the given machine's Salt master, or "" if the master is unknown.
 func (h *launchHistory) preferredMaster(machine string) string {
 	h.mu.Lock()
 	defer h.mu.Unlock()

@@ -50,8 +50,8 @@ type TargetExpression struct {
 	Text []string
 }
 
-// isSentToMinionsUnexpanded reports whether the master forwards e to minions as a short expression. That is not the
-// case for a list or a range, for which the master sends the IDs of all matching minions.
+// isSentToMinionsUnexpanded reports whether the master forwards the expression to minions as it is. Lists and ranges
+// are expanded: the master sends the IDs of all matching minions instead.
 func (e TargetExpression) isSentToMinionsUnexpanded() bool {
 	return e.Type != "" && e.Type != "list" && e.Type != "range"
 }
@@ -139,8 +139,8 @@ type Health struct {
 var (
 	// ErrUnreachable means that the request did not reach the master, so nothing was published. Try another master.
 	ErrUnreachable = errors.New("salt master can't be reached")
-	// ErrOutcomeUnknown means that the job may or may not have been published. Retry a launch under the same ID, on
-	// this master or another.
+	// ErrOutcomeUnknown means that Salt may or may not have sent the job to the minions. The caller should retry a
+	// launch with the same ID, and may use a different master.
 	ErrOutcomeUnknown = errors.New("salt gave no clear answer")
 	// ErrDenied means that Salt rejected the login, that a permission is missing, or that salt-api has this kind of
 	// request disabled. Another master may allow the request.

@@ -16,8 +16,8 @@ import (
 )
 
 const (
-	// maxMachinesPerListTarget is the largest number of machines that one publish lists by name. More machines are
-	// reached with several publishes under one job ID, or with the job's own target expression.
+	// maxMachinesPerListTarget limits how many machine names one Salt publish request may list. For more machines, the
+	// client sends several requests with the same job ID, or uses the job's own target expression.
 	maxMachinesPerListTarget = 200
 	// masterCallTimeout is how long to wait for one master before trying another. A healthy master needs at most 50 ms
 	// to respond.
@@ -25,9 +25,9 @@ const (
 	// slowMasterMatchWait is how long to wait for the other masters after the first one has answered a query, such as
 	// which minions match a target.
 	slowMasterMatchWait = 2 * time.Second
-	// uncachedMasterMatchWait is how long to wait for a slow master that has never said which minions match a target.
-	// The wait is longer than usual, because there is no earlier answer to fall back on. Giving up drops the machines
-	// that only this master knows.
+	// uncachedMasterMatchWait is how long to wait for a slow master to match a target expression, when no earlier
+	// answer from that master is cached. It is longer than the usual wait, because a timeout leaves out any machines
+	// that are known only to that master.
 	uncachedMasterMatchWait = 4 * time.Second
 	// healthCheckInterval is how often each master's health is checked.
 	healthCheckInterval = 10 * time.Second

@@ -29,7 +29,7 @@ type mergedTargetMatch struct {
 	byConn map[*masterConnection][]string // matches of each master
 }
 
-// minionsOnWorkingMasters returns the set of matching minions that at least one working master knows.
+// minionsOnWorkingMasters returns the set of minions that matched on at least one working Salt master.
 func (m mergedTargetMatch) minionsOnWorkingMasters() map[string]bool {
 	known := make(map[string]bool, len(m.all))
 	for c, ids := range m.byConn {
@@ -100,8 +100,8 @@ func rejectsExpression(reply masterReply[MatchResult]) bool {
 	return errors.Is(reply.err, ErrExpression)
 }
 
-// errorForEmptyMatch returns the error to report when no minion was matched. It returns nil if no master failed.
-// Otherwise the empty match is an error, because a master that failed might have matched some minions.
+// errorForEmptyMatch decides whether finding no minions is an error. It returns an error if any master failed, because
+// that master might have had matching minions.
 func errorForEmptyMatch(failures []masterReply[MatchResult]) error {
 	err := joinReplyErrors(failures)
 	if err == nil {

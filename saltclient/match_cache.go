@@ -5,11 +5,13 @@ import (
 	"sync"
 )
 
-// maxMatchCacheSize is how many expressions and minion IDs a targetMatchCache collects before it drops older entries.
+// maxMatchCacheSize is the size at which a targetMatchCache drops its older entries. The size counts both target
+// expressions and minion IDs.
 const maxMatchCacheSize = 200_000
 
-// targetMatchCache holds the minions that one master most recently matched for each target expression. To bound its
-// size, it keeps two maps. When the current map is full, it replaces the previous one, whose entries are dropped.
+// targetMatchCache caches one master's latest list of matching minions for each target expression. It bounds its size
+// by keeping two generations of entries. When the current generation is full, the previous generation is dropped and a
+// new one begins.
 type targetMatchCache struct {
 	mu                sync.Mutex          // guards the fields below
 	current, previous map[string][]string // a nil slice means that the master was queried but never responded

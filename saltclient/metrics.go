@@ -71,7 +71,7 @@ func (c *masterConnection) collectMetrics(ch chan<- prometheus.Metric) {
 	emit(descs.waited, prometheus.CounterValue, float64(c.waitedNanos.Load())/float64(time.Second))
 }
 
-// callMetrics holds the totals for a connection's metrics.
+// callMetrics holds the counters for the calls to one Salt master.
 type callMetrics struct {
 	publishes, failedPublishes float64
 	queries, failedQueries     float64 // all calls other than publishes

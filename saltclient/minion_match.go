@@ -20,11 +20,14 @@ import (
 // is a named target in the master's configuration), "L@a,b" (a list of IDs), "and" and "or".
 
 const (
-	// unmatchedCode is the exit code with which a minion reports that its own data does not match the target.
+	// unmatchedCode is the exit code that a minion returns if its own grains or pillar data don't match the target
+	// expression.
 	unmatchedCode = 125
-	// unmatchedPrefix starts the message with which a minion reports that its own data does not match the target.
+	// unmatchedPrefix is the start of a minion's message that says the job's target expression does not match the
+	// minion's own data.
 	unmatchedPrefix = "its own data does not match the targets"
-	// unmatchedText is the full message that a minion prints if its own data does not match the target.
+	// unmatchedText is the full message that a minion prints when it declines a job because its grains or pillar data
+	// don't match the job's target expression.
 	unmatchedText = unmatchedPrefix +
 		", what a Salt master remembers of it is old or missing: salt MINION saltutil.refresh_pillar"
 )
@@ -36,11 +39,12 @@ func (r *Return) isTargetMismatch() bool {
 	return fromScript || strings.Contains(r.Refused, unmatchedPrefix)
 }
 
-// unmatchedScript runs instead of the real command on a minion whose own data does not match the target.
+// unmatchedScript runs instead of the real command if a minion finds that it does not match the job's target
+// expression.
 var unmatchedScript = fmt.Sprintf(`echo "%s"; exit %d`, unmatchedText, unmatchedCode)
 
-// minionDataMatchTerms converts e to the terms of a Salt compound expression, such as "G@os:Debian". It returns nil if
-// e matches only by minion ID, as globs and lists do, and not by data such as grains or pillar.
+// minionDataMatchTerms converts e to the terms of a Salt compound expression, such as "G@os:Debian". It returns nil for
+// target types that use only the minion ID, such as globs and lists.
 func (e TargetExpression) minionDataMatchTerms() []string {
 	switch e.Type {
 	case "compound":
@@ -70,13 +74,14 @@ func hasNodegroup(terms []string) bool {
 	return slices.ContainsFunc(terms, func(term string) bool { return strings.HasPrefix(term, "N@") })
 }
 
-// jinjaIfMinionMatches returns a Jinja template that chooses between two texts. It renders ifMatch on a minion whose
-// own data matches the terms, such as "G@os:Debian". On any other minion, it renders ifMismatch.
+// jinjaIfMinionMatches returns a Jinja if/else template. The condition is that the minion's own data matches the given
+// terms, such as "G@os:Debian". The ifMatch and ifMismatch arguments are the texts of the two branches.
 func jinjaIfMinionMatches(terms []string, ifMatch, ifMismatch string) string {
 	return "{% if " + jinjaMatchCondition(terms) + " %}" + ifMatch + "{% else %}" + ifMismatch + "{% endif %}"
 }
 
-// jinjaVerbatim returns a Jinja template that renders exactly as text, even if text contains Jinja syntax.
+// jinjaVerbatim returns a Jinja template whose output is exactly the given text. Any Jinja syntax in the text is not
+// evaluated.
 func jinjaVerbatim(text string) string { return "{{ " + jinjaString(text) + " }}" }
 
 // jinjaMatchCondition returns a Jinja condition that is true on a minion whose own data matches the given terms, such
@@ -92,8 +97,8 @@ func jinjaMatchCondition(terms []string) string {
 // jinjaString quotes text as a Jinja string literal. Jinja understands Go's escape sequences.
 func jinjaString(text string) string { return strconv.QuoteToASCII(text) }
 
-// saltTargetForMinions returns the Salt target for sending a launch to the given minions, which the master has already
-// matched against e. The target is normally a plain list of the minions.
+// saltTargetForMinions returns a Salt target that selects the given minions, normally as a plain list. The master must
+// already have matched the minions against e.
 func (e TargetExpression) saltTargetForMinions(minions []string) TargetExpression {
 	// Each minion must recheck e against its own grains and pillar. The published command normally does that. But Salt
 	// evaluates nodegroups only in targets, so an expression with a nodegroup must be part of the target.

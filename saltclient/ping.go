@@ -17,8 +17,9 @@ const (
 	// pingFallbackDelay is the wait before an unanswered ping is repeated through all masters. The first attempt uses
 	// only one master per machine.
 	pingFallbackDelay = 2 * time.Second
-	// pingIdleTimeout is the longest wait for the next reply when a run pings its machines. After that, the remaining
-	// machines count as down. Even a minion on a busy host replies faster.
+	// pingIdleTimeout is how long a run waits for the next reply when it pings its machines. After this much silence,
+	// the machines that have not replied are considered down. The timeout is long enough even for a minion on a busy
+	// host.
 	pingIdleTimeout = 5 * time.Second
 	// pingTimeout is the longest total time that a run waits for its machines to reply to a ping. It starts after the
 	// masters have said which machines match the job's target.
@@ -51,8 +52,10 @@ func (m *Masters) pingAndRecordMissedReplies(
 	return up, err
 }
 
-// findUpMachines pings the given machines, and returns the set of those that count as up. target is the job's target
-// expression, and found holds its matches. neededCount is how many machines the job needs, or needAllMachines.
+// findUpMachines pings the given machines, and returns the set of those that count as up.
+//
+// The target and found arguments are the job's target expression and the result of matching it. neededCount is how many
+// machines the job needs; pass needAllMachines if it needs all of them.
 func (m *Masters) findUpMachines(
 	ctx context.Context, machines []string, target TargetExpression, found mergedTargetMatch, neededCount int,
 ) (map[string]bool, error) {

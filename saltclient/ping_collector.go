@@ -93,7 +93,8 @@ func (p *pingCollector) unanswered(machines []string) []string {
 	return slices.DeleteFunc(slices.Clone(machines), func(m string) bool { return p.up[m] })
 }
 
-// respondingMachines stops the idle timer, and returns the machines that replied. It fails if no master sent the ping.
+// respondingMachines returns the machines that replied to the ping. It returns an error if no master managed to send
+// the ping. It also stops the idle timer.
 func (p *pingCollector) respondingMachines(machines []string) ([]string, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -106,8 +107,8 @@ func (p *pingCollector) respondingMachines(machines []string) ([]string, error) 
 	return slices.DeleteFunc(slices.Clone(machines), func(m string) bool { return !p.up[m] }), nil
 }
 
-// collectPingReplies pings through a single master and returns the minions that replied. It returns when all have
-// replied, when the idle timeout [Ping.Quiet] has passed, or when ctx is done.
+// collectPingReplies pings minions through a single master, and returns the ones that replied. It stops waiting when
+// all minions have replied, when no reply has arrived for ping.Quiet, or when ctx is done.
 func collectPingReplies(ctx context.Context, m Master, ping Ping) ([]string, error) {
 	pingCtx, cancel := context.WithCancel(ctx)
 	defer cancel()

@@ -17,9 +17,10 @@ import (
 // A launch that goes to a standby wrapper bypasses the minion, which would normally check the job's target against its
 // own grains and pillar. Judge makes that check separately.
 
-// StandbyPublication returns the Salt job that starts standby wrappers, which connect ahead of time and wait for
-// launches. The wrappers connect at different times within spread. The caller must set the ID and Target fields of the
-// result.
+// StandbyPublication returns the Salt job that starts standby wrappers. A standby wrapper connects ahead of time and
+// waits for work. The wrappers stagger their connections over the spread duration.
+//
+// The caller must set the Publication's ID and Target fields.
 func (s *PublicationBuilder) StandbyPublication(job *saltpeter.Job, spread time.Duration) (*Publication, error) {
 	if identity := s.Identity(); identity != saltpeter.IdentitySaltKey {
 		return nil, fmt.Errorf("%w: wrapper_identity %s does not support standby wrappers", errInvalidLaunch, identity)
@@ -71,8 +72,8 @@ func (s *PublicationBuilder) StandbyPublication(job *saltpeter.Job, spread time.
 	}, nil
 }
 
-// Place returns the path of the job's wrapper binary. Jobs with the same path share their standby (pre-started)
-// wrappers. It returns "" if the job can't use standby wrappers. It implements scheduler.Prestarter.
+// Place implements scheduler.Prestarter. It returns the path of the job's wrapper binary, or "" if the job can't use
+// wrappers that were started in advance. Jobs with the same path share such wrappers.
 func (m *Masters) Place(job *saltpeter.Job) string {
 	target := jobTargetExpression(job)
 	if target.dependsOnMinionData() {
@@ -86,20 +87,20 @@ func (m *Masters) Place(job *saltpeter.Job) string {
 	return job.WrapperPath
 }
 
-// Judged reports whether each machine must check the job's target against its own grains or pillar. It implements
-// scheduler.Prestarter.
+// Judged reports whether the job selects its machines by Salt grains or pillar data. If so, each machine must check for
+// itself whether it matches. Judged implements scheduler.Prestarter.
 func (m *Masters) Judged(job *saltpeter.Job) bool {
 	return jobTargetExpression(job).dependsOnMinionData()
 }
 
-// Judge returns the machines whose own grains or pillar match the job's target. It finds them with a ping that only
-// matching machines reply to. It implements scheduler.Prestarter.
+// Judge pings the given machines and returns those that match the job's target. Each machine checks its own Salt grains
+// or pillar, and replies only if it matches. Judge implements scheduler.Prestarter.
 func (m *Masters) Judge(ctx context.Context, job *saltpeter.Job, machines []string) ([]string, error) {
 	return m.ping(ctx, machines, pingOptions{filter: jobTargetExpression(job), idleTimeout: pingIdleTimeout})
 }
 
-// Summon starts standby wrappers, which wait for future launches, on the given machines. The wrappers connect at
-// different times within spread, so that they don't all arrive at once. It implements scheduler.Prestarter.
+// Summon implements scheduler.Prestarter. It starts wrappers on the given machines ahead of time, to wait for future
+// launches. The wrappers stagger their connections over the duration given by spread.
 func (m *Masters) Summon(ctx context.Context, job *saltpeter.Job, machines []string, spread time.Duration) error {
 	p, err := m.opts.Waiting(job, spread)
 	if err != nil {

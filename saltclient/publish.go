@@ -86,7 +86,8 @@ func (m *Masters) connectionsUntriedFirst(id saltpeter.LaunchID) []*masterConnec
 	return slices.Concat(unusedConns, usedConns)
 }
 
-// splitIntoRecipientGroups splits the machines of a launch into groups that each need one publish.
+// splitIntoRecipientGroups splits the machines of a launch into groups. Each group can be reached by publishing one
+// Salt job.
 func splitIntoRecipientGroups(launch *saltpeter.Launch, job *saltpeter.Job, machines []string) []recipientGroup {
 	// A large launch for all of the job's machines needs only one publish, to the job's own target expression. The
 	// expression may match extra machines by now. That is harmless, because they get no permission to run the command.
@@ -141,7 +142,7 @@ func (m *Masters) publishToGroup(
 	return missing, nil
 }
 
-// WrapperConnected records that the wrapper of a launch has connected from machine.
+// WrapperConnected records that a wrapper on the given machine has connected for the given launch.
 func (m *Masters) WrapperConnected(id saltpeter.LaunchID, machine string) {
 	m.history.recordWrapperConnected(id, machine)
 }

@@ -103,8 +103,8 @@ func (rc *minionReturnCollector) publishAndPollMaster(c *masterConnection) {
 	}
 }
 
-// publishToMachineList publishes the Salt job to one of the collector's lists of machines, through one master. It
-// reports whether the master may have accepted the job.
+// publishToMachineList publishes the Salt job to the machines in rc.lists[index], through the master c. It returns true
+// if the master accepted the job, or if the outcome is unknown.
 func (rc *minionReturnCollector) publishToMachineList(c *masterConnection, index int) (accepted bool) {
 	p := rc.publication
 	p.Target = TargetExpression{Type: "list", Text: rc.lists[index]}

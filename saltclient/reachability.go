@@ -18,16 +18,16 @@ const (
 	// probeDueCheckInterval is how often the leader checks whether a probe is due. A probe pings a sample of minions to
 	// verify that they still accept jobs from a master.
 	probeDueCheckInterval = 3 * time.Second
-	// probeDelayAfterReply is how long no minion may have replied through a master before the leader pings some minions
-	// to test that master.
+	// probeDelayAfterReply is how long a master can go without a reply from any minion. After this time, the leader
+	// tests the master by pinging some minions.
 	probeDelayAfterReply = time.Minute
 	// silentMasterProbeInterval is the time between test pings through a master that no longer reaches any minion.
 	silentMasterProbeInterval = 30 * time.Second
 	// probeSampleSize is how many minions are pinged to test a master. If none of them replies, the next test pings up
 	// to maxMachinesPerListTarget minions.
 	probeSampleSize = 5
-	// maxFailedProbes is how many test pings in a row must go unanswered before a master is reported as reaching no
-	// minion. One is not enough, because minions need a few seconds to reconnect after a master starts.
+	// maxFailedProbes is how many test pings in a row must go unanswered before a Salt master is considered cut off
+	// from its minions. One ping is not enough, because minions need a few seconds to reconnect after a master starts.
 	maxFailedProbes = 3
 )
 

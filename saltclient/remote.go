@@ -58,8 +58,8 @@ func (r *RemoteMaster) Publish(ctx context.Context, p *Publication) ([]string, e
 	return resp.Minions, err
 }
 
-// remotePingIdleTimeout is how long another node waits for one more ping reply before it returns the replies that it
-// has.
+// remotePingIdleTimeout applies when another node pings minions for this node. If no new reply arrives for this long,
+// the other node stops waiting and returns the replies so far.
 const remotePingIdleTimeout = time.Second
 
 // Ping implements Master. It asks the other node to ping the minions, and calls answered for each one that replied.

@@ -25,7 +25,9 @@ const (
 	kindReturns
 	kindKey
 	kindHealth
-	kindClock // reads the receiver's monotonic clock, to express a deadline on it
+	// kindClock asks the other node for its monotonic time. The sender needs that time to convert a deadline to the
+	// other node's clock.
+	kindClock
 	kindKeyStatuses
 	kindFingerprints
 )

@@ -56,8 +56,9 @@ func (r *RemoteMaster) Returns(
 	}
 }
 
-// pageOfReturns returns as many minion results as fit into one response, and reports whether more remain. One result's
-// output can span several pages. offset is the number of output bytes already sent for returns[0].
+// pageOfReturns returns as many minion results as fit into one response, and reports whether more remain. A long result
+// can be split across responses, so the offset argument says how many output bytes of the first result were already
+// sent.
 func pageOfReturns(returns []Return, offset int) (page []Return, more bool) {
 	remaining := returnsPageBytes
 	for i := range returns {
@@ -86,8 +87,8 @@ func (r *Return) outputSize() (n int) {
 	return n
 }
 
-// sliceOutput returns a copy of r with at most maxBytes of output, starting at offset. It treats the output strings as
-// one concatenated string.
+// sliceOutput returns a copy of r that keeps at most maxBytes of the output, starting at the given offset. It treats
+// r.Stdout, r.Stderr and r.Refused as one concatenated string.
 func (r Return) sliceOutput(offset, maxBytes int) Return {
 	for _, field := range r.outputFields() {
 		skip := min(offset, len(*field))
@@ -99,7 +100,7 @@ func (r Return) sliceOutput(offset, maxBytes int) Return {
 	return r
 }
 
-// appendOutput joins two parts of one minion's result. It returns a copy of r with the output of next appended.
+// appendOutput returns a copy of r, extended with the output in the next part of the same minion's result.
 func (r Return) appendOutput(next *Return) Return {
 	for i, field := range r.outputFields() {
 		*field += *next.outputFields()[i]

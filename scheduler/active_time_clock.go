@@ -8,8 +8,8 @@ import (
 const (
 	// silenceSweepInterval is how often the leader checks for silent targets and advances its activeTimeClock.
 	silenceSweepInterval = 250 * time.Millisecond
-	// maxClockStep is the most that an activeTimeClock moves between two calls to advance. If more real time has
-	// passed, the clock assumes that the process was suspended for the rest.
+	// maxClockStep limits how far an activeTimeClock moves forward in one step. If more real time has passed since the
+	// last step, the clock ignores the excess and assumes that the process was suspended.
 	maxClockStep = time.Second
 )
 

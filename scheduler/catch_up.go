@@ -14,10 +14,11 @@ import (
 // ones that answer.
 
 const (
-	// catchUpInterval is how often the leader pings machines that missed a run. If the job has the catch_up setting, a
-	// machine runs the job once it answers again.
+	// catchUpInterval is how often the leader pings the machines that missed a run of a job with the catch_up setting.
+	// When such a machine answers again, it runs the job late.
 	catchUpInterval = 30 * time.Second
-	// maxCatchUpPings is the most machines that one ping covers when the leader looks for machines that are back up.
+	// maxCatchUpPings is the maximum number of machines in one ping request. The leader sends these pings to learn
+	// which unreachable machines are back up.
 	maxCatchUpPings = 500
 )
 
@@ -37,7 +38,8 @@ func (l *leaderTermState) runCatchUpLoop(ctx context.Context) {
 	}
 }
 
-// catchUpMissedRuns starts each job that has a missed run to make up for, on the machines that are reachable again.
+// catchUpMissedRuns makes up for runs that machines missed while they were unreachable. It starts each affected job on
+// the machines that now respond.
 func (l *leaderTermState) catchUpMissedRuns(ctx context.Context) {
 	// Ping each machine once, even if it missed several jobs.
 	now := l.options.Wall().UnixMilli()
@@ -86,8 +88,8 @@ func (l *leaderTermState) pingMachinesWithMissedRuns(ctx context.Context, machin
 	return toSet(up)
 }
 
-// markUnreachableForCatchUp changes a target's outcome from NotStarted to Unreachable, so that its machine can make up
-// for the missed run later. It does so only if the wrapper had connected and the job has the catch_up setting.
+// markUnreachableForCatchUp changes a target's outcome from NotStarted to Unreachable, so that the machine can run the
+// job later. The change applies only if the job has the catch_up setting and the machine's wrapper had connected.
 func markUnreachableForCatchUp(view View, target *watchedTarget, end *saltpeter.TargetEnd) {
 	// Such a wrapper went silent before it got permission to start. Its machine was probably switched off during the
 	// start delay (splay).

@@ -140,8 +140,8 @@ func (c *tickClaimLoop) runOnce(ctx context.Context) (time.Duration, error) {
 	return c.nextSleepDuration(), nil
 }
 
-// claimDueTicks commits a claim (a request to run or skip a job) for every scheduled time that is due. If a claim is
-// rejected, it stops and returns true, and the caller should try again shortly.
+// claimDueTicks commits a claim for every scheduled time that is due. A claim is a request to run or skip a job. If a
+// claim is rejected, claimDueTicks returns early with replan set to true, and the caller should try again shortly.
 func (c *tickClaimLoop) claimDueTicks(ctx context.Context, now time.Time) (replan bool, err error) {
 	for ctx.Err() == nil {
 		view := c.leader.state.View()
@@ -169,8 +169,8 @@ func (c *tickClaimLoop) claimDueTicks(ctx context.Context, now time.Time) (repla
 	return false, nil
 }
 
-// waitForInFlightClaims blocks while the loop is committing claims (requests to run or skip a job) to the Raft log. A
-// failed commit also ends the wait.
+// waitForInFlightClaims waits until the loop's current Raft commit, if any, has succeeded or failed. The loop commits
+// claims, which are requests to run or skip a job.
 func (c *tickClaimLoop) waitForInFlightClaims() {
 	c.committing <- struct{}{}
 	<-c.committing
@@ -215,7 +215,8 @@ func (c *tickClaimLoop) startDueRetries(ctx context.Context, now time.Time) (ret
 	return true, nil
 }
 
-// applyConfigRequest asks the claim loop to activate a configuration, and carries the channel for the result.
+// applyConfigRequest asks the scheduler's claim loop to activate a configuration. The loop sends the result on the done
+// channel.
 type applyConfigRequest struct {
 	candidate PendingConfig
 	done      chan error // capacity 1
@@ -239,8 +240,8 @@ func (c *tickClaimLoop) submitConfig(ctx context.Context, candidate PendingConfi
 	}
 }
 
-// applyPendingConfigs activates the pending configurations, and reports whether there were any. The caller must first
-// have run or skipped every scheduled time (tick) up to the given time.
+// applyPendingConfigs activates the pending configurations, and reports whether there were any. Before the call, every
+// scheduled start up to now must have been run or skipped.
 func (c *tickClaimLoop) applyPendingConfigs(ctx context.Context, now time.Time) (applied bool) {
 	if len(c.pendingConfigs) == 0 {
 		return false
@@ -294,8 +295,9 @@ func (c *tickClaimLoop) logBadSchedule(job string, err error) {
 	c.leader.log.Error("compile schedule", "job", job, "err", err)
 }
 
-// rewindFutureHighWaterMarks repairs the damage of a clock that ran ahead. Such a clock marks future scheduled times as
-// handled, which keeps jobs from running. The repair happens only if this node's own clock can be trusted.
+// rewindFutureHighWaterMarks lets jobs run again after a leader's clock was ahead. That leader may have marked future
+// scheduled times as already handled. The marks are moved back to the present, but only if this node's clock can be
+// trusted.
 func (c *tickClaimLoop) rewindFutureHighWaterMarks(ctx context.Context, now time.Time) error {
 	markIsInFuture := time.Unix(c.latestMark, 0).After(now.Add(maxHighWaterMarkLead))
 	if !markIsInFuture {

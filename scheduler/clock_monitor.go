@@ -18,8 +18,8 @@ const (
 	// maxClockDrift is how far the wall clock may drift from the monotonic clock between two readings. A larger
 	// difference counts as a jump.
 	maxClockDrift = 2 * time.Second
-	// maxSkewAfterJump is how close the wall clock must be to the other nodes' time in order to be trusted again after
-	// a jump. Their time is the median of a majority of nodes.
+	// maxSkewAfterJump decides when the wall clock is trusted again after it has jumped. The clock must be within this
+	// duration of the median time reported by a majority of nodes.
 	maxSkewAfterJump = time.Second
 	// clockSettleDelay is how long the leader waits for its wall clock to settle after a jump. A single node trusts its
 	// clock again if it stays steady for this long. In a larger cluster, the leader steps down if its clock disagrees
@@ -98,8 +98,8 @@ type clockJumpRecoveryState struct {
 	lastLogged  time.Time // when the alarm was last logged
 }
 
-// waitUntilTrusted blocks until a wall clock that has jumped can be trusted again. previous is the reading that
-// revealed the jump.
+// waitUntilTrusted is called after the wall clock has jumped. It blocks until the clock can be trusted again. The
+// previous argument is the clock reading that revealed the jump.
 func (c *clockMonitor) waitUntilTrusted(ctx context.Context, previous clockReading) error {
 	c.log.Warn("wall clock jumped: scheduling is paused until a majority agrees on the time",
 		"by", previous.driftSince(c.lastTrusted))
@@ -159,8 +159,8 @@ func (c *clockMonitor) checkSkew(ctx context.Context, recovery *clockJumpRecover
 	return false, nil
 }
 
-// offsetFromMajorityClock returns how far this node's wall clock is ahead of a majority of nodes. In a single-node
-// cluster, alone is true. It fails if the comparison takes too long.
+// offsetFromMajorityClock returns how far this node's wall clock is ahead of the time that most nodes agree on. It
+// fails if the comparison takes too long. The alone result is true in a single-node cluster.
 func (c *clockMonitor) offsetFromMajorityClock(ctx context.Context) (offset time.Duration, alone bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, clockSettleDelay/2)
 	defer cancel()

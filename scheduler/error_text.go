@@ -11,8 +11,8 @@ const (
 	// maxQuotedExpressionBytes limits how much of a target expression is quoted in the message that explains a run's
 	// outcome. An expression can list thousands of machines, and the message is stored with every run.
 	maxQuotedExpressionBytes = 200
-	// maxLauncherErrorBytes limits how much of a launcher's error is stored. Each Salt master repeats an invalid
-	// expression in its error, so the full text may not fit in a log entry.
+	// maxLauncherErrorBytes limits how much of a launcher's error message is stored. The full message may not fit in a
+	// Raft log entry. For example, if a target expression is invalid, the message quotes it once for every Salt master.
 	maxLauncherErrorBytes = 1000
 )
 

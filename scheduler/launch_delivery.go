@@ -11,10 +11,10 @@ import (
 // The silenceTracker records how far the launch got on each machine: whether it was delivered, and whether the wrapper
 // has made contact. That decides where to resend the launch, and when to ping a machine.
 
-// recordPublishAttempt records the result of an attempt to send a launch. It reports whether the attempt reached any
-// machine for the first time.
+// recordPublishAttempt records the result of an attempt to send a launch to a batch of machines. It returns true if the
+// attempt reached a machine that no earlier attempt had reached.
 //
-// If the attempt covered only some of the batch's machines, publishedPart lists them. Otherwise it may be nil.
+// publishedPart lists the machines that were tried. Nil means the whole batch.
 func (t *silenceTracker) recordPublishAttempt(
 	batch *watchedLaunchBatch, publishedPart *saltpeter.Launch, now time.Duration, err error,
 ) (reachedAny bool) {
@@ -57,15 +57,15 @@ func (t *silenceTracker) recordPublishAttempt(
 	return reachedAny
 }
 
-// setPublisher records p as the publisher that is sending the batch's launch to its machines.
+// setPublisher records that p is responsible for sending the launch request to the machines in the given batch.
 func (t *silenceTracker) setPublisher(batch *watchedLaunchBatch, p *launchPublisher) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	batch.publisher = p
 }
 
-// uncontactedTargetsByPublisher finds the targets on the given machines whose wrapper has not connected yet. It returns
-// their indexes, grouped by the publisher that is sending their launch.
+// uncontactedTargetsByPublisher returns the indexes of the targets that are still waiting for their wrapper to connect.
+// It checks only the given machines. The indexes are grouped by the publisher that is sending the launch.
 func (t *silenceTracker) uncontactedTargetsByPublisher(machines []string) map[*launchPublisher][]uint32 {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -12,8 +12,8 @@ import (
 // installed, for example. The launcher often knows the reason. The leader asks for it and ends the target (the
 // machine's part of the run) at once, instead of waiting for the time limit.
 
-// fetchLaunchErrors asks the launcher why machines that are up have not started a wrapper, and records the reasons. It
-// looks only at the targets that selectTargets returns. That callback runs with the silence tracker's lock held.
+// fetchLaunchErrors asks the launcher why no wrapper has started on some reachable machines, and records the reasons.
+// The selectTargets callback chooses the targets to check. It is called with the lock of l.silence held.
 func (l *leaderTermState) fetchLaunchErrors(ctx context.Context, selectTargets func() []*watchedTarget) {
 	settings := l.state.View().Settings()
 	source, ok := l.launcherFor(settings).(LaunchErrorSource)
@@ -58,7 +58,7 @@ func (t *silenceTracker) onlineMachinesWithoutWrapper(
 	return machinesByLaunch
 }
 
-// recordLaunchRefusals records the reasons that machines gave for not starting the wrapper of a launch.
+// recordLaunchRefusals records why some machines refused to start a wrapper for the given launch.
 func (t *silenceTracker) recordLaunchRefusals(
 	launch saltpeter.LaunchID, refusals []saltpeter.WrapperlessResult, now time.Duration,
 ) {
@@ -74,8 +74,8 @@ func (t *silenceTracker) recordLaunchRefusals(
 	}
 }
 
-// recordLaunchFailures records why a launch failed on each machine in reasonByMachine. The next check for silent
-// targets then ends those machines' targets with the given outcome.
+// recordLaunchFailures records that a launch failed on some machines, and why. It does not end the affected targets
+// itself. The tracker's next check ends them with the given outcome.
 func (t *silenceTracker) recordLaunchFailures(
 	launch saltpeter.LaunchID, outcome saltpeter.TargetState, reasonByMachine map[string]string, now time.Duration,
 ) {
@@ -86,8 +86,8 @@ func (t *silenceTracker) recordLaunchFailures(
 	}
 }
 
-// failTargetLocked records why a target got no wrapper, and schedules an immediate check that ends the target with the
-// given outcome. The caller must hold t.mu.
+// failTargetLocked records why no wrapper started on a target. It schedules an immediate check, which will end the
+// target with the given outcome. The caller must hold t.mu.
 func (t *silenceTracker) failTargetLocked(
 	key launchMachineKey, outcome saltpeter.TargetState, reason string, now time.Duration,
 ) {

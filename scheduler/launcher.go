@@ -22,16 +22,16 @@ type Launcher interface {
 	// If needUp is true, Resolve must also find out which machines are up, and set [saltpeter.ResolvedMachine.Up].
 	Resolve(ctx context.Context, job saltpeter.Job, subset []string, needUp bool) ([]saltpeter.ResolvedMachine, error)
 
-	// Publish starts a wrapper on each of the launch's machines. Each wrapper gets the launch's ID, and window as the
-	// time allowed for starting the command. Publish may be called again with the same ID and fewer machines.
+	// Publish starts a wrapper on each of the launch's machines, and passes it the launch ID. The window argument is
+	// how long the wrapper has to start the command. Publish may be called again with the same ID and fewer machines.
 	//
-	// It returns a [saltpeter.UnreachedError] if it reached only some machines, and a [saltpeter.UnstartedError] if
-	// some machines certainly can't start a wrapper.
+	// It returns a [saltpeter.UnreachedError] if it reached only some machines. It returns a [saltpeter.UnstartedError]
+	// if some machines failed permanently.
 	Publish(ctx context.Context, launch *saltpeter.Launch, job *saltpeter.Job, window time.Duration) error
 
-	// Certain reports whether a successful Publish guarantees that every wrapper was started. Without that guarantee,
-	// the scheduler repeats Publish for machines that stay silent. They may have been briefly down, or unreachable over
-	// the connection that was used.
+	// Certain reports whether a successful Publish guarantees that every wrapper was started. If it does not, the
+	// scheduler calls Publish again for machines that stay silent. Those machines may have been briefly down, or
+	// unreachable over the first connection.
 	Certain() bool
 
 	// Ping pings the machines and returns those that responded. It waits until all have responded or ctx's deadline
@@ -56,8 +56,8 @@ type StreamingPinger interface {
 
 // LaunchErrorSource is implemented by launchers that can explain why a machine is up but did not start a wrapper.
 type LaunchErrorSource interface {
-	// Refused returns one result for each of the given machines that failed to start a wrapper for launch. The result's
-	// Text field holds the reason.
+	// Refused reports which of the given machines failed to start a wrapper for this launch. It returns one result per
+	// failed machine, with the reason in the Text field.
 	Refused(ctx context.Context, launch saltpeter.LaunchID, machines []string) []saltpeter.WrapperlessResult
 }
 
@@ -68,5 +68,5 @@ type BatchLauncher interface {
 	Gathers() bool
 }
 
-// errNoLauncher is used in place of a launcher's error when no launcher is configured.
+// errNoLauncher means that commands can't be launched because no launcher is configured.
 var errNoLauncher = errors.New("no launcher is set up: see launcher in saltpeter_config")

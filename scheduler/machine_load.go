@@ -10,21 +10,21 @@ import (
 // also doesn't resend a launch to a machine that is still working through earlier ones.
 
 const (
-	// maxPendingLaunchesPerMachine limits how many launches one machine handles at a time. Salt forks a process for
-	// each launch, which works for 0.2 s, so eight launches keep eight cores busy.
+	// maxPendingLaunchesPerMachine limits how many launches one machine handles at a time. Each launch forks a Salt
+	// process that uses a core for about 0.2 s, so this limit suits a machine with eight cores.
 	//
-	// A much higher limit wastes CPU time. In measurements, a launch took 165 to 230 ms with 4 to 16 in flight, and 280
-	// to 310 ms with 300 in flight.
+	// A much higher limit wastes CPU time. A launch was measured at about 200 ms with 4 to 16 concurrent launches, but
+	// about 300 ms with 300 of them.
 	maxPendingLaunchesPerMachine = 8
-	// maxThrottledBatchSize is the largest batch that has to wait when all its machines are busy. Larger batches never
-	// wait, because one of their many machines will soon be free anyway. Checking them all would also hold a lock that
-	// every connecting wrapper needs.
+	// maxThrottledBatchSize limits throttling to small batches of machines. A batch of up to this size waits if all its
+	// machines are busy. A larger batch never waits, because one of its machines will soon be free anyway. Also,
+	// checking many machines would hold a lock that connecting wrappers need.
 	maxThrottledBatchSize = 16
 )
 
-// tryReserveMachineCapacity reports whether a batch may be launched now, or must wait because all its machines are
-// busy. If it may be launched, the launch counts as pending on each machine until its wrapper connects or timeout
-// passes.
+// tryReserveMachineCapacity reserves capacity for one launch on each machine in the batch. It returns false if the
+// batch must wait because all of its machines are busy. Each reservation lasts until the machine's wrapper connects or
+// the timeout expires.
 func (t *silenceTracker) tryReserveMachineCapacity(batch *watchedLaunchBatch, now, timeout time.Duration) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -55,8 +55,8 @@ func (m *watchedMachine) canAcceptLaunch(now, timeout time.Duration) bool {
 	return true
 }
 
-// isAwaitingWrapper reports whether the target's wrapper is still expected to connect. The wrapper has until timeout
-// after tryReserveMachineCapacity let the launch go ahead, or longer if its machine is busy.
+// isAwaitingWrapper reports whether the target's wrapper is still expected to connect. The timeout begins when the
+// launch is allowed to go ahead. It is extended if the machine is busy.
 func (w *watchedTarget) isAwaitingWrapper(now, timeout time.Duration) bool {
 	if w.admittedAt == never || w.wrapperSeen || w.failReason != "" {
 		return false
@@ -76,18 +76,21 @@ func (w *watchedTarget) isAwaitingWrapper(now, timeout time.Duration) bool {
 }
 
 const (
-	// busyAfterConnectPeriod is how long a machine counts as busy after one of its wrappers connects. A machine with a
-	// backlog of launches starts more than ten wrappers per second, so it never stops counting as busy.
+	// busyAfterConnectPeriod is how long a machine counts as busy after one of its wrappers connects. The period is
+	// long enough that a machine with a backlog stays busy, because such a machine starts more than ten wrappers per
+	// second.
 	busyAfterConnectPeriod = 2 * time.Second
-	// launchReorderTolerance is how far out of order a machine may handle its launches. If the machine handles a launch
-	// that is newer by more than this, it must have missed the older launch.
+	// launchReorderTolerance allows for machines that handle launches slightly out of order. Suppose that a machine
+	// handles launch B while the older launch A is still pending. If A is older by more than this tolerance, the
+	// machine must have missed A.
 	launchReorderTolerance = time.Second
-	// maxBacklogAge is how far a machine may be behind on its launches and still count as working through a backlog.
+	// maxBacklogAge is how far a machine may fall behind on its launches and still be considered busy. Beyond that, a
+	// backlog no longer explains why the machine is silent.
 	maxBacklogAge = time.Minute
 )
 
-// targetsOnBusyMachines returns the indexes of the batch's targets whose machines have a backlog. Such a machine has
-// received the batch's launch, but is still working through earlier launches.
+// targetsOnBusyMachines returns the set of machines in a batch that are still busy with earlier launches. It includes
+// only machines that have received this batch's launch. The map's keys are indexes into the run's targets.
 func (t *silenceTracker) targetsOnBusyMachines(batch *watchedLaunchBatch, now time.Duration) map[uint32]bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -24,11 +24,11 @@ const (
 	minRebootProbeInterval = 10 * time.Second
 	// maxRebootProbeInterval is the longest time between two checks of whether a machine has rebooted.
 	maxRebootProbeInterval = 2 * time.Minute
-	// rebootCheckPeriod is how long after the end of a run the leader keeps checking whether the run's lost machines
-	// have rebooted.
+	// rebootCheckPeriod is how long the leader keeps checking whether a lost machine has rebooted. The period begins
+	// when the machine's run ends.
 	rebootCheckPeriod = time.Hour
-	// minSilenceToSuspectReboot is how long a wrapper must at least be silent before a reboot is suspected. It applies
-	// even if the lost_after setting is very short.
+	// minSilenceToSuspectReboot is the minimum time that a wrapper must be silent before the scheduler suspects a
+	// reboot. It applies even if the lost_after setting is very short.
 	minSilenceToSuspectReboot = 5 * time.Second
 	// maxRebootProbesAtOnce is the maximum number of targets that are checked for a reboot at a time.
 	maxRebootProbesAtOnce = 500
@@ -131,8 +131,10 @@ func (r *rebootDetector) endRebootedTargets(ctx context.Context, view View) {
 	}
 }
 
-// findRebootedTargets returns a Failed outcome for each target whose machine has rebooted, keyed by run number. It also
-// updates r.suspects to the targets that are currently silent.
+// findRebootedTargets finds the targets whose machine has rebooted, and returns a Failed outcome for each. The map's
+// keys are run numbers.
+//
+// It also updates r.suspects, the set of targets that are currently silent.
 func (r *rebootDetector) findRebootedTargets(view View, now time.Duration) map[uint64][]saltpeter.TargetEnd {
 	silent := r.findSilentTargets(view, now)
 	ends := make(map[uint64][]saltpeter.TargetEnd)
@@ -162,8 +164,8 @@ func (r *rebootDetector) findRebootedTargets(view View, now time.Duration) map[u
 	return ends
 }
 
-// findSilentTargets returns the targets to check for a reboot. Their wrapper has gone silent, but their command may
-// still be running.
+// findSilentTargets returns the targets whose wrapper has gone silent while the command may still be running. The
+// caller checks whether their machines have rebooted.
 func (r *rebootDetector) findSilentTargets(view View, now time.Duration) map[saltpeter.TargetRef]saltpeter.Target {
 	silent := make(map[saltpeter.TargetRef]saltpeter.Target)
 	consider := func(t saltpeter.Target) {
@@ -258,8 +260,8 @@ func (r *rebootDetector) probeBootIDs(ctx context.Context, view View, targets []
 	}
 }
 
-// rebuildLaunches returns the launches that started the given targets. Each launch lists only the targets whose machine
-// is up.
+// rebuildLaunches groups the given targets by the launch request that started them, and reconstructs each request. It
+// leaves out a target if its machine is not up.
 func rebuildLaunches(
 	view View, targets []saltpeter.Target, up map[string]bool,
 ) map[saltpeter.LaunchID]*saltpeter.Launch {

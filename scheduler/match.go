@@ -16,16 +16,17 @@ import (
 // advance and stays connected.
 
 const (
-	// resolvePingMargin is a safety margin that is added to the ping timeout when a query for a job's machines also
-	// pings them.
+	// resolvePingMargin is extra time for a query that finds a job's machines and then pings them. It is added to the
+	// ping timeout.
 	resolvePingMargin = time.Second
 	// minResolveTimeout is the shortest timeout for asking the launcher which machines a job matches. It applies even
 	// if the resolve_retry setting is 0, in which case the launcher is asked only once.
 	minResolveTimeout = 5 * time.Second
-	// maxLocalResolves limits concurrent queries to a launcher that matches machines on this host instead of asking
-	// Salt. Thousands of concurrent queries would starve everything else of CPU.
+	// maxLocalResolves limits how many jobs can look up their machines at the same time. It applies only if the lookup
+	// runs on this host instead of in Salt. Thousands of concurrent lookups would use up the CPU.
 	maxLocalResolves = 2
-	// assumeAllUp is the value of a needUp argument that treats every machine as up, without checking.
+	// assumeAllUp is passed as the needUp argument to skip checking which machines are up. All machines then count as
+	// up.
 	assumeAllUp = false
 )
 
@@ -87,8 +88,9 @@ func (r *runController) allHaveStandbyWrapper(
 	return !slices.ContainsFunc(matched, lacksStandby)
 }
 
-// fallbackMachinesFromLastRun returns the machines of the job's last run, for use while the launcher is unavailable. It
-// returns nil if that list can't be relied on, or if none of the machines can be reached without the launcher.
+// fallbackMachinesFromLastRun returns the machines of the job's last run. They are used when the launcher can't be
+// asked which machines match the job. It returns nil if the old list is unreliable, or if none of its machines has a
+// wrapper already waiting.
 func (r *runController) fallbackMachinesFromLastRun(
 	settings *saltpeter.Settings, run *saltpeter.Run, job *saltpeter.Job,
 ) []saltpeter.ResolvedMachine {
@@ -119,8 +121,9 @@ func (r *runController) fallbackMachinesFromLastRun(
 	return matched
 }
 
-// recentRunWithSameJobSpec returns a recently finished run of the same job, which hints at the machines that the job
-// matches. It returns nil if there is no such run, or if the job's definition has changed since.
+// recentRunWithSameJobSpec returns the last finished run of the same job as the given run. The caller can use it to
+// guess which machines the job targets. The result is nil if there is no recent finished run, or if the job's
+// definition has changed.
 func recentRunWithSameJobSpec(view View, run *saltpeter.Run) *saltpeter.Run {
 	status, ok := view.Job(run.Job)
 	last := status.LastEnd
@@ -136,8 +139,8 @@ func recentRunWithSameJobSpec(view View, run *saltpeter.Run) *saltpeter.Run {
 	return last
 }
 
-// resolveMachinesViaLauncher makes one attempt to ask the launcher which machines a job matches. For subset and needUp,
-// see [Launcher.Resolve].
+// resolveMachinesViaLauncher asks the launcher which machines match a job's targets. It does not retry.
+// [Launcher.Resolve] explains the subset and needUp arguments.
 func (l *leaderTermState) resolveMachinesViaLauncher(
 	ctx context.Context, settings *saltpeter.Settings, job *saltpeter.Job, subset []string, needUp bool,
 ) ([]saltpeter.ResolvedMachine, error) {

@@ -17,19 +17,20 @@ import (
 // asks the machines in advance to confirm the match, and caches their answers too.
 
 const (
-	// matchRefreshAge is the age at which a job's cached list of machines should be replaced. The list is fetched again
-	// in advance if it would be older than this when the job is due.
+	// matchRefreshAge is the age at which a job's cached list of machines needs a refresh. If the list will be older
+	// than this when the job is due, it is refreshed in advance.
 	matchRefreshAge = 20 * time.Second
 	// maxCachedMatchAge is how long a cached list of matching machines stays usable for runs.
 	maxCachedMatchAge = 30 * time.Second
-	// maxFallbackAge is how old a list of a job's machines may be if it is used because the launcher is unavailable. An
-	// example is the list from the job's last run.
+	// maxFallbackAge is the maximum age of a fallback list of a job's machines. When the launcher is unavailable, the
+	// scheduler falls back on an older list, such as the machines of the job's last run.
 	maxFallbackAge = time.Hour
 	// grainsConfirmationInterval is how often machines are asked to confirm that their own Salt grains or pillar data
 	// match a job's target expression.
 	grainsConfirmationInterval = 8 * time.Minute
-	// maxGrainsConfirmationAge is how long to trust a machine's answer that its Salt grains or pillar match a job.
-	// While the launcher is unresponsive, maxFallbackAge applies instead.
+	// maxGrainsConfirmationAge is how long a cached match stays valid for a job that selects machines by Salt grains or
+	// pillar. The time counts from when the machine confirmed the match. While the launcher is unresponsive,
+	// maxFallbackAge applies instead.
 	maxGrainsConfirmationAge = 10 * time.Minute
 )
 
@@ -71,8 +72,8 @@ func targetExpressionCacheKey(job *saltpeter.Job) string {
 	return job.TargetType + " " + strings.Join(job.Targets, ",")
 }
 
-// resolveTargets returns the machines that a job matches. It queries the launcher unless the cache has a list that will
-// still be fresh at dueAt. If the machines are unknown, ok is false.
+// resolveTargets returns the machines that match the job's target expression. It uses the cached list if that list will
+// still be fresh at the time dueAt. Otherwise it asks the launcher. ok is false if the machines can't be determined.
 func (p *targetPrefetcher) resolveTargets(
 	ctx context.Context, key string, job *saltpeter.Job, dueAt time.Time,
 ) (matched []saltpeter.ResolvedMachine, ok bool) {
@@ -125,8 +126,8 @@ func (p *targetPrefetcher) resolveTargets(
 	return matched, true
 }
 
-// cachedTargets returns the cached list of machines that a job matches. If there is no fresh list, ok is false. In that
-// case, launcherDown is true if the list is missing because the launcher is not responding.
+// cachedTargets returns the cached list of machines that a job matches. ok is false if the cache has no fresh list.
+// launcherDown is true if an unresponsive launcher is the reason for that.
 func (p *targetPrefetcher) cachedTargets(
 	settings *saltpeter.Settings, job *saltpeter.Job,
 ) (matched []saltpeter.ResolvedMachine, ok, launcherDown bool) {
@@ -148,8 +149,8 @@ func (p *targetPrefetcher) cachedTargets(
 	return nil, false, outageIsRecent
 }
 
-// confirmMatchOnMinions returns those of the matched machines that confirm the match from their own Salt grains or
-// pillar data. It asks the machines only if it has no recent answers.
+// confirmMatchOnMinions keeps only the machines that agree that the job targets them. Each machine decides from its own
+// Salt grains or pillar data. Recent answers are reused.
 func (p *targetPrefetcher) confirmMatchOnMinions(
 	ctx context.Context, prestarter Prestarter, key string, job *saltpeter.Job, matched []saltpeter.ResolvedMachine,
 ) (result []saltpeter.ResolvedMachine) {
@@ -200,8 +201,8 @@ func (p *targetPrefetcher) refreshConfirmations(
 	}
 }
 
-// machinesWithConfirmedMatch returns the machines that recently confirmed that their own Salt grains or pillar data
-// match the job. It returns nil if there are no recent answers. The caller must not modify the map.
+// machinesWithConfirmedMatch returns the machines that match the job, based on their own recent answers about their
+// Salt grains or pillar data. It returns nil if there are no recent answers. The caller must not modify the map.
 func (p *targetPrefetcher) machinesWithConfirmedMatch(job *saltpeter.Job) map[string]bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -216,8 +217,8 @@ func (p *targetPrefetcher) machinesWithConfirmedMatch(job *saltpeter.Job) map[st
 	return entry.confirmed
 }
 
-// isMinionMatchCheckFailing reports whether the job's machines currently can't be asked to confirm that they match the
-// job. That is the case if a request to the launcher has failed or is taking too long.
+// isMinionMatchCheckFailing reports whether requests to check the job's machines are failing or taking too long. The
+// check asks each machine whether it matches the job's target expression.
 func (p *targetPrefetcher) isMinionMatchCheckFailing(job *saltpeter.Job) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -10,8 +10,8 @@ import (
 // The leader pings machines whose wrapper has not connected after a launch. A response shows that the machine is up, so
 // the wrapper may have failed to start. The leader then asks the launcher for the error.
 
-// pingCollectDelay is how long the leader collects ping responses before it asks the launcher why those machines
-// started no wrapper. Asking about many machines at once saves queries.
+// pingCollectDelay is how long the leader collects ping responses before it acts on them. For machines that respond but
+// have no wrapper, the leader asks the launcher what went wrong. The delay lets one query cover many machines.
 const pingCollectDelay = 100 * time.Millisecond
 
 // pingResponseTracker tracks the responses to one ping of several machines. If the launcher supports it, each response
@@ -55,8 +55,8 @@ func (t *pingResponseTracker) unresponsiveMachines(machines []string) []string {
 	return slices.DeleteFunc(slices.Clone(machines), func(m string) bool { return !t.pending[m] })
 }
 
-// fetchLaunchErrorsOfResponders finds out why the machines that respond to the ping have started no wrapper. It runs
-// until t.responders is closed.
+// fetchLaunchErrorsOfResponders handles machines that respond to the ping but have not started a wrapper. It fetches
+// their launch errors to find out why. It runs until t.responders is closed.
 func (t *pingResponseTracker) fetchLaunchErrorsOfResponders(ctx context.Context) {
 	for first := range t.responders {
 		machines := t.collectResponders(first)

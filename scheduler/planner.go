@@ -18,15 +18,15 @@ const (
 	// onTimeTolerance is how late a job may be started and still count as on time. It applies even if the job's
 	// misfire_grace setting is shorter.
 	onTimeTolerance = 2 * time.Second
-	// maxHighWaterMarkLead is how far in the future a job's last handled scheduled time (its high-water mark) may be.
-	// Anything later must have been recorded by a wrong clock.
+	// maxHighWaterMarkLead is how far a job's high-water mark may be ahead of the current time. The mark is the last
+	// scheduled time that was handled. If the mark is further ahead, it was recorded with a wrong clock.
 	maxHighWaterMarkLead = 5 * time.Second
 
-	// maxClaimsPerPlan limits how many claims (requests to run or skip a job) are proposed at once. The rest wait for
-	// the next call to planClaims.
+	// maxClaimsPerPlan limits how many claims are proposed at once. A claim is a request to run or skip a job. Any
+	// further claims wait for the next round.
 	maxClaimsPerPlan = 20_000
-	// maxSkippedTicksPerPlan limits how many scheduled times one call to planClaims skips. The rest wait for the next
-	// call.
+	// maxSkippedTicksPerPlan is the most scheduled times that planClaims can skip in one call. Any others are left for
+	// the next call.
 	maxSkippedTicksPerPlan = 1_000_000
 )
 
@@ -41,8 +41,8 @@ type tickPlanner struct {
 
 func newTickPlanner() *tickPlanner { return &tickPlanner{jobs: make(map[string]*jobScheduleState)} }
 
-// planDueClaims returns the claims for the scheduled times that are due. A claim is a request to run or skip a job at
-// such a time. If hasLauncher is false, nothing can run, so all claims are skips.
+// planDueClaims returns a claim for each scheduled time that is due. A claim is a request to run or skip a job. If
+// hasLauncher is false, nothing can run, so every claim asks to skip its job.
 func (p *tickPlanner) planDueClaims(now time.Time, hasLauncher bool) []saltpeter.Claim {
 	if !hasLauncher {
 		return p.planClaims(now, saltpeter.SkipNoLauncher)
@@ -50,13 +50,15 @@ func (p *tickPlanner) planDueClaims(now time.Time, hasLauncher bool) []saltpeter
 	return p.planClaims(now, noForcedSkip)
 }
 
-// noForcedSkip tells planClaims to skip only those scheduled times that are too old to run.
+// noForcedSkip is the forcedSkip argument that lets planClaims run jobs normally. Scheduled times that are too far in
+// the past are still skipped.
 const noForcedSkip saltpeter.SkipReason = 0
 
-// planClaims returns claims (requests to run or skip a job) for the scheduled times that are due, oldest first. To skip
-// all of those times, pass the reason as forcedSkip. Otherwise pass noForcedSkip.
+// planClaims returns claims for the scheduled times that are due, oldest first. A claim is a request to run or skip a
+// job. Unless forcedSkip is noForcedSkip, all of the times are skipped, with forcedSkip as the reason.
 //
-// The caller must report the results to applyClaimResults, and then call planClaims again for any remaining claims.
+// The caller must pass the claims' results to applyClaimResults, and then call planClaims again to get any remaining
+// claims.
 func (p *tickPlanner) planClaims(now time.Time, forcedSkip saltpeter.SkipReason) []saltpeter.Claim {
 	var claims []saltpeter.Claim
 	skipsLeft := maxSkippedTicksPerPlan
@@ -99,8 +101,8 @@ func (p *tickPlanner) planClaims(now time.Time, forcedSkip saltpeter.SkipReason)
 	return claims
 }
 
-// applyClaimResults updates the planner after its claims were accepted or rejected. It returns true if any claim was
-// rejected and must be planned again.
+// applyClaimResults updates the planner with the results of its claims. A claim is a request to run or skip a job at a
+// scheduled time. The function returns true if any claim was rejected, so that the caller must plan again.
 //
 // It does not start the new runs. The scheduler learns of them through [Scheduler.NotifyStateChanged].
 func (p *tickPlanner) applyClaimResults(
@@ -122,8 +124,8 @@ func (p *tickPlanner) applyClaimResults(
 	return replan
 }
 
-// syncJobsFromView makes the planner's jobs match the active jobs in view. It returns the latest scheduled time that
-// any job has handled. An unchanged job costs only a comparison.
+// syncJobsFromView updates the planner's jobs to match the active jobs in the given view. It reloads only the jobs that
+// have changed. It returns the latest scheduled time that has been handled, across all jobs.
 func (p *tickPlanner) syncJobsFromView(view View, onBadSchedule func(job string, err error)) (latest int64) {
 	p.generation++
 	view.Jobs("", func(status saltpeter.JobStatus) bool {
@@ -151,8 +153,8 @@ func (p *tickPlanner) reloadJob(view View, name string, onBadSchedule func(job s
 	}
 }
 
-// loadJobIfChanged refreshes the planner's copy of a job if the job's definition or its last handled scheduled time
-// (high-water mark) has changed.
+// loadJobIfChanged refreshes the planner's copy of a job if the job's definition or status.Mark has changed. Mark is
+// the latest scheduled time that has been handled for the job.
 func (p *tickPlanner) loadJobIfChanged(status saltpeter.JobStatus, onBadSchedule func(job string, err error)) {
 	j := p.jobs[status.Job.Name]
 	unchanged := j != nil && j.digest == status.Digest && j.mark == status.Mark
@@ -212,8 +214,8 @@ func (p *tickPlanner) nextDueTick() (tick int64, job string, ok bool) {
 	return j.nextTick, j.name, true
 }
 
-// upcomingTicks returns the next scheduled time (tick) of each job that is due by horizonUnix, for the caller to
-// prefetch. It leaves out jobs that it has returned within the last prefetchIntervalSeconds.
+// upcomingTicks returns the next scheduled time of each job that is due by horizonUnix, so that the caller can prepare
+// for those runs. It returns each job at most once every prefetchIntervalSeconds.
 func (p *tickPlanner) upcomingTicks(nowUnix, horizonUnix int64) (ticks []*upcomingTick) {
 	// Walk the heap as a tree. A job's children are never due before it, so the walk stops at jobs beyond the horizon.
 	var visit func(i int)
@@ -270,8 +272,8 @@ func (j *jobScheduleState) advanceToNextTick() (ok bool) {
 	return ok
 }
 
-// missedTickCutoff returns the latest scheduled time that is now too old to run, in Unix seconds. The age limit is the
-// job's misfire_grace setting, but at least onTimeTolerance.
+// missedTickCutoff returns a cutoff in Unix seconds. A run that was scheduled at or before the cutoff is too late to
+// start. The allowed delay is the job's misfire_grace setting or onTimeTolerance, whichever is longer.
 func (j *jobScheduleState) missedTickCutoff(now time.Time) int64 {
 	if j.misfireGrace <= onTimeTolerance {
 		// A tick that is exactly onTimeTolerance old still runs, so return the last whole second before that.
@@ -281,8 +283,8 @@ func (j *jobScheduleState) missedTickCutoff(now time.Time) int64 {
 	return now.Add(-j.misfireGrace).Unix()
 }
 
-// addSkippedTicksToClaim extends a claim so that it skips the job's scheduled times (ticks) up to and including
-// lastUnix. It stops early once the claim covers maxTicks ticks.
+// addSkippedTicksToClaim adds the job's next scheduled times to the given claim, which is a request to skip those
+// times. It adds every time up to and including lastUnix, but stops once claim.Count reaches maxTicks.
 func (j *jobScheduleState) addSkippedTicksToClaim(claim *saltpeter.Claim, lastUnix int64, maxTicks int) {
 	hasNext := true
 	for hasNext && j.nextTick <= lastUnix && claim.Count < uint64(maxTicks) {

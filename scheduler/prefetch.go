@@ -14,15 +14,17 @@ import (
 // starts standby wrappers, which connect early and wait for the launch (see standby_start.go).
 
 const (
-	// prefetchLeadTime is how long before a job is due the leader starts to prepare for it, by finding its machines and
-	// starting wrappers on them.
+	// prefetchLeadTime is how far in advance the leader prepares for a scheduled run. To prepare, the leader finds the
+	// job's machines and starts wrappers on them.
 	prefetchLeadTime = 15 * time.Second
-	// prefetchIntervalSeconds is the minimum time between two prefetches for the same job.
+	// prefetchIntervalSeconds is the minimum time between two prefetches for the same job. A prefetch finds a job's
+	// machines and starts wrappers on them shortly before the job is due.
 	prefetchIntervalSeconds = 10
 	// maxConcurrentPrefetches is the number of target expressions that are prefetched at the same time.
 	maxConcurrentPrefetches = 8
-	// maxStandbysForSubsetJob applies to jobs that pick only a few of their machines (number_of_targets). If such a job
-	// matches more machines than this, it gets no standby (pre-started) wrappers, because most would go unused.
+	// maxStandbysForSubsetJob limits the wrappers that are started in advance for a job that sets number_of_targets.
+	// Such a job runs on only a few of the machines that it matches. If it matches more machines than this, no wrappers
+	// are started in advance, because most would go unused.
 	maxStandbysForSubsetJob = 50
 )
 
@@ -126,7 +128,8 @@ func (p *targetPrefetcher) groupByTargetExpression(due []*upcomingTick) map[stri
 	return tasks
 }
 
-// runTask finds the machines of the task's jobs, and starts standby (pre-started) wrappers on them.
+// runTask prepares for the task's jobs before they are due. It finds the jobs' machines, and starts wrappers on those
+// machines in advance.
 func (p *targetPrefetcher) runTask(ctx context.Context, key string, task *prefetchTask) {
 	select {
 	case p.semaphore <- struct{}{}:

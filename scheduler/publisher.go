@@ -15,8 +15,8 @@ import (
 // doesn't guarantee delivery, so the leader resends a launch to machines whose wrapper doesn't connect. Resending is
 // safe, because only one wrapper per machine gets permission to start the command.
 
-// launchPublisher delivers one launch (a request to start wrappers) to its machines. It stops when all machines were
-// reached, when no target is waiting for a wrapper, or when the time allowed for starting has passed.
+// launchPublisher asks a set of machines to start their wrappers for a run. It stops when it has reached every machine,
+// when no machine still needs a wrapper, or when the start deadline has passed.
 type launchPublisher struct {
 	controller *runController
 	launch     *saltpeter.Launch
@@ -44,9 +44,10 @@ func (p *launchPublisher) stop() {
 	<-p.done
 }
 
-// standbyRequestTimeout is how long a standby (pre-started) wrapper has to ask for permission to start, after it is
-// sent a launch. After that, the launcher starts another wrapper. The timeout doesn't cover the leader's answer, which
-// can be slow under load.
+// standbyRequestTimeout is how long the leader waits for a standby wrapper to respond to a launch. The wrapper responds
+// by asking for permission to run the command. If no request arrives in time, the launcher starts another wrapper.
+//
+// The timeout doesn't include the leader's reply, which can be slow under load.
 const standbyRequestTimeout = time.Second
 
 // deliverToMachines sends the launch to all its machines. It uses standby (pre-started) wrappers where they exist, and
@@ -73,12 +74,12 @@ func (p *launchPublisher) deliverToMachines(ctx context.Context) {
 	}
 }
 
-// republishDelayFactors lists the delays before each resend of a launch whose wrapper does not connect. Each delay is a
-// multiple of the silence_to_ping setting.
+// republishDelayFactors sets how long to wait for a wrapper to connect before the request to start it is sent again.
+// There is one factor per retry. The delay is that factor times the silence_to_ping setting.
 var republishDelayFactors = [...]time.Duration{1, 2, 4}
 
-// publishWithRetry asks the launcher to start wrappers on the machines in part, which is a subset of p.launch. It
-// repeats the request for machines whose wrapper does not connect.
+// publishWithRetry asks the launcher to start wrappers, and asks again for machines whose wrapper does not connect. The
+// part argument holds the machines to use, which are a subset of those in p.launch.
 func (p *launchPublisher) publishWithRetry(ctx context.Context, part *saltpeter.Launch) {
 	p.waitForMachineCapacity(ctx)
 
@@ -129,8 +130,8 @@ func (p *launchPublisher) publishWithRetry(ctx context.Context, part *saltpeter.
 	}
 }
 
-// waitForMachineCapacity blocks while all of the batch's machines are too busy to accept another launch. It waits for
-// at most half of the time allowed for starting (the start window).
+// waitForMachineCapacity blocks while all machines in the batch are too busy to start another wrapper. It stops waiting
+// once half of the batch's time limit for starting (Settings.StartWindow) has passed.
 func (p *launchPublisher) waitForMachineCapacity(ctx context.Context) {
 	const minPollDelay, maxPollDelay = 50 * time.Millisecond, time.Second
 	leader := p.controller.leader
@@ -219,8 +220,9 @@ func (p *launchPublisher) keepTargetsAwaitingWrapper(launch *saltpeter.Launch) *
 	return remaining
 }
 
-// withoutBusyMachines returns a copy of a launch without the busy machines. A busy machine has received the launch, but
-// is still working through earlier launches. Resending could start a second wrapper and slow the machine down further.
+// withoutBusyMachines returns a copy of the launch that omits busy machines. A machine is busy if it has received this
+// launch but is still processing earlier ones. Sending the launch to it again could start a second wrapper and slow it
+// down further.
 func (p *launchPublisher) withoutBusyMachines(launch *saltpeter.Launch) *saltpeter.Launch {
 	busy := p.controller.leader.silence.targetsOnBusyMachines(p.batch, p.controller.leader.clock.now())
 	remaining := filterLaunch(launch, func(target uint32) bool { return !busy[target] })

@@ -9,12 +9,12 @@ import (
 	"github.com/syscollective/saltpeter/internal/sleep"
 )
 
-// ApplyConfigBeforeLead activates a configuration that was changed while the cluster had no leader. It must be called
-// before [Scheduler.Lead] in the same term. The newSchedule callback returns a job's schedule in the new configuration,
-// or false if the job was deleted.
+// ApplyConfigBeforeLead activates a configuration that was changed while the cluster had no leader. Call it before
+// [Scheduler.Lead], in the same term. The newSchedule callback must return a job's new schedule, or false if the job
+// was deleted.
 //
-// Deleted and rescheduled jobs skip the scheduled times that they have missed. For all other jobs, Lead handles the
-// missed times, using the new configuration.
+// Jobs may have missed scheduled times while there was no leader. If a job was deleted or rescheduled, this method
+// skips those times. Lead handles the other jobs, using the new configuration.
 func (s *Scheduler) ApplyConfigBeforeLead(
 	ctx context.Context, term uint64, candidate PendingConfig, newSchedule func(job string) (saltpeter.Schedule, bool),
 ) error {
@@ -32,8 +32,8 @@ func (s *Scheduler) ApplyConfigBeforeLead(
 	})
 }
 
-// skipMissedTicksOfChangedJobs skips all overdue scheduled times (ticks) of the jobs that a new configuration deletes
-// or reschedules.
+// skipMissedTicksOfChangedJobs handles the jobs that a new configuration deletes or reschedules. It records each of
+// their overdue scheduled times as skipped.
 func (s *Scheduler) skipMissedTicksOfChangedJobs(
 	ctx context.Context, state ReplicatedState, now time.Time, newSchedule func(job string) (saltpeter.Schedule, bool),
 ) error {

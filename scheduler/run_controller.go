@@ -138,7 +138,8 @@ func (r *runController) performNextStep(ctx context.Context) (controllerStepResu
 	return r.advanceBatches(ctx, view, run, job)
 }
 
-// advanceBatches keeps the run's current batch of machines going, and launches the next batch when it may start.
+// advanceBatches moves a run through its batches of machines. It makes sure that the current batch gets started, and
+// launches the next batch when its turn comes.
 func (r *runController) advanceBatches(
 	ctx context.Context, view View, run *saltpeter.Run, job *saltpeter.Job,
 ) (controllerStepResult, error) {
@@ -185,8 +186,8 @@ func (r *runController) advanceBatches(
 	}
 }
 
-// endSilentTargetsOfFinishedRun proposes the queued target outcomes of a run that has already finished. A finished run
-// gets new outcomes when a lost machine reconnects and then goes silent again.
+// endSilentTargetsOfFinishedRun commits machine results that were queued after their run had finished. Such results
+// occur when a lost machine reconnects and then stops responding again.
 func (r *runController) endSilentTargetsOfFinishedRun(ctx context.Context) (controllerStepResult, error) {
 	r.publisher.stop()
 	if ends := r.ends.drain(); len(ends) > 0 {
@@ -239,8 +240,8 @@ func (r *runController) timerForStartDeadline() <-chan time.Time {
 	return time.After(max(remaining, minDeadlineTimerDelay))
 }
 
-// nextSplayDelayTimer returns a channel that fires when the run's next machine is due, in a job that staggers its
-// starts (splay). It returns nil if there is nothing to wait for.
+// nextSplayDelayTimer returns a channel that fires when it is time to launch the run's next machine. This applies only
+// to jobs that stagger their machines with the "splay" setting. It returns nil if there is nothing to wait for.
 func (r *runController) nextSplayDelayTimer() <-chan time.Time {
 	run, ok := r.leader.state.View().Run(r.num)
 	if !ok || run.Splay == nil {

@@ -50,8 +50,8 @@ func (p *runControllerPool) superviseControllers(ctx context.Context) {
 	})
 }
 
-// needsRunController reports whether the leader still has work to do for a job run. An unfinished run always has work.
-// A finished run has work if a lost machine has reconnected, because the machine may go silent again.
+// needsRunController reports whether the leader must keep watching the given run. That is true of every unfinished run.
+// It is also true of a finished run in which a lost machine has reconnected, because the machine may go silent again.
 func needsRunController(run *saltpeter.Run) bool { return !run.State.Final() || run.Backs > 0 }
 
 // startOrWakeController starts the goroutine that advances a run, or wakes that goroutine if it exists.
@@ -85,8 +85,8 @@ func (p *runControllerPool) remove(controller *runController) {
 	}
 }
 
-// notifyRunsChanged wakes the controllers of the given runs. A run that has no controller is queued, so that the pool
-// starts one if the run needs it.
+// notifyRunsChanged wakes the controllers of the given runs. It queues any run that has no controller. The pool later
+// decides whether to start a controller for that run.
 func (p *runControllerPool) notifyRunsChanged(runs []uint64) {
 	if len(runs) == 0 {
 		return

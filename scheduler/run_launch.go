@@ -12,7 +12,8 @@ import (
 // request to start wrappers) to the Raft log. It then publishes the launch, which means sending it to the machines.
 // From then on, the silence tracker watches the machines for signs of life.
 
-// launchNextBatch commits the launch of the run's next batch of machines, and starts sending it to them.
+// launchNextBatch launches the run on its next batch of machines. It commits the launch, and then begins sending it to
+// those machines.
 func (r *runController) launchNextBatch(
 	ctx context.Context, run *saltpeter.Run, job *saltpeter.Job,
 ) (controllerStepResult, error) {
@@ -28,8 +29,8 @@ func (r *runController) launchNextBatch(
 	return stepAgain, nil
 }
 
-// nextStepAfterEmptyLaunch decides how the controller continues when a batch turned out to have no machines to launch.
-// It takes another step at once if the attempt changed the run. Otherwise it waits for a change.
+// nextStepAfterEmptyLaunch decides what the controller does after it tried to launch a batch and found no machines. If
+// the run has changed since runBeforeLaunch, the controller continues at once. Otherwise it waits for a change.
 func (r *runController) nextStepAfterEmptyLaunch(runBeforeLaunch *saltpeter.Run) controllerStepResult {
 	current, ok := r.leader.state.View().Run(r.num)
 	unchanged := ok && current.Counts == runBeforeLaunch.Counts // Counts is the number of targets in each state
@@ -64,8 +65,8 @@ func (r *runController) ensureNewestBatchPublished(
 	return stepIdle, nil
 }
 
-// startPublishing starts sending a launch (a request to start wrappers) to its machines in the background, and watches
-// those machines for silence. It stops sending the run's previous launch.
+// startPublishing begins to send a launch to its machines in the background. A launch is a request to start wrappers.
+// The function also watches those machines for silence, and stops sending the run's previous launch.
 func (r *runController) startPublishing(ctx context.Context, launch *saltpeter.Launch, job *saltpeter.Job) {
 	batch := r.getOrAddWatchedBatch(launch.ID)
 	r.leader.silence.watchTargets(batch, r.num, launch.Targets, launch.Machines, batch.startedAt)
@@ -77,8 +78,8 @@ func (r *runController) startPublishing(ctx context.Context, launch *saltpeter.L
 	r.publisher.start(ctx)
 }
 
-// watchPreviousLeaderTargets starts silence detection for the run's targets that an earlier leader launched and that
-// have not finished.
+// watchPreviousLeaderTargets takes over the run's unfinished targets from an earlier leader. It starts watching the
+// targets that were already launched, to detect machines that stop responding.
 func (r *runController) watchPreviousLeaderTargets(view View) {
 	r.watchingInherited = true
 

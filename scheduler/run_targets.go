@@ -95,8 +95,8 @@ func (r *runController) commitTargets(
 	return r.checkTargetsWereSet(err)
 }
 
-// checkTargetsWereSet returns an error if a proposal to set the run's targets, or to end the run, had no effect.
-// proposalErr is the error that the proposal returned, if any.
+// checkTargetsWereSet checks the outcome of a Raft proposal that sets the run's targets or ends the run. It returns an
+// error if the proposal had no effect. proposalErr is the proposal's own error, if any.
 func (r *runController) checkTargetsWereSet(proposalErr error) error {
 	view := r.leader.state.View()
 
@@ -130,13 +130,13 @@ func canLaunchImmediately(view View, run *saltpeter.Run, job *saltpeter.Job) boo
 		len(view.UsesOf(run.Num)) == 0
 }
 
-// spareCandidates is how many extra machines are kept as candidates for a job that picks only some of its machines
-// (number_of_targets). A spare is needed if a machine enters maintenance just before the machines are picked.
+// spareCandidates is how many extra machines are kept as candidates when a job sets number_of_targets. A spare takes
+// the place of a candidate that enters maintenance just before the final choice.
 const spareCandidates = 64
 
-// trimCandidateMachines shortens a shuffled list of candidates for a job that picks only some of them
-// (number_of_targets). This avoids writing the whole fleet to the Raft log for every run. It never changes which
-// machines are picked.
+// trimCandidateMachines shortens the shuffled list of machines for a job that runs on only a few of them
+// (number_of_targets). The job picks the same machines from the shorter list. The purpose is to avoid writing the whole
+// fleet to the Raft log for every run.
 func trimCandidateMachines(
 	view View, run *saltpeter.Run, job *saltpeter.Job, machines []saltpeter.ResolvedMachine, now time.Time,
 ) []saltpeter.ResolvedMachine {

@@ -80,8 +80,9 @@ func (s *Scheduler) Lead(ctx context.Context, term uint64) error {
 	return nil
 }
 
-// NotifyStateChanged must be called after each log entry is applied. Pass the runs that the entry changed. Set
-// jobsChanged if the entry changed a job's definition or its last handled scheduled time.
+// NotifyStateChanged tells the scheduler what a Raft log entry changed. Call it after applying each entry, with the
+// numbers of the changed runs. Set jobsChanged if the entry changed a job's definition, or recorded that one of a job's
+// scheduled times has been handled.
 //
 // NotifyStateChanged may be called from any goroutine and does not block.
 func (s *Scheduler) NotifyStateChanged(runs []uint64, jobsChanged bool) {
@@ -118,8 +119,8 @@ func (s *Scheduler) WrapperConnected(info saltpeter.WrapperInfo) {
 
 // Doubts reports whether the target's wrapper has been silent for so long that its machine may have rebooted.
 //
-// Callers use it when a machine reports a new boot ID. If Doubts returns true, the new ID points to a reboot. Otherwise
-// it points to a second host with the same name.
+// Callers use it when a machine reports a new boot ID. True suggests that the machine rebooted. False suggests that a
+// second host is using the same name.
 func (s *Scheduler) Doubts(ref saltpeter.TargetRef) bool {
 	l := s.current.Load()
 	return l != nil && l.reboots.isRebootSuspected(ref)

@@ -25,10 +25,11 @@ type silentTargetAction struct {
 // outcomeRetryDelay is how long to wait for a proposed target outcome to be applied before proposing it again.
 const outcomeRetryDelay = 5 * time.Second
 
-// decideSilentTargetAction decides whether to end a silent target, ping its machine or check it again later. It has no
-// side effects. lostAfter is how long a target with permission to start may be silent.
+// decideSilentTargetAction decides what to do about a target whose wrapper is silent: end the target, ping its machine
+// or check again later. It has no side effects.
 //
-// All points in time, including now, are activeTimeClock readings.
+// Once a target has permission to start, it may be silent for the duration lostAfter. The now argument and the target's
+// timestamps are readings of activeTimeClock.
 func decideSilentTargetAction(
 	target *watchedTarget, state saltpeter.TargetState, settings *saltpeter.Settings, lostAfter, now time.Duration,
 ) silentTargetAction {
@@ -48,8 +49,8 @@ func decideSilentTargetAction(
 	return newEndTargetAction(target, state, saltpeter.Lost, now, text)
 }
 
-// decideUnstartedTargetAction decides what to do about a silent target that was launched, but has no permission to
-// start yet.
+// decideUnstartedTargetAction decides what to do about a target that has gone silent before starting its command. The
+// target was launched, but has not yet received permission to start.
 func decideUnstartedTargetAction(
 	target *watchedTarget, settings *saltpeter.Settings, lostAfter, now time.Duration,
 ) silentTargetAction {
@@ -75,9 +76,9 @@ func decideUnstartedTargetAction(
 	return decideMissingWrapperAction(target, settings, latestCheck, now)
 }
 
-// decideMissingWrapperAction decides what to do about a machine that was sent a launch, but whose wrapper has not
-// connected. It uses pings to find out whether the machine is down. Unless the action ends the target, the next check
-// is no later than latestCheck.
+// decideMissingWrapperAction decides what to do when a machine was told to start a wrapper, but the wrapper has not
+// connected. The action is to wait, to ping the machine, or to mark it unreachable. When waiting or pinging, the action
+// schedules another check no later than latestCheck.
 func decideMissingWrapperAction(
 	target *watchedTarget, settings *saltpeter.Settings, latestCheck, now time.Duration,
 ) silentTargetAction {

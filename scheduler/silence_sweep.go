@@ -12,12 +12,12 @@ import (
 // The silenceTracker decides what to do about each of them. This file carries out those decisions, by pinging machines
 // and by passing outcomes to the runs' controllers.
 
-// maxPingClockLag is how long this process may be suspended during a ping. After a longer suspension, a missing
-// response doesn't show that a machine is down.
+// maxPingClockLag is the longest suspension of this process that a ping tolerates. If the process was suspended for
+// longer, a missing response doesn't prove that the machine is down.
 const maxPingClockLag = 2 * time.Second
 
-// monitorSilentTargets periodically checks for targets that have gone silent, and pings their machines or ends them. It
-// also advances the activeTimeClock, and runs until ctx is done.
+// monitorSilentTargets periodically looks for targets that have stopped reporting, until ctx is done. It either pings
+// the machine of such a target, or records the target as ended. Each pass also advances the activeTimeClock.
 func (l *leaderTermState) monitorSilentTargets(ctx context.Context) {
 	var pings sync.WaitGroup
 	defer pings.Wait()
@@ -45,11 +45,11 @@ func (l *leaderTermState) monitorSilentTargets(ctx context.Context) {
 	}
 }
 
-// watchReconnectedTargets resumes silence detection for wrappers that were assumed lost and have reconnected. Otherwise
-// a second silence would go unnoticed, and could block the job's next run forever.
+// watchReconnectedTargets resumes monitoring the wrappers that have reconnected after being assumed lost. Without this,
+// a wrapper that went silent again could block the job's next run forever.
 //
-// It returns the runs that have such wrappers. Pass the result to the next call as scannedRuns, so that unchanged runs
-// are skipped.
+// It returns the runs that have reconnected wrappers. Pass this map to the next call as scannedRuns, so that unchanged
+// runs are skipped.
 func (l *leaderTermState) watchReconnectedTargets(
 	view View, scannedRuns map[uint64]*saltpeter.Run, now time.Duration,
 ) map[uint64]*saltpeter.Run {

@@ -14,8 +14,9 @@ import (
 // targets whose check is due. A heartbeat just records the time of contact and doesn't touch the heap, so it is cheap.
 // All times are activeTimeClock readings.
 
-// silenceTracker detects targets whose wrapper or machine has gone silent. It watches each target from its launch until
-// it has an outcome. If a wrapper reconnects after the leader has given up on it, its target is watched again.
+// silenceTracker detects when a wrapper or its machine goes silent during a run. It watches each target (one machine in
+// one run) from launch until the target has a result. It resumes watching if the wrapper reconnects after the leader
+// has given up.
 type silenceTracker struct {
 	mu       sync.Mutex // guards the fields below and everything that they point to
 	targets  map[saltpeter.TargetRef]*watchedTarget
@@ -24,8 +25,8 @@ type silenceTracker struct {
 	heap     heap[*watchedTarget] // ordered by nextCheck
 }
 
-// launchMachineKey identifies a target by its launch and machine, the two values that its wrapper sends when it
-// connects.
+// launchMachineKey identifies one machine in a run by launch ID and machine name. A wrapper sends these two values when
+// it connects.
 type launchMachineKey struct {
 	launch  saltpeter.LaunchID
 	machine string
@@ -77,8 +78,10 @@ func (t *silenceTracker) markBatchWrapperless(batch *watchedLaunchBatch) {
 	batch.wrapperless = true
 }
 
-// watchTargets starts watching targets of a run as part of batch, and measures their silence from now. The slices
-// targets and machines hold each target's index and machine name. Targets that are already watched are ignored.
+// watchTargets starts tracking how long the given targets of a run stay silent. It adds each target to the batch,
+// unless the target is already tracked.
+//
+// targets[i] is a target's index in the run, and machines[i] is the name of that target's machine.
 func (t *silenceTracker) watchTargets(
 	batch *watchedLaunchBatch, run uint64, targets []uint32, machines []string, now time.Duration,
 ) {
@@ -124,8 +127,8 @@ func (t *silenceTracker) getOrAddMachineLocked(name string) *watchedMachine {
 	return m
 }
 
-// setSplayDelays gives each of the batch's targets extra time to start, because its wrapper first waits out a start
-// delay (splay). The remainingDelay callback returns how much of a machine's delay is left.
+// setSplayDelays gives each target in the batch extra time to start, to allow for its machine's start delay (splay).
+// The remainingDelay callback returns how much of that delay is left.
 func (t *silenceTracker) setSplayDelays(
 	batch *watchedLaunchBatch, now time.Duration, remainingDelay func(machine string) time.Duration,
 ) {
@@ -136,8 +139,8 @@ func (t *silenceTracker) setSplayDelays(
 	}
 }
 
-// watchReconnectedTarget restarts silence detection for a target whose wrapper reconnected after the leader had given
-// up on it. Earlier information about the target is discarded, and silence is measured from the given time.
+// watchReconnectedTarget resumes monitoring a machine that the leader had given up on, after the machine's wrapper has
+// reconnected. The tracker discards its old record of the machine, and measures silence from the given time.
 func (t *silenceTracker) watchReconnectedTarget(target *saltpeter.Target, now time.Duration) {
 	t.mu.Lock()
 	old := t.targets[target.Ref]
@@ -152,8 +155,8 @@ func (t *silenceTracker) watchReconnectedTarget(target *saltpeter.Target, now ti
 	}
 }
 
-// silentTargets returns the targets whose wrapper has been silent for so long that their machine may have rebooted.
-// maxSilence returns the threshold for a run. A threshold below minSilenceToSuspectReboot is raised to it.
+// silentTargets returns the targets whose wrapper has been silent for so long that the machine may have rebooted. The
+// maxSilence callback gives the threshold for each run. The threshold is always at least minSilenceToSuspectReboot.
 func (t *silenceTracker) silentTargets(
 	now time.Duration, maxSilence func(run uint64) time.Duration,
 ) (refs []saltpeter.TargetRef) {
@@ -215,8 +218,10 @@ type silenceSweepResult struct {
 	toPing []string
 }
 
-// checkDueTargets looks at every target whose check is due, and returns which targets to end and which machines to
-// ping. It also schedules each target's next check, and stops watching targets that have finished.
+// checkDueTargets checks the targets that are due for a check. The result lists the targets that must be ended and the
+// machines that must be pinged.
+//
+// It also schedules each target's next check, or stops watching the target if it has finished.
 func (t *silenceTracker) checkDueTargets(view View, now time.Duration) (result silenceSweepResult) {
 	due := t.popTargetsDueForCheck(now)
 	if len(due) == 0 {

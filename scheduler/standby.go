@@ -13,32 +13,33 @@ import (
 // connected to a node and waits for launches. This saves the time that the launcher needs to start a wrapper. Like any
 // wrapper, it must still ask for permission to start each command.
 type StandbyWrappers interface {
-	// Waits reports whether a standby (pre-started) wrapper is connected from the machine. Only wrappers with the given
-	// place count; see [Prestarter.Place].
+	// Waits reports whether the machine has a connected standby (pre-started) wrapper for the given place. A place is
+	// usually the wrapper's path; see [Prestarter.Place].
 	Waits(machine, place string) bool
-	// Hand sends a launch to the standby (pre-started) wrappers of the launch's machines. It returns the indexes of the
-	// targets to which the launch was certainly not sent.
+	// Hand asks standby (pre-started) wrappers to run a job on their machines. It returns the indexes of the targets
+	// that definitely did not get the request.
 	Hand(ctx context.Context, place string, launch *saltpeter.Launch, run saltpeter.LaunchedRun) (undelivered []uint32)
 }
 
 // Prestarter is implemented by launchers that can start standby wrappers before a job is due.
 type Prestarter interface {
-	// Place returns the job's place: a key, usually the wrapper's path, that says which standby (pre-started) wrappers
-	// can run the job. Jobs with the same place share their wrappers. Place returns "" if the job can't use any.
+	// Place returns a key that says which pre-started wrappers can run the job. The key is usually the wrapper's path,
+	// and jobs with the same key share wrappers. Place returns "" if the job can't use a pre-started wrapper.
 	Place(job *saltpeter.Job) string
-	// Summon starts a standby wrapper on each of the machines. The wrappers connect at different times within spread.
-	// Success does not guarantee that a wrapper will connect.
+	// Summon starts a standby (pre-started) wrapper on each of the machines. The wrappers stagger their connections
+	// over the duration given by the spread argument. A nil error does not guarantee that any wrapper will connect.
 	Summon(ctx context.Context, job *saltpeter.Job, machines []string, spread time.Duration) error
-	// Judged reports whether the job's target expression depends on Salt grains or pillar, which each machine must
-	// check itself. If so, a machine's standby wrapper is used only after [Prestarter.Judge] has confirmed the match.
+	// Judged reports whether the job needs a call to [Prestarter.Judge] before it can use a pre-started wrapper. This
+	// is the case if the job selects machines by Salt grains or pillar data, because each machine must check that data
+	// itself.
 	Judged(job *saltpeter.Job) bool
 	// Judge asks the machines whether their own Salt grains or pillar data match the job's target expression. It
 	// returns the machines that match.
 	Judge(ctx context.Context, job *saltpeter.Job, machines []string) (confirmed []string, err error)
 }
 
-// standbyLauncherFor returns the launcher that starts standby (pre-started) wrappers for the job, and the result of its
-// [Prestarter.Place]. It returns nil and "" if the job can't use standby wrappers.
+// standbyLauncherFor returns the launcher that can start the job's wrappers in advance, and the path of the wrapper
+// binary. It returns nil and "" if the job can't use such wrappers.
 func (l *leaderTermState) standbyLauncherFor(settings *saltpeter.Settings, job *saltpeter.Job) (Prestarter, string) {
 	if l.options.Waiters == nil || !settings.AllowsStandby() {
 		return nil, ""
@@ -57,8 +58,9 @@ func (l *leaderTermState) standbyLauncherFor(settings *saltpeter.Settings, job *
 	return nil, ""
 }
 
-// sendToStandbyWrappers sends a launch to those of its machines that have a standby (pre-started) wrapper. It returns
-// the launch split in two: the machines that it was sent to, and the rest. A half without machines is nil.
+// sendToStandbyWrappers sends a launch to the machines on which a wrapper is already running and waiting for work. It
+// returns one launch for the machines that it reached, and another for the remaining machines. Either launch is nil if
+// it would have no machines.
 func (p *launchPublisher) sendToStandbyWrappers(
 	ctx context.Context, launch *saltpeter.Launch,
 ) (dispatched, rest *saltpeter.Launch) {
@@ -95,8 +97,9 @@ func (p *launchPublisher) sendToStandbyWrappers(
 	return splitLaunch(launch, restTargets)
 }
 
-// keepConfirmedMachines returns a copy of a launch with only the machines whose own Salt grains or pillar are known to
-// match the job. It also returns the target indexes of the other machines.
+// keepConfirmedMachines returns a copy of the launch that has only the confirmed machines. A machine is confirmed if
+// its own Salt grains or pillar are known to match the job. otherTargets holds the target indexes of the machines that
+// were left out.
 func (p *launchPublisher) keepConfirmedMachines(
 	view View, run *saltpeter.Run, launch *saltpeter.Launch,
 ) (kept *saltpeter.Launch, otherTargets []uint32) {
@@ -119,8 +122,8 @@ func (p *launchPublisher) keepConfirmedMachines(
 	return kept, otherTargets
 }
 
-// splitLaunch splits a launch in two: rest gets the targets in restTargets, and dispatched gets all others. A half
-// without targets is nil. It may reorder restTargets.
+// splitLaunch splits a launch into two. The second one gets restTargets, and the first one gets all other targets. A
+// result is nil if it would have no targets. splitLaunch may reorder restTargets.
 func splitLaunch(launch *saltpeter.Launch, restTargets []uint32) (dispatched, rest *saltpeter.Launch) {
 	if len(restTargets) == len(launch.Targets) {
 		return nil, launch
@@ -143,8 +146,8 @@ func splitLaunch(launch *saltpeter.Launch, restTargets []uint32) (dispatched, re
 	return dispatched, rest
 }
 
-// machinesThatCompletedLastRun returns the machines that succeeded, failed or timed out in the job's last run.
-// Their Salt grains or pillar data must have matched the job at that time.
+// machinesThatCompletedLastRun returns the machines that succeeded, failed or timed out in the job's last run. These
+// machines ran the command, so they are known to have matched the job's target at that time.
 func machinesThatCompletedLastRun(view View, run *saltpeter.Run) map[string]bool {
 	last := recentRunWithSameJobSpec(view, run)
 	if last == nil {
@@ -160,11 +163,11 @@ func machinesThatCompletedLastRun(view View, run *saltpeter.Run) map[string]bool
 	return ran
 }
 
-// sendLaunchesToNewStandbys sends a machine's pending launches to its standby (pre-started) wrapper as soon as that
-// wrapper connects. It runs until ctx is done.
+// sendLaunchesToNewStandbys watches for new connections from standby wrappers, and sends each wrapper the pending
+// launches of its machine. A standby wrapper is one that was started in advance. The method runs until ctx is done.
 //
-// This helps when the launcher can't reach the machine. It also recovers launches that were lost because the wrapper
-// was connected to a node that failed.
+// This lets a job start even if the launcher can't reach the machine, or if an earlier launch was lost when a node
+// failed.
 func (l *leaderTermState) sendLaunchesToNewStandbys(ctx context.Context) {
 	var wg sync.WaitGroup
 	defer wg.Wait()

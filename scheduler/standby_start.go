@@ -12,10 +12,11 @@ import (
 // tries that machine again.
 
 const (
-	// maxStandbyConnectSpread is the longest period over which newly started standby wrappers spread their connections.
+	// maxStandbyConnectSpread limits how long a standby (pre-started) wrapper may delay its first connection. The
+	// delays keep many new wrappers from connecting at once.
 	maxStandbyConnectSpread = 5 * time.Second
-	// connectSpreadPerStandby is the average time between the connections of standby (pre-started) wrappers that are
-	// started together. For example, 500 wrappers spread their connections over one second.
+	// connectSpreadPerStandby keeps pre-started (standby) wrappers from all connecting at once. It is the average gap
+	// between two connections, so 500 wrappers connect over one second.
 	connectSpreadPerStandby = 2 * time.Millisecond
 )
 
@@ -23,16 +24,19 @@ const (
 // Attempts fail if the machine is down, or if its version of the wrapper has no standby mode.
 var standbyStartBackoffs = [...]time.Duration{30 * time.Second, 2 * time.Minute, 10 * time.Minute, 30 * time.Minute}
 
-// standbyWrapperKey identifies a standby wrapper by its machine and its install path (see [Prestarter.Place]).
+// standbyWrapperKey identifies a standby wrapper, which is a wrapper that was started ahead of time to wait for runs.
+// wrapperPath is where the wrapper is installed on the machine (see [Prestarter.Place]).
 type standbyWrapperKey struct{ machine, wrapperPath string }
 
-// standbyStartBackoff tracks the attempts to start a standby wrapper on one machine.
+// standbyStartBackoff spaces out the attempts to start a standby wrapper on one machine. A standby wrapper connects
+// ahead of time and waits for jobs.
 type standbyStartBackoff struct {
 	attempts  int
 	notBefore time.Time // earliest time for the next attempt
 }
 
-// startStandbyWrappers starts a standby wrapper on each matched machine that has none and is not under maintenance.
+// startStandbyWrappers starts wrappers ahead of time on the job's machines, where they wait for a run. It skips
+// machines that already have such a wrapper or are under maintenance.
 func (p *targetPrefetcher) startStandbyWrappers(
 	ctx context.Context, job *saltpeter.Job, wrapperPath string, matched []saltpeter.ResolvedMachine,
 ) {

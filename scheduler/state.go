@@ -37,15 +37,16 @@ type View interface {
 	// the run. The yield function may modify the slice.
 	CatchUpCandidates(nowMillis int64, yield func(job string, machines []string))
 
-	// Backs yields the runs in which a wrapper has come back: it reconnected after the leader had given up on it.
+	// Backs yields each run in which a lost wrapper is back. Such a wrapper reconnected after the leader had given up
+	// on it.
 	Backs(yield func(*saltpeter.Run) bool)
 
-	// Held returns the earlier run that the given run is queued behind, or nil if the run is not queued.
+	// Held returns the earlier run that blocks the given run. It returns nil if the given run is not queued.
 	Held(run uint64) *saltpeter.Run
 	// UsesOf returns the names of the limited resources that the run uses.
 	UsesOf(run uint64) []string
-	// FindsPlace reports whether one of the run's waiting machines could start now, because the limited resources that
-	// it needs have a free slot.
+	// FindsPlace reports whether a run can start on one of its waiting machines now. This requires a free slot in each
+	// shared resource that the run uses.
 	FindsPlace(run uint64) bool
 	// StartBy returns the deadline for starting the run's machines in Unix milliseconds, or 0 if there is none. The
 	// reason is the text to record for machines that miss the deadline.
@@ -53,16 +54,16 @@ type View interface {
 	// Doubtful yields the finished runs in which the leader had to assume a result, because a machine never reported
 	// one. It covers only runs that ended after the given time, in Unix milliseconds.
 	Doubtful(sinceMillis int64, yield func(*saltpeter.Run) bool)
-	// EndsRestarted reports whether the leader may end a target because its machine rebooted. It is false until all
-	// nodes have been upgraded to support that.
+	// EndsRestarted reports whether the leader may mark a command as ended when the command's machine has rebooted. It
+	// returns false until every node runs a version with this feature.
 	EndsRestarted() bool
 	// Target returns the state of one machine in one run.
 	Target(ref saltpeter.TargetRef) (saltpeter.Target, bool)
-	// TargetsOf yields the run's targets in order, starting at the index from.
+	// TargetsOf yields the run's targets in order. The from argument is the index of the first target to yield.
 	TargetsOf(run uint64, from uint32, yield func(saltpeter.Target) bool)
 
-	// KeptFrom returns the reason why a machine is in maintenance at the given time, in Unix milliseconds. It returns
-	// "" if the machine is not in maintenance.
+	// KeptFrom returns the reason why maintenance keeps jobs off a machine, or "" if the machine is not in maintenance.
+	// millis is the time to check, in Unix milliseconds.
 	KeptFrom(machine string, millis int64) string
 	// Keeps reports whether a job is paused or in maintenance at the given time, in Unix milliseconds.
 	Keeps(job *saltpeter.Job, millis int64) bool
@@ -84,8 +85,8 @@ type ReplicatedState interface {
 	// Claim proposes claims, which are requests to run or skip a job at a scheduled time. It returns one result for
 	// each claim, in the same order.
 	Claim(ctx context.Context, claims []saltpeter.Claim) ([]saltpeter.ClaimResult, error)
-	// ApplyConfig activates a configuration as of now. The caller must have run or skipped every scheduled time up to
-	// now, and none after it.
+	// ApplyConfig activates a configuration at the given time. The caller must already have started or skipped
+	// everything that was due by that time, and nothing that is due later.
 	ApplyConfig(ctx context.Context, candidate PendingConfig, now time.Time) error
 
 	// SetTargets records the run's machines, in the given order. If several callers do this for one run, the first list
@@ -96,8 +97,9 @@ type ReplicatedState interface {
 	SetTargetsAndLaunch(
 		ctx context.Context, run uint64, machines []saltpeter.ResolvedMachine,
 	) (*saltpeter.Launch, error)
-	// LaunchBatch commits and returns the launch for one batch of the run's machines. Batches are numbered from 0, and
-	// repeating a number returns the same launch. The result is nil if the batch has no machines left to launch.
+	// LaunchBatch commits the decision to launch one batch of the run's machines, and returns the resulting Launch.
+	// Batches are numbered from 0. A repeated call for the same batch returns the same Launch. It returns nil if the
+	// batch has no machines left to launch.
 	LaunchBatch(ctx context.Context, run uint64, batch int) (*saltpeter.Launch, error)
 	// ExecuteBatch is like LaunchBatch, but for a job that runs without a wrapper. It also gives the batch's machines
 	// permission to start. It fails with CodeConflict if a node in the cluster is too old to support this.
@@ -112,13 +114,14 @@ type ReplicatedState interface {
 
 	// Retry starts a new attempt for each of the given runs whose retry is due.
 	Retry(ctx context.Context, runs []uint64) error
-	// StartPlanned starts or skips the given planned starts (manual runs requested in advance), which must be due.
+	// StartPlanned takes the IDs of manual runs that users requested in advance, and starts or skips each one. All of
+	// them must be due.
 	StartPlanned(ctx context.Context, ids []string) error
 	// CatchUp starts a job on machines that missed its scheduled run. It ignores machines that no longer need to catch
 	// up. If the list is very long, it may leave some machines for a later call.
 	CatchUp(ctx context.Context, job string, machines []string) error
-	// PullMarks repairs the damage of a clock that ran ahead. In all jobs, it marks the scheduled times after tick (in
-	// Unix seconds) as not yet handled.
+	// PullMarks rewinds the schedules of all jobs after a clock has run ahead. Scheduled times later than the tick
+	// argument (in Unix seconds) no longer count as handled.
 	PullMarks(ctx context.Context, tick int64) error
 }
 

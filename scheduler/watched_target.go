@@ -9,7 +9,7 @@ import (
 // These types hold what the silenceTracker knows about targets, machines and batches. The tracker's lock guards them.
 // All times are activeTimeClock readings.
 
-// never takes the place of an activeTimeClock reading for an event that has not happened.
+// never is a sentinel time that means that an event has not happened. Real times come from activeTimeClock.
 const never = time.Duration(-1)
 
 // watchedTarget holds the liveness information for one launched target (a machine in a job run). All times are

@@ -17,7 +17,7 @@ import (
 const maxRunningCheckInterval = 15 * time.Second
 
 // pollRunningMachines periodically asks the machines whether the command is still running. Each "yes" counts as a
-// heartbeat. A machine's first "yes" also marks its target as started.
+// heartbeat. The first "yes" from a machine also marks the command as started there.
 func (w *wrapperlessLaunch) pollRunningMachines(ctx context.Context) {
 	for ctx.Err() == nil {
 		// Ask several times before a silent target would be assumed lost.

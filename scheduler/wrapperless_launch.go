@@ -36,7 +36,8 @@ type DirectLauncher interface {
 }
 
 // wrapperlessLaunch tracks a command that Salt runs directly on one batch of machines, without a wrapper process. It
-// polls until every machine has a result. If a result is overdue, it assumes one, but keeps polling for a while.
+// polls until every machine has a result. An overdue machine gets an assumed result, but polling for the real one
+// continues for a while.
 //
 // After a change of leader, the new leader only polls for results. It never sends the command again.
 type wrapperlessLaunch struct {
@@ -84,8 +85,8 @@ func (r *runController) launchWithoutWrappers(
 	return stepAgain, nil
 }
 
-// adoptWrapperlessLaunch starts polling for the results of the run's newest batch, if an earlier leader launched that
-// batch without wrappers. It does nothing if the batch is already being tracked.
+// adoptWrapperlessLaunch takes over a batch of commands that a previous leader launched without wrappers. It starts
+// polling for the results of the run's newest batch, unless this leader already tracks that batch.
 func (r *runController) adoptWrapperlessLaunch(ctx context.Context, run *saltpeter.Run, job *saltpeter.Job) {
 	newest := run.Batches[len(run.Batches)-1]
 	if r.lastWrapperless == newest.Launch {
@@ -110,8 +111,8 @@ func (r *runController) adoptWrapperlessLaunch(ctx context.Context, run *saltpet
 	}
 }
 
-// trackWrapperlessLaunch starts a goroutine that follows a command that Salt executes without a wrapper process.
-// proposedAt is when this node proposed the launch, or zero if an earlier leader did.
+// trackWrapperlessLaunch starts a goroutine to monitor a launch without a wrapper, in which Salt runs the command
+// directly. proposedAt is when this node proposed the launch. It is zero if an earlier leader proposed it.
 func (r *runController) trackWrapperlessLaunch(
 	ctx context.Context, launch *saltpeter.Launch, job *saltpeter.Job, proposedAt time.Time,
 ) {
@@ -141,8 +142,8 @@ func (r *runController) trackWrapperlessLaunch(
 	r.leader.wrapperlessLaunches.Go(func() { tracked.run(ctx) })
 }
 
-// run sends the command to the machines, unless an earlier leader launched it. It then polls the machines until no more
-// results are expected.
+// run sends the command to the machines, and polls them until no more results are expected. If an earlier leader
+// launched the command, this method only polls.
 func (w *wrapperlessLaunch) run(ctx context.Context) {
 	ctx, cancel := context.WithCancel(ctx)
 	var wg sync.WaitGroup

@@ -20,11 +20,11 @@ const (
 	// maxResultPollInterval is the longest time between polls for results while a machine may still be running the
 	// command.
 	maxResultPollInterval = 2 * time.Second
-	// lateResultPollInterval is the time between polls once the leader has assumed an outcome for every missing result.
-	// A result that arrives late replaces the assumed outcome.
+	// lateResultPollInterval is how often the leader polls for late results. It applies after the leader has given up
+	// waiting and recorded a presumed outcome for each missing result. A late result replaces the presumed outcome.
 	lateResultPollInterval = 30 * time.Second
-	// lateResultPollPeriod is how long the leader keeps polling after it has assumed an outcome for every missing
-	// result.
+	// lateResultPollPeriod is how long the leader keeps polling for late results. The period begins once the leader has
+	// guessed an outcome for every machine that has not reported.
 	lateResultPollPeriod = 15 * time.Minute
 
 	// maxChunkBytes is the size of the pieces in which a command's output is recorded.

@@ -14,12 +14,13 @@ import (
 // must reach each machine at most once, and only the current leader may send it. A retry therefore covers only the
 // machines that were certainly not reached, and first proves that this node is still the leader.
 
-// maxLeadershipProofAge is how long a node may still send a command after proposing its launch. The commit proves only
-// that the node was the leader at the time of the proposal. This limit keeps a former leader from sending commands.
+// maxLeadershipProofAge keeps a former leader from sending commands to machines. A node proposes a launch through Raft,
+// and must then send the command within this time. The commit proves only that the node was the leader when it made the
+// proposal.
 const maxLeadershipProofAge = 2 * time.Second
 
-// executeWithRetry executes the command on the launch's machines. It retries the machines that were certainly not
-// reached, until the time allowed for starting (the start window) has passed.
+// executeWithRetry executes the command on the launch's machines. It tries a machine again only if the command
+// definitely did not reach that machine. It gives up when the StartWindow timeout expires.
 func (w *wrapperlessLaunch) executeWithRetry(ctx context.Context) {
 	proposedAt := w.proposedAt
 	for attempt := 1; ; attempt++ {
@@ -85,7 +86,7 @@ func (w *wrapperlessLaunch) executeOnce(ctx context.Context, proposedAt time.Tim
 	return err
 }
 
-// batchIndexInRun returns the index of the launch among the run's batches, or 0 if it is not found.
+// batchIndexInRun returns the index of the batch that w launches. It returns 0 if the run or the batch is not found.
 func (w *wrapperlessLaunch) batchIndexInRun() int {
 	run, ok := w.leader.state.View().Run(w.launch.Run)
 	if !ok {
@@ -104,8 +105,8 @@ func (w *wrapperlessLaunch) launchForUnreachedTargets() *saltpeter.Launch {
 	return w.filterUnreachedTargets(func(t saltpeter.Target) bool { return !t.Killing })
 }
 
-// filterUnreachedTargets returns a copy of the launch with only the unfinished targets that have not received the
-// command and that keep accepts.
+// filterUnreachedTargets returns a copy of the launch with fewer targets. A target stays if it is unfinished, it has
+// not received the command, and keep(target) is true.
 func (w *wrapperlessLaunch) filterUnreachedTargets(keep func(saltpeter.Target) bool) *saltpeter.Launch {
 	unfinished := w.unfinishedTargets()
 	w.mu.Lock()
@@ -114,8 +115,8 @@ func (w *wrapperlessLaunch) filterUnreachedTargets(keep func(saltpeter.Target) b
 	return w.narrowLaunchTo(slices.DeleteFunc(unfinished, excluded))
 }
 
-// markTargetsNotStarted records a "not started" outcome for every target in remaining, with the cause and text from
-// update. None of those targets may have received the command.
+// markTargetsNotStarted records a "not started" outcome for all of the remaining targets. The given update supplies the
+// cause and text. The caller must be sure that none of these targets received the command.
 func (w *wrapperlessLaunch) markTargetsNotStarted(
 	ctx context.Context, remaining *saltpeter.Launch, update saltpeter.Update,
 ) {
@@ -157,8 +158,8 @@ func (w *wrapperlessLaunch) skipTargetsInMaintenance(ctx context.Context) {
 	w.commitTargetReports(ctx, reports)
 }
 
-// recordPublishDelay records how long retries have delayed the command on the given machines, measured from the first
-// attempt to send it.
+// recordPublishDelay records that the command was sent late to the given machines because of retries. The delay is
+// measured from the first attempt.
 func (w *wrapperlessLaunch) recordPublishDelay(machines []string, delay time.Duration) {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -23,8 +23,8 @@ type killAttemptState struct {
 	hardStopSent bool          // whether the machine was asked to stop the command immediately
 }
 
-// stopKilledCommands asks machines to stop the command if their target is being killed. The first request is a soft
-// stop. A hard stop follows after the job's kill_grace.
+// stopKilledCommands carries out pending kill requests by asking the affected machines to stop the command. It first
+// sends a soft stop. A later call sends a hard stop once the job's kill_grace period has passed.
 func (w *wrapperlessLaunch) stopKilledCommands(ctx context.Context, unfinished []saltpeter.Target, now time.Duration) {
 	var needSoftStop, needHardStop []string
 	for i := range unfinished {
@@ -76,8 +76,8 @@ func (w *wrapperlessLaunch) stopCommand(ctx context.Context, machines []string, 
 	return err == nil
 }
 
-// takeOverdueOutcomes returns the outcome Killed or TimedOut for each target whose result is overdue. It returns each
-// target at most once per outcomeRetryDelay.
+// takeOverdueOutcomes gives up on targets whose results are overdue, and returns a Killed or TimedOut outcome for each.
+// After it returns a target, it leaves that target out until outcomeRetryDelay has passed.
 func (w *wrapperlessLaunch) takeOverdueOutcomes(
 	unfinished []saltpeter.Target, now time.Duration,
 ) []saltpeter.TargetEnd {
@@ -93,8 +93,9 @@ func (w *wrapperlessLaunch) takeOverdueOutcomes(
 	return ends
 }
 
-// assumedOutcomeIfOverdue returns the outcome Killed or TimedOut if the target's result is overdue, and nil otherwise.
-// A result is overdue once assumeResultDelay has passed since a kill request or since the job's timeout.
+// assumedOutcomeIfOverdue decides whether to stop waiting for a machine's result. It returns a Killed outcome if the
+// command was asked to stop at least assumeResultDelay ago, or a TimedOut outcome if the job's timeout expired that
+// long ago. Otherwise it returns nil.
 func (w *wrapperlessLaunch) assumedOutcomeIfOverdue(t *saltpeter.Target, now time.Duration) *saltpeter.TargetEnd {
 	end := &saltpeter.TargetEnd{Target: t.Ref.Target, From: t.State}
 	kill := w.kills[t.Machine]

@@ -77,8 +77,8 @@ func (f *bufferedLogFile) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// endRecord must be called after each record. If part of the record is already in the file, it writes the rest right
-// away, so that log rotation can't split the record across two files.
+// endRecord marks the end of a record, and must be called after each one. If part of the record is already in the file,
+// endRecord flushes the rest. This keeps log rotation from splitting the record across two files.
 func (f *bufferedLogFile) endRecord() error {
 	if !f.midRecord {
 		return nil
@@ -110,8 +110,8 @@ func (f *bufferedLogFile) flush() error {
 	return nil
 }
 
-// reopenIfRotated reopens the log file if another process has renamed or removed it. After any change by another
-// process, it saves a new checkpoint, so that a rollback does not undo that change.
+// reopenIfRotated reopens the log file if another process has renamed or removed it. If another process has changed the
+// file in any way, it also saves a new checkpoint, so that a rollback keeps the change.
 func (f *bufferedLogFile) reopenIfRotated() error {
 	id, size, err := f.batch.logs.disk.stat(f.path)
 	switch {

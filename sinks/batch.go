@@ -94,9 +94,10 @@ func (b *logWriteBatch) openFiles(items []eventWithLogName) error {
 	return b.logs.persistCursor(updated)
 }
 
-// writeRecords appends a record for each event to its log file, and returns the sequence number of the first
-// unprocessed event. It stops early if the batch is full. It also stops if an event's output has not reached this node
-// yet, and then sets waitErr.
+// writeRecords appends each event to its log file. It returns the sequence number at which the next batch should begin.
+//
+// It stops early if the batch is full, or if an event's output has not reached this node yet. Only the second case sets
+// waitErr.
 func (b *logWriteBatch) writeRecords(ctx context.Context, events eventRange) (next uint64, waitErr, err error) {
 	for i := range events.items {
 		e := &events.items[i].event

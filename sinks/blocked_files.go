@@ -87,8 +87,8 @@ func (l *LogFiles) backfillBlockedFile(ctx context.Context, dir, name string) er
 	return nil
 }
 
-// abortBatchOnOpenError is the openErrorHandler for retrying a blocked log file. It aborts the batch with
-// errStillBlocked.
+// abortBatchOnOpenError wraps err in errStillBlocked, which aborts the current batch. It is the openErrorHandler to use
+// when retrying a log file that could not be opened earlier.
 func abortBatchOnOpenError(_ string, _ uint64, err error) error {
 	return fmt.Errorf("%w: %w", errStillBlocked, err)
 }

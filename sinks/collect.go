@@ -36,16 +36,17 @@ type eventWithLogName struct {
 	event saltpeter.Event
 }
 
-// eventRange holds the events to be logged from one range of the change feed.
+// eventRange is the result of reading part of the cluster's event stream. It holds the events that need to be logged.
 type eventRange struct {
 	items []eventWithLogName
 	next  uint64 // first sequence number after the range
 }
 
-// readEventRange reads one batch of events from the change feed, with sequence numbers in [from, to). It keeps an event
-// only if includeFile accepts the name of the event's log file.
+// readEventRange reads one batch of events from the change feed, with sequence numbers in [from, to). Each event
+// belongs in a log file, and includeFile selects the files whose events are wanted.
 //
-// If the feed has already dropped some of the events, the log file named gapLogName gets a record that says so.
+// If the feed has lost some of the events, the batch includes a note about the gap. That note goes to the log file
+// named gapLogName.
 func (l *LogFiles) readEventRange(
 	from, to uint64, gapLogName string, includeFile func(name string) bool,
 ) (eventRange, error) {

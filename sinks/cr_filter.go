@@ -10,8 +10,8 @@ import (
 //
 //	"10%\r20%\r100%\r\ndone\n" becomes "100%\ndone\n"
 
-// maxSegmentBytes is how much of an unfinished line of output is held in memory. Longer text is read again from the
-// stored output when the line ends.
+// maxSegmentBytes limits how much of an unfinished output line is buffered in memory. If the text is longer, it is
+// reread from storage once the line is complete.
 const maxSegmentBytes = 64 << 10
 
 // ApplyCarriageReturns removes the text that carriage returns overwrite in each line, so "10%\r20%\r" becomes "20%".
@@ -36,8 +36,8 @@ type crDelimitedSegment struct {
 	data        []byte // the segment's bytes, unless it is too long to hold in memory
 }
 
-// appendBytes extends the segment by p, which begins at the given offset in the stream. Once the segment is longer than
-// limit, the bytes are only counted.
+// appendBytes appends p to the segment. offset is the position of p in the stream. Once the segment exceeds the given
+// limit, its size keeps growing but no more bytes are stored.
 func (s *crDelimitedSegment) appendBytes(p []byte, offset, limit int64) {
 	if s.size == 0 {
 		s.start, s.data = offset, s.data[:0]
@@ -48,10 +48,11 @@ func (s *crDelimitedSegment) appendBytes(p []byte, offset, limit int64) {
 	}
 }
 
-// carriageReturnFilter removes the text that carriage returns overwrite from a stream, roughly as a terminal would. Of
-// each line, it keeps the last non-empty segment between carriage returns.
+// carriageReturnFilter removes overwritten text from a stream, such as the old states of a progress bar. It splits each
+// line at carriage returns, and keeps only the last non-empty part.
 //
-// Memory use is bounded for lines of any length: a segment that is too long to buffer is reread from the source.
+// Memory use is bounded for lines of any length. If a part is too long to buffer, the filter rereads it from the
+// source.
 type carriageReturnFilter struct {
 	emit   func(p []byte) error
 	reread func(start, size int64) error // reads a range of the stream again and emits it
@@ -116,8 +117,8 @@ func (f *carriageReturnFilter) appendToSegment(p []byte) {
 	}
 }
 
-// handleCarriageReturn starts a new segment of the line. The segment that has just ended replaces the one before it,
-// unless it is empty.
+// handleCarriageReturn saves the current segment of the line as f.previous, and starts a new segment. It does nothing
+// if the current segment is empty.
 func (f *carriageReturnFilter) handleCarriageReturn() {
 	if f.current.size > 0 {
 		f.previous, f.current = f.current, f.previous

@@ -28,11 +28,13 @@ type Options struct {
 const (
 	// warnInterval is the minimum time between two log messages about the same kind of problem.
 	warnInterval = time.Minute
-	// pauseFactor makes the pause after a batch nine times as long as the batch, so writing takes a tenth of the time.
+	// pauseFactor is the ratio of the pause after a batch to the time spent writing that batch. It keeps the writer
+	// idle 90% of the time.
 	pauseFactor = 9
-	// maxPauseIntervals limits the pause after a batch to this multiple of Options.Interval.
+	// maxPauseIntervals sets the longest pause after a batch, as a multiple of Options.Interval.
 	maxPauseIntervals = 5
-	// maxUnsavedEvents forces a save of the cursor after this many events, even if nothing was written to a log file.
+	// maxUnsavedEvents is how many events may be processed before the position in the event feed must be saved. It
+	// applies even if nothing was written to a log file.
 	maxUnsavedEvents = 4096
 )
 
@@ -178,8 +180,8 @@ func (l *LogFiles) pauseAfterBatch(elapsed time.Duration) time.Duration {
 	return min(pause, maxPauseIntervals*l.opts.Interval)
 }
 
-// maxWaitForEvents returns how long to wait for new events, or 0 for no limit. There is a limit only while some log
-// files can't be opened, so that they are retried.
+// maxWaitForEvents returns the timeout to use when waiting for new events. It is normally 0, which means no timeout. If
+// some log files could not be opened, it is the interval at which they are retried.
 func (l *LogFiles) maxWaitForEvents() time.Duration {
 	if len(l.current.Blocked) > 0 {
 		return blockedRetryInterval

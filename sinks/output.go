@@ -75,8 +75,8 @@ func (r *Renderer) writeOutput(ctx context.Context, w io.Writer, e *saltpeter.Ev
 	return true, r.writeReadError(err, followsOutput)
 }
 
-// outputGapsAtEventTime returns the gaps (omitted parts) that a command's output already had at the time of an event.
-// These are the first gaps, whose sizes add up to the event's omittedBytes.
+// outputGapsAtEventTime returns the gaps that a command's output already had when an event was recorded. A gap is an
+// omitted part of the output. omittedBytes is the total size of the gaps at that time.
 func outputGapsAtEventTime(gaps []saltpeter.OutputGap, omittedBytes uint64) []saltpeter.OutputGap {
 	for i, g := range gaps {
 		if omittedBytes == 0 {
@@ -110,8 +110,8 @@ func (r *Renderer) write(p []byte) error {
 	return r.writeErr
 }
 
-// writeFilteredOutput writes the command's output up to offset storedBytes, without the text that carriage returns
-// overwrite. At each gap, where bytes were omitted, it writes a note.
+// writeFilteredOutput writes the command's output up to offset storedBytes. It drops text that is overwritten after a
+// carriage return, such as old states of a progress bar. It writes a note in place of each gap in the stored output.
 func (r *Renderer) writeFilteredOutput(gaps []saltpeter.OutputGap, storedBytes int64) error {
 	for _, g := range gaps {
 		if err := r.filterOutputUpTo(g.Offset); err != nil {

@@ -31,7 +31,8 @@ const (
 
 	// maxReadEvents limits the number of events in one delivery.
 	maxReadEvents = 2000
-	// maxReadScanned limits how many events are read for one delivery, including those that are not wanted.
+	// maxReadScanned limits how many events are scanned for one delivery. Events that are filtered out count toward the
+	// limit too.
 	maxReadScanned = 50_000
 	// maxReadBytes limits the encoded size of the events in one delivery.
 	maxReadBytes = 4 << 20
@@ -39,24 +40,25 @@ const (
 
 // Intervals and limits of a Reader that coalesces events because Reader.Every is set.
 const (
-	// maxCoalescedEvents limits the number of events in one delivery if Reader.Every is set.
+	// maxCoalescedEvents is the maximum number of events in one delivery. It applies only if Reader.Every is set.
 	maxCoalescedEvents = 10_000
-	// coalesceDelay is how long an idle Reader waits after a new event, so that it can deliver the following events
-	// with it. It applies if Reader.Every is set.
+	// coalesceDelay is how long an idle Reader waits for more events after one arrives, so that it can deliver them
+	// together. The delay applies only if Reader.Every is set.
 	coalesceDelay = 500 * time.Millisecond
-	// coalesceSaveInterval is how often a Reader saves its cursor while it has nothing to deliver. It applies if
-	// Reader.Every is set.
+	// coalesceSaveInterval is how often an idle Reader saves its position in the event feed. It applies only if the
+	// Reader collects events into batches (Reader.Every > 0).
 	coalesceSaveInterval = time.Minute
 )
 
 // CursorStore stores each Reader's cursor, which is its position in the change feed, in the replicated state.
 type CursorStore interface {
-	// Mark returns the cursor of the named reader. If the reader has no cursor yet, the result's Next field is 0.
+	// Mark returns the named reader's position in the event feed. If the reader has no saved position yet, the result's
+	// Next field is 0.
 	Mark(name string) saltpeter.FeedReader
 	// Begin returns the sequence number at which a new reader starts. This is the number that the feed's next event
 	// will have.
 	Begin() uint64
-	// Move saves a reader's cursor.
+	// Move saves how far a reader has gotten in the event feed.
 	Move(ctx context.Context, r saltpeter.FeedReader) error
 }
 
@@ -167,8 +169,8 @@ func (r *Reader) Run(ctx context.Context) error {
 	return nil
 }
 
-// finishRound saves the cursor if a save is due, and waits for new events if the feed has no more. It is for a Reader
-// that delivers events as they arrive.
+// finishRound ends one round of delivery for a Reader that delivers events as they arrive. It periodically saves the
+// Reader's position in the feed. If there are no more events, it waits for new ones.
 func (r *Reader) finishRound(ctx context.Context, round readerRound) {
 	switch {
 	case round.advanced:
@@ -188,8 +190,8 @@ func (r *Reader) finishRound(ctx context.Context, round readerRound) {
 	}
 }
 
-// finishCoalescingRound saves the cursor if a save is due. It then pauses, so that events accumulate into one delivery.
-// It requires r.Every to be set.
+// finishCoalescingRound saves the reader's position if necessary. It then pauses, so that several events can be
+// delivered together. Call it only if the delivery interval, r.Every, is set.
 func (r *Reader) finishCoalescingRound(ctx context.Context, round readerRound) {
 	// Save the cursor after each delivery, so that a new leader repeats at most one delivery. Otherwise save it rarely,
 	// because rescanning unwanted events is harmless.
@@ -277,8 +279,9 @@ func (r *Reader) initCursor(ctx context.Context) error {
 	}
 }
 
-// readWantedEvents reads the next events that the destination wants. It also returns the sequence number after the last
-// event that it scanned, and the number of events that the feed dropped before they were read.
+// readWantedEvents reads the next events from the feed, and returns those that the destination wants. The next result
+// is the sequence number at which to continue reading. The dropped result counts events that the feed deleted before
+// they could be read.
 func (r *Reader) readWantedEvents() (events []Record, next, dropped uint64, err error) {
 	next = r.cursor.Next
 	scanned := 0
@@ -308,8 +311,8 @@ func (r *Reader) readWantedEvents() (events []Record, next, dropped uint64, err 
 	return events, next, dropped, err
 }
 
-// cursorForNextLeader returns the cursor from which the next leader must resume. If the destination has postponed some
-// events, the cursor points to the oldest of them.
+// cursorForNextLeader returns the position in the event feed from which the next leader must resume. If the destination
+// has postponed some events, this is the position of the oldest one.
 func (r *Reader) cursorForNextLeader() saltpeter.FeedReader {
 	resume := r.cursor
 	if r.oldestPending != 0 {
@@ -329,8 +332,8 @@ func (r *Reader) replicateCursor(ctx context.Context) {
 	}
 }
 
-// reportProblem logs a delivery problem and saves it in the replicated cursor, so that every node can show it. An
-// unchanged problem is reported at most once per problemInterval.
+// reportProblem logs a delivery problem and saves it in the replicated state, so that every node can show it. The same
+// problem is reported at most once per problemInterval.
 func (r *Reader) reportProblem(ctx context.Context, text string) {
 	recentlyReported := r.cursor.Problem == text && time.Since(r.savedAt) < problemInterval
 	if errors.Is(ctx.Err(), context.Canceled) || recentlyReported {

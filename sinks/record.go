@@ -21,8 +21,8 @@ import (
 //	####### END web-01 from RUN at TIME #########
 //	###### Finished RUN at TIME ################
 
-// gapEvent is the type of an artificial event that stands in for events that the feed dropped before they were logged.
-// Its Code field holds the number of dropped events.
+// gapEvent is the type of a placeholder event that marks a gap in a log. A gap occurs when the change feed drops events
+// before they are logged. The placeholder's Code field holds the number of dropped events.
 const gapEvent saltpeter.EventType = 0
 
 // These messages are the same as in the Python Saltpeter.
@@ -84,10 +84,10 @@ func (r *Renderer) writeResult(ctx context.Context, w io.Writer, e *saltpeter.Ev
 	return err
 }
 
-// WriteResultBody writes a command's output on one machine to w, without the text that carriage returns overwrite. If
-// the command did not exit by itself, the reason follows.
+// WriteResultBody writes one machine's command output to w. It omits any text that a carriage return overwrites. If the
+// command did not exit by itself, a note at the end says why.
 //
-// The error is a write error, ErrOutputPending or the context's error.
+// It can fail with a write error, ErrOutputPending or the context's error.
 func (r *Renderer) WriteResultBody(ctx context.Context, w io.Writer, e *saltpeter.Event) error {
 	switch {
 	case e.Type == saltpeter.EventMachineMaintenance:

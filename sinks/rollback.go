@@ -43,8 +43,8 @@ func (l *LogFiles) rollBackUnfinishedBatch() error {
 	return nil
 }
 
-// rollBackPartialWrites removes half-written records from the named log file. It repeats the rollbacks of that file
-// that failed earlier, which l.current.Torn lists, and removes each one that succeeds from the list.
+// rollBackPartialWrites removes half-written records from the named log file, after earlier attempts to remove them
+// failed. The pending rollbacks are listed in l.current.Torn, and each one that succeeds is deleted from that list.
 func (l *LogFiles) rollBackPartialWrites(name string) error {
 	for i := 0; i < len(l.current.Torn); {
 		torn := &l.current.Torn[i]

@@ -16,11 +16,12 @@ var (
 	ErrOutputPending = errors.New("output not on this node yet")
 )
 
-// EventFeed is the part of the change feed (the cluster's ordered event log) that LogFiles needs. After a restart, the
-// newest events may be missing until the Raft log has been replayed.
+// EventFeed gives LogFiles access to the cluster's ordered log of events. After a restart, the newest events may be
+// missing until the Raft log has been replayed.
 type EventFeed interface {
-	// Events calls yield for each event in order, until yield returns false. It starts at the sequence number from, or
-	// at the oldest remaining event if that one was dropped. Events that are added during the call are not included.
+	// Events calls yield for each event in order, until yield returns false. The from argument is the sequence number
+	// of the first event. If that event was dropped, Events starts at the oldest remaining one. Events that are added
+	// during the call are not included.
 	Events(from uint64, yield func(saltpeter.Event) bool) error
 	// Bounds returns the sequence number of the oldest event in the feed, and the number that the next event will have.
 	Bounds() (first, next uint64)
@@ -56,8 +57,10 @@ func (r *Record) ID(cluster string) string {
 
 // RecordFeed is the part of the change feed that a Reader needs.
 type RecordFeed interface {
-	// Records calls yield for each event in order, until yield returns false. It starts at the sequence number from, or
-	// at the oldest remaining event if that one was dropped. Record.Stored is valid only during the call to yield.
+	// Records calls yield for each event in order, until yield returns false. The from argument is the sequence number
+	// of the first event. If that event was dropped, Records starts at the oldest remaining one.
+	//
+	// Record.Stored is valid only during the call to yield.
 	Records(from uint64, yield func(Record) bool) error
 	// Moved returns a channel that is closed when new events may be available.
 	Moved() <-chan struct{}

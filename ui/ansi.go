@@ -177,8 +177,8 @@ func parseEscape(text []byte) (n int, codes []int) {
 	return 0, nil
 }
 
-// mayEndMidLine reports whether the last line of the output so far might be unfinished. text is the latest chunk of the
-// output, and may be empty.
+// mayEndMidLine reports whether the output received so far might end in the middle of a line. The text argument is the
+// latest chunk of output, and may be empty.
 func mayEndMidLine(text []byte, hasEarlierOutput bool) bool {
 	if len(text) == 0 {
 		// The last byte of the earlier output is unknown.

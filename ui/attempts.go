@@ -40,8 +40,8 @@ type scheduledRetry struct {
 	At     api.Time
 }
 
-// NextAttempt returns the upcoming retry of the run, or nil if none is scheduled. If the run has already been retried,
-// it returns the retry that follows the latest attempt.
+// NextAttempt returns the next scheduled retry, or nil if there is none. It considers the run itself and all of its
+// retries so far.
 func (r *runData) NextAttempt() *scheduledRetry {
 	last := r.Detail.Run.Retry
 	if n := len(r.Detail.Attempts); n > 0 {
@@ -64,8 +64,8 @@ func isRetryPending(attempt *api.Attempt) bool { return attempt != nil && attemp
 // SuccessfulRetryOf returns the ID of the retry of the given run that succeeded, or "" if there is none.
 func (p *page) SuccessfulRetryOf(runID string) string { return p.state.SuccessfulRetryOf(runID) }
 
-// RetrySuccessText says how many of the runs that failed with the message m succeeded on a retry, such as "retry
-// succeeded for 2 of 5". It returns "" if none did.
+// RetrySuccessText returns text such as "retry succeeded for 2 of 5". It counts the runs that failed with the given
+// message. It returns "" if no retry succeeded.
 func (p *page) RetrySuccessText(m api.Message) string {
 	count := 0
 	for _, example := range m.Examples {

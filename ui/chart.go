@@ -35,8 +35,8 @@ func (p svgPaths) render(classes ...string) template.HTML {
 	return template.HTML(b.String()) //nolint:gosec // only numbers and constant class names
 }
 
-// chartClass returns the CSS class with which charts draw a job start in the given state: "ok", "run", "bad", "killed"
-// or "skip". didNotRun is [api.RunSummary.DidNotRun].
+// chartClass returns the CSS class for drawing a run or a skipped start in a chart. The class is "ok", "run", "bad",
+// "killed" or "skip". The didNotRun argument comes from [api.RunSummary.DidNotRun].
 func chartClass(state string, didNotRun bool) string {
 	class := stateClass(state)
 	switch {
@@ -113,8 +113,9 @@ type jobStartsChart struct {
 
 // Vertical layout of a jobStartsChart, in SVG units.
 const (
-	chartHeight   = 100
-	chartBaseline = 76 // the baseline's distance from the top
+	chartHeight = 100
+	// chartBaseline is the distance from the top of the chart to the base of the bars.
+	chartBaseline = 76
 	chartMaxAbove = 72 // the longest bar above the baseline
 	chartMaxBelow = 22 // the longest bar below the baseline
 )

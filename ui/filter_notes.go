@@ -40,8 +40,8 @@ func (f queryFilters) unknownNameNotes(unknown []api.UnknownName) (notes []unkno
 	return notes
 }
 
-// unknownNamesExceptGroup returns the unknown names that notes reports, such as a misspelled job name. It leaves out an
-// unknown job group, because every page already has a note about that. notes may be nil.
+// unknownNamesExceptGroup returns the filter values that match nothing, such as a misspelled job name. It leaves out an
+// unknown job group, because every page already warns about one. The notes argument may be nil.
 func unknownNamesExceptGroup(notes *api.FilterNotes) []api.UnknownName {
 	if notes == nil {
 		return nil
@@ -69,8 +69,8 @@ type unknownNameData struct {
 	List  filterLink // link to the list of all jobs or machines
 }
 
-// buildUnknownNamePage builds the 404 page for a job or machine that doesn't exist. The page suggests the knownNames
-// that resemble name, and urlFor returns the URL of each. It also shows listLink, such as "All jobs".
+// buildUnknownNamePage builds the 404 page for a job or machine that doesn't exist. The page suggests similar names
+// from knownNames, and calls urlFor to link to each one. listLink leads to the full list, such as "All jobs".
 func buildUnknownNamePage(
 	p *page, title, name string, knownNames []string, listLink filterLink, urlFor func(string) string,
 ) (string, any, error) {

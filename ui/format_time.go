@@ -80,8 +80,8 @@ func formatTime(at, now time.Time) string {
 	return dayPrefix(at, now) + at.Format(timeLayoutForRange(at, at))
 }
 
-// timeLayoutForRange returns the layout for formatting both ends of a period. It is normally "15:04", and "15:04:05"
-// for a scheduled time that is not on a full minute.
+// timeLayoutForRange returns the time layout for both ends of a period. The layout is normally "15:04". It includes
+// seconds if either end looks like a scheduled time between full minutes, such as 12:00:30.
 func timeLayoutForRange(first, last time.Time) string {
 	// A time without a fraction of a second is most likely a scheduled time.
 	areWholeSeconds := first.Nanosecond() == 0 && last.Nanosecond() == 0
@@ -91,8 +91,7 @@ func timeLayoutForRange(first, last time.Time) string {
 	return "15:04"
 }
 
-// dayPrefix returns the text that precedes a time of day to name its day, such as "Wed " or "3 Nov ". It returns "" for
-// today.
+// dayPrefix returns the day to show in front of a clock time, such as "Wed " or "3 Nov ". It returns "" for today.
 func dayPrefix(at, now time.Time) string {
 	y, m, d := now.Date()
 	midnight := time.Date(y, m, d, 0, 0, 0, 0, now.Location())

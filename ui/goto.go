@@ -122,7 +122,7 @@ func searchHitsForPages(query string) (hits []quickSearchHit) {
 	return hits
 }
 
-// searchHitsForSimilarPages returns the pages whose name the user may have mistyped as query.
+// searchHitsForSimilarPages returns the pages whose names are similar to the query, in case the user made a typo.
 func searchHitsForSimilarPages(query string) []quickSearchHit {
 	return slices.DeleteFunc(slices.Clone(pageHits), func(hit quickSearchHit) bool {
 		return len(suggest.Nearest(query, []string{hit.Text})) == 0
@@ -181,8 +181,8 @@ func nameMatchRank(name, query string) int {
 	}
 }
 
-// searchHitsForPattern returns search hits for a pattern such as "db-*". They link to the runs on the matching
-// machines, and to the runs of the matching jobs.
+// searchHitsForPattern returns up to two search results for a pattern such as "db-*". One links to the runs on the
+// matching machines. The other links to the runs of the matching jobs.
 func (p *page) searchHitsForPattern(ctx context.Context, pattern string) (hits []quickSearchHit) {
 	if !saltpeter.IsPattern(pattern) {
 		return nil

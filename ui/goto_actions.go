@@ -79,8 +79,8 @@ func (p *page) searchHitsForActions(names *api.Names, verb string) (hits []quick
 	return hits
 }
 
-// searchHitsForMaintenance offers to begin maintenance for text, which is a group name, a job name or a pattern such as
-// "db-*". For the name of a machine, see [page.searchHitsForActions].
+// searchHitsForMaintenance returns search results that link to the maintenance form. The search text can be a group
+// name, a job name or a pattern such as "db-*". Machine names are handled by [page.searchHitsForActions].
 func (p *page) searchHitsForMaintenance(ctx context.Context, text string) (hits []quickSearchHit) {
 	add := func(scope, detail string) {
 		hits = append(hits, quickSearchHit{
@@ -112,8 +112,8 @@ func (p *page) searchHitsForMaintenance(ctx context.Context, text string) (hits 
 	return hits
 }
 
-// searchHitsForUnknownMachine offers to begin maintenance for a name that the search didn't find. The name may belong
-// to a new machine: the search only knows machines that have already run a job.
+// searchHitsForUnknownMachine returns search results that offer to put an unknown machine into maintenance. The machine
+// may simply be new, because the search only knows machines that have already run a job.
 func (p *page) searchHitsForUnknownMachine(found *api.Names, name string) []quickSearchHit {
 	_, isJob := p.state.View.Job(name)
 	isGroup := slices.Contains(p.Frame.Groups, name)

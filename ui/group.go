@@ -50,7 +50,8 @@ func addGroupToLinks(page []byte, group string) []byte {
 	return append(out, page[copied:]...)
 }
 
-// appendTagWithGroup appends an HTML tag to out. If the tag has the URL of a page, it adds the group to that URL.
+// appendTagWithGroup appends an HTML tag to the out buffer. If the tag links to a page of the UI, the given job group
+// is added to the link as a query parameter.
 func appendTagWithGroup(out, tag []byte, group string) []byte {
 	match := linkAttrPattern.FindSubmatchIndex(tag)
 	if match == nil {

@@ -15,7 +15,8 @@ import (
 
 // Layout of the chart of a job's durations, in SVG units.
 const (
-	barWidth     = 24 // includes the space between bars
+	// barWidth is the width of one bar, including the space between bars.
+	barWidth     = 24
 	minBarHeight = 3
 	maxBarHeight = 72
 	barBaseline  = 80 // the baseline's distance from the top

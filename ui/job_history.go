@@ -36,8 +36,8 @@ func collapseSimilarRuns(starts []startWithRetries) (rows []historyRow) {
 	return rows
 }
 
-// canShareHistoryRow reports whether the start s can join the row of the history table that begins with first. Both
-// must have succeeded, or failed in the same way.
+// canShareHistoryRow reports whether two starts of a job can be shown as one row of the history table. They can only if
+// both succeeded, or both failed in the same way.
 func canShareHistoryRow(first, s *startWithRetries) bool {
 	switch {
 	case s.Skip != nil || s.State != first.State:

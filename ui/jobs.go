@@ -151,8 +151,8 @@ func (p *page) JobState(j *api.JobSummary) string {
 	}
 }
 
-// LatestSuccessOnSubset returns the job's newest run if it succeeded but covered only some of the job's machines.
-// Otherwise it returns nil. Such a run doesn't change the job's displayed state.
+// LatestSuccessOnSubset returns the job's newest run if that run succeeded but used only some of the job's machines.
+// Otherwise it returns nil. A success on only some machines doesn't change the job's displayed state.
 func (p *page) LatestSuccessOnSubset(j *api.JobSummary) *api.Start {
 	if j.Running != nil || j.Last == nil || len(j.Recent) == 0 {
 		return nil

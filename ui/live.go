@@ -111,8 +111,8 @@ func (s *liveStream) run(r *http.Request) {
 	}
 }
 
-// openOutputs opens the command outputs that the browser wants to follow. The request has one "out" query parameter for
-// each.
+// openOutputs opens each command output that the browser wants to follow. Each "out" query parameter of the request
+// names one output.
 func (s *liveStream) openOutputs(r *http.Request) error {
 	specs := r.URL.Query()["out"]
 	if len(specs) > maxFollowedOutputs {

@@ -24,8 +24,9 @@ func (p *page) FailedMachinesText(r *api.RunSummary) string {
 	}
 }
 
-// describeFailedMachines returns a text to follow the word "failed", such as "on 1 of 5 machines, 3 not started". The
-// failed count includes the notStarted machines. The text omits a total of 0 or 1.
+// describeFailedMachines returns a phrase such as "on 1 of 5 machines, 3 not started", to be shown after the word
+// "failed". For that example, pass failed = 4, notStarted = 3 and total = 5. The phrase omits the total if it is 0 or
+// 1.
 func describeFailedMachines(failed, notStarted, total int) string {
 	return describeFailureCounts(api.FailureCounts{Total: total, Failed: failed - notStarted, NotStarted: notStarted})
 }

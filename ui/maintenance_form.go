@@ -28,8 +28,8 @@ type maintenanceDraft struct {
 	WasEdited                      bool        // the user changed the form after the preview, and then submitted it
 }
 
-// previewMaintenance reads the values of the maintenance form from the URL's query. It computes which machines and jobs
-// that window would affect, or why it is invalid.
+// previewMaintenance reads a proposed maintenance window from the form values in the URL. The returned draft says which
+// machines and jobs would be affected, or why the window is invalid.
 func (p *page) previewMaintenance(ctx context.Context) maintenanceDraft {
 	query := p.r.URL.Query()
 	d := maintenanceDraft{
@@ -172,8 +172,8 @@ func (d maintenanceDraft) checkScope() error {
 		WithHint("choose Machines, Groups or Jobs, or remove the names")
 }
 
-// suggestOtherScope helps a user who chose the wrong scope, such as "machine" for the name of a group. It returns a
-// link to the same form with a scope in which the name matches, or nil if there is none.
+// suggestOtherScope helps a user who chose the wrong scope in the maintenance form, such as "machine" when the name
+// belongs to a group. It returns a link to the form with the scope corrected, or nil if no other scope fits the name.
 func (p *page) suggestOtherScope(ctx context.Context, d maintenanceDraft) *filterLink {
 	for _, scope := range []string{"group", "job", "machine"} {
 		if scope == d.Scope {

@@ -159,7 +159,7 @@ func (p *page) HasPermissionOnAnyJob(action string, jobs []api.FailingJob) bool 
 	return slices.ContainsFunc(jobs, func(j api.FailingJob) bool { return p.HasGroupPermission(action, j.Group) })
 }
 
-// JobNames lists the first three jobs by name, as in "a, b, c and 2 more".
+// JobNames returns the names of the first three jobs and a count of the rest, such as "a, b, c and 2 more".
 func (*page) JobNames(jobs []api.FailingJob) string {
 	const maxNames = 3
 	var names []string
@@ -169,8 +169,8 @@ func (*page) JobNames(jobs []api.FailingJob) string {
 	return joinNames(names, len(jobs), maxNames)
 }
 
-// AffectedJobsText names the jobs that fail with the problem's message. If it can't find all of their names, it returns
-// a count such as "3 jobs".
+// AffectedJobsText returns the names of the jobs that fail with the same error message as the given problem. If it
+// can't find all of the names, it returns a count instead, such as "3 jobs".
 func (p *page) AffectedJobsText(problem api.Trouble) string {
 	isProblemMessage := func(m api.MachineLine) bool { return m.Line == problem.Line }
 	var jobs []api.FailingJob
@@ -204,8 +204,8 @@ func (p *page) FailingMachinesText(j api.FailingJob) string {
 	return p.FailedMachinesText(&run)
 }
 
-// IncompleteMessagesNote returns a note such as "Messages of 20 of the 50 machines." if the failure messages of only
-// some failed machines were read. Otherwise it returns "".
+// IncompleteMessagesNote returns a note such as "Messages of 20 of the 50 machines." The note tells the user that the
+// page lacks the messages of some failed machines. It is "" if the page has all of the messages, or none.
 func (*page) IncompleteMessagesNote(j api.FailingJob) string {
 	failed := j.Machines - j.NotStarted
 	withMessage := j.Read // number of machines whose message the API has read

@@ -89,8 +89,8 @@ func slowThresholdMillis(usualMillis int64) int64 { return 2*usualMillis + 10_00
 
 func (p *page) millisSince(t api.Time) int64 { return p.now.UnixMilli() - int64(t) }
 
-// elapsedMillis returns how long a finished run took, or the time since an unfinished run started. For a finished run
-// in the history, it doesn't count the time that the run waited to start.
+// elapsedMillis returns how long a run took, or how long it has been running so far. If the run has finished and is
+// still in the history, the time that it spent waiting to start is not counted.
 func (p *page) elapsedMillis(r *api.RunSummary) int64 {
 	if r.Started == 0 {
 		return 0

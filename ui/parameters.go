@@ -70,13 +70,14 @@ func allowsEmptyValue(pattern string) bool {
 	return err == nil && re.MatchString("")
 }
 
-// literalChoicePattern matches one alternative of a regular expression if it is plain text, such as "blue".
+// literalChoicePattern matches plain text without regular expression syntax. It is applied to each choice in a pattern
+// such as "blue|green".
 var literalChoicePattern = regexp.MustCompile(`^[\w -]+$`)
 
 // anyTextPattern recognizes catch-all regular expressions, such as ".*" and "(?s).+".
 var anyTextPattern = regexp.MustCompile(`^(\(\?[a-zA-Z]+\))?\^?(\.[*+]|\(\.[*+]\))\$?$`)
 
-// mustMatchPrefix begins the description of a regular expression that describePattern can't put into words.
+// mustMatchPrefix is shown before a raw regular expression if describePattern can't describe the expression in words.
 const mustMatchPrefix = "must match "
 
 // parameterHint combines a job parameter's description and its rule for valid values into a help text, such as "Target

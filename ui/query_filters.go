@@ -43,7 +43,8 @@ func (f queryFilters) URLWith(params ...string) string {
 	return buildURL(f.path, pairs...)
 }
 
-// filterLinks returns one link for each choice of the named query parameter. choices alternates labels and values.
+// filterLinks returns one link for each choice of the named query parameter. The choices are given in pairs: a label,
+// then a value.
 func (f queryFilters) filterLinks(name, current string, choices ...string) (links []filterLink) {
 	for choice := range slices.Chunk(choices, 2) {
 		label, value := choice[0], choice[1]

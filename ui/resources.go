@@ -73,8 +73,8 @@ func (p *page) RunState(r *api.RunSummary) string {
 	return r.State
 }
 
-// WaitMillis returns how long a run waited before its first machine was launched, for example for a resource. It
-// returns 0 if there is no such run.
+// WaitMillis returns how long a run had to wait before it was launched on its first machine. A busy resource is one
+// cause of such a wait. WaitMillis returns 0 if the run does not exist.
 func (p *page) WaitMillis(runID string) int64 {
 	r, ok := p.state.View.RunByID(runID)
 	if !ok {
@@ -83,8 +83,8 @@ func (p *page) WaitMillis(runID string) int64 {
 	return summary.RunTimesOf(r).Wait().Milliseconds()
 }
 
-// describeWaitCause returns a text to follow "waited 3 min", such as "for storage or its previous run". If it knows no
-// cause, it returns "to start". job may be nil.
+// describeWaitCause returns the end of a phrase like "waited 3 min for storage or its previous run", beginning at
+// "for". If the job is nil or has nothing to wait for, it returns "to start".
 func describeWaitCause(job *saltpeter.Job) string {
 	if job == nil {
 		return "to start"

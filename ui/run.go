@@ -123,7 +123,7 @@ func (r *runData) LogsCommand() string { return plain.SpctlCommand("logs", r.Det
 func (r *runData) KillCommand() string { return plain.SpctlCommand("kill", r.Detail.Run.ID) }
 
 // RerunMachineCount returns the number of machines that a rerun would include: those that failed, were killed or were
-// unreachable. It doesn't count unreachable machines that have since run the job late.
+// unreachable. An unreachable machine doesn't count if it came back and ran the job later.
 func (r *runData) RerunMachineCount() int { return r.Failed + r.Killed + r.Ignored - len(r.caughtUp) }
 
 // RerunTargetText describes the machines that a rerun would include: the machine's name if there is only one, and

@@ -112,8 +112,8 @@ func nameOrCountMachines(name string, count int) string {
 	return formatCount(count, "machine", "machines")
 }
 
-// headlineMachineNames holds example machines of a run. Where only one machine is concerned, they let the page say
-// "failed on db07" instead of "failed on 1 machine".
+// headlineMachineNames holds a few machine names for a run's headline. With them, the headline can say "failed on db07"
+// instead of "failed on 1 machine".
 type headlineMachineNames struct {
 	first  string // the run's first machine
 	failed string // a machine that failed, other than by not starting
@@ -122,8 +122,8 @@ type headlineMachineNames struct {
 	canceledCount int
 }
 
-// findHeadlineMachineNames picks the example machines from all of the run's machines, even if the page is filtered to
-// show only some. caughtUp holds the machines that a rerun would omit.
+// findHeadlineMachineNames picks the machines to name as examples in the run's headline. It ignores the page's filters.
+// caughtUp holds the machines that have since run the job late, and so need no rerun.
 func findHeadlineMachineNames(
 	v summary.View, r *saltpeter.Run, caughtUp map[string]bool,
 ) (examples headlineMachineNames) {

@@ -40,7 +40,8 @@ var outcomeStyles = [outcomeKindCount]struct{ label, sectionClass, barClass stri
 // Layout of the bar that shows each outcome's share of a run's machines, in SVG units.
 const (
 	outcomeBarWidth = 1000
-	minSegmentWidth = 3 // includes the gap
+	// minSegmentWidth is the minimum width of one part of the bar, including segmentGap.
+	minSegmentWidth = 3
 	segmentGap      = 2
 )
 
@@ -116,7 +117,8 @@ func (r *runData) countOutcomes() {
 	}
 }
 
-// isIgnored reports whether state is "unreachable", and the run doesn't count its unreachable machines as failed.
+// isIgnored reports whether the run ignores machines in the given state instead of counting them as failed. Only the
+// state "unreachable" can be ignored.
 func (r *runData) isIgnored(state string) bool {
 	return state == "unreachable" && r.Detail.Run.Counts["ignored"] > 0
 }

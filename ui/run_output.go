@@ -31,7 +31,7 @@ type machinePanel struct {
 	NotRestored bool // the output is gone because the run was restored from a backup that lacked it
 }
 
-// IsOutputMissing reports whether the machine's output was deleted, and no more of it is expected.
+// IsOutputMissing reports whether the machine's output was deleted and no new output is expected.
 func (m *machinePanel) IsOutputMissing() bool {
 	// Back is true for a lost machine that has reconnected, and may still send output.
 	return m.Dropped && m.Stored == 0 && !m.Back
@@ -122,8 +122,8 @@ func (p *page) buildMachinePanel(ctx context.Context, run, name string) (*machin
 	return panel, nil
 }
 
-// renderOutputTail renders the end of a machine's output as HTML, up to maxOutputChunk bytes. If endOffset is positive
-// and within the output, it renders the part that ends there instead.
+// renderOutputTail renders the last maxOutputChunk bytes of a machine's output as HTML. To render an earlier part, set
+// endOffset to the offset at which that part ends. An endOffset of 0 means the end of the output.
 func renderOutputTail(stored summary.Output, endOffset int64) (*renderedOutput, error) {
 	final := stored.Final()
 	size := stored.Size()

@@ -21,7 +21,7 @@ import (
 const (
 	// searchBudget is how long the Runs page searches before it shows its first results.
 	searchBudget = 150 * time.Millisecond
-	// longSearchBudget is how long the Runs page searches when the browser asks it to continue.
+	// longSearchBudget is the time limit for a search on the Runs page when the browser asks to keep searching.
 	longSearchBudget = 5 * time.Second
 
 	maxRunsPerPage   = 100
@@ -191,8 +191,8 @@ func (r *runListData) fillHeadlineAndLinks(ctx context.Context, p *page, search 
 	}
 }
 
-// linkToOlderRuns sets the URLs that continue an unfinished search. isBlank is true if the current page has neither
-// results nor notes.
+// linkToOlderRuns sets the URLs that let the user continue an unfinished search. The isBlank argument says that the
+// current page has nothing to show.
 func (r *runListData) linkToOlderRuns(nextCursor string, isBlank bool) {
 	r.OlderURL = r.URLWith("cursor", nextCursor, "long", r.Get("long"))
 	isLongSearch := r.HasAny("long")
@@ -263,8 +263,8 @@ func (r *runListData) runCount() int {
 // hasMissingOutput reports whether the search covered runs whose output is no longer stored.
 func (r *runListData) hasMissingOutput() bool { return r.End.Missing != (api.MissingOutput{}) }
 
-// UngroupedLineCount returns the number of output lines that belong to no listed message, because the search found too
-// many distinct messages. It doesn't include the runs whose output is missing.
+// UngroupedLineCount returns how many output lines were left ungrouped because the search found too many distinct
+// messages. Runs whose output is no longer stored don't add to the count.
 func (r *runListData) UngroupedLineCount() int {
 	if r.Messages == nil {
 		return 0

@@ -74,7 +74,9 @@ func buildBulkActionPage(ctx context.Context, p *page) (string, any, error) {
 	return "selection", data, nil
 }
 
-// newSelectedJob describes where a job is failing, and checks whether the user can rerun it or mark it as known.
+// newSelectedJob returns the display data for a job that the user selected. The data says where the job is failing, and
+// whether the requested action is allowed. The action is a rerun if isRerun is true, or else marking the failure as
+// known.
 func (p *page) newSelectedJob(j api.JobSummary, isRerun bool) (selectedJob, error) {
 	rerun, err := summary.SelectFailingMachines(p.state.View, j.Name)
 	if err != nil {
@@ -96,8 +98,8 @@ func (p *page) newSelectedJob(j api.JobSummary, isRerun bool) (selectedJob, erro
 	return selected, nil
 }
 
-// bulkActionBlockedReason explains why the user can't rerun the job or, if isRerun is false, mark its failure as known.
-// It returns "" if nothing prevents the action.
+// bulkActionBlockedReason explains why the user can't apply an action to the job, or returns "" if the user can. If
+// isRerun is true, the action is to rerun the job. Otherwise it is to mark the job's failure as known.
 func (p *page) bulkActionBlockedReason(j *api.JobSummary, isRerun bool) string {
 	action := "maintenance"
 	if isRerun {

@@ -25,7 +25,7 @@ type startMachineChoices struct {
 // NotInMaintenanceCount returns the number of the job's machines that are not in maintenance.
 func (c startMachineChoices) NotInMaintenanceCount() int { return c.MachineCount - c.InMaintenance }
 
-// FailedNotInMaintenanceCount returns the number of the failed machines that are not in maintenance.
+// FailedNotInMaintenanceCount counts the failed machines, excluding those in maintenance.
 func (c startMachineChoices) FailedNotInMaintenanceCount() int {
 	return len(c.FailedMachines) - c.FailedInMaintenance
 }

@@ -148,7 +148,8 @@ func (p *page) timelinePeriod(query url.Values) (from, to time.Time, kind string
 	}
 }
 
-// classifyPeriod returns the kind of a period in the user's time zone: periodNight, periodDate or periodRange.
+// classifyPeriod returns periodNight if the given period is last night, periodDate if it is one calendar day, and
+// otherwise periodRange. It uses the user's time zone.
 func (p *page) classifyPeriod(from, to time.Time) string {
 	evening, morning := p.lastNight()
 	y, m, d := from.In(p.zone).Date()

@@ -16,8 +16,8 @@ import (
 // laneWidth is the width of a job's row in the timeline, in SVG units.
 const laneWidth = 2880
 
-// minBandWidth is the width, in SVG units, from which the timeline draws runs as a horizontal band. Anything narrower
-// is drawn as a vertical mark.
+// minBandWidth is the minimum width of a horizontal band on the timeline, in SVG units. Runs that would be narrower are
+// drawn as a vertical mark instead.
 const minBandWidth = 12
 
 // timelineLane is one job's row in the timeline.
@@ -27,8 +27,9 @@ type timelineLane struct {
 	Description string
 }
 
-// laneSeries lists the kinds of starts that the timeline shows, and how each is drawn. markFormat and bandFormat are
-// formats for SVG path data. Successes are above the baseline, and failures and kills are below it.
+// laneSeries defines how the timeline draws each kind of run, such as ok, failed or skipped. markFormat and bandFormat
+// are fmt format strings that produce SVG path data. Successful runs appear above the baseline, and failed or killed
+// runs below it.
 var laneSeries = []struct {
 	class, label           string
 	markFormat, bandFormat string

@@ -17,7 +17,7 @@ import (
 // such as "22:00", "sat 22:00" or "2026-12-24 22:00", and interpret them in the user's time zone. A time without a date
 // recurs, so it is first parsed to a units.TimeSpec, and then resolved to one occurrence.
 
-// maintenancePeriod is the period of a maintenance window or pause.
+// maintenancePeriod says when a maintenance window begins and ends. It is also used for the time that a job is paused.
 type maintenancePeriod struct {
 	From  api.Time // 0 means now
 	Until api.Time // 0 means until a user ends it
@@ -91,8 +91,9 @@ func resolveStartAndEnd(
 	}
 }
 
-// parseFuturePeriod parses the start and end of an upcoming period. For example, "22:00" to "06:00" is the next night,
-// or the current one if it has begun. An empty from means now, and an empty to means one hour after the start.
+// parseFuturePeriod parses the start and end of an upcoming period. For example, "22:00" to "06:00" means the coming
+// night, or the current night if it has already begun. The start defaults to now, and the end defaults to one hour
+// after the start.
 func (p *page) parseFuturePeriod(from, to string) (begin, end time.Time, err error) {
 	from = cmp.Or(from, p.now.Truncate(time.Minute).Format(time.RFC3339))
 	startSpec, err := units.ParseTimeSpec(from, p.now, p.zone)
@@ -140,8 +141,8 @@ func (p *page) parseDate(date string) (time.Time, error) {
 	return day, nil
 }
 
-// DateParamTimeZone returns the name of the time zone in which the URL's "date" parameter is interpreted. If the URL
-// has both a date and a "zone" parameter, it is that zone. Otherwise it is the user's zone.
+// DateParamTimeZone returns the name of the time zone for the URL's "date" parameter. The default is the user's time
+// zone. A URL with a date can override the default with a "zone" parameter.
 func (p *page) DateParamTimeZone() string {
 	// Forms and links put the zone next to the date, so that a shared link shows everyone the same period.
 	query := p.r.URL.Query()

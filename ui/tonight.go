@@ -23,7 +23,8 @@ type upcomingRunsData struct {
 	Filters                               []filterLink
 }
 
-// hourOfUpcomingRuns is one hour on the Tonight page in which jobs will start or still be running.
+// hourOfUpcomingRuns describes one hour on the Tonight page. During that hour, at least one job will start or still be
+// running.
 type hourOfUpcomingRuns struct {
 	api.PlanHour
 	Label, URL   string
@@ -41,8 +42,8 @@ const (
 	noonHour    = 12
 )
 
-// maxUnfoldedStarts keeps the Tonight page short. If the page lists more starts than this, its hourly sections begin
-// collapsed.
+// maxUnfoldedStarts is the maximum number of job starts that the Tonight page shows expanded. If there are more, the
+// page's hourly sections are collapsed at first.
 const maxUnfoldedStarts = 60
 
 func buildTonightPage(ctx context.Context, p *page) (string, any, error) {
@@ -98,8 +99,8 @@ func (p *page) parseNight(date string) (from, to time.Time, err error) {
 	return from, to, nil
 }
 
-// buildUpcomingRunsPage builds the page that shows the job starts planned in the given period. The caller sets the form
-// values and filter links in data, and this function fills in the rest.
+// buildUpcomingRunsPage builds the page that shows which jobs will start in the given period. The data argument must
+// already hold the form values and the filter links. Its other fields are filled in here.
 func (p *page) buildUpcomingRunsPage(
 	ctx context.Context, data *upcomingRunsData, from, to time.Time,
 ) (string, any, error) {
@@ -178,7 +179,7 @@ func (p *page) upcomingHours(planned []api.PlanHour, search string) (hours []hou
 // IsPast reports whether the whole period is in the past.
 func (d *upcomingRunsData) IsPast() bool { return len(d.Plan.Hours) == 0 }
 
-// HiddenStartCount returns the number of starts in the hour that the page does not list.
+// HiddenStartCount returns how many of this hour's job starts are not shown on the page.
 func (h hourOfUpcomingRuns) HiddenStartCount() int { return h.Starts + h.Skipped - len(h.Listed) }
 
 // RunConflictText describes what will happen in a predicted conflict between runs, such as a skipped start or a wait

@@ -95,7 +95,8 @@ func (u *UI) uncachedPageHandler(build pageBuilder) http.Handler {
 	return u.requirePermission(server.NeedRead, handle)
 }
 
-// sendView sends v on its own if the script of an open page asked for it, and as a complete HTML document otherwise.
+// sendView sends v to the browser as a complete HTML document. If the request came from the script of an open page, it
+// sends only the HTML fragment.
 func (u *UI) sendView(w http.ResponseWriter, r *http.Request, p *page, v *renderedView) error {
 	if isScriptRequest(r) {
 		u.sendPageFragment(w, r, v)

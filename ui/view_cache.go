@@ -20,8 +20,8 @@ const renderTimeout = 10 * time.Second
 const (
 	// minSnapshotLifetime is how long page requests normally share one snapshot of the cluster state.
 	minSnapshotLifetime = time.Second
-	// renderCostFactor keeps a snapshot for longer if its pages are slow to render. The snapshot's lifetime is then
-	// this multiple of the slowest rendering time.
+	// renderCostFactor extends the lifetime of a cached snapshot when pages are slow to render. The extended lifetime
+	// is the slowest rendering time multiplied by this factor.
 	renderCostFactor = 4
 )
 

@@ -29,8 +29,8 @@ const (
 	modeLaunch = "launch"
 	// modeRun is the subcommand of the background process that runs a job's command and reports the result.
 	modeRun = "run"
-	// modeWait is the subcommand that starts a standby wrapper, which connects ahead of time and waits for jobs. It
-	// starts sp_wrapper again in the background with modeWaiting, and exits.
+	// modeWait is the subcommand that starts a standby wrapper. A standby wrapper connects ahead of time and waits for
+	// jobs. The subcommand runs "sp_wrapper waiting" in the background, and then exits.
 	modeWait = "wait"
 	// modeWaiting is the subcommand of a standby wrapper's background process.
 	modeWaiting = "waiting"
@@ -179,8 +179,8 @@ func startDetachedWrapper(opts *Options, args []string, version string, streams 
 	return proc.Release()
 }
 
-// runDetachedWrapper is the main function of the wrapper's background process. It parses args with parse, and runs a
-// Session until its work is done. wrapDeps is nil except in test builds.
+// runDetachedWrapper is the main function of the wrapper's background process. It parses the arguments and runs a
+// Session to completion. The wrapDeps hook is nil except in test builds.
 func runDetachedWrapper(
 	args []string, version string, parse func([]string) (*Options, error), wrapDeps func(Dependencies) Dependencies,
 ) error {

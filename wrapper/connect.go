@@ -24,9 +24,9 @@ const minStableConnAge = 5 * time.Second
 // queued then, because they would only pile up.
 const stalledQueueLength = 16
 
-// maxLeaderlessDialDelay is the longest pause between attempts to find a better node, while the connected node has no
-// leader. It is long enough for an election, but short enough to leave an isolated node before the cluster assumes that
-// the run is lost.
+// maxLeaderlessDialDelay is the longest delay between attempts to dial another node while the connected node has no
+// leader. The delay gives an election time to finish. It is also short enough for the wrapper to switch nodes before
+// the cluster considers the run lost.
 const maxLeaderlessDialDelay = 40 * time.Second
 
 // maybeDial dials in the background if there is no connection, or if the connected node is unhealthy. The result

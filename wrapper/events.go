@@ -15,7 +15,7 @@ import (
 type sessionEventKind int
 
 const (
-	// eventLock reports that the wait for the job's lock has ended, with or without the lock.
+	// eventLock means that the wrapper has stopped waiting for the job's lock, whether or not it got the lock.
 	eventLock sessionEventKind = iota
 	// eventStarted reports that the command is running.
 	eventStarted
@@ -25,7 +25,8 @@ const (
 	eventSoftTimeout
 	// eventEnded reports that the command has ended, and that all its output was passed to the session.
 	eventEnded
-	// eventHandover reports whether a new standby wrapper was started to replace this one.
+	// eventHandover reports the outcome of starting a new wrapper process to replace this one. The event's err field is
+	// nil on success.
 	eventHandover
 )
 

@@ -19,8 +19,8 @@ import (
 // that waits, and Process.Exec lets that process run the command. In between, the PID is written to a journal on disk,
 // so that the command can be found even if the wrapper dies.
 
-// execKillDelay is the extra time that a process gets to execute its command, after a kill request or after the
-// permission to start has expired. The process is then killed.
+// execKillDelay is how long the wrapper waits before it kills a process that has not started its command yet. The wait
+// begins when a kill request arrives, or when the permission to start expires.
 const execKillDelay = time.Second
 
 // Exit codes that are reported for runs whose command did not start.
@@ -110,8 +110,8 @@ func (r *commandRunner) prepareProcess(ctx context.Context) (Process, error) {
 	return r.executor.Prepare(ctx, r.spec)
 }
 
-// startCommand records the command in the journal, and then lets the prepared process execute it. It returns an event
-// of kind eventStarted, or eventDeclined if the command did not start.
+// startCommand records the command in the journal, and then tells proc to execute it. It returns an eventStarted event
+// on success, and an eventDeclined event if the command did not start.
 func (r *commandRunner) startCommand(ctx context.Context, proc Process) sessionEvent {
 	r.entry.PID = proc.PID()
 	r.entry.Start = proc.Start()
@@ -152,7 +152,7 @@ func (r *commandRunner) startCommand(ctx context.Context, proc Process) sessionE
 var errStartHung = errors.New("the file system with its working directory or shell is not responding")
 
 // awaitExec waits for the result of Process.Exec on the done channel. The exec can hang, for example on a dead file
-// system, so awaitExec kills the process shortly after a kill request or after the permission to start expires.
+// system. So awaitExec kills the process shortly after a kill request arrives or the start timeout expires.
 func (r *commandRunner) awaitExec(ctx context.Context, proc Process, done <-chan error) error {
 	var kills chan time.Duration = r.kills
 	// forceKill fires when the process is to be killed. Its delay lets a healthy process finish the exec, so that a
@@ -240,7 +240,8 @@ func newKilledBeforeStartEvent() sessionEvent {
 	return sessionEvent{kind: eventDeclined, text: "killed before it started", code: codeKilled, cause: wire.CauseKill}
 }
 
-// newDuplicateRunEvent returns the event for a command that this machine has already started under otherName.
+// newDuplicateRunEvent returns an event that explains why the command was not started: this machine has already started
+// it under a different minion name, otherName.
 func (r *commandRunner) newDuplicateRunEvent(otherName string) sessionEvent {
 	oldName, newName := otherName, r.spec.Machine
 	if r.minion.Renamed() != "" { // this wrapper is the one with the old name

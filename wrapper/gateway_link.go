@@ -170,8 +170,8 @@ func (l *gatewayLink) attachRun(attached *runConnectionState) {
 // noLeaderContact stands in for the time since a node's last contact with the leader, if the node never had contact.
 const noLeaderContact time.Duration = -1
 
-// timeSinceLeaderContact returns how long ago the node that sent msg last had contact with the leader, or
-// noLeaderContact.
+// timeSinceLeaderContact returns how long ago the sender of msg last heard from the leader. It returns noLeaderContact
+// if the sender reports no contact.
 func timeSinceLeaderContact(msg *wire.Message) time.Duration {
 	if msg.LeaderAge == nil || *msg.LeaderAge < 0 {
 		return noLeaderContact

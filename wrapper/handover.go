@@ -21,13 +21,15 @@ import (
 // process, for example after an upgrade. The old wrapper is called the predecessor, and the new one the successor. The
 // successor inherits a pipe, and writes one byte to it when it is ready to take over.
 
-// handoverReadyFD is the file descriptor on which a new standby wrapper tells the one it replaces that it is ready.
+// handoverReadyFD is the file descriptor that is used when one standby wrapper replaces another. The new wrapper uses
+// it to tell the old one, "I am ready."
 const handoverReadyFD = 3
 
 const (
 	// detachTimeout is how long a new standby wrapper may take to validate its arguments and move to the background.
 	detachTimeout = 30 * time.Second
-	// readyTimeout is how long a new standby wrapper may take to be accepted by a node, once it is in the background.
+	// readyTimeout is how long to wait for a node to accept a newly started standby wrapper. The wait begins once the
+	// wrapper process has moved to the background.
 	readyTimeout = time.Minute
 )
 
@@ -43,8 +45,8 @@ type Handover interface {
 	Ready()
 }
 
-// ErrNoSuccessor reports that the binary now on disk can't run as a standby wrapper. The current wrapper then stops
-// accepting launches, and the cluster starts another wrapper when it needs one.
+// ErrNoSuccessor means that a standby (pre-started) wrapper can't be replaced, because the new binary on disk can't run
+// in standby mode. The old wrapper stops accepting work anyway, and the cluster starts a new one when needed.
 var ErrNoSuccessor = errors.New("no successor can take over as the standby wrapper")
 
 // standbyProcessHandover implements Handover by starting the sp_wrapper binary that is currently on disk.
@@ -106,7 +108,7 @@ func (h *standbyProcessHandover) Start(ctx context.Context) error {
 	return nil
 }
 
-// launchSuccessor starts the standby wrapper that is to replace this one, and returns once that wrapper is in the
+// launchSuccessor starts a new standby wrapper to replace this one. It returns once the new wrapper is running in the
 // background. The error wraps ErrNoSuccessor if the binary is missing, is not executable, or fails.
 func (h *standbyProcessHandover) launchSuccessor(ctx context.Context, readyWriter *os.File) error {
 	ctx, cancel := context.WithTimeout(ctx, detachTimeout)

@@ -159,8 +159,8 @@ func (s *Session) onHelloRefused(l *gatewayLink, msg *wire.Message) {
 	}
 }
 
-// attachRunToStartOrResume adds the run to the connection, and lets it ask for permission to start. If the run has
-// finished asking, the wrapper asks the cluster how to continue it instead.
+// attachRunToStartOrResume adds a run to the gateway connection l. A new run then asks the cluster for permission to
+// start. A run that is past that step asks how to resume.
 func (s *Session) attachRunToStartOrResume(l *gatewayLink, run *localRun) {
 	attached := &runConnectionState{run: run, mayRequest: true}
 	if run.phase >= phaseGrantUnknown && run.needsReporting() {
@@ -173,8 +173,8 @@ func (s *Session) attachRunToStartOrResume(l *gatewayLink, run *localRun) {
 	l.attachRun(attached)
 }
 
-// attachRunAndScheduleResume adds the run to the connection and schedules a resume message, which asks the node how to
-// continue the run. It skips a run that has nothing more to report.
+// attachRunAndScheduleResume adds the run to the connection and schedules a "resume" message. That message asks the
+// node how to continue the run. The call does nothing if the run has nothing left to report.
 func (s *Session) attachRunAndScheduleResume(l *gatewayLink, run *localRun) {
 	if !run.needsReporting() {
 		return

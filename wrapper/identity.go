@@ -21,7 +21,8 @@ import (
 const (
 	// identitySalt makes a wrapper prove its identity with the Salt minion's own key, <pki_dir>/minion.pem.
 	identitySalt = saltpeter.IdentitySaltKey
-	// identityToken makes a wrapper present only the token from its command line, and no proof made with a key.
+	// identityToken means that a wrapper authenticates only with the token from its command line. The wrapper does not
+	// use a key to prove its identity.
 	identityToken = saltpeter.IdentityToken
 	// identityFile makes a wrapper prove its identity with an Ed25519 key file, as simulated machines do.
 	identityFile = wire.ProofFileKey

@@ -32,8 +32,8 @@ const (
 	phaseRequesting
 	// phaseLockFailed means that the run could not get the job's lock, and the wrapper is reporting that.
 	phaseLockFailed
-	// phaseGrantUnknown means that the wrapper has given up starting the command. It is still finding out whether the
-	// leader granted an earlier request, because it must then decline that permission.
+	// phaseGrantUnknown means that the wrapper asked for permission to start the command, but gave up before it got an
+	// answer. The wrapper still needs that answer: if the leader gave permission, the wrapper must decline it.
 	phaseGrantUnknown
 	// phaseGranted means that the run has just received permission to start.
 	phaseGranted
@@ -156,8 +156,9 @@ func (s *Session) findOrAddRun(assignment wire.RunAssignment, launch string) *lo
 	return run
 }
 
-// startAcquiringJobLock starts acquiring the job's lock in the background, once the run's start delay has passed. If
-// the job needs no lock, the run goes straight to asking for permission to start.
+// startAcquiringJobLock begins to acquire the job's lock in the background. If the run is still delayed, it only
+// schedules a wake-up. If the job needs no lock, the run moves on to its next phase, which is to request permission to
+// start.
 func (s *Session) startAcquiringJobLock(ctx context.Context, run *localRun) {
 	if s.now.Before(run.nextRequestAt) {
 		s.wakeNoLaterThan(run.nextRequestAt)
@@ -294,8 +295,9 @@ func (s *Session) maybeRequestStart(run *localRun) {
 	s.wakeNoLaterThan(s.now.Add(startRequestTimeout))
 }
 
-// onStartGranted handles the leader's permission (the grant) to start a run's command. The wrapper then starts the
-// command, declines to start it, or asks again because the grant has expired.
+// onStartGranted handles the message in which the leader permits a run's command to start. If the permission has
+// already expired, the wrapper asks again or gives up. The wrapper also doesn't start the command if the run was killed
+// or the wrapper is stopping.
 func (s *Session) onStartGranted(run *localRun, msg *wire.Message) {
 	run.granted = true
 	if run.phase != phaseRequesting && run.phase != phaseGrantUnknown {
@@ -420,7 +422,8 @@ func (s *Session) stopReportingRun(run *localRun, reason string) {
 	}
 }
 
-// maxTextLength is the length in bytes at which an error or warning is cut, so that a gateway accepts it.
+// maxTextLength limits the length of an error or warning, in bytes. Longer text is truncated so that the gateway
+// accepts it.
 const maxTextLength = 2000
 
 func truncateText(text string) string {

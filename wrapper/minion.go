@@ -30,22 +30,26 @@ import (
 type MinionTracker interface {
 	// Renamed returns the minion's new name, or "" if the minion still has the name that this wrapper uses.
 	Renamed() string
-	// Begin records that this wrapper is about to start a run's command, and returns "". If the minion has already
-	// started the run under another name, Begin returns that name and records nothing.
+	// Begin records that this wrapper is about to start a run's command, and returns "".
+	//
+	// A renamed minion can receive the same run twice, once under each of its names. If the run has already started
+	// under another minion name, Begin records nothing and returns that name.
 	Begin(run string) (other string)
-	// Began checks whether the minion has already started a run under another name. It returns that name, or "".
+	// Began detects a run that the minion has already started under a different minion name. It returns that name, or
+	// "" if there is none. Unlike Begin, it records nothing.
 	Began(run string) (other string)
 }
 
 const (
-	// maxRenames limits how often a minion's name can plausibly change within renameWindow. If it changes that often,
-	// several minions must be sharing one key, and they are treated as separate machines.
+	// maxRenames is the threshold for detecting minions that share one key. If a minion's name changes this many times
+	// within renameWindow, the names are assumed to belong to separate machines.
 	maxRenames = 6
 	// renameWindow is the period over which a minion's name changes are counted.
 	renameWindow = 24 * time.Hour
 
-	// maxRememberedRuns is how many started runs a machine remembers, so that it does not start one of them again under
-	// another name. It is enough to cover the period in which such a duplicate can arrive.
+	// maxRememberedRuns is the size of a machine's table of recently started runs. The table keeps a renamed machine
+	// from starting the same run again under its new name. It is large enough to cover the period in which such a
+	// duplicate can arrive.
 	maxRememberedRuns = 1024
 )
 
@@ -78,7 +82,7 @@ func (o *Options) newMinionRenameTracker() *minionRenameTracker {
 	return &minionRenameTracker{dir: dir, keyPath: o.SaltKey, name: o.Machine}
 }
 
-// pathWithSuffix returns the path of the minion's shared file with the given suffix, "names" or "runs".
+// pathWithSuffix returns the path of a file that all wrappers of this minion share. The suffix is "names" or "runs".
 func (m *minionRenameTracker) pathWithSuffix(suffix string) (string, error) {
 	// The file is named after the inode of the minion's key. Look that up on every call, because the minion may have
 	// been reinstalled with a new key.
@@ -180,8 +184,10 @@ func (m *minionRenameTracker) Began(run string) string {
 	return m.findStartUnderOtherName(run, recordStart)
 }
 
-// findStartUnderOtherName checks whether the minion has already started a run under another name, and returns that
-// name. Otherwise it returns "", and if recordStart is true, records the run under this wrapper's name.
+// findStartUnderOtherName keeps a renamed minion from starting the same run twice. If the minion already started the
+// given run under a different name, it returns that name. If not, it returns "".
+//
+// If recordStart is true and no such name is found, it records that the run started under the current name.
 func (m *minionRenameTracker) findStartUnderOtherName(run string, recordStart bool) (other string) {
 	history, _ := m.readNameHistory()
 	path, err := m.pathWithSuffix("runs")

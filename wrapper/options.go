@@ -25,8 +25,8 @@ const maxGatewayURLs = 64
 // maxFirstDialDelay is the largest allowed value of --spread, which randomly delays a standby wrapper's first dial.
 const maxFirstDialDelay = time.Minute
 
-// maxPlaceLength is the longest value of --place that a gateway accepts, in bytes. That flag selects the jobs that a
-// standby wrapper receives.
+// maxPlaceLength is the maximum length of the --place flag's value, in bytes. Gateways reject longer values. The flag
+// determines which jobs a pre-started wrapper can run.
 const maxPlaceLength = 4096
 
 // Options holds the validated arguments of `sp_wrapper launch` or `sp_wrapper wait`.
@@ -273,8 +273,8 @@ func parseURLs(list string) ([]string, error) {
 	return urls, nil
 }
 
-// dedupURLs returns the URLs without duplicates, and also those that were listed more than once. The cluster lists a
-// URL twice to mark it as preferred, because older wrappers simply ignore a duplicate.
+// dedupURLs removes duplicate URLs. It returns a second list with the preferred URLs, which the cluster marks by
+// listing them twice. This marking is safe for older wrappers, because they ignore duplicates.
 func dedupURLs(urls []string) (unique, preferred []string) {
 	for _, u := range urls {
 		switch {

@@ -27,15 +27,15 @@ const (
 	// lockedAckTimeout is how long a wrapper waits for an acknowledgment after it has reported that it could not get
 	// the job's lock.
 	lockedAckTimeout = 5 * time.Second
-	// maxUnackedFrames is how many output frames a run may send before it must wait for an acknowledgment. A frame that
-	// covers several sequence numbers counts once for each.
+	// maxUnackedFrames is how many output frames a run may send before it must wait for an acknowledgment. The limit
+	// counts sequence numbers, so a frame with three sequence numbers counts as three frames.
 	maxUnackedFrames = 32
 
 	// defaultHeartbeatInterval is the time between heartbeats, until the cluster sets another.
 	defaultHeartbeatInterval = 5 * time.Second
 
-	// A node can ask a wrapper to repeat a request later. The delay is kept between minRetryDelay and maxRetryDelay,
-	// and is defaultRetryDelay if the node names none.
+	// minRetryDelay and maxRetryDelay bound how long a wrapper waits when a node asks it to retry a request later. If
+	// the node specifies no delay, the wrapper uses defaultRetryDelay.
 	minRetryDelay     = 50 * time.Millisecond
 	maxRetryDelay     = 10 * time.Second
 	defaultRetryDelay = 500 * time.Millisecond

@@ -23,21 +23,22 @@ const (
 	standbyIdleTimeout = 5 * time.Minute
 	// standbyStayTimeout is how long an idle standby wrapper keeps running after a node has asked it to stay.
 	standbyStayTimeout = time.Hour
-	// maxStandbyRuns is the number of runs after which a standby wrapper is replaced, because its memory use grows.
+	// maxStandbyRuns is how many runs a long-lived (standby) wrapper handles before a new process replaces it. The
+	// limit exists because a wrapper's memory use grows over time.
 	maxStandbyRuns = 200
-	// longCommandThreshold is how long a command may run before its standby wrapper starts a replacement. Future jobs
-	// are then unaffected if someone kills the wrapper of the long command.
+	// longCommandThreshold is how long a command may run before its standby wrapper hands future jobs over to a new
+	// wrapper process. That way, killing the old wrapper doesn't affect those jobs.
 	longCommandThreshold = 10 * time.Second
 	// binaryCheckInterval is how often a standby wrapper checks whether its binary was replaced on disk.
 	binaryCheckInterval = 5 * time.Second
-	// handoverRetryDelay is how long a standby wrapper waits before it tries again to start its replacement.
+	// handoverRetryDelay is the time between a wrapper's attempts to start a new wrapper process to replace itself.
 	handoverRetryDelay = time.Minute
 	// drainAckTimeout is how long an exiting standby wrapper waits for its node to confirm that no more jobs will come.
 	drainAckTimeout = 5 * time.Second
 	// orphanCheckInterval is the minimum time between two searches for commands that have outlived their wrappers.
 	orphanCheckInterval = time.Second
-	// maxRunsPerConn is the number of runs after which a standby wrapper reconnects. Runs are numbered per connection,
-	// and this limit is half of what an output frame can encode.
+	// maxRunsPerConn is how many runs a standby wrapper handles before it reconnects. Reconnecting resets the run
+	// numbers, which must fit in a field of each output message. The limit is half of that field's range.
 	maxRunsPerConn = 1 << 15
 )
 
@@ -56,7 +57,7 @@ type standbyState struct {
 	drainingSince   time.Time
 }
 
-// standbyLinkState records what a standby wrapper and a node have agreed on one connection.
+// standbyLinkState tracks whether a standby wrapper is offering to accept launches on one connection to a node.
 type standbyLinkState struct {
 	registered bool // the wrapper has offered to accept launches on this connection
 	drainSent  bool // the wrapper has withdrawn that offer
@@ -80,8 +81,8 @@ func (s *Session) initStandby() {
 	}
 }
 
-// standbyHelloMessage returns a standby wrapper's first message on connection l, which authenticates the wrapper. It
-// also sets l.registered if the message offers to accept launches.
+// standbyHelloMessage returns the message that authenticates a standby (pre-started) wrapper on a new connection. It
+// also records in l.registered whether the wrapper is accepting work.
 func (s *Session) standbyHelloMessage(l *gatewayLink) *wire.Message {
 	msg := s.newMessageWithWrapperIdentity(wire.TypeWait)
 	l.registered = s.standby.acceptsLaunches()
@@ -93,8 +94,8 @@ func (s *Session) standbyHelloMessage(l *gatewayLink) *wire.Message {
 	return msg
 }
 
-// onStandbyAccepted is called when a node has accepted this standby wrapper. It lets the wrapper's unfinished runs
-// continue on connection l.
+// onStandbyAccepted resumes the wrapper's unfinished runs on a new connection. It is called when a node accepts the
+// connection of a standby wrapper, which is a wrapper that waits for future commands.
 func (s *Session) onStandbyAccepted(l *gatewayLink) {
 	// If this wrapper replaces an older one, that one can now stop accepting launches.
 	if s.deps.Succession != nil {
@@ -170,8 +171,9 @@ func (s *Session) messageWithRunIdentity(attached *runConnectionState, msg wire.
 	return &msg
 }
 
-// doDueStandbyWork does a standby wrapper's periodic housekeeping. It removes finished runs, and decides whether the
-// wrapper should stop accepting launches or start its replacement.
+// doDueStandbyWork does the periodic housekeeping of a standby wrapper, which waits on a machine for jobs to run. It
+// removes finished runs. It also decides whether the wrapper should stop taking new runs, or start a new wrapper to
+// replace itself.
 func (s *Session) doDueStandbyWork(ctx context.Context) {
 	standby := s.standby
 	if standby == nil {
@@ -223,8 +225,8 @@ func (s *Session) stopAcceptingLaunches(reason string) {
 	s.standby.drainingSince = s.now
 }
 
-// maybeSendDrainNotice tells the node if this standby wrapper has stopped accepting launches. It does so once per
-// connection.
+// maybeSendDrainNotice notifies the node once this wrapper has stopped accepting new work. Only a standby (pre-started)
+// wrapper sends this notice, and only once per connection.
 func (s *Session) maybeSendDrainNotice(l *gatewayLink) {
 	draining := s.standby != nil && s.standby.draining
 	if draining && l.registered && !l.drainSent {
@@ -233,8 +235,8 @@ func (s *Session) maybeSendDrainNotice(l *gatewayLink) {
 	}
 }
 
-// noMoreLaunchesExpected reports whether a standby wrapper is done receiving work. It must have stopped accepting
-// launches, and have finished waiting for any that were still in transit.
+// noMoreLaunchesExpected reports whether this standby (pre-started) wrapper is done receiving new runs. That is the
+// case once it has stopped accepting runs, and has waited for those still in transit.
 func (s *Session) noMoreLaunchesExpected() bool {
 	standby := s.standby
 	switch {
@@ -251,8 +253,8 @@ func (s *Session) noMoreLaunchesExpected() bool {
 	return !s.now.Before(deadline)
 }
 
-// maybeStartSuccessorWrapper starts a new standby wrapper in the background if this one is due to be replaced. The
-// session's loop passes the result to onSuccessorStartResult.
+// maybeStartSuccessorWrapper starts a replacement for this standby wrapper, if one is due. The replacement starts in
+// the background, and the session's loop later calls onSuccessorStartResult with the outcome.
 func (s *Session) maybeStartSuccessorWrapper(ctx context.Context) {
 	standby := s.standby
 	if s.deps.Succession == nil || standby.handoverPending {

@@ -37,7 +37,8 @@ func (s *Session) enforceStartDeadlines() {
 	}
 }
 
-// enforceRunStartDeadline gives up on one run if its start window is over. Otherwise it schedules the next check.
+// enforceRunStartDeadline gives up on the given run if the time allowed for starting its command has expired. Otherwise
+// it schedules the next check.
 func (s *Session) enforceRunStartDeadline(run *localRun) {
 	used := s.healthyTime - run.healthyTimeAtOpen
 	remaining := run.window - used
@@ -61,14 +62,15 @@ func (s *Session) enforceRunStartDeadline(run *localRun) {
 	s.wakeNoLaterThan(run.windowOpenedAt.Add(maxStartRequestPeriod))
 }
 
-// isStartWindowOver reports whether a start window has ended, given when it opened and how much of it remains. A stop
-// signal ends every window.
+// isStartWindowOver reports whether the time allowed for starting a command has run out. That period began at openedAt,
+// and the remaining argument is how much of it is left. The result is always true after the wrapper has received a stop
+// signal.
 func (s *Session) isStartWindowOver(openedAt time.Time, remaining time.Duration) bool {
 	return s.stopRequested || s.now.Sub(openedAt) >= maxStartRequestPeriod || remaining <= 0
 }
 
-// giveUpStartingRun stops asking for permission to start a run. If a request is still unanswered, it only schedules a
-// wake-up, and must be called again then.
+// giveUpStartingRun stops asking for permission to start a run. If a request is still unanswered, it sets a timer and
+// returns without giving up yet. The caller must call it again when the timer fires.
 func (s *Session) giveUpStartingRun(run *localRun) {
 	if !run.windowExpired {
 		run.windowExpired = true
@@ -109,8 +111,8 @@ func (s *Session) askIfStartWasGranted(run *localRun) {
 	s.scheduleResumeMessage(run)
 }
 
-// scheduleResumeMessage makes the wrapper ask the connected node how to continue the run, unless that node already
-// accepts the run's updates.
+// scheduleResumeMessage schedules a message that asks the connected node how to continue the run. It does nothing if
+// that node is already accepting updates for the run.
 func (s *Session) scheduleResumeMessage(run *localRun) {
 	attached := s.current.findAttachedRun(run)
 	if attached == nil {

@@ -134,7 +134,8 @@ func (r *commandRunner) supervise(ctx context.Context, proc Process) string {
 }
 
 // terminate sends SIGTERM to the command, and schedules SIGKILL for the end of the grace period. Only the first call
-// has an effect, so a kill request does not change the grace period of a timeout.
+// has an effect. For example, if the command has already timed out, a later request to kill it does not change the
+// grace period.
 func (r *commandRunner) terminate(proc Process, term *terminationState, cause string, grace time.Duration) {
 	alreadyCalled := term.cause != wire.CauseExit || term.lateCause != ""
 	if alreadyCalled {
@@ -162,8 +163,8 @@ func (r *commandRunner) terminate(proc Process, term *terminationState, cause st
 	term.killTimer.Reset(grace)
 }
 
-// awaitsDescendants reports whether the command is being terminated, and the processes that it started must still be
-// waited for.
+// awaitsDescendants reports whether the wrapper is terminating the command and must still wait for the command's
+// descendant processes to exit.
 func (t *terminationState) awaitsDescendants() bool {
 	return t.cause != wire.CauseExit && !t.descendantsDone
 }
@@ -180,8 +181,8 @@ func (t *terminationState) stopTimers() {
 	t.killTimer.Stop()
 }
 
-// shouldKeepReadingOutput reports whether to allow more time for reading the output of a command that has exited. It
-// returns false if the only explanation for the delay is that a detached process holds the output pipe open.
+// shouldKeepReadingOutput reports whether to keep reading a command's output after the command has exited. It returns
+// false if the pipe seems to be open only because the command left a detached process behind.
 func (r *commandRunner) shouldKeepReadingOutput(proc Process, term *terminationState) bool {
 	// The wrapper may still be busy with the previous chunk of output, or may have been until just now.
 	readingSince := r.readingSince.Load()
@@ -195,8 +196,8 @@ func (r *commandRunner) shouldKeepReadingOutput(proc Process, term *terminationS
 	return wrapperWasPaused
 }
 
-// readOutput sends the command's output to the session's loop. When the output ends or Process.StopReading is called,
-// it still sends the data that is already in the pipe, up to maxDrainBytes.
+// readOutput sends the command's output to the session's loop, until the output ends or Process.StopReading is called.
+// Before it returns, it also sends up to maxDrainBytes of data that is still in the pipe.
 func (r *commandRunner) readOutput(ctx context.Context, proc Process) {
 	draining := false
 	drained := 0

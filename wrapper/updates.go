@@ -10,8 +10,8 @@ import (
 // A run sends status updates (such as "started"), then numbered frames of output, and last its final update, which
 // gives the result.
 
-// nextMessageToSend returns the next message to send on connection l, and the channel that takes it to l's writer
-// goroutine. The channel is nil if there is nothing to send, so a select never chooses it. l may be nil.
+// nextMessageToSend returns the next message for the given connection, and the channel to the connection's writer
+// goroutine. If the connection is nil or has nothing to send, the channel is nil, which disables its case in a select.
 func (s *Session) nextMessageToSend(l *gatewayLink) (chan<- outboundMessage, outboundMessage) {
 	if l == nil {
 		return nil, outboundMessage{}
@@ -32,8 +32,8 @@ func (s *Session) nextMessageToSend(l *gatewayLink) (chan<- outboundMessage, out
 	return l.outgoing, *l.nextItem
 }
 
-// nextUpdateFromAnyRun returns the next message or frame that any run may send on l, or nil if there is none. Runs take
-// turns, so that one with a lot of output doesn't delay the others.
+// nextUpdateFromAnyRun returns the next message or chunk of output to send on the given link, or nil if there is none.
+// The runs take turns, so that a run with a lot of output doesn't delay the others.
 func (s *Session) nextUpdateFromAnyRun(l *gatewayLink) *outboundMessage {
 	for i := range l.runs {
 		index := (s.nextRunIndex + i) % len(l.runs)
@@ -45,8 +45,8 @@ func (s *Session) nextUpdateFromAnyRun(l *gatewayLink) *outboundMessage {
 	return nil
 }
 
-// nextUpdateForRun returns the next message or frame that one run may send, or nil. Status updates go first, then
-// output, and the result goes last.
+// nextUpdateForRun returns the next message to send to the node about the given run, or nil if none is ready. Status
+// updates are sent first, then output, then the final result.
 func (s *Session) nextUpdateForRun(attached *runConnectionState) *outboundMessage {
 	run := attached.run
 
@@ -80,8 +80,9 @@ func (s *Session) nextUpdateForRun(attached *runConnectionState) *outboundMessag
 	return nil
 }
 
-// nextStatusUpdate returns the run's next status message that was not sent on this connection, or nil. A status message
-// reports that the command started, that its job log can't be written, or that its soft timeout has passed.
+// nextStatusUpdate returns the next status message to send for a run, or nil if there is none. Each message is sent
+// only once per connection. It says that the command has started, that the job log can't be written, or that the soft
+// timeout has passed.
 func (s *Session) nextStatusUpdate(attached *runConnectionState) *outboundMessage {
 	run := attached.run
 	switch {

@@ -189,8 +189,10 @@ func (b *updateBatcher) fillBatch() *reportBatch {
 	return batch
 }
 
-// takeTargetUpdates builds a report from as many of the target's pending updates as fit in batch, and marks those
-// updates as in flight. It does not modify batch. fits is false if there is no room for even one update.
+// takeTargetUpdates returns a report of the target's pending updates, and marks the reported updates as in flight. It
+// takes only as many as the batch has room for. The caller must add the report to the batch.
+//
+// The fits result is false if not even one update fits.
 func (b *updateBatcher) takeTargetUpdates(
 	target *sessionTargetState, batch *reportBatch,
 ) (report saltpeter.Report, size int64, fits bool) {
@@ -305,8 +307,8 @@ func (b *updateBatcher) countQueuedUpdate(size int64) {
 	b.queuedBytes.Add(size)
 }
 
-// releaseUpdateQuota stops counting updates that were committed or dropped. It returns their size to the memory budget
-// that all sessions share.
+// releaseUpdateQuota subtracts committed or dropped updates from the batcher's counters. It also frees their bytes in
+// the memory budget that all sessions share.
 func (b *updateBatcher) releaseUpdateQuota(updates int, size int64) {
 	b.queuedUpdates.Add(int64(-updates))
 	b.queuedBytes.Add(-size)

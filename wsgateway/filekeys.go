@@ -23,8 +23,8 @@ type FileKeyVerifier struct{ dir string }
 // NewFileKeyVerifier returns an IdentityVerifier that uses the keys in dir. The files are read on demand.
 func NewFileKeyVerifier(dir string) FileKeyVerifier { return FileKeyVerifier{dir: dir} }
 
-// Verify checks the machine's signature. If the key cannot be read, it returns ErrIdentityUnavailable, because another
-// node may have the key.
+// Verify checks the machine's signature. If this node cannot read the machine's key, Verify returns
+// ErrIdentityUnavailable rather than ErrIdentityRefused, because another node may have the key.
 func (k FileKeyVerifier) Verify(_ context.Context, machine string, proof *wire.IdentityProof, transcript []byte) error {
 	if proof == nil || proof.Kind != wire.ProofFileKey {
 		return fmt.Errorf("verify %q: %w: want a proof of kind %s", machine, ErrIdentityRefused, wire.ProofFileKey)

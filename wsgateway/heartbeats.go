@@ -17,8 +17,8 @@ import (
 // leader, so that the wrapper can leave a node that is cut off. The gateway also passes the heartbeat on to the leader,
 // which would otherwise assume that the wrapper's commands are lost.
 
-// maxHeartbeatInterval caps the heartbeat interval that a wrapper announces, which prevents overflow. It is the largest
-// valid value of the heartbeat setting.
+// maxHeartbeatInterval is the longest heartbeat interval that the configuration allows. If a wrapper announces a longer
+// interval, the gateway uses this value instead, to prevent overflow.
 const maxHeartbeatInterval = 15 * time.Minute
 
 // maxHeartbeatsPerCall limits how many heartbeats are forwarded to the leader in one call. A full call is about 64 KiB.

@@ -14,7 +14,7 @@ import (
 // shows that the cluster launched the wrapper. The proof is a signature that shows which machine the wrapper runs on.
 // If both are valid, the gateway responds with the list of runs that the wrapper should start.
 
-// noOrdinal takes the place of a run's number in a response that is not about a particular run.
+// noOrdinal is the run number to use when a response is not about a particular run.
 const noOrdinal = 0
 
 // keyingMaterialBytes is how many bytes the gateway and the wrapper each export from their TLS connection.
@@ -100,21 +100,23 @@ func parseWrapperInfo(msg *wire.Message) *saltpeter.WrapperInfo {
 	}
 }
 
-// hasValidNames reports whether msg names a machine, and none of the names that describe the wrapper is too long.
+// hasValidNames reports whether msg has a machine name, and its machine name, boot ID, host and build are all within
+// maxNameLen.
 func hasValidNames(msg *wire.Message) bool {
 	longest := max(len(msg.Machine), len(msg.BootID), len(msg.Host), len(msg.Build))
 	return msg.Machine != "" && longest <= maxNameLen
 }
 
-// verifyIdentity checks that the proof in msg is the machine's signature of transcript.
+// verifyIdentity checks the identity of the machine that sent the message. msg.Proof must be that machine's signature
+// of the given transcript.
 func (s *session) verifyIdentity(ctx context.Context, msg *wire.Message, transcript []byte) error {
 	ctx, cancel := context.WithTimeout(ctx, s.gateway.limits.Ask)
 	defer cancel()
 	return s.gateway.cfg.Identity.Verify(ctx, msg.Machine, msg.Proof, transcript)
 }
 
-// rejectIdentity responds to a wrapper whose proof of identity could not be verified. The wrapper can retry only on a
-// new connection, which limits each connection to one failed key lookup.
+// rejectIdentity tells a wrapper that its identity could not be verified. The wrapper must reconnect to try again, so
+// one connection can cause at most one failed key lookup.
 func (s *session) rejectIdentity(msg *wire.Message, verifyErr error) error {
 	if errors.Is(verifyErr, ErrIdentityRefused) {
 		s.gateway.logRateLimited(slog.LevelWarn, msg.Machine, "machine's proof refused",
@@ -144,7 +146,8 @@ func (s *session) tlsKeyingMaterial() ([]byte, error) {
 	return material, nil
 }
 
-// fetchAndSendAssignedRuns asks the leader which runs the wrapper was launched for, and sends the list to the wrapper.
+// fetchAndSendAssignedRuns asks the leader for the runs that are assigned to this session's wrapper, and sends the list
+// to the wrapper.
 func (s *session) fetchAndSendAssignedRuns(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, s.gateway.limits.Ask)
 	defer cancel()
@@ -189,8 +192,8 @@ func toRunAssignments(runs []saltpeter.LaunchedRun) []wire.RunAssignment {
 	return entries
 }
 
-// rejectHello sends a final rejection of the wrapper's opening (hello) message. The connection stays open, because the
-// wrapper may still resume an earlier run. The limits for unauthenticated peers continue to apply.
+// rejectHello answers the wrapper's "hello" message with a permanent refusal. The connection stays open, because the
+// wrapper may still resume an earlier run. The connection remains subject to the limits for unauthenticated peers.
 func (s *session) rejectHello(text string) error {
 	s.gateway.metrics.requests.WithLabelValues("turned down").Inc()
 	s.helloRejected = true

@@ -8,9 +8,10 @@ import (
 // Each session has its own rate limit, so that one wrapper can't monopolize the node or the leader. Every message has a
 // cost in the units of Limits.Rate. When a session exceeds the limit, the gateway pauses before it handles the message.
 
-// requestCost is what a request to the leader costs against a session's rate limit, on top of the cost of its size. A
-// request is expensive, because it can make the leader commit a high-priority Raft entry. The value is low enough that
-// a wrapper can ask to start all its runs within Limits.Burst.
+// requestCost is the extra cost that a session's rate limiter charges for each request to the leader. Such requests are
+// expensive, because each can cause a high-priority Raft commit.
+//
+// The cost must be low enough that a wrapper can ask to start all its runs without exceeding Limits.Burst.
 const requestCost = 50
 
 // throttle charges cost to the session's rate limit, and sleeps if the limit is exceeded. No messages are read during
@@ -45,8 +46,8 @@ func (s *session) shouldAnswerPing(context.Context, []byte) bool {
 	}
 }
 
-// tokenBucket is a rate limiter. A caller may take more tokens than the bucket holds, and must then wait until the
-// bucket has refilled to zero.
+// tokenBucket is a rate limiter whose token count may go negative. A caller that takes more tokens than are available
+// must wait until the count is back at zero.
 type tokenBucket struct {
 	tokens    float64
 	updatedAt time.Time

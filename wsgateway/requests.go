@@ -220,8 +220,8 @@ func (s *session) respondToFailedResume(target *sessionTargetState, resp *saltpe
 	return s.sendFinalRunRejection(target, "another wrapper holds this target, or it can no longer start: "+state)
 }
 
-// recordAndSendStartGrant records that this session's wrapper has permission (the grant) to run the target's command,
-// and tells the wrapper so.
+// recordAndSendStartGrant records that this session's wrapper may run the target's command, and then notifies the
+// wrapper.
 func (s *session) recordAndSendStartGrant(
 	target *sessionTargetState, nonce saltpeter.Nonce, requestNum uint32, resp *saltpeter.ResumeResponse,
 ) error {

@@ -56,7 +56,7 @@ type cachedKey struct {
 	verifiedAt time.Time
 }
 
-// NewSaltKeyVerifier returns an IdentityVerifier that gets the accepted keys from read.
+// NewSaltKeyVerifier returns an IdentityVerifier that gets the accepted Salt keys from the given source.
 func NewSaltKeyVerifier(read SaltKeySource) *SaltKeyVerifier {
 	return &SaltKeyVerifier{read: read, cache: make(map[string]cachedKey)}
 }

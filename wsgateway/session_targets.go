@@ -15,8 +15,8 @@ import (
 // An ordinary wrapper serves one launch, and gets all its targets at the start. A standby wrapper stays connected for
 // many launches, so its session keeps adding targets and removing obsolete ones.
 
-// findOrAddTarget returns the session's state for the target ref, and creates the state if necessary. ordinal is the
-// number by which messages on this session refer to the target.
+// findOrAddTarget returns the session's state for the given target, and creates that state if necessary. The ordinal
+// argument is the number that identifies the target in this session's messages.
 func (s *session) findOrAddTarget(ordinal int, ref saltpeter.TargetRef) (*sessionTargetState, error) {
 	s.mu.Lock()
 	pruned := s.pruneObsoleteTargets(ordinal, ref)
@@ -52,8 +52,10 @@ func (s *session) findOrAddTarget(ordinal int, ref saltpeter.TargetRef) (*sessio
 	return s.targets[index], nil
 }
 
-// pruneObsoleteTargets removes and returns the targets that a standby wrapper's session no longer needs. ordinal and
-// ref identify the target that is about to be added. The caller must hold s.mu.
+// pruneObsoleteTargets removes and returns the targets that the session no longer needs. It applies only to standby
+// wrappers, which stay connected between runs.
+//
+// The ordinal and ref arguments identify a new target that the caller is about to add. The caller must hold s.mu.
 func (s *session) pruneObsoleteTargets(ordinal int, ref saltpeter.TargetRef) (pruned []*sessionTargetState) {
 	if s.standby == nil {
 		return nil
@@ -130,8 +132,8 @@ func (s *session) targetForMessage(msg *wire.Message) (*sessionTargetState, erro
 	return target, nil
 }
 
-// wrapperIdentityFor returns the identity with which the wrapper makes requests about the given target, or nil
-// if it has none.
+// wrapperIdentityFor returns the identity that the session's wrapper uses in requests about the given target. It
+// returns nil if the wrapper has no such identity.
 func (s *session) wrapperIdentityFor(target *sessionTargetState) *wrapperIdentity {
 	switch {
 	case target == nil:
@@ -146,8 +148,9 @@ func (s *session) wrapperIdentityFor(target *sessionTargetState) *wrapperIdentit
 	return nil
 }
 
-// releaseTargetToNewerSession gives up a target because its wrapper has reconnected on a newer session. nonce
-// identifies that wrapper. If a different wrapper has permission to run the target, nothing changes.
+// releaseTargetToNewerSession makes this session give up a target, because the target's wrapper has reconnected on a
+// newer session. The nonce identifies that wrapper. The call does nothing unless that wrapper has permission to run the
+// target.
 func (s *session) releaseTargetToNewerSession(target *sessionTargetState, nonce saltpeter.Nonce) {
 	s.mu.Lock()
 	if !target.holdsGrant || target.nonce != nonce {

@@ -32,8 +32,8 @@ type StandbyRegistry interface {
 type StandbyWrapper interface {
 	// Sight returns the information that the wrapper sent about itself.
 	Sight() saltpeter.StandbyInfo
-	// Launch sends the runs of a launch to the wrapper. It returns false if the wrapper definitely did not receive
-	// them.
+	// Launch tells the waiting wrapper to execute the given runs. It returns false if the wrapper definitely did not
+	// receive the message.
 	Launch(id saltpeter.LaunchID, runs []saltpeter.LaunchedRun) bool
 }
 
@@ -45,8 +45,8 @@ const (
 	maxStandbySilence = 10 * time.Second
 	// maxStandbyRequests limits the concurrent requests of one standby wrapper.
 	maxStandbyRequests = 256
-	// rejectedRunTTL is how long a session remembers a run that the wrapper was not allowed to start. During this time,
-	// the wrapper can still report that it did not start the command.
+	// rejectedRunTTL is how long a session remembers a run after the wrapper was denied permission to start it. The
+	// wrapper has this long to confirm that it did not start the command.
 	rejectedRunTTL = time.Minute
 )
 
@@ -80,8 +80,8 @@ type standbyWrapperSession struct {
 
 func (g *Gateway) standbyEnabled() bool { return g.cfg.Waiters != nil && g.cfg.Waiters.Wanted() }
 
-// handleStandbyMessage handles a "wait" message, with which a standby (pre-started) wrapper starts or stops
-// waiting for launches.
+// handleStandbyMessage handles a "wait" message from a wrapper that was started in advance. The first such message says
+// that the wrapper is ready for launches. The second says that it accepts no more.
 func (s *session) handleStandbyMessage(ctx context.Context, msg *wire.Message) error {
 	if s.standby == nil {
 		return s.registerStandby(ctx, msg)

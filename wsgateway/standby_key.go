@@ -82,8 +82,8 @@ func (sb *standbyWrapperSession) currentKeyFingerprint() string {
 	return sb.session.gateway.cfg.KeyMark(sb.info.Machine)
 }
 
-// hasRunningCommand reports whether the session's wrapper may still be running a command. That is the case from when it
-// gets permission to start until the command's result is committed.
+// hasRunningCommand reports whether the session's wrapper may still be running a command. A command counts as running
+// once the wrapper has permission to start it, and until its result is committed.
 func (s *session) hasRunningCommand() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -59,8 +59,8 @@ type sessionTargetState struct {
 	killGrace     time.Duration // the time between SIGTERM and SIGKILL, or 0 to use the job's setting
 }
 
-// deferredOutputDelay is how long the gateway stops forwarding a target's output and result, after the leader has said
-// that it can't take them for now.
+// deferredOutputDelay is how long the gateway pauses when the leader asks it to send a machine's output later. During
+// the pause, the gateway forwards neither the output nor the result of that command.
 const deferredOutputDelay = time.Second
 
 func (t *sessionTargetState) isOutputPaused() bool {
@@ -84,12 +84,12 @@ func hasSequenceNumber(kind saltpeter.UpdateKind) bool {
 	return kind == saltpeter.UpdateOutput || kind == saltpeter.UpdateSkip || kind == saltpeter.UpdateResult
 }
 
-// nextSeqAfterUpdate returns the sequence number that follows update. Most updates use one number, but an update that
-// reports skipped output can cover several.
+// nextSeqAfterUpdate returns the sequence number to expect after the given update. Most updates use one number, but an
+// update about skipped output can use several.
 func nextSeqAfterUpdate(update *saltpeter.Update) uint64 { return update.Seq + max(update.Covers, 1) }
 
-// acceptUpdateIfInSequence reports whether an update should be forwarded to the leader. An accepted update is recorded,
-// so that a duplicate of it is not accepted. Other updates may make an ack or a resend request due.
+// acceptUpdateIfInSequence reports whether an update should be forwarded to the leader. It remembers accepted updates
+// in order to reject duplicates. When it rejects an update, it may schedule an ack or a resend request for the wrapper.
 func (t *sessionTargetState) acceptUpdateIfInSequence(update *saltpeter.Update) bool {
 	if t.superseded {
 		return false
@@ -133,10 +133,11 @@ func (t *sessionTargetState) acceptUpdateIfInSequence(update *saltpeter.Update) 
 	return false
 }
 
-// setAuthorizedWrapper records that the wrapper with the given nonce has permission to run the target. expectedSeq is
-// the sequence number that the cluster expects next, or 0 for a new permission.
+// setAuthorizedWrapper records which wrapper may run the target's command. The nonce identifies the wrapper.
+// expectedSeq is the next sequence number that the cluster expects from the wrapper, or 0 if the wrapper was just
+// authorized.
 //
-// It drops and returns the pending updates, because the wrapper will resend them.
+// The method drops the pending updates, because the wrapper will resend them. It returns the dropped updates.
 func (t *sessionTargetState) setAuthorizedWrapper(
 	nonce saltpeter.Nonce, expectedSeq uint64,
 ) (dropped []saltpeter.Update) {
@@ -155,8 +156,8 @@ func (t *sessionTargetState) setAuthorizedWrapper(
 	return dropped
 }
 
-// applyReportResponse records the leader's response to the updates that were in flight. It drops and returns any
-// pending updates that are now useless, for example because the target has ended.
+// applyReportResponse handles the leader's response to the last updates that were sent. The response can make queued
+// updates useless, for example if the target has ended. Those updates are removed from the queue and returned.
 func (t *sessionTargetState) applyReportResponse(resp *saltpeter.ReportResponse) (dropped []saltpeter.Update) {
 	// nextAfterSent is the sequence number that the leader expects next if it accepted everything that was sent.
 	var nextAfterSent uint64

@@ -92,8 +92,8 @@ var endCauses = map[string]saltpeter.EndCause{
 	wire.CauseKill:    saltpeter.EndKill,
 }
 
-// handleUpdate validates a progress update from a wrapper, and queues it for the leader. ordinal is the run's number on
-// this session. update.Data is copied, so the caller may reuse its buffer.
+// handleUpdate validates a wrapper's progress update and queues it for the leader. The ordinal argument identifies the
+// run within this session. The caller may reuse update.Data afterward, because the data is copied.
 func (s *session) handleUpdate(ctx context.Context, ordinal int, update *saltpeter.Update) error {
 	target := s.targetByOrdinal(ordinal)
 	if target == nil {

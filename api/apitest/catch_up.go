@@ -17,8 +17,8 @@ type awaitedMachines struct {
 	untilMillis int64
 }
 
-// AddRunAwaitingMachines adds a run that was scheduled five hours ago, and that the given machines missed because they
-// were unreachable. They may run the job late until the job's CatchUp duration has passed since the scheduled time.
+// AddRunAwaitingMachines adds a run that was due five hours ago, with the given machines marked as unreachable. Those
+// machines may still run the job late. Their deadline is the due time plus the job's CatchUp duration.
 func (n *Node) AddRunAwaitingMachines(job string, machines ...string) *saltpeter.Run {
 	tick := fromNow(-5 * time.Hour)
 	run := n.AddRun(job, tick, machines...)
@@ -66,8 +66,8 @@ func (n *Node) AddRunIgnoringMachine(job string, state saltpeter.TargetState) *s
 	return run
 }
 
-// stopAwaitingMachines keeps the machines that missed the given run from running the job late. It reports whether the
-// job was waiting for any.
+// stopAwaitingMachines stops waiting for the machines that missed the given run, so they won't run the job when they
+// come back. It reports whether the job was waiting for any such machines.
 func (n *Node) stopAwaitingMachines(runNum uint64) (wasWaiting bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()

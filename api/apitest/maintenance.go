@@ -31,7 +31,8 @@ func (n *Node) SetWindow(_ context.Context, actor saltpeter.Actor, w saltpeter.W
 	return w, nil
 }
 
-// SetWindows implements server.Node. It adds the maintenance windows, and replaces none.
+// SetWindows implements server.Node. This fake only appends the given maintenance windows. It never replaces existing
+// ones.
 func (n *Node) SetWindows(
 	_ context.Context, actor saltpeter.Actor, windows []saltpeter.Window,
 ) ([]saltpeter.Window, error) {

@@ -153,8 +153,8 @@ func (n *Node) SetStatus(f func(*summary.NodeStatus)) {
 	f(&n.status)
 }
 
-// InjectError makes all writes fail with err, and all reads that don't accept stale data. A nil err restores normal
-// operation.
+// InjectError makes writes and reads fail with err. Reads that accept stale data still succeed. A nil err restores
+// normal operation.
 func (n *Node) InjectError(err error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()

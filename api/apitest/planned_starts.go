@@ -65,7 +65,8 @@ func (n *Node) CancelPlannedStart(_ context.Context, actor saltpeter.Actor, id s
 	return err
 }
 
-// dropPlannedStart ends a planned start without a run. state is StartSkipped or StartCanceled.
+// dropPlannedStart marks a planned manual start as skipped or canceled. The state argument must be StartSkipped or
+// StartCanceled.
 func (s *fakeState) dropPlannedStart(id, state, reason string) {
 	p := s.planned[id]
 	p.State = state

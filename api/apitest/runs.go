@@ -8,7 +8,7 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// claimDelayMillis is how long after its due time the fake node creates (claims) a run.
+// claimDelayMillis is the fake node's delay between a run's scheduled time and the creation of that run.
 const claimDelayMillis = 3
 
 // AddRun adds a run of the job that was scheduled for the given time. Its machines start in the waiting state.

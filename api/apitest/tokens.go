@@ -43,7 +43,8 @@ func (n *Node) RevokeToken(ctx context.Context, actor saltpeter.Actor, hash salt
 	return token, nil
 }
 
-// RevokeTokenKeepingStarts implements server.Node. It revokes a token, but keeps the starts that were planned with it.
+// RevokeTokenKeepingStarts implements server.Node. It revokes a token without canceling the future runs that were
+// planned with that token.
 func (n *Node) RevokeTokenKeepingStarts(
 	_ context.Context, actor saltpeter.Actor, hash saltpeter.Digest,
 ) (saltpeter.Token, error) {

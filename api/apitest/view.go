@@ -72,7 +72,7 @@ func (v *fakeStateView) Token(hash saltpeter.Digest) (saltpeter.Token, bool) {
 	return saltpeter.Token{}, false
 }
 
-// Job returns a job's status. The fake doesn't store the job's last runs in the status, so Job looks them up.
+// Job returns a job's status. It fills in the job's most recent runs by searching v.runs.
 func (v *fakeStateView) Job(name string) (saltpeter.JobStatus, bool) {
 	j, ok := v.jobs[name]
 	for _, r := range v.runs {

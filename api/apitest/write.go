@@ -16,8 +16,8 @@ func (n *Node) recordWrite(actor saltpeter.Actor) error {
 	return n.injectedErr
 }
 
-// Reload implements server.Node. It reads no files, and just reports that they are active. To make it report a failure,
-// add a configuration error with SetStatus. With force, such errors are ignored.
+// Reload implements server.Node. This fake reads no files and normally reports success. To simulate a failure, add a
+// configuration error with SetStatus. Reload ignores that error if force is true.
 func (n *Node) Reload(ctx context.Context, actor saltpeter.Actor, force bool) (api.FilesRead, error) {
 	if err := n.recordWrite(actor); err != nil {
 		return api.FilesRead{}, err
@@ -86,8 +86,8 @@ func (n *Node) Start(_ context.Context, actor saltpeter.Actor, req saltpeter.Sta
 	return run, err
 }
 
-// firstUnusedSecond returns the Unix time for the ID of a job's new run: now, or the next second that gives an unused
-// ID.
+// firstUnusedSecond picks the Unix time to put in the ID of the job's new run. It starts at the current time, and adds
+// one second until the ID is unique.
 func (s *fakeState) firstUnusedSecond(job string) int64 {
 	view := s.newSnapshot()
 	for second := fixedNow.Unix(); ; second++ {
@@ -167,8 +167,8 @@ func (n *Node) Kill(_ context.Context, actor saltpeter.Actor, runNum uint64, mac
 	return len(positions), nil
 }
 
-// unfinishedTargets returns the positions in a run of the named machines that have no result yet. An empty list names
-// all of the run's machines.
+// unfinishedTargets returns the indexes of the run's machines that have no result yet. If the machines argument is not
+// empty, only those machines are considered.
 func (n *Node) unfinishedTargets(runNum uint64, machines []string) (positions []int) {
 	n.mu.Lock()
 	defer n.mu.Unlock()

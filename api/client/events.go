@@ -73,7 +73,7 @@ func (c *Client) readEvents(
 	}
 }
 
-// handleEvent decodes an event, passes it to handle, and advances opts.Since past it.
+// handleEvent decodes an event and passes it to the handle callback. It then advances opts.Since past the event.
 func (opts *EventsAfter) handleEvent(raw sseEvent, handle func(StreamEvent) error) error {
 	// An event without data only reports the stream's position.
 	if len(raw.data) == 0 {

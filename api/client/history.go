@@ -68,8 +68,8 @@ func (c *Client) JobDetail(ctx context.Context, job string) (Answer[api.JobDetai
 	return getJSON[api.JobDetail](ctx, c, "summaries/jobs/"+pathEscape(job))
 }
 
-// JobWarnings returns the warnings that the responding node's configuration files cause for a job. The job need not be
-// in the active configuration.
+// JobWarnings returns the configuration warnings for a job. They are based on the files on the node that responds, so
+// the job need not be in the active configuration.
 func (c *Client) JobWarnings(ctx context.Context, job string) (Answer[api.JobWarnings], error) {
 	return getJSON[api.JobWarnings](ctx, c, "summaries/jobs/"+pathEscape(job)+"/warnings")
 }

@@ -59,7 +59,8 @@ func (c *Client) copyOutput(ctx context.Context, path string, offset int64, foll
 // errWriteOutput means that output arrived from the node, but could not be written to the caller's writer.
 var errWriteOutput = errors.New("write output")
 
-// outputWriter adds errWriteOutput to every error of w, so that a failed write is not mistaken for a broken connection.
+// outputWriter wraps each error from w with errWriteOutput, so that a failed write is not mistaken for a broken
+// connection.
 type outputWriter struct{ w io.Writer }
 
 func (o outputWriter) Write(p []byte) (int, error) {
@@ -134,8 +135,8 @@ func (c *Client) followOutputChunks(
 	})
 }
 
-// TailOffset returns the byte offset at which the last lines of a machine's output begin. The lines argument says how
-// many, as in "tail -n".
+// TailOffset returns the byte offset in a machine's output at which "tail -n" would begin, for the given number of
+// lines.
 func (c *Client) TailOffset(ctx context.Context, run, machine string, lines int) (int64, error) {
 	// Only the chunk's offset is needed, so ask for as little data as possible.
 	query := url.Values{"tail": {strconv.Itoa(lines)}, "limit": {"1"}}

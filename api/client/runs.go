@@ -28,9 +28,9 @@ func (c *Client) RunGroups(ctx context.Context, id string) (Answer[api.RunDetail
 	return getJSON[api.RunDetail](ctx, c, "runs/"+pathEscape(id)+"/groups")
 }
 
-// WaitRun waits for a run to change, and returns the run and its new ETag. Pass the ETag from the previous call as tag,
-// or "" to get the run immediately. If the run does not change within the given time, WaitRun returns an empty result
-// and the same tag.
+// WaitRun waits for a run to change, and returns the run and its new ETag. The tag argument is the ETag from the
+// previous call, or "" to get the run immediately. If the wait times out, WaitRun returns an empty result and the same
+// ETag.
 func (c *Client) WaitRun(
 	ctx context.Context, id, tag string, wait time.Duration,
 ) (result Answer[api.Run], newTag string, err error) {
@@ -45,7 +45,9 @@ func (c *Client) WaitNewest(
 	return longPoll[api.Page[api.Run]](ctx, c, "runs", url.Values{"job": {job}, "limit": {"1"}}, tag, wait)
 }
 
-// longPoll gets the JSON at path as soon as its ETag differs from tag. See [Client.WaitRun] for the results.
+// longPoll waits until the resource at the given path changes, and returns the decoded resource and its new ETag. The
+// tag argument is the previous ETag, or "" to return immediately. If nothing changes in time, longPoll returns an empty
+// result and the same tag.
 func longPoll[T any](
 	ctx context.Context, c *Client, path string, query url.Values, tag string, wait time.Duration,
 ) (result Answer[T], newTag string, err error) {

@@ -18,7 +18,8 @@ import (
 const (
 	// streamRetryTimeout is how long the client tries to resume a broken stream without receiving any data.
 	streamRetryTimeout = 10 * time.Second
-	// followRetryTimeout replaces streamRetryTimeout for a stream that stays open for new data.
+	// followRetryTimeout is how long the client tries to resume a broken stream in follow mode, where the stream stays
+	// open for new data. Other streams use streamRetryTimeout.
 	followRetryTimeout = 2 * time.Minute
 	// maxStreamBackoff limits the pause between two attempts to resume a stream, before jitter is applied.
 	maxStreamBackoff = 5 * time.Second

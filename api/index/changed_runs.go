@@ -70,8 +70,8 @@ func (t *ChangeTracker) LastChange() (index uint64, next <-chan struct{}) {
 	return t.lastChange, t.changed
 }
 
-// takeChanges waits until the tracker has recorded the Raft log entry with the given index. It then returns and clears
-// the set of changed runs. If all is true, any run may have changed.
+// takeChanges returns the set of changed runs, and resets that set. It first waits until the tracker has reached the
+// given Raft log index. If the "all" result is true, the caller must assume that every run has changed.
 func (t *ChangeTracker) takeChanges(index uint64) (runs map[uint64]struct{}, all bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -21,8 +21,8 @@ func IsFailureInRun(r *saltpeter.Run, s saltpeter.TargetState) bool {
 	return IsFailure(s)
 }
 
-// IsRunFailure reports whether a run with state s has failed, on its machines or at launch. It returns false for
-// RunNoTargets, because the state alone doesn't tell. [IsJobFailure] also handles that state.
+// IsRunFailure reports whether s is the state of a failed run, including a failed launch. It returns false for
+// RunNoTargets, although such a run can be a failure. Use [IsJobFailure] to cover that case too.
 func IsRunFailure(s saltpeter.RunState) bool {
 	return s == saltpeter.RunFailed || s == saltpeter.RunLaunchFailed
 }

@@ -84,7 +84,7 @@ func (x *Index) updateMachineSummaries(ctx context.Context, minIndex uint64) err
 	return nil
 }
 
-// recordResult adds one machine's result t in run r to that machine's summary. x.fleetMu must be held.
+// recordResult updates a machine's summary with the machine's result in the given run. The caller must hold x.fleetMu.
 func (x *Index) recordResult(r *saltpeter.Run, t *saltpeter.Target) {
 	// Ignore a machine that a user asked for, but that is not among the job's targets. The name may be a typo.
 	if t.WasRequestedButUnmatched() {
@@ -99,7 +99,7 @@ func (x *Index) recordResult(r *saltpeter.Run, t *saltpeter.Target) {
 	m.recordResult(r, t)
 }
 
-// evictMachinesWithoutRuns removes the summaries of machines whose last run has been deleted from the history.
+// evictMachinesWithoutRuns removes a machine's summary if the machine's latest run is no longer in the history.
 func (x *Index) evictMachinesWithoutRuns(view View) {
 	runExists := map[uint64]bool{} // cached, because thousands of machines can share a run
 	for name, m := range x.fleet {

@@ -15,9 +15,9 @@ const (
 	// workPerStep limits the work in one step of loading the history. One unit of work is checking the state of one
 	// machine in one run.
 	workPerStep = 250_000
-	// workPerRun is the extra work of reading one run, in the units of workPerStep.
+	// workPerRun is the fixed cost of reading one run. It counts toward the workPerStep limit.
 	workPerRun = 20
-	// workPerDecode is the extra work of decoding one machine's full result, in the units of workPerStep.
+	// workPerDecode is the extra cost of decoding one machine's full result. It counts toward the workPerStep limit.
 	workPerDecode = 5
 )
 
@@ -71,7 +71,8 @@ func (x *Index) recordTargets(view View, r *saltpeter.Run, targets []uint32) {
 	}
 }
 
-// olderResultFilter selects the results of older runs that would add something to a machine's summary.
+// olderResultFilter decides which results are worth reading from older runs. A result is needed only if it would add
+// something to its machine's summary.
 type olderResultFilter struct {
 	fleet  map[string]*Machine
 	needed []uint32 // buffer for the result of neededTargets
@@ -80,8 +81,8 @@ type olderResultFilter struct {
 	fullMachines []string
 }
 
-// neededTargets returns the positions in a run of the machines whose results should be loaded. The slice is valid until
-// the next call.
+// neededTargets selects the machines of a run whose results should be loaded. It returns their indexes in the run's
+// list of machines. The slice is valid until the next call.
 func (f *olderResultFilter) neededTargets(view View, runNum uint64) []uint32 {
 	f.needed = f.needed[:0]
 	view.Outcomes(runNum, func(target uint32, name string, state saltpeter.TargetState) bool {
@@ -103,8 +104,8 @@ func (f *olderResultFilter) neededTargets(view View, runNum uint64) []uint32 {
 	return f.needed
 }
 
-// hasRoomForOlderResult reports whether a result with the given state would add anything to m, if it is older than the
-// results that m already has.
+// hasRoomForOlderResult reports whether the machine's summary still needs an older result with the given state. The
+// summary keeps only a limited number of recent results and failures.
 func (m *Machine) hasRoomForOlderResult(state saltpeter.TargetState) bool {
 	if len(m.Results) < maxRecent {
 		return true

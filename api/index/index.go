@@ -27,12 +27,13 @@ type View interface {
 	// Index returns the index of the last Raft log entry that the view includes.
 	Index() uint64
 	Run(num uint64) (*saltpeter.Run, bool)
-	// Runs and RunsOfJob yield the runs whose number is less than before, newest first.
+	// Runs and RunsOfJob yield the runs that are numbered below the given number, newest first.
 	Runs(before uint64, yield func(*saltpeter.Run) bool)
 	RunsOfJob(job string, before uint64, yield func(*saltpeter.Run) bool)
 	// Outcomes yields the position, name and state of each machine in a run. It is much faster than TargetsOf.
 	Outcomes(run uint64, yield func(target uint32, machine string, state saltpeter.TargetState) bool)
-	// TargetsOf yields the full result of each machine in a run, starting at the position from.
+	// TargetsOf yields the full result of each machine in a run. The from argument is the index of the first machine to
+	// yield.
 	TargetsOf(run uint64, from uint32, yield func(saltpeter.Target) bool)
 }
 
@@ -63,8 +64,8 @@ func New(tracker *ChangeTracker, readView func(context.Context) (View, error)) *
 	}
 }
 
-// discardStaleSummaries invalidates the summaries whose runs have changed, and returns a view of the state to rebuild
-// them from. The view is at least as recent as the Raft log index minIndex. x.mu must be held.
+// discardStaleSummaries invalidates the summaries whose runs have changed. It returns a view of the state for
+// rebuilding them. The view includes the Raft log at least up to minIndex. The caller must hold x.mu.
 func (x *Index) discardStaleSummaries(ctx context.Context, minIndex uint64) (View, error) {
 	if x.tracker == nil {
 		return x.resetIfStateChanged(ctx)

@@ -92,14 +92,15 @@ func summarizeJob(view View, name string) *Job {
 	return job
 }
 
-// runStreak counts how many of a job's latest runs in a row have failed, or have not failed.
+// runStreak counts a job's most recent consecutive runs with the same outcome. Either all of them failed, or none did.
 type runStreak struct {
 	length int
 	failed bool // the runs in the streak are failures
 	ended  bool // a run with the other outcome was found
 }
 
-// addOlderRun extends or ends the streak. Runs must be added newest first.
+// addOlderRun extends the streak if r has the same outcome as the runs in it, and ends the streak otherwise. Add runs
+// from newest to oldest.
 func (s *runStreak) addOlderRun(r *saltpeter.Run) {
 	hasFinalOutcome := r.State.Final() && !r.TriedAgain()
 	if s.ended || !hasFinalOutcome {
@@ -150,8 +151,8 @@ func medianDuration(runs []RecentRun) time.Duration {
 	return time.Duration(durations[len(durations)/2]) * time.Millisecond
 }
 
-// latestRunCount is how many successful runs in a row must be slower, or faster, than usual to change a job's expected
-// duration.
+// latestRunCount is how many of a job's latest successful runs are compared with its usual duration. The job's expected
+// duration changes only if they were all slower, or all faster.
 const latestRunCount = 3
 
 // expectedDuration predicts how long a job's next run will take, given its recent runs and its usual duration. If the

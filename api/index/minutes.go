@@ -15,7 +15,8 @@ import (
 // MinutesBack is how many minutes into the past the run counts reach, not counting the current minute.
 const MinutesBack = 60
 
-// maxCountedRuns limits how many runs the counts per minute include. If there are more, the oldest are left out.
+// maxCountedRuns is the maximum number of runs in the per-minute statistics. If there are more runs, the oldest are
+// left out.
 const maxCountedRuns = 500_000
 
 // MinuteRunCounts counts the runs that were created in one minute, by outcome. OK includes unfinished and killed runs.
@@ -33,8 +34,8 @@ type minuteAndJobGroup struct {
 	group  string
 }
 
-// countedRun remembers which count includes a run. When the run changes or becomes too old, it is subtracted from that
-// count.
+// countedRun records where a run was counted in the per-minute totals. This lets the counter subtract the run when the
+// run changes or becomes too old.
 type countedRun struct {
 	num   uint64
 	key   minuteAndJobGroup
@@ -70,7 +71,8 @@ func (x *Index) RunCountsPerMinute(
 	return out, nil
 }
 
-// countNewRuns counts the runs created since the last call, and drops those created before firstMinute.
+// countNewRuns adds the runs that were created since the last call to the per-minute counts. It also removes runs older
+// than firstMinute from the counts.
 func (m *runsPerMinuteCounter) countNewRuns(view View, firstMinute int64) {
 	if m.counts == nil {
 		m.counts = map[minuteAndJobGroup]*MinuteRunCounts{}

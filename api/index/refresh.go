@@ -46,9 +46,9 @@ func (x *Index) RefreshLoop(ctx context.Context) error {
 	}
 }
 
-// refresh updates the counts per minute and the machine summaries. Reading them is what updates them, so refresh reads
-// both and ignores the results.
+// refresh updates the run counts per minute and the machine summaries.
 func (x *Index) refresh(ctx context.Context) error {
+	// Both are updated whenever they are read, so read them and ignore the results.
 	const anyIndex = 0 // don't wait for a particular log entry
 	noGroups := func(string) bool { return false }
 	if _, err := x.RunCountsPerMinute(ctx, time.Now().Unix(), anyIndex, noGroups); err != nil {

@@ -47,7 +47,7 @@ type permission struct {
 	minRole saltpeter.Role
 }
 
-// isWrite reports whether the action counts as a write. Every action that a viewer may not perform does.
+// isWrite reports whether the permission is for a write, which is any action that requires a higher role than viewer.
 func (p permission) isWrite() bool { return p.minRole > saltpeter.RoleViewer }
 
 // permissions maps each Need to its permission. docs/security.md shows the same table.

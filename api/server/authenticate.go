@@ -90,8 +90,9 @@ func (c *apiCall) authenticate(view summary.View) (principal, error) {
 	}, nil
 }
 
-// handleBadToken handles a request whose token failed with tokenErr. It returns the error for the client, or nil if the
-// request may continue anonymously. A rejection counts against the rate limit of the client that limitKey identifies.
+// handleBadToken decides how to answer a request whose token was rejected with tokenErr. It returns the error to send,
+// or nil if the request may continue anonymously. Each error counts against the client's rate limit, which is tracked
+// under limitKey.
 func (c *apiCall) handleBadToken(view summary.View, limitKey string, tokenErr error) error {
 	// A browser whose session has ended may still read anonymously.
 	if c.fromCookie && view.Settings().APIRead == "open" {
@@ -104,8 +105,8 @@ func (c *apiCall) handleBadToken(view summary.View, limitKey string, tokenErr er
 	return tokenErr
 }
 
-// lookupValidToken returns the token with the given hash, or an error if it is unknown, revoked or expired. limitKey
-// identifies the client in the rate limit on failed authentications.
+// lookupValidToken returns the token with the given hash. It returns an error if the token is unknown, revoked or
+// expired. limitKey is the client's key in the rate limiter for failed authentications.
 func (c *apiCall) lookupValidToken(view summary.View, hash saltpeter.Digest, limitKey string) (saltpeter.Token, error) {
 	token, ok := findToken(view, hash)
 

@@ -10,11 +10,12 @@ import (
 // Limits on the connections of one network listener. They must leave file descriptors for the rest of the node,
 // including the admin socket.
 const (
-	// maxConnLimit is the highest limit on the connections of one network listener.
+	// maxConnLimit caps the number of connections per network listener, even if the process may open many more files.
 	maxConnLimit = 4096
 	// minConnLimit is the lowest limit on the connections of one network listener.
 	minConnLimit = 16
-	// fileLimitDivisor gives each network listener a quarter of the process's limit on open files.
+	// fileLimitDivisor determines how many connections each network listener may have: the process's open-file limit
+	// divided by this number.
 	fileLimitDivisor = 4
 )
 
@@ -84,8 +85,8 @@ func (c *connLimiter) isIdle(conn net.Conn) bool {
 	return open && (state == http.StateNew || state == http.StateIdle)
 }
 
-// evictOldestIdleConn closes the connection that has been idle longest. If that is newConn itself, the client is first
-// sent a 503 response. c.mu must be held.
+// evictOldestIdleConn closes the connection that has been idle longest. This may be the new connection, which then gets
+// a 503 response before it is closed. c.mu must be held.
 func (c *connLimiter) evictOldestIdleConn(newConn net.Conn) {
 	for len(c.idleQueue) > 0 {
 		oldest := c.idleQueue[0]

@@ -59,9 +59,10 @@ func (t *connTracker) signalIfDrainedLocked() {
 	}
 }
 
-// drain waits up to timeout for all connections to close, and reports whether they did. After gracePeriod, it closes
-// the connections that have not sent a request yet. closeHTTP2 must start the graceful shutdown of HTTP/2 connections,
-// and is called at most once.
+// drain waits up to timeout for all connections to close, and reports whether they did. If a connection has sent no
+// request by the end of gracePeriod, drain closes it.
+//
+// drain calls closeHTTP2 at most once, to begin a graceful shutdown of the HTTP/2 connections.
 func (t *connTracker) drain(gracePeriod, timeout time.Duration, closeHTTP2 func()) bool {
 	t.mu.Lock()
 	t.drained = make(chan struct{}, 1)

@@ -72,8 +72,8 @@ func (c *apiCall) parseRunQuery() summary.RunQuery {
 	return query
 }
 
-// notesOnUnknownNames returns notes for the client about the names in query that the cluster doesn't know, such as a
-// misspelled job. It returns nil if there is nothing to report. isEmpty is true if the query found nothing.
+// notesOnUnknownNames checks the query for unknown names, such as a misspelled job name, and returns notes about them
+// for the client. It returns nil if there is nothing to report. isEmpty is true if the query had no results.
 func (c *apiCall) notesOnUnknownNames(view summary.View, query *summary.RunQuery, isEmpty bool) *api.FilterNotes {
 	hasNames := query.Job != "" || query.Group != "" || query.Person != "" || len(query.Machines) > 0
 	if !hasNames || !c.wantsFirstPageNotes() {
@@ -82,14 +82,15 @@ func (c *apiCall) notesOnUnknownNames(view summary.View, query *summary.RunQuery
 	return c.srv.summaries.SummarizerFor(view).CheckFilterNames(c.r.Context(), query, isEmpty)
 }
 
-// wantsFirstPageNotes reports whether the request asks for the first page of a list, and is not a long poll. Long polls
-// get no notes, because they rebuild their response after every change.
+// wantsFirstPageNotes reports whether a list response should include notes about its filter, such as a warning about an
+// unknown job name. Only the first page gets notes. Long polls get none, because they rebuild their response after
+// every change.
 func (c *apiCall) wantsFirstPageNotes() bool { return c.params["cursor"] == "" && !c.isLongPoll() }
 
 func (c *apiCall) isLongPoll() bool { return c.params["wait"] != "" }
 
-// addUnsuccessfulRunsHint returns notes with OtherFailures set if query asks for the state "failed" and so misses other
-// unsuccessful runs, such as those that could not be launched. Otherwise it returns notes unchanged.
+// addUnsuccessfulRunsHint sets notes.OtherFailures if a query for the state "failed" leaves out other unsuccessful
+// runs. An example is a run that could not be launched. It returns the notes, which it allocates if necessary.
 func (c *apiCall) addUnsuccessfulRunsHint(
 	notes *api.FilterNotes, view summary.View, query *summary.RunQuery,
 ) *api.FilterNotes {
@@ -101,12 +102,12 @@ func (c *apiCall) addUnsuccessfulRunsHint(
 	return notes
 }
 
-// notesOnMissingResults returns notes for the client that explain why a list of runs may be incomplete, or nil if there
-// are none. The first page reports unknown names in the filters. The last page reports whether the query reaches back
-// further than the stored history.
+// notesOnMissingResults tells the client why a list of runs may be incomplete. For example, a filter may name an
+// unknown job, or the query may go back further than the stored history. It returns nil if there is nothing to report.
 func (c *apiCall) notesOnMissingResults(
 	view summary.View, query *summary.RunQuery, isEmpty, isLastPage bool,
 ) *api.FilterNotes {
+	// Only the first page reports unknown names, and only the last page reports missing history.
 	notes := c.notesOnUnknownNames(view, query, isEmpty)
 	if !isLastPage || c.isLongPoll() {
 		return notes

@@ -10,7 +10,7 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// Handler returns the HTTP handler for requests from origin.
+// Handler returns the HTTP handler for one kind of listener: the Unix socket or TCP.
 func (s *Server) Handler(origin Origin) http.Handler {
 	if s.startupErr != nil {
 		return s.startingHandler(origin)

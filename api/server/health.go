@@ -9,8 +9,8 @@ import (
 	"time"
 )
 
-// defaultMaxLag is how many committed Raft log entries a ready node may have left to apply, unless the request sets
-// max_lag. A node that has just started is therefore not ready until it has replayed its log.
+// defaultMaxLag is the default for the max_lag parameter of the readiness check. A node is not ready while it has more
+// than this many committed Raft entries left to apply, such as just after a restart.
 const defaultMaxLag = 1000
 
 // healthz responds with 200 unless something in this process is broken, such as a failing store or a stalled loop.

@@ -26,7 +26,8 @@ func (c *apiCall) groupFailedRuns() error {
 	})
 }
 
-// rankMachinesByFailures responds with a ranking of the machines that fail where others don't.
+// rankMachinesByFailures responds with a list of machines, worst first. A machine ranks worse if jobs fail on it while
+// they succeed on other machines.
 func (c *apiCall) rankMachinesByFailures() error {
 	query := c.parseRunQuery()
 	limit := c.limitParam()

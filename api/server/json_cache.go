@@ -17,8 +17,8 @@ type preencodedListItem struct {
 	sum  [sha256.Size]byte
 }
 
-// jsonCache caches the JSON of list items, because encoding them is the most expensive part of a response. Name
-// identifies an item, such as a job. Key identifies a version of its data.
+// jsonCache caches the JSON of list items, because encoding them is the most expensive part of a response. The type
+// parameter Name identifies an item, such as a job. The type parameter Key identifies a version of that item.
 type jsonCache[Name, Key comparable] struct {
 	mu      sync.Mutex // guards what follows
 	entries map[Name]jsonCacheEntry[Key]
@@ -32,9 +32,9 @@ type jsonCacheEntry[Key comparable] struct {
 	item        *preencodedListItem
 }
 
-// get returns the JSON of the named item. It uses the cached JSON if that has the same key and has not expired.
-// Otherwise it calls build, which returns the item and its expiry time, and caches the result. Times are in Unix
-// seconds.
+// get returns the JSON of the named item. The cached JSON is used if it was stored with the same key argument and has
+// not expired. Otherwise get calls the build function and caches the new item until the time that build returns. Times
+// are in Unix seconds.
 func (c *jsonCache[Name, Key]) get(
 	name Name, key Key, now int64, build func() (item any, until int64),
 ) (*preencodedListItem, error) {

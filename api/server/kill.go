@@ -43,8 +43,8 @@ func (c *apiCall) killRunOnMachines(runID string, machines []string) (api.Killed
 	return c.killExistingRun(view, run, machines)
 }
 
-// killExistingRun kills run on the given machines, or on all of its machines if the list is empty. The run must come
-// from view.
+// killExistingRun kills a run on the given machines. An empty list means all of the run's machines. The caller must
+// have read the run from the given view.
 func (c *apiCall) killExistingRun(view summary.View, run *saltpeter.Run, machines []string) (api.Killed, error) {
 	for _, machine := range machines {
 		if _, err := summary.FindMachine(view, run, machine); err != nil {

@@ -20,8 +20,8 @@ func (c *apiCall) unmarkJobFailureAsKnown() error {
 	return c.serveKnownFailureUpdate(remark, unmark)
 }
 
-// serveKnownFailureUpdate sets or removes the mark on the job in the request path, and responds with the job's new
-// mark.
+// serveKnownFailureUpdate marks a job as a known failure, or removes that mark if unmark is true. The request path
+// names the job. The response shows the job's mark after the change.
 func (c *apiCall) serveKnownFailureUpdate(remark string, unmark bool) error {
 	name := c.r.PathValue("job")
 	if err := c.setKnownFailureMark(name, remark, unmark); err != nil {

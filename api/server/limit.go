@@ -18,14 +18,15 @@ const (
 	// writeBurst is how many writes one token, user or address may make at once.
 	writeBurst = 2500
 
-	// authFailureInterval is how often an address may fail to authenticate, once it has used up authFailureBurst.
+	// authFailureInterval limits the rate of failed authentications from one address. After the first authFailureBurst
+	// failures, the address is allowed one more per interval.
 	authFailureInterval = 3 * time.Second
 	// authFailureBurst is how many times in quick succession an address may fail to authenticate.
 	authFailureBurst = 20
 
 	// rejectionLogInterval is how often a rejected request is logged, once rejectionLogBurst is used up.
 	rejectionLogInterval = time.Second
-	// rejectionLogBurst is how many rejected requests are logged in quick succession.
+	// rejectionLogBurst is how many rejected requests can be logged in quick succession before logging is rate limited.
 	rejectionLogBurst = 20
 )
 

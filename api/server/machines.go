@@ -6,7 +6,8 @@ import (
 	"github.com/syscollective/saltpeter/api/summary"
 )
 
-// listRunMachines lists the machines of a run, with the state of each. Its cursor is a machine's position in the run.
+// listRunMachines lists the machines of a run, with the state of each. The pagination cursor is the index of a machine
+// within the run.
 func (c *apiCall) listRunMachines() error {
 	limit, from := c.parseNumericPagination(cursorMachines, uint32Key)
 	matchesState := stateFilterParam(c, "state", saltpeter.ParseTargetState, api.MachineWords())
@@ -32,8 +33,8 @@ func (c *apiCall) listRunMachines() error {
 	})
 }
 
-// targetFromPath looks up the run and the machine in the request path. The target holds the machine's state in that
-// run.
+// targetFromPath looks up the run and the machine that the request path names. The returned Target is the machine's
+// state in that run.
 func (c *apiCall) targetFromPath(view summary.View) (*saltpeter.Run, saltpeter.Target, error) {
 	run, err := c.runFromPath(view)
 	if err != nil {

@@ -88,9 +88,9 @@ func (c *apiCall) deleteMaintenanceWindow() error {
 	return c.respondOrError(c.endMaintenanceOrPause(scope, name, isPause))
 }
 
-// endMaintenanceOrPause ends the maintenance windows that have the given scope and match a name or pattern in nameList.
-// If isPause is true, it ends the pause of the job that nameList names instead. It can't end windows that are defined
-// in the configuration files.
+// endMaintenanceOrPause ends the maintenance windows in the given scope that match a name or pattern in nameList. If
+// isPause is true, nameList is a single job name, and that job's pause ends instead. Windows from the configuration
+// files are not affected.
 func (c *apiCall) endMaintenanceOrPause(scope saltpeter.Scope, nameList string, isPause bool) (api.Lifted, error) {
 	view, err := c.readStateForRequest()
 	if err != nil {
@@ -128,8 +128,9 @@ func (c *apiCall) endMaintenanceOrPause(scope saltpeter.Scope, nameList string, 
 	return result, nil
 }
 
-// expandMaintenancePatterns returns a copy of names, followed by the names of the existing windows that match a
-// wildcard pattern in names. If pause is true, it looks at pauses instead of maintenance windows.
+// expandMaintenancePatterns expands wildcard patterns such as "db-*" to the names of existing maintenance windows. It
+// returns a copy of the given list with the matching names appended. If the pause argument is true, it searches pauses
+// instead of maintenance windows.
 func expandMaintenancePatterns(view summary.View, scope saltpeter.Scope, names []string, pause bool) []string {
 	all := slices.Clone(names)
 	for _, w := range view.Windows() {

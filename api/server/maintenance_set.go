@@ -52,9 +52,9 @@ func (c *apiCall) startMaintenanceOrPause(w saltpeter.Window, req api.Maintenanc
 	return summary.WindowOf(&windows[0], c.srv.cfg.Now()), err
 }
 
-// setMaintenanceWindows atomically sets one maintenance window for each name in template.Name, which may be a list. The
-// windows take their scope from template, and their period and reason from req. If template.Pause is set, it pauses the
-// named job instead.
+// setMaintenanceWindows atomically sets one or more maintenance windows, one for each name listed in template.Name.
+// Each window is a copy of the template, with the period and reason from the request. If template.Pause is set, it
+// pauses the named job instead.
 func (c *apiCall) setMaintenanceWindows(
 	template saltpeter.Window, req api.MaintenanceBody,
 ) ([]saltpeter.Window, error) {
@@ -135,8 +135,8 @@ func setMaintenancePeriod(req *api.MaintenanceBody, w *saltpeter.Window, now tim
 	return nil
 }
 
-// maintenanceWindowPerName returns one copy of template for each name in nameList. If template.Pause is set, it
-// returns only template itself, because a pause applies to exactly one job.
+// maintenanceWindowPerName returns one copy of the template window for each name in nameList. If the template pauses a
+// job, it is returned unchanged, because a pause applies to exactly one job.
 func maintenanceWindowPerName(
 	view summary.View, template saltpeter.Window, nameList string,
 ) ([]saltpeter.Window, error) {

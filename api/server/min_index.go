@@ -6,8 +6,9 @@ import (
 	"time"
 )
 
-// minIndexHeader is the request header that names the lowest Raft index that a read must include. To see its own write
-// on another node, a client sets it to the X-Saltpeter-Index header of the write's response.
+// minIndexHeader is the request header that makes a read wait until the node has applied a given Raft index. It lets a
+// client read its own write on another node. The client copies the index from the X-Saltpeter-Index header in the
+// response to that write.
 const minIndexHeader = "X-Saltpeter-Min-Index"
 
 // minIndexTimeout is how long a stale read waits for this node to reach the Raft index that the client requires. After

@@ -44,11 +44,11 @@ type Node interface {
 	TestChannel(ctx context.Context, by saltpeter.Actor, channel string) ([]api.ChannelTest, error)
 	// PutToken creates a token. Its name must not be in use.
 	PutToken(ctx context.Context, by saltpeter.Actor, t saltpeter.Token) (saltpeter.Token, error)
-	// RevokeToken revokes the token with the given hash on every node. It also cancels the future manual runs that the
-	// token was used to plan.
+	// RevokeToken revokes a token, identified by its hash, on every node. If the token was used to plan manual runs for
+	// a later time, those runs are canceled.
 	RevokeToken(ctx context.Context, by saltpeter.Actor, hash saltpeter.Digest) (saltpeter.Token, error)
-	// RevokeTokenKeepingStarts is like RevokeToken, but cancels no planned runs. It is used when a user signs out, and
-	// when old tokens are cleaned up.
+	// RevokeTokenKeepingStarts is like RevokeToken, but does not cancel the future runs that were planned with the
+	// token. It is used when a user signs out, and when old tokens are cleaned up.
 	RevokeTokenKeepingStarts(ctx context.Context, by saltpeter.Actor, hash saltpeter.Digest) (saltpeter.Token, error)
 	// Reload makes the leader read its configuration files, and waits until they are activated or rejected. With force,
 	// files that are older than the active configuration are activated too.
@@ -56,8 +56,8 @@ type Node interface {
 	// PushConfig activates configuration files that a user uploaded, and reports how they differ from the active
 	// configuration. It activates them only if p.From is the active revision.
 	PushConfig(ctx context.Context, by saltpeter.Actor, p api.ConfigPush) (api.ConfigPushed, error)
-	// UseFiles replaces a configuration that a user uploaded with the leader's own files. If pushedRevision is not 0,
-	// it must be the active revision. With dryRun, UseFiles only reports what would change.
+	// UseFiles switches the cluster from an uploaded configuration back to the files on the leader's disk. A nonzero
+	// pushedRevision must equal the active revision. If dryRun is set, UseFiles only reports what would change.
 	UseFiles(ctx context.Context, by saltpeter.Actor, pushedRevision uint64, dryRun bool) (api.FilesRead, error)
 	// Changed returns a channel that is closed at the next change of this node's replicated state.
 	Changed() <-chan struct{}
@@ -65,8 +65,9 @@ type Node interface {
 
 // Values for the stale argument of Node.Read.
 const (
-	// staleRead returns this node's copy of the replicated state at once, even if there is no leader.
+	// staleRead makes Node.Read return this node's copy of the replicated state immediately, even if there is no
+	// leader.
 	staleRead = true
-	// strongRead first waits until this node has applied all acknowledged writes. It needs a leader.
+	// strongRead makes Node.Read wait until this node has applied all acknowledged writes. Such a read needs a leader.
 	strongRead = false
 )

@@ -77,8 +77,8 @@ func checkGroupsNotOmitted(settings *saltpeter.OIDC, claims map[string]any, name
 			"or use app roles, with groups_claim: roles in saltpeter_config")
 }
 
-// groupsHaveNoRoleError returns the sign-on error for a user whose groups grant no role. It lists the groups that the
-// OpenID provider sent, because their names often just differ from those in the configuration.
+// groupsHaveNoRoleError returns the sign-on error for a user who has no role through any group. The message lists the
+// groups that the OpenID provider sent, because the cause is often a group name that doesn't match the configuration.
 func groupsHaveNoRoleError(settings *saltpeter.OIDC, groups []string, name string) error {
 	if len(groups) == 0 {
 		return saltpeter.Errorf(saltpeter.CodeForbidden,
@@ -97,7 +97,8 @@ func groupsHaveNoRoleError(settings *saltpeter.OIDC, groups []string, name strin
 		WithHint("an admin maps groups to roles with oidc: {roles: …} in saltpeter_config")
 }
 
-// userNameFromClaims derives the user's name from the OpenID claims. The result is valid as part of a token name.
+// userNameFromClaims derives a user name from OpenID claims. The claim argument says which claim to try first. The name
+// is sanitized so that it can be used in a token name.
 func userNameFromClaims(claims map[string]any, claim string) string {
 	for _, key := range []string{claim, "preferred_username", "email", "sub"} {
 		text, _ := findClaim(claims, key).(string)
@@ -130,10 +131,10 @@ func claimStrings(claim any) (list []string) {
 	return list
 }
 
-// roleForGroups returns the highest role that a user's OpenID groups grant, or noRole. The roles map gives the role of
-// each OpenID group, and its key "*" applies to every user.
+// roleForGroups returns the highest role that a user gets from their OpenID groups, or noRole. The roles argument maps
+// each OpenID group to a role. The key "*" applies to every user.
 //
-// An operator can be limited to some groups of jobs. jobGroups lists them, and is nil if there is no such limit.
+// If the user may operate only certain groups of jobs, jobGroups lists those groups. Otherwise jobGroups is nil.
 func roleForGroups(roles map[string]string, userGroups []string) (role saltpeter.Role, jobGroups []string) {
 	unrestricted := false
 	for _, group := range slices.Sorted(maps.Keys(roles)) {

@@ -19,28 +19,35 @@ import (
 
 // The kinds of cursor, one for each list.
 const (
-	// cursorActivity marks a cursor for the list of user actions. Its key is an action's time.
+	// cursorActivity marks a pagination cursor for the list of user actions. The cursor holds the time at which the
+	// page ended.
 	cursorActivity = 'a'
-	// cursorJobs marks a cursor for a list of jobs. Its key is a job's name.
+	// cursorJobs marks a pagination cursor for a list of jobs. Such a cursor holds the name of the job at which the
+	// page ended.
 	cursorJobs = 'j'
-	// cursorRuns marks a cursor for a list of runs. Its key is a run's number.
+	// cursorRuns is the prefix of a pagination cursor for a list of runs. The rest of the cursor is a run number.
 	cursorRuns = 'r'
-	// cursorMachines marks a cursor for the machines of a run. Its key is the next machine's position in the run.
+	// cursorMachines is the prefix of a pagination cursor for a run's machines. The rest of the cursor is the index of
+	// the next machine.
 	cursorMachines = 'm'
-	// cursorSkips marks a cursor for a list of skipped starts. For one job, its key is a scheduled time. For all jobs,
-	// it is a skipSortKey.
+	// cursorSkips marks a pagination cursor for a list of skipped starts. The cursor holds a scheduled time if the list
+	// covers one job, and a skipSortKey if it covers all jobs.
 	cursorSkips = 's'
-	// cursorConfig marks a cursor for the configuration history. Its key is a revision number.
+	// cursorConfig identifies a pagination cursor for the configuration history. Such a cursor holds a revision number.
 	cursorConfig = 'c'
-	// cursorWindows marks a cursor for a list of maintenance windows. Its key is a maintenanceSortKey.
+	// cursorWindows marks a pagination cursor for the list of maintenance windows. The cursor holds a window's
+	// maintenanceSortKey.
 	cursorWindows = 'w'
-	// cursorFleet marks a cursor for the list of all machines. Its key is a machine's name.
+	// cursorFleet marks a pagination cursor for the list of all machines. The cursor holds the machine name at which
+	// the page ended.
 	cursorFleet = 'f'
-	// cursorResources marks a cursor for the list of shared resources. Its key is a resource's name.
+	// cursorResources marks a pagination cursor for the list of shared resources. The cursor holds a resource's name.
 	cursorResources = 'u'
-	// cursorTokens marks a cursor for the list of tokens. Its key is a token's name and creation time.
+	// cursorTokens identifies a pagination cursor for the token list. Such a cursor holds a token's name and creation
+	// time.
 	cursorTokens = 't'
-	// cursorPlannedStarts marks a cursor for the list of planned starts. Its key is a start's time and ID.
+	// cursorPlannedStarts marks a pagination cursor for the list of planned starts. The cursor holds the time and ID of
+	// a planned start.
 	cursorPlannedStarts = 'p'
 )
 

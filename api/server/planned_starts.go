@@ -12,7 +12,7 @@ import (
 // A planned start is a manual run that a user has scheduled for a later time. When it is due, it becomes a run with the
 // same ID.
 
-// allJobs is the job name for which PlannedStarts returns the starts of every job.
+// allJobs can be passed to PlannedStarts in place of a job name, to select every job.
 const allJobs = ""
 
 // listPlannedStarts lists the manual runs that are planned for later, earliest first. It includes those of jobs that
@@ -47,8 +47,8 @@ func matchesJobList(list, job string) bool {
 	return list == "" || list == job // a job's name may itself contain a comma
 }
 
-// respondWithPlannedStart schedules the manual run that req describes for the given time, and responds with the planned
-// start.
+// respondWithPlannedStart schedules a manual run for the given time. It then responds with 202 Accepted and a
+// description of the planned run.
 func (c *apiCall) respondWithPlannedStart(req saltpeter.StartRequest, at api.Time) error {
 	planned, err := c.planManualRun(req, at)
 	if err != nil {

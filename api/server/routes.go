@@ -198,7 +198,7 @@ func (s *Server) routes() map[string]route {
 	return all
 }
 
-// maintenanceRoutes returns the routes for maintenance windows. Three paths share the same handlers.
+// maintenanceRoutes returns the API routes for maintenance windows.
 func maintenanceRoutes() map[string]route {
 	byMethod := map[string]route{
 		"GET": longPollRoute((*apiCall).listMaintenanceWindows, withPaginationParams("all")...).

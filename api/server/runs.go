@@ -81,8 +81,8 @@ func (c *apiCall) postRun(body api.StartBody) error {
 	return c.respond(http.StatusCreated, summary.RunOf(run))
 }
 
-// selectMachinesForRerun changes req to repeat the run with the given ID, only on the machines where that run failed.
-// isPlanned is true if the rerun is planned for later.
+// selectMachinesForRerun turns req into a rerun of an earlier run. It selects only the machines where the earlier run
+// failed. isPlanned is true if the rerun will start at a later time.
 func (c *apiCall) selectMachinesForRerun(req *saltpeter.StartRequest, runID string, isPlanned bool) error {
 	if len(req.Machines) > 0 || req.Parent != "" {
 		return saltpeter.Errorf(saltpeter.CodeInvalid,

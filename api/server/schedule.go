@@ -7,7 +7,7 @@ import (
 	"github.com/syscollective/saltpeter/internal/cronexpr"
 )
 
-// defaultNextTicks is the number of scheduled times in a response if the request does not set one.
+// defaultNextTicks is how many upcoming scheduled times a response lists by default.
 const defaultNextTicks = 10
 
 // maxNextTicks limits the number of scheduled times in one response.

@@ -24,7 +24,7 @@ type Origin int
 const (
 	// OriginSocket is the unix socket, where root and the members of Config.Group are admins without a token.
 	OriginSocket Origin = iota + 1
-	// OriginNetwork is a TCP listener, including one on a loopback address.
+	// OriginNetwork means that a request arrived over TCP, even if it came through a loopback address.
 	OriginNetwork
 )
 

@@ -21,8 +21,8 @@ const (
 	// maxSessionsPerUser limits the number of single sign-on sessions of one user. Signing in once more revokes the
 	// oldest.
 	maxSessionsPerUser = 20
-	// tokenHeadroom is how far the number of tokens is kept below the cluster's limit, so that several nodes can create
-	// tokens at the same time.
+	// tokenHeadroom is how much room to leave below the cluster's token limit, so that several nodes can create tokens
+	// at the same time.
 	tokenHeadroom = 10
 	// maxEvictedTokens limits how many old tokens are revoked to make room for a new one, because each revocation is a
 	// write to the replicated state.
@@ -35,13 +35,13 @@ func isSignOnSession(token *saltpeter.Token) bool {
 	return strings.HasPrefix(token.Origin, signOnOrigin+" ")
 }
 
-// sessionTokenName returns the token name for a new single sign-on session, such as "alice-k3xq7a". The suffix is taken
-// from random, which must have at least six characters.
+// sessionTokenName returns the token name for a new single sign-on session, such as "alice-k3xq7a". The random argument
+// supplies the suffix, and must have at least six characters.
 func sessionTokenName(user, random string) string {
 	return user + "-" + strings.ToLower(random[:6])
 }
 
-// sessionUser returns the user's name from a token name that sessionTokenName made.
+// sessionUser extracts the user's name from the name of a session token. It is the inverse of sessionTokenName.
 func sessionUser(session *saltpeter.Token) string {
 	hyphen := strings.LastIndexByte(session.Name, '-')
 	if hyphen < 0 {
@@ -50,8 +50,8 @@ func sessionUser(session *saltpeter.Token) string {
 	return session.Name[:hyphen]
 }
 
-// evictTokens makes room for a new token by revoking up to maxEvictedTokens old ones. If the new token comes from
-// single sign-on, user is the name of its owner. Otherwise user is empty.
+// evictTokens makes room for a new token by revoking up to maxEvictedTokens old ones. The user argument names the new
+// token's owner if the token comes from single sign-on, and is empty for other tokens.
 func (c *apiCall) evictTokens(user string) error {
 	view, err := c.srv.cfg.Node.Read(c.r.Context(), strongRead)
 	if err != nil {
@@ -128,8 +128,8 @@ func (s *Server) SignOut(w http.ResponseWriter, r *http.Request) error {
 	return s.newCall(w, r, OriginNetwork).revokeCookieSession(keepNone)
 }
 
-// revokeCookieSession revokes the token in the browser's cookie if single sign-on created it. It does nothing if the
-// token's hash is keepHash.
+// revokeCookieSession revokes the token in the browser's cookie, but only if the token came from single sign-on. A
+// token whose hash equals keepHash is never revoked.
 func (c *apiCall) revokeCookieSession(keepHash saltpeter.Digest) error {
 	hash, present, err := c.requestTokenHash()
 	if err != nil || !present || !c.fromCookie || hash == keepHash {
@@ -173,8 +173,8 @@ func sessionNotRevokedError(token *saltpeter.Token, cause error) error {
 			plain.SpctlCommand("token revoke", token.Name))
 }
 
-// revokePreviousSession revokes the session in the browser's cookie, because the token with newHash is replacing it. A
-// failure is only logged, since the old session expires eventually.
+// revokePreviousSession revokes the browser's old session when a new one replaces it. newHash is the hash of the new
+// session's token. Errors are only logged, since the old session expires eventually.
 func (c *apiCall) revokePreviousSession(newHash saltpeter.Digest) {
 	if err := c.revokeCookieSession(newHash); err != nil {
 		c.srv.cfg.Log.Warn("the browser's previous session could not be revoked",

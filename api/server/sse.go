@@ -14,7 +14,7 @@ import (
 // keepAliveInterval is how often an idle stream sends a keep-alive comment.
 const keepAliveInterval = 15 * time.Second
 
-// noEventID is the ID of an event that does not change the position from which the client resumes.
+// noEventID sends an event without an ID. Such an event doesn't affect where the client resumes after reconnecting.
 const noEventID = ""
 
 // eventStream writes a response that consists of server-sent events.

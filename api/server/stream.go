@@ -34,8 +34,8 @@ func (c *apiCall) beginStream() (release func(), err error) {
 	return func() { limiter.release(c.caller.limitKey) }, nil
 }
 
-// resetWriteDeadline gives the client streamWriteTimeout to read the rest of the response. beginStream removes the
-// deadline, so a handler calls this at the end of a stream, to keep its last writes from blocking forever.
+// resetWriteDeadline sets the write deadline to streamWriteTimeout from now. A handler calls it at the end of a stream,
+// because beginStream removed the deadline and the last writes could block forever.
 func (c *apiCall) resetWriteDeadline() {
 	deadline := time.Now().Add(streamWriteTimeout)
 	if err := http.NewResponseController(c.w).SetWriteDeadline(deadline); err != nil {

@@ -68,8 +68,8 @@ func (c *apiCall) respondWithLongPoll(build func(summary.View) (any, error)) err
 	return nil
 }
 
-// longPoll calls build after every change of the replicated state, until the response is new to the client or
-// maxDuration has passed. It returns the last response and its ETag.
+// longPoll waits until there is a response that the client hasn't seen, or until maxDuration has passed. It calls the
+// build function for a fresh response whenever the replicated state changes. It returns the last response and its ETag.
 func (c *apiCall) longPoll(
 	build func(summary.View) (any, error), clientTags etagList, afterIndex int64, maxDuration time.Duration,
 ) (body []byte, tag string, err error) {

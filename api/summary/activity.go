@@ -21,8 +21,8 @@ import (
 // source, such as the run history or the change feed.
 const activityReadTimeout = 70 * time.Millisecond
 
-// noJobGroup stands in for the job group of an action that is not tied to one group. Such an action passes every group
-// filter.
+// noJobGroup is used as the job group of an action that has no single group. Filtering by group never hides such an
+// action.
 const noJobGroup = ""
 
 // ActivityQuery filters the log of user actions. A zero field matches everything.
@@ -99,8 +99,8 @@ func (c *userActionCollector) add(action api.Action, group string) {
 	}
 }
 
-// buildPage returns one page of the collected actions, newest first. To get the next page, pass the result before as
-// [ActivityQuery.Before].
+// buildPage returns one page of the collected actions, newest first. It also returns the value of
+// [ActivityQuery.Before] that selects the next page.
 func (c *userActionCollector) buildPage() (items []api.Action, before api.Time) {
 	slices.SortStableFunc(c.actions, func(x, y api.Action) int {
 		return cmp.Or(cmp.Compare(y.Time, x.Time), cmp.Compare(x.Verb, y.Verb), cmp.Compare(x.Subject, y.Subject))
@@ -212,8 +212,8 @@ func (c *userActionCollector) newActionOnRun(r *saltpeter.Run, kind, verb, perso
 	}
 }
 
-// addMaintenanceActions adds an action for each time a user set or ended a maintenance window or pause. The list of
-// events may be incomplete before eventsFrom, in Unix milliseconds.
+// addMaintenanceActions adds an action for each time a user set or ended a maintenance window or a pause. eventsFrom is
+// a time in Unix milliseconds. Older events may be missing from the given list.
 func (c *userActionCollector) addMaintenanceActions(events []saltpeter.Event, eventsFrom int64) {
 	type windowKey struct {
 		scope     saltpeter.Scope
@@ -254,7 +254,7 @@ func (c *userActionCollector) addMaintenanceActions(events []saltpeter.Event, ev
 	}
 }
 
-// addWindowSet records that a user set a maintenance window or paused a job.
+// addWindowSet adds an entry to the activity log for a user's action: setting a maintenance window, or pausing a job.
 func (c *userActionCollector) addWindowSet(w *saltpeter.Window, millis int64) {
 	action := api.Action{
 		Time:  api.Time(millis),
@@ -277,7 +277,8 @@ func (c *userActionCollector) addWindowEnded(w *saltpeter.Window, millis int64) 
 	c.addWindowAction(action, w)
 }
 
-// addWindowAction records an action on a maintenance window or pause. It takes the person, kind and subject from w.
+// addWindowAction records a user's action on a maintenance window or pause. It fills in the action's Person, Kind and
+// Subject fields from the window.
 func (c *userActionCollector) addWindowAction(action api.Action, w *saltpeter.Window) {
 	action.Person = w.Actor
 	action.Kind = api.ActionMaintenance
@@ -324,8 +325,8 @@ func (c *userActionCollector) addKnownFailureActions(events []saltpeter.Event) {
 	}
 }
 
-// addPlannedStartActions adds an action for each event in which a user planned a future start of a job, or canceled
-// one.
+// addPlannedStartActions collects two kinds of user actions from the events: planning a future start of a job, and
+// canceling such a start.
 func (c *userActionCollector) addPlannedStartActions(events []saltpeter.Event) {
 	for _, e := range events {
 		action := api.Action{Time: api.Time(e.Millis), Subject: e.Job, Job: e.Job}

@@ -13,31 +13,34 @@ import (
 const (
 	// eventsPerChunk is how many consecutive events are read from the change feed and cached as one unit.
 	eventsPerChunk = 8192
-	// maxActionEvents is the number of user action events after which no older part of the change feed is loaded.
+	// maxActionEvents limits how many events about user actions are loaded. Once there are more than this, no older
+	// events are read from the change feed.
 	maxActionEvents = 50_000
 )
 
-// userActionEventCache caches the events that report user actions: pauses, maintenance windows, known failures and
-// planned starts.
+// userActionEventCache caches the events about user actions, such as pausing a job or setting a maintenance window.
 //
-// The change feed, the cluster's stream of all events, is too large to scan in one request. So each request loads the
-// new events, and then older chunks until its time is up.
+// These events come from the cluster's event log, which is too large to scan in one request. Each request therefore
+// adds to the cache: it loads the new events first, and then older ones until it runs out of time.
 type userActionEventCache struct {
 	mu     sync.Mutex // guards the fields below
 	epoch  uint64
 	chunks map[uint64]*eventChunk // keyed by event number divided by eventsPerChunk
 }
 
-// eventChunk caches one stretch of the change feed, eventsPerChunk events long. It keeps only the events that report
-// user actions.
+// eventChunk caches the user actions from one section of the change feed. A section spans eventsPerChunk events of all
+// kinds.
 type eventChunk struct {
 	next        uint64 // number of the first unread event
 	firstMillis int64  // time of the first event in the chunk, in Unix milliseconds
 	events      []saltpeter.Event
 }
 
-// read loads more events from the change feed until the deadline, and returns the events that report user actions.
-// Events older than completeFrom (Unix milliseconds) may be missing. completeFrom is 0 if none are missing.
+// read returns the events that record user actions. It first loads uncached events from the change feed, newest first,
+// and stops at the deadline.
+//
+// The list may lack events that are older than completeFrom, a time in Unix milliseconds. completeFrom is 0 if the list
+// is complete.
 func (c *userActionEventCache) read(
 	ctx context.Context, feed Feed, epoch uint64, deadline time.Time,
 ) (events []saltpeter.Event, completeFrom int64, err error) {

@@ -54,15 +54,15 @@ func firstAttemptOf(v View, r *saltpeter.Run) *saltpeter.Run {
 	return r
 }
 
-// countIgnoredUnreachable returns how many machines were unreachable in r without counting as failed, because the job
-// tolerates that.
+// countIgnoredUnreachable returns the number of unreachable machines that did not count as failures in the run. A job
+// can be configured to tolerate such machines.
 func countIgnoredUnreachable(r *saltpeter.Run) int {
 	// r.Ignored also includes the machines of earlier attempts.
 	return min(r.Ignored, int(r.Counts[saltpeter.Unreachable]))
 }
 
-// addRetryChain adds a run's attempts (the first run and its retries) to detail: a summary of each attempt, and their
-// combined result. usual is how long the job normally takes.
+// addRetryChain adds a summary of each attempt to detail, along with the combined result of all attempts. The attempts
+// are the original run and its retries. The usual argument is the job's typical duration.
 func addRetryChain(detail *api.RunDetail, attempts []*saltpeter.Run, usual time.Duration) {
 	for _, r := range attempts {
 		detail.Attempts = append(detail.Attempts, basicRunSummary(r, usual))

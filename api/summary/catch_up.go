@@ -13,15 +13,15 @@ import (
 const (
 	// maxCatchUpRunsListed limits how many run IDs an [api.CatchUpStatus] lists.
 	maxCatchUpRunsListed = 20
-	// maxAwaitingRunLookback limits how many of a job's scheduled runs are searched for the one whose unreachable
-	// machines may still run late.
+	// maxAwaitingRunLookback is how many of a job's scheduled runs are checked, at most, to find out whether the job is
+	// still waiting for machines that missed a run.
 	maxAwaitingRunLookback = 200
 )
 
-// catchUpStatusOfRun reports on the machines that were unreachable in r: which of them may still run the job late, and
-// which late runs have happened so far. It returns nil if there is nothing to report.
+// catchUpStatusOfRun reports on catch-up runs, which run a job late on machines that were unreachable. It lists the
+// machines that the given run missed and that may still catch up. It also lists the catch-up runs so far.
 //
-// r must be a scheduled run or one of its retries.
+// It returns nil if there is nothing to report. r must be a scheduled run or one of its retries.
 func (s *Summarizer) catchUpStatusOfRun(r *saltpeter.Run) *api.CatchUpStatus {
 	r = firstAttemptOf(s.View, r)
 	isScheduled := r.Tick != 0
@@ -60,8 +60,8 @@ func (s *Summarizer) catchUpStatusOfRun(r *saltpeter.Run) *api.CatchUpStatus {
 	return out
 }
 
-// CatchUpStatusOfJob reports on the machines that were unreachable in a scheduled run of the named job, and that may
-// still run it late (catch up). It returns nil if the job is not waiting for any such machine.
+// CatchUpStatusOfJob reports which machines may still run the named job late. These machines were unreachable at the
+// scheduled time. It returns nil if there are no such machines.
 func (s *Summarizer) CatchUpStatusOfJob(name string) (status *api.CatchUpStatus) {
 	j, ok := s.View.Job(name)
 	if !ok || j.Job.CatchUp == 0 {
@@ -83,17 +83,16 @@ func (s *Summarizer) CatchUpStatusOfJob(name string) (status *api.CatchUpStatus)
 	return status
 }
 
-// wasKilledAfterEnd reports whether a user killed r after all its commands had ended. Such a kill stops no command. It
-// only cancels the run's retry, or keeps its unreachable machines from running the job late.
+// wasKilledAfterEnd reports whether a user killed the run when all its commands had already ended. Killing a run at
+// that point only cancels follow-up work: a retry, or a late run on machines that were unreachable.
 func wasKilledAfterEnd(r *saltpeter.Run) bool {
 	killCameAfterEnd := r.KilledBy != "" && r.State.Final() && r.KilledMillis >= r.EndedMillis
 	affectedCommands := r.State == saltpeter.RunKilled || r.Counts[saltpeter.Killed]+r.Counts[saltpeter.Lost] > 0
 	return killCameAfterEnd && !affectedCommands
 }
 
-// CaughtUpMachines returns the machines that were unreachable in r, but have since run the job late or are doing so
-// now. Machines whose late run failed are not included. Rerunning r on a returned machine would execute the command
-// twice.
+// CaughtUpMachines returns the machines that were unreachable during run r but ran the job later. The later run must
+// have succeeded or still be in progress. Rerunning r on these machines would execute the command twice.
 func CaughtUpMachines(v View, r *saltpeter.Run) map[string]bool {
 	if r.Counts[saltpeter.Unreachable] == 0 {
 		return nil
@@ -127,8 +126,10 @@ func CaughtUpMachines(v View, r *saltpeter.Run) map[string]bool {
 	return caughtUp
 }
 
-// catchUpRunsAfter returns the catch-up runs that came after r, with their retries. A catch-up run repeats a scheduled
-// run on machines that were unreachable. r is that scheduled run, one of its catch-up runs, or a retry of either.
+// catchUpRunsAfter returns the catch-up runs that came after r for the same scheduled time, including their retries. A
+// catch-up run repeats a scheduled run on machines that were unreachable.
+//
+// r may be the original run, a catch-up run or a retry.
 func catchUpRunsAfter(v View, r *saltpeter.Run) (runs []*saltpeter.Run) {
 	r = firstAttemptOf(v, r)
 

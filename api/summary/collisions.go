@@ -115,8 +115,8 @@ func (f *runForecaster) findSharedMachines(starts []*predictedRun) []predictedRu
 	return conflicts
 }
 
-// reportConflicts adds conflicts of one kind to the plan, earliest first, and marks their runs as colliding. It omits a
-// conflict if none of its jobs matches the plan's filter.
+// reportConflicts adds the given conflicts to the plan, earliest first, and marks their runs as colliding. The
+// conflicts must all be of the same kind. A conflict is left out if none of its jobs matches the plan's filter.
 func reportConflicts(plan *api.Plan, conflicts []predictedRunConflict) {
 	matchesFilter := func(run *predictedRun) bool { return run.job.selected }
 	conflicts = slices.DeleteFunc(conflicts, func(c predictedRunConflict) bool {
@@ -193,8 +193,8 @@ func findPeakShortage(runs []*predictedRun, slots int) (conflict predictedRunCon
 	return conflict, true
 }
 
-// isCheckedForConflicts reports whether the run takes part in the search for conflicts over resources and machines.
-// Runs that won't happen are left out, and so are runs that are limited to some of the job's machines.
+// isCheckedForConflicts reports whether to check the run for conflicts over resources and machines. It is false if the
+// run won't happen, or if it covers only some of the job's machines.
 func (s *predictedRun) isCheckedForConflicts() bool {
 	return s.willRunOnAnyMachine() && !s.isOnMachineSubset()
 }

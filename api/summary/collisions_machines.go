@@ -14,8 +14,8 @@ import (
 const (
 	// maxCollisionMachines limits how many machines are named in the report of one conflict between runs.
 	maxCollisionMachines = 3
-	// maxPlanComparisons limits the work that one plan spends on finding runs that share a machine. Each machine and
-	// each run that is examined counts as one comparison.
+	// maxPlanComparisons limits the search for upcoming runs that collide on a machine. Examining one machine or one
+	// run counts as one comparison.
 	maxPlanComparisons = 500_000
 	// maxConcurrentRuns limits how many overlapping runs are tracked for one machine.
 	maxConcurrentRuns = 100
@@ -100,8 +100,8 @@ func (f *runForecaster) findConcurrentRuns(runs []*predictedRun, minOverlapMilli
 	return sets
 }
 
-// withOverlappingRun returns a new set that holds run, plus the runs in c that overlap it by at least minOverlapMillis.
-// It leaves out earlier runs of the same job. A nil c is an empty set.
+// withOverlappingRun returns a copy of the set with the given run added. An existing run stays in the copy only if it
+// belongs to another job and overlaps the new run by at least minOverlapMillis. A nil c is an empty set.
 func (c *concurrentRuns) withOverlappingRun(run *predictedRun, minOverlapMillis int64) *concurrentRuns {
 	next := &concurrentRuns{}
 	if c != nil {
@@ -117,8 +117,8 @@ func (c *concurrentRuns) withOverlappingRun(run *predictedRun, minOverlapMillis 
 	return next
 }
 
-// supersedes reports whether c kept all the runs of old, as far as maxConcurrentRuns allows. c must be the result of
-// old.withOverlappingRun.
+// supersedes reports whether the set c can replace the set old in a report. It can if c contains every run in old, or
+// if c has reached maxConcurrentRuns. c must be the result of old.withOverlappingRun.
 func (c *concurrentRuns) supersedes(old *concurrentRuns) bool {
 	return len(c.runs) > len(old.runs) || len(c.runs) >= maxConcurrentRuns
 }

@@ -15,8 +15,9 @@ import (
 // Users can run a one-off command on machines with "spctl exec". Such a run belongs to no configured job. It has the
 // cause CauseExec, and is stored under the job name saltpeter.ExecJob.
 
-// summarizeRun returns the complete summary of r. That includes what an unfinished run is waiting for, and the command
-// line of a one-off command. usual is how long the job normally takes, or 0 if unknown.
+// summarizeRun returns the complete summary of a run. For an unfinished run, the summary says what the run is waiting
+// for. For a one-off command, it includes the command line. The usual argument is the job's normal duration, or 0 if
+// unknown.
 func (s *Summarizer) summarizeRun(r *saltpeter.Run, usual time.Duration) api.RunSummary {
 	var out api.RunSummary
 	if job, found := s.View.Definition(r.Digest); found {
@@ -96,8 +97,8 @@ func blockingRunID(v View, r *saltpeter.Run) string {
 	return ""
 }
 
-// placeholderJobForExecRuns returns a stand-in job that represents all one-off commands ("spctl exec") in job lists. It
-// returns nil if the history has no such command, or if a configured job already has the stand-in's name.
+// placeholderJobForExecRuns returns a placeholder job that represents all one-off commands ("spctl exec") in lists of
+// jobs. It returns nil if the history has no such commands, or if a real job has the same name as the placeholder.
 func (s *Summarizer) placeholderJobForExecRuns() *jobWithHistory {
 	if _, exists := s.View.Job(saltpeter.ExecJob); exists {
 		return nil

@@ -13,8 +13,8 @@ import (
 	"github.com/syscollective/saltpeter/internal/failure"
 )
 
-// failedRunsReadTimeout limits how long [Summarizer.FailedRuns] spends reading failure messages. The limit is
-// generous, because a command-line client asks only once. A web page can fill in the gaps when it refreshes.
+// failedRunsReadTimeout limits how long [Summarizer.FailedRuns] spends reading failure messages. The limit is generous
+// because a command-line client asks only once, unlike a web page, which refreshes.
 const failedRunsReadTimeout = 5 * time.Second
 
 // failedRunGroup collects the failed runs of one job that have a similar message. It becomes an [api.FailedRunGroup].
@@ -34,7 +34,7 @@ type failedRunGroupKey struct {
 // FailedRuns returns the failed runs that match q, grouped by job and failure message. See [api.Run.CountsAsFailed] for
 // what counts as failed.
 //
-// Only a limited number of messages is read. Each job's remaining runs form one group, which is marked as unread.
+// It reads the messages of only a limited number of runs. The remaining runs go into one "unread" group per job.
 func (s *Summarizer) FailedRuns(ctx context.Context, q RunQuery) (api.FailedRuns, error) {
 	queues := s.listFailedRunsByJob(ctx, q)
 	lastLines := s.newLastOutputLineReader(ctx)
@@ -101,10 +101,10 @@ func (l *lastOutputLineReader) readCauseBeforeDeadline(r *saltpeter.Run) (cause 
 	return l.causeOnStillFailingMachines(r, cause), true
 }
 
-// causeOnStillFailingMachines returns the most frequent cause of failure in r, counting only the machines that still
-// fail. That keeps the errors of recovered machines from hiding one that is still broken.
+// causeOnStillFailingMachines returns the most frequent cause of failure in the run, counting only the machines that
+// are still failing. This way, errors on machines that have since recovered don't hide a current problem.
 //
-// cause is the most frequent cause among all of r's machines. It is returned if no better answer is available.
+// The cause argument is the fallback result. It should be the most frequent cause across all of the run's machines.
 func (l *lastOutputLineReader) causeOnStillFailingMachines(r *saltpeter.Run, cause mainFailureCause) mainFailureCause {
 	if cause.others == 0 {
 		return cause // all machines failed for the same reason
@@ -131,7 +131,7 @@ func (l *lastOutputLineReader) causeOnStillFailingMachines(r *saltpeter.Run, cau
 	return cause
 }
 
-// hasOpenFailure reports whether any of r's failures is still unresolved, because no later success has cleared it.
+// hasOpenFailure reports whether the run has a failure that is still unresolved. A later success resolves a failure.
 func hasOpenFailure(v View, r *saltpeter.Run) bool {
 	j, _ := v.Job(r.Job)
 	return slices.ContainsFunc(j.FailsOn, func(machine string) bool {
@@ -152,8 +152,11 @@ func countsAsJobFailureOn(v View, r *saltpeter.Run, machine string) bool {
 	return index.IsFailureInRun(r, t.State) && !t.WasRequestedButUnmatched()
 }
 
-// addMachineRecoveryStatus notes in each group of failed runs whether its machine has recovered since. It also notes on
-// which other machines the job is failing now. Groups of the same job must be next to each other.
+// addMachineRecoveryStatus sets two fields in the groups of failed runs:
+//   - MachineRecovered says whether the group's machine has recovered.
+//   - JobFailsElsewhere says where else the job is failing now. It is set only in each job's first group.
+//
+// Groups of the same job must be adjacent in the slice.
 func (s *Summarizer) addMachineRecoveryStatus(groups []api.FailedRunGroup) {
 	for i := range groups {
 		g := &groups[i]

@@ -60,20 +60,21 @@ func hasCompleteFailingMachineList(j *saltpeter.JobStatus) bool {
 	return len(j.FailsOn) > 0 && len(j.FailsOn) < maxFailsOnLen && !hasFailedAsWhole(j)
 }
 
-// hasFailedAsWhole reports whether the job has an unresolved failure that belongs to no machine, such as a failure to
-// launch it. j.FailsOn marks such a failure with an empty name.
+// hasFailedAsWhole reports whether the job has an unresolved failure that is not specific to a machine. For example,
+// the job could not be launched.
 func hasFailedAsWhole(j *saltpeter.JobStatus) bool {
+	// An empty machine name marks such a failure.
 	return slices.Contains(j.FailsOn, "")
 }
 
-// stillFailsOn reports whether the job is still failing on a machine that failed in the job's last failed run. If that
-// can't be determined, it returns true.
+// stillFailsOn reports whether the job is still failing on the given machine, or returns true if that is unknown. The
+// machine must be one that failed in the job's last failed run.
 func (j *jobWithHistory) stillFailsOn(machine string) bool {
 	return !hasCompleteFailingMachineList(&j.JobStatus) || slices.Contains(j.FailsOn, machine)
 }
 
-// findOlderOpenFailures looks for machines on which the job is still failing, but which did not fail in its last failed
-// run. It returns the latest failure of each such machine, as far as the job's recent runs contain it.
+// findOlderOpenFailures returns the latest failure of each machine on which the job is still failing. It omits the
+// machines that failed in the job's most recent failed run.
 func (j *jobWithHistory) findOlderOpenFailures(v View) (failures []*latestMachineResult) {
 	if !hasCompleteFailingMachineList(&j.JobStatus) {
 		return nil
@@ -82,6 +83,7 @@ func (j *jobWithHistory) findOlderOpenFailures(v View) (failures []*latestMachin
 	if len(machines) == 0 {
 		return nil
 	}
+	// Only the job's recent runs are searched, so a very old failure is not found.
 	latest := findLatestResults(v, j.Job.Name, machines, beforeFirstRun, index.IsFailure)
 	for _, machine := range machines {
 		if result, ok := latest[machine]; ok {
@@ -91,7 +93,8 @@ func (j *jobWithHistory) findOlderOpenFailures(v View) (failures []*latestMachin
 	return failures
 }
 
-// countNotStartedMachines counts the job's failing machines whose latest failure is that the command never started.
+// countNotStartedMachines counts the machines on which the job is failing because its command did not start. Only each
+// machine's latest failure is considered.
 func (s *Summarizer) countNotStartedMachines(j *jobWithHistory) (count int) {
 	// Read several runs, because the last one may have covered only some of the machines.
 	runs := s.recentFinishedRuns(j)

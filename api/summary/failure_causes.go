@@ -23,8 +23,8 @@ type mainFailureCause struct {
 	isTimedOut bool // true if the deadline passed while the machines were read
 }
 
-// mainCauseOf returns the most frequent cause of failure among the machines of the failed run r. If time runs out, the
-// result covers only the machines read so far, and its message may be empty.
+// mainCauseOf returns the most frequent cause of failure among a failed run's machines. If the reader's deadline
+// passes, only the machines that were already read are counted, and the cause may have no message.
 func (l *lastOutputLineReader) mainCauseOf(r *saltpeter.Run) mainFailureCause {
 	key := runResultsCacheKeyOf(r)
 	if cause, ok := l.service.tails.mainCauses.Get(key); ok {
@@ -70,8 +70,8 @@ func addFailureOfWholeRun(tally *failure.CauseCounter, r *saltpeter.Run) {
 	tally.Add(noMachine, r.State.String(), noExitCode, sanitizeLine(r.Text))
 }
 
-// mainCauseWithinDeadline returns the most frequent cause of failure in r. If the deadline has passed and finding the
-// cause would be slow, it returns a placeholder instead.
+// mainCauseWithinDeadline returns the most frequent cause of failure in a run. Once l.deadline has passed, it returns a
+// placeholder for large runs, unless the cause is already cached.
 func (l *lastOutputLineReader) mainCauseWithinDeadline(r *saltpeter.Run) mainFailureCause {
 	// Merely listing the failed machines of a large run takes about a millisecond.
 	_, isCached := l.service.tails.mainCauses.Get(runResultsCacheKeyOf(r))

@@ -54,8 +54,8 @@ func (s *Summarizer) CheckFilterNames(ctx context.Context, q *RunQuery, isEmpty 
 	return &notes
 }
 
-// MissesUnsuccessfulRuns reports whether q asks for failed runs, but its state filter hides other unsuccessful runs,
-// such as those that could not be launched.
+// MissesUnsuccessfulRuns reports whether a query for failed runs leaves out recent runs that went wrong in another way.
+// For example, a run that could not be launched has a different state than "failed".
 func (s *Summarizer) MissesUnsuccessfulRuns(q RunQuery) bool {
 	wantsState := q.State
 	if wantsState == nil || !wantsState(saltpeter.RunFailed) {
@@ -68,8 +68,8 @@ func (s *Summarizer) MissesUnsuccessfulRuns(q RunQuery) bool {
 	return s.hasRecentRun(q)
 }
 
-// HistoryStartIfTruncated returns when the stored history of q's jobs begins, if q asks for an earlier time. It returns
-// 0 if the history reaches back far enough, or if q has no time filter.
+// HistoryStartIfTruncated checks whether the query reaches further back than the stored history of its jobs. If so, it
+// returns the time at which that history begins. It returns 0 otherwise, or if the query has no time filter.
 func HistoryStartIfTruncated(v View, q *RunQuery) api.Time {
 	earliestRequested := cmp.Or(q.SinceMillis, q.UntilMillis)
 	if earliestRequested == 0 {
@@ -82,8 +82,8 @@ func HistoryStartIfTruncated(v View, q *RunQuery) api.Time {
 	return api.Time(historyFrom)
 }
 
-// checkJobNames returns the names in filter that match no job, and the names of removed jobs. filter is a job name, or
-// a comma-separated list of names and patterns, as in [RunQuery.Job].
+// checkJobNames checks the job names in a filter. It returns the names that match no job and, separately, the names of
+// removed jobs. The filter is one job name, or a comma-separated list of names and patterns, as in [RunQuery.Job].
 func (s *Summarizer) checkJobNames(filter string) (unknown []api.UnknownName, removed []string) {
 	names := SplitNames(filter)
 	if hasOrHadJob(s.View, filter) {
@@ -105,8 +105,8 @@ func (s *Summarizer) checkJobNames(filter string) (unknown []api.UnknownName, re
 	return findUnknownNames("job", "no job", unmatched, jobNames(s.View)), removed
 }
 
-// checkGroupName checks the "group" filter for a typo. If the group is unknown, it returns one entry that suggests
-// similar names.
+// checkGroupName checks whether the job group named in a filter exists. It returns nil if so, and otherwise a single
+// UnknownName that suggests similar group names.
 func (s *Summarizer) checkGroupName(group string) []api.UnknownName {
 	groups := map[string]bool{}
 	s.View.Jobs(fromFirstJob, func(j saltpeter.JobStatus) bool {
@@ -172,8 +172,8 @@ func (s *Summarizer) checkPersonName(ctx context.Context, name string, mayListTo
 	}}
 }
 
-// CheckActivityNames looks for an unknown group or person in q's filters, to explain an empty activity log. It returns
-// nil if all names are known.
+// CheckActivityNames helps to explain why a query of the activity log found nothing. It returns a note if the query
+// filters by an unknown group or person, and nil if all names are known.
 func (s *Summarizer) CheckActivityNames(ctx context.Context, q *ActivityQuery) *api.FilterNotes {
 	var unknown []api.UnknownName
 	if q.Group != "" {
@@ -199,11 +199,11 @@ func (s *Summarizer) hasRecentRun(q RunQuery) (found bool) {
 	return found
 }
 
-// findUnknownNames returns an entry for each name or pattern that matches nothing in sortedKnown, up to
-// maxUnknownNames.
+// findUnknownNames reports which of the given names or patterns match nothing in sortedKnown. It returns at most
+// maxUnknownNames entries.
 //
-// filter is the filter that the names came from, such as "job". subject begins each entry's message, such as "no job"
-// in "no job is named x".
+// The filter and subject arguments only label the entries. For example, the filter "job" goes with the subject "no
+// job", which produces the message "no job is named x".
 func findUnknownNames(filter, subject string, names, sortedKnown []string) (unknown []api.UnknownName) {
 	for _, name := range names {
 		if len(unknown) == maxUnknownNames {

@@ -92,8 +92,8 @@ func (s *Summarizer) addMachinesFromHistory(ctx context.Context, names map[strin
 	}
 }
 
-// Targets returns the machines that a job would run on now. The caller supplies the machines that match the job's
-// target expression. The result adds any maintenance window or pause that blocks the job or one of these machines.
+// Targets returns the machines that a job would run on now. It takes the machines from the matched argument, and notes
+// whether the job or any machine is paused or under maintenance.
 func (s *Summarizer) Targets(job *saltpeter.Job, matched api.Matched) api.JobTargets {
 	out := api.JobTargets{
 		Job: job.Name, NumberOfTargets: job.NumberOfTargets, Batch: formatBatchSize(job.Batch), Matched: matched,

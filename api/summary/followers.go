@@ -42,8 +42,8 @@ func (s *Summarizer) indexDependentJobs() map[string][]string {
 	return followers
 }
 
-// skipIfPausedOrInMaintenance marks start as skipped if it falls within one of the given maintenance windows or pauses.
-// If start is skipped, for this or any other reason, it is added to j.blockedStarts.
+// skipIfPausedOrInMaintenance marks a predicted run as skipped if it falls within one of the given pauses or
+// maintenance windows. It adds every skipped run to j.blockedStarts, even a run that was already marked as skipped.
 func (j *jobForecast) skipIfPausedOrInMaintenance(start *predictedRun, windows []*saltpeter.Window) {
 	// The job's own window replaces any reason that the start inherited from a predecessor.
 	if reason := skipReasonAt(windows, start.at); reason != 0 {
@@ -56,8 +56,8 @@ func (j *jobForecast) skipIfPausedOrInMaintenance(start *predictedRun, windows [
 	}
 }
 
-// willRunOnAnyMachine reports whether the start is expected to run on at least one machine. Otherwise it takes no time,
-// uses no resources and triggers no other jobs.
+// willRunOnAnyMachine reports whether the predicted run is expected to execute on at least one machine. A run that
+// executes nowhere takes no time, uses no resources and triggers no other jobs.
 func (s *predictedRun) willRunOnAnyMachine() bool { return s.skipReason == 0 && !s.runsNowhere }
 
 // addMaintenanceBlockedStart records that j's start at the given time is blocked because all its machines are in
@@ -67,10 +67,11 @@ func (j *jobForecast) addMaintenanceBlockedStart(at int64) {
 	j.blockedStarts = append(j.blockedStarts, start)
 }
 
-// predictFirstRunnableStart finds j's first start that has at least one machine outside maintenance, and stores its
-// time in j.firstTrigger. It is meant for jobs that start too often to predict each start.
+// predictFirstRunnableStart sets j.firstTrigger to the first time that the job is due while at least one of its
+// machines is not in maintenance. Use it for jobs that run too often to predict every run.
 //
-// startFrom(t) must return j's first start at or after t, or 0 if there is none. Times are in Unix milliseconds.
+// startFrom(t) must return the job's first start time at or after t, or 0 if there is none. Times are in Unix
+// milliseconds.
 func (f *runForecaster) predictFirstRunnableStart(j *jobForecast, startFrom func(int64) int64) {
 	if j.firstStart == 0 {
 		return
@@ -96,8 +97,8 @@ func (f *runForecaster) predictFirstRunnableStart(j *jobForecast, startFrom func
 	j.addMaintenanceBlockedStart(j.firstStart)
 }
 
-// predictBlockedDependentStarts predicts the starts that j will miss because maintenance or a pause blocks a job that
-// triggers j. Each missed start has the time of that job's blocked start.
+// predictBlockedDependentStarts predicts when the job j will not run because a job that triggers it is paused or in
+// maintenance. Each result has the time at which the triggering job would have started.
 func (f *runForecaster) predictBlockedDependentStarts(j *jobForecast) (starts []predictedRun) {
 	names := j.Job.Predecessors()
 	for _, name := range names {

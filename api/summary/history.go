@@ -5,9 +5,10 @@ import (
 	"github.com/syscollective/saltpeter/api"
 )
 
-// CountRuns counts the runs that match q, by state. It goes from the run number beforeNum backward, and stops after
-// reading about budget runs. To continue, call it again with next as beforeNum. See [RunQuery.Walk] for the meaning of
-// zero values.
+// CountRuns counts the runs that match q, and groups the counts by run state.
+//
+// The beforeNum and budget arguments let the caller count a long history in several calls. They and the returned next
+// value work as in [RunQuery.Walk].
 func CountRuns(v View, q *RunQuery, beforeNum uint64, budget int) (out api.RunCounts, next uint64) {
 	out = api.RunCounts{States: map[string]int{}}
 	next = q.Walk(v, beforeNum, budget, func(r *saltpeter.Run, _ *saltpeter.Target) bool {
@@ -18,8 +19,11 @@ func CountRuns(v View, q *RunQuery, beforeNum uint64, budget int) (out api.RunCo
 	return out, next
 }
 
-// historyStart returns when the stored run history begins: for one job if q names exactly one, and otherwise for the
-// whole cluster. In the second case, laterStartByJob has an entry for each of q's jobs whose own history is shorter.
+// historyStart returns the time at which the stored run history begins. If q names exactly one job, the time is for
+// that job.
+//
+// Otherwise the time is for the whole cluster. Some jobs that match q may have a shorter history, and laterStartByJob
+// gives the time for each of those.
 func historyStart(v View, q *RunQuery) (from api.Time, laterStartByJob map[string]api.Time) {
 	filter := q.newMatcher(v).filter
 	from = api.Time(v.HistoryFrom(filter.Job))

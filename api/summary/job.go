@@ -113,8 +113,8 @@ func failingMachineNames(j *saltpeter.JobStatus) (machines []string) {
 	return machines
 }
 
-// MachinesWithOlderFailures returns the machines on which the job is still failing because of earlier runs. It omits
-// the machines that failed in the job's last finished run. See [api.Job.FailsElsewhere].
+// MachinesWithOlderFailures returns the machines on which the job failed in an earlier run and has not recovered.
+// Machines that also failed in the last finished run are left out. See [api.Job.FailsElsewhere].
 func MachinesWithOlderFailures(v View, j *saltpeter.JobStatus) []string {
 	last := lastFinishedRunToReport(j)
 	if last == nil {
@@ -123,8 +123,8 @@ func MachinesWithOlderFailures(v View, j *saltpeter.JobStatus) []string {
 	return machinesFailingFromOtherRuns(v, j, last.Num)
 }
 
-// machinesFailingFromOtherRuns returns the machines on which a job is failing, except those that failed in the given
-// run.
+// machinesFailingFromOtherRuns lists the machines where the job is currently failing. It leaves out the machines that
+// failed in the run with the given number.
 func machinesFailingFromOtherRuns(v View, j *saltpeter.JobStatus, run uint64) []string {
 	names := failingMachineNames(j)
 	if len(names) == 0 {

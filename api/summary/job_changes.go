@@ -8,8 +8,8 @@ import (
 // retryOfRemovedJobText tells users why a pending retry won't start after its job is removed.
 const retryOfRemovedJobText = "the job was removed (unless it is added back before the retry is due)"
 
-// runToAPIWithJobChanges converts r to its API form, like [RunOf]. It also reports whether r's job has been edited or
-// removed since r was created, and how that affects the run.
+// runToAPIWithJobChanges is like [RunOf], but also fills in the fields that depend on the job's current state. They say
+// whether the job was edited or removed after r was created, and how that affects r.
 func runToAPIWithJobChanges(v View, r *saltpeter.Run) api.Run {
 	out := RunOf(r)
 	out.JobChange = jobChangeSinceRunCreated(v, r)

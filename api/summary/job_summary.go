@@ -19,11 +19,11 @@ const maxRecentStarts = 20
 // maxBriefDescriptionBytes limits the length of a job's description in lists.
 const maxBriefDescriptionBytes = 200
 
-// stateSkipped is reported in place of a run state for a skipped start.
+// stateSkipped is the state that is shown when a job was due but did not run.
 const stateSkipped = "skipped"
 
-// summarizeJob returns the summary of j that job lists show. If lastLines is not nil and the job's last run failed, the
-// summary also describes that run's first failure.
+// summarizeJob returns the job's summary, for use in lists of jobs. If the job's last run failed and lastLines is not
+// nil, the summary also describes that run's first failure.
 func (s *Summarizer) summarizeJob(j *jobWithHistory, lastLines *lastOutputLineReader) api.JobSummary {
 	hasFutureTicks := j.nextStart != 0 || !s.hasNoFutureScheduledTime(j)
 	scheduleText := cronexpr.CompileCached(&j.Job.Schedule).Description()
@@ -83,15 +83,16 @@ func streakLengthOf(j *jobWithHistory) int {
 	return streak
 }
 
-// latestSkipRecords returns at least the job's last n records of skipped starts, if it has that many, oldest first. It
-// omits starts that were left to another scheduler (shadow mode).
+// latestSkipRecords returns the job's most recent records of skipped starts, oldest first. It may return more than n
+// records. It omits the starts that were left to another scheduler in shadow mode.
 func (s *Summarizer) latestSkipRecords(job string, n int) []saltpeter.Skip {
 	// The time farFuture selects records by count alone. Ask for twice as many, because up to every second record can
 	// be from shadow mode.
 	return s.recentSkippedStarts(job, farFuture, 2*n)
 }
 
-// recentStarts merges runs and skipped starts into one list of the latest maxRecentStarts starts, oldest first.
+// recentStarts merges a job's runs and its skipped starts into one list, oldest first. It keeps only the newest
+// maxRecentStarts entries.
 func recentStarts(runs []index.RecentRun, skips []saltpeter.Skip) []api.Start {
 	starts := make([]api.Start, 0, maxRecentStarts)
 	for _, r := range runs {
@@ -117,12 +118,13 @@ func recentStarts(runs []index.RecentRun, skips []saltpeter.Skip) []api.Start {
 	return starts[excess:]
 }
 
-// estimateSkippedStartTime estimates when start number i in a series of skipped starts was due, in Unix seconds. Only
-// the first and last times of a series are recorded, so it assumes even spacing. i counts from 0.
+// estimateSkippedStartTime estimates when one of several consecutive skipped starts was due, in Unix seconds. i is the
+// zero-based index of that start.
 func estimateSkippedStartTime(skip *saltpeter.Skip, i uint64) int64 {
 	if skip.Count < 2 {
 		return skip.Last
 	}
+	// Only the first and last times are recorded, so assume that the starts are evenly spaced.
 	return skip.First + int64(float64(skip.Last-skip.First)*float64(i)/float64(skip.Count-1))
 }
 
@@ -140,7 +142,7 @@ func summarizeRunOfJob(r *saltpeter.Run, job *saltpeter.Job, usualDuration time.
 	return summary
 }
 
-// unknownUsualDuration is passed as a job's usual duration if that is not known or not needed.
+// unknownUsualDuration is a placeholder for callers that don't know or don't need a job's usual duration.
 const unknownUsualDuration time.Duration = 0
 
 // basicRunSummary returns the parts of a run's summary that can be computed from the run alone. usualDuration is how

@@ -30,8 +30,8 @@ type sortedJobLists struct{ byName, byGroup []*jobWithHistory }
 // allGroups is the job group argument that selects the jobs of every group.
 const allGroups = ""
 
-// jobsInGroup returns the jobs of group, or all jobs if group is empty, sorted by name. The caller may modify the
-// slice.
+// jobsInGroup returns the jobs in the given group, sorted by name. An empty group name selects all jobs. The caller may
+// modify the slice.
 func (s *Summarizer) jobsInGroup(ctx context.Context, group string) ([]*jobWithHistory, error) {
 	all, err := s.allJobs(ctx)
 	if err != nil {

@@ -12,9 +12,10 @@ import (
 )
 
 const (
-	// maxJobStarts limits how many runs and skipped starts a job's details list.
+	// maxJobStarts is the maximum number of entries in a job's recent history. An entry is either a run or a record of
+	// skipped starts.
 	maxJobStarts = 50
-	// maxUpcoming limits how many upcoming starts, and how many excluded days, a job's details list.
+	// maxUpcoming limits the length of two lists in a job's details: the upcoming start times and the excluded days.
 	maxUpcoming = 5
 	// excludedDaysAhead is how many days ahead a job's schedule is searched for excluded days, such as holidays.
 	excludedDaysAhead = 366

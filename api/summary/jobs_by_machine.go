@@ -31,8 +31,8 @@ type targetExpression struct {
 	text       string
 }
 
-// maxTargetComparisons limits the work of a machineSet: how many times it compares a machine name with a job's target
-// expression. After that, it can only rely on earlier answers and on targets that are plain machine names.
+// maxTargetComparisons limits how often a machineSet compares a machine name with a job's target expression. Beyond
+// this limit, the set uses only cached answers and exact machine names.
 const maxTargetComparisons = 2_000_000
 
 func (s *Summarizer) newMachineSet() *machineSet {
@@ -135,8 +135,8 @@ func (s *Summarizer) newJobMatcher(ctx context.Context, query string) func(*jobW
 	}
 }
 
-// maxSubstringMatches limits how many machine names a search word may match as a substring. Without this limit, a word
-// such as "net" would find every job.
+// maxSubstringMatches keeps a short search word such as "net" from finding every job. If the word is a substring of
+// more machine names than this, those matches are ignored.
 const maxSubstringMatches = 5
 
 // machinesMatching returns the machines in fleet that match one lowercase search word. The word may be a machine name

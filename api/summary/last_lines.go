@@ -22,15 +22,16 @@ import (
 // A run may have thousands of machines. So each response reads output only until a deadline, and caches what it found.
 
 const (
-	// tailBytes is how much is read from the end of a machine's output. For a failed command, failure.TailBytes applies
-	// instead.
+	// tailBytes is how many bytes to read from the end of a machine's output. If the command failed, failure.TailBytes
+	// is used instead.
 	tailBytes = 4 << 10
 	// maxLineBytes limits the length of an output line or message in a response.
 	maxLineBytes = failure.MaxMessageBytes
-	// comparedLines is how many lines at the end of two machines' output must match for the output to count as the
-	// same.
+	// comparedLines is the number of final output lines that are compared between machines. If these lines match, the
+	// machines count as having the same output.
 	comparedLines = 10
-	// lastLineTimeout is how long one response may normally spend on reading the last lines of output.
+	// lastLineTimeout is the normal time limit for reading the machines' last lines of output. It applies to one API
+	// response as a whole.
 	lastLineTimeout = 150 * time.Millisecond
 )
 
@@ -47,8 +48,8 @@ func (s *Summarizer) newLastOutputLineReader(ctx context.Context) *lastOutputLin
 	return &lastOutputLineReader{ctx: ctx, service: s.service, view: s.View, deadline: time.Now().Add(lastLineTimeout)}
 }
 
-// firstFailure describes the failure of the first machine on which r failed. If no machine failed, it describes why the
-// run as a whole failed. It returns nil if no such reason is recorded either.
+// firstFailure describes what went wrong on the run's first failed machine. If no machine failed, it uses the reason
+// recorded for the whole run (r.Text). It returns nil if there is neither.
 func (l *lastOutputLineReader) firstFailure(r *saltpeter.Run) *api.FirstFailure {
 	target, ok := l.service.tails.firstFailedTarget(l.view, r)
 	if !ok {
@@ -112,9 +113,8 @@ func (l *lastOutputLineReader) outputTailOf(t *saltpeter.Target) (outputTail, bo
 	return tail, true
 }
 
-// findEarlierAttempt returns the machine's failure in an earlier attempt, if t is a retry that never started on that
-// machine. For example, maintenance may have blocked the retry. The earlier failure then tells the user more than t
-// does.
+// findEarlierAttempt finds the failure that led to the retry t, so that users can see the original error. It looks only
+// if the retry never started on its machine, for example because of maintenance.
 func (l *lastOutputLineReader) findEarlierAttempt(t *saltpeter.Target) (earlier saltpeter.Target, found bool) {
 	if t.State != saltpeter.NotStarted || failure.WasCanceledBeforeStart(t) {
 		return earlier, false

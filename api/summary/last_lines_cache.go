@@ -7,10 +7,10 @@ import (
 )
 
 const (
-	// maxCacheEntries limits how many output summaries an outputTailCache holds, and for how many runs it remembers the
-	// first failed machine.
+	// maxCacheEntries is the size limit of two caches in outputTailCache: the output summaries, and the first failed
+	// machine of each run.
 	maxCacheEntries = 50_000
-	// maxCachedCauses limits for how many runs an outputTailCache remembers the most frequent cause of failure.
+	// maxCachedCauses is the maximum number of failure causes in an outputTailCache. The cache holds one cause per run.
 	maxCachedCauses = 2 * maxFailureReads
 )
 

@@ -43,8 +43,9 @@ func (s *Summarizer) lastAndNextMachineCount(j *saltpeter.JobStatus) (last, next
 	return r.Counts.Total(), r.Counts.Total()
 }
 
-// ExpectedMachines estimates how many machines the job's next run will have, based on its last run on all of its
-// machines. It returns 0 if there is no such run, or if the job's targets setting has been edited since then.
+// ExpectedMachines estimates the number of machines in the job's next run. The estimate comes from the latest run that
+// covered all of the job's machines. It is 0 if there is no such run, or if the job's "targets" setting has changed
+// since then.
 func (s *Summarizer) ExpectedMachines(job string) int {
 	j, ok := s.View.Job(job)
 	if !ok {
@@ -54,8 +55,8 @@ func (s *Summarizer) ExpectedMachines(job string) int {
 	return next
 }
 
-// targetsUnchangedSince reports whether the job's targets setting, which selects its machines, is the same now as it
-// was for the run r.
+// targetsUnchangedSince reports whether the job still has the same "targets" setting as it had for run r. That setting
+// selects the job's machines.
 func (s *Summarizer) targetsUnchangedSince(r *saltpeter.Run, j *saltpeter.JobStatus) bool {
 	if r.Digest == j.Digest {
 		return true

@@ -108,8 +108,8 @@ func (g *machineGrouper) addTarget(t *saltpeter.Target) *machineGroup {
 	return group
 }
 
-// matchesQuery reports whether text occurs in the machine's name, in the reason recorded with its result (t.Text), or
-// in its output. After deadline, it no longer searches the output.
+// matchesQuery reports whether the search text occurs in a machine's name, its result message (t.Text) or its output.
+// The output is searched only until the deadline.
 func (g *machineGrouper) matchesQuery(t *saltpeter.Target, text string, deadline time.Time) bool {
 	if strings.Contains(t.Machine, text) || strings.Contains(t.Text, text) {
 		return true
@@ -130,8 +130,8 @@ func (g *machineGrouper) isOutputMissing(t *saltpeter.Target) bool {
 	return g.outputDropped && t.Stored == 0
 }
 
-// keyOf returns the key of the group that a machine belongs to, and a summary of the end of its output. It also stores
-// the machine's parsed message in g.message.
+// keyOf returns the key by which the target's machine is grouped. It also returns a summary of the machine's last
+// output lines. As a side effect, it stores the machine's parsed message in g.message.
 func (g *machineGrouper) keyOf(t *saltpeter.Target) (key machineGroupKey, tail outputTail) {
 	key = machineGroupKey{state: t.State, code: t.Code, signal: t.Signal, assumed: t.Presumed}
 	compareOutput := t.State.Final() || (g.compareRunning && t.State == saltpeter.Started)
@@ -155,8 +155,8 @@ func (g *machineGrouper) keyOf(t *saltpeter.Target) (key machineGroupKey, tail o
 	return key.withOutput(tail.normalizedDigest, &g.message), tail
 }
 
-// withOutput returns a copy of k with the fields that describe a machine's output filled in. lastLines is the digest of
-// the end of the output, and message is the line that explains the machine's result.
+// withOutput returns a copy of k that also reflects a machine's output. lastLines is a digest of the output's last
+// lines. The message argument is the line that explains the machine's result.
 func (k machineGroupKey) withOutput(lastLines saltpeter.Digest, message *failure.ParsedLine) machineGroupKey {
 	k.normalizedDigest = saltpeter.DigestOf(append(lastLines[:], message.Key...))
 	if k.state.Final() && k.state != saltpeter.OK {
@@ -165,8 +165,8 @@ func (k machineGroupKey) withOutput(lastLines saltpeter.Digest, message *failure
 	return k
 }
 
-// addMachineToGroup adds a machine to a group. It also updates the group's earliest start if the machine is unfinished,
-// and otherwise the group's shortest and longest duration.
+// addMachineToGroup adds a machine to a group and updates the group's times. An unfinished machine counts toward the
+// earliest start time. A finished machine counts toward the shortest and longest duration.
 func addMachineToGroup(group *api.MachineGroup, t *saltpeter.Target) {
 	group.Count++
 	group.Machines = append(group.Machines, t.Machine)
@@ -204,8 +204,9 @@ func (g *machineGrouper) updateHiddenLineCount(group *api.MachineGroup, t *saltp
 	mergeHiddenLineCount(group, moreLines, isLowerBound)
 }
 
-// mergeHiddenLineCount updates a group's number of hidden output lines (group.MoreLines) when machines join the group.
-// moreLines is the number for the joining machines, and isLowerBound says that they may have more.
+// mergeHiddenLineCount updates group.MoreLines, the number of hidden output lines, when machines join the group. The
+// moreLines argument is the new machines' count of hidden lines. If isLowerBound is true, their real count may be
+// higher.
 func mergeHiddenLineCount(group *api.MachineGroup, moreLines int, isLowerBound bool) {
 	// If the two numbers differ, keep the smaller one and mark it as a lower bound.
 	group.MoreLinesAtLeast = group.MoreLinesAtLeast || isLowerBound || moreLines != group.MoreLines

@@ -13,18 +13,19 @@ import (
 // file merges such groups again.
 
 const (
-	// maxNumericVariants limits how many groups of machines may have output that differs only in numbers. If there are
-	// more, they are all merged.
+	// maxNumericVariants is the threshold for merging groups of machines whose output is the same except for numbers.
+	// If there are more such groups than this, they are merged into one.
 	maxNumericVariants = 5
-	// minUniqueVariants is how many failed machines must each print different numbers before those numbers are taken
-	// for counters or IDs.
+	// minUniqueVariants helps to recognize IDs and counters in error messages. If at least this many failed machines
+	// print the same message, each with different numbers, the numbers are ignored when the machines are grouped.
 	minUniqueVariants = 3
 )
 
-// mergeGroupsSplitByHostname regroups a failed machine whose name is part of an error that other machines print too.
+// mergeGroupsSplitByHostname fixes the grouping when several machines print the same error, and that error names one of
+// them.
 //
-// Suppose that all machines print "cannot reach db1". Each machine's own name is masked before comparing, so db1 ends
-// up alone in its group. This method moves db1 into the group of the other machines.
+// Suppose that all machines print "cannot reach db1". Each machine's own name is masked before messages are compared,
+// so db1 ends up in a group by itself. This method moves db1 into the group of the other machines.
 func (g *machineGrouper) mergeGroupsSplitByHostname() {
 	machineCounts := map[machineGroupKey]int{}
 	for _, key := range g.order {

@@ -36,9 +36,10 @@ var MachineStates = []string{
 }
 
 const (
-	// maxListedMachines limits how many machines are listed as needing attention, and how many as fine.
+	// maxListedMachines is the maximum length of each of two lists: the machines that need attention, and the machines
+	// that are fine.
 	maxListedMachines = 200
-	// maxDownMachines limits how many machines are named as unreachable or silent.
+	// maxDownMachines is the maximum number of names in the list of machines that are down.
 	maxDownMachines = 5
 	week            = 7 * 24 * time.Hour
 )
@@ -179,8 +180,8 @@ func (s *Summarizer) summarizeMachine(
 	return out
 }
 
-// machineStateFromResults returns whether a machine is responding, unreachable or silent. The results must be sorted
-// oldest first. The newest result that shows one of these states decides.
+// machineStateFromResults derives a machine's state from its newest conclusive result. The state is machineResponding,
+// machineUnreachable or machineSilent. The results must be sorted oldest first.
 func machineStateFromResults(results []index.MachineResult) string {
 	state := machineResponding
 	for _, r := range results {

@@ -14,16 +14,16 @@ import (
 //
 // A job's machines are known only when it starts, so the prediction uses the machines of its last run.
 
-// maintenanceCountCacheKey is the cache key for the number of a job's machines that are in maintenance. It holds the
-// job's target expression rather than its name, because thousands of jobs share a few expressions.
+// maintenanceCountCacheKey is the key for caching how many of a job's machines are in maintenance. The key uses the
+// target expression instead of the job name, because thousands of jobs share a few expressions.
 type maintenanceCountCacheKey struct {
 	targetType, targets string
 	machineCount        int
 	windows             string // the positions of the active windows in maintenanceWindowIndex.machineWindows
 }
 
-// addMachinesInMaintenance notes, for each start in the plan, how many of its machines will be in maintenance. It
-// ignores starts that will be skipped.
+// addMachinesInMaintenance annotates each predicted run in the plan with how many of its machines will be in
+// maintenance. It ignores runs that will be skipped.
 func (s *Summarizer) addMachinesInMaintenance(plan *api.Plan) {
 	for i := range plan.Frequent {
 		s.setMaintenanceMachineCount(&plan.Frequent[i].Planned)
@@ -148,8 +148,8 @@ func (s *Summarizer) countMachinesInMaintenance(job string, subset []string, at 
 	return count, total
 }
 
-// activeMachineWindows finds the maintenance windows for machines that are active at the given time, in Unix
-// milliseconds. It returns their indexes in s.windows.machineWindows.
+// activeMachineWindows returns the indexes of the maintenance windows in s.windows.machineWindows that are active at
+// the given time. The time is in Unix milliseconds.
 func (s *Summarizer) activeMachineWindows(at int64) (active []int) {
 	for i, w := range s.windows.machineWindows {
 		if w.ActiveAt(at) {

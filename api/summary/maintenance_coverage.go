@@ -21,10 +21,10 @@ import (
 // This file works out which jobs, machines and runs such windows cover, so that users can see what their request does.
 
 const (
-	// maxCoveredListed limits the starts, runs and warnings that are listed in a report on what maintenance windows
-	// cover.
+	// maxCoveredListed limits the length of each list in a maintenance coverage report: upcoming starts, affected runs
+	// and warnings.
 	maxCoveredListed = 10
-	// maxMachineLookups limits how many machines are looked up in a run to decide whether maintenance affects that run.
+	// maxMachineLookups limits how many machines coversRun checks for one run.
 	maxMachineLookups = 1000
 )
 
@@ -63,9 +63,10 @@ func (s *Summarizer) MaintenanceCoverage(ctx context.Context, windows []saltpete
 	return out, warnings
 }
 
-// firstAffectedStartPerJob returns each job's first start that the maintenance windows would block, sorted by time.
-// That start may be scheduled, or planned by a user. For each job with a blocked scheduled start, it also calls
-// onSchedule with the job's schedule.
+// firstAffectedStartPerJob returns, for each job, the first time at which the maintenance windows would keep the job
+// from starting. It considers both schedules and runs that users have planned. The results are sorted by time.
+//
+// It also calls onSchedule with the schedule of each job that would miss a scheduled run.
 func (c *maintenanceCoverage) firstAffectedStartPerJob(onSchedule func(*cronexpr.Schedule)) []api.Next {
 	// Go through the planned starts backward, so that each job's earliest one remains.
 	firstByJob := map[string]api.Time{}
@@ -108,8 +109,8 @@ func (c *maintenanceCoverage) firstAffectedStartPerJob(onSchedule func(*cronexpr
 	return starts
 }
 
-// affectedPlannedStarts returns the starts that users have planned and that the maintenance windows would block,
-// earliest first. It includes starts that would be blocked on only some machines.
+// affectedPlannedStarts returns the user-planned starts that the maintenance windows would block on at least one
+// machine. The earliest start comes first.
 func (c *maintenanceCoverage) affectedPlannedStarts() []saltpeter.PlannedStart {
 	const anyJob = ""
 	starts := c.summarizer.View.PlannedStarts(anyJob)
@@ -132,7 +133,8 @@ func (c *maintenanceCoverage) coversPlannedStart(p *saltpeter.PlannedStart) bool
 	return c.coversJob(&j)
 }
 
-// coversRun reports whether the maintenance windows apply to r's job, or to a machine on which r has not finished.
+// coversRun reports whether a maintenance window affects the given run. A window does so if it covers the run's job, or
+// a machine where the run is not finished yet.
 func (c *maintenanceCoverage) coversRun(r *saltpeter.Run) bool {
 	if slices.ContainsFunc(c.windows, func(w saltpeter.Window) bool { return w.CoversJob(r.Job, r.Group) }) {
 		return true
@@ -145,8 +147,8 @@ func (c *maintenanceCoverage) coversRun(r *saltpeter.Run) bool {
 	return false
 }
 
-// preventsRunStart reports whether the maintenance windows will keep r from starting at all. The caller must have
-// checked that the windows cover r.
+// preventsRunStart reports whether the maintenance windows will prevent the whole run from starting. Call it only for a
+// run that the windows cover.
 func (c *maintenanceCoverage) preventsRunStart(r *saltpeter.Run) bool {
 	if c.windows[0].Scope == saltpeter.ScopeMachine {
 		return false // windows for individual machines never stop a whole run
@@ -155,8 +157,8 @@ func (c *maintenanceCoverage) preventsRunStart(r *saltpeter.Run) bool {
 	return isStillQueued
 }
 
-// allowsRunToContinue reports whether the maintenance windows cover the unfinished run r, but won't keep it from
-// running.
+// allowsRunToContinue reports whether the unfinished run r will go on even though the maintenance windows apply to it.
+// It returns false if the windows don't apply to r.
 func (c *maintenanceCoverage) allowsRunToContinue(r *saltpeter.Run) bool {
 	return c.coversRun(r) && !c.preventsRunStart(r)
 }
@@ -202,8 +204,9 @@ func (s *Summarizer) jobOrGroupNames(scope saltpeter.Scope) []string {
 	return slices.Sorted(maps.Keys(names))
 }
 
-// forEachCoveredName calls onMatch for each name in sortedNames that matches a maintenance window. It returns a warning
-// for each window that matches none of the names. If noun is "job", a warning reads "no job is named x".
+// forEachCoveredName calls onMatch for each name in sortedNames that a maintenance window covers. It returns a warning,
+// such as "no job is named x", for each window that covers none of the names. The noun argument supplies the word "job"
+// in that example.
 func (c *maintenanceCoverage) forEachCoveredName(sortedNames []string, noun string, onMatch func(string)) []string {
 	warnings := []string{}
 	if len(sortedNames) == 0 {

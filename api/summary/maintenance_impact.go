@@ -11,9 +11,11 @@ import (
 )
 
 const (
-	// openEndedHorizon is the period in which blocked starts are counted if a maintenance window has no end.
+	// openEndedHorizon is how far to look ahead when counting the runs that a maintenance window will block. It applies
+	// only to windows with no end time.
 	openEndedHorizon = 24 * time.Hour
-	// maxCountedTicks limits how many times of one schedule are counted one by one. Larger counts are estimated.
+	// maxCountedTicks is the highest exact count of how often a schedule is due. Beyond this number, the count is an
+	// estimate.
 	maxCountedTicks = 2000
 	// maxImpactNames limits how many machines, and how many jobs, an [api.Impact] lists.
 	maxImpactNames = 200

@@ -92,7 +92,7 @@ func (s *Summarizer) coveragePerMaintenanceWindow(
 	return out
 }
 
-// addSkipsCausedByWindow counts the starts of j that were skipped because of the maintenance window or pause w. It adds
+// addSkipsCausedByWindow counts how often the job was skipped because of the given maintenance window or pause. It adds
 // the count to detail.Skipped.
 func (s *Summarizer) addSkipsCausedByWindow(detail *api.WindowDetail, w *saltpeter.Window, j *saltpeter.JobStatus) {
 	if j.Skipped == 0 {
@@ -117,8 +117,8 @@ func (s *Summarizer) addSkipsCausedByWindow(detail *api.WindowDetail, w *saltpet
 	}
 }
 
-// updateNextSkippedStart sets detail.NextSkipped to j's next scheduled time, if the active maintenance window or pause
-// w will skip that start. It keeps an earlier time that another job has set.
+// updateNextSkippedStart checks whether the active maintenance window w will block j's next scheduled run. If so, it
+// stores that run's time in detail.NextSkipped, unless the field already holds an earlier time.
 func (s *Summarizer) updateNextSkippedStart(detail *api.WindowDetail, w *saltpeter.Window, j *saltpeter.JobStatus) {
 	if !detail.Active {
 		return

@@ -20,10 +20,10 @@ import (
 // GroupOutputLines searches the output of runs for search.Text, and groups similar matching lines. Callers should set a
 // time limit in search.Budget.
 //
-// If search.Text is empty, it groups the error messages of failed machines instead, one line per machine. Two fields
-// adjust this:
-//   - search.Outcome selects machines with other results.
-//   - search.Unsuccessful adds a line for each unsuccessful run without a selected machine, saying why the run ended.
+// If search.Text is empty, it groups one error message per failed machine instead. In that mode:
+//   - search.Outcome, if set, selects machines by that result instead of by failure.
+//   - search.Unsuccessful also includes unsuccessful runs in which no machine was selected. Each adds a line that says
+//     why the run ended.
 func (s *Summarizer) GroupOutputLines(ctx context.Context, search Search) (api.Messages, error) {
 	// The grouper's chart depends on the oldest run, which is known only once the search starts. Until then, an empty
 	// grouper provides the result in case of an error.
@@ -48,7 +48,8 @@ func (s *Summarizer) GroupOutputLines(ctx context.Context, search Search) (api.M
 	return groups.toAPI(search.Limit), err
 }
 
-// groupMatchingLines searches the output of the runs in scope for pattern, and adds each matching line to groups.
+// groupMatchingLines searches the output of a range of runs. It passes each line that matches the pattern to the
+// grouper.
 func (s *Summarizer) groupMatchingLines(
 	ctx context.Context, search *Search, scope searchRunRange, pattern *grep.Pattern, groups *outputLineGrouper,
 ) (api.SearchEnd, error) {
@@ -66,8 +67,8 @@ func (s *Summarizer) groupMatchingLines(
 	return scanner.scan(ctx, s, search, scope, pattern)
 }
 
-// groupLastOutputLines adds one line per machine to groups: the line that explains the machine's result. It uses the
-// failed machines, unless search.Outcome selects others.
+// groupLastOutputLines finds the output line that explains each machine's result, and adds that line to the grouper. By
+// default it looks only at failed machines. Set search.Outcome to select other machines.
 func (s *Summarizer) groupLastOutputLines(
 	ctx context.Context, search *Search, scope searchRunRange, groups *outputLineGrouper,
 ) (api.SearchEnd, error) {
@@ -108,8 +109,8 @@ func (s *Summarizer) groupLastOutputLines(
 	}
 }
 
-// addLastLines adds one line for each machine in r that matches q: the line that explains the machine's result, such as
-// its error message.
+// addLastLines adds one line of text for each of the run's machines that the query selects. The line explains the
+// machine's result, and is often an error message.
 func (g *outputLineGrouper) addLastLines(lastLines *lastOutputLineReader, q *RunQuery, r *saltpeter.Run) (err error) {
 	var messages runLineGroups
 	var anySelected, anyOutputMissing bool
@@ -143,7 +144,8 @@ func (g *outputLineGrouper) addLastLines(lastLines *lastOutputLineReader, q *Run
 	return err
 }
 
-// addLastLineOfMachine adds the line that explains t's result to messages. It fails if t's output can't be read.
+// addLastLineOfMachine finds the line that explains the target's result, and adds that line to the messages argument.
+// It returns an error if the target's output can't be read.
 func (g *outputLineGrouper) addLastLineOfMachine(
 	messages *runLineGroups, lastLines *lastOutputLineReader, r *saltpeter.Run, t *saltpeter.Target,
 ) error {
@@ -171,8 +173,8 @@ func hasLostAllOutput(t *saltpeter.Target) bool {
 	return t.Stored == 0 && t.LeftOut > 0
 }
 
-// runEndReasonAsFoundLine returns the reason why r ended, in the form of a line of output. It is for runs that were
-// unsuccessful although no machine failed.
+// runEndReasonAsFoundLine returns a search result line that says why the run ended, such as "killed by alice". Use it
+// for an unsuccessful run in which no machine failed.
 func runEndReasonAsFoundLine(r *saltpeter.Run) api.FoundLine {
 	reason := r.Text
 	if r.State == saltpeter.RunKilled {

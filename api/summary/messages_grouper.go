@@ -27,7 +27,7 @@ const (
 	maxRunMessages = 500
 	// maxExamples limits how many output lines are shown as examples of one message.
 	maxExamples = 5
-	// maxJobNames limits how many of the jobs that printed a message are named.
+	// maxJobNames limits how many job names are listed for one message.
 	maxJobNames = 10
 	// maxChartSteps limits the number of time steps in the chart of how often a message occurred.
 	maxChartSteps = 64
@@ -56,7 +56,7 @@ type runLineGroups struct {
 	ungrouped int // number of lines that are in no group
 }
 
-// runLineGroup holds the occurrences of one message in one run.
+// runLineGroup collects the similar lines of output from a single run. A search shows these lines as one message.
 type runLineGroup struct {
 	lastLine  api.FoundLine
 	firstTime api.Time
@@ -64,8 +64,8 @@ type runLineGroup struct {
 	machines  bitSet
 }
 
-// newOutputLineGrouper returns an empty grouper. Its chart of runs over time covers the search's period. By default,
-// that is the time from oldestRun until now. oldestRun may be nil.
+// newOutputLineGrouper returns an empty grouper whose chart covers the time range of the search. If the search has no
+// time range, the chart begins at oldestRun and ends now. oldestRun may be nil.
 func newOutputLineGrouper(search *Search, oldestRun *saltpeter.Run, nowMillis int64) *outputLineGrouper {
 	to := nowMillis
 	if search.UntilMillis != 0 {
@@ -108,8 +108,8 @@ func chooseChartStepMillis(fromMillis, toMillis int64) int64 {
 	return step
 }
 
-// addLine adds an output line to messages, which holds the grouped lines of one run. It reports whether the line
-// started a new group.
+// addLine adds a line of a run's output to the group of similar lines in that run. The messages argument holds the
+// run's groups. addLine reports whether it created a new group for the line.
 func (g *outputLineGrouper) addLine(messages *runLineGroups, line api.FoundLine) (isNewGroup bool) {
 	g.parsed.Parse(line.Line, line.Machine)
 	key := g.parsed.Key
@@ -181,8 +181,8 @@ func (g *outputLineGrouper) addRun(r *saltpeter.Run, messages *runLineGroups) {
 	}
 }
 
-// chartStepAt returns the position in the chart of a time in Unix milliseconds. A time outside the chart gets the first
-// or the last position.
+// chartStepAt returns the index of the chart step that contains the given time, in Unix milliseconds. For a time
+// outside the chart, it returns the first or the last index.
 func (g *outputLineGrouper) chartStepAt(millis int64) int64 {
 	step := (millis - int64(g.out.ChartFrom)) / g.out.ChartStepMillis
 	if step < 0 {

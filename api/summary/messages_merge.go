@@ -8,7 +8,7 @@ import (
 	"github.com/syscollective/saltpeter/internal/failure"
 )
 
-// mergeableLineGroup is a group of similar output lines that can absorb another group of the same type, G.
+// mergeableLineGroup is a group of similar output lines. It can be merged with another group of the same type G.
 type mergeableLineGroup[G any] interface {
 	similarLines() *failure.Group
 	merge(other G)

@@ -12,7 +12,7 @@ import (
 // This file builds the data for a chart of job starts per minute, from an hour ago to an hour ahead. Past minutes show
 // the runs and skipped starts in the history. Future minutes are computed from the jobs' schedules.
 
-// minutesAhead is how many minutes into the future the chart of job starts reaches.
+// minutesAhead is the number of future minutes in the chart that shows when jobs start.
 const minutesAhead = 60
 
 // countStartsPerMinute counts the past and upcoming starts of jobs in each minute around the current time.
@@ -56,8 +56,8 @@ func (s *Summarizer) countStartsPerMinute(
 	return out, nil
 }
 
-// addSkippedStartsPerMinute adds the job's skipped starts to a list of counts per minute. The list begins with
-// firstMinute, which is counted from the Unix epoch.
+// addSkippedStartsPerMinute counts how many times j was skipped in each minute, and adds the counts to perMinute.
+// perMinute[0] corresponds to firstMinute, which is in minutes since the Unix epoch.
 func (s *Summarizer) addSkippedStartsPerMinute(j *jobWithHistory, firstMinute int64, perMinute []int) {
 	if j.Skipped == 0 {
 		return
@@ -77,8 +77,8 @@ func (s *Summarizer) addSkippedStartsPerMinute(j *jobWithHistory, firstMinute in
 	}
 }
 
-// addUpcomingStarts adds the job's upcoming starts to a list of counts per minute. The list begins with the current
-// minute.
+// addUpcomingStarts counts how often the job will start in each coming minute, and adds the counts to perMinute. Index
+// 0 is the current minute.
 func (s *Summarizer) addUpcomingStarts(j *jobWithHistory, perMinute []int) {
 	now := s.Now.Unix()
 	currentMinute := now / 60
@@ -123,8 +123,8 @@ type scheduledStartCountCache struct {
 	bySchedule map[*cronexpr.Schedule]*scheduledStartsPerMinute
 }
 
-// get returns how often the schedule is due in the given minute, and in each minute of the hour after it. Minutes are
-// counted from the Unix epoch.
+// get returns how many times the schedule is due in each minute, from the given minute until one hour later. The minute
+// argument is a Unix time divided by 60.
 func (c *scheduledStartCountCache) get(minute int64, schedule *cronexpr.Schedule) *scheduledStartsPerMinute {
 	c.mu.Lock()
 	defer c.mu.Unlock()

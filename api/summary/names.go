@@ -50,7 +50,8 @@ func (words SearchTerms) Match(text string) bool {
 	return true
 }
 
-// rank returns the rank of a name that matches the words. A name that begins with the first word ranks better.
+// rank returns the sort order of a matching name in search results. Lower is better, and names that begin with the
+// first search term come first.
 func (words SearchTerms) rank(name string) int {
 	if len(words) == 0 || strings.HasPrefix(strings.ToLower(name), words[0]) {
 		return rankNamePrefix

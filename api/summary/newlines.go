@@ -16,11 +16,14 @@ import (
 // lines. Lines are compared after normalizing them, so a different number, ID or time doesn't make a line new.
 
 const (
-	// maxComparedBytes is how much of the end of a machine's output is searched for new lines.
+	// maxComparedBytes is how many bytes at the end of a machine's output are compared with the output of an earlier,
+	// successful run.
 	maxComparedBytes = 128 << 10
-	// maxSuccessBytes is how much of the end of an earlier, successful output is read to compare with.
+	// maxSuccessBytes limits how much output is read from an earlier, successful run for comparison. Only the end of
+	// the output is read.
 	maxSuccessBytes = 4 * maxComparedBytes
-	// maxNewLines limits how many new lines of output are returned. The last ones are kept.
+	// maxNewLines limits the result of comparing a machine's output with its earlier, successful output. If more lines
+	// than this are new, only the last ones are returned.
 	maxNewLines = 20
 	// maxSuccessLookback limits how many of a job's earlier runs are searched for a success on a given machine.
 	maxSuccessLookback = 200
@@ -76,8 +79,8 @@ func (s *Summarizer) NewOutputSinceLastSuccess(ctx context.Context, run, machine
 	return out, nil
 }
 
-// normalizedLines yields each whole line in tail, the end of a machine's output. With each line, it yields a normalized
-// copy that has placeholders for numbers, IDs, times and the machine's name.
+// normalizedLines yields each complete line at the end of a machine's output, together with a normalized copy. In the
+// copy, placeholders replace numbers, IDs, times and the machine's name.
 func normalizedLines(tail []byte, t *saltpeter.Target) iter.Seq2[string, string] {
 	text := failure.TrimPartialFirstLine(tail, t.Stored)
 	return func(yield func(line, normalized string) bool) {
@@ -92,9 +95,9 @@ func normalizedLines(tail []byte, t *saltpeter.Target) iter.Seq2[string, string]
 	}
 }
 
-// findEarlierSuccessfulRun finds a success of r's job before r, whose output is still stored. It prefers a success on
-// the given machine to one on any other. It returns the run and the successful machine's result, or a nil run if there
-// is none.
+// findEarlierSuccessfulRun looks for an earlier run of the same job as r that succeeded on some machine and still has
+// its output. It tries the given machine first, and then any other machine. It returns that run and the machine's
+// result, or a nil run if it finds none.
 func (s *Summarizer) findEarlierSuccessfulRun(
 	r *saltpeter.Run, machine string,
 ) (found *saltpeter.Run, successTarget saltpeter.Target) {
@@ -139,7 +142,7 @@ func (s *Summarizer) findEarlierSuccessfulRun(
 	return found, successTarget
 }
 
-// successOnMachine returns the machine's result in r, and reports whether it is a success.
+// successOnMachine returns the result of a run on one machine, and reports whether the run succeeded there.
 func (s *Summarizer) successOnMachine(r *saltpeter.Run, machine string) (t saltpeter.Target, succeeded bool) {
 	t, found := s.View.FindTarget(r.Num, machine)
 	return t, found && t.State == saltpeter.OK

@@ -28,8 +28,10 @@ func (s *Summarizer) NextStartTimes(ctx context.Context, jobs []*saltpeter.JobSt
 	return next, nil
 }
 
-// nextStartOf returns the job's next scheduled start that is not expected to be skipped, or 0 if there is none. usual
-// is how long the job normally takes, or 0 if that is unknown.
+// nextStartOf predicts when the job will start next, or returns 0 if no start is expected. It ignores scheduled times
+// that will probably be skipped.
+//
+// The usual argument is the job's normal duration, or 0 if unknown.
 func (s *Summarizer) nextStartOf(j *saltpeter.JobStatus, usual time.Duration) api.Time {
 	// A run in progress blocks the next starts until its expected end.
 	afterUnix := s.Now.Unix()

@@ -35,8 +35,7 @@ type View interface {
 
 	Run(num uint64) (*saltpeter.Run, bool)
 	RunByID(id string) (*saltpeter.Run, bool)
-	// Runs calls yield for each run whose number is less than before, newest first. If before is 0, it starts at the
-	// newest run.
+	// Runs calls yield for each run, newest first. A nonzero before argument selects only the runs with lower numbers.
 	Runs(before uint64, yield func(*saltpeter.Run) bool)
 	RunsOfJob(job string, before uint64, yield func(*saltpeter.Run) bool)
 	// FindRuns calls yield for each run that matches f, newest first. If f names a machine, yield also gets that
@@ -45,7 +44,7 @@ type View interface {
 	// Outcomes calls yield with the position, name and state of each machine in a run. It is much faster than
 	// TargetsOf, which decodes all details.
 	Outcomes(run uint64, yield func(target uint32, machine string, state saltpeter.TargetState) bool)
-	// FindOutcomes calls yield for each machine in a run for whose state wanted returns true.
+	// FindOutcomes calls yield with the name of each machine in the given run whose state passes the wanted filter.
 	FindOutcomes(run uint64, wanted func(saltpeter.TargetState) bool, yield func(machine string))
 	// HistoryFrom returns when the job's stored history begins, in Unix milliseconds, or 0 if no runs are stored. If
 	// job is empty, the result is for all jobs.
@@ -53,13 +52,15 @@ type View interface {
 	// Unfinished calls yield for each unfinished run, oldest first.
 	Unfinished(yield func(*saltpeter.Run) bool)
 	FindTarget(run uint64, machine string) (saltpeter.Target, bool)
-	// TargetsOf calls yield with the details of each machine in a run, starting at the position from.
+	// TargetsOf calls yield with the details of each machine in a run. The from argument is the position of the first
+	// machine to visit.
 	TargetsOf(run uint64, from uint32, yield func(saltpeter.Target) bool)
 
 	// Skips returns the job's skipped starts, oldest first. Each record is a series of consecutive skipped starts.
 	Skips(job string) []saltpeter.Skip
-	// LastSkips returns the job's recent records of skipped starts, oldest first. It returns those that end at or after
-	// sinceUnix, but at least the last minCount. It is much cheaper than Skips, which may return a month of records.
+	// LastSkips returns the job's recent Skip records, oldest first. It includes every record that ends at or after
+	// sinceUnix, and adds older ones if needed to reach minCount. It is much cheaper than Skips, which may return a
+	// month of records.
 	LastSkips(job string, sinceUnix int64, minCount int) []saltpeter.Skip
 	// Resources returns each shared resource, along with the runs that hold its slots or are waiting for one.
 	Resources() []saltpeter.ResourceUse
@@ -68,13 +69,13 @@ type View interface {
 	// PlannedStart looks up a start that a user has planned for a later time. It returns false once that start has
 	// become a run.
 	PlannedStart(id string) (saltpeter.PlannedStart, bool)
-	// PlannedStarts returns the pending starts that users have planned for a job, earliest first. If job is empty, it
-	// returns those of all jobs, including removed jobs. The caller may modify the slice.
+	// PlannedStarts returns a job's pending one-time starts, earliest first. An empty job name selects all jobs, even
+	// removed ones. The caller may modify the slice.
 	PlannedStarts(job string) []saltpeter.PlannedStart
 	// HasIdempotencyKey reports whether an earlier request to start a job used the given key.
 	HasIdempotencyKey(key string) bool
-	// AwaitedMachines returns the machines that missed a scheduled run and may still run the job late. untilMillis is
-	// their deadline, in Unix milliseconds. It is 0 if late runs are not possible for this run.
+	// AwaitedMachines returns the machines that missed the given scheduled run and may still run the job late.
+	// untilMillis is the deadline for doing so, in Unix milliseconds, or 0 if no late run is possible.
 	AwaitedMachines(run *saltpeter.Run, nowMillis int64) (machines []string, untilMillis int64)
 	// CatchUpEndText explains why a job has stopped waiting for the machines that missed a scheduled run. It returns ""
 	// if the job is still waiting, or never waited.
@@ -87,8 +88,8 @@ type View interface {
 	Readers() []saltpeter.FeedReader
 	// Alerts calls yield for each open alert: first those about the cluster, then those about jobs.
 	Alerts(yield func(saltpeter.JobAlert) bool)
-	// Told returns the latest events that cause a notification, such as the start or end of an alert, newest last.
-	// Their notifications may not have been delivered yet.
+	// Told returns the recent events that users are notified about, such as the start or end of an alert. The newest
+	// event is last. Some of the notifications may not have been delivered yet.
 	Told() []saltpeter.Event
 	// DroppedEarly returns how many runs were deleted early, to keep the history within the size limits history_targets
 	// and output_total.
@@ -151,7 +152,8 @@ type Feed interface {
 	Events(firstSeq uint64, yield func(saltpeter.Event) bool) error
 	// Bounds returns the number of the oldest stored event, and the number that the next event will get.
 	Bounds() (first, next uint64)
-	// Moved returns a channel that is closed when events may have been added since the call.
+	// Moved returns a channel for waiting on new events. The channel is closed the next time that events may have been
+	// added.
 	Moved() <-chan struct{}
 }
 
@@ -163,8 +165,8 @@ type Output interface {
 	Size() int64
 	// Gaps returns the positions at which bytes are missing, in order.
 	Gaps() []saltpeter.OutputGap
-	// Final reports whether the output is complete. That is the case once the machine has a result, with one exception:
-	// a machine that was assumed lost may reconnect with its command still running.
+	// Final reports whether the output is complete, which it normally is once the machine has a result. A machine that
+	// was only assumed to be lost is the exception, because it may reconnect and send more output.
 	Final() bool
 	// More returns a channel that is closed when more output is stored or the output becomes final. The channel may
 	// also be closed for other reasons.
@@ -208,8 +210,8 @@ type NodeStatus struct {
 	Feed     api.FeedInfo
 }
 
-// findTargetsInState calls yield for each machine in a run for whose state wanted returns true, until yield returns
-// false. If few machines match, it is much faster than [View.TargetsOf], because it decodes only those.
+// findTargetsInState filters a run's machines by state, using the wanted function. It calls yield for each match, until
+// yield returns false. It decodes only the matches, so it is much faster than [View.TargetsOf] when few machines match.
 func findTargetsInState(
 	v View, run uint64, wanted func(saltpeter.TargetState) bool, yield func(saltpeter.Target) bool,
 ) {

@@ -14,8 +14,8 @@ import (
 // searchChunkBytes is how much of one machine's output outputContains reads at a time.
 const searchChunkBytes = 64 << 10
 
-// outputContains reports whether the output of the machine t contains text. It ignores terminal escape sequences, such
-// as colors. ok is false if the output could not be read before the deadline.
+// outputContains reports whether the given target's output contains the text. It ignores terminal escape sequences,
+// such as colors. ok is false if the output could not be read before the deadline.
 func (l *lastOutputLineReader) outputContains(t *saltpeter.Target, text string, deadline time.Time) (found, ok bool) {
 	if t.Stored == 0 { // the machine has no output
 		return false, true

@@ -108,8 +108,8 @@ func (s *Summarizer) recentlyRecovered(j *jobWithHistory) bool {
 	return r.EndedMillis >= s.Now.Add(-recentPeriod).UnixMilli()
 }
 
-// nextStarts returns the earliest upcoming starts of the given jobs. It omits the scheduled starts of jobs that are due
-// every few minutes. frequentCount is the number of such jobs.
+// nextStarts returns the earliest upcoming starts of the given jobs. If a job is due every few minutes, its scheduled
+// starts are left out, and the job is counted in frequentCount.
 func (s *Summarizer) nextStarts(jobs []*jobWithHistory) (next []api.Planned, frequentCount int) {
 	next = []api.Planned{}
 	for _, j := range jobs {
@@ -136,15 +136,16 @@ func (s *Summarizer) nextStarts(jobs []*jobWithHistory) (next []api.Planned, fre
 	return next[:min(len(next), maxNextListed)], frequentCount
 }
 
-// isDueAgainSoon reports whether the job is due again less than minListedInterval after its next start.
+// isDueAgainSoon reports whether the job's next two scheduled times are less than minListedInterval apart.
 func (j *jobWithHistory) isDueAgainSoon() bool {
 	nextUnix := int64(j.nextStart) / 1000
 	followingUnix, isDueAgain := cronexpr.CompileCached(&j.Job.Schedule).NextUnix(nextUnix)
 	return isDueAgain && followingUnix-nextUnix < int64(minListedInterval/time.Second)
 }
 
-// unfinishedRuns returns up to maxRunning unfinished runs of a job group, and the total number of such runs. An empty
-// group name means all jobs. jobs lists the group's jobs, and supplies their usual durations.
+// unfinishedRuns returns the unfinished runs in a job group, or in all groups if the group name is "". It returns at
+// most maxRunning runs, but count is the full total. The jobs argument is used only to look up each job's usual
+// duration.
 func (s *Summarizer) unfinishedRuns(jobs []*jobWithHistory, group string) (runs []api.RunSummary, count int) {
 	usual := make(map[string]time.Duration, len(jobs))
 	for _, j := range jobs {

@@ -52,8 +52,8 @@ func (s *Summarizer) PageHeaderStatus(ctx context.Context, group string) api.Fra
 	return frame
 }
 
-// failingJobCounts counts the failing jobs of a job group. A job counts as known if a user has acknowledged its
-// failure, and as failing otherwise.
+// failingJobCounts counts the failing jobs in a job group. A job goes into the known field if a user has acknowledged
+// its failure. All other failing jobs go into the failing field.
 type failingJobCounts struct{ known, failing int }
 
 // countFailingJobs counts the failing jobs in each job group. Groups without failures are included.

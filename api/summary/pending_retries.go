@@ -17,8 +17,8 @@ const (
 
 // pendingRetriesView is an optional extension of [View] that lists the failed runs that are waiting to be retried.
 type pendingRetriesView interface {
-	// Retries returns the numbers of up to limit runs whose retry is due by nowMillis, earliest first. It also returns
-	// when the next retry is due.
+	// Retries returns the runs that are due for a retry at nowMillis, as run numbers, earliest first. The limit
+	// argument caps how many are returned. next is when the earliest remaining retry is due, or 0 if there is none.
 	Retries(nowMillis int64, limit int) (due []uint64, next int64)
 }
 
@@ -57,7 +57,8 @@ func (s *Summarizer) summarizePendingRetries(group string) (runs []api.RunSummar
 	return runs, count
 }
 
-// loadPendingRetries adds each retry that is due during the forecast to the planned starts of its job.
+// loadPendingRetries adds pending retries to the forecast. Each retry that is due in the forecast's period is appended
+// to its job's plannedStarts.
 func (f *runForecaster) loadPendingRetries() {
 	s := f.summarizer
 	for _, r := range s.runsAwaitingRetry() {

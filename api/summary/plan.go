@@ -21,16 +21,20 @@ import (
 const (
 	// maxPlanRange is the longest period that a forecast can cover.
 	maxPlanRange = 48 * time.Hour
-	// planLookback makes a forecast begin this long before the requested period. Runs that start earlier may still be
-	// running during the period.
+	// planLookback is how long before the requested period a forecast begins. The extra time is needed because a run
+	// that starts before the period may still be running during it.
 	planLookback = 12 * time.Hour
-	// maxPlanStarts limits how many starts a forecast predicts. Once it is reached, the remaining jobs are omitted.
+	// maxPlanStarts is the maximum number of job starts in a forecast. When a forecast reaches this number, it omits
+	// the remaining jobs.
 	maxPlanStarts = 100_000
-	// maxPlanListed limits how many starts a forecast lists, in all of its hours together.
+	// maxPlanListed is the maximum number of predicted runs that a forecast lists individually. The limit applies to
+	// the whole forecast, not to each hour.
 	maxPlanListed = 1500
-	// maxPlanEarlier limits how many runs a forecast lists as still running at the beginning of each hour.
+	// maxPlanEarlier is the maximum number of earlier runs to show for each hour of a forecast. These are the runs that
+	// started before that hour and are still running.
 	maxPlanEarlier = 10
-	// maxFrequentJobs limits how many jobs a forecast names as starting too often to list each start.
+	// maxFrequentJobs limits the length of a forecast's list of frequent jobs. These jobs run too often for the
+	// forecast to show every run.
 	maxFrequentJobs = 200
 	// maxPlanWindows limits how many maintenance windows a forecast lists.
 	maxPlanWindows = 50
@@ -174,8 +178,8 @@ func (s *Summarizer) newRunForecaster(from, to time.Time, jobCount int) *runFore
 	return f
 }
 
-// predictAllJobs predicts the starts of the given jobs. It begins with the selected jobs, so that the others are the
-// first to be omitted if there are too many starts.
+// predictAllJobs predicts when the given jobs will start. A forecast holds a limited number of starts, so the jobs that
+// are marked as selected go first.
 func (f *runForecaster) predictAllJobs(jobs []jobForecast) {
 	for i := range jobs {
 		if jobs[i].selected {
@@ -189,8 +193,8 @@ func (f *runForecaster) predictAllJobs(jobs []jobForecast) {
 	}
 }
 
-// mergeStartsInPeriod combines extraStarts with the jobs' predicted runs that start in the period or last into it. The
-// result is sorted by start time, and then by job name.
+// mergeStartsInPeriod returns one list of predicted runs, sorted by start time and then by job name. The list holds all
+// of extraStarts, plus each job's runs that overlap the forecast period.
 func (f *runForecaster) mergeStartsInPeriod(jobs []jobForecast, extraStarts []*predictedRun) []*predictedRun {
 	starts := slices.Grow(extraStarts, f.startCount)
 	for i := range jobs {

@@ -9,9 +9,9 @@ import (
 // A user can plan a manual start of a job for a later time. This file adds these planned starts to the forecast of
 // upcoming runs. The forecast treats pending retries like planned starts.
 
-// loadPlannedStarts finds the manual starts that users planned for the forecast period, and attaches each to its job in
-// f.jobs. It returns the starts whose job has since been removed. isSelected reports whether a job matches the plan's
-// filter.
+// loadPlannedStarts adds the manual runs that users have planned for the forecast period to their jobs in f.jobs. If a
+// job has since been removed, its planned runs are returned instead. The isSelected function reports whether a job
+// matches the forecast's filter.
 func (f *runForecaster) loadPlannedStarts(isSelected func(*jobWithHistory) bool) (ofRemovedJobs []*predictedRun) {
 	const ofAllJobs = ""
 	for _, p := range f.summarizer.View.PlannedStarts(ofAllJobs) {
@@ -41,16 +41,16 @@ func (f *runForecaster) loadPlannedStarts(isSelected func(*jobWithHistory) bool)
 	return ofRemovedJobs
 }
 
-// isOnMachineSubset reports whether s is limited to some of its job's machines. That is true of retries, and of planned
-// starts with a machine list.
+// isOnMachineSubset reports whether the run covers only some of its job's machines. That is the case for a retry, and
+// for a run that a user planned for specific machines.
 func (s *predictedRun) isOnMachineSubset() bool {
 	// The forecast only lists such starts. It does not predict their overlaps or conflicts, or the jobs that they
 	// trigger, because all of that depends on the machines involved.
 	return s.retryOf != nil || (s.planned != nil && len(s.planned.Request.Machines) > 0)
 }
 
-// machineSubset returns the machines that s is limited to. An empty list means all of the job's machines. s must be a
-// retry or a planned start.
+// machineSubset returns the machines to which the run is restricted. An empty list means all of the job's machines. The
+// run must be a retry or a planned manual run.
 func (s *predictedRun) machineSubset(view View) []string {
 	if s.retryOf != nil {
 		return FailedMachinesOfRun(view, s.retryOf)
@@ -58,9 +58,9 @@ func (s *predictedRun) machineSubset(view View) []string {
 	return s.planned.Request.Machines
 }
 
-// addRemainingPlannedStarts adds to job.starts the planned starts and retries that predictJobStarts omits:
-//   - those that are limited to some machines
-//   - all of them, if the job starts too often for its other starts to be listed
+// addRemainingPlannedStarts adds the planned starts and retries that predictJobStarts left out of job.starts. Normally,
+// these are the ones that run on only some of the job's machines. If job.frequent is set, predictJobStarts left out all
+// of them.
 func (f *runForecaster) addRemainingPlannedStarts(job *jobForecast) {
 	s := f.summarizer
 	for _, start := range job.plannedStarts {
@@ -87,7 +87,7 @@ func (f *runForecaster) addRemainingPlannedStarts(job *jobForecast) {
 	}
 }
 
-// upcomingPlannedStart converts p, a planned start of the job j, to an entry for a list of upcoming starts.
+// upcomingPlannedStart converts a request for a future manual run to an entry in the API's list of upcoming runs.
 func (s *Summarizer) upcomingPlannedStart(j *jobWithHistory, p *saltpeter.PlannedStart) api.Planned {
 	start := s.plannedStartToAPI(p)
 	out := api.Planned{

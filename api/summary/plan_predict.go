@@ -50,8 +50,8 @@ func (f *runForecaster) predictJobStarts(job *jobForecast) {
 	f.startCount += len(starts)
 }
 
-// scheduledTimesOf returns the times at which a schedule is due during the forecast, in Unix milliseconds. The list
-// stops growing once it is longer than f.maxListedTicks. All jobs with the same schedule share the list.
+// scheduledTimesOf returns the times at which a schedule is due during the forecast, in Unix milliseconds. It returns
+// at most f.maxListedTicks+1 times. The slice is cached, so jobs with the same schedule share it.
 func (f *runForecaster) scheduledTimesOf(schedule *cronexpr.Schedule) []int64 {
 	ticks, cached := f.ticks[schedule]
 	if cached {
@@ -67,8 +67,9 @@ func (f *runForecaster) scheduledTimesOf(schedule *cronexpr.Schedule) []int64 {
 	return ticks
 }
 
-// appendIndependentStarts appends the starts of job that no other job triggers: the run in progress, the scheduled
-// starts (ticks), and the starts that users planned. It omits those that are limited to some machines.
+// appendIndependentStarts appends those runs of the given job that don't depend on another job. These are the run in
+// progress, one run per scheduled time in ticks, and the runs that users have planned. Runs on only some of the job's
+// machines are omitted.
 func (f *runForecaster) appendIndependentStarts(starts []predictedRun, job *jobForecast, ticks []int64) []predictedRun {
 	starts = slices.Grow(starts, len(ticks))
 	if isUnfinishedRunOnAllMachines(job.LastRun) {
@@ -87,8 +88,9 @@ func (f *runForecaster) appendIndependentStarts(starts []predictedRun, job *jobF
 	return starts
 }
 
-// simulateStarts decides for each of a job's starts whether it will be skipped, and when its run will end. The starts
-// must be sorted by time. windows holds the job's maintenance windows and pauses.
+// simulateStarts predicts whether each upcoming run of a job will be skipped, and when it will end. It updates the
+// starts slice in place, and the slice must be sorted by time. The windows argument holds the job's maintenance windows
+// and pauses.
 func (f *runForecaster) simulateStarts(job *jobForecast, starts []predictedRun, windows []*saltpeter.Window) {
 	duration := job.history.Expected.Milliseconds()
 	var busyUntil int64 // when the job's previous run ends
@@ -128,8 +130,9 @@ func (f *runForecaster) simulateStarts(job *jobForecast, starts []predictedRun, 
 	}
 }
 
-// applyOverlapPolicy handles a start that is due while the job's previous run is still going. That run ends at
-// busyUntil. Depending on the job's settings, the start is skipped, waits, or runs anyway.
+// applyOverlapPolicy predicts what happens if a job is due while its previous run is still going. Depending on the
+// job's settings, the new run is skipped, delayed until busyUntil, or started anyway. busyUntil is when the previous
+// run ends.
 func (f *runForecaster) applyOverlapPolicy(start *predictedRun, busyUntil int64) {
 	job := start.job
 	start.collides = true
@@ -154,8 +157,8 @@ func overlapPolicy(j *saltpeter.Job) string {
 	return cmp.Or(j.Overlap, j.Queue, "skip")
 }
 
-// recordStartInPeriod notes that the job is due in the period, and remembers the times of its first starts. It must be
-// called for the starts in order of time.
+// recordStartInPeriod marks the job as due in the forecast period. It also sets j.firstStart and j.firstTrigger, if the
+// given start is the first to qualify. Calls must be in chronological order.
 func (j *jobForecast) recordStartInPeriod(start *predictedRun) {
 	j.isDue = true
 	if j.firstStart == 0 && start.skipReason == 0 {
@@ -166,8 +169,8 @@ func (j *jobForecast) recordStartInPeriod(start *predictedRun) {
 	}
 }
 
-// predictFrequentJobStart predicts the first start of a job that is scheduled too often to list every start. It also
-// checks whether the job's runs will overlap. The results are stored in j.
+// predictFrequentJobStart fills in the forecast j for a job that runs very often. It predicts only the job's first
+// start, and checks whether the job's runs will overlap.
 func (f *runForecaster) predictFrequentJobStart(
 	j *jobForecast, schedule *cronexpr.Schedule, ticks []int64, windows []*saltpeter.Window,
 ) {
@@ -209,8 +212,8 @@ func (f *runForecaster) predictFrequentJobStart(
 	}
 }
 
-// predictDependentJobStarts predicts the starts of j that other jobs (its predecessors) trigger. If these starts are
-// too many to list, it sets j.frequent and returns nil.
+// predictDependentJobStarts predicts when the job j will be triggered by the jobs that it depends on. If all of those
+// jobs run too often to list each start, it marks j as frequent too and returns nil.
 func (f *runForecaster) predictDependentJobStarts(j *jobForecast, windows []*saltpeter.Window) (starts []predictedRun) {
 	var infrequent []*jobForecast // the predecessors whose starts are predicted one by one
 	var frequentDoneAt int64      // when all other predecessors have run once
@@ -252,8 +255,9 @@ func (f *runForecaster) predictDependentJobStarts(j *jobForecast, windows []*sal
 	return starts
 }
 
-// predictFrequentDependentStart predicts only the first start of a job that other jobs trigger too often to be listed.
-// firstDue is when they first trigger it, in Unix milliseconds.
+// predictFrequentDependentStart predicts the first start of j, a job that is triggered by other jobs. They trigger j so
+// often that the forecast does not list its later starts. firstDue is the time of the first trigger, in Unix
+// milliseconds.
 func (f *runForecaster) predictFrequentDependentStart(j *jobForecast, firstDue int64, windows []*saltpeter.Window) {
 	j.frequent = true
 	j.isDue = true
@@ -266,8 +270,9 @@ func (f *runForecaster) predictFrequentDependentStart(j *jobForecast, firstDue i
 	})
 }
 
-// nextTriggeredStart predicts the next start of a job that waits for the given predecessors. The job starts once each
-// of them has finished a run later than after, in Unix milliseconds. ok is false if that doesn't happen in the period.
+// nextTriggeredStart predicts the next run of a job that depends on other jobs, its predecessors. The job starts once
+// every predecessor has finished a run after the given time, in Unix milliseconds. It returns false if that won't
+// happen within the forecast period.
 func (f *runForecaster) nextTriggeredStart(predecessors []*jobForecast, after int64) (next predictedRun, ok bool) {
 	isNewRun := func(s predictedRun) bool { return s.willRunOnAnyMachine() && s.end > after }
 	for _, predecessor := range predecessors {

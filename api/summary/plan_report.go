@@ -42,8 +42,8 @@ func (j *jobForecast) addToPlanTotals(out *api.Plan) {
 	}
 }
 
-// groupByHour divides the forecast period into hours, and lists the selected jobs' starts in each. The hours are
-// counted from originMillis, a Unix time. Those that are already over are omitted.
+// groupByHour groups the predicted runs of the selected jobs by hour. The hour boundaries are aligned to originMillis,
+// a Unix time. Hours that end before the forecast period begins are omitted.
 func (f *runForecaster) groupByHour(originMillis int64, starts []*predictedRun) []api.PlanHour {
 	pastHours := (f.from - originMillis) / hourMillis
 	firstHourMillis := originMillis + pastHours*hourMillis
@@ -81,7 +81,7 @@ func (f *runForecaster) groupByHour(originMillis int64, starts []*predictedRun) 
 	return hours
 }
 
-// addContinuingRun adds run to each of the given hours at whose beginning it will still be running.
+// addContinuingRun records the given run in each of laterHours that begins before the run ends.
 func (f *runForecaster) addContinuingRun(laterHours []api.PlanHour, run *predictedRun) {
 	for i := range laterHours {
 		hour := &laterHours[i]
@@ -95,8 +95,8 @@ func (f *runForecaster) addContinuingRun(laterHours []api.PlanHour, run *predict
 	}
 }
 
-// listStarts lists the starts of each hour, up to maxPlanListed in total. It takes one start from each hour in turn, so
-// that a busy hour can't use up the limit and hide the others.
+// listStarts fills each hour's Listed field with predicted runs, up to maxPlanListed across all hours. The hours take
+// turns adding one run each, so that a busy hour can't crowd out the others.
 func (f *runForecaster) listStarts(hours []api.PlanHour, startsByHour [][]*predictedRun) {
 	remaining := maxPlanListed
 	for round := 0; round < maxPlanListed && remaining > 0; round++ {
@@ -109,7 +109,8 @@ func (f *runForecaster) listStarts(hours []api.PlanHour, startsByHour [][]*predi
 	}
 }
 
-// addMaintenanceWindowsToPlan lists the maintenance windows that overlap the forecast period. It omits pauses.
+// addMaintenanceWindowsToPlan adds the maintenance windows that overlap the forecast period to out.Maintenance. Windows
+// that represent a paused job are left out.
 func (f *runForecaster) addMaintenanceWindowsToPlan(out *api.Plan) {
 	for _, w := range f.summarizer.View.Windows() {
 		if w.Pause || w.FromMillis >= f.to {

@@ -47,8 +47,8 @@ func (s *Summarizer) PlannedStart(id string) (api.PlannedManualStart, error) {
 	}, nil
 }
 
-// PlannedStarts returns the job's planned starts that are still pending, earliest first. If job is "", it returns those
-// of all jobs, including removed ones.
+// PlannedStarts returns a job's pending planned starts, earliest first. A planned start is a manual run that was
+// requested for a later time. An empty job name selects all jobs, including removed ones.
 func (s *Summarizer) PlannedStarts(job string) (list []api.PlannedManualStart) {
 	for _, p := range s.View.PlannedStarts(job) {
 		list = append(list, s.plannedStartToAPI(&p))
@@ -56,7 +56,8 @@ func (s *Summarizer) PlannedStarts(job string) (list []api.PlannedManualStart) {
 	return list
 }
 
-// plannedStartToAPI converts p to its API form. If p is pending, the result warns of anything that may get in its way.
+// plannedStartToAPI converts a planned manual start to its API form. For a pending start, it adds warnings about
+// expected problems, such as machines in maintenance.
 func (s *Summarizer) plannedStartToAPI(p *saltpeter.PlannedStart) api.PlannedManualStart {
 	req := &p.Request
 	out := api.PlannedManualStart{
@@ -95,8 +96,8 @@ func (s *Summarizer) plannedStartToAPI(p *saltpeter.PlannedStart) api.PlannedMan
 	return out
 }
 
-// collidesWithSchedule reports whether the planned start req falls in the same second as a scheduled start of its job.
-// It always returns false if the job allows overlapping runs.
+// collidesWithSchedule reports whether req asks to start its job at a time when the job is already scheduled to start.
+// Times are compared to the second. It always returns false if the job allows overlapping runs.
 func (s *Summarizer) collidesWithSchedule(req *saltpeter.StartRequest) bool {
 	j, ok := s.View.Job(req.Job)
 	if !ok || j.Job.AllowOverlap {
@@ -108,8 +109,8 @@ func (s *Summarizer) collidesWithSchedule(req *saltpeter.StartRequest) bool {
 	return due && next == req.At
 }
 
-// predictPlannedStartSkip predicts whether the planned start req will be skipped. If so, it returns the reason, and an
-// explanation for users. reason is 0 if the start is expected to run.
+// predictPlannedStartSkip predicts whether a manual run that is planned for later will be skipped. If so, it returns
+// the reason and an explanation for users. The reason is 0 if the run is expected to happen.
 func (s *Summarizer) predictPlannedStartSkip(req *saltpeter.StartRequest) (reason saltpeter.SkipReason, cause string) {
 	j, ok := s.View.Job(req.Job)
 	if !ok {
@@ -141,8 +142,8 @@ func describeBlockingWindow(w *saltpeter.Window) string {
 	return text
 }
 
-// describeMachinesInMaintenance returns a warning for the planned start req. The warning lists the requested machines
-// that will be skipped because of maintenance. It is empty if there are none.
+// describeMachinesInMaintenance returns a warning if maintenance will make a planned manual run skip some of the
+// requested machines. The warning names those machines. If there are none, the result is "".
 func (s *Summarizer) describeMachinesInMaintenance(req *saltpeter.StartRequest) string {
 	covered := slices.DeleteFunc(slices.Clone(req.Machines), func(machine string) bool {
 		return s.windows.forMachineAt(machine, req.At*1000) == nil

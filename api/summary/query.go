@@ -49,17 +49,18 @@ func SplitNames(text string) (names []string) {
 	return names
 }
 
-// runReadCost is the work needed to read one run. One unit of work is reading the result of one machine.
+// runReadCost is the cost of reading one run, which counts against a search's budget. Reading one machine's result
+// costs 1.
 const runReadCost = 64
 
 // Walk calls yield for each run that matches the query, newest first. If the query names exactly one machine, yield
-// also gets that machine's state in the run. Otherwise its second argument is nil.
+// also gets that machine's state in the run. Otherwise yield gets a nil Target.
 //
-// The walk begins below the run number beforeNum, or at the newest run if beforeNum is 0. It stops when yield returns
-// false, or after reading about budget runs. A budget of 0 means no limit.
+// Walk visits only runs with numbers below beforeNum, and stops when yield returns false. The budget argument is
+// roughly the most runs to read. For both beforeNum and budget, 0 means no limit.
 //
-// To continue, call Walk again with next as beforeNum. If yield returned false for a run, the new walk begins with that
-// run. next is 0 at the end of the history.
+// To continue, pass the returned number as beforeNum. If yield returned false for a run, that run is visited again.
+// Walk returns 0 at the end of the history.
 func (q *RunQuery) Walk(
 	v View, beforeNum uint64, budget int, yield func(*saltpeter.Run, *saltpeter.Target) bool,
 ) (next uint64) {
@@ -94,8 +95,8 @@ func findNewestRun(v View, f saltpeter.RunFilter) *saltpeter.Run {
 	return newestRunBeforeNumber(v, f, fromNewestRun)
 }
 
-// newestRunBeforeNumber returns the newest run that matches f and has a number below beforeNum, or nil if there is
-// none. beforeNum replaces f.Before, and 0 means no limit.
+// newestRunBeforeNumber returns the newest run that matches the filter and has a number below beforeNum, or nil if
+// there is none. If beforeNum is 0, any number matches. The filter's own Before field is ignored.
 func newestRunBeforeNumber(v View, f saltpeter.RunFilter, beforeNum uint64) (found *saltpeter.Run) {
 	f.Before = beforeNum
 	v.FindRuns(f, func(r *saltpeter.Run, _ *saltpeter.Target) bool {
@@ -115,8 +116,8 @@ func matchesAnyPattern(patterns []string, name string) bool {
 	return len(patterns) == 0
 }
 
-// indexedFilter returns the conditions of the query that are cheap to evaluate, such as the job and the period. A View
-// can look up the runs that meet them directly, without reading all others.
+// indexedFilter returns a filter with only the query's cheap conditions, such as the job name and the time range. With
+// this filter, a View can find the matching runs without scanning all runs.
 func (q *RunQuery) indexedFilter(v View) saltpeter.RunFilter {
 	return saltpeter.RunFilter{
 		Job:           q.newMatcher(v).filter.Job,

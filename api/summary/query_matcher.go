@@ -89,10 +89,10 @@ func newJobListPredicate(list string) func(job string) bool {
 	}
 }
 
-// matchesRemainingConditions reports whether r meets the conditions of the query that m.filter doesn't cover, such as
-// Machines and Outcome. The caller must check m.filter first.
+// matchesRemainingConditions finishes matching a run that has already passed m.filter. It checks the query's other
+// conditions, such as Machines and Outcome.
 //
-// t may be nil. If the query names a single machine, passing that machine's state in r saves a lookup.
+// t may be nil. If the query names a single machine, pass that machine's state as t to save a lookup.
 func (m *runMatcher) matchesRemainingConditions(r *saltpeter.Run, t *saltpeter.Target) bool {
 	m.work += runReadCost
 	if t != nil {

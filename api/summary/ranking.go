@@ -16,11 +16,13 @@ import (
 // A ranking estimates the work that it does, and stops at a limit. One unit of work is the time needed to read the
 // result of one machine, without its details.
 const (
-	// maxRankingWork limits the work for one ranking of machines.
+	// maxRankingWork limits the estimated cost of ranking the machines. One unit is the cost of reading one machine's
+	// result.
 	maxRankingWork = 60_000_000
-	// workPerRun is the estimated work to read one run, apart from its machines.
+	// workPerRun is the estimated fixed cost of reading one run. Each machine in the run adds 1.
 	workPerRun = 3000
-	// workPerFailure is the estimated work to count one failure of a machine.
+	// workPerFailure is the estimated cost of counting one failure on one machine. It uses the same relative units as
+	// maxRankingWork.
 	workPerFailure = 100
 	// workPerPattern is the estimated work to match a machine's name against one pattern.
 	workPerPattern = workPerFailure / 4
@@ -53,8 +55,8 @@ type machineRanker struct {
 	deadline time.Time
 }
 
-// rank returns up to limit machines with failures in the runs that match q, worst first. If the work budget or the time
-// runs out, only the newer runs are counted, and the result's CutAt is set.
+// rank returns the machines that failed in the runs matching q, worst first. The limit argument caps the list. If rank
+// runs out of time or exceeds m.budget, it ignores the older runs and sets CutAt in the ranking.
 func (m machineRanker) rank(q RunQuery, limit int) api.MachineRanking {
 	failedRuns := q
 	failedRuns.Outcome = func(s saltpeter.TargetState) bool {
@@ -112,8 +114,8 @@ func countsAgainstMachine(t *saltpeter.Target) bool {
 	return !failure.WasCanceledBeforeStart(t) && !t.WasRequestedButUnmatched()
 }
 
-// findFailedMachines calls yield for each machine whose failure in r counts for the ranking. wanted reports whether a
-// state is a failure.
+// findFailedMachines calls yield for each machine that failed in the given run. It skips failures that don't count
+// toward the ranking. The wanted function decides which states are failures.
 func (m machineRanker) findFailedMachines(
 	r *saltpeter.Run, wanted func(saltpeter.TargetState) bool, yield func(machine string),
 ) {
@@ -138,8 +140,8 @@ func (m machineRanker) findFailedMachines(
 	}
 }
 
-// isOutOfTimeFor reports whether there is no time left to read r. That is the case if the deadline has passed, and r is
-// a large run that is missing from the cache.
+// isOutOfTimeFor reports whether the ranker lacks the time to read r. After the deadline, it returns true for large
+// runs that are not in the cache. Other runs can still be read.
 func (m machineRanker) isOutOfTimeFor(r *saltpeter.Run) bool {
 	if m.deadline.IsZero() || !isCacheableRun(r) {
 		return false

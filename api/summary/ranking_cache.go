@@ -19,17 +19,18 @@ const (
 	// maxCachedRuns limits how many runs a failedMachineCache holds. It is enough for a week of four jobs that run
 	// every five minutes.
 	maxCachedRuns = 8192
-	// minCachedRunSize is the number of machines from which a run counts as large. Only large runs are worth caching.
+	// minCachedRunSize is how many machines a run must have to be worth caching.
 	minCachedRunSize = 500
-	// maxCachedFailures is the largest number of unsuccessful machines that a run in a failedMachineCache may have.
+	// maxCachedFailures limits the size of one entry in a failedMachineCache. A run is not cached if it has more
+	// unsuccessful machines than this.
 	maxCachedFailures = 500
 )
 
 const (
 	// prefetchInterval is how often new runs are read into the failedMachineCache.
 	prefetchInterval = 20 * time.Second
-	// prefetchOverlap is how far a prefetch reaches back into the period that the previous one covered. This picks up
-	// the runs that were still unfinished then.
+	// prefetchOverlap is how much the time ranges of two consecutive prefetches overlap. The overlap lets the second
+	// prefetch pick up runs that were unfinished during the first.
 	prefetchOverlap = 15 * time.Minute
 )
 
@@ -58,8 +59,8 @@ func (s *Service) prefetchFailedMachinesLoop(ctx context.Context) {
 	}
 }
 
-// prefetchFailedMachines reads the large runs since sinceMillis into the failedMachineCache, newest first. It stops
-// after as much work as one ranking of machines may do.
+// prefetchFailedMachines fills the failedMachineCache for the large runs since sinceMillis, newest first. It stops when
+// it has used up the maxRankingWork budget.
 func (s *Service) prefetchFailedMachines(view View, sinceMillis int64) {
 	budget := maxRankingWork
 	q := RunQuery{SinceMillis: sinceMillis, Outcome: index.IsFailure}

@@ -13,8 +13,8 @@ import (
 // other machines. Isolated failures point to a problem with the machine, so they determine its score. The API calls
 // them "alone".
 
-// failureCounter counts failures by machine and job. For each run, newest first, call beginRun and then addFailure for
-// each failed machine.
+// failureCounter counts failures by machine and job. Add runs from newest to oldest. For each run, call beginRun once,
+// and then call addFailure for each failed machine.
 type failureCounter struct {
 	byMachine         map[string]*machineFailureCounts
 	jobIDs            map[string]int32 // assigns a number to each job name
@@ -23,7 +23,7 @@ type failureCounter struct {
 	currentIsIsolated bool             // true if the failures in the current run are isolated
 }
 
-// failedRunRef identifies a failed run. claimed is when the run was created.
+// failedRunRef holds the ID, job name and creation time of a failed run.
 type failedRunRef struct {
 	id, job string
 	claimed api.Time
@@ -38,8 +38,8 @@ type machineFailureCounts struct {
 	score            float64            // computed by worstMachines; higher is worse
 }
 
-// jobFailureCounts counts the failures of one job on one machine. job is a number from failureCounter.jobIDs, and
-// newestRun is an index into failureCounter.runs.
+// jobFailureCounts counts the failures of one job on one machine. The job field holds an ID from failureCounter.jobIDs.
+// The newestRun field is an index into failureCounter.runs.
 type jobFailureCounts struct{ job, failed, isolated, newestRun int32 }
 
 // beginRun makes r the current run. Later calls to addFailure count failures in r.
@@ -54,15 +54,15 @@ func (c *failureCounter) beginRun(r *saltpeter.Run) {
 	c.runs = append(c.runs, failedRunRef{id: r.ID, job: r.Job, claimed: api.Time(r.ClaimedMillis)})
 }
 
-// hasIsolatedFailures reports whether a machine that failed in r is an exception: the run succeeded on at least 90% of
-// its other machines. Skipped machines don't count.
+// hasIsolatedFailures reports whether the run succeeded almost everywhere. Leaving aside one failed machine and any
+// skipped ones, at least 90% of the machines must have succeeded.
 func hasIsolatedFailures(r *saltpeter.Run) bool {
 	others := r.Counts.Total() - r.Counts.Skipped() - 1
 	succeeded := int(r.Counts[saltpeter.OK])
 	return others > 0 && 10*succeeded >= 9*others
 }
 
-// addFailure counts a failure of machine in the current run.
+// addFailure counts one failure of the given machine in the current run.
 func (c *failureCounter) addFailure(machine string) {
 	// Runs arrive newest first, so the run that creates an entry is that entry's newest run.
 	currentRun := int32(len(c.runs) - 1)

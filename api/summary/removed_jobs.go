@@ -33,8 +33,8 @@ func RemovedJobs(v View) (jobs []RemovedJob) {
 	return jobs
 }
 
-// IsRemovedJob reports whether name belongs to a job that is no longer configured but still has runs. It returns false
-// for the placeholder job under which one-off commands are recorded.
+// IsRemovedJob reports whether the named job was removed from the configuration but still has runs in the history.
+// One-off commands are recorded under a placeholder job, which does not count as removed.
 func IsRemovedJob(v View, name string) (removed bool) {
 	if _, isActive := v.Job(name); isActive {
 		return false
@@ -46,8 +46,8 @@ func IsRemovedJob(v View, name string) (removed bool) {
 	return removed
 }
 
-// newPlaceholderJob returns a job without a schedule. It stands in for the job of runs that belong to no configured
-// job, such as those of a removed job.
+// newPlaceholderJob returns a dummy job with no schedule. It is used for runs whose job is not in the configuration,
+// for example because the job was removed.
 func newPlaceholderJob(name, group string) *jobWithHistory {
 	return &jobWithHistory{
 		JobStatus: saltpeter.JobStatus{Job: &saltpeter.Job{Name: name, Group: group, OneOff: true}},
@@ -78,7 +78,8 @@ func (s *Summarizer) removedJobsWithStartsBetween(group string, from, to time.Ti
 	return jobs
 }
 
-// RecentStartsOfRemovedJob returns the 50 newest runs and skips of a removed job, or nil if there is no such job.
+// RecentStartsOfRemovedJob returns the 50 newest entries in a removed job's history, including the times when the job
+// was skipped. It returns nil if no removed job has that name.
 func (s *Summarizer) RecentStartsOfRemovedJob(ctx context.Context, name string) []api.JobStart {
 	if !IsRemovedJob(s.View, name) {
 		return nil

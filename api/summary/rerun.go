@@ -17,7 +17,8 @@ import (
 // For example, a deployment with the parameter version=1.2 would downgrade a machine that has since received 1.3. The
 // checks in this file find such cases, so that the user can be warned.
 
-// SelectFailingMachines returns the machines on which a job is failing, and the run whose parameters a rerun would use.
+// SelectFailingMachines returns the machines on which a job is failing, for use in a rerun. The result also names the
+// earlier run that supplies the rerun's parameters.
 func SelectFailingMachines(v View, job string) (failing api.FailingMachines, err error) {
 	failing.Run, failing.Machines, err = FindFailingMachines(v, job)
 	if err != nil {
@@ -30,8 +31,8 @@ func SelectFailingMachines(v View, job string) (failing api.FailingMachines, err
 	return failing, nil
 }
 
-// limitToNumberOfTargets shortens the machine list for a rerun, if the job's number_of_targets setting limits how many
-// machines one run may use. It prefers the machines that failed in last, the job's last failed run.
+// limitToNumberOfTargets shortens the machine list for a rerun to fit the job's number_of_targets setting. It prefers
+// the machines that failed in the given run, which is the job's most recent failed run.
 func limitToNumberOfTargets(v View, last *saltpeter.Run, machines []string) []string {
 	status, ok := v.Job(last.Job)
 	if !ok || status.Job.NumberOfTargets == 0 {
@@ -56,8 +57,8 @@ func limitToNumberOfTargets(v View, last *saltpeter.Run, machines []string) []st
 	return append(failedInLast, failedEarlier...)[:limit]
 }
 
-// findParameterConflict checks whether the given machines all failed with the same parameters as the run last, so that
-// a rerun can reuse them. If so, it returns "". Otherwise it returns a message that names one machine.
+// findParameterConflict checks that a rerun on the given machines can reuse the last run's parameters. If a machine may
+// have failed with different parameters, it returns a message about that machine. Otherwise it returns "".
 func findParameterConflict(v View, last *saltpeter.Run, machines []string) string {
 	status, _ := v.Job(last.Job)
 	jobHasNoParameters := status.Job != nil && len(status.Job.Parameters) == 0
@@ -79,8 +80,9 @@ func findParameterConflict(v View, last *saltpeter.Run, machines []string) strin
 	return ""
 }
 
-// CheckRerun helps a user decide whether to repeat r. It looks at the machines on which r failed or was killed, and
-// reports what has changed since. It returns nil if r is unfinished or has no machines to rerun.
+// CheckRerun helps a user decide whether to repeat the run r on the machines where it failed or was killed. It reports
+// what has changed since that run, such as newer results on those machines. It returns nil if r is unfinished or has no
+// such machines.
 func (s *Summarizer) CheckRerun(r *saltpeter.Run) *api.RerunCheck {
 	allOKOrSkipped := int(r.Counts[saltpeter.OK])+r.Counts.Skipped() == r.Counts.Total()
 	if !r.State.Final() || allOKOrSkipped {
@@ -105,8 +107,8 @@ func (s *Summarizer) CheckRerun(r *saltpeter.Run) *api.RerunCheck {
 	return check
 }
 
-// addNewerResults adds a warning to check if, since the run r, the job has succeeded on one of the given machines or
-// has run there with other parameters.
+// addNewerResults adds a warning to the RerunCheck if repeating the run r may be a mistake. It warns if a newer run of
+// the job has succeeded on one of the given machines, or has used different parameters on one of them.
 func (s *Summarizer) addNewerResults(check *api.RerunCheck, r *saltpeter.Run, machines []string) {
 	mayHaveRun := func(state saltpeter.TargetState) bool {
 		return !state.IsSkipped() && state != saltpeter.NotStarted && state != saltpeter.Unreachable
@@ -136,7 +138,9 @@ func (s *Summarizer) addNewerResults(check *api.RerunCheck, r *saltpeter.Run, ma
 }
 
 // describeNewerResults returns a warning that a rerun may be obsolete, such as "the job has since succeeded on web-1".
-// success and withOtherParameters are examples of such results in newer runs. Each is nil if there is none.
+//
+// The last two arguments are sample results from newer runs: one that succeeded, and one that used different
+// parameters. Either may be nil.
 func describeNewerResults(check *api.RerunCheck, success, withOtherParameters *latestMachineResult) string {
 	var parts []string
 	switch {
@@ -160,18 +164,18 @@ func describeNewerResults(check *api.RerunCheck, success, withOtherParameters *l
 	return strings.Join(parts, ", and ")
 }
 
-// latestMachineResult is a machine's state in the newest run of a job that included it.
+// latestMachineResult holds a machine's most recent result for a job, and the run that produced the result.
 type latestMachineResult struct {
 	machine string
 	state   saltpeter.TargetState
 	run     *saltpeter.Run
 }
 
-// beforeFirstRun is a number that is lower than that of every run.
+// beforeFirstRun is lower than every run number. Use it as a lower bound to include all runs.
 const beforeFirstRun = 0
 
-// findLatestResults returns a job's newest result on each of the given machines, among the results for whose state
-// wanted returns true. It reads only runs numbered above afterRun, and at most maxStreakRuns of them.
+// findLatestResults returns a job's newest result on each of the given machines. It ignores results whose state fails
+// the wanted predicate. It reads at most maxStreakRuns runs, and only those that are newer than afterRun.
 func findLatestResults(
 	v View, job string, machines []string, afterRun uint64, wanted func(saltpeter.TargetState) bool,
 ) map[string]*latestMachineResult {

@@ -13,10 +13,10 @@ import (
 const (
 	// maxGroupNames limits how many names a response lists for one group of machines.
 	maxGroupNames = 200
-	// sameGroupTimeout is how long [Summarizer.MachinesInSameGroup] may read output.
+	// sameGroupTimeout limits the time that [Summarizer.MachinesInSameGroup] spends reading output.
 	sameGroupTimeout = 5 * time.Second
-	// maxRunningToCompare is the largest number of running machines that a run's details group by their output. If more
-	// machines are running, their output is not compared.
+	// maxRunningToCompare limits the work of grouping a run's machines by their output. If more than this many machines
+	// are still running, their output is not compared.
 	maxRunningToCompare = 50
 	// runSearchTimeout is how long a request for a run's details may search the output of the run's machines.
 	runSearchTimeout = 250 * time.Millisecond
@@ -75,7 +75,7 @@ func (s *Summarizer) Run(ctx context.Context, id, query string) (api.RunDetail, 
 	return out, nil
 }
 
-// countOtherActiveRuns returns how many runs of the job j, apart from r, a new run would overlap with.
+// countOtherActiveRuns returns the number of the job's active runs, not counting r.
 func countOtherActiveRuns(j *saltpeter.JobStatus, r *saltpeter.Run) int {
 	// A finished run is still active while it has machines that were assumed lost but have reconnected (Backs).
 	isActive := !r.State.Final() || r.Backs > 0
@@ -138,7 +138,7 @@ func (s *Summarizer) Target(run, machine string) (saltpeter.Target, error) {
 	return FindMachine(s.View, r, machine)
 }
 
-// Output opens the output of machine in the run with the given ID.
+// Output opens one machine's output in a run. The run argument is the run's ID.
 func (s *Summarizer) Output(ctx context.Context, run, machine string) (Output, error) {
 	t, err := s.Target(run, machine)
 	if err != nil {
@@ -147,8 +147,9 @@ func (s *Summarizer) Output(ctx context.Context, run, machine string) (Output, e
 	return s.service.Node.Output(ctx, t.Ref)
 }
 
-// FullRun converts a run to its API form. It includes more than [RunOf] does: the machines that missed the run and may
-// still run it late, and, for a one-off command, the request that started it.
+// FullRun converts a run to its API form, like [RunOf], but with these extra details:
+//   - The machines that missed the run and may still run the job late.
+//   - The original request, if the run is a one-off command.
 func (s *Summarizer) FullRun(r *saltpeter.Run) api.Run {
 	out := runToAPIWithJobChanges(s.View, r)
 	out.CatchUpStatus = s.catchUpStatusOfRun(r)

@@ -7,8 +7,11 @@ import (
 	"github.com/syscollective/saltpeter/api"
 )
 
-// ListRuns returns up to limit runs that match q, newest first. It begins below the run number beforeNum, and reads
-// about budget runs at most. To continue, pass next as beforeNum. See [RunQuery.Walk] for details.
+// ListRuns returns one page of the runs that match q, newest first. The limit argument is the page size, and budget is
+// roughly how many runs it may examine.
+//
+// Pass 0 as beforeNum for the first page. For the following page, pass the value returned in next. See [RunQuery.Walk]
+// for details.
 func ListRuns(v View, q *RunQuery, beforeNum uint64, limit, budget int) (runs []api.Run, next uint64) {
 	page := newRunPage(v, limit)
 	next = q.Walk(v, beforeNum, budget, page.add)
@@ -29,7 +32,7 @@ func (s *Summarizer) Runs(search Search) (runs []api.Run, end api.SearchEnd) {
 	return page.runs, end
 }
 
-// runPage collects up to limit runs from a walk through the history.
+// runPage collects one page of runs from the run history. The limit field is the page size.
 type runPage struct {
 	view  View
 	runs  []api.Run
@@ -40,8 +43,8 @@ func newRunPage(v View, limit int) *runPage {
 	return &runPage{view: v, runs: []api.Run{}, limit: limit}
 }
 
-// add appends the run r to the page, or returns false if the page is full. t is optional. It is the result of one
-// machine in r, which the entry then includes.
+// add appends the run r to the page, or returns false if the page is full. If t is not nil, the new entry also shows
+// that machine's result.
 func (p *runPage) add(r *saltpeter.Run, t *saltpeter.Target) bool {
 	if len(p.runs) == p.limit {
 		return false

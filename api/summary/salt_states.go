@@ -76,8 +76,8 @@ func (s *Summarizer) SaltStates(ctx context.Context, search SaltStateSearch) (ap
 	return collector.toAPI(end), err
 }
 
-// historyMayBeTrimmed reports whether runs in the query's period may have been deleted from the history. It tells this
-// apart from a history that is short because the job or the cluster is new.
+// historyMayBeTrimmed reports whether runs in the query's period may have been deleted from the history. It returns
+// false if the history is short only because the job or the cluster is new.
 func historyMayBeTrimmed(v View, q *RunQuery) bool {
 	if job, ok := v.Job(q.Job); ok && job.Trimmed {
 		return true

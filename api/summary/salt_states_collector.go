@@ -32,8 +32,10 @@ type saltStateCollector struct {
 	answeredByRun map[uint64]*bitSet
 }
 
-// saltStateKey identifies a Salt state together with its result, such as "changed" or "failed". The result "error"
-// belongs to no single state. In that case, id holds the error message with its numbers removed.
+// saltStateKey identifies a Salt state together with its result, such as "changed" or "failed".
+//
+// A key can also stand for an error that is not tied to any state. Then the result field is "error", and the id field
+// holds the error message without its numbers.
 type saltStateKey struct{ result, function, id string }
 
 // runSaltStates holds the results of the Salt states that one run's output mentions.
@@ -47,14 +49,14 @@ type saltStateAggregate struct {
 	firstMachine string
 }
 
-// markSeveralCauses records that the Salt state failed with different causes. The API shows only one of the causes, so
-// it then also names the machine that reported this cause.
+// markSeveralCauses records that the Salt state failed for more than one reason. The API shows only the first reason,
+// so this sets CauseMachine to tell users which machine reported it.
 func (a *saltStateAggregate) markSeveralCauses() {
 	a.CauseMachine = a.firstMachine
 }
 
-// addLine parses one line that the machine t printed in the run r. If the line is the result of a Salt state, addLine
-// adds it to states. It reports whether that created a new entry.
+// addLine parses one line of a machine's output. If the line is the result of a Salt state, addLine records that result
+// in the states argument. It reports whether a new entry was created there.
 func (c *saltStateCollector) addLine(
 	states *runSaltStates, r *saltpeter.Run, t *saltpeter.Target, output *grep.MatchedLine,
 ) bool {
@@ -73,8 +75,8 @@ func (c *saltStateCollector) addLine(
 	return c.addState(states, t.Machine, line)
 }
 
-// addState adds one machine's result for a Salt state to states, which holds the results of one run. It reports whether
-// that created a new entry in states.
+// addState records one machine's result for one Salt state in the given map, which holds the totals for a run. It
+// reports whether it added a new entry to the map.
 func (c *saltStateCollector) addState(states *runSaltStates, machine string, line saltstate.SummaryLine) bool {
 	result := strings.ReplaceAll(string(line.Outcome), " ", "-") // the API spells "would change" with a hyphen
 	key := saltStateKey{result: result, function: line.Function, id: line.ID}
@@ -112,7 +114,7 @@ func (c *saltStateCollector) addState(states *runSaltStates, machine string, lin
 	return !known
 }
 
-// matchesSearch reports whether a Salt state has one of the results and the text that the search asks for.
+// matchesSearch reports whether a Salt state passes both filters in c.search: the list of results and the search text.
 func (c *saltStateCollector) matchesSearch(key saltStateKey) bool {
 	if len(c.search.Results) > 0 && !slices.Contains(c.search.Results, key.result) {
 		return false

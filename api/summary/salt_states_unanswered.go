@@ -14,15 +14,15 @@ import (
 // output has no results, and the machine would look as if all its states were correct. This file finds such machines,
 // and reports an error for each.
 
-// signalExitCodeBase marks the exit codes of commands that were ended by a signal: signal N is recorded as 128+N. A
-// command that was interrupted by a reboot is recorded as ended by SIGKILL.
+// signalExitCodeBase is added to a signal's number to form the exit code of a command that the signal killed. A command
+// that is interrupted by a reboot gets the exit code for SIGKILL.
 const signalExitCodeBase = 128
 
-// addMissingStateReports adds an error entry to c for each machine that failed before reporting its Salt states. For
-// example, the machine may have rebooted while applying them.
+// addMissingStateReports adds an error entry to the collector for each machine that failed before reporting its Salt
+// states. For example, the machine may have rebooted while applying them.
 //
-// It checks only the runs whose output was already searched. end tells how far back that search got. The caller must
-// have acquired the searchLimiter.
+// It checks only the runs that the output search has already covered. The end argument says where that search stopped.
+// The caller must have acquired the searchLimiter.
 func (s *Summarizer) addMissingStateReports(ctx context.Context, c *saltStateCollector, end api.SearchEnd) error {
 	oldestSearched := end.Before
 	addRun := func(r *saltpeter.Run, _ *saltpeter.Target) bool {
@@ -47,8 +47,8 @@ func (s *Summarizer) addMissingStateReports(ctx context.Context, c *saltStateCol
 	return ctx.Err()
 }
 
-// addMissingStateReportsOfRun adds an error entry for each machine in r that started the command, but failed before
-// reporting its Salt states. mayLackOutput must be true if the run's output may have been deleted or be unreadable.
+// addMissingStateReportsOfRun adds an error entry for each machine that started the run's command but failed before
+// reporting its Salt states. Set mayLackOutput if some of the run's output might be deleted or unreadable.
 func (c *saltStateCollector) addMissingStateReportsOfRun(v View, r *saltpeter.Run, mayLackOutput bool) {
 	var states runSaltStates
 	addError := func(t *saltpeter.Target) {

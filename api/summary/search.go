@@ -90,9 +90,10 @@ func newMatchingLine(
 	return newFoundLine(r, t, printedMillis, pattern.Excerpt(line.Text, maxLineBytes))
 }
 
-// outputStartMillis returns when the command started on the machine t, in Unix milliseconds. The timestamps in t's
-// output are relative to this time. If it is unknown, the time of the last known step before the start is used instead.
+// outputStartMillis returns the base time for the timestamps in t's output, in Unix milliseconds. This is normally the
+// time at which the command started.
 func outputStartMillis(r *saltpeter.Run, t *saltpeter.Target) int64 {
+	// If the start time is unknown, fall back to the latest known step before it.
 	return cmp.Or(t.StartedMillis, t.GrantedMillis, t.LaunchedMillis, r.ClaimedMillis)
 }
 
@@ -122,8 +123,8 @@ type matchedLineWithSortKey struct {
 	*api.FoundLine
 }
 
-// add counts a matching line. If the line is among the run's first maxLines matches, add also stores it, in the form
-// that format returns. It reports whether the number of stored lines grew.
+// add counts a matching line. If the line is among the run's first maxLines matches, add also calls the format callback
+// and stores the formatted line. It reports whether the number of stored lines grew.
 func (m *runSearchMatches) add(line *grep.MatchedLine, maxLines int, format func() api.FoundLine) (grew bool) {
 	m.count++
 	m.machines.add(int(line.Ref.Target))

@@ -12,11 +12,14 @@ import (
 // and spctl show this reason like a line of output, so users expect a search to find it. This file adds the matching
 // reasons to the results of an output search, just before each run is delivered.
 
-// reasonBatchRuns is how many runs a search checks for matching failure reasons before it delivers the matches so far.
+// reasonBatchRuns is the batch size, in runs, for searching failure reasons. The search delivers its matches after each
+// batch.
 const reasonBatchRuns = 100
 
-// searchReasonsAndEmitRuns is called once the output of all runs numbered above completedAbove has been scanned. It
-// searches the failure reasons of these runs, if that was requested, and then passes the runs to s.onRun. It reports
+// searchReasonsAndEmitRuns finishes the search of all runs with a number greater than completedAbove. Their output must
+// already have been scanned.
+//
+// It searches their failure reasons if s.includesReasons is set, and then passes the runs to s.onRun. It reports
 // whether the scan should continue.
 func (s *runOutputScanner[T]) searchReasonsAndEmitRuns(completedAbove uint64) bool {
 	if !s.includesReasons {
@@ -36,8 +39,9 @@ func (s *runOutputScanner[T]) searchReasonsAndEmitRuns(completedAbove uint64) bo
 	}
 }
 
-// searchFailureReasons searches the recorded failure reasons, such as a timeout, of the next batch of unsuccessful
-// runs. It reads only runs numbered above stopAt. On return, all runs numbered above searchedAbove have been searched.
+// searchFailureReasons searches the next batch of unsuccessful runs, going from newer to older. It looks at their
+// recorded failure reasons, such as a timeout. The batch includes only runs numbered above stopAt. The result says how
+// far the search got: all runs with a higher number are done.
 func (s *runOutputScanner[T]) searchFailureReasons(stopAt uint64) (searchedAbove uint64) {
 	// Two kinds of runs have failure reasons: those in which a machine failed, and those that reached no machine.
 	withFailures := s.matcher.filter
@@ -73,8 +77,8 @@ func (s *runOutputScanner[T]) searchFailureReasons(stopAt uint64) (searchedAbove
 	return searchedAbove
 }
 
-// searchFailureReasonsOfRun searches the failure reason of each failed or killed machine in r. If r has no machines, it
-// searches the reason that the run itself records.
+// searchFailureReasonsOfRun applies the search to the error text of each machine on which the run failed or was killed.
+// If the run has no machines, it searches the run's own error text.
 func (s *runOutputScanner[T]) searchFailureReasonsOfRun(r *saltpeter.Run) {
 	if r.Counts.Total() == 0 {
 		// getOrAddPendingRun will check whether the query accepts a run without machines.
@@ -94,8 +98,8 @@ func (s *runOutputScanner[T]) searchFailureReasonsOfRun(r *saltpeter.Run) {
 	})
 }
 
-// searchFailureReason checks whether reason matches the search. If so, it adds reason to the matches of r, as if it
-// were the last line of t's output.
+// searchFailureReason matches the search against the text that explains why a machine failed. A matching text is added
+// to the run's search results as if it were the machine's last line of output.
 func (s *runOutputScanner[T]) searchFailureReason(r *saltpeter.Run, t *saltpeter.Target, reason string) {
 	afterAllOutput := [2]uint64{math.MaxUint64}
 	line := grep.MatchedLine{Ref: t.Ref, Order: afterAllOutput, Text: []byte(reason)}

@@ -26,9 +26,12 @@ const (
 	maxBufferedItems = 20_000
 	// bytesPerTurn is the amount of output that a search reads before it lets other searches run.
 	bytesPerTurn = 256 << 10
-	// maxExtraPendingRuns limits how many more runs a search may keep in memory than it still needs for its result.
+	// maxExtraPendingRuns limits the memory use of a search. A search that needs n more runs for its result may buffer
+	// n + maxExtraPendingRuns runs.
 	maxExtraPendingRuns = 256
-	// deferralsPerHalving is how often a scan drops runs to free memory before it halves its range of runs.
+	// deferralsPerHalving controls how fast a search narrows its scan when memory is short. Normally it defers only the
+	// oldest buffered run to the next scan. Once in this many deferrals, it also defers the older half of the remaining
+	// runs.
 	deferralsPerHalving = 256
 )
 
@@ -87,8 +90,8 @@ type partiallyScannedRun[T any] struct {
 // errSearchStopped cancels a scan when the search has enough results or has run out of time.
 var errSearchStopped = errors.New("the search was stopped")
 
-// scan searches the output of the runs in scope for the lines that pattern accepts. It returns how far back
-// it got. The caller must have acquired the searchLimiter.
+// scan searches the output of the given range of runs for matching lines. The result says how far back in the history
+// the search went. The caller must have acquired the searchLimiter.
 func (s *runOutputScanner[T]) scan(
 	ctx context.Context, summarizer *Summarizer, search *Search, scope searchRunRange, pattern grep.LineMatcher,
 ) (api.SearchEnd, error) {
@@ -132,9 +135,10 @@ func (s *runOutputScanner[T]) scan(
 	return end, nil
 }
 
-// May reports whether a block of lines may contain a match, as [grep.LineMatcher] requires. A scan calls it for all the
-// output that it reads, so it is also the place where a search pauses to let other searches run.
+// May implements [grep.LineMatcher]. It reports whether a block of lines may contain a match. It also pauses from time
+// to time to let other searches run.
 func (s *runOutputScanner[T]) May(lines []byte) bool {
+	// All scanned output passes through this method, so it is a good place to take turns with other searches.
 	s.turnBytes += len(lines)
 	if s.turnBytes >= bytesPerTurn {
 		s.turnBytes = 0
@@ -155,8 +159,8 @@ func (s *runOutputScanner[T]) updateStoppedFlag() {
 	s.stopped = !s.keepAlive(s.completedFrom)
 }
 
-// isOutOfTime reports whether the search has passed its deadline. A search that has not completed any run yet gets up
-// to maxSearchOvertime longer, so that it makes some progress.
+// isOutOfTime reports whether the search has passed its deadline. Until the search has finished scanning one run, the
+// deadline is extended by maxSearchOvertime. This lets a slow search make some progress.
 func (s *runOutputScanner[T]) isOutOfTime() bool {
 	if s.deadline.IsZero() {
 		return false
@@ -209,8 +213,8 @@ func (s *runOutputScanner[T]) addLine(entry *partiallyScannedRun[T], t *saltpete
 	}
 }
 
-// isOverBufferLimit reports whether the scanner holds too much in memory: either too many lines and runs in total, or
-// far more runs than the search still needs.
+// isOverBufferLimit reports whether the scanner holds too much in memory. That is the case if it has more than
+// maxBufferedItems items, or far more job runs than it needs to finish the search.
 func (s *runOutputScanner[T]) isOverBufferLimit() bool {
 	if s.buffered > maxBufferedItems {
 		return true
@@ -219,8 +223,8 @@ func (s *runOutputScanner[T]) isOverBufferLimit() bool {
 	return s.limit > 0 && s.pending.Len() > runsStillNeeded+maxExtraPendingRuns
 }
 
-// getOrAddPendingRun returns the buffer for a run's matching lines, and creates it if needed. It returns nil if the run
-// does not match the query, or is left for a later scan.
+// getOrAddPendingRun returns the buffer that collects a run's matching lines, creating it if needed. It returns nil if
+// the query excludes the run, or if a later scan will handle the run.
 func (s *runOutputScanner[T]) getOrAddPendingRun(num uint64) *partiallyScannedRun[T] {
 	if entry, ok := s.pending.Get(num); ok {
 		return entry
@@ -265,8 +269,8 @@ func (s *runOutputScanner[T]) deferOldestRunToNextScan() {
 	}
 }
 
-// emitCompletedRuns passes the buffered runs numbered above completedAbove to s.onRun, newest first. These runs must
-// have been searched completely. It reports whether the current scan should continue.
+// emitCompletedRuns passes buffered runs to s.onRun, newest first, and reports whether the scan should continue. It
+// emits only runs with a number greater than completedAbove. The caller must have finished searching those runs.
 func (s *runOutputScanner[T]) emitCompletedRuns(completedAbove uint64) bool {
 	clear(s.rejected)
 

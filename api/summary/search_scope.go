@@ -21,8 +21,8 @@ type searchRunRange struct {
 	deadline       time.Time // zero if there is no time limit
 }
 
-// runSearchWithLimiter waits until the node has capacity for another search, and then calls searchRuns with the range
-// of runs to search. It skips that call if there are no runs. The result tells how far back the search got.
+// runSearchWithLimiter waits until the node has capacity for another search. It then calls searchRuns with the range of
+// runs to search, unless that range is empty. The returned SearchEnd says how far back the search reached.
 func (s *Summarizer) runSearchWithLimiter(
 	ctx context.Context, search *Search, searchRuns func(searchRunRange) (api.SearchEnd, error),
 ) (api.SearchEnd, error) {
@@ -68,8 +68,8 @@ func (s *Search) oldestAndNewestRun(v View) (oldest, newest *saltpeter.Run) {
 	return newestUpTo(oldestNum), newest
 }
 
-// reportHistoryStart records in end whether the searched period begins before the stored history does. It sets
-// end.HistoryFrom and end.ShorterJobs.
+// reportHistoryStart checks whether the searched period begins before the stored history, and if so sets
+// end.HistoryFrom. Some jobs keep a shorter history. end.ShorterJobs counts those that lack part of the period.
 func (s *Search) reportHistoryStart(v View, end *api.SearchEnd) {
 	from, laterStartByJob := historyStart(v, &s.RunQuery)
 	if int64(from) > s.SinceMillis {
@@ -85,8 +85,9 @@ func (s *Search) reportHistoryStart(v View, end *api.SearchEnd) {
 }
 
 // countMissingOutput counts the runs that could not be searched because their output is no longer stored. It ignores
-// runs numbered below lowestNum, and calls keepAlive from time to time. The caller must have acquired the
-// searchLimiter.
+// runs whose number is below lowestNum.
+//
+// It calls keepAlive periodically. The caller must have acquired the searchLimiter.
 func (s *Summarizer) countMissingOutput(
 	ctx context.Context, search *Search, lowestNum uint64, keepAlive func(),
 ) api.MissingOutput {
@@ -130,8 +131,8 @@ func countRunWithMissingOutput(missing *api.MissingOutput, r *saltpeter.Run) {
 	}
 }
 
-// newSearchProgress returns a report of how far back a search has read. The runs numbered below beforeNum are still
-// unread. oldestInScope is the oldest run that the search has to read.
+// newSearchProgress describes how far a search has gone back in the run history. The search has not yet read the runs
+// with numbers below beforeNum. It is complete once it has read the run oldestInScope.
 func newSearchProgress(v View, beforeNum uint64, oldestInScope *saltpeter.Run) api.SearchEnd {
 	if beforeNum <= oldestInScope.Num {
 		return api.SearchEnd{Complete: true}

@@ -12,9 +12,10 @@ import (
 // each skipped start. One [saltpeter.Skip] record stands for a series of consecutive starts that were skipped for the
 // same reason. It has only their count, and the times of the first and the last.
 
-// recentSkippedStarts returns a job's records of skipped starts, oldest first. It reads the records that end at or
-// after sinceUnix, but at least the last minCount. It omits starts that were left to another scheduler (shadow mode),
-// because those were not really missed.
+// recentSkippedStarts returns the entries in a job's history of skipped starts since the given time, oldest first. If
+// there are fewer than minCount entries, it looks further back.
+//
+// It then drops the entries from shadow mode. Another scheduler ran the job at those times, so nothing was missed.
 func (s *Summarizer) recentSkippedStarts(job string, sinceUnix int64, minCount int) []saltpeter.Skip {
 	all := s.View.LastSkips(job, sinceUnix, minCount)
 	if !slices.ContainsFunc(all, isShadowModeSkip) {
@@ -23,8 +24,8 @@ func (s *Summarizer) recentSkippedStarts(job string, sinceUnix int64, minCount i
 	return slices.DeleteFunc(slices.Clone(all), isShadowModeSkip)
 }
 
-// skippedStartsBetween returns the job's skipped starts between two Unix times, in seconds. Each element is a series of
-// consecutive skipped starts. A series is cut off at toUnix, but it may begin before fromUnix.
+// skippedStartsBetween returns the starts that the given job skipped between two Unix times, in seconds. Consecutive
+// skipped starts share one element, so an element may begin before fromUnix. No element extends past toUnix.
 func (s *Summarizer) skippedStartsBetween(job string, fromUnix, toUnix int64) (skips []saltpeter.Skip) {
 	const minRecords = 0
 	for _, skip := range s.recentSkippedStarts(job, fromUnix, minRecords) {
@@ -41,8 +42,8 @@ func (s *Summarizer) skippedStartsBetween(job string, fromUnix, toUnix int64) (s
 	return skips
 }
 
-// dropSkippedStartsAfter shortens a series of skipped starts to those that were due by toUnix. It leaves the series
-// unchanged if no start would remain.
+// dropSkippedStartsAfter trims a record of consecutive skipped starts, so that it includes no start later than toUnix.
+// It leaves the record unchanged if all of the starts are later.
 func dropSkippedStartsAfter(skip *saltpeter.Skip, toUnix int64) {
 	_, laterCount := countSkippedStartsSince(skip, toUnix+1)
 	if laterCount >= skip.Count {
@@ -55,8 +56,9 @@ func dropSkippedStartsAfter(skip *saltpeter.Skip, toUnix int64) {
 
 func isShadowModeSkip(s saltpeter.Skip) bool { return s.Reason == saltpeter.SkipShadow }
 
-// countSkippedStartsSince counts the starts in a series of skipped starts that were due at or after sinceUnix. It also
-// returns when the first of them was due. Times are in Unix seconds.
+// countSkippedStartsSince estimates how many of a job's skipped starts were due at or after sinceUnix, and when the
+// first of those was due. The skip argument describes consecutive starts that were all skipped. Times are in Unix
+// seconds.
 func countSkippedStartsSince(skip *saltpeter.Skip, sinceUnix int64) (first int64, count uint64) {
 	if skip.First >= sinceUnix || skip.Count < 2 || skip.Last <= skip.First {
 		return skip.First, skip.Count

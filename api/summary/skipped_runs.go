@@ -13,12 +13,12 @@ import (
 // available, for example because all of them are busy. Users see such a skipped run as a skipped start. This file
 // counts these runs, so that they can be listed with the other skipped starts.
 
-// maxEmptyRunsPerJob limits how many runs without any machine the overview reads for each job. It is enough for one run
-// per minute for a whole day.
+// maxEmptyRunsPerJob is the maximum number of empty runs that the overview reads for each job. An empty run is one that
+// had no machines. The value covers a whole day at one run per minute.
 const maxEmptyRunsPerJob = 1500
 
-// skippedRunCounts counts the runs that were created but then started on no machine, for example because all their
-// machines were busy. It counts them by job and by Run.Text, which is the only record of the reason.
+// skippedRunCounts counts the runs that did not start on any machine, for example because all machines were busy. The
+// counts are grouped by job and by reason. The reason is taken from Run.Text, because no other field records it.
 type skippedRunCounts struct {
 	byJobAndText map[string]map[string]saltpeter.Skip
 	isIncomplete bool // true if some older runs were not read

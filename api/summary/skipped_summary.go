@@ -15,14 +15,14 @@ import (
 
 // Limits on the summaries of skipped starts.
 const (
-	// maxSkipJobNames limits how many jobs one summary of skipped starts names.
+	// maxSkipJobNames is the maximum number of job names in one summary of skipped starts.
 	maxSkipJobNames = 20
 	// maxSkipSummaries limits how many summaries of skipped starts one response has.
 	maxSkipSummaries = 100
 )
 
-// summarizeSkippedStarts summarizes why the given jobs skipped starts in a period, newest first. It also includes
-// skippedRuns, the runs that were created but then started on no machine.
+// summarizeSkippedStarts reports why the given jobs did not run as scheduled during a period, newest entry first. The
+// report also covers skippedRuns, which counts the runs that were created but never started on any machine.
 func (s *Summarizer) summarizeSkippedStarts(
 	jobs []*jobWithHistory, skippedRuns *skippedRunCounts, periodStart time.Time, periodEndUnix int64,
 ) []api.SkipSummary {
@@ -42,7 +42,7 @@ func (s *Summarizer) summarizeSkippedStarts(
 	return out[:min(len(out), maxSkipSummaries)]
 }
 
-// groupSkippedStarts groups the starts that the given jobs skipped in a period by their cause.
+// groupSkippedStarts finds the times in a period when the given jobs were skipped, and groups them by cause.
 func (s *Summarizer) groupSkippedStarts(jobs []*jobWithHistory, fromUnix, toUnix int64) (groups []*skippedStartGroup) {
 	groupByKey := map[skipGroupKey]*skippedStartGroup{}
 	for _, j := range jobs {
@@ -84,7 +84,8 @@ func skipGroupKeyOf(job string, skip *saltpeter.Skip) skipGroupKey {
 	return key
 }
 
-// mergeRepeatedSkipGroups merges groups of skipped starts that have the same jobs and reason into the newest of them.
+// mergeRepeatedSkipGroups merges groups of skipped starts if they have the same jobs and the same reason. The newest
+// group absorbs the older ones.
 func mergeRepeatedSkipGroups(newestFirst []*skippedStartGroup) []*skippedStartGroup {
 	newestByKey := map[string]*skippedStartGroup{}
 	return slices.DeleteFunc(newestFirst, func(group *skippedStartGroup) bool {
@@ -142,8 +143,8 @@ func newSkippedStartGroup(reason string, first *jobWithHistory) *skippedStartGro
 	}}
 }
 
-// add adds a series of skipped starts of the job j to the group. It ignores the starts before sinceUnix. All series of
-// one job must be added before those of the next.
+// add counts a record of skipped starts toward the group, ignoring any start before sinceUnix. The record belongs to
+// the job j. The caller must add all records of one job before moving on to the next job.
 func (g *skippedStartGroup) add(j *jobWithHistory, skip *saltpeter.Skip, sinceUnix int64) {
 	first, count := countSkippedStartsSince(skip, sinceUnix)
 	if unixSecondsToAPITime(skip.Last) > g.Last {

@@ -65,7 +65,8 @@ func (s *Summarizer) findSlowerJobs(allJobs []*jobWithHistory) map[string]jobSlo
 	return current
 }
 
-// qualifiesForSlowdownCheck reports whether r succeeded, and took long enough that its job may have become slower.
+// qualifiesForSlowdownCheck reports whether the run succeeded and took at least minSlowdown. A shorter run can't
+// indicate that its job has become slower.
 func qualifiesForSlowdownCheck(r index.RecentRun) bool {
 	return isRunOK(r.State) && r.Took >= minSlowdown.Milliseconds()
 }

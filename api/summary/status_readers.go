@@ -50,8 +50,8 @@ func (s *Summarizer) oldestUndeliveredEventTime(r *saltpeter.FeedReader) (oldest
 	return oldest
 }
 
-// sinksAwaitingClusterUpgrade returns a status for each configured Elasticsearch or OpenSearch server that receives no
-// events yet, because some nodes have not been upgraded.
+// sinksAwaitingClusterUpgrade returns a status for each Elasticsearch or OpenSearch server that is waiting for a
+// cluster upgrade. Such a server is configured, but receives no events until every node has been upgraded.
 func sinksAwaitingClusterUpgrade(v View) (out []api.Reader) {
 	settings := v.Settings()
 	servers := []struct{ name, address string }{

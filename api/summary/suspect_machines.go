@@ -26,7 +26,8 @@ func (s *Summarizer) findSuspectMachines(jobs []*failingJobAnalysis) map[*failin
 	return suspects
 }
 
-// mainMessageCounts counts failing jobs by their most frequent failure message. Similar messages have the same key.
+// mainMessageCounts counts how many failing jobs share each main message. A job's main message is its most frequent
+// failure message. Similar messages are counted together.
 type mainMessageCounts struct {
 	total        map[string]int           // all jobs with the message
 	onOneMachine map[messageOnMachine]int // the jobs that have the message on this machine only
@@ -49,8 +50,8 @@ func countMainMessages(jobs []*failingJobAnalysis) mainMessageCounts {
 	return counts
 }
 
-// isSharedOnOneMachine reports whether other jobs fail with the same message as job, and all of them have that message
-// only on the same machine.
+// isSharedOnOneMachine reports whether the job's most frequent failure message points to a problem with one machine.
+// That is the case if several jobs fail with this message, and the message occurs only on that machine.
 func (c mainMessageCounts) isSharedOnOneMachine(job *failingJobAnalysis) bool {
 	m := job.failureMessageOnMachine(anyMachine)
 	if m == nil {

@@ -21,7 +21,7 @@ const (
 	maxLanes = 60
 	// maxTimelineEvents limits how many groups of failures and skipped starts a timeline lists.
 	maxTimelineEvents = 200
-	// maxTimelineRuns limits how many runs a timeline reads. Beyond the limit, it reads only unsuccessful runs.
+	// maxTimelineRuns is how many runs a timeline reads before it starts to skip the successful ones.
 	maxTimelineRuns = 100_000
 	// maxFailureReads limits the number of failed runs for which a timeline reads the failure messages.
 	maxFailureReads = 2000
@@ -101,8 +101,8 @@ func (s *Summarizer) Timeline(ctx context.Context, from, to time.Time, filter Jo
 	return out, nil
 }
 
-// selectTimelineJobs returns the jobs that match the filter. Besides the configured jobs, it considers placeholders for
-// one-off commands, and for removed jobs that have starts in the period.
+// selectTimelineJobs returns the jobs to show on the timeline, narrowed by the filter. The result can include removed
+// jobs that ran or were skipped in the period, and a placeholder job for one-off commands.
 func (s *Summarizer) selectTimelineJobs(
 	ctx context.Context, from, to time.Time, filter JobFilter,
 ) ([]*jobWithHistory, error) {
@@ -120,7 +120,8 @@ func (s *Summarizer) selectTimelineJobs(
 	return slices.DeleteFunc(jobs, func(j *jobWithHistory) bool { return !matchesQuery(j) }), nil
 }
 
-// addToTimelineTotals adds the job's runs and skipped starts to the totals of a timeline that begins at from.
+// addToTimelineTotals adds the job's counts of runs and skipped starts to the totals in out. The from argument is the
+// time at which the timeline begins.
 func (h *timelineJobHistory) addToTimelineTotals(out *api.Timeline, skippedRuns *skippedRunCounts, from time.Time) {
 	out.Failed += len(h.failedRuns)
 	out.Killed += h.killedCount
@@ -136,15 +137,15 @@ func (h *timelineJobHistory) addToTimelineTotals(out *api.Timeline, skippedRuns 
 	}
 }
 
-// hasUpcomingStartBetween reports whether the job is going to start in the period, on its schedule or because a user
-// planned it.
+// hasUpcomingStartBetween reports whether the job is due to start in the given period. Both the job's schedule and the
+// starts that users have planned are checked.
 func (s *Summarizer) hasUpcomingStartBetween(j *jobWithHistory, from, to time.Time) bool {
 	planned := s.plannedTimesBetween(j.Job.Name, api.TimeOf(from), api.TimeOf(to))
 	return len(planned) > 0 || s.firstStartBetween(j, from, to) != 0
 }
 
-// timelineEvents returns a timeline's list of events, newest first. The events are the given skipped starts, and the
-// failed runs of the jobs in lanes.
+// timelineEvents returns the events to list with a timeline, newest first. There are two kinds: scheduled starts that
+// were skipped, and runs that failed.
 func (s *Summarizer) timelineEvents(
 	ctx context.Context, skips []api.SkipSummary, lanes []*timelineJobHistory,
 ) []api.TimelineEvent {

@@ -13,8 +13,8 @@ import (
 // A timeline lists failures as events. If a job failed 200 times with the same message, that is one event. This file
 // finds the main cause of each failed run, and groups each job's runs by that cause.
 
-// timelineFailureEvents turns the failed runs of the jobs in lanes into timeline events. Runs with the same job and
-// cause of failure share one event.
+// timelineFailureEvents returns timeline events for the failed runs of the given jobs. If several runs of a job failed
+// for the same reason, they share one event.
 func (s *Summarizer) timelineFailureEvents(ctx context.Context, lanes []*timelineJobHistory) []api.TimelineEvent {
 	runs := s.readFailureCauses(ctx, lanes)
 	unifyEquivalentCauses(runs)
@@ -46,8 +46,8 @@ func (s *Summarizer) timelineFailureEvents(ctx context.Context, lanes []*timelin
 	return events
 }
 
-// readFailureCauses returns up to maxFailureReads failed runs of the jobs in lanes, each with its main cause of
-// failure. The runs of each job are listed newest first.
+// readFailureCauses returns the failed runs of the given jobs, each with its main cause of failure. It returns at most
+// maxFailureReads runs in total. Each job's runs are listed newest first.
 func (s *Summarizer) readFailureCauses(ctx context.Context, lanes []*timelineJobHistory) (runs []runWithCause) {
 	lastLines := s.newLastOutputLineReader(ctx)
 
@@ -93,7 +93,8 @@ func unifyEquivalentCauses(runs []runWithCause) {
 	}
 }
 
-// sameCauseFailures merges the runs of one job that failed with the same cause into a timeline event.
+// sameCauseFailures is one timeline event that stands for several failed runs. The runs belong to the same job and
+// failed for the same reason.
 type sameCauseFailures struct {
 	event api.TimelineEvent
 	cause failure.Cause

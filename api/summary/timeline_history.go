@@ -31,10 +31,10 @@ type timelineJobHistory struct {
 	lastProblem int64
 }
 
-// collectTimelineHistories gathers each job's runs and skipped starts in a period, for a timeline. It also fills
-// skippedRuns with the runs that were created but then started on no machine.
+// collectTimelineHistories returns each job's runs and skipped starts in the given period. A run that was created but
+// never started on any machine is also added to skippedRuns.
 //
-// cutAt is 0 unless the period has too many runs. In that case, the successful runs before cutAt are omitted.
+// If the period has too many runs, successful runs older than cutAt are omitted. If nothing is omitted, cutAt is 0.
 func (s *Summarizer) collectTimelineHistories(
 	ctx context.Context, jobs []*jobWithHistory, skippedRuns *skippedRunCounts, from, to time.Time,
 ) (lanes []*timelineJobHistory, cutAt api.Time) {
@@ -92,8 +92,9 @@ func (s *Summarizer) collectTimelineHistories(
 	return lanes, cutAt
 }
 
-// walkTimelineRuns calls yield for the runs that match filter, newest first, until yield returns false. After
-// maxTimelineRuns runs, it skips the successful ones. cutAt is the time from which it did so, or 0 if it skipped none.
+// walkTimelineRuns calls yield for each run that matches the filter, newest first, until yield returns false. After
+// maxTimelineRuns runs, it yields only runs that did not succeed. It returns the creation time of the first run past
+// that limit, or 0 if there is no such run.
 func walkTimelineRuns(v View, filter saltpeter.RunFilter, yield func(*saltpeter.Run) bool) (cutAt api.Time) {
 	runsRead := 0
 	v.FindRuns(filter, func(r *saltpeter.Run, _ *saltpeter.Target) bool {
@@ -113,7 +114,8 @@ func walkTimelineRuns(v View, filter saltpeter.RunFilter, yield func(*saltpeter.
 	return cutAt
 }
 
-// addOlderRun counts r, and adds its time span to the spans of its class. r must be older than the runs added so far.
+// addOlderRun adds a run to the job's counts and time spans, according to the run's class (such as failed or killed).
+// The run must be older than all runs added so far.
 func (h *timelineJobHistory) addOlderRun(
 	r *saltpeter.Run, class saltpeter.RunClass, span api.Span, mergeDistance api.Time,
 ) {
@@ -145,9 +147,10 @@ func (h *timelineJobHistory) addOlderRun(
 	*spans = appendOrMergeOlderSpan(*spans, span, mergeDistance)
 }
 
-// appendOrMergeOlderSpan appends the time span s to a list that is sorted newest first. If s overlaps the last spans of
-// the list, or is closer to them than mergeDistance, it is merged with them.
+// appendOrMergeOlderSpan adds an older time span to the end of a list that is sorted newest first. If the new span is
+// less than mergeDistance away from the last span in the list, the two are merged.
 func appendOrMergeOlderSpan(spans []api.Span, s api.Span, mergeDistance api.Time) []api.Span {
+	// The new span may be long enough to absorb several others.
 	for len(spans) > 0 {
 		last := spans[len(spans)-1]
 		if gap := last.From - s.To; gap >= mergeDistance {

@@ -42,7 +42,8 @@ func (s *Summarizer) buildJobTimeline(job *timelineJobHistory, from, to time.Tim
 	return out
 }
 
-// skippedSpans returns the spans of the job's skipped starts and skipped runs in the period, oldest first.
+// skippedSpans returns the timeline spans in which the job was skipped, oldest first. They cover both scheduled times
+// that got no run, and runs that ended as skipped.
 func (h *timelineJobHistory) skippedSpans(from, to time.Time) (spans []api.Span) {
 	mergeDistance := timelineSpanMergeThreshold(from, to)
 	for _, skip := range h.skips {
@@ -67,8 +68,8 @@ func (h *timelineJobHistory) skippedSpans(from, to time.Time) (spans []api.Span)
 	return spans
 }
 
-// upcomingTimelineSpans returns the spans of the job's upcoming starts in the period, oldest first. It covers the
-// scheduled starts and those that users planned.
+// upcomingTimelineSpans returns the job's upcoming starts in the given period as time ranges for the timeline, earliest
+// first. It includes both scheduled starts and starts that users have planned.
 func (s *Summarizer) upcomingTimelineSpans(j *jobWithHistory, from, to time.Time) (spans []api.Span) {
 	schedule := cronexpr.CompileCached(&j.Job.Schedule)
 	windows := s.windows.forJob(j.Job.Name, j.Job.Group)
@@ -87,8 +88,8 @@ func (s *Summarizer) upcomingTimelineSpans(j *jobWithHistory, from, to time.Time
 	return spans
 }
 
-// firstStartBetween returns the job's first upcoming scheduled start in the period, in Unix seconds. It ignores starts
-// that will be skipped, and returns 0 if there is no other.
+// firstStartBetween returns the job's first upcoming scheduled time in the period, in Unix seconds, or 0 if there is
+// none. Times during the job's maintenance windows don't count.
 func (s *Summarizer) firstStartBetween(j *jobWithHistory, from, to time.Time) int64 {
 	if j.nextStart == 0 || j.nextStart > api.TimeOf(to) {
 		return 0
@@ -104,7 +105,8 @@ func (s *Summarizer) firstStartBetween(j *jobWithHistory, from, to time.Time) in
 	return atUnix
 }
 
-// maintenanceSpans returns the parts of the period in which a maintenance window or pause covers the job.
+// maintenanceSpans returns the time spans during which the given job is paused or under maintenance. The spans are
+// clipped to the range [from, to].
 func (s *Summarizer) maintenanceSpans(job *saltpeter.Job, from, to api.Time) (spans []api.Span) {
 	for _, w := range s.View.Windows() {
 		begin := api.Time(w.FromMillis)

@@ -17,9 +17,10 @@ import (
 //   - After that, one run per hour is taken until the sample covers a day.
 
 const (
-	// minSamples is the smallest sample of runs from which a trend may conclude that a job has become slower.
+	// minSamples is the minimum number of runs that a trend needs from each period before it reports a job as slower.
 	minSamples = 3
-	// consecutiveSamples is how many consecutive runs a sample takes before it continues with one run per hour.
+	// consecutiveSamples is the number of consecutive runs at the start of a sample of job durations. The rest of the
+	// sample has at most one run per hour.
 	consecutiveSamples = 5
 	// maxSampleReads limits how many runs are read to build one sample of durations.
 	maxSampleReads = 100

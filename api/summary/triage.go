@@ -96,8 +96,10 @@ func (s *Summarizer) triageFailingJobs(
 	return out
 }
 
-// detectNewFailure checks whether the failure of j is new: it began after cutoffMillis, a Unix time, or has spread to
-// many more machines since then. If so, it returns an analysis that has no messages yet. Otherwise it returns nil.
+// detectNewFailure returns an analysis of the failing job j if its failure is new, and nil if not. A failure is new if
+// it began after the Unix time cutoffMillis, or has spread to many more machines since then.
+//
+// The messages in the analysis are not filled in yet.
 func (s *Summarizer) detectNewFailure(j *jobWithHistory, cutoffMillis int64) *failingJobAnalysis {
 	streakStart := s.failureStreakStart(j, cutoffMillis)
 	if streakStart >= cutoffMillis {
@@ -121,8 +123,8 @@ func (s *Summarizer) detectNewFailure(j *jobWithHistory, cutoffMillis int64) *fa
 	return &failingJobAnalysis{jobWithHistory: j, sinceMillis: j.LastEnd.EndedMillis, newMachines: newMachines}
 }
 
-// findNewlyFailingMachines returns the machines that succeeded in the earlier run, but failed in the job's last failed
-// run and are still failing.
+// findNewlyFailingMachines returns the machines that succeeded in the given earlier run but are failing now. It takes
+// the failures from the job's last failed run.
 func (s *Summarizer) findNewlyFailingMachines(j *jobWithHistory, earlier *saltpeter.Run) map[string]bool {
 	wasOK := map[string]bool{}
 	isOK := func(state saltpeter.TargetState) bool { return state == saltpeter.OK }
@@ -137,8 +139,9 @@ func (s *Summarizer) findNewlyFailingMachines(j *jobWithHistory, earlier *saltpe
 	return newMachines
 }
 
-// failureStreakStart returns when the first run in the job's current streak of failures ended, in Unix milliseconds. If
-// the streak began before cutoffMillis, it returns some time before cutoffMillis instead of the exact one.
+// failureStreakStart returns when the job's current streak of failures began, in Unix milliseconds. That is the end
+// time of the first failed run. If the streak began before cutoffMillis, the result is also before cutoffMillis, but
+// may be inexact.
 func (s *Summarizer) failureStreakStart(j *jobWithHistory, cutoffMillis int64) int64 {
 	// Walk back through the job's runs until one was a success. JobStatus.Failures can't replace this walk, because a
 	// restore from a backup resets that counter.
@@ -176,8 +179,8 @@ func (s *Summarizer) failureStreakStart(j *jobWithHistory, cutoffMillis int64) i
 	return s.View.HistoryFrom(j.Job.Name)
 }
 
-// readFailureMessages reads the messages of up to maxMachines machines on which the job is failing, and stores them in
-// job. Each message comes from the run in which the machine last failed.
+// readFailureMessages adds error messages to the analysis. It reads one message for each machine where the job is
+// failing, up to maxMachines. Each message comes from the machine's last failed run.
 func (job *failingJobAnalysis) readFailureMessages(lastLines *lastOutputLineReader, maxMachines int) {
 	var messages, cancellations failure.CauseCounter
 
@@ -223,8 +226,8 @@ func (job *failingJobAnalysis) readFailureMessages(lastLines *lastOutputLineRead
 // anyMachine is passed instead of a machine's name to ask about a job's failures on all of its machines.
 const anyMachine = ""
 
-// failureMessageOnMachine returns the message with which the job failed on the named machine, or nil if there is none.
-// For anyMachine, it returns the job's most frequent message.
+// failureMessageOnMachine returns the job's failure message on the given machine, or nil if there is none. If the
+// argument is anyMachine, it returns the job's most frequent failure message.
 func (job *failingJobAnalysis) failureMessageOnMachine(machine string) (m *failure.Cause) {
 	isOnMachine := func(f machineFailure) bool { return f.machine == machine }
 	if i := slices.IndexFunc(job.failures, isOnMachine); i >= 0 {

@@ -15,8 +15,8 @@ import (
 const (
 	// maxJobMessages limits how many different failure messages are listed for one failing job.
 	maxJobMessages = 3
-	// maxMachinesToBlame is the largest number of failing machines for which a job's failure may still be blamed on one
-	// of them.
+	// maxMachinesToBlame limits when a job's failure can be blamed on one broken machine. If the job fails on more
+	// machines than this, the cause is probably something else.
 	maxMachinesToBlame = 3
 )
 
@@ -77,8 +77,9 @@ func groupBySharedKey(
 	return groups
 }
 
-// extendMachineGroup adds more jobs to a group whose failures are blamed on machine. A candidate joins if it has the
-// group's most common message on that machine, even if it also fails on a few other machines.
+// extendMachineGroup adds candidates to a group of jobs that fail because of the given machine. A candidate is added if
+// its error message on that machine is the most common one in the group. The candidate may also fail on a few other
+// machines.
 func extendMachineGroup(
 	group []*failingJobAnalysis, machine string, candidates []*failingJobAnalysis,
 ) []*failingJobAnalysis {
@@ -94,8 +95,8 @@ func extendMachineGroup(
 	return group
 }
 
-// unifyEquivalentMessages adjusts the most frequent failure message of each job that is not in a group yet, so that
-// equivalent messages compare equal.
+// unifyEquivalentMessages makes equivalent failure messages of different jobs compare equal. It changes only each job's
+// most frequent message, and ignores jobs that are already in a group.
 func unifyEquivalentMessages(jobs []*failingJobAnalysis) {
 	jobs = slices.DeleteFunc(slices.Clone(jobs), func(job *failingJobAnalysis) bool {
 		return job.grouped || len(job.messages) == 0
@@ -113,8 +114,8 @@ func unifyEquivalentMessages(jobs []*failingJobAnalysis) {
 	}
 }
 
-// mainMessageKey returns a key for the job's most frequent failure, or "" if that failure has no message. Failures have
-// the same key if they have the same state and exit code, and similar messages.
+// mainMessageKey returns a key that identifies the job's most frequent failure, or "" if that failure has no message.
+// Two failures get the same key when their states and exit codes are equal and their messages are similar.
 func mainMessageKey(job *failingJobAnalysis) string {
 	if m := job.failureMessageOnMachine(anyMachine); m != nil {
 		return fmt.Sprint(m.Kind)
@@ -122,8 +123,8 @@ func mainMessageKey(job *failingJobAnalysis) string {
 	return ""
 }
 
-// mostCommonFailureMessage returns the message with which the most jobs failed on the given machine, and the number of
-// these jobs. For anyMachine, it considers each job's most frequent message instead.
+// mostCommonFailureMessage returns the most common failure message among the jobs on the given machine, and how many
+// jobs have that message. If machine is anyMachine, each job contributes its own most frequent message.
 func mostCommonFailureMessage(jobs []*failingJobAnalysis, machine string) (common *failure.Cause, maxCount int) {
 	counts := map[string]int{}
 	merged := map[string]*failure.Cause{}
@@ -145,8 +146,8 @@ func mostCommonFailureMessage(jobs []*failingJobAnalysis, machine string) (commo
 	return common, maxCount
 }
 
-// summarizeFailureGroup converts a group of failing jobs to its API form. kind tells what the jobs have in common; see
-// [api.Trouble.Kind]. machine is the machine that is blamed, or anyMachine if none is.
+// summarizeFailureGroup converts a group of failing jobs to its API form. The kind argument says what the jobs have in
+// common (see [api.Trouble.Kind]). If no single machine caused the failures, pass anyMachine as the machine.
 func (s *Summarizer) summarizeFailureGroup(kind, machine string, jobs []*failingJobAnalysis) api.Trouble {
 	problem := api.Trouble{Kind: kind, Machine: machine, Since: api.Time(jobs[0].sinceMillis)}
 	if message, jobsWithMessage := mostCommonFailureMessage(jobs, machine); message != nil {

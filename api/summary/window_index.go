@@ -86,8 +86,8 @@ func (x *maintenanceWindowIndex) activeForMachine(machine string) *saltpeter.Win
 	return x.forMachineAt(machine, x.nowMillis)
 }
 
-// forMachineAt returns a maintenance window that covers machine at a future time, given in Unix milliseconds. It
-// returns nil if there is none.
+// forMachineAt returns a maintenance window that will cover the given machine at a future time, or nil if there is
+// none. The time is in Unix milliseconds.
 func (x *maintenanceWindowIndex) forMachineAt(machine string, millis int64) *saltpeter.Window {
 	key := maintenanceWindowKey{saltpeter.ScopeMachine, machine}
 	for _, w := range slices.Concat(x.exact[key], x.patterns) {
@@ -116,8 +116,8 @@ func laterEnding(current, candidate *saltpeter.Window) *saltpeter.Window {
 	}
 }
 
-// nextStartOutsideMaintenance returns the first scheduled time after afterUnix that no maintenance window or pause
-// covers. Times are in Unix seconds. due is false if there is no such time.
+// nextStartOutsideMaintenance returns the schedule's next time that is outside all maintenance windows and pauses. The
+// search begins after afterUnix, and times are in Unix seconds. It returns false if there is no such time.
 func nextStartOutsideMaintenance(
 	schedule *cronexpr.Schedule, windows []*saltpeter.Window, afterUnix int64,
 ) (atUnix int64, due bool) {
@@ -152,8 +152,8 @@ func firstTimeOutsideMaintenance(windows []*saltpeter.Window, startMillis, endMi
 	return 0
 }
 
-// skipReasonAt returns whether a pause or a maintenance window blocks a start at the given time, as a skip reason. It
-// returns 0 if none of the windows is active then.
+// skipReasonAt returns the reason why a job can't start at the given time: SkipPaused or SkipMaintenance. It returns 0
+// if none of the windows is active at that time.
 func skipReasonAt(windows []*saltpeter.Window, atMillis int64) saltpeter.SkipReason {
 	w := findWindowActiveAt(windows, atMillis)
 	switch {

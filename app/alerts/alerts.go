@@ -157,8 +157,7 @@ func containsAlert(alerts []saltpeter.Alert, a saltpeter.Alert) bool {
 	return slices.ContainsFunc(alerts, func(b saltpeter.Alert) bool { return sameAlert(a, b) })
 }
 
-// detectProblems returns an alert for each current problem with the nodes or the Salt connection, and for history that
-// is deleted early.
+// detectProblems returns an alert for each current problem with the nodes, the Salt connection or history retention.
 func (w *Watcher) detectProblems(ctx context.Context) (alerts []saltpeter.Alert) {
 	status, hosts := w.Cluster(ctx)
 	var configErrors, certProblems []string

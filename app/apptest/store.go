@@ -122,10 +122,10 @@ func (s *Store) Activate(jobs ...*saltpeter.Job) {
 	s.MustApply(conf)
 }
 
-// StartGrantedRun starts a manual run of the named job on one machine, "m", and returns the run's only target. On
-// return, a wrapper with saltpeter.Nonce{1} has been granted permission to start the command.
+// StartGrantedRun starts a manual run of the named job on a single machine, "m", and returns a reference to that
+// target. It also gives a wrapper permission to start the command. The wrapper's nonce is saltpeter.Nonce{1}.
 //
-// The store must have no earlier run.
+// This must be the first run in the store.
 func (s *Store) StartGrantedRun(job string) saltpeter.TargetRef {
 	s.t.Helper()
 	s.MustApply(&fsm.StartRun{Request: saltpeter.StartRequest{Job: job, Key: "k"}})

@@ -96,8 +96,8 @@ func (c *Committer) proposeIfAllMembersSupport(
 	return result, err
 }
 
-// ProposeWithMembers commits cmd from inside a callback of Members.HoldMembers. members is the list that the callback
-// received. Elsewhere, use [Committer.Propose].
+// ProposeWithMembers is like [Committer.Propose], but for use inside a Members.HoldMembers callback. Pass it the list
+// of members that the callback received.
 func (c *Committer) ProposeWithMembers(
 	ctx context.Context, members []cluster.Member, prio cluster.Priority, env fsm.Envelope, cmd fsm.Command,
 ) (any, error) {
@@ -111,8 +111,8 @@ func (c *Committer) ProposeWithMembers(
 	return c.proposeWithRetry(ctx, prio, env, cmd)
 }
 
-// CheckMembersSupport returns an error that wraps ErrTooOld if a member other than ownID does not support the given
-// command code. records holds the members' versions. featureName appears in the error message.
+// CheckMembersSupport checks that all other cluster members support the given command code. It looks up their versions
+// in the node records. If a member lacks support, the error wraps ErrTooOld and mentions featureName.
 func CheckMembersSupport(
 	members []cluster.Member, records []fsm.NodeRecord, ownID string, code fsm.Code, featureName string,
 ) error {

@@ -39,7 +39,7 @@ func (c *StateChangeNotifier) Record(change fsm.Change) {
 	sleep.NotifyNonBlocking(c.wake)
 }
 
-// takePending returns the pending changes and clears them. It also wakes the goroutines that wait for such changes.
+// takePending returns the pending changes and clears them. It also wakes the goroutines that are waiting for a change.
 func (c *StateChangeNotifier) takePending() fsm.Change {
 	c.mu.Lock()
 	defer c.mu.Unlock()

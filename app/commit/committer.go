@@ -91,8 +91,8 @@ func (c *Committer) proposeWithRetry(
 	}
 }
 
-// LeaderEnvelope returns the envelope (metadata) for a command that the leader itself issues. The envelope includes the
-// Raft term. The state machine uses the term to reject the command once a later leader has committed anything.
+// LeaderEnvelope returns the metadata for a command that the leader itself issues. The metadata includes the Raft term,
+// so that the state machine can reject the command if a newer leader has already committed anything.
 func (c *Committer) LeaderEnvelope(term uint64) fsm.Envelope {
 	return fsm.Envelope{Millis: c.Wall().UnixMilli(), Term: term, Actor: "schedule", Origin: "node " + c.Roster.Name}
 }

@@ -33,7 +33,7 @@ func (c *Committer) Leadership(term uint64) *Leadership { return &Leadership{c, 
 // Term returns the Raft term of this leadership.
 func (l *Leadership) Term() uint64 { return l.term }
 
-// Envelope returns the envelope (metadata) for the commands of this leader term.
+// Envelope returns the metadata to attach to commands that the leader proposes in this term.
 func (l *Leadership) Envelope() fsm.Envelope { return l.committer.LeaderEnvelope(l.term) }
 
 // Propose commits cmd, unless a later leader has taken over. It returns scheduler.ErrNotLeading if this node is no
@@ -109,8 +109,8 @@ func (l *Leadership) Retry(ctx context.Context, runs []uint64) error {
 	return nil
 }
 
-// StartPlanned triggers the manual runs that users planned for this time, given by their IDs. Each one either starts or
-// is recorded as skipped.
+// StartPlanned starts manual runs that users requested in advance and that are now due. A run that can't start is
+// recorded as skipped.
 func (l *Leadership) StartPlanned(ctx context.Context, ids []string) error {
 	for _, part := range Split(ids, estimateStringSize) {
 		if _, err := l.Propose(ctx, cluster.High, &fsm.StartPlanned{IDs: part}); err != nil {
@@ -120,8 +120,8 @@ func (l *Leadership) StartPlanned(ctx context.Context, ids []string) error {
 	return nil
 }
 
-// CatchUp runs a job on machines that were unreachable at its scheduled time. It uses only as many of the machines as
-// fit into one log entry. machines must not be empty.
+// CatchUp runs a job on machines that were unreachable when the job was due. The list of machines must not be empty. If
+// the list is too long for one Raft log entry, the excess machines are left out.
 func (l *Leadership) CatchUp(ctx context.Context, job string, machines []string) error {
 	firstPart := Split(machines, estimateStringSize)[0]
 	_, err := l.Propose(ctx, cluster.Normal, &fsm.CatchUp{Job: job, Machines: firstPart})
@@ -135,8 +135,8 @@ func (l *Leadership) SetTargets(ctx context.Context, run uint64, machines []salt
 	return err
 }
 
-// SetTargetsAndLaunch does the work of SetTargets, and of LaunchBatch for the first batch, with one commit less. If a
-// member is too old for that, it only sets the targets and returns a nil launch.
+// SetTargetsAndLaunch sets a run's machines and launches the first batch, in a single commit. If a cluster member is
+// too old to support this, it only sets the machines and returns a nil launch.
 func (l *Leadership) SetTargetsAndLaunch(
 	ctx context.Context, run uint64, machines []saltpeter.ResolvedMachine,
 ) (*saltpeter.Launch, error) {
@@ -146,8 +146,9 @@ func (l *Leadership) SetTargetsAndLaunch(
 	return launched.Launch, err
 }
 
-// proposeTargets commits a run's machines, in as many commands as needed, and returns the result of the last one. If
-// launchFirstBatch is true, the last command also records the launch of the first batch.
+// proposeTargets commits the list of a run's machines. It splits a long list across several Raft commands, and returns
+// the result of the last command. If launchFirstBatch is true, that command also records that the first batch of
+// machines is being launched.
 func (l *Leadership) proposeTargets(
 	ctx context.Context, run uint64, machines []saltpeter.ResolvedMachine, launchFirstBatch bool,
 ) (result any, err error) {
@@ -188,8 +189,8 @@ func (l *Leadership) proposeBatchLaunch(ctx context.Context, cmd fsm.Command) (*
 	return result.(fsm.BatchLaunched).Launch, nil
 }
 
-// Report commits the output and results that were reported for targets. Unlike the leader's own decisions, a report is
-// accepted even after a leader change, because it stays true.
+// Report commits the output and results that machines have reported. These are facts rather than decisions of the
+// leader, so they are accepted even if the leader has changed.
 func (l *Leadership) Report(ctx context.Context, reports []saltpeter.Report) error {
 	for _, part := range Split(reports, estimateReportSize) {
 		_, err := l.committer.Propose(ctx, cluster.Low, l.committer.WrapperEnvelope(), &fsm.Report{Reports: part})
@@ -225,8 +226,8 @@ func (l *Leadership) EndRun(ctx context.Context, run uint64, state saltpeter.Run
 	return err
 }
 
-// PullMarks rewinds the jobs' schedules after a clock ran ahead. A job's mark is the last scheduled time that it has
-// handled. Marks after maxTick (in Unix seconds) are moved back to maxTick.
+// PullMarks rewinds the jobs' schedules, to recover from a clock that ran ahead. Each job has a mark, which is the last
+// scheduled time that was handled. Any mark later than maxTick is set to maxTick (Unix seconds).
 func (l *Leadership) PullMarks(ctx context.Context, maxTick int64) error {
 	_, err := l.Propose(ctx, cluster.Normal, &fsm.PullMarks{To: maxTick})
 	return err

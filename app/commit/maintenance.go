@@ -17,11 +17,11 @@ type maintenanceEntry struct {
 	name  string
 }
 
-// Maintain starts and ends maintenance windows to match wanted, the list from the configuration files. If isComplete is
-// false, the list may lack entries, so Maintain ends no windows.
+// Maintain starts and ends maintenance windows so that they match the wanted list, which comes from the configuration
+// files. If isComplete is false, that list may lack entries, so no windows are ended.
 //
-// Activating a configuration normally sets its windows. Maintain is for files that can't be activated because of
-// errors, and for wildcard or group windows that had to wait until all members supported them.
+// Normally, windows are set when a configuration is activated. Maintain is needed if errors in the files prevent the
+// activation. It also starts wildcard and group windows once all members support them.
 func (l *Leadership) Maintain(ctx context.Context, wanted saltpeter.FileMaintenance, isComplete bool) error {
 	toStart, toEnd := diffMaintenance(l.committer.view().Windows(), wanted)
 	for _, part := range Split(toStart, estimateMaintenanceSize) {
@@ -40,8 +40,8 @@ func (l *Leadership) Maintain(ctx context.Context, wanted saltpeter.FileMaintena
 	return nil
 }
 
-// diffMaintenance returns the maintenance to start and to end, so that the current windows match the configuration
-// files. It ignores windows that did not come from the files.
+// diffMaintenance compares the current maintenance windows with the configuration files, and returns which windows must
+// start and which must end. It ignores windows that did not come from the files.
 func diffMaintenance(
 	windows []saltpeter.Window, fromFiles saltpeter.FileMaintenance,
 ) (toStart, toEnd []maintenanceEntry) {
@@ -91,7 +91,7 @@ func toFileMaintenance(entries []maintenanceEntry) (fm saltpeter.FileMaintenance
 	return fm
 }
 
-// addTo adds the entry to the field of fm that matches its scope.
+// addTo adds the entry to the given FileMaintenance. The entry's scope selects the field, such as Machines or Jobs.
 func (e maintenanceEntry) addTo(fm *saltpeter.FileMaintenance) {
 	switch e.scope {
 	case saltpeter.ScopeMachine:

@@ -62,8 +62,8 @@ func ProposeViaLeader[Result any](
 	return res, err
 }
 
-// ProposeViaLeaderWithRetryFlag is like [ProposeViaLeader], but also reports whether the request had to be sent again.
-// If so, a rejection may only mean that the first attempt already succeeded.
+// ProposeViaLeaderWithRetryFlag is like [ProposeViaLeader], but also reports whether the request was retried. A retry
+// can be rejected just because the first attempt already succeeded.
 func ProposeViaLeaderWithRetryFlag[Result any](
 	ctx context.Context, c *peer.Client, actor saltpeter.Actor, cmd fsm.Command,
 ) (res Result, retried bool, err error) {

@@ -129,8 +129,8 @@ func (l *Leadership) PutDefinitions(
 	return digests, nil
 }
 
-// prepareDefinitions returns the name and digest of each job. It also returns the commands that store those definitions
-// that are not in the replicated state yet.
+// prepareDefinitions returns the name and digest of each job. If some job definitions are not in the replicated state
+// yet, it also returns the commands that will store them.
 func prepareDefinitions(
 	view *fsm.View, jobs []*saltpeter.Job,
 ) (digests []saltpeter.JobDigest, missing []*fsm.PutDefinitions, err error) {

@@ -19,8 +19,8 @@ import (
 // as fsm.Rules3. A field that needs newer rules has a "since" struct tag, which gives a command code and the name of
 // the feature. The functions in this file upgrade the rules before such a field is used.
 
-// upgradeFSMRulesIfNeeded enables the state machine features that value uses. If a member is too old for one, the error
-// names the member and the feature.
+// upgradeFSMRulesIfNeeded enables the state machine features that the given value needs. If a cluster member is too old
+// to support a feature, it returns an error that names the member and the feature.
 func (c *Committer) upgradeFSMRulesIfNeeded(ctx context.Context, env fsm.Envelope, value any) error {
 	newest, feature := since.NewestFieldInUse(value)
 	needed := fsm.Code(newest)
@@ -35,10 +35,11 @@ func (c *Committer) upgradeFSMRulesIfNeeded(ctx context.Context, env fsm.Envelop
 	return err
 }
 
-// requestFSMRulesUpgrade asks the leader to enable the state machine features that the given values use.
+// requestFSMRulesUpgrade asks the leader to enable any newer state machine features that the given values need. Call it
+// before sending the values in a command.
 //
-// Call it before sending the values in a command. A leader that is too old rejects this request, but would silently
-// drop the command's unknown fields.
+// If the leader is too old, this call fails. Without the call, such a leader would silently ignore the fields that it
+// doesn't know.
 func requestFSMRulesUpgrade(ctx context.Context, c *peer.Client, actor saltpeter.Actor, values ...any) error {
 	newest, feature := 0, ""
 	for _, v := range values {
@@ -60,7 +61,8 @@ func requestFSMRulesUpgrade(ctx context.Context, c *peer.Client, actor saltpeter
 	return err
 }
 
-// UpgradeToNewestRules switches the state machine to the newest version of its behavior that all members support.
+// UpgradeToNewestRules activates the newest rules that all members support. The rules are a numbered version of the
+// state machine's behavior.
 func (l *Leadership) UpgradeToNewestRules(ctx context.Context) error {
 	view := l.committer.view()
 	members := l.committer.Members.Members()
@@ -87,8 +89,8 @@ func (l *Leadership) UpgradeToNewestRules(ctx context.Context) error {
 	return nil
 }
 
-// UpgradeRulesForConfig enables the state machine features that the jobs and settings in files use. If a member is too
-// old for one, the error wraps ErrTooOld.
+// UpgradeRulesForConfig enables the state machine features that the given configuration needs. If a member's version is
+// too old for a feature, the error wraps ErrTooOld.
 func (l *Leadership) UpgradeRulesForConfig(ctx context.Context, files *config.Result) error {
 	for _, j := range files.Jobs {
 		if err := l.committer.upgradeFSMRulesIfNeeded(ctx, l.Envelope(), j); err != nil {

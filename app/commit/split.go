@@ -2,8 +2,8 @@ package commit
 
 import "github.com/syscollective/saltpeter"
 
-// maxPartBytes limits the size of the list in one command. It leaves room for the command's other fields in a log
-// entry, which holds 256 KiB.
+// maxPartBytes limits the size of each part that Split makes from a list. A part must fit into a 256 KiB Raft log
+// entry, together with the other fields of its command.
 const maxPartBytes = 200 << 10
 
 // Split divides a list into consecutive parts that each fit into one command. The size function returns an element's

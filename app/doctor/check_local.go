@@ -15,8 +15,8 @@ import (
 // wrappers on its own host. The checks in this file run those wrappers in self-check mode, in which a wrapper inspects
 // its environment, prints a report and exits.
 
-// maxLocalSelfChecks limits how many wrappers check themselves on this host at the same time. It is also the maximum
-// number of wrapper binaries that checkLocalWrappers checks.
+// maxLocalSelfChecks limits how many wrapper self-checks can run on this host at once. It also limits the number of
+// wrapper binaries tested by checkLocalWrappers.
 const maxLocalSelfChecks = 8
 
 // localWrapperSelfCheck is one run of a wrapper binary on this host, in which the wrapper checks its own environment.
@@ -75,8 +75,8 @@ func (d *Doctor) checkSimulatedMachines(ctx context.Context, f *findings, machin
 	}
 }
 
-// runLocalSelfChecks runs the given wrapper self-checks, a few at a time, and fills in their out and err fields. urls
-// lists the gateways that the wrappers try to reach.
+// runLocalSelfChecks runs the given wrapper self-checks, a few at a time, and stores the outcome in each element of
+// selfChecks. The wrappers try to reach the gateways at the given URLs.
 func (d *Doctor) runLocalSelfChecks(ctx context.Context, selfChecks []localWrapperSelfCheck, urls []string) {
 	ctx, cancel := context.WithTimeout(ctx, selfCheckTimeout)
 	defer cancel()
@@ -97,7 +97,8 @@ func (d *Doctor) runLocalSelfChecks(ctx context.Context, selfChecks []localWrapp
 	}
 }
 
-// newSimulatedMachineChecker returns a checker that treats the output of a local self-check as a machine's reply.
+// newSimulatedMachineChecker returns a checker for a simulated machine. The output of the local wrapper's self-check
+// stands in for the machine's reply.
 func (d *Doctor) newSimulatedMachineChecker(f *findings, c *localWrapperSelfCheck, machine string) *machineChecker {
 	m := &machineInfo{ID: machine, Reply: &saltclient.Reply{Return: saltclient.Return{Stdout: string(c.out)}}}
 	return &machineChecker{findings: f, machine: m, wrapperPath: c.path, requestedAt: d.Wall(), simulated: true}

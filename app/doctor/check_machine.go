@@ -162,8 +162,8 @@ func (c *machineChecker) hasCachedGrainsAndPillar() bool {
 	return false
 }
 
-// mastersWithKeyStatus lists the Salt masters on which the machine's key has a status that predicate accepts. It
-// returns their names separated by commas, or "" if there are none.
+// mastersWithKeyStatus returns a comma-separated list of Salt masters, or "" if none match. A master matches if the
+// predicate returns true for the status of the machine's key on that master.
 func (c *machineChecker) mastersWithKeyStatus(predicate func(saltclient.KeyStatus) bool) string {
 	var masters []string
 	for master, s := range c.machine.KeyStatus {

@@ -26,7 +26,7 @@ import (
 // diagnoseTimeout limits a whole diagnosis. It is shorter than spctl's default timeout.
 const diagnoseTimeout = 27 * time.Second
 
-// maxServerHosts limits how many different values of the jobs' saltpeter_server_host setting a diagnosis checks.
+// maxServerHosts is the maximum number of distinct hosts to check from the jobs' saltpeter_server_host settings.
 const maxServerHosts = 8
 
 // Doctor diagnoses the Salt masters, machines and wrappers of a cluster. All fields are required.
@@ -66,8 +66,8 @@ func (d *Doctor) Diagnose(ctx context.Context, machines []string) (api.Health, e
 	return f.Health(), nil
 }
 
-// runChecks checks the given machines. If includeCluster is true, it also runs the cluster-wide checks, concurrently,
-// and returns their findings in f.
+// runChecks checks the given machines. If includeCluster is true, it runs the cluster-wide checks at the same time. The
+// first return value holds the cluster-wide findings.
 func (d *Doctor) runChecks(
 	ctx context.Context, includeCluster bool, machines []string,
 ) (f findings, machineChecks []api.Check, err error) {
@@ -155,7 +155,7 @@ type findings struct{ health.Findings }
 const (
 	// noHint is the hint of a finding that offers no advice.
 	noHint = ""
-	// allNodes is the node name of a finding that is not about a single node.
+	// allNodes is used in place of a node name when a finding is not specific to one node.
 	allNodes = ""
 )
 
@@ -164,7 +164,8 @@ func (f *findings) addOK(check, format string, args ...any) {
 	f.Add(api.LevelOK, check, allNodes, noHint, format, args...)
 }
 
-// addProblem adds a warning or failure for the cluster. hint says how to fix the problem that format describes.
+// addProblem adds a warning or failure that applies to the whole cluster. The format and args arguments describe the
+// problem, and hint says how to fix it.
 func (f *findings) addProblem(level, check, hint, format string, args ...any) {
 	f.Add(level, check, allNodes, hint, format, args...)
 }

@@ -88,8 +88,8 @@ func (d *Doctor) DiagnoseMachines(ctx context.Context, machines []string) ([]api
 	return f.Findings, nil
 }
 
-// findMasterWithSilentMinions returns a Salt master that may be the reason why a machine does not respond, because none
-// of that master's minions do. It returns nil if there is no such master.
+// findMasterWithSilentMinions looks for a Salt master to blame when a machine does not respond. It returns one of the
+// machine's masters that gets no response from any minion, or nil if no master is to blame.
 func findMasterWithSilentMinions(
 	acceptedKeyByMaster map[string][]byte, masters []saltclient.MasterState,
 ) (silent *saltclient.MasterState) {
@@ -117,8 +117,8 @@ func (d *Doctor) pingMachines(ctx context.Context, machines []string) ([]string,
 	return d.Salt.Client.Ping(ctx, machines)
 }
 
-// requestSelfChecks asks the wrapper on each machine to check itself. It returns the path of the wrapper binary that it
-// ran, and the replies by machine.
+// requestSelfChecks asks the wrapper on each machine to check itself. It returns the path of the wrapper binary that
+// was checked, and each machine's reply.
 func (d *Doctor) requestSelfChecks(
 	ctx context.Context, settings *saltpeter.Settings, machines []string,
 ) (path string, replies map[string]saltclient.Reply, err error) {

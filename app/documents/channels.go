@@ -21,8 +21,8 @@ type channelConfig struct {
 	outputOnly bool   // deliver job output, instead of all other events
 }
 
-// channelConfigForFeedReader returns the notification channel to which the named reader of the change feed delivers
-// events. It returns nil if the reader belongs to no channel.
+// channelConfigForFeedReader looks up a notification channel by the name of its change feed reader. It returns the
+// channel's configuration, or nil if no channel has such a reader.
 func channelConfigForFeedReader(settings *saltpeter.Settings, readerName string) destinationConfig {
 	for i := range settings.Channels {
 		c := &settings.Channels[i]

@@ -19,8 +19,9 @@ type destinationConfig interface {
 	minInterval() time.Duration
 }
 
-// builtinDestinations lists the destinations for events other than notification channels. The key is the name of the
-// reader that delivers the events. The function finds the destination in the settings, or returns nil if it is not set.
+// builtinDestinations lists the places to which events can be delivered, such as Elasticsearch. Notification channels
+// are not included. Each key names the event reader for one destination. Each function returns that destination's
+// configuration, or nil if it is not configured.
 //
 // Package fsm stores the position of each reader, so a new entry needs a change there too.
 var builtinDestinations = map[string]func(s *saltpeter.Settings) destinationConfig{

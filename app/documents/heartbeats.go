@@ -9,7 +9,8 @@ import (
 	"github.com/syscollective/saltpeter/sinks/notify"
 )
 
-// heartbeatURLDestination is the destination that requests a job's heartbeat_url after each successful run.
+// heartbeatURLDestination is an event destination. It sends an HTTP request to a job's heartbeat_url after each
+// successful run.
 type heartbeatURLDestination struct{}
 
 func (heartbeatURLDestination) minInterval() time.Duration { return time.Second }

@@ -32,8 +32,8 @@ func (c ClusterLeadership) Known(digest string) bool {
 	return c.Roster.State.View().HasAppliedConfigDigest(digest)
 }
 
-// Have implements [Leadership]. It reports how widely the configuration files with the given digest have spread among
-// the members. activeDigest identifies the files of the active configuration.
+// Have reports whether all or most members have the configuration files with the given digest. The second argument is
+// the digest of the active configuration's files. Have implements [Leadership].
 func (c ClusterLeadership) Have(digest, activeDigest string) MembersWithSameFiles {
 	members := c.Members()
 	// Clusters that haven't activated Rules2 don't record when files arrive. Assume that the files are newer.

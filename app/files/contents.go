@@ -23,7 +23,7 @@ const (
 	maintenanceSection = "saltpeter_maintenance"
 )
 
-// shortDigestBytes is how many bytes of each SHA-256 digest a configDigests map keeps.
+// shortDigestBytes is the length to which the SHA-256 digests in configDigests are truncated.
 const shortDigestBytes = 8
 
 // revisionDigests returns the digests of the jobs, settings and maintenance windows in a configuration revision.

@@ -150,8 +150,8 @@ func (f *Files) Digest() string {
 	return r.Digest
 }
 
-// JobLocation returns the file and line that define a job, such as "jobs.yaml:2". It returns "" if the files don't
-// contain the job, or define it differently.
+// JobLocation returns the file and line that define a job, such as "jobs.yaml:2". It returns "" if the configuration
+// files have no job with the given name and digest.
 func (f *Files) JobLocation(job string, definition saltpeter.Digest) string {
 	r, _ := f.latestFiles()
 	for _, j := range r.Jobs {

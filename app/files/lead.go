@@ -20,8 +20,8 @@ const (
 	// schedulerPollInterval is how often a new leader tries to activate its configuration files while it waits for its
 	// scheduler to start.
 	schedulerPollInterval = 10 * time.Millisecond
-	// blockedRetryInterval is how often the leader checks again whether it may activate configuration files that it has
-	// had to hold back.
+	// blockedRetryInterval is how often the leader tries again to activate its configuration files while their
+	// activation is blocked.
 	blockedRetryInterval = 2 * time.Second
 	// failedRetryInterval is how long the leader waits after an error before it tries again to activate its
 	// configuration files.
@@ -34,8 +34,8 @@ type Leadership interface {
 	Active() *saltpeter.Revision
 	// Known reports whether configuration files with this digest were ever active.
 	Known(digest string) bool
-	// Have reports whether all or most members have configuration files with the given digest. activeDigest identifies
-	// the files of the active configuration.
+	// Have reports how widely the configuration files with the given digest have spread: to all members, to a majority,
+	// or to fewer. activeDigest is the digest of the active configuration's files.
 	Have(digest, activeDigest string) MembersWithSameFiles
 	// Announce tells the cluster that this node has configuration files with this digest.
 	Announce(ctx context.Context, digest string) error
@@ -45,8 +45,8 @@ type Leadership interface {
 	// baseRevision is the number of the revision to replace, or 0 if there is none. userName is the user who requested
 	// the change, if any.
 	Activate(ctx context.Context, files *config.Result, baseRevision uint64, userName string) error
-	// Maintain starts and ends maintenance windows to match m, without changing the rest of the configuration. If
-	// isComplete is false, m may lack entries, so Maintain ends no windows.
+	// Maintain starts and ends maintenance windows to match the list in m. It leaves the rest of the configuration
+	// unchanged. If isComplete is false, the list may be partial, so existing windows are not ended.
 	Maintain(ctx context.Context, m saltpeter.FileMaintenance, isComplete bool) error
 }
 
@@ -70,7 +70,7 @@ type activationReasons struct {
 	by       string // the user who made the request
 }
 
-// merge returns the reasons in r combined with those of a user's request.
+// merge adds the reasons from a user's request to those in r, and returns the combination.
 func (r activationReasons) merge(request activationReasons) activationReasons {
 	r.forced = r.forced || request.forced
 	r.useFiles = r.useFiles || request.useFiles
@@ -91,7 +91,7 @@ const (
 )
 
 // ActivateAtStartup activates configuration files that were edited while all nodes were down. Call it before the
-// scheduler starts. Otherwise the scheduler could make up for the missed runs of a job that has been deleted.
+// scheduler starts, so that the scheduler doesn't run overdue jobs that have been deleted from the files.
 func (f *Files) ActivateAtStartup(ctx context.Context, leader Leadership) {
 	if f.triedAtStartup || time.Since(f.openedAt) > startupActivationPeriod {
 		return
@@ -190,8 +190,8 @@ func (f *Files) requestActivation(request activationReasons) {
 	f.queuedRequests = f.queuedRequests.merge(request)
 }
 
-// takeActivationRequests empties the queue of requests to activate the configuration files. It returns them merged into
-// one.
+// takeActivationRequests returns the pending requests to activate the configuration files, merged into a single value,
+// and clears them.
 func (f *Files) takeActivationRequests() activationReasons {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -66,8 +66,8 @@ func (f *Files) UnmergedProblems() []saltpeter.Problem {
 	return f.latest.Problems
 }
 
-// fileProblems returns the problems in the files' contents, with duplicates merged and without the offending lines. The
-// caller must hold f.mu.
+// fileProblems returns the problems found in the configuration files. It merges duplicates, and omits the source line
+// that each problem quotes. The caller must hold f.mu.
 func (f *Files) fileProblems() []saltpeter.Problem {
 	out := config.CondenseProblems(f.latest.Problems)
 	for i := range out {

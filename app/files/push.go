@@ -82,8 +82,8 @@ func (p Pusher) Push(ctx context.Context, actor saltpeter.Actor, req api.ConfigP
 	return out, nil
 }
 
-// Reload calls [Files.Reload] on the leader. For a dry run, it adds an estimate of how much history the files' settings
-// would delete.
+// Reload calls [Files.Reload] on the leader. For a dry run, it also estimates how much history would be deleted under
+// the new settings.
 func (p Pusher) Reload(ctx context.Context, req ReloadRequest) (api.FilesRead, error) {
 	out, err := p.Files.Reload(ctx, req)
 	p.Files.stateMu.Lock()
@@ -123,8 +123,8 @@ func newInvalidFilesError(files *config.Result) error {
 	return e
 }
 
-// newOutdatedFilesError returns the error for pushed files that are based on baseRevision, although another revision is
-// now active. The error lists what the push would change, and which newer edits it would undo.
+// newOutdatedFilesError returns the error for a configuration push that is not based on the active revision. The error
+// lists what the push would change, and which newer edits the push would undo.
 func newOutdatedFilesError(view *fsm.View, baseRevision uint64, changes *api.ConfigChanges) error {
 	active := view.Revision()
 	if active.Number == 0 || baseRevision > active.Number {

@@ -22,7 +22,7 @@ type ReloadRequest struct {
 	From uint64 `cbor:",omitempty"`
 }
 
-// maxReloadListBytes limits the size of the list of problems in a Reload response, and that of the list of changes. The
+// maxReloadListBytes limits the size of each of the two lists in a Reload response: the problems and the changes. The
 // response must fit into one message between nodes.
 const maxReloadListBytes = 200 << 10
 
@@ -106,8 +106,8 @@ func (f *Files) waitForActivationAttempt(ctx context.Context) (active bool, err 
 	}
 }
 
-// unappliedChanges returns what the configuration files would change in the active configuration, as of the last time
-// the two were compared. It returns nil if the files have errors.
+// unappliedChanges returns the differences between the configuration files and the active configuration, as of the last
+// comparison. It returns nil if the files have errors.
 func (f *Files) unappliedChanges() *api.ConfigChanges {
 	f.stateMu.Lock()
 	defer f.stateMu.Unlock()

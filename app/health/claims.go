@@ -11,8 +11,8 @@ import (
 // maxClaimSamples is how many measurements of the scheduler's lag the leader keeps.
 const maxClaimSamples = 1000
 
-// ClaimStats measures the scheduler's lag, which is the delay between a run's scheduled time and its creation. (The log
-// entry that creates a run is called a claim.) ClaimStats also tracks how long this node has been the leader.
+// ClaimStats measures how long after their scheduled time runs are created ("claimed"). It also tracks how long this
+// node has been the leader.
 type ClaimStats struct {
 	mu          sync.Mutex // guards the fields below
 	leaderSince time.Time  // zero if this node is not the leader
@@ -33,8 +33,9 @@ func (c *ClaimStats) EndLeaderTerm() {
 	c.leaderSince = time.Time{}
 }
 
-// Record measures how late the scheduler created runs. Each claim is a request to create a run, and results[i] is the
-// outcome of claims[i]. claimedMillis is the time of the claims, in Unix milliseconds.
+// Record notes how long after its scheduled time each new run was created. A claim is the scheduler's request to create
+// a run, and results[i] is the outcome of claims[i]. claimedMillis is when the requests were made, in Unix
+// milliseconds.
 func (c *ClaimStats) Record(claimedMillis int64, claims []saltpeter.Claim, results []saltpeter.ClaimResult) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -52,8 +53,9 @@ func (c *ClaimStats) Record(claimedMillis int64, claims []saltpeter.Claim, resul
 	}
 }
 
-// Stats returns how long this node has been the leader, the number of lag samples, and their 99th percentile in
-// milliseconds. All results are zero if this node is not the leader.
+// Stats returns how long this node has been the leader, and how late it has created scheduled runs. The claims result
+// is the number of runs measured, and p99 is their 99th percentile delay in milliseconds. All results are zero if this
+// node is not the leader.
 func (c *ClaimStats) Stats() (leaderFor time.Duration, claims int, p99 int64, isLeader bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

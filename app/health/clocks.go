@@ -97,8 +97,9 @@ func (c *ClockSkewMonitor) Watch(ctx context.Context) error {
 	return nil
 }
 
-// handleClockSkew transfers leadership if result shows that this node's clock is too far off, and reports whether it
-// did. If no other node can take over, it records the warning that Problem returns.
+// handleClockSkew transfers leadership if the comparison shows that this node's clock is too far off. It reports
+// whether leadership was transferred. If no other node can take over, it stores a warning for
+// [ClockSkewMonitor.Problem] to return.
 func (c *ClockSkewMonitor) handleClockSkew(ctx context.Context, result clockComparison) (transferred bool) {
 	if !result.skewed {
 		c.problem.Store(nil)
@@ -134,7 +135,8 @@ type clockComparison struct {
 	noQuorum  bool          // no majority of the voters responded
 }
 
-// inconclusive reports whether comparing the clocks again might produce a clearer result.
+// inconclusive reports whether the clock comparison is worth repeating. That is the case if it lacked a quorum, or if
+// it found clock skew but no node to take over as leader.
 func (r clockComparison) inconclusive() bool { return r.noQuorum || (r.skewed && r.successor == "") }
 
 // measureClockSkew compares this node's clock with those of the other voters.
@@ -159,8 +161,9 @@ func (c *ClockSkewMonitor) measureClockSkew(ctx context.Context) clockComparison
 	return evaluateClockSkew(offsets, voters)
 }
 
-// evaluateClockSkew decides whether this node's clock is too far off and, if so, which voter should take over. offsets
-// holds how far each other voter's clock is ahead of this node's, by node ID.
+// evaluateClockSkew decides whether this node's clock is too far off and, if so, which voter should take over as
+// leader. The offsets map has an entry for each of the other voters, by node ID. A positive offset means that the
+// voter's clock is ahead of this node's.
 func evaluateClockSkew(offsets map[string]time.Duration, voters int) clockComparison {
 	ahead, err := offsetFromMedian(withOwnOffset(offsets), voters)
 	switch {
@@ -181,9 +184,9 @@ func evaluateClockSkew(offsets map[string]time.Duration, voters int) clockCompar
 	return clockComparison{skewed: true, ahead: ahead, successor: best}
 }
 
-// Agreed returns how far this node's clock is ahead of the median of the voters' clocks. It fails if no majority agrees
-// on the time, or if [ClockSkewMonitor.Problem] has a warning. If this node is the only voter, there is nothing to
-// compare, and alone is true.
+// Agreed compares this node's clock with the median of the voters' clocks, and returns how far ahead this node is. It
+// fails if no majority agrees on the time, or if [ClockSkewMonitor.Problem] reports a problem. The alone result is true
+// if there are no other voters to compare with.
 //
 // Agreed implements scheduler.ClockComparer.
 func (c *ClockSkewMonitor) Agreed(ctx context.Context) (ahead time.Duration, alone bool, err error) {
@@ -207,9 +210,10 @@ func (c *ClockSkewMonitor) Offset(ctx context.Context) (ahead time.Duration, ok 
 	return -medianOf(withOwnOffset(offsets)), len(offsets) > 0
 }
 
-// queryClockOffsets returns how far each other voter's clock is ahead of this node's, by node ID. Voters that don't
-// respond in time are omitted. After each response, it calls stopEarly with the offsets so far, and stops waiting if
-// the result is true.
+// queryClockOffsets asks the other voters for their clocks. It returns how far ahead of this node each clock is, by
+// node ID. Voters that don't respond in time are omitted.
+//
+// The stopEarly function is called after each response, with the offsets so far. It can return true to end the wait.
 func (c *ClockSkewMonitor) queryClockOffsets(
 	ctx context.Context, others []cluster.Member, stopEarly func(map[string]time.Duration) bool,
 ) map[string]time.Duration {
@@ -259,10 +263,11 @@ func withOwnOffset(others map[string]time.Duration) []time.Duration {
 	return append(slices.Collect(maps.Values(others)), 0)
 }
 
-// offsetFromMedian returns how far this node's clock is ahead of the median of the voters' clocks. It fails unless a
-// majority of the voters is close to that median.
+// offsetFromMedian returns how far this node's clock is ahead of the median clock of the Raft voters. It returns an
+// error if no majority of the voters is close to the median.
 //
-// offsets holds how far each voter's clock is ahead of this node's. It must include a zero for this node.
+// Each element of the offsets slice is a voter's time minus this node's time. The slice must include a zero for this
+// node.
 func offsetFromMedian(offsets []time.Duration, voters int) (time.Duration, error) {
 	n := len(offsets)
 	if n <= voters/2 {

@@ -29,8 +29,8 @@ const (
 	// maxReserveBytes is the most disk space that a node holds back for emergencies. It is enough for a snapshot, and
 	// for hours of log entries without job output.
 	maxReserveBytes = 64 << 20
-	// minFreeBytesForOutput is the free disk space that a node needs to accept job output. On a small disk,
-	// MinFreeDiskPercent of the disk is enough.
+	// minFreeBytesForOutput is the free disk space that a node needs to accept job output. A small disk needs only
+	// MinFreeDiskPercent percent of its size to be free.
 	minFreeBytesForOutput = 4 * maxReserveBytes
 )
 
@@ -198,7 +198,8 @@ func minFreeBytes(total uint64) uint64 {
 	return min(minFreeBytesForOutput, total*MinFreeDiskPercent/100)
 }
 
-// hasAmpleSpace reports whether a disk could hold back its emergency reserve and still accept job output for a while.
+// hasAmpleSpace reports whether a disk has enough free space for both the emergency reserve file and a good amount of
+// job output.
 func hasAmpleSpace(free, total uint64) bool {
 	return free > minFreeBytes(total)+2*reserveFileSize(total)
 }

@@ -9,8 +9,8 @@ import (
 // limits for each of them from the size of the disks.
 
 const (
-	// minOutputBytes is how much job output is kept even on a full disk. Deleting so little would not solve the
-	// problem.
+	// minOutputBytes is how much job output is kept even when the disk is full. Deleting this last bit of output would
+	// not free enough space to help.
 	minOutputBytes = 16 << 20
 	// outputDiskDivisor sets the automatic limit for job output to a tenth of the smallest disk. The automatic limit
 	// can apply only if the user has not set output_total.
@@ -19,18 +19,18 @@ const (
 	// would slow down searches.
 	maxAutoOutputBytes = 8 << 30
 
-	// minFeedBytes is how many bytes of events the change feed may keep even on the smallest disk.
+	// minFeedBytes is a floor for the change feed's size limit. A small disk reduces the limit, but never below this
+	// value.
 	minFeedBytes = 32 << 20
 	// feedDiskDivisor limits the change feed to a sixteenth of the smallest disk.
 	feedDiskDivisor = 16
 )
 
-// StorageLimits returns how many bytes of job output and of events (the change feed) the cluster may store, given the
-// disks of its nodes. A result of 0 means that the configured limit applies: output_total for output, and feed_total
-// for feed.
+// StorageLimits returns how many bytes of job output and of feed events the cluster may store, based on its nodes'
+// disks. A limit of 0 means that the configured setting (output_total or feed_total) applies.
 //
-// The output limit can exceed output_total only if mayRaiseOutput is true. If a node's lack of space lowers the output
-// limit, node is the ID of that node.
+// The output limit can exceed output_total only if mayRaiseOutput is true. If a shortage of disk space lowers the
+// output limit, the node result names the node that is short of space.
 func StorageLimits(
 	hosts map[string]HostReport, settings *saltpeter.Settings, mayRaiseOutput bool,
 ) (output, feed int64, node string) {
@@ -38,8 +38,9 @@ func StorageLimits(
 	return output, feedLimitForDisks(hosts, settings), node
 }
 
-// outputLimitForDisks returns the limit for job output in bytes, or 0 if the output_total setting applies. If a node's
-// lack of space lowers the limit, node is the ID of that node.
+// outputLimitForDisks adapts the limit on stored job output to the nodes' disks. It returns the new limit in bytes, or
+// 0 if the output_total setting applies unchanged. If the limit was lowered, it also returns the ID of the node with
+// the least space.
 func outputLimitForDisks(
 	hosts map[string]HostReport, settings *saltpeter.Settings, mayRaise bool,
 ) (override int64, node string) {
@@ -69,7 +70,8 @@ func outputLimitForDisks(
 	return override, node
 }
 
-// feedLimitForDisks returns the limit for the change feed in bytes, or 0 if the feed_total setting applies.
+// feedLimitForDisks returns a reduced size limit for the change feed, in bytes, if some host's disk is too small for
+// the feed_total setting. It returns 0 if no reduction is needed.
 func feedLimitForDisks(hosts map[string]HostReport, settings *saltpeter.Settings) (override int64) {
 	limit := uint64(settings.FeedTotal) //nolint:gosec // never negative
 	for _, host := range hosts {

@@ -30,8 +30,8 @@ func (v Voters) transferTo(ctx context.Context, id string) error {
 	return err
 }
 
-// pickSuccessorByFreeSpace returns the ID of the other voter with the most free disk space. It considers only voters
-// that have ample space and a correct clock, and returns "" if there is none.
+// pickSuccessorByFreeSpace picks the voter with the most free disk space to take over from this node as leader. Voters
+// with low disk space or a wrong clock don't qualify. It returns "" if no other voter qualifies.
 func (v Voters) pickSuccessorByFreeSpace(ctx context.Context) (id string) {
 	others := v.otherVoters()
 	reports := v.Reports.QueryAll(ctx, others)

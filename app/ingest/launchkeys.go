@@ -80,10 +80,11 @@ func (k *LaunchKeys) Secrets(id saltpeter.LaunchID) (token, pin string, err erro
 	return token, caPin.String(), nil
 }
 
-// LocalMachineKey returns the private key with which a simulated machine proves its identity during a launch. All nodes
-// derive the same private key from a cluster key, and name is that cluster key's ID.
+// LocalMachineKey returns the private key that a simulated machine uses to prove its identity during a launch. The
+// private key is derived from a cluster key, so it is the same on all nodes. The returned name is the ID of that
+// cluster key.
 //
-// ok is false if this node lacks the cluster key, or if any member is too old to derive keys.
+// ok is false if this node lacks the cluster key, or if any member's version is too old to derive keys.
 func (k *LaunchKeys) LocalMachineKey(
 	launch saltpeter.LaunchID, machine string,
 ) (name string, key ed25519.PrivateKey, ok bool) {

@@ -26,8 +26,8 @@ import (
 type Scheduler interface {
 	// Contact records a sign of life from the target's wrapper.
 	Contact(ref saltpeter.TargetRef)
-	// Doubts reports whether the wrapper that was allowed to run the target's command has been silent for so long that
-	// its machine may have rebooted.
+	// Doubts reports whether the target's machine may have rebooted. It suspects a reboot if the wrapper got permission
+	// to run the command, and has now been silent for too long.
 	Doubts(ref saltpeter.TargetRef) bool
 }
 
@@ -148,8 +148,8 @@ func (l *Leader) Start(ctx context.Context, req saltpeter.GrantRequest) (saltpet
 	return resp, nil
 }
 
-// lookupGrantDecision tries to answer a wrapper's request for permission to start, without committing anything. decided
-// is false if the request has to be committed.
+// lookupGrantDecision tries to answer a wrapper's request for permission to start, without writing to the Raft log. If
+// it returns decided == false, the caller must commit the request to get an answer.
 func (l *Leader) lookupGrantDecision(
 	ctx context.Context, ref saltpeter.TargetRef, info *saltpeter.WrapperInfo, nonce saltpeter.Nonce,
 ) (outcome fsm.GrantResult, decided bool, err error) {

@@ -40,8 +40,8 @@ func (l LeaderClient) Lock(ctx context.Context, refusal saltpeter.LockRefusal) e
 	return err
 }
 
-// Heard forwards heartbeats to the leader. refs lists the targets whose wrappers sent them. Heard also passes refs to
-// the Alive callback.
+// Heard tells the leader that the wrappers of the given targets have sent heartbeats. It also passes the targets to the
+// Alive callback.
 func (l LeaderClient) Heard(ctx context.Context, refs []saltpeter.TargetRef) error {
 	l.Alive(refs)
 	_, err := peer.AskLeader[struct{}](ctx, l.Peers, peer.Heartbeats, refs)

@@ -19,12 +19,12 @@ const (
 	// chunksExemptFromLimit is how many chunks of output a command may send before the rate limit applies. Most
 	// commands send fewer.
 	chunksExemptFromLimit = 1000
-	// chunkInterval is the shortest average time between a command's chunks of output that the rate limit allows.
+	// chunkInterval sets the rate limit for a command's output. On average, a command may send one chunk per interval.
 	chunkInterval = 50 * time.Millisecond
 	// chunkBurst is how many chunks of output the rate limit allows a command to send at once.
 	chunkBurst = 500
-	// largeChunkBytes is the size from which a chunk of output is exempt from the rate limit. The job's output_limit
-	// already bounds the number of such chunks.
+	// largeChunkBytes is the minimum size of an output chunk that bypasses the rate limit. Large chunks need no rate
+	// limit, because the job's output_limit already bounds their number.
 	largeChunkBytes = 4 << 10
 )
 
@@ -83,8 +83,8 @@ func (l *Leader) throttleReport(view *fsm.View, report *saltpeter.Report) (resul
 	return result
 }
 
-// outputRateLimitCost returns how many chunks to charge to the rate limit for a wrapper's update. nextSeq is the
-// sequence number that the update has if it arrives in order.
+// outputRateLimitCost returns the cost of a wrapper's update for the output rate limit, in chunks. nextSeq is the
+// sequence number that is expected next.
 func outputRateLimitCost(update *saltpeter.Update, nextSeq uint64) int {
 	if update.Seq == 0 {
 		return 0
@@ -105,9 +105,10 @@ func maxStoredOutputBytes(view *fsm.View, ref saltpeter.TargetRef) uint64 {
 	return 0
 }
 
-// keepUpdatesBeforeOutput returns the updates that may be committed while the disk has no room for output. It leaves
-// out the first update that carries output, and all numbered updates after it. postponed is true if there was any
-// output.
+// keepUpdatesBeforeOutput returns the updates that may be committed while the disk has no room for output. These are
+// the updates before the first one that carries output, plus any later ones without a sequence number.
+//
+// postponed is true if any update carries output.
 func keepUpdatesBeforeOutput(updates []saltpeter.Update) (kept []saltpeter.Update, postponed bool) {
 	for i := range updates {
 		if len(updates[i].Data) > 0 {

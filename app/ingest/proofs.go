@@ -19,8 +19,8 @@ type ProofVerifier struct {
 	fileKeys, saltKeys wsgateway.IdentityVerifier
 }
 
-// NewProofVerifier returns a ProofVerifier. settings returns the active settings, and barrier blocks until this node
-// has caught up with the leader. fileKeys verifies simulated machines, and saltKeys verifies Salt minions.
+// NewProofVerifier returns a ProofVerifier. The barrier function must block until this node has caught up with the
+// leader. Simulated machines are verified with fileKeys, and Salt minions with saltKeys.
 func NewProofVerifier(
 	settings func() *saltpeter.Settings, barrier func(context.Context) error,
 	fileKeys, saltKeys wsgateway.IdentityVerifier,

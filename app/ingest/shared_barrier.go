@@ -20,8 +20,8 @@ func SharedBarrier(barrier func(context.Context) error) func(context.Context) er
 	return (&barrierCoalescer{barrier: barrier}).wait
 }
 
-// barrierCoalescer combines concurrent requests for a Raft barrier into one call. The first caller makes the call.
-// Others can join it only until it starts, because a barrier that began earlier could miss writes that they must see.
+// barrierCoalescer lets concurrent callers share one Raft barrier, which the first caller performs. A caller never
+// joins a barrier that has already started, because that barrier could miss writes that the caller must see.
 type barrierCoalescer struct {
 	barrier func(context.Context) error
 

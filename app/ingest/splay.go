@@ -10,12 +10,12 @@ import (
 // Normally the machine is launched only after that delay, or its wrapper waits by itself. Old wrappers can't do that,
 // and ask for permission to start at once. The leader then tells them to ask again later.
 
-// maxOldWrapperDelay is the longest time for which the leader can make an old wrapper wait before it starts its
-// command. After this time, an old wrapper stops asking for permission.
+// maxOldWrapperDelay is how long an older version of the wrapper keeps asking for permission to start its command. The
+// leader can't delay the command any longer than this.
 const maxOldWrapperDelay = 14 * time.Minute
 
-// remainingSplayDelay returns how much longer a target must wait because of its job's splay, a separate delay for each
-// machine. A result of zero or less means that the target may start now.
+// remainingSplayDelay returns how much of a target's splay is left. The splay is a start delay that differs from
+// machine to machine. A result of zero or less means that the target may start now.
 func (l *Leader) remainingSplayDelay(target *saltpeter.Target) time.Duration {
 	run, job, ok := lookupRunAndJob(l.options.State.View(), target.Ref)
 	if !ok || target.State != saltpeter.Launched {

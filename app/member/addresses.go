@@ -64,8 +64,8 @@ func (m *Membership) addressesToJoin(ctx context.Context) (out []string) {
 	return out
 }
 
-// expandAddress returns one address for each IP address of the host in addr. Unless the host resolves to several IP
-// addresses, the result is just addr.
+// expandAddress resolves the host in a host:port address. If the host has several IP addresses, it returns an ip:port
+// address for each of them. Otherwise it returns only the original address.
 func (m *Membership) expandAddress(ctx context.Context, addr string) []string {
 	host, port, err := net.SplitHostPort(addr)
 	if err != nil {

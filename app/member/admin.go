@@ -26,8 +26,8 @@ func (o *ClusterAdmin) Init(ctx context.Context, by saltpeter.Actor, force bool)
 	return out, nil
 }
 
-// Moved forces the cluster to accept this node's new address. It acts on a user's assurance that the node has really
-// moved, and that no other node runs on a copy of its data directory.
+// Moved forces the cluster to accept this node's new address. The user must have confirmed that the node has really
+// moved, and that no other node is using a copy of its data directory.
 func (o *ClusterAdmin) Moved(ctx context.Context, by saltpeter.Actor) (api.Member, error) {
 	if o.Membership.Standing != Clustered {
 		return api.Member{}, saltpeter.Errorf(saltpeter.CodeConflict,

@@ -141,10 +141,10 @@ func (a *Admitter) TransferLeadership(ctx context.Context, req AdminRequest) (Ad
 	return AdminResponse{}, nil
 }
 
-// ForgetFormerMembers deletes the records of all nodes that are not members from the replicated state. These are
-// removed or rejected nodes, including any whose removal was interrupted by a crash.
+// ForgetFormerMembers deletes removed and rejected nodes from the replicated state. This includes nodes whose removal
+// was interrupted by a crash.
 //
-// It does nothing while any member is too old to support the deletion.
+// It does nothing until every member runs a version that supports the deletion.
 func (a *Admitter) ForgetFormerMembers(ctx context.Context, env fsm.Envelope) error {
 	if len(nonMemberIDs(a.Node.Members(), a.Roster.State.View().Nodes())) == 0 {
 		return nil

@@ -86,20 +86,23 @@ func (a *Announcer) commitRecord(ctx context.Context, self fsm.NodeRecord) {
 	}
 }
 
-// minAnnouncedIndexAge is how long a node waits before it announces that its Raft log has reached an index.
+// minAnnouncedIndexAge is how long a node waits before it tells the cluster that its Raft log has grown to a certain
+// length.
 //
-// If the node later starts with a shorter log than it announced, the cluster rejects it as an outdated copy. The wait
-// allows a whole cluster to start from disk backups that were taken at slightly different times.
+// The cluster rejects a node that restarts with a shorter log than it announced. Thanks to the delay, all nodes can be
+// restored from disk backups that were taken at slightly different times.
 const minAnnouncedIndexAge = time.Hour
 
-// trailingAppliedIndex tracks a Raft log index that this node applied at least minAnnouncedIndexAge ago.
+// trailingAppliedIndex remembers how far this node had applied the Raft log some time ago. The remembered index is at
+// least minAnnouncedIndexAge old.
 type trailingAppliedIndex struct {
 	aged        uint64    // an index that is old enough to announce
 	candidate   uint64    // the index that replaces aged once it is old enough too
 	candidateAt time.Time // when candidate was recorded
 }
 
-// update takes the index that this node has applied by now, and returns an earlier one that is old enough to announce.
+// update records the Raft index that this node has currently applied. It returns an earlier index that is at least
+// minAnnouncedIndexAge old, or 0 if there is none yet.
 func (t *trailingAppliedIndex) update(now time.Time, applied uint64) (aged uint64) {
 	if now.Sub(t.candidateAt) >= minAnnouncedIndexAge {
 		t.aged = t.candidate

@@ -87,8 +87,8 @@ func (m *Membership) Faults() []string {
 	return faults
 }
 
-// unconfirmedAddressFaults returns a message if the other members have not confirmed this node's address yet, and
-// otherwise nil. Until they do, the node can't take part in elections.
+// unconfirmedAddressFaults returns a fault message while this node is waiting for the other members to confirm its
+// address. During that time, the node can't take part in elections. It returns nil once the address is confirmed.
 func (m *Membership) unconfirmedAddressFaults() []string {
 	if reason := m.node.Status().Silent; reason != "" {
 		return []string{reason}
@@ -155,7 +155,7 @@ func (m *Membership) identifyNodes(ctx context.Context, addrs []string) map[stri
 	return peer.AskAllWithin(ctx, identifyTimeout, nodes, identify)
 }
 
-// isOwnResponse reports whether this node's request reached this very process.
+// isOwnResponse reports whether resp came from this process, which means that the node sent its request to itself.
 func (m *Membership) isOwnResponse(resp joinResponseOrError) bool {
 	return resp.err == nil && resp.Instance != "" && resp.Instance == m.node.Instance()
 }

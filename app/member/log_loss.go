@@ -12,8 +12,8 @@ import (
 // not vote, because it could elect a leader that lacks committed data. This file detects two ways of forgetting: the
 // log was deleted, or the data directory was replaced by an older copy.
 
-// checkAndRecordRaftLogExists returns an error if this node once had a Raft log and has lost it. To be able to tell, it
-// records in node.json when the log first has entries.
+// checkAndRecordRaftLogExists returns an error if this node has lost its Raft log. The first time that it finds entries
+// in the log, it notes this in node.json. Later calls use that note to detect the loss.
 func (m *Membership) checkAndRecordRaftLogExists() error {
 	if m.Standing != Clustered {
 		return nil
@@ -54,7 +54,8 @@ func (m *Membership) checkLogNotOutdated() error {
 	return nil
 }
 
-// newDataLossError returns the error for a member that has lost log entries that it had acknowledged.
+// newDataLossError returns an error saying that this node has lost acknowledged log entries. The error's hint explains
+// how to rejoin the cluster.
 func (m *Membership) newDataLossError(format string, args ...any) error {
 	return saltpeter.Errorf(saltpeter.CodeConflict, format, args...).
 		WithHint("on another node: %s; then empty this data directory and start with --join",

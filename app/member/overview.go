@@ -152,8 +152,8 @@ func (o *ClusterAdmin) tryToCatchUp(ctx context.Context) {
 	_ = o.Peers.Barrier(ctx) // without a leader, the caller reports what this node knows
 }
 
-// memberStatus builds a member's status from its record in the replicated state and from its own report. The leader's
-// report is the reference for the member's lag and clock offset.
+// memberStatus builds a member's status from its replicated record and its health report. It computes the member's lag
+// and clock offset relative to the leader's health report.
 func memberStatus(
 	m cluster.Member, record fsm.NodeRecord, report, leader health.Report, isLeader bool,
 ) api.ClusterMember {

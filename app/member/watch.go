@@ -60,8 +60,8 @@ func (m *Membership) mayHaveBeenRemoved() bool {
 	return lostContact && !justStarted
 }
 
-// askWhetherRemoved asks the other nodes whether this node was removed from the cluster, and why. If they reject it for
-// another reason, it records that reason for [Membership.Problem].
+// askWhetherRemoved asks the other nodes whether this node was removed from the cluster, and why. If they reject this
+// node for some other reason, that reason is saved for [Membership.Problem].
 func (m *Membership) askWhetherRemoved(ctx context.Context) (removed bool, reason string) {
 	wasUnconfirmed := isAddressUnconfirmed(m.node.Status())
 

@@ -15,14 +15,14 @@ import (
 // each node takes a Raft snapshot that no longer refers to the retired files, and deletes them.
 
 const (
-	// maxRetiredBytes is how many bytes of obsolete files may await deletion before compaction pauses. The files that
-	// replace them are at most half as large.
+	// maxRetiredBytes limits the total size of obsolete files that are waiting to be deleted. Compaction pauses at this
+	// limit. The compacted copies of those files take at most half as much space.
 	maxRetiredBytes = 256 << 20
 	// cleanupSnapshotInterval is the usual minimum time between Raft snapshots that are taken to free disk space. Such
 	// snapshots are costly, because each one writes the whole replicated state.
 	cleanupSnapshotInterval = time.Minute
-	// smallCleanupSnapshotInterval is the minimum time between Raft snapshots if a snapshot would write more bytes than
-	// it frees.
+	// smallCleanupSnapshotInterval is the minimum time between Raft snapshots when there is little disk space to gain.
+	// It applies if the snapshot would be larger than the files that it lets the node delete.
 	smallCleanupSnapshotInterval = time.Hour
 	// maxCompactDuration limits one round of compaction. The leader starts a round every five seconds. The pause
 	// between rounds gives a lagging node time to fetch the rewritten segments.
@@ -43,8 +43,8 @@ func NewCompactor(state *fsm.Store, lowOnSpace func() bool) Compactor {
 	return Compactor{state, lowOnSpace}
 }
 
-// Compact reclaims disk space, by proposing to rewrite the output's storage files (segments) where that is worthwhile.
-// It stops when no such file is left, or after maxCompactDuration.
+// Compact reclaims the disk space of deleted output. It proposes Raft commands that rewrite the storage files, until no
+// file is worth rewriting or maxCompactDuration has passed.
 func (c Compactor) Compact(ctx context.Context, leader Leadership) error {
 	store := c.state.Output()
 	deadline := time.Now().Add(maxCompactDuration)
@@ -67,8 +67,10 @@ func (c Compactor) Compact(ctx context.Context, leader Leadership) error {
 	return nil
 }
 
-// cleanUpDeletionMarkers proposes one compaction if the markers that record deleted output take too much space. Call it
-// only once per round, because a loop could rewrite one segment after another.
+// cleanUpDeletionMarkers proposes one compaction if deletion markers take too much space. These markers record which
+// output was deleted.
+//
+// Call it only once per round of compaction. Repeated calls could rewrite one segment file after another.
 func cleanUpDeletionMarkers(ctx context.Context, leader Leadership, store *outlog.Store) error {
 	from, to, ok := store.NextDeletionMarkerCleanup()
 	if !ok {
@@ -78,7 +80,8 @@ func cleanUpDeletionMarkers(ctx context.Context, leader Leadership, store *outlo
 	return err
 }
 
-// mustWaitForDeletion reports whether compaction must pause until the files that it has replaced are deleted.
+// mustWaitForDeletion reports whether compaction must pause until the old files from earlier compactions have been
+// deleted.
 func (c Compactor) mustWaitForDeletion() bool {
 	if c.bytesAwaitingDeletion() >= maxRetiredBytes {
 		return true

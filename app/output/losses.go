@@ -30,7 +30,7 @@ type Leadership interface {
 	Propose(ctx context.Context, prio cluster.Priority, c fsm.Command) (any, error)
 }
 
-// LossTracker finds the storage files (segments) that no member has, and marks them as lost.
+// LossTracker detects storage files (segments) that are missing on every cluster member, and marks them as lost.
 type LossTracker struct {
 	segments SegmentReplicator
 	// missingInOutput and missingInFeed count, for each segment, the consecutive checks in which all members lacked it.
@@ -42,8 +42,8 @@ func (s SegmentReplicator) NewLossTracker() *LossTracker {
 	return &LossTracker{segments: s}
 }
 
-// AbandonLost gives up on the storage files (segments) that no member has, so that the nodes stop waiting for them. The
-// leader calls it periodically. It abandons nothing unless all members respond.
+// AbandonLost finds the segment files that are missing from every cluster member, and marks them as lost so that nodes
+// stop waiting for them. It does nothing unless all members respond. The leader calls it periodically.
 func (l *LossTracker) AbandonLost(ctx context.Context, leader Leadership) error {
 	s := l.segments
 	for _, isFeed := range []bool{outputSegments, feedSegments} {
@@ -70,8 +70,8 @@ func (l *LossTracker) AbandonLost(ctx context.Context, leader Leadership) error 
 	return nil
 }
 
-// findLostSegments asks all members which segments they lack. It returns the segments that have now been missing on all
-// members for enough consecutive calls.
+// findLostSegments asks all members which storage files (segments) they lack, and returns the ones that are lost. A
+// segment is lost once several consecutive calls have found it missing on every member.
 func (l *LossTracker) findLostSegments(ctx context.Context, isFeed bool) (lost []fsm.LostSegment) {
 	s := l.segments
 	allMembers := append([]string{s.roster.ID}, s.peers.OtherNodeIDs()...)
@@ -133,8 +133,8 @@ func (s SegmentReplicator) CheckRemoval(ctx context.Context, leaving cluster.Mem
 		WithHint("%s", hint)
 }
 
-// findSegmentsMissingOnAll returns the segments that all the given members lack. It returns nil if any member does not
-// respond, because that member may have every segment.
+// findSegmentsMissingOnAll returns the segments that are missing on every one of the given nodes. It returns nil if a
+// node does not respond, because that node may have the segments.
 func (s SegmentReplicator) findSegmentsMissingOnAll(ctx context.Context, isFeed bool, ids []string) []fsm.LostSegment {
 	var missingOnAll []fsm.LostSegment
 	for i, id := range ids {
@@ -177,8 +177,8 @@ func intersectSegments(x, y []fsm.LostSegment) (out []fsm.LostSegment) {
 	return out
 }
 
-// missingSegmentsRequest asks a node which storage files (segments) it lacks. Feed selects the files that hold events,
-// instead of those that hold job output.
+// missingSegmentsRequest asks a node which storage files (segments) it is missing. If Feed is true, the request is
+// about the files that store events. If Feed is false, it is about the files that store job output.
 type missingSegmentsRequest struct {
 	Feed bool `cbor:"1,keyasint,omitempty"`
 }

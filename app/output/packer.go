@@ -21,8 +21,8 @@ import (
 // A run is "new" if it was unfinished when this node became the leader, or started later. All other runs are "old".
 
 const (
-	// newRunsPackTimeLimit is how long one call of Pack may spend on runs that ended since this node became the leader.
-	// Pack checks the limit before each run.
+	// newRunsPackTimeLimit limits the time that one call to Pack spends on new runs. A run is new if it ended after
+	// this node became the leader. Pack checks the limit before each run.
 	newRunsPackTimeLimit = 3 * time.Second
 	// oldRunsPackTimeLimit is how long one call of Pack may spend on runs that ended before this node became the
 	// leader.
@@ -95,8 +95,8 @@ func (p *Packer) Pack(ctx context.Context, leader Leadership) error {
 	return err
 }
 
-// queueRuns queues the runs that were created since the last call. If no old runs are queued, it also queues the next
-// batch of those.
+// queueRuns adds newly created runs to p.newQueue. If p.oldQueue is empty, it also refills that queue with the next
+// batch of older runs.
 func (p *Packer) queueRuns(view *fsm.View) {
 	const noBound = 0
 
@@ -109,8 +109,8 @@ func (p *Packer) queueRuns(view *fsm.View) {
 	}
 }
 
-// packQueuedRunOutput takes runs from *queue and packs their output, until the queue is empty or timeLimit has passed.
-// If a run needs another look later, it is appended to *recheckLater.
+// packQueuedRunOutput merges the output of each run in the queue, and removes the run from the queue. It stops when the
+// queue is empty or timeLimit has passed. Runs that must be checked again are appended to *recheckLater.
 func (p *Packer) packQueuedRunOutput(
 	ctx context.Context, leader Leadership, queue, recheckLater *[]uint64, timeLimit time.Duration,
 ) error {
@@ -145,7 +145,8 @@ func (p *Packer) packQueuedRunOutput(
 	return p.flushPackedOutput(ctx, leader)
 }
 
-// flushPackedOutput proposes the command in p.pending, unless it is empty, and starts a new one.
+// flushPackedOutput proposes the p.pending command to the cluster, and resets p.pending. An empty command is not
+// proposed.
 func (p *Packer) flushPackedOutput(ctx context.Context, leader Leadership) error {
 	cmd := p.pending
 	p.pending = fsm.PackOutput{}

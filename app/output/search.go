@@ -25,8 +25,8 @@ type Scanner struct {
 // NewScanner returns a Scanner for a state machine. It starts no goroutines.
 func NewScanner(state *fsm.Store) *Scanner { return &Scanner{state: state} }
 
-// Scan searches the stored output, from the newest storage file (segment) to the oldest. It passes the matches to
-// scan's callbacks, and returns the number of files that were too damaged to read.
+// Scan searches the stored output files, newest first, and passes the matches to the request's callbacks. It returns
+// the number of files that were too damaged to read.
 //
 // If this node has not fetched all files yet, Scan fails with CodeUnavailable. Clients then try the next node.
 func (s *Scanner) Scan(ctx context.Context, scan *grep.ScanRequest) (unreadable int, err error) {

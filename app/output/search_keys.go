@@ -16,10 +16,10 @@ import (
 //
 // Output is stored in files called segments. A segment is "mixed" if it holds both ordinary and restored output.
 
-// storageKeyRange is the lowest and the highest key under which one segment file stores the output of a run.
+// storageKeyRange is the inclusive range of keys that hold a run's output in one segment file.
 type storageKeyRange struct{ low, high uint64 }
 
-// runsByStorageKey tells a search which run's output is stored under which key.
+// runsByStorageKey maps keys in the output store to the runs that produced the output. It is used by searches.
 type runsByStorageKey struct {
 	restored restoredRuns
 	// highestOrdinaryRun holds, for each mixed segment, the highest run number among the output that was not restored.
@@ -27,7 +27,7 @@ type runsByStorageKey struct {
 	highestOrdinaryRun map[storageKeyRange]uint64
 }
 
-// indexRunsByStorageKey builds the mapping from storage keys to run numbers that a search needs. It has to read segment
+// indexRunsByStorageKey builds an index that tells a search which run is stored under each storage key. It reads output
 // files only if some output was restored from a backup.
 func (s *Scanner) indexRunsByStorageKey(
 	ctx context.Context, view *fsm.View, store *outlog.Store, scan *grep.ScanRequest,
@@ -81,8 +81,8 @@ func (s *Scanner) indexRunsByStorageKey(
 	return index, err
 }
 
-// newestRunInSegment returns the highest run number from scan.MinRun to scan.MaxRun that a segment file may contain. It
-// returns 0 if the file contains none of these runs.
+// newestRunInSegment returns the number of the newest run that may have output in a segment file. It considers only
+// runs between scan.MinRun and scan.MaxRun, and returns 0 if there is none.
 func (k runsByStorageKey) newestRunInSegment(segment storageKeyRange, scan *grep.ScanRequest) (newest uint64) {
 	// Consider the ordinary output, whose keys are run numbers.
 	highestRun := k.highestOrdinaryRun[segment]
@@ -104,15 +104,15 @@ func (k runsByStorageKey) newestRunInSegment(segment storageKeyRange, scan *grep
 	return newest
 }
 
-// restoredRuns lists the runs whose output was restored from a backup, sorted by the key under which that output is
-// stored.
+// restoredRuns lists the runs whose output was restored from a backup. It is sorted by each run's key in the output
+// store.
 type restoredRuns []restoredRun
 
 // restoredRun pairs a run's number with the key under which its restored output is stored.
 type restoredRun struct{ key, num uint64 }
 
 // loadRestoredRuns returns the runs whose output was restored from a backup. Listing them is expensive, so the result
-// is cached until the epoch changes, as it does after a restore.
+// is cached until view.Epoch changes. Every restore changes the epoch.
 func (s *Scanner) loadRestoredRuns(view *fsm.View) restoredRuns {
 	s.mu.Lock()
 	defer s.mu.Unlock()

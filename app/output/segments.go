@@ -66,15 +66,15 @@ func NewSegmentReplicator(
 	return SegmentReplicator{state: state, peers: peers, roster: roster, log: log}
 }
 
-// WithSpaceLimit returns a copy of s that does not fetch job output while the disk has no room for it. available
+// WithSpaceLimit returns a copy of s that fetches job output only while the disk has room for it. The given function
 // returns how many more bytes may be stored.
 func (s SegmentReplicator) WithSpaceLimit(available func() uint64) SegmentReplicator {
 	s.available = available
 	return s
 }
 
-// MissingCount returns how many storage files (segments) this node still has to fetch. The result is 0 only if they
-// have all been fetched and indexed.
+// MissingCount returns how many storage files this node still has to fetch. It returns at least 1 until every file has
+// been both fetched and indexed.
 func (s SegmentReplicator) MissingCount() (n int) {
 	for _, isFeed := range []bool{outputSegments, feedSegments} {
 		store := s.segmentStore(isFeed)

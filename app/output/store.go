@@ -21,7 +21,7 @@ type Store struct {
 	changes *commit.StateChangeNotifier
 }
 
-// NewStore returns the Store of a state machine.
+// NewStore returns a Store that reads the command output held by the given state machine.
 func NewStore(state *fsm.Store, peers *peer.Client, changes *commit.StateChangeNotifier) Store {
 	return Store{state: state, peers: peers, changes: changes}
 }

@@ -16,9 +16,10 @@ type LeaderKind Kind
 var (
 	// Hello asks the leader for the list of runs that a newly connected wrapper should execute.
 	Hello = LeaderKind{1, cluster.High}
-	// Start asks the leader for a wrapper's permission to start its command.
+	// Start is the request that asks the leader whether a wrapper may start its command.
 	Start = LeaderKind{2, cluster.High}
-	// Resume asks the leader where a wrapper that has reconnected should continue.
+	// Resume asks the leader how much of a wrapper's work on a run is already recorded, so that the wrapper can
+	// continue after it reconnects.
 	Resume = LeaderKind{3, cluster.High}
 	// Report delivers the output and results of commands to the leader.
 	Report = LeaderKind{4, cluster.Low}

@@ -142,8 +142,8 @@ func (c *Connections) buildLaunchPublication(
 	return c.newPublicationBuilder().Publication(launch, job, window)
 }
 
-// buildStandbyPublication returns the Salt command (publication) that starts a job's wrappers before the job is due.
-// The wrappers connect at different times within spread.
+// buildStandbyPublication returns the Salt command that starts a job's wrappers before the job is due. The wrappers
+// stagger their connections over the given duration.
 func (c *Connections) buildStandbyPublication(
 	job *saltpeter.Job, spread time.Duration,
 ) (*saltclient.Publication, error) {
@@ -161,8 +161,8 @@ func (c *Connections) newPublicationBuilder() *saltclient.PublicationBuilder {
 	}
 }
 
-// NewQueryID returns a random Salt job ID for a request that starts no command, such as a ping. The ID avoids those of
-// the launches on the given machines, because a minion ignores an ID that it has seen before.
+// NewQueryID returns a random Salt job ID for a request that starts no command, such as a ping. A minion ignores an ID
+// that it has seen before, so NewQueryID avoids the IDs that launched commands on the given machines.
 func (c *Connections) NewQueryID(machines []string) saltpeter.LaunchID {
 	view := c.opts.State.View()
 	for {

@@ -10,8 +10,8 @@ import (
 	"github.com/syscollective/saltpeter/scheduler"
 )
 
-// Launcher returns the launcher that starts commands under the given settings. It uses either Salt or machines that are
-// simulated on this host. The result is nil if the settings select Salt but no master is available.
+// Launcher returns the launcher that the settings select: either Salt, or a simulation of machines on this host. It
+// returns nil if the settings select Salt but no master is available.
 func (c *Connections) Launcher(settings *saltpeter.Settings) scheduler.Launcher {
 	switch {
 	case settings.Launcher == saltpeter.LauncherLocal:
@@ -54,8 +54,8 @@ func (c *Connections) newLocalLauncher(settings *saltpeter.Settings) *local.Laun
 	})
 }
 
-// CheckLocalWrapper tests whether the wrapper binary at path would work on a machine that this host simulates. It runs
-// the wrapper's self-check. See local.Launcher.Check.
+// CheckLocalWrapper runs the self-check of the wrapper binary at the given path, for a machine that is simulated on
+// this host. See local.Launcher.Check.
 func (c *Connections) CheckLocalWrapper(
 	ctx context.Context, path, machine string, urls []string, pin string,
 ) ([]byte, error) {
@@ -86,8 +86,8 @@ var errDirectStartUnsupported = saltpeter.Errorf(saltpeter.CodeInvalid,
 	"start: direct is not supported by this version: leave it out (sp_wrapper starts the command), "+
 		"or set use_wrapper: false (Salt alone runs it)")
 
-// Resolve returns the machines that a job matches. It rejects a job with the setting "start: direct" before anything is
-// launched, because that mode needs the wrapper from the Python version of Saltpeter.
+// Resolve returns the machines that a job matches. It returns an error if the job uses a wrapper and sets "start:
+// direct". Only the wrapper of the older, Python version of Saltpeter supports that mode.
 func (l saltLauncher) Resolve(
 	ctx context.Context, job saltpeter.Job, subset []string, needUp bool,
 ) ([]saltpeter.ResolvedMachine, error) {

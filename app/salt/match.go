@@ -82,7 +82,8 @@ func pingMachines(ctx context.Context, launcher scheduler.Launcher, machines []s
 	return up, err
 }
 
-// addLocalMatches evaluates the target expression in result against the simulated machines, and adds the matches.
+// addLocalMatches finds the simulated machines that match the expression result.Targets, and adds them to
+// result.Machines.
 func addLocalMatches(ctx context.Context, launcher scheduler.Launcher, result *api.Matched) error {
 	const needUp = false
 	job := saltpeter.Job{TargetType: result.TargetType, Targets: result.Targets}
@@ -99,7 +100,8 @@ func addLocalMatches(ctx context.Context, launcher scheduler.Launcher, result *a
 	return nil
 }
 
-// addSaltMatches asks the Salt masters to evaluate the target expression in result, and adds the matches.
+// addSaltMatches asks the Salt masters which machines match result.Targets, and appends those machines to
+// result.Machines.
 func (c *Connections) addSaltMatches(ctx context.Context, result *api.Matched) error {
 	matches, failed, err := c.Client.MatchMinions(ctx, saltclient.TargetExpression{
 		Type: result.TargetType, Text: result.Targets,

@@ -104,7 +104,8 @@ func toAPIMasters(states []saltclient.MasterState) (out []api.SaltMaster) {
 	return out
 }
 
-// flagMastersWithSilentMinions adds a problem or a note to each Salt master that works but whose minions don't respond.
+// flagMastersWithSilentMinions adds a warning to the status of a Salt master if the master itself works, but none of
+// its minions respond.
 func flagMastersWithSilentMinions(masters []api.SaltMaster) {
 	anyResponsive := slices.ContainsFunc(masters, func(m api.SaltMaster) bool { return m.Problem == "" && !m.Silent })
 	for i := range masters {

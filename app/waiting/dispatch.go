@@ -17,13 +17,14 @@ const (
 	// initialSyncTimeout is how long a new leader may delay launches while it waits for the nodes to report their
 	// standby wrappers. The time counts from when it became the leader.
 	initialSyncTimeout = 300 * time.Millisecond
-	// dispatchTimeout is how long the leader waits for a node to pass a launch on to its wrappers. Some wrappers may
-	// receive the launch despite a timeout. The leader finds out when they ask for permission to start.
+	// dispatchTimeout is how long the leader waits for a node to forward a launch request to the node's wrappers. Even
+	// after a timeout, some wrappers may get the request. The leader finds that out when those wrappers ask for
+	// permission to start.
 	dispatchTimeout = time.Second
 )
 
-// Hand starts a run through the standby wrappers that already wait on the machines in launch. It returns the targets
-// that it definitely did not reach. Hand implements scheduler.StandbyWrappers.
+// Hand starts a run by sending it to the wrappers that are already waiting on its machines. It returns the targets that
+// definitely did not receive the run. Hand implements scheduler.StandbyWrappers.
 func (r *LeaderRegistry) Hand(
 	ctx context.Context, place string, launch *saltpeter.Launch, run saltpeter.LaunchedRun,
 ) (missed []uint32) {
@@ -72,8 +73,8 @@ func (r *LeaderRegistry) splitLaunchByNode(
 	return dispatches, missed
 }
 
-// newestStandbyPerHost picks the standby wrappers that receive a machine's launch: the newest one on each host. entries
-// holds the machine's wrappers, the newest first.
+// newestStandbyPerHost returns the newest standby wrapper on each host. The given wrappers must all have the same
+// machine name, and must be sorted newest first.
 func newestStandbyPerHost(entries []registeredStandbyWrapper) []registeredStandbyWrapper {
 	if len(entries) < 2 {
 		return entries
@@ -91,8 +92,9 @@ func newestStandbyPerHost(entries []registeredStandbyWrapper) []registeredStandb
 	return newest
 }
 
-// waitForInitialSync waits briefly for the nodes to report their standby wrappers, if this node has only just become
-// the leader. It returns true in that case, even if some nodes fail to report.
+// waitForInitialSync gives the nodes a short time to report their standby (pre-started) wrappers to a new leader. It
+// returns true if this node has only just become the leader, even if some reports never arrive. At any other time, it
+// returns false without waiting.
 func (r *LeaderRegistry) waitForInitialSync(ctx context.Context) bool {
 	r.mu.Lock()
 	ready := r.ready
@@ -110,7 +112,8 @@ func (r *LeaderRegistry) waitForInitialSync(ctx context.Context) bool {
 	return true
 }
 
-// dispatchToNode sends a node its share of a launch, and returns the targets that definitely did not receive it.
+// dispatchToNode forwards a launch to a node, for the machines that are connected to that node. It returns the indexes
+// of the targets that definitely did not receive the launch.
 func (r *LeaderRegistry) dispatchToNode(ctx context.Context, node string, dispatch *Dispatch) []uint32 {
 	callCtx, cancel := context.WithTimeout(ctx, dispatchTimeout)
 	defer cancel()

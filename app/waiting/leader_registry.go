@@ -37,8 +37,8 @@ type LeaderRegistry struct {
 	lastSeq  uint64 // seq of the wrapper that was added last
 }
 
-// machineAndWrapperPath identifies a group of interchangeable standby wrappers. They run on the same machine and have
-// the same place, which is usually the path of the wrapper binary (see scheduler.Prestarter).
+// machineAndWrapperPath is the key for a group of interchangeable standby wrappers on one machine. The place field is
+// usually the path of the wrapper binary (see scheduler.Prestarter).
 type machineAndWrapperPath struct{ machine, place string }
 
 // registeredStandbyWrapper describes one standby wrapper and the node that it is connected to.
@@ -85,8 +85,8 @@ func (r *LeaderRegistry) Lead(ctx context.Context) error {
 	return nil
 }
 
-// Waits reports whether the machine has a standby wrapper that is ready for a command. The wrapper must match place,
-// which is usually the path of the wrapper binary.
+// Waits reports whether a wrapper is already running on the machine and waiting for a command. The place argument
+// selects the wrapper, usually by the path of its binary.
 //
 // Waits implements scheduler.StandbyWrappers.
 func (r *LeaderRegistry) Waits(machine, place string) bool {
@@ -101,8 +101,8 @@ func (r *LeaderRegistry) HandleUpdate(_ context.Context, update StandbyListUpdat
 	return UpdateResponse{Again: needsFullList, Stay: r.Stay()}, nil
 }
 
-// applyUpdateAndNotify applies a node's update, and calls r.Came if it adds any wrappers. It returns false if the
-// update can't be applied. The node must then send its full list of wrappers.
+// applyUpdateAndNotify applies an update to one node's list of standby wrappers, and reports any new wrappers to the
+// r.Came callback. It returns false if the update can't be applied. The node must then send its full list.
 func (r *LeaderRegistry) applyUpdateAndNotify(update *StandbyListUpdate) bool {
 	added, ok := r.applyUpdate(update)
 	if len(added) > 0 {
@@ -111,8 +111,8 @@ func (r *LeaderRegistry) applyUpdateAndNotify(update *StandbyListUpdate) bool {
 	return ok
 }
 
-// applyUpdate applies a node's update and returns the machines with new standby wrappers. ok is false if this node is
-// not the leader, or if the update builds on changes that the leader has not received.
+// applyUpdate applies a node's update, and returns the machines that gained a standby wrapper. ok is false if this node
+// is not the leader, or if the leader has missed an earlier update that this one depends on.
 func (r *LeaderRegistry) applyUpdate(update *StandbyListUpdate) (added []string, ok bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -177,8 +177,8 @@ func compareNewestFirst(a, b registeredStandbyWrapper) int {
 	return cmp.Or(cmp.Compare(b.startTime, a.startTime), cmp.Compare(b.seq, a.seq))
 }
 
-// removeUnlistedWrappers removes a node's wrappers, except for those in listed. That list must be sorted by ID. The
-// caller must hold r.mu.
+// removeUnlistedWrappers removes all of a node's wrappers that are not in the given list. The list must be sorted by
+// ID. The caller must hold r.mu.
 func (r *LeaderRegistry) removeUnlistedWrappers(node string, state *standbyWrappersOnNode, listed []StandbyWrapper) {
 	compareID := func(wrapper StandbyWrapper, id uint64) int { return cmp.Compare(wrapper.ID, id) }
 	for id := range state.keys {

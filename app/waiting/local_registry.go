@@ -22,8 +22,8 @@ import (
 const (
 	// coalesceDelay is how long a node collects changes to its list of wrappers, before it sends them to the leader.
 	coalesceDelay = 2 * time.Millisecond
-	// keepaliveInterval is how often a node with standby wrappers sends an update even if nothing has changed. A new
-	// leader may not know about these wrappers yet.
+	// keepaliveInterval is how often a node reports its pre-started wrappers to the leader when nothing has changed.
+	// The node repeats the report because a new leader may not know about these wrappers yet.
 	keepaliveInterval = 2 * time.Second
 	// updateTimeout limits one call to the leader.
 	updateTimeout = 5 * time.Second
@@ -83,7 +83,8 @@ func (r *LocalRegistry) Wanted() bool { return r.options.Wanted() }
 // Stay implements wsgateway.StandbyRegistry. It reports whether idle standby wrappers should keep running.
 func (r *LocalRegistry) Stay() bool { return r.stay.Load() && r.options.Wanted() }
 
-// Came registers a standby wrapper that has connected. It implements wsgateway.StandbyRegistry.
+// Came implements wsgateway.StandbyRegistry. It registers a standby wrapper that has just connected. A standby wrapper
+// is started in advance and waits for jobs.
 func (r *LocalRegistry) Came(w wsgateway.StandbyWrapper) {
 	r.mu.Lock()
 	r.lastChange++
@@ -107,8 +108,8 @@ func (r *LocalRegistry) Gone(w wsgateway.StandbyWrapper) {
 	sleep.NotifyNonBlocking(r.wake)
 }
 
-// Deliver passes a run to the standby wrappers that dispatch names. It returns the targets whose wrappers definitely
-// did not receive it.
+// Deliver sends dispatch.Run to the standby wrappers listed in dispatch.IDs. It returns the entries of dispatch.Targets
+// for which delivery definitely failed.
 func (r *LocalRegistry) Deliver(dispatch Dispatch) (missed []uint32, err error) {
 	run := dispatch.Run
 	for i := range min(len(dispatch.IDs), len(dispatch.Targets)) {

@@ -59,8 +59,9 @@ func (d *memberlistDelegate) NotifyAlive(n *memberlist.Node) error {
 	return nil
 }
 
-// peers returns the members that gossip has seen, sorted by ID, and forgets former members. Each peer's State is Gone,
-// so the caller must mark those that are alive.
+// peers returns the current members that gossip has seen, sorted by ID. It also deletes its records of former members.
+//
+// State is always Gone in the result. The caller must update it for the peers that are alive.
 func (d *memberlistDelegate) peers() []Peer {
 	members := d.cfg.Members()
 	d.mu.Lock()
@@ -86,12 +87,14 @@ func (d *memberlistDelegate) NotifyJoin(n *memberlist.Node) { d.setLeftAt(n.Name
 // NotifyUpdate does nothing, because NotifyAlive already receives a node's updated metadata.
 func (d *memberlistDelegate) NotifyUpdate(*memberlist.Node) {}
 
-// setLeftAt records when a peer left, or the zero time if it has joined. Either event supersedes the last probe.
+// setLeftAt records when a peer left the cluster. Pass the zero time when the peer joins. Both calls clear the peer's
+// refused flag.
 func (d *memberlistDelegate) setLeftAt(id string, at time.Time) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if p, known := d.seen[id]; known {
 		p.Left = at
+		// Joining or leaving supersedes the result of the last probe.
 		p.refused = false
 		d.seen[id] = p
 	}

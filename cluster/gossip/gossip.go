@@ -38,8 +38,8 @@ const (
 	broadcastInterval = 400 * time.Millisecond
 	// rejoinAtNewAddrDelay is how long a node must be gone before it may rejoin with a different address.
 	rejoinAtNewAddrDelay = time.Millisecond
-	// fullSyncInterval is how often two nodes exchange their full state. This repairs missed address changes, because a
-	// node ignores a peer's new address while the old one still seems alive.
+	// fullSyncInterval is how often two nodes exchange their full state. The exchange corrects outdated addresses.
+	// These occur because a node ignores a peer's new address while the old one still seems alive.
 	fullSyncInterval = 10 * time.Second
 )
 

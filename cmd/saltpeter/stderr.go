@@ -79,8 +79,8 @@ func (w *asyncWriter) flush() {
 	}
 }
 
-// enqueue queues text for writing. It returns the queued line, or nil if the queue is full. first is true if all
-// earlier lines have been written. The caller must hold w.mu.
+// enqueue queues text for writing, and returns the queued line, or nil if the queue is full. It also reports whether
+// the line is first in the queue, with no earlier line still being written. The caller must hold w.mu.
 func (w *asyncWriter) enqueue(text []byte) (line *queuedLogLine, first bool) {
 	line = &queuedLogLine{text: bytes.Clone(text), droppedBefore: w.dropped, written: make(chan struct{})}
 	first = w.pending.Add(1) == 1

@@ -43,8 +43,8 @@ func catchUpRunsLine(status *api.CatchUpStatus) string {
 	return joinFirstNames(status.Runs)
 }
 
-// catchUpParentLine names the scheduled run that r's machines missed, if r was started to make up for it. For all other
-// runs, it returns "".
+// catchUpParentLine returns the line "catches up on RUN" if r makes up for a run that some machines missed. Otherwise
+// it returns "".
 func catchUpParentLine(r *api.Run) string {
 	if r.Cause != saltpeter.CauseCatchUp {
 		return ""

@@ -74,7 +74,7 @@ func (c *cli) clusterInitCommand() *cobra.Command {
 	return cmd
 }
 
-// forceRemovalUsage is the help text of --force in spctl cluster remove and spctl cluster leave.
+// forceRemovalUsage is the help text of the --force flag of "spctl cluster remove" and "spctl cluster leave".
 const forceRemovalUsage = "even if the cluster can't lose another node afterwards; a majority always remains"
 
 func (c *cli) clusterRemoveCommand() *cobra.Command {

@@ -242,7 +242,7 @@ func versionDiffers(m, leader *api.ClusterMember) bool {
 	return leader != nil && m.Version != "" && m.Version != leader.Version
 }
 
-// isClockSkewed reports whether a member's clock is far enough off to warn about. api.ClockShown is that limit.
+// isClockSkewed reports whether a member's clock is off by more than api.ClockShown, the threshold for a warning.
 func isClockSkewed(m *api.ClusterMember) bool {
 	return m.ClockMillis != nil && clockOffset(m).Abs() > api.ClockShown
 }
@@ -261,8 +261,8 @@ func formatClockOffset(ms *int64) string {
 	return formatOptional(ms, "%+dms")
 }
 
-// formatMillis formats a number of milliseconds in a readable unit, such as "250ms", "1.5s" or "1m". In the first two
-// forms, sep goes between the number and the unit.
+// formatMillis formats a number of milliseconds in a readable unit, such as "250ms", "1.5s" or "1m". For durations
+// under a minute, it puts sep between the number and the unit.
 func formatMillis(ms int64, sep string) string {
 	d := time.Duration(ms) * time.Millisecond
 	switch {

@@ -94,8 +94,8 @@ func formatUsage(cmd *cobra.Command, width int) (usage string) {
 	return usage
 }
 
-// formatCommandList formats commands for a help text, each with its name and summary. siblings holds the commands of
-// all sections of that help text, so that the summaries line up across sections.
+// formatCommandList formats one section of a help text, with the name and summary of each command. The siblings
+// argument holds the commands of all sections, so that every section uses the same column width.
 func formatCommandList(commands, siblings []*cobra.Command, width int) string {
 	nameWidth := 0
 	for _, sibling := range siblings {

@@ -61,8 +61,8 @@ func (c *cli) configCheckCommand() *cobra.Command {
 	return cmd
 }
 
-// checkCertificate checks the TLS certificate that the configuration names for the API, and adds any problem to result.
-// It does nothing if the certificate file is not on this host.
+// checkCertificate checks the API's configured TLS certificate, and records any problem in the given result. It does
+// nothing if the certificate file is not on this host.
 func (c *cli) checkCertificate(result *config.Result) {
 	files := api.TLSFiles{Cert: result.Settings.APITLSCert, Key: result.Settings.APITLSKey}
 	if files.Cert == "" {

@@ -30,15 +30,15 @@ func targetExpressionOf(j *saltpeter.Job) targetExpressionKey {
 	return targetExpressionKey{kind: j.TargetType, targets: strings.Join(j.Targets, "\x00")}
 }
 
-// targetMatchResult holds a node's answer to the question which machines a target expression matches.
+// targetMatchResult holds the machines that match a target expression, as reported by a node.
 type targetMatchResult struct {
 	job     *saltpeter.Job // the first job that uses the expression
 	matched api.Matched
 	err     error // why the node rejected the expression, if it did
 }
 
-// checkTargets asks a node which machines each job in result targets. It adds problems, such as unknown machines, to
-// result. It returns an error only if the check itself fails.
+// checkTargets asks a node to match each job's targets against the fleet. Any problems, such as unknown machines, are
+// added to the result argument. It returns an error only if the check itself fails.
 func (c *cli) checkTargets(ctx context.Context, result *config.Result) error {
 	cl, err := c.apiClient()
 	if err != nil {
@@ -99,8 +99,7 @@ func (m *targetMatchResult) fetch(ctx context.Context, cl *client.Client) error 
 	return err
 }
 
-// addProblems reports what is wrong with the target expression, if anything, by adding problems for the named job to
-// result.
+// addProblems adds any problems with the target expression to the given Result, under the given job's name.
 func (m *targetMatchResult) addProblems(result *config.Result, job string) {
 	if e, ok := errors.AsType[*saltpeter.Error](m.err); ok {
 		level := config.LevelError

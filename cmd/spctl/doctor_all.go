@@ -106,8 +106,8 @@ func groupFailedChecks(checks []api.Check) []*failedCheckGroup {
 	return groups
 }
 
-// withoutMachineDetails removes the machine's name and the elapsed time from a check. Machines with the same problem
-// then have equal checks.
+// withoutMachineDetails returns a copy of a check result without the machine's name and the elapsed time. This makes
+// the results from different machines equal if they report the same problem.
 func withoutMachineDetails(check api.Check) api.Check {
 	if check.Machine == "" {
 		return check
@@ -119,8 +119,8 @@ func withoutMachineDetails(check api.Check) api.Check {
 	return check
 }
 
-// affectedHosts says where the check failed: on a list of machines, or else on a cluster node. A long list is shortened
-// unless listAll is true.
+// affectedHosts returns the names of the machines on which the check failed, such as "web-1 web-2 web-3 and 4 more". If
+// listAll is true, it names every machine. If the group has no machines, it returns the name of the cluster node.
 func (f *failedCheckGroup) affectedHosts(listAll bool) string {
 	const maxNamed = 3
 	n := len(f.machines)

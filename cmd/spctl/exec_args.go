@@ -53,8 +53,8 @@ func parseExecCommand(cmd *cobra.Command, words []string) ([]string, error) {
 	return parseCommandWithoutDash(cmd, words)
 }
 
-// parseCommandWithoutDash returns the command in words, for a user who did not put "--" before it. It returns an error
-// if the words are ambiguous, because a wrong guess would run the wrong command.
+// parseCommandWithoutDash extracts the command to execute from the given arguments, when the user did not put "--"
+// before the command. If the arguments are ambiguous, it returns an error rather than risk running the wrong command.
 func parseCommandWithoutDash(cmd *cobra.Command, words []string) ([]string, error) {
 	if slices.Contains(words, "--") {
 		return nil, usageErrorf("unexpected %q between TARGETS and --", words[0]).

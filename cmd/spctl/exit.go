@@ -96,8 +96,8 @@ func (c *cli) staleResponseWarning() string {
 	return text + ": nothing new starts until there is a leader"
 }
 
-// printClientWarnings runs after a command, and warns if a node's data may have been out of date or its authentication
-// is off. err is the command's error, if any.
+// printClientWarnings prints warnings after a command has run. It warns if a response may have been out of date, and if
+// a node has authentication turned off. err is the command's error, if any.
 func (c *cli) printClientWarnings(err error) {
 	if hasErrorMessage(err) && c.wantsJSONOrYAML() {
 		return // the error was printed as JSON, and standard error must stay valid JSON

@@ -18,7 +18,7 @@ import (
 	"github.com/syscollective/saltpeter/internal/units"
 )
 
-// maxExplainedTicks is the largest number of scheduled times that spctl jobs explain lists.
+// maxExplainedTicks is the maximum number of scheduled times in the output of "spctl jobs explain".
 const maxExplainedTicks = 1000
 
 // explainFlags holds the flags of spctl jobs explain.

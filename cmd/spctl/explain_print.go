@@ -12,8 +12,9 @@ import (
 	"github.com/syscollective/saltpeter/internal/cronexpr"
 )
 
-// showExplanation prints when a schedule is due next, and which days it excludes. zoneName is the schedule's time zone,
-// or "" for UTC. triggers names the other jobs that start this one, as returned by describeTriggers.
+// showExplanation prints a schedule's next start times and its excluded days. zoneName is the schedule's time zone, or
+// "" for UTC. The triggers argument holds phrases that complete "the job starts after ...", such as "a failure of
+// backup".
 func (c *cli) showExplanation(explanation *cronexpr.Explanation, zoneName string, triggers []string) error {
 	for _, w := range explanation.Warnings {
 		c.stderr("%s %s\n", c.colorize(yellow, "warning:"), printable(w))
@@ -110,8 +111,8 @@ func isNextDay(firstDate, secondDate string) bool {
 	return err == nil && at.AddDate(0, 0, 1).Format(time.DateOnly) == secondDate
 }
 
-// describeTriggers returns phrases that complete "the job starts after ...". The jobs in afterSuccessOf give a phrase
-// such as "dump and sync", and afterFailureOf gives one such as "a failure of backup". Empty job names are ignored.
+// describeTriggers returns phrases that complete the sentence "the job starts after ...". For example, the arguments
+// {"dump", "sync"} and "backup" produce "dump and sync" and "a failure of backup". Empty job names are ignored.
 func describeTriggers(afterSuccessOf []string, afterFailureOf string) (triggers []string) {
 	names := slices.DeleteFunc(slices.Clone(afterSuccessOf), func(name string) bool { return name == "" })
 	if len(names) > 0 {

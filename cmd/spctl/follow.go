@@ -270,10 +270,10 @@ func (f *runFollower) printMachineState(m *api.Machine, width int) {
 	f.c.stderr("%s  %s\n", padMachineName(m.Machine, width), f.c.colorize(state.color, printable(line)))
 }
 
-// waitIfTransient helps a polling loop to survive node restarts and leader elections. The loop passes it the error of
-// each request, or nil. It returns nil if the loop should continue, and otherwise the error to stop with.
+// waitIfTransient lets a polling loop survive node restarts and leader elections. Call it after each request, even if
+// err is nil. It returns an error only if the loop should stop.
 //
-// *lastResponse holds the time of the last successful request. waitIfTransient keeps it up to date.
+// The method keeps the time of the last successful request in *lastResponse.
 func (c *cli) waitIfTransient(ctx context.Context, err error, lastResponse *time.Time) error {
 	if err == nil {
 		*lastResponse = c.now()

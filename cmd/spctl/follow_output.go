@@ -17,7 +17,8 @@ import (
 // maxLiveStreams is how many running machines can stream their output at the same time.
 const maxLiveStreams = 64
 
-// maxEndedStreams is how many extra output streams are reserved for machines whose command has ended.
+// maxEndedStreams is how many output streams are allowed on top of maxLiveStreams. Only finished machines may use the
+// extra streams, so that they need not wait behind running machines.
 const maxEndedStreams = 8
 
 // maxPrefixWidth is the most columns that a machine's name may take up in front of a line of output.
@@ -76,8 +77,8 @@ func (f *runFollower) startStream(ctx context.Context, m *api.Machine, w *lineWr
 	})
 }
 
-// acquireStreamSlot waits until the stream may start reading. It returns the semaphore in which it took a slot, and the
-// caller must release that slot. It returns nil if ctx ends first.
+// acquireStreamSlot waits for a free slot in one of the semaphores that limit concurrent output streams. It returns
+// that semaphore, or nil if ctx ends first. The caller must release the slot.
 func (f *runFollower) acquireStreamSlot(ctx context.Context, stream *outputStream) chan struct{} {
 	select {
 	case f.liveSlots <- struct{}{}:

@@ -49,7 +49,7 @@ var movedTopics = map[string]string{
 	"operations": "cluster", "members": "cluster", "backup": "recovery", "dependencies": "testing",
 }
 
-// showHelp prints the manual page or the command help that args names.
+// showHelp prints the manual page or command help that the user asked for in args.
 func (c *cli) showHelp(root *cobra.Command, args []string) error {
 	command, rest, err := root.Find(args)
 	isCommand := err == nil && command != root && len(rest) == 0

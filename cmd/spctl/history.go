@@ -33,11 +33,11 @@ func timeFromQuery(query url.Values, name string) api.Time {
 	return api.TimeOf(t)
 }
 
-// findRunOfInactiveJob returns the newest run of a job that is not in the active configuration, such as a removed job
-// or the job of spctl exec. It returns nil if it finds no run.
+// findRunOfInactiveJob returns the newest run of a job that is not in the active configuration, such as a removed job.
+// It returns nil if it finds no run.
 //
-// Call it after looking up the job, and pass that lookup's error as findErr. It returns nil unless findErr is a
-// not-found error.
+// Call it after a failed lookup of the job, and pass the error as findErr. It searches only if findErr is a not-found
+// error.
 func findRunOfInactiveJob(ctx context.Context, cl *client.Client, job string, findErr error) *api.Run {
 	if saltpeter.CodeOf(findErr) != saltpeter.CodeNotFound {
 		return nil

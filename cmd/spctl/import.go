@@ -41,8 +41,10 @@ func (f *importFlags) addToFlagSet(flags *pflag.FlagSet, kind, destination strin
 		"with --minions: Salt's configuration directory, if it isn't /etc/salt")
 }
 
-// existingJobNames returns the names of the jobs that are already in the output directory, which imported jobs must not
-// reuse. As a side effect, it changes an outputDir of "-" to "". Both mean standard output.
+// existingJobNames returns the names of the jobs that are already in the output directory. Imported jobs must not reuse
+// these names.
+//
+// It also normalizes f.outputDir: "-" (standard output) becomes "".
 func (f *importFlags) existingJobNames() (names []string) {
 	if f.outputDir == stdioPath {
 		f.outputDir = ""

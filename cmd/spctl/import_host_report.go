@@ -125,7 +125,8 @@ func parseHostStatLine(line string) *crontab.FileAttributes {
 	return &attributes
 }
 
-// parseHostFileLine decodes one crontab of a machine. fields holds the crontab's path and then its content, in base64.
+// parseHostFileLine decodes one crontab that a machine has sent. The first field is the crontab's path, and the
+// remaining fields are its content. Both are in base64.
 func parseHostFileLine(machine string, fields []string) (crontab.Source, error) {
 	if len(fields) == 0 {
 		err := saltpeter.Errorf(saltpeter.CodeUnavailable, "%s sent a crontab without its name", machine)

@@ -14,7 +14,7 @@ import (
 	"github.com/syscollective/saltpeter/internal/units"
 )
 
-// upcomingStartsShown is how many scheduled times spctl import saltpeter lists for each job.
+// upcomingStartsShown is how many upcoming start times the command "spctl import saltpeter" prints for each job.
 const upcomingStartsShown = 10
 
 // These verdicts say how a job of the Python Saltpeter behaves in this version.
@@ -57,8 +57,8 @@ func (c *cli) reportCompatibility(result *config.Result) error {
 	return errorOrExitCode(err, result.OK(), exitInvalidConfig)
 }
 
-// classifyJobCompatibility gives each job in result a verdict, and returns the jobs sorted by name. otherProblems holds
-// the configuration problems that are not about any one job.
+// classifyJobCompatibility decides for each job in the configuration whether it works as it did in the old Python
+// scheduler. It returns the jobs sorted by name. otherProblems holds the problems that don't belong to a job.
 func (c *cli) classifyJobCompatibility(
 	result *config.Result,
 ) (jobs []jobCompatibility, otherProblems []saltpeter.Problem) {

@@ -59,8 +59,8 @@ func (c *cli) jobListRow(j *api.Job) []any {
 	return []any{j.Name, j.Group, j.Schedule.Words, last, elapsed, result, next, targetsLine(j), j.Command}
 }
 
-// hasFailuresFromOlderRuns reports whether the job is still failing on machines where its newest run shows no failure.
-// A job is failing on a machine from a failed run until its next success there.
+// hasFailuresFromOlderRuns reports whether the job has an unresolved failure that its newest run doesn't show. A
+// failure on a machine stays unresolved until the job succeeds on that machine.
 func hasFailuresFromOlderRuns(j *api.Job) bool {
 	if len(j.FailsOn) == 0 || j.LastRun == nil || j.LastEnd == nil {
 		return false

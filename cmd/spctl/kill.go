@@ -43,8 +43,9 @@ func (c *cli) killCommand() *cobra.Command {
 	return c.completeFirstArg(cmd, (*cli).killableIDs)
 }
 
-// killRunOrJob kills the run with the ID name. If name is a job instead, it kills that job's only unfinished run. An
-// empty machines list means all machines. If yes is true, it doesn't ask for confirmation.
+// killRunOrJob kills a run on the given machines, or on all machines if the list is empty. The name argument is either
+// a run ID or the name of a job with exactly one unfinished run. The user is asked to confirm unless the yes argument
+// is true.
 func (c *cli) killRunOrJob(ctx context.Context, cl *client.Client, name string, machines []string, yes bool) error {
 	confirmAndKill := func(run string) error {
 		if !yes {
@@ -105,7 +106,8 @@ func (c *cli) findOnlyUnfinishedRun(ctx context.Context, cl *client.Client, job 
 	}
 }
 
-// newSeveralRunsToKillError asks the user to choose one of a job's unfinished runs. Its hint lists the kill commands.
+// newSeveralRunsToKillError returns the error for a job that has several unfinished runs. The error asks the user to
+// choose one, and suggests a kill command for each.
 func (c *cli) newSeveralRunsToKillError(job string, runs []api.Run) error {
 	var lines []string
 	for i := range min(len(runs), maxNamesListed) {

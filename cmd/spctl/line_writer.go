@@ -25,8 +25,8 @@ type lineWriter struct {
 	midLine  bool        // the bytes passed straight through did not end with a newline
 }
 
-// writeChunk decodes and writes one chunk of output, given as the JSON of an api.OutputPiece. Where bytes are missing,
-// it inserts a line that says so. follow says whether the chunk comes from a request that waits for new output.
+// writeChunk decodes the JSON of an api.OutputPiece and writes the output in it. It inserts a note wherever bytes are
+// missing. Set the follow argument if the chunk comes from a request that waits for new output, like "tail -f".
 func (w *lineWriter) writeChunk(raw json.RawMessage, follow bool) error {
 	var chunk api.OutputPiece
 	if err := json.Unmarshal(raw, &chunk); err != nil {

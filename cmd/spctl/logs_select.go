@@ -56,9 +56,9 @@ func (c *cli) waitForFirstRun(ctx context.Context, cl *client.Client, job string
 // maxRunsCheckedForFailures is how many runs "spctl logs JOB --failed" searches for one with a failed machine.
 const maxRunsCheckedForFailures = 100
 
-// selectRunWithFailures picks the run that "spctl logs JOB --failed" shows when the job's newest run has no failed
-// machine. It returns the last run that has one, or newest if no failure is left to look into. If machines is not
-// empty, only failures on those machines count.
+// selectRunWithFailures picks the run to show for "spctl logs JOB --failed" when nothing failed in the job's newest
+// run. It returns the most recent run with a failed machine. If there is no such run, or the failure has been resolved,
+// it returns the newest run. A non-empty machines argument limits the search to those machines.
 func (c *cli) selectRunWithFailures(
 	ctx context.Context, cl *client.Client, newest *api.Run, machines []string,
 ) (*api.Run, error) {
@@ -116,7 +116,8 @@ func isFailedMachine(m *api.Machine) bool {
 	return ok && s.Final() && s != saltpeter.OK && !s.IsSkipped()
 }
 
-// countFailedMachines returns how many of the machines that count towards the run's result have not succeeded.
+// countFailedMachines returns the number of machines that have not succeeded. It ignores machines that don't count
+// toward the run's result.
 func countFailedMachines(r *api.Run) int {
 	return r.Counts["counted"] - r.Counts[saltpeter.OK.String()]
 }

@@ -162,8 +162,9 @@ func (c *cli) showMaintenanceEnded(scope, name string, ended *api.Lifted) {
 	c.stdoutUnlessQuiet(text, describeScope(scope, name))
 }
 
-// printRemainingMaintenance warns about the maintenance windows that still apply after "spctl maintenance off". scope
-// is the scope that the user ended, and remaining lists the windows that the node reported for it.
+// printRemainingMaintenance warns about the maintenance windows that still apply after "spctl maintenance off". The
+// scope argument says which maintenance the user ended, such as "all". The remaining windows come from the node's
+// response.
 func (c *cli) printRemainingMaintenance(ctx context.Context, cl *client.Client, scope string, remaining []api.Window) {
 	// A user who ends the maintenance for all jobs expects everything to run, so list every window in the cluster.
 	if scope == "all" {

@@ -16,7 +16,8 @@ import (
 )
 
 const (
-	// maxUnbrokenCodeBytes is the maximum length of inline code that is never wrapped, such as a cron expression.
+	// maxUnbrokenCodeBytes keeps short inline code, such as a cron expression, on one line. Only code longer than this
+	// may be wrapped.
 	maxUnbrokenCodeBytes = 30
 	// unbreakableSpace temporarily replaces the spaces at which a line must not be wrapped. The usual no-break space,
 	// U+00A0, would not work, because wrapText treats it as white space.

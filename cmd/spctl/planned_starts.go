@@ -128,8 +128,8 @@ func (c *cli) showPlannedStart(p *api.PlannedManualStart) {
 	c.printPlannedStartWarnings(p)
 }
 
-// checkPlannedStartHasRun returns a not-found error if id belongs to a planned start that has not become a run. In all
-// other cases it returns nil, even if the request fails.
+// checkPlannedStartHasRun returns a not-found error if the ID refers to a run that a user has planned but that has not
+// started. In all other cases it returns nil, even if the lookup fails.
 func (c *cli) checkPlannedStartHasRun(ctx context.Context, cl *client.Client, id string) error {
 	resp, err := cl.PlannedStart(ctx, id)
 	if err == nil && resp.Value.Run == nil {
@@ -139,8 +139,8 @@ func (c *cli) checkPlannedStartHasRun(ctx context.Context, cl *client.Client, id
 	return nil
 }
 
-// findSkippedPlannedStart returns the planned start that skip refers to. It returns nil if there is none, or if it
-// can't be fetched. skip may be nil.
+// findSkippedPlannedStart fetches the planned manual start that a JobSkip refers to. It returns nil if the JobSkip is
+// nil, if no planned start was skipped, or if the request fails.
 func findSkippedPlannedStart(ctx context.Context, cl *client.Client, skip *api.JobSkip) *api.PlannedManualStart {
 	if skip == nil || skip.PlannedStart == "" {
 		return nil
@@ -152,7 +152,8 @@ func findSkippedPlannedStart(ctx context.Context, cl *client.Client, skip *api.J
 	return &resp.Value
 }
 
-// warnAboutPlannedStarts warns if a job that was just paused has planned starts, which ignore the pause.
+// warnAboutPlannedStarts is called after a job is paused. It warns if users have planned manual runs of the job for
+// later, because the pause won't stop those runs.
 func (c *cli) warnAboutPlannedStarts(ctx context.Context, cl *client.Client, job string) {
 	if count := countPlannedStarts(ctx, cl, job); count > 0 {
 		c.stderr("%s the pause doesn't stop its %s; see: %s\n",

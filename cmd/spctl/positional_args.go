@@ -19,8 +19,8 @@ func minArgs(minCount int, argName string) cobra.PositionalArgs {
 	}
 }
 
-// argsInRange returns a cobra validator for a command with optional arguments. names lists all possible arguments, as
-// error messages call them. The first minCount are required, and no argument may be empty.
+// argsInRange returns a cobra validator that accepts from minCount to len(names) arguments, none of which may be empty.
+// Error messages refer to the arguments by the given names.
 func argsInRange(minCount int, names ...string) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
 		switch {

@@ -44,7 +44,7 @@ func (c *cli) reportCommand() *cobra.Command {
 	return cmd
 }
 
-// periodReport summarizes the runs and skips of a period. It is the output of spctl report.
+// periodReport is the output of "spctl report". It summarizes which jobs ran or were skipped during a period.
 type periodReport struct {
 	Since   string        `json:"since"`
 	Until   string        `json:"until"` // empty means now
@@ -68,8 +68,8 @@ func (p *periodReport) period() (since, until api.Time) {
 	return timeFromQuery(span, "since"), timeFromQuery(span, "until")
 }
 
-// hasSkipsOutsidePeriod reports whether the report counts skipped starts from outside its period. This can happen
-// because consecutive skipped starts are stored as a single record.
+// hasSkipsOutsidePeriod reports whether the report's totals include any skipped starts from outside the report's
+// period. This can happen because consecutive skipped starts are stored as a single record.
 func (p *periodReport) hasSkipsOutsidePeriod() bool {
 	since, until := p.period()
 	return slices.ContainsFunc(p.Skips, func(s api.JobSkip) bool {
@@ -107,7 +107,7 @@ func (c *cli) printPeriodReport(ctx context.Context, cl *client.Client, group, s
 	return c.showReport(&report)
 }
 
-// fetchRuns adds to the report the runs that were in progress during the period.
+// fetchRuns fetches the runs that were in progress during the period, and adds them to the report.
 func (p *periodReport) fetchRuns(ctx context.Context, cl *client.Client, period url.Values) error {
 	query := maps.Clone(period)
 	query.Del("since")
@@ -147,8 +147,9 @@ func (p *periodReport) fetchRuns(ctx context.Context, cl *client.Client, period 
 	return nil
 }
 
-// fetchNonOKRuns returns the unsuccessful and unfinished runs that match query. It only counts the successful runs, in
-// p.OK, because there may be a million of them. If the node is too old to count runs, it returns all matching runs.
+// fetchNonOKRuns returns the unsuccessful and unfinished runs that match the query. There may be a million successful
+// runs, so it just stores their count in p.OK. If the node is too old to count runs, the result includes the successful
+// runs too.
 func (p *periodReport) fetchNonOKRuns(
 	ctx context.Context, cl *client.Client, query url.Values,
 ) (client.List[api.Run], error) {

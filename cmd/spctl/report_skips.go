@@ -32,8 +32,8 @@ func (c *cli) showSkippedSection(skips []api.JobSkip) {
 	c.printTable(t)
 }
 
-// reasonRanNowhere is the reason that a report shows for a run that skipped all its machines. The run's text has the
-// exact cause, such as maintenance.
+// reasonRanNowhere is the reason shown in a report when all machines of a run were skipped. The exact cause, such as
+// maintenance, is in the run's Text field.
 const reasonRanNowhere = "skipped"
 
 // skipGroup is one row in a report's table of skipped starts. It sums up starts that were skipped for the same reason.
@@ -42,8 +42,8 @@ type skipGroup struct {
 	jobs []string
 }
 
-// groupSkips groups skipped starts by job and reason, with the largest group first. If there are many groups, the
-// smaller ones cover several jobs.
+// groupSkips groups skipped starts by job and reason, with the largest group first. If there are too many groups, it
+// merges small groups that have the same reason.
 func groupSkips(skips []api.JobSkip) []skipGroup {
 	groups := make([]skipGroup, len(skips))
 	for i := range skips {

@@ -59,8 +59,10 @@ func printResponse[T any](c *cli, resp client.Answer[T], err error, showText fun
 	return c.outErr
 }
 
-// printList prints a list from the API in the selected format, and calls showText for text output. An empty list
-// prints emptyMessage to standard error instead of text. If err is not nil, printList prints nothing and returns err.
+// printList prints a list from the API as JSON, YAML or text. For text, it calls showText, or prints emptyMessage to
+// standard error if the list is empty.
+//
+// err is the error from fetching the list. If it is not nil, printList just returns it.
 func printList[T any](c *cli, list client.List[T], err error, emptyMessage string, showText func([]T)) error {
 	if err != nil {
 		return err
@@ -77,8 +79,8 @@ func printList[T any](c *cli, list client.List[T], err error, emptyMessage strin
 	return c.outErr
 }
 
-// errorOrExitCode returns the error that a command should end with. If err is nil but the command has not succeeded,
-// it returns code, which only sets spctl's exit code. Otherwise it returns err.
+// errorOrExitCode returns the final error of an spctl command. A non-nil err is returned as is. If the command failed
+// without an error, the result is the code argument, which sets the exit code but prints no message.
 func errorOrExitCode(err error, succeeded bool, code silentExitError) error {
 	if err == nil && !succeeded {
 		return code
@@ -97,8 +99,8 @@ func buildQuery(values map[string]string) url.Values {
 	return query
 }
 
-// collectNames returns the name of each item, for use in suggestions. err is the error from fetching the items. If it
-// is not nil, there are no names.
+// collectNames returns the name of each item, for use in suggestions. The caller passes in any error from fetching the
+// items. After such an error, collectNames returns nil.
 func collectNames[T any](items []T, err error, name func(*T) string) []string {
 	if err != nil {
 		return nil

@@ -130,7 +130,8 @@ func (c *cli) runNotesText(r *api.Run) string {
 		c.retryLine(r), catchUpParentLine(r), runWaitText(r), r.JobChangeText())
 }
 
-// startedBy returns who started a run. If another run triggered it, the result is the kind of trigger, such as "retry".
+// startedBy returns who started a run. For a run that was triggered by another run, it returns the kind of trigger
+// instead, such as "retry".
 func startedBy(r *api.Run) string {
 	switch r.Cause {
 	case saltpeter.CauseRetry, saltpeter.CauseCatchUp, saltpeter.CauseAfter:

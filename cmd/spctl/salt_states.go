@@ -54,7 +54,8 @@ func (c *cli) statesCommand() *cobra.Command {
 	return cmd
 }
 
-// listSaltStates prints the Salt states that match the flags, and whose function or ID contains text.
+// listSaltStates prints the Salt states that match the flags. The text argument narrows the list to states with that
+// text in their function or ID.
 func (c *cli) listSaltStates(ctx context.Context, cl *client.Client, f *saltStatesFlags, text string) error {
 	emptyMessage := "no states changed or failed"
 	hasRunFilter := len(f.machines) > 0 || cmp.Or(f.job, f.group, f.state, f.outcome, f.cause, f.person) != ""

@@ -18,12 +18,13 @@ const (
 	csiPattern     = "\x1b\\[[0-?]*[ -/]*[@-~]"
 	csi8BitPattern = "\u009b[0-?]*[ -/]*[@-~]"
 
-	// stringPattern matches a sequence that carries text, such as "\x1b]0;title\x07", which sets the window title. If
-	// the terminator is missing, it matches the rest of the input.
+	// stringPattern matches a terminal escape sequence that contains text. For example, "\x1b]0;title\x07" sets the
+	// window title. If the sequence has no terminator, the match extends to the end of the input.
 	stringPattern     = "\x1b[\\]PX^_].*?(?:\x07|\x1b\\\\|$)"
 	string8BitPattern = "[\u0090\u0098\u009d\u009e\u009f].*?(?:\x07|\u009c|\x1b\\\\|$)"
 
-	// otherEscapePattern matches the remaining sequences, such as "\x1bc", which resets the terminal.
+	// otherEscapePattern matches the terminal escape sequences that the patterns above don't cover, such as "\x1bc"
+	// (reset).
 	otherEscapePattern = "\x1b[ -/]*[0-~]"
 )
 

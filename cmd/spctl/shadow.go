@@ -63,8 +63,8 @@ func (c *cli) shadowReportCommand() *cobra.Command {
 	return cmd
 }
 
-// shadowComparison is the result of spctl shadow report. It compares the jobs' scheduled times with the actual starts
-// by the Python Saltpeter, this program's predecessor.
+// shadowComparison is the result of "spctl shadow report". It compares when each job was due with when the Python
+// Saltpeter actually started it. The Python Saltpeter is this program's predecessor.
 type shadowComparison struct {
 	Since   string               `json:"since"`
 	Jobs    []jobStartComparison `json:"jobs"`
@@ -75,7 +75,8 @@ type shadowComparison struct {
 	made    int                  // number of due starts that the Python Saltpeter made
 }
 
-// jobStartComparison compares when one job was due with when the old scheduler, the Python Saltpeter, started it.
+// jobStartComparison compares one job's scheduled times with the times at which the old Python scheduler actually
+// started the job.
 type jobStartComparison struct {
 	Job      string           `json:"job"`
 	Due      int              `json:"due"`
@@ -134,8 +135,8 @@ func (c *cli) readPythonRunLog(ctx context.Context, opts *shadowReportOptions) (
 	return shadow.ReadFromSearchServer(ctx, server, opts.from)
 }
 
-// compareStarts compares when the jobs were due, according to this cluster, with when the Python Saltpeter started
-// them, according to records.
+// compareStarts compares this cluster's schedule with what the Python Saltpeter actually did. The records argument
+// holds the starts from the Python Saltpeter's logs.
 func (c *cli) compareStarts(
 	ctx context.Context, cl *client.Client, opts *shadowReportOptions, records *shadow.RunLog,
 ) (*shadowComparison, error) {

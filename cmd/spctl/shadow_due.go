@@ -19,7 +19,8 @@ import (
 // was due. This file reconstructs those times from the cluster's history. A due time appears there as a run or as a
 // skipped start. Consecutive skipped starts are stored as a single record, called a series.
 
-// jobDueTimes records when each job was due, and whether this cluster or the Python Saltpeter had to start it.
+// jobDueTimes holds the times at which each job was due. For each time, it records which scheduler was responsible for
+// starting the job: this cluster or the Python Saltpeter.
 type jobDueTimes struct {
 	names []string // all job names, sorted
 	byJob map[string][]shadow.ScheduledStart
@@ -28,8 +29,10 @@ type jobDueTimes struct {
 	comparableAfter map[string]int64
 }
 
-// fetchDueTimes returns when each job was due since the given time, according to this cluster's history. It also
-// modifies records, the Python Saltpeter's log, by removing the entries that can't be compared with those times.
+// fetchDueTimes reads from the cluster's history when each job was due, starting at the given time.
+//
+// The records argument is the Python Saltpeter's log. As a side effect, fetchDueTimes removes the log entries that
+// can't be compared with the due times.
 func fetchDueTimes(
 	ctx context.Context, cl *client.Client, since time.Time, records *shadow.RunLog,
 ) (*jobDueTimes, error) {
@@ -77,13 +80,14 @@ func fetchDueTimes(
 	return times, nil
 }
 
-// isComparable reports whether a job's due times are known at the given Unix time.
+// isComparable reports whether the given time is in the period for which the job's due times are known. Only that
+// period can be compared with the Python Saltpeter's log.
 func (d *jobDueTimes) isComparable(job string, unixTime int64) bool {
 	return unixTime > d.comparableAfter[job]
 }
 
-// removeIncomparableEntries removes two kinds of entry from the Python Saltpeter's log: those from a time when the
-// job's due times are unknown, and those that this cluster wrote about its own runs.
+// removeIncomparableEntries prepares the Python Saltpeter's log for comparison. It removes an entry if this cluster
+// wrote it, or if the job's schedule at that time is unknown.
 func (d *jobDueTimes) removeIncomparableEntries(records *shadow.RunLog, ownRuns []api.Run) {
 	createdAt := map[string]api.Time{} // by run ID
 	for i := range ownRuns {
@@ -120,8 +124,8 @@ func compileSchedule(s *api.Schedule) *cronexpr.Schedule {
 	return schedule
 }
 
-// addSkippedStarts records the due time of each skipped start that s covers, from sinceUnix on. schedule is the job's
-// current schedule, or nil if it is unknown.
+// addSkippedStarts records the scheduled times at which a job was skipped, as described by s. It ignores times before
+// sinceUnix. The schedule argument is the job's current schedule, or nil if the schedule is unknown.
 func (d *jobDueTimes) addSkippedStarts(s *api.JobSkip, schedule *cronexpr.Schedule, sinceUnix int64) {
 	first := s.First.Time().Unix()
 	last := s.Last.Time().Unix()

@@ -11,8 +11,8 @@ import (
 	"github.com/syscollective/saltpeter/internal/units"
 )
 
-// showShadowComparison prints the result of "spctl shadow report": how many of the due starts the old scheduler made,
-// and which ones it missed, delayed or duplicated.
+// showShadowComparison prints the result of "spctl shadow report". It shows how many runs were due and how many the old
+// scheduler started, and lists the missed, late and duplicate runs.
 func (c *cli) showShadowComparison(comparison *shadowComparison) {
 	counts := map[string]int{} // by kind of problem
 	skipped := 0
@@ -82,7 +82,8 @@ func (c *cli) showShadowFindings(comparison *shadowComparison) {
 // maxFindingsShown is how many problems, such as missed or late starts, spctl shadow report lists as text.
 const maxFindingsShown = 50
 
-// showNewestFindings prints a table of up to maxFindingsShown problems, newest first. It sorts all in place.
+// showNewestFindings prints a table of up to maxFindingsShown problems, newest first. It sorts the given slice in
+// place.
 func (c *cli) showNewestFindings(all []shadow.Finding) {
 	slices.SortStableFunc(all, func(a, b shadow.Finding) int { return b.Last.Compare(a.Last) })
 	findings := &table{header: []string{"JOB", "WHAT", "TIMES", "FIRST", "LAST"}}

@@ -105,8 +105,8 @@ func (c *cli) switchToLocalConfig(ctx context.Context, dryRun, yes bool) error {
 	return c.showReloadResult(ctx, resp, err)
 }
 
-// showConfigNotSwitched prints that "spctl config source files" changed nothing. The reason is errors in the files if
-// invalid is true, and --dry-run otherwise.
+// showConfigNotSwitched tells the user that "spctl config source files" changed nothing. The invalid argument gives the
+// reason: true if the files have errors, or false if the user passed --dry-run.
 func (c *cli) showConfigNotSwitched(preview client.Answer[api.Reloaded], invalid bool) error {
 	err := printResponse(c, preview, nil, func(reloaded *api.Reloaded) {
 		text := "nothing was changed"

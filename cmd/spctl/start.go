@@ -104,8 +104,8 @@ func parseJobParameters(args []string) (map[string]string, error) {
 	return params, nil
 }
 
-// startJob completes a start request, asks for confirmation if necessary, and sends the request. The job starts at the
-// given time, or immediately if at is nil.
+// startJob fills in the rest of req, asks the user for confirmation if necessary, and sends the request. The at
+// argument is the planned start time, or nil to start the job immediately.
 func (c *cli) startJob(ctx context.Context, req client.Start, at *time.Time, f *startFlags) error {
 	warning, err := c.selectRerunMachines(ctx, f.rerun, &req)
 	if err != nil {

@@ -112,8 +112,10 @@ func (c *cli) selectMachinesFailedInRun(
 	return nil
 }
 
-// missingParametersWarning warns if req would start a job with its default parameters on a machine where the job failed
-// with other parameters. A success would then hide that failure. It returns the warning, or "" if there is none.
+// missingParametersWarning returns a warning if the user seems to have forgotten the job's parameters, or "" otherwise.
+//
+// It warns when the request has no parameters, but the job's last run had some and failed on a requested machine. A
+// success with the defaults would hide that failure.
 func (c *cli) missingParametersWarning(ctx context.Context, req *client.Start) (warning string) {
 	if len(req.Machines) == 0 || len(req.Parameters) > 0 {
 		return ""

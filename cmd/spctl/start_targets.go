@@ -15,11 +15,12 @@ import (
 // maxUnconfirmedMachines is the largest number of machines on which spctl starts a job without asking the user.
 const maxUnconfirmedMachines = 10
 
-// countTargetsTimeout limits how long spctl waits for the list of a job's machines when it can do without that list.
+// countTargetsTimeout limits how long spctl waits for the list of a job's machines. It applies only where spctl can
+// continue without the list.
 const countTargetsTimeout = 2 * time.Second
 
-// confirmStart asks the user to confirm a start if it affects many machines, or if hasWarning is true. It asks only on
-// a terminal. at is the planned time, or nil for an immediate start.
+// confirmStart asks the user to confirm before a job is started on many machines, or if hasWarning is true. It asks
+// only on a terminal. The at argument is the planned start time, or nil to start immediately.
 func (c *cli) confirmStart(ctx context.Context, req client.Start, at *time.Time, hasWarning bool) error {
 	if !c.stdinTTY || !c.stdoutTTY {
 		return nil

@@ -11,9 +11,9 @@ import (
 
 // The status could have thousands of warnings, so the long lists are shortened.
 const (
-	// maxMachineWindowsShown is how many maintenance windows of individual machines spctl status lists.
+	// maxMachineWindowsShown is the maximum number of per-machine maintenance windows that "spctl status" prints.
 	maxMachineWindowsShown = 5
-	// maxProblemsShown is how many problems in the configuration files spctl status lists.
+	// maxProblemsShown is the maximum number of configuration problems that "spctl status" prints.
 	maxProblemsShown = 20
 )
 
@@ -146,8 +146,8 @@ func (w *statusWarnings) addConfigProblems(problems []saltpeter.Problem) {
 	}
 }
 
-// maintenanceLines returns one line per maintenance window. It lists at most maxMachineWindowsShown windows of
-// individual machines, and counts the rest in a final line.
+// maintenanceLines returns one line per maintenance window. If more than maxMachineWindowsShown windows apply to
+// individual machines, the extra ones are replaced by a final line with their count.
 func (c *cli) maintenanceLines(windows []api.Window) []string {
 	var lines []string
 	machineWindows := 0

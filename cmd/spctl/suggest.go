@@ -45,7 +45,8 @@ var commandSynonyms = map[string][]string{
 	"validate": {"spctl config check"},
 }
 
-// suggestCommands returns the commands that the user may have meant by name, an unknown subcommand of parent.
+// suggestCommands returns the commands that the user may have meant when typing an unknown subcommand. The name
+// argument is what the user typed after the parent command.
 func suggestCommands(parent *cobra.Command, name string) []string {
 	// Below "spctl" and "spctl jobs", first try the synonyms, and then commands of that name anywhere in spctl.
 	if !parent.HasParent() || parent.Name() == "jobs" {
@@ -98,8 +99,8 @@ func allJobNames(ctx context.Context, cl *client.Client) []string {
 	return collectNames(jobs.Items, err, func(j *api.Job) string { return j.Name })
 }
 
-// withMachineHint adds a hint to a not-found error if one of names is not a machine of the run. The hint suggests
-// similar machine names. In all other cases, it returns err unchanged.
+// withMachineHint adds a "did you mean" hint to err if the user named a machine that is not in the run. It returns err
+// unchanged if all the names are valid, or if err is not a not-found error.
 func withMachineHint(ctx context.Context, cl *client.Client, run string, names []string, err error) error {
 	apiErr, ok := errors.AsType[*saltpeter.Error](err)
 	if !ok || apiErr.Code != saltpeter.CodeNotFound || len(names) == 0 {

@@ -17,13 +17,15 @@ const (
 	unlimitedWidth = math.MaxInt
 	// comfortableColumnWidth is the width down to which a table column can shrink and still be easy to read.
 	comfortableColumnWidth = 16
-	// minColumnWidth is the width down to which a table column shrinks as a last resort.
+	// minColumnWidth is the minimum width of a table column. Columns become this narrow only as a last resort.
 	minColumnWidth = 8
 	// minNameWidth is the width down to which a table's first column can shrink.
 	minNameWidth = 24
-	// maxResultWidth is the longest text that a table's RESULT column keeps on one line when space is short.
+	// maxResultWidth is the width limit for a RESULT cell when a table is short of space. Longer text is split at its
+	// first comma.
 	maxResultWidth = 23
-	// longCellWidth is the width above which a table cell may be too long to determine its column's width.
+	// longCellWidth is the threshold for an unusually long table cell. A wider cell is ignored when sizing its column,
+	// if it is also more than twice the column's median width.
 	longCellWidth = 40
 )
 
@@ -145,8 +147,9 @@ func (t *table) columnWidths() []int {
 	return widths
 }
 
-// widenColumnsForRow returns the column widths for a row with unusually long cells, or nil for an ordinary row.
-// sharedWidths are the widths that ordinary rows use, and naturalWidths are those widths before any shrinking.
+// widenColumnsForRow returns custom column widths for a row that has an unusually long cell, or nil for an ordinary
+// row. A cell is unusually long if it exceeds its column's entry in naturalWidths. Such a cell gets its full width, and
+// the other columns keep their sharedWidths.
 func widenColumnsForRow(sharedWidths, naturalWidths []int, row []cell) (rowWidths []int) {
 	for i, item := range row {
 		if width := text.StringWidth(item.text); width > naturalWidths[i] {

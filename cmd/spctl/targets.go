@@ -97,8 +97,8 @@ func unknownMachineText(launcher string) string {
 	return "unknown: not in local_minions"
 }
 
-// targetSummary returns one line that counts the machines matched by a job's targets. It also states how many of them a
-// run uses, and how many at a time.
+// targetSummary describes a job's machines in one line, such as "glob: web* matches 10 machines · 2 at a time
+// (batch_size)".
 func targetSummary(t *api.JobTargets) string {
 	var up, maintenance int
 	for i := range t.Machines {

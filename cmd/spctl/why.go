@@ -56,7 +56,8 @@ type jobDiagnosis struct {
 	Revision *api.Revision `json:"revision,omitempty"`
 }
 
-// diagnoseJob prints what happened to the job's start at the given time, or to its last start if at is "".
+// diagnoseJob explains what happened when the job was due at the given time. If the at argument is empty, it explains
+// the job's most recent start.
 func (c *cli) diagnoseJob(ctx context.Context, cl *client.Client, name, at string) error {
 	job, err := cl.Job(ctx, name)
 	runOfInactiveJob := findRunOfInactiveJob(ctx, cl, name, err)
@@ -95,7 +96,8 @@ func (c *cli) diagnoseJob(ctx context.Context, cl *client.Client, name, at strin
 	return nil
 }
 
-// fetchStart adds to the diagnosis the run or the skipped start that the user asked about.
+// fetchStart fetches the run that the user asked about, and stores it in d. If the run was skipped, it stores the
+// record of the skip instead.
 func (d *jobDiagnosis) fetchStart(ctx context.Context, cl *client.Client, due timeRange) error {
 	run, skip, err := findRunOrSkip(ctx, cl, &d.Job, due)
 	if err != nil {
@@ -114,8 +116,8 @@ func (d *jobDiagnosis) fetchStart(ctx context.Context, cl *client.Client, due ti
 	return err
 }
 
-// fetchEarlierFailures adds to the diagnosis the earlier failed runs that still matter: a run whose failure is still
-// unresolved, and a run that awaits its retry.
+// fetchEarlierFailures adds up to two earlier failed runs to the diagnosis: one whose failure is still unresolved, and
+// one that is waiting to be retried.
 func (d *jobDiagnosis) fetchEarlierFailures(ctx context.Context, cl *client.Client) (err error) {
 	last := d.Job.LastEnd
 	isFailing := len(d.Job.FailsOn) > 0 && last != nil
@@ -131,8 +133,8 @@ func (d *jobDiagnosis) fetchEarlierFailures(ctx context.Context, cl *client.Clie
 	return err
 }
 
-// fetchReasonsForNoStart adds to the diagnosis the facts that may explain why nothing is recorded for the requested
-// time: the job's schedule, the start of its history, and its last edit.
+// fetchReasonsForNoStart fetches facts that may explain why a job has no record for the requested time, and adds them
+// to the diagnosis. The facts are the job's schedule, how far back its history goes, and its last edit.
 func (d *jobDiagnosis) fetchReasonsForNoStart(ctx context.Context, cl *client.Client, due timeRange) (err error) {
 	if d.Off, d.Next, err = findExcludedDayReason(ctx, cl, &d.Job, due); err != nil {
 		return err
@@ -148,7 +150,8 @@ func (d *jobDiagnosis) fetchReasonsForNoStart(ctx context.Context, cl *client.Cl
 	return err
 }
 
-// timeRange is the time or the day given with --at. Both ends are inclusive. The zero value means that none was given.
+// timeRange is the period selected by the --at flag, which takes a time or a whole day. Both ends are inclusive. The
+// zero value means that the flag was not set.
 type timeRange struct{ from, to time.Time }
 
 // parseDayOrTime parses the value of --at. A date without a time covers the whole day.
@@ -171,7 +174,8 @@ func (r timeRange) contains(t api.Time) bool {
 	return !t.Time().Before(r.from) && !t.Time().After(r.to)
 }
 
-// containsPlannedRun reports whether run was requested in advance with "spctl start --at", and began within the range.
+// containsPlannedRun reports whether the given run began within the time range and was requested in advance with "spctl
+// start --at".
 func (r timeRange) containsPlannedRun(run api.Run) bool {
 	extended := timeRange{from: r.from, to: r.to.Add(time.Minute)} // allow for a late start
 	return run.Planned != 0 && extended.contains(run.Claimed)

@@ -12,9 +12,11 @@ import (
 	"github.com/syscollective/saltpeter/internal/cronexpr"
 )
 
-// findRunOrSkip returns the job's run in the given period, or else the record of a skipped start. Both may be nil.
+// findRunOrSkip returns the job's run in the given period. If there is no run, it returns the record that says the job
+// was skipped. Both results may be nil.
 //
-// If period is the zero value, it returns the job's newest run, and the newest start that was skipped since.
+// With a zero period, it returns the job's newest run. If the job was skipped after that run, it also returns the
+// newest such record.
 func findRunOrSkip(
 	ctx context.Context, cl *client.Client, j *api.Job, period timeRange,
 ) (*api.Run, *api.JobSkip, error) {
@@ -45,7 +47,8 @@ func findRunOrSkip(
 	return run, nil, err
 }
 
-// findLastRunAndSkip returns the job's newest run, and the newest start that was skipped since. Either may be nil.
+// findLastRunAndSkip returns the job's newest run. If a scheduled start was skipped after that run, it also returns the
+// newest such skip. Either result may be nil.
 func findLastRunAndSkip(ctx context.Context, cl *client.Client, job string) (*api.Run, *api.JobSkip, error) {
 	const limit = 1
 	runs, err := cl.Runs(ctx, url.Values{"job": {job}}, limit)
@@ -71,7 +74,8 @@ func findLastRunAndSkip(ctx context.Context, cl *client.Client, job string) (*ap
 	return run, skip, nil
 }
 
-// findNewestSkip returns the job's newest series of skipped starts for which matches is true, or nil if there is none.
+// findNewestSkip returns the newest record of skipped starts for the given job. It considers only records that the
+// matches function accepts, and returns nil if there are none.
 func findNewestSkip(
 	ctx context.Context, cl *client.Client, job string, matches func(*api.Skip) bool,
 ) (*api.JobSkip, error) {
@@ -111,8 +115,8 @@ func findScheduledRun(ctx context.Context, cl *client.Client, j *api.Job, period
 	return nil, nil
 }
 
-// findUnscheduledRun returns the job's newest run in the given period that was not a regular scheduled run, such as a
-// manual run. It returns nil if there is none.
+// findUnscheduledRun looks for a run that the job's schedule did not trigger, such as a manual run. It returns the
+// newest one in the given period, or nil if there is none.
 func findUnscheduledRun(ctx context.Context, cl *client.Client, job string, period timeRange) (*api.Run, error) {
 	until := period.to.Add(time.Minute) // allow for a late start
 	runs, err := fetchRunsBetween(ctx, cl, job, period.from, until)
@@ -151,8 +155,9 @@ func findOtherRunAwaitingRetry(ctx context.Context, cl *client.Client, diag *job
 	return &detail.Value, err
 }
 
-// findExcludedDayReason returns why a job is not due on the day of the given period, such as a holiday calendar. The
-// reason is "" if that day is not excluded. nextDue is the job's first scheduled time at or after period.from.
+// findExcludedDayReason checks whether the period falls on a day that the job's schedule excludes, such as a holiday.
+// It returns the reason for the exclusion, or "" if there is none. nextDue is the job's first scheduled time at or
+// after period.from.
 func findExcludedDayReason(
 	ctx context.Context, cl *client.Client, j *api.Job, period timeRange,
 ) (reason string, nextDue api.Time, err error) {

@@ -11,7 +11,8 @@ import (
 // This file handles the case that "spctl why --at" finds neither a run nor a skipped start at the requested time. It
 // infers the reason from the job's schedule, from when the job was last edited, and from how far back its history goes.
 
-// describeMissingStart explains why the history has neither a run nor a skipped start at the time given with --at.
+// describeMissingStart explains why the history has no record of the job for the time in the --at flag. The job neither
+// ran nor was recorded as skipped at that time.
 func (c *cli) describeMissingStart(diag *jobDiagnosis, due timeRange) []string {
 	at := api.TimeOf(due.from)
 	if due.contains(diag.Next) {

@@ -50,8 +50,8 @@ func describeBlockedPredecessors(ctx context.Context, cl *client.Client, j *api.
 	return lines
 }
 
-// isBlockedByPartialRun reports whether the follower job has not started because its predecessor last ran on only some
-// of its machines. Such a run can succeed without starting the follower.
+// isBlockedByPartialRun reports whether the follower job has not started because the predecessor's last run was
+// partial. A partial run covers only some of a job's machines, and can succeed without starting the follower.
 func isBlockedByPartialRun(predecessor, follower *api.Job) bool {
 	r := predecessor.LastRun
 	if r == nil || len(r.Subset) == 0 || r.State != saltpeter.RunOK.String() {
@@ -68,7 +68,8 @@ func awaitedPredecessors(j *api.Job) []string {
 	return append([]string(nil), j.AfterMissing...)
 }
 
-// describeBlockingState says why j isn't succeeding, such as "is paused". It returns "" if there is no known reason.
+// describeBlockingState returns a phrase that explains why the job isn't succeeding, such as "is paused". It returns ""
+// if there is no known reason.
 func describeBlockingState(j *api.Job, windows []api.Window) string {
 	for i := range windows {
 		w := &windows[i]

@@ -79,8 +79,8 @@ func (c *cli) describeNextStart(j *api.Job) string {
 	return j.Name + " runs only manually"
 }
 
-// describeOpenFailures returns lines about the machines on which the job failed earlier and has not succeeded since.
-// It returns nil if there are none, or if diag.Run already shows all of them.
+// describeOpenFailures returns lines of text about the machines where an earlier failure of the job is still
+// unresolved. It returns nil if there are no such machines, or if the report on diag.Run already covers them.
 func (c *cli) describeOpenFailures(ctx context.Context, cl *client.Client, diag *jobDiagnosis) (lines []string) {
 	j := &diag.Job
 	spansSeveralRuns := len(j.FailsElsewhere) > 0 // the job is failing on machines that did not fail in j.LastEnd

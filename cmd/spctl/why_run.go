@@ -128,8 +128,8 @@ func machineGroupLine(group *api.MachineGroup) string {
 	return joinNonEmpty(" — ", text, group.Line) + moreLinesSuffix(group)
 }
 
-// moreLinesSuffix returns a text such as " (and 3 more lines)" if a group's message shows only one of several lines
-// about Salt states. Otherwise it returns "".
+// moreLinesSuffix returns a suffix such as " (and 3 more lines)" for the group's message, which shows only one line
+// about Salt states. It returns "" if no lines were left out.
 func moreLinesSuffix(group *api.MachineGroup) string {
 	if group.MoreLines == 0 {
 		return ""
@@ -195,8 +195,8 @@ func rerunFailingMachinesAdvice(job string) string {
 	return "run it again where it still fails: " + commandHint("start", job, "--failed", "--follow")
 }
 
-// findUnmatchedMachines returns those of the given machines that a run left out because the job's targets did not match
-// them.
+// findUnmatchedMachines checks which of the given machines did not match the job's target expression in a run, and
+// returns them.
 func findUnmatchedMachines(detail *api.RunDetail, machines []string) []string {
 	var unmatched []string
 	r := &detail.Run

@@ -11,11 +11,10 @@ import (
 	"io"
 )
 
-// Read reads and verifies a whole backup. If visit is not nil, Read calls it for each part (section) of the file that
-// holds snapshot bytes or command output, in order. The caller must not act on that data until Read has returned
-// without an error.
+// Read reads and verifies a whole backup. It passes each piece of snapshot data or command output to the visit
+// callback, in file order. The callback may be nil. The caller must not act on the data until Read has succeeded.
 //
-// The error wraps ErrNotBackup, ErrNewerFormat or ErrDamaged, or comes from visit or src.
+// An error either wraps ErrNotBackup, ErrNewerFormat or ErrDamaged, or comes from the callback or from src.
 func Read(src io.Reader, visit func(PartKind, []byte) error) (Metadata, Totals, error) {
 	r := &reader{src: bufio.NewReaderSize(src, 64<<10), checksum: sha256.New()}
 	about, err := r.readMetadata()

@@ -13,8 +13,8 @@ import (
 )
 
 const (
-	// maxFrameData is the most data that one frame may hold, in bytes. With more, the encoded frame might exceed
-	// MaxPartSize.
+	// maxFrameData is the maximum number of bytes of command output in one Frame. It leaves room for the encoding, so
+	// that a Frame fits in MaxPartSize.
 	maxFrameData = MaxPartSize - 1024
 	// frameOverhead is the estimated size of an encoded frame without its data, in bytes.
 	frameOverhead = 32

@@ -30,7 +30,8 @@ func tooLargeError(limit int64) error {
 	return fmt.Errorf("%w (limit %d bytes)", ErrTooLarge, limit)
 }
 
-// limitedReader returns the first limit bytes of source, and then an error if there are more.
+// limitedReader is a reader that fails if its source is too long. It delivers the bytes up to the limit before it
+// returns the error.
 type limitedReader struct {
 	source           io.Reader
 	limit, bytesRead int64

@@ -23,8 +23,8 @@ var (
 	calendarsCache = cache.New[string, *Calendars](maxCachedCalendars)
 )
 
-// CompileCached returns the compiled form of a job's schedule. If the schedule cannot be compiled, the result is never
-// due and its Err method returns the reason.
+// CompileCached returns the compiled form of a job's schedule. If compilation fails, it returns a Schedule that is
+// never due. That Schedule's Err method reports the failure.
 func CompileCached(s *saltpeter.Schedule) *Schedule {
 	key := *s
 	key.Written = "" // the expression as the user wrote it adds nothing to the other fields

@@ -7,8 +7,8 @@ import (
 	"strings"
 )
 
-// Calendars is a set of named lists of days, such as holiday calendars. This text has a list named "holidays", and one
-// date that belongs to no named list:
+// Calendars is a set of named lists of days, such as holiday calendars. It can also hold days that are in no named
+// list. For example, this is the text form of a list named "holidays", plus one extra date:
 //
 //	holidays(25 dec,2027-03-26),2026-12-24
 type Calendars struct {
@@ -16,7 +16,8 @@ type Calendars struct {
 	allDays daySet // union of all lists
 }
 
-// namedDateList is one list of days in a Calendars value. A date outside parentheses gets its own list, without a name.
+// namedDateList is one list of days in a Calendars value, such as "holidays(25 dec,26 dec)". A standalone date is
+// stored as a list with an empty name.
 type namedDateList struct {
 	name   string
 	items  []dateSpan
@@ -132,8 +133,8 @@ func (c *Calendars) NameOfListContaining(year, month, day int) string {
 	return ""
 }
 
-// Names returns a label for each list and each standalone date. For `holidays(25 dec),2026-12-24`, the labels are
-// "holidays" and "2026-12-24".
+// Names returns the names of the calendars. A date outside any calendar serves as its own name. For example,
+// `holidays(25 dec),2026-12-24` gives "holidays" and "2026-12-24".
 func (c *Calendars) Names() (names []string) {
 	for _, list := range c.lists {
 		if list.name != "" {

@@ -16,8 +16,8 @@ type monthLayout struct {
 // minMonthLength is the number of days in the shortest month.
 const minMonthLength = 28
 
-// compileFieldsToBitSets fills the schedule's bit sets from the parsed items of its seven fields. It returns an error
-// for each item that a second parser, the gronx cron library, rejects.
+// compileFieldsToBitSets fills the schedule's bit sets from its seven parsed fields. As a cross-check, it also passes
+// each item to the gronx cron library, and returns an error for every item that gronx rejects.
 func (s *Schedule) compileFieldsToBitSets(items [7][]fieldItem, orRequested bool) Errors {
 	valueBits := func(pos int) [3]uint64 { return matchingValueBits(&fieldSpecs[pos], items[pos]) }
 
@@ -45,8 +45,8 @@ func (s *Schedule) combinesDayFieldsWithOr(orRequested bool) bool {
 	return orRequested && restrictsBothDayFields(s.fields)
 }
 
-// matchingValueBits returns the values that a cron field's items match, as a set of 192 bits. Bit 0 stands for the
-// field's smallest value. It doesn't support the day-of-month and day-of-week fields.
+// matchingValueBits returns a bit set of the values that a cron field matches. Bit 0 stands for the field's smallest
+// value. The day-of-month and day-of-week fields are not supported.
 func matchingValueBits(spec *fieldSpec, items []fieldItem) (set [3]uint64) {
 	for _, it := range items {
 		if it.kind == kindAny {
@@ -73,8 +73,8 @@ func (m monthLayout) matchDayFields(domItems, dowItems []fieldItem, matchEither 
 	return dom & dow
 }
 
-// matchDayField returns the days of the month that the items of one cron field match, with bit d set for day d. pos
-// says which field it is: the day of the month (posDom) or the day of the week (posDow).
+// matchDayField returns the days of this month that match one cron field. Bit d of the result is set if day d matches.
+// pos must be posDom for the day-of-month field, or posDow for the day-of-week field.
 func (m monthLayout) matchDayField(pos int, items []fieldItem) (set uint32) {
 	const everySeventhDay = 1 | 1<<7 | 1<<14 | 1<<21 | 1<<28
 	allDays := uint32(1<<(m.length+1) - 2) // bits 1 to m.length

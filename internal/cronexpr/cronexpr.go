@@ -110,14 +110,14 @@ func Compile(fields Fields, opts Options) (*Schedule, error) {
 	return s, nil
 }
 
-// isDayMatchAmbiguous reports whether a schedule restricts both the day of the month and the day of the week, without
-// saying whether a day must match both or only one. Vixie cron would require one, whereas Saltpeter requires both.
+// isDayMatchAmbiguous reports whether a schedule restricts both the day of the month and the day of the week, but
+// doesn't say how to combine them. Vixie cron combines the two fields with OR, whereas Saltpeter uses AND.
 func isDayMatchAmbiguous(fields Fields, opts Options) bool {
 	return !opts.Or && !opts.And && restrictsBothDayFields(fields)
 }
 
-// Next returns the schedule's next due time that is later than after. The result is a whole second, in the schedule's
-// time zone. Next returns false if there is no such time.
+// Next returns the first scheduled time after the given time, or false if there is none. The returned time is a whole
+// second, in the schedule's time zone.
 func (s *Schedule) Next(after time.Time) (time.Time, bool) {
 	unix, ok := s.NextUnix(after.Unix())
 	if !ok {

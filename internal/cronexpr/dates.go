@@ -54,8 +54,8 @@ func (s *Schedule) compileDayFilter(items [7][]fieldItem, opts Options) (errs Er
 	return errs
 }
 
-// filterDaysInMonth returns the days of d's month that remain after filtering. matchingDays holds the days that match
-// the cron fields. Both are bit sets, with bit n for day n.
+// filterDaysInMonth applies the filter to one month, and returns the days that remain. d is any date in that month, and
+// matchingDays holds the days that match the cron fields. In both matchingDays and the result, bit n stands for day n.
 func (f *dayFilter) filterDaysInMonth(d date, matchingDays uint32) uint32 {
 	if f.except != nil {
 		excluded := f.except.allDays[monthIndex(d)]
@@ -96,7 +96,7 @@ func (f *dayFilter) describe() string {
 	return b.String()
 }
 
-// ExcludedDateNames returns the names of the calendars and dates on which the schedule is not due.
+// ExcludedDateNames returns the names of the calendars and dates that the schedule excludes.
 func (s *Schedule) ExcludedDateNames() []string {
 	if s.filter == nil || s.filter.except == nil {
 		return nil
@@ -104,8 +104,8 @@ func (s *Schedule) ExcludedDateNames() []string {
 	return s.filter.except.Names()
 }
 
-// SkipReason returns the reason why the schedule skips t's day, such as "holidays" or "every 2 weeks from 2026-01-10".
-// It returns "" if the schedule is due on that day, or if the day doesn't match the cron fields anyway.
+// SkipReason explains why the schedule skips the day of t even though the cron fields match that day. Examples are
+// "holidays" and "every 2 weeks from 2026-01-10". It returns "" if the day is not skipped in this way.
 func (s *Schedule) SkipReason(t time.Time) string {
 	if s.filter == nil {
 		return ""

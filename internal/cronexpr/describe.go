@@ -124,8 +124,8 @@ func (s *Schedule) describeInterval() string {
 	return joinIntervalAndOffset(describeStep(hourField, 24, "h", "hourly"), offset)
 }
 
-// describeSecond returns the text for the second at which a schedule is due, such as ":15" or "second 15". It returns
-// "" for second 0. minField is the schedule's minutes field.
+// describeSecond describes the seconds field of a schedule. For second 15, it returns ":15" if the minutes field
+// (minField) is "*", and "second 15" otherwise. For second 0, it returns "".
 func describeSecond(second int, minField string) string {
 	switch {
 	case second == 0:
@@ -147,9 +147,10 @@ func joinIntervalAndOffset(interval, offset string) string {
 	return interval + " at " + offset
 }
 
-// describeStep describes a cron field of the form `*/n` as "every n UNIT", such as "every 5 min". For `*` and `*/1`, it
-// returns everyUnit, such as "every minute". It returns "" for other forms, and if n doesn't divide valueCount, the
-// number of values that the field has.
+// describeStep describes a cron field of the form `*/n` in words, such as "every 5 min". For `*` and `*/1`, it returns
+// the everyUnit argument, such as "every minute". For any other form, it returns "".
+//
+// It also returns "" if n doesn't evenly divide valueCount, which is 60 for the minute field.
 func describeStep(text string, valueCount int, unit, everyUnit string) string {
 	if text == "*" || text == "*/1" {
 		return everyUnit

@@ -61,8 +61,8 @@ const (
 	kindSpan
 	// kindLast is the cron item `L`, which matches the last day of the month.
 	kindLast
-	// kindBeforeLast is a cron item such as `Z3` or `Z0-3`. It matches the days that are between lo and hi days before
-	// the last day of the month.
+	// kindBeforeLast is a cron item that counts days back from the last day of the month. For example, `Z3` is three
+	// days before the last day, and `Z0-3` is the last four days.
 	kindBeforeLast
 	// kindNearestWorkday is a cron item such as `15W`, which matches the working day nearest to the 15th. The item's lo
 	// field holds the day.
@@ -89,7 +89,8 @@ func hasWildcardTimeField(f Fields) bool {
 	})
 }
 
-// restrictsBothDayFields reports whether neither the day-of-month nor the day-of-week field starts with `*` or `?`.
+// restrictsBothDayFields reports whether the schedule restricts both the day of the month and the day of the week. A
+// field counts as restricted unless it starts with `*` or `?`.
 func restrictsBothDayFields(f Fields) bool {
 	return !startsWithWildcard(f.Dom) && !startsWithWildcard(f.Dow)
 }

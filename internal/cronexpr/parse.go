@@ -8,7 +8,7 @@ import (
 	"github.com/syscollective/saltpeter/internal/units"
 )
 
-// macros maps each keyword that can replace a whole expression to its fields.
+// macros maps each shorthand, such as "@daily", to the cron fields that it stands for.
 var macros = map[string]Fields{
 	"@yearly":   {Sec: "0", Min: "0", Hour: "0", Dom: "1", Mon: "1", Dow: "*", Year: "*"},
 	"@monthly":  {Sec: "0", Min: "0", Hour: "0", Dom: "1", Mon: "*", Dow: "*", Year: "*"},
@@ -84,7 +84,7 @@ func Parse(expr string, opts Options) (Fields, *Schedule, error) {
 	return fields, s, nil
 }
 
-// parseMacro compiles a macro such as @daily. name is expr without the white space around it.
+// parseMacro compiles a macro such as @daily. The name argument must be strings.TrimSpace(expr).
 func parseMacro(expr, name string, opts Options) (Fields, *Schedule, error) {
 	fields, ok := macros[name]
 	if !ok {

@@ -47,7 +47,8 @@ func (r *recurrence) String() string {
 	return "every " + units.FormatCount(r.n, strings.TrimSuffix(r.unit, "s")) + " from " + formatDate(r.from)
 }
 
-// selectedDaysInMonth returns the days of d's month that the recurrence selects, with bit n set for day n.
+// selectedDaysInMonth returns the days on which the recurrence falls, in the month that contains the given date. Bit n
+// of the result stands for day n.
 func (r *recurrence) selectedDaysInMonth(d date) (set uint32) {
 	start := dateFromEpochDay(r.from)
 	monthsSinceStart := (d.year-start.year)*12 + d.month - start.month

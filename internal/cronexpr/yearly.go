@@ -31,8 +31,8 @@ func isAlwaysEarlier(a, b annualDay) bool {
 	return true
 }
 
-// spanInYear returns the first and last day of the yearly span that begins in the given year, as days since 1970-01-01.
-// If to is less than from, the span is empty in that year.
+// spanInYear returns the first and last day of the span's occurrence that begins in the given year. Both are counted in
+// days since 1970-01-01. If to < from, the span is empty that year.
 func (span dateSpan) spanInYear(year int) (from, to int64) {
 	from = span.first.epochDayInYear(year)
 

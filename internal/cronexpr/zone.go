@@ -101,8 +101,8 @@ func (s *Schedule) Due(unix int64) bool {
 	return s.matchesLocalTime(unix + period.offset)
 }
 
-// matchesTimeSkippedByClockChange reports whether the clocks jumped over a scheduled time at the start of the period.
-// For example, a jump from 02:00 to 03:00 skips 02:30.
+// matchesTimeSkippedByClockChange reports whether the given period begins with a clock change that skips a scheduled
+// time. For example, a jump from 02:00 to 03:00 skips 02:30.
 func (s *Schedule) matchesTimeSkippedByClockChange(period utcOffsetPeriod) bool {
 	shift := period.offset - period.prevOffset
 	if shift <= 0 || shift > maxClockShift {

@@ -21,7 +21,8 @@ const (
 	// maxLookBack is the number of lines at the end of an output to search for a failure message. The lines of a stack
 	// trace don't count toward the limit.
 	maxLookBack = 30
-	// joinedLines is the number of lines to show from the end of an output when the cause of a failure can't be found.
+	// joinedLines is how many lines from the end of a command's output are joined into a fallback failure message. The
+	// fallback is used when no line explains the failure.
 	joinedLines = 2
 )
 
@@ -41,8 +42,9 @@ func MessageForTarget(t *saltpeter.Target, tail string) string {
 	}
 }
 
-// TrimPartialFirstLine takes the tail of an output of outputSize bytes, and removes its first line, which may be
-// incomplete. It keeps the line if tail is the whole output, or if all other lines are blank.
+// TrimPartialFirstLine removes the first line of tail, because that line may be incomplete. tail is the end of a
+// command's output, and outputSize is the output's full size. The line is kept if tail is the whole output, or if all
+// other lines are blank.
 func TrimPartialFirstLine(tail []byte, outputSize uint64) string {
 	text := string(tail)
 	_, otherLines, _ := strings.Cut(text, "\n")
@@ -144,8 +146,8 @@ func classifyLastLines(output string) (lines []outputLine) {
 	return lines
 }
 
-// indexOfMostInformativeError picks one of several consecutive error lines, which are ordered newest first. It prefers
-// the newest line with a well-known reason, such as "permission denied", and otherwise picks the newest line of all.
+// indexOfMostInformativeError returns the index of the first error line that gives a well-known reason, such as
+// "permission denied". It returns 0 if no line does. The lines must be ordered newest first.
 func indexOfMostInformativeError(lines []outputLine) int {
 	// Errors that are printed after a well-known reason are often just its consequences.
 	for i, line := range lines {

@@ -12,9 +12,11 @@ import (
 // have the same Key, the summary shows the text once, and lists the values that differ.
 
 const (
-	// maxListedValues is the maximum number of different values that a group's text lists at one position.
+	// maxListedValues limits the number of alternatives in a summary of similar lines. For example, "HTTP [503 | 401]"
+	// lists two values. The limit applies to each pair of brackets.
 	maxListedValues = 4
-	// maxValueBytes is the length of the longest value that a group's text lists.
+	// maxValueBytes is the maximum length of a value in a Group's summary, such as 503 in "HTTP [503 | 401]". If any
+	// value is longer, the summary shows "[…]" instead of the list.
 	maxValueBytes = 24
 )
 
@@ -68,14 +70,15 @@ func (g *Group) Merge(other *Group) {
 	}
 }
 
-// countLines adds count lines that look like m to the group's total. It sets g.isVaried if m's fixed text differs from
-// that of the group's first line. It doesn't record m's values.
+// countLines increases the group's line count by the given number, for lines that look like m. It doesn't record the
+// values in m, such as numbers and IDs.
 func (g *Group) countLines(m *ParsedLine, count int) {
 	if g.count == 0 {
 		g.first = ParsedLine{Line: m.Line, Key: slices.Clone(m.Key), values: slices.Clone(m.values)}
 		g.values = make([]valueCounts, len(m.values))
 	}
 	g.count += count
+	// The group is varied once a line differs from the first line in more than its values.
 	g.isVaried = g.isVaried || !slices.Equal(m.Key, g.first.Key) || len(m.values) != len(g.values)
 }
 
@@ -92,8 +95,8 @@ func (g *Group) AllLinesEqual() bool {
 	return !g.isVaried
 }
 
-// Text returns one line that summarizes all lines of the group. It lists the values that differ between the lines, as
-// in "HTTP [503 ×5 | 401]". It returns "" if the lines differ in more than values such as numbers and IDs.
+// Text summarizes the group's lines in one line. Where the lines have different values, such as numbers or IDs, it
+// lists the alternatives: "HTTP [503 ×5 | 401]". It returns "" if the wording of the lines differs too.
 func (g *Group) Text() string {
 	if g.isVaried {
 		return ""
@@ -108,8 +111,9 @@ func (g *Group) Text() string {
 	return b.String() + g.first.Line[end:]
 }
 
-// describe returns the text that stands for the counted values in a group's summary, such as "[503 ×5 | 401]". It
-// returns "[…]" if the values are times, too long or too many. isMachine means that they are the machines' own names.
+// describe summarizes the values and their counts, such as "[503 ×5 | 401]". It returns "[…]" if there are too many
+// values, or if any value is a time or is too long. Set isMachine if each value is the name of the machine that printed
+// it.
 func (v *valueCounts) describe(isMachine bool) string {
 	isUnhelpful := func(c valueCount) bool { return len(c.text) > maxValueBytes || isTime(c.text) }
 	switch {

@@ -51,8 +51,8 @@ func (m *ParsedLine) Parse(line, machine string) {
 	})
 }
 
-// parse splits line into fixed text and values, and stores them in m. The callback nameLengthAt finds the machine's
-// name. It returns the name's length if the name begins at line[start], and 0 otherwise.
+// parse splits line into fixed text and variable values, and stores them in m. If the machine's name begins at
+// line[start], nameLengthAt(start) must return the name's length. Otherwise it must return 0.
 func (m *ParsedLine) parse(line string, nameLengthAt func(start int) int) {
 	*m = ParsedLine{Line: line, Key: m.Key[:0], values: m.values[:0]}
 	for i := 0; i < len(line); {
@@ -84,8 +84,8 @@ func (m *ParsedLine) addMachineName(start, end int) {
 	m.values = append(m.values, valueSpan{start: start, end: end, isMachine: true})
 }
 
-// parseWordAt parses the word or address that begins at m.Line[start], and returns its length. It adds fixed text to
-// m.Key, and records addresses, numbers and IDs as values.
+// parseWordAt parses the word or address that begins at m.Line[start], and returns its length. Variable parts, such as
+// addresses, numbers and IDs, are recorded as the line's values. The remaining text is appended to m.Key.
 func (m *ParsedLine) parseWordAt(start int) (length int) {
 	rest := m.Line[start:]
 	length = leadingAddressLength(rest)
@@ -127,8 +127,8 @@ func (m *ParsedLine) addValue(start, end int) {
 	m.values = append(m.values, valueSpan{start: start, end: end})
 }
 
-// AppendValues appends the line's numbers, IDs and addresses to dst, each followed by a newline. It omits times and the
-// machine's name. Together with m.Key, the result identifies a message regardless of when and where it was printed.
+// AppendValues appends the numbers, IDs and addresses in the line to dst, each followed by a newline. It omits
+// timestamps and the machine's name. Two lines are the same message if they have the same Key and the same values.
 func (m *ParsedLine) AppendValues(dst []byte) []byte {
 	for _, v := range m.values {
 		text := m.Line[v.start:v.end]

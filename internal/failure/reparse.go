@@ -9,15 +9,16 @@ import "slices"
 // This file repairs that after grouping. It parses the line again with the name as ordinary text, and keeps the result
 // if another group already has that Key.
 
-// maxReparsedNames limits how many mentions of a machine's name in one line can be parsed again as ordinary text. The
-// limit is low because every combination of the mentions is tried.
+// maxReparsedNames limits the work of [Group.ReparseMachineNameAsText], which considers only this many occurrences of a
+// machine's name in a line. The limit is low because the method tries every combination of the occurrences.
 const maxReparsedNames = 3
 
-// ReparseMachineNameAsText parses the group's first line again, treating the machine's name as ordinary text instead of
-// a value. For example, "cannot reach db1" then has the same Key on db1 as on all other machines.
+// ReparseMachineNameAsText parses the group's first line again, this time without masking the machine's own name. For
+// example, "cannot reach db1" then has the same Key on db1 as on all other machines. Call it after all lines are
+// grouped.
 //
-// It offers each possible result to accept, which typically checks whether another group has that Key. The group adopts
-// the first accepted result. The method reports whether the group changed. Call it after all lines are grouped.
+// There may be several ways to parse the line. The group adopts the first one that the accept callback approves,
+// typically because another group has the same Key. The method reports whether the group changed.
 func (g *Group) ReparseMachineNameAsText(accept func(*ParsedLine) bool) bool {
 	if g.isVaried {
 		return false
@@ -50,8 +51,8 @@ func (g *Group) ReparseMachineNameAsText(accept func(*ParsedLine) bool) bool {
 	return false
 }
 
-// reparseFirstLine parses the group's first line again. For each mention of the machine's name, isText decides whether
-// it is treated as ordinary text.
+// reparseFirstLine parses the group's first line again. It calls isText wherever the machine's name appears in the
+// line. If isText returns true, that occurrence is parsed as ordinary text.
 func (g *Group) reparseFirstLine(isText func(name valueSpan) bool) (reparsed ParsedLine) {
 	nameLengthAt := func(start int) int {
 		for _, v := range g.first.values {
@@ -65,8 +66,8 @@ func (g *Group) reparseFirstLine(isText func(name valueSpan) bool) (reparsed Par
 	return reparsed
 }
 
-// remapValueCounts returns the counts that the group would have for each value if reparsed replaced its first line. It
-// returns false if they can't be derived from the current counts.
+// remapValueCounts converts the group's value counts to match reparsed, which is a new parse of the group's first line.
+// It does not modify the group. It returns false if the counts can't be converted.
 func (g *Group) remapValueCounts(reparsed *ParsedLine) ([]valueCounts, bool) {
 	// Start by assuming that all lines have the same values as the first.
 	values := make([]valueCounts, len(reparsed.values))
@@ -89,10 +90,11 @@ func (g *Group) remapValueCounts(reparsed *ParsedLine) ([]valueCounts, bool) {
 	return values, true
 }
 
-// UnifyEquivalentCauses gives failures the same Kind if they differ only because the message happens to name one of the
-// failed machines. For example, "cannot reach db1" is parsed as "cannot reach <machine>" on db1 only.
+// UnifyEquivalentCauses gives the same Kind to failures that differ only because one machine's own name was masked. For
+// example, if every machine prints "cannot reach db1", then db1's message is parsed as "cannot reach <machine>" and
+// gets a different Kind at first.
 //
-// It replaces elements of the slice with changed copies, and leaves the original Cause values intact.
+// The original Cause values are not modified. The function puts changed copies into the slice instead.
 func UnifyEquivalentCauses(causes []*Cause) {
 	_, byKind := mergeByKind(causes)
 	for i, c := range causes {

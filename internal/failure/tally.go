@@ -30,7 +30,8 @@ func NewCause(machine, state string, code int, message string) *Cause {
 	return tally.causes[0]
 }
 
-// Merge adds the failures of other to c. Their messages must have the same Key (fixed text), unless c is empty.
+// Merge adds the failures of another Cause to c. Unless c is empty, both must have the same failure message, apart from
+// values such as numbers and IDs (see ParsedLine.Key).
 func (c *Cause) Merge(other *Cause) {
 	if c.Count() == 0 {
 		c.Kind = other.Kind

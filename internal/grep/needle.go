@@ -25,8 +25,8 @@ type needle struct {
 	exact bool
 }
 
-// requiredNeedles returns literal strings (needles), at least one of which occurs in every match of re. It returns nil
-// if it can't find such strings.
+// requiredNeedles extracts literal strings (needles) from a regular expression. Every match contains at least one of
+// them. For example, "foo.*|bar" gives "foo" and "bar". It returns nil if it can't find such strings.
 func requiredNeedles(re *syntax.Regexp) []needle {
 	switch re.Op {
 	case syntax.OpLiteral:
@@ -73,7 +73,8 @@ func minNeedleLength(needles []needle) int {
 	return len(shortest.text)
 }
 
-// newNeedle returns the needle for a literal string. The needle may cover only a part of the literal.
+// newNeedle prepares a literal string for searching. If some of its characters are not supported, the returned needle
+// matches only the longest part without them.
 func newNeedle(literal []rune, ignoreCase bool) needle {
 	// Some characters can't be part of a needle. They split the literal into parts, and the longest part is used.
 	var longest needle
@@ -97,8 +98,9 @@ func newNeedle(literal []rune, ignoreCase bool) needle {
 	return longest
 }
 
-// encodeWithCaseMask returns the text and the mask of a needle for the single character r. For example, if case is
-// ignored, 'A' gives the text "a" and the mask 0x20. ok is false if a needle can't represent r.
+// encodeWithCaseMask encodes the character r for a byte-wise search. It returns the bytes to look for, and a mask of
+// the bits that the search ignores. For example, with ignoreCase, 'A' gives the text "a" and the mask 0x20. ok is false
+// if r can't be searched for in this way.
 func encodeWithCaseMask(r rune, ignoreCase bool) (text, mask []byte, ok bool) {
 	text = utf8.AppendRune(nil, r)
 	mask = make([]byte, len(text))
@@ -165,10 +167,12 @@ func (n *needle) index(s []byte) int {
 	return -1
 }
 
-// findCandidateOffset returns the first offset i at which firstBytes[i] matches first and lastBytes[i] matches last.
-// The comparisons ignore the bits in the masks.
+// findCandidateOffset searches for an offset where both the first and the last byte of the search string match. It
+// returns the lowest i such that firstBytes[i] == first and lastBytes[i] == last, ignoring the bits that are set in the
+// masks.
 //
-// A few offsets at the end may remain untested. If found is false, offset is the first untested one.
+// The search may stop a few bytes before the end. If there is no match, it returns false and the offset where it
+// stopped.
 func findCandidateOffset(firstBytes, lastBytes []byte, first, firstMask, last, lastMask byte) (offset int, found bool) {
 	// Multiplying a byte by lowBits repeats it in all eight bytes of a word.
 	wantFirst := lowBits * uint64(first)

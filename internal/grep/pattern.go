@@ -16,8 +16,10 @@ import (
 	"github.com/syscollective/saltpeter/internal/plain"
 )
 
-// MaxPatternBytes is the maximum length of a search text, in bytes. It is less than the overlap between the parts in
-// which the output store searches a very long line. A literal match therefore always fits in one part.
+// MaxPatternBytes is the maximum length of a search pattern, in bytes.
+//
+// The output store searches a very long line in overlapping pieces. This limit must be smaller than the overlap, so
+// that a literal match always fits within one piece.
 const MaxPatternBytes = 1000
 
 // Pattern is a compiled search that matches lines. It is safe for concurrent use.
@@ -117,8 +119,8 @@ func (p *Pattern) Excerpt(line []byte, maxBytes int) string {
 	return ellipsis + plain.SingleLine(string(line[start:end]), maxBytes)
 }
 
-// matchingUpdate returns the part of a line that is between two carriage returns and contains the match. In a progress
-// bar, each such part is one update.
+// matchingUpdate returns the progress bar update that contains the match. A progress bar prints many updates on one
+// line, separated by carriage returns.
 func (p *Pattern) matchingUpdate(line []byte) []byte {
 	matchAt := p.matchOffset(line)
 	searchFrom := min(matchAt+1, len(line))

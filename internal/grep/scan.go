@@ -4,7 +4,8 @@ import "github.com/syscollective/saltpeter"
 
 // LineMatcher decides which lines of output match a search. Pattern implements it.
 type LineMatcher interface {
-	// May is a quick check of a block of lines. It returns false only if none of them can match.
+	// May reports whether any of the lines might match. It is a quick check that can give false positives, but never
+	// false negatives.
 	May(lines []byte) bool
 	Match(line []byte) bool
 }

@@ -12,7 +12,7 @@ import (
 // certificate authority (CA). It is started with a hash of the CA's public key instead, called the pin. The gateway
 // sends the CA's certificate along with its own, and the wrapper checks it against the pin.
 
-// wrapperServerNameSuffix ends the TLS server name that a wrapper sends when it dials a gateway.
+// wrapperServerNameSuffix is the suffix of the TLS server name that a wrapper sends when it dials a gateway.
 const wrapperServerNameSuffix = ".wrappers.saltpeter"
 
 // Pin identifies the certificate authority that a wrapper trusts to sign gateway certificates. It is the SHA-256 of the
@@ -34,8 +34,8 @@ func ParsePin(s string) (Pin, error) {
 	return p, nil
 }
 
-// ServerName returns the TLS server name (SNI) that a wrapper sends. The gateway uses the name to pick the certificate
-// that matches the pin. The name consists of 40 hex digits and a suffix that does not exist in DNS.
+// ServerName returns the TLS server name (SNI) that a wrapper sends, so that the gateway can pick the certificate that
+// matches p. The name is 40 hex digits derived from p, plus a suffix that does not exist in DNS.
 func (p Pin) ServerName() string {
 	sum := sha256.Sum256(append([]byte("saltpeter sni v1 "), p[:]...))
 	return hex.EncodeToString(sum[:20]) + wrapperServerNameSuffix
@@ -72,8 +72,8 @@ func (r *Keyring) GatewayServerTLS() (*tls.Config, error) {
 	}, nil
 }
 
-// PinnedClientTLS returns the TLS configuration that a wrapper uses to dial a gateway. The gateway's certificate must
-// be signed by the CA whose public key has the hash pin. Host names and dates are not checked.
+// PinnedClientTLS returns the TLS configuration that a wrapper uses to dial a gateway. The configuration trusts only
+// one CA. The pin argument is the hash of that CA's public key. Host names and dates are not checked.
 func PinnedClientTLS(pin Pin) *tls.Config {
 	return &tls.Config{
 		MinVersion:         tls.VersionTLS13,
@@ -85,7 +85,7 @@ func PinnedClientTLS(pin Pin) *tls.Config {
 	}
 }
 
-// verifyPinnedGatewayCert checks that the peer has a gateway certificate signed by the CA that pin identifies.
+// verifyPinnedGatewayCert checks that the peer has a gateway certificate signed by the pinned CA.
 func verifyPinnedGatewayCert(cs tls.ConnectionState, pin Pin) error {
 	if len(cs.PeerCertificates) < 2 {
 		return fmt.Errorf("%w: the authority's certificate was not sent", ErrPeer)

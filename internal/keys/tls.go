@@ -13,7 +13,7 @@ import (
 // keys. A node therefore has one certificate for each key, and presents one that its peer can verify. The client lists
 // its key IDs in the TLS server name, and the server lists its certificate authorities (CAs) in the handshake.
 
-// nodeServerNameSuffix ends the TLS server name that one node sends when it dials another.
+// nodeServerNameSuffix is the suffix of the TLS server name that a node sends when it dials another node.
 const nodeServerNameSuffix = ".nodes.saltpeter"
 
 // ErrPeer means that the peer's certificate was rejected. The error of the failed TLS handshake wraps it.
@@ -88,8 +88,9 @@ func (n *NodeTLS) Client(wantID string) *tls.Config {
 // PeerID returns the node ID of the peer on a connection whose handshake is complete.
 func (n *NodeTLS) PeerID(cs tls.ConnectionState) (string, error) { return n.keyring.verifyPeer(cs) }
 
-// certForServerName picks the certificate that this node presents to a client. serverName lists the IDs of the client's
-// cluster keys. The certificate is for the newest shared key, or for this node's newest key if none is shared.
+// certForServerName picks the certificate that this node presents to a client. The client encodes the IDs of its
+// cluster keys in the TLS server name. The node picks the certificate for the newest key that both sides have. If they
+// have no key in common, it uses its own newest key.
 func (n *NodeTLS) certForServerName(serverName string) *tls.Certificate {
 	clientKeyIDs := strings.Split(strings.TrimSuffix(serverName, nodeServerNameSuffix), ".")
 	for i, derived := range n.keyring.secrets {
@@ -100,8 +101,9 @@ func (n *NodeTLS) certForServerName(serverName string) *tls.Certificate {
 	return &n.certs[0]
 }
 
-// certForCAs picks the certificate that this node presents to a server. subjects names the CAs that the server accepts.
-// The result is the newest certificate from one of those CAs, or simply the newest if there is none.
+// certForCAs picks the certificate that this node presents to a server. The subjects argument lists the CAs that the
+// server accepts. The newest certificate from one of those CAs is preferred, and the fallback is the node's newest
+// certificate.
 func (n *NodeTLS) certForCAs(subjects [][]byte) *tls.Certificate {
 	for i, derived := range n.keyring.secrets {
 		isOurCA := func(subject []byte) bool { return string(subject) == string(derived.nodeCA.cert.RawSubject) }

@@ -12,8 +12,8 @@ import (
 // and the epoch, so any node can verify it without storing it. A new epoch begins when the cluster is restored from a
 // backup or recovers from a lost majority, which makes all earlier tokens invalid.
 
-// ErrToken means that a start token is invalid: no key in the keyring signed it for the given epoch,
-// cluster and launch.
+// ErrToken means that a wrapper's start token is invalid. The token is malformed, was signed with an unknown key, or
+// belongs to another cluster, launch or epoch.
 var ErrToken = errors.New("start token refused")
 
 // StartToken returns the token that a wrapper presents to get permission to start its command. The token is signed with

@@ -54,8 +54,8 @@ func parseList(expr string) []string {
 	return slices.Compact(names)
 }
 
-// filterMachinesByRegexp returns the machines whose ID starts with a match of the regular expression in pattern.
-// targetType and expr appear only in the error message.
+// filterMachinesByRegexp returns the machines whose ID matches the given regular expression. The match must begin at
+// the start of the ID. The targetType and expr arguments are used only in the error message.
 func filterMachinesByRegexp(machines []string, targetType, expr, pattern string) ([]string, error) {
 	re, err := regexp.Compile(pattern)
 	if err != nil {

@@ -18,11 +18,11 @@ type frameChain struct {
 	scannedTo int64         // file offset at which the next scan starts
 }
 
-// noNextFrame is the value in frameChain.next for the last frame of a key.
+// noNextFrame marks the end of a linked list in frameChain.next.
 const noNextFrame = -1
 
-// nextOffsetsOfSameKey returns the offsets of the frames that come after the frame at off and have the same key. It
-// returns at most limit offsets. The first call scans the segment to build the links.
+// nextOffsetsOfSameKey takes the offset of a frame, and returns the offsets of the next frames that have the same key.
+// The limit argument caps the number of offsets. The first call scans the whole segment.
 func (c *frameChain) nextOffsetsOfSameKey(v *segmentView, off int64, limit int) ([]uint32, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -46,7 +46,7 @@ func (c *frameChain) nextOffsetsOfSameKey(v *segmentView, off int64, limit int) 
 	return offsets, nil
 }
 
-// linkNewFrames scans the part of segment v that c does not cover yet, and adds its frames to c.
+// linkNewFrames extends the chain with the segment's frames that have not been scanned yet.
 func (c *frameChain) linkNewFrames(v *segmentView) error {
 	c.scannedTo = max(c.scannedTo, magicLen)
 	if c.lastByKey == nil {
@@ -77,8 +77,10 @@ func (c *frameChain) linkNewFrames(v *segmentView) error {
 	}
 }
 
-// frameChainCache keeps the frameChain (links between frames with the same key) of each recently read segment. A chain
-// costs 8 bytes per frame. The newest segment's chain also costs a few dozen bytes per key.
+// frameChainCache caches a frameChain for each recently read segment. A frameChain links the frames that have the same
+// key.
+//
+// Each chain takes 8 bytes of memory per frame. For the newest segment, it also takes a few dozen bytes per key.
 type frameChainCache struct {
 	// mu guards entries.
 	mu      sync.Mutex
@@ -93,8 +95,10 @@ type cachedFrameChain struct {
 
 const maxCachedChains = 4
 
-// get returns the chain for a segment file, and adds an empty chain if none is cached. restoreCount is the number of
-// times that the store was restored. Chains from before a restore are never reused.
+// get returns the cached frameChain for a segment file. If there is none, it adds an empty one.
+//
+// restoreCount is how many times the store has been restored. It is part of the cache key, so entries from before a
+// restore are never reused.
 func (c *frameChainCache) get(fileName string, restoreCount uint64) *frameChain {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -10,11 +10,12 @@ import (
 // that are still needed. Every node runs the same compaction from the Raft log, and gets the same bytes. A node that
 // can't read the sources records the new segment as Unknown, and fetches it from a peer later.
 
-// Compact merges the segments numbered firstNo to lastNo into one new segment, and leaves out deleted output. It never
-// includes the newest segment. It runs in a replicated command, so all nodes end up with the same segment.
+// Compact merges the segments numbered firstNo to lastNo into one new segment, and leaves out deleted output. The
+// segment that is still being written is never merged. Every node calls Compact for the same log entry, so all nodes
+// get the same result.
 //
-// Failing to read a source is not an error. This node then either fetches the new segment from a peer, or keeps the
-// sources and reports the failure through CompactionErr.
+// If an old segment can't be read, Compact does not return an error. The node either fetches the new segment from a
+// peer, or keeps the old segments and reports the failure through CompactionErr.
 func (s *Store) Compact(firstNo, lastNo uint64) error {
 	if err := s.Err(); err != nil {
 		return err
@@ -54,8 +55,8 @@ func (s *Store) Compact(firstNo, lastNo uint64) error {
 	return s.reindexToleratingDamage() // a source may have been marked as missing in the meantime
 }
 
-// newMergedSegment returns an empty segment that covers the segment numbers of all sources. Its generation (compaction
-// count) is higher than any of theirs.
+// newMergedSegment returns an empty segment to merge the given segments into. It spans their whole range of segment
+// numbers, and has a higher Gen (compaction count) than any of them.
 func newMergedSegment(sources []*segment) *segment {
 	info := SegmentInfo{No: sources[0].No, Last: sources[len(sources)-1].Last}
 	for _, seg := range sources {
@@ -64,8 +65,8 @@ func newMergedSegment(sources []*segment) *segment {
 	return newSegment(info)
 }
 
-// abortCompaction cleans up after a compaction that failed with err. out is the unfinished new segment. It returns an
-// error only if the store has failed permanently.
+// abortCompaction cleans up after a failed compaction. The out argument is the unfinished segment file, and err is the
+// cause of the failure. abortCompaction itself returns an error only if the whole store has failed permanently.
 func (s *Store) abortCompaction(sources []*segment, out *segment, err error) error {
 	// A write error has already failed the store.
 	if storeErr := s.Err(); storeErr != nil {
@@ -112,8 +113,8 @@ func (s *Store) replaceSegments(sources []*segment, merged *segment, relocations
 	s.replaceSegmentsLocked(sources, merged, relocations)
 }
 
-// replaceSegmentsLocked is replaceSegments for a caller that holds s.mu. relocations holds the new locations of each
-// key's frames, and may be nil.
+// replaceSegmentsLocked is like replaceSegments, but the caller must hold s.mu. The relocations map tells the index
+// where each key's data is in the merged segment. The map may be nil.
 func (s *Store) replaceSegmentsLocked(sources []*segment, merged *segment, relocations map[Key]*relocatedFrames) {
 	i := slices.Index(s.segs, sources[0])
 	s.segs = slices.Concat(s.segs[:i], []*segment{merged}, s.segs[i+len(sources):])

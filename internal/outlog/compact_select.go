@@ -6,10 +6,10 @@ package outlog
 //   - Deletion markers, which record that earlier frames were deleted. A marker can be freed only when those frames are
 //     gone from the disk. That is certain if all earlier segments are clean, which means that they have no dead frames.
 
-// NextCompaction returns the first range of segments that is worth passing to Compact. A range qualifies if its
-// segments are at least half deleted, or are small enough to merge. ok is false if there is no such range.
+// NextCompaction returns the next range of segments to pass to Compact. It picks segments that are at least half
+// deleted data, or that are small enough to merge. ok is false if there is nothing to compact.
 //
-// Once no range is left, the store is at most twice as large as its undeleted frames.
+// After all such ranges are compacted, the store is at most twice the size of its undeleted data.
 func (s *Store) NextCompaction() (firstNo, lastNo uint64, ok bool) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
@@ -34,10 +34,10 @@ func (s *Store) NextCompaction() (firstNo, lastNo uint64, ok bool) {
 	return 0, 0, false
 }
 
-// NextDeletionMarkerCleanup returns a segment to compact when deletion markers (records of deleted output) have piled
-// up. ok is false unless the markers take more space than one full segment.
+// NextDeletionMarkerCleanup returns the segment to compact next so that deletion markers can be freed. A deletion
+// marker records that some output was deleted. ok is true only if the markers take up more space than one full segment.
 //
-// Do not call it in a loop until ok is false. The loop could rewrite one segment after another.
+// Avoid calling it in a loop, which could end up rewriting one segment after another.
 func (s *Store) NextDeletionMarkerCleanup() (firstNo, lastNo uint64, ok bool) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
@@ -112,14 +112,14 @@ func (s *Store) isAtLeastHalfReclaimable(seg *segment, earlierSegmentsClean bool
 	return seg.compactErr == nil && s.reclaimableBytes(seg, earlierSegmentsClean)*2 >= seg.Bytes
 }
 
-// isFullyReclaimable reports whether compaction can discard all of seg without reading it. earlierSegmentsClean must be
-// true only if no earlier segment holds deleted frames.
+// isFullyReclaimable reports whether compaction can discard the whole segment without reading it. Pass false for
+// earlierSegmentsClean if any earlier segment still holds deleted frames.
 func (seg *segment) isFullyReclaimable(idx *frameIndex, earlierSegmentsClean bool) bool {
 	return idx.liveBytes[uint32(seg.No)] == 0 && (earlierSegmentsClean || seg.markerBytes == 0)
 }
 
-// reclaimableBytes returns how many bytes a compaction of seg would free. earlierSegmentsClean must be true only if no
-// earlier segment holds deleted frames.
+// reclaimableBytes returns how many bytes a compaction of seg would free. Pass true for earlierSegmentsClean only if
+// the segments before seg contain no deleted data.
 func (s *Store) reclaimableBytes(seg *segment, earlierSegmentsClean bool) int64 {
 	if earlierSegmentsClean {
 		return s.deadBytes(seg) + seg.markerBytes
@@ -127,8 +127,8 @@ func (s *Store) reclaimableBytes(seg *segment, earlierSegmentsClean bool) int64 
 	return s.deadBytes(seg)
 }
 
-// deadBytes returns the total size of the deleted frames in seg. That includes frames that were replaced when their
-// run's outputs were merged.
+// deadBytes returns how many bytes of the segment are no longer in use. They hold output that was deleted, or replaced
+// by a merged copy.
 func (s *Store) deadBytes(seg *segment) int64 {
 	return seg.dataBytes - s.index.liveBytes[uint32(seg.No)]
 }

@@ -23,7 +23,7 @@ type compactor struct {
 	buf         []byte // bytes not yet written to outFile
 }
 
-// relocatedFrames records where a compaction has written one key's frames in the new segment.
+// relocatedFrames records where compaction has put one key's output in the new segment file.
 type relocatedFrames struct {
 	pos     uint64 // position of the next frame's data in the key's output
 	extents []extent
@@ -75,14 +75,15 @@ func (c *compactor) copySegment(seg *segment) error {
 	}
 }
 
-// mustKeepDeletionMarker reports whether the record that a run's output was deleted is still needed. It is needed while
-// an earlier segment may hold the deleted frames, which would otherwise reappear when the index is rebuilt.
+// mustKeepDeletionMarker reports whether compaction must keep the marker that says a run's output was deleted. The
+// marker is needed as long as an earlier segment may still hold that output. Without it, rebuilding the index would
+// bring the output back.
 func (c *compactor) mustKeepDeletionMarker(run uint64) bool {
 	return slices.ContainsFunc(c.earlierDead, func(s segmentStats) bool { return s.minRun <= run && run <= s.maxRun })
 }
 
-// recordNewLocationIfLive reports whether frame r is live (not deleted). If so, it also records where the frame will be
-// in the new segment. oldSeg and oldOff are the frame's current location.
+// recordNewLocationIfLive records where the frame r will be in the new segment, and returns true. If the frame has been
+// deleted, it records nothing and returns false. oldSeg and oldOff are the frame's current segment and offset.
 func (c *compactor) recordNewLocationIfLive(r *record, oldSeg uint32, oldOff int64) bool {
 	// Once one frame of a key is live, all its later frames are live too.
 	reloc := c.relocations[r.key]
@@ -107,9 +108,11 @@ func (c *compactor) recordNewLocationIfLive(r *record, oldSeg uint32, oldOff int
 	return true
 }
 
-// positionOfFirstLiveFrame reports whether the frame of k at offset off of segment seg is live (not deleted). If so,
-// pos is where the frame's data starts in k's output. The caller must pass k's frames in order, and stop at the first
-// live one.
+// positionOfFirstLiveFrame helps find the first frame (chunk of output) that has not been deleted for the key k. Call
+// it for each of the key's frames in order, until it returns true. pos is then the position of that frame's data in the
+// key's output.
+//
+// seg and off are the frame's segment number and its offset in that segment.
 func (c *compactor) positionOfFirstLiveFrame(k Key, seg uint32, off int64) (pos uint64, live bool) {
 	e, ok := c.index.find(k)
 	if !ok {
@@ -124,7 +127,7 @@ func (c *compactor) positionOfFirstLiveFrame(k Key, seg uint32, off int64) (pos 
 	return exts[i].pos, true
 }
 
-// writeRecord appends frame r to the new segment. raw is the frame's encoding.
+// writeRecord appends one record to the new segment. The record is passed both decoded (r) and encoded (raw).
 func (c *compactor) writeRecord(r *record, raw []byte) error {
 	if c.out.Bytes == 0 {
 		if err := c.appendBytes([]byte(segmentMagic)); err != nil {

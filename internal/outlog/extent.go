@@ -1,7 +1,8 @@
 package outlog
 
-// extent locates a series of one key's frames within a segment. It records where the first frame starts, and the total
-// size of the frames. Frames of other keys may lie in between, and don't count toward that size.
+// extent locates consecutive frames (chunks of output) that belong to one key and are in one segment file. It records
+// where the first frame starts, and the total size of the frames. In the file, they may be interleaved with frames of
+// other keys, which don't count toward the size.
 type extent struct {
 	// pos is the byte position in the key's output at which the first frame's data starts.
 	pos uint64
@@ -15,14 +16,15 @@ type extent struct {
 const (
 	// extentSizeBits is the number of low bits of extent.seqAndSize that hold the size.
 	extentSizeBits = 24
-	// maxExtentSeq is the highest sequence number that an extent can record. Higher numbers are stored as this value.
+	// maxExtentSeq is the highest sequence number that fits in extent.seqAndSize. Higher numbers are clamped to this
+	// value.
 	maxExtentSeq = 1<<(64-extentSizeBits) - 1
 
-	// maxSparseExtent is the size limit in bytes for an extent (a series of one key's frames) that has other keys'
-	// frames in between. It is large enough to keep the index below 1% of the size of the data.
+	// maxSparseExtent is the maximum size in bytes of an extent that is interleaved with other data on disk. An extent
+	// is a group of frames from one output. The limit is high enough to keep the index below 1% of the data size.
 	maxSparseExtent = 4 << 10
-	// maxDenseExtent is the size limit in bytes for an extent (a series of one key's frames) that has no other frames
-	// in between.
+	// maxDenseExtent is the size limit in bytes for an extent whose frames are contiguous on disk. An extent is a range
+	// of output records (frames) that belong to one key.
 	maxDenseExtent = 128 << 10
 )
 
@@ -35,7 +37,8 @@ func (e extent) diskBytes() int { return int(e.seqAndSize & (1<<extentSizeBits -
 
 func (e extent) firstSeq() uint64 { return e.seqAndSize >> extentSizeBits }
 
-// canExtend reports whether a frame of the given size, at offset off of segment seg, can be added to e.
+// canExtend reports whether the extent can grow to include one more record (frame). The arguments give the record's
+// segment file, offset and size.
 func (e extent) canExtend(seg uint32, off int64, size int) bool {
 	if e.seg != seg {
 		return false
@@ -48,7 +51,8 @@ func (e extent) canExtend(seg uint32, off int64, size int) bool {
 // extend adds a frame to the end of e. size is the frame's size on disk.
 func (e *extent) extend(size int) { e.seqAndSize += uint64(size) }
 
-// startsAfter reports whether e's first frame was written after the frame at offset off of segment seg.
+// startsAfter reports whether e begins later in the output log than the given position. The position is a segment
+// number and a byte offset in that segment.
 func (e extent) startsAfter(seg uint64, off int64) bool {
 	if uint64(e.seg) != seg {
 		return uint64(e.seg) > seg

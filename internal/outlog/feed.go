@@ -6,7 +6,7 @@ import "slices"
 // with a Store, only the goroutine that applies Raft entries may change it.
 type Feed struct{ *Store }
 
-// feedKey is the key under which a Feed stores all its records, as one frame each.
+// feedKey is the key under which a Feed stores all its records.
 var feedKey = Key{}
 
 // FeedBounds describes the range of records in a Feed.
@@ -84,8 +84,8 @@ func (f *Feed) Read(fromSeq uint64, yield func(seq uint64, rec []byte) bool) err
 	return f.Frames(feedKey, fromSeq, func(frame Frame) bool { return yield(frame.Seq, frame.Data) })
 }
 
-// updateStatsAfterFeedAppend counts the newly appended record seq in the newest segment. It returns the total size of
-// all segments in bytes.
+// updateStatsAfterFeedAppend updates the newest segment's statistics after a record was appended. seq is the record's
+// sequence number. It returns the total size of all segments in bytes.
 func (s *Store) updateStatsAfterFeedAppend(seq uint64) int64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -61,8 +61,8 @@ func (c *fileCache) acquire(name string, create bool) (*fileHandle, error) {
 	return h, nil
 }
 
-// acquireCached returns the file if it is already open, and nil otherwise. If create is true, it evicts the file and
-// returns nil, so that the caller opens it anew.
+// acquireCached returns the named file's handle if the file is already open, or else nil. If the create argument is
+// true, it evicts any cached handle and returns nil, so that the caller reopens the file.
 func (c *fileCache) acquireCached(name string, create bool) *fileHandle {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -65,7 +65,8 @@ const (
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// record is a frame together with its key, as it is stored in a segment.
+// record is one entry in a segment file. It holds a chunk of output (a Frame) and the key that the chunk is stored
+// under.
 type record struct {
 	Frame
 	key  Key

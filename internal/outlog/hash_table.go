@@ -24,7 +24,8 @@ func (t *hashTable) homeSlot(hash uint64) int { return int(hash & uint64(len(t.s
 
 func (t *hashTable) nextSlot(i int) int { return (i + 1) & (len(t.slots) - 1) }
 
-// find returns the slot of the ID that has the given hash and for which matches returns true.
+// find looks up an entry by its hash, and returns the slot that holds the entry's ID. It calls the matches function on
+// each candidate ID until one is accepted.
 func (t *hashTable) find(hash uint64, matches func(id uint32) bool) (slot int, found bool) {
 	if t.count == 0 {
 		return 0, false

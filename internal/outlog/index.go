@@ -12,7 +12,8 @@ import "slices"
 
 const entriesPerSlabBlock = 4096
 
-// frameIndex maps each key to the locations of its frames. It also counts the undeleted bytes in each segment.
+// frameIndex records where each target's frames (chunks of output) are stored. It also counts the undeleted bytes in
+// each segment file.
 type frameIndex struct {
 	small smallEntriesByRun
 
@@ -66,7 +67,7 @@ func (idx *frameIndex) find(k Key) (indexEntry, bool) {
 }
 
 // findOrNew returns a copy of the entry for k, or a new entry if there is none. To store changes, pass the entry to
-// saveEntry. No other key may change in between.
+// saveEntry. The caller must not modify any other entry between the two calls.
 func (idx *frameIndex) findOrNew(k Key) indexEntry {
 	e, _ := idx.find(k)
 	e.run, e.target = k.Run, k.Target
@@ -133,7 +134,8 @@ func (idx *frameIndex) drop(k Key) {
 	idx.removeFromRing(id)
 }
 
-// removeFromRing removes an entry from the circular list of its run's entries. This can change the ID of another entry.
+// removeFromRing removes an index entry from its ring, the circular list that links all entries of one run. As a side
+// effect, another entry may get a different ID.
 func (idx *frameIndex) removeFromRing(id uint32) {
 	e := idx.entryAt(id)
 	runSlot, _ := idx.findRunSlot(e.run)
@@ -155,7 +157,7 @@ func (idx *frameIndex) removeFromRing(id uint32) {
 	idx.freeIDs = append(idx.freeIDs, nextID)
 }
 
-// dropRun removes all keys of run from the index.
+// dropRun removes all of the given run's keys from the index.
 func (idx *frameIndex) dropRun(run uint64) {
 	if e, ok := idx.small.get(run); ok {
 		idx.drop(e.key())
@@ -184,8 +186,8 @@ func (idx *frameIndex) dropRun(run uint64) {
 	}
 }
 
-// unpackedTargets returns the targets of a run that have output of their own, which has not been merged into the run's
-// pack. The order is undefined.
+// unpackedTargets returns the targets that have output outside the run's pack, in no particular order. A pack is the
+// merged output of a run's targets.
 func (idx *frameIndex) unpackedTargets(run uint64) (targets []uint32) {
 	if e, ok := idx.small.get(run); ok {
 		targets = append(targets, e.target)
@@ -206,8 +208,8 @@ func (idx *frameIndex) unpackedTargets(run uint64) (targets []uint32) {
 	return slices.DeleteFunc(targets, func(t uint32) bool { return t == packTarget })
 }
 
-// dropKeysReplacedByPack removes the keys of a run's targets once a pack (merged output) replaces them. It does nothing
-// unless frame seq of k is the last frame of a pack.
+// dropKeysReplacedByPack removes a run's per-target keys from the index once the run's pack is complete. A pack is the
+// merged output of all targets. The method does nothing unless k and seq identify the pack's last frame.
 func (idx *frameIndex) dropKeysReplacedByPack(k Key, seq uint64) {
 	if !isLastPackPart(k, seq) {
 		return

@@ -15,8 +15,8 @@ type indexEntry struct {
 	overflowID                uint32 // position in frameIndex.overflows plus 1, or 0 for none
 }
 
-// indexEntryOverflow holds the data that does not fit in an indexEntry. A key needs one if its output is stored in
-// several places or has gaps.
+// indexEntryOverflow holds the data that does not fit in an indexEntry. It is needed only for an output that is stored
+// in several places or has gaps.
 type indexEntryOverflow struct {
 	skippedBytes uint64
 	extents      []extent
@@ -24,7 +24,8 @@ type indexEntryOverflow struct {
 
 func (e *indexEntry) key() Key { return Key{Run: e.run, Target: e.target} }
 
-// inlineExtent returns the one extent (frame range) that is stored in e itself. It is valid only if e.overflowID is 0.
+// inlineExtent returns the location of the entry's frames, as stored in the entry itself. Call it only if e.overflowID
+// is 0, which means that the entry has a single extent.
 func (e *indexEntry) inlineExtent() extent {
 	return extent{seg: e.seg, off: e.off, seqAndSize: uint64(e.diskBytes)}
 }
@@ -35,8 +36,8 @@ func (e *indexEntry) setInlineExtent(ext extent) {
 	e.diskBytes = uint32(ext.diskBytes())
 }
 
-// addRecord adds frame r to the index. The frame is stored at offset off of segment seg, and must be a Data or Skip
-// frame.
+// addRecord adds a Data or Skip frame to the index. The seg and off arguments are the segment and the offset where the
+// frame is stored.
 func (idx *frameIndex) addRecord(r *record, seg uint32, off int64) {
 	idx.dropKeysReplacedByPack(r.key, r.Seq)
 
@@ -52,7 +53,8 @@ func (idx *frameIndex) addRecord(r *record, seg uint32, off int64) {
 	idx.saveEntry(&e)
 }
 
-// appendExtent adds ext to the end of e's extents (frame ranges), and counts its bytes as undeleted.
+// appendExtent adds a range of stored output to the end of the index entry e. It also adds the range's size to its
+// segment's count of bytes in use.
 func (idx *frameIndex) appendExtent(e *indexEntry, ext extent) {
 	idx.liveBytes[ext.seg] += int64(ext.diskBytes())
 	hasNoExtents := e.overflowID == 0 && e.diskBytes == 0
@@ -81,7 +83,8 @@ func (idx *frameIndex) addFrameSizesToEntry(e *indexEntry, seq, stored, skipped 
 	}
 }
 
-// extents returns the extents (frame ranges) of e, in order. The result shares memory with either the index or buf.
+// extents returns the ranges of frames that belong to the index entry, in order. The returned slice shares memory with
+// either the index or buf.
 func (idx *frameIndex) extents(e *indexEntry, buf []extent) []extent {
 	if e.overflowID != 0 {
 		return idx.overflows[e.overflowID-1].extents
@@ -97,7 +100,8 @@ func (idx *frameIndex) firstExtent(e *indexEntry) extent {
 	return extent{} // a trimmed feed may have no extents
 }
 
-// lastExtent returns the last extent (frame range) of e. The result has size 0 if e has none.
+// lastExtent returns the last range of stored output in the given index entry. If the entry has no ranges, the result
+// has size 0.
 func (idx *frameIndex) lastExtent(e *indexEntry) extent {
 	if e.overflowID == 0 {
 		return e.inlineExtent()
@@ -116,8 +120,8 @@ func (idx *frameIndex) omittedOutputBytes(e *indexEntry) uint64 {
 	return idx.overflows[e.overflowID-1].skippedBytes
 }
 
-// getOrCreateOverflow returns the record that holds the data that does not fit in e. If e has none, it creates one and
-// copies e's inline extent (frame range) into it.
+// getOrCreateOverflow returns the entry's overflow record, creating it if necessary. The record holds the data that
+// doesn't fit in the entry itself.
 func (idx *frameIndex) getOrCreateOverflow(e *indexEntry) *indexEntryOverflow {
 	if e.overflowID != 0 {
 		return &idx.overflows[e.overflowID-1]
@@ -130,6 +134,7 @@ func (idx *frameIndex) getOrCreateOverflow(e *indexEntry) *indexEntryOverflow {
 		e.overflowID = uint32(len(idx.overflows))
 	}
 	overflow := &idx.overflows[e.overflowID-1]
+	// The new record starts with the extent that the entry has stored inline.
 	if e.diskBytes > 0 {
 		overflow.extents = append(make([]extent, 0, 2), e.inlineExtent())
 	}
@@ -148,8 +153,8 @@ func (idx *frameIndex) releaseEntry(e *indexEntry) {
 	}
 }
 
-// replaceExtents records where a compaction has moved k's frames. newExtents replaces all of k's extents (frame ranges)
-// in the segments firstSeg to lastSeg.
+// replaceExtents updates the index after compaction has moved the data of the given key. An extent is a range of that
+// data in one segment file. The new extents replace all of the key's old extents in segments firstSeg through lastSeg.
 func (idx *frameIndex) replaceExtents(k Key, firstSeg, lastSeg uint32, newExtents []extent) {
 	e := idx.findOrNew(k)
 	defer idx.saveEntry(&e)
@@ -174,7 +179,8 @@ func (idx *frameIndex) replaceExtents(k Key, firstSeg, lastSeg uint32, newExtent
 	overflow.extents = updated
 }
 
-// dropExtentsBeforeSegment removes the extents (frame ranges) of k that are in segments numbered below firstKeptSeg.
+// dropExtentsBeforeSegment makes the index forget the older part of one output stream. The older part is everything
+// stored in segment files numbered below firstKeptSeg.
 func (idx *frameIndex) dropExtentsBeforeSegment(k Key, firstKeptSeg uint32) {
 	e, ok := idx.find(k)
 	if !ok {

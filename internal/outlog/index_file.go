@@ -32,8 +32,8 @@ const (
 	withoutSync = false
 )
 
-// readIndexFile reads a segment's index file. It returns false if the file is absent, is damaged or does not match
-// info.
+// readIndexFile reads a segment's index file. It returns false if the file is missing or damaged, or if it does not
+// match the given SegmentInfo.
 func (s *Store) readIndexFile(info SegmentInfo) (*segmentSummary, bool) {
 	f, err := s.fs.Open(filepath.Join(s.dir, info.indexFileName()), openExisting)
 	if err != nil {

@@ -40,11 +40,11 @@ func (e smallIndexEntry) toIndexEntry(run uint64) indexEntry {
 	}
 }
 
-// smallEntriesByRun is a memory-saving index with room for only one key per run. Most runs have only one key, because
-// they ran on one machine or their outputs were merged.
+// smallEntriesByRun is a compact index that holds at most one entry per run. That is enough for most runs, because they
+// ran on one machine or their outputs were merged.
 //
-// It groups the entries into pages of consecutive run numbers. Run numbers have few gaps, so a key costs little more
-// than its 16-byte entry.
+// Entries are stored in pages of consecutive run numbers. Run numbers have few gaps, so there is little overhead beyond
+// the 16 bytes of each entry.
 type smallEntriesByRun struct {
 	pages map[uint64]runIndexPage // keyed by run / runsPerPage
 	count int
@@ -79,8 +79,8 @@ func (t *smallEntriesByRun) get(run uint64) (indexEntry, bool) {
 	return page.entries[i].toIndexEntry(run), true
 }
 
-// put stores e if it can, and reports whether it did. If it returns false, it has removed any older entry for e's key,
-// and the caller must store e elsewhere.
+// put tries to store e in the table, and reports whether it succeeded. On failure, the caller must store e elsewhere,
+// and the table keeps no older entry with the same key.
 func (t *smallEntriesByRun) put(e *indexEntry) bool {
 	page, i, occupied := t.findPageAndPosition(e.run)
 	if occupied && uint32(page.entries[i].target) != e.target {

@@ -104,8 +104,8 @@ func (s *Store) recoverSegmentFile(seg *segment, sealed bool) (*segmentSummary, 
 	return summary, s.writeIndexFile(seg.SegmentInfo, summary, withoutSync)
 }
 
-// verifyPartlyMissingSegment checks the file of a segment whose first seg.Hole bytes this node has yet to fetch. It
-// verifies the CRC of the remaining bytes, and truncates the file to seg.Bytes.
+// verifyPartlyMissingSegment verifies the CRC of a segment file whose beginning has not been fetched yet. It reads only
+// the part after the first seg.Hole bytes. It also truncates the file to seg.Bytes.
 func (s *Store) verifyPartlyMissingSegment(seg *segment) error {
 	h, err := s.files.acquire(seg.fileName(), openExisting)
 	if err != nil {
@@ -133,8 +133,8 @@ func (s *Store) verifyPartlyMissingSegment(seg *segment) error {
 	return h.Truncate(seg.Bytes)
 }
 
-// createEmptySegmentFile creates an empty file for seg. The newest segment needs a file for appends, even before its
-// earlier contents have been fetched.
+// createEmptySegmentFile creates an empty file for seg. This lets the store append to the newest segment before that
+// segment's existing data has been fetched.
 func (s *Store) createEmptySegmentFile(seg *segment) error {
 	h, err := s.files.acquire(seg.fileName(), createOrTruncate)
 	if err != nil {

@@ -6,11 +6,12 @@ import "slices"
 // would fail forever. A replicated command then makes all nodes discard it, so that the remaining data can be read
 // again.
 
-// DiscardLostSegments replaces segments that no node has with empty segments. Reads work again once this node has all
-// other segments. It runs in a replicated command, so all nodes end up with the same segment list.
+// DiscardLostSegments replaces each of the given segments with an empty one, because every node has lost its copy.
+// Reads work again once this node has all other segments. The method is called from a replicated command, so all nodes
+// end up with the same segment list.
 //
-// Deleted frames may reappear, because the record of their deletion may have been lost. That is harmless, because
-// callers never read or count those frames.
+// Deleted output may reappear, because the record of its deletion may have been lost. That is harmless, because callers
+// never read or count that output.
 func (s *Store) DiscardLostSegments(lost []SegmentInfo) error {
 	if err := s.Err(); err != nil {
 		return err
@@ -24,8 +25,8 @@ func (s *Store) DiscardLostSegments(lost []SegmentInfo) error {
 	return s.reindexToleratingDamage()
 }
 
-// sealIfNewestSegment starts a new segment if info describes the newest one. Call it before emptying or dropping a
-// segment, because the newest segment must always be available for appends.
+// sealIfNewestSegment closes the given segment to further writes and starts a new one, but only if the given segment is
+// the newest. Call it before emptying or dropping a segment, because the store must always have a segment to append to.
 func (s *Store) sealIfNewestSegment(info SegmentInfo) error {
 	if !s.isNewestSegment(info) {
 		return nil
@@ -36,8 +37,8 @@ func (s *Store) sealIfNewestSegment(info SegmentInfo) error {
 	return s.startSegment(info.No + 1)
 }
 
-// replaceWithEmptySegment replaces the segment that info describes with an empty one, and discards any partial local
-// copy. It does nothing if the store has no such segment, or has compacted it since.
+// replaceWithEmptySegment replaces the given segment file with an empty one, and discards any partial local copy. It
+// does nothing if the segment no longer exists or was compacted in the meantime.
 func (s *Store) replaceWithEmptySegment(info SegmentInfo) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -54,10 +55,10 @@ func (s *Store) replaceWithEmptySegment(info SegmentInfo) {
 	}
 }
 
-// DiscardLostSegments drops segments that no node has. It also drops all older segments, because a feed must not have
-// gaps. Their records count as dropped.
+// DiscardLostSegments drops the given segments, which are missing from every node. It also drops all older segments,
+// because a feed must not have gaps. The records in all these segments count as dropped.
 //
-// The caller must then append at least one record, from which the feed's numbering continues.
+// Afterward, the caller must append at least one record. The feed continues its numbering from that record.
 func (f *Feed) DiscardLostSegments(lost []SegmentInfo) error {
 	s := f.Store
 	if err := s.Err(); err != nil {

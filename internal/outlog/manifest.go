@@ -6,10 +6,10 @@ import (
 
 const manifestVersion = 1
 
-// Manifest lists the segments of a Store or Feed at one point in time. It is stored in a Raft snapshot.
+// Manifest lists the segment files of a Store or Feed at one point in time. It is stored in a Raft snapshot.
 //
-// Nodes that applied the same changes have the same manifest, except for Origin and the fields that describe data that
-// a node has yet to fetch.
+// Nodes that have applied the same changes have the same manifest, with two exceptions. Origin differs, and a node may
+// still have to fetch some of the data.
 type Manifest struct {
 	Version uint `cbor:"1,keyasint"`
 	// Origin names the node that created the manifest (see Options.Origin). On that node, an absent segment means
@@ -21,9 +21,9 @@ type Manifest struct {
 	restoreCount uint64 // value of Store.restoreCount when the manifest was created
 }
 
-// SegmentInfo describes one segment, which is one file of a Store or Feed. Segments are numbered consecutively. If
-// compaction merged several segments into this one, No and Last are the first and last of their numbers. Otherwise the
-// two are equal.
+// SegmentInfo describes a segment, which is one file of a Store or Feed. Segments are numbered consecutively. Normally,
+// the No and Last fields both hold the segment's number. If compaction merged several segments into this one, the two
+// fields hold the first and last of the original numbers.
 type SegmentInfo struct {
 	No    uint64 `cbor:"1,keyasint"`
 	Last  uint64 `cbor:"2,keyasint"`
@@ -43,8 +43,8 @@ type SegmentInfo struct {
 	Records  uint64 `cbor:"11,keyasint,omitempty"`
 }
 
-// isEmpty reports whether the segment has no frames left. Such a segment has no file, but stays in the segment list.
-// Removing it would make the list differ between nodes, because a node with missing data can't tell that it is empty.
+// isEmpty reports whether the segment has no data left. An empty segment has no file, but stays in the segment list so
+// that the list is the same on all nodes. A node with missing data can't tell which segments are empty.
 func (i SegmentInfo) isEmpty() bool { return i.Bytes == 0 && !i.Unknown }
 
 // isMissing reports whether this node has yet to fetch all or part of the segment from a peer.

@@ -10,11 +10,11 @@ import (
 // restoring a store makes the files match a manifest. Bytes that were written later are removed, because Raft applies
 // those entries again. Segments that this node lacks are marked as missing, and are fetched from a peer.
 
-// Open opens the store in dir, in the state that manifest m describes. It truncates the segment files to the lengths in
-// m, and removes those that m does not list. A nil manifest means an empty store.
+// Open opens the store in dir and restores it to the state that the manifest describes. It truncates each segment file
+// to the length in the manifest, and removes unlisted segment files. A nil manifest means an empty store.
 //
-// If this node wrote m, a listed segment that is not on disk causes ErrMismatch. If another node wrote m, Open
-// succeeds, and Store.Missing reports the segment.
+// If a listed segment is missing from the disk, Open returns ErrMismatch. The exception is a manifest from another
+// node: then Open succeeds, and Store.Missing reports the segment.
 func Open(fs FS, dir string, opts Options, m *Manifest) (*Store, error) {
 	opts = opts.withDefaults()
 	s := &Store{fs: fs, dir: dir, opts: opts, files: newFileCache(fs, dir, opts.MaxOpenFiles)}
@@ -40,9 +40,9 @@ func (s *Store) open(m *Manifest) error {
 	return s.startSegment(1)
 }
 
-// Restore replaces the store's contents with the segments listed in m. The manifest comes from another node's snapshot,
-// or from an earlier snapshot of this node. Restore keeps the local segments that match m. Missing then lists the
-// segments that this node has to fetch.
+// Restore replaces the store's contents with the segments listed in the manifest. The manifest comes from a snapshot of
+// this node or of another node. Local segments that match the manifest are kept. Call [Store.Missing] afterward to
+// learn which segments must be fetched.
 func (s *Store) Restore(m Manifest) error {
 	if err := s.Err(); err != nil {
 		return err
@@ -75,7 +75,7 @@ func (s *Store) Restore(m Manifest) error {
 	return nil
 }
 
-// loadManifest builds the segment list and the index for m from the files on disk, and makes them current.
+// loadManifest loads the segment files that the manifest lists. It replaces the store's segment list and index.
 func (s *Store) loadManifest(m Manifest) error {
 	if err := m.Validate(); err != nil {
 		return err

@@ -34,29 +34,31 @@ const (
 	packHeaderLen = 9
 	// packDirLenOffset is the offset of the directory's length in the header of a pack (a run's merged output).
 	packDirLenOffset = 4
-	// packSkipFlagOffset is the offset of the header byte that tells whether a pack (a run's merged output) has gaps.
+	// packSkipFlagOffset is the offset of a one-byte flag in the header of a pack. A pack holds the merged output of
+	// one run, and the flag is set if that output has gaps.
 	packSkipFlagOffset = 8
 
-	// LastPart is the sequence number of the final frame of a pack (a run's merged output). The pack's other frames are
-	// numbered from 1.
+	// LastPart is the special sequence number that marks the final frame of a run's merged output. The earlier frames
+	// are numbered 1, 2, 3 and so on.
 	LastPart = math.MaxUint16
 	// PartBytes is the size of the frames into which a pack (a run's merged output) is split. The last frame may be
 	// smaller.
 	PartBytes = 64 << 10
 
 	maxPackSize = 32 << 20
-	// maxAlwaysPackedOutputSize is a size per target, in bytes. If a run's merged output needs no more than this,
-	// merging is worthwhile even without duplicates, because it saves index entries.
+	// maxAlwaysPackedOutputSize defines when a run's output counts as small: at most this many bytes per target, after
+	// merging. Small output is merged even if it has no duplicates, because that saves index entries.
 	maxAlwaysPackedOutputSize = 4 << 10
-	// packEarlyCheckSize is the size in bytes from which BuildPack checks its savings after each target. It can then
-	// give up early on a large run that is not worth merging.
+	// packEarlyCheckSize lets BuildPack give up early on a large run. Once the merged output exceeds this many bytes,
+	// BuildPack checks after each target whether merging is still worthwhile.
 	packEarlyCheckSize = 2 << 20
 )
 
 // PackKey returns the key of a run's pack, which holds the merged outputs of all its targets.
 func PackKey(run uint64) Key { return Key{Run: run, Target: packTarget} }
 
-// isLastPackPart reports whether k and seq identify the final frame of a pack, which holds a run's merged outputs.
+// isLastPackPart reports whether k and seq identify the last part of a pack. A pack holds the merged output of all
+// machines in a run.
 func isLastPackPart(k Key, seq uint64) bool { return k.Target == packTarget && seq == LastPart }
 
 // BuildPack merges the outputs of a run's targets into a pack, which stores identical texts only once. It returns the
@@ -89,8 +91,8 @@ func (s *Store) BuildPack(run uint64) ([]byte, error) {
 	return w.encode(), nil
 }
 
-// UnpackedTargets returns the targets of a run that have output of their own, which has not been merged into the run's
-// pack. They are in ascending order. The only possible error is ErrSegmentsMissing.
+// UnpackedTargets returns, in ascending order, the targets of a run whose output is stored separately rather than in
+// the run's merged output (its pack). The only possible error is ErrSegmentsMissing.
 func (s *Store) UnpackedTargets(run uint64) ([]uint32, error) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
@@ -127,7 +129,8 @@ func (w *packWriter) isPackingWorthwhile() bool {
 	return savesHalf || isSmallPerTarget
 }
 
-// addFrame adds a frame to the current target's output. It returns false if the pack has become too large.
+// addFrame appends one piece of output for the machine that is currently being written. It returns false if the total
+// size now exceeds maxPackSize.
 func (w *packWriter) addFrame(f Frame) (fits bool) {
 	seqAndKind := (f.Seq - w.lastSeq) * 2
 	if f.Kind == Skip {
@@ -142,8 +145,8 @@ func (w *packWriter) addFrame(f Frame) (fits bool) {
 	return w.size() <= maxPackSize
 }
 
-// finishTargetOutput ends the current target, and adds its entry to the directory. It stores the target's text only if
-// no earlier target had the same one.
+// finishTargetOutput completes the output of the current target, and adds an entry for it to the table of contents.
+// Targets with identical output share one copy of the text.
 func (w *packWriter) finishTargetOutput(target uint32) {
 	textID, known := w.textIDs[string(w.text)]
 	if !known {

@@ -13,8 +13,8 @@ const (
 	maxCachedPackBytes = 2 << 20
 )
 
-// packDirectoryCache keeps the tables of contents of recently read packs (merged outputs of runs). It helps because the
-// targets of a run are usually read one after another.
+// packDirectoryCache caches the tables of contents of recently read packs. A pack holds the merged output of one run's
+// targets. The cache helps because those targets are usually read one after another.
 type packDirectoryCache struct {
 	mu      sync.Mutex            // guards entries
 	entries []cachedPackDirectory // newest last
@@ -25,7 +25,7 @@ type cachedPackDirectory struct {
 	*packDirectory
 }
 
-// packCacheKey identifies one version of a run's pack (merged outputs).
+// packCacheKey identifies one version of a pack. A pack holds the merged output of a run's machines.
 type packCacheKey struct {
 	run, restoreCount, size uint64
 	firstExtent             extent

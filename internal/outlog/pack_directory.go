@@ -10,8 +10,8 @@ import (
 // once, where a text is the data of all of one target's frames, joined together. The directory at the start of the pack
 // tells which text belongs to each target, and how that text was divided into frames.
 
-// packDirectory is the table of contents of a pack (a run's merged output). It locates each target's text and frames,
-// and is immutable.
+// packDirectory is the immutable table of contents of a pack. A pack holds the merged output of one run's targets. The
+// directory says where each target's output is stored.
 type packDirectory struct {
 	data        []byte               // the first bytes of the pack, including the whole directory
 	textOffsets []uint32             // start of each text, followed by the end of the last text
@@ -28,9 +28,10 @@ type packDirectoryEntry struct {
 // segment that has been lost.
 var errIncompletePack = errors.New("pack incomplete")
 
-// parsePackHeader parses the header of a pack (a run's merged output). prefix holds the pack's first bytes, and
-// packSize is its total size. textsStart is the offset of the first output text, and hasSkips is true if any output has
-// gaps.
+// parsePackHeader parses the header of a pack, which holds a run's merged output. The caller passes the pack's first
+// bytes and its total size.
+//
+// It returns the offset at which the output texts begin, and whether any of them has gaps.
 func parsePackHeader(prefix []byte, packSize uint64) (textsStart int, hasSkips bool, err error) {
 	if len(prefix) < packHeaderLen || uint64(binary.LittleEndian.Uint32(prefix)) != packSize {
 		return 0, false, errIncompletePack
@@ -82,8 +83,8 @@ func parsePackDirectory(prefix []byte, packSize uint64) (*packDirectory, error) 
 	return p, nil
 }
 
-// skipPackFrames reads past count frames in the table of contents of a pack (a run's merged output). It returns the
-// total length of their data.
+// skipPackFrames skips the given number of frame entries in a pack's table of contents. A pack is the merged output of
+// a run. It returns the total length of the data in the skipped frames.
 func (d *varintDecoder) skipPackFrames(count uint64) (dataLen uint64) {
 	for ; count > 0 && !d.failed; count-- {
 		_, n := d.decodePackFrame(0) // the sequence numbers don't matter here
@@ -92,8 +93,8 @@ func (d *varintDecoder) skipPackFrames(count uint64) (dataLen uint64) {
 	return dataLen
 }
 
-// decodePackFrame decodes the next frame in the table of contents of a pack (a run's merged output). The frame's Data
-// is left empty. prevSeq is the sequence number of the previous frame.
+// decodePackFrame decodes the next frame header from the table of contents of a run's merged output. It leaves f.Data
+// empty, and returns only the data's length. prevSeq is the sequence number of the previous frame.
 func (d *varintDecoder) decodePackFrame(prevSeq uint64) (f Frame, dataLen int) {
 	// The first number is twice the increase in Seq, plus 1 for a Skip frame.
 	seqAndKind := d.uvarint()
@@ -121,13 +122,14 @@ func (p *packDirectory) findTarget(target uint32) (packDirectoryEntry, bool) {
 	return p.outputs[i], true
 }
 
-// textLen returns the length of one target's output in bytes, without the line feed that the pack adds.
+// textLen returns the length of one machine's output in bytes. It doesn't count the newline that follows each output in
+// storage.
 func (p *packDirectory) textLen(output packDirectoryEntry) int {
 	return int(p.textOffsets[output.textID+1]-p.textOffsets[output.textID]) - 1
 }
 
-// forEachFrame calls yield for each frame of one target's output, until yield returns false. f.Data is left empty. The
-// frame's data is the range [textStart, textEnd) of the target's text.
+// forEachFrame calls yield for each frame of one machine's output, until yield returns false. The frames have no Data.
+// Instead, yield receives the byte range [textStart, textEnd) of that data within the machine's output.
 func (p *packDirectory) forEachFrame(output packDirectoryEntry, yield func(f Frame, textStart, textEnd int) bool) {
 	d := varintDecoder{buf: p.data[output.framesStart:output.framesEnd]}
 	var prevSeq uint64

@@ -66,8 +66,8 @@ func (s *Store) Segment(segNo uint64) (*SegmentReader, error) {
 	return &SegmentReader{Info: v.info, view: v, files: s.files, handle: h}, nil
 }
 
-// segmentViewByNumber returns a view of the segment whose No is segNo, or an error that tells why there is none. The
-// caller must hold s.mu.
+// segmentViewByNumber returns a view of the segment with the given number. If the segment is not available, the error
+// says why. The caller must hold s.mu.
 func (s *Store) segmentViewByNumber(segNo uint64) (*segmentView, error) {
 	i := sort.Search(len(s.segs), func(i int) bool { return s.segs[i].Last >= segNo })
 	switch {
@@ -169,8 +169,9 @@ func (s *Store) Supply(info SegmentInfo, r io.Reader) error {
 	return s.reindex()
 }
 
-// receiveSegment copies the missing bytes of a segment from r to its file, verifies them and syncs the file. want is
-// this node's description of the segment, and offered is the peer's.
+// receiveSegment reads the missing bytes of a segment from r and writes them to the segment's file. It verifies the
+// bytes and syncs the file. The want argument is this node's description of the segment, and the offered argument is
+// the peer's description.
 func (s *Store) receiveSegment(want, offered SegmentInfo, r io.Reader) error {
 	if want.Unknown && offered.isEmpty() {
 		return nil // an empty segment has no file

@@ -12,7 +12,8 @@ import (
 // The reads in this file are raw: they see only the frames stored directly under a key. read_packed.go adds the output
 // that was merged into the run's pack.
 
-// extentToRead is a series of frames that a read will visit, together with a view of the segment that holds them.
+// extentToRead locates part of the data that a reader needs: a range of output records, and the segment file that holds
+// them.
 type extentToRead struct {
 	ext  extent
 	view *segmentView
@@ -27,11 +28,12 @@ type readPlan struct {
 	restoreCount uint64
 }
 
-// expectPacked is the wantPacked argument of a read that expects the run's outputs to be merged into a pack.
+// expectPacked is a value for the wantPacked argument. It means that the caller expects the run's outputs to have been
+// merged already.
 const expectPacked = true
 
-// forEachRawFrame calls yield for each frame stored directly under k, starting at fromSeq. Unlike Frames, it
-// does not look inside the run's pack (merged output).
+// forEachRawFrame calls yield for each frame (chunk of output) that is stored under the key k, starting at fromSeq.
+// Unlike Frames, it does not extract a target's output from a run's merged outputs.
 func (s *Store) forEachRawFrame(k Key, wantPacked bool, fromSeq uint64, yield func(Frame) bool) error {
 	nextSeq := fromSeq
 	stopped := false
@@ -59,8 +61,8 @@ func (s *Store) forEachRawFrame(k Key, wantPacked bool, fromSeq uint64, yield fu
 	}
 }
 
-// findExtentBySeq returns the position in exts at which a read must start in order to find frame number seq and all
-// later frames.
+// findExtentBySeq returns the index in exts from which to start reading. No earlier extent holds a frame with the given
+// sequence number or a higher one.
 func findExtentBySeq(exts []extent, seq uint64) int {
 	// Start one extent before the first that begins after seq. An extent whose number was capped at maxExtentSeq may
 	// begin after seq too.
@@ -70,8 +72,8 @@ func findExtentBySeq(exts []extent, seq uint64) int {
 	return max(i-1, 0)
 }
 
-// readRawOutputAt fills p from the frames stored directly under k, starting at byte off of their data. Unlike
-// ReadAt, it does not look inside the run's pack (merged output).
+// readRawOutputAt fills p with the output that is stored directly under the given key, starting at the given byte
+// offset. Unlike ReadAt, it does not look inside the run's pack, which holds the merged output of all machines.
 func (s *Store) readRawOutputAt(k Key, wantPacked bool, p []byte, off int64) (int, error) {
 	n := 0
 	for {
@@ -99,7 +101,8 @@ func (s *Store) readRawOutputAt(k Key, wantPacked bool, p []byte, off int64) (in
 	}
 }
 
-// findExtentsByPos returns the range exts[start:end] that holds the bytes [startPos, endPos) of a key's output.
+// findExtentsByPos finds the extents that contain the output bytes [startPos, endPos). The caller gets them as
+// exts[start:end].
 func findExtentsByPos(exts []extent, startPos, endPos uint64) (start, end int) {
 	afterStart := sort.Search(len(exts), func(i int) bool { return exts[i].pos > startPos })
 	atEnd := sort.Search(len(exts), func(i int) bool { return exts[i].pos >= endPos })
@@ -107,7 +110,7 @@ func findExtentsByPos(exts []extent, startPos, endPos uint64) (start, end int) {
 	return max(afterStart-1, 0), max(atEnd, afterStart)
 }
 
-// outputRangeCopier fills dst with a key's output, starting at byte startPos of that output.
+// outputRangeCopier copies a range of bytes from one output stream into dst. The range begins at offset startPos.
 type outputRangeCopier struct {
 	dst      []byte
 	startPos uint64
@@ -115,8 +118,8 @@ type outputRangeCopier struct {
 	copied   int
 }
 
-// copyRecordData copies the wanted part of r's data to c.dst, and reports whether c.dst has room for more. It must be
-// called for consecutive frames.
+// copyRecordData copies the part of the record's data that lies in the requested range. It reports whether c.dst has
+// room for more. The caller must pass the output's records in order, without skipping any.
 func (c *outputRangeCopier) copyRecordData(r *record) (more bool) {
 	start := c.pos
 	c.pos += uint64(len(r.Data))
@@ -138,8 +141,9 @@ func (s *Store) copyOutputUsingPlan(k Key, plan *readPlan, c *outputRangeCopier)
 	return s.visitFramesUsingPlan(k, plan, c.copyRecordData)
 }
 
-// planRead returns a plan for reading part of k's output. It passes all of k's extents (frame ranges) to selectRange,
-// which returns the range [i, j) of those to read.
+// planRead returns a plan for reading part of the output that is stored under the given key. The output is stored in
+// pieces called extents. The selectRange callback receives all of the extents, and returns the index range [i, j) to
+// read.
 func (s *Store) planRead(k Key, wantPacked bool, selectRange func([]extent) (i, j int)) (*readPlan, error) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
@@ -170,8 +174,8 @@ func (s *Store) planRead(k Key, wantPacked bool, selectRange func([]extent) (i, 
 
 // lookupIndexEntry returns the index entry for k. The caller must hold s.mu.
 //
-// wantPacked tells whether the caller believes that the outputs of k's run are merged into a pack. That can change
-// during a read. If the caller is wrong, the error is errPackChanged.
+// A run's outputs can be packed (merged) in the middle of a read. wantPacked is the state that the caller expects. If
+// the actual state differs, the error is errPackChanged.
 func (s *Store) lookupIndexEntry(k Key, wantPacked bool) (indexEntry, error) {
 	if !s.complete {
 		return indexEntry{}, ErrSegmentsMissing
@@ -206,8 +210,8 @@ func (s *Store) visitFramesUsingPlan(k Key, plan *readPlan, visit func(*record) 
 	return false, nil
 }
 
-// isReadPlanStale reports whether the store was restored, or segment v was compacted or dropped, after the plan was
-// made. A read error is then expected, and the caller must make a new plan.
+// isReadPlanStale reports whether the plan is out of date for segment v. That happens when the store is restored, or
+// when the segment is compacted or dropped. A read error is then expected, and the caller must make a new plan.
 func (s *Store) isReadPlanStale(plan *readPlan, v *segmentView) bool {
 	s.mu.RLock()
 	defer s.mu.RUnlock()

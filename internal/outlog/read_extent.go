@@ -9,12 +9,12 @@ import (
 // bytes its frames have, and frames of other keys may lie in between. A read first scans forward and skips those
 // frames. If there are too many, it looks up the offsets of its own frames in the segment's frameChain.
 
-// maxScanGap is how many bytes of other keys' frames a read may scan past. Beyond that, it looks up the offsets of its
-// own frames and jumps to them.
+// maxScanGap is the most bytes of unrelated output that a read scans through. If there is more, the read looks up the
+// offsets of the data that it needs and jumps to them.
 const maxScanGap = 32 << 10
 
-// visitExtentFrames calls visit for each frame of k in one extent (frame range). It stops with more = false as soon as
-// visit returns false. buf is a reusable read buffer.
+// visitExtentFrames reads one stored range of output, and calls visit for each record that has the given key. If visit
+// returns false, the method stops and returns false too. buf is a reusable read buffer.
 func (s *Store) visitExtentFrames(
 	k Key, part extentToRead, restoreCount uint64, buf *[]byte, visit func(*record) bool,
 ) (more bool, err error) {
@@ -76,8 +76,8 @@ func (s *Store) visitExtentFrames(
 	return s.visitFramesAtOffsets(k, scan, offsets, remaining, visit)
 }
 
-// visitFramesAtOffsets calls visit for the frames of k at the given offsets, until it has read remainingBytes bytes of
-// frames. It stops with more = false as soon as visit returns false.
+// visitFramesAtOffsets reads the frame (chunk of output) at each offset and passes it to visit. The frames must belong
+// to key k, and their sizes must add up to remainingBytes. If visit returns false, reading stops and more is false.
 func (s *Store) visitFramesAtOffsets(
 	k Key, scan *frameScanner, offsets []uint32, remainingBytes int, visit func(*record) bool,
 ) (more bool, err error) {

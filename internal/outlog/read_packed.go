@@ -13,7 +13,7 @@ import (
 // errPackChanged means that a run's pack (merged output) was created or deleted during a read.
 var errPackChanged = errors.New("the run was packed or its pack was dropped during the read")
 
-// OutputSize describes the size of a key's output.
+// OutputSize describes the size of the output of one run on one machine.
 type OutputSize struct {
 	LastSeq uint64
 	Stored  uint64 // bytes in Data frames
@@ -21,8 +21,8 @@ type OutputSize struct {
 	Total   uint64 // Stored + Skipped
 }
 
-// Stat returns the size of k's output without reading it. ok is false if k has no output, or if the size is not
-// available. That happens while this node has yet to fetch some segments, or after a read error.
+// Stat returns the size of the output for the given key, without reading the output. ok is false if there is no output,
+// if a read fails, or if this node has yet to fetch some segments.
 func (s *Store) Stat(k Key) (st OutputSize, ok bool) {
 	err := s.withPackDirectory(k, func(p *packDirectory) error {
 		// Count the output in the pack. Reset st first, because this function may be called again.
@@ -58,9 +58,11 @@ func (s *Store) Stat(k Key) (st OutputSize, ok bool) {
 	return st, ok
 }
 
-// Frames calls yield for each frame of k numbered fromSeq or higher, in order, until yield returns false. It sees the
-// frames that exist at the time of the call. A frame's Data is valid only during the call to yield. The error is
-// ErrNoOutput, ErrSegmentsMissing, a *CorruptError or a disk error.
+// Frames calls yield for each frame stored under the key k, in order, starting at sequence number fromSeq. It stops
+// when yield returns false. Frames that are added during the call are not included.
+//
+// A frame's Data is valid only until yield returns. The error is ErrNoOutput, ErrSegmentsMissing, a *CorruptError or a
+// disk error.
 func (s *Store) Frames(k Key, fromSeq uint64, yield func(Frame) bool) error {
 	more := true
 	visit := func(f Frame) bool {
@@ -99,18 +101,20 @@ func (s *Store) Frames(k Key, fromSeq uint64, yield func(Frame) bool) error {
 	})
 }
 
-// RawFramesOfPackedRun calls yield for each frame of k, exactly as it is stored. It is for a run whose outputs have
-// been merged into a pack, and yields nothing for other runs. It returns the same errors as Frames.
+// RawFramesOfPackedRun calls yield for each frame that is stored under the key k, without decoding the frame's data. It
+// returns the same errors as Frames.
 //
-// If k is the run's PackKey, the frames are the chunks of the encoded pack. If k is a target's key, they are the output
-// that arrived after the merge.
+// It yields nothing unless the run is packed, which means that its targets' outputs have been merged. The run's PackKey
+// holds the merged output, in chunks. A target's key holds only the output that arrived after the merge.
 func (s *Store) RawFramesOfPackedRun(k Key, yield func(Frame) bool) error {
 	const fromSeq = 0
 	return ignoreErr(errPackChanged, s.forEachRawFrame(k, expectPacked, fromSeq, yield))
 }
 
-// ReadAt reads k's output like io.ReaderAt. Offsets count only stored bytes, not omitted ones. It returns io.EOF if it
-// reaches the current end of the output before b is full. Other errors are the same as for Frames.
+// ReadAt reads the output stored under the key k, like io.ReaderAt. Offsets don't count bytes that were omitted from
+// the output.
+//
+// It returns io.EOF if it reaches the current end of the output before b is full. For other errors, see [Store.Frames].
 func (s *Store) ReadAt(k Key, b []byte, off int64) (n int, err error) {
 	if off < 0 {
 		return 0, errors.New("read output: negative offset")
@@ -122,8 +126,8 @@ func (s *Store) ReadAt(k Key, b []byte, off int64) (n int, err error) {
 	return n, err
 }
 
-// readOutputAt makes one attempt at ReadAt. p is the table of contents of the run's pack (merged output), or nil if the
-// run has no pack.
+// readOutputAt makes one attempt at ReadAt. A run's output may have been merged into a pack. If so, p is that pack's
+// table of contents. Otherwise p is nil.
 func (s *Store) readOutputAt(k Key, p *packDirectory, b []byte, off int64) (int, error) {
 	output, inPack := p.findTarget(k.Target)
 	if !inPack {
@@ -151,8 +155,10 @@ func (s *Store) readOutputAt(k Key, p *packDirectory, b []byte, off int64) (int,
 	return packedBytes + unpackedBytes, err
 }
 
-// withPackDirectory calls fn with the table of contents of k.Run's pack (merged output), or with nil if the run has no
-// pack. If the pack is created or deleted during the call, it calls fn again.
+// withPackDirectory calls fn with the table of contents of the pack for k.Run. A pack is the merged output of a run's
+// targets. If the run has no pack, fn gets nil.
+//
+// If the pack is created or deleted in the meantime, fn is called again.
 func (s *Store) withPackDirectory(k Key, fn func(*packDirectory) error) error {
 	for {
 		p, err := s.loadPackDirectory(k)
@@ -165,8 +171,8 @@ func (s *Store) withPackDirectory(k Key, fn func(*packDirectory) error) error {
 	}
 }
 
-// loadPackDirectory returns the table of contents of k.Run's pack (merged output), or nil if the run has no pack. If
-// the pack is incomplete or invalid, the result has no entries.
+// loadPackDirectory returns the table of contents of a pack, which holds the merged output of the run k.Run. It returns
+// nil if the run has no pack, and an empty directory if the pack is incomplete or invalid.
 func (s *Store) loadPackDirectory(k Key) (*packDirectory, error) {
 	s.mu.RLock()
 	e, err := s.lookupIndexEntry(PackKey(k.Run), expectPacked)
@@ -207,8 +213,8 @@ func (s *Store) loadPackDirectory(k Key) (*packDirectory, error) {
 	return p, nil
 }
 
-// readPackBytes fills dst with the bytes at offset off of a run's pack (merged output). If the caller already has the
-// pack's first bytes, it can pass them as knownPrefix to save a disk read.
+// readPackBytes fills dst from a run's merged output (its pack), starting at offset off. knownPrefix is optional. It
+// holds the first bytes of the pack, and can save a disk read.
 func (s *Store) readPackBytes(run uint64, knownPrefix, dst []byte, off int) error {
 	if len(dst) == 0 {
 		return nil

@@ -49,9 +49,9 @@ func (s *Store) reindex() error {
 	}
 }
 
-// finishReindex adds the remaining segments to idx, and makes it the store's index. idx already covers indexedSegs, and
-// allStats holds their stats. It returns false if those segments have changed since, and the caller must then start
-// over.
+// finishReindex completes a partly built index, idx, and makes it the store's index. indexedSegs lists the segments
+// that are already in idx, and allStats holds their statistics. If those segments have changed in the meantime,
+// finishReindex returns false and the caller must start over.
 func (s *Store) finishReindex(idx *frameIndex, indexedSegs []*segment, allStats []segmentStats) (bool, error) {
 	// The lock blocks appends while the newest segment is read. This pause occurs once after a node is restored from a
 	// snapshot.
@@ -79,8 +79,8 @@ func (s *Store) finishReindex(idx *frameIndex, indexedSegs []*segment, allStats 
 	return true, nil
 }
 
-// reindexToleratingDamage is like reindex, but a damaged segment is not an error, because it can be fetched from a
-// peer. It is for the goroutine that applies Raft entries.
+// reindexToleratingDamage is like reindex, but returns no error for a damaged segment, because a peer can supply a good
+// copy. The goroutine that applies Raft entries uses this variant.
 func (s *Store) reindexToleratingDamage() error {
 	if err := s.reindex(); err != nil && !errors.Is(err, ErrMismatch) {
 		return err

@@ -23,8 +23,8 @@ type frameScanner struct {
 	bufStart int // buf[bufStart:] holds the bytes at off
 }
 
-// newFrameScanner returns a scanner that starts at offset from of segment v. Its first read requests firstReadSize
-// bytes. buf is a buffer to reuse, and may be nil.
+// newFrameScanner returns a scanner that reads the segment, starting at the given byte offset. firstReadSize is the
+// size of the first read, in bytes. buf is a buffer to reuse, and may be nil.
 func newFrameScanner(v *segmentView, from int64, firstReadSize int, buf []byte) *frameScanner {
 	return &frameScanner{r: v, seg: v.info.No, off: from, end: v.info.Bytes, readSize: firstReadSize, buf: buf[:0]}
 }
@@ -77,7 +77,7 @@ func (s *frameScanner) wrapCorrupt(off int64, err error) error {
 	return err
 }
 
-// fill reads from the segment until the buffer holds at least n bytes, starting at the next frame.
+// fill reads from the segment until the buffer holds at least n unread bytes.
 func (s *frameScanner) fill(n int) error {
 	buffered := len(s.buf) - s.bufStart
 	if buffered >= n {

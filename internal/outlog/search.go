@@ -15,8 +15,8 @@ import (
 // search_lines.go assembles lines from frames, and search_pack.go searches packs (the merged outputs of runs).
 
 const (
-	// maxPinnedFiles is how many segment files a search opens in advance. An open file stays readable, even if it is
-	// deleted after a compaction.
+	// maxPinnedFiles is how many segment files a search opens in advance. The search can still read an open file if a
+	// compaction deletes that file.
 	maxPinnedFiles = 512
 	// bytesPerYield is how many bytes a search scans before it lets other goroutines run.
 	bytesPerYield = 256 << 10
@@ -59,10 +59,10 @@ type SearchStats struct {
 	Unread int // number of segments that could not be read completely
 }
 
-// Search finds the matching lines in the output that is stored at the time of the call. It never reports dropped
-// output. It reads the segments from the newest to the oldest, and holds no lock while it reads.
+// Search finds matching lines in the output that the store holds when the call begins. It never reports a match in
+// deleted output. It reads the segment files from newest to oldest, without holding a lock.
 //
-// It returns ErrSegmentsMissing if this node has yet to fetch some segments, ErrStale if the store is restored during
+// It returns ErrSegmentsMissing if this node has not fetched all segments yet, ErrStale if the store is restored during
 // the search, and ctx.Err() if ctx is done.
 func (s *Store) Search(ctx context.Context, q *SearchQuery) (SearchStats, error) {
 	sr := s.startSearch(q)
@@ -220,8 +220,8 @@ func (sr *searcher) checkStoreStillSearchable() error {
 	return nil
 }
 
-// keepSegmentFilesOpen opens the files of the first count segments in sr.views, unless it has already done so. They
-// then stay readable, even if they are deleted before the search reaches them.
+// keepSegmentFilesOpen makes sure that the files of sr.views[:count] are open. An open file stays readable, even if it
+// is deleted before the search reaches it.
 func (sr *searcher) keepSegmentFilesOpen(count int) {
 	for ; sr.pinnedViews < min(count, len(sr.views)); sr.pinnedViews++ {
 		v := sr.views[sr.pinnedViews]
@@ -248,7 +248,8 @@ func (sr *searcher) close() {
 	sr.store.searches = slices.DeleteFunc(sr.store.searches, func(other *searcher) bool { return other == sr })
 }
 
-// isFrameLive reports whether the frame of k at offset off of segment seg is live, which means not deleted.
+// isFrameLive reports whether a frame (chunk of output) still exists, meaning that it has not been deleted. The
+// arguments identify the frame by its key, segment number and offset in that segment.
 func (sr *searcher) isFrameLive(k Key, seg uint64, off int64) bool {
 	s := sr.store
 	s.mu.RLock()
@@ -266,8 +267,8 @@ func (sr *searcher) isFrameLive(k Key, seg uint64, off int64) bool {
 	return ok && !first.startsAfter(seg, off)
 }
 
-// firstLiveExtent returns the extent (frame range) at which k's output starts, as this search sees it. packed means
-// that the outputs of k's run have been merged into a pack. The caller must hold Store.mu.
+// firstLiveExtent returns the location of the first stored output for the key k, as seen by this search. Set packed to
+// true if the run's outputs have been merged into one. The caller must hold Store.mu.
 func (sr *searcher) firstLiveExtent(k Key, packed bool) (first extent, ok bool) {
 	first, packedDuringSearch := sr.packedSince[k]
 	if packed && packedDuringSearch {
@@ -285,7 +286,7 @@ func (sr *searcher) firstLiveExtent(k Key, packed bool) (first extent, ok bool) 
 	return idx.firstExtent(&e), true
 }
 
-// hasOutputInOlderSegments reports whether k has undeleted output in segments older than the one being searched.
+// hasOutputInOlderSegments reports whether the given key still has output in any segment before the current one.
 func (sr *searcher) hasOutputInOlderSegments(k Key) bool {
 	const startOfSegment = 0
 	return sr.isFrameLive(k, sr.seg, startOfSegment)

@@ -16,19 +16,20 @@ const (
 	lineOverlap = 1 << 10
 )
 
-// partialLine is a line of output that may continue in a later frame. While a search reads a segment, it keeps one
-// partialLine for each key.
+// partialLine is a line of output whose end may not have been read yet. While a search reads a segment file, it keeps
+// one partialLine for each output key.
 type partialLine struct {
 	MatchedLine
 	isContinuation bool // the line may start in an earlier segment
 	reported       bool // the line exceeds maxLineLen, and an earlier part already matched
 }
 
-// mayHaveStarted reports whether the line has text so far, or may have some in an older segment.
+// mayHaveStarted reports whether the line may be non-empty. Either some of its text has been read, or the line may have
+// begun in an earlier segment file.
 func (l *partialLine) mayHaveStarted() bool { return l.isContinuation || len(l.Text) > 0 }
 
-// searchFrame searches the lines that end in frame r, which is at offset off of the current segment. It saves any text
-// after the last line feed, because that line may continue in a later frame.
+// searchFrame searches one chunk of output, r, which is at offset off in the current segment. It saves any text after
+// the last newline for later, because that line may continue in the next chunk.
 func (sr *searcher) searchFrame(r *record, off int64) {
 	text := r.Data
 	if r.Kind == Skip {
@@ -67,8 +68,8 @@ func (sr *searcher) searchFrame(r *record, off int64) {
 	sr.extendLine(line, text[end:])
 }
 
-// lineContinuedByFrame returns the unfinished line that frame r continues, or nil if there is none. The line may have
-// no text yet.
+// lineContinuedByFrame returns the unfinished line from earlier output that continues in the record r. The returned
+// line may still be empty. It returns nil if there is no earlier output.
 func (sr *searcher) lineContinuedByFrame(r *record, off int64) *partialLine {
 	if i, known := sr.lineByKey[r.key]; known {
 		line := &sr.lastLines[i]
@@ -92,7 +93,7 @@ func (sr *searcher) lineContinuedByFrame(r *record, off int64) *partialLine {
 	return line
 }
 
-// addPartialLine adds an empty unfinished line for k to sr.lastLines, and returns it.
+// addPartialLine starts an empty line for the given output stream. It appends the line to sr.lastLines and returns it.
 func (sr *searcher) addPartialLine(k Key) *partialLine {
 	n := len(sr.lastLines)
 	sr.lineByKey[k] = int32(n)
@@ -127,8 +128,8 @@ func (sr *searcher) extendLine(line *partialLine, text []byte) {
 	line.Text = append(line.Text, text...)
 }
 
-// finishLine searches a line that has ended, and resets it for the key's next line. It returns true if the line has
-// been reported as a match.
+// finishLine searches a line whose end has been reached, and then resets the partialLine for reuse. It returns true if
+// the line was reported as a match, now or earlier.
 func (sr *searcher) finishLine(line *partialLine) bool {
 	reported := line.reported
 	if line.isContinuation {
@@ -143,15 +144,16 @@ func (sr *searcher) finishLine(line *partialLine) bool {
 	return reported
 }
 
-// saveLineContinuation saves a copy of the end of a line that started in an older segment. The search reads that
-// segment later, and then joins the two parts.
+// saveLineContinuation saves the second part of a line that is split across two segments. The search reads the newest
+// segment first, so it finds the first part later and then joins the two.
 func (sr *searcher) saveLineContinuation(line MatchedLine) {
 	line.Text = bytes.Clone(line.Text)
 	sr.nextContinuations[line.Key] = line
 }
 
-// searchLastLinesOfSegment searches the lines that are still unfinished at the end of the current segment. It first
-// completes them with any text that was saved from newer segments.
+// searchLastLinesOfSegment searches the lines that are cut off by the end of the current segment. The search visits
+// newer segments first, so the rest of such a line may already be saved. If so, the two parts are joined and searched
+// together.
 func (sr *searcher) searchLastLinesOfSegment() {
 	for k, continuation := range sr.continuations {
 		sr.joinContinuation(k, continuation)
@@ -165,9 +167,8 @@ func (sr *searcher) searchLastLinesOfSegment() {
 	clear(sr.nextContinuations)
 }
 
-// joinContinuation appends continuation to k's last line in the current segment. continuation is the end of a line, and
-// was saved from a newer segment. If the two can't be joined, continuation is searched alone or saved for an older
-// segment.
+// joinContinuation rejoins a line that is split across segments. The continuation argument is the end of the line,
+// which was found in a newer segment. It is appended to the given key's last line in the current segment.
 func (sr *searcher) joinContinuation(k Key, continuation MatchedLine) {
 	i, inSegment := sr.lineByKey[k]
 	if inSegment && len(sr.lastLines[i].Text) > 0 {
@@ -175,6 +176,7 @@ func (sr *searcher) joinContinuation(k Key, continuation MatchedLine) {
 		inSegment = sr.isFrameLive(k, sr.seg, sr.lastLines[i].Position)
 	}
 	if !inSegment {
+		// The line does not begin in this segment. Save its end for an older segment, or else search the end alone.
 		if sr.hasOutputInOlderSegments(k) {
 			sr.nextContinuations[k] = continuation
 		} else {

@@ -9,8 +9,8 @@ import (
 // written as a series of frames, which a search collects and then searches together. A target can also have unpacked
 // output, which arrived after the pack was written and continues the target's text.
 
-// bufferPackAndSearchIfComplete collects one frame of a pack (a run's merged output). If it is the last frame, the
-// whole pack is searched.
+// bufferPackAndSearchIfComplete buffers one piece of a pack, and searches the whole pack once it has the last piece. A
+// pack is the merged output of all machines in a run.
 func (sr *searcher) bufferPackAndSearchIfComplete(r *record, off int64) error {
 	if r.Seq == 1 || r.key != sr.packKey {
 		sr.packKey = r.key
@@ -44,8 +44,8 @@ func (sr *searcher) bufferPackAndSearchIfComplete(r *record, off int64) error {
 	return ignoreErr(errIncompletePack, sr.searchPack(r.key.Run, pack, off))
 }
 
-// packSize returns the size of a pack (a run's merged output), or 0 if the pack was deleted. off is the offset of the
-// pack's last frame in the current segment.
+// packSize returns the size in bytes of a run's merged output, or 0 if that output was deleted. off is the offset of
+// its last frame in the current segment.
 func (sr *searcher) packSize(k Key, off int64) int {
 	if !sr.isFrameLive(k, sr.seg, off) {
 		return 0
@@ -56,8 +56,8 @@ func (sr *searcher) packSize(k Key, off int64) int {
 	return int(e.storedBytes)
 }
 
-// searchPack searches the output of all targets of a run. pack holds their merged output, and off is the offset of its
-// last frame in the current segment.
+// searchPack searches a pack, which is the merged output of a run's machines. A pack is stored in chunks, and off is
+// the offset of the last chunk in the current segment.
 func (sr *searcher) searchPack(run uint64, pack []byte, off int64) error {
 	textsStart, hasSkips, err := parsePackHeader(pack, uint64(len(pack)))
 	unpacked, targetsErr := sr.store.UnpackedTargets(run)
@@ -94,7 +94,9 @@ func (sr *searcher) searchPack(run uint64, pack []byte, off int64) error {
 	return nil
 }
 
-// searchPackedOutput searches one target's output in a pack (a run's merged output). p.data must hold the whole pack.
+// searchPackedOutput searches one target's output in a pack. A pack is the merged output of a run's targets, and all of
+// it must be loaded in p.data.
+//
 // hasUnpacked is true if the target has more output outside the pack.
 func (sr *searcher) searchPackedOutput(
 	k Key, p *packDirectory, output packDirectoryEntry, off int64, hasUnpacked bool,
@@ -124,9 +126,9 @@ func (sr *searcher) searchPackedOutput(
 	sr.lastLines = sr.lastLines[:len(sr.lastLines)-1]
 }
 
-// saveFirstFramePositions records where the output of each of a run's targets starts. The store calls it just before it
-// merges those outputs, which removes their frames from the index. Without the record, a running search would mistake
-// the frames for deleted output. The caller must hold Store.mu.
+// saveFirstFramePositions remembers where each target's output begins in the given run. The store calls it just before
+// merging those outputs, because the merge removes their index entries. Without the saved positions, a search in
+// progress would treat the outputs as deleted. The caller must hold Store.mu.
 func (sr *searcher) saveFirstFramePositions(run uint64) {
 	idx := sr.store.index
 	for _, target := range idx.unpackedTargets(run) {

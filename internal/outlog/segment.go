@@ -31,7 +31,8 @@ type segmentView struct {
 	file    io.ReaderAt
 }
 
-// ReadAt reads the view as if it were a file of info.Bytes bytes.
+// ReadAt implements io.ReaderAt. It reads from the segment's file, followed by the bytes that have not been flushed
+// yet.
 func (v *segmentView) ReadAt(p []byte, off int64) (int, error) {
 	want := len(p)
 	if remaining := max(v.info.Bytes-off, 0); int64(want) > remaining {

@@ -57,8 +57,8 @@ func (s *Store) syncNthSegment(m *Manifest, n int) error {
 	return s.syncSegment(m.Segments[n], sealed)
 }
 
-// syncSegment makes the bytes that info describes durable. sealed is true if the segment had stopped growing when info
-// was taken.
+// syncSegment syncs a segment to disk, up to the size recorded in info. The sealed argument is true if the segment had
+// already stopped growing when that size was recorded.
 func (s *Store) syncSegment(info SegmentInfo, sealed bool) error {
 	s.mu.RLock()
 	seg := s.findCurrentOrRetiredSegment(info)
@@ -158,8 +158,10 @@ func (s *Store) syncDir() error {
 	return nil
 }
 
-// DeleteObsoleteSegments deletes the files of the segments that were compacted or dropped before m was created. m must
-// be the manifest of the newest durable snapshot. If a deletion fails, the next Open removes the file.
+// DeleteObsoleteSegments deletes the segment files that are no longer needed. The manifest m must come from the newest
+// durable snapshot. A segment is obsolete if it was compacted or dropped before that manifest was created.
+//
+// If a file can't be deleted now, the next call to Open removes it.
 func (s *Store) DeleteObsoleteSegments(m Manifest) error {
 	s.mu.Lock()
 	var obsolete []*segment
@@ -182,7 +184,8 @@ func (s *Store) DeleteObsoleteSegments(m Manifest) error {
 	return nil
 }
 
-// makesSegmentObsolete reports whether the given segment had already been compacted or dropped when m was created.
+// makesSegmentObsolete reports whether the manifest shows that the given segment is no longer needed. That is the case
+// if the segment was compacted or dropped before the manifest was created.
 func (m Manifest) makesSegmentObsolete(info SegmentInfo) bool {
 	// Find the segment of m that covers the same number, or else the next one.
 	i := sort.Search(len(m.Segments), func(i int) bool { return m.Segments[i].Last >= info.No })

@@ -74,11 +74,11 @@ type Store struct {
 	packs   packDirectoryCache
 }
 
-// Append adds a frame to the output of k. It ignores the frame as a duplicate unless f.Seq is higher than k's last
-// sequence number.
+// Append adds a chunk of output, f, to the output stored under the given key. It ignores f as a duplicate if f.Seq is
+// not higher than the last sequence number for that key.
 //
-// The caller must check for duplicates too. The store can't detect them while this node has yet to fetch some segments,
-// or after the run's outputs have been merged into a pack.
+// The caller must check for duplicates too. The store can't detect them while some of its files are still missing on
+// this node, or after it has merged the run's outputs.
 func (s *Store) Append(k Key, f Frame) error {
 	validData := f.Kind == Data && f.Skipped == 0
 	validSkip := f.Kind == Skip && len(f.Data) == 0
@@ -288,7 +288,7 @@ type Usage struct {
 	Keys     int // number of keys that have output
 }
 
-// Usage returns the store's disk usage. Live and Dead are zero while this node has yet to fetch some segments.
+// Usage returns the store's disk usage. The Live and Dead fields are zero until this node has fetched all segments.
 func (s *Store) Usage() Usage {
 	s.mu.RLock()
 	defer s.mu.RUnlock()

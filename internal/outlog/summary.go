@@ -37,8 +37,8 @@ func (s *segmentStats) countRecord(r *record) {
 	s.maxRun = max(s.maxRun, r.key.Run)
 }
 
-// segmentSummaryItem is one element of a segmentSummary. If kind is Data, it describes a series of one key's frames.
-// Otherwise it records the deletion of a key or run.
+// segmentSummaryItem is one element of a segmentSummary. An item of kind Data describes a range of stored output for
+// one Key. The other kinds record that the output of a Key, or of a whole run, was deleted.
 type segmentSummaryItem struct {
 	kind                      FrameKind
 	diskBytes                 uint32
@@ -109,8 +109,8 @@ func (c *checksumReader) ReadAt(p []byte, off int64) (int, error) {
 	return n, err
 }
 
-// segmentSummaryBuilder collects the items of a segmentSummary. It groups frames into extents (frame ranges) exactly as
-// the in-memory index does.
+// segmentSummaryBuilder collects the items of a segmentSummary. It groups output frames into the same ranges as the
+// in-memory index does.
 type segmentSummaryBuilder struct {
 	items []segmentSummaryItem
 	// lastByKey holds the position in items of each key's newest extent.
@@ -162,8 +162,8 @@ func (b *segmentSummaryBuilder) addData(r *record, off int64) {
 	})
 }
 
-// openItem returns k's newest item, to which further frames may be added. It returns nil if k has no item, or if a
-// deletion has ended that item.
+// openItem returns the newest summary item for key k, so that the caller can extend it. It returns nil if the key has
+// no item, or if the key's output was deleted after that item was added.
 func (b *segmentSummaryBuilder) openItem(k Key) *segmentSummaryItem {
 	i, ok := b.lastByKey[k]
 	if !ok {
@@ -178,7 +178,8 @@ func (b *segmentSummaryBuilder) openItem(k Key) *segmentSummaryItem {
 	return &b.items[i]
 }
 
-// canExtend reports whether a frame of the given size, at offset off of the same segment, can be added to the item.
+// canExtend reports whether a frame with the given offset and size can be added to the item. The frame must be in the
+// same segment as the item.
 func (item *segmentSummaryItem) canExtend(off int64, size int) bool {
 	ext := extent{off: uint32(item.off)}
 	ext.extend(int(item.diskBytes))

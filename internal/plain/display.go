@@ -10,8 +10,8 @@ func RenderTerminalLine(line string) string {
 	return applyBackspaces(afterLastReturn)
 }
 
-// applyBackspaces removes the characters that backspaces erase. It ignores backspaces at the end of the line, because
-// nothing overwrites those characters.
+// applyBackspaces applies the backspaces in a line, so "ab\bc" becomes "ac". Trailing backspaces erase nothing, because
+// a terminal only moves its cursor for them.
 func applyBackspaces(line string) string {
 	if !strings.Contains(line, "\b") {
 		return line

@@ -13,7 +13,8 @@ type LogLimiter struct {
 	suppressed int        // lines suppressed since the last allowed line
 }
 
-// NewLogLimiter returns a LogLimiter that allows burst lines for each key at once, and then one line per interval.
+// NewLogLimiter returns a LogLimiter. For each key, it allows an initial burst of the given number of lines, and then
+// one line per interval.
 func NewLogLimiter(interval time.Duration, burst int) *LogLimiter {
 	return &LogLimiter{limiter: New[string](interval, burst)}
 }

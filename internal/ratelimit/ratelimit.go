@@ -26,12 +26,14 @@ type RateLimiter[K comparable] struct {
 	current, previous map[K]time.Time
 }
 
-// New returns a RateLimiter that allows burst events for each key at once, and then one event per interval.
+// New returns a RateLimiter that limits each key separately. It allows an initial burst of the given size, and then one
+// event per interval.
 func New[K comparable](interval time.Duration, burst int) *RateLimiter[K] {
 	return &RateLimiter[K]{interval: interval, burst: burst, current: map[K]time.Time{}}
 }
 
-// Take consumes one of key's tokens and returns 0. If no token is available, it returns how long to wait for one.
+// Take consumes one token for the given key and returns 0. If no token is available, it returns how long to wait for
+// one.
 func (r *RateLimiter[K]) Take(key K) (wait time.Duration) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -61,7 +63,7 @@ func (r *RateLimiter[K]) Available(key K) int {
 	return r.burst - missingTokens
 }
 
-// ForceTake consumes the given number of key's tokens, even if fewer are available.
+// ForceTake takes tokens from the given key's bucket, even if the bucket does not have enough.
 func (r *RateLimiter[K]) ForceTake(key K, tokens int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -36,8 +36,8 @@ var cycleNamePattern = regexp.MustCompile(`, 'NAME': ('(\\.|[^'\\])*('|$)|"(\\.|
 
 var firstWordPattern = regexp.MustCompile(`^[\w./-]*`)
 
-// shortenQuotedSource hides the parts of a one-line Salt error that quote a state file (SLS), because they may contain
-// a command line. It keeps only the first word of each quotation.
+// shortenQuotedSource takes a one-line Salt error, and shortens each quotation from a state file (SLS) to its first
+// word. The rest of the quotation is hidden because it may contain a command line.
 func shortenQuotedSource(message string) string {
 	for _, pattern := range quotedSourcePatterns {
 		message = pattern.ReplaceAllStringFunc(message, func(match string) string {

@@ -47,7 +47,8 @@ type rawState struct {
 	StartTime  any             `json:"start_time"`
 }
 
-// stateResult is the result of a Salt state that changed something, would change something or failed.
+// stateResult is the result of one Salt state. It is kept only for states that failed, made changes, or would make
+// changes.
 type stateResult struct {
 	SummaryLine
 	name       string  // the state's argument "name"; empty if it is a command, which may contain a secret
@@ -131,7 +132,8 @@ func (s *rawState) addFailureDetails(result *stateResult, module, command string
 	result.Cause = s.describeFailure(result.Function, result.name, comment, mask)
 }
 
-// hasChangesDespiteFailure reports whether a failed state of the given module changed something.
+// hasChangesDespiteFailure reports whether the Salt state s made changes even though it failed. The module argument
+// names the state's module, such as "pkg".
 func (s *rawState) hasChangesDespiteFailure(module string) bool {
 	if !slices.Contains(modulesReturningOutput, module) {
 		return !isEmptyJSON(s.Changes)

@@ -33,8 +33,8 @@ var (
 	otherLogPattern = regexp.MustCompile(`\b(CRITICAL|ERROR|WARNING|INFO|PROFILE|DEBUG|TRACE|GARBAGE)\b|` +
 		`^(\{|---|(stdout|stderr|output): )|File changed:|Made the following changes:|Command ['"]`)
 
-	// sentencePattern matches a message that begins with a capitalized word. Salt's error messages do, whereas logged
-	// data, such as changes or command output, usually doesn't.
+	// sentencePattern matches a message that begins with a capitalized word. It helps to tell Salt's error messages
+	// from logged data, such as command output, which rarely begins that way.
 	sentencePattern = regexp.MustCompile(`^[A-Z][A-Za-z]*:? `)
 
 	// stateDetailPattern matches log messages that reveal a Salt state's changes or command, such as "File changed:".

@@ -24,9 +24,10 @@ var (
 		`^(ERROR\b|The minion function caused an exception|Passed invalid arguments|'[\w.]+' is not available)`)
 )
 
-// describeOrchestrationFailure returns the reason why a step of a Salt orchestration failed. It returns "" if s is not
-// such a step, or if the reason is unknown. function is the step's Salt function, such as salt.state, and name is its
-// "name" argument.
+// describeOrchestrationFailure explains why a step of a Salt orchestration failed. It returns "" if s is not an
+// orchestration step, or if the reason is unknown.
+//
+// The function and name arguments are the step's Salt function, such as "salt.state", and the step's "name" parameter.
 func (s *rawState) describeOrchestrationFailure(function, name string, mask MaskSecretsFunc) string {
 	if !slices.Contains([]string{"salt.state", "salt.function", "salt.runner"}, function) {
 		return ""
@@ -75,8 +76,8 @@ func (s *rawState) describeOrchestrationFailure(function, name string, mask Mask
 	return condenseMessage(first) + ": " + cause
 }
 
-// describeNestedStatesFailure explains in one line why the Salt states that an orchestration step applied have failed.
-// result is the JSON with their results. It returns "" if nothing failed.
+// describeNestedStatesFailure returns a one-line reason for a failed orchestration step that applied Salt states. The
+// result argument holds the results of those states. It returns "" if nothing failed.
 func describeNestedStatesFailure(result json.RawMessage, mask MaskSecretsFunc) string {
 	dec := json.NewDecoder(bytes.NewReader(result))
 	dec.UseNumber()

@@ -160,8 +160,8 @@ func (a CallResult) describeError(process SaltCallExit) (lines []string) {
 	return append(lines, last)
 }
 
-// messagesAsErrorLines returns an error line for each message that Salt returned in place of state results. The first
-// message comes last, because lists of runs show only the last line of output.
+// messagesAsErrorLines formats Salt's messages as error lines. Salt returns such messages when it has no state results.
+// The first message is moved to the end, because the list of runs shows only the last line of a run's output.
 func (a CallResult) messagesAsErrorLines() (lines []string) {
 	// A message that ends with a colon introduces the following ones, and is repeated before each of them.
 	heading := ""

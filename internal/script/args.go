@@ -27,7 +27,8 @@ type prefixCommandSyntax struct {
 	positionalArgs   int    // number of positional arguments before the other program's name
 }
 
-// prefixCommands lists the programs that run another program, with the syntax of their own arguments.
+// prefixCommands lists the programs that run another program, such as sudo and nice. It maps each name to the syntax of
+// that program's arguments.
 var prefixCommands = map[string]prefixCommandSyntax{
 	"nice":        {optionsWithValue: "n"},
 	"ionice":      {optionsWithValue: "cnpPu"},
@@ -92,8 +93,8 @@ func stripPrefixCommands(args []string) []string {
 // shells lists the programs that run a script passed with -c.
 var shells = []string{"sh", "bash", "dash", "ash", "ksh", "zsh", "su", "runuser", "flock"}
 
-// nestedShellScript extracts SCRIPT from a command such as "bash -c SCRIPT" or "ssh HOST SCRIPT". shouldCheck reports
-// whether there is a script that needs to be checked for hidden failures.
+// nestedShellScript extracts SCRIPT from a command such as "bash -c SCRIPT" or "ssh HOST SCRIPT". shouldCheck is false
+// if there is no script, or if the script needs no check for hidden failures, as with "bash -o pipefail".
 func nestedShellScript(args []string) (script string, shouldCheck bool) {
 	command := stripPrefixCommands(args)
 	if len(command) > 0 {

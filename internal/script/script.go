@@ -23,7 +23,8 @@ type HiddenFailure struct {
 	HasLaterCommands bool   // more commands follow, so the pipeline does not determine the script's exit code
 }
 
-// SuggestedCommand returns a command line that runs the script without hiding the failure.
+// SuggestedCommand returns a command-line template that makes the script fail when its pipeline fails, such as "bash -o
+// pipefail -c '…'".
 func (h HiddenFailure) SuggestedCommand() string {
 	if h.HasLaterCommands {
 		return "bash -e -o pipefail -c '…'"
@@ -152,7 +153,7 @@ func (f *hiddenFailureFinder) visitAssignment(call *syntax.CallExpr, hasLaterCom
 	})
 }
 
-// visitNestedScript searches the script that a call such as "bash -c SCRIPT" runs, if there is one.
+// visitNestedScript looks for hidden failures in the SCRIPT of a call such as "bash -c SCRIPT". It ignores other calls.
 func (f *hiddenFailureFinder) visitNestedScript(call *syntax.CallExpr, hasLaterCommands bool) {
 	script, shouldCheck := nestedShellScript(callArgs(call))
 	if !shouldCheck {
@@ -164,7 +165,7 @@ func (f *hiddenFailureFinder) visitNestedScript(call *syntax.CallExpr, hasLaterC
 	}
 }
 
-// visitBinaryCmd searches two commands that are joined by a pipe, && or ||.
+// visitBinaryCmd looks for a hidden failure in a command of the form "a | b", "a && b" or "a || b".
 func (f *hiddenFailureFinder) visitBinaryCmd(cmd *syntax.BinaryCmd, hasLaterCommands bool) {
 	left, right := cmd.X, cmd.Y
 	isPipe := cmd.Op == syntax.Pipe || cmd.Op == syntax.PipeAll

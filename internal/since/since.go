@@ -32,8 +32,8 @@ type sinceTag struct {
 	name string
 }
 
-// sinceTagScanner searches a value of one Go type, including its nested values, for non-zero fields with a `since` tag.
-// It stores the tag with the highest code in *newest.
+// sinceTagScanner finds the newest feature that a value uses. It checks the `since` tags of all non-zero fields,
+// including nested ones, and stores the newest tag in *newest. Each scanner handles one Go type.
 type sinceTagScanner func(v reflect.Value, newest *sinceTag)
 
 // scannerCache maps each reflect.Type to its sinceTagScanner, so that a type's tags are parsed only once.

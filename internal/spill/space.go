@@ -60,7 +60,8 @@ func (f *File) allocate(size int) fileSlot {
 	return slot
 }
 
-// freeSlot makes a slot (range) of the file reusable, and releases the disk blocks that no other slot uses.
+// freeSlot marks a byte range of the file as reusable. It also frees the range's disk blocks, except those that other
+// slots still use.
 func (f *File) freeSlot(slot fileSlot) {
 	// Hold the lock throughout, so that a concurrent Put can't write to a block that is about to be released.
 	f.mu.Lock()

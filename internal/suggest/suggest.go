@@ -72,7 +72,8 @@ func namesContaining(input string, names []string) (found []string) {
 	return found
 }
 
-// nearestWithoutDomain is like Nearest, but compares only the parts before the first dot. It ignores names without one.
+// nearestWithoutDomain is like Nearest, but compares "web1.example.com" as just "web1". It ignores candidate names that
+// have no domain.
 func nearestWithoutDomain(input string, names []string) (found []string) {
 	namesByHost := map[string][]string{}
 	for _, name := range names {

@@ -9,11 +9,11 @@ import (
 // In this file, a "wall" time is a local date and time of day without a zone. It is stored as a time.Time in UTC. When
 // the clocks change for daylight saving, a wall time may occur twice, or not at all.
 
-// ParseStartTime parses the time at which a job should start once. It accepts the same text as [ParseTimeSpec]. A
-// recurring time such as "22:00" means its next occurrence after now. A fixed time may be in the past.
+// ParseStartTime parses the time for a one-time start of a job. It accepts the same text as [ParseTimeSpec]. A
+// recurring time such as "22:00" means the next occurrence. A fixed time may be in the past.
 //
-// It rejects a local time that is skipped or repeated when the clocks change for daylight saving. If err is not nil,
-// hint says what to write instead.
+// It rejects a local time that doesn't exist, or exists twice, because of daylight saving time. With an error, it also
+// returns a hint that tells the user what to write instead.
 func ParseStartTime(text string, now time.Time, zone *time.Location) (at time.Time, hint string, err error) {
 	spec, err := ParseTimeSpec(text, now, zone)
 	if err != nil {
@@ -34,8 +34,8 @@ func ParseStartTime(text string, now time.Time, zone *time.Location) (at time.Ti
 	}
 }
 
-// nextWallTime returns the local date and time of the recurring time's next occurrence after now. The clocks may skip
-// or repeat that local time.
+// nextWallTime returns the local date and time at which m next occurs after now. The result may be a time that is
+// skipped or repeated for daylight saving time.
 func (m TimeSpec) nextWallTime(now time.Time) time.Time {
 	localNow := now.In(m.zone)
 	for day := dateAsUTCMidnight(localNow); ; day = day.AddDate(0, 0, 1) {

@@ -84,8 +84,8 @@ func ParseTimeSpec(text string, now time.Time, zone *time.Location) (TimeSpec, e
 	return recurring, invalidErr
 }
 
-// fixedTimeSpec returns the TimeSpec for wall's date and time of day in the given zone. If the clocks skip that time,
-// it returns a nearby time together with an error.
+// fixedTimeSpec returns a TimeSpec for a date and time of day in the given zone. The wall argument supplies the date
+// and time. If that time doesn't exist because of daylight saving time, it returns a nearby time and an error.
 func fixedTimeSpec(wall time.Time, zone *time.Location) (TimeSpec, error) {
 	at, err := wallTimeInZone(wall, zone)
 	return TimeSpec{fixedTime: at, zone: zone}, err
@@ -144,8 +144,9 @@ func dateAsUTCMidnight(t time.Time) time.Time {
 	return time.Date(t.Year(), t.Month(), t.Day(), 0, 0, 0, 0, time.UTC)
 }
 
-// wallTimeInZone interprets the date and time of day in wall as local time in the given zone. If that local time is
-// skipped when daylight saving time begins, it returns a nearby time together with an error.
+// wallTimeInZone returns the time that has the same date and clock reading as the wall argument, but in the given zone.
+// That time may not exist, because daylight saving time skips an hour. The function then returns both a nearby time and
+// an error.
 func wallTimeInZone(wall time.Time, zone *time.Location) (time.Time, error) {
 	at := time.Date(wall.Year(), wall.Month(), wall.Day(), wall.Hour(), wall.Minute(), wall.Second(), 0, zone)
 	if at.Hour() != wall.Hour() || at.Minute() != wall.Minute() {
@@ -167,7 +168,8 @@ func (m TimeSpec) occursOn(day time.Time) bool {
 	return m.repeats == daily || day.Weekday() == m.weekday
 }
 
-// NextAfter returns the first occurrence of m after t. If m is a fixed time, it returns that time, whatever t is.
+// NextAfter returns the first occurrence of m after t. If m is a fixed date and time, NextAfter ignores t and returns
+// the fixed time.
 func (m TimeSpec) NextAfter(t time.Time) time.Time {
 	if m.IsFixed() {
 		return m.fixedTime
@@ -183,8 +185,8 @@ func (m TimeSpec) NextAfter(t time.Time) time.Time {
 	}
 }
 
-// LastAtOrBefore returns the last occurrence of m at or before t. If m is a fixed time, it returns that time, whatever
-// t is.
+// LastAtOrBefore returns the latest time that matches the spec and is not after t. As an exception, a spec for one
+// fixed time always returns that time, even if it is after t.
 func (m TimeSpec) LastAtOrBefore(t time.Time) time.Time {
 	if m.IsFixed() {
 		return m.fixedTime
@@ -200,8 +202,8 @@ func (m TimeSpec) LastAtOrBefore(t time.Time) time.Time {
 	}
 }
 
-// timeOn returns the instant of m's time of day on the given day. If the clocks skip that time, the result is off by
-// an hour.
+// timeOn combines the given day with m's time of day, in m's time zone. If a daylight saving change skips that local
+// time, the result is off by an hour.
 func (m TimeSpec) timeOn(day time.Time) time.Time {
 	at, _ := wallTimeInZone(day.Add(m.timeOfDay), m.zone)
 	return at

@@ -87,8 +87,8 @@ const (
 const (
 	// TypeHello is a newly launched wrapper's first message. It proves the machine's identity.
 	TypeHello Type = "hello"
-	// TypeWait announces a standby wrapper, which stays connected and waits for work. With Message.Done set, it
-	// announces that the wrapper takes no more work.
+	// TypeWait is the message by which a wrapper offers to stay connected and wait for work. If Message.Done is set,
+	// the wrapper withdraws the offer.
 	TypeWait Type = "wait"
 	// TypeStart asks for permission to start a command.
 	TypeStart Type = "start"
@@ -108,8 +108,8 @@ const (
 	TypeSoftTimeout Type = "soft-timeout"
 )
 
-// StateUnknown is the value of Message.State that tells a reconnected wrapper that its run does not exist. The leader
-// says so only after confirming that its own state is up to date.
+// StateUnknown is a value of Message.State. It tells a reconnected wrapper that its run does not exist. Before giving
+// this answer, the leader confirms that its own state is up to date.
 const StateUnknown = "unknown"
 
 // The values of Message.Cause, which is the reason why a command ended. A declined message has CauseKill or no cause.

@@ -16,7 +16,7 @@ import (
 
 // The values of IdentityProof.Kind. The node's settings determine which kind it accepts; the wrapper cannot choose.
 const (
-	// ProofFileKey marks an Ed25519 signature. It is made with the key file of a machine that a node simulates.
+	// ProofFileKey is the kind of proof that simulated machines use: an Ed25519 signature made with a key from a file.
 	ProofFileKey = "ed25519-file"
 	// ProofSaltKey marks an RSA-PSS signature made with the minion's own Salt key. The hash is SHA-256, and the PSS
 	// salt has the same length as the hash.

@@ -24,9 +24,9 @@ func (l *Launcher) wrapperCommand(ctx context.Context, path string, args []strin
 	return cmd
 }
 
-// findWrapper returns the location of the wrapper binary that is configured as path. A custom path is returned
-// unchanged. If path is one of the two standard install locations, findWrapper tries both of them, and then the
-// directory of the running executable.
+// findWrapper locates the wrapper binary, given its configured path. If that path is one of the two standard install
+// locations, findWrapper looks in both locations and then next to the running executable. Any other path is returned
+// unchanged.
 func findWrapper(path string) string {
 	first, second := saltpeter.WrapperSearchPaths(path)
 	candidates := []string{first, second}
@@ -60,8 +60,8 @@ type unusableWrapperError struct{ reason string }
 
 func (e *unusableWrapperError) Error() string { return e.reason }
 
-// asUnusableWrapperError converts err to an unusableWrapperError if it shows that the binary at path is missing or not
-// executable. It returns nil if another attempt might succeed.
+// asUnusableWrapperError returns an unusableWrapperError if err means that the wrapper binary is missing or not
+// executable. It returns nil for all other errors, which may be temporary.
 func (l *Launcher) asUnusableWrapperError(path string, err error) *unusableWrapperError {
 	switch {
 	case errors.Is(err, fs.ErrNotExist), errors.Is(err, syscall.ENOTDIR):

@@ -118,8 +118,8 @@ func (l *Launcher) Publish(
 	})
 }
 
-// Place returns a key that says which standby (pre-started) wrappers can run the job. Jobs with the same key share
-// their wrappers. It implements scheduler.Prestarter.
+// Place returns a key that identifies the job's pool of pre-started wrapper processes. Jobs with the same key share one
+// pool. Place implements scheduler.Prestarter.
 func (l *Launcher) Place(job *saltpeter.Job) string {
 	host, err := os.Hostname()
 	if err != nil {
@@ -130,19 +130,18 @@ func (l *Launcher) Place(job *saltpeter.Job) string {
 	return host + " " + l.options.Base + " " + job.WrapperPath + " " + l.machinesDigest()
 }
 
-// Judged reports whether the job's target expression depends on data that each machine must check itself, such as
-// Salt's grains or pillar. It returns false, because simulated machines are matched only by name. It implements
-// scheduler.Prestarter.
+// Judged implements scheduler.Prestarter, and always returns false. True would mean that each machine must check the
+// job's target expression against its own data, such as Salt grains. Simulated machines are matched only by name.
 func (l *Launcher) Judged(*saltpeter.Job) bool { return false }
 
-// Judge returns the machines whose own data (Salt's grains or pillar) matches the job's target expression. It returns
-// all the given machines, because simulated machines have no such data to check. It implements scheduler.Prestarter.
+// Judge implements scheduler.Prestarter. It accepts all the given machines, because simulated machines have no Salt
+// grains or pillar to check against the job's target.
 func (l *Launcher) Judge(_ context.Context, _ *saltpeter.Job, machines []string) ([]string, error) {
 	return machines, nil
 }
 
-// Summon starts a standby wrapper for each of the given machines that this host simulates. The wrappers connect at
-// different times within spread, and then wait for launches. It implements scheduler.Prestarter.
+// Summon implements scheduler.Prestarter. It starts wrappers ahead of time on the given machines, if this host
+// simulates them. The wrappers stagger their connections over the spread duration, and then wait for jobs to run.
 func (l *Launcher) Summon(ctx context.Context, job *saltpeter.Job, machines []string, spread time.Duration) error {
 	return l.startOnSimulatedMachines(ctx, machines, func(machine string) error {
 		return l.startWrapper(ctx, machine, wrapperSpec{job: job, connectSpread: spread})

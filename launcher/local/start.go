@@ -50,8 +50,8 @@ func (l *Launcher) startOnSimulatedMachines(
 	return &saltpeter.UnstartedError{Why: permanent, Rest: summarizeErrors(transient)}
 }
 
-// startConcurrently calls startFunc for all machines concurrently, and sorts the failures into two groups. permanent
-// maps a machine to the reason why the wrapper binary is unusable. transient holds all other errors.
+// startConcurrently calls startFunc for all machines concurrently, and returns the failures. A failure is permanent if
+// the wrapper binary is unusable, and transient in all other cases. The permanent failures are keyed by machine name.
 func startConcurrently(
 	machines []string, startFunc func(machine string) error,
 ) (permanent map[string]string, transient []error) {

@@ -57,14 +57,15 @@ func (s *Subject) timeoutContext(t *testing.T) context.Context {
 	return ctx
 }
 
-// countedPublication returns a test job for the target e. s.Executions reports how often each minion has run the job.
+// countedPublication returns a test job that targets e and counts its own executions. Call s.Executions to get the
+// count for each minion.
 func (s *Subject) countedPublication(id saltpeter.LaunchID, e saltclient.TargetExpression) *saltclient.Publication {
 	fun, kwargs := s.CountedJob(id)
 	return &saltclient.Publication{ID: id, Target: e, Function: fun, Kwargs: kwargs, Output: outputLimit}
 }
 
-// mustPublish publishes a test job, built by s.CountedJob, to the target e. It fails the test unless the recipients
-// that the master reports are exactly those in want.
+// mustPublish sends a test job (see s.CountedJob) to the minions that match the given expression. The test fails unless
+// the master reports exactly the wanted minions as recipients.
 func (s *Subject) mustPublish(t *testing.T, id saltpeter.LaunchID, e saltclient.TargetExpression, want ...string) {
 	t.Helper()
 	p := s.countedPublication(id, e)
@@ -74,8 +75,8 @@ func (s *Subject) mustPublish(t *testing.T, id saltpeter.LaunchID, e saltclient.
 	}
 }
 
-// waitForReturns waits until exactly the given minions have sent a result of the job, and returns the results by
-// minion.
+// waitForReturns waits until the Salt job has results from all of the given minions, and from no others. It returns the
+// results by minion.
 func (s *Subject) waitForReturns(t *testing.T, id saltpeter.LaunchID, minions ...string) map[string]saltclient.Return {
 	t.Helper()
 	ctx := s.timeoutContext(t)

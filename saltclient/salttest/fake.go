@@ -228,8 +228,8 @@ func (m *FakeMaster) Health(ctx context.Context) (saltclient.Health, error) {
 	return h, nil
 }
 
-// Standings returns the KeyStatus configured for each of the given minions, and omits minions without problems. It sets
-// KeyStatus.Blank for a minion whose grains and pillar this master has not cached.
+// Standings returns the simulated KeyStatus of each given minion. Minions without problems are omitted. KeyStatus.Blank
+// is set if this master has not cached the minion's grains and pillar.
 func (m *FakeMaster) Standings(ctx context.Context, minions []string) (map[string]saltclient.KeyStatus, error) {
 	if err := m.applyFault(ctx, "standings"); err != nil {
 		return nil, err

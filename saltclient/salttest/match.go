@@ -41,11 +41,12 @@ func (m *FakeMaster) match(e saltclient.TargetExpression) (saltclient.MatchResul
 	return out, nil
 }
 
-// noMaster is the master name to pass to compileMatcher to evaluate an expression as the minions themselves would.
+// noMaster is a special master name for compileMatcher. It makes the matcher evaluate an expression as a minion would,
+// rather than as a master would.
 const noMaster = ""
 
-// compileMatcher returns a function that reports whether a minion matches e, according to the named master's cache of
-// grains and pillar. With noMaster, it uses the minions' own data.
+// compileMatcher returns a function that reports whether a minion matches the expression. The function uses the grains
+// and pillar that the given master has cached. If master is noMaster, it uses the minion's own data instead.
 func (f *Fleet) compileMatcher(e saltclient.TargetExpression, master string) (matchFunc, error) {
 	if e.Type == "list" {
 		return func(id string) bool { return slices.Contains(e.Text, id) }, nil
@@ -107,13 +108,14 @@ func (f *Fleet) matchesMinionLocalData(id string, e saltclient.TargetExpression)
 	return err == nil && matches(id)
 }
 
-// guardedCommandPattern recognizes a command template that runs only on minions whose own data matches the target. It
-// captures the terms to match, and the message and exit code of a minion that does not match.
+// guardedCommandPattern matches a Jinja template that runs a command only if the minion matches the target. It has
+// three capture groups: the target's terms, the message to print on a mismatch, and the exit code for a mismatch.
 var guardedCommandPattern = regexp.MustCompile(
 	`^{% if salt\['match\.compound'\]\(\[(.*?)\]\) %}.*{% else %}.*echo "(.*)"; exit (\d+)'?{% endif %}$`)
 
-// checkMinionSideMatch simulates the check that a Salt job can ask for before it runs: do the minion's own grains and
-// pillar match the target? If they don't, it returns the result that the minion sends instead of running the job.
+// checkMinionSideMatch simulates a minion that checks its own grains and pillar against a job's target expression. On a
+// mismatch, it returns false and the reply that the minion sends instead of running the job. If the job doesn't ask for
+// this check, the minion always matches.
 func (f *Fleet) checkMinionSideMatch(
 	id string, p *saltclient.Publication,
 ) (unmatchedReturn saltclient.Return, matched bool) {

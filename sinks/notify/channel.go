@@ -14,7 +14,8 @@ const (
 	// MinInterval is the minimum time between two messages on one channel.
 	MinInterval = 10 * time.Second
 
-	// repeatInterval is how often alerts are resent to a receiver at which they expire, such as Alertmanager.
+	// repeatInterval is how often active alerts are sent again. Some receivers, such as Alertmanager, let an alert
+	// expire unless it is repeated.
 	repeatInterval = time.Minute
 	// maxResolvedAlerts limits how many resolved alerts a Channel keeps resending.
 	maxResolvedAlerts = 10_000
@@ -23,13 +24,13 @@ const (
 	minRetryDelay = time.Second
 	// maxRetryDelay is the longest pause between two attempts, unless the receiver requests a longer one.
 	maxRetryDelay = time.Minute
-	// maxRequestedDelay is the longest pause between two attempts that a receiver may request.
+	// maxRequestedDelay caps the retry delay that a receiver can ask for, as with a Retry-After header.
 	maxRequestedDelay = 15 * time.Minute
 	// maxEventAge is the age at which an undelivered event is dropped.
 	maxEventAge = 24 * time.Hour
 
-	// probeAfterFailures is how many attempts to send a message may fail before a short notice is sent instead. The
-	// notice shows whether the fault lies with the receiver or with the message.
+	// probeAfterFailures is the number of failed attempts to send a message before the receiver is tested with a short
+	// notice. The test shows whether the receiver or the message is at fault.
 	probeAfterFailures = 5
 	// outageGracePeriod is how long a message is retried unchanged while the receiver seems to be down. After that, the
 	// message itself is suspected of causing the errors. Without this limit, one bad message would hold up all later
@@ -82,7 +83,10 @@ func (c *Channel) Wants(e *saltpeter.Event) bool {
 }
 
 // Bring implements sinks.Destination. It sends the events as one message, or as one message per run if c.OutputOnly is
-// set. It retries until the events are a day old, and shortens or splits a message that the receiver rejects.
+// set.
+//
+// If delivery fails, it retries until the events are a day old. If the receiver rejects a message, Bring shortens or
+// splits the message.
 func (c *Channel) Bring(ctx context.Context, events []sinks.Record, reporter sinks.StatusReporter) error {
 	if c.OutputOnly {
 		return c.sendOutputs(ctx, events, reporter)
@@ -104,8 +108,8 @@ func (c *Channel) sendAsOneMessage(ctx context.Context, events []sinks.Record, r
 	return d.sendAll(ctx)
 }
 
-// Keep implements sinks.BackgroundWorker. If the receiver needs alerts to be repeated (c.Active is set), it resends the
-// open and recently resolved alerts once per repeatInterval.
+// Keep implements sinks.BackgroundWorker. It resends the open and recently resolved alerts once per repeatInterval,
+// because some receivers need that. It does nothing if c.Active is nil.
 func (c *Channel) Keep(ctx context.Context, _ sinks.StatusReporter) sinks.WorkStatus {
 	if c.Active == nil {
 		return sinks.WorkStatus{}
@@ -134,8 +138,8 @@ func (c *Channel) Keep(ctx context.Context, _ sinks.StatusReporter) sinks.WorkSt
 	return sinks.WorkStatus{Again: repeatInterval}
 }
 
-// resendAlerts sends alerts again so that they don't expire at the receiver. It reports no errors, because regular
-// deliveries do that, and the alerts are resent a minute later anyway.
+// resendAlerts sends alerts again so that they don't expire at the receiver. It ignores errors, because it runs again a
+// minute later, and regular deliveries already report any problem.
 func (c *Channel) resendAlerts(ctx context.Context, changes []Change) {
 	parts := [][]Change{changes}
 	splits := 0

@@ -12,7 +12,8 @@ import (
 )
 
 const (
-	// maxDetailedChanges is how many changes in one message get failure details, such as an excerpt of the output.
+	// maxDetailedChanges limits the failure details, such as output excerpts, in one notification. Only this many of
+	// its Changes include details.
 	maxDetailedChanges = 20
 	// maxLineBytes limits one line of quoted text, such as a line of output or an error from a receiver.
 	maxLineBytes = 300
@@ -22,7 +23,7 @@ const (
 const (
 	// kindTest marks a test message that an operator requested.
 	kindTest saltpeter.AlertKind = "test"
-	// kindRejected marks a notice that another message could not be delivered.
+	// kindRejected is the kind of notice that is sent when an earlier message could not be delivered.
 	kindRejected saltpeter.AlertKind = "refused"
 )
 

@@ -21,11 +21,12 @@ import (
 // nothing is dropped, and all remaining events are retried as one message.
 
 const (
-	// maxSplits limits how often a rejected message is split in half. Otherwise thousands of failing jobs could flood a
-	// receiver with short messages.
+	// maxSplits is the maximum number of times that a rejected message and its parts are split in half. Without a
+	// limit, thousands of failing jobs could flood a receiver with short messages.
 	maxSplits = 63
-	// maxSmallMessageChanges decides what happens when a message is still rejected after shortening. With up to this
-	// many changes, the message is split. With more, removing its command output is tried first.
+	// maxSmallMessageChanges is the most changes that a message can report and still count as small. The size matters
+	// when a receiver keeps rejecting a message. A small message is split so that it can keep its command output. For a
+	// larger message, the sender first tries removing the output.
 	maxSmallMessageChanges = 5
 )
 
@@ -161,8 +162,8 @@ func (d *messageDelivery) shortenOrSplitMessage() {
 	d.setPendingMessages(slices.Replace(d.parts, 0, 1, part[:half], part[half:]))
 }
 
-// canShortenWithoutSplitting reports whether the current message should be shortened to the level of detail in d.form,
-// rather than split. The shortened text must still name every change.
+// canShortenWithoutSplitting reports whether the current message should be shortened instead of split into several
+// messages. It tries the level of detail in d.form, and returns false if the shortened text would omit any change.
 func (d *messageDelivery) canShortenWithoutSplitting() bool {
 	changes := d.message.Changes
 	if d.form > formNoOutput { // the shorter forms don't list the changes
@@ -177,8 +178,9 @@ func (d *messageDelivery) canShortenWithoutSplitting() bool {
 	return short.LeftOut == 0 && !slices.ContainsFunc(changes, isOmitted)
 }
 
-// isMessageAtFault reports whether the current message is to blame for the errors, and can be dropped. The receiver
-// must first prove that it works, by accepting a short "could not be delivered" notice.
+// isMessageAtFault reports whether delivery fails because of the current message, and not because the receiver is
+// broken. If so, the message can be dropped. The receiver counts as working once it has accepted a short "could not be
+// delivered" notice.
 func (d *messageDelivery) isMessageAtFault() bool {
 	// A notice about this message is enough. After a notice about an earlier message, the error must also show that
 	// this message's content was rejected.
@@ -224,8 +226,8 @@ func (d *messageDelivery) recombineSplitMessages() {
 	d.noticeDelivered = false
 }
 
-// restartAsOneMessage starts the delivery over, with all of the given events in one message. It forgets earlier splits,
-// and whether the receiver was found to work.
+// restartAsOneMessage starts the delivery over, with all of the given events in one message. It also resets d.splits
+// and d.receiverWorks.
 func (d *messageDelivery) restartAsOneMessage(events []sinks.Record) {
 	d.splits, d.receiverWorks = 0, false
 	if len(events) == 0 {
@@ -235,11 +237,11 @@ func (d *messageDelivery) restartAsOneMessage(events []sinks.Record) {
 	d.setPendingMessages([][]sinks.Record{events})
 }
 
-// setPendingMessages replaces the queue of unsent messages. Each element of parts holds the events of one message. The
-// first message is composed right away, and skipped if it has nothing to report.
+// setPendingMessages replaces the queue of unsent messages. The parts argument holds one list of events per message.
 func (d *messageDelivery) setPendingMessages(parts [][]sinks.Record) {
 	d.parts = parts
 	d.form, d.noticeDelivered = formFull, false
+	// Compose the first message now, skipping any messages that have nothing to report.
 	for ; len(d.parts) > 0; d.parts = d.parts[1:] {
 		d.message = d.channel.Composer.compose(d.parts[0])
 		if d.message != nil {

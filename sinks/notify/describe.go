@@ -58,8 +58,8 @@ func (c *Composer) changeFromEvent(r *sinks.Record, detailed bool) Change {
 	return change
 }
 
-// describeDroppedStart fills in a notification about a planned start that did not run, or ran only on some of its
-// machines.
+// describeDroppedStart fills in the notification for a job that was planned to start at a set time, but did not run or
+// ran on only some of its machines.
 func (c *Composer) describeDroppedStart(change *Change, e *saltpeter.Event) {
 	// The title reads "JOB: the start planned for TIME by USER was partly skipped: REASON".
 	change.Title = fmt.Sprintf("%s: the start planned for %s", e.Job, time.UnixMilli(e.Since).UTC().Format(timeLayout))
@@ -116,9 +116,9 @@ func (c *Change) fillFromResolvedEvent(e *saltpeter.Event) {
 	}
 }
 
-// describeSkippedMachines returns text such as ", but skipped db1 (in maintenance)", or "" if the run skipped no
-// machines for maintenance. The text is appended to "JOB is ok again", because the job may still be broken on those
-// machines.
+// describeSkippedMachines returns a suffix for the message "JOB is ok again", such as ", but skipped db1 (in
+// maintenance)". The suffix warns that the job may still be broken on the skipped machines. It is empty if no machine
+// was skipped for maintenance.
 func (c *Composer) describeSkippedMachines(run string) string {
 	if run == "" || c.Targets == nil {
 		return ""

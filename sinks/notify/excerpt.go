@@ -49,8 +49,8 @@ func (c *Composer) readOutput(t *saltpeter.Target, start int64, size uint64) str
 	return insertGapPlaceholders(string(b[:n]), start, gaps)
 }
 
-// insertGapPlaceholders adds a line such as "[100 bytes left out]" to text at each gap in a command's output. text is
-// the part of the output that begins at byte offset start.
+// insertGapPlaceholders inserts a line such as "[100 bytes left out]" at each gap in an excerpt of a command's output.
+// The start argument is the excerpt's byte offset in the whole output.
 func insertGapPlaceholders(text string, start int64, gaps []saltpeter.OutputGap) string {
 	size := int64(len(text))
 

@@ -63,7 +63,7 @@ type Change struct {
 const timeLayout = "2006-01-02 15:04 UTC"
 
 const (
-	// maxChatTextBytes limits Message.Text. It stays below 3,000 characters, which chat services accept.
+	// maxChatTextBytes limits the length of Message.Text. Chat services accept up to 3,000 characters.
 	maxChatTextBytes = 2900
 	// maxMailTextBytes limits the body of an email.
 	maxMailTextBytes = 100 << 10
@@ -88,8 +88,8 @@ func formatChanges(changes []Change, maxBytes int) string {
 	return strings.TrimSpace(b.String())
 }
 
-// formatChangeToFit renders c with as much detail as fits in the available bytes. It always includes the title, even if
-// that does not fit. count is the number of changes that share the available bytes, including c.
+// formatChangeToFit renders a change with as much detail as fits in the available bytes. It always includes the title,
+// even if the title is too long. The count argument is how many changes must share those bytes, including this one.
 func formatChangeToFit(c Change, available, count int) string {
 	// Shorten a run's output to its fair share. Drop the job's description if it leaves too little room for output.
 	if c.runOutput != nil && c.Output != "" {
@@ -115,8 +115,8 @@ func formatChangeToFit(c Change, available, count int) string {
 // sizeWithoutOutput returns the length in bytes of the formatted change, not counting c.Output.
 func (c *Change) sizeWithoutOutput() int { return len(c.format()) - len(c.Output) }
 
-// limitRunOutput shortens c.Output to maxBytes if c carries the output of a run. It leaves the output excerpt of a
-// failure alone.
+// limitRunOutput shortens c.Output to maxBytes. It does nothing if c.Output is only the excerpt that illustrates a
+// failure.
 func (c *Change) limitRunOutput(maxBytes int) {
 	if c.runOutput != nil && len(c.Output) > maxBytes {
 		c.Output = c.runOutput.format(maxBytes)
@@ -146,7 +146,8 @@ func (c *Change) format() string {
 	return text
 }
 
-// formatMessages returns the failure messages, one per line, or "" if they would only repeat other text of the change.
+// formatMessages returns the failure messages, one per line. It returns "" if the only message already appears at the
+// end of c.Output or c.Reason.
 func (c *Change) formatMessages() string {
 	// If only one machine failed, its message is often the end of the output or of the reason.
 	if len(c.FailedOn) == 1 && len(c.Messages) == 1 {

@@ -100,11 +100,11 @@ func newOutputBudget() *outputBudget {
 
 func (b *outputBudget) allowsReading() bool { return b.readBytes > 0 && time.Now().Before(b.deadline) }
 
-// describeOutput fills in a notification with a run's output and a title. It returns false if the machines printed
+// describeOutput stores a run's output and a title in the given notification. It returns false if the machines printed
 // nothing visible.
 //
-// The output gets a fair share of the message's budget. remainingEvents is the number of events that still need a
-// share, including e.
+// The events in one message share a size budget. remainingEvents is the number of events that still need a share,
+// including e.
 func (c *Composer) describeOutput(change *Change, e *saltpeter.Event, budget *outputBudget, remainingEvents int) bool {
 	maxBytes := fairShareOfBytes(budget.textBytes, remainingEvents)
 	output := c.collectOutput(e, budget, maxBytes)
@@ -198,8 +198,8 @@ func (c *outputCollector) addTarget(t *saltpeter.Target) {
 	}
 }
 
-// addToGroup adds a machine to the group with the same output, or to a new group if there is room for one. isComplete
-// is false if printed is only the start of the output. Such a machine never shares a group.
+// addToGroup groups a machine with others that printed the same output. If there are none, it starts a new group, space
+// permitting. Pass false for isComplete if the output was truncated. Truncated output never shares a group.
 func (c *outputCollector) addToGroup(machine, printed string, isComplete bool) {
 	// Compare the raw output first, which avoids sanitizing the same text again.
 	printedHash := sha256.Sum256([]byte(printed))

@@ -18,15 +18,16 @@ import (
 //	The output of 2 machines is left out.
 
 const (
-	// minShareBytes is the least space that each run's output gets in a message, as long as the message has that much
-	// left.
+	// minShareBytes is the minimum space for each run's output when several runs share one message. A run gets less
+	// only if the message is nearly full.
 	minShareBytes = 1 << 10
 	// minGroupBytes is the smallest size to which one section of output is shortened. If there is less space, the
 	// section is left out.
 	minGroupBytes = 300
 	// outputNotesBytes is the space reserved for the notes about machines whose output is missing.
 	outputNotesBytes = 200
-	// minOutputBytes is the minimum space that a message needs to show any of a run's output.
+	// minOutputBytes is how much room a message must have left in order to include a run's output. With less room, the
+	// output is omitted.
 	minOutputBytes = minGroupBytes + outputNotesBytes
 
 	maxMachineNameBytes = 100
@@ -49,8 +50,8 @@ type identicalOutputGroup struct {
 	text     string // sanitized, and indented so that it can't be mistaken for a line of the message itself
 }
 
-// fairShareOfBytes divides the available bytes equally among count changes, and returns one share. A share is at least
-// minShareBytes, but never more than is available.
+// fairShareOfBytes returns available/count, the number of bytes that each item gets in a message. A small share is
+// raised to minShareBytes, or to all the available bytes if there are fewer than that.
 func fairShareOfBytes(available, count int) int {
 	smallestShare := min(available, minShareBytes)
 	return max(available/count, smallestShare)
@@ -97,7 +98,7 @@ func (o *runOutput) format(maxBytes int) string {
 	return strings.TrimSpace(b.String())
 }
 
-// sumOfCapped returns the sum of sizes, each counted as at most limit.
+// sumOfCapped adds up the given sizes, after capping each one at the given limit.
 func sumOfCapped(sizes []int, limit int) (sum int) {
 	for _, size := range sizes {
 		sum += min(size, limit)

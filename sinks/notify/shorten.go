@@ -11,14 +11,14 @@ type messageForm int
 const (
 	// formFull is the message as it was composed.
 	formFull messageForm = iota
-	// formBrief is a message with a shorter text and only the first maxDetailedChanges changes.
+	// formBrief shortens a message's text, and keeps at most maxDetailedChanges of its alert changes.
 	formBrief
-	// formNoOutput is a message without command output and failure reasons. The receiver may have rejected a word in
-	// them.
+	// formNoOutput is a message that omits command output and failure reasons, in case the receiver rejected a word in
+	// that text.
 	formNoOutput
 	// formTitleOnly is a message with nothing but its title.
 	formTitleOnly
-	// formNotice replaces a message with a short notice that says the message could not be delivered.
+	// formNotice is the shortest form of a message. It says only that the original message could not be delivered.
 	formNotice
 )
 

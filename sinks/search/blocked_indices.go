@@ -16,7 +16,8 @@ import (
 // remembers only the first sequence number. Later it reads the events from the change feed again, and retries them.
 
 const (
-	// maxBlockedAge is how long after its event a document is still retried if its index accepts no documents.
+	// maxBlockedAge limits how long a document is retried while its search index rejects all writes. The age is
+	// measured from the event that the document describes.
 	maxBlockedAge = 7 * 24 * time.Hour
 	// blockedRetryInterval is how often the Writer retries an index that accepts no documents.
 	blockedRetryInterval = 30 * time.Second
@@ -26,8 +27,8 @@ const (
 	maxClockSkew = 10 * time.Minute
 )
 
-// blockedIndex tracks a search index that currently accepts no documents. The events for that index wait in the change
-// feed, while other indices continue to receive theirs.
+// blockedIndex tracks a search index that currently accepts no documents. Its events wait in the change feed. Delivery
+// to the other indices continues.
 type blockedIndex struct {
 	firstSeq uint64 // sequence number of the first waiting event
 	reason   string
@@ -52,8 +53,8 @@ func (w *Writer) postponeUntilIndexUnblocks(item *bulkItem, reason string, repor
 	blocked.reason = reason
 }
 
-// Keep implements sinks.BackgroundWorker. Once per blockedRetryInterval, it retries the documents that were postponed
-// because their index accepted none.
+// Keep retries the documents that were postponed because their search index was blocked. It does so at most once per
+// blockedRetryInterval. It implements sinks.BackgroundWorker.
 func (w *Writer) Keep(ctx context.Context, reporter sinks.StatusReporter) (status sinks.WorkStatus) {
 	if len(w.blockedIndices) > 0 && time.Since(w.lastBlockedRetry) >= blockedRetryInterval {
 		for _, index := range slices.Sorted(maps.Keys(w.blockedIndices)) {
@@ -114,9 +115,9 @@ func (w *Writer) retryBlockedIndex(ctx context.Context, index string, reporter s
 	}
 }
 
-// readEventsForIndex reads up to retryBatchSize events that belong in the given index, beginning at startSeq. It also
-// returns the range [first, next) of sequence numbers that it scanned. If the feed has already dropped startSeq, first
-// is greater than startSeq.
+// readEventsForIndex reads the change feed from startSeq, and returns up to retryBatchSize events for the given search
+// index. It also returns the range of sequence numbers that it scanned, [first, next). The range begins after startSeq
+// if the feed has already deleted that event.
 func (w *Writer) readEventsForIndex(
 	index string, startSeq uint64,
 ) (events []sinks.Record, first, next uint64, err error) {

@@ -47,8 +47,8 @@ var documentTypes = map[saltpeter.EventType]string{
 // RunHistory looks up the details of a run that its events don't include. The details are available until the run is
 // removed from the history.
 type RunHistory interface {
-	// Took returns the cause of the event's run, such as the schedule, and a duration. For a machine's result, this is
-	// how long the command ran. For the end of a run, it is how long the whole run took. It is negative if unknown.
+	// Took returns how long a run took, and its cause, such as the schedule. If e is about one machine's result,
+	// elapsed covers only the command on that machine. elapsed is negative if the duration is unknown.
 	Took(e *saltpeter.Event) (cause string, elapsed time.Duration)
 }
 

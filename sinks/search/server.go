@@ -21,8 +21,9 @@ const requestTimeout = time.Minute
 
 // Limits on how much of a response is read.
 const (
-	// maxResponseBytes limits the size of a successful response. It exceeds the size of a request, because the error
-	// for one document may quote that document's content several times.
+	// maxResponseBytes limits the size of a successful bulk response. The limit is larger than the one for requests,
+	// because such a response can contain an error for each document, and an error may quote the document several
+	// times.
 	maxResponseBytes = 4 * maxBulkBytes
 	// maxErrorResponseBytes limits how much of an error response is read.
 	maxErrorResponseBytes = 64 << 10
@@ -51,8 +52,9 @@ type Server struct {
 // apply.
 const indexMappings = `{"mappings":{"date_detection":false,"properties":{"@timestamp":{"type":"date"}}}}`
 
-// createIndex tries to create a daily index, and returns false if it should be tried again later. It also returns true
-// if the index exists or permission is denied, because documents can be sent anyway.
+// createIndex tries to create a daily index. It returns false only after a temporary failure, which the caller should
+// retry later. Responses such as "already exists" or "permission denied" count as success, because documents can be
+// sent anyway.
 func (s *Server) createIndex(ctx context.Context, index string) bool {
 	status, _, err := s.requestWithFailover(ctx, http.MethodPut, "/"+index, "application/json", []byte(indexMappings))
 	return err == nil && status < http.StatusInternalServerError && status != http.StatusTooManyRequests

@@ -68,8 +68,8 @@ func (w *Writer) Bring(ctx context.Context, events []sinks.Record, reporter sink
 	return nil
 }
 
-// buildBatch converts the first events to documents, one for each event, until it has enough for one bulk request. It
-// waits for any command output that has not reached this node yet.
+// buildBatch converts events to documents, in order, until one bulk request is full or no events remain. Each event
+// becomes one document. If an event's output has not reached this node yet, buildBatch waits for it.
 func (w *Writer) buildBatch(
 	ctx context.Context, events []sinks.Record, reporter sinks.StatusReporter,
 ) ([]*bulkItem, error) {
@@ -100,8 +100,8 @@ func (w *Writer) buildBatch(
 	return batch, nil
 }
 
-// sendWithRetries sends batch until each document is stored, permanently rejected, or postponed because its index
-// accepts no documents.
+// sendWithRetries sends a batch of documents, and retries those that fail. It doesn't retry a document that is
+// permanently rejected. If an index is not accepting documents, it postpones the documents for that index.
 func (w *Writer) sendWithRetries(ctx context.Context, batch []*bulkItem, reporter sinks.StatusReporter) error {
 	for len(batch) > 0 {
 		w.createMissingIndices(ctx, batch)

@@ -21,18 +21,20 @@ import (
 const (
 	// minGrowthPercent is the lowest GC target percentage. It applies to large heaps.
 	minGrowthPercent = 50
-	// maxGrowthPercent is the highest GC target percentage. It applies only to heaps of a few MiB.
+	// maxGrowthPercent is the upper limit for the GC target percentage (GOGC). The limit is reached only when the heap
+	// is as small as a few MiB.
 	maxGrowthPercent = 800
 	// calmGrowthBytes is how much a small heap may grow between two collections while the node is not busy.
 	calmGrowthBytes = 12 << 20
 	// busyGrowthBytes is how much a small heap may grow between two collections while the node is busy.
 	busyGrowthBytes = 32 << 20
-	// busyInterval defines a busy node: one whose last two collections were less than this far apart.
+	// busyInterval is the threshold for treating a node as busy. A node is busy if the time between its last two
+	// garbage collections was shorter than this.
 	busyInterval = time.Second
 )
 
-// SetMinGrowth sets the GC target to the lowest percentage, which suits a heap of any size. It is for startup, when the
-// amount of data that the node will load is not known yet. It does nothing if GOGC is set.
+// SetMinGrowth sets the GC target percentage to minGrowthPercent, which is safe for a heap of any size. Call it at
+// startup, before the node knows how much data it will load. It does nothing if GOGC is set.
 func SetMinGrowth() {
 	if os.Getenv("GOGC") == "" {
 		debug.SetGCPercent(minGrowthPercent)

@@ -31,9 +31,11 @@ type nodeOutputLimit struct {
 	isLowOnSpace bool // the limit comes from free space, not from disk size or the settings
 }
 
-// NextOutputLimit returns the new limit on stored output, given the previous one. Normally the limit is the capacity of
-// the node with the least room. If more than that is already stored, the limit is lowered only after a delay, and only
-// if most nodes are short of space.
+// NextOutputLimit returns the new size limit for stored output. Normally the limit is what fits on the node with the
+// least room.
+//
+// A limit below the size of the stored output would delete data. The limit drops that low only if most nodes are short
+// of space, and only after a delay.
 func (d OutputLimitCalculator) NextOutputLimit(previous fsm.DiskLimit) fsm.DiskLimit {
 	// Start from the previous limit, but stay within what the settings allow regardless of any disk.
 	current := d.outputLimitForHosts(nil).bytes
@@ -98,7 +100,8 @@ func (d OutputLimitCalculator) nodeOutputLimits() []nodeOutputLimit {
 	return limits
 }
 
-// outputLimitForHosts returns the limit that results from the settings and the disks of the given hosts.
+// outputLimitForHosts computes how much job output a node may store, based on the settings and on the disks of the
+// given hosts.
 func (d OutputLimitCalculator) outputLimitForHosts(hosts map[string]health.HostReport) nodeOutputLimit {
 	bytes, _, lowNode := health.StorageLimits(hosts, &d.Settings, d.CanRaiseTotal)
 	return nodeOutputLimit{bytes: cmp.Or(bytes, d.Settings.OutputTotal), isLowOnSpace: lowNode != ""}

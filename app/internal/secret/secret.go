@@ -10,10 +10,11 @@ import (
 	"strings"
 )
 
-// Read returns a secret from the environment variable envVar. If envVar is empty, it reads the file at filePath
-// instead, without its trailing line breaks. Nothing is cached, so a secret can be changed while the node runs.
+// Read returns a secret from the environment variable that envVar names, or from the file at filePath if envVar is "".
+// Trailing line breaks in the file are ignored. Nothing is cached, so a secret can be changed while the node runs.
 //
-// Error messages name the setting, using settingPrefix. For example, "password" gives password_file or password_env.
+// settingPrefix is used only in error messages. With the prefix "password", they refer to password_file or
+// password_env.
 func Read(settingPrefix, filePath, envVar string) (string, error) {
 	// No error may include the variable's name or the path, because a user may have put the secret itself there by
 	// mistake.

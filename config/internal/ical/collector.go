@@ -65,8 +65,8 @@ func (c *daysOffCollector) addCalendar(cal *component) error {
 	return nil
 }
 
-// seriesChanges records which repeating events (series) were canceled or had single occurrences replaced. Both maps are
-// keyed by the event's UID.
+// seriesChanges records the changes to a calendar's repeating events. A whole event can be canceled, or a single
+// occurrence can be replaced. Both maps are keyed by the event's UID.
 type seriesChanges struct {
 	replacedStarts map[string][]dateTime // the original start of each replaced occurrence
 	canceled       map[string]bool
@@ -104,9 +104,11 @@ func eventError(e *component, err error) error {
 	return &Error{Line: e.line, Message: fmt.Sprintf("event %s: %v", e.displayName(), err), Hint: hint}
 }
 
-// addEvent records the days that the event e covers as days off. It skips the occurrences that begin at replacedStarts.
+// addEvent records the days of a calendar event as days off. It skips any occurrence whose start time is listed in
+// replacedStarts.
 //
-// lacksDayOffMark means that the calendar marks other events as days off, but not this one. That only causes a warning.
+// If lacksDayOffMark is true, addEvent also warns that the event may be a working day. Pass true if the calendar marks
+// other events as days off, but not this one.
 func (c *daysOffCollector) addEvent(
 	e *component, calendarZone *time.Location, replacedStarts []dateTime, lacksDayOffMark bool,
 ) error {
@@ -162,8 +164,8 @@ func (c *daysOffCollector) addEvent(
 	return nil
 }
 
-// excludedStartDays returns the days on which the event e must not start an occurrence. These are the days that its
-// EXDATE and EXRULE properties exclude, and the days of replacedStarts.
+// excludedStartDays returns the days on which the recurring event e does not begin. They come from e's EXDATE and
+// EXRULE properties, and from replacedStarts, which lists the occurrences that other events replace.
 func (c *daysOffCollector) excludedStartDays(
 	e *component, timing eventTiming, replacedStarts []dateTime,
 ) (map[int64]bool, error) {
@@ -189,8 +191,8 @@ func (c *daysOffCollector) excludedStartDays(
 	return excluded, c.reader.chargeWorkBudget(int64(steps))
 }
 
-// expandRules calls visit for each day that matches one of the event's recurrence rules. propertyName selects the
-// rules, and is RRULE or EXRULE. The result reports whether any of them ends before the event's first day.
+// expandRules calls visit for each day that matches one of the event's recurrence rules. propertyName must be RRULE or
+// EXRULE, and says which rules to use. endsBeforeStart is true if a rule ends before the event's first day.
 func (c *daysOffCollector) expandRules(
 	e *component, propertyName string, timing eventTiming, visit func(day int64),
 ) (endsBeforeStart bool, _ error) {

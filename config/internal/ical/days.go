@@ -43,8 +43,8 @@ func positionInYear(day int64) (yearDay, yearLength int) {
 	return int(day-yearStart) + 1, int(nextYearStart - yearStart)
 }
 
-// nthWeekdayInPeriod returns a day's position among the days of a month or year that have the same weekday. For
-// example, it returns (2, 4) for the second of four Mondays. dayInPeriod counts from 1.
+// nthWeekdayInPeriod returns which occurrence of its weekday a day is within a month or year, and the total number of
+// occurrences. For example, it returns (2, 4) for the second of four Mondays. dayInPeriod counts from 1.
 func nthWeekdayInPeriod(dayInPeriod, periodLength int) (position, total int) {
 	position = (dayInPeriod + 6) / 7
 	remaining := (periodLength - dayInPeriod) / 7

@@ -9,8 +9,8 @@ import (
 // number. Only the newest revision should count, so this file removes the older ones. A replacement, which is an event
 // that overrides one occurrence of a repeating event, has revisions of its own.
 
-// revisionKey is the same for all revisions of an event on one date. The UID alone is not enough, because some
-// publishers use one UID for different holidays.
+// revisionKey identifies a calendar event, so that all revisions of the event get the same key. The key includes the
+// date, because some publishers use one UID for different holidays.
 type revisionKey struct {
 	uid, date     string
 	isReplacement bool // date is that of the replaced occurrence (RECURRENCE-ID), not the event's start
@@ -57,7 +57,8 @@ func removeSupersededEvents(events []*component) []*component {
 	})
 }
 
-// removeMovedEvents removes each event that a newer revision has moved to another date, and warns about it.
+// removeMovedEvents removes the outdated revisions of calendar events that were rescheduled. It adds a warning for each
+// one.
 func (c *daysOffCollector) removeMovedEvents(events []*component) []*component {
 	// The UID alone doesn't identify an event, because some publishers use one UID for different holidays.
 	type eventKey struct{ uid, summary string }

@@ -40,8 +40,8 @@ type recurrenceRule struct {
 	hasBadLimit  bool // COUNT, INTERVAL or UNTIL is empty or not positive, and is ignored
 }
 
-// everyPosition is the value in a recurrenceRule.weekdays set that means "every Monday", as opposed to "the nth
-// Monday".
+// everyPosition is a special position in recurrenceRule.weekdays. For Monday, 2 means "the second Monday", and
+// everyPosition means "every Monday".
 const everyPosition = 0
 
 // stepsPerRule is the fixed cost of parsing one recurrence rule. It counts toward the work limit, maxSteps.
@@ -102,8 +102,8 @@ func (r *recurrenceRule) periodBounds(n int64) (from, to int64) {
 	}
 }
 
-// appendMatchingDays appends to days each day from firstDay to lastDay that matches the rule. It also returns the
-// number of steps this took, which the caller counts against its work limit.
+// appendMatchingDays finds the days from firstDay to lastDay that match the rule, and appends them to the given slice.
+// It also returns how many days it examined, so that the caller can limit the total work.
 func (r *recurrenceRule) appendMatchingDays(days []int64, firstDay, lastDay int64) (_ []int64, steps int64) {
 	for day := firstDay; day <= lastDay; day++ {
 		steps++
@@ -182,7 +182,7 @@ func (r *recurrenceRule) startOfWeek(day int64) int64 {
 // intSet is a set of integers from -maxSetValue to maxSetValue. The element at n+maxSetValue is true if n is a member.
 type intSet []bool
 
-// maxSetValue is the largest number that a filter needs: the number of days in a leap year.
+// maxSetValue is the largest number that an intSet can hold. It is the number of days in a leap year.
 const maxSetValue = 366
 
 // newIntSet returns a set of the given integers, or nil if there are none. It ignores integers beyond ±maxSetValue.

@@ -61,7 +61,7 @@ func parseRecurrenceRule(text string, timing eventTiming) (*recurrenceRule, erro
 	return r, nil
 }
 
-// badLimitPattern matches the parts of a rule that set an unusable limit, such as COUNT=0 or an empty UNTIL.
+// badLimitPattern matches an invalid COUNT, INTERVAL or UNTIL in a recurrence rule, such as COUNT=0 or an empty UNTIL.
 var badLimitPattern = regexp.MustCompile(`^(COUNT=(0*|-\d+)|INTERVAL=0*|UNTIL=)$`)
 
 // parseRuleOptions parses and validates a recurrence rule with the rrule library.

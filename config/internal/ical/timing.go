@@ -97,8 +97,8 @@ func (t *eventTiming) setCoveredDays(start, end dateTime) {
 	}
 }
 
-// setDaysOfAllDayEvent computes the days that an all-day event covers between two wall-clock times. It covers at least
-// one day.
+// setDaysOfAllDayEvent works out which days an all-day event covers, and stores them in t. The arguments are the
+// wall-clock times of the event's start and end. An event always covers at least one day.
 func (t *eventTiming) setDaysOfAllDayEvent(from, to int64) {
 	// The length should be a whole number of days, but a daylight saving change can add or remove an hour.
 	const maxDeviation = secondsPerHour + midnightTolerance
@@ -145,7 +145,8 @@ func (t *eventTiming) setDaysOfTimedEvent(from, to int64) {
 	}
 }
 
-// toEventWallTime returns what a clock in the event's time zone shows at dt, in seconds since 1970-01-01 00:00.
+// toEventWallTime converts dt to local time in the event's time zone. The result is in seconds since 1970-01-01 00:00
+// local time.
 func (t *eventTiming) toEventWallTime(dt dateTime) int64 {
 	if dt.zone == nil || t.zone == nil || dt.zone == t.zone {
 		return dt.wall
@@ -156,8 +157,8 @@ func (t *eventTiming) toEventWallTime(dt dateTime) int64 {
 	return instant.Unix() + int64(utcOffset)
 }
 
-// occurrenceStartDay returns the start day of the occurrence that ref refers to. For example, ref may be the date or
-// time in an EXDATE property, which cancels one occurrence.
+// occurrenceStartDay returns the day on which one occurrence of a recurring event starts. The ref argument identifies
+// the occurrence by its date or time, as an EXDATE property does.
 func (t *eventTiming) occurrenceStartDay(ref dateTime) int64 {
 	wall := t.toEventWallTime(ref)
 	if ref.isDate {

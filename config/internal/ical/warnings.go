@@ -8,8 +8,8 @@ import (
 	"github.com/syscollective/saltpeter/internal/units"
 )
 
-// warningReason holds the text and hint for one kind of warning about events. The text is worded to follow a count, as
-// in "3 events" + "ignored for being canceled".
+// warningReason holds the text and hint for one kind of warning about calendar events. The text completes a phrase such
+// as "3 events ...", for example with "ignored for being canceled".
 type warningReason struct{ text, hint string }
 
 const (
@@ -99,7 +99,8 @@ func (w *warningCollector) add(reason *warningReason, e *component) {
 	group.names = append(group.names, name)
 }
 
-// groupFor returns the group of events for a reason. If there is none yet, it adds one that starts at the given line.
+// groupFor returns the group of events that have the given warning reason. If there is no such group yet, it creates
+// one with the given line number.
 func (w *warningCollector) groupFor(reason *warningReason, line int) *eventsWithWarning {
 	for _, group := range *w {
 		if group.warningReason == reason {

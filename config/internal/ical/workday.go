@@ -43,8 +43,8 @@ func isMarkedDayOff(e *component) bool {
 	return strings.EqualFold(e.value(appleSpecialDay), "WORK-HOLIDAY")
 }
 
-// isWellKnownNonHoliday reports whether e is named after a well-known occasion that is not a day off, such as
-// Halloween. Such an event suggests that the calendar mixes working days with days off without marking them.
+// isWellKnownNonHoliday reports whether the event is a well-known occasion that is not a day off, such as Halloween.
+// Such an event suggests that the calendar lists working days as well as holidays.
 func isWellKnownNonHoliday(e *component) bool {
 	return commonObservance.MatchString(e.value("SUMMARY"))
 }

@@ -24,10 +24,11 @@ import (
 )
 
 const (
-	// maxPackedWidth is the most bits that a number may have and still be stored without padding. Wider numbers are
-	// padded to 64 bits. This way, a single eight-byte load can read any number, even one that starts within a byte.
+	// maxPackedWidth is the widest number, in bits, that is stored without padding. Wider numbers are padded to 64
+	// bits. The limit lets one eight-byte load read any number, even if the number starts in the middle of a byte.
 	maxPackedWidth = 56
-	// outliersFlag is set in a column's width byte if the column has outliers.
+	// outliersFlag marks an encoded column in which some numbers (outliers) are stored separately. The flag shares a
+	// byte with the column's bit width.
 	outliersFlag = 0x80
 	// outlierCostBits estimates how many bits it takes to store a number separately, as an outlier.
 	outlierCostBits = 40
@@ -46,14 +47,14 @@ type outlierList struct {
 	positions, values fixedWidthList
 }
 
-// firstAtOrAfter returns the index in o of the first outlier at or after the given column position, or o.count if there
-// is none.
+// firstAtOrAfter finds the first outlier whose position in the column is at least the given one. It returns that
+// outlier's index in the list, or o.count if there is none.
 func (o *outlierList) firstAtOrAfter(position int) int {
 	return sort.Search(o.count, func(k int) bool { return o.positions.at(k) >= uint64(position) })
 }
 
-// fixedWidthList is a list of numbers that all take the same number of bits, width. Each number is stored as its
-// difference from base.
+// fixedWidthList is a list of numbers packed into a fixed number of bits each. Each number is stored as an offset from
+// the base field.
 type fixedWidthList struct {
 	base  uint64
 	width uint
@@ -87,8 +88,8 @@ func Append(b []byte, values []uint64) []byte {
 	return encodingWithoutOutliers(outliers).appendValues(b, outliers)
 }
 
-// AppendFixedWidth is like Append, but uses a bit width that fits every value. It is three times as fast, because it
-// does not look for values to store separately. Use it when all values are close together.
+// AppendFixedWidth is like Append, but encodes all values with the same number of bits. It is three times as fast,
+// because it does not look for outliers to store separately. Use it when all values are close together.
 func AppendFixedWidth(b []byte, values []uint64) []byte {
 	if len(values) == 1 {
 		return Append(b, values)
@@ -131,7 +132,8 @@ func chooseEncoding(values []uint64) (best fixedWidthList) {
 	return best
 }
 
-// encodingWithoutOutliers returns the base and the smallest supported width that fit all values.
+// encodingWithoutOutliers returns the narrowest fixed-width encoding that can hold all of the values. The smallest
+// value becomes the encoding's base.
 func encodingWithoutOutliers(values []uint64) fixedWidthList {
 	base := slices.Min(values)
 	width := uint(bits.Len64(slices.Max(values) - base))
@@ -147,8 +149,8 @@ func roundUpToSupportedWidth(width uint) uint {
 
 func (l fixedWidthList) fits(v uint64) bool { return (v-l.base)>>l.width == 0 }
 
-// appendValues appends l's width and base to b, followed by the values in l.width bits each. It writes zeros for values
-// that do not fit.
+// appendValues encodes the list and appends it to b. It writes l.width and l.base first, and then each value as an
+// offset from l.base, using l.width bits. A value that does not fit is written as zero.
 func (l fixedWidthList) appendValues(b []byte, values []uint64) []byte {
 	b = append(b, byte(l.width))
 	b = binary.AppendUvarint(b, l.base)
@@ -297,8 +299,8 @@ func (c *Column) outlierCount() int {
 	return c.outliers.count
 }
 
-// CountValues calls yield with each value in the column and a count, in no particular order. n is the length of the
-// column. The same value may be passed several times. The sum of its counts is how often it occurs.
+// CountValues counts the values in a column of length n. It calls yield with pairs of a value and a count, in no
+// particular order. A value can appear in several pairs, so the caller must add up its counts.
 func (c *Column) CountValues(n int, yield func(value uint64, count int)) {
 	// With a width of 0, all numbers except the outliers equal the base.
 	if c.width == 0 {
@@ -321,8 +323,8 @@ func (c *Column) CountValues(n int, yield func(value uint64, count int)) {
 	}
 }
 
-// FindValues calls yield with the position of each wanted number, in order. The number v is wanted if bit v of
-// valueMask is set. n is the length of the column.
+// FindValues calls yield, in order, with each position in the column that holds a wanted value. The valueMask argument
+// is the set of wanted values: for example, 1<<3 selects the value 3. The caller passes the column's length as n.
 func (c *Column) FindValues(n int, valueMask uint64, yield func(position int)) {
 	isWanted := func(v uint64) bool { return (valueMask>>v)&1 != 0 }
 

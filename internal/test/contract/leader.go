@@ -77,7 +77,8 @@ func TestLeader(t *testing.T, newLeader func(t *testing.T, j *saltpeter.Job) (Le
 // leaderStep holds the result of one call of a Leader, and the expected result.
 type leaderStep struct{ got, want string }
 
-// claimSteps creates runs 1 to 4. A claim asks the state to create the run for one scheduled time (tick) of the job.
+// claimSteps returns the test steps for claims, which are requests to create the run for one scheduled time of a job.
+// The steps create runs 1 to 4.
 func claimSteps(d *leaderDriver) []leaderStep {
 	return []leaderStep{
 		// A repeated claim returns the same run.
@@ -104,7 +105,7 @@ func claimSteps(d *leaderDriver) []leaderStep {
 	}
 }
 
-// launchSteps assigns machines to runs 1 to 4, launches them and ends them.
+// launchSteps returns the test steps that assign machines to four runs, launch the runs and end them.
 func launchSteps(d *leaderDriver) []leaderStep {
 	up := func(name string) saltpeter.ResolvedMachine { return saltpeter.ResolvedMachine{Machine: name, Up: true} }
 	down := func(name string) saltpeter.ResolvedMachine { return saltpeter.ResolvedMachine{Machine: name} }
@@ -159,8 +160,8 @@ type leaderDriver struct {
 	launchIDs []saltpeter.LaunchID // the IDs that LaunchBatch has returned
 }
 
-// claim submits c, whose Tick and Last fields are in seconds since the job became active. It returns the outcome and
-// the run's index, such as "run 1".
+// claim asks the leader to start or skip a scheduled run of the test job. c.Tick and c.Last are in seconds since the
+// job became active. The returned text holds the outcome and the run's index, such as "run 1".
 func (d *leaderDriver) claim(c saltpeter.Claim) string {
 	c.Job = "j"
 	c.Cause = saltpeter.CauseTick
@@ -196,7 +197,8 @@ func (d *leaderDriver) setTargets(run int, machines ...saltpeter.ResolvedMachine
 	return d.describeRun(run, d.leader.SetTargets(d.ctx, d.runs[run], machines))
 }
 
-// launchRun1 launches one batch of run 1. It returns the launched machines, "none", or an error code.
+// launchRun1 launches the given batch of the test's run number 1. It returns the names of the launched machines,
+// separated by spaces. It returns "none" if nothing was launched, and the error code if the call failed.
 func (d *leaderDriver) launchRun1(batch int) string {
 	launch, err := d.leader.LaunchBatch(d.ctx, d.runs[1], batch)
 	switch {

@@ -31,8 +31,8 @@ func RequireRoot(t testing.TB) {
 	}
 }
 
-// RequireProgram returns the path of the named program on the PATH or in /usr/sbin. If the program is not installed, it
-// skips the test, or fails it with the build tag "system".
+// RequireProgram returns the path of the named program, searching PATH and /usr/sbin. It skips the test if the program
+// is not installed. When the build tag "system" is set, it fails the test instead.
 func RequireProgram(t testing.TB, name string) string {
 	t.Helper()
 	for _, candidate := range []string{name, "/usr/sbin/" + name} {

@@ -116,7 +116,8 @@ func (c *conn) SetWriteDeadline(t time.Time) error {
 	})
 }
 
-// setDeadline calls set with the pipe locked. It returns an error if set reports that this end of the pipe is closed.
+// setDeadline locks the pipe and calls the given function to change a deadline. It returns an error if that function
+// reports that the connection is closed.
 func (c *conn) setDeadline(p *pipe, set func(*pipe) (closed bool)) error {
 	closed := false
 	p.updateAndNotify(func(p *pipe) { closed = set(p) })

@@ -149,9 +149,10 @@ func (p *pipe) write(data []byte, arrivesAt time.Time) (int, error) {
 	}
 }
 
-// tryWrite queues as much data as fits in the buffer, without blocking. returnPathOpen says whether traffic can flow
-// from the reader back to the writer. Only then can the writer notice that the reader is gone. The caller must hold
-// p.mu.
+// tryWrite queues as much data as fits in the buffer, without blocking. The caller must hold p.mu.
+//
+// returnPathOpen is true if traffic can flow from the reader back to the writer. If it is false, the writer can't
+// notice that the reader is gone.
 func (p *pipe) tryWrite(data []byte, arrivesAt time.Time, returnPathOpen bool) (int, error) {
 	switch {
 	case p.writerClosed:
@@ -179,8 +180,8 @@ func (p *pipe) tryWrite(data []byte, arrivesAt time.Time, returnPathOpen bool) (
 	return n, nil
 }
 
-// waitForChange blocks until the network path or the pipe changes, or until the time nextArrival. It returns
-// os.ErrDeadlineExceeded if the deadline passes first. A zero deadline or nextArrival is ignored.
+// waitForChange blocks until the network path changes, the pipe changes, or the next data is due to arrive. It returns
+// os.ErrDeadlineExceeded if the deadline passes first. Either time may be zero, and is then ignored.
 func waitForChange(deadline, nextArrival time.Time, pathChanged, pipeChanged <-chan struct{}) error {
 	wakeAt := earlierOf(nextArrival, deadline)
 	var timeout <-chan time.Time

@@ -94,8 +94,8 @@ func (f *File) handleSourceEvalOrExit(call *syntax.CallExpr) {
 	}
 }
 
-// invalidateNamedVariable marks a variable as unknown if word, which is part of a command, is that variable's name. An
-// example is NAME in "unset NAME".
+// invalidateNamedVariable marks a variable's value as unknown because a command may change it, as in "unset NAME". The
+// word argument is one word of that command. It is ignored unless it has the form NAME or NAME=value.
 func (f *File) invalidateNamedVariable(node syntax.Node, word string) {
 	if name, _, _ := strings.Cut(word, "="); syntax.ValidName(name) {
 		f.variables[name] = variableValue{err: errorAtLine(node, setByCommandText)}

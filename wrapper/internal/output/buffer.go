@@ -19,19 +19,20 @@ import (
 const (
 	// maxFrameSize is the most bytes of output that one frame holds.
 	maxFrameSize = 32 << 10
-	// flushIntervalMS is the minimum time from one frame to the next, unless the next is full. It is in milliseconds.
+	// flushIntervalMS is the minimum time between two chunks of output, in milliseconds. A full chunk does not have to
+	// wait.
 	flushIntervalMS = 200
 	// defaultLimit is the output limit of a job that sets none, in bytes.
 	defaultLimit = 1 << 20
-	// minPendingCapacity is the fewest bytes that are allocated for collecting a frame.
+	// minPendingCapacity is the minimum capacity in bytes of the buffer that collects the next frame of output.
 	minPendingCapacity = 512
 )
 
 // A token bucket limits the rate at which the middle part of long output is sent.
 const (
-	// middleRate is the rate limit for the middle part of long output, in bytes per second.
+	// middleRate limits how fast the middle part of a long output is sent, in bytes per second.
 	middleRate = 64 << 10
-	// middleBurst is how many bytes from the middle part of long output can be sent at once.
+	// middleBurst is the burst size, in bytes, of the rate limit that applies to the middle part of a long output.
 	middleBurst = 16 << 10
 	// tokensPerByte is how many tokens the rate limiter charges for one byte of output. With this unit, a rate in bytes
 	// per second is the same number as a rate in tokens per millisecond.
@@ -83,7 +84,8 @@ func (b *Buffer) Close() {
 	b.spool.Close()
 }
 
-// Write adds output that the command wrote atMS milliseconds after it started. It does not retain p.
+// Write adds a piece of the command's output to the buffer. atMS is when the output was written, in milliseconds since
+// the command started. Write does not retain p.
 func (b *Buffer) Write(p []byte, atMS uint64) {
 	// Collect the head of the output into frames.
 	for len(p) > 0 && b.headLeft > 0 {
@@ -109,8 +111,9 @@ func (b *Buffer) Write(p []byte, atMS uint64) {
 	}
 }
 
-// Flush turns buffered output into frames, as far as the rate limits allow at time atMS. If it needs to be called
-// again, ok is true and nextMS says when. Both times are in milliseconds since the command started.
+// Flush packs as much buffered output into frames as the rate limits allow. atMS is the current time. If some output
+// has to wait, Flush returns the time for the next call and true. Both times are in milliseconds since the command
+// started.
 func (b *Buffer) Flush(atMS uint64) (nextMS uint64, ok bool) {
 	if len(b.pending) == 0 && !b.hasMiddleOutput() {
 		return 0, false
@@ -135,7 +138,8 @@ func (b *Buffer) Flush(atMS uint64) (nextMS uint64, ok bool) {
 	return b.nextFlushMS, true
 }
 
-// hasMiddleOutput reports whether the ring buffer holds output that may be sent before the command ends.
+// hasMiddleOutput reports whether the ring buffer holds data from the middle of a long output that may still be sent
+// while the command runs.
 func (b *Buffer) hasMiddleOutput() bool { return b.ring.len() > 0 && b.middleLeft > 0 }
 
 // Finish turns all remaining output into frames. It is called when the command has ended.
@@ -163,7 +167,8 @@ func (b *Buffer) refillRateLimitTokens(atMS uint64) {
 	}
 }
 
-// flushPendingOutput turns the collected bytes of the head into a frame, even if that frame is not full.
+// flushPendingOutput turns the bytes in b.pending into an output frame, without waiting for enough bytes to fill the
+// frame.
 func (b *Buffer) flushPendingOutput(atMS uint64) {
 	if len(b.pending) == 0 {
 		return
@@ -173,8 +178,8 @@ func (b *Buffer) flushPendingOutput(atMS uint64) {
 	b.nextFlushMS = atMS + flushIntervalMS
 }
 
-// flushRingBuffer turns the n oldest bytes of the ring buffer into frames. If earlier bytes were dropped, it first adds
-// a frame that marks the gap.
+// flushRingBuffer moves the oldest n bytes from the ring buffer into frames, the chunks in which output is sent. If
+// earlier bytes were dropped, it first adds a frame that marks the gap.
 func (b *Buffer) flushRingBuffer(n int64, atMS uint64) {
 	for n > 0 {
 		if b.dropped > 0 {

@@ -21,8 +21,8 @@ const (
 	maxMemoryBytes = 1 << 20
 	// maxSpoolBytes is the size limit of the temporary file for unacknowledged output. Any more output is dropped.
 	maxSpoolBytes = 256 << 20
-	// mergeThreshold is the number of unacknowledged frames at which small frames start to be merged. Merging saves
-	// memory, because each frame takes about 600 bytes in addition to its payload.
+	// mergeThreshold is how many frames (chunks of output) must be unacknowledged before the buffer merges small ones.
+	// Merging saves memory, because each frame has about 600 bytes of overhead.
 	mergeThreshold = 256
 )
 
@@ -50,7 +50,7 @@ type outputFrameQueue struct {
 	largeSizes map[uint64]uint64 // by sequence number, for sizes that overflow uint32
 }
 
-// bufferedFrame is a frame that is waiting for its acknowledgment in an outputFrameQueue.
+// bufferedFrame is a chunk of output that stays in an outputFrameQueue until it is acknowledged.
 type bufferedFrame struct {
 	kind        wire.FrameKind
 	seq         uint64
@@ -111,8 +111,8 @@ func (q *outputFrameQueue) fitsInMemory(data []byte) bool {
 	return q.memoryBytes+int64(len(data)) <= q.memoryLimit
 }
 
-// mergeIntoLastFrame appends data to the newest frame if many frames are unacknowledged, and reports whether it did.
-// Without merging, tiny writes would fill the memory with frames while no node is reachable.
+// mergeIntoLastFrame tries to append data to the newest queued frame, and reports whether it did. It only tries when
+// the queue is long. This keeps many tiny frames from using up memory while no node is reachable.
 func (q *outputFrameQueue) mergeIntoLastFrame(data []byte) bool {
 	if len(q.frames) < q.mergeThreshold {
 		return false
@@ -163,7 +163,7 @@ func (q *outputFrameQueue) recordDroppedFrame(seq, atMS, size uint64) {
 	q.frames = append(q.frames, bufferedFrame{kind: wire.FrameSkip, seq: seq, atMS: atMS, covers: 1, skipped: size})
 }
 
-// assignSequenceNumber uses up the next sequence number, and records that it stands for size bytes of output.
+// assignSequenceNumber allocates the next sequence number, and records how many bytes of output that number covers.
 func (q *outputFrameQueue) assignSequenceNumber(size uint64) {
 	if size >= math.MaxUint32 {
 		if q.largeSizes == nil {
@@ -270,8 +270,8 @@ func (q *outputFrameQueue) ReadFrame(seq uint64) (wire.Frame, uint64, error) {
 	return frame, nextSeq, nil
 }
 
-// convertToSkipFrame permanently turns an output frame into one that marks a gap, and returns the result. It is used
-// when the frame's payload can't be read from disk.
+// convertToSkipFrame permanently replaces a frame's output with a marker that says how many bytes are missing. It
+// returns the converted frame. Call it when the output can't be read from disk.
 func (q *outputFrameQueue) convertToSkipFrame(f *bufferedFrame) wire.Frame {
 	f.kind = wire.FrameSkip
 	f.skipped = uint64(f.size)
@@ -281,8 +281,8 @@ func (q *outputFrameQueue) convertToSkipFrame(f *bufferedFrame) wire.Frame {
 	return wire.Frame{Kind: wire.FrameSkip, Seq: f.seq, AtMillis: f.atMS, Covers: f.covers, Skipped: f.skipped}
 }
 
-// newSkipFrame returns a frame that marks a gap from sequence number seq up to, but not including, endSeq. It records
-// those numbers as sent.
+// newSkipFrame returns a frame that tells the receiver that some output was omitted. The frame covers the sequence
+// numbers in [seq, endSeq), which the queue then treats as sent.
 func (q *outputFrameQueue) newSkipFrame(seq, endSeq uint64) wire.Frame {
 	f := wire.Frame{Kind: wire.FrameSkip, Seq: seq, Covers: endSeq - seq}
 	for n := seq; n < endSeq; n++ {

@@ -29,8 +29,8 @@ type timestampedOffset struct {
 // timeMarkIntervalMS is the minimum time between two timestamps that a ringBuffer records, in milliseconds.
 const timeMarkIntervalMS = 200
 
-// newRingBuffer returns an empty ring. If it needs a file and can't create one, it returns a smaller ring in memory,
-// together with the error.
+// newRingBuffer returns an empty ring buffer. A large buffer is stored in a temporary file. If that file can't be
+// created, newRingBuffer returns both the error and a smaller, usable buffer in memory.
 func newRingBuffer(capacity int64, createTemp func() (*os.File, error)) (*ringBuffer, error) {
 	b := &ringBuffer{capacity: capacity}
 	if capacity <= maxTailInMemory {
@@ -106,8 +106,9 @@ func (b *ringBuffer) grow(endOffset int64) {
 	b.mem = mem
 }
 
-// takeOldest removes and returns up to n of the oldest bytes, with the time at which the first of them was written. If
-// the ring's file can't be read, it returns no data, and reports the number of removed bytes as lost.
+// takeOldest removes up to n of the oldest bytes from the buffer and returns them. atMS is when the first of those
+// bytes was written. If the buffer's file can't be read, the bytes are still removed, and the lost result is their
+// count.
 func (b *ringBuffer) takeOldest(n int64) (data []byte, atMS uint64, lost int64) {
 	n = min(n, b.len())
 	data = make([]byte, n)

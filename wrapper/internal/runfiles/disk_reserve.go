@@ -33,8 +33,8 @@ func (r diskSpaceReserve) moveSpareFileTo(path string) error {
 	return unix.ENOSPC
 }
 
-// recycle moves an unneeded file into the reserve, where it becomes a spare. If the reserve is full or the move fails,
-// it removes the file.
+// recycle keeps an unneeded file as a spare, by moving it into the reserve. If the reserve is full or the move fails,
+// recycle deletes the file instead.
 func (r diskSpaceReserve) recycle(path string) error {
 	for n := range maxReserveFiles {
 		err := renameNoReplace(path, r.filePath(n))

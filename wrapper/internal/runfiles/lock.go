@@ -69,11 +69,11 @@ type fileLocker struct {
 	reserve diskSpaceReserve
 }
 
-// NewFileLocker returns a Locker that keeps the jobs' default lock files in dir. On a full disk, it reuses spare files
-// from the journal.
+// NewFileLocker returns a Locker that keeps the jobs' default lock files in dir. If the disk is full, the Locker uses
+// the journal's spare files.
 //
-// guardPath must be empty, unless the wrapper runs as root and dir is world-writable. It must then name a file that
-// only root can open, which the Locker uses to protect root's locks from other users.
+// Set guardPath if, and only if, the wrapper runs as root and dir is world-writable. The path must name a file that
+// only root can open. The Locker uses that file to protect root's locks from other users.
 func NewFileLocker(dir, guardPath string, journal *FileJournal) Locker {
 	return fileLocker{dir: dir, guardPath: guardPath, reserve: journal.reserve}
 }
@@ -176,7 +176,8 @@ func (l *jobLock) tryAcquire() (*os.File, lockOwner, error) {
 	}
 }
 
-// hold keeps the locked file f from being cleaned up as old, and returns the function that releases the lock.
+// hold touches the lock file periodically, so that cleaners of /tmp don't delete it. The returned function stops the
+// touching and releases the lock on f.
 func (l *jobLock) hold(f *os.File) (release func()) {
 	if l.keepFile {
 		l.remove = func(string) error { return f.Truncate(0) }

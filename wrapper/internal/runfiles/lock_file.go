@@ -75,8 +75,9 @@ func lockAndWritePID(f *os.File, path string, claimant lockOwner) (lockOwner, er
 	return claimant, nil
 }
 
-// releaseLockFile releases the lock on f. It first removes the file with the owner's details, and disposes of the lock
-// file by calling remove. It leaves alone any file that another process has replaced.
+// releaseLockFile cleans up a lock's files, and then releases the lock by closing f. It deletes the file that describes
+// the owner, and passes the lock file's path to the remove function. If another process has replaced either file, that
+// file is left alone.
 func releaseLockFile(path string, f *os.File, self lockOwner, remove func(string) error) {
 	if owner, _ := readOwnerFile(path); owner == self {
 		os.Remove(path + ownerFileSuffix)
@@ -89,7 +90,7 @@ func releaseLockFile(path string, f *os.File, self lockOwner, remove func(string
 	f.Close()
 }
 
-// isFileAtPath reports whether path still names the file that opened describes.
+// isFileAtPath reports whether path still refers to a file that was opened earlier, given that file's stat result.
 func isFileAtPath(opened *unix.Stat_t, path string) bool {
 	var atPath unix.Stat_t
 	err := unix.Lstat(path, &atPath)

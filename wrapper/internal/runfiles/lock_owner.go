@@ -32,8 +32,8 @@ const maxOwnerFileSize = 4096
 // ownerFileReadFlags opens an owner file without following a symlink or blocking on a pipe.
 const ownerFileReadFlags = unix.O_RDONLY | unix.O_NOFOLLOW | unix.O_NONBLOCK | unix.O_CLOEXEC
 
-// readLockOwner returns the owner of the open lock file f, or the zero value if the file holds no PID. If the owner's
-// other details can't be trusted, it returns only the PID.
+// readLockOwner returns the process that owns the lock file f, or the zero value if f contains no PID. Details other
+// than the PID come from a second file, and are omitted if that file can't be trusted.
 func readLockOwner(f *os.File, path string) lockOwner {
 	var owner lockOwner
 	text, _ := io.ReadAll(io.NewSectionReader(f, 0, maxLockFileSize))
@@ -90,8 +90,8 @@ func canReplaceOwnerFile(path string) bool {
 	return isLockFileContent([]byte(firstLine)) && strings.Count(rest, "\n") <= 3
 }
 
-// readOwnerFile returns the details of a lock's owner from the file next to the lock, and the UID that this file
-// belongs to. It returns zero values if there is no such file.
+// readOwnerFile reads the file that records who holds the lock at lockPath. It returns the holder's details and the UID
+// of that file's owner. It returns zero values if the file can't be opened.
 func readOwnerFile(lockPath string) (owner lockOwner, uid uint32) {
 	f, err := os.OpenFile(lockPath+ownerFileSuffix, ownerFileReadFlags, 0)
 	if err != nil {

@@ -38,7 +38,8 @@ func openRootOnlyLockFile(path, guardPath string) (*os.File, error) {
 	return replaceWithNewFile(path)
 }
 
-// replaceWithNewFile creates an empty file that only this user can open, and puts it in place of whatever is at path.
+// replaceWithNewFile replaces whatever is at the given path with an empty file. Only the current user can open the new
+// file.
 func replaceWithNewFile(path string) (*os.File, error) {
 	f, err := os.CreateTemp(filepath.Dir(path), ".sp_wrapper-*")
 	if err != nil {
@@ -59,8 +60,8 @@ func replaceWithNewFile(path string) (*os.File, error) {
 	return f, nil
 }
 
-// isTrustedRootLock reports whether root can use the open file f as a lock. The file must belong to root. Other users
-// must normally be unable to open it, because they could otherwise lock it.
+// isTrustedRootLock reports whether root can safely use f as a lock file. The file must belong to root. Normally it
+// must also be inaccessible to other users, because anyone who can open it can lock it.
 func isTrustedRootLock(f *os.File, path string) bool {
 	var st unix.Stat_t
 	if err := unix.Fstat(int(f.Fd()), &st); err != nil {

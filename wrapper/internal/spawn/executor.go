@@ -16,19 +16,21 @@ import (
 
 // Executor starts the processes that run commands.
 type Executor interface {
-	// Prepare starts a process that waits, and runs the command in spec only when [Process.Exec] is called. An error
-	// means that nothing was started. ctx applies to this call only, not to the process.
+	// Prepare starts a process for the given command. The process doesn't run the command until [Process.Exec] is
+	// called. An error means that nothing was started. ctx applies to this call only, not to the process.
 	Prepare(ctx context.Context, spec *saltpeter.CommandSpec) (Process, error)
 }
 
 // Process is a command's process. Until Exec is called, it waits and does not run the command.
 type Process interface {
-	// PID returns the process ID. Exec does not change it.
+	// PID returns the process ID, which is the same before and after [Process.Exec].
 	PID() int
 	// Start returns the process's start time, in clock ticks since boot. Exec does not change it.
 	Start() uint64
-	// Exec lets the process run the command, and returns nil if and only if the command was executed. It returns
-	// ErrTooLate if the time since boot (CLOCK_BOOTTIME) is past deadline. It may hang on a dead file system.
+	// Exec tells the waiting process to run its command. It returns nil if and only if the command was executed. It may
+	// hang if a file system is unresponsive.
+	//
+	// The deadline is a time since boot (CLOCK_BOOTTIME). If it has passed, Exec returns ErrTooLate.
 	Exec(deadline time.Duration) error
 	// Read reads the command's output. It returns io.EOF once all writers have closed the pipe.
 	Read(p []byte) (int, error)

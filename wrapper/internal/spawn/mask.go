@@ -148,7 +148,8 @@ func (m *secretMaskingProcess) ReadRest(p []byte) (int, error) {
 	return m.readMasked(m.Process.ReadRest, p)
 }
 
-// readMasked calls read until it has masked output or an error to return.
+// readMasked fills p with output in which secrets are masked. It calls the given read function repeatedly, until some
+// output is ready or an error occurs.
 func (m *secretMaskingProcess) readMasked(read func([]byte) (int, error), p []byte) (int, error) {
 	for len(m.ready) == 0 {
 		if err := m.err; err != nil {

@@ -9,8 +9,8 @@ import "github.com/syscollective/saltpeter/internal/plain"
 // secretMasker searches the raw bytes. When an invisible byte interrupts one of its partial matches,
 // fragmentedSecretFinder takes that match over, and continues it with only the visible bytes.
 
-// maxFragmentedSecretBytes limits how much output is held back when invisible bytes, such as color codes, interrupt
-// what may be a secret.
+// maxFragmentedSecretBytes limits how much output is held back while checking for a fragmented secret. Such a secret
+// has invisible bytes, such as color codes, between its characters.
 const maxFragmentedSecretBytes = 1 << 20
 
 // fragmentedSecretFinder finds secrets that have invisible bytes, such as color codes, between their characters.
@@ -23,10 +23,10 @@ type fragmentedSecretFinder struct {
 	offsets []int64
 }
 
-// scanByte feeds the finder the byte c, which is at the given offset in the stream. If c completes a secret that has
-// invisible bytes in it, scanByte returns the secret's range and true.
+// scanByte processes the next byte of output, c, which is at the given offset in the stream. It looks for secrets that
+// are split up by invisible bytes. If c completes such a secret, scanByte returns the secret's range and true.
 //
-// rawState is the state of m after all bytes before c, visible or not.
+// rawState is the matcher's state just before c. It reflects all earlier bytes, including the invisible ones.
 func (f *fragmentedSecretFinder) scanByte(m *patternMatcher, rawState int32, c byte, offset int64) (outputRange, bool) {
 	invisible := f.isInvisible(c)
 	previousInvisible := f.lastWasInvisible
@@ -61,8 +61,8 @@ func (f *fragmentedSecretFinder) isInvisible(c byte) bool {
 	return f.escapes.Scan(c) || (isControl && !isSpace)
 }
 
-// extendPartialMatch adds the visible byte c to the part of a secret that has been matched so far. If c completes the
-// secret, it returns the secret's range and true.
+// extendPartialMatch feeds the next visible byte of output into the search for secrets. If the byte completes a secret,
+// it returns the secret's position in the output and true.
 func (f *fragmentedSecretFinder) extendPartialMatch(
 	m *patternMatcher, c byte, offset int64,
 ) (match outputRange, found bool) {

@@ -15,8 +15,8 @@ import (
 	"github.com/syscollective/saltpeter/wrapper/internal/procfs"
 )
 
-// localProcess is the Process that LocalExecutor returns. Until Exec is called, it is either the command itself,
-// stopped by ptrace, or a helper process that waits to execute the command.
+// localProcess is the Process that LocalExecutor returns. The command does not run until Exec is called. Until then,
+// either ptrace keeps the command stopped, or a helper process waits to execute it.
 type localProcess struct {
 	params    execParams
 	proc      *os.Process

@@ -36,8 +36,8 @@ type rlimit struct {
 	Value uint64 `json:"most"`
 }
 
-// rlimitsFromJobLimits returns those of a job's limits that apply to each process separately, sorted by name. That is
-// all of them except "memory" and "cpus".
+// rlimitsFromJobLimits converts a job's limits to rlimits, sorted by name. It omits "memory" and "cpus", because those
+// are not per-process limits.
 func rlimitsFromJobLimits(limits saltpeter.Limits) (rlimits []rlimit, err error) {
 	for _, name := range slices.Sorted(maps.Keys(limits)) {
 		if name == saltpeter.LimitMemory || name == saltpeter.LimitCPUs {

@@ -31,8 +31,8 @@ func IsHelperProgram(arg0 string) bool {
 	return name == killLeaderProgram || slices.Contains(sample.ProgramNames(), name)
 }
 
-// RunHelperProgram runs kill-leader or a simulated program, depending on args[0]. It returns the exit code for the
-// process.
+// RunHelperProgram runs the demo program that args[0] names: either the "kill-leader" tool or a simulated job command.
+// It returns the exit code for the process.
 func RunHelperProgram(args []string, out io.Writer) (code int, err error) {
 	d := demoDir{os.Getenv(dirVariable)}
 	name := filepath.Base(args[0])

@@ -120,8 +120,8 @@ func childPIDs(parent int) []int {
 	})
 }
 
-// findPIDs returns the IDs of the processes for which matchesProcDir returns true, given their /proc/PID directory. It
-// omits the current process.
+// findPIDs returns the IDs of all matching processes, except the current one. It tests each process by calling
+// matchesProcDir with the process's /proc/PID directory.
 func findPIDs(matchesProcDir func(dir string) bool) (pids []int) {
 	dirs, _ := filepath.Glob("/proc/[0-9]*") // fails only for a malformed pattern
 	for _, dir := range dirs {

@@ -13,7 +13,7 @@ import (
 // conversion.
 var defaultShells = []string{"", "/bin/sh", "/usr/bin/sh", "sh"}
 
-// convertCommand converts text, the command part of a crontab line, to a plain shell command and stores it in e. It
+// convertCommand converts the command part of a crontab line to a plain shell command, and stores the result in e. It
 // reports whether the line can become a job.
 func (r *crontabParser) convertCommand(e *cronEntry, text string) bool {
 	command, input, hasInput := cutStdin(text)

@@ -128,7 +128,7 @@ func jobNameWordsFromCall(call *syntax.CallExpr) (words []string) {
 	return words
 }
 
-// literalText returns the unquoted literal parts of w, without its quoted strings and expansions.
+// literalText returns the plain text of the shell word w, leaving out quoted strings and expansions such as $HOME.
 func literalText(w *syntax.Word) string {
 	var b strings.Builder
 	for _, p := range w.Parts {

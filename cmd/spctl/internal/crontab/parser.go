@@ -193,8 +193,9 @@ func cutWord(text string) (word, rest string, found bool) {
 // flagsPattern matches the flags that cronie and OpenBSD's cron accept before a command.
 var flagsPattern = regexp.MustCompile(`^-[nqs]+(?:[ \t]+|$)`)
 
-// cutCommandFlags removes cronie's flags, such as -n, from the start of a command, and adds a note about them. ok is
-// false if the flags kept cron from running the command.
+// cutCommandFlags removes leading flags, such as -n, from a crontab command, and adds a note about them. These flags
+// are a feature of the cronie daemon. ok is false if the crontab is for Debian's cron, where a command with flags never
+// worked.
 func (r *crontabParser) cutCommandFlags(line int, rest string) (command string, ok bool) {
 	letters := ""
 	for {

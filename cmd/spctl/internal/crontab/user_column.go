@@ -70,8 +70,8 @@ func (r *crontabParser) detectUserColumn(lines []string) bool {
 	return r.mostLinesHaveUser(lines)
 }
 
-// mostLinesHaveUser reports whether more of the crontab's lines seem to have a user column than to lack one. It adds a
-// note if the lines disagree, or if none of them is clear.
+// mostLinesHaveUser guesses whether the crontab has a user column, by a majority vote of its lines. Ambiguous lines
+// don't vote. It adds a note for the user if the lines disagree, or if all of them are ambiguous.
 func (r *crontabParser) mostLinesHaveUser(lines []string) bool {
 	var withUser, withoutUser, unclear int
 	for _, line := range lines {

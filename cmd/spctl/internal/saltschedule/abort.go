@@ -32,8 +32,8 @@ func abortsScheduler(v any) bool {
 	return isTruthy(fields["splay"]) && isUnusableSplay(fields["splay"])
 }
 
-// hasUnparsableValue reports whether the importer can't parse the entry's function name, times or splay (random delay).
-// Such a value may also make Salt's scheduler raise an exception. A time with a zone is one example.
+// hasUnparsableValue reports whether the entry has a function name, time or splay (random delay) that the importer
+// can't parse, such as a time with a time zone. The same value may also cause an exception in Salt's scheduler.
 func (e *scheduleEntry) hasUnparsableValue() bool {
 	for _, key := range functionKeys {
 		if e.has(key) && isNotText(e.fields[key]) {
@@ -68,7 +68,8 @@ func (e *scheduleEntry) hasUnparsableValue() bool {
 	return slices.ContainsFunc(filterKeys, e.hasUnparsableFilter)
 }
 
-// hasUnparsableFilter reports whether the entry has the given filter key, such as "range", with an invalid time.
+// hasUnparsableFilter reports whether one of the entry's time filters contains an invalid time. The key argument names
+// the filter, such as "range" or "until".
 func (e *scheduleEntry) hasUnparsableFilter(key string) bool {
 	if key == "after" || key == "until" {
 		_, err := parseAfterOrUntil(key, e.fields[key])
@@ -99,8 +100,8 @@ func (e *scheduleEntry) hasNonNumericInterval() bool {
 	})
 }
 
-// filterHasNonStringTime reports whether a key such as "range" or "until" has a time that is missing or is not a
-// string. For example, YAML reads an unquoted 17:00 as a number.
+// filterHasNonStringTime reports whether one of the entry's time filters, such as "range" or "until", has a missing or
+// non-string time. This happens with an unquoted 17:00, for example, which YAML reads as a number.
 func (e *scheduleEntry) filterHasNonStringTime() bool {
 	return slices.ContainsFunc(filterKeys, func(key string) bool {
 		if key == "after" || key == "until" {
@@ -144,8 +145,8 @@ func (r *sourceReader) entryOrder() (names []string) {
 	return names
 }
 
-// markUnreachedEntries excludes entries from the import if Salt's scheduler never reaches them. faulty names the
-// entries that make the scheduler raise an exception, and it stops at the first of those.
+// markUnreachedEntries excludes schedule entries from the import if Salt's scheduler never reaches them. The scheduler
+// stops at the first entry that raises an exception. The faulty argument lists the names of all entries that raise one.
 func (r *sourceReader) markUnreachedEntries(entries []*scheduleEntry, faulty []string) {
 	if len(faulty) == 0 {
 		return
@@ -170,8 +171,11 @@ func (r *sourceReader) markUnreachedEntries(entries []*scheduleEntry, faulty []s
 
 const mayBlockAdvice = "and then skip the entries after it: check that this one ran"
 
-// warnAboutBlockedEntries adds a warning to entries that Salt's scheduler may never reach, because an earlier entry
-// stops it. faulty names the entries that are certain to stop it, and unreadable names those that might.
+// warnAboutBlockedEntries adds a warning to each entry that Salt may never run, because Salt's scheduler stops at an
+// earlier, bad entry.
+//
+// The last two arguments name the bad entries. A faulty entry always stops the scheduler, and an unreadable entry might
+// stop it.
 func (r *sourceReader) warnAboutBlockedEntries(entries []*scheduleEntry, faulty, unreadable []string) {
 	// Salt merges the files in an unknown order, so any entry of another file may come later.
 	if blockers := slices.Concat(faulty, unreadable); len(blockers) > 0 {
@@ -196,8 +200,8 @@ func (r *sourceReader) warnAboutBlockedEntries(entries []*scheduleEntry, faulty,
 	}
 }
 
-// warnAboutAbortingEntry warns that Salt's scheduler may fail on the named entry and then skip all later entries. The
-// warning goes to each entry for which affects returns true.
+// warnAboutAbortingEntry warns that the named entry may make Salt's scheduler fail and skip all later entries. The
+// affects callback selects the entries that get the warning.
 func (r *sourceReader) warnAboutAbortingEntry(name string, affects func(*scheduleEntry) bool) {
 	r.addWarning("has "+name+", on which Salt's scheduler may fail "+mayBlockAdvice, affects)
 }

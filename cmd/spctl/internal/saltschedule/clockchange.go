@@ -21,8 +21,8 @@ func (e *scheduleEntry) warnAboutClockChanges(p *startPlan) {
 	}
 }
 
-// startsDuringClockChange reports whether one of t's starts can fall into an hour that a daylight saving change skips
-// or repeats. It takes the job's splay (random delay) into account.
+// startsDuringClockChange reports whether the job could start during an hour that is skipped or repeated for daylight
+// saving time. It considers the start times in t, plus the job's random delay (splay).
 func (p *startPlan) startsDuringClockChange(t scheduleTiming) bool {
 	// For repeating starts, look twelve months ahead. For a single date, look at the surrounding days.
 	from := p.now
@@ -54,8 +54,8 @@ func (p *startPlan) startsDuringClockChange(t scheduleTiming) bool {
 }
 
 // skippedOrRepeatedTimes returns the range of local times that a daylight saving change skips or repeats. For example,
-// if clocks jump from 02:00 to 03:00, start is 02:00 and length is 3600 seconds. start is in UTC, but shows the time
-// that a local clock would show.
+// if clocks jump from 02:00 to 03:00, start is 02:00 and length is 3600 seconds. The start value holds the local clock
+// reading, although its location is set to UTC.
 func skippedOrRepeatedTimes(change time.Time) (start time.Time, length int) {
 	_, offsetBefore := addSeconds(change, -1).Zone()
 	_, offsetAfter := change.Zone()

@@ -39,8 +39,8 @@ func (c *saltFunctionCall) moveCommandToKeyword() error {
 	return nil
 }
 
-// checkShellOptions returns an error if a function such as cmd.run has an option that makes Salt fail before it starts
-// the command.
+// checkShellOptions checks the options in a call to a Salt function such as cmd.run. It returns an error if an invalid
+// option would keep Salt from running the command.
 func (c *saltFunctionCall) checkShellOptions() error {
 	if timeout, _ := c.kwargs["timeout"].(string); timeout != "" {
 		return errors.New("its timeout is text instead of a number, so Salt doesn't run the command")
@@ -51,8 +51,8 @@ func (c *saltFunctionCall) checkShellOptions() error {
 	return nil
 }
 
-// shellCommand returns a job that runs the call's shell command directly, without a Salt function such as cmd.run. ok
-// is false if the call has arguments that a job can't express.
+// shellCommand converts a Salt call such as cmd.run to a job that runs the same shell command directly. It returns
+// false if the call has an argument with no equivalent in a job.
 func (c *saltFunctionCall) shellCommand() (job crontab.Job, ok bool) {
 	for name, v := range c.kwargs {
 		text, isText := v.(string)
@@ -86,8 +86,8 @@ func (c *saltFunctionCall) shellCommand() (job crontab.Job, ok bool) {
 	return job, len(c.args) == 0
 }
 
-// readTimeout converts the "timeout" argument of a function such as cmd.run to a job's timeout. It returns "" for a
-// value that means no timeout, such as 0 or nil. ok is false for any other value but a whole number of seconds.
+// readTimeout converts the "timeout" argument of a Salt function such as cmd.run to a job's timeout. Values such as 0
+// and nil mean no timeout, and convert to "". Any other value must be a whole number of seconds, or ok is false.
 func readTimeout(v any) (timeout string, ok bool) {
 	if !isTruthy(v) {
 		return "", true

@@ -32,8 +32,8 @@ type saltFunctionCall struct {
 	kwargs   map[string]any
 }
 
-// buildCommand returns a job in which only the fields about what to run are set. The job either calls a Salt function,
-// or runs a shell command with options such as a user and a working directory.
+// buildCommand converts the entry's function call to a job that either calls a Salt function or runs a shell command.
+// It fills in only what to run and how, such as the command, user and working directory.
 func (e *scheduleEntry) buildCommand() (job crontab.Job, err error) {
 	call, err := e.readFunctionCall()
 	if err != nil {
@@ -122,8 +122,8 @@ func (e *scheduleEntry) readFunctionCall() (call saltFunctionCall, err error) {
 	return call, nil
 }
 
-// buildRunnerCommand is like buildCommand, but for an entry of a Salt master. Such an entry calls a runner, which the
-// job starts with salt-run.
+// buildRunnerCommand is like buildCommand, but for an entry in a Salt master's schedule. The returned job uses salt-run
+// to call the entry's function.
 func (e *scheduleEntry) buildRunnerCommand(call saltFunctionCall) (job crontab.Job, err error) {
 	if e.targets.matchesAll() {
 		return job, errors.New("is a master's entry, so it must not run on all machines: " +
@@ -143,8 +143,8 @@ func (e *scheduleEntry) buildRunnerCommand(call saltFunctionCall) (job crontab.J
 }
 
 // moveStateOptionsToKeywords turns the optional positional arguments of a function such as state.sls into keyword
-// arguments. The converted job adds the keyword argument "queue", and Salt would reject a call that also had "queue" as
-// a positional argument.
+// arguments. This lets the converted job set the "queue" keyword safely, since Salt rejects a call that passes the same
+// argument both ways.
 func (c *saltFunctionCall) moveStateOptionsToKeywords() {
 	signature, ok := stateSignatures[c.function]
 	optionalCount := len(c.args) - signature.required

@@ -22,7 +22,7 @@ var handledKeys = []string{
 
 const returnerNote = "results went to a returner; Saltpeter keeps them, and can write them to a search server"
 
-// unsupportedKeyNotes maps the keys of a Salt schedule entry that can't be converted to the warning for each.
+// unsupportedKeyNotes holds a warning for each Salt schedule key that the import can't convert.
 var unsupportedKeyNotes = map[string]string{
 	"run_on_start":         "it also ran when the minion started: use a systemd unit for that",
 	"run_after_skip_range": "it also ran after each skipped range; the job doesn't",
@@ -70,7 +70,7 @@ func (c *converter) convertEntry(e *scheduleEntry) error {
 	return nil
 }
 
-// addJobs adds one job for each of the schedules. They are all copies of job, which says what to run.
+// addJobs adds one copy of the given job for each schedule. The caller must already have set what the job runs.
 func (c *converter) addJobs(e *scheduleEntry, job crontab.Job, plan *startPlan, schedules []jobSchedule) {
 	job.File = "salt-schedule"
 	job.Origins = []string{e.src.Name + ": " + e.name}
@@ -138,8 +138,8 @@ func (e *scheduleEntry) warnAboutUnsupportedKeys() {
 	}
 }
 
-// resemblesEnabledKey reports whether key looks like an attempt to switch an entry on or off, as "disabled" does. Salt
-// honors only the exact key "enabled".
+// resemblesEnabledKey reports whether key is a word such as "disabled" or "active", which a user might write to switch
+// a schedule entry on or off. Salt honors only the exact key "enabled".
 func resemblesEnabledKey(key string) bool {
 	return slices.Contains([]string{"enable", "enabled", "disable", "disabled", "active"}, strings.ToLower(key))
 }
@@ -156,8 +156,8 @@ func (e *scheduleEntry) describeIgnoredKey(key string) string {
 	return text
 }
 
-// warnAboutConcurrentRuns warns if the conversion changes how many runs of the entry can be active at once. jobCount is
-// the number of jobs that the entry became.
+// warnAboutConcurrentRuns warns if the imported jobs will allow a different number of concurrent runs than the Salt
+// schedule entry did. jobCount is the number of jobs created from the entry.
 func (e *scheduleEntry) warnAboutConcurrentRuns(jobCount int) {
 	maxRunning, _ := toInteger(e.fields["maxrunning"])
 	switch {

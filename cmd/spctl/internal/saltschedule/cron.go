@@ -62,8 +62,9 @@ func (e *scheduleEntry) readCron(p *startPlan) error {
 	return nil
 }
 
-// triggersCroniterMarchBug reports whether Salt's cron library, croniter 2, misses a start in early March with these
-// days and months. For example, with the days 1 and 31, it treats February 31 as March 3, and so misses March 1.
+// triggersCroniterMarchBug reports whether the given days and months trigger a bug in croniter 2, Salt's cron library.
+// The bug skips a scheduled day in early March. For example, if the days are 1 and 31, croniter treats February 31 as
+// March 3, and so skips March 1.
 func triggersCroniterMarchBug(days, months []int) bool {
 	for _, februaryLength := range []int{28, 29} {
 		// The bug needs a day beyond the end of February, and no start on February's last day.
@@ -117,8 +118,8 @@ func parseCronDays(dom, month, dow string) (t scheduleTiming, ok bool) {
 	return t, t.dom != "" && t.month != "" && t.dow != "" && dayOfMonthOccurs(t)
 }
 
-// convertDaysOfMonth converts a day-of-month field to a job's syntax, or returns "" if the field is invalid. A field
-// that selects every day becomes "*" only if mayBeWildcard is true.
+// convertDaysOfMonth converts a cron day-of-month field to Saltpeter's syntax. It returns "" if the field is invalid.
+// If mayBeWildcard is false, it never abbreviates the full set of days as "*".
 func convertDaysOfMonth(text string, mayBeWildcard bool) string {
 	// The letter L means the last day of the month.
 	if text == "l" {
@@ -132,8 +133,8 @@ func convertDaysOfMonth(text string, mayBeWildcard bool) string {
 	return domField.formatDays(domField.expand(text), mayBeWildcard)
 }
 
-// dayOfMonthOccurs reports whether t's days of the month and its months combine to at least one real date. February 30
-// is not one, for example. Salt fails on a cron expression without such a date, even if its day of the week matches.
+// dayOfMonthOccurs reports whether the day-of-month and month fields of t match at least one real date. For example, it
+// returns false for February 30. Salt fails on such a cron expression, even if the day-of-week field matches.
 func dayOfMonthOccurs(t scheduleTiming) bool {
 	_, schedule, err := cronexpr.Parse("0 0 "+t.dom+" "+t.month+" *", cronexpr.Options{})
 	return err == nil && !schedule.IsNeverDueAfter(time.Unix(0, 0))

@@ -55,8 +55,8 @@ func (f cronField) expand(text string) (values []int) {
 	return sortedUnique(values)
 }
 
-// parseItem parses one item of a comma-separated cron field. The item selects the values from "from" up to and
-// including "to", at a distance of step.
+// parseItem parses one item of a comma-separated cron field into an inclusive range and a step. For example, "10-30/5"
+// gives 10, 30 and 5.
 func (f cronField) parseItem(item string) (from, to, step int, ok bool) {
 	match := cronItem.FindStringSubmatch(item)
 	if match == nil {

@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// requireTimeString returns the time v as a string, or an error that names key if v has another type. For example, YAML
-// reads an unquoted 17:00 as a number, and Salt's scheduler fails on that.
+// requireTimeString returns the value of a time setting as a string. It returns an error if the value has another type,
+// because Salt's scheduler fails on such values. For example, YAML reads an unquoted 17:00 as a number.
 func requireTimeString(key string, v any) (string, error) {
 	text, ok := v.(string)
 	if !ok {

@@ -52,7 +52,7 @@ func (p *startPlan) toJobSchedules() (schedules []jobSchedule, err error) {
 	return schedules, nil
 }
 
-// buildJobSchedule returns the schedule that starts a job on the days of t, at the times of day in block.
+// buildJobSchedule builds a job's schedule. It takes the days from t, and the times of day from the block argument.
 func (p *startPlan) buildJobSchedule(t scheduleTiming, block cronTimeBlock) (s jobSchedule) {
 	seconds := p.formatTimeField(secondField, block.seconds)
 	minutes := p.formatTimeField(minuteField, block.minutes)
@@ -121,8 +121,8 @@ func splitIntoCronBlocks(times []int) []cronTimeBlock {
 	return mergeCronBlocks(perHour, func(b *cronTimeBlock) *[]int { return &b.hours })
 }
 
-// mergeCronBlocks merges the blocks that differ in only one field. The function field selects that field, such as the
-// minutes.
+// mergeCronBlocks merges blocks that are equal except in one field, such as the minutes. The field argument returns a
+// pointer to that field of a block.
 func mergeCronBlocks(blocks []cronTimeBlock, field func(*cronTimeBlock) *[]int) (merged []cronTimeBlock) {
 	indexByKey := make(map[string]int)
 	for _, block := range blocks {

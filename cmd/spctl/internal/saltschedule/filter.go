@@ -40,8 +40,8 @@ func (f *startFilter) allowsTimeOfDay(at int) bool {
 	return isInside
 }
 
-// allowsDate reports whether the filter's dates allow a start at the given time, even if it is delayed by splay
-// seconds.
+// allowsDate reports whether the given start time is within the filter's date range. The time must still be in range
+// after a delay of splay seconds.
 func (f *startFilter) allowsDate(at time.Time, splay int) bool {
 	if at.Before(f.after) {
 		return false
@@ -49,7 +49,7 @@ func (f *startFilter) allowsDate(at time.Time, splay int) bool {
 	return f.until.IsZero() || addSeconds(at, splay).Before(f.until)
 }
 
-// dailyWindowStart returns the time of day at which a daily filter begins to allow starts, in seconds since midnight.
+// dailyWindowStart returns the time of day from which a daily filter lets the job run, in seconds since midnight.
 func (f *startFilter) dailyWindowStart() int {
 	if f.outside {
 		return f.to
@@ -57,8 +57,9 @@ func (f *startFilter) dailyWindowStart() int {
 	return f.from
 }
 
-// secondsUntilWindowEnd returns how many seconds after the time of day "at" the filter stops allowing starts. The
-// filter must allow a start at that time. A filter without a daily window gives maxSplay, the longest possible delay.
+// secondsUntilWindowEnd returns the number of seconds left in the filter's daily window, the period in which a job may
+// start. The at argument is a time of day in seconds, and must be inside that period. If the filter has no daily
+// window, the result is maxSplay, the longest possible delay.
 func (f *startFilter) secondsUntilWindowEnd(at int) int {
 	switch {
 	case !f.daily:
@@ -69,8 +70,8 @@ func (f *startFilter) secondsUntilWindowEnd(at int) int {
 	return f.to - at
 }
 
-// readFilter returns the filter that limits the entry's start times, such as its "range" or "until" key. It returns an
-// error if any such key is invalid, because Salt then doesn't run the entry.
+// readFilter parses the keys that restrict when the entry may run, such as "range" and "until". It returns an error if
+// any of them is invalid, because Salt doesn't run such an entry.
 func (e *scheduleEntry) readFilter(now time.Time) (effective startFilter, err error) {
 	if e.has("skip_explicit") {
 		return effective, errors.New("has skip_explicit, which can't be carried over: see except in spctl help jobs")
@@ -158,8 +159,8 @@ func parseAfterOrUntil(key string, v any) (f startFilter, err error) {
 	return startFilter{key: key, until: date}, nil
 }
 
-// applyFilter removes the starts that the plan's filter excludes. It also shortens the splay (random delay), so that no
-// remaining start is delayed into an excluded period.
+// applyFilter removes excluded start times from the plan, as determined by p.filter. It also shortens the plan's random
+// start delay (splay), so that the delay can't push a start into an excluded period.
 func (e *scheduleEntry) applyFilter(p *startPlan) error {
 	removedAny, longestSplay := p.removeExcludedTimes()
 	if len(p.timings) == 0 {
@@ -191,8 +192,8 @@ func (e *scheduleEntry) applyFilter(p *startPlan) error {
 	return nil
 }
 
-// removeExcludedTimes removes the start times that the plan's filter excludes. longestSplay is the longest delay, in
-// seconds, that keeps every remaining start within the times of day that the filter allows.
+// removeExcludedTimes removes the start times that p.filter does not allow. It also returns the longest random delay
+// (splay), in seconds, that would not push any remaining start past the allowed times of day.
 func (p *startPlan) removeExcludedTimes() (removedAny bool, longestSplay int) {
 	longestSplay = maxSplay
 	for i := range p.timings {

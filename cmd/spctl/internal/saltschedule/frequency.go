@@ -50,9 +50,11 @@ func (e *scheduleEntry) warnIfRunsPerDayDiffer(p *startPlan) {
 		p.filter.key, period, saltStarts, cause, jobStarts)
 }
 
-// saltStartsPerDay estimates how often per day Salt runs an entry with the given interval and the daily time window f.
-// The average can differ between minions, so the result is a range. dependsOnStartup is true if the minion's startup
-// time affects the average.
+// saltStartsPerDay estimates how many times a day Salt runs the entry. The entry repeats at the given interval, in
+// seconds, but only within the daily time window f.
+//
+// The estimate is a range, because it can differ between minions. dependsOnStartup is true if the estimate depends on
+// when a minion was started.
 func (e *scheduleEntry) saltStartsPerDay(interval int, f startFilter) (fewest, most float64, dependsOnStartup bool) {
 	windowLength := f.secondsUntilWindowEnd(f.dailyWindowStart() % day)
 
@@ -80,9 +82,9 @@ func (e *scheduleEntry) saltStartsPerDay(interval int, f startFilter) (fewest, m
 	return fewest, most, windowLength%spacing != 0
 }
 
-// startsPerDayIfPostponed returns the average number of starts per day, for an entry that runs at an interval within a
-// daily time window. It assumes that a start outside the window is postponed until the window opens. Both arguments are
-// in seconds.
+// startsPerDayIfPostponed returns how many times a schedule entry runs per day, on average. The entry repeats at the
+// given interval, but only within a daily time window. A run that is due outside the window waits until the window
+// opens. Both arguments are in seconds.
 func startsPerDayIfPostponed(interval, windowLength int) float64 {
 	// Begin with a start at the window's opening. Count until another start falls on the opening or is postponed to
 	// it. From there on, the pattern repeats.

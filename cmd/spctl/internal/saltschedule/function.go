@@ -42,15 +42,15 @@ var stateOnlyFunctions = strings.Fields(`archive.extracted cmd.wait cron.absent 
 	file.managed file.recurse file.tidied git.latest module.run pkg.installed pkg.latest pkg.removed pkg.uptodate
 	service.dead service.running user.absent user.present`)
 
-// isUnknownSaltFunction reports whether the importer can't tell if a Salt function exists. It returns false for an
-// empty name, which belongs to a job that runs a shell command instead.
+// isUnknownSaltFunction reports whether the importer does not recognize the name of a Salt function. It returns false
+// for an empty name, which means that the job runs a shell command.
 func isUnknownSaltFunction(function string) bool {
 	return function != "" && !strings.HasPrefix(function, "state.") &&
 		!slices.Contains(commonFunctions, function) && !slices.Contains(shellFunctions, function)
 }
 
-// runnerFunctions maps well-known Salt modules to their runners, the functions that a master can run. A nil value means
-// that the module exists only on minions. The lists cover Salt 3006 to 3008.
+// runnerFunctions lists, for each well-known Salt module, the functions that can run on a master. Salt calls these
+// functions runners. A nil list means that the module exists only on minions. The lists cover Salt 3006 to 3008.
 var runnerFunctions = map[string][]string{
 	"state": strings.Fields(`event graph graph_highstate orch orch_show_sls orchestrate orchestrate_high
 		orchestrate_show_sls orchestrate_single pause resume rm_pause set_pause sls soft_kill`),
@@ -61,8 +61,8 @@ var runnerFunctions = map[string][]string{
 	"status": nil, "sys": nil, "system": nil, "user": nil,
 }
 
-// checkMinionFunction returns an error if a minion is known to lack the Salt function. A name that only looks
-// misspelled gets a warning.
+// checkMinionFunction returns an error if the given Salt function is known not to exist on minions. If the name merely
+// looks like a typo, such as "stat.apply", it adds a warning instead.
 func (e *scheduleEntry) checkMinionFunction(function string) error {
 	// This list isn't needed if the minions have reported which functions they lack.
 	if slices.Contains(stateOnlyFunctions, function) && !e.hasDetailsFromAllMinions() {
@@ -86,8 +86,8 @@ func (e *scheduleEntry) checkMinionFunction(function string) error {
 	return nil
 }
 
-// checkRunnerFunction returns an error if function is known not to be a Salt runner, which is a function that runs on
-// a master. It accepts any function of an unknown module.
+// checkRunnerFunction returns an error if the given name is not a Salt runner. A runner is a function that runs on a
+// master. Names in unknown modules can't be checked, so they are accepted.
 func checkRunnerFunction(function string) error {
 	module, name, _ := strings.Cut(function, ".")
 	runners, isKnownModule := runnerFunctions[module]

@@ -10,9 +10,9 @@ import (
 //   - It doesn't show whether the minion can run an entry's function.
 //   - It replaces sdb:// references, which point into a store of secrets, with the secrets themselves.
 
-// MinionDetailsTemplate is a Jinja template that outputs a minion's [MinionScheduleDetails] as JSON. The minion itself
-// renders it, with Salt's slsutil.renderer. Only the details are sent back, so the entries' arguments, which may be
-// secret, don't end up in the master's job cache.
+// MinionDetailsTemplate is a Jinja template that outputs a minion's [MinionScheduleDetails] as JSON. It is rendered on
+// the minion, with Salt's slsutil.renderer. This keeps the arguments of scheduled jobs, which may be secret, out of the
+// master's job cache.
 const MinionDetailsTemplate = `{% set names = [] %}` +
 	// Read the minion's configuration files, and collect the names of the entries that have sdb:// arguments.
 	`{% set dropins = salt['file.join'](salt['file.dirname'](opts.conf_file), opts.default_include) %}` +
@@ -70,7 +70,8 @@ func (h MinionScheduleDetails) checkRunnable(e *scheduleEntry) error {
 	return h.Commands.check(e)
 }
 
-// restoreOmittedFields completes the entries in a minion's schedule with the keys that Salt's schedule.list omitted.
+// restoreOmittedFields adds missing keys to the entries of a minion's schedule. Salt's schedule.list function leaves
+// these keys out.
 func (h MinionScheduleDetails) restoreOmittedFields(schedule map[string]any) {
 	for name, fields := range h.Fields {
 		entry, ok := schedule[name].(*orderedMap)
@@ -83,8 +84,8 @@ func (h MinionScheduleDetails) restoreOmittedFields(schedule map[string]any) {
 	}
 }
 
-// hasDetailsFromAllMinions reports whether every minion that has this entry has supplied its [MinionScheduleDetails].
-// It is false for an entry that names no minions.
+// hasDetailsFromAllMinions reports whether [MinionScheduleDetails] are available for all of the entry's minions. It
+// returns false if the entry names no minions.
 func (e *scheduleEntry) hasDetailsFromAllMinions() bool {
 	for _, minion := range e.targets.minions {
 		if e.src.Hidden[minion].Fields == nil {

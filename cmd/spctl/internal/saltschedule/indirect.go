@@ -19,12 +19,12 @@ var (
 	wordSeparators = regexp.MustCompile(`[\s"'\\=:,\[\]{}]+`)
 )
 
-// reverseConditionKeys are the keys with which one Salt state modifies another. Each adds a condition or arguments to
-// the state that it names.
+// reverseConditionKeys lists the keys that let one Salt state add a condition or arguments to another. For example,
+// "onfail_in: b" in state a acts like "onfail: a" in state b.
 var reverseConditionKeys = []string{"onchanges_in", "onfail_in", "prereq_in", "use_in"}
 
-// findIndirectScheduleEdits looks for Salt states in document that change schedule entries indirectly, and excludes
-// those entries from the import. hasCall is true if a state calls a function such as schedule.delete.
+// findIndirectScheduleEdits searches a Salt state file for states that change schedule entries indirectly. The affected
+// entries are excluded from the import. It returns true if a state calls a function such as schedule.delete.
 func (r *sourceReader) findIndirectScheduleEdits(document map[string]any) (hasCall bool) {
 	for _, id := range sortedKeys(document) {
 		declaration, _ := asMap(document[id])
@@ -45,8 +45,9 @@ func (r *sourceReader) findIndirectScheduleEdits(document map[string]any) (hasCa
 	return hasCall
 }
 
-// findScheduleEditCalls reports whether a state changes Salt's schedule by calling a function such as schedule.delete.
-// If so, it adds a note and excludes the affected entries from the import. items is the state's argument list.
+// findScheduleEditCalls reports whether a Salt state edits the schedule by calling a function such as schedule.delete.
+// If so, it adds a note and excludes the affected schedule entries from the import. The id and items parameters are the
+// state's ID and arguments.
 func (r *sourceReader) findScheduleEditCalls(id string, items []any) bool {
 	// The call can take many forms, so search the whole state as text.
 	text := id + " " + formatValue(items) // a state's ID is its default name
@@ -66,8 +67,9 @@ func (r *sourceReader) findScheduleEditCalls(id string, items []any) bool {
 	return len(calls) > 0
 }
 
-// readReverseRequisites looks for keys such as onchanges_in, with which one Salt state modifies another. It excludes
-// the entries of the modified state from the import. id and items are the ID and arguments of the state to search.
+// readReverseRequisites checks whether a Salt state modifies other states through keys such as onchanges_in. If so, the
+// schedule entries of those other states are not imported. The id and items parameters hold the ID and the arguments of
+// the state to check.
 func (r *sourceReader) readReverseRequisites(id string, items []any) {
 	for _, item := range items {
 		argument, _ := asMap(item)
@@ -83,8 +85,9 @@ func (r *sourceReader) readReverseRequisites(id string, items []any) {
 	}
 }
 
-// matchesRequisite reports whether v may refer to the Salt state that defines the entry. v is an item of a requisite (a
-// list of states under a key such as onchanges_in), and has a form such as "schedule: ID" or just "ID".
+// matchesRequisite reports whether a Salt requisite may refer to the state that defines this schedule entry. A
+// requisite is a reference from one state to another, under a key such as onchanges_in. v holds one reference, such as
+// "schedule: ID" or just "ID".
 func (e *scheduleEntry) matchesRequisite(v any) bool {
 	requisite, ok := asMap(v)
 	if !ok {

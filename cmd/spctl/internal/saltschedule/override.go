@@ -12,8 +12,8 @@ import (
 // another. The result depends on the order of the files, which the importer doesn't know. While it reads each file, it
 // records such settings as overrides. After the last file, it leaves out the entries that the overrides affect.
 
-// entryOverride is a setting in a Salt file that disables, removes or changes schedule entries, possibly those of other
-// files. The affected entries are not imported, unless warnOnly is set.
+// entryOverride is a Salt setting that disables, removes or changes schedule entries. Those entries may be defined in
+// other files than the setting. They are not imported unless warnOnly is set.
 type entryOverride struct {
 	targets targetSet                 // the minions that the file applies to
 	master  bool                      // true if the file belongs to a Salt master
@@ -23,20 +23,22 @@ type entryOverride struct {
 	warnOnly bool
 }
 
-// addOverride excludes entries from the import, because the current file disables or changes them. An entry is excluded
-// if affects returns true for it, and if it may run on one of the file's minions.
+// addOverride records that the current file disables or changes some schedule entries, so that they are not imported.
+// The affects function selects the entries. Only entries that may run on one of this file's minions are excluded.
 //
-// The user sees reason after the file's name, so it must start with a verb, as in "disables it".
+// The reason text is shown after the file's name, so it must start with a verb, as in "disables it".
 func (r *sourceReader) addOverride(reason string, affects func(*scheduleEntry) bool) {
 	r.recordOverride(entryOverride{reason: reason, affects: affects})
 }
 
-// addWarning is like addOverride, but the affected entries are still imported. They only get reason as a warning.
+// addWarning is like addOverride, but it does not exclude the affected entries from the import. It only attaches the
+// given reason to them as a warning.
 func (r *sourceReader) addWarning(reason string, affects func(*scheduleEntry) bool) {
 	r.recordOverride(entryOverride{reason: reason, affects: affects, warnOnly: true})
 }
 
-// recordOverride completes o with the name and the minions of the current file, and adds it to r.overrides.
+// recordOverride adds an override from the current file to r.overrides. It first fills in the file's name and the
+// minions that the file applies to.
 func (r *sourceReader) recordOverride(o entryOverride) {
 	if r.fromScheduleList {
 		return // a minion's response to schedule.list can't affect other sources
@@ -68,8 +70,9 @@ func (r *sourceReader) warnAboutInheritedKeys(schedule map[string]any, hasEntrie
 	}
 }
 
-// excludeMainFileIfDropIn checks whether the current file is a drop-in configuration file, such as minion.d/x.conf. If
-// so, it excludes the entries of the main file ("minion") from the import, because Salt replaces that file's schedule.
+// excludeMainFileIfDropIn handles a drop-in configuration file, such as minion.d/x.conf. Salt uses the drop-in's
+// schedule instead of the one in the main file ("minion"), so the main file's entries are excluded from the import. For
+// other files, it does nothing.
 func (r *sourceReader) excludeMainFileIfDropIn() {
 	mainFile, isDropIn := strings.CutSuffix(filepath.Dir(r.src.Name), ".d")
 	if isDropIn && r.isConfigFile() {
@@ -86,8 +89,8 @@ func entryNameMatcher(name string) func(*scheduleEntry) bool {
 	return func(e *scheduleEntry) bool { return e.name == name }
 }
 
-// readMinionBlackout handles the pillar setting minion_blackout, which blocks all but a few functions on a minion.
-// Entries that call a blocked function are excluded from the import.
+// readMinionBlackout excludes from the import the schedule entries that Salt's minion_blackout setting would block.
+// That pillar setting lets a minion call only a few allowed functions.
 func (r *sourceReader) readMinionBlackout(document map[string]any) {
 	if r.isConfigFile() || !isTruthy(document["minion_blackout"]) {
 		return
@@ -100,8 +103,8 @@ func (r *sourceReader) readMinionBlackout(document map[string]any) {
 	})
 }
 
-// excludeNameIfUnrunnable excludes all entries with e's name from the import if e is disabled or incomplete. Salt
-// merges entries by name, so such an entry may be meant to disable or change an entry in another file.
+// excludeNameIfUnrunnable checks whether the entry e is disabled or incomplete. If so, no entry with the same name is
+// imported. Salt merges entries by name, so e may be meant to disable or change an entry in another file.
 func (r *sourceReader) excludeNameIfUnrunnable(e *scheduleEntry) {
 	switch {
 	case e.isDisabled():
@@ -146,8 +149,8 @@ func (c *converter) dropOverriddenEntries(entries []*scheduleEntry, overrides []
 	return kept
 }
 
-// checkOverrides returns an error if one of the overrides excludes the entry, or if the entry conflicts with another
-// definition. definitions holds all entries with the same name.
+// checkOverrides returns an error if one of the overrides excludes e, or if e conflicts with another entry of the same
+// name. The definitions argument lists all entries with that name.
 func (e *scheduleEntry) checkOverrides(overrides []entryOverride, definitions []*scheduleEntry) error {
 	for _, o := range overrides {
 		applies := o.master == e.master && o.affects(e) && o.targets.mayOverlap(e.targets)

@@ -51,8 +51,8 @@ func matchesAnyGlob(globs any, command string) bool {
 	})
 }
 
-// readCommandPolicy reads cmd_blacklist_glob and cmd_whitelist_glob from a configuration or pillar file. Entries with a
-// forbidden command are excluded from the import.
+// readCommandPolicy reads cmd_blacklist_glob and cmd_whitelist_glob from a Salt configuration or pillar file. If these
+// settings forbid the command of a schedule entry, that entry is excluded from the import.
 func (r *sourceReader) readCommandPolicy(document map[string]any) {
 	policy := commandPolicy{Blacklist: document["cmd_blacklist_glob"], Whitelist: document["cmd_whitelist_glob"]}
 	if isTruthy(policy.Blacklist) || isTruthy(policy.Whitelist) {

@@ -10,8 +10,8 @@ import (
 // maxNamedMinions is the maximum number of minions listed in one note.
 const maxNamedMinions = 5
 
-// maxRepeatedNotes is how often the same warning may be repeated for different entries. If more entries have that
-// warning, they share one note.
+// maxRepeatedNotes limits how many times the report repeats a warning. If more schedule entries than this have the same
+// warning, the report lists them all in one note.
 const maxRepeatedNotes = 3
 
 // recordSkippedEntry records why an entry doesn't become a job.

@@ -47,7 +47,8 @@ func (r *sourceReader) readMinionResponses(document map[string]any) {
 	}
 }
 
-// responseTargets returns the minions that one response to schedule.list applies to. minion is the response's key.
+// responseTargets returns the minions that a schedule.list response came from. Salt lists each response under a
+// minion's ID, which the caller passes as the minion argument.
 func (r *sourceReader) responseTargets(minion string, responseCount int) targetSet {
 	if minion == "local" && responseCount == 1 { // salt-call prints "local" instead of the minion's ID
 		return parseTargets(r.src.Targets)
@@ -55,8 +56,8 @@ func (r *sourceReader) responseTargets(minion string, responseCount int) targetS
 	return targetSet{minions: []string{minion}}
 }
 
-// warnAboutNestedSchedule adds a note that Salt ignores a schedule, because it is nested under key instead of being at
-// the top level. parent is the value of key.
+// warnAboutNestedSchedule adds a note that Salt ignores the given schedule because it is not at the top level. The key
+// and parent arguments are the name and value of the entry that contains the schedule.
 func (r *sourceReader) warnAboutNestedSchedule(key string, parent, schedule map[string]any) {
 	_, hasScheduleKey := lookUpScheduleKey(parent)
 	if r.src.SaltFile || !hasScheduleKey {
@@ -69,8 +70,8 @@ func (r *sourceReader) warnAboutNestedSchedule(key string, parent, schedule map[
 		`in a pillar file, Salt runs only a top-level "schedule" key`, key)
 }
 
-// isScheduleListResponse guesses whether a nested schedule is the output of Salt's schedule.list, and not a mistake in
-// a pillar file. The guess is based on the file's format, the file's name and the entries' keys.
+// isScheduleListResponse guesses whether a nested schedule is the output of Salt's schedule.list function. It could
+// also be a pillar file that was nested by mistake.
 func (r *sourceReader) isScheduleListResponse(schedule map[string]any) bool {
 	if r.isJSON {
 		return !r.src.SaltFile || hasScheduleListKeys(schedule)
@@ -91,7 +92,8 @@ func hasScheduleListKeys(schedule map[string]any) bool {
 	return false
 }
 
-// describeResponse returns the note for v, a minion's response to schedule.list that contains no schedule.
+// describeResponse returns a note that explains why no schedule was found in v. v is a minion's response to Salt's
+// schedule.list function.
 func describeResponse(v any) string {
 	switch v := v.(type) {
 	case nil:
@@ -134,8 +136,9 @@ func parseScheduleListResponse(v any) (schedule map[string]any, ok bool) {
 	return nil, true
 }
 
-// undoScheduleListChanges restores an entry that Salt's schedule.list has altered for display. It adds a warning for
-// each change that it can't undo. printed holds the entry's keys as schedule.list printed them.
+// undoScheduleListChanges restores the original form of an entry that came from Salt's schedule.list function, which
+// alters entries for display. It adds a warning for each change that can't be undone. The printed map is the entry as
+// it appeared in that function's output.
 func (r *sourceReader) undoScheduleListChanges(e *scheduleEntry, printed map[string]any) {
 	// schedule.list adds "enabled" to each entry that lacks it, and then removes the keys whose value is null. So if
 	// "enabled" is missing, it was null.

@@ -77,7 +77,7 @@ func isScheduleSetting(key string) bool {
 	return key == "enabled" || slices.Contains(inheritedKeys, key)
 }
 
-// setFields sets the entry's fields to ownFields, plus those defaults of the schedule that ownFields doesn't override.
+// setFields sets the entry's fields. It starts with the schedule's defaults, and overrides them with ownFields.
 func (e *scheduleEntry) setFields(ownFields, schedule map[string]any) {
 	e.inherited = inheritedFields(schedule)
 	for key := range ownFields {
@@ -106,8 +106,8 @@ func inheritedFields(schedule map[string]any) map[string]any {
 	return fields
 }
 
-// findSchedule returns the Salt schedule in m, or false if there is none. The schedule is either the value of m's
-// "schedule" key, or m itself if m directly contains entries.
+// findSchedule returns the Salt schedule in m, or false if there is none. It looks under the "schedule" key first.
+// Without that key, it returns m itself if any of m's values looks like a scheduled job.
 func findSchedule(m map[string]any) (map[string]any, bool) {
 	if inner, ok := lookUpScheduleKey(m); ok {
 		return inner, true
@@ -120,10 +120,10 @@ func findSchedule(m map[string]any) (map[string]any, bool) {
 	return nil, false
 }
 
-// lookUpScheduleKey returns the schedule under m's "schedule" key. It returns false if the value is not a mapping, or
-// is a single entry that happens to be named "schedule".
+// lookUpScheduleKey returns the Salt schedule in m["schedule"]. It returns false if that value is not a schedule.
 func lookUpScheduleKey(m map[string]any) (map[string]any, bool) {
 	inner, ok := asMap(m["schedule"])
+	// A mapping with a "function" key is a single entry that happens to be named "schedule".
 	return inner, ok && inner["function"] == nil
 }
 

@@ -44,8 +44,8 @@ var bashBuiltins = strings.Fields(`. : [ [[ alias bg bind break builtin caller c
 	jobs kill let local logout mapfile popd printf pushd pwd read readarray readonly return select set shift shopt
 	source suspend test time times trap true type typeset ulimit umask unalias unset wait`)
 
-// portableOptions lists the builtins that work the same in all shells. Each maps to a pattern of the options that also
-// work the same.
+// portableOptions lists the shell builtins that behave the same in all shells. For each builtin, a regular expression
+// matches its portable options.
 var portableOptions = map[string]*regexp.Regexp{
 	":": noOptions, "true": noOptions, "false": noOptions, "break": noOptions, "continue": noOptions, "cd": noOptions,
 	"pwd": noOptions, "exit": noOptions, "export": noOptions, "unset": noOptions, "umask": noOptions, "wait": noOptions,
@@ -62,8 +62,8 @@ var (
 	testOptions = regexp.MustCompile(`^-([bcdefghLnprSstuwxz]|eq|ne|[gl][te]|[no]t|ef)$`)
 )
 
-// mayNeedBash reports whether command might behave differently in /bin/sh than in Bash. When in doubt, it returns true.
-// That is harmless, because the job then runs the command through Salt, as before.
+// mayNeedBash reports whether the command might behave differently in /bin/sh than in Bash. When in doubt, it returns
+// true. A false positive is harmless, because the imported job then still runs the command through Salt.
 func mayNeedBash(command string) bool {
 	file, err := syntax.NewParser(syntax.Variant(syntax.LangPOSIX)).Parse(strings.NewReader(command), "")
 	if err != nil || bashSyntax.MatchString(command) {
@@ -77,8 +77,8 @@ func mayNeedBash(command string) bool {
 	return !portable
 }
 
-// isPortableShellSyntax reports whether one node of command's syntax tree works the same in /bin/sh and in Bash. It
-// doesn't check the node's children.
+// isPortableShellSyntax reports whether a syntax tree node works the same in /bin/sh and in Bash. It doesn't check the
+// node's children. The command argument is the source text of the whole tree.
 func isPortableShellSyntax(node syntax.Node, command string) bool {
 	switch node := node.(type) {
 	case *syntax.CallExpr:
@@ -102,8 +102,8 @@ func isPortableShellSyntax(node syntax.Node, command string) bool {
 	return true
 }
 
-// isPortableShellCommand reports whether a program call works the same in /bin/sh and in Bash. words are the program's
-// name and arguments. Only builtins can differ.
+// isPortableShellCommand reports whether a command works the same in /bin/sh and in Bash. The words slice holds the
+// command's name and arguments. Only shell builtins can behave differently.
 func isPortableShellCommand(words []*syntax.Word) bool {
 	name := words[0].Lit()
 	if !slices.Contains(bashBuiltins, name) {

@@ -159,8 +159,8 @@ func (r *sourceReader) readDocument(file *orderedMap) {
 	r.readSchedule(parseTargets(r.src.Targets), schedule)
 }
 
-// readMinionID handles the "id" key of a minion's configuration file. If the file has no targets yet, that minion
-// becomes the target of its jobs.
+// readMinionID handles the "id" key in a minion's configuration file. Jobs imported from that file will target the
+// minion with this ID, unless their targets are already set.
 func (r *sourceReader) readMinionID(id any) {
 	isMinionConfig := r.isConfigFile() && !r.master
 	if isMinionConfig && r.src.Targets == "" && isTruthy(id) {
@@ -225,8 +225,8 @@ func locateJinja(file []byte) string {
 	return fmt.Sprintf("%s in line %d", text[start:end], line)
 }
 
-// isConfigFile reports whether the source is a minion's or master's configuration file. Unlike pillar and state files,
-// those are not templates. It is also true for the output of schedule.list that spctl fetches itself.
+// isConfigFile reports whether the source is a minion or master configuration file, as opposed to a pillar or state
+// file. It also returns true if spctl fetched the source itself with schedule.list.
 func (r *sourceReader) isConfigFile() bool { return r.src.Rendered }
 
 // addSkipNote adds a note that explains why the source, or a part of it, is not imported.

@@ -7,8 +7,9 @@ import (
 )
 
 const (
-	// minIntervalForSplay is the shortest interval for which a job gets a splay (random delay) by default. Under Salt,
-	// each minion counted the interval from its own startup. Without a splay, they would now all start at once.
+	// minIntervalForSplay is the threshold for adding a random start delay (splay) to an imported job. Jobs with at
+	// least this interval get the delay by default. Salt counts the interval from each minion's startup, so without the
+	// delay the import would make all minions start at once.
 	minIntervalForSplay = 5 * minute
 	// maxDefaultSplay is the longest splay (random delay) that a job gets by default, in seconds.
 	maxDefaultSplay = 10 * minute
@@ -16,8 +17,8 @@ const (
 	maxSplay = day
 )
 
-// longSplaySuffix ends two warnings. Both say that a job skips starts, because its splay (random delay) is longer than
-// the time between them.
+// longSplaySuffix is the shared ending of two warnings. They appear when a job's random delay (splay) can last until
+// the job is due again.
 const longSplaySuffix = "a machine's delay, which is the same in every run, so some machines always run it less often"
 
 // parseSplay parses an entry's "splay", a random delay, into its minimum and maximum in seconds. v is either a number,
@@ -36,8 +37,8 @@ func parseSplay(v any) (minDelay, maxDelay int, err error) {
 	return int(start), int(end), nil
 }
 
-// applySplay sets the plan's splay, the random delay of each start, from the entry's "splay" key. It warns where the
-// job's delay works differently from Salt's.
+// applySplay sets the random start delay (splay) in p from the entry's "splay" key. It adds a warning if the converted
+// job will be delayed differently than under Salt.
 func (e *scheduleEntry) applySplay(p *startPlan) error {
 	if !isTruthy(e.fields["splay"]) {
 		if p.interval >= minIntervalForSplay && !e.master {
@@ -76,8 +77,8 @@ func (e *scheduleEntry) applyIntervalSplay(p *startPlan, minDelay, maxDelay int)
 		formatSeconds(interval+minDelay), formatSeconds(interval+maxDelay), jobBehavior)
 }
 
-// applyFixedTimeSplay sets the splay (random delay) for a "cron" or "when" entry. A job's splay can't have a minimum,
-// so minDelay is added to the start times instead.
+// applyFixedTimeSplay converts the splay (random start delay) of a Salt "cron" or "when" entry. Salt allows a minimum
+// delay, but Saltpeter does not, so the start times are shifted by minDelay instead.
 func (e *scheduleEntry) applyFixedTimeSplay(p *startPlan, minDelay, maxDelay int) error {
 	p.splay = maxDelay - minDelay
 
@@ -91,8 +92,8 @@ func (e *scheduleEntry) applyFixedTimeSplay(p *startPlan, minDelay, maxDelay int
 	return p.delayStarts(minDelay)
 }
 
-// shortestGap returns the shortest time between two of the plan's starts, in seconds. It treats every start as a daily
-// one, so the real gap may be longer.
+// shortestGap returns the shortest interval between two scheduled times of the plan, in seconds. It compares only times
+// of day and ignores dates, so the real interval may be longer.
 func (p *startPlan) shortestGap() int {
 	var times []int
 	for _, t := range p.timings {
@@ -110,8 +111,8 @@ func (p *startPlan) shortestGap() int {
 	return gap
 }
 
-// delayStarts moves all of the plan's starts later by the given number of seconds. It returns an error if a start would
-// cross midnight, unless that start happens every day.
+// delayStarts adds the given number of seconds to every start time in the plan. A daily schedule may wrap past
+// midnight. For any other schedule, crossing midnight is an error.
 func (p *startPlan) delayStarts(seconds int) error {
 	for i := range p.timings {
 		t := &p.timings[i]
@@ -127,8 +128,8 @@ func (p *startPlan) delayStarts(seconds int) error {
 	return nil
 }
 
-// checkSplayWithTimeFilter handles a Salt quirk in entries that have a splay (random delay). Call it only if the
-// entry's time filter excludes a start. It returns an error if Salt then stops running the entry.
+// checkSplayWithTimeFilter returns an error if Salt would stop running the entry for good. That can happen when an
+// entry has both a splay (random delay) and a time filter. Call it only if the filter excludes at least one start time.
 func (e *scheduleEntry) checkSplayWithTimeFilter(p *startPlan) error {
 	if !isTruthy(e.fields["splay"]) {
 		return nil

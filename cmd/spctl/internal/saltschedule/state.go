@@ -16,7 +16,7 @@ import (
 //	    - function: state.apply
 //	    - hours: 1
 
-// stateEntryKeys are the arguments that schedule.present copies to the schedule entry.
+// stateEntryKeys lists the arguments that the Salt state "schedule.present" copies into a schedule entry.
 var stateEntryKeys = []string{
 	"function", "seconds", "minutes", "hours", "days", "when", "cron", "once", "once_fmt", "splay", "range",
 	"skip_during_range", "after", "until", "enabled", "maxrunning", "jid_include", "return_job", "metadata",
@@ -74,8 +74,8 @@ func scheduleStates(document map[string]any) (states []saltScheduleState) {
 	return states
 }
 
-// stateArguments returns the arguments of the state "schedule.<function>", or false if declaration has no such state.
-// declaration holds the states under one ID.
+// stateArguments looks up the Salt state "schedule.<function>", such as "schedule.present", and returns its arguments.
+// The declaration argument is what a state file declares under one ID. The boolean is false if the state is not there.
 func stateArguments(declaration map[string]any, function string) ([]any, bool) {
 	if items, ok := declaration["schedule."+function]; ok {
 		return asList(items), true
@@ -86,7 +86,7 @@ func stateArguments(declaration map[string]any, function string) ([]any, bool) {
 	return items, slices.Contains(items, any(function))
 }
 
-// readStates adds the entries of a file's schedule states, unless Salt can't compile the file.
+// readStates adds the schedule entries that the given Salt states define. It adds none if Salt can't compile the file.
 func (r *sourceReader) readStates(file *orderedMap, states []saltScheduleState) {
 	compileErr := checkStateFile(file)
 
@@ -145,8 +145,8 @@ func (s *saltScheduleState) entryNames() (names []string) {
 	return names
 }
 
-// readExtendSection reads a state file's "extend" section, which changes states in other files. If such a state defines
-// a schedule entry, the entry is excluded from the import.
+// readExtendSection reads the "extend" section of a Salt state file. That section modifies states in other files. Any
+// schedule entry that it modifies is excluded from the import.
 func (r *sourceReader) readExtendSection(v any) {
 	extended, _ := asMap(v)
 	for _, id := range sortedKeys(extended) {

@@ -8,8 +8,8 @@ import (
 	"github.com/syscollective/saltpeter/internal/units"
 )
 
-// jobCountsByWarning counts the jobs that each common warning applies to. Such a warning is shown once per import,
-// instead of once per job.
+// jobCountsByWarning holds the number of affected jobs for each common warning. These warnings are shown once per
+// import, instead of once per job.
 type jobCountsByWarning struct {
 	onAllMachines       int // jobs that target all machines, because their file names no minions
 	fromScheduleList    int // jobs that target the minions named in the output of schedule.list
@@ -24,7 +24,8 @@ type jobCountsByWarning struct {
 	uncheckedFunctions []string
 }
 
-// add counts the jobs that e was converted to. They all have the command or function of job.
+// add updates the counts for a schedule entry that was converted to jobCount jobs. These jobs all run the same command
+// or function, so the job argument can be any one of them.
 func (n *jobCountsByWarning) add(e *scheduleEntry, job crontab.Job, plan *startPlan, jobCount int) {
 	if e.targets.defaulted {
 		n.onAllMachines += jobCount

@@ -95,8 +95,8 @@ func mayMatchSameMinion(a, b string) bool {
 // wildcardTail matches a glob from its first wildcard to its end.
 var wildcardTail = regexp.MustCompile(`[*?[].*`)
 
-// toJobTargets converts the set to a job's targets and target_type settings. targetType is empty if the default is
-// right, which is a glob for one target and a list for several.
+// toJobTargets converts the set to the "targets" and "target_type" settings of a job. It returns an empty targetType if
+// the job can use the default type: glob for one target, or list for several.
 func (t *targetSet) toJobTargets() (targets []string, targetType string) {
 	all := sortedUnique(slices.Concat(t.minions, t.expressions))
 	switch {

@@ -24,7 +24,8 @@ const (
 	kindOnce     = "once"
 )
 
-// startPlan describes when a Salt entry starts. It is the step between the entry's keys and the schedules of its jobs.
+// startPlan describes when an entry of a Salt schedule is due. The importer first parses the entry into a startPlan,
+// and then converts the plan to job schedules.
 type startPlan struct {
 	kind     string    // kindInterval, kindCron, kindWhen or kindOnce
 	now      time.Time // the current wall-clock time in location
@@ -55,7 +56,7 @@ func singleStartTiming(at time.Time) scheduleTiming {
 	return scheduleTiming{date: startOfDay(at), times: []int{secondOfDay(at)}}
 }
 
-// planStarts works out when Salt starts the entry, and how a job can start at the same times.
+// planStarts converts the timing of a Salt schedule entry into an equivalent schedule for a job.
 func (e *scheduleEntry) planStarts(now time.Time) (p *startPlan, err error) {
 	p = &startPlan{}
 	if p.location, err = cronexpr.LoadLocation(e.src.Zone); err != nil {

@@ -59,7 +59,8 @@ func cutWeekday(text string) (weekdays []int, rest string) {
 	return dowField.expand("*"), text
 }
 
-// weeklyTimings converts the start times of each weekday to timings. Weekdays with the same times share one timing.
+// weeklyTimings groups the days of the week that have the same start times. It returns one scheduleTiming for each
+// group.
 func weeklyTimings(weekdayTimes [7][]int) (timings []scheduleTiming) {
 	for weekday, times := range weekdayTimes {
 		hasSameTimes := func(other []int) bool { return slices.Equal(other, times) }

@@ -48,8 +48,8 @@ func (r *RunLog) sort() {
 	r.updateTimeRange()
 }
 
-// DeleteFunc removes the log entries for which shouldDrop returns true. For example, this cluster can write to the same
-// logs as the Python Saltpeter, so its entries must be removed before a comparison.
+// DeleteFunc removes the log entries for which shouldDrop returns true. One use is to drop this cluster's own entries
+// from a log that it shares with the Python version of Saltpeter.
 func (r *RunLog) DeleteFunc(shouldDrop func(job string, e *LogEntry) bool) {
 	for job, entries := range r.Jobs {
 		r.Jobs[job] = slices.DeleteFunc(entries, func(e LogEntry) bool { return shouldDrop(job, &e) })

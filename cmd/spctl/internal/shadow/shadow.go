@@ -17,7 +17,7 @@ type ResponsibleScheduler uint8
 
 // The schedulers that can be responsible for a tick.
 const (
-	// OwnerPython means that the Python Saltpeter, this program's predecessor, had to start the job.
+	// OwnerPython means that the old Python scheduler was responsible for starting the job.
 	OwnerPython ResponsibleScheduler = iota + 1
 	// OwnerCluster means that this cluster started the job.
 	OwnerCluster
@@ -84,8 +84,8 @@ const (
 	// maxStartDelay is how late a run can start and still belong to its scheduled time. It can be short, because the
 	// Python Saltpeter never makes up for a missed start later.
 	maxStartDelay = 10 * time.Minute
-	// duplicateWindow is how soon a second run must follow the first to be reported as a duplicate. A later run is
-	// reported as a manual run.
+	// duplicateWindow tells duplicate runs from manual ones. If a job starts a second time within this period, the
+	// second run is reported as a duplicate. After this period, it is reported as a manual run.
 	duplicateWindow = time.Minute
 	// maxClockSkew is the tolerated difference between the clocks of the two schedulers.
 	maxClockSkew = time.Second
@@ -142,8 +142,9 @@ func Compare(job string, dueTicks []ScheduledStart, entries []LogEntry, opts Opt
 	return result
 }
 
-// assignEntriesToTicks assigns each logged run to the latest tick (scheduled start) at or before the run's start. It
-// also marks the ticks that were skipped because the job was still running.
+// assignEntriesToTicks matches the runs in the log to the job's scheduled times (ticks). Each run goes to the most
+// recent tick at the time it started. If the log says that the job was skipped because it was still running, the tick
+// is marked as overlapped.
 func assignEntriesToTicks(ticks []tickWithRuns, entries []LogEntry) {
 	var lastRun *pythonRun
 	for _, e := range entries {
@@ -176,8 +177,8 @@ func lastTickAtOrBefore(ticks []tickWithRuns, t time.Time) *tickWithRuns {
 	return &ticks[next-1]
 }
 
-// reassignLateRuns moves a very late run back to the tick (scheduled start) that it was meant for. For example, if
-// 10:00 has no run and 10:01 has two, the earlier run moves to 10:00.
+// reassignLateRuns assigns each very late run to the scheduled time that it was meant for. For example, if 10:00 has no
+// run and 10:01 has two, the earlier run moves to 10:00.
 func reassignLateRuns(ticks []tickWithRuns) {
 	for i := 1; i < len(ticks); i++ {
 		tick, previous := &ticks[i], &ticks[i-1]
@@ -240,8 +241,8 @@ func (r *Result) evaluateTick(job string, tickIndex int, tick *tickWithRuns, opt
 	}
 }
 
-// addFinding adds f to the result. If the same problem was already found at this scheduled start or the one before, it
-// extends that finding instead.
+// addFinding adds f to r.Findings. If the same problem was already found at the same or the previous scheduled time, f
+// is merged into the existing finding.
 func (r *Result) addFinding(f Finding) {
 	for i := len(r.Findings) - 1; i >= 0; i-- {
 		previous := &r.Findings[i]

@@ -21,7 +21,8 @@ import (
 )
 
 const (
-	// frequentInterval defines a frequent job: one whose runs start less than this far apart.
+	// frequentInterval is the threshold for a frequent job. A job counts as frequent if the time between its runs is
+	// shorter than this.
 	frequentInterval = 5 * time.Minute
 	// frequentHistoryLength is how much history is simulated for a job that runs very often. A week of its runs would
 	// slow down the demo's start, and the web pages show at most a day of them at once.
@@ -29,9 +30,9 @@ const (
 )
 
 // WriteSampleBackup simulates the past runs of the configured jobs, and writes the resulting state to w as a backup.
+// The simulation keeps its files in scratchDir.
 //
-// The simulated history stops at the time end, which must be in the same time zone as the jobs' schedules. The state
-// machine keeps its files in scratchDir.
+// The end argument says when the simulated history stops. It must be in the same time zone as the jobs' schedules.
 func WriteSampleBackup(
 	ctx context.Context, w io.Writer, files *config.Result, end time.Time, scratchDir string,
 ) (err error) {

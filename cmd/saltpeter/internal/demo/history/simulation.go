@@ -48,7 +48,8 @@ func newSimulation(store *fsm.Store, end time.Time) *simulation {
 	}
 }
 
-// scheduleAt schedules a step for the given simulated time, but no later than the end of the history.
+// scheduleAt schedules a step for the given simulated time. If that time is after the end of the simulation, the step
+// runs at the end instead.
 func (s *simulation) scheduleAt(due time.Time, step func() error) {
 	// All runs must finish within the history, because a restore would report unfinished runs as lost.
 	if due.After(s.end) {

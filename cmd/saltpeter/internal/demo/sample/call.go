@@ -73,7 +73,7 @@ func (c *ProgramCall) succeed(usual time.Duration, lines ...string) ProgramResul
 	return ProgramResult{Lines: lines, Duration: usual * time.Duration(perMille) / 1000}
 }
 
-// fail returns a result with the given exit code and output. It randomly varies the given duration by up to 8%.
+// fail is like succeed, but returns a result with the given exit code.
 func (c *ProgramCall) fail(exitCode int, usual time.Duration, lines ...string) ProgramResult {
 	result := c.succeed(usual, lines...)
 	result.ExitCode = exitCode
@@ -91,12 +91,12 @@ func (c *ProgramCall) firstArg() string {
 	return c.Args[0]
 }
 
-// timeBeforeDemoStart returns how long before the demo's start the call is made. It is positive for a call in the
-// sample history, and negative for a call in the running demo.
+// timeBeforeDemoStart returns the time from this simulated program call until the demo starts. It is positive for a
+// call in the sample history, and negative for a call in the running demo.
 func (c *ProgramCall) timeBeforeDemoStart() time.Duration { return c.DemoStart.Sub(c.Time) }
 
-// isInPastPeriod reports whether the call is made within a period of the sample history. For example,
-// isInPastPeriod(9*time.Hour, time.Hour) covers the hour that begins nine hours before the demo's start.
+// isInPastPeriod reports whether the call's simulated time falls within a given period before the demo started. For
+// example, isInPastPeriod(9*time.Hour, time.Hour) is true from nine to eight hours before the demo started.
 func (c *ProgramCall) isInPastPeriod(ago, length time.Duration) bool {
 	return c.timeBeforeDemoStart() <= ago && c.timeBeforeDemoStart() > ago-length
 }

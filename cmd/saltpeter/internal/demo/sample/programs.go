@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// programs holds the simulated programs by name. They come first in the PATH of every job, including the user's own
-// jobs. So their names are made up, to avoid hiding real programs. Only salt-call has a real program's name.
+// programs holds the demo's simulated programs by name. They come first in the PATH of every job, even a job that the
+// user adds. To avoid shadowing real programs, all names except salt-call are made up.
 var programs = map[string]func(*ProgramCall) ProgramResult{
 	"bill-customers":    successfulProgram(3*time.Minute, "%d invoices created and sent", 180, 260),
 	"compress-logs":     successfulProgram(12*time.Second, "%d log files compressed", 14, 40),
@@ -40,8 +40,8 @@ var programs = map[string]func(*ProgramCall) ProgramResult{
 	"write-sitemap":        successfulProgram(50*time.Second, "%d URLs written to sitemap.xml", 182000, 183000),
 }
 
-// successfulProgram returns a simulated program that succeeds after about the given duration. The program prints
-// one line: format, filled in with a random number from low to high.
+// successfulProgram returns a simulated program that prints one line and succeeds after about the given duration. The
+// line is fmt.Sprintf(format, n), where n is a random number between low and high.
 func successfulProgram(usual time.Duration, format string, low, high int) func(*ProgramCall) ProgramResult {
 	return func(c *ProgramCall) ProgramResult {
 		return c.succeed(usual, fmt.Sprintf(format, c.randomBetween(low, high)))
@@ -80,7 +80,7 @@ func simulateCoreDumpCleanup(c *ProgramCall) ProgramResult {
 }
 
 // simulateBackupCopy simulates copying a directory to the backup storage, which only one job can use at a time. The
-// backup-warehouse job copies for so long that the demo shows backup-uploads waiting for its turn.
+// copy is slow on purpose, so that the demo shows the "backup-uploads" job waiting for the "backup-warehouse" job.
 func simulateBackupCopy(c *ProgramCall) ProgramResult {
 	if c.firstArg() == "/srv/uploads" {
 		return c.succeed(35*time.Minute, progressLines("%d of %d GB copied", 10, c.randomBetween(310, 320))...)

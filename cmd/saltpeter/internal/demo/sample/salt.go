@@ -62,8 +62,8 @@ func driftedStates(c *ProgramCall) []saltStateResult {
 	return []saltStateResult{drifted}
 }
 
-// appliedStates returns the Salt states that a real run of state.apply, as opposed to a dry run, changes or fails to
-// apply.
+// appliedStates returns the Salt states that change or fail in a simulated call of state.apply. It is not used for dry
+// runs.
 func appliedStates(c *ProgramCall) (states []saltStateResult) {
 	if c.isDiskFull() {
 		return []saltStateResult{{
