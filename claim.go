@@ -53,8 +53,8 @@ const (
 	ClaimRun ClaimOutcome = iota + 1
 	// ClaimSkipped means that the scheduled time gets no run, and is recorded as skipped.
 	ClaimSkipped
-	// ClaimDecided means that the claim came too late: the job has already moved past that scheduled time. No run is
-	// created, and the history does not show whether the job ran or was skipped at that time.
+	// ClaimDecided means that the request to start a run came too late, so no run is created. The scheduled time was
+	// already handled earlier, but the history does not show whether the job ran or was skipped.
 	ClaimDecided
 	// ClaimStale means that the claim is based on an outdated job definition. The caller must recompute the job's
 	// schedule.

@@ -283,8 +283,8 @@ const (
 )
 
 // WrapperSearchPaths returns the two paths at which to look for a job's wrapper binary. The first is always
-// configuredPath. WrapperPath and PackagedWrapperPath are fallbacks for each other. Any other path has no fallback, and
-// is returned twice.
+// configuredPath. If that is one of the two standard locations, the second is the other standard location. For a custom
+// path, both results are the same.
 func WrapperSearchPaths(configuredPath string) (first, second string) {
 	switch configuredPath {
 	case WrapperPath:

@@ -43,7 +43,8 @@ type MachineLimit struct {
 	Share    Share `json:"share,omitempty"`
 }
 
-// Reached reports whether n out of a run's total machines are enough to reach the limit.
+// Reached reports whether n machines are enough to reach the limit. The total argument is the number of machines in the
+// run.
 func (l MachineLimit) Reached(n, total int) bool {
 	if n <= 0 {
 		return false

@@ -157,8 +157,8 @@ func (s *CommandSpec) StartTimeout() time.Duration {
 	return MaxExecWithin
 }
 
-// ResumeRequest is a wrapper's request to continue its work on a run after reconnecting. The wrapper identifies itself
-// to a node with a secret. That node sets Nonce to the hash of the secret.
+// ResumeRequest is a wrapper's request to continue a run after reconnecting. The wrapper proves its identity by sending
+// a secret. The node that receives the secret stores its hash in Nonce.
 type ResumeRequest struct {
 	Ref   TargetRef `cbor:"1,keyasint"`
 	Nonce Nonce     `cbor:"2,keyasint"`

@@ -62,8 +62,9 @@ func ExitCodeText(code, signal int) string {
 	return fmt.Sprintf("exit code %d", code)
 }
 
-// FailureText returns the text to show for a machine's failure. This is normally the given error message. If the
-// command itself failed, the exit code is added when the message is empty or when the code suggests a signal.
+// FailureText returns the text to show for a machine's failure, which is normally just the given message. If the
+// command itself failed, the text includes the exit code in two cases: the message is empty, or the code suggests that
+// a signal killed the command.
 func FailureText(state string, code int, message string) string {
 	switch {
 	case state != saltpeter.Failed.String():

@@ -147,8 +147,8 @@ type Job struct {
 	Written json.RawMessage `json:"written,omitempty"`
 }
 
-// StartInMaintenance returns the entry of j.StartsInMaintenance for the given time, or nil if there is none. An entry
-// means that the job is due then, but some of its machines will be in maintenance.
+// StartInMaintenance returns the job's upcoming start at the given time, if some of the job's machines will be in
+// maintenance then. Otherwise it returns nil. It searches only j.StartsInMaintenance.
 func (j *Job) StartInMaintenance(at Time) *Planned {
 	for i := range j.StartsInMaintenance {
 		if j.StartsInMaintenance[i].At == at {

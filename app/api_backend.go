@@ -132,8 +132,9 @@ func (b apiBackend) startRun(ctx context.Context, actor saltpeter.Actor, cmd fsm
 	return nil, saltpeter.Errorf(saltpeter.CodeNotFound, "run %s is no longer in the history", result.RunID)
 }
 
-// checkLauncherAvailable returns an error if this node has no way to launch a manual run, for example because there is
-// no Salt master. Without this check, the run would wait in vain. Scheduled runs are skipped instead.
+// checkLauncherAvailable returns an error if this node can't launch a manual run, for example because there is no Salt
+// master. The error tells the user right away, instead of leaving the run waiting. Scheduled runs don't need this
+// check, because they are skipped in that situation.
 func (b apiBackend) checkLauncherAvailable(ctx context.Context, req *saltpeter.StartRequest) error {
 	if b.launcherFor(b.state.View().Settings()) != nil {
 		return nil
@@ -173,8 +174,10 @@ func (b apiBackend) Kill(ctx context.Context, actor saltpeter.Actor, run uint64,
 	return result.Ended + result.Pending, err
 }
 
-// countKilledTargets returns on how many of the given machines a run was killed. An empty list means all machines.
-// wasKilled is true if the count is positive, or if the list is empty and the run as a whole was killed.
+// countKilledTargets counts the machines on which the run was killed. It checks only the given machines, or all
+// machines if the list is empty.
+//
+// wasKilled is true if the count is positive. With an empty list, it is also true if the run itself was killed.
 func countKilledTargets(view *fsm.View, run uint64, machines []string) (count int, wasKilled bool) {
 	allMachines := len(machines) == 0
 	view.TargetsOf(run, 0, func(t saltpeter.Target) bool {

@@ -153,9 +153,9 @@ func (p addressApprovalPoll) rejectionReason() string {
 	return ""
 }
 
-// findCommitLostByMajority checks whether a majority of the voters still have the last committed log entry. It returns
-// the highest commit index that any voter reported. missing is true if no majority has that entry, which means that
-// some voters are running on old copies of their data.
+// findCommitLostByMajority checks whether the last committed log entry has been lost. It returns the highest commit
+// index that any voter reported, and true if a majority of the voters no longer have that entry. This happens when
+// voters are running on old copies of their data.
 func (p addressApprovalPoll) findCommitLostByMajority(ownLastIndex uint64) (commitIndex uint64, missing bool) {
 	for _, resp := range p.responses {
 		commitIndex = max(commitIndex, resp.Commit)

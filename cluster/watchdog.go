@@ -156,8 +156,8 @@ func (m *stuckCallMonitor) trackCall() func() {
 	}
 }
 
-// isStuck reports whether a call is in progress even though none has finished since the previous check. *lastFinished
-// holds the number of finished calls at that check, and isStuck updates it.
+// isStuck reports whether a call is in progress and no call has finished since the previous check. It uses
+// *lastFinished to remember the number of finished calls between checks.
 func (m *stuckCallMonitor) isStuck(lastFinished *uint64) bool {
 	finished := m.finished.Load()
 	same := finished == *lastFinished

@@ -179,8 +179,8 @@ func (s *scheduleReader) readExcludedDays() string {
 // maxCalendarsInHint is the maximum number of calendar names that a hint lists.
 const maxCalendarsInHint = 20
 
-// calendarHintSuffix returns the end of the hint for an invalid item in a job's "except" list. It suggests calendar
-// names, as in ", or a calendar: holidays, freeze".
+// calendarHintSuffix returns text that suggests calendar names, such as ", or a calendar: holidays, freeze". The caller
+// appends it to the hint for an invalid item in a job's "except" list.
 func (s *scheduleReader) calendarHintSuffix(text string) string {
 	if suggestion := didYouMeanIfFewNames(s.mapReader.problemReport, text, s.calendars); suggestion != "" {
 		return "; " + suggestion

@@ -110,8 +110,8 @@ var missingKeyEffects = map[string]string{
 	"batch_size":        "the job starts on all its machines at once",
 }
 
-// nextJobKeySynonyms maps keys from other schedulers to the closest Saltpeter key. The keys work in opposite
-// directions: elsewhere, job A says "on_success: B", but in Saltpeter, job B says "after: A".
+// nextJobKeySynonyms maps the keys that other schedulers use for chaining jobs to the closest Saltpeter key. The
+// Saltpeter key goes on the other job. For example, "on_success: B" in job A becomes "after: A" in job B.
 var nextJobKeySynonyms = map[string]string{
 	"on_failure": "after_failure",
 	"onfailure":  "after_failure",

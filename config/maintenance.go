@@ -21,8 +21,8 @@ var maintenanceKeys = []string{"global", "machines", "groups", "jobs"}
 const (
 	// maxMaintenanceNames is the maximum number of machines, groups or jobs in one list of saltpeter_maintenance.
 	maxMaintenanceNames = 100_000
-	// maxMachinePositions limits how many file positions the loader records for a list of machine names. For a longer
-	// list, it records none.
+	// maxMachinePositions is the maximum length of a machine list for which the loader records where each name appears
+	// in the file. For a longer list, no positions are recorded.
 	maxMachinePositions = 1000
 )
 
@@ -97,8 +97,8 @@ func (m *maintenanceReader) readGlobal(r *mapReader) {
 	}
 }
 
-// reportGlobal adds a note to remind the user that global maintenance is on, if it is. If another section contradicts
-// this with "global: false", it adds a warning instead.
+// reportGlobal reminds the user when the configuration turns on global maintenance. The reminder is normally a note. It
+// becomes a warning if another section says "global: false".
 func (m *maintenanceReader) reportGlobal() {
 	if m.globalOn == nil {
 		return
@@ -113,8 +113,8 @@ func (m *maintenanceReader) reportGlobal() {
 		"nothing starts on any machine: global is true here, whatever %s:%d says", offPos.src.name, offPos.line)
 }
 
-// readNames reads a list of machine, group or job names from the given key. If a name is missing from the known set,
-// readNames reports unknownMessage as a warning.
+// readNames returns the machine, group or job names that are listed under the given key. For any name that is not in
+// the known map, it reports a warning with the text unknownMessage.
 func (m *maintenanceReader) readNames(
 	r *mapReader, key string, known map[string]bool, unknownMessage string,
 ) (out []string) {

@@ -24,8 +24,9 @@ type similarProblemCount struct {
 	summaryIndex int // index in problemReport.problems of the "N more problems" entry
 }
 
-// suppressExcessProblem reports whether the caller should drop p, because the same YAML key already has
-// maxProblemsPerKey similar problems. It counts the dropped problems in a single "N more problems" entry of the report.
+// suppressExcessProblem reports whether the caller should drop the given problem. A report keeps at most
+// maxProblemsPerKey similar problems for each YAML key. This method summarizes the rest in a single "N more problems"
+// entry.
 func (r *problemReport) suppressExcessProblem(p saltpeter.Problem) bool {
 	if p.Path == "" {
 		return false // the problem is not at a YAML key

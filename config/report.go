@@ -160,8 +160,8 @@ const maxSuggestionCandidates = 200
 
 // didYouMeanIfFewNames is like didYouMean, but returns "" if there are too many known names to search quickly.
 //
-// Use it while reading a job. didYouMean only limits the work per report, and there may be thousands of jobs, each with
-// its own report.
+// Use it when parsing a job. Each job has its own problemReport, so didYouMean's per-report limit on work is not enough
+// when there are thousands of jobs.
 func didYouMeanIfFewNames[V any](r *problemReport, name string, known map[string]V) string {
 	if len(known) > maxSuggestionCandidates {
 		return ""

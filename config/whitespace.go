@@ -102,8 +102,8 @@ func normalizeYAMLLine(line string) string {
 	return line
 }
 
-// applyNormalizedLine replaces line i with a version in which Unicode lookalikes have been converted to ASCII. It warns
-// about the first lookalike in the original line.
+// applyNormalizedLine replaces line i with the given normalized text. It also warns that the original line has a
+// Unicode character that only looks like ASCII. The warning points at the first such character.
 func (s *sourceFile) applyNormalizedLine(i int, normalized string, original *sourceFile, rep *problemReport) {
 	offset, found := findLookalikeChar(original.lines[i])
 

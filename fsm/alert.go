@@ -14,8 +14,8 @@ import (
 // Alerts are decided from the replicated state alone. Users are therefore notified of each change exactly once,
 // whichever node is the leader.
 
-// minAlertEvents is how many recent notifications are kept when the list of them is trimmed. Trimming happens when the
-// list reaches twice this length. The list is for display, and holds both alerts and notifications with job output.
+// minAlertEvents is how many recent notifications are kept for display. They include both alerts and notifications with
+// job output. When the list grows to twice this length, it is trimmed back to this length.
 const minAlertEvents = 100
 
 // updateJobAlertLegacy raises the job's alert if the run failed, and ends the alert if the run succeeded. Clusters with
@@ -66,10 +66,9 @@ func (a *applier) recordFailureAndAlert(j *job, r *run, alreadyFailed bool, even
 	a.raiseAlertForFailureAt(j, saltpeter.AlertFailed, event, failedMillis)
 }
 
-// firstFailureMillis returns when the first attempt of r ended. It returns the sentinel anyTime if that time is
-// unknown.
+// firstFailureMillis returns the time at which the first attempt of the run r ended, or anyTime if that is unknown.
 //
-// An alert is raised only after the last retry, but it treats the first attempt as the time of the failure. That way,
+// Alerts use this as the time of the failure, even though they are raised only after the last retry. That way,
 // maintenance that begins between two attempts doesn't suppress the alert.
 func (s *state) firstFailureMillis(r *run) int64 {
 	// Clusters that haven't activated Rules5 ignore when the failure happened.
@@ -82,8 +81,9 @@ func (s *state) firstFailureMillis(r *run) int64 {
 	return anyTime
 }
 
-// anyTime is a placeholder for the time of a failure. Pass it to make any active maintenance suppress the alert. This
-// works because maintenance covers the failures after it begins, and anyTime is later than every real time.
+// anyTime is a placeholder for the time of a failure. With it, maintenance suppresses the failure's alert no matter
+// when the maintenance began. The value is later than every real time, because maintenance normally doesn't cover
+// earlier failures.
 const anyTime = math.MaxInt64
 
 // runFailed reports whether r counts as a failure of its job. A run that a user killed does not count, and neither does
@@ -103,8 +103,8 @@ func runFailed(r *run) bool {
 	}
 }
 
-// failedOnlyUnderMaintenance reports whether every machine that failed in the run is under maintenance at nowMillis.
-// Maintenance that began after failedMillis doesn't count.
+// failedOnlyUnderMaintenance reports whether all of the run's failed machines are under maintenance. The maintenance
+// must have begun by the time of the failure (failedMillis), and must still be active at nowMillis.
 func (s *state) failedOnlyUnderMaintenance(r *run, failedMillis, nowMillis int64) bool {
 	// The loop below sees only r's own machines, so give up if others failed in an earlier attempt.
 	allAttempts := r.CumulativeCounts()
@@ -129,8 +129,8 @@ func (s *state) failedOnlyUnderMaintenance(r *run, failedMillis, nowMillis int64
 	return anyFailed
 }
 
-// maxMissedStartsPerSkip caps how much a job's count of consecutive failures can grow at once. One Skip record can
-// cover many missed starts, and each of them counts as a failure.
+// maxMissedStartsPerSkip limits how much one Skip record can add to a job's count of consecutive failures. A single
+// record can stand for many missed runs, and each missed run counts as a failure.
 const maxMissedStartsPerSkip = 1 << 20
 
 // alertOnMissedStart treats a missed start as a failure of j: it extends j's failure streak and raises an alert. It

@@ -114,8 +114,9 @@ func (s *state) countRevokedTokens() int {
 	return n
 }
 
-// pruneRevokedTokens deletes the token with the oldest revocation if more than maxRevokedTokens tokens are revoked. The
-// justRevoked argument is the hash of a token that must be kept, because its revoke command may be repeated.
+// pruneRevokedTokens keeps the number of revoked tokens within maxRevokedTokens by deleting the one that was revoked
+// first. It never deletes the token with the hash justRevoked, because the command that revoked that token may be
+// repeated.
 func (s *state) pruneRevokedTokens(justRevoked saltpeter.Digest) {
 	if s.countRevokedTokens() <= maxRevokedTokens {
 		return

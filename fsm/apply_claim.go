@@ -85,8 +85,9 @@ func (a *applier) applyClaim(claim *saltpeter.Claim) saltpeter.ClaimResult {
 	return saltpeter.ClaimResult{Outcome: saltpeter.ClaimRun, Run: r.Num, RunID: r.ID}
 }
 
-// ticksCoveredByClaim returns how many scheduled times (ticks) the given claim covers, and the last of those times. A
-// request to start a run covers exactly one. A request to skip can cover several.
+// ticksCoveredByClaim returns the last scheduled time that the given claim covers, and how many scheduled times it
+// covers in all. A claim is the leader's request to run or skip a job. Only a request to skip can cover more than one
+// time.
 func (s *state) ticksCoveredByClaim(claim *saltpeter.Claim) (lastTick int64, count uint64) {
 	if !s.isLeaderSuppliedSkipReason(claim.Skip) {
 		return claim.Tick, 1
@@ -97,8 +98,8 @@ func (s *state) ticksCoveredByClaim(claim *saltpeter.Claim) (lastTick int64, cou
 	return lastTick, min(count, maxCount)
 }
 
-// previousClaimResult looks up whether the job was already run or skipped for a scheduled time, which the tick argument
-// gives. If that is still undecided, it returns false.
+// previousClaimResult looks up whether the job was already run or skipped at one of its scheduled times. The tick
+// argument is that time, in Unix seconds. The second result is false if no decision has been made yet.
 func (s *state) previousClaimResult(j *job, tick int64) (result saltpeter.ClaimResult, decided bool) {
 	if tick <= 0 { // not a valid tick, so it must never get a run
 		return saltpeter.ClaimResult{Outcome: saltpeter.ClaimDecided}, true
@@ -131,8 +132,9 @@ func isMissedStart(reason saltpeter.SkipReason) bool {
 	return reason == saltpeter.SkipMissed || reason == saltpeter.SkipNoLauncher
 }
 
-// checkScheduledRunCanStart returns the zero Skip if a scheduled run of j can start. Otherwise it returns the reason
-// for skipping the run. The decision covers all scheduled times from claim.Tick through lastTick.
+// checkScheduledRunCanStart decides whether the job's scheduled run must be skipped. It returns the reason for
+// skipping, or the zero Skip if the run can start. One decision applies to all scheduled times from claim.Tick through
+// lastTick.
 func (a *applier) checkScheduledRunCanStart(
 	j *job, def *saltpeter.Job, claim *saltpeter.Claim, lastTick int64,
 ) saltpeter.Skip {
@@ -187,9 +189,9 @@ func (s *state) isInShadowMode(group string) bool {
 	return s.rulesActive(CodeRules2) && s.revision.Settings.IsGroupInShadowMode(group)
 }
 
-// overlapCountsAsMissedStart reports whether an overlap with an earlier run is the scheduler's fault, so that the
-// skipped start should be recorded as "missed". This happens when a late scheduler submits several overdue starts at
-// once.
+// overlapCountsAsMissedStart decides how to record a start that was skipped because an earlier run was still active. It
+// returns true if the overlap is the scheduler's fault, in which case the start is recorded as "missed". A late
+// scheduler causes such overlaps by submitting several overdue starts at once.
 func (a *applier) overlapCountsAsMissedStart(j *job, claim *saltpeter.Claim, previousTick int64) bool {
 	if !a.s.rulesActive(CodeRules1) || !a.jobsWithBacklog[j.Name] {
 		return false
@@ -239,8 +241,8 @@ func (s *state) runForScheduledTime(j *job, tick int64) (found *run) {
 	return found
 }
 
-// apply rewinds the jobs' schedules to the time c.To. It affects only jobs that have already run or skipped a later
-// scheduled time.
+// apply rewinds the jobs' schedules to the time c.To. It leaves a job alone if the job's schedule has not advanced past
+// that time.
 func (c *PullMarks) apply(a *applier) any {
 	if refusal := a.checkLeaderTerm(); refusal != nil {
 		return refusal
@@ -266,8 +268,8 @@ func (c *PullMarks) apply(a *applier) any {
 	return Done{}
 }
 
-// rebuildFutureRunIndex recomputes j.futureTicks, the list of runs that were created before their scheduled time. The
-// list is normally empty.
+// rebuildFutureRunIndex recomputes j.futureTicks, which lists the job's runs that were created too early because a
+// clock was wrong. The list is normally empty.
 func (s *state) rebuildFutureRunIndex(j *job) {
 	// Such runs exist if a clock was wrongly ahead, and a PullMarks command later rewound the job's schedule.
 	j.futureTicks = nil

@@ -10,8 +10,8 @@ import "github.com/syscollective/saltpeter"
 // wrappers may still refer to them by number. The gap keeps new runs from reusing those numbers.
 const epochRunNumberGap = 1 << 32
 
-// apply abandons all work in progress after a restore or a recovery. The epoch numbers these events, so the command
-// does nothing if the cluster has already reached c.Epoch.
+// apply abandons all work in progress after a restore or a recovery. Each restore or recovery has a new, higher epoch
+// number. The command does nothing if the cluster has already reached c.Epoch.
 func (c *BeginEpoch) apply(a *applier) any {
 	s := a.s
 	if c.Epoch <= s.Epoch {

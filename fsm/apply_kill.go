@@ -100,9 +100,9 @@ func (a *applier) canKillFinishedRun(r *run, indexes []uint32) bool {
 // result. It stays true if the machine goes silent and is marked as lost.
 func (t *target) commandMayBeRunning() bool { return t.nonce != nil }
 
-// wasKilledByThisKillCommand reports whether the current Kill command ended the target before the target had permission
-// to start. Commands are compared by timestamp, so a retried Kill counts as the same command.
+// wasKilledByThisKillCommand reports whether the current Kill command killed t before t was allowed to start.
 func (a *applier) wasKilledByThisKillCommand(t *target) bool {
+	// Commands are compared by timestamp, so a retried Kill counts as the same command.
 	return t.State == saltpeter.Killed && t.GrantedMillis == 0 && t.EndedMillis == a.env.Millis
 }
 

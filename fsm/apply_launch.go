@@ -154,9 +154,10 @@ func (a *applier) targetSkipReason(t *target, runCancelReason string) string {
 	return ""
 }
 
-// skipTarget ends target i of the run without launching it. The target must be waiting. Its final state is normally
-// InMaintenance. If the run retries a failure on that machine, the state is NotStarted, so that the machine still
-// counts as failed.
+// skipTarget ends the run's i-th target without launching it. The target must still be waiting to launch.
+//
+// The target normally ends as InMaintenance. If the run is retrying a failure on that machine, the target ends as
+// NotStarted instead, so that the machine still counts as failed.
 func (a *applier) skipTarget(r *run, i uint32, reason string) {
 	r.AllSelected = false
 	state := a.s.stateForSkippedTarget(r, r.targetAt(i).machine.Value(), saltpeter.InMaintenance)

@@ -119,8 +119,8 @@ func (a *applier) applyWrapperUpdate(r *run, i uint32, update *saltpeter.Update)
 	}
 }
 
-// checkUpdateInSequence reports whether the update has the next expected sequence number for the i-th target. After a
-// gap in a target's numbers, it keeps returning false for that target until the current Report command ends.
+// checkUpdateInSequence reports whether the update has the sequence number that the run's i-th target expects next. If
+// an update skips a number, all further updates for that target in the same Report command are rejected too.
 func (a *applier) checkUpdateInSequence(r *run, i uint32, update *saltpeter.Update) bool {
 	ref := saltpeter.TargetRef{Run: r.Num, Target: i}
 	next := r.targetAt(i).NextSeq

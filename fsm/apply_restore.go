@@ -213,8 +213,8 @@ func (a *applier) linkRestoredRunsToOutput(restored, old *state) (usedKeys map[u
 	return usedKeys, missingBytes
 }
 
-// discardReplacedRuns cleans up the old state after a restore has replaced it. It deletes any output whose key is not
-// in usedKeys. It also adds the old state's unfinished runs to the list of changed runs.
+// discardReplacedRuns cleans up the old state after a backup has been restored. It deletes the old state's output,
+// except for the keys in usedKeys. It also marks the old state's unfinished runs as changed.
 func (a *applier) discardReplacedRuns(old *state, usedKeys map[uint64]bool) {
 	old.runs.Scan(func(r *run) bool {
 		a.effects.reportProgress()

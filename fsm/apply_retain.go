@@ -169,8 +169,8 @@ func (v *View) RetentionDue(nowMillis int64, proposal *Retain) bool {
 	return clockWentBack || elapsed >= maxRetentionClockStepMillis
 }
 
-// advanceRetentionClock moves the retention clock toward nowMillis, by a limited amount per call. That clock decides
-// when runs are old enough to delete. The result is the time to measure ages against, and is never later than
+// advanceRetentionClock updates and returns the time that is used to decide which runs are old enough to delete. That
+// time follows nowMillis, but each call moves it only by a limited amount. The returned time is never later than
 // nowMillis.
 func (s *state) advanceRetentionClock(nowMillis int64, clockSuspect bool) int64 {
 	// The clock stands still if the system time may be wrong, or if the previous round left work unfinished.

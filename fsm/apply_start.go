@@ -55,11 +55,11 @@ func (c *RefuseLock) apply(a *applier) any {
 	return Done{}
 }
 
-// DecidedGrant handles a wrapper's request to start its command, if that is possible without a new Raft log entry. The
-// caller must first wait for a Raft barrier, so that the view is up to date.
+// DecidedGrant tries to decide whether a wrapper may start its command, without writing to the Raft log. The caller
+// must first wait for a Raft barrier, so that the view is up to date.
 //
-// If decided is true, the result is the same as that of a StartTarget command. If it is false, the caller must propose
-// a StartTarget or RefuseLock command.
+// On success, it returns true and the answer that a StartTarget command would give. If it returns false, the caller
+// must propose a StartTarget or RefuseLock command.
 func (v *View) DecidedGrant(
 	ref saltpeter.TargetRef, wrapper *saltpeter.WrapperInfo, nonce saltpeter.Nonce,
 ) (result GrantResult, decided bool) {
@@ -120,8 +120,8 @@ func (a *applier) grantCommandStart(r *run, req *saltpeter.GrantRequest) GrantRe
 	return GrantResult{Granted: true}
 }
 
-// responseToStartRequest answers a wrapper's late or repeated request to start t's command. It changes no state. Call
-// it only if t has ended or was already given permission to start.
+// responseToStartRequest returns the response for a wrapper that asks to start t's command too late, or asks a second
+// time. It changes no state. Call it only if t has ended or has already been allowed to start.
 func (t *target) responseToStartRequest(nonce saltpeter.Nonce) GrantResult {
 	isGrantHolder := t.nonce != nil && *t.nonce == nonce && !nonce.IsWrapperless()
 	switch {
@@ -148,8 +148,8 @@ func (a *applier) flagDuplicateMachineID(r *run, i uint32, wrapper *saltpeter.Wr
 	}
 }
 
-// isDuplicateMachineID reports whether two hosts are using the same machine ID. It compares the given wrapper's host
-// with the host that was allowed to run t's command. It returns false if t is already flagged as a duplicate.
+// isDuplicateMachineID reports whether the given wrapper is on a second host that uses t's machine ID. The first host
+// is the one that was allowed to run the command. It returns false if a duplicate has already been recorded for t.
 func (t *target) isDuplicateMachineID(wrapper *saltpeter.WrapperInfo) bool {
 	wasGranted := t.GrantedMillis != 0
 	if !wasGranted || t.hasFlag(flagTwoHosts) {

@@ -166,9 +166,8 @@ func commandMayHaveRun(lastState saltpeter.TargetState) bool {
 	return lastState == saltpeter.Granted || lastState == saltpeter.Started
 }
 
-// canInferWrapperlessResult reports whether the leader may mark t as timed out or killed without hearing from the
-// machine. The leader may do so only if Salt runs the command without a wrapper, because then no wrapper can report the
-// result.
+// canInferWrapperlessResult reports whether the leader may mark the target as timed out or killed without a report from
+// the machine. This is allowed only for a command that has no wrapper to send such a report.
 func canInferWrapperlessResult(t *target, newState saltpeter.TargetState) bool {
 	if t.nonce == nil || !t.nonce.IsWrapperless() {
 		return false
@@ -230,8 +229,8 @@ func (a *applier) emitEventIfTargetEnded(r *run, i uint32) {
 	}
 }
 
-// emitMachineResultEvent appends the result of the run's i-th machine to the change feed. Set replacesAssumed if this
-// is the real result for a machine whose result the leader had only assumed.
+// emitMachineResultEvent appends the result of the run's i-th machine to the change feed. Set replacesAssumed if the
+// leader had earlier guessed the machine's result, and the real result has now arrived.
 func (a *applier) emitMachineResultEvent(r *run, i uint32, replacesAssumed bool) {
 	t := r.targetAt(i)
 	a.emitTargetEvent(r, i, saltpeter.Event{

@@ -15,8 +15,8 @@ import (
 // so, r.Attempt.Instead lists the failed machines.
 func (r *run) replacesFailedMachines() bool { return r.Attempt != nil && len(r.Attempt.Instead) > 0 }
 
-// requestedMachines returns the machines that were named when r was created, if any. For a retry, it returns the
-// machines that failed, even if the retry runs on different ones.
+// requestedMachines returns the machines that were explicitly requested for the run, if any. A retry may substitute
+// other machines for those that failed. In that case, the result lists the failed machines, not the substitutes.
 func (r *run) requestedMachines() []string {
 	if r.replacesFailedMachines() {
 		return r.Attempt.Instead
@@ -60,8 +60,8 @@ const (
 	// penaltyUnreachable makes a retry avoid machines that were lost or unreachable. It is added to a machine's penalty
 	// once for each such attempt.
 	penaltyUnreachable = 1000
-	// penaltyNeverPick marks a machine that a retry must not pick. Any negative total excludes a machine, and this
-	// value is so low that adding other penalties can't make the total positive.
+	// penaltyNeverPick is the penalty for a machine that a retry must not use. A machine is excluded if its total
+	// penalty is negative. This value is low enough to keep the total negative after other penalties are added.
 	penaltyNeverPick = -1 << 40
 )
 

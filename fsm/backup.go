@@ -120,8 +120,8 @@ func backUpTargetOutput(w *backup.Writer, r *run, i uint32, read frameReader) er
 	return backUpFrames(w, r, outlog.Key{Run: r.outputStoreKey(), Target: i}, t.NextSeq, read)
 }
 
-// backUpFrames copies the output with the given key into the backup. It leaves out the output from sequence number
-// endSeq on, which was written after the backup began.
+// backUpFrames copies the output with the given key into the backup. It stops before sequence number endSeq, because
+// the remaining output was written after the backup began.
 func backUpFrames(w *backup.Writer, r *run, key outlog.Key, endSeq uint64, read frameReader) error {
 	var writeErr error
 	err := read(key, func(f outlog.Frame) bool {

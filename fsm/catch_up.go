@@ -68,8 +68,8 @@ type CatchUp struct {
 // Code implements [Command].
 func (*CatchUp) Code() Code { return CodeCatchUp }
 
-// apply runs the job on machines that were unreachable at the scheduled time. It uses only those machines in c.Machines
-// that still need to run the job and can start it now.
+// apply starts a late run of the job on the machines in c.Machines, which were unreachable at the scheduled time. It
+// leaves out any machine that no longer needs the run or can't start it now.
 func (c *CatchUp) apply(a *applier) any {
 	if refusal := a.checkLeaderTerm(); refusal != nil {
 		return refusal
@@ -183,10 +183,10 @@ func (a *applier) updateCatchUpMachines(j *job, r *run) {
 	}
 }
 
-// planCatchUpForUnreachable records which machines were unreachable in the run r, so that the job can run on them when
+// planCatchUpForUnreachable records which machines were unreachable during run r, so that the job can run on them when
 // they come back. The new list replaces any earlier list.
 //
-// If r is a retry, pass its first attempt as the scheduled argument. Otherwise pass r for both.
+// The scheduled argument is the run's first attempt. Unless r is a retry, that is r itself.
 func (s *state) planCatchUpForUnreachable(j *job, scheduled, r *run) {
 	s.clearCatchUpMachines(j.Name)
 	def := s.definitionByDigest(r.Digest).job
@@ -313,8 +313,8 @@ func (s *state) clearCatchUpMachines(job string) {
 	}
 }
 
-// failureLimitText is shown to users when a job reaches its stop_after_failures limit. It explains why the job won't
-// run later on the machines that were unreachable.
+// failureLimitText tells users why a job won't make up its missed run on machines that were unreachable: the job has
+// reached its stop_after_failures limit.
 const failureLimitText = "too many machines failed (stop_after_failures)"
 
 // endCatchUp makes j stop waiting for unreachable machines to come back, and records the reason. It does nothing if j
@@ -337,12 +337,12 @@ func (s *state) endAllCatchUps(reason string) {
 	}
 }
 
-// describeKill says who killed the run, as in "alice killed RUN_ID". Users see this text as the reason why a job will
-// not catch up on machines that were unreachable.
+// describeKill says who killed the run, as in "alice killed RUN_ID". The text explains to users why the job won't be
+// run later on the machines that were unreachable.
 func (r *run) describeKill() string { return r.KilledBy + " killed " + r.ID }
 
-// catchUpDeadline returns the time, in Unix milliseconds, until which machines that missed a run of j may still run it
-// late. The job's current catch_up setting determines the deadline. The result is 0 if there is no missed run.
+// catchUpDeadline returns the deadline for running the job on machines that missed one of its runs, in Unix
+// milliseconds. The deadline depends on the job's current catch_up setting. The result is 0 if there is no missed run.
 func (s *state) catchUpDeadline(j *job) int64 {
 	if j.CatchUp == nil || !j.Active {
 		return 0
@@ -402,9 +402,8 @@ func (s *state) isPartOfCatchUp(j *job, r *run) bool {
 	return isScheduledRun || isCatchUpRun
 }
 
-// hasPendingCatchUp reports whether a machine that missed the given scheduled run may still run the job late. If so,
-// the run must stay in the history. Users need the run to see which machines missed it, and to cancel the late start by
-// killing the run.
+// hasPendingCatchUp reports whether a machine missed the scheduled run r and may still run the job late. Such a run
+// must stay in the history. It shows users which machines were missed, and users can kill it to cancel the late start.
 func (s *state) hasPendingCatchUp(r *run, nowMillis int64) bool {
 	j, ok := s.jobs.Get(r.Job)
 	return ok && j.CatchUp != nil && j.CatchUp.Run == r.Num && s.killWouldEndCatchUp(r, nowMillis)

@@ -30,9 +30,8 @@ func (s *state) catchUpBlocksRetry(r *run) (found bool) {
 	return found
 }
 
-// hasFailedSiblingCatchUp reports whether the job is still failing on a machine that the retry r leaves out. This
-// happens when a machine misses the original run, and then fails in a separate run that makes up for it (a catch-up
-// run).
+// hasFailedSiblingCatchUp reports whether the job has an unresolved failure from a catch-up run, on a machine that is
+// not part of the retry r. A catch-up run executes the job late on machines that missed the original run.
 func (s *state) hasFailedSiblingCatchUp(r *run) (found bool) {
 	if r.retryNumber() == 0 {
 		return false
@@ -44,11 +43,10 @@ func (s *state) hasFailedSiblingCatchUp(r *run) (found bool) {
 	return found
 }
 
-// failedInSiblingCatchUp reports whether the failure happened in a sibling of r, which is a retry of a scheduled run. A
-// sibling is a late run for the machines that missed the same scheduled run.
+// failedInSiblingCatchUp reports whether r is a retry of a scheduled run, and the failure happened in a catch-up for
+// that same scheduled run. A catch-up runs the job late on machines that were unreachable.
 //
-// Such a failure remains open even if r succeeds. For example, web-1 is unreachable at the scheduled time, and then
-// fails in the late run. The retry leaves web-1 out, so its success says nothing about web-1.
+// Such a failure stays unresolved even if r succeeds, because the retry leaves those machines out.
 func (s *state) failedInSiblingCatchUp(failure openFailure, r *run) bool {
 	failedRun, ok := s.runs.Get(failure.LastRun)
 	if !ok || r.retryNumber() == 0 {

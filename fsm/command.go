@@ -427,8 +427,8 @@ type SetWindows struct {
 	Windows []saltpeter.Window `cbor:"1,keyasint,omitempty" since:"29,lists, wildcards and plans of maintenance"`
 }
 
-// MaintainFiles is the command that starts and ends the maintenance windows defined in the configuration files. On
-// lists the windows to start, and Off lists the windows to end.
+// MaintainFiles is the command that applies the maintenance windows from the configuration files. It starts the windows
+// in the On field, and ends those in the Off field.
 //
 // The command doesn't need a new revision of the configuration, so it works even while a file has errors.
 type MaintainFiles struct {

@@ -133,9 +133,8 @@ func appendEncodedTargets(b []byte, r *run, table *stringTable) []byte {
 	return b
 }
 
-// appendTargetsWithNewSymbols appends n encoded targets to b, and converts them to use a different string table. Each
-// target stores its machine as an index into such a table. The input refers to oldSymbols, and the output refers to
-// newTable.
+// appendTargetsWithNewSymbols appends n encoded targets to b. An encoded target stores its machine name as an index
+// into a string table. These indexes are converted from the old table (oldSymbols) to newTable.
 func appendTargetsWithNewSymbols(b, encoded []byte, n int, oldSymbols []hashedSymbol, newTable *stringTable) []byte {
 	// Only the first column, the hosts, refers to the string table.
 	var hostColumn column.Column

@@ -22,8 +22,8 @@ func (s *state) isFullRunOfJob(r *run) bool {
 	return meetsNumberOfTargets(s.definitionByDigest(r.Digest).job, machineCount)
 }
 
-// isRequestedAsFullRun reports whether the run was requested on enough machines to do the job's whole work. Unlike
-// isFullRunOfJob, it also counts requested machines that turn out to be unavailable.
+// isRequestedAsFullRun reports whether enough machines were requested for r to count as a complete run of its job.
+// Unlike isFullRunOfJob, it counts a requested machine even if that machine was unavailable.
 func (s *state) isRequestedAsFullRun(r *run) bool {
 	return s.isFullRunOfJob(r) || meetsNumberOfTargets(s.definitionByDigest(r.Digest).job, len(r.Machines))
 }

@@ -44,9 +44,9 @@ func (a *applier) checkWindowAccess(w *saltpeter.Window) *Refusal {
 	return a.checkScopeAccess(w.Scope, w.Name)
 }
 
-// checkScopeAccess checks that the requester may act on every job in a scope, such as a machine or a job group. A
-// requester may be limited to certain groups. For such a requester, a scope is rejected if it could include jobs of
-// other groups, now or in the future.
+// checkScopeAccess checks that the requester may act on every job in a scope, such as a machine or a job group. Some
+// requesters are limited to certain job groups. They can't use a scope that might ever include a job from another
+// group.
 func (a *applier) checkScopeAccess(scope saltpeter.Scope, name string) *Refusal {
 	if len(a.env.Groups) == 0 {
 		return nil

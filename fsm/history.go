@@ -59,8 +59,8 @@ type runPackingConfig struct {
 	eager bool
 }
 
-// unpackedRunWeight estimates the memory that a run takes, not counting its targets. The unit is the memory of one
-// target.
+// unpackedRunWeight estimates the fixed memory cost of a run, relative to the cost of one target. A run without any
+// targets takes about as much memory as this many targets.
 const unpackedRunWeight = 128
 
 // defaultRunPackingConfig returns the production settings for moving finished runs from memory to disk. The move begins

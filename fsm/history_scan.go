@@ -62,8 +62,8 @@ func (h *runHistory) scanBackward(
 	h.scanBackwardFiltered(maxNum, wantsBlock, wantsRow, anyEncodedRun, yield)
 }
 
-// scanBackwardFiltered is like scanBackward, but takes one more filter, wantsEncodedRun. This filter can reject a run
-// that has been read from disk, which saves decoding that run.
+// scanBackwardFiltered is like scanBackward, but takes one more filter, wantsEncodedRun. That filter is called after a
+// run is read from disk and before it is decoded. A rejected run is never decoded.
 func (h *runHistory) scanBackwardFiltered(
 	maxNum uint64,
 	wantsBlock func(*runBlock) bool,

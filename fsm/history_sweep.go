@@ -4,8 +4,8 @@ package fsm
 // A sweep is one pass over the runs in memory that packs those that are ready. It starts once enough runs have
 // finished. It then advances by a few blocks after each log entry, so that no single entry takes long.
 
-// maxSymbols is roughly how many strings a string table may hold before a new table is started. Runs that are stored on
-// disk share such a table for repeated strings, such as machine names.
+// maxSymbols is the approximate limit on the number of strings in a string table. When a table is full, a new one is
+// started. Runs on disk share these tables to avoid repeating strings such as machine names.
 const maxSymbols = 128 << 10
 
 // These constants estimate the relative cost of the steps that move finished runs to disk.
@@ -18,13 +18,15 @@ const (
 	workToMoveTarget = 8
 )
 
-// isFullyFinished reports whether the run has finished and its command is not known to be running anywhere. A finished
-// run can still have a running command if a machine was presumed lost and then reconnected. A fully finished run is
-// unlikely to change again.
+// isFullyFinished reports whether the run has finished and no machine is known to be still running its command. Such a
+// run is unlikely to change again.
+//
+// A run can finish before its command does: a machine may be declared lost, and later reconnect with the command still
+// running.
 func (r *run) isFullyFinished() bool { return r.State.Final() && r.Backs == 0 }
 
-// packSomeFinishedRuns moves some finished runs from memory to disk. It is called after each Raft log entry. The more
-// runs the entry added to the backlog, the more runs it moves.
+// packSomeFinishedRuns moves some finished runs from memory to disk. It is called after each Raft log entry is applied.
+// To keep up, it moves more runs after an entry that finished many runs.
 func (s *state) packSomeFinishedRuns() {
 	h := &s.runs
 
@@ -106,8 +108,7 @@ func (s *state) packNextRunBlock() (work int) {
 	return work + runsInBlock*workToPackRun
 }
 
-// nextRunsToSweep returns the next group of in-memory runs, starting at h.sweepCursor. The group ends before the first
-// run that belongs to a different block of the history.
+// nextRunsToSweep returns the in-memory runs of one history block, starting at h.sweepCursor.
 func (h *runHistory) nextRunsToSweep() (runs []*run) {
 	h.unpacked.Ascend(h.sweepCursor, func(num uint64, r *run) bool {
 		if len(runs) > 0 && h.firstRunNumberOfBlock(num) != h.firstRunNumberOfBlock(runs[0].Num) {

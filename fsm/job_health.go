@@ -74,8 +74,8 @@ func (a *applier) markJobHealthy(j *job, r *run, event saltpeter.Event) {
 	a.cancelJobRetries(j.Name, nothingToRetryText)
 }
 
-// markJobFailing sets the job's status from its newest failed run. If the given run caused one of the job's failures,
-// markJobFailing also raises an alert and triggers the on-failure jobs.
+// markJobFailing updates the job's status to reflect its newest failed run. If r is one of the reasons that the job is
+// failing, it also raises an alert and triggers the on-failure jobs.
 func (a *applier) markJobFailing(j *job, r *run, change outcomeChange, event saltpeter.Event) {
 	if newest := a.s.newestFailedRun(j.Name); newest != 0 {
 		j.StatusRun = newest
@@ -86,8 +86,8 @@ func (a *applier) markJobFailing(j *job, r *run, change outcomeChange, event sal
 	}
 }
 
-// updateStatusWithoutRecovery updates a job's status after a run that neither makes the job fail nor makes it recover.
-// For example, the job was already healthy, and the run succeeded on a few selected machines.
+// updateStatusWithoutRecovery updates a job's status after a run that counts as neither a failure nor a recovery. An
+// example is a successful run on a few machines of a job that was already healthy.
 func (a *applier) updateStatusWithoutRecovery(j *job, r *run, change outcomeChange, event saltpeter.Event) {
 	s := a.s
 	succeeded := r.State == saltpeter.RunOK

@@ -83,8 +83,8 @@ func (s *state) rebuildJobStats() {
 	}
 }
 
-// findLastSuccessAndDuration returns the time of the job's last success, and the duration of its last run on all
-// machines. It searches the job's recent runs, and returns 0 for a value that it can't find.
+// findLastSuccessAndDuration returns when the job last succeeded, and how long its last full run took. A full run is
+// one that covers all of the job's machines. A result is 0 if the job's recent history doesn't provide it.
 func (s *state) findLastSuccessAndDuration(j *job) (successMillis, durationMillis int64) {
 	// The last successful run is a candidate however old it is.
 	candidates := slices.Concat([]uint64{j.LastOK}, j.recentRunNumbers())

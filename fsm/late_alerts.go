@@ -11,8 +11,8 @@ import (
 // machine has no clock, so the leader polls LateRuns and proposes MarkLate for those runs. The state machine then
 // checks each run again, and raises a lateness alert. A job has at most one open alert.
 
-// stillRunningAlertText is the empty text that marks a lateness alert whose run is still running or awaits a retry. An
-// alert has a real text only if its run has finished.
+// stillRunningAlertText is the text of an alert about a late run that is still in progress or waiting for a retry. The
+// text is empty, which distinguishes this alert from one about a run that has finished late.
 const stillRunningAlertText = ""
 
 // MarkLate is the command that raises alerts for runs that have missed their job's finish_within deadline.
@@ -44,8 +44,8 @@ func (s *state) scheduledMillis(r *run) int64 {
 	return cmp.Or(r.dueSecond()*1000, r.ClaimedMillis)
 }
 
-// dueSecond returns the Unix time for which the run was scheduled, either by its job or by a user. It returns 0 if the
-// run was not scheduled.
+// dueSecond returns the Unix time at which the run was due to start. This time comes from the job's schedule, or from a
+// user who planned the run in advance. It is 0 for any other run.
 func (r *run) dueSecond() int64 { return cmp.Or(r.Tick, r.PlannedFor) }
 
 // needsLateAlert reports whether it is time to raise an alert about a late run. A run is late if it is still running or
@@ -79,8 +79,8 @@ func (s *state) latenessMillis(j *job, r *run, unixMillis int64) int64 {
 // lateAlertIntervalMillis is the minimum time between two alerts about a job that keeps running late.
 const lateAlertIntervalMillis = 3600 * 1000
 
-// withoutStaleLateAlert drops the job's alert if it is an old one about a different late run. This lets the late run r
-// raise a new alert. It returns a copy of j without the alert, or j itself if there is nothing to drop.
+// withoutStaleLateAlert makes room for an alert that the run r is late. If the job still has an old alert about another
+// late run, the method returns a copy of j without that alert. Otherwise it returns j unchanged.
 func (s *state) withoutStaleLateAlert(j *job, r *run, nowMillis int64) *job {
 	// In clusters that haven't activated Rules3, alerts never become stale.
 	alert := j.Alert

@@ -106,9 +106,8 @@ func (s *state) eachRunExpectingReports(nowMillis int64, visit func(*run)) {
 	})
 }
 
-// mayGetResultFromLostMachine reports whether the run may still get a result from a machine that was declared lost. A
-// result can still arrive if the machine's wrapper was running the command, and nobody has asked to kill the command
-// since.
+// mayGetResultFromLostMachine reports whether the run may still get a result from a machine that was declared lost.
+// That is possible if the machine's wrapper was running the command, unless a kill has been requested.
 func (r *run) mayGetResultFromLostMachine() bool {
 	if r.assumedCount == 0 {
 		return false

@@ -19,8 +19,8 @@ const (
 	maxIdempotencyKeys = 500_000
 	// maxActiveRunsLimit is the most active runs that one job may have.
 	maxActiveRunsLimit = 10_000
-	// minActiveRunsLimit is the lower bound for a job's limit on active runs. A job with more machines gets a lower
-	// limit, but never less than this.
+	// minActiveRunsLimit is how many active runs a job is always allowed to have, no matter how many machines it runs
+	// on. Jobs with few machines are allowed more; see activeRunLimit.
 	minActiveRunsLimit = 100
 )
 
@@ -60,8 +60,8 @@ func (s *state) updateHistoryLimits() {
 	s.limits.AllRuns = max(minAllRunsLimit, s.limits.Targets/targetsPerRun)
 }
 
-// maxInMemoryTargets returns how many targets may be held in memory, summed over all runs that must stay there. The
-// limit is the value of the history_targets setting, capped at one million.
+// maxInMemoryTargets returns the limit on the total number of targets in runs that can't be moved to disk yet. The
+// limit is the history_targets setting, capped at one million.
 func (s *state) maxInMemoryTargets() int {
 	// The cap keeps a long history from raising the limit. Clusters that haven't activated Rules4 have no cap.
 	if s.rulesActive(CodeRules4) {
@@ -74,9 +74,9 @@ func (s *state) maxInMemoryTargets() int {
 // limit only guards against faulty wrappers. A correct wrapper sends at most 1.5 times the job's output_limit.
 func MaxStoredOutput(job *saltpeter.Job) uint64 { return 3 * uint64(job.OutputLimit) }
 
-// maxStoredChunks returns the maximum number of output chunks to store per machine and run. The limit only guards
-// against faulty wrappers. A correct wrapper stays below it, because it sends no empty chunks and adds only a few when
-// it truncates output.
+// maxStoredChunks returns how many output chunks one machine may store during a run of the given job. The limit guards
+// against faulty wrappers. A correct wrapper never reaches it, because every chunk holds at least one byte, and
+// truncation adds only a few chunks.
 func maxStoredChunks(job *saltpeter.Job) uint64 { return 2*uint64(job.OutputLimit) + 1000 }
 
 // checkWindowLimit rejects new maintenance windows and pauses if their total number would exceed maxOpenWindows.

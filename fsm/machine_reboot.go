@@ -10,8 +10,8 @@ import "github.com/syscollective/saltpeter"
 // rebootExitCode is the exit code that is recorded for a command that a reboot interrupted.
 const rebootExitCode = 137
 
-// EndsRestarted reports whether all nodes support ending a run on a machine that has rebooted. Until they do, the
-// leader must not use the EndTargets command for that purpose.
+// EndsRestarted reports whether the leader may use the EndTargets command to end a run on a machine that has rebooted.
+// This is allowed only once all nodes support it.
 func (v *View) EndsRestarted() bool { return v.s.rulesActive(CodeRules3) }
 
 // Doubtful calls yield for each finished run that has an uncertain result, oldest first. A result is uncertain if the

@@ -62,8 +62,9 @@ func (a *applier) noRetryReason(j *job, r *run, retry *saltpeter.Retry) string {
 	return a.s.wordingForClusterVersion(noMachineToRetryText)
 }
 
-// describeLostMachines returns a text such as "web-1 and 2 more were lost". It covers the run r and its earlier
-// attempts. It returns "" if no machine was lost, or if r also has a retryable failure of another kind.
+// describeLostMachines names the machines that were lost during the given run or its earlier attempts, as in "web-1 and
+// 2 more were lost". It returns "" if there are none. It also returns "" if the run has other failures that can be
+// retried.
 func (s *state) describeLostMachines(r *run) string {
 	const retryLost = false
 	var names []string

@@ -17,8 +17,8 @@ const (
 	// maxRecentOutputEvents is how many output events the list of recent notifications normally keeps. Without this
 	// limit, the output of a frequent job would push all alerts out of the list.
 	maxRecentOutputEvents = 20
-	// maxPendingOutputEvents is the hard limit on output events in the list of recent notifications. It is higher than
-	// the normal limit, maxRecentOutputEvents, so that undelivered events stay visible for longer.
+	// maxPendingOutputEvents is the hard limit on output events in the list of recent notifications. The list normally
+	// keeps only maxRecentOutputEvents of them. It keeps more, up to this limit, if they have not been delivered yet.
 	maxPendingOutputEvents = 80
 )
 

@@ -69,8 +69,8 @@ func (s *state) eachOpenFailure(job string, yield func(openFailure) bool) {
 	})
 }
 
-// hasConfirmedFailure reports whether the given run caused an unresolved failure that counts against the job's health.
-// Pass anyRun to check all of the job's runs.
+// hasConfirmedFailure reports whether the given run left an unresolved failure that is confirmed. A confirmed failure
+// is one that affects the job's health. Pass anyRun as runNum to check all of the job's runs.
 func (s *state) hasConfirmedFailure(job string, runNum uint64) (found bool) {
 	s.eachOpenFailure(job, func(failure openFailure) bool {
 		isConfirmed := failure.ConfirmedRun != 0
@@ -128,8 +128,8 @@ func (s *state) clearMachineFailure(job, machine string, okRun uint64) {
 	}
 }
 
-// updateFailuresFromRun updates a job's unresolved failures after its run r has finished. A successful run clears them,
-// unless the run did only part of the job's work. The failures of a failed run now count against the job's health.
+// updateFailuresFromRun updates a job's unresolved failures after the run r has finished. If r succeeded and covered
+// the whole job, the failures are cleared. If r failed, its failures start to affect the job's health.
 func (s *state) updateFailuresFromRun(r *run) {
 	// Clusters that haven't activated Rules3 don't track failures.
 	if !s.rulesActive(CodeRules3) {
@@ -182,8 +182,9 @@ func (s *state) recordLaunchFailure(r *run, machine string) {
 	s.openFailures.Set(failure)
 }
 
-// clearFailuresAfterFullRun clears a job's recorded failures after r, a full run of that job, has succeeded. A
-// machine's failure is kept if r left that machine to another run.
+// clearFailuresAfterFullRun clears a job's recorded failures after the job has succeeded on its full set of machines. r
+// is the successful run. If r skipped a machine because another run was responsible for it, that machine's failure
+// stays on record.
 func (s *state) clearFailuresAfterFullRun(r *run) {
 	failures := s.openFailuresOf(r.Job)
 	if len(failures) == 0 {
@@ -208,7 +209,7 @@ func (s *state) clearFailuresAfterFullRun(r *run) {
 	}
 }
 
-// countFailuresAgainstHealth records that the failed machines of run r affect the job's health. It does nothing unless
+// countFailuresAgainstHealth marks each machine failure in run r as affecting the job's health. It does nothing unless
 // the run as a whole failed. It ignores unreachable machines if the job tolerates them.
 func (s *state) countFailuresAgainstHealth(r *run) {
 	if !runFailed(r) {
@@ -229,8 +230,7 @@ func (s *state) countFailuresAgainstHealth(r *run) {
 	}
 }
 
-// reassignFailuresToRetry updates the job's unresolved machine failures when a run is retried. Failures that refer to
-// failedRun are changed to refer to the new run.
+// reassignFailuresToRetry moves the unresolved failures of failedRun to the run that retries it.
 func (s *state) reassignFailuresToRetry(failedRun, retry *run) {
 	for _, failure := range s.openFailuresOf(failedRun.Job) {
 		// Clusters that haven't activated Rules5 leave a failure unchanged once a newer run is responsible for it.
@@ -247,8 +247,8 @@ func (s *state) reassignFailuresToRetry(failedRun, retry *run) {
 	}
 }
 
-// reassignFailuresToNewerRuns is called before the run r is retried. If r failed on a machine that a newer run of the
-// job is now using, the newer run takes over that failure, and the retry skips the machine.
+// reassignFailuresToNewerRuns keeps a retry of r off the machines where a newer run of the same job is active. If r
+// failed on such a machine, the newer run becomes responsible for that failure. Call it before retrying r.
 func (s *state) reassignFailuresToNewerRuns(r *run, def *saltpeter.Job) {
 	// Clusters that haven't activated Rules5 don't hand failures over.
 	if !s.rulesActive(CodeRules5) || def.AllowOverlap {
@@ -268,8 +268,8 @@ func (s *state) reassignFailuresToNewerRuns(r *run, def *saltpeter.Job) {
 }
 
 // stateForSkippedTarget returns the state to record when the run r skips a machine. This is normally the skipState
-// argument. If r is a retry and the machine was meant to fix the failure, the state is NotStarted, which counts as a
-// failure.
+// argument. However, skipping a machine that r was supposed to retry counts as a failure, so the result is then
+// NotStarted.
 func (s *state) stateForSkippedTarget(r *run, machine string, skipState saltpeter.TargetState) saltpeter.TargetState {
 	// A retry must not clear a failure merely by skipping the failed machine, or a machine that was to replace it.
 	// Clusters that haven't activated Rules5 allow that.
@@ -288,8 +288,8 @@ func (s *state) retriesFailureOn(r *run, machine string) bool {
 	return failure.LastRun == r.Num && failure.ConfirmedRun != 0
 }
 
-// isResponsibleForFailure reports whether the job has an unresolved failure on the target's machine, and that failure
-// belongs to the given run. A failure belongs to the newest run that failed on the machine.
+// isResponsibleForFailure reports whether the job has an unresolved failure on t's machine, and r is the newest run
+// that failed there.
 func (s *state) isResponsibleForFailure(r *run, t *target) bool {
 	// Clusters that haven't activated Rules3 don't track failures, so each run stays responsible for its own.
 	if !s.rulesActive(CodeRules3) {

@@ -26,9 +26,9 @@ func (b overlapBlocker) String() string {
 	return b.runID + " on " + b.machine
 }
 
-// findOverlapBlocker returns the active run that keeps j from starting on the given machines, or the zero value if
-// there is none. If no machines are given, it checks all of the job's machines. It disregards ignoredRun, which may be
-// nil.
+// findOverlapBlocker returns the active run that prevents job j from starting on the given machines. It returns the
+// zero value if nothing blocks the job. An empty machine list means all of the job's machines. ignoredRun, which may be
+// nil, never counts as a blocker.
 func (s *state) findOverlapBlocker(
 	j *job, def *saltpeter.Job, machines []string, ignoredRun *run, millis int64,
 ) overlapBlocker {
@@ -151,8 +151,8 @@ func (s *state) overlapScope(r *run) []string {
 	return s.overlapScopeOfRequest(s.definitionByDigest(r.Digest).job, &req)
 }
 
-// overlapScopeOfRequest returns the machines to check for overlap between a manual run and the job's other runs. These
-// are normally the machines in the request. An empty list means all machines.
+// overlapScopeOfRequest returns the machines on which a requested manual run must not overlap with other runs of the
+// job. These are normally the machines in the request. An empty list means all machines.
 func (s *state) overlapScopeOfRequest(def *saltpeter.Job, req *saltpeter.StartRequest) []string {
 	// A rerun on number_of_targets machines does the job's whole work. It conflicts on all machines, or else it could
 	// repeat the work that another run is doing elsewhere. Clusters that haven't activated Rules5 allow that.

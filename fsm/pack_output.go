@@ -120,12 +120,13 @@ func (r *run) hasOutputToPack() bool {
 	return r.numTargets() > 1 && r.storedBytes > 0 && r.PackedBytes == 0 && !r.OutputDropped
 }
 
-// RunsToPack returns the numbers of the runs whose output is waiting to be compacted, oldest first. It includes active
-// runs, because they may need compacting later.
+// RunsToPack returns the numbers of the runs whose output still has to be compacted. Unfinished runs are included,
+// because they may need compacting later.
 //
-// It scans backward, one page per call, over the run numbers from beforeNum-1 down to minNum. The limit argument is how
-// many runs to examine per page. For the first page, pass 0 as beforeNum. For each later page, pass the previous call's
-// next value, which is 0 when the scan is complete.
+// The results come in pages. The first page has the newest runs, but each page is sorted oldest first. The limit
+// argument is how many runs to examine per page. Runs with numbers below minNum are ignored.
+//
+// Pass 0 as beforeNum for the first page. To continue, pass the returned "next" value, which is 0 after the last page.
 func (v *View) RunsToPack(minNum, beforeNum uint64, limit int) (nums []uint64, next uint64) {
 	maxNum := beforeNum - 1 // if beforeNum is 0, this wraps around to the highest number
 	remaining := limit

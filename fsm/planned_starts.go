@@ -21,8 +21,8 @@ const (
 	// or canceled one is kept for a day, and counts toward the limit during that time.
 	maxPlannedStarts    = 10_000
 	maxPlanAheadSeconds = 366 * 24 * 3600
-	// onTimeMillis is the minimum grace period for a planned start that is late. It applies if the job's misfire_grace
-	// is shorter.
+	// onTimeMillis is how late a planned run may start and still count as on time. A job's misfire_grace setting can
+	// allow more time, but not less.
 	onTimeMillis = 2000
 )
 
@@ -138,8 +138,8 @@ func (c *StartPlanned) apply(a *applier) any {
 	return Done{}
 }
 
-// checkPlannedStartCanRun returns the reason to skip p, a manual start that was planned in advance and is now due. It
-// returns the zero Skip if p can run.
+// checkPlannedStartCanRun decides whether a job can run now, at a time that a user planned in advance. It returns the
+// zero Skip if the job can run. Otherwise the Skip says why not.
 func (a *applier) checkPlannedStartCanRun(j *job, p *plannedStart) saltpeter.Skip {
 	jobChanged := func(format string, args ...any) saltpeter.Skip {
 		return saltpeter.Skip{Reason: saltpeter.SkipChanged, Detail: fmt.Sprintf(format, args...)}
@@ -246,8 +246,8 @@ func (v *View) PlannedStarts(job string) []saltpeter.PlannedStart {
 	return list
 }
 
-// DuePlannedStarts returns the IDs of the planned starts that are due at nowMillis. It returns at most limit IDs. The
-// next result is the due time of the earliest start that was not returned, or 0 if there is none.
+// DuePlannedStarts returns the IDs of the planned starts that are due at nowMillis. The limit argument caps the number
+// of IDs. The second return value is when the earliest remaining start is due, or 0 if none remain.
 func (v *View) DuePlannedStarts(nowMillis int64, limit int) (due []string, next int64) {
 	return dueEntries(v.s.planned.pending, nowMillis, limit)
 }

@@ -66,8 +66,8 @@ func (a *applier) cancelPlannedStartsAfterRestore() {
 	}
 }
 
-// carryOverPlannedStarts copies the planned starts into the restored state s. The old argument is the state before the
-// restore. Without the copy, pending starts would vanish silently instead of being canceled with a notification.
+// carryOverPlannedStarts is part of restoring a backup. It copies the planned starts from the old state into the
+// restored state s. Pending starts can then be canceled with a notification, instead of vanishing silently.
 func (s *state) carryOverPlannedStarts(old *state) {
 	for _, p := range slices.All(old.planned.byID.Values()) {
 		if replaced, ok := s.planned.byID.Get(p.ID); ok {

@@ -18,8 +18,9 @@ func (s *state) replacesEarlierRuns(r *run) bool {
 	return s.definitionByDigest(r.Digest).job.Queue == saltpeter.QueueReplace && r.retryNumber() == 0
 }
 
-// replacesOnlyOnSharedMachines reports whether r kills earlier runs of its job only on the machines that r itself
-// needs. It is always false unless the job has "overlap: replace".
+// replacesOnlyOnSharedMachines applies to jobs with "overlap: replace", where a new run kills the earlier runs. It
+// reports whether the new run r kills them only on r's own machines, rather than everywhere. It returns false for all
+// other jobs.
 func (s *state) replacesOnlyOnSharedMachines(r *run) bool {
 	// Clusters that haven't activated Rules5 kill the commands on all machines.
 	return s.rulesActive(CodeRules5) && s.replacesEarlierRuns(r)
@@ -128,8 +129,10 @@ func (a *applier) describeMaintenanceConflict(r *run) string {
 	return ""
 }
 
-// killReplacedRunsAtCreation handles a new run r that replaces earlier runs. It kills the earlier runs on all of their
-// machines. This is legacy behavior: the function does nothing once the cluster has been upgraded to Rules5.
+// killReplacedRunsAtCreation is called when the run r is created. If r replaces earlier runs, it kills those runs on
+// all of their machines.
+//
+// This is legacy behavior. It does nothing once the cluster has been upgraded to Rules5.
 func (a *applier) killReplacedRunsAtCreation(r *run) {
 	if a.s.rulesActive(CodeRules5) || !a.s.replacesEarlierRuns(r) {
 		return
@@ -170,8 +173,10 @@ func (a *applier) killReplacedTargets(earlier *run, indexes []uint32, replacemen
 	a.finishRunIfDone(earlier)
 }
 
-// blocksReplacementOn reports whether a newer run that replaces r must still wait for r to be killed. It checks only
-// the given machines, or all machines if the list is empty.
+// blocksReplacementOn reports whether r is still being killed on any of the given machines. If so, the run that
+// replaces r must wait. An empty list means all machines.
+//
+// It also returns true if r has no targets yet.
 func (r *run) blocksReplacementOn(machines []string) bool {
 	if r.State == saltpeter.RunClaimed {
 		return true // r has no targets yet, so there is nothing to kill so far

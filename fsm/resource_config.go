@@ -28,9 +28,9 @@ func (a *applier) wakeAllWaitingRuns() {
 	})
 }
 
-// endRunsOfRemovedResources handles the runs of removed jobs. If such a run uses a resource that was also removed,
-// nothing limits its concurrency anymore, so its waiting targets are canceled. Call this method after
-// applyResourceChange.
+// endRunsOfRemovedResources cancels a run's waiting targets if both the run's job and one of its resources have been
+// removed from the configuration. Without the resource, nothing would limit how many of those targets start at once.
+// Call this method after applyResourceChange.
 func (a *applier) endRunsOfRemovedResources() {
 	// Clusters that haven't activated Rules5 let these runs continue.
 	if !a.s.rulesActive(CodeRules5) {

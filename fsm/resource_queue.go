@@ -162,9 +162,10 @@ func (s *state) eachRunQueuedForResource(resource, machine string, yield func(nu
 	})
 }
 
-// wakePerMachineResourceQueues tells the leader that r's resources may now be free on a machine, so that waiting runs
-// can launch. An empty machine name means all of r's machines. Call it after r has released a resource or stopped
-// waiting for one.
+// wakePerMachineResourceQueues prompts the leader to launch runs that are waiting for r's resources on the given
+// machine. An empty machine name means all of r's machines.
+//
+// Call it after r releases a resource or stops waiting for one.
 func (a *applier) wakePerMachineResourceQueues(r *run, machine string) {
 	for _, resource := range a.s.resourcesOf(r) {
 		a.usageChanged = true

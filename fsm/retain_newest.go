@@ -56,9 +56,10 @@ func (rt *retentionPass) enforceOutputLimit() (more bool) {
 	return rt.dropOldestOutput(canDrop)
 }
 
-// exemptNewestFailure protects the output of the newest failed run from deletion, because users are about to read it.
-// It may raise rt.outputLimit to make room. It returns the number of the run whose output the caller must keep, or 0 if
-// there is none.
+// exemptNewestFailure returns the number of the newest failed run that has output. The caller must keep that output,
+// because users are likely to read it soon. The method may raise rt.outputLimit to make room.
+//
+// It returns 0 if there is no such run, or if disk space is low.
 func (rt *retentionPass) exemptNewestFailure() (runNum uint64) {
 	failure := rt.s.newestFailedRunWithOutput()
 	isDiskLow := rt.s.DiskLimit.Node != "" // Node names a node whose disk is too small

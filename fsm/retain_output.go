@@ -5,11 +5,11 @@ import (
 	"slices"
 )
 
-// trimOutputToFairShares deletes the oldest output of each job that exceeds its fair share of the output limit. The
-// runs stay in the history. The result is true if work remains for another Retain command.
+// trimOutputToFairShares deletes the oldest output of jobs that use more than their share of the output limit. It
+// doesn't delete the runs themselves. It returns true if another Retain command is needed to finish.
 //
-// The exemptBytes callback returns how much a job may keep on top of its share. Each function in keepFuncs gets its own
-// pass over a job, and returns true to protect a run's output in that pass.
+// exemptBytes returns how many bytes a job may keep on top of its share. Each job is trimmed once per function in
+// keepFuncs. If that function returns true for a run, the run's output is kept in that pass.
 func (rt *retentionPass) trimOutputToFairShares(
 	exemptBytes func(*job) uint64, keepFuncs ...func(*run) bool,
 ) (more bool) {
@@ -54,9 +54,10 @@ func (rt *retentionPass) trimOutputToFairShares(
 
 func noExemptBytes(*job) uint64 { return 0 }
 
-// trimJobOutput deletes the output of a job's oldest runs until the job's output fits in maxBytes. It skips a run if
-// the keep function returns true, and stops early once the total output of all jobs is within its limit. It returns
-// true if another Retain command is needed to finish.
+// trimJobOutput deletes the output of the named job's oldest runs until at most maxBytes remain. It leaves a run alone
+// if keep(run) is true. It stops early once the cluster's total output is within the overall limit.
+//
+// It returns true if another Retain command is needed to finish the work.
 func (rt *retentionPass) trimJobOutput(name string, maxBytes uint64, keep func(*run) bool) (more bool) {
 	j := rt.s.mutableJob(name)
 

@@ -15,8 +15,9 @@ const (
 	// minRunAgeMillis is how long a finished run is safe from the history_age and history_runs settings. Only the
 	// cluster-wide size limits can delete it earlier.
 	minRunAgeMillis = 3600 * 1000
-	// minAssumedRunAgeMillis is how long a finished run is safe from the history_age and history_runs settings if one
-	// of its machines was lost. It is longer than minRunAgeMillis, because that machine's real result may still arrive.
+	// minAssumedRunAgeMillis replaces minRunAgeMillis for a finished run in which a machine never reported its result.
+	// The real result may still arrive, so the history_age and history_runs settings can't delete the run until it is
+	// this old.
 	minAssumedRunAgeMillis = 24 * 3600 * 1000
 )
 

@@ -113,8 +113,8 @@ func (a *applier) createRetryRun(j *job, def *saltpeter.Job, failed *run, machin
 	a.registerNewRun(j, retry)
 }
 
-// retryPostponementMillis is how long a retry is put off when it is due, but another run in progress may make it
-// unnecessary.
+// retryPostponementMillis is how long a retry is postponed while another run is in progress. That run may make the
+// retry unnecessary.
 const retryPostponementMillis = 30_000
 
 // postponeRetry reschedules the retry of r for retryPostponementMillis from now.
@@ -163,8 +163,8 @@ func (a *applier) retryCancelReason(j *job, def *saltpeter.Job, r *run, machines
 	}
 }
 
-// otherRunsHandledAllFailures reports whether other runs have already dealt with every machine that failed in r. Call
-// it only if r's list of machines to retry is empty.
+// otherRunsHandledAllFailures reports whether the given run needs no retry, because other runs have dealt with all of
+// its failed machines. Call it only after finding no machines to retry.
 func (s *state) otherRunsHandledAllFailures(r *run) bool {
 	switch r.State {
 	case saltpeter.RunFailed:

@@ -10,8 +10,9 @@ import (
 // machines. A retry's outcome includes the results of the earlier attempts, which it counts in Attempt.Before. So a
 // late result must also be passed on to the retries.
 
-// propagateLateResultToRetries corrects the counts and outcomes in the retries of run r. It is called when a machine
-// reports its result late. i is that machine's index in r, and oldState is the state that it had before the report.
+// propagateLateResultToRetries is called when a machine reports its result for run r late. It corrects the machine
+// counts and the outcome of each retry of r. i is the machine's index in r, and oldState is the machine's state before
+// the report.
 func (a *applier) propagateLateResultToRetries(r *run, i uint32, oldState saltpeter.TargetState) {
 	machine := r.targetAt(i).machine.Value()
 	newState := r.targetAt(i).State

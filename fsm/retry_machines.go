@@ -12,9 +12,9 @@ import (
 //   - The run is still responsible for the failure there (isResponsibleForFailure). It no longer is once a newer run
 //     has succeeded on the machine, has failed there too, or has taken the failure over (see open_failures.go).
 
-// partitionMachinesForRetry splits the machines of run r into those to retry and the rest. It returns the names of the
-// former, in the run's order, and the result counts of the rest. The counts include earlier attempts. Lost machines are
-// retried only if retryLost is true.
+// partitionMachinesForRetry returns the names of the run's machines that should be retried, in their original order.
+// Lost machines are included only if retryLost is true. The second result counts all other machines by outcome,
+// including those from earlier attempts.
 func (s *state) partitionMachinesForRetry(r *run, retryLost bool) (machines []string, others saltpeter.Counts) {
 	others = r.Attempt.Before
 	if r.State == saltpeter.RunLaunchFailed { // the run never got any targets
@@ -46,9 +46,8 @@ func (s *state) machinesToRetryAfterFailedLaunch(r *run) []string {
 	return slices.DeleteFunc(slices.Clone(r.Machines), isHandledByOtherRun)
 }
 
-// hasRetryableTargets reports whether the finished run r has anything to retry. anyRetryable is true if a target had a
-// retryable failure. anyLeftToRetry also requires that no newer run has fixed that failure or become responsible for
-// it.
+// hasRetryableTargets reports whether the finished run r has anything to retry. anyRetryable is true if any target had
+// a retryable failure. anyLeftToRetry is similar, but ignores a failure if a newer run has fixed it or taken it over.
 func (s *state) hasRetryableTargets(r *run, retryLost bool) (anyRetryable, anyLeftToRetry bool) {
 	for i := range r.numTargets() {
 		t := r.targetAt(i)

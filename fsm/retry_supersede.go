@@ -60,8 +60,8 @@ func (a *applier) cancelSupersededRetries(j *job, newer *run) {
 	}
 }
 
-// manualRunMaySupersedeRetry reports whether retrying r may become unnecessary because a newer manual run could do the
-// same work. That is undecided until the manual run's targets are known.
+// manualRunMaySupersedeRetry reports whether a newer manual run might make it unnecessary to retry r. It considers only
+// manual runs whose machines have not been selected yet.
 func (s *state) manualRunMaySupersedeRetry(r *run) (found bool) {
 	// Clusters that haven't activated Rules5 decide this as soon as the manual run is created.
 	if !s.rulesActive(CodeRules5) {
@@ -135,8 +135,8 @@ func supersededRetryMessage(newer *run) string {
 	return "another start came first: " + newer.ID
 }
 
-// cancelRetryOfLastRunLegacy cancels the pending retry of the job's last run. It replaces cancelSupersededRetries in
-// clusters that haven't been upgraded to Rules3.
+// cancelRetryOfLastRunLegacy cancels the pending retry of the job's last run. It is used only until the cluster is
+// upgraded to Rules3. After that, cancelSupersededRetries is used instead.
 func (a *applier) cancelRetryOfLastRunLegacy(j *job, newer *run) {
 	if len(j.Runs) == 0 {
 		return

@@ -9,8 +9,8 @@ package fsm
 // adds limits on maintenance windows and on manual runs. It also allows wildcards in the names of maintenance windows.
 type Rules1 struct{}
 
-// Rules2 is the command that activates the second set of changes to how the state machine behaves. Among other things,
-// it enables alerts, and lets users leave a group of jobs to another scheduler.
+// Rules2 is the command that upgrades the state machine's behavior to version 2. Among other things, that version adds
+// alerts, and lets users assign a group of jobs to an external scheduler.
 type Rules2 struct{}
 
 // Rules3 is the command that activates the third set of changes to the state machine's behavior. Once they are active,
@@ -85,8 +85,8 @@ func (s *state) rulesActive(rulesCode Code) bool {
 	return s.HighestCode >= rulesCode
 }
 
-// raiseHighestCommandCode sets s.HighestCode to the given command code, if that code is higher. Some codes turn on new
-// behavior in the state machine. In that case, the method also builds the data that the new behavior needs.
+// raiseHighestCommandCode raises s.HighestCode to the given command code, and never lowers it. A higher code can turn
+// on new features of the state machine. The method also initializes the data for those features.
 func (s *state) raiseHighestCommandCode(code Code) {
 	hadRules3 := s.rulesActive(CodeRules3)
 	hadRules4 := s.rulesActive(CodeRules4)
@@ -105,6 +105,6 @@ func (s *state) raiseHighestCommandCode(code Code) {
 	}
 }
 
-// RulesActive reports whether the cluster has activated the given set of changes to the state machine's behavior. Pass
-// the code of the command that activates the set, such as CodeRules3.
+// RulesActive reports whether the cluster has activated the given version of the state machine's behavior. A version is
+// identified by its command code, such as CodeRules3.
 func (v *View) RulesActive(rules Code) bool { return v.s.rulesActive(rules) }

@@ -188,8 +188,8 @@ func (r *run) addTargetPage(targets []target) {
 	}
 }
 
-// minIndexedTargets is the number of targets at which a run gets a lookup map, run.byMachine. With fewer targets, a
-// search takes less than a microsecond, so the map would waste memory.
+// minIndexedTargets is the minimum number of targets for which the run.byMachine map is built. For fewer targets the
+// map would waste memory, because a search without it takes less than a microsecond.
 const minIndexedTargets = pageSize
 
 func (r *run) indexMachines() {

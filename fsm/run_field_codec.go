@@ -21,9 +21,10 @@ type runFieldCodec struct {
 	malformed bool
 }
 
-// usualCreationDelaySeconds helps to encode a run's scheduled time compactly. A run is normally created within this
-// many seconds of its scheduled time. The encoding stores the scheduled time as an offset from a base, which is this
-// long before the run's creation. The offset is then small and positive.
+// usualCreationDelaySeconds is the longest delay that is expected between a run's scheduled time and its creation.
+//
+// The encoding stores the scheduled time as an offset from (creation time - usualCreationDelaySeconds). This keeps the
+// offset small and positive, so it takes few bytes.
 const usualCreationDelaySeconds = 60
 
 // readOrWriteRun encodes or decodes the fields that most runs have. The caller must set r.Job first, even for decoding.

@@ -86,8 +86,8 @@ func outcomeIgnoringUnreachable(job *saltpeter.Job, succeeded, unreachable, coun
 // some machines don't.
 func hasThresholds(job *saltpeter.Job) bool { return job.Unreachable != 0 || job.Success != 0 }
 
-// outcomeByThresholds computes a run's outcome from the job's "unreachable" and "success" thresholds. The last three
-// arguments are numbers of machines. The "counted" argument is the run's total, excluding only skipped machines.
+// outcomeByThresholds computes a run's outcome by comparing its machine counts with the job's "unreachable" and
+// "success" thresholds. The "counted" argument is the number of machines in the run that were not skipped.
 func outcomeByThresholds(job *saltpeter.Job, succeeded, unreachable, counted int) runOutcome {
 	if unreachable == counted { // a run that reached no machine never succeeds
 		return runOutcome{state: saltpeter.RunFailed, text: "no machine was reached"}

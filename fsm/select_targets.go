@@ -151,9 +151,9 @@ func (a *applier) pickTargets(r *run, def *saltpeter.Job, matched *partialMachin
 	return targets
 }
 
-// recordMachineShortage handles a run that has fewer available machines than its number_of_targets setting requires.
-// The shortfall argument is the number of missing machines, and at most that many unavailable machines are counted as
-// failed. It returns the run's final list of targets.
+// recordMachineShortage handles a run that has too few available machines for its number_of_targets setting. The
+// shortfall argument says how many machines are missing. The method counts up to that many unavailable machines as
+// failed, and returns the run's final list of targets.
 func (a *applier) recordMachineShortage(r *run, targets []target, shortfall int) []target {
 	unmatched := a.unmatchedTargets(r, targets)
 
@@ -183,8 +183,8 @@ func (a *applier) recordMachineShortage(r *run, targets []target, shortfall int)
 	return append(kept, unmatched[:numUnmatched]...)
 }
 
-// unmatchedTargets handles the machines that were requested for r but are not in the matched list. It returns one
-// target for each of them. These targets are already in a final state, so nothing will run there.
+// unmatchedTargets creates a target for each machine that was requested for run r but is missing from the matched
+// slice. The new targets are already in a final state, so nothing runs on those machines.
 func (a *applier) unmatchedTargets(r *run, matched []target) (unmatched []target) {
 	seen := make(map[string]bool, len(matched))
 	for i := range matched {

@@ -16,15 +16,17 @@ const (
 	// minSkipSeriesPerJob is how many entries of a job's skip history are kept regardless of their age. One entry
 	// covers consecutive starts that were skipped for the same reason.
 	minSkipSeriesPerJob = 100
-	// maxRecentSkipSeries is how many entries from the last hour a job's skip history can keep. One entry covers
-	// consecutive skipped starts. For scale, a job that is due every second but takes 1.5 seconds adds 1,800 entries
+	// maxRecentSkipSeries is how many entries a job's skip history can keep for the last hour. Consecutive skips share
+	// one entry.
+	//
+	// The limit leaves room for a job that is due every second and skipped every other time, which adds 1,800 entries
 	// per hour.
 	maxRecentSkipSeries = 4000
-	// totalSkipSeriesBudget limits the long-term history of skipped starts, in entries across all jobs. Each job gets
-	// an equal share.
+	// totalSkipSeriesBudget is the maximum number of entries in the long-term history of skipped runs. The budget is
+	// divided equally among all jobs.
 	totalSkipSeriesBudget = 1_000_000
-	// maxSkipSeriesPerJob caps one job's share of totalSkipSeriesBudget. Consecutive skipped starts count as one
-	// series. The cap is enough for a month if a new series begins every five minutes.
+	// maxSkipSeriesPerJob limits the number of entries in one job's long-term history of skipped starts. Consecutive
+	// skipped starts share one entry. The limit is enough for a month at one entry every five minutes.
 	maxSkipSeriesPerJob = 10_000
 )
 

@@ -28,8 +28,8 @@ type encodedRunsRecord struct {
 const (
 	// rowsFlushBytes is the size at which an encodedRunsRecord is written out, and a new one begins.
 	rowsFlushBytes = 256 << 10
-	// maxRowTargets is the size limit, in targets, for storing a run in an encodedRunsRecord. A larger run is written
-	// to the snapshot as separate records.
+	// maxRowTargets is the maximum number of targets that a run can have and still be stored in an encodedRunsRecord. A
+	// larger run is written to the snapshot as separate records.
 	maxRowTargets = 100_000
 	// maxRowBytes limits the size of one run in an encodedRunsRecord. A larger run is written to the snapshot as
 	// separate records.
@@ -76,9 +76,10 @@ func (w *encodedRunsWriter) addRunFromMemory(r *run) bool {
 	return w.addEncodedRun(r.Num, int(r.numTargets()), func() *run { return r })
 }
 
-// addRunFromBlock copies the block's i-th run into the snapshot, and reports whether it succeeded. The row argument is
-// that run in encoded form. Only its symbol numbers are changed in the copy.
+// addRunFromBlock copies the block's i-th run into the snapshot, and reports whether it succeeded. The row argument
+// holds that run in encoded form.
 func (w *encodedRunsWriter) addRunFromBlock(b *runBlock, i int, row *encodedRun) bool {
+	// The block and the snapshot have different string tables, so translate the indexes. Nothing else changes.
 	w.row = row.appendWithRemappedSymbols(w.row[:0], b.symbols, w.symbols)
 	if targets := b.separatelyStoredTargetsAt(i); targets != nil {
 		w.row = appendTargetsWithNewSymbols(w.row, targets.bytes(), targets.count, targets.symbols, w.symbols)

@@ -62,8 +62,8 @@ func (r *run) firstTargetReadyToLaunch() *target {
 	return nil
 }
 
-// releaseTargetsPastSplayDelay moves the run's machines to the resource queues once their start delay (splay) has
-// passed.
+// releaseTargetsPastSplayDelay finds the run's targets whose start delay (splay) has passed, and queues them for the
+// resources that they need.
 func (a *applier) releaseTargetsPastSplayDelay(r *run) {
 	if r.Splay == nil || r.Counts[saltpeter.Waiting] == 0 {
 		return

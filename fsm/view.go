@@ -70,8 +70,7 @@ func (v *View) KeptFrom(machine string, nowMillis int64) string {
 	return ""
 }
 
-// Keeps reports whether the given job is prevented from running at nowMillis, because it is paused or in a maintenance
-// window.
+// Keeps reports whether a pause or a maintenance window keeps the given job from running at nowMillis.
 func (v *View) Keeps(job *saltpeter.Job, nowMillis int64) bool {
 	isActive := func(w *saltpeter.Window) bool { return isWindowActive(w, nowMillis) }
 	return v.s.windows.findBlockingWindow(job.Name, job.Group, isActive) != nil

@@ -27,8 +27,8 @@ func (v *View) CatchUpCandidates(nowMillis int64, yield func(job string, machine
 	}
 }
 
-// firstCatchUpMachineAfterJob returns the first machine that is waiting to make up a missed run. It looks only at jobs
-// whose names sort after the given name, in sorted order.
+// firstCatchUpMachineAfterJob helps iterate over the jobs that have machines waiting to make up a missed run. It finds
+// the next such job after the given one, in name order, and returns that job's first waiting machine.
 func (s *state) firstCatchUpMachineAfterJob(job string) (first machineAwaitingCatchUp, found bool) {
 	nextName := job + "\x00" // the lowest string that sorts after job
 	s.awaited.Ascend(machineAwaitingCatchUp{Job: nextName}, func(m machineAwaitingCatchUp) bool {

@@ -73,8 +73,8 @@ func (v *View) UsesOf(num uint64) []string {
 	return v.s.resourcesOf(r)
 }
 
-// FindsPlace reports whether the given run could start on one of its waiting machines now, because enough resource
-// slots are free.
+// FindsPlace is for a run that is waiting for resource slots. It reports whether enough slots are now free to start the
+// run on at least one machine.
 func (v *View) FindsPlace(num uint64) bool {
 	r, ok := v.s.runs.Get(num)
 	if !ok || !v.s.isWaitingForSlot(r) {
@@ -138,16 +138,16 @@ func (s *state) describeResourceWait(r *run, resource string) string {
 	return text
 }
 
-// isBlockedByResource reports whether a waiting run lacks a slot of the given resource for its next machine. A free
-// slot does not count if it is reserved for a run that is ahead in the queue.
+// isBlockedByResource reports whether the run must wait for the given resource before it can start on its next machine.
+// The run must wait if every slot of the resource is either in use or reserved for a run further ahead in the queue.
 func (s *state) isBlockedByResource(r *run, resource string) bool {
 	machine := s.machineOfResourceQueue(r, resource)
 	free := s.freeResourceSlots(resource, machine)
 	return free <= s.countReservationsAhead(r, resource, machine, free)
 }
 
-// machineOfResourceQueue returns the machine in whose queue the run waits for the given resource. This is the run's
-// next machine to launch. If all machines share the resource, the result is fleetWide.
+// machineOfResourceQueue identifies the queue in which r waits for the given resource. If each machine has its own
+// queue, it returns the next machine on which r will launch. If the whole fleet shares one queue, it returns fleetWide.
 func (s *state) machineOfResourceQueue(r *run, resource string) string {
 	if !s.isPerMachineResource(resource) {
 		return fleetWide

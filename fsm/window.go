@@ -84,11 +84,8 @@ func canceledWindow(w *saltpeter.Window, nowMillis int64) *saltpeter.Window {
 	return &c
 }
 
-// cancelWindows cancels the active and planned maintenance windows that match the template (see areEquivalentWindows).
-// It returns whether it canceled any, and how many.
-//
-// The count includes windows that were already canceled at exactly nowMillis, so that a repeated command gets the same
-// count.
+// cancelWindows cancels all active and planned maintenance windows that are equivalent to the template (see
+// areEquivalentWindows). It returns whether anything changed, and the number of canceled windows.
 func (s *state) cancelWindows(template saltpeter.Window, nowMillis int64) (changed bool, count int) {
 	for _, old := range s.windows.forScope(template.Scope, template.Name) {
 		if !areEquivalentWindows(old, &template) {
@@ -99,6 +96,8 @@ func (s *state) cancelWindows(template saltpeter.Window, nowMillis int64) (chang
 			s.windows.replace(old, canceledWindow(old, nowMillis))
 			changed = true
 			count++
+		// Also count windows that were already canceled at this instant, so that a repeated command gets the same
+		// count.
 		case old.OffMillis == nowMillis:
 			count++
 		}

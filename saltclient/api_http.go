@@ -84,8 +84,8 @@ func decodeResponseBody(body []byte, result any, unknownOutcomeErr error) error 
 	return decodeSaltResult(envelope.Return[0], result, unknownOutcomeErr)
 }
 
-// decodeSaltResult decodes a Salt function's return value into the result argument. If the function failed, the
-// returned error wraps unknownOutcomeErr.
+// decodeSaltResult decodes the JSON that a Salt function returned, and stores it in the result argument. The caller
+// supplies unknownOutcomeErr, which is wrapped and returned if the Salt function failed.
 func decodeSaltResult(raw json.RawMessage, result any, unknownOutcomeErr error) error {
 	// If a function fails, Salt returns a string or a boolean instead of the expected value.
 	text, isString := decodeJSONString(raw)

@@ -49,12 +49,11 @@ func (a *API) Resolve(ctx context.Context, e TargetExpression) (MatchResult, err
 	return MatchResult{Minions: minions}, err
 }
 
-// verifyMatchWithSampleMinion returns all of the candidates if the minion sampleID matches the expression e, and none
-// otherwise. One test is enough, because the candidates are known to either all match or all fail. It returns
-// ErrExpression if Salt can't evaluate e.
+// verifyMatchWithSampleMinion checks whether the candidate minions match the expression e, by testing only the
+// candidate sampleID. The caller must know that either all candidates match or none do, so the result holds all or none
+// of them. The error is ErrExpression if Salt can't evaluate e.
 //
-// sampleID must be one of the candidates. compoundTerm must be the same expression as e, written in Salt's compound
-// syntax.
+// compoundTerm must be e rewritten in Salt's compound syntax.
 func (a *API) verifyMatchWithSampleMinion(
 	ctx context.Context, e TargetExpression, compoundTerm string, candidates []string, sampleID string,
 ) (MatchResult, error) {
@@ -82,8 +81,8 @@ func (a *API) verifyMatchWithSampleMinion(
 	return MatchResult{}, nil
 }
 
-// matchResultForListTarget determines which of the listed minion IDs the Salt master knows, and which are missing.
-// returnedIDs is what Salt's cache.mine function returned for those IDs, and must be sorted.
+// matchResultForListTarget splits listedIDs into the minions that the Salt master knows and those that it doesn't. The
+// caller first passes listedIDs to Salt's cache.mine function. returnedIDs is Salt's answer, and must be sorted.
 func matchResultForListTarget(listedIDs, returnedIDs []string) MatchResult {
 	ids := sortUnique(slices.Clone(listedIDs))
 

@@ -87,9 +87,9 @@ func groupLaunchesByMatchTerms(launches []*pendingLaunch) []*launchGroup {
 	return groups
 }
 
-// writeTemplate writes the Jinja code that tells each machine which of the group's launches it should run. On a
-// machine, the code renders as "+ launchID:token ...". The "+" becomes "-" if the machine does not match g.matchTerms.
-// On a machine with no launches, the code renders as nothing.
+// writeTemplate writes the Jinja code that tells each machine what to run. Each machine renders the code to a list of
+// its own launches, such as "+ launchID:token ...". The list begins with "-" instead if the machine does not match
+// g.matchTerms. A machine with no launches gets an empty string.
 func (g *launchGroup) writeTemplate(template *strings.Builder) {
 	// Look up the machine's ID in a table of all machines: {"web1": "launchID:token ...", ...}.
 	template.WriteString("{% set mine = {")
@@ -108,8 +108,8 @@ func (g *launchGroup) writeTemplate(template *strings.Builder) {
 	template.WriteString("{{ mine }} {% endif %}")
 }
 
-// extractLaunchFailure returns the failure of the given launch, or nil if r reports none. One Salt job can start
-// several launches, and r must be a minion's result for such a job.
+// extractLaunchFailure returns a Return that describes why the given launch failed, or nil if r reports no failure for
+// that launch. r must be a minion's response to a Salt job that starts several launches at once.
 func (r *Return) extractLaunchFailure(launchID saltpeter.LaunchID) *Return {
 	// If Salt could not run the script, all launches have failed.
 	if r.Refused != "" {

@@ -165,9 +165,9 @@ func (c *returnCache) addReturn(jid string, raw rawMinionReturn) {
 	c.evict()
 }
 
-// takeMinionsDueForLookup returns those minions whose result for the given job is missing from c. The caller must then
-// request these results from the Salt master. To limit such requests, it returns nil if the previous request for this
-// job was too recent.
+// takeMinionsDueForLookup returns the minions that have no cached result for the given Salt job. The caller must then
+// request their results from the Salt master. These requests are rate-limited per job, so the method returns nil if the
+// last one was too recent.
 func (c *returnCache) takeMinionsDueForLookup(jid string, minions []string, now time.Time) (missing []string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -233,9 +233,9 @@ func (c *returnCache) newPingID(now time.Time) string {
 	return fmt.Sprintf("%s_%d.%d", saltpeter.LaunchIDAt(now), os.Getpid(), c.pingCount)
 }
 
-// subscribe reports which of the given minions have returned a result for the Salt job jid. The returned channel
-// receives each minion's ID at most once. The returned function ends the subscription. While the subscription is
-// active, the job's results are not cached.
+// subscribe watches for results of the Salt job jid. When one of the given minions returns its first result, the
+// minion's ID is sent on the returned channel. Call the returned function to unsubscribe. Until then, the job's results
+// are not cached.
 func (c *returnCache) subscribe(jid string, minions map[string]bool) (<-chan string, func()) {
 	replies := make(chan string, len(minions))
 	seen := make(map[string]bool, len(minions))

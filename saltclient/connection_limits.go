@@ -31,11 +31,11 @@ func (limits Limits) withDefaults() Limits {
 	}
 }
 
-// waitForLoadLimits blocks until the rate and concurrency limits allow another call to the master. It also acquires the
-// slots semaphore, if one is given. broadcastSize is the number of bytes that the master will send to minions for this
-// call.
+// waitForLoadLimits blocks until the rate and concurrency limits allow another call to the master. Any error wraps
+// ErrUnreachable.
 //
-// Any error wraps ErrUnreachable.
+// The channel argument is an optional semaphore, which the method acquires. broadcastSize is the number of bytes that
+// the master will send to minions for this call.
 func (c *masterConnection) waitForLoadLimits(ctx context.Context, slots chan struct{}, broadcastSize int) error {
 	start := time.Now()
 	c.waitingCalls.Add(1)
@@ -48,8 +48,8 @@ func (c *masterConnection) waitForLoadLimits(ctx context.Context, slots chan str
 	return nil
 }
 
-// acquireCallQuota waits until a call to the master is allowed. First it waits for the rate limiters, unless
-// broadcastSize is 0, as it is for queries. Then it takes a slot in the semaphore, unless the semaphore is nil.
+// acquireCallQuota waits until a call to the master is allowed. A call that sends data to minions (broadcastSize > 0)
+// must pass the rate limiters. If a semaphore is given, the method also acquires it.
 func (c *masterConnection) acquireCallQuota(
 	ctx context.Context, semaphore chan struct{}, broadcastSize int,
 ) error {

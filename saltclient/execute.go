@@ -49,7 +49,8 @@ func (m *Masters) Execute(
 // runCommandWithoutWrapper sends a Salt job to the given machines through one master. It returns the machines that
 // definitely did not receive the job.
 //
-// It first asks the master which of the machines it has keys for. keyCheckTimeout is the timeout for that query.
+// Before sending, it checks that the master has a key for each machine. keyCheckTimeout limits how long that check may
+// take.
 func (m *Masters) runCommandWithoutWrapper(
 	ctx context.Context, c *masterConnection, p Publication, keyCheckTimeout time.Duration, machines []string,
 ) (unreached []string, err error) {

@@ -95,8 +95,9 @@ func (k *keyCache) fetch(ctx context.Context, minion string) ([]byte, error) {
 	return key, req.err
 }
 
-// joinOrCreateBatch returns the batch of requests that will fetch the minion's key, creating the batch if necessary. If
-// Salt has recently denied a batch, the caller gets that failed batch instead.
+// joinOrCreateBatch adds the minion to a batch of key requests, and returns that batch. It creates the batch if
+// necessary. For a while after Salt has denied a request, it makes no new requests and returns the denied batch
+// instead.
 func (k *keyCache) joinOrCreateBatch(ctx context.Context, minion string) *keyFetchBatch {
 	k.mu.Lock()
 	defer k.mu.Unlock()

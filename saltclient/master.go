@@ -50,8 +50,8 @@ type TargetExpression struct {
 	Text []string
 }
 
-// isSentToMinionsUnexpanded reports whether the master forwards the expression to minions as it is. Lists and ranges
-// are expanded: the master sends the IDs of all matching minions instead.
+// isSentToMinionsUnexpanded reports whether the master forwards the expression to minions unchanged. This is false for
+// a list or a range, which the master first expands into minion IDs.
 func (e TargetExpression) isSentToMinionsUnexpanded() bool {
 	return e.Type != "" && e.Type != "list" && e.Type != "range"
 }

@@ -23,8 +23,8 @@ const (
 	// unmatchedCode is the exit code that a minion returns if its own grains or pillar data don't match the target
 	// expression.
 	unmatchedCode = 125
-	// unmatchedPrefix is the start of a minion's message that says the job's target expression does not match the
-	// minion's own data.
+	// unmatchedPrefix is the first part of unmatchedText. A minion prints that message when it does not match the job's
+	// target expression.
 	unmatchedPrefix = "its own data does not match the targets"
 	// unmatchedText is the full message that a minion prints when it declines a job because its grains or pillar data
 	// don't match the job's target expression.
@@ -97,8 +97,8 @@ func jinjaMatchCondition(terms []string) string {
 // jinjaString quotes text as a Jinja string literal. Jinja understands Go's escape sequences.
 func jinjaString(text string) string { return strconv.QuoteToASCII(text) }
 
-// saltTargetForMinions returns a Salt target that selects the given minions, normally as a plain list. The master must
-// already have matched the minions against e.
+// saltTargetForMinions returns a Salt target that selects the given minions. The target is normally a plain list of
+// their names. Pass only minions that match the expression e, according to the master.
 func (e TargetExpression) saltTargetForMinions(minions []string) TargetExpression {
 	// Each minion must recheck e against its own grains and pillar. The published command normally does that. But Salt
 	// evaluates nodegroups only in targets, so an expression with a nodegroup must be part of the target.

@@ -52,10 +52,10 @@ func (m *Masters) pingAndRecordMissedReplies(
 	return up, err
 }
 
-// findUpMachines pings the given machines, and returns the set of those that count as up.
+// findUpMachines pings the given machines, and returns the set of those that are considered up.
 //
-// The target and found arguments are the job's target expression and the result of matching it. neededCount is how many
-// machines the job needs; pass needAllMachines if it needs all of them.
+// The target argument is the job's target expression, and the found argument holds its matches. neededCount is how many
+// machines the job needs, or needAllMachines.
 func (m *Masters) findUpMachines(
 	ctx context.Context, machines []string, target TargetExpression, found mergedTargetMatch, neededCount int,
 ) (map[string]bool, error) {

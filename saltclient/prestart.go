@@ -72,8 +72,10 @@ func (s *PublicationBuilder) StandbyPublication(job *saltpeter.Job, spread time.
 	}, nil
 }
 
-// Place implements scheduler.Prestarter. It returns the path of the job's wrapper binary, or "" if the job can't use
-// wrappers that were started in advance. Jobs with the same path share such wrappers.
+// Place returns the path of the job's wrapper binary. Jobs with the same path can share wrappers that were started in
+// advance. Place returns "" if the job can't use such wrappers.
+//
+// Place implements scheduler.Prestarter.
 func (m *Masters) Place(job *saltpeter.Job) string {
 	target := jobTargetExpression(job)
 	if target.dependsOnMinionData() {

@@ -18,8 +18,8 @@ const (
 	// probeDueCheckInterval is how often the leader checks whether a probe is due. A probe pings a sample of minions to
 	// verify that they still accept jobs from a master.
 	probeDueCheckInterval = 3 * time.Second
-	// probeDelayAfterReply is how long a master can go without a reply from any minion. After this time, the leader
-	// tests the master by pinging some minions.
+	// probeDelayAfterReply is how long the leader waits after the last minion reply before it tests a Salt master. The
+	// test pings a few minions through that master.
 	probeDelayAfterReply = time.Minute
 	// silentMasterProbeInterval is the time between test pings through a master that no longer reaches any minion.
 	silentMasterProbeInterval = 30 * time.Second

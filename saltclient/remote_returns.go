@@ -56,9 +56,9 @@ func (r *RemoteMaster) Returns(
 	}
 }
 
-// pageOfReturns returns as many minion results as fit into one response, and reports whether more remain. A long result
-// can be split across responses, so the offset argument says how many output bytes of the first result were already
-// sent.
+// pageOfReturns returns as many minion results as fit into one response, and reports whether more remain. One result
+// may be split across several responses. To continue such a result, set offset to the number of output bytes that were
+// already sent.
 func pageOfReturns(returns []Return, offset int) (page []Return, more bool) {
 	remaining := returnsPageBytes
 	for i := range returns {

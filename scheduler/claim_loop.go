@@ -240,8 +240,8 @@ func (c *tickClaimLoop) submitConfig(ctx context.Context, candidate PendingConfi
 	}
 }
 
-// applyPendingConfigs activates the pending configurations, and reports whether there were any. Before the call, every
-// scheduled start up to now must have been run or skipped.
+// applyPendingConfigs activates the pending configurations, and reports whether there were any. The caller must first
+// start or skip all runs that are due by the given time.
 func (c *tickClaimLoop) applyPendingConfigs(ctx context.Context, now time.Time) (applied bool) {
 	if len(c.pendingConfigs) == 0 {
 		return false
@@ -295,9 +295,11 @@ func (c *tickClaimLoop) logBadSchedule(job string, err error) {
 	c.leader.log.Error("compile schedule", "job", job, "err", err)
 }
 
-// rewindFutureHighWaterMarks lets jobs run again after a leader's clock was ahead. That leader may have marked future
-// scheduled times as already handled. The marks are moved back to the present, but only if this node's clock can be
-// trusted.
+// rewindFutureHighWaterMarks moves high-water marks that lie in the future back to the present. A job's high-water mark
+// is the last scheduled time that was handled. A leader with a fast clock can set it too far ahead, which keeps the job
+// from running.
+//
+// The marks are moved only if this node's clock can be trusted.
 func (c *tickClaimLoop) rewindFutureHighWaterMarks(ctx context.Context, now time.Time) error {
 	markIsInFuture := time.Unix(c.latestMark, 0).After(now.Add(maxHighWaterMarkLead))
 	if !markIsInFuture {

@@ -18,8 +18,8 @@ const (
 	// maxClockDrift is how far the wall clock may drift from the monotonic clock between two readings. A larger
 	// difference counts as a jump.
 	maxClockDrift = 2 * time.Second
-	// maxSkewAfterJump decides when the wall clock is trusted again after it has jumped. The clock must be within this
-	// duration of the median time reported by a majority of nodes.
+	// maxSkewAfterJump is how accurate the wall clock must be before it is trusted again after a jump. The clock is
+	// compared with the median time of a majority of the nodes.
 	maxSkewAfterJump = time.Second
 	// clockSettleDelay is how long the leader waits for its wall clock to settle after a jump. A single node trusts its
 	// clock again if it stays steady for this long. In a larger cluster, the leader steps down if its clock disagrees

@@ -11,10 +11,10 @@ import (
 // The silenceTracker records how far the launch got on each machine: whether it was delivered, and whether the wrapper
 // has made contact. That decides where to resend the launch, and when to ping a machine.
 
-// recordPublishAttempt records the result of an attempt to send a launch to a batch of machines. It returns true if the
-// attempt reached a machine that no earlier attempt had reached.
+// recordPublishAttempt records the result of one attempt to send a job's command to a batch of machines. It reports
+// whether the attempt reached any machine for the first time.
 //
-// publishedPart lists the machines that were tried. Nil means the whole batch.
+// publishedPart lists the machines that were tried, or is nil if the whole batch was tried.
 func (t *silenceTracker) recordPublishAttempt(
 	batch *watchedLaunchBatch, publishedPart *saltpeter.Launch, now time.Duration, err error,
 ) (reachedAny bool) {
@@ -64,8 +64,8 @@ func (t *silenceTracker) setPublisher(batch *watchedLaunchBatch, p *launchPublis
 	batch.publisher = p
 }
 
-// uncontactedTargetsByPublisher returns the indexes of the targets that are still waiting for their wrapper to connect.
-// It checks only the given machines. The indexes are grouped by the publisher that is sending the launch.
+// uncontactedTargetsByPublisher finds the targets on the given machines whose wrappers have not connected yet. It
+// returns the targets' indexes, grouped by their launchPublisher.
 func (t *silenceTracker) uncontactedTargetsByPublisher(machines []string) map[*launchPublisher][]uint32 {
 	t.mu.Lock()
 	defer t.mu.Unlock()

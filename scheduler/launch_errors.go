@@ -12,8 +12,8 @@ import (
 // installed, for example. The launcher often knows the reason. The leader asks for it and ends the target (the
 // machine's part of the run) at once, instead of waiting for the time limit.
 
-// fetchLaunchErrors asks the launcher why no wrapper has started on some reachable machines, and records the reasons.
-// The selectTargets callback chooses the targets to check. It is called with the lock of l.silence held.
+// fetchLaunchErrors asks the launcher why wrappers have failed to start on reachable machines, and records the reasons.
+// The selectTargets callback returns the targets to check. The callback runs while l.silence is locked.
 func (l *leaderTermState) fetchLaunchErrors(ctx context.Context, selectTargets func() []*watchedTarget) {
 	settings := l.state.View().Settings()
 	source, ok := l.launcherFor(settings).(LaunchErrorSource)
@@ -86,8 +86,9 @@ func (t *silenceTracker) recordLaunchFailures(
 	}
 }
 
-// failTargetLocked records why no wrapper started on a target. It schedules an immediate check, which will end the
-// target with the given outcome. The caller must hold t.mu.
+// failTargetLocked marks a target as failed because its wrapper did not start. The target does not end here. Instead,
+// the method schedules an immediate check, which ends the target with the given outcome and reason. The caller must
+// hold t.mu.
 func (t *silenceTracker) failTargetLocked(
 	key launchMachineKey, outcome saltpeter.TargetState, reason string, now time.Duration,
 ) {

@@ -16,15 +16,17 @@ const (
 	// A much higher limit wastes CPU time. A launch was measured at about 200 ms with 4 to 16 concurrent launches, but
 	// about 300 ms with 300 of them.
 	maxPendingLaunchesPerMachine = 8
-	// maxThrottledBatchSize limits throttling to small batches of machines. A batch of up to this size waits if all its
-	// machines are busy. A larger batch never waits, because one of its machines will soon be free anyway. Also,
-	// checking many machines would hold a lock that connecting wrappers need.
+	// maxThrottledBatchSize is the size of the largest batch of machines that can be throttled. A throttled batch waits
+	// while all of its machines are busy.
+	//
+	// Larger batches never wait, because one of their machines will soon be free anyway. Checking so many machines
+	// would also hold a lock for too long, and block wrappers from connecting.
 	maxThrottledBatchSize = 16
 )
 
-// tryReserveMachineCapacity reserves capacity for one launch on each machine in the batch. It returns false if the
-// batch must wait because all of its machines are busy. Each reservation lasts until the machine's wrapper connects or
-// the timeout expires.
+// tryReserveMachineCapacity reserves capacity for one launch on each machine in the batch. It returns false if all of
+// the machines are busy and the batch must wait. A reservation ends when the wrapper on that machine connects, or after
+// the given timeout.
 func (t *silenceTracker) tryReserveMachineCapacity(batch *watchedLaunchBatch, now, timeout time.Duration) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -76,21 +78,19 @@ func (w *watchedTarget) isAwaitingWrapper(now, timeout time.Duration) bool {
 }
 
 const (
-	// busyAfterConnectPeriod is how long a machine counts as busy after one of its wrappers connects. The period is
-	// long enough that a machine with a backlog stays busy, because such a machine starts more than ten wrappers per
-	// second.
+	// busyAfterConnectPeriod is how long a machine counts as busy after one of its wrappers connects. A machine with a
+	// backlog starts more than ten wrappers per second, so it stays busy until the backlog is gone.
 	busyAfterConnectPeriod = 2 * time.Second
-	// launchReorderTolerance allows for machines that handle launches slightly out of order. Suppose that a machine
-	// handles launch B while the older launch A is still pending. If A is older by more than this tolerance, the
-	// machine must have missed A.
+	// launchReorderTolerance is how far out of order a machine may handle its launches. A pending launch counts as
+	// missed if the machine has already handled a launch that is newer by more than this duration.
 	launchReorderTolerance = time.Second
 	// maxBacklogAge is how far a machine may fall behind on its launches and still be considered busy. Beyond that, a
 	// backlog no longer explains why the machine is silent.
 	maxBacklogAge = time.Minute
 )
 
-// targetsOnBusyMachines returns the set of machines in a batch that are still busy with earlier launches. It includes
-// only machines that have received this batch's launch. The map's keys are indexes into the run's targets.
+// targetsOnBusyMachines finds the machines that have received this batch's launch request, but are still busy with
+// earlier requests. It returns them as a set of indexes into the run's targets.
 func (t *silenceTracker) targetsOnBusyMachines(batch *watchedLaunchBatch, now time.Duration) map[uint32]bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -260,8 +260,8 @@ func (r *rebootDetector) probeBootIDs(ctx context.Context, view View, targets []
 	}
 }
 
-// rebuildLaunches groups the given targets by the launch request that started them, and reconstructs each request. It
-// leaves out a target if its machine is not up.
+// rebuildLaunches reconstructs the launch requests that started the given targets. Each request includes only targets
+// whose machines are up.
 func rebuildLaunches(
 	view View, targets []saltpeter.Target, up map[string]bool,
 ) map[saltpeter.LaunchID]*saltpeter.Launch {

@@ -88,9 +88,10 @@ func (r *runController) allHaveStandbyWrapper(
 	return !slices.ContainsFunc(matched, lacksStandby)
 }
 
-// fallbackMachinesFromLastRun returns the machines of the job's last run. They are used when the launcher can't be
-// asked which machines match the job. It returns nil if the old list is unreliable, or if none of its machines has a
-// wrapper already waiting.
+// fallbackMachinesFromLastRun returns the machines of the job's last run. The caller uses them when the launcher is
+// unavailable to match the job's targets.
+//
+// It returns nil if the last run is not a reliable guide, or if no wrapper is already waiting on any of those machines.
 func (r *runController) fallbackMachinesFromLastRun(
 	settings *saltpeter.Settings, run *saltpeter.Run, job *saltpeter.Job,
 ) []saltpeter.ResolvedMachine {

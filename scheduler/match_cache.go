@@ -28,9 +28,8 @@ const (
 	// grainsConfirmationInterval is how often machines are asked to confirm that their own Salt grains or pillar data
 	// match a job's target expression.
 	grainsConfirmationInterval = 8 * time.Minute
-	// maxGrainsConfirmationAge is how long a cached match stays valid for a job that selects machines by Salt grains or
-	// pillar. The time counts from when the machine confirmed the match. While the launcher is unresponsive,
-	// maxFallbackAge applies instead.
+	// maxGrainsConfirmationAge is how long to trust a machine's confirmation that its Salt grains or pillar data match
+	// a job. While the launcher is unresponsive, the limit is maxFallbackAge instead.
 	maxGrainsConfirmationAge = 10 * time.Minute
 )
 
@@ -126,8 +125,8 @@ func (p *targetPrefetcher) resolveTargets(
 	return matched, true
 }
 
-// cachedTargets returns the cached list of machines that a job matches. ok is false if the cache has no fresh list.
-// launcherDown is true if an unresponsive launcher is the reason for that.
+// cachedTargets returns the cached list of machines that match a job. ok is false if the list is missing or stale. In
+// that case, launcherDown reports whether the cause is an unresponsive launcher.
 func (p *targetPrefetcher) cachedTargets(
 	settings *saltpeter.Settings, job *saltpeter.Job,
 ) (matched []saltpeter.ResolvedMachine, ok, launcherDown bool) {
@@ -201,8 +200,8 @@ func (p *targetPrefetcher) refreshConfirmations(
 	}
 }
 
-// machinesWithConfirmedMatch returns the machines that match the job, based on their own recent answers about their
-// Salt grains or pillar data. It returns nil if there are no recent answers. The caller must not modify the map.
+// machinesWithConfirmedMatch returns the machines that recently confirmed that their Salt grains or pillar data match
+// the job. It returns nil if there are no recent confirmations. The caller must not modify the map.
 func (p *targetPrefetcher) machinesWithConfirmedMatch(job *saltpeter.Job) map[string]bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -217,8 +216,8 @@ func (p *targetPrefetcher) machinesWithConfirmedMatch(job *saltpeter.Job) map[st
 	return entry.confirmed
 }
 
-// isMinionMatchCheckFailing reports whether requests to check the job's machines are failing or taking too long. The
-// check asks each machine whether it matches the job's target expression.
+// isMinionMatchCheckFailing reports whether attempts to confirm the job's machines are failing or taking too long. Each
+// attempt asks the machines whether they match the job's target expression.
 func (p *targetPrefetcher) isMinionMatchCheckFailing(job *saltpeter.Job) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()

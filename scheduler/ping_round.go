@@ -10,8 +10,8 @@ import (
 // The leader pings machines whose wrapper has not connected after a launch. A response shows that the machine is up, so
 // the wrapper may have failed to start. The leader then asks the launcher for the error.
 
-// pingCollectDelay is how long the leader collects ping responses before it acts on them. For machines that respond but
-// have no wrapper, the leader asks the launcher what went wrong. The delay lets one query cover many machines.
+// pingCollectDelay is how long the leader collects ping responses before it acts on them. If a machine responds but has
+// no wrapper, the leader asks the launcher why. The delay lets the leader ask about many machines at once.
 const pingCollectDelay = 100 * time.Millisecond
 
 // pingResponseTracker tracks the responses to one ping of several machines. If the launcher supports it, each response

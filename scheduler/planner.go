@@ -25,8 +25,8 @@ const (
 	// maxClaimsPerPlan limits how many claims are proposed at once. A claim is a request to run or skip a job. Any
 	// further claims wait for the next round.
 	maxClaimsPerPlan = 20_000
-	// maxSkippedTicksPerPlan is the most scheduled times that planClaims can skip in one call. Any others are left for
-	// the next call.
+	// maxSkippedTicksPerPlan limits how many scheduled times planClaims can skip in one call. The next call handles the
+	// rest.
 	maxSkippedTicksPerPlan = 1_000_000
 )
 
@@ -50,15 +50,15 @@ func (p *tickPlanner) planDueClaims(now time.Time, hasLauncher bool) []saltpeter
 	return p.planClaims(now, noForcedSkip)
 }
 
-// noForcedSkip is the forcedSkip argument that lets planClaims run jobs normally. Scheduled times that are too far in
-// the past are still skipped.
+// noForcedSkip tells planClaims to schedule jobs normally, instead of skipping every run. It is a value for the
+// forcedSkip argument. A run that is too far overdue is still skipped.
 const noForcedSkip saltpeter.SkipReason = 0
 
-// planClaims returns claims for the scheduled times that are due, oldest first. A claim is a request to run or skip a
-// job. Unless forcedSkip is noForcedSkip, all of the times are skipped, with forcedSkip as the reason.
+// planClaims returns claims for the jobs that are due, oldest first. A claim is a request to run or skip a job. To skip
+// all of these jobs, pass the reason as forcedSkip. Otherwise pass noForcedSkip.
 //
-// The caller must pass the claims' results to applyClaimResults, and then call planClaims again to get any remaining
-// claims.
+// One call may not return all claims. The caller must pass the outcome of the claims to applyClaimResults, and then
+// call planClaims again.
 func (p *tickPlanner) planClaims(now time.Time, forcedSkip saltpeter.SkipReason) []saltpeter.Claim {
 	var claims []saltpeter.Claim
 	skipsLeft := maxSkippedTicksPerPlan
@@ -101,10 +101,10 @@ func (p *tickPlanner) planClaims(now time.Time, forcedSkip saltpeter.SkipReason)
 	return claims
 }
 
-// applyClaimResults updates the planner with the results of its claims. A claim is a request to run or skip a job at a
-// scheduled time. The function returns true if any claim was rejected, so that the caller must plan again.
+// applyClaimResults updates the planner after its claims have been accepted or rejected. A claim is a request to run or
+// skip a job at a scheduled time. If any claim was rejected, the method returns true and the caller must plan again.
 //
-// It does not start the new runs. The scheduler learns of them through [Scheduler.NotifyStateChanged].
+// The method does not start the new runs. The scheduler learns of them through [Scheduler.NotifyStateChanged].
 func (p *tickPlanner) applyClaimResults(
 	view View, claims []saltpeter.Claim, results []saltpeter.ClaimResult, onBadSchedule func(job string, err error),
 ) (replan bool) {
@@ -214,8 +214,9 @@ func (p *tickPlanner) nextDueTick() (tick int64, job string, ok bool) {
 	return j.nextTick, j.name, true
 }
 
-// upcomingTicks returns the next scheduled time of each job that is due by horizonUnix, so that the caller can prepare
-// for those runs. It returns each job at most once every prefetchIntervalSeconds.
+// upcomingTicks finds the jobs that are due by horizonUnix, and returns the next scheduled time of each. The caller
+// uses the list to prepare for those runs. Once a job has been returned, it is left out for the next
+// prefetchIntervalSeconds.
 func (p *tickPlanner) upcomingTicks(nowUnix, horizonUnix int64) (ticks []*upcomingTick) {
 	// Walk the heap as a tree. A job's children are never due before it, so the walk stops at jobs beyond the horizon.
 	var visit func(i int)
@@ -283,8 +284,8 @@ func (j *jobScheduleState) missedTickCutoff(now time.Time) int64 {
 	return now.Add(-j.misfireGrace).Unix()
 }
 
-// addSkippedTicksToClaim adds the job's next scheduled times to the given claim, which is a request to skip those
-// times. It adds every time up to and including lastUnix, but stops once claim.Count reaches maxTicks.
+// addSkippedTicksToClaim extends a claim, which here is a request to skip some of the job's scheduled times. It adds
+// the next scheduled times, up to and including lastUnix. It stops early if claim.Count reaches maxTicks.
 func (j *jobScheduleState) addSkippedTicksToClaim(claim *saltpeter.Claim, lastUnix int64, maxTicks int) {
 	hasNext := true
 	for hasNext && j.nextTick <= lastUnix && claim.Count < uint64(maxTicks) {

@@ -78,8 +78,8 @@ func (p *launchPublisher) deliverToMachines(ctx context.Context) {
 // There is one factor per retry. The delay is that factor times the silence_to_ping setting.
 var republishDelayFactors = [...]time.Duration{1, 2, 4}
 
-// publishWithRetry asks the launcher to start wrappers, and asks again for machines whose wrapper does not connect. The
-// part argument holds the machines to use, which are a subset of those in p.launch.
+// publishWithRetry asks the launcher to start a wrapper on each machine in the part argument, which is a subset of
+// p.launch. If a machine's wrapper does not connect, it asks again.
 func (p *launchPublisher) publishWithRetry(ctx context.Context, part *saltpeter.Launch) {
 	p.waitForMachineCapacity(ctx)
 
@@ -130,8 +130,8 @@ func (p *launchPublisher) publishWithRetry(ctx context.Context, part *saltpeter.
 	}
 }
 
-// waitForMachineCapacity blocks while all machines in the batch are too busy to start another wrapper. It stops waiting
-// once half of the batch's time limit for starting (Settings.StartWindow) has passed.
+// waitForMachineCapacity blocks until at least one machine in the batch has the capacity to start another wrapper. The
+// batch must start within Settings.StartWindow, so the method gives up when half of that time has passed.
 func (p *launchPublisher) waitForMachineCapacity(ctx context.Context) {
 	const minPollDelay, maxPollDelay = 50 * time.Millisecond, time.Second
 	leader := p.controller.leader
@@ -220,9 +220,9 @@ func (p *launchPublisher) keepTargetsAwaitingWrapper(launch *saltpeter.Launch) *
 	return remaining
 }
 
-// withoutBusyMachines returns a copy of the launch that omits busy machines. A machine is busy if it has received this
-// launch but is still processing earlier ones. Sending the launch to it again could start a second wrapper and slow it
-// down further.
+// withoutBusyMachines returns a copy of the launch without the busy machines. A machine is busy if it has received this
+// launch but is still processing earlier launches. Resending to such a machine could start a second wrapper there, and
+// add to its load.
 func (p *launchPublisher) withoutBusyMachines(launch *saltpeter.Launch) *saltpeter.Launch {
 	busy := p.controller.leader.silence.targetsOnBusyMachines(p.batch, p.controller.leader.clock.now())
 	remaining := filterLaunch(launch, func(target uint32) bool { return !busy[target] })

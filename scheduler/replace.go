@@ -10,11 +10,11 @@ import (
 )
 
 // ApplyConfigBeforeLead activates a configuration that was changed while the cluster had no leader. Call it before
-// [Scheduler.Lead], in the same term. The newSchedule callback must return a job's new schedule, or false if the job
-// was deleted.
+// [Scheduler.Lead], in the same Raft term. The newSchedule callback must return a job's new schedule, or false if the
+// job was deleted.
 //
-// Jobs may have missed scheduled times while there was no leader. If a job was deleted or rescheduled, this method
-// skips those times. Lead handles the other jobs, using the new configuration.
+// If a deleted or rescheduled job was due while there was no leader, those runs are skipped. Lead handles the overdue
+// runs of all other jobs.
 func (s *Scheduler) ApplyConfigBeforeLead(
 	ctx context.Context, term uint64, candidate PendingConfig, newSchedule func(job string) (saltpeter.Schedule, bool),
 ) error {

@@ -186,8 +186,8 @@ func (r *runController) advanceBatches(
 	}
 }
 
-// endSilentTargetsOfFinishedRun commits machine results that were queued after their run had finished. Such results
-// occur when a lost machine reconnects and then stops responding again.
+// endSilentTargetsOfFinishedRun commits any machine results that are still queued for a finished run. A finished run
+// can get a new result if a lost machine reconnects and then stops responding again.
 func (r *runController) endSilentTargetsOfFinishedRun(ctx context.Context) (controllerStepResult, error) {
 	r.publisher.stop()
 	if ends := r.ends.drain(); len(ends) > 0 {

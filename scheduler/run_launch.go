@@ -65,8 +65,9 @@ func (r *runController) ensureNewestBatchPublished(
 	return stepIdle, nil
 }
 
-// startPublishing begins to send a launch to its machines in the background. A launch is a request to start wrappers.
-// The function also watches those machines for silence, and stops sending the run's previous launch.
+// startPublishing asks the given launch's machines to start their wrappers. It sends the request in the background, and
+// monitors the machines in case they don't respond. If the run's previous launch is still being sent, startPublishing
+// cancels the sending.
 func (r *runController) startPublishing(ctx context.Context, launch *saltpeter.Launch, job *saltpeter.Job) {
 	batch := r.getOrAddWatchedBatch(launch.ID)
 	r.leader.silence.watchTargets(batch, r.num, launch.Targets, launch.Machines, batch.startedAt)

@@ -134,9 +134,9 @@ func canLaunchImmediately(view View, run *saltpeter.Run, job *saltpeter.Job) boo
 // the place of a candidate that enters maintenance just before the final choice.
 const spareCandidates = 64
 
-// trimCandidateMachines shortens the shuffled list of machines for a job that runs on only a few of them
-// (number_of_targets). The job picks the same machines from the shorter list. The purpose is to avoid writing the whole
-// fleet to the Raft log for every run.
+// trimCandidateMachines shortens a shuffled list of machines, so that each run doesn't write the whole fleet to the
+// Raft log. It applies only to jobs that run on a few of their machines (number_of_targets). Trimming does not change
+// which machines are picked.
 func trimCandidateMachines(
 	view View, run *saltpeter.Run, job *saltpeter.Job, machines []saltpeter.ResolvedMachine, now time.Time,
 ) []saltpeter.ResolvedMachine {

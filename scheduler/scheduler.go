@@ -80,11 +80,10 @@ func (s *Scheduler) Lead(ctx context.Context, term uint64) error {
 	return nil
 }
 
-// NotifyStateChanged tells the scheduler what a Raft log entry changed. Call it after applying each entry, with the
-// numbers of the changed runs. Set jobsChanged if the entry changed a job's definition, or recorded that one of a job's
-// scheduled times has been handled.
+// NotifyStateChanged tells the scheduler what a Raft log entry changed. Call it after applying each entry, and pass the
+// numbers of the runs that changed. Set jobsChanged if the entry edited a job or advanced a job's schedule.
 //
-// NotifyStateChanged may be called from any goroutine and does not block.
+// It does not block, and may be called from any goroutine.
 func (s *Scheduler) NotifyStateChanged(runs []uint64, jobsChanged bool) {
 	if l := s.current.Load(); l != nil {
 		l.controllers.notifyRunsChanged(runs)

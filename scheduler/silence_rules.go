@@ -25,11 +25,11 @@ type silentTargetAction struct {
 // outcomeRetryDelay is how long to wait for a proposed target outcome to be applied before proposing it again.
 const outcomeRetryDelay = 5 * time.Second
 
-// decideSilentTargetAction decides what to do about a target whose wrapper is silent: end the target, ping its machine
-// or check again later. It has no side effects.
+// decideSilentTargetAction decides what to do when a target's wrapper is silent. The action is to end the target, to
+// ping its machine, or to check again later. The function has no side effects.
 //
-// Once a target has permission to start, it may be silent for the duration lostAfter. The now argument and the target's
-// timestamps are readings of activeTimeClock.
+// The lostAfter argument is how long a wrapper may be silent once it has permission to start the command. All times,
+// including now, come from activeTimeClock.
 func decideSilentTargetAction(
 	target *watchedTarget, state saltpeter.TargetState, settings *saltpeter.Settings, lostAfter, now time.Duration,
 ) silentTargetAction {

@@ -12,12 +12,13 @@ import (
 // The silenceTracker decides what to do about each of them. This file carries out those decisions, by pinging machines
 // and by passing outcomes to the runs' controllers.
 
-// maxPingClockLag is the longest suspension of this process that a ping tolerates. If the process was suspended for
-// longer, a missing response doesn't prove that the machine is down.
+// maxPingClockLag is how long this process may be suspended while it pings a machine. After a longer suspension, a
+// missing response doesn't prove that the machine is down.
 const maxPingClockLag = 2 * time.Second
 
-// monitorSilentTargets periodically looks for targets that have stopped reporting, until ctx is done. It either pings
-// the machine of such a target, or records the target as ended. Each pass also advances the activeTimeClock.
+// monitorSilentTargets periodically looks for machines that have stopped reporting on a run. For each one, it either
+// pings the machine or records that the machine's part of the run has ended. It runs until ctx is done, and advances
+// the activeTimeClock on every pass.
 func (l *leaderTermState) monitorSilentTargets(ctx context.Context) {
 	var pings sync.WaitGroup
 	defer pings.Wait()
@@ -45,11 +46,11 @@ func (l *leaderTermState) monitorSilentTargets(ctx context.Context) {
 	}
 }
 
-// watchReconnectedTargets resumes monitoring the wrappers that have reconnected after being assumed lost. Without this,
-// a wrapper that went silent again could block the job's next run forever.
+// watchReconnectedTargets resumes monitoring any wrapper that was assumed lost but has reconnected. Such a wrapper
+// could go silent again and block the job's next run forever.
 //
-// It returns the runs that have reconnected wrappers. Pass this map to the next call as scannedRuns, so that unchanged
-// runs are skipped.
+// It returns the runs that those wrappers belong to. Pass the result to the next call as scannedRuns, to avoid
+// rescanning unchanged runs.
 func (l *leaderTermState) watchReconnectedTargets(
 	view View, scannedRuns map[uint64]*saltpeter.Run, now time.Duration,
 ) map[uint64]*saltpeter.Run {

@@ -78,10 +78,10 @@ func (t *silenceTracker) markBatchWrapperless(batch *watchedLaunchBatch) {
 	batch.wrapperless = true
 }
 
-// watchTargets starts tracking how long the given targets of a run stay silent. It adds each target to the batch,
-// unless the target is already tracked.
+// watchTargets starts tracking how long each of the given targets has been silent, and adds the targets to the batch.
+// It skips targets that are already tracked.
 //
-// targets[i] is a target's index in the run, and machines[i] is the name of that target's machine.
+// The targets slice holds indexes into the run's targets. The machines slice holds the corresponding machine names.
 func (t *silenceTracker) watchTargets(
 	batch *watchedLaunchBatch, run uint64, targets []uint32, machines []string, now time.Duration,
 ) {

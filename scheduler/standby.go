@@ -13,8 +13,9 @@ import (
 // connected to a node and waits for launches. This saves the time that the launcher needs to start a wrapper. Like any
 // wrapper, it must still ask for permission to start each command.
 type StandbyWrappers interface {
-	// Waits reports whether the machine has a connected standby (pre-started) wrapper for the given place. A place is
-	// usually the wrapper's path; see [Prestarter.Place].
+	// Waits reports whether a standby wrapper on the given machine is connected and waiting for work. A standby wrapper
+	// is one that was started in advance. The place argument is usually the path of the wrapper binary; see
+	// [Prestarter.Place].
 	Waits(machine, place string) bool
 	// Hand asks standby (pre-started) wrappers to run a job on their machines. It returns the indexes of the targets
 	// that definitely did not get the request.
@@ -97,9 +98,8 @@ func (p *launchPublisher) sendToStandbyWrappers(
 	return splitLaunch(launch, restTargets)
 }
 
-// keepConfirmedMachines returns a copy of the launch that has only the confirmed machines. A machine is confirmed if
-// its own Salt grains or pillar are known to match the job. otherTargets holds the target indexes of the machines that
-// were left out.
+// keepConfirmedMachines returns a copy of the launch with only the machines that are known to match the job, based on
+// their own Salt grains or pillar data. It also returns the target indexes of all the other machines.
 func (p *launchPublisher) keepConfirmedMachines(
 	view View, run *saltpeter.Run, launch *saltpeter.Launch,
 ) (kept *saltpeter.Launch, otherTargets []uint32) {

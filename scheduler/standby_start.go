@@ -15,8 +15,8 @@ const (
 	// maxStandbyConnectSpread limits how long a standby (pre-started) wrapper may delay its first connection. The
 	// delays keep many new wrappers from connecting at once.
 	maxStandbyConnectSpread = 5 * time.Second
-	// connectSpreadPerStandby keeps pre-started (standby) wrappers from all connecting at once. It is the average gap
-	// between two connections, so 500 wrappers connect over one second.
+	// connectSpreadPerStandby is the average delay between two connections from standby (pre-started) wrappers. It
+	// keeps the wrappers from all connecting at once. For example, 500 wrappers take one second to connect.
 	connectSpreadPerStandby = 2 * time.Millisecond
 )
 

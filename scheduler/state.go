@@ -37,8 +37,8 @@ type View interface {
 	// the run. The yield function may modify the slice.
 	CatchUpCandidates(nowMillis int64, yield func(job string, machines []string))
 
-	// Backs yields each run in which a lost wrapper is back. Such a wrapper reconnected after the leader had given up
-	// on it.
+	// Backs yields each run that has a reconnected wrapper. A wrapper counts only if it came back after the leader had
+	// assumed that it was lost.
 	Backs(yield func(*saltpeter.Run) bool)
 
 	// Held returns the earlier run that blocks the given run. It returns nil if the given run is not queued.
@@ -114,14 +114,14 @@ type ReplicatedState interface {
 
 	// Retry starts a new attempt for each of the given runs whose retry is due.
 	Retry(ctx context.Context, runs []uint64) error
-	// StartPlanned takes the IDs of manual runs that users requested in advance, and starts or skips each one. All of
-	// them must be due.
+	// StartPlanned starts the manual runs that users requested in advance. Every run in the list of IDs must be due. A
+	// run that can't start is recorded as skipped.
 	StartPlanned(ctx context.Context, ids []string) error
 	// CatchUp starts a job on machines that missed its scheduled run. It ignores machines that no longer need to catch
 	// up. If the list is very long, it may leave some machines for a later call.
 	CatchUp(ctx context.Context, job string, machines []string) error
-	// PullMarks rewinds the schedules of all jobs after a clock has run ahead. Scheduled times later than the tick
-	// argument (in Unix seconds) no longer count as handled.
+	// PullMarks rewinds every job's schedule to the given time, in Unix seconds. Later scheduled times then no longer
+	// count as handled. It is used to recover from a clock that was set too far ahead.
 	PullMarks(ctx context.Context, tick int64) error
 }
 

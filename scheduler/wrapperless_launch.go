@@ -36,8 +36,8 @@ type DirectLauncher interface {
 }
 
 // wrapperlessLaunch tracks a command that Salt runs directly on one batch of machines, without a wrapper process. It
-// polls until every machine has a result. An overdue machine gets an assumed result, but polling for the real one
-// continues for a while.
+// polls until every machine has a result. If a machine is overdue, the leader assumes a result, and keeps polling for
+// the real result for a while.
 //
 // After a change of leader, the new leader only polls for results. It never sends the command again.
 type wrapperlessLaunch struct {
@@ -85,8 +85,9 @@ func (r *runController) launchWithoutWrappers(
 	return stepAgain, nil
 }
 
-// adoptWrapperlessLaunch takes over a batch of commands that a previous leader launched without wrappers. It starts
-// polling for the results of the run's newest batch, unless this leader already tracks that batch.
+// adoptWrapperlessLaunch resumes polling for results after a change of leader. It applies to commands that the previous
+// leader launched without a wrapper. It covers the run's newest batch of machines, and does nothing if that batch is
+// already being tracked.
 func (r *runController) adoptWrapperlessLaunch(ctx context.Context, run *saltpeter.Run, job *saltpeter.Job) {
 	newest := run.Batches[len(run.Batches)-1]
 	if r.lastWrapperless == newest.Launch {

@@ -20,8 +20,8 @@ const (
 	// maxResultPollInterval is the longest time between polls for results while a machine may still be running the
 	// command.
 	maxResultPollInterval = 2 * time.Second
-	// lateResultPollInterval is how often the leader polls for late results. It applies after the leader has given up
-	// waiting and recorded a presumed outcome for each missing result. A late result replaces the presumed outcome.
+	// lateResultPollInterval is how often the leader polls for results after it has stopped waiting for them. By then,
+	// the leader has recorded a guess for each missing result. If the real result arrives, it replaces the guess.
 	lateResultPollInterval = 30 * time.Second
 	// lateResultPollPeriod is how long the leader keeps polling for late results. The period begins once the leader has
 	// guessed an outcome for every machine that has not reported.

@@ -14,9 +14,9 @@ import (
 // must reach each machine at most once, and only the current leader may send it. A retry therefore covers only the
 // machines that were certainly not reached, and first proves that this node is still the leader.
 
-// maxLeadershipProofAge keeps a former leader from sending commands to machines. A node proposes a launch through Raft,
-// and must then send the command within this time. The commit proves only that the node was the leader when it made the
-// proposal.
+// maxLeadershipProofAge is how long a node has to send a command to the machines after it proposes the launch through
+// Raft. The limit keeps a former leader from sending commands. A committed proposal proves that the node was the leader
+// when it proposed, but not that it still is.
 const maxLeadershipProofAge = 2 * time.Second
 
 // executeWithRetry executes the command on the launch's machines. It tries a machine again only if the command

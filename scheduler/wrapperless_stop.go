@@ -76,8 +76,8 @@ func (w *wrapperlessLaunch) stopCommand(ctx context.Context, machines []string, 
 	return err == nil
 }
 
-// takeOverdueOutcomes gives up on targets whose results are overdue, and returns a Killed or TimedOut outcome for each.
-// After it returns a target, it leaves that target out until outcomeRetryDelay has passed.
+// takeOverdueOutcomes returns a Killed or TimedOut outcome for each target whose result is overdue. Repeated calls
+// report the same target at most once per outcomeRetryDelay.
 func (w *wrapperlessLaunch) takeOverdueOutcomes(
 	unfinished []saltpeter.Target, now time.Duration,
 ) []saltpeter.TargetEnd {

@@ -110,8 +110,8 @@ func (f *bufferedLogFile) flush() error {
 	return nil
 }
 
-// reopenIfRotated reopens the log file if another process has renamed or removed it. If another process has changed the
-// file in any way, it also saves a new checkpoint, so that a rollback keeps the change.
+// reopenIfRotated reopens the log file if another process has renamed or removed it. It also saves a new checkpoint if
+// the file was reopened or its size changed. Without that checkpoint, a rollback could undo the other process's change.
 func (f *bufferedLogFile) reopenIfRotated() error {
 	id, size, err := f.batch.logs.disk.stat(f.path)
 	switch {

@@ -42,11 +42,11 @@ type eventRange struct {
 	next  uint64 // first sequence number after the range
 }
 
-// readEventRange reads one batch of events from the change feed, with sequence numbers in [from, to). Each event
-// belongs in a log file, and includeFile selects the files whose events are wanted.
+// readEventRange reads one batch of events with sequence numbers in [from, to). It keeps an event only if includeFile
+// returns true for the name of the event's log file.
 //
-// If the feed has lost some of the events, the batch includes a note about the gap. That note goes to the log file
-// named gapLogName.
+// If some events are no longer available, the batch includes a note about the gap, to be written to the log file
+// gapLogName.
 func (l *LogFiles) readEventRange(
 	from, to uint64, gapLogName string, includeFile func(name string) bool,
 ) (eventRange, error) {

@@ -36,8 +36,8 @@ type crDelimitedSegment struct {
 	data        []byte // the segment's bytes, unless it is too long to hold in memory
 }
 
-// appendBytes appends p to the segment. offset is the position of p in the stream. Once the segment exceeds the given
-// limit, its size keeps growing but no more bytes are stored.
+// appendBytes appends p to the segment. The offset argument is the position of p in the stream. If the segment grows
+// beyond the given limit, the new bytes are counted in s.size but not stored.
 func (s *crDelimitedSegment) appendBytes(p []byte, offset, limit int64) {
 	if s.size == 0 {
 		s.start, s.data = offset, s.data[:0]

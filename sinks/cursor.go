@@ -64,8 +64,8 @@ func (c *logFilesCursor) setCheckpoint(updated fileCheckpoint) {
 	c.Files = append(slices.DeleteFunc(c.Files, isSameFile), updated)
 }
 
-// saveCursorIfNeeded saves the cursor if the copy on disk is out of date. It is called between batches of events. A new
-// read position alone is saved only once it has advanced by minAdvance events.
+// saveCursorIfNeeded saves the cursor if the copy on disk is out of date. It is called between batches of events. If
+// only the read position has changed, it saves nothing until the position has moved by minAdvance events.
 func (l *LogFiles) saveCursorIfNeeded(minAdvance uint64) error {
 	hasOldCheckpoints := len(l.saved.Files) > 0
 	blockedFilesChanged := !maps.Equal(l.saved.Blocked, l.current.Blocked) || len(l.saved.Torn) != len(l.current.Torn)

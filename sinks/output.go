@@ -75,8 +75,8 @@ func (r *Renderer) writeOutput(ctx context.Context, w io.Writer, e *saltpeter.Ev
 	return true, r.writeReadError(err, followsOutput)
 }
 
-// outputGapsAtEventTime returns the gaps that a command's output already had when an event was recorded. A gap is an
-// omitted part of the output. omittedBytes is the total size of the gaps at that time.
+// outputGapsAtEventTime filters a list of gaps in a command's output. It keeps only the gaps that already existed when
+// an event was recorded. omittedBytes is how many bytes of output had been omitted by then.
 func outputGapsAtEventTime(gaps []saltpeter.OutputGap, omittedBytes uint64) []saltpeter.OutputGap {
 	for i, g := range gaps {
 		if omittedBytes == 0 {

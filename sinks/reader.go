@@ -279,9 +279,9 @@ func (r *Reader) initCursor(ctx context.Context) error {
 	}
 }
 
-// readWantedEvents reads the next events from the feed, and returns those that the destination wants. The next result
-// is the sequence number at which to continue reading. The dropped result counts events that the feed deleted before
-// they could be read.
+// readWantedEvents reads more events from the feed, and returns the ones that the destination wants. It also returns
+// the sequence number at which to continue reading, and the number of events that the feed deleted before they could be
+// read.
 func (r *Reader) readWantedEvents() (events []Record, next, dropped uint64, err error) {
 	next = r.cursor.Next
 	scanned := 0

@@ -64,8 +64,8 @@ func isRetryPending(attempt *api.Attempt) bool { return attempt != nil && attemp
 // SuccessfulRetryOf returns the ID of the retry of the given run that succeeded, or "" if there is none.
 func (p *page) SuccessfulRetryOf(runID string) string { return p.state.SuccessfulRetryOf(runID) }
 
-// RetrySuccessText returns text such as "retry succeeded for 2 of 5". It counts the runs that failed with the given
-// message. It returns "" if no retry succeeded.
+// RetrySuccessText looks at the runs that failed with the given message, and says how many of them succeeded on a
+// retry. An example is "retry succeeded for 2 of 5". It returns "" if no retry succeeded.
 func (p *page) RetrySuccessText(m api.Message) string {
 	count := 0
 	for _, example := range m.Examples {

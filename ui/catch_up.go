@@ -8,8 +8,8 @@ import (
 // A job can be configured to catch up: if machines are unreachable during a scheduled run, the cluster waits for them
 // to return, and then runs the job on them. That later run is a catch-up run.
 
-// CatchUpRuns returns the late runs on the machines that missed a scheduled run. It omits runs that are no longer in
-// the history.
+// CatchUpRuns returns the runs that made up for a scheduled run on machines that had missed it. It omits runs that are
+// no longer in the history.
 func (p *page) CatchUpRuns(status *api.CatchUpStatus) (runs []api.Run) {
 	for _, id := range status.Runs {
 		if r, ok := p.state.View.RunByID(id); ok {

@@ -80,8 +80,8 @@ func formatTime(at, now time.Time) string {
 	return dayPrefix(at, now) + at.Format(timeLayoutForRange(at, at))
 }
 
-// timeLayoutForRange returns the time layout for both ends of a period. The layout is normally "15:04". It includes
-// seconds if either end looks like a scheduled time between full minutes, such as 12:00:30.
+// timeLayoutForRange chooses one layout for formatting both of the given times. The layout is normally "15:04". It
+// includes seconds if the times appear to come from a schedule that uses seconds, such as 12:00:30.
 func timeLayoutForRange(first, last time.Time) string {
 	// A time without a fraction of a second is most likely a scheduled time.
 	areWholeSeconds := first.Nanosecond() == 0 && last.Nanosecond() == 0

@@ -24,9 +24,9 @@ func (p *page) FailedMachinesText(r *api.RunSummary) string {
 	}
 }
 
-// describeFailedMachines returns a phrase such as "on 1 of 5 machines, 3 not started", to be shown after the word
-// "failed". For that example, pass failed = 4, notStarted = 3 and total = 5. The phrase omits the total if it is 0 or
-// 1.
+// describeFailedMachines returns a phrase to show after the word "failed". The failed count includes the machines that
+// never started. For example, the arguments (4, 3, 5) give "on 1 of 5 machines, 3 not started". A total of 0 or 1 is
+// left out of the phrase.
 func describeFailedMachines(failed, notStarted, total int) string {
 	return describeFailureCounts(api.FailureCounts{Total: total, Failed: failed - notStarted, NotStarted: notStarted})
 }

@@ -145,8 +145,8 @@ func (d *maintenanceData) IsUnknownMachine(w api.WindowDetail) bool {
 // namesByScope maps each scope of maintenance ("machine", "group" or "job") to the sorted names that exist in it.
 type namesByScope map[string][]string
 
-// listNamesByScope returns the names of the existing groups, machines and jobs. To save work, it lists machines only if
-// a maintenance window in the given list is for a machine. The same rule applies to jobs.
+// listNamesByScope returns the names of the existing groups, machines and jobs. To save work, it omits the machines if
+// none of the given maintenance windows is for a machine, and omits the jobs if none is for a job.
 func (p *page) listNamesByScope(ctx context.Context, windows []api.WindowDetail) namesByScope {
 	usesScope := func(scope string) bool {
 		return slices.ContainsFunc(windows, func(w api.WindowDetail) bool { return w.Scope == scope })

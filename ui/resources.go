@@ -83,8 +83,8 @@ func (p *page) WaitMillis(runID string) int64 {
 	return summary.RunTimesOf(r).Wait().Milliseconds()
 }
 
-// describeWaitCause returns the end of a phrase like "waited 3 min for storage or its previous run", beginning at
-// "for". If the job is nil or has nothing to wait for, it returns "to start".
+// describeWaitCause says what a run of the job may have waited for, such as "for storage or its previous run". The text
+// is meant to follow "waited 3 min". If the job is nil or has nothing to wait for, the text is "to start".
 func describeWaitCause(job *saltpeter.Job) string {
 	if job == nil {
 		return "to start"

@@ -191,8 +191,8 @@ func (r *runListData) fillHeadlineAndLinks(ctx context.Context, p *page, search 
 	}
 }
 
-// linkToOlderRuns sets the URLs that let the user continue an unfinished search. The isBlank argument says that the
-// current page has nothing to show.
+// linkToOlderRuns sets the URLs that let the user continue an unfinished search. Pass true for isBlank if the current
+// page has nothing to show.
 func (r *runListData) linkToOlderRuns(nextCursor string, isBlank bool) {
 	r.OlderURL = r.URLWith("cursor", nextCursor, "long", r.Get("long"))
 	isLongSearch := r.HasAny("long")

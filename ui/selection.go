@@ -74,9 +74,10 @@ func buildBulkActionPage(ctx context.Context, p *page) (string, any, error) {
 	return "selection", data, nil
 }
 
-// newSelectedJob returns the display data for a job that the user selected. The data says where the job is failing, and
-// whether the requested action is allowed. The action is a rerun if isRerun is true, or else marking the failure as
-// known.
+// newSelectedJob returns the display data for a job that the user selected for a bulk action. The data says where the
+// job is failing, and whether the action is allowed.
+//
+// If isRerun is true, the user wants to rerun the job. Otherwise the user wants to mark its failure as known.
 func (p *page) newSelectedJob(j api.JobSummary, isRerun bool) (selectedJob, error) {
 	rerun, err := summary.SelectFailingMachines(p.state.View, j.Name)
 	if err != nil {

@@ -29,8 +29,8 @@ const (
 	modeLaunch = "launch"
 	// modeRun is the subcommand of the background process that runs a job's command and reports the result.
 	modeRun = "run"
-	// modeWait is the subcommand that starts a standby wrapper. A standby wrapper connects ahead of time and waits for
-	// jobs. The subcommand runs "sp_wrapper waiting" in the background, and then exits.
+	// modeWait is the subcommand that starts a wrapper ahead of time, so that the wrapper is already connected when a
+	// job is due. The subcommand starts the background process "sp_wrapper waiting", and then exits.
 	modeWait = "wait"
 	// modeWaiting is the subcommand of a standby wrapper's background process.
 	modeWaiting = "waiting"

@@ -24,9 +24,9 @@ const minStableConnAge = 5 * time.Second
 // queued then, because they would only pile up.
 const stalledQueueLength = 16
 
-// maxLeaderlessDialDelay is the longest delay between attempts to dial another node while the connected node has no
-// leader. The delay gives an election time to finish. It is also short enough for the wrapper to switch nodes before
-// the cluster considers the run lost.
+// maxLeaderlessDialDelay applies when the wrapper is connected to a node that has no leader. The wrapper waits at most
+// this long between attempts to dial another node. The delay is long enough for an election to finish, but too short
+// for the cluster to consider the run lost.
 const maxLeaderlessDialDelay = 40 * time.Second
 
 // maybeDial dials in the background if there is no connection, or if the connected node is unhealthy. The result

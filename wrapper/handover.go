@@ -45,8 +45,9 @@ type Handover interface {
 	Ready()
 }
 
-// ErrNoSuccessor means that a standby (pre-started) wrapper can't be replaced, because the new binary on disk can't run
-// in standby mode. The old wrapper stops accepting work anyway, and the cluster starts a new one when needed.
+// ErrNoSuccessor means that the new wrapper binary on disk can't take over from the running one, because the new binary
+// can't run in standby mode. In that mode, a wrapper waits on its machine for jobs. The old wrapper still stops
+// accepting work, and the cluster starts a new wrapper when it needs one.
 var ErrNoSuccessor = errors.New("no successor can take over as the standby wrapper")
 
 // standbyProcessHandover implements Handover by starting the sp_wrapper binary that is currently on disk.

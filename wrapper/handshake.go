@@ -159,8 +159,8 @@ func (s *Session) onHelloRefused(l *gatewayLink, msg *wire.Message) {
 	}
 }
 
-// attachRunToStartOrResume adds a run to the gateway connection l. A new run then asks the cluster for permission to
-// start. A run that is past that step asks how to resume.
+// attachRunToStartOrResume adds a run to the given gateway connection, and schedules the run's next request. A new run
+// asks the cluster for permission to start. A run that may already have permission asks how to resume.
 func (s *Session) attachRunToStartOrResume(l *gatewayLink, run *localRun) {
 	attached := &runConnectionState{run: run, mayRequest: true}
 	if run.phase >= phaseGrantUnknown && run.needsReporting() {

@@ -156,9 +156,8 @@ func (s *Session) findOrAddRun(assignment wire.RunAssignment, launch string) *lo
 	return run
 }
 
-// startAcquiringJobLock begins to acquire the job's lock in the background. If the run is still delayed, it only
-// schedules a wake-up. If the job needs no lock, the run moves on to its next phase, which is to request permission to
-// start.
+// startAcquiringJobLock begins to acquire the job's lock in the background. If the run's start delay has not passed
+// yet, it only schedules a wake-up. If the job needs no lock, the run goes straight on to request permission to start.
 func (s *Session) startAcquiringJobLock(ctx context.Context, run *localRun) {
 	if s.now.Before(run.nextRequestAt) {
 		s.wakeNoLaterThan(run.nextRequestAt)

@@ -35,21 +35,20 @@ type MinionTracker interface {
 	// A renamed minion can receive the same run twice, once under each of its names. If the run has already started
 	// under another minion name, Begin records nothing and returns that name.
 	Begin(run string) (other string)
-	// Began detects a run that the minion has already started under a different minion name. It returns that name, or
-	// "" if there is none. Unlike Begin, it records nothing.
+	// Began checks whether this minion already started the given run before the minion was renamed. If so, it returns
+	// the old name, and otherwise "". Unlike Begin, it records nothing.
 	Began(run string) (other string)
 }
 
 const (
-	// maxRenames is the threshold for detecting minions that share one key. If a minion's name changes this many times
-	// within renameWindow, the names are assumed to belong to separate machines.
+	// maxRenames helps to detect several machines that share one minion key. Such machines look like a single minion
+	// that keeps changing its name. The key counts as shared after maxRenames name changes within renameWindow.
 	maxRenames = 6
 	// renameWindow is the period over which a minion's name changes are counted.
 	renameWindow = 24 * time.Hour
 
-	// maxRememberedRuns is the size of a machine's table of recently started runs. The table keeps a renamed machine
-	// from starting the same run again under its new name. It is large enough to cover the period in which such a
-	// duplicate can arrive.
+	// maxRememberedRuns is how many recent runs a machine remembers, so that it doesn't start one of them again after
+	// being renamed. The number is large enough that a run is remembered for as long as a duplicate request can arrive.
 	maxRememberedRuns = 1024
 )
 
@@ -184,10 +183,10 @@ func (m *minionRenameTracker) Began(run string) string {
 	return m.findStartUnderOtherName(run, recordStart)
 }
 
-// findStartUnderOtherName keeps a renamed minion from starting the same run twice. If the minion already started the
-// given run under a different name, it returns that name. If not, it returns "".
+// findStartUnderOtherName keeps a renamed minion from starting the same run twice. It returns the old name under which
+// the minion already started the given run, or "" if there is none.
 //
-// If recordStart is true and no such name is found, it records that the run started under the current name.
+// If there is none and recordStart is true, it also records the run as started under the current name.
 func (m *minionRenameTracker) findStartUnderOtherName(run string, recordStart bool) (other string) {
 	history, _ := m.readNameHistory()
 	path, err := m.pathWithSuffix("runs")

@@ -273,8 +273,8 @@ func parseURLs(list string) ([]string, error) {
 	return urls, nil
 }
 
-// dedupURLs removes duplicate URLs. It returns a second list with the preferred URLs, which the cluster marks by
-// listing them twice. This marking is safe for older wrappers, because they ignore duplicates.
+// dedupURLs returns the URLs without duplicates, and a separate list of the preferred URLs. The cluster marks a URL as
+// preferred by listing it twice. This is compatible with older wrappers, which ignore duplicates.
 func dedupURLs(urls []string) (unique, preferred []string) {
 	for _, u := range urls {
 		switch {

@@ -27,8 +27,8 @@ const (
 	// lockedAckTimeout is how long a wrapper waits for an acknowledgment after it has reported that it could not get
 	// the job's lock.
 	lockedAckTimeout = 5 * time.Second
-	// maxUnackedFrames is how many output frames a run may send before it must wait for an acknowledgment. The limit
-	// counts sequence numbers, so a frame with three sequence numbers counts as three frames.
+	// maxUnackedFrames is how many output frames a run may send before it must wait for an acknowledgment. A frame that
+	// covers several sequence numbers counts once for each of them.
 	maxUnackedFrames = 32
 
 	// defaultHeartbeatInterval is the time between heartbeats, until the cluster sets another.

@@ -26,8 +26,8 @@ const (
 	// maxStandbyRuns is how many runs a long-lived (standby) wrapper handles before a new process replaces it. The
 	// limit exists because a wrapper's memory use grows over time.
 	maxStandbyRuns = 200
-	// longCommandThreshold is how long a command may run before its standby wrapper hands future jobs over to a new
-	// wrapper process. That way, killing the old wrapper doesn't affect those jobs.
+	// longCommandThreshold is the running time after which a command counts as long. The command's wrapper then starts
+	// a new wrapper process to take over future jobs. That way, killing the old wrapper doesn't affect those jobs.
 	longCommandThreshold = 10 * time.Second
 	// binaryCheckInterval is how often a standby wrapper checks whether its binary was replaced on disk.
 	binaryCheckInterval = 5 * time.Second
@@ -37,8 +37,8 @@ const (
 	drainAckTimeout = 5 * time.Second
 	// orphanCheckInterval is the minimum time between two searches for commands that have outlived their wrappers.
 	orphanCheckInterval = time.Second
-	// maxRunsPerConn is how many runs a standby wrapper handles before it reconnects. Reconnecting resets the run
-	// numbers, which must fit in a field of each output message. The limit is half of that field's range.
+	// maxRunsPerConn is how many runs a standby wrapper handles before it reconnects. Runs are numbered per connection,
+	// and the number must fit in a fixed-size field of each output message. The limit uses half of that field's range.
 	maxRunsPerConn = 1 << 15
 )
 
@@ -81,8 +81,8 @@ func (s *Session) initStandby() {
 	}
 }
 
-// standbyHelloMessage returns the message that authenticates a standby (pre-started) wrapper on a new connection. It
-// also records in l.registered whether the wrapper is accepting work.
+// standbyHelloMessage returns the message that authenticates a pre-started wrapper on a new connection. It also sets
+// l.registered to true if the wrapper is accepting work.
 func (s *Session) standbyHelloMessage(l *gatewayLink) *wire.Message {
 	msg := s.newMessageWithWrapperIdentity(wire.TypeWait)
 	l.registered = s.standby.acceptsLaunches()
@@ -235,8 +235,8 @@ func (s *Session) maybeSendDrainNotice(l *gatewayLink) {
 	}
 }
 
-// noMoreLaunchesExpected reports whether this standby (pre-started) wrapper is done receiving new runs. That is the
-// case once it has stopped accepting runs, and has waited for those still in transit.
+// noMoreLaunchesExpected reports whether this standby (pre-started) wrapper can stop listening for new runs. The
+// wrapper must first stop accepting runs, and then wait for any runs that the node has already sent.
 func (s *Session) noMoreLaunchesExpected() bool {
 	standby := s.standby
 	switch {

@@ -62,15 +62,14 @@ func (s *Session) enforceRunStartDeadline(run *localRun) {
 	s.wakeNoLaterThan(run.windowOpenedAt.Add(maxStartRequestPeriod))
 }
 
-// isStartWindowOver reports whether the time allowed for starting a command has run out. That period began at openedAt,
-// and the remaining argument is how much of it is left. The result is always true after the wrapper has received a stop
-// signal.
+// isStartWindowOver reports whether the wrapper must stop trying to start a command. It must stop if no time remains,
+// if maxStartRequestPeriod has passed since openedAt, or if it has received a stop signal.
 func (s *Session) isStartWindowOver(openedAt time.Time, remaining time.Duration) bool {
 	return s.stopRequested || s.now.Sub(openedAt) >= maxStartRequestPeriod || remaining <= 0
 }
 
-// giveUpStartingRun stops asking for permission to start a run. If a request is still unanswered, it sets a timer and
-// returns without giving up yet. The caller must call it again when the timer fires.
+// giveUpStartingRun stops asking for permission to start a run. If the last request is still unanswered, the method
+// only sets a timer to wait for the answer. The caller must then call the method again when the timer fires.
 func (s *Session) giveUpStartingRun(run *localRun) {
 	if !run.windowExpired {
 		run.windowExpired = true

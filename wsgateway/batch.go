@@ -189,10 +189,10 @@ func (b *updateBatcher) fillBatch() *reportBatch {
 	return batch
 }
 
-// takeTargetUpdates returns a report of the target's pending updates, and marks the reported updates as in flight. It
-// takes only as many as the batch has room for. The caller must add the report to the batch.
+// takeTargetUpdates builds a report from the target's pending updates, and marks those updates as in flight. It takes
+// only as many updates as fit in the batch. If none fit, it returns false.
 //
-// The fits result is false if not even one update fits.
+// The caller must add the report to the batch.
 func (b *updateBatcher) takeTargetUpdates(
 	target *sessionTargetState, batch *reportBatch,
 ) (report saltpeter.Report, size int64, fits bool) {

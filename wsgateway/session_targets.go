@@ -52,10 +52,10 @@ func (s *session) findOrAddTarget(ordinal int, ref saltpeter.TargetRef) (*sessio
 	return s.targets[index], nil
 }
 
-// pruneObsoleteTargets removes and returns the targets that the session no longer needs. It applies only to standby
-// wrappers, which stay connected between runs.
+// pruneObsoleteTargets removes and returns the targets that the session no longer needs. It does nothing unless the
+// wrapper is a standby, which stays connected between runs.
 //
-// The ordinal and ref arguments identify a new target that the caller is about to add. The caller must hold s.mu.
+// Call it with s.mu held, just before adding a new target. The ordinal and ref arguments identify that new target.
 func (s *session) pruneObsoleteTargets(ordinal int, ref saltpeter.TargetRef) (pruned []*sessionTargetState) {
 	if s.standby == nil {
 		return nil
@@ -148,9 +148,8 @@ func (s *session) wrapperIdentityFor(target *sessionTargetState) *wrapperIdentit
 	return nil
 }
 
-// releaseTargetToNewerSession makes this session give up a target, because the target's wrapper has reconnected on a
-// newer session. The nonce identifies that wrapper. The call does nothing unless that wrapper has permission to run the
-// target.
+// releaseTargetToNewerSession makes this session give up a target after the target's wrapper has reconnected on a newer
+// session. It does nothing unless the wrapper with the given nonce has permission to run the target's command.
 func (s *session) releaseTargetToNewerSession(target *sessionTargetState, nonce saltpeter.Nonce) {
 	s.mu.Lock()
 	if !target.holdsGrant || target.nonce != nonce {

@@ -80,8 +80,8 @@ type standbyWrapperSession struct {
 
 func (g *Gateway) standbyEnabled() bool { return g.cfg.Waiters != nil && g.cfg.Waiters.Wanted() }
 
-// handleStandbyMessage handles a "wait" message from a wrapper that was started in advance. The first such message says
-// that the wrapper is ready for launches. The second says that it accepts no more.
+// handleStandbyMessage handles a "wait" message from a pre-started wrapper. The wrapper sends this message once when it
+// is ready to run jobs, and again when it stops accepting jobs.
 func (s *session) handleStandbyMessage(ctx context.Context, msg *wire.Message) error {
 	if s.standby == nil {
 		return s.registerStandby(ctx, msg)

@@ -133,11 +133,10 @@ func (t *sessionTargetState) acceptUpdateIfInSequence(update *saltpeter.Update) 
 	return false
 }
 
-// setAuthorizedWrapper records which wrapper may run the target's command. The nonce identifies the wrapper.
-// expectedSeq is the next sequence number that the cluster expects from the wrapper, or 0 if the wrapper was just
-// authorized.
+// setAuthorizedWrapper records that the wrapper with the given nonce may run the target's command. It drops the pending
+// updates and returns them, because the wrapper will resend them.
 //
-// The method drops the pending updates, because the wrapper will resend them. It returns the dropped updates.
+// expectedSeq is the sequence number of the wrapper's next update. Pass 0 for a newly authorized wrapper.
 func (t *sessionTargetState) setAuthorizedWrapper(
 	nonce saltpeter.Nonce, expectedSeq uint64,
 ) (dropped []saltpeter.Update) {

@@ -66,8 +66,8 @@ func (n *Node) AddRunIgnoringMachine(job string, state saltpeter.TargetState) *s
 	return run
 }
 
-// stopAwaitingMachines stops waiting for the machines that missed the given run, so they won't run the job when they
-// come back. It reports whether the job was waiting for any such machines.
+// stopAwaitingMachines stops waiting for the machines that missed the given run. Those machines will no longer run the
+// job when they come back. The result is false if the job was not waiting for any of them.
 func (n *Node) stopAwaitingMachines(runNum uint64) (wasWaiting bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()

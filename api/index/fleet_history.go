@@ -104,8 +104,9 @@ func (f *olderResultFilter) neededTargets(view View, runNum uint64) []uint32 {
 	return f.needed
 }
 
-// hasRoomForOlderResult reports whether the machine's summary still needs an older result with the given state. The
-// summary keeps only a limited number of recent results and failures.
+// hasRoomForOlderResult reports whether a result from an older run should be added to the machine's summary. The
+// summary keeps a limited number of results and a separate list of failures, so the answer depends on the result's
+// state.
 func (m *Machine) hasRoomForOlderResult(state saltpeter.TargetState) bool {
 	if len(m.Results) < maxRecent {
 		return true

@@ -64,8 +64,8 @@ func New(tracker *ChangeTracker, readView func(context.Context) (View, error)) *
 	}
 }
 
-// discardStaleSummaries invalidates the summaries whose runs have changed. It returns a view of the state for
-// rebuilding them. The view includes the Raft log at least up to minIndex. The caller must hold x.mu.
+// discardStaleSummaries invalidates the summaries whose runs have changed. It returns a view of the state, from which
+// the caller can rebuild them. The view reflects all Raft log entries through minIndex. The caller must hold x.mu.
 func (x *Index) discardStaleSummaries(ctx context.Context, minIndex uint64) (View, error) {
 	if x.tracker == nil {
 		return x.resetIfStateChanged(ctx)

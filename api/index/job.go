@@ -151,8 +151,8 @@ func medianDuration(runs []RecentRun) time.Duration {
 	return time.Duration(durations[len(durations)/2]) * time.Millisecond
 }
 
-// latestRunCount is how many of a job's latest successful runs are compared with its usual duration. The job's expected
-// duration changes only if they were all slower, or all faster.
+// latestRunCount is how many successful runs in a row must be slower than usual, or faster than usual, to change a
+// job's expected duration.
 const latestRunCount = 3
 
 // expectedDuration predicts how long a job's next run will take, given its recent runs and its usual duration. If the

@@ -71,8 +71,8 @@ func (x *Index) RunCountsPerMinute(
 	return out, nil
 }
 
-// countNewRuns adds the runs that were created since the last call to the per-minute counts. It also removes runs older
-// than firstMinute from the counts.
+// countNewRuns updates the per-minute counts. It adds all runs that are new since the last call, and subtracts the runs
+// that are older than firstMinute.
 func (m *runsPerMinuteCounter) countNewRuns(view View, firstMinute int64) {
 	if m.counts == nil {
 		m.counts = map[minuteAndJobGroup]*MinuteRunCounts{}

@@ -90,9 +90,11 @@ func (c *apiCall) authenticate(view summary.View) (principal, error) {
 	}, nil
 }
 
-// handleBadToken decides how to answer a request whose token was rejected with tokenErr. It returns the error to send,
-// or nil if the request may continue anonymously. Each error counts against the client's rate limit, which is tracked
-// under limitKey.
+// handleBadToken decides how to answer a request with an invalid token. It returns the error to send, or nil if the
+// request may continue anonymously.
+//
+// tokenErr says why the token is invalid. limitKey identifies the client, so that repeated failures can be
+// rate-limited.
 func (c *apiCall) handleBadToken(view summary.View, limitKey string, tokenErr error) error {
 	// A browser whose session has ended may still read anonymously.
 	if c.fromCookie && view.Settings().APIRead == "open" {

@@ -89,8 +89,8 @@ func (c *apiCall) wantsFirstPageNotes() bool { return c.params["cursor"] == "" &
 
 func (c *apiCall) isLongPoll() bool { return c.params["wait"] != "" }
 
-// addUnsuccessfulRunsHint sets notes.OtherFailures if a query for the state "failed" leaves out other unsuccessful
-// runs. An example is a run that could not be launched. It returns the notes, which it allocates if necessary.
+// addUnsuccessfulRunsHint warns the user when a query for "failed" runs misses other unsuccessful runs, such as runs
+// that could not be launched. To do so, it sets notes.OtherFailures, allocating notes if it is nil. It returns notes.
 func (c *apiCall) addUnsuccessfulRunsHint(
 	notes *api.FilterNotes, view summary.View, query *summary.RunQuery,
 ) *api.FilterNotes {

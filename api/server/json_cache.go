@@ -32,9 +32,10 @@ type jsonCacheEntry[Key comparable] struct {
 	item        *preencodedListItem
 }
 
-// get returns the JSON of the named item. The cached JSON is used if it was stored with the same key argument and has
-// not expired. Otherwise get calls the build function and caches the new item until the time that build returns. Times
-// are in Unix seconds.
+// get returns the JSON of the named item. The key argument identifies the version of the item. If that version is not
+// cached or has expired, get calls the build function and caches the result.
+//
+// The build function returns the item and its expiration time. Times are in Unix seconds.
 func (c *jsonCache[Name, Key]) get(
 	name Name, key Key, now int64, build func() (item any, until int64),
 ) (*preencodedListItem, error) {

@@ -88,9 +88,10 @@ func (c *apiCall) deleteMaintenanceWindow() error {
 	return c.respondOrError(c.endMaintenanceOrPause(scope, name, isPause))
 }
 
-// endMaintenanceOrPause ends the maintenance windows in the given scope that match a name or pattern in nameList. If
-// isPause is true, nameList is a single job name, and that job's pause ends instead. Windows from the configuration
-// files are not affected.
+// endMaintenanceOrPause ends maintenance windows in the given scope. nameList holds the names or patterns that select
+// the windows. Windows from the configuration files are not affected.
+//
+// If isPause is true, the method resumes a paused job instead, and nameList must be the name of that job.
 func (c *apiCall) endMaintenanceOrPause(scope saltpeter.Scope, nameList string, isPause bool) (api.Lifted, error) {
 	view, err := c.readStateForRequest()
 	if err != nil {

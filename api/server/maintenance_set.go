@@ -135,8 +135,8 @@ func setMaintenancePeriod(req *api.MaintenanceBody, w *saltpeter.Window, now tim
 	return nil
 }
 
-// maintenanceWindowPerName returns one copy of the template window for each name in nameList. If the template pauses a
-// job, it is returned unchanged, because a pause applies to exactly one job.
+// maintenanceWindowPerName returns one copy of the template window for each name in nameList. If the template is a job
+// pause, the result is just the template itself, because a pause applies to exactly one job.
 func maintenanceWindowPerName(
 	view summary.View, template saltpeter.Window, nameList string,
 ) ([]saltpeter.Window, error) {

@@ -56,8 +56,8 @@ type Node interface {
 	// PushConfig activates configuration files that a user uploaded, and reports how they differ from the active
 	// configuration. It activates them only if p.From is the active revision.
 	PushConfig(ctx context.Context, by saltpeter.Actor, p api.ConfigPush) (api.ConfigPushed, error)
-	// UseFiles switches the cluster from an uploaded configuration back to the files on the leader's disk. A nonzero
-	// pushedRevision must equal the active revision. If dryRun is set, UseFiles only reports what would change.
+	// UseFiles switches the cluster from an uploaded configuration back to the files on the leader's disk. It fails if
+	// pushedRevision is neither 0 nor the active revision. If dryRun is set, UseFiles only reports what would change.
 	UseFiles(ctx context.Context, by saltpeter.Actor, pushedRevision uint64, dryRun bool) (api.FilesRead, error)
 	// Changed returns a channel that is closed at the next change of this node's replicated state.
 	Changed() <-chan struct{}

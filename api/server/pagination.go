@@ -30,8 +30,8 @@ const (
 	// cursorMachines is the prefix of a pagination cursor for a run's machines. The rest of the cursor is the index of
 	// the next machine.
 	cursorMachines = 'm'
-	// cursorSkips marks a pagination cursor for a list of skipped starts. The cursor holds a scheduled time if the list
-	// covers one job, and a skipSortKey if it covers all jobs.
+	// cursorSkips is the prefix of a pagination cursor for a list of skipped job starts. In a list for one job, the
+	// rest of the cursor is a scheduled time. In a list for all jobs, it is a skipSortKey.
 	cursorSkips = 's'
 	// cursorConfig identifies a pagination cursor for the configuration history. Such a cursor holds a revision number.
 	cursorConfig = 'c'

@@ -70,8 +70,8 @@ func (c *apiCall) parseSkipQuery() skipQuery {
 	return query
 }
 
-// collect adds one job's skipped starts to the found map, keyed by skipSortKey. It takes those that match the query,
-// newest first, until it has enough to fill a page.
+// collect finds one job's skip records that match the query, and adds them to the found map. The map is keyed by
+// skipSortKey. collect starts with the newest record and stops once it has enough for a page.
 func (q skipQuery) collect(found map[string]api.JobSkip, view summary.View, job, jobGroup string) {
 	const minCount = 0 // don't include skips that ended before q.since
 	skips := view.LastSkips(job, q.since.Unix(), minCount)

@@ -14,7 +14,8 @@ import (
 // keepAliveInterval is how often an idle stream sends a keep-alive comment.
 const keepAliveInterval = 15 * time.Second
 
-// noEventID sends an event without an ID. Such an event doesn't affect where the client resumes after reconnecting.
+// noEventID is the ID argument for sending an event that has no ID. Such an event doesn't affect where the client
+// resumes after reconnecting.
 const noEventID = ""
 
 // eventStream writes a response that consists of server-sent events.

@@ -212,8 +212,8 @@ func (c *userActionCollector) newActionOnRun(r *saltpeter.Run, kind, verb, perso
 	}
 }
 
-// addMaintenanceActions adds an action for each time a user set or ended a maintenance window or a pause. eventsFrom is
-// a time in Unix milliseconds. Older events may be missing from the given list.
+// addMaintenanceActions records a user action for each maintenance window or pause that a user set or ended. The list
+// of events is complete only from the time eventsFrom onward, which is in Unix milliseconds.
 func (c *userActionCollector) addMaintenanceActions(events []saltpeter.Event, eventsFrom int64) {
 	type windowKey struct {
 		scope     saltpeter.Scope

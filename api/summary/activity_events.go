@@ -28,19 +28,19 @@ type userActionEventCache struct {
 	chunks map[uint64]*eventChunk // keyed by event number divided by eventsPerChunk
 }
 
-// eventChunk caches the user actions from one section of the change feed. A section spans eventsPerChunk events of all
-// kinds.
+// eventChunk caches the user actions found in one section of the change feed. Each section contains eventsPerChunk
+// events, including events that are not user actions.
 type eventChunk struct {
 	next        uint64 // number of the first unread event
 	firstMillis int64  // time of the first event in the chunk, in Unix milliseconds
 	events      []saltpeter.Event
 }
 
-// read returns the events that record user actions. It first loads uncached events from the change feed, newest first,
-// and stops at the deadline.
+// read returns the events that describe user actions. It loads any uncached events from the change feed, newest first,
+// until the deadline.
 //
-// The list may lack events that are older than completeFrom, a time in Unix milliseconds. completeFrom is 0 if the list
-// is complete.
+// The list may be incomplete. If so, completeFrom is a time in Unix milliseconds, and only events before that time can
+// be missing. For a complete list, completeFrom is 0.
 func (c *userActionEventCache) read(
 	ctx context.Context, feed Feed, epoch uint64, deadline time.Time,
 ) (events []saltpeter.Event, completeFrom int64, err error) {

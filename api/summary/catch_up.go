@@ -13,8 +13,8 @@ import (
 const (
 	// maxCatchUpRunsListed limits how many run IDs an [api.CatchUpStatus] lists.
 	maxCatchUpRunsListed = 20
-	// maxAwaitingRunLookback is how many of a job's scheduled runs are checked, at most, to find out whether the job is
-	// still waiting for machines that missed a run.
+	// maxAwaitingRunLookback limits how far back to search a job's history for machines that missed a run and may still
+	// catch up. It is a number of scheduled runs.
 	maxAwaitingRunLookback = 200
 )
 
@@ -83,8 +83,8 @@ func (s *Summarizer) CatchUpStatusOfJob(name string) (status *api.CatchUpStatus)
 	return status
 }
 
-// wasKilledAfterEnd reports whether a user killed the run when all its commands had already ended. Killing a run at
-// that point only cancels follow-up work: a retry, or a late run on machines that were unreachable.
+// wasKilledAfterEnd reports whether a user killed the run after all of its commands had ended. A user can do this to
+// cancel follow-up work, such as a retry.
 func wasKilledAfterEnd(r *saltpeter.Run) bool {
 	killCameAfterEnd := r.KilledBy != "" && r.State.Final() && r.KilledMillis >= r.EndedMillis
 	affectedCommands := r.State == saltpeter.RunKilled || r.Counts[saltpeter.Killed]+r.Counts[saltpeter.Lost] > 0

@@ -14,8 +14,8 @@ import (
 const (
 	// maxCollisionMachines limits how many machines are named in the report of one conflict between runs.
 	maxCollisionMachines = 3
-	// maxPlanComparisons limits the search for upcoming runs that collide on a machine. Examining one machine or one
-	// run counts as one comparison.
+	// maxPlanComparisons limits the work of finding upcoming runs that will overlap on the same machine. The search
+	// uses one comparison for each machine or run that it examines.
 	maxPlanComparisons = 500_000
 	// maxConcurrentRuns limits how many overlapping runs are tracked for one machine.
 	maxConcurrentRuns = 100
@@ -100,8 +100,8 @@ func (f *runForecaster) findConcurrentRuns(runs []*predictedRun, minOverlapMilli
 	return sets
 }
 
-// withOverlappingRun returns a copy of the set with the given run added. An existing run stays in the copy only if it
-// belongs to another job and overlaps the new run by at least minOverlapMillis. A nil c is an empty set.
+// withOverlappingRun returns a new set that holds the given run and the runs in c that overlap it. Runs of the same job
+// are left out, and so are runs that overlap by less than minOverlapMillis. c may be nil.
 func (c *concurrentRuns) withOverlappingRun(run *predictedRun, minOverlapMillis int64) *concurrentRuns {
 	next := &concurrentRuns{}
 	if c != nil {
@@ -117,8 +117,9 @@ func (c *concurrentRuns) withOverlappingRun(run *predictedRun, minOverlapMillis 
 	return next
 }
 
-// supersedes reports whether the set c can replace the set old in a report. It can if c contains every run in old, or
-// if c has reached maxConcurrentRuns. c must be the result of old.withOverlappingRun.
+// supersedes reports whether c should replace the older set of runs in a report. That is the case if c contains all
+// runs of the older set, or if c has reached maxConcurrentRuns. The receiver must be the result of
+// old.withOverlappingRun.
 func (c *concurrentRuns) supersedes(old *concurrentRuns) bool {
 	return len(c.runs) > len(old.runs) || len(c.runs) >= maxConcurrentRuns
 }

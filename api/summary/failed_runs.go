@@ -101,10 +101,10 @@ func (l *lastOutputLineReader) readCauseBeforeDeadline(r *saltpeter.Run) (cause 
 	return l.causeOnStillFailingMachines(r, cause), true
 }
 
-// causeOnStillFailingMachines returns the most frequent cause of failure in the run, counting only the machines that
-// are still failing. This way, errors on machines that have since recovered don't hide a current problem.
+// causeOnStillFailingMachines returns the run's most frequent cause of failure, ignoring machines that have since
+// recovered. Their errors could hide a current problem.
 //
-// The cause argument is the fallback result. It should be the most frequent cause across all of the run's machines.
+// The caller passes in the most frequent cause across all machines, which serves as the fallback.
 func (l *lastOutputLineReader) causeOnStillFailingMachines(r *saltpeter.Run, cause mainFailureCause) mainFailureCause {
 	if cause.others == 0 {
 		return cause // all machines failed for the same reason

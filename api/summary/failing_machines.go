@@ -67,14 +67,15 @@ func hasFailedAsWhole(j *saltpeter.JobStatus) bool {
 	return slices.Contains(j.FailsOn, "")
 }
 
-// stillFailsOn reports whether the job is still failing on the given machine, or returns true if that is unknown. The
-// machine must be one that failed in the job's last failed run.
+// stillFailsOn reports whether the job is still failing on the given machine. When in doubt, it returns true. The
+// machine must be one of those that failed in the job's last unsuccessful run.
 func (j *jobWithHistory) stillFailsOn(machine string) bool {
 	return !hasCompleteFailingMachineList(&j.JobStatus) || slices.Contains(j.FailsOn, machine)
 }
 
-// findOlderOpenFailures returns the latest failure of each machine on which the job is still failing. It omits the
-// machines that failed in the job's most recent failed run.
+// findOlderOpenFailures finds the machines on which the job is still failing, and returns the latest failure of each.
+// It leaves out machines that failed in the job's last failed run, so all of the returned failures come from other
+// runs.
 func (j *jobWithHistory) findOlderOpenFailures(v View) (failures []*latestMachineResult) {
 	if !hasCompleteFailingMachineList(&j.JobStatus) {
 		return nil

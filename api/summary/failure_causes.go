@@ -23,8 +23,8 @@ type mainFailureCause struct {
 	isTimedOut bool // true if the deadline passed while the machines were read
 }
 
-// mainCauseOf returns the most frequent cause of failure among a failed run's machines. If the reader's deadline
-// passes, only the machines that were already read are counted, and the cause may have no message.
+// mainCauseOf returns the most frequent cause of failure among a failed run's machines. It stops reading their output
+// at l.deadline. In that case the result is based on only some of the machines, and may have no message.
 func (l *lastOutputLineReader) mainCauseOf(r *saltpeter.Run) mainFailureCause {
 	key := runResultsCacheKeyOf(r)
 	if cause, ok := l.service.tails.mainCauses.Get(key); ok {
@@ -70,8 +70,8 @@ func addFailureOfWholeRun(tally *failure.CauseCounter, r *saltpeter.Run) {
 	tally.Add(noMachine, r.State.String(), noExitCode, sanitizeLine(r.Text))
 }
 
-// mainCauseWithinDeadline returns the most frequent cause of failure in a run. Once l.deadline has passed, it returns a
-// placeholder for large runs, unless the cause is already cached.
+// mainCauseWithinDeadline returns the most frequent cause of failure in a run. After l.deadline, it no longer analyzes
+// large runs. For those it returns the cached cause if there is one, or else a placeholder.
 func (l *lastOutputLineReader) mainCauseWithinDeadline(r *saltpeter.Run) mainFailureCause {
 	// Merely listing the failed machines of a large run takes about a millisecond.
 	_, isCached := l.service.tails.mainCauses.Get(runResultsCacheKeyOf(r))

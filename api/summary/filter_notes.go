@@ -54,8 +54,8 @@ func (s *Summarizer) CheckFilterNames(ctx context.Context, q *RunQuery, isEmpty 
 	return &notes
 }
 
-// MissesUnsuccessfulRuns reports whether a query for failed runs leaves out recent runs that went wrong in another way.
-// For example, a run that could not be launched has a different state than "failed".
+// MissesUnsuccessfulRuns reports whether a query for the "failed" state overlooks some recent unsuccessful runs. For
+// example, a run that could not be launched is unsuccessful, but its state is not "failed".
 func (s *Summarizer) MissesUnsuccessfulRuns(q RunQuery) bool {
 	wantsState := q.State
 	if wantsState == nil || !wantsState(saltpeter.RunFailed) {
@@ -199,11 +199,11 @@ func (s *Summarizer) hasRecentRun(q RunQuery) (found bool) {
 	return found
 }
 
-// findUnknownNames reports which of the given names or patterns match nothing in sortedKnown. It returns at most
-// maxUnknownNames entries.
+// findUnknownNames returns an entry for each name or pattern that matches nothing in sortedKnown, up to maxUnknownNames
+// entries.
 //
-// The filter and subject arguments only label the entries. For example, the filter "job" goes with the subject "no
-// job", which produces the message "no job is named x".
+// The filter argument, such as "job", is copied into each entry. The subject argument begins each entry's message. For
+// example, "no job" produces "no job is named x".
 func findUnknownNames(filter, subject string, names, sortedKnown []string) (unknown []api.UnknownName) {
 	for _, name := range names {
 		if len(unknown) == maxUnknownNames {

@@ -92,8 +92,8 @@ func (s *Summarizer) addMachinesFromHistory(ctx context.Context, names map[strin
 	}
 }
 
-// Targets returns the machines that a job would run on now. It takes the machines from the matched argument, and notes
-// whether the job or any machine is paused or under maintenance.
+// Targets returns the machines that a job would run on now. The caller supplies the matching machines. Targets adds any
+// active pause or maintenance window, both for the job and for each machine.
 func (s *Summarizer) Targets(job *saltpeter.Job, matched api.Matched) api.JobTargets {
 	out := api.JobTargets{
 		Job: job.Name, NumberOfTargets: job.NumberOfTargets, Batch: formatBatchSize(job.Batch), Matched: matched,

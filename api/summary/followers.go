@@ -43,7 +43,7 @@ func (s *Summarizer) indexDependentJobs() map[string][]string {
 }
 
 // skipIfPausedOrInMaintenance marks a predicted run as skipped if it falls within one of the given pauses or
-// maintenance windows. It adds every skipped run to j.blockedStarts, even a run that was already marked as skipped.
+// maintenance windows. If the run is skipped for this or any other reason, the method appends it to j.blockedStarts.
 func (j *jobForecast) skipIfPausedOrInMaintenance(start *predictedRun, windows []*saltpeter.Window) {
 	// The job's own window replaces any reason that the start inherited from a predecessor.
 	if reason := skipReasonAt(windows, start.at); reason != 0 {
@@ -67,8 +67,8 @@ func (j *jobForecast) addMaintenanceBlockedStart(at int64) {
 	j.blockedStarts = append(j.blockedStarts, start)
 }
 
-// predictFirstRunnableStart sets j.firstTrigger to the first time that the job is due while at least one of its
-// machines is not in maintenance. Use it for jobs that run too often to predict every run.
+// predictFirstRunnableStart finds the first time that the job is due and has a machine to run on, given the maintenance
+// windows. It stores that time in j.firstTrigger. Use it for jobs that run too often for each run to be predicted.
 //
 // startFrom(t) must return the job's first start time at or after t, or 0 if there is none. Times are in Unix
 // milliseconds.
@@ -97,8 +97,9 @@ func (f *runForecaster) predictFirstRunnableStart(j *jobForecast, startFrom func
 	j.addMaintenanceBlockedStart(j.firstStart)
 }
 
-// predictBlockedDependentStarts predicts when the job j will not run because a job that triggers it is paused or in
-// maintenance. Each result has the time at which the triggering job would have started.
+// predictBlockedDependentStarts predicts the runs that a dependent job will miss. A dependent job is triggered by
+// another job, so it misses a run when that other job is paused or in maintenance. Each result holds the time when the
+// other job would have started.
 func (f *runForecaster) predictBlockedDependentStarts(j *jobForecast) (starts []predictedRun) {
 	names := j.Job.Predecessors()
 	for _, name := range names {

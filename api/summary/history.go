@@ -19,11 +19,9 @@ func CountRuns(v View, q *RunQuery, beforeNum uint64, budget int) (out api.RunCo
 	return out, next
 }
 
-// historyStart returns the time at which the stored run history begins. If q names exactly one job, the time is for
-// that job.
-//
-// Otherwise the time is for the whole cluster. Some jobs that match q may have a shorter history, and laterStartByJob
-// gives the time for each of those.
+// historyStart returns the time at which the stored run history begins. If q names exactly one job, it uses that job's
+// history. Otherwise it uses the whole cluster's history, and laterStartByJob lists the matching jobs whose history
+// begins later.
 func historyStart(v View, q *RunQuery) (from api.Time, laterStartByJob map[string]api.Time) {
 	filter := q.newMatcher(v).filter
 	from = api.Time(v.HistoryFrom(filter.Job))

@@ -83,8 +83,9 @@ func streakLengthOf(j *jobWithHistory) int {
 	return streak
 }
 
-// latestSkipRecords returns the job's most recent records of skipped starts, oldest first. It may return more than n
-// records. It omits the starts that were left to another scheduler in shadow mode.
+// latestSkipRecords returns the job's latest skip records, oldest first. It tries to return at least n.
+//
+// Skips due to shadow mode are omitted. In that mode, another scheduler runs the job.
 func (s *Summarizer) latestSkipRecords(job string, n int) []saltpeter.Skip {
 	// The time farFuture selects records by count alone. Ask for twice as many, because up to every second record can
 	// be from shadow mode.

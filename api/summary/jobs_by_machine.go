@@ -135,8 +135,8 @@ func (s *Summarizer) newJobMatcher(ctx context.Context, query string) func(*jobW
 	}
 }
 
-// maxSubstringMatches keeps a short search word such as "net" from finding every job. If the word is a substring of
-// more machine names than this, those matches are ignored.
+// maxSubstringMatches is the maximum number of machine names that a search word may match as a substring. If it matches
+// more, all of its substring matches are ignored. This keeps a short word such as "net" from finding every job.
 const maxSubstringMatches = 5
 
 // machinesMatching returns the machines in fleet that match one lowercase search word. The word may be a machine name

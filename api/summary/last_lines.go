@@ -113,8 +113,9 @@ func (l *lastOutputLineReader) outputTailOf(t *saltpeter.Target) (outputTail, bo
 	return tail, true
 }
 
-// findEarlierAttempt finds the failure that led to the retry t, so that users can see the original error. It looks only
-// if the retry never started on its machine, for example because of maintenance.
+// findEarlierAttempt returns the original failure behind a retry that never started on its machine, for example because
+// of maintenance. This lets users see the real error. t is the machine's target in the retry. If the retry did start,
+// the method returns false.
 func (l *lastOutputLineReader) findEarlierAttempt(t *saltpeter.Target) (earlier saltpeter.Target, found bool) {
 	if t.State != saltpeter.NotStarted || failure.WasCanceledBeforeStart(t) {
 		return earlier, false

@@ -155,8 +155,8 @@ func (g *machineGrouper) keyOf(t *saltpeter.Target) (key machineGroupKey, tail o
 	return key.withOutput(tail.normalizedDigest, &g.message), tail
 }
 
-// withOutput returns a copy of k that also reflects a machine's output. lastLines is a digest of the output's last
-// lines. The message argument is the line that explains the machine's result.
+// withOutput returns a copy of the key that also groups machines by their output. lastLines is a digest of the last
+// lines that a machine printed. The message argument is the output line that explains the machine's result.
 func (k machineGroupKey) withOutput(lastLines saltpeter.Digest, message *failure.ParsedLine) machineGroupKey {
 	k.normalizedDigest = saltpeter.DigestOf(append(lastLines[:], message.Key...))
 	if k.state.Final() && k.state != saltpeter.OK {
@@ -204,9 +204,8 @@ func (g *machineGrouper) updateHiddenLineCount(group *api.MachineGroup, t *saltp
 	mergeHiddenLineCount(group, moreLines, isLowerBound)
 }
 
-// mergeHiddenLineCount updates group.MoreLines, the number of hidden output lines, when machines join the group. The
-// moreLines argument is the new machines' count of hidden lines. If isLowerBound is true, their real count may be
-// higher.
+// mergeHiddenLineCount updates the group's count of hidden output lines when new machines join the group. The new
+// machines have moreLines hidden lines, or at least that many if isLowerBound is true.
 func mergeHiddenLineCount(group *api.MachineGroup, moreLines int, isLowerBound bool) {
 	// If the two numbers differ, keep the smaller one and mark it as a lower bound.
 	group.MoreLinesAtLeast = group.MoreLinesAtLeast || isLowerBound || moreLines != group.MoreLines

@@ -63,10 +63,10 @@ func (s *Summarizer) MaintenanceCoverage(ctx context.Context, windows []saltpete
 	return out, warnings
 }
 
-// firstAffectedStartPerJob returns, for each job, the first time at which the maintenance windows would keep the job
-// from starting. It considers both schedules and runs that users have planned. The results are sorted by time.
+// firstAffectedStartPerJob returns the time of each job's first run that the maintenance windows would block, earliest
+// first. It considers both scheduled runs and runs that users have planned.
 //
-// It also calls onSchedule with the schedule of each job that would miss a scheduled run.
+// If a job would miss a scheduled run, the method also passes that job's schedule to onSchedule.
 func (c *maintenanceCoverage) firstAffectedStartPerJob(onSchedule func(*cronexpr.Schedule)) []api.Next {
 	// Go through the planned starts backward, so that each job's earliest one remains.
 	firstByJob := map[string]api.Time{}
@@ -157,8 +157,8 @@ func (c *maintenanceCoverage) preventsRunStart(r *saltpeter.Run) bool {
 	return isStillQueued
 }
 
-// allowsRunToContinue reports whether the unfinished run r will go on even though the maintenance windows apply to it.
-// It returns false if the windows don't apply to r.
+// allowsRunToContinue reports whether the given unfinished run is covered by the maintenance windows, but will keep
+// going anyway.
 func (c *maintenanceCoverage) allowsRunToContinue(r *saltpeter.Run) bool {
 	return c.coversRun(r) && !c.preventsRunStart(r)
 }
@@ -204,9 +204,8 @@ func (s *Summarizer) jobOrGroupNames(scope saltpeter.Scope) []string {
 	return slices.Sorted(maps.Keys(names))
 }
 
-// forEachCoveredName calls onMatch for each name in sortedNames that a maintenance window covers. It returns a warning,
-// such as "no job is named x", for each window that covers none of the names. The noun argument supplies the word "job"
-// in that example.
+// forEachCoveredName calls onMatch for each of the given names that is covered by a maintenance window. It returns a
+// warning for each window that covers none of the names. Warnings have the form "no <noun> is named x".
 func (c *maintenanceCoverage) forEachCoveredName(sortedNames []string, noun string, onMatch func(string)) []string {
 	warnings := []string{}
 	if len(sortedNames) == 0 {

@@ -14,8 +14,8 @@ const (
 	// openEndedHorizon is how far to look ahead when counting the runs that a maintenance window will block. It applies
 	// only to windows with no end time.
 	openEndedHorizon = 24 * time.Hour
-	// maxCountedTicks is the highest exact count of how often a schedule is due. Beyond this number, the count is an
-	// estimate.
+	// maxCountedTicks limits how many of a schedule's due times are counted one by one. If there are more, the total is
+	// estimated.
 	maxCountedTicks = 2000
 	// maxImpactNames limits how many machines, and how many jobs, an [api.Impact] lists.
 	maxImpactNames = 200

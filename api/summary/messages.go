@@ -17,13 +17,12 @@ import (
 // With a search text, it picks the lines that match. Without one, it picks one line for each failed machine: the line
 // that explains the failure, called the "last line" below.
 
-// GroupOutputLines searches the output of runs for search.Text, and groups similar matching lines. Callers should set a
-// time limit in search.Budget.
+// GroupOutputLines searches the output of runs for search.Text, and groups the matching lines by similarity. Callers
+// should set a time limit in search.Budget.
 //
-// If search.Text is empty, it groups one error message per failed machine instead. In that mode:
-//   - search.Outcome, if set, selects machines by that result instead of by failure.
-//   - search.Unsuccessful also includes unsuccessful runs in which no machine was selected. Each adds a line that says
-//     why the run ended.
+// If search.Text is empty, it groups error messages instead, taking one from each failed machine. Two options then
+// apply. search.Outcome selects machines with that outcome instead of failed machines. search.Unsuccessful adds a
+// message for each unsuccessful run that would otherwise have none. That message says why the run ended.
 func (s *Summarizer) GroupOutputLines(ctx context.Context, search Search) (api.Messages, error) {
 	// The grouper's chart depends on the oldest run, which is known only once the search starts. Until then, an empty
 	// grouper provides the result in case of an error.
@@ -109,7 +108,7 @@ func (s *Summarizer) groupLastOutputLines(
 	}
 }
 
-// addLastLines adds one line of text for each of the run's machines that the query selects. The line explains the
+// addLastLines adds one line of text to g for each machine in run r that matches the query. The line explains the
 // machine's result, and is often an error message.
 func (g *outputLineGrouper) addLastLines(lastLines *lastOutputLineReader, q *RunQuery, r *saltpeter.Run) (err error) {
 	var messages runLineGroups

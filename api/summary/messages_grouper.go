@@ -108,8 +108,8 @@ func chooseChartStepMillis(fromMillis, toMillis int64) int64 {
 	return step
 }
 
-// addLine adds a line of a run's output to the group of similar lines in that run. The messages argument holds the
-// run's groups. addLine reports whether it created a new group for the line.
+// addLine adds one line of a run's output to a group of similar lines, and reports whether it had to create the group.
+// The messages argument holds the run's groups so far.
 func (g *outputLineGrouper) addLine(messages *runLineGroups, line api.FoundLine) (isNewGroup bool) {
 	g.parsed.Parse(line.Line, line.Machine)
 	key := g.parsed.Key

@@ -95,9 +95,9 @@ func normalizedLines(tail []byte, t *saltpeter.Target) iter.Seq2[string, string]
 	}
 }
 
-// findEarlierSuccessfulRun looks for an earlier run of the same job as r that succeeded on some machine and still has
-// its output. It tries the given machine first, and then any other machine. It returns that run and the machine's
-// result, or a nil run if it finds none.
+// findEarlierSuccessfulRun searches the job's runs before r for a success whose output is still stored. It prefers a
+// success on the given machine, but accepts one on any machine. It returns the earlier run and the successful machine's
+// result. The run is nil if nothing was found.
 func (s *Summarizer) findEarlierSuccessfulRun(
 	r *saltpeter.Run, machine string,
 ) (found *saltpeter.Run, successTarget saltpeter.Target) {

@@ -58,9 +58,10 @@ type View interface {
 
 	// Skips returns the job's skipped starts, oldest first. Each record is a series of consecutive skipped starts.
 	Skips(job string) []saltpeter.Skip
-	// LastSkips returns the job's recent Skip records, oldest first. It includes every record that ends at or after
-	// sinceUnix, and adds older ones if needed to reach minCount. It is much cheaper than Skips, which may return a
-	// month of records.
+	// LastSkips returns the job's recently skipped starts, oldest first. It returns all records since the time
+	// sinceUnix. If there are fewer than minCount, it adds older ones.
+	//
+	// It is much cheaper than Skips, which may return a month of records.
 	LastSkips(job string, sinceUnix int64, minCount int) []saltpeter.Skip
 	// Resources returns each shared resource, along with the runs that hold its slots or are waiting for one.
 	Resources() []saltpeter.ResourceUse

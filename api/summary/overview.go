@@ -108,8 +108,8 @@ func (s *Summarizer) recentlyRecovered(j *jobWithHistory) bool {
 	return r.EndedMillis >= s.Now.Add(-recentPeriod).UnixMilli()
 }
 
-// nextStarts returns the earliest upcoming starts of the given jobs. If a job is due every few minutes, its scheduled
-// starts are left out, and the job is counted in frequentCount.
+// nextStarts lists the next few times that the given jobs will start. It omits the scheduled times of jobs that run
+// every few minutes, and returns the number of those jobs as frequentCount.
 func (s *Summarizer) nextStarts(jobs []*jobWithHistory) (next []api.Planned, frequentCount int) {
 	next = []api.Planned{}
 	for _, j := range jobs {

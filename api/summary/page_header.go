@@ -52,8 +52,8 @@ func (s *Summarizer) PageHeaderStatus(ctx context.Context, group string) api.Fra
 	return frame
 }
 
-// failingJobCounts counts the failing jobs in a job group. A job goes into the known field if a user has acknowledged
-// its failure. All other failing jobs go into the failing field.
+// failingJobCounts counts the failing jobs in a job group. The "known" field counts the jobs whose failure a user has
+// acknowledged, and the "failing" field counts the rest.
 type failingJobCounts struct{ known, failing int }
 
 // countFailingJobs counts the failing jobs in each job group. Groups without failures are included.

@@ -178,8 +178,8 @@ func (s *Summarizer) newRunForecaster(from, to time.Time, jobCount int) *runFore
 	return f
 }
 
-// predictAllJobs predicts when the given jobs will start. A forecast holds a limited number of starts, so the jobs that
-// are marked as selected go first.
+// predictAllJobs predicts when the given jobs will start. It begins with the jobs whose selected field is set, because
+// a forecast has room for only a limited number of runs.
 func (f *runForecaster) predictAllJobs(jobs []jobForecast) {
 	for i := range jobs {
 		if jobs[i].selected {
@@ -193,8 +193,8 @@ func (f *runForecaster) predictAllJobs(jobs []jobForecast) {
 	}
 }
 
-// mergeStartsInPeriod returns one list of predicted runs, sorted by start time and then by job name. The list holds all
-// of extraStarts, plus each job's runs that overlap the forecast period.
+// mergeStartsInPeriod merges the predicted runs of all jobs into one list, sorted by start time and then by job name.
+// It leaves out runs that end before the forecast period. The runs in extraStarts are always included.
 func (f *runForecaster) mergeStartsInPeriod(jobs []jobForecast, extraStarts []*predictedRun) []*predictedRun {
 	starts := slices.Grow(extraStarts, f.startCount)
 	for i := range jobs {

@@ -9,9 +9,9 @@ import (
 // A user can plan a manual start of a job for a later time. This file adds these planned starts to the forecast of
 // upcoming runs. The forecast treats pending retries like planned starts.
 
-// loadPlannedStarts adds the manual runs that users have planned for the forecast period to their jobs in f.jobs. If a
-// job has since been removed, its planned runs are returned instead. The isSelected function reports whether a job
-// matches the forecast's filter.
+// loadPlannedStarts finds the manual runs that are planned for the forecast period, and attaches each one to its job in
+// f.jobs. It returns the runs whose job no longer exists. The isSelected callback reports whether a job matches the
+// forecast's filter.
 func (f *runForecaster) loadPlannedStarts(isSelected func(*jobWithHistory) bool) (ofRemovedJobs []*predictedRun) {
 	const ofAllJobs = ""
 	for _, p := range f.summarizer.View.PlannedStarts(ofAllJobs) {
@@ -58,9 +58,9 @@ func (s *predictedRun) machineSubset(view View) []string {
 	return s.planned.Request.Machines
 }
 
-// addRemainingPlannedStarts adds the planned starts and retries that predictJobStarts left out of job.starts. Normally,
-// these are the ones that run on only some of the job's machines. If job.frequent is set, predictJobStarts left out all
-// of them.
+// addRemainingPlannedStarts completes a job's forecast by adding the planned manual runs and retries that
+// predictJobStarts omitted. For most jobs, predictJobStarts omits only runs on a subset of the job's machines. For a
+// job that runs very often, it omits all planned runs and retries.
 func (f *runForecaster) addRemainingPlannedStarts(job *jobForecast) {
 	s := f.summarizer
 	for _, start := range job.plannedStarts {

@@ -67,9 +67,10 @@ func (f *runForecaster) scheduledTimesOf(schedule *cronexpr.Schedule) []int64 {
 	return ticks
 }
 
-// appendIndependentStarts appends those runs of the given job that don't depend on another job. These are the run in
-// progress, one run per scheduled time in ticks, and the runs that users have planned. Runs on only some of the job's
-// machines are omitted.
+// appendIndependentStarts appends the job's current run, its scheduled runs, and any runs that users have planned. The
+// ticks slice holds the scheduled times.
+//
+// It omits runs that another job triggers, and runs that use only some of the job's machines.
 func (f *runForecaster) appendIndependentStarts(starts []predictedRun, job *jobForecast, ticks []int64) []predictedRun {
 	starts = slices.Grow(starts, len(ticks))
 	if isUnfinishedRunOnAllMachines(job.LastRun) {
@@ -157,8 +158,9 @@ func overlapPolicy(j *saltpeter.Job) string {
 	return cmp.Or(j.Overlap, j.Queue, "skip")
 }
 
-// recordStartInPeriod marks the job as due in the forecast period. It also sets j.firstStart and j.firstTrigger, if the
-// given start is the first to qualify. Calls must be in chronological order.
+// recordStartInPeriod records that the job is due during the forecast period. It keeps track of the first run that
+// won't be skipped, and of the first run that can trigger other jobs. The caller must pass the runs in chronological
+// order.
 func (j *jobForecast) recordStartInPeriod(start *predictedRun) {
 	j.isDue = true
 	if j.firstStart == 0 && start.skipReason == 0 {
@@ -169,8 +171,8 @@ func (j *jobForecast) recordStartInPeriod(start *predictedRun) {
 	}
 }
 
-// predictFrequentJobStart fills in the forecast j for a job that runs very often. It predicts only the job's first
-// start, and checks whether the job's runs will overlap.
+// predictFrequentJobStart fills in the forecast for a job that runs very often. It predicts only when the job will
+// first start, and whether the job's runs will overlap.
 func (f *runForecaster) predictFrequentJobStart(
 	j *jobForecast, schedule *cronexpr.Schedule, ticks []int64, windows []*saltpeter.Window,
 ) {
@@ -212,8 +214,9 @@ func (f *runForecaster) predictFrequentJobStart(
 	}
 }
 
-// predictDependentJobStarts predicts when the job j will be triggered by the jobs that it depends on. If all of those
-// jobs run too often to list each start, it marks j as frequent too and returns nil.
+// predictDependentJobStarts predicts when job j will be triggered by its predecessors, the jobs that it depends on. If
+// every predecessor runs too often to list each start, then so does j. In that case the method sets j.frequent and
+// returns nil.
 func (f *runForecaster) predictDependentJobStarts(j *jobForecast, windows []*saltpeter.Window) (starts []predictedRun) {
 	var infrequent []*jobForecast // the predecessors whose starts are predicted one by one
 	var frequentDoneAt int64      // when all other predecessors have run once
@@ -255,9 +258,8 @@ func (f *runForecaster) predictDependentJobStarts(j *jobForecast, windows []*sal
 	return starts
 }
 
-// predictFrequentDependentStart predicts the first start of j, a job that is triggered by other jobs. They trigger j so
-// often that the forecast does not list its later starts. firstDue is the time of the first trigger, in Unix
-// milliseconds.
+// predictFrequentDependentStart predicts only the first start of job j. Use it when other jobs trigger j too often to
+// list every start. firstDue is when j is first triggered, in Unix milliseconds.
 func (f *runForecaster) predictFrequentDependentStart(j *jobForecast, firstDue int64, windows []*saltpeter.Window) {
 	j.frequent = true
 	j.isDue = true
@@ -270,9 +272,11 @@ func (f *runForecaster) predictFrequentDependentStart(j *jobForecast, firstDue i
 	})
 }
 
-// nextTriggeredStart predicts the next run of a job that depends on other jobs, its predecessors. The job starts once
-// every predecessor has finished a run after the given time, in Unix milliseconds. It returns false if that won't
-// happen within the forecast period.
+// nextTriggeredStart predicts when the given predecessor jobs will next trigger the job that depends on them. That
+// happens once each predecessor has finished another run. Only runs that end after the given time (Unix milliseconds)
+// count.
+//
+// ok is false if the job won't be triggered within the forecast period.
 func (f *runForecaster) nextTriggeredStart(predecessors []*jobForecast, after int64) (next predictedRun, ok bool) {
 	isNewRun := func(s predictedRun) bool { return s.willRunOnAnyMachine() && s.end > after }
 	for _, predecessor := range predecessors {

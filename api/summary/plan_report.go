@@ -81,7 +81,7 @@ func (f *runForecaster) groupByHour(originMillis int64, starts []*predictedRun) 
 	return hours
 }
 
-// addContinuingRun records the given run in each of laterHours that begins before the run ends.
+// addContinuingRun lists a run as still in progress in each of the given hours, until the run ends.
 func (f *runForecaster) addContinuingRun(laterHours []api.PlanHour, run *predictedRun) {
 	for i := range laterHours {
 		hour := &laterHours[i]

@@ -19,7 +19,7 @@ const (
 	// maxRankingWork limits the estimated cost of ranking the machines. One unit is the cost of reading one machine's
 	// result.
 	maxRankingWork = 60_000_000
-	// workPerRun is the estimated fixed cost of reading one run. Each machine in the run adds 1.
+	// workPerRun is the estimated fixed cost of reading one run. For comparison, reading one machine's result costs 1.
 	workPerRun = 3000
 	// workPerFailure is the estimated cost of counting one failure on one machine. It uses the same relative units as
 	// maxRankingWork.
@@ -114,8 +114,8 @@ func countsAgainstMachine(t *saltpeter.Target) bool {
 	return !failure.WasCanceledBeforeStart(t) && !t.WasRequestedButUnmatched()
 }
 
-// findFailedMachines calls yield for each machine that failed in the given run. It skips failures that don't count
-// toward the ranking. The wanted function decides which states are failures.
+// findFailedMachines calls yield for each machine that failed in the given run, unless the machine is not to blame. A
+// machine has failed if wanted(state) is true for its state.
 func (m machineRanker) findFailedMachines(
 	r *saltpeter.Run, wanted func(saltpeter.TargetState) bool, yield func(machine string),
 ) {
@@ -140,8 +140,8 @@ func (m machineRanker) findFailedMachines(
 	}
 }
 
-// isOutOfTimeFor reports whether the ranker lacks the time to read r. After the deadline, it returns true for large
-// runs that are not in the cache. Other runs can still be read.
+// isOutOfTimeFor reports whether the ranker's deadline has passed and the given run would be slow to read. Only large
+// runs that are missing from the cache count as slow.
 func (m machineRanker) isOutOfTimeFor(r *saltpeter.Run) bool {
 	if m.deadline.IsZero() || !isCacheableRun(r) {
 		return false

@@ -59,8 +59,8 @@ func (s *Service) prefetchFailedMachinesLoop(ctx context.Context) {
 	}
 }
 
-// prefetchFailedMachines fills the failedMachineCache for the large runs since sinceMillis, newest first. It stops when
-// it has used up the maxRankingWork budget.
+// prefetchFailedMachines caches the names of the machines that failed in large runs. It works backward from the newest
+// run to the time sinceMillis, and stops early if its work reaches maxRankingWork.
 func (s *Service) prefetchFailedMachines(view View, sinceMillis int64) {
 	budget := maxRankingWork
 	q := RunQuery{SinceMillis: sinceMillis, Outcome: index.IsFailure}

@@ -54,8 +54,8 @@ func (c *failureCounter) beginRun(r *saltpeter.Run) {
 	c.runs = append(c.runs, failedRunRef{id: r.ID, job: r.Job, claimed: api.Time(r.ClaimedMillis)})
 }
 
-// hasIsolatedFailures reports whether the run succeeded almost everywhere. Leaving aside one failed machine and any
-// skipped ones, at least 90% of the machines must have succeeded.
+// hasIsolatedFailures reports whether a failed run succeeded on almost all of its machines, meaning at least 90%.
+// Skipped machines don't count toward the total, and neither does the first failed machine.
 func hasIsolatedFailures(r *saltpeter.Run) bool {
 	others := r.Counts.Total() - r.Counts.Skipped() - 1
 	succeeded := int(r.Counts[saltpeter.OK])

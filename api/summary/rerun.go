@@ -31,8 +31,8 @@ func SelectFailingMachines(v View, job string) (failing api.FailingMachines, err
 	return failing, nil
 }
 
-// limitToNumberOfTargets shortens the machine list for a rerun to fit the job's number_of_targets setting. It prefers
-// the machines that failed in the given run, which is the job's most recent failed run.
+// limitToNumberOfTargets shortens the list of machines for a rerun, to fit the job's number_of_targets setting. The
+// given run must be the job's most recent failed run. Machines that failed in that run have priority.
 func limitToNumberOfTargets(v View, last *saltpeter.Run, machines []string) []string {
 	status, ok := v.Job(last.Job)
 	if !ok || status.Job.NumberOfTargets == 0 {
@@ -57,8 +57,9 @@ func limitToNumberOfTargets(v View, last *saltpeter.Run, machines []string) []st
 	return append(failedInLast, failedEarlier...)[:limit]
 }
 
-// findParameterConflict checks that a rerun on the given machines can reuse the last run's parameters. If a machine may
-// have failed with different parameters, it returns a message about that machine. Otherwise it returns "".
+// findParameterConflict checks whether it is safe to rerun the given machines with the last run's parameters. It
+// returns "" if it is safe. If not, it returns a message such as "web-1 failed with other parameters than the last
+// run".
 func findParameterConflict(v View, last *saltpeter.Run, machines []string) string {
 	status, _ := v.Job(last.Job)
 	jobHasNoParameters := status.Job != nil && len(status.Job.Parameters) == 0
@@ -139,8 +140,8 @@ func (s *Summarizer) addNewerResults(check *api.RerunCheck, r *saltpeter.Run, ma
 
 // describeNewerResults returns a warning that a rerun may be obsolete, such as "the job has since succeeded on web-1".
 //
-// The last two arguments are sample results from newer runs: one that succeeded, and one that used different
-// parameters. Either may be nil.
+// The success argument is an example of a newer successful result. withOtherParameters is an example of a newer result
+// with different parameters. Each is nil if there is no such result.
 func describeNewerResults(check *api.RerunCheck, success, withOtherParameters *latestMachineResult) string {
 	var parts []string
 	switch {
@@ -174,8 +175,8 @@ type latestMachineResult struct {
 // beforeFirstRun is lower than every run number. Use it as a lower bound to include all runs.
 const beforeFirstRun = 0
 
-// findLatestResults returns a job's newest result on each of the given machines. It ignores results whose state fails
-// the wanted predicate. It reads at most maxStreakRuns runs, and only those that are newer than afterRun.
+// findLatestResults returns a job's newest result on each of the given machines. A result counts only if the wanted
+// function accepts its state. The search covers at most maxStreakRuns runs, all newer than run number afterRun.
 func findLatestResults(
 	v View, job string, machines []string, afterRun uint64, wanted func(saltpeter.TargetState) bool,
 ) map[string]*latestMachineResult {

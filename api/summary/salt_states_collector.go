@@ -55,8 +55,8 @@ func (a *saltStateAggregate) markSeveralCauses() {
 	a.CauseMachine = a.firstMachine
 }
 
-// addLine parses one line of a machine's output. If the line is the result of a Salt state, addLine records that result
-// in the states argument. It reports whether a new entry was created there.
+// addLine parses one line of a machine's output. If the line holds the result of a Salt state, addLine adds that result
+// to the given map. It reports whether the map gained a new entry.
 func (c *saltStateCollector) addLine(
 	states *runSaltStates, r *saltpeter.Run, t *saltpeter.Target, output *grep.MatchedLine,
 ) bool {

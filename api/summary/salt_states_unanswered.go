@@ -14,8 +14,8 @@ import (
 // output has no results, and the machine would look as if all its states were correct. This file finds such machines,
 // and reports an error for each.
 
-// signalExitCodeBase is added to a signal's number to form the exit code of a command that the signal killed. A command
-// that is interrupted by a reboot gets the exit code for SIGKILL.
+// signalExitCodeBase is the offset for signals in exit codes: a command killed by signal N exits with 128+N. If a
+// reboot interrupts a command, the signal is taken to be SIGKILL.
 const signalExitCodeBase = 128
 
 // addMissingStateReports adds an error entry to the collector for each machine that failed before reporting its Salt
@@ -47,8 +47,9 @@ func (s *Summarizer) addMissingStateReports(ctx context.Context, c *saltStateCol
 	return ctx.Err()
 }
 
-// addMissingStateReportsOfRun adds an error entry for each machine that started the run's command but failed before
-// reporting its Salt states. Set mayLackOutput if some of the run's output might be deleted or unreadable.
+// addMissingStateReportsOfRun adds an error entry for each machine in the run that started the command, but failed
+// without reporting the results of its Salt states. Pass true for mayLackOutput if some of the run's output may be
+// deleted or unreadable.
 func (c *saltStateCollector) addMissingStateReportsOfRun(v View, r *saltpeter.Run, mayLackOutput bool) {
 	var states runSaltStates
 	addError := func(t *saltpeter.Target) {

@@ -123,8 +123,8 @@ type matchedLineWithSortKey struct {
 	*api.FoundLine
 }
 
-// add counts a matching line. If the line is among the run's first maxLines matches, add also calls the format callback
-// and stores the formatted line. It reports whether the number of stored lines grew.
+// add records a line that matched the search. Every line is counted, but only the run's first maxLines matches are
+// formatted and stored. It reports whether the number of stored lines grew.
 func (m *runSearchMatches) add(line *grep.MatchedLine, maxLines int, format func() api.FoundLine) (grew bool) {
 	m.count++
 	m.machines.add(int(line.Ref.Target))

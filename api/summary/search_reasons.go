@@ -16,11 +16,10 @@ import (
 // batch.
 const reasonBatchRuns = 100
 
-// searchReasonsAndEmitRuns finishes the search of all runs with a number greater than completedAbove. Their output must
-// already have been scanned.
+// searchReasonsAndEmitRuns passes finished search results to s.onRun, and reports whether the scan should continue. If
+// s.includesReasons is set, it first searches each run's failure reasons.
 //
-// It searches their failure reasons if s.includesReasons is set, and then passes the runs to s.onRun. It reports
-// whether the scan should continue.
+// It covers the runs whose numbers are greater than completedAbove. The caller must already have scanned their output.
 func (s *runOutputScanner[T]) searchReasonsAndEmitRuns(completedAbove uint64) bool {
 	if !s.includesReasons {
 		return s.emitCompletedRuns(completedAbove)
@@ -39,9 +38,10 @@ func (s *runOutputScanner[T]) searchReasonsAndEmitRuns(completedAbove uint64) bo
 	}
 }
 
-// searchFailureReasons searches the next batch of unsuccessful runs, going from newer to older. It looks at their
-// recorded failure reasons, such as a timeout. The batch includes only runs numbered above stopAt. The result says how
-// far the search got: all runs with a higher number are done.
+// searchFailureReasons searches the failure reasons, such as a timeout, of the next batch of unsuccessful runs. It goes
+// from newer runs to older ones, and stops before run number stopAt.
+//
+// On return, all runs numbered above searchedAbove have been searched.
 func (s *runOutputScanner[T]) searchFailureReasons(stopAt uint64) (searchedAbove uint64) {
 	// Two kinds of runs have failure reasons: those in which a machine failed, and those that reached no machine.
 	withFailures := s.matcher.filter

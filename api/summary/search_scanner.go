@@ -26,12 +26,12 @@ const (
 	maxBufferedItems = 20_000
 	// bytesPerTurn is the amount of output that a search reads before it lets other searches run.
 	bytesPerTurn = 256 << 10
-	// maxExtraPendingRuns limits the memory use of a search. A search that needs n more runs for its result may buffer
-	// n + maxExtraPendingRuns runs.
+	// maxExtraPendingRuns is how many runs a search may buffer beyond the number that it still needs for its result.
+	// This limits the search's memory use.
 	maxExtraPendingRuns = 256
-	// deferralsPerHalving controls how fast a search narrows its scan when memory is short. Normally it defers only the
-	// oldest buffered run to the next scan. Once in this many deferrals, it also defers the older half of the remaining
-	// runs.
+	// deferralsPerHalving controls how quickly a search sheds work when memory is short. The search postpones its
+	// oldest buffered runs to the next scan, one at a time. Each time it has postponed this many, it also postpones the
+	// older half of the remaining runs.
 	deferralsPerHalving = 256
 )
 
@@ -159,8 +159,8 @@ func (s *runOutputScanner[T]) updateStoppedFlag() {
 	s.stopped = !s.keepAlive(s.completedFrom)
 }
 
-// isOutOfTime reports whether the search has passed its deadline. Until the search has finished scanning one run, the
-// deadline is extended by maxSearchOvertime. This lets a slow search make some progress.
+// isOutOfTime reports whether the search has passed its deadline. A search that has not finished a single run yet gets
+// extra time (maxSearchOvertime), so that even a slow search makes progress.
 func (s *runOutputScanner[T]) isOutOfTime() bool {
 	if s.deadline.IsZero() {
 		return false
@@ -269,8 +269,9 @@ func (s *runOutputScanner[T]) deferOldestRunToNextScan() {
 	}
 }
 
-// emitCompletedRuns passes buffered runs to s.onRun, newest first, and reports whether the scan should continue. It
-// emits only runs with a number greater than completedAbove. The caller must have finished searching those runs.
+// emitCompletedRuns passes the buffered runs to s.onRun, newest first, and reports whether the scan should continue.
+// The completedAbove argument is a run number. Only runs with higher numbers are passed on, and the caller must have
+// finished searching them.
 func (s *runOutputScanner[T]) emitCompletedRuns(completedAbove uint64) bool {
 	clear(s.rejected)
 

@@ -68,8 +68,11 @@ func (s *Search) oldestAndNewestRun(v View) (oldest, newest *saltpeter.Run) {
 	return newestUpTo(oldestNum), newest
 }
 
-// reportHistoryStart checks whether the searched period begins before the stored history, and if so sets
-// end.HistoryFrom. Some jobs keep a shorter history. end.ShorterJobs counts those that lack part of the period.
+// reportHistoryStart tells the client when a search goes back further than the stored history. In that case, it sets
+// end.HistoryFrom to the time at which the history begins.
+//
+// Some jobs keep less history than the rest. If the search goes back further than such a job's history, the job is
+// counted in end.ShorterJobs.
 func (s *Search) reportHistoryStart(v View, end *api.SearchEnd) {
 	from, laterStartByJob := historyStart(v, &s.RunQuery)
 	if int64(from) > s.SinceMillis {
@@ -131,8 +134,8 @@ func countRunWithMissingOutput(missing *api.MissingOutput, r *saltpeter.Run) {
 	}
 }
 
-// newSearchProgress describes how far a search has gone back in the run history. The search has not yet read the runs
-// with numbers below beforeNum. It is complete once it has read the run oldestInScope.
+// newSearchProgress reports how far back in the run history a search has reached. beforeNum is the search's position:
+// runs with lower numbers are still unread. oldestInScope is the last run that the search needs to read.
 func newSearchProgress(v View, beforeNum uint64, oldestInScope *saltpeter.Run) api.SearchEnd {
 	if beforeNum <= oldestInScope.Num {
 		return api.SearchEnd{Complete: true}

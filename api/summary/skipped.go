@@ -12,10 +12,11 @@ import (
 // each skipped start. One [saltpeter.Skip] record stands for a series of consecutive starts that were skipped for the
 // same reason. It has only their count, and the times of the first and the last.
 
-// recentSkippedStarts returns the entries in a job's history of skipped starts since the given time, oldest first. If
-// there are fewer than minCount entries, it looks further back.
+// recentSkippedStarts returns the records of a job's skipped runs since the given time, oldest first. It goes further
+// back if that is needed to find minCount records.
 //
-// It then drops the entries from shadow mode. Another scheduler ran the job at those times, so nothing was missed.
+// Records from shadow mode count toward minCount, but are not returned. In shadow mode, another scheduler runs the job,
+// so nothing was missed.
 func (s *Summarizer) recentSkippedStarts(job string, sinceUnix int64, minCount int) []saltpeter.Skip {
 	all := s.View.LastSkips(job, sinceUnix, minCount)
 	if !slices.ContainsFunc(all, isShadowModeSkip) {
@@ -24,8 +25,8 @@ func (s *Summarizer) recentSkippedStarts(job string, sinceUnix int64, minCount i
 	return slices.DeleteFunc(slices.Clone(all), isShadowModeSkip)
 }
 
-// skippedStartsBetween returns the starts that the given job skipped between two Unix times, in seconds. Consecutive
-// skipped starts share one element, so an element may begin before fromUnix. No element extends past toUnix.
+// skippedStartsBetween returns the given job's Skip records between two Unix times, in seconds. One record can cover
+// several consecutive scheduled times. Records are cut off at toUnix, but may begin before fromUnix.
 func (s *Summarizer) skippedStartsBetween(job string, fromUnix, toUnix int64) (skips []saltpeter.Skip) {
 	const minRecords = 0
 	for _, skip := range s.recentSkippedStarts(job, fromUnix, minRecords) {
@@ -42,8 +43,8 @@ func (s *Summarizer) skippedStartsBetween(job string, fromUnix, toUnix int64) (s
 	return skips
 }
 
-// dropSkippedStartsAfter trims a record of consecutive skipped starts, so that it includes no start later than toUnix.
-// It leaves the record unchanged if all of the starts are later.
+// dropSkippedStartsAfter removes the start times later than toUnix from a Skip record. If that would leave the record
+// empty, it does nothing.
 func dropSkippedStartsAfter(skip *saltpeter.Skip, toUnix int64) {
 	_, laterCount := countSkippedStartsSince(skip, toUnix+1)
 	if laterCount >= skip.Count {
@@ -56,9 +57,8 @@ func dropSkippedStartsAfter(skip *saltpeter.Skip, toUnix int64) {
 
 func isShadowModeSkip(s saltpeter.Skip) bool { return s.Reason == saltpeter.SkipShadow }
 
-// countSkippedStartsSince estimates how many of a job's skipped starts were due at or after sinceUnix, and when the
-// first of those was due. The skip argument describes consecutive starts that were all skipped. Times are in Unix
-// seconds.
+// countSkippedStartsSince estimates how many of the scheduled times in a Skip record are at or after sinceUnix. It also
+// estimates the first of those times, in Unix seconds.
 func countSkippedStartsSince(skip *saltpeter.Skip, sinceUnix int64) (first int64, count uint64) {
 	if skip.First >= sinceUnix || skip.Count < 2 || skip.Last <= skip.First {
 		return skip.First, skip.Count

@@ -21,8 +21,8 @@ const (
 	maxSkipSummaries = 100
 )
 
-// summarizeSkippedStarts reports why the given jobs did not run as scheduled during a period, newest entry first. The
-// report also covers skippedRuns, which counts the runs that were created but never started on any machine.
+// summarizeSkippedStarts lists the reasons why the given jobs did not run as scheduled during a period, newest first.
+// The list also includes the runs in skippedRuns. Those runs were created, but never started on any machine.
 func (s *Summarizer) summarizeSkippedStarts(
 	jobs []*jobWithHistory, skippedRuns *skippedRunCounts, periodStart time.Time, periodEndUnix int64,
 ) []api.SkipSummary {
@@ -143,8 +143,8 @@ func newSkippedStartGroup(reason string, first *jobWithHistory) *skippedStartGro
 	}}
 }
 
-// add counts a record of skipped starts toward the group, ignoring any start before sinceUnix. The record belongs to
-// the job j. The caller must add all records of one job before moving on to the next job.
+// add adds one of job j's skip records to the group's totals. Skips before sinceUnix are not counted. The caller must
+// add all records of one job before moving on to the next job.
 func (g *skippedStartGroup) add(j *jobWithHistory, skip *saltpeter.Skip, sinceUnix int64) {
 	first, count := countSkippedStartsSince(skip, sinceUnix)
 	if unixSecondsToAPITime(skip.Last) > g.Last {

@@ -50,8 +50,8 @@ func countMainMessages(jobs []*failingJobAnalysis) mainMessageCounts {
 	return counts
 }
 
-// isSharedOnOneMachine reports whether the job's most frequent failure message points to a problem with one machine.
-// That is the case if several jobs fail with this message, and the message occurs only on that machine.
+// isSharedOnOneMachine reports whether several jobs fail with the given job's most frequent error message, all on the
+// same machine and nowhere else. This suggests that the machine is at fault.
 func (c mainMessageCounts) isSharedOnOneMachine(job *failingJobAnalysis) bool {
 	m := job.failureMessageOnMachine(anyMachine)
 	if m == nil {

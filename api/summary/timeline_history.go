@@ -31,10 +31,11 @@ type timelineJobHistory struct {
 	lastProblem int64
 }
 
-// collectTimelineHistories returns each job's runs and skipped starts in the given period. A run that was created but
-// never started on any machine is also added to skippedRuns.
+// collectTimelineHistories returns each job's history in the given period: when the job ran and when it was skipped. It
+// also updates skippedRuns, which counts the runs that never started on any machine.
 //
-// If the period has too many runs, successful runs older than cutAt are omitted. If nothing is omitted, cutAt is 0.
+// If there are too many runs, it omits the older successful ones and returns the cutoff time as cutAt. Otherwise cutAt
+// is 0.
 func (s *Summarizer) collectTimelineHistories(
 	ctx context.Context, jobs []*jobWithHistory, skippedRuns *skippedRunCounts, from, to time.Time,
 ) (lanes []*timelineJobHistory, cutAt api.Time) {
@@ -92,9 +93,9 @@ func (s *Summarizer) collectTimelineHistories(
 	return lanes, cutAt
 }
 
-// walkTimelineRuns calls yield for each run that matches the filter, newest first, until yield returns false. After
-// maxTimelineRuns runs, it yields only runs that did not succeed. It returns the creation time of the first run past
-// that limit, or 0 if there is no such run.
+// walkTimelineRuns calls yield for each run that matches the filter, newest first, until yield returns false. After the
+// first maxTimelineRuns runs, it leaves out successful runs. cutAt is the creation time of the run at which that
+// filtering began, or 0 if the limit was not exceeded.
 func walkTimelineRuns(v View, filter saltpeter.RunFilter, yield func(*saltpeter.Run) bool) (cutAt api.Time) {
 	runsRead := 0
 	v.FindRuns(filter, func(r *saltpeter.Run, _ *saltpeter.Target) bool {

@@ -19,8 +19,8 @@ import (
 const (
 	// minSamples is the minimum number of runs that a trend needs from each period before it reports a job as slower.
 	minSamples = 3
-	// consecutiveSamples is the number of consecutive runs at the start of a sample of job durations. The rest of the
-	// sample has at most one run per hour.
+	// consecutiveSamples is how many consecutive runs are read when sampling a job's duration. After that many, only
+	// one run per hour is read.
 	consecutiveSamples = 5
 	// maxSampleReads limits how many runs are read to build one sample of durations.
 	maxSampleReads = 100

@@ -139,9 +139,9 @@ func (s *Summarizer) findNewlyFailingMachines(j *jobWithHistory, earlier *saltpe
 	return newMachines
 }
 
-// failureStreakStart returns when the job's current streak of failures began, in Unix milliseconds. That is the end
-// time of the first failed run. If the streak began before cutoffMillis, the result is also before cutoffMillis, but
-// may be inexact.
+// failureStreakStart returns the end time of the first run in the job's current streak of failures, in Unix
+// milliseconds. The search stops once it passes cutoffMillis. For an older streak, the result is just some time before
+// the cutoff.
 func (s *Summarizer) failureStreakStart(j *jobWithHistory, cutoffMillis int64) int64 {
 	// Walk back through the job's runs until one was a success. JobStatus.Failures can't replace this walk, because a
 	// restore from a backup resets that counter.

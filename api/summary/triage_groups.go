@@ -77,9 +77,9 @@ func groupBySharedKey(
 	return groups
 }
 
-// extendMachineGroup adds candidates to a group of jobs that fail because of the given machine. A candidate is added if
-// its error message on that machine is the most common one in the group. The candidate may also fail on a few other
-// machines.
+// extendMachineGroup adds more jobs to a group of jobs that all fail because of the given machine. A candidate joins if
+// it fails on that machine with the group's most common error message. A candidate that fails on more than
+// maxMachinesToBlame machines is left out.
 func extendMachineGroup(
 	group []*failingJobAnalysis, machine string, candidates []*failingJobAnalysis,
 ) []*failingJobAnalysis {
@@ -95,8 +95,8 @@ func extendMachineGroup(
 	return group
 }
 
-// unifyEquivalentMessages makes equivalent failure messages of different jobs compare equal. It changes only each job's
-// most frequent message, and ignores jobs that are already in a group.
+// unifyEquivalentMessages finds jobs whose failure messages mean the same thing, and makes those messages equal. It
+// looks only at each job's most frequent message. It skips jobs that have already been grouped.
 func unifyEquivalentMessages(jobs []*failingJobAnalysis) {
 	jobs = slices.DeleteFunc(slices.Clone(jobs), func(job *failingJobAnalysis) bool {
 		return job.grouped || len(job.messages) == 0

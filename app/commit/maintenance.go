@@ -17,11 +17,11 @@ type maintenanceEntry struct {
 	name  string
 }
 
-// Maintain starts and ends maintenance windows so that they match the wanted list, which comes from the configuration
-// files. If isComplete is false, that list may lack entries, so no windows are ended.
+// Maintain starts and ends maintenance windows to match the wanted list, which comes from the configuration files. If
+// isComplete is false, the list may lack entries, so Maintain doesn't end any windows.
 //
-// Normally, windows are set when a configuration is activated. Maintain is needed if errors in the files prevent the
-// activation. It also starts wildcard and group windows once all members support them.
+// Activating a configuration normally sets its windows, but Maintain is needed in two cases. Errors in the files may
+// prevent the activation. Also, windows for wildcards and groups can't start until all members support them.
 func (l *Leadership) Maintain(ctx context.Context, wanted saltpeter.FileMaintenance, isComplete bool) error {
 	toStart, toEnd := diffMaintenance(l.committer.view().Windows(), wanted)
 	for _, part := range Split(toStart, estimateMaintenanceSize) {

@@ -88,8 +88,9 @@ func (d *Doctor) DiagnoseMachines(ctx context.Context, machines []string) ([]api
 	return f.Findings, nil
 }
 
-// findMasterWithSilentMinions looks for a Salt master to blame when a machine does not respond. It returns one of the
-// machine's masters that gets no response from any minion, or nil if no master is to blame.
+// findMasterWithSilentMinions checks whether a Salt master is the reason that a machine does not respond. A master is
+// silent if none of its minions respond. If all of the machine's working masters are silent, the function returns one
+// of them. Otherwise it returns nil.
 func findMasterWithSilentMinions(
 	acceptedKeyByMaster map[string][]byte, masters []saltclient.MasterState,
 ) (silent *saltclient.MasterState) {

@@ -19,11 +19,11 @@ type destinationConfig interface {
 	minInterval() time.Duration
 }
 
-// builtinDestinations lists the places to which events can be delivered, such as Elasticsearch. Notification channels
-// are not included. Each key names the event reader for one destination. Each function returns that destination's
-// configuration, or nil if it is not configured.
+// builtinDestinations lists the event destinations, such as Elasticsearch, other than notification channels. The key is
+// the name of the destination's event reader. The value is a function that returns the destination's configuration, or
+// nil if there is none.
 //
-// Package fsm stores the position of each reader, so a new entry needs a change there too.
+// When adding a destination, also update package fsm, which stores each reader's position.
 var builtinDestinations = map[string]func(s *saltpeter.Settings) destinationConfig{
 	saltpeter.ReaderElasticsearch: func(s *saltpeter.Settings) destinationConfig {
 		return newSearchServerConfig(s.Elasticsearch, s.ElasticsearchIndex, s.ElasticsearchAccess)

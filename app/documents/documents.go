@@ -98,8 +98,8 @@ func (w *EventForwarder) deliverEventsToDestination(
 	}
 }
 
-// waitForDestinationChange blocks until the settings change the destination of the named feed reader, or until ctx
-// ends. dest is the reader's current destination.
+// waitForDestinationChange blocks until the named feed reader is configured with a destination other than dest, or
+// until ctx is done.
 func (w *EventForwarder) waitForDestinationChange(ctx context.Context, name string, dest destinationConfig) {
 	for w.destinationOfFeedReader(name) == dest {
 		if !sleep.UntilNextPoll(ctx, settingsPollInterval) {
@@ -142,8 +142,8 @@ func (c feedCursorStore) Move(ctx context.Context, r saltpeter.FeedReader) error
 // runHistoryForIndexing implements search.RunHistory for the runs that are still in the replicated state.
 type runHistoryForIndexing struct{ state *fsm.Store }
 
-// Took returns how long a run took, and its cause, such as the schedule. If e is about one machine's result, elapsed
-// covers only the command on that machine. elapsed is negative if the duration is unknown.
+// Took returns what triggered the event's run, such as the schedule, and how long the run took. For an event about one
+// machine's result, the duration covers only that machine. A negative duration means unknown.
 func (h runHistoryForIndexing) Took(e *saltpeter.Event) (cause string, elapsed time.Duration) {
 	const unknownDuration = -1
 	view := h.state.View()

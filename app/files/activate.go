@@ -135,11 +135,11 @@ func (f *Files) checkMayReplaceActiveConfig(
 // errMaintenanceNotActive means that the configuration files are active except for some of their maintenance windows.
 var errMaintenanceNotActive = errors.New("some maintenance windows in the files are not active yet")
 
-// applyMaintenanceWindows activates the maintenance windows that the configuration files define, even if the files have
-// errors. The changed argument is true if the files have changed since this node became the leader.
+// applyMaintenanceWindows activates the maintenance windows from the configuration files, even if the files have
+// errors. The changed argument says whether the files have changed since this node became the leader.
 //
-// Call it even after the whole configuration has been activated. That activation omits any window that members with
-// older software don't support.
+// Call it even if the whole configuration was just activated, because activation leaves out windows that nodes on older
+// versions don't support.
 func (f *Files) applyMaintenanceWindows(
 	ctx context.Context, leader Leadership, files *config.Result, changed bool,
 ) error {

@@ -32,8 +32,10 @@ func (c ClusterLeadership) Known(digest string) bool {
 	return c.Roster.State.View().HasAppliedConfigDigest(digest)
 }
 
-// Have reports whether all or most members have the configuration files with the given digest. The second argument is
-// the digest of the active configuration's files. Have implements [Leadership].
+// Have reports whether all cluster members, or at least a majority, have the same configuration files. The digest
+// argument identifies the files to look for. activeDigest identifies the files that are currently in use.
+//
+// Have implements [Leadership].
 func (c ClusterLeadership) Have(digest, activeDigest string) MembersWithSameFiles {
 	members := c.Members()
 	// Clusters that haven't activated Rules2 don't record when files arrive. Assume that the files are newer.

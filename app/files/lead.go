@@ -34,8 +34,9 @@ type Leadership interface {
 	Active() *saltpeter.Revision
 	// Known reports whether configuration files with this digest were ever active.
 	Known(digest string) bool
-	// Have reports how widely the configuration files with the given digest have spread: to all members, to a majority,
-	// or to fewer. activeDigest is the digest of the active configuration's files.
+	// Have reports whether all or most members have the configuration files with the given digest. activeDigest
+	// identifies the active configuration. It is used to tell whether the files arrived after that configuration was
+	// activated.
 	Have(digest, activeDigest string) MembersWithSameFiles
 	// Announce tells the cluster that this node has configuration files with this digest.
 	Announce(ctx context.Context, digest string) error
@@ -45,8 +46,8 @@ type Leadership interface {
 	// baseRevision is the number of the revision to replace, or 0 if there is none. userName is the user who requested
 	// the change, if any.
 	Activate(ctx context.Context, files *config.Result, baseRevision uint64, userName string) error
-	// Maintain starts and ends maintenance windows to match the list in m. It leaves the rest of the configuration
-	// unchanged. If isComplete is false, the list may be partial, so existing windows are not ended.
+	// Maintain starts and ends maintenance windows so that they match the list in m. It changes no other configuration.
+	// Pass false for isComplete if the list may be missing some windows. Maintain then doesn't end any windows.
 	Maintain(ctx context.Context, m saltpeter.FileMaintenance, isComplete bool) error
 }
 
@@ -70,7 +71,7 @@ type activationReasons struct {
 	by       string // the user who made the request
 }
 
-// merge adds the reasons from a user's request to those in r, and returns the combination.
+// merge returns a copy of r that also includes the reasons from a user's request.
 func (r activationReasons) merge(request activationReasons) activationReasons {
 	r.forced = r.forced || request.forced
 	r.useFiles = r.useFiles || request.useFiles

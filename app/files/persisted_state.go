@@ -44,8 +44,8 @@ type configComparison struct {
 	reverted *api.ConfigChanges
 }
 
-// TrackActive compares this node's configuration files with the cluster's active configuration each time one of them
-// changes. It runs until ctx ends. The callback must return the revision that is currently active.
+// TrackActive compares this node's configuration files with the cluster's active configuration. It repeats the
+// comparison whenever either side changes, until ctx ends. The callback must return the currently active revision.
 func (f *Files) TrackActive(ctx context.Context, active func() *saltpeter.Revision) error {
 	for {
 		_, filesChanged := f.latestFiles()

@@ -33,9 +33,8 @@ func (c *ClaimStats) EndLeaderTerm() {
 	c.leaderSince = time.Time{}
 }
 
-// Record notes how long after its scheduled time each new run was created. A claim is the scheduler's request to create
-// a run, and results[i] is the outcome of claims[i]. claimedMillis is when the requests were made, in Unix
-// milliseconds.
+// Record measures how late the scheduler created each new run. Each claim is a request to create a run, and results[i]
+// is the outcome of claims[i]. claimedMillis is the time of the requests, in Unix milliseconds.
 func (c *ClaimStats) Record(claimedMillis int64, claims []saltpeter.Claim, results []saltpeter.ClaimResult) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -53,9 +52,9 @@ func (c *ClaimStats) Record(claimedMillis int64, claims []saltpeter.Claim, resul
 	}
 }
 
-// Stats returns how long this node has been the leader, and how late it has created scheduled runs. The claims result
-// is the number of runs measured, and p99 is their 99th percentile delay in milliseconds. All results are zero if this
-// node is not the leader.
+// Stats returns how long this node has been the leader, and how promptly it has created scheduled runs. p99 is the 99th
+// percentile of the delay in milliseconds, and "claims" is the number of runs that were measured. All results are zero
+// if this node is not the leader.
 func (c *ClaimStats) Stats() (leaderFor time.Duration, claims int, p99 int64, isLeader bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -135,8 +135,8 @@ type clockComparison struct {
 	noQuorum  bool          // no majority of the voters responded
 }
 
-// inconclusive reports whether the clock comparison is worth repeating. That is the case if it lacked a quorum, or if
-// it found clock skew but no node to take over as leader.
+// inconclusive reports whether the clock comparison should be repeated. It should be if too few nodes answered, or if
+// this node's clock is wrong but no other node can take over as leader.
 func (r clockComparison) inconclusive() bool { return r.noQuorum || (r.skewed && r.successor == "") }
 
 // measureClockSkew compares this node's clock with those of the other voters.
@@ -184,9 +184,9 @@ func evaluateClockSkew(offsets map[string]time.Duration, voters int) clockCompar
 	return clockComparison{skewed: true, ahead: ahead, successor: best}
 }
 
-// Agreed compares this node's clock with the median of the voters' clocks, and returns how far ahead this node is. It
-// fails if no majority agrees on the time, or if [ClockSkewMonitor.Problem] reports a problem. The alone result is true
-// if there are no other voters to compare with.
+// Agreed returns how far this node's clock is ahead of the median of the voters' clocks. It returns an error if no
+// majority agrees on the time, or if [ClockSkewMonitor.Problem] reports a problem. If this node is the only voter, it
+// returns alone = true.
 //
 // Agreed implements scheduler.ClockComparer.
 func (c *ClockSkewMonitor) Agreed(ctx context.Context) (ahead time.Duration, alone bool, err error) {
@@ -263,11 +263,11 @@ func withOwnOffset(others map[string]time.Duration) []time.Duration {
 	return append(slices.Collect(maps.Values(others)), 0)
 }
 
-// offsetFromMedian returns how far this node's clock is ahead of the median clock of the Raft voters. It returns an
-// error if no majority of the voters is close to the median.
+// offsetFromMedian returns how far this node's clock is ahead of the median of the Raft voters' clocks. It returns an
+// error unless a majority of the clocks are close to the median.
 //
-// Each element of the offsets slice is a voter's time minus this node's time. The slice must include a zero for this
-// node.
+// Each offset is one voter's time minus this node's time. The caller must include this node's own offset, which is
+// zero.
 func offsetFromMedian(offsets []time.Duration, voters int) (time.Duration, error) {
 	n := len(offsets)
 	if n <= voters/2 {

@@ -29,8 +29,8 @@ const (
 	// maxReserveBytes is the most disk space that a node holds back for emergencies. It is enough for a snapshot, and
 	// for hours of log entries without job output.
 	maxReserveBytes = 64 << 20
-	// minFreeBytesForOutput is the free disk space that a node needs to accept job output. A small disk needs only
-	// MinFreeDiskPercent percent of its size to be free.
+	// minFreeBytesForOutput is how much free disk space a node needs to accept job output. On a small disk, the
+	// requirement drops to MinFreeDiskPercent percent of the disk's size.
 	minFreeBytesForOutput = 4 * maxReserveBytes
 )
 

@@ -26,11 +26,11 @@ const (
 	feedDiskDivisor = 16
 )
 
-// StorageLimits returns how many bytes of job output and of feed events the cluster may store, based on its nodes'
-// disks. A limit of 0 means that the configured setting (output_total or feed_total) applies.
+// StorageLimits computes how many bytes of job output and of feed events the nodes' disks have room for. A result of 0
+// means to use the configured limit (output_total or feed_total).
 //
-// The output limit can exceed output_total only if mayRaiseOutput is true. If a shortage of disk space lowers the
-// output limit, the node result names the node that is short of space.
+// The output limit can exceed output_total only if mayRaiseOutput is true. If one node's lack of disk space lowers the
+// output limit, the third result is the name of that node.
 func StorageLimits(
 	hosts map[string]HostReport, settings *saltpeter.Settings, mayRaiseOutput bool,
 ) (output, feed int64, node string) {
@@ -38,9 +38,9 @@ func StorageLimits(
 	return output, feedLimitForDisks(hosts, settings), node
 }
 
-// outputLimitForDisks adapts the limit on stored job output to the nodes' disks. It returns the new limit in bytes, or
-// 0 if the output_total setting applies unchanged. If the limit was lowered, it also returns the ID of the node with
-// the least space.
+// outputLimitForDisks adjusts the limit on stored job output to suit the size of the nodes' disks. It returns the new
+// limit in bytes, or 0 to keep the configured limit (output_total). If a node's lack of space lowered the limit, it
+// also returns that node's ID.
 func outputLimitForDisks(
 	hosts map[string]HostReport, settings *saltpeter.Settings, mayRaise bool,
 ) (override int64, node string) {

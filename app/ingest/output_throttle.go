@@ -23,8 +23,8 @@ const (
 	chunkInterval = 50 * time.Millisecond
 	// chunkBurst is how many chunks of output the rate limit allows a command to send at once.
 	chunkBurst = 500
-	// largeChunkBytes is the minimum size of an output chunk that bypasses the rate limit. Large chunks need no rate
-	// limit, because the job's output_limit already bounds their number.
+	// largeChunkBytes is the size at which a chunk of output becomes exempt from the rate limit. The exemption is safe
+	// because a job's output_limit already restricts the number of large chunks.
 	largeChunkBytes = 4 << 10
 )
 
@@ -83,8 +83,8 @@ func (l *Leader) throttleReport(view *fsm.View, report *saltpeter.Report) (resul
 	return result
 }
 
-// outputRateLimitCost returns the cost of a wrapper's update for the output rate limit, in chunks. nextSeq is the
-// sequence number that is expected next.
+// outputRateLimitCost returns how many chunks to charge against the output rate limit for an update from a wrapper.
+// nextSeq is the sequence number that the update should have if it arrived in order.
 func outputRateLimitCost(update *saltpeter.Update, nextSeq uint64) int {
 	if update.Seq == 0 {
 		return 0
@@ -105,10 +105,9 @@ func maxStoredOutputBytes(view *fsm.View, ref saltpeter.TargetRef) uint64 {
 	return 0
 }
 
-// keepUpdatesBeforeOutput returns the updates that may be committed while the disk has no room for output. These are
-// the updates before the first one that carries output, plus any later ones without a sequence number.
-//
-// postponed is true if any update carries output.
+// keepUpdatesBeforeOutput selects the updates that can be committed while the disk has no room for output. It cuts the
+// list off at the first update that carries output, except that it keeps all updates without a sequence number.
+// postponed reports whether it found any output.
 func keepUpdatesBeforeOutput(updates []saltpeter.Update) (kept []saltpeter.Update, postponed bool) {
 	for i := range updates {
 		if len(updates[i].Data) > 0 {

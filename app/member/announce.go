@@ -86,23 +86,22 @@ func (a *Announcer) commitRecord(ctx context.Context, self fsm.NodeRecord) {
 	}
 }
 
-// minAnnouncedIndexAge is how long a node waits before it tells the cluster that its Raft log has grown to a certain
-// length.
+// minAnnouncedIndexAge is how old a Raft log index must be before a node announces it to the cluster.
 //
-// The cluster rejects a node that restarts with a shorter log than it announced. Thanks to the delay, all nodes can be
-// restored from disk backups that were taken at slightly different times.
+// The cluster rejects a node that restarts with a log that ends before its announced index. Announcing only old indexes
+// makes it possible to restore all nodes from disk backups that were taken at slightly different times.
 const minAnnouncedIndexAge = time.Hour
 
-// trailingAppliedIndex remembers how far this node had applied the Raft log some time ago. The remembered index is at
-// least minAnnouncedIndexAge old.
+// trailingAppliedIndex tracks a delayed copy of this node's applied Raft index. The copy is always at least
+// minAnnouncedIndexAge old.
 type trailingAppliedIndex struct {
 	aged        uint64    // an index that is old enough to announce
 	candidate   uint64    // the index that replaces aged once it is old enough too
 	candidateAt time.Time // when candidate was recorded
 }
 
-// update records the Raft index that this node has currently applied. It returns an earlier index that is at least
-// minAnnouncedIndexAge old, or 0 if there is none yet.
+// update records the node's latest applied Raft index. It returns an index that an earlier call recorded at least
+// minAnnouncedIndexAge ago, or 0 if there is none yet.
 func (t *trailingAppliedIndex) update(now time.Time, applied uint64) (aged uint64) {
 	if now.Sub(t.candidateAt) >= minAnnouncedIndexAge {
 		t.aged = t.candidate

@@ -15,14 +15,14 @@ import (
 // each node takes a Raft snapshot that no longer refers to the retired files, and deletes them.
 
 const (
-	// maxRetiredBytes limits the total size of obsolete files that are waiting to be deleted. Compaction pauses at this
-	// limit. The compacted copies of those files take at most half as much space.
+	// maxRetiredBytes limits the total size of the old files that compaction has replaced, but that are not deleted
+	// yet. Compaction pauses at this limit. The replacement files are at most half as large as the old ones.
 	maxRetiredBytes = 256 << 20
 	// cleanupSnapshotInterval is the usual minimum time between Raft snapshots that are taken to free disk space. Such
 	// snapshots are costly, because each one writes the whole replicated state.
 	cleanupSnapshotInterval = time.Minute
-	// smallCleanupSnapshotInterval is the minimum time between Raft snapshots when there is little disk space to gain.
-	// It applies if the snapshot would be larger than the files that it lets the node delete.
+	// smallCleanupSnapshotInterval is the minimum time between Raft snapshots that free only a little disk space. Such
+	// a snapshot is larger than the obsolete files that can be deleted afterward.
 	smallCleanupSnapshotInterval = time.Hour
 	// maxCompactDuration limits one round of compaction. The leader starts a round every five seconds. The pause
 	// between rounds gives a lagging node time to fetch the rewritten segments.

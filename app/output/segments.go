@@ -73,8 +73,8 @@ func (s SegmentReplicator) WithSpaceLimit(available func() uint64) SegmentReplic
 	return s
 }
 
-// MissingCount returns how many storage files this node still has to fetch. It returns at least 1 until every file has
-// been both fetched and indexed.
+// MissingCount returns how many storage files this node still has to fetch. The count doesn't drop to 0 until the
+// fetched files have also been indexed.
 func (s SegmentReplicator) MissingCount() (n int) {
 	for _, isFeed := range []bool{outputSegments, feedSegments} {
 		store := s.segmentStore(isFeed)

@@ -161,8 +161,8 @@ func (c *Connections) newPublicationBuilder() *saltclient.PublicationBuilder {
 	}
 }
 
-// NewQueryID returns a random Salt job ID for a request that starts no command, such as a ping. A minion ignores an ID
-// that it has seen before, so NewQueryID avoids the IDs that launched commands on the given machines.
+// NewQueryID returns a random Salt job ID for a query, such as a ping. It avoids IDs that were already used to launch
+// commands on the given machines, because a minion ignores a repeated ID.
 func (c *Connections) NewQueryID(machines []string) saltpeter.LaunchID {
 	view := c.opts.State.View()
 	for {

@@ -17,9 +17,9 @@ const (
 	// initialSyncTimeout is how long a new leader may delay launches while it waits for the nodes to report their
 	// standby wrappers. The time counts from when it became the leader.
 	initialSyncTimeout = 300 * time.Millisecond
-	// dispatchTimeout is how long the leader waits for a node to forward a launch request to the node's wrappers. Even
-	// after a timeout, some wrappers may get the request. The leader finds that out when those wrappers ask for
-	// permission to start.
+	// dispatchTimeout is how long the leader waits for a node to forward a launch request to the wrappers that are
+	// connected to it. A timeout doesn't mean that the request was lost. Some wrappers may still receive it, and will
+	// then ask the leader for permission to start.
 	dispatchTimeout = time.Second
 )
 
@@ -92,9 +92,9 @@ func newestStandbyPerHost(entries []registeredStandbyWrapper) []registeredStandb
 	return newest
 }
 
-// waitForInitialSync gives the nodes a short time to report their standby (pre-started) wrappers to a new leader. It
-// returns true if this node has only just become the leader, even if some reports never arrive. At any other time, it
-// returns false without waiting.
+// waitForInitialSync waits briefly for the nodes to report their pre-started wrappers to a new leader. It reports
+// whether this node has just become the leader, and does not wait otherwise. A true result does not guarantee that
+// every node has reported.
 func (r *LeaderRegistry) waitForInitialSync(ctx context.Context) bool {
 	r.mu.Lock()
 	ready := r.ready

@@ -85,8 +85,8 @@ func (r *LeaderRegistry) Lead(ctx context.Context) error {
 	return nil
 }
 
-// Waits reports whether a wrapper is already running on the machine and waiting for a command. The place argument
-// selects the wrapper, usually by the path of its binary.
+// Waits reports whether the machine has a pre-started wrapper that is waiting for a command. The place argument
+// identifies the wrapper, and is usually the path of the wrapper's binary.
 //
 // Waits implements scheduler.StandbyWrappers.
 func (r *LeaderRegistry) Waits(machine, place string) bool {
@@ -111,8 +111,9 @@ func (r *LeaderRegistry) applyUpdateAndNotify(update *StandbyListUpdate) bool {
 	return ok
 }
 
-// applyUpdate applies a node's update, and returns the machines that gained a standby wrapper. ok is false if this node
-// is not the leader, or if the leader has missed an earlier update that this one depends on.
+// applyUpdate updates the leader's list of standby wrappers for one node. It returns the machines that gained a
+// wrapper. ok is false if the local node is not the leader, or if the update depends on an earlier update that never
+// arrived.
 func (r *LeaderRegistry) applyUpdate(update *StandbyListUpdate) (added []string, ok bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -108,8 +108,8 @@ func (r *LocalRegistry) Gone(w wsgateway.StandbyWrapper) {
 	sleep.NotifyNonBlocking(r.wake)
 }
 
-// Deliver sends dispatch.Run to the standby wrappers listed in dispatch.IDs. It returns the entries of dispatch.Targets
-// for which delivery definitely failed.
+// Deliver sends dispatch.Run to each waiting wrapper in dispatch.IDs. It returns the targets whose wrappers definitely
+// did not receive the run. The returned values come from dispatch.Targets.
 func (r *LocalRegistry) Deliver(dispatch Dispatch) (missed []uint32, err error) {
 	run := dispatch.Run
 	for i := range min(len(dispatch.IDs), len(dispatch.Targets)) {

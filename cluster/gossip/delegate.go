@@ -59,9 +59,10 @@ func (d *memberlistDelegate) NotifyAlive(n *memberlist.Node) error {
 	return nil
 }
 
-// peers returns the current members that gossip has seen, sorted by ID. It also deletes its records of former members.
+// peers returns the cluster members that gossip has seen, sorted by ID. As a side effect, it forgets nodes that are no
+// longer members.
 //
-// State is always Gone in the result. The caller must update it for the peers that are alive.
+// It does not check which peers are alive. Every peer's State field is set to Gone, and the caller must correct it.
 func (d *memberlistDelegate) peers() []Peer {
 	members := d.cfg.Members()
 	d.mu.Lock()
@@ -87,8 +88,8 @@ func (d *memberlistDelegate) NotifyJoin(n *memberlist.Node) { d.setLeftAt(n.Name
 // NotifyUpdate does nothing, because NotifyAlive already receives a node's updated metadata.
 func (d *memberlistDelegate) NotifyUpdate(*memberlist.Node) {}
 
-// setLeftAt records when a peer left the cluster. Pass the zero time when the peer joins. Both calls clear the peer's
-// refused flag.
+// setLeftAt records when a peer left the cluster. Pass the zero time when the peer joins. In either case, it also
+// forgets whether the peer refused the last probe.
 func (d *memberlistDelegate) setLeftAt(id string, at time.Time) {
 	d.mu.Lock()
 	defer d.mu.Unlock()

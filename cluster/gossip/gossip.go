@@ -38,8 +38,8 @@ const (
 	broadcastInterval = 400 * time.Millisecond
 	// rejoinAtNewAddrDelay is how long a node must be gone before it may rejoin with a different address.
 	rejoinAtNewAddrDelay = time.Millisecond
-	// fullSyncInterval is how often two nodes exchange their full state. The exchange corrects outdated addresses.
-	// These occur because a node ignores a peer's new address while the old one still seems alive.
+	// fullSyncInterval is how often two nodes exchange their full state. The exchange lets a node learn a peer's new
+	// address. The node may have ignored the address earlier, because the peer still seemed alive at the old one.
 	fullSyncInterval = 10 * time.Second
 )
 

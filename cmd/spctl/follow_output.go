@@ -17,8 +17,8 @@ import (
 // maxLiveStreams is how many running machines can stream their output at the same time.
 const maxLiveStreams = 64
 
-// maxEndedStreams is how many output streams are allowed on top of maxLiveStreams. Only finished machines may use the
-// extra streams, so that they need not wait behind running machines.
+// maxEndedStreams is the number of extra output streams for machines that have finished. It is separate from
+// maxLiveStreams, so that finished machines don't have to wait for running ones.
 const maxEndedStreams = 8
 
 // maxPrefixWidth is the most columns that a machine's name may take up in front of a line of output.

@@ -56,9 +56,10 @@ func (c *cli) waitForFirstRun(ctx context.Context, cl *client.Client, job string
 // maxRunsCheckedForFailures is how many runs "spctl logs JOB --failed" searches for one with a failed machine.
 const maxRunsCheckedForFailures = 100
 
-// selectRunWithFailures picks the run to show for "spctl logs JOB --failed" when nothing failed in the job's newest
-// run. It returns the most recent run with a failed machine. If there is no such run, or the failure has been resolved,
-// it returns the newest run. A non-empty machines argument limits the search to those machines.
+// selectRunWithFailures picks the run to show for "spctl logs JOB --failed" when the newest run has no failures. It
+// returns the most recent run that failed on one of the given machines. An empty list means all machines.
+//
+// It falls back to the newest run if it finds no failure, or if the failure has been resolved.
 func (c *cli) selectRunWithFailures(
 	ctx context.Context, cl *client.Client, newest *api.Run, machines []string,
 ) (*api.Run, error) {

@@ -163,8 +163,7 @@ func (c *cli) showMaintenanceEnded(scope, name string, ended *api.Lifted) {
 }
 
 // printRemainingMaintenance warns about the maintenance windows that still apply after "spctl maintenance off". The
-// scope argument says which maintenance the user ended, such as "all". The remaining windows come from the node's
-// response.
+// caller passes the scope of that command, such as "all", and the windows that the node listed in its response.
 func (c *cli) printRemainingMaintenance(ctx context.Context, cl *client.Client, scope string, remaining []api.Window) {
 	// A user who ends the maintenance for all jobs expects everything to run, so list every window in the cluster.
 	if scope == "all" {

@@ -128,8 +128,8 @@ func (c *cli) showPlannedStart(p *api.PlannedManualStart) {
 	c.printPlannedStartWarnings(p)
 }
 
-// checkPlannedStartHasRun returns a not-found error if the ID refers to a run that a user has planned but that has not
-// started. In all other cases it returns nil, even if the lookup fails.
+// checkPlannedStartHasRun returns a not-found error if the ID belongs to a planned run that has not started. In all
+// other cases it returns nil, even if it can't look up the ID.
 func (c *cli) checkPlannedStartHasRun(ctx context.Context, cl *client.Client, id string) error {
 	resp, err := cl.PlannedStart(ctx, id)
 	if err == nil && resp.Value.Run == nil {

@@ -147,9 +147,10 @@ func (p *periodReport) fetchRuns(ctx context.Context, cl *client.Client, period 
 	return nil
 }
 
-// fetchNonOKRuns returns the unsuccessful and unfinished runs that match the query. There may be a million successful
-// runs, so it just stores their count in p.OK. If the node is too old to count runs, the result includes the successful
-// runs too.
+// fetchNonOKRuns returns the unsuccessful and unfinished runs that match the query. Successful runs are only counted,
+// in p.OK, because there may be a million of them.
+//
+// An older node can't count runs. With such a node, the returned list includes the successful runs too.
 func (p *periodReport) fetchNonOKRuns(
 	ctx context.Context, cl *client.Client, query url.Values,
 ) (client.List[api.Run], error) {

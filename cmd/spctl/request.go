@@ -79,8 +79,8 @@ func printList[T any](c *cli, list client.List[T], err error, emptyMessage strin
 	return c.outErr
 }
 
-// errorOrExitCode returns the final error of an spctl command. A non-nil err is returned as is. If the command failed
-// without an error, the result is the code argument, which sets the exit code but prints no message.
+// errorOrExitCode returns the error that an spctl command should end with. Normally that is err. If err is nil but the
+// command did not succeed, it returns the given silentExitError, which sets the exit code without printing a message.
 func errorOrExitCode(err error, succeeded bool, code silentExitError) error {
 	if err == nil && !succeeded {
 		return code
@@ -99,8 +99,8 @@ func buildQuery(values map[string]string) url.Values {
 	return query
 }
 
-// collectNames returns the name of each item, for use in suggestions. The caller passes in any error from fetching the
-// items. After such an error, collectNames returns nil.
+// collectNames returns the name of each item, for use in suggestions. err is the error from fetching the items. If err
+// is not nil, collectNames returns nil.
 func collectNames[T any](items []T, err error, name func(*T) string) []string {
 	if err != nil {
 		return nil

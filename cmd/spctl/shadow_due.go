@@ -29,10 +29,11 @@ type jobDueTimes struct {
 	comparableAfter map[string]int64
 }
 
-// fetchDueTimes reads from the cluster's history when each job was due, starting at the given time.
+// fetchDueTimes returns the times at which each job was due since the given time. It gets them from the cluster's
+// history.
 //
-// The records argument is the Python Saltpeter's log. As a side effect, fetchDueTimes removes the log entries that
-// can't be compared with the due times.
+// It also modifies the given RunLog, which is the log of the old Python scheduler. It removes any entries that can't be
+// compared with the due times.
 func fetchDueTimes(
 	ctx context.Context, cl *client.Client, since time.Time, records *shadow.RunLog,
 ) (*jobDueTimes, error) {
@@ -80,14 +81,15 @@ func fetchDueTimes(
 	return times, nil
 }
 
-// isComparable reports whether the given time is in the period for which the job's due times are known. Only that
-// period can be compared with the Python Saltpeter's log.
+// isComparable reports whether the job's schedule can be compared with the old Python scheduler's log at the given
+// time. The comparison is possible only for the period in which the job's due times are known.
 func (d *jobDueTimes) isComparable(job string, unixTime int64) bool {
 	return unixTime > d.comparableAfter[job]
 }
 
-// removeIncomparableEntries prepares the Python Saltpeter's log for comparison. It removes an entry if this cluster
-// wrote it, or if the job's schedule at that time is unknown.
+// removeIncomparableEntries removes the log entries that can't be used to compare this cluster with the old Python
+// scheduler. An entry is removed if this cluster wrote it, or if the job's schedule at the time of the entry is
+// unknown.
 func (d *jobDueTimes) removeIncomparableEntries(records *shadow.RunLog, ownRuns []api.Run) {
 	createdAt := map[string]api.Time{} // by run ID
 	for i := range ownRuns {
@@ -124,8 +126,9 @@ func compileSchedule(s *api.Schedule) *cronexpr.Schedule {
 	return schedule
 }
 
-// addSkippedStarts records the scheduled times at which a job was skipped, as described by s. It ignores times before
-// sinceUnix. The schedule argument is the job's current schedule, or nil if the schedule is unknown.
+// addSkippedStarts records each scheduled time at which a job was skipped. The argument s gives the job and the range
+// of times. Times before sinceUnix are ignored. The schedule argument is the job's current schedule, or nil if the
+// schedule is unknown.
 func (d *jobDueTimes) addSkippedStarts(s *api.JobSkip, schedule *cronexpr.Schedule, sinceUnix int64) {
 	first := s.First.Time().Unix()
 	last := s.Last.Time().Unix()

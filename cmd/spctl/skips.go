@@ -32,7 +32,8 @@ func (c *cli) skipsCommand() *cobra.Command {
 	return c.completeFirstArg(cmd, (*cli).jobNames)
 }
 
-// listSkips prints the starts that were skipped in a period. The job and group arguments are optional filters.
+// listSkips prints the times when jobs were due but were skipped, within the given period. The job and group arguments
+// are optional filters.
 func (c *cli) listSkips(ctx context.Context, cl *client.Client, job, group, since, until string) error {
 	from, to, err := c.parsePeriod(since, until)
 	if err != nil {

@@ -114,8 +114,8 @@ func (c *cli) selectMachinesFailedInRun(
 
 // missingParametersWarning returns a warning if the user seems to have forgotten the job's parameters, or "" otherwise.
 //
-// It warns when the request has no parameters, but the job's last run had some and failed on a requested machine. A
-// success with the defaults would hide that failure.
+// Suppose that the job's last run used parameters and failed on a machine. If the user now starts the job on that
+// machine without parameters, a success would hide the failure.
 func (c *cli) missingParametersWarning(ctx context.Context, req *client.Start) (warning string) {
 	if len(req.Machines) == 0 || len(req.Parameters) > 0 {
 		return ""

@@ -24,8 +24,8 @@ const (
 	// maxResultWidth is the width limit for a RESULT cell when a table is short of space. Longer text is split at its
 	// first comma.
 	maxResultWidth = 23
-	// longCellWidth is the threshold for an unusually long table cell. A wider cell is ignored when sizing its column,
-	// if it is also more than twice the column's median width.
+	// longCellWidth helps to keep one long cell from widening its whole column. A cell doesn't affect the column's
+	// width if it is wider than both longCellWidth and twice the column's median cell width.
 	longCellWidth = 40
 )
 
@@ -147,9 +147,9 @@ func (t *table) columnWidths() []int {
 	return widths
 }
 
-// widenColumnsForRow returns custom column widths for a row that has an unusually long cell, or nil for an ordinary
-// row. A cell is unusually long if it exceeds its column's entry in naturalWidths. Such a cell gets its full width, and
-// the other columns keep their sharedWidths.
+// widenColumnsForRow returns the column widths for a row that has an oversized cell, or nil if the row has none. A cell
+// in column i is oversized if it is wider than naturalWidths[i]. The result is a copy of sharedWidths, with the columns
+// of the oversized cells widened to fit.
 func widenColumnsForRow(sharedWidths, naturalWidths []int, row []cell) (rowWidths []int) {
 	for i, item := range row {
 		if width := text.StringWidth(item.text); width > naturalWidths[i] {

@@ -133,8 +133,8 @@ func (d *jobDiagnosis) fetchEarlierFailures(ctx context.Context, cl *client.Clie
 	return err
 }
 
-// fetchReasonsForNoStart fetches facts that may explain why a job has no record for the requested time, and adds them
-// to the diagnosis. The facts are the job's schedule, how far back its history goes, and its last edit.
+// fetchReasonsForNoStart adds the job's schedule, the start of its history and its last edit to the diagnosis. These
+// facts may explain why there is no record of the job in the given time range.
 func (d *jobDiagnosis) fetchReasonsForNoStart(ctx context.Context, cl *client.Client, due timeRange) (err error) {
 	if d.Off, d.Next, err = findExcludedDayReason(ctx, cl, &d.Job, due); err != nil {
 		return err

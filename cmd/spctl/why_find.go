@@ -12,11 +12,11 @@ import (
 	"github.com/syscollective/saltpeter/internal/cronexpr"
 )
 
-// findRunOrSkip returns the job's run in the given period. If there is no run, it returns the record that says the job
-// was skipped. Both results may be nil.
+// findRunOrSkip looks up the job's run in the given period. If the job was skipped instead, it returns a JobSkip. Both
+// results may be nil.
 //
-// With a zero period, it returns the job's newest run. If the job was skipped after that run, it also returns the
-// newest such record.
+// If the period is zero, it returns the job's newest run. It also returns the newest JobSkip, if that is more recent
+// than the run.
 func findRunOrSkip(
 	ctx context.Context, cl *client.Client, j *api.Job, period timeRange,
 ) (*api.Run, *api.JobSkip, error) {
@@ -155,9 +155,9 @@ func findOtherRunAwaitingRetry(ctx context.Context, cl *client.Client, diag *job
 	return &detail.Value, err
 }
 
-// findExcludedDayReason checks whether the period falls on a day that the job's schedule excludes, such as a holiday.
-// It returns the reason for the exclusion, or "" if there is none. nextDue is the job's first scheduled time at or
-// after period.from.
+// findExcludedDayReason checks whether the job's schedule excludes the day of the given period, for example as a
+// holiday. It returns the reason, or "" if the day is not excluded. It also returns the first time that the job is due
+// at or after period.from.
 func findExcludedDayReason(
 	ctx context.Context, cl *client.Client, j *api.Job, period timeRange,
 ) (reason string, nextDue api.Time, err error) {

@@ -50,8 +50,8 @@ func describeBlockedPredecessors(ctx context.Context, cl *client.Client, j *api.
 	return lines
 }
 
-// isBlockedByPartialRun reports whether the follower job has not started because the predecessor's last run was
-// partial. A partial run covers only some of a job's machines, and can succeed without starting the follower.
+// isBlockedByPartialRun reports whether the follower job is still waiting because its predecessor last ran on only some
+// machines. Such a partial run can succeed without triggering the follower.
 func isBlockedByPartialRun(predecessor, follower *api.Job) bool {
 	r := predecessor.LastRun
 	if r == nil || len(r.Subset) == 0 || r.State != saltpeter.RunOK.String() {

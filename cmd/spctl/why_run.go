@@ -128,8 +128,8 @@ func machineGroupLine(group *api.MachineGroup) string {
 	return joinNonEmpty(" — ", text, group.Line) + moreLinesSuffix(group)
 }
 
-// moreLinesSuffix returns a suffix such as " (and 3 more lines)" for the group's message, which shows only one line
-// about Salt states. It returns "" if no lines were left out.
+// moreLinesSuffix returns a suffix such as " (and 3 more lines)", or "" if the group's message leaves out no lines. The
+// omitted lines describe other Salt states.
 func moreLinesSuffix(group *api.MachineGroup) string {
 	if group.MoreLines == 0 {
 		return ""

@@ -133,8 +133,8 @@ func (c *Calendars) NameOfListContaining(year, month, day int) string {
 	return ""
 }
 
-// Names returns the names of the calendars. A date outside any calendar serves as its own name. For example,
-// `holidays(25 dec),2026-12-24` gives "holidays" and "2026-12-24".
+// Names returns the name of each calendar, and the text of each date that is not part of a calendar. For example, for
+// `holidays(25 dec),2026-12-24` it returns "holidays" and "2026-12-24".
 func (c *Calendars) Names() (names []string) {
 	for _, list := range c.lists {
 		if list.name != "" {

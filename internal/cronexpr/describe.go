@@ -124,8 +124,8 @@ func (s *Schedule) describeInterval() string {
 	return joinIntervalAndOffset(describeStep(hourField, 24, "h", "hourly"), offset)
 }
 
-// describeSecond describes the seconds field of a schedule. For second 15, it returns ":15" if the minutes field
-// (minField) is "*", and "second 15" otherwise. For second 0, it returns "".
+// describeSecond describes the seconds field of a schedule, for example as "second 15". It uses the short form ":15" if
+// the minutes field is "*". It returns "" for second 0.
 func describeSecond(second int, minField string) string {
 	switch {
 	case second == 0:
@@ -147,10 +147,11 @@ func joinIntervalAndOffset(interval, offset string) string {
 	return interval + " at " + offset
 }
 
-// describeStep describes a cron field of the form `*/n` in words, such as "every 5 min". For `*` and `*/1`, it returns
-// the everyUnit argument, such as "every minute". For any other form, it returns "".
+// describeStep puts a cron field of the form `*/n` into words, such as "every 5 min". For `*` and `*/1`, it returns the
+// everyUnit argument, such as "every minute".
 //
-// It also returns "" if n doesn't evenly divide valueCount, which is 60 for the minute field.
+// It returns "" for any other form, or if n doesn't evenly divide valueCount. valueCount is the number of values that
+// the field can have, such as 60 for minutes.
 func describeStep(text string, valueCount int, unit, everyUnit string) string {
 	if text == "*" || text == "*/1" {
 		return everyUnit

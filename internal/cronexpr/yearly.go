@@ -31,8 +31,8 @@ func isAlwaysEarlier(a, b annualDay) bool {
 	return true
 }
 
-// spanInYear returns the first and last day of the span's occurrence that begins in the given year. Both are counted in
-// days since 1970-01-01. If to < from, the span is empty that year.
+// spanInYear returns the first and last day of the span, as days since 1970-01-01. The span begins in the given year,
+// and may end in the next one. If the span is empty that year, the last day is before the first.
 func (span dateSpan) spanInYear(year int) (from, to int64) {
 	from = span.first.epochDayInYear(year)
 

@@ -70,8 +70,8 @@ func (g *Group) Merge(other *Group) {
 	}
 }
 
-// countLines increases the group's line count by the given number, for lines that look like m. It doesn't record the
-// values in m, such as numbers and IDs.
+// countLines adds count to the number of lines in the group. m is an example of the added lines. Their variable parts,
+// such as numbers and IDs, are not counted.
 func (g *Group) countLines(m *ParsedLine, count int) {
 	if g.count == 0 {
 		g.first = ParsedLine{Line: m.Line, Key: slices.Clone(m.Key), values: slices.Clone(m.values)}
@@ -111,9 +111,10 @@ func (g *Group) Text() string {
 	return b.String() + g.first.Line[end:]
 }
 
-// describe summarizes the values and their counts, such as "[503 ×5 | 401]". It returns "[…]" if there are too many
-// values, or if any value is a time or is too long. Set isMachine if each value is the name of the machine that printed
-// it.
+// describe summarizes the values and their counts, such as "[503 ×5 | 401]". It returns "[…]" if the list would not be
+// useful, for example because there are too many values.
+//
+// If isMachine is true, the values are the machines' own names, and a placeholder replaces the list.
 func (v *valueCounts) describe(isMachine bool) string {
 	isUnhelpful := func(c valueCount) bool { return len(c.text) > maxValueBytes || isTime(c.text) }
 	switch {

@@ -13,12 +13,12 @@ import "slices"
 // machine's name in a line. The limit is low because the method tries every combination of the occurrences.
 const maxReparsedNames = 3
 
-// ReparseMachineNameAsText parses the group's first line again, this time without masking the machine's own name. For
-// example, "cannot reach db1" then has the same Key on db1 as on all other machines. Call it after all lines are
-// grouped.
+// ReparseMachineNameAsText parses the group's first line again, treating the machine's own name as ordinary text. This
+// lets "cannot reach db1" have the same Key on db1 as on other machines. Call it after all lines have been grouped. It
+// reports whether the group changed.
 //
-// There may be several ways to parse the line. The group adopts the first one that the accept callback approves,
-// typically because another group has the same Key. The method reports whether the group changed.
+// The line may have several possible parses, and the group keeps the first one for which the callback returns true. A
+// typical callback checks whether another group has the same Key.
 func (g *Group) ReparseMachineNameAsText(accept func(*ParsedLine) bool) bool {
 	if g.isVaried {
 		return false
@@ -51,8 +51,8 @@ func (g *Group) ReparseMachineNameAsText(accept func(*ParsedLine) bool) bool {
 	return false
 }
 
-// reparseFirstLine parses the group's first line again. It calls isText wherever the machine's name appears in the
-// line. If isText returns true, that occurrence is parsed as ordinary text.
+// reparseFirstLine parses the group's first line again. The earlier parse treated each occurrence of the machine's name
+// as a variable value. This time, an occurrence is treated as ordinary text if isText returns true for it.
 func (g *Group) reparseFirstLine(isText func(name valueSpan) bool) (reparsed ParsedLine) {
 	nameLengthAt := func(start int) int {
 		for _, v := range g.first.values {
@@ -66,8 +66,9 @@ func (g *Group) reparseFirstLine(isText func(name valueSpan) bool) (reparsed Par
 	return reparsed
 }
 
-// remapValueCounts converts the group's value counts to match reparsed, which is a new parse of the group's first line.
-// It does not modify the group. It returns false if the counts can't be converted.
+// remapValueCounts recomputes the group's value counts after its first line has been parsed again. The reparsed
+// argument is the result of that parse. The method returns the new counts without modifying the group, or false if it
+// can't compute them.
 func (g *Group) remapValueCounts(reparsed *ParsedLine) ([]valueCounts, bool) {
 	// Start by assuming that all lines have the same values as the first.
 	values := make([]valueCounts, len(reparsed.values))

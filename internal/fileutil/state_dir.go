@@ -32,8 +32,8 @@ func userStateDir(program string) string {
 	return filepath.Join(os.TempDir(), fmt.Sprintf("%s-%d", program, os.Geteuid()))
 }
 
-// MakeStateDir creates dir and its parents, accessible only to this user. If dir is inside [StateDir] for the given
-// program, it fails when another user owns that state directory.
+// MakeStateDir creates dir and its parents, with access for the current user only. It refuses to create anything inside
+// the program's [StateDir] if that directory belongs to another user.
 func MakeStateDir(program, dir string) error {
 	return makePrivateDir(StateDir(program), dir, os.Geteuid())
 }

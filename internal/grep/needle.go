@@ -73,8 +73,8 @@ func minNeedleLength(needles []needle) int {
 	return len(shortest.text)
 }
 
-// newNeedle prepares a literal string for searching. If some of its characters are not supported, the returned needle
-// matches only the longest part without them.
+// newNeedle prepares a literal string for searching. If the string contains unsupported characters, it is split at
+// those characters, and only the longest piece is used.
 func newNeedle(literal []rune, ignoreCase bool) needle {
 	// Some characters can't be part of a needle. They split the literal into parts, and the longest part is used.
 	var longest needle
@@ -167,12 +167,12 @@ func (n *needle) index(s []byte) int {
 	return -1
 }
 
-// findCandidateOffset searches for an offset where both the first and the last byte of the search string match. It
-// returns the lowest i such that firstBytes[i] == first and lastBytes[i] == last, ignoring the bits that are set in the
-// masks.
+// findCandidateOffset finds the first offset at which a search string might occur, by comparing only its first and last
+// bytes. It returns the lowest i for which firstBytes[i] matches first and lastBytes[i] matches last. Bits that are set
+// in the masks are ignored.
 //
-// The search may stop a few bytes before the end. If there is no match, it returns false and the offset where it
-// stopped.
+// If there is no match, it returns the offset where it stopped, and false. That offset may be a few bytes before the
+// end.
 func findCandidateOffset(firstBytes, lastBytes []byte, first, firstMask, last, lastMask byte) (offset int, found bool) {
 	// Multiplying a byte by lowBits repeats it in all eight bytes of a word.
 	wantFirst := lowBits * uint64(first)

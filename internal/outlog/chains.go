@@ -77,10 +77,10 @@ func (c *frameChain) linkNewFrames(v *segmentView) error {
 	}
 }
 
-// frameChainCache caches a frameChain for each recently read segment. A frameChain links the frames that have the same
-// key.
+// frameChainCache holds a frameChain for each recently read segment file. A frameChain is an index that leads from one
+// chunk of a command's output to the next.
 //
-// Each chain takes 8 bytes of memory per frame. For the newest segment, it also takes a few dozen bytes per key.
+// A chain takes 8 bytes of memory per chunk. The chain of the newest segment also takes a few dozen bytes per command.
 type frameChainCache struct {
 	// mu guards entries.
 	mu      sync.Mutex

@@ -34,10 +34,11 @@ func (s *Store) NextCompaction() (firstNo, lastNo uint64, ok bool) {
 	return 0, 0, false
 }
 
-// NextDeletionMarkerCleanup returns the segment to compact next so that deletion markers can be freed. A deletion
-// marker records that some output was deleted. ok is true only if the markers take up more space than one full segment.
+// NextDeletionMarkerCleanup picks the next segment to compact in order to get rid of deletion markers. A deletion
+// marker records that some output was deleted. ok is false until the markers add up to more than the size of a full
+// segment.
 //
-// Avoid calling it in a loop, which could end up rewriting one segment after another.
+// Avoid calling this method in a loop, because that could rewrite one segment after another.
 func (s *Store) NextDeletionMarkerCleanup() (firstNo, lastNo uint64, ok bool) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
@@ -112,8 +113,8 @@ func (s *Store) isAtLeastHalfReclaimable(seg *segment, earlierSegmentsClean bool
 	return seg.compactErr == nil && s.reclaimableBytes(seg, earlierSegmentsClean)*2 >= seg.Bytes
 }
 
-// isFullyReclaimable reports whether compaction can discard the whole segment without reading it. Pass false for
-// earlierSegmentsClean if any earlier segment still holds deleted frames.
+// isFullyReclaimable reports whether compaction can discard the whole segment without reading it. earlierSegmentsClean
+// says whether all earlier segments are free of deleted data.
 func (seg *segment) isFullyReclaimable(idx *frameIndex, earlierSegmentsClean bool) bool {
 	return idx.liveBytes[uint32(seg.No)] == 0 && (earlierSegmentsClean || seg.markerBytes == 0)
 }

@@ -82,8 +82,8 @@ func (c *compactor) mustKeepDeletionMarker(run uint64) bool {
 	return slices.ContainsFunc(c.earlierDead, func(s segmentStats) bool { return s.minRun <= run && run <= s.maxRun })
 }
 
-// recordNewLocationIfLive records where the frame r will be in the new segment, and returns true. If the frame has been
-// deleted, it records nothing and returns false. oldSeg and oldOff are the frame's current segment and offset.
+// recordNewLocationIfLive records where compaction will put the frame r in the new segment file. It returns false and
+// records nothing if the frame has been deleted. oldSeg and oldOff give the frame's current location.
 func (c *compactor) recordNewLocationIfLive(r *record, oldSeg uint32, oldOff int64) bool {
 	// Once one frame of a key is live, all its later frames are live too.
 	reloc := c.relocations[r.key]
@@ -108,11 +108,12 @@ func (c *compactor) recordNewLocationIfLive(r *record, oldSeg uint32, oldOff int
 	return true
 }
 
-// positionOfFirstLiveFrame helps find the first frame (chunk of output) that has not been deleted for the key k. Call
-// it for each of the key's frames in order, until it returns true. pos is then the position of that frame's data in the
-// key's output.
+// positionOfFirstLiveFrame checks whether a frame (chunk of output) is live, meaning not deleted. If so, it returns the
+// frame's position in the output for the key k. The frame is identified by its segment number and its offset in that
+// segment.
 //
-// seg and off are the frame's segment number and its offset in that segment.
+// The position is correct only for the key's first live frame. The caller must check the frames in order, and stop at
+// that one.
 func (c *compactor) positionOfFirstLiveFrame(k Key, seg uint32, off int64) (pos uint64, live bool) {
 	e, ok := c.index.find(k)
 	if !ok {

@@ -1,8 +1,9 @@
 package outlog
 
-// extent locates consecutive frames (chunks of output) that belong to one key and are in one segment file. It records
-// where the first frame starts, and the total size of the frames. In the file, they may be interleaved with frames of
-// other keys, which don't count toward the size.
+// extent is the location of one range of output in a segment file. The range consists of consecutive chunks (frames)
+// with the same key.
+//
+// Frames with other keys may be stored in between. They don't count toward the extent's size.
 type extent struct {
 	// pos is the byte position in the key's output at which the first frame's data starts.
 	pos uint64
@@ -20,11 +21,12 @@ const (
 	// value.
 	maxExtentSeq = 1<<(64-extentSizeBits) - 1
 
-	// maxSparseExtent is the maximum size in bytes of an extent that is interleaved with other data on disk. An extent
-	// is a group of frames from one output. The limit is high enough to keep the index below 1% of the data size.
+	// maxSparseExtent is the size limit in bytes for an extent that is not contiguous on disk. An extent is a part of
+	// one command's output, and takes one slot in the index. The limit is high enough to keep the index below 1% of the
+	// data size.
 	maxSparseExtent = 4 << 10
-	// maxDenseExtent is the size limit in bytes for an extent whose frames are contiguous on disk. An extent is a range
-	// of output records (frames) that belong to one key.
+	// maxDenseExtent is the maximum size in bytes of an extent that is contiguous on disk. An extent is a range of one
+	// output stream.
 	maxDenseExtent = 128 << 10
 )
 

@@ -208,8 +208,9 @@ func (idx *frameIndex) unpackedTargets(run uint64) (targets []uint32) {
 	return slices.DeleteFunc(targets, func(t uint32) bool { return t == packTarget })
 }
 
-// dropKeysReplacedByPack removes a run's per-target keys from the index once the run's pack is complete. A pack is the
-// merged output of all targets. The method does nothing unless k and seq identify the pack's last frame.
+// dropKeysReplacedByPack removes the keys of a run's individual targets from the index, once their outputs have been
+// merged. The merged output is called a pack. The method does nothing unless the given key and sequence number belong
+// to the last frame of a pack.
 func (idx *frameIndex) dropKeysReplacedByPack(k Key, seq uint64) {
 	if !isLastPackPart(k, seq) {
 		return

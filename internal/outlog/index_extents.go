@@ -24,8 +24,8 @@ type indexEntryOverflow struct {
 
 func (e *indexEntry) key() Key { return Key{Run: e.run, Target: e.target} }
 
-// inlineExtent returns the location of the entry's frames, as stored in the entry itself. Call it only if e.overflowID
-// is 0, which means that the entry has a single extent.
+// inlineExtent returns the disk location that is stored directly in the index entry. It is valid only if e.overflowID
+// is 0, which means that the entry has just one location.
 func (e *indexEntry) inlineExtent() extent {
 	return extent{seg: e.seg, off: e.off, seqAndSize: uint64(e.diskBytes)}
 }

@@ -6,12 +6,12 @@ import "slices"
 // would fail forever. A replicated command then makes all nodes discard it, so that the remaining data can be read
 // again.
 
-// DiscardLostSegments replaces each of the given segments with an empty one, because every node has lost its copy.
-// Reads work again once this node has all other segments. The method is called from a replicated command, so all nodes
-// end up with the same segment list.
+// DiscardLostSegments gives up on segments that every node has lost, and replaces them with empty ones. Reads then work
+// again, as soon as this node has all other segments. Every node calls the method for the same Raft log entry, so their
+// segment lists stay identical.
 //
-// Deleted output may reappear, because the record of its deletion may have been lost. That is harmless, because callers
-// never read or count that output.
+// If a lost segment recorded a deletion, the deleted output may reappear. That is harmless, because callers never read
+// or count that output.
 func (s *Store) DiscardLostSegments(lost []SegmentInfo) error {
 	if err := s.Err(); err != nil {
 		return err

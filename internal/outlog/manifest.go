@@ -8,8 +8,8 @@ const manifestVersion = 1
 
 // Manifest lists the segment files of a Store or Feed at one point in time. It is stored in a Raft snapshot.
 //
-// Nodes that have applied the same changes have the same manifest, with two exceptions. Origin differs, and a node may
-// still have to fetch some of the data.
+// Nodes that have applied the same changes have the same manifest, except for the Origin field. A manifest may list
+// data that the node has not fetched yet.
 type Manifest struct {
 	Version uint `cbor:"1,keyasint"`
 	// Origin names the node that created the manifest (see Options.Origin). On that node, an absent segment means
@@ -43,8 +43,10 @@ type SegmentInfo struct {
 	Records  uint64 `cbor:"11,keyasint,omitempty"`
 }
 
-// isEmpty reports whether the segment has no data left. An empty segment has no file, but stays in the segment list so
-// that the list is the same on all nodes. A node with missing data can't tell which segments are empty.
+// isEmpty reports whether the segment is known to have no data left.
+//
+// An empty segment has no file. It stays in the segment list because the list must be the same on all nodes, and a node
+// that is missing data can't tell which segments are empty.
 func (i SegmentInfo) isEmpty() bool { return i.Bytes == 0 && !i.Unknown }
 
 // isMissing reports whether this node has yet to fetch all or part of the segment from a peer.

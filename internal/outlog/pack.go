@@ -91,8 +91,8 @@ func (s *Store) BuildPack(run uint64) ([]byte, error) {
 	return w.encode(), nil
 }
 
-// UnpackedTargets returns, in ascending order, the targets of a run whose output is stored separately rather than in
-// the run's merged output (its pack). The only possible error is ErrSegmentsMissing.
+// UnpackedTargets returns the targets whose output has not been merged into the given run's pack, in ascending order. A
+// pack is the combined output of a run's machines. The only possible error is ErrSegmentsMissing.
 func (s *Store) UnpackedTargets(run uint64) ([]uint32, error) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()

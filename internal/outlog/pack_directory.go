@@ -28,10 +28,10 @@ type packDirectoryEntry struct {
 // segment that has been lost.
 var errIncompletePack = errors.New("pack incomplete")
 
-// parsePackHeader parses the header of a pack, which holds a run's merged output. The caller passes the pack's first
-// bytes and its total size.
+// parsePackHeader parses the header of a pack. A pack holds the merged output of one run. The prefix argument is the
+// beginning of the pack.
 //
-// It returns the offset at which the output texts begin, and whether any of them has gaps.
+// It returns the offset at which the output begins, and whether the output has gaps.
 func parsePackHeader(prefix []byte, packSize uint64) (textsStart int, hasSkips bool, err error) {
 	if len(prefix) < packHeaderLen || uint64(binary.LittleEndian.Uint32(prefix)) != packSize {
 		return 0, false, errIncompletePack
@@ -83,8 +83,8 @@ func parsePackDirectory(prefix []byte, packSize uint64) (*packDirectory, error) 
 	return p, nil
 }
 
-// skipPackFrames skips the given number of frame entries in a pack's table of contents. A pack is the merged output of
-// a run. It returns the total length of the data in the skipped frames.
+// skipPackFrames advances the decoder past the given number of entries in the table of contents of a run's merged
+// output. Each entry describes one chunk of output. The method returns the total length of those chunks.
 func (d *varintDecoder) skipPackFrames(count uint64) (dataLen uint64) {
 	for ; count > 0 && !d.failed; count-- {
 		_, n := d.decodePackFrame(0) // the sequence numbers don't matter here
@@ -93,8 +93,8 @@ func (d *varintDecoder) skipPackFrames(count uint64) (dataLen uint64) {
 	return dataLen
 }
 
-// decodePackFrame decodes the next frame header from the table of contents of a run's merged output. It leaves f.Data
-// empty, and returns only the data's length. prevSeq is the sequence number of the previous frame.
+// decodePackFrame decodes the next entry in the table of contents of a run's merged output. It returns a Frame without
+// its Data, and the length of that data. prevSeq is the sequence number of the previous entry.
 func (d *varintDecoder) decodePackFrame(prevSeq uint64) (f Frame, dataLen int) {
 	// The first number is twice the increase in Seq, plus 1 for a Skip frame.
 	seqAndKind := d.uvarint()
@@ -128,8 +128,8 @@ func (p *packDirectory) textLen(output packDirectoryEntry) int {
 	return int(p.textOffsets[output.textID+1]-p.textOffsets[output.textID]) - 1
 }
 
-// forEachFrame calls yield for each frame of one machine's output, until yield returns false. The frames have no Data.
-// Instead, yield receives the byte range [textStart, textEnd) of that data within the machine's output.
+// forEachFrame calls yield for each frame (chunk) of one machine's output, until yield returns false. It leaves f.Data
+// empty. The caller can find the frame's bytes at [textStart:textEnd] in the machine's output.
 func (p *packDirectory) forEachFrame(output packDirectoryEntry, yield func(f Frame, textStart, textEnd int) bool) {
 	d := varintDecoder{buf: p.data[output.framesStart:output.framesEnd]}
 	var prevSeq uint64

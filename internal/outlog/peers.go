@@ -169,9 +169,10 @@ func (s *Store) Supply(info SegmentInfo, r io.Reader) error {
 	return s.reindex()
 }
 
-// receiveSegment reads the missing bytes of a segment from r and writes them to the segment's file. It verifies the
-// bytes and syncs the file. The want argument is this node's description of the segment, and the offered argument is
-// the peer's description.
+// receiveSegment copies the missing part of a segment from a peer to the local file. It verifies the data and syncs the
+// file.
+//
+// The want argument describes this node's copy of the segment, and the offered argument describes the peer's copy.
 func (s *Store) receiveSegment(want, offered SegmentInfo, r io.Reader) error {
 	if want.Unknown && offered.isEmpty() {
 		return nil // an empty segment has no file

@@ -32,8 +32,9 @@ type readPlan struct {
 // merged already.
 const expectPacked = true
 
-// forEachRawFrame calls yield for each frame (chunk of output) that is stored under the key k, starting at fromSeq.
-// Unlike Frames, it does not extract a target's output from a run's merged outputs.
+// forEachRawFrame calls yield for each frame (chunk of output) with the given key, starting at sequence number fromSeq.
+// It yields the frames exactly as they are stored. If the outputs of a run's targets have been merged, use Frames to
+// read a single target's output.
 func (s *Store) forEachRawFrame(k Key, wantPacked bool, fromSeq uint64, yield func(Frame) bool) error {
 	nextSeq := fromSeq
 	stopped := false
@@ -61,8 +62,8 @@ func (s *Store) forEachRawFrame(k Key, wantPacked bool, fromSeq uint64, yield fu
 	}
 }
 
-// findExtentBySeq returns the index in exts from which to start reading. No earlier extent holds a frame with the given
-// sequence number or a higher one.
+// findExtentBySeq returns the index in exts at which to start looking for the frame (chunk of output) numbered seq.
+// Everything before that index has lower sequence numbers.
 func findExtentBySeq(exts []extent, seq uint64) int {
 	// Start one extent before the first that begins after seq. An extent whose number was capped at maxExtentSeq may
 	// begin after seq too.
@@ -72,8 +73,8 @@ func findExtentBySeq(exts []extent, seq uint64) int {
 	return max(i-1, 0)
 }
 
-// readRawOutputAt fills p with the output that is stored directly under the given key, starting at the given byte
-// offset. Unlike ReadAt, it does not look inside the run's pack, which holds the merged output of all machines.
+// readRawOutputAt is like ReadAt, but it reads only the output that is stored directly under the key k. It does not
+// look for that output in the run's pack, which holds the merged output of all machines.
 func (s *Store) readRawOutputAt(k Key, wantPacked bool, p []byte, off int64) (int, error) {
 	n := 0
 	for {
@@ -174,8 +175,8 @@ func (s *Store) planRead(k Key, wantPacked bool, selectRange func([]extent) (i, 
 
 // lookupIndexEntry returns the index entry for k. The caller must hold s.mu.
 //
-// A run's outputs can be packed (merged) in the middle of a read. wantPacked is the state that the caller expects. If
-// the actual state differs, the error is errPackChanged.
+// wantPacked says whether the caller expects the run's outputs to be packed (merged). If that expectation is wrong, the
+// method returns errPackChanged. This can happen when the outputs are packed in the middle of a read.
 func (s *Store) lookupIndexEntry(k Key, wantPacked bool) (indexEntry, error) {
 	if !s.complete {
 		return indexEntry{}, ErrSegmentsMissing

@@ -9,8 +9,8 @@ import (
 // bytes its frames have, and frames of other keys may lie in between. A read first scans forward and skips those
 // frames. If there are too many, it looks up the offsets of its own frames in the segment's frameChain.
 
-// maxScanGap is the most bytes of unrelated output that a read scans through. If there is more, the read looks up the
-// offsets of the data that it needs and jumps to them.
+// maxScanGap limits how many bytes of unrelated output a reader scans through. If the gap is larger, the reader looks
+// up the offsets of its data and jumps there instead.
 const maxScanGap = 32 << 10
 
 // visitExtentFrames reads one stored range of output, and calls visit for each record that has the given key. If visit
@@ -76,8 +76,10 @@ func (s *Store) visitExtentFrames(
 	return s.visitFramesAtOffsets(k, scan, offsets, remaining, visit)
 }
 
-// visitFramesAtOffsets reads the frame (chunk of output) at each offset and passes it to visit. The frames must belong
-// to key k, and their sizes must add up to remainingBytes. If visit returns false, reading stops and more is false.
+// visitFramesAtOffsets reads the output frame at each offset and passes it to the visit callback. If the callback
+// returns false, the method stops and returns false too.
+//
+// It returns a CorruptError if a frame has a key other than k, or if the frame sizes don't add up to remainingBytes.
 func (s *Store) visitFramesAtOffsets(
 	k Key, scan *frameScanner, offsets []uint32, remainingBytes int, visit func(*record) bool,
 ) (more bool, err error) {

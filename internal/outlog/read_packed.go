@@ -101,11 +101,10 @@ func (s *Store) Frames(k Key, fromSeq uint64, yield func(Frame) bool) error {
 	})
 }
 
-// RawFramesOfPackedRun calls yield for each frame that is stored under the key k, without decoding the frame's data. It
-// returns the same errors as Frames.
+// RawFramesOfPackedRun calls yield for each undecoded frame under the given key. It returns the same errors as Frames.
 //
-// It yields nothing unless the run is packed, which means that its targets' outputs have been merged. The run's PackKey
-// holds the merged output, in chunks. A target's key holds only the output that arrived after the merge.
+// It yields frames only for a packed run. Packing merges the output of all the run's targets, and stores it under the
+// run's PackKey. After that, a target's own key holds only output that arrived later.
 func (s *Store) RawFramesOfPackedRun(k Key, yield func(Frame) bool) error {
 	const fromSeq = 0
 	return ignoreErr(errPackChanged, s.forEachRawFrame(k, expectPacked, fromSeq, yield))
@@ -126,8 +125,8 @@ func (s *Store) ReadAt(k Key, b []byte, off int64) (n int, err error) {
 	return n, err
 }
 
-// readOutputAt makes one attempt at ReadAt. A run's output may have been merged into a pack. If so, p is that pack's
-// table of contents. Otherwise p is nil.
+// readOutputAt implements [Store.ReadAt], without the retries. If the run's output has been merged into a single pack,
+// p must be the pack's table of contents. Otherwise p must be nil.
 func (s *Store) readOutputAt(k Key, p *packDirectory, b []byte, off int64) (int, error) {
 	output, inPack := p.findTarget(k.Target)
 	if !inPack {

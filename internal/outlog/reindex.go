@@ -49,9 +49,10 @@ func (s *Store) reindex() error {
 	}
 }
 
-// finishReindex completes a partly built index, idx, and makes it the store's index. indexedSegs lists the segments
-// that are already in idx, and allStats holds their statistics. If those segments have changed in the meantime,
-// finishReindex returns false and the caller must start over.
+// finishReindex adds the remaining segments to idx, and makes idx the store's index. indexedSegs lists the segments
+// that are already in idx, and allStats holds their statistics.
+//
+// It returns false if those segments have changed since they were indexed. The caller must then start over.
 func (s *Store) finishReindex(idx *frameIndex, indexedSegs []*segment, allStats []segmentStats) (bool, error) {
 	// The lock blocks appends while the newest segment is read. This pause occurs once after a node is restored from a
 	// snapshot.

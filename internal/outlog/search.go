@@ -220,8 +220,8 @@ func (sr *searcher) checkStoreStillSearchable() error {
 	return nil
 }
 
-// keepSegmentFilesOpen makes sure that the files of sr.views[:count] are open. An open file stays readable, even if it
-// is deleted before the search reaches it.
+// keepSegmentFilesOpen opens the segment files in sr.views[:count] ahead of time. This way, the search can still read a
+// file that is deleted in the meantime.
 func (sr *searcher) keepSegmentFilesOpen(count int) {
 	for ; sr.pinnedViews < min(count, len(sr.views)); sr.pinnedViews++ {
 		v := sr.views[sr.pinnedViews]
@@ -267,8 +267,8 @@ func (sr *searcher) isFrameLive(k Key, seg uint64, off int64) bool {
 	return ok && !first.startsAfter(seg, off)
 }
 
-// firstLiveExtent returns the location of the first stored output for the key k, as seen by this search. Set packed to
-// true if the run's outputs have been merged into one. The caller must hold Store.mu.
+// firstLiveExtent returns where the stored output for key k begins, from the point of view of this search. The packed
+// argument says whether the outputs of k's run have been merged into one. The caller must hold Store.mu.
 func (sr *searcher) firstLiveExtent(k Key, packed bool) (first extent, ok bool) {
 	first, packedDuringSearch := sr.packedSince[k]
 	if packed && packedDuringSearch {

@@ -68,8 +68,8 @@ func (sr *searcher) searchFrame(r *record, off int64) {
 	sr.extendLine(line, text[end:])
 }
 
-// lineContinuedByFrame returns the unfinished line from earlier output that continues in the record r. The returned
-// line may still be empty. It returns nil if there is no earlier output.
+// lineContinuedByFrame returns the incomplete line that comes just before r in the same output stream. The line's text
+// may be empty. It returns nil if r begins a new stream.
 func (sr *searcher) lineContinuedByFrame(r *record, off int64) *partialLine {
 	if i, known := sr.lineByKey[r.key]; known {
 		line := &sr.lastLines[i]
@@ -151,10 +151,10 @@ func (sr *searcher) saveLineContinuation(line MatchedLine) {
 	sr.nextContinuations[line.Key] = line
 }
 
-// searchLastLinesOfSegment searches the lines that are cut off by the end of the current segment. The search visits
-// newer segments first, so the rest of such a line may already be saved. If so, the two parts are joined and searched
-// together.
+// searchLastLinesOfSegment searches the incomplete lines at the end of the current segment. If a line continues in a
+// newer segment, the two parts are joined first.
 func (sr *searcher) searchLastLinesOfSegment() {
+	// The search visits newer segments first, so it has already saved the continuations.
 	for k, continuation := range sr.continuations {
 		sr.joinContinuation(k, continuation)
 	}
@@ -167,8 +167,8 @@ func (sr *searcher) searchLastLinesOfSegment() {
 	clear(sr.nextContinuations)
 }
 
-// joinContinuation rejoins a line that is split across segments. The continuation argument is the end of the line,
-// which was found in a newer segment. It is appended to the given key's last line in the current segment.
+// joinContinuation rejoins a line of output that is split across segment files. The continuation argument is the end of
+// the line, from a newer segment. If the line begins in the current segment, the method joins the two parts.
 func (sr *searcher) joinContinuation(k Key, continuation MatchedLine) {
 	i, inSegment := sr.lineByKey[k]
 	if inSegment && len(sr.lastLines[i].Text) > 0 {

@@ -44,8 +44,8 @@ func (sr *searcher) bufferPackAndSearchIfComplete(r *record, off int64) error {
 	return ignoreErr(errIncompletePack, sr.searchPack(r.key.Run, pack, off))
 }
 
-// packSize returns the size in bytes of a run's merged output, or 0 if that output was deleted. off is the offset of
-// its last frame in the current segment.
+// packSize returns the size in bytes of a run's merged output, or 0 if that output was deleted. The off argument says
+// where the last chunk of that output is in the current segment file.
 func (sr *searcher) packSize(k Key, off int64) int {
 	if !sr.isFrameLive(k, sr.seg, off) {
 		return 0
@@ -56,8 +56,9 @@ func (sr *searcher) packSize(k Key, off int64) int {
 	return int(e.storedBytes)
 }
 
-// searchPack searches a pack, which is the merged output of a run's machines. A pack is stored in chunks, and off is
-// the offset of the last chunk in the current segment.
+// searchPack searches a pack, which is the merged output of a run's machines. The pack argument holds the complete
+// data. On disk, that data is split into chunks. off is the last chunk's offset within the segment that is being
+// searched.
 func (sr *searcher) searchPack(run uint64, pack []byte, off int64) error {
 	textsStart, hasSkips, err := parsePackHeader(pack, uint64(len(pack)))
 	unpacked, targetsErr := sr.store.UnpackedTargets(run)
@@ -94,10 +95,10 @@ func (sr *searcher) searchPack(run uint64, pack []byte, off int64) error {
 	return nil
 }
 
-// searchPackedOutput searches one target's output in a pack. A pack is the merged output of a run's targets, and all of
-// it must be loaded in p.data.
+// searchPackedOutput searches one machine's part of a pack. A pack is the merged output of all machines in a run. The
+// whole pack must already be loaded in p.data.
 //
-// hasUnpacked is true if the target has more output outside the pack.
+// hasUnpacked is true if the machine has more output outside the pack.
 func (sr *searcher) searchPackedOutput(
 	k Key, p *packDirectory, output packDirectoryEntry, off int64, hasUnpacked bool,
 ) {
@@ -126,9 +127,11 @@ func (sr *searcher) searchPackedOutput(
 	sr.lastLines = sr.lastLines[:len(sr.lastLines)-1]
 }
 
-// saveFirstFramePositions remembers where each target's output begins in the given run. The store calls it just before
-// merging those outputs, because the merge removes their index entries. Without the saved positions, a search in
-// progress would treat the outputs as deleted. The caller must hold Store.mu.
+// saveFirstFramePositions saves the position at which each machine's output begins, for the given run. The caller must
+// hold Store.mu.
+//
+// The store calls this method just before it merges the run's outputs. Merging removes their index entries, so an
+// ongoing search would otherwise think that the outputs were deleted.
 func (sr *searcher) saveFirstFramePositions(run uint64) {
 	idx := sr.store.index
 	for _, target := range idx.unpackedTargets(run) {

@@ -33,9 +33,10 @@ var stateFunctionPattern = regexp.MustCompile(
 	`\b(state|chroot|docker)\.(apply|highstate|high|low|sls|sls_id|single|top|request|` +
 		`orch|orchestrate(_single|_high)?)\b`)
 
-// waitInQueue is the argument that makes salt-call wait while Salt is applying other states on the machine. The number
-// allows up to 100 calls ahead in the queue. The usual queue=True would not work, because salt-call would hand the work
-// to the minion and exit with 0.
+// waitInQueue is a salt-call argument. It makes the call wait its turn if Salt is already applying other states on the
+// machine. Up to 100 calls may be ahead in the queue.
+//
+// The usual queue=True would not work, because salt-call would hand the work to the minion and exit with status 0.
 const waitInQueue = "queue=100"
 
 // AppliesStates reports whether the call applies Salt states and returns a result for each, as state.apply does.

@@ -76,8 +76,8 @@ func (s *rawState) describeOrchestrationFailure(function, name string, mask Mask
 	return condenseMessage(first) + ": " + cause
 }
 
-// describeNestedStatesFailure returns a one-line reason for a failed orchestration step that applied Salt states. The
-// result argument holds the results of those states. It returns "" if nothing failed.
+// describeNestedStatesFailure explains in one line why a step of a Salt orchestration failed. The result argument is
+// the JSON output of the Salt states that the step applied. The function returns "" if nothing failed.
 func describeNestedStatesFailure(result json.RawMessage, mask MaskSecretsFunc) string {
 	dec := json.NewDecoder(bytes.NewReader(result))
 	dec.UseNumber()

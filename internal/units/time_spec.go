@@ -84,8 +84,9 @@ func ParseTimeSpec(text string, now time.Time, zone *time.Location) (TimeSpec, e
 	return recurring, invalidErr
 }
 
-// fixedTimeSpec returns a TimeSpec for a date and time of day in the given zone. The wall argument supplies the date
-// and time. If that time doesn't exist because of daylight saving time, it returns a nearby time and an error.
+// fixedTimeSpec returns a TimeSpec for a single point in time. It takes the date and clock time from the wall argument,
+// and interprets them in the given zone. If a daylight saving change skips that time, it returns both a nearby time and
+// an error.
 func fixedTimeSpec(wall time.Time, zone *time.Location) (TimeSpec, error) {
 	at, err := wallTimeInZone(wall, zone)
 	return TimeSpec{fixedTime: at, zone: zone}, err

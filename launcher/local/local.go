@@ -130,8 +130,8 @@ func (l *Launcher) Place(job *saltpeter.Job) string {
 	return host + " " + l.options.Base + " " + job.WrapperPath + " " + l.machinesDigest()
 }
 
-// Judged implements scheduler.Prestarter, and always returns false. True would mean that each machine must check the
-// job's target expression against its own data, such as Salt grains. Simulated machines are matched only by name.
+// Judged implements scheduler.Prestarter. It reports whether each machine must check a job's target expression against
+// its own data, such as Salt grains. It always returns false, because simulated machines are matched only by name.
 func (l *Launcher) Judged(*saltpeter.Job) bool { return false }
 
 // Judge implements scheduler.Prestarter. It accepts all the given machines, because simulated machines have no Salt
@@ -140,8 +140,10 @@ func (l *Launcher) Judge(_ context.Context, _ *saltpeter.Job, machines []string)
 	return machines, nil
 }
 
-// Summon implements scheduler.Prestarter. It starts wrappers ahead of time on the given machines, if this host
-// simulates them. The wrappers stagger their connections over the spread duration, and then wait for jobs to run.
+// Summon starts wrappers ahead of time on the given machines. It only handles machines that are simulated on this host.
+// The wrappers connect at different times within the given duration, and then wait for jobs.
+//
+// Summon implements scheduler.Prestarter.
 func (l *Launcher) Summon(ctx context.Context, job *saltpeter.Job, machines []string, spread time.Duration) error {
 	return l.startOnSimulatedMachines(ctx, machines, func(machine string) error {
 		return l.startWrapper(ctx, machine, wrapperSpec{job: job, connectSpread: spread})

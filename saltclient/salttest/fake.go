@@ -228,8 +228,8 @@ func (m *FakeMaster) Health(ctx context.Context) (saltclient.Health, error) {
 	return h, nil
 }
 
-// Standings returns the simulated KeyStatus of each given minion. Minions without problems are omitted. KeyStatus.Blank
-// is set if this master has not cached the minion's grains and pillar.
+// Standings returns the simulated KeyStatus of each of the given minions that has a problem. A minion is marked as
+// Blank if this master has no cached Salt grains and pillar data for it.
 func (m *FakeMaster) Standings(ctx context.Context, minions []string) (map[string]saltclient.KeyStatus, error) {
 	if err := m.applyFault(ctx, "standings"); err != nil {
 		return nil, err

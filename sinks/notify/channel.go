@@ -29,8 +29,8 @@ const (
 	// maxEventAge is the age at which an undelivered event is dropped.
 	maxEventAge = 24 * time.Hour
 
-	// probeAfterFailures is the number of failed attempts to send a message before the receiver is tested with a short
-	// notice. The test shows whether the receiver or the message is at fault.
+	// probeAfterFailures is how many times a delivery must fail before the receiver gets a short test message. The test
+	// shows whether the problem is the receiver or the original message.
 	probeAfterFailures = 5
 	// outageGracePeriod is how long a message is retried unchanged while the receiver seems to be down. After that, the
 	// message itself is suspected of causing the errors. Without this limit, one bad message would hold up all later

@@ -21,12 +21,13 @@ import (
 // nothing is dropped, and all remaining events are retried as one message.
 
 const (
-	// maxSplits is the maximum number of times that a rejected message and its parts are split in half. Without a
-	// limit, thousands of failing jobs could flood a receiver with short messages.
+	// maxSplits limits how many times a message is split. When a receiver rejects a message, the message is split in
+	// half, and each half may be split again. Without a limit, thousands of failing jobs could flood the receiver with
+	// short messages.
 	maxSplits = 63
-	// maxSmallMessageChanges is the most changes that a message can report and still count as small. The size matters
-	// when a receiver keeps rejecting a message. A small message is split so that it can keep its command output. For a
-	// larger message, the sender first tries removing the output.
+	// maxSmallMessageChanges decides how to shrink a message that a receiver keeps rejecting. A message with up to this
+	// many changes is split, which preserves the command output. For a message with more changes, the sender first
+	// tries removing the output.
 	maxSmallMessageChanges = 5
 )
 
@@ -162,8 +163,8 @@ func (d *messageDelivery) shortenOrSplitMessage() {
 	d.setPendingMessages(slices.Replace(d.parts, 0, 1, part[:half], part[half:]))
 }
 
-// canShortenWithoutSplitting reports whether the current message should be shortened instead of split into several
-// messages. It tries the level of detail in d.form, and returns false if the shortened text would omit any change.
+// canShortenWithoutSplitting reports whether to shorten the current message instead of splitting it into several
+// messages. The shortened message must still mention every change. d.form says how much to shorten it.
 func (d *messageDelivery) canShortenWithoutSplitting() bool {
 	changes := d.message.Changes
 	if d.form > formNoOutput { // the shorter forms don't list the changes
@@ -178,9 +179,8 @@ func (d *messageDelivery) canShortenWithoutSplitting() bool {
 	return short.LeftOut == 0 && !slices.ContainsFunc(changes, isOmitted)
 }
 
-// isMessageAtFault reports whether delivery fails because of the current message, and not because the receiver is
-// broken. If so, the message can be dropped. The receiver counts as working once it has accepted a short "could not be
-// delivered" notice.
+// isMessageAtFault reports whether the current message itself is the reason that delivery fails. Such a message can be
+// dropped. A broken receiver is ruled out once the receiver has accepted a short "could not be delivered" notice.
 func (d *messageDelivery) isMessageAtFault() bool {
 	// A notice about this message is enough. After a notice about an earlier message, the error must also show that
 	// this message's content was rejected.
@@ -226,8 +226,8 @@ func (d *messageDelivery) recombineSplitMessages() {
 	d.noticeDelivered = false
 }
 
-// restartAsOneMessage starts the delivery over, with all of the given events in one message. It also resets d.splits
-// and d.receiverWorks.
+// restartAsOneMessage starts the delivery over, with all of the given events in one message. It forgets how often
+// earlier messages were split, and whether the receiver was known to work.
 func (d *messageDelivery) restartAsOneMessage(events []sinks.Record) {
 	d.splits, d.receiverWorks = 0, false
 	if len(events) == 0 {

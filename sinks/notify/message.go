@@ -115,8 +115,8 @@ func formatChangeToFit(c Change, available, count int) string {
 // sizeWithoutOutput returns the length in bytes of the formatted change, not counting c.Output.
 func (c *Change) sizeWithoutOutput() int { return len(c.format()) - len(c.Output) }
 
-// limitRunOutput shortens c.Output to maxBytes. It does nothing if c.Output is only the excerpt that illustrates a
-// failure.
+// limitRunOutput shortens c.Output to maxBytes if the field holds a run's output. The field can instead hold an excerpt
+// from a failure, which is left unchanged.
 func (c *Change) limitRunOutput(maxBytes int) {
 	if c.runOutput != nil && len(c.Output) > maxBytes {
 		c.Output = c.runOutput.format(maxBytes)

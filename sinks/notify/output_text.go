@@ -50,8 +50,8 @@ type identicalOutputGroup struct {
 	text     string // sanitized, and indented so that it can't be mistaken for a line of the message itself
 }
 
-// fairShareOfBytes returns available/count, the number of bytes that each item gets in a message. A small share is
-// raised to minShareBytes, or to all the available bytes if there are fewer than that.
+// fairShareOfBytes divides the available bytes of a message evenly among count items, and returns one item's share. The
+// share is at least minShareBytes, unless fewer bytes are available in total.
 func fairShareOfBytes(available, count int) int {
 	smallestShare := min(available, minShareBytes)
 	return max(available/count, smallestShare)

@@ -13,8 +13,8 @@ const (
 	formFull messageForm = iota
 	// formBrief shortens a message's text, and keeps at most maxDetailedChanges of its alert changes.
 	formBrief
-	// formNoOutput is a message that omits command output and failure reasons, in case the receiver rejected a word in
-	// that text.
+	// formNoOutput is the form of a message without command output or failure reasons. It helps if the receiver
+	// rejected the full message because of a word in that text.
 	formNoOutput
 	// formTitleOnly is a message with nothing but its title.
 	formTitleOnly

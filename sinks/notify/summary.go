@@ -81,8 +81,8 @@ var countFormats = []struct {
 // recovery always names the run that succeeded.
 func (c *Change) isJobRemoval() bool { return c.Over && c.Job != "" && c.Run == "" }
 
-// latestChangePerJobOrAlert filters a list of changes, and keeps only the latest one for each job and for each cluster
-// alert. It never removes changes that report a command's output or a dropped start.
+// latestChangePerJobOrAlert returns only the latest change for each job and for each cluster alert. Two kinds of
+// changes are always kept: kindOutput and kindStartDropped.
 func latestChangePerJobOrAlert(changes []Change) []Change {
 	type subject struct{ job, name, kind, id string }
 	subjectOf := func(c *Change) subject {

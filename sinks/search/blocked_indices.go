@@ -115,9 +115,9 @@ func (w *Writer) retryBlockedIndex(ctx context.Context, index string, reporter s
 	}
 }
 
-// readEventsForIndex reads the change feed from startSeq, and returns up to retryBatchSize events for the given search
-// index. It also returns the range of sequence numbers that it scanned, [first, next). The range begins after startSeq
-// if the feed has already deleted that event.
+// readEventsForIndex returns up to retryBatchSize events for the given search index. It reads the change feed from
+// sequence number startSeq. If that event was deleted, it begins at the oldest remaining event. It also returns the
+// range of sequence numbers that it scanned, [first, next).
 func (w *Writer) readEventsForIndex(
 	index string, startSeq uint64,
 ) (events []sinks.Record, first, next uint64, err error) {

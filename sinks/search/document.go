@@ -47,8 +47,9 @@ var documentTypes = map[saltpeter.EventType]string{
 // RunHistory looks up the details of a run that its events don't include. The details are available until the run is
 // removed from the history.
 type RunHistory interface {
-	// Took returns how long a run took, and its cause, such as the schedule. If e is about one machine's result,
-	// elapsed covers only the command on that machine. elapsed is negative if the duration is unknown.
+	// Took returns what triggered the event's run, such as the schedule, and how long the run took. If the event is one
+	// machine's result, the duration is that of the command on that machine. A negative duration means that it is
+	// unknown.
 	Took(e *saltpeter.Event) (cause string, elapsed time.Duration)
 }
 

@@ -31,11 +31,11 @@ type nodeOutputLimit struct {
 	isLowOnSpace bool // the limit comes from free space, not from disk size or the settings
 }
 
-// NextOutputLimit returns the new size limit for stored output. Normally the limit is what fits on the node with the
-// least room.
+// NextOutputLimit returns the new size limit for stored output. Normally this is the amount that fits on the node with
+// the least space.
 //
-// A limit below the size of the stored output would delete data. The limit drops that low only if most nodes are short
-// of space, and only after a delay.
+// Lowering the limit below the amount that is already stored would delete data. The method does that only if most nodes
+// are short of space, and only after a delay.
 func (d OutputLimitCalculator) NextOutputLimit(previous fsm.DiskLimit) fsm.DiskLimit {
 	// Start from the previous limit, but stay within what the settings allow regardless of any disk.
 	current := d.outputLimitForHosts(nil).bytes

@@ -104,11 +104,11 @@ func eventError(e *component, err error) error {
 	return &Error{Line: e.line, Message: fmt.Sprintf("event %s: %v", e.displayName(), err), Hint: hint}
 }
 
-// addEvent records the days of a calendar event as days off. It skips any occurrence whose start time is listed in
+// addEvent records the days of a calendar event as days off. It skips any occurrence whose start time is in
 // replacedStarts.
 //
-// If lacksDayOffMark is true, addEvent also warns that the event may be a working day. Pass true if the calendar marks
-// other events as days off, but not this one.
+// Set lacksDayOffMark if the calendar explicitly labels some events as days off, and this event has no such label.
+// addEvent then warns that the event may be a working day.
 func (c *daysOffCollector) addEvent(
 	e *component, calendarZone *time.Location, replacedStarts []dateTime, lacksDayOffMark bool,
 ) error {
@@ -164,8 +164,9 @@ func (c *daysOffCollector) addEvent(
 	return nil
 }
 
-// excludedStartDays returns the days on which the recurring event e does not begin. They come from e's EXDATE and
-// EXRULE properties, and from replacedStarts, which lists the occurrences that other events replace.
+// excludedStartDays returns the days on which an occurrence of the recurring event e must be left out. An occurrence is
+// left out if e's EXDATE or EXRULE property excludes it, or if another event replaces it. replacedStarts holds the
+// start times of the replaced occurrences.
 func (c *daysOffCollector) excludedStartDays(
 	e *component, timing eventTiming, replacedStarts []dateTime,
 ) (map[int64]bool, error) {

@@ -24,8 +24,8 @@ import (
 )
 
 const (
-	// maxPackedWidth is the widest number, in bits, that is stored without padding. Wider numbers are padded to 64
-	// bits. The limit lets one eight-byte load read any number, even if the number starts in the middle of a byte.
+	// maxPackedWidth is the maximum bit width for tightly packed numbers. Anything wider is padded to 64 bits. A 56-bit
+	// number can always be read with one 8-byte load, even if it starts in the middle of a byte.
 	maxPackedWidth = 56
 	// outliersFlag marks an encoded column in which some numbers (outliers) are stored separately. The flag shares a
 	// byte with the column's bit width.
@@ -132,8 +132,8 @@ func chooseEncoding(values []uint64) (best fixedWidthList) {
 	return best
 }
 
-// encodingWithoutOutliers returns the narrowest fixed-width encoding that can hold all of the values. The smallest
-// value becomes the encoding's base.
+// encodingWithoutOutliers returns the narrowest fixed-width encoding that fits every value, so that none has to be
+// stored separately as an outlier.
 func encodingWithoutOutliers(values []uint64) fixedWidthList {
 	base := slices.Min(values)
 	width := uint(bits.Len64(slices.Max(values) - base))
@@ -149,8 +149,8 @@ func roundUpToSupportedWidth(width uint) uint {
 
 func (l fixedWidthList) fits(v uint64) bool { return (v-l.base)>>l.width == 0 }
 
-// appendValues encodes the list and appends it to b. It writes l.width and l.base first, and then each value as an
-// offset from l.base, using l.width bits. A value that does not fit is written as zero.
+// appendValues encodes the given values and appends them to b, after a header with l.width and l.base. Each value is
+// stored as an offset from l.base, in l.width bits. If a value doesn't fit, its offset is stored as zero.
 func (l fixedWidthList) appendValues(b []byte, values []uint64) []byte {
 	b = append(b, byte(l.width))
 	b = binary.AppendUvarint(b, l.base)

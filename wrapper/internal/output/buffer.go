@@ -32,7 +32,7 @@ const (
 const (
 	// middleRate limits how fast the middle part of a long output is sent, in bytes per second.
 	middleRate = 64 << 10
-	// middleBurst is the burst size, in bytes, of the rate limit that applies to the middle part of a long output.
+	// middleBurst is how many bytes may be sent at once before middleRate limits the output.
 	middleBurst = 16 << 10
 	// tokensPerByte is how many tokens the rate limiter charges for one byte of output. With this unit, a rate in bytes
 	// per second is the same number as a rate in tokens per millisecond.
@@ -138,8 +138,8 @@ func (b *Buffer) Flush(atMS uint64) (nextMS uint64, ok bool) {
 	return b.nextFlushMS, true
 }
 
-// hasMiddleOutput reports whether the ring buffer holds data from the middle of a long output that may still be sent
-// while the command runs.
+// hasMiddleOutput reports whether the ring buffer holds output that may be sent before the command ends. This is output
+// from the middle of a long stream, and only a limited amount of it may be sent.
 func (b *Buffer) hasMiddleOutput() bool { return b.ring.len() > 0 && b.middleLeft > 0 }
 
 // Finish turns all remaining output into frames. It is called when the command has ended.

@@ -106,9 +106,9 @@ func (b *ringBuffer) grow(endOffset int64) {
 	b.mem = mem
 }
 
-// takeOldest removes up to n of the oldest bytes from the buffer and returns them. atMS is when the first of those
-// bytes was written. If the buffer's file can't be read, the bytes are still removed, and the lost result is their
-// count.
+// takeOldest removes the oldest bytes from the buffer, at most n, and returns them. atMS is when the first of those
+// bytes was written. If the buffer's file can't be read, takeOldest discards the bytes and returns their count as the
+// third value.
 func (b *ringBuffer) takeOldest(n int64) (data []byte, atMS uint64, lost int64) {
 	n = min(n, b.len())
 	data = make([]byte, n)

@@ -75,9 +75,8 @@ func lockAndWritePID(f *os.File, path string, claimant lockOwner) (lockOwner, er
 	return claimant, nil
 }
 
-// releaseLockFile cleans up a lock's files, and then releases the lock by closing f. It deletes the file that describes
-// the owner, and passes the lock file's path to the remove function. If another process has replaced either file, that
-// file is left alone.
+// releaseLockFile deletes a lock file and its owner file, and then releases the lock by closing f. It uses the remove
+// callback to delete the lock file. It does not delete a file that another process has replaced.
 func releaseLockFile(path string, f *os.File, self lockOwner, remove func(string) error) {
 	if owner, _ := readOwnerFile(path); owner == self {
 		os.Remove(path + ownerFileSuffix)

@@ -23,10 +23,10 @@ type fragmentedSecretFinder struct {
 	offsets []int64
 }
 
-// scanByte processes the next byte of output, c, which is at the given offset in the stream. It looks for secrets that
-// are split up by invisible bytes. If c completes such a secret, scanByte returns the secret's range and true.
+// scanByte looks for secrets that are split up by invisible bytes. Call it for each byte of output, with the byte's
+// offset in the stream. If the byte completes such a secret, scanByte returns the secret's range and true.
 //
-// rawState is the matcher's state just before c. It reflects all earlier bytes, including the invisible ones.
+// The rawState argument is the matcher's state after all earlier bytes, including the invisible ones.
 func (f *fragmentedSecretFinder) scanByte(m *patternMatcher, rawState int32, c byte, offset int64) (outputRange, bool) {
 	invisible := f.isInvisible(c)
 	previousInvisible := f.lastWasInvisible

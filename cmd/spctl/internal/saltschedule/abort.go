@@ -171,11 +171,11 @@ func (r *sourceReader) markUnreachedEntries(entries []*scheduleEntry, faulty []s
 
 const mayBlockAdvice = "and then skip the entries after it: check that this one ran"
 
-// warnAboutBlockedEntries adds a warning to each entry that Salt may never run, because Salt's scheduler stops at an
-// earlier, bad entry.
+// warnAboutBlockedEntries adds a warning to each schedule entry that Salt may never run. Salt's scheduler stops at a
+// bad entry, and never reaches the later ones.
 //
-// The last two arguments name the bad entries. A faulty entry always stops the scheduler, and an unreadable entry might
-// stop it.
+// The faulty argument names the entries that are certain to stop the scheduler. The unreadable argument names the
+// entries that might stop it.
 func (r *sourceReader) warnAboutBlockedEntries(entries []*scheduleEntry, faulty, unreadable []string) {
 	// Salt merges the files in an unknown order, so any entry of another file may come later.
 	if blockers := slices.Concat(faulty, unreadable); len(blockers) > 0 {
@@ -200,8 +200,9 @@ func (r *sourceReader) warnAboutBlockedEntries(entries []*scheduleEntry, faulty,
 	}
 }
 
-// warnAboutAbortingEntry warns that the named entry may make Salt's scheduler fail and skip all later entries. The
-// affects callback selects the entries that get the warning.
+// warnAboutAbortingEntry warns that one schedule entry may make Salt's scheduler fail, so that all later entries are
+// skipped. The name argument identifies the faulty entry. The warning is added to each entry for which the callback
+// returns true.
 func (r *sourceReader) warnAboutAbortingEntry(name string, affects func(*scheduleEntry) bool) {
 	r.addWarning("has "+name+", on which Salt's scheduler may fail "+mayBlockAdvice, affects)
 }

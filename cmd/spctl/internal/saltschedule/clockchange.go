@@ -54,8 +54,9 @@ func (p *startPlan) startsDuringClockChange(t scheduleTiming) bool {
 }
 
 // skippedOrRepeatedTimes returns the range of local times that a daylight saving change skips or repeats. For example,
-// if clocks jump from 02:00 to 03:00, start is 02:00 and length is 3600 seconds. The start value holds the local clock
-// reading, although its location is set to UTC.
+// if clocks jump from 02:00 to 03:00, start is 02:00 and length is 3600 seconds.
+//
+// The returned start is a local clock time labeled as UTC, not a real instant.
 func skippedOrRepeatedTimes(change time.Time) (start time.Time, length int) {
 	_, offsetBefore := addSeconds(change, -1).Zone()
 	_, offsetAfter := change.Zone()

@@ -32,8 +32,9 @@ type saltFunctionCall struct {
 	kwargs   map[string]any
 }
 
-// buildCommand converts the entry's function call to a job that either calls a Salt function or runs a shell command.
-// It fills in only what to run and how, such as the command, user and working directory.
+// buildCommand returns a partial job that does the same work as this Salt schedule entry. The job either calls a Salt
+// function or runs a shell command. Only the fields that describe the command are set, such as its user and working
+// directory.
 func (e *scheduleEntry) buildCommand() (job crontab.Job, err error) {
 	call, err := e.readFunctionCall()
 	if err != nil {

@@ -52,7 +52,7 @@ func (p *startPlan) toJobSchedules() (schedules []jobSchedule, err error) {
 	return schedules, nil
 }
 
-// buildJobSchedule builds a job's schedule. It takes the days from t, and the times of day from the block argument.
+// buildJobSchedule builds a job's schedule by combining the days in t with the times of day in the given cronTimeBlock.
 func (p *startPlan) buildJobSchedule(t scheduleTiming, block cronTimeBlock) (s jobSchedule) {
 	seconds := p.formatTimeField(secondField, block.seconds)
 	minutes := p.formatTimeField(minuteField, block.minutes)

@@ -57,9 +57,8 @@ func (f *startFilter) dailyWindowStart() int {
 	return f.from
 }
 
-// secondsUntilWindowEnd returns the number of seconds left in the filter's daily window, the period in which a job may
-// start. The at argument is a time of day in seconds, and must be inside that period. If the filter has no daily
-// window, the result is maxSplay, the longest possible delay.
+// secondsUntilWindowEnd returns how many seconds after the given time of day a job may still start. The time is in
+// seconds since midnight, and the filter must allow it. If the filter allows all times of day, the result is maxSplay.
 func (f *startFilter) secondsUntilWindowEnd(at int) int {
 	switch {
 	case !f.daily:
@@ -192,8 +191,10 @@ func (e *scheduleEntry) applyFilter(p *startPlan) error {
 	return nil
 }
 
-// removeExcludedTimes removes the start times that p.filter does not allow. It also returns the longest random delay
-// (splay), in seconds, that would not push any remaining start past the allowed times of day.
+// removeExcludedTimes removes the start times that p.filter does not allow.
+//
+// The longestSplay result is how many seconds the remaining starts can be delayed and still fall within the allowed
+// times of day.
 func (p *startPlan) removeExcludedTimes() (removedAny bool, longestSplay int) {
 	longestSplay = maxSplay
 	for i := range p.timings {

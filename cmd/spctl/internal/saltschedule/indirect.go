@@ -23,8 +23,8 @@ var (
 // "onfail_in: b" in state a acts like "onfail: a" in state b.
 var reverseConditionKeys = []string{"onchanges_in", "onfail_in", "prereq_in", "use_in"}
 
-// findIndirectScheduleEdits searches a Salt state file for states that change schedule entries indirectly. The affected
-// entries are excluded from the import. It returns true if a state calls a function such as schedule.delete.
+// findIndirectScheduleEdits searches a Salt state file for states that change schedule entries indirectly, and excludes
+// those entries from the import. It returns true if any state calls a function such as schedule.delete.
 func (r *sourceReader) findIndirectScheduleEdits(document map[string]any) (hasCall bool) {
 	for _, id := range sortedKeys(document) {
 		declaration, _ := asMap(document[id])
@@ -67,9 +67,9 @@ func (r *sourceReader) findScheduleEditCalls(id string, items []any) bool {
 	return len(calls) > 0
 }
 
-// readReverseRequisites checks whether a Salt state modifies other states through keys such as onchanges_in. If so, the
-// schedule entries of those other states are not imported. The id and items parameters hold the ID and the arguments of
-// the state to check.
+// readReverseRequisites looks in one Salt state for keys such as onchanges_in, which put a condition on another state.
+// It excludes that other state's schedule entries from the import. The caller passes the ID and the argument list of
+// the state to search.
 func (r *sourceReader) readReverseRequisites(id string, items []any) {
 	for _, item := range items {
 		argument, _ := asMap(item)

@@ -12,8 +12,8 @@ import (
 // another. The result depends on the order of the files, which the importer doesn't know. While it reads each file, it
 // records such settings as overrides. After the last file, it leaves out the entries that the overrides affect.
 
-// entryOverride is a Salt setting that disables, removes or changes schedule entries. Those entries may be defined in
-// other files than the setting. They are not imported unless warnOnly is set.
+// entryOverride is a Salt setting that disables, removes or changes schedule entries, possibly in other files. The
+// importer leaves out the affected entries, unless warnOnly is set.
 type entryOverride struct {
 	targets targetSet                 // the minions that the file applies to
 	master  bool                      // true if the file belongs to a Salt master
@@ -70,9 +70,9 @@ func (r *sourceReader) warnAboutInheritedKeys(schedule map[string]any, hasEntrie
 	}
 }
 
-// excludeMainFileIfDropIn handles a drop-in configuration file, such as minion.d/x.conf. Salt uses the drop-in's
-// schedule instead of the one in the main file ("minion"), so the main file's entries are excluded from the import. For
-// other files, it does nothing.
+// excludeMainFileIfDropIn checks whether the current file is a drop-in file, such as minion.d/x.conf. If so, it
+// excludes the entries of the main file ("minion") from the import. Salt ignores those entries, because a drop-in's
+// schedule replaces the main schedule.
 func (r *sourceReader) excludeMainFileIfDropIn() {
 	mainFile, isDropIn := strings.CutSuffix(filepath.Dir(r.src.Name), ".d")
 	if isDropIn && r.isConfigFile() {
@@ -89,8 +89,8 @@ func entryNameMatcher(name string) func(*scheduleEntry) bool {
 	return func(e *scheduleEntry) bool { return e.name == name }
 }
 
-// readMinionBlackout excludes from the import the schedule entries that Salt's minion_blackout setting would block.
-// That pillar setting lets a minion call only a few allowed functions.
+// readMinionBlackout reads Salt's minion_blackout pillar setting, which lets a minion call only a few allowed
+// functions. If the setting is on, a schedule entry that calls any other function is not imported.
 func (r *sourceReader) readMinionBlackout(document map[string]any) {
 	if r.isConfigFile() || !isTruthy(document["minion_blackout"]) {
 		return
@@ -103,8 +103,8 @@ func (r *sourceReader) readMinionBlackout(document map[string]any) {
 	})
 }
 
-// excludeNameIfUnrunnable checks whether the entry e is disabled or incomplete. If so, no entry with the same name is
-// imported. Salt merges entries by name, so e may be meant to disable or change an entry in another file.
+// excludeNameIfUnrunnable excludes all entries with e's name from the import if e is disabled or incomplete. Salt
+// merges entries that share a name, so the purpose of e may be to disable or modify an entry in another file.
 func (r *sourceReader) excludeNameIfUnrunnable(e *scheduleEntry) {
 	switch {
 	case e.isDisabled():
@@ -149,8 +149,9 @@ func (c *converter) dropOverriddenEntries(entries []*scheduleEntry, overrides []
 	return kept
 }
 
-// checkOverrides returns an error if one of the overrides excludes e, or if e conflicts with another entry of the same
-// name. The definitions argument lists all entries with that name.
+// checkOverrides returns an error if the entry can't be imported. That happens if one of the given overrides excludes
+// the entry, or if another entry with the same name conflicts with it. The caller passes all entries with that name as
+// the definitions argument.
 func (e *scheduleEntry) checkOverrides(overrides []entryOverride, definitions []*scheduleEntry) error {
 	for _, o := range overrides {
 		applies := o.master == e.master && o.affects(e) && o.targets.mayOverlap(e.targets)

@@ -47,8 +47,8 @@ func (r *sourceReader) readMinionResponses(document map[string]any) {
 	}
 }
 
-// responseTargets returns the minions that a schedule.list response came from. Salt lists each response under a
-// minion's ID, which the caller passes as the minion argument.
+// responseTargets returns the minions that a schedule.list response applies to. The minion argument is the ID under
+// which Salt printed the response.
 func (r *sourceReader) responseTargets(minion string, responseCount int) targetSet {
 	if minion == "local" && responseCount == 1 { // salt-call prints "local" instead of the minion's ID
 		return parseTargets(r.src.Targets)
@@ -56,8 +56,8 @@ func (r *sourceReader) responseTargets(minion string, responseCount int) targetS
 	return targetSet{minions: []string{minion}}
 }
 
-// warnAboutNestedSchedule adds a note that Salt ignores the given schedule because it is not at the top level. The key
-// and parent arguments are the name and value of the entry that contains the schedule.
+// warnAboutNestedSchedule adds a note that Salt ignores the given schedule, because the schedule is nested instead of
+// at the top level. The parent argument is the map that contains the schedule, and the key argument is that map's name.
 func (r *sourceReader) warnAboutNestedSchedule(key string, parent, schedule map[string]any) {
 	_, hasScheduleKey := lookUpScheduleKey(parent)
 	if r.src.SaltFile || !hasScheduleKey {
@@ -136,9 +136,9 @@ func parseScheduleListResponse(v any) (schedule map[string]any, ok bool) {
 	return nil, true
 }
 
-// undoScheduleListChanges restores the original form of an entry that came from Salt's schedule.list function, which
-// alters entries for display. It adds a warning for each change that can't be undone. The printed map is the entry as
-// it appeared in that function's output.
+// undoScheduleListChanges restores a schedule entry to its original form, because Salt's schedule.list function alters
+// entries for display. It adds a warning for each change that can't be undone. The last argument is the entry as
+// schedule.list printed it.
 func (r *sourceReader) undoScheduleListChanges(e *scheduleEntry, printed map[string]any) {
 	// schedule.list adds "enabled" to each entry that lacks it, and then removes the keys whose value is null. So if
 	// "enabled" is missing, it was null.

@@ -7,9 +7,11 @@ import (
 )
 
 const (
-	// minIntervalForSplay is the threshold for adding a random start delay (splay) to an imported job. Jobs with at
-	// least this interval get the delay by default. Salt counts the interval from each minion's startup, so without the
-	// delay the import would make all minions start at once.
+	// minIntervalForSplay is how long an imported job's interval must be for the job to get a random start delay
+	// (splay) by default.
+	//
+	// Under Salt, minions run a job at different times, because each counts the interval from its own startup. Without
+	// the delay, the imported job would start on all minions at once.
 	minIntervalForSplay = 5 * minute
 	// maxDefaultSplay is the longest splay (random delay) that a job gets by default, in seconds.
 	maxDefaultSplay = 10 * minute
@@ -17,8 +19,8 @@ const (
 	maxSplay = day
 )
 
-// longSplaySuffix is the shared ending of two warnings. They appear when a job's random delay (splay) can last until
-// the job is due again.
+// longSplaySuffix ends a sentence in two warnings, after words such as "skips the times that pass during". Both warn
+// that a job's random start delay (splay) may last until the job is due again.
 const longSplaySuffix = "a machine's delay, which is the same in every run, so some machines always run it less often"
 
 // parseSplay parses an entry's "splay", a random delay, into its minimum and maximum in seconds. v is either a number,
@@ -77,8 +79,8 @@ func (e *scheduleEntry) applyIntervalSplay(p *startPlan, minDelay, maxDelay int)
 		formatSeconds(interval+minDelay), formatSeconds(interval+maxDelay), jobBehavior)
 }
 
-// applyFixedTimeSplay converts the splay (random start delay) of a Salt "cron" or "when" entry. Salt allows a minimum
-// delay, but Saltpeter does not, so the start times are shifted by minDelay instead.
+// applyFixedTimeSplay converts the random start delay ("splay") of a Salt "cron" or "when" entry. Saltpeter's random
+// delay always begins at zero. To keep Salt's minimum delay, the method moves the start times later by minDelay.
 func (e *scheduleEntry) applyFixedTimeSplay(p *startPlan, minDelay, maxDelay int) error {
 	p.splay = maxDelay - minDelay
 

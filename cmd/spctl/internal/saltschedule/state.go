@@ -74,8 +74,9 @@ func scheduleStates(document map[string]any) (states []saltScheduleState) {
 	return states
 }
 
-// stateArguments looks up the Salt state "schedule.<function>", such as "schedule.present", and returns its arguments.
-// The declaration argument is what a state file declares under one ID. The boolean is false if the state is not there.
+// stateArguments returns the arguments of a Salt state such as "schedule.present", and whether that state was found. In
+// this example, the function argument is "present". The declaration argument holds the contents of one ID in a state
+// file.
 func stateArguments(declaration map[string]any, function string) ([]any, bool) {
 	if items, ok := declaration["schedule."+function]; ok {
 		return asList(items), true

@@ -24,8 +24,8 @@ type jobCountsByWarning struct {
 	uncheckedFunctions []string
 }
 
-// add updates the counts for a schedule entry that was converted to jobCount jobs. These jobs all run the same command
-// or function, so the job argument can be any one of them.
+// add counts the jobs that were generated from one schedule entry. jobCount is the number of those jobs. The job
+// argument can be any one of them, because they all run the same command or function.
 func (n *jobCountsByWarning) add(e *scheduleEntry, job crontab.Job, plan *startPlan, jobCount int) {
 	if e.targets.defaulted {
 		n.onAllMachines += jobCount

@@ -84,8 +84,8 @@ const (
 	// maxStartDelay is how late a run can start and still belong to its scheduled time. It can be short, because the
 	// Python Saltpeter never makes up for a missed start later.
 	maxStartDelay = 10 * time.Minute
-	// duplicateWindow tells duplicate runs from manual ones. If a job starts a second time within this period, the
-	// second run is reported as a duplicate. After this period, it is reported as a manual run.
+	// duplicateWindow is used to classify a second run of a job. If the second run starts within this period after the
+	// first, it is reported as a duplicate. If it starts later, it is reported as a manual run.
 	duplicateWindow = time.Minute
 	// maxClockSkew is the tolerated difference between the clocks of the two schedulers.
 	maxClockSkew = time.Second
@@ -142,9 +142,9 @@ func Compare(job string, dueTicks []ScheduledStart, entries []LogEntry, opts Opt
 	return result
 }
 
-// assignEntriesToTicks matches the runs in the log to the job's scheduled times (ticks). Each run goes to the most
-// recent tick at the time it started. If the log says that the job was skipped because it was still running, the tick
-// is marked as overlapped.
+// assignEntriesToTicks matches the log entries to the job's scheduled times (ticks). Each run is assigned to the last
+// tick at or before its start time. A tick is marked as overlapped if the log says that the previous run was still in
+// progress.
 func assignEntriesToTicks(ticks []tickWithRuns, entries []LogEntry) {
 	var lastRun *pythonRun
 	for _, e := range entries {
@@ -241,8 +241,8 @@ func (r *Result) evaluateTick(job string, tickIndex int, tick *tickWithRuns, opt
 	}
 }
 
-// addFinding adds f to r.Findings. If the same problem was already found at the same or the previous scheduled time, f
-// is merged into the existing finding.
+// addFinding adds f to r.Findings. If f repeats an existing finding, the two are merged instead. A repeat is the same
+// problem at the same scheduled time or at the next one.
 func (r *Result) addFinding(f Finding) {
 	for i := len(r.Findings) - 1; i >= 0; i-- {
 		previous := &r.Findings[i]
