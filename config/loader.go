@@ -22,8 +22,7 @@ type parsedFile struct {
 	data       []byte
 	hasContent bool // the file is not empty
 
-	// mayHideMaintenance is true if a part of the file could not be parsed, and that part may put something under
-	// maintenance.
+	// mayHideMaintenance is true if a part of the file was rejected, and that part may put something under maintenance.
 	mayHideMaintenance bool
 
 	configs     []yamlField // the saltpeter_config sections
@@ -49,13 +48,22 @@ func (p *parsedFile) parse(f File) {
 
 	text, err := convertToUTF8(f.Data)
 	src := newSourceFile(f.Name, text)
-	filePos := sourcePosition{src: src}
 	if err != nil {
 		p.mayHideMaintenance = true
-		p.errorf(filePos, "", "save it as UTF-8", "%v", err)
+		p.errorf(sourcePosition{src: src}, "", "save it as UTF-8", "%v", err)
 		return
 	}
-	if !utf8.ValidString(f.Name) {
+
+	p.parseYAMLFile(src)
+	if p.errorCount > 0 && strings.Contains(strings.ToLower(text), "maintenance") {
+		p.mayHideMaintenance = true
+	}
+}
+
+// parseYAMLFile splits a YAML file into sections and jobs.
+func (p *parsedFile) parseYAMLFile(src *sourceFile) {
+	filePos := sourcePosition{src: src}
+	if !utf8.ValidString(src.name) {
 		p.errorf(filePos, "", "rename the file", "the file's name is not UTF-8")
 		return
 	}
@@ -63,7 +71,6 @@ func (p *parsedFile) parse(f File) {
 	errorsBefore := p.errorCount
 	root := parseSource(src, &p.problemReport)
 	hasSyntaxErrors := p.errorCount > errorsBefore
-	p.mayHideMaintenance = hasSyntaxErrors && strings.Contains(strings.ToLower(text), "maintenance")
 	if isEmptyDocument(root) {
 		if hasSyntaxErrors {
 			p.hasContent = true // the file has text, but none of it could be parsed

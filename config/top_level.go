@@ -20,6 +20,11 @@ func (p *parsedFile) addTopLevelEntry(f yamlField) {
 	if isSection && f.val.isEmptyOrFalse() {
 		return
 	}
+	isMisspelledSection := !isSection && strings.HasPrefix(f.name, "saltpeter") && !isJob(f.val)
+	if isMisspelledSection {
+		p.mayHideMaintenance = true
+	}
+
 	switch {
 	case f.val.kind != kindMap:
 		p.errorf(f.pos(), f.name, "indent its keys below it", "%s (the Python program dropped this whole file)",
@@ -34,7 +39,7 @@ func (p *parsedFile) addTopLevelEntry(f yamlField) {
 		if p.checkJobName(f) {
 			p.jobs = append(p.jobs, &cachedJobEntry{yamlField: f})
 		}
-	case strings.HasPrefix(f.name, "saltpeter"):
+	case isMisspelledSection:
 		p.rejectMisspelledSection(f)
 	default:
 		p.reportNonJob(f)
