@@ -32,9 +32,9 @@ func suggestSchedule(text string) string {
 	}
 
 	if match := timeOfDayPattern.FindStringSubmatch(text); match != nil {
-		hour := strings.TrimPrefix(match[1], "0")
-		minute := strings.TrimPrefix(match[2], "0")
-		return fmt.Sprintf("%s %s * * *", minute, hour)
+		hour, _ := strconv.Atoi(match[1]) // the pattern allows only digits
+		minute, _ := strconv.Atoi(match[2])
+		return fmt.Sprintf("%d %d * * *", minute, hour)
 	}
 	return suggestIntervalSchedule(text)
 }

@@ -365,6 +365,8 @@ func TestKeySynonymsGetHints(t *testing.T) {
 		"schedule: daily":                 "write schedule: '@daily'",
 		"schedule: 12:30":                 "write schedule: '30 12 * * *'",
 		"schedule: '09:05'":               "'5 9 * * *'",
+		"schedule: '0:30'":                "'30 0 * * *'",
+		"schedule: '00:00'":               "'0 0 * * *'",
 		"schedule: every 5 minutes":       "'*/5 * * * *'",
 		"schedule: 2h":                    "'0 */2 * * *'",
 		"schedule: every hour":            "'@hourly'",
