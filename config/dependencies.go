@@ -28,8 +28,8 @@ func (l *loader) checkDependencies(jobs []*saltpeter.Job) {
 	predecessors := make(map[string][]string) // for each job, the jobs that trigger it
 	for _, job := range jobs {
 		namesByKey := map[string][]string{"after": job.Predecessors(), "after_failure": {job.AfterFailure}}
-		for key, names := range namesByKey {
-			for _, name := range names {
+		for _, key := range []string{"after", "after_failure"} { // the order decides which cycle is reported
+			for _, name := range namesByKey[key] {
 				if name == "" {
 					continue
 				}

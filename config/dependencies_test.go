@@ -50,6 +50,15 @@ func TestLoadChecksDependencies(t *testing.T) {
 	}
 }
 
+func TestDependencyCycleMessageIsStable(t *testing.T) {
+	text := dependentJobsYAML("a b\n  after_failure: c", "b c", "c a")
+	for range 100 {
+		if got := loadYAML(text).String(); !strings.Contains(got, "forever: a → c → b → a") {
+			t.Fatalf("problems = %s\nwant the cycle through b", got)
+		}
+	}
+}
+
 // Each job is visited only once, and only the first few missing jobs get a "did you mean" suggestion.
 func TestCheckDependenciesScalesToManyJobs(t *testing.T) {
 	const n = 50_000
