@@ -15,10 +15,10 @@ import (
 func ApplyWrapperDefaults(s *saltpeter.Settings, j *saltpeter.Job) error {
 	// Settings has no fields for these defaults, so read them from s.Written, which holds the settings as JSON.
 	var defaults struct {
-		Path     string `json:"default_wrapper_path"`
-		LogLevel string `json:"default_wrapper_loglevel"`
-		LogDir   string `json:"default_wrapper_logdir"`
-		Server   string `json:"default_saltpeter_server_host"`
+		Path     scalarText `json:"default_wrapper_path"`
+		LogLevel scalarText `json:"default_wrapper_loglevel"`
+		LogDir   scalarText `json:"default_wrapper_logdir"`
+		Server   scalarText `json:"default_saltpeter_server_host"`
 	}
 	if len(s.Written) > 0 {
 		if err := json.Unmarshal(s.Written, &defaults); err != nil {
@@ -26,12 +26,27 @@ func ApplyWrapperDefaults(s *saltpeter.Settings, j *saltpeter.Job) error {
 		}
 	}
 
-	if strings.HasSuffix(defaults.Path, ".py") { // the old Python wrapper doesn't work with this version
+	if defaults.LogLevel == "false" { // YAML reads an unquoted "off" as false
+		defaults.LogLevel = "off"
+	}
+	if strings.HasSuffix(string(defaults.Path), ".py") { // the old Python wrapper doesn't work with this version
 		defaults.Path = ""
 	}
-	j.WrapperPath = cmp.Or(defaults.Path, defaultWrapperPath)
-	j.WrapperLogLevel = cmp.Or(defaults.LogLevel, defaultLogLevel)
-	j.WrapperLogDir = cmp.Or(defaults.LogDir, defaultLogDir)
-	j.ServerHost = defaults.Server
+	j.WrapperPath = cmp.Or(string(defaults.Path), defaultWrapperPath)
+	j.WrapperLogLevel = cmp.Or(string(defaults.LogLevel), defaultLogLevel)
+	j.WrapperLogDir = cmp.Or(string(defaults.LogDir), defaultLogDir)
+	j.ServerHost = string(defaults.Server)
+	return nil
+}
+
+// scalarText is a JSON string, number or boolean, as text. The loader accepts all three for a string setting.
+type scalarText string
+
+// UnmarshalJSON implements json.Unmarshaler.
+func (t *scalarText) UnmarshalJSON(data []byte) error {
+	if data[0] == '"' || string(data) == "null" {
+		return json.Unmarshal(data, (*string)(t))
+	}
+	*t = scalarText(data)
 	return nil
 }
