@@ -107,7 +107,7 @@ func (r channelReader) readChannel(f yamlField) saltpeter.Channel {
 // readEmailChannel reads the recipients, the sender and the SMTP server of an email channel into c.
 func (r channelReader) readEmailChannel(c *saltpeter.Channel) {
 	c.Kind = saltpeter.ChannelEmail
-	c.To = r.readStrings("email", allowScalar)
+	c.To = r.readAddresses("email")
 	c.From = r.readString("from", "")
 	r.checkEmailAddresses("email", c.To...)
 	r.checkEmailAddresses("from", c.From)
@@ -129,6 +129,15 @@ func (r channelReader) readEmailChannel(c *saltpeter.Channel) {
 	}
 }
 
+// readAddresses returns the addresses under key, which must be present. It warns if there are none.
+func (r channelReader) readAddresses(key string) []string {
+	f, hasValue := r.lookUpKey(key)
+	if !hasValue || len(f.val.asList()) == 0 {
+		r.warn(f, "write at least one address", "is empty: the channel can't deliver any notification")
+	}
+	return r.readStrings(key, allowScalar)
+}
+
 // checkEmailAddresses reports an error at the given YAML key for each invalid address. It does nothing if the key is
 // absent.
 func (r channelReader) checkEmailAddresses(key string, addresses ...string) {
@@ -145,7 +154,7 @@ func (r channelReader) checkEmailAddresses(key string, addresses ...string) {
 
 // readAlertmanagerURLs reads the "alertmanager" key into c. The key lists the servers of one Alertmanager cluster.
 func (r channelReader) readAlertmanagerURLs(c *saltpeter.Channel) {
-	c.URLs = r.readStrings("alertmanager", allowScalar)
+	c.URLs = r.readAddresses("alertmanager")
 	for _, address := range c.URLs {
 		if err := checkWebhookURL(address); err != nil {
 			f, _ := r.lookUpKey("alertmanager")

@@ -53,6 +53,15 @@ func TestEmailAndAlertmanagerChannels(t *testing.T) {
 	}
 }
 
+func TestChannelWithoutRecipientsGetsWarning(t *testing.T) {
+	for _, entry := range []string{"{email: []}", "{email: }", "{alertmanager: []}", "{alertmanager: }"} {
+		r := loadYAML("saltpeter_notify:\n  ops: " + entry + "\n")
+		if !r.OK() || r.Counts.Warnings != 1 || !strings.Contains(r.String(), "can't deliver") {
+			t.Errorf("%s: want one warning that the channel can't deliver; got\n%s", entry, r)
+		}
+	}
+}
+
 // Messages must not include the values, any of which may be a secret.
 func TestChannelProblems(t *testing.T) {
 	for entry, want := range map[string]string{
