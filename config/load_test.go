@@ -296,6 +296,15 @@ func TestTargets(t *testing.T) {
 	}
 }
 
+func TestPillarExactWarnsAboutWildcardsInList(t *testing.T) {
+	for targets, wantWarning := range map[string]bool{"['role:w*']": true, "['role:web']": false} {
+		r := loadYAML("j: {schedule: never, command: c, target_type: pillar_exact, targets: " + targets + "}")
+		if !r.OK() || strings.Contains(r.String(), "is matched as a pattern") != wantWarning {
+			t.Errorf("%s: problems = %s\nwant no error, and a warning: %t", targets, r, wantWarning)
+		}
+	}
+}
+
 // An explicit "never" gets no warning, but a schedule with an impossible date does.
 func TestScheduleWarnsIfNeverDue(t *testing.T) {
 	for expr, warnings := range map[string]int{"never": 0, "' never '": 0, "0 0 30 2 *": 1} {

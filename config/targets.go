@@ -49,6 +49,7 @@ func (r jobReader) readTargetType() string {
 	if targets.val != nil {
 		// Salt's "pillar_exact" is not supported, but without wildcards it is equivalent to "pillar".
 		if hasType && targetType.val.text == "pillar_exact" && !hasWildcards(targets.val.text) {
+			r.warnIfListHasWildcards(targets)
 			return "pillar"
 		}
 		if !hasType && isListOfMinionIDs(targets.val) {
@@ -56,6 +57,15 @@ func (r jobReader) readTargetType() string {
 		}
 	}
 	return r.readChoice("target_type", targetTypes...)
+}
+
+// warnIfListHasWildcards warns about wildcards in the targets of a "pillar_exact" job, if they are written as a list.
+// Unlike wildcards in a string, they are not an error, because earlier versions accepted them.
+func (r jobReader) warnIfListHasWildcards(targets yamlField) {
+	if slices.ContainsFunc(targets.val.list, func(item *yamlValue) bool { return hasWildcards(item.text) }) {
+		r.warn(targets, "write target_type: pillar, and [*] for a literal *",
+			"is matched as a pattern, because target_type: pillar_exact is read as pillar")
+	}
 }
 
 // isListOfMinionIDs reports whether v is a list of two or more plain machine names, without patterns.
