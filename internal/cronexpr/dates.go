@@ -110,7 +110,11 @@ func (s *Schedule) SkipReason(t time.Time) string {
 	if s.filter == nil {
 		return ""
 	}
-	year, month, day := t.In(s.loc).Date()
+	return s.skipReasonOn(t.In(s.loc).Date())
+}
+
+// skipReasonOn is like SkipReason, for a date in the schedule's time zone. s.filter must not be nil.
+func (s *Schedule) skipReasonOn(year int, month time.Month, day int) string {
 	if year < minYear || year > maxYear {
 		return ""
 	}
@@ -137,10 +141,21 @@ func (s *Schedule) skippedDaysBetween(start, end time.Time) (skipped []SkippedDa
 	if s.filter == nil {
 		return nil
 	}
-	for day := start.In(s.loc); !day.After(end) && len(skipped) < maxExplanationItems; day = day.AddDate(0, 0, 1) {
-		if reason := s.SkipReason(day); reason != "" {
+
+	// Step through the dates in UTC. In the schedule's zone, adding a day may land in a clock change, and stay on the
+	// same date.
+	first := dateAsUTCMidnight(start.In(s.loc))
+	last := dateAsUTCMidnight(end.In(s.loc))
+	for day := first; !day.After(last) && len(skipped) < maxExplanationItems; day = day.AddDate(0, 0, 1) {
+		if reason := s.skipReasonOn(day.Date()); reason != "" {
 			skipped = append(skipped, SkippedDay{Day: day.Format(time.DateOnly), For: reason})
 		}
 	}
 	return skipped
+}
+
+// dateAsUTCMidnight returns midnight in UTC of the date that t has in its own time zone.
+func dateAsUTCMidnight(t time.Time) time.Time {
+	year, month, day := t.Date()
+	return time.Date(year, month, day, 0, 0, 0, 0, time.UTC)
 }

@@ -120,6 +120,24 @@ func TestSkipReasonNamesCalendar(t *testing.T) {
 	}
 }
 
+func TestExplainListsSkippedDaysAcrossClockChanges(t *testing.T) {
+	for _, c := range []struct{ zone, after, except, want string }{
+		// 2026-09-06 begins at 01:00.
+		{"America/Santiago", "2026-09-04T00:30:00-04:00", "2026-09-05..2026-09-06", "2026-09-05 2026-09-06"},
+		// 2011-12-30 does not exist.
+		{"Pacific/Apia", "2011-12-28T10:00:00-10:00", "2011-12-31", "2011-12-31"},
+	} {
+		e := Explain(ScheduleText{Expr: "0 12 * * *", Zone: c.zone, Except: c.except}, mustParseTime(t, c.after), 5)
+		var days []string
+		for _, skipped := range e.Off {
+			days = append(days, skipped.Day)
+		}
+		if got := strings.Join(days, " "); got != c.want {
+			t.Errorf("%s: skipped days = %s, want %s", c.zone, got, c.want)
+		}
+	}
+}
+
 func TestParseRejectsBadEveryAndExcept(t *testing.T) {
 	for text, want := range map[string]string{
 		"2026-02-30":             "does not exist",
