@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"math/bits"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -181,7 +182,7 @@ func (s *Schedule) describeDays() (string, bool) {
 	case allDow:
 		n, ok := parseDigits(dom)
 		return "day " + strconv.Itoa(n), ok
-	case allDom && !isSpecialDayOfWeek(strings.ToLower(dow)):
+	case allDom && !slices.ContainsFunc(strings.Split(strings.ToLower(dow), ","), isSpecialDayOfWeek):
 		return s.describeWeekdays(), true
 	}
 	return "", false
