@@ -88,7 +88,8 @@ func (f *dayFilter) describe() string {
 		names := f.except.Names()
 		switch {
 		case len(names) > maxNamedExceptions:
-			b.WriteString(", except " + strconv.Itoa(len(names)) + " days")
+			b.WriteString(", except " + strings.Join(names[:maxNamedExceptions], ", "))
+			b.WriteString(" and " + strconv.Itoa(len(names)-maxNamedExceptions) + " more")
 		case len(names) > 0:
 			b.WriteString(", except " + strings.Join(names, ", "))
 		}

@@ -138,6 +138,16 @@ func TestExplainListsSkippedDaysAcrossClockChanges(t *testing.T) {
 	}
 }
 
+func TestDescriptionShortensManyExceptions(t *testing.T) {
+	_, s, err := Parse("0 3 * * *", Options{Except: "a(1 jan,2 jan),b(1 may),c(),24 dec..26 dec,2026-02-07"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if want := "03:00 daily, except a, b, c and 2 more"; s.Description() != want {
+		t.Errorf("Description = %q, want %q", s.Description(), want)
+	}
+}
+
 func TestParseRejectsBadEveryAndExcept(t *testing.T) {
 	for text, want := range map[string]string{
 		"2026-02-30":             "does not exist",
