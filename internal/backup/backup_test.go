@@ -127,6 +127,17 @@ func TestCallbackAndIOErrorsArePropagated(t *testing.T) {
 	}
 }
 
+func TestReadDoesNotReportIOErrorAsDamage(t *testing.T) {
+	injectedErr := errors.New("input/output error")
+	intact := newSmallBackup(t)
+	for n := range len(intact) + 1 {
+		src := io.MultiReader(bytes.NewReader(intact[:n]), failingReadWriter{injectedErr})
+		if _, _, err := Read(src, nil); !errors.Is(err, injectedErr) || errors.Is(err, ErrDamaged) {
+			t.Errorf("error after %d bytes: Read = %v, want only the I/O error", n, err)
+		}
+	}
+}
+
 type failingReadWriter struct{ err error }
 
 func (f failingReadWriter) Read([]byte) (int, error)  { return 0, f.err }

@@ -33,6 +33,7 @@ type reader struct {
 	src      *bufio.Reader
 	checksum hash.Hash
 	buf      []byte
+	byteErr  error // the error from the last ReadByte call
 }
 
 // readMetadata reads the header and the Metadata at the start of a backup.
@@ -65,7 +66,7 @@ func (r *reader) readHeader() error {
 		return ErrNotBackup
 	}
 	if err != nil {
-		return errCutShort
+		return eofToErrDamaged(err)
 	}
 
 	version := header[len(magic)]
@@ -140,8 +141,12 @@ func (r *reader) verifyTrailer(lastPart []byte, counted Totals) (Totals, error) 
 		return Totals{}, fmt.Errorf("%w: the checksum is wrong", ErrDamaged)
 	}
 
-	if _, err := r.src.ReadByte(); !errors.Is(err, io.EOF) {
+	_, err := r.src.ReadByte()
+	if err == nil {
 		return Totals{}, fmt.Errorf("%w: it has trailing data", ErrDamaged)
+	}
+	if !errors.Is(err, io.EOF) {
+		return Totals{}, eofToErrDamaged(err)
 	}
 	declared.SHA256 = hex.EncodeToString(want)
 	return declared, nil
@@ -152,9 +157,9 @@ func (r *reader) verifyTrailer(lastPart []byte, counted Totals) (Totals, error) 
 func (r *reader) readPart() (PartKind, []byte, error) {
 	size, err := binary.ReadUvarint(r) // includes the byte for the kind
 	switch {
-	case isEOF(err):
-		return 0, nil, errCutShort
-	case err != nil:
+	case r.byteErr != nil:
+		return 0, nil, eofToErrDamaged(r.byteErr)
+	case err != nil: // the size overflows
 		return 0, nil, wrapInErrDamaged(err)
 	case size == 0 || size > MaxPartSize:
 		return 0, nil, fmt.Errorf("%w: a part of %d bytes", ErrDamaged, size)
@@ -174,6 +179,7 @@ func (r *reader) readPart() (PartKind, []byte, error) {
 // ReadByte reads one byte and adds it to the checksum. It implements io.ByteReader for binary.ReadUvarint.
 func (r *reader) ReadByte() (byte, error) {
 	b, err := r.src.ReadByte()
+	r.byteErr = err
 	if err == nil {
 		r.checksum.Write([]byte{b})
 	}
