@@ -97,7 +97,9 @@ func (e *scheduleEntry) matchesRequisite(v any) bool {
 		glob := fmt.Sprint(target)
 		switch module {
 		case "sls": // refers to all states of a file
-			return matchesSLS(glob, e.src.Name)
+			if matchesSLS(glob, e.src.Name) {
+				return true
+			}
 		case "schedule", "id":
 			matchesID, _ := path.Match(glob, e.stateID)
 			matchesName, _ := path.Match(glob, e.name)

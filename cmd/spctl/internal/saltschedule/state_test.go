@@ -29,6 +29,15 @@ func TestStatesThatDoNotAddTheirEntry(t *testing.T) {
 	}
 }
 
+func TestRequisiteWithSeveralKeysExcludesEntry(t *testing.T) {
+	for range 100 { // the result must not depend on the order of map iteration
+		jobs, notes := convertPillar(t, hourlyState+"k: {test.nop: [onchanges_in: {sls: other, schedule: id}]}")
+		if jobs != "" || !strings.Contains(notes, "names it in onchanges_in of k") {
+			t.Fatalf("got\n%s%swant no job, and a note on onchanges_in", jobs, notes)
+		}
+	}
+}
+
 func TestStatesThatCallTheScheduleModule(t *testing.T) {
 	for _, tc := range []struct {
 		state, function string
