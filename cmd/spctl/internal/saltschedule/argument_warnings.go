@@ -31,7 +31,8 @@ var passwordUse = regexp.MustCompile(strings.Join([]string{
 // never includes their values.
 func (e *scheduleEntry) warnAboutSecrets() {
 	arguments := []any{e.fields["args"], e.fields["kwargs"]}
-	call := []any{e.fields["function"], arguments}
+	call, _ := e.readFunctionCall()
+	callText := formatValue([]any{call.function, arguments})
 	secretNames := findNestedKeys(arguments, func(name string, value any) bool {
 		// A boolean is no secret. Neither is "key", which many functions use for the name of a value to look up.
 		_, isBool := value.(bool)
@@ -42,7 +43,7 @@ func (e *scheduleEntry) warnAboutSecrets() {
 	switch {
 	case len(secretNames) > 0:
 		subject = strings.Join(sortedUnique(secretNames), ", ")
-	case script.MayContainSecret(formatValue(arguments)) || passwordUse.MatchString(formatValue(call)):
+	case script.MayContainSecret(formatValue(arguments)) || passwordUse.MatchString(callText):
 		subject = "an argument"
 	default:
 		return

@@ -214,6 +214,15 @@ func TestConvertRealScheduleList(t *testing.T) {
 	}
 }
 
+func TestSecretsGetANoteWithAnyFunctionKey(t *testing.T) {
+	for _, key := range functionKeys {
+		_, notes := convertPillar(t, "schedule: {j: {"+key+": shadow.set_password, hours: 1, args: [root, X]}}")
+		if !strings.Contains(notes, "may be secret") {
+			t.Errorf("%s: notes = %q, want a note on the secret", key, notes)
+		}
+	}
+}
+
 func TestSecretsGetANote(t *testing.T) {
 	for arguments, want := range map[string]string{
 		"args: [pg_dump], kwargs: {env: {PGPASSWORD: hunter2, A: b}}": "j: PGPASSWORD may be secret",
