@@ -411,6 +411,26 @@ func TestCutScheduleResolvesRandomTimes(t *testing.T) {
 	}
 }
 
+func TestResourceLimitsForUIDRanges(t *testing.T) {
+	for _, c := range []struct {
+		domain, user string
+		want         bool
+	}{
+		{"1000:2000", "app", true},
+		{"1000:", "app", true},
+		{":1000", "app", true},
+		{"other", "app", false},
+		{"1000:2000", "root", false},
+		{"0:999", "root", true},
+		{":0", "root", true},
+	} {
+		host := &HostCronSetup{LimitedUsers: []string{c.domain}}
+		if got := host.mayHaveResourceLimits(c.user); got != c.want {
+			t.Errorf("limits for %s apply to %s = %t, want %t", c.domain, c.user, got, c.want)
+		}
+	}
+}
+
 // Variables and limits that cron applied through PAM are reported, but only if the machine has any.
 func TestConvertReportsPAMSettings(t *testing.T) {
 	host := &HostCronSetup{Variables: []string{"http_proxy", "LANG"}, LimitedUsers: []string{"www-data", "@staff"}}

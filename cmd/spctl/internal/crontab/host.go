@@ -12,7 +12,7 @@ type HostCronSetup struct {
 	Cron      string   // the installed cron implementation: Debian or Cronie
 	Variables []string // names of the variables in /etc/environment and /etc/default/locale
 	// LimitedUsers holds the first column ("domain") of /etc/security/limits.conf, which says whom each limit applies
-	// to: a user, an @group, or * for all users except root.
+	// to: a user, an @group, a range of IDs, or * for all users except root.
 	LimitedUsers []string
 }
 
@@ -22,11 +22,14 @@ func (h *HostCronSetup) mayHaveResourceLimits(user string) bool {
 		if domain == user {
 			return true
 		}
-		if user == "root" || user == "" {
+		if user == "" {
 			return false
 		}
+		if user == "root" {
+			return domain == ":0" || strings.HasPrefix(domain, "0:") // the ranges that include user ID 0
+		}
 		// The wildcard (*), a group (@ or %) or a range of IDs (:) may include any other user.
-		return strings.ContainsAny(domain[:1], "*@%:")
+		return strings.ContainsAny(domain[:1], "*@%") || strings.Contains(domain, ":")
 	})
 }
 
