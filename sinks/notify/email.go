@@ -32,10 +32,18 @@ type Email struct {
 
 	// done marks the recipients that have accepted or permanently rejected a message, so that a retry skips them. Each
 	// key is the message's ID followed by the recipient's address.
-	done          map[string]bool
+	done          map[string]recipientOutcome
 	currentID     string               // ID of the message that is being sent
 	deferredSince map[string]time.Time // by address: time of the first temporary failure
 }
+
+// recipientOutcome is the final result of sending a message to one recipient.
+type recipientOutcome int
+
+const (
+	recipientAccepted recipientOutcome = iota + 1
+	recipientRejected
+)
 
 // deferredRecipientTimeout is how long to keep retrying one recipient after a temporary failure, such as a full
 // mailbox. The limit applies only if other recipients already have the message.
@@ -48,7 +56,7 @@ func (e *Email) Send(ctx context.Context, m *Message) error {
 	isNewMessage := e.currentID == "" || !strings.HasPrefix(m.ID, e.currentID)
 	if isNewMessage {
 		e.currentID = m.ID
-		e.done = map[string]bool{}
+		e.done = map[string]recipientOutcome{}
 	}
 
 	ctx, cancel := context.WithTimeout(ctx, 2*sendTimeout)
@@ -62,7 +70,7 @@ func (e *Email) Send(ctx context.Context, m *Message) error {
 	var mails []*mail.Msg
 	var recipients []string
 	for _, address := range e.To {
-		if e.done[m.ID+address] {
+		if _, isDone := e.done[m.ID+address]; isDone {
 			continue
 		}
 		msg, err := e.newMail(m, address)
@@ -114,7 +122,7 @@ func (e *Email) newMail(m *Message, to string) (*mail.Msg, error) {
 
 // mailResults summarizes one attempt to send a message to its recipients.
 type mailResults struct {
-	delivered       bool // a recipient got the message, or this attempt skipped one that was already done
+	delivered       bool // a recipient got the message, in this attempt or an earlier one
 	mustRetry       bool // a recipient failed temporarily, and should be tried again
 	contentFailed   bool // an error occurred while the message's content was being sent
 	contentRejected bool // the server rejected the content permanently
@@ -126,7 +134,7 @@ var contentStages = []mail.SendErrReason{mail.ErrSMTPData, mail.ErrWriteContent,
 // recordRecipientResults records which recipients accepted or rejected the message with the given ID. mails[i] is the
 // email that was sent to recipients[i].
 func (e *Email) recordRecipientResults(id string, mails []*mail.Msg, recipients []string) mailResults {
-	results := mailResults{delivered: len(mails) < len(e.To)}
+	var results mailResults
 	for i, msg := range mails {
 		sendErr, _ := errors.AsType[*mail.SendError](msg.SendError())
 		isContentErr := sendErr != nil && slices.Contains(contentStages, sendErr.Reason)
@@ -136,11 +144,10 @@ func (e *Email) recordRecipientResults(id string, mails []*mail.Msg, recipients 
 
 		switch {
 		case msg.IsDelivered(): // ignore errors that occurred after delivery
-			e.done[id+recipients[i]] = true
-			results.delivered = true
+			e.done[id+recipients[i]] = recipientAccepted
 			delete(e.deferredSince, recipients[i])
 		case sendErr != nil && sendErr.ErrorCode() >= 500: // in SMTP, 5xx means a permanent failure
-			e.done[id+recipients[i]] = true
+			e.done[id+recipients[i]] = recipientRejected
 			if isContentErr {
 				results.contentRejected = true
 			}
@@ -150,6 +157,7 @@ func (e *Email) recordRecipientResults(id string, mails []*mail.Msg, recipients 
 			}
 		}
 	}
+	results.delivered = slices.ContainsFunc(e.To, func(to string) bool { return e.done[id+to] == recipientAccepted })
 
 	// If every recipient has failed for good, the next attempt tries them all again. An operator may fix the problem,
 	// or a shorter message may be accepted.

@@ -134,6 +134,30 @@ func TestEmailLogsRejectedRecipient(t *testing.T) {
 	}
 }
 
+func TestEmailFailsIfRetryReachesNoRecipient(t *testing.T) {
+	rejected := &smtp.SMTPError{Code: 550, Message: "no such user"}
+	backend := &smtpBackend{
+		received: map[string][]string{},
+		recipientErrs: map[string]error{
+			"gone@example.org": rejected,
+			"slow@example.org": &smtp.SMTPError{Code: 451, Message: "later"},
+		},
+	}
+	address, _ := startSMTPServer(t, backend)
+	e := &Email{Server: address, From: "a@b", To: []string{"gone@example.org", "slow@example.org"}}
+	m := newTestComposer("").compose([]sinks.Record{alertEvent(1, saltpeter.AlertFailed, false)})
+	if err := e.Send(t.Context(), m); err == nil {
+		t.Fatal("Send succeeded although a recipient was deferred")
+	}
+
+	backend.mu.Lock()
+	backend.recipientErrs["slow@example.org"] = rejected
+	backend.mu.Unlock()
+	if err := e.Send(t.Context(), m); err == nil {
+		t.Error("Send succeeded although no recipient got the message")
+	}
+}
+
 func TestEmailSendsWithTLSAndAuth(t *testing.T) {
 	backend := &smtpBackend{
 		authMechanisms: []string{sasl.Plain},
