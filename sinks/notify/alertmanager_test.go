@@ -244,3 +244,23 @@ func TestHeartbeatsDetectRejectionInBody(t *testing.T) {
 		t.Errorf("status after the address changed = %+v, want no problem", status)
 	}
 }
+
+func TestHeartbeatsStopRetryingRemovedURL(t *testing.T) {
+	s := httptest.NewServer(http.NotFoundHandler())
+	defer s.Close()
+	address := s.URL
+	h := &Heartbeats{
+		Client:  s.Client(),
+		Failing: saltpeter.JobProblems{},
+		Address: func(string) string { return address },
+	}
+	finished := sinks.Record{Event: saltpeter.Event{Seq: 1, Type: saltpeter.EventRunFinished, Job: "backup"}}
+	if err := h.Bring(t.Context(), []sinks.Record{finished}, sinks.StatusReporter{}); err != nil {
+		t.Fatal(err)
+	}
+
+	address = ""
+	if status := h.Keep(t.Context(), sinks.StatusReporter{}); status != (sinks.WorkStatus{}) {
+		t.Errorf("status after the address was removed = %+v, want nothing pending", status)
+	}
+}

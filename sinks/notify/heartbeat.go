@@ -112,12 +112,17 @@ func (h *Heartbeats) Keep(ctx context.Context, reporter sinks.StatusReporter) (s
 func (b *pendingHeartbeat) isDue(now time.Time) bool { return !b.nextAttempt.After(now) }
 
 // sendDue concurrently sends the heartbeats that are due, and waits for them. It stores each result in lastErr.
+// It drops the heartbeats of jobs that no longer have a URL.
 func (h *Heartbeats) sendDue(ctx context.Context, now time.Time) {
 	var group errgroup.Group
 	group.SetLimit(maxConcurrentHeartbeats)
 	for job, beat := range h.pending {
 		address := h.Address(job)
-		if address == "" || !beat.isDue(now) {
+		if address == "" {
+			delete(h.pending, job)
+			continue
+		}
+		if !beat.isDue(now) {
 			continue
 		}
 		h.lastURL[job] = address
