@@ -278,6 +278,30 @@ func TestWebSocketSupportsVersion31(t *testing.T) {
 	u.waitFor("the time line", func() bool { return u.timeline != nil && u.timeline["id"] == 7.0 })
 }
 
+func TestTimelineIncludesResultOfLongRun(t *testing.T) {
+	n := apitest.New()
+	n.AddJob("backup", nil)
+	n.AddJob("report", nil)
+	long := n.AddRun("backup", n.Now().Add(-5*time.Hour), "web-1")
+	short := n.AddRun("report", n.Now().Add(-4*time.Hour), "web-1")
+	n.UpdateTarget(short.Num, 0, func(target *saltpeter.Target) {
+		target.State = saltpeter.OK
+		target.EndedMillis = n.Now().Add(-3 * time.Hour).UnixMilli()
+	})
+	n.FinishTarget(long.Num, 0, saltpeter.OK, 0)
+
+	u := connectOldUI(t, startServer(t, n), nil)
+	u.send(`{"getTimeline": {"start_date": "now-5m", "end_date": "now"}}`)
+	var events []any
+	u.waitFor("the timeline", func() bool {
+		events, _ = u.timeline["content"].([]any)
+		return u.timeline != nil
+	})
+	if len(events) != 1 || events[0].(map[string]any)["job_instance"] != long.ID {
+		t.Errorf("events = %v, want only the result of %s", events, long.ID)
+	}
+}
+
 func TestWebSocketRejectsOtherOrigins(t *testing.T) {
 	url := startServer(t, apitest.New())
 	_, resp, err := websocket.Dial(t.Context(), url+"/ws", &websocket.DialOptions{

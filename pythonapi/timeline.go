@@ -52,17 +52,13 @@ func collectTimelineEvents(ctx context.Context, view summary.View, from, to int6
 	events := []timelineEvent{}
 	inPeriod := func(millis int64) bool { return from <= millis && millis <= to }
 
-	// UntilMillis is exclusive. It must be positive, because 0 would match all runs.
-	filter := saltpeter.RunFilter{UntilMillis: max(to, 0) + 1}
+	filter := saltpeter.RunFilter{
+		// Include runs that ended shortly before the period, because a machine's result may arrive late.
+		ActiveSinceMillis: from - time.Hour.Milliseconds(),
+		// UntilMillis is exclusive. It must be positive, because 0 would match all runs.
+		UntilMillis: max(to, 0) + 1,
+	}
 	view.FindRuns(filter, func(r *saltpeter.Run, _ *saltpeter.Target) bool {
-		// Runs arrive newest first. Stop at the first one that began over an hour before the period and did not last
-		// into it.
-		beganLongBefore := r.ClaimedMillis < from-time.Hour.Milliseconds()
-		endedBefore := r.EndedMillis != 0 && r.EndedMillis < from
-		if beganLongBefore && endedBefore {
-			return false
-		}
-
 		view.TargetsOf(r.Num, 0, func(t saltpeter.Target) bool {
 			if inPeriod(t.LaunchedMillis) {
 				events = append(events, timelineEvent{
