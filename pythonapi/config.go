@@ -116,7 +116,7 @@ func jobInLegacyFormat(j *saltpeter.Job) map[string]any {
 // maskedSettings returns the saltpeter_config section of the configuration as the user wrote it, but with secrets
 // masked.
 func maskedSettings(s *saltpeter.Settings) map[string]any {
-	return maskSecrets(decodeObjectOrEmpty(s.Written)).(map[string]any)
+	return maskSecrets(decodeObjectOrEmpty(s.Written), maskURLCredentials).(map[string]any)
 }
 
 // decodeObjectOrEmpty decodes a JSON object. It returns an empty map if data is not an object.
@@ -128,35 +128,58 @@ func decodeObjectOrEmpty(data []byte) map[string]any {
 	return object
 }
 
-// maskSecrets masks possible secrets in a decoded JSON value: strings whose key suggests a secret, and passwords in
-// URLs. It modifies maps and slices in place.
-func maskSecrets(value any) any {
+// maskSecrets masks possible secrets in a decoded JSON value: strings whose key suggests a secret, and credentials in
+// URLs. maskText is applied to the other strings. It modifies maps and slices in place.
+func maskSecrets(value any, maskText func(string) string) any {
 	switch v := value.(type) {
 	case map[string]any:
 		for key, inner := range v {
-			if _, isString := inner.(string); isString && isSecretKey(key) {
+			_, isString := inner.(string)
+			switch {
+			case isString && isSecretKey(key):
 				v[key] = maskedValue
-				continue
+			case key == "elasticsearch" || key == "opensearch":
+				v[key] = maskSecrets(inner, maskSearchServers)
+			default:
+				v[key] = maskSecrets(inner, maskURLCredentials)
 			}
-			v[key] = maskSecrets(inner)
 		}
 	case []any:
 		for i := range v {
-			v[i] = maskSecrets(v[i])
+			v[i] = maskSecrets(v[i], maskText)
 		}
 	case string:
-		return maskURLPassword(v)
+		return maskText(v)
 	}
 	return value
 }
 
-// maskURLPassword masks the password if text is a URL with credentials. It returns any other text unchanged.
-func maskURLPassword(text string) string {
+// maskSearchServers masks the credentials in a comma-separated list of search servers, whose scheme is optional.
+func maskSearchServers(list string) string {
+	var masked []string
+	for server := range strings.SplitSeq(list, ",") {
+		server = strings.TrimSpace(server)
+		missingScheme := ""
+		if !strings.Contains(server, "://") {
+			missingScheme = "http://"
+		}
+		masked = append(masked, strings.TrimPrefix(maskURLCredentials(missingScheme+server), missingScheme))
+	}
+	return strings.Join(masked, ",")
+}
+
+// maskURLCredentials masks the password if text is a URL with credentials. Without a password it masks the user name,
+// which is then probably a token. It returns any other text unchanged.
+func maskURLCredentials(text string) string {
 	u, err := url.Parse(text)
 	if err != nil || u.User == nil {
 		return text
 	}
-	u.User = url.UserPassword(u.User.Username(), maskedValue)
+	if password, _ := u.User.Password(); password == "" {
+		u.User = url.User(maskedValue)
+	} else {
+		u.User = url.UserPassword(u.User.Username(), maskedValue)
+	}
 	// u.String escapes the asterisks of the mask, so restore them.
 	return strings.Replace(u.String(), url.QueryEscape(maskedValue), maskedValue, 1)
 }

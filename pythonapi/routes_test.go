@@ -30,6 +30,25 @@ func mustRequest(t *testing.T, method, url, body string) (code int, text string)
 	return resp.StatusCode, string(got)
 }
 
+func TestConfigMasksCredentialsInURLs(t *testing.T) {
+	for written, want := range map[string]string{
+		`{"other":"https://hunter2@a/x"}`:                           `"https://***@a/x"`,
+		`{"other":"https://u:hunter2,b@a"}`:                         `"https://u:***@a"`,
+		`{"other":"ops@example.org"}`:                               `"ops@example.org"`,
+		`{"opensearch":"https://hunter2:@a"}`:                       `"https://***@a"`,
+		`{"opensearch":["u:hunter2@a:9200","b:9200"]}`:              `"u:***@a:9200"`,
+		`{"elasticsearch":"http://u:hunter2@a,http://u:hunter2@b"}`: `"http://u:***@a,http://u:***@b"`,
+		`{"elasticsearch":"http://a:9200, http://u:hunter2@b"}`:     `"http://a:9200,http://u:***@b"`,
+	} {
+		n := apitest.New()
+		n.Configure(func(s *saltpeter.Settings) { s.Written = []byte(written) })
+		_, text := mustRequest(t, http.MethodGet, startServer(t, n)+"/config", "")
+		if !strings.Contains(text, want) || strings.Contains(text, "hunter2") {
+			t.Errorf("%s: response = %s, want %s and no secret", written, text, want)
+		}
+	}
+}
+
 func TestConfigMasksSecrets(t *testing.T) {
 	n := apitest.New()
 	n.AddJob("backup", func(s *saltpeter.JobStatus) {
