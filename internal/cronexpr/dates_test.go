@@ -125,7 +125,7 @@ func TestExplainListsSkippedDaysAcrossClockChanges(t *testing.T) {
 		// 2026-09-06 begins at 01:00.
 		{"America/Santiago", "2026-09-04T00:30:00-04:00", "2026-09-05..2026-09-06", "2026-09-05 2026-09-06"},
 		// 2011-12-30 does not exist.
-		{"Pacific/Apia", "2011-12-28T10:00:00-10:00", "2011-12-31", "2011-12-31"},
+		{"Pacific/Apia", "2011-12-28T09:00:00-10:00", "2011-12-31", "2011-12-31"},
 	} {
 		e := Explain(ScheduleText{Expr: "0 12 * * *", Zone: c.zone, Except: c.except}, mustParseTime(t, c.after), 5)
 		var days []string
