@@ -8,6 +8,8 @@ import (
 	"encoding/json"
 	"fmt"
 	"math/rand/v2"
+	"net/http"
+	"net/http/httptest"
 	"strings"
 	"testing"
 	"time"
@@ -248,6 +250,18 @@ func TestStartFollowTimeout(t *testing.T) {
 	if code != exitTimeout || !strings.Contains(errs, "the run continues") ||
 		!strings.Contains(errs, "error: gave up waiting") || strings.Contains(errs, "does not answer") {
 		t.Errorf("exit %d, want exitTimeout, a note that the run continues, and no blame for the node\n%s", code, errs)
+	}
+}
+
+func TestLogsSinceTimeout(t *testing.T) {
+	silentNode := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		<-r.Context().Done()
+	}))
+	defer silentNode.Close()
+	r := startSpctl(t.Context(), apitest.New(), silentNode.URL, "logs", "j", "--since", "1h", "--timeout", "50ms")
+	waitFor(t, "spctl to give up", func() bool { return len(r.code) > 0 })
+	if code := <-r.code; code != exitTimeout {
+		t.Errorf("exit %d, want exitTimeout\n%s", code, &r.errs)
 	}
 }
 

@@ -52,10 +52,13 @@ func (c *cli) logsCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
+			// There is no default timeout, because the output may be large, or go to a pager.
+			ctx, cancel := c.longRunningContext(cmd.Context())
+			defer cancel()
 			if f.since != "" {
-				return c.showLogsSince(cmd.Context(), cl, args[0], f)
+				return c.showLogsSince(ctx, cl, args[0], f)
 			}
-			return c.showOrFollowLogs(cmd.Context(), cl, args[0], f)
+			return c.showOrFollowLogs(ctx, cl, args[0], f)
 		},
 	}
 
@@ -101,8 +104,6 @@ func (c *cli) showLogsSince(ctx context.Context, cl *client.Client, job string, 
 }
 
 func (c *cli) showOrFollowLogs(ctx context.Context, cl *client.Client, name string, f logFlags) error {
-	ctx, cancel := c.longRunningContext(ctx)
-	defer cancel()
 	run, err := c.findRun(ctx, cl, name, f.follow)
 	if err != nil {
 		return err
