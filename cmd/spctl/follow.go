@@ -160,7 +160,7 @@ func (f *runFollower) refreshMachine(ctx context.Context, run *api.Run, m *api.M
 
 	stream := f.streams[m.Machine]
 	switch {
-	case stream == nil && f.shouldStream(m):
+	case stream == nil && f.shouldStream(run, m):
 		f.startStream(ctx, m, f.newWriter(m.Machine, width, omitPrefix))
 	case stream != nil && m.Back && run.Final():
 		// The machine was assumed lost but is still running the command. The run has finished without it.
@@ -189,8 +189,8 @@ func (f *runFollower) allSelectedEnded(machines []api.Machine) bool {
 }
 
 // shouldStream reports whether it is time to start printing a machine's output.
-func (f *runFollower) shouldStream(m *api.Machine) bool {
-	if f.failedOnly && !isFailedMachine(m) {
+func (f *runFollower) shouldStream(run *api.Run, m *api.Machine) bool {
+	if f.failedOnly && !countsAsFailed(run, m) {
 		return false
 	}
 	if f.hideOutput {

@@ -243,6 +243,16 @@ func TestLogsFollowEndsWithSelectedMachine(t *testing.T) {
 	}
 }
 
+func TestLogsFollowFailedOmitsIgnoredMachine(t *testing.T) {
+	n := apitest.New()
+	n.AddJob("j", nil)
+	run := n.AddRunIgnoringMachine("j", saltpeter.Failed)
+	code, out, errs := runSpctl(t.Context(), n, serve(t, n), nil, "logs", run.ID, "-f", "--failed", "-o", "json")
+	if code != 0 || !strings.Contains(out, "web-1") || strings.Contains(out, "web-2") {
+		t.Errorf("exit %d, want 0 and only the failed machine web-1\n%s%s", code, out, errs)
+	}
+}
+
 func TestStartFollowTimeout(t *testing.T) {
 	n := apitest.New()
 	n.AddJob("j", nil)

@@ -131,11 +131,7 @@ func (c *cli) showLogs(ctx context.Context, cl *client.Client, run *api.Run, f l
 
 	total := len(machines)
 	if f.failed {
-		machines = slices.DeleteFunc(machines, func(m api.Machine) bool {
-			// A job can be set to ignore unreachable machines, which then don't count as failed.
-			isIgnored := m.State == saltpeter.Unreachable.String() && run.Counts["ignored"] > 0
-			return isIgnored || !isFailedMachine(&m)
-		})
+		machines = slices.DeleteFunc(machines, func(m api.Machine) bool { return !countsAsFailed(run, &m) })
 	}
 	switch {
 	case len(machines) == 0 && total > 0:

@@ -117,6 +117,13 @@ func isFailedMachine(m *api.Machine) bool {
 	return ok && s.Final() && s != saltpeter.OK && !s.IsSkipped()
 }
 
+// countsAsFailed is like isFailedMachine, but returns false for an unreachable machine that the run ignores. A run
+// ignores machines only once it has finished.
+func countsAsFailed(run *api.Run, m *api.Machine) bool {
+	isIgnored := m.State == saltpeter.Unreachable.String() && run.Counts["ignored"] > 0
+	return isFailedMachine(m) && !isIgnored
+}
+
 // countFailedMachines returns the number of machines that have not succeeded. It ignores machines that don't count
 // toward the run's result.
 func countFailedMachines(r *api.Run) int {
