@@ -48,6 +48,10 @@ func (c *cli) explainCommand() *cobra.Command {
 				c.stderr("%s --timezone, --day-match, --every and --except are ignored with --job; "+
 					"to try a change, use --files DIR\n", c.colorize(yellow, "warning:"))
 			}
+			if f.job == "" && f.hasExpr && f.filesDir != "" {
+				c.stderr("%s --files is ignored with --expr; to explain a job in these files, use --job JOB\n",
+					c.colorize(yellow, "warning:"))
+			}
 			switch {
 			case f.job == "":
 				return c.explainCronExpr(f)

@@ -18,6 +18,14 @@ func TestExplainWarnsAboutIgnoredScheduleOptions(t *testing.T) {
 	}
 }
 
+func TestExplainWarnsAboutFilesWithExpr(t *testing.T) {
+	code, _, errs := runSpctl(t.Context(), apitest.New(), "", nil,
+		"jobs", "explain", "--expr", "@daily", "--files", t.TempDir())
+	if code != 0 || !strings.Contains(errs, "--files is ignored with --expr") {
+		t.Errorf("exit %d, want 0 and a warning that --files is ignored: %s", code, errs)
+	}
+}
+
 func TestExplainFiles(t *testing.T) {
 	const jobs = "saltpeter_config: {calendars: {off: [off.ics, 3 may]}}\n" +
 		"bill: {schedule: '0 6 * * *', except: 'off', targets: a, command: c}\n" +
