@@ -66,7 +66,7 @@ func (c *cli) pushConfig(ctx context.Context, opts pushOptions) error {
 		return err
 	}
 	preview := &dryRunResp.Value
-	preview.Problems = slices.Concat(readProblems, preview.Problems)
+	preview.Problems = slices.Insert(preview.Problems, 0, readProblems...) // an empty list stays [] in JSON
 	if !preview.Valid {
 		return c.showInvalidConfig(preview)
 	}
