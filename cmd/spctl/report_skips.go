@@ -80,7 +80,11 @@ func mergeSkipGroups(groups []skipGroup, keyOf func(*skipGroup) string) (merged 
 		sum.Count += g.Count
 		sum.First = min(sum.First, g.First)
 		sum.Last = max(sum.Last, g.Last)
-		sum.jobs = slices.Compact(append(sum.jobs, g.jobs...))
+		for _, job := range g.jobs {
+			if !slices.Contains(sum.jobs, job) {
+				sum.jobs = append(sum.jobs, job)
+			}
+		}
 		if sum.Detail != g.Detail {
 			sum.Detail = ""
 		}

@@ -8,11 +8,13 @@ import (
 	"net/http/httputil"
 	"net/url"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/apitest"
 )
 
@@ -217,4 +219,17 @@ func TestReportGivesOwnTextOfDroppedRuns(t *testing.T) {
 	}
 	got := assertCommandPrints(t, n, "report", 0, "Did not run")
 	assertMatches(t, got, `^sync +skipped +1 .*paused by mira$`, `^sync +skipped +1 .*the job was removed$`)
+}
+
+func TestGroupSkipsNamesEachJobOnce(t *testing.T) {
+	var skips []api.JobSkip
+	for i := range 2 * maxSkipRows {
+		skip := api.Skip{Reason: reasonRanNowhere, Detail: fmt.Sprint("cause ", i), Count: 1}
+		skips = append(skips, api.JobSkip{Job: fmt.Sprint("job", i%2), Skip: skip})
+	}
+	groups := groupSkips(skips)
+	jobs := slices.Sorted(slices.Values(groups[len(groups)-1].jobs))
+	if want := []string{"job0", "job1"}; !slices.Equal(jobs, want) {
+		t.Errorf("the last row has the jobs %v, want %v", jobs, want)
+	}
 }
