@@ -11,12 +11,14 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/apitest"
+	"github.com/syscollective/saltpeter/api/client"
 )
 
 // waitFor polls until condition returns true. It fails the test after ten seconds.
@@ -471,5 +473,35 @@ func TestFollowPrintsResultAfterOutput(t *testing.T) {
 	if text := both.String(); strings.Count(text, "line\n") != 50_000 || !strings.HasSuffix(text, "line\nm  ✓ ok\n") {
 		t.Errorf("got %d bytes ending in %q, want 50,000 lines and then the result",
 			len(text), text[max(0, len(text)-40):])
+	}
+}
+
+// Without a leader, a node answers from its own state. In that state, the failed run may not have ended yet.
+func TestAwaitRetryIgnoresOutdatedRun(t *testing.T) {
+	responses := []api.Run{
+		{ID: "j_1", State: saltpeter.RunRunning.String()},
+		{ID: "j_1", State: saltpeter.RunFailed.String(), Retry: &api.Attempt{Next: "j_2"}},
+	}
+	var requests atomic.Int32
+	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		i := min(int(requests.Add(1)), len(responses)) - 1
+		w.Header().Set("Content-Type", "application/json")
+		w.Header().Set("ETag", fmt.Sprintf(`"%d"`, i))
+		if err := json.NewEncoder(w).Encode(responses[i]); err != nil {
+			t.Error(err)
+		}
+	}))
+	defer node.Close()
+	c := &cli{addr: node.URL, processEnv: processEnv{now: time.Now, getenv: func(string) string { return "" }}}
+	cl, err := c.apiClient()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer cl.Close()
+
+	failed := api.Run{ID: "j_1", State: saltpeter.RunFailed.String(), Retry: &api.Attempt{At: 1}}
+	run, err := c.awaitRetry(t.Context(), cl, client.Answer[api.Run]{Value: failed})
+	if err != nil || run.Value.Retry == nil || run.Value.Retry.Next != "j_2" {
+		t.Errorf("got %+v, %v, want the run with its retry j_2", run.Value, err)
 	}
 }

@@ -240,11 +240,14 @@ func (c *cli) awaitRetry(
 ) (client.Answer[api.Run], error) {
 	etag := "" // identifies the version of the run that was last received
 	lastResponse := c.now()
-	for run.Value.Retry.At != 0 { // the retry is still pending
+	for run.Value.AwaitsRetry() {
 		resp, newETag, err := cl.WaitRun(ctx, run.Value.ID, etag, longPollTimeout)
 		if err == nil && newETag != etag {
-			run = resp
 			etag = newETag
+			// Without a leader, a node that lags behind may still report the run as unfinished.
+			if resp.Value.Final() {
+				run = resp
+			}
 		}
 		if err := c.waitIfTransient(ctx, err, &lastResponse); err != nil {
 			return run, err
