@@ -16,3 +16,16 @@ func TestMachineThatWasNeverLaunchedHasNoDuration(t *testing.T) {
 		}
 	}
 }
+
+func TestMergedGroupHasEarliestStartAndShortestSilence(t *testing.T) {
+	newGroup := func(millis int64) *machineGroup {
+		return &machineGroup{MachineGroup: api.MachineGroup{Started: api.Time(millis), SilentMillis: millis}}
+	}
+	for _, tc := range []struct{ first, second, want int64 }{{2, 1, 1}, {1, 2, 1}, {0, 2, 2}, {2, 0, 2}, {0, 0, 0}} {
+		group := newGroup(tc.first)
+		group.merge(newGroup(tc.second))
+		if int64(group.Started) != tc.want || group.SilentMillis != tc.want {
+			t.Errorf("%+v: started = %d, silent = %d", tc, group.Started, group.SilentMillis)
+		}
+	}
+}

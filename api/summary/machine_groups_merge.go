@@ -1,6 +1,7 @@
 package summary
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/syscollective/saltpeter"
@@ -120,4 +121,14 @@ func (g *machineGroup) merge(other *machineGroup) {
 	mergeHiddenLineCount(&g.MachineGroup, other.MoreLines, other.MoreLinesAtLeast)
 	g.MinMillis = min(g.MinMillis, other.MinMillis)
 	g.MaxMillis = max(g.MaxMillis, other.MaxMillis)
+	g.Started = minNonzero(g.Started, other.Started)
+	g.SilentMillis = minNonzero(g.SilentMillis, other.SilentMillis)
+}
+
+// minNonzero returns the smaller of a and b. Zero means that a value is not set, and is returned only if both are zero.
+func minNonzero[T ~int64](a, b T) T {
+	if a == 0 || b == 0 {
+		return cmp.Or(a, b)
+	}
+	return min(a, b)
 }
