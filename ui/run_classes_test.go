@@ -104,6 +104,18 @@ func TestRunsBlockedByMaintenanceAreListedAsSkipped(t *testing.T) {
 	assertPageContains(t, newHandler(t, f), "/ui/", "<small>at least 1,500 starts,")
 }
 
+// The overview reads 1,500 runs without machines for each job. Here the last of those has failed.
+func TestSkippedCountIsLowerBoundWhenLastReadRunFailed(t *testing.T) {
+	f := &fakeFleet{Node: apitest.New()}
+	f.AddJob("backup", nil)
+	f.addEndedRun("backup", f.ago(3*time.Hour), "m", saltpeter.RunNoTargets, "")
+	f.EndRun(f.AddRun("backup", f.ago(2*time.Hour)).Num, saltpeter.RunNoTargets, "no machine matched")
+	for i := range 1499 {
+		f.addEndedRun("backup", f.ago(time.Hour-time.Duration(i)*time.Second), "m", saltpeter.RunNoTargets, "")
+	}
+	assertPageContains(t, newHandler(t, f), "/ui/", "<small>at least 1,499 starts,")
+}
+
 func TestLastNightLinkListsEveryKindOfFailure(t *testing.T) {
 	f := &fakeFleet{Node: apitest.New()}
 	for _, job := range []string{"long", "nomatch", "nosalt", "stopped", "halted", "blocked", "retried"} {

@@ -83,9 +83,9 @@ func (s *Summarizer) countSkippedRuns(group string, since time.Time) *skippedRun
 		reads[r.Job]++
 		if r.Class() == saltpeter.ClassSkipped {
 			counts.add(r)
-			if reads[r.Job] == maxEmptyRunsPerJob {
-				counts.isIncomplete = true
-			}
+		}
+		if reads[r.Job] == maxEmptyRunsPerJob {
+			counts.isIncomplete = true
 		}
 		return true
 	})
