@@ -244,7 +244,7 @@ func (s *liveStream) waitForEvents(r *http.Request) bool {
 	}
 	for _, out := range s.outputs {
 		if out.hasMore {
-			return true
+			poll.Reset(0) // don't wait, but still check whether the stream must end
 		}
 		if !out.done {
 			cases = append(cases, recvCase(out.changed))
