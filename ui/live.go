@@ -61,7 +61,7 @@ type streamedMachineOutput struct {
 	renderer ansiRenderer
 	stored   summary.Output
 	changed  <-chan struct{} // closed when new output arrives after the last read
-	hasMore  bool            // the last read filled its buffer
+	hasMore  bool            // the last read filled its buffer, and more output may follow
 	done     bool            // the last chunk has been sent
 }
 
@@ -176,8 +176,8 @@ func (s *liveStream) bufferOutputChunk(out *streamedMachineOutput) bool {
 	if err != nil && !errors.Is(err, io.EOF) {
 		return false
 	}
-	out.hasMore = n == maxOutputChunk
 	isLastChunk := isFinal && out.offset+int64(n) >= out.stored.Size()
+	out.hasMore = n == maxOutputChunk && !isLastChunk
 
 	var rendered bytes.Buffer
 	consumed := out.renderer.renderWithGaps(&rendered, text[:n], out.offset, out.stored.Gaps(), isLastChunk)

@@ -51,3 +51,12 @@ func TestLiveStreamWithUnsentOutputEndsWhenTokenIsRevoked(t *testing.T) {
 		t.Errorf("got %d chunks and context error %v, want the stream to end after one chunk", chunks, ctx.Err())
 	}
 }
+
+func TestLiveStreamExpectsNothingAfterFullLastChunk(t *testing.T) {
+	f := &fakeFleet{Node: apitest.New()}
+	run := f.addRunWithOutputSize(maxOutputChunk)
+	out := &streamedMachineOutput{stored: must(f.Output(t.Context(), saltpeter.TargetRef{Run: run.Num}))}
+	if ok := new(liveStream).bufferOutputChunk(out); !ok || !out.done || out.hasMore {
+		t.Errorf("ok = %t, done = %t, hasMore = %t; want true, true, false", ok, out.done, out.hasMore)
+	}
+}
