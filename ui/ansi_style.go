@@ -1,6 +1,7 @@
 package ui
 
 import (
+	"cmp"
 	"fmt"
 	"strconv"
 	"strings"
@@ -80,22 +81,52 @@ func (s textStyle) cssClasses() string {
 	return strings.Join(classes, " ")
 }
 
-// parseSGRCodes parses the parameters of an SGR sequence, such as "1;31". An empty list means code 0, which resets the
-// style. The result is never nil.
+// The modes of an extended color. The mode follows the code that says what to color, such as 38.
+const (
+	modeRGB     = 2 // followed by red, green and blue
+	modePalette = 5 // followed by an index into the 256-color palette
+)
+
+// parseSGRCodes parses the parameters of an SGR sequence, such as "1;31". An empty parameter means code 0, which resets
+// the style. The result is never nil.
 func parseSGRCodes(text string) []int {
 	codes := []int{}
-	isSeparator := func(r rune) bool { return r == ';' || r == ':' }
-	for part := range strings.FieldsFuncSeq(strings.ReplaceAll(text, ";;", ";0;"), isSeparator) {
-		n, err := strconv.Atoi(part)
-		if err != nil || len(codes) > 32 {
-			return codes
+	for parameter := range strings.SplitSeq(text, ";") {
+		var numbers []int
+		for part := range strings.SplitSeq(parameter, ":") {
+			n, err := strconv.Atoi(cmp.Or(part, "0"))
+			if err != nil || len(codes)+len(numbers) > 32 {
+				return codes
+			}
+			numbers = append(numbers, n)
 		}
-		codes = append(codes, n)
-	}
-	if len(codes) == 0 {
-		codes = append(codes, 0)
+		codes = append(codes, toPlainSGRCodes(numbers)...)
 	}
 	return codes
+}
+
+// toPlainSGRCodes converts the numbers of one SGR parameter, such as "4:3" or "38:5:196", to the codes that have the
+// same effect without colons. It returns nil if there are no such codes.
+func toPlainSGRCodes(numbers []int) []int {
+	if len(numbers) == 1 {
+		return numbers
+	}
+	code, mode, values := numbers[0], numbers[1], numbers[2:]
+	isColor := code == 38 || code == 48
+	switch {
+	case code == 4 && mode == 0: // no underline
+		return []int{24}
+	case code == 4: // a kind of underline, such as curly
+		return []int{4}
+	case isColor && mode == modePalette && len(values) == 1:
+		return numbers
+	case isColor && mode == modeRGB && len(values) == 3:
+		return numbers
+	case isColor && mode == modeRGB && len(values) > 3: // the first value names a color space
+		return append([]int{code, mode}, values[1:4]...)
+	default:
+		return nil
+	}
 }
 
 // applySGR changes the style according to the codes of an SGR sequence. It ignores unknown codes.
@@ -143,6 +174,9 @@ func (s *textStyle) applySGR(codes []int) {
 			} else {
 				s.background = color
 			}
+		case code == 58: // the following codes describe the underline's color, which pages don't show
+			_, n := parseExtendedColor(codes[i+1:])
+			i += n
 		}
 	}
 }
@@ -150,10 +184,6 @@ func (s *textStyle) applySGR(codes []int) {
 // parseExtendedColor parses the parameters of an ANSI 256-color or RGB escape sequence. It returns the nearest of the
 // 16 basic colors, and the number of parameters consumed.
 func parseExtendedColor(codes []int) (color, consumed int) {
-	const (
-		modeRGB     = 2 // followed by red, green and blue
-		modePalette = 5 // followed by an index into the 256-color palette
-	)
 	switch {
 	case len(codes) >= 2 && codes[0] == modePalette:
 		return nearestToPaletteColor(codes[1]), 2

@@ -55,6 +55,30 @@ func TestANSIRendererConvertsToHTML(t *testing.T) {
 	}
 }
 
+func TestANSIRendererReadsEmptyCodesAndSubparameters(t *testing.T) {
+	for codes, wantClasses := range map[string]string{
+		"1;;31":             "c1",
+		"1m\x1b[;31":        "c1",
+		"1;m\x1b[31":        "c1",
+		"38;2;;;255":        "c12",
+		"4:3":               "li",
+		"31;4;4:0":          "c1",
+		"38:5:196;1":        "c9 bo",
+		"38:2:0:0:255":      "c12",
+		"38:2::0:0:255":     "c12",
+		"48:2:0:0:0:255;1":  "g12 bo",
+		"38:5;1":            "bo",
+		"31;58:5:1":         "c1",
+		"31;58;2;0;0;255;4": "c1 li",
+		"31m\x1b[>4;2":      "c1",
+	} {
+		want := `<span class="` + wantClasses + `">x</span>`
+		if got := renderANSI("\x1b[" + codes + "mx"); got != want {
+			t.Errorf("codes %q render as %q, want %q", codes, got, want)
+		}
+	}
+}
+
 var spanTagPattern = regexp.MustCompile(`</?span[^>]*>`)
 
 // Rendering in chunks of any size must produce the same text as rendering everything at once.
