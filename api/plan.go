@@ -54,7 +54,7 @@ type PlannedStart struct {
 	BlockedBy string `json:"blocked_by,omitempty"`
 	// BlockedByMachines is true if the job in BlockedBy is not in maintenance itself, but all of its machines are.
 	BlockedByMachines bool `json:"blocked_by_machines,omitempty"`
-	// Collides is true if the job's previous run will still be in progress when this start is due.
+	// Collides is true if the start is part of a [Collision], for example with the job's previous run.
 	Collides bool `json:"collides,omitempty"`
 	// RetryOf is the ID of the failed run, if this start is its pending retry.
 	RetryOf string `json:"retry_of,omitempty"`

@@ -81,7 +81,7 @@ type predictedRun struct {
 	planned     *saltpeter.PlannedStart // nil unless a user planned the start
 	retryOf     *saltpeter.Run          // nil unless the start is a pending retry
 	running     bool                    // true if the run has already started
-	collides    bool                    // true if the job's previous run will still be going at this start
+	collides    bool                    // true if the run is part of a conflict, such as an overrun
 
 	// skipReason is 0 unless the start will be skipped.
 	skipReason saltpeter.SkipReason

@@ -30,7 +30,7 @@ const (
 // means to use the configured limit (output_total or feed_total).
 //
 // The output limit can exceed output_total only if mayRaiseOutput is true. If one node's lack of disk space lowers the
-// output limit, the third result is the name of that node.
+// output limit, the third result is the ID of that node.
 func StorageLimits(
 	hosts map[string]HostReport, settings *saltpeter.Settings, mayRaiseOutput bool,
 ) (output, feed int64, node string) {
