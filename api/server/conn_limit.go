@@ -1,9 +1,9 @@
 package server
 
 import (
+	"container/list"
 	"net"
 	"net/http"
-	"slices"
 	"syscall"
 )
 
@@ -38,11 +38,11 @@ const serverFullResponse = "HTTP/1.1 503 Service Unavailable\r\nConnection: clos
 // connection by closing an idle one. If all others are busy, the new connection gets a 503 response.
 type connLimiter struct {
 	connTracker
-	limit  int // 0 means no limit
-	states map[net.Conn]http.ConnState
-	// idleQueue holds the connections that are waiting for a request, longest wait first. It may also hold connections
-	// that are no longer waiting.
-	idleQueue []net.Conn
+	limit int // 0 means no limit
+	// conns maps each open connection to its element in idleQueue, or to nil if the connection is busy.
+	conns map[net.Conn]*list.Element
+	// idleQueue holds the connections that are waiting for a request, longest wait first.
+	idleQueue list.List
 }
 
 // onConnState is the http.Server's ConnState hook. It records the connection's new state, and closes an idle connection
@@ -55,51 +55,37 @@ func (c *connLimiter) onConnState(conn net.Conn, state http.ConnState) {
 
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if state == http.StateClosed || state == http.StateHijacked {
-		delete(c.states, conn)
-		return
+	c.removeConn(conn)
+	if c.conns == nil {
+		c.conns = map[net.Conn]*list.Element{}
 	}
-	if c.states == nil {
-		c.states = map[net.Conn]http.ConnState{}
-	}
-	c.states[conn] = state
-	if !c.isIdle(conn) {
-		return
-	}
-
-	c.idleQueue = append(c.idleQueue, conn)
-	maxQueueLen := 4 * c.limit
-	if len(c.idleQueue) > maxQueueLen {
-		// Drop the connections that have become busy or were closed.
-		c.idleQueue = slices.DeleteFunc(c.idleQueue, func(old net.Conn) bool { return !c.isIdle(old) })
-	}
-
-	if len(c.states) > c.limit {
-		c.evictOldestIdleConn(conn)
+	switch state {
+	case http.StateActive:
+		c.conns[conn] = nil
+	case http.StateNew, http.StateIdle:
+		c.conns[conn] = c.idleQueue.PushBack(conn)
+		if len(c.conns) > c.limit {
+			c.evictOldestIdleConn(conn)
+		}
 	}
 }
 
-// isIdle reports whether conn is open and waiting for a request. c.mu must be held.
-func (c *connLimiter) isIdle(conn net.Conn) bool {
-	state, open := c.states[conn]
-	return open && (state == http.StateNew || state == http.StateIdle)
+// removeConn stops counting conn, and takes it out of the idle queue. c.mu must be held.
+func (c *connLimiter) removeConn(conn net.Conn) {
+	if element := c.conns[conn]; element != nil {
+		c.idleQueue.Remove(element)
+	}
+	delete(c.conns, conn)
 }
 
 // evictOldestIdleConn closes the connection that has been idle longest. This may be the new connection, which then gets
-// a 503 response before it is closed. c.mu must be held.
+// a 503 response before it is closed. The new connection must be in the idle queue, and c.mu must be held.
 func (c *connLimiter) evictOldestIdleConn(newConn net.Conn) {
-	for len(c.idleQueue) > 0 {
-		oldest := c.idleQueue[0]
-		c.idleQueue = c.idleQueue[1:]
-		if !c.isIdle(oldest) {
-			continue
-		}
-		if oldest == newConn {
-			// A short write to an empty socket buffer does not block.
-			_, _ = oldest.Write([]byte(serverFullResponse))
-		}
-		delete(c.states, oldest)
-		oldest.Close()
-		return
+	oldest, _ := c.idleQueue.Front().Value.(net.Conn)
+	if oldest == newConn {
+		// A short write to an empty socket buffer does not block.
+		_, _ = oldest.Write([]byte(serverFullResponse))
 	}
+	c.removeConn(oldest)
+	oldest.Close()
 }

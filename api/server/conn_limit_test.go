@@ -145,3 +145,33 @@ func TestServeLimitsNetworkConnections(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+// closeRecordingConn is a connection that only records whether it was closed.
+type closeRecordingConn struct {
+	net.Conn
+	closed bool
+}
+
+func (c *closeRecordingConn) Close() error {
+	c.closed = true
+	return nil
+}
+
+// Each request on a keep-alive connection restarts its idle time, and leaves no extra entry in the queue.
+func TestConnLimiterQueuesReusedConnectionOnce(t *testing.T) {
+	limiter := &connLimiter{limit: 2}
+	reused, silent := new(closeRecordingConn), new(closeRecordingConn)
+	limiter.onConnState(reused, http.StateNew)
+	limiter.onConnState(silent, http.StateNew)
+	for range 100 {
+		limiter.onConnState(reused, http.StateActive)
+		limiter.onConnState(reused, http.StateIdle)
+	}
+	if n := limiter.idleQueue.Len(); n != 2 {
+		t.Errorf("the idle queue has %d entries, want 2", n)
+	}
+	limiter.onConnState(new(closeRecordingConn), http.StateNew)
+	if reused.closed || !silent.closed {
+		t.Errorf("closed: reused = %t, silent = %t, want only the silent connection", reused.closed, silent.closed)
+	}
+}
