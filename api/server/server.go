@@ -199,7 +199,7 @@ func (s *Server) Serve(ctx context.Context, ln net.Listener, origin Origin) erro
 		snifferDone := make(chan struct{})
 		go func() {
 			defer close(snifferDone)
-			sniffer.run()
+			sniffer.run(s.cfg.Log)
 		}()
 		defer func() { <-snifferDone }()
 	}

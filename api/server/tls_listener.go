@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"crypto/tls"
 	"errors"
+	"log/slog"
 	"net"
 	"sync"
 	"time"
@@ -12,6 +13,9 @@ import (
 // Telling TLS from plain HTTP means waiting for a client's first byte, and that wait must not block other clients. The
 // listener therefore starts a goroutine for each new connection. The goroutine hands the connection to Accept once the
 // protocol is known.
+
+// acceptRetryDelay is how long to wait after a temporary failure to accept a connection.
+const acceptRetryDelay = 100 * time.Millisecond
 
 // tlsSniffingListener serves TLS to all clients, but also accepts plain HTTP over loopback, so that existing local
 // programs keep working.
@@ -30,9 +34,14 @@ func newTLSSniffingListener(ln net.Listener, config *tls.Config) *tlsSniffingLis
 }
 
 // run accepts connections until the listener is closed, then waits for all sniffProtocol goroutines to finish.
-func (l *tlsSniffingListener) run() {
+func (l *tlsSniffingListener) run(log *slog.Logger) {
 	for {
 		conn, err := l.Listener.Accept()
+		if opErr, ok := errors.AsType[*net.OpError](err); ok && opErr.Temporary() {
+			log.Warn("accept on the API port", "err", err) // usually too many open files
+			time.Sleep(acceptRetryDelay)
+			continue
+		}
 		if err != nil {
 			l.stop(err)
 			l.sniffers.Wait()

@@ -17,6 +17,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -357,5 +358,50 @@ func TestHTTP2DoesNotDelayShutdown(t *testing.T) {
 	}
 	if elapsed := time.Since(start); elapsed > 4*time.Second { // the server would close the connections after 5 seconds
 		t.Errorf("shutdown lasted %s, want at most 4s", elapsed)
+	}
+}
+
+// exhaustedListener fails its first Accept, as if the process had no file descriptors left.
+type exhaustedListener struct {
+	net.Listener
+	failed bool
+}
+
+func (l *exhaustedListener) Accept() (net.Conn, error) {
+	if l.failed {
+		return l.Listener.Accept()
+	}
+	l.failed = true
+	return nil, &net.OpError{Op: "accept", Net: "tcp", Err: os.NewSyscallError("accept4", syscall.EMFILE)}
+}
+
+func TestServeTLSSurvivesTemporaryAcceptError(t *testing.T) {
+	files := api.TLSFiles{Cert: filepath.Join(t.TempDir(), "cert.pem"), Key: filepath.Join(t.TempDir(), "key.pem")}
+	roots := writeCert(t, files, 1)
+	s, err := server.New(server.Config{Node: apitest.SampleNode(), TLS: &files})
+	if err != nil {
+		t.Fatal(err)
+	}
+	ln, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	ctx, stop := context.WithCancel(t.Context())
+	defer stop()
+	served := make(chan error, 1)
+	go func() { served <- s.Serve(ctx, &exhaustedListener{Listener: ln}, server.OriginNetwork) }()
+
+	browser := &http.Client{
+		Transport: &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots}, DisableKeepAlives: true},
+		Timeout:   10 * time.Second,
+	}
+	resp, err := browser.Get("https://" + ln.Addr().String() + "/healthz")
+	if err != nil {
+		t.Fatal(err)
+	}
+	mustReadBody(t, resp)
+	stop()
+	if err := <-served; err != nil {
+		t.Error(err)
 	}
 }
