@@ -61,7 +61,9 @@ func (s *session) handleHello(ctx context.Context, msg *wire.Message) error {
 		if !s.gateway.reserveMachineSessionSlot(wrapper.info.Machine) {
 			return errTooManySessions
 		}
+		s.mu.Lock() // the batcher reads s.wrapper when it rejects the updates of a resumed run
 		s.wrapper = wrapper
+		s.mu.Unlock()
 		s.markAuthenticated()
 	}
 	return s.fetchAndSendAssignedRuns(ctx)

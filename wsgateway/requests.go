@@ -81,7 +81,9 @@ func (s *session) handleStartRequest(ctx context.Context, msg *wire.Message) err
 	if err != nil {
 		return err
 	}
+	s.mu.Lock()
 	wrapper := s.wrapperIdentityFor(target)
+	s.mu.Unlock()
 	if target == nil || wrapper == nil {
 		return newProtocolViolation("start without hello")
 	}
@@ -279,10 +281,13 @@ func (s *session) handleJobLockConflict(ctx context.Context, msg *wire.Message) 
 	if err != nil {
 		return err
 	}
+	s.mu.Lock()
 	wrapper := s.wrapperIdentityFor(target)
+	holdsGrant := target != nil && target.holdsGrant
+	s.mu.Unlock()
 
 	// The wrapper must have proved its machine's identity, and must not have the grant yet.
-	if !s.runsSent || target == nil || wrapper == nil || target.holdsGrant {
+	if !s.runsSent || target == nil || wrapper == nil || holdsGrant {
 		return newProtocolViolation("locked without hello, or after a grant")
 	}
 	if len(msg.Text) > maxTextLen {

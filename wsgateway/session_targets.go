@@ -133,7 +133,7 @@ func (s *session) targetForMessage(msg *wire.Message) (*sessionTargetState, erro
 }
 
 // wrapperIdentityFor returns the identity that the session's wrapper uses in requests about the given target. It
-// returns nil if the wrapper has no such identity.
+// returns nil if the wrapper has no such identity. The caller must hold s.mu.
 func (s *session) wrapperIdentityFor(target *sessionTargetState) *wrapperIdentity {
 	switch {
 	case target == nil:

@@ -503,6 +503,38 @@ func TestResumeSupersedesOlderSession(t *testing.T) {
 	})
 }
 
+// The batcher revokes a grant while the session's reader handles a message. This test needs the race detector.
+func TestMessageDuringRejectionOfUpdates(t *testing.T) {
+	for name, msg := range map[string]*wire.Message{
+		"start":  {Type: wire.TypeStart, Ask: 1},
+		"locked": {Type: wire.TypeLocked},
+		"hello":  newHello(testLaunch, "web-1", "a"),
+	} {
+		t.Run(name, func(t *testing.T) {
+			runInBubble(t, func(t *testing.T) {
+				leader := newFakeLeaderWithTarget(t)
+				leader.withTarget(testRef, func(target *fakeTarget) {
+					target.state, target.nonce = saltpeter.Granted, nonceFor("a")
+				})
+				c := startGateway(t, leader, nil).mustDial()
+				resume := newResume(testRef, "a")
+				resume.Launch, resume.Machine = testLaunch.String(), "web-1"
+				c.send(resume)
+				c.expectMessage(wire.TypeGrant)
+
+				// Let the rejection and the message arrive at the same time.
+				leader.withTarget(testRef, func(target *fakeTarget) { target.deleted = true })
+				arrival := time.Now().Add(time.Second)
+				leader.setBeforeCommit(func() { time.Sleep(time.Until(arrival)) })
+				c.sendOutput(1, "one")
+				time.Sleep(time.Until(arrival))
+				c.send(msg)
+				synctest.Wait()
+			})
+		})
+	}
+}
+
 func TestStartAfterResume(t *testing.T) {
 	runInBubble(t, func(t *testing.T) {
 		leader := newFakeLeaderWithTarget(t)
