@@ -181,7 +181,8 @@ func (n *Node) checkOwnAddress(ctx context.Context) {
 // them to save that address too. It returns "" if Raft traffic may proceed, or else the reason to block the traffic.
 func (n *Node) seekAddressConfirmation(ctx context.Context) (reason string) {
 	confirmed := n.isOwnAddressConfirmed()
-	moved := false // whether any voter still has an old address for this node
+	moved := false    // whether any voter still has an old address for this node
+	disputed := false // whether any voter's address for this node may be newer than the one in this node's log
 	poll := n.pollVotersAboutAddress(ctx, pollCheckOnly)
 	for _, resp := range poll.responses {
 		status, addrKnownToVoter := resp.Place, resp.At
@@ -195,9 +196,10 @@ func (n *Node) seekAddressConfirmation(ctx context.Context) (reason string) {
 		case status == AddressFree:
 			moved = true
 			// The voter has another address for this node. Trust the voter, unless this node's log is newer.
-			confirmed = confirmed && n.isLogAheadOf(resp)
+			disputed = disputed || !n.isLogAheadOf(resp)
 		}
 	}
+	confirmed = confirmed && !disputed
 
 	if reason := poll.rejectionReason(); reason != "" {
 		return reason

@@ -160,6 +160,31 @@ func TestMoveNeedsOperatorWhileVoterIsDown(t *testing.T) {
 	})
 }
 
+// A node may be an older copy if one voter has saved a newer address for it. It then needs the full number of
+// approvals, even if another voter still reaches it at the configured address.
+func TestAddressCheckTrustsVoterWithNewerAddress(t *testing.T) {
+	runInBubble(t, func(t *testing.T) {
+		tc := newTestCluster(t, "a", "b", "c", "d", "e")
+		defer tc.stopAll()
+		tc.startAll()
+		leader := tc.waitForLeader()
+		tc.mustPropose(leader, "before")
+		tc.waitForConvergence()
+		followers := tc.otherIDs(leader)
+		tc.stop(followers[2])
+		tc.stop(followers[3])
+		if err := tc.nodes[followers[1]].addressBook.saveAddressOverride(followers[0], "x:8890"); err != nil {
+			t.Fatal(err)
+		}
+		for range 50 { // the order of the responses varies
+			reason := tc.nodes[followers[0]].seekAddressConfirmation(t.Context())
+			if !strings.Contains(reason, "does not answer") {
+				t.Fatalf("reason = %q, want the node to wait for a third approval", reason)
+			}
+		}
+	})
+}
+
 // A node that runs on a copy of a member's data directory must stay out of Raft under any partition. That holds both if
 // it advertises a different address and if it advertises the original's, as a cloned virtual machine does.
 func TestCopiedNodeIsExcluded(t *testing.T) {
