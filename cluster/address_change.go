@@ -61,7 +61,7 @@ const (
 type ownAddressState struct {
 	instance      string      // random ID of this process; see Node.Instance
 	reachedByPeer atomic.Bool // another member has connected to this node by its ID
-	forced        atomic.Bool // an operator has declared that no other node uses this ID
+	forced        atomic.Bool // an operator has declared that no other node uses this ID; ends with the move
 
 	checkLock chan struct{} // held during an address check
 
@@ -134,6 +134,8 @@ func (n *Node) waitUntilAddressCheckDue(ctx context.Context) bool {
 		if n.addrState.raftBlockedReason() != "" || n.LeaderID() == "" {
 			return true
 		}
+		// The move is complete. If the operator's decision stayed, this node would pass it on to later moves.
+		n.addrState.forced.Store(false)
 	}
 }
 

@@ -160,6 +160,33 @@ func TestMoveNeedsOperatorWhileVoterIsDown(t *testing.T) {
 	})
 }
 
+// An operator's decision covers one move. The nodes that received it must not pass it on to a later move.
+func TestForcedMoveDoesNotCoverLaterMove(t *testing.T) {
+	runInBubble(t, func(t *testing.T) {
+		tc := startMovableCluster(t)
+		defer tc.stopAll()
+		tc.stopAll()
+		tc.hosts["spare"] = "z" // b also looks for members on this host
+		tc.hosts["c"] = "x"
+		tc.start("b")
+		tc.start("c")
+		tc.waitForSilentReason("c", "a does not answer")
+		if reason := tc.nodes["c"].Insist(ctxCanceledAfter(20 * time.Second)); reason != "" {
+			t.Fatal(reason)
+		}
+		tc.waitForAddresses("a", "b", "x")
+		time.Sleep(time.Minute)
+
+		tc.stop("c")
+		tc.hosts["c"] = "z"
+		tc.start("c")
+		time.Sleep(time.Minute)
+		if reason := tc.nodes["c"].Status().Silent; !strings.Contains(reason, "a does not answer") {
+			t.Errorf("Silent = %q, want the second move to wait for a", reason)
+		}
+	})
+}
+
 // A node may be an older copy if one voter has saved a newer address for it. It then needs the full number of
 // approvals, even if another voter still reaches it at the configured address.
 func TestAddressCheckTrustsVoterWithNewerAddress(t *testing.T) {
