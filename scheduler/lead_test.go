@@ -601,3 +601,24 @@ func TestUnknownMachinesAreUnreachableImmediately(t *testing.T) {
 		}
 	})
 }
+
+// A machine that is killed between two attempts to send the command ends as soon as the next attempt is over.
+func TestKillOfUnreachedMachineEndsItWhileOthersAreRetried(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newHarness(t)
+		defer h.depose()
+		j := newTestJob("j")
+		j.UseWrapper = false
+		h.model.putJob(j, time.Now().Unix())
+		h.launcher.publishFault = "unreached: no master works"
+		h.lead()
+		time.Sleep(61 * time.Second)
+		h.model.kill(1, "a")
+		time.Sleep(10 * time.Second)
+		target, _ := (modelView{h.model}).Target(saltpeter.TargetRef{Run: 1})
+		if log := strings.Join(h.model.drainLog(), "\n"); !target.State.Final() ||
+			!strings.Contains(log, "killed before it was started") {
+			t.Errorf("machine a is %s, want it killed before it was started:\n%s", target.State, log)
+		}
+	})
+}

@@ -79,7 +79,13 @@ func (w *wrapperlessLaunch) executeOnce(ctx context.Context, proposedAt time.Tim
 	if reachedAny {
 		w.publishedAt = w.leader.clock.now()
 	}
-	w.unpublished = toSet(unreached)
+	// Update only the machines of this attempt. A killed machine was left out, and is still unreached.
+	for _, machine := range launch.Machines {
+		delete(w.unpublished, machine)
+	}
+	for _, machine := range unreached {
+		w.unpublished[machine] = true
+	}
 	if err == nil && len(unreached) > 0 {
 		err = errors.New("no master reaches the machine")
 	}
