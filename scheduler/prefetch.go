@@ -138,10 +138,13 @@ func (p *targetPrefetcher) runTask(ctx context.Context, key string, task *prefet
 		return
 	}
 
-	// The jobs share their target expression, so any of them can be used to find the machines.
-	var anyJob *saltpeter.Job
-	for _, job := range task.jobs {
-		anyJob = job
+	// The jobs share their target expression, so any of them can be used to find the machines. Prefer a job that uses
+	// standby wrappers, because only such a job has its machines confirm the match.
+	anyJob := task.jobs[""]
+	for wrapperPath, job := range task.jobs {
+		if wrapperPath != "" {
+			anyJob = job
+		}
 	}
 	matched, ok := p.resolveTargets(ctx, key, anyJob, task.due)
 	if !ok {

@@ -161,6 +161,26 @@ func TestDispatchRequiresGrainConfirmation(t *testing.T) {
 	})
 }
 
+// A job that can't use standby wrappers doesn't prevent the confirmation for another job with the same targets.
+func TestPrefetchConfirmsGrainsWhenJobsShareTargets(t *testing.T) {
+	for range 30 { // the order of the jobs varies
+		synctest.Test(t, func(t *testing.T) {
+			h, _ := newStandbyHarness(t, nil)
+			defer h.depose()
+			h.targetByGrain()
+			wrapperless := *h.model.jobs["j"].job
+			wrapperless.Name = "wrapperless"
+			wrapperless.UseWrapper = false
+			h.model.putJob(&wrapperless, time.Now().Unix())
+			h.lead()
+			time.Sleep(50 * time.Second)
+			if got, want := drainLogLines(h, "judge", "ring"), "+45 judge a b for j\n+45 ring b for j"; got != want {
+				t.Errorf("got\n%s\nwant\n%s", got, want)
+			}
+		})
+	}
+}
+
 // If the settings or the job rule out standby wrappers, launches go only through the launcher.
 func TestStandbyWrappersAreNotUsedWhenDisabled(t *testing.T) {
 	for name, change := range map[string]func(h *harness, j *saltpeter.Job){
