@@ -1,6 +1,7 @@
 package scheduler
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -127,17 +128,41 @@ func (r *runController) fallbackMachinesFromLastRun(
 // definition has changed.
 func recentRunWithSameJobSpec(view View, run *saltpeter.Run) *saltpeter.Run {
 	status, ok := view.Job(run.Job)
-	last := status.LastEnd
+	// While a job is failing, its status shows the newest failed run. That run may be old, or cover only some machines.
+	last := cmp.Or(recentRunOnAllMachines(view, run), status.LastEnd)
 	if !ok || last == nil {
 		return nil
 	}
 	jobChanged := last.Digest != run.Digest
-	// An old run may lack machines that were added since.
-	tooOld := run.ClaimedMillis-last.ClaimedMillis > maxFallbackAge.Milliseconds()
-	if jobChanged || tooOld {
+	if jobChanged || isTooOldForFallback(last, run) {
 		return nil
 	}
 	return last
+}
+
+// recentRunOnAllMachines returns the job's newest finished run before run that was not limited to named machines. It
+// returns nil if there is no such run within maxFallbackAge.
+func recentRunOnAllMachines(view View, run *saltpeter.Run) (found *saltpeter.Run) {
+	lister, ok := view.(RunLister)
+	if !ok {
+		return nil
+	}
+	lister.RunsOfJob(run.Job, run.Num, func(earlier *saltpeter.Run) bool {
+		if isTooOldForFallback(earlier, run) {
+			return false
+		}
+		if earlier.State.Final() && len(earlier.Machines) == 0 {
+			found = earlier
+		}
+		return found == nil
+	})
+	return found
+}
+
+// isTooOldForFallback reports whether earlier is too old to supply the machines for run. An old run may lack machines
+// that were added since.
+func isTooOldForFallback(earlier, run *saltpeter.Run) bool {
+	return run.ClaimedMillis-earlier.ClaimedMillis > maxFallbackAge.Milliseconds()
 }
 
 // resolveMachinesViaLauncher asks the launcher which machines match a job's targets. It does not retry.

@@ -84,6 +84,7 @@ func (m *model) createRun(j *modelJob, tick int64, cause string) uint64 {
 		Digest:          j.digest,
 		Tick:            tick,
 		Cause:           cause,
+		ClaimedMillis:   time.Now().UnixMilli(),
 		LostAfterMillis: m.settings.LostAfter.Milliseconds(),
 	}}
 	return num

@@ -39,6 +39,9 @@ type model struct {
 }
 
 type modelJob struct {
+	// failedRun is the run that the job's status shows because its failure is still open, or 0.
+	failedRun uint64
+
 	job    *saltpeter.Job
 	digest saltpeter.Digest
 	mark   int64

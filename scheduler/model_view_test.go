@@ -31,7 +31,8 @@ func (v modelView) Job(name string) (saltpeter.JobStatus, bool) {
 	}
 	status := j.status()
 	for _, num := range slices.Backward(v.model.order) {
-		if r := v.model.runs[num]; r.Job == name && r.State.Final() && status.LastEnd == nil {
+		r := v.model.runs[num]
+		if r.Job == name && r.State.Final() && (status.LastEnd == nil || num == j.failedRun) {
 			copied := r.Run
 			status.LastEnd = &copied
 		}
@@ -93,6 +94,21 @@ func (v modelView) Run(num uint64) (*saltpeter.Run, bool) {
 	}
 	copied := r.Run
 	return &copied, true
+}
+
+func (v modelView) RunsOfJob(name string, beforeNum uint64, yield func(*saltpeter.Run) bool) {
+	v.model.mu.Lock()
+	nums := slices.Clone(v.model.order)
+	v.model.mu.Unlock()
+	for _, num := range slices.Backward(nums) {
+		r, ok := v.Run(num)
+		if !ok || r.Job != name || (beforeNum != 0 && num >= beforeNum) {
+			continue
+		}
+		if !yield(r) {
+			return
+		}
+	}
 }
 
 func (v modelView) Unfinished(yield func(*saltpeter.Run) bool) {

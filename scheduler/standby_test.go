@@ -336,6 +336,27 @@ func TestStandbyWrappersRunJobsWhileMastersAreDown(t *testing.T) {
 	}
 }
 
+// A failing job's status can show a run that is hours old. While all masters are down, the job still uses the machines
+// of its last run.
+func TestFailingJobUsesLastRunWhileMastersAreDown(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h, _ := newStandbyHarness(t, map[string]bool{"a": true, "b": true})
+		defer h.depose()
+		h.model.jobs["j"].failedRun = 1
+		h.lead()
+		time.Sleep(2*maxFallbackAge + 5*time.Second)
+		h.model.drainLog()
+		h.launcher.mu.Lock()
+		h.launcher.resolveFault = "down"
+		h.launcher.publishFault = "salt is down"
+		h.launcher.mu.Unlock()
+		time.Sleep(5 * time.Minute)
+		if got := drainLogLines(h, "hand"); strings.Count(got, "to a b") != 5 {
+			t.Errorf("want five dispatches to a and b, got:\n%s", got)
+		}
+	})
+}
+
 // A standby wrapper that connects late gets the launches on its machine for which no wrapper has reported.
 func TestPendingLaunchIsDispatchedToNewStandby(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

@@ -69,6 +69,13 @@ type View interface {
 	Keeps(job *saltpeter.Job, millis int64) bool
 }
 
+// RunLister is implemented by a [View] that can list a job's runs. Without it, the scheduler takes the run in a job's
+// status for the job's last run.
+type RunLister interface {
+	// RunsOfJob yields the named job's runs whose number is less than beforeNum, newest first.
+	RunsOfJob(name string, beforeNum uint64, yield func(*saltpeter.Run) bool)
+}
+
 // ReplicatedState lets the scheduler read and change the cluster's state.
 //
 // Every method except View proposes one or more commands to the Raft log. It returns once they are applied, so View
