@@ -49,6 +49,9 @@ func rotateJobLog(f *os.File, path string) error {
 	}
 	opened, openedErr := f.Stat()
 	current, currentErr := os.Lstat(path)
+	if errors.Is(currentErr, os.ErrNotExist) {
+		return nil // another wrapper has rotated f, and has not created the new log yet
+	}
 	if err := errors.Join(openedErr, currentErr); err != nil {
 		return err
 	}

@@ -62,3 +62,19 @@ func TestJobLogRotatesWhenFull(t *testing.T) {
 		old.Close()
 	}
 }
+
+// Another wrapper may have renamed the full log without having created the new one yet.
+func TestRotateJobLogAcceptsLogThatWasJustRotated(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "j.log")
+	f, err := os.Create(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer f.Close()
+	if err := os.Rename(path, path+rotatedLogSuffix); err != nil {
+		t.Fatal(err)
+	}
+	if err := rotateJobLog(f, path); err != nil {
+		t.Errorf("rotateJobLog = %v, want nil", err)
+	}
+}
