@@ -70,6 +70,9 @@ func (s *Session) onEvent(ev sessionEvent) {
 	case eventLock:
 		s.onLockResult(run, ev)
 	case eventDeclined:
+		if ev.err != nil {
+			s.log.Warn("can't remove an unstarted command from the journal", "run", run.assignment.Run, "err", ev.err)
+		}
 		s.recordJobLogError(run, run.log.writeRecord("Job not started: "+ev.text))
 		s.declineRun(run, ev)
 		if run.final != nil {

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
@@ -487,6 +488,28 @@ func TestSessionHonorsExecWithin(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestDeclinedRunLogsFailedJournalRemoval(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newSessionFixture(t, 1, printThenExit("", time.Second, 0))
+		var log strings.Builder
+		f.Session.log = slog.New(slog.NewTextHandler(&log, nil))
+		suspend := func() { f.bootClockSkew.Add(int64(90 * time.Second)) }
+		f.Session.deps.Journal = &hookedJournal{failingRemoveJournal{f.journal}, suspend}
+		f.start(t)
+		f.waitForExit(t, time.Minute)
+		if f.executor.executedCount() != 0 || !strings.Contains(log.String(), syscall.EROFS.Error()) {
+			t.Errorf("%d executions, log = %q, want none and the journal's error", f.executor.executedCount(), &log)
+		}
+	})
+}
+
+// failingRemoveJournal reports an error from each Remove.
+type failingRemoveJournal struct{ Journal }
+
+func (j failingRemoveJournal) Remove(e Entry) error {
+	return errors.Join(j.Journal.Remove(e), syscall.EROFS)
 }
 
 // hookedJournal calls beforeWrite before each Write. Tests use it to act between the grant and the exec, for example to
