@@ -108,9 +108,13 @@ func (m *Masters) Run(ctx context.Context) error {
 // checkHealth runs a health check on every master, and logs those that have started or stopped failing.
 func (m *Masters) checkHealth(ctx context.Context) {
 	m.forEachConnection(func(c *masterConnection) {
-		ctx, cancel := context.WithTimeout(ctx, masterCallTimeout)
+		callCtx, cancel := context.WithTimeout(ctx, masterCallTimeout)
 		defer cancel()
-		c.recordHealthCheck(c.getMaster().Health(ctx))
+		health, err := c.getMaster().Health(callCtx)
+		if ctx.Err() != nil {
+			return // an interrupted check says nothing about the master
+		}
+		c.recordHealthCheck(health, err)
 
 		state := c.state()
 		failing := state.Err != nil

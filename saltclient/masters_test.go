@@ -1019,3 +1019,17 @@ func TestQueriesDoNotBlockPublish(t *testing.T) {
 		wg.Wait()
 	})
 }
+
+func TestHealthCheckInterruptedByShutdownIsNoFailure(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := newStubMasters(Limits{}, &stubMaster{name: "a", hangs: true})
+		var log strings.Builder
+		m.opts.Logger = slog.New(slog.NewTextHandler(&log, nil))
+		ctx, cancel := context.WithCancel(t.Context())
+		time.AfterFunc(masterCallTimeout/2, cancel)
+		m.checkHealth(ctx)
+		if err := m.States()[0].Err; err != nil || log.Len() > 0 {
+			t.Errorf("error = %v, log = %q, want neither", err, log.String())
+		}
+	})
+}
