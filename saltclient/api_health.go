@@ -122,10 +122,13 @@ func (a *API) fetchMasterInfo(ctx context.Context, perms []string) (health Healt
 		}
 
 		hasDataCache := true
-		noteFailure(callRunner("config.get", "minion_data_cache", &hasDataCache), "minion_data_cache unknown")
-		a.mu.Lock()
-		a.info.noDataCache = !hasDataCache
-		a.mu.Unlock()
+		err := callRunner("config.get", "minion_data_cache", &hasDataCache)
+		noteFailure(err, "minion_data_cache unknown")
+		if err == nil { // after a failure, keep the last known value
+			a.mu.Lock()
+			a.info.noDataCache = !hasDataCache
+			a.mu.Unlock()
+		}
 		if !hasDataCache {
 			notes = append(notes, noDataCacheNote)
 		}

@@ -591,6 +591,24 @@ func TestAPIHealth(t *testing.T) {
 	}
 }
 
+func TestAPIHealthKeepsDataCacheSettingWhenQueryFails(t *testing.T) {
+	s := newFakeSaltAPI(t)
+	a := s.newClient(APIOptions{})
+	s.queueResponses("config.get", respondWith(200, `{"return":[false]}`))
+	if _, err := a.Health(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	a.info.expires = time.Time{}
+	s.queueResponses("config.get", errorPage(500, "An unexpected error occurred"))
+	h, err := a.Health(t.Context())
+	if err != nil || !strings.Contains(h.Notes, "minion_data_cache unknown") {
+		t.Fatalf("Health = %+v, %v, want a note on the failed query", h, err)
+	}
+	if ids := a.minionsWithoutGrains(t.Context(), []string{"a"}); ids != nil || s.callCount("cache.grains") != 0 {
+		t.Errorf("minions without grains = %q after %d queries, want no query", ids, s.callCount("cache.grains"))
+	}
+}
+
 func TestAPIPublishAfterDeadline(t *testing.T) {
 	s := newFakeSaltAPI(t)
 	p := pingPublication(listExpr("a"))
