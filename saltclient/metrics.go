@@ -13,10 +13,11 @@ type metricsCollector struct{ masters *Masters }
 var metricDescs = struct{ working, publishes, bytes, queries, inFlight, waiting, waited *prometheus.Desc }{
 	working: newMetricDesc("master_working", "1 if the last contact with the master succeeded, 0 if it failed.",
 		"master"),
-	publishes: newMetricDesc("publishes_total", "Publishes given to the master, by outcome.", "master", "outcome"),
+	publishes: newMetricDesc("publishes_total", "Publishes given to the master, including pings, by outcome.",
+		"master", "outcome"),
 	bytes: newMetricDesc("publish_bytes_total",
 		"Machines' ids and arguments in publishes given to the master, in bytes.", "master"),
-	queries: newMetricDesc("asks_total", "Questions to the master (targets, pings, returns, keys), by outcome.",
+	queries: newMetricDesc("asks_total", "Questions to the master (targets, returns, keys), by outcome.",
 		"master", "outcome"),
 	inFlight: newMetricDesc("in_flight", "Calls that the master has not answered yet, by kind.", "master", "kind"),
 	waiting:  newMetricDesc("waiting", "Calls that wait for the master's limits.", "master"),
