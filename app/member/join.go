@@ -135,13 +135,17 @@ func (m *Membership) summarizeJoinResponses(
 		return rejection.JoinResponse, rejection.Reason
 	}
 
+	otherNodes := 0
 	keyMismatches := 0
 	for _, resp := range responses {
+		if !m.isOwnResponse(resp) {
+			otherNodes++
+		}
 		if errors.Is(resp.err, keys.ErrOtherKey) {
 			keyMismatches++
 		}
 	}
-	if keyMismatches > 0 && keyMismatches == len(responses) {
+	if keyMismatches > 0 && keyMismatches == otherNodes {
 		return cluster.JoinResponse{Outcome: outcomeKeyMismatch},
 			"all other nodes have a different key: copy the key file from one of them, and restart this node"
 	}
