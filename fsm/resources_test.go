@@ -206,6 +206,32 @@ func TestFreeSlotGoesToRunWithFewestSlots(t *testing.T) {
 	}
 }
 
+// A per-machine slot goes to the oldest run, however many slots that run holds on other machines.
+func TestResourcesListsPerMachineQueueOldestFirst(t *testing.T) {
+	ld := newFakeLeader(t, 1, &Rules5{})
+	settings := saltpeter.DefaultSettings()
+	settings.Resources = map[string]saltpeter.Resource{"disk": {Most: 1, Each: true}}
+	holder, older, newer := testJob("holder"), testJob("older"), testJob("newer")
+	for _, j := range []*saltpeter.Job{holder, older, newer} {
+		j.Uses = []string{"disk"}
+	}
+	ld.configure(settings, holder, newer, older) // sorted by name
+	ld.now += 1000
+	start := func(job string, machines ...string) uint64 {
+		num := ld.claim(job, t0+1).Run
+		mustAccept(t, ld.applyAsLeader(&SetTargets{Run: num, Attempt: "1", Last: true, Machines: machines}))
+		return num
+	}
+	mustAccept(t, ld.applyAsLeader(&LaunchBatch{Run: start("holder", "a")}))
+	mustAccept(t, ld.applyAsLeader(&LaunchBatch{Run: start("older", "a", "b")})) // gets only the slot on b
+	start("newer", "a")
+
+	waiting := ld.store.View().Resources()[0].Waiting
+	if len(waiting) != 2 || waiting[0].Job != "older" || waiting[1].Job != "newer" {
+		t.Errorf("waiting = %+v, want older and then newer", waiting)
+	}
+}
+
 // FindsPlace takes about as long with 1,000 waiting runs as with 100.
 func TestFindsPlaceCostIsIndependentOfQueueLength(t *testing.T) {
 	cost := func(runs int) time.Duration {

@@ -23,7 +23,10 @@ func (v *View) Resources() (list []saltpeter.ResourceUse) {
 		for _, num := range runNums {
 			v.addSlotUsage(&use, num)
 		}
-		slices.SortStableFunc(use.Waiting, v.compareQueuePositions)
+		// On each machine, the oldest run goes first. The waiting runs are already in that order.
+		if !v.s.isPerMachineResource(name) {
+			slices.SortStableFunc(use.Waiting, v.compareQueuePositions)
+		}
 		list = append(list, use)
 	}
 	return list
