@@ -31,7 +31,7 @@ const maxJobsNamed = 5
 
 // String returns a summary for users, such as "add a, b; change c, saltpeter_config; remove d".
 func (c *ConfigChanges) String() string {
-	changed := shortenJobNames(c.Changed)
+	changed := truncateJobList(c.Changed)
 	if c.Settings {
 		changed = append(changed, "saltpeter_config")
 	}
@@ -45,9 +45,9 @@ func (c *ConfigChanges) String() string {
 			parts = append(parts, verb+" "+strings.Join(names, ", "))
 		}
 	}
-	addPart("add", shortenJobNames(c.Added))
+	addPart("add", truncateJobList(c.Added))
 	addPart("change", changed)
-	addPart("remove", shortenJobNames(c.Removed))
+	addPart("remove", truncateJobList(c.Removed))
 	if c.LeftOut > 0 {
 		parts = append(parts, fmt.Sprintf("and %d more", c.LeftOut))
 	}
@@ -58,8 +58,8 @@ func (c *ConfigChanges) String() string {
 	return strings.Join(parts, "; ")
 }
 
-// shortenJobNames returns a copy of the first maxJobsNamed names. An entry such as "3 more" replaces the rest.
-func shortenJobNames(names []string) []string {
+// truncateJobList returns a copy of the first maxJobsNamed names. An entry such as "3 more" replaces the rest.
+func truncateJobList(names []string) []string {
 	if len(names) <= maxJobsNamed {
 		return slices.Clone(names)
 	}

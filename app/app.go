@@ -131,7 +131,7 @@ func New(opts Options) (*App, error) {
 		a.wallClock = time.Now
 	}
 	if opts.OwnsProcess {
-		gctune.SetMinGrowth()
+		gctune.SetMinGCPercent()
 	}
 	a.registry.MustRegister(
 		collectors.NewGoCollector(),

@@ -57,8 +57,8 @@ const (
 	AddressConfirmed AddressStatus = "taken"
 )
 
-// ownAddressState tracks whether the other members recognize this node at its current address.
-type ownAddressState struct {
+// addressConfirmationState tracks whether the other members recognize this node at its current address.
+type addressConfirmationState struct {
 	instance      string      // random ID of this process; see Node.Instance
 	reachedByPeer atomic.Bool // another member has connected to this node by its ID
 	forced        atomic.Bool // an operator has declared that no other node uses this ID; ends with the move
@@ -70,7 +70,7 @@ type ownAddressState struct {
 }
 
 // raftBlockedReason returns why this node's Raft traffic is blocked, or "" if it is allowed.
-func (s *ownAddressState) raftBlockedReason() string {
+func (s *addressConfirmationState) raftBlockedReason() string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.reason
@@ -78,7 +78,7 @@ func (s *ownAddressState) raftBlockedReason() string {
 
 // setRaftBlockedReason blocks Raft traffic for the given reason, or unblocks it if the reason is empty. It reports
 // whether the reason has changed.
-func (s *ownAddressState) setRaftBlockedReason(reason string) bool {
+func (s *addressConfirmationState) setRaftBlockedReason(reason string) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	changed := s.reason != reason
@@ -212,15 +212,15 @@ func (n *Node) seekAddressConfirmation(ctx context.Context) (reason string) {
 		}
 	}
 	if moved || !n.isOwnAddressConfirmed() {
-		return n.confirmOwnAddress(ctx, confirmed)
+		return n.saveOwnAddressOnVoters(ctx, confirmed)
 	}
 	return ""
 }
 
-// confirmOwnAddress asks the other voters to save this node's new address, and then saves the address locally. Enough
-// voters must approve the address, unless alreadyConfirmed is true. It returns "" on success, or else the reason for
-// the failure.
-func (n *Node) confirmOwnAddress(ctx context.Context, alreadyConfirmed bool) (reason string) {
+// saveOwnAddressOnVoters asks the other voters to save this node's new address, and then saves the address locally.
+// Enough voters must approve the address, unless alreadyConfirmed is true. It returns "" on success, or else the reason
+// for the failure.
+func (n *Node) saveOwnAddressOnVoters(ctx context.Context, alreadyConfirmed bool) (reason string) {
 	poll := n.pollVotersAboutAddress(ctx, pollCheckAndSave)
 
 	// A copy of this node may have contacted the voters since the previous poll, so check their responses again.

@@ -198,7 +198,7 @@ func (n *Node) checkJoinRequest(req JoinRequest) JoinResponse {
 	for _, m := range n.Members() {
 		switch {
 		case m.ID == req.ID:
-			return n.checkJoinWithMemberID(req, m)
+			return n.checkJoinFromExistingID(req, m)
 		case m.Addr == req.Addr && m.Self:
 			return refuseJoin("address %s is in use by %s: each node needs its own (--advertise)",
 				req.Addr, n.displayName(m.ID))
@@ -216,8 +216,8 @@ func (n *Node) checkJoinRequest(req JoinRequest) JoinResponse {
 	return JoinResponse{Outcome: noConflict}
 }
 
-// checkJoinWithMemberID answers a join request that uses the ID of an existing member, m.
-func (n *Node) checkJoinWithMemberID(req JoinRequest, m Member) JoinResponse {
+// checkJoinFromExistingID answers a join request that uses the ID of an existing member, m.
+func (n *Node) checkJoinFromExistingID(req JoinRequest, m Member) JoinResponse {
 	hasEmptyLog := req.LastIndex == 0
 	switch {
 	case m.Addr == req.Addr && m.Voter && hasEmptyLog:

@@ -221,9 +221,9 @@ func (a *fsmAdapter) advanceLastAppendTime(at time.Time) {
 	}
 }
 
-// lastAppendTime returns when the leader wrote the last entry that this node has applied. It returns the zero time if
-// that is unknown.
-func (a *fsmAdapter) lastAppendTime() time.Time {
+// lastAppliedEntryTime returns when the leader wrote the last entry that this node has applied. It returns the zero
+// time if that is unknown.
+func (a *fsmAdapter) lastAppliedEntryTime() time.Time {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return a.lastAppendedAt

@@ -164,7 +164,7 @@ func (n *Node) applyMemberChange(ctx context.Context, m Member, change func() ra
 	return nil
 }
 
-// isLeaderOfMember reports whether this node is still the leader in the given term, and id is still a member.
-func (n *Node) isLeaderOfMember(id string, term uint64) bool {
+// isLeaderAndHasMember reports whether this node is still the leader in the given term, and id is still a member.
+func (n *Node) isLeaderAndHasMember(id string, term uint64) bool {
 	return n.raft.State() == raft.Leader && n.raft.CurrentTerm() == term && n.addrInRaftConfig(id) != ""
 }

@@ -38,7 +38,7 @@ type Node struct {
 	elections electionHistory
 
 	addressBook addressBook
-	addrState   ownAddressState
+	addrState   addressConfirmationState
 	replayFrom  uint64 // index of the first entry after the snapshot that was restored at startup
 
 	proposer         *proposer

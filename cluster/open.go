@@ -119,7 +119,7 @@ func (n *Node) openStores(raftLog *raftLogger) (*gaplessSnapshotStore, error) {
 	}
 
 	n.store = newChecksumStore(log, stable, n.stopWithError)
-	if err := snapshots.loadLogRange(n.store); err != nil {
+	if err := snapshots.verifyLogAndLoadRange(n.store); err != nil {
 		return nil, err
 	}
 	return snapshots, snapshots.verify()
@@ -160,7 +160,7 @@ func (n *Node) setUpPort() {
 // setUpRaftTransport creates the transport that carries Raft's messages over n.port.
 func (n *Node) setUpRaftTransport(raftLog *raftLogger) {
 	gate := &unreachableFollowerGate{
-		isLeaderOf:    n.isLeaderOfMember,
+		isLeaderOf:    n.isLeaderAndHasMember,
 		leaderChanged: n.leaderChange.changed,
 		closing:       n.closing,
 		down:          map[raft.ServerID]chan struct{}{},

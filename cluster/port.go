@@ -50,7 +50,7 @@ type peerPortMux struct {
 	members           func() []Member
 	// acceptsPeer reports whether a node may open Raft and link connections.
 	acceptsPeer func(id string) bool
-	addrState   *ownAddressState
+	addrState   *addressConfirmationState
 	// serveLink serves an accepted link connection until it ends.
 	serveLink func(ctx context.Context, conn net.Conn, peer string)
 	// serveJoin serves an accepted join connection.

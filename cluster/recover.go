@@ -39,7 +39,7 @@ func InspectDataDir(dir, id string) (Lost, error) {
 	if err != nil {
 		return Lost{}, err
 	}
-	info, _, err := stores.inspect(id)
+	info, _, err := stores.readMembersAndLogEnd(id)
 	return info, errors.Join(err, stores.disk.Close())
 }
 
@@ -53,7 +53,7 @@ func Recover(dir, id string) (Lost, error) {
 	if err != nil {
 		return Lost{}, err
 	}
-	info, self, err := stores.inspect(id)
+	info, self, err := stores.readMembersAndLogEnd(id)
 	if err == nil && !info.Alone {
 		err = stores.makeSoleVoter(info, self)
 	}
@@ -90,7 +90,7 @@ func (stores *stoppedNodeStores) openVerifiedSnapshots(dir string) (err error) {
 	if stores.snapshots, err = openSnapshots(dir, discardLog); err != nil {
 		return err
 	}
-	if err := stores.snapshots.loadLogRange(stores.store); err != nil {
+	if err := stores.snapshots.verifyLogAndLoadRange(stores.store); err != nil {
 		return err
 	}
 	if stores.snapshots.isEmpty() {
@@ -99,9 +99,9 @@ func (stores *stoppedNodeStores) openVerifiedSnapshots(dir string) (err error) {
 	return stores.snapshots.verify()
 }
 
-// inspect reads the cluster's members and the last log index and term from a stopped node's stores. It also returns
-// that node's own entry in the latest Raft configuration, which it finds by the given ID.
-func (stores *stoppedNodeStores) inspect(id string) (info Lost, self raft.Server, err error) {
+// readMembersAndLogEnd reads the cluster's members and the last log index and term from a stopped node's stores. It
+// also returns that node's own entry in the latest Raft configuration, which it finds by the given ID.
+func (stores *stoppedNodeStores) readMembersAndLogEnd(id string) (info Lost, self raft.Server, err error) {
 	// Start from the newest usable snapshot, if there is one.
 	usable, err := stores.snapshots.List()
 	if err != nil {

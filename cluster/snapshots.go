@@ -44,9 +44,9 @@ func openSnapshots(dir string, log hclog.Logger) (*gaplessSnapshotStore, error) 
 	return &gaplessSnapshotStore{SnapshotStore: store, newestID: newestID}, nil
 }
 
-// loadLogRange reads the given store's log, and records its first and last index. It fails if the log or the saved Raft
-// term is damaged.
-func (s *gaplessSnapshotStore) loadLogRange(store *checksumStore) (err error) {
+// verifyLogAndLoadRange reads the given store's log, and records its first and last index. It fails if the log or the
+// saved Raft term is damaged.
+func (s *gaplessSnapshotStore) verifyLogAndLoadRange(store *checksumStore) (err error) {
 	if s.firstLogIndex, s.lastLogIndex, err = store.verifyLog(); err != nil {
 		return err
 	}

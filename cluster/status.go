@@ -55,7 +55,7 @@ func (n *Node) Status() Status {
 		ContactKnown: known,
 		Members:      n.Members(),
 		Silent:       n.addrState.raftBlockedReason(),
-		AsOf:         n.fsmAdapter.lastAppendTime(),
+		AsOf:         n.fsmAdapter.lastAppliedEntryTime(),
 		Err:          n.fatalError(),
 	}
 }

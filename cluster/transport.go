@@ -21,7 +21,7 @@ type transport struct {
 	*raft.NetworkTransport
 	contact    *leaderContactTracker
 	gate       *unreachableFollowerGate
-	addrState  *ownAddressState
+	addrState  *addressConfirmationState
 	delayer    *idleAppendEntriesDelayer
 	heartbeats heartbeatAcks
 	roundTrips rttTracker

@@ -38,7 +38,7 @@ func (n *Node) watchdog(ctx context.Context) error {
 			return nil
 		case <-ticker.C:
 		}
-		state.observe(n)
+		state.updateStallCounters(n)
 
 		stalls := map[string]stallCounter{
 			"the disk":          state.diskStall,
@@ -80,9 +80,9 @@ type watchdogState struct {
 	emptyEntry *proposal // the latest test commit, or nil
 }
 
-// observe checks which of the node's operations have made progress since the previous tick, and updates the stall
-// counters. It also starts the tests that reveal a stall on an idle node.
-func (w *watchdogState) observe(n *Node) {
+// updateStallCounters checks which of the node's operations have made progress since the previous tick, and updates the
+// stall counters. It also starts the tests that reveal a stall on an idle node.
+func (w *watchdogState) updateStallCounters(n *Node) {
 	isLeader := n.raft.State() == raft.Leader
 	commitPending := n.proposer.hasUncommitted()
 	committed := n.proposer.committed.Load()

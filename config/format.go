@@ -35,7 +35,7 @@ func formatProblem(b *strings.Builder, p saltpeter.Problem) {
 	fmt.Fprintf(b, "%5d | %s\n", p.Line, replaceUnprintable(p.Source))
 
 	padding := paddingBeforeCaret(p.Source[:p.Col-1])
-	carets := strings.Repeat("^", caretWidth(p))
+	carets := strings.Repeat("^", underlineWidth(p))
 	fmt.Fprintf(b, "      | %s%s", padding, carets)
 	if p.Hint != "" {
 		b.WriteString("   " + replaceUnprintable(p.Hint))
@@ -43,8 +43,8 @@ func formatProblem(b *strings.Builder, p saltpeter.Problem) {
 	b.WriteByte('\n')
 }
 
-// caretWidth returns how many characters of the source line to underline for a problem.
-func caretWidth(p saltpeter.Problem) int {
+// underlineWidth returns how many characters of the source line to underline for a problem.
+func underlineWidth(p saltpeter.Problem) int {
 	start := p.Col - 1
 	end := min(start+p.Len, len(p.Source))
 	return max(1, utf8.RuneCountInString(p.Source[start:end]))

@@ -96,7 +96,7 @@ func readJob(
 	r.readGroup()
 	r.readNotifyOptions(settings)
 	r.readNotifyOutput(settings)
-	r.readMonitoringOptions()
+	r.readDeadlineAndHeartbeatURL()
 
 	// Any key that no step has looked up is unknown.
 	r.forEachUnknownKey(r.warnUnknownKey)

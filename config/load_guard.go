@@ -46,7 +46,7 @@ func (c *parseCache) load(files []File, readProblems []saltpeter.Problem) *Resul
 				panicked <- panicValue
 			}
 		}()
-		loaded <- cacheCopy.loadWithoutPanicGuard(files, readProblems, guard)
+		loaded <- cacheCopy.parseAndValidate(files, readProblems, guard)
 	}()
 
 	failure := saltpeter.Problem{Level: LevelError, Hint: "undo the last change to this file, and report this as a bug"}

@@ -47,7 +47,7 @@ func readMaintenance(
 	for _, section := range sections {
 		m.readSection(newMapReader(rep, section.val, maintenanceKey), known)
 	}
-	m.reportGlobal()
+	m.warnIfGlobalMaintenanceOn()
 
 	m.out.Machines = uniqueSorted(m.out.Machines)
 	m.out.Groups = uniqueSorted(m.out.Groups)
@@ -97,9 +97,9 @@ func (m *maintenanceReader) readGlobal(r *mapReader) {
 	}
 }
 
-// reportGlobal reminds the user when the configuration turns on global maintenance. The reminder is normally a note. It
-// becomes a warning if another section says "global: false".
-func (m *maintenanceReader) reportGlobal() {
+// warnIfGlobalMaintenanceOn reminds the user when the configuration turns on global maintenance. The reminder is
+// normally a note. It becomes a warning if another section says "global: false".
+func (m *maintenanceReader) warnIfGlobalMaintenanceOn() {
 	if m.globalOn == nil {
 		return
 	}

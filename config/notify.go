@@ -114,9 +114,9 @@ func (r jobReader) readNotifyOutput(s *settingsWithJobDefaults) {
 	}
 }
 
-// readMonitoringOptions reads a job's "finish_within" deadline, and the "heartbeat_url" of an external monitoring
+// readDeadlineAndHeartbeatURL reads a job's "finish_within" deadline, and the "heartbeat_url" of an external monitoring
 // service.
-func (r jobReader) readMonitoringOptions() {
+func (r jobReader) readDeadlineAndHeartbeatURL() {
 	r.job.FinishWithin = r.readDuration("finish_within", 0, time.Second, units.MaxDuration)
 	if f, ok := r.lookUpKey("finish_within"); ok && len(r.job.Notify) == 0 {
 		r.warn(f, "write notify: [CHANNEL]", "nobody is notified about this job")

@@ -16,9 +16,9 @@ type parseCache struct {
 	progress func(percent int)        // optional callback for the progress of a load
 }
 
-// loadWithoutPanicGuard parses and validates the configuration files. Unlike [parseCache.load], it neither recovers
+// parseAndValidate parses and validates the configuration files. Unlike [parseCache.load], it neither recovers
 // from panics nor enforces a timeout. readProblems are the problems found while reading the files from disk.
-func (c *parseCache) loadWithoutPanicGuard(
+func (c *parseCache) parseAndValidate(
 	files []File, readProblems []saltpeter.Problem, guard *configLoadWatchdog,
 ) *Result {
 	hasUnreadableFiles := countProblemsAtLevel(readProblems, LevelError) > 0
@@ -51,7 +51,7 @@ func (c *parseCache) loadWithoutPanicGuard(
 	if result == nil {
 		// The settings have changed, so the cached jobs may have outdated defaults. Start over with an empty cache.
 		*c = parseCache{progress: c.progress}
-		return c.loadWithoutPanicGuard(files, readProblems, guard)
+		return c.parseAndValidate(files, readProblems, guard)
 	}
 	c.files = parsedFiles
 	l.finishResult(result, files, hasUnreadableFiles)

@@ -29,20 +29,20 @@ var inlineStarPattern = regexp.MustCompile(`((?:[{,]\s*([\w-]+) *: +|[\[,] *))(\
 // aliasPattern matches a well-formed YAML alias, such as *defaults.
 var aliasPattern = regexp.MustCompile(`^\*[A-Za-z_.][\w.-]*$`)
 
-// starValue is an unquoted YAML value that begins with *.
-type starValue struct {
+// unquotedAsteriskValue is an unquoted YAML value that begins with *.
+type unquotedAsteriskValue struct {
 	key   string // the value's key, or "" if it has none
 	text  string
 	start int // the byte offset of the value in its line
 }
 
-// newStarValue builds a starValue from a match of starValuePattern or inlineStarPattern in lineText. The loc argument
-// holds the submatch indexes.
-func newStarValue(lineText string, loc []int) starValue {
+// newStarValue builds a unquotedAsteriskValue from a match of starValuePattern or inlineStarPattern in lineText. The
+// loc argument holds the submatch indexes.
+func newStarValue(lineText string, loc []int) unquotedAsteriskValue {
 	keyStart, keyEnd := loc[4], loc[5]
 	valueStart, valueEnd := loc[6], loc[7]
 
-	value := starValue{text: lineText[valueStart:valueEnd], start: valueStart}
+	value := unquotedAsteriskValue{text: lineText[valueStart:valueEnd], start: valueStart}
 	if keyStart >= 0 {
 		value.key = lineText[keyStart:keyEnd]
 	}
@@ -50,17 +50,19 @@ func newStarValue(lineText string, loc []int) starValue {
 }
 
 // end returns the byte offset in the line just after the value.
-func (v starValue) end() int { return v.start + len(v.text) }
+func (v unquotedAsteriskValue) end() int { return v.start + len(v.text) }
 
 // quoted returns the value as a YAML string in single quotes.
-func (v starValue) quoted() string { return "'" + strings.ReplaceAll(v.text, "'", "''") + "'" }
+func (v unquotedAsteriskValue) quoted() string {
+	return "'" + strings.ReplaceAll(v.text, "'", "''") + "'"
+}
 
 // findUnquotedAsterisk finds a value that YAML mistakes for an alias because it begins with *, as in the line
 // "min: */5".
-func findUnquotedAsterisk(lineText string) (value starValue, found bool) {
+func findUnquotedAsterisk(lineText string) (value unquotedAsteriskValue, found bool) {
 	loc := starValuePattern.FindStringSubmatchIndex(lineText)
 	if loc == nil {
-		return starValue{}, false
+		return unquotedAsteriskValue{}, false
 	}
 	value = newStarValue(lineText, loc)
 
@@ -68,7 +70,7 @@ func findUnquotedAsterisk(lineText string) (value starValue, found bool) {
 	isAlias := aliasPattern.MatchString(value.text)
 	containsKey := strings.Contains(value.text, ": ") || strings.HasSuffix(value.text, ":")
 	if isAlias || containsKey {
-		return starValue{}, false
+		return unquotedAsteriskValue{}, false
 	}
 	return value, true
 }
@@ -122,7 +124,7 @@ func (r *syntaxErrorRecoverer) quoteInlineAsteriskValues(line int) bool {
 }
 
 // reportInlineAsteriskValue reports an error for a value inside {…} or […] that begins with an unquoted *.
-func (r *syntaxErrorRecoverer) reportInlineAsteriskValue(line int, value starValue) {
+func (r *syntaxErrorRecoverer) reportInlineAsteriskValue(line int, value unquotedAsteriskValue) {
 	pos := r.starValuePos(line, value)
 	hint := "write " + value.quoted()
 	if pos.secret {
@@ -140,7 +142,7 @@ func (r *syntaxErrorRecoverer) reportInlineAsteriskValue(line int, value starVal
 }
 
 // starValuePos returns the source position of a YAML value that begins with "*", on the given line.
-func (r *syntaxErrorRecoverer) starValuePos(line int, value starValue) sourcePosition {
+func (r *syntaxErrorRecoverer) starValuePos(line int, value unquotedAsteriskValue) sourcePosition {
 	return sourcePosition{
 		src:    r.original,
 		line:   line,

@@ -34,7 +34,7 @@ func diagnoseTarget(targetType, text string) (message, hint string) {
 			return "a list takes names, not patterns: no machine has this name",
 				fmt.Sprintf("write target_type: compound and targets: '%s'", strings.ReplaceAll(text, ",", " or "))
 		}
-		return diagnoseMinionID(text)
+		return diagnoseGlobTarget(text)
 	case "compound":
 		if strings.Contains(text, ",") && !strings.Contains(text, "@") && !hasWildcards(text) {
 			return "no machine's id looks like this", fmt.Sprintf("write targets: 'L@%s', or target_type: list", text)
@@ -44,7 +44,7 @@ func diagnoseTarget(targetType, text string) (message, hint string) {
 			return "has no colon", "write NAME:VALUE, such as 'os:Debian'"
 		}
 	case "glob":
-		return diagnoseMinionID(text)
+		return diagnoseGlobTarget(text)
 	}
 	return "", ""
 }
@@ -62,9 +62,9 @@ var (
 	regexpSyntaxPattern = regexp.MustCompile(`\.\*|\.\+|\\|[\^$|()+]`)                       // ^web(1|2)
 )
 
-// diagnoseMinionID returns a message and a hint if text looks like neither a machine's name nor a glob pattern for such
-// names. Otherwise it returns empty strings.
-func diagnoseMinionID(text string) (message, hint string) {
+// diagnoseGlobTarget returns a message and a hint if text looks like neither a machine's name nor a glob pattern for
+// such names. Otherwise it returns empty strings.
+func diagnoseGlobTarget(text string) (message, hint string) {
 	if allMachinesWords[strings.ToLower(text)] {
 		return fmt.Sprintf("means a machine named %s", text), "write targets: '*' for all machines"
 	}

@@ -28,8 +28,8 @@ func newJobRunIndex() *btree.BTreeG[jobRunKey] {
 	return btree.NewBTreeGOptions(less, btree.Options{NoLocks: true})
 }
 
-// trackActiveRun adds r to the index of active runs if r is active, and otherwise removes it from the index.
-func (s *state) trackActiveRun(r *run) {
+// updateActiveRunIndex adds r to the index of active runs if r is active, and otherwise removes it from the index.
+func (s *state) updateActiveRunIndex(r *run) {
 	if r.isActive() {
 		s.activeRuns.Set(jobRunKey{r.Job, r.Num})
 	} else {

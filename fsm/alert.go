@@ -42,7 +42,7 @@ func (a *applier) updateJobAlertLegacy(r *run, alreadyFailed bool) {
 	case r.State == saltpeter.RunOK:
 		j.FailureStreak = 0
 		a.updateAlertAfterSuccess(j, r, event)
-	case runFailed(r):
+	case countsAsJobFailure(r):
 		a.recordFailureAndAlert(j, r, alreadyFailed, event)
 	}
 }
@@ -86,9 +86,9 @@ func (s *state) firstFailureMillis(r *run) int64 {
 // earlier failures.
 const anyTime = math.MaxInt64
 
-// runFailed reports whether r counts as a failure of its job. A run that a user killed does not count, and neither does
-// a run whose machines were all under maintenance.
-func runFailed(r *run) bool {
+// countsAsJobFailure reports whether r counts as a failure of its job. A run that a user killed does not count, and
+// neither does a run whose machines were all under maintenance.
+func countsAsJobFailure(r *run) bool {
 	switch r.State {
 	case saltpeter.RunFailed, saltpeter.RunLaunchFailed:
 		return true

@@ -131,7 +131,7 @@ func (a *applier) activateRevision(
 	s.dropUnusedDefinitions()
 
 	// Update everything else that depends on the configuration.
-	s.trackJobsOverRunLimit()
+	s.markJobsOverRunLimit()
 	a.applyResourceChange(&old.Settings)
 	s.syncConfigFileWindows(maintenance, a.env.Millis, a.env.Actor)
 	a.changed.Plan = true
@@ -260,9 +260,9 @@ func (s *state) dropUnusedDefinitions() {
 	}
 }
 
-// trackJobsOverRunLimit marks every job that has more runs than the history_runs setting allows, so that retention
+// markJobsOverRunLimit marks every job that has more runs than the history_runs setting allows, so that retention
 // trims it. It is called when that setting may have changed.
-func (s *state) trackJobsOverRunLimit() {
+func (s *state) markJobsOverRunLimit() {
 	s.jobs.Scan(func(name string, j *job) bool {
 		if len(j.Runs) > s.limits.Runs {
 			s.overfullJobs.Set(name, struct{}{})

@@ -145,7 +145,7 @@ func (v *View) RetentionDue(nowMillis int64, proposal *Retain) bool {
 	s := v.s
 	hasWorkLeft := s.LastRetain.Retained.More
 	isOverLimit := s.exceedsRunOrTargetLimit() || int64(s.outputBytes) > s.outputLimitFor(proposal)
-	if hasWorkLeft || isOverLimit || proposal.Disk.differsFrom(s.DiskLimit) {
+	if hasWorkLeft || isOverLimit || proposal.Disk.differsSignificantlyFrom(s.DiskLimit) {
 		return true
 	}
 

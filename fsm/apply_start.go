@@ -68,7 +68,7 @@ func (v *View) DecidedGrant(
 		return GrantResult{Refusal: reason}, true
 	}
 	t := r.targetAt(ref.Target)
-	if t.State == saltpeter.Launched || t.isDuplicateMachineID(wrapper) {
+	if t.State == saltpeter.Launched || t.isOtherHostWithSameID(wrapper) {
 		return GrantResult{}, false
 	}
 	return t.responseToStartRequest(nonce), true
@@ -142,15 +142,15 @@ func (t *target) responseToStartRequest(nonce saltpeter.Nonce) GrantResult {
 // flagDuplicateMachineID sets flagTwoHosts on target i if the wrapper's request shows that two hosts share one machine
 // ID.
 func (a *applier) flagDuplicateMachineID(r *run, i uint32, wrapper *saltpeter.WrapperInfo) {
-	if r.targetAt(i).isDuplicateMachineID(wrapper) {
+	if r.targetAt(i).isOtherHostWithSameID(wrapper) {
 		r.mutableTarget(i).Flags |= flagTwoHosts
 		a.markRunChanged(r.Num)
 	}
 }
 
-// isDuplicateMachineID reports whether the given wrapper is on a second host that uses t's machine ID. The first host
+// isOtherHostWithSameID reports whether the given wrapper is on a second host that uses t's machine ID. The first host
 // is the one that was allowed to run the command. It returns false if a duplicate has already been recorded for t.
-func (t *target) isDuplicateMachineID(wrapper *saltpeter.WrapperInfo) bool {
+func (t *target) isOtherHostWithSameID(wrapper *saltpeter.WrapperInfo) bool {
 	wasGranted := t.GrantedMillis != 0
 	if !wasGranted || t.hasFlag(flagTwoHosts) {
 		return false

@@ -116,16 +116,16 @@ func (c *EndTargets) apply(a *applier) any {
 				continue
 			}
 		}
-		a.applyTargetEnd(r, t, end, deadlinePassed)
+		a.applyInferredTargetEnd(r, t, end, deadlinePassed)
 	}
 	a.finishRunIfDone(r)
 	return Done{}
 }
 
-// applyTargetEnd ends the target t with a result that the leader inferred, for example because the machine went silent.
-// It ignores a result that the leader is not allowed to infer. deadlinePassed is true if the run's start_within
+// applyInferredTargetEnd ends the target t with a result that the leader inferred, for example because the machine went
+// silent. It ignores a result that the leader is not allowed to infer. deadlinePassed is true if the run's start_within
 // deadline has passed.
-func (a *applier) applyTargetEnd(r *run, t *target, end saltpeter.TargetEnd, deadlinePassed bool) {
+func (a *applier) applyInferredTargetEnd(r *run, t *target, end saltpeter.TargetEnd, deadlinePassed bool) {
 	isUnmatched := end.From == saltpeter.Launched && end.State == saltpeter.Unmatched && a.s.rulesActive(CodeRules2)
 	mayInfer := isValidEndForSilentMachine(end.From, end.State) || isUnmatched ||
 		canInferWrapperlessResult(t, end.State)

@@ -11,14 +11,14 @@ import (
 // matching machine can do its work, so its retry picks machines again. This file uses the earlier attempts to decide
 // which machines such a retry may pick.
 
-// replacesFailedMachines reports whether r is a retry that may use different machines in place of the failed ones. If
+// mayRetryOnOtherMachines reports whether r is a retry that may use different machines in place of the failed ones. If
 // so, r.Attempt.Instead lists the failed machines.
-func (r *run) replacesFailedMachines() bool { return r.Attempt != nil && len(r.Attempt.Instead) > 0 }
+func (r *run) mayRetryOnOtherMachines() bool { return r.Attempt != nil && len(r.Attempt.Instead) > 0 }
 
 // requestedMachines returns the machines that were explicitly requested for the run, if any. A retry may substitute
 // other machines for those that failed. In that case, the result lists the failed machines, not the substitutes.
 func (r *run) requestedMachines() []string {
-	if r.replacesFailedMachines() {
+	if r.mayRetryOnOtherMachines() {
 		return r.Attempt.Instead
 	}
 	return r.Machines
@@ -182,7 +182,7 @@ func (s *state) machinesSucceededAfter(job string, runNum uint64) (machines []st
 // on web-1 is cleared.
 func (s *state) clearReplacedMachineFailures(r *run) {
 	// Clusters that haven't activated Rules5 keep these failures.
-	if !s.rulesActive(CodeRules5) || !r.replacesFailedMachines() {
+	if !s.rulesActive(CodeRules5) || !r.mayRetryOnOtherMachines() {
 		return
 	}
 

@@ -190,7 +190,7 @@ func (a *applier) updateCatchUpMachines(j *job, r *run) {
 func (s *state) planCatchUpForUnreachable(j *job, scheduled, r *run) {
 	s.clearCatchUpMachines(j.Name)
 	def := s.definitionByDigest(r.Digest).job
-	failed, total := r.countsForFailureLimit(def)
+	failed, total := r.failedAndTotalMachines(def)
 	j.CatchUp = &catchUpState{
 		Run:     scheduled.Num,
 		RunID:   scheduled.ID,
@@ -265,11 +265,11 @@ func (s *state) recordCatchUpResults(j *job, r *run) {
 	}
 
 	def := s.definitionByDigest(j.Digest).job
-	failed, _ := r.countsForFailureLimit(def)
+	failed, _ := r.failedAndTotalMachines(def)
 	updated := *j.CatchUp
 	updated.Failed += failed
 	j.CatchUp = &updated
-	if s.wasStoppedEarly(r) || def.StopAfter.Reached(updated.Failed, updated.Total) {
+	if s.wasStoppedByFailureLimit(r) || def.StopAfter.Reached(updated.Failed, updated.Total) {
 		s.endCatchUp(j, failureLimitText)
 	}
 }
@@ -278,12 +278,12 @@ func (s *state) recordCatchUpResults(j *job, r *run) {
 // limit. Failures in other runs don't count.
 func (s *state) reachedFailureLimit(r *run) bool {
 	def := s.definitionByDigest(r.Digest).job
-	return def.StopAfter.Reached(r.countsForFailureLimit(def))
+	return def.StopAfter.Reached(r.failedAndTotalMachines(def))
 }
 
-// wasStoppedEarly reports whether the run left out some machines because it reached the job's stop_after_failures
-// limit.
-func (s *state) wasStoppedEarly(r *run) bool {
+// wasStoppedByFailureLimit reports whether the run left out some machines because it reached the job's
+// stop_after_failures limit.
+func (s *state) wasStoppedByFailureLimit(r *run) bool {
 	return r.Counts[saltpeter.NotStarted] > 0 && s.reachedFailureLimit(r)
 }
 

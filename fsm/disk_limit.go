@@ -18,9 +18,9 @@ type DiskLimit struct {
 	SinceMillis int64 `cbor:"5,keyasint,omitempty" since:"-"`
 }
 
-// differsFrom reports whether d differs enough from other to justify a log entry. Small differences are ignored,
-// because free disk space changes constantly.
-func (d DiskLimit) differsFrom(other DiskLimit) bool {
+// differsSignificantlyFrom reports whether d differs enough from other to justify a log entry. Small differences are
+// ignored, because free disk space changes constantly.
+func (d DiskLimit) differsSignificantlyFrom(other DiskLimit) bool {
 	if d.Node != other.Node || d.SinceMillis != other.SinceMillis {
 		return true
 	}

@@ -45,12 +45,12 @@ func (t *target) endReason() saltpeter.EndReason {
 	if reason := saltpeter.EndReason(t.Flags >> endReasonShift); reason != 0 {
 		return reason
 	}
-	return t.endReasonBeforeRules5()
+	return t.inferLegacyEndReason()
 }
 
-// endReasonBeforeRules5 infers why a target ended, using the target's text and state. It is needed because older
+// inferLegacyEndReason infers why a target ended, using the target's text and state. It is needed because older
 // versions did not store the reason.
-func (t *target) endReasonBeforeRules5() saltpeter.EndReason {
+func (t *target) inferLegacyEndReason() saltpeter.EndReason {
 	switch {
 	case t.Text == restoredText:
 		return saltpeter.ReasonRestored

@@ -82,7 +82,7 @@ func (a *applier) markRunFinished(r *run, state saltpeter.RunState) {
 
 	s := a.s
 	s.unfinished.Delete(r.Num)
-	s.trackActiveRun(r)
+	s.updateActiveRunIndex(r)
 	s.runs.indexFinishedRun(r)
 	s.updateAssumedResultIndex(r)
 	s.updateFleetResourceQueues(r)
@@ -163,7 +163,7 @@ func (s *state) describeWhyNoMachineRan(r *run) string {
 func (a *applier) recomputeOutcome(r *run) {
 	// Clusters that haven't activated Rules3 don't track failures per machine, and judge the job by this run alone.
 	tracksFailures := a.s.rulesActive(CodeRules3)
-	alreadyFailed := runFailed(r)
+	alreadyFailed := countsAsJobFailure(r)
 	if tracksFailures {
 		alreadyFailed = a.s.hasConfirmedFailure(r.Job, r.Num)
 	}

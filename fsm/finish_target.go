@@ -138,7 +138,7 @@ func (a *applier) setReconnected(r *run, t *target, reconnected bool) {
 
 	becameActive := !wasActive && r.isActive()
 	becameInactive := wasActive && !r.isActive()
-	a.s.trackActiveRun(r)
+	a.s.updateActiveRunIndex(r)
 	if j != nil && becameActive {
 		j.ActiveRuns++
 	}

@@ -62,7 +62,7 @@ func (v *View) FindRuns(filter saltpeter.RunFilter, yield func(*saltpeter.Run, *
 		if filter.Machine == "" {
 			return yield(&r.Run, nil)
 		}
-		i, isTarget := r.findMachineHandle(machine)
+		i, isTarget := r.findMachineByHandle(machine)
 		if !isTarget {
 			return true
 		}
@@ -140,7 +140,7 @@ func (v *View) FindOutcomes(num uint64, wantsState func(saltpeter.TargetState) b
 	// If the targets are encoded, search their column of states instead of decoding them.
 	if r.packed != nil {
 		c := r.packed.columns()
-		c.cols[colState].FindValues(r.packed.count, stateMask, func(i int) {
+		c.cols[colState].FindPositions(r.packed.count, stateMask, func(i int) {
 			yield(r.packed.symbols[c.hosts.At(i)].text.Value())
 		})
 		return

@@ -35,18 +35,18 @@ func (s *state) packSomeFinishedRuns() {
 	h.pendingInEntry = 0
 
 	if h.sweepCursor == 0 { // no sweep is in progress
-		if !h.isSweepDue() {
+		if !h.isPackingSweepDue() {
 			return
 		}
-		s.startSweep()
+		s.startPackingSweep()
 	}
 	for h.sweepCursor != 0 && (budget > 0 || h.eager) {
 		budget -= s.packNextRunBlock()
 	}
 }
 
-// isSweepDue reports whether enough runs have finished to start moving them to disk.
-func (h *runHistory) isSweepDue() bool {
+// isPackingSweepDue reports whether enough runs have finished to start moving them to disk.
+func (h *runHistory) isPackingSweepDue() bool {
 	threshold := h.sweepThreshold
 	if !h.eager {
 		// A sweep visits all runs in memory, even those that must stay there. So if there are many, sweep less often.
@@ -55,7 +55,7 @@ func (h *runHistory) isSweepDue() bool {
 	return h.pendingWeight >= threshold
 }
 
-func (s *state) startSweep() {
+func (s *state) startPackingSweep() {
 	h := &s.runs
 	h.pendingWeight = 0
 	h.sweepCursor = 1 // the lowest run number
@@ -72,7 +72,7 @@ func (s *state) startSweep() {
 // call stopped. It returns an estimate of the work done (see workToPackRun).
 func (s *state) packNextRunBlock() (work int) {
 	h := &s.runs
-	runs := h.nextRunsToSweep()
+	runs := h.nextBlockOfInMemoryRuns()
 	if len(runs) == 0 {
 		h.sweepCursor = 0 // the sweep is complete
 		return 0
@@ -108,8 +108,8 @@ func (s *state) packNextRunBlock() (work int) {
 	return work + runsInBlock*workToPackRun
 }
 
-// nextRunsToSweep returns the in-memory runs of one history block, starting at h.sweepCursor.
-func (h *runHistory) nextRunsToSweep() (runs []*run) {
+// nextBlockOfInMemoryRuns returns the in-memory runs of one history block, starting at h.sweepCursor.
+func (h *runHistory) nextBlockOfInMemoryRuns() (runs []*run) {
 	h.unpacked.Ascend(h.sweepCursor, func(num uint64, r *run) bool {
 		if len(runs) > 0 && h.firstRunNumberOfBlock(num) != h.firstRunNumberOfBlock(runs[0].Num) {
 			return false

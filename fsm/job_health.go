@@ -143,7 +143,7 @@ func (s *state) hasUnresolvedFullRunFailure(j *job) bool {
 			// A successful retry may have left out a machine that failed in a catch-up run (a later run for machines
 			// that were unreachable). The job is then still failing; see hasFailedSiblingCatchUp.
 			mayAwaitCatchUp := r.State == saltpeter.RunOK && r.retryNumber() > 0 && j.CatchUp != nil
-			return runFailed(r) || mayAwaitCatchUp
+			return countsAsJobFailure(r) || mayAwaitCatchUp
 		}
 	}
 	return false

@@ -23,7 +23,7 @@ func (a *applier) updateJobStats(j *job, r *run, change outcomeChange) {
 	}
 
 	if change.justFinished {
-		if duration := a.s.fullRunDurationMillis(r); duration != 0 {
+		if duration := a.s.representativeDurationMillis(r); duration != 0 {
 			j.LastDurationMillis = duration
 		}
 	}
@@ -45,30 +45,31 @@ func (s *state) succeededAsFullRun(r *run) bool {
 	return r.State == saltpeter.RunOK && s.isFullRunOfJob(r) && r.CumulativeCounts()[saltpeter.Overlapping] == 0
 }
 
-// fullRunDurationMillis returns the time from r's first launch to its end, in milliseconds. It returns 0 only if r does
-// not show how long the job normally takes, for example because r was killed.
-func (s *state) fullRunDurationMillis(r *run) int64 {
+// representativeDurationMillis returns the time from r's first launch to its end, in milliseconds. It returns 0 only if
+// r does not show how long the job normally takes, for example because r was killed.
+func (s *state) representativeDurationMillis(r *run) int64 {
 	if r.State != saltpeter.RunOK && r.State != saltpeter.RunFailed {
 		return 0
 	}
 
 	// At least one command must have run to its end or to its timeout.
-	if !r.hasEndedCommand() {
+	if !r.commandEndedOnAnyMachine() {
 		return 0
 	}
 
 	// The run must have covered all of the job's machines.
 	allAttempts := r.CumulativeCounts()
 	isPartialRetry := allAttempts.Counted() > r.Counts.Counted()
-	leftOutMachines := r.Counts[saltpeter.Overlapping]+r.Counts[saltpeter.Lost] > 0 || s.wasStoppedEarly(r)
+	leftOutMachines := r.Counts[saltpeter.Overlapping]+r.Counts[saltpeter.Lost] > 0 || s.wasStoppedByFailureLimit(r)
 	if isPartialRetry || leftOutMachines || !s.isFullRunOfJob(r) {
 		return 0
 	}
 	return max(r.EndedMillis-r.StartedMillis, 1)
 }
 
-// hasEndedCommand reports whether the command has succeeded, failed or timed out on at least one of the run's machines.
-func (r *run) hasEndedCommand() bool {
+// commandEndedOnAnyMachine reports whether the command has succeeded, failed or timed out on at least one of the run's
+// machines.
+func (r *run) commandEndedOnAnyMachine() bool {
 	return r.Counts[saltpeter.OK]+r.Counts[saltpeter.Failed]+r.Counts[saltpeter.TimedOut] > 0
 }
 
@@ -100,7 +101,7 @@ func (s *state) findLastSuccessAndDuration(j *job) (successMillis, durationMilli
 			successMillis = r.EndedMillis
 		}
 		if durationMillis == 0 {
-			durationMillis = s.fullRunDurationMillis(r)
+			durationMillis = s.representativeDurationMillis(r)
 		}
 		if successMillis != 0 && durationMillis != 0 {
 			break

@@ -60,7 +60,7 @@ func (s *state) launchKeysInUse(nowMillis int64) []saltpeter.LaunchKey {
 	used := make(map[int]bool)
 	s.eachRunExpectingReports(nowMillis, func(r *run) {
 		for _, b := range r.Batches {
-			used[s.launchKeyIndex(b.Launch)] = true
+			used[s.clusterKeyIndexForLaunch(b.Launch)] = true
 		}
 	})
 
@@ -123,9 +123,9 @@ func (r *run) mayGetResultFromLostMachine() bool {
 	return false
 }
 
-// launchKeyIndex returns the index in s.LaunchKeys of the cluster key that was current when the given launch was made.
-// It returns -1 if the launch is older than all the keys.
-func (s *state) launchKeyIndex(id saltpeter.LaunchID) int {
+// clusterKeyIndexForLaunch returns the index in s.LaunchKeys of the cluster key that was current when the given launch
+// was made. It returns -1 if the launch is older than all the keys.
+func (s *state) clusterKeyIndexForLaunch(id saltpeter.LaunchID) int {
 	i, found := slices.BinarySearchFunc(s.LaunchKeys, id, func(k saltpeter.LaunchKey, id saltpeter.LaunchID) int {
 		return cmp.Compare(k.From, id)
 	})

@@ -31,7 +31,7 @@ func (a *applier) registerNewRun(j *job, r *run) {
 	s := a.s
 	s.runs.add(r)
 	s.unfinished.Set(r.Num, struct{}{})
-	s.trackActiveRun(r)
+	s.updateActiveRunIndex(r)
 	s.addDefinitionRef(r.Digest, +1)
 	a.cancelSupersededRetries(j, r)
 

@@ -26,7 +26,7 @@ const (
 // the machines that succeeded. The method is called whenever a run finishes, even if the run as a whole failed.
 func (a *applier) emitRunOutputEvent(r *run) {
 	// Emit nothing during a restore or recovery: the run may already have finished in the state that was lost.
-	channels := a.s.outputChannels(r)
+	channels := a.s.channelsNotifiedOfOutput(r)
 	if len(channels) == 0 || a.changingEpoch {
 		return
 	}
@@ -53,7 +53,7 @@ func (a *applier) emitRunOutputEvent(r *run) {
 // emits an event so that the job's notification channels deliver the output.
 func (a *applier) emitLateOutputEvent(r *run, i uint32) {
 	t := r.targetAt(i)
-	channels := a.s.outputChannels(r)
+	channels := a.s.channelsNotifiedOfOutput(r)
 	if len(channels) == 0 || !t.succeededWithOutput() {
 		return
 	}
@@ -71,9 +71,9 @@ func (t *target) succeededWithOutput() bool {
 	return t.State == saltpeter.OK && t.StoredBytes+t.TruncatedBytes > 0
 }
 
-// outputChannels returns the notification channels that receive the output of r. They come from the job's current
-// definition. If the job was removed, they come from the definition that r started with.
-func (s *state) outputChannels(r *run) []string {
+// channelsNotifiedOfOutput returns the notification channels that receive the output of r. They come from the job's
+// current definition. If the job was removed, they come from the definition that r started with.
+func (s *state) channelsNotifiedOfOutput(r *run) []string {
 	// Clusters that haven't activated Rules5 send no output.
 	if !s.rulesActive(CodeRules5) {
 		return nil

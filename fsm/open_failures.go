@@ -155,7 +155,7 @@ func (s *state) updateFailuresFromRun(r *run) {
 // recordFailuresOfRunWithoutTargets records the failures of a run that ended before it got any targets.
 func (s *state) recordFailuresOfRunWithoutTargets(r *run) {
 	// A retry adds nothing: the failures that it was meant to fix are already open.
-	if !runFailed(r) || r.retryNumber() > 0 {
+	if !countsAsJobFailure(r) || r.retryNumber() > 0 {
 		return
 	}
 
@@ -212,7 +212,7 @@ func (s *state) clearFailuresAfterFullRun(r *run) {
 // countFailuresAgainstHealth marks each machine failure in run r as affecting the job's health. It does nothing unless
 // the run as a whole failed. It ignores unreachable machines if the job tolerates them.
 func (s *state) countFailuresAgainstHealth(r *run) {
-	if !runFailed(r) {
+	if !countsAsJobFailure(r) {
 		return
 	}
 	for i := range r.numTargets() {
@@ -273,14 +273,14 @@ func (s *state) reassignFailuresToNewerRuns(r *run, def *saltpeter.Job) {
 func (s *state) stateForSkippedTarget(r *run, machine string, skipState saltpeter.TargetState) saltpeter.TargetState {
 	// A retry must not clear a failure merely by skipping the failed machine, or a machine that was to replace it.
 	// Clusters that haven't activated Rules5 allow that.
-	if s.rulesActive(CodeRules5) && (r.replacesFailedMachines() || s.retriesFailureOn(r, machine)) {
+	if s.rulesActive(CodeRules5) && (r.mayRetryOnOtherMachines() || s.isRetryForFailureOn(r, machine)) {
 		return saltpeter.NotStarted
 	}
 	return skipState
 }
 
-// retriesFailureOn reports whether r is the retry that is meant to fix the job's failure on the given machine.
-func (s *state) retriesFailureOn(r *run, machine string) bool {
+// isRetryForFailureOn reports whether r is the retry that is meant to fix the job's failure on the given machine.
+func (s *state) isRetryForFailureOn(r *run, machine string) bool {
 	if r.retryNumber() == 0 || len(r.requestedMachines()) == 0 {
 		return false
 	}

@@ -88,7 +88,7 @@ func (m *openFailureModel) check(t testingT, s *state) {
 		m.recordRun(s, r)
 	}
 	for _, r := range s.runs.all() {
-		if !runFailed(r) || m.finishedBefore[r.Num] || m.overwritten[r.Job] {
+		if !countsAsJobFailure(r) || m.finishedBefore[r.Num] || m.overwritten[r.Job] {
 			continue
 		}
 		for i := range r.numTargets() {

@@ -62,7 +62,7 @@ func (s *state) firstRunForFailureRebuild(j *job) (from uint64) {
 		if !ok || !r.State.Final() || r.TriedAgain() {
 			continue
 		}
-		if r.State != saltpeter.RunOK && !runFailed(r) {
+		if r.State != saltpeter.RunOK && !countsAsJobFailure(r) {
 			continue
 		}
 		from = num

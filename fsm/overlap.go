@@ -100,7 +100,7 @@ func (s *state) blocksNewRunsOfJob(r *run, millis int64) bool {
 	// Any other run blocks, unless it has finished on some machines and all the rest have not answered their launch.
 	silent := int(r.Counts[saltpeter.Launched])
 	othersInProgress := r.Counts.Unfinished() > silent || r.Backs > 0 // Backs counts lost machines that came back
-	if silent == 0 || othersInProgress || !r.hasEndedCommand() {
+	if silent == 0 || othersInProgress || !r.commandEndedOnAnyMachine() {
 		return true
 	}
 

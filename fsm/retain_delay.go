@@ -22,9 +22,9 @@ type retentionLimits struct {
 	Feed   int64 `cbor:"6,keyasint,omitempty"` // feed_total
 }
 
-// delayedRetentionLimits holds the old history limits after a user lowers one of them. The old limits stay in effect
+// previousRetentionLimits holds the old history limits after a user lowers one of them. The old limits stay in effect
 // until history_delay has passed.
-type delayedRetentionLimits struct {
+type previousRetentionLimits struct {
 	Limits      retentionLimits `cbor:"1,keyasint"`
 	SinceMillis int64           `cbor:"2,keyasint"` // when a limit was last lowered
 }
@@ -78,10 +78,10 @@ func (a *applier) applyHistoryLimitChange(old saltpeter.Settings) {
 	switch {
 	case newLimits.isLowerThan(oldLimits) && s.runs.Len() > 0:
 		// Start the delay, or restart it.
-		s.DelayedLimits = delayedRetentionLimits{Limits: s.activeLimits, SinceMillis: a.env.Millis}
+		s.DelayedLimits = previousRetentionLimits{Limits: s.activeLimits, SinceMillis: a.env.Millis}
 	case !newLimits.isLowerThan(s.DelayedLimits.Limits):
 		// The limits are back at their previous values or higher, so there is nothing left to delay.
-		s.DelayedLimits = delayedRetentionLimits{}
+		s.DelayedLimits = previousRetentionLimits{}
 	}
 
 	// DroppedEarly causes a warning that asks users to raise history_targets. Clear it once they have.
@@ -103,7 +103,7 @@ func (a *applier) delayDeletionAfterRestore() {
 	const unlimitedAgeMillis = math.MaxInt64 / 2 // halved so that calculations with it can't overflow
 	limits := s.activeLimits
 	limits.AgeMillis = unlimitedAgeMillis
-	s.DelayedLimits = delayedRetentionLimits{Limits: limits, SinceMillis: a.env.Millis}
+	s.DelayedLimits = previousRetentionLimits{Limits: limits, SinceMillis: a.env.Millis}
 	s.updateHistoryLimits()
 }
 
@@ -123,9 +123,9 @@ func (s *state) endDeletionDelayIfDue(nowMillis int64) {
 	if endMillis == 0 || nowMillis < endMillis {
 		return
 	}
-	s.DelayedLimits = delayedRetentionLimits{}
+	s.DelayedLimits = previousRetentionLimits{}
 	s.updateHistoryLimits()
-	s.trackJobsOverRunLimit()
+	s.markJobsOverRunLimit()
 }
 
 // DeletionDelayEndMillis returns the time at which a lowered history limit will take effect, in Unix milliseconds. It

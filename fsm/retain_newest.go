@@ -20,7 +20,7 @@ func (rt *retentionPass) enforceOutputLimit() (more bool) {
 	s := rt.s
 
 	// A run that exceeds the whole limit on its own is not protected, unless it is the newest failure of all.
-	exemptRunNum := rt.exemptNewestFailure()
+	exemptRunNum := rt.protectNewestFailureOutput()
 	isProtected := func(r *run) bool {
 		if r.Num == exemptRunNum {
 			return true
@@ -56,11 +56,11 @@ func (rt *retentionPass) enforceOutputLimit() (more bool) {
 	return rt.dropOldestOutput(canDrop)
 }
 
-// exemptNewestFailure returns the number of the newest failed run that has output. The caller must keep that output,
-// because users are likely to read it soon. The method may raise rt.outputLimit to make room.
+// protectNewestFailureOutput returns the number of the newest failed run that has output. The caller must keep that
+// output, because users are likely to read it soon. The method may raise rt.outputLimit to make room.
 //
 // It returns 0 if there is no such run, or if disk space is low.
-func (rt *retentionPass) exemptNewestFailure() (runNum uint64) {
+func (rt *retentionPass) protectNewestFailureOutput() (runNum uint64) {
 	failure := rt.s.newestFailedRunWithOutput()
 	isDiskLow := rt.s.DiskLimit.Node != "" // Node names a node whose disk is too small
 	if failure == nil || isDiskLow {

@@ -33,7 +33,7 @@ func (c *RetryRuns) apply(a *applier) any {
 			continue
 		}
 		if r.awaitsRetry() && r.Attempt.RetryMillis <= a.env.Millis {
-			a.startRetry(r)
+			a.handleDueRetry(r)
 		}
 		result.Runs[i] = a.s.runs.runNumByID(r.Attempt.Next)
 	}
@@ -51,8 +51,8 @@ func (r *run) retryNumber() int {
 	return r.Attempt.Number
 }
 
-// startRetry is called when it is time to retry a failed run. It starts, postpones or cancels the retry.
-func (a *applier) startRetry(r *run) {
+// handleDueRetry is called when it is time to retry a failed run. It starts, postpones or cancels the retry.
+func (a *applier) handleDueRetry(r *run) {
 	j := a.s.mutableJob(r.Job)
 	if j == nil || !j.Active {
 		a.cancelRetry(r, a.s.wordingForClusterVersion(jobRemovedText))

@@ -178,7 +178,7 @@ func (r *run) setTargets(targets []target) {
 	for part := range slices.Chunk(targets, pageSize) {
 		r.addTargetPage(slices.Clone(part))
 	}
-	r.indexMachines()
+	r.indexTargetsByMachine()
 }
 
 func (r *run) addTargetPage(targets []target) {
@@ -192,7 +192,7 @@ func (r *run) addTargetPage(targets []target) {
 // map would waste memory, because a search without it takes less than a microsecond.
 const minIndexedTargets = pageSize
 
-func (r *run) indexMachines() {
+func (r *run) indexTargetsByMachine() {
 	if r.numTargets() < minIndexedTargets {
 		return
 	}
@@ -204,10 +204,10 @@ func (r *run) indexMachines() {
 
 // findMachine returns the index of the target for machine.
 func (r *run) findMachine(machine string) (uint32, bool) {
-	return r.findMachineHandle(unique.Make(machine))
+	return r.findMachineByHandle(unique.Make(machine))
 }
 
-func (r *run) findMachineHandle(machine unique.Handle[string]) (uint32, bool) {
+func (r *run) findMachineByHandle(machine unique.Handle[string]) (uint32, bool) {
 	if r.packed != nil {
 		return r.packed.findMachine(machine)
 	}

@@ -19,7 +19,7 @@ import (
 func (a *applier) selectTargets(r *run) {
 	matched := r.draft
 	def := a.s.definitionByDigest(r.Digest).job
-	if r.replacesFailedMachines() {
+	if r.mayRetryOnOtherMachines() {
 		a.orderMachinesForRetry(r, matched, def.Retry.Lost)
 	}
 	r.draft = nil
@@ -38,7 +38,7 @@ func (a *applier) selectTargets(r *run) {
 		})
 	case hasLimit && a.s.rulesActive(CodeRules5):
 		// Too few are available. In clusters that haven't activated Rules5, every machine that is down counts.
-		targets = a.recordMachineShortage(r, targets, limit-r.Selected)
+		targets = a.countShortfallAsFailures(r, targets, limit-r.Selected)
 	case len(r.Machines) > 0, len(targets) == 0:
 		// Each requested machine gets a result, even if the job doesn't match it.
 		targets = append(targets, a.unmatchedTargets(r, targets)...)
@@ -88,7 +88,7 @@ func (s *state) targetLimit(r *run, def *saltpeter.Job) int {
 	if len(r.Machines) > 0 {
 		return 0
 	}
-	if !r.replacesFailedMachines() {
+	if !r.mayRetryOnOtherMachines() {
 		return def.NumberOfTargets
 	}
 
@@ -116,7 +116,7 @@ func (a *applier) pickTargets(r *run, def *saltpeter.Job, matched *partialMachin
 		busy = a.s.machinesBusyWithOtherRuns(r)
 	}
 
-	r.AllSelected = !r.replacesFailedMachines()
+	r.AllSelected = !r.mayRetryOnOtherMachines()
 	seen := make(map[string]bool, len(matched.Machines))
 	targets := make([]target, 0, len(matched.Machines))
 	for i, name := range matched.Machines {
@@ -151,16 +151,16 @@ func (a *applier) pickTargets(r *run, def *saltpeter.Job, matched *partialMachin
 	return targets
 }
 
-// recordMachineShortage handles a run that has too few available machines for its number_of_targets setting. The
+// countShortfallAsFailures handles a run that has too few available machines for its number_of_targets setting. The
 // shortfall argument says how many machines are missing. The method counts up to that many unavailable machines as
 // failed, and returns the run's final list of targets.
-func (a *applier) recordMachineShortage(r *run, targets []target, shortfall int) []target {
+func (a *applier) countShortfallAsFailures(r *run, targets []target, shortfall int) []target {
 	unmatched := a.unmatchedTargets(r, targets)
 
 	// First count the machines that failed in the previous attempt, and are now busy or under maintenance.
 	for i := range targets {
 		t := &targets[i]
-		if shortfall > 0 && t.State.IsSkipped() && a.s.retriesFailureOn(r, t.machine.Value()) {
+		if shortfall > 0 && t.State.IsSkipped() && a.s.isRetryForFailureOn(r, t.machine.Value()) {
 			t.setStateAndExitCode(saltpeter.NotStarted)
 			shortfall--
 		}

@@ -94,7 +94,7 @@ func (l *snapshotLoader) finishCurrentRun() error {
 	}
 	l.s.runs.addInMemoryRun(r)
 	if !r.State.Final() {
-		r.indexMachines()
+		r.indexTargetsByMachine()
 	}
 
 	// A snapshot from before Rules4 has all runs in plain form. Move them to disk while loading, to save memory. Don't
@@ -151,7 +151,7 @@ func (l *snapshotLoader) indexRun(r *run) (*job, error) {
 		s.reconnectedRuns.Set(r.Num, struct{}{})
 	}
 	if r.isActive() {
-		s.trackActiveRun(r)
+		s.updateActiveRunIndex(r)
 	}
 	if r.assumedCount > 0 {
 		s.updateAssumedResultIndex(r)

@@ -383,7 +383,7 @@ func newHarnessWithAllFields(t testing.TB) *harness {
 	r.OnFailureStarted = true
 	r.EndReason = saltpeter.ReasonReplaced
 	j.SucceededDeps = []string{"a"}
-	h.store.state.DelayedLimits = delayedRetentionLimits{retentionLimits{1, 1, 1, 1, true, 1}, 1}
+	h.store.state.DelayedLimits = previousRetentionLimits{retentionLimits{1, 1, 1, 1, true, 1}, 1}
 	h.store.state.DiskLimit = DiskLimit{Bytes: 1, Node: "n", Allows: 1, LowerTo: 1, SinceMillis: 1}
 	r.After, r.ReplaceAttempt = "a", "u"
 	r.Splay = &saltpeter.SplayProgress{BeganMillis: 1, NextMillis: 1, Due: 1, BatchEnd: 1}

@@ -99,11 +99,11 @@ type clusterMetadata struct {
 	Readers []saltpeter.FeedReader `cbor:"29,keyasint,omitempty"`
 	// AlertEvents lists the recent alert events, newest last. Views share it, so existing elements must not be
 	// modified.
-	AlertEvents   []saltpeter.Event      `cbor:"30,keyasint,omitempty"`
-	ClusterAlerts []saltpeter.Alert      `cbor:"31,keyasint,omitempty"`
-	PackDraft     partialOutputPack      `cbor:"32,keyasint,omitzero"`
-	DelayedLimits delayedRetentionLimits `cbor:"33,keyasint,omitzero"`
-	DiskLimit     DiskLimit              `cbor:"34,keyasint,omitzero"`
+	AlertEvents   []saltpeter.Event       `cbor:"30,keyasint,omitempty"`
+	ClusterAlerts []saltpeter.Alert       `cbor:"31,keyasint,omitempty"`
+	PackDraft     partialOutputPack       `cbor:"32,keyasint,omitzero"`
+	DelayedLimits previousRetentionLimits `cbor:"33,keyasint,omitzero"`
+	DiskLimit     DiskLimit               `cbor:"34,keyasint,omitzero"`
 }
 
 // jobDefinition is one version of a job's definition, identified by its digest.

@@ -13,7 +13,7 @@ import (
 // the run on all machines that are still waiting to start.
 func (a *applier) enforceStopAfterFailures(r *run) {
 	def := a.s.definitionByDigest(r.Digest).job
-	failed, total := r.countsForFailureLimit(def)
+	failed, total := r.failedAndTotalMachines(def)
 	if !def.StopAfter.Reached(failed, total) {
 		return
 	}
@@ -28,9 +28,9 @@ func (a *applier) enforceStopAfterFailures(r *run) {
 	}
 }
 
-// countsForFailureLimit returns the two numbers needed to check the job's stop_after_failures setting: the number of
+// failedAndTotalMachines returns the two numbers needed to check the job's stop_after_failures setting: the number of
 // failed machines in the run, and the total number of machines that take part.
-func (r *run) countsForFailureLimit(def *saltpeter.Job) (failed, total int) {
+func (r *run) failedAndTotalMachines(def *saltpeter.Job) (failed, total int) {
 	counts := &r.Counts
 	total = counts.Total() - counts.Skipped()
 	notOK := counts.Counted() - int(counts[saltpeter.OK])

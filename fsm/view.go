@@ -90,7 +90,7 @@ func (v *View) Tokens() []saltpeter.Token { return v.s.tokens.Values() }
 // LaunchKey returns the ID of the cluster key that applies to the given launch. The launch does not need to have
 // happened yet. LaunchKey returns "" if the launch is older than all known keys.
 func (v *View) LaunchKey(id saltpeter.LaunchID) string {
-	if i := v.s.launchKeyIndex(id); i >= 0 {
+	if i := v.s.clusterKeyIndexForLaunch(id); i >= 0 {
 		return v.s.LaunchKeys[i].Key
 	}
 	return ""

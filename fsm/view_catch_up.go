@@ -23,13 +23,13 @@ func (v *View) CatchUpCandidates(nowMillis int64, yield func(job string, machine
 		if ready := v.s.machinesReadyToCatchUp(j, nowMillis); len(ready) > 0 {
 			yield(j.Name, catchUpMachineNames(ready))
 		}
-		next, ok = v.s.firstCatchUpMachineAfterJob(j.Name)
+		next, ok = v.s.firstCatchUpMachineOfNextJob(j.Name)
 	}
 }
 
-// firstCatchUpMachineAfterJob helps iterate over the jobs that have machines waiting to make up a missed run. It finds
+// firstCatchUpMachineOfNextJob helps iterate over the jobs that have machines waiting to make up a missed run. It finds
 // the next such job after the given one, in name order, and returns that job's first waiting machine.
-func (s *state) firstCatchUpMachineAfterJob(job string) (first machineAwaitingCatchUp, found bool) {
+func (s *state) firstCatchUpMachineOfNextJob(job string) (first machineAwaitingCatchUp, found bool) {
 	nextName := job + "\x00" // the lowest string that sorts after job
 	s.awaited.Ascend(machineAwaitingCatchUp{Job: nextName}, func(m machineAwaitingCatchUp) bool {
 		first = m

@@ -45,7 +45,7 @@ type browserConn struct {
 	subscriptions map[string]*jobOutputSubscription // by job name
 	isVersion31   bool                              // the browser subscribed like version 3.1 of the old UI
 
-	sentConfig  float64         // the configFingerprint of the last config message
+	sentConfig  float64         // the configAndMaintenanceFingerprint of the last config message
 	sentStatus  *statusSnapshot // the last status that was sent; nil makes the next update send the status again
 	statusStale bool            // the last update used a cached status that was older than the node's state
 }
@@ -161,7 +161,7 @@ func (c *browserConn) serve(ctx context.Context) error {
 		if err := c.sendUpdates(ctx); err != nil {
 			return err
 		}
-		if err := c.waitForWork(ctx, changed); err != nil {
+		if err := c.waitForUpdateOrRequest(ctx, changed); err != nil {
 			return err
 		}
 	}
@@ -209,7 +209,7 @@ func (c *browserConn) sendUpdates(ctx context.Context) error {
 }
 
 func (c *browserConn) sendConfigIfChanged(ctx context.Context, view summary.View) error {
-	fingerprint := c.configFingerprint(view)
+	fingerprint := c.configAndMaintenanceFingerprint(view)
 	if fingerprint == c.sentConfig {
 		return nil
 	}
@@ -224,9 +224,9 @@ func (c *browserConn) sendConfigIfChanged(ctx context.Context, view summary.View
 	return nil
 }
 
-// configFingerprint returns a number that changes when a new configuration becomes active, or when a maintenance window
-// begins or ends.
-func (c *browserConn) configFingerprint(view summary.View) float64 {
+// configAndMaintenanceFingerprint returns a number that changes when a new configuration becomes active, or when a
+// maintenance window begins or ends.
+func (c *browserConn) configAndMaintenanceFingerprint(view summary.View) float64 {
 	// The integer part identifies the configuration. It starts at 1, because 0 means that nothing was sent yet.
 	fingerprint := 1.0
 	if rev := view.Revision(); rev != nil {
@@ -248,9 +248,10 @@ func (c *browserConn) sendStatus(ctx context.Context, running orderedObject, las
 	return c.send(ctx, map[string]any{"type": "status", "running": running, "last_state": lastRuns})
 }
 
-// waitForWork blocks until the next update to the browser is due. If the browser sends a request in the meantime,
-// waitForWork handles it and returns immediately. The changed channel signals a change in the node's state.
-func (c *browserConn) waitForWork(ctx context.Context, changed <-chan struct{}) error {
+// waitForUpdateOrRequest blocks until the next update to the browser is due. If the browser sends a request in the
+// meantime, waitForUpdateOrRequest handles it and returns immediately. The changed channel signals a change in the
+// node's state.
+func (c *browserConn) waitForUpdateOrRequest(ctx context.Context, changed <-chan struct{}) error {
 	// To limit the rate of updates, changes are ignored until the pause is over.
 	pause := time.After(minUpdateInterval)
 	keepAlive := time.After(keepAliveInterval)

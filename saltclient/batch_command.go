@@ -57,23 +57,23 @@ func multiLaunchCommandTemplate(launches []*pendingLaunch) string {
 	)
 }
 
-// launchGroup holds launches that require the same grains or pillar, so that a machine checks its data once for all of
-// them.
-type launchGroup struct {
+// sameConditionLaunches holds launches that require the same grains or pillar, so that a machine checks its data once
+// for all of them.
+type sameConditionLaunches struct {
 	matchTerms        []string            // the condition, such as "G@os:Debian"; nil if there is none
 	launchesByMachine map[string][]string // each launch is written as "launchID:token"
 }
 
-func groupLaunchesByMatchTerms(launches []*pendingLaunch) []*launchGroup {
-	var groups []*launchGroup
+func groupLaunchesByMatchTerms(launches []*pendingLaunch) []*sameConditionLaunches {
+	var groups []*sameConditionLaunches
 	for _, launch := range launches {
 		payload := launch.publication.payload
-		i := slices.IndexFunc(groups, func(g *launchGroup) bool {
+		i := slices.IndexFunc(groups, func(g *sameConditionLaunches) bool {
 			return slices.Equal(g.matchTerms, payload.matchTerms)
 		})
 		if i < 0 {
 			i = len(groups)
-			groups = append(groups, &launchGroup{
+			groups = append(groups, &sameConditionLaunches{
 				matchTerms:        payload.matchTerms,
 				launchesByMachine: make(map[string][]string),
 			})
@@ -90,7 +90,7 @@ func groupLaunchesByMatchTerms(launches []*pendingLaunch) []*launchGroup {
 // writeTemplate writes the Jinja code that tells each machine what to run. Each machine renders the code to a list of
 // its own launches, such as "+ launchID:token ...". The list begins with "-" instead if the machine does not match
 // g.matchTerms. A machine with no launches gets an empty string.
-func (g *launchGroup) writeTemplate(template *strings.Builder) {
+func (g *sameConditionLaunches) writeTemplate(template *strings.Builder) {
 	// Look up the machine's ID in a table of all machines: {"web1": "launchID:token ...", ...}.
 	template.WriteString("{% set mine = {")
 	for _, id := range slices.Sorted(maps.Keys(g.launchesByMachine)) {

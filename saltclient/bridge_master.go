@@ -161,12 +161,13 @@ func (b *Bridge) Returns(
 ) ([]Return, error) {
 	jid := id.String()
 	missing := b.returns.takeMinionsDueForLookup(jid, minions, time.Now())
-	err := b.fetchReturns(ctx, jid, missing, outputLimit)
+	err := b.fetchReturnsIntoCache(ctx, jid, missing, outputLimit)
 	return b.returns.returnsForMinions(jid, minions), err
 }
 
-// fetchReturns copies the given minions' results of a Salt job from the master's job cache into the bridge's own cache.
-func (b *Bridge) fetchReturns(ctx context.Context, jid string, minions []string, outputLimit int) error {
+// fetchReturnsIntoCache copies the given minions' results of a Salt job from the master's job cache into the bridge's
+// own cache.
+func (b *Bridge) fetchReturnsIntoCache(ctx context.Context, jid string, minions []string, outputLimit int) error {
 	if len(minions) == 0 {
 		return nil
 	}

@@ -57,7 +57,7 @@ func (c *masterConnection) acquireCallQuota(
 	// served from files even if the master is down.
 	var failing <-chan struct{}
 	if broadcastSize > 0 {
-		failing = c.masterFailedChan()
+		failing = c.failoverSignal()
 		if err := c.publishLimiter.Wait(ctx); err != nil {
 			return err
 		}
@@ -84,9 +84,9 @@ func (c *masterConnection) acquireCallQuota(
 // errMasterFailed is returned when a master starts failing while a publish is waiting for its turn.
 var errMasterFailed = errors.New("the master started failing while the request was queued")
 
-// masterFailedChan returns a channel that is closed when the master starts failing, so that waiting callers can switch
+// failoverSignal returns a channel that is closed when the master starts failing, so that waiting callers can switch
 // to another master. It returns nil if the master is already failing, or if there is no other master.
-func (c *masterConnection) masterFailedChan() <-chan struct{} {
+func (c *masterConnection) failoverSignal() <-chan struct{} {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.isOnlyMaster || c.failureCount > 0 {

@@ -105,7 +105,7 @@ func TestPublishReportsRenamedMinion(t *testing.T) {
 		if renamed := publish(); renamed != nil { // no ping has been missed yet
 			t.Errorf("renamed before any missed ping = %v, want none", renamed)
 		}
-		m.history.recordPing([]string{"m1", "m3"}, nil)
+		m.history.recordMissedPings([]string{"m1", "m3"}, nil)
 		m.WrapperConnected(7, "m2")
 		if renamed := publish(); len(renamed) != 1 || renamed["m1"] == "" {
 			t.Errorf("renamed = %v, want only m1", renamed)

@@ -90,7 +90,7 @@ func (p *launchPayload) wrapperShellCommand(script string, args ...string) strin
 
 // shellQuote quotes word, if necessary, so that a command line parser reads it back unchanged.
 func shellQuote(word string) string {
-	if isPlainWord(word) {
+	if isSafeUnquoted(word) {
 		return word
 	}
 	return "'" + strings.ReplaceAll(word, "'", `'"'"'`) + "'"

@@ -13,15 +13,16 @@ import (
 // repeated through another master, that master becomes the machine's preferred master.
 
 const (
-	// maxTrackedLaunches is how many launches a launchHistory remembers.
+	// maxTrackedLaunches is how many launches a launchRoutingHistory remembers.
 	maxTrackedLaunches = 4096
-	// maxTrackedMachines limits how many machines a launchHistory remembers. A map that reaches this size is cleared.
+	// maxTrackedMachines limits how many machines a launchRoutingHistory remembers. A map that reaches this size is
+	// cleared.
 	maxTrackedMachines = 100_000
 )
 
-// launchHistory remembers which masters published recent launches, and which master reaches each machine. It also
-// remembers when machines last connected or missed a ping.
-type launchHistory struct {
+// launchRoutingHistory remembers which masters published recent launches, and which master reaches each machine. It
+// also remembers when machines last connected or missed a ping.
+type launchRoutingHistory struct {
 	mu               sync.Mutex // guards the fields below
 	launches         map[saltpeter.LaunchID]*launchRecord
 	order            []saltpeter.LaunchID // keys of launches, oldest first
@@ -37,8 +38,8 @@ type launchRecord struct {
 	retriedVia map[string]string    // machine → master that was tried after another one
 }
 
-func newLaunchHistory() launchHistory {
-	return launchHistory{
+func newLaunchHistory() launchRoutingHistory {
+	return launchRoutingHistory{
 		launches:         make(map[saltpeter.LaunchID]*launchRecord),
 		preferredMasters: make(map[string]string),
 		lastSeen:         make(map[string]time.Time),
@@ -48,7 +49,9 @@ func newLaunchHistory() launchHistory {
 
 // mastersAndBundleIDs returns the names of the masters that published a launch. It also returns the IDs of the bundles
 // that included the launch. A bundle is a Salt job that carries several launches.
-func (h *launchHistory) mastersAndBundleIDs(id saltpeter.LaunchID) (masters []string, bundles []saltpeter.LaunchID) {
+func (h *launchRoutingHistory) mastersAndBundleIDs(
+	id saltpeter.LaunchID,
+) (masters []string, bundles []saltpeter.LaunchID) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if record := h.launches[id]; record != nil {
@@ -58,7 +61,7 @@ func (h *launchHistory) mastersAndBundleIDs(id saltpeter.LaunchID) (masters []st
 }
 
 // recordPublish records that a Salt master sent a launch request to the given machines.
-func (h *launchHistory) recordPublish(id saltpeter.LaunchID, master string, machines []string) {
+func (h *launchRoutingHistory) recordPublish(id saltpeter.LaunchID, master string, machines []string) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	record := h.getOrAddLaunch(id)
@@ -79,7 +82,7 @@ func (h *launchHistory) recordPublish(id saltpeter.LaunchID, master string, mach
 }
 
 // recordLaunchInBundle records that a launch was published together with others, as one Salt job with the ID bundleID.
-func (h *launchHistory) recordLaunchInBundle(id, bundleID saltpeter.LaunchID) {
+func (h *launchRoutingHistory) recordLaunchInBundle(id, bundleID saltpeter.LaunchID) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	record := h.getOrAddLaunch(id)
@@ -87,7 +90,7 @@ func (h *launchHistory) recordLaunchInBundle(id, bundleID saltpeter.LaunchID) {
 }
 
 // getOrAddLaunch returns the launchRecord for id, and creates it if necessary. h.mu must be held.
-func (h *launchHistory) getOrAddLaunch(id saltpeter.LaunchID) *launchRecord {
+func (h *launchRoutingHistory) getOrAddLaunch(id saltpeter.LaunchID) *launchRecord {
 	if record := h.launches[id]; record != nil {
 		return record
 	}
@@ -103,7 +106,7 @@ func (h *launchHistory) getOrAddLaunch(id saltpeter.LaunchID) *launchRecord {
 }
 
 // recordWrapperConnected records that a launch's wrapper connected from the given machine.
-func (h *launchHistory) recordWrapperConnected(id saltpeter.LaunchID, machine string) {
+func (h *launchRoutingHistory) recordWrapperConnected(id saltpeter.LaunchID, machine string) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 
@@ -127,8 +130,8 @@ func (h *launchHistory) recordWrapperConnected(id saltpeter.LaunchID, machine st
 	delete(record.retriedVia, machine)
 }
 
-// recordPing records which of the pinged machines did not reply.
-func (h *launchHistory) recordPing(pinged, answered []string) {
+// recordMissedPings records which of the pinged machines did not reply.
+func (h *launchRoutingHistory) recordMissedPings(pinged, answered []string) {
 	up := stringSet(answered)
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -145,21 +148,21 @@ func (h *launchHistory) recordPing(pinged, answered []string) {
 }
 
 // missedPingSince reports whether the machine missed a ping after the cutoff time, and has not answered one since.
-func (h *launchHistory) missedPingSince(machine string, cutoff time.Time) bool {
+func (h *launchRoutingHistory) missedPingSince(machine string, cutoff time.Time) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.missedPing[machine].After(cutoff)
 }
 
 // wrapperSeenSince reports whether a wrapper connected from a machine after the cutoff time.
-func (h *launchHistory) wrapperSeenSince(machine string, cutoff time.Time) bool {
+func (h *launchRoutingHistory) wrapperSeenSince(machine string, cutoff time.Time) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.lastSeen[machine].After(cutoff)
 }
 
 // preferredMaster returns the name of the given machine's Salt master, or "" if the master is unknown.
-func (h *launchHistory) preferredMaster(machine string) string {
+func (h *launchRoutingHistory) preferredMaster(machine string) string {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.preferredMasters[machine]

@@ -58,15 +58,15 @@ func (p *launchPayload) validateSharedFields() error {
 }
 
 func validateNoSpecialChars(name, text string) error {
-	if !isPlainWord(text) {
+	if !isSafeUnquoted(text) {
 		return fmt.Errorf("%w: %s %q is malformed", errInvalidLaunch, name, text)
 	}
 	return nil
 }
 
-// isPlainWord reports whether text can be put into a Jinja template or a command line without quoting. The empty string
-// can't.
-func isPlainWord(text string) bool {
+// isSafeUnquoted reports whether text can be put into a Jinja template or a command line without quoting. The empty
+// string can't.
+func isSafeUnquoted(text string) bool {
 	for _, r := range text {
 		if !isJinjaAndShellSafeRune(r) {
 			return false

@@ -68,7 +68,7 @@ type Masters struct {
 	mu          sync.Mutex // guards connections
 	connections map[string]*masterConnection
 
-	history    launchHistory
+	history    launchRoutingHistory
 	matchGroup singleflight.Group // deduplicates concurrent matches of one expression
 }
 

@@ -47,7 +47,7 @@ func (m *Masters) pingAndRecordMissedReplies(
 ) ([]string, error) {
 	up, err := m.ping(ctx, machines, opts)
 	if err == nil {
-		m.history.recordPing(machines, up)
+		m.history.recordMissedPings(machines, up)
 	}
 	return up, err
 }

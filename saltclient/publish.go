@@ -56,7 +56,7 @@ func (m *Masters) publishToAllMachines(
 		return m.checkRenamedMinions(launch.Machines)
 	}
 	if job.TargetType == "list" && ctx.Err() == nil {
-		return m.checkMissingKeys(ctx, unreached)
+		return m.checkKeysAccepted(ctx, unreached)
 	}
 	return nil
 }

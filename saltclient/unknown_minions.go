@@ -48,9 +48,9 @@ func (m *Masters) checkRenamedMinions(machines []string) error {
 	return renamed
 }
 
-// checkMissingKeys returns an unknownMinionsError that lists the machines whose keys no master has accepted. It returns
-// nil if there are no such machines, or if any master fails to answer.
-func (m *Masters) checkMissingKeys(ctx context.Context, machines []string) error {
+// checkKeysAccepted returns an unknownMinionsError that lists the machines whose keys no master has accepted. It
+// returns nil if there are no such machines, or if any master fails to answer.
+func (m *Masters) checkKeysAccepted(ctx context.Context, machines []string) error {
 	matches, masterErrs, err := m.MatchMinions(ctx, TargetExpression{Type: "list", Text: machines})
 	if err != nil || len(masterErrs) > 0 {
 		return nil //nolint:nilerr // a master that did not respond may have the keys

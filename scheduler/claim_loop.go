@@ -185,7 +185,7 @@ func (c *tickClaimLoop) prefetchUpcomingTicks(now time.Time) {
 	}
 	c.lastPrefetchSecond = nowUnix
 	horizonUnix := nowUnix + int64(prefetchLeadTime/time.Second)
-	c.leader.prefetcher.upcoming.add(c.planner.upcomingTicks(nowUnix, horizonUnix))
+	c.leader.prefetcher.upcoming.add(c.planner.takeTicksToPrefetch(nowUnix, horizonUnix))
 }
 
 // startDuePlannedRuns proposes runs for the planned starts that are due, and reports whether there were any. A

@@ -52,7 +52,7 @@ func (t *silenceTracker) recordPublishAttempt(
 		target.reachedAt = now
 		reachedAny = true
 		// The delay before a ping starts now, so the time of the target's next check must be computed again.
-		t.checkSoonLocked(target, now)
+		t.scheduleImmediateCheckLocked(target, now)
 	}
 	return reachedAny
 }

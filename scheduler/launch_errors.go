@@ -98,5 +98,5 @@ func (t *silenceTracker) failTargetLocked(
 	}
 	target.failReason = reason
 	target.failState = outcome
-	t.checkSoonLocked(target, now)
+	t.scheduleImmediateCheckLocked(target, now)
 }

@@ -158,7 +158,7 @@ func (p *targetPrefetcher) confirmMatchOnMinions(
 	stale := entry != nil && time.Since(entry.confirmedAt) > grainsConfirmationInterval
 	p.mu.Unlock()
 	if stale && len(matched) > 0 {
-		p.refreshConfirmations(ctx, prestarter, entry, job, matched)
+		p.refreshMatchConfirmations(ctx, prestarter, entry, job, matched)
 	}
 
 	isConfirmed := p.machinesWithConfirmedMatch(job)
@@ -170,9 +170,9 @@ func (p *targetPrefetcher) confirmMatchOnMinions(
 	return result
 }
 
-// refreshConfirmations asks the machines whether they match the job's target expression, and stores their answers in
-// entry.
-func (p *targetPrefetcher) refreshConfirmations(
+// refreshMatchConfirmations asks the machines whether they match the job's target expression, and stores their answers
+// in entry.
+func (p *targetPrefetcher) refreshMatchConfirmations(
 	ctx context.Context, prestarter Prestarter, entry *targetMatchCacheEntry,
 	job *saltpeter.Job, matched []saltpeter.ResolvedMachine,
 ) {

@@ -214,10 +214,10 @@ func (p *tickPlanner) nextDueTick() (tick int64, job string, ok bool) {
 	return j.nextTick, j.name, true
 }
 
-// upcomingTicks finds the jobs that are due by horizonUnix, and returns the next scheduled time of each. The caller
-// uses the list to prepare for those runs. Once a job has been returned, it is left out for the next
+// takeTicksToPrefetch finds the jobs that are due by horizonUnix, and returns the next scheduled time of each. The
+// caller uses the list to prepare for those runs. Once a job has been returned, it is left out for the next
 // prefetchIntervalSeconds.
-func (p *tickPlanner) upcomingTicks(nowUnix, horizonUnix int64) (ticks []*upcomingTick) {
+func (p *tickPlanner) takeTicksToPrefetch(nowUnix, horizonUnix int64) (ticks []*upcomingTick) {
 	// Walk the heap as a tree. A job's children are never due before it, so the walk stops at jobs beyond the horizon.
 	var visit func(i int)
 	visit = func(i int) {
@@ -250,7 +250,7 @@ type jobScheduleState struct {
 	misfireGrace time.Duration // missed ticks are still run up to this age
 	mark         int64         // high-water mark; all ticks up to and including it are decided
 	nextTick     int64         // first tick after mark; valid only while the job is in the heap
-	lastPrefetch int64         // Unix second in which upcomingTicks last returned the job
+	lastPrefetch int64         // Unix second in which takeTicksToPrefetch last returned the job
 	rank         int           // breaks ties between jobs that are due in the same second
 	generation   uint64        // value of tickPlanner.generation when the job was last seen
 	heapIndex    int

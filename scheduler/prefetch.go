@@ -80,19 +80,19 @@ func (p *targetPrefetcher) run(ctx context.Context) {
 	})
 }
 
-// prefetchTask is the preparation for a group of jobs that are due soon and have the same target expression.
-type prefetchTask struct {
+// targetPrefetchTask is the preparation for a group of jobs that are due soon and have the same target expression.
+type targetPrefetchTask struct {
 	due  time.Time                 // when the first of the jobs is due
 	jobs map[string]*saltpeter.Job // one job per wrapper path; "" for jobs without standby wrappers
 }
 
 // groupByTargetExpression groups the jobs that are due soon into one task per target expression. It omits jobs that
 // would not benefit from prefetching.
-func (p *targetPrefetcher) groupByTargetExpression(due []*upcomingTick) map[string]*prefetchTask {
+func (p *targetPrefetcher) groupByTargetExpression(due []*upcomingTick) map[string]*targetPrefetchTask {
 	view := p.leader.state.View()
 	settings := view.Settings()
 	launcher := p.leader.launcherFor(settings)
-	tasks := make(map[string]*prefetchTask)
+	tasks := make(map[string]*targetPrefetchTask)
 	for _, upcoming := range due {
 		job, ok := view.Definition(upcoming.digest)
 		dueAt := time.Unix(upcoming.tick, 0)
@@ -113,7 +113,7 @@ func (p *targetPrefetcher) groupByTargetExpression(due []*upcomingTick) map[stri
 		key := targetExpressionCacheKey(job)
 		task := tasks[key]
 		if task == nil {
-			task = &prefetchTask{due: dueAt, jobs: make(map[string]*saltpeter.Job)}
+			task = &targetPrefetchTask{due: dueAt, jobs: make(map[string]*saltpeter.Job)}
 			tasks[key] = task
 		}
 		if dueAt.Before(task.due) {
@@ -130,7 +130,7 @@ func (p *targetPrefetcher) groupByTargetExpression(due []*upcomingTick) map[stri
 
 // runTask prepares for the task's jobs before they are due. It finds the jobs' machines, and starts wrappers on those
 // machines in advance.
-func (p *targetPrefetcher) runTask(ctx context.Context, key string, task *prefetchTask) {
+func (p *targetPrefetcher) runTask(ctx context.Context, key string, task *targetPrefetchTask) {
 	select {
 	case p.semaphore <- struct{}{}:
 		defer func() { <-p.semaphore }()

@@ -123,7 +123,7 @@ func (p *launchPublisher) publishWithRetry(ctx context.Context, part *saltpeter.
 			leader.log.Log(ctx, failureLogLevel(attempt), "failed to publish launch",
 				"run", launch.RunID, "launch", launch.ID.String(), "err", err)
 			// Try the standby wrappers again. More of them may be eligible once Salt is known to be failing (see
-			// keepConfirmedMachines).
+			// filterByConfirmedMatch).
 			p.sendToStandbyWrappers(ctx, launch)
 			sleep.For(ctx, retryDelay(attempt, launch.Run))
 		}

@@ -288,8 +288,8 @@ func (t *silenceTracker) popTargetsDueForCheck(now time.Duration) []*watchedTarg
 	}
 }
 
-// checkSoonLocked makes the target due for a check now. The caller must hold t.mu.
-func (t *silenceTracker) checkSoonLocked(target *watchedTarget, now time.Duration) {
+// scheduleImmediateCheckLocked makes the target due for a check now. The caller must hold t.mu.
+func (t *silenceTracker) scheduleImmediateCheckLocked(target *watchedTarget, now time.Duration) {
 	if target.heapIndex == notInHeap {
 		return // the target is being checked right now, or is no longer watched
 	}

@@ -78,7 +78,7 @@ func (p *launchPublisher) sendToStandbyWrappers(
 	eligible := launch
 	var restTargets []uint32
 	if prestarter.Judged(p.job) {
-		eligible, restTargets = p.keepConfirmedMachines(view, run, launch)
+		eligible, restTargets = p.filterByConfirmedMatch(view, run, launch)
 	}
 	if len(eligible.Targets) == 0 {
 		return nil, launch
@@ -98,9 +98,9 @@ func (p *launchPublisher) sendToStandbyWrappers(
 	return splitLaunch(launch, restTargets)
 }
 
-// keepConfirmedMachines returns a copy of the launch with only the machines that are known to match the job, based on
+// filterByConfirmedMatch returns a copy of the launch with only the machines that are known to match the job, based on
 // their own Salt grains or pillar data. It also returns the target indexes of all the other machines.
-func (p *launchPublisher) keepConfirmedMachines(
+func (p *launchPublisher) filterByConfirmedMatch(
 	view View, run *saltpeter.Run, launch *saltpeter.Launch,
 ) (kept *saltpeter.Launch, otherTargets []uint32) {
 	prefetcher := p.controller.leader.prefetcher

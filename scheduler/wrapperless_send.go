@@ -108,12 +108,12 @@ func (w *wrapperlessLaunch) batchIndexInRun() int {
 
 // launchForUnreachedTargets returns a copy of the launch with only the targets that should still receive the command.
 func (w *wrapperlessLaunch) launchForUnreachedTargets() *saltpeter.Launch {
-	return w.filterUnreachedTargets(func(t saltpeter.Target) bool { return !t.Killing })
+	return w.narrowLaunchToUnreached(func(t saltpeter.Target) bool { return !t.Killing })
 }
 
-// filterUnreachedTargets returns a copy of the launch with fewer targets. A target stays if it is unfinished, it has
+// narrowLaunchToUnreached returns a copy of the launch with fewer targets. A target stays if it is unfinished, it has
 // not received the command, and keep(target) is true.
-func (w *wrapperlessLaunch) filterUnreachedTargets(keep func(saltpeter.Target) bool) *saltpeter.Launch {
+func (w *wrapperlessLaunch) narrowLaunchToUnreached(keep func(saltpeter.Target) bool) *saltpeter.Launch {
 	unfinished := w.unfinishedTargets()
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -137,7 +137,7 @@ func (w *wrapperlessLaunch) markTargetsNotStarted(
 // markKilledTargetsNotStarted records a "not started" outcome for each target that was killed before the command
 // reached its machine.
 func (w *wrapperlessLaunch) markKilledTargetsNotStarted(ctx context.Context) {
-	killed := w.filterUnreachedTargets(func(t saltpeter.Target) bool { return t.Killing })
+	killed := w.narrowLaunchToUnreached(func(t saltpeter.Target) bool { return t.Killing })
 	update := saltpeter.Update{Cause: saltpeter.EndKill, Text: "killed before it was started"}
 	w.markTargetsNotStarted(ctx, killed, update)
 }

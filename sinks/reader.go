@@ -156,7 +156,7 @@ func (r *Reader) Run(ctx context.Context) error {
 		}
 
 		// Do background work before the cursor advances, because the destination may have postponed some events.
-		round.workDelay, round.workResolved = r.doBackgroundWork(ctx, round.delivered)
+		round.workDelay, round.workResolved = r.doPendingDestinationWork(ctx, round.delivered)
 		round.advanced = next > r.cursor.Next
 		r.cursor.Next = next
 
@@ -210,12 +210,12 @@ func (r *Reader) finishCoalescingRound(ctx context.Context, round readerRound) {
 	}
 }
 
-// doBackgroundWork lets the destination do its pending work, such as retries, and updates the delivery problem that
-// operators see. delivered says whether the destination has just received events.
+// doPendingDestinationWork lets the destination do its pending work, such as retries, and updates the delivery problem
+// that operators see. delivered says whether the destination has just received events.
 //
 // It returns the delay until more work is due, and whether the destination has just cleared its backlog or recovered
 // from a problem.
-func (r *Reader) doBackgroundWork(ctx context.Context, delivered bool) (delay time.Duration, resolved bool) {
+func (r *Reader) doPendingDestinationWork(ctx context.Context, delivered bool) (delay time.Duration, resolved bool) {
 	var status WorkStatus
 	if worker, ok := r.Place.(BackgroundWorker); ok {
 		status = worker.Keep(ctx, r.newReporter(ctx))

@@ -36,7 +36,7 @@ func (u *UI) formHandler(need server.Need, action formAction, errorPage ...pageB
 		redirectURL, err := action(r.Context(), pageReq, r)
 		if err != nil {
 			// The page's script needs no error page. It shows the error in the form that is already open.
-			if len(errorPage) > 0 && !isScriptRequest(r) {
+			if len(errorPage) > 0 && !isJavaScriptRequest(r) {
 				return u.renderRejectedForm(w, r, pageReq, errorPage[0], err)
 			}
 			return err

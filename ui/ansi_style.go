@@ -186,7 +186,7 @@ func (s *textStyle) applySGR(codes []int) {
 func parseExtendedColor(codes []int) (color, consumed int) {
 	switch {
 	case len(codes) >= 2 && codes[0] == modePalette:
-		return nearestToPaletteColor(codes[1]), 2
+		return basicColorForPaletteIndex(codes[1]), 2
 	case len(codes) >= 4 && codes[0] == modeRGB:
 		return nearestColor(codes[1], codes[2], codes[3]), 4
 	default:
@@ -194,8 +194,8 @@ func parseExtendedColor(codes []int) (color, consumed int) {
 	}
 }
 
-// nearestToPaletteColor returns the basic color that is nearest to an entry of the 256-color palette.
-func nearestToPaletteColor(index int) int {
+// basicColorForPaletteIndex returns the basic color that is nearest to an entry of the 256-color palette.
+func basicColorForPaletteIndex(index int) int {
 	// The palette has the 16 basic colors, then a cube of 6×6×6 colors, and then 24 shades of gray.
 	const (
 		firstInCube = 16

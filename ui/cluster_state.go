@@ -38,16 +38,16 @@ func (p *page) DownNodesText() string {
 	return joinNames(names, len(names), maxNames) + " are down"
 }
 
-// encodeClusterState combines the leader's name, the nodes that are down and the number of configuration errors into
-// one string. An open page refreshes when this string changes.
-func encodeClusterState(leader string, members []api.Member, configErrors int) string {
+// clusterStateFingerprint combines the leader's name, the nodes that are down and the number of configuration errors
+// into one string. An open page refreshes when this string changes.
+func clusterStateFingerprint(leader string, members []api.Member, configErrors int) string {
 	return url.Values{"leader": {leader}, "down": downNodes(members), "errors": {strconv.Itoa(configErrors)}}.Encode()
 }
 
 // clusterStateLifetime is how long a clusterStateCache keeps its value.
 const clusterStateLifetime = 250 * time.Millisecond
 
-// clusterStateCache caches the result of encodeClusterState, so that the node computes it once for all connected
+// clusterStateCache caches the result of clusterStateFingerprint, so that the node computes it once for all connected
 // browsers.
 type clusterStateCache struct {
 	mu     sync.Mutex
@@ -61,7 +61,7 @@ func (c *clusterStateCache) get(ctx context.Context, pageReq *server.PageRequest
 	defer c.mu.Unlock()
 	if time.Since(c.readAt) >= clusterStateLifetime {
 		status := pageReq.NodeStatus(ctx)
-		c.state = encodeClusterState(status.Leader, status.Members, status.CountConfigErrors())
+		c.state = clusterStateFingerprint(status.Leader, status.Members, status.CountConfigErrors())
 		c.readAt = time.Now()
 	}
 	return c.state

@@ -32,7 +32,7 @@ func (u *UI) requirePermission(
 func (u *UI) sendError(w http.ResponseWriter, r *http.Request, err error) {
 	problem := api.NewProblem(err)
 	problem.RequestID = w.Header().Get("X-Request-Id")
-	isNavigation := r.Method == http.MethodGet && !isScriptRequest(r)
+	isNavigation := r.Method == http.MethodGet && !isJavaScriptRequest(r)
 	if problem.Code == saltpeter.CodeUnauthenticated && isNavigation {
 		http.Redirect(w, r, buildURL("/ui/login", "back", r.URL.RequestURI()), http.StatusSeeOther)
 		return

@@ -49,7 +49,7 @@ func buildQuickSearchPage(ctx context.Context, p *page) (string, any, error) {
 	p.Title = "Go to"
 
 	// Requested actions come first, as for "kill backup". Then come pages.
-	hits, err := p.searchHitsForVerb(ctx, query)
+	hits, err := p.searchHitsForActionQuery(ctx, query)
 	if err != nil {
 		return "", nil, err
 	}
@@ -187,7 +187,7 @@ func (p *page) searchHitsForPattern(ctx context.Context, pattern string) (hits [
 	if !saltpeter.IsPattern(pattern) {
 		return nil
 	}
-	if n := countMatches(pattern, p.state.MachineNames(ctx)); n > 0 {
+	if n := countWildcardMatches(pattern, p.state.MachineNames(ctx)); n > 0 {
 		hits = append(hits, quickSearchHit{
 			Kind:   "search",
 			Text:   "Runs on " + pattern,
@@ -195,7 +195,7 @@ func (p *page) searchHitsForPattern(ctx context.Context, pattern string) (hits [
 			URL:    buildURL("/ui/runs", "machine", pattern),
 		})
 	}
-	if n := countMatches(pattern, p.state.JobNames()); n > 0 {
+	if n := countWildcardMatches(pattern, p.state.JobNames()); n > 0 {
 		hits = append(hits, quickSearchHit{
 			Kind:   "search",
 			Text:   "Runs of " + pattern,
@@ -206,9 +206,9 @@ func (p *page) searchHitsForPattern(ctx context.Context, pattern string) (hits [
 	return hits
 }
 
-// countMatches returns how many names match a wildcard pattern such as "db-*". It returns 0 if pattern has no
+// countWildcardMatches returns how many names match a wildcard pattern such as "db-*". It returns 0 if pattern has no
 // wildcards.
-func countMatches(pattern string, names []string) (n int) {
+func countWildcardMatches(pattern string, names []string) (n int) {
 	if !saltpeter.IsPattern(pattern) {
 		return 0
 	}

@@ -18,9 +18,9 @@ var actionVerbs = []string{"start", "pause", "resume", "kill", "stop", "maintena
 // anyVerb makes searchHitsForActions offer every kind of action.
 const anyVerb = ""
 
-// searchHitsForVerb returns the actions that a query such as "kill backup" asks for. It returns nil if the query
+// searchHitsForActionQuery returns the actions that a query such as "kill backup" asks for. It returns nil if the query
 // doesn't start with one of the actionVerbs.
-func (p *page) searchHitsForVerb(ctx context.Context, query string) ([]quickSearchHit, error) {
+func (p *page) searchHitsForActionQuery(ctx context.Context, query string) ([]quickSearchHit, error) {
 	verb, name, _ := strings.Cut(query, " ")
 	verb = strings.ToLower(verb)
 	name = strings.TrimSpace(name)
@@ -101,7 +101,7 @@ func (p *page) searchHitsForMaintenance(ctx context.Context, text string) (hits 
 	// A pattern may affect the jobs of any group.
 	if saltpeter.IsPattern(text) && p.hasPermissionOnAllGroups("maintenance") {
 		addIfMatching := func(scope string, names []string) {
-			if n := countMatches(text, names); n > 0 {
+			if n := countWildcardMatches(text, names); n > 0 {
 				add(scope, formatCount(n, scope, scope+"s"))
 			}
 		}

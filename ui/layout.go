@@ -63,11 +63,12 @@ func (p *page) Notice() *noticeBanner {
 	}
 }
 
-// nodeLink is a link to the current page on another node. The page shows these links if its own node stops responding.
-type nodeLink struct{ Name, URL string }
+// fallbackNodeLink is a link to the current page on another node. The page shows these links if its own node stops
+// responding.
+type fallbackNodeLink struct{ Name, URL string }
 
 // linksToOtherNodes returns a link to the requested page on each of the other cluster members.
-func linksToOtherNodes(r *http.Request, frame *api.Frame) (links []nodeLink) {
+func linksToOtherNodes(r *http.Request, frame *api.Frame) (links []fallbackNodeLink) {
 	// Members don't report their API port, so assume that they use the same port as this node.
 	local, ok := r.Context().Value(http.LocalAddrContextKey).(*net.TCPAddr)
 	if !ok {
@@ -86,7 +87,7 @@ func linksToOtherNodes(r *http.Request, frame *api.Frame) (links []nodeLink) {
 		host := hosts[m.Name]
 		if host != "" && host != hosts[frame.Node] {
 			pageURL.Host = net.JoinHostPort(host, strconv.Itoa(local.Port))
-			links = append(links, nodeLink{m.Name, pageURL.String()})
+			links = append(links, fallbackNodeLink{m.Name, pageURL.String()})
 		}
 	}
 	return links
@@ -98,11 +99,11 @@ type htmlDocumentData struct {
 	Title        string
 	ETag         string // ETag of the page's content
 	Index        uint64 // Raft index of the state that the content shows
-	ClusterState string // see encodeClusterState
+	ClusterState string // see clusterStateFingerprint
 	AssetVersion string // used in the URLs of static files
 	Who          api.Who
 	Frame        api.Frame
-	OtherNodes   []nodeLink
+	OtherNodes   []fallbackNodeLink
 }
 
 // viewPlaceholder marks where a page's content is inserted into the outer HTML document.

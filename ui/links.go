@@ -37,7 +37,7 @@ func splitLinks(text string) (segments []textOrLink) {
 		if isLabeledOrInCell {
 			link, _, _ = strings.Cut(link, "|")
 		}
-		link = trimLinkEnd(link)
+		link = trimTrailingPunctuation(link)
 		offset = start + len(link)
 		if !isWebLink(link) {
 			continue
@@ -55,9 +55,9 @@ func splitLinks(text string) (segments []textOrLink) {
 	return segments
 }
 
-// trimLinkEnd removes the punctuation that belongs to the sentence around a link. For example, "https://example.com)."
-// becomes "https://example.com".
-func trimLinkEnd(link string) string {
+// trimTrailingPunctuation removes the punctuation that belongs to the sentence around a link. For example,
+// "https://example.com)." becomes "https://example.com".
+func trimTrailingPunctuation(link string) string {
 	// Cut at the first closing bracket that has no opening bracket in the link.
 	depth := 0
 	for i, c := range link {

@@ -38,11 +38,11 @@ const (
 	maxFollowedOutputs = 32
 )
 
-// stateUpdate is the payload of the server-sent event "news". The browser refreshes a page if these values show that it
-// is out of date.
-type stateUpdate struct {
+// stateVersionEvent is the payload of the server-sent event "news". The browser refreshes a page if these values show
+// that it is out of date.
+type stateVersionEvent struct {
 	Index   uint64 `json:"index"`   // the node's Raft index
-	Cluster string `json:"cluster"` // see encodeClusterState
+	Cluster string `json:"cluster"` // see clusterStateFingerprint
 }
 
 // outputChunk is the payload of the server-sent event "piece". It holds the next part of a machine's output as HTML.
@@ -72,7 +72,7 @@ type liveStream struct {
 	w            http.ResponseWriter
 	rc           *http.ResponseController
 	outputs      []*streamedMachineOutput
-	lastUpdate   stateUpdate
+	lastUpdate   stateVersionEvent
 	lastUpdateAt time.Time
 	lastSentAt   time.Time
 	buf          bytes.Buffer
@@ -148,7 +148,7 @@ func (s *liveStream) openOutputs(r *http.Request) error {
 
 // bufferPendingEvents appends all pending events to s.buf. It returns false if a machine's output can't be read.
 func (s *liveStream) bufferPendingEvents(ctx context.Context) bool {
-	update := stateUpdate{Index: s.pageReq.RaftIndex(), Cluster: s.cluster.get(ctx, s.pageReq)}
+	update := stateVersionEvent{Index: s.pageReq.RaftIndex(), Cluster: s.cluster.get(ctx, s.pageReq)}
 	if update != s.lastUpdate && time.Since(s.lastUpdateAt) >= minUpdateInterval {
 		s.lastUpdate = update
 		s.lastUpdateAt = time.Now()

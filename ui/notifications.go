@@ -19,7 +19,7 @@ type notificationsData struct {
 
 func buildNotificationsPage(ctx context.Context, p *page) (string, any, error) {
 	data := &notificationsData{Notifications: p.state.Notifications()}
-	data.OutputJobs = p.outputJobsByChannel()
+	data.OutputJobs = p.jobsSendingOutputByChannel()
 
 	// Keep only the selected group's notifications, and those about the cluster, which have no job.
 	if p.Group != "" {
@@ -73,9 +73,9 @@ func notificationsHeadline(channels []api.Channel) string {
 	}
 }
 
-// outputJobsByChannel maps each notification channel to the names of the jobs that send their output to it. If the page
-// is filtered by a job group, only that group's jobs are included.
-func (p *page) outputJobsByChannel() map[string][]string {
+// jobsSendingOutputByChannel maps each notification channel to the names of the jobs that send their output to it. If
+// the page is filtered by a job group, only that group's jobs are included.
+func (p *page) jobsSendingOutputByChannel() map[string][]string {
 	jobs := make(map[string][]string)
 	p.state.View.Jobs("", func(j saltpeter.JobStatus) bool {
 		if p.Group != "" && j.Job.Group != p.Group {

@@ -78,7 +78,7 @@ func (r *runData) groupByOutcome() {
 // outcomeKind returns the kind of outcome of a machine in the given state, such as outcomeFailed.
 func (r *runData) outcomeKind(state string) int {
 	switch {
-	case r.isIgnored(state):
+	case r.isIgnoredUnreachable(state):
 		return outcomeIgnored
 	case state == "not-started":
 		return outcomeNotStarted
@@ -103,7 +103,7 @@ func (r *runData) countOutcomes() {
 	r.Ignored = counts["ignored"]
 	for state, n := range counts {
 		isSum := state == "total" || state == "counted" // these keys are not states
-		if isSum || r.isIgnored(state) {
+		if isSum || r.isIgnoredUnreachable(state) {
 			continue
 		}
 		switch {
@@ -117,8 +117,8 @@ func (r *runData) countOutcomes() {
 	}
 }
 
-// isIgnored reports whether the run ignores machines in the given state instead of counting them as failed. Only the
-// state "unreachable" can be ignored.
-func (r *runData) isIgnored(state string) bool {
+// isIgnoredUnreachable reports whether the run ignores machines in the given state instead of counting them as failed.
+// Only the state "unreachable" can be ignored.
+func (r *runData) isIgnoredUnreachable(state string) bool {
 	return state == "unreachable" && r.Detail.Run.Counts["ignored"] > 0
 }

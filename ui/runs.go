@@ -175,7 +175,7 @@ func (r *runListData) fillHeadlineAndLinks(ctx context.Context, p *page, search 
 
 	if nextCursor := p.pageReq.SearchCursor(r.End); nextCursor != "" {
 		isBlank := isEmpty && notes == nil && !r.hasMissingOutput() && r.End.Unreadable == 0
-		r.linkToOlderRuns(nextCursor, isBlank)
+		r.setContinuationURLs(nextCursor, isBlank)
 	}
 
 	endsBeforeHistory := search.UntilMillis != 0 && search.UntilMillis <= int64(r.HistoryFrom)
@@ -191,9 +191,9 @@ func (r *runListData) fillHeadlineAndLinks(ctx context.Context, p *page, search 
 	}
 }
 
-// linkToOlderRuns sets the URLs that let the user continue an unfinished search. Pass true for isBlank if the current
-// page has nothing to show.
-func (r *runListData) linkToOlderRuns(nextCursor string, isBlank bool) {
+// setContinuationURLs sets the URLs that let the user continue an unfinished search. Pass true for isBlank if the
+// current page has nothing to show.
+func (r *runListData) setContinuationURLs(nextCursor string, isBlank bool) {
 	r.OlderURL = r.URLWith("cursor", nextCursor, "long", r.Get("long"))
 	isLongSearch := r.HasAny("long")
 	switch {

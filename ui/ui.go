@@ -25,7 +25,7 @@ type UI struct {
 	apiServer *server.Server
 	origin    server.Origin
 	log       *slog.Logger
-	snapshots snapshotCache
+	snapshots stateSnapshotCache
 	cluster   clusterStateCache
 }
 

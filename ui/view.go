@@ -43,7 +43,7 @@ func (u *UI) cachedPageHandler(build pageBuilder) http.Handler {
 		if err != nil {
 			return err
 		}
-		return u.sendView(w, r, p, v)
+		return u.sendFragmentOrFullPage(w, r, p, v)
 	}
 	return u.requirePermission(server.NeedRead, handle)
 }
@@ -90,23 +90,23 @@ func (u *UI) uncachedPageHandler(build pageBuilder) http.Handler {
 		if err != nil {
 			return err
 		}
-		return u.sendView(w, r, p, v)
+		return u.sendFragmentOrFullPage(w, r, p, v)
 	}
 	return u.requirePermission(server.NeedRead, handle)
 }
 
-// sendView sends v to the browser as a complete HTML document. If the request came from the script of an open page, it
-// sends only the HTML fragment.
-func (u *UI) sendView(w http.ResponseWriter, r *http.Request, p *page, v *renderedView) error {
-	if isScriptRequest(r) {
+// sendFragmentOrFullPage sends v to the browser as a complete HTML document. If the request came from the script of an
+// open page, it sends only the HTML fragment.
+func (u *UI) sendFragmentOrFullPage(w http.ResponseWriter, r *http.Request, p *page, v *renderedView) error {
+	if isJavaScriptRequest(r) {
 		u.sendPageFragment(w, r, v)
 		return nil
 	}
 	return u.sendFullPage(w, r, p, v)
 }
 
-// isScriptRequest reports whether r comes from the JavaScript of an open page, which sets the X-View header.
-func isScriptRequest(r *http.Request) bool { return r.Header.Get("X-View") != "" }
+// isJavaScriptRequest reports whether r comes from the JavaScript of an open page, which sets the X-View header.
+func isJavaScriptRequest(r *http.Request) bool { return r.Header.Get("X-View") != "" }
 
 // sendPageFragment sends v without an HTML document around it, for a script that refreshes an open page. The headers
 // carry the values that the script needs besides the HTML, such as the title.
@@ -114,7 +114,7 @@ func (u *UI) sendPageFragment(w http.ResponseWriter, r *http.Request, v *rendere
 	h := w.Header()
 	h.Set("Etag", v.etag)
 	h.Set("X-Index", strconv.FormatUint(v.index, 10))
-	h.Set("X-Cluster", encodeClusterState(v.frame.Leader, v.frame.Members, v.frame.ConfigProblems))
+	h.Set("X-Cluster", clusterStateFingerprint(v.frame.Leader, v.frame.Members, v.frame.ConfigProblems))
 	h.Set("X-Node", url.PathEscape(v.frame.Node))
 	h.Set("X-Title", url.PathEscape(v.title+" · Saltpeter"))
 	h.Set("Vary", "Accept-Encoding, Cookie, X-View")
@@ -136,7 +136,7 @@ func (u *UI) sendFullPage(w http.ResponseWriter, r *http.Request, p *page, v *re
 		Title:        v.title,
 		ETag:         v.etag,
 		Index:        v.index,
-		ClusterState: encodeClusterState(v.frame.Leader, v.frame.Members, v.frame.ConfigProblems),
+		ClusterState: clusterStateFingerprint(v.frame.Leader, v.frame.Members, v.frame.ConfigProblems),
 		AssetVersion: assetVersion,
 		Who:          p.pageReq.Caller(),
 		Frame:        v.frame,

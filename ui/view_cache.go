@@ -28,8 +28,8 @@ const (
 // maxCachedViews limits the number of rendered pages that a node caches.
 const maxCachedViews = 500
 
-// snapshotCache holds the newest snapshot of the cluster state, which page requests share.
-type snapshotCache struct {
+// stateSnapshotCache holds the newest snapshot of the cluster state, which page requests share.
+type stateSnapshotCache struct {
 	mu      sync.Mutex
 	current *stateSnapshot
 }
@@ -47,7 +47,7 @@ type stateSnapshot struct {
 
 // get returns a snapshot of the cluster state whose Raft index is at least minIndex. It calls readState if the cached
 // snapshot is missing or expired.
-func (c *snapshotCache) get(
+func (c *stateSnapshotCache) get(
 	ctx context.Context, minIndex uint64, readState func(context.Context) (*summary.Summarizer, error),
 ) (*stateSnapshot, error) {
 	for {
@@ -78,7 +78,7 @@ func (c *snapshotCache) get(
 
 // evict removes snap from the cache, unless a newer snapshot has replaced it. This lets the garbage collector free the
 // outdated state that snap refers to.
-func (c *snapshotCache) evict(snap *stateSnapshot) {
+func (c *stateSnapshotCache) evict(snap *stateSnapshot) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.current == snap {

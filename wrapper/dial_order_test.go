@@ -15,7 +15,7 @@ func TestDialOrderPutsPreferredURLFirst(t *testing.T) {
 		t.Fatal(err)
 	}
 	opts := &Options{}
-	opts.URLs, opts.First = dedupURLs(given)
+	opts.URLs, opts.First = uniqueAndPreferredURLs(given)
 	wantURLs := append([]string{preferred}, nodes...)
 	if !slices.Equal(opts.URLs, wantURLs) || !slices.Equal(opts.First, []string{preferred}) {
 		t.Fatalf("options = %+v, want deduplicated URLs with the repeated one preferred", opts)

@@ -96,5 +96,5 @@ func (s *Session) updateGatewayURLs(list string) {
 	s.cacheGatewayURLs(reported)
 
 	// Keep the URLs from the command line, because one of them may be a stable address that always leads to some node.
-	s.urls, _ = dedupURLs(slices.Concat(s.opts.URLs, reported))
+	s.urls, _ = uniqueAndPreferredURLs(slices.Concat(s.opts.URLs, reported))
 }

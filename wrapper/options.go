@@ -183,7 +183,7 @@ func (f *optionFlags) parseOptions(args []string, validate func(*Options) error)
 		return nil, err
 	}
 
-	opts.URLs, opts.First = dedupURLs(urls)
+	opts.URLs, opts.First = uniqueAndPreferredURLs(urls)
 	opts.Pin = pin
 	if f.identity == identitySalt {
 		var err error
@@ -273,9 +273,9 @@ func parseURLs(list string) ([]string, error) {
 	return urls, nil
 }
 
-// dedupURLs returns the URLs without duplicates, and a separate list of the preferred URLs. The cluster marks a URL as
-// preferred by listing it twice. This is compatible with older wrappers, which ignore duplicates.
-func dedupURLs(urls []string) (unique, preferred []string) {
+// uniqueAndPreferredURLs returns the URLs without duplicates, and a separate list of the preferred URLs. The cluster
+// marks a URL as preferred by listing it twice. This is compatible with older wrappers, which ignore duplicates.
+func uniqueAndPreferredURLs(urls []string) (unique, preferred []string) {
 	for _, u := range urls {
 		switch {
 		case !slices.Contains(unique, u):

@@ -38,7 +38,7 @@ func (s *session) handleHello(ctx context.Context, msg *wire.Message) error {
 
 	err = s.verifyToken(ctx, wrapper.info.Launch, msg.Token)
 	if errors.Is(err, ErrTokenUnchecked) {
-		return s.sendRetry(noOrdinal, "the token can't be checked here yet")
+		return s.askWrapperToRetry(noOrdinal, "the token can't be checked here yet")
 	}
 	if err != nil {
 		s.gateway.logRateLimited(slog.LevelInfo, msg.Machine, "start token refused",
@@ -159,7 +159,7 @@ func (s *session) fetchAndSendAssignedRuns(ctx context.Context) error {
 		return s.rejectHello("no such launch")
 	case err != nil:
 		s.gateway.log.Debug("no leader response to hello", "launch", s.wrapper.info.Launch.String(), "err", err)
-		return s.sendRetry(noOrdinal, "no answer from the leader")
+		return s.askWrapperToRetry(noOrdinal, "no answer from the leader")
 	case len(runs) > s.gateway.limits.Runs:
 		return newProtocolViolation("too many runs in one launch")
 	}

@@ -73,7 +73,7 @@ func (h *legacyWrapperHandler) serve(ctx context.Context, w http.ResponseWriter,
 	ws.SetReadLimit(maxLegacyMessageBytes)
 
 	for {
-		resp, err := h.readMessage(ctx, ws)
+		resp, err := h.readAndBuildResponse(ctx, ws)
 		if err != nil {
 			return
 		}
@@ -96,8 +96,8 @@ func writeLegacyResponse(ctx context.Context, ws *websocket.Conn, resp map[strin
 	return ws.Write(ctx, websocket.MessageText, text)
 }
 
-// readMessage reads one message and returns the response to send, or nil if the message needs none.
-func (h *legacyWrapperHandler) readMessage(ctx context.Context, ws *websocket.Conn) (map[string]any, error) {
+// readAndBuildResponse reads one message and returns the response to send, or nil if the message needs none.
+func (h *legacyWrapperHandler) readAndBuildResponse(ctx context.Context, ws *websocket.Conn) (map[string]any, error) {
 	ctx, cancel := context.WithTimeout(ctx, legacyIdleTimeout)
 	defer cancel()
 	_, body, err := ws.Reader(ctx)

@@ -223,7 +223,7 @@ func TestAckOrExpectMatchesEncode(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		msg := ackOrExpect{kind: m.Type, run: m.Run, next: m.Next, started: m.Started, ended: m.Ended}
+		msg := ackOrResendRequest{kind: m.Type, run: m.Run, next: m.Next, started: m.Started, ended: m.Ended}
 		if got := msg.encode(); string(got) != string(want) {
 			t.Errorf("got %s, want %s", got, want)
 		}

@@ -36,7 +36,7 @@ func (g *Gateway) newHTTPServer() *http.Server {
 		ConnContext: func(ctx context.Context, c net.Conn) context.Context {
 			return context.WithValue(ctx, connContextKey{}, c)
 		},
-		ConnState: g.countHandshakes,
+		ConnState: g.trackPendingHandshakes,
 		ErrorLog:  slog.NewLogLogger(g.log.Handler(), slog.LevelDebug),
 	}
 }
@@ -72,9 +72,9 @@ func (l *handshakeLimitListener) Accept() (net.Conn, error) {
 	return c, err
 }
 
-// countHandshakes is the HTTP server's ConnState hook. It counts the connections that are open but not yet
+// trackPendingHandshakes is the HTTP server's ConnState hook. It counts the connections that are open but not yet
 // upgraded to WebSocket.
-func (g *Gateway) countHandshakes(_ net.Conn, state http.ConnState) {
+func (g *Gateway) trackPendingHandshakes(_ net.Conn, state http.ConnState) {
 	switch state {
 	case http.StateNew:
 		// This can't race with the Wait in serveSessions, because net/http reports every new connection before

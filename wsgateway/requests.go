@@ -130,7 +130,7 @@ func (s *session) requestStartGrant(
 	if err != nil {
 		s.gateway.log.Debug("no leader response to start",
 			"run", target.ref.Run, "target", target.ref.Target, "err", err)
-		return s.sendRetry(msg.Run, "no answer from the leader")
+		return s.askWrapperToRetry(msg.Run, "no answer from the leader")
 	}
 
 	if resp.After > 0 {
@@ -184,7 +184,7 @@ func (s *session) handleResume(ctx context.Context, msg *wire.Message) error {
 		if err := s.resetAuthDeadline(); err != nil {
 			return err
 		}
-		return s.sendRetry(msg.Run, "no answer from the leader")
+		return s.askWrapperToRetry(msg.Run, "no answer from the leader")
 	}
 
 	isGrantHolder := !resp.Unknown && resp.Winner
@@ -300,13 +300,13 @@ func (s *session) handleJobLockConflict(ctx context.Context, msg *wire.Message) 
 	if err != nil {
 		s.gateway.log.Debug("no leader response to lock",
 			"run", target.ref.Run, "target", target.ref.Target, "err", err)
-		return s.sendRetry(msg.Run, "no answer from the leader")
+		return s.askWrapperToRetry(msg.Run, "no answer from the leader")
 	}
 	return s.send(&wire.Message{Type: wire.TypeAck, Run: msg.Run, Ended: true})
 }
 
-// sendRetry asks the wrapper to repeat its request after a short random delay. The wrapper may use any node.
-func (s *session) sendRetry(ordinal int, text string) error {
+// askWrapperToRetry asks the wrapper to repeat its request after a short random delay. The wrapper may use any node.
+func (s *session) askWrapperToRetry(ordinal int, text string) error {
 	delay := minRetryDelay + rand.N(minRetryDelay)
 	return s.send(&wire.Message{Type: wire.TypeRetry, Run: ordinal, Text: text, AfterMS: delay.Milliseconds()})
 }

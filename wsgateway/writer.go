@@ -132,12 +132,12 @@ func (s *session) takeOutgoingMessages() ([][]byte, *closeError) {
 	for _, target := range s.targets {
 		if target.expectDue {
 			target.expectDue = false
-			expect := ackOrExpect{kind: wire.TypeExpect, run: target.ordinal, next: target.nextSeq}
+			expect := ackOrResendRequest{kind: wire.TypeExpect, run: target.ordinal, next: target.nextSeq}
 			messages = append(messages, expect.encode())
 		}
 		if target.ackDue {
 			target.ackDue = false
-			ack := ackOrExpect{
+			ack := ackOrResendRequest{
 				kind:    wire.TypeAck,
 				run:     target.ordinal,
 				next:    target.committedNext,
@@ -168,9 +168,9 @@ func (s *session) takeOutgoingMessages() ([][]byte, *closeError) {
 	return messages, s.closeErr
 }
 
-// ackOrExpect is an acknowledgment ("ack") or a resend request ("expect"). These messages are most of what a gateway
-// sends, so they have their own encoder, which is faster than encoding/json.
-type ackOrExpect struct {
+// ackOrResendRequest is an acknowledgment ("ack") or a resend request ("expect"). These messages are most of what a
+// gateway sends, so they have their own encoder, which is faster than encoding/json.
+type ackOrResendRequest struct {
 	kind    wire.Type
 	run     int
 	next    uint64
@@ -179,7 +179,7 @@ type ackOrExpect struct {
 }
 
 // encode returns the same JSON as wire.Encode, such as {"type":"ack","run":3,"next":17,"started":true}.
-func (m *ackOrExpect) encode() []byte {
+func (m *ackOrResendRequest) encode() []byte {
 	var data []byte
 	data = append(data, `{"type":"`...)
 	data = append(data, m.kind...)

@@ -10,8 +10,8 @@ import (
 // the machine for a limited time. A machine that comes back in time runs the job late, in a catch-up run. The methods
 // in this file set up these situations.
 
-// awaitedMachines lists the machines that missed a scheduled run. They may still run the job late, until untilMillis.
-type awaitedMachines struct {
+// pendingCatchUp lists the machines that missed a scheduled run. They may still run the job late, until untilMillis.
+type pendingCatchUp struct {
 	run         uint64
 	machines    []string
 	untilMillis int64
@@ -30,7 +30,7 @@ func (n *Node) AddRunAwaitingMachines(job string, machines ...string) *saltpeter
 	}
 	n.updateState(func(state *fakeState) {
 		deadline := tick.Add(state.jobs[job].Job.CatchUp)
-		state.awaited[job] = awaitedMachines{run: run.Num, machines: machines, untilMillis: deadline.UnixMilli()}
+		state.awaited[job] = pendingCatchUp{run: run.Num, machines: machines, untilMillis: deadline.UnixMilli()}
 	})
 	return run
 }
@@ -66,9 +66,9 @@ func (n *Node) AddRunIgnoringMachine(job string, state saltpeter.TargetState) *s
 	return run
 }
 
-// stopAwaitingMachines stops waiting for the machines that missed the given run. Those machines will no longer run the
+// cancelCatchUp stops waiting for the machines that missed the given run. Those machines will no longer run the
 // job when they come back. The result is false if the job was not waiting for any of them.
-func (n *Node) stopAwaitingMachines(runNum uint64) (wasWaiting bool) {
+func (n *Node) cancelCatchUp(runNum uint64) (wasWaiting bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	job := n.state.runs[runNum-1].Job

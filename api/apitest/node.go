@@ -45,7 +45,7 @@ type fakeState struct {
 
 	planned    map[string]saltpeter.PlannedStart // keyed by ID
 	plansByKey map[string]saltpeter.PlannedStart // planned starts as first requested, keyed by idempotency key
-	awaited    map[string]awaitedMachines        // keyed by job
+	awaited    map[string]pendingCatchUp         // keyed by job
 
 	resources   []saltpeter.ResourceUse
 	waitReasons map[uint64]string // keyed by run number
@@ -90,7 +90,7 @@ func initialState() fakeState {
 		skips:      map[string][]saltpeter.Skip{},
 		planned:    map[string]saltpeter.PlannedStart{},
 		plansByKey: map[string]saltpeter.PlannedStart{},
-		awaited:    map[string]awaitedMachines{},
+		awaited:    map[string]pendingCatchUp{},
 	}
 }
 

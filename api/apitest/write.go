@@ -143,7 +143,7 @@ func (n *Node) Kill(_ context.Context, actor saltpeter.Actor, runNum uint64, mac
 	stoppedWaiting := false
 	if wholeRun {
 		// Killing a whole run also keeps the machines that missed it from running the job late.
-		stoppedWaiting = n.stopAwaitingMachines(runNum)
+		stoppedWaiting = n.cancelCatchUp(runNum)
 	}
 	if len(positions) == 0 && !stoppedWaiting {
 		return 0, saltpeter.Errorf(saltpeter.CodeConflict, "the run is finished").

@@ -87,7 +87,7 @@ func (c *Client) explainError(ctx context.Context, err error) error {
 	if cause := ctx.Err(); cause != nil {
 		if errors.Is(cause, context.DeadlineExceeded) {
 			return saltpeter.Errorf(saltpeter.CodeTimeout, "gave up waiting").
-				WithHint("the last failure: %s", errorText(err))
+				WithHint("the last failure: %s", errorTextOrNone(err))
 		}
 		return cause
 	}
@@ -122,7 +122,7 @@ func certificateHint(certErr *tls.CertificateVerificationError) string {
 	return "pass the CA certificate with --ca-file or SPCTL_CA_FILE"
 }
 
-func errorText(err error) string {
+func errorTextOrNone(err error) string {
 	if err == nil {
 		return "none"
 	}

@@ -36,10 +36,10 @@ type StreamEvent struct {
 // breaks, it resumes after the last event, on another node if there is one.
 func (c *Client) Events(ctx context.Context, opts EventsAfter, handle func(StreamEvent) error) error {
 	retry := retryOptions{follow: opts.Follow, onError: opts.Trouble}
-	return c.retryStream(ctx, retry, func() (streamStatus, error) {
+	return c.retryStream(ctx, retry, func() (streamAttemptResult, error) {
 		previous := opts.Since
 		done, err := c.readEvents(ctx, &opts, handle)
-		return streamStatus{progressed: opts.Since != previous, done: done}, err
+		return streamAttemptResult{progressed: opts.Since != previous, done: done}, err
 	})
 }
 

@@ -42,7 +42,7 @@ func (p Plan) body() api.MaintenanceBody {
 // comma-separated list, and may contain wildcards. The response describes what the window covers.
 func (c *Client) BeginMaintenance(ctx context.Context, scope, name string, p Plan) (Answer[api.Maintenance], error) {
 	got, err := doJSONRequest[api.Maintenance](ctx, c, request{
-		method: http.MethodPut, path: windowPath(scope, name), body: p.body(),
+		method: http.MethodPut, path: maintenanceWindowPath(scope, name), body: p.body(),
 	})
 	if err != nil {
 		return got, err
@@ -71,16 +71,21 @@ type Span struct {
 // MaintenanceOn starts a maintenance window. It replaces any window with the same scope and name.
 func (c *Client) MaintenanceOn(ctx context.Context, scope, name string, s Span) (Answer[api.Window], error) {
 	return doJSONRequest[api.Window](ctx, c, request{
-		method: http.MethodPut, path: windowPath(scope, name), body: Plan{For: s.For, Reason: s.Reason}.body(),
+		method: http.MethodPut,
+		path:   maintenanceWindowPath(scope, name),
+		body:   Plan{For: s.For, Reason: s.Reason}.body(),
 	})
 }
 
 // MaintenanceOff ends a maintenance window.
 func (c *Client) MaintenanceOff(ctx context.Context, scope, name string) (Answer[api.Lifted], error) {
-	return doJSONRequest[api.Lifted](ctx, c, request{method: http.MethodDelete, path: windowPath(scope, name)})
+	return doJSONRequest[api.Lifted](ctx, c, request{
+		method: http.MethodDelete,
+		path:   maintenanceWindowPath(scope, name),
+	})
 }
 
-func windowPath(scope, name string) string {
+func maintenanceWindowPath(scope, name string) string {
 	if name == "" {
 		return "maintenance/" + pathEscape(scope)
 	}

@@ -17,10 +17,10 @@ import (
 // Output writes a machine's raw output to w, starting at offset. If follow is true, it keeps writing new output until
 // the machine has a result. A broken stream is resumed at the same position, on another node if there is one.
 func (c *Client) Output(ctx context.Context, run, machine string, offset int64, follow bool, w io.Writer) error {
-	err := c.retryStream(ctx, retryOptions{follow: follow}, func() (streamStatus, error) {
+	err := c.retryStream(ctx, retryOptions{follow: follow}, func() (streamAttemptResult, error) {
 		written, err := c.copyOutput(ctx, outputPath(run, machine), offset, follow, w)
 		offset += written
-		return streamStatus{progressed: written > 0, done: err == nil}, err
+		return streamAttemptResult{progressed: written > 0, done: err == nil}, err
 	})
 	if errors.Is(err, errStreamBroken) {
 		return saltpeter.Errorf(saltpeter.CodeUnavailable, "the output of %s was interrupted at byte %d: %w",
@@ -45,7 +45,7 @@ func (c *Client) copyOutput(ctx context.Context, path string, offset int64, foll
 	}
 	defer resp.Body.Close() //nolint:errcheck // the body was only read
 
-	written, err := io.Copy(outputWriter{w}, newIdleTimeoutReader(resp))
+	written, err := io.Copy(errorTaggingWriter{w}, newIdleTimeoutReader(resp))
 	if err != nil {
 		return written, err
 	}
@@ -59,11 +59,11 @@ func (c *Client) copyOutput(ctx context.Context, path string, offset int64, foll
 // errWriteOutput means that output arrived from the node, but could not be written to the caller's writer.
 var errWriteOutput = errors.New("write output")
 
-// outputWriter wraps each error from w with errWriteOutput, so that a failed write is not mistaken for a broken
+// errorTaggingWriter wraps each error from w with errWriteOutput, so that a failed write is not mistaken for a broken
 // connection.
-type outputWriter struct{ w io.Writer }
+type errorTaggingWriter struct{ w io.Writer }
 
-func (o outputWriter) Write(p []byte) (int, error) {
+func (o errorTaggingWriter) Write(p []byte) (int, error) {
 	n, err := o.w.Write(p)
 	if err != nil {
 		return n, fmt.Errorf("%w: %w", errWriteOutput, err)
@@ -111,7 +111,7 @@ func (c *Client) followOutputChunks(
 ) error {
 	// Each chunk arrives as a server-sent event, whose ID is the offset of the next chunk.
 	nextOffset := strconv.FormatInt(offset, 10)
-	return c.retryStream(ctx, retryOptions{follow: true}, func() (streamStatus, error) {
+	return c.retryStream(ctx, retryOptions{follow: true}, func() (streamAttemptResult, error) {
 		startOffset := nextOffset
 		query := url.Values{"format": {"sse"}, "offset": {startOffset}}
 		r := request{method: http.MethodGet, path: path, query: query, neverStale: true}
@@ -123,15 +123,15 @@ func (c *Client) followOutputChunks(
 			return handle(e.data)
 		})
 		if handlerFailed {
-			return streamStatus{done: true}, err
+			return streamAttemptResult{done: true}, err
 		}
 		if ended {
-			return streamStatus{done: true}, nil
+			return streamAttemptResult{done: true}, nil
 		}
 		if err == nil {
 			err = errStreamBroken // the response had no "end" event
 		}
-		return streamStatus{progressed: nextOffset != startOffset}, err
+		return streamAttemptResult{progressed: nextOffset != startOffset}, err
 	})
 }
 

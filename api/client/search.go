@@ -39,7 +39,7 @@ func (c *Client) Search(
 
 	for {
 		s.pageEnd = nil
-		err := c.retryStream(ctx, retryOptions{}, func() (streamStatus, error) { return s.readPage(ctx) })
+		err := c.retryStream(ctx, retryOptions{}, func() (streamAttemptResult, error) { return s.readPage(ctx) })
 		if err != nil {
 			return api.SearchEnd{}, err
 		}
@@ -69,19 +69,19 @@ type searchStream struct {
 }
 
 // readPage makes one attempt to read the rest of the current page. It sets s.pageEnd once the page is complete.
-func (s *searchStream) readPage(ctx context.Context) (streamStatus, error) {
+func (s *searchStream) readPage(ctx context.Context) (streamAttemptResult, error) {
 	startCursor := s.query.Get("cursor")
 	if s.runCount == s.limit {
 		// The previous attempt delivered all wanted runs, and broke just before its "end" event.
 		s.pageEnd = &api.SearchEnd{NextCursor: startCursor}
-		return streamStatus{done: true}, nil
+		return streamAttemptResult{done: true}, nil
 	}
 
 	s.query.Set("limit", strconv.Itoa(s.limit-s.runCount))
 	r := request{method: http.MethodGet, path: "search", query: s.query}
 	handlerFailed, err := s.client.streamEvents(ctx, r, s.handleEvent)
 	if s.pageEnd != nil {
-		return streamStatus{done: true}, nil
+		return streamAttemptResult{done: true}, nil
 	}
 
 	progressed := s.query.Get("cursor") != startCursor
@@ -94,7 +94,7 @@ func (s *searchStream) readPage(ctx context.Context) (streamStatus, error) {
 	}
 	// handleEvent returns errStreamBroken for a node's temporary error. Its other errors end the search.
 	done := handlerFailed && !errors.Is(err, errStreamBroken)
-	return streamStatus{progressed: progressed, done: done}, err
+	return streamAttemptResult{progressed: progressed, done: done}, err
 }
 
 // addPageToTotals adds the counts in s.pageEnd to the totals of the whole search.

@@ -45,15 +45,15 @@ type retryOptions struct {
 	onError func(error)
 }
 
-// streamStatus says how far one attempt to read a stream got.
-type streamStatus struct {
+// streamAttemptResult says how far one attempt to read a stream got.
+type streamAttemptResult struct {
 	progressed bool // the attempt advanced the position in the stream
 	done       bool // the stream must not be resumed, even if the attempt failed
 }
 
 // retryStream calls read until the stream is done. Each call must continue where the previous call stopped. retryStream
 // gives up on a permanent error, or if there has been no progress for too long.
-func (c *Client) retryStream(ctx context.Context, opts retryOptions, read func() (streamStatus, error)) error {
+func (c *Client) retryStream(ctx context.Context, opts retryOptions, read func() (streamAttemptResult, error)) error {
 	timeout := streamRetryTimeout
 	if opts.follow {
 		timeout = followRetryTimeout

@@ -45,7 +45,7 @@ func (x *Index) loadOlderRuns(view View) {
 	filter := olderResultFilter{fleet: x.fleet}
 	work := 0
 	view.Runs(before, func(r *saltpeter.Run) bool {
-		needed := filter.neededTargets(view, r.Num)
+		needed := filter.targetIndexesToLoad(view, r.Num)
 		x.recordTargets(view, r, needed)
 
 		work += workPerRun + r.Counts.Total() + workPerDecode*len(needed)
@@ -75,15 +75,15 @@ func (x *Index) recordTargets(view View, r *saltpeter.Run, targets []uint32) {
 // something to its machine's summary.
 type olderResultFilter struct {
 	fleet  map[string]*Machine
-	needed []uint32 // buffer for the result of neededTargets
+	needed []uint32 // buffer for the result of targetIndexesToLoad
 	// fullMachines caches the names of machines whose summaries need no more successes, by their position in a run.
 	// Most runs list their machines in the same order, so this avoids most lookups in fleet.
 	fullMachines []string
 }
 
-// neededTargets selects the machines of a run whose results should be loaded. It returns their indexes in the run's
-// list of machines. The slice is valid until the next call.
-func (f *olderResultFilter) neededTargets(view View, runNum uint64) []uint32 {
+// targetIndexesToLoad selects the machines of a run whose results should be loaded. It returns their indexes in the
+// run's list of machines. The slice is valid until the next call.
+func (f *olderResultFilter) targetIndexesToLoad(view View, runNum uint64) []uint32 {
 	f.needed = f.needed[:0]
 	view.Outcomes(runNum, func(target uint32, name string, state saltpeter.TargetState) bool {
 		if int(target) == len(f.fullMachines) {

@@ -36,9 +36,9 @@ func (m *Machine) recordResult(r *saltpeter.Run, t *saltpeter.Target) {
 		State:     t.State,
 		EndReason: t.EndReason,
 	}
-	m.Results = putResult(m.Results, res)
+	m.Results = putRecentResult(m.Results, res)
 	if IsFailure(t.State) {
-		m.Failed = putResult(m.Failed, res)
+		m.Failed = putRecentResult(m.Failed, res)
 	} else {
 		m.Failed = removeResult(m.Failed, res.Run) // the run may have been recorded as a failure before
 	}
@@ -67,9 +67,9 @@ func lastSeenMillis(t *saltpeter.Target) int64 {
 	return at
 }
 
-// putResult adds res to a list that is sorted by run number, or replaces the earlier result of the same run. The list
-// keeps only the newest maxRecent results.
-func putResult(list []MachineResult, res MachineResult) []MachineResult {
+// putRecentResult adds res to a list that is sorted by run number, or replaces the earlier result of the same run. The
+// list keeps only the newest maxRecent results.
+func putRecentResult(list []MachineResult, res MachineResult) []MachineResult {
 	i, found := findResult(list, res.Run)
 	if found {
 		list[i] = res

@@ -58,7 +58,7 @@ func (c *certReloader) refreshActiveCert() {
 	if c.onDisk == nil || c.onDisk == c.active {
 		return
 	}
-	if c.shouldKeepActive(now) {
+	if c.shouldKeepActiveCert(now) {
 		return
 	}
 	if c.active != nil {
@@ -67,8 +67,8 @@ func (c *certReloader) refreshActiveCert() {
 	c.active = c.onDisk
 }
 
-// shouldKeepActive reports whether the active certificate is valid and the one on disk is not. c.mu must be held.
-func (c *certReloader) shouldKeepActive(now time.Time) bool {
+// shouldKeepActiveCert reports whether the active certificate is valid and the one on disk is not. c.mu must be held.
+func (c *certReloader) shouldKeepActiveCert(now time.Time) bool {
 	return c.active != nil && !isCertValid(c.onDisk, now) && isCertValid(c.active, now)
 }
 
@@ -97,7 +97,7 @@ func (c *certReloader) loadIfChanged(now time.Time) {
 		if status.Level == api.LevelWarn {
 			level = slog.LevelWarn
 		}
-		kept := c.shouldKeepActive(now)
+		kept := c.shouldKeepActiveCert(now)
 		c.log.Log(context.Background(), level, "API certificate: "+status.Problem, "file", c.files.Cert, "kept", kept)
 	}
 }

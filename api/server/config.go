@@ -13,7 +13,7 @@ import (
 func (c *apiCall) listConfigRevisions() error {
 	limit, before := c.parseNumericPagination(cursorConfig, uint64Key)
 	return c.respondWithLongPoll(func(view summary.View) (any, error) {
-		page := etagListPage[api.Revision]{Items: []api.Revision{}, Index: view.Index()}
+		page := pageWithETag[api.Revision]{Items: []api.Revision{}, Index: view.Index()}
 		for _, revision := range slices.Backward(view.History()) {
 			if before != 0 && revision.Number >= before {
 				continue

@@ -76,7 +76,7 @@ func (c *apiCall) getEvents() error {
 	}
 	if follow {
 		// Send an ID now, so that a client that is disconnected before the first event can resume.
-		s.queueID(s.positionID())
+		s.queueResumePosition(s.resumeEventID())
 	}
 	if c.r.Method != http.MethodHead {
 		s.run(follow)
@@ -109,12 +109,12 @@ func (s *changeFeedStream) seekToStart() (hasGap bool, err error) {
 	return false, nil
 }
 
-// positionID returns the ID of the event before s.next. A client that resumes after this ID misses nothing.
-func (s *changeFeedStream) positionID() string { return eventID(s.epoch, s.next-1) }
+// resumeEventID returns the ID of the event before s.next. A client that resumes after this ID misses nothing.
+func (s *changeFeedStream) resumeEventID() string { return eventID(s.epoch, s.next-1) }
 
 // queueGapEvent tells the client that the events between s.resumeAfterID and s.next are missing.
 func (s *changeFeedStream) queueGapEvent() {
-	s.queueEvent("gap", noEventID, api.EventGap{Since: s.resumeAfterID, Next: s.positionID()})
+	s.queueEvent("gap", noEventID, api.EventGap{Since: s.resumeAfterID, Next: s.resumeEventID()})
 }
 
 // run sends the available events. If follow is set, it then keeps sending new events as they arrive.
@@ -141,7 +141,7 @@ func (s *changeFeedStream) run(follow bool) {
 // queueEventBatch queues the next batch of events for sending, and reports whether more are available.
 func (s *changeFeedStream) queueEventBatch() (more bool, err error) {
 	if first, _ := s.feed.Bounds(); s.next < first {
-		s.resumeAfterID = s.positionID()
+		s.resumeAfterID = s.resumeEventID()
 		s.next = first
 		s.queueGapEvent() // the events expired while the client was reading
 	}
@@ -182,7 +182,7 @@ func (s *changeFeedStream) queueLeaderChange() {
 	if !wantsLeaderEvents || current == s.leader {
 		return
 	}
-	e := api.Event{ID: s.positionID(), Type: eventLeaderWon, Time: api.TimeOf(s.c.srv.cfg.Now()), Text: current}
+	e := api.Event{ID: s.resumeEventID(), Type: eventLeaderWon, Time: api.TimeOf(s.c.srv.cfg.Now()), Text: current}
 	if current == "" {
 		e.Type = eventLeaderLost
 		e.Text = s.leader
@@ -199,7 +199,7 @@ func (s *changeFeedStream) waitForMore(changed <-chan struct{}) bool {
 
 	// If a keep-alive was just queued, send the current position with it.
 	if s.buf.Len() > 0 {
-		s.queueID(s.positionID())
+		s.queueResumePosition(s.resumeEventID())
 	}
 	s.queueLeaderChange()
 

@@ -42,7 +42,7 @@ func (s *Server) newAPIMux(origin Origin) *http.ServeMux {
 		findRoutes := func(*http.Request) (map[string]route, error) { return methods, nil }
 		mux.Handle(path, s.routeHandler(origin, findRoutes))
 	}
-	mux.Handle("/", s.routeHandler(origin, newRouter(apiPaths).find))
+	mux.Handle("/", s.routeHandler(origin, newRouter(apiPaths).routesForPath))
 
 	mux.Handle(signOnPath, s.signOnHandler(origin))
 	mux.Handle(signOnCallbackPath, s.signOnHandler(origin))

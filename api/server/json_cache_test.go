@@ -86,11 +86,11 @@ func TestJSONCacheSizeIsBounded(t *testing.T) {
 	}
 }
 
-// A preencodedListPage must encode to the same bytes as an etagListPage with the same items.
+// A preencodedListPage must encode to the same bytes as an pageWithETag with the same items.
 func TestEncodedPageMatchesListPage(t *testing.T) {
 	var cache jsonCache[uint64, int]
 	page := preencodedListPage{nextCursor: encodeNumericCursor(cursorRuns, 7), index: 12}
-	want := etagListPage[api.Run]{NextCursor: encodeNumericCursor(cursorRuns, 7), Index: 12}
+	want := pageWithETag[api.Run]{NextCursor: encodeNumericCursor(cursorRuns, 7), Index: 12}
 	for i := range 3 {
 		r := &saltpeter.Run{Num: uint64(i), ID: "<j>_1", Job: "<j>", Note: "a&b"}
 		item, err := cache.get(r.Num, 0, 0, func() (any, int64) { return summary.RunOf(r), 1 })

@@ -17,7 +17,7 @@ func (c *apiCall) listRunMachines() error {
 			return nil, err
 		}
 
-		page := etagListPage[api.Machine]{Items: []api.Machine{}, Index: view.Index()}
+		page := pageWithETag[api.Machine]{Items: []api.Machine{}, Index: view.Index()}
 		view.TargetsOf(run.Num, uint32(from), func(target saltpeter.Target) bool {
 			if matchesState != nil && !matchesState(target.State) {
 				return true

@@ -77,8 +77,8 @@ func (c *apiCall) parseNumericPagination(kind byte, bits int) (limit int, after 
 
 // paginate sorts items by their map keys and returns the page that the request asks for. kind is the type of cursor,
 // such as cursorTokens. Use it only for short lists, because every request sorts the whole list.
-func paginate[T any](c *apiCall, view summary.View, kind byte, items map[string]T) (etagListPage[T], error) {
-	page := etagListPage[T]{Items: []T{}, Index: view.Index()}
+func paginate[T any](c *apiCall, view summary.View, kind byte, items map[string]T) (pageWithETag[T], error) {
+	page := pageWithETag[T]{Items: []T{}, Index: view.Index()}
 	limit, after := c.parsePagination(kind)
 	if c.paramErr != nil {
 		return page, c.paramErr
@@ -139,12 +139,12 @@ func invalidCursorError(cursor string) error {
 		WithHint("pass next_cursor from the previous page unchanged, or leave it out")
 }
 
-// etagListPage is an api.Page that computes its own ETag.
-type etagListPage[T any] api.Page[T]
+// pageWithETag is an api.Page that computes its own ETag.
+type pageWithETag[T any] api.Page[T]
 
 // encodeWithETag returns the page as JSON, and its ETag. The ETag does not cover p.Index, because that Raft index grows
 // with every change of the replicated state, even if the items stay the same.
-func (p etagListPage[T]) encodeWithETag() (body []byte, tag string, err error) {
+func (p pageWithETag[T]) encodeWithETag() (body []byte, tag string, err error) {
 	body, err = encodeJSON(struct {
 		Items      []T    `json:"items"`
 		NextCursor string `json:"next_cursor"`

@@ -50,8 +50,8 @@ func publicRoute(h routeFunc, params ...string) route {
 	return route{handle: h, params: params, need: needNone}
 }
 
-// readRoute returns a GET route that requires read access.
-func readRoute(h routeFunc, params ...string) route {
+// readAccessRoute returns a GET route that requires read access.
+func readAccessRoute(h routeFunc, params ...string) route {
 	return route{handle: h, params: params, need: NeedRead}
 }
 
@@ -60,7 +60,7 @@ func longPollRoute(h routeFunc, params ...string) route {
 	return route{handle: h, params: append(params, longPollParams...), need: NeedRead, longRunning: true}
 }
 
-// streamRoute is like readRoute, but the response may stream for a long time.
+// streamRoute is like readAccessRoute, but the response may stream for a long time.
 func streamRoute(h routeFunc, params ...string) route {
 	return route{handle: h, params: params, need: NeedRead, longRunning: true}
 }

@@ -45,9 +45,9 @@ func newRouter(all map[string]map[string]route) *router {
 	return rt
 }
 
-// find returns the routes for the request's path, keyed by HTTP method. It also stores the values of the path's
-// wildcards in r, for r.PathValue.
-func (rt *router) find(r *http.Request) (map[string]route, error) {
+// routesForPath returns the routes for the request's path, keyed by HTTP method. It also stores the values of the
+// path's wildcards in r, for r.PathValue.
+func (rt *router) routesForPath(r *http.Request) (map[string]route, error) {
 	path := r.URL.EscapedPath()
 	if rest, ok := strings.CutPrefix(path, "/api/v1/"); ok {
 		// Split before unescaping, so that an escaped slash stays inside its segment.

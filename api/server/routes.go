@@ -19,7 +19,7 @@ func (s *Server) routes() map[string]route {
 			withDoc("List the active jobs; q searches their names and descriptions", api.Page[api.Job]{}),
 		"GET jobs/{job}": longPollRoute((*apiCall).getJob).
 			withDoc("Show a job", api.Job{}),
-		"GET jobs/{job}/next": readRoute((*apiCall).listNextScheduledTimes, "n", "after").
+		"GET jobs/{job}/next": readAccessRoute((*apiCall).listNextScheduledTimes, "n", "after").
 			withDoc("List a job's next scheduled times", cronexpr.Explanation{}),
 		"GET jobs/{job}/skips": longPollRoute((*apiCall).listJobSkippedStarts, withPaginationParams()...).
 			withDoc("List a job's skipped times, with reasons", api.Page[api.Skip]{}),
@@ -70,7 +70,7 @@ func (s *Server) routes() map[string]route {
 			withDoc("Kill a run, on all or some of its machines, or cancel a planned start", api.Killed{}, `{}`),
 		"GET runs/{run}/machines": longPollRoute((*apiCall).listRunMachines, withPaginationParams("state")...).
 			withDoc("List the machines of a run", api.Page[api.Machine]{}),
-		"GET runs/{run}/machines/{machine}": readRoute((*apiCall).getRunMachine).
+		"GET runs/{run}/machines/{machine}": readAccessRoute((*apiCall).getRunMachine).
 			withDoc("Show a machine of a run", api.Machine{}),
 		"POST runs/{run}/machines/{machine}/kill": bodylessWriteRoute(NeedKill, (*apiCall).killRunOnOneMachine).
 			withDoc("Kill the command on one machine", api.Killed{}),
@@ -81,7 +81,7 @@ func (s *Server) routes() map[string]route {
 			withDoc("Run a one-off command on machines", api.Run{}, `{"command": "uptime", "targets": ["web-*"]}`),
 		"GET resources": longPollRoute((*apiCall).listResourceUsage, withPaginationParams()...).
 			withDoc("Show which runs hold or wait for each resource", api.Page[api.ResourceUse]{}),
-		"GET machines": readRoute((*apiCall).listFleetMachines, withPaginationParams()...).
+		"GET machines": readAccessRoute((*apiCall).listFleetMachines, withPaginationParams()...).
 			withDoc("List the known machines", api.Page[api.FleetMachine]{}),
 
 		// Searching the output of many runs.
@@ -94,7 +94,8 @@ func (s *Server) routes() map[string]route {
 			withDoc("List the Salt states that changed, would change or failed, with their machines", api.SaltStates{}),
 
 		// User activity and name search.
-		"GET activity": readRoute((*apiCall).getUserActivityLog, withPaginationParams("person", "kind", "group")...).
+		"GET activity": readAccessRoute((*apiCall).getUserActivityLog,
+			withPaginationParams("person", "kind", "group")...).
 			withDoc("List user actions, newest first; token actions only if the caller may list tokens",
 				api.Activity{}),
 		"GET summaries/names": summaryRoute(func(c *apiCall, sum *summary.Summarizer) (any, error) {
@@ -117,11 +118,12 @@ func (s *Server) routes() map[string]route {
 		"GET summaries/machines/{machine}": summaryRoute(func(c *apiCall, sum *summary.Summarizer) (any, error) {
 			return sum.Machine(c.r.Context(), c.r.PathValue("machine"), c.params["group"])
 		}, "group").withDoc("Summarize the recent runs on a machine", api.MachineSummary{}),
-		"GET summaries/runs": readRoute((*apiCall).countRuns, append([]string{"cursor"}, periodFilterParams...)...).
+		"GET summaries/runs": readAccessRoute((*apiCall).countRuns,
+			append([]string{"cursor"}, periodFilterParams...)...).
 			withDoc("Count runs by state, and show how far back the history goes", api.RunCounts{}),
-		"GET summaries/failed-runs": readRoute((*apiCall).groupFailedRuns, periodFilterParams...).
+		"GET summaries/failed-runs": readAccessRoute((*apiCall).groupFailedRuns, periodFilterParams...).
 			withDoc("Group failed runs by job and message", api.FailedRuns{}),
-		"GET summaries/failures": readRoute((*apiCall).rankMachinesByFailures,
+		"GET summaries/failures": readAccessRoute((*apiCall).rankMachinesByFailures,
 			append([]string{"limit"}, runFilterParams...)...).
 			withDoc("Rank the machines that fail where others don't", api.MachineRanking{}),
 		"GET summaries/maintenance": longPollRoute((*apiCall).listMaintenanceDetails).
@@ -131,17 +133,17 @@ func (s *Server) routes() map[string]route {
 		}).withDoc("Show the configuration and any problems in its files", api.ConfigDetail{}),
 		"GET summaries/timeline": longPollRoute((*apiCall).getJobTimeline, "from", "to", "q", "group").
 			withDoc("Summarize past and upcoming runs in a time range", api.Timeline{}),
-		"GET summaries/plan": readRoute((*apiCall).getRunForecast, "from", "to", "q", "group").
+		"GET summaries/plan": readAccessRoute((*apiCall).getRunForecast, "from", "to", "q", "group").
 			withDoc("List upcoming runs by hour, with collisions; by default for the next 24 hours", api.Plan{}),
-		"GET coverage/{scope}": readRoute((*apiCall).previewMaintenanceImpact, "until").
+		"GET coverage/{scope}": readAccessRoute((*apiCall).previewMaintenanceImpact, "until").
 			withDoc("Preview which runs a maintenance would block", api.Impact{}),
-		"GET coverage/{scope}/{name}": readRoute((*apiCall).previewMaintenanceImpact, "until").
+		"GET coverage/{scope}/{name}": readAccessRoute((*apiCall).previewMaintenanceImpact, "until").
 			withDoc("Preview which runs a maintenance would block", api.Impact{}),
 
 		// The node, its configuration and access control.
-		"GET status": readRoute((*apiCall).getStatus).
+		"GET status": readAccessRoute((*apiCall).getStatus).
 			withDoc("Show this node's status", api.Status{}),
-		"GET version": readRoute((*apiCall).getVersion).
+		"GET version": readAccessRoute((*apiCall).getVersion).
 			withDoc("Show this node's version", api.Version{}),
 		"GET openapi.json": publicRoute((*apiCall).getOpenAPI).
 			withDoc("Get this API description", map[string]any{}),
@@ -164,7 +166,7 @@ func (s *Server) routes() map[string]route {
 			withDoc("List the revisions of the configuration, newest first", api.Page[api.Revision]{}),
 		"POST config/reload": jsonWriteRoute(NeedCluster, (*apiCall).reloadConfig).
 			withDoc("Make the leader reload its files now", api.Reloaded{}, `{}`),
-		"GET auth/me": readRoute((*apiCall).whoami).
+		"GET auth/me": readAccessRoute((*apiCall).whoami).
 			withDoc("Show the caller's identity", api.Whoami{}),
 		"GET tokens": longPollRoute((*apiCall).listTokens, withPaginationParams("all")...).withPermission(needTokens).
 			withDoc("List the tokens", api.Page[api.Token]{}),
@@ -187,13 +189,13 @@ func (s *Server) routes() map[string]route {
 		maps.Copy(all, s.clusterRoutes())
 	}
 	if s.cfg.Machines != nil {
-		maps.Copy(all, targetRoutes())
+		maps.Copy(all, targetMatchingRoutes())
 	}
 	if s.cfg.Backups != nil {
 		maps.Copy(all, backupRoutes())
 	}
 	if s.cfg.Metrics != nil {
-		all["GET /metrics"] = readRoute((*apiCall).serveMetrics).withDoc("Get Prometheus metrics", mediaText)
+		all["GET /metrics"] = readAccessRoute((*apiCall).serveMetrics).withDoc("Get Prometheus metrics", mediaText)
 	}
 	return all
 }
@@ -223,10 +225,10 @@ func maintenanceRoutes() map[string]route {
 // clusterRoutes returns the routes that need Config.Cluster.
 func (s *Server) clusterRoutes() map[string]route {
 	return map[string]route{
-		"GET cluster": readRoute(func(c *apiCall) error {
+		"GET cluster": readAccessRoute(func(c *apiCall) error {
 			return c.respondOrError(s.cfg.Cluster.Cluster(c.r.Context()))
 		}).withDoc("Show the status of all nodes", api.Cluster{}),
-		"GET cluster/health": readRoute(func(c *apiCall) error {
+		"GET cluster/health": readAccessRoute(func(c *apiCall) error {
 			return c.respondOrError(s.cfg.Cluster.Health(c.r.Context()))
 		}).withDoc("List problems that need attention", api.Health{}),
 		"POST cluster/init": jsonWriteRoute(NeedCluster, func(c *apiCall, body api.ForceBody) error {
@@ -250,10 +252,10 @@ func (s *Server) clusterRoutes() map[string]route {
 	}
 }
 
-// targetRoutes returns the routes that need Config.Machines.
-func targetRoutes() map[string]route {
+// targetMatchingRoutes returns the routes that need Config.Machines.
+func targetMatchingRoutes() map[string]route {
 	return map[string]route{
-		"GET jobs/{job}/targets": readRoute(func(c *apiCall) error {
+		"GET jobs/{job}/targets": readAccessRoute(func(c *apiCall) error {
 			return c.listJobTargets(withoutPing)
 		}).withDoc("List the machines that a job matches now", api.JobTargets{}),
 		"POST jobs/{job}/targets": bodylessWriteRoute(NeedDiagnose, func(c *apiCall) error {

@@ -22,7 +22,7 @@ func (c *apiCall) listRuns() error {
 	query.Job = cmp.Or(c.r.PathValue("job"), query.Job)
 	return c.respondWithLongPoll(func(view summary.View) (any, error) {
 		runs, next := summary.ListRuns(view, &query, before, limit, maxScannedRuns)
-		page := etagListPage[api.Run]{Items: runs, Index: view.Index()}
+		page := pageWithETag[api.Run]{Items: runs, Index: view.Index()}
 		if next != 0 {
 			page.NextCursor = encodeNumericCursor(cursorRuns, next)
 		}

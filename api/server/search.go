@@ -139,7 +139,7 @@ func (c *apiCall) sendSearchEvents(summarizer *summary.Summarizer, search summar
 		case time.Since(events.lastSent) < searchProgressInterval:
 			return true // too early for another progress report
 		default:
-			events.queueID(encodeNumericCursor(cursorRuns, position))
+			events.queueResumePosition(encodeNumericCursor(cursorRuns, position))
 		}
 
 		select {

@@ -123,7 +123,7 @@ func (c *apiCall) listJobSkippedStarts() error {
 			}
 		}
 
-		page := etagListPage[api.Skip]{Items: []api.Skip{}, Index: view.Index()}
+		page := pageWithETag[api.Skip]{Items: []api.Skip{}, Index: view.Index()}
 		var last int64
 		for _, skip := range skips {
 			if skip.First <= int64(after) {

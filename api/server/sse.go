@@ -52,9 +52,9 @@ func (s *eventStream) queueEvent(kind, id string, v any) {
 	fmt.Fprintf(&s.buf, "data: %s\n\n", body)
 }
 
-// queueID queues a server-sent event that has only an ID. This advances the position from which a client resumes, even
-// when no event matches the client's filter.
-func (s *eventStream) queueID(id string) { fmt.Fprintf(&s.buf, "id: %s\n\n", id) }
+// queueResumePosition queues a server-sent event that has only an ID. This advances the position from which a client
+// resumes, even when no event matches the client's filter.
+func (s *eventStream) queueResumePosition(id string) { fmt.Fprintf(&s.buf, "id: %s\n\n", id) }
 
 // flush sends the queued data, and reports whether the client is still connected.
 func (s *eventStream) flush() bool {

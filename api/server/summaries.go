@@ -45,7 +45,7 @@ func (c *apiCall) getMachineSummaries() error {
 
 func (c *apiCall) listMaintenanceDetails() error {
 	return c.respondWithLongPoll(func(view summary.View) (any, error) {
-		return etagListPage[api.WindowDetail]{
+		return pageWithETag[api.WindowDetail]{
 			Items: c.srv.summaries.SummarizerFor(view).Maintenance(c.r.Context()), Index: view.Index(),
 		}, nil
 	})

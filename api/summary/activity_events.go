@@ -25,12 +25,12 @@ const (
 type userActionEventCache struct {
 	mu     sync.Mutex // guards the fields below
 	epoch  uint64
-	chunks map[uint64]*eventChunk // keyed by event number divided by eventsPerChunk
+	chunks map[uint64]*userActionEventChunk // keyed by event number divided by eventsPerChunk
 }
 
-// eventChunk caches the user actions found in one section of the change feed. Each section contains eventsPerChunk
-// events, including events that are not user actions.
-type eventChunk struct {
+// userActionEventChunk caches the user actions found in one section of the change feed. Each section contains
+// eventsPerChunk events, including events that are not user actions.
+type userActionEventChunk struct {
 	next        uint64 // number of the first unread event
 	firstMillis int64  // time of the first event in the chunk, in Unix milliseconds
 	events      []saltpeter.Event
@@ -49,11 +49,11 @@ func (c *userActionEventCache) read(
 
 	// Forget the events that the feed no longer has. A restore begins a new epoch, with a new feed.
 	if c.chunks == nil || c.epoch != epoch {
-		c.chunks = map[uint64]*eventChunk{}
+		c.chunks = map[uint64]*userActionEventChunk{}
 		c.epoch = epoch
 	}
 	first, next := feed.Bounds()
-	maps.DeleteFunc(c.chunks, func(chunkNum uint64, _ *eventChunk) bool {
+	maps.DeleteFunc(c.chunks, func(chunkNum uint64, _ *userActionEventChunk) bool {
 		return chunkNum < first/eventsPerChunk
 	})
 
@@ -62,7 +62,7 @@ func (c *userActionEventCache) read(
 		chunkNum := (end - 1) / eventsPerChunk
 		begin := max(chunkNum*eventsPerChunk, first)
 		if c.chunks[chunkNum] == nil {
-			c.chunks[chunkNum] = &eventChunk{}
+			c.chunks[chunkNum] = &userActionEventChunk{}
 		}
 		chunk := c.chunks[chunkNum]
 
@@ -91,7 +91,7 @@ func (c *userActionEventCache) read(
 }
 
 // read reads the events with numbers in [begin, end) from feed, and stores those that report user actions.
-func (c *eventChunk) read(feed Feed, begin, end uint64) error {
+func (c *userActionEventChunk) read(feed Feed, begin, end uint64) error {
 	if begin >= end {
 		return nil
 	}

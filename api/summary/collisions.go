@@ -36,7 +36,7 @@ type predictedRunConflict struct {
 func (f *runForecaster) addRunConflictsToPlan(out *api.Plan, jobs []jobForecast, starts []*predictedRun) {
 	reportConflicts(out, findOverruns(jobs))
 	reportConflicts(out, f.findResourceConflicts(starts))
-	reportConflicts(out, f.findSharedMachines(starts))
+	reportConflicts(out, f.findSharedMachineConflicts(starts))
 }
 
 // findOverruns returns a conflict for each job that will be due again while it is still running.
@@ -97,8 +97,8 @@ func (f *runForecaster) findResourceConflicts(starts []*predictedRun) (conflicts
 	return conflicts
 }
 
-// findSharedMachines finds the times at which several runs use the same machine for at least minSharedMillis.
-func (f *runForecaster) findSharedMachines(starts []*predictedRun) []predictedRunConflict {
+// findSharedMachineConflicts finds the times at which several runs use the same machine for at least minSharedMillis.
+func (f *runForecaster) findSharedMachineConflicts(starts []*predictedRun) []predictedRunConflict {
 	var longStarts []*predictedRun
 	for _, start := range starts {
 		if start.isCheckedForConflicts() && start.end-start.at >= minSharedMillis {
@@ -147,7 +147,7 @@ func findResourceShortages(runs []*predictedRun, slots int) (found []predictedRu
 			n++
 		}
 
-		if conflict, ok := findPeakShortage(runs[:n], slots); ok {
+		if conflict, ok := findPeakSlotShortage(runs[:n], slots); ok {
 			found = append(found, conflict)
 		}
 		runs = runs[n:]
@@ -155,9 +155,9 @@ func findResourceShortages(runs []*predictedRun, slots int) (found []predictedRu
 	return found
 }
 
-// findPeakShortage finds the moment at which overlapping runs need the most slots of a resource. It returns false if
-// the given number of slots is always enough. The runs must be sorted by start time.
-func findPeakShortage(runs []*predictedRun, slots int) (conflict predictedRunConflict, found bool) {
+// findPeakSlotShortage finds the moment at which overlapping runs need the most slots of a resource. It returns false
+// if the given number of slots is always enough. The runs must be sorted by start time.
+func findPeakSlotShortage(runs []*predictedRun, slots int) (conflict predictedRunConflict, found bool) {
 	byEnd := slices.SortedFunc(slices.Values(runs), func(a, b *predictedRun) int {
 		return cmp.Compare(a.endMillisForOverlap(), b.endMillisForOverlap())
 	})

@@ -4,7 +4,7 @@ import "github.com/syscollective/saltpeter/api"
 
 // RankMachinesWithBudget is like RankMachines, but takes the work budget as a parameter.
 func RankMachinesWithBudget(v View, q RunQuery, limit, budget int) api.MachineRanking {
-	return machineRanker{view: v, budget: budget, shouldCount: countsAgainstMachine}.rank(q, limit)
+	return machineFailureRanker{view: v, budget: budget, shouldCount: countsAgainstMachine}.rank(q, limit)
 }
 
 // FindTargetsInState exposes findTargetsInState.

@@ -40,7 +40,7 @@ func FindFailingMachines(v View, job string) (run string, machines []string, err
 		return "", nil, saltpeter.Errorf(saltpeter.CodeConflict, "job %q is not failing", job)
 	case hasCompleteFailingMachineList(&j):
 		return j.LastEnd.ID, j.FailsOn, nil
-	case hasFailedAsWhole(&j):
+	case hasJobLevelFailure(&j):
 		return j.LastEnd.ID, nil, nil
 	}
 
@@ -57,12 +57,12 @@ const maxFailsOnLen = 200
 // hasCompleteFailingMachineList reports whether j.FailsOn names every machine on which the job is failing. The result
 // is false if the list is empty or truncated, or if the job failed as a whole.
 func hasCompleteFailingMachineList(j *saltpeter.JobStatus) bool {
-	return len(j.FailsOn) > 0 && len(j.FailsOn) < maxFailsOnLen && !hasFailedAsWhole(j)
+	return len(j.FailsOn) > 0 && len(j.FailsOn) < maxFailsOnLen && !hasJobLevelFailure(j)
 }
 
-// hasFailedAsWhole reports whether the job has an unresolved failure that is not specific to a machine. For example,
+// hasJobLevelFailure reports whether the job has an unresolved failure that is not specific to a machine. For example,
 // the job could not be launched.
-func hasFailedAsWhole(j *saltpeter.JobStatus) bool {
+func hasJobLevelFailure(j *saltpeter.JobStatus) bool {
 	// An empty machine name marks such a failure.
 	return slices.Contains(j.FailsOn, "")
 }

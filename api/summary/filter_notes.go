@@ -34,17 +34,17 @@ func (s *Summarizer) CheckFilterNames(ctx context.Context, q *RunQuery, isEmpty 
 
 	var notes api.FilterNotes
 	if q.Job != "" && (isEmpty || hasSeveralJobs) {
-		notes.Unknown, notes.RemovedJobs = s.checkJobNames(q.Job)
+		notes.Unknown, notes.RemovedJobs = s.findUnknownAndRemovedJobs(q.Job)
 	}
 	if q.Group != "" && isEmpty {
 		notes.Unknown = append(notes.Unknown, s.checkGroupName(q.Group)...)
 	}
 	if len(q.Machines) > 0 && (isEmpty || hasSeveralMachines) {
-		notes.Unknown = append(notes.Unknown, s.checkMachineNames(ctx, q.Machines)...)
+		notes.Unknown = append(notes.Unknown, s.findUnknownMachineNames(ctx, q.Machines)...)
 	}
 	if q.Person != "" && isEmpty {
 		const mayListTokens = false
-		notes.Unknown = append(notes.Unknown, s.checkPersonName(ctx, q.Person, mayListTokens)...)
+		notes.Unknown = append(notes.Unknown, s.findUnknownPerson(ctx, q.Person, mayListTokens)...)
 	}
 
 	if len(notes.Unknown) == 0 && len(notes.RemovedJobs) == 0 {
@@ -82,9 +82,10 @@ func HistoryStartIfTruncated(v View, q *RunQuery) api.Time {
 	return api.Time(historyFrom)
 }
 
-// checkJobNames checks the job names in a filter. It returns the names that match no job and, separately, the names of
-// removed jobs. The filter is one job name, or a comma-separated list of names and patterns, as in [RunQuery.Job].
-func (s *Summarizer) checkJobNames(filter string) (unknown []api.UnknownName, removed []string) {
+// findUnknownAndRemovedJobs checks the job names in a filter. It returns the names that match no job and, separately,
+// the names of removed jobs. The filter is one job name, or a comma-separated list of names and patterns, as in
+// [RunQuery.Job].
+func (s *Summarizer) findUnknownAndRemovedJobs(filter string) (unknown []api.UnknownName, removed []string) {
 	names := SplitNames(filter)
 	if hasOrHadJob(s.View, filter) {
 		names = []string{filter} // a job has exactly this name, so it is not a list
@@ -127,9 +128,9 @@ func (s *Summarizer) checkGroupName(group string) []api.UnknownName {
 	}}
 }
 
-// checkMachineNames returns the names and patterns that match no machine in the run history. It doesn't ask Salt, so a
-// history query never waits for a Salt master.
-func (s *Summarizer) checkMachineNames(ctx context.Context, names []string) []api.UnknownName {
+// findUnknownMachineNames returns the names and patterns that match no machine in the run history. It doesn't ask Salt,
+// so a history query never waits for a Salt master.
+func (s *Summarizer) findUnknownMachineNames(ctx context.Context, names []string) []api.UnknownName {
 	unknown := findUnknownNames("machine", "no machine in the history", names, s.MachineNames(ctx))
 
 	// After a restart, MachineNames lacks machines that last ran long ago. So also search the runs for each name.
@@ -143,9 +144,9 @@ func (s *Summarizer) checkMachineNames(ctx context.Context, names []string) []ap
 	})
 }
 
-// checkPersonName checks the "person" filter for a typo. If the named user has no recorded run or action, it returns
+// findUnknownPerson checks the "person" filter for a typo. If the named user has no recorded run or action, it returns
 // one entry that suggests similar names. Actions on API tokens are searched only if mayListTokens is true.
-func (s *Summarizer) checkPersonName(ctx context.Context, name string, mayListTokens bool) []api.UnknownName {
+func (s *Summarizer) findUnknownPerson(ctx context.Context, name string, mayListTokens bool) []api.UnknownName {
 	if s.hasRecentRun(RunQuery{Person: name}) {
 		return nil
 	}
@@ -180,7 +181,7 @@ func (s *Summarizer) CheckActivityNames(ctx context.Context, q *ActivityQuery) *
 		unknown = s.checkGroupName(q.Group)
 	}
 	if q.Person != "" {
-		unknown = append(unknown, s.checkPersonName(ctx, q.Person, q.Tokens)...)
+		unknown = append(unknown, s.findUnknownPerson(ctx, q.Person, q.Tokens)...)
 	}
 	if len(unknown) == 0 {
 		return nil

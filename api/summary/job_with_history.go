@@ -66,7 +66,7 @@ func (s *Summarizer) allJobs(ctx context.Context) (*sortedJobLists, error) {
 	}
 	for i, j := range jobs {
 		j.history = histories[i]
-		j.nextStart = s.nextStartOf(&j.JobStatus, j.history.Usual)
+		j.nextStart = s.nextUnskippedStart(&j.JobStatus, j.history.Usual)
 	}
 
 	byGroup := slices.SortedFunc(slices.Values(jobs), func(a, b *jobWithHistory) int {

@@ -35,7 +35,7 @@ func (s *Summarizer) Job(ctx context.Context, name string) (api.JobDetail, error
 	if err != nil {
 		return api.JobDetail{}, err
 	}
-	j := &jobWithHistory{JobStatus: status, history: history, nextStart: s.nextStartOf(&status, history.Usual)}
+	j := &jobWithHistory{JobStatus: status, history: history, nextStart: s.nextUnskippedStart(&status, history.Usual)}
 	j.machineCount, j.nextMachineCount = s.lastAndNextMachineCount(&status)
 
 	lastLines := s.newLastOutputLineReader(ctx)

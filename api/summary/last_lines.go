@@ -69,14 +69,14 @@ func (l *lastOutputLineReader) messageOf(t *saltpeter.Target) string {
 	if tail, ok := l.outputTailOf(t); ok {
 		return tail.message
 	}
-	return messageWithoutOutput(t)
+	return fallbackResultMessage(t)
 }
 
-// messageWithoutOutput returns the one-line message that explains a machine's result when no output is available.
-func messageWithoutOutput(t *saltpeter.Target) string { return failure.MessageForTarget(t, "") }
+// fallbackResultMessage returns the one-line message that explains a machine's result when no output is available.
+func fallbackResultMessage(t *saltpeter.Target) string { return failure.MessageForTarget(t, "") }
 
-// tailSizeOf returns how many bytes are read from the end of t's output.
-func tailSizeOf(t *saltpeter.Target) uint64 {
+// tailBytesToRead returns how many bytes are read from the end of t's output.
+func tailBytesToRead(t *saltpeter.Target) uint64 {
 	if t.State == saltpeter.Failed {
 		return failure.TailBytes
 	}
@@ -87,7 +87,7 @@ func tailSizeOf(t *saltpeter.Target) uint64 {
 // deadline.
 func (l *lastOutputLineReader) outputTailOf(t *saltpeter.Target) (outputTail, bool) {
 	if t.Stored == 0 {
-		message := messageWithoutOutput(t)
+		message := fallbackResultMessage(t)
 		if earlier, ok := l.findEarlierAttempt(t); ok {
 			earlierMessage := cmp.Or(l.messageOf(&earlier), earlier.State.String())
 			message = earlierMessage + " (not retried: " + message + ")"
@@ -104,7 +104,7 @@ func (l *lastOutputLineReader) outputTailOf(t *saltpeter.Target) (outputTail, bo
 	}
 	ctx, cancel := context.WithDeadline(l.ctx, l.deadline)
 	defer cancel()
-	data, err := l.service.readOutputTail(ctx, t, tailSizeOf(t))
+	data, err := l.service.readOutputTail(ctx, t, tailBytesToRead(t))
 	if err != nil {
 		return outputTail{}, false
 	}

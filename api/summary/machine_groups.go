@@ -148,7 +148,7 @@ func (g *machineGrouper) keyOf(t *saltpeter.Target) (key machineGroupKey, tail o
 	if t.State == saltpeter.InMaintenance {
 		nameToMask = ""
 	}
-	g.message.Parse(cmp.Or(tail.message, messageWithoutOutput(t)), nameToMask)
+	g.message.Parse(cmp.Or(tail.message, fallbackResultMessage(t)), nameToMask)
 	if t.State == saltpeter.OK {
 		key.variant = tail.exactDigest
 	}
@@ -200,7 +200,7 @@ func (g *machineGrouper) updateHiddenLineCount(group *api.MachineGroup, t *saltp
 	if group.Count == 0 {
 		group.MoreLines = moreLines
 	}
-	isLowerBound := t.Stored > tailSizeOf(t) || t.LeftOut > 0 // only part of the output was read or stored
+	isLowerBound := t.Stored > tailBytesToRead(t) || t.LeftOut > 0 // only part of the output was read or stored
 	mergeHiddenLineCount(group, moreLines, isLowerBound)
 }
 

@@ -265,7 +265,7 @@ func (s *Summarizer) rankMachinesByWeeklyFailures(group string) *weeklyMachineFa
 		return r
 	}
 
-	ranker := machineRanker{
+	ranker := machineFailureRanker{
 		view: s.View, budget: maxRankingWork, shouldCount: countsAgainstMachine, cache: s.service.failedMachines,
 	}
 

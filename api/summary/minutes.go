@@ -51,7 +51,7 @@ func (s *Summarizer) countStartsPerMinute(
 
 	for _, j := range jobs {
 		s.addSkippedStartsPerMinute(j, firstMinute, out.Skipped)
-		s.addUpcomingStarts(j, out.Planned[index.MinutesBack:])
+		s.addUpcomingStartCounts(j, out.Planned[index.MinutesBack:])
 	}
 	return out, nil
 }
@@ -77,14 +77,14 @@ func (s *Summarizer) addSkippedStartsPerMinute(j *jobWithHistory, firstMinute in
 	}
 }
 
-// addUpcomingStarts counts how often the job will start in each coming minute, and adds the counts to perMinute. Index
-// 0 is the current minute.
-func (s *Summarizer) addUpcomingStarts(j *jobWithHistory, perMinute []int) {
+// addUpcomingStartCounts counts how often the job will start in each coming minute, and adds the counts to perMinute.
+// Index 0 is the current minute.
+func (s *Summarizer) addUpcomingStartCounts(j *jobWithHistory, perMinute []int) {
 	now := s.Now.Unix()
 	currentMinute := now / 60
 
 	// Count the starts that users have planned. An overdue one belongs to the current minute.
-	for _, p := range s.expectedPlannedStarts(j.Job.Name) {
+	for _, p := range s.unskippedPlannedStarts(j.Job.Name) {
 		offset := max(p.Request.At/60-currentMinute, 0)
 		if offset < int64(len(perMinute)) {
 			perMinute[offset]++

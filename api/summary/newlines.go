@@ -106,7 +106,7 @@ func (s *Summarizer) findEarlierSuccessfulRun(
 	checked := 0
 	s.View.RunsOfJob(r.Job, r.Num, func(earlier *saltpeter.Run) bool {
 		if earlier.Counts[saltpeter.OK] > 0 && !earlier.OutputDropped {
-			if t, ok := s.successOnMachine(earlier, machine); ok {
+			if t, ok := s.findSuccessfulTarget(earlier, machine); ok {
 				found, successTarget = earlier, t
 			} else if fallback == nil {
 				fallback = earlier
@@ -122,7 +122,7 @@ func (s *Summarizer) findEarlierSuccessfulRun(
 	// The job's last successful run may be older than the runs that were searched.
 	lastOK := newestRunBeforeNumber(s.View, saltpeter.RunFilter{Job: r.Job, State: isRunOK}, r.Num)
 	if lastOK != nil && !lastOK.OutputDropped {
-		if t, ok := s.successOnMachine(lastOK, machine); ok {
+		if t, ok := s.findSuccessfulTarget(lastOK, machine); ok {
 			return lastOK, t
 		}
 		if fallback == nil {
@@ -142,8 +142,8 @@ func (s *Summarizer) findEarlierSuccessfulRun(
 	return found, successTarget
 }
 
-// successOnMachine returns the result of a run on one machine, and reports whether the run succeeded there.
-func (s *Summarizer) successOnMachine(r *saltpeter.Run, machine string) (t saltpeter.Target, succeeded bool) {
+// findSuccessfulTarget returns the result of a run on one machine, and reports whether the run succeeded there.
+func (s *Summarizer) findSuccessfulTarget(r *saltpeter.Run, machine string) (t saltpeter.Target, succeeded bool) {
 	t, found := s.View.FindTarget(r.Num, machine)
 	return t, found && t.State == saltpeter.OK
 }

@@ -23,16 +23,16 @@ func (s *Summarizer) NextStartTimes(ctx context.Context, jobs []*saltpeter.JobSt
 	}
 	next := make([]api.Time, len(jobs))
 	for i, j := range jobs {
-		next[i] = s.nextStartOf(j, histories[i].Usual)
+		next[i] = s.nextUnskippedStart(j, histories[i].Usual)
 	}
 	return next, nil
 }
 
-// nextStartOf predicts when the job will start next, or returns 0 if no start is expected. It ignores scheduled times
-// that will probably be skipped.
+// nextUnskippedStart predicts when the job will start next, or returns 0 if no start is expected. It ignores scheduled
+// times that will probably be skipped.
 //
 // The usual argument is the job's normal duration, or 0 if unknown.
-func (s *Summarizer) nextStartOf(j *saltpeter.JobStatus, usual time.Duration) api.Time {
+func (s *Summarizer) nextUnskippedStart(j *saltpeter.JobStatus, usual time.Duration) api.Time {
 	// A run in progress blocks the next starts until its expected end.
 	afterUnix := s.Now.Unix()
 	isBusy := isUnfinishedRunOnAllMachines(j.LastRun) && j.Active > 0

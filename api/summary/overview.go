@@ -114,7 +114,7 @@ func (s *Summarizer) nextStarts(jobs []*jobWithHistory) (next []api.Planned, fre
 	next = []api.Planned{}
 	for _, j := range jobs {
 		// Add the starts that users planned.
-		planned := s.expectedPlannedStarts(j.Job.Name)
+		planned := s.unskippedPlannedStarts(j.Job.Name)
 		for i := range min(len(planned), maxNextListed) {
 			next = append(next, s.upcomingPlannedStart(j, &planned[i]))
 		}
@@ -123,7 +123,7 @@ func (s *Summarizer) nextStarts(jobs []*jobWithHistory) (next []api.Planned, fre
 		if j.nextStart == 0 {
 			continue
 		}
-		if j.isDueAgainSoon() {
+		if j.runsTooOftenToList() {
 			frequentCount++
 			continue
 		}
@@ -136,8 +136,8 @@ func (s *Summarizer) nextStarts(jobs []*jobWithHistory) (next []api.Planned, fre
 	return next[:min(len(next), maxNextListed)], frequentCount
 }
 
-// isDueAgainSoon reports whether the job's next two scheduled times are less than minListedInterval apart.
-func (j *jobWithHistory) isDueAgainSoon() bool {
+// runsTooOftenToList reports whether the job's next two scheduled times are less than minListedInterval apart.
+func (j *jobWithHistory) runsTooOftenToList() bool {
 	nextUnix := int64(j.nextStart) / 1000
 	followingUnix, isDueAgain := cronexpr.CompileCached(&j.Job.Schedule).NextUnix(nextUnix)
 	return isDueAgain && followingUnix-nextUnix < int64(minListedInterval/time.Second)

@@ -102,7 +102,7 @@ func (s *Summarizer) upcomingPlannedStart(j *jobWithHistory, p *saltpeter.Planne
 // plannedTimesBetween returns the times of the job's planned starts in [from, to], earliest first. It omits those that
 // are expected to be skipped.
 func (s *Summarizer) plannedTimesBetween(job string, from, to api.Time) (times []api.Time) {
-	for _, p := range s.expectedPlannedStarts(job) {
+	for _, p := range s.unskippedPlannedStarts(job) {
 		if at := unixSecondsToAPITime(p.Request.At); at >= from && at <= to {
 			times = append(times, at)
 		}

@@ -45,7 +45,7 @@ func (f *runForecaster) predictJobStarts(job *jobForecast) {
 
 	// The stable sort keeps a scheduled start before a planned start of the same second.
 	slices.SortStableFunc(starts, func(a, b predictedRun) int { return cmp.Compare(a.at, b.at) })
-	f.simulateStarts(job, starts, windows)
+	f.predictSkipsAndEndTimes(job, starts, windows)
 	job.starts = starts
 	f.startCount += len(starts)
 }
@@ -89,10 +89,10 @@ func (f *runForecaster) appendIndependentStarts(starts []predictedRun, job *jobF
 	return starts
 }
 
-// simulateStarts predicts whether each upcoming run of a job will be skipped, and when it will end. It updates the
-// starts slice in place, and the slice must be sorted by time. The windows argument holds the job's maintenance windows
-// and pauses.
-func (f *runForecaster) simulateStarts(job *jobForecast, starts []predictedRun, windows []*saltpeter.Window) {
+// predictSkipsAndEndTimes predicts whether each upcoming run of a job will be skipped, and when it will end. It updates
+// the starts slice in place, and the slice must be sorted by time. The windows argument holds the job's maintenance
+// windows and pauses.
+func (f *runForecaster) predictSkipsAndEndTimes(job *jobForecast, starts []predictedRun, windows []*saltpeter.Window) {
 	duration := job.history.Expected.Milliseconds()
 	var busyUntil int64 // when the job's previous run ends
 	for i := range starts {
@@ -126,7 +126,7 @@ func (f *runForecaster) simulateStarts(job *jobForecast, starts []predictedRun, 
 		}
 
 		if start.at >= f.from {
-			job.recordStartInPeriod(start)
+			job.recordFirstStartTimes(start)
 		}
 	}
 }
@@ -158,10 +158,10 @@ func overlapPolicy(j *saltpeter.Job) string {
 	return cmp.Or(j.Overlap, j.Queue, "skip")
 }
 
-// recordStartInPeriod records that the job is due during the forecast period. It keeps track of the first run that
+// recordFirstStartTimes records that the job is due during the forecast period. It keeps track of the first run that
 // won't be skipped, and of the first run that can trigger other jobs. The caller must pass the runs in chronological
 // order.
-func (j *jobForecast) recordStartInPeriod(start *predictedRun) {
+func (j *jobForecast) recordFirstStartTimes(start *predictedRun) {
 	j.isDue = true
 	if j.firstStart == 0 && start.skipReason == 0 {
 		j.firstStart = start.at
@@ -240,7 +240,7 @@ func (f *runForecaster) predictDependentJobStarts(j *jobForecast, windows []*sal
 	// If all predecessors are frequent, then so is j.
 	if len(infrequent) == 0 {
 		if frequentDoneAt != 0 && frequentDoneAt < f.to {
-			f.predictFrequentDependentStart(j, frequentDoneAt, windows)
+			f.predictFirstDependentStart(j, frequentDoneAt, windows)
 		}
 		return nil
 	}
@@ -258,9 +258,9 @@ func (f *runForecaster) predictDependentJobStarts(j *jobForecast, windows []*sal
 	return starts
 }
 
-// predictFrequentDependentStart predicts only the first start of job j. Use it when other jobs trigger j too often to
+// predictFirstDependentStart predicts only the first start of job j. Use it when other jobs trigger j too often to
 // list every start. firstDue is when j is first triggered, in Unix milliseconds.
-func (f *runForecaster) predictFrequentDependentStart(j *jobForecast, firstDue int64, windows []*saltpeter.Window) {
+func (f *runForecaster) predictFirstDependentStart(j *jobForecast, firstDue int64, windows []*saltpeter.Window) {
 	j.frequent = true
 	j.isDue = true
 	j.firstStart = firstTimeOutsideMaintenance(windows, firstDue, f.to)

@@ -63,7 +63,7 @@ func (f *runForecaster) groupByHour(originMillis int64, starts []*predictedRun) 
 			continue
 		}
 		if start.at < f.from {
-			f.addContinuingRun(hours, start)
+			f.addRunToSpannedHours(hours, start)
 			continue
 		}
 
@@ -74,15 +74,15 @@ func (f *runForecaster) groupByHour(originMillis int64, starts []*predictedRun) 
 		} else {
 			hours[i].Skipped++
 		}
-		f.addContinuingRun(hours[i+1:], start)
+		f.addRunToSpannedHours(hours[i+1:], start)
 	}
 
-	f.listStarts(hours, startsByHour)
+	f.listStartsPerHour(hours, startsByHour)
 	return hours
 }
 
-// addContinuingRun lists a run as still in progress in each of the given hours, until the run ends.
-func (f *runForecaster) addContinuingRun(laterHours []api.PlanHour, run *predictedRun) {
+// addRunToSpannedHours lists a run as still in progress in each of the given hours, until the run ends.
+func (f *runForecaster) addRunToSpannedHours(laterHours []api.PlanHour, run *predictedRun) {
 	for i := range laterHours {
 		hour := &laterHours[i]
 		if run.end <= int64(hour.From) {
@@ -95,9 +95,9 @@ func (f *runForecaster) addContinuingRun(laterHours []api.PlanHour, run *predict
 	}
 }
 
-// listStarts fills each hour's Listed field with predicted runs, up to maxPlanListed across all hours. The hours take
-// turns adding one run each, so that a busy hour can't crowd out the others.
-func (f *runForecaster) listStarts(hours []api.PlanHour, startsByHour [][]*predictedRun) {
+// listStartsPerHour fills each hour's Listed field with predicted runs, up to maxPlanListed across all hours. The hours
+// take turns adding one run each, so that a busy hour can't crowd out the others.
+func (f *runForecaster) listStartsPerHour(hours []api.PlanHour, startsByHour [][]*predictedRun) {
 	remaining := maxPlanListed
 	for round := 0; round < maxPlanListed && remaining > 0; round++ {
 		for i, starts := range startsByHour {

@@ -159,9 +159,9 @@ func (s *Summarizer) describeMachinesInMaintenance(req *saltpeter.StartRequest) 
 	return units.FormatCount(len(covered), "machine") + " will be skipped because of maintenance: " + names
 }
 
-// expectedPlannedStarts returns the manual starts that users have planned for the job, earliest first. It omits those
+// unskippedPlannedStarts returns the manual starts that users have planned for the job, earliest first. It omits those
 // that are expected to be skipped.
-func (s *Summarizer) expectedPlannedStarts(job string) []saltpeter.PlannedStart {
+func (s *Summarizer) unskippedPlannedStarts(job string) []saltpeter.PlannedStart {
 	return slices.DeleteFunc(s.View.PlannedStarts(job), func(p saltpeter.PlannedStart) bool {
 		reason, _ := s.predictPlannedStartSkip(&p.Request)
 		return reason != 0
@@ -171,7 +171,7 @@ func (s *Summarizer) expectedPlannedStarts(job string) []saltpeter.PlannedStart 
 // NextPlannedStart returns the time of the next manual start that a user has planned for the job, or 0 if there is
 // none. It ignores starts that are expected to be skipped.
 func (s *Summarizer) NextPlannedStart(job string) api.Time {
-	if expected := s.expectedPlannedStarts(job); len(expected) > 0 {
+	if expected := s.unskippedPlannedStarts(job); len(expected) > 0 {
 		return unixSecondsToAPITime(expected[0].Request.At)
 	}
 	return 0

@@ -37,11 +37,11 @@ const maxRankedJobs = 10
 // The score is based on isolated failures, where a run failed on this machine but succeeded on nearly all others. Each
 // job with n isolated failures adds sqrt(n) to the machine's score.
 func RankMachines(v View, q RunQuery, limit int) api.MachineRanking {
-	return machineRanker{view: v, budget: maxRankingWork, shouldCount: countsAgainstMachine}.rank(q, limit)
+	return machineFailureRanker{view: v, budget: maxRankingWork, shouldCount: countsAgainstMachine}.rank(q, limit)
 }
 
-// machineRanker ranks machines by their failures, within limits on work and time.
-type machineRanker struct {
+// machineFailureRanker ranks machines by their failures, within limits on work and time.
+type machineFailureRanker struct {
 	view View
 	// budget is the amount of work after which the ranking stops reading older runs.
 	budget int
@@ -57,7 +57,7 @@ type machineRanker struct {
 
 // rank returns the machines that failed in the runs matching q, worst first. The limit argument caps the list. If rank
 // runs out of time or exceeds m.budget, it ignores the older runs and sets CutAt in the ranking.
-func (m machineRanker) rank(q RunQuery, limit int) api.MachineRanking {
+func (m machineFailureRanker) rank(q RunQuery, limit int) api.MachineRanking {
 	failedRuns := q
 	failedRuns.Outcome = func(s saltpeter.TargetState) bool {
 		return index.IsFailure(s) && (q.Outcome == nil || q.Outcome(s))
@@ -70,7 +70,7 @@ func (m machineRanker) rank(q RunQuery, limit int) api.MachineRanking {
 	budget := m.budget
 	counter := failureCounter{byMachine: map[string]*machineFailureCounts{}, jobIDs: map[string]int32{}}
 	countRun := func(r *saltpeter.Run, t *saltpeter.Target) bool {
-		if budget <= 0 || m.isOutOfTimeFor(r) {
+		if budget <= 0 || m.isTooLateToRead(r) {
 			return false
 		}
 		budget -= workPerRun + r.Counts.Total()
@@ -116,7 +116,7 @@ func countsAgainstMachine(t *saltpeter.Target) bool {
 
 // findFailedMachines calls yield for each machine that failed in the given run, unless the machine is not to blame. A
 // machine has failed if wanted(state) is true for its state.
-func (m machineRanker) findFailedMachines(
+func (m machineFailureRanker) findFailedMachines(
 	r *saltpeter.Run, wanted func(saltpeter.TargetState) bool, yield func(machine string),
 ) {
 	if r.Counts[saltpeter.NotStarted] > 0 {
@@ -131,7 +131,7 @@ func (m machineRanker) findFailedMachines(
 	}
 
 	// In other runs, the names are enough.
-	if m.cache == nil || !isCacheableRun(r) {
+	if m.cache == nil || !shouldCacheFailedMachines(r) {
 		m.view.FindOutcomes(r.Num, wanted, yield)
 		return
 	}
@@ -140,10 +140,10 @@ func (m machineRanker) findFailedMachines(
 	}
 }
 
-// isOutOfTimeFor reports whether the ranker's deadline has passed and the given run would be slow to read. Only large
+// isTooLateToRead reports whether the ranker's deadline has passed and the given run would be slow to read. Only large
 // runs that are missing from the cache count as slow.
-func (m machineRanker) isOutOfTimeFor(r *saltpeter.Run) bool {
-	if m.deadline.IsZero() || !isCacheableRun(r) {
+func (m machineFailureRanker) isTooLateToRead(r *saltpeter.Run) bool {
+	if m.deadline.IsZero() || !shouldCacheFailedMachines(r) {
 		return false
 	}
 	_, isCached := m.cache.Get(runResultsCacheKeyOf(r))

@@ -65,7 +65,7 @@ func (s *Service) prefetchFailedMachines(view View, sinceMillis int64) {
 	budget := maxRankingWork
 	q := RunQuery{SinceMillis: sinceMillis, Outcome: index.IsFailure}
 	q.Walk(view, fromNewestRun, budget/workPerRun, func(r *saltpeter.Run, _ *saltpeter.Target) bool {
-		if isCacheableRun(r) {
+		if shouldCacheFailedMachines(r) {
 			loadFailedMachines(s.failedMachines, view, r)
 		}
 		budget -= workPerRun + r.Counts.Total()
@@ -73,8 +73,8 @@ func (s *Service) prefetchFailedMachines(view View, sinceMillis int64) {
 	})
 }
 
-// isCacheableRun reports whether the names of r's failed machines belong in a failedMachineCache.
-func isCacheableRun(r *saltpeter.Run) bool {
+// shouldCacheFailedMachines reports whether the names of r's failed machines belong in a failedMachineCache.
+func shouldCacheFailedMachines(r *saltpeter.Run) bool {
 	// The results of an unfinished run still change. For a machine that never started the command, a ranking needs more
 	// than the name.
 	if !r.State.Final() || r.Counts[saltpeter.NotStarted] > 0 {

@@ -32,15 +32,15 @@ type failedRunRef struct {
 // machineFailureCounts counts the failures of one machine.
 type machineFailureCounts struct {
 	name             string
-	jobs             []jobFailureCounts // sorted by job number while failures are added
-	failed, isolated int                // totals over all jobs, computed by worstMachines
-	newestRun        int32              // index into failureCounter.runs
-	score            float64            // computed by worstMachines; higher is worse
+	jobs             []jobFailuresOnMachine // sorted by job number while failures are added
+	failed, isolated int                    // totals over all jobs, computed by worstMachines
+	newestRun        int32                  // index into failureCounter.runs
+	score            float64                // computed by worstMachines; higher is worse
 }
 
-// jobFailureCounts counts the failures of one job on one machine. The job field holds an ID from failureCounter.jobIDs.
-// The newestRun field is an index into failureCounter.runs.
-type jobFailureCounts struct{ job, failed, isolated, newestRun int32 }
+// jobFailuresOnMachine counts the failures of one job on one machine. The job field holds an ID from
+// failureCounter.jobIDs. The newestRun field is an index into failureCounter.runs.
+type jobFailuresOnMachine struct{ job, failed, isolated, newestRun int32 }
 
 // beginRun makes r the current run. Later calls to addFailure count failures in r.
 func (c *failureCounter) beginRun(r *saltpeter.Run) {
@@ -72,10 +72,10 @@ func (c *failureCounter) addFailure(machine string) {
 		c.byMachine[machine] = m
 	}
 
-	compareJob := func(j jobFailureCounts, job int32) int { return cmp.Compare(j.job, job) }
+	compareJob := func(j jobFailuresOnMachine, job int32) int { return cmp.Compare(j.job, job) }
 	i, found := slices.BinarySearchFunc(m.jobs, c.currentJob, compareJob)
 	if !found {
-		m.jobs = slices.Insert(m.jobs, i, jobFailureCounts{job: c.currentJob, newestRun: currentRun})
+		m.jobs = slices.Insert(m.jobs, i, jobFailuresOnMachine{job: c.currentJob, newestRun: currentRun})
 	}
 
 	m.jobs[i].failed++
@@ -120,7 +120,7 @@ func (c *failureCounter) newRankedMachine(rank int, m *machineFailureCounts) api
 		JobCount:     len(m.jobs),
 	}
 
-	slices.SortFunc(m.jobs, func(a, b jobFailureCounts) int {
+	slices.SortFunc(m.jobs, func(a, b jobFailuresOnMachine) int {
 		return cmp.Or(
 			cmp.Compare(b.isolated, a.isolated),
 			cmp.Compare(b.failed, a.failed),

@@ -104,13 +104,13 @@ func (s *Summarizer) CheckRerun(r *saltpeter.Run) *api.RerunCheck {
 		check.JobInMaintenance = slices.ContainsFunc(s.windows.forJob(r.Job, job.Job.Group), isActiveMaintenance)
 		check.TargetsChanged = !s.targetsUnchangedSince(r, &job)
 	}
-	s.addNewerResults(check, r, machines)
+	s.warnAboutNewerResults(check, r, machines)
 	return check
 }
 
-// addNewerResults adds a warning to the RerunCheck if repeating the run r may be a mistake. It warns if a newer run of
-// the job has succeeded on one of the given machines, or has used different parameters on one of them.
-func (s *Summarizer) addNewerResults(check *api.RerunCheck, r *saltpeter.Run, machines []string) {
+// warnAboutNewerResults adds a warning to the RerunCheck if repeating the run r may be a mistake. It warns if a newer
+// run of the job has succeeded on one of the given machines, or has used different parameters on one of them.
+func (s *Summarizer) warnAboutNewerResults(check *api.RerunCheck, r *saltpeter.Run, machines []string) {
 	mayHaveRun := func(state saltpeter.TargetState) bool {
 		return !state.IsSkipped() && state != saltpeter.NotStarted && state != saltpeter.Unreachable
 	}

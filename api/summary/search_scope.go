@@ -47,7 +47,7 @@ func (s *Summarizer) runSearchWithLimiter(
 
 	// Only the last page reports where the history begins.
 	if end.Before == 0 {
-		search.reportHistoryStart(s.View, &end)
+		search.noteIncompleteHistory(s.View, &end)
 	}
 	return end, nil
 }
@@ -68,12 +68,12 @@ func (s *Search) oldestAndNewestRun(v View) (oldest, newest *saltpeter.Run) {
 	return newestUpTo(oldestNum), newest
 }
 
-// reportHistoryStart tells the client when a search goes back further than the stored history. In that case, it sets
+// noteIncompleteHistory tells the client when a search goes back further than the stored history. In that case, it sets
 // end.HistoryFrom to the time at which the history begins.
 //
 // Some jobs keep less history than the rest. If the search goes back further than such a job's history, the job is
 // counted in end.ShorterJobs.
-func (s *Search) reportHistoryStart(v View, end *api.SearchEnd) {
+func (s *Search) noteIncompleteHistory(v View, end *api.SearchEnd) {
 	from, laterStartByJob := historyStart(v, &s.RunQuery)
 	if int64(from) > s.SinceMillis {
 		end.HistoryFrom = from

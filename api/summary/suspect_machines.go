@@ -19,24 +19,24 @@ func (s *Summarizer) findSuspectMachines(jobs []*failingJobAnalysis) map[*failin
 
 		// There must also be a sign that the problem lies with the machine, rather than with the job.
 		isUnresponsive := f.state == saltpeter.Unreachable.String() || f.state == saltpeter.Lost.String()
-		if isUnresponsive || s.succeedsOnSomeMachine(&job.JobStatus) || messages.isSharedOnOneMachine(job) {
+		if isUnresponsive || s.succeedsOnSomeMachine(&job.JobStatus) || messages.pointsToSingleMachine(job) {
 			suspects[job] = f.machine
 		}
 	}
 	return suspects
 }
 
-// mainMessageCounts counts how many failing jobs share each main message. A job's main message is its most frequent
-// failure message. Similar messages are counted together.
-type mainMessageCounts struct {
+// jobCountsByMainMessage counts how many failing jobs share each main message. A job's main message is its most
+// frequent failure message. Similar messages are counted together.
+type jobCountsByMainMessage struct {
 	total        map[string]int           // all jobs with the message
 	onOneMachine map[messageOnMachine]int // the jobs that have the message on this machine only
 }
 
 type messageOnMachine struct{ key, machine string }
 
-func countMainMessages(jobs []*failingJobAnalysis) mainMessageCounts {
-	counts := mainMessageCounts{total: map[string]int{}, onOneMachine: map[messageOnMachine]int{}}
+func countMainMessages(jobs []*failingJobAnalysis) jobCountsByMainMessage {
+	counts := jobCountsByMainMessage{total: map[string]int{}, onOneMachine: map[messageOnMachine]int{}}
 	for _, job := range jobs {
 		m := job.failureMessageOnMachine(anyMachine)
 		if m == nil {
@@ -50,9 +50,9 @@ func countMainMessages(jobs []*failingJobAnalysis) mainMessageCounts {
 	return counts
 }
 
-// isSharedOnOneMachine reports whether several jobs fail with the given job's most frequent error message, all on the
+// pointsToSingleMachine reports whether several jobs fail with the given job's most frequent error message, all on the
 // same machine and nowhere else. This suggests that the machine is at fault.
-func (c mainMessageCounts) isSharedOnOneMachine(job *failingJobAnalysis) bool {
+func (c jobCountsByMainMessage) pointsToSingleMachine(job *failingJobAnalysis) bool {
 	m := job.failureMessageOnMachine(anyMachine)
 	if m == nil {
 		return false

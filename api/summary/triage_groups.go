@@ -29,7 +29,7 @@ func (s *Summarizer) groupByCause(candidates []*failingJobAnalysis) []api.Troubl
 	suspectOf := func(job *failingJobAnalysis) string { return suspects[job] }
 	for _, jobs := range groupBySharedKey(candidates, suspectOf) {
 		machine := suspectOf(jobs[0])
-		jobs = extendMachineGroup(jobs, machine, candidates)
+		jobs = addJobsWithSameFailure(jobs, machine, candidates)
 		out = append(out, s.summarizeFailureGroup("machine", machine, jobs))
 	}
 
@@ -77,10 +77,10 @@ func groupBySharedKey(
 	return groups
 }
 
-// extendMachineGroup adds more jobs to a group of jobs that all fail because of the given machine. A candidate joins if
-// it fails on that machine with the group's most common error message. A candidate that fails on more than
+// addJobsWithSameFailure adds more jobs to a group of jobs that all fail because of the given machine. A candidate
+// joins if it fails on that machine with the group's most common error message. A candidate that fails on more than
 // maxMachinesToBlame machines is left out.
-func extendMachineGroup(
+func addJobsWithSameFailure(
 	group []*failingJobAnalysis, machine string, candidates []*failingJobAnalysis,
 ) []*failingJobAnalysis {
 	common, _ := mostCommonFailureMessage(group, machine)

@@ -87,7 +87,7 @@ func (c *Committer) proposeIfAllMembersSupport(
 ) (result any, err error) {
 	// A build can be restricted to fewer commands than its source defines.
 	if !fsm.LocalCapabilities().Supports(cmd.Code()) {
-		return nil, newTooOldError(c.Roster.Name, buildinfo.Version(), CommandName(cmd.Code()))
+		return nil, newNodeTooOldError(c.Roster.Name, buildinfo.Version(), CommandName(cmd.Code()))
 	}
 	err = c.Members.HoldMembers(ctx, func(members []cluster.Member) error {
 		result, err = c.ProposeWithMembers(ctx, members, prio, env, cmd)
@@ -123,15 +123,15 @@ func CheckMembersSupport(
 			record = records[i]
 		}
 		if m.ID != ownID && !record.Capabilities().Supports(code) {
-			return newTooOldError(record.Name, record.Version, featureName)
+			return newNodeTooOldError(record.Name, record.Version, featureName)
 		}
 	}
 	return nil
 }
 
-// newTooOldError returns the error for a node whose version does not support a command, configuration key or other new
-// feature.
-func newTooOldError(node, version, feature string) error {
+// newNodeTooOldError returns the error for a node whose version does not support a command, configuration key or other
+// new feature.
+func newNodeTooOldError(node, version, feature string) error {
 	e := saltpeter.Errorf(saltpeter.CodeConflict, "node %s (%s) doesn't know %s yet: upgrade it first",
 		node, cmp.Or(version, "version unknown"), feature).
 		WithHint("spctl cluster status shows the versions; remove a node that is gone for good with: %s",

@@ -57,7 +57,7 @@ func TestTooOldErrorIsDocumented(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	message := newTooOldError("sp-3", "1.3.2", CommandName(fsm.CodePutToken)).Error()
+	message := newNodeTooOldError("sp-3", "1.3.2", CommandName(fsm.CodePutToken)).Error()
 	if !strings.Contains(string(page), message) {
 		t.Errorf("docs/changes.md lacks: %s", message)
 	}
@@ -78,7 +78,7 @@ func TestVersionInfoRoundTrip(t *testing.T) {
 
 // Node names may begin with a dash.
 func TestTooOldErrorProtectsTheNameInItsHint(t *testing.T) {
-	e, _ := errors.AsType[*saltpeter.Error](newTooOldError("-old", "1.0", "shadow"))
+	e, _ := errors.AsType[*saltpeter.Error](newNodeTooOldError("-old", "1.0", "shadow"))
 	if want := "spctl cluster remove -- -old"; !strings.HasSuffix(e.Hint, want) {
 		t.Errorf("hint = %q, want it to end with %q", e.Hint, want)
 	}

@@ -24,7 +24,7 @@ type maintenanceEntry struct {
 // prevent the activation. Also, windows for wildcards and groups can't start until all members support them.
 func (l *Leadership) Maintain(ctx context.Context, wanted saltpeter.FileMaintenance, isComplete bool) error {
 	toStart, toEnd := diffMaintenance(l.committer.view().Windows(), wanted)
-	for _, part := range Split(toStart, estimateMaintenanceSize) {
+	for _, part := range Split(toStart, estimateMaintenanceEntrySize) {
 		if _, err := l.Propose(ctx, cluster.Normal, &fsm.MaintainFiles{On: toFileMaintenance(part)}); err != nil {
 			return err
 		}
@@ -32,7 +32,7 @@ func (l *Leadership) Maintain(ctx context.Context, wanted saltpeter.FileMaintena
 	if !isComplete {
 		return nil
 	}
-	for _, part := range Split(toEnd, estimateMaintenanceSize) {
+	for _, part := range Split(toEnd, estimateMaintenanceEntrySize) {
 		if _, err := l.Propose(ctx, cluster.Normal, &fsm.MaintainFiles{Off: toFileMaintenance(part)}); err != nil {
 			return err
 		}

@@ -77,7 +77,7 @@ func ProposeViaLeaderWithRetryFlag[Result any](
 func (c *Committer) HandleRequest(ctx context.Context, req ProposeRequest) (any, error) {
 	cmd := req.command
 	if cmd == nil {
-		return nil, newTooOldError(c.Roster.Name, buildinfo.Version(), CommandName(req.unknownCode))
+		return nil, newNodeTooOldError(c.Roster.Name, buildinfo.Version(), CommandName(req.unknownCode))
 	}
 
 	// A request to upgrade the rules (see requestFSMRulesUpgrade) needs no log entry if those rules are already active.

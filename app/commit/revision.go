@@ -87,7 +87,7 @@ func splitRevision(
 	}
 	for _, entry := range maintenanceEntries(maintenance) {
 		addWindow := func(c *fsm.ApplyConfig) { entry.addTo(&c.Maintenance) }
-		items = append(items, revisionItem{size: estimateMaintenanceSize(entry), addTo: addWindow})
+		items = append(items, revisionItem{size: estimateMaintenanceEntrySize(entry), addTo: addWindow})
 	}
 	addRest := func(c *fsm.ApplyConfig) {
 		c.Last = true

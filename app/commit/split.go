@@ -36,7 +36,7 @@ func estimateJobDigestSize(job saltpeter.JobDigest) int   { return len(job.Name)
 func estimateClaimSize(c saltpeter.Claim) int             { return len(c.Job) + 80 }
 func estimateMachineSize(m saltpeter.ResolvedMachine) int { return len(m.Machine) + 8 }
 func estimateTargetEndSize(e saltpeter.TargetEnd) int     { return len(e.Text) + 24 }
-func estimateMaintenanceSize(e maintenanceEntry) int      { return len(e.name) + 4 }
+func estimateMaintenanceEntrySize(e maintenanceEntry) int { return len(e.name) + 4 }
 
 func estimateReportSize(report saltpeter.Report) int {
 	n := 80

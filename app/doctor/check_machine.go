@@ -133,7 +133,7 @@ func (c *machineChecker) explainMissingPingReply() {
 			"minion %s does not answer, and %s has the same key: both names are one machine",
 			m.ID, formatTruncatedList(m.SameKey))
 	case m.SilentMaster != nil:
-		reason, hint := explainSilentMaster(m.SilentMaster)
+		reason, hint := explainUnresponsiveMinions(m.SilentMaster)
 		c.addProblem(api.LevelFail, "ping", hint, "minion %s does not answer test.ping within %s: %s",
 			m.ID, pingTimeout, reason)
 	default:

@@ -54,7 +54,7 @@ func (f *findings) checkMasters(states []saltclient.MasterState) {
 			if anyMinionResponds {
 				level = api.LevelWarn // the minions may be connected to only one of several masters
 			}
-			reason, hint := explainSilentMaster(s)
+			reason, hint := explainUnresponsiveMinions(s)
 			f.addProblem(level, "minions", hint, "%s", reason)
 		}
 		f.checkMasterHealth(s.Name, &s.Health)
@@ -70,9 +70,9 @@ func masterErrorHint(err error) string {
 	return "is salt-master running there? systemctl status salt-master; see also the log of the node on that host"
 }
 
-// explainSilentMaster explains why a Salt master works but none of its minions respond. It returns the likely reason,
-// and a hint for fixing the problem.
-func explainSilentMaster(s *saltclient.MasterState) (reason, hint string) {
+// explainUnresponsiveMinions explains why a Salt master works but none of its minions respond. It returns the likely
+// reason, and a hint for fixing the problem.
+func explainUnresponsiveMinions(s *saltclient.MasterState) (reason, hint string) {
 	hint = "delete minion_master.pub in the minions' pki_dir (/etc/salt/pki/minion), and restart salt-minion there"
 	if s.NewKey {
 		return s.Name + " has a new key, and minions refuse a master whose key has changed", hint

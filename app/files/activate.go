@@ -53,7 +53,7 @@ func (f *Files) activateFilesIfAllowed(
 	if compared.files != files {
 		return nil // the files have changed again, and the next attempt uses the newer ones
 	}
-	if err := f.checkMayReplaceActiveConfig(leader, &compared, pending); err != nil {
+	if err := f.checkFilesNotOutdated(leader, &compared, pending); err != nil {
 		return err
 	}
 
@@ -84,9 +84,9 @@ func newFilesIgnoredError(pushed *saltpeter.Revision, diff *api.ConfigChanges) e
 	}
 }
 
-// checkMayReplaceActiveConfig returns an *activationBlockedError if the leader's files may be older than the active
+// checkFilesNotOutdated returns an *activationBlockedError if the leader's files may be older than the active
 // configuration. That can happen after a leader change, while a user is still copying an update from node to node.
-func (f *Files) checkMayReplaceActiveConfig(
+func (f *Files) checkFilesNotOutdated(
 	leader Leadership, c *configComparison, pending activationReasons,
 ) error {
 	digest := c.files.Digest

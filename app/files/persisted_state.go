@@ -75,7 +75,7 @@ func (f *Files) compareWithActive(active *saltpeter.Revision) configComparison {
 	}
 
 	c := configComparison{files: files, active: active}
-	f.recordConfigSource(files, active)
+	f.recordConfigSourceAndSettings(files, active)
 	if files.Digest == "" || active.Number == 0 {
 		return c // the files are unreadable, or no configuration is active yet
 	}
@@ -130,9 +130,9 @@ func (f *Files) recordFilesChange(files *config.Result, active *saltpeter.Revisi
 	f.stateMissing = false
 }
 
-// recordConfigSource records whether the active revision was pushed by a user or came from files. It also saves the
-// settings that the node should use at its next start. The caller must hold stateMu.
-func (f *Files) recordConfigSource(files *config.Result, active *saltpeter.Revision) {
+// recordConfigSourceAndSettings records whether the active revision was pushed by a user or came from files. It also
+// saves the settings that the node should use at its next start. The caller must hold stateMu.
+func (f *Files) recordConfigSourceAndSettings(files *config.Result, active *saltpeter.Revision) {
 	// This node has just started and has no revision yet.
 	if active.Number == 0 {
 		return

@@ -165,7 +165,7 @@ func (c *ClockSkewMonitor) measureClockSkew(ctx context.Context) clockComparison
 // leader. The offsets map has an entry for each of the other voters, by node ID. A positive offset means that the
 // voter's clock is ahead of this node's.
 func evaluateClockSkew(offsets map[string]time.Duration, voters int) clockComparison {
-	ahead, err := offsetFromMedian(withOwnOffset(offsets), voters)
+	ahead, err := offsetFromMedian(clockOffsetsIncludingSelf(offsets), voters)
 	switch {
 	case errors.Is(err, errClocksDisagree):
 		return clockComparison{skewed: true}
@@ -199,7 +199,7 @@ func (c *ClockSkewMonitor) Agreed(ctx context.Context) (ahead time.Duration, alo
 	}
 
 	offsets := c.queryClockOffsets(ctx, others, neverStopEarly)
-	ahead, err = offsetFromMedian(withOwnOffset(offsets), len(others)+1)
+	ahead, err = offsetFromMedian(clockOffsetsIncludingSelf(offsets), len(others)+1)
 	return ahead, false, err
 }
 
@@ -207,7 +207,7 @@ func (c *ClockSkewMonitor) Agreed(ctx context.Context) (ahead time.Duration, alo
 // [ClockSkewMonitor.Agreed], it works even if no majority agrees on the time. ok is false if no other voter responds.
 func (c *ClockSkewMonitor) Offset(ctx context.Context) (ahead time.Duration, ok bool) {
 	offsets := c.queryClockOffsets(ctx, c.Voters.otherVoters(), neverStopEarly)
-	return -medianOf(withOwnOffset(offsets)), len(offsets) > 0
+	return -medianOf(clockOffsetsIncludingSelf(offsets)), len(offsets) > 0
 }
 
 // queryClockOffsets asks the other voters for their clocks. It returns how far ahead of this node each clock is, by
@@ -258,8 +258,9 @@ func (c *ClockSkewMonitor) queryClockOffsets(
 
 func neverStopEarly(map[string]time.Duration) bool { return false }
 
-// withOwnOffset returns the other voters' clock offsets as a list, and adds this node's own offset, which is zero.
-func withOwnOffset(others map[string]time.Duration) []time.Duration {
+// clockOffsetsIncludingSelf returns the other voters' clock offsets as a list, and adds this node's own offset, which
+// is zero.
+func clockOffsetsIncludingSelf(others map[string]time.Duration) []time.Duration {
 	return append(slices.Collect(maps.Values(others)), 0)
 }
 

@@ -41,7 +41,7 @@ type DiskGuard struct {
 	log  *slog.Logger
 
 	nearlyFull  atomic.Bool // output is not accepted
-	lowOnSpace  atomic.Bool // free space is below targetFreeBytes
+	lowOnSpace  atomic.Bool // free space is below freeBytesToMaintain
 	noSuccessor atomic.Bool // this node leads with a nearly full disk, because no other node has space
 }
 
@@ -60,7 +60,7 @@ func (g *DiskGuard) Watch(ctx context.Context) error {
 			continue
 		}
 
-		g.lowOnSpace.Store(free < targetFreeBytes(total))
+		g.lowOnSpace.Store(free < freeBytesToMaintain(total))
 		minFree := minFreeBytes(total)
 		nearlyFull := free < minFree
 		wasNearlyFull := g.nearlyFull.Swap(nearlyFull)
@@ -72,7 +72,7 @@ func (g *DiskGuard) Watch(ctx context.Context) error {
 			g.log.Info("the disk has room again: output is accepted", "free", free)
 		}
 		if hasAmpleSpace(free, total) {
-			g.createReserveFile(int64(reserveFileSize(total)))
+			g.createReserveFile(int64(emergencyReserveFileSize(total)))
 		}
 	}
 	return nil
@@ -88,7 +88,7 @@ func (g *DiskGuard) TransferIfNearlyFull(ctx context.Context, voters Voters) err
 			continue
 		}
 
-		successor := voters.pickSuccessorByFreeSpace(ctx)
+		successor := voters.pickNextLeaderByFreeSpace(ctx)
 		if successor == "" {
 			g.noSuccessor.Store(true)
 			continue
@@ -121,7 +121,7 @@ func (g *DiskGuard) Problem() string {
 // NearlyFull reports whether the disk is so full that output must not be accepted.
 func (g *DiskGuard) NearlyFull() bool { return g.nearlyFull.Load() }
 
-// LowOnSpace reports whether the disk has less free space than it should (see targetFreeBytes). If so, the caller
+// LowOnSpace reports whether the disk has less free space than it should (see freeBytesToMaintain). If so, the caller
 // should reclaim any space that it can right away.
 func (g *DiskGuard) LowOnSpace() bool { return g.lowOnSpace.Load() }
 
@@ -155,7 +155,7 @@ func (g *DiskGuard) Available() uint64 {
 // exists only to hold back space for this emergency.
 func (g *DiskGuard) ReleaseReserve() error {
 	free, total := g.Free()
-	if total == 0 || free >= reserveFileSize(total) {
+	if total == 0 || free >= emergencyReserveFileSize(total) {
 		return nil
 	}
 
@@ -190,8 +190,8 @@ func (g *DiskGuard) createReserveFile(size int64) {
 
 func (g *DiskGuard) reserveFilePath() string { return filepath.Join(g.dir, "reserve") }
 
-// reserveFileSize returns how many bytes to hold back for emergencies on a disk of the given size.
-func reserveFileSize(total uint64) uint64 { return min(maxReserveBytes, total/64) }
+// emergencyReserveFileSize returns how many bytes to hold back for emergencies on a disk of the given size.
+func emergencyReserveFileSize(total uint64) uint64 { return min(maxReserveBytes, total/64) }
 
 // minFreeBytes returns how many bytes must be free on a disk of the given size for output to be accepted.
 func minFreeBytes(total uint64) uint64 {
@@ -201,12 +201,12 @@ func minFreeBytes(total uint64) uint64 {
 // hasAmpleSpace reports whether a disk has enough free space for both the emergency reserve file and a good amount of
 // job output.
 func hasAmpleSpace(free, total uint64) bool {
-	return free > minFreeBytes(total)+2*reserveFileSize(total)
+	return free > minFreeBytes(total)+2*emergencyReserveFileSize(total)
 }
 
-// targetFreeBytes returns how many bytes should stay free on a disk of the given size. The oldest output is deleted to
-// keep that much free.
-func targetFreeBytes(total uint64) uint64 {
+// freeBytesToMaintain returns how many bytes should stay free on a disk of the given size. The oldest output is deleted
+// to keep that much free.
+func freeBytesToMaintain(total uint64) uint64 {
 	// Stay well above the level at which output is refused. The margin holds a few seconds of incoming output.
 	margin := min(minFreeBytesForOutput, total/8)
 	return minFreeBytes(total) + margin

@@ -34,14 +34,14 @@ const (
 func StorageLimits(
 	hosts map[string]HostReport, settings *saltpeter.Settings, mayRaiseOutput bool,
 ) (output, feed int64, node string) {
-	output, node = outputLimitForDisks(hosts, settings, mayRaiseOutput)
+	output, node = outputLimitFromDiskSpace(hosts, settings, mayRaiseOutput)
 	return output, feedLimitForDisks(hosts, settings), node
 }
 
-// outputLimitForDisks adjusts the limit on stored job output to suit the size of the nodes' disks. It returns the new
-// limit in bytes, or 0 to keep the configured limit (output_total). If a node's lack of space lowered the limit, it
+// outputLimitFromDiskSpace adjusts the limit on stored job output to suit the size of the nodes' disks. It returns the
+// new limit in bytes, or 0 to keep the configured limit (output_total). If a node's lack of space lowered the limit, it
 // also returns that node's ID.
-func outputLimitForDisks(
+func outputLimitFromDiskSpace(
 	hosts map[string]HostReport, settings *saltpeter.Settings, mayRaise bool,
 ) (override int64, node string) {
 	limit := uint64(settings.OutputTotal) //nolint:gosec // never negative
@@ -93,8 +93,8 @@ func (g *DiskGuard) OutputCapacity(outputBytes, snapshotBytes int64) uint64 {
 	}
 
 	// Leave room for the next snapshot, which is written before older ones are deleted.
-	keepFree := targetFreeBytes(total) + uint64(snapshotBytes) //nolint:gosec // never negative
-	usable := free + uint64(outputBytes)                       //nolint:gosec // never negative
+	keepFree := freeBytesToMaintain(total) + uint64(snapshotBytes) //nolint:gosec // never negative
+	usable := free + uint64(outputBytes)                           //nolint:gosec // never negative
 	return max(subtractOrZero(usable, keepFree), minOutputBytes)
 }
 

@@ -30,9 +30,9 @@ func (v Voters) transferTo(ctx context.Context, id string) error {
 	return err
 }
 
-// pickSuccessorByFreeSpace picks the voter with the most free disk space to take over from this node as leader. Voters
+// pickNextLeaderByFreeSpace picks the voter with the most free disk space to take over from this node as leader. Voters
 // with low disk space or a wrong clock don't qualify. It returns "" if no other voter qualifies.
-func (v Voters) pickSuccessorByFreeSpace(ctx context.Context) (id string) {
+func (v Voters) pickNextLeaderByFreeSpace(ctx context.Context) (id string) {
 	others := v.otherVoters()
 	reports := v.Reports.QueryAll(ctx, others)
 

@@ -323,7 +323,7 @@ func (l *Leader) Report(ctx context.Context, reports []saltpeter.Report) ([]salt
 	reports = slices.Clone(reports)
 
 	// Reduce each report to the updates that may be committed now.
-	throttled := make([]throttledReport, len(reports))
+	throttled := make([]committableReportPart, len(reports))
 	view := l.options.State.View()
 	diskNearlyFull := l.options.DiskShort()
 	for i := range reports {

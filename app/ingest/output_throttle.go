@@ -28,8 +28,8 @@ const (
 	largeChunkBytes = 4 << 10
 )
 
-// throttledReport is the part of a wrapper's report that may be committed now.
-type throttledReport struct {
+// committableReportPart is the part of a wrapper's report that may be committed now.
+type committableReportPart struct {
 	updates   []saltpeter.Update
 	cost      int  // number of chunks to charge to the rate limit after the commit
 	postponed bool // some updates were left out, and the wrapper must send them again
@@ -37,11 +37,11 @@ type throttledReport struct {
 
 // throttleReport applies the output limits to a wrapper's report, and returns the updates to commit now. Updates over
 // the rate limit are postponed. Output over the storage limit is discarded, and only its size is recorded.
-func (l *Leader) throttleReport(view *fsm.View, report *saltpeter.Report) (result throttledReport) {
+func (l *Leader) throttleReport(view *fsm.View, report *saltpeter.Report) (result committableReportPart) {
 	target, known := view.Target(report.Ref)
 	grantedToOtherWrapper := target.Won && target.Nonce != report.Nonce
 	if target.Done || grantedToOtherWrapper {
-		return throttledReport{} // the state machine would reject all updates
+		return committableReportPart{} // the state machine would reject all updates
 	}
 
 	maxStoredBytes := maxStoredOutputBytes(view, report.Ref)

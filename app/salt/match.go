@@ -37,7 +37,7 @@ func (c *Connections) Match(
 	}
 	var err error
 	if settings.Launcher == saltpeter.LauncherLocal {
-		err = addLocalMatches(ctx, launcher, &result)
+		err = addSimulatedMachineMatches(ctx, launcher, &result)
 	} else {
 		err = c.addSaltMatches(ctx, &result)
 	}
@@ -82,9 +82,9 @@ func pingMachines(ctx context.Context, launcher scheduler.Launcher, machines []s
 	return up, err
 }
 
-// addLocalMatches finds the simulated machines that match the expression result.Targets, and adds them to
+// addSimulatedMachineMatches finds the simulated machines that match the expression result.Targets, and adds them to
 // result.Machines.
-func addLocalMatches(ctx context.Context, launcher scheduler.Launcher, result *api.Matched) error {
+func addSimulatedMachineMatches(ctx context.Context, launcher scheduler.Launcher, result *api.Matched) error {
 	const needUp = false
 	job := saltpeter.Job{TargetType: result.TargetType, Targets: result.Targets}
 	matches, err := launcher.Resolve(ctx, job, nil, needUp)

@@ -56,7 +56,7 @@ func (r *LeaderRegistry) splitLaunchByNode(
 
 	dispatches = make(map[string]*Dispatch)
 	for i, machine := range launch.Machines {
-		entries := newestStandbyPerHost(r.wrappers[machineAndWrapperPath{machine, place}])
+		entries := newestStandbyPerHost(r.wrappers[standbyGroupKey{machine, place}])
 		if len(entries) == 0 {
 			missed = append(missed, launch.Targets[i])
 		}

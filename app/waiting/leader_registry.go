@@ -33,13 +33,13 @@ type LeaderRegistry struct {
 	leadingSince time.Time
 	nodes        map[string]*standbyWrappersOnNode // nil while this node is not the leader
 	// wrappers lists the standby wrappers of each machine and path, the newest first.
-	wrappers map[machineAndWrapperPath][]registeredStandbyWrapper
+	wrappers map[standbyGroupKey][]registeredStandbyWrapper
 	lastSeq  uint64 // seq of the wrapper that was added last
 }
 
-// machineAndWrapperPath is the key for a group of interchangeable standby wrappers on one machine. The place field is
+// standbyGroupKey is the key for a group of interchangeable standby wrappers on one machine. The place field is
 // usually the path of the wrapper binary (see scheduler.Prestarter).
-type machineAndWrapperPath struct{ machine, place string }
+type standbyGroupKey struct{ machine, place string }
 
 // registeredStandbyWrapper describes one standby wrapper and the node that it is connected to.
 type registeredStandbyWrapper struct {
@@ -52,9 +52,9 @@ type registeredStandbyWrapper struct {
 
 // standbyWrappersOnNode is the leader's view of the standby wrappers that are connected to one node.
 type standbyWrappersOnNode struct {
-	incarnation uint64                           // a random number that changes when the node restarts
-	lastChange  uint64                           // number of the node's latest change that the leader has applied
-	keys        map[uint64]machineAndWrapperPath // each wrapper's key in LeaderRegistry.wrappers, by wrapper ID
+	incarnation uint64                     // a random number that changes when the node restarts
+	lastChange  uint64                     // number of the node's latest change that the leader has applied
+	keys        map[uint64]standbyGroupKey // each wrapper's key in LeaderRegistry.wrappers, by wrapper ID
 }
 
 // Lead maintains the registry while this node is the leader. It returns when ctx is canceled.
@@ -64,7 +64,7 @@ func (r *LeaderRegistry) Lead(ctx context.Context) error {
 	r.leadingSince = time.Now()
 	r.ready = ready
 	r.nodes = make(map[string]*standbyWrappersOnNode)
-	r.wrappers = make(map[machineAndWrapperPath][]registeredStandbyWrapper)
+	r.wrappers = make(map[standbyGroupKey][]registeredStandbyWrapper)
 	r.mu.Unlock()
 
 	// Ask every node for its full list.
@@ -92,7 +92,7 @@ func (r *LeaderRegistry) Lead(ctx context.Context) error {
 func (r *LeaderRegistry) Waits(machine, place string) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return len(r.wrappers[machineAndWrapperPath{machine, place}]) > 0
+	return len(r.wrappers[standbyGroupKey{machine, place}]) > 0
 }
 
 // HandleUpdate applies an update from a node's LocalRegistry and returns the leader's response.
@@ -140,7 +140,7 @@ func (r *LeaderRegistry) applyUpdate(update *StandbyListUpdate) (added []string,
 			r.removeUnlistedWrappers(update.Node, state, update.Came)
 		} else {
 			r.removeNode(update.Node)
-			state = &standbyWrappersOnNode{incarnation: update.Life, keys: make(map[uint64]machineAndWrapperPath)}
+			state = &standbyWrappersOnNode{incarnation: update.Life, keys: make(map[uint64]standbyGroupKey)}
 			r.nodes[update.Node] = state
 		}
 	}
@@ -162,7 +162,7 @@ func (r *LeaderRegistry) applyUpdate(update *StandbyListUpdate) (added []string,
 // addWrapper adds one wrapper of a node. The caller must hold r.mu.
 func (r *LeaderRegistry) addWrapper(node string, state *standbyWrappersOnNode, wrapper *StandbyWrapper) {
 	info := &wrapper.Sight
-	key := machineAndWrapperPath{info.Machine, info.Place}
+	key := standbyGroupKey{info.Machine, info.Place}
 	state.keys[wrapper.ID] = key
 
 	r.lastSeq++

@@ -36,7 +36,7 @@ func (c *cli) activityCommand() *cobra.Command {
 	cmd.Flags().StringVar(&kinds, "kind", "", "only these kinds: "+strings.Join(api.ActionKinds(), ", "))
 	cmd.Flags().StringVar(&group, "group", "", "only the jobs of this group")
 	cmd.Flags().IntVar(&limit, "limit", 30, "at most this many; 0 for all")
-	c.completeFlag(cmd, "group", (*cli).groupNames)
+	c.registerFlagCompletion(cmd, "group", (*cli).groupNames)
 	return cmd
 }
 

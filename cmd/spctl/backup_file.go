@@ -68,7 +68,7 @@ func (c *cli) saveBackup(ctx context.Context, cl *client.Client, path string, fl
 	if c.wantsJSONOrYAML() {
 		return c.printValue(backupInfo{path, checked.about, checked.totals})
 	}
-	c.showBackup(summaryPrefix, checked)
+	c.printBackupSummary(summaryPrefix, checked)
 	return nil
 }
 

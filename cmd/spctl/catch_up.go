@@ -43,9 +43,9 @@ func catchUpRunsLine(status *api.CatchUpStatus) string {
 	return joinFirstNames(status.Runs)
 }
 
-// catchUpParentLine returns the line "catches up on RUN" if r makes up for a run that some machines missed. Otherwise
+// missedRunLine returns the line "catches up on RUN" if r makes up for a run that some machines missed. Otherwise
 // it returns "".
-func catchUpParentLine(r *api.Run) string {
+func missedRunLine(r *api.Run) string {
 	if r.Cause != saltpeter.CauseCatchUp {
 		return ""
 	}

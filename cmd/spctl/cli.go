@@ -83,7 +83,7 @@ func run(ctx context.Context, env processEnv, args []string) int {
 	}
 	code := c.reportError(ctx, err)
 	if c.client != nil {
-		c.printClientWarnings(err)
+		c.warnIfStaleOrAuthOff(err)
 		c.client.Close()
 	}
 	return code
@@ -172,8 +172,8 @@ func (c *cli) addGlobalFlags(root *cobra.Command) {
 	flags.StringVar(&c.zone.name, "tz", "",
 		"show and read times in this zone, such as Europe/Zurich (SPCTL_TZ, else this host's)")
 	flags.StringVar(&c.color, "color", c.color, "auto, always or never (NO_COLOR, CLICOLOR_FORCE)")
-	c.completeFlag(root, "output", fixedCompleter(formats...))
-	c.completeFlag(root, "color", fixedCompleter("auto", "always", "never"))
+	c.registerFlagCompletion(root, "output", fixedCompleter(formats...))
+	c.registerFlagCompletion(root, "color", fixedCompleter("auto", "always", "never"))
 }
 
 // checkGlobalFlags validates the flags that all commands share.
@@ -281,7 +281,7 @@ func (c *cli) stdout(format string, args ...any) {
 
 // printRaw prints a JSON object as received from the API, or converts it to YAML for -o yaml.
 func (c *cli) printRaw(raw json.RawMessage) error {
-	text, err := c.encodeRaw(raw)
+	text, err := c.formatAsJSONOrYAML(raw)
 	if err != nil {
 		return err
 	}

@@ -30,9 +30,9 @@ func (c *cli) completeFirstArg(cmd *cobra.Command, complete completer) *cobra.Co
 	return cmd
 }
 
-// completeFlag sets up shell completion for a flag's value. If the user is typing a comma-separated list, only the last
-// element is completed.
-func (c *cli) completeFlag(cmd *cobra.Command, flag string, complete completer) {
+// registerFlagCompletion sets up shell completion for a flag's value. If the user is typing a comma-separated list,
+// only the last element is completed.
+func (c *cli) registerFlagCompletion(cmd *cobra.Command, flag string, complete completer) {
 	err := cmd.RegisterFlagCompletionFunc(flag,
 		func(cmd *cobra.Command, _ []string, typed string) ([]string, cobra.ShellCompDirective) {
 			prefix := typed[:strings.LastIndexByte(typed, ',')+1] // "web-1," for "web-1,we"

@@ -82,7 +82,7 @@ func groupFailedChecks(checks []api.Check) []*failedCheckGroup {
 	var groups []*failedCheckGroup
 	byProblem := make(map[api.Check]*failedCheckGroup)
 	for _, check := range checks {
-		problem := withoutMachineDetails(check)
+		problem := withoutMachineNameAndTiming(check)
 		group := byProblem[problem]
 		if group == nil {
 			// A group of one machine keeps that machine's own text.
@@ -106,9 +106,9 @@ func groupFailedChecks(checks []api.Check) []*failedCheckGroup {
 	return groups
 }
 
-// withoutMachineDetails returns a copy of a check result without the machine's name and the elapsed time. This makes
-// the results from different machines equal if they report the same problem.
-func withoutMachineDetails(check api.Check) api.Check {
+// withoutMachineNameAndTiming returns a copy of a check result without the machine's name and the elapsed time. This
+// makes the results from different machines equal if they report the same problem.
+func withoutMachineNameAndTiming(check api.Check) api.Check {
 	if check.Machine == "" {
 		return check
 	}

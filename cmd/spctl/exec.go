@@ -51,7 +51,7 @@ func (c *cli) execCommand() *cobra.Command {
 			return err
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if err := opts.completeBody(args[0]); err != nil {
+			if err := opts.applyFlagsToRequest(args[0]); err != nil {
 				return err
 			}
 			return c.execOnMachines(cmd.Context(), &opts)
@@ -72,9 +72,9 @@ func (c *cli) execCommand() *cobra.Command {
 	return cmd
 }
 
-// completeBody validates the flags, and adds the targets and the timeout to the request. targets is the TARGETS
+// applyFlagsToRequest validates the flags, and adds the targets and the timeout to the request. targets is the TARGETS
 // argument.
-func (opts *execOptions) completeBody(targets string) error {
+func (opts *execOptions) applyFlagsToRequest(targets string) error {
 	body := &opts.body
 	var err error
 	body.TargetType, body.Targets, err = parseExecTargets(body.TargetType, targets)

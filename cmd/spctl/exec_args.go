@@ -50,12 +50,13 @@ func parseExecCommand(cmd *cobra.Command, words []string) ([]string, error) {
 	if sawDoubleDash(cmd) {
 		return words, nil
 	}
-	return parseCommandWithoutDash(cmd, words)
+	return parseCommandWithoutDoubleDash(cmd, words)
 }
 
-// parseCommandWithoutDash extracts the command to execute from the given arguments, when the user did not put "--"
-// before the command. If the arguments are ambiguous, it returns an error rather than risk running the wrong command.
-func parseCommandWithoutDash(cmd *cobra.Command, words []string) ([]string, error) {
+// parseCommandWithoutDoubleDash extracts the command to execute from the given arguments, when the user did not put
+// "--" before the command. If the arguments are ambiguous, it returns an error rather than risk running the wrong
+// command.
+func parseCommandWithoutDoubleDash(cmd *cobra.Command, words []string) ([]string, error) {
 	if slices.Contains(words, "--") {
 		return nil, usageErrorf("unexpected %q between TARGETS and --", words[0]).
 			WithHint("separate machines with commas, as in web-1,web-2, and quote patterns, as in 'web-*'")

@@ -96,9 +96,9 @@ func (c *cli) staleResponseWarning() string {
 	return text + ": nothing new starts until there is a leader"
 }
 
-// printClientWarnings prints warnings after a command has run. It warns if a response may have been out of date, and if
-// a node has authentication turned off. err is the command's error, if any.
-func (c *cli) printClientWarnings(err error) {
+// warnIfStaleOrAuthOff prints warnings after a command has run. It warns if a response may have been out of date, and
+// if a node has authentication turned off. err is the command's error, if any.
+func (c *cli) warnIfStaleOrAuthOff(err error) {
 	if hasErrorMessage(err) && c.wantsJSONOrYAML() {
 		return // the error was printed as JSON, and standard error must stay valid JSON
 	}

@@ -78,7 +78,7 @@ func (c *cli) explainCommand() *cobra.Command {
 		"with --job: read the job from this directory instead of the active configuration")
 	flags.StringVar(&f.after, "after", "", "list times after this one, such as 2026-01-02T15:04:05Z (now)")
 	flags.IntVarP(&f.count, "n", "n", 5, "how many to list")
-	c.completeFlag(cmd, "job", (*cli).jobNames)
+	c.registerFlagCompletion(cmd, "job", (*cli).jobNames)
 	return cmd
 }
 
@@ -152,7 +152,7 @@ func (c *cli) explainJob(ctx context.Context, cl *client.Client, name string, f 
 	}
 	job, err := cl.Job(ctx, name)
 	if err != nil {
-		return withJobHint(ctx, cl, name, err)
+		return explainJobNotFound(ctx, cl, name, err)
 	}
 	next, err := cl.NextOf(ctx, name, after, f.count)
 	if err != nil {

@@ -105,7 +105,7 @@ func (f *runFollower) pollRunUntilDone(ctx context.Context) (client.Answer[api.R
 				run, etag = resp, newETag
 			}
 		}
-		if err := f.c.waitIfTransient(ctx, err, &lastResponse); err != nil {
+		if err := f.c.backOffOnTransientError(ctx, err, &lastResponse); err != nil {
 			return run, err
 		}
 		hasRun := etag != ""
@@ -270,11 +270,11 @@ func (f *runFollower) printMachineState(m *api.Machine, width int) {
 	f.c.stderr("%s  %s\n", padMachineName(m.Machine, width), f.c.colorize(state.color, printable(line)))
 }
 
-// waitIfTransient lets a polling loop survive node restarts and leader elections. Call it after each request, even if
-// err is nil. It returns an error only if the loop should stop.
+// backOffOnTransientError lets a polling loop survive node restarts and leader elections. Call it after each request,
+// even if err is nil. It returns an error only if the loop should stop.
 //
 // The method keeps the time of the last successful request in *lastResponse.
-func (c *cli) waitIfTransient(ctx context.Context, err error, lastResponse *time.Time) error {
+func (c *cli) backOffOnTransientError(ctx context.Context, err error, lastResponse *time.Time) error {
 	if err == nil {
 		*lastResponse = c.now()
 		return nil

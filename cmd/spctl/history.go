@@ -59,7 +59,7 @@ func checkJobIsKnown(ctx context.Context, cl *client.Client, job string) error {
 	if err == nil || findRunOfInactiveJob(ctx, cl, job, err) != nil {
 		return nil
 	}
-	return withJobHint(ctx, cl, job, err)
+	return explainJobNotFound(ctx, cl, job, err)
 }
 
 // checkJobFilter returns a not-found error if the --job flag names an unknown job. A job is known if it is in the

@@ -98,7 +98,7 @@ func (im *crontabImportOptions) parseHostReport(machine, text string) (result ho
 		case "stat":
 			attributes = parseHostStatLine(line)
 		case "file":
-			src, err := parseHostFileLine(machine, fields[1:])
+			src, err := parseHostCrontabLine(machine, fields[1:])
 			if err != nil {
 				return result, err
 			}
@@ -125,9 +125,9 @@ func parseHostStatLine(line string) *crontab.FileAttributes {
 	return &attributes
 }
 
-// parseHostFileLine decodes one crontab that a machine has sent. The first field is the crontab's path, and the
+// parseHostCrontabLine decodes one crontab that a machine has sent. The first field is the crontab's path, and the
 // remaining fields are its content. Both are in base64.
-func parseHostFileLine(machine string, fields []string) (crontab.Source, error) {
+func parseHostCrontabLine(machine string, fields []string) (crontab.Source, error) {
 	if len(fields) == 0 {
 		err := saltpeter.Errorf(saltpeter.CodeUnavailable, "%s sent a crontab without its name", machine)
 		return crontab.Source{}, err.WithHint("is base64 installed there?")

@@ -56,7 +56,7 @@ func (c *cli) jobsCommand() *cobra.Command {
 	cmd.Flags().BoolVar(&f.failing, "failing", false, "only the jobs that have failed and not succeeded since")
 	cmd.Flags().BoolVar(&f.slower, "slower", false, "only the jobs that take 50% longer than 1 to 4 weeks ago")
 	cmd.Flags().StringVar(&f.search, "search", "", "like TEXT, but matches the same jobs in every output format")
-	c.completeFlag(cmd, "group", (*cli).groupNames)
+	c.registerFlagCompletion(cmd, "group", (*cli).groupNames)
 
 	cmd.AddCommand(
 		c.jobsShowCommand(),

@@ -53,7 +53,7 @@ func (c *cli) jobListRow(j *api.Job) []any {
 	}
 
 	next := c.nextRunCell(j)
-	if isTriggeredByOtherJobs(j) && next.text == j.Schedule.Words {
+	if startsOnlyAfterOtherJobs(j) && next.text == j.Schedule.Words {
 		next.text = "triggered" // the SCHEDULE column already names the other jobs
 	}
 	return []any{j.Name, j.Group, j.Schedule.Words, last, elapsed, result, next, targetsLine(j), j.Command}

@@ -15,7 +15,7 @@ func (c *cli) nextRunCell(j *api.Job) cell {
 		return cell{c.relativeTime(j.Next) + " (paused now)", yellow}
 	case paused:
 		return cell{"paused", yellow}
-	case isTriggeredByOtherJobs(j):
+	case startsOnlyAfterOtherJobs(j):
 		return cell{j.Schedule.Words, plain}
 	case j.Never:
 		return cell{"never", yellow}
@@ -36,8 +36,8 @@ func (c *cli) jobNextStartLine(j *api.Job) string {
 	return joinNonEmpty("; ", line, describeMachineMaintenance(j))
 }
 
-// isTriggeredByOtherJobs reports whether a job has no scheduled times, but starts after other jobs.
-func isTriggeredByOtherJobs(j *api.Job) bool {
+// startsOnlyAfterOtherJobs reports whether a job has no scheduled times, but starts after other jobs.
+func startsOnlyAfterOtherJobs(j *api.Job) bool {
 	return j.Never && (j.After != "" || j.AfterFailure != "" || len(j.AfterAll) > 0)
 }
 

@@ -206,7 +206,7 @@ func (c *cli) confirm(ctx context.Context, question string) error {
 
 func (c *cli) addMachineFlag(cmd *cobra.Command, machines *[]string) {
 	cmd.Flags().StringArrayVarP(machines, "machine", "m", nil, "only these machines, comma-separated or repeated")
-	c.completeFlag(cmd, "machine", (*cli).machineNames)
+	c.registerFlagCompletion(cmd, "machine", (*cli).machineNames)
 }
 
 // parseMachineNames returns the machine names given with the -m flag. Each value of the flag can be a comma-separated

@@ -29,7 +29,7 @@ func (c *cli) knownFailureCommand() *cobra.Command {
 			} else {
 				resp, err = cl.MarkKnown(ctx, job, remark)
 			}
-			err = withJobHint(ctx, cl, job, err)
+			err = explainJobNotFound(ctx, cl, job, err)
 
 			return printResponse(c, resp, err, func(*api.KnownJob) {
 				if off {

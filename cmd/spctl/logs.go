@@ -104,7 +104,7 @@ func (c *cli) showLogsSince(ctx context.Context, cl *client.Client, job string, 
 }
 
 func (c *cli) showOrFollowLogs(ctx context.Context, cl *client.Client, name string, f logFlags) error {
-	run, err := c.findRun(ctx, cl, name, f.follow)
+	run, err := c.findRunByIDOrJob(ctx, cl, name, f.follow)
 	if err != nil {
 		return err
 	}

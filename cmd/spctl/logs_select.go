@@ -11,9 +11,9 @@ import (
 	"github.com/syscollective/saltpeter/api/client"
 )
 
-// findRun returns the run with the ID runOrJob. If there is none, it returns the newest run of the job with that name.
-// If that job has no run yet and wait is true, it waits for the first one.
-func (c *cli) findRun(ctx context.Context, cl *client.Client, runOrJob string, wait bool) (*api.Run, error) {
+// findRunByIDOrJob returns the run with the ID runOrJob. If there is none, it returns the newest run of the job with
+// that name. If that job has no run yet and wait is true, it waits for the first one.
+func (c *cli) findRunByIDOrJob(ctx context.Context, cl *client.Client, runOrJob string, wait bool) (*api.Run, error) {
 	resp, err := cl.Run(ctx, runOrJob)
 	if err == nil {
 		return &resp.Value, nil
@@ -47,7 +47,7 @@ func (c *cli) waitForFirstRun(ctx context.Context, cl *client.Client, job string
 			}
 			etag = newETag
 		}
-		if err := c.waitIfTransient(ctx, err, &lastResponse); err != nil {
+		if err := c.backOffOnTransientError(ctx, err, &lastResponse); err != nil {
 			return nil, err
 		}
 	}

@@ -119,7 +119,7 @@ func (c *cli) beginMaintenance(cmd *cobra.Command, scope, name string, plan clie
 	return c.withClient(cmd.Context(), func(ctx context.Context, cl *client.Client) error {
 		resp, err := cl.BeginMaintenance(ctx, scope, name, plan)
 		if scope == "job" {
-			err = withJobHint(ctx, cl, name, err)
+			err = explainJobNotFound(ctx, cl, name, err)
 		}
 		return printResponse(c, resp, err, func(m *api.Maintenance) { c.showMaintenanceBegun(scope, name, m) })
 	})

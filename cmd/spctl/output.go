@@ -35,8 +35,8 @@ func (c *cli) checkOutputFormat() error {
 
 func (c *cli) wantsJSONOrYAML() bool { return c.format == formatJSON || c.format == formatYAML }
 
-// encodeRaw formats a JSON object in the selected output format, JSON or YAML.
-func (c *cli) encodeRaw(raw json.RawMessage) (string, error) {
+// formatAsJSONOrYAML formats a JSON object in the selected output format, JSON or YAML.
+func (c *cli) formatAsJSONOrYAML(raw json.RawMessage) (string, error) {
 	if c.format != formatYAML {
 		return string(bytes.TrimRight(raw, "\n")) + "\n", nil
 	}

@@ -24,7 +24,7 @@ func (c *cli) pauseCommand() *cobra.Command {
 				return err
 			}
 			resp, err := cl.Pause(ctx, job, client.Span{For: duration, Reason: reason})
-			return printResponse(c, resp, withJobHint(ctx, cl, job, err), func(w *api.Window) {
+			return printResponse(c, resp, explainJobNotFound(ctx, cl, job, err), func(w *api.Window) {
 				c.stdoutUnlessQuiet("%s is paused %s; resume it with: %s\n",
 					printable(job), c.maintenancePeriodText(w), commandHint("jobs resume", job))
 				c.warnAboutPlannedStarts(ctx, cl, job)
@@ -44,7 +44,7 @@ func (c *cli) resumeCommand() *cobra.Command {
 		RunE: c.clientRunE(func(ctx context.Context, cl *client.Client, args []string) error {
 			job := args[0]
 			resp, err := cl.Resume(ctx, job)
-			return printResponse(c, resp, withJobHint(ctx, cl, job, err), func(ended *api.Lifted) {
+			return printResponse(c, resp, explainJobNotFound(ctx, cl, job, err), func(ended *api.Lifted) {
 				if ended.Lifted == 0 { // the request ended no pause
 					c.stdoutUnlessQuiet("%s was not paused\n", printable(job))
 				} else {

@@ -39,16 +39,16 @@ func (c *cli) planStart(ctx context.Context, cl *client.Client, req client.Start
 		// The time has already been validated. If the node rejects the "at" field, it is too old to know that field.
 		rejectsAtField := slices.ContainsFunc(e.Problems, func(p saltpeter.Problem) bool { return p.Path == "/at" })
 		if rejectsAtField {
-			return newTooOldToPlanError()
+			return newStartAtUnsupportedError()
 		}
 		if e.Code == saltpeter.CodeTimeout {
 			return e.WithHint(
 				"the start may or may not be planned; this command retries without planning it twice:\n%s",
-				retryCommandLine(req, "--at", at.Format(time.RFC3339Nano)))
+				idempotentStartCommandLine(req, "--at", at.Format(time.RFC3339Nano)))
 		}
 	}
 
-	return printResponse(c, resp, withJobHint(ctx, cl, req.Job, err), func(accepted *api.StartAccepted) {
+	return printResponse(c, resp, explainJobNotFound(ctx, cl, req.Job, err), func(accepted *api.StartAccepted) {
 		p := &accepted.PlannedStart
 		c.printNewPlannedStart(p)
 		if p.IsPending() {
@@ -57,7 +57,7 @@ func (c *cli) planStart(ctx context.Context, cl *client.Client, req client.Start
 	})
 }
 
-func newTooOldToPlanError() error {
+func newStartAtUnsupportedError() error {
 	return saltpeter.Errorf(saltpeter.CodeConflict, "the node doesn't know spctl start --at yet").
 		WithHint("upgrade all nodes first; spctl cluster status shows their versions")
 }
@@ -202,7 +202,7 @@ func withRemovedJobHint(ctx context.Context, cl *client.Client, job string, err 
 				units.FormatCount(count, "planned start"), commandHint("jobs planned", job))
 		}
 	}
-	return withJobHint(ctx, cl, job, err)
+	return explainJobNotFound(ctx, cl, job, err)
 }
 
 func (c *cli) plannedStartsCommand() *cobra.Command {
@@ -215,20 +215,20 @@ func (c *cli) plannedStartsCommand() *cobra.Command {
 			job := firstArgOr(args, "")
 			starts, err := cl.PlannedStarts(ctx, buildQuery(map[string]string{"job": job, "group": group}))
 			if saltpeter.CodeOf(err) == saltpeter.CodeNotFound {
-				return newTooOldToPlanError()
+				return newStartAtUnsupportedError()
 			}
 
 			// If the list is empty, check that the job exists. Its name may be misspelled.
 			namesOneJob := job != "" && !saltpeter.IsPattern(job)
 			if err == nil && len(starts.Items) == 0 && namesOneJob {
 				_, err = cl.Job(ctx, job)
-				err = withJobHint(ctx, cl, job, err)
+				err = explainJobNotFound(ctx, cl, job, err)
 			}
 			return printList(c, starts, err, "no start is planned", c.showPlannedStarts)
 		}),
 	}
 	cmd.Flags().StringVar(&group, "group", "", "only the jobs of this group")
-	c.completeFlag(cmd, "group", (*cli).groupNames)
+	c.registerFlagCompletion(cmd, "group", (*cli).groupNames)
 	return c.completeFirstArg(cmd, (*cli).jobNames)
 }
 

@@ -40,7 +40,7 @@ func (c *cli) reportCommand() *cobra.Command {
 	cmd.Flags().StringVar(&until, "until", "",
 		"end of the period (now); on an earlier day, the period starts at the preceding 18:00")
 	cmd.Flags().StringVar(&group, "group", "", "only the jobs of this group")
-	c.completeFlag(cmd, "group", (*cli).groupNames)
+	c.registerFlagCompletion(cmd, "group", (*cli).groupNames)
 	return cmd
 }
 

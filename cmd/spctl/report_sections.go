@@ -44,7 +44,7 @@ func (c *cli) showFailureGroups(groups []api.FailedRunGroup) {
 	shown := groups
 	var omitted []api.FailedRunGroup
 	if c.format != formatWide {
-		shown, omitted = selectFailureGroups(groups)
+		shown, omitted = selectFailureGroupsToShow(groups)
 	}
 	for i := range shown {
 		g := &shown[i]
@@ -59,9 +59,9 @@ func (c *cli) showFailureGroups(groups []api.FailedRunGroup) {
 	}
 }
 
-// selectFailureGroups splits groups of failed runs into those that get a row in the report and those that don't fit. It
-// keeps their order. Every job gets a row before any job gets a second one.
-func selectFailureGroups(groups []api.FailedRunGroup) (shown, omitted []api.FailedRunGroup) {
+// selectFailureGroupsToShow splits groups of failed runs into those that get a row in the report and those that don't
+// fit. It keeps their order. Every job gets a row before any job gets a second one.
+func selectFailureGroupsToShow(groups []api.FailedRunGroup) (shown, omitted []api.FailedRunGroup) {
 	// Each pass gives every job one more row, until the table is full.
 	isShown := make([]bool, len(groups))
 	count := 0

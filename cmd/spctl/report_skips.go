@@ -16,7 +16,7 @@ func (c *cli) showSkippedSection(skips []api.JobSkip) {
 	}
 	c.stdoutUnlessQuiet("\nDid not run\n")
 	if c.format != formatTable {
-		c.showAllSkips(skips)
+		c.showSkipsWithJobColumn(skips)
 		return
 	}
 

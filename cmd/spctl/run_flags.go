@@ -32,12 +32,12 @@ func (c *cli) addRunFilterFlags(cmd *cobra.Command, f *runFilterFlags) {
 	flags.StringVar(&f.cause, "cause", "",
 		"only runs with these causes, comma-separated: "+strings.Join(api.CauseWords(), ", "))
 	flags.StringVar(&f.person, "person", "", "only runs that this person started or killed")
-	c.completeFlag(cmd, "machine", (*cli).machineNames)
-	c.completeFlag(cmd, "group", (*cli).groupNames)
-	c.completeFlag(cmd, "job", (*cli).jobNames)
-	c.completeFlag(cmd, "state", fixedCompleter(states...))
-	c.completeFlag(cmd, "outcome", fixedCompleter(outcomes...))
-	c.completeFlag(cmd, "cause", fixedCompleter(api.CauseWords()...))
+	c.registerFlagCompletion(cmd, "machine", (*cli).machineNames)
+	c.registerFlagCompletion(cmd, "group", (*cli).groupNames)
+	c.registerFlagCompletion(cmd, "job", (*cli).jobNames)
+	c.registerFlagCompletion(cmd, "state", fixedCompleter(states...))
+	c.registerFlagCompletion(cmd, "outcome", fixedCompleter(outcomes...))
+	c.registerFlagCompletion(cmd, "cause", fixedCompleter(api.CauseWords()...))
 }
 
 // runFilterQuery builds an API query from the flags that filter runs.

@@ -64,8 +64,8 @@ func (c *cli) formatRunDuration(r *api.Run) string {
 	return formatDuration(r.Times().Duration())
 }
 
-// runWaitText returns a text such as "waited 3m02s to start", or "" if the run started without delay.
-func runWaitText(r *api.Run) string {
+// waitBeforeStartText returns a text such as "waited 3m02s to start", or "" if the run started without delay.
+func waitBeforeStartText(r *api.Run) string {
 	wait := r.Times().Wait()
 	if wait == 0 {
 		return ""

@@ -126,8 +126,9 @@ func (c *cli) machineRunsTable(runs []api.Run) *table {
 
 // runNotesText returns the text of the NOTE column for a run.
 func (c *cli) runNotesText(r *api.Run) string {
-	return joinNonEmpty(" · ", r.Command, formatParameters(r.Parameters), r.Note, cmp.Or(r.Text, failureCountsLine(r)),
-		c.retryLine(r), catchUpParentLine(r), runWaitText(r), r.JobChangeText())
+	return joinNonEmpty(" · ", r.Command, formatParameters(r.Parameters), r.Note,
+		cmp.Or(r.Text, formatUnusualFailureCounts(r)), c.retryStatusLine(r), missedRunLine(r),
+		waitBeforeStartText(r), r.JobChangeText())
 }
 
 // startedBy returns who started a run. For a run that was triggered by another run, it returns the kind of trigger
@@ -140,9 +141,9 @@ func startedBy(r *api.Run) string {
 	return r.Actor
 }
 
-// failureCountsLine counts the unusual failures in a failed run, as in "1 killed, 2 lost". It covers machines that
-// timed out, were killed, were lost or were unreachable.
-func failureCountsLine(r *api.Run) string {
+// formatUnusualFailureCounts counts the unusual failures in a failed run, as in "1 killed, 2 lost". It covers machines
+// that timed out, were killed, were lost or were unreachable.
+func formatUnusualFailureCounts(r *api.Run) string {
 	if r.State != saltpeter.RunFailed.String() {
 		return ""
 	}
@@ -156,8 +157,8 @@ func failureCountsLine(r *api.Run) string {
 	return strings.Join(parts, ", ")
 }
 
-// retryLine says whether a failed run was or will be retried. It returns "" if no retry applies to the run.
-func (c *cli) retryLine(r *api.Run) string {
+// retryStatusLine says whether a failed run was or will be retried. It returns "" if no retry applies to the run.
+func (c *cli) retryStatusLine(r *api.Run) string {
 	switch {
 	case r.Retry == nil:
 		return ""

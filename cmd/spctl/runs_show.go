@@ -86,19 +86,19 @@ func (c *cli) showRun(r *api.Run, waitsFor string) {
 	}
 	fields = append(fields, oneOffCommandFields(r)...)
 	fields = append(fields, [][2]string{
-		{"Why", joinNonEmpty("; ", catchUpParentLine(r), r.Text)},
+		{"Why", joinNonEmpty("; ", missedRunLine(r), r.Text)},
 		{"Scheduled", c.formatTime(r.Scheduled)},
 		{"Planned", planned},
 		{"Claimed", c.formatTime(r.Claimed)},
 		{"Started", c.formatTime(r.Started)},
 		{"Ended", c.formatTime(r.Ended)},
-		{"Took", joinNonEmpty("; ", c.formatRunDuration(r), runWaitText(r))},
+		{"Took", joinNonEmpty("; ", c.formatRunDuration(r), waitBeforeStartText(r))},
 		{byLabel, describeStartedBy(r)},
 		{"Note", r.Note},
 		{"Parameters", formatParameters(r.Parameters)},
 		{"Machines", stateCountsLine(r)},
 		killed,
-		{"Retry", c.retryLine(r)},
+		{"Retry", c.retryStatusLine(r)},
 		{"Awaits", cmp.Or(c.awaitedMachinesLine(r.CatchUpStatus), catchUpEndReasonLine(r.CatchUpStatus))},
 		{"Catch-ups", catchUpRunsLine(r.CatchUpStatus)},
 		{"Reconnected", reconnected},

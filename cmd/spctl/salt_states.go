@@ -49,8 +49,8 @@ func (c *cli) statesCommand() *cobra.Command {
 	flags.StringVar(&f.run, "run", "", "only this run")
 	flags.IntVar(&f.limit, "limit", defaultStatesLimit, "how many states; 0 for all")
 	flags.StringVar(&f.cursor, "cursor", "", "continue with the runs that an earlier call did not reach")
-	c.completeFlag(cmd, "result", fixedCompleter(api.SaltStateResults()...))
-	c.completeFlag(cmd, "run", (*cli).recentRunIDs)
+	c.registerFlagCompletion(cmd, "result", fixedCompleter(api.SaltStateResults()...))
+	c.registerFlagCompletion(cmd, "run", (*cli).recentRunIDs)
 	return cmd
 }
 

@@ -22,13 +22,13 @@ func (c *cli) skipsCommand() *cobra.Command {
 				return c.listSkips(ctx, cl, job, group, since, until)
 			}
 			skips, err := cl.Skips(ctx, job, allListItems)
-			return printList(c, skips, withJobHint(ctx, cl, job, err), "no run was skipped", c.showSkips)
+			return printList(c, skips, explainJobNotFound(ctx, cl, job, err), "no run was skipped", c.showSkips)
 		}),
 	}
 	cmd.Flags().StringVar(&since, "since", "", "only since then: 2h, 22:00, yesterday 18:00")
 	cmd.Flags().StringVar(&until, "until", "", "only before")
 	cmd.Flags().StringVar(&group, "group", "", "only the jobs of this group")
-	c.completeFlag(cmd, "group", (*cli).groupNames)
+	c.registerFlagCompletion(cmd, "group", (*cli).groupNames)
 	return c.completeFirstArg(cmd, (*cli).jobNames)
 }
 
@@ -50,11 +50,11 @@ func (c *cli) listSkips(ctx context.Context, cl *client.Client, job, group, sinc
 		}
 		skips = skips.Where(func(s *api.JobSkip) bool { return s.Job == job })
 	}
-	return printList(c, skips, nil, "nothing was skipped", c.showAllSkips)
+	return printList(c, skips, nil, "nothing was skipped", c.showSkipsWithJobColumn)
 }
 
-// showAllSkips prints a table of skipped starts that may belong to different jobs.
-func (c *cli) showAllSkips(skips []api.JobSkip) {
+// showSkipsWithJobColumn prints a table of skipped starts that may belong to different jobs.
+func (c *cli) showSkipsWithJobColumn(skips []api.JobSkip) {
 	t := &table{header: []string{"JOB", "REASON", "TIMES", "FIRST", "LAST", "DETAIL"}, wrapLastColumn: true}
 	for i := range skips {
 		s := &skips[i]

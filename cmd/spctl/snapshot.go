@@ -74,12 +74,12 @@ func (c *cli) inspectBackup(ctx context.Context, path string) error {
 	}
 	c.stdout("Cluster   %s, epoch %d\nSaved     %s on %s (version %s)\n", printable(about.Cluster), about.Epoch,
 		c.formatTime(api.Time(about.Created)), printable(about.Node), printable(about.Program))
-	c.showBackup("Holds    ", checked)
+	c.printBackupSummary("Holds    ", checked)
 	return nil
 }
 
-// showBackup prints prefix, followed by a summary of a backup on the same line.
-func (c *cli) showBackup(prefix string, b verifiedBackup) {
+// printBackupSummary prints prefix, followed by a summary of a backup on the same line.
+func (c *cli) printBackupSummary(prefix string, b verifiedBackup) {
 	output := "without output"
 	if b.about.Output {
 		output = "output " + formatSize(b.totals.Output)

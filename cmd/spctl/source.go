@@ -71,7 +71,7 @@ func (c *cli) showConfigSource(s *api.ConfigSource) {
 // switchToLocalConfig makes the cluster use the configuration files on its nodes again, instead of a configuration
 // pushed with spctl. It does a dry run first, so that the user sees the changes and can confirm removals.
 func (c *cli) switchToLocalConfig(ctx context.Context, dryRun, yes bool) error {
-	preview, err := c.requestSwitchToLocalConfig(ctx, switchRequest{dryRun: true})
+	preview, err := c.requestSwitchToLocalConfig(ctx, switchToLocalConfigOptions{dryRun: true})
 	if err != nil {
 		return err
 	}
@@ -101,7 +101,7 @@ func (c *cli) switchToLocalConfig(ctx context.Context, dryRun, yes bool) error {
 			return err
 		}
 	}
-	resp, err := c.requestSwitchToLocalConfig(ctx, switchRequest{fromRevision: reloaded.Revision})
+	resp, err := c.requestSwitchToLocalConfig(ctx, switchToLocalConfigOptions{fromRevision: reloaded.Revision})
 	return c.showReloadResult(ctx, resp, err)
 }
 
@@ -118,15 +118,15 @@ func (c *cli) showConfigNotSwitched(preview client.Answer[api.Reloaded], invalid
 	return errorOrExitCode(err, !invalid, exitInvalidConfig)
 }
 
-// switchRequest holds the options of a request to switch back to the nodes' own files.
-type switchRequest struct {
+// switchToLocalConfigOptions holds the options of a request to switch back to the nodes' own files.
+type switchToLocalConfigOptions struct {
 	// fromRevision makes the request fail if another revision is active. Zero accepts any revision.
 	fromRevision uint64
 	dryRun       bool
 }
 
 func (c *cli) requestSwitchToLocalConfig(
-	ctx context.Context, req switchRequest,
+	ctx context.Context, req switchToLocalConfigOptions,
 ) (resp client.Answer[api.Reloaded], err error) {
 	// Each request gets a new timeout, because the user may have spent a long time at the prompt.
 	err = c.withClient(ctx, func(ctx context.Context, cl *client.Client) error {

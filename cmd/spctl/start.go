@@ -52,7 +52,7 @@ func (c *cli) startCommand() *cobra.Command {
 	cmd.Flags().StringVar(&f.at, "at", "", "plan the start for this time, such as 02:00")
 	cmd.Flags().BoolVar(&f.rerun.failing, "failed", false, "only the machines on which the job is failing")
 	cmd.Flags().StringVar(&f.rerun.runID, "failed-of", "", "only the machines that failed in this run")
-	c.completeFlag(cmd, "failed-of", (*cli).recentRunIDs)
+	c.registerFlagCompletion(cmd, "failed-of", (*cli).recentRunIDs)
 	cmd.Flags().BoolVarP(&f.yes, "yes", "y", false, "do not ask")
 	cmd.Flags().StringVar(&f.note, "note", "", "a note to store with the run")
 	cmd.Flags().StringVar(&f.idempotencyKey, "idempotency-key", "", "the same key gives the same run for 24 hours")
@@ -152,10 +152,10 @@ func (c *cli) startRun(ctx context.Context, req client.Start, follow bool) error
 	if e, ok := errors.AsType[*saltpeter.Error](err); ok && e.Code == saltpeter.CodeTimeout {
 		return e.WithHint(
 			"the run may or may not have started; this command retries without starting a second run:\n%s",
-			retryCommandLine(req))
+			idempotentStartCommandLine(req))
 	}
 	if err != nil {
-		return withJobHint(reqCtx, cl, req.Job, err)
+		return explainJobNotFound(reqCtx, cl, req.Job, err)
 	}
 
 	c.warnAboutInvalidConfig(reqCtx, cl, req.Job)
@@ -166,9 +166,9 @@ func (c *cli) startRun(ctx context.Context, req client.Start, follow bool) error
 	return c.followStartedRun(ctx, cl, &resp.Value)
 }
 
-// retryCommandLine returns an spctl command line that sends req again. It includes req's idempotency key, so the job
-// can't start twice.
-func retryCommandLine(req client.Start, extraOptions ...string) string {
+// idempotentStartCommandLine returns an spctl command line that sends req again. It includes req's idempotency key, so
+// the job can't start twice.
+func idempotentStartCommandLine(req client.Start, extraOptions ...string) string {
 	options := []string{"--idempotency-key", req.Key}
 	if len(req.Machines) > 0 && req.Parent == "" {
 		options = append(options, "-m", strings.Join(req.Machines, ","))
@@ -249,7 +249,7 @@ func (c *cli) awaitRetry(
 				run = resp
 			}
 		}
-		if err := c.waitIfTransient(ctx, err, &lastResponse); err != nil {
+		if err := c.backOffOnTransientError(ctx, err, &lastResponse); err != nil {
 			return run, err
 		}
 	}
@@ -274,5 +274,5 @@ func (c *cli) printRunResult(r *api.Run) {
 		symbol = c.colorize(green, "✓")
 	}
 	text := joinNonEmpty(" — ", formatRunResult(r), r.Text) + " in " + c.formatRunDuration(r)
-	c.stderr("%s %s\n", symbol, printable(joinNonEmpty("; ", text, runWaitText(r), c.retryLine(r))))
+	c.stderr("%s %s\n", symbol, printable(joinNonEmpty("; ", text, waitBeforeStartText(r), c.retryStatusLine(r))))
 }

@@ -24,7 +24,7 @@ type rerunFlags struct {
 func (c *cli) selectRerunMachines(ctx context.Context, f rerunFlags, req *client.Start) (warning string, err error) {
 	switch {
 	case f == rerunFlags{}:
-		return c.missingParametersWarning(ctx, req), nil
+		return c.defaultParametersWarning(ctx, req), nil
 	case f.failing && (f.runID != "" || len(req.Machines) > 0):
 		return "", usageErrorf("--failed can't be combined with -m or --failed-of").WithHint("leave out one of them")
 	case len(req.Machines) > 0:
@@ -55,7 +55,7 @@ func selectFailingMachines(ctx context.Context, cl *client.Client, req *client.S
 			commandHint("why", req.Job))
 	}
 	if err != nil {
-		return withJobHint(ctx, cl, req.Job, err)
+		return explainJobNotFound(ctx, cl, req.Job, err)
 	}
 	failing := &resp.Value
 	if failing.ParameterConflict != "" && len(req.Parameters) == 0 {
@@ -74,7 +74,7 @@ func (c *cli) selectMachinesFailedInRun(
 	ctx context.Context, cl *client.Client, runID string, req *client.Start,
 ) error {
 	const waitForFirstRun = false
-	run, err := c.findRun(ctx, cl, runID, waitForFirstRun)
+	run, err := c.findRunByIDOrJob(ctx, cl, runID, waitForFirstRun)
 	if err != nil {
 		return err
 	}
@@ -112,11 +112,11 @@ func (c *cli) selectMachinesFailedInRun(
 	return nil
 }
 
-// missingParametersWarning returns a warning if the user seems to have forgotten the job's parameters, or "" otherwise.
+// defaultParametersWarning returns a warning if the user seems to have forgotten the job's parameters, or "" otherwise.
 //
 // Suppose that the job's last run used parameters and failed on a machine. If the user now starts the job on that
 // machine without parameters, a success would hide the failure.
-func (c *cli) missingParametersWarning(ctx context.Context, req *client.Start) (warning string) {
+func (c *cli) defaultParametersWarning(ctx context.Context, req *client.Start) (warning string) {
 	if len(req.Machines) == 0 || len(req.Parameters) > 0 {
 		return ""
 	}

@@ -47,7 +47,7 @@ func countTargets(ctx context.Context, cl *client.Client, req client.Start) int 
 	if len(req.Machines) > 0 {
 		return len(req.Machines)
 	}
-	targets, err := fetchTargetsQuickly(ctx, cl, req.Job)
+	targets, err := fetchTargetsWithTimeout(ctx, cl, req.Job)
 	if err != nil {
 		return 0
 	}
@@ -63,7 +63,7 @@ func (c *cli) warnAboutUnmatchedMachines(ctx context.Context, cl *client.Client,
 	if len(names) == 0 {
 		return
 	}
-	targets, err := fetchTargetsQuickly(ctx, cl, job)
+	targets, err := fetchTargetsWithTimeout(ctx, cl, job)
 	if err != nil {
 		return
 	}
@@ -90,8 +90,10 @@ func (c *cli) warnAboutUnmatchedMachines(ctx context.Context, cl *client.Client,
 		joinFirstNames(unmatched), consequence, advice))
 }
 
-// fetchTargetsQuickly returns the machines that a job would run on now. It gives up after countTargetsTimeout.
-func fetchTargetsQuickly(ctx context.Context, cl *client.Client, job string) (client.Answer[api.JobTargets], error) {
+// fetchTargetsWithTimeout returns the machines that a job would run on now. It gives up after countTargetsTimeout.
+func fetchTargetsWithTimeout(
+	ctx context.Context, cl *client.Client, job string,
+) (client.Answer[api.JobTargets], error) {
 	ctx, cancel := context.WithTimeout(ctx, countTargetsTimeout)
 	defer cancel()
 	const ping = false

@@ -71,9 +71,9 @@ func findCommandPaths(parent *cobra.Command, name string) (paths []string) {
 	return paths
 }
 
-// withJobHint adds the likely cause to a "job not found" error: a misspelled name, a removed job or invalid
+// explainJobNotFound adds the likely cause to a "job not found" error: a misspelled name, a removed job or invalid
 // configuration files. It returns other errors unchanged.
-func withJobHint(ctx context.Context, cl *client.Client, name string, err error) error {
+func explainJobNotFound(ctx context.Context, cl *client.Client, name string, err error) error {
 	apiErr, ok := errors.AsType[*saltpeter.Error](err)
 	if !ok || apiErr.Code != saltpeter.CodeNotFound {
 		return err

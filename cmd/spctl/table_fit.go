@@ -40,7 +40,7 @@ var wholeColumns = []string{
 func (t *table) rearrangeToFit(maxWidth int) (linesBelow []string) {
 	linesBelow = make([]string, len(t.rows))
 	if t.wrapLastColumn && t.totalWidth(t.columnWidths()) > maxWidth {
-		linesBelow = t.cutLastColumn(maxWidth)
+		linesBelow = t.moveLastColumnBelowRows(maxWidth)
 	}
 	for _, name := range t.optional {
 		if !t.staysReadableAtWidth(maxWidth) {
@@ -65,9 +65,9 @@ func (t *table) staysReadableAtWidth(maxWidth int) bool {
 	return t.totalWidth(widths) <= maxWidth
 }
 
-// cutLastColumn removes the last column, so that its text can be printed below each row instead. It returns that text
-// for each row, indented and wrapped to the given width.
-func (t *table) cutLastColumn(width int) []string {
+// moveLastColumnBelowRows removes the last column, so that its text can be printed below each row instead. It returns
+// that text for each row, indented and wrapped to the given width.
+func (t *table) moveLastColumnBelowRows(width int) []string {
 	last := len(t.header) - 1
 	blocks := make([]string, len(t.rows))
 	for i, row := range t.rows {

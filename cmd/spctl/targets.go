@@ -25,7 +25,7 @@ func (c *cli) targetsCommand() *cobra.Command {
 		Args: exactArgs("JOB"),
 		RunE: c.clientRunE(func(ctx context.Context, cl *client.Client, args []string) error {
 			resp, err := cl.Targets(ctx, args[0], ping)
-			return printResponse(c, resp, withJobHint(ctx, cl, args[0], err), c.showTargets)
+			return printResponse(c, resp, explainJobNotFound(ctx, cl, args[0], err), c.showTargets)
 		}),
 	}
 	cmd.Flags().BoolVar(&ping, "ping", false, "check which machines are up")

@@ -93,7 +93,7 @@ func (c *cli) tokenCreateCommand() *cobra.Command {
 	}
 	cmd.Flags().StringVar(&role, "role", "",
 		"viewer, operator or admin; or operator:GROUP,GROUP for the jobs of these groups only")
-	c.completeFlag(cmd, "role", fixedCompleter("viewer", "operator", "admin"))
+	c.registerFlagCompletion(cmd, "role", fixedCompleter("viewer", "operator", "admin"))
 	cmd.Flags().StringVar(&expires, "expires", "", "how long it is valid, such as 12h or 90d (forever)")
 	return cmd
 }
@@ -126,7 +126,7 @@ func (c *cli) createToken(ctx context.Context, cl *client.Client, name, role str
 func (c *cli) printNewToken(resp client.Answer[api.Token]) error {
 	token := &resp.Value
 	if c.wantsJSONOrYAML() {
-		text, err := c.encodeRaw(resp.Raw)
+		text, err := c.formatAsJSONOrYAML(resp.Raw)
 		if err != nil {
 			return err
 		}

@@ -31,7 +31,7 @@ func (c *cli) tonightCommand() *cobra.Command {
 		}),
 	}
 	cmd.Flags().StringVar(&group, "group", "", "only the jobs of this group")
-	c.completeFlag(cmd, "group", (*cli).groupNames)
+	c.registerFlagCompletion(cmd, "group", (*cli).groupNames)
 	return cmd
 }
 

@@ -66,7 +66,7 @@ func (c *cli) diagnoseJob(ctx context.Context, cl *client.Client, name, at strin
 			return saltpeter.Errorf(saltpeter.CodeNotFound, "%s is a run, not a job", name).
 				WithHint("see: %s", commandHint("runs show", name))
 		}
-		return withJobHint(ctx, cl, name, err)
+		return explainJobNotFound(ctx, cl, name, err)
 	}
 	due, err := c.parseDayOrTime(at)
 	if err != nil {
@@ -77,7 +77,7 @@ func (c *cli) diagnoseJob(ctx context.Context, cl *client.Client, name, at strin
 	}
 
 	diag := jobDiagnosis{Job: job.Value}
-	if err := diag.fetchStart(ctx, cl, due); err != nil {
+	if err := diag.fetchRunOrSkip(ctx, cl, due); err != nil {
 		return err
 	}
 	if at == "" {
@@ -96,9 +96,9 @@ func (c *cli) diagnoseJob(ctx context.Context, cl *client.Client, name, at strin
 	return nil
 }
 
-// fetchStart fetches the run that the user asked about, and stores it in d. If the run was skipped, it stores the
+// fetchRunOrSkip fetches the run that the user asked about, and stores it in d. If the run was skipped, it stores the
 // record of the skip instead.
-func (d *jobDiagnosis) fetchStart(ctx context.Context, cl *client.Client, due timeRange) error {
+func (d *jobDiagnosis) fetchRunOrSkip(ctx context.Context, cl *client.Client, due timeRange) error {
 	run, skip, err := findRunOrSkip(ctx, cl, &d.Job, due)
 	if err != nil {
 		return err

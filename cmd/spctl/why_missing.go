@@ -66,7 +66,7 @@ func (c *cli) describeNotDue(diag *jobDiagnosis, due timeRange) string {
 	switch {
 	case diag.Off != "":
 		return fmt.Sprintf("it is not due on %s: %s", due.from.Format("Mon 2006-01-02"), diag.Off)
-	case isTriggeredByOtherJobs(&diag.Job):
+	case startsOnlyAfterOtherJobs(&diag.Job):
 		job := cmp.Or(diag.Job.After, diag.Job.AfterFailure, strings.Join(diag.Job.AfterAll, ", "))
 		return "it has no times of its own, and was not started by " + job + " then"
 	case diag.Next == 0:

@@ -67,7 +67,7 @@ func (c *cli) printDiagnosis(ctx context.Context, cl *client.Client, diag *jobDi
 func (c *cli) describeNextStart(j *api.Job) string {
 	hasSchedule := j.Schedule.Words != "never"
 	switch {
-	case hasSchedule && isTriggeredByOtherJobs(j):
+	case hasSchedule && startsOnlyAfterOtherJobs(j):
 		return j.Name + " runs " + j.Schedule.Words
 	case hasSchedule:
 		return fmt.Sprintf("%s is due %s; next: %s", j.Name, j.Schedule.Words, c.nextRunCell(j).text)

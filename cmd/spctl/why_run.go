@@ -77,7 +77,7 @@ func (c *cli) runSummaryLine(r *api.Run) string {
 	if r.KilledBy != "" && !r.KilledAfterEnd {
 		line += "; killed by " + r.KilledBy
 	}
-	return joinNonEmpty("; ", line, runWaitText(r), catchUpParentLine(r), c.retryLine(r))
+	return joinNonEmpty("; ", line, waitBeforeStartText(r), missedRunLine(r), c.retryStatusLine(r))
 }
 
 // machineFailures summarizes the failed machines of a run. It determines which advice spctl why gives.

@@ -64,14 +64,14 @@ func indexOfMonthOrWeekday(names []string, token string) int {
 	return -1
 }
 
-// isWeekday reports whether the day is given as a weekday, as in `4th thu nov`, and not as a date.
-func (a annualDay) isWeekday() bool { return a.nth > 0 }
+// isNthWeekday reports whether the day is given as a weekday, as in `4th thu nov`, and not as a date.
+func (a annualDay) isNthWeekday() bool { return a.nth > 0 }
 
 // epochDayInYear returns the date on which the annual day falls in the given year, as days since 1970-01-01. Outside
 // leap years, February 29 becomes March 1.
 func (a annualDay) epochDayInYear(year int) int64 {
 	monthStart := epochDayOfMonthStart(year, a.month)
-	if !a.isWeekday() {
+	if !a.isNthWeekday() {
 		return monthStart + int64(a.day) - 1
 	}
 
@@ -88,7 +88,7 @@ func (a annualDay) String() string {
 		return ""
 	}
 	month := monthNames[a.month-1]
-	if a.isWeekday() {
+	if a.isNthWeekday() {
 		return fmt.Sprintf("%s %s %s", weekdayOrdinals[a.nth-1], dayNames[a.day], month)
 	}
 	return fmt.Sprintf("%d %s", a.day, month)

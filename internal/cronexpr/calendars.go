@@ -42,7 +42,7 @@ func ParseCalendars(text string) (*Calendars, error) {
 		text = rest
 	}
 
-	c.fillAllDays()
+	c.mergeListsIntoAllDays()
 	return c, nil
 }
 
@@ -91,8 +91,8 @@ func (c *Calendars) addList(name, items string) error {
 	return nil
 }
 
-// fillAllDays adds the days of every list to c.allDays.
-func (c *Calendars) fillAllDays() {
+// mergeListsIntoAllDays adds the days of every list to c.allDays.
+func (c *Calendars) mergeListsIntoAllDays() {
 	for _, list := range c.lists {
 		for _, span := range list.items {
 			c.addToAllDays(span)

@@ -46,7 +46,7 @@ func (span dateSpan) spanInYear(year int) (from, to int64) {
 
 	// A span between two weekdays, such as "4th thu nov..4th fri nov", is never empty. Its end moves forward by whole
 	// weeks if necessary.
-	if span.first.isWeekday() && span.last.isWeekday() {
+	if span.first.isNthWeekday() && span.last.isNthWeekday() {
 		for to < from {
 			to += 7
 		}

@@ -68,7 +68,7 @@ func (m *ParsedLine) parse(line string, nameLengthAt func(start int) int) {
 			m.addMachineName(i, i+nameLength)
 			consumed = nameLength
 		case c == '#': // in the key, "#" must always stand for a value
-			m.addValue(i, i+1)
+			m.addValueSpan(i, i+1)
 		case isAlnum(c):
 			consumed = m.parseWordAt(i)
 		default:
@@ -90,21 +90,21 @@ func (m *ParsedLine) parseWordAt(start int) (length int) {
 	rest := m.Line[start:]
 	length = leadingAddressLength(rest)
 	if length > 0 {
-		m.addValue(start, start+length)
+		m.addValueSpan(start, start+length)
 		return length
 	}
 
 	length = wordLength(rest)
 	isTempSuffix := strings.HasSuffix(m.Line[:start], "/tmp.") // mktemp appends random characters to this prefix
 	if looksLikeNumberOrID(rest[:length]) || startsWithDate(rest) || isTempSuffix {
-		m.addValue(start, start+length)
+		m.addValueSpan(start, start+length)
 		return length
 	}
 
 	// In an ordinary word such as "disk2", only the digits are values.
 	for i := start; i < start+length; i++ {
 		if isDigit(m.Line[i]) {
-			m.addValue(i, i+1)
+			m.addValueSpan(i, i+1)
 		} else {
 			m.Key = append(m.Key, m.Line[i])
 		}
@@ -112,8 +112,8 @@ func (m *ParsedLine) parseWordAt(start int) (length int) {
 	return length
 }
 
-// addValue records m.Line[start:end] as a value, such as a number, an ID or an address.
-func (m *ParsedLine) addValue(start, end int) {
+// addValueSpan records m.Line[start:end] as a value, such as a number, an ID or an address.
+func (m *ParsedLine) addValueSpan(start, end int) {
 	// Extend the previous value if only spaces or punctuation are in between. That makes one value of "5.25", "1,024"
 	// or "10.0.0.1:443".
 	trimmedKey := bytes.TrimRight(m.Key, ".,:/+- ")

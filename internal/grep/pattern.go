@@ -97,7 +97,7 @@ func (p *Pattern) Match(line []byte) bool {
 func (p *Pattern) Excerpt(line []byte, maxBytes int) string {
 	line = bytes.TrimSuffix(withoutEscapes(line), []byte{'\r'})
 	if bytes.IndexByte(line, '\r') >= 0 {
-		line = p.matchingUpdate(line)
+		line = p.matchingProgressUpdate(line)
 	}
 	if len(line) <= maxBytes {
 		return plain.SingleLine(string(line), maxBytes)
@@ -119,9 +119,9 @@ func (p *Pattern) Excerpt(line []byte, maxBytes int) string {
 	return ellipsis + plain.SingleLine(string(line[start:end]), maxBytes)
 }
 
-// matchingUpdate returns the progress bar update that contains the match. A progress bar prints many updates on one
-// line, separated by carriage returns.
-func (p *Pattern) matchingUpdate(line []byte) []byte {
+// matchingProgressUpdate returns the progress bar update that contains the match. A progress bar prints many updates on
+// one line, separated by carriage returns.
+func (p *Pattern) matchingProgressUpdate(line []byte) []byte {
 	matchAt := p.matchOffset(line)
 	searchFrom := min(matchAt+1, len(line))
 	if i := bytes.IndexByte(line[searchFrom:], '\r'); i >= 0 {

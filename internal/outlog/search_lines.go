@@ -45,7 +45,7 @@ func (sr *searcher) searchFrame(r *record, off int64) {
 			return
 		}
 		sr.extendLine(line, text[:end])
-		sr.finishLine(line)
+		sr.searchCompletedLine(line)
 		text = text[end+1:]
 		off += int64(end) + 1
 	}
@@ -121,16 +121,16 @@ func (sr *searcher) extendLine(line *partialLine, text []byte) {
 
 		// Search the full buffer, and start the next part with the buffer's last bytes.
 		overlap := line.Text[maxLineLen-lineOverlap:]
-		reported := sr.finishLine(line)
+		reported := sr.searchCompletedLine(line)
 		line.Text = append(line.Text, overlap...)
 		line.reported = reported
 	}
 	line.Text = append(line.Text, text...)
 }
 
-// finishLine searches a line whose end has been reached, and then resets the partialLine for reuse. It returns true if
-// the line was reported as a match, now or earlier.
-func (sr *searcher) finishLine(line *partialLine) bool {
+// searchCompletedLine searches a line whose end has been reached, and then resets the partialLine for reuse. It returns
+// true if the line was reported as a match, now or earlier.
+func (sr *searcher) searchCompletedLine(line *partialLine) bool {
 	reported := line.reported
 	if line.isContinuation {
 		// The start of the line may be in an older segment, so it can't be searched yet.
@@ -160,7 +160,7 @@ func (sr *searcher) searchLastLinesOfSegment() {
 	}
 	for i := range sr.lastLines {
 		if line := &sr.lastLines[i]; len(line.Text) > 0 {
-			sr.finishLine(line)
+			sr.searchCompletedLine(line)
 		}
 	}
 	sr.continuations, sr.nextContinuations = sr.nextContinuations, sr.continuations

@@ -121,7 +121,7 @@ func (sr *searcher) searchPackedOutput(
 		return
 	}
 	if len(line.Text) > 0 {
-		sr.finishLine(line)
+		sr.searchCompletedLine(line)
 	}
 	delete(sr.lineByKey, k)
 	sr.lastLines = sr.lastLines[:len(sr.lastLines)-1]

@@ -140,7 +140,7 @@ func (b *segmentSummaryBuilder) addData(r *record, off int64) {
 		b.runDropAt[r.key.Run] = int32(len(b.items))
 	}
 
-	item := b.openItem(r.key)
+	item := b.extendableItem(r.key)
 	if item != nil && item.canExtend(off, r.size) {
 		item.diskBytes += uint32(r.size)
 		item.lastSeq = r.Seq
@@ -162,9 +162,9 @@ func (b *segmentSummaryBuilder) addData(r *record, off int64) {
 	})
 }
 
-// openItem returns the newest summary item for key k, so that the caller can extend it. It returns nil if the key has
-// no item, or if the key's output was deleted after that item was added.
-func (b *segmentSummaryBuilder) openItem(k Key) *segmentSummaryItem {
+// extendableItem returns the newest summary item for key k, so that the caller can extend it. It returns nil if the key
+// has no item, or if the key's output was deleted after that item was added.
+func (b *segmentSummaryBuilder) extendableItem(k Key) *segmentSummaryItem {
 	i, ok := b.lastByKey[k]
 	if !ok {
 		return nil

@@ -34,7 +34,7 @@ func condenseMessage(message string) string {
 	message = strings.Join(strings.FieldsFunc(message, isSeparator), " ")
 
 	// Hide the parts that may hold secrets.
-	message = shortenQuotedSource(message)
+	message = redactQuotedSource(message)
 	message = urlUserPattern.ReplaceAllString(message, "${1}…@")
 	message = urlQueryPattern.ReplaceAllString(message, "${1}…")
 

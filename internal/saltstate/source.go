@@ -36,22 +36,23 @@ var cycleNamePattern = regexp.MustCompile(`, 'NAME': ('(\\.|[^'\\])*('|$)|"(\\.|
 
 var firstWordPattern = regexp.MustCompile(`^[\w./-]*`)
 
-// shortenQuotedSource takes a one-line Salt error, and shortens each quotation from a state file (SLS) to its first
+// redactQuotedSource takes a one-line Salt error, and shortens each quotation from a state file (SLS) to its first
 // word. The rest of the quotation is hidden because it may contain a command line.
-func shortenQuotedSource(message string) string {
+func redactQuotedSource(message string) string {
 	for _, pattern := range quotedSourcePatterns {
 		message = pattern.ReplaceAllStringFunc(message, func(match string) string {
 			groups := pattern.FindStringSubmatch(match)
 			before, quotation, after := groups[1], groups[2], groups[3]
-			return before + keepFirstWord(quotation) + after
+			return before + redactAfterFirstWord(quotation) + after
 		})
 	}
 	return cycleNamePattern.ReplaceAllString(message, "")
 }
 
-// keepFirstWord replaces everything after the first word of text with an ellipsis. For a quotation from an SLS file,
-// this hides a command's arguments and the values of its variables, but leaves enough to find the place in the file.
-func keepFirstWord(text string) string {
+// redactAfterFirstWord replaces everything after the first word of text with an ellipsis. For a quotation from an SLS
+// file, this hides a command's arguments and the values of its variables, but leaves enough to find the place in the
+// file.
+func redactAfterFirstWord(text string) string {
 	if word := firstWordPattern.FindString(text); word != text {
 		return word + "…"
 	}

@@ -126,7 +126,7 @@ func (s *rawState) addFailureDetails(result *stateResult, module, command string
 
 	// An unknown function may be a misspelled cmd.run, so its name may be a command too.
 	if strings.HasPrefix(comment, "State '"+result.Function+"' was not found") {
-		result.name = keepFirstWord(result.name)
+		result.name = redactAfterFirstWord(result.name)
 	}
 
 	result.Cause = s.describeFailure(result.Function, result.name, comment, mask)

@@ -57,12 +57,12 @@ var (
 	pythonDataPattern = regexp.MustCompile(`[{\[]\(?b?['"][\w/].*`)
 )
 
-// StderrFilter is a writer that extracts error messages from the standard error of salt-call. It drops the diffs,
-// source code and commands that Salt also logs there.
+// StderrErrorExtractor is a writer that extracts error messages from the standard error of salt-call. It drops the
+// diffs, source code and commands that Salt also logs there.
 //
 // The filter must receive the output from its beginning, because it can't recognize the middle of a log record. Secrets
 // must already be masked, because the filter shortens lines.
-type StderrFilter struct {
+type StderrErrorExtractor struct {
 	line     []byte // the unfinished line
 	messages []string
 
@@ -74,7 +74,7 @@ type StderrFilter struct {
 }
 
 // Write implements io.Writer. It never fails.
-func (f *StderrFilter) Write(p []byte) (int, error) {
+func (f *StderrErrorExtractor) Write(p []byte) (int, error) {
 	for part := range bytes.Lines(p) {
 		room := maxStderrLineBytes - len(f.line)
 		f.line = append(f.line, part[:min(len(part), room)]...)
@@ -86,13 +86,13 @@ func (f *StderrFilter) Write(p []byte) (int, error) {
 }
 
 // Messages returns the most recent error messages, oldest first. Call it after the last write.
-func (f *StderrFilter) Messages() []string {
+func (f *StderrErrorExtractor) Messages() []string {
 	f.endLine()
 	return f.messages
 }
 
 // endLine processes the line in f.line, and keeps it if it is an error message.
-func (f *StderrFilter) endLine() {
+func (f *StderrErrorExtractor) endLine() {
 	line := strings.TrimRight(string(f.line), "\r\n")
 	f.line = f.line[:0]
 	if strings.Contains(line, "\x1b") {
@@ -140,7 +140,7 @@ func (f *StderrFilter) endLine() {
 
 // beginLogRecord processes the first line of a log record. It keeps the line if it is an error that looks like a
 // sentence, and not like data.
-func (f *StderrFilter) beginLogRecord(level, message string) {
+func (f *StderrErrorExtractor) beginLogRecord(level, message string) {
 	isError := level == "ERROR" || level == "CRITICAL"
 	f.ignorePlainLines = true
 	f.inTraceback = false
@@ -150,7 +150,7 @@ func (f *StderrFilter) beginLogRecord(level, message string) {
 	}
 }
 
-func (f *StderrFilter) recordErrorMessage(line string) {
+func (f *StderrErrorExtractor) recordErrorMessage(line string) {
 	message := condenseMessage(pythonDataPattern.ReplaceAllString(line, "…"))
 	if message == "" {
 		return

@@ -49,7 +49,7 @@ func TestStderrFilter(t *testing.T) {
 		"format without level": {"File changed:\n--- \n+secret\n", ""},
 	} {
 		for _, writeBytes := range []int{1, len(tc.stderr)} {
-			var filter StderrFilter
+			var filter StderrErrorExtractor
 			for part := range slices.Chunk([]byte(tc.stderr), writeBytes) {
 				_, _ = filter.Write(part)
 			}
@@ -61,7 +61,7 @@ func TestStderrFilter(t *testing.T) {
 }
 
 func TestStderrFilterKeepsLastMessages(t *testing.T) {
-	var filter StderrFilter
+	var filter StderrErrorExtractor
 	for i := range 100 {
 		fmt.Fprintln(&filter, "[ERROR   ] Failure", i)
 	}

@@ -28,7 +28,7 @@ const brokenTopFileMessage = "Unable to render top file"
 // SaltCallExit describes how the salt-call process ended: its exit code and its error messages.
 type SaltCallExit struct {
 	ExitCode int
-	Stderr   []string // the result of [StderrFilter.Messages]
+	Stderr   []string // the result of [StderrErrorExtractor.Messages]
 }
 
 // Summarize returns the output lines and the exit code for a job that applied Salt states. After a failure, the last

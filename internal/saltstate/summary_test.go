@@ -21,7 +21,7 @@ func answerOf(states ...string) string { return `{"local": {` + strings.Join(sta
 
 // exited describes a salt-call that wrote stderr and then exited with code.
 func exited(code int, stderr string) SaltCallExit {
-	var filter StderrFilter
+	var filter StderrErrorExtractor
 	fmt.Fprint(&filter, stderr)
 	return SaltCallExit{ExitCode: code, Stderr: filter.Messages()}
 }

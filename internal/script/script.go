@@ -1,5 +1,5 @@
 // Package script parses shell commands to detect common mistakes, such as a pipeline that hides a failure (see
-// [HiddenFailure]) or an unquoted variable. It never runs a command and starts no goroutines.
+// [HiddenPipelineFailure]) or an unquoted variable. It never runs a command and starts no goroutines.
 package script
 
 import (
@@ -17,15 +17,15 @@ import (
 // recursing too deeply.
 const maxCommandLen = 32 << 10
 
-// HiddenFailure describes a pipeline that succeeds even if one of its programs fails.
-type HiddenFailure struct {
+// HiddenPipelineFailure describes a pipeline that succeeds even if one of its programs fails.
+type HiddenPipelineFailure struct {
 	Program          string // the program whose failure is hidden
 	HasLaterCommands bool   // more commands follow, so the pipeline does not determine the script's exit code
 }
 
 // SuggestedCommand returns a command-line template that makes the script fail when its pipeline fails, such as "bash -o
 // pipefail -c '…'".
-func (h HiddenFailure) SuggestedCommand() string {
+func (h HiddenPipelineFailure) SuggestedCommand() string {
 	if h.HasLaterCommands {
 		return "bash -e -o pipefail -c '…'"
 	}
@@ -36,13 +36,13 @@ func (h HiddenFailure) SuggestedCommand() string {
 // gzip" succeeds even if pg_dump fails.
 //
 // Failures of harmless programs, such as echo or grep, are ignored. So are pipelines inside arguments, as in kill $(…).
-func FindHiddenFailure(command string) (failure HiddenFailure, found bool) {
+func FindHiddenFailure(command string) (failure HiddenPipelineFailure, found bool) {
 	if !strings.Contains(command, "|") {
-		return HiddenFailure{}, false
+		return HiddenPipelineFailure{}, false
 	}
 	stmts := parseScript(command)
 	if handlesPipeFailures(stmts) {
-		return HiddenFailure{}, false
+		return HiddenPipelineFailure{}, false
 	}
 
 	var finder hiddenFailureFinder
@@ -86,7 +86,7 @@ func handlesPipeFailures(stmts []*syntax.Stmt) (handles bool) {
 
 // hiddenFailureFinder walks a script until it finds a pipeline that hides a failure.
 type hiddenFailureFinder struct {
-	found HiddenFailure // its Program is empty until a failure is found
+	found HiddenPipelineFailure // its Program is empty until a failure is found
 }
 
 // These constants name the values of the hasLaterCommands argument of hiddenFailureFinder's methods.
@@ -172,7 +172,7 @@ func (f *hiddenFailureFinder) visitBinaryCmd(cmd *syntax.BinaryCmd, hasLaterComm
 	switch {
 	case isPipe && !mayStopReadingEarly(right):
 		// The pipe hides any failure on its left side.
-		f.found = HiddenFailure{Program: firstCriticalProgram(left), HasLaterCommands: hasLaterCommands}
+		f.found = HiddenPipelineFailure{Program: firstCriticalProgram(left), HasLaterCommands: hasLaterCommands}
 		if f.found.Program != "" {
 			return
 		}

@@ -92,11 +92,11 @@ func (l *Launcher) Resolve(
 
 // Ping returns those of the given machines that this host simulates.
 func (l *Launcher) Ping(_ context.Context, machines []string) ([]string, error) {
-	return l.keepSimulated(machines), nil
+	return l.filterSimulatedMachines(machines), nil
 }
 
-// keepSimulated returns a copy of machines with only those that this host simulates.
-func (l *Launcher) keepSimulated(machines []string) []string {
+// filterSimulatedMachines returns a copy of machines with only those that this host simulates.
+func (l *Launcher) filterSimulatedMachines(machines []string) []string {
 	simulated := l.simulatedMachines()
 	return slices.DeleteFunc(slices.Clone(machines), func(m string) bool { return !simulated[m] })
 }

@@ -35,7 +35,7 @@ const reinstallDelay = 300 * time.Millisecond
 func (l *Launcher) startOnSimulatedMachines(
 	ctx context.Context, machines []string, startFunc func(machine string) error,
 ) error {
-	permanent, transient := startConcurrently(l.keepSimulated(machines), startFunc)
+	permanent, transient := startConcurrently(l.filterSimulatedMachines(machines), startFunc)
 
 	// An unusable wrapper binary may just be in the middle of an upgrade, so try those machines once more.
 	if len(permanent) > 0 && sleep.For(ctx, reinstallDelay) {

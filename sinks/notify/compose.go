@@ -70,7 +70,7 @@ func (c *Composer) compose(events []sinks.Record) *Message {
 		detailed := i < maxDetailedChanges
 		change := c.changeFromEvent(&events[i], detailed)
 		if e.Type == saltpeter.EventOutput {
-			if isVisible := c.describeOutput(&change, e, budget, len(events)-i); !isVisible {
+			if isVisible := c.fillChangeWithOutput(&change, e, budget, len(events)-i); !isVisible {
 				continue
 			}
 		}

@@ -42,7 +42,7 @@ func (c *Composer) changeFromEvent(r *sinks.Record, detailed bool) Change {
 
 	switch {
 	case e.Type == saltpeter.EventStartDropped:
-		c.describeDroppedStart(&change, e)
+		c.describeDroppedPlannedStart(&change, e)
 	case e.Job == "":
 		change.fillFromClusterAlertEvent(e)
 	case change.Over:
@@ -58,9 +58,9 @@ func (c *Composer) changeFromEvent(r *sinks.Record, detailed bool) Change {
 	return change
 }
 
-// describeDroppedStart fills in the notification for a job that was planned to start at a set time, but did not run or
-// ran on only some of its machines.
-func (c *Composer) describeDroppedStart(change *Change, e *saltpeter.Event) {
+// describeDroppedPlannedStart fills in the notification for a job that was planned to start at a set time, but did not
+// run or ran on only some of its machines.
+func (c *Composer) describeDroppedPlannedStart(change *Change, e *saltpeter.Event) {
 	// The title reads "JOB: the start planned for TIME by USER was partly skipped: REASON".
 	change.Title = fmt.Sprintf("%s: the start planned for %s", e.Job, time.UnixMilli(e.Since).UTC().Format(timeLayout))
 	if e.Actor != "" {

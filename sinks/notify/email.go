@@ -84,7 +84,7 @@ func (e *Email) Send(ctx context.Context, m *Message) error {
 	sendErr := client.DialAndSendWithContext(ctx, mails...)
 	results := e.recordRecipientResults(m.ID, mails, recipients)
 	if results.mustRetry || !results.delivered {
-		return e.newRejection(results, sendErr)
+		return e.newRejectionError(results, sendErr)
 	}
 
 	// If only some recipients failed, a test message returns the error. A real message only logs it.
@@ -185,8 +185,8 @@ func (e *Email) recordTemporaryFailure(address string) bool {
 // messageIDPattern matches the message ID in the mail library's errors, so that it can be removed from them.
 var messageIDPattern = regexp.MustCompile(`, affected message ID: \S+`)
 
-// newRejection returns the error for a failed attempt. sendErr is the mail library's error, and may be nil.
-func (e *Email) newRejection(results mailResults, sendErr error) *RejectionError {
+// newRejectionError returns the error for a failed attempt. sendErr is the mail library's error, and may be nil.
+func (e *Email) newRejectionError(results mailResults, sendErr error) *RejectionError {
 	sendErr = cmp.Or(sendErr, errors.New("the mail server did not accept it"))
 	reason := messageIDPattern.ReplaceAllString(sendErr.Error(), "")
 	reason = plain.SingleLine(strings.ReplaceAll(reason, "\n", "; "), 2*maxLineBytes)

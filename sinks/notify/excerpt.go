@@ -37,7 +37,7 @@ func (c *Composer) outputExcerpt(t *saltpeter.Target) string {
 		head = head[:lastLineStart] // a later carriage return may overwrite the partial line
 	}
 	tail := c.readOutput(t, int64(t.Stored)-outputReadBytes, outputReadBytes) //nolint:gosec // a size of output
-	return joinFirstAndLastLines(visibleLines(head), visibleLines(trimPartialLine(tail)))
+	return joinFirstAndLastLines(visibleLines(head), visibleLines(trimPartialFirstLine(tail)))
 }
 
 // readOutput returns up to size bytes of a machine's command output, beginning at offset start. Wherever output was
@@ -70,9 +70,9 @@ func joinFirstAndLastLines(head, tail []string) string {
 	return strings.Join(slices.Concat(head, []string{"[…]"}, tail), "\n")
 }
 
-// trimPartialLine removes the first line of an output excerpt, because that line may be incomplete. If the excerpt has
-// only one line, it returns "…" followed by the end of that line.
-func trimPartialLine(text string) string {
+// trimPartialFirstLine removes the first line of an output excerpt, because that line may be incomplete. If the excerpt
+// has only one line, it returns "…" followed by the end of that line.
+func trimPartialFirstLine(text string) string {
 	lineEnd := strings.IndexAny(text, "\r\n")
 	hasMoreLines := lineEnd >= 0 && strings.TrimSpace(text[lineEnd:]) != ""
 	if hasMoreLines {

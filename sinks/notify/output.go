@@ -100,12 +100,14 @@ func newOutputBudget() *outputBudget {
 
 func (b *outputBudget) allowsReading() bool { return b.readBytes > 0 && time.Now().Before(b.deadline) }
 
-// describeOutput stores a run's output and a title in the given notification. It returns false if the machines printed
-// nothing visible.
+// fillChangeWithOutput stores a run's output and a title in the given notification. It returns false if the machines
+// printed nothing visible.
 //
 // The events in one message share a size budget. remainingEvents is the number of events that still need a share,
 // including e.
-func (c *Composer) describeOutput(change *Change, e *saltpeter.Event, budget *outputBudget, remainingEvents int) bool {
+func (c *Composer) fillChangeWithOutput(
+	change *Change, e *saltpeter.Event, budget *outputBudget, remainingEvents int,
+) bool {
 	maxBytes := fairShareOfBytes(budget.textBytes, remainingEvents)
 	output := c.collectOutput(e, budget, maxBytes)
 	if output.machineCount() == 0 {

@@ -33,9 +33,9 @@ const (
 	busyInterval = time.Second
 )
 
-// SetMinGrowth sets the GC target percentage to minGrowthPercent, which is safe for a heap of any size. Call it at
+// SetMinGCPercent sets the GC target percentage to minGrowthPercent, which is safe for a heap of any size. Call it at
 // startup, before the node knows how much data it will load. It does nothing if GOGC is set.
-func SetMinGrowth() {
+func SetMinGCPercent() {
 	if os.Getenv("GOGC") == "" {
 		debug.SetGCPercent(minGrowthPercent)
 	}
@@ -54,7 +54,7 @@ func Run(ctx context.Context) error {
 	for {
 		collected := notifyOnNextGC()
 		metrics.Read(live)
-		percent := growthPercent(live[0].Value.Uint64(), time.Since(lastCollection))
+		percent := targetGCPercent(live[0].Value.Uint64(), time.Since(lastCollection))
 		lastCollection = time.Now()
 
 		// Changing the target stops the world for a few microseconds, so ignore changes of 10% or less.
@@ -65,7 +65,7 @@ func Run(ctx context.Context) error {
 
 		select {
 		case <-ctx.Done():
-			SetMinGrowth()
+			SetMinGCPercent()
 			return nil
 		case <-collected:
 		}
@@ -80,9 +80,9 @@ func notifyOnNextGC() <-chan struct{} {
 	return done
 }
 
-// growthPercent returns the GC target percentage for a heap with liveBytes of live data. interval is the time
+// targetGCPercent returns the GC target percentage for a heap with liveBytes of live data. interval is the time
 // between the last two collections.
-func growthPercent(liveBytes uint64, interval time.Duration) int {
+func targetGCPercent(liveBytes uint64, interval time.Duration) int {
 	growthBytes := uint64(calmGrowthBytes)
 	if interval < busyInterval {
 		growthBytes = busyGrowthBytes

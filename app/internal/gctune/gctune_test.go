@@ -13,8 +13,8 @@ func TestGrowthPercent(t *testing.T) {
 		liveMiB            uint64
 		wantBusy, wantCalm int
 	}{{0, 800, 800}, {1, 800, 800}, {8, 400, 150}, {32, 100, 50}, {64, 50, 50}, {300, 50, 50}} {
-		busy := growthPercent(c.liveMiB<<20, 100*time.Millisecond)
-		calm := growthPercent(c.liveMiB<<20, time.Minute)
+		busy := targetGCPercent(c.liveMiB<<20, 100*time.Millisecond)
+		calm := targetGCPercent(c.liveMiB<<20, time.Minute)
 		if busy != c.wantBusy || calm != c.wantCalm {
 			t.Errorf("%d MiB: got %d%% if busy and %d%% if not, want %d%% and %d%%",
 				c.liveMiB, busy, calm, c.wantBusy, c.wantCalm)

@@ -112,7 +112,7 @@ func eventError(e *component, err error) error {
 func (c *daysOffCollector) addEvent(
 	e *component, calendarZone *time.Location, replacedStarts []dateTime, lacksDayOffMark bool,
 ) error {
-	timing, err := readTiming(e, calendarZone)
+	timing, err := readEventTiming(e, calendarZone)
 	if err != nil {
 		return err
 	}

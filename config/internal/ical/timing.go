@@ -33,9 +33,9 @@ type eventTiming struct {
 	allDay bool           // the event has dates instead of times, or one of allDayFlags
 }
 
-// readTiming returns the days that the first occurrence of the event e covers. calendarZone is the time zone of the
-// whole calendar, and may be nil.
-func readTiming(e *component, calendarZone *time.Location) (eventTiming, error) {
+// readEventTiming returns the days that the first occurrence of the event e covers. calendarZone is the time zone of
+// the whole calendar, and may be nil.
+func readEventTiming(e *component, calendarZone *time.Location) (eventTiming, error) {
 	p, ok := e.property("DTSTART")
 	if !ok {
 		return eventTiming{}, errors.New("has no DTSTART")
@@ -93,7 +93,7 @@ func (t *eventTiming) setCoveredDays(start, end dateTime) {
 	if t.allDay {
 		t.setDaysOfAllDayEvent(from, to)
 	} else {
-		t.setDaysOfTimedEvent(from, to)
+		t.setFullyCoveredDays(from, to)
 	}
 }
 
@@ -123,8 +123,8 @@ func (t *eventTiming) setDaysOfAllDayEvent(from, to int64) {
 	}
 }
 
-// setDaysOfTimedEvent computes the days that lie completely between two wall-clock times. There may be none.
-func (t *eventTiming) setDaysOfTimedEvent(from, to int64) {
+// setFullyCoveredDays computes the days that lie completely between two wall-clock times. There may be none.
+func (t *eventTiming) setFullyCoveredDays(from, to int64) {
 	// Some applications write a whole day as midnight with no duration.
 	if from == to && from%secondsPerDay == 0 {
 		to += secondsPerDay

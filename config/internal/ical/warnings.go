@@ -67,10 +67,10 @@ var (
 const maxNamesPerWarning = 20
 
 // warningCollector gathers the events that need a warning, grouped by reason. Each group becomes one [Warning].
-type warningCollector []*eventsWithWarning
+type warningCollector []*warningGroup
 
-// eventsWithWarning is a group of events that need a warning for the same reason.
-type eventsWithWarning struct {
+// warningGroup is a group of events that need a warning for the same reason.
+type warningGroup struct {
 	*warningReason
 	line    int // line of the first event
 	count   int
@@ -101,13 +101,13 @@ func (w *warningCollector) add(reason *warningReason, e *component) {
 
 // groupFor returns the group of events that have the given warning reason. If there is no such group yet, it creates
 // one with the given line number.
-func (w *warningCollector) groupFor(reason *warningReason, line int) *eventsWithWarning {
+func (w *warningCollector) groupFor(reason *warningReason, line int) *warningGroup {
 	for _, group := range *w {
 		if group.warningReason == reason {
 			return group
 		}
 	}
-	group := &eventsWithWarning{warningReason: reason, line: line}
+	group := &warningGroup{warningReason: reason, line: line}
 	*w = append(*w, group)
 	return group
 }

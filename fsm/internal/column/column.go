@@ -84,8 +84,8 @@ func Append(b []byte, values []uint64) []byte {
 
 	b[headerPos] |= outliersFlag
 	b = binary.AppendUvarint(b, uint64(len(outliers)))
-	b = encodingWithoutOutliers(positions).appendValues(b, positions)
-	return encodingWithoutOutliers(outliers).appendValues(b, outliers)
+	b = encodingThatFitsAll(positions).appendValues(b, positions)
+	return encodingThatFitsAll(outliers).appendValues(b, outliers)
 }
 
 // AppendFixedWidth is like Append, but encodes all values with the same number of bits. It is three times as fast,
@@ -94,7 +94,7 @@ func AppendFixedWidth(b []byte, values []uint64) []byte {
 	if len(values) == 1 {
 		return Append(b, values)
 	}
-	return encodingWithoutOutliers(values).appendValues(b, values)
+	return encodingThatFitsAll(values).appendValues(b, values)
 }
 
 // chooseEncoding returns the base and bit width that encode values most compactly.
@@ -132,9 +132,9 @@ func chooseEncoding(values []uint64) (best fixedWidthList) {
 	return best
 }
 
-// encodingWithoutOutliers returns the narrowest fixed-width encoding that fits every value, so that none has to be
+// encodingThatFitsAll returns the narrowest fixed-width encoding that fits every value, so that none has to be
 // stored separately as an outlier.
-func encodingWithoutOutliers(values []uint64) fixedWidthList {
+func encodingThatFitsAll(values []uint64) fixedWidthList {
 	base := slices.Min(values)
 	width := uint(bits.Len64(slices.Max(values) - base))
 	return fixedWidthList{base: base, width: roundUpToSupportedWidth(width)}
@@ -323,9 +323,10 @@ func (c *Column) CountValues(n int, yield func(value uint64, count int)) {
 	}
 }
 
-// FindValues calls yield, in order, with each position in the column that holds a wanted value. The valueMask argument
-// is the set of wanted values: for example, 1<<3 selects the value 3. The caller passes the column's length as n.
-func (c *Column) FindValues(n int, valueMask uint64, yield func(position int)) {
+// FindPositions calls yield, in order, with each position in the column that holds a wanted value. The valueMask
+// argument is the set of wanted values: for example, 1<<3 selects the value 3. The caller passes the column's length as
+// n.
+func (c *Column) FindPositions(n int, valueMask uint64, yield func(position int)) {
 	isWanted := func(v uint64) bool { return (valueMask>>v)&1 != 0 }
 
 	// With a width of 0, all numbers except the outliers equal the base. If the base is not wanted, skip them all.

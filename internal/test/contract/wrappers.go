@@ -136,15 +136,16 @@ func (s *scenarioStep) execute(t *testing.T, backend WrapperBackend, req saltpet
 	t.Helper()
 	switch s.action {
 	case actionStart:
-		return callStart(t.Context(), backend, req)
+		return grantRequestOutcome(t.Context(), backend, req)
 	case actionResume:
-		return callResume(t.Context(), backend, saltpeter.ResumeRequest{Ref: req.Ref, Nonce: req.Nonce})
+		return resumeAndDescribeResponse(t.Context(), backend, saltpeter.ResumeRequest{Ref: req.Ref, Nonce: req.Nonce})
 	default:
-		return callReport(t.Context(), backend, saltpeter.Report{Ref: req.Ref, Nonce: req.Nonce, Updates: s.updates})
+		return reportAndDescribeResponse(t.Context(), backend,
+			saltpeter.Report{Ref: req.Ref, Nonce: req.Nonce, Updates: s.updates})
 	}
 }
 
-func callStart(ctx context.Context, backend WrapperBackend, req saltpeter.GrantRequest) string {
+func grantRequestOutcome(ctx context.Context, backend WrapperBackend, req saltpeter.GrantRequest) string {
 	resp, err := backend.Start(ctx, req)
 	switch {
 	case err != nil:
@@ -155,7 +156,7 @@ func callStart(ctx context.Context, backend WrapperBackend, req saltpeter.GrantR
 	return "refused"
 }
 
-func callResume(ctx context.Context, backend WrapperBackend, req saltpeter.ResumeRequest) string {
+func resumeAndDescribeResponse(ctx context.Context, backend WrapperBackend, req saltpeter.ResumeRequest) string {
 	resp, err := backend.Resume(ctx, req)
 	holdsGrant := resp.Winner
 	switch {
@@ -176,7 +177,7 @@ func callResume(ctx context.Context, backend WrapperBackend, req saltpeter.Resum
 	return summary
 }
 
-func callReport(ctx context.Context, backend WrapperBackend, report saltpeter.Report) string {
+func reportAndDescribeResponse(ctx context.Context, backend WrapperBackend, report saltpeter.Report) string {
 	responses, err := backend.Report(ctx, []saltpeter.Report{report})
 	if err != nil {
 		return err.Error()

@@ -45,9 +45,9 @@ func (f *File) invalidateChangedVariables(node syntax.Node) {
 		case *syntax.CmdSubst, *syntax.Subshell: // $(...) and (...), which can't change this shell's variables
 			return false
 		case *syntax.Lit:
-			f.invalidateNamedVariable(node, node.Value)
+			f.invalidateIfVariableName(node, node.Value)
 		case *syntax.SglQuoted:
-			f.invalidateNamedVariable(node, node.Value)
+			f.invalidateIfVariableName(node, node.Value)
 		}
 		return true
 	})
@@ -94,9 +94,9 @@ func (f *File) handleSourceEvalOrExit(call *syntax.CallExpr) {
 	}
 }
 
-// invalidateNamedVariable marks a variable's value as unknown because a command may change it, as in "unset NAME". The
+// invalidateIfVariableName marks a variable's value as unknown because a command may change it, as in "unset NAME". The
 // word argument is one word of that command. It is ignored unless it has the form NAME or NAME=value.
-func (f *File) invalidateNamedVariable(node syntax.Node, word string) {
+func (f *File) invalidateIfVariableName(node syntax.Node, word string) {
 	if name, _, _ := strings.Cut(word, "="); syntax.ValidName(name) {
 		f.variables[name] = variableValue{err: errorAtLine(node, setByCommandText)}
 	}

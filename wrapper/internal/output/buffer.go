@@ -128,7 +128,7 @@ func (b *Buffer) Flush(atMS uint64) (nextMS uint64, ok bool) {
 	if n := min(allowedByRate, b.middleLeft, b.ring.len()); n > 0 {
 		b.tokens -= n * tokensPerByte
 		b.middleLeft -= n
-		b.flushRingBuffer(n, atMS)
+		b.moveRingBytesToFrames(n, atMS)
 	}
 
 	if !b.hasMiddleOutput() {
@@ -149,7 +149,7 @@ func (b *Buffer) Finish(atMS uint64) {
 	}
 	b.finished = true
 	b.flushPendingOutput(atMS)
-	b.flushRingBuffer(b.ring.len(), atMS)
+	b.moveRingBytesToFrames(b.ring.len(), atMS)
 	if b.dropped > 0 {
 		b.addSkipFrame(uint64(b.dropped), atMS)
 		b.dropped = 0
@@ -178,9 +178,9 @@ func (b *Buffer) flushPendingOutput(atMS uint64) {
 	b.nextFlushMS = atMS + flushIntervalMS
 }
 
-// flushRingBuffer moves the oldest n bytes from the ring buffer into frames, the chunks in which output is sent. If
-// earlier bytes were dropped, it first adds a frame that marks the gap.
-func (b *Buffer) flushRingBuffer(n int64, atMS uint64) {
+// moveRingBytesToFrames moves the oldest n bytes from the ring buffer into frames, the chunks in which output is sent.
+// If earlier bytes were dropped, it first adds a frame that marks the gap.
+func (b *Buffer) moveRingBytesToFrames(n int64, atMS uint64) {
 	for n > 0 {
 		if b.dropped > 0 {
 			b.addSkipFrame(uint64(b.dropped), b.ring.timestampAtOffset(b.ring.begin))

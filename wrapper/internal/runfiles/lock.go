@@ -92,7 +92,7 @@ func (l fileLocker) Acquire(ctx context.Context, req LockRequest) (func(), error
 		f, owner, err := lock.tryAcquire()
 		switch {
 		case err == nil:
-			return lock.hold(f), nil
+			return lock.keepAliveUntilReleased(f), nil
 		case !errors.Is(err, errLockHeld):
 			return nil, fmt.Errorf("lock %s: %w", lock.path, err)
 		case owner.run == self.run && owner.machine == self.machine:
@@ -176,9 +176,9 @@ func (l *jobLock) tryAcquire() (*os.File, lockOwner, error) {
 	}
 }
 
-// hold touches the lock file periodically, so that cleaners of /tmp don't delete it. The returned function stops the
-// touching and releases the lock on f.
-func (l *jobLock) hold(f *os.File) (release func()) {
+// keepAliveUntilReleased touches the lock file periodically, so that cleaners of /tmp don't delete it. The returned
+// function stops the touching and releases the lock on f.
+func (l *jobLock) keepAliveUntilReleased(f *os.File) (release func()) {
 	if l.keepFile {
 		l.remove = func(string) error { return f.Truncate(0) }
 	}

@@ -113,7 +113,7 @@ func applySaltStates(saltCall *exec.Cmd, isTest bool, secrets *patternMatcher) s
 	// Mask the secrets before building the summary. The job's output is masked again later, but that pass can't
 	// recognize a secret that the summary has shortened or reformatted.
 	stdout, stdoutWriter := io.Pipe()
-	stderr := new(saltstate.StderrFilter)
+	stderr := new(saltstate.StderrErrorExtractor)
 	maskedStderr := &secretMaskingWriter{secretMasker: secretMasker{matcher: secrets}, out: stderr}
 	mask := func(text string) string { return maskText(secrets, text) }
 	saltCall.Stdout = stdoutWriter

@@ -178,16 +178,16 @@ type secretMaskingWriter struct {
 // Write implements io.Writer.
 func (w *secretMaskingWriter) Write(p []byte) (int, error) {
 	w.maskChunk(p)
-	return len(p), w.writeReady()
+	return len(p), w.writeMaskedOutput()
 }
 
 // flush writes the bytes that Write has held back because they could be the start of a secret.
 func (w *secretMaskingWriter) flush() error {
 	w.maskLastChunk(nil)
-	return w.writeReady()
+	return w.writeMaskedOutput()
 }
 
-func (w *secretMaskingWriter) writeReady() error {
+func (w *secretMaskingWriter) writeMaskedOutput() error {
 	_, err := w.out.Write(w.ready)
 	w.ready = w.ready[:0]
 	return err

@@ -98,7 +98,7 @@ func Run(opts Options, out io.Writer) (code int, err error) {
 		}
 		d.printInstructions()
 		d.proxy.start(token, d.printNotification)
-		d.restartStoppedNodes(ctx)
+		d.superviseNodes(ctx)
 		return nil
 	})
 

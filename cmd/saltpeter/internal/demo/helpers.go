@@ -65,7 +65,7 @@ func (d demoDir) runSimulatedProgram(name string, args []string, out io.Writer) 
 
 	_, cleanedErr := os.Stat(d.path(diskCleanedFile))
 	now := time.Now().In(demoStart.Location())
-	call := sample.ProgramCall{
+	call := sample.SimulatedProgramCall{
 		Program:     name,
 		Args:        args,
 		Machine:     os.Getenv("SP_MACHINE_ID"),

@@ -71,9 +71,9 @@ func (d *demo) startNode(n int) error {
 	return nil
 }
 
-// restartStoppedNodes restarts any node that exits, as systemd would, after waiting for restartDelay. It returns when
+// superviseNodes restarts any node that exits, as systemd would, after waiting for restartDelay. It returns when
 // ctx is done.
-func (d *demo) restartStoppedNodes(ctx context.Context) {
+func (d *demo) superviseNodes(ctx context.Context) {
 	due := make(chan int, nodeCount)
 	for {
 		select {

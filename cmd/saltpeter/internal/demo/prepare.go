@@ -84,7 +84,7 @@ func (d *demo) prepare() (err error) {
 		os.WriteFile(d.path("none.yaml"), []byte("{}\n"), 0o644),
 		os.WriteFile(d.path("key"), []byte(keys.Generate().Hex()+"\n"), 0o600),
 		os.WriteFile(d.path(startTimeFile), []byte(d.started.Format(time.RFC3339)), 0o644),
-		os.WriteFile(d.path(shellSetupFile), []byte(d.shellSetup()), 0o644),
+		os.WriteFile(d.path(shellSetupFile), []byte(d.shellSetupScript()), 0o644),
 	)
 }
 
@@ -127,8 +127,8 @@ func (d *demo) linkHelperPrograms(dir string, names ...string) error {
 	return err
 }
 
-// shellSetup returns the shell commands that make spctl and kill-leader work with the demo in a user's terminal.
-func (d *demo) shellSetup() string {
+// shellSetupScript returns the shell commands that make spctl and kill-leader work with the demo in a user's terminal.
+func (d *demo) shellSetupScript() string {
 	const script = `export SPCTL_ADDR=http://%s
 unset SPCTL_TOKEN SPCTL_TOKEN_FILE
 export %s=%s

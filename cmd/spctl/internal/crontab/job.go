@@ -98,7 +98,7 @@ func (e *cronEntry) toJob() Job {
 		User:            e.user,
 		originalCommand: e.originalCommand,
 	}
-	if isDescription(e.comment) {
+	if isUsableAsDescription(e.comment) {
 		j.Description = plain.MultiLine(strings.Join(e.comment, "\n"))
 		j.Comment = nil
 	}
@@ -120,8 +120,8 @@ func (e *cronEntry) toJob() Job {
 // comment is usually the file's header.
 const maxDescriptionLines = 3
 
-// isDescription reports whether the comment above a crontab line is suitable as the job's description.
-func isDescription(comment []string) bool {
+// isUsableAsDescription reports whether the comment above a crontab line is suitable as the job's description.
+func isUsableAsDescription(comment []string) bool {
 	if len(comment) > maxDescriptionLines {
 		return false
 	}

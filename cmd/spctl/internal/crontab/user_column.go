@@ -67,12 +67,12 @@ func (r *crontabParser) detectUserColumn(lines []string) bool {
 	case slices.Contains(spoolDirs, dir):
 		return false
 	}
-	return r.mostLinesHaveUser(lines)
+	return r.mostLinesHaveUserColumn(lines)
 }
 
-// mostLinesHaveUser guesses whether the crontab has a user column, by a majority vote of its lines. Ambiguous lines
-// don't vote. It adds a note for the user if the lines disagree, or if all of them are ambiguous.
-func (r *crontabParser) mostLinesHaveUser(lines []string) bool {
+// mostLinesHaveUserColumn guesses whether the crontab has a user column, by a majority vote of its lines. Ambiguous
+// lines don't vote. It adds a note for the user if the lines disagree, or if all of them are ambiguous.
+func (r *crontabParser) mostLinesHaveUserColumn(lines []string) bool {
 	var withUser, withoutUser, unclear int
 	for _, line := range lines {
 		_, rest, err := r.cutSchedule(strings.TrimSpace(line))

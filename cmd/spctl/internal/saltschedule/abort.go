@@ -12,9 +12,9 @@ import (
 // An entry is "faulty" if it is certain to raise an exception. It is "unreadable" if the importer can't parse it, and
 // so can't tell.
 
-// abortsScheduler reports whether the schedule entry v is certain to make Salt's scheduler raise an exception. Salt
-// then never reaches the entries after v, even if v is disabled.
-func abortsScheduler(v any) bool {
+// crashesSaltScheduler reports whether the schedule entry v is certain to make Salt's scheduler raise an exception.
+// Salt then never reaches the entries after v, even if v is disabled.
+func crashesSaltScheduler(v any) bool {
 	fields, ok := asMap(v)
 	if !ok {
 		return true
@@ -145,9 +145,10 @@ func (r *sourceReader) entryOrder() (names []string) {
 	return names
 }
 
-// markUnreachedEntries excludes schedule entries from the import if Salt's scheduler never reaches them. The scheduler
-// stops at the first entry that raises an exception. The faulty argument lists the names of all entries that raise one.
-func (r *sourceReader) markUnreachedEntries(entries []*scheduleEntry, faulty []string) {
+// excludeUnreachedEntries excludes schedule entries from the import if Salt's scheduler never reaches them. The
+// scheduler stops at the first entry that raises an exception. The faulty argument lists the names of all entries that
+// raise one.
+func (r *sourceReader) excludeUnreachedEntries(entries []*scheduleEntry, faulty []string) {
 	if len(faulty) == 0 {
 		return
 	}
@@ -183,7 +184,8 @@ func (r *sourceReader) warnAboutBlockedEntries(entries []*scheduleEntry, faulty,
 		r.warnAboutAbortingEntry(blockers[0], isInOtherFile)
 	}
 
-	// Within this file, markUnreachedEntries handles the entries after a faulty one. That leaves the unreadable ones.
+	// Within this file, excludeUnreachedEntries handles the entries after a faulty one. That leaves the unreadable
+	// ones.
 	if len(unreadable) == 0 {
 		return
 	}
@@ -204,5 +206,5 @@ func (r *sourceReader) warnAboutBlockedEntries(entries []*scheduleEntry, faulty,
 // skipped. The name argument identifies the faulty entry. The warning is added to each entry for which the callback
 // returns true.
 func (r *sourceReader) warnAboutAbortingEntry(name string, affects func(*scheduleEntry) bool) {
-	r.addWarning("has "+name+", on which Salt's scheduler may fail "+mayBlockAdvice, affects)
+	r.addWarningForEntries("has "+name+", on which Salt's scheduler may fail "+mayBlockAdvice, affects)
 }

@@ -23,7 +23,7 @@ func (e *scheduleEntry) warnAboutClockChanges(p *startPlan) {
 
 // startsDuringClockChange reports whether the job could start during an hour that is skipped or repeated for daylight
 // saving time. It considers the start times in t, plus the job's random delay (splay).
-func (p *startPlan) startsDuringClockChange(t scheduleTiming) bool {
+func (p *startPlan) startsDuringClockChange(t daysAndStartTimes) bool {
 	// For repeating starts, look twelve months ahead. For a single date, look at the surrounding days.
 	from := p.now
 	to := p.now.AddDate(1, 0, 0)

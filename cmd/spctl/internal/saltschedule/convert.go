@@ -50,7 +50,7 @@ func (c *converter) convertEntry(e *scheduleEntry) error {
 	if err != nil {
 		return err
 	}
-	plan, err := e.planStarts(c.Today)
+	plan, err := e.translateStartTimes(c.Today)
 	if err != nil {
 		return err
 	}

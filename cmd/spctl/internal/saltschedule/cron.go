@@ -57,7 +57,7 @@ func (e *scheduleEntry) readCron(p *startPlan) error {
 		e.addDifference("a bug in Salt 3007's croniter can skip March 1 or 2; the job doesn't")
 	}
 
-	p.timings = []scheduleTiming{t}
+	p.timings = []daysAndStartTimes{t}
 	p.useWildcards = minutes[0] == '*' || hours[0] == '*' || seconds[0] == '*'
 	return nil
 }
@@ -98,7 +98,7 @@ func parseCronTimes(hourText, minuteText, secondText string) (times []int) {
 
 // parseCronDays converts the day-of-month, month and day-of-week fields of a Salt cron expression to a job's syntax. ok
 // is false if a field is invalid.
-func parseCronDays(dom, month, dow string) (t scheduleTiming, ok bool) {
+func parseCronDays(dom, month, dow string) (t daysAndStartTimes, ok bool) {
 	t.month = monthField.formatWithWildcards(monthField.expand(month))
 
 	// If both day fields are restricted, a day has to match only one of them. So it matters which fields count as
@@ -126,7 +126,7 @@ func convertDaysOfMonth(text string, mayBeWildcard bool) string {
 		return "L"
 	}
 	if others, hasLast := strings.CutSuffix(text, ",l"); hasLast {
-		if days := domField.format(domField.expand(others)); days != "" {
+		if days := domField.formatValues(domField.expand(others)); days != "" {
 			return days + ",L"
 		}
 	}
@@ -135,7 +135,7 @@ func convertDaysOfMonth(text string, mayBeWildcard bool) string {
 
 // dayOfMonthOccurs reports whether the day-of-month and month fields of t match at least one real date. For example, it
 // returns false for February 30. Salt fails on such a cron expression, even if the day-of-week field matches.
-func dayOfMonthOccurs(t scheduleTiming) bool {
+func dayOfMonthOccurs(t daysAndStartTimes) bool {
 	_, schedule, err := cronexpr.Parse("0 0 "+t.dom+" "+t.month+" *", cronexpr.Options{})
 	return err == nil && !schedule.IsNeverDueAfter(time.Unix(0, 0))
 }

@@ -34,7 +34,7 @@ var cronItem = regexp.MustCompile(`^(?:\*|(\w+)(?:-(\w+))?)(?:/([1-9]\d{0,3}))?$
 
 func (f cronField) size() int { return f.high - f.low + 1 }
 
-func (f cronField) isWeekday() bool { return len(f.names) == 7 }
+func (f cronField) isDayOfWeek() bool { return len(f.names) == 7 }
 
 // expand returns the sorted values that a cron field such as "1-3,10" selects, or nil if text is invalid.
 func (f cronField) expand(text string) (values []int) {
@@ -45,7 +45,7 @@ func (f cronField) expand(text string) (values []int) {
 			return nil
 		}
 		for v := from; v <= to; v += step {
-			if f.isWeekday() && v == sundayAtEndOfWeek {
+			if f.isDayOfWeek() && v == sundayAtEndOfWeek {
 				values = append(values, int(time.Sunday))
 			} else {
 				values = append(values, v)
@@ -75,12 +75,12 @@ func (f cronField) parseItem(item string) (from, to, step int, ok bool) {
 	switch {
 	case toText != "": // 10-30 or 10-30/5
 		to, toOK := f.parseValue(toText)
-		if f.isWeekday() && toText == "sun" && from > 0 {
+		if f.isDayOfWeek() && toText == "sun" && from > 0 {
 			to = sundayAtEndOfWeek
 		}
 		return from, to, step, fromOK && toOK && from < to
 	case stepText != "": // 10/5, which continues to the field's highest value
-		return from, f.high, step, fromOK && from < f.high && !f.isWeekday()
+		return from, f.high, step, fromOK && from < f.high && !f.isDayOfWeek()
 	}
 	return from, from, step, fromOK
 }
@@ -92,7 +92,7 @@ func (f cronField) parseValue(text string) (value int, ok bool) {
 	}
 
 	high := f.high
-	if f.isWeekday() {
+	if f.isDayOfWeek() {
 		high = sundayAtEndOfWeek
 	}
 	value, err := strconv.Atoi(text)
@@ -105,7 +105,7 @@ func (f cronField) formatDays(values []int, mayBeWildcard bool) string {
 	if mayBeWildcard && len(values) == f.size() {
 		return "*"
 	}
-	return f.format(values)
+	return f.formatValues(values)
 }
 
 // formatWithWildcards formats sorted values as a cron field. It uses "*" or "*/n" if the values allow that.
@@ -118,11 +118,11 @@ func (f cronField) formatWithWildcards(values []int) string {
 	case coversField:
 		return "*/" + strconv.Itoa(step)
 	}
-	return f.format(values)
+	return f.formatValues(values)
 }
 
-// format formats sorted values as a cron field that contains no "*".
-func (f cronField) format(values []int) string {
+// formatValues formats sorted values as a cron field that contains no "*".
+func (f cronField) formatValues(values []int) string {
 	const maxListed = 4 // more values than this are easier to read as a range with a step
 	step := commonStep(values)
 	if step > 1 && len(values) > maxListed {

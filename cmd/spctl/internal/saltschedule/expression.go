@@ -53,7 +53,7 @@ func (p *startPlan) toJobSchedules() (schedules []jobSchedule, err error) {
 }
 
 // buildJobSchedule builds a job's schedule by combining the days in t with the times of day in the given cronTimeBlock.
-func (p *startPlan) buildJobSchedule(t scheduleTiming, block cronTimeBlock) (s jobSchedule) {
+func (p *startPlan) buildJobSchedule(t daysAndStartTimes, block cronTimeBlock) (s jobSchedule) {
 	seconds := p.formatTimeField(secondField, block.seconds)
 	minutes := p.formatTimeField(minuteField, block.minutes)
 	hours := p.formatTimeField(hourField, block.hours)
@@ -96,7 +96,7 @@ func (p *startPlan) formatTimeField(field cronField, values []int) string {
 	if p.useWildcards {
 		return field.formatWithWildcards(values)
 	}
-	return field.format(values)
+	return field.formatValues(values)
 }
 
 // cronTimeBlock is a set of times of day that fits in one cron expression. It contains every combination of its hours,

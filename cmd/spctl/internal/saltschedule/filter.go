@@ -176,7 +176,7 @@ func (e *scheduleEntry) applyFilter(p *startPlan) error {
 
 	// Under Salt, the filter also excludes starts that the splay delays too far, and starts before the "after" date.
 	splayLeavesWindow := p.filter.daily && longestSplay <= p.splay
-	waitsForAfter := !p.filter.after.IsZero() && len(p.repeatingTimes()) > 0
+	waitsForAfter := !p.filter.after.IsZero() && len(p.recurringTimesOfDay()) > 0
 	if removedAny || splayLeavesWindow || waitsForAfter {
 		if err := e.checkSplayWithTimeFilter(p); err != nil {
 			return err
@@ -184,7 +184,7 @@ func (e *scheduleEntry) applyFilter(p *startPlan) error {
 	}
 
 	e.shortenSplay(p, longestSplay)
-	if times := p.repeatingTimes(); len(times) > 0 {
+	if times := p.recurringTimesOfDay(); len(times) > 0 {
 		earliest, latest := times[0], slices.Max(times)+p.splay
 		e.setFirstAndLastDay(p, earliest, latest)
 	}
@@ -213,7 +213,7 @@ func (p *startPlan) removeExcludedTimes() (removedAny bool, longestSplay int) {
 		t.times = allowed
 	}
 
-	p.timings = slices.DeleteFunc(p.timings, func(t scheduleTiming) bool { return len(t.times) == 0 })
+	p.timings = slices.DeleteFunc(p.timings, func(t daysAndStartTimes) bool { return len(t.times) == 0 })
 	return removedAny, longestSplay
 }
 

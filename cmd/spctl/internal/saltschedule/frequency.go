@@ -26,7 +26,7 @@ func (e *scheduleEntry) warnIfRunsPerDayDiffer(p *startPlan) {
 	if upper := formatStartCount(most * float64(days)); upper != saltStarts {
 		saltStarts += " to " + upper
 	}
-	jobStarts := len(p.repeatingTimes())
+	jobStarts := len(p.recurringTimesOfDay())
 
 	// A rounded interval gets the warning even if the counts agree. Otherwise the user would infer a wrong count from
 	// the new interval.

@@ -10,9 +10,9 @@ import (
 //   - It doesn't show whether the minion can run an entry's function.
 //   - It replaces sdb:// references, which point into a store of secrets, with the secrets themselves.
 
-// MinionDetailsTemplate is a Jinja template that outputs a minion's [MinionScheduleDetails] as JSON. It is rendered on
-// the minion, with Salt's slsutil.renderer. This keeps the arguments of scheduled jobs, which may be secret, out of the
-// master's job cache.
+// MinionDetailsTemplate is a Jinja template that outputs a minion's [UnlistedScheduleDetails] as JSON. It is rendered
+// on the minion, with Salt's slsutil.renderer. This keeps the arguments of scheduled jobs, which may be secret, out of
+// the master's job cache.
 const MinionDetailsTemplate = `{% set names = [] %}` +
 	// Read the minion's configuration files, and collect the names of the entries that have sdb:// arguments.
 	`{% set dropins = salt['file.join'](salt['file.dirname'](opts.conf_file), opts.default_include) %}` +
@@ -42,9 +42,9 @@ const MinionDetailsTemplate = `{% set names = [] %}` +
 	`'whens': whens, 'missing': missing, 'commands': {'blacklist': salt['config.get']('cmd_blacklist_glob'), ` +
 	`'whitelist': salt['config.get']('cmd_whitelist_glob')}} | tojson }}`
 
-// MinionScheduleDetails holds facts about one minion's schedule that the output of Salt's schedule.list doesn't show,
+// UnlistedScheduleDetails holds facts about one minion's schedule that the output of Salt's schedule.list doesn't show,
 // such as omitted keys and the order of the entries. The zero value means that nothing is known.
-type MinionScheduleDetails struct {
+type UnlistedScheduleDetails struct {
 	// SDBEntries names the entries that have an sdb:// reference in their arguments.
 	SDBEntries []string `json:"entries"`
 	// PillarFailed is true if the minion's pillar has errors. The pillar's entries are then missing.
@@ -62,7 +62,7 @@ type MinionScheduleDetails struct {
 }
 
 // checkRunnable returns an error if the minion can't run the entry.
-func (h MinionScheduleDetails) checkRunnable(e *scheduleEntry) error {
+func (h UnlistedScheduleDetails) checkRunnable(e *scheduleEntry) error {
 	function, _ := e.fields["function"].(string)
 	if slices.Contains(h.MissingFunctions, function) {
 		return fmt.Errorf("the function %s is not available, so Salt doesn't run it", function)
@@ -72,7 +72,7 @@ func (h MinionScheduleDetails) checkRunnable(e *scheduleEntry) error {
 
 // restoreOmittedFields adds missing keys to the entries of a minion's schedule. Salt's schedule.list function leaves
 // these keys out.
-func (h MinionScheduleDetails) restoreOmittedFields(schedule map[string]any) {
+func (h UnlistedScheduleDetails) restoreOmittedFields(schedule map[string]any) {
 	for name, fields := range h.Fields {
 		entry, ok := schedule[name].(*orderedMap)
 		if !ok {
@@ -84,7 +84,7 @@ func (h MinionScheduleDetails) restoreOmittedFields(schedule map[string]any) {
 	}
 }
 
-// hasDetailsFromAllMinions reports whether [MinionScheduleDetails] are available for all of the entry's minions. It
+// hasDetailsFromAllMinions reports whether [UnlistedScheduleDetails] are available for all of the entry's minions. It
 // returns false if the entry names no minions.
 func (e *scheduleEntry) hasDetailsFromAllMinions() bool {
 	for _, minion := range e.targets.minions {
@@ -107,8 +107,8 @@ func (r *sourceReader) dropSDBEntries(minion string, schedule map[string]any) {
 	}
 }
 
-// mayHaveDecryptedArguments reports whether the entry's arguments could contain secrets in clear text. That is true of
+// mayHavePlaintextSecrets reports whether the entry's arguments could contain secrets in clear text. That is true of
 // any arguments from Salt's schedule.list, which prints decrypted secrets like ordinary values.
-func (e *scheduleEntry) mayHaveDecryptedArguments() bool {
+func (e *scheduleEntry) mayHavePlaintextSecrets() bool {
 	return e.fromScheduleList && (isTruthy(e.fields["args"]) || isTruthy(e.fields["kwargs"]))
 }

@@ -23,9 +23,9 @@ var (
 // "onfail_in: b" in state a acts like "onfail: a" in state b.
 var reverseConditionKeys = []string{"onchanges_in", "onfail_in", "prereq_in", "use_in"}
 
-// findIndirectScheduleEdits searches a Salt state file for states that change schedule entries indirectly, and excludes
-// those entries from the import. It returns true if any state calls a function such as schedule.delete.
-func (r *sourceReader) findIndirectScheduleEdits(document map[string]any) (hasCall bool) {
+// excludeIndirectlyEditedEntries searches a Salt state file for states that change schedule entries indirectly, and
+// excludes those entries from the import. It returns true if any state calls a function such as schedule.delete.
+func (r *sourceReader) excludeIndirectlyEditedEntries(document map[string]any) (hasCall bool) {
 	for _, id := range sortedKeys(document) {
 		declaration, _ := asMap(document[id])
 		for _, key := range sortedKeys(declaration) {
@@ -37,7 +37,7 @@ func (r *sourceReader) findIndirectScheduleEdits(document map[string]any) (hasCa
 			if !canCallFunctions {
 				continue
 			}
-			if r.findScheduleEditCalls(id, items) {
+			if r.handleScheduleEditCalls(id, items) {
 				hasCall = true
 			}
 		}
@@ -45,10 +45,10 @@ func (r *sourceReader) findIndirectScheduleEdits(document map[string]any) (hasCa
 	return hasCall
 }
 
-// findScheduleEditCalls reports whether a Salt state edits the schedule by calling a function such as schedule.delete.
-// If so, it adds a note and excludes the affected schedule entries from the import. The id and items parameters are the
-// state's ID and arguments.
-func (r *sourceReader) findScheduleEditCalls(id string, items []any) bool {
+// handleScheduleEditCalls reports whether a Salt state edits the schedule by calling a function such as
+// schedule.delete. If so, it adds a note and excludes the affected schedule entries from the import. The id and items
+// parameters are the state's ID and arguments.
+func (r *sourceReader) handleScheduleEditCalls(id string, items []any) bool {
 	// The call can take many forms, so search the whole state as text.
 	text := id + " " + formatValue(items) // a state's ID is its default name
 	calls := scheduleChange.FindAllStringSubmatch(text, -1)
@@ -58,7 +58,7 @@ func (r *sourceReader) findScheduleEditCalls(id string, items []any) bool {
 		function := call[1]
 		reason := "calls schedule." + function + " in " + id + ": import the result, with --minions"
 		r.addSkipNote("%s", reason)
-		r.addOverride(reason, func(e *scheduleEntry) bool {
+		r.excludeAffectedEntries(reason, func(e *scheduleEntry) bool {
 			isNamed := slices.Contains(words, e.name) || strings.Contains(text, formatValue(e.name))
 			affectsAllEntries := function == "purge" || function == "disable"
 			return isNamed || affectsAllEntries
@@ -78,7 +78,7 @@ func (r *sourceReader) readReverseRequisites(id string, items []any) {
 				continue
 			}
 			reason := fmt.Sprintf("names it in %s of %s: import the result, with --minions", key, id)
-			r.addOverride(reason, func(e *scheduleEntry) bool {
+			r.excludeAffectedEntries(reason, func(e *scheduleEntry) bool {
 				return e.isFromState() && slices.ContainsFunc(asList(argument[key]), e.matchesRequisite)
 			})
 		}

@@ -59,7 +59,7 @@ func (e *scheduleEntry) readInterval(p *startPlan) error {
 		return err
 	}
 
-	p.interval = nearestRegularInterval(interval)
+	p.interval = nearestSupportedInterval(interval)
 	if p.interval != interval {
 		e.addDifference("ran every %s; the closest regular schedule runs every %s",
 			formatSeconds(interval), formatSeconds(p.interval))
@@ -75,14 +75,14 @@ func (e *scheduleEntry) readInterval(p *startPlan) error {
 	for at := firstStart; at < day; at += p.interval {
 		times = append(times, at)
 	}
-	p.timings = []scheduleTiming{dailyTiming(times)}
+	p.timings = []daysAndStartTimes{dailyTiming(times)}
 	p.useWildcards = true
 	return nil
 }
 
-// nearestRegularInterval rounds an interval to the nearest one that a job can express: whole days, or an interval that
-// evenly divides a minute, an hour or a day.
-func nearestRegularInterval(interval int) (best int) {
+// nearestSupportedInterval rounds an interval to the nearest one that a job can express: whole days, or an interval
+// that evenly divides a minute, an hour or a day.
+func nearestSupportedInterval(interval int) (best int) {
 	if interval >= day {
 		days := (interval + day/2) / day
 		return days * day

@@ -23,17 +23,18 @@ type entryOverride struct {
 	warnOnly bool
 }
 
-// addOverride records that the current file disables or changes some schedule entries, so that they are not imported.
-// The affects function selects the entries. Only entries that may run on one of this file's minions are excluded.
+// excludeAffectedEntries records that the current file disables or changes some schedule entries, so that they are not
+// imported. The affects function selects the entries. Only entries that may run on one of this file's minions are
+// excluded.
 //
 // The reason text is shown after the file's name, so it must start with a verb, as in "disables it".
-func (r *sourceReader) addOverride(reason string, affects func(*scheduleEntry) bool) {
+func (r *sourceReader) excludeAffectedEntries(reason string, affects func(*scheduleEntry) bool) {
 	r.recordOverride(entryOverride{reason: reason, affects: affects})
 }
 
-// addWarning is like addOverride, but it does not exclude the affected entries from the import. It only attaches the
-// given reason to them as a warning.
-func (r *sourceReader) addWarning(reason string, affects func(*scheduleEntry) bool) {
+// addWarningForEntries is like excludeAffectedEntries, but it does not exclude the affected entries from the import. It
+// only attaches the given reason to them as a warning.
+func (r *sourceReader) addWarningForEntries(reason string, affects func(*scheduleEntry) bool) {
 	r.recordOverride(entryOverride{reason: reason, affects: affects, warnOnly: true})
 }
 
@@ -66,7 +67,7 @@ func (r *sourceReader) warnAboutInheritedKeys(schedule map[string]any, hasEntrie
 			_, isInherited := e.inherited[key]
 			return isInherited && formatValue(e.fields[key]) != formatValue(inherited[key])
 		}
-		r.addWarning("sets "+key+" for the whole schedule"+mergeAdvice+"; this job ignores it", affects)
+		r.addWarningForEntries("sets "+key+" for the whole schedule"+mergeAdvice+"; this job ignores it", affects)
 	}
 }
 
@@ -76,7 +77,7 @@ func (r *sourceReader) warnAboutInheritedKeys(schedule map[string]any, hasEntrie
 func (r *sourceReader) excludeMainFileIfDropIn() {
 	mainFile, isDropIn := strings.CutSuffix(filepath.Dir(r.src.Name), ".d")
 	if isDropIn && r.isConfigFile() {
-		r.addOverride("replaces this file's whole schedule, so Salt doesn't run it",
+		r.excludeAffectedEntries("replaces this file's whole schedule, so Salt doesn't run it",
 			func(e *scheduleEntry) bool { return filepath.Clean(e.src.Name) == mainFile })
 	}
 }
@@ -96,7 +97,7 @@ func (r *sourceReader) readMinionBlackout(document map[string]any) {
 		return
 	}
 	allowed, _ := document["minion_blackout_whitelist"].([]any)
-	r.addOverride("sets minion_blackout, so Salt doesn't run it", func(e *scheduleEntry) bool {
+	r.excludeAffectedEntries("sets minion_blackout, so Salt doesn't run it", func(e *scheduleEntry) bool {
 		call, _ := e.readFunctionCall()
 		isAllowed := call.function == "saltutil.refresh_pillar" || slices.Contains(allowed, any(call.function))
 		return !isAllowed
@@ -108,9 +109,9 @@ func (r *sourceReader) readMinionBlackout(document map[string]any) {
 func (r *sourceReader) excludeNameIfUnrunnable(e *scheduleEntry) {
 	switch {
 	case e.isDisabled():
-		r.addOverride("disables it"+mergeAdvice, entryNameMatcher(e.name))
+		r.excludeAffectedEntries("disables it"+mergeAdvice, entryNameMatcher(e.name))
 	case !e.hasTimeAndFunction():
-		r.addOverride("defines a part of it"+mergeAdvice, entryNameMatcher(e.name))
+		r.excludeAffectedEntries("defines a part of it"+mergeAdvice, entryNameMatcher(e.name))
 	}
 }
 

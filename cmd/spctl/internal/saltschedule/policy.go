@@ -56,7 +56,8 @@ func matchesAnyGlob(globs any, command string) bool {
 func (r *sourceReader) readCommandPolicy(document map[string]any) {
 	policy := commandPolicy{Blacklist: document["cmd_blacklist_glob"], Whitelist: document["cmd_whitelist_glob"]}
 	if isTruthy(policy.Blacklist) || isTruthy(policy.Whitelist) {
-		r.addOverride("forbids its command with cmd_blacklist_glob or cmd_whitelist_glob, so Salt doesn't run it",
+		r.excludeAffectedEntries(
+			"forbids its command with cmd_blacklist_glob or cmd_whitelist_glob, so Salt doesn't run it",
 			func(e *scheduleEntry) bool { return policy.check(e) != nil })
 	}
 }

@@ -42,14 +42,14 @@ func (r *sourceReader) readMinionResponses(document map[string]any) {
 			r.dropSDBEntries(minion, schedule)
 			r.minionDetails.restoreOmittedFields(schedule)
 			r.resolveNamedTimes(response, schedule)
-			r.readSchedule(r.responseTargets(minion, len(document)), schedule)
+			r.readSchedule(r.minionsForResponse(minion, len(document)), schedule)
 		}
 	}
 }
 
-// responseTargets returns the minions that a schedule.list response applies to. The minion argument is the ID under
+// minionsForResponse returns the minions that a schedule.list response applies to. The minion argument is the ID under
 // which Salt printed the response.
-func (r *sourceReader) responseTargets(minion string, responseCount int) targetSet {
+func (r *sourceReader) minionsForResponse(minion string, responseCount int) targetSet {
 	if minion == "local" && responseCount == 1 { // salt-call prints "local" instead of the minion's ID
 		return parseTargets(r.src.Targets)
 	}

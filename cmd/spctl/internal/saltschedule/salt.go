@@ -38,7 +38,7 @@ type Source struct {
 	// Listed is true if the text is known to be the output of schedule.list.
 	Listed bool
 	// Hidden holds each minion's response to [MinionDetailsTemplate], if the text is the output of schedule.list.
-	Hidden map[string]MinionScheduleDetails
+	Hidden map[string]UnlistedScheduleDetails
 }
 
 // Options holds the conversion settings that can't be derived from the sources.
@@ -75,8 +75,8 @@ func (e *scheduleEntry) has(key string) bool {
 // isFromState reports whether a schedule.present state defines the entry.
 func (e *scheduleEntry) isFromState() bool { return e.stateID != "" }
 
-// addDifference records a warning about one way in which the converted job behaves differently from the Salt entry. It
-// is shown only if the entry is converted.
+// addDifference records a warning about one way in which the converted job behaves differently from the Salt
+// entry. It is shown only if the entry is converted.
 func (e *scheduleEntry) addDifference(format string, args ...any) {
 	e.differences = append(e.differences, fmt.Sprintf(format, args...))
 }

@@ -27,7 +27,7 @@ func (r *sourceReader) readSchedule(targets targetSet, schedule map[string]any) 
 	if enabled, ok := schedule["enabled"]; ok && !isTruthy(enabled) {
 		expression, _ := targets.toJobTargets()
 		r.addSkipNote("%s: the whole schedule is disabled", strings.Join(expression, ", "))
-		r.addOverride("disables the whole schedule"+mergeAdvice, anyEntry)
+		r.excludeAffectedEntries("disables the whole schedule"+mergeAdvice, anyEntry)
 		return
 	}
 
@@ -38,14 +38,14 @@ func (r *sourceReader) readSchedule(targets targetSet, schedule map[string]any) 
 		if isScheduleSetting(name) || internalEntry.MatchString(name) {
 			continue
 		}
-		isFaulty := abortsScheduler(schedule[name])
+		isFaulty := crashesSaltScheduler(schedule[name])
 		if isFaulty {
 			faulty = append(faulty, name)
 		}
 		ownFields, ok := asMap(schedule[name])
 		if !ok {
 			r.addSkipNote("%s: is not a mapping, so Salt doesn't run it", name)
-			r.addOverride("replaces it"+mergeAdvice, entryNameMatcher(name))
+			r.excludeAffectedEntries("replaces it"+mergeAdvice, entryNameMatcher(name))
 			continue
 		}
 
@@ -67,7 +67,7 @@ func (r *sourceReader) readSchedule(targets targetSet, schedule map[string]any) 
 	hasEntries := len(entries) > 0
 	r.warnAboutInheritedKeys(schedule, hasEntries)
 	r.warnAboutBlockedEntries(entries, faulty, unreadable)
-	r.markUnreachedEntries(entries, faulty)
+	r.excludeUnreachedEntries(entries, faulty)
 	r.entries = append(r.entries, entries...)
 }
 

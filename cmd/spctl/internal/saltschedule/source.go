@@ -31,8 +31,8 @@ type sourceReader struct {
 	fromScheduleList bool // true if the source is the output of schedule.list
 
 	// keysSorted and minionDetails describe the minion whose response to schedule.list is being read.
-	keysSorted    bool                  // true if Salt has sorted the keys in the response
-	minionDetails MinionScheduleDetails // the details that the response doesn't show
+	keysSorted    bool                    // true if Salt has sorted the keys in the response
+	minionDetails UnlistedScheduleDetails // the details that the response doesn't show
 
 	entries   []*scheduleEntry
 	overrides []entryOverride
@@ -64,7 +64,8 @@ func (r *sourceReader) read() error {
 	r.isJSON = isJSON
 	hasJinja := renderer.jinja && jinjaPattern.Match(text) && !isScheduleListOutput(documents, isJSON)
 	if hasJinja && !r.src.Rendered {
-		r.addSkipNote("is a template (%s): import the rendered result, with --minions", locateJinja(r.src.Text))
+		r.addSkipNote("is a template (%s): import the rendered result, with --minions",
+			describeFirstJinjaTag(r.src.Text))
 		return nil
 	}
 	if err != nil {
@@ -122,7 +123,7 @@ func (r *sourceReader) readDocument(file *orderedMap) {
 	r.readCommandPolicy(document)
 	r.readExtendSection(document["extend"])
 	r.readExcludeSection(document["exclude"])
-	hasScheduleCall := r.findIndirectScheduleEdits(document)
+	hasScheduleCall := r.excludeIndirectlyEditedEntries(document)
 
 	states := scheduleStates(document)
 	isStateFile := len(states) > 0 || hasScheduleCall
@@ -215,9 +216,9 @@ func isScheduleListOutput(documents []any, isJSON bool) bool {
 	return len(documents) > 0
 }
 
-// locateJinja describes where a file's first Jinja tag is, as in "{{ in line 3". The tag may be in a YAML comment,
-// because Salt renders those too. The file must contain a tag.
-func locateJinja(file []byte) string {
+// describeFirstJinjaTag describes where a file's first Jinja tag is, as in "{{ in line 3". The tag may be in a YAML
+// comment, because Salt renders those too. The file must contain a tag.
+func describeFirstJinjaTag(file []byte) string {
 	text, _ := decodeText(file)
 	tag := jinjaPattern.FindIndex(text)
 	start, end := tag[0], tag[1]

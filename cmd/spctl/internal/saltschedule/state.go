@@ -104,7 +104,7 @@ func (r *sourceReader) readStates(file *orderedMap, states []saltScheduleState) 
 		if compileErr == nil {
 			r.addSkipNote("%s: has a schedule.%s state", name, removedBy[name])
 		}
-		r.addOverride("has a schedule."+removedBy[name]+" state for it"+mergeAdvice, entryNameMatcher(name))
+		r.excludeAffectedEntries("has a schedule."+removedBy[name]+" state for it"+mergeAdvice, entryNameMatcher(name))
 	}
 
 	for _, state := range states {
@@ -151,10 +151,11 @@ func (s *saltScheduleState) entryNames() (names []string) {
 func (r *sourceReader) readExtendSection(v any) {
 	extended, _ := asMap(v)
 	for _, id := range sortedKeys(extended) {
-		r.addOverride("changes it with extend: import the result, with --minions", func(e *scheduleEntry) bool {
-			// Salt matches a state by its ID or by its name.
-			return e.isFromState() && (e.stateID == id || e.name == id)
-		})
+		r.excludeAffectedEntries("changes it with extend: import the result, with --minions",
+			func(e *scheduleEntry) bool {
+				// Salt matches a state by its ID or by its name.
+				return e.isFromState() && (e.stateID == id || e.name == id)
+			})
 	}
 }
 
@@ -169,7 +170,7 @@ func (r *sourceReader) readExcludeSection(v any) {
 		}
 		id, hasID := excluded["id"]
 		sls, _ := excluded["sls"].(string)
-		r.addOverride("excludes it", func(e *scheduleEntry) bool {
+		r.excludeAffectedEntries("excludes it", func(e *scheduleEntry) bool {
 			matchesID := hasID && e.stateID == fmt.Sprint(id)
 			return e.isFromState() && (matchesID || matchesSLS(sls, e.src.Name))
 		})

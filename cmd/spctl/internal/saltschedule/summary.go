@@ -36,7 +36,7 @@ func (n *jobCountsByWarning) add(e *scheduleEntry, job crontab.Job, plan *startP
 	if e.fromScheduleList && !e.hasDetailsFromAllMinions() {
 		n.mayHaveHiddenFields += jobCount
 	}
-	if e.mayHaveDecryptedArguments() {
+	if e.mayHavePlaintextSecrets() {
 		n.mayHaveSecrets += jobCount
 	}
 	if e.src.Zone == "" {

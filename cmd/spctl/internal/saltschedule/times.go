@@ -31,7 +31,7 @@ type startPlan struct {
 	now      time.Time // the current wall-clock time in location
 	location *time.Location
 	filter   startFilter
-	timings  []scheduleTiming
+	timings  []daysAndStartTimes
 	interval int // the interval of a kindInterval entry, rounded to one that a job can express
 	splay    int // the longest random delay of a start
 	// useWildcards is true if the job's second, minute and hour fields may use "*". A job with such a wildcard simply
@@ -41,23 +41,23 @@ type startPlan struct {
 	firstDay, lastDay time.Time
 }
 
-// scheduleTiming is a set of days, together with the start times that apply on each of them.
-type scheduleTiming struct {
+// daysAndStartTimes is a set of days, together with the start times that apply on each of them.
+type daysAndStartTimes struct {
 	dom, month, dow string    // cron fields for the day of the month, the month and the day of the week
 	date            time.Time // a single day, used instead of the cron fields unless it is zero
 	times           []int     // the start times in seconds since midnight, sorted
 }
 
-func dailyTiming(times []int) scheduleTiming {
-	return scheduleTiming{dom: "*", month: "*", dow: "*", times: times}
+func dailyTiming(times []int) daysAndStartTimes {
+	return daysAndStartTimes{dom: "*", month: "*", dow: "*", times: times}
 }
 
-func singleStartTiming(at time.Time) scheduleTiming {
-	return scheduleTiming{date: startOfDay(at), times: []int{secondOfDay(at)}}
+func singleStartTiming(at time.Time) daysAndStartTimes {
+	return daysAndStartTimes{date: startOfDay(at), times: []int{secondOfDay(at)}}
 }
 
-// planStarts converts the timing of a Salt schedule entry into an equivalent schedule for a job.
-func (e *scheduleEntry) planStarts(now time.Time) (p *startPlan, err error) {
+// translateStartTimes converts the timing of a Salt schedule entry into an equivalent schedule for a job.
+func (e *scheduleEntry) translateStartTimes(now time.Time) (p *startPlan, err error) {
 	p = &startPlan{}
 	if p.location, err = cronexpr.LoadLocation(e.src.Zone); err != nil {
 		return nil, err
@@ -121,8 +121,8 @@ func (e *scheduleEntry) readTimings(p *startPlan) (err error) {
 	return err
 }
 
-// repeatingTimes returns the times of day of the plan's recurring starts. It omits one-time starts.
-func (p *startPlan) repeatingTimes() (times []int) {
+// recurringTimesOfDay returns the times of day of the plan's recurring starts. It omits one-time starts.
+func (p *startPlan) recurringTimesOfDay() (times []int) {
 	for _, t := range p.timings {
 		if t.date.IsZero() {
 			times = append(times, t.times...)

@@ -9,7 +9,7 @@ import (
 
 // parseWhen converts the value of Salt's "when" key, which is one time or a list of times. A time can be daily
 // ("17:00"), weekly ("Monday 17:00") or on a single date ("2026-12-24 17:00").
-func parseWhen(v any) (timings []scheduleTiming, err error) {
+func parseWhen(v any) (timings []daysAndStartTimes, err error) {
 	var weekdayTimes [7][]int // the sorted times of day for each weekday, starting with Sunday
 	var dates []time.Time
 	for _, item := range asList(v) {
@@ -59,9 +59,9 @@ func cutWeekday(text string) (weekdays []int, rest string) {
 	return dowField.expand("*"), text
 }
 
-// weeklyTimings groups the days of the week that have the same start times. It returns one scheduleTiming for each
+// weeklyTimings groups the days of the week that have the same start times. It returns one daysAndStartTimes for each
 // group.
-func weeklyTimings(weekdayTimes [7][]int) (timings []scheduleTiming) {
+func weeklyTimings(weekdayTimes [7][]int) (timings []daysAndStartTimes) {
 	for weekday, times := range weekdayTimes {
 		hasSameTimes := func(other []int) bool { return slices.Equal(other, times) }
 		isCoveredByEarlierDay := slices.ContainsFunc(weekdayTimes[:weekday], hasSameTimes)
@@ -133,7 +133,7 @@ func (r *sourceReader) resolveNamedTimes(document, schedule map[string]any) {
 
 // parseOnceKey parses the entry's "once" key, the date and time of its only run. The entry's "once_fmt" key gives the
 // format.
-func (e *scheduleEntry) parseOnceKey() ([]scheduleTiming, error) {
+func (e *scheduleEntry) parseOnceKey() ([]daysAndStartTimes, error) {
 	format := "%Y-%m-%dT%H:%M:%S"
 	if e.has("once_fmt") {
 		format, _ = e.fields["once_fmt"].(string)
@@ -143,5 +143,5 @@ func (e *scheduleEntry) parseOnceKey() ([]scheduleTiming, error) {
 	if !ok {
 		return nil, fmt.Errorf("once: %s can't be read with the format %q", formatValue(e.fields["once"]), format)
 	}
-	return []scheduleTiming{singleStartTiming(at)}, nil
+	return []daysAndStartTimes{singleStartTiming(at)}, nil
 }

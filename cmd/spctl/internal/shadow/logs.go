@@ -114,7 +114,7 @@ func parseLogLine(job string, line []byte, lastTime time.Time) (LogEntry, bool) 
 	const headerSuffix = " ################"
 	text := string(bytes.TrimRight(line, "\r\n"))
 
-	if message, found := cutAround(text, "###### Starting ", headerSuffix); found {
+	if message, found := cutPrefixAndSuffix(text, "###### Starting ", headerSuffix); found {
 		run, at, hasTime := cutTime(message)
 		kind := Started
 		if !isRunID(job, run) { // the line may have the form "RUN on MACHINE"
@@ -123,11 +123,11 @@ func parseLogLine(job string, line []byte, lastTime time.Time) (LogEntry, bool) 
 		}
 		return LogEntry{Kind: kind, Run: run, At: at}, hasTime && isRunID(job, run)
 	}
-	if message, found := cutAround(text, "###### Overlap detected on ", headerSuffix); found {
+	if message, found := cutPrefixAndSuffix(text, "###### Overlap detected on ", headerSuffix); found {
 		run, at, hasTime := cutTime(message)
 		return LogEntry{Kind: Overlapped, Run: run, At: at}, hasTime && isRunID(job, run)
 	}
-	if run, found := cutAround(text, "!!!!!! No targets matched for ", " !!!!!!"); found {
+	if run, found := cutPrefixAndSuffix(text, "!!!!!! No targets matched for ", " !!!!!!"); found {
 		// This line has no time of its own, so it gets the time of the previous entry.
 		return LogEntry{Kind: NoTargets, Run: run, At: lastTime}, !lastTime.IsZero() && isRunID(job, run)
 	}
@@ -141,8 +141,8 @@ func cutTime(message string) (subject string, at time.Time, ok bool) {
 	return subject, at, found && err == nil
 }
 
-// cutAround returns the part of text between prefix and suffix, and reports whether text has both.
-func cutAround(text, prefix, suffix string) (middle string, found bool) {
+// cutPrefixAndSuffix returns the part of text between prefix and suffix, and reports whether text has both.
+func cutPrefixAndSuffix(text, prefix, suffix string) (middle string, found bool) {
 	middle, hasPrefix := strings.CutPrefix(text, prefix)
 	middle, hasSuffix := strings.CutSuffix(middle, suffix)
 	return middle, hasPrefix && hasSuffix

@@ -129,7 +129,9 @@ func (s *simulation) simulateCommand(
 ) sample.ProgramResult {
 	unquoted := strings.ReplaceAll(job.Command, `"`, "")
 	words := strings.Fields(os.Expand(unquoted, func(name string) string { return variables[name] }))
-	call := sample.ProgramCall{Program: words[0], Args: words[1:], Machine: machine, Time: s.now, DemoStart: s.end}
+	call := sample.SimulatedProgramCall{
+		Program: words[0], Args: words[1:], Machine: machine, Time: s.now, DemoStart: s.end,
+	}
 	result := call.Simulate()
 	if job.Function == "" {
 		return result

@@ -18,8 +18,8 @@ const (
 	fullDiskAge = 3 * time.Hour
 )
 
-// ProgramCall is one execution of a simulated program.
-type ProgramCall struct {
+// SimulatedProgramCall is one execution of a simulated program.
+type SimulatedProgramCall struct {
 	Program string
 	Args    []string
 	Machine string
@@ -54,7 +54,7 @@ func ProgramNames() []string { return slices.Sorted(maps.Keys(programs)) }
 
 // Simulate computes the program's output, duration and exit code. It has no side effects, and the same call always
 // gives the same result.
-func (c ProgramCall) Simulate() ProgramResult {
+func (c SimulatedProgramCall) Simulate() ProgramResult {
 	program, ok := programs[c.Program]
 	if !ok {
 		return ProgramResult{Lines: []string{c.Program + ": not found"}, ExitCode: 127}
@@ -68,23 +68,25 @@ func (c ProgramCall) Simulate() ProgramResult {
 }
 
 // succeed returns a successful result with the given output. It randomly varies the given duration by up to 8%.
-func (c *ProgramCall) succeed(usual time.Duration, lines ...string) ProgramResult {
+func (c *SimulatedProgramCall) succeed(usual time.Duration, lines ...string) ProgramResult {
 	perMille := c.randomBetween(920, 1080)
 	return ProgramResult{Lines: lines, Duration: usual * time.Duration(perMille) / 1000}
 }
 
 // fail is like succeed, but returns a result with the given exit code.
-func (c *ProgramCall) fail(exitCode int, usual time.Duration, lines ...string) ProgramResult {
+func (c *SimulatedProgramCall) fail(exitCode int, usual time.Duration, lines ...string) ProgramResult {
 	result := c.succeed(usual, lines...)
 	result.ExitCode = exitCode
 	return result
 }
 
 // randomBetween returns a random number from low to high, inclusive.
-func (c *ProgramCall) randomBetween(low, high int) int { return low + c.random.IntN(high-low+1) }
+func (c *SimulatedProgramCall) randomBetween(low, high int) int {
+	return low + c.random.IntN(high-low+1)
+}
 
 // firstArg returns the first argument, or "" if there is none.
-func (c *ProgramCall) firstArg() string {
+func (c *SimulatedProgramCall) firstArg() string {
 	if len(c.Args) == 0 {
 		return ""
 	}
@@ -93,15 +95,15 @@ func (c *ProgramCall) firstArg() string {
 
 // timeBeforeDemoStart returns the time from this simulated program call until the demo starts. It is positive for a
 // call in the sample history, and negative for a call in the running demo.
-func (c *ProgramCall) timeBeforeDemoStart() time.Duration { return c.DemoStart.Sub(c.Time) }
+func (c *SimulatedProgramCall) timeBeforeDemoStart() time.Duration { return c.DemoStart.Sub(c.Time) }
 
 // isInPastPeriod reports whether the call's simulated time falls within a given period before the demo started. For
 // example, isInPastPeriod(9*time.Hour, time.Hour) is true from nine to eight hours before the demo started.
-func (c *ProgramCall) isInPastPeriod(ago, length time.Duration) bool {
+func (c *SimulatedProgramCall) isInPastPeriod(ago, length time.Duration) bool {
 	return c.timeBeforeDemoStart() <= ago && c.timeBeforeDemoStart() > ago-length
 }
 
-func (c *ProgramCall) isDiskFull() bool {
+func (c *SimulatedProgramCall) isDiskFull() bool {
 	return c.Machine == fullDiskMachine && c.timeBeforeDemoStart() <= fullDiskAge && !c.DiskCleaned
 }
 

@@ -8,7 +8,7 @@ import (
 
 // programs holds the demo's simulated programs by name. They come first in the PATH of every job, even a job that the
 // user adds. To avoid shadowing real programs, all names except salt-call are made up.
-var programs = map[string]func(*ProgramCall) ProgramResult{
+var programs = map[string]func(*SimulatedProgramCall) ProgramResult{
 	"bill-customers":    successfulProgram(3*time.Minute, "%d invoices created and sent", 180, 260),
 	"compress-logs":     successfulProgram(12*time.Second, "%d log files compressed", 14, 40),
 	"copy-to-storage":   simulateBackupCopy,
@@ -42,13 +42,13 @@ var programs = map[string]func(*ProgramCall) ProgramResult{
 
 // successfulProgram returns a simulated program that prints one line and succeeds after about the given duration. The
 // line is fmt.Sprintf(format, n), where n is a random number between low and high.
-func successfulProgram(usual time.Duration, format string, low, high int) func(*ProgramCall) ProgramResult {
-	return func(c *ProgramCall) ProgramResult {
+func successfulProgram(usual time.Duration, format string, low, high int) func(*SimulatedProgramCall) ProgramResult {
+	return func(c *SimulatedProgramCall) ProgramResult {
 		return c.succeed(usual, fmt.Sprintf(format, c.randomBetween(low, high)))
 	}
 }
 
-func simulateDatabaseDump(c *ProgramCall) ProgramResult {
+func simulateDatabaseDump(c *SimulatedProgramCall) ProgramResult {
 	lines := []string{`pg_dump: dumping contents of table "customers"`, `pg_dump: dumping contents of table "orders"`}
 	if c.isDiskFull() {
 		lines = append(lines,
@@ -62,7 +62,7 @@ func simulateDatabaseDump(c *ProgramCall) ProgramResult {
 	return c.succeed(3*time.Second, lines...)
 }
 
-func simulateDiskUsage(c *ProgramCall) ProgramResult {
+func simulateDiskUsage(c *SimulatedProgramCall) ProgramResult {
 	if c.isDiskFull() {
 		return c.fail(2, time.Second, "CRITICAL: /var is 100% full; the largest directory is /var/crash (212 GB)")
 	}
@@ -70,7 +70,7 @@ func simulateDiskUsage(c *ProgramCall) ProgramResult {
 	return c.succeed(time.Second, fmt.Sprintf("/var is %d%% full", percent))
 }
 
-func simulateCoreDumpCleanup(c *ProgramCall) ProgramResult {
+func simulateCoreDumpCleanup(c *SimulatedProgramCall) ProgramResult {
 	if !c.isDiskFull() {
 		return c.succeed(time.Second, "no core dumps in /var/crash")
 	}
@@ -81,7 +81,7 @@ func simulateCoreDumpCleanup(c *ProgramCall) ProgramResult {
 
 // simulateBackupCopy simulates copying a directory to the backup storage, which only one job can use at a time. The
 // copy is slow on purpose, so that the demo shows the "backup-uploads" job waiting for the "backup-warehouse" job.
-func simulateBackupCopy(c *ProgramCall) ProgramResult {
+func simulateBackupCopy(c *SimulatedProgramCall) ProgramResult {
 	if c.firstArg() == "/srv/uploads" {
 		return c.succeed(35*time.Minute, progressLines("%d of %d GB copied", 10, c.randomBetween(310, 320))...)
 	}
@@ -90,7 +90,7 @@ func simulateBackupCopy(c *ProgramCall) ProgramResult {
 
 // simulateRatesDownload simulates an unreliable download of exchange rates. Every seventh hour, the scheduled run
 // fails, and its retry a minute later succeeds.
-func simulateRatesDownload(c *ProgramCall) ProgramResult {
+func simulateRatesDownload(c *SimulatedProgramCall) ProgramResult {
 	// Don't fail in the last minutes of the history, because a retry that is still pending at its end is canceled.
 	endsHistory := c.isInPastPeriod(5*time.Minute, 5*time.Minute)
 	isOutage := c.Time.Minute() == 7 && c.Time.Hour()%7 == 3 // the job is scheduled for minute 7
@@ -100,7 +100,7 @@ func simulateRatesDownload(c *ProgramCall) ProgramResult {
 	return c.succeed(2*time.Second, fmt.Sprintf("31 rates updated; 1 EUR = 1.%04d USD", c.randomBetween(810, 890)))
 }
 
-func simulateStockImport(c *ProgramCall) ProgramResult {
+func simulateStockImport(c *SimulatedProgramCall) ProgramResult {
 	download := "downloading " + c.firstArg()
 	if c.timeBeforeDemoStart() <= 3*day {
 		return c.fail(60, time.Second, download, "curl: (60) SSL certificate problem: certificate has expired")
@@ -110,7 +110,7 @@ func simulateStockImport(c *ProgramCall) ProgramResult {
 
 // simulateCatalogIndexing simulates indexing a growing product catalog. It gets slower over the last six days of the
 // sample history.
-func simulateCatalogIndexing(c *ProgramCall) ProgramResult {
+func simulateCatalogIndexing(c *SimulatedProgramCall) ProgramResult {
 	// growth rises from 0, six days before the demo's start, to 1 at the start.
 	const growthHours = 6 * 24
 	hoursLeft := max(c.timeBeforeDemoStart().Hours(), 0)
@@ -124,7 +124,7 @@ func simulateCatalogIndexing(c *ProgramCall) ProgramResult {
 // batch of machines.
 const brokenRelease = "4.18.0"
 
-func simulateReleaseInstall(c *ProgramCall) ProgramResult {
+func simulateReleaseInstall(c *SimulatedProgramCall) ProgramResult {
 	version := c.firstArg()
 	lines := []string{"leaving the load balancer", "installing shop " + version, "restarting the shop"}
 	if version == brokenRelease {
@@ -136,7 +136,7 @@ func simulateReleaseInstall(c *ProgramCall) ProgramResult {
 	return c.succeed(6*time.Second, append(lines, "health check passed, back in the load balancer")...)
 }
 
-func simulateTableLoad(c *ProgramCall) ProgramResult {
+func simulateTableLoad(c *SimulatedProgramCall) ProgramResult {
 	const reading = "reading /srv/export/orders.csv"
 	if c.isInPastPeriod(5*day, day) {
 		return c.fail(3, 2*time.Minute, reading,
@@ -145,16 +145,16 @@ func simulateTableLoad(c *ProgramCall) ProgramResult {
 	return c.succeed(11*time.Minute, reading, fmt.Sprintf("%d orders loaded", c.randomBetween(41000, 52000)))
 }
 
-func simulateObjectStoreMove(c *ProgramCall) ProgramResult {
+func simulateObjectStoreMove(c *SimulatedProgramCall) ProgramResult {
 	return c.succeed(20*time.Minute, progressLines("%d of %d files moved", 600, 60000)...)
 }
 
-func simulateTLSRenewal(c *ProgramCall) ProgramResult {
+func simulateTLSRenewal(c *SimulatedProgramCall) ProgramResult {
 	daysLeft := 89 - c.Time.YearDay()%60
 	return c.succeed(3*time.Second, fmt.Sprintf("%s is valid for %d more days", c.firstArg(), daysLeft))
 }
 
-func simulatePackageUpgrade(c *ProgramCall) ProgramResult {
+func simulatePackageUpgrade(c *SimulatedProgramCall) ProgramResult {
 	const reading = "Reading package lists..."
 	if c.Machine == "web-04" && c.isInPastPeriod(4*day, day) {
 		return c.fail(100, 5*time.Second, reading,

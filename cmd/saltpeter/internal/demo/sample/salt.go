@@ -24,7 +24,7 @@ func changedState(function, id string) saltStateResult {
 
 // simulateSaltCall simulates "salt-call --out=json state.apply". It prints JSON in Salt's format, so the wrapper can
 // summarize it as it would on a real machine.
-func simulateSaltCall(c *ProgramCall) ProgramResult {
+func simulateSaltCall(c *SimulatedProgramCall) ProgramResult {
 	if !slices.Contains(c.Args, "state.apply") {
 		return c.fail(1, 0, "The demo has no Salt, and simulates only state.apply.")
 	}
@@ -53,7 +53,7 @@ func simulateSaltCall(c *ProgramCall) ProgramResult {
 }
 
 // driftedStates returns the Salt states that a dry run (test=True) reports as needing a change.
-func driftedStates(c *ProgramCall) []saltStateResult {
+func driftedStates(c *SimulatedProgramCall) []saltStateResult {
 	if c.Machine != "web-03" || !c.isInPastPeriod(6*day, day) {
 		return nil
 	}
@@ -64,7 +64,7 @@ func driftedStates(c *ProgramCall) []saltStateResult {
 
 // appliedStates returns the Salt states that change or fail in a simulated call of state.apply. It is not used for dry
 // runs.
-func appliedStates(c *ProgramCall) (states []saltStateResult) {
+func appliedStates(c *SimulatedProgramCall) (states []saltStateResult) {
 	if c.isDiskFull() {
 		return []saltStateResult{{
 			function: "file.managed", ID: "postgresql-conf", Result: new(false),
