@@ -35,7 +35,7 @@ type Trend struct {
 	//   - empty otherwise
 	SlowerThan string `json:"slower_than"`
 	// FasterWeeksAgo is how many weeks ago, from 1 to 4, the job was clearly faster. If several weeks qualify, it is
-	// the earliest. FasterMillis is the usual duration in that week. Both are omitted if SlowerThan is empty.
+	// the highest number. FasterMillis is the usual duration in that week. Both are omitted if SlowerThan is empty.
 	FasterWeeksAgo int   `json:"faster_weeks_ago,omitempty"`
 	FasterMillis   int64 `json:"faster_ms,omitempty"`
 }

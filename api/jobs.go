@@ -24,7 +24,7 @@ type Job struct {
 	PlannedStarts []PlannedManualStart `json:"planned_starts,omitempty"`
 	// StartsInMaintenance lists the scheduled starts, among the next five, at which some of the job's machines will be
 	// in maintenance. If Never is true, an entry without a time describes what a start right now would find. The list
-	// is set only when a single job is requested.
+	// is set only when a single job is requested. Despite its name, [Planned] describes any upcoming start.
 	StartsInMaintenance []Planned `json:"starts_in_maintenance,omitempty"`
 	// CatchUp is how long after a scheduled time a machine that was unreachable may still run the job late.
 	CatchUp float64 `json:"catch_up,omitempty"`
@@ -101,7 +101,7 @@ type Job struct {
 	OutputLimit int64 `json:"output_limit"`
 	// UseWrapper is true if Saltpeter's wrapper program runs the command, and false if Salt runs it directly.
 	UseWrapper bool `json:"use_wrapper"`
-	// Start says how the wrapper gets the command. See [saltpeter.StartClaim].
+	// Start says how the wrapper gets the command. The default is [saltpeter.StartClaim]: it asks the cluster.
 	Start string `json:"start"`
 	// Shell is "cmd", "powershell" or "pwsh". Empty means /bin/sh.
 	Shell string `json:"shell,omitempty"`

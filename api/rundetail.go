@@ -40,7 +40,7 @@ type RunDetail struct {
 // attempt.
 type Together struct {
 	Machines int `json:"machines"` // number of machines that count toward the result
-	OK       int `json:"ok"`
+	OK       int `json:"ok"`       // how many of them succeeded
 }
 
 // MachineGroup is a set of machines in a run that have the same result.

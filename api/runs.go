@@ -38,7 +38,7 @@ type Run struct {
 	Actor  string `json:"actor"`
 	Origin string `json:"origin"`
 	Note   string `json:"note"`
-	// Parent is the earlier run that led to this one: the run that is repeated, was missed, or triggered this run.
+	// Parent is the ID of the earlier run that this run repeats, makes up for, or was triggered by.
 	Parent string `json:"parent,omitempty"`
 	// Planned is when a user requested the run, if it comes from a [PlannedManualStart].
 	Planned Time `json:"planned,omitempty"`
@@ -157,6 +157,7 @@ const StateUnsuccessful = "unsuccessful"
 
 // RunWords returns the names of all run states, as they appear in the API.
 func RunWords() (names []string) {
+	// RunClaimed is the first state, and RunNoTargets is the last.
 	for s := saltpeter.RunClaimed; s <= saltpeter.RunNoTargets; s++ {
 		names = append(names, s.String())
 	}

@@ -28,6 +28,7 @@ type SaltStates struct {
 	Uncounted int `json:"uncounted"`
 	// Truncated is true if a machine's output exceeded output_limit. Some of that machine's states may then be missing.
 	Truncated bool `json:"truncated"`
+	// The states are found by searching the runs' output. SearchEnd says how far back that search got.
 	SearchEnd
 }
 

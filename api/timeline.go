@@ -16,7 +16,7 @@ type Timeline struct {
 	// matching jobs get a lane too. There are at most 60 lanes.
 	Lanes []Lane   `json:"lanes"`
 	Calm  []string `json:"calm"`  // names of the jobs that ran and are not troubled
-	Quiet int      `json:"quiet"` // number of jobs without a start in the period so far
+	Quiet int      `json:"quiet"` // number of jobs without a start in the period so far; see also Later
 	// Events lists up to 200 groups of failed runs or skipped starts, newest first.
 	Events []TimelineEvent `json:"events"`
 
@@ -73,10 +73,10 @@ type TimelineEvent struct {
 	// with its name. Otherwise, if there is only one run, Line begins with the number of machines. If all machines were
 	// in maintenance, Line says that instead.
 	Line string `json:"line,omitempty"`
-	// OtherMessages is how many messages besides Line a single run had, at most.
+	// OtherMessages is the largest number of messages besides Line that any one of the runs had.
 	OtherMessages int     `json:"other_messages,omitempty"`
 	Failed        bool    `json:"failed,omitempty"` // true for failed runs, false for skipped starts
-	Window        *Window `json:"window,omitempty"`
+	Window        *Window `json:"window,omitempty"` // the maintenance window or pause that caused the skips
 	// Unread is true if the runs' messages were not read in time. The runs may then have different causes.
 	Unread bool `json:"unread,omitempty"`
 }

@@ -6,8 +6,8 @@ type Triage struct {
 	// Problems groups the new failures by common cause, largest group first. It covers at most 300 jobs.
 	Problems []Trouble `json:"problems"`
 	NewJobs  int       `json:"new_jobs"` // number of jobs with a new failure
-	// Old lists up to 100 of the other failing jobs. Jobs whose failure began earlier come first, followed by those
-	// whose failure a user marked as known. OldJobs is their total number.
+	// Old lists up to 100 of the other failing jobs. Jobs whose failure a user marked as known come last. OldJobs is
+	// the total number, including the jobs that are not listed.
 	Old     []FailingJob `json:"old"`
 	OldJobs int          `json:"old_jobs"`
 	// Known is the number of jobs in OldJobs whose failure a user marked as known.
@@ -40,8 +40,8 @@ type FailingJob struct {
 	InARow   int         `json:"in_a_row"`
 	Last     *RunSummary `json:"last"`     // the last failed run
 	Machines int         `json:"machines"` // number of machines on which the job still fails
-	Recent   []Start     `json:"recent"`
-	Known    *Known      `json:"known"`
+	Recent   []Start     `json:"recent"`   // the job's latest starts, oldest first
+	Known    *Known      `json:"known"`    // null unless a user marked the failure as known
 	// NotStarted is how many of the failing machines never started the command, for example because stop_after_failures
 	// ended the run early.
 	NotStarted int `json:"not_started,omitempty"`

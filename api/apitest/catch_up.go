@@ -71,7 +71,7 @@ func (n *Node) AddRunIgnoringMachine(job string, state saltpeter.TargetState) *s
 func (n *Node) cancelCatchUp(runNum uint64) (wasWaiting bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	job := n.state.runs[runNum-1].Job
+	job := n.state.runs[runNum-1].Job // run numbers start at 1
 	wasWaiting = n.state.awaited[job].run == runNum
 	if wasWaiting {
 		delete(n.state.awaited, job)
@@ -79,6 +79,7 @@ func (n *Node) cancelCatchUp(runNum uint64) (wasWaiting bool) {
 	return wasWaiting
 }
 
+// AwaitedMachines returns the machines that may still catch up on the run, and their deadline in Unix milliseconds.
 func (v *fakeStateView) AwaitedMachines(run *saltpeter.Run, nowMillis int64) ([]string, int64) {
 	awaited := v.awaited[run.Job]
 	if awaited.run == run.Num && nowMillis <= awaited.untilMillis {
@@ -87,6 +88,8 @@ func (v *fakeStateView) AwaitedMachines(run *saltpeter.Run, nowMillis int64) ([]
 	return nil, 0
 }
 
+// CatchUpEndText says why the job stopped waiting for the run's machines. The only reason that the fake knows is a
+// kill.
 func (v *fakeStateView) CatchUpEndText(run *saltpeter.Run, nowMillis int64) string {
 	machines, _ := v.AwaitedMachines(run, nowMillis)
 	if len(machines) == 0 && run.KilledBy != "" {

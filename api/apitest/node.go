@@ -45,7 +45,7 @@ type fakeState struct {
 
 	planned    map[string]saltpeter.PlannedStart // keyed by ID
 	plansByKey map[string]saltpeter.PlannedStart // planned starts as first requested, keyed by idempotency key
-	awaited    map[string]pendingCatchUp         // keyed by job
+	awaited    map[string]pendingCatchUp         // machines that may still run late, keyed by job
 
 	resources   []saltpeter.ResourceUse
 	waitReasons map[uint64]string // keyed by run number
@@ -53,7 +53,7 @@ type fakeState struct {
 	readers      []saltpeter.FeedReader
 	alerts       []saltpeter.JobAlert
 	alertEvents  []saltpeter.Event
-	droppedEarly uint64
+	droppedEarly uint64            // number of runs deleted to meet the size limits
 	events       []saltpeter.Event // indexed by event number minus 1
 	firstEvent   uint64            // events with lower numbers count as dropped
 	epoch        uint64
@@ -224,7 +224,7 @@ func (n *Node) Contact() summary.LeaderContact {
 		Leader:  n.status.Leader,
 		Age:     40 * time.Millisecond,
 		Known:   true,
-		Working: n.status.Forming == "",
+		Working: n.status.Forming == "", // Forming says why the node is not a working member
 	}
 }
 

@@ -69,7 +69,7 @@ func (n *Node) UpdateRun(runNum uint64, f func(*saltpeter.Run)) {
 // the originals.
 func (n *Node) updateRun(runNum uint64, f func(*fakeState, *saltpeter.Run)) {
 	n.updateState(func(state *fakeState) {
-		run := *state.runs[runNum-1]
+		run := *state.runs[runNum-1] // run numbers start at 1
 		state.runs = slices.Clone(state.runs)
 		state.runs[runNum-1] = &run
 		state.targets[runNum] = slices.Clone(state.targets[runNum])
@@ -105,7 +105,7 @@ func recomputeRun(run *saltpeter.Run, targets []saltpeter.Target) {
 	switch {
 	case run.KilledBy != "":
 		run.State = saltpeter.RunKilled
-	case int(run.Counts[saltpeter.OK]) == run.Counts.Counted():
+	case int(run.Counts[saltpeter.OK]) == run.Counts.Counted(): // all succeeded, apart from skipped machines
 		run.State = saltpeter.RunOK
 	default:
 		run.State = saltpeter.RunFailed

@@ -8,7 +8,8 @@ import (
 	"github.com/syscollective/saltpeter/internal/grep"
 )
 
-// Scan implements server.Node. It searches the stored output for matching lines, newest run first.
+// Scan implements server.Node. It searches the stored output for matching lines, newest run first. The number
+// of unreadable files that it returns is always 0.
 func (n *Node) Scan(ctx context.Context, req *grep.ScanRequest) (int, error) {
 	for run := req.MaxRun; ; run-- {
 		// OnProgress comes first, because it expects a last call with 0.

@@ -22,7 +22,7 @@ func (n *Node) PutToken(_ context.Context, actor saltpeter.Actor, t saltpeter.To
 		t.Actor = actor.Name
 		t.Origin = actor.Origin
 		t.CreatedMillis = fixedNow.UnixMilli()
-		state.tokens = append(slices.Clone(state.tokens), t)
+		state.tokens = append(slices.Clone(state.tokens), t) // earlier views share the old slice
 	})
 	return t, err
 }
@@ -53,7 +53,7 @@ func (n *Node) RevokeTokenKeepingStarts(
 	}
 	var out saltpeter.Token
 	n.updateState(func(state *fakeState) {
-		state.tokens = slices.Clone(state.tokens)
+		state.tokens = slices.Clone(state.tokens) // earlier views share the old slice
 		for i := range state.tokens {
 			if t := &state.tokens[i]; t.Hash == hash {
 				t.RevokedMillis = fixedNow.UnixMilli()

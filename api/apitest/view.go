@@ -132,7 +132,7 @@ func (v *fakeStateView) Run(num uint64) (*saltpeter.Run, bool) {
 	if num == 0 || num > uint64(len(v.runs)) {
 		return nil, false
 	}
-	return v.runs[num-1], true
+	return v.runs[num-1], true // runs are numbered from 1, and never deleted
 }
 
 func (v *fakeStateView) RunByID(id string) (*saltpeter.Run, bool) {
@@ -218,6 +218,7 @@ func (v *fakeStateView) Unfinished(yield func(*saltpeter.Run) bool) {
 	}
 }
 
+// Retries returns up to limit runs whose retry is due. next is the time of the first retry that it left out, or 0.
 func (v *fakeStateView) Retries(nowMillis int64, limit int) (due []uint64, next int64) {
 	var awaitingRetry []*saltpeter.Run
 	for _, r := range v.runs {

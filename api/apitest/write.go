@@ -140,12 +140,12 @@ func (n *Node) Kill(_ context.Context, actor saltpeter.Actor, runNum uint64, mac
 
 	positions := n.unfinishedTargets(runNum, machines)
 	wholeRun := len(machines) == 0
-	stoppedWaiting := false
+	canceledCatchUp := false
 	if wholeRun {
 		// Killing a whole run also keeps the machines that missed it from running the job late.
-		stoppedWaiting = n.cancelCatchUp(runNum)
+		canceledCatchUp = n.cancelCatchUp(runNum)
 	}
-	if len(positions) == 0 && !stoppedWaiting {
+	if len(positions) == 0 && !canceledCatchUp {
 		return 0, saltpeter.Errorf(saltpeter.CodeConflict, "the run is finished").
 			WithHint("there is nothing left to kill")
 	}

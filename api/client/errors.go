@@ -115,7 +115,7 @@ func certificateHint(certErr *tls.CertificateVerificationError) string {
 	if _, wrongHost := errors.AsType[x509.HostnameError](certErr.Err); wrongHost {
 		return "use an address that the certificate covers"
 	}
-	invalid, _ := errors.AsType[x509.CertificateInvalidError](certErr.Err)
+	invalid, _ := errors.AsType[x509.CertificateInvalidError](certErr.Err) // zero for any other kind of error
 	if invalid.Cert != nil && invalid.Reason == x509.Expired {
 		return "on the node, " + api.CertificateHint + " (or is this host's clock wrong?)"
 	}

@@ -58,6 +58,7 @@ func (c *Client) readEvents(
 		query.Set("since", opts.Since)
 	}
 
+	// A node without a leader gets no new events, so a request that waits for them must not fall back to a stale read.
 	r := request{method: http.MethodGet, path: "events", query: query, neverStale: opts.Follow}
 	handlerFailed, err := c.streamEvents(ctx, r, func(e sseEvent) error { return opts.handleEvent(e, handle) })
 	switch {
@@ -94,6 +95,7 @@ func (opts *EventsAfter) handleEvent(raw sseEvent, handle func(StreamEvent) erro
 		return err
 	}
 
+	// Remember where to resume. A gap that has no ID carries the position in its data.
 	switch {
 	case raw.id != "":
 		opts.Since = raw.id

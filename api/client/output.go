@@ -17,6 +17,7 @@ import (
 // Output writes a machine's raw output to w, starting at offset. If follow is true, it keeps writing new output until
 // the machine has a result. A broken stream is resumed at the same position, on another node if there is one.
 func (c *Client) Output(ctx context.Context, run, machine string, offset int64, follow bool, w io.Writer) error {
+	// retryStream repeats the function until it reports done, or until the retries fail.
 	err := c.retryStream(ctx, retryOptions{follow: follow}, func() (streamAttemptResult, error) {
 		written, err := c.copyOutput(ctx, outputPath(run, machine), offset, follow, w)
 		offset += written

@@ -67,7 +67,8 @@ func (c *Client) send(ctx context.Context, r request) (*http.Response, error) {
 
 	resp, err := c.sendWithRetries(ctx, r)
 	if err == nil && r.neverStale {
-		// Assume that the cluster has a leader again, so later reads need no fallback.
+		// The request succeeded without the fallback. Assume that there is a leader again, so that later reads try a
+		// normal read first.
 		c.leaderless.Store(false)
 	}
 	return resp, err
@@ -100,7 +101,7 @@ func (c *Client) sendWithRetries(ctx context.Context, r request) (*http.Response
 		return nil, err
 	}
 
-	var errToReport error
+	var errToReport error  // the most informative error so far
 	var ambiguousErr error // the error of an attempt that may have taken effect
 	firstNode := int(c.lastNode.Load())
 	started := time.Now()

@@ -69,6 +69,7 @@ type searchStream struct {
 }
 
 // readPage makes one attempt to read the rest of the current page. It sets s.pageEnd once the page is complete.
+// Unless the result has done set, retryStream may call it again.
 func (s *searchStream) readPage(ctx context.Context) (streamAttemptResult, error) {
 	startCursor := s.query.Get("cursor")
 	if s.runCount == s.limit {
@@ -103,7 +104,7 @@ func (s *searchStream) addPageToTotals() {
 	s.missing.Deleted += page.Missing.Deleted
 	s.missing.NotRestored += page.Missing.NotRestored
 	s.missing.AtLeast = s.missing.AtLeast || page.Missing.AtLeast
-	s.unreadable = max(s.unreadable, page.Unreadable)
+	s.unreadable = max(s.unreadable, page.Unreadable) // each page counts all of the node's damaged files
 }
 
 func (s *searchStream) handleEvent(e sseEvent) error {

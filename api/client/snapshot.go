@@ -28,6 +28,7 @@ func (c *Client) SaveSnapshot(ctx context.Context, w io.Writer, withOutput, stal
 	if stale {
 		query.Set("consistency", "stale")
 	}
+	// neverStale only turns off the automatic fallback to a stale read. The caller can still ask for one.
 	resp, err := c.send(ctx, request{
 		method: http.MethodGet, path: "snapshot", query: query, extraTimeout: streamIdleTimeout, neverStale: true,
 	})

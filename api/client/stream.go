@@ -62,15 +62,15 @@ func (c *Client) retryStream(ctx context.Context, opts retryOptions, read func()
 	lastProgress := time.Now()
 	doublings := 0
 	for {
-		status, err := read()
+		attempt, err := read()
 		// The time spent waiting on an idle stream does not count toward the timeout.
-		if status.progressed || errors.Is(err, errStreamIdle) {
+		if attempt.progressed || errors.Is(err, errStreamIdle) {
 			lastProgress = time.Now()
 			doublings = 0
 		}
 
 		failedPermanently := err != nil && !isResumableStreamError(err)
-		if status.done || failedPermanently {
+		if attempt.done || failedPermanently {
 			return err
 		}
 		if ctx.Err() != nil {
@@ -108,6 +108,8 @@ type idleTimeoutReader struct {
 	timer *time.Timer // runs only during Read, because the caller may be slow to write the data
 }
 
+// newIdleTimeoutReader returns a reader for resp's body. resp must come from Client.send, which makes the body a
+// cancelableBody.
 func newIdleTimeoutReader(resp *http.Response) *idleTimeoutReader {
 	abort := func() { resp.Body.(*cancelableBody).cancel(errStreamIdle) }
 	r := &idleTimeoutReader{body: resp.Body, timer: time.AfterFunc(streamIdleTimeout, abort)}

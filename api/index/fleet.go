@@ -49,7 +49,8 @@ func (x *Index) Machine(ctx context.Context, name string, minIndex uint64, yield
 // updateMachineSummaries makes the summaries of all machines at least as recent as the Raft log index minIndex.
 // x.fleetMu must be held.
 func (x *Index) updateMachineSummaries(ctx context.Context, minIndex uint64) error {
-	// Take the set of runs that have changed since the last update.
+	// Take the set of runs that have changed since the last update. discardStaleSummaries adds the
+	// newest changes to x.fleetChanges.
 	x.mu.Lock()
 	view, err := x.discardStaleSummaries(ctx, minIndex)
 	if err != nil {
@@ -63,7 +64,7 @@ func (x *Index) updateMachineSummaries(ctx context.Context, minIndex uint64) err
 	if changes.all {
 		// Start over with the newest runs. RefreshLoop loads the older ones later.
 		x.fleet = map[string]*Machine{}
-		x.unloadedBelow = 0
+		x.unloadedBelow = 0 // makes loadOlderRuns begin at the newest run
 		x.loadOlderRuns(view)
 	}
 
@@ -73,7 +74,8 @@ func (x *Index) updateMachineSummaries(ctx context.Context, minIndex uint64) err
 		if !ok {
 			continue
 		}
-		view.TargetsOf(num, 0, func(t saltpeter.Target) bool {
+		const fromFirstTarget = 0
+		view.TargetsOf(num, fromFirstTarget, func(t saltpeter.Target) bool {
 			x.recordResult(r, &t)
 			return true
 		})

@@ -21,12 +21,11 @@ const (
 	workPerDecode = 5
 )
 
-// loadNextHistoryBatch loads one more batch of older runs into the machine summaries, and reports whether any runs
-// remain.
+// loadNextHistoryBatch performs one more step of loading the history, and reports whether any runs remain.
 func (x *Index) loadNextHistoryBatch(ctx context.Context) bool {
 	x.fleetMu.Lock()
 	defer x.fleetMu.Unlock()
-	if x.unloadedBelow == 0 {
+	if x.unloadedBelow == 0 { // all runs are loaded
 		return false
 	}
 	view, err := x.readView(ctx)
@@ -37,10 +36,11 @@ func (x *Index) loadNextHistoryBatch(ctx context.Context) bool {
 	return x.unloadedBelow != 0
 }
 
-// loadOlderRuns adds the next batch of older runs to the machine summaries. x.fleetMu must be held.
+// loadOlderRuns adds one step's worth of runs to the machine summaries. It continues below x.unloadedBelow, or starts
+// at the newest run if that is 0. Afterward, 0 means that all runs are loaded. x.fleetMu must be held.
 func (x *Index) loadOlderRuns(view View) {
-	before := x.unloadedBelow // 0 starts at the newest run
-	x.unloadedBelow = 0       // stays 0 if this step reaches the oldest run
+	before := x.unloadedBelow
+	x.unloadedBelow = 0 // stays 0 if this step reaches the oldest run
 
 	filter := olderResultFilter{fleet: x.fleet}
 	work := 0
@@ -57,18 +57,26 @@ func (x *Index) loadOlderRuns(view View) {
 	})
 }
 
-// recordTargets adds the results of some machines in run r to their summaries. targets lists the machines' positions in
-// the run, in ascending order. x.fleetMu must be held.
-func (x *Index) recordTargets(view View, r *saltpeter.Run, targets []uint32) {
-	// Each call of TargetsOf consumes one range of consecutive positions.
-	for rest := targets; len(rest) > 0; {
-		view.TargetsOf(r.Num, rest[0], func(t saltpeter.Target) bool {
-			x.recordResult(r, &t)
-			rest = rest[1:]
-			nextIsAdjacent := len(rest) > 0 && rest[0] == t.Ref.Target+1
-			return nextIsAdjacent
-		})
+// recordTargets adds the results of some machines in run r to their summaries. indexes refers to the run's list of
+// machines, and is in ascending order. x.fleetMu must be held.
+func (x *Index) recordTargets(view View, r *saltpeter.Run, indexes []uint32) {
+	for len(indexes) > 0 {
+		recorded := x.recordAdjacentTargets(view, r, indexes)
+		indexes = indexes[recorded:]
 	}
+}
+
+// recordAdjacentTargets is like recordTargets, but stops at the first gap in indexes. It returns the number of results
+// that it recorded.
+func (x *Index) recordAdjacentTargets(view View, r *saltpeter.Run, indexes []uint32) (recorded int) {
+	// TargetsOf decodes one result after another, starting at the given index.
+	view.TargetsOf(r.Num, indexes[0], func(t saltpeter.Target) bool {
+		x.recordResult(r, &t)
+		recorded++
+		nextIndex := t.Ref.Target + 1
+		return recorded < len(indexes) && indexes[recorded] == nextIndex
+	})
+	return recorded
 }
 
 // olderResultFilter decides which results are worth reading from older runs. A result is needed only if it would add
@@ -76,28 +84,28 @@ func (x *Index) recordTargets(view View, r *saltpeter.Run, targets []uint32) {
 type olderResultFilter struct {
 	fleet  map[string]*Machine
 	needed []uint32 // buffer for the result of targetIndexesToLoad
-	// fullMachines caches the names of machines whose summaries need no more successes, by their position in a run.
+	// fullMachineAt holds, for each index, the last machine seen there whose summary needs no more successes, or "".
 	// Most runs list their machines in the same order, so this avoids most lookups in fleet.
-	fullMachines []string
+	fullMachineAt []string
 }
 
 // targetIndexesToLoad selects the machines of a run whose results should be loaded. It returns their indexes in the
 // run's list of machines. The slice is valid until the next call.
 func (f *olderResultFilter) targetIndexesToLoad(view View, runNum uint64) []uint32 {
 	f.needed = f.needed[:0]
-	view.Outcomes(runNum, func(target uint32, name string, state saltpeter.TargetState) bool {
-		if int(target) == len(f.fullMachines) {
-			f.fullMachines = append(f.fullMachines, "")
+	view.Outcomes(runNum, func(i uint32, name string, state saltpeter.TargetState) bool {
+		if int(i) == len(f.fullMachineAt) { // i counts up from 0, so one more element is enough
+			f.fullMachineAt = append(f.fullMachineAt, "")
 		}
-		if state == saltpeter.OK && f.fullMachines[target] == name {
-			return true
+		if state == saltpeter.OK && f.fullMachineAt[i] == name {
+			return true // skip this machine
 		}
 
 		m := f.fleet[name]
 		if m == nil || m.hasRoomForOlderResult(state) {
-			f.needed = append(f.needed, target)
+			f.needed = append(f.needed, i)
 		} else if state == saltpeter.OK {
-			f.fullMachines[target] = name
+			f.fullMachineAt[i] = name
 		}
 		return true
 	})
@@ -114,6 +122,7 @@ func (m *Machine) hasRoomForOlderResult(state saltpeter.TargetState) bool {
 	if len(m.Failed) < maxRecent && IsFailure(state) {
 		return true
 	}
-	// A success shows when the machine last reported, if that is still unknown.
-	return m.Heard == 0 && state == saltpeter.OK
+	// A success shows when the machine last reported.
+	lastReportUnknown := m.Heard == 0
+	return lastReportUnknown && state == saltpeter.OK
 }

@@ -46,7 +46,7 @@ type Index struct {
 	jobs         map[string]*Job // keyed by job name; a summary is built when it is first read
 	minutes      runsPerMinuteCounter
 	lastIndex    uint64        // log index that resetIfStateChanged last saw; used only without a tracker
-	fleetChanges changedRunSet // changes that are not yet applied to fleet
+	fleetChanges changedRunSet // changes that are not yet applied to the machines' summaries (fleet)
 
 	fleetMu       sync.Mutex          // guards the following fields; must be locked before mu
 	fleet         map[string]*Machine // summaries of all machines, keyed by name
@@ -72,7 +72,7 @@ func (x *Index) discardStaleSummaries(ctx context.Context, minIndex uint64) (Vie
 	}
 
 	// Read the view after taking the changes. A change in between is then processed twice instead of being missed.
-	changedRuns, allChanged := x.tracker.takeChanges(minIndex)
+	changedRuns, allChanged := x.tracker.takeChanges(minIndex) // blocks until the tracker has reached minIndex
 	view, err := x.readView(ctx)
 	if err != nil {
 		x.reset() // the changes can't be applied, and the tracker has forgotten them

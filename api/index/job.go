@@ -102,7 +102,7 @@ type runStreak struct {
 // addOlderRun extends the streak if r has the same outcome as the runs in it, and ends the streak otherwise. Add runs
 // from newest to oldest.
 func (s *runStreak) addOlderRun(r *saltpeter.Run) {
-	hasFinalOutcome := r.State.Final() && !r.TriedAgain()
+	hasFinalOutcome := r.State.Final() && !r.TriedAgain() // TriedAgain includes a retry that is only planned
 	if s.ended || !hasFinalOutcome {
 		return
 	}
@@ -119,7 +119,7 @@ func (s *runStreak) addOlderRun(r *saltpeter.Run) {
 func (s *runStreak) mayGrow() bool { return !s.ended && s.length < MaxInARow }
 
 func toRecentRun(r *saltpeter.Run) RecentRun {
-	scheduledMillis := r.Tick * 1000 // 0 if the run was not scheduled
+	scheduledMillis := r.Tick * 1000 // Tick is in Unix seconds, and 0 if the run was not scheduled
 	recent := RecentRun{
 		ID:        r.ID,
 		At:        cmp.Or(scheduledMillis, r.ClaimedMillis),

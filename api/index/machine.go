@@ -44,9 +44,9 @@ func (m *Machine) recordResult(r *saltpeter.Run, t *saltpeter.Target) {
 	}
 
 	// Results arrive in any order. Keep the wrapper version and host name of the newest report.
-	seen := lastSeenMillis(t)
-	if seen != 0 && seen >= m.Heard {
-		m.Heard = seen
+	reportedAt := lastSeenMillis(t)
+	if reportedAt != 0 && reportedAt >= m.Heard {
+		m.Heard = reportedAt
 		m.Version = cmp.Or(t.WrapperVersion, m.Version)
 		m.Host = cmp.Or(t.Host, m.Host)
 	}
@@ -80,7 +80,8 @@ func putRecentResult(list []MachineResult, res MachineResult) []MachineResult {
 		if i == 0 {
 			return list // res is older than every result in the full list
 		}
-		list = slices.Delete(list, 0, 1) // drop the oldest result to make room
+		// Drop the oldest result to make room. That moves the insertion point down by one.
+		list = slices.Delete(list, 0, 1)
 		i--
 	}
 	return slices.Insert(list, i, res)

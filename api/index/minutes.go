@@ -51,7 +51,7 @@ func (x *Index) RunCountsPerMinute(
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	var out [MinutesBack + 1]MinuteRunCounts
-	view, err := x.discardStaleSummaries(ctx, minIndex)
+	view, err := x.discardStaleSummaries(ctx, minIndex) // also calls updateRun for each changed run
 	if err != nil {
 		return out, err
 	}
@@ -84,7 +84,7 @@ func (m *runsPerMinuteCounter) countNewRuns(view View, firstMinute int64) {
 	}
 
 	view.Runs(fromNewestRun, func(r *saltpeter.Run) bool {
-		minute := r.ClaimedMillis / 60_000
+		minute := r.ClaimedMillis / 60_000 // when the run was created
 		added := len(m.runs) - oldLen
 		if r.Num <= newestCounted || minute < firstMinute || added == maxCountedRuns {
 			return false

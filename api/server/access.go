@@ -83,7 +83,7 @@ func (c *apiCall) authorize(need Need) error {
 	return err
 }
 
-// checkAccess is like authorize, but logs nothing.
+// checkAccess is like authorize, but logs nothing. It also stores the caller's identity in c.
 func (c *apiCall) checkAccess(need Need) error {
 	// Use this node's copy of the settings, so that access can be checked without a leader.
 	view, err := c.srv.cfg.Node.Read(c.r.Context(), staleRead)
@@ -99,7 +99,7 @@ func (c *apiCall) checkAccess(need Need) error {
 	perm := permissions[need]
 	c.minRole = perm.minRole
 
-	// Identify the caller. With the setting "api_read: open", anyone may read.
+	// Identify the caller. With the setting "auth: none", everyone is an admin. With "api_read: open", anyone may read.
 	caller, err := c.authenticate(view)
 	if err != nil {
 		return err

@@ -52,7 +52,7 @@ func (c *apiCall) authenticate(view summary.View) (principal, error) {
 		}
 	}
 
-	hash, present, parseErr := c.requestTokenHash()
+	hash, present, parseErr := c.requestTokenHash() // also sets c.fromCookie
 	if view.Settings().Auth == "none" {
 		// Authentication is off, so everyone is an admin. A token only supplies the caller's name.
 		caller.role = saltpeter.RoleAdmin
@@ -64,7 +64,7 @@ func (c *apiCall) authenticate(view summary.View) (principal, error) {
 		return caller, nil
 	}
 	if !present {
-		return caller, parseErr
+		return caller, parseErr // nil, unless a cookie was refused because the request came from another site
 	}
 
 	if parseErr != nil {
@@ -100,7 +100,7 @@ func (c *apiCall) handleBadToken(view summary.View, limitKey string, tokenErr er
 	if c.fromCookie && view.Settings().APIRead == "open" {
 		return nil
 	}
-	wait := c.srv.authFailures.Take(limitKey)
+	wait := c.srv.authFailures.Take(limitKey) // counts this failure; positive if there were too many
 	if wait > 0 && saltpeter.CodeOf(tokenErr) == saltpeter.CodeUnauthenticated {
 		return rateLimitError(wait, "too many tokens from this address were refused; the last one: %w", tokenErr)
 	}
@@ -116,7 +116,7 @@ func (c *apiCall) lookupValidToken(view summary.View, hash saltpeter.Digest, lim
 	// many failures is probably guessing, and gets no second lookup.
 	if !ok && c.srv.authFailures.Delay(limitKey) == 0 {
 		fresh, err := c.readFreshState()
-		if err != nil && !c.srv.cfg.Node.Contact().Working {
+		if err != nil && !c.srv.cfg.Node.Contact().Working { // Working: this node is a working member of the cluster
 			return token, c.notClusterMemberError()
 		}
 		if err != nil {

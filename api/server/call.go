@@ -55,7 +55,8 @@ func (c *apiCall) readStateForRequest() (summary.View, error) {
 	// time, a stale read becomes a strong one.
 	stale := consistency == "stale"
 	if stale && minIndex != 0 {
-		stale = c.waitForIndex(minIndex)
+		reachedMinIndex := c.waitForIndex(minIndex)
+		stale = reachedMinIndex
 	}
 
 	view, err := c.readState(c.r.Context(), stale)
@@ -83,7 +84,7 @@ func (c *apiCall) readState(ctx context.Context, stale bool) (summary.View, erro
 	if err != nil {
 		if saltpeter.CodeOf(err) == saltpeter.CodeNoLeader {
 			c.setLeaderHeaders()
-			c.w.Header().Set("X-Saltpeter-Known-Leader", "false")
+			c.w.Header().Set("X-Saltpeter-Known-Leader", "false") // even if this node still remembers a leader
 		}
 		return nil, err
 	}
@@ -182,7 +183,7 @@ func requestID(r *http.Request) string {
 	clientID := r.Header.Get("X-Request-Id")
 	const maxLen = 64
 	const safeChars = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_."
-	hasOnlySafeChars := strings.Trim(clientID, safeChars) == ""
+	hasOnlySafeChars := strings.Trim(clientID, safeChars) == "" // Trim stops at the first unsafe character
 	if clientID != "" && len(clientID) <= maxLen && hasOnlySafeChars {
 		return clientID
 	}

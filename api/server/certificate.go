@@ -118,7 +118,7 @@ func (c *certReloader) status() api.Certificate {
 	}
 
 	// The files have changed, but could not be activated. Explain why.
-	reason := api.CertificateOf(c.onDisk, now).Problem
+	reason := api.CertificateOf(c.onDisk, now).Problem // CertificateOf accepts nil
 	if c.loadErr != nil {
 		reason = c.loadErr.Error()
 	}

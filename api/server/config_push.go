@@ -17,7 +17,7 @@ func (c *apiCall) getConfigSource() error {
 	return c.respondWithLongPoll(func(view summary.View) (any, error) {
 		rev := view.Revision()
 		out := api.ConfigSource{
-			Source:   cmp.Or(api.SourceOf(rev), api.SourceFiles),
+			Source:   cmp.Or(api.SourceOf(rev), api.SourceFiles), // SourceOf returns "" unless rev was pushed
 			Revision: rev.Number,
 			Since:    api.Time(rev.Millis),
 			Actor:    rev.Actor,
@@ -46,6 +46,7 @@ func (c *apiCall) pushConfig() error {
 		return err
 	}
 	push := api.ConfigPush{Files: body.Files, DryRun: body.DryRun}
+	// From is the revision that the files are based on. Only a dry run may omit it.
 	if body.From == nil && !body.DryRun {
 		return invalidFieldError("from", "is missing",
 			"the revision that the files are based on; GET /api/v1/config shows the active one")

@@ -37,7 +37,8 @@ const serverFullResponse = "HTTP/1.1 503 Service Unavailable\r\nConnection: clos
 // connLimiter is a connTracker that also limits the number of connections. At the limit, it makes room for a new
 // connection by closing an idle one. If all others are busy, the new connection gets a 503 response.
 type connLimiter struct {
-	connTracker
+	connTracker // its mu also guards conns and idleQueue
+
 	limit int // 0 means no limit
 	// conns maps each open connection to its element in idleQueue, or to nil if the connection is busy.
 	conns map[net.Conn]*list.Element
@@ -55,7 +56,7 @@ func (c *connLimiter) onConnState(conn net.Conn, state http.ConnState) {
 
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.removeConn(conn)
+	c.removeConn(conn) // it is added again below, unless it was closed or hijacked
 	if c.conns == nil {
 		c.conns = map[net.Conn]*list.Element{}
 	}

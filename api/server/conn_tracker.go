@@ -16,7 +16,8 @@ type connTracker struct {
 	http2Conns map[net.Conn]bool // HTTP/2 connections, which stay open until the server asks them to close
 	open       int               // number of open connections of all kinds
 	closing    bool              // true once new connections are closed on arrival
-	// drained receives a value when only HTTP/2 connections remain open. It is nil until drain is called.
+	// drained receives a value when all connections except the HTTP/2 ones have closed. It is nil until drain is
+	// called.
 	drained chan struct{}
 }
 
@@ -24,7 +25,7 @@ type connTracker struct {
 func (t *connTracker) onConnState(conn net.Conn, state http.ConnState) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	delete(t.newConns, conn)
+	delete(t.newConns, conn) // any change of state means that conn is no longer new
 	switch state {
 	case http.StateNew:
 		t.open++

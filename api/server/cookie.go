@@ -23,7 +23,7 @@ const (
 // defaultCookieLifetime is how long a browser keeps the cookie for a token that doesn't expire.
 const defaultCookieLifetime = 90 * 24 * time.Hour
 
-// expireNow is a cookie lifetime that makes the browser delete the cookie.
+// expireNow makes the browser delete a cookie. It serves both as a lifetime and as an http.Cookie.MaxAge.
 const expireNow = -1
 
 // requestTokenHash returns the hash of the request's token. It tries the Authorization header first, then the cookies.
@@ -139,6 +139,8 @@ func (s *Server) SignIn(w http.ResponseWriter, r *http.Request, token string) er
 	if stored.ExpiresMillis != 0 {
 		lifetime = time.UnixMilli(stored.ExpiresMillis).Sub(s.cfg.Now())
 	}
+
+	// The previous session is in the original request's cookie.
 	s.newCall(w, r, OriginNetwork).revokePreviousSession(stored.Hash)
 	setTokenCookie(w, r, token, lifetime)
 	return nil

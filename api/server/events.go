@@ -24,7 +24,8 @@ const eventBatchSize = 256
 
 // changeFeedStream streams the cluster's events to one client.
 type changeFeedStream struct {
-	*eventStream
+	*eventStream // writes the server-sent events; nil until the request is accepted
+
 	feed          summary.Feed
 	epoch         uint64
 	topics        topicFilter
@@ -48,7 +49,7 @@ func (c *apiCall) getEvents() error {
 	}
 
 	// By default, this read waits until this node has applied all acknowledged writes. Otherwise old writes could be
-	// streamed as new events.
+	// streamed as new events. The read also fails if a parameter parsed above was invalid.
 	view, err := c.readStateForRequest()
 	if err != nil {
 		return err
@@ -66,11 +67,10 @@ func (c *apiCall) getEvents() error {
 	defer release()
 	s.eventStream = startEventStream(c)
 	if hasGap {
-		s.queueGapEvent()
+		s.queueGapEvent(s.resumeAfterID)
 	}
 
-	wantsLeaderEvents := len(s.topics) == 0 || slices.Contains(s.topics, "cluster")
-	if wantsLeaderEvents {
+	if s.wantsLeaderEvents() {
 		s.pollInterval = leaderPollInterval
 		s.leader = c.srv.cfg.Node.Contact().Leader
 	}
@@ -87,13 +87,13 @@ func (c *apiCall) getEvents() error {
 // seekToStart chooses the first event to send, based on s.resumeAfterID. It reports whether the client has missed
 // events that are no longer available.
 func (s *changeFeedStream) seekToStart() (hasGap bool, err error) {
-	first, next := s.feed.Bounds()
+	oldest, end := s.feed.Bounds() // end is the number that the next new event will get
 	switch s.resumeAfterID {
 	case "":
-		s.next = next
+		s.next = end
 		return false, nil
 	case "0":
-		s.next = first
+		s.next = oldest
 		return false, nil
 	}
 
@@ -102,8 +102,8 @@ func (s *changeFeedStream) seekToStart() (hasGap bool, err error) {
 		return false, invalidParamError("since", s.resumeAfterID, "the id of an event, or 0")
 	}
 	s.next = seq + 1
-	if epoch != s.epoch || s.next < first {
-		s.next = first
+	if epoch != s.epoch || s.next < oldest {
+		s.next = oldest
 		return true, nil
 	}
 	return false, nil
@@ -112,9 +112,9 @@ func (s *changeFeedStream) seekToStart() (hasGap bool, err error) {
 // resumeEventID returns the ID of the event before s.next. A client that resumes after this ID misses nothing.
 func (s *changeFeedStream) resumeEventID() string { return eventID(s.epoch, s.next-1) }
 
-// queueGapEvent tells the client that the events between s.resumeAfterID and s.next are missing.
-func (s *changeFeedStream) queueGapEvent() {
-	s.queueEvent("gap", noEventID, api.EventGap{Since: s.resumeAfterID, Next: s.resumeEventID()})
+// queueGapEvent tells the client that the events after sinceID and before s.next are missing.
+func (s *changeFeedStream) queueGapEvent(sinceID string) {
+	s.queueEvent("gap", noEventID, api.EventGap{Since: sinceID, Next: s.resumeEventID()})
 }
 
 // run sends the available events. If follow is set, it then keeps sending new events as they arrive.
@@ -140,10 +140,10 @@ func (s *changeFeedStream) run(follow bool) {
 
 // queueEventBatch queues the next batch of events for sending, and reports whether more are available.
 func (s *changeFeedStream) queueEventBatch() (more bool, err error) {
-	if first, _ := s.feed.Bounds(); s.next < first {
-		s.resumeAfterID = s.resumeEventID()
-		s.next = first
-		s.queueGapEvent() // the events expired while the client was reading
+	if oldest, _ := s.feed.Bounds(); s.next < oldest { // events expired while the client was reading
+		lastReadID := s.resumeEventID()
+		s.next = oldest
+		s.queueGapEvent(lastReadID)
 	}
 
 	count := 0
@@ -175,11 +175,15 @@ const (
 	leaderPollInterval = time.Second
 )
 
+// wantsLeaderEvents reports whether the client's topics include leader events. No topics means all events.
+func (s *changeFeedStream) wantsLeaderEvents() bool {
+	return len(s.topics) == 0 || slices.Contains(s.topics, "cluster")
+}
+
 // queueLeaderChange queues an event if this node has lost its leader or has a new one.
 func (s *changeFeedStream) queueLeaderChange() {
 	current := s.c.srv.cfg.Node.Contact().Leader
-	wantsLeaderEvents := s.pollInterval != 0
-	if !wantsLeaderEvents || current == s.leader {
+	if !s.wantsLeaderEvents() || current == s.leader {
 		return
 	}
 	e := api.Event{ID: s.resumeEventID(), Type: eventLeaderWon, Time: api.TimeOf(s.c.srv.cfg.Now()), Text: current}
@@ -197,8 +201,8 @@ func (s *changeFeedStream) waitForMore(changed <-chan struct{}) bool {
 		return false
 	}
 
-	// If a keep-alive was just queued, send the current position with it.
-	if s.buf.Len() > 0 {
+	keepAliveQueued := s.buf.Len() > 0 // the buffer was flushed before the wait
+	if keepAliveQueued {
 		s.queueResumePosition(s.resumeEventID())
 	}
 	s.queueLeaderChange()
@@ -243,8 +247,8 @@ func eventID(epoch, seq uint64) string {
 }
 
 func parseEventID(id string) (epoch, seq uint64, ok bool) {
-	first, second, found := strings.Cut(id, "-")
-	epoch, epochErr := strconv.ParseUint(first, 10, 64)
-	seq, seqErr := strconv.ParseUint(second, 10, 64)
+	epochText, seqText, found := strings.Cut(id, "-")
+	epoch, epochErr := strconv.ParseUint(epochText, 10, 64)
+	seq, seqErr := strconv.ParseUint(seqText, 10, 64)
 	return epoch, seq, found && epochErr == nil && seqErr == nil
 }

@@ -39,7 +39,8 @@ func (c *apiCall) startExecCommand(body api.ExecBody) error {
 		return err
 	}
 
-	view, err = c.readLocalState() // also sets the X-Saltpeter-Index header of the response
+	// Read the state again, now that the run exists. This also sets the X-Saltpeter-Index header of the response.
+	view, err = c.readLocalState()
 	if err != nil {
 		return err
 	}
@@ -95,6 +96,6 @@ func newExecJob(body *api.ExecBody, view summary.View) saltpeter.Job {
 		WaitForChildren: true,
 		AllowOverlap:    true,
 		UseWrapper:      true,
-		Start:           saltpeter.StartClaim,
+		Start:           saltpeter.StartClaim, // each wrapper asks the cluster for permission to start
 	}
 }

@@ -24,7 +24,7 @@ var periodFilterParams = slices.Concat(runFilterParams, []string{"active_since",
 // because each entry may be matched against every machine of a run.
 const maxFilterNames = 1000
 
-// parseRunQuery parses the query parameters that filter runs.
+// parseRunQuery parses the query parameters that filter runs. It records the first invalid one in c.paramErr.
 func (c *apiCall) parseRunQuery() summary.RunQuery {
 	noTime := time.UnixMilli(0) // a RunQuery ignores times that are 0
 	query := summary.RunQuery{
@@ -58,7 +58,7 @@ func (c *apiCall) parseRunQuery() summary.RunQuery {
 		query.State = func(saltpeter.RunState) bool { return false }
 	}
 
-	jobCount := 1 + strings.Count(query.Job, ",")
+	jobCount := 1 + strings.Count(query.Job, ",") // Job is a comma-separated list
 	if len(query.Machines) > maxFilterNames || jobCount > maxFilterNames {
 		c.recordParamError(saltpeter.Errorf(saltpeter.CodeInvalid, "a filter takes at most %d names", maxFilterNames).
 			WithHint("a pattern like web-* covers many"))

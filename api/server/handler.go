@@ -12,7 +12,7 @@ import (
 
 // Handler returns the HTTP handler for one kind of listener: the Unix socket or TCP.
 func (s *Server) Handler(origin Origin) http.Handler {
-	if s.startupErr != nil {
+	if s.startupErr != nil { // s is the placeholder that answers while the node starts
 		return s.startingHandler(origin)
 	}
 	apiMux := s.newAPIMux(origin)
@@ -52,7 +52,8 @@ func (s *Server) newAPIMux(origin Origin) *http.ServeMux {
 	return mux
 }
 
-// rejectCrossOriginWrites wraps next in a handler that rejects writes sent by the pages of other websites.
+// rejectCrossOriginWrites wraps next in a handler that rejects writes sent by the pages of other websites. The
+// origin parameter is the kind of listener, and is unrelated to the HTTP Origin header.
 func (s *Server) rejectCrossOriginWrites(origin Origin, next http.Handler) http.Handler {
 	protection := http.NewCrossOriginProtection()
 	protection.SetDenyHandler(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

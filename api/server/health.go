@@ -21,6 +21,7 @@ func (c *apiCall) healthz() error {
 // readyz responds with 200 if this node is ready for requests: nothing is broken, it knows a leader, it has applied
 // most of the Raft log, and it has an active configuration.
 func (c *apiCall) readyz() error {
+	// The arguments are the default, minimum and maximum. respondHealth reports an invalid parameter.
 	maxLag := c.intParam("max_lag", defaultMaxLag, 0, math.MaxInt64)
 	leaderlessSeconds := c.intParam("leaderless", 0, 0, math.MaxInt32)
 

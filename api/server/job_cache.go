@@ -13,6 +13,8 @@ import (
 )
 
 // encodeJob returns the JSON of a job, from the cache if possible. A cached entry expires when the job is next due.
+//
+// next is the job's next scheduled start, and nextPlanned is the next manual start that a user has planned.
 func (s *Server) encodeJob(
 	view summary.View, job *saltpeter.JobStatus, now time.Time, next, nextPlanned api.Time,
 ) (*preencodedListItem, error) {
@@ -32,15 +34,16 @@ func (s *Server) encodeJob(
 		nextPlanned:  nextPlanned,
 	}
 
+	// On a miss, the callback returns the value to encode and its expiry time in Unix seconds.
 	return s.jobCache.get(job.Job.Name, key, now.Unix(), func() (any, int64) {
-		until, hasNext := cronexpr.CompileCached(&job.Job.Schedule).NextUnix(now.Unix())
+		expiresUnix, hasNext := cronexpr.CompileCached(&job.Job.Schedule).NextUnix(now.Unix())
 		if !hasNext {
-			until = math.MaxInt64
+			expiresUnix = math.MaxInt64
 		}
 		out := summary.JobOf(job, now, next)
 		out.NextPlanned = nextPlanned
 		out.FailsElsewhere = summary.MachinesWithOlderFailures(view, job)
-		return out, until
+		return out, expiresUnix
 	})
 }
 

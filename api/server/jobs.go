@@ -29,22 +29,24 @@ func (c *apiCall) listJobs() error {
 			return true
 		})
 
-		// Encode each job, with its next start times.
+		// Encode each job, with its next scheduled start and the next start that a user has planned.
 		summarizer := c.srv.summaries.SummarizerFor(view)
-		next, err := summarizer.NextStartTimes(c.r.Context(), jobs)
+		nextScheduled, err := summarizer.NextStartTimes(c.r.Context(), jobs)
 		if err != nil {
 			return nil, err
 		}
 		for i, job := range jobs {
 			nextPlanned := summarizer.NextPlannedStart(job.Job.Name)
-			item, err := c.srv.encodeJob(view, job, summarizer.Now, next[i], nextPlanned)
+			item, err := c.srv.encodeJob(view, job, summarizer.Now, nextScheduled[i], nextPlanned)
 			if err != nil {
 				return nil, err
 			}
 			page.items = append(page.items, item)
 		}
 
-		page.notes = c.notesOnUnknownNames(view, &summary.RunQuery{Group: group}, len(jobs) == 0)
+		// Tell the client if the group is unknown. It may be misspelled.
+		isEmpty := len(jobs) == 0
+		page.notes = c.notesOnUnknownNames(view, &summary.RunQuery{Group: group}, isEmpty)
 		return page, nil
 	})
 }

@@ -52,13 +52,14 @@ func (c *apiCall) killExistingRun(view summary.View, run *saltpeter.Run, machine
 		}
 	}
 
-	killed, err := c.srv.cfg.Node.Kill(c.r.Context(), c.actor, run.Num, slices.Clip(machines))
+	killedCount, err := c.srv.cfg.Node.Kill(c.r.Context(), c.actor, run.Num, slices.Clip(machines))
 	if err != nil {
 		return api.Killed{}, err
 	}
-	out := api.Killed{Run: run.ID, Killed: killed}
+	out := api.Killed{Run: run.ID, Killed: killedCount}
 	viewAfter, err := c.readStateAfterWrite()
-	if err != nil || len(machines) > 0 {
+	killedWholeRun := len(machines) == 0
+	if err != nil || !killedWholeRun {
 		return out, err
 	}
 

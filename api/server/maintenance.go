@@ -44,6 +44,8 @@ func (c *apiCall) requireMaintenanceScopeAndName() (saltpeter.Scope, string, err
 	return scope, name, err
 }
 
+// listMaintenanceWindows responds with the maintenance windows, without pauses. A scope and a name in the request path
+// narrow the list.
 func (c *apiCall) listMaintenanceWindows() error {
 	scope, name, err := c.maintenanceScopeFromPath()
 	if err != nil {
@@ -55,10 +57,7 @@ func (c *apiCall) listMaintenanceWindows() error {
 	return c.respondWithLongPoll(func(view summary.View) (any, error) {
 		windows := map[string]api.Window{}
 		for _, w := range view.Windows() {
-			if hasScope && w.Scope != scope {
-				continue
-			}
-			if hasScope && name != "" && !maintenanceAppliesToName(&w, name) {
+			if hasScope && !maintenanceMatchesFilter(&w, scope, name) {
 				continue
 			}
 			apiWindow := summary.WindowOf(&w, c.srv.cfg.Now())
@@ -70,8 +69,14 @@ func (c *apiCall) listMaintenanceWindows() error {
 	})
 }
 
+// maintenanceMatchesFilter reports whether w has the given scope and applies to name. An empty name matches any window
+// of that scope.
+func maintenanceMatchesFilter(w *saltpeter.Window, scope saltpeter.Scope, name string) bool {
+	return w.Scope == scope && (name == "" || maintenanceAppliesToName(w, name))
+}
+
 // maintenanceSortKey returns a unique key that sorts maintenance windows oldest first. The key does not change when the
-// same window is set again.
+// same window is set again. w.File is true for a window from the configuration files.
 func maintenanceSortKey(w *saltpeter.Window) string {
 	return fmt.Sprintf("%016d %t %s %s", w.FromMillis, w.File, w.Scope, w.Name)
 }
@@ -81,7 +86,7 @@ func (c *apiCall) deleteMaintenanceWindow() error {
 	if err != nil {
 		return err
 	}
-	if err := c.decodeBody(nil); err != nil {
+	if err := c.decodeBody(nil); err != nil { // nil rejects a body that has any fields
 		return err
 	}
 	const isPause = false
@@ -92,6 +97,8 @@ func (c *apiCall) deleteMaintenanceWindow() error {
 // the windows. Windows from the configuration files are not affected.
 //
 // If isPause is true, the method resumes a paused job instead, and nameList must be the name of that job.
+//
+// In the result, Lifted counts the windows that were ended, and Active lists those that still apply.
 func (c *apiCall) endMaintenanceOrPause(scope saltpeter.Scope, nameList string, isPause bool) (api.Lifted, error) {
 	view, err := c.readStateForRequest()
 	if err != nil {
@@ -106,11 +113,11 @@ func (c *apiCall) endMaintenanceOrPause(scope saltpeter.Scope, nameList string, 
 
 	result := api.Lifted{Active: []api.Window{}}
 	for _, name := range expandMaintenancePatterns(view, scope, names, isPause) {
-		n, err := c.srv.cfg.Node.LiftWindow(c.r.Context(), c.actor, scope, name, isPause)
+		endedCount, err := c.srv.cfg.Node.LiftWindow(c.r.Context(), c.actor, scope, name, isPause)
 		if err != nil {
 			return result, err
 		}
-		result.Lifted += n
+		result.Lifted += endedCount
 	}
 
 	// Report the windows that still apply, such as those from the configuration files or with a broader pattern.
@@ -130,12 +137,12 @@ func (c *apiCall) endMaintenanceOrPause(scope saltpeter.Scope, nameList string, 
 }
 
 // expandMaintenancePatterns expands wildcard patterns such as "db-*" to the names of existing maintenance windows. It
-// returns a copy of the given list with the matching names appended. If the pause argument is true, it searches pauses
-// instead of maintenance windows.
-func expandMaintenancePatterns(view summary.View, scope saltpeter.Scope, names []string, pause bool) []string {
+// returns a copy of the given list with the matching names appended. If isPause is true, it searches pauses instead of
+// maintenance windows.
+func expandMaintenancePatterns(view summary.View, scope saltpeter.Scope, names []string, isPause bool) []string {
 	all := slices.Clone(names)
 	for _, w := range view.Windows() {
-		sameKind := w.Scope == scope && w.Pause == pause
+		sameKind := w.Scope == scope && w.Pause == isPause
 		canBeEnded := !w.File && w.OffMillis == 0 // not from the configuration files, and not canceled yet
 		if !sameKind || !canBeEnded || slices.Contains(all, w.Name) {
 			continue
@@ -161,6 +168,8 @@ func maintenanceAppliesToName(w *saltpeter.Window, name string) bool {
 	return saltpeter.IsPattern(name) && saltpeter.MatchPattern(name, w.Name)
 }
 
+// parseMaintenanceScope parses a scope from a form of the web UI. An unknown scope is invalid input here, whereas in a
+// request path it means "not found".
 func parseMaintenanceScope(text string) (saltpeter.Scope, error) {
 	scope, ok := saltpeter.ParseScope(text)
 	if !ok {

@@ -12,13 +12,14 @@ import (
 // separate the names. Machine names may also be separated by semicolons and whitespace.
 func parseMaintenanceNames(view summary.View, scope saltpeter.Scope, text string) ([]string, error) {
 	if scope == saltpeter.ScopeAll {
-		return []string{text}, nil
+		return []string{text}, nil // a window for all jobs has no list of names
 	}
 	// The name of an existing job or group is not split, even if it contains a comma.
 	if scope != saltpeter.ScopeMachine && jobOrGroupExists(view, scope, text) {
 		return []string{text}, nil
 	}
 
+	// The whole list may be as long as the request body. Each name's length is checked below.
 	if err := checkTextField("name", text, maxBodySize); err != nil {
 		return nil, err
 	}

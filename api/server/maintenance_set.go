@@ -48,7 +48,7 @@ func (c *apiCall) startMaintenanceOrPause(w saltpeter.Window, req api.Maintenanc
 	if err != nil {
 		return api.Window{}, err
 	}
-	_, err = c.readStateAfterWrite()
+	_, err = c.readStateAfterWrite() // called to update the response's X-Saltpeter-Index header
 	return summary.WindowOf(&windows[0], c.srv.cfg.Now()), err
 }
 
@@ -115,7 +115,7 @@ func setMaintenancePeriod(req *api.MaintenanceBody, w *saltpeter.Window, now tim
 	case req.Forever:
 		return nil
 	case req.For != 0:
-		w.UntilMillis = w.FromMillis + max(time.Duration(req.For).Milliseconds(), 1)
+		w.UntilMillis = w.FromMillis + max(time.Duration(req.For).Milliseconds(), 1) // at least 1 ms long
 	default:
 		w.UntilMillis = int64(req.Until)
 	}

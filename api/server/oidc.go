@@ -166,7 +166,7 @@ func (c *apiCall) finishSignOn(settings *saltpeter.OIDC) error {
 
 	claims, err := c.exchangeCodeForClaims(settings, &state, query.Get("code"))
 	if err != nil {
-		c.srv.authFailures.Take(c.addrLimitKey())
+		c.srv.authFailures.Take(c.addrLimitKey()) // count the failure toward the limit that beginSignOn checks
 		return err
 	}
 	return c.startSession(settings, claims, state.Next)
@@ -235,6 +235,7 @@ func (c *apiCall) startSession(settings *saltpeter.OIDC, claims map[string]any, 
 	name := userNameFromClaims(claims, settings.NameClaim)
 	groups := claimStrings(findClaim(claims, settings.GroupsClaim))
 	role, allowedGroups := roleForGroups(settings.Roles, groups)
+	// A provider may omit the groups of a user who has too many. That is fatal only if it leaves the user no role.
 	omittedErr := checkGroupsNotOmitted(settings, claims, name)
 	if role == noRole {
 		return cmp.Or(omittedErr, groupsHaveNoRoleError(settings, groups, name))
@@ -245,7 +246,7 @@ func (c *apiCall) startSession(settings *saltpeter.OIDC, claims map[string]any, 
 	now := c.srv.cfg.Now()
 	c.actor.Name = name
 	c.actor.Origin = signOnOrigin + " " + c.r.RemoteAddr
-	if err := c.evictTokens(name); err != nil {
+	if err := c.evictTokens(name); err != nil { // makes room by revoking old tokens
 		return err
 	}
 	token := saltpeter.Token{

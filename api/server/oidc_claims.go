@@ -25,8 +25,8 @@ func mergeClaims(claims map[string]any, settings *saltpeter.OIDC, decode func(an
 		return
 	}
 
-	// The groups and the name may be nested inside a claim that already exists, and the loop below skips such claims.
-	// So copy these two first.
+	// The groups and the name may be nested, as in realm_access.roles. The second loop would miss them if claims has
+	// its own realm_access. So copy these two first, with the dotted path as the key.
 	for _, wanted := range []string{settings.GroupsClaim, settings.NameClaim} {
 		found := findClaim(extra, wanted)
 		if found != nil && findClaim(claims, wanted) == nil {

@@ -41,7 +41,7 @@ type oidcProviderCache struct {
 func (p *oidcProviderCache) get(ctx context.Context, settings *saltpeter.OIDC) (*oidc.Provider, *http.Client, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.provider != nil && p.settings == settings {
+	if p.provider != nil && p.settings == settings { // each revision of the configuration has its own pointer
 		return p.provider, p.client, nil
 	}
 
@@ -85,6 +85,7 @@ func newOIDCHTTPClient(settings *saltpeter.OIDC) (*http.Client, error) {
 	if !pool.AppendCertsFromPEM(caPEM) {
 		return nil, fmt.Errorf("oidc: ca_file %s contains no certificate", settings.CAFile)
 	}
+	// The client already wraps transport, so this change applies to it.
 	transport.TLSClientConfig = &tls.Config{RootCAs: pool, MinVersion: tls.VersionTLS12}
 	return client, nil
 }

@@ -65,7 +65,7 @@ func (b *schemaBuilder) buildOperation(method, path string, rt route) jsonObject
 		"responses":   b.buildResponses(method, path, rt),
 	}
 	if rt.need == needNone {
-		op["security"] = []jsonObject{}
+		op["security"] = []jsonObject{} // overrides the default, which requires a token
 	} else {
 		op["description"] = "Requires the role " + permissions[rt.need].minRole.String() + "."
 	}
@@ -92,7 +92,7 @@ func (b *schemaBuilder) buildParameters(method, path string, rt route) []jsonObj
 	for _, name := range slices.Concat(commonParams, rt.params) {
 		param := paramDocs[name]
 		schema := b.schemaFor(reflect.TypeOf(param.zeroValue))
-		if name == "until" || name == "after" {
+		if name == "until" || name == "after" { // the schema of their type, api.Time, would also allow null
 			schema = jsonObject{"type": "string", "format": "date-time"}
 		}
 		params = append(params, jsonObject{
@@ -155,7 +155,7 @@ func (b *schemaBuilder) buildResponses(method, path string, rt route) jsonObject
 		},
 	}
 
-	// Add what is special about particular routes.
+	// Add what is special about particular routes. out refers to success and content, so changes to them show in out.
 	if path == "jobs/{job}/runs" && method == http.MethodPost {
 		out["202"] = jsonObject{"description": "planned", "content": b.buildContent(api.StartAccepted{})}
 	}
@@ -179,12 +179,12 @@ func (b *schemaBuilder) buildResponses(method, path string, rt route) jsonObject
 // buildContent describes a request or response body. v is a value of the Go type that is sent as JSON, or a mediaType
 // for any other body.
 func (b *schemaBuilder) buildContent(v any) jsonObject {
-	if mediaType, ok := v.(mediaType); ok {
+	if media, ok := v.(mediaType); ok {
 		schema := jsonObject{"type": "string"}
-		if mediaType == mediaBytes {
+		if media == mediaBytes {
 			schema["format"] = "binary"
 		}
-		return jsonObject{string(mediaType): jsonObject{"schema": schema}}
+		return jsonObject{string(media): jsonObject{"schema": schema}}
 	}
 	return jsonObject{"application/json": jsonObject{"schema": b.schemaFor(reflect.TypeOf(v))}}
 }

@@ -52,7 +52,7 @@ func (b *schemaBuilder) schemaFor(t reflect.Type) jsonObject {
 		return jsonObject{"type": "number"}
 	case reflect.Interface:
 		return jsonObject{}
-	default:
+	default: // the API's remaining types are all integers
 		return jsonObject{"type": "integer"}
 	}
 }
@@ -78,10 +78,11 @@ func (b *schemaBuilder) structSchemaRef(t reflect.Type) jsonObject {
 		}
 
 		// A nil *uint64 with a tag option such as omitempty is left out of the JSON, so its value is never null.
-		if field.Type == reflect.TypeFor[*uint64]() && options != "" {
-			field.Type = field.Type.Elem()
+		valueType := field.Type
+		if valueType == reflect.TypeFor[*uint64]() && options != "" {
+			valueType = valueType.Elem()
 		}
-		schema := b.schemaFor(field.Type)
+		schema := b.schemaFor(valueType)
 		if values := enumValues[name+"."+key]; values != nil {
 			schema["enum"] = values
 		}
@@ -134,7 +135,7 @@ func schemaName(t reflect.Type) string {
 	case t == reflect.TypeFor[api.Impact]():
 		name = "Cover"
 	case strings.HasSuffix(name, "Body"):
-		name = strings.ToLower(name[:1]) + name[1:]
+		name = strings.ToLower(name[:1]) + name[1:] // PauseBody becomes pauseBody
 	}
 	return strings.Trim(invalidSchemaNameChars.ReplaceAllString(name, "."), ".")
 }

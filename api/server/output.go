@@ -38,12 +38,14 @@ func (c *apiCall) getOutput() error {
 	if follow && hasFormat && format == "json" {
 		c.recordParamError(invalidParamError("format", format, "raw or sse (required with follow)"))
 	}
-	limit := c.intParam("limit", noLimit, 1, maxIntParam)
+	const minLimit = 1
+	limit := c.intParam("limit", noLimit, minLimit, maxIntParam)
 	if limit != noLimit && format == "sse" {
+		// The message reads: ... is not allowed with format=sse.
 		c.recordParamError(invalidParamError("limit", c.params["limit"], "allowed with format=sse"))
 	}
 
-	view, err := c.readStateForRequest()
+	view, err := c.readStateForRequest() // also returns the first parameter error from above
 	if err != nil {
 		return err
 	}

@@ -123,17 +123,17 @@ func SplitWindowNames(view summary.View, scope, list string) []string {
 	return names
 }
 
-// EndWindow ends a maintenance window, or a job's pause if pause is true.
-func (p *PageRequest) EndWindow(ctx context.Context, scope, name string, pause bool) (api.Lifted, error) {
+// EndWindow ends a maintenance window, or a job's pause if isPause is true.
+func (p *PageRequest) EndWindow(ctx context.Context, scope, name string, isPause bool) (api.Lifted, error) {
 	parsedScope, err := parseMaintenanceScope(scope)
 	if err != nil {
 		return api.Lifted{}, err
 	}
-	return p.withContext(ctx).endMaintenanceOrPause(parsedScope, name, pause)
+	return p.withContext(ctx).endMaintenanceOrPause(parsedScope, name, isPause)
 }
 
 // MaintenanceImpact returns the runs that a maintenance window from now until endTime would block. An endTime of 0
-// means that the window has no end.
+// means that the window has no end. name may be a list of names and patterns.
 func (p *PageRequest) MaintenanceImpact(ctx context.Context, scope, name string, endTime api.Time) (api.Impact, error) {
 	const startNow = 0
 	return p.MaintenanceImpactBetween(ctx, scope, name, startNow, endTime)

@@ -69,7 +69,8 @@ func (p *PageRequest) Summarizer(ctx context.Context) (*summary.Summarizer, erro
 // returns this node's own copy, and stale is true.
 func (p *PageRequest) readStateForPage(ctx context.Context) (view summary.View, stale bool, err error) {
 	contact := p.c.srv.cfg.Node.Contact()
-	if contact.Leader != "" && contact.Working {
+	canAskLeader := contact.Leader != "" && contact.Working // Working: this node is a working member of the cluster
+	if canAskLeader {
 		readCtx, cancel := context.WithTimeout(ctx, pageReadTimeout)
 		view, err = p.c.readState(readCtx, strongRead)
 		cancel()
@@ -95,9 +96,9 @@ func (p *PageRequest) Stopping() <-chan struct{} { return p.c.shutdownChan() }
 // RaftIndex returns the index of the last Raft log entry that changed this node's replicated state. It is cheap to
 // call.
 func (p *PageRequest) RaftIndex() uint64 {
-	// Config.Touched tracks changes of the state, and already knows the index.
-	if p.c.srv.cfg.Touched != nil {
-		last, _ := p.c.srv.cfg.Touched.LastChange()
+	// The optional change tracker already knows the index.
+	if changeTracker := p.c.srv.cfg.Touched; changeTracker != nil {
+		last, _ := changeTracker.LastChange()
 		return last
 	}
 	view, err := p.c.srv.cfg.Node.Read(p.c.r.Context(), staleRead)

@@ -17,44 +17,25 @@ import (
 // base64 form of a letter that identifies the list (its kind), followed by the key at which the page ended. Cursors are
 // opaque to clients, work on every node, and stay valid while items are added or removed.
 
-// The kinds of cursor, one for each list.
+// The kinds of cursor, one for each list. Each comment names the list, and then the key that its cursor holds.
 const (
-	// cursorActivity marks a pagination cursor for the list of user actions. The cursor holds the time at which the
-	// page ended.
-	cursorActivity = 'a'
-	// cursorJobs marks a pagination cursor for a list of jobs. Such a cursor holds the name of the job at which the
-	// page ended.
-	cursorJobs = 'j'
-	// cursorRuns is the prefix of a pagination cursor for a list of runs. The rest of the cursor is a run number.
-	cursorRuns = 'r'
-	// cursorMachines is the prefix of a pagination cursor for a run's machines. The rest of the cursor is the index of
-	// the next machine.
-	cursorMachines = 'm'
-	// cursorSkips is the prefix of a pagination cursor for a list of skipped job starts. In a list for one job, the
-	// rest of the cursor is a scheduled time. In a list for all jobs, it is a skipSortKey.
-	cursorSkips = 's'
-	// cursorConfig identifies a pagination cursor for the configuration history. Such a cursor holds a revision number.
-	cursorConfig = 'c'
-	// cursorWindows marks a pagination cursor for the list of maintenance windows. The cursor holds a window's
-	// maintenanceSortKey.
-	cursorWindows = 'w'
-	// cursorFleet marks a pagination cursor for the list of all machines. The cursor holds the machine name at which
-	// the page ended.
-	cursorFleet = 'f'
-	// cursorResources marks a pagination cursor for the list of shared resources. The cursor holds a resource's name.
-	cursorResources = 'u'
-	// cursorTokens identifies a pagination cursor for the token list. Such a cursor holds a token's name and creation
-	// time.
-	cursorTokens = 't'
-	// cursorPlannedStarts marks a pagination cursor for the list of planned starts. The cursor holds the time and ID of
-	// a planned start.
-	cursorPlannedStarts = 'p'
+	cursorActivity      = 'a' // user actions: a time
+	cursorJobs          = 'j' // jobs: a job's name
+	cursorRuns          = 'r' // runs: a run number
+	cursorMachines      = 'm' // a run's machines: the index of the next machine
+	cursorSkips         = 's' // skipped starts: a scheduled time for one job, or a skipSortKey for all jobs
+	cursorConfig        = 'c' // configuration history: a revision number
+	cursorWindows       = 'w' // maintenance windows: a maintenanceSortKey
+	cursorFleet         = 'f' // all machines: a machine's name
+	cursorResources     = 'u' // shared resources: a resource's name
+	cursorTokens        = 't' // tokens: a token's name and creation time
+	cursorPlannedStarts = 'p' // planned starts: a start's time and ID
 )
 
 // Bit sizes for parseNumericPagination, named after the type that the cursor's number must fit into.
 const (
 	uint32Key = 32
-	int64Key  = 63
+	int64Key  = 63 // without the sign bit
 	uint64Key = 64
 )
 

@@ -24,7 +24,7 @@ func (c *apiCall) listPlannedStarts() error {
 		for _, start := range c.srv.summaries.SummarizerFor(view).PlannedStarts(allJobs) {
 			inGroup := !hasGroup || start.Group == group
 			if inGroup && matchesJobList(c.params["job"], start.Job) {
-				sortKey := fmt.Sprintf("%016d %s", start.At, start.ID)
+				sortKey := fmt.Sprintf("%016d %s", start.At, start.ID) // padded, so that the keys sort by time
 				found[sortKey] = start
 			}
 		}
@@ -107,6 +107,8 @@ func (c *apiCall) cancelPlannedStart(id string, machines []string) (api.Killed, 
 	if run, ok := view.RunByID(id); ok {
 		return c.killExistingRun(view, run, machines) // the list is empty, which means all machines
 	}
+
+	// There is no such run. Either the start was canceled, or the ID is unknown and cancelErr says so.
 	return api.Killed{Run: id, StartCanceled: true}, cancelErr
 }
 

@@ -18,7 +18,7 @@ type router struct {
 
 // pathRoutes holds the routes of one path, such as jobs/{job}/runs.
 type pathRoutes struct {
-	segments []string // a name in braces matches any non-empty segment
+	segments []string // a wildcard, such as {job}, matches any non-empty segment
 	methods  map[string]route
 }
 
@@ -26,8 +26,8 @@ type pathRoutes struct {
 // method.
 func groupRoutesByPath(all map[string]route) map[string]map[string]route {
 	byPath := map[string]map[string]route{}
-	for name, rt := range all {
-		method, path, _ := strings.Cut(name, " ")
+	for methodAndPath, rt := range all {
+		method, path, _ := strings.Cut(methodAndPath, " ")
 		if byPath[path] == nil {
 			byPath[path] = map[string]route{}
 		}
@@ -37,22 +37,22 @@ func groupRoutesByPath(all map[string]route) map[string]map[string]route {
 }
 
 func newRouter(all map[string]map[string]route) *router {
-	rt := &router{bySegmentCount: map[int][]pathRoutes{}}
+	bySegmentCount := map[int][]pathRoutes{}
 	for pattern, methods := range all {
 		segments := strings.Split(pattern, "/")
-		rt.bySegmentCount[len(segments)] = append(rt.bySegmentCount[len(segments)], pathRoutes{segments, methods})
+		bySegmentCount[len(segments)] = append(bySegmentCount[len(segments)], pathRoutes{segments, methods})
 	}
-	return rt
+	return &router{bySegmentCount: bySegmentCount}
 }
 
 // routesForPath returns the routes for the request's path, keyed by HTTP method. It also stores the values of the
 // path's wildcards in r, for r.PathValue.
-func (rt *router) routesForPath(r *http.Request) (map[string]route, error) {
+func (ro *router) routesForPath(r *http.Request) (map[string]route, error) {
 	path := r.URL.EscapedPath()
 	if rest, ok := strings.CutPrefix(path, "/api/v1/"); ok {
 		// Split before unescaping, so that an escaped slash stays inside its segment.
 		segments := strings.Split(rest, "/")
-		for _, candidate := range rt.bySegmentCount[len(segments)] {
+		for _, candidate := range ro.bySegmentCount[len(segments)] {
 			if candidate.match(r, segments) {
 				return candidate.methods, nil
 			}

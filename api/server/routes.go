@@ -12,7 +12,8 @@ import (
 // routes returns all routes of the API, keyed by method and path, such as "GET jobs/{job}". A path is relative to
 // /api/v1 unless it starts with a slash. The OpenAPI document is generated from this table.
 func (s *Server) routes() map[string]route {
-	// Each entry gives the kind of route (see route.go), its handler, its query parameters and its documentation.
+	// Each entry calls a constructor from route.go with a handler. Any strings after the handler name the route's query
+	// parameters. withDoc takes a summary, a value of the response type, and optionally an example request body.
 	all := map[string]route{
 		// Jobs.
 		"GET jobs": longPollRoute((*apiCall).listJobs, withPaginationParams("group", "name", "q")...).

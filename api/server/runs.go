@@ -17,16 +17,16 @@ const maxScannedRuns = 100_000
 
 // listRuns lists runs, newest first. The path or the query may restrict the list to one job.
 func (c *apiCall) listRuns() error {
-	limit, before := c.parseNumericPagination(cursorRuns, uint64Key)
+	limit, beforeNum := c.parseNumericPagination(cursorRuns, uint64Key)
 	query := c.parseRunQuery()
 	query.Job = cmp.Or(c.r.PathValue("job"), query.Job)
 	return c.respondWithLongPoll(func(view summary.View) (any, error) {
-		runs, next := summary.ListRuns(view, &query, before, limit, maxScannedRuns)
+		runs, nextBeforeNum := summary.ListRuns(view, &query, beforeNum, limit, maxScannedRuns)
 		page := pageWithETag[api.Run]{Items: runs, Index: view.Index()}
-		if next != 0 {
-			page.NextCursor = encodeNumericCursor(cursorRuns, next)
+		if nextBeforeNum != 0 {
+			page.NextCursor = encodeNumericCursor(cursorRuns, nextBeforeNum)
 		}
-		isEmpty, isLastPage := len(runs) == 0, next == 0
+		isEmpty, isLastPage := len(runs) == 0, nextBeforeNum == 0
 		page.Notes = c.notesOnMissingResults(view, &query, isEmpty, isLastPage)
 		if isEmpty {
 			page.Notes = c.addUnsuccessfulRunsHint(page.Notes, view, &query)
@@ -102,8 +102,8 @@ func (c *apiCall) selectMachinesForRerun(req *saltpeter.StartRequest, runID stri
 	}
 
 	// A machine that was unreachable may still "catch up": it runs the job late, once it is reachable again.
-	awaited, _ := view.AwaitedMachines(run, c.srv.cfg.Now().UnixMilli())
-	if isPlanned && len(awaited) > 0 {
+	mayCatchUp, _ := view.AwaitedMachines(run, c.srv.cfg.Now().UnixMilli())
+	if isPlanned && len(mayCatchUp) > 0 {
 		return saltpeter.Errorf(saltpeter.CodeConflict,
 			"not planned: the unreachable machines of run %s may catch up first, and would then run twice", run.ID).
 			WithHint("let them catch up, or end the wait first: %s", plain.SpctlCommand("kill", run.ID))

@@ -27,12 +27,13 @@ func searchQueryParamNames(extra ...string) []string {
 
 // parseSearchParams parses the query parameters of a search.
 func (c *apiCall) parseSearchParams() summary.Search {
+	const minLines = 0
 	search := summary.Search{
 		RunQuery:   c.parseRunQuery(),
 		Text:       c.params["q"],
 		Regexp:     c.boolParam("regexp"),
 		IgnoreCase: c.boolParam("ignore_case"),
-		Lines:      int(c.intParam("lines", defaultSearchLines, 0, summary.MaxFoundLines)),
+		Lines:      int(c.intParam("lines", defaultSearchLines, minLines, summary.MaxFoundLines)),
 		Budget:     searchBudget,
 	}
 	search.Limit, search.Before = c.parseNumericPagination(cursorRuns, int64Key)
@@ -65,7 +66,7 @@ func (c *apiCall) respondWithSearchResult(result any, searchEnd *api.SearchEnd, 
 
 // setSearchNextCursor sets end.NextCursor if the search stopped before the oldest run.
 func setSearchNextCursor(end *api.SearchEnd) {
-	if end.Before != 0 {
+	if end.Before != 0 { // the runs with lower numbers were not searched
 		end.NextCursor = encodeNumericCursor(cursorRuns, end.Before)
 	}
 }
@@ -160,7 +161,7 @@ func (c *apiCall) sendSearchEvents(summarizer *summary.Summarizer, search summar
 	}
 
 	// Send the last event. An error is sent only if the client is still connected.
-	if events == nil {
+	if events == nil { // the search ended without calling sendResult
 		events = startEventStream(c)
 	}
 	setSearchNextCursor(&end)

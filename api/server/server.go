@@ -128,13 +128,14 @@ func New(cfg Config) (*Server, error) {
 	}
 
 	maxStreamsPerReader := max(cfg.MaxStreams/4, 1)
+	maxStreamsPerAdmin := cfg.MaxStreams
 	s := &Server{
 		cfg:           cfg,
 		rejections:    newRejectedRequestLogger(cfg.Log),
 		writeLimiter:  ratelimit.New[string](time.Second/writeRate, writeBurst),
 		authFailures:  ratelimit.New[string](authFailureInterval, authFailureBurst),
 		readerStreams: newStreamLimiter(cfg.MaxStreams, maxStreamsPerReader),
-		adminStreams:  newStreamLimiter(cfg.MaxStreams, cfg.MaxStreams),
+		adminStreams:  newStreamLimiter(cfg.MaxStreams, maxStreamsPerAdmin),
 		summaries: summary.New(summary.Config{
 			Node:     cfg.Node,
 			Launcher: cfg.Machines,
@@ -221,7 +222,8 @@ func (s *Server) Serve(ctx context.Context, ln net.Listener, origin Origin) erro
 		s.cfg.Log.Warn("listener", "err", err)
 	}
 	srv.SetKeepAlivesEnabled(false)
-	if !conns.drain(newConnGracePeriod, shutdownTimeout, func() { shutdownHTTP2(srv) }) {
+	allClosed := conns.drain(newConnGracePeriod, shutdownTimeout, func() { shutdownHTTP2(srv) })
+	if !allClosed {
 		s.cfg.Log.Warn("requests were cut off")
 	}
 	if err := srv.Close(); err != nil {

@@ -60,7 +60,8 @@ func (c *apiCall) evictTokens(user string) error {
 	now := c.srv.cfg.Now().UnixMilli()
 	tokens := tokensInEvictionOrder(view, now)
 
-	// Count how many tokens must go to stay within the user's limit and the cluster's limit.
+	// Count how many tokens must go to stay within the user's limit and the cluster's limit. An excess of 0 or less
+	// means that there is room.
 	userSessions := 1 // the new one
 	for i := range tokens {
 		token := &tokens[i]
@@ -138,10 +139,10 @@ func (c *apiCall) revokeCookieSession(keepHash saltpeter.Digest) error {
 	ctx, cancel := context.WithTimeout(c.r.Context(), signOutTimeout)
 	defer cancel()
 
-	// Catch up with the leader, because this node may not have the token yet. Without a leader, nothing can be revoked,
-	// but this node's copy may still show whether that matters.
+	// Catch up with the leader, because this node may not have the token yet.
 	view, leaderErr := c.srv.cfg.Node.Read(ctx, strongRead)
 	if leaderErr != nil {
+		// Nothing can be revoked now. But that is no error if this node's copy shows that the token needs no revoking.
 		view, err = c.srv.cfg.Node.Read(c.r.Context(), staleRead)
 		if err != nil {
 			return leaderErr

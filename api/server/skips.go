@@ -23,6 +23,7 @@ func (c *apiCall) listAllSkippedStarts() error {
 	query := c.parseSkipQuery()
 	group, hasGroup := c.params["group"]
 	return c.respondWithLongPoll(func(view summary.View) (any, error) {
+		// Collect a page of candidates from each job. paginate then sorts them by key, and picks the actual page.
 		found := map[string]api.JobSkip{}
 		addJob := func(job, jobGroup string) {
 			if !hasGroup || jobGroup == group {
@@ -50,7 +51,7 @@ type skipQuery struct {
 	since, until time.Time
 	reasons      []string // nil selects every reason
 	limit        int      // page size
-	after        string   // skipSortKey of the last item on the previous page
+	after        string   // skipSortKey of the last item on the previous page, or ""
 }
 
 func (c *apiCall) parseSkipQuery() skipQuery {
@@ -77,31 +78,36 @@ func (q skipQuery) collect(found map[string]api.JobSkip, view summary.View, job,
 	skips := view.LastSkips(job, q.since.Unix(), minCount)
 
 	remaining := q.limit + 1 // one extra item shows that there is a next page
-	var lastAddedTime int64
+	var addedTime int64      // the time of the most recently added skip
 	for _, skip := range slices.Backward(skips) {
 		// Don't stop between skips of the same second, because their keys may sort in a different order.
-		if remaining <= 0 && skip.Last != lastAddedTime {
+		if remaining <= 0 && skip.Last != addedTime {
 			break
 		}
-		if skip.Last < q.since.Unix() || skip.First >= q.until.Unix() {
-			continue
-		}
-		if q.reasons != nil && !slices.Contains(q.reasons, skip.Reason.String()) {
+		if !q.matches(&skip) {
 			continue
 		}
 		key := skipSortKey(job, &skip)
-		if key <= q.after {
+		isOnEarlierPage := key <= q.after
+		if isOnEarlierPage {
 			continue
 		}
 
 		found[key] = api.JobSkip{Job: job, Group: jobGroup, Skip: summary.SkipOf(&skip)}
 		remaining--
-		lastAddedTime = skip.Last
+		addedTime = skip.Last
 	}
+}
+
+// matches reports whether skip overlaps the query's period and has one of its reasons.
+func (q skipQuery) matches(skip *saltpeter.Skip) bool {
+	overlapsPeriod := skip.Last >= q.since.Unix() && skip.First < q.until.Unix()
+	return overlapsPeriod && (q.reasons == nil || slices.Contains(q.reasons, skip.Reason.String()))
 }
 
 // skipSortKey returns a key that identifies a skip and sorts the newest skips first.
 func skipSortKey(job string, skip *saltpeter.Skip) string {
+	// Keys are compared as text. Counting back from a distant time gives newer skips smaller numbers of equal length.
 	const farFutureSeconds = 1 << 54
 	reversedTime := farFutureSeconds - skip.Last
 
@@ -112,7 +118,7 @@ func skipSortKey(job string, skip *saltpeter.Skip) string {
 
 // listJobSkippedStarts lists the skipped starts of one job, oldest first.
 func (c *apiCall) listJobSkippedStarts() error {
-	limit, after := c.parseNumericPagination(cursorSkips, int64Key)
+	limit, afterTime := c.parseNumericPagination(cursorSkips, int64Key)
 	name := c.r.PathValue("job")
 	return c.respondWithLongPoll(func(view summary.View) (any, error) {
 		skips := view.Skips(name)
@@ -124,19 +130,19 @@ func (c *apiCall) listJobSkippedStarts() error {
 		}
 
 		page := pageWithETag[api.Skip]{Items: []api.Skip{}, Index: view.Index()}
-		var last int64
+		var addedTime int64 // the time of the page's last item, which becomes the next cursor
 		for _, skip := range skips {
-			if skip.First <= int64(after) {
+			if skip.First <= int64(afterTime) {
 				continue
 			}
 
 			// The cursor holds only a time, so a page can't end between two skips of the same second. Starts that users
 			// planned can cause such skips.
-			if len(page.Items) >= limit && skip.First != last {
-				page.NextCursor = encodeNumericCursor(cursorSkips, uint64(last))
+			if len(page.Items) >= limit && skip.First != addedTime {
+				page.NextCursor = encodeNumericCursor(cursorSkips, uint64(addedTime))
 				break
 			}
-			last = skip.First
+			addedTime = skip.First
 			page.Items = append(page.Items, summary.SkipOf(&skip))
 		}
 		return page, nil

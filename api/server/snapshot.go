@@ -29,7 +29,7 @@ func (c *apiCall) saveSnapshot() error {
 		return c.paramErr
 	}
 	if c.r.Method == http.MethodHead {
-		return nil
+		return nil // the response has no body, so don't make a backup
 	}
 
 	release, err := c.beginStream()
@@ -89,7 +89,7 @@ func (c *apiCall) restoreSnapshot() error {
 	defer release()
 	result, err := c.srv.cfg.Backups.Restore(c.r.Context(), c.actor, &deadlineBodyReader{c: c},
 		api.RestoreOptions{DryRun: dryRun, Foreign: foreign})
-	c.resetWriteDeadline()
+	c.resetWriteDeadline() // beginStream removed the deadline
 	return c.respondOrError(result, err)
 }
 

@@ -10,6 +10,9 @@ import (
 	"github.com/syscollective/saltpeter/api/summary"
 )
 
+// Helpers such as timeParam and parsePagination return no error. They record it in the apiCall, and the respond methods
+// then fail with it.
+
 func (c *apiCall) getJobsOverview() error {
 	since := c.timeParam("new_since", time.Time{})
 	return c.respondWithLongPoll(func(view summary.View) (any, error) {
@@ -75,7 +78,8 @@ func (c *apiCall) getRunForecast() error {
 	return c.respondFromView(func(view summary.View) (any, error) {
 		summarizer := c.srv.summaries.SummarizerFor(view)
 		plan, err := summarizer.ForecastRuns(c.r.Context(), from, to, filter)
-		plan.Notes = summarizer.CheckFilterNames(c.r.Context(), &summary.RunQuery{Group: filter.Group}, plan.Jobs == 0)
+		isEmpty := plan.Jobs == 0
+		plan.Notes = summarizer.CheckFilterNames(c.r.Context(), &summary.RunQuery{Group: filter.Group}, isEmpty)
 		return plan, err
 	})
 }

@@ -16,9 +16,10 @@ const maxTailLines = 1_000_000
 // requestedOutputOffset returns the offset at which an output response starts, based on the "offset" or "tail" query
 // parameter.
 func (c *apiCall) requestedOutputOffset(out summary.Output) (int64, error) {
-	offset := c.intParam("offset", 0, 0, maxIntParam)
-	lines := c.intParam("tail", 0, 0, maxTailLines)
-	if c.paramErr != nil {
+	const ifAbsent, minimum = 0, 0
+	offset := c.intParam("offset", ifAbsent, minimum, maxIntParam)
+	lines := c.intParam("tail", ifAbsent, minimum, maxTailLines)
+	if c.paramErr != nil { // set by intParam if a value is invalid
 		return offset, c.paramErr
 	}
 	if _, hasTail := c.params["tail"]; !hasTail {

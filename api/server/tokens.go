@@ -48,6 +48,7 @@ func (c *apiCall) whoami() error {
 func (c *apiCall) listTokens() error {
 	all := c.boolParam("all")
 	return c.respondWithLongPoll(func(view summary.View) (any, error) {
+		// paginate sorts by key. A revoked token's name can be used again, so the key includes the creation time.
 		tokens := map[string]api.Token{}
 		for _, t := range view.Tokens() {
 			if all || t.RevokedMillis == 0 {
@@ -79,6 +80,7 @@ func (c *apiCall) createToken(body api.TokenBody) error {
 		token.ExpiresMillis = c.srv.cfg.Now().Add(max(lifetime, time.Millisecond)).UnixMilli()
 	}
 
+	// Revoke old tokens if the cluster has no room for another one.
 	const noUser = "" // the new token is not a sign-on session
 	if err := c.evictTokens(noUser); err != nil {
 		return err

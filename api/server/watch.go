@@ -34,7 +34,7 @@ func (c *apiCall) respondWithLongPoll(build func(summary.View) (any, error)) err
 	wait := c.waitParam()
 	const anyIndex = -1 // lower than every Raft index
 	afterIndex := c.intParam("index", anyIndex, 0, maxIntParam)
-	view, err := c.readStateForRequest()
+	view, err := c.readStateForRequest() // also fails if one of the parameters above is invalid
 	if err != nil {
 		return err
 	}
@@ -48,7 +48,7 @@ func (c *apiCall) respondWithLongPoll(build func(summary.View) (any, error)) err
 	// Wait only if the client already has this response.
 	isNew := !clientTags.matches(tag) && int64(view.Index()) > afterIndex
 	if !isNew && wait > 0 {
-		release, err := c.beginStream()
+		release, err := c.beginStream() // counts toward the limit on streams, and lifts the connection's deadlines
 		if err != nil {
 			return err
 		}

@@ -61,7 +61,8 @@ func (s *Summarizer) Activity(ctx context.Context, q ActivityQuery) (api.Activit
 	collector := &userActionCollector{ActivityQuery: q, view: s.View}
 	out := api.Activity{}
 
-	// The runs and events are slow to read, so skip them if the query wants none of their actions.
+	// The runs and events are slow to read, so skip them if the query wants none of their actions. Starts and kills
+	// come from both, because planning a start counts as a start, and canceling it counts as a kill.
 	if q.includesAnyKind(api.ActionStart) {
 		collector.addStartActions()
 	}
@@ -90,6 +91,8 @@ func (s *Summarizer) Activity(ctx context.Context, q ActivityQuery) (api.Activit
 }
 
 // add records action if it matches the query. group is the group of the jobs that the action affects, or noJobGroup.
+//
+// An action with a zero Time never happened, and is ignored. An example is the revocation of a token that is valid.
 func (c *userActionCollector) add(action api.Action, group string) {
 	inPeriod := action.Time != 0 && action.Time < c.Before
 	matchesPerson := c.Person == "" || action.Person == c.Person
@@ -100,8 +103,8 @@ func (c *userActionCollector) add(action api.Action, group string) {
 }
 
 // buildPage returns one page of the collected actions, newest first. It also returns the value of
-// [ActivityQuery.Before] that selects the next page.
-func (c *userActionCollector) buildPage() (items []api.Action, before api.Time) {
+// [ActivityQuery.Before] that selects the next page, or 0 if this is the last page.
+func (c *userActionCollector) buildPage() (items []api.Action, nextBefore api.Time) {
 	slices.SortStableFunc(c.actions, func(x, y api.Action) int {
 		return cmp.Or(cmp.Compare(y.Time, x.Time), cmp.Compare(x.Verb, y.Verb), cmp.Compare(x.Subject, y.Subject))
 	})
@@ -118,7 +121,7 @@ func (c *userActionCollector) buildPage() (items []api.Action, before api.Time) 
 			// One request can set or end several maintenance windows. Show them as a single action.
 			sameRequest := sameTime && last.Verb == action.Verb && last.Person == action.Person
 			if sameRequest && action.Kind == api.ActionMaintenance {
-				last.More++
+				last.More++ // counts the windows besides the first
 				continue
 			}
 			// The next page is selected by time, so actions with the same time must stay on one page.
@@ -132,24 +135,23 @@ func (c *userActionCollector) buildPage() (items []api.Action, before api.Time) 
 }
 
 // walkRuns calls yield for each run that matches both q and the collector's own filters, newest first. It stops when
-// yield returns false or after activityReadTimeout.
+// yield returns false or after activityReadTimeout. If runs are left unread, it raises c.completeFrom.
 func (c *userActionCollector) walkRuns(q RunQuery, yield func(*saltpeter.Run) bool) {
 	q.Person = c.Person
 	q.Group = c.Group
 	q.UntilMillis = int64(c.Before)
 	deadline := time.Now().Add(activityReadTimeout)
-	next := q.walkWithDeadline(c.view, fromNewestRun, deadline, func(r *saltpeter.Run, _ *saltpeter.Target) bool {
-		return yield(r)
-	})
-	if next == 0 {
+	visit := func(r *saltpeter.Run, _ *saltpeter.Target) bool { return yield(r) }
+	unreadBelowNum := q.walkWithDeadline(c.view, fromNewestRun, deadline, visit)
+	if unreadBelowNum == 0 {
 		return // all runs were read
 	}
 
-	// The page must end just after the newest unread run. It must also cover at least one millisecond, or paging would
-	// never advance.
-	newestUnread := newestRunBeforeNumber(c.view, saltpeter.RunFilter{}, next)
-	pageEnd := min(api.Time(newestUnread.ClaimedMillis+1), c.Before-1)
-	c.completeFrom = max(c.completeFrom, pageEnd)
+	// The page may only include times after the newest unread run was created (claimed). But it must cover at least one
+	// millisecond, or paging would never advance.
+	newestUnread := newestRunBeforeNumber(c.view, saltpeter.RunFilter{}, unreadBelowNum)
+	oldestOnPage := min(api.Time(newestUnread.ClaimedMillis+1), c.Before-1)
+	c.completeFrom = max(c.completeFrom, oldestOnPage)
 }
 
 // addStartActions adds an action for each run that a user started.
@@ -234,9 +236,10 @@ func (c *userActionCollector) addMaintenanceActions(events []saltpeter.Event, ev
 			c.addWindowSet(&w, w.FromMillis)
 		}
 		// Only the event says who ended a window. If that event may be missing, report the end without a name.
-		if w.OffMillis < eventsFrom {
+		endedMillis := w.OffMillis // 0 if no user ended the window, in which case no action is added
+		if endedMillis < eventsFrom {
 			w.Actor = ""
-			c.addWindowEnded(&w, w.OffMillis)
+			c.addWindowEnded(&w, endedMillis)
 		}
 	}
 
@@ -254,7 +257,7 @@ func (c *userActionCollector) addMaintenanceActions(events []saltpeter.Event, ev
 	}
 }
 
-// addWindowSet adds an entry to the activity log for a user's action: setting a maintenance window, or pausing a job.
+// addWindowSet records that a user set a maintenance window or paused a job.
 func (c *userActionCollector) addWindowSet(w *saltpeter.Window, millis int64) {
 	action := api.Action{
 		Time:  api.Time(millis),

@@ -20,18 +20,19 @@ const (
 
 // userActionEventCache caches the events about user actions, such as pausing a job or setting a maintenance window.
 //
-// These events come from the cluster's event log, which is too large to scan in one request. Each request therefore
-// adds to the cache: it loads the new events first, and then older ones until it runs out of time.
+// These events come from the change feed, the cluster's stream of all events, which is too large to scan in one
+// request. Each request therefore adds to the cache: it loads the new events first, and then older ones until it runs
+// out of time.
 type userActionEventCache struct {
-	mu     sync.Mutex // guards the fields below
-	epoch  uint64
-	chunks map[uint64]*userActionEventChunk // keyed by event number divided by eventsPerChunk
+	mu     sync.Mutex                       // guards the fields below
+	epoch  uint64                           // epoch of the chunks; each restore or recovery begins a new one
+	chunks map[uint64]*userActionEventChunk // keyed by sequence number divided by eventsPerChunk
 }
 
 // userActionEventChunk caches the user actions found in one section of the change feed. Each section contains
 // eventsPerChunk events, including events that are not user actions.
 type userActionEventChunk struct {
-	next        uint64 // number of the first unread event
+	unreadSeq   uint64 // sequence number after the last loaded event, or 0 if none is loaded
 	firstMillis int64  // time of the first event in the chunk, in Unix milliseconds
 	events      []saltpeter.Event
 }
@@ -47,35 +48,36 @@ func (c *userActionEventCache) read(
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
-	// Forget the events that the feed no longer has. A restore begins a new epoch, with a new feed.
+	// Forget the events that the feed no longer has. Each epoch has a new feed.
 	if c.chunks == nil || c.epoch != epoch {
 		c.chunks = map[uint64]*userActionEventChunk{}
 		c.epoch = epoch
 	}
-	first, next := feed.Bounds()
+	feedBegin, feedEnd := feed.Bounds() // the feed holds the sequence numbers in [feedBegin, feedEnd)
 	maps.DeleteFunc(c.chunks, func(chunkNum uint64, _ *userActionEventChunk) bool {
-		return chunkNum < first/eventsPerChunk
+		return chunkNum < feedBegin/eventsPerChunk
 	})
 
-	// Visit the chunks from newest to oldest. Each pass covers the event numbers in [begin, end).
-	for end := next; end > first; {
+	// Visit the chunks from newest to oldest. Each iteration covers the sequence numbers in [begin, end).
+	for end := feedEnd; end > feedBegin; {
 		chunkNum := (end - 1) / eventsPerChunk
-		begin := max(chunkNum*eventsPerChunk, first)
+		begin := max(chunkNum*eventsPerChunk, feedBegin)
 		if c.chunks[chunkNum] == nil {
 			c.chunks[chunkNum] = &userActionEventChunk{}
 		}
 		chunk := c.chunks[chunkNum]
 
-		// The limits apply neither to the newest chunk nor to chunks that are fully cached.
-		isNewest := completeFrom == 0
-		isCached := chunk.next >= end
-		if !isNewest && !isCached {
+		// A partial list needs a time for completeFrom, so the newest chunk is always loaded. A cached chunk needs no
+		// loading, so the limits don't apply to it either.
+		canReturnPartial := completeFrom != 0
+		needsLoading := chunk.unreadSeq < end
+		if canReturnPartial && needsLoading {
 			if time.Now().After(deadline) || len(events) > maxActionEvents {
-				return events, completeFrom, ctx.Err()
+				return events, completeFrom, ctx.Err() // not an error, unless the request has ended too
 			}
 		}
 
-		if err := chunk.read(feed, max(chunk.next, begin), end); err != nil {
+		if err := chunk.load(feed, max(chunk.unreadSeq, begin), end); err != nil {
 			return nil, 0, fmt.Errorf("read events: %w", err)
 		}
 		events = append(events, chunk.events...)
@@ -83,15 +85,16 @@ func (c *userActionEventCache) read(
 		end = begin
 	}
 
-	// Nothing is missing if the feed still has its first event, and the cluster has never been restored.
-	if first <= 1 && epoch <= 1 {
+	// Nothing is missing if the feed still has its first event, and the cluster has never been restored. Sequence
+	// numbers and epochs both start at 1.
+	if feedBegin <= 1 && epoch <= 1 {
 		completeFrom = 0
 	}
 	return events, completeFrom, nil
 }
 
-// read reads the events with numbers in [begin, end) from feed, and stores those that report user actions.
-func (c *userActionEventChunk) read(feed Feed, begin, end uint64) error {
+// load reads the events with sequence numbers in [begin, end) from feed, and stores those that report user actions.
+func (c *userActionEventChunk) load(feed Feed, begin, end uint64) error {
 	if begin >= end {
 		return nil
 	}
@@ -99,7 +102,7 @@ func (c *userActionEventChunk) read(feed Feed, begin, end uint64) error {
 		if e.Seq >= end {
 			return false
 		}
-		c.next = e.Seq + 1
+		c.unreadSeq = e.Seq + 1
 		if c.firstMillis == 0 {
 			c.firstMillis = e.Millis
 		}

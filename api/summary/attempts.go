@@ -73,7 +73,8 @@ func addRetryChain(detail *api.RunDetail, attempts []*saltpeter.Run, usual time.
 	// In the combined result, each machine counts once, with the result of its last attempt.
 	last := attempts[len(attempts)-1]
 	counts := last.CumulativeCounts()
-	machines := counts.Counted() + counts.Unfinished() - last.Ignored
+	notSkipped := counts.Counted() + counts.Unfinished()
+	machines := notSkipped - last.Ignored // Ignored counts the unreachable machines that the job tolerates
 	if machines > 0 {
 		detail.Together = &api.Together{Machines: machines, OK: int(counts[saltpeter.OK])}
 	}

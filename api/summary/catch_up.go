@@ -13,18 +13,16 @@ import (
 const (
 	// maxCatchUpRunsListed limits how many run IDs an [api.CatchUpStatus] lists.
 	maxCatchUpRunsListed = 20
-	// maxAwaitingRunLookback limits how far back to search a job's history for machines that missed a run and may still
-	// catch up. It is a number of scheduled runs.
+	// maxAwaitingRunLookback limits how many scheduled runs are searched for the one that a job is catching up on.
 	maxAwaitingRunLookback = 200
 )
 
-// catchUpStatusOfRun reports on catch-up runs, which run a job late on machines that were unreachable. It lists the
-// machines that the given run missed and that may still catch up. It also lists the catch-up runs so far.
+// catchUpStatusOfRun lists the machines that missed run r and may still catch up, and the catch-up runs so far.
 //
 // It returns nil if there is nothing to report. r must be a scheduled run or one of its retries.
 func (s *Summarizer) catchUpStatusOfRun(r *saltpeter.Run) *api.CatchUpStatus {
 	r = firstAttemptOf(s.View, r)
-	isScheduled := r.Tick != 0
+	isScheduled := r.Tick != 0 // Tick is the scheduled time
 	// If the run got no machines, its retry may have found unreachable ones.
 	mayHaveMissedMachines := r.Counts[saltpeter.Unreachable] > 0 || r.Counts.Total() == 0
 	if !isScheduled || !r.State.Final() || !mayHaveMissedMachines {
@@ -33,15 +31,15 @@ func (s *Summarizer) catchUpStatusOfRun(r *saltpeter.Run) *api.CatchUpStatus {
 
 	// List the machines that the job is waiting for, or say why it has stopped waiting.
 	out := &api.CatchUpStatus{Run: r.ID, Awaited: []string{}, Runs: []string{}}
-	if machines, until := s.View.AwaitedMachines(r, s.Now.UnixMilli()); len(machines) > 0 {
-		out.Awaited = machines[:min(len(machines), maxGroupNames)]
+	if machines, deadline := s.View.AwaitedMachines(r, s.Now.UnixMilli()); len(machines) > 0 {
+		out.Awaited = machines[:min(len(machines), maxGroupNames)] // a response lists only this many names
 		out.AwaitedCount = len(machines)
-		out.Until = api.Time(until)
+		out.Until = api.Time(deadline)
 	} else if r.Counts[saltpeter.Unreachable] > 0 {
 		out.EndText = s.View.CatchUpEndText(r, s.Now.UnixMilli())
 	}
 
-	// List the catch-up runs so far.
+	// List the catch-up runs so far. Their parent is r, and their run numbers are higher than r's.
 	filter := saltpeter.RunFilter{Job: r.Job, Causes: []string{saltpeter.CauseCatchUp}, Lowest: r.Num}
 	s.View.FindRuns(filter, func(later *saltpeter.Run, _ *saltpeter.Target) bool {
 		if later.Parent != r.ID {
@@ -60,25 +58,25 @@ func (s *Summarizer) catchUpStatusOfRun(r *saltpeter.Run) *api.CatchUpStatus {
 	return out
 }
 
-// CatchUpStatusOfJob reports which machines may still run the named job late. These machines were unreachable at the
-// scheduled time. It returns nil if there are no such machines.
+// CatchUpStatusOfJob reports which machines may still catch up on the named job. It returns nil if there are none.
 func (s *Summarizer) CatchUpStatusOfJob(name string) (status *api.CatchUpStatus) {
 	j, ok := s.View.Job(name)
 	if !ok || j.Job.CatchUp == 0 {
 		return nil
 	}
 
-	// A job catches up on at most one scheduled run: the newest finished one that had machines. Search for that run.
+	// A job catches up on at most one scheduled run: the newest finished one that had machines. Search for that run,
+	// newest first. It is the only one for which AwaitedMachines returns a deadline.
 	checked := 0
 	filter := saltpeter.RunFilter{Job: name, Causes: []string{saltpeter.CauseTick, saltpeter.CauseMisfire}}
 	s.View.FindRuns(filter, func(r *saltpeter.Run, _ *saltpeter.Target) bool {
-		machines, until := s.View.AwaitedMachines(r, s.Now.UnixMilli())
+		machines, deadline := s.View.AwaitedMachines(r, s.Now.UnixMilli())
 		if len(machines) > 0 {
 			status = s.catchUpStatusOfRun(r)
 		}
 		checked++
-		isCatchingUpOnRun := until != 0
-		return !isCatchingUpOnRun && checked < maxAwaitingRunLookback
+		keepSearching := deadline == 0 && checked < maxAwaitingRunLookback
+		return keepSearching
 	})
 	return status
 }
@@ -102,7 +100,7 @@ func CaughtUpMachines(v View, r *saltpeter.Run) map[string]bool {
 	covered := map[string]bool{}
 	for _, later := range catchUpRunsAfter(v, r) {
 		if !later.State.Final() {
-			for _, machine := range later.Machines {
+			for _, machine := range later.Machines { // the machines that the run was started for
 				covered[machine] = true
 			}
 		}
@@ -126,9 +124,7 @@ func CaughtUpMachines(v View, r *saltpeter.Run) map[string]bool {
 	return caughtUp
 }
 
-// catchUpRunsAfter returns the catch-up runs that came after r for the same scheduled time, including their retries. A
-// catch-up run repeats a scheduled run on machines that were unreachable.
-//
+// catchUpRunsAfter returns the catch-up runs that came after r for the same scheduled time, including their retries.
 // r may be the original run, a catch-up run or a retry.
 func catchUpRunsAfter(v View, r *saltpeter.Run) (runs []*saltpeter.Run) {
 	r = firstAttemptOf(v, r)
@@ -138,7 +134,8 @@ func catchUpRunsAfter(v View, r *saltpeter.Run) (runs []*saltpeter.Run) {
 	if r.Cause == saltpeter.CauseCatchUp {
 		scheduledID = r.Parent
 	}
-	filter := saltpeter.RunFilter{Job: r.Job, Causes: []string{saltpeter.CauseCatchUp}, Lowest: r.Num + 1}
+	nextRunNum := r.Num + 1
+	filter := saltpeter.RunFilter{Job: r.Job, Causes: []string{saltpeter.CauseCatchUp}, Lowest: nextRunNum}
 	v.FindRuns(filter, func(later *saltpeter.Run, _ *saltpeter.Target) bool {
 		if later.Parent == scheduledID {
 			runs = append(runs, runAndLaterAttempts(v, later)...)

@@ -32,18 +32,18 @@ type predictedRunConflict struct {
 // addRunConflictsToPlan predicts which runs will get in each other's way, and adds these conflicts to out.
 //
 // Jobs that start very often would conflict with every other job. They are only checked for overlap with their own
-// previous run.
-func (f *runForecaster) addRunConflictsToPlan(out *api.Plan, jobs []jobForecast, starts []*predictedRun) {
+// previous run. runs must be sorted by start time.
+func (f *runForecaster) addRunConflictsToPlan(out *api.Plan, jobs []jobForecast, runs []*predictedRun) {
 	reportConflicts(out, findOverruns(jobs))
-	reportConflicts(out, f.findResourceConflicts(starts))
-	reportConflicts(out, f.findSharedMachineConflicts(starts))
+	reportConflicts(out, f.findResourceConflicts(runs))
+	reportConflicts(out, f.findSharedMachineConflicts(runs))
 }
 
 // findOverruns returns a conflict for each job that will be due again while it is still running.
 func findOverruns(jobs []jobForecast) (conflicts []predictedRunConflict) {
 	for i := range jobs {
 		job := &jobs[i]
-		if job.firstOverrun == 0 {
+		if job.firstOverrun == 0 { // the time of the first overrun, or 0 if there is none
 			continue
 		}
 		conflicts = append(conflicts, predictedRunConflict{
@@ -53,27 +53,28 @@ func findOverruns(jobs []jobForecast) (conflicts []predictedRunConflict) {
 				UsualMillis: job.history.Expected.Milliseconds(),
 				Overlap:     overlapPolicy(job.Job),
 			},
-			runs: []*predictedRun{{job: job}},
+			runs: []*predictedRun{{job: job}}, // a placeholder that only identifies the job
 		})
 	}
 	return conflicts
 }
 
 // findResourceConflicts finds the times at which runs need more slots than a configured resource has.
-func (f *runForecaster) findResourceConflicts(starts []*predictedRun) (conflicts []predictedRunConflict) {
+func (f *runForecaster) findResourceConflicts(runs []*predictedRun) (conflicts []predictedRunConflict) {
 	settings := f.summarizer.View.Settings()
 	if len(settings.Resources) == 0 {
 		return nil
 	}
 
-	startsByResource := map[string][]*predictedRun{}
-	for _, start := range starts {
-		if !start.isCheckedForConflicts() {
+	// Every job uses AllJobsResource, in addition to the resources that it names.
+	runsByResource := map[string][]*predictedRun{}
+	for _, run := range runs {
+		if !run.isCheckedForConflicts() {
 			continue
 		}
-		startsByResource[saltpeter.AllJobsResource] = append(startsByResource[saltpeter.AllJobsResource], start)
-		for _, name := range start.job.Job.Uses {
-			startsByResource[name] = append(startsByResource[name], start)
+		runsByResource[saltpeter.AllJobsResource] = append(runsByResource[saltpeter.AllJobsResource], run)
+		for _, name := range run.job.Job.Uses {
+			runsByResource[name] = append(runsByResource[name], run)
 		}
 	}
 
@@ -83,9 +84,9 @@ func (f *runForecaster) findResourceConflicts(starts []*predictedRun) (conflicts
 		var found []predictedRunConflict
 		if resource.Each { // each machine has its own slots
 			const anyOverlapMillis = 1
-			found = f.findMachineConflicts(startsByResource[name], anyOverlapMillis, slots)
+			found = f.findMachineConflicts(runsByResource[name], anyOverlapMillis, slots)
 		} else {
-			found = findResourceShortages(startsByResource[name], slots)
+			found = findResourceShortages(runsByResource[name], slots)
 		}
 		for _, conflict := range found {
 			conflict.Kind = api.CollisionResource
@@ -98,16 +99,16 @@ func (f *runForecaster) findResourceConflicts(starts []*predictedRun) (conflicts
 }
 
 // findSharedMachineConflicts finds the times at which several runs use the same machine for at least minSharedMillis.
-func (f *runForecaster) findSharedMachineConflicts(starts []*predictedRun) []predictedRunConflict {
-	var longStarts []*predictedRun
-	for _, start := range starts {
-		if start.isCheckedForConflicts() && start.end-start.at >= minSharedMillis {
-			longStarts = append(longStarts, start)
+func (f *runForecaster) findSharedMachineConflicts(runs []*predictedRun) []predictedRunConflict {
+	var longRuns []*predictedRun
+	for _, run := range runs {
+		if run.isCheckedForConflicts() && run.end-run.at >= minSharedMillis {
+			longRuns = append(longRuns, run)
 		}
 	}
 
 	const maxRunsPerMachine = 1
-	conflicts := f.findMachineConflicts(longStarts, minSharedMillis, maxRunsPerMachine)
+	conflicts := f.findMachineConflicts(longRuns, minSharedMillis, maxRunsPerMachine)
 	for i := range conflicts {
 		conflicts[i].Kind = api.CollisionMachine
 		conflicts[i].Needed = 0 // only resources have slots
@@ -163,17 +164,18 @@ func findPeakSlotShortage(runs []*predictedRun, slots int) (conflict predictedRu
 	})
 
 	// Replay the starts and ends in order of time.
-	var peakMillis int64
-	peakNeeded := slots
+	var peakMillis int64 // stays 0 if there is no shortage
+	peakNeeded := slots  // only a need above this is a shortage
 	needed := 0
-	ended := 0
-	for i, run := range runs {
-		for byEnd[ended].endMillisForOverlap() <= run.at {
-			needed -= byEnd[ended].resourceSlotsNeeded()
-			ended++
+	endedCount := 0
+	for startedCount, run := range runs {
+		// Release the slots of the runs that have ended. This stops at run itself at the latest.
+		for byEnd[endedCount].endMillisForOverlap() <= run.at {
+			needed -= byEnd[endedCount].resourceSlotsNeeded()
+			endedCount++
 		}
 		needed += run.resourceSlotsNeeded()
-		othersAreRunning := ended < i
+		othersAreRunning := endedCount < startedCount // a run on its own is not a conflict
 		if othersAreRunning && needed > peakNeeded {
 			peakMillis = run.at
 			peakNeeded = needed
@@ -209,14 +211,16 @@ func (s *predictedRun) resourceSlotsNeeded() int {
 	return s.job.Job.Batch.SizeFor(max(s.job.machineCount, 1))
 }
 
+// toAPI returns the collision with the names and the number of its jobs filled in.
 func (c *predictedRunConflict) toAPI() api.Collision {
+	out := c.Collision
 	seen := map[*jobForecast]bool{}
 	for _, run := range c.runs {
-		if !seen[run.job] && len(c.Jobs) < maxCollisionJobs {
-			c.Jobs = append(c.Jobs, run.job.Job.Name)
+		if !seen[run.job] && len(out.Jobs) < maxCollisionJobs {
+			out.Jobs = append(out.Jobs, run.job.Job.Name)
 		}
 		seen[run.job] = true
 	}
-	c.JobCount = len(seen)
-	return c.Collision
+	out.JobCount = len(seen)
+	return out
 }

@@ -25,7 +25,8 @@ const (
 // runs share one concurrentRuns.
 type concurrentRuns struct {
 	runs []*predictedRun // in order of their start
-	// machines names the first few machines that have these runs.
+	// machines names the first few machines that got this set. Names are never removed, so there may be more of them
+	// than machineCount.
 	machines []string
 	// machineCount is the number of machines to report for this set. It excludes machines that later got a larger set
 	// with the same runs in it.
@@ -45,7 +46,7 @@ func (f *runForecaster) findMachineConflicts(
 		found = append(found, predictedRunConflict{
 			Collision: api.Collision{
 				At:           api.Time(lastToStart.at),
-				Needed:       len(set.runs),
+				Needed:       len(set.runs), // each run takes one slot of a per-machine resource
 				Machines:     set.machines[:min(len(set.machines), set.machineCount)],
 				MachineCount: set.machineCount,
 			},
@@ -60,44 +61,53 @@ func (f *runForecaster) findMachineConflicts(
 func (f *runForecaster) findConcurrentRuns(runs []*predictedRun, minOverlapMillis int64) (sets []*concurrentRuns) {
 	setByMachine := map[string]*concurrentRuns{}
 	for _, run := range runs {
-		// The machines are unknown if the job has never run, or if it picks them at random.
-		lastRun := run.job.LastEnd
-		if lastRun == nil || run.job.Job.NumberOfTargets > 0 {
+		// The machines are unknown if the job has no finished run (LastEnd), or if it picks them at random.
+		if run.job.LastEnd == nil || run.job.Job.NumberOfTargets > 0 {
 			continue
 		}
 		if f.comparisons >= maxPlanComparisons {
 			f.truncated = true
 			break
 		}
-
-		// Give each of the run's machines a new set that includes the run.
-		windows := f.summarizer.activeMachineWindows(run.at)
-		newSetByOld := map[*concurrentRuns]*concurrentRuns{}
-		f.summarizer.View.Outcomes(lastRun.Num, func(_ uint32, machine string, _ saltpeter.TargetState) bool {
-			f.comparisons++
-			if !run.running && f.summarizer.isMachineInWindows(windows, machine) {
-				return true // maintenance will keep the run off this machine
-			}
-
-			oldSet := setByMachine[machine]
-			newSet := newSetByOld[oldSet]
-			if newSet == nil {
-				newSet = oldSet.withOverlappingRun(run, minOverlapMillis)
-				f.comparisons += len(newSet.runs)
-				newSetByOld[oldSet] = newSet
-				sets = append(sets, newSet)
-			}
-			setByMachine[machine] = newSet
-			newSet.addMachine(machine)
-
-			// If a conflict has only grown, report the machine once, with the new set.
-			if oldSet != nil && newSet.supersedes(oldSet) {
-				oldSet.machineCount--
-			}
-			return true
-		})
+		sets = append(sets, f.addRunToMachineSets(run, setByMachine, minOverlapMillis)...)
 	}
 	return sets
+}
+
+// addRunToMachineSets moves each of the run's machines to a new set that includes the run. It updates setByMachine, and
+// returns the new sets.
+func (f *runForecaster) addRunToMachineSets(
+	run *predictedRun, setByMachine map[string]*concurrentRuns, minOverlapMillis int64,
+) (newSets []*concurrentRuns) {
+	windows := f.summarizer.activeMachineWindows(run.at)
+	// Machines that shared an old set share the new one too. The key nil stands for machines that had no runs so far.
+	newSetByOld := map[*concurrentRuns]*concurrentRuns{}
+
+	// Visit each machine of the job's last run.
+	f.summarizer.View.Outcomes(run.job.LastEnd.Num, func(_ uint32, machine string, _ saltpeter.TargetState) bool {
+		f.comparisons++
+		if !run.running && f.summarizer.isMachineInWindows(windows, machine) {
+			return true // maintenance will keep the run off this machine
+		}
+
+		oldSet := setByMachine[machine]
+		newSet := newSetByOld[oldSet]
+		if newSet == nil {
+			newSet = oldSet.withOverlappingRun(run, minOverlapMillis)
+			f.comparisons += len(newSet.runs)
+			newSetByOld[oldSet] = newSet
+			newSets = append(newSets, newSet)
+		}
+		setByMachine[machine] = newSet
+		newSet.addMachine(machine)
+
+		// If the set has only grown, as from {A, B} to {A, B, C}, report the machine only with the new set.
+		if oldSet != nil && newSet.supersedes(oldSet) {
+			oldSet.machineCount--
+		}
+		return true
+	})
+	return newSets
 }
 
 // withOverlappingRun returns a new set that holds the given run and the runs in c that overlap it. Runs of the same job
@@ -117,10 +127,10 @@ func (c *concurrentRuns) withOverlappingRun(run *predictedRun, minOverlapMillis 
 	return next
 }
 
-// supersedes reports whether c should replace the older set of runs in a report. That is the case if c contains all
-// runs of the older set, or if c has reached maxConcurrentRuns. The receiver must be the result of
-// old.withOverlappingRun.
+// supersedes reports whether c should replace old in a report. That is the case if c contains all runs of old, or if c
+// is full. c must be the result of old.withOverlappingRun.
 func (c *concurrentRuns) supersedes(old *concurrentRuns) bool {
+	// c has only one run that old lacks, so it is longer exactly if it kept all of old's runs.
 	return len(c.runs) > len(old.runs) || len(c.runs) >= maxConcurrentRuns
 }
 

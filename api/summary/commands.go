@@ -89,7 +89,7 @@ func describeExecScope(v View, r *saltpeter.Run) string {
 func blockingRunID(v View, r *saltpeter.Run) string {
 	view, ok := v.(queuedRunsView)
 	if !ok {
-		return ""
+		return "" // not every View knows about the queues
 	}
 	if blocker := view.Held(r.Num); blocker != nil {
 		return blocker.ID
@@ -105,16 +105,17 @@ func (s *Summarizer) placeholderJobForExecRuns() *jobWithHistory {
 	}
 	var found *jobWithHistory
 	s.View.RunsOfJob(saltpeter.ExecJob, fromNewestRun, func(*saltpeter.Run) bool {
-		found = newPlaceholderJob(saltpeter.ExecJob, saltpeter.ExecJob)
-		return false
+		const name, group = saltpeter.ExecJob, saltpeter.ExecJob
+		found = newPlaceholderJob(name, group)
+		return false // one run is enough
 	})
 	return found
 }
 
-// HasExecRuns reports whether the history contains a one-off command, which users start with "spctl exec".
+// HasExecRuns reports whether the history contains a one-off command.
 func (s *Summarizer) HasExecRuns() bool { return s.placeholderJobForExecRuns() != nil }
 
-// RecentExecRuns returns the 50 newest runs of one-off commands, which users start with "spctl exec".
+// RecentExecRuns returns the 50 newest runs of one-off commands.
 func (s *Summarizer) RecentExecRuns(ctx context.Context) []api.JobStart {
 	j := s.placeholderJobForExecRuns()
 	if j == nil {

@@ -13,7 +13,7 @@ func RevisionOf(r *saltpeter.PastRevision) api.Revision {
 	return api.Revision{
 		Revision: r.Number,
 		Since:    api.Time(r.Millis),
-		Node:     r.Actor,
+		Node:     r.Actor, // the node whose files were loaded, or a user
 		Pushed:   r.Pushed,
 		Digest:   r.FilesDigest,
 		Jobs:     r.Jobs,
@@ -57,7 +57,8 @@ func MachineOf(t *saltpeter.Target) api.Machine {
 
 // WindowOf converts a maintenance window or pause to its API form, with its status as of now.
 func WindowOf(w *saltpeter.Window, now time.Time) api.Window {
-	isUpcoming := w.Planned && w.OffMillis == 0 && w.FromMillis > now.UnixMilli()
+	wasCanceled := w.OffMillis != 0
+	isUpcoming := w.Planned && !wasCanceled && w.FromMillis > now.UnixMilli()
 	return api.Window{
 		Scope:   w.Scope.String(),
 		Name:    w.Name,
@@ -120,7 +121,7 @@ func RunOf(r *saltpeter.Run) api.Run {
 		KilledBy:          r.KilledBy,
 		Killed:            api.Time(r.KilledMillis),
 		KilledAfterEnd:    wasKilledAfterEnd(r),
-		Back:              r.Backs,
+		Back:              r.Backs, // machines that were assumed lost, but are still running the command
 		Digest:            r.Digest.String(),
 		Term:              r.Term,
 		OutputDropped:     r.OutputDropped,

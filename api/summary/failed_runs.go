@@ -20,7 +20,7 @@ const failedRunsReadTimeout = 5 * time.Second
 // failedRunGroup collects the failed runs of one job that have a similar message. It becomes an [api.FailedRunGroup].
 type failedRunGroup struct {
 	api.FailedRunGroup
-	cause failure.Cause
+	cause failure.Cause // the merged causes (state, exit code and message) of the group's runs
 	// newestOpenRun is the number of the group's newest run whose failure is still unresolved, or 0 if there is none.
 	newestOpenRun uint64
 }
@@ -36,7 +36,7 @@ type failedRunGroupKey struct {
 //
 // It reads the messages of only a limited number of runs. The remaining runs go into one "unread" group per job.
 func (s *Summarizer) FailedRuns(ctx context.Context, q RunQuery) (api.FailedRuns, error) {
-	queues := s.listFailedRunsByJob(ctx, q)
+	runsByJob := s.listFailedRunsByJob(ctx, q)
 	lastLines := s.newLastOutputLineReader(ctx)
 	lastLines.deadline = time.Now().Add(failedRunsReadTimeout)
 	groups := map[failedRunGroupKey]*failedRunGroup{}
@@ -44,14 +44,11 @@ func (s *Summarizer) FailedRuns(ctx context.Context, q RunQuery) (api.FailedRuns
 	// Read the messages. The jobs take turns, newest run first, so that one constantly failing job can't use up the
 	// limit.
 	var readRuns []runWithCause
-	for visited := 0; len(queues) > 0 && ctx.Err() == nil; visited++ {
-		queue := queues[0]
-		queues = queues[1:]
-		if len(queue) > 1 {
-			queues = append(queues, queue[1:])
+	for visited, num := range interleaveRuns(runsByJob) {
+		if ctx.Err() != nil {
+			break
 		}
-		r, _ := s.View.Run(queue[0])
-
+		r, _ := s.View.Run(num)
 		if visited < maxFailureReads {
 			if cause, ok := lastLines.readCauseBeforeDeadline(r); ok {
 				readRuns = append(readRuns, runWithCause{r, cause})
@@ -72,8 +69,24 @@ func (s *Summarizer) FailedRuns(ctx context.Context, q RunQuery) (api.FailedRuns
 	return api.FailedRuns{Groups: sorted}, ctx.Err()
 }
 
-// addToFailedRunGroup adds r to groups[key], and creates that group if necessary. A group's newest run must be added
-// first.
+// interleaveRuns merges lists of run numbers, none of which may be empty. It takes the first number of every list, then
+// the second of every list, and so on.
+func interleaveRuns(lists [][]uint64) (merged []uint64) {
+	for len(lists) > 0 {
+		var remaining [][]uint64
+		for _, list := range lists {
+			merged = append(merged, list[0])
+			if len(list) > 1 {
+				remaining = append(remaining, list[1:])
+			}
+		}
+		lists = remaining
+	}
+	return merged
+}
+
+// addToFailedRunGroup adds r to groups[key], and creates that group if necessary. The first run that is added to a
+// group is recorded as its newest.
 func (s *Summarizer) addToFailedRunGroup(
 	groups map[failedRunGroupKey]*failedRunGroup, key failedRunGroupKey, r *saltpeter.Run, cause mainFailureCause,
 ) {
@@ -104,31 +117,34 @@ func (l *lastOutputLineReader) readCauseBeforeDeadline(r *saltpeter.Run) (cause 
 // causeOnStillFailingMachines returns the run's most frequent cause of failure, ignoring machines that have since
 // recovered. Their errors could hide a current problem.
 //
-// The caller passes in the most frequent cause across all machines, which serves as the fallback.
-func (l *lastOutputLineReader) causeOnStillFailingMachines(r *saltpeter.Run, cause mainFailureCause) mainFailureCause {
-	if cause.others == 0 {
-		return cause // all machines failed for the same reason
+// overall is the most frequent cause across all machines, and serves as the fallback.
+func (l *lastOutputLineReader) causeOnStillFailingMachines(
+	r *saltpeter.Run, overall mainFailureCause,
+) mainFailureCause {
+	if overall.others == 0 {
+		return overall // all machines failed for the same reason
 	}
 	j, exists := l.view.Job(r.Job)
 	if !exists || !hasCompleteFailingMachineList(&j) {
-		return cause
+		return overall
 	}
 
 	var tally failure.CauseCounter
-	for _, machine := range j.FailsOn {
+	for _, machine := range j.FailsOn { // the machines on which the job has not succeeded since it failed
 		t, found := l.view.FindTarget(r.Num, machine)
 		if !found || !index.IsFailureInRun(r, t.State) || failure.WasCanceledBeforeStart(&t) {
 			continue
 		}
 		if _, isReadable := l.outputTailOf(&t); !isReadable {
-			return cause
+			return overall
 		}
 		tally.Add(machine, t.State.String(), t.Code, l.messageOf(&t))
 	}
+	result := overall
 	if mostFrequentFirst := tally.Causes(); len(mostFrequentFirst) > 0 {
-		cause.Cause = mostFrequentFirst[0]
+		result.Cause = mostFrequentFirst[0] // the other fields still describe the whole run
 	}
-	return cause
+	return result
 }
 
 // hasOpenFailure reports whether the run has a failure that is still unresolved. A later success resolves a failure.
@@ -136,7 +152,8 @@ func hasOpenFailure(v View, r *saltpeter.Run) bool {
 	j, _ := v.Job(r.Job)
 	return slices.ContainsFunc(j.FailsOn, func(machine string) bool {
 		if machine == "" { // the job failed as a whole, not on a particular machine
-			return r.Counts.Counted() == 0 && index.IsJobFailure(r)
+			hasNoMachineResults := r.Counts.Counted() == 0
+			return hasNoMachineResults && index.IsJobFailure(r)
 		}
 		return countsAsJobFailureOn(v, r, machine)
 	})
@@ -210,7 +227,7 @@ func (s *Summarizer) newFailedRunGroup(newest *saltpeter.Run, unread bool) *fail
 func (s *Summarizer) currentJobState(r *saltpeter.Run) string {
 	j, exists := s.View.Job(r.Job)
 	switch {
-	case r.Cause == saltpeter.CauseExec:
+	case r.Cause == saltpeter.CauseExec: // a one-off command has no job
 		return ""
 	case !exists:
 		return api.JobStateRemoved
@@ -219,7 +236,8 @@ func (s *Summarizer) currentJobState(r *saltpeter.Run) string {
 	case isFailing(&j):
 		return api.JobStateFailing
 	default:
-		return cmp.Or(j.LastEnd, r).State.String()
+		lastFinished := cmp.Or(j.LastEnd, r) // LastEnd is nil if that run is not in the history
+		return lastFinished.State.String()
 	}
 }
 

@@ -7,9 +7,11 @@ import (
 	"github.com/syscollective/saltpeter/api/index"
 )
 
-// A job keeps failing on a machine until it succeeds there. Runs can cover different machines, so the last failed run
-// (JobStatus.LastEnd) doesn't show all of its failures. JobStatus.FailsOn lists the machines on which the job is still
-// failing, but that list may be truncated. The functions in this file combine the two.
+// A job keeps failing on a machine until it succeeds there. Two fields of JobStatus describe such failures, and the
+// functions in this file combine them:
+//   - LastEnd is the last failed run while the job is failing, and otherwise the last finished run. Runs can cover
+//     different machines, so it doesn't show all failures.
+//   - FailsOn lists the machines on which the job is still failing, but it may be truncated.
 
 // isFailing reports whether a job has a failure that no later success has cleared. The job may have failed on some
 // machines, or as a whole. Every list and count of failing jobs uses this definition.
@@ -21,8 +23,9 @@ func isFailing(j *saltpeter.JobStatus) bool {
 
 	// A user can limit a run to a list of machines. If such a run failed, but the job is failing on no machine, then
 	// the list had names that are not among the job's machines. That is no failure of the job.
-	hasMachineList := len(last.Machines) > 0
-	failedOnWrongNames := hasMachineList && last.Counts[saltpeter.NotStarted] > 0 && len(j.FailsOn) == 0
+	limitedByUser := len(last.Machines) > 0
+	someNotStarted := last.Counts[saltpeter.NotStarted] > 0
+	failedOnWrongNames := limitedByUser && someNotStarted && len(j.FailsOn) == 0
 	if index.IsJobFailure(last) && !failedOnWrongNames {
 		return true
 	}
@@ -60,22 +63,20 @@ func hasCompleteFailingMachineList(j *saltpeter.JobStatus) bool {
 	return len(j.FailsOn) > 0 && len(j.FailsOn) < maxFailsOnLen && !hasJobLevelFailure(j)
 }
 
-// hasJobLevelFailure reports whether the job has an unresolved failure that is not specific to a machine. For example,
-// the job could not be launched.
+// hasJobLevelFailure reports whether the job is failing as a whole, for example because it could not be launched.
 func hasJobLevelFailure(j *saltpeter.JobStatus) bool {
 	// An empty machine name marks such a failure.
 	return slices.Contains(j.FailsOn, "")
 }
 
 // stillFailsOn reports whether the job is still failing on the given machine. When in doubt, it returns true. The
-// machine must be one of those that failed in the job's last unsuccessful run.
+// machine must be one of those that failed in the job's last failed run.
 func (j *jobWithHistory) stillFailsOn(machine string) bool {
 	return !hasCompleteFailingMachineList(&j.JobStatus) || slices.Contains(j.FailsOn, machine)
 }
 
-// findOlderOpenFailures finds the machines on which the job is still failing, and returns the latest failure of each.
-// It leaves out machines that failed in the job's last failed run, so all of the returned failures come from other
-// runs.
+// findOlderOpenFailures returns the latest failure of each machine on which the job is still failing, except for the
+// machines that failed in the last failed run.
 func (j *jobWithHistory) findOlderOpenFailures(v View) (failures []*latestMachineResult) {
 	if !hasCompleteFailingMachineList(&j.JobStatus) {
 		return nil
@@ -84,7 +85,7 @@ func (j *jobWithHistory) findOlderOpenFailures(v View) (failures []*latestMachin
 	if len(machines) == 0 {
 		return nil
 	}
-	// Only the job's recent runs are searched, so a very old failure is not found.
+	// beforeFirstRun sets no lower bound, but at most maxStreakRuns runs are searched. An older failure is not found.
 	latest := findLatestResults(v, j.Job.Name, machines, beforeFirstRun, index.IsFailure)
 	for _, machine := range machines {
 		if result, ok := latest[machine]; ok {
@@ -104,19 +105,19 @@ func (s *Summarizer) countNotStartedMachines(j *jobWithHistory) (count int) {
 	}
 
 	// The runs are sorted newest first, so the first failure found for a machine is its latest.
-	pending := make(map[string]bool, len(j.FailsOn))
+	unseen := make(map[string]bool, len(j.FailsOn))
 	for _, machine := range j.FailsOn {
-		pending[machine] = true
+		unseen[machine] = true
 	}
 	for _, r := range runs {
 		s.View.Outcomes(r.Num, func(_ uint32, machine string, state saltpeter.TargetState) bool {
-			if index.IsFailure(state) && pending[machine] {
-				delete(pending, machine)
+			if index.IsFailure(state) && unseen[machine] {
+				delete(unseen, machine)
 				if state == saltpeter.NotStarted {
 					count++
 				}
 			}
-			return len(pending) > 0
+			return len(unseen) > 0 // continue while a failing machine is left
 		})
 	}
 	return count

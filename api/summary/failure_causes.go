@@ -19,8 +19,8 @@ const maxCauseReads = 300
 type mainFailureCause struct {
 	*failure.Cause
 	others     int  // the number of other causes in the run
-	isComplete bool // true if all failed machines were read
-	isTimedOut bool // true if the deadline passed while the machines were read
+	isComplete bool // true if all failed machines were examined
+	isTimedOut bool // true if some output went unread because the deadline had passed
 }
 
 // mainCauseOf returns the most frequent cause of failure among a failed run's machines. It stops reading their output
@@ -31,37 +31,46 @@ func (l *lastOutputLineReader) mainCauseOf(r *saltpeter.Run) mainFailureCause {
 		return cause
 	}
 
-	// Count the causes of the failed machines. Stop at the first machine whose output can't be read.
 	var tally failure.CauseCounter
-	reads := 0
-	allReadable := true
-	isFailure := func(state saltpeter.TargetState) bool { return index.IsFailureInRun(r, state) }
-	findTargetsInState(l.view, r.Num, isFailure, func(t saltpeter.Target) bool {
-		if failure.WasCanceledBeforeStart(&t) {
-			return true
-		}
-		_, allReadable = l.outputTailOf(&t)
-		if allReadable || reads == 0 { // always count the first machine, so that there is a cause
-			tally.Add(t.Machine, t.State.String(), t.Code, l.messageOf(&t))
-		}
-		reads++
-		return allReadable && reads < maxCauseReads
-	})
-	if reads == 0 {
+	examined, readFailed := l.tallyFailedMachines(&tally, r)
+	if examined == 0 {
 		addFailureOfWholeRun(&tally, r)
 	}
 
-	causes := tally.Causes() // most frequent first
+	causes := tally.Causes() // never empty, most frequent first
 	cause := mainFailureCause{
 		Cause:      causes[0],
 		others:     len(causes) - 1,
-		isComplete: allReadable && reads < maxCauseReads,
-		isTimedOut: !allReadable && !time.Now().Before(l.deadline),
+		isComplete: !readFailed && examined < maxCauseReads,
+		isTimedOut: readFailed && !time.Now().Before(l.deadline),
 	}
-	if allReadable {
+	if !readFailed { // otherwise a later request may get further
 		l.service.tails.mainCauses.Add(key, cause)
 	}
 	return cause
+}
+
+// tallyFailedMachines adds the cause of each failed machine of r to tally. It stops after maxCauseReads machines, or at
+// the first one whose output can't be read, for example because l.deadline has passed.
+func (l *lastOutputLineReader) tallyFailedMachines(
+	tally *failure.CauseCounter, r *saltpeter.Run,
+) (examined int, readFailed bool) {
+	isFailure := func(state saltpeter.TargetState) bool { return index.IsFailureInRun(r, state) }
+	findTargetsInState(l.view, r.Num, isFailure, func(t saltpeter.Target) (more bool) {
+		if failure.WasCanceledBeforeStart(&t) {
+			return true
+		}
+		examined++
+		_, readable := l.outputTailOf(&t) // caches the output's summary for messageOf
+		readFailed = !readable
+
+		// Count the first machine even without its output, so that there is a cause.
+		if readable || examined == 1 {
+			tally.Add(t.Machine, t.State.String(), t.Code, l.messageOf(&t))
+		}
+		return readable && examined < maxCauseReads
+	})
+	return examined, readFailed
 }
 
 // addFailureOfWholeRun counts the failure of a run that failed as a whole, rather than on a machine.
@@ -70,12 +79,13 @@ func addFailureOfWholeRun(tally *failure.CauseCounter, r *saltpeter.Run) {
 	tally.Add(noMachine, r.State.String(), noExitCode, sanitizeLine(r.Text))
 }
 
-// mainCauseWithinDeadline returns the most frequent cause of failure in a run. After l.deadline, it no longer analyzes
-// large runs. For those it returns the cached cause if there is one, or else a placeholder.
+// mainCauseWithinDeadline is like mainCauseOf, but after l.deadline it doesn't even list the machines of a large run.
+// It returns the cached cause of such a run if there is one, or else a placeholder.
 func (l *lastOutputLineReader) mainCauseWithinDeadline(r *saltpeter.Run) mainFailureCause {
 	// Merely listing the failed machines of a large run takes about a millisecond.
 	_, isCached := l.service.tails.mainCauses.Get(runResultsCacheKeyOf(r))
-	if !isCached && r.Counts.Total() >= minCachedRunSize && time.Now().After(l.deadline) {
+	isLarge := r.Counts.Total() >= minCachedRunSize
+	if isLarge && !isCached && time.Now().After(l.deadline) {
 		return placeholderFailureCause(r)
 	}
 	return l.mainCauseOf(r)
@@ -91,6 +101,7 @@ func placeholderFailureCause(r *saltpeter.Run) mainFailureCause {
 
 // SameFailure reports whether two runs failed with the same state and exit code, and with similar messages.
 func SameFailure(a, b *api.FirstFailure) bool {
+	// Kind holds the state, the exit code, and the message without values such as numbers and IDs.
 	return a != nil && b != nil && causeOfFirstFailure(a).Kind == causeOfFirstFailure(b).Kind
 }
 

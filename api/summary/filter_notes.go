@@ -19,7 +19,7 @@ import (
 // the reasons why a result is empty or incomplete, so that the response can point them out.
 
 const (
-	// maxUnknownNames limits how many unknown names are reported for each filter.
+	// maxUnknownNames limits how many unknown names are reported.
 	maxUnknownNames = 10
 	// nameLookupTimeout limits how long the history is searched for one name.
 	nameLookupTimeout = 50 * time.Millisecond
@@ -71,11 +71,13 @@ func (s *Summarizer) MissesUnsuccessfulRuns(q RunQuery) bool {
 // HistoryStartIfTruncated checks whether the query reaches further back than the stored history of its jobs. If so, it
 // returns the time at which that history begins. It returns 0 otherwise, or if the query has no time filter.
 func HistoryStartIfTruncated(v View, q *RunQuery) api.Time {
+	// A query without a start time is checked by its end time.
 	earliestRequested := cmp.Or(q.SinceMillis, q.UntilMillis)
 	if earliestRequested == 0 {
 		return 0
 	}
-	historyFrom := v.HistoryFrom(q.newMatcher(v).filter.Job)
+	singleJob := q.newMatcher(v).filter.Job // "" (all jobs) unless the query names exactly one
+	historyFrom := v.HistoryFrom(singleJob)
 	if historyFrom <= earliestRequested {
 		return 0
 	}
@@ -112,7 +114,7 @@ func (s *Summarizer) checkGroupName(group string) []api.UnknownName {
 	groups := map[string]bool{}
 	s.View.Jobs(fromFirstJob, func(j saltpeter.JobStatus) bool {
 		groups[j.Job.Group] = true
-		return j.Job.Group != group
+		return j.Job.Group != group // stop at a match, which needs no suggestions
 	})
 	for _, j := range RemovedJobs(s.View) {
 		groups[j.Group] = true
@@ -137,7 +139,7 @@ func (s *Summarizer) findUnknownMachineNames(ctx context.Context, names []string
 	return slices.DeleteFunc(unknown, func(u api.UnknownName) bool {
 		found := false
 		s.View.FindRuns(saltpeter.RunFilter{Machine: u.Name}, func(_ *saltpeter.Run, t *saltpeter.Target) bool {
-			found = !t.WasRequestedButUnmatched()
+			found = !t.WasRequestedButUnmatched() // such a name may itself be a typo
 			return !found
 		})
 		return found

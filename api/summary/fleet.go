@@ -100,7 +100,8 @@ func (s *Summarizer) Targets(job *saltpeter.Job, matched api.Matched) api.JobTar
 	}
 	now := s.Now.UnixMilli()
 	for _, w := range s.View.Windows() {
-		if w.OffMillis == 0 && w.ActiveAt(now) && w.CoversJob(job.Name, job.Group) {
+		wasCanceled := w.OffMillis != 0
+		if !wasCanceled && w.ActiveAt(now) && w.CoversJob(job.Name, job.Group) {
 			out.Maintenance = describeMaintenanceWindow(&w)
 		}
 	}

@@ -7,7 +7,8 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// A job with the setting "after: a" starts when job a succeeds. It is a follower of a, and a is its predecessor.
+// A job with the setting "after: a" starts when job a succeeds. It is a follower (or dependent job) of a, and a is its
+// predecessor.
 //
 // If a pause or maintenance blocks a start of the predecessor, the follower misses a start too. This file finds each
 // job's followers, and predicts these blocked starts for the forecast of upcoming runs.
@@ -16,21 +17,20 @@ import (
 // wait for it directly come first.
 func (s *Summarizer) DependentJobs(job string) []string {
 	// Search breadth first. The list grows while the loop goes through it.
-	chain := []string{job}
+	found := []string{job}
 	seen := map[string]bool{job: true}
-	for i := 0; i < len(chain); i++ {
-		for _, follower := range s.directFollowers()[chain[i]] {
+	for i := 0; i < len(found); i++ {
+		for _, follower := range s.directFollowers()[found[i]] {
 			if !seen[follower] {
 				seen[follower] = true
-				chain = append(chain, follower)
+				found = append(found, follower)
 			}
 		}
 	}
-	return chain[1:]
+	return found[1:] // without job itself
 }
 
-// indexDependentJobs maps each job to the jobs that run directly after it. If job b has the setting "after: a", the
-// entry for a contains b.
+// indexDependentJobs maps each job to its direct followers. s.directFollowers caches the result.
 func (s *Summarizer) indexDependentJobs() map[string][]string {
 	followers := map[string][]string{}
 	s.View.Jobs(fromFirstJob, func(j saltpeter.JobStatus) bool {
@@ -67,8 +67,9 @@ func (j *jobForecast) addMaintenanceBlockedStart(at int64) {
 	j.blockedStarts = append(j.blockedStarts, start)
 }
 
-// predictFirstRunnableStart finds the first time that the job is due and has a machine to run on, given the maintenance
-// windows. It stores that time in j.firstTrigger. Use it for jobs that run too often for each run to be predicted.
+// predictFirstRunnableStart sets j.firstTrigger, the first start that can trigger followers because it has a machine to
+// run on. The search begins at j.firstStart, the first start that isn't skipped. Both are 0 if there is no such start.
+// Use it for jobs that run too often for each run to be predicted.
 //
 // startFrom(t) must return the job's first start time at or after t, or 0 if there is none. Times are in Unix
 // milliseconds.
@@ -76,7 +77,7 @@ func (f *runForecaster) predictFirstRunnableStart(j *jobForecast, startFrom func
 	if j.firstStart == 0 {
 		return
 	}
-	var noSubset []string
+	var noSubset []string // check all of the job's machines
 	for at := j.firstStart; at != 0 && at < f.to; {
 		if !f.summarizer.allMachinesInMaintenance(j.Job.Name, noSubset, at) {
 			j.firstTrigger = at
@@ -84,7 +85,7 @@ func (f *runForecaster) predictFirstRunnableStart(j *jobForecast, startFrom func
 		}
 
 		// No machine leaves maintenance before one of the active windows ends, so skip ahead to that time.
-		nextEnd := f.to
+		nextEnd := f.to // the end of the forecast period
 		for _, w := range f.summarizer.windows.machineWindows {
 			if w.ActiveAt(at) && w.End() > at {
 				nextEnd = min(nextEnd, w.End())
@@ -97,19 +98,19 @@ func (f *runForecaster) predictFirstRunnableStart(j *jobForecast, startFrom func
 	j.addMaintenanceBlockedStart(j.firstStart)
 }
 
-// predictBlockedDependentStarts predicts the runs that a dependent job will miss. A dependent job is triggered by
-// another job, so it misses a run when that other job is paused or in maintenance. Each result holds the time when the
-// other job would have started.
+// predictBlockedDependentStarts predicts the starts that the follower j misses because a predecessor is paused or in
+// maintenance. Only the first predecessor that blocks j counts. Each result has the time of that predecessor's start.
 func (f *runForecaster) predictBlockedDependentStarts(j *jobForecast) (starts []predictedRun) {
 	names := j.Job.Predecessors()
 	for _, name := range names {
 		predecessor := f.jobs[name]
-		if predecessor == nil {
+		if predecessor == nil { // no such job is configured
 			return nil
 		}
-		f.predictJobStarts(predecessor)
+		f.predictJobStarts(predecessor) // fills in its firstTrigger and blockedStarts
 
-		// A job with several predecessors needs only one success of each, at any time.
+		// A job with several predecessors needs only one success of each, at any time. AfterMissing lists the
+		// predecessors whose success j is still waiting for.
 		if len(names) > 1 {
 			hasSucceeded := !slices.Contains(j.AfterMissing, name)
 			willRun := predecessor.firstTrigger != 0
@@ -123,7 +124,7 @@ func (f *runForecaster) predictBlockedDependentStarts(j *jobForecast) (starts []
 				at:          blocked.at,
 				triggeredBy: predecessor,
 				skipReason:  blocked.skipReason,
-				blockedBy:   cmp.Or(blocked.blockedBy, predecessor),
+				blockedBy:   cmp.Or(blocked.blockedBy, predecessor), // the job at which the blocking begins
 				runsNowhere: blocked.runsNowhere,
 			})
 		}

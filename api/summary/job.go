@@ -54,7 +54,7 @@ func JobOf(status *saltpeter.JobStatus, now time.Time, nextStart api.Time) api.J
 		KillGrace:             job.KillGrace.Seconds(),
 		MisfireGrace:          job.MisfireGrace.Seconds(),
 		AllowOverlap:          job.AllowOverlap,
-		Overlap:               cmp.Or(job.Overlap, job.Queue),
+		Overlap:               cmp.Or(job.Overlap, job.Queue), // both come from the job's "overlap" key
 		Splay:                 job.Splay.Seconds(),
 		StopAfter:             job.StopAfter.String(),
 		OutputLimit:           job.OutputLimit,
@@ -94,8 +94,8 @@ func lastFinishedRunToReport(status *saltpeter.JobStatus) *saltpeter.Run {
 		return status.LastEnd
 	}
 
-	// LastEnd may be an older run. Users should still see that the newest run was killed or found no machines, unless
-	// that run was meant for only some of the job's machines.
+	// While the job is failing, LastEnd is its newest failed run, which may be older than LastRun. Users should still
+	// see that the newest run was killed or found no machines, unless it was meant for only some of the job's machines.
 	wasForAllMachines := len(newest.Machines) == 0
 	if wasForAllMachines && (newest.State == saltpeter.RunKilled || newest.State == saltpeter.RunNoTargets) {
 		return newest

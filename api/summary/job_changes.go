@@ -62,7 +62,7 @@ func retryStatusOf(v View, r *saltpeter.Run) *api.Attempt {
 	}
 
 	// The state machine drops the retry of a removed job only when it is due. Show it as dropped right away.
-	if !awaitsRetry(v, r) {
+	if jobRemoved := !awaitsRetry(v, r); jobRemoved {
 		attempt.At = 0
 		attempt.Dropped = retryOfRemovedJobText
 		return attempt

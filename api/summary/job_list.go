@@ -40,7 +40,7 @@ func (s *Summarizer) Jobs(ctx context.Context, filter JobFilter, cursor string, 
 			continue
 		}
 		states := s.jobStateLabels(j)
-		if slowdowns[j.Job.Name].slowerThan != "" {
+		if slowdowns[j.Job.Name].slowerThan != "" { // "week" or "month"
 			states = append(states, "slower")
 		}
 		out.Counts["all"]++
@@ -63,7 +63,7 @@ func (s *Summarizer) Jobs(ctx context.Context, filter JobFilter, cursor string, 
 		}
 		if len(out.Jobs) == limit {
 			last := out.Jobs[limit-1]
-			out.NextCursor = last.Group + "\n" + last.Name
+			out.NextCursor = last.Group + "\n" + last.Name // the format of sortKey
 			break
 		}
 		job := s.summarizeJob(j, withoutOutput)
@@ -101,14 +101,15 @@ func (s *Summarizer) onlyStartsManually(j *jobWithHistory) bool {
 
 // lastStartWasSkipped reports whether the job's most recent start was skipped, and was due within the last day.
 func (s *Summarizer) lastStartWasSkipped(j *jobWithHistory) bool {
-	if j.Skipped == 0 {
+	if j.Skipped == 0 { // the job has never been skipped
 		return false
 	}
 	skips := s.latestSkipRecords(j.Job.Name, 1)
 	if len(skips) == 0 {
 		return false
 	}
-	skippedUnix := skips[len(skips)-1].Last
+	newest := &skips[len(skips)-1] // a record covers a series of skipped starts
+	skippedUnix := newest.Last
 	isRecent := skippedUnix >= s.Now.Add(-recentPeriod).Unix()
 	isAfterLastRun := j.LastRun == nil || skippedUnix*1000 > j.LastRun.ClaimedMillis
 	return isRecent && isAfterLastRun

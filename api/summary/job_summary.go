@@ -25,7 +25,7 @@ const stateSkipped = "skipped"
 // summarizeJob returns the job's summary, for use in lists of jobs. If the job's last run failed and lastLines is not
 // nil, the summary also describes that run's first failure.
 func (s *Summarizer) summarizeJob(j *jobWithHistory, lastLines *lastOutputLineReader) api.JobSummary {
-	hasFutureTicks := j.nextStart != 0 || !s.hasNoFutureScheduledTime(j)
+	scheduleHasEnded := j.nextStart == 0 && s.hasNoFutureScheduledTime(j)
 	scheduleText := cronexpr.CompileCached(&j.Job.Schedule).Description()
 	out := api.JobSummary{
 		Name:        j.Job.Name,
@@ -34,14 +34,14 @@ func (s *Summarizer) summarizeJob(j *jobWithHistory, lastLines *lastOutputLineRe
 		InARow:      streakLengthOf(j),
 		UsualMillis: j.history.Usual.Milliseconds(),
 		Next:        j.nextStart,
-		Words:       describeTriggers(j.Job, scheduleText, hasFutureTicks),
+		Words:       describeTriggers(j.Job, scheduleText, !scheduleHasEnded),
 		Timezone:    cmp.Or(j.Job.Schedule.Timezone, "UTC"),
 		Expr:        formatSchedule(&j.Job.Schedule),
 		Targets:     j.machineCount,
 		Recent:      recentStarts(j.history.Recent, s.latestSkipRecords(j.Job.Name, maxRecentStarts)),
 	}
 
-	// Add the last finished run, and the run in progress.
+	// LastEnd is the finished run that represents the job's status. LastRun is the newest run, finished or not.
 	if r := j.LastEnd; r != nil {
 		last := summarizeRunOfJob(r, j.Job, j.history.Usual)
 		if lastLines != nil && index.IsJobFailure(r) {
@@ -67,18 +67,21 @@ func (s *Summarizer) summarizeJob(j *jobWithHistory, lastLines *lastOutputLineRe
 
 // streakLengthOf returns the length of the job's current streak of failures or successes.
 func streakLengthOf(j *jobWithHistory) int {
-	if !isFailing(&j.JobStatus) || j.Failures <= 0 {
-		return j.history.InARow
+	streakInHistory := j.history.InARow // consecutive runs that all failed, or all did not
+	failuresInStatus := j.Failures      // consecutive failed runs and missed starts
+	if !isFailing(&j.JobStatus) || failuresInStatus <= 0 {
+		return streakInHistory
 	}
 
-	// A success on other machines ends the streak in the run history, although the job is still failing. So use the
-	// count in the job's status.
-	streak := min(j.Failures, index.MaxInARow)
+	// A success on other machines ends the streak in the history, although the job is still failing. So use the count
+	// in the status.
+	streak := min(failuresInStatus, index.MaxInARow)
 
-	// That count restarts after a restore, so the streak in the history may be longer.
+	// That count restarts after a restore, so a streak of failures in the history may be longer.
 	recent := j.history.Recent
-	if len(recent) > 0 && recent[len(recent)-1].Failed {
-		streak = max(streak, j.history.InARow)
+	newestRunFailed := len(recent) > 0 && recent[len(recent)-1].Failed
+	if newestRunFailed {
+		streak = max(streak, streakInHistory)
 	}
 	return streak
 }
@@ -102,14 +105,15 @@ func recentStarts(runs []index.RecentRun, skips []saltpeter.Skip) []api.Start {
 		})
 	}
 
-	// Each skip record is a series of skipped starts. Add them one by one, newest first.
+	// Each skip record is a series of Count skipped starts, from First to Last. Begin with the newest record.
 	for _, skip := range slices.Backward(skips) {
 		isOlderThanAllRuns := len(runs) > 0 && unixSecondsToAPITime(skip.Last) < api.Time(runs[0].At)
 		if isOlderThanAllRuns && len(starts) >= maxRecentStarts {
 			break
 		}
-		for fromEnd := range min(skip.Count, maxRecentStarts) {
-			due := estimateSkippedStartTime(&skip, skip.Count-1-fromEnd)
+		oldestNeeded := skip.Count - min(skip.Count, maxRecentStarts)
+		for i := oldestNeeded; i < skip.Count; i++ {
+			due := estimateSkippedStartTime(&skip, i)
 			starts = append(starts, api.Start{At: unixSecondsToAPITime(due), State: stateSkipped})
 		}
 	}
@@ -149,22 +153,27 @@ const unknownUsualDuration time.Duration = 0
 // basicRunSummary returns the parts of a run's summary that can be computed from the run alone. usualDuration is how
 // long the job normally takes, or 0 if unknown.
 func basicRunSummary(r *saltpeter.Run, usualDuration time.Duration) api.RunSummary {
+	// Tick is the scheduled time. A manual run has none, so it counts from its creation.
+	started := cmp.Or(unixSecondsToAPITime(r.Tick), api.Time(r.ClaimedMillis))
+	// Counted is the number of machines that have finished and were not skipped.
+	unsuccessful := r.Counts.Counted() - int(r.Counts[saltpeter.OK])
+	ignored := countIgnoredUnreachable(r)
 	return api.RunSummary{
 		ID:          r.ID,
 		Job:         r.Job,
 		Group:       r.Group,
 		State:       r.State.String(),
-		Started:     cmp.Or(unixSecondsToAPITime(r.Tick), api.Time(r.ClaimedMillis)),
+		Started:     started,
 		Ended:       api.Time(r.EndedMillis),
 		Cause:       r.Cause,
 		Actor:       r.Actor,
 		Note:        r.Note,
 		Machines:    r.Counts.Total(),
 		Finished:    r.Counts.Total() - r.Counts.Unfinished(),
-		Failed:      r.Counts.Counted() - int(r.Counts[saltpeter.OK]) - countIgnoredUnreachable(r),
+		Failed:      unsuccessful - ignored,
 		NotStarted:  int(r.Counts[saltpeter.NotStarted]),
 		Killed:      int(r.Counts[saltpeter.Killed]),
-		Ignored:     countIgnoredUnreachable(r),
+		Ignored:     ignored,
 		Skipped:     r.Counts.Skipped(),
 		DidNotRun:   r.Class().DidNotRun(),
 		UsualMillis: usualDuration.Milliseconds(),

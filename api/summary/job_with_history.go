@@ -50,6 +50,7 @@ func (s *Summarizer) allJobs(ctx context.Context) (*sortedJobLists, error) {
 		return s.jobLists, nil
 	}
 
+	// View.Jobs yields the jobs in order of name.
 	jobs := []*jobWithHistory{}
 	names := []string{}
 	s.View.Jobs(fromFirstJob, func(j saltpeter.JobStatus) bool {
@@ -66,7 +67,8 @@ func (s *Summarizer) allJobs(ctx context.Context) (*sortedJobLists, error) {
 	}
 	for i, j := range jobs {
 		j.history = histories[i]
-		j.nextStart = s.nextUnskippedStart(&j.JobStatus, j.history.Usual)
+		usualDuration := j.history.Usual
+		j.nextStart = s.nextUnskippedStart(&j.JobStatus, usualDuration)
 	}
 
 	byGroup := slices.SortedFunc(slices.Values(jobs), func(a, b *jobWithHistory) int {

@@ -35,7 +35,8 @@ func (s *Summarizer) Job(ctx context.Context, name string) (api.JobDetail, error
 	if err != nil {
 		return api.JobDetail{}, err
 	}
-	j := &jobWithHistory{JobStatus: status, history: history, nextStart: s.nextUnskippedStart(&status, history.Usual)}
+	usualDuration := history.Usual
+	j := &jobWithHistory{JobStatus: status, history: history, nextStart: s.nextUnskippedStart(&status, usualDuration)}
 	j.machineCount, j.nextMachineCount = s.lastAndNextMachineCount(&status)
 
 	lastLines := s.newLastOutputLineReader(ctx)
@@ -45,7 +46,8 @@ func (s *Summarizer) Job(ctx context.Context, name string) (api.JobDetail, error
 		Upcoming:   s.upcomingStartTimes(j),
 	}
 
-	// The lists of failing machines may be truncated, so take the largest count available.
+	// out.FailsOn and out.Last come from the embedded JobSummary. FailsOn names the failing machines. Both it and
+	// FailingMachines may be truncated, so take the largest count available.
 	out.FailingMachines = s.summarizeFailingMachines(j, lastLines)
 	if len(out.FailingMachines) > 0 {
 		out.FailingCount = max(len(out.FailsOn), len(out.FailingMachines))
@@ -56,7 +58,7 @@ func (s *Summarizer) Job(ctx context.Context, name string) (api.JobDetail, error
 
 	// Replace the basic summary of the run in progress with a complete one.
 	if out.Running != nil {
-		running := s.summarizeRun(j.LastRun, history.Usual)
+		running := s.summarizeRun(j.LastRun, usualDuration)
 		out.Running = &running
 	}
 	out.Trend = s.jobDurationTrend(name)
@@ -66,7 +68,7 @@ func (s *Summarizer) Job(ctx context.Context, name string) (api.JobDetail, error
 	out.Job = JobOf(&status, s.Now, j.nextStart)
 	out.Job.FailsElsewhere = MachinesWithOlderFailures(s.View, &status)
 	s.AddPendingStarts(&out.Job)
-	out.Job.Written = status.Job.Written
+	out.Job.Written = status.Job.Written // the user's YAML, converted to JSON
 	out.Job.Source = s.service.Node.Source(name, status.Digest)
 	out.Definition = string(status.Job.Written)
 	return out, nil
@@ -77,14 +79,16 @@ func (s *Summarizer) jobStartHistory(j *jobWithHistory, lastLines *lastOutputLin
 	starts := []api.JobStart{}
 	s.View.RunsOfJob(j.Job.Name, fromNewestRun, func(r *saltpeter.Run) bool {
 		runSummary := s.summarizeRun(r, j.history.Usual)
-		if runSummary.Failed > 0 || r.Text != "" {
+		hasRunMessage := r.Text != "" // such as why the run ended without targets
+		if runSummary.Failed > 0 || hasRunMessage {
 			runSummary.First = lastLines.firstFailure(r)
 		}
 		starts = append(starts, api.JobStart{RunSummary: runSummary})
 		return len(starts) < maxJobStarts
 	})
 
-	// Each series of skipped starts becomes one entry. The time farFuture selects the records by count alone.
+	// Each series of skipped starts becomes one entry. LastSkips returns all series since the given time, and adds
+	// older ones to reach the given count. With farFuture, only the count matters.
 	for _, skip := range s.View.LastSkips(j.Job.Name, farFuture, maxJobStarts) {
 		apiSkip := SkipOf(&skip)
 		starts = append(starts, api.JobStart{
@@ -107,10 +111,11 @@ func (s *Summarizer) upcomingStartTimes(j *jobWithHistory) []api.Time {
 	}
 	schedule := cronexpr.CompileCached(&j.Job.Schedule)
 	windows := s.windows.forJob(j.Job.Name, j.Job.Group)
-	at, due := int64(j.nextStart)/1000, true
-	for due && len(next) < maxUpcoming {
-		next = append(next, unixSecondsToAPITime(at))
-		at, due = nextStartOutsideMaintenance(schedule, windows, at)
+	atUnix := int64(j.nextStart) / 1000 // an api.Time is in milliseconds
+	found := true
+	for found && len(next) < maxUpcoming {
+		next = append(next, unixSecondsToAPITime(atUnix))
+		atUnix, found = nextStartOutsideMaintenance(schedule, windows, atUnix)
 	}
 	return next
 }
@@ -130,16 +135,18 @@ func (s *Summarizer) upcomingExcludedDays(schedule *saltpeter.Schedule) (days []
 	year, month, today := s.Now.In(zone).Date()
 	for i := 0; i <= excludedDaysAhead && len(days) < maxUpcoming; i++ {
 		noon := time.Date(year, month, today+i, 12, 0, 0, 0, zone)
-		off := cronexpr.SkippedDay{Day: noon.Format(time.DateOnly), For: parsed.SkipReason(noon)}
+		reason := parsed.SkipReason(noon) // empty if the day is not excluded
+		day := cronexpr.SkippedDay{Day: noon.Format(time.DateOnly), For: reason}
 		// Don't list the days that an "every" interval skips, because there would be too many.
-		if off.For != "" && !off.SkippedByRecurrence() {
-			days = append(days, api.DayOff(off))
+		if reason != "" && !day.SkippedByRecurrence() {
+			days = append(days, api.DayOff(day))
 		}
 	}
 	return days
 }
 
-// machinesWhereJobFails returns the machines on which the job is failing. j.LastEnd must not be nil.
+// machinesWhereJobFails returns the machines on which the job is failing. j.LastEnd, which is a failing
+// job's last failed run, must not be nil.
 func (s *Summarizer) machinesWhereJobFails(j *jobWithHistory) []string {
 	names := failingMachineNames(&j.JobStatus)
 	if len(names) > 0 {
@@ -159,7 +166,8 @@ func (s *Summarizer) machinesWhereJobFails(j *jobWithHistory) []string {
 // recentFinishedRuns returns up to maxStreakRuns finished runs of the job, newest first. The list begins with
 // j.LastEnd, the run that determines the job's status.
 func (s *Summarizer) recentFinishedRuns(j *jobWithHistory) (runs []*saltpeter.Run) {
-	s.View.RunsOfJob(j.Job.Name, j.LastEnd.Num+1, func(r *saltpeter.Run) bool {
+	beforeNum := j.LastEnd.Num + 1 // an exclusive bound
+	s.View.RunsOfJob(j.Job.Name, beforeNum, func(r *saltpeter.Run) bool {
 		if r.State.Final() {
 			runs = append(runs, r)
 		}
@@ -199,6 +207,7 @@ func (s *Summarizer) summarizeFailingMachines(j *jobWithHistory, lastLines *last
 func (s *Summarizer) summarizeFailingMachine(
 	name string, runs []*saltpeter.Run, lastLines *lastOutputLineReader,
 ) api.FailingMachine {
+	// The result reads "failed InARow of the last Of runs".
 	machine := api.FailingMachine{Machine: name, State: saltpeter.Failed.String(), Of: len(runs)}
 	for _, r := range runs {
 		target, ok := s.View.FindTarget(r.Num, name)
@@ -209,7 +218,7 @@ func (s *Summarizer) summarizeFailingMachine(
 			break
 		}
 		machine.InARow++
-		if machine.InARow == 1 {
+		if machine.InARow == 1 { // the latest failure
 			machine.State = target.State.String()
 			machine.Line = lastLines.messageOf(&target)
 		}

@@ -66,6 +66,7 @@ func (s *machineSet) isUsedByJob(j *saltpeter.JobStatus) bool {
 		return slices.ContainsFunc(names, func(name string) bool { return s.has[name] })
 	}
 
+	// Only a list has more than one element in Targets.
 	target := targetExpression{targetType: j.Job.TargetType, text: j.Job.Targets[0]}
 	if isUsed, cached := s.usedByCache[target]; cached {
 		return isUsed
@@ -80,11 +81,13 @@ func (s *machineSet) isUsedByJob(j *saltpeter.JobStatus) bool {
 		return isUsed
 	}
 
+	// Only Salt can evaluate the expression, so go by the last run.
 	if j.LastEnd == nil {
 		return false
 	}
 	isUsed := s.hasMachineOfRun(j.LastEnd)
 	// A run on only some of the matching machines can't prove that the expression matches none of the set.
+	// Run.Machines is set only if the run was limited to certain machines.
 	ranOnAllMatches := j.Job.NumberOfTargets <= 0 && len(j.LastEnd.Machines) == 0
 	if isUsed || ranOnAllMatches {
 		s.usedByCache[target] = isUsed

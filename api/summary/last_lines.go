@@ -86,6 +86,7 @@ func tailBytesToRead(t *saltpeter.Target) uint64 {
 // outputTailOf returns a summary of the end of t's output. It returns false if the output could not be read before the
 // deadline.
 func (l *lastOutputLineReader) outputTailOf(t *saltpeter.Target) (outputTail, bool) {
+	// Stored is the size of the output in bytes. Without output, the message comes from the recorded result.
 	if t.Stored == 0 {
 		message := fallbackResultMessage(t)
 		if earlier, ok := l.findEarlierAttempt(t); ok {
@@ -95,6 +96,7 @@ func (l *lastOutputLineReader) outputTailOf(t *saltpeter.Target) (outputTail, bo
 		return outputTail{message: message}, true
 	}
 
+	// Use the cache, or else read the output if there is still time.
 	key := outputTailKey{t.Ref, t.Stored, t.State}
 	if tail, ok := l.service.tails.byTarget.Get(key); ok {
 		return tail, true
@@ -113,26 +115,26 @@ func (l *lastOutputLineReader) outputTailOf(t *saltpeter.Target) (outputTail, bo
 	return tail, true
 }
 
-// findEarlierAttempt returns the original failure behind a retry that never started on its machine, for example because
-// of maintenance. This lets users see the real error. t is the machine's target in the retry. If the retry did start,
-// the method returns false.
-func (l *lastOutputLineReader) findEarlierAttempt(t *saltpeter.Target) (earlier saltpeter.Target, found bool) {
+// findEarlierAttempt returns the failure behind a retry that never started on its machine, for example because of
+// maintenance. This lets users see the real error. It returns false if t is not such a retry, or no failure is found.
+func (l *lastOutputLineReader) findEarlierAttempt(t *saltpeter.Target) (saltpeter.Target, bool) {
 	if t.State != saltpeter.NotStarted || failure.WasCanceledBeforeStart(t) {
-		return earlier, false
+		return saltpeter.Target{}, false
 	}
-	// Go back through the attempts, to the last one that got further on this machine.
-	r, ok := l.view.Run(t.Ref.Run)
-	for ok && r.Cause == saltpeter.CauseRetry {
-		r, ok = l.view.RunByID(r.Parent)
-		if !ok {
+
+	// A retry's Parent is the attempt before it. Go back to the last attempt that got further on this machine.
+	run, inHistory := l.view.Run(t.Ref.Run)
+	for inHistory && run.Cause == saltpeter.CauseRetry {
+		run, inHistory = l.view.RunByID(run.Parent)
+		if !inHistory {
 			break
 		}
-		earlier, found = l.view.FindTarget(r.Num, t.Machine)
-		if found && earlier.State != saltpeter.NotStarted {
+		earlier, hasMachine := l.view.FindTarget(run.Num, t.Machine)
+		if hasMachine && earlier.State != saltpeter.NotStarted {
 			return earlier, targetFailed(&earlier)
 		}
 	}
-	return earlier, false
+	return saltpeter.Target{}, false
 }
 
 // readOutputTail reads up to maxBytes from the end of t's output.
@@ -157,7 +159,8 @@ type outputTail struct {
 	// normalizedDigest identifies the last lines, ignoring numbers, IDs, times and the machine's own name. It leaves
 	// out the text of the message, which must be compared separately.
 	normalizedDigest saltpeter.Digest
-	// nameAsTextDigest is like normalizedDigest, but treats the machine's own name as ordinary text.
+	// nameAsTextDigest is like normalizedDigest, but treats the machine's own name as ordinary text. It matches if all
+	// machines print the same name, which happens to belong to one of them.
 	nameAsTextDigest saltpeter.Digest
 	// exactDigest identifies all the text that was read, ignoring only the machine's own name.
 	exactDigest saltpeter.Digest
@@ -176,34 +179,43 @@ func summarizeOutputTail(data []byte, t *saltpeter.Target) outputTail {
 	var message failure.ParsedLine
 	message.Parse(failure.MessageForTarget(t, text), t.Machine)
 
-	// Parsing a line gives its Key: the line with placeholders for numbers, IDs, times and the machine's name.
-	const messagePlaceholder = 0
-	const noMachineName = ""
-	var normalized, nameAsText []byte
-	var parsed failure.ParsedLine
-	for _, line := range lastLines {
-		parsed.Parse(plain.RenderTerminalLine(line), t.Machine)
-		if bytes.Equal(parsed.Key, message.Key) {
-			normalized = append(normalized, messagePlaceholder)
-			nameAsText = append(nameAsText, messagePlaceholder)
-			continue
-		}
-		normalized = append(normalized, parsed.Key...)
-		normalized = append(normalized, '\n')
-
-		parsed.Parse(parsed.Line, noMachineName)
-		nameAsText = append(nameAsText, parsed.Key...)
-		nameAsText = append(nameAsText, '\n')
-	}
-
+	normalizedDigest, nameAsTextDigest := digestOutputLines(lastLines, message.Key, t.Machine)
 	textWithoutName := strings.ReplaceAll(text, t.Machine, "\x00")
 	return outputTail{
-		normalizedDigest: saltpeter.DigestOf(normalized),
-		nameAsTextDigest: saltpeter.DigestOf(nameAsText),
+		normalizedDigest: normalizedDigest,
+		nameAsTextDigest: nameAsTextDigest,
 		exactDigest:      saltpeter.DigestOf([]byte(textWithoutName)),
 		message:          message.Line,
 		lineCount:        len(lines),
 	}
+}
+
+// digestOutputLines computes the normalizedDigest and nameAsTextDigest of an outputTail. Both hash the lines' keys. A
+// line's key is its text with placeholders for numbers, IDs, times and the machine's name. messageKey is the key of the
+// machine's message.
+func digestOutputLines(lines []string, messageKey []byte, machine string) (normalized, nameAsText saltpeter.Digest) {
+	var normalizedKeys, nameAsTextKeys []byte
+	var parsed failure.ParsedLine // each call of Parse overwrites it
+	for _, line := range lines {
+		parsed.Parse(plain.RenderTerminalLine(line), machine)
+
+		// The message is compared separately, so only mark its position.
+		if bytes.Equal(parsed.Key, messageKey) {
+			const messageMarker = '\x00'
+			normalizedKeys = append(normalizedKeys, messageMarker)
+			nameAsTextKeys = append(nameAsTextKeys, messageMarker)
+			continue
+		}
+		normalizedKeys = append(normalizedKeys, parsed.Key...)
+		normalizedKeys = append(normalizedKeys, '\n')
+
+		// Parse the line again, to get a key in which the machine's name is not replaced.
+		const noMachineName = ""
+		parsed.Parse(parsed.Line, noMachineName)
+		nameAsTextKeys = append(nameAsTextKeys, parsed.Key...)
+		nameAsTextKeys = append(nameAsTextKeys, '\n')
+	}
+	return saltpeter.DigestOf(normalizedKeys), saltpeter.DigestOf(nameAsTextKeys)
 }
 
 // sanitizeLine converts text to a single printable line of at most maxLineBytes.

@@ -54,14 +54,14 @@ func runResultsCacheKeyOf(r *saltpeter.Run) runResultsCacheKey {
 func (c *outputTailCache) firstFailedTarget(v View, r *saltpeter.Run) (found saltpeter.Target, ok bool) {
 	key := runResultsCacheKeyOf(r)
 
-	// Begin at the cached position. Without one, from is 0 and all machines are searched.
-	from, _ := c.firstFailures.Get(key)
-	v.TargetsOf(r.Num, from, func(t saltpeter.Target) bool {
+	// Begin at the cached position (Ref.Target). Without one, the position is 0 and all machines are searched.
+	position, _ := c.firstFailures.Get(key)
+	v.TargetsOf(r.Num, position, func(t saltpeter.Target) bool {
 		ok = index.IsFailureInRun(r, t.State)
 		if ok {
 			found = t
 		}
-		return !ok
+		return !ok // stop at the first failure
 	})
 	if ok {
 		c.firstFailures.Add(key, found.Ref.Target)

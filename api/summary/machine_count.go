@@ -16,11 +16,12 @@ func isRunOnMachineSubset(r *saltpeter.Run) bool {
 
 // lastRunOnAllMachines returns the job's newest finished run that was not limited to some machines, or nil.
 func (s *Summarizer) lastRunOnAllMachines(j *saltpeter.JobStatus) (full *saltpeter.Run) {
+	// LastEnd is the job's last finished run, or its newest failed run while the job is failing.
 	if j.LastEnd == nil || !isRunOnMachineSubset(j.LastEnd) {
 		return j.LastEnd
 	}
 	seen := 0
-	s.View.RunsOfJob(j.Job.Name, 0, func(r *saltpeter.Run) bool {
+	s.View.RunsOfJob(j.Job.Name, fromNewestRun, func(r *saltpeter.Run) bool {
 		if r.State.Final() && !isRunOnMachineSubset(r) {
 			full = r
 		}
@@ -58,7 +59,7 @@ func (s *Summarizer) ExpectedMachines(job string) int {
 // targetsUnchangedSince reports whether the job still has the same "targets" setting as it had for run r. That setting
 // selects the job's machines.
 func (s *Summarizer) targetsUnchangedSince(r *saltpeter.Run, j *saltpeter.JobStatus) bool {
-	if r.Digest == j.Digest {
+	if r.Digest == j.Digest { // the job's definition has not changed at all
 		return true
 	}
 	old, ok := s.View.Definition(r.Digest)

@@ -16,8 +16,8 @@ import (
 // have the same result and similar output, so that a run can be shown as "998 succeeded, 2 failed with: disk full".
 //
 // Each machine gets a key, made from its result, the last lines of its output and its message. The message is the one
-// line that explains the result. Machines with equal keys form a group. Groups that differ only in details are merged
-// afterward.
+// line that explains the result: a line of output, or the reason that the cluster recorded. Machines with equal keys
+// form a group. Groups that differ only in details are merged afterward (see machine_groups_merge.go).
 
 // maxGroupsPerResult limits how many groups of machines may have the same state and exit code, but different output.
 // Any further groups are merged into the last one.
@@ -40,8 +40,8 @@ type machineGrouper struct {
 // [api.MachineGroup] in a response, it lists all its machines.
 type machineGroup struct {
 	api.MachineGroup
-	messages failure.Group
-	tail     outputTail // the end of the first machine's output
+	messages failure.Group // finds the text that the machines' messages have in common
+	tail     outputTail    // the end of the first machine's output
 }
 
 // machineGroupKey identifies a group of machines in a run. Machines with equal keys have the same result and similar
@@ -49,14 +49,13 @@ type machineGroup struct {
 type machineGroupKey struct {
 	state        saltpeter.TargetState
 	code, signal int
-	assumed      bool // true if the result is only assumed, because the machine went silent
+	assumed      bool // Target.Presumed: the result is only assumed, because the machine went silent
 	// normalizedDigest identifies the message and the last lines of output, ignoring the numbers in them.
 	normalizedDigest saltpeter.Digest
-	// variant separates machines whose output differs only in numbers. For a successful machine, all numbers count,
-	// because a number such as a version may be the answer. For other finished machines, only the numbers in the
-	// message count.
+	// variant separates machines whose output differs only in numbers. keyOf sets it for successful machines, and
+	// withOutput for other finished ones.
 	variant    saltpeter.Digest
-	outputRead bool
+	outputRead bool // false if the output was not compared, was deleted, or could not be read in time
 }
 
 // addRun assigns each machine of r to a group. If query is not empty, it includes only the machines whose name, output
@@ -83,9 +82,10 @@ func (g *machineGrouper) addRun(v View, r *saltpeter.Run, query string) {
 
 // addTarget adds one machine to the group with the same result and output, and returns that group.
 func (g *machineGrouper) addTarget(t *saltpeter.Target) *machineGroup {
-	key, tail := g.keyOf(t)
+	key, tail := g.keyOf(t) // also sets g.message
 	group := g.groups[key]
 	if group == nil {
+		// Same says that the machines' output is similar. Identical says that it differs only in their own names.
 		group = &machineGroup{tail: tail, MachineGroup: api.MachineGroup{
 			State:     t.State.String(),
 			Code:      t.Code,
@@ -108,16 +108,16 @@ func (g *machineGrouper) addTarget(t *saltpeter.Target) *machineGroup {
 	return group
 }
 
-// matchesQuery reports whether the search text occurs in a machine's name, its result message (t.Text) or its output.
-// The output is searched only until the deadline.
-func (g *machineGrouper) matchesQuery(t *saltpeter.Target, text string, deadline time.Time) bool {
-	if strings.Contains(t.Machine, text) || strings.Contains(t.Text, text) {
+// matchesQuery reports whether query occurs in a machine's name, its recorded reason (t.Text) or its output. The output
+// is searched only until the deadline.
+func (g *machineGrouper) matchesQuery(t *saltpeter.Target, query string, deadline time.Time) bool {
+	if strings.Contains(t.Machine, query) || strings.Contains(t.Text, query) {
 		return true
 	}
 	if g.isOutputMissing(t) {
 		return false
 	}
-	found, wasRead := g.lastLines.outputContains(t, text, deadline)
+	found, wasRead := g.lastLines.outputContains(t, query, deadline)
 	if !wasRead {
 		g.unread++
 	}
@@ -143,12 +143,14 @@ func (g *machineGrouper) keyOf(t *saltpeter.Target) (key machineGroupKey, tail o
 	}
 
 	// Parsing masks the machine's own name, so that the messages of different machines can be equal. The message of a
-	// machine in maintenance only describes the window and the user's reason, so nothing is masked there.
+	// machine in maintenance only describes the maintenance and the user's reason, so nothing is masked there.
 	nameToMask := t.Machine
 	if t.State == saltpeter.InMaintenance {
 		nameToMask = ""
 	}
 	g.message.Parse(cmp.Or(tail.message, fallbackResultMessage(t)), nameToMask)
+
+	// In the output of a successful machine, all numbers count, because a number such as a version may be the answer.
 	if t.State == saltpeter.OK {
 		key.variant = tail.exactDigest
 	}
@@ -156,11 +158,12 @@ func (g *machineGrouper) keyOf(t *saltpeter.Target) (key machineGroupKey, tail o
 }
 
 // withOutput returns a copy of the key that also groups machines by their output. lastLines is a digest of the last
-// lines that a machine printed. The message argument is the output line that explains the machine's result.
+// lines that a machine printed. message is that machine's parsed message.
 func (k machineGroupKey) withOutput(lastLines saltpeter.Digest, message *failure.ParsedLine) machineGroupKey {
+	// message.Key is the message with its numbers masked, and AppendValues returns those numbers.
 	k.normalizedDigest = saltpeter.DigestOf(append(lastLines[:], message.Key...))
 	if k.state.Final() && k.state != saltpeter.OK {
-		k.variant = saltpeter.DigestOf(message.AppendValues(nil))
+		k.variant = saltpeter.DigestOf(message.AppendValues(nil)) // only the numbers in the message count
 	}
 	return k
 }
@@ -173,6 +176,7 @@ func addMachineToGroup(group *api.MachineGroup, t *saltpeter.Target) {
 
 	startedMillis := cmp.Or(t.StartedMillis, t.LaunchedMillis)
 	if !t.State.Final() {
+		// A group of unfinished machines has no durations.
 		group.MinMillis = 0
 		group.MaxMillis = 0
 		isEarliest := group.Started == 0 || api.Time(startedMillis) < group.Started
@@ -186,18 +190,20 @@ func addMachineToGroup(group *api.MachineGroup, t *saltpeter.Target) {
 	if startedMillis != 0 {
 		duration = t.EndedMillis - startedMillis
 	}
-	if group.Count == 1 || duration < group.MinMillis {
+	isFirstMachine := group.Count == 1
+	if isFirstMachine || duration < group.MinMillis {
 		group.MinMillis = max(duration, 0)
 	}
 	group.MaxMillis = max(group.MaxMillis, duration)
 }
 
-// updateHiddenLineCount updates group.MoreLines, the number of output lines that the group does not show. Call it just
-// before the machine t joins the group.
+// updateHiddenLineCount updates group.MoreLines, the number of output lines that the group does not show. These lines
+// describe other Salt states than the message does. Call it just before the machine t joins the group.
 func (g *machineGrouper) updateHiddenLineCount(group *api.MachineGroup, t *saltpeter.Target) {
 	tail, _ := g.lastLines.outputTailOf(t) // keyOf has read it
+	// The group shows only one line, the message.
 	moreLines := max(tail.lineCount-1, 0)
-	if group.Count == 0 {
+	if group.Count == 0 { // t is the first machine
 		group.MoreLines = moreLines
 	}
 	isLowerBound := t.Stored > tailBytesToRead(t) || t.LeftOut > 0 // only part of the output was read or stored
@@ -246,7 +252,7 @@ func (g *machineGrouper) sortedGroups() []api.MachineGroup {
 		if earlier := groupsByResult[result]; len(earlier) == maxGroupsPerResult {
 			last := earlier[len(earlier)-1]
 			last.merge(g.groups[key])
-			last.Same = false
+			last.Same = false // its machines no longer have similar output
 			continue
 		}
 		groupsByResult[result] = append(groupsByResult[result], g.groups[key])

@@ -2,7 +2,6 @@ package summary
 
 import (
 	"cmp"
-	"slices"
 
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api/index"
@@ -12,6 +11,9 @@ import (
 // The machines of a run are first grouped by their exact machineGroupKey. That can separate machines that have the same
 // problem, in two ways: a message contains one machine's own name, or it contains numbers such as process IDs. This
 // file merges such groups again.
+//
+// A base key is a key without its variant field, which stands for the numbers in the output. Groups that differ only in
+// numbers have the same base key.
 
 const (
 	// maxNumericVariants is the threshold for merging groups of machines whose output is the same except for numbers.
@@ -28,36 +30,29 @@ const (
 // Suppose that all machines print "cannot reach db1". Each machine's own name is masked before messages are compared,
 // so db1 ends up in a group by itself. This method moves db1 into the group of the other machines.
 func (g *machineGrouper) mergeGroupsSplitByHostname() {
-	machineCounts := map[machineGroupKey]int{}
+	machineCounts := map[machineGroupKey]int{} // by base key
 	for _, key := range g.order {
-		machineCounts[key.ignoringMessageNumbers()] += g.groups[key].Count
+		machineCounts[key.baseKey()] += g.groups[key].Count
 	}
 
-	var order []machineGroupKey
+	var order []machineGroupKey // the keys of the groups that remain
 	for _, oldKey := range g.order {
-		group := g.groups[oldKey]
-
-		// matchesOthers gets the message with the machine's name unmasked. It sets newKey, and reports whether other
-		// machines have that output. The name may have to be unmasked in the remaining lines too.
-		var newKey machineGroupKey
-		matchesOthers := func(message *failure.ParsedLine) bool {
-			newKey = oldKey.withOutput(group.tail.normalizedDigest, message)
-			if machineCounts[newKey.ignoringMessageNumbers()] == 0 {
-				newKey = oldKey.withOutput(group.tail.nameAsTextDigest, message)
-			}
-			return machineCounts[newKey.ignoringMessageNumbers()] > 0
+		failedAlone := machineCounts[oldKey.baseKey()] == 1 && index.IsFailure(oldKey.state)
+		if !failedAlone {
+			order = append(order, oldKey)
+			continue
 		}
-		failedAlone := machineCounts[oldKey.ignoringMessageNumbers()] == 1 && index.IsFailure(oldKey.state)
-		belongsElsewhere := failedAlone && group.messages.ReparseMachineNameAsText(matchesOthers)
-		if !belongsElsewhere {
+		group := g.groups[oldKey]
+		newKey, matchesOthers := group.unmaskHostname(oldKey, machineCounts)
+		if !matchesOthers {
 			order = append(order, oldKey)
 			continue
 		}
 
 		// Move the machine from oldKey to newKey.
 		delete(g.groups, oldKey)
-		machineCounts[oldKey.ignoringMessageNumbers()]--
-		machineCounts[newKey.ignoringMessageNumbers()]++
+		machineCounts[oldKey.baseKey()]--
+		machineCounts[newKey.baseKey()]++
 		if into := g.groups[newKey]; into != nil {
 			into.merge(group)
 			continue
@@ -69,21 +64,41 @@ func (g *machineGrouper) mergeGroupsSplitByHostname() {
 	g.order = order
 }
 
+// unmaskHostname treats the name of g's only machine as ordinary text, and reports whether its output then matches that
+// of other machines. If so, it updates g.messages and returns the group's new key. machineCounts is by base key.
+func (g *machineGroup) unmaskHostname(
+	oldKey machineGroupKey, machineCounts map[machineGroupKey]int,
+) (newKey machineGroupKey, matchesOthers bool) {
+	// The message may mention the name several times. The callback gets each way to unmask it, until it accepts one.
+	matchesOthers = g.messages.ReparseMachineNameAsText(func(message *failure.ParsedLine) bool {
+		// First leave the name masked in the other lines of output.
+		newKey = oldKey.withOutput(g.tail.normalizedDigest, message)
+		if machineCounts[newKey.baseKey()] > 0 {
+			return true
+		}
+		// Then unmask it there too.
+		newKey = oldKey.withOutput(g.tail.nameAsTextDigest, message)
+		return machineCounts[newKey.baseKey()] > 0
+	})
+	return newKey, matchesOthers
+}
+
 // mergeGroupsDifferingInNumbers merges groups of machines whose output differs only in numbers, if those numbers look
 // like counters or IDs.
 func (g *machineGrouper) mergeGroupsDifferingInNumbers() {
-	// Groups that differ only in numbers have the same base key.
+	// All three maps are by base key.
 	groupCounts := map[machineGroupKey]int{}
 	machineCounts := map[machineGroupKey]int{}
+	firstGroups := map[machineGroupKey]*machineGroup{} // the group that absorbs the others
 	for _, key := range g.order {
-		base := key.ignoringMessageNumbers()
+		base := key.baseKey()
 		groupCounts[base]++
 		machineCounts[base] += g.groups[key].Count
 	}
 
-	firstGroups := map[machineGroupKey]*machineGroup{}
-	g.order = slices.DeleteFunc(g.order, func(key machineGroupKey) (wasMerged bool) {
-		base := key.ignoringMessageNumbers()
+	remaining := g.order[:0] // filter in place
+	for _, key := range g.order {
+		base := key.baseKey()
 		succeeded := key.state == saltpeter.OK
 
 		// The numbers are probably counters or IDs if they have many values, or if no two failed machines share them.
@@ -91,23 +106,26 @@ func (g *machineGrouper) mergeGroupsDifferingInNumbers() {
 		allUnique := groupCounts[base] >= minUniqueVariants && groupCounts[base] == machineCounts[base]
 		looksLikeIDs := tooManyGroups || (allUnique && !succeeded)
 		if !looksLikeIDs {
-			return false
+			remaining = append(remaining, key)
+			continue
 		}
 
 		first := firstGroups[base]
 		if first == nil {
 			firstGroups[base] = g.groups[key]
-			return false
+			remaining = append(remaining, key)
+			continue
 		}
 		first.merge(g.groups[key])
 		if succeeded {
-			first.Same = false // in the output of a success, different numbers are a real difference
+			// Same says that the machines have the same output. It ignores numbers only if the machines didn't succeed.
+			first.Same = false
 		}
-		return true
-	})
+	}
+	g.order = remaining
 }
 
-func (k machineGroupKey) ignoringMessageNumbers() machineGroupKey {
+func (k machineGroupKey) baseKey() machineGroupKey {
 	k.variant = saltpeter.Digest{}
 	return k
 }

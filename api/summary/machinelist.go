@@ -133,7 +133,7 @@ func (s *Summarizer) addRecentResults(ctx context.Context, machines []api.Machin
 // machines in the same run succeeded. Machines that don't respond come next, and then the rest.
 func machineSortKey(m *api.MachineSummary) int {
 	switch {
-	case m.Failures != nil && m.Failures.Alone > 0:
+	case m.Failures != nil && m.Failures.Alone > 0: // Alone counts the runs that succeeded on most other machines
 		return m.Failures.Rank
 	case isMachineDown(m):
 		return math.MaxInt - 1
@@ -206,8 +206,8 @@ func recentResults(m *index.Machine) []api.Start {
 	out := make([]api.Start, len(m.Results))
 	for i, r := range m.Results {
 		out[i] = api.Start{At: api.Time(r.Began), State: r.State.String()}
-		if r.At != 0 {
-			out[i].Millis = r.At - r.Began
+		if ended := r.At; ended != 0 {
+			out[i].Millis = ended - r.Began
 		}
 	}
 	return out
@@ -232,7 +232,7 @@ func (s *Summarizer) Machine(ctx context.Context, name, group string) (api.Machi
 		return out, err
 	}
 
-	// Describe the machine's latest runs, newest first.
+	// Describe the machine's latest runs, newest first. out.Recent has one entry for each result, in the same order.
 	lastLines := s.newLastOutputLineReader(ctx)
 	for i, result := range slices.Backward(results) {
 		run, ok := s.View.Run(result.Run)
@@ -269,7 +269,8 @@ func (s *Summarizer) rankMachinesByWeeklyFailures(group string) *weeklyMachineFa
 		view: s.View, budget: maxRankingWork, shouldCount: countsAgainstMachine, cache: s.service.failedMachines,
 	}
 
-	// By default, a machine also counts as failed if its run was stopped before the command started there.
+	// countsAgainstMachine excuses a machine that was left out, because its run was stopped before the command started
+	// there. Unless IgnoreLeftOut is set, count such a machine as failed too.
 	if !s.IgnoreLeftOut {
 		ranker.shouldCount = func(t *saltpeter.Target) bool { return !t.WasRequestedButUnmatched() }
 	}
@@ -278,7 +279,8 @@ func (s *Summarizer) rankMachinesByWeeklyFailures(group string) *weeklyMachineFa
 	}
 
 	lastWeek := RunQuery{SinceMillis: s.Now.Add(-week).UnixMilli(), Group: group}
-	ranked := ranker.rank(lastWeek, math.MaxInt)
+	const noLimit = math.MaxInt
+	ranked := ranker.rank(lastWeek, noLimit)
 	r := &weeklyMachineFailureRanking{
 		byMachine: make(map[string]*api.RankedMachine, ranked.Total), group: group, cutAt: ranked.CutAt,
 	}

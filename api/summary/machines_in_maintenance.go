@@ -35,7 +35,7 @@ func (s *Summarizer) addMachinesInMaintenance(plan *api.Plan) {
 				continue
 			}
 
-			// A retry runs only on the machines that failed.
+			// A retry runs only on the machines that failed. RetryOf is the ID of the failed run, or empty.
 			if r, isRetry := s.View.RunByID(start.RetryOf); isRetry {
 				start.InMaintenance = s.MachinesInMaintenanceAt(start.Job, FailedMachinesOfRun(s.View, r), start.At)
 			} else {
@@ -70,7 +70,7 @@ func (s *Summarizer) startsWithMachinesInMaintenance(job *api.Job) (starts []api
 		return start
 	}
 
-	// If the job has no future scheduled time, check a start right now. The API reports that start without a time.
+	// Never means that the job has no future scheduled time. Check a start right now, and report it without a time.
 	if job.Never {
 		if start := startAt(api.TimeOf(s.Now)); start.InMaintenance > 0 {
 			start.At = 0

@@ -32,9 +32,15 @@ const (
 // have the same scope and period.
 type maintenanceCoverage struct {
 	summarizer *Summarizer
-	windows    []saltpeter.Window
-	machines   *machineSet // the known machines that the windows cover
+	windows    []saltpeter.Window // never empty
+	machines   *machineSet        // the known machines that the windows cover; empty unless the scope is ScopeMachine
 }
+
+// scope returns the scope that all the windows share.
+func (c *maintenanceCoverage) scope() saltpeter.Scope { return c.windows[0].Scope }
+
+// period returns one of the windows, for reading the start and end that they all share.
+func (c *maintenanceCoverage) period() *saltpeter.Window { return &c.windows[0] }
 
 // MaintenanceCoverage reports which machines, jobs and runs the given maintenance windows affect. It also returns
 // warnings about names that match nothing and are probably typos.
@@ -42,6 +48,7 @@ func (s *Summarizer) MaintenanceCoverage(ctx context.Context, windows []saltpete
 	cov, warnings := s.newMaintenanceCoverage(ctx, windows)
 	out := api.Covers{Machines: len(cov.machines.names), RunIDs: []string{}}
 
+	// A covered run is either still queued and will not start (Waiting), or keeps going (Runs).
 	for r := range s.View.Unfinished {
 		if !cov.coversRun(r) {
 			continue
@@ -57,16 +64,17 @@ func (s *Summarizer) MaintenanceCoverage(ctx context.Context, windows []saltpete
 	}
 
 	ignoreSchedule := func(*cronexpr.Schedule) {}
-	out.Next = cov.firstAffectedStartPerJob(ignoreSchedule)
-	out.Jobs = len(out.Next)
-	out.Next = out.Next[:min(len(out.Next), maxCoveredListed)]
+	firstStarts := cov.firstAffectedStartPerJob(ignoreSchedule)
+	out.Jobs = len(firstStarts)
+	out.Next = firstStarts[:min(len(firstStarts), maxCoveredListed)]
 	return out, warnings
 }
 
 // firstAffectedStartPerJob returns the time of each job's first run that the maintenance windows would block, earliest
 // first. It considers both scheduled runs and runs that users have planned.
 //
-// If a job would miss a scheduled run, the method also passes that job's schedule to onSchedule.
+// If a job would miss a scheduled run, the method also passes that job's schedule to onSchedule, so that the caller can
+// count all the missed runs.
 func (c *maintenanceCoverage) firstAffectedStartPerJob(onSchedule func(*cronexpr.Schedule)) []api.Next {
 	// Go through the planned starts backward, so that each job's earliest one remains.
 	firstByJob := map[string]api.Time{}
@@ -75,10 +83,10 @@ func (c *maintenanceCoverage) firstAffectedStartPerJob(onSchedule func(*cronexpr
 	}
 
 	// Look for scheduled starts after now, or from the window's first moment if that is later.
-	period := &c.windows[0]
+	period := c.period()
 	after := c.summarizer.Now
 	if begin := time.UnixMilli(period.FromMillis); begin.After(after) {
-		after = begin.Add(-time.Nanosecond)
+		after = begin.Add(-time.Nanosecond) // so that a start exactly at begin is found
 	}
 	c.summarizer.View.Jobs(fromFirstJob, func(j saltpeter.JobStatus) bool {
 		isPaused := j.Paused != nil && j.Paused.ActiveAt(after.UnixMilli())
@@ -86,12 +94,13 @@ func (c *maintenanceCoverage) firstAffectedStartPerJob(onSchedule func(*cronexpr
 			return true
 		}
 		schedule := cronexpr.CompileCached(&j.Job.Schedule)
-		next, due := schedule.Next(after)
-		isBeforeEnd := period.UntilMillis == 0 || next.Before(time.UnixMilli(period.UntilMillis))
-		if !due || !isBeforeEnd {
+		next, hasNext := schedule.Next(after)
+		isOpenEnded := period.UntilMillis == 0
+		isBeforeEnd := isOpenEnded || next.Before(time.UnixMilli(period.UntilMillis))
+		if !hasNext || !isBeforeEnd {
 			return true
 		}
-		planned := firstByJob[j.Job.Name]
+		planned := firstByJob[j.Job.Name] // 0 if the job has no affected planned start
 		if planned == 0 || api.TimeOf(next) < planned {
 			firstByJob[j.Job.Name] = api.TimeOf(next)
 		}
@@ -118,14 +127,14 @@ func (c *maintenanceCoverage) affectedPlannedStarts() []saltpeter.PlannedStart {
 }
 
 func (c *maintenanceCoverage) coversPlannedStart(p *saltpeter.PlannedStart) bool {
-	period := &c.windows[0]
+	startMillis := p.Request.At * 1000
 	j, ok := c.summarizer.View.Job(p.Request.Job)
-	if !ok || !period.ActiveAt(p.Request.At*1000) {
+	if !ok || !c.period().ActiveAt(startMillis) {
 		return false
 	}
 
 	// If the user chose the machines for this start, the job's other machines don't matter.
-	if period.Scope == saltpeter.ScopeMachine && len(p.Request.Machines) > 0 {
+	if c.scope() == saltpeter.ScopeMachine && len(p.Request.Machines) > 0 {
 		return slices.ContainsFunc(c.windows, func(w saltpeter.Window) bool {
 			return slices.ContainsFunc(p.Request.Machines, w.CoversMachine)
 		})
@@ -150,7 +159,7 @@ func (c *maintenanceCoverage) coversRun(r *saltpeter.Run) bool {
 // preventsRunStart reports whether the maintenance windows will prevent the whole run from starting. Call it only for a
 // run that the windows cover.
 func (c *maintenanceCoverage) preventsRunStart(r *saltpeter.Run) bool {
-	if c.windows[0].Scope == saltpeter.ScopeMachine {
+	if c.scope() == saltpeter.ScopeMachine {
 		return false // windows for individual machines never stop a whole run
 	}
 	isStillQueued := r.StartedMillis == 0 && c.summarizer.View.WaitsFor(r.Num) != ""
@@ -165,7 +174,7 @@ func (c *maintenanceCoverage) allowsRunToContinue(r *saltpeter.Run) bool {
 
 // coversJob reports whether the maintenance windows apply to the job, or to a machine that it runs on.
 func (c *maintenanceCoverage) coversJob(j *saltpeter.JobStatus) bool {
-	if c.windows[0].Scope == saltpeter.ScopeMachine {
+	if c.scope() == saltpeter.ScopeMachine {
 		return c.machines.isUsedByJob(j)
 	}
 	return slices.ContainsFunc(c.windows, func(w saltpeter.Window) bool { return w.CoversJob(j.Job.Name, j.Job.Group) })
@@ -181,11 +190,14 @@ func (s *Summarizer) newMaintenanceCoverage(
 	case saltpeter.ScopeAll:
 		return cov, []string{}
 	case saltpeter.ScopeMachine:
-		return cov, cov.forEachCoveredName(s.knownMachines(ctx), "known machine", cov.machines.add)
+		// Fill cov.machines with the known machines that match.
+		warnings = cov.forEachCoveredName(s.knownMachines(ctx), "known machine", cov.machines.add)
+		return cov, warnings
 	default:
 		// For jobs and groups, the names are matched only to get the warnings.
 		ignoreMatch := func(string) {}
-		return cov, cov.forEachCoveredName(s.jobOrGroupNames(scope), scope.String(), ignoreMatch)
+		warnings = cov.forEachCoveredName(s.jobOrGroupNames(scope), scope.String(), ignoreMatch)
+		return cov, warnings
 	}
 }
 

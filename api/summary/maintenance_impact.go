@@ -35,26 +35,32 @@ func (s *Summarizer) MaintenanceImpact(ctx context.Context, windows []saltpeter.
 		end = time.UnixMilli(until)
 	}
 
+	// cov tells which jobs, machines and runs the windows cover. Each warning is about a name that matches nothing.
 	cov, warnings := s.newMaintenanceCoverage(ctx, windows)
 	machines := slices.Sorted(slices.Values(cov.machines.names))
 	out := api.Impact{
 		Warnings: warnings, MachineCount: len(machines), Machines: machines[:min(len(machines), maxImpactNames)],
 	}
 
-	// Count the blocked starts. Many jobs share a schedule, so each schedule is evaluated only once.
-	counts := map[*cronexpr.Schedule]int{}
-	next := cov.firstAffectedStartPerJob(func(schedule *cronexpr.Schedule) {
-		if _, cached := counts[schedule]; !cached {
-			counts[schedule] = countScheduledTimes(schedule, start.Unix(), end.Unix())
+	// Find the affected jobs, and count their blocked starts. The callback is called once for each job that would miss
+	// a scheduled start. Many jobs share a schedule, so each schedule is evaluated only once.
+	startsBySchedule := map[*cronexpr.Schedule]int{}
+	scheduledStarts := 0
+	firstStarts := cov.firstAffectedStartPerJob(func(schedule *cronexpr.Schedule) {
+		if _, cached := startsBySchedule[schedule]; !cached {
+			startsBySchedule[schedule] = countScheduledTimes(schedule, start.Unix(), end.Unix())
 		}
-		out.Starts += counts[schedule]
+		scheduledStarts += startsBySchedule[schedule]
 	})
-	out.Starts += len(cov.affectedPlannedStarts())
-	out.Jobs = len(next)
-	out.Next = next[:min(len(next), maxImpactNames)]
-	if len(next) > 0 {
-		out.First = next[0].At
-		out.FirstJob = next[0].Job
+	plannedStarts := len(cov.affectedPlannedStarts()) // one-time starts that users have planned
+	out.Starts = scheduledStarts + plannedStarts
+
+	// firstStarts has one entry for each affected job, earliest first.
+	out.Jobs = len(firstStarts)
+	out.Next = firstStarts[:min(len(firstStarts), maxImpactNames)]
+	if len(firstStarts) > 0 {
+		out.First = firstStarts[0].At
+		out.FirstJob = firstStarts[0].Job
 	}
 
 	// Count the runs that will still be going on when the windows begin. That is only known if they begin now.

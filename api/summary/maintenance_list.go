@@ -13,26 +13,36 @@ import (
 // maxWindowDetails limits how many maintenance windows and pauses [Summarizer.Maintenance] returns.
 const maxWindowDetails = 200
 
+// listedWindow is a maintenance window or pause whose details [Summarizer.Maintenance] is collecting.
+type listedWindow struct {
+	window   *saltpeter.Window
+	coverage *maintenanceCoverage // the jobs, runs and machines that the window affects
+	detail   *api.WindowDetail    // the window's element of the result
+}
+
 // Maintenance returns the current and planned maintenance windows and pauses, followed by those that ended recently.
 // Within each part, the newest comes first.
 func (s *Summarizer) Maintenance(ctx context.Context) []api.WindowDetail {
 	windows := s.windowsToList()
-	coverages := s.coveragePerMaintenanceWindow(ctx, windows)
-	out := make([]api.WindowDetail, len(windows))
-	for i := range windows {
-		out[i] = api.WindowDetail{Window: WindowOf(&windows[i], s.Now), Machines: len(coverages[i].machines.names)}
+	details := make([]api.WindowDetail, len(windows))
+	listed := make([]listedWindow, len(windows))
+	for i, coverage := range s.coveragePerMaintenanceWindow(ctx, windows) {
+		details[i] = api.WindowDetail{Window: WindowOf(&windows[i], s.Now), Machines: len(coverage.machines.names)}
+		listed[i] = listedWindow{window: &windows[i], coverage: coverage, detail: &details[i]}
 	}
 
 	// Count the jobs that each window affects, and the starts that it skips.
 	s.View.Jobs(fromFirstJob, func(j saltpeter.JobStatus) bool {
-		for i := range windows {
-			if coverages[i].coversJob(&j) {
-				out[i].Jobs++
+		for _, l := range listed {
+			// A window for machines affects the jobs that run there, but doesn't skip their starts.
+			affectsJob := l.coverage.coversJob(&j)
+			if affectsJob {
+				l.detail.Jobs++
 			}
-			// A window for machines affects jobs, but doesn't skip their starts.
-			if windows[i].CoversJob(j.Job.Name, j.Job.Group) {
-				s.addSkipsCausedByWindow(&out[i], &windows[i], &j)
-				s.updateNextSkippedStart(&out[i], &windows[i], &j)
+			skipsStarts := l.window.CoversJob(j.Job.Name, j.Job.Group)
+			if skipsStarts {
+				s.addSkipsCausedByWindow(l.detail, l.window, &j)
+				s.updateNextSkippedStart(l.detail, l.window, &j)
 			}
 		}
 		return true
@@ -40,13 +50,13 @@ func (s *Summarizer) Maintenance(ctx context.Context) []api.WindowDetail {
 
 	// Count the runs that are still going on inside each active window.
 	for r := range s.View.Unfinished {
-		for i := range windows {
-			if out[i].Active && coverages[i].allowsRunToContinue(r) {
-				out[i].Running++
+		for _, l := range listed {
+			if l.detail.Active && l.coverage.allowsRunToContinue(r) {
+				l.detail.Running++
 			}
 		}
 	}
-	return out
+	return details
 }
 
 // windowsToList returns up to maxWindowDetails maintenance windows and pauses, in display order.
@@ -73,7 +83,7 @@ func (s *Summarizer) coveragePerMaintenanceWindow(
 	ctx context.Context, windows []saltpeter.Window,
 ) []*maintenanceCoverage {
 	out := make([]*maintenanceCoverage, len(windows))
-	var fleet []string
+	var fleet []string // all known machines; loaded for the first window that needs them
 	for i := range windows {
 		out[i] = &maintenanceCoverage{summarizer: s, windows: windows[i : i+1], machines: s.newMachineSet()}
 		if windows[i].Scope != saltpeter.ScopeMachine {
@@ -83,7 +93,7 @@ func (s *Summarizer) coveragePerMaintenanceWindow(
 			// Use only the names in the run history. Asking Salt on every call would be too expensive.
 			fleet = s.MachineNames(ctx)
 		}
-		if windows[i].Pattern {
+		if windows[i].Pattern { // the name contains wildcards
 			forEachNameInWindow(&windows[i], fleet, out[i].machines.add)
 		} else {
 			out[i].machines.add(windows[i].Name)
@@ -103,7 +113,8 @@ func (s *Summarizer) addSkipsCausedByWindow(detail *api.WindowDetail, w *saltpet
 		reason = saltpeter.SkipPaused
 	}
 
-	const minRecords = 0
+	// Each record covers a series of skipped starts, and has its times in Unix seconds. Visit the newest first.
+	const minRecords = 0 // no records from before the window are needed
 	fromUnix := w.FromMillis / 1000
 	for _, skip := range slices.Backward(s.View.LastSkips(j.Job.Name, fromUnix, minRecords)) {
 		lastMillis := skip.Last * 1000
@@ -123,8 +134,8 @@ func (s *Summarizer) updateNextSkippedStart(detail *api.WindowDetail, w *saltpet
 	if !detail.Active {
 		return
 	}
-	nextUnix, due := cronexpr.CompileCached(&j.Job.Schedule).NextUnix(s.Now.Unix())
-	if !due || !w.ActiveAt(nextUnix*1000) {
+	nextUnix, hasNext := cronexpr.CompileCached(&j.Job.Schedule).NextUnix(s.Now.Unix())
+	if !hasNext || !w.ActiveAt(nextUnix*1000) {
 		return
 	}
 	next := unixSecondsToAPITime(nextUnix)

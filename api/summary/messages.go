@@ -20,9 +20,10 @@ import (
 // GroupOutputLines searches the output of runs for search.Text, and groups the matching lines by similarity. Callers
 // should set a time limit in search.Budget.
 //
-// If search.Text is empty, it groups error messages instead, taking one from each failed machine. Two options then
-// apply. search.Outcome selects machines with that outcome instead of failed machines. search.Unsuccessful adds a
-// message for each unsuccessful run that would otherwise have none. That message says why the run ended.
+// If search.Text is empty, it groups the last lines of failed machines instead. Two options then apply:
+//   - search.Outcome selects the machines with that outcome instead of the failed ones.
+//   - search.Unsuccessful adds a line for each unsuccessful run that would otherwise have none. It says why the run
+//     ended.
 func (s *Summarizer) GroupOutputLines(ctx context.Context, search Search) (api.Messages, error) {
 	// The grouper's chart depends on the oldest run, which is known only once the search starts. Until then, an empty
 	// grouper provides the result in case of an error.
@@ -53,25 +54,25 @@ func (s *Summarizer) groupMatchingLines(
 	ctx context.Context, search *Search, scope searchRunRange, pattern *grep.Pattern, groups *outputLineGrouper,
 ) (api.SearchEnd, error) {
 	scanner := runOutputScanner[runLineGroups]{
-		includesReasons: true,
-		onLine: func(m *runLineGroups, r *saltpeter.Run, t *saltpeter.Target, line *grep.MatchedLine) bool {
-			return groups.addLine(m, newMatchingLine(r, t, line, pattern))
+		includesReasons: true, // also search the recorded reasons for failures
+		onLine: func(runGroups *runLineGroups, r *saltpeter.Run, t *saltpeter.Target, line *grep.MatchedLine) bool {
+			return groups.addLine(runGroups, newMatchingLine(r, t, line, pattern))
 		},
-		onRun: func(r *saltpeter.Run, m *runLineGroups) bool {
-			groups.addRun(r, m)
+		onRun: func(r *saltpeter.Run, runGroups *runLineGroups) bool {
+			groups.addRun(r, runGroups)
 			return true
 		},
-		keepAlive: func(uint64) bool { return true },
+		keepAlive: func(uint64) bool { return true }, // there is no stream to keep alive
 	}
 	return scanner.scan(ctx, s, search, scope, pattern)
 }
 
-// groupLastOutputLines finds the output line that explains each machine's result, and adds that line to the grouper. By
-// default it looks only at failed machines. Set search.Outcome to select other machines.
+// groupLastOutputLines passes the last line of each selected machine in a range of runs to the grouper.
 func (s *Summarizer) groupLastOutputLines(
 	ctx context.Context, search *Search, scope searchRunRange, groups *outputLineGrouper,
 ) (api.SearchEnd, error) {
-	deadline := cmp.Or(scope.deadline, time.Now().Add(time.Hour))
+	deadline := cmp.Or(scope.deadline, time.Now().Add(time.Hour)) // a search without a time limit gets an hour
+	// By default, visit only runs with a failed machine. search.Unsuccessful also needs the runs that have none.
 	if search.Outcome == nil && !search.Unsuccessful {
 		search.Outcome = index.IsFailure
 	}
@@ -81,25 +82,28 @@ func (s *Summarizer) groupLastOutputLines(
 		ctx: ctx, service: s.service, view: s.View, deadline: deadline.Add(maxSearchOvertime),
 	}
 
+	// visitRun groups the last lines of one run. It stops the walk at the deadline, or when it sets visitErr.
+	var visitErr error
+	isFirstRun := true
+	visitRun := func(r *saltpeter.Run, _ *saltpeter.Target) bool {
+		// Always read the first run, so that every request makes progress.
+		if !isFirstRun && time.Now().After(deadline) {
+			return false
+		}
+		isFirstRun = false
+		s.service.searchLimiter.letOtherSearchesRun()
+		visitErr = cmp.Or(ctx.Err(), groups.addLastLines(lastLines, &search.RunQuery, r))
+		return visitErr == nil
+	}
+
 	// Walk the history in batches, newest run first. The next batch begins below the run number in before, which
 	// becomes 0 at the end of the history.
 	before := search.Before
-	isFirstRun := true
 	for {
-		var err error
-		before = search.walkOneBatch(s.View, before, func(r *saltpeter.Run, _ *saltpeter.Target) bool {
-			// Always read the first run, so that every request makes progress.
-			if !isFirstRun && time.Now().After(deadline) {
-				return false
-			}
-			isFirstRun = false
-			s.service.searchLimiter.letOtherSearchesRun()
-			err = cmp.Or(ctx.Err(), groups.addLastLines(lastLines, &search.RunQuery, r))
-			return err == nil
-		})
+		before = search.walkOneBatch(s.View, before, visitRun)
 		s.service.searchLimiter.letOtherSearchesRun()
 
-		err = cmp.Or(ctx.Err(), err)
+		err := cmp.Or(ctx.Err(), visitErr)
 		if err != nil || before == 0 || time.Now().After(deadline) {
 			end := newSearchProgress(s.View, before, scope.oldest)
 			end.Missing = groups.missing
@@ -108,10 +112,9 @@ func (s *Summarizer) groupLastOutputLines(
 	}
 }
 
-// addLastLines adds one line of text to g for each machine in run r that matches the query. The line explains the
-// machine's result, and is often an error message.
+// addLastLines adds the last line of each machine in run r that matches the query.
 func (g *outputLineGrouper) addLastLines(lastLines *lastOutputLineReader, q *RunQuery, r *saltpeter.Run) (err error) {
-	var messages runLineGroups
+	var runGroups runLineGroups // the run's lines, which addRun merges into g
 	var anySelected, anyOutputMissing bool
 	lastLines.view.Outcomes(r.Num, func(position uint32, machine string, state saltpeter.TargetState) bool {
 		// Without a filter on outcomes, only failed machines are selected.
@@ -121,32 +124,32 @@ func (g *outputLineGrouper) addLastLines(lastLines *lastOutputLineReader, q *Run
 		}
 		anySelected = true
 
-		// Decode only the target at this position.
+		// TargetsOf yields the targets from this position on. Stop after the first, which is this machine's.
 		lastLines.view.TargetsOf(r.Num, position, func(t saltpeter.Target) bool {
 			anyOutputMissing = anyOutputMissing || hasLostAllOutput(&t)
-			err = g.addLastLineOfMachine(&messages, lastLines, r, &t)
+			err = g.addLastLineOfMachine(&runGroups, lastLines, r, &t)
 			return false
 		})
 		return err == nil
 	})
 
-	// A run can be unsuccessful without a failed machine. Its line is then the reason why it ended.
+	// A run can be unsuccessful without a failed machine. Its line is then the reason why it ended. If the query
+	// names machines, only a kill counts as such a reason.
 	reasonApplies := len(q.Machines) == 0 || r.State == saltpeter.RunKilled
 	if !anySelected && q.Unsuccessful && reasonApplies {
-		g.addLine(&messages, runEndReasonAsFoundLine(r))
+		g.addLine(&runGroups, runEndReasonAsFoundLine(r))
 	}
 
 	if anyOutputMissing && r.OutputDropped {
 		countRunWithMissingOutput(&g.missing, r)
 	}
-	g.addRun(r, &messages)
+	g.addRun(r, &runGroups)
 	return err
 }
 
-// addLastLineOfMachine finds the line that explains the target's result, and adds that line to the messages argument.
-// It returns an error if the target's output can't be read.
+// addLastLineOfMachine adds the last line of t to runGroups. It returns an error if t's output can't be read.
 func (g *outputLineGrouper) addLastLineOfMachine(
-	messages *runLineGroups, lastLines *lastOutputLineReader, r *saltpeter.Run, t *saltpeter.Target,
+	runGroups *runLineGroups, lastLines *lastOutputLineReader, r *saltpeter.Run, t *saltpeter.Target,
 ) error {
 	if _, isReadable := lastLines.outputTailOf(t); !isReadable {
 		return saltpeter.Errorf(saltpeter.CodeUnavailable,
@@ -156,20 +159,20 @@ func (g *outputLineGrouper) addLastLineOfMachine(
 
 	line := lastLines.messageOf(t)
 	if line == "" && hasLostAllOutput(t) {
-		messages.ungrouped++
+		runGroups.ungrouped++
 		if r.OutputDropped {
 			g.out.UngroupedMissing++
 		}
 		return nil
 	}
-	g.addLine(messages, newFoundLine(r, t, cmp.Or(t.EndedMillis, r.ClaimedMillis), line))
+	g.addLine(runGroups, newFoundLine(r, t, cmp.Or(t.EndedMillis, r.ClaimedMillis), line))
 	return nil
 }
 
 // hasLostAllOutput reports whether a machine printed output, but none of it is stored.
 func hasLostAllOutput(t *saltpeter.Target) bool {
 	// The run's OutputDropped flag is not enough, because restores before Rules5 didn't set it.
-	return t.Stored == 0 && t.LeftOut > 0
+	return t.Stored == 0 && t.LeftOut > 0 // both count bytes of output
 }
 
 // runEndReasonAsFoundLine returns a search result line that says why the run ended, such as "killed by alice". Use it

@@ -96,21 +96,26 @@ func newOutputLineGrouper(search *Search, oldestRun *saltpeter.Run, nowMillis in
 
 // chooseChartStepMillis returns the shortest round step that divides a period into at most maxChartSteps steps.
 func chooseChartStepMillis(fromMillis, toMillis int64) int64 {
-	// The step grows from 1 minute to 5, 15 and 30 minutes, then to 1, 3 and 6 hours. From there it keeps doubling.
-	step := time.Minute.Milliseconds()
-	factors := []int64{5, 3, 2, 2, 3, 2}
-	for toMillis/step-fromMillis/step >= maxChartSteps {
-		step *= factors[0]
-		if len(factors) > 1 {
-			factors = factors[1:]
+	roundSteps := []time.Duration{
+		time.Minute, 5 * time.Minute, 15 * time.Minute, 30 * time.Minute, time.Hour, 3 * time.Hour,
+	}
+	fits := func(step int64) bool { return toMillis/step-fromMillis/step < maxChartSteps }
+	for _, step := range roundSteps {
+		if fits(step.Milliseconds()) {
+			return step.Milliseconds()
 		}
+	}
+
+	// From 6 hours on, the step keeps doubling.
+	step := (6 * time.Hour).Milliseconds()
+	for !fits(step) {
+		step *= 2
 	}
 	return step
 }
 
 // addLine adds one line of a run's output to a group of similar lines, and reports whether it had to create the group.
-// The messages argument holds the run's groups so far.
-func (g *outputLineGrouper) addLine(messages *runLineGroups, line api.FoundLine) (isNewGroup bool) {
+func (g *outputLineGrouper) addLine(runGroups *runLineGroups, line api.FoundLine) (isNewGroup bool) {
 	g.parsed.Parse(line.Line, line.Machine)
 	key := g.parsed.Key
 	if len(key) == 0 {
@@ -118,66 +123,67 @@ func (g *outputLineGrouper) addLine(messages *runLineGroups, line api.FoundLine)
 		key = fmt.Appendf(key, "\n%s %d", line.State, line.Code)
 	}
 
-	msg, known := messages.byKey[string(key)]
+	runGroup, known := runGroups.byKey[string(key)]
 	if !known {
-		if len(messages.byKey) == maxRunMessages {
-			messages.ungrouped++
+		if len(runGroups.byKey) == maxRunMessages {
+			runGroups.ungrouped++
 			return false
 		}
-		msg = &runLineGroup{lastLine: line, firstTime: line.Time}
-		if messages.byKey == nil {
-			messages.byKey = map[string]*runLineGroup{}
+		runGroup = &runLineGroup{lastLine: line, firstTime: line.Time}
+		if runGroups.byKey == nil {
+			runGroups.byKey = map[string]*runLineGroup{}
 		}
-		messages.byKey[string(key)] = msg
+		runGroups.byKey[string(key)] = runGroup
 	}
 
-	if line.Time > msg.lastLine.Time {
-		msg.lastLine = line
+	if line.Time > runGroup.lastLine.Time {
+		runGroup.lastLine = line
 	}
-	msg.firstTime = min(msg.firstTime, line.Time)
-	msg.lines.Add(&g.parsed)
+	runGroup.firstTime = min(runGroup.firstTime, line.Time)
+	runGroup.lines.Add(&g.parsed)
 	if line.Machine != "" {
-		msg.machines.add(g.machines.idFor(line.Machine))
+		runGroup.machines.add(g.machines.idFor(line.Machine))
 	}
 	return !known
 }
 
 // addRun adds the grouped lines of the run r to the totals across all runs.
-func (g *outputLineGrouper) addRun(r *saltpeter.Run, messages *runLineGroups) {
-	g.out.Ungrouped += messages.ungrouped
-	if len(messages.byKey) == 0 {
+func (g *outputLineGrouper) addRun(r *saltpeter.Run, runGroups *runLineGroups) {
+	g.out.Ungrouped += runGroups.ungrouped
+	if len(runGroups.byKey) == 0 {
 		return
 	}
-	step := g.chartStepAt(r.ClaimedMillis)
+	stepIndex := g.chartStepAt(r.ClaimedMillis)
 	jobID := g.jobs.idFor(r.Job)
 	g.out.Runs++
-	g.out.Chart[step]++
+	g.out.Chart[stepIndex]++
 
-	mergeLinesSplitByHostname(messages.byKey)
-	for key, msg := range messages.byKey {
-		g.allMachines.addAll(&msg.machines)
+	// A machine's own name is masked in its keys, so "cannot reach db1" has another key on db1. Merge such groups.
+	mergeLinesSplitByHostname(runGroups.byKey)
+	for key, runGroup := range runGroups.byKey {
+		g.allMachines.addAll(&runGroup.machines)
 
-		group := g.byKey[key]
-		if group == nil {
+		total := g.byKey[key]
+		if total == nil {
 			if len(g.byKey) == maxMessages {
-				g.out.Ungrouped += msg.lines.Count()
+				g.out.Ungrouped += runGroup.lines.Count()
 				continue
 			}
 			// For empty lines, addLine puts the state and exit code after a newline. They are not part of the pattern.
 			pattern, _, _ := strings.Cut(key, "\n")
-			group = &outputLineGroup{
-				Message: api.Message{Pattern: pattern, First: msg.firstTime, Chart: make([]int, len(g.out.Chart))},
+			total = &outputLineGroup{
+				Message: api.Message{Pattern: pattern, First: runGroup.firstTime, Chart: make([]int, len(g.out.Chart))},
 			}
-			g.byKey[key] = group
+			g.byKey[key] = total
 		}
 
-		group.Runs++
-		group.Chart[step]++
-		group.addLinesOfRun(msg)
-		if !group.jobs.has(jobID) && len(group.JobNames) < maxJobNames {
-			group.JobNames = append(group.JobNames, r.Job)
+		total.Runs++
+		total.Chart[stepIndex]++
+		total.addLinesOfRun(runGroup)
+		if !total.jobs.has(jobID) && len(total.JobNames) < maxJobNames {
+			total.JobNames = append(total.JobNames, r.Job)
 		}
-		group.jobs.add(jobID)
+		total.jobs.add(jobID)
 	}
 }
 
@@ -191,18 +197,17 @@ func (g *outputLineGrouper) chartStepAt(millis int64) int64 {
 	return min(step, int64(len(g.out.Chart)-1))
 }
 
-func (g *outputLineGroup) addLinesOfRun(msg *runLineGroup) {
-	g.lines.Merge(&msg.lines)
-	g.machines.addAll(&msg.machines)
-	g.First = min(g.First, msg.firstTime)
-	g.Last = max(g.Last, msg.lastLine.Time)
+func (g *outputLineGroup) addLinesOfRun(runGroup *runLineGroup) {
+	g.lines.Merge(&runGroup.lines)
+	g.machines.addAll(&runGroup.machines)
+	g.First = min(g.First, runGroup.firstTime)
+	g.Last = max(g.Last, runGroup.lastLine.Time)
 	if len(g.Examples) < maxExamples {
-		g.Examples = append(g.Examples, msg.lastLine)
+		g.Examples = append(g.Examples, runGroup.lastLine)
 	}
 }
 
-// toAPI returns up to limit groups of similar lines. The group that occurs in the most runs comes first. A limit of 0
-// means no limit.
+// toAPI returns up to limit messages, or all if limit is 0. The message that occurs in the most runs comes first.
 func (g *outputLineGrouper) toAPI(limit int) api.Messages {
 	mergeLinesSplitByHostname(g.byKey)
 	out := g.out
@@ -212,12 +217,12 @@ func (g *outputLineGrouper) toAPI(limit int) api.Messages {
 
 	out.Items = []api.Message{}
 	for _, key := range slices.Sorted(maps.Keys(g.byKey)) {
-		group := g.byKey[key]
-		group.Text = group.lines.Text()
-		group.Lines = group.lines.Count()
-		group.Machines = group.machines.size()
-		group.Jobs = group.jobs.size()
-		out.Items = append(out.Items, group.Message)
+		total := g.byKey[key]
+		total.Text = total.lines.Text()
+		total.Lines = total.lines.Count()
+		total.Machines = total.machines.size()
+		total.Jobs = total.jobs.size()
+		out.Items = append(out.Items, total.Message)
 	}
 	slices.SortStableFunc(out.Items, func(a, b api.Message) int {
 		return cmp.Or(cmp.Compare(b.Runs, a.Runs), cmp.Compare(b.Machines, a.Machines), cmp.Compare(b.Last, a.Last))

@@ -9,13 +9,14 @@ import (
 )
 
 // mergeableLineGroup is a group of similar output lines. It can be merged with another group of the same type G.
+// A runLineGroup has lines from one run, and an outputLineGroup has lines from all the runs of a search.
 type mergeableLineGroup[G any] interface {
 	similarLines() *failure.Group
 	merge(other G)
 }
 
 // mergeLinesSplitByHostname merges groups of output lines that are separate only because a machine printed its own
-// name.
+// name. byKey holds each group under the ParsedLine.Key of its lines.
 //
 // Suppose that all machines print "cannot reach db1". Each machine's own name is masked before comparing, so db1's line
 // lands in a separate group. This function joins the two groups.
@@ -24,23 +25,25 @@ func mergeLinesSplitByHostname[G mergeableLineGroup[G]](byKey map[string]G) {
 		return
 	}
 
-	// findGroup is called with a group's line after the machine's name has been unmasked. It looks for another group
-	// with that line, and remembers that group as the one to merge into.
-	var into G
-	findGroup := func(m *failure.ParsedLine) (found bool) {
-		into, found = byKey[string(m.Key)]
+	// ReparseMachineNameAsText unmasks the machine's name in a group's line, and offers each possible result to
+	// findDestination. If that finds a group with the same line, the reparsed group changes so that it can be merged.
+	var destination G // set by findDestination
+	findDestination := func(unmasked *failure.ParsedLine) (found bool) {
+		destination, found = byKey[string(unmasked.Key)]
 		return found
 	}
 	for key, group := range byKey {
-		if group.similarLines().ReparseMachineNameAsText(findGroup) {
+		foundDestination := group.similarLines().ReparseMachineNameAsText(findDestination)
+		if foundDestination {
 			delete(byKey, key)
-			into.merge(group)
+			destination.merge(group)
 		}
 	}
 }
 
 func (g *runLineGroup) similarLines() *failure.Group { return &g.lines }
 
+// merge adds another group's lines to g.
 func (g *runLineGroup) merge(other *runLineGroup) {
 	if other.lastLine.Time > g.lastLine.Time {
 		g.lastLine = other.lastLine
@@ -56,7 +59,8 @@ func (g *outputLineGroup) similarLines() *failure.Group { return &g.lines }
 func (g *outputLineGroup) merge(other *outputLineGroup) {
 	// Combine the job names without duplicates. The names of the more recent group come first.
 	names := slices.Concat(g.JobNames, other.JobNames)
-	if other.Last > g.Last {
+	otherIsMoreRecent := other.Last > g.Last
+	if otherIsMoreRecent {
 		names = slices.Concat(other.JobNames, g.JobNames)
 	}
 	g.JobNames = nil
@@ -72,7 +76,7 @@ func (g *outputLineGroup) merge(other *outputLineGroup) {
 	g.Examples = g.Examples[:min(len(g.Examples), maxExamples)]
 
 	g.Runs += other.Runs
-	for step, runs := range other.Chart {
+	for step, runs := range other.Chart { // the number of runs in each time step
 		g.Chart[step] += runs
 	}
 	g.First = min(g.First, other.First)

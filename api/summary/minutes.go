@@ -20,6 +20,7 @@ func (s *Summarizer) countStartsPerMinute(
 	ctx context.Context, jobs []*jobWithHistory, group string,
 ) (api.Minutes, error) {
 	now := s.Now.Unix()
+	const currentMinuteIndex = index.MinutesBack
 	size := index.MinutesBack + 1 + minutesAhead
 	firstMinute := now/60 - index.MinutesBack
 	out := api.Minutes{
@@ -27,10 +28,10 @@ func (s *Summarizer) countStartsPerMinute(
 		OK:      make([]int, size),
 		Failed:  make([]int, size),
 		Skipped: make([]int, size),
-		Planned: make([]int, size),
+		Planned: make([]int, size), // all upcoming starts, whether scheduled or planned by a user
 	}
 
-	// Count the past runs.
+	// Count the past runs. past[0] belongs to firstMinute too.
 	matchesGroup := func(g string) bool { return group == "" || g == group }
 	past, err := s.service.index.RunCountsPerMinute(ctx, now, s.View.Index(), matchesGroup)
 	if err != nil {
@@ -40,18 +41,18 @@ func (s *Summarizer) countStartsPerMinute(
 		out.OK[i] = m.OK
 		out.Failed[i] = m.Failed
 		out.Skipped[i] = m.Skipped
-		if m.Killed == 0 {
-			continue // out.Killed stays nil unless a run was killed
+		if m.Killed != 0 {
+			if out.Killed == nil { // it stays nil unless a run was killed
+				out.Killed = make([]int, size)
+			}
+			out.Killed[i] = m.Killed
 		}
-		if out.Killed == nil {
-			out.Killed = make([]int, size)
-		}
-		out.Killed[i] = m.Killed
 	}
 
+	// Add the skipped starts, which created no run, and the upcoming starts.
 	for _, j := range jobs {
 		s.addSkippedStartsPerMinute(j, firstMinute, out.Skipped)
-		s.addUpcomingStartCounts(j, out.Planned[index.MinutesBack:])
+		s.addUpcomingStartCounts(j, out.Planned[currentMinuteIndex:])
 	}
 	return out, nil
 }
@@ -59,16 +60,18 @@ func (s *Summarizer) countStartsPerMinute(
 // addSkippedStartsPerMinute counts how many times j was skipped in each minute, and adds the counts to perMinute.
 // perMinute[0] corresponds to firstMinute, which is in minutes since the Unix epoch.
 func (s *Summarizer) addSkippedStartsPerMinute(j *jobWithHistory, firstMinute int64, perMinute []int) {
-	if j.Skipped == 0 {
+	if j.Skipped == 0 { // the job has never been skipped
 		return
 	}
 	const minRecords = 0
 	for _, skip := range s.recentSkippedStarts(j.Job.Name, firstMinute*60, minRecords) {
 		// Each record is a series of skipped starts. Go through them from newest to oldest.
-		for i := skip.Count; i > 0; i-- {
-			offset := estimateSkippedStartTime(&skip, i-1)/60 - firstMinute
+		newest := skip.Count - 1
+		for back := range skip.Count {
+			skippedAtUnix := estimateSkippedStartTime(&skip, newest-back)
+			offset := skippedAtUnix/60 - firstMinute
 			if offset < 0 {
-				break
+				break // the rest of the series is before the chart
 			}
 			if offset < int64(len(perMinute)) {
 				perMinute[offset]++
@@ -95,18 +98,19 @@ func (s *Summarizer) addUpcomingStartCounts(j *jobWithHistory, perMinute []int) 
 	if j.nextStart == 0 {
 		return
 	}
-	firstOffset := int64(j.nextStart)/1000/60 - currentMinute
+	nextStartUnix := int64(j.nextStart) / 1000 // from milliseconds
+	firstOffset := nextStartUnix/60 - currentMinute
 	if firstOffset >= int64(len(perMinute)) {
 		return
 	}
 	schedule := cronexpr.CompileCached(&j.Job.Schedule)
-	scheduled := s.service.tickCounts.get(currentMinute, schedule)
+	startsPerMinute := s.service.tickCounts.get(currentMinute, schedule)
 	for i := firstOffset; i < int64(len(perMinute)); i++ {
 		if i == 0 {
 			// Part of the current minute has passed, so count only the rest of it.
 			perMinute[i] += countScheduledTimes(schedule, now, (currentMinute+1)*60)
 		} else {
-			perMinute[i] += int(scheduled[i])
+			perMinute[i] += int(startsPerMinute[i])
 		}
 	}
 }

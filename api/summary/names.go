@@ -108,7 +108,8 @@ func (s *Summarizer) SearchNames(ctx context.Context, text string) (api.Names, e
 	}
 
 	var machines bestNameMatches
-	err := s.service.index.ForEachMachine(ctx, s.View.Index(), func(m *index.Machine) {
+	minRaftIndex := s.View.Index() // the machines must be at least as recent as the view
+	err := s.service.index.ForEachMachine(ctx, minRaftIndex, func(m *index.Machine) {
 		if words.Match(m.Name) {
 			machines.add(words.rank(m.Name), m.Name)
 		}
@@ -191,6 +192,6 @@ func (b *bestNameMatches) add(rank int, name string) {
 	if pos >= maxNameMatches {
 		return
 	}
-	kept := (*b)[:min(len(*b), maxNameMatches-1)]
+	kept := (*b)[:min(len(*b), maxNameMatches-1)] // leave room for match
 	*b = slices.Insert(kept, pos, match)
 }

@@ -61,6 +61,7 @@ func (s *Summarizer) NewOutputSinceLastSuccess(ctx context.Context, run, machine
 	out.Run = successRun.ID
 	out.Machine = successTarget.Machine
 	out.Started = api.Time(index.RunStartMillis(successRun))
+	// Tell the user if only the end of either output was compared.
 	out.Cut = target.Stored > uint64(len(output)) || successTarget.Stored > uint64(len(successOutput))
 
 	// Keep the first occurrence of each line that the successful run didn't print. Blank lines are never new.
@@ -100,23 +101,23 @@ func normalizedLines(tail []byte, t *saltpeter.Target) iter.Seq2[string, string]
 // result. The run is nil if nothing was found.
 func (s *Summarizer) findEarlierSuccessfulRun(
 	r *saltpeter.Run, machine string,
-) (found *saltpeter.Run, successTarget saltpeter.Target) {
+) (successRun *saltpeter.Run, successTarget saltpeter.Target) {
 	// Search the recent runs, newest first. Remember the first one that succeeded only on other machines.
 	var fallback *saltpeter.Run
 	checked := 0
 	s.View.RunsOfJob(r.Job, r.Num, func(earlier *saltpeter.Run) bool {
 		if earlier.Counts[saltpeter.OK] > 0 && !earlier.OutputDropped {
 			if t, ok := s.findSuccessfulTarget(earlier, machine); ok {
-				found, successTarget = earlier, t
+				successRun, successTarget = earlier, t
 			} else if fallback == nil {
 				fallback = earlier
 			}
 		}
 		checked++
-		return found == nil && checked < maxSuccessLookback
+		return successRun == nil && checked < maxSuccessLookback
 	})
-	if found != nil {
-		return found, successTarget
+	if successRun != nil {
+		return successRun, successTarget
 	}
 
 	// The job's last successful run may be older than the runs that were searched.
@@ -134,12 +135,12 @@ func (s *Summarizer) findEarlierSuccessfulRun(
 	if fallback != nil {
 		s.View.TargetsOf(fallback.Num, fromFirstTarget, func(t saltpeter.Target) bool {
 			if t.State == saltpeter.OK {
-				found, successTarget = fallback, t
+				successRun, successTarget = fallback, t
 			}
-			return found == nil
+			return successRun == nil
 		})
 	}
-	return found, successTarget
+	return successRun, successTarget
 }
 
 // findSuccessfulTarget returns the result of a run on one machine, and reports whether the run succeeded there.

@@ -224,7 +224,8 @@ func findTargetsInState(
 		return true
 	})
 
-	// Call TargetsOf once for each range of consecutive positions.
+	// Call TargetsOf once for each range of consecutive positions. The callback removes each position that it visits,
+	// and stops TargetsOf at a gap.
 	more := true
 	for more && len(positions) > 0 {
 		v.TargetsOf(run, positions[0], func(t saltpeter.Target) bool {

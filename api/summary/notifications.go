@@ -15,10 +15,13 @@ import (
 // events in the change feed, the cluster's stream of events.
 //
 // Each channel has two feed readers: one for command output, and one for all other events. A reader records the next
-// event to deliver, and the events that it gave up on. This file derives the delivery status from these records.
+// event to deliver, and the notifications that it has abandoned. This file derives the delivery status from these
+// records.
+//
+// A notification is abandoned if the receiver rejects it, or if it is still undelivered after a day. In the records and
+// in the API, Refused counts these notifications, Refusal is the latest reason, and NotTold lists what was affected.
 
-// notificationDonePredicate reports whether a channel has finished with the notification for an event, by either
-// delivering it or giving up.
+// notificationDonePredicate reports whether a channel has either delivered or abandoned the notification for an event.
 type notificationDonePredicate func(channel string, e *saltpeter.Event) bool
 
 // Notifications returns the notification channels, the open alerts and the delivery status of recent notifications.
@@ -49,8 +52,8 @@ func (s *Summarizer) Notifications() api.Notifications {
 	}
 	slices.SortStableFunc(out.Alerts, func(a, b api.Alert) int { return int(b.Since - a.Since) })
 
-	// Told returns the latest events that channels are notified of. List them newest first.
-	for _, e := range slices.Backward(v.Told()) {
+	notifiedEvents := v.Told() // the latest events that caused a notification, oldest first
+	for _, e := range slices.Backward(notifiedEvents) {
 		out.Recent = append(out.Recent, notificationOfEvent(v, &e, isDone))
 	}
 	return out
@@ -63,7 +66,7 @@ func notificationOfEvent(v View, e *saltpeter.Event, isDone notificationDonePred
 		Over:    e.Type == saltpeter.EventAlertEnded,
 		Waiting: []string{},
 		Alert: api.Alert{
-			Kind:     e.State,
+			Kind:     e.State, // an alert's event carries the kind of alert in State
 			Job:      e.Job,
 			Group:    e.Group,
 			Run:      e.Run,
@@ -73,6 +76,7 @@ func notificationOfEvent(v View, e *saltpeter.Event, isDone notificationDonePred
 			Channels: e.Channels,
 		},
 	}
+	// These events are not alerts, so their type serves as the kind.
 	switch e.Type {
 	case saltpeter.EventOutput:
 		notification.Kind = e.Type.String()
@@ -105,8 +109,7 @@ func newNotificationDonePredicate(v View) notificationDonePredicate {
 	}
 }
 
-// feedReaderNameForEvent returns the name of the feed reader that delivers the event e to a notification channel. Each
-// channel has two readers: one for command output, and one for all other events.
+// feedReaderNameForEvent returns the name of the feed reader that delivers the event e to a channel.
 func feedReaderNameForEvent(channel string, e *saltpeter.Event) string {
 	if e.Type == saltpeter.EventOutput {
 		return saltpeter.OutputReaderOfChannel(channel)
@@ -121,7 +124,8 @@ func wasNotificationAbandoned(v View, channel string, e *saltpeter.Event) bool {
 	})
 }
 
-// failingHeartbeats returns the jobs whose heartbeat URL currently can't be called.
+// failingHeartbeats returns the jobs whose heartbeat URL currently can't be called. One feed reader calls all these
+// URLs, and its Problem text lists the failures by job.
 func failingHeartbeats(v View) (failing []api.Heartbeat) {
 	for _, r := range v.Readers() {
 		if r.Name == saltpeter.ReaderHeartbeat {
@@ -145,7 +149,7 @@ func failingChannels(v View) (failing []api.Channel) {
 	return failing
 }
 
-// channelsWithLostNotifications returns the channels that gave up on delivering a notification within the last day.
+// channelsWithLostNotifications returns the channels that abandoned a notification within the last day.
 func channelsWithLostNotifications(v View, now time.Time) (channels []api.Channel) {
 	for i := range v.Settings().Channels {
 		c := channelStatus(v, &v.Settings().Channels[i], newNotificationDonePredicate(v))
@@ -163,7 +167,7 @@ func channelExists(v View, name string) bool {
 
 // channelDeliveryStatus returns the delivery problems and counters of the named notification channel.
 func channelDeliveryStatus(v View, name string) (out api.Channel) {
-	// Combine the channel's two readers. Show the first problem, and the latest reason for giving up on a notification.
+	// Combine the channel's two readers. Show the first problem, and the latest reason for abandoning a notification.
 	for _, r := range v.Readers() {
 		if !saltpeter.IsChannelReader(r.Name) || saltpeter.ChannelOfReader(r.Name) != name {
 			continue
@@ -177,7 +181,8 @@ func channelDeliveryStatus(v View, name string) (out api.Channel) {
 			out.RefusedAt = api.Time(r.RefusedMillis)
 		}
 		out.Refused += r.Refused
-		out.Dropped = max(out.Dropped, r.Dropped) // both readers miss the same events
+		// Dropped counts the events that were deleted before they were read. Both readers miss the same events.
+		out.Dropped = max(out.Dropped, r.Dropped)
 	}
 	return out
 }
@@ -190,7 +195,8 @@ func channelStatus(v View, c *saltpeter.Channel, isDone notificationDonePredicat
 	out.Kind = c.Kind
 	out.To = describeDestination(c)
 
-	for _, e := range v.Told() {
+	notifiedEvents := v.Told() // oldest first, so the newest delivery ends up in out.Last
+	for _, e := range notifiedEvents {
 		if !slices.Contains(e.Channels, c.Name) || wasNotificationAbandoned(v, c.Name, &e) {
 			continue
 		}
@@ -206,11 +212,11 @@ func channelStatus(v View, c *saltpeter.Channel, isDone notificationDonePredicat
 // describeDestination lists where a channel sends notifications: its email addresses, and the host of each URL. The
 // rest of a URL is omitted, because it may be a secret.
 func describeDestination(c *saltpeter.Channel) string {
-	hosts := slices.Clone(c.To)
+	destinations := slices.Clone(c.To)
 	for _, address := range c.URLs {
 		if u, err := url.Parse(address); err == nil {
-			hosts = append(hosts, u.Host)
+			destinations = append(destinations, u.Host)
 		}
 	}
-	return strings.Join(hosts, ", ")
+	return strings.Join(destinations, ", ")
 }

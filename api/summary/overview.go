@@ -46,7 +46,7 @@ func (s *Summarizer) Overview(ctx context.Context, group string, newFailureCutof
 	out.Jobs = len(jobs)
 
 	failing, recovered := s.findFailingAndRecoveredJobs(jobs)
-	out.Failures = len(failing)
+	out.Failures = len(failing) // the full count, whereas out.Failing is limited
 	lastLines := s.newLastOutputLineReader(ctx)
 	out.Triage = s.triageFailingJobs(failing, newFailureCutoff, lastLines)
 	for _, j := range failing[:min(len(failing), maxFailing)] {
@@ -101,6 +101,7 @@ func (s *Summarizer) recentlyRecovered(j *jobWithHistory) bool {
 	if j.LastEnd == nil || j.LastEnd.State != saltpeter.RunOK || j.LastFail == 0 {
 		return false
 	}
+	// LastFail is the number of the newest unsuccessful run. It doesn't count as a failure if it was retried.
 	r, ok := s.View.Run(j.LastFail)
 	if !ok || !index.IsJobFailure(r) || r.TriedAgain() {
 		return false

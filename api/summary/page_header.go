@@ -31,7 +31,7 @@ func (s *Summarizer) PageHeaderStatus(ctx context.Context, group string) api.Fra
 	if s.Stale {
 		frame.AgeMillis = max(contact.Age.Milliseconds(), 1) // 0 would mean that the data is current
 	}
-	if status.Leader == "" && contact.Known {
+	if status.Leader == "" && contact.Known { // Known: the node has had contact with a leader before
 		frame.LeaderLost = api.TimeOf(s.Now.Add(-contact.Age))
 	}
 
@@ -41,7 +41,7 @@ func (s *Summarizer) PageHeaderStatus(ctx context.Context, group string) api.Fra
 
 	// List all job groups, but count the failing jobs of the selected group only.
 	frame.Groups = []string{}
-	for name, counts := range s.failingByGroup() {
+	for name, counts := range s.failingByGroup() { // the cached result of countFailingJobs
 		frame.Groups = append(frame.Groups, name)
 		if group == "" || group == name {
 			frame.Known += counts.known

@@ -58,7 +58,8 @@ func (s *Summarizer) summarizePendingRetries(group string) (runs []api.RunSummar
 }
 
 // loadPendingRetries adds pending retries to the forecast. Each retry that is due in the forecast's period is appended
-// to its job's plannedStarts.
+// to its job's plannedStarts, which holds retries as well as the starts that users planned. Times are in Unix
+// milliseconds.
 func (f *runForecaster) loadPendingRetries() {
 	s := f.summarizer
 	for _, r := range s.runsAwaitingRetry() {

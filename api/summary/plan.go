@@ -13,9 +13,12 @@ import (
 
 // A plan is a forecast of the runs in a period. It assumes that every run succeeds and takes as long as it has lately.
 //
-// A job starts at its scheduled times (ticks), when other jobs (its predecessors) finish, when a user has planned a
-// start, and when a retry is due. The forecast predicts each of these starts, except for "frequent" jobs, which have
-// too many to list. For those, it predicts only the first.
+// A job is due at its scheduled times (ticks), when other jobs (its predecessors) finish, when a user has planned a
+// manual start, and when a retry is pending. Each such occasion is a start, which either becomes a run or is skipped.
+// The forecast predicts every start, except for "frequent" jobs, which have too many to list. For those, it predicts
+// only the first.
+//
+// A "planned start" is a manual start that a user has requested for later. The term does not refer to the plan.
 
 // Limits on a plan.
 const (
@@ -65,10 +68,11 @@ type jobForecast struct {
 	// machines, or to a predecessor. For a frequent job, the list is empty unless all starts are blocked, and then it
 	// has only the first.
 	blockedStarts []predictedRun
-	// plannedStarts lists the starts that users planned, and the pending retries. They are later copied into starts.
+	// plannedStarts lists the planned starts and the pending retries. predictJobStarts copies most of them into starts.
+	// addRemainingPlannedStarts copies the rest: those on only some machines, and all those of a frequent job.
 	plannedStarts []predictedRun
-	// hasRemainingPlannedStart is true if addRemainingPlannedStarts added a start in the period that won't be skipped.
-	// firstStart doesn't cover such starts.
+	// hasRemainingPlannedStart is true if that rest includes a start in the period that won't be skipped. firstStart
+	// doesn't cover such starts.
 	hasRemainingPlannedStart bool
 }
 
@@ -133,6 +137,7 @@ func (s *Summarizer) ForecastRuns(ctx context.Context, from, to time.Time, filte
 		return out, err
 	}
 
+	// Give every job an empty forecast. f.jobs points into the jobs slice, so the steps below can use either.
 	f := s.newRunForecaster(from, to, len(allJobs))
 	matchesQuery := s.newJobMatcher(ctx, filter.Query)
 	isSelected := func(j *jobWithHistory) bool {
@@ -144,6 +149,7 @@ func (s *Summarizer) ForecastRuns(ctx context.Context, from, to time.Time, filte
 		f.jobs[j.Job.Name] = &jobs[i]
 	}
 
+	// Fill in each job's forecast. The two load calls set plannedStarts, which the predictions depend on.
 	startsOfRemovedJobs := f.loadPlannedStarts(isSelected)
 	f.loadPendingRetries()
 	f.predictAllJobs(jobs)
@@ -152,6 +158,7 @@ func (s *Summarizer) ForecastRuns(ctx context.Context, from, to time.Time, filte
 		jobs[i].addToPlanTotals(&out)
 	}
 
+	// Build the plan. Conflicts come before the hours, because finding them sets the runs' collides field.
 	starts := f.mergeStartsInPeriod(jobs, startsOfRemovedJobs)
 	f.addRunConflictsToPlan(&out, jobs, starts)
 	out.Hours = f.groupByHour(from.UnixMilli(), starts)
@@ -172,14 +179,14 @@ func (s *Summarizer) newRunForecaster(from, to time.Time, jobCount int) *runFore
 		ticks:        map[*cronexpr.Schedule][]int64{},
 	}
 
-	// List the starts of a job if it has about one every other hour, or fewer.
+	// List the starts of a job if it has at most one every other hour, plus a few so that short periods list some too.
 	hours := int((f.to - f.lookbackFrom) / hourMillis)
 	f.maxListedTicks = 4 + hours/2
 	return f
 }
 
-// predictAllJobs predicts when the given jobs will start. It begins with the jobs whose selected field is set, because
-// a forecast has room for only a limited number of runs.
+// predictAllJobs predicts when the given jobs will start. It begins with the selected jobs, because a forecast has room
+// for only maxPlanStarts starts.
 func (f *runForecaster) predictAllJobs(jobs []jobForecast) {
 	for i := range jobs {
 		if jobs[i].selected {

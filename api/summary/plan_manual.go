@@ -8,15 +8,18 @@ import (
 
 // A user can plan a manual start of a job for a later time. This file adds these planned starts to the forecast of
 // upcoming runs. The forecast treats pending retries like planned starts.
+//
+// The forecast covers [f.from, f.to), in Unix milliseconds. It also predicts the starts since f.lookbackFrom, which is
+// earlier, because their runs may last into that period.
 
-// loadPlannedStarts finds the manual runs that are planned for the forecast period, and attaches each one to its job in
-// f.jobs. It returns the runs whose job no longer exists. The isSelected callback reports whether a job matches the
-// forecast's filter.
+// loadPlannedStarts attaches each planned start in the forecast to its job in f.jobs. It returns the starts whose job
+// no longer exists. The isSelected callback reports whether a job matches the forecast's filter.
 func (f *runForecaster) loadPlannedStarts(isSelected func(*jobWithHistory) bool) (ofRemovedJobs []*predictedRun) {
 	const ofAllJobs = ""
 	for _, p := range f.summarizer.View.PlannedStarts(ofAllJobs) {
+		requestedMillis := p.Request.At * 1000
 		// A start that is already due is about to happen.
-		at := max(p.Request.At*1000, f.summarizer.Now.UnixMilli())
+		at := max(requestedMillis, f.summarizer.Now.UnixMilli())
 		if at < f.lookbackFrom || at >= f.to {
 			continue
 		}
@@ -41,16 +44,16 @@ func (f *runForecaster) loadPlannedStarts(isSelected func(*jobWithHistory) bool)
 	return ofRemovedJobs
 }
 
-// isOnMachineSubset reports whether the run covers only some of its job's machines. That is the case for a retry, and
-// for a run that a user planned for specific machines.
+// isOnMachineSubset reports whether the start covers only some of its job's machines. That is the case for a retry, and
+// for a start that a user planned for specific machines.
 func (s *predictedRun) isOnMachineSubset() bool {
 	// The forecast only lists such starts. It does not predict their overlaps or conflicts, or the jobs that they
 	// trigger, because all of that depends on the machines involved.
 	return s.retryOf != nil || (s.planned != nil && len(s.planned.Request.Machines) > 0)
 }
 
-// machineSubset returns the machines to which the run is restricted. An empty list means all of the job's machines. The
-// run must be a retry or a planned manual run.
+// machineSubset returns the machines to which the start is restricted. An empty list means all of the job's machines.
+// s must be a retry or a planned start.
 func (s *predictedRun) machineSubset(view View) []string {
 	if s.retryOf != nil {
 		return FailedMachinesOfRun(view, s.retryOf)
@@ -58,9 +61,9 @@ func (s *predictedRun) machineSubset(view View) []string {
 	return s.planned.Request.Machines
 }
 
-// addRemainingPlannedStarts completes a job's forecast by adding the planned manual runs and retries that
-// predictJobStarts omitted. For most jobs, predictJobStarts omits only runs on a subset of the job's machines. For a
-// job that runs very often, it omits all planned runs and retries.
+// addRemainingPlannedStarts completes a job's forecast by adding the planned starts that predictJobStarts omitted. For
+// most jobs, those are the starts on a subset of the job's machines. For a job that runs very often (job.frequent),
+// they are all of its planned starts.
 func (f *runForecaster) addRemainingPlannedStarts(job *jobForecast) {
 	s := f.summarizer
 	for _, start := range job.plannedStarts {
@@ -73,27 +76,28 @@ func (f *runForecaster) addRemainingPlannedStarts(job *jobForecast) {
 			start.runsNowhere = s.allMachinesInMaintenance(job.Job.Name, start.machineSubset(s.View), start.at)
 		}
 		if start.willRunOnAnyMachine() {
-			start.end += job.history.Expected.Milliseconds()
+			start.end += job.history.Expected.Milliseconds() // the job's expected duration
 		}
 		job.starts = append(job.starts, start)
 
 		if start.at < f.from {
 			continue
 		}
-		job.isDue = true
-		if start.skipReason == 0 {
+		job.isDue = true // even if the start will be skipped
+		willBeSkipped := start.skipReason != 0
+		if !willBeSkipped {
 			job.hasRemainingPlannedStart = true
 		}
 	}
 }
 
-// upcomingPlannedStart converts a request for a future manual run to an entry in the API's list of upcoming runs.
+// upcomingPlannedStart converts a planned start to an entry in the API's list of upcoming runs.
 func (s *Summarizer) upcomingPlannedStart(j *jobWithHistory, p *saltpeter.PlannedStart) api.Planned {
 	start := s.plannedStartToAPI(p)
 	out := api.Planned{
 		Job: start.Job, Group: start.Group, At: start.At, Machines: j.nextMachineCount, PlannedStart: &start,
 	}
-	if len(start.Subset) > 0 {
+	if len(start.Subset) > 0 { // the user named specific machines
 		out.Machines = len(start.Subset)
 	}
 	return out

@@ -15,6 +15,9 @@ import (
 // A tick is a scheduled time. A predecessor is a job whose success triggers this job. A frequent job has too many
 // starts to list, so only its first start is predicted. Times are in Unix milliseconds, except that names ending in
 // "Unix" hold seconds. A time of 0 means "never".
+//
+// The forecast period is from f.from to f.to. Prediction begins at f.lookbackFrom, which may be earlier, because a run
+// that starts before the period may still be running during it.
 
 // predictJobStarts predicts a job's starts in the forecast period, and stores them in job. If other jobs trigger this
 // job, it predicts their starts first. Repeated calls for the same job do nothing.
@@ -36,10 +39,12 @@ func (f *runForecaster) predictJobStarts(job *jobForecast) {
 		return
 	}
 
+	// This call sets job.frequent if only frequent jobs trigger this one. There are then no starts to list.
 	starts := f.predictDependentJobStarts(job, windows)
-	if job.frequent { // only frequent jobs trigger this one
+	if job.frequent {
 		return
 	}
+	// Add the starts that the job misses because a predecessor is paused or in maintenance.
 	starts = append(starts, f.predictBlockedDependentStarts(job)...)
 	starts = f.appendIndependentStarts(starts, job, ticks)
 
@@ -98,7 +103,7 @@ func (f *runForecaster) predictSkipsAndEndTimes(job *jobForecast, starts []predi
 	for i := range starts {
 		start := &starts[i]
 		start.job = job
-		start.end = start.at
+		start.end = start.at // the overlap policy may delay this, and the duration is added below
 
 		// A start that a user planned has already been checked, by loadPlannedStarts.
 		if !start.running && start.planned == nil {
@@ -109,10 +114,10 @@ func (f *runForecaster) predictSkipsAndEndTimes(job *jobForecast, starts []predi
 		}
 
 		willStart := start.skipReason == 0 && !start.running
-		var noSubset []string
+		var noSubset []string // check all of the job's machines
 		if willStart && f.summarizer.allMachinesInMaintenance(job.Job.Name, noSubset, start.at) {
 			start.runsNowhere = true
-			start.end = start.at
+			start.end = start.at // undo any delay
 			job.addMaintenanceBlockedStart(start.at)
 		}
 
@@ -174,53 +179,56 @@ func (j *jobForecast) recordFirstStartTimes(start *predictedRun) {
 // predictFrequentJobStart fills in the forecast for a job that runs very often. It predicts only when the job will
 // first start, and whether the job's runs will overlap.
 func (f *runForecaster) predictFrequentJobStart(
-	j *jobForecast, schedule *cronexpr.Schedule, ticks []int64, windows []*saltpeter.Window,
+	job *jobForecast, schedule *cronexpr.Schedule, ticks []int64, windows []*saltpeter.Window,
 ) {
-	j.frequent = true
+	job.frequent = true
 
 	// Find the first scheduled time in the period. NextUnix excludes its argument, so begin just before the period.
 	afterMillis := max(f.from-1, f.lookbackFrom)
 	firstDueUnix, due := schedule.NextUnix(afterMillis / 1000)
-	j.isDue = due && firstDueUnix*1000 < f.to
-	if !j.isDue {
+	job.isDue = due && firstDueUnix*1000 < f.to
+	if !job.isDue {
 		return
 	}
 
 	// Find the first start that no maintenance window or pause of the job prevents.
 	firstStartUnix, due := nextStartOutsideMaintenance(schedule, windows, firstDueUnix-1)
 	if !due || firstStartUnix*1000 >= f.to {
-		j.skipIfPausedOrInMaintenance(&predictedRun{at: firstDueUnix * 1000}, windows)
+		// Every start is blocked. Record the first one in job.blockedStarts.
+		job.skipIfPausedOrInMaintenance(&predictedRun{at: firstDueUnix * 1000}, windows)
 		return
 	}
-	j.firstStart = firstStartUnix * 1000
+	job.firstStart = firstStartUnix * 1000
 
-	// Find the first start at which some machine is outside maintenance. This sets j.firstTrigger.
-	f.predictFirstRunnableStart(j, func(millis int64) int64 {
+	// Set job.firstTrigger to the first start at which some machine is outside maintenance.
+	startAtOrAfter := func(millis int64) int64 {
 		if next, isDue := nextStartOutsideMaintenance(schedule, windows, (millis-1)/1000); isDue {
 			return next * 1000
 		}
 		return 0
-	})
-	if j.firstTrigger == 0 {
+	}
+	f.predictFirstRunnableStart(job, startAtOrAfter)
+	if job.firstTrigger == 0 {
 		return
 	}
 
 	// The job overruns if it takes longer than the gap between two scheduled times.
 	for i := 1; i < len(ticks); i++ {
-		if gap := ticks[i] - ticks[i-1]; gap < j.history.Expected.Milliseconds() {
-			j.firstOverrun = j.firstTrigger + gap
+		if gap := ticks[i] - ticks[i-1]; gap < job.history.Expected.Milliseconds() {
+			job.firstOverrun = job.firstTrigger + gap
 			return
 		}
 	}
 }
 
-// predictDependentJobStarts predicts when job j will be triggered by its predecessors, the jobs that it depends on. If
-// every predecessor runs too often to list each start, then so does j. In that case the method sets j.frequent and
-// returns nil.
-func (f *runForecaster) predictDependentJobStarts(j *jobForecast, windows []*saltpeter.Window) (starts []predictedRun) {
+// predictDependentJobStarts predicts the starts that job's predecessors trigger. If all predecessors are frequent, it
+// returns nil and leaves the prediction to predictFirstDependentStart.
+func (f *runForecaster) predictDependentJobStarts(
+	job *jobForecast, windows []*saltpeter.Window,
+) (starts []predictedRun) {
 	var infrequent []*jobForecast // the predecessors whose starts are predicted one by one
-	var frequentDoneAt int64      // when all other predecessors have run once
-	for _, name := range j.Job.Predecessors() {
+	var frequentDoneAt int64      // when all frequent predecessors have run once
+	for _, name := range job.Job.Predecessors() {
 		predecessor := f.jobs[name]
 		if predecessor == nil {
 			return nil
@@ -230,22 +238,22 @@ func (f *runForecaster) predictDependentJobStarts(j *jobForecast, windows []*sal
 		case !predecessor.frequent:
 			infrequent = append(infrequent, predecessor)
 		case predecessor.firstTrigger == 0:
-			return nil // the predecessor won't run, so it won't trigger j
+			return nil // the predecessor won't run, so it won't trigger job
 		default:
 			firstEnd := predecessor.firstTrigger + predecessor.history.Expected.Milliseconds()
 			frequentDoneAt = max(frequentDoneAt, firstEnd)
 		}
 	}
 
-	// If all predecessors are frequent, then so is j.
+	// If all predecessors are frequent, then so is job. frequentDoneAt is 0 if it has no predecessors.
 	if len(infrequent) == 0 {
 		if frequentDoneAt != 0 && frequentDoneAt < f.to {
-			f.predictFirstDependentStart(j, frequentDoneAt, windows)
+			f.predictFirstDependentStart(job, frequentDoneAt, windows)
 		}
 		return nil
 	}
 
-	// Otherwise j starts each time that all infrequent predecessors have finished another run.
+	// Otherwise job starts each time that all infrequent predecessors have finished another run.
 	after := f.summarizer.Now.UnixMilli()
 	for len(starts) <= f.maxListedTicks {
 		next, ok := f.nextTriggeredStart(infrequent, after)
@@ -258,18 +266,20 @@ func (f *runForecaster) predictDependentJobStarts(j *jobForecast, windows []*sal
 	return starts
 }
 
-// predictFirstDependentStart predicts only the first start of job j. Use it when other jobs trigger j too often to
-// list every start. firstDue is when j is first triggered, in Unix milliseconds.
-func (f *runForecaster) predictFirstDependentStart(j *jobForecast, firstDue int64, windows []*saltpeter.Window) {
-	j.frequent = true
-	j.isDue = true
-	j.firstStart = firstTimeOutsideMaintenance(windows, firstDue, f.to)
-	if j.firstStart == 0 {
-		j.skipIfPausedOrInMaintenance(&predictedRun{at: firstDue}, windows)
+// predictFirstDependentStart marks job as frequent, and predicts only its first start. firstDue is when its
+// predecessors first trigger it.
+func (f *runForecaster) predictFirstDependentStart(job *jobForecast, firstDue int64, windows []*saltpeter.Window) {
+	job.frequent = true
+	job.isDue = true
+	job.firstStart = firstTimeOutsideMaintenance(windows, firstDue, f.to)
+	if job.firstStart == 0 {
+		// Every start is blocked. Record the first one in job.blockedStarts.
+		job.skipIfPausedOrInMaintenance(&predictedRun{at: firstDue}, windows)
 	}
-	f.predictFirstRunnableStart(j, func(at int64) int64 {
-		return firstTimeOutsideMaintenance(windows, at, f.to)
-	})
+
+	// Set job.firstTrigger to the first start at which some machine is outside maintenance.
+	startAtOrAfter := func(millis int64) int64 { return firstTimeOutsideMaintenance(windows, millis, f.to) }
+	f.predictFirstRunnableStart(job, startAtOrAfter)
 }
 
 // nextTriggeredStart predicts when the given predecessor jobs will next trigger the job that depends on them. That

@@ -8,7 +8,7 @@ import (
 )
 
 // This file turns the predicted runs of a forecast into an [api.Plan]: its totals, its hours and its maintenance
-// windows.
+// windows. A predictedRun may also be a start that will be skipped. Times are in Unix milliseconds.
 
 // addToPlanTotals counts the job in the plan's totals. A job that starts too often to be listed by hour is also added
 // to the plan's list of frequent jobs.
@@ -17,23 +17,27 @@ func (j *jobForecast) addToPlanTotals(out *api.Plan) {
 		return
 	}
 
-	allStartsSkipped := j.firstStart == 0 && !j.hasRemainingPlannedStart
+	// firstStart is the first start that won't be skipped. It leaves out some of the starts that users have planned.
+	hasFirstStart := j.firstStart != 0
+	allStartsSkipped := !hasFirstStart && !j.hasRemainingPlannedStart
 	if allStartsSkipped {
 		// A job that skips a start because it is still running does not count as blocked.
-		if j.firstOverrun == 0 {
+		overruns := j.firstOverrun != 0
+		if !overruns {
 			out.Blocked++
 		}
 		return
 	}
 	out.Jobs++
 
-	if !j.frequent || j.firstStart == 0 {
+	if !j.frequent || !hasFirstStart {
 		return
 	}
 	out.FrequentCount++
 	if out.FrequentCount <= maxFrequentJobs {
 		schedule := cronexpr.CompileCached(&j.Job.Schedule)
-		_, hasFutureTicks := schedule.NextUnix(j.firstStart/1000 - 1)
+		secondBeforeStart := j.firstStart/1000 - 1 // NextUnix finds only later times
+		_, hasFutureTicks := schedule.NextUnix(secondBeforeStart)
 		out.Frequent = append(out.Frequent, api.FrequentJob{
 			Planned:     j.toAPIUpcomingStart(j.firstStart),
 			Words:       describeTriggers(j.Job, schedule.Description(), hasFutureTicks),
@@ -42,9 +46,9 @@ func (j *jobForecast) addToPlanTotals(out *api.Plan) {
 	}
 }
 
-// groupByHour groups the predicted runs of the selected jobs by hour. The hour boundaries are aligned to originMillis,
-// a Unix time. Hours that end before the forecast period begins are omitted.
-func (f *runForecaster) groupByHour(originMillis int64, starts []*predictedRun) []api.PlanHour {
+// groupByHour groups the predicted runs of the selected jobs by hour. The hour boundaries are aligned to originMillis.
+// The hours cover the forecast period, from f.from to f.to.
+func (f *runForecaster) groupByHour(originMillis int64, runs []*predictedRun) []api.PlanHour {
 	pastHours := (f.from - originMillis) / hourMillis
 	firstHourMillis := originMillis + pastHours*hourMillis
 	hourCount := (f.to - firstHourMillis + hourMillis - 1) / hourMillis // rounded up
@@ -57,27 +61,27 @@ func (f *runForecaster) groupByHour(originMillis int64, starts []*predictedRun) 
 		}
 	}
 
-	startsByHour := make([][]*predictedRun, len(hours))
-	for _, start := range starts {
-		if !start.job.selected {
+	runsByHour := make([][]*predictedRun, len(hours))
+	for _, run := range runs {
+		if !run.job.selected {
 			continue
 		}
-		if start.at < f.from {
-			f.addRunToSpannedHours(hours, start)
+		if run.at < f.from { // the run starts before the period, but may last into it
+			f.addRunToSpannedHours(hours, run)
 			continue
 		}
 
-		i := int((start.at - firstHourMillis) / hourMillis)
-		startsByHour[i] = append(startsByHour[i], start)
-		if start.skipReason == 0 {
+		i := int((run.at - firstHourMillis) / hourMillis)
+		runsByHour[i] = append(runsByHour[i], run)
+		if run.skipReason == 0 {
 			hours[i].Starts++
 		} else {
 			hours[i].Skipped++
 		}
-		f.addRunToSpannedHours(hours[i+1:], start)
+		f.addRunToSpannedHours(hours[i+1:], run)
 	}
 
-	f.listStartsPerHour(hours, startsByHour)
+	f.listStartsPerHour(hours, runsByHour)
 	return hours
 }
 
@@ -88,6 +92,7 @@ func (f *runForecaster) addRunToSpannedHours(laterHours []api.PlanHour, run *pre
 		if run.end <= int64(hour.From) {
 			return
 		}
+		// Still counts all runs that continue into the hour. Earlier lists the first few of them.
 		hour.Still++
 		if hour.Still <= maxPlanEarlier {
 			hour.Earlier = append(hour.Earlier, run.toAPI(f.summarizer))
@@ -97,12 +102,12 @@ func (f *runForecaster) addRunToSpannedHours(laterHours []api.PlanHour, run *pre
 
 // listStartsPerHour fills each hour's Listed field with predicted runs, up to maxPlanListed across all hours. The hours
 // take turns adding one run each, so that a busy hour can't crowd out the others.
-func (f *runForecaster) listStartsPerHour(hours []api.PlanHour, startsByHour [][]*predictedRun) {
+func (f *runForecaster) listStartsPerHour(hours []api.PlanHour, runsByHour [][]*predictedRun) {
 	remaining := maxPlanListed
 	for round := 0; round < maxPlanListed && remaining > 0; round++ {
-		for i, starts := range startsByHour {
-			if round < len(starts) && remaining > 0 {
-				hours[i].Listed = append(hours[i].Listed, starts[round].toAPI(f.summarizer))
+		for i, runs := range runsByHour {
+			if round < len(runs) && remaining > 0 {
+				hours[i].Listed = append(hours[i].Listed, runs[round].toAPI(f.summarizer))
 				remaining--
 			}
 		}
@@ -117,14 +122,15 @@ func (f *runForecaster) addMaintenanceWindowsToPlan(out *api.Plan) {
 			continue
 		}
 		neverEnds := w.End() == 0
-		reachesPeriod := neverEnds || w.End() > max(f.from, w.FromMillis)
+		overlapBegin := max(f.from, w.FromMillis) // a canceled window can end before it begins
+		reachesPeriod := neverEnds || w.End() > overlapBegin
 		if reachesPeriod && len(out.Maintenance) < maxPlanWindows {
 			out.Maintenance = append(out.Maintenance, WindowOf(&w, f.summarizer.Now))
 		}
 	}
 }
 
-// toAPIUpcomingStart describes a start of the job at the given time, in Unix milliseconds.
+// toAPIUpcomingStart describes a start of the job at the given time.
 func (j *jobForecast) toAPIUpcomingStart(at int64) api.Planned {
 	return api.Planned{Job: j.Job.Name, Group: j.Job.Group, At: api.Time(at), Machines: j.nextMachineCount}
 }
@@ -136,10 +142,11 @@ func (s *predictedRun) toAPI(summarizer *Summarizer) api.PlannedStart {
 		Collides:    s.collides,
 	}
 
-	if s.planned != nil {
+	if s.planned != nil { // a user planned this start
 		out.Planned = summarizer.upcomingPlannedStart(s.job.jobWithHistory, s.planned)
 	}
-	if s.runsNowhere && s.skipReason == 0 {
+	allMachinesInMaintenance := s.runsNowhere
+	if allMachinesInMaintenance && s.skipReason == 0 {
 		out.UsualMillis = 0 // the run will end at once
 	}
 	if s.triggeredBy != nil {
@@ -149,8 +156,9 @@ func (s *predictedRun) toAPI(summarizer *Summarizer) api.PlannedStart {
 		out.Skipped = s.skipReason.String()
 	}
 	if s.blockedBy != nil {
+		// An earlier job in the chain is blocked. The skip reason and the machines in maintenance are that job's.
 		out.BlockedBy = s.blockedBy.Job.Name
-		out.BlockedByMachines = s.runsNowhere
+		out.BlockedByMachines = allMachinesInMaintenance
 	}
 	if s.retryOf != nil {
 		out.RetryOf = s.retryOf.ID

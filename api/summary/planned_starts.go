@@ -14,6 +14,9 @@ import (
 
 // A planned start is a manual start of a job that a user has requested for a later time. It is pending until it is
 // canceled, is skipped, or becomes a run. The run keeps the ID of the planned start.
+//
+// A planned start has two times. At (PlannedFor in a run) is the requested start time, in Unix seconds. PlannedMillis
+// is when the user made the request.
 
 // maxWarningMachines limits how many machines are named in a warning about a planned start.
 const maxWarningMachines = 5
@@ -105,8 +108,9 @@ func (s *Summarizer) collidesWithSchedule(req *saltpeter.StartRequest) bool {
 	}
 
 	windows := s.windows.forJob(req.Job, j.Job.Group)
-	next, due := nextStartOutsideMaintenance(cronexpr.CompileCached(&j.Job.Schedule), windows, req.At-1)
-	return due && next == req.At
+	searchAfter := req.At - 1 // so that the search includes req.At
+	next, found := nextStartOutsideMaintenance(cronexpr.CompileCached(&j.Job.Schedule), windows, searchAfter)
+	return found && next == req.At
 }
 
 // predictPlannedStartSkip predicts whether a manual run that is planned for later will be skipped. If so, it returns

@@ -20,8 +20,8 @@ type RunQuery struct {
 	// Job is the name of a job. If no current or past job has that name, it is treated as a comma-separated list of
 	// names and patterns.
 	Job   string
-	Group string
-	State func(saltpeter.RunState) bool
+	Group string                        // the name of a job group
+	State func(saltpeter.RunState) bool // selects the runs for whose state it returns true
 	// Unsuccessful selects the runs that count as failed; see [api.Run.CountsAsFailed].
 	Unsuccessful bool
 	// Machines lists names and patterns. At least one of the run's machines must match.
@@ -64,17 +64,23 @@ const runReadCost = 64
 func (q *RunQuery) Walk(
 	v View, beforeNum uint64, budget int, yield func(*saltpeter.Run, *saltpeter.Target) bool,
 ) (next uint64) {
+	// The view applies m.filter. The matcher checks the rest of the query, and adds the cost of each run to m.work.
 	m := q.newMatcher(v)
 	m.filter.Before = beforeNum
 	v.FindRuns(m.filter, func(r *saltpeter.Run, t *saltpeter.Target) bool {
-		stop := budget > 0 && m.work >= budget*runReadCost
-		if !stop && m.matchesRemainingConditions(r, t) {
-			stop = !yield(r, t)
+		resumeWithThisRun := r.Num + 1 // beforeNum is exclusive
+		if budget > 0 && m.work >= budget*runReadCost {
+			next = resumeWithThisRun
+			return false
 		}
-		if stop {
-			next = r.Num + 1
+		if !m.matchesRemainingConditions(r, t) {
+			return true
 		}
-		return !stop
+		if !yield(r, t) {
+			next = resumeWithThisRun
+			return false
+		}
+		return true
 	})
 	return next
 }
@@ -119,8 +125,9 @@ func matchesAnyPattern(patterns []string, name string) bool {
 // indexedFilter returns a filter with only the query's cheap conditions, such as the job name and the time range. With
 // this filter, a View can find the matching runs without scanning all runs.
 func (q *RunQuery) indexedFilter(v View) saltpeter.RunFilter {
+	singleJob := q.newMatcher(v).filter.Job // empty if q.Job is a list or a pattern
 	return saltpeter.RunFilter{
-		Job:           q.newMatcher(v).filter.Job,
+		Job:           singleJob,
 		SinceMillis:   q.SinceMillis,
 		UntilMillis:   q.UntilMillis,
 		OutputDropped: q.base.OutputDropped,

@@ -20,7 +20,7 @@ type runMatcher struct {
 
 // newMatcher returns a matcher that tests the runs in v against the query.
 func (q *RunQuery) newMatcher(v View) *runMatcher {
-	m := &runMatcher{RunQuery: q, view: v, filter: q.base}
+	m := &runMatcher{RunQuery: q, view: v, filter: q.base} // base holds the conditions that this package adds
 	m.filter.SinceMillis = q.SinceMillis
 	m.filter.UntilMillis = q.UntilMillis
 	m.filter.ActiveSinceMillis = q.ActiveSinceMillis
@@ -76,7 +76,8 @@ func hasOrHadJob(v View, name string) bool {
 // newJobListPredicate returns a function that reports whether a job is in list, which holds names and patterns
 // separated by commas. The function caches its answers.
 func newJobListPredicate(list string) func(job string) bool {
-	// A list such as "," has no names. Appending it keeps patterns from being empty, which would match every job.
+	// An empty slice of patterns would match every job, and a list such as "," has no names. So add the list itself as
+	// one more pattern.
 	patterns := append(SplitNames(list), list)
 	answers := map[string]bool{}
 	return func(job string) bool {
@@ -102,7 +103,7 @@ func (m *runMatcher) matchesRemainingConditions(r *saltpeter.Run, t *saltpeter.T
 	}
 
 	switch {
-	case m.selects != nil && !m.selects(r):
+	case m.selects != nil && !m.selects(r): // the query's optional extra predicate
 		return false
 	case m.Unsuccessful && (!r.Class().IsUnsuccessful() || awaitsRetry(m.view, r)):
 		return false

@@ -16,15 +16,13 @@ import (
 // A ranking estimates the work that it does, and stops at a limit. One unit of work is the time needed to read the
 // result of one machine, without its details.
 const (
-	// maxRankingWork limits the estimated cost of ranking the machines. One unit is the cost of reading one machine's
-	// result.
+	// maxRankingWork limits the work of one ranking.
 	maxRankingWork = 60_000_000
-	// workPerRun is the estimated fixed cost of reading one run. For comparison, reading one machine's result costs 1.
+	// workPerRun is the fixed work to read one run.
 	workPerRun = 3000
-	// workPerFailure is the estimated cost of counting one failure on one machine. It uses the same relative units as
-	// maxRankingWork.
+	// workPerFailure is the work to count one failure on one machine.
 	workPerFailure = 100
-	// workPerPattern is the estimated work to match a machine's name against one pattern.
+	// workPerPattern is the work to match a machine's name against one pattern.
 	workPerPattern = workPerFailure / 4
 )
 
@@ -34,8 +32,7 @@ const maxRankedJobs = 10
 // RankMachines ranks machines by their failures in the runs that match q. It returns up to limit machines, worst first.
 // It reads only the results of failed machines.
 //
-// The score is based on isolated failures, where a run failed on this machine but succeeded on nearly all others. Each
-// job with n isolated failures adds sqrt(n) to the machine's score.
+// Each job with n isolated failures on a machine adds sqrt(n) to the machine's score.
 func RankMachines(v View, q RunQuery, limit int) api.MachineRanking {
 	return machineFailureRanker{view: v, budget: maxRankingWork, shouldCount: countsAgainstMachine}.rank(q, limit)
 }
@@ -45,8 +42,8 @@ type machineFailureRanker struct {
 	view View
 	// budget is the amount of work after which the ranking stops reading older runs.
 	budget int
-	// shouldCount reports whether a failure counts against its machine. It can exclude only machines that never started
-	// the command, because the ranking usually skips this check for runs without such machines.
+	// shouldCount reports whether a failure counts against its machine. It may return false only for the state
+	// NotStarted, because findFailedMachines doesn't call it for runs without that state.
 	shouldCount func(*saltpeter.Target) bool
 	// cache is optional. It must be nil if the query has an Outcome condition, because it holds all kinds of failures.
 	cache *failedMachineCache
@@ -63,48 +60,54 @@ func (m machineFailureRanker) rank(q RunQuery, limit int) api.MachineRanking {
 		return index.IsFailure(s) && (q.Outcome == nil || q.Outcome(s))
 	}
 	if q.singleMachine() == "" {
-		failedRuns.Machines = nil // the patterns are matched below, against the failed machines only
+		failedRuns.Machines = nil // countFailedMachines matches the patterns, against the failed machines only
 	}
-	workPerMatchedFailure := workPerFailure + len(q.Machines)*workPerPattern
 
-	budget := m.budget
+	workLeft := m.budget
 	counter := failureCounter{byMachine: map[string]*machineFailureCounts{}, jobIDs: map[string]int32{}}
-	countRun := func(r *saltpeter.Run, t *saltpeter.Target) bool {
-		if budget <= 0 || m.isTooLateToRead(r) {
+	// Walk passes a target only if the query names a single machine. It is that machine's result in r.
+	countRun := func(r *saltpeter.Run, onlyTarget *saltpeter.Target) bool {
+		if workLeft <= 0 || m.isTooLateToRead(r) {
 			return false
 		}
-		budget -= workPerRun + r.Counts.Total()
+		workLeft -= workPerRun + r.Counts.Total()
 		counter.beginRun(r)
-
-		// If the query names a single machine, t is that machine's result.
-		if t != nil {
-			if m.shouldCount(t) {
-				counter.addFailure(t.Machine)
-			}
-			return true
+		if onlyTarget == nil {
+			workLeft -= m.countFailedMachines(&counter, r, failedRuns.Outcome, q.Machines)
+		} else if m.shouldCount(onlyTarget) {
+			counter.addFailure(onlyTarget.Machine)
 		}
-
-		if r.Counts[saltpeter.NotStarted] > 0 {
-			budget -= r.Counts.Total() * workPerFailure // findFailedMachines is slower for such a run
-		}
-		m.findFailedMachines(r, failedRuns.Outcome, func(machine string) {
-			budget -= workPerMatchedFailure
-			if matchesAnyPattern(q.Machines, machine) {
-				counter.addFailure(machine)
-			}
-		})
 		return true
 	}
-	next := failedRuns.Walk(m.view, fromNewestRun, m.budget/workPerRun, countRun)
+	maxRuns := m.budget / workPerRun
+	// The runs with numbers below uncountedBelow remain to be counted. It is 0 if none remain.
+	uncountedBelow := failedRuns.Walk(m.view, fromNewestRun, maxRuns, countRun)
 
 	out := api.MachineRanking{Machines: counter.worstMachines(limit), Total: len(counter.byMachine)}
-	if next == 0 {
-		return out // all runs were counted
+	if uncountedBelow == 0 {
+		return out
 	}
-	if newestUncounted, ok := m.view.Run(next - 1); ok {
+	if newestUncounted, ok := m.view.Run(uncountedBelow - 1); ok {
 		out.CutAt = api.Time(newestUncounted.ClaimedMillis)
 	}
 	return out
+}
+
+// countFailedMachines adds to counter the machines that failed in r and match the name patterns. It returns the work
+// that this took.
+func (m machineFailureRanker) countFailedMachines(
+	counter *failureCounter, r *saltpeter.Run, isFailure func(saltpeter.TargetState) bool, patterns []string,
+) (work int) {
+	if r.Counts[saltpeter.NotStarted] > 0 {
+		work += r.Counts.Total() * workPerFailure // findFailedMachines is slower for such a run
+	}
+	m.findFailedMachines(r, isFailure, func(machine string) {
+		work += workPerFailure + len(patterns)*workPerPattern
+		if matchesAnyPattern(patterns, machine) {
+			counter.addFailure(machine)
+		}
+	})
+	return work
 }
 
 // countsAgainstMachine reports whether t's failure should be blamed on its machine. It returns false in two cases:
@@ -114,14 +117,13 @@ func countsAgainstMachine(t *saltpeter.Target) bool {
 	return !failure.WasCanceledBeforeStart(t) && !t.WasRequestedButUnmatched()
 }
 
-// findFailedMachines calls yield for each machine that failed in the given run, unless the machine is not to blame. A
-// machine has failed if wanted(state) is true for its state.
+// findFailedMachines calls yield for each machine that failed in the given run, unless the machine is not to blame.
 func (m machineFailureRanker) findFailedMachines(
-	r *saltpeter.Run, wanted func(saltpeter.TargetState) bool, yield func(machine string),
+	r *saltpeter.Run, isFailure func(saltpeter.TargetState) bool, yield func(machine string),
 ) {
 	if r.Counts[saltpeter.NotStarted] > 0 {
 		// A machine that never started the command may not be at fault. Deciding that takes the result's details.
-		findTargetsInState(m.view, r.Num, wanted, func(t saltpeter.Target) bool {
+		findTargetsInState(m.view, r.Num, isFailure, func(t saltpeter.Target) bool {
 			if m.shouldCount(&t) {
 				yield(t.Machine)
 			}
@@ -132,7 +134,7 @@ func (m machineFailureRanker) findFailedMachines(
 
 	// In other runs, the names are enough.
 	if m.cache == nil || !shouldCacheFailedMachines(r) {
-		m.view.FindOutcomes(r.Num, wanted, yield)
+		m.view.FindOutcomes(r.Num, isFailure, yield)
 		return
 	}
 	for _, name := range loadFailedMachines(m.cache, m.view, r) {

@@ -10,8 +10,8 @@ import (
 	"github.com/syscollective/saltpeter/internal/sleep"
 )
 
-// failedMachineCache caches the names of the failed machines for each large run. Without it, every request for the
-// machine list would read a week of results from disk.
+// failedMachineCache caches the names of the failed machines for each large run. The machine list ranks machines
+// by their failures, so without the cache every request for it would read a week of results from disk.
 type failedMachineCache = cache.Map[runResultsCacheKey, []string]
 
 // Limits on a failedMachineCache.
@@ -62,11 +62,12 @@ func (s *Service) prefetchFailedMachinesLoop(ctx context.Context) {
 // prefetchFailedMachines caches the names of the machines that failed in large runs. It works backward from the newest
 // run to the time sinceMillis, and stops early if its work reaches maxRankingWork.
 func (s *Service) prefetchFailedMachines(view View, sinceMillis int64) {
-	budget := maxRankingWork
+	budget := maxRankingWork // reading one machine's result costs 1
+	maxRuns := budget / workPerRun
 	q := RunQuery{SinceMillis: sinceMillis, Outcome: index.IsFailure}
-	q.Walk(view, fromNewestRun, budget/workPerRun, func(r *saltpeter.Run, _ *saltpeter.Target) bool {
+	q.Walk(view, fromNewestRun, maxRuns, func(r *saltpeter.Run, _ *saltpeter.Target) bool {
 		if shouldCacheFailedMachines(r) {
-			loadFailedMachines(s.failedMachines, view, r)
+			loadFailedMachines(s.failedMachines, view, r) // fills the cache
 		}
 		budget -= workPerRun + r.Counts.Total()
 		return budget > 0

@@ -17,9 +17,9 @@ import (
 // and then call addFailure for each failed machine.
 type failureCounter struct {
 	byMachine         map[string]*machineFailureCounts
-	jobIDs            map[string]int32 // assigns a number to each job name
+	jobIDs            map[string]int32 // assigns a numeric ID to each job name
 	runs              []failedRunRef   // the runs added so far; the last one is the current run
-	currentJob        int32            // number of the current run's job
+	currentJob        int32            // ID of the current run's job
 	currentIsIsolated bool             // true if the failures in the current run are isolated
 }
 
@@ -32,7 +32,7 @@ type failedRunRef struct {
 // machineFailureCounts counts the failures of one machine.
 type machineFailureCounts struct {
 	name             string
-	jobs             []jobFailuresOnMachine // sorted by job number while failures are added
+	jobs             []jobFailuresOnMachine // sorted by job ID while failures are added
 	failed, isolated int                    // totals over all jobs, computed by worstMachines
 	newestRun        int32                  // index into failureCounter.runs
 	score            float64                // computed by worstMachines; higher is worse
@@ -124,7 +124,7 @@ func (c *failureCounter) newRankedMachine(rank int, m *machineFailureCounts) api
 		return cmp.Or(
 			cmp.Compare(b.isolated, a.isolated),
 			cmp.Compare(b.failed, a.failed),
-			cmp.Compare(a.newestRun, b.newestRun),
+			cmp.Compare(a.newestRun, b.newestRun), // a lower index is a newer run
 		)
 	})
 	for _, j := range m.jobs {

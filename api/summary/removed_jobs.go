@@ -34,7 +34,7 @@ func RemovedJobs(v View) (jobs []RemovedJob) {
 }
 
 // IsRemovedJob reports whether the named job was removed from the configuration but still has runs in the history.
-// One-off commands are recorded under a placeholder job, which does not count as removed.
+// One-off commands are recorded under the name saltpeter.ExecJob, but their runs do not make it a removed job.
 func IsRemovedJob(v View, name string) (removed bool) {
 	if _, isActive := v.Job(name); isActive {
 		return false
@@ -70,6 +70,7 @@ func (s *Summarizer) removedJobsWithStartsBetween(group string, from, to time.Ti
 			job.Skipped += skip.Count
 		}
 
+		// UntilMillis is exclusive, but the period includes its end.
 		filter := saltpeter.RunFilter{Job: j.Name, SinceMillis: from.UnixMilli(), UntilMillis: to.UnixMilli() + 1}
 		if job.Skipped > 0 || findNewestRun(s.View, filter) != nil {
 			jobs = append(jobs, job)

@@ -41,7 +41,8 @@ func limitToNumberOfTargets(v View, last *saltpeter.Run, machines []string) []st
 
 	// With number_of_targets, each run picks different machines. Over time, the job can fail on more machines than one
 	// run may use. But if a user gave the last run a longer machine list, allow that many again.
-	limit := max(status.Job.NumberOfTargets, len(last.Machines))
+	requestedByUser := len(last.Machines)
+	limit := max(status.Job.NumberOfTargets, requestedByUser)
 	if len(machines) <= limit {
 		return machines
 	}
@@ -143,6 +144,7 @@ func (s *Summarizer) warnAboutNewerResults(check *api.RerunCheck, r *saltpeter.R
 // The success argument is an example of a newer successful result. withOtherParameters is an example of a newer result
 // with different parameters. Each is nil if there is no such result.
 func describeNewerResults(check *api.RerunCheck, success, withOtherParameters *latestMachineResult) string {
+	// check.Machines counts the machines to rerun, and check.Succeeded counts those with a newer successful result.
 	var parts []string
 	switch {
 	case check.Succeeded == 1:

@@ -56,22 +56,23 @@ func (s *Summarizer) Run(ctx context.Context, id, query string) (api.RunDetail, 
 	}
 
 	attempts := s.retryChainOf(r)
-	addRetryChain(&out, attempts, history.Usual)
+	addRetryChain(&out, attempts, history.Usual) // fills out.Attempts, in the order of attempts
 	for i, attempt := range attempts {
 		out.Attempts[i].Retry = retryStatusOf(s.View, attempt)
 	}
 
+	appliesSaltStates := s.newSaltStateRunPredicate()
 	grouper := machineGrouper{
 		lastLines:      s.newLastOutputLineReader(ctx),
 		nowMillis:      s.Now.UnixMilli(),
 		compareRunning: r.Counts[saltpeter.Started] <= maxRunningToCompare,
 		outputDropped:  r.OutputDropped,
-		appliesStates:  s.newSaltStateRunPredicate()(r),
+		appliesStates:  appliesSaltStates(r),
 		groups:         map[machineGroupKey]*machineGroup{},
 	}
 	grouper.addRun(s.View, r, query)
 	out.Groups = grouper.sortedGroups()
-	out.Unread = grouper.unread
+	out.Unread = grouper.unread // the number of outputs that could not be read in time
 	return out, nil
 }
 

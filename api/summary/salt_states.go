@@ -39,10 +39,10 @@ func (s *Summarizer) SaltStates(ctx context.Context, search SaltStateSearch) (ap
 	}
 
 	appliesStates := s.newSaltStateRunPredicate()
-	search.selects = appliesStates
+	search.selects = appliesStates // an extra filter on the runs to search
 	if search.Run != "" {
 		run, err := FindRun(s.View, search.Run)
-		if err != nil || !appliesStates(run) {
+		if err != nil || !appliesStates(run) { // a run without states gives an empty result, not an error
 			return collector.toAPI(api.SearchEnd{Complete: true}), err
 		}
 		search.limitToRun(run)
@@ -53,21 +53,26 @@ func (s *Summarizer) SaltStates(ctx context.Context, search SaltStateSearch) (ap
 	if err != nil {
 		return api.SaltStates{}, err
 	}
+
+	// The scanner gathers each run's matching lines with onLine, and then passes the run to onRun.
+	const keepScanning = true
 	scanner := runOutputScanner[runSaltStates]{
 		onLine: collector.addLine,
 		onRun: func(r *saltpeter.Run, states *runSaltStates) bool {
 			collector.addRun(r, states)
-			return true
+			return keepScanning
 		},
-		keepAlive: func(uint64) bool { return true },
+		keepAlive: func(uint64) bool { return keepScanning }, // called when the scan pauses for other searches
 	}
-	end, err := s.runSearchWithLimiter(ctx, &search.Search, func(scope searchRunRange) (api.SearchEnd, error) {
-		end, err := scanner.scan(ctx, s, &search.Search, scope, pattern)
+	searchRuns := func(scope searchRunRange) (api.SearchEnd, error) {
+		scanEnd, err := scanner.scan(ctx, s, &search.Search, scope, pattern)
 		if err != nil {
-			return end, err
+			return scanEnd, err
 		}
-		return end, s.addMissingStateReports(ctx, &collector, end)
-	})
+		// The scan misses machines that failed before they printed their states.
+		return scanEnd, s.addMissingStateReports(ctx, &collector, scanEnd)
+	}
+	end, err := s.runSearchWithLimiter(ctx, &search.Search, searchRuns)
 
 	// HistoryFrom warns that older runs are missing. Drop the warning if there never were any.
 	if end.HistoryFrom != 0 && !historyMayBeTrimmed(s.View, &search.RunQuery) {
@@ -84,11 +89,11 @@ func historyMayBeTrimmed(v View, q *RunQuery) bool {
 	}
 
 	// If the history still begins with the cluster's very first run, no run has expired.
-	const ofAllJobs = ""
-	from := v.HistoryFrom(ofAllJobs)
-	firstRun, ok := v.Run(1)
-	beginsWithFirstRun := ok && firstRun.ClaimedMillis == from
-	return from > q.SinceMillis && !beginsWithFirstRun
+	const ofAllJobs, firstRunNum = "", 1
+	historyStartMillis := v.HistoryFrom(ofAllJobs)
+	firstRun, ok := v.Run(firstRunNum)
+	beginsWithFirstRun := ok && firstRun.ClaimedMillis == historyStartMillis
+	return historyStartMillis > q.SinceMillis && !beginsWithFirstRun
 }
 
 // limitToRun narrows the search to the given run.

@@ -28,7 +28,7 @@ type saltStateCollector struct {
 	uncounted int                                  // the number of results dropped because of maxSaltStates
 	truncated bool                                 // true if the output limit cut off some machine's output
 	// answeredByRun records which unsuccessful machines reported their states anyway. It maps a run's number to the
-	// positions of these machines in the run.
+	// positions of these machines in the run. addMissingStateReportsOfRun adds errors for the others.
 	answeredByRun map[uint64]*bitSet
 }
 
@@ -38,7 +38,8 @@ type saltStateCollector struct {
 // holds the error message without its numbers.
 type saltStateKey struct{ result, function, id string }
 
-// runSaltStates holds the results of the Salt states that one run's output mentions.
+// runSaltStates holds the results of the Salt states that one run's output mentions. It is passed by pointer, because
+// the map stays nil until addState has a result to store.
 type runSaltStates map[saltStateKey]*saltStateAggregate
 
 // saltStateAggregate is an [api.SaltState] whose machines are still being collected.
@@ -75,7 +76,7 @@ func (c *saltStateCollector) addLine(
 	return c.addState(states, t.Machine, line)
 }
 
-// addState records one machine's result for one Salt state in the given map, which holds the totals for a run. It
+// addState records one machine's result for one Salt state in the given map, which belongs to one run. It
 // reports whether it added a new entry to the map.
 func (c *saltStateCollector) addState(states *runSaltStates, machine string, line saltstate.SummaryLine) bool {
 	result := strings.ReplaceAll(string(line.Outcome), " ", "-") // the API spells "would change" with a hyphen
@@ -91,7 +92,7 @@ func (c *saltStateCollector) addState(states *runSaltStates, machine string, lin
 		key.id = string(message.Key)
 	}
 
-	total, known := (*states)[key]
+	inRun, known := (*states)[key]
 	if !known {
 		if len(*states) == maxSaltStates {
 			c.uncounted++
@@ -100,17 +101,17 @@ func (c *saltStateCollector) addState(states *runSaltStates, machine string, lin
 		if *states == nil {
 			*states = runSaltStates{}
 		}
-		total = &saltStateAggregate{
+		inRun = &saltStateAggregate{
 			SaltState:    api.SaltState{Result: key.result, Function: line.Function, ID: line.ID, Cause: line.Cause},
 			firstMachine: machine,
 		}
-		(*states)[key] = total
+		(*states)[key] = inRun
 	}
 
-	if line.Cause != total.Cause {
-		total.markSeveralCauses()
+	if line.Cause != inRun.Cause {
+		inRun.markSeveralCauses()
 	}
-	total.machines.add(c.machines.idFor(machine))
+	inRun.machines.add(c.machines.idFor(machine))
 	return !known
 }
 
@@ -135,7 +136,8 @@ func (c *saltStateCollector) addRun(r *saltpeter.Run, states *runSaltStates) {
 				continue
 			}
 
-			// Runs arrive newest first, so r is the newest run with this result.
+			// Runs arrive newest first, so r is the newest run with this result. Its entry becomes the total. Merging
+			// that entry with itself below adds no machines.
 			total = inRun
 			total.Last = api.Time(r.ClaimedMillis)
 			total.LastRun = r.ID

@@ -18,28 +18,29 @@ import (
 // reboot interrupts a command, the signal is taken to be SIGKILL.
 const signalExitCodeBase = 128
 
-// addMissingStateReports adds an error entry to the collector for each machine that failed before reporting its Salt
-// states. For example, the machine may have rebooted while applying them.
+// addMissingStateReports adds an error entry to the collector for each machine that failed before Salt answered. For
+// example, the machine may have rebooted while applying its states.
 //
 // It checks only the runs that the output search has already covered. The end argument says where that search stopped.
 // The caller must have acquired the searchLimiter.
 func (s *Summarizer) addMissingStateReports(ctx context.Context, c *saltStateCollector, end api.SearchEnd) error {
-	oldestSearched := end.Before
-	addRun := func(r *saltpeter.Run, _ *saltpeter.Target) bool {
+	oldestSearched := end.Before // the search did not reach the runs with lower numbers
+	checkRun := func(r *saltpeter.Run, _ *saltpeter.Target) bool {
 		if r.Num < oldestSearched {
 			return false
 		}
 		if r.Counts.NotAllOK() {
-			mayLackOutput := r.OutputDropped || end.Unreadable > 0
+			mayLackOutput := r.OutputDropped || end.Unreadable > 0 // Unreadable counts damaged output files
 			c.addMissingStateReportsOfRun(s.View, r, mayLackOutput)
 		}
 		return true
 	}
 
-	before := c.search.Before
+	// Walk the runs newest first, from where the search began. Each batch continues below the run number in cursor.
+	cursor := c.search.Before
 	for ctx.Err() == nil {
-		before = c.search.walkOneBatch(s.View, before, addRun)
-		if before <= oldestSearched {
+		cursor = c.search.walkOneBatch(s.View, cursor, checkRun) // 0 if no runs remain
+		if cursor <= oldestSearched {
 			return nil
 		}
 		s.service.searchLimiter.letOtherSearchesRun()
@@ -48,35 +49,40 @@ func (s *Summarizer) addMissingStateReports(ctx context.Context, c *saltStateCol
 }
 
 // addMissingStateReportsOfRun adds an error entry for each machine in the run that started the command, but failed
-// without reporting the results of its Salt states. Pass true for mayLackOutput if some of the run's output may be
-// deleted or unreadable.
+// before Salt answered. Pass true for mayLackOutput if some of the run's output may be deleted or unreadable.
 func (c *saltStateCollector) addMissingStateReportsOfRun(v View, r *saltpeter.Run, mayLackOutput bool) {
-	var states runSaltStates
-	addError := func(t *saltpeter.Target) {
-		// Presumed means that the machine went silent after it got permission to start.
-		mayHaveStarted := t.StartedMillis != 0 || t.Presumed
-
-		// A command that exited by itself may have reported its states in output that is now missing.
-		exitedByItself := t.State == saltpeter.Failed && t.Code < signalExitCodeBase
-		mayHaveAnswered := mayLackOutput && exitedByItself
-
-		if mayHaveStarted && !mayHaveAnswered {
-			line := saltstate.SummaryLine{Outcome: saltstate.Error, Cause: describeMissingSaltResponse(t)}
-			c.addState(&states, t.Machine, line)
-		}
-	}
-
+	// The search has noted the positions in the run of the unsuccessful machines on which Salt did answer.
 	answered := cmp.Or(c.answeredByRun[r.Num], new(bitSet))
+
+	var errorsOfRun runSaltStates
 	v.Outcomes(r.Num, func(position uint32, machine string, state saltpeter.TargetState) bool {
-		if isUnsuccessfulEnd(state) && !answered.has(int(position)) && c.search.MatchesMachine(machine, state) {
-			v.TargetsOf(r.Num, position, func(t saltpeter.Target) bool {
-				addError(&t)
-				return false // read only this machine
-			})
+		if !isUnsuccessfulEnd(state) || answered.has(int(position)) || !c.search.MatchesMachine(machine, state) {
+			return true
 		}
+		// Outcomes gives only the name and the state, so read the full target at this position.
+		v.TargetsOf(r.Num, position, func(t saltpeter.Target) bool {
+			if endedBeforeSaltAnswered(&t, mayLackOutput) {
+				line := saltstate.SummaryLine{Outcome: saltstate.Error, Cause: describeMissingSaltResponse(&t)}
+				c.addState(&errorsOfRun, t.Machine, line)
+			}
+			return false // don't go on to the next target
+		})
 		return true
 	})
-	c.addRun(r, &states)
+	c.addRun(r, &errorsOfRun) // merges them into the totals of all runs
+}
+
+// endedBeforeSaltAnswered reports whether t's command is assumed to have started and then died before Salt answered.
+// t must be an unsuccessful target in whose output no answer was found.
+func endedBeforeSaltAnswered(t *saltpeter.Target, mayLackOutput bool) bool {
+	// Presumed means that the machine went silent after it got permission to start.
+	mayHaveStarted := t.StartedMillis != 0 || t.Presumed
+
+	// If the command exited by itself, Salt's answer may be in output that is now missing.
+	exitedByItself := t.State == saltpeter.Failed && t.Code < signalExitCodeBase
+	mayHaveAnswered := mayLackOutput && exitedByItself
+
+	return mayHaveStarted && !mayHaveAnswered
 }
 
 // isUnsuccessfulEnd reports whether s is a state in which a started command ends without success: failed, timed out,

@@ -119,7 +119,7 @@ type runSearchMatches struct {
 // matchedLineWithSortKey is a matching line with its place in a run's output. Lines are ordered by machine, and then by
 // their position in that machine's output.
 type matchedLineWithSortKey struct {
-	order [3]uint64
+	order [3]uint64 // the machine's position in the run, followed by grep.MatchedLine.Order
 	*api.FoundLine
 }
 

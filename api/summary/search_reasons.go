@@ -19,30 +19,29 @@ const reasonBatchRuns = 100
 // searchReasonsAndEmitRuns passes finished search results to s.onRun, and reports whether the scan should continue. If
 // s.includesReasons is set, it first searches each run's failure reasons.
 //
-// It covers the runs whose numbers are greater than completedAbove. The caller must already have scanned their output.
-func (s *runOutputScanner[T]) searchReasonsAndEmitRuns(completedAbove uint64) bool {
+// It covers the runs numbered above outputDoneAbove. The caller must already have scanned their output.
+func (s *runOutputScanner[T]) searchReasonsAndEmitRuns(outputDoneAbove uint64) bool {
 	if !s.includesReasons {
-		return s.emitCompletedRuns(completedAbove)
+		return s.emitCompletedRuns(outputDoneAbove)
 	}
 
-	// Work in batches, from newer to older runs, so that the first matches are delivered early.
+	// Work in batches, from newer to older runs, so that the first matches are delivered early. Each batch begins just
+	// below s.completedFrom, and emitCompletedRuns lowers that field to the end of the batch.
 	for {
-		stopAt := max(completedAbove, s.lowestInScan-1)
-		searchedAbove := s.searchFailureReasons(stopAt)
-		if !s.emitCompletedRuns(max(searchedAbove, completedAbove)) {
+		stopAt := max(outputDoneAbove, s.lowestInScan-1) // runs below s.lowestInScan are left for the next scan
+		reasonsDoneAbove := s.searchFailureReasons(stopAt)
+		if !s.emitCompletedRuns(max(reasonsDoneAbove, outputDoneAbove)) {
 			return false
 		}
-		if searchedAbove <= completedAbove {
+		if reasonsDoneAbove <= outputDoneAbove {
 			return true
 		}
 	}
 }
 
-// searchFailureReasons searches the failure reasons, such as a timeout, of the next batch of unsuccessful runs. It goes
-// from newer runs to older ones, and stops before run number stopAt.
-//
-// On return, all runs numbered above searchedAbove have been searched.
-func (s *runOutputScanner[T]) searchFailureReasons(stopAt uint64) (searchedAbove uint64) {
+// searchFailureReasons searches the failure reasons of one batch of runs. The batch goes from just below run number
+// s.completedFrom down to just above the returned number. That number is stopAt, or higher if the batch fills up first.
+func (s *runOutputScanner[T]) searchFailureReasons(stopAt uint64) (reasonsDoneAbove uint64) {
 	// Two kinds of runs have failure reasons: those in which a machine failed, and those that reached no machine.
 	withFailures := s.matcher.filter
 	withFailures.NotAllOK = true
@@ -51,18 +50,18 @@ func (s *runOutputScanner[T]) searchFailureReasons(stopAt uint64) (searchedAbove
 		return state == saltpeter.RunLaunchFailed || state == saltpeter.RunNoTargets
 	}
 
-	// Collect the runs of both kinds. The batch ends as soon as it has reasonBatchRuns runs of one kind.
-	searchedAbove = stopAt
+	// Collect the runs of both kinds, newest first. The batch ends as soon as it has reasonBatchRuns runs of one kind.
+	lowestInBatch := stopAt + 1
 	runs := map[uint64]*saltpeter.Run{}
 	for _, filter := range []saltpeter.RunFilter{withFailures, withoutMachines} {
 		filter.Before = s.completedFrom
-		filter.Lowest = searchedAbove + 1
+		filter.Lowest = lowestInBatch
 		found := 0
 		s.matcher.view.FindRuns(filter, func(r *saltpeter.Run, _ *saltpeter.Target) bool {
 			runs[r.Num] = new(*r)
 			found++
 			if found == reasonBatchRuns {
-				searchedAbove = r.Num - 1
+				lowestInBatch = r.Num
 			}
 			return found < reasonBatchRuns
 		})
@@ -70,18 +69,18 @@ func (s *runOutputScanner[T]) searchFailureReasons(stopAt uint64) (searchedAbove
 
 	// The second filter may have shortened the batch. The older runs are then left for the next batch.
 	for num, r := range runs {
-		if num > searchedAbove {
+		if num >= lowestInBatch {
 			s.searchFailureReasonsOfRun(r)
 		}
 	}
-	return searchedAbove
+	return lowestInBatch - 1
 }
 
-// searchFailureReasonsOfRun applies the search to the error text of each machine on which the run failed or was killed.
-// If the run has no machines, it searches the run's own error text.
+// searchFailureReasonsOfRun searches the failure reason of each machine on which the run failed or was killed. If the
+// run has no machines, it searches the run's own reason.
 func (s *runOutputScanner[T]) searchFailureReasonsOfRun(r *saltpeter.Run) {
 	if r.Counts.Total() == 0 {
-		// getOrAddPendingRun will check whether the query accepts a run without machines.
+		// A match needs a target, so make one up. getOrAddPendingRun checks whether the query accepts such a run.
 		noMachine := &saltpeter.Target{State: saltpeter.NotStarted}
 		s.searchFailureReason(r, noMachine, r.Text)
 	}
@@ -101,12 +100,13 @@ func (s *runOutputScanner[T]) searchFailureReasonsOfRun(r *saltpeter.Run) {
 // searchFailureReason matches the search against the text that explains why a machine failed. A matching text is added
 // to the run's search results as if it were the machine's last line of output.
 func (s *runOutputScanner[T]) searchFailureReason(r *saltpeter.Run, t *saltpeter.Target, reason string) {
-	afterAllOutput := [2]uint64{math.MaxUint64}
+	afterAllOutput := [2]uint64{math.MaxUint64} // a sort key
 	line := grep.MatchedLine{Ref: t.Ref, Order: afterAllOutput, Text: []byte(reason)}
 	if reason == "" || !s.Match(line.Text) {
 		return
 	}
 	if entry := s.getOrAddPendingRun(r.Num); entry != nil {
+		// The reason is dated at the command's end. AtMillis counts from the command's start.
 		line.AtMillis = max(t.EndedMillis-outputStartMillis(r, t), 0)
 		s.addLine(entry, t, &line)
 	}

@@ -12,12 +12,19 @@ import (
 	"github.com/syscollective/saltpeter/internal/grep"
 )
 
-// A node scans its stored output in whatever order it is stored, but a search must deliver whole runs, newest first. So
-// the scanner buffers the matching lines of each run, which is then "pending". From time to time, the node reports that
-// it has read all runs above some number. These runs are "completed", and the scanner emits them.
+// A search consists of one or more scans. A scan reads the node's output in whatever order it is stored, but the search
+// must deliver whole runs, newest (highest number) first. So the scanner buffers the matching lines of each run, which
+// is then "pending". From time to time, the node reports that it has read all runs above some number. These runs are
+// "completed", and the scanner emits them.
 //
-// If the buffer grows too large, the scanner drops the oldest pending runs. It reads them again in a further scan, once
-// the newer runs have been emitted.
+// If the buffer grows too large, the scanner "defers" the oldest pending runs: it discards their lines, and reads them
+// again in the next scan. At any time, the run numbers fall into three ranges:
+//
+//	num < lowestInScan                   deferred to the next scan
+//	lowestInScan <= num < completedFrom  covered by the current scan
+//	completedFrom <= num                 completed
+//
+// Searches share a few worker slots (see searchLimiter). The scanner holds one, and gives it up at intervals.
 
 const (
 	// maxSearchOvertime is how far a search may exceed its time limit in order to finish at least one run.
@@ -29,9 +36,7 @@ const (
 	// maxExtraPendingRuns is how many runs a search may buffer beyond the number that it still needs for its result.
 	// This limits the search's memory use.
 	maxExtraPendingRuns = 256
-	// deferralsPerHalving controls how quickly a search sheds work when memory is short. The search postpones its
-	// oldest buffered runs to the next scan, one at a time. Each time it has postponed this many, it also postpones the
-	// older half of the remaining runs.
+	// deferralsPerHalving is how many runs a scan defers one by one before it defers the older half of its range.
 	deferralsPerHalving = 256
 )
 
@@ -54,10 +59,11 @@ type runOutputScanner[T any] struct {
 
 	// The remaining fields hold the state of a search in progress.
 
-	grep.LineMatcher
+	grep.LineMatcher // matches lines against the search text; the scanner overrides its May method
+
 	limiter  searchLimiter
-	matcher  *runMatcher
-	deadline time.Time // zero if there is no time limit
+	matcher  *runMatcher // matches runs and machines against the query
+	deadline time.Time   // zero if there is no time limit
 	cancel   context.CancelCauseFunc
 
 	// completedFrom tracks the search's progress: it is done with this run number and all higher ones.
@@ -66,7 +72,7 @@ type runOutputScanner[T any] struct {
 	// lowestInScan is the lowest run number that the current scan covers. Older runs are left for the next scan.
 	lowestInScan uint64
 
-	pending  btree.Map[uint64, *partiallyScannedRun[T]] // the buffered runs, by number
+	pending  btree.Map[uint64, *partiallyScannedRun[T]] // keyed by run number
 	rejected map[uint64]bool                            // the runs that are known not to match the query
 
 	target        saltpeter.Target // the machine that printed the previous matching line
@@ -90,8 +96,8 @@ type partiallyScannedRun[T any] struct {
 // errSearchStopped cancels a scan when the search has enough results or has run out of time.
 var errSearchStopped = errors.New("the search was stopped")
 
-// scan searches the output of the given range of runs for matching lines. The result says how far back in the history
-// the search went. The caller must have acquired the searchLimiter.
+// scan performs the whole search over the given range of runs, in as many scans as needed. The result says how far back
+// in the history the search went. The caller must have acquired the searchLimiter.
 func (s *runOutputScanner[T]) scan(
 	ctx context.Context, summarizer *Summarizer, search *Search, scope searchRunRange, pattern grep.LineMatcher,
 ) (api.SearchEnd, error) {
@@ -108,8 +114,8 @@ func (s *runOutputScanner[T]) scan(
 	s.initialCompletedFrom = newest.Num + 1
 	s.completedFrom = newest.Num + 1
 
-	// One scan is enough, unless it has to drop runs to save memory.
-	unreadable := 0
+	// One scan is enough, unless it has to defer runs to save memory.
+	unreadable := 0 // the number of damaged output files
 	for s.completedFrom > oldest.Num && !s.stopped {
 		s.lowestInScan = oldest.Num
 		s.deferrals = 0
@@ -119,7 +125,7 @@ func (s *runOutputScanner[T]) scan(
 			MaxRun:     s.completedFrom - 1,
 			WantsRun:   s.wantsRun,
 			OnMatch:    s.handleLine,
-			OnProgress: s.searchReasonsAndEmitRuns,
+			OnProgress: s.searchReasonsAndEmitRuns, // calls emitCompletedRuns
 		})
 		if err != nil && !errors.Is(context.Cause(scanCtx), errSearchStopped) {
 			return api.SearchEnd{}, err
@@ -189,6 +195,7 @@ func (s *runOutputScanner[T]) handleLine(line grep.MatchedLine) {
 	if line.Ref != s.target.Ref {
 		s.target.Ref = line.Ref
 		s.targetMatches = false
+		// TargetsOf yields the run's machines, beginning with the given one.
 		s.matcher.view.TargetsOf(line.Ref.Run, line.Ref.Target, func(t saltpeter.Target) bool {
 			s.target = t
 			s.targetMatches = s.matcher.MatchesMachine(t.Machine, t.State)
@@ -199,6 +206,7 @@ func (s *runOutputScanner[T]) handleLine(line grep.MatchedLine) {
 		s.addLine(entry, &s.target, &line)
 	}
 
+	// Keep at least one run, so that the scan makes progress.
 	for s.pending.Len() > 1 && s.isOverBufferLimit() {
 		s.deferOldestRunToNextScan()
 	}
@@ -214,7 +222,7 @@ func (s *runOutputScanner[T]) addLine(entry *partiallyScannedRun[T], t *saltpete
 }
 
 // isOverBufferLimit reports whether the scanner holds too much in memory. That is the case if it has more than
-// maxBufferedItems items, or far more job runs than it needs to finish the search.
+// maxBufferedItems items, or far more pending runs than it needs to finish the search.
 func (s *runOutputScanner[T]) isOverBufferLimit() bool {
 	if s.buffered > maxBufferedItems {
 		return true
@@ -234,31 +242,32 @@ func (s *runOutputScanner[T]) getOrAddPendingRun(num uint64) *partiallyScannedRu
 	}
 
 	run, ok := s.matcher.view.Run(num)
-	if !ok || !s.matcher.filter.Passes(run) || !s.matcher.matchesRemainingConditions(run, nil) {
+	var anyMachine *saltpeter.Target
+	if !ok || !s.matcher.filter.Passes(run) || !s.matcher.matchesRemainingConditions(run, anyMachine) {
 		s.rejected[num] = true
 		return nil
 	}
 
-	entry := &partiallyScannedRun[T]{run: run, buffered: 1}
+	entry := &partiallyScannedRun[T]{run: run, buffered: 1} // the run itself counts as one item
 	s.pending.Set(num, entry)
 	s.buffered++
 	return entry
 }
 
-// deferOldestRunToNextScan frees memory by dropping the oldest buffered run, and sometimes more. The next scan reads
-// the dropped runs again.
+// deferOldestRunToNextScan frees memory by deferring the oldest pending run, and sometimes more.
 func (s *runOutputScanner[T]) deferOldestRunToNextScan() {
 	oldest, _, _ := s.pending.Min()
 	s.lowestInScan = oldest + 1
 
-	// Dropping runs one by one can be slow. If a file stores 100,000 small runs, oldest first, each would be buffered
-	// and then dropped. So from time to time, give up the older half of the remaining runs at once.
+	// Deferring runs one by one can be slow. If a file stores 100,000 small runs, oldest first, each would be buffered
+	// and then discarded. So from time to time, defer the older half of the scan's range at once.
 	s.deferrals++
 	if s.deferrals%deferralsPerHalving == 0 {
 		highestInScan := s.completedFrom - 1
 		s.lowestInScan += (highestInScan - s.lowestInScan) / 2
 	}
 
+	// Discard the pending runs that are now outside the scan.
 	for {
 		num, entry, ok := s.pending.Min()
 		if !ok || num >= s.lowestInScan {
@@ -269,11 +278,10 @@ func (s *runOutputScanner[T]) deferOldestRunToNextScan() {
 	}
 }
 
-// emitCompletedRuns passes the buffered runs to s.onRun, newest first, and reports whether the scan should continue.
-// The completedAbove argument is a run number. Only runs with higher numbers are passed on, and the caller must have
-// finished searching them.
+// emitCompletedRuns emits the pending runs with numbers above completedAbove, newest first. The caller must have
+// finished searching them. It reports whether the current scan should continue.
 func (s *runOutputScanner[T]) emitCompletedRuns(completedAbove uint64) bool {
-	clear(s.rejected)
+	clear(s.rejected) // only a cache, which would otherwise keep growing
 
 	// The callbacks may block, so let other searches work meanwhile.
 	s.limiter.yieldWorkerSlotWhile(func() {
@@ -288,12 +296,13 @@ func (s *runOutputScanner[T]) emitCompletedRuns(completedAbove uint64) bool {
 			return
 		}
 
-		// The runs without matching lines are completed too, except those that were left for the next scan.
+		// The runs without matching lines are completed too, except the deferred ones.
 		lowestCompleted := max(completedAbove+1, s.lowestInScan)
 		s.completedFrom = min(s.completedFrom, lowestCompleted)
 		s.updateStoppedFlag()
 	})
-	return !s.stopped && s.completedFrom > s.lowestInScan
+	scanHasRunsLeft := s.completedFrom > s.lowestInScan
+	return !s.stopped && scanHasRunsLeft
 }
 
 // emitRun removes a completed run from the buffer, and passes it to s.onRun if it has a match. It stops the search if

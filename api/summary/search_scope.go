@@ -46,7 +46,8 @@ func (s *Summarizer) runSearchWithLimiter(
 	}
 
 	// Only the last page reports where the history begins.
-	if end.Before == 0 {
+	isLastPage := end.Before == 0 // Before is the run number at which the next page continues
+	if isLastPage {
 		search.noteIncompleteHistory(s.View, &end)
 	}
 	return end, nil
@@ -79,7 +80,6 @@ func (s *Search) noteIncompleteHistory(v View, end *api.SearchEnd) {
 		end.HistoryFrom = from
 	}
 
-	// Some jobs keep a shorter history than the rest. Count those that lack a part of the searched period.
 	for _, jobFrom := range laterStartByJob {
 		if int64(jobFrom) > s.SinceMillis {
 			end.ShorterJobs++
@@ -105,6 +105,7 @@ func (s *Summarizer) countMissingOutput(
 	q.base.OutputDropped = true
 	before := search.Before
 	for {
+		// The walk goes from newer to older runs. It returns where to continue, or 0 at the end of the history.
 		before = q.walkOneBatch(s.View, before, func(r *saltpeter.Run, _ *saltpeter.Target) bool {
 			if r.Num < lowestNum {
 				return false

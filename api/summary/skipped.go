@@ -13,12 +13,12 @@ import (
 // same reason. It has only their count, and the times of the first and the last.
 
 // recentSkippedStarts returns the records of a job's skipped runs since the given time, oldest first. It goes further
-// back if that is needed to find minCount records.
+// back if that is needed to find minRecords records.
 //
-// Records from shadow mode count toward minCount, but are not returned. In shadow mode, another scheduler runs the job,
-// so nothing was missed.
-func (s *Summarizer) recentSkippedStarts(job string, sinceUnix int64, minCount int) []saltpeter.Skip {
-	all := s.View.LastSkips(job, sinceUnix, minCount)
+// Records from shadow mode count toward minRecords, but are not returned. In shadow mode, another scheduler runs the
+// job, so nothing was missed.
+func (s *Summarizer) recentSkippedStarts(job string, sinceUnix int64, minRecords int) []saltpeter.Skip {
+	all := s.View.LastSkips(job, sinceUnix, minRecords)
 	if !slices.ContainsFunc(all, isShadowModeSkip) {
 		return all
 	}
@@ -36,7 +36,7 @@ func (s *Summarizer) skippedStartsBetween(job string, fromUnix, toUnix int64) (s
 		if skip.Last > toUnix {
 			dropSkippedStartsAfter(&skip, toUnix)
 		}
-		if skip.Last >= fromUnix {
+		if skip.Last >= fromUnix { // the cut may have left only starts before fromUnix
 			skips = append(skips, skip)
 		}
 	}

@@ -12,13 +12,15 @@ import (
 // Most skipped starts never become a run. But sometimes a run is created first, and then turns out to have no machine
 // available, for example because all of them are busy. Users see such a skipped run as a skipped start. This file
 // counts these runs, so that they can be listed with the other skipped starts.
+//
+// An empty run is any run that had no machines (RunNoTargets). Only those of class ClassSkipped are skipped runs.
 
-// maxEmptyRunsPerJob is the maximum number of empty runs that the overview reads for each job. An empty run is one that
-// had no machines. The value covers a whole day at one run per minute.
+// maxEmptyRunsPerJob is the maximum number of empty runs that the overview reads for each job. The value covers a whole
+// day at one run per minute.
 const maxEmptyRunsPerJob = 1500
 
-// skippedRunCounts counts the runs that did not start on any machine, for example because all machines were busy. The
-// counts are grouped by job and by reason. The reason is taken from Run.Text, because no other field records it.
+// skippedRunCounts counts skipped runs by job and by Run.Text, which says why the run had no machines. Each entry holds
+// the number of runs, and the creation times of the first and the last one.
 type skippedRunCounts struct {
 	byJobAndText map[string]map[string]saltpeter.Skip
 	isIncomplete bool // true if some older runs were not read
@@ -42,22 +44,21 @@ func (c *skippedRunCounts) add(r *saltpeter.Run) {
 	c.byJobAndText[r.Job][r.Text] = skip
 }
 
-// summarize groups the skipped runs of the given jobs by reason (Run.Text). It returns one summary per reason, in
-// alphabetical order.
+// summarize adds up the skipped runs of the given jobs. It returns one summary per Run.Text, in alphabetical order.
 func (c *skippedRunCounts) summarize(jobs []*jobWithHistory) (summaries []api.SkipSummary) {
-	groupByText := map[string]*skippedStartGroup{}
+	totalsByText := map[string]*skippedStartGroup{}
 	for _, j := range jobs {
 		for text, skip := range c.byJobAndText[j.Job.Name] {
-			if groupByText[text] == nil {
-				groupByText[text] = newSkippedStartGroup(stateSkipped, j)
+			if totalsByText[text] == nil {
+				totalsByText[text] = newSkippedStartGroup(stateSkipped, j)
 			}
-			const sinceAlways = 0
-			groupByText[text].add(j, &skip, sinceAlways)
+			const sinceAlways = 0 // countSkippedRuns has already left out the older runs
+			totalsByText[text].add(j, &skip, sinceAlways)
 		}
 	}
 
-	for _, text := range slices.Sorted(maps.Keys(groupByText)) {
-		summary := groupByText[text].SkipSummary
+	for _, text := range slices.Sorted(maps.Keys(totalsByText)) {
+		summary := totalsByText[text].SkipSummary
 		summary.Detail = "ran nowhere"
 		if text != "" {
 			summary.Detail += ": " + sanitizeLine(text)
@@ -72,19 +73,21 @@ func (c *skippedRunCounts) summarize(jobs []*jobWithHistory) (summaries []api.Sk
 // jobs.
 func (s *Summarizer) countSkippedRuns(group string, since time.Time) *skippedRunCounts {
 	counts := &skippedRunCounts{}
-	reads := map[string]int{}
+
+	// FindRuns consults the filter as it goes, so it stops returning a job's runs once that job is at its limit.
+	emptyRunsRead := map[string]int{} // by job
 	filter := saltpeter.RunFilter{
 		Group:       group,
 		SinceMillis: since.UnixMilli(),
 		State:       func(state saltpeter.RunState) bool { return state == saltpeter.RunNoTargets },
-		Jobs:        func(name string) bool { return reads[name] < maxEmptyRunsPerJob },
+		Jobs:        func(name string) bool { return emptyRunsRead[name] < maxEmptyRunsPerJob },
 	}
 	s.View.FindRuns(filter, func(r *saltpeter.Run, _ *saltpeter.Target) bool {
-		reads[r.Job]++
+		emptyRunsRead[r.Job]++
 		if r.Class() == saltpeter.ClassSkipped {
 			counts.add(r)
 		}
-		if reads[r.Job] == maxEmptyRunsPerJob {
+		if emptyRunsRead[r.Job] == maxEmptyRunsPerJob {
 			counts.isIncomplete = true
 		}
 		return true

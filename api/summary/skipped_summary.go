@@ -85,7 +85,7 @@ func skipGroupKeyOf(job string, skip *saltpeter.Skip) skipGroupKey {
 }
 
 // mergeRepeatedSkipGroups merges groups of skipped starts if they have the same jobs and the same reason. The newest
-// group absorbs the older ones.
+// group absorbs the older ones, which are deleted from the slice.
 func mergeRepeatedSkipGroups(newestFirst []*skippedStartGroup) []*skippedStartGroup {
 	newestByKey := map[string]*skippedStartGroup{}
 	return slices.DeleteFunc(newestFirst, func(group *skippedStartGroup) bool {
@@ -111,7 +111,7 @@ func mergeRepeatedSkipGroups(newestFirst []*skippedStartGroup) []*skippedStartGr
 func (s *Summarizer) addSkipCause(group *skippedStartGroup) {
 	switch group.Reason {
 	case saltpeter.SkipOverlap.String():
-		if r, ok := s.View.RunByID(group.Detail); ok {
+		if r, ok := s.View.RunByID(group.Detail); ok { // Detail is the ID of the blocking run
 			group.Run = new(basicRunSummary(r, unknownUsualDuration))
 		}
 	case saltpeter.SkipMaintenance.String(), saltpeter.SkipPaused.String():
@@ -137,7 +137,7 @@ type skippedStartGroup struct {
 func newSkippedStartGroup(reason string, first *jobWithHistory) *skippedStartGroup {
 	return &skippedStartGroup{SkipSummary: api.SkipSummary{
 		Reason: reason,
-		Group:  first.Job.Group,
+		Group:  first.Job.Group,     // the job group from the configuration
 		First:  api.Time(farFuture), // add lowers it
 		Jobs:   []string{},
 	}}

@@ -11,12 +11,11 @@ import (
 // Job lists mark the jobs that have become slower. Checking one job reads up to a few hundred runs, which is too much
 // to do for every job in every request. So the results are cached, and each request refreshes only some of them.
 
-// Limits on the work that job lists do for trends. A trend reads up to a few hundred runs.
 const (
 	// slowdownLifetime is how long the result of checking a job for a slowdown stays valid.
 	slowdownLifetime = 5 * time.Minute
-	// maxTrendsPerList limits how many jobs one request checks for a slowdown. Later requests check the rest.
-	maxTrendsPerList = 500
+	// maxSlowdownChecks limits how many jobs one request checks for a slowdown. Later requests check the rest.
+	maxSlowdownChecks = 500
 )
 
 // jobSlowdownCache remembers which jobs have become slower.
@@ -51,6 +50,7 @@ func (s *Summarizer) findSlowerJobs(allJobs []*jobWithHistory) map[string]jobSlo
 		}
 		name := j.Job.Name
 		current[name] = cache.byJob[name]
+		// A job that was never checked has the zero time, so it counts as expired. Abs allows for a clock set back.
 		if s.Now.Sub(current[name].checkedAt).Abs() >= slowdownLifetime {
 			expired = append(expired, name)
 		}
@@ -58,7 +58,7 @@ func (s *Summarizer) findSlowerJobs(allJobs []*jobWithHistory) map[string]jobSlo
 
 	// Refresh the oldest results first.
 	slices.SortFunc(expired, func(a, b string) int { return current[a].checkedAt.Compare(current[b].checkedAt) })
-	for _, name := range expired[:min(len(expired), maxTrendsPerList)] {
+	for _, name := range expired[:min(len(expired), maxSlowdownChecks)] {
 		current[name] = jobSlowdownCheck{slowerThan: s.jobDurationTrend(name).SlowerThan, checkedAt: s.Now}
 	}
 	cache.byJob = current

@@ -49,6 +49,7 @@ func (s *Summarizer) Status(ctx context.Context) api.Status {
 		Shadow:      shadowModeStatus(settings),
 	}
 
+	// Forming and Launcher are texts that describe a problem, and are empty if there is none.
 	if node.Forming == "" { // the node is a working member of the cluster
 		status.Launcher = api.Launcher{Kind: settings.Launcher, Problem: node.Launcher}
 	}
@@ -66,7 +67,8 @@ func (s *Summarizer) Status(ctx context.Context) api.Status {
 			status.Maintenance = append(status.Maintenance, window)
 			continue
 		}
-		if _, ok := v.Job(w.Name); ok { // a pause remains after its job is removed
+		pausedJob := w.Name
+		if _, ok := v.Job(pausedJob); ok { // a pause remains after its job is removed
 			status.Jobs.Paused++
 		}
 	}

@@ -30,9 +30,9 @@ type Config struct {
 type Service struct {
 	Config
 	index      *index.Index
-	tickCounts scheduledStartCountCache
-	tails      outputTailCache
-	slowdowns  jobSlowdownCache
+	tickCounts scheduledStartCountCache // how often each schedule is due in each upcoming minute
+	tails      outputTailCache          // the end of each machine's output
+	slowdowns  jobSlowdownCache         // the jobs that have become slower
 
 	failedMachines *failedMachineCache
 	searchLimiter  searchLimiter

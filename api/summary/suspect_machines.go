@@ -38,7 +38,7 @@ type messageOnMachine struct{ key, machine string }
 func countMainMessages(jobs []*failingJobAnalysis) jobCountsByMainMessage {
 	counts := jobCountsByMainMessage{total: map[string]int{}, onOneMachine: map[messageOnMachine]int{}}
 	for _, job := range jobs {
-		m := job.failureMessageOnMachine(anyMachine)
+		m := job.failureMessageOnMachine(anyMachine) // the job's main message
 		if m == nil {
 			continue
 		}
@@ -50,8 +50,8 @@ func countMainMessages(jobs []*failingJobAnalysis) jobCountsByMainMessage {
 	return counts
 }
 
-// pointsToSingleMachine reports whether several jobs fail with the given job's most frequent error message, all on the
-// same machine and nowhere else. This suggests that the machine is at fault.
+// pointsToSingleMachine reports whether several jobs fail with the given job's main message, all on the same machine
+// and nowhere else. This suggests that the machine is at fault.
 func (c jobCountsByMainMessage) pointsToSingleMachine(job *failingJobAnalysis) bool {
 	m := job.failureMessageOnMachine(anyMachine)
 	if m == nil {
@@ -68,6 +68,7 @@ func (s *Summarizer) succeedsOnSomeMachine(j *saltpeter.JobStatus) bool {
 	}
 
 	// The last finished run may have been limited to a few machines, so also check the last run on all of them.
+	// If that run had only one machine, its success says nothing about other machines.
 	full := s.lastRunOnAllMachines(j)
 	return full != nil && full.Counts.Total() > 1 && full.Counts[saltpeter.OK] > 0
 }

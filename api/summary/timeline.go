@@ -14,6 +14,8 @@ import (
 // A timeline is a chart of what jobs did in a period. Each job with a problem gets a row, called a lane, in which its
 // runs and skipped starts are drawn as spans of time. A problem is a failed or killed run, or a skipped start. The
 // timeline also has a list of events, which groups similar failures and skipped starts.
+//
+// Skipped starts come in two forms: starts that never became a run, and runs that skipped all their machines.
 
 // Limits on a timeline.
 const (
@@ -44,61 +46,69 @@ func (s *Summarizer) Timeline(ctx context.Context, from, to time.Time, filter Jo
 	}
 	out.HistoryFrom = HistoryStartIfTruncated(s.View, &RunQuery{SinceMillis: from.UnixMilli()})
 
+	// Read the jobs' histories. This also fills skippedRuns.
 	skippedRuns := &skippedRunCounts{}
-	lanes, cutAt := s.collectTimelineHistories(ctx, jobs, skippedRuns, from, to)
-	out.CutAt = cutAt
+	histories, cutAt := s.collectTimelineHistories(ctx, jobs, skippedRuns, from, to)
+	out.CutAt = cutAt // if there were too many runs, the successful ones before this time are left out
 	if ctx.Err() != nil {
 		return out, ctx.Err()
 	}
 
-	// Divide the jobs into those with problems, those that ran without problems (Calm), and those that didn't run
-	// (Quiet).
+	// Add up the totals, and divide the jobs by how they did.
 	var withProblems []*timelineJobHistory
-	for _, lane := range lanes {
-		lane.addToTimelineTotals(&out, skippedRuns, from)
+	for _, h := range histories {
+		h.addToTimelineTotals(&out, skippedRuns, from)
 		switch {
-		case lane.lastProblem != 0:
-			withProblems = append(withProblems, lane)
-		case lane.runCount > 0:
-			out.Calm = append(out.Calm, lane.Job.Name)
-		case lane.Job.OneOff:
-			// A placeholder job has no schedule, so it isn't expected to run.
-		default:
+		case h.lastProblem != 0: // the time of the job's latest problem
+			withProblems = append(withProblems, h)
+		case h.runCount > 0: // the job ran without problems
+			out.Calm = append(out.Calm, h.Job.Name)
+		case h.Job.OneOff:
+			// This is the placeholder job for one-off commands. It has no schedule, so it isn't expected to run.
+		default: // the job has not started in the period so far
 			out.Quiet++
-			if s.hasUpcomingStartBetween(lane.jobWithHistory, from, to) {
+			if s.hasUpcomingStartBetween(h.jobWithHistory, from, to) {
 				out.Later++
 			}
 		}
 	}
+	out.Troubled = len(withProblems)
+
+	// Build the lanes, most recent problem first.
 	slices.SortStableFunc(withProblems, func(a, b *timelineJobHistory) int {
 		return cmp.Compare(b.lastProblem, a.lastProblem)
 	})
-	out.Troubled = len(withProblems)
-
-	// Only the jobs with problems get a row, unless the user searched for jobs.
-	shown := withProblems[:min(len(withProblems), maxLanes)]
-	if strings.TrimSpace(filter.Query) != "" {
-		for _, lane := range lanes {
-			if lane.lastProblem == 0 && len(shown) < maxLanes {
-				shown = append(shown, lane)
-			}
-		}
-	}
-	for _, lane := range shown {
-		out.Lanes = append(out.Lanes, s.buildJobTimeline(lane, from, to))
+	for _, h := range selectLaneHistories(histories, withProblems, filter) {
+		out.Lanes = append(out.Lanes, s.buildJobTimeline(h, from, to))
 	}
 
-	// List the problems as events, and count those that the list omits or has no message for.
+	// List the problems as events.
 	skips := s.summarizeSkippedStarts(jobs, skippedRuns, from, to.Unix())
 	out.Events = s.timelineEvents(ctx, skips, withProblems)
-	out.Unlisted = out.Failed + out.Skipped
+	listed := 0
 	for _, e := range out.Events {
-		out.Unlisted -= e.N
-		if e.Unread {
+		listed += e.N // the number of runs or starts that the event groups
+		if e.Unread { // their failure messages were not read in time
 			out.Unread += e.N
 		}
 	}
+	out.Unlisted = out.Failed + out.Skipped - listed
 	return out, nil
+}
+
+// selectLaneHistories returns the histories of the jobs that get a lane, up to maxLanes. These are the jobs with
+// problems. If the user searched for jobs, the other matches follow.
+func selectLaneHistories(all, withProblems []*timelineJobHistory, filter JobFilter) []*timelineJobHistory {
+	selected := withProblems[:min(len(withProblems), maxLanes)]
+	if strings.TrimSpace(filter.Query) == "" {
+		return selected
+	}
+	for _, h := range all {
+		if h.lastProblem == 0 && len(selected) < maxLanes {
+			selected = append(selected, h)
+		}
+	}
+	return selected
 }
 
 // selectTimelineJobs returns the jobs to show on the timeline, narrowed by the filter. The result can include removed
@@ -128,6 +138,7 @@ func (h *timelineJobHistory) addToTimelineTotals(out *api.Timeline, skippedRuns 
 	out.Running += h.runningCount
 	out.OK += h.runCount - len(h.failedRuns) // the API includes killed and unfinished runs in OK
 
+	// Count the runs that skipped all their machines, and then the starts that never became a run.
 	for _, skip := range skippedRuns.byJobAndText[h.Job.Name] {
 		out.Skipped += int(skip.Count)
 	}
@@ -147,9 +158,9 @@ func (s *Summarizer) hasUpcomingStartBetween(j *jobWithHistory, from, to time.Ti
 // timelineEvents returns the events to list with a timeline, newest first. There are two kinds: scheduled starts that
 // were skipped, and runs that failed.
 func (s *Summarizer) timelineEvents(
-	ctx context.Context, skips []api.SkipSummary, lanes []*timelineJobHistory,
+	ctx context.Context, skips []api.SkipSummary, histories []*timelineJobHistory,
 ) []api.TimelineEvent {
-	failures := s.timelineFailureEvents(ctx, lanes)
+	failures := s.timelineFailureEvents(ctx, histories)
 
 	// If there are too many events, failures have priority. But a quarter of the list is reserved for skipped starts.
 	roomForSkips := max(maxTimelineEvents-len(failures), maxTimelineEvents/4)
@@ -179,10 +190,10 @@ func newSkipEvent(skip *api.SkipSummary) api.TimelineEvent {
 		e.Run = skip.Run.ID
 	}
 
-	// In two cases, only the recorded text can explain the skip.
-	ranNowhere := skip.Reason == stateSkipped
+	// The reason usually explains the skip. In these two cases, the event needs the recorded text as well.
+	skippedAllMachines := skip.Reason == stateSkipped
 	windowIsUnknown := skip.Reason == saltpeter.SkipMaintenance.String() && skip.Window == nil
-	if ranNowhere || windowIsUnknown {
+	if skippedAllMachines || windowIsUnknown {
 		e.Line = skip.Detail
 	}
 	return e

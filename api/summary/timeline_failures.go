@@ -15,53 +15,56 @@ import (
 
 // timelineFailureEvents returns timeline events for the failed runs of the given jobs. If several runs of a job failed
 // for the same reason, they share one event.
-func (s *Summarizer) timelineFailureEvents(ctx context.Context, lanes []*timelineJobHistory) []api.TimelineEvent {
-	runs := s.readFailureCauses(ctx, lanes)
+func (s *Summarizer) timelineFailureEvents(ctx context.Context, jobs []*timelineJobHistory) []api.TimelineEvent {
+	runs := s.readFailureCauses(ctx, jobs)
 	unifyEquivalentCauses(runs)
 
-	type seriesKey struct {
-		job    string
-		kind   failure.Kind
-		unread bool
+	type groupKey struct {
+		job        string
+		kind       failure.Kind // equal for failures with the same cause
+		isTimedOut bool
 	}
-	byKey := map[seriesKey]*sameCauseFailures{}
-	var ordered []*sameCauseFailures
+	groupByKey := map[groupKey]*sameCauseFailures{}
+	var groups []*sameCauseFailures
 	for _, r := range runs {
-		// Runs that were not read in time are grouped by their job and state only.
-		if r.cause.isTimedOut {
-			r.cause = placeholderFailureCause(r.run)
+		cause := r.cause
+		if cause.isTimedOut {
+			// The run's messages were not all read in time. The placeholder groups it by its job and state only.
+			cause = placeholderFailureCause(r.run)
 		}
-		key := seriesKey{job: r.run.Job, kind: r.cause.Kind, unread: r.cause.isTimedOut}
-		if byKey[key] == nil {
-			byKey[key] = &sameCauseFailures{}
-			ordered = append(ordered, byKey[key])
+		key := groupKey{job: r.run.Job, kind: cause.Kind, isTimedOut: cause.isTimedOut}
+		group := groupByKey[key]
+		if group == nil {
+			group = &sameCauseFailures{}
+			groupByKey[key] = group
+			groups = append(groups, group)
 		}
-		byKey[key].addOlderRun(r.run, r.cause)
+		group.addOlderRun(r.run, cause)
 	}
 
-	events := make([]api.TimelineEvent, len(ordered))
-	for i, series := range ordered {
-		events[i] = series.event
+	events := make([]api.TimelineEvent, len(groups))
+	for i, group := range groups {
+		events[i] = group.event
 	}
 	return events
 }
 
 // readFailureCauses returns the failed runs of the given jobs, each with its main cause of failure. It returns at most
 // maxFailureReads runs in total. Each job's runs are listed newest first.
-func (s *Summarizer) readFailureCauses(ctx context.Context, lanes []*timelineJobHistory) (runs []runWithCause) {
+func (s *Summarizer) readFailureCauses(ctx context.Context, jobs []*timelineJobHistory) (runs []runWithCause) {
 	lastLines := s.newLastOutputLineReader(ctx)
 
 	// Time is limited, so read one run of each job per round. This keeps one constantly failing job from hiding the
 	// rest.
-	remaining := slices.Clone(lanes)
+	remaining := slices.Clone(jobs)
 	for round := 0; len(remaining) > 0 && len(runs) < maxFailureReads; round++ {
-		isExhausted := func(lane *timelineJobHistory) bool { return len(lane.failedRuns) <= round }
+		isExhausted := func(job *timelineJobHistory) bool { return len(job.failedRuns) <= round }
 		remaining = slices.DeleteFunc(remaining, isExhausted)
-		for _, lane := range remaining {
+		for _, job := range remaining {
 			if len(runs) == maxFailureReads {
 				break
 			}
-			r, _ := s.View.Run(lane.failedRuns[round])
+			r, _ := s.View.Run(job.failedRuns[round])
 			runs = append(runs, runWithCause{run: r, cause: lastLines.mainCauseWithinDeadline(r)})
 		}
 	}
@@ -78,18 +81,19 @@ type runWithCause struct {
 func unifyEquivalentCauses(runs []runWithCause) {
 	// Messages are compared with the machine's own name masked. So "cannot reach db1" looks different when db1 itself
 	// prints it. failure.UnifyEquivalentCauses corrects that.
-	causesByJob := map[string][]*failure.Cause{}
-	for _, r := range runs {
-		causesByJob[r.run.Job] = append(causesByJob[r.run.Job], r.cause.Cause)
-	}
-	for _, causes := range causesByJob {
-		failure.UnifyEquivalentCauses(causes)
-	}
-
-	// Copy the causes back. Each job's list is in the same order as its runs.
+	runsByJob := map[string][]*runWithCause{}
 	for i, r := range runs {
-		runs[i].cause.Cause = causesByJob[r.run.Job][0]
-		causesByJob[r.run.Job] = causesByJob[r.run.Job][1:]
+		runsByJob[r.run.Job] = append(runsByJob[r.run.Job], &runs[i])
+	}
+	for _, jobRuns := range runsByJob {
+		causes := make([]*failure.Cause, len(jobRuns))
+		for i, r := range jobRuns {
+			causes[i] = r.cause.Cause
+		}
+		failure.UnifyEquivalentCauses(causes) // replaces elements of the slice with corrected copies
+		for i, r := range jobRuns {
+			r.cause.Cause = causes[i]
+		}
 	}
 }
 
@@ -97,14 +101,16 @@ func unifyEquivalentCauses(runs []runWithCause) {
 // failed for the same reason.
 type sameCauseFailures struct {
 	event api.TimelineEvent
-	cause failure.Cause
+	cause failure.Cause // the main causes of all the runs, merged
 }
 
 // addOlderRun adds the failed run r to the event. r must be older than the runs added so far.
 func (s *sameCauseFailures) addOlderRun(r *saltpeter.Run, cause mainFailureCause) {
 	event := &s.event
-	at := cmp.Or(unixSecondsToAPITime(r.Tick), api.Time(r.ClaimedMillis)) // Tick is the scheduled time, if any
-	if event.N == 0 {
+	// Tick is the scheduled time, if any.
+	at := cmp.Or(unixSecondsToAPITime(r.Tick), api.Time(r.ClaimedMillis))
+	isNewestRun := event.N == 0 // N counts the runs added so far
+	if isNewestRun {
 		*event = api.TimelineEvent{
 			State:    cause.State,
 			Last:     at,
@@ -117,7 +123,7 @@ func (s *sameCauseFailures) addOlderRun(r *saltpeter.Run, cause mainFailureCause
 	}
 	event.N++
 	event.First = at
-	event.OtherMessages = max(event.OtherMessages, cause.others)
+	event.OtherMessages = max(event.OtherMessages, cause.others) // others counts r's other causes
 	s.cause.Merge(cause.Cause)
 
 	// Begin the message with the machine's name if there is only one machine, or with the number of machines if that

@@ -15,7 +15,7 @@ import (
 // so they are read in one pass, newest first, and are not kept in memory. Each run is counted and reduced to a span of
 // time. Spans that are too close together to be drawn separately are merged at once.
 
-// timelineJobHistory accumulates one job's runs and skips for a timeline.
+// timelineJobHistory accumulates the runs and skips of one lane.
 type timelineJobHistory struct {
 	*jobWithHistory
 	runCount     int // excludes the runs that skipped all their machines
@@ -68,26 +68,27 @@ func (s *Summarizer) collectTimelineHistories(
 
 	filter := saltpeter.RunFilter{
 		SinceMillis: from.UnixMilli(),
-		UntilMillis: to.UnixMilli() + 1,
+		UntilMillis: to.UnixMilli() + 1, // UntilMillis is exclusive
 		Jobs:        func(name string) bool { return byName[name] != nil },
 	}
 	cutAt = walkTimelineRuns(s.View, filter, addRun)
 
 	// Add the runs that began before the period and are still going.
+	periodHasBegun := from.Before(s.Now)
 	unfinished := slices.Collect(s.View.Unfinished)
 	for _, r := range slices.Backward(unfinished) {
-		if r.ClaimedMillis < from.UnixMilli() && from.Before(s.Now) {
+		if r.ClaimedMillis < from.UnixMilli() && periodHasBegun {
 			addRun(r)
 		}
 	}
 
 	// Add the skipped starts.
 	for _, lane := range lanes {
-		if lane.Skipped > 0 {
+		if lane.Skipped > 0 { // counts all skipped starts since the job was added
 			lane.skips = s.skippedStartsBetween(lane.Job.Name, from.Unix(), to.Unix())
 		}
 		for _, skip := range lane.skips {
-			lane.lastProblem = max(lane.lastProblem, skip.Last*1000)
+			lane.lastProblem = max(lane.lastProblem, skip.Last*1000) // skip.Last is in Unix seconds
 		}
 	}
 	return lanes, cutAt

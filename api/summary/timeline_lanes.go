@@ -33,7 +33,7 @@ func (s *Summarizer) buildJobTimeline(job *timelineJobHistory, from, to time.Tim
 		slices.Reverse(spans)
 	}
 
-	// Encode empty lists as [] rather than null.
+	// Encode empty lists as [] rather than null. Killed is left out of the JSON if it is empty.
 	for _, list := range []*[]api.Span{&out.OK, &out.Failed, &out.Skipped, &out.Running, &out.Planned, &out.Off} {
 		if *list == nil {
 			*list = []api.Span{}
@@ -47,23 +47,28 @@ func (s *Summarizer) buildJobTimeline(job *timelineJobHistory, from, to time.Tim
 func (h *timelineJobHistory) skippedSpans(from, to time.Time) (spans []api.Span) {
 	mergeDistance := timelineSpanMergeThreshold(from, to)
 	for _, skip := range h.skips {
-		// Each skip record is a series of starts. If they are too close together to tell apart, draw one span.
-		firstUnix, count := countSkippedStartsSince(&skip, from.Unix())
-		series := api.Span{From: unixSecondsToAPITime(firstUnix), To: unixSecondsToAPITime(skip.Last), N: int(count)}
-		areFarApart := count > 1 && (series.To-series.From)/api.Time(count-1) > mergeDistance
+		// A skip record is a series of skip.Count starts. It may have begun before the timeline's period.
+		firstUnix, countInPeriod := countSkippedStartsSince(&skip, from.Unix())
+		series := api.Span{
+			From: unixSecondsToAPITime(firstUnix), To: unixSecondsToAPITime(skip.Last), N: int(countInPeriod),
+		}
+
+		// If the average gap between the starts is too small to show, draw them as one span.
+		areFarApart := countInPeriod > 1 && (series.To-series.From)/api.Time(countInPeriod-1) > mergeDistance
 		if !areFarApart {
 			spans = appendOrMergeSpan(spans, series, mergeDistance)
 			continue
 		}
 
-		// Otherwise draw each start that falls within the period. These are the last count starts of the series.
-		for i := skip.Count - count; i < skip.Count; i++ {
+		// Otherwise draw each start. Only the first and the last time are recorded, so the others are estimated.
+		countBeforePeriod := skip.Count - countInPeriod
+		for i := countBeforePeriod; i < skip.Count; i++ {
 			at := unixSecondsToAPITime(estimateSkippedStartTime(&skip, i))
 			spans = appendOrMergeSpan(spans, newPointSpan(at), mergeDistance)
 		}
 	}
 
-	spans = append(spans, h.spans.skipped...)
+	spans = append(spans, h.spans.skipped...) // the runs that ended as skipped
 	sortSpansOldestFirst(spans)
 	return spans
 }
@@ -74,13 +79,16 @@ func (s *Summarizer) upcomingTimelineSpans(j *jobWithHistory, from, to time.Time
 	schedule := cronexpr.CompileCached(&j.Job.Schedule)
 	windows := s.windows.forJob(j.Job.Name, j.Job.Group)
 	mergeDistance := timelineSpanMergeThreshold(from, to)
+
+	// Add the scheduled starts.
 	atUnix := s.firstStartBetween(j, from, to)
-	due := atUnix != 0
-	for due && atUnix <= to.Unix() {
+	found := atUnix != 0
+	for found && atUnix <= to.Unix() {
 		spans = appendOrMergeSpan(spans, newPointSpan(unixSecondsToAPITime(atUnix)), mergeDistance)
-		atUnix, due = nextStartOutsideMaintenance(schedule, windows, atUnix)
+		atUnix, found = nextStartOutsideMaintenance(schedule, windows, atUnix)
 	}
 
+	// Add the starts that users have planned.
 	for _, at := range s.plannedTimesBetween(j.Job.Name, api.TimeOf(from), api.TimeOf(to)) {
 		spans = append(spans, newPointSpan(at))
 	}
@@ -91,6 +99,7 @@ func (s *Summarizer) upcomingTimelineSpans(j *jobWithHistory, from, to time.Time
 // firstStartBetween returns the job's first upcoming scheduled time in the period, in Unix seconds, or 0 if there is
 // none. Times during the job's maintenance windows don't count.
 func (s *Summarizer) firstStartBetween(j *jobWithHistory, from, to time.Time) int64 {
+	// nextStart is in Unix milliseconds, and is 0 if the job is not expected to start again.
 	if j.nextStart == 0 || j.nextStart > api.TimeOf(to) {
 		return 0
 	}
@@ -98,8 +107,9 @@ func (s *Summarizer) firstStartBetween(j *jobWithHistory, from, to time.Time) in
 	schedule := cronexpr.CompileCached(&j.Job.Schedule)
 	windows := s.windows.forJob(j.Job.Name, j.Job.Group)
 	earliestUnix := max(int64(j.nextStart)/1000, from.Unix())
-	atUnix, due := nextStartOutsideMaintenance(schedule, windows, earliestUnix-1)
-	if !due || atUnix > to.Unix() {
+	// The search finds only times after its argument, so begin one second early.
+	atUnix, found := nextStartOutsideMaintenance(schedule, windows, earliestUnix-1)
+	if !found || atUnix > to.Unix() {
 		return 0
 	}
 	return atUnix

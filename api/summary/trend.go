@@ -46,35 +46,40 @@ func (s *Summarizer) jobDurationTrend(job string) *api.Trend {
 	out.NowMillis = median(currentSamples)
 	out.LastOK = new(basicRunSummary(lastOK, unknownUsualDuration))
 	if j, ok := s.View.Job(job); ok {
-		out.LastOKPartial = isRunOnMachineSubset(lastOK) && lastOK.EndedMillis > j.LastSuccessMillis
+		// A run on some of the machines may still have counted as a success of the whole job.
+		countedForWholeJob := lastOK.EndedMillis <= j.LastSuccessMillis
+		out.LastOKPartial = isRunOnMachineSubset(lastOK) && !countedForWholeJob
 	}
 
 	// Compare with each of the past weeks. If the job was faster in several of them, report the earliest.
 	pastRun := lastOK
 	for weeksAgo := 1; weeksAgo <= weeksPerMonth; weeksAgo++ {
-		filter.UntilMillis = s.Now.Add(-time.Duration(weeksAgo) * week).UnixMilli()
-		pastRun = newestRunBeforeNumber(s.View, filter, pastRun.Num+1)
+		// Find the newest successful run that is at least weeksAgo weeks old. It is pastRun again, or an earlier run.
+		pastFilter := filter
+		pastFilter.UntilMillis = s.Now.Add(-time.Duration(weeksAgo) * week).UnixMilli()
+		pastRun = newestRunBeforeNumber(s.View, pastFilter, pastRun.Num+1)
 		if pastRun == nil {
 			break
 		}
-		if pastRun.ClaimedMillis < filter.UntilMillis-week.Milliseconds() {
-			continue // the run is too old to represent that week
+		if pastRun.ClaimedMillis < pastFilter.UntilMillis-week.Milliseconds() {
+			continue // the run was created too early to represent that week
 		}
 
-		pastSamples := s.sampleDurations(filter, pastRun)
+		pastSamples := s.sampleDurations(pastFilter, pastRun)
 		pastMillis := median(pastSamples)
-		period := "month"
 		switch weeksAgo {
 		case 1:
 			out.WeekAgoMillis = pastMillis
-			period = "week"
 		case weeksPerMonth:
 			out.MonthAgoMillis = pastMillis
 		}
 
 		hasEnoughSamples := len(currentSamples) >= minSamples && len(pastSamples) >= minSamples
 		if hasEnoughSamples && isClearlySlower(out.NowMillis, pastMillis) {
-			out.SlowerThan = period
+			out.SlowerThan = "week"
+			if weeksAgo > 1 {
+				out.SlowerThan = "month"
+			}
 			out.FasterWeeksAgo = weeksAgo
 			out.FasterMillis = pastMillis
 		}
@@ -93,12 +98,12 @@ func isRunOK(state saltpeter.RunState) bool { return state == saltpeter.RunOK }
 // sampleDurations returns the durations of a sample of runs, in milliseconds. The sample begins with r, and continues
 // with earlier runs that match f.
 func (s *Summarizer) sampleDurations(f saltpeter.RunFilter, r *saltpeter.Run) (samples []int64) {
-	newest := r.ClaimedMillis
+	newestMillis := r.ClaimedMillis // when the run was created
 	for reads := 0; r != nil && reads < maxSampleReads; reads++ {
-		age := time.Duration(newest-r.ClaimedMillis) * time.Millisecond
-		coversWeek := len(samples) >= minSamples && age > week
-		coversDay := len(samples) >= consecutiveSamples && age > 24*time.Hour
-		if coversWeek || coversDay {
+		age := time.Duration(newestMillis-r.ClaimedMillis) * time.Millisecond
+		exceedsWeek := len(samples) >= minSamples && age > week
+		exceedsDay := len(samples) >= consecutiveSamples && age > 24*time.Hour
+		if exceedsWeek || exceedsDay {
 			break
 		}
 

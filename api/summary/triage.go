@@ -15,7 +15,7 @@ import (
 // began after a cutoff time, or has spread to many more machines since then. Old failures are only listed. For new
 // ones, triage reads the failure messages and groups the jobs by their probable cause.
 //
-// For a failing job, the field LastEnd is its newest failed run.
+// A failing job's LastEnd field (from the embedded saltpeter.JobStatus) is its newest failed run.
 
 // Limits on a triage.
 const (
@@ -58,10 +58,10 @@ func (s *Summarizer) triageFailingJobs(
 ) api.Triage {
 	out := api.Triage{Since: api.TimeOf(since), Old: []api.FailingJob{}}
 	var newFailures []*failingJobAnalysis
-	var old, known []*jobWithHistory
+	var old, acknowledged []*jobWithHistory
 	for _, j := range failingJobs {
 		if j.JobStatus.Known != nil { // a user has acknowledged the failure
-			known = append(known, j)
+			acknowledged = append(acknowledged, j)
 		} else if job := s.detectNewFailure(j, since.UnixMilli()); job != nil {
 			newFailures = append(newFailures, job)
 		} else {
@@ -70,10 +70,10 @@ func (s *Summarizer) triageFailingJobs(
 	}
 
 	// Acknowledged failures count as old, and are listed last.
-	old = append(old, known...)
+	old = append(old, acknowledged...)
 	out.NewJobs = len(newFailures)
 	out.OldJobs = len(old)
-	out.Known = len(known)
+	out.Known = len(acknowledged)
 	for _, j := range old[:min(len(old), maxFailing)] {
 		out.Old = append(out.Old, s.summarizeFailingJob(&failingJobAnalysis{jobWithHistory: j}))
 	}
@@ -143,40 +143,52 @@ func (s *Summarizer) findNewlyFailingMachines(j *jobWithHistory, earlier *saltpe
 // milliseconds. The search stops once it passes cutoffMillis. For an older streak, the result is just some time before
 // the cutoff.
 func (s *Summarizer) failureStreakStart(j *jobWithHistory, cutoffMillis int64) int64 {
-	// Walk back through the job's runs until one was a success. JobStatus.Failures can't replace this walk, because a
-	// restore from a backup resets that counter.
-	streakStart := j.LastEnd.EndedMillis
+	streakStart, tooLong := s.walkFailureStreak(j, cutoffMillis)
+	if !tooLong {
+		return streakStart
+	}
+
+	// A job with such a long streak must run often, so its last success is close to its first failure.
+	filter := saltpeter.RunFilter{Job: j.Job.Name, SinceMillis: cutoffMillis, UntilMillis: streakStart, State: isRunOK}
+	if lastOK := findNewestRun(s.View, filter); lastOK != nil {
+		return lastOK.EndedMillis
+	}
+	// The job has not succeeded since the cutoff. Assume that it has failed since its history began.
+	return s.View.HistoryFrom(j.Job.Name)
+}
+
+// walkFailureStreak reads the runs before j.LastEnd, newest first, until it finds a success or passes cutoffMillis. It
+// returns the end time of the oldest failed run that it reached. tooLong is true if it gave up after index.MaxInARow
+// runs.
+//
+// JobStatus.Failures can't replace this walk, because a restore from a backup resets that counter.
+func (s *Summarizer) walkFailureStreak(j *jobWithHistory, cutoffMillis int64) (streakStart int64, tooLong bool) {
+	streakStart = j.LastEnd.EndedMillis
 	fixedMachines := 0 // how many machines succeeded in the runs visited since the last failed one
 	runsRead := 0
-	foundSuccess := false
 	s.View.RunsOfJob(j.Job.Name, j.LastEnd.Num, func(r *saltpeter.Run) bool {
 		switch {
 		case r.State == saltpeter.RunOK && len(r.Machines) == 0:
-			foundSuccess = true // the job succeeded on all its machines
+			return false // the job succeeded on all its machines
 		case r.State == saltpeter.RunOK:
 			// A run on only some machines ends the streak only if it fixed all the machines that failed before it.
 			fixedMachines += len(r.Machines)
 		case !index.IsJobFailure(r):
 			// A run that neither failed nor succeeded does not affect the streak.
 		case fixedMachines > 0 && fixedMachines >= failedMachineCount(r):
-			foundSuccess = true // later runs fixed the failures of r
+			return false // later runs fixed the failures of r
 		default:
 			streakStart = r.EndedMillis
 			fixedMachines = 0
 		}
+		if streakStart < cutoffMillis {
+			return false
+		}
 		runsRead++
-		return !foundSuccess && streakStart >= cutoffMillis && runsRead < index.MaxInARow
+		tooLong = runsRead >= index.MaxInARow
+		return !tooLong
 	})
-	if foundSuccess || streakStart < cutoffMillis || runsRead < index.MaxInARow {
-		return streakStart
-	}
-
-	// The streak is too long to read. The job must run often, so its last success is close to its first failure.
-	filter := saltpeter.RunFilter{Job: j.Job.Name, SinceMillis: cutoffMillis, UntilMillis: streakStart, State: isRunOK}
-	if lastOK := findNewestRun(s.View, filter); lastOK != nil {
-		return lastOK.EndedMillis
-	}
-	return s.View.HistoryFrom(j.Job.Name)
+	return streakStart, tooLong
 }
 
 // readFailureMessages adds error messages to the analysis. It reads one message for each machine where the job is
@@ -184,7 +196,7 @@ func (s *Summarizer) failureStreakStart(j *jobWithHistory, cutoffMillis int64) i
 func (job *failingJobAnalysis) readFailureMessages(lastLines *lastOutputLineReader, maxMachines int) {
 	var messages, cancellations failure.CauseCounter
 
-	// addTarget records the failure of one machine, and reports whether to continue.
+	// addTarget records the failure of one machine. It returns false once job.failures is full.
 	addTarget := func(t saltpeter.Target) bool {
 		isOldFailure := job.newMachines != nil && !job.newMachines[t.Machine]
 		if !targetFailed(&t) || !job.stillFailsOn(t.Machine) || isOldFailure {

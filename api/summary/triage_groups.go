@@ -24,6 +24,7 @@ const (
 func (s *Summarizer) groupByCause(candidates []*failingJobAnalysis) []api.Trouble {
 	out := []api.Trouble{}
 
+	// Each step sets job.grouped on the jobs that it takes, so that the later steps skip them.
 	// First group the jobs whose failures point to the same machine.
 	suspects := s.findSuspectMachines(candidates)
 	suspectOf := func(job *failingJobAnalysis) string { return suspects[job] }
@@ -57,7 +58,7 @@ func (s *Summarizer) groupByCause(candidates []*failingJobAnalysis) []api.Troubl
 func groupBySharedKey(
 	candidates []*failingJobAnalysis, keyOf func(*failingJobAnalysis) string,
 ) (groups [][]*failingJobAnalysis) {
-	indexByKey := map[string]int{}
+	indexByKey := map[string]int{} // index into groups, which keeps the order of the candidates
 	for _, job := range candidates {
 		key := keyOf(job)
 		if job.grouped || key == "" {
@@ -85,8 +86,9 @@ func addJobsWithSameFailure(
 ) []*failingJobAnalysis {
 	common, _ := mostCommonFailureMessage(group, machine)
 	for _, job := range candidates {
-		m := job.failureMessageOnMachine(machine)
-		hasSameMessage := m != nil && common != nil && m.Key == common.Key
+		message := job.failureMessageOnMachine(machine)
+		// Key is the message's text with placeholders for values such as numbers and IDs.
+		hasSameMessage := message != nil && common != nil && message.Key == common.Key
 		if hasSameMessage && !job.grouped && len(job.failures) <= maxMachinesToBlame {
 			job.grouped = true
 			group = append(group, job)
@@ -103,10 +105,10 @@ func unifyEquivalentMessages(jobs []*failingJobAnalysis) {
 	})
 
 	// Messages are compared with the machine's own name masked. So "cannot reach db1" looks different when db1 itself
-	// prints it. failure.UnifyEquivalentCauses corrects that.
+	// prints it. failure.UnifyEquivalentCauses corrects that by replacing elements of the slice.
 	causes := make([]*failure.Cause, len(jobs))
 	for i, job := range jobs {
-		causes[i] = job.messages[0]
+		causes[i] = job.messages[0] // the most frequent one
 	}
 	failure.UnifyEquivalentCauses(causes)
 	for i, job := range jobs {
@@ -118,7 +120,7 @@ func unifyEquivalentMessages(jobs []*failingJobAnalysis) {
 // Two failures get the same key when their states and exit codes are equal and their messages are similar.
 func mainMessageKey(job *failingJobAnalysis) string {
 	if m := job.failureMessageOnMachine(anyMachine); m != nil {
-		return fmt.Sprint(m.Kind)
+		return fmt.Sprint(m.Kind) // Kind is a struct of the state, the exit code and the message's Key
 	}
 	return ""
 }
@@ -126,6 +128,7 @@ func mainMessageKey(job *failingJobAnalysis) string {
 // mostCommonFailureMessage returns the most common failure message among the jobs on the given machine, and how many
 // jobs have that message. If machine is anyMachine, each job contributes its own most frequent message.
 func mostCommonFailureMessage(jobs []*failingJobAnalysis, machine string) (common *failure.Cause, maxCount int) {
+	// Similar messages have the same Key, and are merged into one Cause.
 	counts := map[string]int{}
 	merged := map[string]*failure.Cause{}
 	for _, job := range jobs {
@@ -156,17 +159,20 @@ func (s *Summarizer) summarizeFailureGroup(kind, machine string, jobs []*failing
 		problem.Saying = jobsWithMessage
 	}
 
-	// Only stays true if the jobs fail on no other machine.
-	problem.Only = machine != anyMachine
+	failOnlyOnMachine := machine != anyMachine
 	for _, job := range jobs {
 		failing := s.summarizeFailingJob(job)
 		problem.Since = min(problem.Since, failing.Since)
-		problem.Only = problem.Only && failing.Machines == 1
 		problem.Jobs = append(problem.Jobs, failing)
+		if failing.Machines != 1 {
+			failOnlyOnMachine = false
+		}
 	}
+	problem.Only = failOnlyOnMachine
 	return problem
 }
 
+// summarizeFailingJob converts one failing job to its API form.
 func (s *Summarizer) summarizeFailingJob(job *failingJobAnalysis) api.FailingJob {
 	var noLastLines *lastOutputLineReader // the messages come from the analysis instead
 	jobSummary := s.summarizeJob(job.jobWithHistory, noLastLines)
@@ -182,6 +188,7 @@ func (s *Summarizer) summarizeFailingJob(job *failingJobAnalysis) api.FailingJob
 		Messages: []api.MachineLine{},
 	}
 	out.NotStarted = jobSummary.Last.NotStarted
+	// LastEnd is the last failed run, because the job is failing.
 	out.FailsElsewhere = len(machinesFailingFromOtherRuns(s.View, &job.JobStatus, job.LastEnd.Num)) > 0
 
 	// The counts so far cover only the last failed run. Use the job's list of failing machines if it is complete.
@@ -190,15 +197,18 @@ func (s *Summarizer) summarizeFailingJob(job *failingJobAnalysis) api.FailingJob
 		out.NotStarted = s.countNotStartedMachines(job.jobWithHistory)
 	}
 
+	// Read is the number of machines whose failure message was read.
 	for _, m := range job.messages {
 		out.Read += m.Count()
 	}
-	for _, m := range slices.Concat(job.messages, job.canceled) {
-		if len(out.Messages) < maxJobMessages {
-			out.Messages = append(out.Messages, api.MachineLine{
-				Line: m.Text(), State: m.State, Machine: m.Machine, Count: m.Count(), Run: job.otherRuns[m.Machine],
-			})
-		}
+
+	// job.canceled says why some machines never started. That is a consequence of the failure, so it comes last.
+	messages := slices.Concat(job.messages, job.canceled)
+	for _, m := range messages[:min(len(messages), maxJobMessages)] {
+		earlierRunID := job.otherRuns[m.Machine] // empty if the machine failed in the last failed run
+		out.Messages = append(out.Messages, api.MachineLine{
+			Line: m.Text(), State: m.State, Machine: m.Machine, Count: m.Count(), Run: earlierRunID,
+		})
 	}
 	return out
 }

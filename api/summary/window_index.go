@@ -131,7 +131,8 @@ func nextStartOutsideMaintenance(
 			return 0, false // the window never ends
 		}
 
-		// Continue at the end of the window. A start exactly at its end is not blocked.
+		// Continue at the end of the window. A start exactly at its end is not blocked, and NextUnix returns only later
+		// times, so search from one second earlier.
 		endUnix := (w.End() + 999) / 1000 // rounded up
 		atUnix, due = schedule.NextUnix(endUnix - 1)
 	}
