@@ -44,15 +44,16 @@ func (b apiBackend) Read(ctx context.Context, allowStale bool) (summary.View, er
 	if !isWaitingToJoin || validFiles == nil {
 		return view, nil
 	}
+
+	// The state of a node that hasn't joined is empty, so take the access settings from its configuration files.
 	settings := *view.Settings()
 	settings.Auth = validFiles.Settings.Auth
 	settings.APIRead = validFiles.Settings.APIRead
 	return preJoinStateView{view, &settings}, nil
 }
 
-// preJoinStateView is what the API sees on a node that has not joined a cluster yet. The state is still empty then, so
-// the view takes the authentication settings from the node's configuration files. Those settings control who may
-// initialize a cluster, and the new cluster inherits them.
+// preJoinStateView is what the API sees on a node that has not joined a cluster yet. Its access settings control who
+// may initialize a cluster, and the new cluster inherits them.
 type preJoinStateView struct {
 	*fsm.View
 	settings *saltpeter.Settings
@@ -171,7 +172,7 @@ func (b apiBackend) Kill(ctx context.Context, actor saltpeter.Actor, run uint64,
 			return count, nil
 		}
 	}
-	return result.Ended + result.Pending, err
+	return result.Ended + result.Pending, err // ended at once, or still to be killed
 }
 
 // countKilledTargets counts the machines on which the run was killed. It checks only the given machines, or all
@@ -180,7 +181,8 @@ func (b apiBackend) Kill(ctx context.Context, actor saltpeter.Actor, run uint64,
 // wasKilled is true if the count is positive. With an empty list, it is also true if the run itself was killed.
 func countKilledTargets(view *fsm.View, run uint64, machines []string) (count int, wasKilled bool) {
 	allMachines := len(machines) == 0
-	view.TargetsOf(run, 0, func(t saltpeter.Target) bool {
+	const fromFirstTarget = 0
+	view.TargetsOf(run, fromFirstTarget, func(t saltpeter.Target) bool {
 		isSelected := allMachines || slices.Contains(machines, t.Machine)
 		if isSelected && t.State == saltpeter.Killed {
 			count++
@@ -195,6 +197,7 @@ func countKilledTargets(view *fsm.View, run uint64, machines []string) (count in
 	return count, count > 0 || (allMachines && runWasKilled)
 }
 
+// SetWindow stores a maintenance window, and returns it as it was stored.
 func (b apiBackend) SetWindow(
 	ctx context.Context, actor saltpeter.Actor, w saltpeter.Window,
 ) (saltpeter.Window, error) {
@@ -259,19 +262,22 @@ func (b apiBackend) Source(job string, definition saltpeter.Digest) string {
 	return b.files.JobLocation(job, definition)
 }
 
+// Changed returns a channel that signals the next change of the replicated state.
 func (b apiBackend) Changed() <-chan struct{} { return b.changes.Next() }
 
+// Output opens one machine's output in a run.
 func (b apiBackend) Output(ctx context.Context, ref saltpeter.TargetRef) (summary.Output, error) {
 	if _, ok := b.state.View().Target(ref); !ok {
 		return nil, saltpeter.Errorf(saltpeter.CodeNotFound, "no such target")
 	}
-	r, err := b.outputs.Open(ctx, ref)
+	reader, err := b.outputs.Open(ctx, ref)
 	if err != nil {
 		return nil, err
 	}
-	return r, nil
+	return reader, nil
 }
 
+// Scan searches the stored output. It returns the number of segment files that could not be read completely.
 func (b apiBackend) Scan(ctx context.Context, s *grep.ScanRequest) (int, error) {
 	return b.scanner.Scan(ctx, s)
 }
@@ -289,9 +295,9 @@ func (b apiBackend) Contact() summary.LeaderContact {
 	if contact.Known {
 		return contact
 	}
-	// This process has never had contact with a leader, so its state dates from before it started.
-	if asOf := b.node.Status().AsOf; !asOf.IsZero() {
-		contact.Age = max(b.wallClock().Sub(asOf), 0)
+	// This process has never had contact with a leader, so count from the last log entry that it has applied.
+	if lastEntryAt := b.node.Status().AsOf; !lastEntryAt.IsZero() {
+		contact.Age = max(b.wallClock().Sub(lastEntryAt), 0)
 		contact.Known = true
 	}
 	return contact
@@ -304,7 +310,8 @@ func (b apiBackend) Status(context.Context) summary.NodeStatus { return b.status
 func (b apiBackend) Reload(ctx context.Context, actor saltpeter.Actor, force bool) (api.FilesRead, error) {
 	req := files.ReloadRequest{Actor: actor, Force: force}
 	result, _, err := peer.AskLeaderWithRetry[api.FilesRead](ctx, b.peers, peer.ReloadFiles, req)
-	if err != nil || result.Node == b.roster.Name {
+	thisNodeIsLeader := result.Node == b.roster.Name
+	if err != nil || thisNodeIsLeader {
 		return result, err
 	}
 
@@ -312,13 +319,14 @@ func (b apiBackend) Reload(ctx context.Context, actor saltpeter.Actor, force boo
 	if err := b.peers.Barrier(ctx); err != nil {
 		return result, err
 	}
+	// diff is nil if the files match, or if a configuration that a user pushed overrides them.
 	diff, err := b.files.Refresh(ctx, func() *saltpeter.Revision { return b.state.View().Revision() })
 	switch {
 	case err != nil:
 		return result, err
 	case diff != nil:
 		result.Here = &api.OwnFiles{Node: b.roster.Name, Valid: true, ConfigChanges: *diff}
-	case b.files.LatestValid() == nil && !b.state.View().Revision().Pushed:
+	case b.files.LatestValid() == nil && !b.state.View().Revision().Pushed: // the files matter, but have errors
 		result.Here = &api.OwnFiles{Node: b.roster.Name, Valid: false}
 	}
 	return result, nil
@@ -329,11 +337,14 @@ func (b apiBackend) PushConfig(ctx context.Context, actor saltpeter.Actor, p api
 	return files.Pusher{Files: b.files, Peers: b.peers, State: b.state}.Push(ctx, actor, p)
 }
 
-// UseFiles switches the cluster from a user's uploaded configuration back to the configuration files on the leader. The
-// result lists the nodes whose files differ from the leader's.
+// UseFiles switches the cluster from a pushed configuration back to the configuration files on the leader. The result
+// lists the nodes whose files differ from the leader's.
+//
+// baseRevision is the pushed revision that the user has reviewed, or 0 to replace any pushed revision.
 func (b apiBackend) UseFiles(
 	ctx context.Context, actor saltpeter.Actor, baseRevision uint64, dryRun bool,
 ) (api.FilesRead, error) {
+	// Source makes the files replace the pushed configuration.
 	req := files.ReloadRequest{Actor: actor, Source: true, DryRun: dryRun, From: baseRevision}
 	result, _, err := peer.AskLeaderWithRetry[api.FilesRead](ctx, b.peers, peer.ReloadFiles, req)
 	if err != nil {

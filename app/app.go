@@ -151,11 +151,12 @@ func New(opts Options) (*App, error) {
 func (a *App) Run(ctx context.Context) error {
 	g, ctx := errgroup.WithContext(ctx)
 
-	// Raft outlives the other components, so that requests in flight when ctx is done still get a response.
+	// When ctx is done, node.Run hands over the leadership and returns. Raft itself stays open until Close, so that
+	// requests in flight still get a response.
 	g.Go(func() error {
 		err := a.node.Run(ctx)
 		if err != nil {
-			a.raftFailed <- err
+			a.raftFailed <- err // the receiver then limits its wait for the other components, in case the disk hangs
 		}
 		return err
 	})

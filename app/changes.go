@@ -10,13 +10,14 @@ import (
 // recordStateChange takes note of the changes that one log entry made to the replicated state. The state machine calls
 // it after applying each entry.
 func (a *App) recordStateChange(change fsm.Change) {
-	if change.Empty {
+	// changedRuns tells the API which of its summaries to update.
+	if change.Empty { // the entry had no commands
 		a.changedRuns.Advance(change.Index)
 	} else {
 		anyRunMayHaveChanged := change.Whole || change.Epoch // after a snapshot, a restore or a recovery
 		a.changedRuns.Record(change.Index, change.Runs, anyRunMayHaveChanged)
 	}
-	a.changes.Record(change)
+	a.changes.Record(change) // notifyComponents gets the change later, on another goroutine
 }
 
 // notifyComponents tells the node's components about changes to the replicated state.

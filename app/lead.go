@@ -22,7 +22,7 @@ const housekeepingInterval = 5 * time.Second
 // serveAsLeader does the leader's work for one Raft term. Package cluster calls it once the new leader has applied all
 // log entries of earlier terms.
 func (a *App) serveAsLeader(ctx context.Context, term uint64) error {
-	if !a.membership.IsServing() {
+	if !a.membership.IsServing() { // the node is neither standalone nor a member of a cluster
 		<-ctx.Done()
 		return nil
 	}
@@ -89,7 +89,7 @@ var errNewEpoch = errors.New("a new epoch began")
 // If a restore or recovery replaces the replicated state, it returns errNewEpoch. The caller should then call it again
 // with wasRestored set to true, so that the configuration files override the restored configuration.
 func (a *App) runLeaderComponents(ctx context.Context, leadership *commit.Leadership, wasRestored bool) error {
-	newEpoch := a.changes.NextEpoch()
+	epochChanged := a.changes.NextEpoch() // a channel that is closed when the next epoch begins
 	upgradeErr := leadership.UpgradeToNewestRules(ctx)
 	keyErr := a.launchKeys.RecordNewestKey(ctx, leadership)
 	if err := errors.Join(upgradeErr, keyErr); err != nil {
@@ -131,7 +131,7 @@ func (a *App) runLeaderComponents(ctx context.Context, leadership *commit.Leader
 	})
 	g.Go(func() error {
 		select {
-		case <-newEpoch:
+		case <-epochChanged:
 			return errNewEpoch
 		case <-ctx.Done():
 			return nil

@@ -87,7 +87,8 @@ func (c stateMetricsCollector) Describe(descs chan<- *prometheus.Desc) {
 func (c stateMetricsCollector) Collect(out chan<- prometheus.Metric) {
 	view := c.state.View()
 	tracksSuccesses := view.RulesActive(fsm.CodeRules5) // older clusters don't record a job's last success
-	view.Jobs("", func(status saltpeter.JobStatus) bool {
+	const fromFirstJob = ""
+	view.Jobs(fromFirstJob, func(status saltpeter.JobStatus) bool {
 		collectJobMetrics(out, &status, tracksSuccesses)
 		return true
 	})
@@ -132,6 +133,7 @@ func collectJobMetrics(out chan<- prometheus.Metric, status *saltpeter.JobStatus
 }
 
 // collectDeliveryMetrics sends the metrics about the delivery of events to notification channels and search servers.
+// Each of them gets its events through a reader of the change feed.
 func (c stateMetricsCollector) collectDeliveryMetrics(out chan<- prometheus.Metric) {
 	readers := c.state.View().Readers()
 	for channel, working := range channelHealthGauges(readers) {
@@ -156,7 +158,7 @@ func channelHealthGauges(readers []saltpeter.FeedReader) map[string]float64 {
 			continue
 		}
 		channel := saltpeter.ChannelOfReader(reader.Name)
-		// A channel can have two readers. It works only if both do.
+		// A channel can have two readers, one for alerts and one for job output. It works only if both do.
 		if reader.Problem != "" {
 			gauges[channel] = 0
 		} else if _, found := gauges[channel]; !found {
@@ -175,7 +177,8 @@ func hasFailedOrSkipped(status *saltpeter.JobStatus) bool {
 // feedReaderLag returns the age of the oldest event that a change feed reader has not read yet, or 0 if the reader is
 // up to date. nextEventNum is the reader's position in the feed.
 func (c stateMetricsCollector) feedReaderLag(nextEventNum uint64) (age time.Duration) {
-	err := output.NewFeed(c.state, nil).Events(nextEventNum, func(e saltpeter.Event) bool {
+	feed := output.NewFeed(c.state, nil) // a change notifier is needed only to wait for new events
+	err := feed.Events(nextEventNum, func(e saltpeter.Event) bool {
 		age = max(c.wallClock().Sub(time.UnixMilli(e.Millis)), 0)
 		return false // look only at the first event
 	})

@@ -33,9 +33,9 @@ func (a *App) openNodePort(cfg *cluster.Config) error {
 	}
 	mustListen := true
 	switch a.membership.Standing {
-	case member.Removed:
+	case member.Removed: // a node that was removed from its cluster must not contact it
 		cfg.Dial = func(context.Context, string) (net.Conn, error) { return nil, member.ErrRemoved }
-	case member.Waiting, member.Clustered:
+	case member.Waiting, member.Clustered: // asking to join a cluster, or already in one
 		advertise, err := a.membership.AdvertiseAddr()
 		if err != nil {
 			return err
@@ -65,9 +65,9 @@ func (a *App) openNodePort(cfg *cluster.Config) error {
 	return nil
 }
 
-// checkPeerPortAvailable checks that this node can open the port on which other nodes connect to it. Call it before a
+// checkNodePortAvailable checks that this node can open the port on which other nodes connect to it. Call it before a
 // standalone node restarts as a cluster member, because a port conflict would otherwise show up only after the restart.
-func (a *App) checkPeerPortAvailable() error {
+func (a *App) checkNodePortAvailable() error {
 	const standalone = false // check the addresses as they will be after the restart
 	if err := a.listenAddrs.Check(standalone); err != nil {
 		return err

@@ -35,7 +35,7 @@ import (
 )
 
 // open creates the node's components in dependency order. If a component depends on one that is created later, it gets
-// a callback instead of a direct reference.
+// a callback instead of a direct reference. a.opts.Seams holds the test hooks, which are unset in production.
 func (a *App) open() error {
 	if err := a.openDataDir(); err != nil {
 		return err
@@ -90,7 +90,7 @@ func (a *App) openDataDir() error {
 		NodeID:    a.opts.NodeID,
 		ClusterID: a.opts.ClusterID,
 		Static:    len(a.opts.Peers) > 0,
-		TryPort:   a.checkPeerPortAvailable,
+		TryPort:   a.checkNodePortAvailable,
 		Lookup:    a.dnsCache.Addresses,
 		Log:       a.log,
 	})
@@ -119,7 +119,7 @@ func (a *App) lookupHost(ctx context.Context, host string) ([]string, error) {
 // createStateMachine creates the replicated state, which stays empty until Raft fills it.
 func (a *App) createStateMachine() {
 	nodeCfg := &a.opts.Node
-	hooks := &a.opts.Seams // for tests
+	hooks := &a.opts.Seams
 	a.changes = commit.NewStateChangeNotifier()
 	a.changedRuns = index.NewChangeTracker()
 
@@ -143,7 +143,7 @@ func (a *App) createStateMachine() {
 		fsmOpts.Shelf = a.openHistoryFile()
 	}
 	a.registry.MustRegister(newHistoryFileGauge(fsmOpts.Shelf))
-	if hooks.Machine != nil {
+	if hooks.Machine != nil { // adjusts the options of the state machine
 		hooks.Machine(&fsmOpts)
 	}
 	a.state = fsm.New(fsmOpts)
@@ -186,17 +186,20 @@ func (a *App) openCluster() (err error) {
 		Dir:         filepath.Join(nodeCfg.DataDir, "raft"),
 		Memory:      hooks.Memory,
 		FSM:         raftFSM,
-		Advertise:   a.membership.NodeID,
+		Advertise:   a.membership.NodeID, // a placeholder; openNodePort sets the address, if there is one
 		Peers:       a.opts.Peers,
 		Timings:     a.opts.Timings,
 		Lead:        a.serveAsLeader,
 		Handler:     a.handleLeaderRequest,
 		PeerHandler: a.handlers.ServeNode,
 		SnapshotDue: a.compactor.SnapshotDue,
+		// Elsewhere returns addresses of members besides those in the Raft configuration.
 		Elsewhere: func() []string {
 			return a.membership.AlternateAddresses(a.gossip)
 		},
-		Met:  a.membership.RecordDuplicateCluster,
+		// Met is called if a node of another cluster with the same key asks to join.
+		Met: a.membership.RecordDuplicateCluster,
+		// An idle node runs alone while it waits to join other nodes.
 		Idle: a.membership.Standing == member.Undecided,
 		Vet: func(ctx context.Context, req cluster.JoinRequest) (string, error) {
 			return a.admitter.ValidateJoin(ctx, req)
@@ -269,8 +272,8 @@ func (a *App) createPeerComponents() error {
 			return member.NodeInfo{
 				Gateway: a.gateways.Own,
 				Files:   a.files.Digest(),
-				Over:    a.files.BaseDigest(),
-				Salt:    localMaster != nil,
+				Over:    a.files.BaseDigest(), // of the configuration that was active when the files last changed
+				Salt:    localMaster != nil,   // a Salt master runs on this host
 			}
 		},
 	}
@@ -286,7 +289,7 @@ func (a *App) createPeerComponents() error {
 		Term:      a.leaderTerm.Load,
 		URLs:      a.gateways.URLsForJob,
 		Secrets:   a.launchKeys.Secrets,
-		PlayedKey: a.launchKeys.LocalMachineKey,
+		PlayedKey: a.launchKeys.LocalMachineKey, // for machines that are simulated on this host
 		Wall:      a.wallClock,
 		Log:       a.log,
 		Metrics:   a.registry,
@@ -306,7 +309,7 @@ func (a *App) createPeerComponents() error {
 
 // createLeaderComponents creates the components that are active while this node is the leader.
 func (a *App) createLeaderComponents() {
-	hooks := &a.opts.Seams // for tests
+	hooks := &a.opts.Seams
 	var proposer Proposer = a.node
 	if hooks.Proposer != nil {
 		proposer = hooks.Proposer(a.node)
@@ -362,7 +365,7 @@ func (a *App) createLeaderComponents() {
 		Committer:  a.committer,
 		Roster:     a.roster,
 		Node:       a.node,
-		KeepCopies: a.segments.CheckRemoval,
+		KeepCopies: a.segments.CheckRemoval, // fails if a leaving member has the only copy of some output
 		Wall:       a.wallClock,
 		Log:        a.log,
 	}
@@ -390,7 +393,7 @@ func (a *App) createAPIComponents() {
 		Peers:     a.peers,
 		URLs:      a.gateways.URLsForJob,
 		Secrets:   a.launchKeys.Secrets,
-		Waits:     a.clusterStandbys.Waits,
+		Waits:     a.clusterStandbys.Waits, // reports whether a machine has a standby wrapper
 		Lookup:    a.lookupHost,
 		Wall:      a.wallClock,
 		Log:       a.log,
@@ -409,7 +412,7 @@ func (a *App) createAPIComponents() {
 		Peers:   a.peers,
 		Node:    a.node,
 		Applied: a.healthReports.QueryAppliedIndexes,
-		Room:    a.healthReports.AvailableSpace,
+		Room:    a.healthReports.AvailableSpace, // free disk space of each member
 		OwnRoom: a.diskGuard.Available,
 		Wall:    a.wallClock,
 		Log:     a.log,

@@ -32,6 +32,7 @@ func (a *App) openPorts() (err error) {
 			return fmt.Errorf("open wrapper port: %w", err)
 		}
 		localOnly := a.membership.IsStandalone() && a.files.StartSettings().Launcher == saltpeter.LauncherLocal
+		// Record the URL at which wrappers reach this node.
 		a.gateways.Own = ingest.GatewayURL(&a.opts.Node, a.listeners.wrapper, localOnly)
 	}
 	return a.openGateway()
@@ -127,7 +128,7 @@ func (a *App) registerCertificateMetrics() {
 		Name: "saltpeter_api_certificate_warnings",
 		Help: "1 if the API certificate expires soon or can't be used. Absent without TLS.",
 	}, func() float64 {
-		if a.api.Certificate().Level != "" {
+		if hasProblem := a.api.Certificate().Level != ""; hasProblem {
 			return 1
 		}
 		return 0
@@ -175,7 +176,8 @@ func (a *App) newIdentityVerifier() wsgateway.IdentityVerifier {
 		return a.opts.Seams.Identity
 	}
 
-	// A machine that this host simulates proves its identity with a local key. Real machines use their Salt keys.
+	// A machine that this host simulates proves its identity with a local key. That key either comes from the
+	// keyring (Derived), or from a file that an older version wrote (Made). Real machines use their Salt keys.
 	localKeys := wsgateway.LocalMachineKeys{
 		Made: wsgateway.NewFileKeyVerifier(local.KeysDir(salt.LocalStateDir(&a.opts.Node), a.membership.ClusterID)),
 		Derived: func(machine string) []ed25519.PublicKey {

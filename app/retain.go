@@ -30,7 +30,8 @@ func (r *historyPruner) deleteExpiredHistory(ctx context.Context) error {
 	// Each command deletes a limited amount, so it may take several rounds.
 	for {
 		view := a.state.View()
-		cmd.Round = view.NextRetentionNumber()
+		cmd.Round = view.NextRetentionNumber() // a sequence number that makes the command safe to repeat
+		// cmd.Feed is how many bytes of events fit on the disks, or 0 if only the configured limit applies.
 		isFeedTooLarge := cmd.Feed != 0 && a.state.Feed().Usage().Total > cmd.Feed
 		isDue := view.RetentionDue(a.wallClock().UnixMilli(), &cmd) || isFeedTooLarge
 		if !isDue {

@@ -13,7 +13,8 @@ import (
 )
 
 // listenSocketCache keeps the API's listening sockets open while the node restarts within the process. Clients that
-// connect in the meantime wait instead of being refused. A nil *listenSocketCache keeps nothing open.
+// connect in the meantime wait instead of being refused. A nil *listenSocketCache keeps nothing open, and
+// supports only listen and closeTCPExcept.
 type listenSocketCache struct {
 	mu       sync.Mutex                     // guards the fields below
 	sockets  map[string]*cachedListenSocket // by address
@@ -57,7 +58,7 @@ func (c *listenSocketCache) listen(
 	case *net.TCPListener:
 		cached.file, err = duplicateSocket(l)
 	case *net.UnixListener:
-		l.SetUnlinkOnClose(false)
+		l.SetUnlinkOnClose(false) // the path must outlive ln; cached.close removes it
 		cached.socketPath = l.Addr().String()
 		cached.file, err = duplicateSocket(l)
 	default:

@@ -24,7 +24,7 @@ const startupResponseDelay = time.Second
 
 // startupProgressServer responds to API requests with "this node is starting" until the real API server is ready.
 type startupProgressServer struct {
-	percentRead atomic.Int32       // how much of the configuration has been read
+	percentRead atomic.Int32       // how much of the configuration has been read; set by the code that loads it
 	sockets     *listenSocketCache // nil disables the server
 	log         *slog.Logger
 	listenAddrs config.ListenerAddresses
@@ -44,7 +44,7 @@ func (a *App) startProgressServer() *startupProgressServer {
 	settings, hasRunBefore := files.LastStartSettings(nodeCfg)
 	listen := config.ListenAddresses(*nodeCfg, settings)
 	if !hasRunBefore && nodeCfg.SettingSource("port") == "default" {
-		listen.API = nil
+		listen.API = nil // the configuration files, which are not read yet, may name another port
 	}
 	s.start(listen, &settings)
 	return s

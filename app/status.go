@@ -28,7 +28,7 @@ func (a *App) status() summary.NodeStatus {
 		Applied:  raftStatus.AppliedIndex,
 		Started:  a.startedAt,
 		Problems: a.files.Problems(),
-		Launcher: a.salt.Problem(),
+		Launcher: a.salt.Problem(), // empty if the launcher works
 	}
 	status.UnmergedProblems = a.files.UnmergedProblems()
 	status.Leader = a.roster.Lookup(raftStatus.LeaderID).Name
@@ -36,7 +36,7 @@ func (a *App) status() summary.NodeStatus {
 
 	// Explain why the node is not ready, if it isn't.
 	membershipProblem := a.membership.Problem()
-	status.Forming = membershipProblem
+	status.Forming = membershipProblem // why the node is not a working member
 	if membershipProblem != "" {
 		status.Unready = append(status.Unready, membershipProblem)
 	} else if !a.caughtUp.Load() {
@@ -120,13 +120,14 @@ func (a *App) healthReport(struct{}) (health.HostReport, error) {
 
 	// Disk and stored output.
 	report.DiskFree, report.DiskAll = a.diskGuard.Free()
-	report.Missing = a.segments.MissingCount()
+	report.Missing = a.segments.MissingCount() // files that are still to be fetched from other nodes
 	if store := a.state.Output(); store != nil {
 		usage := store.Usage()
 		storedBytes := usage.Live
 		if usage.Missing > 0 {
 			storedBytes = usage.Local // Live is unknown until this node has fetched all output files
 		}
+		// Retired files are about to be deleted, so their space is available for output.
 		report.OutputRoom = a.diskGuard.OutputCapacity(storedBytes+usage.Retired, a.state.SnapshotSize())
 		if err := store.CompactionErr(); err != nil {
 			report.Damaged = err.Error()

@@ -81,29 +81,30 @@ func (n *systemdNotifier) checkNodeHealth() (healthy bool, description string) {
 		return time.Since(since) < openTimeout, "opening the data directory"
 	}
 
-	status := a.node.Status()
+	raftStatus := a.node.Status()
 	problem := a.membership.Problem()
 	switch {
 	case problem != "":
 		description = problem
-	case status.LeaderID == "":
+	case raftStatus.LeaderID == "":
 		description = "no known leader"
-	case status.LeaderID == status.ID:
+	case raftStatus.LeaderID == raftStatus.ID:
 		description = "leading"
 	default:
-		description = "following " + a.roster.NameOf(status.LeaderID)
+		description = "following " + a.roster.NameOf(raftStatus.LeaderID)
 	}
 
 	// A leader shows progress by committing entries, and a follower by hearing from its leader. A node without a leader
 	// counts as healthy, because this process is not at fault.
 	hasJustOpened := time.Since(since) < progressTimeout
-	return hasJustOpened || isLeaderActiveOrUnknown(&status), description
+	return hasJustOpened || isLeaderActiveOrUnknown(&raftStatus), description
 }
 
 // isLeaderActiveOrUnknown reports whether the leader was active within progressTimeout. It is also true if no leader is
 // known.
 func isLeaderActiveOrUnknown(status *cluster.Status) bool {
-	return status.LeaderID == "" || (status.ContactKnown && status.ContactAge < progressTimeout)
+	hadRecentLeaderContact := status.ContactKnown && status.ContactAge < progressTimeout
+	return status.LeaderID == "" || hadRecentLeaderContact
 }
 
 // notifySystemd sends a one-line message to systemd. It does nothing if the process does not run under systemd.

@@ -111,6 +111,7 @@ func (w *Watcher) desiredClusterAlerts(
 	detected := append(w.detectProblems(ctx), forgottenMaintenanceAlerts(view, w.Wall())...)
 
 	// debounce notes that an alert is waiting to be raised or cleared, and reports whether it has waited long enough.
+	// The pending map replaces w.pendingSince below, so an alert that is not noted in this check loses its wait.
 	now := time.Now()
 	pending := map[alertKey]time.Time{}
 	debounce := func(a saltpeter.Alert) (isDue bool) {
@@ -228,8 +229,9 @@ func formatUnreachableMembers(status *api.Cluster) string {
 // time.
 func forgottenMaintenanceAlerts(view *fsm.View, now time.Time) (alerts []saltpeter.Alert) {
 	for _, window := range view.Windows() {
+		fromConfigFile := window.File
 		// A job's pause is meant to last. So is the maintenance of a machine that the configuration files list.
-		isMeantToLast := window.Pause || (window.File && window.Scope == saltpeter.ScopeMachine)
+		isMeantToLast := window.Pause || (fromConfigFile && window.Scope == saltpeter.ScopeMachine)
 		isRecent := now.Sub(time.UnixMilli(window.FromMillis)) < forgottenWindowAge
 		hasEnd := window.End() != 0
 		if isMeantToLast || hasEnd || isRecent {
@@ -245,7 +247,7 @@ func forgottenMaintenanceAlerts(view *fsm.View, now time.Time) (alerts []saltpet
 		}
 		text := fmt.Sprintf("Maintenance of %s has no end time and has been active since %s",
 			name, time.UnixMilli(window.FromMillis).UTC().Format("2006-01-02 15:04 UTC"))
-		if window.File {
+		if fromConfigFile {
 			text += " in the configuration files"
 		} else if window.Actor != "" {
 			text += ", by " + window.Actor

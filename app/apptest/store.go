@@ -133,7 +133,8 @@ func (s *Store) StartGrantedRun(job string) saltpeter.TargetRef {
 	launch := s.MustApply(&fsm.LaunchBatch{Run: 1}).(fsm.BatchLaunched).Launch
 	ref := saltpeter.TargetRef{Run: 1}
 	wrapper := saltpeter.WrapperInfo{Launch: launch.ID, Machine: "m", BootID: "b"}
-	request := saltpeter.GrantRequest{Ref: ref, Nonce: saltpeter.Nonce{1}, Ask: 1, Sight: wrapper}
+	const requestNumber = 1
+	request := saltpeter.GrantRequest{Ref: ref, Nonce: saltpeter.Nonce{1}, Ask: requestNumber, Sight: wrapper}
 	s.MustApply(&fsm.StartTarget{Ask: request})
 	return ref
 }

@@ -136,20 +136,21 @@ func (b *Backups) Restore(
 		preview, err = fsm.PreviewBackup(stateParts, settings, b.Wall().UnixMilli())
 		return err
 	}
-	about, totals, err := receiveBackup(r, &incomingBackupFile{File: file, freeSpace: b.OwnRoom}, previewState)
+	meta, totals, err := receiveBackup(r, &incomingBackupFile{File: file, freeSpace: b.OwnRoom}, previewState)
 	if err != nil {
 		return api.Restored{}, err
 	}
 	view := b.State.View()
-	// Without output in the backup, its runs get back only the output that the cluster still stores. Output that is
-	// already gone can't be deleted, so leave it out of the estimate.
-	if !about.Output {
-		missingBytes := max(preview.Output-view.OutputBytes(), 0)
+	// preview.Deletes estimates how much history the limits will delete after the restore. Without output in the
+	// backup, its runs get back only the output that the cluster still stores. The rest can't be deleted again.
+	if !meta.Output {
+		originalBytes := preview.Output // what the runs had stored when the backup was saved
+		missingBytes := max(originalBytes-view.OutputBytes(), 0)
 		preview.Deletes.Output = max(preview.Deletes.Output-missingBytes, 0)
 	}
 	result := api.Restored{
 		DryRun:     opts.DryRun,
-		Backup:     about,
+		Backup:     meta,
 		Totals:     totals,
 		Cluster:    view.ClusterID(),
 		Before:     view.Index(),
@@ -161,9 +162,9 @@ func (b *Backups) Restore(
 	}
 
 	// Check that this cluster can take the backup.
-	if about.Cluster != view.ClusterID() && !opts.Foreign {
+	if meta.Cluster != view.ClusterID() && !opts.Foreign {
 		return result, saltpeter.Errorf(saltpeter.CodeConflict, "the backup is from cluster %s, this is cluster %s",
-			about.Cluster, view.ClusterID()).
+			meta.Cluster, view.ClusterID()).
 			WithHint("use --foreign if this cluster replaces one that was lost")
 	}
 	// A member that does not support the backup's commands would halt when it applies the restore.
@@ -186,11 +187,11 @@ func (b *Backups) Restore(
 		return result, err
 	}
 
-	b.Log.Warn("restored from a backup", "actor", actor.Name, "index", about.Index, "epoch", restored.Epoch)
+	b.Log.Warn("restored from a backup", "actor", actor.Name, "index", meta.Index, "epoch", restored.Epoch)
 	result.Epoch = restored.Epoch
 	result.Index = restored.Index
-	result.Ended = restored.Ended
-	result.LeftOut = restored.LeftOut
+	result.Ended = restored.Ended     // commands that were unfinished in the backup
+	result.LeftOut = restored.LeftOut // bytes of output that could not be restored
 	result.Reached = b.waitForMembersToApply(ctx, restored.Index)
 	return result, nil
 }
@@ -201,7 +202,7 @@ func receiveBackup(
 	r io.Reader, dst io.Writer, checkState func([][]byte) error,
 ) (backupfile.Metadata, backupfile.Totals, error) {
 	var stateParts [][]byte
-	about, totals, err := backupfile.Read(io.TeeReader(r, dst), func(kind backupfile.PartKind, body []byte) error {
+	meta, totals, err := backupfile.Read(io.TeeReader(r, dst), func(kind backupfile.PartKind, body []byte) error {
 		if kind == backupfile.KindSnapshot {
 			stateParts = append(stateParts, append([]byte(nil), body...))
 		}
@@ -211,9 +212,9 @@ func receiveBackup(
 		err = checkState(stateParts)
 	}
 	if err != nil {
-		return about, totals, explainReceiveError(err, about.Program)
+		return meta, totals, explainReceiveError(err, meta.Program)
 	}
-	return about, totals, nil
+	return meta, totals, nil
 }
 
 // explainReceiveError turns an error from receiving a backup into one for the user. savedByVersion is the version of

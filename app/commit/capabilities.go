@@ -71,7 +71,7 @@ func (c *Committer) CheckVersion(info VersionInfo) (reason string) {
 	if info.Knows.Supports(highestUsed) {
 		return ""
 	}
-	highestSupported := max(info.Knows.Commands, int(fsm.BaseCode))
+	highestSupported := max(info.Knows.Commands, int(fsm.BaseCode)) // every version supports BaseCode
 	return fmt.Sprintf(
 		"its program (version %s) is older than what this cluster uses: it supports command codes up to %d, "+
 			"but the log contains code %d; upgrade it to version %s or newer",
@@ -89,6 +89,7 @@ func (c *Committer) proposeIfAllMembersSupport(
 	if !fsm.LocalCapabilities().Supports(cmd.Code()) {
 		return nil, newNodeTooOldError(c.Roster.Name, buildinfo.Version(), CommandName(cmd.Code()))
 	}
+	// HoldMembers keeps the list of members from changing until the callback returns.
 	err = c.Members.HoldMembers(ctx, func(members []cluster.Member) error {
 		result, err = c.ProposeWithMembers(ctx, members, prio, env, cmd)
 		return err

@@ -45,11 +45,13 @@ func (c *Committer) view() *fsm.View { return c.Roster.State.View() }
 func (c *Committer) Propose(
 	ctx context.Context, prio cluster.Priority, env fsm.Envelope, cmd fsm.Command,
 ) (any, error) {
+	// If cmd uses a field that a newer version added, first activate that version's rules in the state machine.
 	if err := c.upgradeFSMRulesIfNeeded(ctx, env, cmd); err != nil {
 		return nil, err
 	}
 
-	// Every version supports the commands up to fsm.BaseCode. A newer command needs a check before its first use.
+	// Each command type has a code, and newer types have higher codes. Every version supports the codes up to
+	// fsm.BaseCode. A higher one needs a check before its first use.
 	needsSupportCheck := cmd.Code() > fsm.BaseCode && cmd.Code() > c.view().HighestUsedCode()
 	if needsSupportCheck {
 		return c.proposeIfAllMembersSupport(ctx, prio, env, cmd)

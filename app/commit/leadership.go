@@ -144,7 +144,7 @@ func (l *Leadership) SetTargetsAndLaunch(
 ) (*saltpeter.Launch, error) {
 	launchFirstBatch := l.committer.view().RulesActive(fsm.CodeRules5) // older clusters need a separate command
 	result, err := l.proposeTargets(ctx, run, machines, launchFirstBatch)
-	launched, _ := result.(fsm.BatchLaunched)
+	launched, _ := result.(fsm.BatchLaunched) // the zero value if nothing was launched
 	return launched.Launch, err
 }
 
@@ -159,10 +159,10 @@ func (l *Leadership) proposeTargets(
 	for i, part := range parts {
 		cmd := &fsm.SetTargets{Run: run, Attempt: attempt, Part: i, Last: i == len(parts)-1}
 		cmd.Launch = launchFirstBatch && cmd.Last
-		for k, m := range part {
+		for indexInPart, m := range part {
 			cmd.Machines = append(cmd.Machines, m.Machine)
 			if !m.Up {
-				cmd.Down = append(cmd.Down, k)
+				cmd.Down = append(cmd.Down, indexInPart)
 			}
 		}
 		if result, err = l.Propose(ctx, cluster.Normal, cmd); err != nil {

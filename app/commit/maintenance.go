@@ -24,6 +24,7 @@ type maintenanceEntry struct {
 // prevent the activation. Also, windows for wildcards and groups can't start until all members support them.
 func (l *Leadership) Maintain(ctx context.Context, wanted saltpeter.FileMaintenance, isComplete bool) error {
 	toStart, toEnd := diffMaintenance(l.committer.view().Windows(), wanted)
+	// The lists can be long. Split divides them into parts that each fit into one command.
 	for _, part := range Split(toStart, estimateMaintenanceEntrySize) {
 		if _, err := l.Propose(ctx, cluster.Normal, &fsm.MaintainFiles{On: toFileMaintenance(part)}); err != nil {
 			return err

@@ -27,7 +27,7 @@ type FinishPushRequest struct {
 // Push sends a configuration to the leader and activates it atomically. Repeating the call with the same revision ID
 // has no further effect.
 func Push(ctx context.Context, c *peer.Client, actor saltpeter.Actor, view *fsm.View, rev *Revision) error {
-	digests, missing, err := prepareDefinitions(view, rev.Files.Jobs)
+	digests, putDefinitions, err := prepareDefinitions(view, rev.Files.Jobs)
 	if err != nil {
 		return err
 	}
@@ -43,7 +43,7 @@ func Push(ctx context.Context, c *peer.Client, actor saltpeter.Actor, view *fsm.
 	if err := requestFSMRulesUpgrade(ctx, c, actor, last, &rev.Files.Settings, rev.Files.Jobs); err != nil {
 		return err
 	}
-	for _, cmd := range missing {
+	for _, cmd := range putDefinitions {
 		if _, err := ProposeViaLeader[fsm.Done](ctx, c, actor, cmd); err != nil {
 			return err
 		}
@@ -69,7 +69,8 @@ func NewFinishPushHandler(s *scheduler.Scheduler) func(context.Context, FinishPu
 	}
 }
 
-// finishPush commits the last part of a pushed configuration, on behalf of the user who pushed it.
+// finishPush commits the last part of a pushed configuration, on behalf of the user who pushed it. The scheduler
+// calls it through Leadership.ApplyConfig.
 func (l *Leadership) finishPush(ctx context.Context, req *FinishPushRequest, now time.Time) error {
 	if req.Part == nil {
 		return errors.New("the push is missing its last part")

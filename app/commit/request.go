@@ -67,6 +67,7 @@ func ProposeViaLeader[Result any](
 func ProposeViaLeaderWithRetryFlag[Result any](
 	ctx context.Context, c *peer.Client, actor saltpeter.Actor, cmd fsm.Command,
 ) (res Result, retried bool, err error) {
+	// If cmd uses a field that a newer version added, first activate that version's rules in the state machine.
 	if err := requestFSMRulesUpgrade(ctx, c, actor, cmd); err != nil {
 		return res, false, err
 	}
@@ -82,6 +83,7 @@ func (c *Committer) HandleRequest(ctx context.Context, req ProposeRequest) (any,
 
 	// A request to upgrade the rules (see requestFSMRulesUpgrade) needs no log entry if those rules are already active.
 	code := cmd.Code()
+	// RulesCommandForFeature rounds a code up to the next upgrade command, so only such a command maps to itself.
 	isRulesUpgrade := code == fsm.RulesCommandForFeature(code).Code()
 	if isRulesUpgrade && c.view().RulesActive(code) {
 		return fsm.Done{}, nil

@@ -100,7 +100,7 @@ func splitRevision(
 	}
 	items = append(items, revisionItem{size: len(settings), addTo: addRest})
 
-	// Distribute the items over as many commands as they need.
+	// Split the items into groups that fit into a log entry, and build one command from each group.
 	var parts []*fsm.ApplyConfig
 	for i, group := range Split(items, func(item revisionItem) int { return item.size }) {
 		part := &fsm.ApplyConfig{ID: rev.ID, Part: i}
@@ -117,11 +117,11 @@ func splitRevision(
 func (l *Leadership) PutDefinitions(
 	ctx context.Context, env fsm.Envelope, jobs []*saltpeter.Job,
 ) ([]saltpeter.JobDigest, error) {
-	digests, missing, err := prepareDefinitions(l.committer.view(), jobs)
+	digests, commands, err := prepareDefinitions(l.committer.view(), jobs)
 	if err != nil {
 		return nil, err
 	}
-	for _, cmd := range missing {
+	for _, cmd := range commands {
 		if _, err := l.committer.Propose(ctx, cluster.Normal, env, cmd); err != nil {
 			return nil, err
 		}
@@ -133,7 +133,7 @@ func (l *Leadership) PutDefinitions(
 // yet, it also returns the commands that will store them.
 func prepareDefinitions(
 	view *fsm.View, jobs []*saltpeter.Job,
-) (digests []saltpeter.JobDigest, missing []*fsm.PutDefinitions, err error) {
+) (digests []saltpeter.JobDigest, commands []*fsm.PutDefinitions, err error) {
 	digests = make([]saltpeter.JobDigest, len(jobs))
 	var newDefinitions [][]byte
 	for i, j := range jobs {
@@ -147,7 +147,7 @@ func prepareDefinitions(
 		}
 	}
 	for _, part := range Split(newDefinitions, estimateDefinitionSize) {
-		missing = append(missing, &fsm.PutDefinitions{Encoded: part})
+		commands = append(commands, &fsm.PutDefinitions{Encoded: part})
 	}
-	return digests, missing, nil
+	return digests, commands, nil
 }

@@ -19,12 +19,12 @@ import (
 // as fsm.Rules3. A field that needs newer rules has a "since" struct tag, which gives a command code and the name of
 // the feature. The functions in this file upgrade the rules before such a field is used.
 
-// upgradeFSMRulesIfNeeded enables the state machine features that the given value needs. If a cluster member is too old
-// to support a feature, it returns an error that names the member and the feature.
+// upgradeFSMRulesIfNeeded activates the rules that the fields of the given value need. If a cluster member is too old
+// for them, it returns an error that names the member and the feature.
 func (c *Committer) upgradeFSMRulesIfNeeded(ctx context.Context, env fsm.Envelope, value any) error {
 	newest, feature := since.NewestFieldInUse(value)
 	needed := fsm.Code(newest)
-	if needed <= c.view().HighestUsedCode() {
+	if needed <= c.view().HighestUsedCode() { // the cluster has already applied a command that is at least as new
 		return nil
 	}
 	// The proposal checks the members too, but its error would name the upgrade command instead of the feature.
@@ -35,7 +35,7 @@ func (c *Committer) upgradeFSMRulesIfNeeded(ctx context.Context, env fsm.Envelop
 	return err
 }
 
-// requestFSMRulesUpgrade asks the leader to enable any newer state machine features that the given values need. Call it
+// requestFSMRulesUpgrade asks the leader to activate any newer rules that the given values need. Call it
 // before sending the values in a command.
 //
 // If the leader is too old, this call fails. Without the call, such a leader would silently ignore the fields that it
@@ -61,8 +61,7 @@ func requestFSMRulesUpgrade(ctx context.Context, c *peer.Client, actor saltpeter
 	return err
 }
 
-// UpgradeToNewestRules activates the newest rules that all members support. The rules are a numbered version of the
-// state machine's behavior.
+// UpgradeToNewestRules activates the newest rules that all members support.
 func (l *Leadership) UpgradeToNewestRules(ctx context.Context) error {
 	view := l.committer.view()
 	members := l.committer.Members.Members()
@@ -89,7 +88,7 @@ func (l *Leadership) UpgradeToNewestRules(ctx context.Context) error {
 	return nil
 }
 
-// UpgradeRulesForConfig enables the state machine features that the given configuration needs. If a member's version is
+// UpgradeRulesForConfig activates the rules that the given configuration needs. If a member's version is
 // too old for a feature, the error wraps ErrTooOld.
 func (l *Leadership) UpgradeRulesForConfig(ctx context.Context, files *config.Result) error {
 	for _, j := range files.Jobs {

@@ -54,9 +54,10 @@ func (d *Doctor) checkLocalWrappers(ctx context.Context, f *findings, paths, url
 func (d *Doctor) checkSimulatedMachines(ctx context.Context, f *findings, machines []string) {
 	var selfChecks []localWrapperSelfCheck
 	paths, urls := d.wrapperPathsAndGatewayURLs()
+	mostCommonPath := paths[0] // there is always at least one
 	for _, id := range machines {
 		if slices.Contains(salt.LocalMachines(d.State.View().Settings()), id) {
-			selfChecks = append(selfChecks, localWrapperSelfCheck{path: paths[0], machine: id})
+			selfChecks = append(selfChecks, localWrapperSelfCheck{path: mostCommonPath, machine: id})
 			continue
 		}
 		f.AddMachine(api.LevelFail, "machine", id, "add it to local_minions in saltpeter_config",
@@ -85,6 +86,7 @@ func (d *Doctor) runLocalSelfChecks(ctx context.Context, selfChecks []localWrapp
 		for i := range batch {
 			c := &batch[i]
 			wg.Go(func() {
+				// Secrets needs a launch ID, so make one up. Only the pin of the nodes' certificate is used.
 				_, certPin, err := d.Secrets(saltpeter.LaunchIDAt(d.Wall()))
 				if err != nil {
 					c.err = err

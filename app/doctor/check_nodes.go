@@ -16,12 +16,14 @@ import (
 // instead.
 func (f *findings) checkNodeClocks(status *api.Cluster) {
 	if status.Leader == "" {
-		f.addProblem(api.LevelFail, "leader", "see: spctl cluster health", "no leader is known: nothing starts")
+		const hint = "see: spctl cluster health"
+		f.addProblem(api.LevelFail, "leader", hint, "no leader is known: nothing starts")
 		return
 	}
 	countBefore := len(f.Findings)
 	for i := range status.Members {
 		if m := &status.Members[i]; m.ClockMillis != nil {
+			// ClockMillis is the offset from the leader's clock. CheckClock adds a finding only if it is too large.
 			f.CheckClock(m.Name, time.Duration(*m.ClockMillis)*time.Millisecond)
 		}
 	}

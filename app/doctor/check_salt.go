@@ -17,8 +17,6 @@ const (
 	maxUnfilteredMinions = 500
 )
 
-// findings collects the check results of one diagnosis.
-
 // brokenSaltVersions maps Salt versions with known problems to a description of the problem.
 var brokenSaltVersions = map[string]string{
 	"3008.0": "its API tokens expire within a minute, and its runners report all minions as up",

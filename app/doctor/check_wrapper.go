@@ -22,6 +22,8 @@ import (
 // To diagnose a machine, a node runs the machine's wrapper in self-check mode. The wrapper inspects its key and
 // directories, tries to connect to each node's gateway, and prints a report as JSON (wire.CheckReport). The code in
 // this file turns that reply into findings.
+//
+// In calls to addProblem, the hint on how to fix a problem comes before the message that describes it.
 
 const (
 	// maxMachineClockSkew is how far a machine's clock may be off without a warning. A wrong clock affects only the
@@ -135,9 +137,10 @@ func (c *machineChecker) checkIdentityKey(key *wire.KeyCheckResult) {
 		return
 	}
 
+	digest := key.Public // the wrapper reports only the SHA-256 digest of its public key
 	var mismatched []string
 	for _, master := range slices.Sorted(maps.Keys(c.machine.AcceptedKeys)) {
-		if !keyMatchesDigest(c.machine.AcceptedKeys[master], key.Public) {
+		if !keyMatchesDigest(c.machine.AcceptedKeys[master], digest) {
 			mismatched = append(mismatched, master)
 		}
 	}
@@ -151,7 +154,7 @@ func (c *machineChecker) checkIdentityKey(key *wire.KeyCheckResult) {
 		level = api.LevelFail
 	}
 	const maxShownBytes = 8
-	digestPrefix := key.Public[:min(len(key.Public), maxShownBytes)]
+	digestPrefix := digest[:min(len(digest), maxShownBytes)]
 	c.addProblem(level, "identity",
 		"another host has this id, or the key was regenerated: delete it on the master (salt-key -d), "+
 			"restart the minion, accept the new key",
@@ -210,7 +213,8 @@ func (c *machineChecker) checkGateways(dialed []wire.DialCheckResult) {
 // during the wrapper's self-check.
 func (c *machineChecker) checkClock(machineTime time.Time) {
 	// A correct clock shows a time between the request and the reply. The skew is the distance from that interval.
-	repliedAt := c.requestedAt.Add(c.machine.Reply.After)
+	roundTrip := c.machine.Reply.After
+	repliedAt := c.requestedAt.Add(roundTrip)
 	var skew time.Duration
 	switch {
 	case machineTime.Before(c.requestedAt):

@@ -93,7 +93,7 @@ func (d *Doctor) runClusterChecks(ctx context.Context, f *findings) {
 		// Only the leader knows through which masters the minions respond.
 		for _, m := range d.Salt.Masters(ctx) {
 			if i := slices.IndexFunc(states, func(s saltclient.MasterState) bool { return s.Name == m.Name }); i >= 0 {
-				states[i].Silent = m.Silent
+				states[i].Silent = m.Silent // the master works, but no minion responds through it
 			}
 		}
 		f.checkMasters(states)
@@ -117,10 +117,11 @@ func (d *Doctor) wrapperPathsAndGatewayURLs() (paths, urls []string) {
 	// Count the jobs that use each path. Jobs with the same ServerHost dial the same URLs, so keep one job for each.
 	jobsByPath := map[string]int{}
 	var sampleJobs []*saltpeter.Job
-	d.State.View().Jobs("", func(status saltpeter.JobStatus) bool {
+	const fromFirstJob = ""
+	d.State.View().Jobs(fromFirstJob, func(status saltpeter.JobStatus) bool {
 		j := status.Job
 		if !j.UseWrapper || j.Start == saltpeter.StartDirect {
-			return true
+			return true // go on to the next job
 		}
 		jobsByPath[j.WrapperPath]++
 		sameHost := func(other *saltpeter.Job) bool { return other.ServerHost == j.ServerHost }

@@ -37,6 +37,7 @@ func (d *Doctor) DiagnoseFleet(ctx context.Context, afterName string) (api.Diagn
 	end := min(start+maxMachinesPerDiagnosis, len(fleet))
 	batch := fleet[start:end]
 
+	// The findings begin with those of the cluster-wide checks, if they ran.
 	f, machineChecks, checkErr := d.runChecks(ctx, isFirstBatch, batch)
 	if checkErr != nil {
 		return api.Diagnosis{}, checkErr
@@ -46,6 +47,7 @@ func (d *Doctor) DiagnoseFleet(ctx context.Context, afterName string) (api.Diagn
 			"can't list the machines: %s", health.OneLine(listErr))
 	}
 
+	// Add the findings for the machines, and drop the checks that passed.
 	f.Findings = append(f.Findings, machineChecks...)
 	problems := slices.DeleteFunc(f.Findings, func(check api.Check) bool { return check.Level == api.LevelOK })
 	out := api.Diagnosis{Health: problems.Health(), Machines: len(batch), Total: len(fleet)}
@@ -62,6 +64,7 @@ func (d *Doctor) listMachines(ctx context.Context) (machines []string, err error
 	if settings.Launcher == saltpeter.LauncherLocal {
 		return slices.Sorted(slices.Values(salt.LocalMachines(settings))), nil
 	}
+	// The matches are sorted by name.
 	matches, _, err := d.Salt.Client.MatchMinions(ctx, saltclient.TargetExpression{Type: "glob", Text: []string{"*"}})
 	for _, match := range matches {
 		machines = append(machines, match.Machine)

@@ -37,30 +37,24 @@ func (d *Doctor) DiagnoseMachines(ctx context.Context, machines []string) ([]api
 		return nil, nil // the cluster-wide checks report that there is no master
 	}
 
-	// Ping the machines that have an accepted key. Meanwhile, ask the masters about problems with the keys.
-	keys, keyErrs := d.Salt.Client.AcceptedKeys(ctx, machines)
-	accepted := slices.DeleteFunc(slices.Clone(machines), func(id string) bool { return len(keys[id]) == 0 })
-	var keyStatus map[string]map[string]saltclient.KeyStatus
-	var wg sync.WaitGroup
-	wg.Go(func() { keyStatus = d.Salt.Client.KeyStatuses(ctx, machines) })
-	up, pingErr := d.pingMachines(ctx, accepted)
-	wg.Wait()
-	requestedAt := d.Wall()
+	reach := d.checkReachability(ctx, machines)
+	selfCheckRequestedAt := d.Wall() // for estimating the clock skew of each machine
 
 	// If no machine responded, a master may be at fault.
 	var masters []saltclient.MasterState
-	noneResponded := len(accepted) > 0 && len(up) == 0 && pingErr == nil
+	noneResponded := len(reach.pinged) > 0 && len(reach.up) == 0 && reach.pingErr == nil
 	if noneResponded {
 		masters = d.Salt.Client.ProbeMinions(ctx)
 	}
 
 	// Ask the wrappers on the responding machines to check themselves.
 	wrapperPaths, _ := d.wrapperPathsAndGatewayURLs()
-	var checkedPath string
+	mostUsedPath := wrapperPaths[0] // the list is never empty
+	var checkedPath string          // stays empty if no self-check is requested
 	var replies map[string]saltclient.Reply
 	var selfCheckErr error
-	if len(up) > 0 {
-		checkedPath, replies, selfCheckErr = d.requestSelfChecks(ctx, settings, up)
+	if len(reach.up) > 0 {
+		checkedPath, replies, selfCheckErr = d.requestSelfChecks(ctx, settings, reach.up)
 	}
 
 	// Turn the collected information into findings.
@@ -68,12 +62,12 @@ func (d *Doctor) DiagnoseMachines(ctx context.Context, machines []string) ([]api
 	for _, id := range machines {
 		m := &machineInfo{
 			ID:           id,
-			AcceptedKeys: keys[id],
-			KeyErrs:      keyErrs,
-			KeyStatus:    keyStatus[id],
-			HasStandby:   d.Waits(id, wrapperPaths[0]),
-			Up:           slices.Contains(up, id),
-			PingErr:      pingErr,
+			AcceptedKeys: reach.acceptedKeys[id],
+			KeyErrs:      reach.keyErrs,
+			KeyStatus:    reach.keyStatus[id],
+			HasStandby:   d.Waits(id, mostUsedPath), // an idle wrapper is already connected
+			Up:           slices.Contains(reach.up, id),
+			PingErr:      reach.pingErr,
 			SelfCheckErr: selfCheckErr,
 		}
 		if reply, ok := replies[id]; ok {
@@ -81,11 +75,37 @@ func (d *Doctor) DiagnoseMachines(ctx context.Context, machines []string) ([]api
 		}
 		if !m.Up {
 			m.SameKey = d.Salt.Client.MachinesWithSameKey(id)
-			m.SilentMaster = findMasterWithSilentMinions(keys[id], masters)
+			m.SilentMaster = findMasterWithSilentMinions(m.AcceptedKeys, masters)
 		}
-		f.checkMachine(m, checkedPath, requestedAt, usesKeyAuth)
+		f.checkMachine(m, checkedPath, selfCheckRequestedAt, usesKeyAuth)
 	}
 	return f.Findings, nil
+}
+
+// machineReachability is what the Salt masters report about the keys of some machines, and the result of a ping.
+type machineReachability struct {
+	acceptedKeys map[string]map[string][]byte               // by machine, then by master name
+	keyStatus    map[string]map[string]saltclient.KeyStatus // problems with keys, indexed in the same way
+	keyErrs      []error                                    // one for each master that could not report its keys
+
+	pinged  []string // the machines that have an accepted key
+	up      []string // the machines that responded
+	pingErr error
+}
+
+// checkReachability pings the machines that have an accepted key. Meanwhile, it asks the masters about problems with
+// the keys.
+func (d *Doctor) checkReachability(ctx context.Context, machines []string) machineReachability {
+	var reach machineReachability
+	reach.acceptedKeys, reach.keyErrs = d.Salt.Client.AcceptedKeys(ctx, machines)
+	hasNoKey := func(id string) bool { return len(reach.acceptedKeys[id]) == 0 }
+	reach.pinged = slices.DeleteFunc(slices.Clone(machines), hasNoKey)
+
+	var wg sync.WaitGroup
+	wg.Go(func() { reach.keyStatus = d.Salt.Client.KeyStatuses(ctx, machines) })
+	reach.up, reach.pingErr = d.pingMachines(ctx, reach.pinged)
+	wg.Wait()
+	return reach
 }
 
 // findMasterWithSilentMinions checks whether a Salt master is the reason that a machine does not respond. A master is
@@ -124,8 +144,8 @@ func (d *Doctor) requestSelfChecks(
 	ctx context.Context, settings *saltpeter.Settings, machines []string,
 ) (path string, replies map[string]saltclient.Reply, err error) {
 	paths, urls := d.wrapperPathsAndGatewayURLs()
-	path = paths[0] // the one that the most jobs use
-	_, pin, err := d.Secrets(saltpeter.LaunchIDAt(d.Wall()))
+	path = paths[0]                                          // the one that the most jobs use
+	_, pin, err := d.Secrets(saltpeter.LaunchIDAt(d.Wall())) // pin identifies the nodes' certificate to the wrapper
 	if err != nil {
 		return path, nil, err
 	}

@@ -61,6 +61,7 @@ func newAlertRaisedEvent(view *fsm.View, alert *saltpeter.JobAlert) saltpeter.Ev
 		tally := run.CumulativeCounts()
 		event.Ref.Run = run.Num
 		event.OK = int(tally[saltpeter.OK])
+		// Ignored counts the unreachable machines that the job tolerates.
 		event.Counted = tally.Counted() - run.Ignored
 		event.Code = 0 // for a failure, Code would be shown as the number of failures in a row
 	}
@@ -83,7 +84,7 @@ func alertDueTime(view *fsm.View, alert *saltpeter.JobAlert) int64 {
 			}
 		}
 		if run.Tick != 0 {
-			return run.Tick
+			return run.Tick // the scheduled time
 		}
 		return run.ClaimedMillis / 1000 // the run had no scheduled time
 	case saltpeter.AlertMissed:

@@ -58,7 +58,7 @@ func (c channelConfig) open(w *EventForwarder) (sinks.Destination, error) {
 		OutputOnly: c.outputOnly,
 	}
 	if channel.Kind == saltpeter.ChannelAlertmanager {
-		// Alertmanager expects alerts to be sent repeatedly.
+		// Alertmanager expects alerts to be sent repeatedly. These callbacks list the open and the resolved ones.
 		out.Active = func() []sinks.Record { return w.activeAlertEvents(channel.Name) }
 		out.Ended = func() []sinks.Record { return w.endedAlertEvents(channel.Name) }
 	}
@@ -86,7 +86,7 @@ func (w *EventForwarder) newSender(c *saltpeter.Channel) (notify.Sender, error) 
 			},
 			Log: w.Log,
 		}
-		if !c.Plain { // use the same TLS settings as for HTTP
+		if !c.Plain { // Plain turns TLS off; otherwise use the same TLS settings as for HTTP
 			out.TLS = client.Transport.(*http.Transport).TLSClientConfig
 		}
 		return out, nil
@@ -144,7 +144,8 @@ func (d runHistoryForNotifications) Wrong(run uint64, limit int) (targets []salt
 	if !ok {
 		return nil
 	}
-	view.TargetsOf(run, 0, func(t saltpeter.Target) bool {
+	const firstIndex = 0
+	view.TargetsOf(run, firstIndex, func(t saltpeter.Target) bool {
 		if index.IsFailureInRun(r, t.State) {
 			targets = append(targets, t)
 		}

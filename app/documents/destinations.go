@@ -10,6 +10,9 @@ import (
 	"github.com/syscollective/saltpeter/sinks/search"
 )
 
+// The change feed is the cluster's log of events. Each destination gets the events through a named reader, whose
+// position in the feed is stored in the replicated state.
+
 // destinationConfig is the configuration of one destination for events, such as a search server or a notification
 // channel. Implementations must be comparable, because EventForwarder uses == to detect changed settings.
 type destinationConfig interface {
@@ -39,7 +42,7 @@ var builtinDestinations = map[string]func(s *saltpeter.Settings) destinationConf
 func (w *EventForwarder) destinationOfFeedReader(name string) destinationConfig {
 	settings := w.State.View().Settings()
 	if name == saltpeter.ReaderHeartbeat {
-		// The state machine keeps a cursor for this reader only while some job has a heartbeat_url.
+		// The state machine keeps a position for this reader only while some job has a heartbeat_url.
 		hasName := func(r saltpeter.FeedReader) bool { return r.Name == name }
 		if !slices.ContainsFunc(w.State.View().Readers(), hasName) {
 			return nil
@@ -63,7 +66,8 @@ func (w *EventForwarder) readerNames() []string {
 	// A channel gets a second reader for job output, once output has been sent to it.
 	for _, r := range view.Readers() {
 		channel := saltpeter.ChannelOfReader(r.Name)
-		if r.Name == saltpeter.OutputReaderOfChannel(channel) {
+		isOutputReader := r.Name == saltpeter.OutputReaderOfChannel(channel)
+		if isOutputReader {
 			names = append(names, r.Name)
 		}
 	}

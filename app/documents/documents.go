@@ -51,7 +51,7 @@ func (w *EventForwarder) Lead(ctx context.Context, term commit.TermProposer) err
 		for _, name := range w.readerNames() {
 			dest := w.destinationOfFeedReader(name)
 			if dest == nil {
-				continue
+				continue // not configured
 			}
 			if _, alreadyRunning := running.LoadOrStore(name, true); alreadyRunning {
 				continue
@@ -84,8 +84,8 @@ func (w *EventForwarder) deliverEventsToDestination(
 	reader := &sinks.Reader{
 		Name:  name,
 		Feed:  w.Feed,
-		Marks: feedCursorStore{w.State, term},
-		Place: sink,
+		Marks: feedCursorStore{w.State, term}, // loads and saves the cursor
+		Place: sink,                           // receives the events
 		Every: dest.minInterval(),
 		Log:   w.Log,
 	}
@@ -131,7 +131,7 @@ func (c feedCursorStore) Begin() uint64 { return c.state.View().NextEventSeq() }
 // Move saves a reader's cursor.
 func (c feedCursorStore) Move(ctx context.Context, r saltpeter.FeedReader) error {
 	if !c.state.View().RulesActive(fsm.CodeRules3) {
-		// Older clusters don't record when and which events were rejected.
+		// Older clusters don't record when the destination rejected events (RefusedMillis), or which (NotTold).
 		r.RefusedMillis = 0
 		r.NotTold = ""
 	}

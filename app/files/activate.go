@@ -31,13 +31,17 @@ const loggedDigestLength = 12
 
 // activateFilesIfAllowed makes the given files the active configuration, unless they are invalid or already active. It
 // returns an *activationBlockedError if they are not allowed to replace the active configuration.
+//
+// pending holds the reasons for this attempt: the files changed during this leadership (changed), a reload was forced
+// (forced), or a user is switching back to the files after a push (useFiles).
 func (f *Files) activateFilesIfAllowed(
 	ctx context.Context, leader Leadership, files *config.Result, pending activationReasons,
 ) error {
 	active := leader.Active()
-	compared := f.compareWithActive(active)
+	compared := f.compareWithActive(active) // uses this node's latest files, which may be newer than the argument
 	sameFiles := active.Number > 0 && files.Digest == active.FilesDigest
-	mayReplacePush := pending.useFiles && (pending.from == 0 || pending.from == active.Number)
+	revisionToReplace := pending.from // 0 means any
+	mayReplacePush := pending.useFiles && (revisionToReplace == 0 || revisionToReplace == active.Number)
 	if active.Pushed && !sameFiles && !mayReplacePush {
 		return newFilesIgnoredError(active, compared.diff)
 	}
@@ -62,10 +66,12 @@ func (f *Files) activateFilesIfAllowed(
 	if err := leader.Announce(ctx, files.Digest); err != nil {
 		return err
 	}
-	if err := leader.Activate(ctx, files, active.Number, pending.by); err != nil {
+	userName := pending.by
+	if err := leader.Activate(ctx, files, active.Number, userName); err != nil {
 		return err
 	}
-	f.compareWithActive(leader.Active()) // saves that the files are active, before this term can end
+	// Comparing also records on disk that these files are active. Do that now, before this term can end.
+	f.compareWithActive(leader.Active())
 	f.log.Info("configuration activated",
 		"jobs", len(files.Jobs), "files", len(files.Files), "digest", files.Digest[:loggedDigestLength])
 	return nil
@@ -93,12 +99,13 @@ func (f *Files) checkFilesNotOutdated(
 	activeDigest := c.active.FilesDigest
 	isFirstConfig := c.active.Number == 0
 	requested := pending.forced || (pending.useFiles && c.active.Pushed)
-	if isFirstConfig || requested || c.diff == nil {
+	nothingToCompare := c.diff == nil // the files are the active ones, or could not be compared
+	if isFirstConfig || requested || nothingToCompare {
 		return nil
 	}
 
 	// Accept files that changed during this leadership, unless they undo newer changes.
-	undoesNothing := c.reverted.Empty()
+	undoesNothing := c.reverted.Empty() // reverted is the part of c.diff that would undo such changes
 	if pending.changed && undoesNothing {
 		return nil
 	}
@@ -106,11 +113,12 @@ func (f *Files) checkFilesNotOutdated(
 	// Accept files that all members have, if at least one member received them after the last activation.
 	holders := leader.Have(digest, activeDigest)
 	arrivedLaterElsewhere := holders.Came
+	// BaseDigest identifies the configuration that was active when this node received its files.
 	if holders.All && (arrivedLaterElsewhere || f.BaseDigest() == activeDigest) {
 		return nil
 	}
 
-	// Accept files that most members have, unless they undo newer changes or were active before.
+	// Accept files that most members have, unless they undo newer changes or were active before (Known).
 	if holders.Most && undoesNothing && !leader.Known(digest) {
 		return nil
 	}
@@ -154,9 +162,10 @@ func (f *Files) applyMaintenanceWindows(
 		}
 	}
 
+	// Errors in the files may hide some windows. Given an incomplete list, Maintain starts windows but ends none.
 	isComplete := files.OK() || files.MaintenanceWhole
 	err := leader.Maintain(ctx, files.Maintenance, isComplete)
-	if err != nil && ctx.Err() == nil {
+	if err != nil && ctx.Err() == nil { // a canceled call is not worth reporting
 		return fmt.Errorf("%w: %w", errMaintenanceNotActive, err)
 	}
 	return nil

@@ -16,11 +16,12 @@ import (
 type ClusterLeadership struct {
 	*commit.Leadership
 	Members func() []cluster.Member
-	Roster  commit.NodeDirectory
+	// Roster looks up the records that nodes publish about themselves. Roster.State is the replicated state.
+	Roster commit.NodeDirectory
 	// Self returns the record that this node currently publishes about itself.
 	Self      func() fsm.NodeRecord
 	Scheduler *scheduler.Scheduler
-	// Begins is set while the scheduler has not yet started in this term.
+	// Begins is true at the beginning of the term, until the scheduler starts.
 	Begins bool
 }
 
@@ -32,29 +33,33 @@ func (c ClusterLeadership) Known(digest string) bool {
 	return c.Roster.State.View().HasAppliedConfigDigest(digest)
 }
 
-// Have reports whether all cluster members, or at least a majority, have the same configuration files. The digest
-// argument identifies the files to look for. activeDigest identifies the files that are currently in use.
-//
-// Have implements [Leadership].
+// Have implements [Leadership]. It reports whether all or most members have the leader's files, which digest
+// identifies. It also reports whether those files are newer than the active ones, which activeDigest identifies.
 func (c ClusterLeadership) Have(digest, activeDigest string) MembersWithSameFiles {
 	members := c.Members()
-	// Clusters that haven't activated Rules2 don't record when files arrive. Assume that the files are newer.
+	// The cluster records when files arrive only from version 2 of the state machine's rules. Before that, assume that
+	// the files are newer.
 	areNewer := !c.Roster.State.View().RulesActive(fsm.CodeRules2)
-	count := 0
+	withFiles := 0
 	for _, m := range members {
 		record := c.Roster.Lookup(m.ID)
+		// activeAtArrival identifies the configuration that was active when the member received its files.
+		memberDigest, activeAtArrival := record.Files, record.FilesOver
 		switch {
 		case m.Self:
-			count++
-		case record.Files == digest:
-			count++
-			// FilesOver identifies the configuration that was active when the member received its files.
-			if record.FilesOver == activeDigest {
+			withFiles++
+		case memberDigest == digest:
+			withFiles++
+			if activeAtArrival == activeDigest {
 				areNewer = true
 			}
 		}
 	}
-	return MembersWithSameFiles{All: count == len(members), Most: 2*count > len(members), Came: areNewer}
+	return MembersWithSameFiles{
+		All:  withFiles == len(members),
+		Most: 2*withFiles > len(members),
+		Came: areNewer, // the files came after the active configuration
+	}
 }
 
 // Announce implements [Leadership]. It tells the cluster that this node has configuration files with the given digest.
@@ -69,6 +74,7 @@ func (c ClusterLeadership) Announce(ctx context.Context, digest string) error {
 func (c ClusterLeadership) Activate(
 	ctx context.Context, files *config.Result, baseRevision uint64, userName string,
 ) error {
+	// Enable the state machine features that the files need.
 	if err := c.UpgradeRulesForConfig(ctx, files); err != nil {
 		return err
 	}
@@ -82,13 +88,17 @@ func (c ClusterLeadership) Activate(
 		baseRevision, userName = 0, "" // older members don't support these fields
 	}
 	rev := &commit.Revision{ID: uuid.New(), Files: files, From: baseRevision, By: userName}
-	if !c.Begins {
-		return c.Scheduler.Apply(ctx, rev)
+	if c.Begins {
+		return c.activateBeforeSchedulerStarts(ctx, rev)
 	}
+	return c.Scheduler.Apply(ctx, rev)
+}
 
-	// The scheduler has not started yet. It needs the new schedules to decide which missed times to skip.
-	schedules := make(map[string]saltpeter.Schedule, len(files.Jobs))
-	for _, j := range files.Jobs {
+// activateBeforeSchedulerStarts activates rev at the beginning of the term. The scheduler needs the new schedules to
+// decide which of the times that were missed without a leader to skip.
+func (c ClusterLeadership) activateBeforeSchedulerStarts(ctx context.Context, rev *commit.Revision) error {
+	schedules := make(map[string]saltpeter.Schedule, len(rev.Files.Jobs))
+	for _, j := range rev.Files.Jobs {
 		schedules[j.Name] = j.Schedule
 	}
 	newSchedule := func(job string) (schedule saltpeter.Schedule, exists bool) {

@@ -33,13 +33,14 @@ type Files struct {
 	latest        *config.Result // the most recently read files
 	changed       chan struct{}  // closed and replaced when latest changes
 
-	// The next four fields track the activation of the files while this node is the leader.
-	attempted      *config.Result    // newest files that the leader has processed, successfully or not
-	activateErr    error             // why attempted is not active; nil if active or if the files have errors
-	attemptDone    chan struct{}     // closed and replaced when attempted is updated
+	// While this node is the leader, Lead tries to activate each new version of the files. These fields track that.
+	attempted      *config.Result    // the files of the last attempt, successful or not
+	activateErr    error             // why that attempt failed; nil if it succeeded or if the files have errors
+	attemptDone    chan struct{}     // closed and replaced after each attempt
 	queuedRequests activationReasons // users' requests that Lead has not picked up yet
 
-	// baseDigest is the digest of the files that were active when this node's files last changed.
+	// baseDigest identifies the configuration that the last edit of this node's files was based on. It is the digest of
+	// the files that were active in the cluster at that time.
 	baseDigest string
 	// diff is how the files differ from the active configuration. It is nil if they are the same, have errors, or are
 	// ignored after a push.
@@ -54,8 +55,8 @@ type Files struct {
 
 	// stateMu guards the fields below. It is held for a whole update of the persisted state, so that no update is lost.
 	stateMu        sync.Mutex
-	state          persistedConfigBaseline
-	stateMissing   bool // stateFile could not be read at startup
+	state          persistedConfigBaseline // the contents of stateFile, which survives restarts
+	stateMissing   bool                    // stateFile could not be read at startup
 	lastComparison configComparison
 }
 
@@ -76,20 +77,26 @@ func Open(n *config.Node, isStandalone bool, log *slog.Logger, onProgress func(p
 	f.savedSettings, _ = os.ReadFile(filepath.Join(n.DataDir, settingsFile))
 	f.loadPersistedState()
 	f.watcher = config.NewWatcher(n.ConfigDir, log, f.setLatestFiles, onProgress) // also sets f.latest
-
-	// Start with the settings in the files, unless the files have errors or a pushed configuration overrides them.
-	f.startSettings = f.latest.Settings
-	saved := saltpeter.DefaultSettings()
-	preferSaved := f.state.Pushed || !f.latest.OK()
-	if preferSaved && json.Unmarshal(f.savedSettings, &saved) == nil {
-		// Keep the previous ports, because the wrappers of running commands reconnect to them.
-		f.startSettings = saved
-	}
+	f.startSettings = f.chooseStartSettings()
 
 	for _, p := range n.SecurityWarnings(f.startSettings) {
 		log.Warn("configuration", "problem", p.String())
 	}
 	return f
+}
+
+// chooseStartSettings returns the settings in the files, unless the files have errors or a pushed configuration was
+// active when the node last ran. It then prefers the saved settings. That keeps the previous ports, to which the
+// wrappers of running commands reconnect.
+func (f *Files) chooseStartSettings() saltpeter.Settings {
+	if f.latest.OK() && !f.state.Pushed {
+		return f.latest.Settings
+	}
+	saved := saltpeter.DefaultSettings()
+	if err := json.Unmarshal(f.savedSettings, &saved); err != nil {
+		return f.latest.Settings // there are no usable saved settings
+	}
+	return saved
 }
 
 // Run watches the files for changes until ctx ends.
@@ -112,6 +119,7 @@ func (f *Files) ReloadOnRequest(ctx context.Context, requests <-chan struct{}) e
 // setLatestFiles stores newly read configuration files, and wakes the goroutines that wait for a change. The file
 // watcher calls it.
 func (f *Files) setLatestFiles(r *config.Result) {
+	// Save valid settings for the next start, unless a pushed configuration overrides them.
 	f.stateMu.Lock()
 	if r.OK() && !f.state.Pushed {
 		f.saveSettings(&r.Settings)
@@ -180,7 +188,8 @@ func LastStartSettings(n *config.Node) (saltpeter.Settings, bool) {
 	return settings, err == nil
 }
 
-// saveSettings writes settings to settingsFile if they have changed. The caller must hold stateMu.
+// saveSettings writes settings to settingsFile if they have changed. The caller must hold stateMu, which serializes the
+// writes. f.mu is not held during the write, so that readers don't wait for the disk.
 func (f *Files) saveSettings(settings *saltpeter.Settings) {
 	text, err := json.Marshal(settings)
 	f.mu.Lock()

@@ -17,14 +17,11 @@ import (
 // the files become acceptable once enough members have them.
 
 const (
-	// schedulerPollInterval is how often a new leader tries to activate its configuration files while it waits for its
-	// scheduler to start.
+	// schedulerPollInterval is how often an activation is retried while the scheduler is starting.
 	schedulerPollInterval = 10 * time.Millisecond
-	// blockedRetryInterval is how often the leader tries again to activate its configuration files while their
-	// activation is blocked.
+	// blockedRetryInterval is how often a blocked activation is retried, or one that left out maintenance windows.
 	blockedRetryInterval = 2 * time.Second
-	// failedRetryInterval is how long the leader waits after an error before it tries again to activate its
-	// configuration files.
+	// failedRetryInterval is how often an activation is retried after any other error.
 	failedRetryInterval = time.Second
 )
 
@@ -75,9 +72,22 @@ type activationReasons struct {
 func (r activationReasons) merge(request activationReasons) activationReasons {
 	r.forced = r.forced || request.forced
 	r.useFiles = r.useFiles || request.useFiles
-	if request.by != "" {
+	if request.by != "" { // the newest user's request wins
 		r.by = request.by
 		r.from = request.from
+	}
+	return r
+}
+
+// afterAttempt returns the reasons that stay pending once an attempt has handled r. A forced activation stays pending
+// until the files are valid. The changed field stays set for as long as this node leads.
+func (r activationReasons) afterAttempt(filesAreValid bool) activationReasons {
+	r.useFiles = false
+	if filesAreValid {
+		r.forced = false
+	}
+	if !r.forced {
+		r.by = ""
 	}
 	return r
 }
@@ -108,6 +118,7 @@ func (f *Files) ActivateAtStartup(ctx context.Context, leader Leadership) {
 			// If there was another error, Lead runs into it again and reports it.
 			return
 		}
+		// Waiting doesn't help if a pushed configuration blocks the files.
 		if leader.Active().Pushed || waited >= startupAgreementTimeout {
 			return
 		}
@@ -130,7 +141,7 @@ func (f *Files) Lead(ctx context.Context, leader Leadership, wasRestored bool) e
 	for {
 		// Collect the reasons to activate the files. Files that are temporarily unreadable have no digest, and don't
 		// count as changed.
-		files, filesChanged := f.latestFiles()
+		files, filesReread := f.latestFiles()
 		pending = pending.merge(f.takeActivationRequests())
 		if files.Digest != "" {
 			if lastDigest != "" && files.Digest != lastDigest {
@@ -139,35 +150,32 @@ func (f *Files) Lead(ctx context.Context, leader Leadership, wasRestored bool) e
 			lastDigest = files.Digest
 		}
 
-		// Try to activate them, and publish the result.
+		// Try to activate the files.
 		err := f.activateFilesIfAllowed(ctx, leader, files, pending)
 		if err == nil {
 			err = f.applyMaintenanceWindows(ctx, leader, files, pending.changed)
 		}
-		retryDelay := failedRetryInterval
-		if errors.Is(err, scheduler.ErrNotLeading) {
-			retryDelay = schedulerPollInterval // the scheduler is starting or stopping, which is not worth reporting
-		} else if ctx.Err() == nil {
-			isNewErr := f.recordActivationAttempt(files, err)
-			if isNewErr {
+
+		// Publish the result, unless the scheduler is starting or stopping, or this node's term has ended.
+		schedulerNotRunning := errors.Is(err, scheduler.ErrNotLeading)
+		if !schedulerNotRunning && ctx.Err() == nil {
+			if isNewErr := f.recordActivationAttempt(files, err); isNewErr {
 				f.log.Warn("configuration not applied", "err", err)
 			}
 		}
 
-		// After a failure, try again for the same reasons.
+		// After a failure, try again for the same reasons. Being blocked or lacking maintenance windows is no failure.
 		hasFailed := err != nil && !isActivationBlocked(err) && !errors.Is(err, errMaintenanceNotActive)
-		if hasFailed && sleep.For(ctx, retryDelay) {
-			continue
+		if hasFailed {
+			retryDelay := failedRetryInterval
+			if schedulerNotRunning {
+				retryDelay = schedulerPollInterval
+			}
+			if stillLeading := sleep.For(ctx, retryDelay); stillLeading {
+				continue
+			}
 		}
-
-		// The user's request has been handled. Only a forced activation stays pending, until the files are valid.
-		pending.useFiles = false
-		if files.OK() {
-			pending.forced = false
-		}
-		if !pending.forced {
-			pending.by = ""
-		}
+		pending = pending.afterAttempt(files.OK())
 
 		// Wait for new files. If something is not active yet, also try again after a while.
 		var retry <-chan time.Time
@@ -177,7 +185,7 @@ func (f *Files) Lead(ctx context.Context, leader Leadership, wasRestored bool) e
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-filesChanged:
+		case <-filesReread: // also follows each user's request
 		case <-retry:
 		}
 	}

@@ -21,14 +21,14 @@ import (
 // stateFile is the name of the file in the data directory that stores the persistedConfigBaseline.
 const stateFile = "files.json"
 
-// persistedConfigBaseline remembers the last active configuration that matched this node's files. It is saved to disk
-// to survive a restart.
+// persistedConfigBaseline is the content of stateFile. Files.state holds it in memory.
 type persistedConfigBaseline struct {
-	// Holds describes the last active configuration that matched this node's files.
+	// Holds is the baseline. It has a digest for each job, one for the settings, and one for the maintenance windows.
 	Holds configDigests `json:"holds"`
-	// Files is the digest of this node's files.
+	// Files is the digest of this node's files at the last comparison.
 	Files string `json:"files"`
-	// Over is the digest of the files that were active when this node's files last changed.
+	// Over is the digest of the files that were active when this node's files last changed, or "" if that is unknown.
+	// Unlike the baseline, those files need not have matched this node's. [Files.BaseDigest] returns it.
 	Over string `json:"over"`
 	// Pushed is set if the last active configuration that this node saw was pushed by a user. The node then takes its
 	// listen addresses from the pushed settings instead of its own files.
@@ -80,34 +80,20 @@ func (f *Files) compareWithActive(active *saltpeter.Revision) configComparison {
 		return c // the files are unreadable, or no configuration is active yet
 	}
 
-	stateChanged := files.Digest != f.state.Files
-	if stateChanged {
+	filesChanged := files.Digest != f.state.Files
+	if filesChanged {
 		f.recordFilesChange(files, active)
 	}
-
-	activeDigests, err := revisionDigests(active)
-	var newDigests configDigests
-	if err == nil && files.OK() {
-		newDigests, err = fileDigests(files)
-	}
-	switch {
-	case err != nil:
+	baselineUpdated, err := f.diffOrUpdateBaseline(&c)
+	if err != nil {
 		f.log.Warn("can't compare the files with the active configuration", "err", err)
-	case files.OK() && files.Digest == active.FilesDigest:
-		// The files are the active ones, so the active configuration becomes the new baseline.
-		f.state.Holds = activeDigests
-		stateChanged = true
-	case files.OK():
-		changedSinceBaseline := func(name string) bool { return f.state.Holds[name] != activeDigests[name] }
-		c.diff = diffDigests(activeDigests, newDigests)
-		c.reverted = diffSelectedDigests(activeDigests, newDigests, changedSinceBaseline)
 	}
-	if stateChanged {
+	if filesChanged || baselineUpdated {
 		f.savePersistedState()
 	}
-
-	// Publish the result.
 	f.lastComparison = c
+
+	// Publish the result in the fields that mu guards, which can be read without waiting for stateMu.
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.baseDigest = f.state.Over
@@ -119,11 +105,38 @@ func (f *Files) compareWithActive(active *saltpeter.Revision) configComparison {
 	return c
 }
 
+// diffOrUpdateBaseline sets c.diff and c.reverted. If the files are the active ones, it makes the active configuration
+// the new baseline instead. It does neither if the files have errors. The caller must hold stateMu.
+func (f *Files) diffOrUpdateBaseline(c *configComparison) (baselineUpdated bool, err error) {
+	activeDigests, err := revisionDigests(c.active)
+	if err != nil {
+		return false, err
+	}
+	if !c.files.OK() {
+		return false, nil
+	}
+	newDigests, err := fileDigests(c.files)
+	if err != nil {
+		return false, err
+	}
+
+	if c.files.Digest == c.active.FilesDigest {
+		f.state.Holds = activeDigests
+		return true, nil
+	}
+	baseline := f.state.Holds
+	changedSinceBaseline := func(name string) bool { return baseline[name] != activeDigests[name] }
+	c.diff = diffDigests(activeDigests, newDigests)
+	c.reverted = diffSelectedDigests(activeDigests, newDigests, changedSinceBaseline)
+	return false, nil
+}
+
 // recordFilesChange notes which configuration was active when this node's files changed. The caller must hold stateMu.
 func (f *Files) recordFilesChange(files *config.Result, active *saltpeter.Revision) {
 	f.state.Files = files.Digest
 	f.state.Over = active.FilesDigest
-	// Without saved state, it is unknown when the files changed. They may be older than the active ones.
+	// Without saved state, it is unknown when the files changed. They may be older than the active ones, unless
+	// this node is standalone, so that no other node can have activated newer files.
 	if f.stateMissing && !f.standalone {
 		f.state.Over = ""
 	}
@@ -148,7 +161,7 @@ func (f *Files) recordConfigSourceAndSettings(files *config.Result, active *salt
 	switch {
 	case active.Pushed:
 		f.saveSettings(&active.Settings)
-	case sourceChanged && files.OK():
+	case sourceChanged && files.OK(): // the files have replaced a pushed revision
 		f.saveSettings(&files.Settings)
 	}
 	if sourceChanged {
@@ -175,7 +188,7 @@ func (f *Files) savePersistedState() {
 	}
 }
 
-// BaseDigest returns the digest of the configuration that was active when this node's files last changed.
+// BaseDigest returns the digest of the files that were active when this node's files last changed.
 func (f *Files) BaseDigest() string {
 	f.mu.Lock()
 	defer f.mu.Unlock()

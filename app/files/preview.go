@@ -48,6 +48,7 @@ func changedConfigKeys(view *fsm.View, files *config.Result, changes *api.Config
 		out[settingsSection] = differingKeys(view.Settings().Written, files.Settings.Written)
 	}
 	for _, name := range changes.Changed {
+		// files.Jobs is sorted by name.
 		index, found := slices.BinarySearchFunc(files.Jobs, name, func(j *saltpeter.Job, name string) int {
 			return strings.Compare(j.Name, name)
 		})

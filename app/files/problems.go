@@ -20,7 +20,7 @@ func (f *Files) Problems() []saltpeter.Problem {
 	}
 
 	isFreshInstall := f.isFreshInstall()
-	areValid := f.latest.OK()
+	areValid := f.latest.OK() // f.latest holds the most recently read files
 	var out []saltpeter.Problem
 	if !isFreshInstall {
 		out = f.fileProblems()
@@ -42,7 +42,7 @@ func (f *Files) Problems() []saltpeter.Problem {
 	if f.activateErr != nil {
 		out = append(out, f.activationProblem())
 	}
-	isLeader := f.attempted != nil
+	isLeader := f.attempted != nil // only the leader attempts to activate its files
 	differFromActive := f.diff != nil && !f.diff.Empty()
 	if !isLeader && areValid && differFromActive {
 		out = append(out, saltpeter.Problem{

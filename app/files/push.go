@@ -29,6 +29,9 @@ type Pusher struct {
 // errors, or if they are not based on the active revision. A dry run activates nothing.
 func (p Pusher) Push(ctx context.Context, actor saltpeter.Actor, req api.ConfigPush) (api.ConfigPushed, error) {
 	files := p.Files.parsePushedFiles(req.Files)
+	baseRevision := req.From
+
+	// Catch up with the leader, and compare the files with the active revision.
 	if err := p.Peers.Barrier(ctx); err != nil {
 		return api.ConfigPushed{}, err
 	}
@@ -38,28 +41,37 @@ func (p Pusher) Push(ctx context.Context, actor saltpeter.Actor, req api.ConfigP
 		return out, err
 	}
 	if req.DryRun {
-		isOutdated := req.From != 0 && req.From != out.Revision
+		activeRevision := out.Revision
+		isOutdated := baseRevision != 0 && baseRevision != activeRevision // a dry run may omit the base revision
 		if files.OK() && isOutdated {
-			return out, newOutdatedFilesError(view, req.From, out.Changes)
+			return out, newOutdatedFilesError(view, baseRevision, out.Changes)
 		}
 		return out, nil
 	}
 	if !files.OK() {
 		return out, newInvalidFilesError(files)
 	}
+	return p.activateWithRetries(ctx, actor, files, baseRevision, view, out)
+}
 
-	rev := &commit.Revision{ID: uuid.New(), Files: files, From: req.From, Pushed: true}
+// activateWithRetries makes valid files the revision that follows baseRevision. preview is the result of previewPush
+// for view. Each retry replaces both with newer ones.
+func (p Pusher) activateWithRetries(
+	ctx context.Context, actor saltpeter.Actor, files *config.Result, baseRevision uint64,
+	view *fsm.View, preview api.ConfigPushed,
+) (api.ConfigPushed, error) {
+	rev := &commit.Revision{ID: uuid.New(), Files: files, From: baseRevision, Pushed: true}
 	for attempt := 1; ; attempt++ {
 		active := view.Revision()
-		wasAlreadyPushed := active.Pushed && active.FilesDigest == files.Digest && out.Changes.Empty()
+		wasAlreadyPushed := active.Pushed && active.FilesDigest == files.Digest && preview.Changes.Empty()
 		if wasAlreadyPushed { // possibly by an earlier attempt
-			out.InForce = true
-			return out, nil
+			preview.InForce = true // the files are active
+			return preview, nil
 		}
-		if active.Number != req.From {
-			return out, newOutdatedFilesError(view, req.From, out.Changes)
+		if active.Number != baseRevision {
+			return preview, newOutdatedFilesError(view, baseRevision, preview.Changes)
 		}
-		err = commit.Push(ctx, p.Peers, actor, view, rev)
+		err := commit.Push(ctx, p.Peers, actor, view, rev)
 		if err == nil {
 			break
 		}
@@ -67,16 +79,17 @@ func (p Pusher) Push(ctx context.Context, actor saltpeter.Actor, req api.ConfigP
 		// A conflict may come from a concurrent push. Catch up with the leader, and start over.
 		mayRetry := saltpeter.CodeOf(err) == saltpeter.CodeConflict && attempt < maxPushAttempts
 		if !mayRetry || p.Peers.Barrier(ctx) != nil {
-			return out, err
+			return preview, err
 		}
 		view = p.State.View()
-		if out, err = previewPush(view, files); err != nil {
-			return out, err
+		if preview, err = previewPush(view, files); err != nil {
+			return preview, err
 		}
 	}
 
+	out := preview
 	out.InForce = true
-	out.Revision = req.From + 1
+	out.Revision = baseRevision + 1
 	p.Files.log.Info("configuration pushed", "actor", actor.Name, "request", actor.Request, "revision", out.Revision,
 		"jobs", len(files.Jobs), "digest", files.Digest[:loggedDigestLength])
 	return out, nil
@@ -86,6 +99,8 @@ func (p Pusher) Push(ctx context.Context, actor saltpeter.Actor, req api.ConfigP
 // the new settings.
 func (p Pusher) Reload(ctx context.Context, req ReloadRequest) (api.FilesRead, error) {
 	out, err := p.Files.Reload(ctx, req)
+
+	// Base the estimate on the files that this node last compared with the active revision.
 	p.Files.stateMu.Lock()
 	files := p.Files.lastComparison.files
 	p.Files.stateMu.Unlock()

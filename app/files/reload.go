@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
@@ -31,21 +32,23 @@ func (f *Files) Reload(ctx context.Context, req ReloadRequest) (out api.FilesRea
 	f.log.Info("configuration reload requested",
 		"actor", req.Name, "force", req.Force, "source", req.Source, "dry_run", req.DryRun)
 
-	// When switching back to the files after a push, first find out what they would change. The empty request rereads
-	// the files without replacing the pushed configuration.
-	if req.Source {
-		if out.InForce, err = f.reloadAndWaitForActivation(ctx, activationReasons{}); err != nil {
+	// When switching back to the files after a push, first find out what they would change.
+	switchToFiles, reviewedRevision := req.Source, req.From
+	if switchToFiles {
+		rereadOnly := activationReasons{} // does not replace the pushed configuration
+		if out.InForce, err = f.reloadAndWaitForActivation(ctx, rereadOnly); err != nil {
 			return out, err
 		}
 		out.Changes = f.unappliedChanges()
-		if err := f.checkNoNewerPush(req.From, out.Changes); err != nil {
+		if err := f.checkNoNewerPush(reviewedRevision, out.Changes); err != nil {
 			return out, err
 		}
 	}
 
+	// Activate the files. out.InForce tells the user whether that worked.
 	if !req.DryRun {
-		request := activationReasons{forced: req.Force, useFiles: req.Source, from: req.From}
-		if req.Force || req.Source {
+		request := activationReasons{forced: req.Force, useFiles: switchToFiles, from: reviewedRevision}
+		if req.Force || switchToFiles {
 			request.by = req.Name
 		}
 		if out.InForce, err = f.reloadAndWaitForActivation(ctx, request); err != nil {
@@ -59,7 +62,8 @@ func (f *Files) Reload(ctx context.Context, req ReloadRequest) (out api.FilesRea
 	return out, nil
 }
 
-// checkNoNewerPush returns an error if another configuration was pushed after the revision that the user reviewed.
+// checkNoNewerPush returns an error if another configuration was pushed after the revision that the user reviewed. It
+// accepts any push if reviewedRevision is 0, or if changes is nil because the files have errors.
 func (f *Files) checkNoNewerPush(reviewedRevision uint64, changes *api.ConfigChanges) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -89,17 +93,17 @@ func (f *Files) reloadAndWaitForActivation(
 func (f *Files) waitForActivationAttempt(ctx context.Context) (active bool, err error) {
 	for {
 		f.mu.Lock()
-		done := f.attempted == f.latest
-		attemptDone := f.attemptDone
+		triedLatestFiles := f.attempted == f.latest
+		nextAttemptDone := f.attemptDone // closed after Lead's next attempt
 		// The files count as active even if some of their maintenance windows are not.
 		succeeded := f.activateErr == nil || errors.Is(f.activateErr, errMaintenanceNotActive)
 		active = f.latest.OK() && succeeded
 		f.mu.Unlock()
-		if done {
+		if triedLatestFiles {
 			return active, nil
 		}
 		select {
-		case <-attemptDone:
+		case <-nextAttemptDone:
 		case <-ctx.Done():
 			return false, ctx.Err()
 		}
@@ -109,7 +113,7 @@ func (f *Files) waitForActivationAttempt(ctx context.Context) (active bool, err 
 // unappliedChanges returns the differences between the configuration files and the active configuration, as of the last
 // comparison. It returns nil if the files have errors.
 func (f *Files) unappliedChanges() *api.ConfigChanges {
-	f.stateMu.Lock()
+	f.stateMu.Lock() // lastComparison is not guarded by f.mu
 	defer f.stateMu.Unlock()
 	compared := f.lastComparison
 	switch {
@@ -126,34 +130,39 @@ func (f *Files) unappliedChanges() *api.ConfigChanges {
 func truncateChanges(changes *api.ConfigChanges) *api.ConfigChanges {
 	const overheadPerName = 3 // bytes that the encoding adds
 	out := *changes
-	size := 0
-	for _, names := range []*[]string{&out.Added, &out.Changed, &out.Removed} {
-		for i, name := range *names {
+
+	size := 0 // the three lists share one limit
+	truncate := func(names []string) []string {
+		for i, name := range names {
 			size += len(name) + overheadPerName
 			if size > maxReloadListBytes {
-				out.LeftOut += len(*names) - i
-				*names = (*names)[:i:i]
-				break
+				out.LeftOut += len(names) - i
+				return slices.Clip(names[:i])
 			}
 		}
+		return names
 	}
+	out.Added = truncate(changes.Added)
+	out.Changed = truncate(changes.Changed)
+	out.Removed = truncate(changes.Removed)
 	return &out
 }
 
 // problemsForReloadResponse returns the configuration problems to report after a reload.
 func (f *Files) problemsForReloadResponse(dryRun bool) []saltpeter.Problem {
 	f.mu.Lock()
-	pushed := f.pushed != nil
+	if f.pushed == nil {
+		f.mu.Unlock() // Problems takes the lock itself
+		return f.Problems()
+	}
+	defer f.mu.Unlock()
+
+	// A pushed configuration overrides the files, so Problems would turn their errors into warnings. But this user has
+	// asked about the files. Return the real errors and, except in a dry run, the reason why the files are ignored.
 	out := f.fileProblems()
 	if f.activateErr != nil && !dryRun {
 		out = append(out, f.activationProblem())
 	}
-	f.mu.Unlock()
-	if !pushed {
-		return f.Problems()
-	}
-	// A pushed configuration overrides the files, so Problems would turn their errors into warnings. But this user has
-	// asked about the files. Return the real errors and, except in a dry run, the reason why the files are ignored.
 	return out
 }
 

@@ -23,6 +23,13 @@ const (
 	warnLagEntries = 1000
 )
 
+// Findings.Add takes a level, the name of a check, a node, a hint on how to fix the problem, and the finding's text.
+// The node and the hint are optional.
+const (
+	noNode = ""
+	noHint = ""
+)
+
 // CheckCluster evaluates the cluster's status and its members' reports. It returns the findings, the most severe first.
 //
 // duplicates lists the nodes that use this cluster's key but belong to another cluster. It maps each node's address to
@@ -32,7 +39,7 @@ func CheckCluster(status *api.Cluster, reports map[string]HostReport, duplicates
 	f.checkMembership(status, duplicates)
 
 	// A node that is still joining can't know whether the cluster has a leader.
-	isWorkingMember := status.Forming == ""
+	isWorkingMember := status.Forming == "" // Forming is the reason why it is not
 	if isWorkingMember || status.Leader != "" {
 		f.checkQuorum(status)
 	}
@@ -48,14 +55,14 @@ func CheckCluster(status *api.Cluster, reports map[string]HostReport, duplicates
 // checkMembership adds a failure for each problem with this node's membership, and for each node of a duplicate
 // cluster.
 func (f *Findings) checkMembership(status *api.Cluster, duplicates map[string]string) {
-	if status.Forming != "" {
-		f.Add(api.LevelFail, "member", "", "", "this node is not a working member: %s", status.Forming)
+	if reason := status.Forming; reason != "" {
+		f.Add(api.LevelFail, "member", noNode, noHint, "this node is not a working member: %s", reason)
 	}
 	for _, fault := range status.Faults {
-		f.Add(api.LevelFail, "cluster", "", "", "%s", fault)
+		f.Add(api.LevelFail, "cluster", noNode, noHint, "%s", fault)
 	}
 	for _, addr := range slices.Sorted(maps.Keys(duplicates)) {
-		f.Add(api.LevelFail, "cluster", "",
+		f.Add(api.LevelFail, "cluster", noNode,
 			"stop the nodes of the cluster that you don't want, empty their data directories, "+
 				"and start them with --join",
 			"the node at %s belongs to cluster %s, with the same key: both clusters start the jobs",
@@ -77,32 +84,32 @@ func (f *Findings) checkAllMembers(status *api.Cluster, reports map[string]HostR
 		leaderZones = reports[leader.ID].Zones
 	}
 	if leaderZones != "" {
-		f.Add(api.LevelOK, "zones", "", "", "schedules use the time zone data of %s", leaderZones)
+		f.Add(api.LevelOK, "zones", noNode, noHint, "schedules use the time zone data of %s", leaderZones)
 	}
 
 	for i := range status.Members {
 		m := &status.Members[i]
-		countBefore := len(*f)
+		findingsBefore := len(*f)
 
 		f.checkMember(m, leader)
-		report, ok := reports[m.ID]
-		if ok {
+		report, hasReport := reports[m.ID]
+		if hasReport {
 			f.checkHostReport(m.Name, &report)
 			f.checkTimeZones(m.Name, report.Zones, leaderZones)
 		}
-		// Configuration files with errors were reported above. After a user has pushed a configuration, the files are
-		// ignored.
-		if report.Errors == 0 && status.ConfigSource != api.SourcePushed {
+		filesHaveErrors := hasReport && report.Errors != 0 // checkHostReport has reported them
+		filesAreIgnored := status.ConfigSource == api.SourcePushed
+		if !filesHaveErrors && !filesAreIgnored {
 			f.checkConfigFiles(m, status.ConfigDigest)
 		}
 
-		if len(*f) > countBefore {
+		if len(*f) > findingsBefore {
 			continue // the member has a problem
 		}
 		if leader == nil {
-			f.Add(api.LevelOK, "member", m.Name, "", "answers")
+			f.Add(api.LevelOK, "member", m.Name, noHint, "answers")
 		} else {
-			f.Add(api.LevelOK, "member", m.Name, "", "is reachable, caught up, and consistent with the leader")
+			f.Add(api.LevelOK, "member", m.Name, noHint, "is reachable, caught up, and consistent with the leader")
 		}
 	}
 }
@@ -110,18 +117,18 @@ func (f *Findings) checkAllMembers(status *api.Cluster, reports map[string]HostR
 // checkQuorum checks that the cluster has a leader, and that it could survive the loss of a voter.
 func (f *Findings) checkQuorum(status *api.Cluster) {
 	if status.Leader == "" {
-		f.Add(api.LevelFail, "leader", "",
+		f.Add(api.LevelFail, "leader", noNode,
 			"runs in progress continue; start the nodes that are down, or see \"Lost majority\" in: "+
 				"spctl help recovery",
 			"no leader is known")
 		return
 	}
-	f.Add(api.LevelOK, "leader", "", "", "%s leads, term %d", status.Leader, status.Term)
+	f.Add(api.LevelOK, "leader", noNode, noHint, "%s leads, term %d", status.Leader, status.Term)
 	if status.Voters > 1 && status.CanLose == 0 {
-		f.Add(api.LevelWarn, "quorum", "", "bring the missing nodes back, or add one",
+		f.Add(api.LevelWarn, "quorum", noNode, "bring the missing nodes back, or add one",
 			"the cluster can't lose any of its %d voters", status.Voters)
 	} else {
-		f.Add(api.LevelOK, "quorum", "", "", "%d of %d voters may fail", status.CanLose, status.Voters)
+		f.Add(api.LevelOK, "quorum", noNode, noHint, "%d of %d voters may fail", status.CanLose, status.Voters)
 	}
 }
 
@@ -192,18 +199,19 @@ func (f *Findings) addPushedConfigFinding(status *api.Cluster) {
 	if len(differing) > 0 {
 		text += "; the files differ from it on " + strings.Join(differing, ", ")
 	}
-	f.Add(api.LevelOK, "files", "", "to use them again: spctl config source files", "%s", text)
+	f.Add(api.LevelOK, "files", noNode, "to use them again: spctl config source files", "%s", text)
 }
 
 // CheckClock appends a warning or a failure if a node's clock differs too much from the leader's.
 func (f *Findings) CheckClock(node string, skew time.Duration) {
 	const hint = "check NTP on it and on the leader"
+	const warnClockSkew = api.ClockShown
 	switch {
 	case skew.Abs() > MaxClockSkew:
 		f.Add(api.LevelFail, "clock", node, hint,
 			"%s off the leader's (a node more than %s off the median does not lead)", skew, MaxClockSkew)
-	case skew.Abs() > api.ClockShown:
-		f.Add(api.LevelWarn, "clock", node, hint, "%s off the leader's (limit %s)", skew, api.ClockShown)
+	case skew.Abs() > warnClockSkew:
+		f.Add(api.LevelWarn, "clock", node, hint, "%s off the leader's (limit %s)", skew, warnClockSkew)
 	}
 }
 
@@ -217,14 +225,14 @@ func (f *Findings) checkTimeZones(node, nodeZones, leaderZones string) {
 	}
 }
 
-// checkHostReport adds a check for each problem in a node's report on its own health.
+// checkHostReport adds a finding for each problem in a node's report on its own health.
 func (f *Findings) checkHostReport(node string, report *HostReport) {
 	if len(report.Faults) > 0 {
 		f.Add(api.LevelFail, "node", node, "see its log", "%s", strings.Join(report.Faults, "; "))
 	}
 
-	if report.DiskAll > 0 {
-		freePercent := 100 * report.DiskFree / report.DiskAll
+	if totalBytes := report.DiskAll; totalBytes > 0 {
+		freePercent := 100 * report.DiskFree / totalBytes
 		switch {
 		case freePercent < MinFreeDiskPercent:
 			f.Add(api.LevelFail, "disk", node,
@@ -236,21 +244,21 @@ func (f *Findings) checkHostReport(node string, report *HostReport) {
 		}
 	}
 
-	if report.Missing > 0 {
+	if missingSegments := report.Missing; missingSegments > 0 {
 		f.Add(api.LevelWarn, "segments", node, "it fetches them from the others", "lacks %s of output",
-			units.FormatCount(report.Missing, "segment"))
+			units.FormatCount(missingSegments, "segment"))
 	}
 	if report.Damaged != "" {
 		f.Add(api.LevelWarn, "segments", node, "check the disk and its file system; all other output can be read",
 			"damaged output: %s", report.Damaged)
 	}
 
-	if report.Certificate != "" {
+	if problem := report.Certificate; problem != "" {
 		level := api.LevelWarn
-		if report.NoTLS {
+		if report.NoTLS { // clients already reject the certificate
 			level = api.LevelFail
 		}
-		f.Add(level, "certificate", node, api.CertificateHint, "API: %s", report.Certificate)
+		f.Add(level, "certificate", node, api.CertificateHint, "API: %s", problem)
 	}
 
 	if report.Errors > 0 {

@@ -43,7 +43,7 @@ func (c *ClaimStats) Record(claimedMillis int64, claims []saltpeter.Claim, resul
 		if results[i].Run == 0 {
 			continue // the claim created no run
 		}
-		scheduledMillis := claims[i].Tick * 1000
+		scheduledMillis := claims[i].Tick * 1000 // Tick is in Unix seconds
 		c.lagMillis = append(c.lagMillis, max(claimedMillis-scheduledMillis, 0))
 	}
 
@@ -63,7 +63,7 @@ func (c *ClaimStats) Stats() (leaderFor time.Duration, claims int, p99 int64, is
 	}
 	if n := len(c.lagMillis); n > 0 {
 		sorted := slices.Sorted(slices.Values(c.lagMillis))
-		p99 = sorted[(n*99-1)/100]
+		p99 = sorted[(n*99-1)/100] // the index is ceil(0.99*n) - 1
 	}
 	return time.Since(c.leaderSince), len(c.lagMillis), p99, true
 }

@@ -21,7 +21,8 @@ import (
 // therefore asks the other voters for their time, and takes the median of all clocks as the true time. If its own clock
 // is more than MaxClockSkew from the median, it transfers leadership to the voter that is closest to the median.
 //
-// In this file, a voter's offset is how far its clock is ahead of this node's.
+// A voter's offset is its time minus this node's time, so this node's own offset is zero. If the median offset is -8s,
+// this node is 8s ahead of the median.
 
 const (
 	clockCheckInterval = 2 * time.Second
@@ -97,47 +98,53 @@ func (c *ClockSkewMonitor) Watch(ctx context.Context) error {
 	return nil
 }
 
-// handleClockSkew transfers leadership if the comparison shows that this node's clock is too far off. It reports
-// whether leadership was transferred. If no other node can take over, it stores a warning for
-// [ClockSkewMonitor.Problem] to return.
+// handleClockSkew transfers leadership if result says that this node's clock can't be trusted, and reports whether it
+// did. If no other node can take over, it stores a warning for [ClockSkewMonitor.Problem] to return.
 func (c *ClockSkewMonitor) handleClockSkew(ctx context.Context, result clockComparison) (transferred bool) {
 	if !result.skewed {
 		c.problem.Store(nil)
 		return false
 	}
 
-	ahead := result.ahead.Round(time.Millisecond)
-	reason := errClocksDisagree.Error() + ": set their clocks"
-	if result.successor != "" {
-		c.Log.Error("this node's wall clock is off: transferring leadership",
-			"by", ahead, "node", c.Voters.Roster.NameOf(result.successor))
-		err := c.Voters.transferTo(ctx, result.successor)
-		if err == nil {
-			return true
-		}
-		reason = fmt.Sprintf(
-			"this node's wall clock is %s ahead of the median of the nodes, and leadership can't be transferred: %v",
-			ahead, err)
+	if result.successor == "" {
+		c.setProblem(errClocksDisagree.Error() + ": set their clocks")
+		return false
 	}
 
-	// Remain the leader. Exiting would only cause a restart loop.
+	ahead := result.ahead.Round(time.Millisecond)
+	c.Log.Error("this node's wall clock is off: transferring leadership",
+		"by", ahead, "node", c.Voters.Roster.NameOf(result.successor))
+	if err := c.Voters.transferTo(ctx, result.successor); err != nil {
+		c.setProblem(fmt.Sprintf(
+			"this node's wall clock is %s ahead of the median of the nodes, and leadership can't be transferred: %v",
+			ahead, err))
+		return false
+	}
+	return true
+}
+
+// setProblem records why this node remains the leader although its clock is off, and logs it unless a problem is
+// already recorded. The node keeps running, because exiting would only cause a restart loop.
+func (c *ClockSkewMonitor) setProblem(reason string) {
 	if old := c.problem.Swap(&reason); old == nil {
 		c.Log.Error("this node is the leader although its wall clock is off", "err", reason)
 	}
-	return false
 }
 
-// clockComparison is the result of comparing the leader's clock with those of the other voters.
+// clockComparison is the result of comparing the leader's clock with those of the other voters. The zero value means
+// that the leader's clock is fine.
 type clockComparison struct {
 	skewed    bool          // this node's clock is too far off, or no majority agrees on the time
-	ahead     time.Duration // how far this node's clock is ahead of the median
+	ahead     time.Duration // how far this node's clock is ahead of the median; set only with successor
 	successor string        // ID of the voter that should take over; empty if no majority agrees
 	noQuorum  bool          // no majority of the voters responded
 }
 
-// inconclusive reports whether the clock comparison should be repeated. It should be if too few nodes answered, or if
-// this node's clock is wrong but no other node can take over as leader.
-func (r clockComparison) inconclusive() bool { return r.noQuorum || (r.skewed && r.successor == "") }
+// inconclusive reports whether the true time is unknown, because too few voters responded or their clocks disagree.
+func (r clockComparison) inconclusive() bool {
+	clocksDisagree := r.skewed && r.successor == ""
+	return r.noQuorum || clocksDisagree
+}
 
 // measureClockSkew compares this node's clock with those of the other voters.
 func (c *ClockSkewMonitor) measureClockSkew(ctx context.Context) clockComparison {
@@ -162,10 +169,9 @@ func (c *ClockSkewMonitor) measureClockSkew(ctx context.Context) clockComparison
 }
 
 // evaluateClockSkew decides whether this node's clock is too far off and, if so, which voter should take over as
-// leader. The offsets map has an entry for each of the other voters, by node ID. A positive offset means that the
-// voter's clock is ahead of this node's.
+// leader. offsets has the other voters that responded, by node ID. voters counts all voters, including this node.
 func evaluateClockSkew(offsets map[string]time.Duration, voters int) clockComparison {
-	ahead, err := offsetFromMedian(clockOffsetsIncludingSelf(offsets), voters)
+	ahead, err := aheadOfMedian(clockOffsetsIncludingSelf(offsets), voters)
 	switch {
 	case errors.Is(err, errClocksDisagree):
 		return clockComparison{skewed: true}
@@ -176,7 +182,8 @@ func evaluateClockSkew(offsets map[string]time.Duration, voters int) clockCompar
 	}
 
 	// Pick the voter with the best clock, not the one with the longest log, whose clock may be wrong too.
-	distanceFromMedian := func(id string) time.Duration { return (offsets[id] + ahead).Abs() }
+	medianOffset := -ahead
+	distanceFromMedian := func(id string) time.Duration { return (offsets[id] - medianOffset).Abs() }
 	ids := slices.Sorted(maps.Keys(offsets))
 	best := slices.MinFunc(ids, func(x, y string) int {
 		return cmp.Compare(distanceFromMedian(x), distanceFromMedian(y))
@@ -199,7 +206,7 @@ func (c *ClockSkewMonitor) Agreed(ctx context.Context) (ahead time.Duration, alo
 	}
 
 	offsets := c.queryClockOffsets(ctx, others, neverStopEarly)
-	ahead, err = offsetFromMedian(clockOffsetsIncludingSelf(offsets), len(others)+1)
+	ahead, err = aheadOfMedian(clockOffsetsIncludingSelf(offsets), len(others)+1)
 	return ahead, false, err
 }
 
@@ -207,11 +214,12 @@ func (c *ClockSkewMonitor) Agreed(ctx context.Context) (ahead time.Duration, alo
 // [ClockSkewMonitor.Agreed], it works even if no majority agrees on the time. ok is false if no other voter responds.
 func (c *ClockSkewMonitor) Offset(ctx context.Context) (ahead time.Duration, ok bool) {
 	offsets := c.queryClockOffsets(ctx, c.Voters.otherVoters(), neverStopEarly)
-	return -medianOf(clockOffsetsIncludingSelf(offsets)), len(offsets) > 0
+	medianOffset := medianOf(clockOffsetsIncludingSelf(offsets))
+	return -medianOffset, len(offsets) > 0
 }
 
-// queryClockOffsets asks the other voters for their clocks. It returns how far ahead of this node each clock is, by
-// node ID. Voters that don't respond in time are omitted.
+// queryClockOffsets asks the other voters for their time, and returns their offsets by node ID. Voters that don't
+// respond in time are omitted.
 //
 // The stopEarly function is called after each response, with the offsets so far. It can return true to end the wait.
 func (c *ClockSkewMonitor) queryClockOffsets(
@@ -258,18 +266,14 @@ func (c *ClockSkewMonitor) queryClockOffsets(
 
 func neverStopEarly(map[string]time.Duration) bool { return false }
 
-// clockOffsetsIncludingSelf returns the other voters' clock offsets as a list, and adds this node's own offset, which
-// is zero.
+// clockOffsetsIncludingSelf returns the other voters' offsets as a list, and adds a zero for this node.
 func clockOffsetsIncludingSelf(others map[string]time.Duration) []time.Duration {
 	return append(slices.Collect(maps.Values(others)), 0)
 }
 
-// offsetFromMedian returns how far this node's clock is ahead of the median of the Raft voters' clocks. It returns an
-// error unless a majority of the clocks are close to the median.
-//
-// Each offset is one voter's time minus this node's time. The caller must include this node's own offset, which is
-// zero.
-func offsetFromMedian(offsets []time.Duration, voters int) (time.Duration, error) {
+// aheadOfMedian returns how far this node's clock is ahead of the median of the Raft voters' clocks. It returns an
+// error unless a majority of the clocks are close to the median. offsets must include this node's own.
+func aheadOfMedian(offsets []time.Duration, voters int) (time.Duration, error) {
 	n := len(offsets)
 	if n <= voters/2 {
 		return 0, fmt.Errorf("compare clocks: %d of %d voters answer", n, voters)

@@ -25,7 +25,7 @@ func TestOffsetFromMedian(t *testing.T) {
 		"the order is no order": {[]time.Duration{9 * s, 0, 1 * s, 2 * s, -9 * s}, 5, -1 * s, false},
 	}
 	for name, tt := range tests {
-		got, err := offsetFromMedian(tt.offsets, tt.voters)
+		got, err := aheadOfMedian(tt.offsets, tt.voters)
 		if got != tt.want || (err != nil) != tt.wantErr {
 			t.Errorf("%s: unexpected offset %s or error %v", name, got, err)
 		}

@@ -23,6 +23,9 @@ import (
 //   - A command's result is accepted only after its output, so jobs would stall. The leader therefore transfers
 //     leadership to a node with free space.
 //   - A reserve file holds back some space. A node that starts on a full disk deletes it.
+//
+// As free space shrinks, the oldest output is deleted first (freeBytesToMaintain). Then new output is refused
+// (minFreeBytes). The reserve is released last (emergencyReserveFileSize).
 
 const (
 	diskCheckInterval = time.Second
@@ -57,7 +60,7 @@ func (g *DiskGuard) Watch(ctx context.Context) error {
 	for sleep.UntilNextPoll(ctx, diskCheckInterval) {
 		free, total := g.Free()
 		if total == 0 {
-			continue
+			continue // the disk's size is unknown
 		}
 
 		g.lowOnSpace.Store(free < freeBytesToMaintain(total))
@@ -177,7 +180,8 @@ func (g *DiskGuard) createReserveFile(size int64) {
 		return // usually because the file already exists
 	}
 
-	err = unix.Fallocate(int(f.Fd()), 0, 0, size)
+	const defaultMode, offset = 0, 0
+	err = unix.Fallocate(int(f.Fd()), defaultMode, offset, size)
 	if err = errors.Join(err, f.Close()); err != nil {
 		g.log.Debug("can't reserve disk space on this file system", "err", err)
 		// Remove the file, so that the next check tries again. If the file system can't allocate space at all, keep the

@@ -78,7 +78,7 @@ type Report struct {
 // QueryAll requests the status of the members concurrently, and returns the reports by node ID.
 func (r NodeReportExchange) QueryAll(ctx context.Context, members []cluster.Member) map[string]Report {
 	return peer.AskAll(ctx, members, func(ctx context.Context, m cluster.Member) (Report, bool) {
-		return r.Query(ctx, m), true
+		return r.Query(ctx, m), true // keep the report even if the member did not respond
 	})
 }
 
@@ -117,8 +117,8 @@ func (r NodeReportExchange) QueryHostReports(ctx context.Context, members []clus
 func (r NodeReportExchange) AvailableSpace(ctx context.Context) map[string]uint64 {
 	out := map[string]uint64{}
 	for id, host := range r.QueryHostReports(ctx, r.node.Members()) {
-		if host.DiskAll > 0 {
-			out[id] = subtractOrZero(host.DiskFree, minFreeBytes(host.DiskAll))
+		if totalBytes := host.DiskAll; totalBytes > 0 {
+			out[id] = subtractOrZero(host.DiskFree, minFreeBytes(totalBytes))
 		}
 	}
 	return out

@@ -50,7 +50,7 @@ func outputLimitFromDiskSpace(
 	// reason to delete output.
 	autoLimit := uint64(maxAutoOutputBytes)
 	for _, host := range hosts {
-		if host.DiskAll > 0 {
+		if host.DiskAll > 0 { // the disk's total size, or 0 if unknown
 			autoLimit = min(autoLimit, host.DiskAll/outputDiskDivisor)
 		}
 	}
@@ -59,7 +59,7 @@ func outputLimitFromDiskSpace(
 		override = int64(limit) //nolint:gosec // at most maxAutoOutputBytes
 	}
 
-	// Lower the limit to fit the node with the least room.
+	// Lower the limit to fit the node with the least room. OutputRoom is the node's [DiskGuard.OutputCapacity].
 	for id, host := range hosts {
 		if host.OutputRoom > 0 && host.OutputRoom < limit {
 			limit = host.OutputRoom

@@ -34,30 +34,33 @@ func (v Voters) transferTo(ctx context.Context, id string) error {
 // with low disk space or a wrong clock don't qualify. It returns "" if no other voter qualifies.
 func (v Voters) pickNextLeaderByFreeSpace(ctx context.Context) (id string) {
 	others := v.otherVoters()
-	reports := v.Reports.QueryAll(ctx, others)
+	// A voter's status says whether it responded in time (OK), and how far its clock is ahead of this node's (Ahead).
+	statuses := v.Reports.QueryAll(ctx, others)
 
 	// The median of the voters' clocks counts as the correct time.
 	offsets := []time.Duration{0} // this node's own offset
-	for _, report := range reports {
-		if report.OK {
-			offsets = append(offsets, report.Ahead)
+	for _, status := range statuses {
+		if status.OK {
+			offsets = append(offsets, status.Ahead)
 		}
 	}
-	ownSkew, err := offsetFromMedian(offsets, len(others)+1)
+	voterCount := len(others) + 1
+	selfAheadOfMedian, err := aheadOfMedian(offsets, voterCount)
 	if err != nil {
-		return ""
+		return "" // no majority of the voters agrees on the time
 	}
 
 	maxFree := uint64(0)
 	for otherID, host := range v.Reports.QueryHostReports(ctx, others) {
 		// A voter with a wrong clock would only transfer leadership back.
-		report := reports[otherID]
-		skew := report.Ahead + ownSkew
-		if !report.OK || skew.Abs() > MaxClockSkew {
+		status := statuses[otherID]
+		otherAheadOfMedian := status.Ahead + selfAheadOfMedian
+		if !status.OK || otherAheadOfMedian.Abs() > MaxClockSkew {
 			continue
 		}
-		if hasAmpleSpace(host.DiskFree, host.DiskAll) && host.DiskFree > maxFree {
-			id, maxFree = otherID, host.DiskFree
+		free, capacity := host.DiskFree, host.DiskAll
+		if hasAmpleSpace(free, capacity) && free > maxFree {
+			id, maxFree = otherID, free
 		}
 	}
 	return id

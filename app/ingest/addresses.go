@@ -30,7 +30,7 @@ type Gateways struct {
 // address comes first. It is followed by this node's URL, and then by those of the other members.
 func (g *Gateways) URLsForJob(job *saltpeter.Job) []string {
 	urls := g.All()
-	own, err := url.Parse(urls[0])
+	own, err := url.Parse(urls[0]) // this node's URL, which supplies the default port
 	if err != nil || job.ServerHost == "" {
 		return urls
 	}
@@ -51,7 +51,8 @@ func (g *Gateways) All() []string {
 	members := g.Members()
 	for _, n := range g.Roster.State.View().Nodes() {
 		isMember := slices.ContainsFunc(members, func(m cluster.Member) bool { return m.ID == n.ID })
-		if isMember && n.ID != g.Roster.ID && n.Gateway != "" {
+		isThisNode := n.ID == g.Roster.ID
+		if isMember && !isThisNode && n.Gateway != "" {
 			urls = append(urls, n.Gateway)
 		}
 	}

@@ -42,7 +42,7 @@ type LaunchKeys struct {
 	State   *fsm.Store
 	// Barrier blocks until State includes all acknowledged writes.
 	Barrier func(context.Context) error
-	Wall    func() time.Time
+	Wall    func() time.Time // the wall clock
 	Log     *slog.Logger
 }
 
@@ -71,30 +71,29 @@ func (k *LaunchKeys) RecordNewestKey(ctx context.Context, lead *commit.Leadershi
 // the fingerprint of the CA that authenticates the node to the wrapper.
 func (k *LaunchKeys) Secrets(id saltpeter.LaunchID) (token, pin string, err error) {
 	view := k.State.View()
-	key := view.LaunchKey(id)
-	token, caPin, ok := k.Keyring.LaunchCredentials(key, view.Epoch(), k.Cluster, id.String())
+	keyID := view.LaunchKey(id)
+	token, caPin, ok := k.Keyring.LaunchCredentials(keyID, view.Epoch(), k.Cluster, id.String())
 	if !ok {
 		return "", "", saltpeter.Errorf(saltpeter.CodeConfig,
-			"launch %s was created with key %s, which %s does not list", id, key, k.Path)
+			"launch %s was created with key %s, which %s does not list", id, keyID, k.Path)
 	}
 	return token, caPin.String(), nil
 }
 
 // LocalMachineKey returns the private key that a simulated machine uses to prove its identity during a launch. The
-// private key is derived from a cluster key, so it is the same on all nodes. The returned name is the ID of that
-// cluster key.
+// private key is derived from a cluster key, so it is the same on all nodes. keyID identifies that cluster key.
 //
 // ok is false if this node lacks the cluster key, or if any member's version is too old to derive keys.
 func (k *LaunchKeys) LocalMachineKey(
 	launch saltpeter.LaunchID, machine string,
-) (name string, key ed25519.PrivateKey, ok bool) {
+) (keyID string, key ed25519.PrivateKey, ok bool) {
 	view := k.State.View()
 	if !view.RulesActive(fsm.CodeRules2) {
 		return "", nil, false
 	}
-	name = cmp.Or(view.LaunchKey(launch), k.Keyring.NewestID())
-	key, ok = k.Keyring.MachineKey(name, k.Cluster, machine)
-	return name, key, ok
+	keyID = cmp.Or(view.LaunchKey(launch), k.Keyring.NewestID())
+	key, ok = k.Keyring.MachineKey(keyID, k.Cluster, machine)
+	return keyID, key, ok
 }
 
 // CheckKeyFile returns an error if the key file lacks a key that an unfinished run needs. The error stops the node,
@@ -113,8 +112,8 @@ func (k *LaunchKeys) CheckKeyFile(ctx context.Context) error {
 
 // checkKeyringHasNeededKeys returns an error if the keyring lacks a key that any run still needs.
 func (k *LaunchKeys) checkKeyringHasNeededKeys() error {
-	for key, runs := range k.State.View().RunsByLaunchKey(k.Wall().UnixMilli()) {
-		if k.Keyring.HasKey(key) { // HasKey also returns true for the empty key
+	for keyID, runs := range k.State.View().RunsByLaunchKey(k.Wall().UnixMilli()) {
+		if k.Keyring.HasKey(keyID) { // HasKey also returns true for the empty ID
 			continue
 		}
 
@@ -126,7 +125,7 @@ func (k *LaunchKeys) checkKeyringHasNeededKeys() error {
 		return saltpeter.Errorf(saltpeter.CodeConfig,
 			"%s does not list the key %s, which is needed by runs that are unfinished or whose lost machines may "+
 				"come back (%d): %s",
-			k.Path, key, len(runIDs), formatRunIDs(runIDs)).
+			k.Path, keyID, len(runIDs), formatRunIDs(runIDs)).
 			WithHint("put that key's line back below the first until they finish (up to a week for a lost machine), " +
 				"or kill them on another node: spctl kill RUN")
 	}
@@ -147,8 +146,8 @@ func (k *LaunchKeys) Verify(ctx context.Context, launch saltpeter.LaunchID, toke
 		return nil
 	}
 
-	// A restore or recovery changes which tokens are valid, and this node may not have seen it yet. Catch up with the
-	// leader, and check again.
+	// A restore or recovery starts a new epoch, which changes the valid tokens. This node may not have seen it yet, so
+	// catch up with the leader and check again.
 	if err := k.Barrier(ctx); err != nil {
 		return fmt.Errorf("%w: %w", wsgateway.ErrTokenUnchecked, err)
 	}

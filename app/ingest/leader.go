@@ -17,7 +17,7 @@ import (
 // A wrapper is the program that runs commands on a machine. Within one run, that machine is called a target. The
 // wrapper calls Hello to learn its runs, Start to get permission to run a command, and Report to deliver the output and
 // the result. Only one wrapper per target gets that permission, the grant. The grant holder is recognized by the secret
-// nonce in its requests.
+// nonce in its requests. Target.Won is true from the grant until the result arrives.
 //
 // This node's state may be stale. Answers that are final for a wrapper therefore wait for a commit, or for a Raft
 // barrier.
@@ -110,13 +110,14 @@ func (l *Leader) Hello(ctx context.Context, info saltpeter.WrapperInfo) ([]saltp
 
 // Start decides whether a wrapper may start its command. If so, the response includes the command to run.
 func (l *Leader) Start(ctx context.Context, req saltpeter.GrantRequest) (saltpeter.GrantResponse, error) {
-	wrapper := &req.Sight
+	wrapper := &req.Sight // the wrapper that is asking
 	target, ok := l.options.State.View().Target(req.Ref)
 	isOwnTarget := ok && target.Launch == wrapper.Launch && target.Machine == wrapper.Machine
 	if isOwnTarget {
 		l.options.Launched(*wrapper)
 		// Record the sign of life before the commit, because the grant holder's silence is measured from its request.
-		if target.State == saltpeter.Launched || target.Nonce == req.Nonce {
+		awaitsGrant := target.State == saltpeter.Launched
+		if awaitsGrant || target.Nonce == req.Nonce {
 			l.options.Scheduler.Contact(req.Ref)
 		}
 		// If the wrapper is too early, tell it when to ask again.
@@ -149,7 +150,8 @@ func (l *Leader) Start(ctx context.Context, req saltpeter.GrantRequest) (saltpet
 }
 
 // lookupGrantDecision tries to answer a wrapper's request for permission to start, without writing to the Raft log. If
-// it returns decided == false, the caller must commit the request to get an answer.
+// it returns decided == false, the caller must commit the request to get an answer. After an error, decided has no
+// meaning.
 func (l *Leader) lookupGrantDecision(
 	ctx context.Context, ref saltpeter.TargetRef, info *saltpeter.WrapperInfo, nonce saltpeter.Nonce,
 ) (outcome fsm.GrantResult, decided bool, err error) {
@@ -238,21 +240,21 @@ func commandEnv(run *saltpeter.Run, job *saltpeter.Job) map[string]string {
 func (l *Leader) Resume(ctx context.Context, req saltpeter.ResumeRequest) (saltpeter.ResumeResponse, error) {
 	// Anyone can send this request, so only the grant holder bypasses the rate limit for barriers.
 	barrier := l.sharedBarrier
-	target, _ := l.options.State.View().Target(req.Ref)
-	isGrantHolder := target.Won && target.Nonce == req.Nonce
-	if isGrantHolder {
+	staleTarget, _ := l.options.State.View().Target(req.Ref)
+	if isGrantHolder(&staleTarget, req.Nonce) {
 		barrier = l.options.Barrier
 	}
 	if err := barrier(ctx); err != nil {
 		return saltpeter.ResumeResponse{}, err
 	}
+
 	target, ok := l.options.State.View().Target(req.Ref)
 	if !ok {
 		return saltpeter.ResumeResponse{Unknown: true}, nil
 	}
 	resp := saltpeter.ResumeResponse{
 		State:  target.State,
-		Winner: target.Won && target.Nonce == req.Nonce,
+		Winner: isGrantHolder(&target, req.Nonce),
 		Done:   target.Done,
 		Next:   target.NextSeq,
 		Kill:   target.Killing,
@@ -269,14 +271,20 @@ func (l *Leader) Resume(ctx context.Context, req saltpeter.ResumeRequest) (saltp
 	return resp, nil
 }
 
+// isGrantHolder reports whether the wrapper with the given nonce holds the target's grant.
+func isGrantHolder(target *saltpeter.Target, nonce saltpeter.Nonce) bool {
+	return target.Won && target.Nonce == nonce
+}
+
 // RefuseLock records that a wrapper did not start its command, because another run holds the job's lock on that
 // machine.
 func (l *Leader) RefuseLock(ctx context.Context, refusal saltpeter.LockRefusal) (struct{}, error) {
-	wrapper := &refusal.Sight
+	wrapper := &refusal.Sight // the wrapper that did not start
 	l.options.Launched(*wrapper)
 
 	// If the target's start is already decided, there is nothing to record.
-	_, decided, err := l.lookupGrantDecision(ctx, refusal.Ref, wrapper, saltpeter.Nonce{})
+	var noNonce saltpeter.Nonce // this wrapper does not ask for the grant
+	_, decided, err := l.lookupGrantDecision(ctx, refusal.Ref, wrapper, noNonce)
 	if err != nil || decided {
 		return struct{}{}, err
 	}
@@ -295,7 +303,7 @@ func (l *Leader) Heartbeats(ctx context.Context, refs []saltpeter.TargetRef) (st
 		// A target that is wrongly assumed lost would allow overlapping runs. A "started" report corrects that. The
 		// wrapper sends its report only once, so repeat it on the wrapper's behalf.
 		target, ok := view.Target(ref)
-		assumedLost := ok && target.Presumed && !target.Back
+		assumedLost := ok && target.Presumed && !target.Back // Back is set once the assumption has been corrected
 		wasRunning := target.Won && target.StartedMillis != 0
 		if assumedLost && wasRunning {
 			startedReports = append(startedReports, saltpeter.Report{
@@ -322,8 +330,8 @@ func (l *Leader) Report(ctx context.Context, reports []saltpeter.Report) ([]salt
 	// The local gateway keeps using its slice until the updates are committed, so modify a copy.
 	reports = slices.Clone(reports)
 
-	// Reduce each report to the updates that may be committed now.
-	throttled := make([]committableReportPart, len(reports))
+	// Reduce each report to the updates that may be committed now. reports, parts and responses share their indexes.
+	parts := make([]committableReportPart, len(reports))
 	view := l.options.State.View()
 	diskNearlyFull := l.options.DiskShort()
 	for i := range reports {
@@ -331,11 +339,9 @@ func (l *Leader) Report(ctx context.Context, reports []saltpeter.Report) ([]salt
 		if diskNearlyFull {
 			reports[i].Updates, postponedForDisk = keepUpdatesBeforeOutput(reports[i].Updates)
 		}
-		throttled[i] = l.throttleReport(view, &reports[i])
-		if postponedForDisk {
-			throttled[i].postponed = true
-		}
-		reports[i].Updates = throttled[i].updates
+		parts[i] = l.throttleReport(view, &reports[i])
+		parts[i].postponed = parts[i].postponed || postponedForDisk
+		reports[i].Updates = parts[i].updates
 	}
 
 	result, err := l.propose(ctx, cluster.Low, &fsm.Report{Reports: reports})
@@ -346,8 +352,8 @@ func (l *Leader) Report(ctx context.Context, reports []saltpeter.Report) ([]salt
 	// Charge the committed chunks to the rate limit, and count each accepted report as a sign of life.
 	responses := slices.Clone(result.(fsm.ReportResult).Answers) // the state machine's result is read-only
 	for i := range responses {
-		responses[i].Later = throttled[i].postponed
-		if cost := throttled[i].cost; cost > 0 {
+		responses[i].Later = parts[i].postponed
+		if cost := parts[i].cost; cost > 0 {
 			l.chunkLimiter.ForceTake(responses[i].Ref, cost)
 		}
 		if responses[i].Refused == "" {

@@ -38,7 +38,8 @@ type committableReportPart struct {
 // throttleReport applies the output limits to a wrapper's report, and returns the updates to commit now. Updates over
 // the rate limit are postponed. Output over the storage limit is discarded, and only its size is recorded.
 func (l *Leader) throttleReport(view *fsm.View, report *saltpeter.Report) (result committableReportPart) {
-	target, known := view.Target(report.Ref)
+	target, targetExists := view.Target(report.Ref)
+	// Won means that some wrapper has permission to run the command, and Nonce identifies that wrapper.
 	grantedToOtherWrapper := target.Won && target.Nonce != report.Nonce
 	if target.Done || grantedToOtherWrapper {
 		return committableReportPart{} // the state machine would reject all updates
@@ -56,7 +57,7 @@ func (l *Leader) throttleReport(view *fsm.View, report *saltpeter.Report) (resul
 		}
 
 		// Apply the storage limit.
-		if known && storedBytes+uint64(len(update.Data)) > maxStoredBytes {
+		if targetExists && storedBytes+uint64(len(update.Data)) > maxStoredBytes {
 			update = saltpeter.Update{
 				Kind:     saltpeter.UpdateSkip,
 				Seq:      update.Seq,
@@ -98,6 +99,7 @@ func outputRateLimitCost(update *saltpeter.Update, nextSeq uint64) int {
 	return 1 + len(update.Data)/largeChunkBytes
 }
 
+// maxStoredOutputBytes returns the storage limit for one machine's output, or 0 if the run or its job is unknown.
 func maxStoredOutputBytes(view *fsm.View, ref saltpeter.TargetRef) uint64 {
 	if _, job, ok := lookupRunAndJob(view, ref); ok {
 		return fsm.MaxStoredOutput(job)

@@ -16,7 +16,8 @@ func (m *Membership) AdvertiseAddr() (string, error) {
 		ctx, cancel := context.WithTimeout(context.Background(), lookupTimeout)
 		defer cancel()
 		addrs, err := m.opts.Lookup(ctx, host)
-		// The name was valid when this node became a member, so a DNS outage must not stop the node.
+		// The name was valid when this node became a member, so a DNS outage must not stop the node. The
+		// placeholder is never advertised: AdvertiseHostPort uses the lookup only to validate the name.
 		if err != nil && m.Standing == Clustered {
 			return stubDNSLookup(host)
 		}

@@ -12,13 +12,16 @@ import (
 	"github.com/syscollective/saltpeter/internal/sleep"
 )
 
-// Init makes this node the first member of a new cluster.
+// Init makes this node the first member of a new cluster. If force is true, it does so even if a node named by --join
+// may already belong to a cluster.
 func (o *ClusterAdmin) Init(ctx context.Context, by saltpeter.Actor, force bool) (api.ClusterBegun, error) {
 	id, err := o.Membership.Init(ctx, force)
 	if err != nil {
 		return api.ClusterBegun{}, err
 	}
 	o.Log.Info("cluster initialized", "cluster", id, "actor", by.Name)
+
+	// Roster.Name and Roster.ID are this node's own. The address is only for display, so don't look it up in DNS.
 	out := api.ClusterBegun{ID: id, Node: o.Roster.Name}
 	if addr, err := o.Membership.opts.Node.AdvertiseHostPort(stubDNSLookup); err == nil {
 		out.Address = addr
@@ -29,12 +32,13 @@ func (o *ClusterAdmin) Init(ctx context.Context, by saltpeter.Actor, force bool)
 // Moved forces the cluster to accept this node's new address. The user must have confirmed that the node has really
 // moved, and that no other node is using a copy of its data directory.
 func (o *ClusterAdmin) Moved(ctx context.Context, by saltpeter.Actor) (api.Member, error) {
-	if o.Membership.Standing != Clustered {
+	if state := o.Membership.Standing; state != Clustered {
 		return api.Member{}, saltpeter.Errorf(saltpeter.CodeConflict,
 			"this node is not a member of a cluster of several nodes")
 	}
-	if reason := o.Membership.node.Insist(ctx); reason != "" {
-		return api.Member{}, saltpeter.Errorf(saltpeter.CodeConflict, "%s", reason)
+	// Insist asks the voters to approve the new address again, and now accepts a simple majority.
+	if refusal := o.Membership.node.Insist(ctx); refusal != "" {
+		return api.Member{}, saltpeter.Errorf(saltpeter.CodeConflict, "%s", refusal)
 	}
 
 	addr, err := o.Membership.AdvertiseAddr()
@@ -50,13 +54,14 @@ func (o *ClusterAdmin) Remove(ctx context.Context, by saltpeter.Actor, node stri
 	if retried && saltpeter.CodeOf(err) == saltpeter.CodeNotFound {
 		return api.Removed{Name: node}, nil
 	}
-	return api.Removed{ID: resp.ID, Name: resp.Name, Voters: resp.Left}, err
+	remainingVoters := resp.Left
+	return api.Removed{ID: resp.ID, Name: resp.Name, Voters: remainingVoters}, err
 }
 
 // Leave removes this node from the cluster.
 func (o *ClusterAdmin) Leave(ctx context.Context, by saltpeter.Actor, force bool) (api.Removed, error) {
 	state := o.Membership.Standing
-	if state == Waiting || state == Removed {
+	if state == Waiting || state == Removed { // a waiting node has not been admitted yet
 		return api.Removed{}, saltpeter.Errorf(saltpeter.CodeConflict, "this node is not a member of a cluster")
 	}
 	return o.Remove(ctx, by, o.Roster.ID, force)
@@ -79,7 +84,7 @@ func (o *ClusterAdmin) Transfer(ctx context.Context, by saltpeter.Actor, node st
 	}
 
 	out := api.Transferred{From: o.Roster.NameOf(oldLeaderID)}
-	wasAlreadyLeader := resp.ID != ""
+	wasAlreadyLeader := resp.ID != "" // the response names the requested node only if it is the leader already
 	if wasAlreadyLeader {
 		out.To, out.Term = resp.Name, resp.Term
 		return out, nil

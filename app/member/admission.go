@@ -32,7 +32,7 @@ type Admitter struct {
 	Node       Leader
 	// KeepCopies returns an error if the leaving member has the only copy of some output.
 	KeepCopies func(ctx context.Context, leaving cluster.Member, force bool) error
-	Wall       func() time.Time
+	Wall       func() time.Time // the wall clock
 	Log        *slog.Logger
 }
 
@@ -49,7 +49,7 @@ func (a *Admitter) ValidateJoin(ctx context.Context, req cluster.JoinRequest) (r
 				req.Name, m.Addr), nil
 		}
 	}
-	version := commit.DecodeVersionInfo(req.Program)
+	version := commit.DecodeVersionInfo(req.Program) // Program describes the joining node's binary
 	if reason := a.Committer.CheckVersion(version); reason != "" {
 		return reason, nil
 	}
@@ -115,7 +115,7 @@ func (a *Admitter) TransferLeadership(ctx context.Context, req AdminRequest) (Ad
 		if successor, err = a.findMember(req.Node); err != nil {
 			return AdminResponse{}, err
 		}
-		if successor.Self {
+		if successor.Self { // this node is the leader already; Roster.Name is its own name
 			return AdminResponse{ID: successor.ID, Name: a.Roster.Name, Term: a.Node.Status().Term}, nil
 		}
 		if !successor.Voter {

@@ -51,7 +51,7 @@ func (a *Announcer) OwnRecord() fsm.NodeRecord {
 		self.FilesOver = facts.Over
 	}
 
-	// The announced log index never decreases, not even after a restart.
+	// self.Log is the announced Raft log index. It never decreases, not even after a restart.
 	self.Log = max(a.agedLogIndex.Load(), a.Roster.Lookup(self.ID).Log)
 	return self
 }

@@ -90,7 +90,7 @@ func (m *Membership) Faults() []string {
 // unconfirmedAddressFaults returns a fault message while this node is waiting for the other members to confirm its
 // address. During that time, the node can't take part in elections. It returns nil once the address is confirmed.
 func (m *Membership) unconfirmedAddressFaults() []string {
-	if reason := m.node.Status().Silent; reason != "" {
+	if reason := m.node.Status().Silent; reason != "" { // Silent says why the node blocks its Raft traffic
 		return []string{reason}
 	}
 	return nil
@@ -123,7 +123,7 @@ func (m *Membership) scanForDuplicateClusters(ctx context.Context) {
 		if resp.err != nil {
 			continue
 		}
-		inActiveCluster := resp.ClusterID != "" && !resp.Idle
+		inActiveCluster := resp.ClusterID != "" && !resp.Idle // an idle node runs alone and makes no decisions
 		if inActiveCluster && resp.ClusterID != m.ClusterID {
 			m.duplicates.add(addr, resp.ClusterID)
 		} else {

@@ -56,7 +56,7 @@ func (m *Membership) OpenGossip(keys [][]byte, listen string, filesDigest func()
 		Advertise: advertise,
 		About:     metadata,
 		Members:   m.memberHosts,
-		Elsewhere: m.hostsToJoin,
+		Elsewhere: m.hostsToJoin, // more hosts at which to look for members
 		Lookup:    m.opts.Lookup,
 		Wall:      wall,
 		Log:       m.opts.Log,
@@ -105,7 +105,7 @@ func (m *Membership) AlternateAddresses(g Gossip) []string {
 		return out
 	}
 	for _, p := range g.Peers() {
-		addr := p.About.Node
+		addr := p.About.Node // the address that the peer advertises
 		if addr != "" && !slices.Contains(out, addr) {
 			out = append(out, addr)
 		}

@@ -53,6 +53,7 @@ const (
 	Removed
 )
 
+// state returns the State that the identity implies. It is never Undecided, which also depends on the configuration.
 func (id *nodeIdentity) state() State {
 	switch {
 	case id.Removed != "":

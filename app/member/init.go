@@ -16,12 +16,14 @@ import (
 // It fails if a node named by --join may already belong to a cluster. force overrides that check. Use it only if no
 // such cluster exists or ever will.
 func (m *Membership) Init(ctx context.Context, force bool) (clusterID string, err error) {
-	if m.Standing == Removed {
+	state := m.Standing // as of this node's startup
+	if state == Removed {
 		return "", saltpeter.Errorf(saltpeter.CodeConflict, "%w", ErrRemoved).
 			WithHint("empty its data directory to reuse it")
 	}
-	// Repeating Init is harmless as long as no other node has joined.
-	if m.Standing == Clustered || m.opts.Static {
+	// The node already has a cluster, from an earlier Init, a join or a static configuration. Init then changes
+	// nothing, and succeeds as long as the node is the only member.
+	if state == Clustered || m.opts.Static {
 		return m.identity().ClusterID, m.checkIsSoleMember()
 	}
 
@@ -30,16 +32,18 @@ func (m *Membership) Init(ctx context.Context, force bool) (clusterID string, er
 		return "", err
 	}
 
-	// A waiting node has no cluster yet, so it founds one.
-	isFounder := m.Standing == Waiting
-	if isFounder {
+	// A node that is waiting to be admitted has no cluster yet, so it founds one.
+	if state == Waiting {
+		const isFounder = true
 		return m.saveClusterIDAndRestart(uuid.New(), isFounder)
 	}
 
-	// A standalone node keeps its cluster and its data, and opens its port to other nodes.
+	// The node has been running alone. It keeps its cluster and its data, and opens its port to other nodes when it
+	// restarts. Check now that the port can be opened.
 	if err := m.opts.TryPort(); err != nil {
 		return "", err
 	}
+	const isFounder = false
 	return m.saveClusterIDAndRestart(m.ClusterID, isFounder)
 }
 
@@ -60,7 +64,7 @@ func (m *Membership) checkNoExistingCluster(ctx context.Context) error {
 			unreachable = append(unreachable, addr+" has a different key than this node")
 		case resp.err != nil:
 			unreachable = append(unreachable, addr+" does not answer")
-		case resp.ClusterID != "" && !resp.Idle:
+		case resp.ClusterID != "" && !resp.Idle: // an idle node runs alone and makes no decisions
 			clustered = append(clustered, fmt.Sprintf("%s belongs to cluster %s", addr, resp.ClusterID))
 		}
 	}
@@ -83,21 +87,23 @@ func (m *Membership) checkNoExistingCluster(ctx context.Context) error {
 // saveClusterIDAndRestart records that this node belongs to a cluster, triggers a restart, and returns the saved
 // cluster ID. Set isFounder if this node is creating the cluster.
 func (m *Membership) saveClusterIDAndRestart(clusterID string, isFounder bool) (string, error) {
+	savedID := clusterID
 	err := m.restartWithUpdatedIdentity(func(id *nodeIdentity) error {
+		alreadyFounded := id.Found
 		switch {
-		case isFounder && id.Found:
+		case isFounder && alreadyFounded:
 			// A concurrent call has just founded the cluster. Its ID wins.
-			clusterID = id.ClusterID
+			savedID = id.ClusterID
 		case id.ClusterID != "" && id.ClusterID != clusterID:
 			return saltpeter.Errorf(saltpeter.CodeConflict, "this node has just become a member of cluster %s",
 				id.ClusterID)
 		}
-		id.ClusterID = clusterID
-		id.Several = true
-		id.Found = isFounder
+		id.ClusterID = savedID
+		id.Several = true    // accept connections from other nodes
+		id.Found = isFounder // a founder has yet to write the first log entry
 		return nil
 	})
-	return clusterID, err
+	return savedID, err
 }
 
 // checkIsSoleMember returns an error unless this node is the only member of its cluster. It also fails on a newly

@@ -32,13 +32,15 @@ func (m *Membership) joinUntilAdmitted(ctx context.Context) error {
 		if verdict.Outcome == cluster.Admitted {
 			return m.restartAsMember(verdict.ClusterID)
 		}
+		// NewID invites a refused node to retry under another ID. Only a Waiting node may, as it is in no cluster yet.
 		if verdict.NewID && m.Standing == Waiting {
 			return m.restartWithNewID(reason)
 		}
 
 		// Tell the user why the node is still waiting. Log the reason only when it changes.
 		noDecision := verdict.Outcome == cluster.RetryLater || verdict.Outcome == outcomeKeyMismatch
-		if noDecision && m.Standing == Undecided {
+		ranAloneBefore := m.Standing == Undecided
+		if noDecision && ranAloneBefore {
 			reason = "this node ran alone and is now set to join others, so it is idle: run spctl cluster init to " +
 				"start a cluster with its data, or empty its data directory to let it join"
 		}
@@ -80,7 +82,7 @@ func (m *Membership) restartWithNewID(reason string) error {
 	})
 }
 
-// sendJoinRequests asks all other nodes concurrently to admit this node. It returns the overall outcome, and an
+// sendJoinRequests asks all other nodes concurrently to admit this node. It returns the overall verdict, and an
 // explanation for users.
 func (m *Membership) sendJoinRequests(ctx context.Context) (verdict cluster.JoinResponse, reason string) {
 	// Resolve the addresses first, so that a slow DNS server does not use up the requests' timeout.
@@ -92,9 +94,9 @@ func (m *Membership) sendJoinRequests(ctx context.Context) (verdict cluster.Join
 	var wg sync.WaitGroup
 	for i, addr := range addrs {
 		wg.Go(func() {
-			verdict, err := m.node.RequestJoin(ctx, addr)
-			responses[i] = joinResponseOrError{verdict, err}
-			if err == nil && (verdict.Outcome == cluster.Admitted || verdict.Outcome == cluster.Removed) {
+			resp, err := m.node.RequestJoin(ctx, addr)
+			responses[i] = joinResponseOrError{resp, err}
+			if err == nil && (resp.Outcome == cluster.Admitted || resp.Outcome == cluster.Removed) {
 				cancel() // no need to wait for the other nodes
 			}
 		})
@@ -103,47 +105,40 @@ func (m *Membership) sendJoinRequests(ctx context.Context) (verdict cluster.Join
 	return m.summarizeJoinResponses(addrs, responses)
 }
 
-// summarizeJoinResponses reduces the responses to this node's join requests to one outcome, and an explanation for
+// summarizeJoinResponses reduces the responses to this node's join requests to one verdict, and an explanation for
 // users. responses[i] is the response from addrs[i].
 func (m *Membership) summarizeJoinResponses(
 	addrs []string, responses []joinResponseOrError,
 ) (verdict cluster.JoinResponse, reason string) {
-	// If any node says that this node is admitted or was removed, that settles it.
 	var messages []string
-	var rejection *joinResponseOrError
+	var firstRefusal *cluster.JoinResponse
+	var otherNodes, keyMismatches int
 	for i, resp := range responses {
-		if m.isOwnResponse(resp) {
+		if m.isOwnResponse(resp) { // addrs may include this node
 			continue
 		}
+		otherNodes++
 		switch {
-		case errors.Is(resp.err, keys.ErrPeer):
+		case errors.Is(resp.err, keys.ErrPeer): // the other node's certificate was rejected
 			messages = append(messages, fmt.Sprintf("%s has a different key than this node", addrs[i]))
+			if errors.Is(resp.err, keys.ErrOtherKey) { // the kind of ErrPeer that proves a key mismatch
+				keyMismatches++
+			}
 		case resp.err != nil:
 			messages = append(messages, fmt.Sprintf("%s does not answer: %v", addrs[i], resp.err))
-		case resp.Outcome == cluster.Refused && rejection == nil:
-			rejection = &responses[i]
-			rejection.Reason = fmt.Sprintf("refused by %s: %s", addrs[i], resp.Reason)
 		case resp.Outcome == cluster.Admitted, resp.Outcome == cluster.Removed:
-			return resp.JoinResponse, resp.Reason
+			return resp.JoinResponse, resp.Reason // one such response settles it
+		case resp.Outcome == cluster.Refused && firstRefusal == nil:
+			refusal := resp.JoinResponse
+			refusal.Reason = fmt.Sprintf("refused by %s: %s", addrs[i], resp.Reason)
+			firstRefusal = &refusal
 		default:
 			messages = append(messages, fmt.Sprintf("%s: %s", addrs[i], resp.Reason))
 		}
 	}
 
-	// Otherwise, the first rejection counts.
-	if rejection != nil {
-		return rejection.JoinResponse, rejection.Reason
-	}
-
-	otherNodes := 0
-	keyMismatches := 0
-	for _, resp := range responses {
-		if !m.isOwnResponse(resp) {
-			otherNodes++
-		}
-		if errors.Is(resp.err, keys.ErrOtherKey) {
-			keyMismatches++
-		}
+	if firstRefusal != nil {
+		return *firstRefusal, firstRefusal.Reason
 	}
 	if keyMismatches > 0 && keyMismatches == otherNodes {
 		return cluster.JoinResponse{Outcome: outcomeKeyMismatch},

@@ -20,14 +20,14 @@ func (m *Membership) checkAndRecordRaftLogExists() error {
 	}
 
 	hasLog := m.node.Status().LastIndex > 0
-	hadLog := m.identity().Log
+	hadLog := m.identity().Log // the note in node.json
 	switch {
 	case hadLog && !hasLog:
 		return m.newDataLossError("the raft log of this node is gone from %s", m.opts.Node.DataDir)
 	case hasLog && !hadLog:
 		return m.updateIdentity(func(id *nodeIdentity) error {
 			id.Log = true
-			id.Found = false // a founder has written its first entry by now
+			id.Found = false // Found marks a cluster's founder until it has written its first entry
 			return nil
 		})
 	}

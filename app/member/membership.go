@@ -24,10 +24,14 @@ var ErrRemoved = errors.New("this node was removed from its cluster")
 type Cluster interface {
 	Members() []cluster.Member
 	Status() cluster.Status
+	// Outdated asks the other members whether this node's data directory is an old copy. If not, reason is empty.
 	Outdated(ctx context.Context) (reason, original string)
 	RequestJoin(ctx context.Context, addr string) (cluster.JoinResponse, error)
+	// Who returns the identity and cluster of the node at addr.
 	Who(ctx context.Context, addr string) (cluster.JoinResponse, error)
+	// Instance returns a random ID of this process.
 	Instance() string
+	// Insist lets a simple majority of the voters approve this node's new address. On success, reason is empty.
 	Insist(ctx context.Context) (reason string)
 }
 
@@ -69,7 +73,7 @@ func Open(opts Options) (*Membership, error) {
 	id, err := loadOrCreateIdentity(opts.Node.DataDir, opts.NodeID, opts.ClusterID, isJoining)
 	state := id.state()
 	if state == Standalone && isJoining {
-		state = Undecided
+		state = Undecided // a formerly standalone node is now configured to join others
 	}
 	return &Membership{
 		NodeID:     id.NodeID,

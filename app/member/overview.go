@@ -59,29 +59,34 @@ func (o *ClusterAdmin) Health(ctx context.Context) (api.Health, error) {
 		o.Membership.scanForDuplicateClusters(ctx)
 	}
 
-	status, reports := o.Inspect(ctx)
-	// Omit the faults about duplicate clusters, because CheckCluster reports those in more detail.
+	status, hosts := o.Inspect(ctx)
+	// Inspect also lists duplicate clusters as faults. Drop those, because CheckCluster reports them in more detail.
 	status.Faults = o.Membership.unconfirmedAddressFaults()
-	clusterHealth := health.CheckCluster(&status, reports, o.Membership.DuplicateClusters())
+	clusterHealth := health.CheckCluster(&status, hosts, o.Membership.DuplicateClusters())
 
 	findings := health.Findings(clusterHealth.Checks)
 	if o.Masters != nil {
 		findings.AddMasters(o.Masters(ctx))
 	}
 	if o.Retention != nil {
+		const noNode, noHint = "", ""
 		for _, w := range o.Retention() {
-			findings.Add(api.LevelWarn, "history", "", "", "%s", w.Text)
+			findings.Add(api.LevelWarn, "history", noNode, noHint, "%s", w.Text)
 		}
 	}
 	return findings.Health(), nil
 }
 
-// Inspect queries every member, and returns the cluster's status and the members' health reports by node ID.
+// Inspect queries every member, and returns the cluster's status and the members' host reports by node ID.
 //
 // Unlike [ClusterAdmin.Cluster], it leaves out the costly summary of the schedules. The leader can therefore call it
 // every few seconds.
 func (o *ClusterAdmin) Inspect(ctx context.Context) (api.Cluster, map[string]health.HostReport) {
-	out := api.Cluster{ID: o.Membership.ClusterID, Members: []api.ClusterMember{}, Forming: o.Membership.Problem()}
+	out := api.Cluster{
+		ID:      o.Membership.ClusterID,
+		Members: []api.ClusterMember{},
+		Forming: o.Membership.Problem(), // why this node is not a working member, if it isn't
+	}
 	if !o.Membership.IsServing() {
 		return out, nil
 	}
@@ -92,11 +97,11 @@ func (o *ClusterAdmin) Inspect(ctx context.Context) (api.Cluster, map[string]hea
 	leaderID := nodeStatus.LeaderID
 	out.Term = nodeStatus.Term
 
-	// Ask all members for their health and their status at the same time.
+	// Ask all members for two reports at once: one on their host (disk, wrappers) and one on their Raft status.
 	var hosts map[string]health.HostReport
 	var wg sync.WaitGroup
 	wg.Go(func() { hosts = o.Reports.QueryHostReports(ctx, nodeStatus.Members) })
-	reports := o.Reports.QueryAll(ctx, nodeStatus.Members)
+	raftReports := o.Reports.QueryAll(ctx, nodeStatus.Members)
 	gossipPeers := GossipPeersByID(o.Gossip)
 	wg.Wait()
 
@@ -106,7 +111,7 @@ func (o *ClusterAdmin) Inspect(ctx context.Context) (api.Cluster, map[string]hea
 	for _, m := range nodeStatus.Members {
 		// Combine everything that is known about the member.
 		isLeader := m.ID == leaderID
-		member := memberStatus(m, o.Roster.Lookup(m.ID), reports[m.ID], reports[leaderID], isLeader)
+		member := memberStatus(m, o.Roster.Lookup(m.ID), raftReports[m.ID], raftReports[leaderID], isLeader)
 		if gossipPeer, ok := gossipPeers[m.ID]; ok {
 			addGossipToStatus(&member, gossipPeer)
 		}
@@ -123,9 +128,9 @@ func (o *ClusterAdmin) Inspect(ctx context.Context) (api.Cluster, map[string]hea
 		if m.Voter {
 			out.Voters++
 		}
-		alive[m.ID] = reports[m.ID].OK
+		alive[m.ID] = raftReports[m.ID].OK
 		caughtUp := member.Lag == nil || *member.Lag <= api.HealthyLag
-		hasAllOutput := hosts[m.ID].Missing == 0
+		hasAllOutput := hosts[m.ID].Missing == 0 // Missing counts the storage files that it has yet to fetch
 		memberHealthy := alive[m.ID] && m.Voter && caughtUp && hasAllOutput
 		if !memberHealthy {
 			out.Healthy = false
@@ -152,8 +157,8 @@ func (o *ClusterAdmin) tryToCatchUp(ctx context.Context) {
 	_ = o.Peers.Barrier(ctx) // without a leader, the caller reports what this node knows
 }
 
-// memberStatus builds a member's status from its replicated record and its health report. It computes the member's lag
-// and clock offset relative to the leader's health report.
+// memberStatus builds a member's status from its replicated record and its Raft report. It computes the member's lag
+// and clock offset relative to the leader's Raft report. A report's OK field is false if its node did not respond.
 func memberStatus(
 	m cluster.Member, record fsm.NodeRecord, report, leader health.Report, isLeader bool,
 ) api.ClusterMember {
@@ -173,7 +178,7 @@ func memberStatus(
 	if m.Addr == m.ID {
 		out.Address = ""
 	}
-	if report.Key {
+	if report.Key { // the member has a different cluster key
 		out.Problem = "it has none of this node's keys: it was down while the cluster's key was rotated"
 	}
 	if !report.OK {
@@ -187,7 +192,7 @@ func memberStatus(
 		return out
 	}
 
-	// Compare the follower with the leader.
+	// Compare the follower with the leader. Ahead is how far a node's clock is ahead of this node's.
 	if report.Contact >= 0 { // -1 means that it never had contact with a leader
 		out.ContactMillis = &report.Contact
 	}
@@ -201,7 +206,9 @@ func memberStatus(
 
 // addGossipToStatus adds what is known about a member through gossip to its status.
 func addGossipToStatus(out *api.ClusterMember, p gossip.Peer) {
-	out.Seen, out.SeenAddress = p.State, cmp.Or(p.About.Node, p.Gossip)
+	// p.About is what the member publishes about itself. If that has no address, use the address of its gossip port.
+	out.SeenAddress = cmp.Or(p.About.Node, p.Gossip)
+	out.Seen = p.State // "alive" or "gone"
 	if out.State != "unreachable" {
 		return
 	}
@@ -233,8 +240,9 @@ func SummarizeSchedules(view *fsm.View, now time.Time) *api.Schedules {
 
 	const secondsPerDay = 24 * 3600
 	since := now.Unix() - secondsPerDay
-	view.Jobs("", func(job saltpeter.JobStatus) bool {
-		for _, skip := range view.LastSkips(job.Job.Name, since, 0) {
+	const fromFirstJob, noMinCount = "", 0
+	view.Jobs(fromFirstJob, func(job saltpeter.JobStatus) bool {
+		for _, skip := range view.LastSkips(job.Job.Name, since, noMinCount) {
 			if skip.Reason == saltpeter.SkipMissed && skip.Last >= since {
 				out.Missed += skip.Count
 			}
@@ -246,13 +254,13 @@ func SummarizeSchedules(view *fsm.View, now time.Time) *api.Schedules {
 
 // addLeaderStats adds the leader's statistics to the cluster's status.
 func addLeaderStats(out *api.Cluster, stats *health.LeaderStats) {
-	out.LedMillis = &stats.Millis
+	out.LedMillis = &stats.Millis // how long it has been the leader
 	if stats.Next != 0 {
 		next := api.Time(stats.Next * 1000) // seconds to milliseconds
 		out.Schedules.Next = &next
 		out.Schedules.NextJob = stats.NextJob
 	}
-	if stats.Claims > 0 {
+	if stats.Claims > 0 { // the lag was measured for at least one run
 		out.Schedules.LagMillis = &stats.Lag
 	}
 }

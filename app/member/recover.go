@@ -45,6 +45,7 @@ func Recover(n config.Node) error {
 	if err != nil {
 		return explainRecoveryError(n, err)
 	}
+	// A node that is alone because of an earlier Recover may repeat the call.
 	if raftState.Alone && !id.Recovered {
 		return saltpeter.Errorf(saltpeter.CodeConflict, "this node is the only member of its cluster already").
 			WithHint("start it")
@@ -71,7 +72,7 @@ func (m *Membership) FinishRecovery(currentEpoch uint64, beginEpoch func(epoch u
 	// If there are still other members, Recover was interrupted before it removed them, and no new epoch is needed.
 	if len(m.node.Members()) == 1 {
 		// Save the epoch's number first, so that a retry after a crash does not start a second epoch.
-		newEpoch := id.Epoch
+		newEpoch := id.Epoch // 0 unless an earlier attempt has saved it
 		if newEpoch == 0 {
 			newEpoch = currentEpoch + 1
 			err := m.updateIdentity(func(id *nodeIdentity) error {

@@ -18,7 +18,7 @@ func (m *Membership) watchMembership(ctx context.Context) error {
 	var lastScan time.Time
 	for sleep.UntilNextPoll(ctx, joinInterval) {
 		// A new member has no Raft log at first. Record when it gets one, so that a later loss can be detected.
-		if !m.identity().Log {
+		if raftLogRecorded := m.identity().Log; !raftLogRecorded {
 			if err := m.checkAndRecordRaftLogExists(); err != nil {
 				return err
 			}
@@ -75,7 +75,7 @@ func (m *Membership) askWhetherRemoved(ctx context.Context) (removed bool, reaso
 	case cluster.Refused:
 		// A node with an unconfirmed address is refused too, but it already reports a more precise reason.
 		if wasUnconfirmed || isAddressUnconfirmed(m.node.Status()) {
-			break
+			return false, ""
 		}
 		if changed := m.setProblem(problem); changed {
 			m.opts.Log.Error("the cluster does not accept this node as a member", "reason", problem)
@@ -84,5 +84,6 @@ func (m *Membership) askWhetherRemoved(ctx context.Context) (removed bool, reaso
 	return false, ""
 }
 
-// isAddressUnconfirmed reports whether the other members have yet to confirm this node's address.
+// isAddressUnconfirmed reports whether the other members have yet to confirm this node's address. Until they do,
+// the node blocks its Raft traffic, and status.Silent says why.
 func isAddressUnconfirmed(status cluster.Status) bool { return status.Silent != "" }

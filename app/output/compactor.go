@@ -15,20 +15,20 @@ import (
 // each node takes a Raft snapshot that no longer refers to the retired files, and deletes them.
 
 const (
-	// maxRetiredBytes limits the total size of the old files that compaction has replaced, but that are not deleted
-	// yet. Compaction pauses at this limit. The replacement files are at most half as large as the old ones.
+	// maxRetiredBytes limits the total size of the retired files that are not deleted yet. Compaction pauses at this
+	// limit. The replacement files are at most half as large as the retired ones.
 	maxRetiredBytes = 256 << 20
 	// cleanupSnapshotInterval is the usual minimum time between Raft snapshots that are taken to free disk space. Such
 	// snapshots are costly, because each one writes the whole replicated state.
 	cleanupSnapshotInterval = time.Minute
 	// smallCleanupSnapshotInterval is the minimum time between Raft snapshots that free only a little disk space. Such
-	// a snapshot is larger than the obsolete files that can be deleted afterward.
+	// a snapshot is larger than the retired files that can be deleted afterward.
 	smallCleanupSnapshotInterval = time.Hour
 	// maxCompactDuration limits one round of compaction. The leader starts a round every five seconds. The pause
 	// between rounds gives a lagging node time to fetch the rewritten segments.
 	maxCompactDuration = 5 * time.Second / 2
-	// pausedCompactionPollInterval is how often compaction checks whether it may continue, while it waits for old files
-	// to be deleted.
+	// pausedCompactionPollInterval is how often compaction checks whether it may continue, while it waits for retired
+	// files to be deleted.
 	pausedCompactionPollInterval = 100 * time.Millisecond
 )
 
@@ -56,7 +56,7 @@ func (c Compactor) Compact(ctx context.Context, leader Leadership) error {
 			continue
 		}
 
-		from, to, ok := store.NextCompaction()
+		from, to, ok := store.NextCompaction() // a range of segment numbers
 		if !ok {
 			return cleanUpDeletionMarkers(ctx, leader, store)
 		}
@@ -80,7 +80,7 @@ func cleanUpDeletionMarkers(ctx context.Context, leader Leadership, store *outlo
 	return err
 }
 
-// mustWaitForDeletion reports whether compaction must pause until the old files from earlier compactions have been
+// mustWaitForDeletion reports whether compaction must pause until the retired files from earlier compactions have been
 // deleted.
 func (c Compactor) mustWaitForDeletion() bool {
 	if c.bytesAwaitingDeletion() >= maxRetiredBytes {
@@ -89,7 +89,7 @@ func (c Compactor) mustWaitForDeletion() bool {
 	return c.lowOnSpace() && c.bytesAwaitingDeletion() > 0
 }
 
-// bytesAwaitingDeletion returns the size of the obsolete segment files, which will be deleted after the next snapshot.
+// bytesAwaitingDeletion returns the size of the retired files, which will be deleted after the next snapshot.
 func (c Compactor) bytesAwaitingDeletion() (bytes int64) {
 	if store := c.state.Output(); store != nil {
 		bytes += store.Usage().Retired

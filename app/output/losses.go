@@ -17,6 +17,9 @@ import (
 // its missing segments. After a cluster has lost its majority, some segments may have existed only on the lost nodes,
 // and the wait would never end. The leader therefore asks every member what it lacks, and abandons the segments that no
 // member has.
+//
+// Output and events (the feed) have separate segments. The isFeed values outputSegments and feedSegments select one
+// kind. An fsm.LostSegment only identifies a segment, which need not be lost.
 
 // missingChecksBeforeAbandon is how many times in a row all members must report a storage file (segment) as missing
 // before it counts as lost. A single check could be wrong, because the members answer at different times.
@@ -77,7 +80,7 @@ func (l *LossTracker) findLostSegments(ctx context.Context, isFeed bool) (lost [
 	allMembers := append([]string{s.roster.ID}, s.peers.OtherNodeIDs()...)
 	missingOnAll := s.findSegmentsMissingOnAll(ctx, isFeed, allMembers)
 
-	savedCounts := &l.missingInOutput
+	savedCounts := &l.missingInOutput // read below, and then replaced
 	if isFeed {
 		savedCounts = &l.missingInFeed
 	}

@@ -21,24 +21,21 @@ import (
 // A run is "new" if it was unfinished when this node became the leader, or started later. All other runs are "old".
 
 const (
-	// newRunsPackTimeLimit limits the time that one call to Pack spends on new runs. A run is new if it ended after
-	// this node became the leader. Pack checks the limit before each run.
+	// newRunsPackTimeLimit is how long one call of Pack may spend on new runs. Pack checks it before each run.
 	newRunsPackTimeLimit = 3 * time.Second
-	// oldRunsPackTimeLimit is how long one call of Pack may spend on runs that ended before this node became the
-	// leader.
+	// oldRunsPackTimeLimit is how long one call of Pack may spend on old runs.
 	oldRunsPackTimeLimit = time.Second / 2
-	// maxOldRunsPerScan is how many old runs one call of Pack may examine. A run is old if it predates this leader.
+	// maxOldRunsPerScan is how many old runs one call of Pack may examine.
 	maxOldRunsPerScan = 20_000
-	// maxPackCommandBytes is how many bytes of output one PackOutput command may carry.
+	// maxPackCommandBytes is how many bytes of output one PackOutput command may carry. It leaves 4 KiB for the rest
+	// of the command.
 	maxPackCommandBytes = cluster.MaxCommand - 4<<10
 	// partOverheadBytes is the space that each part of a PackOutput command needs in addition to its data.
 	partOverheadBytes = 48
 )
 
-// Packer saves disk space by packing the output of finished runs. It merges the outputs of a run's machines, and stores
-// identical texts only once.
-//
-// A node needs a new Packer each time it becomes the leader.
+// Packer saves disk space by packing the output of finished runs. A node needs a new Packer each time it becomes the
+// leader.
 type Packer struct {
 	state *fsm.Store
 	log   *slog.Logger
@@ -67,8 +64,8 @@ func NewPacker(state *fsm.Store, log *slog.Logger) *Packer {
 	return p
 }
 
-// Pack merges and deduplicates the output of finished runs. Each call works for a limited time, and the next call
-// continues with the remaining runs.
+// Pack packs the output of finished runs. Each call works for a limited time, and the next call continues with
+// the remaining runs.
 func (p *Packer) Pack(ctx context.Context, leader Leadership) error {
 	view := p.state.View()
 	store := p.state.Output()
@@ -81,7 +78,8 @@ func (p *Packer) Pack(ctx context.Context, leader Leadership) error {
 
 	p.queueRuns(view)
 
-	// Pack the new runs last. Old output is deleted right after packing, and few runs should end in between.
+	// After Pack returns, the caller deletes history to fit the size limits, and an unpacked run counts at its full
+	// size. Pack the new runs last, so that few of them end in between.
 	var recheckLater []uint64
 	err := p.packQueuedRunOutput(ctx, leader, &p.oldQueue, &recheckLater, oldRunsPackTimeLimit)
 	if err == nil {
@@ -100,6 +98,7 @@ func (p *Packer) Pack(ctx context.Context, leader Leadership) error {
 func (p *Packer) queueRuns(view *fsm.View) {
 	const noBound = 0
 
+	// RunsToPack scans the run numbers in [min, before) downward, and also returns where the next scan must continue.
 	newRuns, _ := view.RunsToPack(p.nextRun, noBound, math.MaxInt)
 	p.newQueue = append(p.newQueue, newRuns...)
 	p.nextRun = view.NextRunNumber()
@@ -109,7 +108,7 @@ func (p *Packer) queueRuns(view *fsm.View) {
 	}
 }
 
-// packQueuedRunOutput merges the output of each run in the queue, and removes the run from the queue. It stops when the
+// packQueuedRunOutput packs the output of each run in the queue, and removes the run from the queue. It stops when the
 // queue is empty or timeLimit has passed. Runs that must be checked again are appended to *recheckLater.
 func (p *Packer) packQueuedRunOutput(
 	ctx context.Context, leader Leadership, queue, recheckLater *[]uint64, timeLimit time.Duration,
@@ -120,9 +119,10 @@ func (p *Packer) packQueuedRunOutput(
 		parts, stillActive, err := p.state.BuildOutputPackParts(run)
 		switch {
 		case stillActive || errors.Is(err, outlog.ErrSegmentsMissing):
+			// The run can't be packed yet.
 			*recheckLater = append(*recheckLater, run)
 		case len(parts) > 0:
-			// Check even a packed run again, because late output can invalidate its parts.
+			// The parts are proposed below. Check the run again anyway, because late output can invalidate them.
 			*recheckLater = append(*recheckLater, run)
 		case err != nil && !errors.Is(err, outlog.ErrNoOutput):
 			p.log.Warn("the output of a run can't be read, so it isn't packed",

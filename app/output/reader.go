@@ -18,7 +18,8 @@ import (
 
 // Reader reads the output of one run on one machine. While this node's copy is incomplete, it reads from other nodes.
 type Reader struct {
-	localOutputReader
+	localOutputReader // provides the fields store and ref
+
 	ctx      context.Context //nolint:containedctx // the request's context; ReadAt has no context parameter
 	lastPeer string          // ID of the node that responded last
 	// remote holds the size and gaps that another node last reported.
@@ -98,7 +99,8 @@ func (r *Reader) Size() int64 {
 	return r.remote.Total
 }
 
-// Gaps returns the places where output is missing, in order.
+// Gaps returns the places where output is missing, in order. While this node's copy is incomplete, it returns the gaps
+// that Open or Size last fetched.
 func (r *Reader) Gaps() []saltpeter.OutputGap {
 	if !r.store.Incomplete() {
 		return r.localOutputReader.Gaps()
@@ -147,7 +149,7 @@ func (r *Reader) fetchChunkFromNode(id string, off int64, size int) (outputChunk
 		return chunk, err
 	}
 	target, known := view.Target(r.ref)
-	if !known || chunk.Total >= int64(target.Stored) {
+	if !known || chunk.Total >= int64(target.Stored) { // Stored is the size according to the replicated state
 		return chunk, nil
 	}
 

@@ -25,10 +25,10 @@ type Scanner struct {
 // NewScanner returns a Scanner for a state machine. It starts no goroutines.
 func NewScanner(state *fsm.Store) *Scanner { return &Scanner{state: state} }
 
-// Scan searches the stored output files, newest first, and passes the matches to the request's callbacks. It returns
-// the number of files that were too damaged to read.
+// Scan searches the stored output, and passes the matches to the request's callbacks. The output is kept in files
+// called segments, which are read newest first. Scan returns the number of segments that were too damaged to read.
 //
-// If this node has not fetched all files yet, Scan fails with CodeUnavailable. Clients then try the next node.
+// If this node has not fetched all segments yet, Scan fails with CodeUnavailable. Clients then try the next node.
 func (s *Scanner) Scan(ctx context.Context, scan *grep.ScanRequest) (unreadable int, err error) {
 	// OnProgress takes the newest run that is not fully searched yet, or allSearched at the end. It returns false to
 	// stop the search.
@@ -36,7 +36,7 @@ func (s *Scanner) Scan(ctx context.Context, scan *grep.ScanRequest) (unreadable 
 
 	view := s.state.View()
 	store := s.state.Output()
-	if store == nil {
+	if store == nil { // the state machine has applied nothing yet
 		scan.OnProgress(allSearched)
 		return 0, nil
 	}
@@ -44,7 +44,6 @@ func (s *Scanner) Scan(ctx context.Context, scan *grep.ScanRequest) (unreadable 
 		return 0, toSearchError(outlog.ErrSegmentsMissing)
 	}
 
-	// The store identifies output by storage key, which is not always the run's number.
 	index, err := s.indexRunsByStorageKey(ctx, view, store, scan)
 	if err != nil {
 		return 0, toSearchError(err)
@@ -53,57 +52,74 @@ func (s *Scanner) Scan(ctx context.Context, scan *grep.ScanRequest) (unreadable 
 		return 0, nil
 	}
 
-	stateWasReplaced := func() bool { return s.state.View().Epoch() != view.Epoch() }
-	var remaining []uint64 // for each unread segment, the newest run that it may contain
-	shouldContinue := true
+	search := &segmentSearch{scan: scan, index: index, state: s.state, startEpoch: view.Epoch()}
 	stats, err := store.Search(ctx, &outlog.SearchQuery{
-		Lines: scan.Matcher,
-
-		// Segment is called for all segments first, and selects those to read.
-		Segment: func(low, high uint64) bool {
-			newest := index.newestRunInSegment(storageKeyRange{low, high}, scan)
-			if newest == 0 {
-				return false
-			}
-			remaining = append(remaining, newest)
-			return true
-		},
-
-		// Run selects the runs to search within a segment.
-		Run: func(key uint64) bool {
-			run := index.restored.runForKey(key)
-			return scan.MinRun <= run && run <= scan.MaxRun && scan.WantsRun(run)
-		},
-
-		Found: func(line outlog.MatchedLine) {
-			ref := saltpeter.TargetRef{Run: index.restored.runForKey(line.Key.Run), Target: line.Key.Target}
-			scan.OnMatch(grep.MatchedLine{
-				Ref:      ref,
-				AtMillis: int64(line.AtMillis),
-				Order:    [2]uint64{line.Segment, uint64(line.Position)},
-				Text:     line.Text,
-			})
-		},
-
-		// Next is called after each segment, and reports the progress. It reports none after the last segment, because
-		// the store then still has to search the lines whose beginning was unreadable.
-		Next: func() bool {
-			if len(remaining) > 1 {
-				remaining = remaining[1:]
-				shouldContinue = !stateWasReplaced() && scan.OnProgress(slices.Max(remaining))
-			}
-			return shouldContinue
-		},
+		Lines:   scan.Matcher,
+		Segment: search.selectSegment,
+		Run:     search.wantsStorageKey,
+		Found:   search.reportMatch,
+		Next:    search.finishSegment,
 	})
-
-	if stateWasReplaced() {
+	if search.stateWasReplaced() {
 		err = outlog.ErrStale
 	}
-	if err == nil && shouldContinue {
+	if err == nil && !search.stopped {
 		scan.OnProgress(allSearched)
 	}
 	return stats.Unread, toSearchError(err)
 }
+
+// segmentSearch holds the state of one Scan. Its methods are the store's callbacks. They translate between the
+// request's run numbers and the store's storage keys, which can differ for output that was restored from a backup.
+type segmentSearch struct {
+	scan       *grep.ScanRequest
+	index      runsByStorageKey
+	state      *fsm.Store
+	startEpoch uint64
+
+	// newestRuns holds the newest run that each unread segment may contain, in the order in which they are read.
+	newestRuns []uint64
+	stopped    bool // the search was told to end early
+}
+
+// selectSegment reports whether to read a segment with the given range of storage keys. If so, it adds the segment to
+// newestRuns. The store calls it for all segments before it reads any.
+func (s *segmentSearch) selectSegment(lowKey, highKey uint64) bool {
+	newest := s.index.newestRunInSegment(storageKeyRange{lowKey, highKey}, s.scan)
+	if newest == 0 { // the segment has none of the requested runs
+		return false
+	}
+	s.newestRuns = append(s.newestRuns, newest)
+	return true
+}
+
+// wantsStorageKey reports whether to search the output that is stored under key.
+func (s *segmentSearch) wantsStorageKey(key uint64) bool {
+	run := s.index.restored.runForKey(key)
+	return s.scan.MinRun <= run && run <= s.scan.MaxRun && s.scan.WantsRun(run)
+}
+
+func (s *segmentSearch) reportMatch(line outlog.MatchedLine) {
+	storageKey := line.Key.Run
+	s.scan.OnMatch(grep.MatchedLine{
+		Ref:      saltpeter.TargetRef{Run: s.index.restored.runForKey(storageKey), Target: line.Key.Target},
+		AtMillis: int64(line.AtMillis),
+		Order:    [2]uint64{line.Segment, uint64(line.Position)}, // sorts the lines of one output
+		Text:     line.Text,
+	})
+}
+
+// finishSegment reports the progress after a segment has been read, and returns whether to continue. It reports none
+// after the last segment, because the store then still has to search the lines whose beginning was unreadable.
+func (s *segmentSearch) finishSegment() bool {
+	if len(s.newestRuns) > 1 {
+		s.newestRuns = s.newestRuns[1:]
+		s.stopped = s.stateWasReplaced() || !s.scan.OnProgress(slices.Max(s.newestRuns))
+	}
+	return !s.stopped
+}
+
+func (s *segmentSearch) stateWasReplaced() bool { return s.state.View().Epoch() != s.startEpoch }
 
 func toSearchError(err error) error {
 	switch {

@@ -32,53 +32,68 @@ type runsByStorageKey struct {
 func (s *Scanner) indexRunsByStorageKey(
 	ctx context.Context, view *fsm.View, store *outlog.Store, scan *grep.ScanRequest,
 ) (runsByStorageKey, error) {
-	index := runsByStorageKey{highestOrdinaryRun: map[storageKeyRange]uint64{}}
-	anyRestored := false
-	var unread []storageKeyRange // the mixed segments that are still to be read, in order
-	var highestRun uint64        // the highest ordinary run in unread[0] so far
+	mixed := mixedSegmentScan{maxRun: scan.MaxRun, highestOrdinaryRun: map[storageKeyRange]uint64{}}
 
-	// This search matches no lines. It serves only to list the keys in the mixed segments.
+	// This search serves only to list the keys in the mixed segments. visitKey keeps it from matching lines.
 	_, err := store.Search(ctx, &outlog.SearchQuery{
-		Lines: scan.Matcher,
-
-		// Segment is called for all segments first, and selects those to read.
-		Segment: func(low, high uint64) bool {
-			if high < fsm.RestoredKey {
-				return false
-			}
-			anyRestored = true
-			if low > scan.MaxRun {
-				return false // the search needs no ordinary output from this segment
-			}
-			unread = append(unread, storageKeyRange{low, high})
-			return true
-		},
-
-		// Run is called for the keys in the segment that is being read.
-		Run: func(key uint64) bool {
-			if key < fsm.RestoredKey {
-				highestRun = max(highestRun, key)
-			}
-			return false
-		},
-
-		// Next is called after each segment.
-		Next: func() bool {
-			if len(unread) > 0 {
-				// Several segments can have the same key range, so keep the maximum.
-				segment := unread[0]
-				index.highestOrdinaryRun[segment] = max(index.highestOrdinaryRun[segment], highestRun)
-				unread = unread[1:]
-				highestRun = 0
-			}
-			return true
-		},
+		Lines:   scan.Matcher,
+		Segment: mixed.selectSegment,
+		Run:     mixed.visitKey,
+		Next:    mixed.finishSegment,
 	})
 
-	if anyRestored {
+	index := runsByStorageKey{highestOrdinaryRun: mixed.highestOrdinaryRun}
+	if mixed.sawRestoredOutput {
 		index.restored = s.loadRestoredRuns(view)
 	}
 	return index, err
+}
+
+// mixedSegmentScan finds the highest ordinary run in each mixed segment. The store first calls selectSegment for all
+// segments. For each selected one, in the same order, it then calls visitKey for the keys, and finally finishSegment.
+type mixedSegmentScan struct {
+	maxRun uint64 // the highest run number that the search needs
+
+	pending          []storageKeyRange // the selected segments that are not finished; the first is being read
+	highestInCurrent uint64            // the highest ordinary run so far in the segment that is being read
+
+	highestOrdinaryRun map[storageKeyRange]uint64
+	sawRestoredOutput  bool // in any segment, selected or not
+}
+
+// selectSegment reports whether to read the segment with the given range of keys.
+func (m *mixedSegmentScan) selectSegment(low, high uint64) bool {
+	if high < fsm.RestoredKey {
+		return false
+	}
+	m.sawRestoredOutput = true
+	if low > m.maxRun {
+		return false // the search needs no ordinary output from this segment
+	}
+	m.pending = append(m.pending, storageKeyRange{low, high})
+	return true
+}
+
+// visitKey takes note of a key in the segment that is being read.
+func (m *mixedSegmentScan) visitKey(key uint64) (searchLines bool) {
+	if key < fsm.RestoredKey {
+		m.highestInCurrent = max(m.highestInCurrent, key)
+	}
+	return false
+}
+
+// finishSegment records the result for the segment that was just read.
+func (m *mixedSegmentScan) finishSegment() (keepGoing bool) {
+	if len(m.pending) == 0 {
+		return true // the store makes one extra call at the end
+	}
+	segment := m.pending[0]
+	m.pending = m.pending[1:]
+
+	// Several segments can have the same key range, so keep the maximum.
+	m.highestOrdinaryRun[segment] = max(m.highestOrdinaryRun[segment], m.highestInCurrent)
+	m.highestInCurrent = 0
+	return true
 }
 
 // newestRunInSegment returns the number of the newest run that may have output in a segment file. It considers only
@@ -87,7 +102,7 @@ func (k runsByStorageKey) newestRunInSegment(segment storageKeyRange, scan *grep
 	// Consider the ordinary output, whose keys are run numbers.
 	highestRun := k.highestOrdinaryRun[segment]
 	if highestRun == 0 {
-		highestRun = segment.high
+		highestRun = segment.high // nothing was recorded, usually because the segment is not mixed
 	}
 	if segment.low <= scan.MaxRun && highestRun >= scan.MinRun {
 		newest = min(highestRun, scan.MaxRun)

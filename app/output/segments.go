@@ -34,7 +34,7 @@ const (
 	feedSegments   = true
 )
 
-// segmentRequest asks another node for a chunk of a storage file (segment).
+// segmentRequest asks another node for a chunk of a segment.
 type segmentRequest struct {
 	_    struct{} `cbor:",toarray"`
 	Feed bool     // the segment holds events instead of job output
@@ -49,8 +49,8 @@ type segmentChunk struct {
 	Data []byte
 }
 
-// SegmentReplicator copies segments, the files that store job output and events, between nodes. It fetches the segments
-// that this node lacks, and serves segments to other nodes.
+// SegmentReplicator copies segments between nodes. It fetches the segments that this node lacks, and serves segments to
+// other nodes.
 type SegmentReplicator struct {
 	peers     *peer.Client
 	state     *fsm.Store
@@ -73,8 +73,8 @@ func (s SegmentReplicator) WithSpaceLimit(available func() uint64) SegmentReplic
 	return s
 }
 
-// MissingCount returns how many storage files this node still has to fetch. The count doesn't drop to 0 until the
-// fetched files have also been indexed.
+// MissingCount returns how many segments this node still has to fetch. The count doesn't drop to 0 until the fetched
+// segments have also been indexed.
 func (s SegmentReplicator) MissingCount() (n int) {
 	for _, isFeed := range []bool{outputSegments, feedSegments} {
 		store := s.segmentStore(isFeed)
@@ -101,7 +101,7 @@ func (s SegmentReplicator) segmentStore(isFeed bool) outlog.SegmentStore {
 	return nil
 }
 
-// HandleSegment serves a chunk of a storage file (segment) to another node. It handles peer.Segment.
+// HandleSegment serves a chunk of a segment to another node. It handles peer.Segment.
 func (s SegmentReplicator) HandleSegment(ctx context.Context, payload []byte) ([]byte, error) {
 	return peer.NewNodeHandler(s.readChunk)(ctx, payload)
 }
@@ -251,6 +251,7 @@ func (r *remoteSegmentReader) fetchChunk() error {
 	if r.req.Off == 0 {
 		r.info = chunk.Info
 	}
+	// Compaction raises a segment's generation (Gen), and may merge later segments into it, up to number Last.
 	wasRewritten := chunk.Info.Gen != r.info.Gen || chunk.Info.Last != r.info.Last
 	if wasRewritten {
 		return fmt.Errorf("read segment %d of %s: %w", r.req.No, r.peerID, outlog.ErrMismatch)

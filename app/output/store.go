@@ -13,8 +13,10 @@ import (
 	"github.com/syscollective/saltpeter/sinks"
 )
 
-// Store reads the stored output of commands. If this node has not fetched all output yet, [Store.Open] reads from other
-// nodes.
+// Store reads the stored output of commands. A target is one machine in one run, and each target has its own output.
+//
+// The bytes are in the node's output log, state.Output(), which is nil until the node has applied any state. If this
+// node has not fetched all output yet, [Store.Open] reads from other nodes.
 type Store struct {
 	peers   *peer.Client
 	state   *fsm.Store
@@ -26,7 +28,7 @@ func NewStore(state *fsm.Store, peers *peer.Client, changes *commit.StateChangeN
 	return Store{state: state, peers: peers, changes: changes}
 }
 
-// Output implements sinks.OutputStore. It reads a target's output from this node's store.
+// Output implements sinks.OutputStore. It reads a target's output from this node's output log.
 func (s Store) Output(ref saltpeter.TargetRef, off int64, p []byte) (int, error) {
 	n, err := s.readLocalOutput(ref, p, off)
 	return n, s.toSinkError(ref, err)
@@ -47,6 +49,7 @@ func (s Store) toSinkError(ref saltpeter.TargetRef, err error) error {
 	case errors.Is(err, outlog.ErrSegmentsMissing):
 		return sinks.ErrOutputPending
 	case err == nil || errors.Is(err, io.EOF):
+		// Reading a deleted target looks like reading empty output, so check that the target still exists.
 		if _, ok := s.state.View().Target(ref); !ok {
 			return sinks.ErrOutputGone
 		}
@@ -60,15 +63,15 @@ func (s Store) outputKey(ref saltpeter.TargetRef) (outlog.Key, bool) {
 	return s.state.View().OutputKey(ref)
 }
 
-// readLocalOutput reads a target's output from this node's store. It returns io.EOF at the end, or immediately if
+// readLocalOutput reads a target's output from this node's output log. It returns io.EOF at the end, or immediately if
 // nothing is stored.
 func (s Store) readLocalOutput(ref saltpeter.TargetRef, p []byte, off int64) (int, error) {
-	store := s.state.Output()
+	outputLog := s.state.Output()
 	key, known := s.outputKey(ref)
-	if store == nil || !known {
+	if outputLog == nil || !known {
 		return 0, io.EOF
 	}
-	n, err := store.ReadAt(key, p, off)
+	n, err := outputLog.ReadAt(key, p, off)
 	if errors.Is(err, outlog.ErrNoOutput) {
 		return 0, io.EOF
 	}
@@ -78,18 +81,21 @@ func (s Store) readLocalOutput(ref saltpeter.TargetRef, p []byte, off int64) (in
 // findOutputGaps returns the places where a target's output is missing, in order.
 func (s Store) findOutputGaps(ref saltpeter.TargetRef) ([]saltpeter.OutputGap, error) {
 	view := s.state.View()
-	store := s.state.Output()
+	outputLog := s.state.Output()
 	target, known := view.Target(ref)
-	if store == nil || !known {
+	if outputLog == nil || !known {
 		return nil, nil
 	}
+	omittedBytes := target.LeftOut // cut off at output_limit, or deleted later
+	totalBytes := target.Stored + omittedBytes
 
 	// Collect the gaps that are recorded in the output itself.
 	var gaps []saltpeter.OutputGap
 	var dataBytes int64
 	var gapBytes uint64
 	key, _ := view.OutputKey(ref)
-	err := store.Frames(key, 0, func(f outlog.Frame) bool {
+	const fromSeq = 0
+	err := outputLog.Frames(key, fromSeq, func(f outlog.Frame) bool {
 		switch f.Kind {
 		case outlog.Data:
 			dataBytes += int64(len(f.Data))
@@ -106,26 +112,25 @@ func (s Store) findOutputGaps(ref saltpeter.TargetRef) ([]saltpeter.OutputGap, e
 	// Output that was deleted, or not restored from a backup, becomes a gap at the beginning. Any stored output came
 	// later, from a lost machine that reconnected.
 	run, _ := view.Run(ref.Run)
-	if run.OutputDropped && gapBytes < target.LeftOut {
+	if run.OutputDropped && gapBytes < omittedBytes {
 		dropped := saltpeter.OutputGap{
-			Bytes:       target.LeftOut - gapBytes,
+			Bytes:       omittedBytes - gapBytes,
 			Dropped:     true,
 			NotRestored: run.OutputNotRestored,
 		}
 		gaps = slices.Insert(gaps, 0, dropped)
-		gapBytes = target.LeftOut
+		gapBytes = omittedBytes
 	}
 
 	// Any other missing bytes become a gap at the end.
 	accountedFor := uint64(dataBytes) + gapBytes
-	expected := target.Stored + target.LeftOut
-	if accountedFor < expected {
-		gaps = append(gaps, saltpeter.OutputGap{Offset: dataBytes, Bytes: expected - accountedFor})
+	if accountedFor < totalBytes {
+		gaps = append(gaps, saltpeter.OutputGap{Offset: dataBytes, Bytes: totalBytes - accountedFor})
 	}
 	return gaps, nil
 }
 
-// localOutputReader reads a target's output from this node's store only.
+// localOutputReader reads a target's output from this node's output log only.
 type localOutputReader struct {
 	store Store
 	ref   saltpeter.TargetRef
@@ -137,18 +142,18 @@ func (o localOutputReader) ReadAt(p []byte, off int64) (int, error) {
 
 // Size returns the current size of the stored output in bytes.
 func (o localOutputReader) Size() int64 {
-	store := o.store.state.Output()
-	if store == nil {
+	outputLog := o.store.state.Output()
+	if outputLog == nil {
 		return 0
 	}
 	key, _ := o.store.outputKey(o.ref)
-	if stat, ok := store.Stat(key); ok {
+	if stat, ok := outputLog.Stat(key); ok {
 		return int64(stat.Stored)
 	}
 
 	// The output is either absent or damaged, and an empty read tells which. For damaged output, return the expected
 	// size. The caller then tries to read, and gets the error.
-	_, err := store.ReadAt(key, nil, 0)
+	_, err := outputLog.ReadAt(key, nil, 0)
 	if errors.Is(err, outlog.ErrCorrupt) {
 		target, _ := o.store.state.View().Target(o.ref)
 		return int64(target.Stored)
@@ -170,8 +175,9 @@ func (o localOutputReader) Final() bool {
 	if !ok {
 		return true
 	}
-	// A target that was assumed lost has a final state, but continues if its wrapper comes back.
-	return target.State.Final() && !target.Back
+	// A target that was assumed lost has a final state, but its output continues if it reconnects.
+	reconnected := target.Back
+	return target.State.Final() && !reconnected
 }
 
 // More returns a channel that is closed when there may be new output.

@@ -13,8 +13,8 @@ import (
 // Handler serves one kind of request to a specific node.
 type Handler func(ctx context.Context, payload []byte) ([]byte, error)
 
-// LeaderHandler serves one kind of request to the leader. If the request comes from another node, req and the response
-// are both encoded as a []byte. If it comes from this node, neither is encoded. See cluster.Handler.
+// LeaderHandler serves one kind of request to the leader. For a request from another node, req and the response are
+// []byte values that hold CBOR. For a request from this node, they are plain Go values. See cluster.Handler.
 type LeaderHandler func(ctx context.Context, req any) (any, error)
 
 // Handlers maps each kind of request to its handler on this node.
@@ -80,7 +80,8 @@ func NewLeaderHandler[Req, Resp any](f func(context.Context, Req) (Resp, error))
 
 		resp, err := f(ctx, req)
 
-		// Wrap the response, or an error for the user, in an envelope.
+		// Wrap the response, or an error for the user, in an envelope. For another node, the response is encoded first,
+		// and then the envelope around it.
 		var envelope leaderResponse
 		userErr, isUserErr := errors.AsType[*saltpeter.Error](err)
 		switch {

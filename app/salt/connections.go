@@ -65,11 +65,14 @@ type Connections struct {
 // New returns Connections for the given options. Call Run to start them.
 func New(opts Options) *Connections {
 	c := &Connections{opts: opts}
+	mayCombineLaunches := func() bool {
+		return c.opts.State.View().Settings().SaltLaunch != saltpeter.SaltLaunchModule
+	}
 	c.Client = saltclient.NewMasters(saltclient.Options{
 		Masters:     c.listMasters,
 		Publication: c.buildLaunchPublication,
 		Waiting:     c.buildStandbyPublication,
-		Together:    func() bool { return c.opts.State.View().Settings().SaltLaunch != saltpeter.SaltLaunchModule },
+		Together:    mayCombineLaunches,
 		QuestionID:  c.NewQueryID,
 		Leads:       func() bool { return c.opts.Term() != 0 },
 		Logger:      opts.Log.With("component", "saltclient"),

@@ -48,9 +48,9 @@ func (c *Connections) newLocalLauncher(settings *saltpeter.Settings) *local.Laun
 		URLs:     c.opts.URLs,
 		Secrets:  c.opts.Secrets,
 		Machines: func() []string { return LocalMachines(settings) },
-		Key:      c.opts.PlayedKey,
+		Key:      c.opts.PlayedKey, // the key with which a simulated machine proves its identity
 		Node:     c.opts.Node.Name,
-		Withhold: settings.SecretVariables(),
+		Withhold: settings.SecretVariables(), // environment variables that wrappers must not inherit
 	})
 }
 

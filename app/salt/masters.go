@@ -46,14 +46,15 @@ func FindLocalMaster(n *config.Node, log *slog.Logger) (Master, error) {
 // then the masters on other nodes' hosts.
 func (c *Connections) listMasters() []saltclient.Master {
 	var masters []saltclient.Master
-	if c.opts.Own != nil {
-		masters = append(masters, c.opts.Own)
+	if localMaster := c.opts.Own; localMaster != nil {
+		masters = append(masters, localMaster)
 	}
 	others := c.opts.Peers.OtherNodeIDs()
 	view := c.opts.State.View()
 	masters = append(masters, c.endpoints.syncConnections(view.Settings().SaltAPI)...)
 	for _, n := range view.Nodes() {
-		if n.Salt && slices.Contains(others, n.ID) {
+		hostHasMaster := n.Salt
+		if hostHasMaster && slices.Contains(others, n.ID) {
 			masters = append(masters, c.newRemoteMasterClient(n.Name, n.ID, c.opts.Term))
 		}
 	}
@@ -65,7 +66,7 @@ func (c *Connections) listMasters() []saltclient.Master {
 func (c *Connections) newRemoteMasterClient(name, id string, term func() uint64) *saltclient.RemoteMaster {
 	send := func(ctx context.Context, request []byte) ([]byte, error) {
 		b, err := c.opts.Peers.AskBytes(ctx, id, peer.Salt, request)
-		if errors.Is(err, cluster.ErrUnknown) {
+		if errors.Is(err, cluster.ErrUnknown) { // the other node may or may not have handled the request
 			return nil, fmt.Errorf("%w: %w", saltclient.ErrOutcomeUnknown, err)
 		}
 		return b, err

@@ -86,8 +86,9 @@ func pingMachines(ctx context.Context, launcher scheduler.Launcher, machines []s
 // result.Machines.
 func addSimulatedMachineMatches(ctx context.Context, launcher scheduler.Launcher, result *api.Matched) error {
 	const needUp = false
+	var subset []string // nil means all machines
 	job := saltpeter.Job{TargetType: result.TargetType, Targets: result.Targets}
-	matches, err := launcher.Resolve(ctx, job, nil, needUp)
+	matches, err := launcher.Resolve(ctx, job, subset, needUp)
 	if err != nil {
 		return err
 	}
@@ -103,7 +104,7 @@ func addSimulatedMachineMatches(ctx context.Context, launcher scheduler.Launcher
 // addSaltMatches asks the Salt masters which machines match result.Targets, and appends those machines to
 // result.Machines.
 func (c *Connections) addSaltMatches(ctx context.Context, result *api.Matched) error {
-	matches, failed, err := c.Client.MatchMinions(ctx, saltclient.TargetExpression{
+	matches, masterErrs, err := c.Client.MatchMinions(ctx, saltclient.TargetExpression{
 		Type: result.TargetType, Text: result.Targets,
 	})
 	switch {
@@ -118,9 +119,10 @@ func (c *Connections) addSaltMatches(ctx context.Context, result *api.Matched) e
 		return err
 	}
 
-	for _, failure := range failed {
-		result.Failed = append(result.Failed, failure.Error())
+	for _, masterErr := range masterErrs {
+		result.Failed = append(result.Failed, masterErr.Error())
 	}
+	// A machine is known if at least one master has accepted its key.
 	for _, match := range matches {
 		result.Machines = append(result.Machines, api.MatchedMachine{
 			Machine: match.Machine, Masters: match.Masters, Known: len(match.Masters) > 0,

@@ -37,13 +37,14 @@ func (c *Connections) Problem() string {
 	var problems []string
 	anySilent := false
 	for _, s := range states {
-		if s.Failing == "" && !s.Silent {
+		errorText := s.Failing
+		if errorText == "" && !s.Silent {
 			return ""
 		}
 		if s.Silent {
 			anySilent = true
 		}
-		problems = append(problems, cmp.Or(s.Failing, silentMasterProblem(s.Name, s.Health.Minions)))
+		problems = append(problems, cmp.Or(errorText, silentMasterProblem(s.Name, s.Health.Minions)))
 	}
 
 	if anySilent {
@@ -116,7 +117,7 @@ func flagMastersWithSilentMinions(masters []api.SaltMaster) {
 
 		// Minions may be connected to just one of several masters. As long as any master reaches them, a note will do.
 		if anyResponsive {
-			m.Notes = strings.TrimPrefix(m.Notes+"; no minion answers through it", "; ")
+			m.Notes = strings.TrimPrefix(m.Notes+"; no minion answers through it", "; ") // no "; " if Notes was empty
 		} else {
 			m.Problem = silentMasterProblem(m.Name, m.Minions)
 		}

@@ -24,7 +24,8 @@ const (
 )
 
 // Hand starts a run by sending it to the wrappers that are already waiting on its machines. It returns the targets that
-// definitely did not receive the run. Hand implements scheduler.StandbyWrappers.
+// definitely did not receive the run. Only wrappers with the given place, which is usually the wrapper's path, qualify.
+// Hand implements scheduler.StandbyWrappers.
 func (r *LeaderRegistry) Hand(
 	ctx context.Context, place string, launch *saltpeter.Launch, run saltpeter.LaunchedRun,
 ) (missed []uint32) {
@@ -56,9 +57,10 @@ func (r *LeaderRegistry) splitLaunchByNode(
 
 	dispatches = make(map[string]*Dispatch)
 	for i, machine := range launch.Machines {
+		target := launch.Targets[i] // the machine's index among the run's targets
 		entries := newestStandbyPerHost(r.wrappers[standbyGroupKey{machine, place}])
 		if len(entries) == 0 {
-			missed = append(missed, launch.Targets[i])
+			missed = append(missed, target)
 		}
 		for _, entry := range entries {
 			dispatch := dispatches[entry.node]
@@ -66,8 +68,9 @@ func (r *LeaderRegistry) splitLaunchByNode(
 				dispatch = &Dispatch{Launch: launch.ID, Run: run}
 				dispatches[entry.node] = dispatch
 			}
+			// IDs and Targets are parallel lists: each wrapper runs the target at the same index.
 			dispatch.IDs = append(dispatch.IDs, entry.id)
-			dispatch.Targets = append(dispatch.Targets, launch.Targets[i])
+			dispatch.Targets = append(dispatch.Targets, target)
 		}
 	}
 	return dispatches, missed
@@ -92,12 +95,12 @@ func newestStandbyPerHost(entries []registeredStandbyWrapper) []registeredStandb
 	return newest
 }
 
-// waitForInitialSync waits briefly for the nodes to report their pre-started wrappers to a new leader. It reports
+// waitForInitialSync waits briefly for the nodes to report their standby wrappers to a new leader. It reports
 // whether this node has just become the leader, and does not wait otherwise. A true result does not guarantee that
 // every node has reported.
 func (r *LeaderRegistry) waitForInitialSync(ctx context.Context) bool {
 	r.mu.Lock()
-	ready := r.ready
+	ready := r.ready // closed when the leader has finished asking the nodes
 	remaining := time.Until(r.leadingSince.Add(initialSyncTimeout))
 	r.mu.Unlock()
 	if ready == nil || remaining <= 0 {

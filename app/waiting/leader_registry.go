@@ -29,10 +29,10 @@ type LeaderRegistry struct {
 	Log  *slog.Logger
 
 	mu           sync.Mutex    // guards the fields below
-	ready        chan struct{} // closed when Ask has returned
+	ready        chan struct{} // closed when Ask has returned; each call of Lead makes a new one
 	leadingSince time.Time
 	nodes        map[string]*standbyWrappersOnNode // nil while this node is not the leader
-	// wrappers lists the standby wrappers of each machine and path, the newest first.
+	// wrappers lists the standby wrappers of each machine and place, the newest first.
 	wrappers map[standbyGroupKey][]registeredStandbyWrapper
 	lastSeq  uint64 // seq of the wrapper that was added last
 }
@@ -72,21 +72,21 @@ func (r *LeaderRegistry) Lead(ctx context.Context) error {
 		defer close(ready)
 		r.Ask(ctx, func(update StandbyListUpdate) { r.applyUpdateAndNotify(&update) })
 	}()
-	defer func() { <-ready }()
+	defer func() { <-ready }() // don't let the goroutine outlive Lead
 
 	<-ctx.Done()
 
 	// Clear the registry, unless a later call of Lead has already taken it over.
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.ready == ready {
+	takenOver := r.ready != ready
+	if !takenOver {
 		r.nodes, r.wrappers = nil, nil
 	}
 	return nil
 }
 
-// Waits reports whether the machine has a pre-started wrapper that is waiting for a command. The place argument
-// identifies the wrapper, and is usually the path of the wrapper's binary.
+// Waits reports whether the machine has a standby wrapper. See standbyGroupKey for the meaning of place.
 //
 // Waits implements scheduler.StandbyWrappers.
 func (r *LeaderRegistry) Waits(machine, place string) bool {
@@ -104,9 +104,9 @@ func (r *LeaderRegistry) HandleUpdate(_ context.Context, update StandbyListUpdat
 // applyUpdateAndNotify applies an update to one node's list of standby wrappers, and reports any new wrappers to the
 // r.Came callback. It returns false if the update can't be applied. The node must then send its full list.
 func (r *LeaderRegistry) applyUpdateAndNotify(update *StandbyListUpdate) bool {
-	added, ok := r.applyUpdate(update)
-	if len(added) > 0 {
-		r.Came(added)
+	machinesWithNewWrapper, ok := r.applyUpdate(update)
+	if len(machinesWithNewWrapper) > 0 {
+		r.Came(machinesWithNewWrapper)
 	}
 	return ok
 }
@@ -121,10 +121,13 @@ func (r *LeaderRegistry) applyUpdate(update *StandbyListUpdate) (added []string,
 		return nil, false
 	}
 
-	// The numbers of a node's changes are comparable only if the node has not restarted in between.
+	incarnation, isFullList := update.Life, update.All
+	connected, disconnectedIDs := update.Came, update.Gone
+
+	// The update holds the changes after number update.From, up to and including update.To. These numbers are
+	// comparable with lastChange only if the node has not restarted in between.
 	state := r.nodes[update.Node]
-	sameIncarnation := state != nil && state.incarnation == update.Life
-	isFullList := update.All
+	sameIncarnation := state != nil && state.incarnation == incarnation
 	missedChanges := !sameIncarnation || update.From > state.lastChange
 	isOutdated := sameIncarnation && update.To < state.lastChange
 	if missedChanges && !isFullList {
@@ -137,23 +140,24 @@ func (r *LeaderRegistry) applyUpdate(update *StandbyListUpdate) (added []string,
 	// A full list replaces what the leader knew about the node.
 	if isFullList {
 		if sameIncarnation {
-			r.removeUnlistedWrappers(update.Node, state, update.Came)
+			r.removeUnlistedWrappers(update.Node, state, connected)
 		} else {
 			r.removeNode(update.Node)
-			state = &standbyWrappersOnNode{incarnation: update.Life, keys: make(map[uint64]standbyGroupKey)}
+			state = &standbyWrappersOnNode{incarnation: incarnation, keys: make(map[uint64]standbyGroupKey)}
 			r.nodes[update.Node] = state
 		}
 	}
 
 	state.lastChange = update.To
-	for _, id := range update.Gone {
+	for _, id := range disconnectedIDs {
 		r.removeWrapper(update.Node, state, id)
 	}
-	for i := range update.Came {
-		wrapper := &update.Came[i]
+	for i := range connected {
+		wrapper := &connected[i]
 		if _, known := state.keys[wrapper.ID]; !known {
 			r.addWrapper(update.Node, state, wrapper)
-			added = append(added, wrapper.Sight.Machine)
+			info := &wrapper.Sight
+			added = append(added, info.Machine)
 		}
 	}
 	return added, true
@@ -161,7 +165,7 @@ func (r *LeaderRegistry) applyUpdate(update *StandbyListUpdate) (added []string,
 
 // addWrapper adds one wrapper of a node. The caller must hold r.mu.
 func (r *LeaderRegistry) addWrapper(node string, state *standbyWrappersOnNode, wrapper *StandbyWrapper) {
-	info := &wrapper.Sight
+	info := &wrapper.Sight // what the wrapper reported about itself
 	key := standbyGroupKey{info.Machine, info.Place}
 	state.keys[wrapper.ID] = key
 

@@ -22,7 +22,7 @@ import (
 const (
 	// coalesceDelay is how long a node collects changes to its list of wrappers, before it sends them to the leader.
 	coalesceDelay = 2 * time.Millisecond
-	// keepaliveInterval is how often a node reports its pre-started wrappers to the leader when nothing has changed.
+	// keepaliveInterval is how often a node reports its standby wrappers to the leader when nothing has changed.
 	// The node repeats the report because a new leader may not know about these wrappers yet.
 	keepaliveInterval = 2 * time.Second
 	// updateTimeout limits one call to the leader.
@@ -42,21 +42,22 @@ type LocalRegistryOptions struct {
 	Log  *slog.Logger
 }
 
-// LocalRegistry tracks the standby wrappers that are connected to this node, waiting for a command to run. It reports
-// them to the leader.
+// LocalRegistry tracks the standby wrappers that are connected to this node, and reports them to the leader.
 type LocalRegistry struct {
 	options     LocalRegistryOptions
 	incarnation uint64        // a random number that tells the leader when this node has restarted
 	wake        chan struct{} // signals a change to Run; capacity 1
 	stay        atomic.Bool   // the leader's last response asked idle wrappers to keep running
 
-	mu       sync.Mutex // guards the fields below
+	mu sync.Mutex // guards the fields below
+	// ids and wrappers map each connected wrapper to its ID, and back. The ID is the number of the change that added
+	// the wrapper.
 	ids      map[wsgateway.StandbyWrapper]uint64
 	wrappers map[uint64]wsgateway.StandbyWrapper
 	// unacked holds the changes that the leader has not acknowledged yet. It maps a wrapper's ID to the number of its
 	// latest change.
 	unacked map[uint64]uint64
-	// lastChange is the number of the latest change. A wrapper's ID is the number of the change that added it.
+	// lastChange is the number of the latest change.
 	lastChange uint64
 	// lastAcked is the number of the latest change that the leader has acknowledged.
 	lastAcked uint64
@@ -83,20 +84,19 @@ func (r *LocalRegistry) Wanted() bool { return r.options.Wanted() }
 // Stay implements wsgateway.StandbyRegistry. It reports whether idle standby wrappers should keep running.
 func (r *LocalRegistry) Stay() bool { return r.stay.Load() && r.options.Wanted() }
 
-// Came implements wsgateway.StandbyRegistry. It registers a standby wrapper that has just connected. A standby wrapper
-// is started in advance and waits for jobs.
+// Came implements wsgateway.StandbyRegistry. It registers a standby wrapper that has just connected.
 func (r *LocalRegistry) Came(w wsgateway.StandbyWrapper) {
 	r.mu.Lock()
 	r.lastChange++
 	id := r.lastChange
 	r.ids[w] = id
 	r.wrappers[id] = w
-	r.unacked[id] = id
+	r.unacked[id] = r.lastChange
 	r.mu.Unlock()
 	sleep.NotifyNonBlocking(r.wake)
 }
 
-// Gone unregisters a standby wrapper that has disconnected. It implements wsgateway.StandbyRegistry.
+// Gone implements wsgateway.StandbyRegistry. It unregisters a standby wrapper that has disconnected.
 func (r *LocalRegistry) Gone(w wsgateway.StandbyWrapper) {
 	r.mu.Lock()
 	id := r.ids[w]
@@ -108,8 +108,8 @@ func (r *LocalRegistry) Gone(w wsgateway.StandbyWrapper) {
 	sleep.NotifyNonBlocking(r.wake)
 }
 
-// Deliver sends dispatch.Run to each waiting wrapper in dispatch.IDs. It returns the targets whose wrappers definitely
-// did not receive the run. The returned values come from dispatch.Targets.
+// Deliver sends dispatch.Run to standby wrappers: the one with the ID dispatch.IDs[i] runs dispatch.Targets[i]. It
+// returns the targets whose wrappers definitely did not receive the run. The error is always nil.
 func (r *LocalRegistry) Deliver(dispatch Dispatch) (missed []uint32, err error) {
 	run := dispatch.Run
 	for i := range min(len(dispatch.IDs), len(dispatch.Targets)) {
@@ -167,13 +167,15 @@ func (r *LocalRegistry) syncWithLeader(ctx context.Context) {
 		}
 
 		r.applyResponse(&update, resp)
-		if !resp.Again {
+		wantsFullList := resp.Again
+		if !wantsFullList {
 			return
 		}
 
-		// The leader wants the full list. If this update already was the full list, the leader is newly elected and not
-		// ready yet. Retrying is not urgent, because it will request the list itself.
-		if update.All {
+		// A leader that asks again after a full list is newly elected and not ready yet. Retrying is not urgent,
+		// because it will request the list itself.
+		sentFullList := update.All
+		if sentFullList {
 			sleep.For(ctx, updateRetryDelay)
 		}
 	}
@@ -188,10 +190,12 @@ func (r *LocalRegistry) nextUpdate() StandbyListUpdate {
 		return r.fullUpdateLocked()
 	}
 
+	// The update covers the changes after From, up to and including To.
 	update := StandbyListUpdate{Node: r.options.Node, Life: r.incarnation, From: r.lastAcked, To: r.lastChange}
 	for _, id := range slices.Sorted(maps.Keys(r.unacked)) {
 		if wrapper := r.wrappers[id]; wrapper != nil {
-			update.Came = append(update.Came, StandbyWrapper{ID: id, Sight: wrapper.Sight()})
+			info := wrapper.Sight() // what the wrapper reported about itself
+			update.Came = append(update.Came, StandbyWrapper{ID: id, Sight: info})
 		} else {
 			update.Gone = append(update.Gone, id)
 		}
@@ -210,10 +214,11 @@ func (r *LocalRegistry) applyResponse(update *StandbyListUpdate, resp UpdateResp
 		return
 	}
 	r.lastAcked = update.To
-	maps.DeleteFunc(r.unacked, func(_, number uint64) bool { return number <= update.To })
+	maps.DeleteFunc(r.unacked, func(_, change uint64) bool { return change <= update.To })
 }
 
 // FullUpdate returns an update that lists all standby wrappers on this node. A new leader requests it from every node.
+// The empty argument and the nil error let it serve as the handler for that request.
 func (r *LocalRegistry) FullUpdate(struct{}) (StandbyListUpdate, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -36,21 +36,24 @@ type nodeOutputLimit struct {
 //
 // Lowering the limit below the amount that is already stored would delete data. The method does that only if most nodes
 // are short of space, and only after a delay.
+//
+// In the result, Bytes is the limit in effect. The other fields track a shortage of space from one call to the next.
 func (d OutputLimitCalculator) NextOutputLimit(previous fsm.DiskLimit) fsm.DiskLimit {
 	// Start from the previous limit, but stay within what the settings allow regardless of any disk.
-	current := d.outputLimitForHosts(nil).bytes
+	var noHosts map[string]health.HostReport
+	limitBytes := d.outputLimitForHosts(noHosts).bytes
 	if previous.Bytes != 0 {
-		current = min(current, previous.Bytes)
+		limitBytes = min(limitBytes, previous.Bytes)
 	}
-	limits := d.nodeOutputLimits()
-	if len(limits) == 0 {
-		return fsm.DiskLimit{Bytes: current}
+	nodeLimits := d.nodeOutputLimits()
+	if len(nodeLimits) == 0 {
+		return fsm.DiskLimit{Bytes: limitBytes}
 	}
 
 	// The normal case: the stored output fits on every node.
-	lowest := limits[0]
-	retained := min(d.StoredBytes, current)
-	if lowest.bytes >= retained {
+	lowest := nodeLimits[0]
+	retainedBytes := min(d.StoredBytes, limitBytes) // output above the limit is deleted anyway
+	if lowest.bytes >= retainedBytes {
 		next := fsm.DiskLimit{Bytes: lowest.bytes}
 		isNearLimit := d.StoredBytes > lowest.bytes/4*3
 		if lowest.isLowOnSpace && isNearLimit {
@@ -61,23 +64,24 @@ func (d OutputLimitCalculator) NextOutputLimit(previous fsm.DiskLimit) fsm.DiskL
 
 	// It does not fit on some node. One full disk must not delete the whole cluster's output, so freeze the limit at
 	// the size that was stored when the shortage began. The output then neither grows nor shrinks.
-	isNewShortage := previous.Allows == 0
+	isNewShortage := previous.Allows == 0 // Allows is what fits on Node, and is set only during a shortage
 	if isNewShortage {
-		current = retained
+		limitBytes = retainedBytes
 	}
-	next := fsm.DiskLimit{Bytes: current, Node: lowest.node, Allows: lowest.bytes}
-	medianBytes := limits[len(limits)/2].bytes
-	if medianBytes >= retained {
+	next := fsm.DiskLimit{Bytes: limitBytes, Node: lowest.node, Allows: lowest.bytes}
+	medianBytes := nodeLimits[len(nodeLimits)/2].bytes
+	if medianBytes >= retainedBytes {
 		return next
 	}
 
 	// It does not fit on most nodes. Lower the limit if that lasts for the whole history_delay. Lower it only to the
-	// highest value seen during the delay, so that a brief dip deletes nothing extra.
+	// highest median seen during the delay, so that a brief dip deletes nothing extra. LowerTo holds that pending
+	// limit, and SinceMillis is when the delay began.
 	next.LowerTo = max(previous.LowerTo, medianBytes)
 	next.SinceMillis = cmp.Or(previous.SinceMillis, d.Now.UnixMilli())
 	isDelayOver := d.Now.Sub(time.UnixMilli(next.SinceMillis)) >= d.Settings.DeletionDelay()
 	if isDelayOver && !d.ClockSuspect {
-		next.Bytes = min(next.LowerTo, current)
+		next.Bytes = min(next.LowerTo, limitBytes)
 		next.LowerTo = 0
 		next.SinceMillis = 0
 	}
@@ -88,7 +92,7 @@ func (d OutputLimitCalculator) NextOutputLimit(previous fsm.DiskLimit) fsm.DiskL
 func (d OutputLimitCalculator) nodeOutputLimits() []nodeOutputLimit {
 	var limits []nodeOutputLimit
 	for name, host := range d.Hosts {
-		if host.DiskAll > 0 {
+		if diskSize := host.DiskAll; diskSize > 0 {
 			limit := d.outputLimitForHosts(map[string]health.HostReport{name: host})
 			limit.node = name
 			limits = append(limits, limit)
@@ -103,6 +107,7 @@ func (d OutputLimitCalculator) nodeOutputLimits() []nodeOutputLimit {
 // outputLimitForHosts computes how much job output a node may store, based on the settings and on the disks of the
 // given hosts.
 func (d OutputLimitCalculator) outputLimitForHosts(hosts map[string]health.HostReport) nodeOutputLimit {
-	bytes, _, lowNode := health.StorageLimits(hosts, &d.Settings, d.CanRaiseTotal)
-	return nodeOutputLimit{bytes: cmp.Or(bytes, d.Settings.OutputTotal), isLowOnSpace: lowNode != ""}
+	// override is 0 if the disks neither raise nor lower output_total.
+	override, _, lowSpaceNode := health.StorageLimits(hosts, &d.Settings, d.CanRaiseTotal)
+	return nodeOutputLimit{bytes: cmp.Or(override, d.Settings.OutputTotal), isLowOnSpace: lowSpaceNode != ""}
 }

@@ -28,6 +28,7 @@ type HistoryDeletionWarner struct {
 // Warnings returns one alert for each reason why history is deleted early, such as a lowered limit or a full disk.
 func (w *HistoryDeletionWarner) Warnings(view *fsm.View) []saltpeter.Alert {
 	var warnings []saltpeter.Alert
+	// The name tells the alerts of this kind apart.
 	add := func(name, format string, args ...any) {
 		text := fmt.Sprintf(format, args...)
 		warnings = append(warnings, saltpeter.Alert{Kind: saltpeter.AlertHistory, Name: name, Text: text})
@@ -43,25 +44,30 @@ func (w *HistoryDeletionWarner) Warnings(view *fsm.View) []saltpeter.Alert {
 			deletion, formatTime(at))
 	}
 
-	// Most disks are too full, so the leader plans to lower the output limit.
+	// The leader limits the stored output to what fits on the nodes' disks. disk.Node names the node whose disk keeps
+	// that limit below output_total, if there is one.
 	disk := view.DiskLimit()
-	if disk.LowerTo != 0 {
+	currentLimit := disk.Bytes
+
+	// The disks of most nodes are too full, so the leader will lower the limit after a delay.
+	if plannedLimit := disk.LowerTo; plannedLimit != 0 {
 		at := time.UnixMilli(disk.SinceMillis).Add(view.Settings().DeletionDelay())
-		retained := min(view.OutputBytes(), disk.Bytes)
-		deletion := api.Deletion{Output: max(retained-disk.LowerTo, 1)} // never announce an empty deletion
+		retainedBytes := min(view.OutputBytes(), currentLimit)
+		deletion := api.Deletion{Output: max(retainedBytes-plannedLimit, 1)} // never announce an empty deletion
 		add("disks", "%s will be deleted at %s, because the disks of most nodes are too full; free space on %s first",
 			deletion, formatTime(at), disk.Node)
 	}
 
-	// One node's disk limits the output. Allows is set if more is already stored than fits on that disk.
+	// The disk of one node is too small. Allows is how many bytes fit on it, and is set only if more are stored.
+	isOverfull := disk.Allows != 0
 	switch {
-	case disk.Allows != 0:
+	case isOverfull:
 		add("disk", "the disk of %s allows only %s of output, but %s is stored; until it has room, "+
 			"new output replaces the oldest on all nodes",
 			disk.Node, units.FormatRoundedSize(disk.Allows), units.FormatRoundedSize(view.OutputBytes()))
 	case disk.Node != "":
 		add("disk", "the disk of %s limits the output to %s on all nodes, and the oldest is deleted beyond that; "+
-			"free space there, or lower output_total", disk.Node, units.FormatRoundedSize(disk.Bytes))
+			"free space there, or lower output_total", disk.Node, units.FormatRoundedSize(currentLimit))
 	}
 	return warnings
 }
