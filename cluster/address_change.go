@@ -25,6 +25,9 @@ import (
 //
 // These checks need no leader, so they work even if all nodes move at once. If too few voters respond, an operator must
 // force the move.
+//
+// A member's "configured" address is the one in the Raft configuration. Each node's address book can override it with a
+// confirmed new address. The "advertised" address is the one at which this process runs now.
 
 const (
 	// addressCheckInterval is how often a node asks the other voters to check its address. It asks only while its Raft
@@ -61,9 +64,11 @@ const (
 type addressConfirmationState struct {
 	instance      string      // random ID of this process; see Node.Instance
 	reachedByPeer atomic.Bool // another member has connected to this node by its ID
-	forced        atomic.Bool // an operator has declared that no other node uses this ID; ends with the move
+	// forced is set while an operator forces a move (see Insist). It spreads to the voters that this node asks, because
+	// they may have moved too. It is cleared once the move is complete.
+	forced atomic.Bool
 
-	checkLock chan struct{} // held during an address check
+	checkLock chan struct{} // held during an address check; unlike with a mutex, waiting for it can be canceled
 
 	mu     sync.Mutex // guards reason
 	reason string     // why Raft traffic is blocked; empty if it is not
@@ -134,7 +139,7 @@ func (n *Node) waitUntilAddressCheckDue(ctx context.Context) bool {
 		if n.addrState.raftBlockedReason() != "" || n.LeaderID() == "" {
 			return true
 		}
-		// The move is complete. If the operator's decision stayed, this node would pass it on to later moves.
+		// Any move is complete. Clear the flag, or it would force later moves too.
 		n.addrState.forced.Store(false)
 	}
 }
@@ -182,39 +187,53 @@ func (n *Node) checkOwnAddress(ctx context.Context) {
 // seekAddressConfirmation asks the other voters to confirm this node's address. If they approve a new address, it asks
 // them to save that address too. It returns "" if Raft traffic may proceed, or else the reason to block the traffic.
 func (n *Node) seekAddressConfirmation(ctx context.Context) (reason string) {
-	confirmed := n.isOwnAddressConfirmed()
-	moved := false    // whether any voter still has an old address for this node
-	disputed := false // whether any voter's address for this node may be newer than the one in this node's log
+	confirmedLocally := n.isOwnAddressConfirmed()
 	poll := n.pollVotersAboutAddress(ctx, pollCheckOnly)
-	for _, resp := range poll.responses {
-		status, addrKnownToVoter := resp.Place, resp.At
-		switch {
-		case status == AddressKnown && addrKnownToVoter == n.addrInRaftConfig(n.cfg.ID):
-			// The voter reached this process at the configured address, and only one process can respond there.
-			confirmed = true
-		case resp.isFromOlderVersion() && n.addrState.reachedByPeer.Load():
-			// Older versions dial only the configured address, so that is where this node was reached.
-			confirmed = true
-		case status == AddressFree:
-			moved = true
-			// The voter has another address for this node. Trust the voter, unless this node's log is newer.
-			disputed = disputed || !n.isLogAheadOf(resp)
-		}
-	}
-	confirmed = confirmed && !disputed
+	evidence := n.addressEvidenceFrom(poll)
+	alreadyConfirmed := (confirmedLocally || evidence.reachedAtConfiguredAddr) && !evidence.disputed
 
 	if reason := poll.rejectionReason(); reason != "" {
 		return reason
 	}
-	if !confirmed {
+	// An address that is not confirmed yet needs enough approvals in this poll.
+	if !alreadyConfirmed {
 		if reason := n.unconfirmedAddressReason(poll); reason != "" {
 			return reason
 		}
 	}
-	if moved || !n.isOwnAddressConfirmed() {
-		return n.saveOwnAddressOnVoters(ctx, confirmed)
+	// Save the address if a voter or this node still has another one on record.
+	if evidence.voterHasOtherAddr || !n.isOwnAddressConfirmed() {
+		return n.saveOwnAddressOnVoters(ctx, alreadyConfirmed)
 	}
 	return ""
+}
+
+// addressEvidence is what the voters' responses reveal about this node's address.
+type addressEvidence struct {
+	// reachedAtConfiguredAddr proves that this process is the real member, because only one process can respond there.
+	reachedAtConfiguredAddr bool
+	// voterHasOtherAddr is true if some voter approves this node's address, but still has another one on record.
+	voterHasOtherAddr bool
+	// disputed is true if such a voter's record may be newer than this node's. An earlier confirmation is then void.
+	disputed bool
+}
+
+func (n *Node) addressEvidenceFrom(poll addressApprovalPoll) (evidence addressEvidence) {
+	for _, resp := range poll.responses {
+		status, addrKnownToVoter := resp.Place, resp.At
+		switch {
+		case status == AddressKnown && addrKnownToVoter == n.addrInRaftConfig(n.cfg.ID):
+			evidence.reachedAtConfiguredAddr = true
+		case resp.isFromOlderVersion() && n.addrState.reachedByPeer.Load():
+			// Older versions dial only the configured address, so that is where this node was reached.
+			evidence.reachedAtConfiguredAddr = true
+		case status == AddressFree:
+			evidence.voterHasOtherAddr = true
+			// Trust the voter's record, unless this node's log is newer.
+			evidence.disputed = evidence.disputed || !n.isLogAheadOf(resp)
+		}
+	}
+	return evidence
 }
 
 // saveOwnAddressOnVoters asks the other voters to save this node's new address, and then saves the address locally.
@@ -278,5 +297,6 @@ func (n *Node) isLogAheadOf(resp JoinResponse) bool {
 	if term := n.lastLogTerm(); term != resp.LastTerm {
 		return term > resp.LastTerm
 	}
-	return n.raft.LastIndex() > resp.Last
+	responderLastIndex := resp.Last
+	return n.raft.LastIndex() > responderLastIndex
 }

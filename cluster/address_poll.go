@@ -1,7 +1,6 @@
 package cluster
 
 import (
-	"cmp"
 	"context"
 	"maps"
 	"slices"
@@ -37,7 +36,7 @@ func (n *Node) pollVotersAboutAddress(ctx context.Context, mode addressPollMode)
 		extraAddrs = n.cfg.Elsewhere()
 	}
 
-	// Leave each voter enough time to dial both the old and the new address of this node.
+	// Leave enough time for three dials: this node dials a voter, which dials this node's old and new address.
 	ctx, cancel := context.WithTimeout(ctx, 3*n.identifyNodeTimeout())
 	defer cancel()
 
@@ -51,35 +50,15 @@ func (n *Node) pollVotersAboutAddress(ctx context.Context, mode addressPollMode)
 			if !ok {
 				return
 			}
-			voterID := cmp.Or(wantID, resp.ID)
 			mu.Lock()
 			defer mu.Unlock()
-			// A voter can respond at several addresses. Keep its first approval.
-			if !poll.responses[voterID].approvesAddress() {
-				poll.responses[voterID] = resp
-			}
+			poll.recordResponse(wantID, resp)
 			if poll.allApprove(others) {
 				cancel() // the remaining queries are no longer needed
 			}
 		})
 	}
-
-	// Query each voter at its known address, and then any node at the extra addresses.
-	var skipAddrs []string
-	for _, m := range others {
-		startQuery(m.ID, m.Addr)
-		// If this node has moved, the voters may have swapped addresses. A different voter may then be at m.Addr, so
-		// the loop below must not skip that address.
-		if n.isOwnAddressConfirmed() {
-			skipAddrs = append(skipAddrs, m.Addr)
-		}
-	}
-	for _, addr := range extraAddrs {
-		if !slices.Contains(skipAddrs, addr) && addr != n.cfg.Advertise {
-			startQuery(anyNodeID, addr)
-			skipAddrs = append(skipAddrs, addr)
-		}
-	}
+	n.queryEachAddress(others, extraAddrs, startQuery)
 	group.Wait()
 
 	// An extra address may have led to a node that is not a voter.
@@ -90,8 +69,28 @@ func (n *Node) pollVotersAboutAddress(ctx context.Context, mode addressPollMode)
 	return poll
 }
 
-// requestAddressCheck asks the node at addr to check this node's address. ok is true if another process of the same
-// cluster responded.
+// queryEachAddress calls startQuery for each voter at its known address, and then for any node at each extra address.
+func (n *Node) queryEachAddress(voters []Member, extraAddrs []string, startQuery func(wantID, addr string)) {
+	var doneAddrs []string // addresses that need no further query
+	for _, m := range voters {
+		startQuery(m.ID, m.Addr)
+		// That query accepts only m. If this node has moved, the voters may have swapped addresses, so m.Addr may need
+		// a second query that accepts any node.
+		hasMoved := !n.isOwnAddressConfirmed()
+		if !hasMoved {
+			doneAddrs = append(doneAddrs, m.Addr)
+		}
+	}
+	for _, addr := range extraAddrs {
+		if !slices.Contains(doneAddrs, addr) && addr != n.cfg.Advertise {
+			startQuery(anyNodeID, addr)
+			doneAddrs = append(doneAddrs, addr)
+		}
+	}
+}
+
+// requestAddressCheck asks the node at addr to check this node's address. That node must have the ID wantID, unless
+// wantID is anyNodeID. ok is true if another process of the same cluster responded.
 func (n *Node) requestAddressCheck(
 	ctx context.Context, wantID, addr string, mode addressPollMode,
 ) (resp JoinResponse, ok bool) {
@@ -101,7 +100,20 @@ func (n *Node) requestAddressCheck(
 		Settle:  mode == pollCheckAndSave,  // save the sender's new address
 		Insist:  n.addrState.forced.Load(), // an operator has forced the move
 	})
-	return resp, err == nil && resp.ClusterID == n.cfg.ClusterID && resp.Instance != n.addrState.instance
+	isThisProcess := resp.Instance == n.addrState.instance // addr may lead back to this node
+	return resp, err == nil && resp.ClusterID == n.cfg.ClusterID && !isThisProcess
+}
+
+// recordResponse stores the response to a query for the node wantID, which may be anyNodeID. A voter can respond at
+// several addresses, and its first approval is never replaced.
+func (p addressApprovalPoll) recordResponse(wantID string, resp JoinResponse) {
+	responderID := wantID
+	if wantID == anyNodeID {
+		responderID = resp.ID
+	}
+	if !p.responses[responderID].approvesAddress() {
+		p.responses[responderID] = resp
+	}
 }
 
 // countApprovals returns the number of other voters that approve this node's address.

@@ -17,6 +17,8 @@ import (
 // This file handles the join requests that other nodes send (see join_request.go). Any node answers a request that is
 // only a query. A real request to join is forwarded to the leader, which admits the sender as a non-voter or explains
 // why it can't. The leader promotes the new member to voter later, once its log has caught up.
+//
+// Met, LogOf and Vet in n.cfg are optional callbacks into the program that uses this package.
 
 // serveJoinConn reads one JoinRequest from conn and writes the response. id is the sender's node ID, which the
 // handshake has already verified.
@@ -39,10 +41,10 @@ func (n *Node) serveJoinConn(ctx context.Context, conn net.Conn, id string) erro
 		return fmt.Errorf("%w: application of node %q", errMalformedFrame, id)
 	}
 
-	// Tell the application if the sender belongs to a second cluster that uses the same key.
+	// Report a sender that belongs to a second cluster with the same key.
 	fromOtherCluster := req.ClusterID != "" && req.ClusterID != n.cfg.ClusterID
-	if fromOtherCluster && n.cfg.Met != nil {
-		n.cfg.Met(req)
+	if reportOtherCluster := n.cfg.Met; fromOtherCluster && reportOtherCluster != nil {
+		reportOtherCluster(req)
 	}
 
 	var encoded []byte
@@ -58,6 +60,9 @@ func (n *Node) serveJoinConn(ctx context.Context, conn net.Conn, id string) erro
 
 // handleMembershipQuery answers a JoinRequest that is only a query, and so never changes the membership. The response
 // identifies this node, and reports any problem with the sender's log or address.
+//
+// The outcome is Outdated if the sender has lost log entries, and Copied if another process runs with its ID.
+// Otherwise it is Admitted, although a query admits nobody.
 func (n *Node) handleMembershipQuery(ctx context.Context, req JoinRequest) JoinResponse {
 	resp := n.addOwnIdentityToResponse(JoinResponse{Outcome: Admitted})
 
@@ -68,21 +73,21 @@ func (n *Node) handleMembershipQuery(ctx context.Context, req JoinRequest) JoinR
 
 	// The sender is outdated if its log is now shorter than it is known to have been.
 	knownIndex := uint64(0)
-	if n.cfg.LogOf != nil {
-		knownIndex = n.cfg.LogOf(req.ID)
+	if highestStoredIndexOf := n.cfg.LogOf; highestStoredIndexOf != nil {
+		knownIndex = highestStoredIndexOf(req.ID)
 	}
 	outdated := req.LastIndex < knownIndex
 
-	// Check the sender's address if it asks for that, but don't confirm the move of an outdated sender.
-	if req.Where {
+	if wantsAddressCheck := req.Where; wantsAddressCheck {
+		// Settle asks this node to save the sender's new address. Don't do that for an outdated sender.
 		req.Settle = req.Settle && !outdated
-		n.checkMemberAddress(ctx, req, &resp)
+		n.checkMemberAddress(ctx, req, &resp) // may set the outcome to Copied
 	}
 	if outdated && resp.Outcome != Copied {
 		resp.Outcome = Outdated
 		resp.Reason = fmt.Sprintf("its log ends at entry %d, but according to %s it previously had entry %d",
 			req.LastIndex, n.cfg.Name, knownIndex)
-		resp.At = n.findDuplicateNodeAddr(ctx, req)
+		resp.At = n.findDuplicateNodeAddr(ctx, req) // "" unless another process has the sender's ID
 	}
 	return resp
 }
@@ -92,7 +97,9 @@ func (n *Node) addOwnIdentityToResponse(resp JoinResponse) JoinResponse {
 	resp.ClusterID = n.cfg.ClusterID
 	resp.ID = n.cfg.ID
 	resp.Name = n.cfg.Name
-	resp.Instance = n.addrState.instance
+	resp.Instance = n.addrState.instance // a random ID of this process
+
+	// A silent node blocks its Raft traffic until its address is confirmed. An idle node runs alone and admits nobody.
 	resp.Silent = n.addrState.raftBlockedReason() != ""
 	resp.Idle = n.cfg.Idle
 	return resp
@@ -157,7 +164,7 @@ func (n *Node) handleJoinAsLeader(ctx context.Context, payload []byte) ([]byte, 
 // admitNode decides on a join request. If the sender is an acceptable new node, admitNode adds it as a non-voter.
 func (n *Node) admitNode(ctx context.Context, req JoinRequest) (JoinResponse, error) {
 	resp := n.checkJoinRequest(req)
-	// The application may have its own reasons to reject a new node.
+	// The Vet callback may have its own reasons to reject a new node.
 	if resp.Outcome == noConflict && n.cfg.Vet != nil {
 		reason, err := n.cfg.Vet(ctx, req)
 		if err != nil {

@@ -21,7 +21,7 @@ const maxRedundantAppendDelay = time.Second
 // an idle cluster's work.
 type idleAppendEntriesDelayer struct {
 	store *checksumStore
-	gate  *unreachableFollowerGate
+	gate  *unreachableFollowerGate // used here only to learn of leader changes and of the node closing
 	// transferring reports whether a leadership transfer is in progress. Requests must not be delayed then, because the
 	// transfer waits for their responses.
 	transferring func() bool
@@ -69,7 +69,7 @@ func (d *idleAppendEntriesDelayer) mayDelay(id raft.ServerID, args *raft.AppendE
 }
 
 // waitForEntries waits up to maxRedundantAppendDelay for new log entries, and adds them to the request. It fails if
-// this node is closing or is no longer the follower's leader.
+// this node is closing or is no longer the follower's leader. Call it only if mayDelay returned true.
 func (d *idleAppendEntriesDelayer) waitForEntries(id raft.ServerID, args *raft.AppendEntriesRequest) error {
 	if err := d.delay(id, args); err != nil {
 		return err
@@ -101,7 +101,7 @@ func (d *idleAppendEntriesDelayer) delay(id raft.ServerID, args *raft.AppendEntr
 		case <-appended:
 		case <-leaderChanged:
 			if !d.gate.isLeaderOf(string(id), args.Term) {
-				return nil
+				return nil // waitForEntries checks again, and returns the error
 			}
 		case <-timer.C:
 			return nil

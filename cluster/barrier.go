@@ -22,12 +22,13 @@ import (
 // until ctx ends.
 func (n *Node) Barrier(ctx context.Context) (index uint64, err error) {
 	err = n.retryUntilHandled(ctx, func(ctx context.Context) error {
+		var err error
 		if n.raft.State() == raft.Leader {
 			var committed commitResult
 			committed, err = n.proposeBarrier(ctx)
 			index = committed.index
 		} else {
-			index, err = n.barriers.wait(ctx)
+			index, err = n.barriers.wait(ctx) // shares a call of requestBarrier with other callers
 		}
 		// A barrier is safe to repeat even if its outcome is unknown. Replace the error with one that causes a retry.
 		if errors.Is(err, ErrUnknown) && ctx.Err() == nil {

@@ -52,7 +52,7 @@ func (n *Node) Call(
 			return err
 		}
 		payload, err := n.links.roundTrip(ctx, leader, f)
-		if payload != nil {
+		if payload != nil { // a nil []byte would make resp a non-nil interface
 			resp = payload
 		}
 		return err
@@ -210,7 +210,8 @@ func (n *Node) runHandler(ctx context.Context, kind byte, req any) (any, error) 
 
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	defer context.AfterFunc(leadership.ctx, cancel)()
+	stopWatchingLeadership := context.AfterFunc(leadership.ctx, cancel)
+	defer stopWatchingLeadership()
 
 	resp, err := n.cfg.Handler(ctx, kind, req)
 	// A handler that was interrupted may already have done part of its work.

@@ -71,7 +71,8 @@ func (s *checksumStore) runStoreOp(op string, call func() error) (err error) {
 	if err := s.err(); err != nil {
 		return err
 	}
-	defer s.calls.trackCall()()
+	endCall := s.calls.trackCall()
+	defer endCall()
 	defer func() {
 		if p := recover(); p != nil { // bbolt panics on corrupt pages
 			err = s.markFailed(op, fmt.Errorf("panic: %v", p))
@@ -132,7 +133,7 @@ func (s *checksumStore) GetLog(index uint64, log *raft.Log) error {
 // readLog is like GetLog, but returns store failures as errors. It is for callers other than Raft.
 func (s *checksumStore) readLog(index uint64, log *raft.Log) error {
 	if s.cache.get(index, log) {
-		return s.err()
+		return s.err() // a failed store refuses even cached entries
 	}
 	return s.runStoreOp(fmt.Sprintf("read entry %d", index), func() error {
 		var stored raft.Log

@@ -97,8 +97,8 @@ type Config struct {
 	// Met is called when this node receives a JoinRequest from a node that has the same cluster key but belongs to
 	// another cluster. It may be nil.
 	Met func(req JoinRequest)
-	// Idle marks a node that runs alone and makes no decisions. It admits no members, and its presence does not keep
-	// other nodes from forming a new cluster.
+	// Idle marks a node that runs alone while it waits to join other nodes. It admits no members, and its presence
+	// does not keep other nodes from forming a new cluster.
 	Idle bool
 	// Program describes this node's binary. It is sent in join requests for the leader's Vet function, which defines
 	// its encoding.

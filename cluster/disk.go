@@ -41,7 +41,8 @@ func openBoltStore(dir string) (store *raftboltdb.BoltStore, err error) {
 
 	// bbolt memory-maps the file, so damage that checkBoltFileLength missed causes a memory fault or a panic in bbolt.
 	// Turn both into errors.
-	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
+	oldPanicOnFault := debug.SetPanicOnFault(true)
+	defer debug.SetPanicOnFault(oldPanicOnFault)
 	defer func() {
 		if p := recover(); p != nil {
 			store, err = nil, fmt.Errorf("%w: %s is damaged: %v", ErrStore, path, p)

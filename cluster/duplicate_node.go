@@ -9,18 +9,27 @@ import (
 // A member that starts at a new address has either moved, or is a copy of a member that is still running. It asks the
 // other voters to find out which (see address_change.go). This file is the voter's side of that check.
 //
-// The voter dials two addresses: the known address, which it has on record for the member, and the new address, which
-// the request names. Each process has a random Instance ID, so the responses show whether they come from the sender.
+// The check involves three addresses of the member:
+//   - The configured address is the one in the Raft configuration.
+//   - The known address is the one that this voter uses. It is the configured one, unless the voter has saved a move.
+//   - The new address is the one in the request.
+//
+// The voter dials the known and the new address. Each process has a random Instance ID, so the responses show whether
+// they come from the sender.
 
 // checkMemberAddress checks the address of the member that sent req, and writes the verdict to resp. The sender may be
 // at its known address, may have moved, or may be a copy of a running member. If the sender has moved and req.Settle is
 // set, the new address is saved.
+//
+// The verdict is resp.Place, which stays empty if the address is not approved. A member is told why in resp.Reason.
 func (n *Node) checkMemberAddress(ctx context.Context, req JoinRequest, resp *JoinResponse) {
 	configuredAddr := n.addrInRaftConfig(req.ID)
 	if configuredAddr == "" { // the sender is not a member
 		return
 	}
 	knownAddr := n.addressBook.resolve(req.ID, configuredAddr)
+
+	// Tell the sender which address this node has for it, and how far this node's log goes.
 	resp.At = knownAddr
 	resp.Last = n.raft.LastIndex()
 	resp.LastTerm = n.lastLogTerm()
@@ -38,8 +47,11 @@ func (n *Node) checkMemberAddress(ctx context.Context, req JoinRequest, resp *Jo
 	}
 	senderIsAtKnownAddr := atKnownAddr.Instance == req.Instance
 	senderIsAtNewAddr := atNewAddr.Instance == req.Instance
-	// A sender at the configured address takes precedence over a process whose own address is unconfirmed (Silent).
-	senderTakesPrecedence := atKnownAddr.Silent && req.Addr == configuredAddr
+
+	// If another process responds at the known address, one of the two is a copy. The sender is rejected, unless it is
+	// at the configured address and the other process has not had its own address confirmed.
+	otherIsUnconfirmed := atKnownAddr.Silent
+	senderTakesPrecedence := otherIsUnconfirmed && req.Addr == configuredAddr
 
 	switch {
 	case senderIsAtKnownAddr:
@@ -58,7 +70,7 @@ func (n *Node) checkMemberAddress(ctx context.Context, req JoinRequest, resp *Jo
 		resp.Place = AddressConfirmed
 		n.acceptMemberAddressChange(req, resp)
 	default: // the sender has moved, and asks only for a check
-		resp.Place = AddressFree
+		resp.Place = AddressFree // approved, but not saved
 	}
 }
 
@@ -91,7 +103,8 @@ func (n *Node) findDuplicateNodeAddr(ctx context.Context, req JoinRequest) strin
 func (n *Node) identifyNode(ctx context.Context, wantID, addr string) (resp JoinResponse, responded bool) {
 	ctx, cancel := context.WithTimeout(ctx, n.identifyNodeTimeout())
 	defer cancel()
-	resp, err := n.sendJoinRequest(ctx, wantID, addr, JoinRequest{Returns: true})
+	query := JoinRequest{Returns: true} // only asks the node to identify itself, and does not ask to join
+	resp, err := n.sendJoinRequest(ctx, wantID, addr, query)
 	return resp, err == nil
 }
 

@@ -51,7 +51,7 @@ func (g *unreachableFollowerGate) waitUntilUp(id raft.ServerID, term uint64) err
 		return nil
 	}
 	for {
-		leaderChanged := g.leaderChanged()
+		leaderChanged := g.leaderChanged() // before the checks, so that no change is missed
 		g.mu.Lock()
 		recovered, isDown := g.down[id]
 		g.mu.Unlock()
@@ -81,7 +81,7 @@ func (g *unreachableFollowerGate) markDown(id raft.ServerID) {
 	}
 }
 
-// markUp releases the requests that are waiting for the follower.
+// markUp releases the requests that are waiting for the follower. The transport calls it after a successful heartbeat.
 func (g *unreachableFollowerGate) markUp(id raft.ServerID) {
 	g.mu.Lock()
 	defer g.mu.Unlock()

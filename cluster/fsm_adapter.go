@@ -79,7 +79,8 @@ func newFSMAdapter(inner raft.FSM, onFailure func(error)) *fsmAdapter {
 
 // Apply implements raft.FSM.
 func (a *fsmAdapter) Apply(log *raft.Log) any {
-	defer a.calls.trackCall()()
+	endCall := a.calls.trackCall()
+	defer endCall()
 	a.applyMu.Lock()
 	defer a.applyMu.Unlock()
 	a.raftIndex = log.Index
@@ -117,7 +118,7 @@ func (a *fsmAdapter) applyLocked(log *raft.Log) applyResult {
 // With a wrong count, a caller could receive the result of another command.
 func (a *fsmAdapter) applyAndCheckResultCount(log *raft.Log) ([]any, error) {
 	switch results := a.inner.Apply(log).(type) {
-	case error:
+	case error: // the state machine could not apply the entry
 		return nil, results
 	case []any:
 		cmds, err := entry.SplitCommands(log.Data)

@@ -16,6 +16,8 @@ import (
 //
 // Each ID is one length byte followed by the text. The accepting node sends no reply. It closes the connection if it
 // rejects the header.
+//
+// Only tests run without TLS (p.tls is nil). Node IDs are then not verified.
 
 // The kinds of connection between nodes. The kind is the first byte of the connection header.
 const (

@@ -13,9 +13,15 @@ import (
 // A node sends a JoinRequest over a special kind of connection that does not require membership. The request has two
 // uses. Normally it asks the leader to admit the sender to the cluster. As a query, it only asks the receiver who it
 // is, and what it knows about the sender. This file has the sending side, and admission.go has the receiving side.
+//
+// Error messages call the request an application, and the response a verdict.
 
-// JoinRequest is a node's request to join the cluster. It also serves as a query that changes no membership, for
-// example to ask another node for its identity.
+// JoinRequest is a node's request to join the cluster, or a query. Its flags select what it asks for:
+//
+//	none                      admit the sender
+//	Returns                   identify yourself, and check the sender's log
+//	Returns, Where            also check the sender's address
+//	Returns, Where, Settle    also save that address
 type JoinRequest struct {
 	ID, Name  string
 	Addr      string // host:port at which other nodes reach the sender
@@ -72,7 +78,7 @@ type JoinResponse struct {
 
 	// The next five fields answer a request for an address check (JoinRequest.Where).
 
-	// Place is the result of checking the sender's address.
+	// Place is the result of checking the sender's address. It is empty if the address was not approved.
 	Place AddressStatus `json:",omitempty"`
 	// At is the address that the responder has for the sender. If the outcome is Outdated, it is the address of another
 	// process with the sender's ID, if there is one.
@@ -86,11 +92,11 @@ type JoinResponse struct {
 	Term, Index uint64 `json:",omitempty"`
 }
 
-// approvesAddress reports whether r approves the requesting node's address. It applies to the response to an address
-// check.
+// approvesAddress reports whether r, the response to an address check, approves the sender's address.
 func (r JoinResponse) approvesAddress() bool { return r.Place != "" }
 
 // isFromOlderVersion reports whether the responder runs a version of Saltpeter that can't check addresses.
+// Such versions don't send Instance.
 func (r JoinResponse) isFromOlderVersion() bool { return r.Instance == "" }
 
 // joinTimeout limits one join request, including the time to forward it to the leader.
@@ -112,7 +118,8 @@ func (n *Node) RequestJoin(ctx context.Context, addr string) (JoinResponse, erro
 
 // Who returns the identity and cluster of the node at addr. It has no effect on the membership.
 func (n *Node) Who(ctx context.Context, addr string) (JoinResponse, error) {
-	return n.sendJoinRequest(ctx, anyNodeID, addr, JoinRequest{Returns: true})
+	query := JoinRequest{Returns: true}
+	return n.sendJoinRequest(ctx, anyNodeID, addr, query)
 }
 
 // Outdated asks the other members whether this node's data directory is an old copy. A node with an old copy must not
@@ -128,10 +135,12 @@ func (n *Node) Outdated(ctx context.Context) (reason, originalAddr string) {
 
 	others := slices.DeleteFunc(n.Members(), func(m Member) bool { return m.Self })
 	// A member that does not respond is no reason to keep this node from starting.
-	resp, _ := firstSuccessfulResponse(ctx, others, func(ctx context.Context, m Member) (JoinResponse, bool) {
-		resp, err := n.sendJoinRequest(ctx, m.ID, m.Addr, JoinRequest{Returns: true})
+	askIfOutdated := func(ctx context.Context, m Member) (resp JoinResponse, isOutdated bool) {
+		query := JoinRequest{Returns: true}
+		resp, err := n.sendJoinRequest(ctx, m.ID, m.Addr, query)
 		return resp, err == nil && resp.Outcome == Outdated
-	})
+	}
+	resp, _ := firstSuccessfulResponse(ctx, others, askIfOutdated) // zero if no member says yes
 	return resp.Reason, resp.At
 }
 
@@ -145,7 +154,9 @@ func (n *Node) sendJoinRequest(ctx context.Context, wantID, addr string, req Joi
 		return JoinResponse{}, err
 	}
 	defer conn.Close()
-	defer context.AfterFunc(ctx, func() { conn.Close() })()
+	// If ctx ends, close the connection to interrupt the write or read below.
+	stop := context.AfterFunc(ctx, func() { conn.Close() })
+	defer stop()
 
 	req.ID = n.cfg.ID
 	req.Name = n.cfg.Name
@@ -197,6 +208,6 @@ func firstSuccessfulResponse[T any](
 	}
 	group.Wait()
 	close(results)
-	first, found = <-results
+	first, found = <-results // found is false if no call succeeded
 	return first, found
 }

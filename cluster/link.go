@@ -44,7 +44,7 @@ type peerLink struct {
 	slots   [numPriorities]chan struct{} // semaphores that enforce maxOpenRequests
 	done    chan struct{}                // closed when the link has ended
 	retired context.Context              // canceled when the link stops accepting calls
-	retire  context.CancelFunc           // closes the link once it is idle, or after drainTimeout
+	retire  context.CancelFunc           // cancels retired; the link closes when idle or after drainTimeout
 	lastID  atomic.Uint64
 
 	mu       sync.Mutex              // guards calls and closeErr
@@ -87,7 +87,7 @@ func (l *peerLink) usable() bool {
 }
 
 // roundTrip sends one request and waits for its response. An error that wraps errNotSent means that the other node
-// never received the request.
+// never received the request. kind is the application's request type, which is passed to the other node's handler.
 func (l *peerLink) roundTrip(
 	ctx context.Context, typ frameType, prio Priority, kind byte, payload []byte,
 ) ([]byte, error) {
@@ -204,10 +204,11 @@ func (l *peerLink) runConn(ctx context.Context) error {
 
 	// When either goroutine below returns, it cancels ctx. That closes the connection, which ends readLoop.
 	ctx, cancel := context.WithCancel(ctx)
-	defer context.AfterFunc(ctx, func() { conn.Close() })()
+	unregisterClose := context.AfterFunc(ctx, func() { conn.Close() })
+	defer unregisterClose()
 	var group sync.WaitGroup
 	defer group.Wait()
-	defer cancel()
+	defer cancel() // runs before group.Wait, and stops both goroutines
 
 	pingTicker := time.NewTicker(l.port.timings.RPC / pingsPerTimeout)
 	defer pingTicker.Stop()
@@ -227,7 +228,8 @@ func (l *peerLink) runConn(ctx context.Context) error {
 func (l *peerLink) dial(ctx context.Context) (net.Conn, error) {
 	ctx, stop := context.WithTimeout(ctx, l.port.timings.RPC)
 	defer stop()
-	defer context.AfterFunc(l.retired, stop)()
+	unregisterStop := context.AfterFunc(l.retired, stop)
+	defer unregisterStop()
 	return l.port.connect(ctx, connKindLink, l.peer.ID, l.peer.Addr)
 }
 

@@ -39,7 +39,8 @@ func servePeerLink(ctx context.Context, conn net.Conn, idleTimeout time.Duration
 		cancels:     map[uint64]context.CancelFunc{},
 	}
 
-	// Canceling ctx closes the connection, which ends readLoop.
+	// Canceling ctx closes the connection, which ends readLoop. On return, the deferred calls first cancel ctx, and
+	// then wait for the writer and the handlers.
 	ctx, cancel := context.WithCancel(ctx)
 	defer context.AfterFunc(ctx, func() { conn.Close() })()
 	var group sync.WaitGroup
@@ -54,7 +55,7 @@ func servePeerLink(ctx context.Context, conn net.Conn, idleTimeout time.Duration
 	return s.readLoop(ctx, &group)
 }
 
-// readLoop reads messages until the connection fails. It handles each request in a new goroutine, which it adds to the
+// readLoop reads frames until the connection fails. It handles each request in a new goroutine, which it adds to the
 // given WaitGroup.
 func (s *peerLinkServer) readLoop(ctx context.Context, group *sync.WaitGroup) error {
 	r := bufio.NewReaderSize(s.conn, readBufferSize)

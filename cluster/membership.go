@@ -91,7 +91,8 @@ func (n *Node) acceptsPeer(id string) bool {
 
 	// A list without this node is out of date, and may even lack the current leader. This happens after restoring a
 	// snapshot that was taken before this node joined.
-	if !hasSelf && n.cfg.ClusterID != "" {
+	belongsToCluster := n.cfg.ClusterID != ""
+	if !hasSelf && belongsToCluster {
 		return true
 	}
 
@@ -127,6 +128,7 @@ func (n *Node) saveMemberListFromLeader(resp JoinResponse) {
 }
 
 // lastLogTerm returns the term of the last entry in this node's log, or math.MaxUint64 if Raft does not report it.
+// That value makes every other term look outdated.
 func (n *Node) lastLogTerm() uint64 {
 	term, err := strconv.ParseUint(n.raft.Stats()["last_log_term"], 10, 64)
 	if err != nil {

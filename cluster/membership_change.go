@@ -110,7 +110,7 @@ func (n *Node) actualAddr(m Member) string {
 	if m.Self {
 		return n.cfg.Advertise
 	}
-	return m.Addr
+	return m.Addr // from the address book, which overrides the Raft configuration
 }
 
 // updateMemberAddress changes m's address in the Raft configuration to addr.

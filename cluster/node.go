@@ -122,9 +122,11 @@ func (n *Node) startBackgroundTasks() {
 	n.startGoroutineIfRunning(func(context.Context) { n.proposer.deliverResults() })
 	n.startGoroutineIfRunning(func(ctx context.Context) { n.barriers.run(ctx, n.cfg.Timings.RPC) })
 
-	// A sole voter does not need to replay its log, because it becomes the leader immediately.
+	// Raft applies nothing until there is a leader, so replay the committed entries that follow the snapshot. A sole
+	// voter does not need that, because it becomes the leader immediately.
 	if len(n.otherVoters()) > 0 {
-		n.fsmAdapter.setRestoredIndex(n.replayFrom - 1)
+		snapshotIndex := n.replayFrom - 1
+		n.fsmAdapter.setRestoredIndex(snapshotIndex)
 		n.startGoroutineIfRunning(n.replayCommittedEntries)
 	}
 
@@ -245,7 +247,7 @@ func (n *Node) closeResources() error {
 		// connections.
 		errs = append(errs, n.transport.Close())
 		n.waitWithShutdownTimeout(func() { _ = stopped.Error() }) // the error is always nil
-	} else if n.transport != nil {
+	} else if n.transport != nil { // Open failed before it started Raft
 		errs = append(errs, n.transport.Close())
 	}
 	if n.transport != nil {

@@ -223,8 +223,9 @@ func (n *Node) startRaft(initial raft.Configuration, snapshots *gaplessSnapshotS
 }
 
 // newRaft creates the Raft instance. If the stores are empty, it first starts a new cluster with the initial
-// configuration, unless Config.Wait is set.
+// configuration, unless the node waits to be admitted to one (Config.Wait).
 func (n *Node) newRaft(raftConf *raft.Config, initial raft.Configuration, snapshots *gaplessSnapshotStore) error {
+	// Some of the store's methods call runtime.Goexit when they fail, which must not end the caller's goroutine.
 	return n.store.runInOwnGoroutine(func() (err error) {
 		if snapshots.isEmpty() && !n.cfg.Wait {
 			err = n.store.bootstrap(initial)

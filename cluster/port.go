@@ -50,7 +50,8 @@ type peerPortMux struct {
 	members           func() []Member
 	// acceptsPeer reports whether a node may open Raft and link connections.
 	acceptsPeer func(id string) bool
-	addrState   *addressConfirmationState
+	// addrState blocks Raft traffic while the other members don't recognize this node at its current address.
+	addrState *addressConfirmationState
 	// serveLink serves an accepted link connection until it ends.
 	serveLink func(ctx context.Context, conn net.Conn, peer string)
 	// serveJoin serves an accepted join connection.
@@ -75,7 +76,8 @@ func (p *peerPortMux) run(ctx context.Context) error {
 	var group sync.WaitGroup
 	defer group.Wait()
 
-	// These semaphores limit the open connections, and the connections that are not yet authenticated.
+	// These semaphores limit the open connections, and the connections that are not yet authenticated. A send takes
+	// a slot, and a receive releases it.
 	connSlots := make(chan struct{}, p.timings.MaxConnections)
 	handshakeSlots := make(chan struct{}, maxHandshakes)
 	for {

@@ -15,8 +15,10 @@ import (
 // proposer combines several of them into one log entry (see proposer.go).
 
 const (
-	// MaxCommand is the maximum size of a command in bytes.
-	MaxCommand       = maxEntryBytes - 16
+	// MaxCommand is the maximum size of a command in bytes. It leaves room for the entry's header and the command's
+	// length prefix.
+	MaxCommand = maxEntryBytes - 16
+	// maxEntryBytes and maxEntryCommands limit how much the proposer combines into one log entry.
 	maxEntryBytes    = 256 << 10
 	maxEntryCommands = 1024
 	// entryHeaderBytes is the size of a log entry without commands, which holds only the format version.
@@ -82,7 +84,7 @@ type commitResult struct {
 // long as it is still queued.
 type proposal struct {
 	prio   Priority
-	cmds   [][]byte      // the command; empty for a barrier
+	cmds   [][]byte      // one command, or none for a barrier
 	size   int           // encoded size in the entry, in bytes
 	state  atomic.Int32  // stateQueued, stateSent or stateAbandoned
 	done   chan struct{} // closed once result and err are set

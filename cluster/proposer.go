@@ -184,7 +184,7 @@ func (p *proposer) submitBatchToRaft() {
 		return
 	}
 
-	data := entry.AppendCommand(make([]byte, 0, size), nil) // an entry without commands
+	data := entry.AppendCommand(make([]byte, 0, size), nil) // a nil command writes only the entry's header
 	for _, item := range items {
 		for _, cmd := range item.cmds {
 			data = entry.AppendCommand(data, cmd)
@@ -213,7 +213,7 @@ func (p *proposer) dequeueBatch() (items []*proposal, size int) {
 		dequeued := 0
 		for _, item := range p.queues[prio] {
 			// Stop at the first proposal that does not fit. Otherwise small proposals could starve a large one of
-			// higher priority.
+			// higher priority. An entry without commands takes the next proposal, whatever its size.
 			fits := size+item.size <= maxEntryBytes && commands+len(item.cmds) <= maxEntryCommands
 			if commands > 0 && !fits {
 				p.removeFirstLocked(prio, dequeued)

@@ -76,6 +76,7 @@ func openStoppedNodeStores(dir string) (*stoppedNodeStores, error) {
 		return nil, err
 	}
 	onFailure := func(error) {} // there is no running node to stop
+	// The one database serves as both Raft's log store and its stable store.
 	stores := &stoppedNodeStores{disk: disk, store: newChecksumStore(disk, disk, onFailure)}
 	if err := stores.openVerifiedSnapshots(dir); err != nil {
 		return nil, errors.Join(err, disk.Close())
@@ -90,6 +91,7 @@ func (stores *stoppedNodeStores) openVerifiedSnapshots(dir string) (err error) {
 	if stores.snapshots, err = openSnapshots(dir, discardLog); err != nil {
 		return err
 	}
+	// This also sets the snapshot store's firstLogIndex and lastLogIndex.
 	if err := stores.snapshots.verifyLogAndLoadRange(stores.store); err != nil {
 		return err
 	}
@@ -157,6 +159,7 @@ func (stores *stoppedNodeStores) makeSoleVoter(info Lost, self raft.Server) erro
 	self.Suffrage = raft.Voter
 	conf := raft.Configuration{Servers: []raft.Server{self}}
 
+	// The store may call runtime.Goexit when it fails, which must not end the caller's goroutine.
 	return stores.store.runInOwnGoroutine(func() error {
 		if err := stores.store.SetUint64([]byte(currentTermKey), term); err != nil {
 			return err

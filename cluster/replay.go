@@ -22,6 +22,7 @@ const committedIndexKey = "Committed"
 // replayCommittedEntries applies, at startup, the log entries that are certainly committed. Raft itself would apply
 // nothing until it hears from a leader.
 func (n *Node) replayCommittedEntries(ctx context.Context) {
+	// n.replayFrom is the first entry after the restored snapshot.
 	commitIndex := n.store.highestKnownCommittedIndex(n.replayFrom, n.raft.LastIndex())
 	for index := n.replayFrom; index <= commitIndex; index++ {
 		if ctx.Err() != nil || n.fatalError() != nil {
@@ -115,6 +116,7 @@ func (s *commitIndexSaver) save(n *Node, applied uint64) {
 	if n.fsmAdapter.lastCommandIndex.Load() <= s.saved || n.fatalError() != nil {
 		return
 	}
+	// The write needs its own goroutine, because the store calls runtime.Goexit if it fails.
 	err := n.store.runInOwnGoroutine(func() error { return n.store.SetUint64([]byte(committedIndexKey), applied) })
 	if err == nil {
 		s.saved = applied

@@ -8,9 +8,10 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Raft takes a snapshot after a fixed number of log entries. That is not enough, because an entry can have any size up
-// to 256 KiB. So the node also takes one after a certain number of bytes. Both limits grow with the size of the last
-// snapshot, because large snapshots would otherwise account for most disk writes.
+// Raft takes a snapshot after a certain number of log entries (see scaleSnapshotThreshold). That is not enough, because
+// an entry can have any size up to 256 KiB. So the node also takes one after a certain number of bytes (see
+// snapshotDue). Both limits grow with the size of the last snapshot, because large snapshots would otherwise account
+// for most disk writes.
 
 // snapshotRetryDelay is the time between a failed snapshot and the next attempt.
 const snapshotRetryDelay = 10 * time.Second
@@ -30,7 +31,7 @@ func (n *Node) snapshotLoop(ctx context.Context) {
 			return
 		case <-ticker.C:
 		}
-		saver.saveIfIdle(n)
+		saver.saveIfIdle(n) // idle means that no entry was applied since the previous tick
 		n.scaleSnapshotThreshold()
 
 		var due bool

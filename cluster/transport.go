@@ -58,7 +58,9 @@ func (t *transport) AppendEntries(
 		}
 	}
 
+	// The gate waits while the follower is down, and marks it as down if the request fails.
 	err := t.gate.send(id, args.Term, func() error { return t.NetworkTransport.AppendEntries(id, target, args, resp) })
+	// The delayer needs the follower's log position to recognize the next request that has nothing new.
 	if err == nil && resp.Success && resp.Term == args.Term {
 		t.delayer.recordAccepted(id, args)
 	} else {

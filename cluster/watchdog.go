@@ -69,7 +69,8 @@ type watchdogState struct {
 	// These count for how many ticks each kind of operation has been stalled.
 	diskStall, storeStall, applyStall, commitStall stallCounter
 
-	// These are the values that the node's progress counters had at the previous tick.
+	// These are the values that the node's progress counters had at the previous tick. isStuck and madeProgress take a
+	// pointer to one of them, and update it.
 	diskCallsFinished  uint64
 	storeCallsFinished uint64
 	applyCallsFinished uint64
@@ -77,47 +78,55 @@ type watchdogState struct {
 	stateMachineWork   uint64
 
 	idleTicks  int       // ticks since the last proposal
-	emptyEntry *proposal // the latest test commit, or nil
+	emptyEntry *proposal // the latest empty entry that was proposed as a test, or nil
 }
 
 // updateStallCounters checks which of the node's operations have made progress since the previous tick, and updates the
 // stall counters. It also starts the tests that reveal a stall on an idle node.
 func (w *watchdogState) updateStallCounters(n *Node) {
 	isLeader := n.raft.State() == raft.Leader
-	commitPending := n.proposer.hasUncommitted()
+	proposalsWaiting := n.proposer.hasUncommitted()
 	committed := n.proposer.committed.Load()
 	nothingCommitted := committed == w.entriesCommitted
 	w.entriesCommitted = committed
 	// A state machine that is working on a slow entry delays applies and commits, but it is not stalled.
 	stateMachineBusy := n.fsmAdapter.madeProgress(&w.stateMachineWork)
 
-	if nothingCommitted && !commitPending {
+	if nothingCommitted && !proposalsWaiting {
 		w.idleTicks++
 	} else {
 		w.idleTicks = 0
 	}
 
-	// An idle leader occasionally commits an empty entry as a test. Without a disk probe, it does so on every tick.
-	testDue := n.probe == nil || w.idleTicks >= idleTicksBeforeEmptyEntry
-	testRunning := w.emptyEntry != nil && !w.emptyEntry.isFinished()
-	if isLeader && testDue && !testRunning {
-		w.emptyEntry = n.proposer.tryAddEmptyProposal()
-		w.idleTicks = 0
-		commitPending = true
-	}
+	proposedEmptyEntry := isLeader && w.proposeEmptyEntryIfDue(n)
+	commitPending := proposalsWaiting || proposedEmptyEntry
 
-	// An idle leader has no commits that prove its contact with a majority, so use the heartbeats instead.
+	// n.contact records when this node last knew of a working leader. An idle leader has no commits that prove its
+	// contact with a majority, so use the heartbeats instead.
 	if isLeader && !commitPending {
 		n.contact.record(n.lastMajorityAckTime())
 	}
 
 	if n.probe != nil {
 		w.diskStall.update(n.probe.calls.isStuck(&w.diskCallsFinished))
-		n.probe.start()
+		n.probe.start() // checks the disk in the background; the next tick sees whether that has finished
 	}
 	w.storeStall.update(n.store.calls.isStuck(&w.storeCallsFinished))
 	w.applyStall.update(n.fsmAdapter.calls.isStuck(&w.applyCallsFinished) && !stateMachineBusy)
 	w.commitStall.update(isLeader && commitPending && nothingCommitted && !stateMachineBusy)
+}
+
+// proposeEmptyEntryIfDue tests that an idle leader can still commit. It reports whether it began a test.
+func (w *watchdogState) proposeEmptyEntryIfDue(n *Node) bool {
+	// A node that keeps its log in memory has no disk probe, and tests on every tick instead.
+	testDue := n.probe == nil || w.idleTicks >= idleTicksBeforeEmptyEntry
+	testRunning := w.emptyEntry != nil && !w.emptyEntry.isFinished()
+	if !testDue || testRunning {
+		return false
+	}
+	w.emptyEntry = n.proposer.tryAddEmptyProposal() // nil if the queue is full; its proposals then serve as the test
+	w.idleTicks = 0
+	return true
 }
 
 // stallCounter counts the consecutive watchdog ticks in which an operation made no progress.
@@ -135,7 +144,8 @@ func (c *stallCounter) update(stalled bool) {
 // names the stalled operation.
 func (n *Node) reportStall(subject string, ticks stallCounter) error {
 	var stacks bytes.Buffer
-	_ = pprof.Lookup("goroutine").WriteTo(&stacks, 1) // writing to a buffer can't fail
+	const textFormat = 1
+	_ = pprof.Lookup("goroutine").WriteTo(&stacks, textFormat) // writing to a buffer can't fail
 	err := fmt.Errorf("%w: waiting for %s for %v", ErrStalled, subject, time.Duration(ticks)*n.cfg.Timings.Tick)
 	n.log.Error("node stalled", "err", err, "goroutines", stacks.String())
 	return err

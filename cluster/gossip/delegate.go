@@ -52,7 +52,7 @@ func (d *memberlistDelegate) NotifyAlive(n *memberlist.Node) error {
 	defer d.mu.Unlock()
 	p := d.seen[n.Name]
 	p.ID = n.Name
-	p.State = Gone // the default, which Gossip.Peers overrides for live peers
+	p.State = Gone // only a placeholder: Gossip.Peers corrects it for the peers that are alive
 	p.About = decodeNodeMetadata(n.Meta)
 	p.Gossip = net.JoinHostPort(n.Addr.String(), strconv.Itoa(int(n.Port)))
 	d.seen[n.Name] = p
@@ -126,7 +126,8 @@ func (d *memberlistDelegate) AckPayload() []byte {
 // payload holds the peer's time (see AckPayload).
 func (d *memberlistDelegate) NotifyPingComplete(n *memberlist.Node, rtt time.Duration, payload []byte) {
 	d.setProbeRefused(n.Name, false)
-	if len(payload) != 8 {
+	const timestampSize = 8
+	if len(payload) != timestampSize {
 		return
 	}
 

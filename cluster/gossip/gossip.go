@@ -202,6 +202,7 @@ func (g *Gossip) announceChangedMetadata() {
 	if metadata == g.announced {
 		return
 	}
+	// UpdateNode gets the new metadata from the delegate.
 	if err := g.list.UpdateNode(broadcastInterval); err != nil {
 		g.log.Debug("update not sent", "err", err)
 	}
@@ -251,7 +252,7 @@ func (g *Gossip) joinMissingMembers(ctx context.Context) {
 
 // Peers returns the state of the other members, sorted by ID. It omits members that were never seen.
 func (g *Gossip) Peers() []Peer {
-	peers := g.delegate.peers()
+	peers := g.delegate.peers() // all of them have the state Gone at first
 	// memberlist lists the nodes that are alive. Read only their names, because it may change the other fields at any
 	// time.
 	for _, m := range g.list.Members() {
