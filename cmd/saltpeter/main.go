@@ -49,6 +49,7 @@ func main() {
 }
 
 func runMain() int {
+	// The demo's helper programs are links to this executable.
 	if demo.IsHelperProgram(os.Args[0]) {
 		return runDemoHelper()
 	}
@@ -77,7 +78,7 @@ func runMain() int {
 	}
 
 	node, problems := config.ReadNode(fs, os.Environ())
-	if node.Version {
+	if node.Version { // the --version flag
 		printStdout("[MAIN] Saltpeter version  %s\n", buildinfo.Version())
 		return 0
 	}
@@ -149,7 +150,7 @@ func serveNode(node config.Node) error {
 // resolveAdvertiseAddr determines the address at which other nodes reach this node. It caches DNS results on disk, so
 // that a DNS outage does not change the address.
 func resolveAdvertiseAddr(node *config.Node) {
-	cache := dnscache.Open(filepath.Join(node.DataDir, "names.json"), nil)
+	cache := dnscache.Open(filepath.Join(node.DataDir, "names.json"), nil) // nil selects the system's resolver
 	defer cache.Close()
 	node.DetectAdvertiseAddress(interfaceAddrs(), func(host string) ([]string, error) {
 		return cache.Addresses(context.Background(), host)

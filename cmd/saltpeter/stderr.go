@@ -57,11 +57,11 @@ func (w *asyncWriter) Write(p []byte) (int, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 
-	line, first := w.enqueue(p)
+	line, caughtUp := w.enqueue(p)
 	switch {
 	case line == nil:
 		w.dropped++
-	case first || !w.stalled:
+	case caughtUp || !w.stalled:
 		// Wait for the line, unless the consumer has stalled and has not caught up yet.
 		w.stalled = !line.waitWritten(writeTimeout)
 	}
@@ -80,14 +80,14 @@ func (w *asyncWriter) flush() {
 }
 
 // enqueue queues text for writing, and returns the queued line, or nil if the queue is full. It also reports whether
-// the line is first in the queue, with no earlier line still being written. The caller must hold w.mu.
-func (w *asyncWriter) enqueue(text []byte) (line *queuedLogLine, first bool) {
+// the consumer has caught up, so that no earlier line is still pending. The caller must hold w.mu.
+func (w *asyncWriter) enqueue(text []byte) (line *queuedLogLine, caughtUp bool) {
 	line = &queuedLogLine{text: bytes.Clone(text), droppedBefore: w.dropped, written: make(chan struct{})}
-	first = w.pending.Add(1) == 1
+	caughtUp = w.pending.Add(1) == 1
 	select {
 	case w.queue <- line:
 		w.dropped = 0
-		return line, first
+		return line, caughtUp
 	default:
 		w.pending.Add(-1)
 		return nil, false

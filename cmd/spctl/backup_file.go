@@ -40,11 +40,11 @@ func (c *cli) saveBackup(ctx context.Context, cl *client.Client, path string, fl
 				WithHint("redirect it: spctl snapshot save - > monday.backup")
 		}
 		// Only the backup may go to standard output, so send the summary to standard error.
-		out := c.out
+		stdout := c.out
 		c.out = c.errOut
 		summaryPrefix = "wrote to standard output:"
 		checked, err = runInterruptibly(ctx, func() (verifiedBackup, error) {
-			return streamBackup(ctx, cl, out, flags)
+			return streamBackup(ctx, cl, stdout, flags)
 		})
 		if err == nil && c.quiet && !c.wantsJSONOrYAML() {
 			return nil
@@ -55,6 +55,7 @@ func (c *cli) saveBackup(ctx context.Context, cl *client.Client, path string, fl
 	case exists && !flags.force && isFileOrDisk(info):
 		return saltpeter.Errorf(saltpeter.CodeConflict, "%s already exists", path).WithHint("--force overwrites it")
 	case exists && !info.Mode().IsRegular():
+		// Opening or writing a pipe can block without regard to ctx.
 		checked, err = runInterruptibly(ctx, func() (verifiedBackup, error) {
 			return saveBackupToDevice(ctx, cl, path, flags)
 		})
@@ -169,7 +170,8 @@ func saveBackupToDevice(
 func streamBackup(
 	ctx context.Context, cl *client.Client, dst io.Writer, flags snapshotSaveFlags,
 ) (checked verifiedBackup, err error) {
-	// A goroutine verifies a copy of the data, which it receives through a pipe.
+	// A goroutine verifies a copy of the data, which it receives through a pipe. It sets checked before it sends its
+	// error on verified.
 	r, w := io.Pipe()
 	verified := make(chan error, 1)
 	go func() {

@@ -34,7 +34,7 @@ func (c *cli) readBackup(ctx context.Context, path string) (verifiedBackup, erro
 // incomplete.
 func verifyBackup(src io.Reader) (checked verifiedBackup, err error) {
 	reader := &countingReader{src: src}
-	checked.about, checked.totals, err = backup.Read(reader, nil)
+	checked.about, checked.totals, err = backup.Read(reader, nil) // no callback: only verify
 	checked.bytes = reader.bytes
 	return checked, err
 }

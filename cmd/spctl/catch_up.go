@@ -15,8 +15,7 @@ import (
 // "awaits" it for the period given by the job's catch_up setting. If the machine comes back within that period, it gets
 // a run of its own, called a catch-up run. This file formats the lines that spctl prints about this.
 
-// catchUpPolicyLine describes a job's catch_up setting, or returns "" if the job has none. With that setting, a machine
-// that was unreachable at the scheduled time runs the job when it comes back.
+// catchUpPolicyLine describes a job's catch_up setting, or returns "" if the job has none.
 func catchUpPolicyLine(j *api.Job) string {
 	if j.CatchUp == 0 {
 		return ""
@@ -27,7 +26,7 @@ func catchUpPolicyLine(j *api.Job) string {
 // awaitedMachinesLine lists the machines that missed a scheduled run and will still run the job if they come back in
 // time. It returns "" if there are none.
 func (c *cli) awaitedMachinesLine(status *api.CatchUpStatus) string {
-	if !status.IsWaiting() {
+	if !status.IsWaiting() { // IsWaiting accepts nil
 		return ""
 	}
 	return units.FormatCount(status.AwaitedCount, "machine") + " until " + c.formatTime(status.Until) + ": " +

@@ -124,7 +124,7 @@ func (c *cli) listClusterMembers(ctx context.Context, cl *client.Client, _ []str
 	return nil
 }
 
-// createCluster creates a cluster on the node at the client's first address, and waits until that node is the leader.
+// createCluster creates a cluster on the node at the first address in --addr, and waits until that node is the leader.
 // With forceInit, it does so even if the node's peers don't answer or already belong to a cluster.
 func (c *cli) createCluster(ctx context.Context, cl *client.Client, forceInit bool) error {
 	initCluster := cl.InitCluster
@@ -158,7 +158,8 @@ func (c *cli) createCluster(ctx context.Context, cl *client.Client, forceInit bo
 
 // isNewClusterReady reports whether the cluster that was just created is working, judging by its current status.
 func isNewClusterReady(current *api.Cluster, created *api.ClusterBegun) bool {
-	if current.ID != created.ID || current.Forming != "" || current.Leader == "" {
+	stillForming := current.Forming != "" // Forming says why the node is not a working member
+	if current.ID != created.ID || stillForming || current.Leader == "" {
 		return false
 	}
 	// If the node was running alone before, its cluster does not list its address at first.
@@ -173,7 +174,8 @@ func (c *cli) confirmNodeMoved(ctx context.Context, cl *client.Client, _ []strin
 }
 
 func (c *cli) transferLeader(ctx context.Context, cl *client.Client, args []string) error {
-	// To report the transfer's impact, text output needs the status from before. If this request fails, it is omitted.
+	// Text output describes the transfer's impact, by comparing with the status from before. If this request fails,
+	// the description is left out.
 	var before client.Answer[api.Cluster]
 	if !c.wantsJSONOrYAML() {
 		before, _ = cl.Cluster(ctx)

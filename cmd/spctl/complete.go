@@ -16,7 +16,8 @@ import (
 // completionTimeout limits how long shell completion waits for a node.
 const completionTimeout = 2 * time.Second
 
-// completer returns the candidates for shell completion, such as the names of all jobs.
+// completer returns the candidates for shell completion, such as the names of all jobs. Most completers are
+// method expressions, such as (*cli).jobNames.
 type completer func(c *cli, ctx context.Context, cl *client.Client) []string
 
 // completeFirstArg sets up shell completion for the first argument of cmd, and returns cmd.
@@ -51,7 +52,7 @@ func (c *cli) registerFlagCompletion(cmd *cobra.Command, flag string, complete c
 // because shell completion can't show them.
 func (c *cli) runCompleter(ctx context.Context, complete completer) []string {
 	// Messages would garble the command line that the user is typing.
-	c.authWarned = true
+	c.authWarned = true // suppresses the warning that authentication is off
 	c.quiet = true
 
 	cl, err := c.apiClient()

@@ -73,10 +73,10 @@ func (c *cli) checkCertificate(result *config.Result) {
 	}
 
 	status := files.Check(c.now())
-	if status.Level == "" {
+	if status.Level == "" { // no problem
 		return
 	}
-	// The check reports this problem, although a node would still accept the rest of the configuration.
+	// A bad certificate can fail spctl config check, although a node would still activate the configuration.
 	configLevels := map[string]string{api.LevelWarn: config.LevelWarning, api.LevelFail: config.LevelError}
 	result.AddCertificateProblem(configLevels[status.Level], status.Problem, api.CertificateHint)
 }
@@ -85,7 +85,7 @@ func (c *cli) checkCertificate(result *config.Result) {
 // predecessor.
 func dropMigrationNotes(result *config.Result) {
 	countBefore := len(result.Problems)
-	// Users who are migrating still see the differences: in files written for the Python Saltpeter, they are warnings.
+	// In files written for the Python Saltpeter, the differences are warnings instead of notes, so they stay.
 	result.Problems = slices.DeleteFunc(result.Problems, func(p saltpeter.Problem) bool {
 		return p.Python && p.Level == config.LevelNote
 	})

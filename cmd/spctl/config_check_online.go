@@ -123,7 +123,8 @@ func (m *targetMatchResult) addProblems(result *config.Result, job string) {
 	if len(unknown) == 0 {
 		return
 	}
-	names := joinNamesUpTo(unknown, len(unknown), maxListedUnknownMachines)
+	total := len(unknown)
+	names := joinNamesUpTo(unknown, total, maxListedUnknownMachines)
 	const noHint = ""
 	result.AddTargetsProblem(job, config.LevelWarning, names+": "+unknownMachineText(m.matched.Launcher), noHint)
 }
@@ -142,13 +143,16 @@ func checkMaintenanceMachines(ctx context.Context, cl *client.Client, result *co
 	if err != nil || len(resp.Value.Machines) == 0 {
 		return err
 	}
-	fleet := collectNames(resp.Value.Machines, nil, func(m *api.MatchedMachine) string { return m.Machine })
+	fleet := make([]string, len(resp.Value.Machines))
+	for i := range fleet {
+		fleet[i] = resp.Value.Machines[i].Machine
+	}
 
 	for _, name := range result.Maintenance.Machines {
-		matches := func(m string) bool {
-			return m == name || (saltpeter.IsPattern(name) && saltpeter.MatchPattern(name, m))
+		matchesName := func(machine string) bool {
+			return machine == name || (saltpeter.IsPattern(name) && saltpeter.MatchPattern(name, machine))
 		}
-		if slices.ContainsFunc(fleet, matches) {
+		if slices.ContainsFunc(fleet, matchesName) {
 			continue
 		}
 		result.AddMaintenanceProblem(name, config.LevelWarning, "no known machine is called "+name,

@@ -62,7 +62,8 @@ func (c *cli) showFailedChecks(d *api.Diagnosis) {
 			faultyMachines[machine] = true
 		}
 		found := joinNonEmpty(": ", group.Text, group.Hint)
-		t.addRow(levelCell(group.Level), group.Check.Check, group.affectedHosts(listAll), found)
+		checkName := group.Check.Check
+		t.addRow(levelCell(group.Level), checkName, group.affectedHosts(listAll), found)
 	}
 
 	if len(d.Checks) > 0 {
@@ -90,6 +91,7 @@ func groupFailedChecks(checks []api.Check) []*failedCheckGroup {
 			byProblem[problem] = group
 			groups = append(groups, group)
 		} else {
+			// Several machines share the problem, so switch to the text that names none of them.
 			group.Text, group.Hint = problem.Text, problem.Hint
 		}
 		if check.Machine != "" {

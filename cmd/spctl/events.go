@@ -60,7 +60,7 @@ func (c *cli) streamEvents(ctx context.Context, cl *client.Client, req client.Ev
 			return c.printRaw(e.Raw)
 		}
 		c.stdout("%s\n", c.eventLine(&e.Event))
-		return c.outErr
+		return c.outErr // stop once a write to standard output has failed
 	})
 }
 
@@ -70,7 +70,7 @@ func (c *cli) eventLine(e *api.Event) string {
 	if e.Code != nil {
 		fields = append(fields, fmt.Sprintf("code %d", *e.Code))
 	}
-	if e.OK != nil && e.Counted != nil {
+	if e.OK != nil && e.Counted != nil { // how many of a finished run's machines succeeded
 		fields = append(fields, fmt.Sprintf("%d/%d", *e.OK, *e.Counted))
 	}
 	if e.Planned != 0 {

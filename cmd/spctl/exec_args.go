@@ -47,7 +47,7 @@ func parseExecCommand(cmd *cobra.Command, words []string) ([]string, error) {
 		return nil, usageErrorf("TARGETS -- COMMAND is missing").WithHint("usage: %s", cmd.UseLine())
 	}
 
-	if sawDoubleDash(cmd) {
+	if sawDoubleDash(cmd) { // parseLeadingFlags may have passed one in the meantime
 		return words, nil
 	}
 	return parseCommandWithoutDoubleDash(cmd, words)
@@ -73,6 +73,7 @@ func parseCommandWithoutDoubleDash(cmd *cobra.Command, words []string) ([]string
 		if err != nil || len(rest) == 0 {
 			return words[:1], err
 		}
+		// More words follow the options, so the command line is ambiguous after all.
 	}
 	return nil, usageErrorf("%q could be an option of spctl or of the command", words[firstOption]).
 		WithHint("write: spctl exec TARGETS [OPTIONS] -- COMMAND")

@@ -43,6 +43,8 @@ func (c *cli) explainCommand() *cobra.Command {
 		Args: exactArgs(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			f.hasExpr = cmd.Flags().Changed("expr")
+
+			// Warn about flags that have no effect. Using both --job and --expr is an error, further down.
 			hasScheduleFlags := f.ScheduleText != (cronexpr.ScheduleText{})
 			if f.job != "" && !f.hasExpr && hasScheduleFlags {
 				c.stderr("%s --timezone, --day-match, --every and --except are ignored with --job; "+
@@ -113,6 +115,7 @@ func (c *cli) loadJobToExplain(dir, name string) (*saltpeter.Job, error) {
 
 	errs := slices.DeleteFunc(result.Problems, func(p saltpeter.Problem) bool { return p.Level != config.LevelError })
 	errorCount := units.FormatCount(len(errs), "error")
+	// affectsSchedule may be called only if the job was found.
 	affectsSchedule := func(p saltpeter.Problem) bool { return problemAffectsSchedule(p, result.Jobs[i]) }
 	if !found || slices.ContainsFunc(errs, affectsSchedule) {
 		c.stderr("%s", config.Format(errs))
@@ -167,7 +170,7 @@ func (c *cli) explainJob(ctx context.Context, cl *client.Client, name string, f 
 		return fmt.Errorf("read when %s is due: %w", name, err)
 	}
 	j := &job.Value
-	afterSuccessOf := append([]string{j.After}, j.AfterAll...)
+	afterSuccessOf := append([]string{j.After}, j.AfterAll...) // describeTriggers ignores an empty After
 	triggers := describeTriggers(afterSuccessOf, j.AfterFailure)
 	return c.showExplanation(&explanation, j.Schedule.Timezone, triggers)
 }
@@ -191,7 +194,7 @@ func (c *cli) explainCronExpr(f explainFlags) error {
 	if !explanation.Valid {
 		return c.printExprErrors(f.Expr, explanation.Errors)
 	}
-	return c.showExplanation(&explanation, f.Zone, nil)
+	return c.showExplanation(&explanation, f.Zone, nil) // only a job has triggers
 }
 
 // parseAfterFlag returns the time given by --after, or the current time if the flag is not given. It also checks that

@@ -38,7 +38,8 @@ func (c *cli) showExplanation(explanation *cronexpr.Explanation, zoneName string
 		return utcOffset(at, userZone) != utcOffset(at, jobZone)
 	})
 
-	// If the user's clock differs from the job's, show each time in both zones.
+	// If the user's clock differs from the job's, show each time in both zones. The last column, "IN", says how soon
+	// the job is due.
 	const layout = "Mon 2006-01-02 15:04:05"
 	t := &table{header: []string{fmt.Sprintf("NEXT (%s)", zoneName), "IN"}}
 	if zonesDiffer {

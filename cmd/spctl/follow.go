@@ -20,6 +20,7 @@ import (
 // To follow a run is to print its progress while it happens. One goroutine polls the node for changes to the run, and
 // prints the machines' states. For each machine that has started, it starts a stream: a goroutine that prints that
 // machine's output (see follow_output.go). A machine has "ended" once it has a final result, such as ok or lost.
+// A lost machine is "back" (api.Machine.Back) if it has reconnected and is still running the command.
 
 const (
 	// longPollTimeout is how long a node may hold one request while it waits for a run to change.
@@ -93,19 +94,23 @@ func (f *runFollower) follow(ctx context.Context) (client.Answer[api.Run], error
 	return run, cmp.Or(err, streamErr)
 }
 
+// pollRunUntilDone refreshes the machines after each change to the run, until the run finishes or all selected machines
+// have ended. It returns the run's last state.
 func (f *runFollower) pollRunUntilDone(ctx context.Context) (client.Answer[api.Run], error) {
 	var run client.Answer[api.Run]
 	var etag string // the version of run, or "" before the first response
 	lastResponse := f.c.now()
 	for {
-		resp, newETag, err := f.cl.WaitRun(ctx, f.runID, etag, longPollTimeout)
-		if err == nil && newETag != etag {
-			err = f.refreshMachines(ctx, &resp.Value)
-			if err == nil {
+		resp, newETag, pollErr := f.cl.WaitRun(ctx, f.runID, etag, longPollTimeout)
+		runChanged := pollErr == nil && newETag != etag
+		if runChanged {
+			// If the refresh fails, keep the old ETag, so that the next poll reports the same change again.
+			pollErr = f.refreshMachines(ctx, &resp.Value)
+			if pollErr == nil {
 				run, etag = resp, newETag
 			}
 		}
-		if err := f.c.backOffOnTransientError(ctx, err, &lastResponse); err != nil {
+		if err := f.c.backOffOnTransientError(ctx, pollErr, &lastResponse); err != nil {
 			return run, err
 		}
 		hasRun := etag != ""
@@ -136,15 +141,15 @@ func (f *runFollower) refreshMachines(ctx context.Context, run *api.Run) error {
 	}
 
 	width := machinePrefixWidth(machines.Items)
-	single := len(machines.Items) == 1 || len(f.selected) == 1
-	if f.raw && !single {
+	singleMachine := len(machines.Items) == 1 || len(f.selected) == 1
+	if f.raw && !singleMachine {
 		return rawFlagManyMachinesError(machines.Items)
 	}
 
 	for i := range machines.Items {
 		m := &machines.Items[i]
 		if f.selected == nil || f.selected[m.Machine] {
-			f.refreshMachine(ctx, run, m, width, single)
+			f.refreshMachine(ctx, run, m, width, singleMachine)
 		}
 	}
 	f.selectedEnded = f.selected != nil && f.allSelectedEnded(machines.Items)
@@ -152,22 +157,22 @@ func (f *runFollower) refreshMachines(ctx context.Context, run *api.Run) error {
 }
 
 // refreshMachine prints m's state if it has changed, and starts or stops the stream of m's output as needed. width is
-// the width of the column of machine names. If omitPrefix is true, lines of output don't begin with the name.
-func (f *runFollower) refreshMachine(ctx context.Context, run *api.Run, m *api.Machine, width int, omitPrefix bool) {
+// the width of the column of machine names. If only a single machine is followed, its output has no such column.
+func (f *runFollower) refreshMachine(ctx context.Context, run *api.Run, m *api.Machine, width int, singleMachine bool) {
+	// A final state is printed after the machine's output, and any other state before it.
 	if f.showStates && !m.Final() {
 		f.printStateIfChanged(m, width)
 	}
 
-	stream := f.streams[m.Machine]
-	switch {
-	case stream == nil && f.shouldStream(run, m):
-		f.startStream(ctx, m, f.newWriter(m.Machine, width, omitPrefix))
-	case stream != nil && m.Back && run.Final():
-		// The machine was assumed lost but is still running the command. The run has finished without it.
-		stream.cancel()
-	}
-	if stream != nil && m.Final() {
-		stream.markEnded()
+	if stream := f.streams[m.Machine]; stream != nil {
+		if m.Back && run.Final() {
+			stream.cancel() // the run has finished without this machine
+		}
+		if m.Final() {
+			stream.markEnded()
+		}
+	} else if f.shouldStream(run, m) {
+		f.startStream(ctx, m, f.newWriter(m.Machine, width, singleMachine))
 	}
 
 	if f.showStates && m.Final() {
@@ -179,7 +184,6 @@ func (f *runFollower) refreshMachine(ctx context.Context, run *api.Run, m *api.M
 func (f *runFollower) allSelectedEnded(machines []api.Machine) bool {
 	for i := range machines {
 		m := &machines[i]
-		// Back means that the machine has the final result "lost", but has reconnected and is still running.
 		ended := m.Final() && !m.Back
 		if f.selected[m.Machine] && !ended {
 			return false
@@ -211,7 +215,7 @@ func (f *runFollower) checkSelectedMachines(ctx context.Context, machines []api.
 	for i := range machines {
 		delete(missing, machines[i].Machine)
 	}
-	for name := range missing {
+	for name := range missing { // report any one of them
 		err := saltpeter.Errorf(saltpeter.CodeNotFound, "machine %q is not in run %s", name, f.runID)
 		return withMachineHint(ctx, f.cl, f.runID, []string{name}, err)
 	}
@@ -222,8 +226,11 @@ func (f *runFollower) checkSelectedMachines(ctx context.Context, machines []api.
 // after it.
 func (f *runFollower) printMachineResult(m *api.Machine, width int) {
 	stream := f.streams[m.Machine]
-	if stream == nil || f.printedStates[m.Machine] == m.State {
+	if stream == nil {
 		f.printStateIfChanged(m, width)
+		return
+	}
+	if f.printedStates[m.Machine] == m.State {
 		return
 	}
 

@@ -109,7 +109,7 @@ func (f *runFollower) printOutput(ctx context.Context, machine string, follow bo
 	}
 
 	offset := int64(0)
-	if f.tail >= 0 {
+	if f.tail >= 0 { // skip all but the last f.tail lines of the stored output
 		var err error
 		if offset, err = f.cl.TailOffset(ctx, f.runID, machine, f.tail); err != nil {
 			return err
@@ -117,7 +117,7 @@ func (f *runFollower) printOutput(ctx context.Context, machine string, follow bo
 	}
 
 	var err error
-	if f.raw {
+	if f.raw { // copy the exact bytes, instead of decoding JSON chunks ("pieces")
 		err = f.cl.Output(ctx, f.runID, machine, offset, follow, w)
 	} else {
 		err = f.cl.PiecesFrom(ctx, f.runID, machine, offset, follow, func(chunk json.RawMessage) error {

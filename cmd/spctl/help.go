@@ -61,10 +61,11 @@ func (c *cli) showHelp(root *cobra.Command, args []string) error {
 	}
 
 	page, err := docs.Pages.ReadFile(topic + ".md")
+	isPage := err == nil
 
 	// If a page and a command have the same name, prefer the page. The command's help is also available through --help.
 	switch {
-	case err == nil:
+	case isPage:
 		c.stdout("%s", renderManualPage(string(page), c.textWidth(), c.useColor()))
 		if isCommand {
 			c.stdout("\nFor the command's flags and examples: %s --help\n", command.CommandPath())

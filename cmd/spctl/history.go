@@ -42,7 +42,8 @@ func findRunOfInactiveJob(ctx context.Context, cl *client.Client, job string, fi
 	if saltpeter.CodeOf(findErr) != saltpeter.CodeNotFound {
 		return nil
 	}
-	runs, err := cl.Runs(ctx, url.Values{"job": {job}}, 1)
+	const limit = 1
+	runs, err := cl.Runs(ctx, url.Values{"job": {job}}, limit)
 	if err != nil || len(runs.Items) == 0 {
 		return nil
 	}
@@ -130,8 +131,9 @@ func describeDurationTrend(t *api.Trend) string {
 	)
 
 	// If the job has become slower, say when it was faster and how long it took then.
-	if t.SlowerThan != "" {
-		text += " · slower than " + t.FasterWhen()
+	hasBecomeSlower := t.SlowerThan != ""
+	if hasBecomeSlower {
+		text += " · slower than " + t.FasterWhen() // such as "3 weeks ago"
 	}
 	alreadyShown := t.FasterMillis == t.WeekAgoMillis || t.FasterMillis == t.MonthAgoMillis
 	if !alreadyShown {

@@ -160,19 +160,20 @@ func readCrontabs(machine, path string) ([]crontab.Source, error) {
 		if err != nil {
 			return nil, fmt.Errorf("find %s: %w", file, err)
 		}
-		info, err := os.Stat(file)
-		if err != nil && isDir {
+		info, statErr := os.Stat(file)
+		if statErr != nil && isDir {
 			continue // the directory contains a dangling symbolic link
 		}
 
+		// Any directory that the user names counts as a cron directory, or as a copy of one.
 		src := crontab.Source{Name: file, Path: abs, Machine: machine, InCronDir: isDir || crontab.InCronDir(abs)}
-		src.IsDir = err == nil && info.IsDir()
+		src.IsDir = statErr == nil && info.IsDir() // if Stat failed, ReadFile reports the problem
 		if !src.IsDir {
 			if src.Text, err = os.ReadFile(file); err != nil {
 				return nil, fmt.Errorf("read crontab: %w", err)
 			}
 		}
-		if crontab.InCronDir(abs) {
+		if crontab.InCronDir(abs) { // the owner and permissions of a copy don't matter
 			src.Attributes = crontabFileAttributes(info)
 		}
 		sources = append(sources, src)

@@ -24,6 +24,9 @@ import (
 
 // describeHostScript is a shell script that prints a machine's time zone, its cron implementation, and the system-wide
 // variables and limits that cron applies to jobs.
+//
+// The first sed command extracts NAME from each line "NAME=value" or "export NAME=value". The second one extracts the
+// first word of each line that is not a comment.
 const describeHostScript = `zone=$(readlink -f /etc/localtime 2>/dev/null)
 case "$zone" in */zoneinfo/*) zone=${zone#*/zoneinfo/};; *) zone=$(cat /etc/timezone 2>/dev/null);; esac
 echo "zone $zone"
@@ -145,6 +148,6 @@ func parseHostCrontabLine(machine string, fields []string) (crontab.Source, erro
 		Path:      string(path),
 		Machine:   machine,
 		Text:      content,
-		InCronDir: true,
+		InCronDir: true, // the script reads only cron's own files and directories
 	}, nil
 }

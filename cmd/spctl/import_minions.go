@@ -63,6 +63,7 @@ func (f *importFlags) runSalt(ctx context.Context, result any, args ...string) (
 	if errors.Is(err, bounded.ErrTooLarge) {
 		return "", usageErrorf("ask Salt: %v", err).WithHint("import fewer minions at a time")
 	}
+	// If there is output, ignore the exit status. Salt also fails when only some of the minions do.
 	if err != nil && len(out) == 0 {
 		return "", saltCommandError(err, strings.TrimSpace(stderr.String()))
 	}
@@ -95,6 +96,7 @@ func saltCommandError(err error, stderr string) error {
 // compoundExpression converts comma-separated globs to a Salt compound target: "web-*,db-*" becomes "web-* or db-*". It
 // returns other targets unchanged.
 func compoundExpression(targets string) string {
+	// A space or "@" marks a compound target, such as "L@a,b". A comma inside brackets is part of its glob.
 	if strings.ContainsAny(targets, " @[") {
 		return targets
 	}

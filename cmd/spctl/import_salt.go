@@ -93,17 +93,22 @@ func (im *saltImportOptions) readSources(cmd *cobra.Command, args []string) (sou
 	return sources, nil
 }
 
-// fetchSchedules asks the selected minions for their schedules.
+// fetchSchedules asks the selected minions for their schedules. Those that don't respond end up in im.unresponsive.
 func (im *saltImportOptions) fetchSchedules(ctx context.Context) (src saltschedule.Source, err error) {
 	// Without show_all, Salt also hides the user's entries whose names begin with "__".
 	responses, err := im.callMinions(ctx, "schedule.list", "return_yaml=False", "show_all=True")
 	if err != nil {
 		return src, err
 	}
-	src = saltschedule.Source{Name: "schedule.list", Zone: im.zone, Rendered: true, Listed: true}
+	src = saltschedule.Source{
+		Name:     "schedule.list",
+		Zone:     im.zone,
+		Rendered: true, // the text is not a Jinja template
+		Listed:   true, // the text is the output of schedule.list
+	}
 
-	// Ask each minion for the details that schedule.list doesn't show. Errors are ignored: if the details stay unknown,
-	// the import warns about that.
+	// Have each minion render a template that shows what schedule.list hides, and decode the responses into src.Hidden.
+	// Errors are ignored: if the details stay unknown, the import warns about that.
 	_, _ = im.runSalt(ctx, &src.Hidden, "--static", "--hide-timeout", "-C", compoundExpression(im.minions),
 		"slsutil.renderer", "default_renderer=jinja|json", "string="+saltschedule.MinionDetailsTemplate)
 	if err := ctx.Err(); err != nil {
@@ -119,41 +124,49 @@ func (im *saltImportOptions) fetchSchedules(ctx context.Context) (src saltschedu
 // The file belongs either to a Salt master or to minions. If guessMaster is true, readSource guesses which from the
 // path. Otherwise the --master flag decides.
 func (im *saltImportOptions) readSource(arg string, guessMaster bool) (src saltschedule.Source, err error) {
-	src = saltschedule.Source{Name: arg, Zone: im.zone}
-
-	// A slash before the "=" means that all of arg is a path, except in a compound expression like S@10.0.0.0/8.
-	targets, file, hasEquals := strings.Cut(arg, "=")
-	isAllPath := strings.Contains(targets, "/") && !strings.Contains(targets, "@")
-	if hasEquals && !isAllPath {
-		src.Name = file
-		src.Targets = targets
-	}
-
-	path := src.Name
-	if path == stdioPath {
-		path = "/dev/stdin"
+	targets, file := splitSourceArg(arg)
+	src = saltschedule.Source{Name: file, Targets: targets, Zone: im.zone}
+	if file == stdioPath {
+		file = "/dev/stdin"
 		src.Name = "standard input"
 	}
-	if src.Text, err = os.ReadFile(path); err != nil {
+	if src.Text, err = os.ReadFile(file); err != nil {
 		return src, saltpeter.Errorf(saltpeter.CodeNotFound, "read schedules: %w", err)
 	}
-	if path, err = filepath.Abs(path); err != nil {
+	absPath, err := filepath.Abs(file)
+	if err != nil {
 		return src, fmt.Errorf("find %s: %w", src.Name, err)
 	}
 
-	src.Master = im.master
-	src.Minion = !im.master
 	if guessMaster {
-		src.Minion = filepath.Base(filepath.Dir(path)) == "minion.d"
-		src.Master = !src.Minion && masterConfigPath.MatchString(path)
+		// If the path suggests neither, the conversion decides by the file's keys.
+		src.Minion = filepath.Base(filepath.Dir(absPath)) == "minion.d"
+		src.Master = !src.Minion && masterConfigPath.MatchString(absPath)
+	} else {
+		src.Master = im.master
+		src.Minion = !im.master
 	}
 
-	// Rendered means that the text is not a Jinja template.
-	src.Rendered = saltConfigPath.MatchString(path)
-	src.SaltFile = src.Rendered || filepath.Ext(path) == ".sls"
+	isConfig := saltConfigPath.MatchString(absPath)
+	isPillarOrState := filepath.Ext(absPath) == ".sls"
+	src.Rendered = isConfig                    // the text is not a Jinja template
+	src.SaltFile = isConfig || isPillarOrState // the text is not the saved output of a command
 	return src, nil
 }
 
+// splitSourceArg splits an argument of the form TARGETS=FILE. For a plain FILE, targets is empty.
+func splitSourceArg(arg string) (targets, file string) {
+	targets, file, hasEquals := strings.Cut(arg, "=")
+
+	// A slash before the "=" means that all of arg is a path, except in a compound expression like S@10.0.0.0/8.
+	isAllPath := strings.Contains(targets, "/") && !strings.Contains(targets, "@")
+	if !hasEquals || isAllPath {
+		return "", arg
+	}
+	return targets, file
+}
+
+// importSalt converts the sources into jobs and writes those out. It reports on standard error what was left out.
 func (c *cli) importSalt(im *saltImportOptions, sources []saltschedule.Source) error {
 	im.ReservedNames = im.existingJobNames()
 	im.Today = c.now()
@@ -167,11 +180,11 @@ func (c *cli) importSalt(im *saltImportOptions, sources []saltschedule.Source) e
 
 	c.reportUnresponsiveMinions(&im.importFlags, "schedules")
 	omitted := c.printImportNotes(notes)
-	missing := ""
+	unresponsiveNote := ""
 	if len(im.unresponsive) > 0 {
-		missing = ", and all of " + units.FormatCount(len(im.unresponsive), "minion") + " that did not answer"
+		unresponsiveNote = ", and all of " + units.FormatCount(len(im.unresponsive), "minion") + " that did not answer"
 	}
-	c.stderr("%s; %d left out%s\n", units.FormatCount(len(jobs), "job"), omitted, missing)
+	c.stderr("%s; %d left out%s\n", units.FormatCount(len(jobs), "job"), omitted, unresponsiveNote)
 	if len(jobs) == 0 {
 		return silentExitError(exitFailed)
 	}

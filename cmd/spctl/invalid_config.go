@@ -27,12 +27,13 @@ func describeInvalidConfig(ctx context.Context, cl *client.Client, job string) [
 		return nil
 	}
 
+	// The job's paths are its name, and the keys below it, such as "backup.retry".
 	isAboutJob := func(p saltpeter.Problem) bool { return strings.HasPrefix(p.Path+".", job+".") }
 	problem := errs[0]
 	if i := slices.IndexFunc(errs, isAboutJob); i >= 0 {
 		problem = errs[i]
 	}
-	problem.Hint = ""
+	problem.Hint = "" // keep the line short
 	return []string{
 		"the configuration files have errors, so new jobs and edits in them are not active; see: spctl status",
 		problem.String(),

@@ -47,7 +47,8 @@ func (c *cli) jobsCommand() *cobra.Command {
 		jobs, err := c.findJobs(ctx, cl, cmd, f)
 		return printList(c, jobs, err, emptyMessage, func(jobs []api.Job) {
 			c.showJobs(jobs)
-			c.warnAboutInvalidConfig(ctx, cl, "")
+			const anyJob = ""
+			c.warnAboutInvalidConfig(ctx, cl, anyJob)
 			c.warnAboutMaintenance(ctx, cl, jobs)
 		})
 	})
@@ -161,7 +162,8 @@ func commandField(j *api.Job) [2]string {
 
 // scheduleText returns a job's schedule in words, followed by its cron expression and time zone.
 func scheduleText(s *api.Schedule) string {
-	if s.Words == cronexpr.Never || s.Written == cronexpr.Never { // there is no real expression to show
+	// Words is the schedule in English, and Written is the user's short form. "never" has no real expression to show.
+	if s.Words == cronexpr.Never || s.Written == cronexpr.Never {
 		return s.Words
 	}
 	line := s.Words + " · " + s.Expr + " · " + s.Timezone

@@ -37,14 +37,15 @@ func (c *cli) findJobs(
 		isTable := c.format == formatTable || c.format == formatWide
 		searchAllFields := isTable || f.search != ""
 
-		var foundByNode map[string]bool
+		// The server's search covers more fields, such as commands and machines.
+		var foundByServer map[string]bool
 		if searchAllFields {
-			if foundByNode, err = fetchJobNames(ctx, cl, url.Values{"q": {text}}); err != nil {
+			if foundByServer, err = fetchJobNames(ctx, cl, url.Values{"q": {text}}); err != nil {
 				return jobs, err
 			}
 		}
 		jobs = jobs.Where(func(j *api.Job) bool {
-			return foundByNode[j.Name] || api.JobHasText(j.Name, j.Description, text)
+			return foundByServer[j.Name] || api.JobHasText(j.Name, j.Description, text)
 		})
 		if len(jobs.Items) == 0 {
 			return jobs, newNoJobMatchesError(ctx, cl, cmd, f, searchAllFields)

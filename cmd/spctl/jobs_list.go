@@ -14,7 +14,7 @@ import (
 func (c *cli) showJobs(jobs []api.Job) {
 	t := &table{
 		header:      []string{"JOB", "GROUP", "SCHEDULE", "LAST", "TOOK", "RESULT", "NEXT", "TARGETS", "COMMAND"},
-		wideColumns: 2,
+		wideColumns: 2, // the last two columns appear only with -o wide
 		optional:    []string{"TOOK", "GROUP"},
 	}
 	hasDescriptions := slices.ContainsFunc(jobs, func(j api.Job) bool { return j.Description != "" })
@@ -68,7 +68,8 @@ func hasFailuresFromOlderRuns(j *api.Job) bool {
 	// LastEnd is the finished run that represents the job's result. It can be older than the newest run.
 	resultIsOlder := j.LastRun.ID != j.LastEnd.ID
 	newestWasKilled := j.LastRun.State == saltpeter.RunKilled.String()
-	return resultIsOlder || newestWasKilled || len(j.FailsElsewhere) > 0
+	failsOnOtherMachines := len(j.FailsElsewhere) > 0 // machines that did not fail in LastEnd
+	return resultIsOlder || newestWasKilled || failsOnOtherMachines
 }
 
 // warnAboutMaintenance prints the active maintenance windows that keep any of the given jobs from starting.

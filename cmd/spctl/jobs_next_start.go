@@ -5,6 +5,7 @@ import (
 )
 
 // nextRunCell returns a table cell that says when a job is due next, or why it has no next scheduled time.
+// j.Next is the next scheduled start, and j.NextPlanned is the next manual one. Each is 0 if there is none.
 func (c *cli) nextRunCell(j *api.Job) cell {
 	paused := j.Paused != nil && j.Paused.Active
 	resumesBeforeNext := paused && j.Paused.Until != 0 && j.Paused.Until <= j.Next
@@ -16,8 +17,8 @@ func (c *cli) nextRunCell(j *api.Job) cell {
 	case paused:
 		return cell{"paused", yellow}
 	case startsOnlyAfterOtherJobs(j):
-		return cell{j.Schedule.Words, plain}
-	case j.Never:
+		return cell{j.Schedule.Words, plain} // the schedule in English
+	case j.Never: // the schedule has no future times
 		return cell{"never", yellow}
 	default:
 		return cell{c.relativeTime(j.Next), plain}

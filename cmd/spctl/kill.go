@@ -58,7 +58,7 @@ func (c *cli) killRunOrJob(ctx context.Context, cl *client.Client, name string, 
 		return c.killRun(killCtx, cl, run, machines)
 	}
 
-	// Try name as a run ID first.
+	// Try name as a run ID first. If there is no such run, this fails without asking the user.
 	killErr := confirmAndKill(name)
 	if saltpeter.CodeOf(killErr) != saltpeter.CodeNotFound {
 		return killErr
@@ -122,9 +122,13 @@ func (c *cli) newSeveralRunsToKillError(job string, runs []api.Run) error {
 		WithHint("%s", strings.Join(lines, "\n"))
 }
 
+// newNothingToKillError returns the error for a job that has no unfinished run. If one of the job's runs awaits a
+// retry, the hint says how to cancel that.
 func newNothingToKillError(ctx context.Context, cl *client.Client, job string) error {
 	err := saltpeter.Errorf(saltpeter.CodeNotFound, "job %s has no unfinished run", job)
 	r, _ := findRunAwaitingRetry(ctx, cl, job) // after an error, the general hint will do
+
+	// A name that looks like a pattern may have matched another job.
 	if r != nil && r.Job == job {
 		return err.WithHint("to cancel its pending retry: %s", commandHint("kill", r.ID))
 	}

@@ -40,8 +40,9 @@ func (w *lineWriter) writeChunk(raw json.RawMessage, follow bool) error {
 		}
 	}
 
-	isLastChunk := chunk.Next >= chunk.Size
-	if follow { // while following, only an empty final chunk marks the end
+	isLastChunk := chunk.Next >= chunk.Size // the chunk reaches the end of the output stored so far
+	if follow {
+		// Only an empty chunk of an output that no longer grows (Final) marks the end.
 		isLastChunk = chunk.Final && len(data) == 0
 	}
 
@@ -91,7 +92,7 @@ func (w *lineWriter) Write(p []byte) (int, error) {
 		if err := w.writeLine(); err != nil {
 			return 0, err
 		}
-		if !hasNewline {
+		if !hasNewline { // that was the overlong remainder
 			return len(p), nil
 		}
 		rest = after

@@ -25,7 +25,7 @@ type logFlags struct {
 
 func (c *cli) logsCommand() *cobra.Command {
 	var f logFlags
-	var machines []string
+	var machineArgs []string // the values of -m, as typed
 	cmd := &cobra.Command{
 		Use:   "logs RUN|JOB [-m MACHINE] [-f] [--failed] [--tail N] [--since 22:00]",
 		Short: "Show the output of a run, or of the newest run of a job",
@@ -35,7 +35,7 @@ func (c *cli) logsCommand() *cobra.Command {
 		Args: exactArgs("RUN"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			var err error
-			if f.machines, err = parseMachineNames(machines); err != nil {
+			if f.machines, err = parseMachineNames(machineArgs); err != nil {
 				return err
 			}
 			if c.wantsJSONOrYAML() && f.raw {
@@ -62,7 +62,7 @@ func (c *cli) logsCommand() *cobra.Command {
 		},
 	}
 
-	c.addMachineFlag(cmd, &machines)
+	c.addMachineFlag(cmd, &machineArgs)
 	cmd.Flags().BoolVarP(&f.follow, "follow", "f", false,
 		"follow until the run finishes (with -m, until those machines finish)")
 	cmd.Flags().BoolVar(&f.raw, "raw", false, "the exact bytes of one machine")
@@ -74,7 +74,8 @@ func (c *cli) logsCommand() *cobra.Command {
 
 // showLogsSince prints the output of all of a job's runs in the period given by --since, oldest first.
 func (c *cli) showLogsSince(ctx context.Context, cl *client.Client, job string, f logFlags) error {
-	since, _, err := c.parsePeriod(f.since, "")
+	const untilNow = ""
+	since, _, err := c.parsePeriod(f.since, untilNow)
 	if err != nil {
 		return err
 	}
@@ -103,8 +104,10 @@ func (c *cli) showLogsSince(ctx context.Context, cl *client.Client, job string, 
 	return nil
 }
 
-func (c *cli) showOrFollowLogs(ctx context.Context, cl *client.Client, name string, f logFlags) error {
-	run, err := c.findRunByIDOrJob(ctx, cl, name, f.follow)
+// showOrFollowLogs prints the output of the run with the given ID, or of the newest run of the job with that name.
+func (c *cli) showOrFollowLogs(ctx context.Context, cl *client.Client, runOrJob string, f logFlags) error {
+	waitForFirstRun := f.follow
+	run, err := c.findRunByIDOrJob(ctx, cl, runOrJob, waitForFirstRun)
 	if err != nil {
 		return err
 	}
@@ -112,7 +115,8 @@ func (c *cli) showOrFollowLogs(ctx context.Context, cl *client.Client, name stri
 		return c.followLogs(ctx, cl, run, f)
 	}
 
-	isNewestRunOfJob := name == run.Job
+	// If --failed finds nothing in the job's newest run, look for an earlier run with an unresolved failure.
+	isNewestRunOfJob := runOrJob == run.Job
 	if f.failed && isNewestRunOfJob && countFailedMachines(run) == 0 {
 		if run, err = c.selectRunWithFailures(ctx, cl, run, f.machines); err != nil {
 			return err
@@ -129,12 +133,12 @@ func (c *cli) showLogs(ctx context.Context, cl *client.Client, run *api.Run, f l
 		return err
 	}
 
-	total := len(machines)
+	countBeforeFilter := len(machines)
 	if f.failed {
 		machines = slices.DeleteFunc(machines, func(m api.Machine) bool { return !countsAsFailed(run, &m) })
 	}
 	switch {
-	case len(machines) == 0 && total > 0:
+	case len(machines) == 0 && countBeforeFilter > 0:
 		c.stderrUnlessQuiet("run %s is %s, and no machine failed\n", printable(run.ID), run.State)
 		return nil
 	case len(machines) == 0:
@@ -144,12 +148,13 @@ func (c *cli) showLogs(ctx context.Context, cl *client.Client, run *api.Run, f l
 		return rawFlagManyMachinesError(machines)
 	}
 
+	// The follower only prints stored output here. The loop below picks the machines, so it needs no list of them.
 	printer := newRunFollower(c, cl, run.ID, nil)
 	printer.raw = f.raw
 	printer.tail = f.tail
 	width := machinePrefixWidth(machines)
 	// Name the machine on each line if there are several, even if --failed has left only one of them.
-	omitPrefix := total == 1
+	omitPrefix := countBeforeFilter == 1
 	const follow = false
 	for i := range machines {
 		m := &machines[i]
@@ -158,7 +163,8 @@ func (c *cli) showLogs(ctx context.Context, cl *client.Client, run *api.Run, f l
 			return err
 		}
 		// If the run's entire output is gone, printOutputDropReason has already said so.
-		if m.LeftOut > 0 && !run.OutputDropped && !c.wantsJSONOrYAML() {
+		hasDroppedBytes := m.LeftOut > 0
+		if hasDroppedBytes && !run.OutputDropped && !c.wantsJSONOrYAML() {
 			c.printDroppedBytes(m)
 		}
 	}
@@ -188,7 +194,7 @@ const (
 // outputDropReason returns why a run's output is no longer stored, or "" if it is still there.
 func outputDropReason(run *api.Run) string {
 	switch {
-	case run.OutputNotRestored:
+	case run.OutputNotRestored: // OutputDropped is then set too
 		return reasonNotRestored
 	case run.OutputDropped:
 		return reasonDeleted
@@ -228,7 +234,8 @@ func machinePrefixWidth(machines []api.Machine) int {
 func (c *cli) followLogs(ctx context.Context, cl *client.Client, run *api.Run, f logFlags) error {
 	c.printOutputDropReason(run)
 	names := f.machines
-	if run.Counts["total"] > 0 {
+	runHasMachines := run.Counts["total"] > 0 // false for a run that was just created
+	if runHasMachines {
 		// Check the names now. Otherwise spctl would wait for a mistyped machine until the run finishes.
 		if _, err := c.fetchMachines(ctx, cl, run.ID, names); err != nil {
 			return err
@@ -242,16 +249,16 @@ func (c *cli) followLogs(ctx context.Context, cl *client.Client, run *api.Run, f
 	printer.raw = f.raw
 	printer.tail = f.tail
 	printer.failedOnly = f.failed
-	last, err := printer.follow(ctx)
+	lastResponse, err := printer.follow(ctx)
 	if err != nil {
 		return err
 	}
 
 	// The output of a failed run may end abruptly, so say what happened.
-	ended := &last.Value
-	failed := ended.Final() && ended.State != saltpeter.RunOK.String()
+	latest := &lastResponse.Value // with -m, the run may be unfinished
+	failed := latest.Final() && latest.State != saltpeter.RunOK.String()
 	if failed && !f.raw && !c.wantsJSONOrYAML() {
-		c.stderr("run %s is %s\n", printable(ended.ID), ended.State)
+		c.stderr("run %s is %s\n", printable(latest.ID), latest.State)
 	}
 	return nil
 }

@@ -14,15 +14,16 @@ import (
 // findRunByIDOrJob returns the run with the ID runOrJob. If there is none, it returns the newest run of the job with
 // that name. If that job has no run yet and wait is true, it waits for the first one.
 func (c *cli) findRunByIDOrJob(ctx context.Context, cl *client.Client, runOrJob string, wait bool) (*api.Run, error) {
-	resp, err := cl.Run(ctx, runOrJob)
-	if err == nil {
+	resp, runErr := cl.Run(ctx, runOrJob)
+	if runErr == nil {
 		return &resp.Value, nil
 	}
-	if saltpeter.CodeOf(err) != saltpeter.CodeNotFound {
-		return nil, err
+	if saltpeter.CodeOf(runErr) != saltpeter.CodeNotFound {
+		return nil, runErr
 	}
 
-	runs, listErr := cl.Runs(ctx, url.Values{"job": {runOrJob}}, 1)
+	const limit = 1 // runs are listed newest first
+	runs, listErr := cl.Runs(ctx, url.Values{"job": {runOrJob}}, limit)
 	if listErr == nil && len(runs.Items) > 0 {
 		c.stderr("newest run of %s: %s\n", printable(runOrJob), printable(runs.Items[0].ID))
 		return &runs.Items[0], nil
@@ -32,7 +33,7 @@ func (c *cli) findRunByIDOrJob(ctx context.Context, cl *client.Client, runOrJob 
 	if wait && jobErr == nil {
 		return c.waitForFirstRun(ctx, cl, runOrJob)
 	}
-	return nil, c.withRunHint(ctx, cl, runOrJob, err)
+	return nil, c.withRunHint(ctx, cl, runOrJob, runErr)
 }
 
 func (c *cli) waitForFirstRun(ctx context.Context, cl *client.Client, job string) (*api.Run, error) {
@@ -79,7 +80,7 @@ func (c *cli) selectRunWithFailures(
 	runs, err := cl.Runs(ctx, query, maxRunsCheckedForFailures)
 	i := slices.IndexFunc(runs.Items, func(r api.Run) bool { return countFailedMachines(&r) > 0 })
 	if i < 0 {
-		return newest, err
+		return newest, err // err is nil if the search worked but found no failure
 	}
 	failed := &runs.Items[i]
 

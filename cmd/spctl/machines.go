@@ -37,7 +37,7 @@ func (c *cli) machinesCommand() *cobra.Command {
 				WithHint("the runs of one machine: spctl runs -m MACHINE")
 		}
 
-		fleet, err := cl.Fleet(ctx)
+		fleet, err := cl.Fleet(ctx) // printList checks err
 		if len(args) == 1 {
 			fleet = fleet.Where(func(m *api.FleetMachine) bool { return api.HasText(m.Machine, args[0]) })
 		}
@@ -93,6 +93,7 @@ func (c *cli) showMachineRanking(r *api.MachineRanking) {
 	}
 	for _, m := range r.Machines {
 		// List the jobs in which the machine failed alone, that is, while nearly all other machines succeeded.
+		// They come first in m.Jobs.
 		const maxNamedJobs = 3
 		jobs := ""
 		named := min(m.AloneJobCount, len(m.Jobs), maxNamedJobs)
@@ -113,7 +114,7 @@ func (c *cli) showMachineRanking(r *api.MachineRanking) {
 	if r.Total > len(r.Machines) {
 		c.stderrUnlessQuiet("%d of %d machines with failures; more: --limit\n", len(r.Machines), r.Total)
 	}
-	if r.CutAt != 0 {
+	if r.CutAt != 0 { // the ranking leaves out the runs up to this time
 		c.stderr("too many failures: only runs after %s are counted; for older ones use --until, --job or --group\n",
 			c.formatTime(r.CutAt))
 	}

@@ -39,7 +39,7 @@ func (c *cli) maintenanceOnCommand() *cobra.Command {
 			return nil
 		},
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			scopeKind, name, err := scopes.parse(cmd)
+			scope, name, err := scopes.parse(cmd)
 			if err != nil {
 				return err
 			}
@@ -47,7 +47,7 @@ func (c *cli) maintenanceOnCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return c.beginMaintenance(cmd, scopeKind, name, plan, f.yes)
+			return c.beginMaintenance(cmd, scope, name, plan, f.yes)
 		},
 	}
 
@@ -110,6 +110,8 @@ func (c *cli) parseMaintenancePlan(f maintenanceOnFlags) (client.Plan, error) {
 	return plan, nil
 }
 
+// beginMaintenance creates the maintenance window and prints its effects. scope is "all", "group", "job" or "machine",
+// and name selects what it covers within that scope. yes skips the confirmation.
 func (c *cli) beginMaintenance(cmd *cobra.Command, scope, name string, plan client.Plan, yes bool) error {
 	if scope == "all" && !yes {
 		if err := c.confirm(cmd.Context(), "Keep all jobs from starting?"); err != nil {
@@ -150,7 +152,7 @@ func (c *cli) printMaintenanceImpact(scope string, m *api.Maintenance) {
 		c.stderrUnlessQuiet("covered now: %s\n", units.FormatCount(covers.Machines, "known machine"))
 	}
 
-	if len(covers.Next) > 0 {
+	if len(covers.Next) > 0 { // the window affects upcoming starts
 		effect := "will be skipped"
 		if scope == "machine" {
 			effect = "will skip these machines"
@@ -163,8 +165,8 @@ func (c *cli) printMaintenanceImpact(scope string, m *api.Maintenance) {
 			units.FormatCount(covers.Jobs, "job"), effect, printable(strings.Join(next, ", ")))
 	}
 
-	named := min(len(covers.RunIDs), maxExamples)
-	ids := printable(strings.Join(covers.RunIDs[:named], ", "))
+	shownCount := min(len(covers.RunIDs), maxExamples)
+	ids := printable(strings.Join(covers.RunIDs[:shownCount], ", "))
 	switch {
 	case covers.Runs == 1:
 		c.stderrUnlessQuiet("1 run in progress continues: %s\n", ids)

@@ -49,6 +49,7 @@ func (r *markdownRenderer) renderChildren(parent ast.Node, separator string, wid
 	return joinNonEmpty(separator, blocks...)
 }
 
+// renderBlock renders one block as complete lines, each with a line break at its end.
 func (r *markdownRenderer) renderBlock(node ast.Node, width int) string {
 	const indent = "  "
 	switch node := node.(type) {
@@ -136,7 +137,8 @@ func moveCommentsAboveCode(code string, width int) string {
 			overflows = true
 		}
 		indent, statement, comment := match[1], match[2], match[3]
-		moved.WriteString(wrapText(comment, indent+"# ", indent+"# ", width))
+		prefix := indent + "# "
+		moved.WriteString(wrapText(comment, prefix, prefix, width))
 		moved.WriteString(indent + statement + "\n")
 	}
 	if !overflows {
@@ -201,14 +203,14 @@ func (r *markdownRenderer) renderText(node *ast.Text) string {
 	return string(value)
 }
 
-// style colors each word of s separately, so that the text can be wrapped afterwards.
-func (r *markdownRenderer) style(color, s string) string {
+// style applies an ANSI code, such as bold, to each word of s separately, so that the text can be wrapped afterwards.
+func (r *markdownRenderer) style(ansiCode, s string) string {
 	if !r.color {
 		return s
 	}
 	words := strings.Split(s, " ")
 	for i, word := range words {
-		words[i] = applyColor(color, word)
+		words[i] = applyColor(ansiCode, word)
 	}
 	return strings.Join(words, " ")
 }

@@ -92,6 +92,7 @@ func formatWrappedRow(row []string, widths []int) string {
 	var lines []string
 	columnStart := 0
 	for column, content := range row {
+		// The two string arguments of wrapText are the prefixes of the first line and of the later lines.
 		wrapped := wrapText(content, "", "", widths[column])
 		if column == 0 {
 			// If there is room, indent the first cell's later lines. That shows where the next row begins.
@@ -129,7 +130,8 @@ func formatRowsAsParagraphs(header []string, rows [][]string, width int) string 
 			if len(row) > 2 && content != "" { // with several indented cells, label each with its header
 				content = joinNonEmpty(": ", header[i], content)
 			}
-			b.WriteString(wrapText(content, "    ", "      ", width))
+			const firstLineIndent, laterLineIndent = "    ", "      "
+			b.WriteString(wrapText(content, firstLineIndent, laterLineIndent, width))
 		}
 	}
 	return b.String()

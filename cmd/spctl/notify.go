@@ -69,7 +69,7 @@ func (c *cli) channelWarnings(ch *api.Channel) (lines []string) {
 		began := c.relativeTime(ch.Since)
 		lines = append(lines, fmt.Sprintf("%s is not accepting messages: %s (began %s)", ch.Name, ch.Problem, began))
 	}
-	if ch.Refused > 0 {
+	if ch.Refused > 0 { // notifications that the cluster gave up sending
 		lines = append(lines, undeliveredNotificationsLine(ch))
 	}
 	if ch.Dropped > 0 {
@@ -133,7 +133,7 @@ func notificationKindCell(n *api.Notification) cell {
 // testChannel makes every node send a test message to the channel in args[0]. If one fails, spctl exits with
 // exitFailed.
 func (c *cli) testChannel(ctx context.Context, cl *client.Client, args []string) error {
-	resp, err := cl.TestChannel(ctx, args[0])
+	resp, err := cl.TestChannel(ctx, args[0]) // printResponse handles err
 	allSent := true
 	t := &table{header: []string{"NODE", "TEST MESSAGE"}}
 	for _, n := range resp.Value.Nodes {

@@ -128,7 +128,7 @@ func (c *cli) showPlannedStart(p *api.PlannedManualStart) {
 	c.printPlannedStartWarnings(p)
 }
 
-// checkPlannedStartHasRun returns a not-found error if the ID belongs to a planned run that has not started. In all
+// checkPlannedStartHasRun returns a not-found error if the ID belongs to a planned start that has no run. In all
 // other cases it returns nil, even if it can't look up the ID.
 func (c *cli) checkPlannedStartHasRun(ctx context.Context, cl *client.Client, id string) error {
 	resp, err := cl.PlannedStart(ctx, id)
@@ -139,7 +139,7 @@ func (c *cli) checkPlannedStartHasRun(ctx context.Context, cl *client.Client, id
 	return nil
 }
 
-// findSkippedPlannedStart fetches the planned manual start that a JobSkip refers to. It returns nil if the JobSkip is
+// findSkippedPlannedStart fetches the planned start that a JobSkip refers to. It returns nil if the JobSkip is
 // nil, if no planned start was skipped, or if the request fails.
 func findSkippedPlannedStart(ctx context.Context, cl *client.Client, skip *api.JobSkip) *api.PlannedManualStart {
 	if skip == nil || skip.PlannedStart == "" {
@@ -152,8 +152,8 @@ func findSkippedPlannedStart(ctx context.Context, cl *client.Client, skip *api.J
 	return &resp.Value
 }
 
-// warnAboutPlannedStarts is called after a job is paused. It warns if users have planned manual runs of the job for
-// later, because the pause won't stop those runs.
+// warnAboutPlannedStarts is called after a job is paused. It warns if the job has planned starts, because the pause
+// won't stop them.
 func (c *cli) warnAboutPlannedStarts(ctx context.Context, cl *client.Client, job string) {
 	if count := countPlannedStarts(ctx, cl, job); count > 0 {
 		c.stderr("%s the pause doesn't stop its %s; see: %s\n",
@@ -215,7 +215,7 @@ func (c *cli) plannedStartsCommand() *cobra.Command {
 			job := firstArgOr(args, "")
 			starts, err := cl.PlannedStarts(ctx, buildQuery(map[string]string{"job": job, "group": group}))
 			if saltpeter.CodeOf(err) == saltpeter.CodeNotFound {
-				return newStartAtUnsupportedError()
+				return newStartAtUnsupportedError() // the node is too old to have this endpoint
 			}
 
 			// If the list is empty, check that the job exists. Its name may be misspelled.

@@ -119,6 +119,7 @@ func (c *cli) sendConfigPush(ctx context.Context, p api.ConfigPush) (resp client
 	return resp, err
 }
 
+// toAPIConfigFiles converts files for a request. A JSON string must be UTF-8, so other content is sent as bytes.
 func toAPIConfigFiles(files []config.File) []api.ConfigFile {
 	sent := make([]api.ConfigFile, len(files))
 	for i, f := range files {
@@ -191,6 +192,7 @@ func (c *cli) showConfigChanges(title string, changes *api.ConfigChanges, change
 	}
 
 	if more := len(lines) - maxChangesShown; more > 0 {
+		// LeftOut counts the jobs that the node omitted from its response.
 		lines = append(lines[:maxChangesShown], fmt.Sprintf("and %d more; -o json lists them", more+changes.LeftOut))
 	}
 	if changes.Deletes != (api.Deletion{}) {

@@ -28,7 +28,8 @@ func (c *cli) reportCommand() *cobra.Command {
 		Args: exactArgs(),
 	}
 	cmd.RunE = c.clientRunE(func(ctx context.Context, cl *client.Client, _ []string) error {
-		// If --until is earlier than the default of --since, the period starts at the last 18:00 before --until.
+		// The default of --since makes the period invalid if --until is earlier. Use a plain "18:00" then, which means
+		// the last 18:00 before --until. printPeriodReport parses the period again, and reports any remaining error.
 		_, _, periodErr := c.parsePeriod(since, until)
 		if periodErr != nil && !cmd.Flags().Changed("since") {
 			since = "18:00"
@@ -48,7 +49,7 @@ func (c *cli) reportCommand() *cobra.Command {
 type periodReport struct {
 	Since   string        `json:"since"`
 	Until   string        `json:"until"` // empty means now
-	OK      int           `json:"ok"`
+	OK      int           `json:"ok"`    // the number of successful runs
 	Failed  []api.Run     `json:"failed"`
 	Running []api.Run     `json:"going"`
 	Skips   []api.JobSkip `json:"skips"`
@@ -85,16 +86,16 @@ func (c *cli) printPeriodReport(ctx context.Context, cl *client.Client, group, s
 	if report.Since, report.Until, err = c.parsePeriod(since, until); err != nil {
 		return err
 	}
-	query := buildQuery(map[string]string{"since": report.Since, "until": report.Until, "group": group})
-	if err := report.fetchRuns(ctx, cl, query); err != nil {
+	periodQuery := buildQuery(map[string]string{"since": report.Since, "until": report.Until, "group": group})
+	if err := report.fetchRuns(ctx, cl, periodQuery); err != nil {
 		return err
 	}
 
-	skips, err := cl.AllSkips(ctx, query, allListItems)
+	skips, err := cl.AllSkips(ctx, periodQuery, allListItems)
 	if err != nil {
 		return err
 	}
-	report.Skips = append(skips.Items, report.Skips...)
+	report.Skips = append(skips.Items, report.Skips...) // fetchRuns has added the runs that used no machine
 	// In shadow mode, another scheduler starts the jobs. Don't report those starts as skipped.
 	report.Skips = slices.DeleteFunc(report.Skips, func(s api.JobSkip) bool {
 		return s.Reason == saltpeter.SkipShadow.String()
@@ -108,8 +109,9 @@ func (c *cli) printPeriodReport(ctx context.Context, cl *client.Client, group, s
 }
 
 // fetchRuns fetches the runs that were in progress during the period, and adds them to the report.
-func (p *periodReport) fetchRuns(ctx context.Context, cl *client.Client, period url.Values) error {
-	query := maps.Clone(period)
+func (p *periodReport) fetchRuns(ctx context.Context, cl *client.Client, periodQuery url.Values) error {
+	// "since" selects the runs that began in the period. "active_since" adds those that were already in progress.
+	query := maps.Clone(periodQuery)
 	query.Del("since")
 	query.Set("active_since", p.Since)
 	query.Set("last_attempts", "true") // of a run that was retried, only the last attempt in the period counts
@@ -117,7 +119,7 @@ func (p *periodReport) fetchRuns(ctx context.Context, cl *client.Client, period 
 	groups, err := cl.FailedRuns(ctx, query)
 	isOlderNode := saltpeter.CodeOf(err) == saltpeter.CodeNotFound
 	if isOlderNode { // an older node can only list the runs that began in the period
-		query = period
+		query = periodQuery
 	} else if err != nil {
 		return err
 	}
@@ -130,11 +132,11 @@ func (p *periodReport) fetchRuns(ctx context.Context, cl *client.Client, period 
 	for _, r := range runs.Items {
 		wasRetried := r.Retry != nil && r.Retry.Next != ""
 		switch {
-		case isOlderNode && wasRetried:
+		case isOlderNode && wasRetried: // an older node was not asked for "last_attempts", so filter here
 			continue
 		case !r.Final() || r.AwaitsRetry():
 			p.Running = append(p.Running, r)
-		case r.State == saltpeter.RunOK.String():
+		case r.State == saltpeter.RunOK.String(): // listed only if the node can't count runs
 			p.OK++
 		case r.CountsAsFailed():
 			p.Failed = append(p.Failed, r)
@@ -148,15 +150,15 @@ func (p *periodReport) fetchRuns(ctx context.Context, cl *client.Client, period 
 }
 
 // fetchNonOKRuns returns the unsuccessful and unfinished runs that match the query. Successful runs are only counted,
-// in p.OK, because there may be a million of them.
+// in p.OK, because there may be a million of them. It also sets p.Notes, p.Shorter and p.HistoryFrom.
 //
 // An older node can't count runs. With such a node, the returned list includes the successful runs too.
 func (p *periodReport) fetchNonOKRuns(
 	ctx context.Context, cl *client.Client, query url.Values,
 ) (client.List[api.Run], error) {
 	counts, err := cl.CountRuns(ctx, query)
-	isOlderNode := saltpeter.CodeOf(err) == saltpeter.CodeNotFound
-	if isOlderNode {
+	cannotCount := saltpeter.CodeOf(err) == saltpeter.CodeNotFound
+	if cannotCount {
 		return cl.Runs(ctx, query, allListItems)
 	}
 	if err != nil {
@@ -183,19 +185,19 @@ func (p *periodReport) fetchNonOKRuns(
 func (c *cli) showReport(report *periodReport) error {
 	c.printFilterNotes(report.Notes)
 	since, until := report.period()
-	period := "Since " + c.formatTime(since)
+	heading := "Since " + c.formatTime(since)
 	if until != 0 {
-		period += " until " + c.formatTime(until)
+		heading += " until " + c.formatTime(until)
 	}
 
 	endsBeforeHistory := until != 0 && until <= report.HistoryFrom
 	isEmpty := report.OK == 0 && len(report.Failed) == 0 && len(report.Running) == 0 && len(report.Skips) == 0
 	if endsBeforeHistory && isEmpty {
-		c.stdout("%s: nothing is known, because the history begins at %s\n", period, c.formatTime(report.HistoryFrom))
+		c.stdout("%s: nothing is known, because the history begins at %s\n", heading, c.formatTime(report.HistoryFrom))
 		return nil
 	}
 
-	c.stdoutUnlessQuiet("%s:\n%s ok, %d failed, %d still running; %s did not run when due\n", period,
+	c.stdoutUnlessQuiet("%s:\n%s ok, %d failed, %d still running; %s did not run when due\n", heading,
 		units.FormatCount(report.OK, "run"), report.countFailedRuns(), len(report.Running),
 		units.FormatCount(len(jobsWithSkippedStarts(report.Skips)), "job"))
 	if report.HistoryFrom != 0 {
@@ -227,7 +229,8 @@ func jobsWithSkippedStarts(skips []api.JobSkip) map[string]bool {
 	return jobs
 }
 
-// firstFailedOrSkippedJob returns a job from the report to suggest for "spctl why", or "" if there is none.
+// firstFailedOrSkippedJob returns a job from the report to suggest for "spctl why", or "" if there is none. It passes
+// over one-off commands (spctl exec), which have no job.
 func firstFailedOrSkippedJob(report *periodReport) string {
 	for i := range report.Failures {
 		g := &report.Failures[i]

@@ -21,7 +21,7 @@ const (
 
 // showFailedSection prints the part of a report that lists the failed runs.
 func (c *cli) showFailedSection(report *periodReport) {
-	// Normally, the runs are grouped into one row per job and message.
+	// report.Failed holds the runs. report.Failures groups them by job and message, which is the normal view.
 	if len(report.Failures) > 0 && c.format != formatName {
 		c.stdoutUnlessQuiet("\nFailed\n")
 		c.showFailureGroups(report.Failures)
@@ -133,7 +133,8 @@ func (c *cli) describeFailureGroup(g *api.FailedRunGroup) string {
 		return "(older runs; too many to read their messages)"
 	}
 
-	// Build "machine: result: message". Leave out a result, such as "lost", if the table already shows it.
+	// Build "machine: result: message". g.State is the result, such as "lost". Leave it out if the table already shows
+	// it as the state of the newest run.
 	message := g.Line
 	if c.format != formatWide {
 		message = plaintext.SingleLine(message, maxReportMessageBytes)
@@ -147,7 +148,7 @@ func (c *cli) describeFailureGroup(g *api.FailedRunGroup) string {
 	message = joinNonEmpty(": ", g.Machine, message)
 
 	// Append the remarks.
-	if g.Newest.Cause == saltpeter.CauseExec {
+	if g.Newest.Cause == saltpeter.CauseExec { // a one-off command has no job by which to find the run
 		message += " (last: " + g.Newest.ID + ")"
 	}
 	if g.OtherMessages > 0 {

@@ -24,8 +24,9 @@ func (c *cli) showSkippedSection(skips []api.JobSkip) {
 	for _, g := range groupSkips(skips) {
 		job, detail := g.jobs[0], g.Detail
 		if len(g.jobs) > 1 {
-			job = units.FormatCount(len(g.jobs), "job")
-			detail = joinNamesTruncated(g.jobs, len(g.jobs))
+			total := len(g.jobs)
+			job = units.FormatCount(total, "job")
+			detail = joinNamesTruncated(g.jobs, total)
 		}
 		t.addRow(job, cell{g.Reason, yellow}, g.Count, c.formatMinute(g.First), c.formatMinute(g.Last), detail)
 	}
@@ -33,7 +34,7 @@ func (c *cli) showSkippedSection(skips []api.JobSkip) {
 }
 
 // reasonRanNowhere is the reason shown in a report when all machines of a run were skipped. The exact cause, such as
-// maintenance, is in the run's Text field.
+// maintenance, is in the skip's Detail field.
 const reasonRanNowhere = "skipped"
 
 // skipGroup is one row in a report's table of skipped starts. It sums up starts that were skipped for the same reason.

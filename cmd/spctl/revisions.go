@@ -49,7 +49,7 @@ func (c *cli) showReloadResult(ctx context.Context, resp client.Answer[api.Reloa
 				problems, leader, reloaded.Revision, jobs, since)
 		}
 
-		if reloaded.Here != nil {
+		if reloaded.Here != nil { // the responding node's own files differ from the active ones
 			c.stderr("%s\n", c.colorize(yellow, "! "+printable(localFilesWarning(reloaded))))
 		}
 		c.warnAboutOutdatedRuns(ctx, anyJob)
@@ -65,9 +65,10 @@ func localFilesWarning(reloaded *api.Reloaded) string {
 		return fmt.Sprintf("the files of %s, the node you asked, have errors; run there: spctl config check",
 			local.Node)
 	}
+	changes := local.String()
 	return fmt.Sprintf(
 		"the files of %s, the node you asked, are not active: they would %s — copy them to the leader, %s, too",
-		local.Node, local.String(), reloaded.Node)
+		local.Node, changes, reloaded.Node)
 }
 
 func (c *cli) configHistoryCommand() *cobra.Command {

@@ -23,31 +23,36 @@ func (c *cli) runResultCell(r *api.Run) cell {
 // formatRunResult formats a run's state and its machine counts. Examples are "ok on 3", "failed on 1 of 3" and
 // "ok on 1 of 3, 2 skipped".
 func formatRunResult(r *api.Run) string {
+	// r.Counts holds the number of machines in each state. Its key "counted" sums up the finished machines that decide
+	// the result. It excludes skipped machines, and unreachable ones that the job ignores.
 	succeeded := r.Counts[saltpeter.OK.String()]
-	finished := r.Counts["counted"] // excludes skipped machines, and unreachable ones that the job ignores
-	participating := finished + countUnfinishedMachines(r)
-	if participating == 0 {
+	finished := r.Counts["counted"]
+	unfinished := countUnfinishedMachines(r)
+	if finished+unfinished == 0 {
 		return r.State
 	}
 
-	counts := r.FailureCounts()
-	total := participating + counts.Skipped
+	failureCounts := r.FailureCounts()
+	allMachines := failureCounts.Total
+	skipped := failureCounts.Skipped
+	notIgnored := finished + unfinished + skipped
 	skippedSuffix := ""
-	if counts.Skipped > 0 {
-		skippedSuffix = fmt.Sprintf(", %d skipped", counts.Skipped)
+	if skipped > 0 {
+		skippedSuffix = fmt.Sprintf(", %d skipped", skipped)
 	}
 
 	switch {
-	case !r.Final() && total == 1:
+	case !r.Final() && notIgnored == 1: // "0 of 1 done" would add nothing
 		return r.State
 	case !r.Final():
-		return fmt.Sprintf("%s, %d of %d done", r.State, finished, total) + skippedSuffix
-	case r.State == saltpeter.RunOK.String() && succeeded == total:
+		return fmt.Sprintf("%s, %d of %d done", r.State, finished, notIgnored) + skippedSuffix
+	case r.State == saltpeter.RunOK.String() && succeeded == notIgnored:
 		return fmt.Sprintf("ok on %d", succeeded)
 	case r.State == saltpeter.RunOK.String():
-		return "ok on " + formatCountOfTotal(succeeded, counts.Total) + skippedSuffix
+		return "ok on " + formatCountOfTotal(succeeded, allMachines) + skippedSuffix
 	case r.State == saltpeter.RunKilled.String() || r.State == saltpeter.RunFailed.String():
-		return joinNonEmpty(" ", r.State, counts.Text(formatCountOfTotal, strconv.Itoa))
+		details := failureCounts.Text(formatCountOfTotal, strconv.Itoa) // such as "on 1 of 6, 4 not started"
+		return joinNonEmpty(" ", r.State, details)
 	default:
 		return r.State
 	}
@@ -59,7 +64,7 @@ func formatCountOfTotal(count, total int) string { return fmt.Sprintf("%d of %d"
 // unfinished run, it formats the time elapsed so far.
 func (c *cli) formatRunDuration(r *api.Run) string {
 	if r.Ended == 0 {
-		return c.formatElapsed(r.Claimed, r.Ended)
+		return c.formatElapsed(r.Claimed, r.Ended) // from the run's creation until now
 	}
 	return formatDuration(r.Times().Duration())
 }

@@ -84,14 +84,16 @@ func (c *cli) showRuns(runs client.List[api.Run]) {
 	}
 }
 
+// runsTable returns a table of runs. STARTED and BEGAN both show when a run was created (Run.Claimed), as a relative
+// and as an absolute time.
 func (c *cli) runsTable(runs []api.Run) *table {
 	t := &table{
 		header: []string{
 			"RUN", "STARTED", "BY", "TOOK", "RESULT", "NOTE", "GROUP", "BEGAN", "ENDED", "CAUSE", "ORIGIN",
 		},
-		wideColumns:    5,
+		wideColumns:    5, // GROUP and the columns after it appear only with -o wide
 		wrapLastColumn: true,
-		optional:       []string{"BY", "TOOK"},
+		optional:       []string{"BY", "TOOK"}, // dropped if the terminal is too narrow
 	}
 	for i := range runs {
 		r := &runs[i]

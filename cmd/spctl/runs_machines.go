@@ -33,7 +33,7 @@ func (c *cli) showMachines(machines []api.Machine) {
 		header: []string{
 			"MACHINE", "STATE", "CODE", "STARTED", "TOOK", "OUTPUT", "REMARK", "BEGAN", "ENDED", "HOST", "WRAPPER",
 		},
-		wideColumns:    4,
+		wideColumns:    4, // the last four are shown only with -o wide
 		wrapLastColumn: true,
 	}
 	for i := range machines {

@@ -44,7 +44,8 @@ func (c *cli) showRunOrPlannedStart(ctx context.Context, cl *client.Client, id s
 		}
 	}
 
-	return printResponse(c, resp, c.withRunHint(ctx, cl, id, err), func(r *api.Run) {
+	err = c.withRunHint(ctx, cl, id, err)
+	return printResponse(c, resp, err, func(r *api.Run) {
 		waitsFor := ""
 		if !r.Final() {
 			if detail, err := cl.RunGroups(ctx, r.ID); err == nil {
@@ -58,19 +59,13 @@ func (c *cli) showRunOrPlannedStart(ctx context.Context, cl *client.Client, id s
 
 // showRun prints the fields of a run. waitsFor says what is blocking the run, or is "" if nothing is.
 func (c *cli) showRun(r *api.Run, waitsFor string) {
-	killed := [2]string{"Killed", ""}
-	if r.KilledAfterEnd {
-		killed = [2]string{"Canceled", "further attempts, at " + c.formatTime(r.Killed) + " by " + r.KilledBy}
-	} else if r.KilledBy != "" {
-		killed = [2]string{"Killed", c.formatTime(r.Killed) + " by " + r.KilledBy}
-	}
 	planned := ""
 	if r.Planned != 0 {
 		planned = c.formatTime(r.Planned)
 	}
 	reconnected := ""
-	if r.Back > 0 {
-		reconnected = units.FormatCount(r.Back, "machine") + " assumed lost, still running the command"
+	if numReconnected := r.Back; numReconnected > 0 {
+		reconnected = units.FormatCount(numReconnected, "machine") + " assumed lost, still running the command"
 	}
 	byLabel := "By"
 	if r.Exec != nil { // a one-off command also has the field "As user", so "By" would be ambiguous
@@ -97,7 +92,7 @@ func (c *cli) showRun(r *api.Run, waitsFor string) {
 		{"Note", r.Note},
 		{"Parameters", formatParameters(r.Parameters)},
 		{"Machines", stateCountsLine(r)},
-		killed,
+		c.killedRunField(r),
 		{"Retry", c.retryStatusLine(r)},
 		{"Awaits", cmp.Or(c.awaitedMachinesLine(r.CatchUpStatus), catchUpEndReasonLine(r.CatchUpStatus))},
 		{"Catch-ups", catchUpRunsLine(r.CatchUpStatus)},
@@ -106,6 +101,19 @@ func (c *cli) showRun(r *api.Run, waitsFor string) {
 		{"Digest", r.Digest},
 	}...)
 	c.printFields(fields)
+}
+
+// killedRunField returns the label and the value that say when a run was killed, and by whom. The value is empty if the
+// run was not killed.
+func (c *cli) killedRunField(r *api.Run) [2]string {
+	switch {
+	case r.KilledAfterEnd: // the kill only canceled a pending retry or catch-up run
+		return [2]string{"Canceled", "further attempts, at " + c.formatTime(r.Killed) + " by " + r.KilledBy}
+	case r.KilledBy != "":
+		return [2]string{"Killed", c.formatTime(r.Killed) + " by " + r.KilledBy}
+	default:
+		return [2]string{"Killed", ""}
+	}
 }
 
 // describeStartedBy says who or what started a run, and from where.
@@ -172,20 +180,14 @@ func (c *cli) withRunHint(ctx context.Context, cl *client.Client, runID string, 
 		return err // the run exists, so the error is about something in it
 	}
 
-	if notStarted := c.checkPlannedStartHasRun(ctx, cl, runID); notStarted != nil {
-		return notStarted
-	}
-
-	// Guess which job the user meant. runID may be a job's name, or a run ID, which is the name plus "_" and a suffix.
-	job := runID
-	if i := strings.LastIndexByte(runID, '_'); i > 0 {
-		if _, jobErr := cl.Job(ctx, runID); jobErr != nil {
-			job = runID[:i]
-		}
+	if notStartedErr := c.checkPlannedStartHasRun(ctx, cl, runID); notStartedErr != nil {
+		return notStartedErr // the ID belongs to a planned start that has no run
 	}
 
 	// Suggest the job's newest run, or else similar job names.
-	runs, listErr := cl.Runs(ctx, url.Values{"job": {job}}, 1)
+	job := guessJobName(ctx, cl, runID)
+	const maxRuns = 1 // runs are listed newest first
+	runs, listErr := cl.Runs(ctx, url.Values{"job": {job}}, maxRuns)
 	if listErr != nil {
 		return err
 	}
@@ -197,4 +199,17 @@ func (c *cli) withRunHint(ctx context.Context, cl *client.Client, runID string, 
 			WithHint("it has not run yet, or its runs were deleted; see: %s", commandHint("why", job))
 	}
 	return apiErr.WithHint("%s", didYouMean(suggest.Similar(job, allJobNames(ctx, cl)), "see: spctl runs"))
+}
+
+// guessJobName returns the job that a user most likely meant by text. The text may be a job's name, or a run ID, which
+// is the name plus "_" and a suffix.
+func guessJobName(ctx context.Context, cl *client.Client, text string) string {
+	suffixStart := strings.LastIndexByte(text, '_')
+	if suffixStart <= 0 {
+		return text
+	}
+	if _, err := cl.Job(ctx, text); err == nil {
+		return text // the "_" is part of the job's name
+	}
+	return text[:suffixStart]
 }

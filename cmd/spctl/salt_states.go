@@ -63,7 +63,8 @@ func (c *cli) listSaltStates(ctx context.Context, cl *client.Client, f *saltStat
 		emptyMessage = "no matching states changed or failed"
 	}
 
-	// Set the default period in a copy. If f.since were set, reportSearchOutcome would warn about a short history.
+	// Set the default period in a copy. reportSearchOutcome takes f.since for a period that the user asked for, and
+	// warns if the stored history is shorter.
 	withDefaults := f.searchFlags
 	if f.since == "" && f.until == "" && f.run == "" {
 		withDefaults.since = defaultStatesPeriod
@@ -89,8 +90,8 @@ func (c *cli) listSaltStates(ctx context.Context, cl *client.Client, f *saltStat
 func (c *cli) showSaltStates(all *api.SaltStates) {
 	t := &table{
 		header:         []string{"RESULT", "FUNCTION", "ID", "RUNS", "LAST", "MACHINES", "CAUSE", "JOBS", "LAST RUN"},
-		wideColumns:    2,
-		nameColumn:     2,
+		wideColumns:    2, // the last two appear only with -o wide
+		nameColumn:     2, // -o name prints the ID
 		wrapLastColumn: true,
 	}
 	for i := range all.Items {

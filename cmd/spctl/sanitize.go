@@ -75,7 +75,7 @@ func sanitizeLine(line string) string {
 		if isSafeToPrint(r) || (r == '\x1b' && colored) {
 			return r
 		}
-		return -1
+		return -1 // drops r
 	}, line)
 
 	const resetColors = "\x1b[0m"
@@ -105,7 +105,7 @@ func hasConcealAttribute(paramList string) bool {
 	)
 	params := strings.Split(paramList, ";")
 	for i, param := range params {
-		params[i] = strings.TrimLeft(param, "0")
+		params[i] = strings.TrimLeft(param, "0") // terminals read "08" as 8
 	}
 
 	// Look for the conceal parameter. Skip the arguments of colors, because the 8 in "38;5;8" is only a color number.

@@ -84,7 +84,7 @@ func (c *cli) searchCommand() *cobra.Command {
 			found := false
 			end, err := cl.Search(ctx, query, f.limit, func(r client.Answer[api.FoundRun]) error {
 				found = true
-				return printResponse(c, r, nil, c.showFoundRun)
+				return printResponse(c, r, nil, c.showFoundRun) // nil: the request has not failed
 			})
 			if err != nil {
 				return err
@@ -151,7 +151,7 @@ func (c *cli) reportSearchOutcome(
 			WithHint("ask another node")
 	case found:
 		return nil
-	case !end.Complete:
+	case !end.Complete: // nothing matched so far, but the search stopped before the oldest run
 		return silentExitError(exitTimeout)
 	}
 	if end.Missing != (api.MissingOutput{}) {

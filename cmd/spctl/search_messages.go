@@ -20,14 +20,14 @@ func (c *cli) messagesCommand() *cobra.Command {
 		Long: "Group the messages of machines that failed, or with TEXT all lines that contain it. Numbers, ids, " +
 			"addresses, times and the machine's own name are ignored. The message with the most runs is first. The " +
 			"exit code is 3 if there is none.",
-		Args: argsInRange(0, "TEXT"),
+		Args: argsInRange(0, "TEXT"), // TEXT is optional
 		RunE: c.clientRunE(func(ctx context.Context, cl *client.Client, args []string) error {
 			query, err := c.searchQuery(&f, firstArgOr(args, ""))
 			if err != nil {
 				return err
 			}
 			query.Set("limit", f.limitParameter())
-			messages, err := cl.Messages(ctx, query)
+			messages, err := cl.Messages(ctx, query) // printResponse checks err
 			if err := printResponse(c, messages, err, c.showMessageGroups); err != nil {
 				return err
 			}
@@ -43,7 +43,8 @@ func (c *cli) showMessageGroups(all *api.Messages) {
 	for i := range all.Items {
 		c.showMessageGroup(&all.Items[i])
 	}
-	if more := all.Messages - len(all.Items); more > 0 {
+	total := all.Messages // includes the messages beyond the limit
+	if more := total - len(all.Items); more > 0 {
 		c.stderrUnlessQuiet("%s not shown: raise --limit\n", units.FormatCount(more, "message"))
 	}
 	// Don't count the lines of runs whose output is gone, because reportSearchOutcome reports those runs.

@@ -27,8 +27,8 @@ func (c *cli) shadowCommand() *cobra.Command {
 
 // shadowReportOptions holds the flags of spctl shadow report, and their parsed values.
 type shadowReportOptions struct {
-	logs, documents, index string
-	since, late            string
+	logDir, searchURL, index string
+	since, late              string
 
 	from          time.Time     // the parsed value of --since
 	lateThreshold time.Duration // the parsed value of --late
@@ -53,8 +53,8 @@ func (c *cli) shadowReportCommand() *cobra.Command {
 		},
 	}
 	flags := cmd.Flags()
-	flags.StringVar(&opts.logs, "old-logs", "", "directory with the Python program's job logs (JOB.log)")
-	flags.StringVar(&opts.documents, "old-documents", "", "address of the search server that has its documents")
+	flags.StringVar(&opts.logDir, "old-logs", "", "directory with the Python program's job logs (JOB.log)")
+	flags.StringVar(&opts.searchURL, "old-documents", "", "address of the search server that has its documents")
 	flags.StringVar(&opts.index, "index", "saltpeter", "with --old-documents: the prefix of the index names")
 	flags.StringVar(&opts.since, "since", "24h", "start of the period: 24h, 7d, yesterday 18:00")
 	flags.StringVar(&opts.late, "late", "10s", "a machine is late if it starts this long after the scheduled time")
@@ -64,7 +64,7 @@ func (c *cli) shadowReportCommand() *cobra.Command {
 }
 
 // shadowComparison is the result of "spctl shadow report". It compares when each job was due with when the Python
-// Saltpeter actually started it. The Python Saltpeter is this program's predecessor.
+// Saltpeter actually started it.
 type shadowComparison struct {
 	Since   string               `json:"since"`
 	Jobs    []jobStartComparison `json:"jobs"`
@@ -75,8 +75,7 @@ type shadowComparison struct {
 	made    int                  // number of due starts that the Python Saltpeter made
 }
 
-// jobStartComparison compares one job's scheduled times with the times at which the old Python scheduler actually
-// started the job.
+// jobStartComparison is one job's part of a shadowComparison.
 type jobStartComparison struct {
 	Job      string           `json:"job"`
 	Due      int              `json:"due"`
@@ -95,13 +94,13 @@ func (c *cli) runShadowReport(ctx context.Context, cl *client.Client, opts *shad
 		return usageErrorf("--late %q is not a duration", opts.late).WithHint("write seconds, or 10s, 1m")
 	}
 
-	records, err := c.readPythonRunLog(ctx, opts)
+	pythonLog, err := c.readPythonRunLog(ctx, opts)
 	if err != nil {
 		return saltpeter.Errorf(saltpeter.CodeNotFound, "%v", err)
 	}
 	ctx, cancel := c.longRunningContext(ctx) // a day of a large fleet's runs can exceed the default timeout
 	defer cancel()
-	comparison, err := c.compareStarts(ctx, cl, opts, records)
+	comparison, err := c.compareStarts(ctx, cl, opts, pythonLog)
 	if err != nil {
 		return err
 	}
@@ -113,34 +112,35 @@ func (c *cli) runShadowReport(ctx context.Context, cl *client.Client, opts *shad
 	return nil
 }
 
-// readPythonRunLog reads the run history of the Python Saltpeter, this program's predecessor, from its job logs or
-// from a search server. This may take longer than the usual request timeout.
+// readPythonRunLog reads the run history of the Python Saltpeter from its job logs or from a search server.
+// This may take longer than the usual request timeout.
 func (c *cli) readPythonRunLog(ctx context.Context, opts *shadowReportOptions) (*shadow.RunLog, error) {
-	if opts.logs != "" {
-		return shadow.ReadLogs(opts.logs, opts.from)
+	if opts.logDir != "" {
+		return shadow.ReadLogs(opts.logDir, opts.from)
 	}
 
-	if !strings.Contains(opts.documents, "://") {
-		opts.documents = "http://" + opts.documents
+	address := opts.searchURL
+	if !strings.Contains(address, "://") {
+		address = "http://" + address
 	}
 
 	// If the URL has a user but no password, take the password from the environment.
-	if u, err := url.Parse(opts.documents); err == nil && u.User != nil {
+	if u, err := url.Parse(address); err == nil && u.User != nil {
 		if _, given := u.User.Password(); !given {
 			u.User = url.UserPassword(u.User.Username(), c.getenv("SPCTL_SEARCH_PASSWORD"))
-			opts.documents = u.String()
+			address = u.String()
 		}
 	}
-	server := shadow.SearchServer{Address: opts.documents, Index: opts.index, Client: http.DefaultClient}
+	server := shadow.SearchServer{Address: address, Index: opts.index, Client: http.DefaultClient}
 	return shadow.ReadFromSearchServer(ctx, server, opts.from)
 }
 
-// compareStarts compares this cluster's schedule with what the Python Saltpeter actually did. The records argument
-// holds the starts from the Python Saltpeter's logs.
+// compareStarts compares this cluster's schedule with what the Python Saltpeter actually did.
 func (c *cli) compareStarts(
-	ctx context.Context, cl *client.Client, opts *shadowReportOptions, records *shadow.RunLog,
+	ctx context.Context, cl *client.Client, opts *shadowReportOptions, pythonLog *shadow.RunLog,
 ) (*shadowComparison, error) {
-	due, err := fetchDueTimes(ctx, cl, opts.from, records)
+	// This also removes the entries from pythonLog that can't be compared with the due times.
+	dueTimes, err := fetchDueTimes(ctx, cl, opts.from, pythonLog)
 	if err != nil {
 		return nil, err
 	}
@@ -149,33 +149,34 @@ func (c *cli) compareStarts(
 		Since:   opts.from.UTC().Format(time.RFC3339),
 		Jobs:    []jobStartComparison{},
 		Unknown: []string{},
-		Last:    api.TimeOf(records.Last),
+		Last:    api.TimeOf(pythonLog.Last),
 	}
 	compareOpts := shadow.Options{
 		Until:     c.now().Add(-time.Minute), // newer starts may not be logged yet
-		Begin:     records.First,
-		End:       records.Last.Add(-5 * time.Second),
+		Begin:     pythonLog.First,
+		End:       pythonLog.Last.Add(-5 * time.Second), // a start that was due just before the log ends may be absent
 		LateAfter: opts.lateThreshold,
 	}
 
-	for _, job := range due.names {
-		result := shadow.Compare(job, due.byJob[job], records.Jobs[job], compareOpts)
+	for _, job := range dueTimes.names {
+		result := shadow.Compare(job, dueTimes.byJob[job], pythonLog.Jobs[job], compareOpts)
 		if result.Due == 0 && len(result.Findings) == 0 {
 			continue
 		}
 		comparison.due += result.Due
 		comparison.made += result.Started
-		comparison.After += result.Unknown
+		dueAfterLogEnd := result.Unknown
+		comparison.After += dueAfterLogEnd
 		comparison.Jobs = append(comparison.Jobs, jobStartComparison{
 			Job:      job,
 			Due:      result.Due,
 			Made:     result.Started,
 			Skipped:  result.Overlapped,
-			Findings: append([]shadow.Finding{}, result.Findings...),
+			Findings: append([]shadow.Finding{}, result.Findings...), // never null in JSON
 			result:   result,
 		})
 	}
-	comparison.Unknown = append(comparison.Unknown, due.jobsOnlyInPython(records)...)
+	comparison.Unknown = append(comparison.Unknown, dueTimes.jobsOnlyInPython(pythonLog)...)
 
 	if comparison.due == 0 {
 		return nil, saltpeter.Errorf(saltpeter.CodeConflict,

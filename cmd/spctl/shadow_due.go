@@ -29,15 +29,13 @@ type jobDueTimes struct {
 	comparableAfter map[string]int64
 }
 
-// fetchDueTimes returns the times at which each job was due since the given time. It gets them from the cluster's
-// history.
-//
-// It also modifies the given RunLog, which is the log of the old Python scheduler. It removes any entries that can't be
-// compared with the due times.
+// fetchDueTimes returns the times at which each job was due since the given time. It also removes the entries from
+// pythonLog that can't be compared with those times.
 func fetchDueTimes(
-	ctx context.Context, cl *client.Client, since time.Time, records *shadow.RunLog,
+	ctx context.Context, cl *client.Client, since time.Time, pythonLog *shadow.RunLog,
 ) (*jobDueTimes, error) {
-	jobs, err := cl.Jobs(ctx, nil, allListItems)
+	var noFilter url.Values
+	jobs, err := cl.Jobs(ctx, noFilter, allListItems)
 	if err != nil {
 		return nil, err
 	}
@@ -61,8 +59,8 @@ func fetchDueTimes(
 
 	// Collect the due times of the skipped starts and of the scheduled runs.
 	for i := range skips.Items {
-		s := &skips.Items[i]
-		times.addSkippedStarts(s, schedules[s.Job], since.Unix())
+		series := &skips.Items[i]
+		times.addSkippedStarts(series, schedules[series.Job], since.Unix())
 	}
 	for i := range runs.Items {
 		r := &runs.Items[i]
@@ -72,45 +70,49 @@ func fetchDueTimes(
 		}
 	}
 
+	// Keep only what can be compared, and sort it by time.
 	for job, due := range times.byJob {
 		due = slices.DeleteFunc(due, func(s shadow.ScheduledStart) bool { return !times.isComparable(job, s.At) })
 		slices.SortFunc(due, func(a, b shadow.ScheduledStart) int { return cmp.Compare(a.At, b.At) })
 		times.byJob[job] = due
 	}
-	times.removeIncomparableEntries(records, runs.Items)
+	times.removeIncomparableEntries(pythonLog, runs.Items)
 	return times, nil
 }
 
-// isComparable reports whether the job's schedule can be compared with the old Python scheduler's log at the given
-// time. The comparison is possible only for the period in which the job's due times are known.
+// isComparable reports whether unixTime is in the period for which the job's due times are known.
 func (d *jobDueTimes) isComparable(job string, unixTime int64) bool {
 	return unixTime > d.comparableAfter[job]
 }
 
-// removeIncomparableEntries removes the log entries that can't be used to compare this cluster with the old Python
-// scheduler. An entry is removed if this cluster wrote it, or if the job's schedule at the time of the entry is
-// unknown.
-func (d *jobDueTimes) removeIncomparableEntries(records *shadow.RunLog, ownRuns []api.Run) {
+// removeIncomparableEntries removes the entries from periods with unknown due times. It also removes those that this
+// cluster wrote about ownRuns, because both schedulers may log to the same place.
+func (d *jobDueTimes) removeIncomparableEntries(pythonLog *shadow.RunLog, ownRuns []api.Run) {
 	createdAt := map[string]api.Time{} // by run ID
 	for i := range ownRuns {
 		createdAt[ownRuns[i].ID] = ownRuns[i].Claimed
 	}
 
-	records.DeleteFunc(func(job string, e *shadow.LogEntry) bool {
-		if !d.isComparable(job, e.At.Unix()) {
-			return true
-		}
-		created, hasOwnRunID := createdAt[e.Run]
-		if !hasOwnRunID {
-			return false
-		}
-		if e.Kind != shadow.Started {
-			return true
-		}
-		// A start is this cluster's own only if its time is exactly the run's creation time, in whole milliseconds.
-		isWholeMillisecond := e.At.Nanosecond()%int(time.Millisecond) == 0
-		return isWholeMillisecond && api.TimeOf(e.At) == created
+	pythonLog.DeleteFunc(func(job string, e *shadow.LogEntry) bool {
+		return !d.isComparable(job, e.At.Unix()) || writtenByCluster(e, createdAt)
 	})
+}
+
+// writtenByCluster reports whether this cluster wrote the log entry e. createdAt maps the IDs of the cluster's runs to
+// their creation times.
+func writtenByCluster(e *shadow.LogEntry, createdAt map[string]api.Time) bool {
+	created, hasOwnRunID := createdAt[e.Run]
+	if !hasOwnRunID {
+		return false
+	}
+	if e.Kind != shadow.Started {
+		return true
+	}
+
+	// If both schedulers start a job in the same second, the runs get the same ID. Only the time tells them apart: this
+	// cluster logs the run's creation time in whole milliseconds, and the Python Saltpeter logs microseconds.
+	isWholeMillisecond := e.At.Nanosecond()%int(time.Millisecond) == 0
+	return isWholeMillisecond && api.TimeOf(e.At) == created
 }
 
 // compileSchedule parses a job's schedule. It returns nil if this version of spctl can't parse it.
@@ -126,36 +128,37 @@ func compileSchedule(s *api.Schedule) *cronexpr.Schedule {
 	return schedule
 }
 
-// addSkippedStarts records each scheduled time at which a job was skipped. The argument s gives the job and the range
-// of times. Times before sinceUnix are ignored. The schedule argument is the job's current schedule, or nil if the
-// schedule is unknown.
-func (d *jobDueTimes) addSkippedStarts(s *api.JobSkip, schedule *cronexpr.Schedule, sinceUnix int64) {
-	first := s.First.Time().Unix()
-	last := s.Last.Time().Unix()
+// addSkippedStarts records each due time in a series of skipped starts, except those before sinceUnix. schedule is the
+// job's current schedule, or nil if that is unknown.
+func (d *jobDueTimes) addSkippedStarts(series *api.JobSkip, schedule *cronexpr.Schedule, sinceUnix int64) {
+	job := series.Job
+	first := series.First.Time().Unix()
+	last := series.Last.Time().Unix()
 
 	// The series stores only its first and last time, so the times in between must be computed from the schedule. If
 	// the schedule is unknown or has changed, the job can only be compared after the end of the series.
 	matchesSchedule := schedule != nil && schedule.Due(first) && schedule.Due(last)
 	if !matchesSchedule {
-		d.comparableAfter[s.Job] = max(d.comparableAfter[s.Job], last)
+		d.comparableAfter[job] = max(d.comparableAfter[job], last)
 		return
 	}
 
+	// A start that was skipped because of shadow mode was left to the Python Saltpeter. Nobody had to make the others.
 	owner := shadow.OwnerNone
-	if s.Reason == saltpeter.SkipShadow.String() {
+	if series.Reason == saltpeter.SkipShadow.String() {
 		owner = shadow.OwnerPython
 	}
-	from := max(first, sinceUnix)
-	for at, ok := schedule.NextUnix(from - 1); ok && at <= last; at, ok = schedule.NextUnix(at) {
-		d.byJob[s.Job] = append(d.byJob[s.Job], shadow.ScheduledStart{At: at, Owner: owner})
+	justBeforeStart := max(first, sinceUnix) - 1 // NextUnix returns a time strictly after its argument
+	for at, ok := schedule.NextUnix(justBeforeStart); ok && at <= last; at, ok = schedule.NextUnix(at) {
+		d.byJob[job] = append(d.byJob[job], shadow.ScheduledStart{At: at, Owner: owner})
 	}
 }
 
 // jobsOnlyInPython returns the jobs that the Python Saltpeter started but this cluster does not have.
-func (d *jobDueTimes) jobsOnlyInPython(records *shadow.RunLog) (names []string) {
-	for _, name := range slices.Sorted(maps.Keys(records.Jobs)) {
+func (d *jobDueTimes) jobsOnlyInPython(pythonLog *shadow.RunLog) (names []string) {
+	for _, name := range slices.Sorted(maps.Keys(pythonLog.Jobs)) {
 		_, known := slices.BinarySearch(d.names, name)
-		if !known && len(records.Jobs[name]) > 0 {
+		if !known && len(pythonLog.Jobs[name]) > 0 {
 			names = append(names, name)
 		}
 	}

@@ -11,15 +11,18 @@ import (
 	"github.com/syscollective/saltpeter/internal/units"
 )
 
-// showShadowComparison prints the result of "spctl shadow report". It shows how many runs were due and how many the old
-// scheduler started, and lists the missed, late and duplicate runs.
+// In shadow mode, another scheduler starts the jobs, and this cluster only records when they were due. "spctl shadow
+// report" compares the two. A finding is a problem with a job's starts, such as a missed, late or duplicate one. One
+// finding can cover several consecutive starts.
+
+// showShadowComparison prints the result of "spctl shadow report": the totals, the findings and any warnings.
 func (c *cli) showShadowComparison(comparison *shadowComparison) {
-	counts := map[string]int{} // by kind of problem
+	startsByProblem := map[string]int{}
 	skipped := 0
 	for i := range comparison.Jobs {
 		skipped += comparison.Jobs[i].Skipped
 		for _, f := range comparison.Jobs[i].Findings {
-			counts[f.What] += f.Times
+			startsByProblem[f.What] += f.Times
 		}
 	}
 
@@ -29,20 +32,25 @@ func (c *cli) showShadowComparison(comparison *shadowComparison) {
 		line += fmt.Sprintf(" and skipped %d because the previous run was still running", skipped)
 	}
 	c.stdoutUnlessQuiet("%s.\n%d missed, %d late, %d duplicated\n",
-		line, counts[shadow.Missed], counts[shadow.Late], counts[shadow.Duplicate])
+		line, startsByProblem[shadow.Missed], startsByProblem[shadow.Late], startsByProblem[shadow.Duplicate])
 	c.showShadowFindings(comparison)
+	c.showShadowWarnings(comparison, startsByProblem[shadow.StartedByBoth])
+}
 
+// showShadowWarnings prints the warnings of a shadow report. startedByBoth counts the starts that both schedulers made.
+func (c *cli) showShadowWarnings(comparison *shadowComparison, startedByBoth int) {
 	warn := func(color, format string, args ...any) {
 		c.stderrUnlessQuiet("%s\n", c.colorize(color, "! "+fmt.Sprintf(format, args...)))
 	}
-	if n := counts[shadow.StartedByBoth]; n > 0 {
+	if startedByBoth > 0 {
 		warn(red, "both schedulers made %s: remove the files of the groups you took over from the other scheduler",
-			units.FormatCount(n, "start"))
+			units.FormatCount(startedByBoth, "start"))
 	}
-	if comparison.After > 0 {
+	lastRecordAt, dueAfterLastRecord := comparison.Last, comparison.After
+	if dueAfterLastRecord > 0 {
 		warn(yellow,
 			"the other scheduler's records end at %s, with %s due since: it has stopped, or this is an old copy",
-			c.formatTime(comparison.Last), units.FormatCount(comparison.After, "start"))
+			c.formatTime(lastRecordAt), units.FormatCount(dueAfterLastRecord, "start"))
 	}
 	if len(comparison.Unknown) > 0 {
 		warn(yellow, "the other scheduler also starts jobs that this cluster doesn't have: %s",
@@ -50,8 +58,7 @@ func (c *cli) showShadowComparison(comparison *shadowComparison) {
 	}
 }
 
-// showShadowFindings prints the problems that a shadow report found, such as missed or late starts: one table with
-// counts per job, and one with the newest problems.
+// showShadowFindings prints two tables: the counts for each job that has findings, and the newest findings.
 func (c *cli) showShadowFindings(comparison *shadowComparison) {
 	jobs := &table{header: []string{"JOB", "DUE", "MADE", "SKIPPED", "MISSED", "LATE", "AT MOST", "TWICE"}}
 	var all []shadow.Finding
@@ -79,18 +86,18 @@ func (c *cli) showShadowFindings(comparison *shadowComparison) {
 	c.showNewestFindings(all)
 }
 
-// maxFindingsShown is how many problems, such as missed or late starts, spctl shadow report lists as text.
+// maxFindingsShown is how many findings spctl shadow report lists as text.
 const maxFindingsShown = 50
 
-// showNewestFindings prints a table of up to maxFindingsShown problems, newest first. It sorts the given slice in
+// showNewestFindings prints a table of up to maxFindingsShown findings, newest first. It sorts the given slice in
 // place.
 func (c *cli) showNewestFindings(all []shadow.Finding) {
 	slices.SortStableFunc(all, func(a, b shadow.Finding) int { return b.Last.Compare(a.Last) })
 	findings := &table{header: []string{"JOB", "WHAT", "TIMES", "FIRST", "LAST"}}
 	for _, f := range all[:min(len(all), maxFindingsShown)] {
 		description := f.What
-		if f.Late > 0 {
-			description += " by up to " + formatRoughDuration(time.Duration(f.Late*float64(time.Second)))
+		if maxDelaySeconds := f.Late; maxDelaySeconds > 0 {
+			description += " by up to " + formatRoughDuration(time.Duration(maxDelaySeconds*float64(time.Second)))
 		}
 		findings.addRow(f.Job, description, fmt.Sprint(f.Times), c.formatShortTime(api.TimeOf(f.First)),
 			c.formatShortTime(api.TimeOf(f.Last)))
@@ -103,8 +110,8 @@ func (c *cli) showNewestFindings(all []shadow.Finding) {
 	}
 }
 
-// shadowStatusLine returns the status line for shadow mode, in which another scheduler starts the jobs. The line lists
-// any job groups that this cluster already starts itself.
+// shadowStatusLine returns the status line for shadow mode. It lists any job groups that this cluster already starts
+// itself.
 func shadowStatusLine(s *api.Shadow) string {
 	if len(s.TakenOver) == 0 {
 		return "shadow: another scheduler starts the jobs; to compare: spctl shadow report"

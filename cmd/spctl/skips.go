@@ -18,6 +18,7 @@ func (c *cli) skipsCommand() *cobra.Command {
 		RunE: c.clientRunE(func(ctx context.Context, cl *client.Client, args []string) error {
 			job := firstArgOr(args, "")
 			hasFilter := since != "" || until != "" || group != ""
+			// Only the API route for all jobs supports filters.
 			if job == "" || hasFilter {
 				return c.listSkips(ctx, cl, job, group, since, until)
 			}

@@ -68,13 +68,14 @@ func (c *cli) inspectBackup(ctx context.Context, path string) error {
 	if err != nil {
 		return err
 	}
-	about := checked.about
+	metadata := checked.about
 	if c.wantsJSONOrYAML() {
-		return c.printValue(backupInfo{path, about, checked.totals})
+		return c.printValue(backupInfo{path, metadata, checked.totals})
 	}
-	c.stdout("Cluster   %s, epoch %d\nSaved     %s on %s (version %s)\n", printable(about.Cluster), about.Epoch,
-		c.formatTime(api.Time(about.Created)), printable(about.Node), printable(about.Program))
-	c.printBackupSummary("Holds    ", checked)
+	c.stdout("Cluster   %s, epoch %d\nSaved     %s on %s (version %s)\n",
+		printable(metadata.Cluster), metadata.Epoch,
+		c.formatTime(api.Time(metadata.Created)), printable(metadata.Node), printable(metadata.Program))
+	c.printBackupSummary("Holds    ", checked) // padded to align with the lines above
 	return nil
 }
 

@@ -88,8 +88,9 @@ func (c *cli) restoreBackup(
 // showRestorePlan prints what restoring a backup would do. plan is the result of a dry run.
 func (c *cli) showRestorePlan(plan *api.Restored, about backup.Metadata) {
 	age := c.now().Sub(time.UnixMilli(about.Created)).Round(time.Second)
+	currentIndex := plan.Before // the cluster's Raft log index
 	c.stderr("This REPLACES the state of cluster %s (index %d → %d, saved %s ago) on %s.\n", printable(plan.Cluster),
-		plan.Before, about.Index, formatDuration(max(age, 0)), units.FormatCount(plan.Members, "node"))
+		currentIndex, about.Index, formatDuration(max(age, 0)), units.FormatCount(plan.Members, "node"))
 	if about.Cluster != plan.Cluster {
 		c.stderr("The backup is from another cluster: %s.\n", printable(about.Cluster))
 	}
@@ -104,15 +105,16 @@ func (c *cli) showRestorePlan(plan *api.Restored, about backup.Metadata) {
 }
 
 func (c *cli) showRestoreResult(r *api.Restored) {
+	restoredNodes := r.Reached
 	text := fmt.Sprintf("restored on %d/%d nodes (epoch %d, index %d); maintenance is ON so nothing starts. "+
-		"Check, then: spctl maintenance off --all\n", r.Reached, r.Members, r.Epoch, r.Index)
+		"Check, then: spctl maintenance off --all\n", restoredNodes, r.Members, r.Epoch, r.Index)
 	if r.Ended > 0 {
 		text += fmt.Sprintf("machines that were unfinished in the backup ended as 253 (restored): %d\n", r.Ended)
 	}
 	if r.LeftOut > 0 {
 		text += formatSize(r.LeftOut) + " of output are missing: neither the backup nor the cluster has them\n"
 	}
-	if r.Reached < r.Members {
+	if restoredNodes < r.Members {
 		text += "the other nodes restore when they are back\n"
 	}
 	c.stdout("%s", text)

@@ -75,23 +75,23 @@ func (c *cli) switchToLocalConfig(ctx context.Context, dryRun, yes bool) error {
 	if err != nil {
 		return err
 	}
-	reloaded := &preview.Value
+	reloaded := &preview.Value // what the switch would do
 
 	if reloaded.Changes != nil && !c.wantsJSONOrYAML() {
 		title := fmt.Sprintf("changes to revision %d from the files of the leader, %s",
 			reloaded.Revision, printable(reloaded.Node))
-		c.showConfigChanges(title, reloaded.Changes, nil)
+		c.showConfigChanges(title, reloaded.Changes, nil) // nil: don't list each job's changed keys
 		if c.outErr != nil {
 			return c.outErr // don't apply changes that the user could not see
 		}
-		if len(reloaded.Others) > 0 {
-			others := strings.Join(reloaded.Others, ", ")
+		if differingNodes := reloaded.Others; len(differingNodes) > 0 {
+			others := strings.Join(differingNodes, ", ")
 			warning := printable(others) + ": files differ from those of " + printable(reloaded.Node)
 			c.stderrUnlessQuiet("%s\n", c.colorize(yellow, "! "+warning))
 		}
 	}
 
-	// Changes is nil if the files are already active, or if they have errors.
+	// Changes is nil if the files are already active (InForce), or if they have errors.
 	invalid := reloaded.Changes == nil && !reloaded.InForce
 	if invalid || dryRun {
 		return c.showConfigNotSwitched(preview, invalid)
@@ -115,7 +115,8 @@ func (c *cli) showConfigNotSwitched(preview client.Answer[api.Reloaded], invalid
 		}
 		c.stdout("%s%s\n", config.Format(reloaded.Problems), text)
 	})
-	return errorOrExitCode(err, !invalid, exitInvalidConfig)
+	succeeded := !invalid
+	return errorOrExitCode(err, succeeded, exitInvalidConfig)
 }
 
 // switchToLocalConfigOptions holds the options of a request to switch back to the nodes' own files.

@@ -123,7 +123,8 @@ func (c *cli) startJob(ctx context.Context, req client.Start, at *time.Time, f *
 	}
 
 	if req.FailedOf != "" {
-		// The node selects the machines itself. The list was only needed for the confirmation.
+		// FailedOf names the run to repeat, and the node selects its failed machines itself. Machines and Parent were
+		// only needed for the confirmation.
 		req.Machines = nil
 		req.Parent = ""
 	}
@@ -211,13 +212,14 @@ func (c *cli) followStartedRun(ctx context.Context, cl *client.Client, started *
 func (c *cli) followAttempts(ctx context.Context, cl *client.Client, first *api.Run) (client.Answer[api.Run], error) {
 	id := first.ID
 	for {
-		f := newRunFollower(c, cl, id, nil)
+		f := newRunFollower(c, cl, id, nil) // nil follows all machines
 		f.showStates = !c.wantsJSONOrYAML()
 		f.hideOutput = c.wantsJSONOrYAML()
 		f.onlyResults = c.quiet || first.Cause == saltpeter.CauseExec
 
 		run, err := f.follow(ctx)
-		if err == nil && run.Value.TriedAgain() {
+		hasRetry := err == nil && run.Value.TriedAgain() // the retry may still be pending
+		if hasRetry {
 			if !c.wantsJSONOrYAML() {
 				c.printRunResult(&run.Value)
 			}
@@ -249,6 +251,7 @@ func (c *cli) awaitRetry(
 				run = resp
 			}
 		}
+		// After a successful request, this only updates lastResponse.
 		if err := c.backOffOnTransientError(ctx, err, &lastResponse); err != nil {
 			return run, err
 		}

@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"errors"
+	"net/url"
 	"slices"
 
 	"github.com/syscollective/saltpeter"
@@ -24,6 +25,7 @@ type rerunFlags struct {
 func (c *cli) selectRerunMachines(ctx context.Context, f rerunFlags, req *client.Start) (warning string, err error) {
 	switch {
 	case f == rerunFlags{}:
+		// This is not a rerun, but the user may have meant one.
 		return c.defaultParametersWarning(ctx, req), nil
 	case f.failing && (f.runID != "" || len(req.Machines) > 0):
 		return "", usageErrorf("--failed can't be combined with -m or --failed-of").WithHint("leave out one of them")
@@ -38,7 +40,9 @@ func (c *cli) selectRerunMachines(ctx context.Context, f rerunFlags, req *client
 		if err := c.selectMachinesFailedInRun(ctx, cl, f.runID, req); err != nil {
 			return err
 		}
-		// The warning is optional, so an error doesn't prevent the start.
+
+		// req.Parent is now the failed run. Its details include the node's warning about repeating it. The warning is
+		// optional, so an error doesn't prevent the start.
 		if detail, err := cl.RunGroups(ctx, req.Parent); err == nil && detail.Value.Rerun != nil {
 			warning = detail.Value.Rerun.Warning
 		}
@@ -51,6 +55,7 @@ func (c *cli) selectRerunMachines(ctx context.Context, f rerunFlags, req *client
 func selectFailingMachines(ctx context.Context, cl *client.Client, req *client.Start) error {
 	resp, err := cl.FailingMachines(ctx, req.Job)
 	if e, ok := errors.AsType[*saltpeter.Error](err); ok && e.Code == saltpeter.CodeConflict {
+		// The job is not failing.
 		return e.WithHint("for a run that was killed or awaits its retry, use --failed-of RUN; see: %s",
 			commandHint("why", req.Job))
 	}
@@ -58,7 +63,8 @@ func selectFailingMachines(ctx context.Context, cl *client.Client, req *client.S
 		return explainJobNotFound(ctx, cl, req.Job, err)
 	}
 	failing := &resp.Value
-	if failing.ParameterConflict != "" && len(req.Parameters) == 0 {
+	reusesParameters := len(req.Parameters) == 0
+	if reusesParameters && failing.ParameterConflict != "" {
 		return saltpeter.Errorf(saltpeter.CodeConflict, "not started: %s", failing.ParameterConflict).
 			WithHint("set the parameters, or use --failed-of for each run in: %s",
 				commandHint("runs", req.Job, "--state", "failed"))
@@ -82,7 +88,8 @@ func (c *cli) selectMachinesFailedInRun(
 		return usageErrorf("run %s belongs to job %s, not %s", run.ID, run.Job, req.Job)
 	}
 
-	machines, err := cl.Machines(ctx, run.ID, nil, allListItems)
+	var noFilter url.Values
+	machines, err := cl.Machines(ctx, run.ID, noFilter, allListItems)
 	if err != nil {
 		return err
 	}
@@ -106,8 +113,9 @@ func (c *cli) selectMachinesFailedInRun(
 	if err != nil {
 		return err
 	}
-	if full.Value.CatchUpStatus != nil || run.Cause == saltpeter.CauseCatchUp {
-		req.FailedOf = run.ID
+	mayHaveCaughtUp := full.Value.CatchUpStatus != nil || run.Cause == saltpeter.CauseCatchUp
+	if mayHaveCaughtUp {
+		req.FailedOf = run.ID // replaces req.Machines and req.Parent
 	}
 	return nil
 }
@@ -132,10 +140,12 @@ func (c *cli) defaultParametersWarning(ctx context.Context, req *client.Start) (
 			return nil
 		}
 
+		// FailsOn lists the machines on which the job is failing. FailsElsewhere lists those of them that did not fail
+		// in lastRun.
 		for _, machine := range req.Machines {
-			isFailing := slices.Contains(job.Value.FailsOn, machine)
-			failedInOtherRun := slices.Contains(job.Value.FailsElsewhere, machine)
-			if isFailing && !failedInOtherRun {
+			failedInLastRun := slices.Contains(job.Value.FailsOn, machine) &&
+				!slices.Contains(job.Value.FailsElsewhere, machine)
+			if failedInLastRun {
 				warning = "it failed on " + machine + " with " + formatParameters(lastRun.Parameters) +
 					", but this start uses the defaults; --failed would reuse those values"
 				break

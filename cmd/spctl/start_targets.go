@@ -51,7 +51,7 @@ func countTargets(ctx context.Context, cl *client.Client, req client.Start) int 
 	if err != nil {
 		return 0
 	}
-	if limit := targets.Value.NumberOfTargets; limit > 0 {
+	if limit := targets.Value.NumberOfTargets; limit > 0 { // each run picks only this many of the machines
 		return min(limit, len(targets.Value.Machines))
 	}
 	return len(targets.Value.Machines)
@@ -68,7 +68,8 @@ func (c *cli) warnAboutUnmatchedMachines(ctx context.Context, cl *client.Client,
 		return
 	}
 
-	matched := collectNames(targets.Value.Machines, nil, func(m *api.MatchedMachine) string { return m.Machine })
+	machineName := func(m *api.MatchedMachine) string { return m.Machine }
+	matched := collectNames(targets.Value.Machines, err, machineName)
 	slices.Sort(matched)
 	unmatched := slices.DeleteFunc(slices.Clone(names), func(name string) bool {
 		_, found := slices.BinarySearch(matched, name)

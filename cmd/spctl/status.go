@@ -30,6 +30,7 @@ func (c *cli) runStatusCommand(ctx context.Context, cl *client.Client, _ []strin
 	resp, err := cl.Status(ctx)
 	err = printResponse(c, resp, err, func(s *api.Status) { c.showStatus(s, countFailingJobs(ctx, cl, s)) })
 
+	// Health decides the exit code only if err is nil.
 	s := &resp.Value
 	certOK := s.Certificate == nil || s.Certificate.Level != api.LevelFail
 	healthy := len(s.Faults) == 0 && s.Cluster.Leader != "" && s.Config.Valid && s.Launcher.Problem == "" && certOK
@@ -67,7 +68,7 @@ func (c *cli) showStatus(s *api.Status, failingJobs int) {
 	if s.Cluster.Leader != "" {
 		leader = "leader " + s.Cluster.Leader
 	}
-	nodes := max(len(s.Cluster.Members), 1)
+	nodes := max(len(s.Cluster.Members), 1) // the responding node counts even if it lists no members
 	line("Cluster", "%s · %s · term %d", units.FormatCount(nodes, "node"), leader, s.Cluster.Term)
 
 	jobs := fmt.Sprintf("%d · %d paused", s.Jobs.Total, s.Jobs.Paused)

@@ -50,8 +50,9 @@ func (c *cli) showStatusWarnings(s *api.Status) {
 	if s.Shadow != nil {
 		w.add(plain, shadowStatusLine(s.Shadow))
 	}
-	c.authWarned = s.Banner != "" // the banner says that authentication is off, so don't warn about that again
-	if c.authWarned {
+	isAuthOff := s.Banner != ""
+	c.authWarned = isAuthOff // the banner says so, which makes spctl's own warning redundant
+	if isAuthOff {
 		w.add(yellow, s.Banner)
 	}
 	w.add(yellow, c.maintenanceLines(s.Maintenance)...)
@@ -117,7 +118,7 @@ func (w *statusWarnings) addMemberProblems(s *api.Status) {
 		switch {
 		case s.Config.Source == api.SourcePushed:
 			differFromPushed = append(differFromPushed, m.Name)
-		case m.ID != s.Node.ID:
+		case m.ID != s.Node.ID: // the responding node reports its own files in s.Config.Problems
 			w.addf(yellow, "%s: its configuration files differ from the active ones", m.Name)
 		}
 	}

@@ -79,7 +79,8 @@ func explainJobNotFound(ctx context.Context, cl *client.Client, name string, err
 		return err
 	}
 
-	// The error may be about something other than the job, so ask for the job itself.
+	// The error may be about something other than the job, so ask for the job itself. If it is missing but has runs,
+	// it was removed. The exception is a one-off command (CauseExec), which never had a job.
 	_, findErr := cl.Job(ctx, name)
 	oldRun := findRunOfInactiveJob(ctx, cl, name, findErr)
 	wasRemoved := oldRun != nil && oldRun.Cause != saltpeter.CauseExec
@@ -110,7 +111,7 @@ func withMachineHint(ctx context.Context, cl *client.Client, run string, names [
 	if listErr != nil {
 		return err
 	}
-	inRun := collectNames(machines.Items, nil, func(m *api.Machine) string { return m.Machine })
+	inRun := collectNames(machines.Items, listErr, func(m *api.Machine) string { return m.Machine })
 	for _, name := range names {
 		if !slices.Contains(inRun, name) {
 			return apiErr.WithHint("%s",

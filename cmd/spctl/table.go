@@ -58,8 +58,8 @@ func (c *cli) printTable(t *table) {
 	if c.stdoutTTY && c.termWidth > 0 && c.format != formatWide {
 		maxWidth = c.termWidth
 	}
-	linesBelow := t.rearrangeToFit(maxWidth)
-	naturalWidths := t.columnWidths()
+	linesBelow := t.rearrangeToFit(maxWidth) // for each row, the text that was moved below it
+	naturalWidths := t.columnWidths()        // what each column needs, ignoring unusually long cells
 	sharedWidths := t.shrinkColumns(slices.Clone(naturalWidths), maxWidth)
 
 	var b strings.Builder

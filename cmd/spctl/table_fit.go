@@ -71,7 +71,7 @@ func (t *table) moveLastColumnBelowRows(width int) []string {
 	last := len(t.header) - 1
 	blocks := make([]string, len(t.rows))
 	for i, row := range t.rows {
-		if row[last].text != "-" {
+		if row[last].text != "-" { // addRow turns an empty cell into "-"
 			blocks[i] = wrapBelowRow(row[last].text, width)
 		}
 	}
@@ -147,9 +147,11 @@ func (t *table) columnWidths() []int {
 	return widths
 }
 
-// widenColumnsForRow returns the column widths for a row that has an oversized cell, or nil if the row has none. A cell
-// in column i is oversized if it is wider than naturalWidths[i]. The result is a copy of sharedWidths, with the columns
-// of the oversized cells widened to fit.
+// widenColumnsForRow returns the column widths for a row that has an oversized cell, or nil if the row has none. The
+// result is a copy of sharedWidths, with the columns of the oversized cells widened to fit.
+//
+// naturalWidths is the result of columnWidths, and a cell that is wider than that is oversized. sharedWidths holds the
+// same widths after shrinkColumns.
 func widenColumnsForRow(sharedWidths, naturalWidths []int, row []cell) (rowWidths []int) {
 	for i, item := range row {
 		if width := text.StringWidth(item.text); width > naturalWidths[i] {

@@ -37,7 +37,7 @@ func (c *cli) showTargets(t *api.JobTargets) {
 		c.printTable(targetTable(t))
 	}
 	c.stdout("%s\n", printable(targetSummary(t)))
-	warnings := slices.Clone(t.Failed)
+	warnings := slices.Clone(t.Failed) // errors of Salt masters that could not evaluate the expression
 	if t.Maintenance != "" {
 		warnings = append(warnings, "the job does not start now: "+t.Maintenance)
 	}

@@ -21,7 +21,7 @@ const (
 	red    = "31"
 	green  = "32"
 	yellow = "33"
-	blue   = "36"
+	blue   = "36" // cyan, in ANSI terms
 	faint  = "2"
 	bold   = "1"
 )

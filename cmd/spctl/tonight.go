@@ -54,7 +54,7 @@ func (c *cli) showUpcomingStarts(plan *api.Plan) {
 	omitted := plan.FrequentCount - len(plan.Frequent)
 	for i := range plan.Frequent {
 		job := &plan.Frequent[i]
-		note := "repeats " + job.Words
+		note := "repeats " + job.Words // the schedule in English
 		if maintenance := job.MaintenanceText(); maintenance != "" {
 			note += " · first start " + maintenance
 		}
@@ -92,7 +92,7 @@ func describeExpectedStart(start *api.PlannedStart) string {
 	if start.After != "" {
 		after = "after " + start.After
 	}
-	if start.PlannedStart != nil {
+	if start.PlannedStart != nil { // this field is set only if a user requested the start
 		planned = "planned by " + start.PlannedStart.Actor
 	}
 	if start.RetryOf != "" {

@@ -59,21 +59,22 @@ type jobDiagnosis struct {
 // diagnoseJob explains what happened when the job was due at the given time. If the at argument is empty, it explains
 // the job's most recent start.
 func (c *cli) diagnoseJob(ctx context.Context, cl *client.Client, name, at string) error {
-	job, err := cl.Job(ctx, name)
-	runOfInactiveJob := findRunOfInactiveJob(ctx, cl, name, err)
-	if err != nil && runOfInactiveJob == nil {
+	job, jobErr := cl.Job(ctx, name)
+	// A job that was removed from the configuration is not found, but may still have runs.
+	runOfRemovedJob := findRunOfInactiveJob(ctx, cl, name, jobErr)
+	if jobErr != nil && runOfRemovedJob == nil {
 		if _, runErr := cl.Run(ctx, name); runErr == nil {
 			return saltpeter.Errorf(saltpeter.CodeNotFound, "%s is a run, not a job", name).
 				WithHint("see: %s", commandHint("runs show", name))
 		}
-		return explainJobNotFound(ctx, cl, name, err)
+		return explainJobNotFound(ctx, cl, name, jobErr)
 	}
 	due, err := c.parseDayOrTime(at)
 	if err != nil {
 		return err
 	}
-	if runOfInactiveJob != nil {
-		return c.diagnoseRemovedJob(ctx, cl, runOfInactiveJob, due)
+	if runOfRemovedJob != nil {
+		return c.diagnoseRemovedJob(ctx, cl, runOfRemovedJob, due)
 	}
 
 	diag := jobDiagnosis{Job: job.Value}
@@ -119,7 +120,7 @@ func (d *jobDiagnosis) fetchRunOrSkip(ctx context.Context, cl *client.Client, du
 // fetchEarlierFailures adds up to two earlier failed runs to the diagnosis: one whose failure is still unresolved, and
 // one that is waiting to be retried.
 func (d *jobDiagnosis) fetchEarlierFailures(ctx context.Context, cl *client.Client) (err error) {
-	last := d.Job.LastEnd
+	last := d.Job.LastEnd // for a failing job, normally its newest failed run
 	isFailing := len(d.Job.FailsOn) > 0 && last != nil
 	alreadyShown := d.Run != nil && last != nil && d.Run.Run.ID == last.ID
 	if isFailing && !alreadyShown {

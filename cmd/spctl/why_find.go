@@ -37,8 +37,9 @@ func findRunOrSkip(
 		return nil, skip, err
 	}
 
-	// If the user asks about a whole day, a manual run must not hide why the schedule left that day out.
-	isWholeDay := !period.from.Equal(period.to)
+	// Fall back to a run that the schedule did not trigger. But if the user asks about a whole day of a job that is
+	// still scheduled, such a run must not hide why the schedule left that day out.
+	isWholeDay := !period.from.Equal(period.to) // a period is either one moment or one day
 	hasFutureStarts := !j.Never
 	if isWholeDay && hasFutureStarts {
 		return nil, nil, nil
@@ -64,7 +65,9 @@ func findLastRunAndSkip(ctx context.Context, cl *client.Client, job string) (*ap
 		if run == nil {
 			return true
 		}
+		// s.Last is the last start that was skipped, and run.Claimed is when the run was created.
 		isAfterRun := s.Last > max(run.Scheduled, run.Claimed)
+		// A start that a user planned can be skipped at the very time for which the run was scheduled.
 		isPlannedForSameSecond := s.PlannedStart != "" && s.Last == run.Scheduled
 		return isAfterRun || isPlannedForSameSecond
 	})
@@ -83,7 +86,7 @@ func findNewestSkip(
 	if err != nil {
 		return nil, err
 	}
-	for _, s := range slices.Backward(skips.Items) {
+	for _, s := range slices.Backward(skips.Items) { // the list is oldest first
 		if matches(&s) {
 			return &api.JobSkip{Job: job, Skip: s}, nil
 		}
@@ -127,7 +130,8 @@ func findUnscheduledRun(ctx context.Context, cl *client.Client, job string, peri
 	return &runs[i], nil
 }
 
-// fetchRunsBetween returns the job's runs that were created between since and until, newest first.
+// fetchRunsBetween returns the job's runs that were created between since and until, newest first. It may return
+// some runs together with an error, so callers look for a match before they check the error.
 func fetchRunsBetween(ctx context.Context, cl *client.Client, job string, since, until time.Time) ([]api.Run, error) {
 	query := url.Values{
 		"job":   {job},
@@ -151,7 +155,7 @@ func findOtherRunAwaitingRetry(ctx context.Context, cl *client.Client, diag *job
 	if run == nil {
 		return nil, err
 	}
-	detail, err := cl.RunGroups(ctx, run.ID)
+	detail, err := cl.RunGroups(ctx, run.ID) // the run's details, with its machines grouped by outcome
 	return &detail.Value, err
 }
 
@@ -163,12 +167,13 @@ func findExcludedDayReason(
 ) (reason string, nextDue api.Time, err error) {
 	const count = 1
 	justBefore := period.from.Add(-time.Second)
-	next, err := cl.NextOf(ctx, j.Name, justBefore, count)
+	resp, err := cl.NextOf(ctx, j.Name, justBefore, count)
 	if err != nil {
 		return "", 0, err
 	}
-	if len(next.Value.Next) > 0 {
-		nextDue = next.Value.Next[0]
+	dueTimes, excludedDays := resp.Value.Next, resp.Value.Off
+	if len(dueTimes) > 0 {
+		nextDue = dueTimes[0]
 	}
 
 	zone, err := cronexpr.LoadLocation(j.Schedule.Timezone)
@@ -178,9 +183,10 @@ func findExcludedDayReason(
 	// The job's time zone may differ from the user's, so the period can touch two of the job's days.
 	firstDay := period.from.In(zone).Format(time.DateOnly)
 	lastDay := period.to.In(zone).Format(time.DateOnly)
-	for _, excluded := range next.Value.Off {
+	for _, excluded := range excludedDays {
 		if excluded.Day == firstDay || excluded.Day == lastDay {
-			return excluded.For, nextDue, nil
+			reason = excluded.For
+			return reason, nextDue, nil
 		}
 	}
 	return "", nextDue, nil

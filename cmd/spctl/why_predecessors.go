@@ -57,7 +57,7 @@ func isBlockedByPartialRun(predecessor, follower *api.Job) bool {
 	if r == nil || len(r.Subset) == 0 || r.State != saltpeter.RunOK.String() {
 		return false
 	}
-	return follower.LastRun == nil || follower.LastRun.Claimed < r.Claimed
+	return follower.LastRun == nil || follower.LastRun.Claimed < r.Claimed // Claimed is when a run was created
 }
 
 // awaitedPredecessors returns the jobs that must succeed before j starts.
@@ -65,6 +65,7 @@ func awaitedPredecessors(j *api.Job) []string {
 	if j.After != "" {
 		return []string{j.After}
 	}
+	// AfterMissing holds the jobs in j.AfterAll that have yet to succeed. Copy it, so that the caller can append.
 	return append([]string(nil), j.AfterMissing...)
 }
 

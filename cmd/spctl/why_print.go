@@ -67,7 +67,7 @@ func (c *cli) printDiagnosis(ctx context.Context, cl *client.Client, diag *jobDi
 func (c *cli) describeNextStart(j *api.Job) string {
 	hasSchedule := j.Schedule.Words != "never"
 	switch {
-	case hasSchedule && startsOnlyAfterOtherJobs(j):
+	case hasSchedule && startsOnlyAfterOtherJobs(j): // there is no next time to show
 		return j.Name + " runs " + j.Schedule.Words
 	case hasSchedule:
 		return fmt.Sprintf("%s is due %s; next: %s", j.Name, j.Schedule.Words, c.nextRunCell(j).text)
@@ -85,7 +85,7 @@ func (c *cli) describeOpenFailures(ctx context.Context, cl *client.Client, diag 
 	j := &diag.Job
 	spansSeveralRuns := len(j.FailsElsewhere) > 0 // the job is failing on machines that did not fail in j.LastEnd
 	switch {
-	case diag.Failed != nil:
+	case diag.Failed != nil: // an earlier run than diag.Run has the open failures
 		lines = []string{"it has failed on " + joinFirstNames(j.FailsOn) + " and has not succeeded there since:"}
 		lines = append(lines, c.describeRunOfJob(j, diag.Failed)...)
 	case spansSeveralRuns:
@@ -131,6 +131,8 @@ func (c *cli) describeSkip(diag *jobDiagnosis) []string {
 	}
 
 	lines := []string{c.skipSummaryLine(skip)}
+	// skip.PlannedStart is set if a "spctl start --at" request was skipped. diag.Planned is that request, if it is
+	// still stored.
 	if p := diag.Planned; p != nil {
 		lines = append(lines, "before you start it again, see what was planned: "+commandHint("runs show", p.ID))
 	}
@@ -153,12 +155,12 @@ func (c *cli) describeSkip(diag *jobDiagnosis) []string {
 	if diag.Run != nil {
 		lines = append(lines, "before that, "+c.runSummaryLine(&diag.Run.Run))
 	}
+	if advice := adviceForSkip(skip); advice != "" {
+		lines = append(lines, advice)
+	}
 	start := "start it now with: "
 	if skip.Reason == saltpeter.SkipMaintenance.String() {
 		start = "once maintenance is over, start it with: "
-	}
-	if advice := adviceForSkip(skip); advice != "" {
-		lines = append(lines, advice)
 	}
 	return append(lines, start+commandHint("start", skip.Job, "--follow"))
 }

@@ -49,13 +49,13 @@ func (c *cli) describeRunResult(detail *api.RunDetail) (lines []string, canRerun
 	if failures.hasOutput {
 		lines = append(lines, "see their output: "+commandHint("logs", r.ID, "--failed"))
 	}
-	silent := failures.silentMachine
-	if r.CatchUpStatus != nil && r.CatchUpStatus.RunCount > 0 {
+	hasCatchUpRuns := r.CatchUpStatus != nil && r.CatchUpStatus.RunCount > 0
+	if hasCatchUpRuns {
 		lines = append(lines, "see the catch-up runs for machines that were back: "+catchUpRunsLine(r.CatchUpStatus))
-	} else if silent != "" && !areFailedMachinesInMaintenance(detail) {
-		lines = append(lines, "find out why "+silent+" did not run it: "+commandHint("doctor", silent))
+	} else if machine := failures.machineToDiagnose; machine != "" && !areFailedMachinesInMaintenance(detail) {
+		lines = append(lines, "find out why "+machine+" did not run it: "+commandHint("doctor", machine))
 	}
-	wasRetried := r.Retry != nil && r.Retry.Next != ""
+	wasRetried := r.Retry != nil && r.Retry.Next != "" // Next is the ID of the retry
 	if wasRetried {
 		lines = append(lines, "see how the retry went: "+commandHint("runs show", r.Retry.Next))
 	}
@@ -66,14 +66,16 @@ func (c *cli) describeRunResult(detail *api.RunDetail) (lines []string, canRerun
 
 // runSummaryLine summarizes a run in one line.
 func (c *cli) runSummaryLine(r *api.Run) string {
-	line := fmt.Sprintf("run %s of %s: %s", r.ID, c.formatTime(r.Claimed), formatRunResult(r))
+	createdAt := r.Claimed
+	line := fmt.Sprintf("run %s of %s: %s", r.ID, c.formatTime(createdAt), formatRunResult(r))
 	if r.Ended != 0 {
 		line += " after " + c.formatRunDuration(r)
 	}
-	if r.Text != "" {
-		line += " (" + r.Text + ")"
+	if explanation := r.Text; explanation != "" {
+		line += " (" + explanation + ")"
 	}
 	line = joinNonEmpty("; with ", line, formatParameters(r.Parameters))
+	// A kill after the run's end has stopped no command. It only canceled a retry or a catch-up run.
 	if r.KilledBy != "" && !r.KilledAfterEnd {
 		line += "; killed by " + r.KilledBy
 	}
@@ -88,8 +90,8 @@ type machineFailures struct {
 	waitedTooLong bool
 	// hasOutput is true if a failed machine may have run the command, and so may have output.
 	hasOutput bool
-	// silentMachine names a machine that never started the command, for no known reason. It may be empty.
-	silentMachine string
+	// machineToDiagnose names a machine that never started the command, for no known reason. It may be empty.
+	machineToDiagnose string
 }
 
 func summarizeMachineFailures(groups []api.MachineGroup) (failures machineFailures) {
@@ -110,8 +112,8 @@ func summarizeMachineFailures(groups []api.MachineGroup) (failures machineFailur
 		neverStarted := state == saltpeter.Unreachable || state == saltpeter.NotStarted
 		if !neverStarted {
 			failures.hasOutput = true
-		} else if group.EndReason == "" && failures.silentMachine == "" {
-			failures.silentMachine = group.Machines[0]
+		} else if group.EndReason == "" && failures.machineToDiagnose == "" {
+			failures.machineToDiagnose = group.Machines[0]
 		}
 	}
 	return failures
@@ -125,7 +127,8 @@ func machineGroupLine(group *api.MachineGroup) string {
 	}
 	names := joinNamesTruncated(group.Machines, group.Count)
 	text := fmt.Sprintf("  %s on %s: %s", state, units.FormatCount(group.Count, "machine"), names)
-	return joinNonEmpty(" — ", text, group.Line) + moreLinesSuffix(group)
+	sharedMessage := group.Line
+	return joinNonEmpty(" — ", text, sharedMessage) + moreLinesSuffix(group)
 }
 
 // moreLinesSuffix returns a suffix such as " (and 3 more lines)", or "" if the group's message leaves out no lines. The
@@ -143,7 +146,9 @@ func moreLinesSuffix(group *api.MachineGroup) string {
 
 // isTargetingProblem reports whether a run reached no machine, and the job's target expression may be the cause.
 func isTargetingProblem(r *api.Run) bool {
-	if r.EndReason != "" || r.Counts[saltpeter.InMaintenance.String()] > 0 {
+	// EndReason is set only in special cases, such as a run that was canceled or was too late.
+	hasOtherCause := r.EndReason != "" || r.Counts[saltpeter.InMaintenance.String()] > 0
+	if hasOtherCause {
 		return false
 	}
 	return r.State == saltpeter.RunNoTargets.String() || r.State == saltpeter.RunLaunchFailed.String()
@@ -159,6 +164,7 @@ func rerunAdvice(detail *api.RunDetail) (lines []string) {
 		lines = append(lines, check.Warning)
 	}
 
+	// check.Machines counts the machines that a rerun would include. On check.Succeeded of them, the job is ok by now.
 	allRecovered := check.Machines > 0 && check.Succeeded == check.Machines
 	switch {
 	case allRecovered:
@@ -195,8 +201,7 @@ func rerunFailingMachinesAdvice(job string) string {
 	return "run it again where it still fails: " + commandHint("start", job, "--failed", "--follow")
 }
 
-// findUnmatchedMachines checks which of the given machines did not match the job's target expression in a run, and
-// returns them.
+// findUnmatchedMachines returns those of the given machines that did not match the job's target expression in a run.
 func findUnmatchedMachines(detail *api.RunDetail, machines []string) []string {
 	var unmatched []string
 	r := &detail.Run

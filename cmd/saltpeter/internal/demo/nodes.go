@@ -44,7 +44,7 @@ func (d *demo) startNode(n int) error {
 		"--bind", d.nodeIP(n),
 		"--key-file", d.path("key"),
 		"--join", strings.Join(d.nodeAddresses(d.NodePort), ","),
-		"--node-file", d.path("none.yaml"),
+		"--node-file", d.path("none.yaml"), // a file without settings, in place of the host's own
 		"--data-dir", d.path("n%d", n),
 		"--socket", d.path("n%d.sock", n),
 		"-l", d.path("log%d", n),

@@ -32,7 +32,7 @@ const (
 	diskCleanedFile = "disk-cleaned"
 )
 
-// demoDir is the temporary directory with all of the demo's files.
+// demoDir is the temporary directory with all of the demo's files. The demo type embeds it.
 type demoDir struct{ dir string }
 
 // path returns the path of a file in the demo's directory. The file's name is formatted as by fmt.Sprintf.
@@ -88,7 +88,8 @@ func (d *demo) prepare() (err error) {
 	)
 }
 
-// writeConfig writes the sample configuration in the user's time zone, and loads it.
+// writeConfig writes the sample configuration in the user's time zone, and loads it into d.files. It also sets
+// d.started.
 func (d *demo) writeConfig(wrapper string) error {
 	zone, err := zones.Load(sample.LocalZone())
 	if err != nil {
@@ -144,8 +145,8 @@ PATH=%s:%s:$PATH
 
 // findWrapper returns the path of sp_wrapper. It looks in binDir first, then in the standard install locations.
 func findWrapper(binDir string) (string, error) {
-	first, second := saltpeter.WrapperSearchPaths(saltpeter.WrapperPath)
-	for _, path := range []string{filepath.Join(binDir, "sp_wrapper"), first, second} {
+	defaultPath, packagedPath := saltpeter.WrapperSearchPaths(saltpeter.WrapperPath)
+	for _, path := range []string{filepath.Join(binDir, "sp_wrapper"), defaultPath, packagedPath} {
 		if _, err := os.Stat(path); err == nil {
 			return path, nil
 		}

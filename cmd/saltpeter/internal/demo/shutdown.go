@@ -52,8 +52,9 @@ func (d *demo) killRuns(ctx context.Context) {
 	if err != nil {
 		return
 	}
+	var allMachines []string
 	for i := range runs.Items {
-		_, _ = d.client.Kill(ctx, runs.Items[i].ID, nil) // the run may have finished already
+		_, _ = d.client.Kill(ctx, runs.Items[i].ID, allMachines) // the run may have finished already
 	}
 
 	for {
@@ -92,8 +93,10 @@ func (d *demo) killAllProcesses() {
 	}
 }
 
+// nodePIDs finds the nodes by their --data-dir argument.
 func (d *demo) nodePIDs() []int { return d.findPIDsByPathArgument(`/n[0-9]`) }
 
+// wrapperPIDs finds the wrappers by the state directories of their simulated machines.
 func (d *demo) wrapperPIDs() []int { return d.findPIDsByPathArgument(`/machines/.*/machines/[^/]*`) }
 
 // findPIDsByPathArgument finds processes by a path on their command line. The path must be the demo's directory

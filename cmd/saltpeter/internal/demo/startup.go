@@ -26,6 +26,12 @@ const (
 	setupTokenName = "demo-setup"
 )
 
+// The scope and name of the maintenance window that covers the whole cluster.
+const (
+	clusterWindowScope = "all"
+	clusterWindowName  = ""
+)
+
 // startCluster forms the cluster, restores the sample history into it and starts the first live runs. It returns an
 // admin token.
 func (d *demo) startCluster(ctx context.Context) (token string, err error) {
@@ -63,6 +69,7 @@ func (d *demo) formCluster(ctx context.Context) error {
 		return err
 	}
 
+	// First keeps the request from failing over to another node.
 	if _, err := d.client.First().InitCluster(ctx); err != nil {
 		return fmt.Errorf("initialize the cluster: %w", err)
 	}
@@ -70,7 +77,8 @@ func (d *demo) formCluster(ctx context.Context) error {
 
 	// No run may start yet. The restore would erase the run, but its command would still hold the job's lock.
 	beginMaintenance := func() error {
-		_, err := d.client.MaintenanceOn(ctx, "all", "", client.Span{Reason: "the demo is loading its sample history"})
+		span := client.Span{Reason: "the demo is loading its sample history"}
+		_, err := d.client.MaintenanceOn(ctx, clusterWindowScope, clusterWindowName, span)
 		return err
 	}
 	if err := d.retry(ctx, "begin maintenance", beginMaintenance); err != nil {
@@ -109,7 +117,7 @@ func (d *demo) loadHistory(ctx context.Context, backup []byte) error {
 	}
 
 	endMaintenance := func() error {
-		_, err := setup.MaintenanceOff(ctx, "all", "")
+		_, err := setup.MaintenanceOff(ctx, clusterWindowScope, clusterWindowName)
 		return err
 	}
 	if err := d.retry(ctx, "end the maintenance after the restore", endMaintenance); err != nil {

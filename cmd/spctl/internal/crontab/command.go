@@ -44,7 +44,7 @@ func (r *crontabParser) convertCommand(e *cronEntry, text string) bool {
 	}
 
 	// The text after cron's % becomes a here-document. Braces make it the input of a whole pipeline or list.
-	if hasInput {
+	if hasInput { // parsed is valid, because a parse error with input returned above
 		if !hasCustomShell && !isSimpleCommand(parsed) {
 			command = "{ " + command + "\n}"
 		}

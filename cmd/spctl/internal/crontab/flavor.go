@@ -15,7 +15,8 @@ const (
 // detectCronFlavor determines which cron implementation the crontab was written for. It sets r.flavor and
 // r.flavorCertain.
 func (r *crontabParser) detectCronFlavor(lines []string) {
-	// The user's choice comes first, and then the cron that is installed on the crontab's machine.
+	// The user's choice comes first, and then the cron that is installed on the crontab's machine. That one counts only
+	// if the file is in a place where it reads crontabs.
 	r.flavor = r.opts.Cron
 	r.flavorCertain = true
 	if r.flavor == "" && InCronDir(r.src.Path) && r.src.Host != nil {
@@ -33,7 +34,7 @@ func (r *crontabParser) detectCronFlavor(lines []string) {
 		}
 	}
 
-	r.flavor = r.opts.Guess
+	r.flavor = r.opts.Guess // the flavor to assume if detection fails
 	r.flavorCertain = false
 }
 
@@ -45,6 +46,7 @@ func usesCronieSyntax(line string) bool {
 	if strings.HasPrefix(line, "RANDOM_DELAY") {
 		return true
 	}
+	// Random times would not parse, so replace them. The text after the schedule is also the end of the original line.
 	_, rest, err := cutStandardSchedule(resolveRandomTimes(line))
 	if err != nil {
 		return false

@@ -22,13 +22,14 @@ func (h *HostCronSetup) mayHaveResourceLimits(user string) bool {
 		if domain == user {
 			return true
 		}
-		if user == "" {
+		if user == "" { // the crontab names no user
 			return false
 		}
 		if user == "root" {
 			return domain == ":0" || strings.HasPrefix(domain, "0:") // the ranges that include user ID 0
 		}
 		// The wildcard (*), a group (@ or %) or a range of IDs (:) may include any other user.
+		// A domain is never empty.
 		return strings.ContainsAny(domain[:1], "*@%") || strings.Contains(domain, ":")
 	})
 }

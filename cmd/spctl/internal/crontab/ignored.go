@@ -65,8 +65,9 @@ func (r *crontabParser) insecureFileReason() string {
 		return ""
 	}
 
+	isPersonal := !r.hasUserColumn // only system crontabs name a user on each line
 	owner := "root"
-	if !r.hasUserColumn {
+	if isPersonal {
 		owner = path.Base(r.src.Path) // a personal crontab is named after its user
 	}
 	switch {
@@ -74,12 +75,12 @@ func (r *crontabParser) insecureFileReason() string {
 		return fmt.Sprintf("it is owned by %s instead of %s", attrs.Owner, owner)
 	case attrs.Links > 1:
 		return "it has more than one hard link"
-	case r.flavor == Debian && !r.hasUserColumn && attrs.Mode != 0o600:
+	case r.flavor == Debian && isPersonal && attrs.Mode != 0o600:
 		return fmt.Sprintf("its mode is %04o instead of 0600", attrs.Mode)
 	case attrs.Mode&0o022 != 0:
 		return fmt.Sprintf("users other than its owner can write to it (mode %04o)", attrs.Mode)
 	case r.flavor == Cronie && attrs.Mode&0o7533 != 0o400:
-		// Cronie requires that the owner can read the file, and forbids the execute, setuid, setgid and sticky bits.
+		// Cronie requires that the owner can read the file (0400). The only other bits that it allows are 0244.
 		return fmt.Sprintf("its mode is %04o", attrs.Mode)
 	}
 	return ""

@@ -45,6 +45,7 @@ func mergeEntries(entries []cronEntry, reservedNames []string) (jobs []Job, note
 	jobIndexByKey := map[string]int{}
 	for i := range entries {
 		e := &entries[i]
+		// Entries are identical if they agree in these values.
 		key := fmt.Sprintf("%q", []any{e.schedule.expr, e.schedule.dayMatch, e.zone, e.user, e.command, e.env})
 		jobIndex, found := jobIndexByKey[key]
 		if !found {
@@ -73,8 +74,8 @@ func mergeEntries(entries []cronEntry, reservedNames []string) (jobs []Job, note
 	for i := range jobs {
 		job := &jobs[i]
 		slices.Sort(job.Machines)
-		mayHaveSeveralMachines := len(job.Machines) > 1 || strings.ContainsAny(job.Machines[0], "*?[")
-		if mayHaveSeveralMachines {
+		isGlob := strings.ContainsAny(job.Machines[0], "*?[")
+		if len(job.Machines) > 1 || isGlob {
 			// As under cron, a machine that is still running the job must not hold up the others.
 			job.Overlap = saltpeter.OverlapMachine
 		}
@@ -106,7 +107,7 @@ func (e *cronEntry) toJob() Job {
 	for _, v := range e.env {
 		switch {
 		case v.Name == "SHELL" && slices.Contains(defaultShells, v.Value):
-			continue
+			continue // Saltpeter uses /bin/sh anyway
 		case v.Name == "HOME":
 			j.Cwd = v.Value // cron starts commands in $HOME
 		}

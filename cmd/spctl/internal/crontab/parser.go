@@ -145,7 +145,7 @@ func (r *crontabParser) readEntry(line int, body string) {
 	}
 	if r.hasUserColumn {
 		if !r.checkUserColumn(line, rest) {
-			return
+			return // checkUserColumn has added a note
 		}
 		var found bool
 		e.user, rest, found = cutWord(rest)
@@ -166,6 +166,7 @@ func (r *crontabParser) readEntry(line int, body string) {
 	if sched.dayMatchNote != "" {
 		r.addNote(line, "%s", sched.dayMatchNote)
 	}
+	// convertCommand stores the command in e, or adds a note that says why the line is skipped.
 	if !r.convertCommand(&e, rest) {
 		return
 	}

@@ -59,7 +59,7 @@ var macros = map[string]string{
 // extensions of cronie, Red Hat's cron: random times such as 0~30, and a leading dash, which turns off logging.
 func (r *crontabParser) cutSchedule(body string) (s schedule, rest string, err error) {
 	body = strings.TrimPrefix(body, "-")
-	if !r.isCertainlyDebian() {
+	if !r.isCertainlyDebian() { // Debian's cron rejects random times
 		body = resolveRandomTimes(body)
 	}
 	return cutStandardSchedule(body)
@@ -145,42 +145,50 @@ func (f timeFieldSpec) isSupported(field string) bool {
 // selects the value n.
 func (f timeFieldSpec) parseValueSet(field string) (set uint64, err error) {
 	for item := range strings.SplitSeq(field, ",") {
-		span, step, hasStep := strings.Cut(item, "/")
-		first, last, isRange := strings.Cut(span, "-")
-		if strings.Contains(span, "~") {
-			return 0, errors.New("this random value (~) is not valid, and Debian's cron supports none")
-		}
-		if span == "*" {
-			first = strconv.Itoa(f.low)
-			last = strconv.Itoa(f.high)
-			isRange = true
-		}
-
-		from, err := f.parseValue(first)
+		first, last, step, err := f.parseItem(item)
 		if err != nil {
 			return 0, err
 		}
-		to, stepSize := from, 1
-		if isRange {
-			if to, err = f.parseValue(last); err != nil {
-				return 0, err
-			}
-		}
-		if hasStep {
-			stepSize, err = strconv.Atoi(step)
-			if err != nil || stepSize < 1 || !isRange {
-				return 0, fmt.Errorf("the step in %q must follow a range and be greater than 0", item)
-			}
-		}
-		if from > to {
-			return 0, fmt.Errorf("the range %q goes backwards", span)
-		}
-
-		for v := from; v <= to; v += stepSize {
+		for v := first; v <= last; v += step {
 			set |= 1 << v
 		}
 	}
 	return set, nil
+}
+
+// parseItem parses one of a field's comma-separated items, such as "1", "10-30" or "*/5". The item selects the values
+// from first to last, in steps of step.
+func (f timeFieldSpec) parseItem(item string) (first, last, step int, err error) {
+	rangeText, stepText, hasStep := strings.Cut(item, "/")
+	if strings.Contains(rangeText, "~") {
+		return 0, 0, 0, errors.New("this random value (~) is not valid, and Debian's cron supports none")
+	}
+	firstText, lastText, isRange := strings.Cut(rangeText, "-")
+	if rangeText == "*" {
+		firstText = strconv.Itoa(f.low)
+		lastText = strconv.Itoa(f.high)
+		isRange = true
+	}
+
+	if first, err = f.parseValue(firstText); err != nil {
+		return 0, 0, 0, err
+	}
+	last, step = first, 1
+	if isRange {
+		if last, err = f.parseValue(lastText); err != nil {
+			return 0, 0, 0, err
+		}
+	}
+	if hasStep {
+		step, err = strconv.Atoi(stepText)
+		if err != nil || step < 1 || !isRange {
+			return 0, 0, 0, fmt.Errorf("the step in %q must follow a range and be greater than 0", item)
+		}
+	}
+	if first > last {
+		return 0, 0, 0, fmt.Errorf("the range %q goes backwards", rangeText)
+	}
+	return first, last, step, nil
 }
 
 // parseValue parses one value of the field, which is a number or a name such as "jan".
@@ -193,13 +201,13 @@ func (f timeFieldSpec) parseValue(text string) (int, error) {
 	}
 
 	n, err := strconv.Atoi(text)
-	if err != nil || n < f.low || n > f.high || text[0] == '+' {
+	if err != nil || n < f.low || n > f.high || text[0] == '+' { // Atoi accepts a plus sign, but cron doesn't
 		return 0, fmt.Errorf("%q is not between %d and %d", text, f.low, f.high)
 	}
 	return n, nil
 }
 
-// formatValueSet formats a bit set as a comma-separated list, using ranges for consecutive values.
+// formatValueSet formats a bit set as a comma-separated list, using ranges for three or more consecutive values.
 func (f timeFieldSpec) formatValueSet(set uint64) string {
 	has := func(value int) bool { return set&(1<<value) != 0 }
 
@@ -208,29 +216,33 @@ func (f timeFieldSpec) formatValueSet(set uint64) string {
 	if f.isDayOfWeek() {
 		high = 6
 		if has(7) {
-			set &^= 1 << 7
-			set |= 1 << 0
+			set &^= 1 << 7 // remove 7
+			set |= 1 << 0  // add 0
 		}
 	}
-	if bits.OnesCount64(set) == high-f.low+1 {
+	hasAllValues := bits.OnesCount64(set) == high-f.low+1
+	if hasAllValues {
 		return "*"
 	}
 
 	var parts []string
-	for v := f.low; v <= high; v++ {
-		if !has(v) {
+	for first := f.low; first <= high; first++ {
+		startsRange := has(first) && (first == f.low || !has(first-1))
+		if !startsRange {
 			continue
 		}
-		end := v
-		for end < high && has(end+1) {
-			end++
+		last := first
+		for last < high && has(last+1) {
+			last++
 		}
-		if end > v+1 { // three or more consecutive values
-			parts = append(parts, fmt.Sprintf("%d-%d", v, end))
-			v = end
-			continue
+		switch last {
+		case first:
+			parts = append(parts, strconv.Itoa(first))
+		case first + 1:
+			parts = append(parts, strconv.Itoa(first), strconv.Itoa(last))
+		default:
+			parts = append(parts, fmt.Sprintf("%d-%d", first, last))
 		}
-		parts = append(parts, strconv.Itoa(v))
 	}
 	return strings.Join(parts, ",")
 }

@@ -139,13 +139,13 @@ func (r *crontabParser) checkUserColumn(line int, afterSchedule string) bool {
 	first, afterFirst, _ := cutWord(afterSchedule)
 	second, _, _ := cutWord(afterFirst)
 	if first == "" || slices.Contains(commonUsers, first) {
-		return true
+		return true // the caller reports a line that ends after its schedule
 	}
 
 	isProgram := slices.Contains(commonPrograms, first)
-	isOnlyProgram := isProgram && !slices.Contains(programsLikeUsers, first)
+	isProgramButNeverUser := isProgram && !slices.Contains(programsLikeUsers, first)
 	isFollowedByOption := strings.HasPrefix(second, "-") && !cronFlagPattern.MatchString(second)
-	if isOnlyProgram || isFollowedByOption || !accountPattern.MatchString(first) {
+	if isProgramButNeverUser || isFollowedByOption || !accountPattern.MatchString(first) {
 		r.addSkipNote(line, "the user is missing: add one, such as root, between the schedule and %q", first)
 		return false
 	}

@@ -9,8 +9,9 @@ import (
 
 // Salt's scheduler goes through the entries in order, and stops at the first one that raises an exception. One bad
 // entry therefore keeps all later entries from running, and the import must not silently turn those into active jobs.
-// An entry is "faulty" if it is certain to raise an exception. It is "unreadable" if the importer can't parse it, and
-// so can't tell.
+//
+//   - A "crashing" entry is certain to raise an exception. The entries after it are excluded from the import.
+//   - An "unparsable" entry may raise one, but the importer can't tell. The entries after it only get a warning.
 
 // crashesSaltScheduler reports whether the schedule entry v is certain to make Salt's scheduler raise an exception.
 // Salt then never reaches the entries after v, even if v is disabled.
@@ -68,10 +69,13 @@ func (e *scheduleEntry) hasUnparsableValue() bool {
 	return slices.ContainsFunc(filterKeys, e.hasUnparsableFilter)
 }
 
-// hasUnparsableFilter reports whether one of the entry's time filters contains an invalid time. The key argument names
-// the filter, such as "range" or "until".
+// isSingleTimeFilter reports whether the filter with this key holds one time. The other filters, such as "range", hold
+// a mapping with a start and an end.
+func isSingleTimeFilter(key string) bool { return key == "after" || key == "until" }
+
+// hasUnparsableFilter reports whether the entry's time filter with the given key contains an invalid time.
 func (e *scheduleEntry) hasUnparsableFilter(key string) bool {
-	if key == "after" || key == "until" {
+	if isSingleTimeFilter(key) {
 		_, err := parseAfterOrUntil(key, e.fields[key])
 		return e.has(key) && err != nil
 	}
@@ -104,7 +108,7 @@ func (e *scheduleEntry) hasNonNumericInterval() bool {
 // non-string time. This happens with an unquoted 17:00, for example, which YAML reads as a number.
 func (e *scheduleEntry) filterHasNonStringTime() bool {
 	return slices.ContainsFunc(filterKeys, func(key string) bool {
-		if key == "after" || key == "until" {
+		if isSingleTimeFilter(key) {
 			return e.has(key) && isNotText(e.fields[key])
 		}
 		span, _ := asMap(e.fields[key])
@@ -145,66 +149,62 @@ func (r *sourceReader) entryOrder() (names []string) {
 	return names
 }
 
-// excludeUnreachedEntries excludes schedule entries from the import if Salt's scheduler never reaches them. The
-// scheduler stops at the first entry that raises an exception. The faulty argument lists the names of all entries that
-// raise one.
-func (r *sourceReader) excludeUnreachedEntries(entries []*scheduleEntry, faulty []string) {
-	if len(faulty) == 0 {
+// excludeUnreachedEntries excludes the entries that follow a crashing entry from the import, by setting their obstacle.
+// crashing holds entry names.
+func (r *sourceReader) excludeUnreachedEntries(entries []*scheduleEntry, crashing []string) {
+	if len(crashing) == 0 {
 		return
 	}
 
 	order := r.entryOrder()
-	firstFaulty := slices.IndexFunc(order, func(name string) bool { return slices.Contains(faulty, name) })
+	firstCrashing := slices.IndexFunc(order, func(name string) bool { return slices.Contains(crashing, name) })
+	isOrderKnown := firstCrashing >= 0
 	for _, e := range entries {
-		if slices.Contains(faulty, e.name) {
-			continue // a faulty entry is rejected for its own error
+		if slices.Contains(crashing, e.name) {
+			continue // a crashing entry is rejected for its own error
 		}
 		switch {
-		case firstFaulty < 0: // the order is unknown, so the entry only gets a warning
+		case !isOrderKnown: // the entry may come first, so it only gets a warning
 			e.addDifference("Salt's scheduler fails on %s and skips the entries after it: check that this one ran",
-				faulty[0])
-		case slices.Index(order, e.name) > firstFaulty:
+				crashing[0])
+		case slices.Index(order, e.name) > firstCrashing:
 			e.obstacle = fmt.Errorf("the scheduler fails on %s before it reaches this entry, but a minion that "+
-				"already had it still runs it until it restarts: check whether you need it", order[firstFaulty])
+				"already had it still runs it until it restarts: check whether you need it", order[firstCrashing])
 		}
 	}
 }
 
+// mayBlockAdvice ends each warning that says "Salt's scheduler may fail".
 const mayBlockAdvice = "and then skip the entries after it: check that this one ran"
 
-// warnAboutBlockedEntries adds a warning to each schedule entry that Salt may never run. Salt's scheduler stops at a
-// bad entry, and never reaches the later ones.
-//
-// The faulty argument names the entries that are certain to stop the scheduler. The unreadable argument names the
-// entries that might stop it.
-func (r *sourceReader) warnAboutBlockedEntries(entries []*scheduleEntry, faulty, unreadable []string) {
+// warnAboutBlockedEntries adds a warning to each schedule entry that Salt may never reach. entries are those of the
+// current file, and crashing and unparsable hold the names of its bad ones.
+func (r *sourceReader) warnAboutBlockedEntries(entries []*scheduleEntry, crashing, unparsable []string) {
 	// Salt merges the files in an unknown order, so any entry of another file may come later.
-	if blockers := slices.Concat(faulty, unreadable); len(blockers) > 0 {
+	if blockers := slices.Concat(crashing, unparsable); len(blockers) > 0 {
 		isInOtherFile := func(e *scheduleEntry) bool { return e.src.Name != r.src.Name }
 		r.warnAboutAbortingEntry(blockers[0], isInOtherFile)
 	}
 
-	// Within this file, excludeUnreachedEntries handles the entries after a faulty one. That leaves the unreadable
-	// ones.
-	if len(unreadable) == 0 {
+	// Within this file, excludeUnreachedEntries handles the entries after a crashing one.
+	if len(unparsable) == 0 {
 		return
 	}
 	order := r.entryOrder()
-	firstUnreadable := slices.IndexFunc(order, func(name string) bool { return slices.Contains(unreadable, name) })
-	isOrderKnown := firstUnreadable >= 0
+	firstUnparsable := slices.IndexFunc(order, func(name string) bool { return slices.Contains(unparsable, name) })
+	isOrderKnown := firstUnparsable >= 0
 	for _, e := range entries {
 		switch {
-		case !isOrderKnown && len(faulty) == 0:
-			e.addDifference("Salt's scheduler may fail on %s %s", unreadable[0], mayBlockAdvice)
-		case isOrderKnown && slices.Index(order, e.name) > firstUnreadable:
-			e.addDifference("Salt's scheduler may fail on %s %s", order[firstUnreadable], mayBlockAdvice)
+		case !isOrderKnown && len(crashing) == 0: // with a crashing entry, excludeUnreachedEntries gives the warning
+			e.addDifference("Salt's scheduler may fail on %s %s", unparsable[0], mayBlockAdvice)
+		case isOrderKnown && slices.Index(order, e.name) > firstUnparsable:
+			e.addDifference("Salt's scheduler may fail on %s %s", order[firstUnparsable], mayBlockAdvice)
 		}
 	}
 }
 
-// warnAboutAbortingEntry warns that one schedule entry may make Salt's scheduler fail, so that all later entries are
-// skipped. The name argument identifies the faulty entry. The warning is added to each entry for which the callback
-// returns true.
+// warnAboutAbortingEntry warns that the current file has an entry, called name, that may stop Salt's scheduler. The
+// warning is added later to each entry, in any file, for which affects returns true.
 func (r *sourceReader) warnAboutAbortingEntry(name string, affects func(*scheduleEntry) bool) {
 	r.addWarningForEntries("has "+name+", on which Salt's scheduler may fail "+mayBlockAdvice, affects)
 }

@@ -8,6 +8,9 @@ import (
 	"github.com/syscollective/saltpeter/internal/script"
 )
 
+// The warnings in this file are recorded with addDifference, and are shown only if the entry is converted. An entry
+// with an invalid function call is not converted, so the error of readFunctionCall is ignored here.
+
 // passwordUse matches commands and Salt calls that are known to take a password, such as "mysqldump -pX" and
 // shadow.set_password.
 var passwordUse = regexp.MustCompile(strings.Join([]string{
@@ -57,7 +60,7 @@ func (e *scheduleEntry) warnAboutSecrets() {
 func (e *scheduleEntry) warnAboutChangedArguments(job crontab.Job) {
 	call, _ := e.readFunctionCall()
 	argumentText := formatValue([]any{e.fields["args"], e.fields["kwargs"]})
-	if strings.Contains(argumentText, `"sdb://`) { // a reference to a value in an external store
+	if strings.Contains(argumentText, `"sdb://`) { // a quoted string that refers to a value in an external store
 		e.addDifference("Salt resolves sdb:// values in configuration files, but the job passes them as text")
 	}
 	if scheduleChange.MatchString(call.function) {

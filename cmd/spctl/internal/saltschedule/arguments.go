@@ -73,7 +73,7 @@ func checkArguments(args []any, kwargs map[string]any) error {
 }
 
 // hasMultiKeyMappingArgument reports whether the entry passes its function a mapping with several keys, whose order may
-// matter. It ignores the "env" argument.
+// matter. It ignores the "env" argument, because the order of environment variables doesn't matter.
 func (e *scheduleEntry) hasMultiKeyMappingArgument() bool {
 	call, _ := e.readFunctionCall()
 	delete(call.kwargs, "env")
@@ -93,7 +93,8 @@ func isKeywordArgument(arg any) bool {
 	return keywordArgument.MatchString(text)
 }
 
-// findUnsupportedValue returns the first unsupportedValue in v. It searches lists and mappings at any depth.
+// findUnsupportedValue returns the first value in v that the importer couldn't represent, such as !!binary data. It
+// searches lists and mappings at any depth.
 func findUnsupportedValue(v any) (value unsupportedValue, found bool) {
 	var children []any
 	switch v := v.(type) {
@@ -117,7 +118,7 @@ func findUnsupportedValue(v any) (value unsupportedValue, found bool) {
 
 // formatArgument formats v for Salt's command line, which parses each argument as YAML.
 func formatArgument(v any) string {
-	text, _ := v.(string)
+	text, _ := v.(string) // empty for other types, which plainText then doesn't match
 	_, isYAMLWord := yamlWords[text]
 	hasSpecialMeaning := isYAMLWord || text == "None" || strings.HasSuffix(text, ":")
 	if plainText.MatchString(text) && !hasSpecialMeaning {

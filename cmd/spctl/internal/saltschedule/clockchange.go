@@ -11,11 +11,15 @@ func (e *scheduleEntry) warnAboutClockChanges(p *startPlan) {
 	if p.kind == kindInterval || !slices.ContainsFunc(p.timings, p.startsDuringClockChange) {
 		return
 	}
+
+	// A cron entry needs a warning only if it has more than fixed start times: a "*" in a time field, a splay, or a
+	// filter that excludes a part of each day.
+	hasMoreThanFixedTimes := p.useWildcards || isTruthy(e.fields["splay"]) || p.filter.daily
 	switch {
-	case p.kind != kindCron:
+	case p.kind != kindCron: // the entry has "when" or "once"
 		e.addDifference("in the hour of a clock change, Salt ran it twice, or skipped it and sometimes all later " +
 			"times; the job runs once")
-	case p.useWildcards || isTruthy(e.fields["splay"]) || p.filter.daily:
+	case hasMoreThanFixedTimes:
 		e.addDifference("in the hour of a clock change, Salt made up for one skipped start and repeated none; " +
 			"for the job, see spctl jobs explain")
 	}
@@ -32,6 +36,7 @@ func (p *startPlan) startsDuringClockChange(t daysAndStartTimes) bool {
 		to = addSeconds(t.date, 2*day)
 	}
 
+	// Step from one clock change to the next. A zone such as CEST ends at the next change.
 	for {
 		_, change := from.In(p.location).ZoneBounds() // zero if the clocks never change again
 		if !change.After(from) || change.After(to) {
@@ -40,17 +45,23 @@ func (p *startPlan) startsDuringClockChange(t daysAndStartTimes) bool {
 
 		// The splay can delay an earlier start into the skipped or repeated times, so widen the range by the splay.
 		start, length := skippedOrRepeatedTimes(change)
-		rangeStart := secondOfDay(start) - p.splay
-		rangeLength := p.splay + length
-		isAffected := func(at int) bool {
-			sinceRangeStart := (at - rangeStart + day) % day
-			return sinceRangeStart < rangeLength
-		}
-		if length > 0 && slices.ContainsFunc(t.times, isAffected) {
+		if length > 0 && hasStartInRange(t.times, secondOfDay(start)-p.splay, length+p.splay) {
 			return true
 		}
 		from = change
 	}
+}
+
+// hasStartInRange reports whether any of the start times is in a range of rangeLength seconds, which may cross
+// midnight. The start times and rangeStart are in seconds since midnight.
+func hasStartInRange(startTimes []int, rangeStart, rangeLength int) bool {
+	for _, at := range startTimes {
+		sinceRangeStart := (at - rangeStart + day) % day // day is in seconds too
+		if sinceRangeStart < rangeLength {
+			return true
+		}
+	}
+	return false
 }
 
 // skippedOrRepeatedTimes returns the range of local times that a daylight saving change skips or repeats. For example,

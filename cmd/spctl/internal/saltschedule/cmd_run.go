@@ -54,6 +54,7 @@ func (c *saltFunctionCall) checkShellOptions() error {
 // shellCommand converts a Salt call such as cmd.run to a job that runs the same shell command directly. It returns
 // false if the call has an argument with no equivalent in a job.
 func (c *saltFunctionCall) shellCommand() (job crontab.Job, ok bool) {
+	// Each case sets ok to whether a job can express that argument.
 	for name, v := range c.kwargs {
 		text, isText := v.(string)
 		switch name {
@@ -83,7 +84,7 @@ func (c *saltFunctionCall) shellCommand() (job crontab.Job, ok bool) {
 			return job, false
 		}
 	}
-	return job, len(c.args) == 0
+	return job, len(c.args) == 0 // positional arguments are not converted
 }
 
 // readTimeout converts the "timeout" argument of a Salt function such as cmd.run to a job's timeout. Values such as 0
@@ -102,7 +103,7 @@ func readTimeout(v any) (timeout string, ok bool) {
 // readEnvironment converts the "env" argument of a function such as cmd.run to a job's variables. ok is false unless v
 // maps variable names to strings or integers.
 func readEnvironment(v any) (env []crontab.Variable, ok bool) {
-	variables, ok := asTextKeyedMap(v)
+	variables, isMap := asTextKeyedMap(v)
 	for _, name := range sortedKeys(variables) {
 		// Python formats other types differently from Go. For example, it writes true as True.
 		_, isText := variables[name].(string)
@@ -112,5 +113,5 @@ func readEnvironment(v any) (env []crontab.Variable, ok bool) {
 		}
 		env = append(env, crontab.Variable{Name: name, Value: fmt.Sprint(variables[name])})
 	}
-	return env, ok
+	return env, isMap
 }

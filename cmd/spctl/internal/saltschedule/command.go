@@ -73,7 +73,8 @@ func (e *scheduleEntry) buildCommand() (job crontab.Job, err error) {
 	}
 
 	// In all other cases, the job calls the Salt function.
-	if (saltstate.CallArgs{call.function}).AppliesStates() {
+	commandLine := saltstate.CallArgs{call.function}
+	if commandLine.AppliesStates() {
 		call.moveStateOptionsToKeywords()
 		e.adjustStateRunArguments(call)
 	}
@@ -135,7 +136,8 @@ func (e *scheduleEntry) buildRunnerCommand(call saltFunctionCall) (job crontab.J
 	}
 	words, err := formatCall(call.function, call.args, call.kwargs)
 	e.addDifference("salt-run exits with 0 even if a runner doesn't exist: check with salt-run -d %s", call.function)
-	if (saltstate.CallArgs{"saltutil.runner", call.function}).AppliesStates() {
+	asMinionCall := saltstate.CallArgs{"saltutil.runner", call.function} // AppliesStates expects salt-call's arguments
+	if asMinionCall.AppliesStates() {
 		e.addDifference("salt-run prints diffs, which are stored with the output: " +
 			"to list only the steps, use saltutil.runner; see spctl help salt-states")
 	}
@@ -166,7 +168,8 @@ func (c *saltFunctionCall) moveStateOptionsToKeywords() {
 	c.args = c.args[:signature.required]
 }
 
-// adjustStateRunArguments handles the "queue" and "test" arguments of a function such as state.apply.
+// adjustStateRunArguments handles the "queue" and "test" arguments of a function such as state.apply. It may
+// modify call.kwargs.
 func (e *scheduleEntry) adjustStateRunArguments(call saltFunctionCall) {
 	if call.kwargs["queue"] == true {
 		delete(call.kwargs, "queue") // the job always waits for other state runs

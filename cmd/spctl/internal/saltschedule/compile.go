@@ -157,14 +157,14 @@ func checkStateFunctions(module string, functions []string) error {
 
 	// Salt reads any plain string in a state as a function name, even a mistyped argument such as "- password abc".
 	last := strings.TrimSpace(functions[len(functions)-1])
-	word, _, hasSpace := strings.Cut(last, " ")
+	firstWord, _, hasSpace := strings.Cut(last, " ")
 	if len(functions) == 1 && !hasSpace {
 		return nil
 	}
 
 	// The text after a space, "=" or ":" could be a secret, so the error omits it.
-	word, _, _ = strings.Cut(strings.ReplaceAll(word, "=", ":"), ":")
-	return fmt.Errorf("%.40q is taken for a function of %s: write an argument as - name: value", word, module)
+	safePart, _, _ := strings.Cut(strings.ReplaceAll(firstWord, "=", ":"), ":")
+	return fmt.Errorf("%.40q is taken for a function of %s: write an argument as - name: value", safePart, module)
 }
 
 // checkArgument returns an error if Salt can't compile one item of a state's argument list. Like Salt, it looks only at
@@ -219,7 +219,7 @@ func (c *stateFileValidator) checkRequisites(state stateReference, key string, a
 // or just "ID".
 func parseRequisite(v any) (ref stateReference, err error) {
 	if id, ok := v.(string); ok {
-		return stateReference{"id", id}, nil
+		return stateReference{module: "id", id: id}, nil // Salt reads a bare ID as "id: ID"
 	}
 	requisite, _ := asTextKeyedMap(v)
 	if len(requisite) == 0 {

@@ -38,7 +38,7 @@ func (c *converter) convertEntry(e *scheduleEntry) error {
 	if err := e.checkEnabled(); err != nil {
 		return err
 	}
-	if e.obstacle != nil {
+	if e.obstacle != nil { // something outside the entry keeps Salt from running it
 		return e.obstacle
 	}
 	if err := e.checkNotEncrypted(); err != nil {
@@ -113,7 +113,9 @@ func (e *scheduleEntry) checkEnabled() error {
 	if isTruthy(e.fields["dry_run"]) {
 		return errors.New("has dry_run, so Salt doesn't run it")
 	}
-	if text, ok := e.fields["enabled"].(string); ok && yamlWords[text] != true {
+	text, isText := e.fields["enabled"].(string)
+	looksTrue := yamlWords[text] == true // such as "yes" or "on"
+	if isText && !looksTrue {
 		e.addDifference("enabled is the text %q, which Salt reads as true, so the job is active", text)
 	}
 	return nil
@@ -128,6 +130,7 @@ func (e *scheduleEntry) warnAboutUnsupportedKeys() {
 		if slices.Contains(handledKeys, key) || strings.HasPrefix(key, "_") {
 			continue
 		}
+		// A false value has no effect, but "active: False" was probably meant to disable the entry.
 		if !isTruthy(e.fields[key]) && !resemblesEnabledKey(key) {
 			continue
 		}

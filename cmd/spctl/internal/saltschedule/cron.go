@@ -58,6 +58,7 @@ func (e *scheduleEntry) readCron(p *startPlan) error {
 	}
 
 	p.timings = []daysAndStartTimes{t}
+	// Wildcards affect how a job handles daylight saving time, so use them only if the entry does.
 	p.useWildcards = minutes[0] == '*' || hours[0] == '*' || seconds[0] == '*'
 	return nil
 }
@@ -68,12 +69,12 @@ func (e *scheduleEntry) readCron(p *startPlan) error {
 func triggersCroniterMarchBug(days, months []int) bool {
 	for _, februaryLength := range []int{28, 29} {
 		// The bug needs a day beyond the end of February, and no start on February's last day.
-		next, hasLastDay := slices.BinarySearch(days, februaryLength)
-		if hasLastDay || next == len(days) {
+		laterIndex, hasLastDay := slices.BinarySearch(days, februaryLength)
+		if hasLastDay || laterIndex == len(days) {
 			continue
 		}
 		// Croniter jumps to this day of March, and misses any start before it.
-		dayInMarch := days[next] - februaryLength
+		dayInMarch := days[laterIndex] - februaryLength
 		if days[0] < dayInMarch {
 			return slices.Contains(months, int(time.February)) && slices.Contains(months, int(time.March))
 		}
@@ -99,6 +100,7 @@ func parseCronTimes(hourText, minuteText, secondText string) (times []int) {
 // parseCronDays converts the day-of-month, month and day-of-week fields of a Salt cron expression to a job's syntax. ok
 // is false if a field is invalid.
 func parseCronDays(dom, month, dow string) (t daysAndStartTimes, ok bool) {
+	// For an invalid field, expand returns nil, which is formatted as "".
 	t.month = monthField.formatWithWildcards(monthField.expand(month))
 
 	// If both day fields are restricted, a day has to match only one of them. So it matters which fields count as

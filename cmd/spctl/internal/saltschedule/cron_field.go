@@ -34,9 +34,11 @@ var cronItem = regexp.MustCompile(`^(?:\*|(\w+)(?:-(\w+))?)(?:/([1-9]\d{0,3}))?$
 
 func (f cronField) size() int { return f.high - f.low + 1 }
 
+// isDayOfWeek reports whether f is dowField, the only field with seven names.
 func (f cronField) isDayOfWeek() bool { return len(f.names) == 7 }
 
-// expand returns the sorted values that a cron field such as "1-3,10" selects, or nil if text is invalid.
+// expand returns the sorted values that a cron field such as "1-3,10" selects, or nil if text is invalid. Forms
+// whose meaning depends on Salt's version count as invalid.
 func (f cronField) expand(text string) (values []int) {
 	for item := range strings.SplitSeq(text, ",") {
 		from, to, step, ok := f.parseItem(item)
@@ -146,17 +148,17 @@ func commonStep(values []int) (step int) {
 // formatRanges formats a sorted list of numbers as a cron field, using ranges for consecutive values.
 func formatRanges(list []int) string {
 	var parts []string
-	for i := 0; i < len(list); {
-		j := i
-		for j+1 < len(list) && list[j+1] == list[j]+1 {
-			j++
+	for first := 0; first < len(list); {
+		last := first // list[first] to list[last] are consecutive
+		for last+1 < len(list) && list[last+1] == list[last]+1 {
+			last++
 		}
-		part := strconv.Itoa(list[i])
-		if j > i {
-			part += "-" + strconv.Itoa(list[j])
+		part := strconv.Itoa(list[first])
+		if last > first {
+			part += "-" + strconv.Itoa(list[last])
 		}
 		parts = append(parts, part)
-		i = j + 1
+		first = last + 1
 	}
 	return strings.Join(parts, ",")
 }

@@ -58,14 +58,14 @@ func parseDateTime(text string) (time.Time, bool) {
 		return time.Time{}, false
 	}
 	dateText, timeText := match[1], match[2]
-	at, ok := parseTimeOfDay(timeText)
+	secondsSinceMidnight, ok := parseTimeOfDay(timeText)
 	if timeText != "" && !ok {
 		return time.Time{}, false
 	}
 
 	for _, layout := range []string{"2006-1-2", "2006/1/2", "1/2/2006", "2/1/2006"} {
 		if date, err := time.Parse(layout, dateText); err == nil {
-			return addSeconds(date, at), true
+			return addSeconds(date, secondsSinceMidnight), true
 		}
 	}
 	return time.Time{}, false
@@ -101,7 +101,7 @@ func parseWithFormat(text, format string) (time.Time, bool) {
 		case known && strings.Count(format, token) == 1:
 			pattern.WriteString("(" + directive.pattern + ")")
 			layouts = append(layouts, directive.layout)
-		case token[0] == '%':
+		case token[0] == '%': // an unsupported or repeated directive
 			return time.Time{}, false
 		case strings.TrimSpace(token) == "":
 			pattern.WriteString(`\s+`)

@@ -10,7 +10,9 @@ import (
 	"github.com/syscollective/saltpeter/internal/cronexpr"
 )
 
-// lastScheduleDay is the last day that a job's schedule can express.
+// Durations are in seconds, as are the constants minute, hour and day. A time of day is in seconds since midnight.
+
+// lastScheduleDay is the last day that a job's schedule can express. Dates in this format can be compared as strings.
 const lastScheduleDay = "2099-12-31"
 
 // jobSchedule holds the settings that say when a converted job starts.
@@ -28,7 +30,7 @@ func (p *startPlan) toJobSchedules() (schedules []jobSchedule, err error) {
 	now := time.Date(p.now.Year(), p.now.Month(), p.now.Day(), 0, 0, secondOfDay(p.now), 0, p.location)
 
 	for _, t := range p.timings {
-		firstDay := cmp.Or(t.date, p.firstDay)
+		firstDay := cmp.Or(t.date, p.firstDay) // t.date is zero for a timing that repeats
 		if firstDay.Format(time.DateOnly) > lastScheduleDay {
 			return nil, errors.New("starts after " + lastScheduleDay + ", which is the last day that a job can have")
 		}

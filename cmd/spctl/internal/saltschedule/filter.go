@@ -7,6 +7,9 @@ import (
 	"time"
 )
 
+// In this file, a time of day is a number of seconds since midnight, and the constant day is in seconds too. A splay is
+// the longest random delay of a start, in seconds.
+
 // filterKeys are the keys of a Salt entry that exclude start times, in the order in which Salt checks them. If an entry
 // has several, only the one that is last in this list takes effect.
 var filterKeys = []string{"range", "skip_during_range", "until", "after"}
@@ -18,17 +21,17 @@ type startFilter struct {
 
 	// daily is true if the filter excludes a part of each day. The allowed part is called its window.
 	daily bool
-	// from and to define a range of each day, in seconds since midnight. The range doesn't include its end. Salt does
-	// include the end, but its clock is always a fraction of a second past it when it checks.
+	// from and to are the times of day at which a daily range begins and ends. The range doesn't include its end. Salt
+	// does include the end, but its clock is always a fraction of a second past it when it checks.
 	from, to int
-	// outside is true if starts are allowed outside the daily range, and false if they are allowed inside it.
+	// outside is true if the window is everything outside that range, and false if it is the range itself.
 	outside bool
 
 	// after and until are the dates at which starts begin and cease to be allowed. Zero means no limit.
 	after, until time.Time
 }
 
-// allowsTimeOfDay reports whether the filter allows a start at the given number of seconds since midnight.
+// allowsTimeOfDay reports whether the filter allows a start at the given time of day.
 func (f *startFilter) allowsTimeOfDay(at int) bool {
 	if !f.daily {
 		return true
@@ -49,7 +52,7 @@ func (f *startFilter) allowsDate(at time.Time, splay int) bool {
 	return f.until.IsZero() || addSeconds(at, splay).Before(f.until)
 }
 
-// dailyWindowStart returns the time of day from which a daily filter lets the job run, in seconds since midnight.
+// dailyWindowStart returns the time of day from which a daily filter lets the job run.
 func (f *startFilter) dailyWindowStart() int {
 	if f.outside {
 		return f.to
@@ -57,14 +60,14 @@ func (f *startFilter) dailyWindowStart() int {
 	return f.from
 }
 
-// secondsUntilWindowEnd returns how many seconds after the given time of day a job may still start. The time is in
-// seconds since midnight, and the filter must allow it. If the filter allows all times of day, the result is maxSplay.
+// secondsUntilWindowEnd returns how many seconds after the given time of day a job may still start. The filter must
+// allow that time. If it allows all times of day, the result is maxSplay.
 func (f *startFilter) secondsUntilWindowEnd(at int) int {
 	switch {
 	case !f.daily:
 		return maxSplay
 	case f.outside:
-		return (f.from - at + day) % day
+		return (f.from - at + day) % day // the window ends at the next f.from, which may be tomorrow
 	}
 	return f.to - at
 }
@@ -139,13 +142,14 @@ func parseAfterOrUntil(key string, v any) (f startFilter, err error) {
 		return f, err
 	}
 
-	// "until" allows the range from midnight to the given time, and "after" allows the rest of the day.
 	if at, ok := parseTimeOfDay(text); ok {
+		// "until" allows the range from midnight to the given time, and "after" allows the rest of the day.
+		const midnight = 0
 		if key == "until" {
-			return startFilter{key: key, daily: true, to: at}, nil
+			return startFilter{key: key, daily: true, from: midnight, to: at}, nil
 		}
-		excludesAnything := at > 0
-		return startFilter{key: key, daily: excludesAnything, outside: true, to: at}, nil
+		excludesAnything := at > midnight
+		return startFilter{key: key, daily: excludesAnything, from: midnight, to: at, outside: true}, nil
 	}
 
 	date, ok := parseDateTime(text)
@@ -158,11 +162,12 @@ func parseAfterOrUntil(key string, v any) (f startFilter, err error) {
 	return startFilter{key: key, until: date}, nil
 }
 
-// applyFilter removes excluded start times from the plan, as determined by p.filter. It also shortens the plan's random
-// start delay (splay), so that the delay can't push a start into an excluded period.
+// applyFilter removes the start times that p.filter excludes, and sets the plan's first and last day. It also shortens
+// the splay, so that the delay can't push a start into an excluded period.
 func (e *scheduleEntry) applyFilter(p *startPlan) error {
 	removedAny, longestSplay := p.removeExcludedTimes()
 	if len(p.timings) == 0 {
+		// No start is left. In the first two cases, Salt did run the entry, but at other times.
 		switch {
 		case p.filter.key == "skip_during_range" && isTruthy(e.fields["run_after_skip_range"]):
 			return errors.New("skip_during_range excludes all its times, but with run_after_skip_range, Salt runs it " +
@@ -174,10 +179,12 @@ func (e *scheduleEntry) applyFilter(p *startPlan) error {
 		}
 	}
 
-	// Under Salt, the filter also excludes starts that the splay delays too far, and starts before the "after" date.
+	// In Salt, a splay changes what happens to an excluded start, so check that case. Besides the removed times, Salt
+	// excludes starts that the splay delays too far, and recurring starts before the "after" date.
 	splayLeavesWindow := p.filter.daily && longestSplay <= p.splay
 	waitsForAfter := !p.filter.after.IsZero() && len(p.recurringTimesOfDay()) > 0
-	if removedAny || splayLeavesWindow || waitsForAfter {
+	saltExcludesStarts := removedAny || splayLeavesWindow || waitsForAfter
+	if saltExcludesStarts {
 		if err := e.checkSplayWithTimeFilter(p); err != nil {
 			return err
 		}
@@ -185,7 +192,7 @@ func (e *scheduleEntry) applyFilter(p *startPlan) error {
 
 	e.shortenSplay(p, longestSplay)
 	if times := p.recurringTimesOfDay(); len(times) > 0 {
-		earliest, latest := times[0], slices.Max(times)+p.splay
+		earliest, latest := slices.Min(times), slices.Max(times)+p.splay
 		e.setFirstAndLastDay(p, earliest, latest)
 	}
 	return nil
@@ -198,11 +205,12 @@ func (e *scheduleEntry) applyFilter(p *startPlan) error {
 func (p *startPlan) removeExcludedTimes() (removedAny bool, longestSplay int) {
 	longestSplay = maxSplay
 	for i := range p.timings {
-		t := &p.timings[i]
+		timing := &p.timings[i] // a set of days, and the times of day that apply on each
+		isRecurring := timing.date.IsZero()
 		var allowed []int
-		for _, at := range t.times {
-			// Only one-time starts are checked against the dates. setFirstAndLastDay handles the repeating ones.
-			isDateAllowed := t.date.IsZero() || p.filter.allowsDate(addSeconds(t.date, at), p.splay)
+		for _, at := range timing.times {
+			// Only one-time starts are checked against the dates. setFirstAndLastDay handles the recurring ones.
+			isDateAllowed := isRecurring || p.filter.allowsDate(addSeconds(timing.date, at), p.splay)
 			if !isDateAllowed || !p.filter.allowsTimeOfDay(at) {
 				removedAny = true
 				continue
@@ -210,7 +218,7 @@ func (p *startPlan) removeExcludedTimes() (removedAny bool, longestSplay int) {
 			allowed = append(allowed, at)
 			longestSplay = min(longestSplay, p.filter.secondsUntilWindowEnd(at))
 		}
-		t.times = allowed
+		timing.times = allowed
 	}
 
 	p.timings = slices.DeleteFunc(p.timings, func(t daysAndStartTimes) bool { return len(t.times) == 0 })
@@ -218,25 +226,29 @@ func (p *startPlan) removeExcludedTimes() (removedAny bool, longestSplay int) {
 }
 
 // setFirstAndLastDay sets the plan's first and last day from the entry's "after" and "until" keys. earliest and latest
-// are the first and last start time of each day, in seconds since midnight.
+// are the first and last time of day at which a start can happen.
 func (e *scheduleEntry) setFirstAndLastDay(p *startPlan, earliest, latest int) {
 	// A job's schedule covers only whole days. If only some of a day's starts are allowed, that day is dropped.
 	const droppedDayWarning = "%s falls between its starts on %s, so the job doesn't run on that day"
 
 	if after := p.filter.after; !after.IsZero() {
-		// Find the first day whose earliest start is at or after the limit.
-		p.firstDay = startOfDay(addSeconds(after, day-earliest-1))
+		// Find the first day whose earliest start is at or after the limit. Adding day-1 rounds up to a midnight.
+		minDayStart := addSeconds(after, -earliest)
+		p.firstDay = startOfDay(addSeconds(minDayStart, day-1))
 		dayBefore := addSeconds(p.firstDay, -day)
-		if !addSeconds(dayBefore, latest).Before(after) {
+		dropsAllowedStart := !addSeconds(dayBefore, latest).Before(after)
+		if dropsAllowedStart {
 			e.addDifference(droppedDayWarning, "after", dayBefore.Format(time.DateOnly))
 		}
 	}
 
 	if until := p.filter.until; !until.IsZero() {
-		// Find the last day whose latest start is before the limit.
-		p.lastDay = startOfDay(addSeconds(until, -latest-1))
+		// Find the last day whose latest start is at least one second before the limit.
+		maxDayStart := addSeconds(until, -latest-1)
+		p.lastDay = startOfDay(maxDayStart)
 		dayAfter := addSeconds(p.lastDay, day)
-		if addSeconds(dayAfter, earliest).Before(until) {
+		dropsAllowedStart := addSeconds(dayAfter, earliest).Before(until)
+		if dropsAllowedStart {
 			e.addDifference(droppedDayWarning, "until", dayAfter.Format(time.DateOnly))
 		}
 	}

@@ -20,8 +20,8 @@ func (e *scheduleEntry) warnIfRunsPerDayDiffer(p *startPlan) {
 
 	// Count the starts per day, or per interval if the job's interval is several days.
 	days := max(p.interval/day, 1)
-	interval, _ := e.saltInterval() // readInterval has checked it
-	fewest, most, dependsOnStartup := e.saltStartsPerDay(interval, p.filter)
+	saltInterval, _ := e.saltInterval() // readInterval has checked it
+	fewest, most, dependsOnStartup := e.saltStartsPerDay(saltInterval, p.filter)
 	saltStarts := formatStartCount(fewest * float64(days))
 	if upper := formatStartCount(most * float64(days)); upper != saltStarts {
 		saltStarts += " to " + upper
@@ -30,7 +30,7 @@ func (e *scheduleEntry) warnIfRunsPerDayDiffer(p *startPlan) {
 
 	// A rounded interval gets the warning even if the counts agree. Otherwise the user would infer a wrong count from
 	// the new interval.
-	isRounded := interval != p.interval
+	isRounded := saltInterval != p.interval // p.interval is the nearby interval that a job can express
 	if saltStarts == strconv.Itoa(jobStarts) && !isRounded {
 		return
 	}
@@ -58,7 +58,8 @@ func (e *scheduleEntry) warnIfRunsPerDayDiffer(p *startPlan) {
 func (e *scheduleEntry) saltStartsPerDay(interval int, f startFilter) (fewest, most float64, dependsOnStartup bool) {
 	windowLength := f.secondsUntilWindowEnd(f.dailyWindowStart() % day)
 
-	// With a splay or a "range" key, Salt postpones a start outside the window until the window opens.
+	// Salt postpones a start outside the window until the window opens, if the entry has a splay (a random delay) or
+	// the window comes from the "range" key.
 	if isTruthy(e.fields["splay"]) {
 		minDelay, maxDelay, _ := parseSplay(e.fields["splay"]) // applySplay has checked it
 		fewest = startsPerDayIfPostponed(interval+maxDelay, windowLength)

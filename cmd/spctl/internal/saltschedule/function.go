@@ -64,7 +64,7 @@ var runnerFunctions = map[string][]string{
 // checkMinionFunction returns an error if the given Salt function is known not to exist on minions. If the name merely
 // looks like a typo, such as "stat.apply", it adds a warning instead.
 func (e *scheduleEntry) checkMinionFunction(function string) error {
-	// This list isn't needed if the minions have reported which functions they lack.
+	// stateOnlyFunctions isn't needed if the minions have reported which functions they lack.
 	if slices.Contains(stateOnlyFunctions, function) && !e.hasDetailsFromAllMinions() {
 		return fmt.Errorf("%s is a state, not a function, so Salt doesn't run it: see state.single", function)
 	}
@@ -72,7 +72,8 @@ func (e *scheduleEntry) checkMinionFunction(function string) error {
 	module, name, _ := strings.Cut(function, ".")
 	isStateFunction := slices.Contains(stateFunctions, name)
 	if module == "state" {
-		if isStateFunction || runnerName.MatchString(function) {
+		isRunner := runnerName.MatchString(function) // such as state.orch
+		if isStateFunction || isRunner {
 			return nil
 		}
 		return fmt.Errorf("%s doesn't exist, so Salt doesn't run it%s", function,
@@ -91,12 +92,11 @@ func (e *scheduleEntry) checkMinionFunction(function string) error {
 func checkRunnerFunction(function string) error {
 	module, name, _ := strings.Cut(function, ".")
 	runners, isKnownModule := runnerFunctions[module]
-	switch {
-	case module == "saltutil":
-		if strings.HasPrefix(name, "sync_") { // all runners of this module start with sync_
-			return nil
-		}
-	case !isKnownModule || slices.Contains(runners, name):
+	accepted := !isKnownModule || slices.Contains(runners, name)
+	if module == "saltutil" {
+		accepted = strings.HasPrefix(name, "sync_") // all runners of this module start with sync_
+	}
+	if accepted {
 		return nil
 	}
 	return fmt.Errorf("%s is not one of Salt's runners, so a master doesn't run it unless you added that runner%s",

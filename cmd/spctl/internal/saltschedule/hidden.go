@@ -13,33 +13,52 @@ import (
 // MinionDetailsTemplate is a Jinja template that outputs a minion's [UnlistedScheduleDetails] as JSON. It is rendered
 // on the minion, with Salt's slsutil.renderer. This keeps the arguments of scheduled jobs, which may be secret, out of
 // the master's job cache.
-const MinionDetailsTemplate = `{% set names = [] %}` +
-	// Read the minion's configuration files, and collect the names of the entries that have sdb:// arguments.
+const MinionDetailsTemplate = "" +
+	// "entries": the entries in the minion's configuration files that have sdb:// arguments.
+	`{% set names = [] %}` +
 	`{% set dropins = salt['file.join'](salt['file.dirname'](opts.conf_file), opts.default_include) %}` +
 	`{% for file in [opts.conf_file] + salt['file.find'](dropins) if salt['file.file_exists'](file) %}` +
 	`{% set schedule = (salt['file.read'](file) | load_yaml or {}).get('schedule') or {} %}` +
 	`{% for name, entry in schedule.items() if entry is mapping %}` +
-	`{% if 'sdb://' in [entry.get('args'), entry.get('kwargs')] | string %}{% do names.append(name | string) %}` +
+	`{% if 'sdb://' in [entry.get('args'), entry.get('kwargs')] | string %}` +
+	`{% do names.append(name | string) %}` +
 	`{% endif %}{% endfor %}{% endfor %}` +
-	// Go through the schedule to collect the order of the entries, the missing functions and the omitted keys.
-	`{% set hidden = {} %}{% set order = [] %}{% set missing = [] %}` +
+
+	// Go through the schedules in the pillar and in the configuration.
+	`{% set hidden = {} %}` +
+	`{% set order = [] %}` +
+	`{% set missing = [] %}` +
 	`{% for schedule in [pillar.get('schedule'), opts.get('schedule')] if schedule is mapping %}` +
+
+	// "order": the names of the entries.
 	`{% do order.extend(schedule | map('string')) %}` +
 	`{% for name, entry in schedule.items() if entry is mapping %}` +
+
+	// "missing": the functions that the minion lacks.
 	`{% set function = entry.get('function') %}` +
 	`{% if function is string and function.count('.') == 1 and ' ' not in function and function not in salt %}` +
-	`{% do missing.append(function) %}{% endif %}` +
+	`{% do missing.append(function) %}` +
+	`{% endif %}` +
+
+	// "hidden": each entry's dry_run, and its keys without a value.
 	`{% set keys = {'dry_run': true} if entry.get('dry_run') else {} %}` +
 	`{% for key in ['args', 'kwargs', 'when', 'cron', 'once'] if key in entry and entry[key] is none %}` +
-	`{% do keys.update({key: none}) %}{% endfor %}` +
-	`{% do hidden.update({name | string: keys}) %}{% endfor %}{% endfor %}` +
-	// Collect the named times. The pillar overrides the grains.
-	`{% set whens = {} %}{% for source in [grains, pillar] if source.get('whens') is mapping %}` +
+	`{% do keys.update({key: none}) %}` +
+	`{% endfor %}` +
+	`{% do hidden.update({name | string: keys}) %}` +
+	`{% endfor %}{% endfor %}` +
+
+	// "whens": the named times. The pillar overrides the grains.
+	`{% set whens = {} %}` +
+	`{% for source in [grains, pillar] if source.get('whens') is mapping %}` +
 	`{% for name, time in source['whens'].items() if name is string and time is string %}` +
-	`{% do whens.update({name: time}) %}{% endfor %}{% endfor %}` +
+	`{% do whens.update({name: time}) %}` +
+	`{% endfor %}{% endfor %}` +
+
 	// Print the result.
-	`{{ {'entries': names, 'pillar_failed': '_errors' in pillar, 'hidden': hidden, 'order': order, ` +
-	`'whens': whens, 'missing': missing, 'commands': {'blacklist': salt['config.get']('cmd_blacklist_glob'), ` +
+	`{{ {'entries': names, 'pillar_failed': '_errors' in pillar, ` +
+	`'hidden': hidden, 'order': order, 'whens': whens, 'missing': missing, ` +
+	`'commands': {'blacklist': salt['config.get']('cmd_blacklist_glob'), ` +
 	`'whitelist': salt['config.get']('cmd_whitelist_glob')}} | tojson }}`
 
 // UnlistedScheduleDetails holds facts about one minion's schedule that the output of Salt's schedule.list doesn't show,
@@ -62,18 +81,18 @@ type UnlistedScheduleDetails struct {
 }
 
 // checkRunnable returns an error if the minion can't run the entry.
-func (h UnlistedScheduleDetails) checkRunnable(e *scheduleEntry) error {
+func (d UnlistedScheduleDetails) checkRunnable(e *scheduleEntry) error {
 	function, _ := e.fields["function"].(string)
-	if slices.Contains(h.MissingFunctions, function) {
+	if slices.Contains(d.MissingFunctions, function) {
 		return fmt.Errorf("the function %s is not available, so Salt doesn't run it", function)
 	}
-	return h.Commands.check(e)
+	return d.Commands.check(e)
 }
 
 // restoreOmittedFields adds missing keys to the entries of a minion's schedule. Salt's schedule.list function leaves
 // these keys out.
-func (h UnlistedScheduleDetails) restoreOmittedFields(schedule map[string]any) {
-	for name, fields := range h.Fields {
+func (d UnlistedScheduleDetails) restoreOmittedFields(schedule map[string]any) {
+	for name, fields := range d.Fields {
 		entry, ok := schedule[name].(*orderedMap)
 		if !ok {
 			continue
@@ -88,7 +107,8 @@ func (h UnlistedScheduleDetails) restoreOmittedFields(schedule map[string]any) {
 // returns false if the entry names no minions.
 func (e *scheduleEntry) hasDetailsFromAllMinions() bool {
 	for _, minion := range e.targets.minions {
-		if e.src.Hidden[minion].Fields == nil {
+		details := e.src.Hidden[minion]
+		if details.Fields == nil { // the template always sets Fields, so this minion has not answered
 			return false
 		}
 	}

@@ -9,8 +9,16 @@ import (
 )
 
 // A Salt state can change the schedule without being a schedule state such as schedule.present. It can do so in two
-// ways: by calling a function such as schedule.delete, or by attaching a condition to a schedule state with a key such
-// as onchanges_in. The importer can't predict the result, so it leaves out the affected entries.
+// ways: by calling a function such as schedule.delete, or by attaching a condition to a schedule state with a reverse
+// requisite such as onchanges_in. The importer can't predict the result, so it leaves out the affected entries.
+//
+// A state file maps each state's ID to its functions, and each function to a list of arguments:
+//
+//	stop-backups:
+//	  module.run:
+//	    - name: schedule.delete
+//	    - onchanges_in:
+//	      - schedule: nightly-report
 
 var (
 	// scheduleChange matches the functions of Salt's schedule module that add, change or remove entries.
@@ -19,25 +27,25 @@ var (
 	wordSeparators = regexp.MustCompile(`[\s"'\\=:,\[\]{}]+`)
 )
 
-// reverseConditionKeys lists the keys that let one Salt state add a condition or arguments to another. For example,
+// reverseRequisiteKeys lists the keys that let one Salt state add a condition or arguments to another. For example,
 // "onfail_in: b" in state a acts like "onfail: a" in state b.
-var reverseConditionKeys = []string{"onchanges_in", "onfail_in", "prereq_in", "use_in"}
+var reverseRequisiteKeys = []string{"onchanges_in", "onfail_in", "prereq_in", "use_in"}
 
 // excludeIndirectlyEditedEntries searches a Salt state file for states that change schedule entries indirectly, and
 // excludes those entries from the import. It returns true if any state calls a function such as schedule.delete.
 func (r *sourceReader) excludeIndirectlyEditedEntries(document map[string]any) (hasCall bool) {
 	for _, id := range sortedKeys(document) {
 		declaration, _ := asMap(document[id])
-		for _, key := range sortedKeys(declaration) {
-			items, _ := declaration[key].([]any)
-			r.readReverseRequisites(id, items)
+		for _, stateFunction := range sortedKeys(declaration) {
+			arguments, _ := declaration[stateFunction].([]any)
+			r.excludeEntriesNamedByRequisites(id, arguments)
 
-			module, _, _ := strings.Cut(key, ".")
+			module, _, _ := strings.Cut(stateFunction, ".")
 			canCallFunctions := module == "module" || module == "cmd" // as in module.run and cmd.run
 			if !canCallFunctions {
 				continue
 			}
-			if r.handleScheduleEditCalls(id, items) {
+			if r.excludeEntriesEditedByCalls(id, arguments) {
 				hasCall = true
 			}
 		}
@@ -45,12 +53,11 @@ func (r *sourceReader) excludeIndirectlyEditedEntries(document map[string]any) (
 	return hasCall
 }
 
-// handleScheduleEditCalls reports whether a Salt state edits the schedule by calling a function such as
-// schedule.delete. If so, it adds a note and excludes the affected schedule entries from the import. The id and items
-// parameters are the state's ID and arguments.
-func (r *sourceReader) handleScheduleEditCalls(id string, items []any) bool {
-	// The call can take many forms, so search the whole state as text.
-	text := id + " " + formatValue(items) // a state's ID is its default name
+// excludeEntriesEditedByCalls searches one state for calls to functions such as schedule.delete. For each call, it adds
+// a note and excludes the affected entries. It reports whether it found a call.
+func (r *sourceReader) excludeEntriesEditedByCalls(id string, arguments []any) bool {
+	// The call can take many forms, so search the whole state as one line of YAML.
+	text := id + " " + formatValue(arguments) // a state's ID is its default name
 	calls := scheduleChange.FindAllStringSubmatch(text, -1)
 	words := wordSeparators.Split(text, -1)
 
@@ -59,7 +66,8 @@ func (r *sourceReader) handleScheduleEditCalls(id string, items []any) bool {
 		reason := "calls schedule." + function + " in " + id + ": import the result, with --minions"
 		r.addSkipNote("%s", reason)
 		r.excludeAffectedEntries(reason, func(e *scheduleEntry) bool {
-			isNamed := slices.Contains(words, e.name) || strings.Contains(text, formatValue(e.name))
+			quotedName := formatValue(e.name) // finds a name that is not a single word
+			isNamed := slices.Contains(words, e.name) || strings.Contains(text, quotedName)
 			affectsAllEntries := function == "purge" || function == "disable"
 			return isNamed || affectsAllEntries
 		})
@@ -67,16 +75,16 @@ func (r *sourceReader) handleScheduleEditCalls(id string, items []any) bool {
 	return len(calls) > 0
 }
 
-// readReverseRequisites looks in one Salt state for keys such as onchanges_in, which put a condition on another state.
-// It excludes that other state's schedule entries from the import. The caller passes the ID and the argument list of
-// the state to search.
-func (r *sourceReader) readReverseRequisites(id string, items []any) {
-	for _, item := range items {
+// excludeEntriesNamedByRequisites searches one state for reverse requisites, and excludes the entries of the states
+// that they refer to.
+func (r *sourceReader) excludeEntriesNamedByRequisites(id string, arguments []any) {
+	for _, item := range arguments {
 		argument, _ := asMap(item)
-		for _, key := range reverseConditionKeys {
+		for _, key := range reverseRequisiteKeys {
 			if argument[key] == nil {
 				continue
 			}
+			// The reason is shown for the excluded entry, after the name of this file.
 			reason := fmt.Sprintf("names it in %s of %s: import the result, with --minions", key, id)
 			r.excludeAffectedEntries(reason, func(e *scheduleEntry) bool {
 				return e.isFromState() && slices.ContainsFunc(asList(argument[key]), e.matchesRequisite)
@@ -93,9 +101,9 @@ func (e *scheduleEntry) matchesRequisite(v any) bool {
 	if !ok {
 		requisite = map[string]any{"id": v}
 	}
-	for module, target := range requisite {
+	for kind, target := range requisite {
 		glob := fmt.Sprint(target)
-		switch module {
+		switch kind {
 		case "sls": // refers to all states of a file
 			if matchesSLS(glob, e.src.Name) {
 				return true

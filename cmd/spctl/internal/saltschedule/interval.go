@@ -29,7 +29,7 @@ func (e *scheduleEntry) saltInterval() (interval int, err error) {
 		if !e.has(unit.key) {
 			continue
 		}
-		n, ok := toInteger(e.fields[unit.key])
+		n, ok := toInteger(e.fields[unit.key]) // drops any fraction, as Salt does
 		if !ok {
 			return 0, fmt.Errorf("%s: %s is not a usable number", unit.key, formatValue(e.fields[unit.key]))
 		}
@@ -76,7 +76,7 @@ func (e *scheduleEntry) readInterval(p *startPlan) error {
 		times = append(times, at)
 	}
 	p.timings = []daysAndStartTimes{dailyTiming(times)}
-	p.useWildcards = true
+	p.useWildcards = true // the job's time fields may use "*"
 	return nil
 }
 

@@ -12,6 +12,9 @@ import (
 // another. The result depends on the order of the files, which the importer doesn't know. While it reads each file, it
 // records such settings as overrides. After the last file, it leaves out the entries that the overrides affect.
 
+// mergeAdvice continues a message such as "FILE disables it". It tells the user how to import what Salt really runs.
+const mergeAdvice = ", possibly on the same minions: import the merged result, with --minions"
+
 // entryOverride is a Salt setting that disables, removes or changes schedule entries, possibly in other files. The
 // importer leaves out the affected entries, unless warnOnly is set.
 type entryOverride struct {
@@ -53,8 +56,8 @@ func (r *sourceReader) recordOverride(o entryOverride) {
 // warnAboutInheritedKeys warns if a file sets a default, such as "splay", for the whole schedule. Salt applies the
 // default to the entries of all files. The import applies it only within this file.
 func (r *sourceReader) warnAboutInheritedKeys(schedule map[string]any, hasEntries bool) {
-	inherited := inheritedFields(schedule)
-	for _, key := range sortedKeys(inherited) {
+	defaults := inheritedFields(schedule)
+	for _, key := range sortedKeys(defaults) {
 		if !hasEntries && !r.fromScheduleList {
 			r.addSkipNote("%s: Salt applies it to the entries of other files, but the import doesn't", key)
 		}
@@ -64,8 +67,8 @@ func (r *sourceReader) warnAboutInheritedKeys(schedule map[string]any, hasEntrie
 			if !e.has(key) {
 				return true
 			}
-			_, isInherited := e.inherited[key]
-			return isInherited && formatValue(e.fields[key]) != formatValue(inherited[key])
+			_, fromOwnFileDefault := e.inherited[key]
+			return fromOwnFileDefault && formatValue(e.fields[key]) != formatValue(defaults[key])
 		}
 		r.addWarningForEntries("sets "+key+" for the whole schedule"+mergeAdvice+"; this job ignores it", affects)
 	}
@@ -99,6 +102,7 @@ func (r *sourceReader) readMinionBlackout(document map[string]any) {
 	allowed, _ := document["minion_blackout_whitelist"].([]any)
 	r.excludeAffectedEntries("sets minion_blackout, so Salt doesn't run it", func(e *scheduleEntry) bool {
 		call, _ := e.readFunctionCall()
+		// Salt always allows a pillar refresh, which is the way to end a blackout.
 		isAllowed := call.function == "saltutil.refresh_pillar" || slices.Contains(allowed, any(call.function))
 		return !isAllowed
 	})
@@ -114,8 +118,6 @@ func (r *sourceReader) excludeNameIfUnrunnable(e *scheduleEntry) {
 		r.excludeAffectedEntries("defines a part of it"+mergeAdvice, entryNameMatcher(e.name))
 	}
 }
-
-const mergeAdvice = ", possibly on the same minions: import the merged result, with --minions"
 
 func (e *scheduleEntry) isDisabled() bool {
 	return (e.has("enabled") && !isTruthy(e.fields["enabled"])) || isTruthy(e.fields["dry_run"])
@@ -139,21 +141,27 @@ func (c *converter) dropOverriddenEntries(entries []*scheduleEntry, overrides []
 	}
 
 	for _, e := range entries {
-		if slices.Contains(definitions[e.name], e) {
-			if err := e.checkOverrides(overrides, definitions[e.name]); err != nil {
-				c.recordSkippedEntry(e, err)
-				continue
-			}
+		needsCheck := slices.Contains(definitions[e.name], e)
+		if !needsCheck {
+			kept = append(kept, e)
+			continue
+		}
+		err := e.applyOverrides(overrides)
+		if err == nil {
+			err = e.checkOtherDefinitions(definitions[e.name])
+		}
+		if err != nil {
+			c.recordSkippedEntry(e, err)
+			continue
 		}
 		kept = append(kept, e)
 	}
 	return kept
 }
 
-// checkOverrides returns an error if the entry can't be imported. That happens if one of the given overrides excludes
-// the entry, or if another entry with the same name conflicts with it. The caller passes all entries with that name as
-// the definitions argument.
-func (e *scheduleEntry) checkOverrides(overrides []entryOverride, definitions []*scheduleEntry) error {
+// applyOverrides returns an error if one of the overrides excludes e from the import. The overrides that only warn are
+// added to e.differences, the list of warnings about the converted job.
+func (e *scheduleEntry) applyOverrides(overrides []entryOverride) error {
 	for _, o := range overrides {
 		applies := o.master == e.master && o.affects(e) && o.targets.mayOverlap(e.targets)
 		if !applies {
@@ -166,10 +174,15 @@ func (e *scheduleEntry) checkOverrides(overrides []entryOverride, definitions []
 			e.addDifference("%s", o.reason)
 		}
 	}
+	return nil
+}
 
-	// Two different definitions conflict if they apply to the same minion. If that is unclear, only add a warning.
+// checkOtherDefinitions returns an error if a different definition of e's name applies to one of e's minions. If that
+// is unclear, it only adds a warning to e. definitions holds the entries with that name, including e.
+func (e *scheduleEntry) checkOtherDefinitions(definitions []*scheduleEntry) error {
 	for _, other := range definitions {
 		mayShareMinion := other.master == e.master && other.targets.mayOverlap(e.targets)
+		// Equal merge keys mean that the entries differ only in their targets.
 		if !mayShareMinion || other.mergeKey() == e.mergeKey() {
 			continue
 		}

@@ -8,7 +8,7 @@ import (
 )
 
 // commandPolicy holds a minion's cmd_blacklist_glob and cmd_whitelist_glob settings. They limit which commands
-// functions such as cmd.run may execute.
+// functions such as cmd.run may execute. They come from a file, or from a minion's JSON (UnlistedScheduleDetails).
 type commandPolicy struct {
 	Blacklist any `json:"blacklist"`
 	Whitelist any `json:"whitelist"`
@@ -22,6 +22,7 @@ func (p commandPolicy) check(e *scheduleEntry) error {
 		return nil
 	}
 
+	// The command is the first positional argument, or else the keyword argument "cmd".
 	command, _ := call.kwargs["cmd"].(string)
 	if len(call.args) > 0 {
 		command, _ = call.args[0].(string)

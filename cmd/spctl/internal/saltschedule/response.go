@@ -12,6 +12,7 @@ import (
 //	{"web-1": "schedule:\n  highstate:\n    function: state.apply\n    hours: 1\n"}
 //
 // A pillar file with a wrongly nested schedule has a similar structure, so this file also tells the two apart.
+// Source.SaltFile helps with that: it is true if the file's name shows a pillar, state or configuration file.
 
 // convertedKey matches JSON keys that may originally have been a number, a boolean or null, such as "80" or "true".
 var convertedKey = regexp.MustCompile(`^(-?(0|[1-9]\d*)(\.\d+)?(e[-+]\d+)?|true|false|null)$`)
@@ -20,28 +21,31 @@ var convertedKey = regexp.MustCompile(`^(-?(0|[1-9]\d*)(\.\d+)?(e[-+]\d+)?|true|
 func (r *sourceReader) readMinionResponses(document map[string]any) {
 	r.fromScheduleList = true
 	for _, minion := range sortedKeys(document) {
-		schedule, ok := parseScheduleListResponse(document[minion])
-		response, _ := asMap(document[minion])
-		_, isText := document[minion].(string)
-		r.keysSorted = isText // Salt sorts the keys when it formats a schedule as YAML text
-		r.minionDetails = r.src.Hidden[minion]
+		response := document[minion]
+		schedule, hasSchedule := parseScheduleListResponse(response)
+		responseMap, _ := asMap(response) // empty if the response is text
+		_, isText := response.(string)
+
+		// The methods that read this minion's entries use these two fields.
+		r.keysSorted = isText                  // Salt sorts the keys when it formats a schedule as YAML text
+		r.minionDetails = r.src.Hidden[minion] // what schedule.list doesn't show, from a separate query
 		if r.minionDetails.PillarFailed {
 			r.addSkipNote("%s: its pillar has errors, so its entries are missing: fix it and import again", minion)
 		}
 
 		switch {
-		case !ok && r.src.SaltFile:
-			r.addSkipNote(`%s: is not a top-level "schedule" key`, minion) // the value could be a secret
-		case !ok:
-			r.addSkipNote("%s: %s", minion, describeResponse(document[minion]))
+		case !hasSchedule && r.src.SaltFile:
+			r.addSkipNote(`%s: is not a top-level "schedule" key`, minion) // omit the value, which could be a secret
+		case !hasSchedule:
+			r.addSkipNote("%s: %s", minion, describeResponse(response))
 		case !isText && !r.isScheduleListResponse(schedule):
-			r.warnAboutNestedSchedule(minion, response, schedule)
-		case isTruthy(response["minion_blackout"]) && response["schedule"] != nil:
+			r.warnAboutNestedSchedule(minion, responseMap, schedule)
+		case isTruthy(responseMap["minion_blackout"]) && responseMap["schedule"] != nil:
 			r.addSkipNote("%s: its pillar sets minion_blackout, so Salt runs only whitelisted functions", minion)
 		default:
 			r.dropSDBEntries(minion, schedule)
 			r.minionDetails.restoreOmittedFields(schedule)
-			r.resolveNamedTimes(response, schedule)
+			r.resolveNamedTimes(responseMap, schedule)
 			r.readSchedule(r.minionsForResponse(minion, len(document)), schedule)
 		}
 	}
@@ -73,10 +77,12 @@ func (r *sourceReader) warnAboutNestedSchedule(key string, parent, schedule map[
 // isScheduleListResponse guesses whether a nested schedule is the output of Salt's schedule.list function. It could
 // also be a pillar file that was nested by mistake.
 func (r *sourceReader) isScheduleListResponse(schedule map[string]any) bool {
+	// Salt's own files are rarely JSON. So one sign is enough for JSON, while YAML needs both.
+	nameFitsOutput := !r.src.SaltFile
 	if r.isJSON {
-		return !r.src.SaltFile || hasScheduleListKeys(schedule)
+		return nameFitsOutput || hasScheduleListKeys(schedule)
 	}
-	return !r.src.SaltFile && hasScheduleListKeys(schedule)
+	return nameFitsOutput && hasScheduleListKeys(schedule)
 }
 
 // hasScheduleListKeys reports whether a schedule looks like the output of Salt's schedule.list. It looks for keys that
@@ -143,8 +149,8 @@ func (r *sourceReader) undoScheduleListChanges(e *scheduleEntry, printed map[str
 	// schedule.list adds "enabled" to each entry that lacks it, and then removes the keys whose value is null. So if
 	// "enabled" is missing, it was null.
 	_, hasSaved := printed["saved"] // a key that schedule.list adds
-	isCertainlyListed := hasSaved || r.src.Listed
-	if isCertainlyListed && !e.has("enabled") {
+	isKnownScheduleListOutput := hasSaved || r.src.Listed
+	if isKnownScheduleListOutput && !e.has("enabled") {
 		e.fields["enabled"] = nil
 	}
 
@@ -152,11 +158,13 @@ func (r *sourceReader) undoScheduleListChanges(e *scheduleEntry, printed map[str
 		e.addDifference("schedule.list sorted the keys in its arguments: if their order matters, use --minions")
 	}
 
+	// Look for keys in the arguments that JSON may have turned into text.
 	call, _ := e.readFunctionCall()
 	delete(call.kwargs, "env") // the names of variables are always text
 	arguments := []any{call.args, newSortedMap(call.kwargs)}
 	keys := findNestedKeys(arguments, func(key string, _ any) bool { return convertedKey.MatchString(key) })
-	if len(keys) > 0 && r.isJSON && !r.keysSorted {
+	wasYAMLText := r.keysSorted // YAML text inside the JSON keeps the types of its keys
+	if len(keys) > 0 && r.isJSON && !wasYAMLText {
 		e.addDifference("JSON turns all keys into text: if %q in its arguments had no quotes, remove them in the job",
 			keys[0])
 	}

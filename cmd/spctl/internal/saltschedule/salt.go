@@ -37,7 +37,8 @@ type Source struct {
 	SaltFile bool
 	// Listed is true if the text is known to be the output of schedule.list.
 	Listed bool
-	// Hidden holds each minion's response to [MinionDetailsTemplate], if the text is the output of schedule.list.
+	// Hidden holds the details that schedule.list doesn't show, by minion, if the text is that function's output. They
+	// come from each minion's response to [MinionDetailsTemplate].
 	Hidden map[string]UnlistedScheduleDetails
 }
 
@@ -100,7 +101,7 @@ func Convert(sources []Source, opts Options) ([]crontab.Job, []crontab.Note, err
 	}
 
 	var entries []*scheduleEntry
-	var overrides []entryOverride
+	var overrides []entryOverride // Salt settings that disable, remove or change entries
 	for _, src := range sources {
 		r := sourceReader{src: &src}
 		if err := r.read(); err != nil {

@@ -14,6 +14,9 @@ import (
 //	  highstate:
 //	    function: state.apply
 //	    hours: 1
+//
+// Salt merges the schedules of all files, so one file can disable or replace another file's entry. Such an entry is
+// excluded from the import. The reason for the exclusion ends with mergeAdvice, which tells the user what to do.
 
 // inheritedKeys are the keys that can be set directly under "schedule", as defaults for all entries.
 var inheritedKeys = []string{"splay", "skip_during_range", "skip_function"}
@@ -32,15 +35,15 @@ func (r *sourceReader) readSchedule(targets targetSet, schedule map[string]any) 
 	}
 
 	var entries []*scheduleEntry
-	var faulty []string     // names of the entries on which Salt's scheduler is certain to fail
-	var unreadable []string // names of the entries on which it may fail
+	var crashing []string   // names of the entries that are certain to crash Salt's scheduler
+	var unparsable []string // names of the entries that may crash it
 	for _, name := range sortedKeys(schedule) {
 		if isScheduleSetting(name) || internalEntry.MatchString(name) {
 			continue
 		}
-		isFaulty := crashesSaltScheduler(schedule[name])
-		if isFaulty {
-			faulty = append(faulty, name)
+		crashes := crashesSaltScheduler(schedule[name])
+		if crashes {
+			crashing = append(crashing, name)
 		}
 		ownFields, ok := asMap(schedule[name])
 		if !ok {
@@ -49,26 +52,39 @@ func (r *sourceReader) readSchedule(targets targetSet, schedule map[string]any) 
 			continue
 		}
 
-		e := &scheduleEntry{
-			src: r.src, name: name, targets: targets, master: r.master, fromScheduleList: r.fromScheduleList,
+		e := r.newScheduleEntry(name, targets, ownFields, schedule)
+		if !crashes && e.hasUnparsableValue() {
+			unparsable = append(unparsable, name)
 		}
-		e.setFields(ownFields, schedule)
-		if r.fromScheduleList {
-			r.undoScheduleListChanges(e, ownFields)
-		}
-		if !isFaulty && e.hasUnparsableValue() {
-			unreadable = append(unreadable, name)
-		}
+		// Record what keeps the minion from running the entry, such as a missing function.
 		e.obstacle = r.minionDetails.checkRunnable(e)
+		// A disabled or incomplete entry may be meant to change an entry of the same name in another file.
 		r.excludeNameIfUnrunnable(e)
 		entries = append(entries, e)
 	}
 
 	hasEntries := len(entries) > 0
 	r.warnAboutInheritedKeys(schedule, hasEntries)
-	r.warnAboutBlockedEntries(entries, faulty, unreadable)
-	r.excludeUnreachedEntries(entries, faulty)
+
+	// Salt's scheduler never reaches the entries after a crash. Warn about those that may be affected, and exclude
+	// those that certainly are.
+	r.warnAboutBlockedEntries(entries, crashing, unparsable)
+	r.excludeUnreachedEntries(entries, crashing)
 	r.entries = append(r.entries, entries...)
+}
+
+// newScheduleEntry returns the named entry of a schedule. ownFields holds the keys that the entry itself sets.
+func (r *sourceReader) newScheduleEntry(
+	name string, targets targetSet, ownFields, schedule map[string]any,
+) *scheduleEntry {
+	e := &scheduleEntry{
+		src: r.src, name: name, targets: targets, master: r.master, fromScheduleList: r.fromScheduleList,
+	}
+	e.setFields(ownFields, schedule)
+	if r.fromScheduleList { // the source is the output of Salt's schedule.list function, which alters entries
+		r.undoScheduleListChanges(e, ownFields)
+	}
+	return e
 }
 
 // isScheduleSetting reports whether a key directly under "schedule" is a setting for all entries, and not the name of
@@ -107,13 +123,13 @@ func inheritedFields(schedule map[string]any) map[string]any {
 }
 
 // findSchedule returns the Salt schedule in m, or false if there is none. It looks under the "schedule" key first.
-// Without that key, it returns m itself if any of m's values looks like a scheduled job.
+// Without that key, it returns m itself if any of m's values looks like an entry.
 func findSchedule(m map[string]any) (map[string]any, bool) {
 	if inner, ok := lookUpScheduleKey(m); ok {
 		return inner, true
 	}
 	for _, v := range m {
-		if job, _ := asMap(v); job["function"] != nil {
+		if fields, _ := asMap(v); fields["function"] != nil {
 			return m, true
 		}
 	}

@@ -30,8 +30,8 @@ var (
 	// bashVariable matches the variables that bash sets, and other shells don't.
 	bashVariable = regexp.MustCompile(`^(S?RANDOM|PIPESTATUS|BASH.*|HOSTNAME|(HOST|OS|MACH)TYPE|E?UID|GROUPS|SECONDS|` +
 		`EPOCH.*|SHLVL|SHELLOPTS|LINENO|FUNCNAME|DIRSTACK|_|0)$`)
-	// portableArithmetic matches a shell expression such as $((a + 1)) if it uses only the basic operators. It rejects
-	// ++, -- and **, for example.
+	// portableArithmetic matches a shell expression such as $((a + 1)) if it uses only the basic operators. None of
+	// +, - and * may directly follow another, which rules out ++, -- and **.
 	portableArithmetic = regexp.MustCompile(`^([-+*]?[\w\s$(){}/%])*$`)
 	// portableDescriptor matches the file descriptors that every shell accepts in a redirection: one digit, or "-".
 	portableDescriptor = regexp.MustCompile(`^[0-9-]$`)
@@ -58,7 +58,7 @@ var portableOptions = map[string]*regexp.Regexp{
 }
 
 var (
-	noOptions   = regexp.MustCompile(`^--$`)
+	noOptions   = regexp.MustCompile(`^--$`) // allows only the marker for the end of the options
 	testOptions = regexp.MustCompile(`^-([bcdefghLnprSstuwxz]|eq|ne|[gl][te]|[no]t|ef)$`)
 )
 
@@ -88,6 +88,7 @@ func isPortableShellSyntax(node syntax.Node, command string) bool {
 		if copiesDescriptor && !portableDescriptor.MatchString(node.Word.Lit()) {
 			return false
 		}
+		// N is the descriptor before the operator, such as the 2 in 2>file.
 		return node.N == nil || portableDescriptor.MatchString(node.N.Value)
 	case *syntax.ParamExp:
 		return node.Param != nil && !bashVariable.MatchString(node.Param.Value)
@@ -105,7 +106,7 @@ func isPortableShellSyntax(node syntax.Node, command string) bool {
 // isPortableShellCommand reports whether a command works the same in /bin/sh and in Bash. The words slice holds the
 // command's name and arguments. Only shell builtins can behave differently.
 func isPortableShellCommand(words []*syntax.Word) bool {
-	name := words[0].Lit()
+	name := words[0].Lit() // "" if the word has quotes or expansions
 	if !slices.Contains(bashBuiltins, name) {
 		return true
 	}

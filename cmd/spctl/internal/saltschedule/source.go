@@ -47,23 +47,25 @@ func (r *sourceReader) read() error {
 	}
 
 	text, isUTF16 := decodeText(r.src.Text)
+	mayBeTemplate := !r.isConfigFile() // Salt renders only pillar and state files
 	renderer := defaultRenderers
-	if !r.src.Rendered {
+	if mayBeTemplate {
 		renderer, text = cutRendererShebang(text)
 	}
 	if !renderer.supported {
 		r.addSkipNote("needs the renderer %.80q: import the rendered result, with --minions", renderer.text)
 		return nil
 	}
-	if renderer.text != "" {
-		r.src.SaltFile = true
+	hasShebang := renderer.text != "" // such as #!jinja|yaml
+	if hasShebang {
+		r.src.SaltFile = true // it can't be the saved output of schedule.list
 	}
 
 	// A template is often invalid YAML, so look for Jinja tags before reporting a syntax error.
 	documents, isJSON, err := parseDocuments(text)
 	r.isJSON = isJSON
 	hasJinja := renderer.jinja && jinjaPattern.Match(text) && !isScheduleListOutput(documents, isJSON)
-	if hasJinja && !r.src.Rendered {
+	if hasJinja && mayBeTemplate {
 		r.addSkipNote("is a template (%s): import the rendered result, with --minions",
 			describeFirstJinjaTag(r.src.Text))
 		return nil
@@ -92,6 +94,7 @@ func (r *sourceReader) read() error {
 	return r.readDocuments(documents)
 }
 
+// readDocuments reads the schedule entries in each document that is not empty.
 func (r *sourceReader) readDocuments(documents []any) error {
 	documents = slices.DeleteFunc(documents, func(document any) bool { return !isTruthy(document) })
 	if len(documents) == 0 {
@@ -109,8 +112,8 @@ func (r *sourceReader) readDocuments(documents []any) error {
 }
 
 // readDocument reads the schedule entries in one YAML or JSON document.
-func (r *sourceReader) readDocument(file *orderedMap) {
-	document, _ := asMap(file)
+func (r *sourceReader) readDocument(orderedDocument *orderedMap) {
+	document, _ := asMap(orderedDocument)
 	if included := document["include"]; isTruthy(included) {
 		r.addNote("includes %.80s, which may add or change entries: pass those files too", formatValue(included))
 	}
@@ -123,14 +126,19 @@ func (r *sourceReader) readDocument(file *orderedMap) {
 	r.readCommandPolicy(document)
 	r.readExtendSection(document["extend"])
 	r.readExcludeSection(document["exclude"])
-	hasScheduleCall := r.excludeIndirectlyEditedEntries(document)
+	hasScheduleCall := r.excludeIndirectlyEditedEntries(document) // a state calls a function such as schedule.delete
 
 	states := scheduleStates(document)
 	isStateFile := len(states) > 0 || hasScheduleCall
 	if isStateFile {
-		r.readStates(file, states)
-		return
+		r.readStates(orderedDocument, states)
+	} else {
+		r.readPlainSchedule(document)
 	}
+}
+
+// readPlainSchedule reads the entries in a pillar, a configuration file or the output of schedule.list.
+func (r *sourceReader) readPlainSchedule(document map[string]any) {
 	if isList(document["schedule"]) {
 		r.addSkipNote("schedule: is a list, so Salt runs none of its entries: remove the dashes before names and keys")
 		r.warnAboutAbortingEntry("a list as its schedule", anyEntry)
@@ -144,14 +152,17 @@ func (r *sourceReader) readDocument(file *orderedMap) {
 		return
 	}
 
-	// Entries belong below a "schedule" key, unless they were copied from the output of schedule.list.
+	// findSchedule also finds entries at the top level. They belong below a "schedule" key, unless they were copied
+	// from the output of schedule.list.
 	_, hasScheduleKey := lookUpScheduleKey(document)
 	isCopiedOutput := !r.src.SaltFile && hasScheduleListKeys(schedule)
 	if !hasScheduleKey && !isCopiedOutput {
-		r.warnAboutMisplacedEntries("", schedule)
+		const noPrefix = ""
+		r.warnAboutMisplacedEntries(noPrefix, schedule)
 		return
 	}
 
+	// Guess from the settings whether this is a master's file, unless the source is marked as Master or Minion.
 	hasMasterKey := slices.ContainsFunc(masterKeys, func(key string) bool { return document[key] != nil })
 	r.master = r.src.Master || (hasMasterKey && !r.src.Minion)
 	r.readMinionID(document["id"])

@@ -6,25 +6,27 @@ import (
 	"slices"
 )
 
+// A splay is a random delay before each start. This file converts the splay of an entry in a Salt schedule to the splay
+// of the imported job, which is stored in a startPlan. All durations are in seconds.
+
 const (
-	// minIntervalForSplay is how long an imported job's interval must be for the job to get a random start delay
-	// (splay) by default.
+	// minIntervalForSplay is the shortest interval at which a job gets a splay by default.
 	//
 	// Under Salt, minions run a job at different times, because each counts the interval from its own startup. Without
-	// the delay, the imported job would start on all minions at once.
+	// a splay, the imported job would start on all minions at once.
 	minIntervalForSplay = 5 * minute
-	// maxDefaultSplay is the longest splay (random delay) that a job gets by default, in seconds.
+	// maxDefaultSplay is the longest splay that a job gets by default.
 	maxDefaultSplay = 10 * minute
-	// maxSplay is the longest splay (random delay) that a job can have, in seconds.
+	// maxSplay is the longest splay that a job can have.
 	maxSplay = day
 )
 
-// longSplaySuffix ends a sentence in two warnings, after words such as "skips the times that pass during". Both warn
-// that a job's random start delay (splay) may last until the job is due again.
+// longSplaySuffix ends two warnings, after words such as "skips the times that pass during". Both say that a job's
+// splay may last until the job is due again.
 const longSplaySuffix = "a machine's delay, which is the same in every run, so some machines always run it less often"
 
-// parseSplay parses an entry's "splay", a random delay, into its minimum and maximum in seconds. v is either a number,
-// or a mapping with "start" and "end". The caller handles values that turn the splay off, such as nil.
+// parseSplay parses an entry's "splay" into its minimum and maximum. v is either a number, or a mapping with "start"
+// and "end". The caller handles values that turn the splay off, such as nil.
 func parseSplay(v any) (minDelay, maxDelay int, err error) {
 	bounds, isRange := asMap(v)
 	if !isRange {
@@ -39,11 +41,12 @@ func parseSplay(v any) (minDelay, maxDelay int, err error) {
 	return int(start), int(end), nil
 }
 
-// applySplay sets the random start delay (splay) in p from the entry's "splay" key. It adds a warning if the converted
-// job will be delayed differently than under Salt.
+// applySplay sets p.splay from the entry's "splay" key, or to a default. It adds a warning if the job will be delayed
+// differently than under Salt.
 func (e *scheduleEntry) applySplay(p *startPlan) error {
 	if !isTruthy(e.fields["splay"]) {
-		if p.interval >= minIntervalForSplay && !e.master {
+		runsOnMinions := !e.master
+		if p.interval >= minIntervalForSplay && runsOnMinions {
 			splay := min(p.interval/4, maxDefaultSplay)
 			p.splay = splay - splay%minute // round down to whole minutes
 		}
@@ -65,7 +68,7 @@ func (e *scheduleEntry) applySplay(p *startPlan) error {
 	return e.applyFixedTimeSplay(p, minDelay, maxDelay)
 }
 
-// applyIntervalSplay sets the splay (random delay) for an entry that runs at an interval.
+// applyIntervalSplay sets the splay for an entry that runs at an interval.
 func (e *scheduleEntry) applyIntervalSplay(p *startPlan, minDelay, maxDelay int) {
 	p.splay = maxDelay
 
@@ -74,19 +77,24 @@ func (e *scheduleEntry) applyIntervalSplay(p *startPlan, minDelay, maxDelay int)
 		jobBehavior = "is due every " + formatSeconds(p.interval) + ", but skips the times that pass during " +
 			longSplaySuffix
 	}
-	interval, _ := e.saltInterval() // readInterval has checked it
+	// p.interval was rounded to one that a job can express, so get the entry's own interval.
+	saltInterval, _ := e.saltInterval() // readInterval has checked it
 	e.addDifference("Salt added the splay to each interval, so it ran every %s to %s; the job %s",
-		formatSeconds(interval+minDelay), formatSeconds(interval+maxDelay), jobBehavior)
+		formatSeconds(saltInterval+minDelay), formatSeconds(saltInterval+maxDelay), jobBehavior)
 }
 
-// applyFixedTimeSplay converts the random start delay ("splay") of a Salt "cron" or "when" entry. Saltpeter's random
-// delay always begins at zero. To keep Salt's minimum delay, the method moves the start times later by minDelay.
+// applyFixedTimeSplay sets the splay for a "cron" or "when" entry. A job's splay always begins at zero. To keep Salt's
+// minimum delay, the method moves the start times later by minDelay.
 func (e *scheduleEntry) applyFixedTimeSplay(p *startPlan, minDelay, maxDelay int) error {
 	p.splay = maxDelay - minDelay
 
-	if gap := p.shortestGap(); maxDelay >= gap {
+	// A delay that lasts until the next start time skips that start.
+	gap := p.shortestGap()
+	saltSkipsStarts := maxDelay >= gap
+	jobSkipsStarts := p.splay >= gap
+	if saltSkipsStarts {
 		jobBehavior := "doesn't"
-		if p.splay >= gap {
+		if jobSkipsStarts {
 			jobBehavior = "skips those that pass during " + longSplaySuffix
 		}
 		e.addDifference("Salt skipped the times that passed while it waited for the splay; the job %s", jobBehavior)
@@ -97,7 +105,7 @@ func (e *scheduleEntry) applyFixedTimeSplay(p *startPlan, minDelay, maxDelay int
 // shortestGap returns the shortest interval between two scheduled times of the plan, in seconds. It compares only times
 // of day and ignores dates, so the real interval may be longer.
 func (p *startPlan) shortestGap() int {
-	var times []int
+	var times []int // seconds since midnight
 	for _, t := range p.timings {
 		times = append(times, t.times...)
 	}
@@ -117,7 +125,7 @@ func (p *startPlan) shortestGap() int {
 // midnight. For any other schedule, crossing midnight is an error.
 func (p *startPlan) delayStarts(seconds int) error {
 	for i := range p.timings {
-		t := &p.timings[i]
+		t := &p.timings[i] // a set of days, as cron fields, with the start times on those days
 		everyDay := t.dom == "*" && t.month == "*" && t.dow == "*"
 		if !everyDay && slices.Max(t.times)+seconds >= day {
 			return errors.New("the start of its splay moves it to another day: write those days in a new schedule")
@@ -131,7 +139,8 @@ func (p *startPlan) delayStarts(seconds int) error {
 }
 
 // checkSplayWithTimeFilter returns an error if Salt would stop running the entry for good. That can happen when an
-// entry has both a splay (random delay) and a time filter. Call it only if the filter excludes at least one start time.
+// entry has both a splay and a time filter, such as "skip_during_range". p.filter.key is the filter's name. Call it
+// only if the filter excludes at least one start time.
 func (e *scheduleEntry) checkSplayWithTimeFilter(p *startPlan) error {
 	if !isTruthy(e.fields["splay"]) {
 		return nil
@@ -148,7 +157,7 @@ func (e *scheduleEntry) checkSplayWithTimeFilter(p *startPlan) error {
 	return nil
 }
 
-// shortenSplay reduces the plan's splay (random delay) to at most limit seconds.
+// shortenSplay reduces the plan's splay to at most limit. A limit below maxSplay comes from the entry's time filter.
 func (e *scheduleEntry) shortenSplay(p *startPlan, limit int) {
 	if p.splay <= limit {
 		return
@@ -157,7 +166,7 @@ func (e *scheduleEntry) shortenSplay(p *startPlan, limit int) {
 	switch {
 	case limit == maxSplay:
 		e.addDifference("splay is shortened to %s, which is a job's maximum", formatSeconds(limit))
-	case isTruthy(e.fields["splay"]):
+	case isTruthy(e.fields["splay"]): // a default splay is shortened without a warning
 		e.addDifference("splay is shortened to %s, so that no start violates %s", formatSeconds(limit), p.filter.key)
 	}
 }

@@ -15,6 +15,9 @@ import (
 //	  schedule.present:
 //	    - function: state.apply
 //	    - hours: 1
+//
+// The importer turns each entry into a job. An entry that another state removes or changes is excluded from the import.
+// The reason given to excludeAffectedEntries is shown after the file's name, so it starts with a verb.
 
 // stateEntryKeys lists the arguments that the Salt state "schedule.present" copies into a schedule entry.
 var stateEntryKeys = []string{
@@ -61,7 +64,7 @@ func scheduleStates(document map[string]any) (states []saltScheduleState) {
 				continue
 			}
 			state := saltScheduleState{id: id, name: id, function: function, args: make(map[string]any)}
-			for _, item := range items {
+			for _, item := range items { // each argument is a mapping of its own, such as {hours: 1}
 				argument, _ := asMap(item)
 				maps.Copy(state.args, argument)
 			}
@@ -74,9 +77,8 @@ func scheduleStates(document map[string]any) (states []saltScheduleState) {
 	return states
 }
 
-// stateArguments returns the arguments of a Salt state such as "schedule.present", and whether that state was found. In
-// this example, the function argument is "present". The declaration argument holds the contents of one ID in a state
-// file.
+// stateArguments returns the arguments of the state "schedule.<function>", and whether that state was found.
+// declaration is the mapping under one ID in a state file.
 func stateArguments(declaration map[string]any, function string) ([]any, bool) {
 	if items, ok := declaration["schedule."+function]; ok {
 		return asList(items), true
@@ -92,40 +94,54 @@ func (r *sourceReader) readStates(file *orderedMap, states []saltScheduleState) 
 	compileErr := checkStateFile(file)
 
 	// A schedule.absent or schedule.disabled state excludes the entry, in this file and in others.
-	removedBy := make(map[string]string)
+	removals := entryRemovals(states)
+	for _, name := range slices.Sorted(maps.Keys(removals)) {
+		function := removals[name]
+		if compileErr == nil { // otherwise, the state gets a note below
+			r.addSkipNote("%s: has a schedule.%s state", name, function)
+		}
+		r.excludeAffectedEntries("has a schedule."+function+" state for it"+mergeAdvice, entryNameMatcher(name))
+	}
+
+	if compileErr != nil {
+		for _, state := range states {
+			r.addSkipNote("%s: Salt can't compile this file: %v", state.name, compileErr)
+		}
+		return
+	}
+	for _, state := range states {
+		if _, isRemoved := removals[state.name]; !isRemoved {
+			r.addStateEntry(state)
+		}
+	}
+}
+
+// entryRemovals maps the name of each entry that a state turns off to that state's function, "absent" or "disabled".
+func entryRemovals(states []saltScheduleState) map[string]string {
+	removals := make(map[string]string)
 	for _, state := range states {
 		if state.function != "present" {
 			for _, name := range state.entryNames() {
-				removedBy[name] = state.function
+				removals[name] = state.function
 			}
 		}
 	}
-	for _, name := range slices.Sorted(maps.Keys(removedBy)) {
-		if compileErr == nil {
-			r.addSkipNote("%s: has a schedule.%s state", name, removedBy[name])
-		}
-		r.excludeAffectedEntries("has a schedule."+removedBy[name]+" state for it"+mergeAdvice, entryNameMatcher(name))
-	}
+	return removals
+}
 
-	for _, state := range states {
-		if compileErr != nil {
-			r.addSkipNote("%s: Salt can't compile this file: %v", state.name, compileErr)
-			continue
-		}
-		if removedBy[state.name] != "" {
-			continue
-		}
-		e := &scheduleEntry{src: r.src, name: state.name, stateID: state.id, targets: parseTargets(r.src.Targets)}
-		if err := e.setStateArguments(state); err != nil {
-			r.addSkipNote("%s: %v", state.name, err)
-			continue
-		}
-		if e.hasUnparsableValue() {
-			r.warnAboutAbortingEntry(e.name, func(other *scheduleEntry) bool { return other != e })
-		}
-		r.excludeNameIfUnrunnable(e)
-		r.entries = append(r.entries, e)
+// addStateEntry adds the schedule entry that state defines, or a note that explains why it is skipped.
+func (r *sourceReader) addStateEntry(state saltScheduleState) {
+	e := &scheduleEntry{src: r.src, name: state.name, stateID: state.id, targets: parseTargets(r.src.Targets)}
+	if err := e.setStateArguments(state); err != nil {
+		r.addSkipNote("%s: %v", state.name, err)
+		return
 	}
+	if e.hasUnparsableValue() {
+		// Salt's scheduler may fail on this entry, and then never reach the others.
+		r.warnAboutAbortingEntry(e.name, func(other *scheduleEntry) bool { return other != e })
+	}
+	r.excludeNameIfUnrunnable(e)
+	r.entries = append(r.entries, e)
 }
 
 // entryNames returns the names of the schedule entries that the state manages. A state with a "names" argument manages
@@ -164,12 +180,13 @@ func (r *sourceReader) readExtendSection(v any) {
 func (r *sourceReader) readExcludeSection(v any) {
 	items, _ := v.([]any)
 	for _, item := range items {
-		excluded, ok := asMap(item)
+		// An item is {id: STATE}, {sls: FILES}, or just FILES.
+		selector, ok := asMap(item)
 		if !ok {
-			excluded = map[string]any{"sls": item}
+			selector = map[string]any{"sls": item}
 		}
-		id, hasID := excluded["id"]
-		sls, _ := excluded["sls"].(string)
+		id, hasID := selector["id"]
+		sls, _ := selector["sls"].(string)
 		r.excludeAffectedEntries("excludes it", func(e *scheduleEntry) bool {
 			matchesID := hasID && e.stateID == fmt.Sprint(id)
 			return e.isFromState() && (matchesID || matchesSLS(sls, e.src.Name))

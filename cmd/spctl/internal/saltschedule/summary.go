@@ -12,7 +12,7 @@ import (
 // import, instead of once per job.
 type jobCountsByWarning struct {
 	onAllMachines       int // jobs that target all machines, because their file names no minions
-	fromScheduleList    int // jobs that target the minions named in the output of schedule.list
+	onListedMinions     int // jobs that target the minions named in the output of schedule.list
 	mayHaveHiddenFields int // jobs whose entry may have keys that schedule.list omitted
 	mayHaveSecrets      int // jobs whose arguments may contain decrypted secrets
 	withoutZone         int // jobs whose time zone is unknown
@@ -31,7 +31,7 @@ func (n *jobCountsByWarning) add(e *scheduleEntry, job crontab.Job, plan *startP
 		n.onAllMachines += jobCount
 	}
 	if len(e.targets.minions) > 0 {
-		n.fromScheduleList += jobCount
+		n.onListedMinions += jobCount
 	}
 	if e.fromScheduleList && !e.hasDetailsFromAllMinions() {
 		n.mayHaveHiddenFields += jobCount
@@ -48,7 +48,7 @@ func (n *jobCountsByWarning) add(e *scheduleEntry, job crontab.Job, plan *startP
 	if plan.splay > 0 && !isTruthy(e.fields["splay"]) {
 		n.withDefaultSplay += jobCount
 	}
-	if job.Command != "" && !e.master {
+	if job.Command != "" && !e.master { // a master's entry called a runner, and used no minion's shell
 		n.withCommand += jobCount
 	}
 
@@ -68,8 +68,8 @@ func (n *jobCountsByWarning) notes() (notes []crontab.Note) {
 
 	add(n.onAllMachines,
 		"%s will run on all machines, because the file names no minions: write TARGETS=FILE, or use --minions")
-	add(n.fromScheduleList, "the targets of %s are today's minions: add new minions yourself, or write a pattern")
-	add(n.fromScheduleList,
+	add(n.onListedMinions, "the targets of %s are today's minions: add new minions yourself, or write a pattern")
+	add(n.onListedMinions,
 		"schedule.list hides skip_explicit and run_explicit: check that the entries behind %s don't use them")
 	add(n.mayHaveHiddenFields,
 		"schedule.list hides dry_run, and empty keys that keep an entry from running: check that Salt ran %s")

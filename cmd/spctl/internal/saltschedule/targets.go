@@ -16,6 +16,7 @@ type targetSet struct {
 	defaulted   bool     // true if the set has all minions because a file had no targets
 }
 
+// compoundPattern matches text that starts with a matcher prefix, such as "G@", or that contains white space.
 var compoundPattern = regexp.MustCompile(`^[A-Z].?@|\s`)
 
 // isCompound reports whether a Salt target is a compound expression such as "G@os:Debian and web-*", and not just a
@@ -42,7 +43,7 @@ func parseTargets(text string) targetSet {
 	switch {
 	case text == "":
 		return targetSet{expressions: []string{"*"}, defaulted: true}
-	case isCompound(text) || strings.Contains(text, "["):
+	case isCompound(text) || strings.Contains(text, "["): // a comma may be part of a glob such as web[1,2]
 		return targetSet{expressions: []string{text}}
 	}
 	return targetSet{expressions: strings.Split(text, ",")}

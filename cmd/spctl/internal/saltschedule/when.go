@@ -56,7 +56,7 @@ func cutWeekday(text string) (weekdays []int, rest string) {
 			return []int{weekday}, rest
 		}
 	}
-	return dowField.expand("*"), text
+	return dowField.expand("*"), text // every day of the week
 }
 
 // weeklyTimings groups the days of the week that have the same start times. It returns one daysAndStartTimes for each
@@ -101,7 +101,7 @@ func (e *scheduleEntry) hasUnparsableWhenKey() bool {
 // stands for. document is the mapping that contains the schedule.
 func (r *sourceReader) resolveNamedTimes(document, schedule map[string]any) {
 	if r.master {
-		return
+		return // named times are resolved only in a minion's schedule
 	}
 
 	// The names are defined under "whens". That key is at the top of a pillar, or under "grains" in a minion's
@@ -119,6 +119,8 @@ func (r *sourceReader) resolveNamedTimes(document, schedule map[string]any) {
 		if !ok || !entry.has("when") {
 			continue
 		}
+
+		// Work on a copy, so that an entry without named times stays as it is.
 		times := slices.Clone(asList(entry.values["when"]))
 		for i, item := range times {
 			if text, ok := item.(string); ok && whens[text] != nil {

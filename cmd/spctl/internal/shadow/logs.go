@@ -116,8 +116,9 @@ func parseLogLine(job string, line []byte, lastTime time.Time) (LogEntry, bool) 
 
 	if message, found := cutPrefixAndSuffix(text, "###### Starting ", headerSuffix); found {
 		run, at, hasTime := cutTime(message)
+		// "RUN" alone is the start of the run. "RUN on MACHINE" is the launch of its command on one machine.
 		kind := Started
-		if !isRunID(job, run) { // the line may have the form "RUN on MACHINE"
+		if !isRunID(job, run) {
 			kind = Launched
 			run, _, _ = cutLast(run, " on ")
 		}

@@ -84,8 +84,8 @@ const (
 	// maxStartDelay is how late a run can start and still belong to its scheduled time. It can be short, because the
 	// Python Saltpeter never makes up for a missed start later.
 	maxStartDelay = 10 * time.Minute
-	// duplicateWindow is used to classify a second run of a job. If the second run starts within this period after the
-	// first, it is reported as a duplicate. If it starts later, it is reported as a manual run.
+	// duplicateWindow is how soon a run must follow another start of the job, by either scheduler, to count as a
+	// second start for the same tick. A later run is reported as a manual run.
 	duplicateWindow = time.Minute
 	// maxClockSkew is the tolerated difference between the clocks of the two schedulers.
 	maxClockSkew = time.Second
@@ -247,7 +247,7 @@ func (r *Result) addFinding(f Finding) {
 	for i := len(r.Findings) - 1; i >= 0; i-- {
 		previous := &r.Findings[i]
 		if previous.lastTickIndex < f.lastTickIndex-1 {
-			break
+			break // this finding ended before the previous tick
 		}
 		if previous.What == f.What {
 			previous.Times++

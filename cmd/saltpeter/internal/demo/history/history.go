@@ -79,13 +79,14 @@ func (s *simulation) activateConfig(files *config.Result) error {
 		revision.Jobs = append(revision.Jobs, saltpeter.JobDigest{Name: job.Name, Digest: saltpeter.DigestOf(encoded)})
 	}
 
-	return s.apply("n1", &fsm.InitCluster{ClusterID: "sample"}, fsm.NewestRules(), definitions, revision)
+	const actor = "n1" // a node's name
+	return s.apply(actor, &fsm.InitCluster{ClusterID: "sample"}, fsm.NewestRules(), definitions, revision)
 }
 
 // scheduleTicks makes the simulation start a run of the job at each of its scheduled times (ticks).
 func (s *simulation) scheduleTicks(job *saltpeter.Job) {
 	schedule := cronexpr.CompileCached(&job.Schedule)
-	tick, ok := schedule.NextUnix(s.now.Unix())
+	tick, ok := schedule.NextUnix(s.now.Unix()) // s.now is still the start of the history
 	if !ok {
 		return
 	}
@@ -128,7 +129,7 @@ func (s *simulation) applyAction(action sample.UserAction) error {
 		return s.apply(action.Person, &fsm.StartRun{Request: request})
 	case action.Window != nil && action.Window.Pause:
 		return s.apply(action.Person, &fsm.SetWindow{Window: *action.Window})
-	case action.Window != nil:
+	case action.Window != nil: // maintenance; unlike SetWindow, SetWindows can also plan it for later
 		return s.apply(action.Person, &fsm.SetWindows{Windows: []saltpeter.Window{*action.Window}})
 	default:
 		return s.apply(action.Person, &fsm.MarkKnown{Job: action.KnownJob, Remark: action.Remark})

@@ -53,6 +53,8 @@ func (s *simulation) setTargets(run *saltpeter.Run, job *saltpeter.Job) error {
 		first := int(run.Num) % len(machines)
 		machines = slices.Concat(machines[first:], machines[:first])
 	}
+
+	// Attempt is an arbitrary ID for the list. The list is sent in one part, which is thus the last.
 	return s.apply(leaderActor, &fsm.SetTargets{Run: run.Num, Attempt: "1", Last: true, Machines: machines})
 }
 
@@ -98,7 +100,7 @@ func (s *simulation) startCommand(launch *saltpeter.Launch, i int, job *saltpete
 
 	// Schedule the end of the command, and the run's retry if the command fails.
 	result := s.simulateCommand(job, machine, launch.Variables)
-	result.Duration = min(result.Duration, s.end.Sub(s.now))
+	result.Duration = min(result.Duration, s.end.Sub(s.now)) // no command outlasts the simulation
 	s.scheduleAt(s.now.Add(result.Duration), func() error {
 		if err := s.apply(machine, report(toWrapperUpdates(result)...)); err != nil {
 			return err
@@ -111,9 +113,10 @@ func (s *simulation) startCommand(launch *saltpeter.Launch, i int, job *saltpete
 
 	// Ask for permission to start, as a wrapper does, and report the start.
 	wrapper := saltpeter.WrapperInfo{Launch: launch.ID, Machine: machine, BootID: "sample", Host: machine}
-	firstRequest := saltpeter.GrantRequest{Ref: ref, Nonce: wrapperNonce, Ask: 1, Sight: wrapper}
+	const requestNumber = 1
+	request := saltpeter.GrantRequest{Ref: ref, Nonce: wrapperNonce, Ask: requestNumber, Sight: wrapper}
 	started := report(saltpeter.Update{Kind: saltpeter.UpdateStarted})
-	return s.apply(machine, &fsm.StartTarget{Ask: firstRequest}, started)
+	return s.apply(machine, &fsm.StartTarget{Ask: request}, started)
 }
 
 func (s *simulation) startDueRetries() error {

@@ -97,6 +97,7 @@ func (s *simulation) applyForResult(actor string, command fsm.Command) (any, err
 
 	s.index++
 	log := &raft.Log{Index: s.index, Term: term, Type: raft.LogCommand, Data: entry.AppendCommand(nil, encoded)}
+	// Apply returns one result for each command of the log entry, or an error if the store has halted.
 	results, ok := s.store.Apply(log).([]any)
 	if !ok {
 		return nil, fmt.Errorf("apply %T: %w", command, s.store.Err())

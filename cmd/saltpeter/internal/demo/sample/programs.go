@@ -6,6 +6,13 @@ import (
 	"time"
 )
 
+// The programs in this file use these helpers from call.go:
+//
+//	c.succeed(usualDuration, outputLines...)
+//	c.fail(exitCode, usualDuration, outputLines...)
+//	c.isInPastPeriod(startBeforeDemo, length)
+//	progressLines(format, steps, total)
+
 // programs holds the demo's simulated programs by name. They come first in the PATH of every job, even a job that the
 // user adds. To avoid shadowing real programs, all names except salt-call are made up.
 var programs = map[string]func(*SimulatedProgramCall) ProgramResult{

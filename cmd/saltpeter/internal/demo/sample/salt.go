@@ -26,7 +26,8 @@ func changedState(function, id string) saltStateResult {
 // summarize it as it would on a real machine.
 func simulateSaltCall(c *SimulatedProgramCall) ProgramResult {
 	if !slices.Contains(c.Args, "state.apply") {
-		return c.fail(1, 0, "The demo has no Salt, and simulates only state.apply.")
+		const exitCode, duration = 1, 0
+		return c.fail(exitCode, duration, "The demo has no Salt, and simulates only state.apply.")
 	}
 
 	states := []saltStateResult{{function: "pkg.installed", ID: "base-packages", Result: new(true)}}
@@ -54,6 +55,7 @@ func simulateSaltCall(c *SimulatedProgramCall) ProgramResult {
 
 // driftedStates returns the Salt states that a dry run (test=True) reports as needing a change.
 func driftedStates(c *SimulatedProgramCall) []saltStateResult {
+	// web-03 drifts for one day, starting six days before the demo began.
 	if c.Machine != "web-03" || !c.isInPastPeriod(6*day, day) {
 		return nil
 	}
@@ -71,7 +73,7 @@ func appliedStates(c *SimulatedProgramCall) (states []saltStateResult) {
 			Comment: "Unable to manage file: [Errno 28] No space left on device",
 		}}
 	}
-	if c.isInPastPeriod(9*time.Hour, time.Hour) {
+	if c.isInPastPeriod(9*time.Hour, time.Hour) { // for one hour, starting nine hours before the demo began
 		states = append(states, changedState("ssh_auth.present", "admin-keys"))
 	}
 	if strings.HasPrefix(c.Machine, "web-") && c.isInPastPeriod(2*time.Hour, time.Hour) {
