@@ -36,7 +36,7 @@ func (n *Node) DetectAdvertiseAddress(localAddrs []netip.Addr, lookup func(host 
 	// node's name instead, provided that other nodes can reach it by that name.
 	if len(n.Join) == 1 {
 		if _, err := n.AdvertiseHostPort(lookup); err == nil {
-			return
+			return // while n.Advertise is empty, the node advertises its name
 		}
 	}
 	n.Advertise = found[0]

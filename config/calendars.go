@@ -39,10 +39,13 @@ func (l *loader) readCalendars(r *mapReader) calendars {
 		out = l.readCalendarMapping(r, f)
 	}
 
+	// l.iCals has all iCalendar files in the directory. Reading the calendars has marked those that they use.
 	for _, name := range slices.Sorted(maps.Keys(l.iCals)) {
 		if !l.iCals[name].used {
 			hint := "for example, calendars: {holidays: " + name + "} in " + configKey
-			l.warnf(sourcePosition{src: newSourceFile(name, "")}, "", hint, "no calendar uses this file")
+			wholeFile := sourcePosition{src: newSourceFile(name, "")}
+			const noKeyPath = ""
+			l.warnf(wholeFile, noKeyPath, hint, "no calendar uses this file")
 		}
 	}
 	return out
@@ -67,25 +70,27 @@ func (l *loader) readCalendarMapping(r *mapReader, f yamlField) calendars {
 			continue
 		}
 
-		// A mapReader finds a key by linear search, so give it a mapping that holds only this calendar.
+		// readCalendar looks up the calendar's key in a mapReader, which searches linearly. Keep that fast with a
+		// mapping that holds only this calendar.
 		single := &yamlValue{yamlScalar: yamlScalar{kind: kindMap}, fields: []yamlField{entry}}
-		out[entry.name] = l.readCalendar(newMapReader(&l.problemReport, single, path), entry)
+		entryReader := newMapReader(&l.problemReport, single, path)
+		out[entry.name] = l.readCalendar(entryReader, entry)
 	}
 	return out
 }
 
-// readCalendar reads the dates and iCalendar files of one calendar.
+// readCalendar reads the dates and iCalendar files of one calendar. f is the calendar's entry in r's mapping.
 func (l *loader) readCalendar(r *mapReader, f yamlField) calendar {
 	var cal calendar
-	var lastDay string // the latest date so far, as YYYY-MM-DD, which sorts correctly as text
-	errorsBefore := l.errorCount
+	var lastDay string           // the latest date so far, as YYYY-MM-DD, which sorts correctly as text
+	errorsBefore := l.errorCount // r reports its errors to l, so this count includes them
 	noHintSuffix := func() string { return "" }
 
 	for item, text := range r.stringItems(f.name, allowScalar) {
 		if !isICalFileName(text) {
-			if day, ok := r.readDateItem(item, text, noHintSuffix); ok {
-				cal.days = append(cal.days, day)
-				lastDay = max(lastDay, lastDayOfRange(day))
+			if dates, ok := r.readDateItem(item, text, noHintSuffix); ok {
+				cal.days = append(cal.days, dates)
+				lastDay = max(lastDay, lastDayOfRange(dates))
 			}
 			continue
 		}
@@ -95,8 +100,9 @@ func (l *loader) readCalendar(r *mapReader, f yamlField) calendar {
 			r.reportError(item, "put the file into the same directory", "there is no file %s", replaceUnprintable(text))
 			continue
 		}
+		// readICal fills in file on its first use, and reports the file's errors only then.
 		l.readICal(text, file)
-		l.guard.setCurrentFile(f.key.src.name) // back in the YAML file
+		l.guard.setCurrentFile(f.key.src.name) // blame a later timeout or panic on the YAML file again
 		cal.hasErrors = cal.hasErrors || file.hasErrors
 		if file.days != "" {
 			cal.days = append(cal.days, file.days)
@@ -119,11 +125,11 @@ func (l *loader) readCalendar(r *mapReader, f yamlField) calendar {
 
 // lastDayOfRange returns the last day of a date range or of a single date, as YYYY-MM-DD. It returns "" for a date that
 // repeats every year, such as "25 dec".
-func lastDayOfRange(day string) string {
-	if len(day) < len(time.DateOnly) {
+func lastDayOfRange(dates string) string {
+	if len(dates) < len(time.DateOnly) {
 		return ""
 	}
-	end := day[len(day)-len(time.DateOnly):]
+	end := dates[len(dates)-len(time.DateOnly):]
 	if _, err := time.Parse(time.DateOnly, end); err != nil {
 		return ""
 	}
@@ -133,7 +139,7 @@ func lastDayOfRange(day string) string {
 // readDateItem parses one date or date range, and returns it in canonical form. If the text is invalid, it reports an
 // error and returns false. hintSuffix supplies extra advice for that error.
 func (r *mapReader) readDateItem(item yamlField, text string, hintSuffix func() string) (string, bool) {
-	day, err := cronexpr.NormalizeDate(text)
+	dates, err := cronexpr.NormalizeDate(text)
 	if err != nil {
 		r.reportError(item, cronexpr.DateHint+hintSuffix(), "%v", err)
 		return "", false
@@ -141,20 +147,20 @@ func (r *mapReader) readDateItem(item yamlField, text string, hintSuffix func() 
 	if warning := cronexpr.DateRangeWarning(text, time.Now().UTC().Year()); warning != "" {
 		r.warn(item, "correct the span, or list its days separately", "%s", warning)
 	}
-	return day, true
+	return dates, true
 }
 
 // readExcludedDays reads the "except" key, which lists the days on which a job is not due. It returns them in the form
 // that a schedule stores, such as "holidays(25 dec,1 jan),2026-12-24".
 func (s *scheduleReader) readExcludedDays() string {
 	var out []string
-	size := 0
+	calendarBytes := 0
 	for item, text := range s.stringItems("except", allowScalar) {
 		cal, isCalendar := s.calendars[text]
 		if !isCalendar {
 			suggestCalendars := func() string { return s.calendarHintSuffix(text) }
-			if day, ok := s.readDateItem(item, text, suggestCalendars); ok {
-				out = append(out, day)
+			if dates, ok := s.readDateItem(item, text, suggestCalendars); ok {
+				out = append(out, dates)
 			}
 			continue
 		}
@@ -164,9 +170,9 @@ func (s *scheduleReader) readExcludedDays() string {
 		}
 
 		for _, days := range cal.days {
-			size += len(days)
+			calendarBytes += len(days)
 		}
-		if size > maxEncodedSize {
+		if calendarBytes > maxEncodedSize {
 			s.reportError(item, "use fewer calendars", "the job's calendars have more than %s",
 				units.FormatSize(maxEncodedSize))
 			return ""

@@ -118,7 +118,8 @@ func (d *yamlDecoder) newValue(n *yaml.Node) *yamlValue {
 	return &yamlValue{src: d.src, line: n.Line, charCol: n.Column}
 }
 
-// rejectNode reports an error at n, and returns a null value to use in its place.
+// rejectNode reports an error at n, and returns a null value to use in its place. A caller that already has a value
+// ignores the result.
 func (d *yamlDecoder) rejectNode(n *yaml.Node, path, hint, format string, args ...any) yamlValueWithSize {
 	v := d.newValue(n)
 	d.rep.errorf(v.pos(), path, hint, format, args...)
@@ -287,7 +288,7 @@ func (d *yamlDecoder) applyMergeKey(builder *yamlMapBuilder, n *yaml.Node, path 
 		d.mergedKeys += len(source.fields)
 		if d.mergedKeys > maxMergedKeys {
 			d.rejectNode(n, path, "merge smaller mappings", "merges copy more than %d keys in this file", maxMergedKeys)
-			return yamlValueWithSize{}
+			return yamlValueWithSize{} // adds nothing to the size
 		}
 
 		source.isMergeSource = true

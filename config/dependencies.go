@@ -43,7 +43,7 @@ func (l *loader) checkDependencies(jobs []*saltpeter.Job) {
 	}
 
 	predecessorsOf := func(name string) []string { return predecessors[name] }
-	for _, cycle := range findCycles(l.jobs, predecessorsOf) {
+	for _, cycle := range findCycles(l.jobs, predecessorsOf) { // l.jobs holds the jobs as YAML fields
 		l.reportDependencyCycle(cycle)
 	}
 }

@@ -207,7 +207,8 @@ func (s *subdirScanner) walk(relativePath string, ancestors []os.FileInfo) (scan
 		name := entry.Name()
 		child := filepath.Join(relativePath, name)
 		mayBeDirectory := !entry.Type().IsRegular()
-		if mayBeDirectory && s.walk(child, childAncestors) {
+		scannedAsDirectory := mayBeDirectory && s.walk(child, childAncestors)
+		if scannedAsDirectory {
 			continue
 		}
 		if strings.HasPrefix(name, ".") {

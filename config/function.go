@@ -15,6 +15,9 @@ import (
 // Instead of a shell command, a job can call a Salt function, as in "function: state.apply nginx test=True". Saltpeter
 // runs it on each machine with Salt's salt-call program. Functions such as state.apply are called state functions. They
 // work with Salt states (descriptions of how a machine should be configured).
+//
+// Each error or warning has a hint that says how to fix it. In calls to reportError and warn, the hint comes before
+// the message.
 
 // saltFunctionPattern matches the name of a Salt function at the beginning of a text.
 var saltFunctionPattern = regexp.MustCompile(`^\s*[A-Za-z_]\w*\.[A-Za-z_]\w*(\s|$)`)
@@ -56,6 +59,7 @@ func (r jobReader) readFunction() {
 			r.reportError(f, conflict.hint, "can't be combined with function")
 		}
 	}
+	// The "shell" key disables the wrapper too, but that was reported above.
 	if f, ok := r.lookUpKey("use_wrapper"); ok && r.job.Shell == "" && r.wrapperDisabled() {
 		r.reportError(f, "leave it out", "function needs sp_wrapper on the machines")
 	}
@@ -63,9 +67,12 @@ func (r jobReader) readFunction() {
 
 	f, ok := r.lookUpKey("function")
 	isBlank := ok && f.val.kind == kindString && r.job.Function == ""
-	if !ok || isBlank {
+	switch {
+	case !ok || isBlank:
 		r.reportMissingKey("function", "write function: state.apply")
-	} else if r.job.Function != "" {
+	case r.job.Function == "":
+		// readString has already rejected the value, for example because it is a list.
+	default:
 		r.checkFunction(f)
 	}
 }
@@ -142,10 +149,11 @@ func mistypedStateFunctionHint(function string) string {
 		return ""
 	}
 
-	for i := range known {
-		known[i] = strings.TrimPrefix(known[i], "state.")
+	knownNames := make([]string, len(known))
+	for i, fullName := range known {
+		knownNames[i] = strings.TrimPrefix(fullName, "state.")
 	}
-	nearest := suggest.Nearest(name, known)
+	nearest := suggest.Nearest(name, knownNames)
 	if len(nearest) == 0 {
 		return ""
 	}
@@ -210,14 +218,14 @@ func shellVariablesIn(texts []string) (names []string) {
 // rejectSeparateSaltArgs reports an error if a job passes arguments to its Salt function through keys such as "args" or
 // "pillar". The error's hint shows how to put the arguments in the "function" value instead.
 func (r jobReader) rejectSeparateSaltArgs() {
-	var found []yamlField
-	words := []string{r.job.Function}
+	var misplaced []yamlField
+	words := []string{r.job.Function} // the suggested "function" value
 	for _, key := range slices.Concat(positionalArgumentKeys, keywordArgumentKeys, stateOptionKeys) {
 		f, ok := r.lookUpKey(key)
 		if !ok {
 			continue
 		}
-		found = append(found, f)
+		misplaced = append(misplaced, f)
 		switch {
 		case slices.Contains(stateOptionKeys, key):
 			words = append(words, formatFunctionArgument(key+"=", f.val))
@@ -234,7 +242,7 @@ func (r jobReader) rejectSeparateSaltArgs() {
 		}
 	}
 
-	for _, f := range found {
+	for _, f := range misplaced {
 		r.reportError(f, "write function: "+replaceUnprintable(strings.Join(words, " ")),
 			"the arguments belong in the line of the function")
 	}

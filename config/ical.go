@@ -29,8 +29,9 @@ func (l *loader) readICal(name string, file *iCalFile) {
 		return
 	}
 	file.used = true
-	l.guard.setCurrentFile(name)
+	l.guard.setCurrentFile(name) // exits the goroutine if the load has timed out
 
+	// The problems in this file come without source text, and without the path of a YAML key.
 	src := newSourceFile(name, "")
 	text, err := convertToUTF8(file.data)
 	if err != nil {

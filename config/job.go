@@ -38,7 +38,11 @@ var jobKeys = append([]string{
 	"notify_output",
 }, scheduleFields...)
 
-// jobReader fills in a Job from the keys of its YAML mapping.
+// jobReader fills in a Job from the keys of its YAML mapping. It uses these methods of mapReader:
+//   - readInt, readDuration and readSize take a key, a default, a minimum and a maximum.
+//   - readChoice takes a key and the valid values. The first value is the default.
+//   - lookUpKey finds a key that has a value, and marks the key as known.
+//   - warn and reportError take a field, a hint on how to fix the problem, and then the message.
 type jobReader struct {
 	*mapReader
 	job *saltpeter.Job
@@ -137,6 +141,7 @@ func (r jobReader) readBatchSize() {
 		return
 	}
 
+	// Parse the text before the "%" by the same rules as a quoted YAML integer.
 	number := &yamlValue{yamlScalar: yamlScalar{kind: kindString}, text: strings.TrimSpace(percent)}
 	n, ok := number.asInt()
 	if !ok || n < 1 || n > 100 {
@@ -178,6 +183,8 @@ func (r jobReader) readTimeout() time.Duration {
 		r.warn(hardTimeoutField, "leave one of them out", "hard_timeout has no effect when timeout is set")
 	}
 	timeout := r.readDuration("timeout", defaultTimeout, 0, units.MaxDuration)
+
+	// Zero had another meaning for the Python wrapper. Say so if the job looks as if it was written for that wrapper.
 	if timeout == 0 && !r.wrapperDisabled() && !r.callsSaltFunction() && hasLegacyKeys(r.mapping) {
 		r.noteLegacyDifference(timeoutField, "",
 			"lets the command run without limit (the Python program ended it at once)")
@@ -243,7 +250,8 @@ func (r jobReader) readLaunchOptions(s *settingsWithJobDefaults) {
 	j := r.job
 	j.UseWrapper = r.readUseWrapper()
 
-	// The "start" key must agree with "use_wrapper": "claim" needs the wrapper, and "direct" only works without it.
+	// The "start" key must agree with "use_wrapper". With "claim", the wrapper asks the cluster for permission to start
+	// the command. With "direct", nothing asks, which only works without the wrapper.
 	j.Start = r.readChoice("start", saltpeter.StartClaim, saltpeter.StartDirect)
 	startField, hasStart := r.lookUpKey("start")
 	if j.UseWrapper && j.Start == saltpeter.StartDirect {
@@ -340,7 +348,8 @@ func (r jobReader) checkEncodedSize(f yamlField) {
 		return
 	}
 
-	largest, _ := largestField(r.mapping, map[string]int{"except": exceptSize})
+	storedSizes := map[string]int{"except": exceptSize} // this key can take more space than its YAML suggests
+	largest, _ := largestField(r.mapping, storedSizes)
 	r.errorf(f.key.pos(), r.path, hintForLargestJobKey(largest.name),
 		"the job is too large: %d bytes (at most %d); its largest key is %s",
 		len(encoded), maxEncodedSize, largest.name)

@@ -47,9 +47,9 @@ func (r jobReader) readShellCommand() {
 // readCommandText returns the text of the "command" key. If curly quotes or invisible characters surround the whole
 // command, it removes them with a warning.
 func (r jobReader) readCommandText() string {
-	// readString cleans the ends of the text, but also warns about a lookalike character inside it. A command may use
-	// such characters on purpose, within quotes. So bypass readString if the ends are already clean, and leave the
-	// inside to checkShellCommand.
+	// readString cleans the ends of the text, but also warns about lookalikes of ASCII characters inside it, such as
+	// curly quotes. A command may use them on purpose, within quotes. So bypass readString if the ends are already
+	// clean, and leave the inside to checkShellCommand.
 	f, ok := r.lookUpKey("command")
 	mayHaveLookalikes := ok && f.val.kind == kindString && !f.val.quoted && !f.val.src.asciiOnly
 	if mayHaveLookalikes && trimUnicodeSpacesOrQuotes(f.val.text) == f.val.text {
@@ -65,7 +65,7 @@ var htmlEntityPattern = regexp.MustCompile(`&(?:amp|lt|gt|quot|apos|nbsp|#39|#34
 // checkShellCommand reports likely mistakes in the command, such as a pipeline that hides a failure or characters
 // pasted from a web page.
 func (r jobReader) checkShellCommand(f yamlField) {
-	if r.job.Shell != "" { // the checks below assume /bin/sh
+	if r.job.Shell != "" { // set only for Windows shells; the checks below assume /bin/sh
 		r.checkWindowsCommand(f)
 		return
 	}

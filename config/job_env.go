@@ -53,9 +53,10 @@ func (r jobReader) readEnvVar(entry yamlField) {
 		pythonText, _ = entry.val.pythonStr()
 	}
 
+	hasNoValue := entry.val.kind == kindNull && entry.val.text == "" // as opposed to an explicit null or ~
 	emptyReason := entry.explainEmptyValue()
 	switch {
-	case entry.val.kind == kindNull && strings.Contains(name, ":") && entry.val.text == "":
+	case hasNoValue && strings.Contains(name, ":"):
 		r.errorf(entry.key.pos().redacted(), r.keyPath("env"), "write NAME: value",
 			"a variable has a colon in its name: is a space missing after it?")
 	case name == "" || strings.ContainsAny(name, "=\x00"):
@@ -68,7 +69,7 @@ func (r jobReader) readEnvVar(entry yamlField) {
 			entry.val.kind)
 	case emptyReason != "":
 		r.warnf(pos, path, "quote the value", "%s: the command gets an empty string", emptyReason)
-	case text == "" && entry.val.kind == kindNull:
+	case hasNoValue:
 		r.noteLegacyDifferencef(pos, path, `write "" if you mean that`,
 			"is empty: the command gets an empty string (the Python program passed the word None)")
 	case pythonText != text:
@@ -87,13 +88,14 @@ func (r jobReader) warnAboutEnvValue(entry yamlField, path string) {
 	if change := r.describeLegacyEscapingBug(entry.val.text); change != "" {
 		r.noteLegacyDifferencef(entry.pos().redacted(), path, "", "is passed as it is written (%s)", change)
 	}
-	if entry.val.src.asciiOnly || entry.val.quoted {
+	isASCIIFile := entry.val.src.asciiOnly
+	if isASCIIFile || entry.val.quoted {
 		return
 	}
 	if clean := trimUnicodeSpacesOrQuotes(entry.val.text); clean != entry.val.text {
-		_, found := findLookalikeChar(entry.val.text)
+		_, lookalike := findLookalikeChar(entry.val.text)
 		r.warnf(entry.pos().redacted(), path, "retype it",
-			"there is %s around the value, and the command gets that too", found.description)
+			"there is %s around the value, and the command gets that too", lookalike.description)
 	}
 }
 
@@ -112,7 +114,7 @@ func (f yamlField) explainEmptyValue() string {
 
 	// Look at the source line after the key, its closing quote and the colon.
 	line := f.key.src.line(f.key.line)
-	keyEnd := keyPos.col - 1 + keyPos.length
+	keyEnd := keyPos.col - 1 + keyPos.length // col counts from 1
 	rest := strings.TrimLeft(line[keyEnd:], `'": `)
 	switch {
 	case strings.HasPrefix(rest, "#"):

@@ -143,14 +143,14 @@ func (r jobReader) warnUnknownKey(f yamlField) {
 	pos, path := f.key.pos(), r.keyPath(f.name)
 	key := canonicalKey(f.name)
 	if triesToDisableJob(f) {
-		r.warnf(pos, path, "write schedule: never, or pause it: spctl pause",
-			"%s does nothing: the job still runs", f.name)
+		hint := "write schedule: never, or pause it: spctl pause"
+		r.warnf(pos, path, hint, "%s does nothing: the job still runs", f.name)
 		return
 	}
 	if afterKey := nextJobKeySynonyms[key]; afterKey != "" && f.val.kind == kindString {
-		thisJob, nextJob := r.path, replaceUnprintable(f.val.text)
-		r.warnf(pos, path, fmt.Sprintf("write in %s: %s: %s", nextJob, afterKey, thisJob),
-			"%s does nothing: the later job must name the earlier one", f.name)
+		thisJob, nextJob := r.path, replaceUnprintable(f.val.text) // a job's path is just its name
+		hint := fmt.Sprintf("write in %s: %s: %s", nextJob, afterKey, thisJob)
+		r.warnf(pos, path, hint, "%s does nothing: the later job must name the earlier one", f.name)
 		return
 	}
 

@@ -60,9 +60,9 @@ func apiAddresses(n Node, s saltpeter.Settings, bind string, port int) []string 
 	if isLoopback(bind) {
 		loopback = bind
 	}
-	onNetwork := s.APIWS
+	onNetwork := s.APIWS // the api_ws setting
 	if n.isSet("api") {
-		onNetwork = n.API
+		onNetwork = n.API // the -a flag
 	}
 	if !onNetwork {
 		return []string{hostPort(loopback, port)}

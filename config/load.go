@@ -116,6 +116,7 @@ func (r *Result) AddSettingsProblem(level, message, hint string) {
 }
 
 func (r *Result) addProblem(level string, pos sourcePosition, path, hint, message string) {
+	// Build the problem in the same way as those that the loader finds.
 	var rep problemReport
 	rep.addProblemAt(level, pos, path, hint, message)
 	r.Problems = append(r.Problems, rep.problems...)
@@ -136,7 +137,8 @@ func (l *loader) finishResult(r *Result, files []File, hasUnreadableFiles bool) 
 	for _, f := range files {
 		r.Files = append(r.Files, f.Name)
 	}
-	if len(files) > 0 && !hasUnreadableFiles && !l.hasContent {
+	allFilesEmpty := len(files) > 0 && !hasUnreadableFiles && !l.hasContent
+	if allFilesEmpty {
 		r.Problems = append(r.Problems, saltpeter.Problem{
 			File:    files[0].Name,
 			Level:   LevelError,

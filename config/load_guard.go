@@ -23,11 +23,11 @@ type configLoadWatchdog struct {
 
 // setCurrentFile records which file is being read. It exits the calling goroutine if the load was abandoned after a
 // timeout.
-func (g *configLoadWatchdog) setCurrentFile(file string) {
-	if g.abandoned.Load() {
+func (w *configLoadWatchdog) setCurrentFile(file string) {
+	if w.abandoned.Load() {
 		runtime.Goexit()
 	}
-	g.file.Store(file)
+	w.file.Store(file)
 }
 
 // load parses and validates the configuration files. A panic or a timeout becomes an error in the Result, so that a bad
@@ -35,8 +35,8 @@ func (g *configLoadWatchdog) setCurrentFile(file string) {
 //
 // readProblems are the problems found while reading the files. They are included in the Result.
 func (c *parseCache) load(files []File, readProblems []saltpeter.Problem) *Result {
-	// Load in another goroutine. It gets its own copy of the cache, because it may keep running after a timeout.
-	guard := new(configLoadWatchdog)
+	// Load in another goroutine. It gets a shallow copy of the cache, because it may keep running after a timeout.
+	watchdog := new(configLoadWatchdog)
 	cacheCopy := *c
 	loaded := make(chan *Result, 1)
 	panicked := make(chan any, 1)
@@ -46,7 +46,7 @@ func (c *parseCache) load(files []File, readProblems []saltpeter.Problem) *Resul
 				panicked <- panicValue
 			}
 		}()
-		loaded <- cacheCopy.parseAndValidate(files, readProblems, guard)
+		loaded <- cacheCopy.parseAndValidate(files, readProblems, watchdog)
 	}()
 
 	failure := saltpeter.Problem{Level: LevelError, Hint: "undo the last change to this file, and report this as a bug"}
@@ -57,14 +57,14 @@ func (c *parseCache) load(files []File, readProblems []saltpeter.Problem) *Resul
 	case panicValue := <-panicked:
 		failure.Message = fmt.Sprintf("internal error while reading the file: %v", panicValue)
 	case <-time.After(loadTimeout):
-		guard.abandoned.Store(true)
+		watchdog.abandoned.Store(true)
 		failure.Message = "loading the configuration timed out in this file after " +
 			units.FormatDuration(loadTimeout)
 	}
 
 	// Discard the cache, because the failed load may have modified cached files or may still be doing so.
 	*c = parseCache{progress: c.progress}
-	failure.File, _ = guard.file.Load().(string)
+	failure.File, _ = watchdog.file.Load().(string)
 	return resultOfFailedLoad(failure, files, readProblems)
 }
 

@@ -18,7 +18,9 @@ import (
 
 // parsedFile is the result of parsing one file on its own, before it is combined with the other files.
 type parsedFile struct {
+	// problemReport provides errorf and notef. They take a position, a key path, a hint, and then the message.
 	problemReport
+
 	data       []byte
 	hasContent bool // the file is not empty
 
@@ -55,6 +57,7 @@ func (p *parsedFile) parse(f File) {
 	}
 
 	p.parseYAMLFile(src)
+	// A rejected part can't be inspected, so any mention of maintenance in the file counts.
 	if p.errorCount > 0 && strings.Contains(strings.ToLower(text), "maintenance") {
 		p.mayHideMaintenance = true
 	}
@@ -112,14 +115,14 @@ type loader struct {
 	maintenance []yamlField // the saltpeter_maintenance sections of all files
 	channels    []yamlField // the saltpeter_notify sections of all files
 
-	jobs       []yamlField
+	jobs       []yamlField          // the jobs of all files as YAML, without duplicates
 	entries    []*cachedJobEntry    // entries[i] caches the result of reading jobs[i]
 	jobsByName map[string]yamlField // the first definition of each job
 
 	iCals      map[string]*iCalFile // the iCalendar files, by name
 	iCalReader ical.Reader
-	guard      *configLoadWatchdog
-	today      string // the current date in UTC, such as 2026-12-24
+	guard      *configLoadWatchdog // tracks the file being read, to name it if the load panics or times out
+	today      string              // the current date in UTC, such as 2026-12-24
 }
 
 // addFile adds the sections, jobs and problems of a parsed file. It rejects jobs that are already defined.
@@ -170,16 +173,18 @@ func (l *loader) buildResult(cache *parseCache) *Result {
 
 	// Read the jobs, and check the references to them.
 	allJobs := l.readJobsInto(out, settings, cache)
-	known := l.collectMaintenanceNames(out.Jobs, settings)
-	warnUnknownTakenOverGroups(&l.problemReport, configSection, known.groups)
+	knownNames := l.collectMaintenanceNames(out.Jobs, settings) // of all jobs and groups
+	warnUnknownTakenOverGroups(&l.problemReport, configSection, knownNames.groups)
 	l.checkDependencies(allJobs)
 
+	// Read the maintenance sections. The list is whole only if no error can have hidden a part of it.
 	errorsBefore := l.errorCount
 	l.recordFilesBeingRead(l.maintenance)
-	out.Maintenance, out.maintenancePos = readMaintenance(&l.problemReport, l.maintenance, known)
+	out.Maintenance, out.maintenancePos = readMaintenance(&l.problemReport, l.maintenance, knownNames)
 	out.MaintenanceWhole = !l.mayHideMaintenance && l.errorCount == errorsBefore
 
-	l.warnUnknownNotifyGroups(&settings.notify, known.groups)
+	// Check the notification settings. An invalid job may be the only user of a channel, so it turns that check off.
+	l.warnUnknownNotifyGroups(&settings.notify, knownNames.groups)
 	if len(out.Refused) == 0 && len(out.Jobs) > 0 {
 		l.warnUnusedChannels(settings, out.Jobs)
 	}
@@ -193,6 +198,7 @@ func (l *loader) buildResult(cache *parseCache) *Result {
 // recordSettingPositions remembers where some settings are in the files, so that [Result.AddSettingsProblem] and
 // [Result.AddCertificateProblem] can point at them.
 func (r *Result) recordSettingPositions(configSection *yamlValue) {
+	// Problems with the history limits point at the last of these keys that is set, or else at the section.
 	r.settingsPos = configSection.pos()
 	for _, key := range []string{"history_targets", "history_runs", "history_age", "output_total"} {
 		if limit, ok := configSection.field(key); ok {
@@ -230,8 +236,7 @@ func (l *loader) readJobsInto(out *Result, settings *settingsWithJobDefaults, ca
 	return allJobs
 }
 
-// recordFilesBeingRead notes which files the given sections come from. If the load then panics or times out, the error
-// names those files.
+// recordFilesBeingRead tells l.guard which files the given sections come from.
 func (l *loader) recordFilesBeingRead(sections []yamlField) {
 	var files []string
 	for _, section := range sections {

@@ -88,7 +88,7 @@ func replaceLookalikeChars(text string) string {
 func trimUnicodeSpacesOrQuotes(text string) string {
 	text = strings.TrimFunc(text, func(c rune) bool {
 		char, ok := lookalikes[c]
-		isInvisible := char.ascii == "" && c != utf8.RuneError
+		isInvisible := char.ascii == "" && c != utf8.RuneError // U+FFFD is visible, and marks lost text
 		return ok && (isInvisible || char.isSpace())
 	})
 
@@ -129,7 +129,7 @@ func findUnquotedLookalikeChar(command string) (offset int, found lookalikeChar)
 // cleanPastedText strips the invisible characters and curly quotes that copying and pasting can leave around an
 // unquoted value. It warns about those it removes, and about any that remain inside the text.
 func (r *mapReader) cleanPastedText(f yamlField, text string) string {
-	if f.val.src == nil || f.val.src.asciiOnly || r.secret {
+	if f.val.src == nil || f.val.src.asciiOnly || r.secret { // a warning could reveal a secret value
 		return text
 	}
 	offset, found := findLookalikeChar(text)

@@ -79,8 +79,8 @@ func (m *maintenanceReader) readSection(r *mapReader, known validMaintenanceName
 }
 
 func (m *maintenanceReader) readGlobal(r *mapReader) {
-	f, ok := r.lookUpKey("global")
-	isPresentButEmpty := f.val != nil && !ok
+	f, hasValue := r.lookUpKey("global") // f.val is nil if the key is absent
+	isPresentButEmpty := f.val != nil && !hasValue
 	if isPresentButEmpty {
 		r.warn(f, "write true or false", "is empty: it puts nothing under maintenance")
 	}
@@ -92,7 +92,7 @@ func (m *maintenanceReader) readGlobal(r *mapReader) {
 		if m.globalOn == nil {
 			m.globalOn = &f
 		}
-	case ok && m.globalOff == nil:
+	case hasValue && m.globalOff == nil:
 		m.globalOff = &f
 	}
 }
@@ -122,7 +122,7 @@ func (m *maintenanceReader) readNames(
 	if !ok || f.val.isEmptyOrFalse() {
 		return nil
 	}
-	if f.val.kind != kindList && f.val.kind != kindMap {
+	if f.val.kind != kindList && f.val.kind != kindMap { // stringItems reports a mapping as an error
 		r.warn(f, fmt.Sprintf("write %s: [a, b]", key),
 			"is a string, and puts that name under maintenance (the Python program ignored anything but a list)")
 	}

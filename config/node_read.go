@@ -16,7 +16,8 @@ import (
 // ReadNode returns the settings of this node. It combines the parsed flags in fs, the environment variables in environ,
 // and the node settings file. The node must not start if any returned problem is an error.
 //
-// fs must have been set up with [AddFlags], and environ has the format of [os.Environ].
+// fs must have been set up with [AddFlags], and environ has the format of [os.Environ]. For a problem that is not in a
+// file, Problem.File names the flag, variable or setting instead.
 func ReadNode(fs *pflag.FlagSet, environ []string) (Node, []saltpeter.Problem) {
 	n := defaultNode()
 	rep := new(problemReport)
@@ -240,6 +241,7 @@ func (n *Node) setOptionFromFile(r *mapReader, o nodeOption) {
 	case *bool:
 		values = []string{strconv.FormatBool(r.readBool(f.name, false))}
 	case *int:
+		// readInt reports an invalid value itself. The fallback is valid, so that no second error follows.
 		const fallback, low, high = 1, 1, 65535
 		values = []string{strconv.Itoa(r.readInt(f.name, fallback, low, high))}
 	default:

@@ -21,9 +21,11 @@ import (
 //	backup:
 //	  notify: [ops, dba]
 
-// maxNotifyAfter is the largest allowed value of "notify_after", the number of consecutive failures at which
-// notifications begin.
-const maxNotifyAfter = 1000
+// The allowed range of "notify_after", the number of consecutive failures at which notifications begin.
+const (
+	minNotifyAfter = 1
+	maxNotifyAfter = 1000
+)
 
 // minOutputInterval is the threshold for a configuration warning. If a job sends its output to a notification channel
 // and runs more often than this, it could flood the channel.
@@ -53,7 +55,8 @@ func (n *notifyDefaults) channelsFor(group string) []string {
 func (r settingsReader) readNotifyDefaults() {
 	defaults := &r.settings.notify
 	defaults.groups = make(map[string][]string)
-	defaults.notifyAfter = r.readInt("notify_after", 0, 1, maxNotifyAfter)
+	const notSet = 0
+	defaults.notifyAfter = r.readInt("notify_after", notSet, minNotifyAfter, maxNotifyAfter)
 
 	f, ok := r.lookUpKey("notify")
 	if !ok {
@@ -62,7 +65,7 @@ func (r settingsReader) readNotifyDefaults() {
 	if f.val.kind != kindMap {
 		defaults.groups["*"] = r.readChannelNames(f, r.settings.Channels)
 	}
-	for _, group := range f.val.fields {
+	for _, group := range f.val.fields { // empty unless the value is a mapping
 		channelList := yamlField{name: "notify." + group.name, key: group.key, val: group.val}
 		defaults.groups[group.name] = r.readChannelNames(channelList, r.settings.Channels)
 
@@ -70,7 +73,7 @@ func (r settingsReader) readNotifyDefaults() {
 		groupName := yamlField{name: group.name, key: group.key, val: group.key}
 		defaults.groupFields = append(defaults.groupFields, groupName)
 	}
-	r.settings.Notify = defaults.groups["*"]
+	r.settings.Notify = defaults.groups["*"] // for alerts about the cluster
 }
 
 // readNotifyOptions reads a job's keys "notify" and "notify_after", falling back to the defaults in s.
@@ -80,7 +83,7 @@ func (r jobReader) readNotifyOptions(s *settingsWithJobDefaults) {
 		r.job.Notify = r.readChannelNames(f, s.Channels)
 	}
 
-	r.job.NotifyAfter = r.readInt("notify_after", s.notify.notifyAfter, 1, maxNotifyAfter)
+	r.job.NotifyAfter = r.readInt("notify_after", s.notify.notifyAfter, minNotifyAfter, maxNotifyAfter)
 	if r.job.NotifyAfter == 1 || len(r.job.Notify) == 0 {
 		// The key makes no difference. Store 0, so that the job is encoded the same way as without the key.
 		r.job.NotifyAfter = 0
@@ -93,7 +96,7 @@ func (r jobReader) readNotifyOutput(s *settingsWithJobDefaults) {
 	if !ok {
 		return
 	}
-	if f.val.kind == kindBool && f.val.boolVal {
+	if isTrue := f.val.kind == kindBool && f.val.boolVal; isTrue {
 		r.reportError(f, "write notify_output: [CHANNEL]", "name the channels that receive the output")
 		return
 	}
@@ -107,7 +110,7 @@ func (r jobReader) readNotifyOutput(s *settingsWithJobDefaults) {
 		}
 	}
 
-	const tooShortInterval = minOutputInterval - time.Second
+	const tooShortInterval = minOutputInterval - time.Second // alwaysRecursWithin includes its limit
 	if len(r.job.NotifyOutput) > 0 && alwaysRecursWithin(&r.job.Schedule, tooShortInterval) {
 		r.warn(f, "make sure that it usually prints nothing",
 			"the job is due more often than every five minutes, and each run with output sends a message")
@@ -117,7 +120,8 @@ func (r jobReader) readNotifyOutput(s *settingsWithJobDefaults) {
 // readDeadlineAndHeartbeatURL reads a job's "finish_within" deadline, and the "heartbeat_url" of an external monitoring
 // service.
 func (r jobReader) readDeadlineAndHeartbeatURL() {
-	r.job.FinishWithin = r.readDuration("finish_within", 0, time.Second, units.MaxDuration)
+	const noDeadline, minDeadline = 0, time.Second
+	r.job.FinishWithin = r.readDuration("finish_within", noDeadline, minDeadline, units.MaxDuration)
 	if f, ok := r.lookUpKey("finish_within"); ok && len(r.job.Notify) == 0 {
 		r.warn(f, "write notify: [CHANNEL]", "nobody is notified about this job")
 	}
@@ -144,11 +148,11 @@ func (r *mapReader) readChannelNames(f yamlField, definedChannels []saltpeter.Ch
 	}
 
 	// stringItems finds its list by key, but f may come from a nested mapping. Give it a mapping that holds only f.
-	sub := newMapReader(r.problemReport, &yamlValue{fields: []yamlField{f}}, r.path)
-	var items []yamlField
+	listReader := newMapReader(r.problemReport, &yamlValue{fields: []yamlField{f}}, r.path)
 	var names []string
-	for item, name := range sub.stringItems(f.name, allowScalar) {
-		items = append(items, item)
+	var nameFields []yamlField // where each name is in the file
+	for field, name := range listReader.stringItems(f.name, allowScalar) {
+		nameFields = append(nameFields, field)
 		names = append(names, name)
 	}
 
@@ -167,7 +171,7 @@ func (r *mapReader) readChannelNames(f yamlField, definedChannels []saltpeter.Ch
 			continue
 		}
 		hint := cmp.Or(suggest.DidYouMean(name, definedNames), "known: "+strings.Join(definedNames, ", "))
-		r.reportError(items[i], hint, "there is no channel %s in %s", replaceUnprintable(name), notifyKey)
+		r.reportError(nameFields[i], hint, "there is no channel %s in %s", replaceUnprintable(name), notifyKey)
 	}
 	return names
 }
@@ -182,7 +186,7 @@ func (l *loader) warnUnusedChannels(s *settingsWithJobDefaults, jobs []*saltpete
 		}
 	}
 
-	for _, section := range l.channels {
+	for _, section := range l.channels { // the saltpeter_notify sections, with one field per channel
 		for _, f := range section.val.fields {
 			if channelNamePattern.MatchString(f.name) && !used[f.name] {
 				hint := fmt.Sprintf("write notify: [%s] in %s, or in a job", f.name, configKey)
@@ -197,10 +201,11 @@ func (l *loader) warnUnusedChannels(s *settingsWithJobDefaults, jobs []*saltpete
 func (l *loader) warnUnknownNotifyGroups(defaults *notifyDefaults, knownGroups map[string]bool) {
 	// The maintenance reader already knows how to check the name of a group.
 	nameChecker := maintenanceReader{problemReport: &l.problemReport}
-	r := newMapReader(&l.problemReport, &yamlValue{}, joinPath(configKey, "notify"))
+	// This reader has nothing to read. It only gives the warnings their path.
+	reporter := newMapReader(&l.problemReport, &yamlValue{}, joinPath(configKey, "notify"))
 	for _, group := range defaults.groupFields {
 		if group.name != "*" {
-			nameChecker.warnIfUnknownName(r, group, group.name, knownGroups, "no job is in this group")
+			nameChecker.warnIfUnknownName(reporter, group, group.name, knownGroups, "no job is in this group")
 		}
 	}
 }

@@ -79,11 +79,13 @@ type channelReader struct{ *mapReader }
 
 // readChannel reads the channel that f defines. The keys decide its kind: email, Alertmanager or, by default, webhook.
 func (r channelReader) readChannel(f yamlField) saltpeter.Channel {
-	r.secret = true
+	r.secret = true // problems must not quote the source line, which may hold a secret
+
+	const tokenKeyPrefix = "token" // the keys are token_file and token_env
 	c := saltpeter.Channel{
 		Name:   f.name,
 		Kind:   saltpeter.ChannelWebhook,
-		Access: r.readCredentials("token", "write the user name for the receiver"),
+		Access: r.readCredentials(tokenKeyPrefix, "write the user name for the receiver"),
 	}
 
 	_, isEmail := r.mapping.field("email")
@@ -99,7 +101,8 @@ func (r channelReader) readChannel(f yamlField) saltpeter.Channel {
 		c.Body = r.readWebhookBody()
 	}
 
-	r.checkCredentials(f, &c.Access, "token")
+	r.checkCredentials(f, &c.Access, tokenKeyPrefix)
+	// Reject every key that was not read above, including those of other kinds. channelKeys is only for the hint.
 	r.rejectUnknownKeys("a channel for "+c.Kind, channelKeys)
 	return c
 }
@@ -179,8 +182,8 @@ func (r channelReader) readWebhook(f yamlField, c *saltpeter.Channel) {
 		}
 		c.URLs = []string{text}
 	}
-	if f, ok := r.lookUpKey("webhook_file"); ok {
-		r.warnIfWorldReadable(f, c.URLFile)
+	if fileField, ok := r.lookUpKey("webhook_file"); ok {
+		r.warnIfWorldReadable(fileField, c.URLFile)
 	}
 
 	if countNonEmpty(c.URLFile, c.URLEnv, r.readString("webhook", "")) != 1 {

@@ -19,8 +19,8 @@ func (r *mapReader) readRoles() map[string]string {
 
 	roles := make(map[string]string, len(f.val.fields))
 	for _, group := range f.val.fields {
-		text, isScalar := group.val.pythonStr()
-		_, _, err := saltpeter.ParseRoleSpec(text)
+		text, isScalar := group.val.pythonStr()    // any scalar as text
+		_, _, err := saltpeter.ParseRoleSpec(text) // only to validate it
 		if !isScalar || err != nil {
 			r.errorf(group.pos(), r.keyPath("roles")+"."+group.name, hint, "this is not a role")
 			continue

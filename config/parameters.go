@@ -139,12 +139,12 @@ func (r jobReader) checkParameterDefaults(f yamlField) {
 // warnIfParameterUnquoted warns if the job's command uses a parameter without quotes, as in rm $FILE.
 func (r jobReader) warnIfParameterUnquoted() {
 	name := script.FindUnquotedVariable(r.job.Command, r.isParameter)
-	usesWindowsShell := r.job.Shell != ""
+	usesWindowsShell := r.job.Shell != "" // empty means /bin/sh
 	if name == "" || usesWindowsShell {
 		return
 	}
 	command, ok := r.lookUpKey("command")
-	if !ok {
+	if !ok { // the command was built from the "function" key
 		command, _ = r.lookUpKey("function")
 	}
 	r.warn(command, `write "$`+name+`"`,

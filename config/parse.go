@@ -48,7 +48,8 @@ func parseSource(src *sourceFile, rep *problemReport) *yaml.Node {
 	}
 
 	if secondDocLine > 0 {
-		rep.errorf(src.locateScalar(secondDocLine, 1, ""), "", "put each document into a file of its own",
+		wholeLine := src.locateScalar(secondDocLine, 1, "")
+		rep.errorf(wholeLine, "", "put each document into a file of its own",
 			"a second YAML document begins here (the Python program dropped this whole file)")
 	}
 	return root

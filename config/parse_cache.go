@@ -11,7 +11,7 @@ import (
 // parseCache keeps parsed configuration files and their jobs from one load to the next, because most files don't
 // change. It only saves time: a load has the same result without it.
 type parseCache struct {
-	files    map[string]*parsedFile   // by file name
+	files    map[string]*parsedFile   // by file name; each file holds its cachedJobEntry values
 	settings *settingsWithJobDefaults // the settings with which the cached jobs were read
 	progress func(percent int)        // optional callback for the progress of a load
 }
@@ -19,13 +19,13 @@ type parseCache struct {
 // parseAndValidate parses and validates the configuration files. Unlike [parseCache.load], it neither recovers
 // from panics nor enforces a timeout. readProblems are the problems found while reading the files from disk.
 func (c *parseCache) parseAndValidate(
-	files []File, readProblems []saltpeter.Problem, guard *configLoadWatchdog,
+	files []File, readProblems []saltpeter.Problem, watchdog *configLoadWatchdog,
 ) *Result {
 	hasUnreadableFiles := countProblemsAtLevel(readProblems, LevelError) > 0
 	l := &loader{
 		jobsByName:         make(map[string]yamlField),
 		iCals:              make(map[string]*iCalFile),
-		guard:              guard,
+		guard:              watchdog,
 		today:              time.Now().UTC().Format(time.DateOnly),
 		mayHideMaintenance: hasUnreadableFiles, // an unreadable file may have a maintenance section
 	}
@@ -34,10 +34,10 @@ func (c *parseCache) parseAndValidate(
 	}
 
 	// Parse the files that are new or have changed, and take the others from the cache.
-	const percentAlreadyDone = 0
+	const percentAlreadyDone = 0 // parsing is the first half of the load
 	parsedFiles := make(map[string]*parsedFile, len(files))
 	for i, f := range files {
-		guard.setCurrentFile(f.Name)
+		watchdog.setCurrentFile(f.Name) // so that a timeout or a panic can be blamed on this file
 		parsed := c.files[f.Name]
 		if parsed == nil || !bytes.Equal(parsed.data, f.Data) {
 			parsed = parseFile(f)
@@ -47,11 +47,12 @@ func (c *parseCache) parseAndValidate(
 		c.reportProgress(i+1, len(files), percentAlreadyDone)
 	}
 
+	// buildResult reads the settings and the jobs, and sets c.settings. It returns nil if c held different settings.
 	result := l.buildResult(c)
 	if result == nil {
-		// The settings have changed, so the cached jobs may have outdated defaults. Start over with an empty cache.
+		// The cached jobs may have outdated defaults. Start over with an empty cache, which can't fail in this way.
 		*c = parseCache{progress: c.progress}
-		return c.parseAndValidate(files, readProblems, guard)
+		return c.parseAndValidate(files, readProblems, watchdog)
 	}
 	c.files = parsedFiles
 	l.finishResult(result, files, hasUnreadableFiles)
@@ -92,7 +93,7 @@ func (e *cachedJobEntry) readJobIfNotCached(s *settingsWithJobDefaults, schedule
 			retained.fields = append(retained.fields, after)
 		}
 	}
-	e.val = retained
+	e.val = retained // val belongs to the embedded yamlField
 }
 
 // equivalentTo reports whether s and other hold the same settings and job defaults. If they do, cached jobs are still

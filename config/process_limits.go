@@ -81,10 +81,11 @@ func (r *mapReader) readProcessLimit(name string, f yamlField) int64 {
 	case slices.Contains(sizeLimits, name):
 		return r.readSizeLimit(name, f)
 	case slices.Contains(countLimits, name):
-		return int64(r.readInt(name, 0, 1, maxCountLimit))
+		const valueIfInvalid, minCountLimit = 0, 1
+		return int64(r.readInt(name, valueIfInvalid, minCountLimit, maxCountLimit))
 	case name == "cpu":
 		return r.readCPUTimeLimit(f)
-	default:
+	default: // "cpus"
 		return r.readProcessorLimit(f)
 	}
 }
@@ -107,7 +108,7 @@ var processorUnit = regexp.MustCompile(`(?i)\s*(core|v?cpu|processor)s?$`)
 // readSizeLimit returns a process limit in bytes. The value must have a unit unless it is 0, because a bare number is
 // ambiguous: in /etc/security/limits.conf it means KiB.
 func (r *mapReader) readSizeLimit(name string, f yamlField) int64 {
-	text, _ := f.val.pythonStr()
+	text, _ := f.val.pythonStr() // any scalar, as text
 	size, err := units.ParseSize(text)
 	switch {
 	case err != nil:
@@ -124,7 +125,7 @@ func (r *mapReader) readSizeLimit(name string, f yamlField) int64 {
 // readCPUTimeLimit returns the CPU time limit in seconds. The value must have a unit, because a bare number is
 // ambiguous: in /etc/security/limits.conf it means minutes.
 func (r *mapReader) readCPUTimeLimit(f yamlField) int64 {
-	text, _ := f.val.pythonStr()
+	text, _ := f.val.pythonStr() // any scalar, as text
 	d, err := units.ParseDuration(text)
 	switch {
 	case err != nil || d < time.Second || d > units.MaxDuration:

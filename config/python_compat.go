@@ -20,11 +20,11 @@ func (r jobReader) describeLegacyEscapingBug(text string) string {
 	case !strings.ContainsAny(text, "'\"\\\n\t\r"):
 		return ""
 	case r.wrapperDisabled():
-		return ""
+		return "" // only text for the wrapper was escaped
 	case hasSingleQuote && strings.Contains(text, `"`):
 		return `the Python program failed to start jobs with both ' and " in one value`
 	case hasSingleQuote:
-		return ""
+		return "" // the escapes were decoded again
 	}
 
 	var changes []string
@@ -70,7 +70,7 @@ func (r jobReader) noteLegacyEnvVariables() {
 		}
 		// Unrelated software may use SP_USER too, so only the other names show that the file is an old one.
 		if name != "SP_USER" {
-			r.isLegacy = true
+			r.isLegacy = true // sets the field of the shared problemReport, which r embeds by pointer
 		}
 		r.noteLegacyDifference(f, r.legacyVariableHint(name),
 			"%s is empty now (the Python program passed it to commands)", name)

@@ -33,8 +33,8 @@ func (r *mapReader) stringItems(key string, acceptScalar bool) iter.Seq2[yamlFie
 		if !ok {
 			return
 		}
-		isScalar := !f.val.isListOrMap()
-		if f.val.kind == kindMap || (isScalar && !acceptScalar) {
+		isSingleValue := !f.val.isListOrMap()
+		if f.val.kind == kindMap || (isSingleValue && !acceptScalar) {
 			r.reportError(f, fmt.Sprintf("write %s: [a, b]", key), "is %s, expected a list", f.val.describe())
 			return
 		}
@@ -47,7 +47,7 @@ func (r *mapReader) stringItems(key string, acceptScalar bool) iter.Seq2[yamlFie
 				continue
 			}
 			text := r.cleanPastedText(item, v.text)
-			if isScalar {
+			if isSingleValue {
 				item = f // the caller's problems should name the key without "[0]"
 			}
 			if !yield(item, text) {
@@ -62,7 +62,7 @@ func (r *mapReader) stringItems(key string, acceptScalar bool) iter.Seq2[yamlFie
 func (r *mapReader) checkStringItem(item yamlField, seenItems map[string]bool) bool {
 	v := item.val
 	text := v.text
-	_, isScalar := v.pythonStr()
+	_, isScalar := v.pythonStr() // false for a list or a mapping
 	switch {
 	case v.kind == kindNull && text != "":
 		r.reportError(item, fmt.Sprintf("write '%s' in quotes, or leave it out", text),

@@ -17,7 +17,7 @@ import (
 // is invalid or the key is absent, they return a fallback, so that the caller can go on and find further problems.
 //
 // The "Python Saltpeter" is this program's predecessor. Its files are still accepted, so numbers are read as it read
-// them.
+// them. yamlValue.pythonStr returns the text that it saw for a value, such as "8" for 010.
 
 // readString returns the value of key exactly as it is written in the file, even if it looks like a number or a
 // boolean.

@@ -58,7 +58,7 @@ func (r *problemReport) notef(pos sourcePosition, path, hint, format string, arg
 // if the files turn out to be written for that program.
 func (r *problemReport) noteLegacyDifferencef(pos sourcePosition, path, hint, format string, args ...any) {
 	problem := newProblem(LevelNote, pos, path, hint, fmt.Sprintf(format, args...))
-	problem.Python = true
+	problem.Python = true // only points out a difference from the Python Saltpeter
 	r.addProblem(problem)
 }
 
@@ -76,7 +76,7 @@ func (r *problemReport) promoteLegacyNotesToWarnings() {
 // migrate from that program can then tell that the problem is not new.
 func (r *problemReport) warnPreexistingIssuef(pos sourcePosition, path, hint, format string, args ...any) {
 	problem := newProblem(LevelWarning, pos, path, hint, fmt.Sprintf(format, args...))
-	problem.Always = true
+	problem.Always = true // the problem is not new
 	r.addProblem(problem)
 }
 
@@ -109,6 +109,7 @@ func (r *problemReport) addProblem(p saltpeter.Problem) {
 	if p.Level == LevelError {
 		r.errorCount++
 	}
+	// Check for a duplicate first, so that it doesn't count toward the limit of its YAML key.
 	isDuplicate := r.seen[problemDedupKey{p.File, p.Line, p.Col, p.Message}]
 	if isDuplicate {
 		return

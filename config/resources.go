@@ -48,6 +48,7 @@ func (r settingsReader) readResources() {
 func (r jobReader) readUsedResources(s *settingsWithJobDefaults) {
 	for _, name := range r.readStrings("uses", allowScalar) {
 		_, isDefined := s.Resources[name]
+		// Every job uses AllJobsResource anyway, so it must not be listed.
 		if isDefined && name != saltpeter.AllJobsResource {
 			r.job.Uses = append(r.job.Uses, name)
 			continue

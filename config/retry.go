@@ -17,24 +17,27 @@ const (
 	defaultRetryDelay = time.Minute
 )
 
-// readRetry reads a job's "retry" key. Its value is either a number of retries, or a mapping such as {times: 3, delay:
-// 5m}.
+// readRetry reads a job's "retry" key. Its value is either a number of retries, or a mapping such as
+// {times: 3, delay: 5m}.
 func (r jobReader) readRetry() {
 	f, ok := r.lookUpKey("retry")
 	if !ok {
 		return
 	}
+	const minTimes, minDelay = 0, 0
 	if f.val.kind != kindMap {
-		if n := r.readInt("retry", 0, 0, maxRetries); n > 0 {
+		const fallbackTimes = 0
+		if n := r.readInt("retry", fallbackTimes, minTimes, maxRetries); n > 0 {
 			r.job.Retry = saltpeter.Retry{Times: n, Delay: defaultRetryDelay}
 		}
 		return
 	}
 
+	const defaultTimes = 1
 	sub := r.nestedMapReader(f, retryKeys)
 	retry := saltpeter.Retry{
-		Times: sub.readInt("times", 1, 0, maxRetries),
-		Delay: sub.readDuration("delay", defaultRetryDelay, 0, maxRetryDelay),
+		Times: sub.readInt("times", defaultTimes, minTimes, maxRetries),
+		Delay: sub.readDuration("delay", defaultRetryDelay, minDelay, maxRetryDelay),
 		Lost:  sub.readBool("lost", false),
 	}
 	sub.rejectUnknownKeys("retry", retryKeys)

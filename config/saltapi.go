@@ -57,7 +57,7 @@ func (r settingsReader) readSaltAPI() {
 // readSaltAPIEndpoint reads the URL, login and TLS options of one salt-api server.
 func (r settingsReader) readSaltAPIEndpoint(item yamlField) saltpeter.SaltAPI {
 	sub := r.nestedMapReader(item, saltAPIKeys)
-	sub.secret = true
+	sub.secret = true // problems must not quote these lines, which may contain a password
 	endpoint := saltpeter.SaltAPI{
 		EAuth: sub.readRequiredMatchingString("eauth", variableNamePattern,
 			"write the module of external_auth: sharedsecret, pam, ldap, file, ..."),

@@ -43,26 +43,26 @@ func (in *scheduleInput) isNever() bool { return strings.TrimSpace(in.expr) == c
 
 // scheduleReader reads the keys of one job's schedule.
 type scheduleReader struct {
-	*mapReader
+	*mapReader // reads the job's YAML mapping and reports problems
 	*scheduleCompiler
-	fields map[string]yamlField // the schedule keys read so far, by name, for finding the position of an error
-	failed bool                 // the schedule has an error that makes it unusable
+	keyFields map[string]yamlField // the schedule keys read so far, by name, for finding the position of an error
+	failed    bool                 // the schedule has an error that makes it unusable
 }
 
 // readSchedule reads a job's schedule and reports its problems. The result must not be used if there were errors.
 func readSchedule(r *mapReader, c *scheduleCompiler) saltpeter.Schedule {
-	s := &scheduleReader{mapReader: r, scheduleCompiler: c, fields: make(map[string]yamlField)}
+	s := &scheduleReader{mapReader: r, scheduleCompiler: c, keyFields: make(map[string]yamlField)}
 
 	var input scheduleInput
 	hasScheduleKey := s.readCronExpression(&input)
 	if !hasScheduleKey {
 		s.readCronFields(&input)
 	}
-	input.zone = r.readString("timezone", "")
+	input.zone = s.readString("timezone", "")
 	s.readDayMatch(&input)
 	s.readDayFilters(&input)
 
-	s.fields["timezone"], _ = r.lookUpKey("timezone")
+	s.keyFields["timezone"], _ = s.lookUpKey("timezone")
 	loc, err := cronexpr.LoadLocation(input.zone)
 	if err != nil {
 		s.reportScheduleError(err)
@@ -80,6 +80,7 @@ func readSchedule(r *mapReader, c *scheduleCompiler) saltpeter.Schedule {
 func (s *scheduleReader) readCronExpression(input *scheduleInput) (hasKey bool) {
 	f, hasValue := s.lookUpKey("schedule")
 	if !hasValue {
+		// lookUpKey treats an empty value as absent, so check the mapping itself.
 		f, hasKey = s.mapping.field("schedule")
 		if hasKey {
 			s.reject(f, `for example, schedule: "*/5 * * * *", or schedule: never`,
@@ -87,7 +88,7 @@ func (s *scheduleReader) readCronExpression(input *scheduleInput) (hasKey bool) 
 		}
 		return hasKey
 	}
-	s.fields["schedule"] = f
+	s.keyFields["schedule"] = f
 
 	for _, name := range scheduleFields {
 		if other, ok := s.lookUpKey(name); ok {
@@ -132,17 +133,18 @@ func (s *scheduleReader) readCronFields(input *scheduleInput) {
 // readCronField returns the text of one cron field, such as "hour". It returns "" for an optional field that is absent.
 // For a field that is invalid, or required but absent, it returns "*" so that the other fields can still be checked.
 func (s *scheduleReader) readCronField(name string) string {
-	f, ok := s.lookUpKey(name)
-	if !ok {
+	f, hasValue := s.lookUpKey(name)
+	if !hasValue {
 		if !slices.Contains(requiredScheduleFields, name) {
 			return ""
 		}
-		if f, ok := s.mapping.field(name); ok {
+		// readCronFields reports a missing key. A key without a value is reported here.
+		if f, hasKey := s.mapping.field(name); hasKey {
 			s.reject(f, fmt.Sprintf("write %s: '*' for every value", name), "is empty")
 		}
 		return "*"
 	}
-	s.fields[name] = f
+	s.keyFields[name] = f
 
 	// Convert the value to text in the same way as the Python Saltpeter, this program's predecessor.
 	text, _ := f.val.pythonStr()
@@ -192,7 +194,8 @@ func joinValuesWithCommas(list []*yamlValue) string {
 // it finds any.
 func (s *scheduleReader) fixLookalikeChars(f yamlField, text string) string {
 	offset, found := findLookalikeChar(text)
-	if offset < 0 || f.val.src.asciiOnly {
+	fileIsASCII := f.val.src.asciiOnly
+	if offset < 0 || fileIsASCII {
 		return text
 	}
 	s.warnf(f.posAtOffset(offset), s.keyPath(f.name), "retype it", "contains %s, which is read as the usual character",
@@ -222,18 +225,18 @@ func (s *scheduleReader) readDayFilters(input *scheduleInput) {
 		if !ok {
 			continue
 		}
-		s.fields[name] = f
+		s.keyFields[name] = f
 		if input.isNever() {
 			s.warn(f, "leave it out", "has no effect: the job has no schedule")
 		}
 	}
 
 	input.except = s.readExcludedDays()
-	input.every = s.mapReader.readString("every", "")
+	input.every = s.readString("every", "")
 
 	// A value such as "hourly" is a whole schedule, and belongs in the "schedule" key.
 	if suggestion := suggestSchedule(input.every); suggestion != "" {
-		s.reject(s.fields["every"], "write schedule: '"+suggestion+"' alone",
+		s.reject(s.keyFields["every"], "write schedule: '"+suggestion+"' alone",
 			"selects which days of the schedule are kept, such as 2 weeks from 2026-01-10")
 		input.every = ""
 	}
@@ -243,7 +246,7 @@ func (s *scheduleReader) readDayFilters(input *scheduleInput) {
 // warnings.
 func (s *scheduleReader) toSchedule(input scheduleInput, result scheduleCompileResult) saltpeter.Schedule {
 	if result.err != nil {
-		s.reportScheduleError(result.err)
+		s.reportScheduleError(result.err) // sets s.failed
 	}
 	if s.failed {
 		return saltpeter.Schedule{}
@@ -291,7 +294,7 @@ func (s *scheduleReader) reject(f yamlField, hint, format string, args ...any) {
 // given keys that is present. If none is present, the returned field points at the whole job.
 func (s *scheduleReader) firstPresentField(names ...string) yamlField {
 	for _, n := range names {
-		if f, ok := s.fields[n]; ok {
+		if f, ok := s.keyFields[n]; ok {
 			return f
 		}
 	}

@@ -28,11 +28,12 @@ func (r settingsReader) readSearchCredentials(key, serverURLs string) (access sa
 	}
 
 	sub := r.nestedMapReader(f, searchAccessKeys)
-	sub.secret = true
+	sub.secret = true // problems must not quote the source line
 	access = sub.readCredentials("api_key", "write a user of the search server")
 	sub.checkCredentials(f, &access, "api_key")
 	if strings.Contains(serverURLs, "http://") {
-		sub.warnf(f.key.pos(), sub.path, "write https://", "the secret is sent over the network unencrypted")
+		const hint = "write https://"
+		sub.warnf(f.key.pos(), sub.path, hint, "the secret is sent over the network unencrypted")
 	}
 	sub.rejectUnknownKeys(key, searchAccessKeys)
 	return access
@@ -58,8 +59,8 @@ func (r *mapReader) readCredentials(tokenPrefix, userHint string) saltpeter.Sear
 		}
 	}
 	if f, ok := r.lookUpKey("insecure"); ok && access.Insecure {
-		r.warn(f, "write ca_file: /path to the CA certificate",
-			"anyone on the network path can impersonate the server and get the secret")
+		const hint = "write ca_file: /path to the CA certificate"
+		r.warn(f, hint, "anyone on the network path can impersonate the server and get the secret")
 	}
 	return access
 }
@@ -71,7 +72,8 @@ func (r *mapReader) checkCredentials(f yamlField, access *saltpeter.SearchAccess
 	hasUser := access.User != ""
 	hasPassword := access.PasswordFile != "" || access.PasswordEnv != ""
 	if sources > 1 || hasUser != hasPassword {
-		r.errorf(f.key.pos(), r.path, "for example, user: saltpeter, password_file: /etc/saltpeter-secret",
+		const hint = "for example, user: saltpeter, password_file: /etc/saltpeter-secret"
+		r.errorf(f.key.pos(), r.path, hint,
 			"needs a user with password_file or password_env, or else %[1]s_file or %[1]s_env", tokenPrefix)
 	}
 }

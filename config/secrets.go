@@ -17,6 +17,8 @@ const secretHint = "for example, {file: /etc/app/password}, {env_file: /etc/defa
 
 // readSecrets reads a job's "secrets" key, which says where each machine finds the job's secret values. Error messages
 // never quote the key's contents, because a user may have written a secret there by mistake.
+//
+// The arguments of errorf are the position, the key's path, a hint, and then the message.
 func (r jobReader) readSecrets() {
 	f, ok := r.lookUpKey("secrets")
 	if !ok {
@@ -61,7 +63,7 @@ func (r jobReader) readSecret(entry yamlField) {
 // file of environment variables, or Salt's pillar data.
 func (r jobReader) readSecretSource(entry yamlField, path string) saltpeter.Secret {
 	sub := newMapReader(r.problemReport, entry.val, path)
-	sub.secret = true
+	sub.secret = true // keeps the values out of error messages
 	secret := saltpeter.Secret{
 		File:    sub.readString("file", ""),
 		EnvFile: sub.readString("env_file", ""),
@@ -69,9 +71,10 @@ func (r jobReader) readSecretSource(entry yamlField, path string) saltpeter.Secr
 	}
 
 	sources := countNonEmpty(secret.File, secret.EnvFile, secret.Pillar)
+	hasOneKey := len(entry.val.fields) == 1 // an unknown or empty key is not counted in sources
 	file := cmp.Or(secret.File, secret.EnvFile)
 	switch {
-	case sources != 1 || len(entry.val.fields) != 1:
+	case sources != 1 || !hasOneKey:
 		r.errorf(entry.pos().redacted(), path, secretHint, "needs exactly one source")
 	case file != "" && !strings.HasPrefix(file, "/"):
 		r.errorf(entry.pos().redacted(), path, "write the absolute path on the machines", "is not an absolute path")

@@ -9,6 +9,7 @@ import (
 )
 
 // warnInsecureSettings warns about settings that open the cluster to anyone who can reach its ports.
+// The arguments of r.warn are the field, a hint on how to fix it, and the message.
 func (r settingsReader) warnInsecureSettings() {
 	s := r.settings
 	if f, ok := r.lookUpKey("auth"); ok && s.Auth == "none" && r.apiListensBeyondLoopback() {
@@ -29,7 +30,8 @@ func (r settingsReader) warnInsecureSettings() {
 	}
 }
 
-// apiListensBeyondLoopback reports whether the settings let other hosts reach the API.
+// apiListensBeyondLoopback reports whether the settings let other hosts reach the API. The api_ws setting
+// (APIWS) serves the API on the network.
 func (r settingsReader) apiListensBeyondLoopback() bool {
 	return r.settings.APIWS && !isLoopback(r.settings.APIBind)
 }

@@ -107,7 +107,8 @@ func (r settingsReader) readAll() {
 	s.serverHost = r.readServerHost("default_saltpeter_server_host", "")
 }
 
-// readGeneralSettings reads the settings for the launcher, authentication and logging.
+// readGeneralSettings reads the settings for the launcher, authentication and logging. In each call of
+// readChoice, the first choice is the default.
 func (r settingsReader) readGeneralSettings() {
 	s := r.settings
 
@@ -176,14 +177,15 @@ func (r settingsReader) readStorageLimits() {
 		r.warn(f, "write days as 90d: m means minutes, and a bare number seconds",
 			"keeps runs for only %s", units.FormatDuration(s.HistoryAge))
 	}
-	s.HistoryDelay = r.readDuration("history_delay", 0, time.Second, maxHistoryDelay)
+	const unsetDelay = 0 // Settings.DeletionDelay then applies the default
+	s.HistoryDelay = r.readDuration("history_delay", unsetDelay, time.Second, maxHistoryDelay)
 	s.HistoryRuns = r.readInt("history_runs", s.HistoryRuns, 1, maxHistoryRuns)
 	s.HistoryTargets = r.readInt("history_targets", s.HistoryTargets, 100, 100*maxHistoryRuns)
 
 	s.OutputTotal = r.readSize("output_total", s.OutputTotal, minOutputTotal, maxTotalSize)
 	s.FeedTotal = r.readSize("feed_total", s.FeedTotal, minFeedTotal, maxTotalSize)
 
-	// One machine can store up to 1.5 times output_limit.
+	// A machine's output is kept in up to three parts, each of at most half of output_limit.
 	maxPerMachine := s.OutputLimit / 2 * 3
 	if s.OutputTotal < maxPerMachine {
 		r.reportError(r.firstPresentField("output_total", "output_limit"),
@@ -217,8 +219,8 @@ func (r settingsReader) checkEncodedSize() {
 
 	// Point at whatever takes more space: the notification channels, or the largest key of saltpeter_config. That key
 	// counts double, because it is stored both parsed and as written.
-	channels, _ := json.Marshal(r.settings.Channels) // can't fail: they were just encoded as part of the settings
-	largest, largestSize := largestField(r.mapping, nil)
+	channels, _ := json.Marshal(r.settings.Channels)     // can't fail: they were just encoded as part of the settings
+	largest, largestSize := largestField(r.mapping, nil) // nil measures every field as JSON
 	if len(channels) > 2*largestSize {
 		r.errorf(r.mapping.pos(), notifyKey, "shorten the channels' bodies or address lists", "%s", message)
 		return

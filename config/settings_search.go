@@ -34,7 +34,7 @@ func (r settingsReader) readSearchURLs(key string) string {
 	var out []string
 	for _, v := range f.val.asList() {
 		err := checkSearchURLs(v.text)
-		if v.isListOrMap() {
+		if v.isListOrMap() { // each item must be a plain string
 			err = errInvalidSearchURL
 		}
 		if err != nil {
@@ -94,7 +94,8 @@ func checkIndexName(name string) error {
 	const maxLength = 200
 	hasValidLength := name != "" && len(name) <= maxLength
 	hasValidChars := name == strings.ToLower(name) && !strings.ContainsAny(name, `\/*?"<>| ,#:`)
-	if !hasValidLength || !hasValidChars || strings.ContainsAny(name[:1], "-_+.") {
+	hasValidStart := name != "" && !strings.ContainsAny(name[:1], "-_+.")
+	if !hasValidLength || !hasValidChars || !hasValidStart {
 		return fmt.Errorf("%q is not a valid index name", name)
 	}
 	return nil

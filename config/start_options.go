@@ -14,6 +14,8 @@ import (
 //   - "splay" delays each machine by a different amount, so that they don't all start at once.
 //   - "start_within" is the deadline for starting.
 //   - "overlap: replace" kills the previous run to make way for the new one.
+//
+// In calls of warn and reportError, the hint for fixing the problem comes first, and then the message.
 
 // readStopAfterFailures reads the "stop_after_failures" key, which is a number or a percentage of machines. Once that
 // many have failed, the run starts no more commands.
@@ -23,11 +25,12 @@ func (r jobReader) readStopAfterFailures() {
 		return
 	}
 
+	const fallback, minMachines = 0, 1 // an invalid value sets no limit
 	text, _ := f.val.pythonStr()
 	if strings.HasSuffix(strings.TrimSpace(text), "%") {
-		r.job.StopAfter.Share = r.readPercentage("stop_after_failures", 0)
+		r.job.StopAfter.Share = r.readPercentage("stop_after_failures", fallback)
 	} else {
-		r.job.StopAfter.Machines = r.readInt("stop_after_failures", 0, 1, maxMachines)
+		r.job.StopAfter.Machines = r.readInt("stop_after_failures", fallback, minMachines, maxMachines)
 	}
 
 	// The limit matters only if some machines start later than others: in a later batch, after waiting for a shared
@@ -45,7 +48,8 @@ const maxSplay = 24 * time.Hour
 
 // readSplay reads the "splay" key, which spreads a job's start on different machines over a period of time.
 func (r jobReader) readSplay() {
-	r.job.Splay = r.readDuration("splay", 0, 0, maxSplay)
+	const fallback, minSplay = 0, 0
+	r.job.Splay = r.readDuration("splay", fallback, minSplay, maxSplay)
 	if f, ok := r.lookUpKey("splay"); ok && r.job.Splay > 0 && !r.job.UseWrapper {
 		r.reportError(f, "leave out splay or "+r.keyThatDisabledWrapper(),
 			"needs the wrapper, which does the waiting on each machine")

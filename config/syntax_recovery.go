@@ -14,7 +14,8 @@ import (
 // entry is repaired if possible, and otherwise replaced with blank lines. The rest of the file can then be read as
 // usual.
 //
-// A range (from, to) is a pair of zero-based indexes into the file's lines. A single line number counts from 1.
+// A range (from, to) is a pair of zero-based indexes, as in lines[from:to]. Line numbers count from 1, so that range
+// holds the lines numbered from+1 through to.
 
 const (
 	// maxSyntaxErrors is the maximum number of syntax errors reported for one file.
@@ -46,7 +47,9 @@ func (r *syntaxErrorRecoverer) recoverAllEntries() {
 			to = starts[i+1]
 		}
 		if r.errorCount >= maxSyntaxErrors {
-			r.rep.errorf(r.original.locateScalar(from+1, 1, ""), "", "fix the errors above first",
+			const firstColumn, wholeLine, noKeyPath = 1, "", ""
+			pos := r.original.locateScalar(from+1, firstColumn, wholeLine)
+			r.rep.errorf(pos, noKeyPath, "fix the errors above first",
 				"the rest of the file is not read: it may have more mistakes")
 			clear(r.lines[from:])
 			return
@@ -75,22 +78,7 @@ func (r *syntaxErrorRecoverer) topLevelEntryStartLines() []int {
 // recoverEntry repairs the syntax errors of the top-level entry in lines[from:to]. If it can't, it reports the error
 // and blanks those lines.
 func (r *syntaxErrorRecoverer) recoverEntry(from, to int) {
-	// Repair one line at a time, until the entry parses or no repair applies.
-	var errorLine int
-	root, syntaxErr := r.parseLines(from, to)
-	for syntaxErr != nil {
-		errorLine = r.findErrorLine(from, to, syntaxErr)
-		if r.budget <= 0 {
-			break
-		}
-		repaired := r.quoteAsteriskValue(errorLine) ||
-			r.repairTabInBlockScalar(errorLine) ||
-			r.tryNormalizeWhitespace(from, to, errorLine)
-		if !repaired {
-			break
-		}
-		root, syntaxErr = r.parseLines(from, to)
-	}
+	root, errorLine, syntaxErr := r.parseWithRepairs(from, to)
 
 	// An entry can be valid alone but not fit the file, such as a stray word between two jobs. The first mapping or
 	// list decides which kind of node all entries must be.
@@ -114,6 +102,27 @@ func (r *syntaxErrorRecoverer) recoverEntry(from, to int) {
 	if !isValid {
 		r.reportSyntaxError(errorLine, syntaxErr)
 		clear(r.lines[from:to])
+	}
+}
+
+// parseWithRepairs parses lines[from:to], and repairs one line at a time until they parse. Each repair reports its own
+// problem, if any. If no repair applies or the budget runs out, it returns the remaining error and its line number.
+func (r *syntaxErrorRecoverer) parseWithRepairs(from, to int) (root *yaml.Node, errorLine int, syntaxErr *syntaxError) {
+	for {
+		root, syntaxErr = r.parseLines(from, to)
+		if syntaxErr == nil {
+			return root, 0, nil
+		}
+		errorLine = r.findErrorLine(from, to, syntaxErr)
+		if r.budget <= 0 {
+			return nil, errorLine, syntaxErr
+		}
+		repaired := r.quoteAsteriskValue(errorLine) ||
+			r.repairTabInBlockScalar(errorLine) ||
+			r.tryNormalizeWhitespace(from, to, errorLine)
+		if !repaired {
+			return nil, errorLine, syntaxErr
+		}
 	}
 }
 
@@ -142,7 +151,7 @@ func (r *syntaxErrorRecoverer) parseLines(from, to int) (*yaml.Node, *syntaxErro
 	lineOffset := from // converts a line number in text to one in the file
 	if stubs := r.anchorStubLine(text); stubs != "" {
 		text = stubs + "\n" + text
-		lineOffset--
+		lineOffset-- // the stub line is not in the file
 	}
 
 	root, _, err := parseYAML(text)
@@ -159,8 +168,8 @@ func (r *syntaxErrorRecoverer) parseLines(from, to int) (*yaml.Node, *syntaxErro
 	syntaxErr := &syntaxError{anchor: anchor, message: message}
 	if n, err := strconv.Atoi(lineNumber); err == nil {
 		// Keep the line number within the lines that were parsed.
-		line := max(lineOffset+n, from+1)
-		syntaxErr.line = min(line, to)
+		firstLine, lastLine := from+1, to
+		syntaxErr.line = min(max(lineOffset+n, firstLine), lastLine)
 	}
 	return nil, syntaxErr
 }
@@ -209,9 +218,9 @@ func (r *syntaxErrorRecoverer) findErrorLine(from, to int, syntaxErr *syntaxErro
 	}
 
 	// Drop lines from the end until the rest parses. The line dropped last has the error.
-	for n := to - 1; n > from && r.budget > 0; n-- {
-		if _, prefixErr := r.parseLines(from, n); prefixErr == nil {
-			return n + 1
+	for lastKeptLine := to - 1; lastKeptLine > from && r.budget > 0; lastKeptLine-- {
+		if _, prefixErr := r.parseLines(from, lastKeptLine); prefixErr == nil {
+			return lastKeptLine + 1
 		}
 	}
 

@@ -15,16 +15,16 @@ import (
 // unquotedAsteriskMessage is the error message for a value that begins with an unquoted *.
 const unquotedAsteriskMessage = "unquoted * starts a YAML alias (the Python program dropped this whole file)"
 
-// starValuePattern matches a line whose value begins with *, such as "min: */5". Group 2 is the key, if
+// asteriskValuePattern matches a line whose value begins with *, such as "min: */5". Group 2 is the key, if
 // there is one, and group 3 is the value.
-var starValuePattern = regexp.MustCompile(`^` +
+var asteriskValuePattern = regexp.MustCompile(`^` +
 	`(\s*(?:- +)*(?:([^\s#'"&*!{}\[\],:][^\s:]*) *:\s+)?)` + // the indentation, list dashes and key
 	`(\*(?:[^\s#]|\S#|[ \t]+[^\s#])*)` + // the value
 	`(\s*(?:#.*)?)$`) // an optional comment
 
-// inlineStarPattern matches a value that begins with * inside {…} or […], as in "{min: */5}". Group 2 is the key, if
-// there is one, and group 3 is the value.
-var inlineStarPattern = regexp.MustCompile(`((?:[{,]\s*([\w-]+) *: +|[\[,] *))(\*[^,\]}]*)`)
+// inlineAsteriskPattern matches a value that begins with * inside {…} or […], as in "{min: */5}". Its groups are
+// numbered as in asteriskValuePattern.
+var inlineAsteriskPattern = regexp.MustCompile(`((?:[{,]\s*([\w-]+) *: +|[\[,] *))(\*[^,\]}]*)`)
 
 // aliasPattern matches a well-formed YAML alias, such as *defaults.
 var aliasPattern = regexp.MustCompile(`^\*[A-Za-z_.][\w.-]*$`)
@@ -36,11 +36,11 @@ type unquotedAsteriskValue struct {
 	start int // the byte offset of the value in its line
 }
 
-// newStarValue builds a unquotedAsteriskValue from a match of starValuePattern or inlineStarPattern in lineText. The
-// loc argument holds the submatch indexes.
-func newStarValue(lineText string, loc []int) unquotedAsteriskValue {
-	keyStart, keyEnd := loc[4], loc[5]
-	valueStart, valueEnd := loc[6], loc[7]
+// newAsteriskValue returns the value that asteriskValuePattern or inlineAsteriskPattern matched in lineText.
+// loc holds the start and end offsets of each group of the match.
+func newAsteriskValue(lineText string, loc []int) unquotedAsteriskValue {
+	keyStart, keyEnd := loc[4], loc[5]     // group 2
+	valueStart, valueEnd := loc[6], loc[7] // group 3
 
 	value := unquotedAsteriskValue{text: lineText[valueStart:valueEnd], start: valueStart}
 	if keyStart >= 0 {
@@ -60,11 +60,11 @@ func (v unquotedAsteriskValue) quoted() string {
 // findUnquotedAsterisk finds a value that YAML mistakes for an alias because it begins with *, as in the line
 // "min: */5".
 func findUnquotedAsterisk(lineText string) (value unquotedAsteriskValue, found bool) {
-	loc := starValuePattern.FindStringSubmatchIndex(lineText)
+	loc := asteriskValuePattern.FindStringSubmatchIndex(lineText)
 	if loc == nil {
 		return unquotedAsteriskValue{}, false
 	}
-	value = newStarValue(lineText, loc)
+	value = newAsteriskValue(lineText, loc)
 
 	// A well-formed alias such as *name is probably intended, even if its anchor is undefined.
 	isAlias := aliasPattern.MatchString(value.text)
@@ -84,10 +84,10 @@ func (r *syntaxErrorRecoverer) quoteAsteriskValue(line int) bool {
 		return r.quoteInlineAsteriskValues(line)
 	}
 
-	pos := r.starValuePos(line, value)
+	pos := r.asteriskValuePos(line, value)
 	hint := "write " + value.quoted()
 	switch {
-	case pos.secret:
+	case pos.secret: // the hint must not repeat the value
 		hint = "quote the value"
 	case value.key != "":
 		hint = "write " + value.key + ": " + value.quoted()
@@ -104,8 +104,8 @@ func (r *syntaxErrorRecoverer) quoteInlineAsteriskValues(line int) bool {
 	text := r.line(line)
 	var repaired strings.Builder
 	copiedUpTo := 0 // text before this offset is already in repaired
-	for _, loc := range inlineStarPattern.FindAllStringSubmatchIndex(text, -1) {
-		value := newStarValue(text, loc)
+	for _, loc := range inlineAsteriskPattern.FindAllStringSubmatchIndex(text, -1) {
+		value := newAsteriskValue(text, loc)
 		value.text = strings.TrimRight(value.text, " \t")
 		if aliasPattern.MatchString(value.text) {
 			continue
@@ -125,7 +125,7 @@ func (r *syntaxErrorRecoverer) quoteInlineAsteriskValues(line int) bool {
 
 // reportInlineAsteriskValue reports an error for a value inside {…} or […] that begins with an unquoted *.
 func (r *syntaxErrorRecoverer) reportInlineAsteriskValue(line int, value unquotedAsteriskValue) {
-	pos := r.starValuePos(line, value)
+	pos := r.asteriskValuePos(line, value)
 	hint := "write " + value.quoted()
 	if pos.secret {
 		hint = "quote the value"
@@ -141,8 +141,8 @@ func (r *syntaxErrorRecoverer) reportInlineAsteriskValue(line int, value unquote
 	r.reportError(pos, path, hint, unquotedAsteriskMessage)
 }
 
-// starValuePos returns the source position of a YAML value that begins with "*", on the given line.
-func (r *syntaxErrorRecoverer) starValuePos(line int, value unquotedAsteriskValue) sourcePosition {
+// asteriskValuePos returns the source position of a YAML value that begins with "*", on the given line.
+func (r *syntaxErrorRecoverer) asteriskValuePos(line int, value unquotedAsteriskValue) sourcePosition {
 	return sourcePosition{
 		src:    r.original,
 		line:   line,

@@ -58,6 +58,7 @@ func (r *syntaxErrorRecoverer) reportUndefinedAnchor(pos sourcePosition, anchor 
 		"the anchor %s is not defined above this line", anchor)
 }
 
+// reportError counts and reports an error. path is the dotted path of the faulty key, or "" if it is unknown.
 func (r *syntaxErrorRecoverer) reportError(pos sourcePosition, path, hint, format string, args ...any) {
 	r.errorCount++
 	r.rep.errorf(pos, path, hint, format, args...)

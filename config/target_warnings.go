@@ -14,6 +14,7 @@ import (
 // could silently run nowhere, night after night.
 func (r jobReader) warnSuspiciousTargets(f yamlField) {
 	for i, text := range r.job.Targets {
+		// Point the warning at the list item if there is one, and otherwise at the whole field.
 		item := f
 		if f.val.kind == kindList && len(f.val.list) == len(r.job.Targets) {
 			item = f.listItem(i, f.val.list[i])
@@ -34,7 +35,7 @@ func diagnoseTarget(targetType, text string) (message, hint string) {
 			return "a list takes names, not patterns: no machine has this name",
 				fmt.Sprintf("write target_type: compound and targets: '%s'", strings.ReplaceAll(text, ",", " or "))
 		}
-		return diagnoseGlobTarget(text)
+		return diagnoseGlobTarget(text) // a name in a list can have the same mistakes as a glob
 	case "compound":
 		if strings.Contains(text, ",") && !strings.Contains(text, "@") && !hasWildcards(text) {
 			return "no machine's id looks like this", fmt.Sprintf("write targets: 'L@%s', or target_type: list", text)

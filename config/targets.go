@@ -16,7 +16,8 @@ import (
 func (r jobReader) readTargets() {
 	j := r.job
 	j.TargetType = r.readTargetType()
-	j.NumberOfTargets = r.readInt("number_of_targets", 0, 0, maxMachines)
+	const allMatching = 0 // the default, and the lowest valid value
+	j.NumberOfTargets = r.readInt("number_of_targets", allMatching, allMatching, maxMachines)
 	r.readBatchSize()
 
 	f, ok := r.lookUpKey("targets")
@@ -30,31 +31,34 @@ func (r jobReader) readTargets() {
 		return
 	}
 
-	if text := strings.TrimSpace(r.readString("targets", "")); text != "" {
+	text := strings.TrimSpace(r.readString("targets", ""))
+	if j.TargetType == "list" {
+		j.Targets = splitCommaList(text)
+	} else if text != "" {
 		j.Targets = []string{text}
 	}
-	if j.TargetType == "list" {
-		j.Targets = splitCommaList(strings.Join(j.Targets, ","))
-	}
-	if len(j.Targets) == 0 && f.val.kind == kindString {
+	if len(j.Targets) == 0 && f.val.kind == kindString { // readString has already rejected a mapping
 		r.reportError(f, "write targets: '*' for all machines", "is empty")
 	}
 	r.warnSuspiciousTargets(f)
 }
 
 // readTargetType returns the job's "target_type", which tells Salt how to match the targets against machines.
+// The default is "list" for a list of machine names, and otherwise "glob".
 func (r jobReader) readTargetType() string {
 	targetType, hasType := r.lookUpKey("target_type")
 	targets, _ := r.lookUpKey("targets")
-	if targets.val != nil {
-		// Salt's "pillar_exact" is not supported, but without wildcards it is equivalent to "pillar".
-		if hasType && targetType.val.text == "pillar_exact" && !hasWildcards(targets.val.text) {
-			r.warnIfListHasWildcards(targets)
-			return "pillar"
-		}
-		if !hasType && isListOfMinionIDs(targets.val) {
-			return "list"
-		}
+	hasTargetsKey := targets.val != nil
+	if !hasType && hasTargetsKey && isListOfMinionIDs(targets.val) {
+		return "list"
+	}
+
+	// Salt's "pillar_exact" is not supported, but without wildcards it is equivalent to "pillar". With wildcards in a
+	// string, readChoice rejects it below. A list always passes this check, because its text is empty.
+	isPillarExact := hasType && targetType.val.text == "pillar_exact"
+	if isPillarExact && hasTargetsKey && !hasWildcards(targets.val.text) {
+		r.warnIfListHasWildcards(targets)
+		return "pillar"
 	}
 	return r.readChoice("target_type", targetTypes...)
 }
@@ -92,7 +96,7 @@ func (r jobReader) checkTargetList(f yamlField) {
 	switch {
 	case len(f.val.list) == 0:
 		r.reportError(f, "write targets: '*' with target_type: glob for all machines", "is an empty list")
-	case r.job.TargetType == "list" || len(r.job.Targets) < 2:
+	case r.job.TargetType == "list" || len(r.job.Targets) < 2: // every type accepts a list of one
 		r.warnSuspiciousTargets(f)
 	case r.job.TargetType == "compound":
 		r.job.Targets = []string{strings.Join(r.job.Targets, " ")}
@@ -112,7 +116,7 @@ func (r jobReader) checkLocalLauncherTargets(s *settingsWithJobDefaults) {
 		return // only Salt knows which expressions it supports
 	}
 
-	// Match against no machines, which only validates the expression.
+	// Match against no machines, which only validates the expression. An invalid one yields a *saltpeter.Error.
 	_, err := match.Machines(nil, r.job.TargetType, r.job.Targets)
 	matchErr, ok := errors.AsType[*saltpeter.Error](err)
 	if !ok {

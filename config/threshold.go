@@ -37,7 +37,7 @@ func (r *mapReader) readUnreachableShare(fallback saltpeter.Share) saltpeter.Sha
 	if !ok {
 		return fallback
 	}
-	text, _ := f.val.pythonStr()
+	text, _ := f.val.pythonStr() // the value as text, or "" for a list or mapping
 	switch strings.ToLower(strings.TrimSpace(text)) {
 	case "fail":
 		return 0

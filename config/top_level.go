@@ -12,6 +12,8 @@ import (
 //   - a section with a reserved name, such as saltpeter_config
 //   - a job, recognized by its keys: a command, targets, and a schedule or a dependency on another job
 //   - a template, which only holds keys for jobs to copy with a YAML merge (<<), and is otherwise ignored
+//
+// In messages, "the Python program" is the earlier implementation of Saltpeter.
 
 // addTopLevelEntry records a top-level YAML entry as a section or a job. If the entry is neither, it reports a problem.
 func (p *parsedFile) addTopLevelEntry(f yamlField) {
@@ -22,7 +24,7 @@ func (p *parsedFile) addTopLevelEntry(f yamlField) {
 	}
 	isMisspelledSection := !isSection && strings.HasPrefix(f.name, "saltpeter") && !isJob(f.val)
 	if isMisspelledSection {
-		p.mayHideMaintenance = true
+		p.mayHideMaintenance = true // the entry is rejected below, and may be meant as saltpeter_maintenance
 	}
 
 	switch {

@@ -9,6 +9,7 @@ import (
 // yamlValue is a decoded YAML value, together with its position in the file. Aliases (*name) and merges (<<) have
 // already been replaced by the values that they refer to.
 type yamlValue struct {
+	// yamlScalar holds kind, which is set for lists and mappings too, and parsed values such as boolVal and intVal.
 	yamlScalar
 	text          string       // a scalar's text as written
 	quoted        bool         // the scalar is quoted or a | or > block, so it is a string whatever it looks like
@@ -94,7 +95,7 @@ func (v *yamlValue) isEmptyOrFalse() bool {
 	case kindBool:
 		return !v.boolVal
 	case kindInt, kindFloat, kindDate, kindString:
-		return v.text == ""
+		return v.text == "" // the number 0 is neither empty nor false
 	default:
 		return len(v.list)+len(v.fields) == 0
 	}
@@ -121,7 +122,8 @@ func (v *yamlValue) describe() string {
 	return fmt.Sprintf("%q", v.text)
 }
 
-// asInt returns v as an integer, and reports whether it is one. Quoted integers are accepted.
+// asInt returns v as an integer, and reports whether it is one. Quoted integers are accepted, unless they have a
+// plus sign.
 func (v *yamlValue) asInt() (int64, bool) {
 	if v.kind == kindInt && v.intVal.IsInt64() {
 		return v.intVal.Int64(), true

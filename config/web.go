@@ -61,7 +61,7 @@ func (r settingsReader) readOIDC() {
 	}
 
 	sub := r.nestedMapReader(f, oidcKeys)
-	sub.secret = true
+	sub.secret = true // problems must not quote these lines, which may contain a secret
 	oidc := &saltpeter.OIDC{
 		Issuer: sub.readRequiredWebURL("issuer"),
 		URL:    sub.readWebURL("url"),

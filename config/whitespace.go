@@ -5,10 +5,10 @@ import (
 	"strings"
 )
 
-// Text that is pasted from a web page or a chat often contains characters that only look like ASCII, such as no-break
-// spaces and full-width colons. In a line's indentation or after its key, they break the YAML syntax invisibly. This
-// file replaces ("normalizes") them and warns about it. normalizeWhitespace fixes the clear cases before parsing, and
-// tryNormalizeWhitespace tries the others after a syntax error.
+// Text that is pasted from a web page or a chat often contains lookalikes: characters that only look like ASCII, such
+// as no-break spaces and full-width colons. In a line's indentation or after its key, they break the YAML syntax
+// invisibly. This file replaces ("normalizes") them and warns about it. normalizeWhitespace fixes the clear cases
+// before parsing, and tryNormalizeWhitespace tries the others after a syntax error.
 
 // unicodeSpaceClass is a regexp character class for non-ASCII spaces and zero-width characters. They look like
 // whitespace, but YAML treats them as text.
@@ -34,16 +34,14 @@ var unicodeColonPattern = regexp.MustCompile(`^` +
 // them. It also warns about invisible line separators. s is a working copy, and the warnings point at original.
 func (s *sourceFile) normalizeWhitespace(original *sourceFile, rep *problemReport) {
 	for i, line := range s.lines {
+		// YAML also breaks lines at a few Unicode characters, such as U+2028.
 		endsWithUnicodeBreak := strings.Trim(s.lineEnds[i], "\r\n") != ""
 		if endsWithUnicodeBreak {
 			endOfLine := sourcePosition{src: original, line: i + 1, col: len(line) + 1}
 			rep.warnf(endOfLine, "", "retype the two lines as one", "this line ends with an invisible line separator")
 		}
 
-		offset, char := findLookalikeChar(line)
-		isInvisible := char.ascii == ""
-		affectsSyntax := char.isSpace() || isInvisible || char.ascii == ":"
-		if offset < 0 || !affectsSyntax {
+		if !firstLookalikeAffectsSyntax(line) {
 			continue
 		}
 		normalized := normalizeYAMLLine(line)
@@ -61,14 +59,25 @@ func (s *sourceFile) normalizeWhitespace(original *sourceFile, rep *problemRepor
 	}
 }
 
-// tryNormalizeWhitespace tries to fix the syntax error on errorLine by replacing non-ASCII spaces and colons in
-// lines[from:to]. It reports whether it succeeded.
+// firstLookalikeAffectsSyntax reports whether the first lookalike character in line is a space, a colon or invisible.
+// It returns false if there is none.
+func firstLookalikeAffectsSyntax(line string) bool {
+	offset, char := findLookalikeChar(line)
+	if offset < 0 {
+		return false
+	}
+	isInvisible := char.ascii == "" // char.ascii is the text that the character stands for
+	return char.isSpace() || isInvisible || char.ascii == ":"
+}
+
+// tryNormalizeWhitespace tries to fix a syntax error by replacing non-ASCII spaces and colons in r.lines[from:to]. It
+// reports whether it succeeded. errorLine counts from 1. r embeds the working copy of the file.
 func (r *syntaxErrorRecoverer) tryNormalizeWhitespace(from, to, errorLine int) bool {
-	if r.asciiOnly {
+	if r.asciiOnly { // the file has nothing to replace
 		return false
 	}
 
-	// The cause may be above the error, so try one line at a time, going up.
+	// The cause may be above the error, so try one line at a time, going up. Each parse uses up some of r.budget.
 	for i := errorLine - 1; i >= from && r.budget > 0; i-- {
 		previous := r.lines[i]
 		normalized := normalizeYAMLLine(previous)
@@ -80,7 +89,7 @@ func (r *syntaxErrorRecoverer) tryNormalizeWhitespace(from, to, errorLine int) b
 		r.lines[i] = normalized
 		_, syntaxErr := r.parseLines(from, to)
 		if syntaxErr == nil || r.findErrorLine(from, to, syntaxErr) > errorLine {
-			r.applyNormalizedLine(i, normalized, r.original, r.rep)
+			r.applyNormalizedLine(i, normalized, r.original, r.rep) // adds the warning
 			return true
 		}
 		r.lines[i] = previous
@@ -102,8 +111,8 @@ func normalizeYAMLLine(line string) string {
 	return line
 }
 
-// applyNormalizedLine replaces line i with the given normalized text. It also warns that the original line has a
-// Unicode character that only looks like ASCII. The warning points at the first such character.
+// applyNormalizedLine replaces s.lines[i] with the normalized text, and warns about the first lookalike in the original
+// line, which must have one.
 func (s *sourceFile) applyNormalizedLine(i int, normalized string, original *sourceFile, rep *problemReport) {
 	offset, found := findLookalikeChar(original.lines[i])
 

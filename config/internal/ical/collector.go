@@ -12,12 +12,15 @@ import (
 //   - DTSTART is the first occurrence. RRULE adds more by a rule, and RDATE adds more by date.
 //   - EXRULE removes occurrences by a rule, and EXDATE removes them by date.
 //   - RECURRENCE-ID marks an event as the replacement for one occurrence of the series that has the same UID.
+//
+// Only whole days count as days off. An eventTiming gives the day on which an occurrence starts (day), the distance
+// from there to its first whole day (offset), and the number of whole days (days). Days are counted from 1970-01-01.
 
 // daysOffCollector accumulates the days off and the warnings of one file.
 type daysOffCollector struct {
 	reader *Reader
-	// deltas is indexed by day, counted from 1970-01-01. Each occurrence adds 1 on its first day, and subtracts 1 on
-	// the day after its last. A day is thus a day off if the running sum up to that day is positive.
+	// deltas is indexed by day. Each occurrence adds 1 on its first day, and subtracts 1 on the day after its last.
+	// A day is thus a day off if the running sum up to that day is positive.
 	deltas   []int32
 	warnings warningCollector
 }
@@ -32,18 +35,19 @@ func (c *daysOffCollector) addCalendar(cal *component) error {
 	}
 	allCanceled := strings.EqualFold(cal.value("METHOD"), "CANCEL")
 	zone := loadZone(cal.value("X-WR-TIMEZONE"))
-	marksDaysOff := slices.ContainsFunc(cal.events, isMarkedDayOff)
+	someEventHasDayOffMark := slices.ContainsFunc(cal.events, isMarkedDayOff)
 
 	for _, e := range cal.events {
 		uid := e.value("UID")
 		recurrenceID, isReplacement := e.property("RECURRENCE-ID")
-		if strings.EqualFold(recurrenceID.param("RANGE"), "THISANDFUTURE") {
-			c.warnings.add(warnChangesSeries, e)
+		replacesLaterOccurrences := strings.EqualFold(recurrenceID.param("RANGE"), "THISANDFUTURE")
+		if replacesLaterOccurrences {
+			c.warnings.add(warnChangesSeries, e) // not supported: only one occurrence is replaced
 		}
 
 		inCanceledSeries := isReplacement && series.canceled[uid]
 		if allCanceled || isCanceled(e) || inCanceledSeries {
-			if !isReplacement {
+			if !isReplacement { // warn about whole events, not about single occurrences
 				c.warnings.add(warnCanceled, e)
 			}
 			continue
@@ -53,11 +57,12 @@ func (c *daysOffCollector) addCalendar(cal *component) error {
 			continue
 		}
 
+		// A series leaves out its replaced occurrences. The replacements share its UID, but must stay.
 		var replacedStarts []dateTime
 		if !isReplacement {
 			replacedStarts = series.replacedStarts[uid]
 		}
-		lacksDayOffMark := marksDaysOff && !isMarkedDayOff(e)
+		lacksDayOffMark := someEventHasDayOffMark && !isMarkedDayOff(e)
 		if err := c.addEvent(e, zone, replacedStarts, lacksDayOffMark); err != nil {
 			return eventError(e, err)
 		}
@@ -85,6 +90,7 @@ func findSeriesChanges(events []*component) (seriesChanges, error) {
 			series.replacedStarts[uid] = append(series.replacedStarts[uid], start)
 		}
 
+		// A replacement may carry a copy of the series' rule, so RRULE alone doesn't identify the series.
 		isSeries := e.value("RRULE") != "" && recurrenceID.value == ""
 		if isSeries && isCanceled(e) {
 			series.canceled[uid] = true
@@ -119,7 +125,7 @@ func (c *daysOffCollector) addEvent(
 	if timing.warning != nil {
 		c.warnings.add(timing.warning, e)
 	}
-	if timing.days > 0 && (isWellKnownNonHoliday(e) || lacksDayOffMark) {
+	if timing.wholeDays > 0 && (isWellKnownNonHoliday(e) || lacksDayOffMark) {
 		c.warnings.add(warnLikelyWorkingDay, e)
 	}
 
@@ -137,20 +143,20 @@ func (c *daysOffCollector) addEvent(
 		if extra.warning != nil {
 			c.warnings.add(extra.warning, e)
 		}
-		if !excluded[extra.day] {
-			c.addDayRange(extra.day+extra.offset, extra.days)
+		if !excluded[extra.startDay] {
+			c.addDayRange(extra.startDay+extra.daysToFirstWholeDay, extra.wholeDays)
 		}
 	}
 
 	// Add the first occurrence, and those that the event's rules generate.
 	addOccurrence := func(startDay int64) {
 		if !excluded[startDay] {
-			c.addDayRange(startDay+timing.offset, timing.days)
+			c.addDayRange(startDay+timing.daysToFirstWholeDay, timing.wholeDays)
 		}
 	}
 	if _, isReplacement := e.property("RECURRENCE-ID"); isReplacement {
 		// A replacement is a single occurrence, even though some applications copy the series' rule into it.
-		addOccurrence(timing.day)
+		addOccurrence(timing.startDay)
 		return nil
 	}
 	endsBeforeStart, err := c.expandRules(e, "RRULE", timing, addOccurrence)
@@ -160,7 +166,7 @@ func (c *daysOffCollector) addEvent(
 	if endsBeforeStart {
 		return nil // some applications delete a series this way
 	}
-	addOccurrence(timing.day) // the start day counts even if it doesn't match the rule
+	addOccurrence(timing.startDay) // the start day counts even if it doesn't match the rule
 	return nil
 }
 
@@ -186,7 +192,8 @@ func (c *daysOffCollector) excludedStartDays(
 		return nil, err
 	}
 
-	// Charge for this work, because many events may share a UID and thus one long list of replacements.
+	// The reader limits the total work. Count this part too, because many events may share a UID and thus one long list
+	// of replacements.
 	const stepsPerExcludedDay = 3
 	steps := len(replacedStarts) + stepsPerExcludedDay*len(excluded)
 	return excluded, c.reader.chargeWorkBudget(int64(steps))
@@ -197,7 +204,7 @@ func (c *daysOffCollector) excludedStartDays(
 func (c *daysOffCollector) expandRules(
 	e *component, propertyName string, timing eventTiming, visit func(day int64),
 ) (endsBeforeStart bool, _ error) {
-	if timing.days == 0 {
+	if timing.wholeDays == 0 {
 		return false, nil // the event covers no whole day, so its repetitions don't matter
 	}
 	for _, p := range e.properties[propertyName] {
@@ -219,7 +226,8 @@ func (c *daysOffCollector) expandRules(
 		if rule.hasBadLimit {
 			c.warnings.add(warnIgnoredLimit, e)
 		}
-		if matchCount == 0 && timing.day <= maxDay {
+		startsInSupportedRange := timing.startDay <= maxDay // no rule can match after maxDay, the end of 2099
+		if matchCount == 0 && startsInSupportedRange {
 			c.warnings.add(warnNeverRepeats, e)
 		} else if rule.monthAssumed {
 			c.warnings.add(warnMonthAssumed, e)

@@ -39,7 +39,7 @@ func parseDateTime(p property) (dateTime, error) {
 
 	wall := parsed.Unix()
 	if isEndOfDay {
-		wall += secondsPerDay
+		wall += secondsPerDay // 24:00 is midnight of the next day
 	} else if hasOnlyDate {
 		return dateTime{wall: wall, isDate: true}, nil
 	}

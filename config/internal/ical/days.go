@@ -17,7 +17,7 @@ const (
 // down.
 func dayOfWallTime(wall int64) int64 {
 	if wall < 0 {
-		wall -= secondsPerDay - 1
+		wall -= secondsPerDay - 1 // division alone would round toward zero
 	}
 	return wall / secondsPerDay
 }
@@ -57,6 +57,7 @@ func easterSunday(year int) int64 {
 	lunarCycleYear := year % 19
 	century := year / 100
 	fullMoon := (19*lunarCycleYear + 15 + century - century/4 - (8*century+13)/25) % 30
+	// The church's tables move April 19 back by a day, and also April 18 late in the 19-year cycle.
 	if fullMoon == 29 || (fullMoon == 28 && lunarCycleYear > 10) {
 		fullMoon--
 	}

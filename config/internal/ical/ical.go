@@ -52,6 +52,7 @@ type Reader struct {
 
 // Read returns the days off in text, the contents of an iCalendar file. Any error is of type [*Error].
 func (r *Reader) Read(text string) (*Calendar, error) {
+	// The collector marks the day after each event's end, so it needs the days 0 to maxDay+1.
 	c := &daysOffCollector{reader: r, deltas: make([]int32, maxDay+2)}
 	if err := parseCalendars(text, c.addCalendar); err != nil {
 		return nil, err

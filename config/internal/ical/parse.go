@@ -168,7 +168,7 @@ func unfoldedLines(text string) iter.Seq2[int, string] {
 	return func(yield func(int, string) bool) {
 		// A line is pending until it is clear that no continuation follows.
 		var pending []byte
-		pendingNumber := 0 // 0 until there is a pending line
+		pendingNumber := 0 // the line number at which pending starts, or 0 until there is a pending line
 		yieldPending := func() bool { return yield(pendingNumber, strings.TrimFunc(string(pending), isBlank)) }
 
 		lineNumber := 0

@@ -34,26 +34,26 @@ const maxUIDLength = 1000
 
 // removeSupersededEvents removes each event that has a newer revision on the same date.
 func removeSupersededEvents(events []*component) []*component {
-	// Find the highest revision number for each key.
+	// Find the highest revision number for each key. Revision 0 is the original, which supersedes nothing.
 	newest := make(map[revisionKey]int)
 	for _, e := range events {
 		key := revisionKeyOf(e)
-		sequence := revisionNumber(e)
-		if key.uid == "" || len(key.uid) > maxUIDLength || sequence == 0 {
+		revision := revisionNumber(e)
+		if key.uid == "" || len(key.uid) > maxUIDLength || revision == 0 {
 			continue
 		}
-		newest[key] = max(newest[key], sequence)
+		newest[key] = max(newest[key], revision)
 
 		// If this revision excludes an occurrence with EXDATE, older replacements of that occurrence are outdated too.
 		for item := range splitListProperties(e.properties["EXDATE"]) {
 			deleted := revisionKey{uid: key.uid, date: item.value, isReplacement: true}
-			newest[deleted] = max(newest[deleted], sequence)
+			newest[deleted] = max(newest[deleted], revision)
 		}
 	}
 
 	return slices.DeleteFunc(events, func(e *component) bool {
-		sequence, found := newest[revisionKeyOf(e)]
-		return found && revisionNumber(e) < sequence
+		newestRevision, found := newest[revisionKeyOf(e)]
+		return found && revisionNumber(e) < newestRevision
 	})
 }
 

@@ -58,13 +58,13 @@ func (r *recurrenceRule) forEachMatchingDay(reader *Reader, visit func(day int64
 	interval := min(r.interval, 10_000_000)
 	var days []int64 // reused for each period
 	for period := int64(0); ; period += interval {
-		from, to := r.periodBounds(period)
-		if from > r.last {
+		periodStart, periodEnd := r.periodBounds(period)
+		if periodStart > r.last {
 			return found, nil
 		}
 
 		var steps int64
-		days, steps = r.appendMatchingDays(days[:0], from, to)
+		days, steps = r.appendMatchingDays(days[:0], periodStart, periodEnd)
 		if err := reader.chargeWorkBudget(steps); err != nil {
 			return found, err
 		}
@@ -76,7 +76,7 @@ func (r *recurrenceRule) forEachMatchingDay(reader *Reader, visit func(day int64
 			}
 			visit(day + r.shift)
 			found++
-			if found == r.count {
+			if r.count != 0 && found == r.count {
 				return found, nil
 			}
 		}
@@ -85,7 +85,7 @@ func (r *recurrenceRule) forEachMatchingDay(reader *Reader, visit func(day int64
 
 // periodBounds returns the first and last day of the rule's nth period. A period is a year, month, week or day,
 // depending on the rule's frequency. Period 0 contains the rule's first day.
-func (r *recurrenceRule) periodBounds(n int64) (from, to int64) {
+func (r *recurrenceRule) periodBounds(n int64) (periodStart, periodEnd int64) {
 	switch r.freq {
 	case rrule.YEARLY:
 		year := dayNumberToTime(r.first).Year() + int(n)
@@ -95,30 +95,42 @@ func (r *recurrenceRule) periodBounds(n int64) (from, to int64) {
 		month += time.Month(n)
 		return firstOfMonth(year, month), firstOfMonth(year, month+1) - 1
 	case rrule.WEEKLY:
-		from = r.startOfWeek(r.first) + 7*n
-		return from, from + 6
-	default:
+		periodStart = r.startOfWeek(r.first) + 7*n
+		return periodStart, periodStart + 6
+	default: // daily
 		return r.first + n, r.first + n
 	}
 }
 
-// appendMatchingDays finds the days from firstDay to lastDay that match the rule, and appends them to the given slice.
-// It also returns how many days it examined, so that the caller can limit the total work.
-func (r *recurrenceRule) appendMatchingDays(days []int64, firstDay, lastDay int64) (_ []int64, steps int64) {
-	for day := firstDay; day <= lastDay; day++ {
+// appendMatchingDays appends the days of one period that match the rule to days. It also returns how many days it
+// examined, so that the caller can limit the total work.
+func (r *recurrenceRule) appendMatchingDays(days []int64, periodStart, periodEnd int64) (_ []int64, steps int64) {
+	day := periodStart
+	for day <= periodEnd {
 		steps++
-		if r.months != nil {
-			year, month, _ := dayNumberToTime(day).Date()
-			if !r.months.isNilOrContains(int(month)) {
-				day = firstOfMonth(year, month+1) - 1 // skip the rest of the month
-				continue
-			}
+		if nextMonthStart, excluded := r.excludesMonthOf(day); excluded {
+			day = nextMonthStart
+			continue
 		}
 		if r.matches(day) {
 			days = append(days, day)
 		}
+		day++
 	}
 	return days, steps
+}
+
+// excludesMonthOf reports whether the BYMONTH filter excludes the month that contains day. If so, it also returns the
+// first day of the next month.
+func (r *recurrenceRule) excludesMonthOf(day int64) (nextMonthStart int64, excluded bool) {
+	if r.months == nil {
+		return 0, false
+	}
+	year, month, _ := dayNumberToTime(day).Date()
+	if r.months.isNilOrContains(int(month)) {
+		return 0, false
+	}
+	return firstOfMonth(year, month+1), true
 }
 
 // matches reports whether day passes the rule's filters, such as the month and the weekday. It doesn't check
@@ -143,7 +155,7 @@ func (r *recurrenceRule) matches(day int64) bool {
 		if r.countsWeekdaysWithinMonth() {
 			dayInPeriod, periodLength = monthDay, monthLength
 		}
-		position, total := nthWeekdayInPeriod(dayInPeriod, periodLength)
+		position, total := nthWeekdayInPeriod(dayInPeriod, periodLength) // 2 and 4 for the second of four Mondays
 		if !weekdayPositions.allowsPosition(position, total) {
 			return false
 		}

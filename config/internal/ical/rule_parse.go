@@ -12,14 +12,14 @@ import (
 // parseRecurrenceRule parses the value of an RRULE or EXRULE property, such as "FREQ=YEARLY;BYMONTH=5;BYDAY=-1MO".
 // timing describes the first occurrence of the event that has the rule.
 func parseRecurrenceRule(text string, timing eventTiming) (*recurrenceRule, error) {
-	r := &recurrenceRule{first: timing.day, last: maxDay}
+	r := &recurrenceRule{first: timing.startDay, last: maxDay} // the range of days in which the rule applies
 
 	// Handle UNTIL here, and drop the parts that don't select days. The rrule library parses the rest.
 	text = strings.ToUpper(removeSpaces(unescaper.Replace(text)))
 	var libraryParts []string
 	for part := range strings.SplitSeq(text, ";") {
 		if badLimitPattern.MatchString(part) {
-			r.hasBadLimit = true
+			r.hasBadLimit = true // such a limit is ignored
 		}
 		key, value, _ := strings.Cut(part, "=")
 		if key == "UNTIL" && value != "" {
@@ -38,7 +38,7 @@ func parseRecurrenceRule(text string, timing eventTiming) (*recurrenceRule, erro
 		libraryParts = append(libraryParts, part)
 	}
 
-	opts, err := parseRuleOptions(strings.Join(libraryParts, ";"), timing.day)
+	opts, err := parseRuleOptions(strings.Join(libraryParts, ";"), timing.startDay)
 	if err != nil {
 		return nil, fmt.Errorf("%.100s", err.Error()) // truncated, because the error may quote a long value
 	}
@@ -51,7 +51,7 @@ func parseRecurrenceRule(text string, timing eventTiming) (*recurrenceRule, erro
 
 	// An event that is written in UTC may start on a different local date, and its rule may refer to either date. If
 	// only the written date matches, evaluate the rule on written dates and shift the results.
-	localDay := timing.day
+	localDay := timing.startDay
 	writtenDay := dayOfWallTime(timing.start.wall)
 	if writtenDay != localDay && !r.matches(localDay) && r.matches(writtenDay) {
 		r.shift = localDay - writtenDay
@@ -129,7 +129,7 @@ func (r *recurrenceRule) deriveFiltersFromFirstDay() {
 	start := dayNumberToTime(r.first)
 	if r.freq == rrule.YEARLY && r.months == nil {
 		r.months = newIntSet(int(start.Month()))
-		r.monthAssumed = r.monthDays != nil
+		r.monthAssumed = r.monthDays != nil // the rule has BYMONTHDAY but no BYMONTH
 	}
 	if r.monthDays != nil {
 		return

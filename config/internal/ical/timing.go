@@ -21,12 +21,15 @@ var allDayFlags = []string{"X-MICROSOFT-CDO-ALLDAYEVENT", "X-MICROSOFT-MSNCALEND
 // a whole day at 23:59, and some start it at 00:01.
 const midnightTolerance = secondsPerMinute
 
-// eventTiming describes which days one occurrence of an event covers.
+// eventTiming describes which days one occurrence of an event covers. For example, an occurrence from Monday noon to
+// Thursday noon covers Tuesday and Wednesday: day is Monday, offset is 1, and days is 2.
 type eventTiming struct {
-	day     int64          // the day on which the occurrence starts; recurrence rules and exclusions refer to this day
-	offset  int64          // days from the start day to the first whole day: 1 if the occurrence starts mid-day, else 0
-	days    int64          // the number of whole days
-	warning *warningReason // nil if the occurrence covers exactly those whole days
+	// startDay is the day on which the occurrence starts. Recurrence rules and exclusions refer to this day.
+	startDay int64
+	// daysToFirstWholeDay is 1 if the occurrence starts in the middle of a day, and otherwise 0.
+	daysToFirstWholeDay int64
+	wholeDays           int64          // the number of whole days that the occurrence covers
+	warning             *warningReason // nil if the occurrence covers exactly those whole days
 
 	start  dateTime       // the event's start as written
 	zone   *time.Location // the zone to convert times to; nil means no conversion
@@ -45,6 +48,7 @@ func readEventTiming(e *component, calendarZone *time.Location) (eventTiming, er
 		return eventTiming{}, fmt.Errorf("DTSTART: %w", err)
 	}
 
+	// A dateTime's zone is nil if it is a plain date, or if its zone is missing or unknown.
 	t := eventTiming{start: start, zone: start.zone}
 	t.allDay = start.isDate || hasAllDayFlag(e)
 
@@ -87,8 +91,8 @@ func readEnd(e *component, start dateTime) (dateTime, error) {
 func (t *eventTiming) setCoveredDays(start, end dateTime) {
 	from := t.toEventWallTime(start)
 	to := t.toEventWallTime(end)
-	t.day = dayOfWallTime(from)
-	t.offset = 0
+	t.startDay = dayOfWallTime(from)
+	t.daysToFirstWholeDay = 0
 	t.warning = nil
 	if t.allDay {
 		t.setDaysOfAllDayEvent(from, to)
@@ -103,20 +107,20 @@ func (t *eventTiming) setDaysOfAllDayEvent(from, to int64) {
 	// The length should be a whole number of days, but a daylight saving change can add or remove an hour.
 	const maxDeviation = secondsPerHour + midnightTolerance
 	length := to - from
-	roundedDays := dayOfWallTime(length + secondsPerDay/2)
+	roundedDays := dayOfWallTime(length + secondsPerDay/2) // the length, rounded to the nearest number of days
 	deviation := length - roundedDays*secondsPerDay
 	isWholeDays := roundedDays > 0 && -maxDeviation <= deviation && deviation <= maxDeviation
 
 	if isWholeDays || length == 0 {
 		// The times are midnights in the author's zone, which may not be the zone that they are written in.
-		t.day = guessDayFromMidnightInUTC(from)
-		t.days = roundedDays
+		t.startDay = guessDayFromMidnightInUTC(from)
+		t.wholeDays = roundedDays
 	} else {
 		// Count every day that the event touches.
-		lastDay := dayOfWallTime(to - 1)
-		t.days = lastDay - t.day + 1
+		lastDay := dayOfWallTime(to - 1) // the end is exclusive
+		t.wholeDays = lastDay - t.startDay + 1
 	}
-	t.days = max(t.days, 1)
+	t.wholeDays = max(t.wholeDays, 1)
 
 	if length < 0 {
 		t.warning = warnEndsBeforeStart
@@ -130,23 +134,23 @@ func (t *eventTiming) setFullyCoveredDays(from, to int64) {
 		to += secondsPerDay
 	}
 
-	// Round the start up to a midnight, and the end down.
-	firstDay := dayOfWallTime(from - midnightTolerance + secondsPerDay - 1)
-	dayAfterLast := dayOfWallTime(to + midnightTolerance)
-	t.offset = firstDay - t.day
-	t.days = max(dayAfterLast-firstDay, 0)
+	// Widen the period by the tolerance. Then round its start up to a midnight, and its end down.
+	widenedFrom, widenedTo := from-midnightTolerance, to+midnightTolerance
+	firstDay := dayOfWallTime(widenedFrom + secondsPerDay - 1)
+	dayAfterLast := dayOfWallTime(widenedTo)
+	t.daysToFirstWholeDay = firstDay - t.startDay
+	t.wholeDays = max(dayAfterLast-firstDay, 0)
 
-	startsMidDay := t.offset > 0
+	startsMidDay := t.daysToFirstWholeDay > 0
 	endsMidDay := to > dayAfterLast*secondsPerDay+midnightTolerance
-	if t.days == 0 {
+	if t.wholeDays == 0 {
 		t.warning = warnNoWholeDay
 	} else if startsMidDay || endsMidDay {
 		t.warning = warnPartlyCovered
 	}
 }
 
-// toEventWallTime converts dt to local time in the event's time zone. The result is in seconds since 1970-01-01 00:00
-// local time.
+// toEventWallTime converts dt to a wall time in the event's zone. If either zone is unknown, it converts nothing.
 func (t *eventTiming) toEventWallTime(dt dateTime) int64 {
 	if dt.zone == nil || t.zone == nil || dt.zone == t.zone {
 		return dt.wall
@@ -166,17 +170,18 @@ func (t *eventTiming) occurrenceStartDay(ref dateTime) int64 {
 	}
 
 	// An all-day event that is written with times may seem to start on the evening before. Its occurrences all start at
-	// about the same time of day, so count the days since the first one.
+	// about the same time of day, so count the days since the first one. The tolerance covers an occurrence that starts
+	// a little earlier in the day, as after a daylight saving change.
 	if t.allDay && !t.start.isDate {
 		const tolerance = 3 * secondsPerHour
 		daysSinceFirst := dayOfWallTime(wall - t.start.wall + tolerance)
-		return t.day + daysSinceFirst
+		return t.startDay + daysSinceFirst
 	}
 
 	// Outlook refers to a day by its local midnight, converted to UTC. That can't be converted back, because Outlook
 	// uses zone names that only Windows knows. Zones differ from UTC by whole quarter hours.
 	timeOfDay := wall - dayOfWallTime(wall)*secondsPerDay
-	isNoon := timeOfDay == 12*secondsPerHour
+	isNoon := timeOfDay == 12*secondsPerHour // taken literally, although it is also midnight in UTC+12
 	mayBeLocalMidnight := ref.zone == time.UTC && timeOfDay%secondsPerQuarterHour == 0 && !isNoon
 	startsAtMidnightInUnknownZone := t.zone == nil && t.start.wall%secondsPerDay == 0
 	if startsAtMidnightInUnknownZone && mayBeLocalMidnight {
@@ -191,13 +196,14 @@ func (t *eventTiming) lastStartDay(until dateTime) int64 {
 	nextSecond := until.wall + 1
 	mayBeLocalMidnight := until.zone == time.UTC && nextSecond%secondsPerQuarterHour == 0
 	if t.start.isDate && mayBeLocalMidnight {
-		return guessDayFromMidnightInUTC(nextSecond) - 1
+		dayAfterSeries := guessDayFromMidnightInUTC(nextSecond)
+		return dayAfterSeries - 1
 	}
 	return t.occurrenceStartDay(until)
 }
 
 // timingForRDATE returns the timing of the extra occurrence that one RDATE value adds to an event. The value has the
-// form START, START/END or START/DURATION.
+// form START, START/END or START/DURATION. The result is a modified copy of t.
 func (t eventTiming) timingForRDATE(item property) (eventTiming, error) {
 	startText, endText, _ := strings.Cut(item.value, "/")
 	start, err := parseDateTime(property{params: item.params, value: startText})
@@ -206,7 +212,7 @@ func (t eventTiming) timingForRDATE(item property) (eventTiming, error) {
 	}
 	if endText == "" {
 		// The occurrence is as long as the event itself.
-		t.day = t.occurrenceStartDay(start)
+		t.startDay = t.occurrenceStartDay(start)
 		t.warning = nil
 		return t, nil
 	}
