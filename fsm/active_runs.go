@@ -39,6 +39,7 @@ func (s *state) updateActiveRunIndex(r *run) {
 
 // eachActiveRun calls yield for each active run of the named job, oldest first.
 func (s *state) eachActiveRun(job string, yield func(*run) bool) {
+	// Ascend starts at the job's first run, and would continue into the runs of the next job.
 	s.activeRuns.Ascend(jobRunKey{job: job}, func(key jobRunKey) bool {
 		r, ok := s.runs.Get(key.num)
 		return key.job == job && ok && yield(r)
@@ -86,6 +87,7 @@ func (s *state) machinesBusyWithOtherRuns(r *run) map[unique.Handle[string]]stri
 
 // eachBusyMachine calls yield for each machine on which the run's command is running or has yet to start.
 func (r *run) eachBusyMachine(yield func(unique.Handle[string]) bool) {
+	// Count down the busy machines, to stop after the last one.
 	remaining := r.Counts.Unfinished() + r.Backs
 	for i := uint32(0); i < r.numTargets() && remaining > 0; i++ {
 		if t := r.targetAt(i); t.isInProgress() {

@@ -14,8 +14,8 @@ import (
 // Alerts are decided from the replicated state alone. Users are therefore notified of each change exactly once,
 // whichever node is the leader.
 
-// minAlertEvents is how many recent notifications are kept for display. They include both alerts and notifications with
-// job output. When the list grows to twice this length, it is trimmed back to this length.
+// minAlertEvents is how many events remain in state.AlertEvents after a trim, which happens at twice this length. That
+// list holds the recent notifications for display, both alerts and notifications with job output.
 const minAlertEvents = 100
 
 // updateJobAlertLegacy raises the job's alert if the run failed, and ends the alert if the run succeeded. Clusters with
@@ -32,8 +32,9 @@ func (a *applier) updateJobAlertLegacy(r *run, alreadyFailed bool) {
 	if !a.s.rulesActive(CodeRules2) {
 		return
 	}
-	// Only the run that represents the job's health affects the alert, and only if no retry follows it.
-	if j.StatusRun != r.Num || r.TriedAgain() {
+	// Only the run that is shown as the job's status affects the alert, and only if no retry follows it.
+	hasRetry := r.TriedAgain()
+	if j.StatusRun != r.Num || hasRetry {
 		return
 	}
 
@@ -59,9 +60,11 @@ func (a *applier) recordFailureAndAlert(j *job, r *run, alreadyFailed bool, even
 		return
 	}
 
-	counts := r.CumulativeCounts()
-	event.OK = int(counts[saltpeter.OK])
-	event.Counted = counts.Counted() - r.Ignored
+	// The alert says how many machines succeeded (OK), out of how many (Counted). It leaves out the skipped machines,
+	// and the unreachable ones that the job tolerates (Ignored).
+	allAttempts := r.CumulativeCounts()
+	event.OK = int(allAttempts[saltpeter.OK])
+	event.Counted = allAttempts.Counted() - r.Ignored
 	event.Code = j.FailureStreak // in this kind of alert, Code holds the number of consecutive failures
 	a.raiseAlertForFailureAt(j, saltpeter.AlertFailed, event, failedMillis)
 }
@@ -81,9 +84,14 @@ func (s *state) firstFailureMillis(r *run) int64 {
 	return anyTime
 }
 
-// anyTime is a placeholder for the time of a failure. With it, maintenance suppresses the failure's alert no matter
-// when the maintenance began. The value is later than every real time, because maintenance normally doesn't cover
-// earlier failures.
+// windowCoversFailure reports whether the maintenance window w had already begun at failedMillis. A nil w covers
+// nothing.
+func windowCoversFailure(w *saltpeter.Window, failedMillis int64) bool {
+	return w != nil && w.FromMillis <= failedMillis
+}
+
+// anyTime stands in for the time of a failure when that time is unknown or doesn't matter. It is later than every real
+// time, so every maintenance window covers such a failure.
 const anyTime = math.MaxInt64
 
 // countsAsJobFailure reports whether r counts as a failure of its job. A run that a user killed does not count, and
@@ -96,6 +104,7 @@ func countsAsJobFailure(r *run) bool {
 		// The run counts only if a newer run of the job killed it.
 		return r.EndReason == saltpeter.ReasonReplaced
 	case saltpeter.RunNoTargets:
+		// Either the run has no machines, or each one found that it doesn't match the job's targets.
 		noneMatched := int(r.Counts[saltpeter.Unmatched]) == int(r.numTargets())
 		return noneMatched && r.EndReason != saltpeter.ReasonCanceled
 	default:
@@ -121,7 +130,7 @@ func (s *state) failedOnlyUnderMaintenance(r *run, failedMillis, nowMillis int64
 			continue
 		}
 		w := s.windows.activeForMachine(t.machine.Value(), nowMillis)
-		if w == nil || w.FromMillis > failedMillis {
+		if !windowCoversFailure(w, failedMillis) {
 			return false
 		}
 		anyFailed = true
@@ -144,7 +153,8 @@ func (a *applier) alertOnMissedStart(j *job, skip *saltpeter.Skip) {
 	j.FailureStreak += missed
 	if a.s.rulesActive(CodeRules3) {
 		a.s.recordMissedStart(j.Name)
-		if skip.Reason == saltpeter.SkipMissed && j.Active && !a.changingEpoch {
+		isRestoreOrRecovery := a.changingEpoch
+		if skip.Reason == saltpeter.SkipMissed && j.Active && !isRestoreOrRecovery {
 			const noFailedRun = ""
 			a.triggerOnFailureJobs(j.Name, noFailedRun)
 		}
@@ -191,7 +201,8 @@ func (s *state) shouldRaiseAlert(
 ) bool {
 	hasChannels := len(def.Notify) > 0
 	alreadyRaised := j.Alert != nil && j.Alert.Kind == kind
-	if !hasChannels || alreadyRaised || j.KnownFailure != nil {
+	markedAsKnownByUser := j.KnownFailure != nil
+	if !hasChannels || alreadyRaised || markedAsKnownByUser {
 		return false
 	}
 
@@ -202,7 +213,7 @@ func (s *state) shouldRaiseAlert(
 
 	// Maintenance suppresses the alert, unless it began after the failure.
 	w := s.windows.activeForJob(j.Name, j.Group, nowMillis)
-	return w == nil || w.FromMillis > failedMillis
+	return !windowCoversFailure(w, failedMillis)
 }
 
 // endAlert ends j's alert, if it has one, and notifies the channels that received it.
@@ -240,14 +251,14 @@ func (a *applier) syncChannelReaders(settings *saltpeter.Settings) {
 		return
 	}
 
-	keep := make(map[string]bool, len(settings.Channels))
+	keep := make(map[string]bool, len(settings.Channels)) // by reader name
 	for i := range settings.Channels {
 		channel := &settings.Channels[i]
 		name := saltpeter.ReaderOfChannel(channel.Name)
 		keep[name] = true
 		a.s.addFeedReader(name, a.env.Millis)
 
-		// A channel that delivers job output has a second reader, which emitOutputEvent adds.
+		// A channel that delivers job output has a second reader. emitOutputEvent adds it, so only keep it here.
 		canDeliverOutput := channel.Kind != saltpeter.ChannelAlertmanager
 		keep[saltpeter.OutputReaderOfChannel(channel.Name)] = canDeliverOutput
 	}

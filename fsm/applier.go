@@ -37,7 +37,7 @@ type outputAndFeedSink interface {
 // applier applies the commands of one log entry. Only raft's goroutine uses it.
 type applier struct {
 	s   *state
-	env *Envelope
+	env *Envelope // the current command's metadata, such as its time and actor
 	// term is the raft term of the log entry.
 	term    uint64
 	effects outputAndFeedSink

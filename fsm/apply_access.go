@@ -85,7 +85,7 @@ func (c *RevokeToken) apply(a *applier) any {
 	a.emitEvent(saltpeter.Event{
 		Type: saltpeter.EventTokenRevoked, Actor: a.env.Actor, Text: t.Name + " (" + t.RoleSpec() + ")",
 	})
-	if !c.KeepStarts {
+	if !c.KeepStarts { // planned starts are kept if, for example, the user only signs out
 		a.cancelStartsPlannedByToken(t.Name)
 	}
 	return TokenResult{Token: t}
@@ -98,7 +98,7 @@ func (s *state) findTokenByName(name string) (found saltpeter.Token, ok bool) {
 		if t.Name == name && t.RevokedMillis == 0 {
 			found, ok = t, true
 		}
-		return !ok
+		return !ok // scan until the token is found
 	})
 	return found, ok
 }

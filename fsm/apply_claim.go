@@ -9,18 +9,20 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// The leader's scheduler proposes a claim for each tick (scheduled time) of a job. Applying the claim decides the tick:
-// it either becomes a run, or is recorded as a skip with a reason.
+// The leader's scheduler proposes a claim for each tick of a job. A tick is a scheduled time, in Unix seconds. Applying
+// the claim decides the tick: it either becomes a run, or is recorded as a skip with a reason. A tick is due once
+// a.env.Tick(), the time of the command being applied, has reached it.
 //
 // A job's high-water mark is the newest tick that has been decided. A claim at or below the mark only gets the earlier
 // decision back, so no tick runs twice.
 
-// apply handles the claims in order, and returns one result for each. A claim asks to create a run for one of a job's
-// scheduled times, or to skip that time.
+// apply handles the claims in order, and returns one result for each.
 func (c *ClaimRuns) apply(a *applier) any {
 	if refusal := a.checkLeaderTerm(); refusal != nil {
 		return refusal
 	}
+
+	// If a clock was ahead when a window was canceled, the window would go on blocking ticks. Repair that first.
 	a.s.clampFutureWindowCancellations(a.env.Tick() * 1000)
 
 	result := ClaimRunsResult{Results: make([]saltpeter.ClaimResult, len(c.Claims))}
@@ -31,8 +33,7 @@ func (c *ClaimRuns) apply(a *applier) any {
 	return result
 }
 
-// applyClaim handles the leader's request to run a job at one of its scheduled times. It decides whether the job runs
-// or is skipped, using only the replicated state.
+// applyClaim decides whether the claimed tick runs or is skipped, using only the replicated state.
 func (a *applier) applyClaim(claim *saltpeter.Claim) saltpeter.ClaimResult {
 	s := a.s
 	current, ok := s.jobs.Get(claim.Job)
@@ -59,6 +60,7 @@ func (a *applier) applyClaim(claim *saltpeter.Claim) saltpeter.ClaimResult {
 	j.HighWaterMark = lastTick
 	s.pruneSkips(j, a.env.Tick())
 	if claim.Cause == saltpeter.CauseMisfire {
+		// The tick is overdue. overlapCountsAsMissedStart checks this flag, also for the command's later claims.
 		a.jobsWithBacklog[j.Name] = true
 	}
 
@@ -85,9 +87,8 @@ func (a *applier) applyClaim(claim *saltpeter.Claim) saltpeter.ClaimResult {
 	return saltpeter.ClaimResult{Outcome: saltpeter.ClaimRun, Run: r.Num, RunID: r.ID}
 }
 
-// ticksCoveredByClaim returns the last scheduled time that the given claim covers, and how many scheduled times it
-// covers in all. A claim is the leader's request to run or skip a job. Only a request to skip can cover more than one
-// time.
+// ticksCoveredByClaim returns the last tick that the claim covers, and how many ticks it covers in all. Only a claim
+// that asks for a skip can cover more than one.
 func (s *state) ticksCoveredByClaim(claim *saltpeter.Claim) (lastTick int64, count uint64) {
 	if !s.isLeaderSuppliedSkipReason(claim.Skip) {
 		return claim.Tick, 1
@@ -98,8 +99,7 @@ func (s *state) ticksCoveredByClaim(claim *saltpeter.Claim) (lastTick int64, cou
 	return lastTick, min(count, maxCount)
 }
 
-// previousClaimResult looks up whether the job was already run or skipped at one of its scheduled times. The tick
-// argument is that time, in Unix seconds. The second result is false if no decision has been made yet.
+// previousClaimResult returns the earlier decision about one of j's ticks, if there is one.
 func (s *state) previousClaimResult(j *job, tick int64) (result saltpeter.ClaimResult, decided bool) {
 	if tick <= 0 { // not a valid tick, so it must never get a run
 		return saltpeter.ClaimResult{Outcome: saltpeter.ClaimDecided}, true
@@ -133,8 +133,7 @@ func isMissedStart(reason saltpeter.SkipReason) bool {
 }
 
 // checkScheduledRunCanStart decides whether the job's scheduled run must be skipped. It returns the reason for
-// skipping, or the zero Skip if the run can start. One decision applies to all scheduled times from claim.Tick through
-// lastTick.
+// skipping, or the zero Skip if the run can start. One decision applies to all ticks from claim.Tick through lastTick.
 func (a *applier) checkScheduledRunCanStart(
 	j *job, def *saltpeter.Job, claim *saltpeter.Claim, lastTick int64,
 ) saltpeter.Skip {
@@ -175,7 +174,7 @@ func (a *applier) checkScheduledRunCanStart(
 }
 
 // newSkipForWindow returns a Skip that gives w as the reason why a job did not start. w is a maintenance window or a
-// pause. The caller fills in which scheduled times were skipped.
+// pause. The caller fills in which ticks were skipped.
 func newSkipForWindow(w *saltpeter.Window) saltpeter.Skip {
 	if w.Pause {
 		return saltpeter.Skip{Reason: saltpeter.SkipPaused, Detail: describeWindow(w)}
@@ -196,13 +195,14 @@ func (a *applier) overlapCountsAsMissedStart(j *job, claim *saltpeter.Claim, pre
 	if !a.s.rulesActive(CodeRules1) || !a.jobsWithBacklog[j.Name] {
 		return false
 	}
-	lastRun, ok := a.s.runs.Get(j.StatusRun)
+	// StatusRun is the finished run that is shown as the job's status. It tells how long the job takes.
+	statusRun, ok := a.s.runs.Get(j.StatusRun)
 	if !ok {
 		return true
 	}
 
 	// A job that takes longer than the interval between its ticks would have overlapped anyway.
-	durationMillis := lastRun.EndedMillis - lastRun.ClaimedMillis
+	durationMillis := statusRun.EndedMillis - statusRun.ClaimedMillis
 	intervalMillis := (claim.Tick - previousTick) * 1000
 	return durationMillis < intervalMillis
 }
@@ -220,7 +220,7 @@ func (s *state) newestActiveRunID(j *job) (id string) {
 	return id
 }
 
-// runForScheduledTime returns j's run for the given scheduled time (tick), or nil.
+// runForScheduledTime returns j's run for the given tick, or nil.
 func (s *state) runForScheduledTime(j *job, tick int64) (found *run) {
 	// A tick beyond the high-water mark can have a run too: a clock was ahead, and PullMarks then lowered the mark.
 	if tick > j.HighWaterMark {
@@ -241,8 +241,7 @@ func (s *state) runForScheduledTime(j *job, tick int64) (found *run) {
 	return found
 }
 
-// apply rewinds the jobs' schedules to the time c.To. It leaves a job alone if the job's schedule has not advanced past
-// that time.
+// apply lowers every high-water mark that is later than c.To to that time. It is needed after a clock was ahead.
 func (c *PullMarks) apply(a *applier) any {
 	if refusal := a.checkLeaderTerm(); refusal != nil {
 		return refusal
@@ -263,15 +262,14 @@ func (c *PullMarks) apply(a *applier) any {
 		a.s.rebuildFutureRunIndex(j)
 	}
 	if len(ahead) > 0 {
-		a.changed.Plan = true
+		a.changed.Plan = true // the leader must plan its schedule again
 	}
 	return Done{}
 }
 
-// rebuildFutureRunIndex recomputes j.futureTicks, which lists the job's runs that were created too early because a
-// clock was wrong. The list is normally empty.
+// rebuildFutureRunIndex recomputes j.futureTicks, which lists the job's runs above its high-water mark. The list is
+// empty unless PullMarks has lowered the mark.
 func (s *state) rebuildFutureRunIndex(j *job) {
-	// Such runs exist if a clock was wrongly ahead, and a PullMarks command later rewound the job's schedule.
 	j.futureTicks = nil
 	firstTick := max(j.HighWaterMark, 0) + 1 // leaves out manual runs, whose tick is 0
 	s.runs.eachRunInTickRange(j.Runs, firstTick, math.MaxInt64, func(r *run) bool {

@@ -88,7 +88,7 @@ func (a *applier) activateRevision(
 	s := a.s
 
 	// Validate everything before the first change.
-	hasBaseRevision := c.From != 0 || c.Pushed
+	hasBaseRevision := c.From != 0 || c.Pushed // a push from revision 0 expects a cluster without a configuration
 	if hasBaseRevision && c.From != s.revision.Number {
 		return newRefusal(saltpeter.CodeConflict, "revision %d is active, but these files are based on revision %d",
 			s.revision.Number, c.From)
@@ -101,7 +101,7 @@ func (a *applier) activateRevision(
 		return refusal
 	}
 
-	old := s.revision
+	old := s.revision // never nil: a new cluster has an empty revision 0
 	s.settingsJSON = c.Settings
 	s.configDraft = nil
 	s.revision = &saltpeter.Revision{

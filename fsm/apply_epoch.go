@@ -34,7 +34,7 @@ func (a *applier) resetAfterRestoreOrRecovery(reason string) (ended int) {
 		nums = append(nums, num)
 		return true
 	})
-	a.changingEpoch = true
+	a.changingEpoch = true // keeps the ended runs from triggering alerts, retries and dependent jobs
 	for _, num := range nums {
 		ended += a.endRunInterruptedByRestore(s.mutableRun(num))
 	}
@@ -81,6 +81,7 @@ func (a *applier) endRunInterruptedByRestore(r *run) (ended int) {
 func (a *applier) advanceSchedulesToNow() {
 	var names []string
 	a.s.jobs.Scan(func(name string, j *job) bool {
+		// HighWaterMark is the newest scheduled time that was handled, and Tick is now. Both are in Unix seconds.
 		if j.HighWaterMark < a.env.Tick() {
 			names = append(names, name)
 		}

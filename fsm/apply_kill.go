@@ -29,6 +29,7 @@ func (c *Kill) apply(a *applier) any {
 
 	// Refuse if the run has finished and nothing is left to kill.
 	if r.State.Final() {
+		// A retried Kill command has the same timestamp as the original, and must succeed again.
 		isRepeat := r.KilledBy == actor && r.KilledMillis == a.env.Millis
 		canKill := cancelsRetry || endsCatchUp || a.canKillFinishedRun(r, indexes) || isRepeat
 		if !canKill {
@@ -118,7 +119,7 @@ func (a *applier) killTargets(r *run, indexes []uint32, actor string) KillResult
 
 		t := r.targetAt(i)
 		switch {
-		case a.wasKilledByThisKillCommand(t):
+		case a.wasKilledByThisKillCommand(t): // just now, or before the command was retried
 			result.Ended++
 		case t.commandMayBeRunning():
 			r.mutableTarget(i).Flags |= flagKilling

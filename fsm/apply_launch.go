@@ -37,7 +37,7 @@ func (a *applier) launchBatch(run uint64, batch int, method launchMethod) any {
 	case r == nil:
 		return rejectMissingRun(run)
 	case batch >= 0 && batch < len(r.Batches): // a repeated command
-		r.decodeTargetsInPlace()
+		r.decodeTargetsInPlace() // a run that finished long ago may be packed, and its batches then list no targets
 		return BatchLaunched{Launch: launchRequestForBatch(r, batch)}
 	case r.State != saltpeter.RunRunning:
 		return BatchLaunched{}
@@ -45,15 +45,17 @@ func (a *applier) launchBatch(run uint64, batch int, method launchMethod) any {
 		return newRefusal(saltpeter.CodeConflict, "batch %d of %s is not next", batch, r.ID)
 	}
 
-	// Find the targets that may start now. Splay delays each machine's start, and too many failures stop the run.
+	// Find the targets that may start now. A job's splay setting delays the start on each machine.
+	isFirstBatch := batch == 0
 	a.releaseTargetsPastSplayDelay(r)
-	if batch > 0 {
-		a.enforceStopAfterFailures(r)
+	if !isFirstBatch {
+		a.enforceStopAfterFailures(r) // ends all waiting targets if too many have failed
 	}
 	picked := a.pickNextBatchTargets(r)
 	if len(picked) == 0 {
+		// If the run was canceled, r.Text already says why. Otherwise only maintenance skips a waiting target.
 		allSkipped := r.Counts.Skipped() == r.Counts.Total()
-		if r.Text == "" && batch == 0 && allSkipped && s.rulesActive(CodeRules5) {
+		if isFirstBatch && allSkipped && r.Text == "" && s.rulesActive(CodeRules5) {
 			r.Text = "its machines came under maintenance while they waited"
 		}
 		a.finishRunIfDone(r)
@@ -63,7 +65,7 @@ func (a *applier) launchBatch(run uint64, batch int, method launchMethod) any {
 	// A launch ID is the current time in microseconds, raised if necessary to keep the IDs increasing.
 	s.LastLaunch = max(s.LastLaunch+1, saltpeter.LaunchID(a.env.Millis*1000))
 	s.runs.byLaunch.Set(int64(s.LastLaunch), r.Num)
-	// Views share the slice, but appending is safe because the new element is beyond their length.
+	// Read-only views of the state share this slice. Appending is safe, because the new element is beyond their length.
 	r.Batches = append(r.Batches, saltpeter.RunBatch{Launch: s.LastLaunch, Millis: a.env.Millis, Targets: picked})
 
 	for _, i := range picked {
@@ -90,15 +92,14 @@ func (a *applier) grantWithoutWrapper(r *run, i uint32) {
 }
 
 // pickNextBatchTargets chooses the run's next batch of machines to launch, and returns their target indexes. It also
-// marks a machine as skipped if the command must not start there, for example because of maintenance.
+// marks a machine as skipped if the command must not start there, for example because of maintenance. If the whole run
+// is canceled, it skips every waiting machine and may store the reason in r.Text.
 func (a *applier) pickNextBatchTargets(r *run) []uint32 {
-	// All targets before r.launchCursor have stopped waiting.
-	remaining := int(r.numTargets() - r.launchCursor)
-	maxPicked := min(r.BatchSize, remaining)
-	picked := make([]uint32, 0, max(0, maxPicked))
+	remaining := int(r.numTargets() - r.launchCursor) // no target before r.launchCursor is waiting
+	picked := make([]uint32, 0, max(0, min(r.BatchSize, remaining)))
 	slots := a.s.resourceSlotBudgetFor(r)
 
-	// Consider only the targets whose start delay is over. If the run is canceled, all targets must be ended.
+	// Consider only the targets whose splay delay is over, which come first. A canceled run must end all its targets.
 	cancelReason := a.recheckRunWaitingForResource(r)
 	end := r.numTargetsPastSplayDelay()
 	if cancelReason != "" {
@@ -118,6 +119,7 @@ func (a *applier) pickNextBatchTargets(r *run) []uint32 {
 				anyStillWaiting = true
 			}
 		}
+		// The cursor stops at the first target that keeps waiting, so that the next batch considers it again.
 		if !anyStillWaiting {
 			r.launchCursor = i + 1
 		}
@@ -135,7 +137,7 @@ func (a *applier) recheckRunWaitingForResource(r *run) string {
 	}
 
 	reason := a.waitingRunCancelReason(a.s.mutableJob(r.Job), r)
-	// Clusters that haven't activated Rules5 don't store the reason, so their text blames machine maintenance.
+	// Nodes that predate Rules5 don't store the reason, and all nodes must reach the same state.
 	if reason != "" && a.s.rulesActive(CodeRules5) {
 		r.Text = reason
 	}
@@ -159,7 +161,7 @@ func (a *applier) targetSkipReason(t *target, runCancelReason string) string {
 // The target normally ends as InMaintenance. If the run is retrying a failure on that machine, the target ends as
 // NotStarted instead, so that the machine still counts as failed.
 func (a *applier) skipTarget(r *run, i uint32, reason string) {
-	r.AllSelected = false
+	r.AllSelected = false // the run no longer covers every machine that the job matches
 	state := a.s.stateForSkippedTarget(r, r.targetAt(i).machine.Value(), saltpeter.InMaintenance)
 	a.endTarget(r, i, targetResult{state: state, text: reason})
 }
@@ -167,7 +169,8 @@ func (a *applier) skipTarget(r *run, i uint32, reason string) {
 // launchRequestForBatch returns the request that starts the given batch of r on its machines.
 func launchRequestForBatch(r *run, batch int) *saltpeter.Launch {
 	b := r.Batches[batch]
-	coversAllMatched := r.AllSelected && len(r.Machines) == 0 && len(b.Targets) == int(r.numTargets())
+	runHasAllMatched := r.AllSelected && len(r.Machines) == 0 // r.Machines, if set, limits the run to those machines
+	batchIsWholeRun := len(b.Targets) == int(r.numTargets())
 	launch := &saltpeter.Launch{
 		ID:         b.Launch,
 		Run:        r.Num,
@@ -175,7 +178,7 @@ func launchRequestForBatch(r *run, batch int) *saltpeter.Launch {
 		Job:        r.Job,
 		Targets:    b.Targets,
 		Variables:  r.Variables(),
-		AllMatched: coversAllMatched,
+		AllMatched: runHasAllMatched && batchIsWholeRun,
 	}
 	for _, i := range b.Targets {
 		launch.Machines = append(launch.Machines, r.targetAt(i).machine.Value())

@@ -34,7 +34,7 @@ func (c *StartRun) apply(a *applier) any {
 	}
 
 	// Maintenance that is active now doesn't prevent a start that is planned for later.
-	isForLater := req.At != 0 && s.rulesActive(CodeRules5)
+	isForLater := req.At != 0 && s.rulesActive(CodeRules5) // older rules ignore req.At
 	w := s.windows.activeForJob(j.Name, j.Group, a.env.Millis)
 	if w != nil && !isForLater {
 		return a.refuseStartDuringWindow(w)
@@ -141,7 +141,7 @@ func (c *RunCommand) apply(a *applier) any {
 	if s.definitionByDigest(digest) == nil {
 		s.definitions.Set(string(digest[:]), newJobDefinition(digest, def, c.Definition))
 	}
-	s.removedJobs.Delete(j.Name)
+	s.removedJobs.Delete(j.Name) // that set holds inactive jobs without runs, and j is about to get one
 	j.Digest = digest
 
 	return a.startManualRun(j, def, &c.Request, saltpeter.CauseExec, digest)
@@ -199,7 +199,7 @@ func (a *applier) startManualRun(
 // registerNewRun.
 func (a *applier) newManualRun(j *job, def *saltpeter.Job, req *saltpeter.StartRequest, cause string) *run {
 	r := a.newRun(j, def, a.env.Tick())
-	a.s.namedMachines += len(req.Machines)
+	a.s.namedMachines += len(req.Machines) // counts the machines requested by runs that have no targets yet
 	r.Key = req.Key
 	r.Note = req.Note
 	r.Machines = req.Machines

@@ -22,7 +22,7 @@ const (
 
 // apply applies the wrappers' reports, and returns one response for each.
 func (c *Report) apply(a *applier) any {
-	a.seqGaps = nil
+	a.seqGaps = nil // a gap counts only within one command; see checkUpdateInSequence
 	for i := range c.Reports {
 		a.applyReport(&c.Reports[i])
 	}
@@ -121,6 +121,7 @@ func (a *applier) applyWrapperUpdate(r *run, i uint32, update *saltpeter.Update)
 
 // checkUpdateInSequence reports whether the update has the sequence number that the run's i-th target expects next. If
 // an update skips a number, all further updates for that target in the same Report command are rejected too.
+// Otherwise a repeat of the command could accept an update that was rejected the first time.
 func (a *applier) checkUpdateInSequence(r *run, i uint32, update *saltpeter.Update) bool {
 	ref := saltpeter.TargetRef{Run: r.Num, Target: i}
 	next := r.targetAt(i).NextSeq
@@ -200,7 +201,7 @@ func (a *applier) recordOutput(r *run, i uint32, update *saltpeter.Update) {
 			Seq: update.Seq, Kind: outlog.Skip, AtMillis: update.AtMillis, Skipped: uint64(len(update.Data)),
 		}
 	}
-	if withinChunkLimit {
+	if withinChunkLimit { // beyond that limit, not even a gap is stored
 		a.storeOutputFrame(r, t, i, &frame)
 	}
 

@@ -17,6 +17,8 @@ import (
 // the backup in numbered parts, which are collected in state.restoreDraft. Parts of the backed-up state are kept in
 // memory. Parts with command output go straight to the output store, under new keys. A final Restore command then
 // replaces the state, and links the restored runs to their output.
+//
+// Each restore or recovery begins a new epoch of the cluster.
 
 // restoredKeyBit is set in the storage key of all output that was restored from a backup. Other output is keyed by run
 // number, so the bit prevents collisions.
@@ -34,11 +36,12 @@ func (c *RestorePart) apply(a *applier) any {
 	alreadyReceived := isSameUpload && c.Part < draft.nextPart
 	alreadyRestored := c.ID == s.lastRestore.ID
 	if alreadyReceived || alreadyRestored {
-		return RestorePartResult{Next: c.Part + 1}
+		return RestorePartResult{Next: c.Part + 1} // the command is a repeat
 	}
 
 	// Part 0 starts a new upload. Any other part must be the next one of the current upload.
 	if c.Part == 0 {
+		// c.Epoch is the epoch in which the user asked for the restore, or 0 to skip this check.
 		if c.Epoch != 0 && c.Epoch != s.Epoch {
 			return newRefusal(saltpeter.CodeConflict, "the cluster was restored or recovered during this restore").
 				withHint("check what was restored, then start again")
@@ -49,7 +52,7 @@ func (c *RestorePart) apply(a *applier) any {
 		return newRefusal(saltpeter.CodeConflict, "another restore began, or a part is missing").withHint("begin again")
 	}
 
-	updated := *draft
+	updated := *draft // s.restoreDraft is replaced only if the part is accepted
 	updated.nextPart++
 	updated.lastPartMillis = a.env.Millis
 	switch c.Kind {
@@ -137,14 +140,15 @@ func (c *Restore) apply(a *applier) any {
 		a.discardPartialRestore()
 		return newRefusal(saltpeter.CodeInvalid, "the backup can't be read: %v", err)
 	}
-	if restored.ClusterID != s.ClusterID && !c.Foreign {
+	allowOtherCluster := c.Foreign
+	if restored.ClusterID != s.ClusterID && !allowOtherCluster {
 		a.discardPartialRestore()
 		return newRefusal(saltpeter.CodeConflict, "the backup is of cluster %s, this is %s",
 			restored.ClusterID, s.ClusterID)
 	}
 
 	result := Restored{Index: a.changed.Index, Epoch: max(s.Epoch, restored.Epoch) + 1}
-	result.LeftOut = a.swapInRestoredState(restored)
+	result.LeftOut = a.swapInRestoredState(restored) // overwrites *s, so s is the restored state from here on
 	a.delayDeletionAfterRestore()
 	s.Epoch = result.Epoch
 	result.Ended = a.resetAfterRestoreOrRecovery("restored from a backup")
@@ -164,6 +168,8 @@ func (a *applier) swapInRestoredState(restored *state) (missingBytes uint64) {
 	restored.carryOverJobProgress(&old)
 	restored.carryOverPlannedStarts(&old)
 	restored.carryOverClusterData(&old)
+
+	// Abandon any retention pass or upload that was in progress.
 	restored.RetainCursor = ""
 	restored.restoreDraft = nil
 	restored.configDraft = nil
@@ -173,7 +179,7 @@ func (a *applier) swapInRestoredState(restored *state) (missingBytes uint64) {
 }
 
 // linkRestoredRunsToOutput gives each restored run the storage key of its output. It returns the set of those keys, and
-// how many bytes of output could not be found.
+// how many bytes of output could not be found. old.restoreDraft must still hold the upload of the backup.
 func (a *applier) linkRestoredRunsToOutput(restored, old *state) (usedKeys map[uint64]bool, missingBytes uint64) {
 	usedKeys = make(map[uint64]bool)
 	// Scan a copy, because the loop modifies the runs.
@@ -181,32 +187,35 @@ func (a *applier) linkRestoredRunsToOutput(restored, old *state) (usedKeys map[u
 		a.effects.reportProgress()
 
 		// Prefer the output that came with the backup. Failing that, this cluster may still have the same output.
-		key, found := old.restoreDraft.outputKeys.Get(r.Num)
+		key, inBackup := old.restoreDraft.outputKeys.Get(r.Num)
 		current, _ := old.runs.Get(r.Num)
-		if !found && restored.ClusterID == old.ClusterID && hasSameOutput(r, current) {
+		stillStored := !inBackup && restored.ClusterID == old.ClusterID && hasSameOutput(r, current)
+		if stillStored {
 			key = current.OutputKey
-			found = true
-			// The output may have been packed since the backup, which changes its size in the store.
+			// The targets' outputs may have been merged into a pack since the backup, which changes their stored size.
 			if current.PackedBytes != r.PackedBytes {
 				restored.setPackedOutputSize(restored.mutableRun(r.Num), current.PackedBytes, current.OutputOverhead)
 			}
 		}
+
+		// The key is 0 if the output is stored under the run's number, or was not found.
 		if key != r.OutputKey {
 			restored.mutableRun(r.Num).OutputKey = key
 		}
 
-		if found {
-			usedKeys[cmp.Or(key, r.Num)] = true // key 0 stands for the run's number
+		if inBackup || stillStored {
+			usedKeys[cmp.Or(key, r.Num)] = true
 		} else if r.outputSize() > 0 {
 			incomplete := restored.mutableRun(r.Num)
 			missingBytes += restored.markOutputMissing(incomplete)
+			// Clusters that haven't activated Rules5 don't set these flags.
 			if old.rulesActive(CodeRules5) || restored.rulesActive(CodeRules5) {
 				incomplete.OutputDropped = true
 				incomplete.OutputNotRestored = true
 			}
 		}
 
-		// Modifying a run decodes it. Encode runs again along the way, to limit the memory in use.
+		// Modifying a run loads it into memory. Move finished runs back to disk along the way, to limit memory use.
 		restored.packSomeFinishedRuns()
 		return true
 	})
@@ -250,8 +259,8 @@ func (s *state) carryOverJobProgress(old *state) {
 			s.markRemovedJobForPruning(j)
 		}
 
-		// The job may have run since the backup. Keeping its position prevents a repeat of those runs, even if the
-		// clock goes back.
+		// The job may have run since the backup. Keeping its last scheduled time (HighWaterMark) prevents a repeat of
+		// those runs, even if the clock goes back.
 		j.HighWaterMark = max(j.HighWaterMark, oldJob.HighWaterMark)
 		j.LastSuccessMillis = max(j.LastSuccessMillis, oldJob.LastSuccessMillis)
 
@@ -310,9 +319,10 @@ func hasSameOutput(backupRun, currentRun *run) bool {
 		return false
 	}
 
-	// Shortcut: if both runs are in compact form, equal encodings mean equal output.
-	bothPacked := backupRun.packed != nil && currentRun.packed != nil
-	if bothPacked && bytes.Equal(backupRun.packed.columns().tail, currentRun.packed.columns().tail) {
+	// Shortcut: older runs keep their targets in a compact encoding, whose tail has everything but the machine names.
+	// Equal tails mean equal output.
+	bothCompact := backupRun.packed != nil && currentRun.packed != nil
+	if bothCompact && bytes.Equal(backupRun.packed.columns().tail, currentRun.packed.columns().tail) {
 		return true
 	}
 
@@ -333,7 +343,7 @@ func (r *run) hasOutput() bool {
 		return true
 	}
 	if r.packed != nil {
-		// In compact form, the mask has this bit only if some target has truncated bytes.
+		// The compact encoding has a column for each field of a target. The mask has a bit for each nonzero column.
 		return r.packed.columns().mask&(1<<colTruncated) != 0
 	}
 	for i := range r.numTargets() {

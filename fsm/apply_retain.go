@@ -28,6 +28,9 @@ const (
 func (c *Retain) apply(a *applier) any {
 	s := a.s
 	now := a.env.Millis
+
+	// A numbered round is applied only once, and in order. A round without a number is always applied, and bypasses the
+	// retention clock.
 	isNumbered := c.Round != 0
 	if isNumbered {
 		if c.Round == s.LastRetain.Round {
@@ -36,21 +39,22 @@ func (c *Retain) apply(a *applier) any {
 		if c.Round != s.LastRetain.Round+1 {
 			return Retained{} // another round was applied since this one was planned
 		}
-		clockSuspect := c.Doubt
+		clockSuspect := c.Doubt // the leader's wall clock may be wrong
 		now = s.advanceRetentionClock(now, clockSuspect)
 	}
 
 	if s.rulesActive(CodeRules5) {
-		s.DiskLimit = c.Disk
+		s.DiskLimit = c.Disk // how the leader derived the output limit from the size of the disks
 	}
-	s.endDeletionDelayIfDue(now)
+	s.endDeletionDelayIfDue(now) // a lowered history limit takes effect after a delay
 	a.pruneExpiredRecords(now)
-	if c.Feed > 0 && s.rulesActive(CodeRules3) {
-		a.effects.trimFeed(c.Feed)
+	feedLimit := c.Feed // how many bytes of events fit on the disks, or 0 to leave the limit unchanged
+	if feedLimit > 0 && s.rulesActive(CodeRules3) {
+		a.effects.trimFeed(feedLimit)
 	}
 
 	// Delete runs and output. Each step returns true if it has used up the round, which skips the later steps.
-	round := retentionPass{a: a, s: s, now: now, outputLimit: s.outputLimitFor(c)}
+	round := retentionRound{a: a, s: s, now: now, outputLimit: s.outputLimitFor(c)}
 	round.result.More = round.enforceClusterWideLimits() || round.enforceRunsPerJob() || round.enforceMaxRunAge()
 	if isNumbered {
 		s.LastRetain = lastRetentionResult{Round: c.Round, Retained: round.result}
@@ -88,7 +92,7 @@ func (s *state) pruneRemovedJobs(nowSeconds int64) {
 	var names []string
 	s.removedJobs.Scan(func(name string, _ struct{}) bool {
 		j, ok := s.jobs.Get(name)
-		// Keep a job for a while after its last scheduled time, and for as long as it has planned starts.
+		// Keep a job for a while after its last scheduled time (HighWaterMark), and while it has planned starts.
 		expired := !ok || j.HighWaterMark < nowSeconds-removedJobTTLSeconds
 		if expired && len(s.planned.pendingOfJob(name)) == 0 {
 			names = append(names, name)
@@ -103,7 +107,7 @@ func (s *state) pruneRemovedJobs(nowSeconds int64) {
 	}
 }
 
-// maxRetentionClockStepMillis is how far one Retain command can move the clock that determines the age of runs.
+// maxRetentionClockStepMillis is how far one Retain command can move the retention clock.
 //
 // Without this limit, a wall clock that jumps ahead by a month would delete a month of history at once. Small steps
 // leave time to notice the jump. The leader can take a step every few seconds, so the clock still catches up quickly
@@ -117,14 +121,15 @@ const overfullIntervalMillis = 60 * 1000
 // outputLimitFor returns the limit on stored output, in bytes, that the given Retain command should enforce.
 func (s *state) outputLimitFor(c *Retain) int64 {
 	limit := s.activeLimits.Output
-	if c.Output <= 0 || !s.rulesActive(CodeRules3) {
+	fitsOnDisks := c.Output // 0 leaves the limit unchanged
+	if fitsOnDisks <= 0 || !s.rulesActive(CodeRules3) {
 		return limit
 	}
 
-	// c.Output is what fits on the disks. It can always lower the limit, but raises it only if no configuration file
-	// sets output_total.
-	if c.Output < limit || s.activeLimits.ByDisk {
-		return c.Output
+	// The size of the disks can always lower the limit, but raises it only if no configuration file sets output_total.
+	mayRaiseLimit := s.activeLimits.ByDisk
+	if fitsOnDisks < limit || mayRaiseLimit {
+		return fitsOnDisks
 	}
 	return limit
 }
@@ -149,9 +154,9 @@ func (v *View) RetentionDue(nowMillis int64, proposal *Retain) bool {
 		return true
 	}
 
-	// While the leader doubts its clock, the retention clock stands still and nothing expires.
+	// While the leader's wall clock may be wrong, the retention clock stands still and nothing expires.
 	hasOverfullJobs := s.overfullJobs.Len() > 0
-	if proposal.Doubt {
+	if clockSuspect := proposal.Doubt; clockSuspect {
 		return hasOverfullJobs
 	}
 
@@ -169,16 +174,15 @@ func (v *View) RetentionDue(nowMillis int64, proposal *Retain) bool {
 	return clockWentBack || elapsed >= maxRetentionClockStepMillis
 }
 
-// advanceRetentionClock updates and returns the time that is used to decide which runs are old enough to delete. That
-// time follows nowMillis, but each call moves it only by a limited amount. The returned time is never later than
-// nowMillis.
+// advanceRetentionClock moves the retention clock one step toward nowMillis. It returns the time to measure ages
+// against, which is the earlier of the two.
 func (s *state) advanceRetentionClock(nowMillis int64, clockSuspect bool) int64 {
-	// The clock stands still if the system time may be wrong, or if the previous round left work unfinished.
+	// The clock stands still if the wall clock may be wrong, or if the previous round left work unfinished.
 	if clockSuspect || s.LastRetain.Retained.More {
 		return min(nowMillis, s.RetentionClock)
 	}
 
-	if s.RetentionClock == 0 {
+	if s.RetentionClock == 0 { // the clock has never been set
 		s.RetentionClock = nowMillis
 	} else {
 		// The clock can also move backward, because the previous proposer's clock may have been ahead.

@@ -22,7 +22,7 @@ const (
 // apply answers a wrapper's request for permission to start the command.
 func (c *StartTarget) apply(a *applier) any {
 	req := &c.Ask
-	wrapper := &req.Sight
+	wrapper := &req.Sight // the wrapper's description of itself
 	r, reason := a.s.findRequestedRun(req.Ref, wrapper)
 	if r == nil {
 		return GrantResult{Refusal: reason}
@@ -39,7 +39,7 @@ func (c *StartTarget) apply(a *applier) any {
 // apply records that a machine can't start the job because another process holds the job's lock. The machine's state
 // stays unchanged if it already has a result or permission to start.
 func (c *RefuseLock) apply(a *applier) any {
-	wrapper := &c.Refusal.Sight
+	wrapper := &c.Refusal.Sight // the wrapper's description of itself
 	r, reason := a.s.findRequestedRun(c.Refusal.Ref, wrapper)
 	if r == nil {
 		return GrantResult{Refusal: reason}
@@ -83,7 +83,7 @@ func (s *state) findRequestedRun(ref saltpeter.TargetRef, wrapper *saltpeter.Wra
 	}
 
 	t := r.targetAt(ref.Target)
-	if t.Batch < 0 {
+	if t.Batch < 0 { // the target is in no batch yet
 		return nil, rejectNotLaunched
 	}
 	if t.machine.Value() != wrapper.Machine || r.Batches[t.Batch].Launch != wrapper.Launch {
@@ -123,6 +123,7 @@ func (a *applier) grantCommandStart(r *run, req *saltpeter.GrantRequest) GrantRe
 // responseToStartRequest returns the response for a wrapper that asks to start t's command too late, or asks a second
 // time. It changes no state. Call it only if t has ended or has already been allowed to start.
 func (t *target) responseToStartRequest(nonce saltpeter.Nonce) GrantResult {
+	// A command that runs without a wrapper has a placeholder nonce, which no wrapper may use.
 	isGrantHolder := t.nonce != nil && *t.nonce == nonce && !nonce.IsWrapperless()
 	switch {
 	case t.State == saltpeter.Granted && isGrantHolder:

@@ -9,6 +9,8 @@ import (
 // A new run is in state RunClaimed, and has no targets (machines) yet. The leader asks Salt which machines match, and
 // records them with SetTargets. If that fails or no machine matches, it proposes EndRun instead. Later, the leader
 // proposes EndTargets for the machines that don't respond.
+//
+// If the run or target has moved on to another state in the meantime, the command skips it and still returns Done.
 
 // apply records the run's machines, and launches the first batch if the command asks for that.
 func (c *SetTargets) apply(a *applier) any {
@@ -32,7 +34,8 @@ func (a *applier) setTargets(c *SetTargets) any {
 		return rejectMissingRun(c.Run)
 	}
 
-	// A list that was used to kill the commands of earlier runs is not used a second time.
+	// c.Attempt identifies the list. r.ReplaceAttempt identifies the list, if any, that was used to kill the commands
+	// of earlier runs (see below). That list is not used a second time.
 	alreadyUsed := r.ReplaceAttempt != "" && r.ReplaceAttempt == c.Attempt
 	if r.State != saltpeter.RunClaimed || alreadyUsed {
 		return Done{} // a complete list was already applied, or the run has ended
@@ -60,7 +63,8 @@ func (a *applier) setTargets(c *SetTargets) any {
 		return Done{}
 	}
 
-	// With "overlap: replace", the job's earlier commands on these machines must end first.
+	// With "overlap: replace", the job's earlier commands on these machines must end first. If r has to wait for
+	// that, the leader sends a new list afterward.
 	if a.s.replacesOnlyOnSharedMachines(r) {
 		if canProceed := a.killCommandsBeingReplaced(r); !canProceed {
 			return Done{}
@@ -94,11 +98,11 @@ func (c *EndTargets) apply(a *applier) any {
 	// A waiting target that may no longer start, for example because of maintenance, is skipped instead of failed.
 	// Clusters that haven't activated Rules5 fail it.
 	maySkip := a.s.rulesActive(CodeRules5) && r.State == saltpeter.RunRunning
-	cancelReason := ""
+	cancelReason := "" // why the whole run may no longer start
 	deadlinePassed := false
 	if maySkip {
-		cancelReason = a.recheckRunWaitingForResource(r)
-		deadline := a.s.startDeadlineWithSplay(r)
+		cancelReason = a.recheckRunWaitingForResource(r) // also stores the reason in r.Text
+		deadline := a.s.startDeadlineWithSplay(r)        // 0 if there is none
 		deadlinePassed = deadline != 0 && a.env.Millis >= deadline
 	}
 
@@ -126,20 +130,21 @@ func (c *EndTargets) apply(a *applier) any {
 // silent. It ignores a result that the leader is not allowed to infer. deadlinePassed is true if the run's start_within
 // deadline has passed.
 func (a *applier) applyInferredTargetEnd(r *run, t *target, end saltpeter.TargetEnd, deadlinePassed bool) {
-	isUnmatched := end.From == saltpeter.Launched && end.State == saltpeter.Unmatched && a.s.rulesActive(CodeRules2)
-	mayInfer := isValidEndForSilentMachine(end.From, end.State) || isUnmatched ||
-		canInferWrapperlessResult(t, end.State)
+	oldState, newState := end.From, end.State
+	// A machine declines a launch if its own Salt data doesn't match the job's targets.
+	declined := oldState == saltpeter.Launched && newState == saltpeter.Unmatched && a.s.rulesActive(CodeRules2)
+	mayInfer := isValidEndForSilentMachine(oldState, newState) || declined || canInferWrapperlessResult(t, newState)
 
 	switch {
 	case mayInfer:
-		result := targetResult{state: end.State, text: end.Text, assumed: commandMayHaveRun(end.From)}
-		if end.From == saltpeter.Waiting && end.State == saltpeter.NotStarted && deadlinePassed {
+		result := targetResult{state: newState, text: end.Text, assumed: commandMayHaveRun(oldState)}
+		if oldState == saltpeter.Waiting && newState == saltpeter.NotStarted && deadlinePassed {
 			result.reason = saltpeter.ReasonTooLate
 		}
 		a.endTarget(r, end.Target, result)
-	case end.State == saltpeter.Failed && a.s.canEndTargetAfterReboot(t):
+	case newState == saltpeter.Failed && a.s.canEndTargetAfterReboot(t): // the leader proposes Failed for a reboot
 		a.endRebootedTarget(r, end.Target, end.Text)
-	case end.From == end.State && t.hasFlag(flagReconnected):
+	case oldState == newState && t.hasFlag(flagReconnected):
 		// A lost machine had reconnected, and is now silent again.
 		const reconnected = false
 		a.setReconnected(r, r.mutableTarget(end.Target), reconnected)
@@ -147,8 +152,8 @@ func (a *applier) applyInferredTargetEnd(r *run, t *target, end saltpeter.Target
 }
 
 // isValidEndForSilentMachine reports whether a target may move from oldState to newState when its machine stops
-// responding. The new state must be Lost if the machine already had permission to start. If it had none, the new state
-// must be NotStarted or Unreachable.
+// responding. The new state must be Lost if the machine already had permission to start (Granted or Started). If it
+// had none, the new state must be NotStarted or Unreachable.
 func isValidEndForSilentMachine(oldState, newState saltpeter.TargetState) bool {
 	switch oldState {
 	case saltpeter.Waiting, saltpeter.Launched:

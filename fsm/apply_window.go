@@ -34,16 +34,23 @@ func (c *SetWindow) apply(a *applier) any {
 		return refusal
 	}
 
+	w.FromMillis = a.env.Millis
+	return SetWindowResult{Window: a.storeUserWindow(w)}
+}
+
+// storeUserWindow stores a window that a user has set, and emits an event if that changes anything. It returns the
+// stored window, which keeps the start time of an equivalent window that it replaces.
+func (a *applier) storeUserWindow(w saltpeter.Window) saltpeter.Window {
 	// Overwrite the fields that the user doesn't get to choose.
 	w.File = false
-	w.OffMillis = 0
-	w.FromMillis = a.env.Millis
+	w.OffMillis = 0 // not canceled
 	w.Actor = a.env.Actor
-	w, changed := a.s.setWindow(w)
+
+	stored, changed := a.s.setWindow(w)
 	if changed {
-		a.emitWindowEvent(saltpeter.EventWindowSet, w)
+		a.emitWindowEvent(saltpeter.EventWindowSet, stored)
 	}
-	return SetWindowResult{Window: w}
+	return stored
 }
 
 // These limits keep it cheap to check a start against the maintenance windows.
@@ -68,15 +75,7 @@ func (c *SetWindows) apply(a *applier) any {
 		if !w.Planned {
 			w.FromMillis = a.env.Millis
 		}
-		w.File = false
-		w.OffMillis = 0
-		w.Actor = a.env.Actor
-
-		w, changed := a.s.setWindow(w)
-		result.Windows[i] = w
-		if changed {
-			a.emitWindowEvent(saltpeter.EventWindowSet, w)
-		}
+		result.Windows[i] = a.storeUserWindow(w)
 	}
 	return result
 }
@@ -148,12 +147,14 @@ func hasValidScope(w *saltpeter.Window) bool {
 	return w.Name != ""
 }
 
-// apply ends the maintenance windows in c.Off, and starts the ones in c.On.
+// apply updates the maintenance windows that come from the configuration files. It ends the windows in c.Off, and
+// starts the ones in c.On.
 func (c *MaintainFiles) apply(a *applier) any {
 	if refusal := a.checkLeaderTerm(); refusal != nil {
 		return refusal
 	}
 
+	// Edit a copy of the list of all windows. An ended window stays in the list, marked as canceled.
 	list := slices.Clone(a.s.windows.list)
 	activeIndex := map[configFileWindowKey]int{} // the position in list of each active window from the files
 	for i, w := range list {
@@ -163,30 +164,31 @@ func (c *MaintainFiles) apply(a *applier) any {
 	}
 
 	// End the windows in c.Off, unless c.On lists them too.
-	requested := a.s.windowsFromConfigFiles(c.On)
-	keep := map[configFileWindowKey]bool{}
-	for i := range requested {
-		keep[configFileWindowKeyOf(&requested[i])] = true
+	wanted := a.s.windowsFromConfigFiles(c.On)
+	isWanted := map[configFileWindowKey]bool{}
+	for i := range wanted {
+		isWanted[configFileWindowKeyOf(&wanted[i])] = true
 	}
 	for _, w := range a.s.windowsFromConfigFiles(c.Off) {
 		key := configFileWindowKeyOf(&w)
 		i, isActive := activeIndex[key]
-		if isActive && !keep[key] {
+		if isActive && !isWanted[key] {
 			list[i] = canceledWindow(list[i], a.env.Millis)
 			delete(activeIndex, key)
 		}
 	}
 
 	// Start the windows in c.On that aren't active yet.
-	for _, w := range requested {
+	for _, w := range wanted {
 		key := configFileWindowKeyOf(&w)
 		if _, isActive := activeIndex[key]; isActive {
 			continue
 		}
 		w.FromMillis = a.env.Millis
 		w.Actor = a.env.Actor
-		// Before Rules1, a name with wildcards was stored as a literal name. Replace such a window, and keep its start
-		// time.
+
+		// Before Rules1, a name with wildcards was stored as a literal name. If w is a pattern, it replaces such a
+		// window and keeps its start time.
 		literalKey := configFileWindowKey{scope: w.Scope, name: w.Name, pattern: false}
 		if i, isActive := activeIndex[literalKey]; isActive {
 			w.FromMillis = list[i].FromMillis
@@ -207,10 +209,11 @@ func (c *LiftWindow) apply(a *applier) any {
 	}
 
 	lifted := saltpeter.Window{Scope: c.Scope, Name: c.Name, Pause: c.Pause}
+	// count includes windows that were already canceled at this instant, so it can be positive without anyEnded.
 	anyEnded, count := a.s.cancelWindows(lifted, a.env.Millis)
 	result := LiftWindowResult{Count: count}
 
-	// Tell the user if the configuration files keep the same window active.
+	// result.File tells the user that the configuration files keep the same window active.
 	fromFiles := lifted
 	fromFiles.File = true
 	for _, w := range a.s.windows.forScope(c.Scope, c.Name) {

@@ -9,10 +9,9 @@ import (
 // A failed run can be retried. The original run and its retries are called attempts, and are linked through
 // run.Attempt. Normally a retry runs on the machines that failed. A job with number_of_targets is different: any
 // matching machine can do its work, so its retry picks machines again. This file uses the earlier attempts to decide
-// which machines such a retry may pick.
+// which machines such a retry may pick. The retry's Attempt.Instead lists the failed machines that it may replace.
 
-// mayRetryOnOtherMachines reports whether r is a retry that may use different machines in place of the failed ones. If
-// so, r.Attempt.Instead lists the failed machines.
+// mayRetryOnOtherMachines reports whether r is a retry that may use different machines in place of the failed ones.
 func (r *run) mayRetryOnOtherMachines() bool { return r.Attempt != nil && len(r.Attempt.Instead) > 0 }
 
 // requestedMachines returns the machines that were explicitly requested for the run, if any. A retry may substitute
@@ -27,13 +26,15 @@ func (r *run) requestedMachines() []string {
 // retryPicksNewMachines reports whether a retry of r selects machines from scratch, instead of reusing the machines
 // that failed. That is the case if the job sets number_of_targets and no user named the machines.
 func (a *applier) retryPicksNewMachines(def *saltpeter.Job, r *run) bool {
-	// Clusters that haven't activated Rules3 always retry on the same machines. Attempt.Whole is false if the machines
-	// were named.
-	return a.s.rulesActive(CodeRules3) && def.NumberOfTargets > 0 && r.Attempt.Whole
+	// Clusters that haven't activated Rules3 always retry on the same machines.
+	if !a.s.rulesActive(CodeRules3) {
+		return false
+	}
+	return def.NumberOfTargets > 0 && r.Attempt.Whole // Whole is false if a user named the machines
 }
 
 // eachAttempt calls yield for each attempt in order, from the original run through its retries to r. If an attempt has
-// been deleted from the history, eachAttempt skips ahead to r.
+// been deleted from the history, eachAttempt skips ahead to r. It stops if yield returns false.
 func (s *state) eachAttempt(r *run, yield func(*run) bool) {
 	id := r.ID
 	if r.Attempt != nil {
@@ -41,12 +42,16 @@ func (s *state) eachAttempt(r *run, yield func(*run) bool) {
 	}
 	for {
 		attempt := s.runs.findByID(id)
-		if attempt == nil || attempt.Num >= r.Num {
+		isEarlierAttempt := attempt != nil && attempt.Num < r.Num
+		if !isEarlierAttempt {
 			yield(r)
 			return
 		}
-		if !yield(attempt) || attempt.Attempt == nil {
+		if !yield(attempt) {
 			return
+		}
+		if attempt.Attempt == nil {
+			return // the run has no link to a retry
 		}
 		id = attempt.Attempt.Next
 	}
@@ -65,14 +70,14 @@ const (
 	penaltyNeverPick = -1 << 40
 )
 
-// orderMachinesForRetry sorts draft.Machines so that the best machines for a retry come first. It removes any machine
-// that the retry must not use.
+// orderMachinesForRetry sorts draft, the machines that match the job, so that the best ones for the retry come first.
+// It removes any machine that the retry must not use.
 //
 // The cluster may have lost contact with a machine during an earlier attempt. Such a machine is kept only if retryLost
 // is true.
-func (a *applier) orderMachinesForRetry(r *run, draft *partialMachineList, retryLost bool) {
-	penalty := a.s.machinePenaltiesForRetry(r, retryLost)
-	excluded := a.s.machinesExcludedFromRetry(r)
+func (a *applier) orderMachinesForRetry(retry *run, draft *partialMachineList, retryLost bool) {
+	penalty := a.s.machinePenaltiesForRetry(retry, retryLost)
+	excluded := a.s.machinesExcludedFromRetry(retry)
 
 	var order []int // indexes into draft.Machines
 	for i, name := range draft.Machines {
@@ -82,27 +87,26 @@ func (a *applier) orderMachinesForRetry(r *run, draft *partialMachineList, retry
 	}
 	slices.SortStableFunc(order, func(x, y int) int { return penalty[draft.Machines[x]] - penalty[draft.Machines[y]] })
 
+	// draft.Down[i] says whether draft.Machines[i] is unreachable, so reorder both alike.
 	machines := make([]string, len(order))
 	down := make([]bool, len(order))
-	for to, from := range order {
-		machines[to] = draft.Machines[from]
-		down[to] = draft.Down[from]
+	for newIndex, oldIndex := range order {
+		machines[newIndex] = draft.Machines[oldIndex]
+		down[newIndex] = draft.Down[oldIndex]
 	}
 	draft.Machines = machines
 	draft.Down = down
 }
 
-// machinePenaltiesForRetry scores the machines for a retry, based on their results in the given run and its earlier
-// attempts. A higher penalty makes a machine a worse choice. A negative penalty is a special value that means "never
-// pick this machine".
-func (s *state) machinePenaltiesForRetry(r *run, retryLost bool) map[string]int {
+// machinePenaltiesForRetry returns each machine's total penalty, based on its results in the attempts up to retry.
+func (s *state) machinePenaltiesForRetry(retry *run, retryLost bool) map[string]int {
 	penalty := make(map[string]int)
-	s.eachAttempt(r, func(attempt *run) bool {
+	s.eachAttempt(retry, func(attempt *run) bool {
 		for i := range attempt.numTargets() {
 			t := attempt.targetAt(i)
 			machine := t.machine.Value()
 			isStillRunning := t.hasFlag(flagReconnected)
-			mayBeRunning := t.hasFlag(flagAssumed)
+			mayBeRunning := t.hasFlag(flagAssumed) // the machine never reported, so the leader guessed its result
 			switch {
 			case t.State == saltpeter.OK, isStillRunning, mayBeRunning && !retryLost:
 				penalty[machine] = penaltyNeverPick
@@ -128,9 +132,9 @@ func (s *state) machinesExcludedFromRetry(retry *run) map[string]bool {
 	// Exclude each machine that took part in an attempt, unless a later attempt was asked to retry it. Its result is
 	// final, for example because a user killed the command or reran it manually.
 	excluded := make(map[string]bool)
-	first := retry.Num
+	firstRunNum := retry.Num
 	s.eachAttempt(retry, func(attempt *run) bool {
-		first = min(first, attempt.Num)
+		firstRunNum = min(firstRunNum, attempt.Num)
 		for _, retried := range attempt.requestedMachines() {
 			delete(excluded, retried)
 		}
@@ -143,7 +147,7 @@ func (s *state) machinesExcludedFromRetry(retry *run) map[string]bool {
 	})
 
 	// Exclude the machines that have succeeded in another run since the first attempt.
-	for _, machine := range s.machinesSucceededAfter(retry.Job, first) {
+	for _, machine := range s.machinesSucceededAfter(retry.Job, firstRunNum) {
 		excluded[machine] = true
 	}
 

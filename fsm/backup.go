@@ -14,6 +14,9 @@ import (
 // A backup holds the commands' output, if requested, followed by a snapshot of the replicated state. The output is
 // copied as frames, which are the numbered chunks in which the output store keeps it. See apply_restore.go for how a
 // backup is restored.
+//
+// The output of each target (one machine in a run) is first stored under its own key. Later, the outputs of a run may
+// be merged into one pack. After that, a target's own key holds only the output that arrived late.
 
 // WriteBackup writes a backup of the current replicated state to w. It fills in the fields of meta that describe the
 // state. If meta.Output is set, the backup includes the commands' output, except for any that retention deletes during
@@ -68,8 +71,7 @@ func backUpAllOutput(w *backup.Writer, s *state, store *outlog.Store) (err error
 	return err
 }
 
-// backUpUnpackedOutput writes a run's output to the backup, one machine at a time. Use it for a run whose output is
-// still stored separately for each machine.
+// backUpUnpackedOutput writes the output of a run that has no pack to the backup, one target at a time.
 func backUpUnpackedOutput(w *backup.Writer, r *run, store *outlog.Store) error {
 	readAllFrames := func(key outlog.Key, yield func(outlog.Frame) bool) error {
 		const fromSeq = 0
@@ -83,33 +85,36 @@ func backUpUnpackedOutput(w *backup.Writer, r *run, store *outlog.Store) error {
 	return nil
 }
 
-// backUpPackedOutput writes the output of a packed run to the backup. A run is packed once the output of its machines
-// has been merged into one record.
+// backUpPackedOutput writes the output of a run that has a pack to the backup.
 func backUpPackedOutput(w *backup.Writer, r *run, store *outlog.Store) error {
+	// This reads only what is stored under the key itself. For a target's key, it does not look into the pack.
+	readOwnFrames := store.RawFramesOfPackedRun
+
 	// Copy the pack unchanged, so that the output is still packed after a restore.
 	packKey := outlog.PackKey(r.outputStoreKey())
-	if err := backUpFrames(w, r, packKey, outlog.LastPart+1, store.RawFramesOfPackedRun); err != nil {
+	const packEndSeq = outlog.LastPart + 1 // a pack's final frame always has the number LastPart
+	if err := backUpFrames(w, r, packKey, packEndSeq, readOwnFrames); err != nil {
 		return err
 	}
 
 	// Copy the output that arrived after the pack was made.
-	var lateTargets []uint32 // TestApplyIsPure needs the type, to see that this is not a map
+	var lateTargets []uint32 // spelled out so that TestApplyIsPure can tell that the loop is not over a map
 	lateTargets, err := store.UnpackedTargets(r.outputStoreKey())
 	if err != nil {
 		return err
 	}
 	for _, i := range lateTargets {
 		if i >= r.numTargets() {
-			break
+			break // the list is sorted, so the remaining indexes are out of range too
 		}
-		if err := backUpTargetOutput(w, r, i, store.RawFramesOfPackedRun); err != nil {
+		if err := backUpTargetOutput(w, r, i, readOwnFrames); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// frameReader reads the output that is stored under key. It calls yield for each frame (chunk of output), in order.
+// frameReader reads the output that is stored under key. It calls yield for each frame, in order.
 type frameReader func(key outlog.Key, yield func(outlog.Frame) bool) error
 
 func backUpTargetOutput(w *backup.Writer, r *run, i uint32, read frameReader) error {
@@ -151,8 +156,8 @@ func backUpFrames(w *backup.Writer, r *run, key outlog.Key, endSeq uint64, read 
 
 // CheckBackup returns an error if the state in a backup is too damaged or too new to restore.
 //
-// It also returns the highest command code that the backup's cluster had used. Every node must support that code,
-// because an older node would halt during the restore.
+// It also returns the highest command code that the backup's cluster had used. Newer versions add higher codes. Every
+// node must support that code, because an older node would halt during the restore.
 func CheckBackup(chunks [][]byte) (used Code, err error) {
 	const nowMillis = 0 // the settings and the time affect only preview.Deletes
 	preview, err := PreviewBackup(chunks, saltpeter.DefaultSettings(), nowMillis)
@@ -182,11 +187,12 @@ func PreviewBackup(chunks [][]byte, fileSettings saltpeter.Settings, nowMillis i
 	}
 	preview := BackupPreview{Used: s.HighestCode, Pushed: s.revision.Pushed, Output: int64(s.outputBytes)}
 
-	// Estimate the deletions with the limits that will apply after the restore. The default limits are those of Rules4.
+	// Estimate the deletions with the limits that will apply after the restore.
 	settings := fileSettings
 	if preview.Pushed {
 		settings = s.revision.Settings
 	}
+	// Version 4 of the state machine's rules raised the default limits. Activate it in this temporary state.
 	s.raiseHighestCommandCode(CodeRules4)
 	preview.Deletes = s.estimateExcessHistory(s.retentionLimitsOf(settings), nowMillis)
 	return preview, nil

@@ -13,19 +13,19 @@ import (
 // are therefore grouped into blocks. A block encodes each run as a row of bytes, and stores its rows in a temporary
 // file. Memory holds only an index of the rows, and a summary that lets a search skip the whole block.
 
-// runBlock is an immutable group of finished runs from one range of run numbers. Each run is encoded as a row, and the
-// rows are stored on disk. Memory holds only eight bytes per run, plus a summary that lets searches skip the block
-// without reading it.
+// runBlock is an immutable group of finished runs from one range of run numbers. A row, also called an encoded run, is
+// addressed by its index i in rows. Methods that read a row panic if the disk fails or returns corrupted data.
 type runBlock struct {
 	// first is the lowest run number in the block's range.
 	first uint64
-	// rows locates each encoded run, in order of run number.
+	// rows is the index of the rows, in order of run number. It takes eight bytes of memory per run.
 	rows []encodedRunRef
-	// removed has one bit per row. The bit is set if the run was deleted, or was moved back into memory.
+	// removed has one bit for each of the at most 128 rows: bit i%64 of word i/64. The bit is set if the run was
+	// deleted, or was moved back into memory.
 	removed [2]uint64
 	// liveRows counts the rows that have not been removed.
 	liveRows int
-	// spilled refers to the encoded rows on disk.
+	// spilled refers to the bytes of the rows on disk.
 	spilled *spill.StoredBytes
 	// symbols holds the strings that the rows refer to by index, such as machine names.
 	symbols []hashedSymbol
@@ -98,8 +98,7 @@ func (r valueRange) overlaps(from, to int64) bool { return r.lowest <= to && r.h
 
 func (b *runBlock) runNumber(i int) uint64 { return b.first + uint64(b.rows[i].numOffset) }
 
-// separatelyStoredTargetsAt returns the targets of the block's i-th run, if there are too many to store with the run
-// itself. Otherwise it returns nil.
+// separatelyStoredTargetsAt returns the i-th run's entry in largeTargets, or nil if its targets are in its row.
 func (b *runBlock) separatelyStoredTargetsAt(i int) *encodedTargets {
 	if i >= len(b.largeTargets) {
 		return nil
@@ -137,10 +136,12 @@ func (b *runBlock) encodedRunOffset(i int) int {
 // readRun reads and decodes the block's i-th run.
 func (b *runBlock) readRun(i int) *run {
 	var row encodedRun
-	row.parse(b.spilled.ReadRange(b.encodedRunOffset(i), int(b.rows[i].endOffset), b.rows[i].checksum))
+	ref := b.rows[i]
+	row.parse(b.spilled.ReadRange(b.encodedRunOffset(i), int(ref.endOffset), ref.checksum))
 	return b.decodeRun(i, &row)
 }
 
+// decodeRun decodes the block's i-th run from its parsed row.
 func (b *runBlock) decodeRun(i int, row *encodedRun) *run {
 	r := new(run)
 	// This process wrote or validated the row, and its checksum matched, so an error here is a bug.
@@ -148,16 +149,19 @@ func (b *runBlock) decodeRun(i int, row *encodedRun) *run {
 		panic(err)
 	}
 	r.Num = b.runNumber(i)
-	r.packed = b.separatelyStoredTargetsAt(i)
+
+	// The run's targets stay encoded, in r.packed.
 	if len(row.targets) > 0 {
 		r.packed = &encodedTargets{count: row.targetCount, symbols: b.symbols, inline: row.targets}
+	} else {
+		r.packed = b.separatelyStoredTargetsAt(i)
 	}
 	return r
 }
 
 // eachEncodedRun calls yield for each run that is still in the block, oldest first, without decoding it. It returns
-// false if yield stopped the iteration.
-func (b *runBlock) eachEncodedRun(yield func(int, *encodedRun) bool) bool {
+// false if yield stopped the iteration. The row is reused, so yield must not keep it.
+func (b *runBlock) eachEncodedRun(yield func(i int, row *encodedRun) bool) bool {
 	var row encodedRun
 	data := b.spilled.Bytes()
 	for i, ref := range b.rows {
@@ -178,8 +182,7 @@ func (b *runBlock) eachRunReverse(wantsRow func(encodedRunRef) bool, yield func(
 	return b.eachEncodedRunReverse(wantsRow, func(i int, row *encodedRun) bool { return yield(b.decodeRun(i, row)) })
 }
 
-// eachEncodedRunReverse calls yield for the block's runs, newest first, without decoding them. It skips the runs that
-// wantsRow rejects; a nil wantsRow accepts all. It returns false if yield stopped the iteration.
+// eachEncodedRunReverse is like eachRunReverse, but passes yield each run's index and row instead of decoding the run.
 func (b *runBlock) eachEncodedRunReverse(wantsRow func(encodedRunRef) bool, yield func(int, *encodedRun) bool) bool {
 	var data []byte
 	var row encodedRun
@@ -193,7 +196,7 @@ func (b *runBlock) eachEncodedRunReverse(wantsRow func(encodedRunRef) bool, yiel
 		if data == nil { // read the disk only once a row is wanted
 			data = b.spilled.Bytes()
 		}
-		row.parse(data[b.encodedRunOffset(i):ref.endOffset])
+		row.parse(data[b.encodedRunOffset(i):ref.endOffset]) // can't fail: this process wrote or validated the row
 		if !yield(i, &row) {
 			return false
 		}

@@ -10,11 +10,14 @@ import (
 
 // A runBlock stores finished runs on disk, one encoded row per run (see block.go). Blocks are immutable, so adding runs
 // to a block means building a new one that replaces it.
+//
+// Rows refer to strings, such as machine names, by their index in a table of symbols. A row also holds the run's
+// targets, unless the run is large. A large run's targets are stored separately, and the block only points to them.
 
-// buildRunBlock builds a block from the runs that remain in oldBlock, plus newRuns. oldBlock may be nil. newRuns must
-// be sorted by number.
-func (h *runHistory) buildRunBlock(first uint64, oldBlock *runBlock, newRuns []*run) *runBlock {
-	bb := newBlockBuilder(first, oldBlock)
+// buildRunBlock builds a block from the runs that remain in oldBlock, plus newRuns. The block's range of run numbers
+// begins at firstNum. oldBlock may be nil. newRuns must be sorted by number.
+func (h *runHistory) buildRunBlock(firstNum uint64, oldBlock *runBlock, newRuns []*run) *runBlock {
+	bb := newBlockBuilder(firstNum, oldBlock)
 	addNewRunsBefore := func(num uint64) {
 		for len(newRuns) > 0 && newRuns[0].Num < num {
 			h.encodeRunIntoBlock(bb, newRuns[0])
@@ -32,7 +35,7 @@ func (h *runHistory) buildRunBlock(first uint64, oldBlock *runBlock, newRuns []*
 			return true
 		})
 	}
-	addNewRunsBefore(math.MaxUint64)
+	addNewRunsBefore(math.MaxUint64) // all that are left
 
 	return bb.finish(h.spillFile, h.symbols.list, oldBlock)
 }
@@ -41,17 +44,18 @@ func (h *runHistory) buildRunBlock(first uint64, oldBlock *runBlock, newRuns []*
 func (h *runHistory) encodeRunIntoBlock(bb *blockBuilder, r *run) {
 	bb.data = appendEncodedRun(bb.data, r, h.symbols)
 
-	// A large run already has its targets on disk, and they stay there. Other runs store their targets in the row.
-	var large *encodedTargets
+	// r.packed holds the targets in compact form, or is nil. A large run's are spilled to disk, and stay there.
+	var largeTargets *encodedTargets
 	if r.packed != nil && r.packed.spilled != nil {
-		large = r.packed
+		largeTargets = r.packed
 	} else if r.numTargets() > 0 {
 		bb.data = appendEncodedTargets(bb.data, r, h.symbols)
 	}
-	bb.addRunAndUpdateSummary(r, large)
+	bb.addRunAndUpdateSummary(r, largeTargets)
 }
 
-// blockBuilder builds a runBlock from encoded runs, which must be added in order of run number.
+// blockBuilder builds a runBlock from encoded runs, which must be added in order of run number. To add a run,
+// append its encoding to data, and then call addRunAndUpdateSummary or addEncodedRun.
 type blockBuilder struct {
 	runBlock
 	// data holds the encoded runs until finish writes them to disk.
@@ -60,14 +64,19 @@ type blockBuilder struct {
 	targetCount int
 }
 
-// newBlockBuilder returns a builder for a block of runs that begins at the given run number. If the new block replaces
-// an existing block, pass the existing one as the old argument. Otherwise pass nil.
-func newBlockBuilder(first uint64, old *runBlock) *blockBuilder {
+// newBlockBuilder returns a builder for a block whose range of run numbers begins at firstNum. old is the block that
+// the new one replaces, or nil.
+func newBlockBuilder(firstNum uint64, old *runBlock) *blockBuilder {
+	const initialDataBytes = 8 << 10
 	bb := &blockBuilder{
 		runBlock: runBlock{
-			first: first, minEndedMillis: math.MaxInt64, claimed: emptyRange, ticks: emptyRange, launches: emptyRange,
+			first:          firstNum,
+			minEndedMillis: math.MaxInt64,
+			claimed:        emptyRange, // the runs' creation times
+			ticks:          emptyRange, // their scheduled times
+			launches:       emptyRange, // their launch IDs
 		},
-		data: make([]byte, 0, 8<<10),
+		data: make([]byte, 0, initialDataBytes),
 	}
 	// Inherit the old block's summary, which lets a search skip the block without reading it.
 	if old != nil {
@@ -80,15 +89,16 @@ func newBlockBuilder(first uint64, old *runBlock) *blockBuilder {
 	return bb
 }
 
-// addRunAndUpdateSummary adds r to the block, and to the summary that lets searches skip the block. The caller must
-// have just appended r's encoding to bb.data.
-func (bb *blockBuilder) addRunAndUpdateSummary(r *run, large *encodedTargets) {
-	bb.addEncodedRun(uint8(r.Num-bb.first), runFilterFlags(r), r.Counts.Total(), large)
+// addRunAndUpdateSummary adds a row for r, whose encoding is at the end of bb.data, and includes r in the block's
+// summary. largeTargets is nil unless the run is large.
+func (bb *blockBuilder) addRunAndUpdateSummary(r *run, largeTargets *encodedTargets) {
+	numOffset := uint8(r.Num - bb.first) // a block's range is small enough for one byte
+	bb.addEncodedRun(numOffset, runFilterFlags(r), r.Counts.Total(), largeTargets)
 
 	bb.minEndedMillis = min(bb.minEndedMillis, r.EndedMillis)
 	bb.maxActiveUntilMillis = max(bb.maxActiveUntilMillis, r.ActiveUntilMillis())
 	bb.claimed.add(r.ClaimedMillis)
-	if r.Tick != 0 {
+	if r.Tick != 0 { // a manual run has no scheduled time
 		bb.ticks.add(r.Tick)
 	}
 	for _, batch := range r.Batches {
@@ -96,17 +106,17 @@ func (bb *blockBuilder) addRunAndUpdateSummary(r *run, large *encodedTargets) {
 	}
 }
 
-// addEncodedRun adds a row for a run. The caller must have just appended the encoded run to bb.data. The large argument
-// is nil unless the run's targets are stored separately.
-func (bb *blockBuilder) addEncodedRun(numOffset, flags uint8, targetCount int, large *encodedTargets) {
-	if large != nil {
-		// largeTargets is indexed by row, so pad it with nil up to this row.
+// addEncodedRun adds a row for the run whose encoding is at the end of bb.data. It leaves the summary unchanged.
+// largeTargets is nil unless the run is large.
+func (bb *blockBuilder) addEncodedRun(numOffset, flags uint8, targetCount int, largeTargets *encodedTargets) {
+	if largeTargets != nil {
+		// bb.largeTargets is indexed by row, so pad it with nil up to this row.
 		padding := len(bb.rows) - len(bb.largeTargets)
 		bb.largeTargets = append(bb.largeTargets, make([]*encodedTargets, padding)...)
-		bb.largeTargets = append(bb.largeTargets, large)
+		bb.largeTargets = append(bb.largeTargets, largeTargets)
 	}
 
-	start := bb.encodedRunOffset(len(bb.rows))
+	start := bb.encodedRunOffset(len(bb.rows)) // where the previous row ends
 	bb.rows = append(bb.rows, encodedRunRef{
 		endOffset: uint32(len(bb.data)),
 		checksum:  spill.RangeChecksum(bb.data[start:]),
@@ -120,34 +130,39 @@ func (bb *blockBuilder) addEncodedRun(numOffset, flags uint8, targetCount int, l
 // were encoded with. old is the block that the new one replaces, or nil.
 func (bb *blockBuilder) finish(file *spill.File, symbols []hashedSymbol, old *runBlock) *runBlock {
 	b := bb.runBlock
-	b.rows = slices.Clone(b.rows)
+	b.rows = slices.Clone(b.rows) // drop the spare capacity
 	b.liveRows = len(b.rows)
 	b.spilled = file.Put(bb.data)
 	b.symbols = symbols
+	bb.fillMachineFilter(&b, old)
+	return &b
+}
 
-	// Fill the Bloom filter with the machines of all runs. Start from the old block's filter if it has the same size.
+// fillMachineFilter sets b.machines to a Bloom filter of the machines of all runs in b, the block that bb has built.
+func (bb *blockBuilder) fillMachineFilter(b, old *runBlock) {
+	// Start from the old block's filter if it has the same size. That saves reading its large runs from disk.
 	b.machines = newBloomFilter(bb.targetCount)
 	reusedFilter := old != nil && len(old.machines) == len(b.machines)
 	if reusedFilter {
 		copy(b.machines, old.machines)
 	}
+
 	for i, ref := range b.rows {
 		var row encodedRun
 		row.parse(bb.data[b.encodedRunOffset(i):ref.endOffset])
-		hostSymbols := symbols
+		symbols := b.symbols
 		if large := b.separatelyStoredTargetsAt(i); large != nil {
 			if reusedFilter && slices.Contains(old.largeTargets, large) {
 				continue // the old filter already has these machines
 			}
 			row.targets = large.bytes()
-			hostSymbols = large.symbols
+			symbols = large.symbols
 		}
 
-		// The encoded targets begin with the column of machine names.
-		var hosts column.Column
-		if _, ok := hosts.Read(row.targets, row.targetCount); ok {
-			hosts.CountValues(row.targetCount, func(host uint64, _ int) { b.machines.add(hostSymbols[host].hash) })
+		// The encoded targets begin with the column of machine names. Its values are indexes into symbols.
+		var names column.Column
+		if _, ok := names.Read(row.targets, row.targetCount); ok {
+			names.CountValues(row.targetCount, func(index uint64, _ int) { b.machines.add(symbols[index].hash) })
 		}
 	}
-	return &b
 }

@@ -11,19 +11,22 @@ import (
 // A machine that is unreachable at the scheduled time misses the job. With the catch_up setting, the job runs there
 // late instead. When a scheduled run finishes, its unreachable machines go on the job's waiting list (state.awaited).
 // The leader pings them, and proposes a CatchUp command for those that answer. Applying it starts a catch-up run.
+// The whole process, from the scheduled run until the job stops waiting, is the job's catch-up.
 //
 // No machine starts twice for one scheduled time. The scheduled run never starts on a machine that it has recorded as
 // unreachable. And a machine leaves the list as soon as any run of the job gets permission to start there.
+//
+// Two fields are named CatchUp. In a job's definition, it is the catch_up setting: how long to wait, or 0 not to wait.
+// In a job's state, it is the catchUpState of the latest catch-up, or nil.
 
 // maxCatchUpTries limits how many times a job is started late on a machine that missed a run. Without the limit, a
 // broken machine that answers pings but never starts the job would cause a new run every minute.
 const maxCatchUpTries = 10
 
-// catchUpState identifies a scheduled run that some machines missed because they were unreachable. The job will run on
-// those machines when they come back. A catchUpState is never modified in place.
+// catchUpState identifies the scheduled run that a catch-up makes up for. It is never modified in place.
 type catchUpState struct {
-	// Run, RunID and Tick are the number, ID and scheduled time of the run that the machines missed. If that run was
-	// retried, they refer to its first attempt.
+	// Run, RunID and Tick are the number, ID and scheduled time (in Unix seconds) of the run that the machines missed.
+	// If that run was retried, they refer to its first attempt.
 	Run   uint64 `cbor:"1,keyasint"`
 	RunID string `cbor:"2,keyasint"`
 	Tick  int64  `cbor:"3,keyasint"`
@@ -35,8 +38,7 @@ type catchUpState struct {
 	EndText string `cbor:"6,keyasint,omitempty"`
 }
 
-// machineAwaitingCatchUp is a machine that missed a job's scheduled run because it was unreachable. When the machine
-// comes back, the cluster runs the job on it. Snapshots store this struct as an array.
+// machineAwaitingCatchUp is an entry in a job's waiting list. Snapshots store this struct as an array.
 type machineAwaitingCatchUp struct {
 	_       struct{} `cbor:",toarray"`
 	Job     string   `cbor:"-"`
@@ -45,8 +47,7 @@ type machineAwaitingCatchUp struct {
 	Tries int
 }
 
-// newCatchUpMachineIndex returns an empty index for the machines that need to catch up on a job. The index is sorted by
-// job and then by machine.
+// newCatchUpMachineIndex returns an empty index for all jobs' waiting lists. It is sorted by job and then by machine.
 func newCatchUpMachineIndex() *btree.BTreeG[machineAwaitingCatchUp] {
 	less := func(a, b machineAwaitingCatchUp) bool {
 		if a.Job != b.Job {
@@ -68,8 +69,7 @@ type CatchUp struct {
 // Code implements [Command].
 func (*CatchUp) Code() Code { return CodeCatchUp }
 
-// apply starts a late run of the job on the machines in c.Machines, which were unreachable at the scheduled time. It
-// leaves out any machine that no longer needs the run or can't start it now.
+// apply starts a catch-up run on those of c.Machines that are ready for it.
 func (c *CatchUp) apply(a *applier) any {
 	if refusal := a.checkLeaderTerm(); refusal != nil {
 		return refusal
@@ -86,6 +86,7 @@ func (c *CatchUp) apply(a *applier) any {
 		_, found := slices.BinarySearch(answered, m.Machine)
 		return !found
 	})
+	// s.namedMachines counts the machines that runs have requested but have no targets for yet.
 	exceedsMemoryLimit := s.namedMachines+len(ready) > s.maxInMemoryTargets()
 	if len(ready) == 0 || exceedsMemoryLimit {
 		return Done{}
@@ -106,8 +107,7 @@ func (c *CatchUp) apply(a *applier) any {
 	return Done{}
 }
 
-// machinesReadyToCatchUp returns the machines that missed a scheduled run of the job and may now make up for it. The
-// list is sorted by name.
+// machinesReadyToCatchUp returns the machines on j's waiting list that may start the job now, sorted by name.
 func (s *state) machinesReadyToCatchUp(j *job, nowMillis int64) (ready []machineAwaitingCatchUp) {
 	if nowMillis > s.catchUpDeadline(j) {
 		return nil
@@ -119,16 +119,15 @@ func (s *state) machinesReadyToCatchUp(j *job, nowMillis int64) (ready []machine
 		return nil
 	}
 
-	busy := s.busyMachines(j.Name)
+	runIDByBusyMachine := s.busyMachines(j.Name)
 	return slices.DeleteFunc(s.machinesAwaitingCatchUp(j.Name), func(m machineAwaitingCatchUp) bool {
-		isBusy := len(busy) > 0 && busy[unique.Make(m.Machine)] != ""
+		isBusy := len(runIDByBusyMachine) > 0 && runIDByBusyMachine[unique.Make(m.Machine)] != ""
 		return m.Tries >= maxCatchUpTries || isBusy || s.windows.activeForMachine(m.Machine, nowMillis) != nil
 	})
 }
 
-// isCatchUpBlockedByActiveRun reports whether an active run of j prevents a catch-up run from starting. A catch-up run
-// executes the job on machines that missed a scheduled run.
-func (s *state) isCatchUpBlockedByActiveRun(j *job, def *saltpeter.Job) (wait bool) {
+// isCatchUpBlockedByActiveRun reports whether an active run of j prevents a catch-up run from starting.
+func (s *state) isCatchUpBlockedByActiveRun(j *job, def *saltpeter.Job) bool {
 	// With batch_size, a second run would put too many machines to work at once. With a queue, a second run would wait
 	// for the active run or kill it.
 	if def.Batch.Size > 0 || def.Queue != "" {
@@ -136,24 +135,25 @@ func (s *state) isCatchUpBlockedByActiveRun(j *job, def *saltpeter.Job) (wait bo
 	}
 
 	// Otherwise, wait only for another catch-up run or for a run on all machines, or if j has too many active runs.
+	hasBlockingRun := false
 	s.eachActiveRun(j.Name, func(r *run) bool {
 		isForAllMachines := len(r.Machines) == 0
-		wait = !r.State.Final() && (r.Cause == saltpeter.CauseCatchUp || isForAllMachines)
-		return !wait
+		hasBlockingRun = !r.State.Final() && (r.Cause == saltpeter.CauseCatchUp || isForAllMachines)
+		return !hasBlockingRun // stop at the first one
 	})
-	return wait || j.ActiveRuns >= s.activeRunLimit(j)
+	return hasBlockingRun || j.ActiveRuns >= s.activeRunLimit(j)
 }
 
-// updateCatchUpMachines is called when a run of the job finishes. It updates the list of machines that were unreachable
-// and still have to make up for a missed run.
+// updateCatchUpMachines updates j's waiting list after its run r has finished.
 func (a *applier) updateCatchUpMachines(j *job, r *run) {
 	s := a.s
+	// Ignore the runs of a removed job, and runs that are ended by a restore or recovery.
 	if !j.Active || a.changingEpoch {
 		return
 	}
 	if s.definitionByDigest(j.Digest).job.CatchUp == 0 {
 		// The job doesn't catch up. After a new scheduled run, forget why an earlier wait ended.
-		if r.Tick != 0 {
+		if isScheduled := r.Tick != 0; isScheduled {
 			j.CatchUp = nil
 		}
 		return
@@ -161,12 +161,12 @@ func (a *applier) updateCatchUpMachines(j *job, r *run) {
 
 	// A newer scheduled run replaces the waiting list. A run that got no machines, for example because Salt was down,
 	// leaves that to its retry.
-	first := s.firstAttemptOf(r)
-	isScheduled := first.Tick != 0
-	isNewer := j.CatchUp == nil || first.Num > j.CatchUp.Run
+	firstAttempt := s.firstAttemptOf(r)
+	isScheduled := firstAttempt.Tick != 0
+	isNewer := j.CatchUp == nil || firstAttempt.Num > j.CatchUp.Run
 	coversAllMachines := len(r.requestedMachines()) == 0 && (r.numTargets() > 0 || r.KilledBy != "")
 	if isScheduled && isNewer && coversAllMachines {
-		s.planCatchUpForUnreachable(j, first, r)
+		s.planCatchUpForUnreachable(j, firstAttempt, r)
 		return
 	}
 
@@ -183,18 +183,16 @@ func (a *applier) updateCatchUpMachines(j *job, r *run) {
 	}
 }
 
-// planCatchUpForUnreachable records which machines were unreachable during run r, so that the job can run on them when
-// they come back. The new list replaces any earlier list.
-//
-// The scheduled argument is the run's first attempt. Unless r is a retry, that is r itself.
-func (s *state) planCatchUpForUnreachable(j *job, scheduled, r *run) {
+// planCatchUpForUnreachable replaces j's waiting list with the machines that were unreachable in r. Unless r is a
+// retry, firstAttempt is r itself.
+func (s *state) planCatchUpForUnreachable(j *job, firstAttempt, r *run) {
 	s.clearCatchUpMachines(j.Name)
 	def := s.definitionByDigest(r.Digest).job
 	failed, total := r.failedAndTotalMachines(def)
 	j.CatchUp = &catchUpState{
-		Run:     scheduled.Num,
-		RunID:   scheduled.ID,
-		Tick:    scheduled.Tick,
+		Run:     firstAttempt.Num,
+		RunID:   firstAttempt.ID,
+		Tick:    firstAttempt.Tick,
 		Failed:  failed,
 		Total:   total,
 		EndText: s.reasonNotToCatchUp(r),
@@ -210,14 +208,14 @@ func (s *state) planCatchUpForUnreachable(j *job, scheduled, r *run) {
 	}
 
 	// Other runs may have started on some of these machines while r was unfinished. Those need no catch-up.
-	index, _ := slices.BinarySearch(j.Runs, scheduled.Num)
+	index, _ := slices.BinarySearch(j.Runs, firstAttempt.Num) // j.Runs holds run numbers, oldest first
 	for _, num := range j.Runs[index:] {
 		later, ok := s.runs.Get(num)
 		if !ok || num == r.Num {
 			continue
 		}
 		for i := range later.numTargets() {
-			if t := later.targetAt(i); t.GrantedMillis != 0 {
+			if t := later.targetAt(i); t.GrantedMillis != 0 { // the machine got permission to start
 				s.removeCatchUpMachine(j.Name, t.machine.Value())
 			}
 		}
@@ -240,11 +238,8 @@ func (s *state) reasonNotToCatchUp(r *run) string {
 	return ""
 }
 
-// recordCatchUpResults handles the end of r, a catch-up run. Such a run repeats a job on machines that missed its
-// scheduled run.
-//
-// It updates the job's list of machines that still need to catch up. If too many machines have failed, the job stops
-// catching up.
+// recordCatchUpResults updates j's waiting list after the catch-up run r has finished. If too many machines have
+// failed, it ends the catch-up.
 func (s *state) recordCatchUpResults(j *job, r *run) {
 	// Stop waiting for machines that the job no longer matches.
 	noneMatched := r.numTargets() == 0 && r.State == saltpeter.RunNoTargets && r.EndReason != saltpeter.ReasonCanceled
@@ -287,8 +282,7 @@ func (s *state) wasStoppedByFailureLimit(r *run) bool {
 	return r.Counts[saltpeter.NotStarted] > 0 && s.reachedFailureLimit(r)
 }
 
-// machinesAwaitingCatchUp returns the machines that missed the job's scheduled run and haven't caught up yet, sorted by
-// name. It includes them even if the catch_up deadline has passed.
+// machinesAwaitingCatchUp returns the job's waiting list, sorted by name, even if the catch_up deadline has passed.
 func (s *state) machinesAwaitingCatchUp(job string) (list []machineAwaitingCatchUp) {
 	s.awaited.Ascend(machineAwaitingCatchUp{Job: job}, func(m machineAwaitingCatchUp) bool {
 		if m.Job != job {
@@ -313,12 +307,10 @@ func (s *state) clearCatchUpMachines(job string) {
 	}
 }
 
-// failureLimitText tells users why a job won't make up its missed run on machines that were unreachable: the job has
-// reached its stop_after_failures limit.
+// failureLimitText is the EndText for a job that has reached its stop_after_failures limit.
 const failureLimitText = "too many machines failed (stop_after_failures)"
 
-// endCatchUp makes j stop waiting for unreachable machines to come back, and records the reason. It does nothing if j
-// is not waiting.
+// endCatchUp clears j's waiting list, and records the reason. It does nothing if no machine on the list has tries left.
 func (s *state) endCatchUp(j *job, reason string) {
 	if s.hasMachinesToCatchUp(j.Name) {
 		ended := *j.CatchUp
@@ -328,30 +320,30 @@ func (s *state) endCatchUp(j *job, reason string) {
 	}
 }
 
-// endAllCatchUps makes all jobs stop waiting for unreachable machines to come back, and records the reason.
+// endAllCatchUps ends the catch-up of every job, and records the reason.
 func (s *state) endAllCatchUps(reason string) {
-	for _, name := range slices.All(s.jobs.Keys()) {
+	for _, name := range s.jobs.Keys() {
 		if s.hasMachinesToCatchUp(name) {
 			s.endCatchUp(s.mutableJob(name), reason)
 		}
 	}
 }
 
-// describeKill says who killed the run, as in "alice killed RUN_ID". The text explains to users why the job won't be
-// run later on the machines that were unreachable.
+// describeKill returns the EndText for a killed run, such as "alice killed RUN_ID".
 func (r *run) describeKill() string { return r.KilledBy + " killed " + r.ID }
 
-// catchUpDeadline returns the deadline for running the job on machines that missed one of its runs, in Unix
-// milliseconds. The deadline depends on the job's current catch_up setting. The result is 0 if there is no missed run.
+// catchUpDeadline returns the latest time at which a catch-up run of j may start, in Unix milliseconds. It depends on
+// the job's current catch_up setting. The result is 0 if there is no catch-up, or if the job was removed.
 func (s *state) catchUpDeadline(j *job) int64 {
 	if j.CatchUp == nil || !j.Active {
 		return 0
 	}
-	return j.CatchUp.Tick*1000 + s.definitionByDigest(j.Digest).job.CatchUp.Milliseconds()
+	scheduledMillis := j.CatchUp.Tick * 1000
+	maxWait := s.definitionByDigest(j.Digest).job.CatchUp
+	return scheduledMillis + maxWait.Milliseconds()
 }
 
-// endCatchUpIfDisabled makes j stop waiting for unreachable machines if the job was removed, or no longer has the
-// catch_up setting.
+// endCatchUpIfDisabled ends j's catch-up if the job was removed, or no longer has the catch_up setting.
 func (s *state) endCatchUpIfDisabled(j *job) {
 	if j.CatchUp == nil {
 		return
@@ -386,8 +378,7 @@ func (s *state) firstAttemptOf(r *run) *run {
 	return r
 }
 
-// isPartOfCatchUp reports whether r belongs to j's current catch-up, in which the job runs late on machines that were
-// unreachable. These runs belong to it:
+// isPartOfCatchUp reports whether r belongs to j's current catch-up. j may be nil. These runs belong to it:
 //
 //   - the scheduled run that found the machines unreachable
 //   - the catch-up runs that were started for those machines
@@ -409,15 +400,13 @@ func (s *state) hasPendingCatchUp(r *run, nowMillis int64) bool {
 	return ok && j.CatchUp != nil && j.CatchUp.Run == r.Num && s.killWouldEndCatchUp(r, nowMillis)
 }
 
-// killWouldEndCatchUp reports whether killing the whole run would also end its job's catch-up. In a catch-up, the job
-// waits for unreachable machines to come back, and then runs on them.
+// killWouldEndCatchUp reports whether killing the whole run would also end its job's catch-up.
 func (s *state) killWouldEndCatchUp(r *run, nowMillis int64) bool {
 	j, _ := s.jobs.Get(r.Job)
 	return s.isPartOfCatchUp(j, r) && nowMillis <= s.catchUpDeadline(j) && s.hasMachinesToCatchUp(r.Job)
 }
 
-// hasMachinesToCatchUp reports whether a job is waiting to run on a machine that was unreachable. A machine no longer
-// counts after maxCatchUpTries attempts. This function ignores the job's catch_up deadline.
+// hasMachinesToCatchUp reports whether a machine on the job's waiting list has tries left. It ignores the deadline.
 func (s *state) hasMachinesToCatchUp(job string) (found bool) {
 	s.awaited.Ascend(machineAwaitingCatchUp{Job: job}, func(m machineAwaitingCatchUp) bool {
 		if m.Job != job {
@@ -429,8 +418,7 @@ func (s *state) hasMachinesToCatchUp(job string) (found bool) {
 	return found
 }
 
-// isCatchUpRunStillNeeded reports whether the job is still waiting for at least one of r's machines. r is a catch-up
-// run, which repeats a job on machines that missed it.
+// isCatchUpRunStillNeeded reports whether any machine of the catch-up run r is still on the job's waiting list.
 func (s *state) isCatchUpRunStillNeeded(r *run) bool {
 	return slices.ContainsFunc(r.Machines, func(machine string) bool {
 		_, isAwaited := s.awaited.Get(machineAwaitingCatchUp{Job: r.Job, Machine: machine})

@@ -10,50 +10,54 @@ import (
 // catch-up run starts it late on the machines that were unreachable (see catch_up.go). This file calls such runs
 // siblings, and handles the cases in which they affect each other.
 
-// catchUpBlocksRetry reports whether a retry of r would collide with an unfinished catch-up run on a machine where r
-// failed. A catch-up run is a late run on machines that missed the scheduled one.
-func (s *state) catchUpBlocksRetry(r *run) (found bool) {
+// catchUpBlocksRetry reports whether a retry of failedRun would collide with an unfinished catch-up run, on a machine
+// where failedRun is the job's latest failure.
+func (s *state) catchUpBlocksRetry(failedRun *run) (found bool) {
 	// Clusters that haven't activated Rules5 have no catch-up runs.
 	if !s.rulesActive(CodeRules5) {
 		return false
 	}
 
-	lastFailedInRun := func(machine string) bool {
-		failure, _ := s.openFailures.Get(openFailure{Job: r.Job, Machine: machine})
-		return failure.LastRun == r.Num
+	needsRetry := func(machine string) bool {
+		failure, _ := s.openFailures.Get(openFailure{Job: failedRun.Job, Machine: machine})
+		return failure.LastRun == failedRun.Num
 	}
-	s.eachActiveRun(r.Job, func(other *run) bool {
-		found = other.Cause == saltpeter.CauseCatchUp && !other.State.Final() &&
-			slices.ContainsFunc(other.Machines, lastFailedInRun)
+	s.eachActiveRun(failedRun.Job, func(other *run) bool {
+		isUnfinishedCatchUp := other.Cause == saltpeter.CauseCatchUp && !other.State.Final()
+		found = isUnfinishedCatchUp && slices.ContainsFunc(other.Machines, needsRetry)
 		return !found
 	})
 	return found
 }
 
-// hasFailedSiblingCatchUp reports whether the job has an unresolved failure from a catch-up run, on a machine that is
-// not part of the retry r. A catch-up run executes the job late on machines that missed the original run.
+// hasFailedSiblingCatchUp reports whether r is a retry, and a sibling catch-up run has left an open failure that counts
+// against the job.
 func (s *state) hasFailedSiblingCatchUp(r *run) (found bool) {
 	if r.retryNumber() == 0 {
 		return false
 	}
 	s.eachOpenFailure(r.Job, func(failure openFailure) bool {
-		found = failure.ConfirmedRun != 0 && s.failedInSiblingCatchUp(failure, r)
+		countsAgainstJob := failure.ConfirmedRun != 0
+		found = countsAgainstJob && s.failedInSiblingCatchUp(failure, r)
 		return !found
 	})
 	return found
 }
 
-// failedInSiblingCatchUp reports whether r is a retry of a scheduled run, and the failure happened in a catch-up for
-// that same scheduled run. A catch-up runs the job late on machines that were unreachable.
+// failedInSiblingCatchUp reports whether r is a retry, and the failure happened in a sibling catch-up run or in one of
+// that run's own retries.
 //
-// Such a failure stays unresolved even if r succeeds, because the retry leaves those machines out.
+// Such a failure stays open even if r succeeds, because the retry leaves those machines out.
 func (s *state) failedInSiblingCatchUp(failure openFailure, r *run) bool {
 	failedRun, ok := s.runs.Get(failure.LastRun)
 	if !ok || r.retryNumber() == 0 {
 		return false
 	}
-	first := s.firstAttemptOf(failedRun)
-	isSibling := first.Cause == saltpeter.CauseCatchUp && first.Parent == r.Attempt.First
+
+	// A retry refers to the scheduled run in Attempt.First, and a catch-up run refers to it in Parent.
+	scheduledRunID := r.Attempt.First
+	original := s.firstAttemptOf(failedRun)
+	isSibling := original.Cause == saltpeter.CauseCatchUp && original.Parent == scheduledRunID
 	if !isSibling {
 		return false
 	}

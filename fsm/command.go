@@ -6,7 +6,9 @@ import (
 )
 
 // This file declares the commands, which are the only way to change the replicated state. Each command has a code, a
-// struct with its arguments, and an apply method in another file.
+// struct with its arguments, and an apply method in another file. Most of the newer structs are next to that method.
+//
+// The commands Rules1 to Rules5 have no arguments. Each activates a new version of the state machine's behavior.
 //
 // A `since` tag marks a field that older versions don't know. It holds the command code that every node must support
 // before the field may be used, and the feature's name for error messages. `since:"-"` means that older nodes may
@@ -239,8 +241,10 @@ type Report struct {
 // EndTargets is the command that ends a run on machines that don't respond. The leader infers their results.
 type EndTargets struct {
 	Run uint64 `cbor:"1,keyasint"`
-	// Ends lists the inferred results. An entry whose From equals its State marks a lost machine that had reconnected,
-	// and is now silent again. That machine stops blocking new runs of the job until it sends another update.
+	// Ends lists the inferred results. Each entry moves a target from one state (From) to another (State).
+	//
+	// If the two are equal, the entry marks a lost machine that had reconnected, and is now silent again. That machine
+	// stops blocking new runs of the job until it sends another update.
 	Ends []saltpeter.TargetEnd `cbor:"2,keyasint"`
 }
 
@@ -283,8 +287,8 @@ type Retain struct {
 	// Doubt is true if the proposer's clock may be wrong. The history then doesn't age.
 	Doubt bool `cbor:"2,keyasint,omitempty"`
 	// Output and Feed are how many bytes of command output and of events fit on the smallest disk of any node. They
-	// lower the output_total and feed_total limits; 0 leaves a limit unchanged. Output can also raise its limit if
-	// View.OutputLimitFollowsDiskSize is true.
+	// lower the output_total and feed_total limits; 0 leaves a limit unchanged. Output can also raise its limit if no
+	// configuration file sets output_total.
 	Output int64 `cbor:"3,keyasint,omitempty" since:"38,output_total by the size of the disk"`
 	Feed   int64 `cbor:"4,keyasint,omitempty" since:"38,feed_total by the size of the disk"`
 	// Disk records how Output was determined, for warnings and for the next leader.

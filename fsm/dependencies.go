@@ -45,6 +45,7 @@ func (a *applier) triggerOnSuccessJobs(r *run) {
 	// Clusters that haven't activated Rules3 also require that r succeeded on the whole job. They don't accept a run
 	// that only fixed the job's remaining failures.
 	if !a.s.rulesActive(CodeRules3) {
+		// A run covers the whole job if it is not limited to certain machines, or if it retries such a run.
 		wholeJob := len(r.Machines) == 0 || (r.Attempt != nil && r.Attempt.Whole)
 		succeeded := r.State == saltpeter.RunOK && wholeJob && !r.TriedAgain()
 		if !succeeded || len(dependents) == 0 {
@@ -52,7 +53,8 @@ func (a *applier) triggerOnSuccessJobs(r *run) {
 		}
 	}
 
-	// r.Followed records that r has already triggered its dependent jobs.
+	// r.Followed records that r has already triggered its dependent jobs. Runs that are ended by a restore or recovery
+	// (a change of epoch) trigger nothing.
 	if r.Followed || a.changingEpoch {
 		return
 	}
@@ -70,7 +72,7 @@ func (a *applier) triggerOnSuccessJobs(r *run) {
 // dependencies have now succeeded, so that j can start.
 func (s *state) recordDependencySuccess(j *job, dependency string) bool {
 	required := s.definitionByDigest(j.Digest).job.AfterAll
-	if len(required) == 0 {
+	if len(required) == 0 { // j has only one dependency
 		return true
 	}
 

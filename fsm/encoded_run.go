@@ -12,7 +12,7 @@ import (
 // The history can hold millions of finished runs, so they are stored in a compact encoding. It has these parts:
 //
 //  1. Strings that many runs share, such as the job's name. Each is stored as an index into a string table (a symbol).
-//  2. The number of targets, and the length of the next two parts.
+//  2. The number of targets, and the combined length of parts 3 and 4.
 //  3. The fields that most runs have, as varints (see runFieldCodec).
 //  4. Any other fields, as CBOR. A new field of a run therefore needs no change here.
 //  5. The targets (see encoded_targets.go).
@@ -113,6 +113,7 @@ func (row *encodedRun) decodeInto(r *run, symbols []hashedSymbol) error {
 		r.ID = id // restore the ID, which the CBOR always overwrites with an empty one
 	}
 
+	// Set the shared strings last, because the CBOR overwrites the job's name too.
 	r.Job = text(symbolJob)
 	r.Group = text(symbolGroup)
 	r.Actor = text(symbolActor)
@@ -140,7 +141,7 @@ func (row *encodedRun) parse(b []byte) (ok bool) {
 		readOrWriteNumber(&c, &row.symbols[i])
 	}
 	readOrWriteNumber(&c, &row.targetCount)
-	row.fields = c.readOrWriteBytes(nil)
+	row.fields = c.readOrWriteBytes(nil) // the argument is only for writing
 	row.targets = c.buf
 	return !c.malformed
 }

@@ -17,10 +17,13 @@ import (
 // targets, then all their batches, and so on. The values in a column are similar, so a target takes about 4 bytes
 // instead of 104. The encoding has these parts:
 //
-//  1. The column of hosts. Each value is the index of a machine in a shared string table (a symbol).
+//  1. The column of hosts. Each value is an index into a shared string table. The entry there, a symbol, holds the
+//     machine's name and its host information.
 //  2. A bit mask that lists the other columns. A column is left out if all of its values are zero.
 //  3. The listed columns.
 //  4. The texts and nonces that colText and colNonce refer to by number.
+//
+// A run holds its targets either in this encoding (run.packed) or as ordinary structs (run.pages).
 
 // These constants number the columns of a run's encoded targets, in the order in which they are stored. Snapshots
 // contain the encoding, so a new column must be added at the end, and requires a new rules version (see rules.go).
@@ -61,7 +64,7 @@ type encodedTargets struct {
 type targetColumns struct {
 	hosts column.Column
 	mask  uint64 // has one bit for each column in cols that is not all zero
-	tail  []byte // the encoded bytes after the hosts column
+	tail  []byte // the encoded bytes after the hosts column, for comparing runs whose string tables differ
 	cols  [columnCount]column.Column
 	texts [][]byte
 }
@@ -84,14 +87,17 @@ func appendEncodedTargets(b []byte, r *run, table *stringTable) []byte {
 		return textNumbers[text]
 	}
 
-	// Convert each target into a row of numbers. cells holds all numbers column by column, with the hosts last.
-	const colHost = columnCount
+	// One buffer holds all columns, with n values each: first the numbered columns, and then the hosts.
 	cells := make([]uint64, n*(columnCount+1))
-	var nonzeroColumns uint64 // one bit per column
+	hosts := cells[columnCount*n:]
+	var mask uint64 // has one bit for each column that is not all zero
+
+	// Convert each target into a row of numbers, and spread the row over the columns.
 	for i := range n {
 		t := r.targetAt(uint32(i))
-		previous := r.batchBaseTime(t.Batch)
-		row := [columnCount + 1]uint64{
+		hosts[i] = table.intern(internedSymbol{t.machine, t.host})
+		previous := r.batchBaseTime(t.Batch) // each encodeTimeDelta call advances it, so their order matters
+		row := [columnCount]uint64{
 			colState:     uint64(t.State),
 			colBatch:     uint64(t.Batch + 1), // Batch is -1 if the target was never launched
 			colGranted:   encodeTimeDelta(&previous, t.GrantedMillis),
@@ -100,11 +106,10 @@ func appendEncodedTargets(b []byte, r *run, table *stringTable) []byte {
 			colNextSeq:   t.NextSeq,
 			colStored:    t.StoredBytes,
 			colFlags:     uint64(t.Flags),
-			colCode:      uint64(uint32(t.Code)),
+			colCode:      uint64(uint32(t.Code)), // keeps a negative code within 32 bits
 			colSignal:    uint64(t.Signal),
 			colTruncated: t.TruncatedBytes,
 			colText:      textNumber(t.Text),
-			colHost:      table.intern(internedSymbol{t.machine, t.host}),
 		}
 		if t.nonce != nil {
 			row[colNonce] = textNumber(string(t.nonce[:]))
@@ -112,14 +117,13 @@ func appendEncodedTargets(b []byte, r *run, table *stringTable) []byte {
 		for col, v := range row {
 			cells[col*n+i] = v
 			if v != 0 {
-				nonzeroColumns |= 1 << col
+				mask |= 1 << col
 			}
 		}
 	}
 
 	// Write the hosts, the mask, the columns that the mask lists, and the texts.
-	b = column.AppendFixedWidth(b, cells[colHost*n:])
-	mask := nonzeroColumns &^ (1 << colHost)
+	b = column.AppendFixedWidth(b, hosts)
 	b = binary.AppendUvarint(b, mask)
 	for col := range columnCount {
 		if mask&(1<<col) != 0 {
@@ -133,14 +137,15 @@ func appendEncodedTargets(b []byte, r *run, table *stringTable) []byte {
 	return b
 }
 
-// appendTargetsWithNewSymbols appends n encoded targets to b. An encoded target stores its machine name as an index
-// into a string table. These indexes are converted from the old table (oldSymbols) to newTable.
+// appendTargetsWithNewSymbols appends n encoded targets to b. It converts their hosts from indexes into oldSymbols to
+// indexes into newTable.
 func appendTargetsWithNewSymbols(b, encoded []byte, n int, oldSymbols []hashedSymbol, newTable *stringTable) []byte {
 	// Only the first column, the hosts, refers to the string table.
 	var hostColumn column.Column
 	otherColumns, _ := hostColumn.Read(encoded, n)
 
-	var buf [16]uint64 // saves an allocation for small runs
+	// Make a slice of n values. buf saves an allocation for small runs.
+	var buf [16]uint64
 	hosts := append(buf[:0], make([]uint64, n)...)
 	hostColumn.CopyTo(hosts, 0)
 	newTable.remapSymbolNumbers(hosts, oldSymbols)
@@ -200,10 +205,12 @@ func parseColumns(b []byte, n int) (*targetColumns, error) {
 	return c, c.parse(b, n)
 }
 
+// parse fills c from b, the encoding of n targets. c keeps referring to b.
 func (c *targetColumns) parse(b []byte, n int) error {
 	b, ok := c.hosts.Read(b, n)
 	mask, size := binary.Uvarint(b)
-	if !ok || size <= 0 || mask>>columnCount != 0 {
+	hasUnknownColumns := mask>>columnCount != 0
+	if !ok || size <= 0 || hasUnknownColumns {
 		return errMalformedPacked
 	}
 	c.mask = mask
@@ -259,16 +266,16 @@ func (p *encodedTargets) columns() *targetColumns {
 func (r *run) decodeTargetAt(c *targetColumns, i int) target {
 	var v [columnCount]uint64
 	for col := range columnCount {
-		v[col] = c.cols[col].At(i)
+		v[col] = c.cols[col].At(i) // 0 if the column was left out
 	}
 
-	host := r.packed.symbols[c.hosts.At(i)]
-	t := target{machine: host.text, host: host.host, targetStatus: targetStatus{
+	symbol := r.packed.symbols[c.hosts.At(i)]
+	t := target{machine: symbol.text, host: symbol.host, targetStatus: targetStatus{
 		State:          saltpeter.TargetState(v[colState]),
 		Flags:          targetFlags(v[colFlags]),
 		Code:           int32(v[colCode]),
 		Signal:         uint8(v[colSignal]),
-		Batch:          int32(v[colBatch]) - 1,
+		Batch:          int32(v[colBatch]) - 1, // the column holds Batch + 1
 		NextSeq:        v[colNextSeq],
 		StoredBytes:    v[colStored],
 		TruncatedBytes: v[colTruncated],
@@ -292,7 +299,7 @@ func (r *run) decodeTargetAt(c *targetColumns, i int) target {
 }
 
 // eachColumnChunk reads col in chunks of up to pageSize values. It calls yield with each chunk's starting index and
-// values.
+// values, until yield returns false.
 func (p *encodedTargets) eachColumnChunk(col *column.Column, yield func(first int, values []uint64) bool) {
 	buf := make([]uint64, min(p.count, pageSize))
 	for first := 0; first < p.count; first += pageSize {
@@ -304,6 +311,7 @@ func (p *encodedTargets) eachColumnChunk(col *column.Column, yield func(first in
 	}
 }
 
+// findMachine returns the index of the target that has the given machine name.
 func (p *encodedTargets) findMachine(machine unique.Handle[string]) (index uint32, found bool) {
 	var col column.Column
 	if p.spilled != nil {
@@ -317,10 +325,10 @@ func (p *encodedTargets) findMachine(machine unique.Handle[string]) (index uint3
 		for i, host := range hosts {
 			if p.symbols[host].text == machine {
 				index, found = uint32(first+i), true
-				break
+				return false
 			}
 		}
-		return !found
+		return true
 	})
 	return index, found
 }
@@ -375,16 +383,18 @@ func (r *run) validateEncodedTargets(packed []byte, symbolCount int) error {
 	// Check the indexes. Batches and texts are numbered from 1.
 	batchLimit := uint64(len(r.Batches) + 1)
 	textLimit := uint64(len(c.texts) + 1)
+	stateCount := uint64(len(r.Counts)) // Counts has one element per target state
 	inRange := c.hosts.AllBelow(n, uint64(symbolCount)) &&
 		c.cols[colBatch].AllBelow(n, batchLimit) &&
 		c.cols[colText].AllBelow(n, textLimit) &&
 		c.cols[colNonce].AllBelow(n, textLimit) &&
-		c.cols[colState].AllBelow(n, uint64(len(r.Counts)))
+		c.cols[colState].AllBelow(n, stateCount)
 	if !inRange {
 		return errMalformedPacked
 	}
 
-	// Compute the totals from the targets, and compare them with the run's.
+	// Compute the totals from the targets, and compare them with the run's. CountValues reports values together with
+	// the number of targets that have them.
 	var counts saltpeter.Counts
 	var assumed int
 	var stored uint64

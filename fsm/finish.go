@@ -9,6 +9,9 @@ import (
 // A run finishes when all of its targets have ended. That decides the run's outcome, and sets off everything that
 // follows from it: retries, alerts, dependent jobs and queued runs. A machine that was assumed lost can still report
 // its result afterwards, and the outcome is then computed again.
+//
+// A target is one machine in one run. Rules3 and Rules5 are behavior changes that a cluster activates through its log.
+// Entries from before the activation must still be applied in the old way.
 
 // finishRunIfDone finishes r if all of its targets have ended. Call it after ending any of r's targets.
 func (a *applier) finishRunIfDone(r *run) {
@@ -30,16 +33,13 @@ func (a *applier) finishRunIfDone(r *run) {
 func (a *applier) finishRun(r *run, state saltpeter.RunState) {
 	s := a.s
 	a.markRunFinished(r, state)
-	defer a.releaseQueuedRuns(r)
+	defer a.releaseQueuedRuns(r) // the last step on both return paths
 
-	j := s.mutableJob(r.Job)
+	j := s.mutableJob(r.Job) // nil if there is no such job
 	recovered := false
 	if j != nil {
 		a.updateJobAfterRun(j, r)
-		if a.hasRecovered(j, r) {
-			// A run on only some machines counts as a recovery only if there was a failure to recover from.
-			recovered = s.isFullRunOfJob(r) || s.isFailingOrAwaitingRetry(j) || s.hasUnresolvedFullRunFailure(j)
-		}
+		recovered = a.countsAsRecovery(j, r)
 	}
 
 	if state == saltpeter.RunNoTargets {
@@ -61,12 +61,23 @@ func (a *applier) finishRun(r *run, state saltpeter.RunState) {
 		return
 	}
 
+	// Success says whether the job as a whole counts as successful after this run.
 	event.Success = "no"
 	if recovered {
 		event.Success = "yes"
 	}
 	a.emitRunEvent(r, event)
 	a.updateJobHealth(j, r, outcomeChange{justFinished: true, recovered: recovered})
+}
+
+// countsAsRecovery reports whether the run r, which has just finished, marks j as healthy, even if it already was.
+func (a *applier) countsAsRecovery(j *job, r *run) bool {
+	succeededWithNoFailureLeft := a.hasRecovered(j, r)
+	if !succeededWithNoFailureLeft {
+		return false
+	}
+	// A run on only some machines counts only if there was a failure to recover from.
+	return a.s.isFullRunOfJob(r) || a.s.isFailingOrAwaitingRetry(j) || a.s.hasUnresolvedFullRunFailure(j)
 }
 
 // markRunFinished sets r's final state and end time, and updates the indexes and resource queues that refer to r.
@@ -90,7 +101,7 @@ func (a *applier) markRunFinished(r *run, state saltpeter.RunState) {
 		const allMachines = ""
 		a.wakePerMachineResourceQueues(r, allMachines)
 	} else {
-		s.emptyRuns++
+		s.emptyRuns++ // the history_targets limit counts such a run as one target
 	}
 }
 
@@ -98,6 +109,7 @@ func (a *applier) markRunFinished(r *run, state saltpeter.RunState) {
 // failed machines or to catch up on unreachable ones.
 func (a *applier) updateJobAfterRun(j *job, r *run) {
 	s := a.s
+	// A finished run stays active while a lost machine that has reconnected still runs the command.
 	if !r.isActive() {
 		j.ActiveRuns--
 	}
@@ -135,7 +147,8 @@ func newRunFinishedEvent(r *run, state saltpeter.RunState) saltpeter.Event {
 // describeWhyNoMachineRan returns a message for users that explains why r's command did not run on any machine.
 func (s *state) describeWhyNoMachineRan(r *run) string {
 	allUnmatched := r.Counts[saltpeter.Unmatched] == r.numTargets()
-	pickedMachines := r.Selected > 0 && s.targetLimit(r, s.definitionByDigest(r.Digest).job) > 0
+	// Selected is the number of machines that were picked to run the command. A limit comes from number_of_targets.
+	pickedWithLimit := r.Selected > 0 && s.targetLimit(r, s.definitionByDigest(r.Digest).job) > 0
 
 	switch {
 	case r.numTargets() == 0:
@@ -148,9 +161,9 @@ func (s *state) describeWhyNoMachineRan(r *run) string {
 		return "the machines to catch up on were unreachable again"
 	case r.Counts[saltpeter.Unmatched] > 0:
 		return "no machine that matched could take part"
-	case r.Counts[saltpeter.InMaintenance] == 0:
+	case r.Counts[saltpeter.InMaintenance] == 0: // overlap is the only other reason to skip a machine
 		return "the job still runs on every machine that matched"
-	case pickedMachines && s.rulesActive(CodeRules5):
+	case pickedWithLimit && s.rulesActive(CodeRules5):
 		return "every machine that was picked has entered maintenance"
 	case r.Counts[saltpeter.Overlapping] > 0:
 		return "every machine that matched is under maintenance, or the job still runs there"
@@ -168,13 +181,14 @@ func (a *applier) recomputeOutcome(r *run) {
 		alreadyFailed = a.s.hasConfirmedFailure(r.Job, r.Num)
 	}
 
-	r.State = a.decideFinalRunState(r)
+	r.State = a.decideFinalRunState(r) // also updates r.Text and r.Ignored
 	j := a.s.mutableJob(r.Job)
 	if j != nil {
 		j.recordLatestOutcome(r)
 	}
 	a.s.updateFailuresFromRun(r)
 
+	// Check this first, because canceling the retry can change the answer.
 	wasFailing := j != nil && a.s.isFailingOrAwaitingRetry(j)
 	if r.State == saltpeter.RunOK && r.awaitsRetry() {
 		a.cancelRetry(r, a.s.wordingForClusterVersion(lateSuccessText))

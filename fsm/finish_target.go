@@ -16,7 +16,7 @@ type targetResult struct {
 	reason saltpeter.EndReason
 	// assumed is true if the leader inferred the result, because the machine reported none.
 	assumed bool
-	// final is true if the machine's wrapper will send no further updates.
+	// final is true if the machine's wrapper will send no further updates. It is stored as flagDone.
 	final bool
 }
 
@@ -28,8 +28,8 @@ func notStartedResult(reason saltpeter.EndReason, text string) targetResult {
 // endTarget records the result of target i, unless the target's current state does not allow that result. It does not
 // finish the run: the caller must call finishRunIfDone after its last call to endTarget.
 func (a *applier) endTarget(r *run, i uint32, result targetResult) {
-	from := r.targetAt(i).State
-	if !from.CanBecome(result.state) {
+	oldState := r.targetAt(i).State
+	if !oldState.CanBecome(result.state) {
 		return
 	}
 
@@ -50,11 +50,12 @@ func (a *applier) replaceAssumedResult(r *run, i uint32, result targetResult) {
 	t := a.setTargetState(r, i, result.state)
 	r.assumedCount--
 	a.s.updateAssumedResultIndex(r)
+
 	t.Text = result.text
 	a.setExitCodeAndResultFlags(r, t, result)
 	t.Flags |= flagReplaced
-	const reconnected = false // the command is no longer running
-	a.setReconnected(r, t, reconnected)
+	const stillRunning = false
+	a.setReconnected(r, t, stillRunning)
 	if t.State == saltpeter.OK {
 		a.s.clearMachineFailure(r.Job, t.machine.Value(), r.Num)
 	}
@@ -71,26 +72,28 @@ func (a *applier) replaceAssumedResult(r *run, i uint32, result targetResult) {
 
 // setTargetState changes the state of target i, and returns the target. It also updates the run's counts and resource
 // usage. The caller must have checked that the change is allowed.
-func (a *applier) setTargetState(r *run, i uint32, to saltpeter.TargetState) *target {
+func (a *applier) setTargetState(r *run, i uint32, newState saltpeter.TargetState) *target {
 	t := r.mutableTarget(i)
-	from := t.State
-	heldSlots := t.holdsResourceSlots()
+	oldState := t.State
+	heldSlotsBefore := t.holdsResourceSlots()
 
-	r.Counts[from]--
-	r.Counts[to]++
-	t.State = to
+	r.Counts[oldState]--
+	r.Counts[newState]++
+	t.State = newState
 
-	// A machine that may start the command no longer has to make up for a run that it missed.
-	if to == saltpeter.Granted {
+	// Granted means that the machine may start the command. It then no longer has to make up for a run that it missed.
+	if newState == saltpeter.Granted {
 		a.s.removeCatchUpMachine(r.Job, t.machine.Value())
 	}
-	a.updateResourceUsage(r, t, from, heldSlots)
+	a.updateResourceUsage(r, t, oldState, heldSlotsBefore)
 	a.markRunChanged(r.Num)
 	return t
 }
 
+// setExitCodeAndResultFlags stores the result's exit code, signal, reason and flags in t. An assumed result is also
+// counted in r.assumedCount.
 func (a *applier) setExitCodeAndResultFlags(r *run, t *target, result targetResult) {
-	t.Code = int32(result.state.Code())
+	t.Code = int32(result.state.Code()) // each state has a standard code, such as 124 for TimedOut
 	if result.state == saltpeter.Failed {
 		t.Code = int32(result.code)
 	}
@@ -99,16 +102,16 @@ func (a *applier) setExitCodeAndResultFlags(r *run, t *target, result targetResu
 
 	t.Flags &^= flagAssumed
 	if result.assumed {
-		// A pending kill (flagKilling) stays, because the machine may still come back with the command running.
 		t.Flags |= flagAssumed
 		r.assumedCount++
 		a.s.updateAssumedResultIndex(r)
 	} else {
+		// Only a real result ends a pending kill. After an assumed one, the command may still be running.
 		t.Flags &^= flagKilling
 	}
 	if result.final {
 		t.Flags |= flagDone
-		t.nonce = nil
+		t.nonce = nil // it identified the wrapper that was allowed to start the command
 	}
 }
 
@@ -119,8 +122,8 @@ func (a *applier) setReconnected(r *run, t *target, reconnected bool) {
 	if t.hasFlag(flagReconnected) == reconnected {
 		return
 	}
-	heldSlots := t.holdsResourceSlots()
-	j := a.s.mutableJob(r.Job)
+	heldSlotsBefore := t.holdsResourceSlots()
+	j := a.s.mutableJob(r.Job) // nil if the job is not in the configuration
 	wasActive := r.isActive()
 
 	// r.Backs counts the run's reconnected targets.
@@ -145,13 +148,16 @@ func (a *applier) setReconnected(r *run, t *target, reconnected bool) {
 	if j != nil && becameInactive {
 		j.ActiveRuns--
 	}
-	a.updateResourceUsage(r, t, t.State, heldSlots)
+	oldState := t.State // the state has not changed, but the flag also decides whether t holds slots
+	a.updateResourceUsage(r, t, oldState, heldSlotsBefore)
 	a.markRunChanged(r.Num)
 
-	// Queued runs may have been waiting for the whole run, or for this machine.
-	if becameInactive {
+	switch {
+	case becameInactive:
+		// Let the queued runs start that were waiting only for r.
 		a.releaseQueuedRuns(r)
-	} else if !reconnected {
+	case !reconnected:
+		// The machine is free again, so have the leader recheck the queued runs.
 		a.wakeQueuedRuns(r)
 	}
 }

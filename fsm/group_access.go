@@ -21,6 +21,7 @@ func (a *applier) checkGroupAccess(subject, group string) *Refusal {
 	return a.newForbiddenRefusal("%s is in group %s", subject, group)
 }
 
+// newForbiddenRefusal returns a refusal that names the requester's groups, followed by the formatted reason.
 func (a *applier) newForbiddenRefusal(format string, args ...any) *Refusal {
 	refusal := newRefusal(saltpeter.CodeForbidden, format, args...)
 	actor := cmp.Or(a.env.Actor, "the caller")
@@ -53,7 +54,7 @@ func (a *applier) checkScopeAccess(scope saltpeter.Scope, name string) *Refusal 
 	}
 	switch scope {
 	case saltpeter.ScopeGroup:
-		return a.checkGroupAccess("this", name)
+		return a.checkGroupAccess("this", name) // the message reads "this is in group NAME"
 	case saltpeter.ScopeJob:
 		j, ok := a.s.jobs.Get(name)
 		if !ok {

@@ -10,7 +10,8 @@ import (
 
 // The history keeps each run in one of two forms. A run that is likely to change is unpacked: an ordinary struct in
 // memory. Some time after it finishes, a sweep packs it: the run is encoded compactly, and stored on disk in a block
-// with its neighbors (see history_sweep.go). A late result or a kill unpacks the run again.
+// with its neighbors (see history_sweep.go). A late result or a kill unpacks the run again. Inside a block, a
+// packed run is called a row or an encoded run.
 //
 // Each node packs at its own pace, so no command result, event or snapshot may depend on whether a run is packed.
 // TestRandomSimulations checks this with replicas that pack immediately, late and never.
@@ -26,9 +27,9 @@ type runHistory struct {
 	// blocks holds the blocks of packed runs, by the first run number of their range.
 	blocks *btree.Map[uint64, *runBlock]
 	byID   runIDIndex
-	// byEnd sorts the blocks and the finished in-memory runs by end time.
+	// byEnd sorts the blocks and the finished unpacked runs by end time.
 	byEnd *btree.BTreeG[endTimeIndexKey]
-	// byLaunch maps the launch IDs of in-memory runs to their run numbers.
+	// byLaunch maps the launch IDs of unpacked runs to their run numbers.
 	byLaunch   *btree.Map[int64, uint64]
 	highestNum uint64
 
@@ -44,8 +45,8 @@ type runHistory struct {
 	sweepCursor uint64
 }
 
-// runPackingConfig controls when and how finished runs are moved from memory into blocks on disk. Only tests use values
-// other than defaultRunPackingConfig.
+// runPackingConfig controls when and how finished runs are packed. Only tests use values other than
+// defaultRunPackingConfig.
 type runPackingConfig struct {
 	// spillFile is the temporary file that stores the blocks.
 	spillFile *spill.File
@@ -63,14 +64,14 @@ type runPackingConfig struct {
 // targets takes about as much memory as this many targets.
 const unpackedRunWeight = 128
 
-// defaultRunPackingConfig returns the production settings for moving finished runs from memory to disk. The move begins
-// when about 500 small runs have accumulated, or 16 runs of 4,000 machines each.
+// defaultRunPackingConfig returns the production settings for packing. A sweep begins when about 500 small runs have
+// accumulated, or 16 runs of 4,000 machines each.
 func defaultRunPackingConfig(file *spill.File) runPackingConfig {
 	return runPackingConfig{spillFile: file, runsPerBlock: 128, minLargeTargets: 16, sweepThreshold: 64 << 10}
 }
 
-// endTimeIndexKey sorts finished runs by end time. A key stands either for one run in memory, or for a whole block of
-// runs on disk. A block sorts just before the earliest of its runs.
+// endTimeIndexKey sorts finished runs by end time. A key stands either for one unpacked run, or for a whole block. A
+// block sorts just before the earliest of its runs.
 type endTimeIndexKey struct {
 	millis   int64  // the run's end time, or the earliest end time in the block
 	num      uint64 // the run's number, or the first run number of the block's range
@@ -133,7 +134,8 @@ func (h *runHistory) findEncodedRun(num uint64) (b *runBlock, i int, ok bool) {
 	return b, i, ok
 }
 
-// Get returns the run with the given number. The caller must not modify the run.
+// Get returns the run with the given number. The caller must not modify the run. Reading a packed run panics if
+// the disk fails.
 func (h *runHistory) Get(num uint64) (*run, bool) {
 	if r, ok := h.unpacked.Get(num); ok {
 		return r, true
@@ -165,7 +167,8 @@ func (h *runHistory) findByLaunch(id saltpeter.LaunchID) (found *run) {
 	// ago asks for such a launch.
 	isWantedLaunch := func(batch saltpeter.RunBatch) bool { return batch.Launch == id }
 	h.blocks.Reverse(func(_ uint64, b *runBlock) bool {
-		if !b.launches.overlaps(int64(id), int64(id)) {
+		mayHaveLaunch := b.launches.overlaps(int64(id), int64(id)) // b.launches is the range of its launch IDs
+		if !mayHaveLaunch {
 			return true
 		}
 		return b.eachRunReverse(anyRow, func(r *run) bool {
@@ -196,21 +199,22 @@ func (h *runHistory) addInMemoryRun(r *run) {
 	}
 }
 
-// indexFinishedRun adds the finished run r to the index by end time, and to the backlog of runs to move to disk.
+// indexFinishedRun adds the finished run r to the index by end time, and to the backlog of runs to pack.
 func (h *runHistory) indexFinishedRun(r *run) {
 	h.byEnd.Set(r.endTimeIndexKey())
 	h.addToPackingBacklog(r)
 }
 
-// addToPackingBacklog adds a finished run's memory cost to a running total. When the total is high enough, finished
-// runs are moved from memory to disk.
+// addToPackingBacklog adds a finished run's memory cost to a running total. A sweep begins when the total reaches
+// sweepThreshold.
 func (h *runHistory) addToPackingBacklog(r *run) {
 	h.pendingWeight += unpackedRunWeight + int(r.numTargets())
 	h.pendingInEntry++
 }
 
 // getMutableRun looks up a run by number, and returns a pointer that the caller may modify. It returns nil if the run
-// doesn't exist. The gen argument must be the state's current copy-on-write generation.
+// doesn't exist. The gen argument must be the state's current copy-on-write generation. Each view of the state starts a
+// new generation.
 func (h *runHistory) getMutableRun(num, gen uint64) *run {
 	r, isUnpacked := h.unpacked.Get(num)
 	if isUnpacked && r.gen == gen {
@@ -221,10 +225,11 @@ func (h *runHistory) getMutableRun(num, gen uint64) *run {
 	if isUnpacked {
 		c := *r
 		c.gen = gen
-		c.pages = slices.Clone(r.pages)
+		c.pages = slices.Clone(r.pages) // the pages of targets stay shared until they are modified
 		h.unpacked.Set(num, &c)
-		if r.packed != nil {
-			h.addToPackingBacklog(r) // r's targets are encoded, and the caller may decode them again
+		// Even an unpacked run can keep its targets in compact form. The caller may expand them, which costs memory.
+		if hasCompactTargets := r.packed != nil; hasCompactTargets {
+			h.addToPackingBacklog(r)
 		}
 		return &c
 	}
@@ -250,8 +255,9 @@ func (h *runHistory) remove(r *run) {
 	case !packed:
 		h.removeInMemoryRun(r)
 	case b.liveRows > 1 && b.liveRows <= len(b.rows)/8:
-		// Only a few runs remain. Rebuild the block from them alone, to free the space of the removed ones.
-		h.replaceBlock(b, h.buildRunBlock(b.first, b.withoutRunAt(i), nil))
+		// Removed rows keep their space in a block. At most an eighth of the rows are left, so rebuild it from those.
+		var noNewRuns []*run
+		h.replaceBlock(b, h.buildRunBlock(b.first, b.withoutRunAt(i), noNewRuns))
 	default:
 		h.replaceBlock(b, b.withoutRunAt(i))
 	}

@@ -63,8 +63,10 @@ func (h *runHistory) findByID(id string) *run {
 		// The entry lacks the high bits of the run number, so try each possible value. In practice they are 0: run
 		// numbers jump after each restore, but it takes 65,536 restores to exceed 48 bits.
 		low := entry & runNumberMask
-		for high := uint64(0); high <= h.highestNum>>runNumberBits; high++ {
-			r, ok := h.Get(high<<runNumberBits | low)
+		maxHigh := h.highestNum >> runNumberBits
+		for high := uint64(0); high <= maxHigh; high++ {
+			num := high<<runNumberBits | low
+			r, ok := h.Get(num)
 			if ok && r.ID == id {
 				return r
 			}

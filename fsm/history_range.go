@@ -11,41 +11,21 @@ import (
 // empty name means all jobs. It returns 0 if there are no runs.
 func (v *View) HistoryFrom(name string) int64 {
 	s := v.s
-	nothingDeleted := uint64(s.runs.Len()) == s.LastRun
-
-	// The oldest run is not always the answer. Retention keeps some runs longer than others, such as a job's last
-	// success, so a gap may follow them. visit therefore goes through the runs, oldest first, until it finds an
-	// ordinary one. The history begins after the last gap before that run.
-	var oldestMillis, afterGapMillis, fromMillis int64
-	var previousNum uint64
-	visit := func(r *run) bool {
-		if oldestMillis == 0 {
-			oldestMillis = r.ClaimedMillis
-		}
-		if previousNum == 0 || s.mayHaveHistoryGap(previousNum, r.Num) {
-			afterGapMillis = r.ClaimedMillis
-		}
-		previousNum = r.Num
-
-		isOrdinary := r.State.Final() && !s.hasRetentionPriority(r)
-		if nothingDeleted || isOrdinary {
-			fromMillis = afterGapMillis
-		}
-		return fromMillis == 0
-	}
+	search := historyStartSearch{s: s, nothingDeleted: uint64(s.runs.Len()) == s.LastRun}
 
 	j, ok := s.jobs.Get(name)
-	if !ok {
-		s.runs.Scan(visit)
-		return cmp.Or(fromMillis, oldestMillis)
+	if !ok { // the name is empty or unknown
+		s.runs.Scan(search.visit)
+		return cmp.Or(search.resultMillis, search.oldestMillis)
 	}
 
 	for _, num := range j.Runs {
 		r, ok := s.runs.Get(num)
-		if ok && !visit(r) {
+		if ok && !search.visit(r) {
 			break
 		}
 	}
+	fromMillis := search.resultMillis
 	if fromMillis == 0 { // the job has no ordinary run, so use the history of all jobs
 		fromMillis = v.HistoryFrom("")
 	}
@@ -58,14 +38,46 @@ func (v *View) HistoryFrom(name string) int64 {
 	return fromMillis
 }
 
+// historyStartSearch finds where the gap-free part of a history begins. That is not always at the oldest run. Retention
+// keeps some runs longer than others, such as a job's last success, so a gap may follow them. The search therefore goes
+// on until it finds an ordinary run. The history begins after the last gap before that run.
+type historyStartSearch struct {
+	s              *state
+	nothingDeleted bool // the history still has every run that was ever created
+
+	previousNum    uint64 // number of the run that was visited last; 0 at first
+	oldestMillis   int64  // creation time of the oldest run
+	afterGapMillis int64  // creation time of the first run after the latest gap
+	resultMillis   int64  // where the history begins; 0 until that is known
+}
+
+// visit examines the next run, and reports whether the search needs more. Runs must be visited oldest first.
+func (h *historyStartSearch) visit(r *run) bool {
+	if h.oldestMillis == 0 {
+		h.oldestMillis = r.ClaimedMillis
+	}
+	if h.previousNum == 0 || h.s.mayHaveHistoryGap(h.previousNum, r.Num) {
+		h.afterGapMillis = r.ClaimedMillis
+	}
+	h.previousNum = r.Num
+
+	isOrdinary := r.State.Final() && !h.s.hasRetentionPriority(r)
+	if h.nothingDeleted || isOrdinary {
+		h.resultMillis = h.afterGapMillis
+	}
+	return h.resultMillis == 0
+}
+
 // mayHaveHistoryGap reports whether runs may have been deleted between the run numbers first and last. It
 // also returns true if there are too many runs in between to check.
 func (s *state) mayHaveHistoryGap(first, last uint64) bool {
 	num := first
 	for range maxLookBackRuns {
+		// Step to the next run. Its number is one higher, except after a restore, when numbers also jump by
+		// epochRunNumberGap. That jump is not a gap in the history.
 		num++
 		if !s.runs.has(num) {
-			num += epochRunNumberGap // run numbers jump by this much after a restore, which is not a gap
+			num += epochRunNumberGap
 		}
 		if num == last {
 			return false
@@ -92,8 +104,9 @@ func (s *state) hasRetentionPriority(r *run) bool {
 
 // isSkipHistoryFull reports whether j's history of skipped runs has reached its maximum length.
 func (s *state) isSkipHistoryFull(j *job) bool {
-	// Add one for j.lastSkip, and one for the spare entry that the history always leaves room for.
-	return len(j.skips)+2 >= s.maxSkipHistoryEntries()
+	entries := len(j.skips) + 1 // the newest entry is stored separately, in j.lastSkip
+	const spareEntries = 1      // pruneSkips always leaves room for one more
+	return entries+spareEntries >= s.maxSkipHistoryEntries()
 }
 
 // LastSkips returns the newest entries in the named job's history of skipped runs, sorted oldest first. It includes

@@ -7,13 +7,17 @@ import (
 	"github.com/tidwall/btree"
 )
 
-// The history keeps some runs in memory (unpacked), and the others in blocks on disk (packed). A scan merges both kinds
-// into one sequence. Reading packed runs is slow, so most scans take filters that reject them without a read:
+// The history keeps some runs in memory (unpacked), and the others in blocks on disk (packed). A block covers the
+// runsPerBlock run numbers that start at b.first, but some runs in that range may be unpacked. A packed run is stored
+// as an encodedRun, also called a row.
+//
+// A scan merges both kinds into one sequence. Reading packed runs is slow, so most scans take filters that reject them
+// without a read:
 //
 //   - wantsBlock sees the summary of a block, and can reject all of its runs.
-//   - wantsRow sees the state and flags of one run (a row) in a block.
+//   - wantsRow sees a row's encodedRunRef, which is in memory and holds the run's state and flags.
 //
-// The filters only save work. They don't apply to runs in memory, so yield must still check each run.
+// The filters only save work. They don't apply to unpacked runs, so yield must still check each run.
 
 // anyBlock is the filter that accepts every block of runs.
 func anyBlock(*runBlock) bool { return true }
@@ -21,40 +25,73 @@ func anyBlock(*runBlock) bool { return true }
 // anyRow is the filter that accepts every run in a block.
 func anyRow(encodedRunRef) bool { return true }
 
+// unpackedCursor steps through the unpacked runs while a scan goes through the blocks.
+type unpackedCursor struct {
+	iter   btree.MapIter[uint64, *run] // at the next run to yield; the key is the run's number
+	hasRun bool                        // false once iter has passed the end
+}
+
+// yieldUpTo moves forward, and yields the runs whose numbers are below num. It returns false if yield stops the scan.
+func (c *unpackedCursor) yieldUpTo(num uint64, yield func(*run) bool) bool {
+	for c.hasRun && c.iter.Key() < num {
+		if !yield(c.iter.Value()) {
+			return false
+		}
+		c.hasRun = c.iter.Next()
+	}
+	return true
+}
+
+// yieldDownTo moves backward, and yields the runs numbered num or higher. It returns false if yield stops the scan.
+func (c *unpackedCursor) yieldDownTo(num uint64, yield func(*run) bool) bool {
+	for c.hasRun && c.iter.Key() >= num {
+		if !yield(c.iter.Value()) {
+			return false
+		}
+		c.hasRun = c.iter.Prev()
+	}
+	return true
+}
+
+// seekAtMost moves to the newest run whose number is at most maxNum.
+func (c *unpackedCursor) seekAtMost(maxNum uint64) {
+	c.hasRun = c.iter.Seek(maxNum) // finds the first number that is at least maxNum
+	if !c.hasRun {
+		c.hasRun = c.iter.Last()
+	} else if c.iter.Key() > maxNum {
+		c.hasRun = c.iter.Prev()
+	}
+}
+
 // Scan calls yield for every run, oldest first. yield must not modify the runs or the history.
 func (h *runHistory) Scan(yield func(*run) bool) {
 	h.scanWithoutDecoding(yield, func(b *runBlock, i int, row *encodedRun) bool { return yield(b.decodeRun(i, row)) })
 }
 
-// scanWithoutDecoding visits every run, oldest first. It calls yieldUnpacked for each run in memory. It calls yieldRow
-// for each run on disk, and leaves that run encoded.
+// scanWithoutDecoding visits every run, oldest first. It calls yieldUnpacked for each unpacked run. For each packed
+// run, it calls yieldRow with the block, the row's index in the block, and the row.
 func (h *runHistory) scanWithoutDecoding(
 	yieldUnpacked func(*run) bool, yieldRow func(*runBlock, int, *encodedRun) bool,
 ) {
-	unpacked := h.unpacked.Iter()
-	hasNext := unpacked.First()
-	proceed := true // false once a callback has stopped the scan
-	yieldUnpackedBefore := func(num uint64) bool {
-		for hasNext && proceed && unpacked.Key() < num {
-			proceed = yieldUnpacked(unpacked.Value())
-			hasNext = unpacked.Next()
-		}
-		return proceed
-	}
+	unpacked := unpackedCursor{iter: h.unpacked.Iter()}
+	unpacked.hasRun = unpacked.iter.First()
 
-	// Before each packed run, yield the unpacked runs that are older.
+	proceed := true // false once a callback has stopped the scan
 	h.blocks.Scan(func(_ uint64, b *runBlock) bool {
-		return b.eachEncodedRun(func(i int, row *encodedRun) bool {
-			proceed = yieldUnpackedBefore(b.runNumber(i)) && yieldRow(b, i, row)
-			return proceed
+		proceed = b.eachEncodedRun(func(i int, row *encodedRun) bool {
+			// Before each packed run, yield the unpacked runs that are older.
+			return unpacked.yieldUpTo(b.runNumber(i), yieldUnpacked) && yieldRow(b, i, row)
 		})
+		return proceed
 	})
-	yieldUnpackedBefore(math.MaxUint64)
+	if proceed {
+		unpacked.yieldUpTo(math.MaxUint64, yieldUnpacked)
+	}
 }
 
 // scanBackward calls yield for the runs with numbers up to maxNum, newest first. yield must not modify them.
 //
-// A run on disk is skipped if wantsBlock or wantsRow rejects it. Runs in memory are never skipped.
+// A packed run is skipped if wantsBlock or wantsRow rejects it.
 func (h *runHistory) scanBackward(
 	maxNum uint64, wantsBlock func(*runBlock) bool, wantsRow func(encodedRunRef) bool, yield func(*run) bool,
 ) {
@@ -71,43 +108,38 @@ func (h *runHistory) scanBackwardFiltered(
 	wantsEncodedRun func(*runBlock, int, *encodedRun) bool,
 	yield func(*run) bool,
 ) {
-	// Move the iterator to the newest unpacked run whose number is at most maxNum.
-	unpacked := h.unpacked.Iter()
-	hasNext := unpacked.Seek(maxNum)
-	if !hasNext {
-		hasNext = unpacked.Last()
-	} else if unpacked.Key() > maxNum {
-		hasNext = unpacked.Prev()
-	}
+	unpacked := unpackedCursor{iter: h.unpacked.Iter()}
+	unpacked.seekAtMost(maxNum)
 
-	proceed := true // false once yield has stopped the scan
-	yieldUnpackedDownTo := func(num uint64) bool {
-		for hasNext && proceed && unpacked.Key() >= num {
-			proceed = yield(unpacked.Value())
-			hasNext = unpacked.Prev()
-		}
-		return proceed
-	}
-
-	// Before each block and each packed run, yield the unpacked runs that are newer.
-	h.blocks.Descend(maxNum, func(_ uint64, b *runBlock) bool {
-		if !yieldUnpackedDownTo(b.first + h.runsPerBlock) {
+	// scanBlock returns false if yield stops the scan.
+	scanBlock := func(b *runBlock) bool {
+		// Before each block and each packed run, yield the unpacked runs that are newer.
+		if !unpacked.yieldDownTo(b.first+h.runsPerBlock, yield) {
 			return false
 		}
 		if !wantsBlock(b) {
 			return true
 		}
 		wantsRowInRange := func(ref encodedRunRef) bool {
-			return b.first+uint64(ref.numOffset) <= maxNum && wantsRow(ref)
+			num := b.first + uint64(ref.numOffset)
+			return num <= maxNum && wantsRow(ref)
 		}
 		return b.eachEncodedRunReverse(wantsRowInRange, func(i int, row *encodedRun) bool {
-			if wantsEncodedRun(b, i, row) {
-				proceed = yieldUnpackedDownTo(b.runNumber(i)) && yield(b.decodeRun(i, row))
+			if !wantsEncodedRun(b, i, row) {
+				return true
 			}
-			return proceed
+			return unpacked.yieldDownTo(b.runNumber(i), yield) && yield(b.decodeRun(i, row))
 		})
+	}
+
+	proceed := true
+	h.blocks.Descend(maxNum, func(_ uint64, b *runBlock) bool {
+		proceed = scanBlock(b)
+		return proceed
 	})
-	yieldUnpackedDownTo(0)
+	if proceed {
+		unpacked.yieldDownTo(0, yield)
+	}
 }
 
 // scanByEndTime calls yield for each finished run in order of end time. If onlyWithOutput is true, it skips runs
@@ -124,35 +156,42 @@ func (h *runHistory) scanByEndTime(onlyWithOutput bool, yield func(*run) bool) {
 		return true
 	}
 
-	proceed := true // false once yield has stopped the scan
-	yieldQueuedBefore := func(limit *endTimeIndexKey) {
-		for proceed {
-			r, ok := queue.Min()
-			if !ok {
-				return
-			}
-			if limit != nil && !r.endTimeIndexKey().less(*limit) {
-				return
-			}
-			queue.PopMin()
-			proceed = yield(r)
-		}
-	}
-
 	wantsRow := func(ref encodedRunRef) bool { return !onlyWithOutput || ref.flags&rowHasOutput != 0 }
+
+	proceed := true // false once yield has stopped the scan
 	h.byEnd.Scan(func(key endTimeIndexKey) bool {
-		yieldQueuedBefore(&key)
+		proceed = yieldQueuedRunsBefore(queue, &key, yield)
 		if !proceed {
 			return false
 		}
-		if key.unpacked {
+		if key.unpacked { // the key stands for one run, not for a block
 			r, _ := h.unpacked.Get(key.num)
 			return enqueue(r)
 		}
 		b, _ := h.blocks.Get(key.num)
 		return b.eachRunReverse(wantsRow, enqueue)
 	})
-	yieldQueuedBefore(nil) // no limit: yield all remaining runs
+	if proceed {
+		yieldQueuedRunsBefore(queue, nil, yield) // no limit: yield all remaining runs
+	}
+}
+
+// yieldQueuedRunsBefore removes the runs that sort before limit from queue, and yields them in order. A nil limit
+// selects all runs. It returns false if yield stops the scan.
+func yieldQueuedRunsBefore(queue *btree.BTreeG[*run], limit *endTimeIndexKey, yield func(*run) bool) bool {
+	for {
+		r, ok := queue.Min()
+		if !ok {
+			return true
+		}
+		if limit != nil && !r.endTimeIndexKey().less(*limit) {
+			return true
+		}
+		queue.PopMin()
+		if !yield(r) {
+			return false
+		}
+	}
 }
 
 // scanListedRunsBackward is like scanBackward, but visits only the runs whose numbers are in nums. nums must be sorted.
@@ -161,17 +200,17 @@ func (h *runHistory) scanListedRunsBackward(
 ) {
 	var b *runBlock // the block whose range includes the current run number, or nil
 	blockWanted := false
-	for pos := len(nums) - 1; pos >= 0; pos-- {
-		num := nums[pos]
+	for len(nums) > 0 {
+		num := nums[len(nums)-1]
+		nums = nums[:len(nums)-1]
+
 		if b == nil || b.first != h.firstRunNumberOfBlock(num) {
 			b, _ = h.blocks.Get(h.firstRunNumberOfBlock(num))
 			blockWanted = b != nil && wantsBlock(b)
 
 			// If an unwanted block is full, no run in its range is unpacked. Skip the whole range at once.
 			if b != nil && !blockWanted && b.liveRows == int(h.runsPerBlock) {
-				searchFrom := max(0, pos-b.liveRows)
-				offset, _ := slices.BinarySearch(nums[searchFrom:pos], b.first)
-				pos = searchFrom + offset // the oldest listed run in the block
+				nums = trimNumbersOfFullBlock(nums, b)
 				continue
 			}
 		}
@@ -191,6 +230,14 @@ func (h *runHistory) scanListedRunsBackward(
 			return
 		}
 	}
+}
+
+// trimNumbersOfFullBlock removes the run numbers in b's range from the end of nums. nums must be sorted, and have no
+// numbers above that range.
+func trimNumbersOfFullBlock(nums []uint64, b *runBlock) []uint64 {
+	searchFrom := max(0, len(nums)-b.liveRows) // at most liveRows numbers can be in the range
+	offset, _ := slices.BinarySearch(nums[searchFrom:], b.first)
+	return nums[:searchFrom+offset]
 }
 
 // eachRunInTickRange calls yield for the runs in nums, newest first. It visits only runs whose scheduled time is

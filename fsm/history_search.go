@@ -24,7 +24,8 @@ func (v *View) FindRuns(filter saltpeter.RunFilter, yield func(*saltpeter.Run, *
 
 	// First, reject whole blocks by their summary.
 	wantsBlock := func(b *runBlock) bool {
-		if b.first+v.s.runs.runsPerBlock <= filter.Lowest || !b.claimed.overlaps(filter.SinceMillis, lastMillis) {
+		allNumbersTooLow := b.first+v.s.runs.runsPerBlock <= filter.Lowest
+		if allNumbersTooLow || !b.claimed.overlaps(filter.SinceMillis, lastMillis) {
 			return false
 		}
 		if b.maxActiveUntilMillis < filter.ActiveSinceMillis {
@@ -73,6 +74,7 @@ func (v *View) FindRuns(filter saltpeter.RunFilter, yield func(*saltpeter.Run, *
 		v.s.runs.scanBackwardFiltered(maxNum, wantsBlock, wantsRow, wantsEncodedRun, visit)
 		return
 	}
+	// A job lists its own runs, so only those need a visit. This scan leaves out the third check.
 	if j, ok := v.s.jobs.Get(filter.Job); ok {
 		nums := runNumbersBetween(j.Runs, filter.Lowest, maxNum)
 		v.s.runs.scanListedRunsBackward(nums, wantsBlock, wantsRow, visit)
@@ -130,8 +132,8 @@ func (v *View) FindOutcomes(num uint64, wantsState func(saltpeter.TargetState) b
 		return
 	}
 
-	var stateMask uint64 // one bit per wanted state
-	for state := range r.Counts {
+	var stateMask uint64          // one bit per wanted state
+	for state := range r.Counts { // Counts is indexed by state, so this visits every possible state
 		if wantsState(saltpeter.TargetState(state)) {
 			stateMask |= 1 << state
 		}

@@ -3,18 +3,22 @@ package fsm
 // To save memory, finished runs are packed: encoded compactly and stored on disk, in blocks of neighboring run numbers.
 // A sweep is one pass over the runs in memory that packs those that are ready. It starts once enough runs have
 // finished. It then advances by a few blocks after each log entry, so that no single entry takes long.
+//
+// A run in memory is unpacked. Changing a packed run unpacks it again. The backlog is the runs that have finished or
+// were unpacked since the last sweep began. A history that is eager (only in tests) packs all finished runs at once.
 
-// maxSymbols is the approximate limit on the number of strings in a string table. When a table is full, a new one is
-// started. Runs on disk share these tables to avoid repeating strings such as machine names.
+// maxSymbols is the approximate limit on the number of strings (symbols) in a string table. When a table is full, a new
+// one is started. Packed runs share these tables to avoid repeating strings such as machine names.
 const maxSymbols = 128 << 10
 
-// These constants estimate the relative cost of the steps that move finished runs to disk.
+// These constants estimate the relative cost of a sweep's steps. They use the same scale as a run's weight, which
+// estimates its memory: unpackedRunWeight for the run itself, plus 1 for each target.
 const (
-	// workToVisitRun is the relative cost of checking whether one run can be moved to disk.
+	// workToVisitRun is the cost of checking whether one run can be packed.
 	workToVisitRun = unpackedRunWeight / 8
-	// workToPackRun is the estimated relative cost of writing one finished run to a block on disk.
+	// workToPackRun is the cost of writing one run to a block.
 	workToPackRun = unpackedRunWeight
-	// workToMoveTarget is the estimated relative cost of writing one of a large run's targets to disk.
+	// workToMoveTarget is the cost of writing one of a large run's targets to disk.
 	workToMoveTarget = 8
 )
 
@@ -22,17 +26,18 @@ const (
 // run is unlikely to change again.
 //
 // A run can finish before its command does: a machine may be declared lost, and later reconnect with the command still
-// running.
+// running. r.Backs counts those machines.
 func (r *run) isFullyFinished() bool { return r.State.Final() && r.Backs == 0 }
 
-// packSomeFinishedRuns moves some finished runs from memory to disk. It is called after each Raft log entry is applied.
-// To keep up, it moves more runs after an entry that finished many runs.
+// packSomeFinishedRuns advances the sweep, or starts one if it is due. It is called after each Raft log entry is
+// applied. To keep up, it packs more runs after an entry that finished many runs.
 func (s *state) packSomeFinishedRuns() {
 	h := &s.runs
 
 	// Allow enough work to pack two blocks, plus four runs for each run that the entry added to the backlog.
-	budget := (2*int(h.runsPerBlock) + 4*h.pendingInEntry) * workToPackRun
+	addedToBacklog := h.pendingInEntry
 	h.pendingInEntry = 0
+	budget := (2*int(h.runsPerBlock) + 4*addedToBacklog) * workToPackRun
 
 	if h.sweepCursor == 0 { // no sweep is in progress
 		if !h.isPackingSweepDue() {
@@ -45,7 +50,7 @@ func (s *state) packSomeFinishedRuns() {
 	}
 }
 
-// isPackingSweepDue reports whether enough runs have finished to start moving them to disk.
+// isPackingSweepDue reports whether the backlog's weight (h.pendingWeight) is high enough to start a sweep.
 func (h *runHistory) isPackingSweepDue() bool {
 	threshold := h.sweepThreshold
 	if !h.eager {
@@ -68,8 +73,8 @@ func (s *state) startPackingSweep() {
 	clear(h.symbols.remapCache) // otherwise the cache would keep old symbol lists alive
 }
 
-// packNextRunBlock moves up to one block of finished runs from memory to disk. Each call continues where the previous
-// call stopped. It returns an estimate of the work done (see workToPackRun).
+// packNextRunBlock packs up to one block of finished runs, and advances h.sweepCursor. It returns an estimate of the
+// work done (see workToPackRun).
 func (s *state) packNextRunBlock() (work int) {
 	h := &s.runs
 	runs := h.nextBlockOfInMemoryRuns()
@@ -87,7 +92,7 @@ func (s *state) packNextRunBlock() (work int) {
 			continue
 		}
 		if h.shouldMoveTargetsToDisk(r) {
-			// A large run is enough work for one call. The next call visits this block again.
+			// A large run is enough work for one call. The next call visits this block again, and rebuilds toPack.
 			h.unpacked.Set(r.Num, h.withTargetsMovedToDisk(r))
 			h.sweepCursor = max(firstNum, 1) // a cursor of 0 would end the sweep
 			return work + workToMoveTarget*int(r.numTargets())
@@ -129,14 +134,14 @@ func (h *runHistory) shouldMoveTargetsToDisk(r *run) bool {
 
 // withTargetsMovedToDisk writes r's targets to disk, and returns a copy of r that reads them from there.
 func (h *runHistory) withTargetsMovedToDisk(r *run) *run {
-	c := *r
+	moved := *r
 	data := appendEncodedTargets(nil, r, h.symbols)
-	c.setEncodedTargets(&encodedTargets{
+	moved.setEncodedTargets(&encodedTargets{
 		count: int(r.numTargets()), symbols: h.symbols.list, spilled: h.spillFile.Put(data),
 	})
-	// With an old generation, the next getMutableRun copies the run and adds it to the packing backlog again.
-	c.gen = 0
-	return &c
+	// Give the copy an old copy-on-write generation. The next change then copies it, and adds it to the backlog again.
+	moved.gen = 0
+	return &moved
 }
 
 // packRunsIntoBlock adds runs to the block that starts at run number firstNum, and creates that block if necessary. It
@@ -148,7 +153,7 @@ func (h *runHistory) packRunsIntoBlock(firstNum uint64, runs []*run) int {
 	return b.liveRows
 }
 
-// shouldKeepRunInMemory reports whether it is too early to move the finished run r to disk. j is r's job, or nil.
+// shouldKeepRunInMemory reports whether it is too early to pack the finished run r. j is r's job, or nil.
 func (s *state) shouldKeepRunInMemory(j *job, r *run) bool {
 	h := &s.runs
 	if h.eager {
@@ -156,13 +161,13 @@ func (s *state) shouldKeepRunInMemory(j *job, r *run) bool {
 	}
 
 	// Job listings show each job's status and its newest run, so those runs are read often.
-	if j != nil && j.Active {
+	if j != nil && j.Active { // the job is still in the configuration
 		isNewest := len(j.Runs) > 0 && j.isNewestRun(r)
 		if j.StatusRun == r.Num || isNewest {
 			return true
 		}
 	}
 
-	// The newest block is still filling up.
+	// The block of the cluster's newest run (s.LastRun) is still filling up.
 	return h.firstRunNumberOfBlock(r.Num) == h.firstRunNumberOfBlock(s.LastRun)
 }

@@ -10,7 +10,10 @@ import (
 // (see open_failures.go). The job recovers when the last such failure is cleared. This file turns that into the job's
 // status, which is the run that job listings show, and into its alert. It also starts the dependent jobs.
 //
-// A full run is a run that does all of its job's work, unlike a run on a few named machines.
+// A full run is a run that does all of its job's work, unlike a run on a few named machines. A catch-up run starts
+// the job late on machines that were unreachable in a scheduled run. It is a sibling of that run's retries.
+//
+// A job that was removed from the configuration keeps its state, with Active false. Its alert is not updated here.
 
 // outcomeChange describes how the outcome of a run has just changed.
 type outcomeChange struct {
@@ -28,7 +31,7 @@ type outcomeChange struct {
 func (a *applier) updateJobHealth(j *job, r *run, change outcomeChange) {
 	s := a.s
 	event := saltpeter.Event{Run: r.ID, Ref: saltpeter.TargetRef{Run: r.Num}, Text: r.Text}
-	isLastAttempt := !r.TriedAgain() // if a retry follows, the retry decides
+	isLastAttempt := !r.TriedAgain() // if a retry is scheduled or has started, the retry decides
 	switch {
 	case change.recovered:
 		a.markJobHealthy(j, r, event)
@@ -38,11 +41,8 @@ func (a *applier) updateJobHealth(j *job, r *run, change outcomeChange) {
 		a.updateStatusWithoutRecovery(j, r, change, event)
 	}
 
-	// A newer successful run may already have cleared r's failures and started the dependent jobs (Followed). Then r
-	// must not start them again. Clusters that haven't activated Rules5 don't check this.
-	lastOK, ok := s.runs.Get(j.LastOK)
-	superseded := ok && lastOK.Num > r.Num && lastOK.Followed
-	if superseded && s.rulesActive(CodeRules5) {
+	// The recovery may already belong to a newer run. The statistics and the dependent jobs must not get it twice.
+	if s.isSupersededByNewerSuccess(j, r) {
 		change.recovered = false
 	}
 	a.updateJobStats(j, r, change)
@@ -51,9 +51,22 @@ func (a *applier) updateJobHealth(j *job, r *run, change outcomeChange) {
 	// holds only for the job's newest run.
 	isCurrent := change.justFinished || j.isNewestRun(r)
 	fullRunSucceeded := isCurrent && r.State == saltpeter.RunOK && s.isFullRunOfJob(r) && !r.TriedAgain()
+	// A retry's success is not enough if a catch-up run failed, because the retry left out those machines.
 	if change.recovered || (fullRunSucceeded && !s.hasFailedSiblingCatchUp(r)) {
 		a.triggerOnSuccessJobs(r)
 	}
+}
+
+// isSupersededByNewerSuccess reports whether j has a successful run that is newer than r, and that has already started
+// the dependent jobs.
+func (s *state) isSupersededByNewerSuccess(j *job, r *run) bool {
+	lastOK, found := s.runs.Get(j.LastOK)
+	if !found {
+		return false
+	}
+	startedDependents := lastOK.Followed
+	// Clusters that haven't activated Rules5 don't check this.
+	return lastOK.Num > r.Num && startedDependents && s.rulesActive(CodeRules5)
 }
 
 // markJobHealthy records that a job is no longer failing, now that the run r has finished. It updates the job's alert
@@ -67,7 +80,7 @@ func (a *applier) markJobHealthy(j *job, r *run, event saltpeter.Event) {
 
 	j.FailureStreak = 0
 	const noActor = ""
-	a.clearKnownFailure(j, noActor)
+	a.clearKnownFailure(j, noActor) // a user may have marked the failure as known
 	if j.Active {
 		a.updateAlertAfterSuccess(j, r, event)
 	}
@@ -100,15 +113,17 @@ func (a *applier) updateStatusWithoutRecovery(j *job, r *run, change outcomeChan
 	}
 
 	// A success on only some machines can still raise or end an alert about its own lateness.
-	mayChangeAlert := j.Alert == nil || (j.Alert.Kind == saltpeter.AlertLate && s.inSameRetryChain(r, j.Alert.Run))
+	hasOwnLateAlert := j.Alert != nil && j.Alert.Kind == saltpeter.AlertLate && s.inSameRetryChain(r, j.Alert.Run)
+	mayChangeAlert := j.Alert == nil || hasOwnLateAlert
 	if j.Active && succeeded && mayChangeAlert {
 		a.updateAlertAfterSuccess(j, r, event)
 	}
 }
 
 // hasRecovered reports whether the finished run r makes j healthy. r must have succeeded at least in part, and j must
-// have no unresolved failures.
+// have no confirmed failures.
 func (a *applier) hasRecovered(j *job, r *run) bool {
+	// A run that a restore of the cluster (a change of epoch) ends proves nothing. If r has a retry, the retry decides.
 	if a.changingEpoch || r.TriedAgain() {
 		return false
 	}
@@ -125,8 +140,7 @@ func (s *state) isFailingOrAwaitingRetry(j *job) bool {
 	return j.FailureStreak > 0 || len(s.runsAwaitingRetry(j.Name)) > 0
 }
 
-// hasUnresolvedFullRunFailure reports whether the job's last full run failed and the job has not recovered since. A
-// full run does all of the job's work, unlike a run on a few named machines.
+// hasUnresolvedFullRunFailure reports whether the job's last full run failed and the job has not recovered since.
 func (s *state) hasUnresolvedFullRunFailure(j *job) bool {
 	// Clusters that haven't activated Rules5 rely on j.FailureStreak, which misses a failure that a manual run has
 	// taken over.
@@ -140,8 +154,8 @@ func (s *state) hasUnresolvedFullRunFailure(j *job) bool {
 			return false // r has started the dependent jobs, so the job has recovered
 		}
 		if s.isFullRunOfJob(r) {
-			// A successful retry may have left out a machine that failed in a catch-up run (a later run for machines
-			// that were unreachable). The job is then still failing; see hasFailedSiblingCatchUp.
+			// A successful retry may have left out a machine that failed in a catch-up run. The job is then still
+			// failing. j.CatchUp is nil unless the job has waited for unreachable machines.
 			mayAwaitCatchUp := r.State == saltpeter.RunOK && r.retryNumber() > 0 && j.CatchUp != nil
 			return countsAsJobFailure(r) || mayAwaitCatchUp
 		}

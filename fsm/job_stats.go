@@ -9,6 +9,9 @@ import (
 // Each job stores when it last succeeded, and how long its last run took. The values remain after old runs are deleted,
 // and reading them needs no search of the history. They mostly come from full runs: runs that do all of the job's work,
 // unlike runs on a few named machines.
+//
+// A run's Counts field holds the number of its machines in each state. A retry covers only some machines, so
+// CumulativeCounts adds the others, with their results from earlier attempts.
 
 // updateJobStats uses the finished run r to update two values of j: the time of its last success, and the duration of
 // its last run.
@@ -32,6 +35,7 @@ func (a *applier) updateJobStats(j *job, r *run, change outcomeChange) {
 	// because that time may come from a clock that was ahead.
 	isNewest := change.justFinished || r.EndedMillis > j.LastSuccessMillis
 	skippedBusyMachine := r.Counts[saltpeter.Overlapping] > 0
+	// Even a run on only some machines counts as a success if it has made the job healthy (change.recovered).
 	recovered := change.recovered && !skippedBusyMachine
 	succeeded := a.s.succeededAsFullRun(r) && !a.s.hasFailedSiblingCatchUp(r)
 	if isNewest && (recovered || succeeded) {
@@ -51,20 +55,18 @@ func (s *state) representativeDurationMillis(r *run) int64 {
 	if r.State != saltpeter.RunOK && r.State != saltpeter.RunFailed {
 		return 0
 	}
-
-	// At least one command must have run to its end or to its timeout.
 	if !r.commandEndedOnAnyMachine() {
 		return 0
 	}
 
 	// The run must have covered all of the job's machines.
 	allAttempts := r.CumulativeCounts()
-	isPartialRetry := allAttempts.Counted() > r.Counts.Counted()
+	isPartialRetry := allAttempts.Counted() > r.Counts.Counted() // Counted omits unfinished and skipped machines
 	leftOutMachines := r.Counts[saltpeter.Overlapping]+r.Counts[saltpeter.Lost] > 0 || s.wasStoppedByFailureLimit(r)
 	if isPartialRetry || leftOutMachines || !s.isFullRunOfJob(r) {
 		return 0
 	}
-	return max(r.EndedMillis-r.StartedMillis, 1)
+	return max(r.EndedMillis-r.StartedMillis, 1) // 0 would mean that there is no duration
 }
 
 // commandEndedOnAnyMachine reports whether the command has succeeded, failed or timed out on at least one of the run's
@@ -76,7 +78,7 @@ func (r *run) commandEndedOnAnyMachine() bool {
 // rebuildJobStats computes each job's last success and last duration from its recent runs. It is needed when the state
 // comes from an older version that did not store them, after an upgrade or a restore.
 func (s *state) rebuildJobStats() {
-	for _, name := range slices.All(s.jobs.Keys()) {
+	for _, name := range s.jobs.Keys() {
 		j := s.mutableJob(name)
 		successMillis, durationMillis := s.findLastSuccessAndDuration(j)
 		j.LastSuccessMillis = max(j.LastSuccessMillis, successMillis)
@@ -84,10 +86,10 @@ func (s *state) rebuildJobStats() {
 	}
 }
 
-// findLastSuccessAndDuration returns when the job last succeeded, and how long its last full run took. A full run is
-// one that covers all of the job's machines. A result is 0 if the job's recent history doesn't provide it.
+// findLastSuccessAndDuration returns when the job last succeeded, and how long its last full run took. A result is 0 if
+// the job's recent history doesn't provide it.
 func (s *state) findLastSuccessAndDuration(j *job) (successMillis, durationMillis int64) {
-	// The last successful run is a candidate however old it is.
+	// Search the recent runs, newest first. Then try the last successful run (LastOK), however old it is.
 	candidates := slices.Concat([]uint64{j.LastOK}, j.recentRunNumbers())
 	for _, num := range slices.Backward(candidates) {
 		r, ok := s.runs.Get(num)

@@ -48,22 +48,28 @@ func (s *state) scheduledMillis(r *run) int64 {
 // user who planned the run in advance. It is 0 for any other run.
 func (r *run) dueSecond() int64 { return cmp.Or(r.Tick, r.PlannedFor) }
 
-// needsLateAlert reports whether it is time to raise an alert about a late run. A run is late if it is still running or
-// waiting for a retry after its finish_within deadline.
+// needsLateAlert reports whether r is still running or waiting for a retry after its deadline, and nothing suppresses
+// an alert about that.
 func (s *state) needsLateAlert(r *run, nowMillis int64) bool {
 	j, ok := s.jobs.Get(r.Job)
 	if !ok || !j.Active {
 		return false
 	}
 	pending := !r.State.Final() || r.awaitsRetry()
-	return pending && s.latenessMillis(j, r, nowMillis) >= 0 && s.shouldRaiseLateAlert(j, r, nowMillis)
+	return pending && s.latenessMillis(j, r, nowMillis) >= 0 && s.isLateAlertAllowed(j, r, nowMillis)
 }
 
-// shouldRaiseLateAlert reports whether to raise an alert now because the run r is late. For example, it returns false
-// if the job recently had such an alert for an earlier run.
-func (s *state) shouldRaiseLateAlert(j *job, r *run, nowMillis int64) bool {
+// isLateAlertAllowed reports whether an alert about the late run r may be raised now. For example, maintenance
+// suppresses the alert, and so does an open lateness alert that is not stale.
+func (s *state) isLateAlertAllowed(j *job, r *run, nowMillis int64) bool {
 	def := s.definitionByDigest(j.Digest).job
-	return s.shouldRaiseAlert(s.withoutStaleLateAlert(j, r, nowMillis), def, saltpeter.AlertLate, anyTime, nowMillis)
+	if s.hasStaleLateAlert(j, r, nowMillis) {
+		withoutAlert := *j // a copy, because this check must not change the state
+		withoutAlert.Alert = nil
+		j = &withoutAlert
+	}
+	const failedMillis = anyTime // lateness has no time of failure, so any active maintenance suppresses the alert
+	return s.shouldRaiseAlert(j, def, saltpeter.AlertLate, failedMillis, nowMillis)
 }
 
 // latenessMillis returns how far unixMillis is past r's finish_within deadline. The result is negative if the deadline
@@ -79,25 +85,18 @@ func (s *state) latenessMillis(j *job, r *run, unixMillis int64) int64 {
 // lateAlertIntervalMillis is the minimum time between two alerts about a job that keeps running late.
 const lateAlertIntervalMillis = 3600 * 1000
 
-// withoutStaleLateAlert makes room for an alert that the run r is late. If the job still has an old alert about another
-// late run, the method returns a copy of j without that alert. Otherwise it returns j unchanged.
-func (s *state) withoutStaleLateAlert(j *job, r *run, nowMillis int64) *job {
+// hasStaleLateAlert reports whether j has an open lateness alert that an alert about r may replace. An alert is stale
+// if it is about another run, and was raised at least lateAlertIntervalMillis ago.
+func (s *state) hasStaleLateAlert(j *job, r *run, nowMillis int64) bool {
 	// In clusters that haven't activated Rules3, alerts never become stale.
 	alert := j.Alert
 	if !s.rulesActive(CodeRules3) || alert == nil || alert.Kind != saltpeter.AlertLate {
-		return j
+		return false
 	}
 
-	// An alert is stale if it is about another run, and was raised at least lateAlertIntervalMillis ago.
 	isAboutThisRun := s.inSameRetryChain(r, alert.Run)
 	isRecent := nowMillis < alert.Millis+lateAlertIntervalMillis
-	if isAboutThisRun || isRecent {
-		return j
-	}
-
-	c := *j
-	c.Alert = nil
-	return &c
+	return !isAboutThisRun && !isRecent
 }
 
 // inSameRetryChain reports whether r and the run with ID otherID belong to the same chain. A chain is an original run
@@ -117,6 +116,8 @@ func (s *state) inSameRetryChain(r *run, otherID string) bool {
 // late, an alert about lateness may stay open or be raised.
 func (a *applier) updateAlertAfterSuccess(j *job, r *run, event saltpeter.Event) {
 	lateness := a.s.latenessMillis(j, r, r.EndedMillis)
+
+	// Any success ends an alert that is not about lateness. endAlert sets j.Alert to nil.
 	if j.Alert != nil && j.Alert.Kind != saltpeter.AlertLate {
 		a.endAlert(j, event)
 	}
@@ -136,9 +137,10 @@ func (a *applier) updateAlertAfterSuccess(j *job, r *run, event saltpeter.Event)
 		return
 	}
 
-	// The leader only checks periodically, so it can miss a run that is barely late. Raise the alert now.
+	// The leader only checks periodically, so it can miss a run that is barely late. Raise the alert now, unless
+	// r finished earlier and only its outcome has changed.
 	justFinished := r.EndedMillis == a.env.Millis
-	if justFinished && a.s.shouldRaiseLateAlert(j, r, a.env.Millis) {
+	if justFinished && a.s.isLateAlertAllowed(j, r, a.env.Millis) {
 		a.raiseLateAlert(j, r, lateText)
 	}
 }
@@ -157,7 +159,9 @@ func formatLateness(millis int64) string {
 }
 
 func (a *applier) raiseLateAlert(j *job, r *run, text string) {
-	j.Alert = a.s.withoutStaleLateAlert(j, r, a.env.Millis).Alert
+	if a.s.hasStaleLateAlert(j, r, a.env.Millis) {
+		j.Alert = nil // make room for the new alert, without announcing the end of the old one
+	}
 	a.raiseAlert(j, saltpeter.AlertLate, saltpeter.Event{
 		Run:  r.ID,
 		Ref:  saltpeter.TargetRef{Run: r.Num},

@@ -11,14 +11,14 @@ import (
 // are derived from a secret, the cluster key. When that key is rotated, the old key is still needed until its wrappers
 // have reported their results.
 //
-// state.LaunchKeys therefore lists the keys by ID, oldest first, each with the first launch that used it.
+// state.LaunchKeys therefore lists the cluster keys, oldest first. Each entry holds a key's ID (Key) and the number of
+// the first launch that used it (From).
 
 // maxKeyIDBytes is the maximum length of the key ID in a SetLaunchKey command.
 const maxKeyIDBytes = 64
 
-// lostResultTimeoutMillis is how long the cluster waits for a result from a machine that has gone silent. It should be
-// long enough for a disconnected site to come back. The wait begins when the run ends, and stops early if the run is
-// killed.
+// lostResultTimeoutMillis is how long the cluster waits for a result from a lost machine. It should be long enough for
+// a disconnected site to come back. The wait begins when the run ends, and stops early if the run is killed.
 //
 // The cluster key that the run used can't be removed during the wait, because the machine needs it to authenticate.
 const lostResultTimeoutMillis = 7 * 24 * 3600 * 1000
@@ -40,13 +40,13 @@ func (c *SetLaunchKey) apply(a *applier) any {
 	s.LaunchKeys = s.launchKeysInUse(a.env.Millis)
 	// Dropping the unused keys may have made c.Key the last entry again.
 	if currentLaunchKey(s.LaunchKeys) != c.Key {
-		s.LaunchKeys = append(s.LaunchKeys, saltpeter.LaunchKey{From: s.LastLaunch + 1, Key: c.Key})
+		nextLaunch := s.LastLaunch + 1
+		s.LaunchKeys = append(s.LaunchKeys, saltpeter.LaunchKey{From: nextLaunch, Key: c.Key})
 	}
 	return Done{}
 }
 
-// currentLaunchKey returns the ID of the cluster key that is used to launch new commands on machines. That is the last
-// entry in keys. It returns "" if keys is empty.
+// currentLaunchKey returns the ID of the cluster key that new launches use, or "" if keys is empty.
 func currentLaunchKey(keys []saltpeter.LaunchKey) string {
 	if len(keys) == 0 {
 		return ""
@@ -54,10 +54,9 @@ func currentLaunchKey(keys []saltpeter.LaunchKey) string {
 	return keys[len(keys)-1].Key
 }
 
-// launchKeysInUse returns a new slice of the cluster keys that are still needed at nowMillis. Each wrapper is launched
-// with one of the keys. That key is needed for as long as the wrapper may still send reports.
+// launchKeysInUse returns a new slice of the cluster keys whose wrappers may still report at nowMillis.
 func (s *state) launchKeysInUse(nowMillis int64) []saltpeter.LaunchKey {
-	used := make(map[int]bool)
+	used := make(map[int]bool) // by index in s.LaunchKeys
 	s.eachRunExpectingReports(nowMillis, func(r *run) {
 		for _, b := range r.Batches {
 			used[s.clusterKeyIndexForLaunch(b.Launch)] = true
@@ -75,6 +74,7 @@ func (s *state) launchKeysInUse(nowMillis int64) []saltpeter.LaunchKey {
 
 // eachRunExpectingReports calls visit once for each run whose wrappers may still report at nowMillis.
 func (s *state) eachRunExpectingReports(nowMillis int64, visit func(*run)) {
+	// Visit all unfinished runs.
 	s.unfinished.Scan(func(num uint64, _ struct{}) bool {
 		if r, ok := s.runs.Get(num); ok {
 			visit(r)
@@ -82,7 +82,7 @@ func (s *state) eachRunExpectingReports(nowMillis int64, visit func(*run)) {
 		return true
 	})
 
-	// Visit the finished runs in which a lost machine has reconnected.
+	// Visit the runs in which a lost machine has reconnected, except for the unfinished ones, which were visited above.
 	s.reconnectedRuns.Scan(func(num uint64, _ struct{}) bool {
 		r, ok := s.runs.Get(num)
 		if ok && r.State.Final() {
@@ -91,14 +91,15 @@ func (s *state) eachRunExpectingReports(nowMillis int64, visit func(*run)) {
 		return true
 	})
 
-	// Visit the runs that ended recently and still have a lost machine.
+	// Visit the runs that ended recently and still have a lost machine. The leader assumes a result for such a machine,
+	// and s.assumedRuns lists the finished runs that have an assumed result, by end time.
 	earliestEnd := timeKey[uint64]{millis: nowMillis - lostResultTimeoutMillis}
 	s.assumedRuns.Ascend(earliestEnd, func(entry timeKey[uint64]) bool {
 		r, ok := s.runs.Get(entry.id)
 		if !ok {
 			return true
 		}
-		alreadyVisited := r.Backs != 0 // Backs counts the reconnected machines
+		alreadyVisited := r.Backs != 0 // Backs counts reconnected machines, so r is in s.reconnectedRuns
 		if !alreadyVisited && r.mayGetResultFromLostMachine() {
 			visit(r)
 		}
@@ -109,12 +110,13 @@ func (s *state) eachRunExpectingReports(nowMillis int64, visit func(*run)) {
 // mayGetResultFromLostMachine reports whether the run may still get a result from a machine that was declared lost.
 // That is possible if the machine's wrapper was running the command, unless a kill has been requested.
 func (r *run) mayGetResultFromLostMachine() bool {
-	if r.assumedCount == 0 {
+	if r.assumedCount == 0 { // no machine is lost
 		return false
 	}
 	for i := range r.numTargets() {
 		t := r.targetAt(i)
-		// A target keeps its wrapper's nonce until the wrapper reports a result.
+		// A nonce identifies the target's wrapper, and is kept until that wrapper reports a result. A command that runs
+		// without a wrapper has a special nonce.
 		awaitsWrapper := t.nonce != nil && !t.nonce.IsWrapperless()
 		if awaitsWrapper && !t.hasFlag(flagKilling) {
 			return true
@@ -132,5 +134,5 @@ func (s *state) clusterKeyIndexForLaunch(id saltpeter.LaunchID) int {
 	if found {
 		return i
 	}
-	return i - 1
+	return i - 1 // i is the first key that came into use after the launch
 }

@@ -40,6 +40,8 @@ func (s *state) updateHistoryLimits() {
 	// A lowered limit takes effect only after a delay. Until then, DelayedLimits holds its previous value.
 	configured := s.retentionLimitsOf(s.revision.Settings)
 	s.activeLimits = configured.fieldwiseMax(s.DelayedLimits.Limits)
+
+	// s.limits is the exported form of s.activeLimits, with AllRuns added.
 	s.limits = HistoryLimits{
 		AgeMillis: s.activeLimits.AgeMillis,
 		Runs:      s.activeLimits.Runs,
@@ -88,7 +90,7 @@ func (a *applier) checkWindowLimit(windows ...saltpeter.Window) *Refusal {
 	// Windows from the configuration files and windows that have ended don't count.
 	countsForLimit := func(w *saltpeter.Window) bool { return !w.File && isActiveOrPlanned(w, a.env.Millis) }
 
-	// A window that replaces an existing one adds nothing.
+	// A window that replaces an existing one adds nothing. A planned window replaces only one with the same start.
 	added := 0
 	for i := range windows {
 		w := &windows[i]

@@ -18,6 +18,7 @@ func (v *View) EndsRestarted() bool { return v.s.rulesActive(CodeRules3) }
 // machine never reported it and the leader had to assume it. Only runs that ended after the given time, in Unix
 // milliseconds, are included.
 func (v *View) Doubtful(after int64, yield func(*saltpeter.Run) bool) {
+	// assumedRuns is sorted by end time, and each key's id is a run number.
 	v.s.assumedRuns.Ascend(timeKey[uint64]{millis: after + 1}, func(key timeKey[uint64]) bool {
 		r, ok := v.Run(key.id)
 		if !ok {
@@ -84,7 +85,8 @@ func (a *applier) endRebootedTarget(r *run, i uint32, text string) {
 
 	// The target has already ended with an assumed result.
 	a.replaceAssumedResult(r, i, result)
-	if r.State == saltpeter.RunFailed && !r.TriedAgain() {
+	hasRetry := r.TriedAgain() // scheduled or already started
+	if r.State == saltpeter.RunFailed && !hasRetry {
 		a.reconsiderRetry(r)
 	}
 }

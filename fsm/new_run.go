@@ -37,7 +37,7 @@ func (a *applier) registerNewRun(j *job, r *run) {
 
 	j.Runs = append(j.Runs, r.Num)
 	j.ActiveRuns++
-	j.SkipSeriesOpen = false
+	j.SkipSeriesOpen = false // the next skipped start gets a new entry in the job's history of skips
 	// After a run for all machines, the jobs that j depends on must all succeed again. Retries don't count.
 	if s.rulesActive(CodeRules5) && s.isRequestedAsFullRun(r) && r.retryNumber() == 0 {
 		j.SucceededDeps = nil
@@ -62,7 +62,7 @@ func (s *state) unusedRunID(job string, second int64) string {
 	}
 
 	// A job that starts more than once per second uses up IDs far into the future. Double the offset until an ID is
-	// free, and then bisect the range below it.
+	// free, and then bisect the range below it. The result is always free, but may not be the earliest free ID.
 	span := 0
 	for !isFree(span) {
 		span = max(2*span, 1)

@@ -6,8 +6,8 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// recordNoRetryReason stores why the failed run r is not retried, so that users can see it. It does nothing if the job
-// has no retries configured.
+// recordNoRetryReason stores in r.Attempt.Dropped why the failed run r is not retried, so that users can see it. It
+// does nothing if the job has no retries configured.
 func (a *applier) recordNoRetryReason(j *job, r *run) {
 	// Clusters that haven't activated Rules3 store no reason.
 	if !a.s.rulesActive(CodeRules3) {
@@ -16,11 +16,12 @@ func (a *applier) recordNoRetryReason(j *job, r *run) {
 	unsuccessful := r.State == saltpeter.RunFailed || r.State == saltpeter.RunLaunchFailed ||
 		r.State == saltpeter.RunKilled
 	hasReason := r.Attempt != nil && r.Attempt.Dropped != ""
-	if !unsuccessful || r.TriedAgain() || hasReason {
+	retriedOrPending := r.TriedAgain()
+	if !unsuccessful || retriedOrPending || hasReason {
 		return
 	}
 
-	// Use the job's current retry settings. If the job was removed, use those that r ran with.
+	// Use the job's current retry settings. If the job was removed (it is not Active), use those that r ran with.
 	retry := a.s.definitionByDigest(r.Digest).job.Retry
 	if j.Active {
 		retry = a.s.definitionByDigest(j.Digest).job.Retry
@@ -29,8 +30,9 @@ func (a *applier) recordNoRetryReason(j *job, r *run) {
 		return
 	}
 
-	// Modify a copy, because views share r.Attempt.
-	attempt := saltpeter.Attempt{First: r.ID, Whole: len(r.Machines) == 0}
+	// Modify a copy, because views share r.Attempt. A run that has none yet is its own first attempt.
+	forAllMachines := len(r.Machines) == 0
+	attempt := saltpeter.Attempt{First: r.ID, Whole: forAllMachines}
 	if r.Attempt != nil {
 		attempt = *r.Attempt
 	}
@@ -38,17 +40,19 @@ func (a *applier) recordNoRetryReason(j *job, r *run) {
 	r.Attempt = &attempt
 }
 
-// noRetryReason returns the text that tells users why the failed run r is not retried.
+// noRetryReason returns the text that tells users why the failed run r is not retried. All nodes must store the same
+// text, so some of the wording depends on the cluster's version.
 func (a *applier) noRetryReason(j *job, r *run, retry *saltpeter.Retry) string {
 	switch {
 	case r.KilledBy != "":
 		return "killed by " + r.KilledBy
 	case !j.Active:
 		return a.s.wordingForClusterVersion(jobRemovedText)
-	case a.changingEpoch:
+	case a.changingEpoch: // unfinished runs are being ended after a restore or recovery
 		return "a backup was restored"
 	}
 
+	// A lost machine may still be running the command, so it is retried only if the job sets retry.Lost.
 	lostText := a.s.describeLostMachines(r)
 	if lostText != "" && !retry.Lost {
 		return lostText + ", and the command may still run there (`retry: {lost: true}` retries those too)"
@@ -56,7 +60,8 @@ func (a *applier) noRetryReason(j *job, r *run, retry *saltpeter.Retry) string {
 	if r.retryNumber() >= retry.Times {
 		return fmt.Sprintf(a.s.wordingForClusterVersion(retryLimitFormat), formatRepeatCount(retry.Times))
 	}
-	if r.CumulativeCounts()[saltpeter.Killed] > 0 && a.s.rulesActive(CodeRules5) {
+	anyMachineKilled := r.CumulativeCounts()[saltpeter.Killed] > 0 // in this attempt or an earlier one
+	if anyMachineKilled && a.s.rulesActive(CodeRules5) {
 		return "killed machines are not retried"
 	}
 	return a.s.wordingForClusterVersion(noMachineToRetryText)
@@ -66,13 +71,15 @@ func (a *applier) noRetryReason(j *job, r *run, retry *saltpeter.Retry) string {
 // 2 more were lost". It returns "" if there are none. It also returns "" if the run has other failures that can be
 // retried.
 func (s *state) describeLostMachines(r *run) string {
-	const retryLost = false
+	const retryLost = false // so isRetryable is true only for the other failures
 	var names []string
 	hasOtherFailures := false
 	s.eachAttempt(r, func(attempt *run) bool {
 		for i := range attempt.numTargets() {
 			t := attempt.targetAt(i)
-			if t.hasFlag(flagAssumed) && t.State != saltpeter.OK {
+			// flagAssumed means that the machine reported no result, so the leader inferred one.
+			isLost := t.hasFlag(flagAssumed) && t.State != saltpeter.OK
+			if isLost {
 				names = append(names, t.machine.Value())
 			}
 			if attempt == r && t.isRetryable(retryLost) {

@@ -12,13 +12,14 @@ import (
 // Exactly one event covers each successful machine: the event of its run, or an event of its own if its result arrives
 // late. A retry is a separate run, with its own event. A run's event need not list the machines. A success never
 // changes again, so the reader finds the same machines whenever it reads the event.
+//
+// Output events also go into the list of recent notifications, state.AlertEvents, which they share with alerts.
 
 const (
 	// maxRecentOutputEvents is how many output events the list of recent notifications normally keeps. Without this
 	// limit, the output of a frequent job would push all alerts out of the list.
 	maxRecentOutputEvents = 20
-	// maxPendingOutputEvents is the hard limit on output events in the list of recent notifications. The list normally
-	// keeps only maxRecentOutputEvents of them. It keeps more, up to this limit, if they have not been delivered yet.
+	// maxPendingOutputEvents is the higher limit that applies to output events that have not been delivered yet.
 	maxPendingOutputEvents = 80
 )
 
@@ -31,21 +32,22 @@ func (a *applier) emitRunOutputEvent(r *run) {
 		return
 	}
 
-	// The event counts the successful machines, and refers to the first one. A late result (flagReplaced) already has
-	// an event of its own.
-	e := saltpeter.Event{Channels: channels}
+	// The event counts the successful machines, and refers to the first one.
+	var successCount int
+	var firstSuccess saltpeter.TargetRef
 	for i := range r.numTargets() {
 		t := r.targetAt(i)
-		if !t.succeededWithOutput() || t.hasFlag(flagReplaced) {
+		arrivedLate := t.hasFlag(flagReplaced) // a late result already has an event of its own
+		if !t.succeededWithOutput() || arrivedLate {
 			continue
 		}
-		if e.OK == 0 {
-			e.Ref.Target = i
+		if successCount == 0 {
+			firstSuccess.Target = i
 		}
-		e.OK++
+		successCount++
 	}
-	if e.OK > 0 {
-		a.emitOutputEvent(r, e)
+	if successCount > 0 {
+		a.emitOutputEvent(r, saltpeter.Event{Channels: channels, Ref: firstSuccess, OK: successCount})
 	}
 }
 
@@ -61,8 +63,8 @@ func (a *applier) emitLateOutputEvent(r *run, i uint32) {
 		Channels: channels,
 		Ref:      saltpeter.TargetRef{Target: i},
 		Machine:  t.machine.Value(),
-		OK:       1,
-		Again:    true, // the result replaces an assumed one
+		OK:       1,    // the number of successful machines
+		Again:    true, // the real result replaces the one that the leader had assumed
 	})
 }
 
@@ -110,7 +112,7 @@ func (a *applier) emitOutputEvent(r *run, e saltpeter.Event) {
 	e.Run = r.ID
 	e.Ref.Run = r.Num
 	a.s.trimRecentOutputEvents()
-	a.emitAlertEvent(e)
+	a.emitAlertEvent(e) // appends e to both the change feed and the list
 }
 
 // trimRecentOutputEvents makes room for one more output event in the list of recent notifications.
@@ -120,16 +122,13 @@ func (s *state) trimRecentOutputEvents() {
 	// Go from newest to oldest. Start counting at 1, for the event that is about to be added.
 	outputCount := 1
 	for _, e := range slices.Backward(s.AlertEvents) {
-		if e.Type == saltpeter.EventOutput {
-			if outputCount >= maxPendingOutputEvents {
-				continue
-			}
-			if outputCount >= maxRecentOutputEvents && !s.isOutputPending(&e) {
-				continue
-			}
+		switch {
+		case e.Type != saltpeter.EventOutput:
+			kept = append(kept, e)
+		case outputCount < maxRecentOutputEvents || (outputCount < maxPendingOutputEvents && s.isOutputPending(&e)):
+			kept = append(kept, e)
 			outputCount++
 		}
-		kept = append(kept, e)
 	}
 	slices.Reverse(kept)
 	s.AlertEvents = kept
@@ -139,6 +138,6 @@ func (s *state) trimRecentOutputEvents() {
 func (s *state) isOutputPending(e *saltpeter.Event) bool {
 	return slices.ContainsFunc(e.Channels, func(channel string) bool {
 		i, found := s.findFeedReader(saltpeter.OutputReaderOfChannel(channel))
-		return found && s.Readers[i].Next <= e.Seq
+		return found && s.Readers[i].Next <= e.Seq // Next is the reader's first undelivered event
 	})
 }

@@ -26,6 +26,8 @@ import (
 // A job is failing while it has a confirmed open failure, and recovers when the last one is cleared. The open failures
 // determine when alerts are raised and ended, which machines are retried, whether heartbeat_url is called, and when
 // dependent jobs start (see updateJobHealth).
+//
+// A full run is a run that does all of its job's work, unlike a run on a few named machines.
 
 // openFailure records that a job failed on a machine and has not succeeded there since. An empty Machine field means
 // that the job could not be started at all.
@@ -38,8 +40,8 @@ type openFailure struct {
 	// LastRun is the number of the run that is responsible for the failure. That is the newest run that failed on this
 	// machine, until a retry or a newer run takes over. The run may be unfinished, or the job may tolerate the failure.
 	LastRun uint64
-	// ConfirmedRun is the number of the newest finished run whose failure here counts against the job's health. A retry
-	// of that run takes its place. ConfirmedRun is 0 if the failure does not count.
+	// ConfirmedRun is the number of the newest finished run that has confirmed the failure. A retry of that run takes
+	// its place. ConfirmedRun is 0 if the failure is not confirmed.
 	ConfirmedRun uint64
 }
 
@@ -54,7 +56,7 @@ func newOpenFailures() *btree.BTreeG[openFailure] {
 	return btree.NewBTreeGOptions(less, btree.Options{NoLocks: true})
 }
 
-// openFailuresOf returns the job's failures that no later success has cleared, sorted by machine.
+// openFailuresOf returns the job's open failures, sorted by machine.
 func (s *state) openFailuresOf(job string) (failures []openFailure) {
 	s.eachOpenFailure(job, func(failure openFailure) bool {
 		failures = append(failures, failure)
@@ -69,8 +71,8 @@ func (s *state) eachOpenFailure(job string, yield func(openFailure) bool) {
 	})
 }
 
-// hasConfirmedFailure reports whether the given run left an unresolved failure that is confirmed. A confirmed failure
-// is one that affects the job's health. Pass anyRun as runNum to check all of the job's runs.
+// hasConfirmedFailure reports whether the job has an open failure that the given run confirmed. Pass anyRun as runNum
+// to check all of the job's runs.
 func (s *state) hasConfirmedFailure(job string, runNum uint64) (found bool) {
 	s.eachOpenFailure(job, func(failure openFailure) bool {
 		isConfirmed := failure.ConfirmedRun != 0
@@ -89,7 +91,7 @@ func (t *target) isFailure() bool {
 	return t.endReason() != saltpeter.ReasonNotMatched
 }
 
-// updateFailuresFromTarget records that the job is failing on the target's machine, or clears that record if the target
+// updateFailuresFromTarget opens a failure on the target's machine if the target failed, and clears it if the target
 // succeeded.
 //
 // It is called as soon as the target has a result, without waiting for the run to finish. That way, a later success on
@@ -122,14 +124,14 @@ func (s *state) clearMachineFailure(job, machine string, okRun uint64) {
 	case failure.LastRun <= okRun:
 		s.openFailures.Delete(failure)
 	case failure.ConfirmedRun <= okRun:
-		// A later run is responsible for the machine, so the failure stays open. But it no longer counts.
+		// A later run is responsible for the machine, so the failure stays open. But it is no longer confirmed.
 		failure.ConfirmedRun = 0
 		s.openFailures.Set(failure)
 	}
 }
 
-// updateFailuresFromRun updates a job's unresolved failures after the run r has finished. If r succeeded and covered
-// the whole job, the failures are cleared. If r failed, its failures start to affect the job's health.
+// updateFailuresFromRun updates a job's open failures after the run r has finished. A successful full run clears them,
+// and a failed run confirms its own.
 func (s *state) updateFailuresFromRun(r *run) {
 	// Clusters that haven't activated Rules3 don't track failures.
 	if !s.rulesActive(CodeRules3) {
@@ -143,7 +145,7 @@ func (s *state) updateFailuresFromRun(r *run) {
 	case r.numTargets() == 0:
 		s.recordFailuresOfRunWithoutTargets(r)
 	default:
-		s.countFailuresAgainstHealth(r)
+		s.confirmFailuresOfRun(r)
 		if r.State == saltpeter.RunFailed && isFullRun {
 			// The job did start this time, so from now on only the failures of its machines matter.
 			s.clearMachineFailure(r.Job, noMachine, r.Num)
@@ -159,6 +161,7 @@ func (s *state) recordFailuresOfRunWithoutTargets(r *run) {
 		return
 	}
 
+	// r.Machines lists the machines that the run was limited to. If it is empty, the run was for the whole job.
 	switch {
 	case len(r.Machines) == 0:
 		s.recordLaunchFailure(r, noMachine)
@@ -169,7 +172,7 @@ func (s *state) recordFailuresOfRunWithoutTargets(r *run) {
 	}
 }
 
-// recordLaunchFailure records a failure of the job on a machine where r could not be launched.
+// recordLaunchFailure opens and confirms a failure on a machine where r could not be launched.
 func (s *state) recordLaunchFailure(r *run, machine string) {
 	failure := openFailure{Job: r.Job, Machine: machine, LastRun: r.Num, ConfirmedRun: r.Num}
 
@@ -182,9 +185,8 @@ func (s *state) recordLaunchFailure(r *run, machine string) {
 	s.openFailures.Set(failure)
 }
 
-// clearFailuresAfterFullRun clears a job's recorded failures after the job has succeeded on its full set of machines. r
-// is the successful run. If r skipped a machine because another run was responsible for it, that machine's failure
-// stays on record.
+// clearFailuresAfterFullRun clears a job's open failures after the successful full run r. If r skipped a machine
+// because another run was responsible for it, that machine's failure stays open.
 func (s *state) clearFailuresAfterFullRun(r *run) {
 	failures := s.openFailuresOf(r.Job)
 	if len(failures) == 0 {
@@ -193,7 +195,7 @@ func (s *state) clearFailuresAfterFullRun(r *run) {
 
 	// Find the machines that r skipped because another run was busy there.
 	busy := make(map[string]bool)
-	busyCount := int(r.Counts[saltpeter.Overlapping])
+	busyCount := int(r.Counts[saltpeter.Overlapping]) // lets the loop stop once it has found them all
 	for i := uint32(0); i < r.numTargets() && len(busy) < busyCount; i++ {
 		if t := r.targetAt(i); t.State == saltpeter.Overlapping {
 			busy[t.machine.Value()] = true
@@ -201,7 +203,8 @@ func (s *state) clearFailuresAfterFullRun(r *run) {
 	}
 
 	for _, failure := range failures {
-		// A retry also leaves out a machine that was unreachable at first, and then failed in a catch-up run.
+		// If r is a retry, it also left out any machine that was unreachable at first, and then failed in a catch-up
+		// run (a later run for such machines).
 		if busy[failure.Machine] || s.failedInSiblingCatchUp(failure, r) {
 			continue
 		}
@@ -209,9 +212,9 @@ func (s *state) clearFailuresAfterFullRun(r *run) {
 	}
 }
 
-// countFailuresAgainstHealth marks each machine failure in run r as affecting the job's health. It does nothing unless
-// the run as a whole failed. It ignores unreachable machines if the job tolerates them.
-func (s *state) countFailuresAgainstHealth(r *run) {
+// confirmFailuresOfRun confirms the open failure of each machine that failed in run r. It does nothing unless the
+// run as a whole failed. It ignores unreachable machines if the job tolerates them.
+func (s *state) confirmFailuresOfRun(r *run) {
 	if !countsAsJobFailure(r) {
 		return
 	}
@@ -230,7 +233,7 @@ func (s *state) countFailuresAgainstHealth(r *run) {
 	}
 }
 
-// reassignFailuresToRetry moves the unresolved failures of failedRun to the run that retries it.
+// reassignFailuresToRetry moves the open failures of failedRun to the run that retries it.
 func (s *state) reassignFailuresToRetry(failedRun, retry *run) {
 	for _, failure := range s.openFailuresOf(failedRun.Job) {
 		// Clusters that haven't activated Rules5 leave a failure unchanged once a newer run is responsible for it.
@@ -256,10 +259,10 @@ func (s *state) reassignFailuresToNewerRuns(r *run, def *saltpeter.Job) {
 	}
 
 	// No failure is lost: the newer run either succeeds and clears it, or gets a retry of its own.
-	busy := s.busyMachines(r.Job)
+	runIDByMachine := s.busyMachines(r.Job)
 	for _, failure := range s.openFailuresOf(r.Job) {
-		busyRunID := busy[unique.Make(failure.Machine)]
-		busyRunNum := s.runs.runNumByID(busyRunID)
+		busyRunID := runIDByMachine[unique.Make(failure.Machine)]
+		busyRunNum := s.runs.runNumByID(busyRunID) // 0 if the machine is not busy
 		if failure.LastRun == r.Num && busyRunNum > r.Num {
 			failure.LastRun = busyRunNum
 			s.openFailures.Set(failure)
@@ -288,8 +291,7 @@ func (s *state) isRetryForFailureOn(r *run, machine string) bool {
 	return failure.LastRun == r.Num && failure.ConfirmedRun != 0
 }
 
-// isResponsibleForFailure reports whether the job has an unresolved failure on t's machine, and r is the newest run
-// that failed there.
+// isResponsibleForFailure reports whether the job has an open failure on t's machine, and r is responsible for it.
 func (s *state) isResponsibleForFailure(r *run, t *target) bool {
 	// Clusters that haven't activated Rules3 don't track failures, so each run stays responsible for its own.
 	if !s.rulesActive(CodeRules3) {
@@ -311,8 +313,8 @@ func (s *state) effectiveTargetState(r *run, t *target) saltpeter.TargetState {
 	return t.State
 }
 
-// newestFailedRun returns the number of the job's newest run with an unresolved failure, or 0 if there is none. It
-// ignores runs that were deleted, are still in progress, or have been retried.
+// newestFailedRun returns the number of the job's newest run with a confirmed failure, or 0 if there is none. It
+// ignores runs that were deleted, are still in progress, or have been or will be retried.
 func (s *state) newestFailedRun(job string) (newest uint64) {
 	var lastChecked uint64 // many failures come from the same run, so avoid reading it again
 	s.eachOpenFailure(job, func(failure openFailure) bool {
@@ -331,7 +333,7 @@ func (s *state) newestFailedRun(job string) (newest uint64) {
 	return newest
 }
 
-// deleteOpenFailures deletes all unresolved failures of a job that is being deleted.
+// deleteOpenFailures deletes all open failures of a job that is being deleted.
 func (s *state) deleteOpenFailures(job string) {
 	for _, failure := range s.openFailuresOf(job) {
 		s.openFailures.Delete(failure)
@@ -342,15 +344,16 @@ func (s *state) deleteOpenFailures(job string) {
 // call can clear the failure.
 func (s *state) recordMissedStart(job string) {
 	// A run only clears failures up to its own run number. Reserve a new number, which is above that of every existing
-	// run.
+	// run. s.LastRun is the cluster's counter of run numbers.
 	s.LastRun++
-	s.openFailures.Set(openFailure{Job: job, Machine: noMachine, LastRun: s.LastRun, ConfirmedRun: s.LastRun})
+	reserved := s.LastRun
+	s.openFailures.Set(openFailure{Job: job, Machine: noMachine, LastRun: reserved, ConfirmedRun: reserved})
 }
 
 // maxFailingMachines is the maximum number of machines that failingMachines returns.
 const maxFailingMachines = 200
 
-// failingMachines returns up to maxFailingMachines machines on which the job is still considered to be failing.
+// failingMachines returns up to maxFailingMachines machines on which the job has a confirmed failure.
 func (s *state) failingMachines(job string) (machines []string) {
 	s.eachOpenFailure(job, func(failure openFailure) bool {
 		if failure.ConfirmedRun != 0 {

@@ -9,9 +9,9 @@ import (
 
 // The state tracks the machines on which each job has failed and not succeeded since (see open_failures.go). That
 // tracking began with Rules3. When a cluster activates those rules, it has runs but no recorded failures, so this file
-// derives the failures from the runs.
+// derives the failures from the runs. A job's Runs field lists their numbers, oldest first.
 
-// rebuildOpenFailures computes each job's unresolved failures by replaying the job's recent runs.
+// rebuildOpenFailures computes each job's open failures by replaying the job's recent runs.
 func (s *state) rebuildOpenFailures() {
 	s.openFailures = newOpenFailures()
 
@@ -54,7 +54,7 @@ func (s *state) rebuildFailuresOfJob(j *job) {
 	}
 }
 
-// firstRunForFailureRebuild returns the number of the oldest run that must be replayed to find j's unresolved failures.
+// firstRunForFailureRebuild returns the number of the oldest run that must be replayed to find j's open failures.
 func (s *state) firstRunForFailureRebuild(j *job) (from uint64) {
 	// Find the job's latest success or final failure, and start at its first attempt.
 	for _, num := range slices.Backward(j.Runs) {
@@ -67,6 +67,7 @@ func (s *state) firstRunForFailureRebuild(j *job) (from uint64) {
 		}
 		from = num
 		if r.Attempt != nil {
+			// Attempt.First is the ID of the first attempt. If that run was deleted, start at r.
 			from = cmp.Or(s.runs.runNumByID(r.Attempt.First), from)
 		}
 		break
@@ -82,7 +83,7 @@ func (s *state) firstRunForFailureRebuild(j *job) (from uint64) {
 	return from
 }
 
-// rebuildFailuresFromRun replays the results of r to update the unresolved failures of r's job.
+// rebuildFailuresFromRun replays the results of r to update the open failures of r's job.
 func (s *state) rebuildFailuresFromRun(r *run) {
 	// A retry first takes over the failures of the previous attempt.
 	if r.Attempt != nil && r.Attempt.Number > 0 {

@@ -10,6 +10,8 @@ import (
 // Unless a job allows overlap, it must not run twice on a machine at the same time. This file decides whether the job's
 // active runs block a new start. A run on all machines usually blocks the whole job. A run on a few named machines,
 // such as a retry, only makes those machines busy: the new run starts, and skips them.
+//
+// A run's Machines field lists the machines that were named for it. It is empty for a run on all machines.
 
 // overlapBlocker identifies an active run that prevents its job from starting again. The zero value means that the job
 // is not blocked.
@@ -26,9 +28,11 @@ func (b overlapBlocker) String() string {
 	return b.runID + " on " + b.machine
 }
 
-// findOverlapBlocker returns the active run that prevents job j from starting on the given machines. It returns the
-// zero value if nothing blocks the job. An empty machine list means all of the job's machines. ignoredRun, which may be
-// nil, never counts as a blocker.
+// findOverlapBlocker returns the active run that prevents job j, whose definition is def, from starting on the given
+// machines. It returns the zero value if nothing blocks the job. An empty machine list means all of the job's machines.
+//
+// If the new run is a retry, ignoredRun is the run that it retries, which never counts as a blocker. Otherwise
+// ignoredRun is nil.
 func (s *state) findOverlapBlocker(
 	j *job, def *saltpeter.Job, machines []string, ignoredRun *run, millis int64,
 ) overlapBlocker {
@@ -40,34 +44,48 @@ func (s *state) findOverlapBlocker(
 		return overlapBlocker{runID: s.newestActiveRunID(j)}
 	}
 
-	// Look for a single run that blocks the whole start.
 	onAllMachines := len(machines) == 0
-	var blocker *run
-	s.eachActiveRun(j.Name, func(r *run) bool {
-		if r == ignoredRun {
-			return true
-		}
-		machinesUnknown := r.State == saltpeter.RunClaimed && len(r.Machines) == 0 // r may match any machine
-		if machinesUnknown || (onAllMachines && s.blocksNewRunsOfJob(r, millis)) {
-			blocker = r
-		}
-		return blocker == nil
-	})
-	if blocker != nil {
-		return overlapBlocker{runID: blocker.ID, machine: blocker.soleBusyMachineName()}
+	if r := s.findRunBlockingStart(j, onAllMachines, ignoredRun, millis); r != nil {
+		return overlapBlocker{runID: r.ID, machine: r.soleBusyMachineName()}
 	}
 
 	// Otherwise the new run may start if at least one of its machines is free.
 	if onAllMachines {
 		machines = s.predictMatchedMachines(j, def)
 	}
-	// A new run on all machines cancels retries that have yet to start (see preemptOlderRetries), so their machines
-	// count as free. Clusters that haven't activated Rules5 don't cancel them.
-	cancelsWaitingRetries := onAllMachines && ignoredRun == nil && s.rulesActive(CodeRules5)
-	busy := s.busyMachines(j.Name)
+	// Unless it is a retry itself, a new run on all machines cancels retries that have yet to start (see
+	// preemptOlderRetries). Clusters that haven't activated Rules5 don't cancel them.
+	isRetry := ignoredRun != nil
+	cancelsWaitingRetries := onAllMachines && !isRetry && s.rulesActive(CodeRules5)
+	return s.findBlockerIfAllBusy(j, machines, cancelsWaitingRetries)
+}
+
+// findRunBlockingStart returns an active run of j that by itself blocks a new start, or nil if there is none.
+// onAllMachines says whether the new start is for all of the job's machines.
+func (s *state) findRunBlockingStart(j *job, onAllMachines bool, ignoredRun *run, millis int64) *run {
+	var blocker *run
+	s.eachActiveRun(j.Name, func(r *run) bool {
+		if r == ignoredRun {
+			return true
+		}
+		// A claimed run has not selected its machines yet. Unless it names them, it may match any machine.
+		machinesUnknown := r.State == saltpeter.RunClaimed && len(r.Machines) == 0
+		if machinesUnknown || (onAllMachines && s.blocksNewRunsOfJob(r, millis)) {
+			blocker = r
+		}
+		return blocker == nil
+	})
+	return blocker
+}
+
+// findBlockerIfAllBusy returns the run of j on the first of the machines, if j is busy on all of them. It returns the
+// zero value if any machine is free, or if the list is empty. If cancelsWaitingRetries is true, a machine also counts
+// as free while a retry is only waiting to start there.
+func (s *state) findBlockerIfAllBusy(j *job, machines []string, cancelsWaitingRetries bool) overlapBlocker {
+	runIDByMachine := s.busyMachines(j.Name)
 	var firstBlocker overlapBlocker
 	for _, name := range machines {
-		runID := busy[unique.Make(name)]
+		runID := runIDByMachine[unique.Make(name)]
 		isFree := runID == "" || (cancelsWaitingRetries && s.runs.findByID(runID).isRetryWaitingToStartOn(name))
 		if isFree {
 			return overlapBlocker{}
@@ -97,17 +115,21 @@ func (s *state) blocksNewRunsOfJob(r *run, millis int64) bool {
 		}
 	}
 
-	// Any other run blocks, unless it has finished on some machines and all the rest have not answered their launch.
-	silent := int(r.Counts[saltpeter.Launched])
-	othersInProgress := r.Counts.Unfinished() > silent || r.Backs > 0 // Backs counts lost machines that came back
-	if silent == 0 || othersInProgress || !r.commandEndedOnAnyMachine() {
+	// Any other run blocks, unless the command has ended on some machines and only silent machines remain.
+	silent := int(r.Counts[saltpeter.Launched]) // machines that have not answered their launch
+	reconnected := r.Backs                      // machines that were assumed lost, but still run the command
+	othersInProgress := r.Counts.Unfinished() > silent || reconnected > 0
+	onlySilentRemain := silent > 0 && !othersInProgress
+	if !onlySilentRemain || !r.commandEndedOnAnyMachine() {
 		return true
 	}
 
-	// Give the silent machines some time to answer. If the leader has not delayed their launch, they first wait for the
-	// job's start delay (splay).
-	answerDueMillis := r.Batches[len(r.Batches)-1].Millis + silentLaunchMillis
-	if r.Splay == nil {
+	// Give the silent machines some time to answer, counted from the run's last launch.
+	lastLaunchMillis := r.Batches[len(r.Batches)-1].Millis
+	answerDueMillis := lastLaunchMillis + silentLaunchMillis
+	// The job's start delay (splay) passes either on the leader before the launch, or on the machines after it.
+	leaderWaitedForSplay := r.Splay != nil
+	if !leaderWaitedForSplay {
 		answerDueMillis += def.Splay.Milliseconds()
 	}
 	return millis < answerDueMillis

@@ -13,17 +13,17 @@ import (
 // PackOutput commands. The nodes can't build the pack themselves, because some may lack part of the output. A run is
 // packed only once, so late output from a lost machine is stored separately.
 
-// PackOutput is the command that compacts the output of finished runs. At first, each machine's output is stored
-// separately. The command replaces it with one combined copy per run, which is sent in parts.
+// PackOutput is the command that uploads packs, in parts. A complete pack replaces its run's separate outputs.
 type PackOutput struct {
 	Parts []OutputPackPart `cbor:"1,keyasint" since:"40,packed output"`
 }
 
-// OutputPackPart carries one part of a pack, which is the compacted output of a run. The parts must arrive in order.
-// When a new pack begins, any incomplete pack is discarded.
+// OutputPackPart carries one part of a pack. The parts must arrive in order. When a new pack begins, any incomplete
+// pack is discarded.
 type OutputPackPart struct {
 	Run uint64 `cbor:"1,keyasint"`
-	// Key is the run's output key when the pack was built. The part is ignored if the key has changed since.
+	// Key is the run's OutputKey when the pack was built: its key in the output store, or 0 if that is the run's
+	// number. The part is ignored if the key has changed since.
 	Key uint64 `cbor:"2,keyasint,omitempty"`
 	// Takes is the size of the run's output when the pack was built. The part is ignored if the size has changed since.
 	Takes uint64 `cbor:"3,keyasint"`
@@ -32,11 +32,10 @@ type OutputPackPart struct {
 	Data  []byte `cbor:"6,keyasint"`
 }
 
-// partialOutputPack tracks an unfinished upload of a pack. A pack is the compacted output of one run, and is uploaded
-// in parts.
+// partialOutputPack tracks the unfinished upload of a pack. The state has only one, in PackDraft.
 type partialOutputPack struct {
-	Key        uint64 `cbor:"1,keyasint"` // output key under which the parts are stored
-	OutputSize uint64 `cbor:"2,keyasint"` // size of the run's output before it was compacted
+	Key        uint64 `cbor:"1,keyasint"` // the run's outputStoreKey
+	OutputSize uint64 `cbor:"2,keyasint"` // size of the run's output before packing
 	NextPart   int    `cbor:"3,keyasint"`
 	Bytes      uint64 `cbor:"4,keyasint"` // space that the stored parts occupy
 }
@@ -54,8 +53,8 @@ func (c *PackOutput) apply(a *applier) any {
 	return Done{}
 }
 
-// storeOutputPackPart writes one part of a run's compacted output to the output store. It ignores a part that is
-// outdated, invalid or out of order.
+// storeOutputPackPart writes one part of a pack to the output store. It ignores a part that is outdated, invalid or out
+// of order.
 func (a *applier) storeOutputPackPart(part *OutputPackPart) {
 	s := a.s
 	r, ok := s.runs.Get(part.Run)
@@ -66,8 +65,10 @@ func (a *applier) storeOutputPackPart(part *OutputPackPart) {
 	if r.OutputKey != part.Key || r.outputSize() != outputSize {
 		return // the output has changed since the pack was built
 	}
-	if len(part.Data) > outlog.PartBytes || part.Part >= outlog.LastPart-1 {
-		return // the part is too large, or the pack has too many parts
+	// Part i is stored as frame number i+1, except that the last part gets the reserved number outlog.LastPart.
+	tooManyParts := part.Part >= outlog.LastPart-1
+	if len(part.Data) > outlog.PartBytes || tooManyParts {
+		return
 	}
 
 	// Only one pack is uploaded at a time. The first part starts a new upload, and each later part must continue it.
@@ -82,15 +83,14 @@ func (a *applier) storeOutputPackPart(part *OutputPackPart) {
 		return
 	}
 
-	// Store the part as one frame. Frames are numbered from 1, and the last one has a special number.
-	key := outlog.PackKey(upload.Key)
+	packKey := outlog.PackKey(upload.Key)
 	frame := outlog.Frame{Seq: uint64(part.Part) + 1, Kind: outlog.Data, Data: part.Data}
 	if part.Last {
 		frame.Seq = outlog.LastPart
 	}
-	a.effects.appendOutput(key, frame)
+	a.effects.appendOutput(packKey, frame)
 	upload.NextPart++
-	upload.Bytes += uint64(outlog.FrameOverhead(key, &frame) + len(frame.Data))
+	upload.Bytes += uint64(outlog.FrameOverhead(packKey, &frame) + len(frame.Data))
 
 	if part.Last {
 		s.setPackedOutputSize(s.mutableRun(part.Run), r.storedBytes, upload.Bytes)
@@ -98,30 +98,31 @@ func (a *applier) storeOutputPackPart(part *OutputPackPart) {
 	}
 }
 
-// discardPartialOutputPack abandons an unfinished upload of compacted output, and deletes the parts stored so far.
+// discardPartialOutputPack abandons the unfinished upload, if any, and deletes the parts stored so far.
 func (a *applier) discardPartialOutputPack() {
-	if draft := a.s.PackDraft; draft.NextPart > 0 {
-		a.effects.dropKey(outlog.PackKey(draft.Key))
+	if upload := a.s.PackDraft; upload.NextPart > 0 {
+		a.effects.dropKey(outlog.PackKey(upload.Key))
 	}
 	a.s.PackDraft = partialOutputPack{}
 }
 
-// setPackedOutputSize records the result of compacting r's output, and updates the total output sizes. packedBytes is
-// the size before compaction, and packSize is the size after it, in bytes.
-func (s *state) setPackedOutputSize(r *run, packedBytes, packSize uint64) {
+// setPackedOutputSize records that a pack of packSize bytes has replaced replacedBytes of r's output, and updates the
+// total output sizes.
+func (s *state) setPackedOutputSize(r *run, replacedBytes, packSize uint64) {
 	oldSize := r.outputSize()
-	r.PackedBytes = packedBytes
+	// outputSize is storedBytes - PackedBytes + OutputOverhead, so the pack itself counts as overhead.
+	r.PackedBytes = replacedBytes
 	r.OutputOverhead = packSize
 	s.updateOutputTotals(r, oldSize)
 }
 
-// hasOutputToPack reports whether r has several machines, and stored output that has not been compacted yet.
+// hasOutputToPack reports whether r has several machines, and stored output that has not been packed yet.
 func (r *run) hasOutputToPack() bool {
 	return r.numTargets() > 1 && r.storedBytes > 0 && r.PackedBytes == 0 && !r.OutputDropped
 }
 
-// RunsToPack returns the numbers of the runs whose output still has to be compacted. Unfinished runs are included,
-// because they may need compacting later.
+// RunsToPack returns the numbers of the runs whose output still has to be packed. Unfinished runs are included,
+// because they may need packing later.
 //
 // The results come in pages. The first page has the newest runs, but each page is sorted oldest first. The limit
 // argument is how many runs to examine per page. Runs with numbers below minNum are ignored.
@@ -150,9 +151,9 @@ func (v *View) RunsToPack(minNum, beforeNum uint64, limit int) (nums []uint64, n
 // NextRunNumber returns the lowest number that a future run can get.
 func (v *View) NextRunNumber() uint64 { return v.s.LastRun + 1 }
 
-// BuildOutputPackParts compacts the output of the given run, and splits the compacted data into parts for PackOutput
-// commands. It returns no parts if compacting would save no space. If the run is still active, it returns wait = true,
-// and the caller should try again later.
+// BuildOutputPackParts builds the pack of the given run, and splits it into parts for PackOutput commands. It returns
+// no parts if a pack would save no space. If the run is still active, it returns wait = true, and the caller should try
+// again later.
 //
 // For the possible errors, see outlog.Store.Frames.
 func (st *Store) BuildOutputPackParts(num uint64) (parts []OutputPackPart, wait bool, err error) {
@@ -167,7 +168,7 @@ func (st *Store) BuildOutputPackParts(num uint64) (parts []OutputPackPart, wait 
 		return nil, false, nil
 	}
 
-	pack, err := st.Output().BuildPack(r.outputStoreKey())
+	pack, err := st.Output().BuildPack(r.outputStoreKey()) // after an error, pack is nil and yields no parts
 	for data := range slices.Chunk(pack, outlog.PartBytes) {
 		part := OutputPackPart{Run: num, Key: r.OutputKey, Takes: r.outputSize(), Part: len(parts), Data: data}
 		parts = append(parts, part)

@@ -79,11 +79,13 @@ func (set *plannedStartSet) pendingOfJob(job string) (list []*plannedStart) {
 	return list
 }
 
-// pruneEnded deletes the starts that were skipped or canceled more than a day before millis.
+// pruneEnded deletes the starts that were skipped or canceled more than a day before millis. To stay fast, it
+// deletes at most maxDropsPerRound in one call.
 func (set *plannedStartSet) pruneEnded(millis int64) {
+	const dayMillis = idempotencyKeyTTLMillis // an ended start is kept for as long as an idempotency key
 	for range maxDropsPerRound {
 		oldest, ok := set.ended.Min()
-		if !ok || oldest.millis >= millis-idempotencyKeyTTLMillis {
+		if !ok || oldest.millis >= millis-dayMillis {
 			return
 		}
 		set.remove(oldest.id)

@@ -82,7 +82,7 @@ func (a *applier) planStart(j *job, def *saltpeter.Job, req *saltpeter.StartRequ
 // checkPlannedStart rejects a planned start if its time is invalid or a limit is reached.
 func (a *applier) checkPlannedStart(req *saltpeter.StartRequest) *Refusal {
 	planned := &a.s.planned
-	now := a.env.Tick()
+	now := a.env.Tick() // Unix seconds, like req.At
 	switch {
 	case req.At <= now:
 		return newRefusal(saltpeter.CodeInvalid, "not planned: %s is in the past", units.FormatUTC(req.At)).
@@ -128,7 +128,7 @@ func (c *StartPlanned) apply(a *applier) any {
 		if !ok || !p.isPending() || p.dueMillis() > a.env.Millis {
 			continue
 		}
-		j := a.s.mutableJob(p.Request.Job)
+		j := a.s.mutableJob(p.Request.Job) // not nil: even a removed job is kept while it has pending starts
 		if skip := a.checkPlannedStartCanRun(j, p); skip.Reason != 0 {
 			a.skipPlannedStart(j, p, skip)
 		} else {
@@ -203,7 +203,8 @@ func (a *applier) skipPlannedStart(j *job, p *plannedStart, skip saltpeter.Skip)
 	skip.PlannedStart = p.ID
 
 	// The job's skips must stay in order of time, and the job may have skipped a scheduled run since p was due.
-	skipSecond := max(p.Request.At, j.lastSkip.Last)
+	lastSkippedSecond := j.lastSkip.Last
+	skipSecond := max(p.Request.At, lastSkippedSecond)
 	skipSecond = min(skipSecond, a.env.Tick()) // never in the future
 	a.recordUnscheduledSkip(j, skip, skipSecond)
 }

@@ -29,13 +29,13 @@ func (c *CancelPlannedStart) apply(a *applier) any {
 		return refusal
 	}
 
-	switch p.State {
+	switch p.State { // a start that is already canceled matches no case
 	case saltpeter.StartSkipped:
 		return newRefusal(saltpeter.CodeConflict, "the planned start %s was already skipped: %s", p.ID, p.Text)
 	case saltpeter.StartPlanned:
 		user := sanitizeEventText(cmp.Or(a.env.Actor, "somebody"))
 		event := a.dropPlannedStart(p, saltpeter.StartCanceled, "canceled by "+user)
-		event.Name = user
+		event.Name = user // event.Actor is the user who planned the start
 		a.emitEvent(event)
 	}
 	return Done{}
@@ -69,7 +69,9 @@ func (a *applier) cancelPlannedStartsAfterRestore() {
 // carryOverPlannedStarts is part of restoring a backup. It copies the planned starts from the old state into the
 // restored state s. Pending starts can then be canceled with a notification, instead of vanishing silently.
 func (s *state) carryOverPlannedStarts(old *state) {
+	// slices.All shows TestApplyIsPure that this loop has a fixed order.
 	for _, p := range slices.All(old.planned.byID.Values()) {
+		// The backup may have a start with the same ID. Let the idempotency key of that start expire.
 		if replaced, ok := s.planned.byID.Get(p.ID); ok {
 			s.resetIdempotencyKeyExpiry(replaced, p.PlannedMillis)
 		}
@@ -85,7 +87,7 @@ func (a *applier) dropPlannedStart(p *plannedStart, state, reason string) saltpe
 	ended.Text = sanitizeEventText(reason)
 	ended.EndedMillis = a.env.Millis
 	a.s.planned.put(&ended)
-	a.s.resetIdempotencyKeyExpiry(p, a.env.Millis)
+	a.s.resetIdempotencyKeyExpiry(p, a.env.Millis) // the key was kept while p was pending; it now expires in a day
 
 	return saltpeter.Event{
 		Type:  saltpeter.EventStartDropped,
@@ -119,10 +121,12 @@ func (a *applier) notifyIfPlannedRunSkippedMachines(r *run) {
 	if r.State != saltpeter.RunNoTargets {
 		reason = r.describeSkippedMachines()
 	}
-	// A job with number_of_targets may have found enough other machines.
+	// If the user named no machines, a job with number_of_targets may have found enough other ones.
 	def := a.s.definitionByDigest(r.Digest).job
-	pickedOthers := len(r.Machines) == 0 && meetsNumberOfTargets(def, r.Counts.Counted())
-	if reason == "" || pickedOthers {
+	userNamedMachines := len(r.Machines) > 0
+	machinesWithOutcome := r.Counts.Counted() // excludes the skipped ones
+	foundEnoughMachines := !userNamedMachines && meetsNumberOfTargets(def, machinesWithOutcome)
+	if reason == "" || foundEnoughMachines {
 		return
 	}
 
@@ -135,26 +139,27 @@ func (a *applier) notifyIfPlannedRunSkippedMachines(r *run) {
 		Since:   a.s.scheduledMillis(r),
 		State:   saltpeter.StartSkipped,
 		Text:    reason,
-		Counted: r.Counts.Counted(),
+		Counted: machinesWithOutcome,
 	}
 	a.emitPlannedStartDropped(event, def.Notify)
 }
 
 // describeSkippedMachines returns a message that says how many machines the run skipped, and names one of them. It
-// returns "" if no machine was skipped.
+// returns "" if no machine was skipped. The message follows the word "skipped", as in "only on web1 (maintenance)".
 func (r *run) describeSkippedMachines() string {
 	var example string
 	count := 0
 	for i := range r.numTargets() {
 		t := r.targetAt(i)
 		state := t.State
+		// A machine that the user named but the job doesn't match is stored as NotStarted. Count it as skipped.
 		if t.endReason() == saltpeter.ReasonNotMatched {
 			state = saltpeter.Unmatched
 		}
 		if !state.IsSkipped() {
 			continue
 		}
-		// A machine that the job doesn't match is only worth reporting if the user named it.
+		// Unmatched machines are only worth reporting if the user named the run's machines.
 		if state == saltpeter.Unmatched && len(r.Machines) == 0 {
 			continue
 		}

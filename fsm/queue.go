@@ -13,6 +13,9 @@ import (
 //
 // A queued run is an ordinary run that stays in its first state, RunClaimed: it has a scheduled time and can be killed.
 // The run that it waits for is not stored, but derived from the active runs. Each job has at most one queued run.
+//
+// Jobs and runs refer to a job definition by its digest. A run's Digest differs from its job's if the job was edited
+// after the run was created.
 
 // canQueue reports whether a new run of j may wait for the job's active runs instead of being skipped. The job must be
 // configured to queue, and must not have a queued run already.
@@ -36,20 +39,28 @@ func (s *state) blockingRun(r *run) (blocker *run) {
 
 	s.eachActiveRun(r.Job, func(earlier *run) bool {
 		if earlier.Num >= r.Num {
-			return false
+			return false // runs come oldest first, so no earlier run is left
 		}
-		machines := s.overlapScope(r)
-		if !earlier.mayRunOnAny(machines) {
-			return true
+		if s.mustWaitFor(r, earlier) {
+			blocker = earlier
 		}
-		// With "overlap: replace", r kills the earlier commands, and waits only until they have ended.
-		if s.replacesOnlyOnSharedMachines(r) && !earlier.blocksReplacementOn(machines) {
-			return true
-		}
-		blocker = earlier
-		return false
+		return blocker == nil
 	})
 	return blocker
+}
+
+// mustWaitFor reports whether an earlier, active run of the same job keeps the queued run r from starting.
+func (s *state) mustWaitFor(r, earlier *run) bool {
+	machines := s.overlapScope(r) // where r must not overlap with other runs; empty means everywhere
+	if !earlier.mayRunOnAny(machines) {
+		return false
+	}
+	// With "overlap: replace", r kills the earlier commands on these machines, and waits only until they have ended.
+	// Before Rules5, it kills them on all machines, and waits for the whole run.
+	if s.replacesOnlyOnSharedMachines(r) {
+		return earlier.blocksReplacementOn(machines)
+	}
+	return true
 }
 
 // mayWaitInQueue reports whether the run r can be queued behind an earlier run of the same job. It returns false if r
@@ -66,6 +77,7 @@ func (s *state) mayWaitInQueue(r *run) bool {
 
 // mayRunOnAny reports whether r may be running on one of the given machines. An empty list means all machines.
 func (r *run) mayRunOnAny(machines []string) bool {
+	// r.Machines holds the names that were requested, if any. The targets are the machines that r has matched.
 	machinesUnknown := len(r.Machines) == 0 && r.numTargets() == 0 // r may yet match any machine
 	if len(machines) == 0 || machinesUnknown {
 		return true
@@ -88,11 +100,11 @@ func (a *applier) releaseQueuedRuns(endedRun *run) {
 		return true
 	})
 
-	// The job may have changed while the runs were waiting.
 	j := a.s.mutableJob(endedRun.Job)
-	if j == nil || a.changingEpoch {
+	if j == nil || a.changingEpoch { // changingEpoch: a restore or recovery is ending the unfinished runs
 		return
 	}
+	// The job may have changed while the runs were waiting.
 	for _, num := range released {
 		a.refreshQueuedRunDefinition(j, a.s.mutableRun(num))
 	}
@@ -103,7 +115,7 @@ func (s *state) wasWaitingOnlyFor(r, endedRun *run) bool {
 	if r.Num <= endedRun.Num || !s.mayWaitInQueue(r) {
 		return false
 	}
-	// A run with "overlap: replace" continues in killCommandsBeingReplaced instead.
+	// A run with "overlap: replace" waits for single commands, not for whole runs. See killCommandsBeingReplaced.
 	if s.replacesOnlyOnSharedMachines(r) {
 		return false
 	}

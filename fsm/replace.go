@@ -18,11 +18,8 @@ func (s *state) replacesEarlierRuns(r *run) bool {
 	return s.definitionByDigest(r.Digest).job.Queue == saltpeter.QueueReplace && r.retryNumber() == 0
 }
 
-// replacesOnlyOnSharedMachines applies to jobs with "overlap: replace", where a new run kills the earlier runs. It
-// reports whether the new run r kills them only on r's own machines, rather than everywhere. It returns false for all
-// other jobs.
+// replacesOnlyOnSharedMachines reports whether r replaces earlier runs, and kills them only on its own machines.
 func (s *state) replacesOnlyOnSharedMachines(r *run) bool {
-	// Clusters that haven't activated Rules5 kill the commands on all machines.
 	return s.rulesActive(CodeRules5) && s.replacesEarlierRuns(r)
 }
 
@@ -37,19 +34,21 @@ func (s *state) earlierOverlappingRuns(r *run) (nums []uint64) {
 	return nums
 }
 
-// killCommandsBeingReplaced implements "overlap: replace" for the new run r. If earlier runs of the job still have
-// commands on r's machines, it kills those commands. r.draft must already list all of r's machines.
+// killCommandsBeingReplaced kills the commands that earlier runs of the job still have on the machines of the new run
+// r. The leader must have sent the complete list of those machines, which is collected in r.draft.
 //
-// It returns false if r must wait for the commands to exit, or if r itself has ended.
+// It returns false if r has ended, if it must wait for the commands to exit, or if its machines must be matched again.
 func (a *applier) killCommandsBeingReplaced(r *run) (canProceed bool) {
 	matched := r.draft
-	r.ReplaceAttempt = matched.Attempt
+	r.ReplaceAttempt = matched.Attempt // if the leader sends this list again, it is not used a second time
 
-	// If the job was edited in the meantime, its machines must be matched again.
+	// Switch r to the job's current definition. This ends r if it can no longer start.
 	oldDigest := r.Digest
-	canStart := a.refreshQueuedRunDefinition(a.s.mutableJob(r.Job), r)
-	if !canStart || r.Digest != oldDigest {
+	if canStart := a.refreshQueuedRunDefinition(a.s.mutableJob(r.Job), r); !canStart {
 		return false
+	}
+	if r.Digest != oldDigest {
+		return false // the job was edited, so its machines must be matched again
 	}
 
 	// Don't kill earlier commands for a run that is too late to start.
@@ -61,19 +60,21 @@ func (a *applier) killCommandsBeingReplaced(r *run) (canProceed bool) {
 		return false
 	}
 
-	// Normally r replaces commands only on the machines where it can start. With number_of_targets, any machine can do
-	// the job's work. If r can start somewhere, it then replaces the commands on all machines.
 	available := a.availableMachines(matched)
-	isReplaced := func(machine string) bool { return available[machine] }
-	anyMachineWillDo := a.s.definitionByDigest(r.Digest).job.NumberOfTargets > 0 && len(a.s.overlapScope(r)) == 0
-	if anyMachineWillDo {
+	picksItsMachines := a.s.definitionByDigest(r.Digest).job.NumberOfTargets > 0
+	// The overlap scope is empty unless r is limited to certain machines.
+	if picksItsMachines && len(a.s.overlapScope(r)) == 0 {
+		// Any machine can do the job's work. If r can start somewhere, it replaces the commands on all machines.
 		if reason := a.describeMaintenanceConflict(r); reason != "" {
-			a.cancelWaitingTargets(r, reason)
+			a.cancelWaitingTargets(r, reason) // r has no targets yet, so this cancels the whole run
 			return false
 		}
-		isReplaced = func(string) bool { return len(available) > 0 }
+		canStartSomewhere := len(available) > 0
+		a.killEarlierCommandsOn(func(string) bool { return canStartSomewhere }, r)
+	} else {
+		// r replaces commands only on the machines where it can start.
+		a.killEarlierCommandsOn(func(machine string) bool { return available[machine] }, r)
 	}
-	a.killEarlierCommandsOn(isReplaced, r)
 
 	if a.s.blockingRun(r) != nil {
 		r.draft = nil // the leader matches the machines again after the wait
@@ -101,9 +102,8 @@ func (a *applier) killEarlierCommandsOn(isReplaced func(machine string) bool, re
 		var indexes []uint32
 		for i := range earlier.numTargets() {
 			t := earlier.targetAt(i)
-			// A target keeps its nonce until it reports a result, so this includes lost machines.
-			mayBeRunning := t.isInProgress() || t.nonce != nil
-			if mayBeRunning && isReplaced(t.machine.Value()) {
+			needsKill := t.isInProgress() || t.commandMayBeRunning() // the latter includes lost machines
+			if needsKill && isReplaced(t.machine.Value()) {
 				indexes = append(indexes, i)
 			}
 		}
@@ -120,7 +120,7 @@ func (a *applier) describeMaintenanceConflict(r *run) string {
 		earlier, _ := a.s.runs.Get(num)
 		for i := range earlier.numTargets() {
 			t := earlier.targetAt(i)
-			isRunning := t.isInProgress() && t.nonce != nil // the nonce is set with the permission to start
+			isRunning := t.isInProgress() && t.commandMayBeRunning() // allowed to start, and not lost
 			if isRunning && a.s.windows.activeForMachine(t.machine.Value(), a.env.Millis) != nil {
 				return earlier.ID + " still runs on " + t.machine.Value() + ", which is under maintenance"
 			}
@@ -139,7 +139,7 @@ func (a *applier) killReplacedRunsAtCreation(r *run) {
 	}
 	for _, num := range a.s.earlierOverlappingRuns(r) {
 		earlier := a.s.mutableRun(num)
-		allTargets, _ := earlier.targetIndexes(nil)
+		allTargets, _ := earlier.targetIndexes(nil) // nil selects all machines, and can't fail
 		a.killReplacedTargets(earlier, allTargets, r)
 	}
 }
@@ -167,19 +167,17 @@ func (a *applier) killReplacedTargets(earlier *run, indexes []uint32, replacemen
 
 	a.killTargets(earlier, indexes, actor)
 	a.markRunChanged(earlier.Num)
-	if earlier.State == saltpeter.RunClaimed {
+	if earlier.State == saltpeter.RunClaimed { // it has no targets to wait for
 		a.finishRun(earlier, saltpeter.RunKilled)
 	}
 	a.finishRunIfDone(earlier)
 }
 
-// blocksReplacementOn reports whether r is still being killed on any of the given machines. If so, the run that
-// replaces r must wait. An empty list means all machines.
-//
-// It also returns true if r has no targets yet.
+// blocksReplacementOn reports whether the run that replaces r must wait. That is the case while r has no targets yet,
+// or is still being killed on any of the given machines. An empty list means all machines.
 func (r *run) blocksReplacementOn(machines []string) bool {
 	if r.State == saltpeter.RunClaimed {
-		return true // r has no targets yet, so there is nothing to kill so far
+		return true // r can't be killed on these machines until it has targets
 	}
 	for i := range r.numTargets() {
 		t := r.targetAt(i)
@@ -191,5 +189,6 @@ func (r *run) blocksReplacementOn(machines []string) bool {
 	return false
 }
 
-// isInProgress reports whether the target's command is running or has yet to start.
+// isInProgress reports whether the target's command is running or has yet to start. A lost target is in a final
+// state, but is in progress again once its wrapper has reconnected.
 func (t *target) isInProgress() bool { return !t.State.Final() || t.hasFlag(flagReconnected) }

@@ -8,12 +8,15 @@ import (
 // This file decides how many resource slots a run may take right now. A free slot is not always available: each run
 // that is further ahead in the resource's queue reserves one. Without these reservations, a run that needs two busy
 // resources might never get both.
+//
+// A resource is of one of two kinds. A per-machine resource has separate slots and a separate queue on each machine. A
+// fleet-wide resource has one set of slots and one queue. A machine parameter names the machine whose slots are meant,
+// or is the constant fleetWide for the fleet's slots.
 
 // unlimitedSlots stands in for the number of free slots when there is no limit.
 const unlimitedSlots = math.MaxInt
 
-// resourceSlotBudget calculates how many slots of shared resources a run may take. A slot is not available if it is
-// reserved for a run that is further ahead in the queue.
+// resourceSlotBudget calculates how many slots a run may take: those that are free and not reserved.
 type resourceSlotBudget struct {
 	s         *state
 	run       *run
@@ -22,12 +25,13 @@ type resourceSlotBudget struct {
 	fleetSlots int
 }
 
+// resourceSlotBudgetFor returns r's budget. It counts the fleet-wide slots once, and hasSlotFor checks the others.
 func (s *state) resourceSlotBudgetFor(r *run) resourceSlotBudget {
 	budget := resourceSlotBudget{s: s, run: r, resources: s.resourcesOf(r), fleetSlots: unlimitedSlots}
 	for _, resource := range budget.resources {
 		free := s.freeResourceSlots(resource, fleetWide)
 		if free == unlimitedSlots {
-			continue
+			continue // not a fleet-wide resource
 		}
 		reserved := s.countReservationsAhead(r, resource, fleetWide, free)
 		budget.fleetSlots = min(budget.fleetSlots, free-reserved)
@@ -41,7 +45,7 @@ func (b *resourceSlotBudget) hasSlotFor(machine string, numPicked int) bool {
 	for _, resource := range b.resources {
 		free := b.s.freeResourceSlots(resource, machine)
 		if free == unlimitedSlots {
-			continue
+			continue // not a per-machine resource
 		}
 		reserved := b.s.countReservationsAhead(b.run, resource, machine, free)
 		if reserved >= free {
@@ -51,10 +55,8 @@ func (b *resourceSlotBudget) hasSlotFor(machine string, numPicked int) bool {
 	return numPicked < b.fleetSlots
 }
 
-// freeResourceSlots returns how many slots of a resource are unused. Reserved slots count as unused.
-//
-// Pass a machine's name to check a per-machine limit, or fleetWide to check a limit that all machines share. If the
-// resource has no such limit, the result is unlimitedSlots.
+// freeResourceSlots returns how many slots of a resource are unused. Reserved slots count as unused. The result is
+// unlimitedSlots if the resource is not configured, or is not of the kind that machine asks for.
 func (s *state) freeResourceSlots(resource, machine string) int {
 	limit, ok := s.revision.Settings.Resources[resource]
 	if !ok {
@@ -72,7 +74,7 @@ func (s *state) freeResourceSlots(resource, machine string) int {
 }
 
 // countReservationsAhead returns how many slots of a resource are reserved for the runs queued ahead of r. It stops
-// counting at the given limit. Pass a machine name for that machine's queue, or fleetWide for the fleet's queue.
+// counting at the given limit.
 func (s *state) countReservationsAhead(r *run, resource, machine string, limit int) (n int) {
 	s.eachRunQueuedForResource(resource, machine, func(num uint64) bool {
 		if num == r.Num || n >= limit {
@@ -86,24 +88,22 @@ func (s *state) countReservationsAhead(r *run, resource, machine string, limit i
 	return n
 }
 
-// mayReserveResourceSlot reports whether a waiting run may reserve a free slot of a resource. Runs further back in the
-// queue can't take a reserved slot.
-//
-// The machine argument names the machine that has the slot. It is fleetWide if the whole fleet shares the slot.
+// mayReserveResourceSlot reports whether a waiting run may reserve a free slot. It always may, unless it uses resources
+// of both kinds.
 func (s *state) mayReserveResourceSlot(runNum uint64, machine string) bool {
-	// Only runs that use both per-machine and fleet-wide resources are restricted. Clusters that haven't activated
-	// Rules5 don't restrict those either.
+	// Until the cluster activates Rules5, there is no such exception.
 	if !s.rulesActive(CodeRules5) {
 		return true
 	}
 	r, _ := s.runs.Get(runNum)
 	uses := s.resourcesOf(r)
 	slotIsPerMachine := machine != fleetWide
-	isOtherKind := func(resource string) bool {
+	usesBothKinds := slices.ContainsFunc(uses, func(resource string) bool {
 		limit, ok := s.revision.Settings.Resources[resource]
-		return ok && limit.Each != slotIsPerMachine
-	}
-	if !slices.ContainsFunc(uses, isOtherKind) {
+		limitIsPerMachine := limit.Each
+		return ok && limitIsPerMachine != slotIsPerMachine
+	})
+	if !usesBothKinds {
 		return true
 	}
 
@@ -116,6 +116,8 @@ func (s *state) mayReserveResourceSlot(runNum uint64, machine string) bool {
 
 	// Reserve a fleet-wide slot only if the next machine can get its per-machine slots. Two runs could otherwise
 	// deadlock, because the two kinds of queue are ordered differently.
+	//
+	// hasSlotFor calls back into this function, but only for per-machine slots, so the recursion ends there.
 	perMachineOnly := resourceSlotBudget{s: s, run: r, resources: uses, fleetSlots: unlimitedSlots}
 	const numPicked = 0
 	return perMachineOnly.hasSlotFor(nextMachine, numPicked)

@@ -16,8 +16,8 @@ func (a *applier) applyResourceChange(old *saltpeter.Settings) {
 	a.wakeAllWaitingRuns()
 }
 
-// wakeAllWaitingRuns makes the leader reexamine all waiting runs. A run is waiting if it still has machines to launch,
-// or if its machines have not been chosen yet.
+// wakeAllWaitingRuns makes the leader reexamine all waiting runs. A run is waiting if it still has targets to launch,
+// or if its targets have not been chosen yet (RunClaimed).
 func (a *applier) wakeAllWaitingRuns() {
 	a.s.unfinished.Scan(func(num uint64, _ struct{}) bool {
 		r, _ := a.s.runs.Get(num)

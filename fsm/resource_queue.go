@@ -13,7 +13,8 @@ import (
 //     turns.
 //
 // When slots become free, the first runs in the queue are woken. Waking a run marks it as changed, which prompts the
-// leader to try to launch it.
+// leader to try to launch it. Setting applier.usageChanged makes wakeFleetResourceQueues check the fleet-wide queues
+// after the current Raft command.
 
 // resourceQueueEntry is a run's place in the queue for a resource.
 type resourceQueueEntry struct {
@@ -42,7 +43,7 @@ func (e resourceQueueEntry) less(other resourceQueueEntry) bool {
 }
 
 // queueForResources makes the run wait in line for the resources that it needs. Targets before index firstTarget are
-// not queued again. The queues will be checked once the current Raft command has been applied.
+// not queued again.
 func (a *applier) queueForResources(r *run, firstTarget uint32) {
 	a.s.queueForResources(r, firstTarget)
 	if len(a.s.resourcesOf(r)) > 0 {
@@ -76,29 +77,33 @@ func (s *state) removeFromPerMachineQueues(r *run, t *target) {
 }
 
 // updateFleetResourceQueues updates a run's place in the fleet-wide queue of each resource that it uses. Depending on
-// its current state, the run is added, moved or removed.
+// its current state, the run is added, moved or removed. A per-machine resource gets such an entry too, but
+// wakeResourceQueue ignores it, because that resource has no fleet-wide limit.
 func (s *state) updateFleetResourceQueues(r *run) {
-	uses := s.resourcesOf(r)
-	rank := notQueued
-	var turn saltpeter.LaunchID
-	if len(uses) > 0 && s.isWaitingForSlot(r) {
-		rank = r.numTargetsHoldingSlots() + 1 // adding 1 keeps the rank above notQueued
-		turn = s.resourceQueueTieBreaker(r)
+	resources := s.resourcesOf(r)
+	newRank := notQueued
+	var newTurn saltpeter.LaunchID
+	if len(resources) > 0 && s.isWaitingForSlot(r) {
+		newRank = r.numTargetsHoldingSlots() + 1 // adding 1 keeps the rank above notQueued
+		newTurn = s.resourceQueueTieBreaker(r)
 	}
-	if rank == r.queueRank && turn == r.queueTurn {
+	if newRank == r.queueRank && newTurn == r.queueTurn {
 		return
 	}
 
-	for _, resource := range uses {
+	for _, resource := range resources {
+		entry := resourceQueueEntry{resource: resource, machine: fleetWide, num: r.Num}
 		if r.queueRank != notQueued {
-			s.usage.queues.Delete(resourceQueueEntry{resource, fleetWide, r.queueRank, r.queueTurn, r.Num})
+			entry.rank, entry.turn = r.queueRank, r.queueTurn
+			s.usage.queues.Delete(entry)
 		}
-		if rank != notQueued {
-			s.usage.queues.Set(resourceQueueEntry{resource, fleetWide, rank, turn, r.Num})
+		if newRank != notQueued {
+			entry.rank, entry.turn = newRank, newTurn
+			s.usage.queues.Set(entry)
 		}
 	}
-	r.queueRank = rank
-	r.queueTurn = turn
+	r.queueRank = newRank
+	r.queueTurn = newTurn
 }
 
 // resourceQueueTieBreaker returns a sort key for the queued run r. The key breaks ties between runs that hold the same
@@ -122,6 +127,7 @@ func (s *state) isWaitingForSlot(r *run) bool {
 	if r.State != saltpeter.RunRunning || r.Counts[saltpeter.Waiting] == 0 || !s.canLaunchNextBatch(r) {
 		return false
 	}
+	// With start delays (splay), some waiting target's delay must be over.
 	return r.Splay == nil || r.firstTargetReadyToLaunch() != nil
 }
 
@@ -216,7 +222,8 @@ func (a *applier) wakeResourceQueue(resource, machine string) {
 	}
 	a.s.eachRunQueuedForResource(resource, machine, func(num uint64) bool {
 		a.markRunChanged(num)
-		// A run that may not reserve a slot leaves it to the next run.
+		// The run normally reserves the slot. If it also needs the other kind of resource, it may have to leave the
+		// slot to the next run.
 		if a.s.mayReserveResourceSlot(num, machine) {
 			free--
 		}

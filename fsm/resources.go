@@ -64,7 +64,7 @@ func (s *state) resourcesOf(r *run) []string {
 	def := s.definitionByDigest(r.Digest)
 	uses := def.job.Uses
 	if _, limitsEveryJob := limits[saltpeter.AllJobsResource]; limitsEveryJob {
-		uses = def.usesWithEveryJob
+		uses = def.usesWithEveryJob // job.Uses plus AllJobsResource; nil for a one-off job
 	}
 
 	// Add the resources that the job has gained since r was created. This keeps r limited when a resource is renamed.
@@ -136,18 +136,18 @@ func (s *state) addSlotsInUse(r *run, t *target, delta int) {
 }
 
 // updateResourceUsage updates the slot counts and queues of shared resources after one of a run's targets has changed.
-// oldState and heldSlots describe the target before the change.
-func (a *applier) updateResourceUsage(r *run, t *target, oldState saltpeter.TargetState, heldSlots bool) {
+// oldState and wasHolding describe the target before the change.
+func (a *applier) updateResourceUsage(r *run, t *target, oldState saltpeter.TargetState, wasHolding bool) {
 	if len(a.s.resourcesOf(r)) == 0 {
 		return
 	}
 	a.usageChanged = true
 
-	holdsSlots := t.holdsResourceSlots()
+	isHolding := t.holdsResourceSlots()
 	switch {
-	case holdsSlots && !heldSlots:
+	case isHolding && !wasHolding:
 		a.s.addSlotsInUse(r, t, +1)
-	case heldSlots && !holdsSlots:
+	case wasHolding && !isHolding:
 		a.s.addSlotsInUse(r, t, -1)
 	}
 
@@ -156,10 +156,10 @@ func (a *applier) updateResourceUsage(r *run, t *target, oldState saltpeter.Targ
 		a.s.removeFromPerMachineQueues(r, t)
 	}
 	wasInFleetQueues := r.queueRank != notQueued
-	a.s.updateFleetResourceQueues(r)
+	a.s.updateFleetResourceQueues(r) // may change r.queueRank
 
 	// Another run may now be able to start on t's machine.
-	gaveUpSlots := (heldSlots || wasWaiting) && !holdsSlots
+	gaveUpSlots := (wasHolding || wasWaiting) && !isHolding
 	leftFleetQueues := wasInFleetQueues && r.queueRank == notQueued
 	if gaveUpSlots || leftFleetQueues {
 		a.wakePerMachineResourceQueues(r, t.machine.Value())

@@ -9,6 +9,9 @@ import (
 // Lowering a limit such as history_age deletes history for good. A lowered limit therefore takes effect only after the
 // time in the history_delay setting, so that a mistake can still be undone. Until then, the previous limits stay
 // active. The state keeps them in DelayedLimits.
+//
+// The limits in effect are in activeLimits. updateHistoryLimits sets each one to the configured or the delayed value,
+// whichever is higher.
 
 // retentionLimits holds all the limits that cause history to be deleted. Each number comes from the setting that is
 // named next to it.
@@ -116,8 +119,7 @@ func (s *state) deletionDelayEndMillis() int64 {
 	return s.DelayedLimits.SinceMillis + s.revision.Settings.DeletionDelay().Milliseconds()
 }
 
-// endDeletionDelayIfDue ends the grace period (history_delay) if it has expired. This period begins when a user lowers
-// the limits on stored history. The lower limits take effect when it ends.
+// endDeletionDelayIfDue lets the lowered limits take effect if history_delay has passed.
 func (s *state) endDeletionDelayIfDue(nowMillis int64) {
 	endMillis := s.deletionDelayEndMillis()
 	if endMillis == 0 || nowMillis < endMillis {

@@ -37,14 +37,16 @@ func (v *View) EstimateDeletion(newSettings saltpeter.Settings, nowMillis int64)
 
 // estimateExcessHistory estimates how much history the given limits would delete at nowMillis.
 func (s *state) estimateExcessHistory(limits retentionLimits, nowMillis int64) (excess DeletionEstimate) {
-	targetsLeft := s.targetCount + s.emptyRuns // a run without targets counts as one target
+	// A target is one machine's part of a run. limits.Targets caps their total, in which a run without targets counts
+	// as one. targetsLeft is what remains of that total after the deletions so far.
+	targetsLeft := s.targetCount + s.emptyRuns
 	countAsDeleted := func(sample weightedRunSample) {
 		excess.Runs += sample.count
 		excess.Output += int64(sample.count) * sample.output
 		targetsLeft -= sample.count * sample.targets
 	}
 
-	// Apply the limits on the age of runs and on the number of runs per job.
+	// Apply the limits on the age of runs and on the number of runs per job. j.Runs is sorted oldest first.
 	var kept []weightedRunSample
 	s.jobs.Scan(func(_ string, j *job) bool {
 		dropCount := s.countRunsBeyondJobLimits(j, limits, nowMillis)

@@ -9,18 +9,31 @@ import (
 
 // When the stored output exceeds its limit, the Retain command deletes the output of old runs. Users are most likely to
 // read each job's newest success and newest failure, so the output of these runs is protected: it is deleted only if
-// nothing else helps.
+// nothing else helps. The output of the newest failure of all jobs is exempt: it stays even then, unless disk space
+// is low.
+//
+// One Retain command does a limited amount of work. A result named "more" is true if another command must continue it.
 
-// enforceOutputLimit deletes output until the total fits in the output_total limit. Each job's newest success and
-// newest failure lose their output last. It reports whether work remains for another Retain command.
-func (rt *retentionPass) enforceOutputLimit() (more bool) {
+// enforceOutputLimit deletes output until the total fits in rt.outputLimit. It may first raise that limit, for this
+// command only, to discount output that must stay. Each step does nothing once the total fits.
+func (rt *retentionRound) enforceOutputLimit() (more bool) {
 	if !rt.exceedsOutputLimit() {
 		return false
 	}
 	s := rt.s
 
-	// A run that exceeds the whole limit on its own is not protected, unless it is the newest failure of all.
-	exemptRunNum := rt.protectNewestFailureOutput()
+	// Let the exempt run count for at most half of the limit, so that it doesn't displace all other output.
+	var exemptRunNum uint64 // 0 if no run is exempt
+	if exempt := s.runWithExemptOutput(); exempt != nil {
+		exemptRunNum = exempt.Num
+		bytesBeyondHalf := int64(exempt.outputSize()) - rt.outputLimit/2
+		if bytesBeyondHalf > 0 {
+			rt.outputLimit += bytesBeyondHalf
+		}
+	}
+
+	// A job's newest success, newest failure and status run have retention priority. Such a run is protected, unless it
+	// exceeds the whole limit on its own.
 	isProtected := func(r *run) bool {
 		if r.Num == exemptRunNum {
 			return true
@@ -29,7 +42,7 @@ func (rt *retentionPass) enforceOutputLimit() (more bool) {
 	}
 
 	// Step 1: Give each job a fair share of the limit, and delete its oldest unprotected output beyond that share.
-	if rt.trimOutputToFairShares(noExemptBytes, isProtected) {
+	if more := rt.trimOutputToFairShares(noExemptBytes, isProtected); more {
 		return true
 	}
 
@@ -43,41 +56,33 @@ func (rt *retentionPass) enforceOutputLimit() (more bool) {
 
 	// Step 2: Repeat step 1 with smaller shares. Only the space that the protected output leaves is divided.
 	protectedBytes := func(j *job) uint64 { return s.protectedOutputBytes(j, isProtected) }
-	if rt.trimOutputToFairShares(protectedBytes, isProtected) {
+	if more := rt.trimOutputToFairShares(protectedBytes, isProtected); more {
 		return true
 	}
 
 	// Step 3: Delete protected output too. Successful runs go first.
 	canDrop := func(r *run) bool { return r.isFullyFinished() && r.Num != exemptRunNum }
 	isDroppableSuccess := func(r *run) bool { return canDrop(r) && r.State == saltpeter.RunOK }
-	if rt.dropOldestOutput(isDroppableSuccess) {
+	if more := rt.dropOldestOutput(isDroppableSuccess); more {
 		return true
 	}
 	return rt.dropOldestOutput(canDrop)
 }
 
-// protectNewestFailureOutput returns the number of the newest failed run that has output. The caller must keep that
-// output, because users are likely to read it soon. The method may raise rt.outputLimit to make room.
-//
-// It returns 0 if there is no such run, or if disk space is low.
-func (rt *retentionPass) protectNewestFailureOutput() (runNum uint64) {
-	failure := rt.s.newestFailedRunWithOutput()
-	isDiskLow := rt.s.DiskLimit.Node != "" // Node names a node whose disk is too small
-	if failure == nil || isDiskLow {
-		return 0
+// runWithExemptOutput returns the run whose output must stay, because users are likely to read it soon. It returns nil
+// if no failed run has output, or if disk space is low.
+func (s *state) runWithExemptOutput() *run {
+	failure := s.newestFailedRunWithOutput()
+	isDiskLow := s.DiskLimit.Node != "" // Node names a node whose disk is too small
+	if isDiskLow {
+		return nil
 	}
-
-	// Let the run count for at most half of the limit, so that it doesn't displace all other output.
-	bytesBeyondHalf := int64(failure.outputSize()) - rt.outputLimit/2
-	if bytesBeyondHalf > 0 {
-		rt.outputLimit += bytesBeyondHalf
-	}
-	return failure.Num
+	return failure
 }
 
 // dropOldestOutput deletes the output of runs, oldest first, until the stored output fits within its size limit. It
-// skips a run if canDrop returns false. It returns true if another Retain command is needed to finish the work.
-func (rt *retentionPass) dropOldestOutput(canDrop func(*run) bool) (more bool) {
+// skips a run if canDrop returns false.
+func (rt *retentionRound) dropOldestOutput(canDrop func(*run) bool) (more bool) {
 	if !rt.exceedsOutputLimit() {
 		return false
 	}

@@ -5,12 +5,22 @@ import (
 	"slices"
 )
 
-// trimOutputToFairShares deletes the oldest output of jobs that use more than their share of the output limit. It
-// doesn't delete the runs themselves. It returns true if another Retain command is needed to finish.
+// This file deletes the output of runs, but keeps the runs themselves. One Retain command (a round) may delete only a
+// limited amount. A result named "more" is true if work remains for another round.
+
+// jobOutputUsage is the size of a job's stored output, in two parts.
+type jobOutputUsage struct {
+	name        string
+	sharedBytes uint64 // counts against the job's share of the output limit
+	exemptBytes uint64 // may be kept on top of that share
+}
+
+// trimOutputToFairShares deletes the oldest output of jobs that use more than their share of the output limit.
+// exemptBytes returns how many bytes a job may keep on top of its share.
 //
-// exemptBytes returns how many bytes a job may keep on top of its share. Each job is trimmed once per function in
-// keepFuncs. If that function returns true for a run, the run's output is kept in that pass.
-func (rt *retentionPass) trimOutputToFairShares(
+// Each function in keepFuncs selects runs whose output is spared. A job is trimmed with the first function, and then
+// with the next one if it is still over its share.
+func (rt *retentionRound) trimOutputToFairShares(
 	exemptBytes func(*job) uint64, keepFuncs ...func(*run) bool,
 ) (more bool) {
 	if !rt.exceedsOutputLimit() {
@@ -18,33 +28,22 @@ func (rt *retentionPass) trimOutputToFairShares(
 	}
 
 	// Set the exempt output aside. The jobs share what is left of the limit.
-	type jobUsage struct {
-		name           string
-		shared, exempt uint64 // bytes of output
-	}
-	var jobs []jobUsage
+	var jobs []jobOutputUsage
 	available := uint64(rt.outputLimit)
 	rt.s.jobs.Scan(func(name string, j *job) bool {
 		if j.outputBytes > 0 {
 			exempt := exemptBytes(j)
-			jobs = append(jobs, jobUsage{name: name, shared: j.outputBytes - exempt, exempt: exempt})
+			jobs = append(jobs, jobOutputUsage{name: name, sharedBytes: j.outputBytes - exempt, exemptBytes: exempt})
 			available -= min(available, exempt)
 		}
 		return true
 	})
 
-	// Jobs that are within their share keep everything. The space that they don't use is divided among the others.
-	slices.SortStableFunc(jobs, func(a, b jobUsage) int { return cmp.Compare(a.shared, b.shared) })
-	fairShare := func() uint64 { return available / uint64(len(jobs)) }
-	for len(jobs) > 1 && jobs[0].shared <= fairShare() {
-		available -= jobs[0].shared
-		jobs = jobs[1:]
-	}
-
-	// Trim the remaining jobs, largest first.
-	for _, usage := range slices.Backward(jobs) {
+	// Trim the largest job first.
+	toTrim, share := jobsOverFairShare(jobs, available)
+	for _, usage := range slices.Backward(toTrim) {
 		for _, keep := range keepFuncs {
-			if rt.trimJobOutput(usage.name, usage.exempt+fairShare(), keep) {
+			if rt.trimJobOutput(usage.name, usage.exemptBytes+share, keep) {
 				return true
 			}
 		}
@@ -52,16 +51,31 @@ func (rt *retentionPass) trimOutputToFairShares(
 	return false
 }
 
+// jobsOverFairShare divides the available bytes among jobs, which it sorts in place. It returns the jobs to trim,
+// smallest first, and the share that each of them gets. The largest job is always among them.
+func jobsOverFairShare(jobs []jobOutputUsage, available uint64) (toTrim []jobOutputUsage, share uint64) {
+	slices.SortStableFunc(jobs, func(a, b jobOutputUsage) int { return cmp.Compare(a.sharedBytes, b.sharedBytes) })
+	for i, smallest := range jobs {
+		remaining := jobs[i:]
+		share = available / uint64(len(remaining))
+		if smallest.sharedBytes > share || len(remaining) == 1 {
+			return remaining, share
+		}
+		// This job keeps everything. The space that it doesn't use goes to the larger jobs.
+		available -= smallest.sharedBytes
+	}
+	return nil, 0
+}
+
 func noExemptBytes(*job) uint64 { return 0 }
 
 // trimJobOutput deletes the output of the named job's oldest runs until at most maxBytes remain. It leaves a run alone
 // if keep(run) is true. It stops early once the cluster's total output is within the overall limit.
-//
-// It returns true if another Retain command is needed to finish the work.
-func (rt *retentionPass) trimJobOutput(name string, maxBytes uint64, keep func(*run) bool) (more bool) {
+func (rt *retentionRound) trimJobOutput(name string, maxBytes uint64, keep func(*run) bool) (more bool) {
 	j := rt.s.mutableJob(name)
 
-	// Earlier calls have visited all runs before j.trimCursor. Of those, only the runs in j.untrimmed can have output.
+	// Earlier calls have visited all runs numbered below j.trimCursor. Those that may still have output are listed in
+	// j.untrimmed. Both that list and j.Runs hold run numbers, oldest first.
 	toRevisit := j.untrimmed
 	firstUnvisited, _ := slices.BinarySearch(j.Runs, j.trimCursor)
 	unvisited := j.Runs[firstUnvisited:]
@@ -91,13 +105,14 @@ func (rt *retentionPass) trimJobOutput(name string, maxBytes uint64, keep func(*
 		}
 	}
 
+	// The next call must revisit the runs that kept their output, and those that this call did not get back to.
 	j.untrimmed = append(kept, toRevisit...) //nolint:gocritic // the old list is shared with views
 	return more
 }
 
-// dropOutput deletes the output of the run with the given number. It returns true once the current Retain command has
-// reached its limit on deletions.
-func (rt *retentionPass) dropOutput(num uint64) (budgetSpent bool) {
+// dropOutput deletes the output of the run with the given number. It returns true once the round has reached its
+// deletion limit.
+func (rt *retentionRound) dropOutput(num uint64) (budgetSpent bool) {
 	r := rt.s.mutableRun(num)
 	rt.s.markOutputMissing(r)
 	r.OutputDropped = true
@@ -112,8 +127,8 @@ func (rt *retentionPass) dropOutput(num uint64) (budgetSpent bool) {
 	return rt.trimmedTargets >= maxTargetsPerRound
 }
 
-// markOutputMissing records that the run's output is no longer stored, and returns its former size in bytes. The
-// missing output is counted as truncated.
+// markOutputMissing records that the run's output is no longer stored, and counts it as truncated. It returns how
+// many bytes of output the targets had.
 func (s *state) markOutputMissing(r *run) (bytes uint64) {
 	if r.storedBytes > 0 {
 		for i := range r.numTargets() {
@@ -123,8 +138,10 @@ func (s *state) markOutputMissing(r *run) (bytes uint64) {
 		}
 	}
 
-	oldSize := r.outputSize()
 	bytes = r.storedBytes
+
+	// The size in the output store is computed from these three fields.
+	oldSize := r.outputSize()
 	r.storedBytes = 0
 	r.PackedBytes = 0
 	r.OutputOverhead = 0
@@ -135,16 +152,16 @@ func (s *state) markOutputMissing(r *run) (bytes uint64) {
 // updateOutputTotals updates the total output size of the state and of r's job. Call it after the size of r's output
 // has changed from oldSize.
 func (s *state) updateOutputTotals(r *run, oldSize uint64) {
-	change := r.outputSize() - oldSize // if the output shrank, this wraps around, and adding it subtracts
-	s.outputBytes += change
+	newSize := r.outputSize()
+	s.outputBytes = s.outputBytes - oldSize + newSize
 	j := s.mutableJob(r.Job)
 	if j == nil {
 		return
 	}
-	j.outputBytes += change
+	j.outputBytes = j.outputBytes - oldSize + newSize
 
 	// trimJobOutput must come back to a run that it has already passed, if that run has output now.
-	if r.Num < j.trimCursor && r.outputSize() > 0 {
+	if r.Num < j.trimCursor && newSize > 0 {
 		if i, isListed := slices.BinarySearch(j.untrimmed, r.Num); !isListed {
 			j.untrimmed = slices.Insert(slices.Clone(j.untrimmed), i, r.Num) // views share the old list
 		}

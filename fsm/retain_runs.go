@@ -5,7 +5,10 @@ import (
 	"slices"
 )
 
-// This file chooses the runs that a Retain command deletes. Three kinds of limit apply, in this order:
+// This file chooses the runs to delete in one round of retention, which is one Retain command. A round may delete only
+// a limited amount. A result named "more" is true if work remains for another round.
+//
+// Three kinds of limit apply, in this order:
 //
 //   - The cluster-wide limits on runs, targets and output. They can delete any run that is no longer needed.
 //   - The history_runs setting, which limits the number of runs per job.
@@ -21,8 +24,8 @@ const (
 	minAssumedRunAgeMillis = 24 * 3600 * 1000
 )
 
-// retentionPass holds the working state of one Retain command.
-type retentionPass struct {
+// retentionRound holds the working state of one round.
+type retentionRound struct {
 	a *applier
 	s *state
 	// now is the time that ages are measured against, in Unix milliseconds.
@@ -31,7 +34,7 @@ type retentionPass struct {
 
 	// outputLimit is how many bytes of output may remain stored.
 	outputLimit int64
-	// trimmedTargets counts the targets whose output this command has deleted.
+	// trimmedTargets counts the targets whose output this round has deleted.
 	trimmedTargets int
 }
 
@@ -41,9 +44,8 @@ const (
 	amongRunsWithOutput = true
 )
 
-// enforceClusterWideLimits deletes history that exceeds the cluster-wide limits on runs, targets and output. It reports
-// whether work remains for another Retain command.
-func (rt *retentionPass) enforceClusterWideLimits() (more bool) {
+// enforceClusterWideLimits deletes history that exceeds the cluster-wide limits on runs, targets and output.
+func (rt *retentionRound) enforceClusterWideLimits() (more bool) {
 	if rt.dropRunsUntilWithinLimit(amongAllRuns, rt.s.exceedsRunOrTargetLimit) {
 		return true
 	}
@@ -52,9 +54,11 @@ func (rt *retentionPass) enforceClusterWideLimits() (more bool) {
 	case rt.s.rulesActive(CodeRules5):
 		return rt.enforceOutputLimit()
 	case rt.s.rulesActive(CodeRules4):
-		// Clusters that haven't activated Rules5 only trim each job to its share of the output limit.
+		// Clusters that haven't activated Rules5 only trim each job to its share of the output limit. They first
+		// spare the job's runs with priority, and then none.
+		keepPriorityRuns := rt.s.hasRetentionPriority
 		keepNone := func(*run) bool { return false }
-		return rt.trimOutputToFairShares(noExemptBytes, rt.s.hasRetentionPriority, keepNone)
+		return rt.trimOutputToFairShares(noExemptBytes, keepPriorityRuns, keepNone)
 	default:
 		// Clusters that haven't activated Rules4 can't delete output without deleting its run.
 		return rt.dropRunsUntilWithinLimit(amongRunsWithOutput, rt.exceedsOutputLimit)
@@ -68,23 +72,23 @@ func (s *state) exceedsRunOrTargetLimit() bool {
 	return s.targetCount+s.emptyRuns > s.limits.Targets || s.runs.Len() > s.limits.AllRuns
 }
 
-func (rt *retentionPass) exceedsOutputLimit() bool { return int64(rt.s.outputBytes) > rt.outputLimit }
+func (rt *retentionRound) exceedsOutputLimit() bool { return int64(rt.s.outputBytes) > rt.outputLimit }
 
 // dropRunsUntilWithinLimit deletes runs, least valuable first, until isOverLimit returns false. It never deletes a run
-// that is still needed (see mustKeepRun). It reports whether work remains for another Retain command.
-func (rt *retentionPass) dropRunsUntilWithinLimit(onlyWithOutput bool, isOverLimit func() bool) (more bool) {
-	// Each pass may delete more than the one before:
+// that is still needed (see mustKeepRun).
+func (rt *retentionRound) dropRunsUntilWithinLimit(onlyWithOutput bool, isOverLimit func() bool) (more bool) {
+	// Each stage may delete more than the one before:
 	//  1. runs that may expire normally
 	//  2. other runs too, except those with priority, such as each job's newest success and newest failure
 	//  3. runs with priority too
-	passes := [...]func(*run) bool{
+	stages := [...]func(*run) bool{
 		rt.canExpireRun,
 		func(r *run) bool { return !rt.s.hasRetentionPriority(r) && !rt.mustKeepRun(r) },
 		func(r *run) bool { return !rt.mustKeepRun(r) },
 	}
 
 	maxEndMillis := rt.now - minRunAgeMillis
-	for _, canDrop := range passes {
+	for _, canDrop := range stages {
 		if !isOverLimit() {
 			return false
 		}
@@ -92,44 +96,44 @@ func (rt *retentionPass) dropRunsUntilWithinLimit(onlyWithOutput bool, isOverLim
 			if !isOverLimit() {
 				return false
 			}
-			if mayContinue := rt.dropRun(num); !mayContinue {
+			if mayContinue := rt.dropAndCountRun(num); !mayContinue {
 				return true
 			}
 		}
-		maxEndMillis = math.MaxInt64 // only the first pass spares young runs
+		maxEndMillis = math.MaxInt64 // only the first stage spares young runs
 	}
 	return false
 }
 
-// enforceRunsPerJob deletes old runs from jobs that have more runs than the history_runs setting allows. It returns
-// true if another Retain command is needed to finish deleting them.
-func (rt *retentionPass) enforceRunsPerJob() (more bool) {
+// enforceRunsPerJob deletes old runs from jobs that have more runs than the history_runs setting allows.
+func (rt *retentionRound) enforceRunsPerJob() (more bool) {
 	s := rt.s
 
-	// Resume at the job where the previous command stopped, so that every job gets its turn.
+	// Resume at the job where the previous round stopped, so that every job gets its turn.
+	const maxJobsPerRound = maxDropsPerRound + 1
 	var names []string
 	s.overfullJobs.Ascend(s.RetainCursor, func(name string, _ struct{}) bool {
 		names = append(names, name)
-		return len(names) <= maxDropsPerRound
+		return len(names) < maxJobsPerRound
 	})
+	includesLastJob := len(names) < maxJobsPerRound
 
 	scanned := 0
 	for _, name := range names {
 		s.RetainCursor = name
 		if scanned >= maxScansPerRound {
-			return false
+			return false // the remaining jobs wait for the next periodic round
 		}
 		nums, scannedInJob := rt.runsBeyondPerJobLimit(name)
 		scanned += scannedInJob
 		for _, num := range nums {
-			if mayContinue := rt.dropRun(num); !mayContinue {
+			if mayContinue := rt.dropAndCountRun(num); !mayContinue {
 				return true
 			}
 		}
 	}
 
-	reachedLastJob := len(names) <= maxDropsPerRound
-	if reachedLastJob {
+	if includesLastJob {
 		s.RetainCursor = "" // the next round starts with the first job
 	}
 	return false
@@ -137,8 +141,8 @@ func (rt *retentionPass) enforceRunsPerJob() (more bool) {
 
 // runsBeyondPerJobLimit selects the oldest runs of the named job for deletion, to bring the job within the history_runs
 // limit. It never selects a run from the last hour. It returns the run numbers, oldest first, and how many runs it
-// examined.
-func (rt *retentionPass) runsBeyondPerJobLimit(name string) (nums []uint64, scanned int) {
+// examined. If the job is already within the limit, it removes the job from overfullJobs.
+func (rt *retentionRound) runsBeyondPerJobLimit(name string) (nums []uint64, scanned int) {
 	j, ok := rt.s.jobs.Get(name)
 	if !ok || len(j.Runs) <= rt.s.limits.Runs {
 		rt.s.overfullJobs.Delete(name)
@@ -154,8 +158,9 @@ func (rt *retentionPass) runsBeyondPerJobLimit(name string) (nums []uint64, scan
 		}
 		// Stop at the first young run, because later runs are younger still. A run that a wrong clock dated in the
 		// future does not stop the scan.
-		isYoung := r.ClaimedMillis > rt.now-minRunAgeMillis
-		isInFuture := r.ClaimedMillis > rt.a.env.Millis
+		createdMillis, wallClockMillis := r.ClaimedMillis, rt.a.env.Millis
+		isYoung := createdMillis > rt.now-minRunAgeMillis
+		isInFuture := createdMillis > wallClockMillis
 		if isYoung && !isInFuture {
 			break
 		}
@@ -166,12 +171,11 @@ func (rt *retentionPass) runsBeyondPerJobLimit(name string) (nums []uint64, scan
 	return nums, scanned
 }
 
-// enforceMaxRunAge deletes runs that are older than history_age, and reports whether work remains for another Retain
-// command.
-func (rt *retentionPass) enforceMaxRunAge() (more bool) {
-	maxEndMillis := rt.now - rt.s.limits.AgeMillis - 1
+// enforceMaxRunAge deletes runs that are older than history_age.
+func (rt *retentionRound) enforceMaxRunAge() (more bool) {
+	maxEndMillis := rt.now - rt.s.limits.AgeMillis - 1 // a run of exactly that age stays
 	for _, num := range rt.oldestDroppableRuns(amongAllRuns, rt.canExpireRun, maxEndMillis) {
-		if mayContinue := rt.dropRun(num); !mayContinue {
+		if mayContinue := rt.dropAndCountRun(num); !mayContinue {
 			return true
 		}
 	}
@@ -179,10 +183,10 @@ func (rt *retentionPass) enforceMaxRunAge() (more bool) {
 }
 
 // oldestDroppableRuns returns the numbers of the oldest finished runs for which canDrop returns true. The list is
-// limited to what one Retain command may delete.
+// limited to what one round may delete.
 //
 // It skips runs that ended after maxEndMillis. If onlyWithOutput is true, it also skips runs without output.
-func (rt *retentionPass) oldestDroppableRuns(
+func (rt *retentionRound) oldestDroppableRuns(
 	onlyWithOutput bool, canDrop func(*run) bool, maxEndMillis int64,
 ) []uint64 {
 	var nums []uint64
@@ -201,29 +205,32 @@ func (rt *retentionPass) oldestDroppableRuns(
 }
 
 // canExpireRun reports whether r may be deleted to satisfy the history_age or history_runs setting.
-func (rt *retentionPass) canExpireRun(r *run) bool {
+func (rt *retentionRound) canExpireRun(r *run) bool {
 	age := rt.now - r.EndedMillis
-	mayGetLateResult := r.assumedCount != 0 && age < minAssumedRunAgeMillis
+	hasUnreportedResults := r.assumedCount != 0
+	mayGetLateResult := hasUnreportedResults && age < minAssumedRunAgeMillis
 	isNeeded := rt.s.hasRetentionPriority(r) || rt.mustKeepRun(r) || rt.s.hasPendingCatchUp(r, rt.now)
 	return age >= minRunAgeMillis && !mayGetLateResult && !isNeeded
 }
 
 // mustKeepRun reports whether r is still needed, and so must be kept regardless of any limit.
-func (rt *retentionPass) mustKeepRun(r *run) bool {
-	// If the job's schedule was rewound to before r, only r keeps the job from running twice for that scheduled time.
+func (rt *retentionRound) mustKeepRun(r *run) bool {
+	// Tick is r's scheduled time, and HighWaterMark is the newest one that the job has handled. If that mark was
+	// rewound to before r, only r keeps the job from running twice for that time.
 	j, ok := rt.s.jobs.Get(r.Job)
 	isAheadOfSchedule := ok && r.Tick > j.HighWaterMark
-	hasReconnectedMachine := r.Backs > 0
+	hasReconnectedMachine := r.Backs > 0 // it was assumed lost, but is still running the command
 	return !r.State.Final() || hasReconnectedMachine || r.awaitsRetry() || isAheadOfSchedule
 }
 
-// dropRun deletes a run and updates the counts in rt.result. It returns false when the current Retain command has
-// reached its deletion limit.
-func (rt *retentionPass) dropRun(num uint64) (mayContinue bool) {
+// dropAndCountRun deletes a run and updates the counts in rt.result. It returns false once the round has reached its
+// deletion limit.
+func (rt *retentionRound) dropAndCountRun(num uint64) (mayContinue bool) {
 	r, _ := rt.s.runs.Get(num)
 	rt.result.Runs++
 	rt.result.Targets += int(r.numTargets())
 	if !rt.canExpireRun(r) {
+		// A cluster-wide limit forces the run out before it has expired.
 		rt.result.Early++
 		rt.s.DroppedEarly++
 	}
@@ -262,7 +269,7 @@ func (j *job) removeRun(num, gen uint64) {
 			j.Runs = slices.Clone(j.Runs)
 			j.runsGen = gen
 		}
-		// The run is usually near the start, so close the gap by moving the earlier elements.
+		// The run is usually near the start, so move the earlier elements up by one, and cut off the first.
 		copy(j.Runs[1:i+1], j.Runs[:i])
 		j.Runs = j.Runs[1:]
 	}

@@ -338,7 +338,7 @@ func TestEnforceRunsPerJobResumesAtCursor(t *testing.T) {
 	h.configure(settingsWithLimits(func(s *saltpeter.Settings) { s.HistoryRuns = 0 }), testJob("job-00000"))
 	addFinishedRuns(h, 2, 1)
 	s := h.store.state
-	round := retentionPass{a: &applier{s: s, env: &Envelope{Millis: h.now}, effects: noEffects{}}, s: s}
+	round := retentionRound{a: &applier{s: s, env: &Envelope{Millis: h.now}, effects: noEffects{}}, s: s}
 	for i := range maxDropsPerRound {
 		s.overfullJobs.Set("job-1"+string(rune('a'+i%26))+string(rune('a'+i/26)), struct{}{})
 	}

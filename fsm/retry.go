@@ -23,8 +23,9 @@ func (c *RetryRuns) apply(a *applier) any {
 		return refusal
 	}
 
-	// Repair maintenance windows that were canceled while a clock was ahead.
-	a.s.clampFutureWindowCancellations(a.env.Tick() * 1000)
+	// A maintenance window can block a retry, so first repair those that were canceled while a clock was ahead.
+	nowSeconds := a.env.Tick()
+	a.s.clampFutureWindowCancellations(nowSeconds * 1000)
 
 	result := RetryRunsResult{Runs: make([]uint64, len(c.Runs))}
 	for i, num := range c.Runs {
@@ -35,7 +36,8 @@ func (c *RetryRuns) apply(a *applier) any {
 		if r.awaitsRetry() && r.Attempt.RetryMillis <= a.env.Millis {
 			a.handleDueRetry(r)
 		}
-		result.Runs[i] = a.s.runs.runNumByID(r.Attempt.Next)
+		retryID := r.Attempt.Next // empty if no retry has started
+		result.Runs[i] = a.s.runs.runNumByID(retryID)
 	}
 	return result
 }
@@ -67,18 +69,21 @@ func (a *applier) handleDueRetry(r *run) {
 	// The retry uses the job's current definition. It leaves out the machines on which a newer run is in progress.
 	def := a.s.definitionByDigest(j.Digest).job
 	a.s.reassignFailuresToNewerRuns(r, def)
-	machines, others := a.s.partitionMachinesForRetry(r, def.Retry.Lost)
+	retryLostMachines := def.Retry.Lost
+	machines, notRetried := a.s.partitionMachinesForRetry(r, retryLostMachines)
 
 	if reason := a.retryCancelReason(j, def, r, machines); reason != "" {
 		a.cancelRetry(r, reason)
 		return
 	}
-	a.createRetryRun(j, def, r, machines, others)
+	a.createRetryRun(j, def, r, machines, notRetried)
 }
 
-// createRetryRun creates a run that retries a failed run on the given machines. The others argument holds the result
-// counts of the machines that are not retried. Those results count toward the retry's outcome.
-func (a *applier) createRetryRun(j *job, def *saltpeter.Job, failed *run, machines []string, others saltpeter.Counts) {
+// createRetryRun creates a run that retries a failed run on the given machines. notRetried counts the other machines by
+// result. Those results count toward the retry's outcome.
+func (a *applier) createRetryRun(
+	j *job, def *saltpeter.Job, failed *run, machines []string, notRetried saltpeter.Counts,
+) {
 	a.s.untrackRetry(failed)
 
 	retry := a.newRun(j, def, a.env.Tick())
@@ -93,7 +98,7 @@ func (a *applier) createRetryRun(j *job, def *saltpeter.Job, failed *run, machin
 		Number: failed.Attempt.Number + 1,
 		First:  failed.Attempt.First,
 		Whole:  failed.Attempt.Whole, // true if the first attempt was for all of the job's machines
-		Before: others,
+		Before: notRetried,
 	}
 	if a.retryPicksNewMachines(def, failed) {
 		retry.Machines = nil
@@ -108,7 +113,7 @@ func (a *applier) createRetryRun(j *job, def *saltpeter.Job, failed *run, machin
 	failed.Attempt = &attempt
 	a.markRunChanged(failed.Num)
 
-	a.s.namedMachines += len(machines)
+	a.s.namedMachines += len(machines) // counts the machine names in runs that have no targets yet
 	a.s.reassignFailuresToRetry(failed, retry)
 	a.registerNewRun(j, retry)
 }
@@ -130,16 +135,19 @@ func (a *applier) postponeRetry(r *run) {
 // nothingToRetryText tells users that a retry was canceled because other runs have handled all the failed machines.
 const nothingToRetryText = "each of its machines has succeeded or failed in another run since"
 
-// retryCancelReason returns why r can't be retried on the given machines now, or "" if it can.
+// retryCancelReason returns why r can't be retried on the given machines now, or "" if it can. The reason is
+// stored in the replicated state, so some texts keep their old wording until all nodes are upgraded.
 func (a *applier) retryCancelReason(j *job, def *saltpeter.Job, r *run, machines []string) string {
 	if len(machines) == 0 && a.s.otherRunsHandledAllFailures(r) {
 		return nothingToRetryText
 	}
 
-	// Newer runs may have taken over all the failures without fixing them yet. Clusters that haven't activated Rules5
-	// don't hand failures over.
-	anyRetryable, anyLeftToRetry := a.s.hasRetryableTargets(r, def.Retry.Lost)
-	if anyRetryable && !anyLeftToRetry && a.s.rulesActive(CodeRules5) {
+	// Newer runs may have taken over all the failures without fixing them yet. Clusters that haven't activated the
+	// rules version Rules5 don't hand failures over.
+	maxRetries, retryLostMachines := def.Retry.Times, def.Retry.Lost
+	anyRetryable, anyLeftToRetry := a.s.hasRetryableTargets(r, retryLostMachines)
+	allTakenOver := anyRetryable && !anyLeftToRetry
+	if allTakenOver && a.s.rulesActive(CodeRules5) {
 		return "a newer run is in progress on its machines"
 	}
 
@@ -149,9 +157,9 @@ func (a *applier) retryCancelReason(j *job, def *saltpeter.Job, r *run, machines
 
 	skip := a.checkJobCanStart(j, def, machines, r)
 	switch {
-	case r.retryNumber() >= def.Retry.Times:
+	case r.retryNumber() >= maxRetries:
 		return a.s.wordingForClusterVersion(noRetriesLeftText)
-	case skip.Reason != 0:
+	case skip.Reason != 0: // for example, a maintenance window or an overlapping run blocks the start
 		return skip.Detail
 	case len(machines) == 0 && r.State == saltpeter.RunFailed:
 		return a.s.wordingForClusterVersion(noMachineToRetryText)

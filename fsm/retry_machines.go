@@ -16,6 +16,7 @@ import (
 // Lost machines are included only if retryLost is true. The second result counts all other machines by outcome,
 // including those from earlier attempts.
 func (s *state) partitionMachinesForRetry(r *run, retryLost bool) (machines []string, others saltpeter.Counts) {
+	// Start with the machines that earlier attempts did not pass on to r.
 	others = r.Attempt.Before
 	if r.State == saltpeter.RunLaunchFailed { // the run never got any targets
 		return s.machinesToRetryAfterFailedLaunch(r), others
@@ -34,37 +35,39 @@ func (s *state) partitionMachinesForRetry(r *run, retryLost bool) (machines []st
 
 // machinesToRetryAfterFailedLaunch returns the machines on which to retry r, a run that could not be launched at all.
 func (s *state) machinesToRetryAfterFailedLaunch(r *run) []string {
-	if len(r.Machines) == 0 || s.definitionByDigest(r.Digest).job.CatchUp == 0 {
+	isForAllMachines := len(r.Machines) == 0
+	if isForAllMachines || s.definitionByDigest(r.Digest).job.CatchUp == 0 {
 		return r.requestedMachines()
 	}
 
 	// With the catch_up setting, newer runs may have handled some of the machines in the meantime.
 	isHandledByOtherRun := func(machine string) bool {
 		failure, _ := s.openFailures.Get(openFailure{Job: r.Job, Machine: machine})
-		return failure.LastRun != r.Num
+		return failure.LastRun != r.Num // LastRun is the run that is responsible, or 0 if no failure is open
 	}
 	return slices.DeleteFunc(slices.Clone(r.Machines), isHandledByOtherRun)
 }
 
-// hasRetryableTargets reports whether the finished run r has anything to retry. anyRetryable is true if any target had
-// a retryable failure. anyLeftToRetry is similar, but ignores a failure if a newer run has fixed it or taken it over.
+// hasRetryableTargets reports whether the finished run r has anything to retry:
+//   - anyRetryable is true if a target failed in a way that allows a retry.
+//   - anyLeftToRetry is true if r is still responsible for a retryable target. The search ends at the first one.
 func (s *state) hasRetryableTargets(r *run, retryLost bool) (anyRetryable, anyLeftToRetry bool) {
 	for i := range r.numTargets() {
 		t := r.targetAt(i)
 		if !t.isRetryable(retryLost) {
 			continue
 		}
-		// A requested machine that the job doesn't match is no failure. Clusters that haven't activated Rules5 count it
-		// anyway.
-		if t.isFailure() || !s.rulesActive(CodeRules5) {
+		// A retryable target is no failure if a user requested a machine that the job doesn't match. The rules version
+		// Rules5 introduced this exception, so it applies only once the cluster has activated that version.
+		countsAsFailure := t.isFailure() || !s.rulesActive(CodeRules5)
+		if countsAsFailure {
 			anyRetryable = true
 		}
 		if s.isResponsibleForFailure(r, t) {
-			anyLeftToRetry = true
-			break
+			return anyRetryable, true
 		}
 	}
-	return anyRetryable, anyLeftToRetry
+	return anyRetryable, false
 }
 
 // isRetryable reports whether the target has failed and is safe to retry. A machine that stopped responding may still
@@ -75,7 +78,7 @@ func (t *target) isRetryable(retryLost bool) bool {
 		if t.hasFlag(flagReconnected) {
 			return false // the machine is back, and the command is still running
 		}
-		mayBeRunning := t.hasFlag(flagAssumed)
+		mayBeRunning := t.hasFlag(flagAssumed) // the machine reported no result, so the leader inferred one
 		return retryLost || !mayBeRunning
 	default:
 		return false

@@ -14,16 +14,20 @@ func (a *applier) scheduleRetry(j *job, r *run) {
 		return
 	}
 	policy := a.s.definitionByDigest(j.Digest).job.Retry
-	if r.retryNumber() >= policy.Times {
+	maxRetries, retryLostMachines := policy.Times, policy.Lost
+	if r.retryNumber() >= maxRetries {
 		return
 	}
-	anyRetryable, anyLeftToRetry := a.s.hasRetryableTargets(r, policy.Lost)
+	// anyRetryable: a machine failed in a way that allows a retry. anyLeftToRetry: at least one such failure has not
+	// been cleared or taken over by another run. A run whose launch failed has no machines to check.
+	anyRetryable, anyLeftToRetry := a.s.hasRetryableTargets(r, retryLostMachines)
 	if failedOnMachines && !anyRetryable {
 		return
 	}
 
-	// Modify a copy, because views share r.Attempt.
-	attempt := saltpeter.Attempt{First: r.ID, Whole: len(r.Machines) == 0}
+	// Give r its own copy of Attempt to modify, because read-only views of the state share the old one.
+	forAllMachines := len(r.Machines) == 0
+	attempt := saltpeter.Attempt{First: r.ID, Whole: forAllMachines}
 	if r.Attempt != nil {
 		attempt = *r.Attempt
 	}
@@ -31,20 +35,20 @@ func (a *applier) scheduleRetry(j *job, r *run) {
 
 	// If the retry is unnecessary or too late, Dropped tells users why there is none.
 	if newer := a.s.supersedingRun(j, r); newer != nil {
-		attempt.Dropped = supersededRetryMessage(newer)
+		r.Attempt.Dropped = supersededRetryMessage(newer)
 		return
 	}
 	if failedOnMachines && !anyLeftToRetry {
-		attempt.Dropped = nothingToRetryText
+		r.Attempt.Dropped = nothingToRetryText
 		return
 	}
 	retryAt := a.env.Millis + policy.Delay.Milliseconds()
 	if deadline := a.s.startDeadline(r); deadline != 0 && retryAt > deadline {
-		attempt.Dropped = "a retry would start too late (start_within)"
+		r.Attempt.Dropped = "a retry would start too late (start_within)"
 		return
 	}
 
-	attempt.RetryMillis = retryAt
+	r.Attempt.RetryMillis = retryAt
 	a.s.trackRetry(r)
 }
 
@@ -86,10 +90,10 @@ func (a *applier) cancelRetry(r *run, reason string) {
 
 	j := a.s.mutableJob(r.Job)
 	if j != nil && a.s.rulesActive(CodeRules3) {
-		a.updateJobHealth(j, r, outcomeChange{})
+		a.updateJobHealth(j, r, outcomeChange{justFinished: false})
 		return
 	}
-	// Clusters that haven't activated Rules3 update only the alert.
+	// Clusters that haven't activated the rules version Rules3 update only the alert.
 	const alreadyFailed = false
 	a.updateJobAlertLegacy(r, alreadyFailed)
 }

@@ -13,6 +13,9 @@ import (
 //   - It is scheduled: cancelSupersededRetries cancels it when such a run appears.
 //   - It is due: manualRunMaySupersedeRetry tells whether to wait, because a manual run may turn out to be such a run.
 //   - It is running: preemptOlderRetries cancels it on the machines where it has yet to start.
+//
+// Rules3 and Rules5 are versions of the state machine's rules. Until a cluster activates one, it keeps the older
+// behavior, so that old and new nodes reach the same state.
 
 // supersedesRetries reports whether the run r makes it unnecessary to retry older runs of the same job. That is the
 // case if r does all of the job's work and is not itself a retry.
@@ -26,7 +29,7 @@ func (s *state) supersedesRetries(r *run) bool {
 
 // supersedingRun returns a newer run of j that makes a retry of r unnecessary, or nil.
 func (s *state) supersedingRun(j *job, r *run) *run {
-	for _, num := range slices.Backward(j.Runs) {
+	for _, num := range slices.Backward(j.Runs) { // newest first
 		newer, ok := s.runs.Get(num)
 		if !ok || num <= r.Num {
 			return nil
@@ -142,7 +145,7 @@ func (a *applier) cancelRetryOfLastRunLegacy(j *job, newer *run) {
 		return
 	}
 	// Before Rules3, every new run cancels the pending retry, so no earlier run can still have one.
-	lastNum := j.Runs[len(j.Runs)-1]
+	lastNum := j.Runs[len(j.Runs)-1] // newer has not been added to j.Runs yet
 	if last, ok := a.s.runs.Get(lastNum); ok && last.awaitsRetry() {
 		a.cancelRetry(a.s.mutableRun(lastNum), supersededRetryMessage(newer))
 	}

@@ -5,27 +5,26 @@ package fsm
 // which changes nothing else. The leader proposes that command automatically once every member supports it. Earlier
 // entries are always applied under the old rules, including when the log is replayed.
 
-// Rules1 is the command that switches the state machine to version 1 of its rules. Among other changes, this version
-// adds limits on maintenance windows and on manual runs. It also allows wildcards in the names of maintenance windows.
+// Rules1 is the command that activates version 1 of the rules. Among other changes, this version adds limits on
+// maintenance windows and on manual runs. It also allows wildcards in the names of maintenance windows.
 type Rules1 struct{}
 
-// Rules2 is the command that upgrades the state machine's behavior to version 2. Among other things, that version adds
-// alerts, and lets users assign a group of jobs to an external scheduler.
+// Rules2 is the command that activates version 2 of the rules. Among other changes, this version adds alerts, and lets
+// users assign a group of jobs to an external scheduler.
 type Rules2 struct{}
 
-// Rules3 is the command that activates the third set of changes to the state machine's behavior. Once they are active,
-// the state tracks the machines on which each job is failing.
+// Rules3 is the command that activates version 3 of the rules. From then on, the state tracks the machines on which
+// each job is failing.
 type Rules3 struct{}
 
-// Rules4 is the command that activates the state machine's fourth set of behavior changes. These make it possible to
-// keep a month of history:
+// Rules4 is the command that activates version 4 of the rules, which makes it possible to keep a month of history:
 //
 //   - Snapshots store finished runs in compact form.
 //   - Output can be deleted without deleting its run.
 //   - The default history limits rise (see state.updateHistoryLimits).
 type Rules4 struct{}
 
-// Rules5 is the command that activates the state machine's fifth set of behavior changes:
+// Rules5 is the command that activates version 5 of the rules:
 //
 //   - It fixes bugs in jobs that combine settings such as "uses", "after", "parameters" and "number_of_targets".
 //   - Runs and targets record the reason why they ended.
@@ -33,14 +32,14 @@ type Rules4 struct{}
 //   - SetTargets can also launch the first batch.
 type Rules5 struct{}
 
-// AllRules returns the commands that activate each set of behavior changes, from Rules1 to the newest.
+// AllRules returns the commands that activate each version of the rules, from Rules1 to the newest.
 func AllRules() []Command { return []Command{&Rules1{}, &Rules2{}, &Rules3{}, &Rules4{}, &Rules5{}} }
 
-// NewestRules returns the command that switches the state machine to the newest version of its behavior.
+// NewestRules returns the command that activates the newest version of the rules.
 func NewestRules() Command { return &Rules5{} }
 
 // RulesCommandForFeature returns the command, such as Rules3, that a cluster must apply before it can use a feature.
-// code is the number in the feature's `since` struct tag.
+// code is the command code that the feature needs, as given in the `since` struct tag of the feature's field.
 func RulesCommandForFeature(code Code) Command {
 	for _, rules := range AllRules() {
 		if rules.Code() >= code {
@@ -105,6 +104,6 @@ func (s *state) raiseHighestCommandCode(code Code) {
 	}
 }
 
-// RulesActive reports whether the cluster has activated the given version of the state machine's behavior. A version is
-// identified by its command code, such as CodeRules3.
+// RulesActive reports whether the cluster has activated the given version of the rules. A version is identified by its
+// command code, such as CodeRules3.
 func (v *View) RulesActive(rules Code) bool { return v.s.rulesActive(rules) }

@@ -11,6 +11,9 @@ import (
 // A run has one target for each of its machines, and can have thousands. Readers share the targets with the state, so a
 // target must be copied before it is modified. To keep that cheap, the targets are stored in pages, and only the
 // affected page is copied. Some time after a run has finished, a compact encoding replaces its pages (see history.go).
+//
+// The commands' output is kept separately, in the output store. There, the outputs of a finished run can be merged into
+// a pack, which stores equal outputs only once. A pack is unrelated to the field run.packed, which holds targets.
 
 // pageSize is the number of targets in one targetPage. Changing a target copies its whole page. That takes 10 µs,
 // whereas copying 10,000 targets would take 0.6 ms (see BenchmarkApplyReport).
@@ -19,7 +22,8 @@ const pageSize = 256
 // run is a saltpeter.Run with its targets and internal bookkeeping. Its CBOR field numbers must not collide with those
 // of saltpeter.Run.
 type run struct {
-	// gen is the copy-on-write generation in which this copy of the run was made (see state.gen).
+	// gen is the copy-on-write generation in which this copy of the run was made. Each copy of the state for readers
+	// starts a new generation, so a run or page from an older one may be shared.
 	gen uint64
 	saltpeter.Run
 	// BatchSize is the maximum number of targets that are launched together.
@@ -31,18 +35,17 @@ type run struct {
 	// OutputKey is the key of the run's output in the output store, or 0 if that key is Num.
 	OutputKey uint64 `cbor:"32,keyasint,omitempty"`
 	// OutputOverhead is how many bytes the run occupies in the output store besides its plain output. That is the
-	// headers of its chunks, and its pack (see PackedBytes). Clusters that haven't activated Rules2 don't count the
-	// headers.
+	// headers of its chunks, and its pack. The headers count only once the cluster has activated version 2 of the state
+	// machine's rules (Rules2).
 	OutputOverhead uint64 `cbor:"37,keyasint,omitempty"`
 	// DownAtStart counts the machines that were known to be unreachable before the first launch.
 	DownAtStart int `cbor:"39,keyasint,omitempty"`
 	// OnFailureStarted is true once this run has started the jobs that depend on its failure.
 	OnFailureStarted bool `cbor:"42,keyasint,omitempty"`
-	// PackedBytes is how much of storedBytes has been moved into a pack, which stores equal outputs of the run's
-	// machines only once. It is 0 if the run has no pack.
+	// PackedBytes is how much of storedBytes has been moved into the run's pack. It is 0 if there is no pack.
 	PackedBytes uint64 `cbor:"47,keyasint,omitempty"`
-	// ReplaceAttempt is the SetTargets.Attempt of a list of machines that was used only to kill the commands of earlier
-	// runs ("overlap: replace"). The run does not take its targets from that list.
+	// ReplaceAttempt serves "overlap: replace", with which a run first kills the commands of earlier runs. It is the ID
+	// (SetTargets.Attempt) of the machine list that was used for those kills. A repeat of that list is ignored.
 	ReplaceAttempt string `cbor:"50,keyasint,omitempty"`
 
 	// pages holds the targets, unless packed does.
@@ -60,7 +63,8 @@ type run struct {
 	assumedCount int
 	// storedBytes is the size of the stored output of all targets.
 	storedBytes uint64
-	// queueRank orders the run in the fleet-wide resource queues. It is the number of slots held plus 1, or notQueued.
+	// queueRank orders the runs that wait for a slot of a fleet-wide resource, lowest first. It is notQueued (0) if the
+	// run is not waiting. Otherwise, it is 1 plus the number of its targets that already hold slots.
 	queueRank int
 	// queueTurn orders runs with the same queueRank (see state.resourceQueueTieBreaker).
 	queueTurn saltpeter.LaunchID
@@ -71,7 +75,7 @@ func (r *run) outputSize() uint64 { return r.storedBytes - r.PackedBytes + r.Out
 
 // targetPage holds up to pageSize targets of a run. If a reader shares the page, it is copied before a target changes.
 type targetPage struct {
-	gen     uint64
+	gen     uint64 // the page may be shared unless this equals the run's gen
 	targets []target
 }
 
@@ -79,8 +83,8 @@ type targetPage struct {
 type target struct {
 	machine unique.Handle[string]
 	host    unique.Handle[hostInfo]
-	// nonce identifies the wrapper that has permission to start the command. It is nil before the permission is given,
-	// and after that wrapper has reported its result.
+	// nonce identifies the wrapper (the program that runs the command on the machine) that has permission to start. It
+	// is nil before the permission is given, and after that wrapper has reported its result.
 	nonce *saltpeter.Nonce
 	targetStatus
 }
@@ -90,16 +94,16 @@ type target struct {
 type targetStatus struct {
 	State          saltpeter.TargetState
 	Flags          targetFlags
-	Code           int32
+	Code           int32 // exit code
 	Signal         uint8
 	Batch          int32 // index in Run.Batches, or noBatch
-	GrantedMillis  int64
+	GrantedMillis  int64 // when the permission to start was given
 	StartedMillis  int64
 	EndedMillis    int64
-	NextSeq        uint64
-	StoredBytes    uint64
-	TruncatedBytes uint64
-	Text           string
+	NextSeq        uint64 // sequence number of the next output or result update
+	StoredBytes    uint64 // output that is stored
+	TruncatedBytes uint64 // output that was cut off or deleted
+	Text           string // explains State, for example with an error message
 }
 
 // noBatch is the value of targetStatus.Batch for a target that has not been launched.
@@ -148,7 +152,7 @@ func (r *run) targetAt(i uint32) *target {
 
 // mutableTarget returns target i for modification. The caller must have obtained r from state.mutableRun.
 func (r *run) mutableTarget(i uint32) *target {
-	r.decodeTargetsInPlace()
+	r.decodeTargetsInPlace() // turns r.packed, if set, back into pages
 	p := r.pages[i/pageSize]
 	if p.gen != r.gen {
 		p = &targetPage{gen: r.gen, targets: slices.Clone(p.targets)}
@@ -181,6 +185,7 @@ func (r *run) setTargets(targets []target) {
 	r.indexTargetsByMachine()
 }
 
+// addTargetPage appends a page that holds targets, and adds their states to r.Counts.
 func (r *run) addTargetPage(targets []target) {
 	r.pages = append(r.pages, &targetPage{gen: r.gen, targets: targets})
 	for i := range targets {

@@ -8,8 +8,8 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// runFieldCodec encodes or decodes the common fields of a run. Each method works in both directions, so the encoder and
-// the decoder share one list of fields.
+// runFieldCodec encodes or decodes the common fields of a run. The readOrWrite methods work in both directions, so the
+// encoder and the decoder share one list of fields.
 //
 // Encoding a field also sets it to zero. The caller can then see which fields remain, and encodes those as CBOR.
 type runFieldCodec struct {
@@ -50,17 +50,23 @@ func (c *runFieldCodec) readOrWriteRun(r *run) {
 		readOrWriteNumber(c, n)
 	}
 
-	// PackedBytes is stored only if it is not 0, and the flag hasPack says whether it is there. Encoding clears the
-	// flag, so the encoder has to check the field itself.
-	hasPack := r.PackedBytes > 0
-	c.readOrWriteFlags(&r.AllSelected, &r.Followed, &r.OnFailureStarted, &r.OutputDropped, &hasPack,
+	// PackedBytes is stored only if it is not 0. An extra flag tells the decoder whether it is there.
+	hasPackFlag := r.PackedBytes > 0
+	c.readOrWriteFlags(&r.AllSelected, &r.Followed, &r.OnFailureStarted, &r.OutputDropped, &hasPackFlag,
 		&r.OutputNotRestored)
-	if hasPack || r.PackedBytes > 0 {
+	mustRead := hasPackFlag        // set only by decoding, because encoding clears the flag
+	mustWrite := r.PackedBytes > 0 // set only when encoding, because decoding starts with an empty run
+	if mustRead || mustWrite {
 		readOrWriteNumber(c, &r.PackedBytes)
 	}
 
 	c.readOrWriteCounts(&r.Counts)
-	c.readOrWriteBatches(&r.Batches, createdMillis)
+	if c.writing {
+		c.writeBatches(r.Batches, createdMillis)
+		r.Batches = nil
+	} else {
+		r.Batches = c.readBatches(createdMillis)
+	}
 }
 
 // readOrWriteNumber encodes or decodes *field as a varint, and returns the number. After encoding, it zeroes *field to
@@ -106,11 +112,13 @@ func (c *runFieldCodec) readOrWriteBytes(b []byte) []byte {
 	return b
 }
 
+// readOrWriteString encodes or decodes *field. Encoding clears it, because readOrWriteBytes then returns nil.
 func (c *runFieldCodec) readOrWriteString(field *string) {
 	*field = string(c.readOrWriteBytes([]byte(*field)))
 }
 
-// readOrWriteTime encodes or decodes the time in *field as an offset from base, and returns the time.
+// readOrWriteTime encodes or decodes the time in *field as an offset from base, and returns the time. The time 0
+// means "never" and has its own encoding. The delta functions modify base, but that affects only the local copy.
 func (c *runFieldCodec) readOrWriteTime(field *int64, base int64) int64 {
 	if c.writing {
 		value := *field
@@ -129,17 +137,17 @@ func (c *runFieldCodec) readOrWriteTime(field *int64, base int64) int64 {
 // readOrWriteRunID encodes or decodes a run ID. A typical ID is the job's name plus a Unix time, as in
 // "backup_1700000000". For such an ID, only the time is stored, as an offset from baseSecond.
 func (c *runFieldCodec) readOrWriteRunID(field *string, job string, baseSecond int64) {
-	var idSecond int64
+	var idSecond int64 // 0 if the ID is not typical
 	if c.writing {
 		idSecond = unixTimeOfRunID(*field, job)
 	}
 	idSecond = c.readOrWriteTime(&idSecond, baseSecond)
 
 	switch {
-	case idSecond == 0: // the ID is not typical, so it follows as a string
+	case idSecond == 0: // the whole ID follows as a string
 		c.readOrWriteString(field)
 	case c.writing:
-		*field = ""
+		*field = "" // the time was all that had to be written
 	default:
 		*field = formatRunID(job, idSecond)
 	}
@@ -189,26 +197,27 @@ func (c *runFieldCodec) readOrWriteCounts(counts *saltpeter.Counts) {
 	}
 }
 
-// readOrWriteBatches encodes or decodes the number of a run's batches, and then the time and launch ID of each.
-func (c *runFieldCodec) readOrWriteBatches(field *[]saltpeter.RunBatch, createdMillis int64) {
-	batches := *field
+// writeBatches encodes the number of a run's batches, and then the time and launch ID of each. A launch ID is a time in
+// microseconds, so it is stored as an offset from its batch's time.
+func (c *runFieldCodec) writeBatches(batches []saltpeter.RunBatch, createdMillis int64) {
 	count := uint64(len(batches))
-	count = readOrWriteNumber(c, &count)
-	*field = nil
-
-	for i := uint64(0); i < count && !c.malformed; i++ {
-		var b saltpeter.RunBatch
-		if c.writing {
-			b = batches[i]
-		}
+	readOrWriteNumber(c, &count)
+	for _, b := range batches {
 		batchMillis := c.readOrWriteTime(&b.Millis, createdMillis)
-
-		// A launch ID is a time in microseconds, close to the batch's time.
-		launch := int64(b.Launch)
-		c.readOrWriteTime(&launch, batchMillis*1000)
-		if !c.writing {
-			b.Launch = saltpeter.LaunchID(launch)
-			*field = append(*field, b)
-		}
+		launchMicros := int64(b.Launch)
+		c.readOrWriteTime(&launchMicros, batchMillis*1000)
 	}
+}
+
+// readBatches decodes what writeBatches has encoded.
+func (c *runFieldCodec) readBatches(createdMillis int64) (batches []saltpeter.RunBatch) {
+	var count uint64
+	readOrWriteNumber(c, &count)
+	for i := uint64(0); i < count && !c.malformed; i++ {
+		var batchMillis, launchMicros int64
+		c.readOrWriteTime(&batchMillis, createdMillis)
+		c.readOrWriteTime(&launchMicros, batchMillis*1000)
+		batches = append(batches, saltpeter.RunBatch{Launch: saltpeter.LaunchID(launchMicros), Millis: batchMillis})
+	}
+	return batches
 }

@@ -39,7 +39,7 @@ func (r *run) computeOutcome(job *saltpeter.Job) runOutcome {
 
 	// For a retry, these counts include the results of the earlier attempts.
 	counts := r.CumulativeCounts()
-	counted := counts.Counted()
+	counted := counts.Counted() // the machines that were not skipped
 	succeeded := int(counts[saltpeter.OK])
 	unreachable := int(counts[saltpeter.Unreachable])
 
@@ -96,12 +96,12 @@ func outcomeByThresholds(job *saltpeter.Job, succeeded, unreachable, counted int
 	// Up to the "unreachable" threshold, unreachable machines are ignored. Above it, they all count as failed. That
 	// alone doesn't fail the run, so setting the threshold never makes an outcome worse.
 	outcome := runOutcome{state: saltpeter.RunOK}
-	toleratesUnreachable := job.Unreachable.CompareRatio(unreachable, counted) <= 0
+	toleratesUnreachable := job.Unreachable.CompareRatio(unreachable, counted) <= 0 // unreachable/counted <= threshold
 	if toleratesUnreachable {
 		outcome.ignored = unreachable
 	}
 
-	// Describe the result for users.
+	// Describe the result for users, as in "7 of 10 machines ok, 2 unreachable; 90% needed".
 	if succeeded < counted {
 		outcome.text = fmt.Sprintf("%d of %d machines ok", succeeded, counted)
 	}

@@ -9,10 +9,14 @@ import (
 )
 
 // Once the leader has found the machines that match a job, the run turns them into targets. Normally it runs on all of
-// them. A job with number_of_targets picks only that many, unless the run names its machines.
+// them. A job with number_of_targets picks only that many, unless the run names its machines in r.Machines. A retry of
+// such a job picks again, and may use other machines in place of the failed ones, which r.Attempt.Instead lists.
 //
 // A machine is unavailable if it is down, under maintenance, or busy with another run of the job. Its target gets a
-// result immediately, and is never launched.
+// result immediately, and is never launched:
+//   - A machine that is down becomes Unreachable.
+//   - A machine under maintenance becomes InMaintenance, and a busy one becomes Overlapping. Both are skipped, which
+//     means that they don't count toward the run's outcome. Where a skip must count, the state is NotStarted instead.
 
 // selectTargets chooses the machines for a run, and creates a target for each one. It chooses from r.draft, which must
 // already list all machines that match the job.
@@ -29,7 +33,7 @@ func (a *applier) selectTargets(r *run) {
 	// Pick the machines, and decide which of the unavailable ones count against the run.
 	limit := a.s.targetLimit(r, def)
 	hasLimit := limit > 0
-	targets := a.pickTargets(r, def, matched, limit)
+	targets := a.pickTargets(r, def, matched, limit) // sets r.Selected to the number of machines that will run
 	switch {
 	case hasLimit && r.Selected == limit:
 		// Enough machines are available, so leave out those that are down or busy.
@@ -40,13 +44,14 @@ func (a *applier) selectTargets(r *run) {
 		// Too few are available. In clusters that haven't activated Rules5, every machine that is down counts.
 		targets = a.countShortfallAsFailures(r, targets, limit-r.Selected)
 	case len(r.Machines) > 0, len(targets) == 0:
-		// Each requested machine gets a result, even if the job doesn't match it.
+		// The run names its machines, or nothing matched. Each requested machine gets a result, even if the job doesn't
+		// match it.
 		targets = append(targets, a.unmatchedTargets(r, targets)...)
 	}
 	a.storeSelectedTargets(r, def, targets)
 
-	// Only now is it known whether a run on named machines does all of the job's work. Clusters that haven't activated
-	// Rules5 decide that when the run is created.
+	// A run that does all of the job's work makes pending retries unnecessary. For a run on named machines, that is
+	// known only now. Clusters that haven't activated Rules5 decide it when the run is created.
 	if len(r.Machines) > 0 && a.s.rulesActive(CodeRules5) {
 		a.cancelSupersededRetries(a.s.mutableJob(r.Job), r)
 	}
@@ -99,24 +104,26 @@ func (s *state) targetLimit(r *run, def *saltpeter.Job) int {
 		return failed
 	}
 	// More machines may have failed than the job needs, for example if number_of_targets was lowered since.
-	stillNeeded := max(def.NumberOfTargets-r.Attempt.Before.Counted(), 1)
+	notRetried := r.Attempt.Before.Counted() // machines whose result from an earlier attempt still counts
+	stillNeeded := max(def.NumberOfTargets-notRetried, 1)
 	return min(failed, stillNeeded)
 }
 
-// pickTargets creates the run's targets from the matched machines, and sets r.Selected and r.AllSelected. An available
-// machine gets a target in the waiting state, and an unavailable machine gets one in a final state. A nonzero limit
-// caps the number of waiting targets.
+// pickTargets creates the run's targets from the matched machines. An available machine gets a target in the waiting
+// state, and an unavailable machine gets one in a final state. A nonzero limit caps the number of waiting targets.
+//
+// It sets r.Selected to the number of waiting targets, and r.AllSelected to whether every matching machine has one.
 func (a *applier) pickTargets(r *run, def *saltpeter.Job, matched *partialMachineList, limit int) []target {
 	// Find the machines on which other runs of the job are in progress, and the IDs of those runs. Clusters that
 	// haven't activated Rules3 do this only for "overlap: machine".
 	var busy map[unique.Handle[string]]string
 	skipsBusyMachines := def.Overlap == saltpeter.OverlapMachine || a.s.rulesActive(CodeRules3)
 	if skipsBusyMachines && !def.AllowOverlap {
-		a.preemptOlderRetries(r, matched.Machines)
+		a.preemptOlderRetries(r, matched.Machines) // may free machines on which an older retry has not started yet
 		busy = a.s.machinesBusyWithOtherRuns(r)
 	}
 
-	r.AllSelected = !r.mayRetryOnOtherMachines()
+	r.AllSelected = !r.mayRetryOnOtherMachines() // such a retry only stands in for the failed machines
 	seen := make(map[string]bool, len(matched.Machines))
 	targets := make([]target, 0, len(matched.Machines))
 	for i, name := range matched.Machines {
@@ -127,7 +134,7 @@ func (a *applier) pickTargets(r *run, def *saltpeter.Job, matched *partialMachin
 
 		t := a.newTarget(name, matched.Down[i])
 		busyRunID := busy[t.machine]
-		if busyRunID != "" && !t.State.IsSkipped() {
+		if busyRunID != "" && !t.State.IsSkipped() { // maintenance takes precedence
 			t.setStateAndExitCode(saltpeter.Overlapping)
 			t.EndedMillis = a.env.Millis
 			t.Text = fmt.Sprintf(a.s.wordingForClusterVersion(machineBusyFormat), busyRunID)
@@ -138,11 +145,11 @@ func (a *applier) pickTargets(r *run, def *saltpeter.Job, matched *partialMachin
 		}
 
 		switch {
-		case t.State.Final():
+		case t.State.Final(): // unavailable
 			r.AllSelected = false
 		case limit > 0 && r.Selected >= limit:
 			r.AllSelected = false
-			continue
+			continue // available but not needed, so it gets no target
 		default:
 			r.Selected++
 		}
@@ -183,8 +190,8 @@ func (a *applier) countShortfallAsFailures(r *run, targets []target, shortfall i
 	return append(kept, unmatched[:numUnmatched]...)
 }
 
-// unmatchedTargets creates a target for each machine that was requested for run r but is missing from the matched
-// slice. The new targets are already in a final state, so nothing runs on those machines.
+// unmatchedTargets creates a target for each requested machine that is missing from matched. The requested machines are
+// r.Attempt.Instead or r.Machines. The new targets are already in a final state, so nothing runs on those machines.
 func (a *applier) unmatchedTargets(r *run, matched []target) (unmatched []target) {
 	seen := make(map[string]bool, len(matched))
 	for i := range matched {

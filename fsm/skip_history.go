@@ -7,35 +7,33 @@ import (
 )
 
 // A skip is a start that got no run, for example because of maintenance. Each job keeps a history of its skips, so that
-// users can see why it didn't run. The newest entry is job.lastSkip, and the older ones are in job.skips. The newest
-// entry can grow for as long as job.SkipSeriesOpen is true.
+// users can see why it didn't run. One entry of that history (a saltpeter.Skip) is called a series, because it covers
+// consecutive starts that were skipped for the same reason.
+//
+// The newest series is job.lastSkip, and the older ones are in job.skips, oldest first. The newest series can grow for
+// as long as job.SkipSeriesOpen is true. A new run of the job closes it.
 
-// These constants limit the length of each job's skip history. A series is one entry of that history, and covers
-// consecutive scheduled times that were skipped for the same reason.
+// These constants limit the number of series in a job's history; see pruneSkips.
 const (
-	// minSkipSeriesPerJob is how many entries of a job's skip history are kept regardless of their age. One entry
-	// covers consecutive starts that were skipped for the same reason.
+	// minSkipSeriesPerJob is how many series are kept regardless of their age.
 	minSkipSeriesPerJob = 100
-	// maxRecentSkipSeries is how many entries a job's skip history can keep for the last hour. Consecutive skips share
-	// one entry.
-	//
-	// The limit leaves room for a job that is due every second and skipped every other time, which adds 1,800 entries
-	// per hour.
+	// maxRecentSkipSeries is how many series can be kept for the last hour. It leaves room for a job that is due every
+	// second and skipped every other time, which adds 1,800 series per hour.
 	maxRecentSkipSeries = 4000
-	// totalSkipSeriesBudget is the maximum number of entries in the long-term history of skipped runs. The budget is
-	// divided equally among all jobs.
+	// totalSkipSeriesBudget is how many series all jobs together can keep for the long term. Each job gets an equal
+	// share.
 	totalSkipSeriesBudget = 1_000_000
-	// maxSkipSeriesPerJob limits the number of entries in one job's long-term history of skipped starts. Consecutive
-	// skipped starts share one entry. The limit is enough for a month at one entry every five minutes.
+	// maxSkipSeriesPerJob caps that share. It is enough for a month at one series every five minutes.
 	maxSkipSeriesPerJob = 10_000
 )
 
-// recordSkip records that the job did not run at one or more scheduled times. Consecutive skips with the same reason
-// are merged into one entry.
+// recordSkip records that the job did not run at one or more scheduled times. It either extends the newest series or
+// starts a new one.
 func (a *applier) recordSkip(j *job, skip saltpeter.Skip) {
 	j.SkippedTicks += skip.Count
 
-	// Every overlap gets an event. Other skips get one event per series, further down.
+	// An overlap is a skip because an earlier run is still active. Every overlap gets an event. Other skips get one
+	// event per series, further down.
 	if skip.Reason == saltpeter.SkipOverlap {
 		// In clusters that haven't activated Rules3, Detail is just the ID of the blocking run.
 		blocker := skip.Detail
@@ -56,7 +54,7 @@ func (a *applier) recordSkip(j *job, skip saltpeter.Skip) {
 	}
 
 	// Start a new series.
-	if j.lastSkip.Count > 0 {
+	if j.lastSkip.Count > 0 { // 0 means that the history is empty
 		j.skips = append(j.skips, j.lastSkip)
 	}
 	j.lastSkip = skip
@@ -68,12 +66,12 @@ func (a *applier) recordSkip(j *job, skip saltpeter.Skip) {
 			Group: j.Group,
 			State: skip.Reason.String(),
 			Text:  skip.Detail,
-			Code:  int(skip.First),
+			Code:  int(skip.First), // in this event, Code is the Unix time of the first skipped start
 		})
 	}
 }
 
-// continuesSkipSeries reports whether skip can be merged into the newest entry of j's history of skipped starts.
+// continuesSkipSeries reports whether skip can be merged into j's newest series.
 func (s *state) continuesSkipSeries(j *job, skip *saltpeter.Skip) bool {
 	if !j.SkipSeriesOpen || j.lastSkip.Reason != skip.Reason {
 		return false
@@ -92,19 +90,19 @@ func (s *state) continuesSkipSeries(j *job, skip *saltpeter.Skip) bool {
 // recordUnscheduledSkip records a skipped start that did not come from j's schedule. dueSeconds is the Unix time at
 // which the start should have happened.
 func (a *applier) recordUnscheduledSkip(j *job, skip saltpeter.Skip, dueSeconds int64) {
-	a.s.pruneSkips(j, a.env.Tick())
+	nowSeconds := a.env.Tick()
+	a.s.pruneSkips(j, nowSeconds)
 	skip.First = dueSeconds
 	skip.Last = dueSeconds
 	skip.Count = 1
 
-	// Close the series before and after, so that the skip gets an entry of its own.
+	// Close the series before and after, so that the skip gets a series of its own.
 	j.SkipSeriesOpen = false
 	a.recordSkip(j, skip)
 	j.SkipSeriesOpen = false
 }
 
-// skipHistory returns the record of the job's skipped starts, oldest first. One entry can cover several consecutive
-// scheduled times.
+// skipHistory returns all of the job's series, oldest first.
 func (j *job) skipHistory() []saltpeter.Skip {
 	if j.lastSkip.Count == 0 {
 		return nil
@@ -112,25 +110,28 @@ func (j *job) skipHistory() []saltpeter.Skip {
 	return append(slices.Clip(j.skips), j.lastSkip)
 }
 
-// pruneSkips deletes the oldest entries of j's history of skipped starts, to make room for one more entry.
+// pruneSkips deletes j's oldest series, to make room for one more. A series stays if it is from the last hour, or if it
+// is within both history_age and the job's long-term limit. The total is capped in either case.
 func (s *state) pruneSkips(j *job, nowSeconds int64) {
-	historyLimit := s.maxSkipHistoryEntries()
-	hardLimit := max(maxRecentSkipSeries, historyLimit)
+	longTermLimit := s.maxSkipHistoryEntries()
+	hardLimit := max(maxRecentSkipSeries, longTermLimit)
+	recentSince := nowSeconds - minRunAgeMillis/1000      // one hour ago
+	longTermSince := nowSeconds - s.limits.AgeMillis/1000 // history_age ago
 
-	// The newest entry is stored separately, in j.lastSkip.
-	for entries := len(j.skips) + 1; entries >= minSkipSeriesPerJob; entries-- {
-		oldestEntryEnd := j.skips[0].Last
-		keepAsRecent := oldestEntryEnd >= nowSeconds-minRunAgeMillis/1000
-		keepAsHistory := entries < historyLimit && oldestEntryEnd >= nowSeconds-s.limits.AgeMillis/1000
-		if entries < hardLimit && (keepAsRecent || keepAsHistory) {
+	// The count includes j.lastSkip. It must end up below the limits, so that the next series fits.
+	for count := len(j.skips) + 1; count >= minSkipSeriesPerJob; count-- {
+		oldestEnd := j.skips[0].Last
+		keepAsRecent := oldestEnd >= recentSince
+		keepLongTerm := count < longTermLimit && oldestEnd >= longTermSince
+		if count < hardLimit && (keepAsRecent || keepLongTerm) {
 			return
 		}
 		j.skips = j.skips[1:]
 	}
 }
 
-// maxSkipHistoryEntries returns how many entries a job's history of skipped starts may have. Entries from the last hour
-// may exceed this limit.
+// maxSkipHistoryEntries returns how many series a job can keep for the long term. Series from the last hour may exceed
+// this limit.
 func (s *state) maxSkipHistoryEntries() int {
 	// Clusters that haven't activated Rules4 keep only the minimum.
 	if !s.rulesActive(CodeRules4) {

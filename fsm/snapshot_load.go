@@ -160,13 +160,14 @@ func (l *snapshotLoader) loadJobRecord(body []byte) error {
 		return fmt.Errorf("job: %w", err)
 	}
 	j := record.job
-	j.gen = l.s.gen
+	j.gen = l.s.gen // the current copy-on-write generation: no view shares j yet
 
-	// The record stores two fields of each skip separately. The job keeps its newest skip apart from the others.
+	// A skip's encoding omits two fields. The record has them in maps, by the skip's index.
 	for i := range record.Skips {
 		record.Skips[i].BlockingRun = record.BlockingRuns[i]
 		record.Skips[i].PlannedStart = record.SkippedPlannedStarts[i]
 	}
+	// The job keeps its newest skip apart from the others.
 	if n := len(record.Skips); n > 0 {
 		j.skips = record.Skips[:n-1]
 		j.lastSkip = record.Skips[n-1]
@@ -177,7 +178,7 @@ func (l *snapshotLoader) loadJobRecord(body []byte) error {
 		failure.Job = j.Name
 		l.s.openFailures.Set(failure)
 	}
-	for _, m := range record.Awaited {
+	for _, m := range record.Awaited { // unreachable machines on which the job will run later
 		m.Job = j.Name
 		l.s.awaited.Set(m)
 	}

@@ -19,8 +19,8 @@ func (l *snapshotLoader) loadRunRecord(body []byte) error {
 		return fmt.Errorf("run: %w", err)
 	}
 	r := &run{}
-	*r = record.run // a pointer into the record would keep the whole record in memory
-	r.gen = l.s.gen
+	*r = record.run          // a pointer into the record would keep the whole record in memory
+	r.gen = l.s.gen          // the current copy-on-write generation, because no view shares r yet
 	if record.NextPart > 0 { // the run has received a part of its list of machines
 		r.draft = &record.partialMachineList
 	}
@@ -130,7 +130,8 @@ func (l *snapshotLoader) indexRun(r *run) (*job, error) {
 	s.outputBytes += r.outputSize()
 	if j != nil {
 		j.outputBytes += r.outputSize()
-		// A scheduled run is beyond the job's high-water mark if the mark was lowered after the run was created.
+		// HighWaterMark is the newest scheduled time that the job has handled. A run is beyond it if the mark was
+		// lowered after the run was created.
 		isScheduled := r.Tick > 0
 		if isScheduled && r.Tick > j.HighWaterMark {
 			j.futureTicks = append(j.futureTicks, scheduledRunRef{r.Tick, r.Num})

@@ -36,6 +36,7 @@ func (st *Store) Restore(rc io.ReadCloser) error {
 		return err
 	}
 	epochChanged := oldEpoch != 0 && oldEpoch != s.Epoch // the epoch of an empty state is 0
+	// Any run may have changed (Whole), and the leader must plan its schedule again (Plan).
 	st.opts.Changed(Change{Index: s.Index, Plan: true, Whole: true, Epoch: epochChanged})
 	return nil
 }
@@ -45,7 +46,7 @@ func (st *Store) Restore(rc io.ReadCloser) error {
 func (st *Store) replaceState(s *state, head *snapshotHeaderRecord) (err error) {
 	st.mu.Lock()
 	defer st.mu.Unlock()
-	if st.output == nil {
+	if st.output == nil { // neither the output store nor the feed is open yet
 		err = st.openSegments(&head.Outputs, &head.Events)
 	} else {
 		err = errors.Join(st.output.Restore(head.Outputs), st.feed.Restore(head.Events))
@@ -58,7 +59,7 @@ func (st *Store) replaceState(s *state, head *snapshotHeaderRecord) (err error) 
 	}
 
 	st.state = s
-	st.view = nil
+	st.view = nil // drop the cached view of the old state
 	return nil
 }
 
@@ -144,6 +145,8 @@ func (r *snapshotReader) readBytes(n int) []byte {
 	return b
 }
 
+// readRecord reads one record: a varint length, and then that many bytes, the first of which is the kind. The caller
+// must check r.err.
 func (r *snapshotReader) readRecord() (kind recordKind, body []byte) {
 	n, err := binary.ReadUvarint(r)
 	if err != nil {

@@ -37,6 +37,7 @@ type snapshotHeaderRecord struct {
 	Restored restoreStatusRecord `cbor:"24,keyasint,omitzero"`
 }
 
+// revisionRecord holds the active revision of the configuration, with its settings.
 type revisionRecord struct {
 	saltpeter.Revision
 	Settings []byte `cbor:"6,keyasint,omitempty"` // JSON
@@ -51,7 +52,7 @@ type restoreStatusRecord struct {
 	DraftID  string
 	NextPart int
 	Millis   int64
-	// Keys pairs each run number in that backup with the run's key in the output store. It is sorted by run number.
+	// Keys holds a pair {run number, key in the output store} for each run in that backup, sorted by run number.
 	Keys [][2]uint64
 }
 
@@ -122,7 +123,7 @@ type runRecord struct {
 
 func newRunRecord(r *run) *runRecord {
 	record := &runRecord{run: *r}
-	if r.draft != nil {
+	if r.draft != nil { // the list of machines is still incomplete
 		record.partialMachineList = *r.draft
 	}
 	return record

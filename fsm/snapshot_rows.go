@@ -46,7 +46,7 @@ type encodedRunsWriter struct {
 	lastNum uint64
 	// rows holds the runs for the next record.
 	rows []byte
-	// row holds the run that is being encoded.
+	// row holds the bytes of the run that is being encoded.
 	row []byte
 }
 
@@ -76,21 +76,21 @@ func (w *encodedRunsWriter) addRunFromMemory(r *run) bool {
 	return w.addEncodedRun(r.Num, int(r.numTargets()), func() *run { return r })
 }
 
-// addRunFromBlock copies the block's i-th run into the snapshot, and reports whether it succeeded. The row argument
-// holds that run in encoded form.
-func (w *encodedRunsWriter) addRunFromBlock(b *runBlock, i int, row *encodedRun) bool {
+// addRunFromBlock copies the block's i-th run into the snapshot, and reports whether it succeeded. The encoded
+// argument is that run's row in the block.
+func (w *encodedRunsWriter) addRunFromBlock(b *runBlock, i int, encoded *encodedRun) bool {
 	// The block and the snapshot have different string tables, so translate the indexes. Nothing else changes.
-	w.row = row.appendWithRemappedSymbols(w.row[:0], b.symbols, w.symbols)
+	w.row = encoded.appendWithRemappedSymbols(w.row[:0], b.symbols, w.symbols)
 	if targets := b.separatelyStoredTargetsAt(i); targets != nil {
 		w.row = appendTargetsWithNewSymbols(w.row, targets.bytes(), targets.count, targets.symbols, w.symbols)
 	}
-	return w.addEncodedRun(b.runNumber(i), row.targetCount, func() *run { return b.decodeRun(i, row) })
+	return w.addEncodedRun(b.runNumber(i), encoded.targetCount, func() *run { return b.decodeRun(i, encoded) })
 }
 
 // addEncodedRun adds the run that is encoded in w.row to the snapshot, and reports whether it succeeded. It calls
 // loadRun only if the run is too large to share a record with other runs.
 func (w *encodedRunsWriter) addEncodedRun(num uint64, targetCount int, loadRun func() *run) bool {
-	// A large run gets records of its own.
+	// A run that exceeds the limits of a row gets records of its own.
 	if targetCount > maxRowTargets || len(w.row) > maxRowBytes {
 		return w.flush() && w.writeRunAndTargetPages(*loadRun())
 	}
@@ -125,6 +125,7 @@ func (w *encodedRunsWriter) flush() bool {
 // copy of the run, because it decodes the targets in place.
 func (w *snapshotWriter) writeRunAndTargetPages(r run) bool {
 	r.decodeTargetsInPlace()
+	// After a failure, writeRecord sets w.err and writes nothing more, so one check at the end is enough.
 	w.writeRecord(kindRun, newRunRecord(&r))
 	for _, p := range r.pages {
 		w.writeRecord(kindPage, newTargetPageRecord(r.Num, p))
@@ -132,6 +133,7 @@ func (w *snapshotWriter) writeRunAndTargetPages(r run) bool {
 	return w.err == nil
 }
 
+// loadEncodedRunsRecord decodes an encodedRunsRecord, appends its symbols to l.symbols, and loads its runs.
 func (l *snapshotLoader) loadEncodedRunsRecord(body []byte) error {
 	var record encodedRunsRecord
 	if err := snapshotDecoder.Unmarshal(body, &record); err != nil {
@@ -145,11 +147,14 @@ func (l *snapshotLoader) loadEncodedRunsRecord(body []byte) error {
 
 	// Most rows are decoded only to validate and index them, so one run struct serves for all.
 	scratch := new(run)
+
+	// The codec's readOrWrite calls only read here. They consume reader.buf, and set reader.malformed if it is invalid.
 	reader := runFieldCodec{buf: record.Rows}
 	var num uint64
 	for len(reader.buf) > 0 {
 		var numDelta uint64
-		num += readOrWriteNumber(&reader, &numDelta)
+		readOrWriteNumber(&reader, &numDelta)
+		num += numDelta
 		rowBytes := reader.readOrWriteBytes(nil) // the argument is only for writing
 
 		var row encodedRun
@@ -173,7 +178,7 @@ func (l *snapshotLoader) loadEncodedRun(num uint64, row *encodedRun, r *run) err
 		return err
 	}
 
-	// The targets of a large run are stored on disk, separately from the run.
+	// If the run has many targets, move them out of the row and store them separately on disk.
 	history := &l.s.runs
 	var separateTargets *encodedTargets
 	if uint32(row.targetCount) >= history.minLargeTargets {
@@ -183,9 +188,9 @@ func (l *snapshotLoader) loadEncodedRun(num uint64, row *encodedRun, r *run) err
 	}
 
 	if l.s.shouldKeepRunInMemory(j, r) {
-		inMemory := *r
+		inMemory := *r // copy, because the next row overwrites r
 		inMemory.setEncodedTargets(separateTargets)
-		if len(row.targets) > 0 {
+		if len(row.targets) > 0 { // the targets are still in the row, so they are few enough to keep decoded
 			inMemory.packed = &encodedTargets{count: row.targetCount, symbols: l.symbols, inline: row.targets}
 			inMemory.decodeTargetsInPlace()
 		}
@@ -197,7 +202,7 @@ func (l *snapshotLoader) loadEncodedRun(num uint64, row *encodedRun, r *run) err
 	blockStart := history.firstRunNumberOfBlock(num)
 	if l.block == nil || l.block.first != blockStart {
 		l.finishRunBlock()
-		l.block = newBlockBuilder(blockStart, nil)
+		l.block = newBlockBuilder(blockStart, nil) // nil: there is no old block to replace
 	}
 	l.block.data = row.appendTo(l.block.data)
 	l.block.addRunAndUpdateSummary(r, separateTargets)
@@ -232,7 +237,8 @@ func (l *snapshotLoader) finishRunBlock() {
 		return
 	}
 	history := &l.s.runs
-	block := l.block.finish(history.spillFile, l.symbols, nil)
-	history.replaceBlock(nil, block) // there is no old block to replace
+	var oldBlock *runBlock // nil, because there is no block to replace
+	block := l.block.finish(history.spillFile, l.symbols, oldBlock)
+	history.replaceBlock(oldBlock, block)
 	l.block = nil
 }

@@ -35,7 +35,7 @@ func sortBySplay(targets []target, def *saltpeter.Job, batchSize int) {
 		}
 	}
 
-	waiting := targets[:len(delays)]
+	waiting := targets[:len(delays)] // delays has one entry for each waiting target
 	for batch := range slices.Chunk(waiting, max(batchSize, 1)) {
 		slices.SortStableFunc(batch, func(a, b target) int {
 			return cmp.Compare(delays[a.machine.Value()], delays[b.machine.Value()])
@@ -54,6 +54,7 @@ func (r *run) numTargetsPastSplayDelay() uint32 {
 
 // firstTargetReadyToLaunch returns the first waiting target that is not held back by its start delay (splay), or nil.
 func (r *run) firstTargetReadyToLaunch() *target {
+	// No target before launchCursor is waiting.
 	for i := r.launchCursor; i < r.numTargetsPastSplayDelay(); i++ {
 		if t := r.targetAt(i); t.State == saltpeter.Waiting {
 			return t
@@ -70,8 +71,8 @@ func (a *applier) releaseTargetsPastSplayDelay(r *run) {
 	}
 	def := a.s.definitionByDigest(r.Digest).job
 	before := *r.Splay
-	splay := before // modify a copy, because views share r.Splay
-	splay.NextMillis = 0
+	splay := before      // modify a copy, because views share r.Splay
+	splay.NextMillis = 0 // when the next delay ends; set below if a target has to wait
 
 	// splay.Due is the index of the first target that is not released yet. Advance it until a target has to wait.
 	for splay.Due < r.numTargets() {
@@ -96,7 +97,7 @@ func (a *applier) releaseTargetsPastSplayDelay(r *run) {
 
 	if splay != before {
 		r.Splay = &splay
-		a.queueForResources(r, before.Due)
+		a.queueForResources(r, before.Due) // starts at the first newly released target
 		a.markRunChanged(r.Num)
 	}
 }

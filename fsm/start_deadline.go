@@ -41,7 +41,7 @@ func (s *state) definitionForStartDeadline(r *run) *saltpeter.Job {
 	j, ok := s.jobs.Get(r.Job)
 	isConfigured := ok && j.Active
 	// Clusters that haven't activated Rules5 always use the run's own definition.
-	if isConfigured && s.rulesActive(CodeRules5) && s.blockingRun(r) != nil {
+	if isConfigured && s.rulesActive(CodeRules5) && s.blockingRun(r) != nil { // r is queued behind another run
 		return s.definitionByDigest(j.Digest).job
 	}
 	return s.definitionByDigest(r.Digest).job
@@ -76,8 +76,9 @@ func (r *run) numBatchesBegun() int64 {
 func (s *state) describeMissedStartDeadline(r *run) string {
 	within := units.FormatDuration(s.definitionForStartDeadline(r).StartWithin)
 
+	hasDueTime := r.dueSecond() != 0 // the run was scheduled, or planned in advance
+	createdTooLate := hasDueTime && r.ClaimedMillis >= s.startDeadline(r)
 	// Clusters that haven't activated Rules5 have no separate text for a run that was created after its deadline.
-	createdTooLate := r.dueSecond() != 0 && r.ClaimedMillis >= s.startDeadline(r)
 	if createdTooLate && s.rulesActive(CodeRules5) {
 		return fmt.Sprintf("no leader was ready to start it within %s (start_within)", within)
 	}

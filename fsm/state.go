@@ -12,6 +12,10 @@ import (
 //
 // Snapshots store the exported fields of the types in this file (see snapshot_records.go). Unexported fields are stored
 // as separate records, or derived when a snapshot is loaded.
+//
+// The state changes by applying commands from the raft log (see command.go). Retain is the command that deletes old
+// history. Rules1, Rules2 and so on each activate a newer version of the state machine's behavior (see rules.go). A
+// target is one machine in one run. Names such as history_runs are settings.
 
 // state is the data that raft replicates to all nodes: the configuration, the jobs, their runs, and indexes over them.
 //
@@ -21,16 +25,16 @@ type state struct {
 	gen uint64
 	clusterMetadata
 
-	revision     *saltpeter.Revision // the active configuration; immutable
-	settingsJSON []byte              // revision.Settings, as committed in the log
-	limits       HistoryLimits
-	configDraft  *partialConfigUpload // the configuration that is being uploaded, or nil
-	definitions  *btree.Map[string, *jobDefinition]
-	jobs         *btree.Map[string, *job]
-	dependents   dependentJobIndex // the jobs that follow each job; never modified in place
+	revision     *saltpeter.Revision                // the active configuration; immutable
+	settingsJSON []byte                             // revision.Settings, as committed in the log
+	limits       HistoryLimits                      // the limits on runs, derived from activeLimits
+	configDraft  *partialConfigUpload               // the configuration that is being uploaded, or nil
+	definitions  *btree.Map[string, *jobDefinition] // keyed by digest
+	jobs         *btree.Map[string, *job]           // keyed by name
+	dependents   dependentJobIndex                  // the jobs that depend on each job; never modified in place
 
 	runs            runHistory
-	unfinished      *btree.Map[uint64, struct{}]
+	unfinished      *btree.Map[uint64, struct{}]          // the numbers of the unfinished runs
 	reconnectedRuns *btree.Map[uint64, struct{}]          // runs with a lost machine that came back
 	activeRuns      *btree.BTreeG[jobRunKey]              // unfinished and reconnected runs, by job
 	assumedRuns     *btree.BTreeG[timeKey[uint64]]        // finished runs with an assumed result, by end time
@@ -38,10 +42,10 @@ type state struct {
 	retriesByJob    *btree.BTreeG[jobRunKey]              // runs that await a retry, by job
 	openFailures    *btree.BTreeG[openFailure]            // machines on which a job is failing (open_failures.go)
 	awaited         *btree.BTreeG[machineAwaitingCatchUp] // unreachable machines to run on later (catch_up.go)
-	planned         plannedStartSet
-	overfullJobs    *btree.Map[string, struct{}] // jobs with more runs than history_runs
-	removedJobs     *btree.Map[string, struct{}] // inactive jobs that have no runs
-	usage           resourceUsage
+	planned         plannedStartSet                       // manual starts that were requested for a later time
+	overfullJobs    *btree.Map[string, struct{}]          // jobs with more runs than history_runs
+	removedJobs     *btree.Map[string, struct{}]          // inactive jobs that have no runs
+	usage           resourceUsage                         // resource slots in use, and the runs that wait for one
 	// startKeys and startKeysByTime hold the idempotency keys of manual runs.
 	startKeys       *btree.Map[string, idempotencyRecord]
 	startKeysByTime *btree.BTreeG[timeKey[string]]
@@ -59,8 +63,8 @@ type state struct {
 	// lowered (see retain_delay.go).
 	activeLimits retentionLimits
 
-	windows windowSet
-	nodes   *btree.Map[string, NodeRecord]
+	windows windowSet                           // maintenance windows and pauses
+	nodes   *btree.Map[string, NodeRecord]      // keyed by node ID
 	tokens  *btree.Map[string, saltpeter.Token] // keyed by hash
 }
 
@@ -68,9 +72,9 @@ type state struct {
 // slices are never modified in place.
 type clusterMetadata struct {
 	ClusterID  string             `cbor:"1,keyasint,omitempty"`
-	Epoch      uint64             `cbor:"2,keyasint,omitempty"`
-	Index      uint64             `cbor:"3,keyasint,omitempty"`
-	LastRun    uint64             `cbor:"4,keyasint,omitempty"`
+	Epoch      uint64             `cbor:"2,keyasint,omitempty"` // increases with every restore or recovery
+	Index      uint64             `cbor:"3,keyasint,omitempty"` // log index of the last applied entry
+	LastRun    uint64             `cbor:"4,keyasint,omitempty"` // number of the newest run
 	LastLaunch saltpeter.LaunchID `cbor:"5,keyasint,omitempty"`
 	// FeedNext is the sequence number of the next event in the change feed.
 	FeedNext uint64 `cbor:"7,keyasint,omitempty"`
@@ -88,7 +92,8 @@ type clusterMetadata struct {
 	LaunchKeys []saltpeter.LaunchKey `cbor:"22,keyasint,omitempty"`
 	// LastOutputKey is the counter from which restored output gets its keys in the output store.
 	LastOutputKey uint64 `cbor:"23,keyasint,omitempty"`
-	// LastLossRound is the Round number of the last LoseSegments command. It serves to detect a repeated command.
+	// LastLossRound is the sequence number of the last LoseSegments command, which discards files that every node has
+	// lost. It serves to detect a repeated command.
 	LastLossRound uint64 `cbor:"25,keyasint,omitempty"`
 	// PastRevisions lists the recent configuration revisions, newest last.
 	PastRevisions []saltpeter.PastRevision `cbor:"27,keyasint,omitempty"`
@@ -100,10 +105,10 @@ type clusterMetadata struct {
 	// AlertEvents lists the recent alert events, newest last. Views share it, so existing elements must not be
 	// modified.
 	AlertEvents   []saltpeter.Event       `cbor:"30,keyasint,omitempty"`
-	ClusterAlerts []saltpeter.Alert       `cbor:"31,keyasint,omitempty"`
-	PackDraft     partialOutputPack       `cbor:"32,keyasint,omitzero"`
-	DelayedLimits previousRetentionLimits `cbor:"33,keyasint,omitzero"`
-	DiskLimit     DiskLimit               `cbor:"34,keyasint,omitzero"`
+	ClusterAlerts []saltpeter.Alert       `cbor:"31,keyasint,omitempty"` // open alerts that belong to no job
+	PackDraft     partialOutputPack       `cbor:"32,keyasint,omitzero"`  // compacted output that is being uploaded
+	DelayedLimits previousRetentionLimits `cbor:"33,keyasint,omitzero"`  // the limits before one was lowered
+	DiskLimit     DiskLimit               `cbor:"34,keyasint,omitzero"`  // how much output fits on the nodes' disks
 }
 
 // jobDefinition is one version of a job's definition, identified by its digest.
@@ -137,6 +142,7 @@ type job struct {
 	// its newest failed run. In clusters that haven't activated Rules3, it is always the run that finished last.
 	StatusRun uint64 `cbor:"12,keyasint,omitempty"`
 	// SkipSeriesOpen is true if further skips may be added to lastSkip, because no run was created after it.
+	// SkippedTicks counts all skipped scheduled times (ticks).
 	SkipSeriesOpen bool   `cbor:"14,keyasint,omitempty"`
 	SkippedTicks   uint64 `cbor:"15,keyasint,omitempty"`
 	// KnownFailure is set if a user has marked the job's failure as known. The value is immutable.
@@ -167,8 +173,9 @@ type job struct {
 	// trimCursor has no output, unless it is in the untrimmed list.
 	trimCursor uint64
 	untrimmed  []uint64 // sorted; never modified in place
-	// futureTicks lists, in order, the scheduled times that already had a run when PullMarks lowered HighWaterMark
-	// below them. HighWaterMark may have passed some of them since. The slice is never modified in place.
+	// futureTicks lists, in order, the scheduled times that already had a run when HighWaterMark was moved back before
+	// them. The PullMarks command does that after a clock was set too far ahead. HighWaterMark may have passed some of
+	// them since. The slice is never modified in place.
 	futureTicks []scheduledRunRef
 }
 
@@ -229,7 +236,7 @@ type partialMachineList struct {
 	Attempt  string   `cbor:"28,keyasint,omitempty"`
 	NextPart int      `cbor:"29,keyasint,omitempty"`
 	Machines []string `cbor:"30,keyasint,omitempty"`
-	Down     []bool   `cbor:"31,keyasint,omitempty"`
+	Down     []bool   `cbor:"31,keyasint,omitempty"` // Down[i] is true if Machines[i] is unreachable
 }
 
 func newState(p runPackingConfig) *state {

@@ -143,7 +143,8 @@ func (st *Store) Apply(log *raft.Log) any {
 
 	// Once the Store has halted, applyCommand applies nothing.
 	results := make([]any, len(cmds))
-	a := &applier{s: st.state, term: log.Term, effects: (*outputAndFeedWriter)(st)}
+	effects := (*outputAndFeedWriter)(st) // writes to st.output and st.feed, and halts the Store if that fails
+	a := &applier{s: st.state, term: log.Term, effects: effects}
 	a.changed.Index = log.Index
 	a.changed.Empty = len(cmds) == 0
 	for i, cmd := range cmds {
@@ -182,6 +183,7 @@ func (st *Store) applyCommand(a *applier, index uint64, encoded []byte) any {
 	// Keep the time above 0, because 0 means "not yet" throughout the state.
 	env.Millis = min(max(env.Millis, 1), maxMillis)
 	a.env = &env
+	// Every version supports the codes up to BaseCode. A higher code can turn on new rules of the state machine.
 	if code := cmd.Code(); code > BaseCode {
 		a.s.raiseHighestCommandCode(code)
 	}

@@ -3,8 +3,9 @@ package fsm
 import "unique"
 
 // Finished runs are stored in a compact encoding (see encoded_run.go). Strings that recur in many runs, such as machine
-// names, are stored only once, in a table. Such a string is called a symbol, and a run refers to it by its index in the
-// table. When a run moves to another table, for example that of a snapshot, its symbol numbers must be remapped.
+// names, are stored only once, in a table. Such a string is called a symbol, and a run refers to it by its number,
+// which is its index in the table. When a run moves to another table, for example that of a snapshot, its symbol
+// numbers must be remapped.
 
 // internedSymbol is a value that many encoded runs share and refer to by number. It is either a machine name with its
 // host information, or a plain string such as the name of a job, group or user.
@@ -32,7 +33,8 @@ type stringTable struct {
 	// texts caches the numbers of plain strings, which saves a call to unique.Make.
 	texts map[string]uint32
 
-	// remapCache remembers the results of remapSymbolNumbers. It has one entry for each symbol list of another table.
+	// remapCache remembers the results of remapSymbolNumbers. The key is the first element of another table's list, and
+	// the value is indexed by that table's symbol numbers.
 	remapCache map[*hashedSymbol][]uint32
 }
 
@@ -44,7 +46,7 @@ func newStringTable() *stringTable {
 	}
 }
 
-// intern adds sym to the table if it is new, and returns the symbol's index.
+// intern adds sym to the table if it is new, and returns the symbol's number.
 func (st *stringTable) intern(sym internedSymbol) uint64 {
 	n, ok := st.numbers[sym]
 	if !ok {
@@ -66,8 +68,8 @@ func (st *stringTable) internText(text string) uint64 {
 	return uint64(n)
 }
 
-// remapSymbolNumbers converts indexes into oldSymbols to indexes into this table. It modifies the numbers slice in
-// place, and adds any missing symbols to the table.
+// remapSymbolNumbers converts the numbers of symbols in oldSymbols to their numbers in this table. It modifies the
+// numbers slice in place, and adds any missing symbols to the table.
 func (st *stringTable) remapSymbolNumbers(numbers []uint64, oldSymbols []hashedSymbol) {
 	// Lists are only appended to, so the address of the first element identifies a list.
 	oldList := &oldSymbols[0]

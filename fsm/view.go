@@ -106,7 +106,7 @@ func (v *View) RunsByLaunchKey(nowMillis int64) map[string][]*saltpeter.Run {
 	v.s.eachRunExpectingReports(nowMillis, func(r *run) {
 		for _, b := range r.Batches {
 			key := v.LaunchKey(b.Launch)
-			// Keys and batches are both in launch order, so a duplicate can only be the last element.
+			// Several batches of r can share a key. If r is already listed, it is the last run in the list.
 			runs := out[key]
 			isListed := len(runs) > 0 && runs[len(runs)-1] == &r.Run
 			if !isListed {

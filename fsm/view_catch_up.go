@@ -17,6 +17,7 @@ import (
 //
 // The call is cheap: it reads no finished runs, and visits only jobs that are waiting for machines.
 func (v *View) CatchUpCandidates(nowMillis int64, yield func(job string, machines []string)) {
+	// awaited holds the waiting machines of all jobs, sorted by job. Visit the first machine of each job.
 	next, ok := v.s.awaited.Min()
 	for ok {
 		j, _ := v.s.jobs.Get(next.Job)
@@ -47,7 +48,7 @@ func (v *View) AwaitedMachines(run *saltpeter.Run, nowMillis int64) (machines []
 	if !ok || nowMillis > v.s.catchUpDeadline(j) || j.CatchUp == nil {
 		return nil, 0
 	}
-	isRetry := run.Attempt != nil && run.Attempt.First == j.CatchUp.RunID
+	isRetry := run.Attempt != nil && run.Attempt.First == j.CatchUp.RunID // First is the original run's ID
 	if run.Num != j.CatchUp.Run && !isRetry {
 		return nil, 0
 	}
@@ -75,7 +76,7 @@ func (v *View) CatchUpEndText(run *saltpeter.Run, nowMillis int64) string {
 		return j.CatchUp.EndText
 	case len(awaited) == 0:
 		return "later runs have covered all unreachable machines that the job still targets"
-	case !v.s.hasMachinesToCatchUp(j.Name):
+	case !v.s.hasMachinesToCatchUp(j.Name): // every machine has used up its tries
 		return fmt.Sprintf("%s stayed unreachable in %d catch-up runs", machines, maxCatchUpTries)
 	case nowMillis > v.s.catchUpDeadline(j):
 		limit := units.FormatDuration(v.s.definitionByDigest(j.Digest).job.CatchUp)

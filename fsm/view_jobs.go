@@ -59,6 +59,7 @@ func (v *View) Skips(name string) []saltpeter.Skip {
 }
 
 func (v *View) jobStatus(j *job) saltpeter.JobStatus {
+	historyAtLimit := len(j.Runs) >= v.s.limits.Runs || v.s.isSkipHistoryFull(j)
 	status := saltpeter.JobStatus{
 		Job:                v.s.definitionByDigest(j.Digest).job,
 		Digest:             j.Digest,
@@ -71,7 +72,7 @@ func (v *View) jobStatus(j *job) saltpeter.JobStatus {
 		Failures:           j.FailureStreak,
 		LastSuccessMillis:  j.LastSuccessMillis,
 		LastDurationMillis: j.LastDurationMillis,
-		Trimmed:            len(j.Runs) >= v.s.limits.Runs || v.s.isSkipHistoryFull(j),
+		Trimmed:            historyAtLimit,
 	}
 
 	// List the jobs that must still succeed before this job starts.
@@ -103,14 +104,16 @@ func (v *View) jobStatus(j *job) saltpeter.JobStatus {
 // maxLookBackRuns limits how far back a search goes in a job's history, as a number of runs.
 const maxLookBackRuns = 200
 
-// runShownAsJobStatus returns the run whose outcome users see as j's status, or nil.
+// runShownAsJobStatus returns the run whose outcome users see as j's status, or nil. That is the finished run
+// j.StatusRun, unless it has a retry.
 func (v *View) runShownAsJobStatus(j *job) *saltpeter.Run {
 	statusRun, _ := v.Run(j.StatusRun)
 	if statusRun == nil || !statusRun.TriedAgain() {
 		return statusRun
 	}
 
-	// The run is being retried, so its outcome is not final. Keep showing the last outcome that is.
+	// The run has been or will be retried, so its outcome is not final. Keep showing the last outcome that is. j.Runs
+	// holds run numbers in ascending order.
 	end, _ := slices.BinarySearch(j.Runs, j.StatusRun)
 	start := max(0, end-maxLookBackRuns)
 	for _, num := range slices.Backward(j.Runs[start:end]) {

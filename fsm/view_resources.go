@@ -55,16 +55,21 @@ func (v *View) addSlotUsage(use *saltpeter.ResourceUse, num uint64) {
 		use.Holders = append(use.Holders, saltpeter.SlotUsage{Run: r.ID, Job: r.Job, Machines: n})
 	}
 
-	// A target doesn't wait for a slot until its start delay (splay) is over.
-	waiting := int(r.Counts[saltpeter.Waiting])
+	if n := r.numTargetsWaitingPastSplayDelay(); n > 0 {
+		use.Waiting = append(use.Waiting, saltpeter.SlotUsage{Run: r.ID, Job: r.Job, Machines: n})
+	}
+}
+
+// numTargetsWaitingPastSplayDelay counts the waiting targets whose start delay (splay) is over. Only those need a slot.
+func (r *run) numTargetsWaitingPastSplayDelay() int {
+	// The targets whose delay is not over come last in the run's list.
+	stillDelayed := 0
 	for i := r.numTargetsPastSplayDelay(); i < r.numTargets(); i++ {
 		if r.targetAt(i).State == saltpeter.Waiting {
-			waiting--
+			stillDelayed++
 		}
 	}
-	if waiting > 0 {
-		use.Waiting = append(use.Waiting, saltpeter.SlotUsage{Run: r.ID, Job: r.Job, Machines: waiting})
-	}
+	return int(r.Counts[saltpeter.Waiting]) - stillDelayed
 }
 
 // UsesOf returns the names of the resources that a run uses.
@@ -76,8 +81,7 @@ func (v *View) UsesOf(num uint64) []string {
 	return v.s.resourcesOf(r)
 }
 
-// FindsPlace is for a run that is waiting for resource slots. It reports whether enough slots are now free to start the
-// run on at least one machine.
+// FindsPlace reports whether a run that is waiting for resource slots can now get them on at least one machine.
 func (v *View) FindsPlace(num uint64) bool {
 	r, ok := v.s.runs.Get(num)
 	if !ok || !v.s.isWaitingForSlot(r) {
@@ -85,6 +89,8 @@ func (v *View) FindsPlace(num uint64) bool {
 	}
 	slots := v.s.resourceSlotBudgetFor(r)
 	const numPicked = 0 // one target is enough, so no other takes a slot first
+
+	// No target before launchCursor is waiting, and the targets whose delay is over come first.
 	for i := r.launchCursor; i < r.numTargetsPastSplayDelay(); i++ {
 		t := r.targetAt(i)
 		if t.State == saltpeter.Waiting && slots.hasSlotFor(t.machine.Value(), numPicked) {
@@ -108,7 +114,7 @@ func (v *View) WaitsFor(num uint64) string {
 	if blocker := v.s.blockingRun(r); blocker != nil {
 		return "the end of " + blocker.ID
 	}
-	hasPendingDelay := r.Splay != nil && r.Splay.NextMillis != 0
+	hasPendingDelay := r.Splay != nil && r.Splay.NextMillis != 0 // NextMillis is when the next delay ends
 	if hasPendingDelay && r.firstTargetReadyToLaunch() == nil {
 		return "the delay of splay"
 	}
@@ -146,11 +152,15 @@ func (s *state) describeResourceWait(r *run, resource string) string {
 func (s *state) isBlockedByResource(r *run, resource string) bool {
 	machine := s.machineOfResourceQueue(r, resource)
 	free := s.freeResourceSlots(resource, machine)
-	return free <= s.countReservationsAhead(r, resource, machine, free)
+	limit := free // there is no need to count further
+	reserved := s.countReservationsAhead(r, resource, machine, limit)
+	return reserved >= free
 }
 
 // machineOfResourceQueue identifies the queue in which r waits for the given resource. If each machine has its own
 // queue, it returns the next machine on which r will launch. If the whole fleet shares one queue, it returns fleetWide.
+//
+// r must be waiting for a slot, which guarantees that it has a target that is ready to launch.
 func (s *state) machineOfResourceQueue(r *run, resource string) string {
 	if !s.isPerMachineResource(resource) {
 		return fleetWide

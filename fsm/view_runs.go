@@ -74,7 +74,7 @@ func (v *View) HasIdempotencyKey(key string) bool {
 // UnfinishedCount returns the number of unfinished runs.
 func (v *View) UnfinishedCount() int { return v.s.unfinished.Len() }
 
-// TargetCount returns the number of targets in all runs.
+// TargetCount returns the number of targets in all runs. A target is the part of a run on one machine.
 func (v *View) TargetCount() int { return v.s.targetCount }
 
 // Target returns the target that ref identifies.
@@ -168,7 +168,7 @@ func (r *run) exportTarget(i uint32) saltpeter.Target {
 		out.Nonce = *t.nonce
 		out.Won = true // a wrapper has the permission to start, and has not sent its result yet
 	}
-	if t.Batch >= 0 {
+	if t.Batch >= 0 { // the target has been launched
 		b := r.Batches[t.Batch]
 		out.Launch = b.Launch
 		out.LaunchedMillis = b.Millis

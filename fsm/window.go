@@ -33,6 +33,7 @@ func isWindowActive(w *saltpeter.Window, unixMillis int64) bool {
 // run's scheduled time in Unix seconds, which may be earlier than nowMillis.
 func windowBlocksScheduledRun(w *saltpeter.Window, tick, nowMillis int64) bool {
 	tickMillis := tick * 1000
+	// Unlike isWindowActive, ActiveAt only compares times, so it also sees a window that has been canceled since.
 	if isWindowActive(w, nowMillis) || w.ActiveAt(tickMillis) {
 		return true
 	}
@@ -48,7 +49,7 @@ func windowBlocksScheduledRun(w *saltpeter.Window, tick, nowMillis int64) bool {
 // instead. It returns the stored window, and whether anything changed.
 func (s *state) setWindow(win saltpeter.Window) (stored saltpeter.Window, changed bool) {
 	// A window that starts later replaces the one planned for the same time. A window that starts now replaces the
-	// active one.
+	// active one; its FromMillis is the current time.
 	replaces := func(old *saltpeter.Window) bool {
 		if win.Planned {
 			return old.Planned && !isCanceled(old) && old.FromMillis == win.FromMillis

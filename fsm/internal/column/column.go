@@ -36,8 +36,8 @@ const (
 
 // Column is an encoded list of numbers. The zero value is a list of zeros of any length.
 type Column struct {
-	fixedWidthList
-	outliers *outlierList
+	fixedWidthList              // the main list, which has a placeholder at each outlier's position
+	outliers       *outlierList // nil if there are none
 }
 
 // outlierList holds the outliers of a column: the numbers that do not fit in the column's bit width. They are sorted by
@@ -76,13 +76,13 @@ func Append(b []byte, values []uint64) []byte {
 		}
 	}
 
-	headerPos := len(b)
+	widthPos := len(b) // appendValues writes the width byte first
 	b = list.appendValues(b, values)
 	if len(outliers) == 0 {
 		return b
 	}
 
-	b[headerPos] |= outliersFlag
+	b[widthPos] |= outliersFlag
 	b = binary.AppendUvarint(b, uint64(len(outliers)))
 	b = encodingThatFitsAll(positions).appendValues(b, positions)
 	return encodingThatFitsAll(outliers).appendValues(b, outliers)
@@ -101,13 +101,16 @@ func AppendFixedWidth(b []byte, values []uint64) []byte {
 func chooseEncoding(values []uint64) (best fixedWidthList) {
 	// Try two bases: the smallest value, and the smallest nonzero value. The second helps because zero often means
 	// "none", and lies far below the other values.
+	//
+	// To ignore zeros without a branch, take the minimum of v-1: for a zero, that wraps around to the largest number.
 	minValue := values[0]
 	minNonzeroLess1 := values[0] - 1
 	for _, v := range values {
 		minValue = min(minValue, v)
-		minNonzeroLess1 = min(minNonzeroLess1, v-1) // 0-1 wraps around to the largest number, so zeros are ignored
+		minNonzeroLess1 = min(minNonzeroLess1, v-1)
 	}
-	bases := slices.Compact([]uint64{minValue, minNonzeroLess1 + 1})
+	minNonzero := minNonzeroLess1 + 1
+	bases := slices.Compact([]uint64{minValue, minNonzero})
 
 	bestCost := math.MaxInt
 	for _, base := range bases {
@@ -147,6 +150,8 @@ func roundUpToSupportedWidth(width uint) uint {
 	return width
 }
 
+// fits reports whether v's offset from the base fits in l.width bits. If v is below the base, the offset wraps around.
+// That is harmless, because adding the base wraps it back.
 func (l fixedWidthList) fits(v uint64) bool { return (v-l.base)>>l.width == 0 }
 
 // appendValues encodes the given values and appends them to b, after a header with l.width and l.base. Each value is
@@ -187,7 +192,8 @@ func (c *Column) Read(b []byte, n int) (rest []byte, ok bool) {
 		return rest, ok
 	}
 
-	rest, ok = c.read(b, n)
+	// Read the main list. Its first byte also says whether outliers follow.
+	rest, ok = c.fixedWidthList.read(b, n)
 	if !ok || b[0]&outliersFlag == 0 {
 		return rest, ok
 	}
@@ -234,6 +240,7 @@ func readUvarint(b []byte) (v uint64, rest []byte, ok bool) {
 	return v, b[max(n, 0):], n > 0
 }
 
+// at returns the number at index i.
 func (l *fixedWidthList) at(i int) uint64 {
 	if l.width == 0 {
 		return l.base
@@ -248,7 +255,8 @@ func (l *fixedWidthList) at(i int) uint64 {
 		window = padded[:]
 	}
 	word := binary.LittleEndian.Uint64(window) >> (bit % 8)
-	return l.base + word&(1<<l.width-1)
+	mask := uint64(1)<<l.width - 1
+	return l.base + (word & mask)
 }
 
 // At returns the number at position i.
@@ -259,7 +267,7 @@ func (c *Column) At(i int) uint64 {
 			return o.values.at(k)
 		}
 	}
-	return c.at(i)
+	return c.fixedWidthList.at(i)
 }
 
 // CopyTo copies numbers from the column into dst, beginning at position start. It is several times faster than calling
@@ -275,12 +283,12 @@ func (c *Column) CopyTo(dst []uint64, start int) {
 	bit := uint(start) * width
 	for ; i < len(dst) && int(bit/8)+8 <= len(data); i++ {
 		word := binary.LittleEndian.Uint64(data[bit/8:]) >> (bit % 8)
-		dst[i] = base + word&mask
+		dst[i] = base + (word & mask)
 		bit += width
 	}
 	// Read the last few numbers with at, which handles the end of the data.
 	for ; i < len(dst); i++ {
-		dst[i] = c.at(start + i)
+		dst[i] = c.fixedWidthList.at(start + i)
 	}
 
 	// Fill in the outliers.
@@ -354,8 +362,9 @@ func (c *Column) FindPositions(n int, valueMask uint64, yield func(position int)
 // AllBelow reports whether all numbers in the column are less than limit. n is the length of the column.
 func (c *Column) AllBelow(n int, limit uint64) bool {
 	// Usually even the largest number that the base and the width allow is below the limit, and nothing has to be read.
-	rangeIsBelow := c.base < limit && c.width <= maxPackedWidth && 1<<c.width <= limit-c.base
-	if rangeIsBelow && c.outliers == nil {
+	// That number is base + 2^width - 1. The comparison is arranged so that nothing overflows.
+	maxIsBelow := c.base < limit && c.width <= maxPackedWidth && 1<<c.width <= limit-c.base
+	if maxIsBelow && c.outliers == nil {
 		return true
 	}
 
