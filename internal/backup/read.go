@@ -155,7 +155,8 @@ func (r *reader) verifyTrailer(lastPart []byte, counted Totals) (Totals, error) 
 // readPart reads the next part (section) of the backup file, and returns its kind and body. The body is valid until the
 // next call.
 func (r *reader) readPart() (PartKind, []byte, error) {
-	size, err := binary.ReadUvarint(r) // includes the byte for the kind
+	// ReadUvarint calls r.ReadByte, which updates the checksum and sets r.byteErr.
+	size, err := binary.ReadUvarint(r) // the size includes the byte for the kind
 	switch {
 	case r.byteErr != nil:
 		return 0, nil, eofToErrDamaged(r.byteErr)

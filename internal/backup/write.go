@@ -69,7 +69,7 @@ func (w *Writer) WriteFrame(f Frame) error {
 		f.Data = nil
 	}
 
-	// Start a new part if the frame does not fit into the current one.
+	// Start a new part if the frame would take the current one past the usual size, PartSize.
 	if w.frameBytes+len(f.Data) > PartSize {
 		w.flushFrames()
 	}
@@ -109,7 +109,7 @@ func (w *Writer) Close() (Totals, error) {
 func (w *Writer) flushSnapshot() {
 	if len(w.snapshotBuf) > 0 {
 		w.writePart(KindSnapshot, w.snapshotBuf)
-		w.totals.Record += uint64(len(w.snapshotBuf))
+		w.totals.Record += uint64(len(w.snapshotBuf)) // Record is the size of the snapshot
 		w.snapshotBuf = w.snapshotBuf[:0]
 	}
 }

@@ -41,7 +41,7 @@ func parseAnnualDay(text string) (a annualDay, ok bool) {
 		a.day, ok = parseDigits(tokens[0])
 		return a, ok && a.day >= 1 && a.day <= monthLen(leapYear, a.month)
 	case 2: // such as "4th thu"
-		a.nth = slices.Index(weekdayOrdinals, tokens[0]) + 1
+		a.nth = slices.Index(weekdayOrdinals, tokens[0]) + 1 // 0 if the ordinal is unknown
 		a.day = indexOfMonthOrWeekday(dayNames, tokens[1])
 		return a, a.nth > 0 && a.day >= 0
 	}
@@ -85,7 +85,7 @@ func (a annualDay) epochDayInYear(year int) int64 {
 
 func (a annualDay) String() string {
 	if a.month == 0 {
-		return ""
+		return "" // the zero value
 	}
 	month := monthNames[a.month-1]
 	if a.isNthWeekday() {

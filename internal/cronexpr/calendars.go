@@ -7,8 +7,8 @@ import (
 	"strings"
 )
 
-// Calendars is a set of named lists of days, such as holiday calendars. It can also hold days that are in no named
-// list. For example, this is the text form of a list named "holidays", plus one extra date:
+// Calendars is a set of calendars. A calendar is a named list of days, such as holidays. The set can also hold days
+// that are in no named list. For example, this is the text form of a list named "holidays", plus one extra date:
 //
 //	holidays(25 dec,2027-03-26),2026-12-24
 type Calendars struct {
@@ -72,7 +72,7 @@ func (c *Calendars) addList(name, items string) error {
 		}
 
 		packed, isPacked := strings.CutPrefix(text, packedPrefix)
-		if isPacked && name != "" {
+		if isPacked && name != "" { // only a named list can have compressed days
 			set, err := decompressDaySet(packed)
 			if err != nil {
 				return err
@@ -99,7 +99,7 @@ func (c *Calendars) mergeListsIntoAllDays() {
 		}
 		for _, set := range list.packed {
 			for month, days := range set {
-				c.allDays[month] |= days
+				c.allDays[month] |= days // a daySet has one bit mask of days for each month
 			}
 		}
 	}

@@ -2,6 +2,7 @@ package cronexpr
 
 // This file compiles a schedule's parsed fields into bit sets. Each field is a list of items: `1-5,L` has the items
 // `1-5` and `L`. For most fields, the bit set simply has a bit for each matching value.
+// The pos constants, such as posSec, are the positions of the fields.
 //
 // The day-of-month (dom) and day-of-week (dow) fields are different, because items such as "the last Friday" depend on
 // the month. They are compiled together, once for each possible layout of a month: four lengths times seven weekdays.
@@ -19,20 +20,19 @@ const minMonthLength = 28
 // compileFieldsToBitSets fills the schedule's bit sets from its seven parsed fields. As a cross-check, it also passes
 // each item to the gronx cron library, and returns an error for every item that gronx rejects.
 func (s *Schedule) compileFieldsToBitSets(items [7][]fieldItem, orRequested bool) Errors {
-	valueBits := func(pos int) [3]uint64 { return matchingValueBits(&fieldSpecs[pos], items[pos]) }
-
 	// Only the years need more than the first 64 bits.
-	s.sec = valueBits(posSec)[0]
-	s.min = valueBits(posMin)[0]
-	s.hour = uint32(valueBits(posHour)[0])
-	s.mon = uint16(valueBits(posMon)[0] << 1) // shifted so that January is bit 1
-	s.years = valueBits(posYear)
+	first64Bits := func(pos int) uint64 { return matchingValueBits(&fieldSpecs[pos], items[pos])[0] }
+	s.sec = first64Bits(posSec)
+	s.min = first64Bits(posMin)
+	s.hour = uint32(first64Bits(posHour))
+	s.mon = uint16(first64Bits(posMon) << 1) // shifted so that January is bit 1
+	s.years = matchingValueBits(&fieldSpecs[posYear], items[posYear])
 
 	matchEither := s.combinesDayFieldsWithOr(orRequested)
-	for i := range s.days {
-		for firstWeekday := range s.days[i] {
-			month := monthLayout{length: minMonthLength + i, firstWeekday: firstWeekday}
-			s.days[i][firstWeekday] = month.matchDayFields(items[posDom], items[posDow], matchEither)
+	for extraDays := range s.days {
+		for firstWeekday := range s.days[extraDays] {
+			month := monthLayout{length: minMonthLength + extraDays, firstWeekday: firstWeekday}
+			s.days[extraDays][firstWeekday] = month.matchDayFields(items[posDom], items[posDow], matchEither)
 		}
 	}
 
@@ -46,7 +46,7 @@ func (s *Schedule) combinesDayFieldsWithOr(orRequested bool) bool {
 }
 
 // matchingValueBits returns a bit set of the values that a cron field matches. Bit 0 stands for the field's smallest
-// value. The day-of-month and day-of-week fields are not supported.
+// value. Three words hold the largest field, the years. The two day fields are not supported.
 func matchingValueBits(spec *fieldSpec, items []fieldItem) (set [3]uint64) {
 	for _, it := range items {
 		if it.kind == kindAny {
@@ -76,36 +76,35 @@ func (m monthLayout) matchDayFields(domItems, dowItems []fieldItem, matchEither 
 // matchDayField returns the days of this month that match one cron field. Bit d of the result is set if day d matches.
 // pos must be posDom for the day-of-month field, or posDow for the day-of-week field.
 func (m monthLayout) matchDayField(pos int, items []fieldItem) (set uint32) {
-	const everySeventhDay = 1 | 1<<7 | 1<<14 | 1<<21 | 1<<28
-	allDays := uint32(1<<(m.length+1) - 2) // bits 1 to m.length
+	allDays := uint32(1<<m.length-1) << 1 // m.length bits, starting at bit 1
 
 	for _, it := range items {
 		switch it.kind {
-		case kindAny:
+		case kindAny: // `*`
 			set |= allDays
-		case kindSpan:
+		case kindSpan: // `5`, `1-5` or `*/2`
 			for v := it.lo; v <= it.hi; v += it.step {
 				if pos == posDow {
-					set |= everySeventhDay << m.nthDateOfWeekday(v, 1)
+					set |= m.allDatesOfWeekday(v)
 				} else {
 					set |= 1 << v
 				}
 			}
-		case kindLast:
+		case kindLast: // `L`
 			set |= 1 << m.length
-		case kindBeforeLast:
+		case kindBeforeLast: // `Z3` is three days before the last day
 			for daysBefore := it.lo; daysBefore <= it.hi; daysBefore++ {
 				set |= 1 << (m.length - daysBefore)
 			}
-		case kindNearestWorkday:
+		case kindNearestWorkday: // `15W` is the working day nearest to the 15th
 			set |= 1 << m.nearestWorkday(it.lo)
-		case kindLastWorkday:
+		case kindLastWorkday: // `LW`
 			set |= 1 << m.lastWorkday()
-		case kindLastDow:
+		case kindLastDow: // `L5` is the last Friday
 			for dow := it.lo; dow <= it.hi; dow++ {
 				set |= 1 << m.lastDateOfWeekday(dow)
 			}
-		case kindNthDow:
+		case kindNthDow: // `5#2` is the second Friday
 			dow, nth := it.lo, it.hi
 			set |= 1 << m.nthDateOfWeekday(dow, nth)
 		}
@@ -113,6 +112,14 @@ func (m monthLayout) matchDayField(pos int, items []fieldItem) (set uint32) {
 
 	// Drop the days after the end of the month, and day 0, which stands for "no such day".
 	return set & allDays
+}
+
+// allDatesOfWeekday returns the days of the month that fall on the weekday dow, with bit d set for day d.
+func (m monthLayout) allDatesOfWeekday(dow int) (set uint32) {
+	for day := m.nthDateOfWeekday(dow, 1); day <= m.length; day += 7 {
+		set |= 1 << day
+	}
+	return set
 }
 
 // nthDateOfWeekday returns the day of the month on which the weekday dow occurs for the nth time, counting from 1. The

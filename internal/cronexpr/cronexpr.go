@@ -146,7 +146,8 @@ func (s *Schedule) setZone(loc *time.Location) {
 	s.loc = cmp.Or(loc, time.UTC)
 
 	// The offset is constant if the period that covers the start of 1970 never ends.
-	first := utcOffsetPeriodAt(s.loc, -maxOffsetDiff)
+	const before1970 = -maxOffsetDiff // a Unix time at which it is still 1969 in every zone
+	first := utcOffsetPeriodAt(s.loc, before1970)
 	s.constantOffset = first.end == math.MaxInt64
 	s.offset = first.offset
 }

@@ -38,6 +38,7 @@ func parseDateSpan(text string) (dateSpan, error) {
 		toText = fromText
 	}
 
+	// Try two dates with a year first, and then two days that repeat every year.
 	from, fromErr := parseDay(fromText)
 	to, toErr := parseDay(toText)
 	if fromErr == nil && toErr == nil {
@@ -47,11 +48,11 @@ func parseDateSpan(text string) (dateSpan, error) {
 		return dateSpan{from: from, to: to}, nil
 	}
 
-	first, fromIsAnnual := parseAnnualDay(fromText)
-	last, toIsAnnual := parseAnnualDay(toText)
+	annualFrom, fromIsAnnual := parseAnnualDay(fromText)
+	annualTo, toIsAnnual := parseAnnualDay(toText)
 	switch {
 	case fromIsAnnual && toIsAnnual:
-		return newYearlySpan(first, last), nil
+		return newYearlySpan(annualFrom, annualTo), nil
 	case fromErr == nil && toIsAnnual, toErr == nil && fromIsAnnual:
 		return dateSpan{}, fmt.Errorf("%q has a year at one end only", truncateText(text))
 	case fromErr != nil:

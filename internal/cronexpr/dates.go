@@ -58,7 +58,7 @@ func (s *Schedule) compileDayFilter(items [7][]fieldItem, opts Options) (errs Er
 // matchingDays holds the days that match the cron fields. In both matchingDays and the result, bit n stands for day n.
 func (f *dayFilter) filterDaysInMonth(d date, matchingDays uint32) uint32 {
 	if f.except != nil {
-		excluded := f.except.allDays[monthIndex(d)]
+		excluded := f.except.allDays[monthIndex(d)] // one bit per day, like matchingDays
 		if f.usesWorkdays && excluded != 0 {
 			month := monthLayout{
 				length:       monthLen(d.year, d.month),
@@ -121,7 +121,7 @@ func (s *Schedule) skipReasonOn(year int, month time.Month, day int) string {
 	}
 
 	d := date{year: year, month: int(month), day: day, monthStart: epochDayOfMonthStart(year, int(month))}
-	isSkipped := hasBit(s.daysMatchingCronFields(d), day) && !s.dayMatches(d)
+	isSkipped := hasBit(s.daysMatchingCronFields(d), day) && !s.dayMatches(d) // dayMatches also applies the filter
 	if !isSkipped {
 		return ""
 	}

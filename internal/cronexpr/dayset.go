@@ -41,10 +41,11 @@ func (s *daySet) addSpan(from, to int64) {
 			return
 		}
 
-		// Add the part of the range that is in this month, by setting count bits from bit d.day on.
+		// Add the part of the range that is in this month.
 		daysLeftInMonth := int64(monthLen(d.year, d.month) - d.day + 1)
 		count := min(daysLeftInMonth, to-day+1)
-		s[monthIndex(d)] |= (1<<count - 1) << d.day
+		mask := uint32(1)<<count - 1 // the lowest count bits
+		s[monthIndex(d)] |= mask << d.day
 		day += count
 	}
 }

@@ -19,11 +19,11 @@ import (
 func (s *Schedule) Description() string { return s.description }
 
 func (s *Schedule) describe() string {
-	if s.fields == macros[Never] {
+	if s.fields == macros[Never] { // the fields that the expression "never" expands to
 		return Never
 	}
 	description := cmp.Or(s.describeInWordsIfSimple(), s.fields.shortestExpr())
-	if s.filter != nil {
+	if s.filter != nil { // Options.Every or Options.Except restricts the days
 		description += s.filter.describe()
 	}
 	if s.loc != time.UTC {
@@ -35,7 +35,7 @@ func (s *Schedule) describe() string {
 // shortestExpr formats the fields as a cron expression. Where possible, it omits the year and second fields if they
 // have their default values.
 func (f Fields) shortestExpr() string {
-	texts := f.texts()
+	texts := f.texts() // second, minute, hour, day of month, month, day of week, year
 	for i, text := range texts {
 		texts[i] = trimSpace(text)
 	}
@@ -182,8 +182,12 @@ func (s *Schedule) describeDays() (string, bool) {
 	case allDow:
 		n, ok := parseDigits(dom)
 		return "day " + strconv.Itoa(n), ok
-	case allDom && !slices.ContainsFunc(strings.Split(strings.ToLower(dow), ","), isSpecialDayOfWeek):
-		return s.describeWeekdays(), true
+	case allDom:
+		items := strings.Split(strings.ToLower(dow), ",")
+		// A special item, such as the last Friday of the month, has no short description.
+		if !slices.ContainsFunc(items, isSpecialDayOfWeek) {
+			return s.describeWeekdays(), true
+		}
 	}
 	return "", false
 }
@@ -191,24 +195,31 @@ func (s *Schedule) describeDays() (string, bool) {
 // describeWeekdays lists the matching weekdays, starting with Monday. Three or more consecutive days are written as a
 // range.
 func (s *Schedule) describeWeekdays() string {
-	// In a month that begins on a Monday, days 1 to 7 are Monday to Sunday. Shift them so that Monday is bit 0.
-	const sevenDays = 1<<7 - 1
-	week := (s.days[0][time.Monday] >> 1) & sevenDays
+	// This is the bit set of matching days for a month of 28 days that begins on a Monday. In such a month, days 1 to 7
+	// are Monday to Sunday.
+	matchingDays := s.days[0][time.Monday]
 
 	var parts []string
-	for day := 0; day < 7; day++ {
-		consecutive := bits.TrailingZeros32(^(week >> day)) // the number of matching days in a row, from day on
-		switch {
-		case consecutive >= 7:
-			return "Mon-Sun"
-		case consecutive >= 3:
-			parts = append(parts, weekdayName(day)+"-"+weekdayName(day+consecutive-1))
-			day += consecutive
-		case consecutive > 0:
-			parts = append(parts, weekdayName(day))
+	consecutive := make([]string, 0, 7) // names of the matching days since the last day that didn't match
+	for fromMonday := range 7 {
+		dayOfMonth := fromMonday + 1
+		if matchingDays&(1<<dayOfMonth) != 0 {
+			consecutive = append(consecutive, weekdayName(fromMonday))
+			continue
 		}
+		parts = appendWeekdays(parts, consecutive)
+		consecutive = consecutive[:0]
 	}
+	parts = appendWeekdays(parts, consecutive)
 	return strings.Join(parts, ",")
+}
+
+// appendWeekdays appends the names of consecutive weekdays to parts. Three or more become one range, such as "Mon-Fri".
+func appendWeekdays(parts, names []string) []string {
+	if len(names) < 3 {
+		return append(parts, names...)
+	}
+	return append(parts, names[0]+"-"+names[len(names)-1])
 }
 
 func weekdayName(fromMonday int) string {

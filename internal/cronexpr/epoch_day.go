@@ -29,6 +29,7 @@ func dateFromEpochDay(epochDay int64) date {
 	yearOfEra := (dayOfEra - leapDays) / 365
 	dayOfYear := dayOfEra - (365*yearOfEra + yearOfEra/4 - yearOfEra/100)
 
+	// From March on, the month lengths repeat as 31, 30, 31, 30, 31. Adding 2 rounds the divisions to fit this pattern.
 	monthsSinceMarch := (5*dayOfYear + 2) / 153
 	daysBeforeMonth := (153*monthsSinceMarch + 2) / 5
 	day := int(dayOfYear-daysBeforeMonth) + 1
@@ -49,7 +50,8 @@ func epochDayOfMonthStart(year, month int) int64 {
 		year--
 	}
 	leapDays := year/4 - year/100 + year/400
-	daysBeforeMonth := (153*(month-3) + 2) / 5
+	monthsSinceMarch := month - 3
+	daysBeforeMonth := (153*monthsSinceMarch + 2) / 5
 	return int64(365*year+leapDays+daysBeforeMonth) - daysBeforeEpoch
 }
 

@@ -24,8 +24,8 @@ const (
 
 // fieldParser parses one field and collects its errors.
 type fieldParser struct {
-	*fieldSpec
-	errs Errors
+	*fieldSpec // the field's name, position (pos) and allowed values (min, max, names)
+	errs       Errors
 }
 
 func parseFields(f Fields) (items [7][]fieldItem, errs Errors) {

@@ -59,7 +59,8 @@ func (p *fieldParser) explainBadValue(lower string) (msg, hint string) {
 // explainBadName returns the error message and hint for a misused month or weekday name. The name may be too long, such
 // as "january", or in the wrong field. For any other text, both results are empty.
 func (p *fieldParser) explainBadName(lower string) (msg, hint string) {
-	if len(lower) < 3 || strings.Trim(lower, "abcdefghijklmnopqrstuvwxyz") != "" {
+	onlyLetters := strings.Trim(lower, "abcdefghijklmnopqrstuvwxyz") == ""
+	if len(lower) < 3 || !onlyLetters {
 		return "", ""
 	}
 
@@ -100,6 +101,8 @@ func (p *fieldParser) exampleRange() string { return formatRange(p.min+1, p.min+
 
 // suggestForBackwardRange returns a valid replacement for a backward range, such as "22-23,0-2" for the hours 22-2. It
 // assumes that the range was meant to wrap around. For years, it swaps the two ends instead.
+//
+// A range wraps after p.wildcardMax. That equals p.max, except that dow ends at 6 because 7 is Sunday again.
 func (p *fieldParser) suggestForBackwardRange(it fieldItem) string {
 	switch {
 	case p.pos == posYear:

@@ -61,10 +61,12 @@ func (s *Schedule) daysMatchingCronFields(d date) uint32 {
 	if !hasBit(s.mon, d.month) || !s.yearMatches(d.year) {
 		return 0
 	}
+	// s.days has a precomputed bit set for each combination of a month's length and its first weekday.
 	return s.days[monthLen(d.year, d.month)-minMonthLength][weekday(d.monthStart)]
 }
 
 func (s *Schedule) yearMatches(year int) bool {
+	// s.years is one bit set that spans several words. Bit 0 stands for minYear.
 	bit := uint(year - minYear) // an earlier year wraps around to a huge number
 	word := bit / 64
 	return word < uint(len(s.years)) && hasBit(s.years[word], int(bit%64))
@@ -104,6 +106,7 @@ func (s *Schedule) nextTimeOfDay(timeOfDay int) int {
 }
 
 // nextMatchingDay returns the first matching day after d, as days since 1970-01-01. It returns false if there is none.
+// Days of the month count from 1, so day n of a month is monthStart + n - 1.
 func (s *Schedule) nextMatchingDay(d date) (int64, bool) {
 	if laterDays := s.dueDaysInMonth(d) >> (d.day + 1); laterDays != 0 {
 		nextDay := d.day + 1 + bits.TrailingZeros32(laterDays)

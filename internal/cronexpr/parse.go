@@ -58,11 +58,12 @@ func Parse(expr string, opts Options) (Fields, *Schedule, error) {
 	s, err := Compile(fields, opts)
 
 	// Compile locates each error within its field. Locate it within the expression instead.
-	errs, _ := errors.AsType[Errors](err)
+	errs, _ := errors.AsType[Errors](err) // Compile returns no other type of error
 	for i := range errs {
 		errs[i].Offset += offsets[errs[i].Field]
 	}
 
+	// Only five or six fields can be mistaken for a classic cron expression, which combines dom and dow differently.
 	_, hasYear := offsets["year"]
 	if !hasYear && isDayMatchAmbiguous(fields, opts) {
 		start := offsets["dom"]

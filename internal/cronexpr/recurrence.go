@@ -48,7 +48,7 @@ func (r *recurrence) String() string {
 }
 
 // selectedDaysInMonth returns the days on which the recurrence falls, in the month that contains the given date. Bit n
-// of the result stands for day n.
+// of the result stands for day n. Bits beyond the end of a short month may be set, and must be ignored.
 func (r *recurrence) selectedDaysInMonth(d date) (set uint32) {
 	start := dateFromEpochDay(r.from)
 	monthsSinceStart := (d.year-start.year)*12 + d.month - start.month

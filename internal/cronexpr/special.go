@@ -25,6 +25,7 @@ func isSpecialDayOfMonth(lower string) bool {
 // isSpecialDayOfWeek reports whether an item of a cron day-of-week field uses L or #, as in 5L (the last Friday) or 5#2
 // (the second Friday). The item must be in lower case.
 func isSpecialDayOfWeek(lower string) bool {
+	// A misplaced month name that ends in L should be reported as a bad value, not as a bad use of L.
 	isMonthName := lower == "jul" || lower == "april"
 	hasTrailingL := strings.HasSuffix(lower, "l") && !isMonthName
 	return strings.HasPrefix(lower, "l") || hasTrailingL || strings.Contains(lower, "#")
@@ -125,5 +126,5 @@ func (p *fieldParser) parseNthWeekday(lower, text string, offset int) (fieldItem
 		return fieldItem{}, false
 	}
 	dow, ok := p.parseValue(text[:len(dowText)], offset)
-	return fieldItem{kind: kindNthDow, lo: dow, hi: nth}, ok
+	return fieldItem{kind: kindNthDow, lo: dow, hi: nth}, ok // for this kind, lo and hi are not a range
 }

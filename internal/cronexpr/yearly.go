@@ -18,7 +18,10 @@ func newYearlySpan(firstDay, lastDay annualDay) dateSpan {
 
 // isAlwaysEarlier reports whether a comes before b in every year.
 func isAlwaysEarlier(a, b annualDay) bool {
-	if a.month != b.month || a == b {
+	if a == b {
+		return false
+	}
+	if a.month != b.month {
 		return a.month < b.month
 	}
 	// Within a month, the order can vary by year. In "4th thu nov..4th fri nov", the Friday comes first only if

@@ -63,16 +63,16 @@ func (s *Schedule) NextUnix(after int64) (int64, bool) {
 
 		// This period has no match. Decide where to continue.
 		switch {
-		case period.end == math.MaxInt64:
+		case period.end == math.MaxInt64: // there is no later period
 			return 0, false
 		case period.end-candidate <= maxOffsetDiff:
 			// The period ends so soon that the clocks might go back to local times that have not been searched.
 			candidate = period.end
-		case !ok:
+		case !ok: // no later local time matches
 			return 0, false
 		default:
-			// All later periods show local times after the candidate's, so wall is the next match. Skip to the earliest
-			// moment at which any time zone could show it.
+			// The clocks can't go back to before the candidate, so wall is the next matching local time. Its UTC offset
+			// is not known yet, so skip to the earliest moment at which any offset could show it.
 			candidate = max(period.end, wall-maxOffsetDiff)
 		}
 		period = utcOffsetPeriodAt(s.loc, candidate)

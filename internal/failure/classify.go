@@ -35,33 +35,51 @@ func anyOf(alternatives ...string) *regexp.Regexp {
 
 // The following patterns expect a line that normalizeLine has converted.
 var (
+	// logPrefixPattern matches a timestamp at the start of a line, optionally followed by syslog's host and program
+	// name. After normalizeLine, these look like "1-1-1 1:1:1 " and "jan 1 1:1:1 host cron[1]: ".
+	logPrefixPattern = regexp.MustCompile(`^\[?(\w{3} +|\d[-/]\d[-/])\d[ t]\d:\d:\d\S* +(\S+ \S+\[\d\]: )?`)
+
 	// framePattern matches the lines of stack traces in several programming languages.
 	framePattern = anyOf(
-		`^at \S+( \(.*\)|\(.*\)( ~?\[.*\])?|:\d+)?( \{)?$`, `^at .* \(.*:\d+\)( \{)?$`, // Java, JavaScript
+		// Java and JavaScript, as in "at app.main(app.java:1)" or "at new job (job.js:1:1)".
+		`^at \S+( \(.*\)|\(.*\)( ~?\[.*\])?|:\d+)?( \{)?$`, `^at .* \(.*:\d+\)( \{)?$`,
 		`^\.\.\. \d+ (more|common frames)`, `^suppressed: `,
-		`^file ".*", line \d+`, `^traceback \(most recent`, `^[~^]+$`, // Python
+		// Python, including the "~~^^" that underlines source code.
+		`^file ".*", line \d+`, `^traceback \(most recent`, `^[~^]+$`,
 		`^(during handling of the above|the above exception was)`,
-		`^goroutine \d+ .*:$`, `^created by `, `^[\w./()*\[\]-]+\(.*\)$`, `^\S+\.(go|s):\d+( |$)`, // Go
-		`^from \S+:\d+:in `, `^#\d+ `, `^stack trace:$`, `^thrown in `, // Ruby, PHP
-		`^(errno|code|syscall|path|address|port): \S+$`, `^\W*$`, // the fields of a JavaScript error
+		// Go, as in "main.(*job).run(...)" or "/src/job.go:1".
+		`^goroutine \d+ .*:$`, `^created by `, `^[\w./()*\[\]-]+\(.*\)$`, `^\S+\.(go|s):\d+( |$)`,
+		// Ruby and PHP.
+		`^from \S+:\d+:in `, `^#\d+ `, `^stack trace:$`, `^thrown in `,
+		// The fields of a JavaScript error, and lines with only punctuation.
+		`^(errno|code|syscall|path|address|port): \S+$`, `^\W*$`,
 	)
 
 	// closingPattern matches lines that programs print at their end, such as "done" or "exit status 1".
 	closingPattern = anyOf(
+		// A closing word, after an optional timestamp.
 		`^\W*([\d\s:.,tz+-]+\W*)?(done|finished|exiting|bye|clean(ing|ed)? ?up( \w+)?)\W*$`,
-		`^exit(ing|ed)?( with)?( status| code)?:? \d+\W*$`, `^\++ `, `^(real|user|sys)\s+\d`, `^node\.js v\d`,
+		`^exit(ing|ed)?( with)?( status| code)?:? \d+\W*$`,
+		// Lines from "set -x", time, Node.js, ssh and make.
+		`^\++ `, `^(real|user|sys)\s+\d`, `^node\.js v\d`,
 		`^connection to \S+ closed`, `^make\S*: leaving directory`,
 	)
 
 	// harmlessPattern matches warnings, hints and similar lines. They are harmless even if they mention an error.
 	harmlessPattern = anyOf(
+		// A log level, after an optional timestamp or program name. "w: " is a warning from apt.
 		`^(\W*[\d\s:.,/tz+-]*\W*|\S+: )(warn(ing)?|info|debug|notice|note|hint)\b`, `^w: `,
+		// Lines such as "level=info", "see the log" or "userwarning: ...".
 		`level\W{1,4}(warn(ing)?|info|debug)\b`, `\(ignored\)$`, `^(see|run|try|for more) `, `^\w+warning: `,
 		`(command|query) was: `,
 	)
 
-	// zeroErrorsPattern matches harmless uses of words like "error", as in "0 errors" or "error.log".
-	zeroErrorsPattern = anyOf(
+	// cleanupErrorPattern matches errors from programs such as rm, umount and mail. Scripts often run these programs on
+	// exit, so their errors are rarely the cause of a failure.
+	cleanupErrorPattern = regexp.MustCompile(`^(rm|rmdir|umount|kill): |(^|: )(mailx?|sendmail|logger): `)
+
+	// harmlessWordsPattern matches harmless uses of words like "error", as in "0 errors" or "error.log".
+	harmlessWordsPattern = anyOf(
 		`\b(0|no|without) (errors?|fail(ed|ures?))\b`, `\b(errors?|fail(ed|ures?)|unreachable) ?[:=] ?0\b`,
 		`[/_.-]errors?\b`, `\berrors?[._/-]\w+`,
 	)
@@ -84,10 +102,14 @@ var (
 	// summaryPattern matches errors that report a failure without its cause, such as "exited with code 1" or
 	// "aborting due to previous errors".
 	summaryPattern = anyOf(
+		// Lines that end with the failure, as in "backup failed" or "aborted after 1 attempts".
 		`(fail(ed|ure)|abort(ed|ing)?|errors?( occurred)?)( (at|on) line \d+| in [\d.]+ ?\w*| after \d+ \w+)?\W*$`,
+		// Exit codes, as in "returned a non-zero exit status".
 		`(exit(ed|ing)?|returned|failed)( with)?( an?)?( non-zero| error| failure| exit)* (status|code|value)\b`,
+		// References to other errors, and the last words of tools such as apt, make, rsync and npm.
 		`previous errors|see above|errors were encountered|some index files|unable to fetch some|\bretrying\b`,
 		`^make\S*: \*\*\* \[`, `^rsync error: `, `^failed \((failures|errors)=`, `complete log of this run`,
+		// Counts, as in "1 tests failed" or "errors: 1".
 		`^(\w+: )?\W*\d+ (\w+ )?(errors?|fail\w+)\b`, `\b(errors?|failed) ?[:=] ?\d+\W*$`, `\bfailed=\d`,
 		// Messages in which a script says what it does after an error.
 		`(fail(ed|ure)|errors?|occurred)\W+(clean(ing)? ?up|rolling back|reverting|exiting|giving up)\b[\w ]*\W*$`,
@@ -124,9 +146,9 @@ func normalizeLine(line string) string {
 		switch {
 		case !isDigit(c):
 			normalized = append(normalized, c)
-		case i > 0 && isDigit(line[i-1]): // a number with several digits
-			normalized[len(normalized)-1] = '1'
-		case c == '0':
+		case hasDigitAt(line, i-1):
+			continue // the number was replaced at its first digit
+		case c == '0' && !hasDigitAt(line, i+1):
 			normalized = append(normalized, '0')
 		default:
 			normalized = append(normalized, '1')
@@ -135,10 +157,9 @@ func normalizeLine(line string) string {
 	return strings.ToLower(string(normalized))
 }
 
-// logPrefixPattern matches a timestamp at the start of a line, optionally followed by syslog's host and program name.
-// It expects a line from normalizeLine, in which every number is a single digit.
-var logPrefixPattern = regexp.MustCompile(`^\[?(\w{3} +|\d[-/]\d[-/])\d[ t]\d:\d:\d\S* +(\S+ \S+\[\d\]: )?`)
+func hasDigitAt(line string, i int) bool { return i >= 0 && i < len(line) && isDigit(line[i]) }
 
+// classifyNormalizedLine returns the kind of the first pattern that matches the line.
 func classifyNormalizedLine(line string) lineKind {
 	line = strings.TrimPrefix(line, logPrefixPattern.FindString(line))
 	switch {
@@ -157,7 +178,7 @@ func classifyNormalizedLine(line string) lineKind {
 		return kindReason
 	}
 
-	withoutHarmlessWords := zeroErrorsPattern.ReplaceAllString(line, " ")
+	withoutHarmlessWords := harmlessWordsPattern.ReplaceAllString(line, " ")
 	switch {
 	case summaryPattern.MatchString(withoutHarmlessWords):
 		return kindSummary
@@ -167,20 +188,17 @@ func classifyNormalizedLine(line string) lineKind {
 	return kindOther
 }
 
-// cleanupErrorPattern matches errors from programs such as rm, umount and mail. Scripts often run these programs on
-// exit, so their errors are rarely the cause of a failure.
-var cleanupErrorPattern = regexp.MustCompile(`^(rm|rmdir|umount|kill): |(^|: )(mailx?|sendmail|logger): `)
-
 // isQuotedPythonSource reports whether the last of the given lines is source code that is quoted in a Python traceback.
 func isQuotedPythonSource(lines []string) bool {
 	// Python indents the source code by four spaces, below a line that names the file. Search upward for that line.
 	const maxQuotedLines = 10
 	last := len(lines) - 1
 	for i := last; i > 0 && i > last-maxQuotedLines; i-- {
-		if !strings.HasPrefix(lines[i], "    ") {
+		line, lineAbove := lines[i], lines[i-1]
+		if !strings.HasPrefix(line, "    ") {
 			return false
 		}
-		if strings.HasPrefix(lines[i-1], `  File "`) {
+		if strings.HasPrefix(lineAbove, `  File "`) {
 			return true
 		}
 	}

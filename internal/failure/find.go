@@ -11,6 +11,15 @@ import (
 	"github.com/syscollective/saltpeter/internal/saltstate"
 )
 
+// Each line of output has one of these kinds, from least to most informative (see classify.go):
+//
+//	kindFrame    a line of a stack trace
+//	kindClosing  a closing remark, such as "cleaning up"
+//	kindOther    an ordinary line
+//	kindSummary  says that something failed, but not why, such as "backup failed"
+//	kindError    says what went wrong
+//	kindReason   says what went wrong with a well-known reason, such as "permission denied"
+
 const (
 	// TailBytes is how many bytes at the end of a command's output are searched for a failure message. That is enough
 	// for most stack traces.
@@ -91,15 +100,21 @@ func FindMessage(output string) string {
 	}
 
 	lines := classifyLastLines(output) // the last line comes first
-	newestError := slices.IndexFunc(lines, outputLine.explainsFailure)
-	if newestError < 0 {
+	newestCause := slices.IndexFunc(lines, outputLine.namesCause)
+	if newestCause < 0 {
 		return cmp.Or(joinLastLines(lines), last)
 	}
 
-	best := newestError + indexOfMostInformativeError(lines[newestError:])
+	// Prefer a well-known reason, because the errors that are printed after it are often just its consequences.
+	best := newestCause
+	if newestReason := slices.IndexFunc(lines, outputLine.hasWellKnownReason); newestReason >= 0 {
+		best = newestReason
+	}
+
 	message := lines[best].text
-	if strings.HasSuffix(message, ":") && best > 0 { // the reason is on the line that was printed next
-		return plain.SingleLine(message+" "+lines[best-1].text, MaxMessageBytes)
+	if strings.HasSuffix(message, ":") && best > 0 { // the message continues on the next line
+		printedNext := lines[best-1].text
+		return plain.SingleLine(message+" "+printedNext, MaxMessageBytes)
 	}
 	return message
 }
@@ -110,15 +125,18 @@ type outputLine struct {
 	kind lineKind
 }
 
-func (l outputLine) explainsFailure() bool { return l.kind >= kindError }
+func (l outputLine) isMeaningful() bool       { return l.kind >= kindOther }
+func (l outputLine) reportsFailure() bool     { return l.kind >= kindSummary }
+func (l outputLine) namesCause() bool         { return l.kind >= kindError }
+func (l outputLine) hasWellKnownReason() bool { return l.kind == kindReason }
 
 // classifyLastLines classifies the non-blank lines at the end of output, as far back as needed to find the cause of a
 // failure. It returns them in reverse order, with the last line first.
 func classifyLastLines(output string) (lines []outputLine) {
 	rawLines := strings.Split(output, "\n")
 	foundCause := false
-	counted := 0
-	for i := len(rawLines) - 1; i >= 0 && counted < maxLookBack; i-- {
+	nonFrameLines := 0
+	for i := len(rawLines) - 1; i >= 0 && nonFrameLines < maxLookBack; i-- {
 		visible := trimProgressMeter(plain.RenderTerminalLine(rawLines[i]))
 		text := plain.SingleLine(visible, MaxMessageBytes)
 		if text == "" {
@@ -129,33 +147,20 @@ func classifyLastLines(output string) (lines []outputLine) {
 			line.kind = kindFrame
 		}
 
-		// After finding a cause, include only the errors directly above it.
-		isError := line.kind >= kindSummary
-		if foundCause && !isError {
+		// After finding a cause, include only the reports of failure directly above it.
+		if foundCause && !line.reportsFailure() {
 			break
 		}
-		if line.explainsFailure() {
+		if line.namesCause() {
 			foundCause = true
 		}
 
 		if line.kind != kindFrame {
-			counted++
+			nonFrameLines++
 		}
 		lines = append(lines, line)
 	}
 	return lines
-}
-
-// indexOfMostInformativeError returns the index of the first error line that gives a well-known reason, such as
-// "permission denied". It returns 0 if no line does. The lines must be ordered newest first.
-func indexOfMostInformativeError(lines []outputLine) int {
-	// Errors that are printed after a well-known reason are often just its consequences.
-	for i, line := range lines {
-		if line.kind == kindReason {
-			return i
-		}
-	}
-	return 0
 }
 
 // joinLastLines joins the last meaningful lines of an output into one message. It is the fallback when the cause of a
@@ -168,7 +173,7 @@ func joinLastLines(lines []outputLine) string {
 
 	var texts []string
 	for _, line := range lines {
-		if line.kind > kindClosing && len(texts) < joinedLines {
+		if line.isMeaningful() && len(texts) < joinedLines {
 			texts = append(texts, line.text)
 		}
 	}

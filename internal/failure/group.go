@@ -23,7 +23,7 @@ const (
 // Group collects similar lines of output and summarizes them in one text, such as "HTTP [503 ×5 | 401]". The zero value
 // is an empty group.
 type Group struct {
-	first    ParsedLine    // the first line that was added
+	first    ParsedLine    // the first line that was added; first.values holds the positions of its values
 	count    int           // the number of lines
 	values   []valueCounts // values[i] counts the values that the lines have in place of first.values[i]
 	isVaried bool          // some lines differ in their fixed text, so values is incomplete
@@ -70,15 +70,14 @@ func (g *Group) Merge(other *Group) {
 	}
 }
 
-// countLines adds count to the number of lines in the group. m is an example of the added lines. Their variable parts,
-// such as numbers and IDs, are not counted.
+// countLines adds count lines like m to the group's total, but leaves their values for the caller to count. It sets
+// g.first if the group was empty, and g.isVaried if m's fixed text differs from that of g.first.
 func (g *Group) countLines(m *ParsedLine, count int) {
 	if g.count == 0 {
 		g.first = ParsedLine{Line: m.Line, Key: slices.Clone(m.Key), values: slices.Clone(m.values)}
 		g.values = make([]valueCounts, len(m.values))
 	}
 	g.count += count
-	// The group is varied once a line differs from the first line in more than its values.
 	g.isVaried = g.isVaried || !slices.Equal(m.Key, g.first.Key) || len(m.values) != len(g.values)
 }
 

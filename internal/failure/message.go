@@ -11,7 +11,7 @@ import (
 //	Line: web1: HTTP 503 from 10.0.0.1:443
 //	Key:  <machine>: HTTP # from #
 //
-// Lines with the same Key are considered the same message.
+// Lines with the same Key are similar: they differ only in their values and white space.
 
 // machinePlaceholder represents the name of the machine that printed a line.
 const machinePlaceholder = "<machine>"

@@ -9,8 +9,8 @@ import "slices"
 // This file repairs that after grouping. It parses the line again with the name as ordinary text, and keeps the result
 // if another group already has that Key.
 
-// maxReparsedNames limits the work of [Group.ReparseMachineNameAsText], which considers only this many occurrences of a
-// machine's name in a line. The limit is low because the method tries every combination of the occurrences.
+// maxReparsedNames limits the work of [Group.ReparseMachineNameAsText], which considers only this many mentions of a
+// machine's name in a line. The limit is low because the method tries every combination of the mentions.
 const maxReparsedNames = 3
 
 // ReparseMachineNameAsText parses the group's first line again, treating the machine's own name as ordinary text. This
@@ -20,11 +20,12 @@ const maxReparsedNames = 3
 // The line may have several possible parses, and the group keeps the first one for which the callback returns true. A
 // typical callback checks whether another group has the same Key.
 func (g *Group) ReparseMachineNameAsText(accept func(*ParsedLine) bool) bool {
-	if g.isVaried {
+	if g.isVaried { // the lines differ in their fixed text, so the counts of their values are incomplete
 		return false
 	}
 
-	// A mention of the name can become text only if it is the same in all of the group's lines.
+	// A mention of the name can become text only if it is the same in all of the group's lines. g.values[i] counts
+	// the different texts that the lines have in place of g.first.values[i].
 	var mentions []valueSpan
 	for i, v := range g.first.values {
 		isSameInAllLines := len(g.values[i].counts) == 1
@@ -33,12 +34,8 @@ func (g *Group) ReparseMachineNameAsText(accept func(*ParsedLine) bool) bool {
 		}
 	}
 
-	// Try every non-empty subset of the mentions. Bit i of subset is set if mentions[i] becomes text.
-	for subset := 1; subset < 1<<len(mentions); subset++ {
-		reparsed := g.reparseFirstLine(func(name valueSpan) bool {
-			i := slices.Index(mentions, name)
-			return i >= 0 && subset&(1<<i) != 0
-		})
+	for _, asText := range nonEmptySubsets(mentions) {
+		reparsed := g.reparseFirstLine(asText)
 		values, ok := g.remapValueCounts(&reparsed)
 		if !ok || slices.Equal(reparsed.Key, g.first.Key) {
 			continue
@@ -51,12 +48,25 @@ func (g *Group) ReparseMachineNameAsText(accept func(*ParsedLine) bool) bool {
 	return false
 }
 
-// reparseFirstLine parses the group's first line again. The earlier parse treated each occurrence of the machine's name
-// as a variable value. This time, an occurrence is treated as ordinary text if isText returns true for it.
-func (g *Group) reparseFirstLine(isText func(name valueSpan) bool) (reparsed ParsedLine) {
+// nonEmptySubsets returns every combination of the spans. For a, b and c, the order is a, b, ab, c, ac, bc, abc.
+func nonEmptySubsets(spans []valueSpan) (subsets [][]valueSpan) {
+	for _, span := range spans {
+		earlier := subsets
+		subsets = append(subsets, []valueSpan{span})
+		for _, subset := range earlier {
+			subsets = append(subsets, append(slices.Clone(subset), span))
+		}
+	}
+	return subsets
+}
+
+// reparseFirstLine parses the group's first line again. The mentions of the machine's name that are in asText become
+// ordinary text, and the others remain values.
+func (g *Group) reparseFirstLine(asText []valueSpan) (reparsed ParsedLine) {
+	// The parser calls this to ask whether the machine's name begins at an offset. 0 means that it doesn't.
 	nameLengthAt := func(start int) int {
 		for _, v := range g.first.values {
-			if v.start == start && v.isMachine && !isText(v) {
+			if v.start == start && v.isMachine && !slices.Contains(asText, v) {
 				return v.end - v.start
 			}
 		}
@@ -66,9 +76,8 @@ func (g *Group) reparseFirstLine(isText func(name valueSpan) bool) (reparsed Par
 	return reparsed
 }
 
-// remapValueCounts recomputes the group's value counts after its first line has been parsed again. The reparsed
-// argument is the result of that parse. The method returns the new counts without modifying the group, or false if it
-// can't compute them.
+// remapValueCounts returns the group's value counts for reparsed, a new parse of its first line. It returns false if it
+// can't compute them. It does not modify the group.
 func (g *Group) remapValueCounts(reparsed *ParsedLine) ([]valueCounts, bool) {
 	// Start by assuming that all lines have the same values as the first.
 	values := make([]valueCounts, len(reparsed.values))
@@ -91,9 +100,8 @@ func (g *Group) remapValueCounts(reparsed *ParsedLine) ([]valueCounts, bool) {
 	return values, true
 }
 
-// UnifyEquivalentCauses gives the same Kind to failures that differ only because one machine's own name was masked. For
-// example, if every machine prints "cannot reach db1", then db1's message is parsed as "cannot reach <machine>" and
-// gets a different Kind at first.
+// UnifyEquivalentCauses gives the same Kind to failures that differ only because one machine's own name became a
+// placeholder. For example, it gives "cannot reach <machine>" on db1 the Kind of "cannot reach db1" on other machines.
 //
 // The original Cause values are not modified. The function puts changed copies into the slice instead.
 func UnifyEquivalentCauses(causes []*Cause) {
@@ -109,7 +117,7 @@ func UnifyEquivalentCauses(causes []*Cause) {
 		}
 		copied := *c
 		if copied.ReparseMachineNameAsText(hasKnownKind) {
-			copied.Key = string(copied.first.Key)
+			copied.Kind.Key = string(copied.Group.first.Key)
 			causes[i] = &copied
 		}
 	}

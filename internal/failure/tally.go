@@ -18,16 +18,16 @@ type Kind struct {
 // Cause is a group of failures that have the same state and exit code, and similar messages.
 type Cause struct {
 	Kind
-	Group
+	Group                  // counts the failures and summarizes their messages
 	Machine         string // the machine of the first failure
 	SeveralMachines bool   // the failures are not all on the same machine
 }
 
 // NewCause returns a Cause that holds a single failure. code is the exit code.
 func NewCause(machine, state string, code int, message string) *Cause {
-	var tally CauseCounter
-	tally.Add(machine, state, code, message)
-	return tally.causes[0]
+	var counter CauseCounter
+	counter.Add(machine, state, code, message)
+	return counter.causes[0]
 }
 
 // Merge adds the failures of another Cause to c. Unless c is empty, both must have the same failure message, apart from
@@ -80,7 +80,7 @@ func (t *CauseCounter) Add(machine, state string, code int, message string) {
 // Causes returns the causes, the most frequent one first.
 func (t *CauseCounter) Causes() []*Cause {
 	causes := slices.Clone(t.causes)
-	UnifyEquivalentCauses(causes)
+	UnifyEquivalentCauses(causes) // replaces elements, so that several may now have the same Kind
 	causes, _ = mergeByKind(causes)
 	byCount := func(a, b *Cause) int { return cmp.Compare(b.Count(), a.Count()) }
 	slices.SortStableFunc(causes, byCount)

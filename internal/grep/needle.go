@@ -76,25 +76,25 @@ func minNeedleLength(needles []needle) int {
 // newNeedle prepares a literal string for searching. If the string contains unsupported characters, it is split at
 // those characters, and only the longest piece is used.
 func newNeedle(literal []rune, ignoreCase bool) needle {
-	// Some characters can't be part of a needle. They split the literal into parts, and the longest part is used.
-	var longest needle
-	part := needle{exact: true}
+	var longest, piece needle
+	exact := true
 	for _, r := range literal {
 		text, mask, ok := encodeWithCaseMask(r, ignoreCase)
 		if !ok {
-			part = needle{}
-			longest.exact = false
+			piece = needle{}
+			exact = false
 			continue
 		}
-		part.text = append(part.text, text...)
-		part.mask = append(part.mask, mask...)
+		piece.text = append(piece.text, text...)
+		piece.mask = append(piece.mask, mask...)
 		if ignoreCase && r >= utf8.RuneSelf {
-			part.exact = false // outside ASCII, the mask may also let unrelated characters match
+			exact = false // outside ASCII, the mask may also let unrelated characters match
 		}
-		if len(part.text) > len(longest.text) {
-			longest = part
+		if len(piece.text) > len(longest.text) {
+			longest = piece
 		}
 	}
+	longest.exact = exact
 	return longest
 }
 
@@ -145,7 +145,8 @@ func (n *needle) index(s []byte) int {
 
 	// Skip ahead to each offset where the first and last bytes match, and compare the whole needle only there.
 	i := 0
-	for ; i+last+offsetsPerStep <= len(s); i++ {
+	for i+last+offsetsPerStep <= len(s) {
+		// If the needle starts at i+k, its first byte is firstBytes[k] and its last byte is lastBytes[k].
 		firstBytes := s[i : len(s)-last]
 		lastBytes := s[i+last:]
 		skipped, found := findCandidateOffset(firstBytes, lastBytes, n.text[0], n.mask[0], n.text[last], n.mask[last])
@@ -156,6 +157,7 @@ func (n *needle) index(s []byte) int {
 		if n.matchesPrefix(s[i:]) {
 			return i
 		}
+		i++ // only the ends matched
 	}
 
 	// Check the last few offsets one by one.
@@ -186,7 +188,8 @@ func findCandidateOffset(firstBytes, lastBytes []byte, first, firstMask, last, l
 		firsts := (*[offsetsPerStep]byte)(firstBytes[i : i+offsetsPerStep])
 		lasts := (*[offsetsPerStep]byte)(lastBytes[i : i+offsetsPerStep])
 
-		// Each byte of these words stands for one offset. It is zero if both ends of the needle match there.
+		// Each byte of these words stands for one offset: 0 to 7 in lowerDiff, and 8 to 15 in upperDiff. The byte is
+		// zero if both ends of the needle match there.
 		lowerDiff := maskedDiff(firsts[:8], firstMasks, wantFirst) | maskedDiff(lasts[:8], lastMasks, wantLast)
 		upperDiff := maskedDiff(firsts[8:], firstMasks, wantFirst) | maskedDiff(lasts[8:], lastMasks, wantLast)
 
@@ -196,6 +199,7 @@ func findCandidateOffset(firstBytes, lastBytes []byte, first, firstMask, last, l
 		if (lower|upper)&highBits == 0 {
 			continue
 		}
+		// The words are little-endian, so the lowest of the high bits belongs to the first matching offset.
 		if lower&highBits != 0 {
 			return i + bits.TrailingZeros64(lower&highBits)/8, true
 		}

@@ -55,7 +55,7 @@ func Compile(text string, isRegexp, ignoreCase bool) (*Pattern, error) {
 		flags |= syntax.FoldCase
 		flagPrefix = "(?i)"
 	}
-	tree, err := syntax.Parse(expr, flags)
+	tree, err := syntax.Parse(expr, flags) // fails only with a *syntax.Error
 	if syntaxErr, ok := errors.AsType[*syntax.Error](err); ok {
 		return nil, fmt.Errorf("the regular expression is not valid: %s: %q", syntaxErr.Code, syntaxErr.Expr)
 	}
@@ -65,7 +65,8 @@ func Compile(text string, isRegexp, ignoreCase bool) (*Pattern, error) {
 	}
 
 	p.needles = requiredNeedles(tree)
-	if tree.Op == syntax.OpLiteral && len(p.needles) == 1 && p.needles[0].exact {
+	isOneLiteral := tree.Op == syntax.OpLiteral && len(p.needles) == 1
+	if isOneLiteral && p.needles[0].exact { // the needle matches the whole literal, and nothing else
 		p.re = nil
 	}
 	return p, nil
@@ -123,7 +124,7 @@ func (p *Pattern) Excerpt(line []byte, maxBytes int) string {
 // one line, separated by carriage returns.
 func (p *Pattern) matchingProgressUpdate(line []byte) []byte {
 	matchAt := p.matchOffset(line)
-	searchFrom := min(matchAt+1, len(line))
+	searchFrom := min(matchAt+1, len(line)) // the match itself may begin with a carriage return
 	if i := bytes.IndexByte(line[searchFrom:], '\r'); i >= 0 {
 		line = line[:searchFrom+i]
 	}

@@ -46,7 +46,7 @@ func (p Pin) ServerName() string {
 func (r *Keyring) GatewayServerTLS() (*tls.Config, error) {
 	certs := make(map[string]*tls.Certificate, len(r.secrets))
 	var newest *tls.Certificate
-	for _, derived := range r.secrets {
+	for _, derived := range r.secrets { // newest key first
 		name := Pin(derived.gatewayCA.spkiHash()).ServerName()
 		cert, err := derived.gatewayCA.issueTLSCert(roleGateway, "gateway", []string{name})
 		if err != nil {
@@ -100,7 +100,7 @@ func verifyPinnedGatewayCert(cs tls.ConnectionState, pin Pin) error {
 		if err := leaf.CheckSignatureFrom(ca); err != nil {
 			return fmt.Errorf("%w: %w", ErrPeer, err)
 		}
-		_, err := idFromCert(leaf, roleGateway)
+		_, err := idFromCert(leaf, roleGateway) // fails unless the certificate has the gateway role
 		return err
 	}
 	return fmt.Errorf("%w: no authority has the pin %s", ErrPeer, pin)

@@ -12,6 +12,8 @@ import (
 // This file sets up TLS between nodes. While the cluster key is being replaced, two nodes may have different lists of
 // keys. A node therefore has one certificate for each key, and presents one that its peer can verify. The client lists
 // its key IDs in the TLS server name, and the server lists its certificate authorities (CAs) in the handshake.
+//
+// The validity dates of certificates are ignored, because wrong clocks are more common than stale keys.
 
 // nodeServerNameSuffix is the suffix of the TLS server name that a node sends when it dials another node.
 const nodeServerNameSuffix = ".nodes.saltpeter"
@@ -26,7 +28,7 @@ var ErrOtherKey = fmt.Errorf("%w: not issued under any key in this node's key fi
 // certificate issued under one of the cluster's keys. The caller must still check that the peer is a cluster member.
 type NodeTLS struct {
 	keyring *Keyring
-	certs   []tls.Certificate // one per key, in the keyring's order
+	certs   []tls.Certificate // certs[i] belongs to keyring.secrets[i]; the newest key comes first
 }
 
 // NodeTLS issues certificates for the node nodeID, one for each key in the keyring.
@@ -36,6 +38,7 @@ func (r *Keyring) NodeTLS(nodeID string) (*NodeTLS, error) {
 	}
 	n := &NodeTLS{keyring: r}
 	for _, derived := range r.secrets {
+		// roleServer marks a node, whether it dials or accepts. The certificate needs no DNS names.
 		cert, err := derived.nodeCA.issueTLSCert(roleServer, nodeID, nil)
 		if err != nil {
 			return nil, fmt.Errorf("mint node certificate: %w", err)

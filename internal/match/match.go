@@ -73,19 +73,21 @@ func filterMachinesByRegexp(machines []string, targetType, expr, pattern string)
 // match slashes, and [!…] is a negated class. An unclosed bracket is a literal.
 func globToRegexp(glob string) string {
 	var b strings.Builder
-	for i := 0; i < len(glob); i++ {
-		switch glob[i] {
+	for rest := glob; rest != ""; {
+		var translated string
+		length := 1 // number of bytes of the glob that were translated
+		switch rest[0] {
 		case '*':
-			b.WriteString(`(?s:.*)`)
+			translated = `(?s:.*)`
 		case '?':
-			b.WriteString(`(?s:.)`)
+			translated = `(?s:.)`
 		case '[':
-			class, n := translateCharClass(glob[i:])
-			b.WriteString(class)
-			i += n - 1
+			translated, length = translateCharClass(rest)
 		default:
-			b.WriteString(regexp.QuoteMeta(glob[i : i+1])) // copies a multi-byte character byte by byte
+			translated = regexp.QuoteMeta(rest[:1]) // copies a multi-byte character byte by byte
 		}
+		b.WriteString(translated)
+		rest = rest[length:]
 	}
 	return b.String()
 }
@@ -97,7 +99,7 @@ func translateCharClass(s string) (class string, length int) {
 	if strings.HasPrefix(s, "[!") {
 		opening = "[^"
 	}
-	bodyStart := len(opening)
+	bodyStart := len(opening) // the opening has the same length in the glob
 
 	// Find the closing bracket. Skip the first character of the body, because a ] there is a literal.
 	searchStart := min(bodyStart+1, len(s))

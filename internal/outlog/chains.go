@@ -35,13 +35,13 @@ func (c *frameChain) nextOffsetsOfSameKey(v *segmentView, off int64, limit int) 
 		}
 	}
 
-	i, ok := slices.BinarySearch(c.offsets, uint32(off))
+	start, ok := slices.BinarySearch(c.offsets, uint32(off))
 	if !ok {
 		return nil, &CorruptError{Segment: v.info.No, Offset: off, Err: errFormat}
 	}
 	var offsets []uint32
-	for next := c.next[i]; next != noNextFrame && len(offsets) < limit; next = c.next[next] {
-		offsets = append(offsets, c.offsets[next])
+	for pos := c.next[start]; pos != noNextFrame && len(offsets) < limit; pos = c.next[pos] {
+		offsets = append(offsets, c.offsets[pos])
 	}
 	return offsets, nil
 }
@@ -53,7 +53,8 @@ func (c *frameChain) linkNewFrames(v *segmentView) error {
 		c.lastByKey = make(map[Key]int32)
 	}
 
-	scan := newFrameScanner(v, c.scannedTo, bulkBufferSize, nil)
+	var noBufferToReuse []byte
+	scan := newFrameScanner(v, c.scannedTo, bulkBufferSize, noBufferToReuse)
 	for {
 		r, off, err := scan.next()
 		if errors.Is(err, io.EOF) {
@@ -77,10 +78,9 @@ func (c *frameChain) linkNewFrames(v *segmentView) error {
 	}
 }
 
-// frameChainCache holds a frameChain for each recently read segment file. A frameChain is an index that leads from one
-// chunk of a command's output to the next.
+// frameChainCache holds a frameChain for each recently read segment file.
 //
-// A chain takes 8 bytes of memory per chunk. The chain of the newest segment also takes a few dozen bytes per command.
+// A chain takes 8 bytes of memory per frame. The chain of the newest segment also takes a few dozen bytes per key.
 type frameChainCache struct {
 	// mu guards entries.
 	mu      sync.Mutex

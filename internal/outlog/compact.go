@@ -8,14 +8,15 @@ import (
 
 // Compaction replaces a range of sealed segments (all but the newest) with one new segment that holds only the frames
 // that are still needed. Every node runs the same compaction from the Raft log, and gets the same bytes. A node that
-// can't read the sources records the new segment as Unknown, and fetches it from a peer later.
-
-// Compact merges the segments numbered firstNo to lastNo into one new segment, and leaves out deleted output. The
-// segment that is still being written is never merged. Every node calls Compact for the same log entry, so all nodes
-// get the same result.
+// can't read the sources marks the merged segment as Unknown: its size and checksum are unknown until a peer supplies
+// the file.
 //
-// If an old segment can't be read, Compact does not return an error. The node either fetches the new segment from a
-// peer, or keeps the old segments and reports the failure through CompactionErr.
+// A segment covers the segment numbers from No to Last. The two differ only after a merge.
+
+// Compact merges the sealed segments numbered firstNo to lastNo into one segment, and leaves out deleted output.
+//
+// If a source can't be read, Compact does not return an error. The node either fetches the merged segment from a peer,
+// or keeps the sources and reports the failure through CompactionErr.
 func (s *Store) Compact(firstNo, lastNo uint64) error {
 	if err := s.Err(); err != nil {
 		return err
@@ -24,35 +25,40 @@ func (s *Store) Compact(firstNo, lastNo uint64) error {
 	s.mu.RLock()
 	start, end := s.segs.findSealedSegments(firstNo, lastNo)
 	sources := s.segs[start:end:end]
-	complete := s.complete
+	hasAllSegments := s.complete
 	idx := s.index
 	s.mu.RUnlock()
 	if len(sources) == 0 {
 		return nil
 	}
 
-	out := newMergedSegment(sources)
-	if !complete {
-		// This node has yet to fetch some segments, so it can't build the new one. It will fetch that too.
-		out.Unknown = true
-		s.replaceSegments(sources, out, nil)
+	merged := newMergedSegment(sources)
+	if !hasAllSegments {
+		// This node has yet to fetch some segments, so it can't build the merged one. It will fetch that too.
+		merged.Unknown = true
+		s.replaceSegments(sources, merged, nil) // no data was copied, so there are no relocations
 		return nil
 	}
 
-	c := compactor{store: s, out: out, index: idx, relocations: make(map[Key]*relocatedFrames)}
+	c := compactor{store: s, out: merged, index: idx, relocations: make(map[Key]*relocatedFrames)}
 	defer c.close()
 	// Note the earlier segments that still hold deleted frames. The markers that deleted those frames must be kept.
+	// Reading s.segs needs no lock here, because only this goroutine replaces the list.
 	for _, seg := range s.segs[:start] {
-		if seg.dataBytes > c.index.liveBytes[uint32(seg.No)] {
+		hasDeletedFrames := seg.dataBytes > c.index.liveBytes[uint32(seg.No)]
+		if hasDeletedFrames {
 			c.earlierDead = append(c.earlierDead, seg.segmentStats)
 		}
 	}
 
 	if err := c.run(sources); err != nil {
-		return s.abortCompaction(sources, out, err)
+		return s.abortCompaction(sources, merged, err)
 	}
-	s.replaceSegments(sources, out, c.relocations)
-	return s.reindexToleratingDamage() // a source may have been marked as missing in the meantime
+	s.replaceSegments(sources, merged, c.relocations)
+
+	// Another goroutine may have marked a source as missing in the meantime, which discards the index. If so, the
+	// index can be rebuilt now that the source is replaced.
+	return s.reindexToleratingDamage()
 }
 
 // newMergedSegment returns an empty segment to merge the given segments into. It spans their whole range of segment
@@ -65,25 +71,25 @@ func newMergedSegment(sources []*segment) *segment {
 	return newSegment(info)
 }
 
-// abortCompaction cleans up after a failed compaction. The out argument is the unfinished segment file, and err is the
-// cause of the failure. abortCompaction itself returns an error only if the whole store has failed permanently.
-func (s *Store) abortCompaction(sources []*segment, out *segment, err error) error {
+// abortCompaction cleans up after a compaction that failed with err, and removes the unfinished file of merged. It
+// returns an error only if the whole store has failed permanently.
+func (s *Store) abortCompaction(sources []*segment, merged *segment, err error) error {
 	// A write error has already failed the store.
 	if storeErr := s.Err(); storeErr != nil {
 		return storeErr
 	}
-	if removeErr := s.files.remove(out.fileName()); removeErr != nil {
-		return s.markFailed(fmt.Errorf("remove segment %d: %w", out.No, removeErr))
+	if removeErr := s.files.remove(merged.fileName()); removeErr != nil {
+		return s.markFailed(fmt.Errorf("remove segment %d: %w", merged.No, removeErr))
 	}
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	// If a source is absent or corrupt, fetch the new segment from a peer instead of building it.
+	// If a source is absent or corrupt, fetch the merged segment from a peer instead of building it.
 	if s.opts.PeersHaveCopies && isMissingOrCorrupt(err) {
-		missing := newSegment(SegmentInfo{No: out.No, Last: out.Last, Gen: out.Gen, Unknown: true})
+		missing := newSegment(SegmentInfo{No: merged.No, Last: merged.Last, Gen: merged.Gen, Unknown: true})
 		s.discardIndex()
-		s.replaceSegmentsLocked(sources, missing, nil)
+		s.replaceSegmentsLocked(sources, missing, nil) // no relocations
 		return nil
 	}
 
@@ -118,10 +124,10 @@ func (s *Store) replaceSegments(sources []*segment, merged *segment, relocations
 func (s *Store) replaceSegmentsLocked(sources []*segment, merged *segment, relocations map[Key]*relocatedFrames) {
 	i := slices.Index(s.segs, sources[0])
 	s.segs = slices.Concat(s.segs[:i], []*segment{merged}, s.segs[i+len(sources):])
-	s.retired = append(s.retired, sources...)
+	s.retired = append(s.retired, sources...) // their files are deleted later, because a snapshot may need them
 	s.dirDirty = true
 
-	if s.index == nil {
+	if s.index == nil { // it will be rebuilt from the segments
 		return
 	}
 	for _, seg := range sources {

@@ -5,6 +5,8 @@ package outlog
 //   - Dead frames, which hold deleted output. They can always be freed.
 //   - Deletion markers, which record that earlier frames were deleted. A marker can be freed only when those frames are
 //     gone from the disk. That is certain if all earlier segments are clean, which means that they have no dead frames.
+//
+// A segment covers the segment numbers from No to Last. The two differ if compaction has merged several segments.
 
 // NextCompaction returns the next range of segments to pass to Compact. It picks segments that are at least half
 // deleted data, or that are small enough to merge. ok is false if there is nothing to compact.
@@ -13,7 +15,7 @@ package outlog
 func (s *Store) NextCompaction() (firstNo, lastNo uint64, ok bool) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	if !s.complete {
+	if !s.complete { // this node lacks some segments, or has not indexed them
 		return 0, 0, false
 	}
 
@@ -34,15 +36,14 @@ func (s *Store) NextCompaction() (firstNo, lastNo uint64, ok bool) {
 	return 0, 0, false
 }
 
-// NextDeletionMarkerCleanup picks the next segment to compact in order to get rid of deletion markers. A deletion
-// marker records that some output was deleted. ok is false until the markers add up to more than the size of a full
-// segment.
+// NextDeletionMarkerCleanup picks the next segment to compact in order to get rid of deletion markers. ok is false
+// until the markers add up to more than the size of a full segment.
 //
 // Avoid calling this method in a loop, because that could rewrite one segment after another.
 func (s *Store) NextDeletionMarkerCleanup() (firstNo, lastNo uint64, ok bool) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	if !s.complete {
+	if !s.complete { // this node lacks some segments, or has not indexed them
 		return 0, 0, false
 	}
 
@@ -51,7 +52,8 @@ func (s *Store) NextDeletionMarkerCleanup() (firstNo, lastNo uint64, ok bool) {
 	var oldest *segment
 	var markerBytes int64
 	for _, seg := range s.segs.sealed() {
-		if oldest == nil && seg.compactErr == nil && s.deadBytes(seg) > 0 {
+		isReadable := seg.compactErr == nil // no earlier compaction failed to read it
+		if oldest == nil && isReadable && s.deadBytes(seg) > 0 {
 			oldest = seg
 		}
 		markerBytes += seg.markerBytes
@@ -65,13 +67,26 @@ func (s *Store) NextDeletionMarkerCleanup() (firstNo, lastNo uint64, ok bool) {
 // widenCompactionRange returns a range of segment numbers to compact. The range holds sealed[i] and any neighbors that
 // are worth compacting with it. The caller has checked that compaction would free at least half of sealed[i].
 func (s *Store) widenCompactionRange(sealed []*segment, i int, earlierSegmentsClean bool) (firstNo, lastNo uint64) {
-	// Add the following segments while they are at least half reclaimable too.
+	last := i + s.countReclaimableSegments(sealed[i:], earlierSegmentsClean) - 1
+
+	// Add the empty segments before sealed[i], because merging them costs nothing.
+	first := i
+	for first > 0 && sealed[first-1].isEmpty() {
+		first--
+	}
+	return sealed[first].No, sealed[last].Last
+}
+
+// countReclaimableSegments returns how many segments at the start of the list are each at least half reclaimable, and
+// fit into one compaction. The first one may have any size.
+//
+// earlierSegmentsClean describes the segments before the list. It applies to all counted segments, because one
+// compaction frees the dead frames of them all.
+func (s *Store) countReclaimableSegments(sealed []*segment, earlierSegmentsClean bool) int {
 	var keptBytes, readBytes int64
-	end := i
-	for ; end < len(sealed); end++ {
-		seg := sealed[end]
+	for i, seg := range sealed {
 		if !s.isAtLeastHalfReclaimable(seg, earlierSegmentsClean) {
-			break
+			return i
 		}
 		keptBytes += seg.Bytes - s.reclaimableBytes(seg, earlierSegmentsClean)
 		if !seg.isFullyReclaimable(s.index, earlierSegmentsClean) {
@@ -79,17 +94,11 @@ func (s *Store) widenCompactionRange(sealed []*segment, i int, earlierSegmentsCl
 		}
 		// The result must fit into one segment. Reading is limited too, because it blocks appends.
 		tooLarge := keptBytes > s.opts.SegmentBytes || readBytes > 2*s.opts.SegmentBytes
-		if tooLarge && end > i {
-			break
+		if tooLarge && i > 0 {
+			return i
 		}
 	}
-
-	// Add the empty segments before sealed[i], because merging them costs nothing.
-	start := i
-	for start > 0 && sealed[start-1].isEmpty() {
-		start--
-	}
-	return sealed[start].No, sealed[end-1].Last
+	return len(sealed)
 }
 
 // countMergeableSegments returns how many segments at the start of the list are small enough to merge into one.
@@ -113,14 +122,12 @@ func (s *Store) isAtLeastHalfReclaimable(seg *segment, earlierSegmentsClean bool
 	return seg.compactErr == nil && s.reclaimableBytes(seg, earlierSegmentsClean)*2 >= seg.Bytes
 }
 
-// isFullyReclaimable reports whether compaction can discard the whole segment without reading it. earlierSegmentsClean
-// says whether all earlier segments are free of deleted data.
+// isFullyReclaimable reports whether compaction can discard the whole segment without reading it.
 func (seg *segment) isFullyReclaimable(idx *frameIndex, earlierSegmentsClean bool) bool {
 	return idx.liveBytes[uint32(seg.No)] == 0 && (earlierSegmentsClean || seg.markerBytes == 0)
 }
 
-// reclaimableBytes returns how many bytes a compaction of seg would free. Pass true for earlierSegmentsClean only if
-// the segments before seg contain no deleted data.
+// reclaimableBytes returns how many bytes a compaction of seg would free.
 func (s *Store) reclaimableBytes(seg *segment, earlierSegmentsClean bool) int64 {
 	if earlierSegmentsClean {
 		return s.deadBytes(seg) + seg.markerBytes

@@ -8,6 +8,10 @@ import (
 	"slices"
 )
 
+// A Key identifies the output of one run on one machine. That output is stored as frames in segment files. The index
+// locates them with extents, each of which covers consecutive frames of one key in one segment. A position (pos) counts
+// bytes of a key's output, and an offset (off) counts bytes of a segment file.
+//
 // A compactor reads each source segment in order, and copies two kinds of frames unchanged: frames with live
 // (undeleted) output, and deletion markers that are still needed. It also notes where each key's frames end up, so that
 // the index can be updated afterward.
@@ -49,10 +53,11 @@ func (c *compactor) copySegment(seg *segment) error {
 	}
 	defer c.store.files.release(h)
 
+	// The frames begin after the file's magic string.
 	view := &segmentView{info: seg.SegmentInfo, flushed: seg.Bytes, file: h}
 	scan := newFrameScanner(view, magicLen, bulkBufferSize, nil)
 	for {
-		r, off, err := scan.next()
+		r, off, err := scan.next() // a record is a frame together with its key
 		if errors.Is(err, io.EOF) {
 			return nil
 		}
@@ -98,6 +103,8 @@ func (c *compactor) recordNewLocationIfLive(r *record, oldSeg uint32, oldOff int
 
 	outSeg := uint32(c.out.No)
 	outOff := max(c.out.Bytes, magicLen) // the magic string is written together with the first frame
+
+	// Add the frame to the key's last extent if possible, or else begin a new extent.
 	last := len(reloc.extents) - 1
 	if last >= 0 && reloc.extents[last].canExtend(outSeg, outOff, r.size) {
 		reloc.extents[last].extend(r.size)
@@ -108,22 +115,23 @@ func (c *compactor) recordNewLocationIfLive(r *record, oldSeg uint32, oldOff int
 	return true
 }
 
-// positionOfFirstLiveFrame checks whether a frame (chunk of output) is live, meaning not deleted. If so, it returns the
-// frame's position in the output for the key k. The frame is identified by its segment number and its offset in that
-// segment.
+// positionOfFirstLiveFrame reports whether k's frame at offset off in segment seg is live. If so, it also returns the
+// frame's position in k's output.
 //
 // The position is correct only for the key's first live frame. The caller must check the frames in order, and stop at
 // that one.
 func (c *compactor) positionOfFirstLiveFrame(k Key, seg uint32, off int64) (pos uint64, live bool) {
 	e, ok := c.index.find(k)
 	if !ok {
-		return 0, false
+		return 0, false // all of the key's output was deleted
 	}
-	var buf [1]extent
-	exts := c.index.extents(&e, buf[:0])
+	var buf [1]extent                    // saves an allocation if the key has only one extent
+	exts := c.index.extents(&e, buf[:0]) // oldest first, and never empty
 	if exts[0].startsAfter(uint64(seg), off) {
-		return 0, false // the key was dropped after this frame and then reused
+		return 0, false // the key's output was deleted after this frame, and the key was then reused
 	}
+
+	// The frame is live, so the key has an extent in seg. The first such extent begins with this frame.
 	i := slices.IndexFunc(exts, func(ext extent) bool { return ext.seg >= seg })
 	return exts[i].pos, true
 }

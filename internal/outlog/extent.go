@@ -1,14 +1,14 @@
 package outlog
 
-// extent is the location of one range of output in a segment file. The range consists of consecutive chunks (frames)
-// with the same key.
+// extent is one entry of the index. It locates consecutive frames (chunks) of one command's output in a segment file.
 //
-// Frames with other keys may be stored in between. They don't count toward the extent's size.
+// An extent is dense if its frames are adjacent on disk, and sparse if frames of other commands lie between them. Those
+// don't count toward its size.
 type extent struct {
-	// pos is the byte position in the key's output at which the first frame's data starts.
+	// pos is the byte position in the command's output at which the first frame's data starts.
 	pos uint64
-	// seqAndSize holds two numbers, to save memory. The upper 40 bits are the first frame's Seq, capped at
-	// maxExtentSeq. The lower 24 bits are the size of all the frames on disk.
+	// seqAndSize holds two numbers, to save memory. The upper 40 bits are the first frame's sequence number.
+	// The lower 24 bits are the size of all the frames on disk.
 	seqAndSize uint64
 	seg        uint32 // segment number
 	off        uint32 // offset of the first frame in the segment's file
@@ -21,12 +21,10 @@ const (
 	// value.
 	maxExtentSeq = 1<<(64-extentSizeBits) - 1
 
-	// maxSparseExtent is the size limit in bytes for an extent that is not contiguous on disk. An extent is a part of
-	// one command's output, and takes one slot in the index. The limit is high enough to keep the index below 1% of the
-	// data size.
+	// maxSparseExtent is the size limit in bytes for a sparse extent. It is high enough to keep the index below 1% of
+	// the data size.
 	maxSparseExtent = 4 << 10
-	// maxDenseExtent is the maximum size in bytes of an extent that is contiguous on disk. An extent is a range of one
-	// output stream.
+	// maxDenseExtent is the size limit in bytes for a dense extent.
 	maxDenseExtent = 128 << 10
 )
 
@@ -39,18 +37,19 @@ func (e extent) diskBytes() int { return int(e.seqAndSize & (1<<extentSizeBits -
 
 func (e extent) firstSeq() uint64 { return e.seqAndSize >> extentSizeBits }
 
-// canExtend reports whether the extent can grow to include one more record (frame). The arguments give the record's
-// segment file, offset and size.
+// canExtend reports whether the extent can grow to include one more frame, given the frame's segment, offset and size
+// on disk.
 func (e extent) canExtend(seg uint32, off int64, size int) bool {
 	if e.seg != seg {
 		return false
 	}
 	total := e.diskBytes() + size
-	contiguous := int64(e.off)+int64(e.diskBytes()) == off
-	return total <= maxSparseExtent || (contiguous && total <= maxDenseExtent)
+	staysDense := int64(e.off)+int64(e.diskBytes()) == off
+	return total <= maxSparseExtent || (staysDense && total <= maxDenseExtent)
 }
 
-// extend adds a frame to the end of e. size is the frame's size on disk.
+// extend adds a frame of the given size on disk to the end of e. Check canExtend first: its limits keep the sum from
+// overflowing into the sequence number.
 func (e *extent) extend(size int) { e.seqAndSize += uint64(size) }
 
 // startsAfter reports whether e begins later in the output log than the given position. The position is a segment

@@ -116,7 +116,7 @@ func (s *Store) trimOldestSegments(maxBytes int64) error {
 		count++
 	}
 	s.retireOldestSegments(count)
-	if s.complete {
+	if s.complete { // the index is valid only while this node has every segment
 		s.index.dropExtentsBeforeSegment(feedKey, uint32(s.segs[0].No))
 	}
 	s.mu.Unlock()

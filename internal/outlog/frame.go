@@ -44,7 +44,7 @@ type Frame struct {
 
 // A frame is stored on disk as:
 //   - the CRC32C of the rest of the frame (4 bytes, little endian)
-//   - the kind (4 bits) and the body length (28 bits)
+//   - the kind (high 4 bits) and the body length (low 28 bits), in 4 bytes, little endian
 //   - the body
 //
 // The body starts with the run and the target as uvarints. Data and Skip frames continue with Seq and AtMillis as
@@ -65,8 +65,7 @@ const (
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// record is one entry in a segment file. It holds a chunk of output (a Frame) and the key that the chunk is stored
-// under.
+// record is a frame as it is stored in a segment file, together with its key.
 type record struct {
 	Frame
 	key  Key

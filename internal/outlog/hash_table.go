@@ -11,7 +11,8 @@ type hashTable struct {
 	count int
 }
 
-// minHashTableSlots is the size of a hashTable after the first insertion. The size is always a power of two.
+// minHashTableSlots is the size of a hashTable after the first insertion. The size is always a power of two, so
+// x & (size-1) is x modulo the size, even if x is negative.
 const minHashTableSlots = 16
 
 // idAt returns the ID in the given slot, which must not be empty.
@@ -41,7 +42,8 @@ func (t *hashTable) find(hash uint64, matches func(id uint32) bool) (slot int, f
 // insert adds an ID, which must not be in the table yet. If the table has to grow, it calls hashOf to rehash the other
 // IDs.
 func (t *hashTable) insert(hash uint64, id uint32, hashOf func(id uint32) uint64) {
-	if (t.count+1)*4 > len(t.slots)*3 {
+	exceedsThreeQuarters := (t.count+1)*4 > len(t.slots)*3
+	if exceedsThreeQuarters {
 		t.grow(hashOf)
 	}
 	t.count++

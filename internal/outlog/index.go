@@ -8,6 +8,9 @@ import "slices"
 //   - Otherwise in the slab, a pool of full-size entries that are identified by their position (ID). One hash table
 //     finds an entry by its key. Another finds a run's ring, a circular list of the run's entries in the slab.
 //
+// A slot is a position in one of the hash tables, and holds an ID. The tables store no keys, so their methods take a
+// function that compares or hashes the entry with a given ID.
+//
 // Entries contain no pointers, so the garbage collector does not scan them.
 
 const entriesPerSlabBlock = 4096
@@ -116,7 +119,7 @@ func (idx *frameIndex) allocEntry() uint32 {
 	return idx.slabUsed - 1
 }
 
-// drop removes k from the index.
+// drop removes k from the index. Its frames no longer count in liveBytes (see releaseEntry).
 func (idx *frameIndex) drop(k Key) {
 	if e, ok := idx.small.get(k.Run); ok && e.target == k.Target {
 		idx.releaseEntry(&e)

@@ -5,6 +5,9 @@ import "slices"
 // An index entry locates a key's output as a list of extents, each of which is a series of frames in one segment. Most
 // keys have just one extent, which is stored inline in the entry. A key with more extents, or with omitted output,
 // keeps all its extents in an overflow record instead.
+//
+// find and findOrNew return a copy of an entry, so a change to it takes effect only through saveEntry. Overflow records
+// are changed in place.
 
 // indexEntry records the size and location of one key's output, in 48 bytes.
 type indexEntry struct {
@@ -15,17 +18,23 @@ type indexEntry struct {
 	overflowID                uint32 // position in frameIndex.overflows plus 1, or 0 for none
 }
 
-// indexEntryOverflow holds the data that does not fit in an indexEntry. It is needed only for an output that is stored
-// in several places or has gaps.
+// indexEntryOverflow holds the data that does not fit in an indexEntry.
 type indexEntryOverflow struct {
-	skippedBytes uint64
+	skippedBytes uint64 // size of the omitted output
 	extents      []extent
 }
 
 func (e *indexEntry) key() Key { return Key{Run: e.run, Target: e.target} }
 
-// inlineExtent returns the disk location that is stored directly in the index entry. It is valid only if e.overflowID
-// is 0, which means that the entry has just one location.
+func (e *indexEntry) hasOverflow() bool { return e.overflowID != 0 }
+
+// overflowOf returns the overflow record of e, which must have one.
+func (idx *frameIndex) overflowOf(e *indexEntry) *indexEntryOverflow {
+	return &idx.overflows[e.overflowID-1]
+}
+
+// inlineExtent returns the extent of an entry that has no overflow record. The entry stores neither the extent's
+// position in the output (pos) nor its first sequence number, so both are 0.
 func (e *indexEntry) inlineExtent() extent {
 	return extent{seg: e.seg, off: e.off, seqAndSize: uint64(e.diskBytes)}
 }
@@ -53,12 +62,12 @@ func (idx *frameIndex) addRecord(r *record, seg uint32, off int64) {
 	idx.saveEntry(&e)
 }
 
-// appendExtent adds a range of stored output to the end of the index entry e. It also adds the range's size to its
-// segment's count of bytes in use.
+// appendExtent adds ext to the end of e, and adds its size to its segment's count of bytes in use.
 func (idx *frameIndex) appendExtent(e *indexEntry, ext extent) {
 	idx.liveBytes[ext.seg] += int64(ext.diskBytes())
-	hasNoExtents := e.overflowID == 0 && e.diskBytes == 0
-	if hasNoExtents && ext.pos == 0 {
+	hasNoExtents := !e.hasOverflow() && e.diskBytes == 0
+	startsOutput := ext.pos == 0 // only such an extent can be stored inline
+	if hasNoExtents && startsOutput {
 		e.setInlineExtent(ext)
 		return
 	}
@@ -67,11 +76,11 @@ func (idx *frameIndex) appendExtent(e *indexEntry, ext extent) {
 }
 
 func (idx *frameIndex) extendLastExtent(e *indexEntry, size int) {
-	if e.overflowID == 0 {
+	if !e.hasOverflow() {
 		e.diskBytes += uint32(size)
 		return
 	}
-	exts := idx.overflows[e.overflowID-1].extents
+	exts := idx.overflowOf(e).extents
 	exts[len(exts)-1].extend(size)
 }
 
@@ -83,11 +92,10 @@ func (idx *frameIndex) addFrameSizesToEntry(e *indexEntry, seq, stored, skipped 
 	}
 }
 
-// extents returns the ranges of frames that belong to the index entry, in order. The returned slice shares memory with
-// either the index or buf.
+// extents returns the extents of e, in order. The returned slice shares memory with either the index or buf.
 func (idx *frameIndex) extents(e *indexEntry, buf []extent) []extent {
-	if e.overflowID != 0 {
-		return idx.overflows[e.overflowID-1].extents
+	if e.hasOverflow() {
+		return idx.overflowOf(e).extents
 	}
 	return append(buf[:0], e.inlineExtent())
 }
@@ -100,13 +108,12 @@ func (idx *frameIndex) firstExtent(e *indexEntry) extent {
 	return extent{} // a trimmed feed may have no extents
 }
 
-// lastExtent returns the last range of stored output in the given index entry. If the entry has no ranges, the result
-// has size 0.
+// lastExtent returns the last extent of e. If there is none, the result has size 0.
 func (idx *frameIndex) lastExtent(e *indexEntry) extent {
-	if e.overflowID == 0 {
+	if !e.hasOverflow() {
 		return e.inlineExtent()
 	}
-	exts := idx.overflows[e.overflowID-1].extents
+	exts := idx.overflowOf(e).extents
 	if len(exts) == 0 {
 		return extent{}
 	}
@@ -114,31 +121,35 @@ func (idx *frameIndex) lastExtent(e *indexEntry) extent {
 }
 
 func (idx *frameIndex) omittedOutputBytes(e *indexEntry) uint64 {
-	if e.overflowID == 0 {
+	if !e.hasOverflow() {
 		return 0
 	}
-	return idx.overflows[e.overflowID-1].skippedBytes
+	return idx.overflowOf(e).skippedBytes
 }
 
-// getOrCreateOverflow returns the entry's overflow record, creating it if necessary. The record holds the data that
-// doesn't fit in the entry itself.
+// getOrCreateOverflow returns the overflow record of e. If it has to create one, it changes e.
 func (idx *frameIndex) getOrCreateOverflow(e *indexEntry) *indexEntryOverflow {
-	if e.overflowID != 0 {
-		return &idx.overflows[e.overflowID-1]
+	if e.hasOverflow() {
+		return idx.overflowOf(e)
 	}
-	if n := len(idx.freeOverflows); n > 0 {
-		e.overflowID = idx.freeOverflows[n-1] + 1
-		idx.freeOverflows = idx.freeOverflows[:n-1]
-	} else {
-		idx.overflows = append(idx.overflows, indexEntryOverflow{})
-		e.overflowID = uint32(len(idx.overflows))
-	}
-	overflow := &idx.overflows[e.overflowID-1]
+	e.overflowID = idx.allocOverflowID()
+	overflow := idx.overflowOf(e)
 	// The new record starts with the extent that the entry has stored inline.
 	if e.diskBytes > 0 {
 		overflow.extents = append(make([]extent, 0, 2), e.inlineExtent())
 	}
 	return overflow
+}
+
+// allocOverflowID returns the ID of an empty overflow record. It reuses a freed record if there is one.
+func (idx *frameIndex) allocOverflowID() uint32 {
+	if n := len(idx.freeOverflows); n > 0 {
+		position := idx.freeOverflows[n-1]
+		idx.freeOverflows = idx.freeOverflows[:n-1]
+		return position + 1
+	}
+	idx.overflows = append(idx.overflows, indexEntryOverflow{})
+	return uint32(len(idx.overflows))
 }
 
 // releaseEntry does the accounting for an entry that is being deleted. It subtracts the entry's frames from
@@ -147,18 +158,19 @@ func (idx *frameIndex) releaseEntry(e *indexEntry) {
 	for _, ext := range idx.extents(e, nil) {
 		idx.liveBytes[ext.seg] -= int64(ext.diskBytes())
 	}
-	if e.overflowID != 0 {
-		idx.overflows[e.overflowID-1] = indexEntryOverflow{}
-		idx.freeOverflows = append(idx.freeOverflows, e.overflowID-1)
+	if e.hasOverflow() {
+		position := e.overflowID - 1
+		idx.overflows[position] = indexEntryOverflow{}
+		idx.freeOverflows = append(idx.freeOverflows, position)
 	}
 }
 
-// replaceExtents updates the index after compaction has moved the data of the given key. An extent is a range of that
-// data in one segment file. The new extents replace all of the key's old extents in segments firstSeg through lastSeg.
+// replaceExtents updates the index after compaction has moved the data of k. newExtents replaces all of the key's
+// extents in segments firstSeg through lastSeg.
 func (idx *frameIndex) replaceExtents(k Key, firstSeg, lastSeg uint32, newExtents []extent) {
 	e := idx.findOrNew(k)
 	defer idx.saveEntry(&e)
-	if e.overflowID == 0 && len(newExtents) == 1 {
+	if !e.hasOverflow() && len(newExtents) == 1 {
 		e.setInlineExtent(newExtents[0])
 		return
 	}
@@ -166,35 +178,38 @@ func (idx *frameIndex) replaceExtents(k Key, firstSeg, lastSeg uint32, newExtent
 	// Keep the extents before and after the compacted segments, and put the new ones in between.
 	overflow := idx.getOrCreateOverflow(&e)
 	updated := make([]extent, 0, len(overflow.extents))
-	i := 0
-	for ; i < len(overflow.extents) && overflow.extents[i].seg < firstSeg; i++ {
-		updated = append(updated, overflow.extents[i])
-	}
+	numBefore := countExtentsBeforeSegment(overflow.extents, firstSeg)
+	updated = append(updated, overflow.extents[:numBefore]...)
 	updated = append(updated, newExtents...)
-	for ; i < len(overflow.extents); i++ {
-		if overflow.extents[i].seg > lastSeg {
-			updated = append(updated, overflow.extents[i])
+	for _, ext := range overflow.extents[numBefore:] {
+		if ext.seg > lastSeg {
+			updated = append(updated, ext)
 		}
 	}
 	overflow.extents = updated
 }
 
-// dropExtentsBeforeSegment makes the index forget the older part of one output stream. The older part is everything
-// stored in segment files numbered below firstKeptSeg.
+// dropExtentsBeforeSegment removes the extents of k in the segments numbered below firstKeptSeg. It is used to trim a
+// feed, whose segments hold no other key. So it also removes those segments from idx.liveBytes.
 func (idx *frameIndex) dropExtentsBeforeSegment(k Key, firstKeptSeg uint32) {
 	e, ok := idx.find(k)
 	if !ok {
 		return
 	}
 	overflow := idx.getOrCreateOverflow(&e)
-	idx.saveEntry(&e)
+	idx.saveEntry(&e) // e.overflowID may be new
 
-	firstKept := slices.IndexFunc(overflow.extents, func(ext extent) bool { return ext.seg >= firstKeptSeg })
-	if firstKept < 0 {
-		firstKept = len(overflow.extents)
-	}
+	firstKept := countExtentsBeforeSegment(overflow.extents, firstKeptSeg)
 	for _, ext := range overflow.extents[:firstKept] {
 		delete(idx.liveBytes, ext.seg)
 	}
 	overflow.extents = slices.Clone(overflow.extents[firstKept:])
+}
+
+// countExtentsBeforeSegment returns how many extents at the start of the list are in segments numbered below seg.
+func countExtentsBeforeSegment(extents []extent, seg uint32) int {
+	if i := slices.IndexFunc(extents, func(ext extent) bool { return ext.seg >= seg }); i >= 0 {
+		return i
+	}
+	return len(extents)
 }

@@ -112,7 +112,7 @@ func decodeSummary(b []byte, info SegmentInfo) (*segmentSummary, bool) {
 	summary.dataBytes = int64(d.uvarint())
 	summary.markerBytes = int64(d.uvarint())
 	count := d.uvarint()
-	if d.failed || count > uint64(len(d.buf)) {
+	if d.failed || count > uint64(len(d.buf)) { // each item takes at least one byte
 		return nil, false
 	}
 
@@ -152,7 +152,8 @@ func (d *varintDecoder) decodeSummaryItem(item *segmentSummaryItem, prevOff, seg
 		item.lastSeq = item.firstSeq + d.uvarint()
 		item.storedBytes = d.uvarint()
 		item.skippedBytes = d.uvarint()
-		if item.diskBytes == 0 || item.diskBytes >= 1<<extentSizeBits {
+		fitsInExtent := item.diskBytes < 1<<extentSizeBits // an extent stores its size in that many bits
+		if item.diskBytes == 0 || !fitsInExtent {
 			return false
 		}
 	default:

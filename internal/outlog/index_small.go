@@ -10,7 +10,7 @@ import (
 type smallIndexEntry struct {
 	seg, off                        uint32
 	diskBytes, storedBytes, lastSeq uint16
-	target                          int16 // -1 represents packTarget
+	target                          int16 // -1 converts to packTarget (math.MaxUint32), a run's merged output
 }
 
 // toSmallIndexEntry converts e to a smallIndexEntry. fits is false if the conversion loses information.
@@ -25,7 +25,8 @@ func toSmallIndexEntry(e *indexEntry) (small smallIndexEntry, fits bool) {
 	}
 	targetFits := uint32(small.target) == e.target
 	numbersFit := max(uint64(e.diskBytes), e.storedBytes, e.lastSeq) <= math.MaxUint16
-	return small, e.overflowID == 0 && targetFits && numbersFit
+	hasNoOverflow := e.overflowID == 0 // an overflow record describes output in several places or with gaps
+	return small, hasNoOverflow && targetFits && numbersFit
 }
 
 func (e smallIndexEntry) toIndexEntry(run uint64) indexEntry {
@@ -80,11 +81,11 @@ func (t *smallEntriesByRun) get(run uint64) (indexEntry, bool) {
 }
 
 // put tries to store e in the table, and reports whether it succeeded. On failure, the caller must store e elsewhere,
-// and the table keeps no older entry with the same key.
+// and the table keeps no older entry for the same run and target.
 func (t *smallEntriesByRun) put(e *indexEntry) bool {
 	page, i, occupied := t.findPageAndPosition(e.run)
 	if occupied && uint32(page.entries[i].target) != e.target {
-		return false // another key of the same run is stored here
+		return false // another target of the same run is stored here
 	}
 	small, fits := toSmallIndexEntry(e)
 	if !fits {

@@ -10,24 +10,25 @@ import (
 // This file checks the segment files on disk against a manifest, when a store is opened or restored. A node that was
 // restored from another node's snapshot keeps appending to the newest segment, even before it has fetched that
 // segment's earlier bytes. Those absent bytes at the start of a file are called the hole.
+// SegmentInfo.Hole is their number, and SegmentInfo.HoleCRC is their CRC.
 
 // loadSegment checks a segment's file against its manifest entry. It returns the segment and a summary of its frames.
 // The summary is nil if the segment has to be fetched from a peer.
 //
 // sealed is true for every segment but the newest. ownManifest is true if this node wrote the manifest.
 func (s *Store) loadSegment(info SegmentInfo, sealed, ownManifest bool) (*segment, *segmentSummary, error) {
-	want := info
-	if !ownManifest && !info.Unknown {
-		// The other node's hole does not apply to this node.
-		want.Hole = 0
-		want.HoleCRC = 0
-	}
-	seg := newSegment(want)
-	seg.flushed = want.Bytes
-	if want.Unknown {
+	seg := newSegment(info)
+	seg.flushed = seg.Bytes // none of its bytes are in the write buffer
+	if seg.Unknown {
+		// The segment is the result of a compaction for which data was missing. Only a peer knows its size and CRC.
 		return seg, nil, nil
 	}
-	if want.isEmpty() {
+	if !ownManifest {
+		// The other node's hole does not apply to this node.
+		seg.Hole = 0
+		seg.HoleCRC = 0
+	}
+	if seg.isEmpty() { // an empty segment has no file to check
 		return seg, &segmentSummary{segmentStats: newSegmentStats()}, nil
 	}
 
@@ -37,7 +38,7 @@ func (s *Store) loadSegment(info SegmentInfo, sealed, ownManifest bool) (*segmen
 		seg.Hole = 0
 		seg.HoleCRC = 0
 		seg.segmentStats = summary.segmentStats
-		seg.synced = sealed
+		seg.synced = sealed // a sealed segment is durable once it has been recovered
 		return seg, summary, nil
 	}
 	if !isMissingOrCorrupt(err) {
@@ -45,14 +46,15 @@ func (s *Store) loadSegment(info SegmentInfo, sealed, ownManifest bool) (*segmen
 	}
 
 	// The file is absent or different. If this node wrote the manifest, it must still have every byte that it had then.
-	if ownManifest && want.Hole == 0 {
+	if ownManifest && seg.Hole == 0 { // it had the whole segment
 		return nil, nil, segmentMismatchError(seg.No, err)
 	}
-	if ownManifest && want.Hole < want.Bytes {
+	if ownManifest && seg.Hole < seg.Bytes { // it had the bytes after the hole
 		return seg, nil, s.verifyPartlyMissingSegment(seg)
 	}
 
-	// Mark the whole segment as missing, to be fetched from a peer.
+	// Either the manifest is from another node, or this node had none of the bytes. Mark the whole segment as missing,
+	// to be fetched from a peer.
 	seg.Hole = seg.Bytes
 	seg.HoleCRC = seg.CRC
 	if sealed {

@@ -4,7 +4,7 @@ import "slices"
 
 // A node normally fetches a missing or damaged segment from a peer. If no node has the segment, it is lost, and reads
 // would fail forever. A replicated command then makes all nodes discard it, so that the remaining data can be read
-// again.
+// again. A Store replaces a lost segment with an empty one, whereas a Feed drops it.
 
 // DiscardLostSegments gives up on segments that every node has lost, and replaces them with empty ones. Reads then work
 // again, as soon as this node has all other segments. Every node calls the method for the same Raft log entry, so their
@@ -47,6 +47,7 @@ func (s *Store) replaceWithEmptySegment(info SegmentInfo) {
 			continue
 		}
 		s.segs = slices.Clone(s.segs) // readers and Supply may still use the old list
+		// Gen normally counts compactions. Raising it tells the replacement apart from the lost segment.
 		s.segs[i] = newSegment(SegmentInfo{No: seg.No, Last: seg.Last, Gen: seg.Gen + 1})
 		s.retired = append(s.retired, seg)
 		s.dirDirty = true
@@ -65,7 +66,7 @@ func (f *Feed) DiscardLostSegments(lost []SegmentInfo) error {
 		return err
 	}
 
-	// Find the newest lost segment that is still in the feed.
+	// Find the newest lost segment that is still in the feed. A segment covers the segment numbers No through Last.
 	var lastLost uint64
 	for _, info := range lost {
 		if err := s.sealIfNewestSegment(info); err != nil {
@@ -78,7 +79,7 @@ func (f *Feed) DiscardLostSegments(lost []SegmentInfo) error {
 		s.mu.RUnlock()
 	}
 
-	// Drop that segment and all older ones.
+	// Drop that segment and all older ones, but always keep the newest segment.
 	s.mu.Lock()
 	count := 0
 	for count < len(s.segs)-1 && s.segs[count].Last <= lastLost {

@@ -18,7 +18,7 @@ type Manifest struct {
 	Segments []SegmentInfo `cbor:"3,keyasint"`           // in ascending order; the last is the head, which still grows
 	Dropped  uint64        `cbor:"4,keyasint,omitempty"` // number of records that a Feed has dropped
 
-	restoreCount uint64 // value of Store.restoreCount when the manifest was created
+	restoreCount uint64 // Store.restoreCount at creation; if that has changed since, the manifest is stale
 }
 
 // SegmentInfo describes a segment, which is one file of a Store or Feed. Segments are numbered consecutively. Normally,
@@ -82,6 +82,8 @@ func (m Manifest) Validate() error {
 
 // validate checks one segment of a manifest. prevLast is the Last field of the previous segment, and isHead is true for
 // the newest segment.
+//
+// The index can't store a segment number or a file offset above maxOffset. A file starts with magicLen fixed bytes.
 func (i SegmentInfo) validate(prevLast uint64, isHead bool) error {
 	switch {
 	case i.No <= prevLast || i.Last < i.No || i.Last >= maxOffset:

@@ -83,7 +83,7 @@ func (s *Store) loadManifest(m Manifest) error {
 
 	ownManifest := m.Origin != "" && m.Origin == s.opts.Origin
 	segs := make(segmentList, 0, len(m.Segments))
-	idx := newFrameIndex()
+	idx := newFrameIndex() // becomes nil at the first missing segment
 	for n, info := range m.Segments {
 		sealed := n < len(m.Segments)-1
 		seg, summary, err := s.loadSegment(info, sealed, ownManifest)
@@ -107,8 +107,8 @@ func (s *Store) loadManifest(m Manifest) error {
 	s.segs = segs
 	s.index = idx
 	s.complete = idx != nil
-	s.tail = nil
-	s.retired = nil
+	s.tail = nil    // the write buffer
+	s.retired = nil // old segments that were kept for snapshots
 	s.dropped = m.Dropped
 	s.restoreCount++
 	s.dirDirty = true
@@ -119,11 +119,11 @@ func (s *Store) loadManifest(m Manifest) error {
 func (s *Store) removeUnusedFiles(segs segmentList) error {
 	keep := make(map[string]bool, 2*len(segs))
 	for i, seg := range segs {
-		isHead := i == len(segs)-1
+		isNewest := i == len(segs)-1
 		hasAllBytes := !seg.isMissing() && !seg.isEmpty()
 		hasBytesAfterHole := seg.Hole < seg.Bytes
-		keep[seg.fileName()] = isHead || hasAllBytes || hasBytesAfterHole
-		keep[seg.indexFileName()] = !isHead && !seg.isMissing()
+		keep[seg.fileName()] = isNewest || hasAllBytes || hasBytesAfterHole
+		keep[seg.indexFileName()] = !isNewest && !seg.isMissing()
 	}
 
 	names, err := s.fs.Names(s.dir)

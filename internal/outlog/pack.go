@@ -28,42 +28,36 @@ import (
 // The texts are not compressed, so a search can scan them directly.
 
 const (
-	// packTarget is the Key.Target under which a run's merged output is stored. No real target has this number.
+	// packTarget is the Key.Target under which a run's pack is stored. No real target has this number.
 	packTarget = math.MaxUint32
 
-	packHeaderLen = 9
-	// packDirLenOffset is the offset of the directory's length in the header of a pack (a run's merged output).
-	packDirLenOffset = 4
-	// packSkipFlagOffset is the offset of a one-byte flag in the header of a pack. A pack holds the merged output of
-	// one run, and the flag is set if that output has gaps.
+	// The size of a pack's header, and the offsets of its second and third fields.
+	packHeaderLen      = 9
+	packDirLenOffset   = 4
 	packSkipFlagOffset = 8
 
-	// LastPart is the special sequence number that marks the final frame of a run's merged output. The earlier frames
-	// are numbered 1, 2, 3 and so on.
+	// LastPart is the sequence number of a pack's last part. The earlier parts are numbered 1, 2, 3 and so on.
 	LastPart = math.MaxUint16
-	// PartBytes is the size of the frames into which a pack (a run's merged output) is split. The last frame may be
-	// smaller.
+	// PartBytes is the size of each part of a pack. The last part may be smaller.
 	PartBytes = 64 << 10
 
 	maxPackSize = 32 << 20
-	// maxAlwaysPackedOutputSize defines when a run's output counts as small: at most this many bytes per target, after
-	// merging. Small output is merged even if it has no duplicates, because that saves index entries.
+	// maxAlwaysPackedOutputSize is the pack size per target up to which output is packed even if it has no duplicates.
+	// Packing such small output saves index entries.
 	maxAlwaysPackedOutputSize = 4 << 10
-	// packEarlyCheckSize lets BuildPack give up early on a large run. Once the merged output exceeds this many bytes,
-	// BuildPack checks after each target whether merging is still worthwhile.
+	// packEarlyCheckSize lets BuildPack give up early on a large run. Once the pack exceeds this many bytes,
+	// BuildPack checks after each target whether packing is still worthwhile.
 	packEarlyCheckSize = 2 << 20
 )
 
-// PackKey returns the key of a run's pack, which holds the merged outputs of all its targets.
+// PackKey returns the key of a run's pack.
 func PackKey(run uint64) Key { return Key{Run: run, Target: packTarget} }
 
-// isLastPackPart reports whether k and seq identify the last part of a pack. A pack holds the merged output of all
-// machines in a run.
+// isLastPackPart reports whether k and seq identify the last part of a pack.
 func isLastPackPart(k Key, seq uint64) bool { return k.Target == packTarget && seq == LastPart }
 
-// BuildPack merges the outputs of a run's targets into a pack, which stores identical texts only once. It returns the
-// encoded pack, or nil if the pack would be too large or save too little. It does not modify the store, and returns the
-// same errors as Frames.
+// BuildPack returns the encoded pack of a run's outputs, or nil if the pack would be too large or save too little. It
+// does not modify the store, and returns the same errors as Frames.
 func (s *Store) BuildPack(run uint64) ([]byte, error) {
 	targets, err := s.UnpackedTargets(run)
 	if err != nil || len(targets) < 2 {
@@ -76,7 +70,7 @@ func (s *Store) BuildPack(run uint64) ([]byte, error) {
 		if err := s.Frames(Key{run, target}, fromSeq, w.addFrame); err != nil {
 			return nil, err
 		}
-		if w.size() > maxPackSize {
+		if w.size() > maxPackSize { // addFrame has stopped Frames early
 			return nil, nil
 		}
 		w.finishTargetOutput(target)
@@ -91,8 +85,8 @@ func (s *Store) BuildPack(run uint64) ([]byte, error) {
 	return w.encode(), nil
 }
 
-// UnpackedTargets returns the targets whose output has not been merged into the given run's pack, in ascending order. A
-// pack is the combined output of a run's machines. The only possible error is ErrSegmentsMissing.
+// UnpackedTargets returns the targets whose output is not in the given run's pack, in ascending order. The only
+// possible error is ErrSegmentsMissing.
 func (s *Store) UnpackedTargets(run uint64) ([]uint32, error) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
@@ -104,8 +98,8 @@ func (s *Store) UnpackedTargets(run uint64) ([]uint32, error) {
 	return targets, nil
 }
 
-// packWriter builds a pack, which merges the outputs of a run's targets and stores identical texts only once. For each
-// target, call addFrame for every frame and then finishTargetOutput. Finally, call encode.
+// packWriter builds a pack. For each target, call addFrame for every frame and then finishTargetOutput. Finally, call
+// encode.
 type packWriter struct {
 	texts       []string
 	textIDs     map[string]int // position of each text in texts
@@ -117,10 +111,13 @@ type packWriter struct {
 	skipFlag    byte   // 1 if any frame is a Skip
 
 	// These fields describe the current target.
-	text, frames        []byte
-	frameCount, lastSeq uint64
+	text       []byte // its output so far
+	frames     []byte // its frames, encoded for the directory
+	frameCount uint64
+	lastSeq    uint64
 }
 
+// size returns the approximate size of the pack so far, including the current target.
 func (w *packWriter) size() int { return w.textBytes + len(w.entries) + len(w.text) + len(w.frames) }
 
 func (w *packWriter) isPackingWorthwhile() bool {
@@ -129,10 +126,9 @@ func (w *packWriter) isPackingWorthwhile() bool {
 	return savesHalf || isSmallPerTarget
 }
 
-// addFrame appends one piece of output for the machine that is currently being written. It returns false if the total
-// size now exceeds maxPackSize.
+// addFrame adds a frame to the current target. It returns false if the pack now exceeds maxPackSize.
 func (w *packWriter) addFrame(f Frame) (fits bool) {
-	seqAndKind := (f.Seq - w.lastSeq) * 2
+	seqAndKind := (f.Seq - w.lastSeq) * 2 // the lowest bit marks a Skip frame
 	if f.Kind == Skip {
 		seqAndKind++
 		w.skipFlag = 1
@@ -145,7 +141,7 @@ func (w *packWriter) addFrame(f Frame) (fits bool) {
 	return w.size() <= maxPackSize
 }
 
-// finishTargetOutput completes the output of the current target, and adds an entry for it to the table of contents.
+// finishTargetOutput completes the output of the current target, and adds an entry for it to the directory.
 // Targets with identical output share one copy of the text.
 func (w *packWriter) finishTargetOutput(target uint32) {
 	textID, known := w.textIDs[string(w.text)]
@@ -154,7 +150,7 @@ func (w *packWriter) finishTargetOutput(target uint32) {
 		textID = len(w.texts)
 		w.texts = append(w.texts, text)
 		w.textIDs[text] = textID
-		w.textBytes += len(text) + 1
+		w.textBytes += len(text) + len("\n")
 	}
 
 	w.entries = appendUvarints(w.entries, uint64(target-w.prevTarget), uint64(textID), w.frameCount)

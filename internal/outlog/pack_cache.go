@@ -25,7 +25,8 @@ type cachedPackDirectory struct {
 	*packDirectory
 }
 
-// packCacheKey identifies one version of a pack. A pack holds the merged output of a run's machines.
+// packCacheKey identifies one version of a pack. Besides the run's key, it has the number of times that the store has
+// been restored, and the pack's size and location on disk.
 type packCacheKey struct {
 	run, restoreCount, size uint64
 	firstExtent             extent

@@ -9,30 +9,29 @@ import (
 // A pack holds the merged output of all targets of a run (see pack.go for the layout). It stores each distinct text
 // once, where a text is the data of all of one target's frames, joined together. The directory at the start of the pack
 // tells which text belongs to each target, and how that text was divided into frames.
+//
+// A pack consists of a header, the directory and the texts, in that order. All numbers in the directory are varints.
 
-// packDirectory is the immutable table of contents of a pack. A pack holds the merged output of one run's targets. The
-// directory says where each target's output is stored.
+// packDirectory is the parsed directory of a pack. It is immutable.
 type packDirectory struct {
 	data        []byte               // the first bytes of the pack, including the whole directory
-	textOffsets []uint32             // start of each text, followed by the end of the last text
+	textOffsets []uint32             // by text ID: where the text starts in the pack; the last item is the pack's end
 	outputs     []packDirectoryEntry // sorted by target
 }
 
-// packDirectoryEntry locates one target's output within the merged outputs of a run.
+// packDirectoryEntry locates one target's text and frames in a pack.
 type packDirectoryEntry struct {
 	target, textID         uint32
 	framesStart, framesEnd uint32 // byte range in packDirectory.data that describes the frames
 }
 
-// errIncompletePack means that a pack (a run's merged output) can't be parsed. That happens if part of it was in a
-// segment that has been lost.
+// errIncompletePack means that a pack can't be parsed. That happens if part of it was in a segment that has been lost.
 var errIncompletePack = errors.New("pack incomplete")
 
-// parsePackHeader parses the header of a pack. A pack holds the merged output of one run. The prefix argument is the
-// beginning of the pack.
-//
-// It returns the offset at which the output begins, and whether the output has gaps.
+// parsePackHeader returns the offset at which a pack's texts begin, and whether the pack has any Skip frames. prefix
+// holds the pack's first bytes, and packSize is its total size.
 func parsePackHeader(prefix []byte, packSize uint64) (textsStart int, hasSkips bool, err error) {
+	// The header starts with the pack's size.
 	if len(prefix) < packHeaderLen || uint64(binary.LittleEndian.Uint32(prefix)) != packSize {
 		return 0, false, errIncompletePack
 	}
@@ -44,17 +43,20 @@ func parsePackHeader(prefix []byte, packSize uint64) (textsStart int, hasSkips b
 	return int(end), prefix[packSkipFlagOffset] != 0, nil
 }
 
-// parsePackDirectory parses and validates the table of contents of a pack (a run's merged output). prefix holds the
-// pack's first bytes, and packSize is its total size. The result keeps a reference to prefix.
+// parsePackDirectory parses and validates a pack's directory. prefix holds the pack's first bytes, and packSize is its
+// total size. The result keeps a reference to prefix.
 func parsePackDirectory(prefix []byte, packSize uint64) (*packDirectory, error) {
 	textsStart, _, err := parsePackHeader(prefix, packSize)
 	if err != nil || textsStart > len(prefix) {
 		return nil, errIncompletePack
 	}
+
+	// Each read removes a number from the front of d.buf. A bad number sets d.failed, which stays set.
 	d := varintDecoder{buf: prefix[packHeaderLen:textsStart]}
+	offsetInPack := func() uint32 { return uint32(textsStart - len(d.buf)) } // of the next number to read
 	p := &packDirectory{data: prefix, textOffsets: []uint32{uint32(textsStart)}}
 
-	// Turn the lengths of the texts into offsets.
+	// The directory starts with the number of texts and the length of each. Turn the lengths into offsets.
 	textOffset := uint64(textsStart)
 	for textsLeft := d.uvarint(); textsLeft > 0 && !d.failed && textOffset <= packSize; textsLeft-- {
 		textOffset += uint64(d.uint32()) + 1 // a line feed follows each text
@@ -65,12 +67,12 @@ func parsePackDirectory(prefix []byte, packSize uint64) (*packDirectory, error) 
 	// The rest of the directory has one entry for each target.
 	var target uint32
 	for len(d.buf) > 0 {
-		target += d.uint32()
+		target += d.uint32() // stored as the difference from the previous target
 		output := packDirectoryEntry{target: target, textID: d.uint32()}
 		frameCount := d.uvarint()
-		output.framesStart = uint32(textsStart - len(d.buf))
+		output.framesStart = offsetInPack()
 		dataLen := d.skipPackFrames(frameCount)
-		output.framesEnd = uint32(textsStart - len(d.buf))
+		output.framesEnd = offsetInPack()
 		if int(output.textID) >= textCount || dataLen != uint64(p.textLen(output)) {
 			return nil, errIncompletePack
 		}
@@ -83,8 +85,8 @@ func parsePackDirectory(prefix []byte, packSize uint64) (*packDirectory, error) 
 	return p, nil
 }
 
-// skipPackFrames advances the decoder past the given number of entries in the table of contents of a run's merged
-// output. Each entry describes one chunk of output. The method returns the total length of those chunks.
+// skipPackFrames advances the decoder past count frames in a pack's directory. It returns the total length of their
+// data.
 func (d *varintDecoder) skipPackFrames(count uint64) (dataLen uint64) {
 	for ; count > 0 && !d.failed; count-- {
 		_, n := d.decodePackFrame(0) // the sequence numbers don't matter here
@@ -93,8 +95,8 @@ func (d *varintDecoder) skipPackFrames(count uint64) (dataLen uint64) {
 	return dataLen
 }
 
-// decodePackFrame decodes the next entry in the table of contents of a run's merged output. It returns a Frame without
-// its Data, and the length of that data. prevSeq is the sequence number of the previous entry.
+// decodePackFrame decodes the next frame in a pack's directory. It returns the Frame without its Data, and the length
+// of that data. prevSeq is the sequence number of the previous frame.
 func (d *varintDecoder) decodePackFrame(prevSeq uint64) (f Frame, dataLen int) {
 	// The first number is twice the increase in Seq, plus 1 for a Skip frame.
 	seqAndKind := d.uvarint()
@@ -122,14 +124,13 @@ func (p *packDirectory) findTarget(target uint32) (packDirectoryEntry, bool) {
 	return p.outputs[i], true
 }
 
-// textLen returns the length of one machine's output in bytes. It doesn't count the newline that follows each output in
-// storage.
+// textLen returns the length of a target's text in bytes, without the line feed that follows it in the pack.
 func (p *packDirectory) textLen(output packDirectoryEntry) int {
 	return int(p.textOffsets[output.textID+1]-p.textOffsets[output.textID]) - 1
 }
 
-// forEachFrame calls yield for each frame (chunk) of one machine's output, until yield returns false. It leaves f.Data
-// empty. The caller can find the frame's bytes at [textStart:textEnd] in the machine's output.
+// forEachFrame calls yield for each frame of a target, until yield returns false. It leaves f.Data empty. The frame's
+// data is at [textStart:textEnd] in the target's text.
 func (p *packDirectory) forEachFrame(output packDirectoryEntry, yield func(f Frame, textStart, textEnd int) bool) {
 	d := varintDecoder{buf: p.data[output.framesStart:output.framesEnd]}
 	var prevSeq uint64

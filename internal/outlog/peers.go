@@ -14,6 +14,9 @@ import (
 //   - It has a hole. Its first Hole bytes are absent, and any later bytes were appended on this node.
 //   - It is Unknown. It is the result of a compaction that this node lacked the data for, so even its size is not
 //     known.
+//
+// Compaction rewrites segments, and may merge neighbors. Each rewrite starts a new generation of the segment, and only
+// copies of the same generation are interchangeable.
 
 // SegmentStore is the interface through which nodes exchange segments. Store implements it.
 type SegmentStore interface {
@@ -45,7 +48,7 @@ func (r *SegmentReader) Close() error {
 }
 
 // Segment opens a segment in order to send it to a peer. segNo is the segment's SegmentInfo.No. The error wraps:
-//   - ErrSegmentDropped if a feed has dropped the segment.
+//   - ErrSegmentDropped if the store is a [Feed], and has dropped the segment to stay within its size limit.
 //   - ErrStale if compaction has merged the segment into an earlier one.
 //   - ErrSegmentsMissing if this node is missing the segment too, or has not created it yet.
 func (s *Store) Segment(segNo uint64) (*SegmentReader, error) {
@@ -69,13 +72,14 @@ func (s *Store) Segment(segNo uint64) (*SegmentReader, error) {
 // segmentViewByNumber returns a view of the segment with the given number. If the segment is not available, the error
 // says why. The caller must hold s.mu.
 func (s *Store) segmentViewByNumber(segNo uint64) (*segmentView, error) {
+	// A segment covers the numbers from No to Last. The two differ if compaction has merged several segments.
 	i := sort.Search(len(s.segs), func(i int) bool { return s.segs[i].Last >= segNo })
 	switch {
-	case i == len(s.segs):
+	case i == len(s.segs): // not created yet
 		return nil, ErrSegmentsMissing
 	case s.segs[i].No > segNo:
 		return nil, ErrSegmentDropped
-	case s.segs[i].No < segNo:
+	case s.segs[i].No < segNo: // merged into s.segs[i]
 		return nil, ErrStale
 	case s.segs[i].isMissing():
 		return nil, ErrSegmentsMissing
@@ -94,7 +98,7 @@ func (s *Store) Verify(segNo uint64) error {
 		return fmt.Errorf("segment %d: %w", segNo, err)
 	}
 
-	if v.isHead || v.info.isEmpty() {
+	if v.isHead || v.info.isEmpty() { // the head is the newest segment
 		return nil
 	}
 	if _, err := s.scanSegmentFile(v); err != nil {
@@ -123,92 +127,93 @@ func (s *Store) Complete() bool {
 	return s.complete
 }
 
-// Supply stores a missing segment that was fetched from a peer. info is the peer's description of the segment, and r
-// reads the segment from its first byte. Once no segment is missing, Supply rebuilds the index, and reads work again.
+// Supply stores a missing segment that was fetched from a peer. offered is the peer's description of the segment, and
+// r reads the segment from its first byte. Once no segment is missing, Supply rebuilds the index, and reads work again.
 //
 // Its errors include:
 //   - ErrMismatch if the peer's copy is damaged or incomplete.
 //   - ErrStale if the segment is no longer needed, or the peer's copy was compacted a different number of times.
 //   - ErrCorrupt if another local segment turns out to be damaged. That segment is then marked as missing.
-func (s *Store) Supply(info SegmentInfo, r io.Reader) error {
+func (s *Store) Supply(offered SegmentInfo, r io.Reader) error {
 	s.supplyMu.Lock()
 	defer s.supplyMu.Unlock()
 
 	s.mu.RLock()
-	seg := s.segs.findSameGeneration(info)
-	var want SegmentInfo
+	seg := s.segs.findSameGeneration(offered)
+	var local SegmentInfo // a copy, because seg may change once the lock is released
 	if seg != nil {
-		want = seg.SegmentInfo
+		local = seg.SegmentInfo
 	}
 	s.mu.RUnlock()
-	if seg == nil || !want.isMissing() {
-		return fmt.Errorf("supply segment %d: %w", info.No, ErrStale)
+	if seg == nil || !local.isMissing() {
+		return fmt.Errorf("supply segment %d: %w", offered.No, ErrStale)
 	}
 
-	if err := s.receiveSegment(want, info, r); err != nil {
+	if err := s.receiveSegment(local, offered, r); err != nil {
 		return err
 	}
 
 	// Mark the segment as present, unless it changed during the transfer.
 	s.mu.Lock()
-	if s.segs.findSameGeneration(info) != seg || seg.Hole != want.Hole {
+	if s.segs.findSameGeneration(offered) != seg || seg.Hole != local.Hole {
 		s.mu.Unlock()
-		return fmt.Errorf("supply segment %d: %w", info.No, ErrStale)
+		return fmt.Errorf("supply segment %d: %w", offered.No, ErrStale)
 	}
 	if seg.Unknown {
 		seg.Unknown = false
-		seg.Bytes = info.Bytes
-		seg.CRC = info.CRC
-		seg.flushed = info.Bytes
+		seg.Bytes = offered.Bytes
+		seg.CRC = offered.CRC
+		seg.flushed = offered.Bytes
 	}
 	seg.Hole = 0
 	seg.HoleCRC = 0
-	s.dirDirty = true
+	s.dirDirty = true // the directory needs to be synced
 	s.mu.Unlock()
 
-	return s.reindex()
+	return s.reindex() // does nothing while other segments are missing
 }
 
 // receiveSegment copies the missing part of a segment from a peer to the local file. It verifies the data and syncs the
-// file.
+// file. A failure of the local disk makes the store reject all further changes (markFailed).
 //
-// The want argument describes this node's copy of the segment, and the offered argument describes the peer's copy.
-func (s *Store) receiveSegment(want, offered SegmentInfo, r io.Reader) error {
-	if want.Unknown && offered.isEmpty() {
+// local describes this node's copy of the segment, and offered describes the peer's copy.
+func (s *Store) receiveSegment(local, offered SegmentInfo, r io.Reader) error {
+	if local.Unknown && offered.isEmpty() {
 		return nil // an empty segment has no file
 	}
 
 	// Fetch only the hole, unless this node doesn't know the segment's size.
-	size, crc := want.Hole, want.HoleCRC
-	if want.Unknown {
+	size, crc := local.Hole, local.HoleCRC
+	if local.Unknown {
 		size, crc = offered.Bytes, offered.CRC
 	}
 	peerLacksBytes := offered.isMissing() || offered.Bytes < size
-	if peerLacksBytes || size < magicLen || size > maxOffset {
-		return segmentMismatchError(want.No, errTruncated)
+	isValidSize := magicLen <= size && size <= maxOffset // every segment file starts with magicLen fixed bytes
+	if peerLacksBytes || !isValidSize {
+		return segmentMismatchError(local.No, errTruncated)
 	}
 
 	// Never truncate the newest segment's file, because this node may be appending to it.
-	wholeFile := want.Unknown || want.Hole == want.Bytes
-	isHead := s.isNewestSegment(want)
-	create := wholeFile && !isHead
-	h, err := s.files.acquire(want.fileName(), create)
+	wholeFile := local.Unknown || local.Hole == local.Bytes
+	isNewest := s.isNewestSegment(local)
+	createOrTruncate := wholeFile && !isNewest
+	h, err := s.files.acquire(local.fileName(), createOrTruncate)
 	if err != nil {
-		return s.markFailed(fmt.Errorf("open segment %d: %w", want.No, err))
+		return s.markFailed(fmt.Errorf("open segment %d: %w", local.No, err))
 	}
 	defer s.files.release(h)
 
 	gotSize, gotCRC, err := s.copyToFile(h, io.LimitReader(r, size))
 	if err != nil {
-		return fmt.Errorf("supply segment %d: %w", want.No, err)
+		return fmt.Errorf("supply segment %d: %w", local.No, err)
 	}
 	if gotSize != size || gotCRC != crc {
-		return segmentMismatchError(want.No, errChecksum)
+		return segmentMismatchError(local.No, errChecksum)
 	}
-	// The manifest has no checksum for an Unknown segment, so verify each of its frames.
-	if want.Unknown {
+	// For an Unknown segment, crc came from the peer too. So also check each frame, which summarizeSegment does.
+	if local.Unknown {
 		if _, err := summarizeSegment(&segmentView{info: offered, flushed: size, file: h}); err != nil {
-			return segmentMismatchError(want.No, err)
+			return segmentMismatchError(local.No, err)
 		}
 	}
 
@@ -218,7 +223,7 @@ func (s *Store) receiveSegment(want, offered SegmentInfo, r io.Reader) error {
 		err = s.fs.SyncDir(s.dir)
 	}
 	if err != nil {
-		return s.markFailed(fmt.Errorf("sync segment %d: %w", want.No, err))
+		return s.markFailed(fmt.Errorf("sync segment %d: %w", local.No, err))
 	}
 	return nil
 }

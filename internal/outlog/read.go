@@ -5,15 +5,18 @@ import (
 	"sort"
 )
 
-// A read must not hold the store's lock while it waits for the disk. So it first copies the key's extents (frame
-// ranges) from the index into a plan, and then follows the plan without the lock. If a compaction or a restore removes
-// a file in the meantime, the read makes a new plan and continues where it stopped.
+// A key's output is stored as numbered chunks called frames. On disk, each frame is one record. The index lists
+// extents, each of which locates a range of consecutive frames in one segment file.
+//
+// A read must not hold the store's lock while it waits for the disk. So it first copies the key's extents from the
+// index into a plan, and then follows the plan without the lock. If a compaction or a restore removes a file in the
+// meantime, the read makes a new plan and continues where it stopped.
 //
 // The reads in this file are raw: they see only the frames stored directly under a key. read_packed.go adds the output
-// that was merged into the run's pack.
+// that was merged into the run's pack. A raw read takes the argument wantPacked, which says whether the caller expects
+// the run to have a pack. Each plan checks this, and the read fails with errPackChanged if it is wrong.
 
-// extentToRead locates part of the data that a reader needs: a range of output records, and the segment file that holds
-// them.
+// extentToRead is an extent, with the segment file that holds it.
 type extentToRead struct {
 	ext  extent
 	view *segmentView
@@ -23,24 +26,19 @@ type extentToRead struct {
 // without a lock.
 type readPlan struct {
 	parts        []extentToRead
-	lastSeq      uint64 // Seq of the key's last frame
-	size         uint64 // length of the key's output in bytes
-	restoreCount uint64
+	restoreCount uint64 // Store.restoreCount when the plan was made
 }
 
-// expectPacked is a value for the wantPacked argument. It means that the caller expects the run's outputs to have been
-// merged already.
+// expectPacked is the value of wantPacked for a run that has a pack.
 const expectPacked = true
 
-// forEachRawFrame calls yield for each frame (chunk of output) with the given key, starting at sequence number fromSeq.
-// It yields the frames exactly as they are stored. If the outputs of a run's targets have been merged, use Frames to
-// read a single target's output.
+// forEachRawFrame calls yield for each frame stored under k, starting at sequence number fromSeq.
 func (s *Store) forEachRawFrame(k Key, wantPacked bool, fromSeq uint64, yield func(Frame) bool) error {
-	nextSeq := fromSeq
-	stopped := false
+	nextSeq := fromSeq // where a new plan continues
+	stopped := false   // yield has returned false
 	visit := func(r *record) bool {
 		if r.Seq < nextSeq {
-			return true
+			return true // the first extent may begin with earlier frames
 		}
 		nextSeq = r.Seq + 1
 		stopped = !yield(r.Frame)
@@ -55,26 +53,24 @@ func (s *Store) forEachRawFrame(k Key, wantPacked bool, fromSeq uint64, yield fu
 			return err
 		}
 		replan, err := s.visitFramesUsingPlan(k, plan, visit)
-		if replan && !stopped {
-			continue
+		if !replan || stopped {
+			return err
 		}
-		return err
 	}
 }
 
-// findExtentBySeq returns the index in exts at which to start looking for the frame (chunk of output) numbered seq.
+// findExtentBySeq returns the index in exts at which to start looking for the frame numbered seq.
 // Everything before that index has lower sequence numbers.
 func findExtentBySeq(exts []extent, seq uint64) int {
-	// Start one extent before the first that begins after seq. An extent whose number was capped at maxExtentSeq may
-	// begin after seq too.
+	// Start one extent before the first that may begin after seq. firstSeq is capped at maxExtentSeq, so an extent with
+	// that value may really begin at any higher number.
 	i := sort.Search(len(exts), func(i int) bool {
 		return exts[i].firstSeq() > seq || exts[i].firstSeq() == maxExtentSeq
 	})
 	return max(i-1, 0)
 }
 
-// readRawOutputAt is like ReadAt, but it reads only the output that is stored directly under the key k. It does not
-// look for that output in the run's pack, which holds the merged output of all machines.
+// readRawOutputAt is like ReadAt, but it reads only the output that is stored directly under k.
 func (s *Store) readRawOutputAt(k Key, wantPacked bool, p []byte, off int64) (int, error) {
 	n := 0
 	for {
@@ -108,7 +104,9 @@ func findExtentsByPos(exts []extent, startPos, endPos uint64) (start, end int) {
 	afterStart := sort.Search(len(exts), func(i int) bool { return exts[i].pos > startPos })
 	atEnd := sort.Search(len(exts), func(i int) bool { return exts[i].pos >= endPos })
 	// The byte at startPos is in the extent before the first one that starts after it.
-	return max(afterStart-1, 0), max(atEnd, afterStart)
+	start = max(afterStart-1, 0)
+	end = max(atEnd, afterStart) // atEnd can be the lower one only if the range is empty
+	return start, end
 }
 
 // outputRangeCopier copies a range of bytes from one output stream into dst. The range begins at offset startPos.
@@ -134,6 +132,7 @@ func (c *outputRangeCopier) copyRecordData(r *record) (more bool) {
 	return c.copied < len(c.dst)
 }
 
+// copyOutputUsingPlan passes the plan's frames to c. replan is true if the plan became outdated.
 func (s *Store) copyOutputUsingPlan(k Key, plan *readPlan, c *outputRangeCopier) (replan bool, err error) {
 	if len(plan.parts) == 0 || len(c.dst) == 0 {
 		return false, nil
@@ -142,9 +141,8 @@ func (s *Store) copyOutputUsingPlan(k Key, plan *readPlan, c *outputRangeCopier)
 	return s.visitFramesUsingPlan(k, plan, c.copyRecordData)
 }
 
-// planRead returns a plan for reading part of the output that is stored under the given key. The output is stored in
-// pieces called extents. The selectRange callback receives all of the extents, and returns the index range [i, j) to
-// read.
+// planRead returns a plan for reading part of the output stored under k. The selectRange callback receives all of the
+// key's extents, and returns the index range [i, j) to read.
 func (s *Store) planRead(k Key, wantPacked bool, selectRange func([]extent) (i, j int)) (*readPlan, error) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
@@ -153,17 +151,15 @@ func (s *Store) planRead(k Key, wantPacked bool, selectRange func([]extent) (i, 
 		return nil, err
 	}
 
-	var buf [1]extent
+	var buf [1]extent // holds the result for a key with a single extent
 	exts := s.index.extents(&e, buf[:0])
 	i, j := selectRange(exts)
 
 	plan := &readPlan{
 		parts:        make([]extentToRead, 0, j-i),
-		lastSeq:      e.lastSeq,
-		size:         e.storedBytes,
 		restoreCount: s.restoreCount,
 	}
-	var view *segmentView
+	var view *segmentView // shared by consecutive extents in the same segment
 	for _, ext := range exts[i:j] {
 		if view == nil || view.info.No != uint64(ext.seg) {
 			view = s.viewOfSegment(s.segs.find(uint64(ext.seg)))
@@ -173,10 +169,8 @@ func (s *Store) planRead(k Key, wantPacked bool, selectRange func([]extent) (i, 
 	return plan, nil
 }
 
-// lookupIndexEntry returns the index entry for k. The caller must hold s.mu.
-//
-// wantPacked says whether the caller expects the run's outputs to be packed (merged). If that expectation is wrong, the
-// method returns errPackChanged. This can happen when the outputs are packed in the middle of a read.
+// lookupIndexEntry returns the index entry for k. It returns errPackChanged unless wantPacked matches whether the run
+// has a pack. The caller must hold s.mu.
 func (s *Store) lookupIndexEntry(k Key, wantPacked bool) (indexEntry, error) {
 	if !s.complete {
 		return indexEntry{}, ErrSegmentsMissing

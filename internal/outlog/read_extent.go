@@ -5,40 +5,48 @@ import (
 	"io"
 )
 
-// An extent is a series of one key's frames in a segment. The index records only where the extent starts and how many
-// bytes its frames have, and frames of other keys may lie in between. A read first scans forward and skips those
-// frames. If there are too many, it looks up the offsets of its own frames in the segment's frameChain.
+// A segment is a file of frames, and a record is a decoded frame. An extent is a series of one key's frames in a
+// segment. The index stores only where the extent starts and how many bytes its frames have, and frames of other keys
+// may lie in between. A read first scans forward and skips those frames. If there are too many, it looks up the offsets
+// of its own frames in the segment's frameChain, which links each frame to the next one of the same key.
 
 // maxScanGap limits how many bytes of unrelated output a reader scans through. If the gap is larger, the reader looks
 // up the offsets of its data and jumps there instead.
 const maxScanGap = 32 << 10
 
-// visitExtentFrames reads one stored range of output, and calls visit for each record that has the given key. If visit
-// returns false, the method stops and returns false too. buf is a reusable read buffer.
+// visitExtentFrames calls visit for each frame in an extent of the key k. If visit returns false, the method stops and
+// returns false too.
+//
+// restoreCount is how many times the store has been restored. It keeps a frameChain that was cached before a restore
+// from being used. buf is a reusable read buffer.
 func (s *Store) visitExtentFrames(
 	k Key, part extentToRead, restoreCount uint64, buf *[]byte, visit func(*record) bool,
 ) (more bool, err error) {
-	// The file is needed only if the extent starts in the part of the segment that has been written to disk.
-	v := *part.view
-	if int64(part.ext.off) < v.flushed {
-		h, err := s.files.acquire(v.info.fileName(), openExisting)
+	// The segment's first view.flushed bytes are in its file, and the rest are in memory. Work on a copy of the view,
+	// so that the file can be attached to it when it is needed.
+	view := *part.view
+	extentStart := int64(part.ext.off)
+	if extentStart < view.flushed {
+		file, err := s.files.acquire(view.info.fileName(), openExisting)
 		if err != nil {
 			return false, err
 		}
-		defer s.files.release(h)
-		v.file = h
+		defer s.files.release(file)
+		view.file = file
 	}
 
+	remainingBytes := part.ext.diskBytes()
+	firstReadSize := min(remainingBytes, readBufferSize)
+	scan := newFrameScanner(&view, extentStart, firstReadSize, *buf)
+	defer func() { *buf = scan.buf[:0] }() // the scanner may have grown the buffer
+
 	// Scan forward until the extent ends, or too many bytes have belonged to other keys.
-	remaining := part.ext.diskBytes()
-	lastOff := int64(part.ext.off)
-	scan := newFrameScanner(&v, lastOff, min(remaining, readBufferSize), *buf)
-	defer func() { *buf = scan.buf[:0] }()
-	scanLimit := lastOff + maxScanGap
-	for remaining > 0 && scan.off < scanLimit {
+	lastVisitedOff := extentStart
+	scanLimit := extentStart + maxScanGap
+	for remainingBytes > 0 && scan.off < scanLimit {
 		r, off, err := scan.next()
 		if errors.Is(err, io.EOF) {
-			err = &CorruptError{Segment: v.info.No, Offset: off, Err: errTruncated}
+			err = &CorruptError{Segment: view.info.No, Offset: off, Err: errTruncated}
 		}
 		if err != nil {
 			return false, err
@@ -46,34 +54,34 @@ func (s *Store) visitExtentFrames(
 		if r.key != k || r.isDeletionMarker() {
 			continue
 		}
-		lastOff = off
-		remaining -= r.size
+		lastVisitedOff = off
+		remainingBytes -= r.size
 		scanLimit += int64(r.size) // k's own frames don't count toward the gap
 		if !visit(&r) {
 			return false, nil
 		}
 	}
-	if remaining == 0 {
+	if remainingBytes == 0 {
 		return true, nil
 	}
 
 	// Jump to the remaining frames. Building the chain reads the segment from its start, so it needs the file even if
 	// the extent is still in memory.
-	if v.file == nil && v.flushed > 0 {
-		h, err := s.files.acquire(v.info.fileName(), openExisting)
+	if view.file == nil && view.flushed > 0 {
+		file, err := s.files.acquire(view.info.fileName(), openExisting)
 		if err != nil {
 			return false, err
 		}
-		defer s.files.release(h)
-		v.file = h
+		defer s.files.release(file)
+		view.file = file
 	}
-	chain := s.chains.get(v.info.fileName(), restoreCount)
-	maxFrames := remaining / frameHeaderLen
-	offsets, err := chain.nextOffsetsOfSameKey(&v, lastOff, maxFrames)
+	chain := s.chains.get(view.info.fileName(), restoreCount)
+	maxFrames := remainingBytes / frameHeaderLen // no frame is smaller than its header
+	offsets, err := chain.nextOffsetsOfSameKey(&view, lastVisitedOff, maxFrames)
 	if err != nil {
 		return false, err
 	}
-	return s.visitFramesAtOffsets(k, scan, offsets, remaining, visit)
+	return s.visitFramesAtOffsets(k, scan, offsets, remainingBytes, visit)
 }
 
 // visitFramesAtOffsets reads the output frame at each offset and passes it to the visit callback. If the callback
@@ -85,7 +93,7 @@ func (s *Store) visitFramesAtOffsets(
 ) (more bool, err error) {
 	for _, off := range offsets {
 		if remainingBytes == 0 {
-			break
+			break // the other offsets lie beyond the extent
 		}
 		scan.seek(int64(off), remainingBytes)
 		r, _, err := scan.next()

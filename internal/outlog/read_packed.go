@@ -8,9 +8,13 @@ import (
 // When a run has finished, the outputs of its targets may be merged into one pack (see pack.go). The pack starts with a
 // directory, which locates each target's text. Output that arrives later is stored under the target's own key again, as
 // raw frames. The reads in this file hide the difference: they return a key's frames from the pack, followed by its raw
-// frames. A read restarts if the pack is created or deleted while the read is in progress.
+// frames.
+//
+// A read restarts if the pack is created or deleted while the read is in progress. To detect that, every index lookup
+// and raw read is told whether to expect a packed run (runIsPacked or expectPacked). It returns errPackChanged if that
+// expectation is wrong.
 
-// errPackChanged means that a run's pack (merged output) was created or deleted during a read.
+// errPackChanged means that a run's pack was created or deleted during a read.
 var errPackChanged = errors.New("the run was packed or its pack was dropped during the read")
 
 // OutputSize describes the size of the output of one run on one machine.
@@ -27,12 +31,12 @@ func (s *Store) Stat(k Key) (st OutputSize, ok bool) {
 	err := s.withPackDirectory(k, func(p *packDirectory) error {
 		// Count the output in the pack. Reset st first, because this function may be called again.
 		st = OutputSize{}
-		output, inPack := p.findTarget(k.Target)
+		output, inPack := p.findTarget(k.Target) // p may be nil
 		ok = inPack
 		if inPack {
 			p.forEachFrame(output, func(f Frame, _, textEnd int) bool {
 				st.LastSeq = f.Seq
-				st.Stored = uint64(textEnd)
+				st.Stored = uint64(textEnd) // the bytes of all frames so far
 				st.Skipped += f.Skipped
 				return true
 			})
@@ -64,15 +68,15 @@ func (s *Store) Stat(k Key) (st OutputSize, ok bool) {
 // A frame's Data is valid only until yield returns. The error is ErrNoOutput, ErrSegmentsMissing, a *CorruptError or a
 // disk error.
 func (s *Store) Frames(k Key, fromSeq uint64, yield func(Frame) bool) error {
-	more := true
+	wantsMore := true
 	visit := func(f Frame) bool {
-		more = yield(f)
+		wantsMore = yield(f)
 		fromSeq = f.Seq + 1 // if the read restarts, it continues here
-		return more
+		return wantsMore
 	}
 
 	return s.withPackDirectory(k, func(p *packDirectory) error {
-		output, inPack := p.findTarget(k.Target)
+		output, inPack := p.findTarget(k.Target) // p may be nil
 		if !inPack {
 			runIsPacked := p != nil
 			return s.forEachRawFrame(k, runIsPacked, fromSeq, visit)
@@ -80,7 +84,8 @@ func (s *Store) Frames(k Key, fromSeq uint64, yield func(Frame) bool) error {
 
 		// Yield the frames in the pack.
 		text := make([]byte, p.textLen(output))
-		if err := s.readPackBytes(k.Run, p.data, text, int(p.textOffsets[output.textID])); err != nil {
+		offInPack := int(p.textOffsets[output.textID])
+		if err := s.readPackBytes(k.Run, p.data, text, offInPack); err != nil {
 			return err
 		}
 		p.forEachFrame(output, func(f Frame, textStart, textEnd int) bool {
@@ -92,7 +97,7 @@ func (s *Store) Frames(k Key, fromSeq uint64, yield func(Frame) bool) error {
 			}
 			return visit(f)
 		})
-		if !more {
+		if !wantsMore {
 			return nil
 		}
 
@@ -103,8 +108,7 @@ func (s *Store) Frames(k Key, fromSeq uint64, yield func(Frame) bool) error {
 
 // RawFramesOfPackedRun calls yield for each undecoded frame under the given key. It returns the same errors as Frames.
 //
-// It yields frames only for a packed run. Packing merges the output of all the run's targets, and stores it under the
-// run's PackKey. After that, a target's own key holds only output that arrived later.
+// It yields only the output that arrived after the run was packed. If the run has no pack, it yields nothing.
 func (s *Store) RawFramesOfPackedRun(k Key, yield func(Frame) bool) error {
 	const fromSeq = 0
 	return ignoreErr(errPackChanged, s.forEachRawFrame(k, expectPacked, fromSeq, yield))
@@ -125,8 +129,8 @@ func (s *Store) ReadAt(k Key, b []byte, off int64) (n int, err error) {
 	return n, err
 }
 
-// readOutputAt implements [Store.ReadAt], without the retries. If the run's output has been merged into a single pack,
-// p must be the pack's table of contents. Otherwise p must be nil.
+// readOutputAt implements [Store.ReadAt], without the restarts. p is the directory of the run's pack, or nil if the run
+// has none.
 func (s *Store) readOutputAt(k Key, p *packDirectory, b []byte, off int64) (int, error) {
 	output, inPack := p.findTarget(k.Target)
 	if !inPack {
@@ -134,7 +138,8 @@ func (s *Store) readOutputAt(k Key, p *packDirectory, b []byte, off int64) (int,
 		return s.readRawOutputAt(k, runIsPacked, b, off)
 	}
 
-	// Read the part of the range that is in the pack. That part may be empty.
+	// The output is the target's text in the pack, followed by its raw frames. Read the part of the range that is in
+	// the pack. That part may be empty.
 	textLen := int64(p.textLen(output))
 	offInText := min(off, textLen)
 	packedBytes := int(min(int64(len(b)), textLen-offInText))
@@ -147,17 +152,16 @@ func (s *Store) readOutputAt(k Key, p *packDirectory, b []byte, off int64) (int,
 	}
 
 	// Read the rest from the frames that arrived after the pack was written.
-	unpackedBytes, err := s.readRawOutputAt(k, expectPacked, b[packedBytes:], off-offInText)
+	offInRaw := off - offInText // 0 if the range starts in the pack
+	rawBytes, err := s.readRawOutputAt(k, expectPacked, b[packedBytes:], offInRaw)
 	if errors.Is(err, ErrNoOutput) {
 		err = io.EOF
 	}
-	return packedBytes + unpackedBytes, err
+	return packedBytes + rawBytes, err
 }
 
-// withPackDirectory calls fn with the table of contents of the pack for k.Run. A pack is the merged output of a run's
-// targets. If the run has no pack, fn gets nil.
-//
-// If the pack is created or deleted in the meantime, fn is called again.
+// withPackDirectory calls fn with the directory of the pack for k.Run, or with nil if the run has no pack. It starts
+// over whenever fn returns errPackChanged.
 func (s *Store) withPackDirectory(k Key, fn func(*packDirectory) error) error {
 	for {
 		p, err := s.loadPackDirectory(k)
@@ -170,8 +174,8 @@ func (s *Store) withPackDirectory(k Key, fn func(*packDirectory) error) error {
 	}
 }
 
-// loadPackDirectory returns the table of contents of a pack, which holds the merged output of the run k.Run. It returns
-// nil if the run has no pack, and an empty directory if the pack is incomplete or invalid.
+// loadPackDirectory returns the directory of the pack for k.Run, from the cache if possible. It returns nil if the run
+// has no pack, and an empty directory if the pack is incomplete or invalid.
 func (s *Store) loadPackDirectory(k Key) (*packDirectory, error) {
 	s.mu.RLock()
 	e, err := s.lookupIndexEntry(PackKey(k.Run), expectPacked)
@@ -192,28 +196,41 @@ func (s *Store) loadPackDirectory(k Key) (*packDirectory, error) {
 		return p, nil
 	}
 
-	// Read the start of the pack. If the header shows that the directory is longer, read again.
-	prefix := make([]byte, min(cacheKey.size, PartBytes))
-	if err := s.readPackBytes(k.Run, nil, prefix, 0); err != nil {
-		return nil, err
-	}
-	if directoryEnd, _, _ := parsePackHeader(prefix, cacheKey.size); directoryEnd > len(prefix) {
-		prefix = make([]byte, directoryEnd)
-		if err := s.readPackBytes(k.Run, nil, prefix, 0); err != nil {
-			return nil, err
-		}
-	}
-
-	p, err := parsePackDirectory(prefix, cacheKey.size)
+	p, err := s.readPackDirectory(k.Run, cacheKey.size)
 	if err != nil {
-		p = new(packDirectory)
+		return nil, err
 	}
 	s.packs.put(cacheKey, p)
 	return p, nil
 }
 
-// readPackBytes fills dst from a run's merged output (its pack), starting at offset off. knownPrefix is optional. It
-// holds the first bytes of the pack, and can save a disk read.
+// readPackDirectory reads the directory of a run's pack from disk. It returns an empty directory if the pack is
+// incomplete or invalid.
+func (s *Store) readPackDirectory(run, packSize uint64) (*packDirectory, error) {
+	readPrefix := func(dst []byte) error { return s.readPackBytes(run, nil, dst, 0) }
+
+	// Read the start of the pack. If the header shows that the directory is longer, read again.
+	prefix := make([]byte, min(packSize, PartBytes))
+	if err := readPrefix(prefix); err != nil {
+		return nil, err
+	}
+	directoryEnd, _, _ := parsePackHeader(prefix, packSize) // parsePackDirectory detects a bad header
+	if directoryEnd > len(prefix) {
+		prefix = make([]byte, directoryEnd)
+		if err := readPrefix(prefix); err != nil {
+			return nil, err
+		}
+	}
+
+	p, err := parsePackDirectory(prefix, packSize)
+	if err != nil {
+		p = new(packDirectory)
+	}
+	return p, nil
+}
+
+// readPackBytes fills dst from a run's pack, starting at offset off. knownPrefix is optional. It holds the first bytes
+// of the pack, such as a directory's data field, and can save a disk read.
 func (s *Store) readPackBytes(run uint64, knownPrefix, dst []byte, off int) error {
 	if len(dst) == 0 {
 		return nil

@@ -32,7 +32,7 @@ func (s *Store) reindex() error {
 
 		// Index the sealed segments (all but the newest) without holding the lock.
 		idx := newFrameIndex()
-		allStats := make([]segmentStats, 0, len(sealed))
+		allStats := make([]segmentStats, 0, len(sealed)) // allStats[i] belongs to sealed[i]
 		for _, seg := range sealed {
 			summary, err := s.loadSummary(s.lockAndViewSegment(seg))
 			if err != nil {
@@ -46,6 +46,7 @@ func (s *Store) reindex() error {
 		if finished || err != nil {
 			return err
 		}
+		// The segments changed in the meantime, so start over.
 	}
 }
 
@@ -80,8 +81,8 @@ func (s *Store) finishReindex(idx *frameIndex, indexedSegs []*segment, allStats 
 	return true, nil
 }
 
-// reindexToleratingDamage is like reindex, but returns no error for a damaged segment, because a peer can supply a good
-// copy. The goroutine that applies Raft entries uses this variant.
+// reindexToleratingDamage is like reindex, but returns no error for a damaged segment (ErrMismatch), because a peer can
+// supply a good copy. The goroutine that applies Raft entries uses this variant.
 func (s *Store) reindexToleratingDamage() error {
 	if err := s.reindex(); err != nil && !errors.Is(err, ErrMismatch) {
 		return err

@@ -11,8 +11,8 @@ const readBufferSize = 64 << 10
 // bulkBufferSize is the buffer size in bytes for operations that read or write a whole segment.
 const bulkBufferSize = 4 * readBufferSize
 
-// frameScanner reads and verifies the frames of a segment in order. It reuses its buffer, so a frame's data is valid
-// only until the next frame is read.
+// frameScanner reads and verifies the frames of a segment file in order, and decodes each into a record. It reuses its
+// buffer, so a frame's data is valid only until the next frame is read.
 type frameScanner struct {
 	r        io.ReaderAt
 	seg      uint64 // segment number, for error messages
@@ -104,11 +104,12 @@ func (s *frameScanner) fill(n int) error {
 	copy(s.buf, unread)
 	s.bufStart = 0
 
+	// Fill the rest of the buffer. A complete read may come with io.EOF, so check the count first.
 	got, err := s.r.ReadAt(s.buf[buffered:], s.off+int64(buffered))
 	if got == want-buffered {
 		return nil
 	}
-	s.buf = s.buf[:buffered]
+	s.buf = s.buf[:buffered] // discard the partial read
 	if errors.Is(err, io.EOF) {
 		return errTruncated
 	}

@@ -12,7 +12,11 @@ import (
 // segment at the start, and holds no lock while it reads. Segments still contain deleted output, so each match is
 // checked against the store's index before it is reported.
 //
-// search_lines.go assembles lines from frames, and search_pack.go searches packs (the merged outputs of runs).
+// A segment is a sequence of frames, which are chunks of output. Each frame has a key: one run on one target. The
+// outputs of a run's targets may later be merged into a pack. The pack is stored as frames with a key of its own, whose
+// target is packTarget, and the original frames then count as deleted.
+//
+// search_lines.go assembles lines from frames, and search_pack.go searches packs.
 
 const (
 	// maxPinnedFiles is how many segment files a search opens in advance. The search can still read an open file if a
@@ -49,7 +53,8 @@ type SearchQuery struct {
 	Run func(run uint64) bool
 	// Found is called for each matching line. The lines of one segment arrive in no particular order.
 	Found func(MatchedLine)
-	// Next is called after each segment and reports whether the search should continue.
+	// Next is called after each segment and reports whether the search should continue. A search that gets to the end
+	// calls it once more, after the last matches.
 	Next func() bool
 }
 
@@ -68,9 +73,9 @@ func (s *Store) Search(ctx context.Context, q *SearchQuery) (SearchStats, error)
 	sr := s.startSearch(q)
 	defer sr.close()
 
-	for i, v := range sr.views {
+	for i, view := range sr.views {
 		sr.keepSegmentFilesOpen(i + maxPinnedFiles)
-		err := sr.searchSegment(ctx, v)
+		err := sr.searchSegment(ctx, view)
 		switch {
 		case ctx.Err() != nil:
 			return sr.stats, ctx.Err()
@@ -88,11 +93,11 @@ func (s *Store) Search(ctx context.Context, q *SearchQuery) (SearchStats, error)
 		return sr.stats, err
 	}
 
-	// These are the ends of lines whose beginnings could not be read. Search the ends alone.
+	// Any line ends that remain belong to lines whose beginnings could not be read. Search the ends alone.
 	for _, line := range sr.continuations {
 		sr.searchLine(&line)
 	}
-	q.Next()
+	q.Next() // nothing is left to search, so the result does not matter
 	return sr.stats, nil
 }
 
@@ -104,8 +109,8 @@ type searcher struct {
 	views        []*segmentView // segments to search, newest first
 	pinnedViews  int            // number of views whose files keepSegmentFilesOpen has tried to open
 	stats        SearchStats
-	// packedSince records where each key's output started, if the key was merged into a pack during the search. The
-	// search does not see such a pack, so it must still report matches in the original frames. Store.mu guards the map.
+	// If a key is merged into a pack during the search, the store records in packedSince where its original frames
+	// began. The new pack is not in views, so matches in those frames must still be reported. Store.mu guards the map.
 	packedSince map[Key]extent
 
 	packKey Key // key of the pack whose parts are being collected in packBuf
@@ -119,7 +124,8 @@ type searcher struct {
 	lineByKey map[Key]int32 // position in lastLines
 
 	// A line can start in one segment and end in a newer one, which is searched first. continuations holds the ends of
-	// such lines from newer segments. nextContinuations collects the ends for the next, older segment.
+	// such lines from newer segments. nextContinuations collects the ends for the next, older segment, and replaces
+	// continuations when the current segment is done.
 	continuations, nextContinuations map[Key]MatchedLine
 }
 
@@ -154,26 +160,27 @@ func (s *Store) startSearch(q *SearchQuery) *searcher {
 }
 
 // searchSegment searches all frames of one segment. If it returns an error, part of the segment was not searched.
-func (sr *searcher) searchSegment(ctx context.Context, v *segmentView) error {
-	defer sr.releaseFile(v)
-	if v.file == nil {
+func (sr *searcher) searchSegment(ctx context.Context, view *segmentView) error {
+	defer sr.releaseFile(view)
+	if view.file == nil {
 		return ErrSegmentsMissing // keepSegmentFilesOpen could not open the file
 	}
 
-	sr.seg = v.info.No
+	sr.seg = view.info.No
 	clear(sr.lineByKey)
 	sr.lastLines = sr.lastLines[:0]
 	sr.packBuf = sr.packBuf[:0]
 
 	buf := sr.store.getBuffer()
 	defer sr.store.bufPool.Put(buf)
-	scan := newFrameScanner(v, magicLen, readBufferSize, *buf)
-	defer func() { *buf = scan.buf[:0] }()
+	const firstFrameOffset = magicLen // a segment file begins with a magic string
+	scan := newFrameScanner(view, firstFrameOffset, readBufferSize, *buf)
+	defer func() { *buf = scan.buf[:0] }() // the scanner may grow the buffer, so pool the one that it ends up with
 
 	var scanErr error
 	var nextYield int64
 	for {
-		r, off, err := scan.next()
+		frame, off, err := scan.next()
 		if errors.Is(err, io.EOF) {
 			break
 		}
@@ -190,16 +197,16 @@ func (sr *searcher) searchSegment(ctx context.Context, v *segmentView) error {
 			nextYield = off + bytesPerYield
 		}
 
-		if r.isDeletionMarker() {
+		if frame.isDeletionMarker() {
 			continue
 		}
-		if sr.query.Run != nil && !sr.query.Run(r.key.Run) {
+		if sr.query.Run != nil && !sr.query.Run(frame.key.Run) {
 			continue
 		}
-		if r.key.Target == packTarget {
-			scanErr = errors.Join(scanErr, sr.bufferPackAndSearchIfComplete(&r, off))
+		if frame.key.Target == packTarget {
+			scanErr = errors.Join(scanErr, sr.bufferPackAndSearchIfComplete(&frame, off))
 		} else {
-			sr.searchFrame(&r, off)
+			sr.searchFrame(&frame, off)
 		}
 	}
 
@@ -224,32 +231,31 @@ func (sr *searcher) checkStoreStillSearchable() error {
 // file that is deleted in the meantime.
 func (sr *searcher) keepSegmentFilesOpen(count int) {
 	for ; sr.pinnedViews < min(count, len(sr.views)); sr.pinnedViews++ {
-		v := sr.views[sr.pinnedViews]
+		view := sr.views[sr.pinnedViews]
 		// If the file cannot be opened, searchSegment fails for this view.
-		if h, err := sr.store.files.acquire(v.info.fileName(), openExisting); err == nil {
-			v.file = h
+		if h, err := sr.store.files.acquire(view.info.fileName(), openExisting); err == nil {
+			view.file = h
 		}
 	}
 }
 
-func (sr *searcher) releaseFile(v *segmentView) {
-	if h, open := v.file.(*fileHandle); open {
+func (sr *searcher) releaseFile(view *segmentView) {
+	if h, open := view.file.(*fileHandle); open {
 		sr.store.files.release(h)
-		v.file = nil
+		view.file = nil
 	}
 }
 
 func (sr *searcher) close() {
-	for _, v := range sr.views {
-		sr.releaseFile(v)
+	for _, view := range sr.views {
+		sr.releaseFile(view)
 	}
 	sr.store.mu.Lock()
 	defer sr.store.mu.Unlock()
 	sr.store.searches = slices.DeleteFunc(sr.store.searches, func(other *searcher) bool { return other == sr })
 }
 
-// isFrameLive reports whether a frame (chunk of output) still exists, meaning that it has not been deleted. The
-// arguments identify the frame by its key, segment number and offset in that segment.
+// isFrameLive reports whether the frame of key k at offset off in segment seg has not been deleted.
 func (sr *searcher) isFrameLive(k Key, seg uint64, off int64) bool {
 	s := sr.store
 	s.mu.RLock()
@@ -257,37 +263,38 @@ func (sr *searcher) isFrameLive(k Key, seg uint64, off int64) bool {
 	if !s.complete {
 		return false
 	}
-	packed := k.Target != packTarget && s.index.isPacked(k.Run)
-	if packed && sr.inPack {
+	mergedIntoPack := k.Target != packTarget && s.index.isPacked(k.Run)
+	if mergedIntoPack && sr.inPack {
 		return true // the frame comes from the run's pack, which still exists
 	}
 
 	// A deletion always removes a key's oldest frames, so all frames from the first remaining one onward are live.
-	first, ok := sr.firstLiveExtent(k, packed)
+	first, ok := sr.firstLiveExtent(k, mergedIntoPack)
 	return ok && !first.startsAfter(seg, off)
 }
 
-// firstLiveExtent returns where the stored output for key k begins, from the point of view of this search. The packed
-// argument says whether the outputs of k's run have been merged into one. The caller must hold Store.mu.
-func (sr *searcher) firstLiveExtent(k Key, packed bool) (first extent, ok bool) {
-	first, packedDuringSearch := sr.packedSince[k]
-	if packed && packedDuringSearch {
-		return first, true
+// firstLiveExtent returns where k's undeleted output begins in the segments that this search reads. ok is false if the
+// index doesn't have k. The caller must hold Store.mu.
+func (sr *searcher) firstLiveExtent(k Key, mergedIntoPack bool) (first extent, ok bool) {
+	originalStart, mergedDuringSearch := sr.packedSince[k]
+	if mergedIntoPack && mergedDuringSearch {
+		return originalStart, true
 	}
 
 	idx := sr.store.index
-	e, ok := idx.find(k)
+	entry, ok := idx.find(k)
 	if !ok {
 		return extent{}, false
 	}
-	if packed {
-		e, _ = idx.find(PackKey(k.Run)) // the key's output starts in the run's pack
+	if mergedIntoPack {
+		entry, _ = idx.find(PackKey(k.Run)) // the key's output starts in the run's pack
 	}
-	return idx.firstExtent(&e), true
+	return idx.firstExtent(&entry), true
 }
 
 // hasOutputInOlderSegments reports whether the given key still has output in any segment before the current one.
 func (sr *searcher) hasOutputInOlderSegments(k Key) bool {
+	// The start of this segment counts as live only if the first live frame of k comes before it.
 	const startOfSegment = 0
 	return sr.isFrameLive(k, sr.seg, startOfSegment)
 }

@@ -2,12 +2,17 @@ package outlog
 
 import "bytes"
 
-// A search matches whole lines, but output is stored in frames that can end in the middle of a line. The searcher
-// therefore keeps each key's unfinished line until a later frame completes it.
+// A Key identifies the output of one run on one machine. That output is stored as frames, numbered from 1 (Seq), in
+// segment files.
+//
+// A search matches whole lines, but a frame can end in the middle of a line. The searcher therefore keeps each key's
+// unfinished line in lastLines, indexed by lineByKey, until a later frame completes it.
 //
 // A line can also span two segments. Segments are searched from the newest to the oldest, so the search sees the end of
-// such a line first. It saves that end, called a continuation, and joins it to the start when it reaches the older
-// segment.
+// such a line first. It saves that end, called a continuation, in nextContinuations. That map becomes continuations
+// when the search moves on to the older segment, where the end is joined to the start.
+//
+// Text is matched in two steps. Lines.May quickly rules out a block of lines, and Lines.Match checks a single line.
 
 const (
 	// maxLineLen is the maximum length of a line that is assembled from several frames. A longer line is searched in
@@ -28,26 +33,33 @@ type partialLine struct {
 // begun in an earlier segment file.
 func (l *partialLine) mayHaveStarted() bool { return l.isContinuation || len(l.Text) > 0 }
 
-// searchFrame searches one chunk of output, r, which is at offset off in the current segment. It saves any text after
-// the last newline for later, because that line may continue in the next chunk.
+// reset empties the line. It keeps the buffer, and does not overwrite its bytes.
+func (l *partialLine) reset() {
+	l.Text = l.Text[:0]
+	l.isContinuation = false
+	l.reported = false
+}
+
+// searchFrame searches the frame r, which is at offset off in the current segment. It saves any text after the last
+// newline for later, because that line may continue in the next frame.
 func (sr *searcher) searchFrame(r *record, off int64) {
 	text := r.Data
-	if r.Kind == Skip {
+	if r.Kind == Skip { // the frame stands for omitted output
 		text = []byte{'\n'} // do not join the text around a gap into one line
 	}
 
 	// Complete the line that an earlier frame started.
 	line := sr.lineContinuedByFrame(r, off)
 	if line != nil && line.mayHaveStarted() {
-		end := bytes.IndexByte(text, '\n')
-		if end < 0 {
+		newline := bytes.IndexByte(text, '\n')
+		if newline < 0 {
 			sr.extendLine(line, text)
 			return
 		}
-		sr.extendLine(line, text[:end])
+		sr.extendLine(line, text[:newline])
 		sr.searchCompletedLine(line)
-		text = text[end+1:]
-		off += int64(end) + 1
+		text = text[newline+1:]
+		off += int64(newline) + 1
 	}
 
 	// Search the lines that are entirely in this frame.
@@ -68,20 +80,18 @@ func (sr *searcher) searchFrame(r *record, off int64) {
 	sr.extendLine(line, text[end:])
 }
 
-// lineContinuedByFrame returns the incomplete line that comes just before r in the same output stream. The line's text
-// may be empty. It returns nil if r begins a new stream.
+// lineContinuedByFrame returns the unfinished line that comes just before r in its key's output. The line's text may be
+// empty. It returns nil if r is the first frame of a new key.
 func (sr *searcher) lineContinuedByFrame(r *record, off int64) *partialLine {
+	isFirstFrame := r.Seq == 1
 	if i, known := sr.lineByKey[r.key]; known {
 		line := &sr.lastLines[i]
-		if r.Seq == 1 {
-			// The key was dropped and is being reused, so forget the old line.
-			line.Text = line.Text[:0]
-			line.isContinuation = false
-			line.reported = false
+		if isFirstFrame {
+			line.reset() // the key's earlier output was deleted, and the key is being reused
 		}
 		return line
 	}
-	if r.Seq == 1 {
+	if isFirstFrame {
 		return nil
 	}
 
@@ -93,10 +103,11 @@ func (sr *searcher) lineContinuedByFrame(r *record, off int64) *partialLine {
 	return line
 }
 
-// addPartialLine starts an empty line for the given output stream. It appends the line to sr.lastLines and returns it.
+// addPartialLine starts an empty line for the given key. It appends the line to sr.lastLines and returns it.
 func (sr *searcher) addPartialLine(k Key) *partialLine {
 	n := len(sr.lastLines)
 	sr.lineByKey[k] = int32(n)
+	// Append only if the slice is full, because appending would overwrite a leftover element and its buffer.
 	if n == cap(sr.lastLines) {
 		sr.lastLines = append(sr.lastLines, partialLine{})
 	}
@@ -119,7 +130,7 @@ func (sr *searcher) extendLine(line *partialLine, text []byte) {
 		line.Text = append(line.Text, text[:n]...)
 		text = text[n:]
 
-		// Search the full buffer, and start the next part with the buffer's last bytes.
+		// Search the full buffer, which also resets the line. Then start the next part with the buffer's last bytes.
 		overlap := line.Text[maxLineLen-lineOverlap:]
 		reported := sr.searchCompletedLine(line)
 		line.Text = append(line.Text, overlap...)
@@ -138,23 +149,19 @@ func (sr *searcher) searchCompletedLine(line *partialLine) bool {
 	} else if !reported {
 		reported = sr.searchLine(&line.MatchedLine)
 	}
-	line.Text = line.Text[:0]
-	line.isContinuation = false
-	line.reported = false
+	line.reset()
 	return reported
 }
 
-// saveLineContinuation saves the second part of a line that is split across two segments. The search reads the newest
-// segment first, so it finds the first part later and then joins the two.
+// saveLineContinuation saves a copy of a line's end for the next, older segment.
 func (sr *searcher) saveLineContinuation(line MatchedLine) {
 	line.Text = bytes.Clone(line.Text)
 	sr.nextContinuations[line.Key] = line
 }
 
-// searchLastLinesOfSegment searches the incomplete lines at the end of the current segment. If a line continues in a
+// searchLastLinesOfSegment searches the unfinished lines at the end of the current segment. If a line continues in a
 // newer segment, the two parts are joined first.
 func (sr *searcher) searchLastLinesOfSegment() {
-	// The search visits newer segments first, so it has already saved the continuations.
 	for k, continuation := range sr.continuations {
 		sr.joinContinuation(k, continuation)
 	}
@@ -167,15 +174,13 @@ func (sr *searcher) searchLastLinesOfSegment() {
 	clear(sr.nextContinuations)
 }
 
-// joinContinuation rejoins a line of output that is split across segment files. The continuation argument is the end of
-// the line, from a newer segment. If the line begins in the current segment, the method joins the two parts.
+// joinContinuation appends the end of a line, from a newer segment, to k's unfinished line in the current segment. If
+// they can't be joined, it searches the end alone or saves it for an older segment.
 func (sr *searcher) joinContinuation(k Key, continuation MatchedLine) {
-	i, inSegment := sr.lineByKey[k]
-	if inSegment && len(sr.lastLines[i].Text) > 0 {
-		// Dropped output must not become the beginning of a later line.
-		inSegment = sr.isFrameLive(k, sr.seg, sr.lastLines[i].Position)
-	}
-	if !inSegment {
+	i, hasLine := sr.lineByKey[k]
+	// Deleted output must not become the beginning of a later line.
+	wasDeleted := hasLine && len(sr.lastLines[i].Text) > 0 && !sr.isFrameLive(k, sr.seg, sr.lastLines[i].Position)
+	if !hasLine || wasDeleted {
 		// The line does not begin in this segment. Save its end for an older segment, or else search the end alone.
 		if sr.hasOutputInOlderSegments(k) {
 			sr.nextContinuations[k] = continuation
@@ -194,7 +199,7 @@ func (sr *searcher) joinContinuation(k Key, continuation MatchedLine) {
 	line.Text = append(line.Text, continuation.Text...)
 }
 
-// searchLines searches each of the complete lines in line.Text.
+// searchLines searches each of the lines in line.Text, which must end with a newline.
 func (sr *searcher) searchLines(line MatchedLine) {
 	for rest := line.Text; len(rest) > 0; {
 		end := bytes.IndexByte(rest, '\n')

@@ -5,14 +5,18 @@ import (
 	"slices"
 )
 
-// A pack holds the merged output of all targets of a run, and stores identical texts only once (see pack.go). It is
-// written as a series of frames, which a search collects and then searches together. A target can also have unpacked
-// output, which arrived after the pack was written and continues the target's text.
+// A pack holds the merged output of all targets (machines) of a run (see pack.go). It consists of a header, a directory
+// and the distinct texts. For each target, the directory names a text and lists the frames that it originally came in.
+// A target can also have unpacked output, which arrived after the pack was written and continues the target's text.
+//
+// On disk, a pack is split into parts. Their sequence numbers count from 1, except that the last one is LastPart. In
+// this file, off is the offset of that last part in the current segment.
 
-// bufferPackAndSearchIfComplete buffers one piece of a pack, and searches the whole pack once it has the last piece. A
-// pack is the merged output of all machines in a run.
+// bufferPackAndSearchIfComplete collects the parts of a pack in sr.packBuf. If r is the last part, it searches the
+// whole pack.
 func (sr *searcher) bufferPackAndSearchIfComplete(r *record, off int64) error {
-	if r.Seq == 1 || r.key != sr.packKey {
+	isNewPack := r.Seq == 1 || r.key != sr.packKey
+	if isNewPack {
 		sr.packKey = r.key
 		sr.packBuf = sr.packBuf[:0]
 	}
@@ -21,95 +25,93 @@ func (sr *searcher) bufferPackAndSearchIfComplete(r *record, off int64) error {
 		return nil
 	}
 
-	// This is the last frame. A small pack has no others, and is searched without copying it.
+	// This is the last part. A small pack has no others, and is searched without copying it.
 	size := sr.packSize(r.key, off)
 	pack := r.Data
 	if len(pack) < size {
 		sr.packBuf = append(sr.packBuf, pack...)
 		pack = sr.packBuf
 	}
-	sr.packBuf = sr.packBuf[:0]
+	sr.packBuf = sr.packBuf[:0] // ready for the next pack; the bytes stay valid until then
 	if size == 0 {
 		return nil // the pack was deleted
 	}
 
-	// If some frames are in an older segment, read the whole pack from the store.
+	// If some parts are in an older segment, read the whole pack from the store, starting at its first byte.
 	if len(pack) != size {
 		sr.packBuf = slices.Grow(sr.packBuf, size)
 		pack = sr.packBuf[:size]
 		if err := sr.store.readPackBytes(r.key.Run, nil, pack, 0); err != nil {
-			return ignoreErr(errPackChanged, err)
+			return ignoreErr(errPackChanged, err) // skip a pack that was deleted in the meantime
 		}
 	}
+
+	// Skip a pack that is incomplete because a segment was lost.
 	return ignoreErr(errIncompletePack, sr.searchPack(r.key.Run, pack, off))
 }
 
-// packSize returns the size in bytes of a run's merged output, or 0 if that output was deleted. The off argument says
-// where the last chunk of that output is in the current segment file.
+// packSize returns the size in bytes of the pack with key k, or 0 if the pack was deleted.
 func (sr *searcher) packSize(k Key, off int64) int {
 	if !sr.isFrameLive(k, sr.seg, off) {
 		return 0
 	}
 	sr.store.mu.RLock()
 	defer sr.store.mu.RUnlock()
-	e, _ := sr.store.lookupIndexEntry(k, expectPacked)
+	e, _ := sr.store.lookupIndexEntry(k, expectPacked) // on an error, e is empty and the size is 0
 	return int(e.storedBytes)
 }
 
-// searchPack searches a pack, which is the merged output of a run's machines. The pack argument holds the complete
-// data. On disk, that data is split into chunks. off is the last chunk's offset within the segment that is being
-// searched.
+// searchPack searches a run's complete pack.
 func (sr *searcher) searchPack(run uint64, pack []byte, off int64) error {
-	textsStart, hasSkips, err := parsePackHeader(pack, uint64(len(pack)))
-	unpacked, targetsErr := sr.store.UnpackedTargets(run)
+	textsStart, anyOutputOmitted, err := parsePackHeader(pack, uint64(len(pack)))
+	unpackedTargets, targetsErr := sr.store.UnpackedTargets(run) // sorted
 	if err := errors.Join(err, targetsErr); err != nil {
 		return err
 	}
 
-	// Normally the texts contain every line of the run's output. One quick check can then rule out the whole pack.
-	textsHaveAllLines := !hasSkips && len(unpacked) == 0
+	// Normally the texts contain every line of the run's output. One quick check (May) can then rule out the pack.
+	textsHaveAllLines := !anyOutputOmitted && len(unpackedTargets) == 0
 	if textsHaveAllLines && !sr.query.Lines.May(pack[textsStart:]) {
 		return nil
 	}
 
 	// Check each distinct text once, for all targets that share it.
-	p, err := parsePackDirectory(pack, uint64(len(pack)))
+	dir, err := parsePackDirectory(pack, uint64(len(pack)))
 	if err != nil {
 		return err
 	}
-	mayMatch := make([]bool, len(p.textOffsets)-1)
+	textCount := len(dir.textOffsets) - 1 // the last offset is the end of the last text
+	mayMatch := make([]bool, textCount)
 	for i := range mayMatch {
-		mayMatch[i] = sr.query.Lines.May(pack[p.textOffsets[i]:p.textOffsets[i+1]])
+		mayMatch[i] = sr.query.Lines.May(pack[dir.textOffsets[i]:dir.textOffsets[i+1]])
 	}
 
-	sr.inPack = true
+	sr.inPack = true // makes isFrameLive accept the frames from the pack
 	defer func() { sr.inPack = false }()
-	for _, output := range p.outputs {
-		_, hasUnpacked := slices.BinarySearch(unpacked, output.target)
+	for _, output := range dir.outputs {
+		_, hasUnpacked := slices.BinarySearch(unpackedTargets, output.target)
 		// The quick check of the text is not enough if the target has frames outside the pack, or omitted output. Both
 		// change where its lines start and end.
-		if mayMatch[output.textID] || hasUnpacked || (hasSkips && p.hasOmittedOutput(output)) {
-			sr.searchPackedOutput(Key{run, output.target}, p, output, off, hasUnpacked)
+		if mayMatch[output.textID] || hasUnpacked || (anyOutputOmitted && dir.hasOmittedOutput(output)) {
+			sr.searchPackedOutput(Key{run, output.target}, dir, output, off, hasUnpacked)
 		}
 	}
 	return nil
 }
 
-// searchPackedOutput searches one machine's part of a pack. A pack is the merged output of all machines in a run. The
-// whole pack must already be loaded in p.data.
-//
-// hasUnpacked is true if the machine has more output outside the pack.
+// searchPackedOutput searches one target's output in a pack, by passing its original frames to searchFrame. dir.data
+// must hold the whole pack. hasUnpacked is true if the target has more output outside the pack.
 func (sr *searcher) searchPackedOutput(
-	k Key, p *packDirectory, output packDirectoryEntry, off int64, hasUnpacked bool,
+	k Key, dir *packDirectory, output packDirectoryEntry, off int64, hasUnpacked bool,
 ) {
 	// Discard a partial line left over from the key's original frames, which the pack has replaced.
 	if i, known := sr.lineByKey[k]; known {
 		sr.lastLines[i].Text = nil
 	}
 
-	line := sr.addPartialLine(k)
-	text := p.data[p.textOffsets[output.textID]:]
-	p.forEachFrame(output, func(frame Frame, textStart, textEnd int) bool {
+	line := sr.addPartialLine(k) // searchFrame keeps the text after the last newline here
+	text := dir.data[dir.textOffsets[output.textID]:]
+	dir.forEachFrame(output, func(frame Frame, textStart, textEnd int) bool {
 		frame.Data = text[textStart:textEnd]
 		sr.searchFrame(&record{Frame: frame, key: k}, off+int64(textStart))
 		return true
@@ -127,10 +129,10 @@ func (sr *searcher) searchPackedOutput(
 	sr.lastLines = sr.lastLines[:len(sr.lastLines)-1]
 }
 
-// saveFirstFramePositions saves the position at which each machine's output begins, for the given run. The caller must
+// saveFirstFramePositions saves the position at which each target's output begins, for the given run. The caller must
 // hold Store.mu.
 //
-// The store calls this method just before it merges the run's outputs. Merging removes their index entries, so an
+// The store calls this method just before it packs the run's outputs. Packing removes their index entries, so an
 // ongoing search would otherwise think that the outputs were deleted.
 func (sr *searcher) saveFirstFramePositions(run uint64) {
 	idx := sr.store.index

@@ -19,6 +19,7 @@ func newSegment(info SegmentInfo) *segment {
 	return &segment{SegmentInfo: info, segmentStats: newSegmentStats()}
 }
 
+// isMissing reports whether this node has yet to fetch all or part of the segment.
 func (seg *segment) isMissing() bool { return seg.SegmentInfo.isMissing() }
 
 // segmentView is a snapshot of a segment's contents, including bytes that have not been written to its file yet. It can
@@ -97,6 +98,7 @@ func (l segmentList) anyMissing() bool { return slices.ContainsFunc(l, (*segment
 func (l segmentList) findSealedSegments(firstNo, lastNo uint64) (start, end int) {
 	sealed := l.sealed()
 	start = sort.Search(len(sealed), func(i int) bool { return sealed[i].No >= firstNo })
+	// A segment that compaction has merged covers the numbers from No to Last.
 	end = start
 	for end < len(sealed) && sealed[end].Last <= lastNo {
 		end++

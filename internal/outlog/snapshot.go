@@ -11,6 +11,8 @@ import (
 // lengths. To take a snapshot, the caller gets a Manifest, makes the listed bytes durable with Sync, writes the
 // snapshot, and calls DeleteObsoleteSegments. Until that last step, the files of retired (compacted or dropped)
 // segments are kept, because the previous snapshot may still list them.
+//
+// Only the last segment grows. The others are sealed, and get an index file that summarizes their contents.
 
 // Manifest returns a manifest of the store's current contents. It does no I/O and costs one small copy per segment.
 func (s *Store) Manifest() Manifest {
@@ -57,31 +59,33 @@ func (s *Store) syncNthSegment(m *Manifest, n int) error {
 	return s.syncSegment(m.Segments[n], sealed)
 }
 
-// syncSegment syncs a segment to disk, up to the size recorded in info. The sealed argument is true if the segment had
-// already stopped growing when that size was recorded.
+// syncSegment syncs a segment to disk, up to the size that the manifest recorded in info. The sealed argument is true
+// if the segment was already sealed at that time.
 func (s *Store) syncSegment(info SegmentInfo, sealed bool) error {
 	s.mu.RLock()
 	seg := s.findCurrentOrRetiredSegment(info)
-	var v *segmentView
+	var current *segmentView // the segment as it is now; it may have grown since the manifest was created
 	var alreadySynced bool
 	if seg != nil {
-		v = s.viewOfSegment(seg)
+		current = s.viewOfSegment(seg)
 		alreadySynced = seg.synced
 	}
 	s.mu.RUnlock()
-	if seg == nil || v.info.Bytes < info.Bytes {
+	if seg == nil || current.info.Bytes < info.Bytes {
 		return fmt.Errorf("sync segment %d: %w", info.No, ErrStale)
 	}
 
+	// This node may have yet to fetch data from a peer: the whole segment (Unknown), or its first Hole bytes.
 	entirelyMissing := info.Unknown || (sealed && info.Hole == info.Bytes)
 	if alreadySynced || entirelyMissing || info.isEmpty() {
 		return nil
 	}
-	if err := s.syncSegmentFile(v, info); err != nil {
+	if err := s.syncSegmentFile(current, info); err != nil {
 		return err
 	}
 
-	// A snapshot must never refer to unreadable data, so verify each sealed segment once.
+	// A snapshot must never refer to unreadable data, so each segment is verified once, when its index file is written.
+	// That has to wait until the segment is sealed and no part of it is missing.
 	if !sealed || info.isMissing() {
 		return nil
 	}
@@ -117,7 +121,8 @@ func (s *Store) syncSegmentFile(v *segmentView, info SegmentInfo) error {
 	}
 	defer s.files.release(h)
 
-	// Write any buffered bytes first. They stay in the buffer, so the next flush writes the same bytes again.
+	// The file has the first v.flushed bytes, and v.tail buffers the rest. Write those first. They stay in the buffer,
+	// so the next flush writes the same bytes again.
 	if unflushed := info.Bytes - v.flushed; unflushed > 0 {
 		if _, err := h.WriteAt(v.tail[:unflushed], v.flushed); err != nil {
 			return s.markFailed(fmt.Errorf("write segment %d: %w", info.No, err))
@@ -130,20 +135,22 @@ func (s *Store) syncSegmentFile(v *segmentView, info SegmentInfo) error {
 }
 
 // ensureIndexFile verifies a segment and writes its index file, unless a valid index file already exists. The segment
-// must no longer grow.
+// must be sealed.
 func (s *Store) ensureIndexFile(info SegmentInfo) error {
 	if _, ok := s.readIndexFile(info); ok {
 		return nil // the segment was verified before a restart or Restore
 	}
-	summary, err := s.scanSegmentFile(&segmentView{info: info, flushed: info.Bytes})
-	// Only a restart repairs a failure here. Open then truncates the files to an older snapshot, and the Raft log still
-	// has the data.
+	fileOnly := &segmentView{info: info, flushed: info.Bytes} // reads nothing from memory
+	summary, err := s.scanSegmentFile(fileOnly)
 	if err != nil {
+		// Only a restart repairs this. Open then truncates the files to an older snapshot, and the Raft log still has
+		// the data.
 		return s.markFailed(fmt.Errorf("check segment %d: %w", info.No, err))
 	}
 	return s.writeIndexFile(info, summary, withSync)
 }
 
+// syncDir syncs the store's directory, if it has changed since the last call.
 func (s *Store) syncDir() error {
 	s.mu.Lock()
 	needsSync := s.dirDirty
@@ -187,12 +194,14 @@ func (s *Store) DeleteObsoleteSegments(m Manifest) error {
 // makesSegmentObsolete reports whether the manifest shows that the given segment is no longer needed. That is the case
 // if the segment was compacted or dropped before the manifest was created.
 func (m Manifest) makesSegmentObsolete(info SegmentInfo) bool {
-	// Find the segment of m that covers the same number, or else the next one.
+	// A segment covers the numbers No to Last, because compaction can merge several segments into one. Find the segment
+	// of m that covers info.No, or else the next one.
 	i := sort.Search(len(m.Segments), func(i int) bool { return m.Segments[i].Last >= info.No })
 	if i == len(m.Segments) {
 		return false // the segment is newer than m, and a snapshot in progress may still need it
 	}
-	dropped := m.Segments[i].No > info.No
-	compacted := m.Segments[i].Gen > info.Gen
+	listed := &m.Segments[i]
+	dropped := listed.No > info.No     // nothing in m covers the number
+	compacted := listed.Gen > info.Gen // Gen counts the compactions
 	return dropped || compacted
 }

@@ -65,7 +65,7 @@ type Store struct {
 	complete     bool   // this node has every segment, and index covers all of them
 	restoreCount uint64 // incremented each time Open or Restore loads a manifest
 	dirDirty     bool   // files were created since the directory was last synced
-	dropped      uint64 // number of records that a Feed has dropped
+	dropped      uint64 // number of dropped records, if this Store backs a Feed
 	failErr      error
 	searches     []*searcher // searches in progress
 
@@ -78,7 +78,7 @@ type Store struct {
 // not higher than the last sequence number for that key.
 //
 // The caller must check for duplicates too. The store can't detect them while some of its files are still missing on
-// this node, or after it has merged the run's outputs.
+// this node, or after it has merged the run's outputs into a pack.
 func (s *Store) Append(k Key, f Frame) error {
 	validData := f.Kind == Data && f.Skipped == 0
 	validSkip := f.Kind == Skip && len(f.Data) == 0
@@ -193,6 +193,7 @@ func (s *Store) startSegmentIfFull(n int64) error {
 // startSegment creates the segment with the given number. New frames are appended to it from now on.
 func (s *Store) startSegment(segNo uint64) error {
 	magicCRC := crc32.Checksum([]byte(segmentMagic), castagnoli)
+	// No and Last are the range of segment numbers that the file covers. They differ only after a compaction.
 	seg := newSegment(SegmentInfo{No: segNo, Last: segNo, Bytes: magicLen, CRC: magicCRC})
 	seg.flushed = magicLen
 

@@ -10,6 +10,8 @@ import (
 // The store's in-memory index is rebuilt from one summary per segment. A summary is much smaller than its segment,
 // because it describes a whole series of one key's frames (an extent) as one item. It also lists the deletion markers,
 // so replaying the summaries in order gives the same index as appending the frames did.
+//
+// A segment is a file of frames, and a record is a decoded frame. A Key identifies one run's output on one machine.
 
 // segmentSummary describes the contents of a segment in enough detail to rebuild the index. It comes either from
 // reading the whole segment or from the segment's index file.
@@ -37,15 +39,15 @@ func (s *segmentStats) countRecord(r *record) {
 	s.maxRun = max(s.maxRun, r.key.Run)
 }
 
-// segmentSummaryItem is one element of a segmentSummary. An item of kind Data describes a range of stored output for
-// one Key. The other kinds record that the output of a Key, or of a whole run, was deleted.
+// segmentSummaryItem is one element of a segmentSummary. An item of kind Data describes an extent. The other kinds are
+// deletion markers for the output of a Key or of a whole run, and set only kind, key and off.
 type segmentSummaryItem struct {
 	kind                      FrameKind
-	diskBytes                 uint32
+	diskBytes                 uint32 // total size of the frames on disk
 	key                       Key
-	off                       int64
-	firstSeq, lastSeq         uint64
-	storedBytes, skippedBytes uint64
+	off                       int64  // offset of the first frame in the segment
+	firstSeq, lastSeq         uint64 // sequence numbers of the first and the last frame
+	storedBytes, skippedBytes uint64 // bytes of output that the frames hold, and that were left out
 }
 
 // summarizeSegment reads a whole segment and returns its summary. It returns a *CorruptError if a frame is invalid, and
@@ -58,8 +60,9 @@ func summarizeSegment(v *segmentView) (*segmentSummary, error) {
 	}
 
 	// Scan the frames through crcReader, so that the same pass computes the segment's checksum.
-	scan := newFrameScanner(v, magicLen, bulkBufferSize, nil)
-	scan.r = crcReader
+	var noBufferToReuse []byte
+	scan := newFrameScanner(v, magicLen, bulkBufferSize, noBufferToReuse)
+	scan.r = crcReader // instead of v
 	builder := segmentSummaryBuilder{lastByKey: make(map[Key]int32), runDropAt: make(map[uint64]int32)}
 	for {
 		r, off, err := scan.next()
@@ -109,7 +112,7 @@ func (c *checksumReader) ReadAt(p []byte, off int64) (int, error) {
 	return n, err
 }
 
-// segmentSummaryBuilder collects the items of a segmentSummary. It groups output frames into the same ranges as the
+// segmentSummaryBuilder collects the items of a segmentSummary. It groups output frames into the same extents as the
 // in-memory index does.
 type segmentSummaryBuilder struct {
 	items []segmentSummaryItem
@@ -134,8 +137,8 @@ func (b *segmentSummaryBuilder) add(r *record, off int64) {
 }
 
 func (b *segmentSummaryBuilder) addData(r *record, off int64) {
-	// The last frame of a pack (a run's merged output) deletes the run's other output. So it ends all items of the run,
-	// and starts a new one.
+	// A pack holds the merged output of all machines in a run. Its last frame deletes the run's other output, so none
+	// of the run's earlier items may be extended.
 	if isLastPackPart(r.key, r.Seq) {
 		b.runDropAt[r.key.Run] = int32(len(b.items))
 	}
@@ -169,7 +172,7 @@ func (b *segmentSummaryBuilder) extendableItem(k Key) *segmentSummaryItem {
 	if !ok {
 		return nil
 	}
-	if len(b.runDropAt) > 0 {
+	if len(b.runDropAt) > 0 { // an optimization for segments without deleted runs
 		dropAt, dropped := b.runDropAt[k.Run]
 		if dropped && i < dropAt {
 			return nil
@@ -181,9 +184,11 @@ func (b *segmentSummaryBuilder) extendableItem(k Key) *segmentSummaryItem {
 // canExtend reports whether a frame with the given offset and size can be added to the item. The frame must be in the
 // same segment as the item.
 func (item *segmentSummaryItem) canExtend(off int64, size int) bool {
-	ext := extent{off: uint32(item.off)}
+	// Convert the item to an extent, so that the index's own size limits decide. Any segment number will do.
+	const sameSegment = 0
+	ext := extent{seg: sameSegment, off: uint32(item.off)}
 	ext.extend(int(item.diskBytes))
-	return ext.canExtend(ext.seg, off, size)
+	return ext.canExtend(sameSegment, off, size)
 }
 
 // addSummary adds the contents of segment number seg to the index. Segments must be added in order.
@@ -197,11 +202,13 @@ func (idx *frameIndex) addSummary(seg uint32, summary *segmentSummary) {
 		case kindDropRun:
 			idx.dropRun(item.key.Run)
 		default:
-			idx.dropKeysReplacedByPack(item.key, item.lastSeq)
-			e := idx.findOrNew(item.key)
-			idx.appendExtent(&e, newExtent(e.storedBytes, item.firstSeq, seg, item.off, int(item.diskBytes)))
-			idx.addFrameSizesToEntry(&e, item.lastSeq, item.storedBytes, item.skippedBytes)
-			idx.saveEntry(&e)
+			idx.dropKeysReplacedByPack(item.key, item.lastSeq) // only if the item ends a pack
+
+			entry := idx.findOrNew(item.key) // a copy, which saveEntry stores
+			outputPos := entry.storedBytes   // the new extent follows the key's earlier output
+			idx.appendExtent(&entry, newExtent(outputPos, item.firstSeq, seg, item.off, int(item.diskBytes)))
+			idx.addFrameSizesToEntry(&entry, item.lastSeq, item.storedBytes, item.skippedBytes)
+			idx.saveEntry(&entry)
 		}
 	}
 }

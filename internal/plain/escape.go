@@ -66,11 +66,12 @@ func (s *EscapeScanner) next(c byte) EscapeScanner {
 		switch c {
 		case '[':
 			return inControlSequence
-		case ']', 'P', '_', '^', 'X':
+		case ']', 'P', '_', '^', 'X': // the five kinds of control string: OSC, DCS, APC, PM and SOS
 			return inControlString
 		}
 	}
 
+	// What remains is the third form, in the state afterEscape or inIntermediates.
 	isIntermediateByte := ' ' <= c && c <= '/'
 	if isIntermediateByte {
 		return inIntermediates

@@ -47,7 +47,7 @@ var answerStartPattern = regexp.MustCompile(`^\s{0,32}"local"\s{0,8}:`)
 // maxAnswerStartBytes is how many bytes after an opening brace are needed to recognize salt-call's JSON output.
 const maxAnswerStartBytes = 48
 
-// ReadCallResult reads the standard output of `salt-call --out=json` to its end, and returns the last JSON result in
+// ReadCallResult reads the standard output of `salt-call --out=json` to its end, and returns the last answer in
 // it. It skips all other text, because Salt states may print to the same output. It decodes one state at a time, and
 // never holds the whole output in memory.
 func ReadCallResult(stdout io.Reader, mask MaskSecretsFunc) CallResult {
@@ -88,8 +88,8 @@ func decodeAnswer(dec *json.Decoder, mask MaskSecretsFunc) CallResult {
 	err := answer.decodeReturnValue(dec)
 	end, endErr := dec.Token()
 	isWellFormed := err == nil && endErr == nil && end == json.Delim('}')
-	lacksStates := answer.looksLikeOrchestration && !answer.hasOrchestration
-	if !isWellFormed || lacksStates {
+	isOrchestrationWithoutData := answer.looksLikeOrchestration && !answer.hasOrchestration
+	if !isWellFormed || isOrchestrationWithoutData {
 		answer.isComplete = false
 	}
 	return answer
@@ -142,7 +142,7 @@ func decodeMembers(dec *json.Decoder, decode func(dec *json.Decoder, key string)
 // decodeReturnObjectMember decodes the value of one key in the object that a Salt function returned. The value is
 // usually the result of one state.
 func (a *CallResult) decodeReturnObjectMember(dec *json.Decoder, key string) error {
-	if strings.Contains(key, keySeparator) {
+	if strings.Contains(key, keySeparator) { // a state's key, such as "pkg_|-web_|-nginx_|-installed"
 		return a.decodeState(dec, key)
 	}
 	switch key {

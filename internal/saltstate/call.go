@@ -15,8 +15,8 @@ import (
 // CallArgs holds the arguments of salt-call, beginning with the function's name.
 type CallArgs []string
 
-// stateFunctions are the Salt functions that apply states on the minion and accept the argument "queue".
-var stateFunctions = []string{
+// queuedStateFunctions are the Salt functions that apply states on the minion and accept the argument "queue".
+var queuedStateFunctions = []string{
 	"state.apply", "state.highstate", "state.sls", "state.sls_id", "state.single", "state.top", "state.test",
 	"state.high", "state.template", "state.template_str", "state.run_request",
 }
@@ -52,13 +52,13 @@ func (c CallArgs) AppliesStatesWithoutSummary() bool {
 }
 
 // StateFunctions returns the names of the Salt functions whose results this package can summarize, such as state.apply.
-func StateFunctions() []string { return slices.Concat(stateFunctions, unqueuedStateFunctions) }
+func StateFunctions() []string { return slices.Concat(queuedStateFunctions, unqueuedStateFunctions) }
 
 // IsMock reports whether the call applies states with mock=True. Salt then runs none of the states, and reports success
 // for all of them.
 func (c CallArgs) IsMock() bool { return c.AppliesStates() && isPythonTruthy(c.keywordArg("mock")) }
 
-func (c CallArgs) acceptsQueueArg() bool { return c.isOneOf(stateFunctions...) }
+func (c CallArgs) acceptsQueueArg() bool { return c.isOneOf(queuedStateFunctions...) }
 
 func (c CallArgs) isOneOf(functions ...string) bool {
 	return len(c) > 0 && slices.Contains(functions, c[0])

@@ -62,6 +62,7 @@ func joinLastOutputLines(output string) string {
 	last := len(lines) - 1
 	text := condenseMessage(lines[last])
 
+	// Prepend the lines before it, nearest first.
 	first := max(len(lines)-maxCommandLines, 0)
 	for _, line := range slices.Backward(lines[first:last]) {
 		// Stop at an empty or indented line. Indented lines are source code or details.
@@ -83,6 +84,8 @@ func describeFirstFailedFile(comment, dir string) string {
 		return ""
 	}
 	sections := strings.Split(comment[len(heading):], "\n\n"+heading)
+
+	// A dry run also lists the files that it would change. Those did not fail.
 	isPendingChange := func(section string) bool { return strings.Contains(section, " is set to be changed") }
 	sections = slices.DeleteFunc(sections, isPendingChange)
 	if len(sections) == 0 {

@@ -9,7 +9,8 @@ import (
 // maxCauseBytes is the length at which the explanation of a Salt state's failure is truncated.
 const maxCauseBytes = 400
 
-// These patterns match the parts of a URL that often hold a password or a token.
+// These patterns match the parts of a URL that often hold a password or a token: the user information and the query.
+// Python's HTTP errors quote a URL without its host, as in "url: /path?query".
 var (
 	urlUserPattern  = regexp.MustCompile(`(://)[^/\s]+@`)
 	urlQueryPattern = regexp.MustCompile(`((?:https?://|url: /)[^\s?]*\?)[^\s'")]+`)
@@ -26,7 +27,7 @@ func condenseMessage(message string) string {
 	if before, traceback, ok := strings.Cut(message, "Traceback (most recent call last):\n"); ok {
 		message = before + " " + lastException(traceback)
 	}
-	message = colorPattern.ReplaceAllString(message, "")
+	message = colorPattern.ReplaceAllString(message, "") // terminal color codes
 	message = commandStartErrorPattern.ReplaceAllString(message, "$1:")
 
 	// Join the lines, with single spaces between the words.

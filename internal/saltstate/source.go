@@ -12,9 +12,9 @@ import "regexp"
 // pattern has three groups: the text before the quotation, the quotation, and the text after it. The third group may be
 // empty, as in a truncated message.
 var quotedSourcePatterns = []*regexp.Regexp{
-	// Unknown requisites (dependencies on other states). Salt 3008 quotes the state's name, which may be a command. And
-	// if an argument such as "unless" is indented too far, Salt takes it for a requisite and quotes its value.
+	// Unknown requisites (dependencies on other states). Salt 3008 quotes the state's name, which may be a command.
 	regexp.MustCompile(`(\] in state \[)(.*?)(\] in SLS \[|$)`),
+	// If an argument such as "unless" is indented too far, Salt takes it for a requisite and quotes its value.
 	regexp.MustCompile(`((?:for requisite \[\w+: \(|requisites were not found:.*? )(?:cmd|cron|name|unless|onlyif): )` +
 		`(.*?)(\)\] in state \[|$)`),
 	// Malformed requisites and includes.
@@ -23,7 +23,7 @@ var quotedSourcePatterns = []*regexp.Regexp{
 	regexp.MustCompile(`(found in include of ')(.*?)(' within SLS |$)`),
 	// If an argument lacks its colon, Salt takes it for a function and quotes it.
 	regexp.MustCompile(`(The function ")(.*)(" in state ")`),
-	regexp.MustCompile(`(Too many functions declared .*? one of the following: (?:[\w.]+, )*)(.*)()`),
+	regexp.MustCompile(`(Too many functions declared .*? one of the following: (?:[\w.]+, )*)(.*)()`), // to the end
 	// YAML and JSON errors.
 	regexp.MustCompile(`(found unacceptable key )(.*?)( in "<|$)`),
 	regexp.MustCompile(`(a constructor for the tag ')(.*?)(' in "<|$)`),

@@ -75,7 +75,7 @@ func (s *rawState) toResult(key string, mask MaskSecretsFunc) (result stateResul
 	var command string
 	if takesCommandAsNameArg(function) {
 		command = strings.Join(idAndName[1:], keySeparator)
-	} else if len(idAndName) == 2 {
+	} else if len(idAndName) == 2 { // with more parts, it is unclear where the name begins
 		result.name = idAndName[1]
 	}
 
@@ -95,6 +95,7 @@ func (s *rawState) toResult(key string, mask MaskSecretsFunc) (result stateResul
 
 // splitStateKey splits a key such as "pkg_|-web_|-nginx_|-installed" into the module ("pkg"), the full function name
 // ("pkg.installed"), and the parts in between. Those are normally the ID and the name, and their secrets are masked.
+// The key must contain keySeparator. idAndName always has at least one element.
 func splitStateKey(key string, mask MaskSecretsFunc) (module, function string, idAndName []string) {
 	parts := strings.Split(key, keySeparator)
 	last := len(parts) - 1

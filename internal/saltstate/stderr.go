@@ -12,7 +12,7 @@ import (
 //	[ERROR   ] Rendering SLS 'base:db' failed: while parsing a block mapping
 //	  in "<unicode string>", line 4, column 3
 //
-// Some of that text may hold secrets, so the filter keeps only the lines that it recognizes as error messages.
+// Some of that text may hold secrets, so only the lines that are recognized as error messages are kept.
 
 const (
 	// maxStderrLines is the maximum number of error messages that are kept from salt-call's standard error. The
@@ -60,8 +60,8 @@ var (
 // StderrErrorExtractor is a writer that extracts error messages from the standard error of salt-call. It drops the
 // diffs, source code and commands that Salt also logs there.
 //
-// The filter must receive the output from its beginning, because it can't recognize the middle of a log record. Secrets
-// must already be masked, because the filter shortens lines.
+// It must receive the output from its beginning, because it can't recognize the middle of a log record. Secrets must
+// already be masked, because it shortens lines.
 type StderrErrorExtractor struct {
 	line     []byte // the unfinished line
 	messages []string
@@ -114,8 +114,10 @@ func (f *StderrErrorExtractor) endLine() {
 	case f.inKeptRecord && yamlDetailPattern.MatchString(line):
 		// A detail of a YAML error, such as its line and column. Append it to the record's message.
 		last := &f.messages[len(f.messages)-1]
-		*last = condenseMessage(*last + yamlDetailPattern.ReplaceAllString(line, ", $1$2"))
+		detail := yamlDetailPattern.ReplaceAllString(line, ", $1$2") // only one of the two groups has matched
+		*last = condenseMessage(*last + detail)
 	case line == "", line[0] == ' ', line[0] == '\t', strings.HasPrefix(line, "Traceback ("):
+		// A blank line, indented text such as source code, or the heading of a traceback.
 		return
 	case f.inTraceback:
 		// The first line without indentation ends a traceback, and names the exception.

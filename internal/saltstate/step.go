@@ -27,9 +27,10 @@ var (
 // describeOrchestrationFailure explains why a step of a Salt orchestration failed. It returns "" if s is not an
 // orchestration step, or if the reason is unknown.
 //
-// The function and name arguments are the step's Salt function, such as "salt.state", and the step's "name" parameter.
-func (s *rawState) describeOrchestrationFailure(function, name string, mask MaskSecretsFunc) string {
-	if !slices.Contains([]string{"salt.state", "salt.function", "salt.runner"}, function) {
+// stepKind is the step's own Salt function, such as "salt.state". stepName is its "name" parameter. For salt.function
+// and salt.runner, that is the function that the step calls, such as "cmd.run" or "state.apply".
+func (s *rawState) describeOrchestrationFailure(stepKind, stepName string, mask MaskSecretsFunc) string {
+	if !slices.Contains([]string{"salt.state", "salt.function", "salt.runner"}, stepKind) {
 		return ""
 	}
 	var changes struct {
@@ -40,8 +41,8 @@ func (s *rawState) describeOrchestrationFailure(function, name string, mask Mask
 		return ""
 	}
 
-	appliesStates := function == "salt.state" || strings.HasPrefix(name, "state.")
-	if function == "salt.runner" && appliesStates {
+	appliesStates := stepKind == "salt.state" || strings.HasPrefix(stepName, "state.")
+	if stepKind == "salt.runner" && appliesStates {
 		return describeNestedStatesFailure(changes.ByRunner, mask)
 	}
 
@@ -51,8 +52,8 @@ func (s *rawState) describeOrchestrationFailure(function, name string, mask Mask
 		return ""
 	}
 	minions := strings.Split(match[1], ", ")
-	first := slices.Min(minions) // Salt's order varies between runs
-	result := changes.ByMinion[first]
+	minion := slices.Min(minions) // Salt's order varies between runs
+	result := changes.ByMinion[minion]
 	returnedFalse := string(result) == "false" // Salt also reports false for a minion that didn't answer
 
 	var cause string
@@ -64,33 +65,35 @@ func (s *rawState) describeOrchestrationFailure(function, name string, mask Mask
 	case appliesStates:
 		cause = describeNestedStatesFailure(result, mask)
 	default:
-		cause = describeFunctionFailure(name, result, mask)
+		cause = describeFunctionFailure(stepName, result, mask)
 	}
 	if cause == "" {
 		return ""
 	}
 
+	label := minion
 	if len(minions) > 1 {
-		first += fmt.Sprintf(" (and %d more)", len(minions)-1)
+		label += fmt.Sprintf(" (and %d more)", len(minions)-1)
 	}
-	return condenseMessage(first) + ": " + cause
+	return condenseMessage(label) + ": " + cause
 }
 
-// describeNestedStatesFailure explains in one line why a step of a Salt orchestration failed. The result argument is
-// the JSON output of the Salt states that the step applied. The function returns "" if nothing failed.
+// describeNestedStatesFailure explains in one line why the states that a step applied have failed. result is their JSON
+// output. It returns "" if nothing failed.
 func describeNestedStatesFailure(result json.RawMessage, mask MaskSecretsFunc) string {
 	dec := json.NewDecoder(bytes.NewReader(result))
 	dec.UseNumber()
-	answer := CallResult{mask: mask, runNumbers: map[stateID][]float64{}}
-	if answer.decodeReturnValue(dec) != nil {
+	nested := CallResult{mask: mask, runNumbers: map[stateID][]float64{}}
+	if nested.decodeReturnValue(dec) != nil {
 		return ""
 	}
 
-	// Summarize the states like those of a job. The summary's last line names the cause.
+	// Both kinds of summary put the cause in their last line.
 	const isTest = false
-	lines, exitCode := answer.summarizeStates(isTest)
+	lines, exitCode := nested.summarizeStates(isTest)
 	if exitCode != ExitStateFailed {
-		lines = answer.messagesAsErrorLines()
+		// No state failed, but Salt may have returned error messages instead of running the states.
+		lines = nested.messagesAsErrorLines()
 	}
 	if len(lines) == 0 {
 		return ""
@@ -98,8 +101,8 @@ func describeNestedStatesFailure(result json.RawMessage, mask MaskSecretsFunc) s
 	return lines[len(lines)-1]
 }
 
-// describeFunctionFailure returns the reason why a Salt function failed: the end of a command's output, or an error
-// from Salt. For any other kind of result it returns "", because the result could contain a secret.
+// describeFunctionFailure returns the reason why the function that a step called has failed: the end of a command's
+// output, or an error from Salt. For any other kind of result it returns "", because the result could contain a secret.
 func describeFunctionFailure(function string, result json.RawMessage, mask MaskSecretsFunc) string {
 	var text string
 	if json.Unmarshal(result, &text) != nil { // not a string, so it may be an object with an exit code and output

@@ -36,10 +36,13 @@ type SaltCallExit struct {
 // (see [CallArgs.IsTest]).
 func (a CallResult) Summarize(process SaltCallExit, isTest bool) (lines []string, exitCode int) {
 	lines, exitCode = a.summarizeStates(isTest)
+	hasOnlyStateResults := a.isComplete // false if Salt's JSON is cut off or holds error messages
 	statesExplainExit := process.ExitCode == 0 || exitCode == ExitStateFailed
-	if a.isComplete && statesExplainExit {
+	if hasOnlyStateResults && statesExplainExit {
 		return lines, exitCode
 	}
+
+	// The call itself went wrong.
 	lines = append(lines, a.describeError(process)...)
 	if process.ExitCode == ExitPillarError {
 		return lines, ExitPillarError
@@ -64,11 +67,13 @@ func (a CallResult) summarizeStates(isTest bool) (lines []string, exitCode int) 
 		state.ID += a.suffixForDuplicateStateID(state)
 
 		// A state that changed something before it failed gets a line for the change too.
-		if state.hasChanges && !isTest {
+		failedAfterChange := state.hasChanges
+		if failedAfterChange && !isTest {
 			changes = append(changes, SummaryLine{Outcome: Changed, Function: state.Function, ID: state.ID}.String())
 		}
 
-		// States that another failure prevented from running are only counted.
+		// States that another failure prevented from running are only counted. A prediction is the result of a
+		// state that Salt merely tested, because another state names it as a "prereq".
 		isBlockedByPrereq := state.isPrediction && hasFailure && !isTest
 		if state.notRun || isBlockedByPrereq {
 			notRun++
@@ -103,6 +108,7 @@ func (a CallResult) summarizeStates(isTest bool) (lines []string, exitCode int) 
 // suffixForDuplicateStateID returns a suffix such as " (nginx)" that tells apart results with the same state ID. A Salt
 // state with a "names" list has one result for each name. For a state with a single result, the suffix is "".
 func (a CallResult) suffixForDuplicateStateID(state stateResult) string {
+	// Each result of the state has a run number, which is its position in the order of execution.
 	runNumbers := a.runNumbers[stateID{state.Function, state.ID}]
 	if len(runNumbers) == 1 {
 		return ""
@@ -111,7 +117,7 @@ func (a CallResult) suffixForDuplicateStateID(state stateResult) string {
 		return " (" + condenseMessage(state.name) + ")"
 	}
 
-	// The name is a command, which may contain a secret. Number the commands in the order of execution instead.
+	// The name was dropped because it is a command, which may contain a secret. Number the commands instead.
 	position := 1
 	for _, runNumber := range runNumbers {
 		if runNumber < state.runNumber {
@@ -134,7 +140,8 @@ func formatNotRunCount(count int) string {
 // describeError returns the error lines for a call that gave no usable state results. It prefers the messages in Salt's
 // JSON result. Standard error is only a fallback, because it is cluttered with tracebacks and source code.
 func (a CallResult) describeError(process SaltCallExit) (lines []string) {
-	if a.isComplete && len(a.runNumbers) == 0 {
+	ranNoStates := len(a.runNumbers) == 0
+	if a.isComplete && ranNoStates {
 		return []string{ErrorLine("there are no states to apply")}
 	}
 	for _, message := range process.Stderr {
@@ -146,18 +153,18 @@ func (a CallResult) describeError(process SaltCallExit) (lines []string) {
 		return lines
 	}
 
-	// Fall back to standard error. Its last message is usually the cause, so it goes into the last line.
-	last := ErrorLine(fmt.Sprintf("no usable result from salt-call (exit code %d)", process.ExitCode))
+	// Fall back to standard error. Its last message is usually the cause, so it goes into the last line. Exit code 0
+	// is the exception: salt-call exits with 0 on SIGTERM, and its last message is then about an earlier state.
+	lastLine := ErrorLine(fmt.Sprintf("no usable result from salt-call (exit code %d)", process.ExitCode))
 	stderr := process.Stderr
-	// The exception is SIGTERM, on which salt-call exits with 0. The last message is then about an earlier state.
 	if len(stderr) > 0 && process.ExitCode != 0 {
-		last += ": " + stderr[len(stderr)-1]
+		lastLine += ": " + stderr[len(stderr)-1]
 		stderr = stderr[:len(stderr)-1]
 	}
 	for _, message := range stderr {
 		lines = append(lines, "salt-call: "+message)
 	}
-	return append(lines, last)
+	return append(lines, lastLine)
 }
 
 // messagesAsErrorLines formats Salt's messages as error lines. Salt returns such messages when it has no state results.

@@ -90,7 +90,7 @@ func stripPrefixCommands(args []string) []string {
 	return nil
 }
 
-// shells lists the programs that run a script passed with -c.
+// shells lists the programs that run a script passed with -c. That includes su, runuser and flock, which start one.
 var shells = []string{"sh", "bash", "dash", "ash", "ksh", "zsh", "su", "runuser", "flock"}
 
 // nestedShellScript extracts SCRIPT from a command such as "bash -c SCRIPT" or "ssh HOST SCRIPT". shouldCheck is false

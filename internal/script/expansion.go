@@ -31,7 +31,8 @@ var (
 		"`" + commonCommandExpr + "[^`]*`",      // the value contains, for example, `date …`
 	}, "|"))
 	// pathListPattern matches a colon-separated list of directories, such as ~/bin:/usr/bin:$PATH. Such a value is not
-	// a secret, so messages may show it.
+	// a secret, so messages may show it. Each entry is an optional prefix (~, %h or a variable) and any number of /name
+	// parts.
 	pathListPattern = regexp.MustCompile(
 		`^(?:(?:~|%h|\$\{?(?:HOME|PATH|USER|LOGNAME|PWD|TMPDIR)\}?)?(?:/[\w.+-]+)*/?(?::|$))+$`)
 )
@@ -50,7 +51,8 @@ func FindUnexpandedShellSyntax(name, value string, isDefined func(name string) b
 	// The value may be a secret, so the fix shows it only if it is a list of directories.
 	shownValue := "…"
 	if pathListPattern.MatchString(value) {
-		// A shell would not expand ~ or %h between double quotes, so write $HOME instead.
+		// A shell would not expand ~ or %h between double quotes, so write $HOME instead. A match may include
+		// the : or / next to it, which must stay.
 		shownValue = homeDirPattern.ReplaceAllStringFunc(value, func(match string) string {
 			return strings.NewReplacer("~", "$HOME", "%h", "$HOME").Replace(match)
 		})

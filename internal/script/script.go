@@ -179,6 +179,7 @@ func (f *hiddenFailureFinder) visitBinaryCmd(cmd *syntax.BinaryCmd, hasLaterComm
 	case cmd.Op == syntax.OrStmt && isCallTo(right, "true", ":"):
 		// With "|| true", the script ignores a failure of the left side on purpose.
 	default:
+		// This operator hides nothing that matters, but the left side may contain a pipeline that does.
 		f.visitStmt(left, hasLaterCommands)
 	}
 	f.visitStmt(right, hasLaterCommands)

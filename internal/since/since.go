@@ -12,9 +12,7 @@ import (
 )
 
 // NewestFieldInUse returns the code and name of the most recently introduced field that is set in v.
-//
-// Both come from the tag `since:"CODE,NAME"`, which marks fields added after the first release. CODE is higher for
-// newer fields, and NAME is shown to users. The code is 0 if no tagged field is set.
+// The code is 0 if no tagged field is set.
 func NewestFieldInUse(v any) (code int, name string) {
 	value := reflect.ValueOf(v)
 	if !value.IsValid() {
@@ -32,8 +30,8 @@ type sinceTag struct {
 	name string
 }
 
-// sinceTagScanner finds the newest feature that a value uses. It checks the `since` tags of all non-zero fields,
-// including nested ones, and stores the newest tag in *newest. Each scanner handles one Go type.
+// sinceTagScanner checks the `since` tags of all non-zero fields in v, including nested ones, and stores the tag with
+// the highest code in *newest. Each scanner handles one Go type.
 type sinceTagScanner func(v reflect.Value, newest *sinceTag)
 
 // scannerCache maps each reflect.Type to its sinceTagScanner, so that a type's tags are parsed only once.
@@ -101,9 +99,7 @@ func buildStructSinceTagScanner(t reflect.Type) sinceTagScanner {
 	}
 }
 
-// ParseTag parses a field's tag of the form `since:"CODE,NAME"`, such as `since:"29,unreachable"`. CODE is the number
-// of the Raft command that introduced the field, and NAME is shown to users. The code is 0 if the field has no such
-// tag.
+// ParseTag parses a field's tag of the form `since:"CODE,NAME"`. The code is 0 if the field has no such tag.
 func ParseTag(field reflect.StructField) (code int, name string) {
 	number, name, _ := strings.Cut(field.Tag.Get("since"), ",")
 	code, _ = strconv.Atoi(number)

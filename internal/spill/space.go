@@ -28,7 +28,8 @@ func slotSizeFor(size int) int {
 	// Round up to a multiple of step. There are eight steps from one power of two to the next, unless that would make a
 	// step smaller than minSlotSize.
 	nextPowerOfTwo := 1 << bits.Len(uint(size))
-	step := max(nextPowerOfTwo/16, minSlotSize)
+	previousPowerOfTwo := nextPowerOfTwo / 2
+	step := max(previousPowerOfTwo/8, minSlotSize)
 	steps := (max(size, 1) + step - 1) / step
 	return steps * step
 }

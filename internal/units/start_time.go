@@ -47,7 +47,8 @@ func (m TimeSpec) nextWallTime(now time.Time) time.Time {
 			return wall
 		}
 		// A time that the clock has already shown is still ahead if the clocks are about to go back.
-		if slices.ContainsFunc(findWallTimeInstants(wall, m.zone), now.Before) {
+		isInFuture := func(instant time.Time) bool { return instant.After(now) }
+		if slices.ContainsFunc(findWallTimeInstants(wall, m.zone), isInFuture) {
 			return wall
 		}
 	}
@@ -58,7 +59,7 @@ func (m TimeSpec) nextWallTime(now time.Time) time.Time {
 func resolveWallTime(wall time.Time, zone *time.Location) (at time.Time, hint string, err error) {
 	at, err = wallTimeInZone(wall, zone)
 	if err != nil {
-		return time.Time{}, hintForTimeInDSTGap(at), err
+		return time.Time{}, hintForTimeInDSTGap(at), err // with an error, at is a nearby time that exists
 	}
 	if instants := findWallTimeInstants(wall, zone); len(instants) > 1 {
 		hint = fmt.Sprintf("give a UTC offset: %s or %s",

@@ -175,6 +175,7 @@ func (m TimeSpec) NextAfter(t time.Time) time.Time {
 	if m.IsFixed() {
 		return m.fixedTime
 	}
+	// Start a day early, because a daylight saving change can move an occurrence across midnight.
 	dayBefore := dateAsUTCMidnight(t.In(m.zone)).AddDate(0, 0, -1)
 	for day := dayBefore; ; day = day.AddDate(0, 0, 1) {
 		if !m.occursOn(day) {
@@ -192,6 +193,7 @@ func (m TimeSpec) LastAtOrBefore(t time.Time) time.Time {
 	if m.IsFixed() {
 		return m.fixedTime
 	}
+	// Start a day late, because a daylight saving change can move an occurrence across midnight.
 	dayAfter := dateAsUTCMidnight(t.In(m.zone)).AddDate(0, 0, 1)
 	for day := dayAfter; ; day = day.AddDate(0, 0, -1) {
 		if !m.occursOn(day) {

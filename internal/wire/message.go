@@ -13,6 +13,9 @@
 //	wrapper: started, output frames, result
 //	gateway: ack              those updates are committed
 //
+// An update is a wrapper's report about a command. Output frames have sequence numbers, which start at 1, and the
+// result has the number after the last frame.
+//
 // A standby wrapper connects before there is anything to run. It sends wait instead of hello, and receives its runs
 // later in launch messages.
 //
@@ -144,13 +147,13 @@ type Message struct {
 
 	// These fields belong to a "hello" message. A "wait" message also uses those that describe the machine.
 	Version int            `json:"version,omitempty"` // protocol version
-	Launch  string         `json:"launch,omitempty"`
+	Launch  string         `json:"launch,omitempty"`  // launch ID; also set in a "launch" message
 	Machine string         `json:"machine,omitempty"`
 	BootID  string         `json:"boot_id,omitempty"`
 	Host    string         `json:"host,omitempty"`
 	Build   string         `json:"build,omitempty"` // wrapper version
 	Nonce   Base64Bytes    `json:"nonce,omitempty"` // SHA-256 of the wrapper's secret
-	Token   string         `json:"token,omitempty"`
+	Token   string         `json:"token,omitempty"` // allows the wrapper to request starts for this launch
 	Proof   *IdentityProof `json:"proof,omitempty"`
 
 	// Place is set in a "wait" message. It is a key chosen by the launcher, usually the wrapper's path. The standby
@@ -199,9 +202,9 @@ type Message struct {
 
 	// These fields describe a command's start or end, in "started", "result" and "declined" messages.
 	PID      int    `json:"pid,omitempty"`
-	Seq      uint64 `json:"seq,omitempty"`
-	AtMillis uint64 `json:"at_ms,omitempty"`
-	Code     int    `json:"code,omitempty"`
+	Seq      uint64 `json:"seq,omitempty"`   // the update's sequence number
+	AtMillis uint64 `json:"at_ms,omitempty"` // time since the command started
+	Code     int    `json:"code,omitempty"`  // exit code
 	Signal   int    `json:"signal,omitempty"`
 	Cause    string `json:"cause,omitempty"`
 	// Unmatched is set in a "declined" message if the machine is already running the command under another name. This
@@ -226,11 +229,11 @@ type Message struct {
 type RunAssignment struct {
 	RunNum        uint64 `json:"run_num"`
 	Target        uint32 `json:"target"`
-	Run           string `json:"run"`
+	Run           string `json:"run"` // the run's ID, not an ordinal like Message.Run
 	Job           string `json:"job"`
 	Lockfile      string `json:"lockfile,omitempty"`
 	AllowOverlap  bool   `json:"allow_overlap,omitempty"`
-	State         string `json:"state"`
+	State         string `json:"state"` // the name of the target's state
 	HeartbeatMS   int64  `json:"heartbeat_ms"`
 	StartWindowMS int64  `json:"start_window_ms"`
 	// AfterMS is how long the wrapper waits before it takes the job's lock and asks for permission to start.

@@ -63,6 +63,7 @@ func TestLeader(t *testing.T, newLeader func(t *testing.T, j *saltpeter.Job) (Le
 		}
 		time.Sleep(time.Minute) // the first 60 scheduled times can now be claimed
 
+		// Building the steps makes the calls, in order. The loop only compares the results.
 		for i, step := range slices.Concat(claimSteps(d), launchSteps(d)) {
 			if step.got != step.want {
 				t.Errorf("step %d: %q, want %q", i+1, step.got, step.want)
@@ -236,7 +237,8 @@ func (d *leaderDriver) describeRun(run int, err error) string {
 	}
 	r, _ := d.view().Run(d.runs[run])
 	text := r.State.String()
-	d.view().TargetsOf(d.runs[run], 0, func(target saltpeter.Target) bool {
+	const fromFirstTarget = 0
+	d.view().TargetsOf(d.runs[run], fromFirstTarget, func(target saltpeter.Target) bool {
 		text += " " + target.Machine + ":" + target.State.String()
 		return true
 	})

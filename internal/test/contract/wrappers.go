@@ -117,7 +117,7 @@ func TestWrappers(
 		backend, req := newBackend(t)
 		for i, s := range steps {
 			req.Nonce = sha256.Sum256(WrapperSecrets[s.wrapper])
-			req.Ask = uint32(i + 1)
+			req.Ask = uint32(i + 1) // requests are numbered from 1
 			if got := s.execute(t, backend, req); got != s.want {
 				t.Fatalf("step %d: %q, want %q", i+1, got, s.want)
 			}
@@ -171,7 +171,7 @@ func resumeAndDescribeResponse(ctx context.Context, backend WrapperBackend, req 
 	}
 
 	summary := fmt.Sprintf("next %d", resp.Next)
-	if resp.Spec != nil {
+	if resp.Spec != nil { // the command's details are repeated until the wrapper reports that it has started
 		summary += ", granted"
 	}
 	return summary

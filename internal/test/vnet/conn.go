@@ -17,9 +17,9 @@ type conn struct {
 	closeOnce     sync.Once
 }
 
-func newConnPair(n *Network, p directedLink, local, remote Addr) (client, server *conn) {
-	forward := newPipe(n, p)
-	backward := newPipe(n, directedLink{p.to, p.from})
+func newConnPair(n *Network, link directedLink, local, remote Addr) (client, server *conn) {
+	forward := newPipe(n, link)
+	backward := newPipe(n, directedLink{link.to, link.from})
 	client = &conn{network: n, in: backward, out: forward, local: local, remote: remote}
 	server = &conn{network: n, in: forward, out: backward, local: remote, remote: local}
 	return client, server
@@ -34,7 +34,7 @@ func (c *conn) Read(p []byte) (int, error) {
 // Write implements net.Conn.
 func (c *conn) Write(p []byte) (int, error) {
 	arrivesAt, lost := c.network.arrivalTime(c.out.path)
-	if lost {
+	if lost { // the network simulates packet loss by resetting the connection
 		c.reset()
 		return 0, c.wrapError("write", syscall.ECONNRESET)
 	}

@@ -110,13 +110,13 @@ func (h *Host) handshake(ctx context.Context, to string) error {
 		// The other host may be paused, because the kernel of a stopped process still responds.
 		reachable := !n.cut[forward] && !n.cut[backward] && !n.paused[h.name]
 		roundTrip := n.delay[forward] + n.delay[backward]
-		changed := n.changed
+		changed := n.changed // closed when any path or host changes
 		n.mu.Unlock()
 
 		if reachable && roundTrip == 0 {
 			return ctx.Err()
 		}
-		var elapsed <-chan time.Time
+		var elapsed <-chan time.Time // stays nil, and so blocks, while the host is unreachable
 		if reachable {
 			timer := time.NewTimer(roundTrip)
 			defer timer.Stop()
@@ -162,6 +162,7 @@ func (l *listener) Accept() (net.Conn, error) {
 
 // Close implements net.Listener. Connections in the backlog are reset.
 func (l *listener) Close() error {
+	// Only the first call succeeds. Later calls return this error.
 	err := error(&net.OpError{Op: "close", Net: "vnet", Addr: l.addr, Err: net.ErrClosed})
 	l.closeOnce.Do(func() {
 		close(l.closed)

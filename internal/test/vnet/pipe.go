@@ -133,9 +133,9 @@ func (p *pipe) consumeLocked(buf []byte, now time.Time) int {
 func (p *pipe) write(data []byte, arrivesAt time.Time) (int, error) {
 	written := 0
 	for {
-		reverseOpen, pathChanged := p.network.isLinkOpen(directedLink{p.path.to, p.path.from})
+		returnPathOpen, pathChanged := p.network.isLinkOpen(directedLink{p.path.to, p.path.from})
 		p.mu.Lock()
-		n, err := p.tryWrite(data[written:], arrivesAt, reverseOpen)
+		n, err := p.tryWrite(data[written:], arrivesAt, returnPathOpen)
 		pipeChanged := p.changed
 		deadline := p.writeDeadline
 		p.mu.Unlock()
