@@ -113,9 +113,9 @@ func (a *API) Publish(ctx context.Context, p *Publication) ([]string, error) {
 	switch {
 	case errors.Is(resolveErr, ErrExpression):
 		return nil, resolveErr
-	case err != nil:
+	case err != nil: // HTTP 500, and the target is not the cause
 		return nil, err
-	case resolveErr == nil && len(matched.Minions) == 0:
+	case resolveErr == nil && len(matched.Minions) == 0: // the empty response was right
 		return nil, nil
 	default:
 		return nil, fmt.Errorf(
@@ -171,6 +171,7 @@ func (a *API) Returns(ctx context.Context, id saltpeter.LaunchID, minions []stri
 func (a *API) fetchJobReturns(ctx context.Context, jid string) ([]Return, error) {
 	var resp struct{ Result map[string]json.RawMessage }
 	fields := addSaltRunnerFields("jobs.list_job", map[string]any{"jid": jid})
+	// A read is safe to repeat, so an unknown outcome is reported as ErrUnreachable.
 	if err := a.call(ctx, &apiRequest{fields: fields, result: &resp, unknownOutcomeErr: ErrUnreachable}); err != nil {
 		return nil, err
 	}

@@ -25,6 +25,7 @@ type apiRequest struct {
 
 // call calls a Salt function through salt-api. If the session has expired, it logs in again and retries once.
 func (a *API) call(ctx context.Context, req *apiRequest) error {
+	// Each runner is an expensive process on the master, so only a few may run at once.
 	if req.fields["client"] == "runner" {
 		if err := acquireSemaphore(ctx, a.runnerSlots); err != nil {
 			return fmt.Errorf("%w: %w", ErrUnreachable, err)
@@ -84,6 +85,7 @@ func addSaltRunnerFields(function string, fields map[string]any) map[string]any 
 // addTargetFields adds a target expression to the fields of a salt-api call, and returns the same map.
 func addTargetFields(e TargetExpression, fields map[string]any) map[string]any {
 	fields["tgt_type"] = e.Type
+	// e.Text is a slice. Only a list of minions, or an expression that is split into words, is sent as an array.
 	if e.Type == "list" || len(e.Text) > 1 {
 		fields["tgt"] = e.Text
 	} else {

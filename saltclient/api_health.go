@@ -47,7 +47,7 @@ func (a *API) Health(ctx context.Context) (Health, error) {
 // that can't be fetched are listed in [Health.Notes].
 func (a *API) cachedMasterInfo(ctx context.Context) Health {
 	a.mu.Lock()
-	info := a.info
+	info := a.info // a copy, which stays usable after unlocking
 	perms := slices.Clone(a.info.perms)
 
 	// While another caller refreshes the details, use the previous ones. Wait only if there are none yet.
@@ -97,6 +97,7 @@ func (a *API) waitForMasterInfo(ctx context.Context, refreshDone <-chan struct{}
 func (a *API) fetchMasterInfo(ctx context.Context, perms []string) (health Health, cacheable bool) {
 	cacheable = true
 	var notes []string
+	// noteFailure adds text to the notes if err is not nil. Only a denied request leaves the result cacheable.
 	noteFailure := func(err error, text string) {
 		if err == nil {
 			return

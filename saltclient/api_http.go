@@ -57,7 +57,7 @@ func (a *API) post(ctx context.Context, path, token string, body, result any, un
 	resp, err := client.Do(req)
 	if err != nil {
 		if !connected.Load() { // without a connection, the request can't have arrived
-			unknownOutcomeErr = ErrUnreachable
+			return fmt.Errorf("%w: %w", ErrUnreachable, bounded.ShortenError(err))
 		}
 		return fmt.Errorf("%w: %w", unknownOutcomeErr, bounded.ShortenError(err))
 	}
@@ -129,7 +129,7 @@ func (a *API) httpClient() (*http.Client, error) {
 			DialContext:            a.opts.Dial,
 			IdleConnTimeout:        idleConnTimeout,
 			MaxIdleConnsPerHost:    8,
-			TLSHandshakeTimeout:    a.opts.Limit,
+			TLSHandshakeTimeout:    a.opts.Limit, // the timeout of one request
 			MaxResponseHeaderBytes: bounded.MaxHeaderBytes,
 			TLSClientConfig: &tls.Config{
 				RootCAs:            pool,

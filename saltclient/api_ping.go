@@ -38,6 +38,7 @@ func (a *API) Ping(ctx context.Context, ping Ping, answered func(minion string))
 		}
 
 		jid = resp.JID
+		// The target may be an expression that matches more minions than the caller asked for.
 		for _, minion := range resp.Minions {
 			if wanted[minion] {
 				pending[minion] = true

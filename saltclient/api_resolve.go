@@ -32,6 +32,7 @@ func (a *API) Resolve(ctx context.Context, e TargetExpression) (MatchResult, err
 	if e.Type == "list" {
 		return matchResultForListTarget(e.Text, candidates), nil
 	}
+	// A valid e.Text is never empty. Only a list or a compound expression can have more than one element.
 	matchesEveryMinion := e.Type == "glob" && e.Text[0] == "*"
 	if len(candidates) == 0 || matchesEveryMinion {
 		return MatchResult{Minions: candidates}, nil

@@ -77,7 +77,8 @@ func (a *API) login(ctx context.Context) (token string, lifetime time.Duration, 
 		Start, Expire float64
 		Perms         json.RawMessage
 	}
-	err = a.post(ctx, "/login", noToken, body, &resp, ErrUnreachable)
+	unknownOutcomeErr := ErrUnreachable // it doesn't matter whether Salt handled a login whose answer was lost
+	err = a.post(ctx, "/login", noToken, body, &resp, unknownOutcomeErr)
 	switch {
 	case hasHTTPStatus(err, http.StatusUnauthorized):
 		return "", 0, fmt.Errorf("%w: login of %q with eauth %q: %w", ErrDenied, a.opts.User, a.opts.EAuth, err)

@@ -14,16 +14,15 @@ import (
 // Each master has its own queue of waiting launches. One goroutine empties the queue, and exits when nothing is left.
 
 const (
-	// maxMachinesPerBundledLaunch limits which launches can be combined into one Salt job. A launch with more machines
-	// gets its own Salt job, because combining it would save little.
+	// maxMachinesPerBundledLaunch limits which launches can join a bundle. A launch with more machines gets its own
+	// Salt job, because bundling it would save little.
 	maxMachinesPerBundledLaunch = 16
-	// maxBundleBytes limits the size of a bundle. A bundle is a single Salt job that launches several runs. Large
-	// bundles are costly, because every minion includes the whole command line in its response.
+	// maxBundleBytes limits the size of a bundle. Large bundles are costly, because every minion includes the whole
+	// command line in its response.
 	maxBundleBytes = 32 << 10
-	// maxBundleMachines limits the number of machines in a bundle. A bundle is a single Salt job that combines several
-	// requests to start wrappers.
+	// maxBundleMachines limits the number of machines in a bundle.
 	maxBundleMachines = 200
-	// maxBundleOutputBytes limits how much of a minion's output is read for a Salt job that carries several launches.
+	// maxBundleOutputBytes limits how much of a minion's output is read for a bundle.
 	maxBundleOutputBytes = 64 << 10
 )
 
@@ -89,8 +88,8 @@ func (m *Masters) publishPendingLaunches(ctx context.Context, c *masterConnectio
 	}
 }
 
-// groupLaunchesIntoBundles divides launches into bundles. A bundle is a group of launches that have the same wrapper
-// settings, and that fit into one Salt job.
+// groupLaunchesIntoBundles divides launches into bundles. The launches in a bundle have the same wrapper settings, and
+// together stay within the size limits.
 func groupLaunchesIntoBundles(launches []*pendingLaunch) (bundles [][]*pendingLaunch) {
 	// openBundle tracks the size of a bundle that can still take more launches.
 	type openBundle struct {
@@ -133,7 +132,7 @@ func (l *pendingLaunch) bytesInBundle() int {
 	return size
 }
 
-// publishLaunchBundle publishes several launches as one Salt job (a bundle), and wakes the callers that wait for them.
+// publishLaunchBundle publishes several launches as one bundle, and wakes the callers that wait for them.
 // A single launch is published unchanged, under its own ID.
 func (m *Masters) publishLaunchBundle(ctx context.Context, c *masterConnection, launches []*pendingLaunch) {
 	ctx, cancel := context.WithTimeout(ctx, masterCallTimeout)
@@ -148,7 +147,7 @@ func (m *Masters) publishLaunchBundle(ctx context.Context, c *masterConnection, 
 		}
 		machines = sortUnique(machines)
 		p = Publication{
-			ID:       m.opts.QuestionID(machines),
+			ID:       m.opts.QuestionID(machines), // a Salt job ID that no launch uses
 			Target:   TargetExpression{Type: "list", Text: machines},
 			Function: "cmd.run_all",
 			Kwargs:   cmdRunAllKwargs(multiLaunchCommandTemplate(launches), wrapperStartTimeout),
@@ -167,8 +166,7 @@ func (m *Masters) publishLaunchBundle(ctx context.Context, c *masterConnection, 
 	}
 }
 
-// bundleGroupingKey returns a key for grouping launches. Launches with equal keys can be combined into one Salt job (a
-// bundle).
+// bundleGroupingKey returns a key for grouping launches. Launches with equal keys can share a bundle.
 func (p *launchPayload) bundleGroupingKey() string {
 	fields := []string{p.wrapperPath, p.cluster, p.pin, p.window.String(), p.identity, strings.Join(p.urls, ",")}
 	return strings.Join(fields, "\x00")

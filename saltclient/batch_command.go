@@ -21,6 +21,7 @@ import (
 // lists the launches, and the other arguments are passed to every wrapper. For each launch that fails to start, the
 // script prints a line with the launch ID, an exit code and the reason.
 const bundleScript = `set -f; w=$0; ` + findWrapperScript +
+	// $w is now the path of an executable wrapper.
 	`p=$1; shift; own=1; ` +
 	// $said collects the output of the loop over the words in $1.
 	`said=$(for x in $p; do case $x in ` +
@@ -29,7 +30,9 @@ const bundleScript = `set -f; w=$0; ` + findWrapperScript +
 	// Any other word is "launchID:token". Handle it in a background subshell.
 	`*) (` +
 	`if [ "$own" ]; then text=$("$w" launch --id "${x%%:*}" --token "${x#*:}" "$@" 2>&1); code=$?; ` +
+	// 125 is unmatchedCode.
 	`else text="` + unmatchedText + `"; code=125; fi; ` +
+	// $text is unquoted, so that echo prints it on one line.
 	`[ $code = 0 ] || echo "${x%%:*} $code" $text` +
 	`) & ;; ` +
 	`esac; done; wait); ` +
@@ -121,6 +124,7 @@ func (r *Return) extractLaunchFailure(launchID saltpeter.LaunchID) *Return {
 		if rest, ok := strings.CutPrefix(line, launchID.String()+" "); ok {
 			codeText, text, _ := strings.Cut(rest, " ")
 			code, _ := strconv.Atoi(codeText)
+			// The launch failed, so the code must be nonzero even if it can't be parsed.
 			return &Return{Minion: r.Minion, Code: max(code, 1), Stdout: text}
 		}
 	}

@@ -51,7 +51,9 @@ type bridgeMessage struct {
 }
 
 // call sends a request to bridge.py and waits for the response. ctx must have a deadline. The optional onPart callback
-// receives each partial response.
+// receives each partial response. call adds the keys "id", "op" and "expires" to fields.
+//
+// An error means that the request was not sent. Any later failure, even a timeout, is in the message's Error field.
 func (p *bridgeProcess) call(
 	ctx context.Context, op string, fields map[string]any, onPart func(json.RawMessage) error,
 ) (bridgeMessage, error) {

@@ -15,8 +15,9 @@ import (
 // This file implements the Master interface for Bridge. Each method sends a request to bridge.py, a helper process that
 // calls Salt's Python libraries on this host.
 //
-// Minions' results reach the node in two ways. bridge.py forwards them from the master's event bus as they arrive.
-// Results that it missed are looked up in the job cache, where the master stores them.
+// Minions' results, which Salt calls returns, reach the node in two ways. bridge.py forwards them from the master's
+// event bus as they arrive. Results that it missed are looked up in the job cache, where the master stores them. Either
+// way, they end up in Bridge.returns, the bridge's own cache.
 
 // A failed call has an error class. bridge.py reports most classes, but the node sets these two itself.
 const (
@@ -113,7 +114,7 @@ func (b *Bridge) Ping(ctx context.Context, ping Ping, answered func(minion strin
 	// Subscribe before publishing, so that no reply is missed.
 	jid := b.returns.newPingID(time.Now())
 	wanted := stringSet(ping.Minions)
-	pending := make(map[string]bool, len(ping.Minions))
+	pending := make(map[string]bool, len(ping.Minions)) // the wanted minions that the master expects to reply
 	replies, unsubscribe := b.returns.subscribe(jid, wanted)
 	defer unsubscribe()
 
@@ -295,6 +296,7 @@ func (b *Bridge) call(ctx context.Context, req bridgeRequest) error {
 		return fmt.Errorf("%w: %s", class, resp.Error)
 	}
 
+	// resp.OK holds the result of the operation as JSON.
 	if err := json.Unmarshal(resp.OK, req.result); err != nil {
 		return fmt.Errorf("decode bridge's answer to %s: %w", req.op, err)
 	}

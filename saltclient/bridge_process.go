@@ -29,8 +29,7 @@ const (
 	maxQueuedRequests = 1024
 	// bridgeExitTimeout is how long bridge.py may take to exit after its stdin is closed. After that, it is killed.
 	bridgeExitTimeout = 2 * time.Second
-	// hangChecksPerTimeout sets how often the node checks whether bridge.py is hung. The interval is bridgeHungTimeout
-	// divided by this number.
+	// hangChecksPerTimeout is how many times checkForHang runs within the period bridgeTimeouts.hung.
 	hangChecksPerTimeout = 5
 )
 
@@ -80,6 +79,12 @@ func (p *bridgeProcess) runProcess(ctx context.Context, onReady, onExit func()) 
 	}
 
 	hello := make(chan struct{})
+	onHello := func() {
+		wasReady = true // safe to read once stdoutDone is closed
+		close(hello)
+		onReady()
+	}
+
 	stderrDone := make(chan struct{})
 	stdoutDone := make(chan struct{})
 	var wg sync.WaitGroup
@@ -91,16 +96,13 @@ func (p *bridgeProcess) runProcess(ctx context.Context, onReady, onExit func()) 
 	wg.Go(func() { p.supervise(ctx, stdin, hello) })
 	wg.Go(func() {
 		defer close(stdoutDone)
-		p.readResponses(stdout, func() {
-			wasReady = true
-			close(hello)
-			onReady()
-		})
+		p.readResponses(stdout, onHello)
 	})
 
 	// Wait for the process to end. Its output must be read to the end before cmd.Wait closes the pipes.
 	<-stdoutDone
-	p.kill(nil) // a process that has closed its stdout is useless
+	// A process that has closed its stdout is useless. Give no reason, so that waitErr can explain the exit.
+	p.kill(nil)
 	<-stderrDone
 	waitErr := p.cmd.Wait()
 	if wasReady {
@@ -199,7 +201,7 @@ func (p *bridgeProcess) supervise(ctx context.Context, stdin io.Closer, hello ch
 }
 
 // checkForHang returns an error if bridge.py seems to hang. The sign of a hang is a call that is still unanswered long
-// after its deadline.
+// after its deadline. The first check only marks such a call as overdue, and the next one returns the error.
 func (p *bridgeProcess) checkForHang(now time.Time) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -210,14 +212,14 @@ func (p *bridgeProcess) checkForHang(now time.Time) error {
 			continue
 		}
 
-		// A process that still sends other messages gets more time.
+		// A process that still sends other messages gets the longer limit, timeouts.stuck.
 		silent := p.lastLineAt.Before(call.writtenAt)
 		if !silent && pastDeadline < timeouts.stuck {
 			continue
 		}
 
-		// The call must be overdue in two checks. This node may just have woken from a suspension, with the response
-		// still unread in the pipe.
+		// One check is not enough. This node may just have woken from a suspension, with the response still unread in
+		// the pipe.
 		if call.overdue {
 			return fmt.Errorf("stuck: no answer %s after a call's deadline", pastDeadline.Round(time.Millisecond))
 		}
@@ -232,7 +234,7 @@ func (p *bridgeProcess) kill(reason error) {
 	p.mu.Lock()
 	p.exitErr = cmp.Or(p.exitErr, reason)
 	p.mu.Unlock()
-	_ = syscall.Kill(-p.cmd.Process.Pid, syscall.SIGKILL)
+	_ = syscall.Kill(-p.cmd.Process.Pid, syscall.SIGKILL) // a negative PID selects the whole process group
 }
 
 // markExited fails all pending calls and closes the p.exited channel. Call it only after the process has exited.

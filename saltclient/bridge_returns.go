@@ -43,12 +43,13 @@ type rawMinionReturn struct {
 
 // decode converts a minion's result from Salt's JSON format to a Return.
 func (r rawMinionReturn) decode() Return {
-	out := Return{Minion: r.Minion, Success: r.Success == nil || *r.Success, LeftOut: r.LeftOut}
+	succeeded := r.Success == nil || *r.Success // a missing flag counts as success
+	out := Return{Minion: r.Minion, Success: succeeded, LeftOut: r.LeftOut}
 	if r.Code != nil {
 		out.Code = *r.Code
 	}
 
-	// A string is Salt's error message if the job failed, and the function's output otherwise.
+	// A string is Salt's error message (Refused) if the job failed, and the function's output otherwise.
 	if text, isString := decodeJSONString(r.Return); isString {
 		if out.Code != 0 || !out.Success {
 			out.Refused = text

@@ -82,7 +82,7 @@ func queryMaster[T any](
 	if err := c.waitForLoadLimits(ctx, c.querySlots, publishedBytes); err != nil {
 		return result, err
 	}
-	defer func() { <-c.querySlots }()
+	defer func() { <-c.querySlots }() // release the slot that waitForLoadLimits took
 
 	err = c.callAndTrackHealth(ctx, timeout, publishedBytes, func(ctx context.Context) (err error) {
 		result, err = query(ctx, c.getMaster())
@@ -103,7 +103,7 @@ const grainsTargetPublishTimeout = 15 * time.Second
 // publish sends a Salt job through this master once the load limits allow it, and returns the minions that the master
 // expects to run the job. It sends nothing if the job's deadline is too close by then.
 func (c *masterConnection) publish(ctx context.Context, p *Publication) (minions []string, err error) {
-	size := p.size()
+	size := p.size() // for one minion; the load limits count the broadcast to all of them
 
 	// Stop waiting shortly before the job's deadline, to leave the master time to respond.
 	waitCtx := ctx

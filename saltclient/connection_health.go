@@ -108,7 +108,7 @@ func (c *masterConnection) recordSuccess() {
 	defer c.mu.Unlock()
 	if c.failureCount > 0 {
 		c.stateSince = time.Now()
-		c.failing = make(chan struct{})
+		c.failing = make(chan struct{}) // recordFailure closed the previous one
 	}
 	c.failureCount = 0
 	c.err = nil
@@ -121,7 +121,7 @@ func (c *masterConnection) recordFailure(err error) {
 	defer c.mu.Unlock()
 	if c.failureCount == 0 {
 		c.stateSince = time.Now()
-		close(c.failing)
+		close(c.failing) // tells waiting calls to switch to another master
 	}
 	c.failureCount++
 	c.err, c.contacted = err, true

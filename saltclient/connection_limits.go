@@ -34,8 +34,8 @@ func (limits Limits) withDefaults() Limits {
 // waitForLoadLimits blocks until the rate and concurrency limits allow another call to the master. Any error wraps
 // ErrUnreachable.
 //
-// The channel argument is an optional semaphore, which the method acquires. broadcastSize is the number of bytes that
-// the master will send to minions for this call.
+// slots is an optional semaphore. On success, the caller holds a slot and must release it. broadcastSize is the number
+// of bytes that the master will send to minions for this call.
 func (c *masterConnection) waitForLoadLimits(ctx context.Context, slots chan struct{}, broadcastSize int) error {
 	start := time.Now()
 	c.waitingCalls.Add(1)
@@ -49,9 +49,9 @@ func (c *masterConnection) waitForLoadLimits(ctx context.Context, slots chan str
 }
 
 // acquireCallQuota waits until a call to the master is allowed. A call that sends data to minions (broadcastSize > 0)
-// must pass the rate limiters. If a semaphore is given, the method also acquires it.
+// must pass the rate limiters. If slots is not nil, the call must also get a slot.
 func (c *masterConnection) acquireCallQuota(
-	ctx context.Context, semaphore chan struct{}, broadcastSize int,
+	ctx context.Context, slots chan struct{}, broadcastSize int,
 ) error {
 	// A publish stops waiting for a slot if the master starts failing. A query keeps waiting, because queries are
 	// served from files even if the master is down.
@@ -68,11 +68,11 @@ func (c *masterConnection) acquireCallQuota(
 		}
 	}
 
-	if semaphore == nil {
+	if slots == nil {
 		return nil
 	}
 	select {
-	case semaphore <- struct{}{}:
+	case slots <- struct{}{}:
 		return nil
 	case <-failing:
 		return errMasterFailed

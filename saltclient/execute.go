@@ -30,6 +30,8 @@ func (m *Masters) Execute(
 		return launch.Machines, errNoMaster
 	}
 
+	// sendWithFailover tries the masters in turn. It splits a master's machines into groups, and calls send for each
+	// group. The machines that send returns as unreached go on to the next master.
 	p := wrapperlessPublication(launch, job, deadline)
 	splitIntoLists := func(machines []string) (out []recipientGroup) {
 		for list := range slices.Chunk(machines, maxMachinesPerListTarget) {
@@ -39,8 +41,8 @@ func (m *Masters) Execute(
 	}
 	send := func(c *masterConnection, mastersLeft int, group recipientGroup) ([]string, error) {
 		// Leave time for the other masters in case this one hangs.
-		timeout := time.Until(deadline) / time.Duration(mastersLeft)
-		return m.runCommandWithoutWrapper(ctx, c, p, timeout, group.machines)
+		keyCheckTimeout := time.Until(deadline) / time.Duration(mastersLeft)
+		return m.runCommandWithoutWrapper(ctx, c, p, keyCheckTimeout, group.machines)
 	}
 	unreached, errs := m.sendWithFailover(ctx, conns, launch.Machines, splitIntoLists, send)
 	return unreached, errors.Join(errs...)
@@ -61,32 +63,33 @@ func (m *Masters) runCommandWithoutWrapper(
 	resolve := func(ctx context.Context, master Master) (MatchResult, error) {
 		return master.Resolve(ctx, TargetExpression{Type: "list", Text: machines})
 	}
-	known, err := queryMaster(queryCtx, c, min(masterCallTimeout, keyCheckTimeout), resolve)
+	keyCheck, err := queryMaster(queryCtx, c, min(masterCallTimeout, keyCheckTimeout), resolve)
 	if err != nil {
 		return machines, err
 	}
 
-	unreached = slices.DeleteFunc(slices.Clone(machines), func(id string) bool {
-		return slices.Contains(known.Minions, id)
-	})
-	accepted := slices.DeleteFunc(slices.Clone(machines), func(id string) bool {
-		return slices.Contains(unreached, id)
-	})
-	if len(accepted) == 0 {
-		return unreached, nil
+	withoutKey := machinesExcept(machines, keyCheck.Minions)
+	withKey := machinesExcept(machines, withoutKey)
+	if len(withKey) == 0 {
+		return withoutKey, nil
 	}
 
-	p.Target = p.Target.saltTargetForMinions(accepted)
+	p.Target = p.Target.saltTargetForMinions(withKey) // narrow the job's target to these machines
 	_, err = c.publish(ctx, &p)
 	switch {
 	case err == nil:
-		m.history.recordPublish(p.ID, c.getMaster().Name(), accepted)
-		return unreached, nil
+		m.history.recordPublish(p.ID, c.getMaster().Name(), withKey)
+		return withoutKey, nil
 	case isDefinitelyNotPublished(err):
 		return machines, err
-	default: // the job may have been published, so the accepted machines must not be retried
-		return unreached, err
+	default: // the job may have been published, so the machines with a key must not be retried
+		return withoutKey, err
 	}
+}
+
+// machinesExcept returns a copy of machines without the excluded ones.
+func machinesExcept(machines, excluded []string) []string {
+	return slices.DeleteFunc(slices.Clone(machines), func(id string) bool { return slices.Contains(excluded, id) })
 }
 
 // isDefinitelyNotPublished reports whether an error guarantees that nothing was published.
@@ -158,7 +161,8 @@ func wrapperlessCommandEnv(launch *saltpeter.Launch, job *saltpeter.Job) map[str
 
 // jobOutputLimit returns how many bytes of a command's output to fetch from Salt.
 func jobOutputLimit(job *saltpeter.Job) int {
-	// bridge.py sends the output as one line of JSON. Leave room for escaping, which can turn one byte into six.
+	// bridge.py, the node's helper process on a Salt master, sends the output as one line of JSON. Leave room for
+	// escaping, which can turn one byte into six.
 	const maxOutputBytes = maxBridgeLineBytes / 8
 	return int(min(job.OutputLimit, maxOutputBytes))
 }

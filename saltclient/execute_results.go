@@ -15,9 +15,9 @@ import (
 // slowMasterResultsWait is how long [Masters.Returned] waits for the other masters after the first one has responded.
 const slowMasterResultsWait = 500 * time.Millisecond
 
-// maxRejectionTextBytes limits how much of a Salt error is stored in the replicated state. The full text is stored as
-// the machine's output.
-const maxRejectionTextBytes = 200
+// maxSaltErrorBytes limits how much of a Salt error is stored in the replicated state. The full text is stored as the
+// machine's output.
+const maxSaltErrorBytes = 200
 
 // trimmedValue is the placeholder that Salt sends instead of a string that is too long. The minion discards the
 // original string, so not even the master's job cache has it.
@@ -37,6 +37,7 @@ func (m *Masters) Returned(
 		return nil, errNoMaster
 	}
 
+	// A minion's ID is the name of its machine.
 	byMinion := make(map[string]Return)
 	var errs []error
 	fetch := func(ctx context.Context, master Master) ([]Return, error) {
@@ -52,7 +53,8 @@ func (m *Masters) Returned(
 			errs = append(errs, reply.err)
 		}
 	}
-	if len(errs) == len(conns) {
+	allMastersFailed := len(errs) == len(conns)
+	if allMastersFailed {
 		return nil, errors.Join(errs...)
 	}
 
@@ -65,45 +67,55 @@ func (m *Masters) Returned(
 	return out, nil
 }
 
-// toWrapperlessResult converts r to a WrapperlessResult, the result of a command that Salt ran without the wrapper. The
-// shell argument is the job's shell, for use in error messages.
+// toWrapperlessResult converts a minion's result, and makes Salt's messages in it easier to understand. The shell
+// argument is the job's shell, for use in error messages.
 func (r Return) toWrapperlessResult(shell string) saltpeter.WrapperlessResult {
+	// Salt sometimes sends a message of its own instead of the command's output. r is a copy, so it can be changed.
 	if r.TimedOut {
 		r.Stdout = shortenTimeoutMessage(r.Stdout)
 	}
 	if r.Stdout == trimmedValue {
 		r.Stdout = trimmedOutputText
 	}
+
+	// The minion did not run the command, because its own grains or pillar don't match the job's targets.
+	if r.isTargetMismatch() {
+		return saltpeter.WrapperlessResult{Machine: r.Minion, Declined: true, Unmatched: true, Text: r.errorText()}
+	}
+
 	out := saltpeter.WrapperlessResult{
 		Machine:  r.Minion,
 		Code:     r.Code,
 		TimedOut: r.TimedOut,
 		Output:   []byte(r.Stdout + r.Stderr),
-		LeftOut:  r.LeftOut,
+		LeftOut:  r.LeftOut, // bytes cut from the output
 	}
 
-	if r.isTargetMismatch() {
-		return saltpeter.WrapperlessResult{Machine: r.Minion, Declined: true, Unmatched: true, Text: r.errorText()}
-	}
-
-	// r.Refused holds Salt's error message if Salt could not run the command at all.
+	// r.Refused holds Salt's error message if Salt could not run the command at all. It then replaces the output.
 	if shell != "" {
 		r.Refused = shortenShellStartError(shell, r.Refused)
 	}
-	if r.Refused != "" {
-		line, _, _ := strings.Cut(r.Refused, "\n")
-		if len(line) > maxRejectionTextBytes {
-			line = line[:maxRejectionTextBytes]
-		}
-		out.Text = "salt: " + strings.ToValidUTF8(line, "")
-		out.Output = []byte(r.Refused)
-		if out.Code == 0 {
-			out.Code = 1
-		}
+	if r.Refused == "" {
+		return out
 	}
-	if r.IsWindowsShellMissing() {
+	if out.Code == 0 {
+		out.Code = 1 // the result must count as a failure
+	}
+	if r.IsWindowsShellMissing() { // one kind of error in r.Refused
 		out.Text = missingShellMessage(shell)
 		out.Output = []byte(r.Refused + "\n" + out.Text) // summaries show the last line
+	} else {
+		out.Text = "salt: " + truncateSaltError(r.Refused)
+		out.Output = []byte(r.Refused)
 	}
 	return out
+}
+
+// truncateSaltError returns the first line of a Salt error as valid UTF-8 of at most maxSaltErrorBytes.
+func truncateSaltError(text string) string {
+	line, _, _ := strings.Cut(text, "\n")
+	if len(line) > maxSaltErrorBytes {
+		line = line[:maxSaltErrorBytes]
+	}
+	return strings.ToValidUTF8(line, "")
 }

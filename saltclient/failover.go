@@ -90,7 +90,8 @@ func groupMachinesByConnection(
 }
 
 // connectionForAttempt returns the connection to use in the given attempt, counted from 0. The preferred master is
-// tried first, if there is one. The other masters follow in the order of conns.
+// tried first, if there is one. The other masters follow in the order of conns. For example, if conns is A, B, C, D and
+// C is preferred, the attempts use C, A, B, D.
 func connectionForAttempt(conns []*masterConnection, preferredMaster string, attempt int) *masterConnection {
 	preferredIndex := slices.IndexFunc(conns, func(c *masterConnection) bool {
 		return c.getMaster().Name() == preferredMaster

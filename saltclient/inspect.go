@@ -32,6 +32,7 @@ func (m *Masters) MatchMinions(
 		return nil, nil, errNoMaster
 	}
 
+	// Ask all masters at once. After the first one succeeds, the others get slowMasterMatchWait to answer.
 	replies, failures, err := resolveOnMasters(ctx, conns, slowMasterMatchWait, e, (*masterConnection).resolveTarget)
 	switch {
 	case err != nil:
@@ -73,7 +74,8 @@ func (m *Masters) DiagnoseMasters(ctx context.Context, checkKeys bool) []MasterS
 	checkPermissions := func(ctx context.Context, master Master) (struct{}, error) {
 		_, err := master.Resolve(ctx, noMinionTarget)
 		if err == nil {
-			const outputLimit = 1 // only the error matters
+			// Returns fetches the results of a Salt job.
+			const outputLimit = 1
 			_, err = master.Returns(ctx, saltpeter.LaunchIDAt(time.Now()), noMinionTarget.Text, outputLimit)
 		}
 		if err == nil && checkKeys {

@@ -81,18 +81,18 @@ func (k *keyCache) lookup(minion string) []byte {
 
 // fetch reads a minion's key from the master, bypassing the cache. Concurrent calls are batched into one request.
 func (k *keyCache) fetch(ctx context.Context, minion string) ([]byte, error) {
-	req := k.joinOrCreateBatch(ctx, minion)
+	batch := k.joinOrCreateBatch(ctx, minion)
 	select {
-	case <-req.done:
+	case <-batch.done:
 	case <-ctx.Done():
 		return nil, fmt.Errorf("%w: wait for keys: %w", ErrUnreachable, ctx.Err())
 	}
 
-	key, accepted := req.keys[minion]
-	if req.err == nil && !accepted {
+	key, accepted := batch.keys[minion]
+	if batch.err == nil && !accepted {
 		return nil, fmt.Errorf("%w for %q", ErrNoKey, minion)
 	}
-	return key, req.err
+	return key, batch.err
 }
 
 // joinOrCreateBatch adds the minion to a batch of key requests, and returns that batch. It creates the batch if
@@ -127,57 +127,57 @@ func (k *keyCache) joinOrCreateBatch(ctx context.Context, minion string) *keyFet
 func (k *keyCache) fetchPendingBatches(ctx context.Context) {
 	for {
 		sleep.For(ctx, keyBatchDelay)
-		req, minions := k.startNextBatch()
+		batch, minions := k.startNextBatch()
 		start := time.Now()
-		req.keys, req.err = k.read(ctx, minions)
-		morePending := k.finishBatch(req, start)
+		batch.keys, batch.err = k.read(ctx, minions)
+		morePending := k.finishBatch(batch, start)
 		if !morePending {
 			return
 		}
 	}
 }
 
-// startNextBatch marks the pending batch of key requests as running. It returns the batch and the IDs of the minions
+// startNextBatch makes the pending batch the current one. It returns the batch and the IDs of the minions
 // whose keys are needed. A nil list means that all keys should be read.
-func (k *keyCache) startNextBatch() (req *keyFetchBatch, minions []string) {
+func (k *keyCache) startNextBatch() (batch *keyFetchBatch, minions []string) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	req = k.next
-	k.current, k.next = req, nil
-	if len(req.minions) > maxKeysRequestedByName {
-		req.minions = nil
-		return req, nil
+	batch = k.next
+	k.current, k.next = batch, nil
+	if len(batch.minions) > maxKeysRequestedByName {
+		batch.minions = nil
+		return batch, nil
 	}
-	return req, slices.Sorted(maps.Keys(req.minions))
+	return batch, slices.Sorted(maps.Keys(batch.minions))
 }
 
-// finishBatch caches the keys that req has fetched, and wakes the callers that are waiting for them. It reports whether
-// another batch is pending.
-func (k *keyCache) finishBatch(req *keyFetchBatch, start time.Time) (morePending bool) {
+// finishBatch caches the keys that batch has fetched, and wakes the callers that are waiting for them. It reports
+// whether another batch is pending.
+func (k *keyCache) finishBatch(batch *keyFetchBatch, start time.Time) (morePending bool) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.current = nil
 	k.running = k.next != nil
 
 	// Back off, because every denied call exposes the login token on the master's event bus.
-	if errors.Is(req.err, ErrDenied) {
-		k.denied = req
+	if errors.Is(batch.err, ErrDenied) {
+		k.denied = batch
 		k.retryAt = time.Now().Add(deniedRetryDelay)
 	}
 
 	// Rebuild the cache. An old key stays only if it has not expired, and this batch brought no newer answer for it.
-	cached := make(map[string]cachedKey, len(k.cached)+len(req.keys))
+	cached := make(map[string]cachedKey, len(k.cached)+len(batch.keys))
 	for minion, old := range k.cached {
-		refreshed := req.includes(minion) && req.err == nil
+		refreshed := batch.includes(minion) && batch.err == nil
 		if !refreshed && start.Before(old.expires) {
 			cached[minion] = old
 		}
 	}
-	for minion, key := range req.keys {
+	for minion, key := range batch.keys {
 		cached[minion] = cachedKey{key: key, expires: start.Add(keyCacheTTL)}
 	}
 	k.cached = cached
 
-	close(req.done)
+	close(batch.done)
 	return k.running
 }

@@ -188,11 +188,12 @@ func (a *API) KeyMarks(ctx context.Context, knownState string) (KeyFingerprints,
 		if errors.Is(err, ErrDenied) {
 			a.mu.Lock()
 			defer a.mu.Unlock()
-			a.keysListedAt = time.Now().Add(deniedKeyListDelay)
+			a.keysListedAt = time.Now().Add(deniedKeyListDelay) // a future time postpones the next listing
 		}
 		return KeyFingerprints{}, err
 	}
 
+	// State can be a constant, because this method never compares it.
 	result := KeyFingerprints{State: "listed", Marks: make(map[string]string, len(keys.Minions))}
 	for _, id := range keys.Minions {
 		result.Marks[id] = id

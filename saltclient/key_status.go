@@ -72,7 +72,7 @@ func (b *Bridge) Standings(ctx context.Context, minions []string) (statuses map[
 // It fails if the remote node is too old to support the request. It implements keyStatusReader.
 func (r *RemoteMaster) Standings(ctx context.Context, minions []string) (map[string]KeyStatus, error) {
 	resp, err := r.roundTrip(ctx, &remoteRequest{Kind: kindKeyStatuses, Minions: minions})
-	return resp.KeyStatuses, err
+	return resp.KeyStatuses, err // resp is a struct, so it is safe to read after an error
 }
 
 // Standings returns the problems with the given minions' keys or cached data. Minions without problems are omitted. It

@@ -46,6 +46,7 @@ func (m *Masters) Keys(ctx context.Context, machine string) iter.Seq2[[]byte, er
 func yieldKeysFromMasters(
 	ctx context.Context, conns []*masterConnection, machine string, yield func([]byte, error) bool,
 ) {
+	// On return, cancel the remaining fetches, and then wait for them.
 	ctx, cancel := context.WithCancel(ctx)
 	var wg sync.WaitGroup
 	defer wg.Wait()
@@ -70,9 +71,10 @@ func yieldKeysFromMasters(
 	for received < len(conns) {
 		select {
 		case <-fallback:
+			askOthersOnce()
 		case reply := <-replies:
 			received++
-			shouldYield := true
+			shouldYield := true // for a key, and for any error but ErrNoKey
 			if errors.Is(reply.err, ErrNoKey) {
 				// Report a missing key only once all masters agree. Report a deleted key at once, even though an
 				// unresponsive master may still have it.
@@ -83,14 +85,15 @@ func yieldKeysFromMasters(
 			if shouldYield && !yield(reply.value, reply.err) {
 				return
 			}
+			askOthersOnce()
 		}
-		askOthersOnce()
 	}
 }
 
 // fetchKey returns the key that the master has accepted for a machine.
 func (c *masterConnection) fetchKey(ctx context.Context, machine string) ([]byte, error) {
 	if _, isBulk := c.getMaster().(bulkKeyReader); isBulk {
+		// Every request to such a master is expensive. fetch combines concurrent calls into one call of c.readKeys.
 		return c.keys.fetch(ctx, machine)
 	}
 	return queryMaster(ctx, c, masterCallTimeout, func(ctx context.Context, m Master) ([]byte, error) {
@@ -98,8 +101,8 @@ func (c *masterConnection) fetchKey(ctx context.Context, machine string) ([]byte
 	})
 }
 
-// readKeys returns the keys that this master has accepted for the given machines. It first waits until the master's
-// load limits allow another query.
+// readKeys calls the readKeys function for this connection's master, as soon as the master's load limits allow another
+// query.
 func (c *masterConnection) readKeys(ctx context.Context, machines []string) (map[string][]byte, error) {
 	return queryMaster(ctx, c, keyReadTimeout, func(ctx context.Context, m Master) (map[string][]byte, error) {
 		return readKeys(ctx, m, machines)

@@ -76,7 +76,7 @@ func (s *PublicationBuilder) Publication(
 		ID:       launch.ID,
 		Function: "cmd.run_all",
 		Kwargs:   cmdRunAllKwargs(payload.commandTemplate(), wrapperStartTimeout),
-		payload:  &payload,
+		payload:  &payload, // lets this launch be bundled with others into one Salt job
 	}, nil
 }
 

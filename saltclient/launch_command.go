@@ -47,9 +47,11 @@ const findWrapperScript = `u() { [ -f "$w" ] && [ -x "$w" ]; }; ` +
 	`u || case $w in ` +
 	saltpeter.WrapperPath + `) w=` + saltpeter.PackagedWrapperPath + `;; ` +
 	saltpeter.PackagedWrapperPath + `) w=` + saltpeter.WrapperPath + `;; esac; ` +
-	// If $w is still not usable, print the cause and the fix ($s). Exit with ExitMissing or ExitUnusable.
+	// If $w is still not usable, report on the configured path if that exists. $s is the command that fixes it.
 	`u || { [ -e "$0" ] && w=$0; s="salt MINION state.apply saltpeter.wrapper"; ` +
+	// Neither path exists: exit with ExitMissing (127).
 	`[ -e "$w" ] || { echo "sp_wrapper is not at $0: $s" >&2; exit 127; }; ` +
+	// The path is a directory, or is not executable: exit with ExitUnusable (126).
 	`[ -d "$w" ] && echo "$w ` + MsgIsDirectory + `: remove it, then $s" >&2 || ` +
 	`echo "$w ` + MsgNotExecutable + `: $s" >&2; exit 126; }; `
 

@@ -17,14 +17,14 @@ func (m *Masters) Refused(
 	// Several masters may have a result from the same machine. Report each machine only once.
 	reported := make(map[string]bool)
 	addIfFailed := func(r *Return) {
-		failed := r.Code != 0 || r.Refused != ""
+		failed := r.Code != 0 || r.Refused != "" // r.Refused is Salt's error if it could not run the command at all
 		if !failed || reported[r.Minion] {
 			return
 		}
 		reported[r.Minion] = true
 		failures = append(failures, saltpeter.WrapperlessResult{
 			Machine:   r.Minion,
-			Declined:  true,
+			Declined:  true, // the machine did not run the command and never will
 			Unmatched: r.isTargetMismatch(),
 			Text:      r.Minion + " started no wrapper: " + r.errorText(),
 		})

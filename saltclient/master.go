@@ -84,6 +84,7 @@ type Ping struct {
 // splitIntoSaltTargets returns the Salt targets to publish the ping to, all under one job ID. It splits a long list of
 // minions into several targets, because the master sends the whole list to every minion.
 func (p *Ping) splitIntoSaltTargets() (out []TargetExpression) {
+	// If a long list is most of what the filter matches anyway, one publication to the filter is cheaper.
 	if p.Most && len(p.Minions) > maxMachinesPerListTarget && p.By.isSentToMinionsUnexpanded() {
 		return []TargetExpression{p.By}
 	}
@@ -103,7 +104,7 @@ type Publication struct {
 	// Zero means that the caller will not read the results.
 	Output int
 	// Deadline is the latest time to start publishing. A request that is delayed beyond it fails with ErrUnreachable.
-	// Zero means no deadline. It is used for publications that execute a job's command directly.
+	// Zero means no deadline. It is set if Salt runs a job's command directly, without a wrapper.
 	Deadline time.Time
 
 	payload *launchPayload // set for launches that can be bundled with others

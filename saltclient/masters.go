@@ -119,7 +119,7 @@ func (m *Masters) checkHealth(ctx context.Context) {
 		state := c.state()
 		failing := state.Err != nil
 		if changed := c.updateLastLoggedHealth(failing); !changed {
-			return
+			return // log each change only once
 		}
 		if failing {
 			m.opts.Logger.Warn("salt master is failing", "master", state.Name, "err", state.Err)
@@ -200,7 +200,7 @@ func (m *Masters) Resolve(
 	}
 
 	machines := slices.Clone(found.all)
-	neededCount := job.NumberOfTargets
+	neededCount := job.NumberOfTargets // how many machines must be up; needAllMachines if the job has no limit
 	if len(subset) > 0 {
 		inSubset := stringSet(subset)
 		machines = slices.DeleteFunc(machines, func(id string) bool { return !inSubset[id] })

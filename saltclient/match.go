@@ -17,6 +17,9 @@ import (
 //
 // A slow or failing master must neither hold up the run nor make its machines disappear. So the node waits only briefly
 // after the first answer, and uses each missing master's last answer to the same expression.
+//
+// Each connection caches these answers in lastMatches. An expression has no entry there if the master was not asked
+// yet, and a nil entry if it was asked but has never answered.
 
 // matchTimeout is how long a master may take to match an expression. To match grains or pillar, the master must scan
 // the data of all its minions.
@@ -45,54 +48,56 @@ func (m mergedTargetMatch) minionsOnWorkingMasters() map[string]bool {
 // matchTarget returns the minions that e matches on any master. Concurrent calls for the same expression share one
 // result.
 func (m *Masters) matchTarget(ctx context.Context, e TargetExpression) (mergedTargetMatch, error) {
-	// A run includes every listed ID, even one without a key, so no master needs to be queried.
+	// A run includes every listed ID, even one whose Salt key no master has, so no master needs to be queried.
 	if e.Type == "list" && m.HasMasters() {
-		found := mergedTargetMatch{all: sortUnique(slices.Clone(e.Text)), byConn: make(map[*masterConnection][]string)}
+		listedIDs := sortUnique(slices.Clone(e.Text))
+		merged := mergedTargetMatch{all: listedIDs, byConn: make(map[*masterConnection][]string)}
 		for _, c := range m.allConnections() { // any master may have their keys
-			found.byConn[c] = found.all
+			merged.byConn[c] = listedIDs
 		}
-		return found, nil
+		return merged, nil
 	}
 	return resolveWithSingleflight(ctx, &m.matchGroup, e, m.matchOnAllMasters)
 }
 
 // matchOnAllMasters asks all masters which minions match e, and combines their answers. key is e's cache key.
 func (m *Masters) matchOnAllMasters(ctx context.Context, e TargetExpression, key string) (mergedTargetMatch, error) {
-	found := mergedTargetMatch{byConn: make(map[*masterConnection][]string)}
+	merged := mergedTargetMatch{byConn: make(map[*masterConnection][]string)}
 	conns := m.connectionsHealthyFirst()
 	if len(conns) == 0 {
-		return found, errNoMaster
+		return merged, errNoMaster
 	}
 
 	toQuery, skipped, grace := selectMastersForMatch(conns, key)
-	replies, failures, err := resolveOnMasters(ctx, toQuery, grace, e, (*masterConnection).resolveAndCacheMatch)
+	answers, failures, err := resolveOnMasters(ctx, toQuery, grace, e, (*masterConnection).resolveAndCacheMatch)
 	if err != nil {
-		return found, err
+		return merged, err
 	}
 	failures = append(failures, skipped...)
-	for _, reply := range replies {
-		found.byConn[reply.conn] = reply.value.Minions
+	for _, answer := range answers {
+		merged.byConn[answer.conn] = answer.value.Minions
 	}
 
-	if len(replies) > 0 {
+	// Failures are tolerated only if at least one master has answered.
+	if len(answers) > 0 {
 		// Ignore masters that reject the expression: a nodegroup may be defined on only some of them.
 		failures = slices.DeleteFunc(failures, rejectsExpression)
 
-		// For a master that failed, use its last result. Otherwise, the machines that only this master knows would be
+		// For a master that failed, use its last answer. Otherwise, the machines that only this master knows would be
 		// dropped from runs while it restarts.
 		for _, failure := range failures {
-			found.byConn[failure.conn] = m.lastMatchedMinions(failure.conn, key)
+			merged.byConn[failure.conn] = m.lastMatchedMinions(failure.conn, key)
 		}
 	}
 
-	for _, ids := range found.byConn {
-		found.all = append(found.all, ids...)
+	for _, ids := range merged.byConn {
+		merged.all = append(merged.all, ids...)
 	}
-	if len(found.all) == 0 {
-		return found, errorForEmptyMatch(failures)
+	if len(merged.all) == 0 {
+		return merged, errorForEmptyMatch(failures)
 	}
-	found.all = sortUnique(found.all)
-	return found, nil
+	merged.all = sortUnique(merged.all)
+	return merged, nil
 }
 
 // rejectsExpression reports whether a master replied that it does not understand the target expression.
@@ -116,24 +121,24 @@ func errorForEmptyMatch(failures []masterReply[MatchResult]) error {
 	return saltpeter.Errorf(saltpeter.CodeInvalid, "%w", err)
 }
 
-// resolveOnMasters calls resolve for all connections concurrently, and separates the successful replies from the
-// failures. After the first success, it waits no longer than grace for the others.
+// resolveOnMasters calls resolve for all connections concurrently, and separates the answers from the failures. After
+// the first answer, it waits no longer than grace for the others. err is set only if ctx has ended.
 func resolveOnMasters(
 	ctx context.Context, connections []*masterConnection, grace time.Duration, e TargetExpression,
 	resolve func(*masterConnection, context.Context, TargetExpression) (MatchResult, error),
-) (replies, failures []masterReply[MatchResult], err error) {
+) (answers, failures []masterReply[MatchResult], err error) {
 	call := func(ctx context.Context, c *masterConnection) (MatchResult, error) { return resolve(c, ctx, e) }
 	for _, reply := range fanOutToConnections(ctx, connections, grace, call) {
 		if reply.err != nil {
 			failures = append(failures, reply)
 		} else {
-			replies = append(replies, reply)
+			answers = append(answers, reply)
 		}
 	}
 	if len(failures) > 0 && ctx.Err() != nil {
 		return nil, nil, fmt.Errorf("match %s: %w", e.Type, ctx.Err())
 	}
-	return replies, failures, nil
+	return answers, failures, nil
 }
 
 // resolveTarget returns the minions that e matches on this master.
@@ -143,14 +148,15 @@ func (c *masterConnection) resolveTarget(ctx context.Context, e TargetExpression
 	})
 }
 
-// resolveAndCacheMatch returns the minions that an expression matches on this master, and caches the result. The
-// request continues even if its callers stop waiting, so that a slow master's result is available for the next run.
+// resolveAndCacheMatch returns the minions that an expression matches on this master, and caches the answer. The
+// request continues even if its callers stop waiting, so that a slow master's answer is available for the next run.
+// A match that starts in the meantime shares that request.
 func (c *masterConnection) resolveAndCacheMatch(ctx context.Context, e TargetExpression) (MatchResult, error) {
 	resolve := func(ctx context.Context, e TargetExpression, key string) (MatchResult, error) {
 		found, err := c.resolveTarget(ctx, e)
 		// An expression that a master rejects matches no minion on that master.
 		if err == nil || errors.Is(err, ErrExpression) {
-			// Store a non-nil slice even for an empty match, because nil means that the master never responded.
+			// Store a non-nil slice even for an empty match, because nil means that the master never answered.
 			c.lastMatches.store(key, append([]string{}, found.Minions...))
 		}
 		return found, err
@@ -170,7 +176,7 @@ func joinReplyErrors(failures []masterReply[MatchResult]) error {
 // cache key, and conns must list the working masters first.
 //
 // It also returns the errors of the masters that it skips, and how long to wait for slow masters after the first
-// response.
+// answer.
 func selectMastersForMatch(
 	conns []*masterConnection, key string,
 ) (toQuery []*masterConnection, skipped []masterReply[MatchResult], grace time.Duration) {
@@ -178,17 +184,17 @@ func selectMastersForMatch(
 	anyWorking := conns[0].isWorking()
 	for _, c := range conns {
 		lastMatch, askedBefore := c.lastMatches.lookup(key)
-		err := c.state().Err
+		masterErr := c.state().Err // nil if the master works
 
 		// Skip a failing master while another one works. But ask every master at least once about each expression.
-		if err != nil && askedBefore && anyWorking {
-			skipped = append(skipped, masterReply[MatchResult]{conn: c, err: err})
+		if masterErr != nil && askedBefore && anyWorking {
+			skipped = append(skipped, masterReply[MatchResult]{conn: c, err: masterErr})
 			continue
 		}
 		toQuery = append(toQuery, c)
 
-		// Wait longer for a working master that has no cached result to fall back on.
-		if err == nil && lastMatch == nil {
+		// Wait longer for a working master that has no cached answer to fall back on.
+		if masterErr == nil && lastMatch == nil {
 			grace = uncachedMasterMatchWait
 		}
 	}

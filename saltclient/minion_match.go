@@ -19,38 +19,37 @@ import (
 // The check uses Salt's compound syntax, a list of terms such as "G@os:Debian" (a grain), "N@web" (a nodegroup, which
 // is a named target in the master's configuration), "L@a,b" (a list of IDs), "and" and "or".
 
+// A minion whose own data does not match the target declines the job: it prints unmatchedText, and exits with
+// unmatchedCode.
 const (
-	// unmatchedCode is the exit code that a minion returns if its own grains or pillar data don't match the target
-	// expression.
 	unmatchedCode = 125
-	// unmatchedPrefix is the first part of unmatchedText. A minion prints that message when it does not match the job's
-	// target expression.
+	// unmatchedPrefix is the part of the message that identifies it within an error from Salt.
 	unmatchedPrefix = "its own data does not match the targets"
-	// unmatchedText is the full message that a minion prints when it declines a job because its grains or pillar data
-	// don't match the job's target expression.
-	unmatchedText = unmatchedPrefix +
+	unmatchedText   = unmatchedPrefix +
 		", what a Salt master remembers of it is old or missing: salt MINION saltutil.refresh_pillar"
 )
 
-// isTargetMismatch reports whether the minion declined the job because its own grains or pillar don't match the target.
+// isTargetMismatch reports whether the minion declined the job because its own data does not match the target.
 func (r *Return) isTargetMismatch() bool {
-	// unmatchedScript prints the message. Saltpeter's own Salt module reports it as an error instead.
 	fromScript := r.Code == unmatchedCode && strings.TrimSpace(r.Stdout) == unmatchedText
-	return fromScript || strings.Contains(r.Refused, unmatchedPrefix)
+	// Saltpeter's own Salt module declines with an error instead. Refused holds the error's message.
+	fromModule := strings.Contains(r.Refused, unmatchedPrefix)
+	return fromScript || fromModule
 }
 
-// unmatchedScript runs instead of the real command if a minion finds that it does not match the job's target
-// expression.
+// unmatchedScript declines the job. A minion that does not match runs it instead of the real command.
 var unmatchedScript = fmt.Sprintf(`echo "%s"; exit %d`, unmatchedText, unmatchedCode)
 
-// minionDataMatchTerms converts e to the terms of a Salt compound expression, such as "G@os:Debian". It returns nil for
-// target types that use only the minion ID, such as globs and lists.
+// minionDataMatchTerms converts e to compound terms. It returns nil for target types that use only the minion ID, such
+// as globs and lists.
 func (e TargetExpression) minionDataMatchTerms() []string {
+	// For these types, Text[0] is the whole expression.
 	switch e.Type {
 	case "compound":
 		return strings.Fields(e.Text[0])
 	case "grain", "grain_pcre", "pillar", "pillar_pcre", "ipcidr", "nodegroup":
-		return []string{compoundPrefixes[e.Type] + e.Text[0]}
+		prefix := compoundPrefixes[e.Type] // such as "G@"
+		return []string{prefix + e.Text[0]}
 	default:
 		return nil
 	}
@@ -59,9 +58,8 @@ func (e TargetExpression) minionDataMatchTerms() []string {
 // dependsOnMinionData reports whether e can match minions by data such as grains or pillar, and not only by their IDs.
 func (e TargetExpression) dependsOnMinionData() bool { return e.minionDataMatchTerms() != nil }
 
-// termsCheckableByMinion returns e as terms that a minion can check against its own grains and pillar, such as
-// "G@os:Debian". It returns nil if there is nothing to check. It also returns nil if e uses a nodegroup, because only
-// the master knows its nodegroups.
+// termsCheckableByMinion returns e as terms that a minion can check against its own data. It returns nil if there is
+// nothing to check, or if e uses a nodegroup, because only the master knows its nodegroups.
 func (e TargetExpression) termsCheckableByMinion() []string {
 	terms := e.minionDataMatchTerms()
 	if hasNodegroup(terms) {
@@ -74,8 +72,8 @@ func hasNodegroup(terms []string) bool {
 	return slices.ContainsFunc(terms, func(term string) bool { return strings.HasPrefix(term, "N@") })
 }
 
-// jinjaIfMinionMatches returns a Jinja if/else template. The condition is that the minion's own data matches the given
-// terms, such as "G@os:Debian". The ifMatch and ifMismatch arguments are the texts of the two branches.
+// jinjaIfMinionMatches returns a Jinja template that expands to ifMatch on a minion whose own data matches terms, and
+// to ifMismatch on any other.
 func jinjaIfMinionMatches(terms []string, ifMatch, ifMismatch string) string {
 	return "{% if " + jinjaMatchCondition(terms) + " %}" + ifMatch + "{% else %}" + ifMismatch + "{% endif %}"
 }
@@ -84,8 +82,7 @@ func jinjaIfMinionMatches(terms []string, ifMatch, ifMismatch string) string {
 // evaluated.
 func jinjaVerbatim(text string) string { return "{{ " + jinjaString(text) + " }}" }
 
-// jinjaMatchCondition returns a Jinja condition that is true on a minion whose own data matches the given terms, such
-// as "G@os:Debian".
+// jinjaMatchCondition returns a Jinja condition that is true on a minion whose own data matches terms.
 func jinjaMatchCondition(terms []string) string {
 	literals := make([]string, len(terms))
 	for i, term := range terms {
@@ -100,12 +97,11 @@ func jinjaString(text string) string { return strconv.QuoteToASCII(text) }
 // saltTargetForMinions returns a Salt target that selects the given minions. The target is normally a plain list of
 // their names. Pass only minions that match the expression e, according to the master.
 func (e TargetExpression) saltTargetForMinions(minions []string) TargetExpression {
-	// Each minion must recheck e against its own grains and pillar. The published command normally does that. But Salt
-	// evaluates nodegroups only in targets, so an expression with a nodegroup must be part of the target.
-	if !hasNodegroup(e.minionDataMatchTerms()) {
-		return TargetExpression{Type: "list", Text: minions}
+	if hasNodegroup(e.minionDataMatchTerms()) {
+		// The command can't check e, because Salt evaluates nodegroups only in targets.
+		return e.intersectWithMinions(minions)
 	}
-	return e.intersectWithMinions(minions)
+	return TargetExpression{Type: "list", Text: minions} // the command checks e
 }
 
 // intersectWithMinions returns a Salt target that means "matches e and is one of the given minions". It returns a plain
@@ -117,10 +113,10 @@ func (e TargetExpression) intersectWithMinions(minions []string) TargetExpressio
 		return list // e depends only on minion IDs
 	}
 
-	// Salt would split a term that contains whitespace, so such an expression is left out. One that uses a nodegroup is
-	// always kept, because Salt evaluates nodegroups only in targets.
 	hasSpace := func(term string) bool { return strings.ContainsFunc(term, unicode.IsSpace) }
-	if !hasNodegroup(terms) && slices.ContainsFunc(terms, hasSpace) {
+	saltWouldSplitTerm := slices.ContainsFunc(terms, hasSpace)
+	mustBeInTarget := hasNodegroup(terms) // the command can't check a nodegroup
+	if saltWouldSplitTerm && !mustBeInTarget {
 		return list
 	}
 
@@ -134,23 +130,23 @@ func (e TargetExpression) intersectWithMinions(minions []string) TargetExpressio
 func compoundTermsForMinionIDs(ids []string) (terms []string) {
 	// IDs go into a list term ("L@") where possible. The others, such as IDs with spaces or commas, go into a regular
 	// expression ("E@").
-	var plain, patterns []string
+	var listed, patterns []string
 	for _, id := range ids {
 		if fitsInListTerm(id) {
-			plain = append(plain, id)
+			listed = append(listed, id)
 		} else {
 			patterns = append(patterns, minionIDPattern(id))
 		}
 	}
 
-	if len(plain) > 0 {
-		terms = append(terms, "L@"+strings.Join(plain, ","))
+	if len(listed) > 0 {
+		terms = append(terms, "L@"+strings.Join(listed, ","))
 	}
-	if len(plain) > 0 && len(patterns) > 0 {
+	if len(listed) > 0 && len(patterns) > 0 {
 		terms = append(terms, "or")
 	}
 	if len(patterns) > 0 {
-		terms = append(terms, "E@(?:"+strings.Join(patterns, "|")+`)\Z`)
+		terms = append(terms, "E@(?:"+strings.Join(patterns, "|")+`)\Z`) // Salt anchors only the start
 	}
 	return terms
 }

@@ -80,7 +80,7 @@ func (m *Masters) findUpMachines(
 		return nil, fmt.Errorf("ping minions: %w", context.DeadlineExceeded)
 	}
 	up := stringSet(answered)
-	reachable := found.minionsOnWorkingMasters()
+	hasWorkingMaster := found.minionsOnWorkingMasters()
 
 	// A busy minion replies late, but a recent wrapper connection for another launch also proves that it is up.
 	for _, id := range machines {
@@ -93,7 +93,7 @@ func (m *Masters) findUpMachines(
 	// machines. The run then waits for a master to recover.
 	for _, id := range machines {
 		needsMore := needsAll || len(up) < neededCount
-		if needsMore && !reachable[id] {
+		if needsMore && !hasWorkingMaster[id] {
 			up[id] = true
 		}
 	}
@@ -116,6 +116,7 @@ func (m *Masters) ping(ctx context.Context, machines []string, opts pingOptions)
 	if len(conns) == 0 {
 		return nil, errNoMaster
 	}
+	// The collector cancels ctx once all machines have replied, or the idle timeout has passed.
 	ctx, cancel := context.WithCancel(ctx)
 	collector := &pingCollector{
 		pingOptions: opts,

@@ -30,6 +30,7 @@ func (p *pingCollector) pingViaMaster(ctx context.Context, c *masterConnection, 
 		timeout = time.Until(deadline)
 	}
 
+	// For a majority of the machines, the master may target the filter expression instead of listing them.
 	isMajority := 2*len(machines) > p.total
 	ping := Ping{Minions: machines, By: p.filter, Most: isMajority, Quiet: p.idleTimeout}
 	err := c.ping(ctx, timeout, ping, p.handleReply)

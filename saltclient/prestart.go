@@ -17,8 +17,8 @@ import (
 // A launch that goes to a standby wrapper bypasses the minion, which would normally check the job's target against its
 // own grains and pillar. Judge makes that check separately.
 
-// StandbyPublication returns the Salt job that starts standby wrappers. A standby wrapper connects ahead of time and
-// waits for work. The wrappers stagger their connections over the spread duration.
+// StandbyPublication returns the Salt job that starts standby wrappers. The wrappers stagger their connections over the
+// spread duration.
 //
 // The caller must set the Publication's ID and Target fields.
 func (s *PublicationBuilder) StandbyPublication(job *saltpeter.Job, spread time.Duration) (*Publication, error) {
@@ -43,6 +43,8 @@ func (s *PublicationBuilder) StandbyPublication(job *saltpeter.Job, spread time.
 		return nil, err
 	}
 
+	// The minion starts the wrapper either with Saltpeter's own Salt module or with a shell command. In both, "place"
+	// tells the wrapper which launches it accepts (see Masters.Place).
 	if s.Module {
 		return &Publication{Function: "saltpeter.wait", Kwargs: map[string]any{
 			"cluster": payload.cluster,
@@ -55,6 +57,7 @@ func (s *PublicationBuilder) StandbyPublication(job *saltpeter.Job, spread time.
 		}}, nil
 	}
 
+	// Each minion fills in the templates with its own ID, key path and state directory.
 	words := []string{
 		"/bin/sh -c", shellQuote(wrapperStartScript), shellQuote(payload.wrapperPath), "wait",
 		"--machine", machineTemplate,
@@ -72,21 +75,24 @@ func (s *PublicationBuilder) StandbyPublication(job *saltpeter.Job, spread time.
 	}, nil
 }
 
-// Place returns the path of the job's wrapper binary. Jobs with the same path can share wrappers that were started in
-// advance. Place returns "" if the job can't use such wrappers.
+// Place returns the path of the job's wrapper binary. Jobs with the same path can share standby wrappers.
+// Place returns "" if the job can't use standby wrappers.
 //
 // Place implements scheduler.Prestarter.
 func (m *Masters) Place(job *saltpeter.Job) string {
 	target := jobTargetExpression(job)
-	if target.dependsOnMinionData() {
-		// Judge must then find the matching machines with a ping. That is impossible if the target can't be combined
-		// with a list of minions, in which case the result is just the list.
-		pingTarget := target.intersectWithMinions([]string{"x"}) // any minion ID will do
-		if pingTarget.Type == "list" {
-			return ""
-		}
+	if target.dependsOnMinionData() && !target.canIntersectWithMinions() {
+		return "" // Judge could not limit its ping to the machines that match the target
 	}
 	return job.WrapperPath
+}
+
+// canIntersectWithMinions reports whether one Salt target can mean "matches e and is one of these minions". e must
+// depend on grains or pillar data.
+func (e TargetExpression) canIntersectWithMinions() bool {
+	// If it can't combine the two, intersectWithMinions returns just the list.
+	anyMinions := []string{"x"}
+	return e.intersectWithMinions(anyMinions).Type != "list"
 }
 
 // Judged reports whether the job selects its machines by Salt grains or pillar data. If so, each machine must check for
@@ -101,14 +107,15 @@ func (m *Masters) Judge(ctx context.Context, job *saltpeter.Job, machines []stri
 	return m.ping(ctx, machines, pingOptions{filter: jobTargetExpression(job), idleTimeout: pingIdleTimeout})
 }
 
-// Summon implements scheduler.Prestarter. It starts wrappers on the given machines ahead of time, to wait for future
-// launches. The wrappers stagger their connections over the duration given by spread.
+// Summon starts standby wrappers on the given machines. The wrappers stagger their connections over the spread
+// duration. Summon implements scheduler.Prestarter.
 func (m *Masters) Summon(ctx context.Context, job *saltpeter.Job, machines []string, spread time.Duration) error {
-	p, err := m.opts.Waiting(job, spread)
+	buildStandbyPublication := m.opts.Waiting
+	p, err := buildStandbyPublication(job, spread)
 	if err != nil {
 		return err
 	}
-	p.ID = m.opts.QuestionID(machines)
+	p.ID = m.opts.QuestionID(machines) // a Salt job ID that no real launch uses
 	err = m.publishToAllMachines(ctx, p, &saltpeter.Launch{ID: p.ID, Machines: machines}, job)
 
 	// Ignore machines that Salt doesn't know. The job's launch will report them later.

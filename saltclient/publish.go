@@ -114,7 +114,8 @@ func (m *Masters) publishToGroup(
 	// A small launch may share a Salt job (a bundle) with other launches. If it was already sent in a bundle, it is
 	// retried on its own.
 	isSmallList := group.target.Type == "list" && len(group.machines) <= maxMachinesPerBundledLaunch
-	canBundle := p.payload != nil && isSmallList && m.Gathers()
+	supportsBundling := p.payload != nil
+	canBundle := supportsBundling && isSmallList && m.Gathers() // Gathers reports whether bundling is enabled
 	_, earlierBundles := m.history.mastersAndBundleIDs(p.ID)
 
 	var expected []string

@@ -52,7 +52,7 @@ func (m *Masters) QueryMinions(ctx context.Context, p Publication, machines []st
 	collector.ctx, collector.cancel = context.WithCancel(ctx)
 	defer collector.cancel()
 
-	m.forEachConnection(collector.publishAndPollMaster)
+	m.forEachConnection(collector.publishAndPollMaster) // runs the calls concurrently, and waits for them
 	if slices.Contains(collector.published, false) {
 		return nil, errors.Join(append(collector.errs, errNoMasterAccepted)...)
 	}

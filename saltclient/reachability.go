@@ -15,24 +15,21 @@ import (
 // enough. A master whose probes keep getting no reply is reported as silent.
 
 const (
-	// probeDueCheckInterval is how often the leader checks whether a probe is due. A probe pings a sample of minions to
-	// verify that they still accept jobs from a master.
+	// probeDueCheckInterval is how often the leader checks whether a probe is due.
 	probeDueCheckInterval = 3 * time.Second
-	// probeDelayAfterReply is how long the leader waits after the last minion reply before it tests a Salt master. The
-	// test pings a few minions through that master.
+	// probeDelayAfterReply is how long the leader waits after the last minion reply before it probes a master.
 	probeDelayAfterReply = time.Minute
-	// silentMasterProbeInterval is the time between test pings through a master that no longer reaches any minion.
+	// silentMasterProbeInterval is the time between probes of a master that no longer reaches any minion.
 	silentMasterProbeInterval = 30 * time.Second
-	// probeSampleSize is how many minions are pinged to test a master. If none of them replies, the next test pings up
-	// to maxMachinesPerListTarget minions.
+	// probeSampleSize is how many minions a probe pings. If none of them replies, the next probe pings up to
+	// maxMachinesPerListTarget minions.
 	probeSampleSize = 5
-	// maxFailedProbes is how many test pings in a row must go unanswered before a Salt master is considered cut off
-	// from its minions. One ping is not enough, because minions need a few seconds to reconnect after a master starts.
+	// maxFailedProbes is how many probes in a row must go unanswered before a master is considered cut off from its
+	// minions. One is not enough, because minions need a few seconds to reconnect after a master starts.
 	maxFailedProbes = 3
 )
 
-// minionReachability tracks whether any minion replies through a master. This detects a master whose own key has
-// changed: such a master looks healthy, but all minions reject it.
+// minionReachability tracks whether any minion replies through a master.
 type minionReachability struct {
 	lastFailedProbe, lastReply time.Time
 	failedProbes               int  // probes without a reply since lastReply
@@ -47,7 +44,7 @@ func (r *minionReachability) allMinionsUnreachable() bool {
 	return r.failedProbes >= maxFailedProbes
 }
 
-// probeDue reports whether it is time to test the master by pinging some of its minions.
+// probeDue reports whether it is time to probe the master.
 func (r *minionReachability) probeDue() bool {
 	switch {
 	case r.allMinionsUnreachable():
@@ -58,8 +55,7 @@ func (r *minionReachability) probeDue() bool {
 	return time.Since(r.lastReply) >= probeDelayAfterReply
 }
 
-// runMinionProbeLoop regularly tests whether each master still reaches its minions, until ctx is done. It is idle while
-// this node is not the leader.
+// runMinionProbeLoop regularly probes each master, until ctx is done. It is idle while this node is not the leader.
 func (m *Masters) runMinionProbeLoop(ctx context.Context) {
 	for sleep.For(ctx, probeDueCheckInterval) {
 		if m.opts.Leads == nil || !m.opts.Leads() {
@@ -76,8 +72,8 @@ func (m *Masters) runMinionProbeLoop(ctx context.Context) {
 	}
 }
 
-// ProbeMinions tests whether each master can reach any minion right now, and returns the masters' states. It is meant
-// for diagnostics, so it sets MasterState.Silent after just one unanswered ping.
+// ProbeMinions probes each master right now, and returns the masters' states. It is meant for diagnostics, so it sets
+// MasterState.Silent after just one failed probe.
 func (m *Masters) ProbeMinions(ctx context.Context) []MasterState {
 	m.forEachConnection(func(c *masterConnection) { c.probeMinions(ctx) })
 
@@ -86,14 +82,14 @@ func (m *Masters) ProbeMinions(ctx context.Context) []MasterState {
 	for i, c := range conns {
 		states[i] = c.state()
 		c.mu.Lock()
-		states[i].Silent = c.err == nil && c.reachability.failedProbes > 0
+		masterWorks := c.err == nil
+		states[i].Silent = masterWorks && c.reachability.failedProbes > 0
 		c.mu.Unlock()
 	}
 	return states
 }
 
-// probeMinions tests whether the master can reach minions, by pinging a random sample. If no minion replies, it records
-// a failed probe. A master without minions is not tested.
+// probeMinions probes the master, and records a failed probe if no minion replies. It skips a master without minions.
 func (c *masterConnection) probeMinions(ctx context.Context) {
 	c.mu.Lock()
 	minions := slices.Collect(maps.Keys(c.fingerprints.Marks)) // all minions with an accepted key
@@ -126,7 +122,7 @@ func (c *masterConnection) probeMinions(ctx context.Context) {
 }
 
 // recordMinionReply records that a minion replied through this master. That proves that the master reaches its minions,
-// so earlier unanswered test pings are forgotten.
+// so earlier failed probes are forgotten.
 func (c *masterConnection) recordMinionReply() {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -95,7 +95,11 @@ func (r *RemoteMaster) Ping(ctx context.Context, p Ping, answered func(string)) 
 // pingOnce sends one ping request to the other node, and calls answered for each minion in the response.
 func (r *RemoteMaster) pingOnce(ctx context.Context, p Ping, answered func(string)) error {
 	resp, err := r.roundTrip(ctx, &remoteRequest{
-		Kind: kindPing, Minions: p.Minions, Target: p.By, Most: p.Most, Quiet: p.Quiet,
+		Kind:    kindPing,
+		Minions: p.Minions,
+		Target:  p.By,    // an optional expression that the minions must also match
+		Most:    p.Most,  // true if Minions lists most of the minions that match it
+		Quiet:   p.Quiet, // the idle timeout
 	})
 	for _, m := range resp.Minions {
 		answered(m)

@@ -47,10 +47,11 @@ type remoteRequest struct {
 	Offset int `cbor:"9,keyasint,omitempty"`
 	// Deadline is the latest time to publish, as an offset on the receiver's monotonic clock (see clockOrigin).
 	Deadline time.Duration `cbor:"10,keyasint,omitempty"`
-	// Most and Quiet carry [Ping.Most] and [Ping.Quiet].
+	// Most and Quiet are for a ping. Most says that Minions has most of the minions that match the ping's filter. Quiet
+	// ends the ping once no reply has arrived for that long.
 	Most  bool          `cbor:"11,keyasint,omitempty"`
 	Quiet time.Duration `cbor:"12,keyasint,omitempty"`
-	// KnownState is the argument of KeyMarks.
+	// KnownState identifies the key fingerprints that the sender already has, so that the response can omit them.
 	KnownState string `cbor:"13,keyasint,omitempty"`
 }
 

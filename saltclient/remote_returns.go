@@ -27,23 +27,13 @@ func (r *RemoteMaster) Returns(
 	req := &remoteRequest{Kind: kindReturns, ID: id, Minions: sortUnique(slices.Clone(minions)), Output: outputLimit}
 	for {
 		resp, err := r.roundTrip(ctx, req)
-
-		// The last result of the previous page may be incomplete, so take it out until this page continues it.
-		var incomplete *Return
-		if n := len(returns); n > 0 {
-			incomplete = &returns[n-1]
-			returns = returns[:n-1]
-		}
 		if err != nil {
+			if len(returns) > 0 {
+				returns = returns[:len(returns)-1] // the last result may be incomplete
+			}
 			return returns, err
 		}
-
-		// If the page starts with another minion, the other node no longer has the incomplete result. It is dropped.
-		page := resp.Returns
-		if incomplete != nil && len(page) > 0 && page[0].Minion == incomplete.Minion {
-			page[0] = incomplete.appendOutput(&page[0])
-		}
-		returns = append(returns, page...)
+		returns = appendReturnsPage(returns, resp.Returns)
 		if !resp.More || len(returns) == 0 {
 			return returns, nil
 		}
@@ -54,6 +44,20 @@ func (r *RemoteMaster) Returns(
 		req.Minions = req.Minions[lastIndex:]
 		req.Offset = last.outputSize()
 	}
+}
+
+// appendReturnsPage adds a page to the results of the earlier pages. The last earlier result may be incomplete, so the
+// page should begin with the rest of it. If it doesn't, the other node no longer has that result, and it is dropped.
+func appendReturnsPage(earlier, page []Return) []Return {
+	if len(earlier) == 0 {
+		return append(earlier, page...)
+	}
+	last := len(earlier) - 1
+	complete, incomplete := earlier[:last], earlier[last]
+	if len(page) > 0 && page[0].Minion == incomplete.Minion {
+		page[0] = incomplete.appendOutput(&page[0])
+	}
+	return append(complete, page...)
 }
 
 // pageOfReturns returns as many minion results as fit into one response, and reports whether more remain. One result
@@ -76,7 +80,7 @@ func pageOfReturns(returns []Return, offset int) (page []Return, more bool) {
 }
 
 // outputFields returns pointers to r's output strings. Their order must not change, because nodes rely on it when they
-// transfer output in pages.
+// transfer output in pages. Refused is Salt's error message if the function could not run at all.
 func (r *Return) outputFields() []*string { return []*string{&r.Stdout, &r.Stderr, &r.Refused} }
 
 // outputSize returns the total length of r's output strings, in bytes.
@@ -91,6 +95,7 @@ func (r *Return) outputSize() (n int) {
 // r.Stdout, r.Stderr and r.Refused as one concatenated string.
 func (r Return) sliceOutput(offset, maxBytes int) Return {
 	for _, field := range r.outputFields() {
+		// field points into r, which is a copy of the caller's value.
 		skip := min(offset, len(*field))
 		size := min(maxBytes, len(*field)-skip)
 		*field = (*field)[skip : skip+size]

@@ -49,13 +49,14 @@ func (req *remoteRequest) execute(
 	case kindPublish:
 		resp.Minions, err = req.publish(ctx, master, newestTerm)
 	case kindPing:
+		// By is an optional filter, and Quiet an idle timeout. Most says that Minions holds most of By's matches.
 		ping := Ping{Minions: req.Minions, By: req.Target, Most: req.Most, Quiet: req.Quiet}
 		resp.Minions, err = collectPingReplies(ctx, master, ping)
 	case kindReturns:
 		var returns []Return
 		returns, err = master.Returns(ctx, req.ID, req.Minions, req.Output)
-		// The offset refers to the first requested minion. It does not apply if that minion's result is no longer
-		// available.
+		// Offset is how much of the first requested minion's output the sender already has. It does not apply if that
+		// minion's result is no longer available.
 		if len(returns) > 0 && returns[0].Minion != req.Minions[0] {
 			req.Offset = 0
 		}
@@ -103,7 +104,7 @@ func (req *remoteRequest) publish(ctx context.Context, master Master, newestTerm
 			return nil, fmt.Errorf("%w: refused: the publish deadline %s has passed", ErrUnreachable, wallDeadline)
 		}
 
-		// The master enforces the exact deadline, which the sender has expressed on this node's monotonic clock.
+		// The master enforces the exact deadline, which the sender gave in req.Deadline as an offset from clockOrigin.
 		req.Publish.Deadline = time.Now().Add(req.Deadline - time.Since(clockOrigin))
 	}
 	return master.Publish(ctx, req.Publish)

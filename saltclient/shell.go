@@ -80,13 +80,14 @@ func targetMismatchCommandLine(shell string) string {
 // IsWindowsShellMissing reports whether a Windows minion could not run a command because it lacks the requested shell.
 // It does not detect a missing shell on other systems, where Salt's error message is different.
 func (r *Return) IsWindowsShellMissing() bool {
-	return strings.Contains(r.Refused, "shell binary not found")
+	saltError := r.Refused
+	return strings.Contains(saltError, "shell binary not found")
 }
 
 // missingShellMessage explains why a Windows minion could not find a job's shell. Salt's own error doesn't name the
 // shell.
 func missingShellMessage(shell string) string {
-	if shell == "" {
+	if shell == "" { // the job sets no shell, so it uses /bin/sh
 		return windowsHint
 	}
 	return shell + " is not in the minion's PATH"

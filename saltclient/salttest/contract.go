@@ -118,12 +118,12 @@ func checkTargetWithNoMatches(t *testing.T, s *Subject) {
 		if got, err := s.Master.Resolve(s.timeoutContext(t), e); err != nil || len(got.Minions) > 0 {
 			t.Errorf("Resolve(%v) = %+v, %v, want no minions", e, got, err)
 		}
-		s.mustPublish(t, id, e)
+		s.mustPublish(t, id, e) // expects no recipients
 	}
 	if got, err := s.Master.Returns(s.timeoutContext(t), id, s.allMinions(), outputLimit); err != nil || len(got) > 0 {
 		t.Errorf("Returns = %v, %v, want none", got, err)
 	}
-	s.waitForExecutions(t, id)
+	s.waitForExecutions(t, id) // no minion has run it
 }
 
 func checkInvalidExpression(t *testing.T, s *Subject) {
@@ -134,7 +134,7 @@ func checkInvalidExpression(t *testing.T, s *Subject) {
 		if got, err := s.Master.Resolve(s.timeoutContext(t), e); !errors.Is(err, saltclient.ErrExpression) {
 			t.Errorf("Resolve(%v) = %+v, %v, want ErrExpression", e, got, err)
 		}
-		fun, kwargs := s.CountedJob(1)
+		fun, kwargs := s.CountedJob(1) // any ID will do, because the job never runs
 		got, err := s.Master.Publish(s.timeoutContext(t), &saltclient.Publication{
 			ID: nextLaunchID(), Target: e, Function: fun, Kwargs: kwargs, Output: outputLimit,
 		})
@@ -412,7 +412,7 @@ func checkCanceledContext(t *testing.T, s *Subject) {
 			t.Errorf("%s took %s with a canceled context, want at most 1s", name, elapsed)
 		}
 	}
-	s.waitForExecutions(t, id)
+	s.waitForExecutions(t, id) // no minion has run it
 }
 
 // checkFaultRecovery checks that calls to a broken master return in time, and that the master publishes again after it

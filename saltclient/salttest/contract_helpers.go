@@ -41,7 +41,7 @@ func globForMinion(id string) saltclient.TargetExpression {
 	return globExpr(strings.ReplaceAll(id, ",", "?"))
 }
 
-// allMinions returns the minions that the master has accepted, sorted.
+// allMinions returns the minions that the master has accepted, whether they are running or not, sorted.
 func (s *Subject) allMinions() []string {
 	out := slices.Clone(s.Up)
 	if s.Down != "" {
@@ -81,6 +81,7 @@ func (s *Subject) waitForReturns(t *testing.T, id saltpeter.LaunchID, minions ..
 	t.Helper()
 	ctx := s.timeoutContext(t)
 	for {
+		// Ask about every minion, and about one that doesn't exist, to catch unexpected results.
 		got, err := s.Master.Returns(ctx, id, append(s.allMinions(), "nobody"), outputLimit)
 		byMinion := make(map[string]saltclient.Return)
 		for _, r := range got {

@@ -81,7 +81,8 @@ func (m *FakeMaster) Publish(ctx context.Context, p *saltclient.Publication) ([]
 
 	fault := m.nextFault("publish")
 	if fault.Delivered {
-		_, _ = publish() // the minions get the job, whatever the caller is told
+		// The minions get the job, whatever the caller is told. If it is published again below, they ignore the repeat.
+		_, _ = publish()
 	}
 	err := fault.simulate(ctx, saltclient.ErrOutcomeUnknown)
 	switch {
@@ -179,7 +180,7 @@ func pingContextError(ctx context.Context) error {
 	return ctx.Err()
 }
 
-// Returns returns the results that have reached this master so far.
+// Returns returns the results that have reached this master so far. It ignores the last argument, the output limit.
 func (m *FakeMaster) Returns(
 	ctx context.Context, id saltpeter.LaunchID, minions []string, _ int,
 ) ([]saltclient.Return, error) {

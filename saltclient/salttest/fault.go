@@ -61,7 +61,7 @@ func (m *FakeMaster) nextFault(op string) Fault {
 }
 
 // simulate waits or hangs as the fault specifies, and then returns the fault's error. If ctx ends during the wait, the
-// returned error wraps timeoutErr.
+// returned error wraps timeoutErr, which differs by operation: a publish that times out has an unknown outcome.
 func (f Fault) simulate(ctx context.Context, timeoutErr error) error {
 	if f.Hang {
 		<-ctx.Done()

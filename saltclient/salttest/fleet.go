@@ -182,6 +182,7 @@ func (f *Fleet) deliverJobToMinions(master string, minions []string, p *saltclie
 		if f.executions[p.ID] == nil {
 			f.executions[p.ID] = make(map[string]int)
 		}
+		// A job can make the minion check a second expression. On a mismatch, ret is the minion's refusal.
 		ret, matched := f.checkMinionSideMatch(id, p)
 		if matched {
 			f.executions[p.ID][id]++

@@ -87,7 +87,8 @@ func (f *Fleet) compileMatcher(e saltclient.TargetExpression, master string) (ma
 				data = minion.Pillar
 			}
 
-			// As in Salt 3007, a minion matches if the master has no cached data for it.
+			// As in Salt 3007, a minion matches if the master has no cached data for it. UncachedOn lists the
+			// masters that have none, so it never applies to noMaster.
 			return data[key] == value || slices.Contains(minion.UncachedOn, master)
 		}, nil
 	}
@@ -122,6 +123,7 @@ func (f *Fleet) checkMinionSideMatch(
 	// Saltpeter's own Salt module gets the terms to check in its "match" argument.
 	terms, hasCheck := p.Kwargs["match"].([]string)
 	if hasCheck {
+		// The text is only the beginning of the module's message.
 		unmatchedReturn = saltclient.Return{Code: 1, Refused: "ERROR: its own data does not match the targets, what"}
 	}
 
