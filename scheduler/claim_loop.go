@@ -16,7 +16,7 @@ import (
 const (
 	// maxClaimLoopSleep limits how long the claim loop sleeps. The limit lets it notice a clock jump promptly.
 	maxClaimLoopSleep = time.Second
-	// replanDelay is how long to wait before trying again when a request to run or skip a job was rejected.
+	// replanDelay is how long to wait before trying again when a claim was rejected.
 	replanDelay = 10 * time.Millisecond
 )
 
@@ -100,14 +100,14 @@ func (c *tickClaimLoop) close() {
 
 // runOnce does all work that is due now, and returns how long to sleep before the next iteration.
 func (c *tickClaimLoop) runOnce(ctx context.Context) (time.Duration, error) {
-	now, jumped, err := c.wallClock.waitForTrustedTime(ctx)
+	now, clockJumped, err := c.wallClock.waitForTrustedTime(ctx)
 	if ctx.Err() != nil {
 		return 0, nil //nolint:nilerr // losing the leadership is not an error
 	}
 	if err != nil {
 		return 0, err
 	}
-	if jumped {
+	if clockJumped {
 		c.loadJobsIntoPlanner()
 	}
 	if err := c.rewindFutureHighWaterMarks(ctx, now); err != nil {
@@ -140,8 +140,8 @@ func (c *tickClaimLoop) runOnce(ctx context.Context) (time.Duration, error) {
 	return c.nextSleepDuration(), nil
 }
 
-// claimDueTicks commits a claim for every scheduled time that is due. A claim is a request to run or skip a job. If a
-// claim is rejected, claimDueTicks returns early with replan set to true, and the caller should try again shortly.
+// claimDueTicks commits a claim for every tick that is due. If a claim is rejected, it returns early with replan set to
+// true, and the caller should try again shortly.
 func (c *tickClaimLoop) claimDueTicks(ctx context.Context, now time.Time) (replan bool, err error) {
 	for ctx.Err() == nil {
 		view := c.leader.state.View()
@@ -169,8 +169,7 @@ func (c *tickClaimLoop) claimDueTicks(ctx context.Context, now time.Time) (repla
 	return false, nil
 }
 
-// waitForInFlightClaims waits until the loop's current Raft commit, if any, has succeeded or failed. The loop commits
-// claims, which are requests to run or skip a job.
+// waitForInFlightClaims waits until the loop's current commit of claims, if any, has succeeded or failed.
 func (c *tickClaimLoop) waitForInFlightClaims() {
 	c.committing <- struct{}{}
 	<-c.committing
@@ -313,15 +312,15 @@ func (c *tickClaimLoop) rewindFutureHighWaterMarks(ctx context.Context, now time
 		return nil
 	}
 	c.lastMarkCheck = time.Now()
-	offset, alone, err := c.wallClock.offsetFromMajorityClock(ctx)
+	offset, isSingleNode, err := c.wallClock.offsetFromMajorityClock(ctx)
 	switch {
 	case err != nil:
 		c.leader.log.Error("high-water marks are in the future, and no majority agrees on the time", "err", err)
 		return nil
-	case alone && firstCheck:
+	case isSingleNode && firstCheck:
 		// There is no other node to compare with. Allow time for this node's clock to be corrected.
 		return nil
-	case !alone && offset.Abs() > maxLeaderSkew:
+	case !isSingleNode && offset.Abs() > maxLeaderSkew:
 		// This node's clock is too far off, and the node will not be the leader for long.
 		return nil
 	}

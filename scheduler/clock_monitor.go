@@ -98,16 +98,17 @@ type clockJumpRecoveryState struct {
 	lastLogged  time.Time // when the alarm was last logged
 }
 
-// waitUntilTrusted is called after the wall clock has jumped. It blocks until the clock can be trusted again. The
-// previous argument is the clock reading that revealed the jump.
-func (c *clockMonitor) waitUntilTrusted(ctx context.Context, previous clockReading) error {
+// waitUntilTrusted is called after the wall clock has jumped. It blocks until the clock can be trusted again.
+// afterJump is the reading that revealed the jump.
+func (c *clockMonitor) waitUntilTrusted(ctx context.Context, afterJump clockReading) error {
 	c.log.Warn("wall clock jumped: scheduling is paused until a majority agrees on the time",
-		"by", previous.driftSince(c.lastTrusted))
+		"by", afterJump.driftSince(c.lastTrusted))
 	defer c.alarm.Store(nil)
 
 	recovery := clockJumpRecoveryState{lastJump: time.Now()}
+	previous := afterJump
 	for {
-		trusted, err := c.checkSkew(ctx, &recovery)
+		skewIsOK, err := c.checkSkew(ctx, &recovery)
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
@@ -116,19 +117,19 @@ func (c *clockMonitor) waitUntilTrusted(ctx context.Context, previous clockReadi
 		}
 
 		// Trust the clock if a later jump has undone the first one, or if it passed the check without jumping again.
-		next := c.readClocks()
-		jumpedAgain := next.jumpedSince(previous)
-		jumpedBack := !next.jumpedSince(c.lastTrusted)
-		if jumpedBack || (trusted && !jumpedAgain) {
-			c.log.Info("wall clock is trusted again", "back", jumpedBack, "by", next.driftSince(c.lastTrusted))
-			c.lastTrusted = next
+		current := c.readClocks()
+		jumpedAgain := current.jumpedSince(previous)
+		jumpedBack := !current.jumpedSince(c.lastTrusted)
+		if jumpedBack || (skewIsOK && !jumpedAgain) {
+			c.log.Info("wall clock is trusted again", "back", jumpedBack, "by", current.driftSince(c.lastTrusted))
+			c.lastTrusted = current
 			return nil
 		}
 
 		if jumpedAgain {
 			recovery = clockJumpRecoveryState{lastJump: time.Now(), lastLogged: recovery.lastLogged}
 		}
-		previous = next
+		previous = current
 		sleep.For(ctx, clockRecheckInterval)
 	}
 }

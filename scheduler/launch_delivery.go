@@ -14,11 +14,13 @@ import (
 // recordPublishAttempt records the result of one attempt to send a job's command to a batch of machines. It reports
 // whether the attempt reached any machine for the first time.
 //
-// publishedPart lists the machines that were tried, or is nil if the whole batch was tried.
+// publishedPart.Targets holds the target indexes of the machines that were tried. If publishedPart is nil, the whole
+// batch was tried.
 func (t *silenceTracker) recordPublishAttempt(
 	batch *watchedLaunchBatch, publishedPart *saltpeter.Launch, now time.Duration, err error,
 ) (reachedAny bool) {
-	// An UnreachedError lists the machines that the attempt missed. Any other error applies to all machines.
+	// An UnreachedError maps each machine that the attempt missed to the reason. Any other error applies to all
+	// machines.
 	unreached, isPartialFailure := errors.AsType[saltpeter.UnreachedError](err)
 	allFailed := err != nil && !isPartialFailure
 
@@ -46,7 +48,7 @@ func (t *silenceTracker) recordPublishAttempt(
 		}
 		target.publishFailure = truncate(unreached[target.machine.name], maxLauncherErrorBytes)
 		if target.publishFailure != "" {
-			continue
+			continue // the attempt missed this machine
 		}
 
 		target.reachedAt = now

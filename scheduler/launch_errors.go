@@ -27,7 +27,7 @@ func (l *leaderTermState) fetchLaunchErrors(ctx context.Context, selectTargets f
 	var wg sync.WaitGroup
 	for launch, machines := range machinesByLaunch {
 		wg.Go(func() {
-			refusals := source.Refused(ctx, launch, machines)
+			refusals := source.Refused(ctx, launch, machines) // one for each machine that started no wrapper
 			l.silence.recordLaunchRefusals(launch, refusals, l.clock.now())
 		})
 	}
@@ -48,7 +48,8 @@ func (t *silenceTracker) onlineMachinesWithoutWrapper(
 	for _, target := range selectTargets() {
 		batch := target.batch
 		ping := &target.machine.ping
-		pingedAfterLaunch := target.reachedAt != never && target.reachedAt <= ping.startedAt
+		receivedLaunch := target.reachedAt != never
+		pingedAfterLaunch := receivedLaunch && target.reachedAt <= ping.startedAt
 		isUp := pingedAfterLaunch && ping.answered
 		expectsWrapper := !batch.wrapperless && !target.wrapperSeen && target.failReason == ""
 		if isUp && expectsWrapper {

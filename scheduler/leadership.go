@@ -15,11 +15,11 @@ type leaderTermState struct {
 	term        uint64
 	state       ReplicatedState
 	log         *slog.Logger
-	clock       *activeTimeClock
-	silence     *silenceTracker
-	reboots     *rebootDetector
-	controllers *runControllerPool
-	claimLoop   *tickClaimLoop
+	clock       *activeTimeClock   // time as the leader, without the time in which the process was suspended
+	silence     *silenceTracker    // detects wrappers and machines that go silent during a run
+	reboots     *rebootDetector    // detects machines that reboot during a run
+	controllers *runControllerPool // has one goroutine for each run that the leader must advance
+	claimLoop   *tickClaimLoop     // creates a run whenever a job is due
 
 	// localResolves is a semaphore that enforces maxLocalResolves.
 	localResolves chan struct{}
@@ -50,8 +50,8 @@ func newLeaderTermState(s *Scheduler, term uint64) *leaderTermState {
 	return l
 }
 
-// runScheduler runs all parts of the scheduler until ctx is done, or until the loop that creates runs fails. It waits
-// for all of their goroutines before it returns.
+// runScheduler runs all parts of the scheduler until ctx is done, or until claimLoop fails. It waits for all of
+// their goroutines before it returns.
 func (l *leaderTermState) runScheduler(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()

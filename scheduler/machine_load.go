@@ -8,6 +8,8 @@ import (
 // When many jobs are due at once, a machine receives many launches (requests to start a wrapper), and handles them
 // slowly. The leader avoids making that worse in two ways. It limits the launches that are pending on each machine. It
 // also doesn't resend a launch to a machine that is still working through earlier ones.
+//
+// Points in time, such as now and admittedAt, are readings of the leader's activeTimeClock, or never.
 
 const (
 	// maxPendingLaunchesPerMachine limits how many launches one machine handles at a time. Each launch forks a Salt
@@ -73,6 +75,7 @@ func (w *watchedTarget) isAwaitingWrapper(now, timeout time.Duration) bool {
 	// others.
 	m := w.machine
 	recentlyConnected := m.lastConnect != never && now < m.lastConnect+timeout
+	// connectedUpTo is the latest admittedAt among the targets whose wrapper has connected.
 	overtakenByLaterLaunch := m.connectedUpTo >= deadline
 	return recentlyConnected && !overtakenByLaterLaunch
 }
@@ -99,6 +102,7 @@ func (t *silenceTracker) targetsOnBusyMachines(batch *watchedLaunchBatch, now ti
 		// The sign of a backlog is a wrapper that has just connected for a slightly older launch.
 		m := target.machine
 		recentlyConnected := m.lastConnect != never && now < m.lastConnect+busyAfterConnectPeriod
+		// lastLaunch is that wrapper's launch. If it is newer than this batch's, behindBy is negative.
 		behindBy := batch.launch.Time().Sub(m.lastLaunch.Time())
 		onEarlierLaunch := behindBy >= -launchReorderTolerance && behindBy < maxBacklogAge
 		receivedLaunch := target.reachedAt != never

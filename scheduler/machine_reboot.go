@@ -34,7 +34,8 @@ const (
 	maxRebootProbesAtOnce = 500
 )
 
-// rebootSuspect is a target whose machine may have rebooted, because the wrapper that runs its command is silent.
+// rebootSuspect is a target whose machine may have rebooted, because the wrapper that runs its command is silent. Its
+// times are readings of the leader's activeTimeClock.
 type rebootSuspect struct {
 	target      saltpeter.Target
 	newBootID   string        // latest boot ID received since the wrapper went silent, if any
@@ -105,8 +106,8 @@ func (r *rebootDetector) run(ctx context.Context) {
 		}
 
 		view := r.leader.state.View()
-		if !view.EndsRestarted() {
-			continue // some nodes may be too old to record a reboot
+		if canRecordReboots := view.EndsRestarted(); !canRecordReboots {
+			continue // some nodes may be too old
 		}
 		r.endRebootedTargets(ctx, view)
 
@@ -193,10 +194,11 @@ func (r *rebootDetector) findSilentTargets(view View, now time.Duration) map[sal
 		}
 	}
 
-	// Also check recently finished runs, for targets whose result was only assumed.
+	// Also check recently finished runs in which a result was only assumed. Doubtful yields those runs.
 	since := r.leader.options.Wall().Add(-rebootCheckPeriod).UnixMilli()
 	view.Doubtful(since, func(run *saltpeter.Run) bool {
-		view.TargetsOf(run.Num, 0, func(t saltpeter.Target) bool {
+		const firstTarget = 0
+		view.TargetsOf(run.Num, firstTarget, func(t saltpeter.Target) bool {
 			if t.Presumed {
 				consider(t)
 			}

@@ -26,9 +26,9 @@ const (
 	// maxLocalResolves limits how many jobs can look up their machines at the same time. It applies only if the lookup
 	// runs on this host instead of in Salt. Thousands of concurrent lookups would use up the CPU.
 	maxLocalResolves = 2
-	// assumeAllUp is passed as the needUp argument to skip checking which machines are up. All machines then count as
-	// up.
-	assumeAllUp = false
+	// withoutUpCheck is passed as the needUp argument to skip checking which machines are up. All machines then count
+	// as up.
+	withoutUpCheck = false
 )
 
 // matchMachines returns the machines that match the job's target expression. If needUp is true, the result also tells
@@ -36,15 +36,16 @@ const (
 func (r *runController) matchMachines(
 	ctx context.Context, settings *saltpeter.Settings, run *saltpeter.Run, job *saltpeter.Job, needUp bool,
 ) ([]saltpeter.ResolvedMachine, error) {
-	isScheduledOnAllMachines := run.Tick != 0 && len(run.Machines) == 0
-	if !isScheduledOnAllMachines {
-		return r.leader.resolveMachinesViaLauncher(ctx, settings, job, run.Machines, needUp)
+	isScheduled := run.Tick != 0 // Tick is the scheduled time
+	subset := run.Machines       // empty unless the run is limited to named machines
+	if !isScheduled || len(subset) > 0 {
+		return r.leader.resolveMachinesViaLauncher(ctx, settings, job, subset, needUp)
 	}
 
 	// Prefer the prefetched list, to avoid waiting for the launcher. That list doesn't tell which machines are up.
 	matched, isCached, launcherDown := r.leader.prefetcher.cachedTargets(settings, job)
 	if isCached && (!needUp || r.allHaveStandbyWrapper(settings, job, matched)) {
-		return dedupeResolvedMachines(matched, assumeAllUp), nil
+		return dedupeResolvedMachines(matched, withoutUpCheck), nil
 	}
 
 	// Don't wait for a launcher that is known to be down, if the last run's machines can be used instead.
@@ -76,15 +77,15 @@ func (r *runController) allHaveStandbyWrapper(
 	settings *saltpeter.Settings, job *saltpeter.Job, matched []saltpeter.ResolvedMachine,
 ) bool {
 	prestarter, wrapperPath := r.leader.standbyLauncherFor(settings, job)
-	if wrapperPath == "" {
+	if wrapperPath == "" { // the job can't use standby wrappers
 		return false
 	}
-	if prestarter.Judged(job) {
-		// The job selects machines by Salt grains or pillar, so each machine must confirm the match itself.
-		return false
+	if selectsByGrainsOrPillar := prestarter.Judged(job); selectsByGrainsOrPillar {
+		return false // each machine must confirm the match itself
 	}
 	lacksStandby := func(m saltpeter.ResolvedMachine) bool {
-		return !r.leader.options.Waiters.Waits(m.Machine, wrapperPath)
+		isConnected := r.leader.options.Waiters.Waits(m.Machine, wrapperPath)
+		return !isConnected
 	}
 	return !slices.ContainsFunc(matched, lacksStandby)
 }
@@ -92,7 +93,7 @@ func (r *runController) allHaveStandbyWrapper(
 // fallbackMachinesFromLastRun returns the machines of the job's last run. The caller uses them when the launcher is
 // unavailable to match the job's targets.
 //
-// It returns nil if the last run is not a reliable guide, or if no wrapper is already waiting on any of those machines.
+// It returns nil if the last run is not a reliable guide, or if none of those machines has a standby wrapper.
 func (r *runController) fallbackMachinesFromLastRun(
 	settings *saltpeter.Settings, run *saltpeter.Run, job *saltpeter.Job,
 ) []saltpeter.ResolvedMachine {
@@ -109,7 +110,8 @@ func (r *runController) fallbackMachinesFromLastRun(
 
 	var matched []saltpeter.ResolvedMachine
 	anyStandby := false
-	view.TargetsOf(last.Num, 0, func(t saltpeter.Target) bool {
+	const firstIndex = 0
+	view.TargetsOf(last.Num, firstIndex, func(t saltpeter.Target) bool {
 		if t.State != saltpeter.Unmatched {
 			matched = append(matched, saltpeter.ResolvedMachine{Machine: t.Machine, Up: true})
 			anyStandby = anyStandby || r.leader.options.Waiters.Waits(t.Machine, wrapperPath)
@@ -128,7 +130,8 @@ func (r *runController) fallbackMachinesFromLastRun(
 // definition has changed.
 func recentRunWithSameJobSpec(view View, run *saltpeter.Run) *saltpeter.Run {
 	status, ok := view.Job(run.Job)
-	// While a job is failing, its status shows the newest failed run. That run may be old, or cover only some machines.
+	// status.LastEnd is only the second choice. While the job is failing, it is the newest failed run, which may be old
+	// or cover only some machines.
 	last := cmp.Or(recentRunOnAllMachines(view, run), status.LastEnd)
 	if !ok || last == nil {
 		return nil
@@ -175,8 +178,9 @@ func (l *leaderTermState) resolveMachinesViaLauncher(
 		return nil, errNoLauncher
 	}
 
-	// A launcher that guarantees delivery works on this host, so its queries use this node's CPU.
-	if launcher.Certain() {
+	// A launcher that guarantees delivery works on this host, so its queries use this node's CPU. The localResolves
+	// semaphore limits them to maxLocalResolves at a time.
+	if guaranteesDelivery := launcher.Certain(); guaranteesDelivery {
 		select {
 		case l.localResolves <- struct{}{}:
 			defer func() { <-l.localResolves }()
@@ -185,7 +189,7 @@ func (l *leaderTermState) resolveMachinesViaLauncher(
 		}
 	}
 
-	// A hanging query must leave time for a retry.
+	// ResolveRetry is the time for all attempts together. Use a third, so that a hanging query leaves time to retry.
 	timeout := max(settings.ResolveRetry/3, minResolveTimeout)
 	if needUp {
 		timeout += settings.PingTimeout + resolvePingMargin // the ping starts only after the machines are matched

@@ -73,6 +73,8 @@ func targetExpressionCacheKey(job *saltpeter.Job) string {
 
 // resolveTargets returns the machines that match the job's target expression. It uses the cached list if that list will
 // still be fresh at the time dueAt. Otherwise it asks the launcher. ok is false if the machines can't be determined.
+//
+// key is the job's targetExpressionCacheKey.
 func (p *targetPrefetcher) resolveTargets(
 	ctx context.Context, key string, job *saltpeter.Job, dueAt time.Time,
 ) (matched []saltpeter.ResolvedMachine, ok bool) {
@@ -86,15 +88,15 @@ func (p *targetPrefetcher) resolveTargets(
 		p.matches[key] = entry
 	}
 	now := time.Now()
-	cached := entry.isValidForSettings(settings)
+	hasValidList := entry.isValidForSettings(settings)
 	isFreshWhenDue := func() bool {
 		age := now.Sub(entry.resolvedAt)
 		untilDue := max(0, dueAt.Sub(p.leader.options.Wall()))
 		return age+untilDue <= matchRefreshAge
 	}
-	if entry.querying || (cached && isFreshWhenDue()) {
+	if entry.querying || (hasValidList && isFreshWhenDue()) {
 		defer p.mu.Unlock()
-		return entry.machines, cached
+		return entry.machines, hasValidList
 	}
 	entry.querying = true
 	entry.lastQueryAt = now
@@ -102,7 +104,7 @@ func (p *targetPrefetcher) resolveTargets(
 
 	// Query the launcher without holding the lock.
 	var noSubset []string
-	matched, err := p.leader.resolveMachinesViaLauncher(ctx, settings, job, noSubset, assumeAllUp)
+	matched, err := p.leader.resolveMachinesViaLauncher(ctx, settings, job, noSubset, withoutUpCheck)
 
 	// Store the result.
 	p.mu.Lock()
@@ -188,7 +190,7 @@ func (p *targetPrefetcher) refreshMatchConfirmations(
 	entry.confirmingSince = start
 	p.mu.Unlock()
 
-	confirmed, err := prestarter.Judge(ctx, job, machines)
+	confirmed, err := prestarter.Judge(ctx, job, machines) // returns the machines that say they match
 
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -60,6 +60,7 @@ func (t *pingResponseTracker) unresponsiveMachines(machines []string) []string {
 func (t *pingResponseTracker) fetchLaunchErrorsOfResponders(ctx context.Context) {
 	for first := range t.responders {
 		machines := t.collectResponders(first)
+		// t.leader.silence tracks the targets that await a wrapper. fetchLaunchErrors locks it around the callback.
 		t.leader.fetchLaunchErrors(ctx, func() []*watchedTarget {
 			return t.leader.silence.targetsOnMachinesLocked(machines)
 		})

@@ -18,20 +18,17 @@ const (
 	// onTimeTolerance is how late a job may be started and still count as on time. It applies even if the job's
 	// misfire_grace setting is shorter.
 	onTimeTolerance = 2 * time.Second
-	// maxHighWaterMarkLead is how far a job's high-water mark may be ahead of the current time. The mark is the last
-	// scheduled time that was handled. If the mark is further ahead, it was recorded with a wrong clock.
+	// maxHighWaterMarkLead is how far a job's mark may be ahead of the current time. If the mark is further ahead, it
+	// was recorded with a wrong clock.
 	maxHighWaterMarkLead = 5 * time.Second
 
-	// maxClaimsPerPlan limits how many claims are proposed at once. A claim is a request to run or skip a job. Any
-	// further claims wait for the next round.
+	// maxClaimsPerPlan limits how many claims are proposed at once. Any further claims wait for the next round.
 	maxClaimsPerPlan = 20_000
-	// maxSkippedTicksPerPlan limits how many scheduled times planClaims can skip in one call. The next call handles the
-	// rest.
+	// maxSkippedTicksPerPlan limits how many ticks planClaims can skip in one call. The next call handles the rest.
 	maxSkippedTicksPerPlan = 1_000_000
 )
 
-// tickPlanner computes which scheduled times (ticks) of the jobs are due. It reads no clock, starts no goroutines and
-// changes only its own state.
+// tickPlanner computes which ticks are due. It reads no clock, starts no goroutines and changes only its own state.
 type tickPlanner struct {
 	jobs       map[string]*jobScheduleState
 	heap       heap[*jobScheduleState]
@@ -41,8 +38,8 @@ type tickPlanner struct {
 
 func newTickPlanner() *tickPlanner { return &tickPlanner{jobs: make(map[string]*jobScheduleState)} }
 
-// planDueClaims returns a claim for each scheduled time that is due. A claim is a request to run or skip a job. If
-// hasLauncher is false, nothing can run, so every claim asks to skip its job.
+// planDueClaims returns claims for the ticks that are due. If hasLauncher is false, nothing can run, so every claim
+// asks for a skip.
 func (p *tickPlanner) planDueClaims(now time.Time, hasLauncher bool) []saltpeter.Claim {
 	if !hasLauncher {
 		return p.planClaims(now, saltpeter.SkipNoLauncher)
@@ -54,8 +51,8 @@ func (p *tickPlanner) planDueClaims(now time.Time, hasLauncher bool) []saltpeter
 // forcedSkip argument. A run that is too far overdue is still skipped.
 const noForcedSkip saltpeter.SkipReason = 0
 
-// planClaims returns claims for the jobs that are due, oldest first. A claim is a request to run or skip a job. To skip
-// all of these jobs, pass the reason as forcedSkip. Otherwise pass noForcedSkip.
+// planClaims returns claims for the ticks that are due, oldest first, and advances each job's mark past them. To skip
+// all of these ticks, pass the reason as forcedSkip. Otherwise pass noForcedSkip.
 //
 // One call may not return all claims. The caller must pass the outcome of the claims to applyClaimResults, and then
 // call planClaims again.
@@ -71,7 +68,7 @@ func (p *tickPlanner) planClaims(now time.Time, forcedSkip saltpeter.SkipReason)
 		// A claim either runs one tick or skips a range of ticks.
 		claim := saltpeter.Claim{Job: j.name, Digest: j.digest, Tick: j.nextTick}
 		cutoff := j.missedTickCutoff(now)
-		requeue := false
+		staysInHeap := false
 		switch {
 		case j.nextTick <= cutoff:
 			claim.Skip = saltpeter.SkipMissed
@@ -84,16 +81,16 @@ func (p *tickPlanner) planClaims(now time.Time, forcedSkip saltpeter.SkipReason)
 			if now.Sub(time.Unix(j.nextTick, 0)) > onTimeTolerance {
 				claim.Cause = saltpeter.CauseMisfire
 			}
-			requeue = j.advanceToNextTick()
+			staysInHeap = j.advanceToNextTick()
 		}
-		skipsLeft -= int(claim.Count)
+		skipsLeft -= int(claim.Count) // Count is 0 unless the claim is a skip
 		claims = append(claims, claim)
 
-		// After a skip, the job stays out of the heap until applyClaimResults, because the skip may be rejected. That
-		// happens if a leader with a wrong clock has already claimed the first tick of the range. Another claim would
-		// then mark the whole range as handled, although the rest of it was neither run nor skipped.
-		if requeue {
-			p.heap.push(j)
+		// After a skip, the job leaves the heap until applyClaimResults. The skip is rejected if a leader with a wrong
+		// clock has already claimed its first tick. A later claim for the job would then move the mark past the other
+		// ticks of the skip, although they were neither run nor skipped.
+		if staysInHeap {
+			p.heap.push(j) // j is already in the heap, so this only moves it
 		} else {
 			p.heap.remove(j)
 		}
@@ -101,8 +98,8 @@ func (p *tickPlanner) planClaims(now time.Time, forcedSkip saltpeter.SkipReason)
 	return claims
 }
 
-// applyClaimResults updates the planner after its claims have been accepted or rejected. A claim is a request to run or
-// skip a job at a scheduled time. If any claim was rejected, the method returns true and the caller must plan again.
+// applyClaimResults updates the planner after its claims have been accepted or rejected. results[i] is the result of
+// claims[i]. If any claim was rejected, the method returns true and the caller must plan again.
 //
 // The method does not start the new runs. The scheduler learns of them through [Scheduler.NotifyStateChanged].
 func (p *tickPlanner) applyClaimResults(
@@ -125,11 +122,12 @@ func (p *tickPlanner) applyClaimResults(
 }
 
 // syncJobsFromView updates the planner's jobs to match the active jobs in the given view. It reloads only the jobs that
-// have changed. It returns the latest scheduled time that has been handled, across all jobs.
-func (p *tickPlanner) syncJobsFromView(view View, onBadSchedule func(job string, err error)) (latest int64) {
+// have changed. It returns the highest mark of any job.
+func (p *tickPlanner) syncJobsFromView(view View, onBadSchedule func(job string, err error)) (highestMark int64) {
 	p.generation++
-	view.Jobs("", func(status saltpeter.JobStatus) bool {
-		latest = max(latest, status.Mark)
+	const fromFirstJob = ""
+	view.Jobs(fromFirstJob, func(status saltpeter.JobStatus) bool {
+		highestMark = max(highestMark, status.Mark)
 		p.loadJobIfChanged(status, onBadSchedule)
 		return true
 	})
@@ -140,7 +138,7 @@ func (p *tickPlanner) syncJobsFromView(view View, onBadSchedule func(job string,
 			p.removeJob(name, j)
 		}
 	}
-	return latest
+	return highestMark
 }
 
 // reloadJob refreshes the planner's copy of one job from the replicated state. Unlike loadJobIfChanged, it schedules
@@ -153,8 +151,7 @@ func (p *tickPlanner) reloadJob(view View, name string, onBadSchedule func(job s
 	}
 }
 
-// loadJobIfChanged refreshes the planner's copy of a job if the job's definition or status.Mark has changed. Mark is
-// the latest scheduled time that has been handled for the job.
+// loadJobIfChanged refreshes the planner's copy of a job if the job's definition or mark has changed.
 func (p *tickPlanner) loadJobIfChanged(status saltpeter.JobStatus, onBadSchedule func(job string, err error)) {
 	j := p.jobs[status.Job.Name]
 	unchanged := j != nil && j.digest == status.Digest && j.mark == status.Mark
@@ -187,8 +184,8 @@ func (p *tickPlanner) setJob(status saltpeter.JobStatus, onBadSchedule func(job 
 	p.queueJobByNextTick(j)
 }
 
-// queueJobByNextTick computes the job's next scheduled time, and moves the job to the matching place in the planner's
-// heap. If the schedule has no more times, it removes the job from the heap.
+// queueJobByNextTick computes the job's next tick, and puts the job at the matching place in the heap. If the schedule
+// has no more ticks, it removes the job from the heap.
 func (p *tickPlanner) queueJobByNextTick(j *jobScheduleState) {
 	next, hasNext := j.schedule.NextUnix(j.mark)
 	if hasNext {
@@ -204,8 +201,8 @@ func (p *tickPlanner) removeJob(name string, j *jobScheduleState) {
 	delete(p.jobs, name)
 }
 
-// nextDueTick returns the earliest scheduled time (tick) that has not been run or skipped, and the name of a job that
-// is due then. The time may be in the past.
+// nextDueTick returns the earliest tick that has not been handled, and the name of a job that is due then. The tick may
+// be in the past.
 func (p *tickPlanner) nextDueTick() (tick int64, job string, ok bool) {
 	j, ok := p.heap.peek()
 	if !ok {
@@ -214,9 +211,8 @@ func (p *tickPlanner) nextDueTick() (tick int64, job string, ok bool) {
 	return j.nextTick, j.name, true
 }
 
-// takeTicksToPrefetch finds the jobs that are due by horizonUnix, and returns the next scheduled time of each. The
-// caller uses the list to prepare for those runs. Once a job has been returned, it is left out for the next
-// prefetchIntervalSeconds.
+// takeTicksToPrefetch returns the next tick of each job that is due by horizonUnix, so that the caller can prepare for
+// those runs. Once a job has been returned, it is left out for the next prefetchIntervalSeconds.
 func (p *tickPlanner) takeTicksToPrefetch(nowUnix, horizonUnix int64) (ticks []*upcomingTick) {
 	// Walk the heap as a tree. A job's children are never due before it, so the walk stops at jobs beyond the horizon.
 	var visit func(i int)
@@ -248,7 +244,7 @@ type jobScheduleState struct {
 	digest       saltpeter.Digest
 	schedule     *cronexpr.Schedule
 	misfireGrace time.Duration // missed ticks are still run up to this age
-	mark         int64         // high-water mark; all ticks up to and including it are decided
+	mark         int64         // high-water mark; all ticks up to and including it are handled
 	nextTick     int64         // first tick after mark; valid only while the job is in the heap
 	lastPrefetch int64         // Unix second in which takeTicksToPrefetch last returned the job
 	rank         int           // breaks ties between jobs that are due in the same second
@@ -265,16 +261,16 @@ func (j *jobScheduleState) less(other *jobScheduleState) bool {
 
 func (j *jobScheduleState) heapIndexPtr() *int { return &j.heapIndex }
 
-// advanceToNextTick marks the job's next scheduled time (tick) as handled, and computes the following one. It returns
-// false if the schedule has no further times.
+// advanceToNextTick moves the mark to the job's next tick, and computes the following one. It returns false if the
+// schedule has no more ticks.
 func (j *jobScheduleState) advanceToNextTick() (ok bool) {
 	j.mark = j.nextTick
 	j.nextTick, ok = j.schedule.NextUnix(j.mark)
 	return ok
 }
 
-// missedTickCutoff returns a cutoff in Unix seconds. A run that was scheduled at or before the cutoff is too late to
-// start. The allowed delay is the job's misfire_grace setting or onTimeTolerance, whichever is longer.
+// missedTickCutoff returns a cutoff in Unix seconds. A tick at or before the cutoff is too late to run. The allowed
+// delay is the job's misfire_grace setting or onTimeTolerance, whichever is longer.
 func (j *jobScheduleState) missedTickCutoff(now time.Time) int64 {
 	if j.misfireGrace <= onTimeTolerance {
 		// A tick that is exactly onTimeTolerance old still runs, so return the last whole second before that.
@@ -284,8 +280,8 @@ func (j *jobScheduleState) missedTickCutoff(now time.Time) int64 {
 	return now.Add(-j.misfireGrace).Unix()
 }
 
-// addSkippedTicksToClaim extends a claim, which here is a request to skip some of the job's scheduled times. It adds
-// the next scheduled times, up to and including lastUnix. It stops early if claim.Count reaches maxTicks.
+// addSkippedTicksToClaim adds the job's next ticks to a skip claim, up to and including lastUnix, and moves the mark
+// past them. It stops early if claim.Count reaches maxTicks.
 func (j *jobScheduleState) addSkippedTicksToClaim(claim *saltpeter.Claim, lastUnix int64, maxTicks int) {
 	hasNext := true
 	for hasNext && j.nextTick <= lastUnix && claim.Count < uint64(maxTicks) {

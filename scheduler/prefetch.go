@@ -10,15 +10,14 @@ import (
 )
 
 // Asking Salt for a job's machines and starting wrappers on them takes time. To start jobs punctually, the leader does
-// both shortly before a job's scheduled time (its tick). It caches the list of machines (see match_cache.go), and
-// starts standby wrappers, which connect early and wait for the launch (see standby_start.go).
+// both shortly before a job's scheduled time (its tick). This is called prefetching. The leader caches the list of
+// machines (see match_cache.go), and starts standby wrappers, which connect early and wait for the launch (see
+// standby_start.go).
 
 const (
-	// prefetchLeadTime is how far in advance the leader prepares for a scheduled run. To prepare, the leader finds the
-	// job's machines and starts wrappers on them.
+	// prefetchLeadTime is how long before a tick the leader prefetches.
 	prefetchLeadTime = 15 * time.Second
-	// prefetchIntervalSeconds is the minimum time between two prefetches for the same job. A prefetch finds a job's
-	// machines and starts wrappers on them shortly before the job is due.
+	// prefetchIntervalSeconds is the minimum time between two prefetches for the same job.
 	prefetchIntervalSeconds = 10
 	// maxConcurrentPrefetches is the number of target expressions that are prefetched at the same time.
 	maxConcurrentPrefetches = 8
@@ -28,8 +27,7 @@ const (
 	maxStandbysForSubsetJob = 50
 )
 
-// targetPrefetcher prepares for runs shortly before they are due. It finds each job's machines and starts a standby
-// wrapper on each machine. A standby wrapper connects ahead of time and waits for the launch.
+// targetPrefetcher prefetches for the jobs that are due soon.
 //
 // Prefetching is only an optimization. Without it, a run goes through the launcher as usual.
 type targetPrefetcher struct {
@@ -82,8 +80,10 @@ func (p *targetPrefetcher) run(ctx context.Context) {
 
 // targetPrefetchTask is the preparation for a group of jobs that are due soon and have the same target expression.
 type targetPrefetchTask struct {
-	due  time.Time                 // when the first of the jobs is due
-	jobs map[string]*saltpeter.Job // one job per wrapper path; "" for jobs without standby wrappers
+	due time.Time // when the first of the jobs is due
+	// jobs holds one job per wrapper path, because jobs with the same path share their standby wrappers. The path is ""
+	// for jobs that can't use standby wrappers.
+	jobs map[string]*saltpeter.Job
 }
 
 // groupByTargetExpression groups the jobs that are due soon into one task per target expression. It omits jobs that
@@ -96,8 +96,11 @@ func (p *targetPrefetcher) groupByTargetExpression(due []*upcomingTick) map[stri
 	for _, upcoming := range due {
 		job, ok := view.Definition(upcoming.digest)
 		dueAt := time.Unix(upcoming.tick, 0)
-		if !ok || view.Keeps(job, dueAt.UnixMilli()) {
-			continue // the job is gone, or will be paused or in maintenance
+		if !ok {
+			continue // the job is gone
+		}
+		if pausedOrInMaintenance := view.Keeps(job, dueAt.UnixMilli()); pausedOrInMaintenance {
+			continue
 		}
 		_, wrapperPath := p.leader.standbyLauncherFor(settings, job)
 		if launcher == nil {
@@ -105,8 +108,9 @@ func (p *targetPrefetcher) groupByTargetExpression(due []*upcomingTick) map[stri
 		}
 		// Without standby wrappers, prefetching only saves the query for machines. That doesn't help if the launcher is
 		// local (Certain) and answers instantly, or if the run must ask which machines are up anyway.
-		needsUp := job.NumberOfTargets > 0 || job.Batch.Size > 0
-		if wrapperPath == "" && (launcher.Certain() || needsUp) {
+		usesStandbys := wrapperPath != ""
+		runAsksWhichAreUp := job.NumberOfTargets > 0 || job.Batch.Size > 0
+		if !usesStandbys && (launcher.Certain() || runAsksWhichAreUp) {
 			continue
 		}
 
@@ -128,8 +132,8 @@ func (p *targetPrefetcher) groupByTargetExpression(due []*upcomingTick) map[stri
 	return tasks
 }
 
-// runTask prepares for the task's jobs before they are due. It finds the jobs' machines, and starts wrappers on those
-// machines in advance.
+// runTask finds the machines of the task's jobs, and starts standby wrappers on them. key identifies the jobs' target
+// expression.
 func (p *targetPrefetcher) runTask(ctx context.Context, key string, task *targetPrefetchTask) {
 	select {
 	case p.semaphore <- struct{}{}:
@@ -152,8 +156,9 @@ func (p *targetPrefetcher) runTask(ctx context.Context, key string, task *target
 	}
 
 	// If the expression uses Salt grains or pillar, keep only the machines that confirm the match themselves.
-	prestarter, wrapperPath := p.leader.standbyLauncherFor(p.leader.state.View().Settings(), anyJob)
-	if wrapperPath != "" && prestarter.Judged(anyJob) {
+	prestarter, currentPath := p.leader.standbyLauncherFor(p.leader.state.View().Settings(), anyJob)
+	needsConfirmation := currentPath != "" && prestarter.Judged(anyJob)
+	if needsConfirmation {
 		matched = p.confirmMatchOnMinions(ctx, prestarter, key, anyJob, matched)
 	}
 

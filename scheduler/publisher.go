@@ -74,12 +74,14 @@ func (p *launchPublisher) deliverToMachines(ctx context.Context) {
 	}
 }
 
-// republishDelayFactors sets how long to wait for a wrapper to connect before the request to start it is sent again.
-// There is one factor per retry. The delay is that factor times the silence_to_ping setting.
-var republishDelayFactors = [...]time.Duration{1, 2, 4}
+// resendDelayFactors sets how long to wait for wrappers to connect before each resend of a launch. The factors are
+// plain numbers that multiply the silence_to_ping setting.
+var resendDelayFactors = [...]time.Duration{1, 2, 4}
 
-// publishWithRetry asks the launcher to start a wrapper on each machine in the part argument, which is a subset of
-// p.launch. If a machine's wrapper does not connect, it asks again.
+// publishWithRetry asks the launcher to start a wrapper on each machine of part, which is a subset of p.launch.
+//
+// It retries failed attempts until the start window ends. It also resends the launch a few times to machines that were
+// reached, but whose wrapper does not connect.
 func (p *launchPublisher) publishWithRetry(ctx context.Context, part *saltpeter.Launch) {
 	p.waitForMachineCapacity(ctx)
 
@@ -89,15 +91,15 @@ func (p *launchPublisher) publishWithRetry(ctx context.Context, part *saltpeter.
 		// Select the machines that still need the launch.
 		settings := leader.state.View().Settings()
 		windowExpired := leader.clock.now() >= p.batch.startedAt+settings.StartWindow
-		launch := p.keepTargetsAwaitingWrapper(part)
-		if launch == nil || windowExpired {
+		pending := p.keepTargetsAwaitingWrapper(part)
+		if pending == nil || windowExpired {
 			return
 		}
 		if resends > 0 {
-			launch = p.withoutBusyMachines(launch)
+			pending = p.withoutBusyMachines(pending)
 		}
 
-		guaranteed, err := p.publishOnce(ctx, settings, launch)
+		guaranteed, err := p.publishOnce(ctx, settings, pending)
 		if ctx.Err() != nil {
 			return
 		}
@@ -109,23 +111,23 @@ func (p *launchPublisher) publishWithRetry(ctx context.Context, part *saltpeter.
 
 		_, isPartialFailure := errors.AsType[saltpeter.UnreachedError](err)
 		reachedAny := err == nil || isPartialFailure
-		mayResend := !guaranteed && resends != len(republishDelayFactors)
+		mayResend := !guaranteed && resends != len(resendDelayFactors)
 		switch {
 		case reachedAny && mayResend:
 			// Give the wrappers time to connect.
-			sleep.For(ctx, republishDelayFactors[resends]*settings.SilenceToPing)
+			sleep.For(ctx, resendDelayFactors[resends]*settings.SilenceToPing)
 			resends++
 			// Ask again why wrappers have not started, because a busy machine reports its errors late.
 			leader.fetchLaunchErrors(ctx, func() []*watchedTarget { return p.batch.targets })
 		case err == nil:
-			return
+			return // delivery is guaranteed, or no resends are left
 		default:
 			leader.log.Log(ctx, failureLogLevel(attempt), "failed to publish launch",
-				"run", launch.RunID, "launch", launch.ID.String(), "err", err)
+				"run", pending.RunID, "launch", pending.ID.String(), "err", err)
 			// Try the standby wrappers again. More of them may be eligible once Salt is known to be failing (see
 			// filterByConfirmedMatch).
-			p.sendToStandbyWrappers(ctx, launch)
-			sleep.For(ctx, retryDelay(attempt, launch.Run))
+			p.sendToStandbyWrappers(ctx, pending)
+			sleep.For(ctx, retryDelay(attempt, pending.Run)) // the run's number seeds the jitter
 		}
 	}
 }
@@ -164,14 +166,15 @@ func needsThrottling(launcher Launcher) bool {
 		return false // the launcher combines simultaneous launches
 	}
 	// A launcher that guarantees delivery starts the wrappers itself, within milliseconds.
-	return !launcher.Certain()
+	guaranteed := launcher.Certain()
+	return !guaranteed
 }
 
 // publishOnce makes one attempt to send a launch to its machines. It also reports whether the launcher guarantees
 // delivery.
 func (p *launchPublisher) publishOnce(
 	ctx context.Context, settings *saltpeter.Settings, launch *saltpeter.Launch,
-) (certain bool, err error) {
+) (guaranteed bool, err error) {
 	leader := p.controller.leader
 	launcher := leader.launcherFor(settings)
 	switch {
@@ -189,11 +192,11 @@ func (p *launchPublisher) publishOnce(
 	// Some failures are permanent for certain machines. Record those, and return only errors that are worth a retry.
 	if unstarted, ok := errors.AsType[*saltpeter.UnstartedError](err); ok {
 		leader.silence.recordLaunchFailures(launch.ID, saltpeter.NotStarted, unstarted.Why, leader.clock.now())
-		err = unstarted.Rest
+		err = unstarted.Rest // the temporary error of the other machines, or nil
 	}
 	if unknown, ok := errors.AsType[UnknownMachinesError](err); ok {
 		leader.silence.recordLaunchFailures(launch.ID, saltpeter.Unreachable, unknown.Unknown(), leader.clock.now())
-		err = nil
+		err = nil // the launch was sent to all other machines
 	}
 	if errors.Is(err, context.DeadlineExceeded) && callCtx.Err() != nil {
 		err = fmt.Errorf("no answer within %s", timeout.Round(time.Millisecond))
@@ -231,7 +234,8 @@ func (p *launchPublisher) withoutBusyMachines(launch *saltpeter.Launch) *saltpet
 	return remaining
 }
 
-// filterLaunch returns a copy of launch that contains only the targets for which keep returns true.
+// filterLaunch returns a copy of launch that contains only the targets for which keep returns true. Targets and
+// Machines are parallel lists: each target's index in the run, and the name of its machine.
 func filterLaunch(launch *saltpeter.Launch, keep func(target uint32) bool) *saltpeter.Launch {
 	part := *launch
 	part.Machines, part.Targets = nil, nil

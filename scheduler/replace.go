@@ -49,7 +49,8 @@ func (s *Scheduler) skipMissedTicksOfChangedJobs(
 		return true
 	})
 
-	// Commit claims (requests to skip ticks) until no tick is left.
+	// Commit claims (requests to skip ticks) until no overdue tick is left. Given a skip reason, planClaims skips every
+	// overdue tick, but one call may not cover them all.
 	for {
 		claims := planner.planClaims(now, saltpeter.SkipChanged)
 		if len(claims) == 0 {
@@ -80,6 +81,7 @@ func endRunsOfDeletedJobs(ctx context.Context, state ReplicatedState, exists fun
 			err = state.EndRun(ctx, run.Num, saltpeter.RunNoTargets, reason)
 			return err == nil
 		}
+		// End the targets that are still Waiting or Launched as NotStarted.
 		ends := buildNotStartedOutcomes(view, run.Num, reason, saltpeter.Waiting, saltpeter.Launched)
 		if len(ends) > 0 {
 			err = state.EndTargets(ctx, run.Num, ends)

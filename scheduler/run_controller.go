@@ -46,7 +46,7 @@ type runController struct {
 	resolveFailures   int                   // consecutive failures to resolve the targets
 	watchingInherited bool                  // whether targets launched by earlier leaders are being watched
 	batches           []*watchedLaunchBatch // batches that are watched for silence
-	publisher         *launchPublisher      // sends the newest batch to its machines; may be nil
+	publisher         *launchPublisher      // sends the newest batch to its machines; stop is safe on nil
 	lastWrapperless   saltpeter.LaunchID    // launch that adoptWrapperlessLaunch can skip
 }
 
@@ -113,14 +113,14 @@ func (r *runController) performNextStep(ctx context.Context) (controllerStepResu
 		}
 		if tooLateToStart {
 			err := r.leader.state.EndRun(ctx, r.num, saltpeter.RunLaunchFailed, lateReason)
-			return stepAgain, r.checkTargetsWereSet(err)
+			return stepAgain, r.checkTargetsWereSet(err) // also checks proposals that end the run
 		}
 		return stepIdle, nil
 	}
 
 	// Take over any targets that an earlier leader launched.
 	if !r.watchingInherited {
-		r.watchPreviousLeaderTargets(view)
+		r.watchPreviousLeaderTargets(view) // sets r.watchingInherited, and adds to r.batches
 		for _, batch := range r.batches {
 			r.recordSplayDeadlines(batch, job)
 		}
@@ -143,7 +143,8 @@ func (r *runController) performNextStep(ctx context.Context) (controllerStepResu
 func (r *runController) advanceBatches(
 	ctx context.Context, view View, run *saltpeter.Run, job *saltpeter.Job,
 ) (controllerStepResult, error) {
-	// A job can use limited resources. Each of its machines then needs a free slot in order to start.
+	// A job can use limited resources. Each of its machines then needs a free slot in order to start. hasFreeSlot
+	// is false unless a machine is waiting for a slot and can get one now.
 	usesResources := func() bool { return len(view.UsesOf(r.num)) > 0 }
 	hasFreeSlot := func() bool { return view.FindsPlace(r.num) }
 
@@ -186,8 +187,8 @@ func (r *runController) advanceBatches(
 	}
 }
 
-// endSilentTargetsOfFinishedRun commits any machine results that are still queued for a finished run. A finished run
-// can get a new result if a lost machine reconnects and then stops responding again.
+// endSilentTargetsOfFinishedRun commits any target outcomes that are still queued for a finished run. A finished run
+// can get a new outcome if a lost machine reconnects and then stops responding again.
 func (r *runController) endSilentTargetsOfFinishedRun(ctx context.Context) (controllerStepResult, error) {
 	r.publisher.stop()
 	if ends := r.ends.drain(); len(ends) > 0 {
@@ -262,7 +263,8 @@ func (r *runController) nextSplayDelayTimer() <-chan time.Time {
 func buildNotStartedOutcomes(
 	view View, run uint64, reason string, states ...saltpeter.TargetState,
 ) (ends []saltpeter.TargetEnd) {
-	view.TargetsOf(run, 0, func(t saltpeter.Target) bool {
+	const firstTarget = 0
+	view.TargetsOf(run, firstTarget, func(t saltpeter.Target) bool {
 		if slices.Contains(states, t.State) {
 			ends = append(ends, saltpeter.TargetEnd{
 				Target: t.Ref.Target, From: t.State, State: saltpeter.NotStarted, Text: reason,

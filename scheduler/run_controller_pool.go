@@ -29,10 +29,10 @@ func (p *runControllerPool) superviseControllers(ctx context.Context) {
 	defer wg.Wait()
 	start := func(run *saltpeter.Run) bool {
 		p.startOrWakeController(ctx, &wg, run.Num)
-		return true
+		return true // keep iterating
 	}
 
-	// Start with the runs that exist already: unfinished runs, and runs in which a lost machine has come back.
+	// Start with the runs that exist already: unfinished runs, and runs in which a lost machine has come back (Backs).
 	p.leader.state.View().Unfinished(start)
 	p.leader.state.View().Backs(start)
 
@@ -54,7 +54,8 @@ func (p *runControllerPool) superviseControllers(ctx context.Context) {
 // It is also true of a finished run in which a lost machine has reconnected, because the machine may go silent again.
 func needsRunController(run *saltpeter.Run) bool { return !run.State.Final() || run.Backs > 0 }
 
-// startOrWakeController starts the goroutine that advances a run, or wakes that goroutine if it exists.
+// startOrWakeController starts the goroutine that advances a run, or wakes that goroutine if it exists. The wake
+// channel of the controller's outcome queue (ends) also serves to signal that the run has changed.
 func (p *runControllerPool) startOrWakeController(ctx context.Context, wg *sync.WaitGroup, runNum uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -17,7 +17,7 @@ import (
 func (r *runController) launchNextBatch(
 	ctx context.Context, run *saltpeter.Run, job *saltpeter.Job,
 ) (controllerStepResult, error) {
-	r.publisher.stop()
+	r.publisher.stop() // does nothing if r.publisher is nil
 	launch, err := r.leader.state.LaunchBatch(ctx, r.num, len(run.Batches))
 	if err != nil {
 		return stepAgain, fmt.Errorf("launch batch %d: %w", len(run.Batches), err)
@@ -84,9 +84,10 @@ func (r *runController) startPublishing(ctx context.Context, launch *saltpeter.L
 func (r *runController) watchPreviousLeaderTargets(view View) {
 	r.watchingInherited = true
 
-	// Group the targets by launch.
+	// Group the targets by launch. In each Launch, Machines[i] is the machine of Targets[i].
 	launches := make(map[saltpeter.LaunchID]*saltpeter.Launch)
-	view.TargetsOf(r.num, 0, func(t saltpeter.Target) bool {
+	const fromFirstTarget = 0
+	view.TargetsOf(r.num, fromFirstTarget, func(t saltpeter.Target) bool {
 		if t.State == saltpeter.Waiting || t.State.Final() {
 			return true
 		}

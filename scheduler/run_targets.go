@@ -21,10 +21,12 @@ func (r *runController) resolveTargets(
 ) (controllerStepResult, error) {
 	// A run that picks some of its machines, or splits them into batches, needs to know which machines are up.
 	settings := r.leader.state.View().Settings()
-	picksMachines := job.NumberOfTargets > 0 && len(run.Machines) == 0
+	hasRequestedMachines := len(run.Machines) > 0 // for example in a manual run or a retry
+	picksMachines := job.NumberOfTargets > 0 && !hasRequestedMachines
 	needUp := picksMachines || job.Batch.Size > 0
 	machines, err := r.matchMachines(ctx, settings, run, job, needUp)
 
+	// Matching takes a while. Its result, even an error, matters only if the run still needs targets.
 	current, ok := r.leader.state.View().Run(r.num)
 	if !ok || current.State != saltpeter.RunClaimed {
 		return stepAgain, nil // the run was killed in the meantime
@@ -41,7 +43,7 @@ func (r *runController) resolveTargets(
 
 	// The order of the list decides which machines go first.
 	switch {
-	case len(run.Machines) > 0:
+	case hasRequestedMachines:
 		// Keep the requested order. A retry lists the failed machines before the machines that never had a turn.
 		sortMachinesInGivenOrder(machines, run.Machines)
 	case needUp || r.lastMachinesMayMissTurn(job):
@@ -57,6 +59,7 @@ func (r *runController) resolveTargets(
 func (r *runController) handleResolveError(
 	ctx context.Context, settings *saltpeter.Settings, run *saltpeter.Run, resolveErr error,
 ) error {
+	// Retries go on for ResolveRetry, counted from when this leader first saw the run.
 	retryTimeLeft := r.firstSeen + settings.ResolveRetry - r.leader.clock.now()
 	// Even a permanent error is retried once, because the Salt master may have been reloading its files.
 	retryable := r.resolveFailures == 0 || !isPermanentError(resolveErr)
@@ -76,7 +79,8 @@ func (r *runController) handleResolveError(
 func (r *runController) commitTargets(
 	ctx context.Context, run *saltpeter.Run, job *saltpeter.Job, machines []saltpeter.ResolvedMachine,
 ) error {
-	r.watchingInherited = true // the run is new, so there are no targets to take over from an earlier leader
+	// Skip the step that takes over targets from an earlier leader. The run is new, so it has none.
+	r.watchingInherited = true
 
 	if canLaunchImmediately(r.leader.state.View(), run, job) {
 		launch, err := r.leader.state.SetTargetsAndLaunch(ctx, r.num, machines)
@@ -102,7 +106,7 @@ func (r *runController) checkTargetsWereSet(proposalErr error) error {
 
 	// A run that is queued behind another run can't get targets, so a conflict is expected. The run can become queued
 	// during the proposal, when a lost machine of the other run reconnects.
-	isQueued := view.Held(r.num) != nil
+	isQueued := view.Held(r.num) != nil // Held returns the run that blocks this one
 	expectedConflict := isQueued && saltpeter.CodeOf(proposalErr) == saltpeter.CodeConflict
 	if proposalErr != nil && !expectedConflict {
 		return proposalErr

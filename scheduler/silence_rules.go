@@ -33,7 +33,7 @@ const outcomeRetryDelay = 5 * time.Second
 func decideSilentTargetAction(
 	target *watchedTarget, state saltpeter.TargetState, settings *saltpeter.Settings, lostAfter, now time.Duration,
 ) silentTargetAction {
-	if state == saltpeter.Launched {
+	if state == saltpeter.Launched { // the target has no permission to start yet
 		return decideUnstartedTargetAction(target, settings, lostAfter, now)
 	}
 	if deadline := target.lastContact + lostAfter; now < deadline {
@@ -42,8 +42,8 @@ func decideSilentTargetAction(
 
 	text := lostReason(target, lostAfter)
 	if state.Final() {
-		// The wrapper came back after the leader had given up on it, and is now silent again. Ending the target in its
-		// current state records that it no longer counts as running.
+		// A target in a final state is watched only if its wrapper came back after the leader had given up on it. It is
+		// now silent again. Ending it in its current state records that it no longer counts as running.
 		return newEndTargetAction(target, state, state, now, text)
 	}
 	return newEndTargetAction(target, state, saltpeter.Lost, now, text)
@@ -54,12 +54,13 @@ func decideSilentTargetAction(
 func decideUnstartedTargetAction(
 	target *watchedTarget, settings *saltpeter.Settings, lostAfter, now time.Duration,
 ) silentTargetAction {
-	// Don't wait for a wrapper that is known to have failed.
+	// Don't wait if the machine is known to have started no wrapper. failState is the final state for that case.
 	if target.failReason != "" && !target.wrapperSeen {
 		return newEndTargetAction(target, saltpeter.Launched, target.failState, now, target.failReason)
 	}
 
-	// The start window opens at the launch, the last contact or the end of the start delay, whichever is latest.
+	// The start window opens at the launch, the last contact or the end of the start delay (splay), whichever is
+	// latest.
 	windowStart := max(target.batch.startedAt, target.lastContact, target.splayEnd)
 	windowEnd := windowStart + settings.StartWindow
 	if now >= windowEnd {
@@ -69,8 +70,9 @@ func decideUnstartedTargetAction(
 
 	// The target may get permission to start and then go silent, so check again within lostAfter.
 	latestCheck := min(windowEnd, now+lostAfter)
-	if target.reachedAt == never || target.wrapperSeen {
-		// A ping wouldn't help: either the launch hasn't reached the machine, or the wrapper has already connected.
+	launchReachedMachine := target.reachedAt != never
+	if !launchReachedMachine || target.wrapperSeen {
+		// Pings are only for machines that were told to start a wrapper, but whose wrapper has not connected.
 		return silentTargetAction{nextCheck: latestCheck}
 	}
 	return decideMissingWrapperAction(target, settings, latestCheck, now)
@@ -90,25 +92,29 @@ func decideMissingWrapperAction(
 		return silentTargetAction{ping: true, nextCheck: min(pingEnd+silenceSweepInterval, latestCheck)}
 	}
 
-	silentSince := max(target.machine.lastContact, target.reachedAt)
-	pingAt := silentSince + settings.SilenceToPing
-	unreachableAt := pingAt + settings.PingTimeout
-	ping := &target.machine.ping
+	// A machine is pinged after SilenceToPing without a sign of life. It is unreachable if it then stays silent for
+	// PingTimeout. Silence counts only from the time when the launch reached the machine.
+	launchReachedAt := target.reachedAt
+	silentSince := max(target.machine.lastContact, launchReachedAt)
+	pingDueAt := silentSince + settings.SilenceToPing
+	unreachableAt := pingDueAt + settings.PingTimeout
+
+	lastPing := &target.machine.ping // shared by all targets on the machine
+	pingedSinceLaunch := lastPing.startedAt >= launchReachedAt
 	switch {
-	case now < pingAt:
-		return waitUntil(pingAt)
-	case ping.running:
-		pingEnd := max(ping.startedAt+settings.PingTimeout, now)
+	case now < pingDueAt:
+		return waitUntil(pingDueAt)
+	case lastPing.running:
+		pingEnd := max(lastPing.startedAt+settings.PingTimeout, now)
 		return waitUntil(pingEnd + silenceSweepInterval)
-	case ping.startedAt < target.reachedAt:
-		// The machine has not been pinged since the launch reached it.
+	case !pingedSinceLaunch:
 		return pingAndWaitUntil(unreachableAt)
-	case ping.answered:
+	case lastPing.answered:
 		// The machine is up, so only the end of the start window can end the target.
 		return waitUntil(latestCheck)
-	case !ping.conclusive || ping.startedAt < silentSince:
+	case !lastPing.conclusive || lastPing.startedAt < silentSince:
 		// The last ping proves nothing: it failed, or the machine has shown a sign of life since. Repeat it.
-		repeatAt := ping.endedAt + settings.SilenceToPing
+		repeatAt := lastPing.endedAt + settings.SilenceToPing
 		if now < repeatAt {
 			return waitUntil(repeatAt)
 		}
@@ -123,7 +129,8 @@ func decideMissingWrapperAction(
 	}
 }
 
-// newEndTargetAction returns an action that ends a target by moving it to a final state.
+// newEndTargetAction returns an action that ends a target by moving it from its current state to a final one.
+// text explains the outcome to the user.
 func newEndTargetAction(
 	target *watchedTarget, from, to saltpeter.TargetState, now time.Duration, text string,
 ) silentTargetAction {
@@ -141,7 +148,7 @@ func lostReason(target *watchedTarget, lostAfter time.Duration) string {
 	}
 	text := fmt.Sprintf("no result from %s and no sign of the command for %s; it may still be running there",
 		name, lostAfter)
-	if target.publishFailure != "" {
+	if target.publishFailure != "" { // why the launch did not reach the machine
 		text += "; publish: " + target.publishFailure
 	}
 	return text
@@ -150,14 +157,14 @@ func lostReason(target *watchedTarget, lostAfter time.Duration) string {
 // notStartedReason explains to the user why a target did not start within the start window, and what to check.
 func notStartedReason(target *watchedTarget, settings *saltpeter.Settings) string {
 	name := target.machine.name
-	ping := &target.machine.ping
+	lastPing := &target.machine.ping
 	switch {
 	case target.wrapperSeen:
 		return fmt.Sprintf("sp_wrapper on %s reported but did not start the command within %s",
 			name, settings.StartWindow)
 	case target.publishFailure != "":
 		return "launch failed: " + target.publishFailure
-	case ping.answered && ping.startedAt >= target.reachedAt:
+	case lastPing.answered && lastPing.startedAt >= target.reachedAt: // answered since the launch reached it
 		return fmt.Sprintf(
 			"%s answered ping but sp_wrapper did not report within %s: check that it is installed there, "+
 				"can reach a node's wrapper port and was not rejected; run %s",

@@ -11,6 +11,9 @@ import (
 // The sweep is the leader's periodic check for silent targets: machines in a run whose wrapper sends no sign of life.
 // The silenceTracker decides what to do about each of them. This file carries out those decisions, by pinging machines
 // and by passing outcomes to the runs' controllers.
+//
+// Times come from l.clock. It gives the time since this node became leader, as a Duration, and stands still while the
+// process is suspended.
 
 // maxPingClockLag is how long this process may be suspended while it pings a machine. After a longer suspension, a
 // missing response doesn't prove that the machine is down.
@@ -18,7 +21,7 @@ const maxPingClockLag = 2 * time.Second
 
 // monitorSilentTargets periodically looks for machines that have stopped reporting on a run. For each one, it either
 // pings the machine or records that the machine's part of the run has ended. It runs until ctx is done, and advances
-// the activeTimeClock on every pass.
+// l.clock on every pass.
 func (l *leaderTermState) monitorSilentTargets(ctx context.Context) {
 	var pings sync.WaitGroup
 	defer pings.Wait()
@@ -37,8 +40,8 @@ func (l *leaderTermState) monitorSilentTargets(ctx context.Context) {
 		now := l.clock.advance()
 		scannedRuns = l.watchReconnectedTargets(view, scannedRuns, now)
 		result := l.silence.checkDueTargets(view, now)
-		for run, ends := range result.ends {
-			l.controllers.queueTargetOutcomes(run, ends)
+		for runNum, outcomes := range result.ends {
+			l.controllers.queueTargetOutcomes(runNum, outcomes)
 		}
 		if len(result.toPing) > 0 {
 			pings.Go(func() { l.pingMachines(ctx, result.toPing) })
@@ -55,6 +58,8 @@ func (l *leaderTermState) watchReconnectedTargets(
 	view View, scannedRuns map[uint64]*saltpeter.Run, now time.Duration,
 ) map[uint64]*saltpeter.Run {
 	var current map[uint64]*saltpeter.Run
+
+	// Backs yields the runs that have a reconnected wrapper.
 	view.Backs(func(run *saltpeter.Run) bool {
 		if current == nil {
 			current = make(map[uint64]*saltpeter.Run)
@@ -63,7 +68,8 @@ func (l *leaderTermState) watchReconnectedTargets(
 		if scannedRuns[run.Num] == run {
 			return true // the same pointer means that the run has not changed
 		}
-		view.TargetsOf(run.Num, 0, func(t saltpeter.Target) bool {
+		const firstTarget = 0
+		view.TargetsOf(run.Num, firstTarget, func(t saltpeter.Target) bool {
 			if t.Back { // the wrapper has reconnected
 				l.silence.watchReconnectedTarget(&t, now)
 			}
@@ -78,37 +84,42 @@ func (l *leaderTermState) watchReconnectedTargets(
 func (l *leaderTermState) pingMachines(ctx context.Context, machines []string) {
 	settings := l.state.View().Settings()
 	launcher := l.launcherFor(settings)
-	round := &pingResponseTracker{leader: l, pending: toSet(machines), responders: make(chan string, len(machines))}
+	tracker := &pingResponseTracker{leader: l, pending: toSet(machines), responders: make(chan string, len(machines))}
 
-	// While the ping runs, find out why the machines that respond have started no wrapper.
+	// A machine may respond although its wrapper never started. While the ping runs, fetch the launch errors of such
+	// machines. The goroutine ends when tracker.responders is closed.
 	var wg sync.WaitGroup
-	defer wg.Wait()
-	wg.Go(func() { round.fetchLaunchErrorsOfResponders(ctx) })
-	defer close(round.responders)
+	wg.Go(func() { tracker.fetchLaunchErrorsOfResponders(ctx) })
+	defer func() {
+		close(tracker.responders)
+		wg.Wait()
+	}()
 
-	// Ping the machines. The round records each response itself.
-	activeStart := l.clock.now()
+	// Ping the machines. The tracker reports each response to l.silence.
+	clockStart := l.clock.now()
 	realStart := time.Now()
-	err := errNoLauncher
-	if launcher != nil {
+	var err error
+	if launcher == nil {
+		err = errNoLauncher
+	} else {
 		pingCtx, cancel := context.WithTimeout(ctx, settings.PingTimeout)
 		defer cancel()
-		err = round.ping(pingCtx, launcher, machines)
+		err = tracker.ping(pingCtx, launcher, machines)
 	}
-	now := l.clock.now()
+	clockEnd := l.clock.now()
 	if err != nil && ctx.Err() == nil {
 		l.log.Warn("ping failed", "machines", len(machines), "err", err)
 	}
 
 	// Record the machines that didn't respond. They are not to blame if the ping failed, or if this process was
-	// suspended. l.clock stands still during a suspension, so it falls behind real time.
-	unresponsive := round.unresponsiveMachines(machines)
-	suspendedFor := time.Since(realStart) - (now - activeStart)
+	// suspended.
+	unresponsive := tracker.unresponsiveMachines(machines)
+	suspendedFor := time.Since(realStart) - (clockEnd - clockStart)
 	result := pingUnanswered
 	if err != nil || suspendedFor > maxPingClockLag {
 		result = pingInconclusive
 	}
-	l.silence.recordPing(unresponsive, result, now)
+	l.silence.recordPing(unresponsive, result, clockEnd)
 }
 
 func toSet(names []string) map[string]bool {

@@ -12,11 +12,10 @@ import (
 //
 // The tracker keeps the targets in a heap, ordered by the time of their next check. A periodic sweep looks only at the
 // targets whose check is due. A heartbeat just records the time of contact and doesn't touch the heap, so it is cheap.
-// All times are activeTimeClock readings.
+// All times are activeTimeClock readings, which have the type time.Duration.
 
-// silenceTracker detects when a wrapper or its machine goes silent during a run. It watches each target (one machine in
-// one run) from launch until the target has a result. It resumes watching if the wrapper reconnects after the leader
-// has given up.
+// silenceTracker detects when a wrapper or its machine goes silent during a run. It watches each target from launch
+// until the target has a result. It resumes watching if the wrapper reconnects after the leader has given up.
 type silenceTracker struct {
 	mu       sync.Mutex // guards the fields below and everything that they point to
 	targets  map[saltpeter.TargetRef]*watchedTarget
@@ -49,7 +48,7 @@ func (t *silenceTracker) targetCount() int {
 func (t *silenceTracker) recordContact(ref saltpeter.TargetRef, now time.Duration) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.targets[ref].recordContact(now)
+	t.targets[ref].recordContact(now) // does nothing if the target is nil (not watched)
 }
 
 // recordWrapperConnected records that the named machine has started a wrapper for the given launch, and that the
@@ -57,9 +56,9 @@ func (t *silenceTracker) recordContact(ref saltpeter.TargetRef, now time.Duratio
 func (t *silenceTracker) recordWrapperConnected(launch saltpeter.LaunchID, name string, now time.Duration) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	target := t.byLaunch[launchMachineKey{launch, name}]
-	target.recordContact(now)
-	if target != nil {
+	if target := t.byLaunch[launchMachineKey{launch, name}]; target != nil {
+		target.recordContact(now)
+		// Remember the newest of the machine's launches whose wrapper has connected, by the time it was admitted.
 		target.machine.connectedUpTo = max(target.machine.connectedUpTo, target.admittedAt)
 	}
 
@@ -139,8 +138,8 @@ func (t *silenceTracker) setSplayDelays(
 	}
 }
 
-// watchReconnectedTarget resumes monitoring a machine that the leader had given up on, after the machine's wrapper has
-// reconnected. The tracker discards its old record of the machine, and measures silence from the given time.
+// watchReconnectedTarget resumes watching a target that the leader had given up on, after its wrapper has reconnected.
+// The tracker discards its old record of the target, and measures silence from now.
 func (t *silenceTracker) watchReconnectedTarget(target *saltpeter.Target, now time.Duration) {
 	t.mu.Lock()
 	old := t.targets[target.Ref]
@@ -218,6 +217,13 @@ type silenceSweepResult struct {
 	toPing []string
 }
 
+// targetCheck is a target that is due for a check, with what the replicated state says about it.
+type targetCheck struct {
+	target    *watchedTarget
+	stored    *saltpeter.Target // nil if the target is not in the replicated state
+	lostAfter time.Duration     // how long the target may be silent before it is assumed lost
+}
+
 // checkDueTargets checks the targets that are due for a check. The result lists the targets that must be ended and the
 // machines that must be pinged.
 //
@@ -230,14 +236,14 @@ func (t *silenceTracker) checkDueTargets(view View, now time.Duration) (result s
 
 	// Read the replicated state before taking the lock.
 	settings := view.Settings()
-	stored := make([]*saltpeter.Target, len(due)) // nil for targets that are not in the replicated state
-	lostAfter := make([]time.Duration, len(due))  // how long each target may be silent before it is assumed lost
+	checks := make([]targetCheck, len(due))
 	for i, target := range due {
+		checks[i].target = target
 		run, runExists := view.Run(target.ref.Run)
-		current, targetExists := view.Target(target.ref)
+		stored, targetExists := view.Target(target.ref)
 		if runExists && targetExists {
-			stored[i] = &current
-			lostAfter[i] = max(run.LostAfter(), settings.LostAfter)
+			checks[i].stored = &stored
+			checks[i].lostAfter = max(run.LostAfter(), settings.LostAfter)
 		}
 	}
 
@@ -245,21 +251,22 @@ func (t *silenceTracker) checkDueTargets(view View, now time.Duration) (result s
 	result.ends = make(map[uint64][]saltpeter.TargetEnd)
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	for i, target := range due {
+	for _, check := range checks {
+		target, stored := check.target, check.stored
 		if t.targets[target.ref] != target {
 			// The target was removed while the lock was not held.
 			continue
 		}
 		// A finished target is still watched if its wrapper has reconnected (Back), because its command is running.
-		needsWatching := stored[i] != nil && (!stored[i].State.Final() || stored[i].Back)
+		needsWatching := stored != nil && (!stored.State.Final() || stored.Back)
 		if !needsWatching {
 			t.removeLocked(target)
 			continue
 		}
 
-		decision := decideSilentTargetAction(target, stored[i].State, settings, lostAfter[i], now)
+		decision := decideSilentTargetAction(target, stored.State, settings, check.lostAfter, now)
 		if decision.end != nil {
-			markUnreachableForCatchUp(view, target, decision.end)
+			markUnreachableForCatchUp(view, target, decision.end) // may modify decision.end
 			result.ends[target.ref.Run] = append(result.ends[target.ref.Run], *decision.end)
 		}
 		if decision.ping {
@@ -294,7 +301,7 @@ func (t *silenceTracker) scheduleImmediateCheckLocked(target *watchedTarget, now
 		return // the target is being checked right now, or is no longer watched
 	}
 	target.nextCheck = now
-	t.heap.push(target)
+	t.heap.push(target) // the target is already in the heap, so this only moves it
 }
 
 // pingResult is the result of pinging one machine.

@@ -9,40 +9,43 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// StandbyWrappers gives access to the cluster's standby wrappers. A standby wrapper is started in advance, stays
-// connected to a node and waits for launches. This saves the time that the launcher needs to start a wrapper. Like any
-// wrapper, it must still ask for permission to start each command.
+// A launch is a request to start a run on a batch of machines. Normally the launcher (Salt) carries it out by starting
+// a wrapper on each machine, which takes time. A standby wrapper saves that time: it is started in advance, stays
+// connected to a node and waits for launches. Like any wrapper, it must ask for permission to start each command.
+//
+// A target is one machine in one run. It is identified by its index in the run.
+
+// StandbyWrappers gives access to the wrappers that were started in advance and are waiting for launches. The place
+// argument of its methods is a result of [Prestarter.Place], usually the path of the wrapper binary.
 type StandbyWrappers interface {
-	// Waits reports whether a standby wrapper on the given machine is connected and waiting for work. A standby wrapper
-	// is one that was started in advance. The place argument is usually the path of the wrapper binary; see
-	// [Prestarter.Place].
+	// Waits reports whether a standby wrapper on the given machine is connected and waiting for work.
 	Waits(machine, place string) bool
-	// Hand asks standby (pre-started) wrappers to run a job on their machines. It returns the indexes of the targets
-	// that definitely did not get the request.
+	// Hand sends a launch to the standby wrappers on its machines. It returns the indexes of the targets that
+	// definitely did not get it.
 	Hand(ctx context.Context, place string, launch *saltpeter.Launch, run saltpeter.LaunchedRun) (undelivered []uint32)
 }
 
 // Prestarter is implemented by launchers that can start standby wrappers before a job is due.
 type Prestarter interface {
-	// Place returns a key that says which pre-started wrappers can run the job. The key is usually the wrapper's path,
-	// and jobs with the same key share wrappers. Place returns "" if the job can't use a pre-started wrapper.
+	// Place returns a key that says which standby wrappers can run the job. The key is usually the wrapper's path,
+	// and jobs with the same key share wrappers. Place returns "" if the job can't use a standby wrapper.
 	Place(job *saltpeter.Job) string
-	// Summon starts a standby (pre-started) wrapper on each of the machines. The wrappers stagger their connections
-	// over the duration given by the spread argument. A nil error does not guarantee that any wrapper will connect.
+	// Summon starts a standby wrapper on each of the machines. The wrappers stagger their connections over the duration
+	// spread. A nil error does not guarantee that any wrapper will connect.
 	Summon(ctx context.Context, job *saltpeter.Job, machines []string, spread time.Duration) error
-	// Judged reports whether the job needs a call to [Prestarter.Judge] before it can use a pre-started wrapper. This
-	// is the case if the job selects machines by Salt grains or pillar data, because each machine must check that data
-	// itself.
+	// Judged reports whether the job needs a call to [Prestarter.Judge] before it can use a standby wrapper. That is
+	// so if it selects machines by Salt grains or pillar data, because each machine must check that data itself.
 	Judged(job *saltpeter.Job) bool
 	// Judge asks the machines whether their own Salt grains or pillar data match the job's target expression. It
 	// returns the machines that match.
 	Judge(ctx context.Context, job *saltpeter.Job, machines []string) (confirmed []string, err error)
 }
 
-// standbyLauncherFor returns the launcher that can start the job's wrappers in advance, and the path of the wrapper
-// binary. It returns nil and "" if the job can't use such wrappers.
+// standbyLauncherFor returns the launcher that can start standby wrappers for the job, and the path of the wrapper
+// binary. It returns nil and "" if the job can't use standby wrappers.
 func (l *leaderTermState) standbyLauncherFor(settings *saltpeter.Settings, job *saltpeter.Job) (Prestarter, string) {
-	if l.options.Waiters == nil || !settings.AllowsStandby() {
+	standbys := l.options.Waiters
+	if standbys == nil || !settings.AllowsStandby() {
 		return nil, ""
 	}
 	// Standby wrappers only get launches that start immediately, so jobs with a start delay (splay) can't use them.
@@ -59,9 +62,8 @@ func (l *leaderTermState) standbyLauncherFor(settings *saltpeter.Settings, job *
 	return nil, ""
 }
 
-// sendToStandbyWrappers sends a launch to the machines on which a wrapper is already running and waiting for work. It
-// returns one launch for the machines that it reached, and another for the remaining machines. Either launch is nil if
-// it would have no machines.
+// sendToStandbyWrappers sends a launch to those of its machines that have a standby wrapper. It returns one launch for
+// the machines that it reached, and another for the rest. Either is nil if it would have no machines.
 func (p *launchPublisher) sendToStandbyWrappers(
 	ctx context.Context, launch *saltpeter.Launch,
 ) (dispatched, rest *saltpeter.Launch) {
@@ -70,21 +72,22 @@ func (p *launchPublisher) sendToStandbyWrappers(
 	settings := view.Settings()
 	prestarter, wrapperPath := leader.standbyLauncherFor(settings, p.job)
 	run, ok := view.Run(launch.Run)
-	if wrapperPath == "" || !ok {
+	if prestarter == nil || !ok {
 		return nil, launch
 	}
 
 	// If the job selects machines by Salt grains or pillar, only machines that have confirmed the match are eligible.
 	eligible := launch
 	var restTargets []uint32
-	if prestarter.Judged(p.job) {
+	if needsConfirmedMatch := prestarter.Judged(p.job); needsConfirmedMatch {
 		eligible, restTargets = p.filterByConfirmedMatch(view, run, launch)
 	}
 	if len(eligible.Targets) == 0 {
 		return nil, launch
 	}
 
-	undelivered := leader.options.Waiters.Hand(ctx, wrapperPath, eligible, saltpeter.LaunchedRun{
+	standbys := leader.options.Waiters
+	undelivered := standbys.Hand(ctx, wrapperPath, eligible, saltpeter.LaunchedRun{
 		Ref:          saltpeter.TargetRef{Run: launch.Run},
 		Run:          launch.RunID,
 		Job:          launch.Job,
@@ -110,13 +113,15 @@ func (p *launchPublisher) filterByConfirmedMatch(
 		confirmed = machinesThatCompletedLastRun(view, run)
 	}
 
-	kept = filterLaunch(launch, func(uint32) bool { return false }) // a copy without machines
+	kept = new(*launch)
+	kept.Machines, kept.Targets = nil, nil
 	for i, machine := range launch.Machines {
+		target := launch.Targets[i] // the two lists are parallel
 		if confirmed[machine] {
 			kept.Machines = append(kept.Machines, machine)
-			kept.Targets = append(kept.Targets, launch.Targets[i])
+			kept.Targets = append(kept.Targets, target)
 		} else {
-			otherTargets = append(otherTargets, launch.Targets[i])
+			otherTargets = append(otherTargets, target)
 		}
 	}
 	return kept, otherTargets
@@ -132,11 +137,7 @@ func splitLaunch(launch *saltpeter.Launch, restTargets []uint32) (dispatched, re
 		return launch, nil
 	}
 
-	slices.Sort(restTargets)
-	inRest := func(target uint32) bool {
-		_, ok := slices.BinarySearch(restTargets, target)
-		return ok
-	}
+	inRest := isOneOfTargets(restTargets)
 	dispatched = filterLaunch(launch, func(target uint32) bool { return !inRest(target) })
 	rest = filterLaunch(launch, inRest)
 
@@ -146,15 +147,25 @@ func splitLaunch(launch *saltpeter.Launch, restTargets []uint32) (dispatched, re
 	return dispatched, rest
 }
 
+// isOneOfTargets returns a function that reports whether a target is in targets. It sorts targets in place.
+func isOneOfTargets(targets []uint32) func(target uint32) bool {
+	slices.Sort(targets)
+	return func(target uint32) bool {
+		_, found := slices.BinarySearch(targets, target)
+		return found
+	}
+}
+
 // machinesThatCompletedLastRun returns the machines that succeeded, failed or timed out in the job's last run. These
-// machines ran the command, so they are known to have matched the job's target at that time.
+// machines ran the command, so they are known to have matched the job's target expression at that time.
 func machinesThatCompletedLastRun(view View, run *saltpeter.Run) map[string]bool {
 	last := recentRunWithSameJobSpec(view, run)
 	if last == nil {
 		return nil
 	}
 	ran := make(map[string]bool)
-	view.TargetsOf(last.Num, 0, func(t saltpeter.Target) bool {
+	const firstTarget = 0
+	view.TargetsOf(last.Num, firstTarget, func(t saltpeter.Target) bool {
 		if t.State == saltpeter.OK || t.State == saltpeter.Failed || t.State == saltpeter.TimedOut {
 			ran[t.Machine] = true
 		}
@@ -164,7 +175,7 @@ func machinesThatCompletedLastRun(view View, run *saltpeter.Run) map[string]bool
 }
 
 // sendLaunchesToNewStandbys watches for new connections from standby wrappers, and sends each wrapper the pending
-// launches of its machine. A standby wrapper is one that was started in advance. The method runs until ctx is done.
+// launches of its machine. It runs until ctx is done.
 //
 // This lets a job start even if the launcher can't reach the machine, or if an earlier launch was lost when a node
 // failed.
@@ -172,15 +183,11 @@ func (l *leaderTermState) sendLaunchesToNewStandbys(ctx context.Context) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	l.newStandbys.consume(ctx, func(machines []string) {
+		// l.silence tracks the launched targets whose wrappers have not made contact.
 		for publisher, targets := range l.silence.uncontactedTargetsByPublisher(machines) {
-			slices.Sort(targets)
-			inTargets := func(target uint32) bool {
-				_, ok := slices.BinarySearch(targets, target)
-				return ok
-			}
-			part := publisher.keepTargetsAwaitingWrapper(filterLaunch(publisher.launch, inTargets))
-			if part != nil {
-				wg.Go(func() { publisher.sendToStandbyWrappers(ctx, part) })
+			forNewStandbys := filterLaunch(publisher.launch, isOneOfTargets(targets))
+			if pending := publisher.keepTargetsAwaitingWrapper(forNewStandbys); pending != nil {
+				wg.Go(func() { publisher.sendToStandbyWrappers(ctx, pending) })
 			}
 		}
 	})

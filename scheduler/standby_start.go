@@ -12,31 +12,27 @@ import (
 // tries that machine again.
 
 const (
-	// maxStandbyConnectSpread limits how long a standby (pre-started) wrapper may delay its first connection. The
-	// delays keep many new wrappers from connecting at once.
+	// maxStandbyConnectSpread limits the period over which new wrappers spread their first connections.
 	maxStandbyConnectSpread = 5 * time.Second
-	// connectSpreadPerStandby is the average delay between two connections from standby (pre-started) wrappers. It
-	// keeps the wrappers from all connecting at once. For example, 500 wrappers take one second to connect.
+	// connectSpreadPerStandby is how much each wrapper adds to that period. For example, 500 wrappers get one second.
 	connectSpreadPerStandby = 2 * time.Millisecond
 )
 
-// standbyStartBackoffs lists the delays between attempts to start a standby (pre-started) wrapper on one machine.
+// standbyStartBackoffs lists the delays between attempts to start a standby wrapper on one machine.
 // Attempts fail if the machine is down, or if its version of the wrapper has no standby mode.
 var standbyStartBackoffs = [...]time.Duration{30 * time.Second, 2 * time.Minute, 10 * time.Minute, 30 * time.Minute}
 
-// standbyWrapperKey identifies a standby wrapper, which is a wrapper that was started ahead of time to wait for runs.
-// wrapperPath is where the wrapper is installed on the machine (see [Prestarter.Place]).
+// standbyWrapperKey identifies a standby wrapper. wrapperPath is where the wrapper is installed on the machine.
 type standbyWrapperKey struct{ machine, wrapperPath string }
 
-// standbyStartBackoff spaces out the attempts to start a standby wrapper on one machine. A standby wrapper connects
-// ahead of time and waits for jobs.
+// standbyStartBackoff spaces out the attempts to start a standby wrapper on one machine.
 type standbyStartBackoff struct {
 	attempts  int
 	notBefore time.Time // earliest time for the next attempt
 }
 
-// startStandbyWrappers starts wrappers ahead of time on the job's machines, where they wait for a run. It skips
-// machines that already have such a wrapper or are under maintenance.
+// startStandbyWrappers starts a standby wrapper on each matched machine. It skips machines that already have one, were
+// tried too recently, or are under maintenance.
 func (p *targetPrefetcher) startStandbyWrappers(
 	ctx context.Context, job *saltpeter.Job, wrapperPath string, matched []saltpeter.ResolvedMachine,
 ) {
@@ -52,8 +48,9 @@ func (p *targetPrefetcher) startStandbyWrappers(
 		if !p.allowStandbyStartAttempt(name, wrapperPath) {
 			continue
 		}
-		inMaintenance := view.KeptFrom(name, p.leader.options.Wall().UnixMilli()) != ""
-		if !inMaintenance {
+		nowMillis := p.leader.options.Wall().UnixMilli()
+		maintenanceWindow := view.KeptFrom(name, nowMillis)
+		if maintenanceWindow == "" {
 			machines = append(machines, name)
 		}
 	}
@@ -61,6 +58,7 @@ func (p *targetPrefetcher) startStandbyWrappers(
 		return
 	}
 
+	// Start the wrappers. They spread their connections over a period, so that they don't all connect at once.
 	callCtx, cancel := context.WithTimeout(ctx, prefetchLeadTime)
 	defer cancel()
 	spread := min(maxStandbyConnectSpread, time.Duration(len(machines))*connectSpreadPerStandby)
@@ -74,12 +72,12 @@ func (p *targetPrefetcher) startStandbyWrappers(
 // already has one, or if the last attempt was too recent. A true result counts as an attempt.
 func (p *targetPrefetcher) allowStandbyStartAttempt(machine, wrapperPath string) bool {
 	key := standbyWrapperKey{machine, wrapperPath}
-	connected := p.leader.options.Waiters.Waits(machine, wrapperPath)
+	hasStandby := p.leader.options.Waiters.Waits(machine, wrapperPath)
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	backoff := p.backoffs[key]
 	switch {
-	case connected:
+	case hasStandby:
 		delete(p.backoffs, key)
 		return false
 	case backoff == nil:

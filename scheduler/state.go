@@ -69,8 +69,8 @@ type View interface {
 	Keeps(job *saltpeter.Job, millis int64) bool
 }
 
-// RunLister is implemented by a [View] that can list a job's runs. Without it, the scheduler takes the run in a job's
-// status for the job's last run.
+// RunLister is implemented by a [View] that can list a job's runs. If the View doesn't implement it, the scheduler
+// assumes that JobStatus.LastEnd is the job's last finished run.
 type RunLister interface {
 	// RunsOfJob yields the named job's runs whose number is less than beforeNum, newest first.
 	RunsOfJob(name string, beforeNum uint64, yield func(*saltpeter.Run) bool)

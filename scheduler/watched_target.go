@@ -9,11 +9,10 @@ import (
 // These types hold what the silenceTracker knows about targets, machines and batches. The tracker's lock guards them.
 // All times are activeTimeClock readings.
 
-// never is a sentinel time that means that an event has not happened. Real times come from activeTimeClock.
+// never is a sentinel time that means that an event has not happened.
 const never = time.Duration(-1)
 
-// watchedTarget holds the liveness information for one launched target (a machine in a job run). All times are
-// activeTimeClock readings.
+// watchedTarget holds the liveness information for one launched target (a machine in a job run).
 type watchedTarget struct {
 	ref     saltpeter.TargetRef
 	machine *watchedMachine
@@ -37,6 +36,7 @@ type watchedTarget struct {
 	publishFailure string
 	// nextCheck is the time when the target is next checked for silence.
 	nextCheck time.Duration
+	// heapIndex is the target's position in the tracker's heap, which is ordered by nextCheck.
 	heapIndex int
 }
 
@@ -55,8 +55,7 @@ func (w *watchedTarget) recordContact(now time.Duration) {
 	w.machine.lastContact = max(w.machine.lastContact, now)
 }
 
-// watchedMachine holds the liveness information for one machine, across all runs. All times are activeTimeClock
-// readings.
+// watchedMachine holds the liveness information for one machine, across all runs.
 type watchedMachine struct {
 	name        string
 	lastContact time.Duration    // last sign of life of any kind, or never

@@ -64,7 +64,7 @@ func (w *wrapperlessLaunch) queryMachinesStillRunning(
 func (w *wrapperlessLaunch) recordMachinesAlive(machines []string) {
 	now := w.leader.clock.now()
 	alive := toSet(machines)
-	for i, machine := range w.launch.Machines {
+	for i, machine := range w.launch.Machines { // Targets[i] is the index of Machines[i] in the run
 		if alive[machine] {
 			w.leader.silence.recordContact(saltpeter.TargetRef{Run: w.launch.Run, Target: w.launch.Targets[i]}, now)
 		}
@@ -72,7 +72,7 @@ func (w *wrapperlessLaunch) recordMachinesAlive(machines []string) {
 }
 
 // reportsForNewlyStarted returns an UpdateStarted report for each target that is running but not yet recorded as
-// started.
+// started. Such a target is still in the state Granted.
 func (w *wrapperlessLaunch) reportsForNewlyStarted(
 	unfinished []saltpeter.Target, running []string,
 ) (reports []saltpeter.Report) {

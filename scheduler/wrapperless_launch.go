@@ -14,6 +14,8 @@ import (
 // does the wrapper's work itself. It sends the command (wrapperless_send.go), checks that the command is still running
 // (wrapperless_heartbeat.go), collects the results (wrapperless_results.go), and handles kills and timeouts
 // (wrapperless_stop.go).
+//
+// Salt's word for sending a command is "publish". A target is one machine's part in a run.
 
 // DirectLauncher is implemented by launchers that can run a job's command on a machine directly, without starting a
 // wrapper process. All methods return when their context is done.
@@ -44,7 +46,7 @@ type wrapperlessLaunch struct {
 	leader *leaderTermState
 	launch *saltpeter.Launch
 	job    *saltpeter.Job
-	batch  *watchedLaunchBatch
+	batch  *watchedLaunchBatch // the launch's entry in leader.silence, which detects machines that stop responding
 	// proposeEnds queues target outcomes for the run's controller to propose.
 	proposeEnds func([]saltpeter.TargetEnd)
 	// proposedAt is the time when this node proposed the launch to the Raft log. It is zero if an earlier leader
@@ -54,8 +56,8 @@ type wrapperlessLaunch struct {
 	startedAt time.Duration
 
 	mu          sync.Mutex      // guards unpublished, publishedAt and publishDelays
-	unpublished map[string]bool // machines that the launch has not reached yet
-	publishedAt time.Duration   // when the launch last reached a machine; initially the start of tracking
+	unpublished map[string]bool // machines that have not received the command yet
+	publishedAt time.Duration   // when a machine last received the command; initially the start of tracking
 	// publishDelays holds, for each machine, how long retries have delayed sending the command.
 	publishDelays map[string]time.Duration
 
@@ -69,28 +71,29 @@ func (r *runController) launchWithoutWrappers(
 	ctx context.Context, run *saltpeter.Run, job *saltpeter.Job,
 ) (controllerStepResult, error) {
 	// There is no wrapper to ask for permission to start, so the launch's log entry serves as that permission.
+	// ExecuteBatch only commits the entry, and sends nothing to the machines.
 	proposedAt := time.Now()
-	launch, err := r.leader.state.ExecuteBatch(ctx, r.num, len(run.Batches))
+	nextBatch := len(run.Batches)
+	launch, err := r.leader.state.ExecuteBatch(ctx, r.num, nextBatch)
 	switch {
 	case err != nil && saltpeter.CodeOf(err) == saltpeter.CodeConflict:
-		// A node in the cluster is too old to support ExecuteBatch.
+		// A node in the cluster is too old to support ExecuteBatch. End the waiting targets as not started.
 		ends := buildNotStartedOutcomes(r.leader.state.View(), r.num, "launch: "+err.Error(), saltpeter.Waiting)
 		return stepAgain, r.leader.state.EndTargets(ctx, r.num, ends)
 	case err != nil:
-		return stepAgain, fmt.Errorf("launch batch %d: %w", len(run.Batches), err)
-	case launch == nil:
+		return stepAgain, fmt.Errorf("launch batch %d: %w", nextBatch, err)
+	case launch == nil: // no machines are left to launch
 		return r.nextStepAfterEmptyLaunch(run), nil
 	}
 	r.trackWrapperlessLaunch(ctx, launch, job, proposedAt)
 	return stepAgain, nil
 }
 
-// adoptWrapperlessLaunch resumes polling for results after a change of leader. It applies to commands that the previous
-// leader launched without a wrapper. It covers the run's newest batch of machines, and does nothing if that batch is
-// already being tracked.
+// adoptWrapperlessLaunch resumes polling for the results of the run's newest batch, which an earlier leader launched.
 func (r *runController) adoptWrapperlessLaunch(ctx context.Context, run *saltpeter.Run, job *saltpeter.Job) {
 	newest := run.Batches[len(run.Batches)-1]
-	if r.lastWrapperless == newest.Launch {
+	alreadyHandled := r.lastWrapperless == newest.Launch
+	if alreadyHandled {
 		return
 	}
 	r.lastWrapperless = newest.Launch
@@ -100,20 +103,21 @@ func (r *runController) adoptWrapperlessLaunch(ctx context.Context, run *saltpet
 	view := r.leader.state.View()
 	for _, i := range newest.Targets {
 		t, ok := view.Target(saltpeter.TargetRef{Run: run.Num, Target: i})
-		awaitsResult := ok && t.Won // the target has permission to start, and no final result
+		// Won is true from the permission to start until the final result. The nonce identifies who has the permission.
+		awaitsResult := ok && t.Won
 		if awaitsResult && t.Nonce.IsWrapperless() {
 			launch.Machines = append(launch.Machines, t.Machine)
 			launch.Targets = append(launch.Targets, i)
 		}
 	}
 	if len(launch.Targets) > 0 {
-		var proposedByEarlierLeader time.Time
-		r.trackWrapperlessLaunch(ctx, launch, job, proposedByEarlierLeader)
+		var proposedAt time.Time // zero, because an earlier leader proposed the launch
+		r.trackWrapperlessLaunch(ctx, launch, job, proposedAt)
 	}
 }
 
-// trackWrapperlessLaunch starts a goroutine to monitor a launch without a wrapper, in which Salt runs the command
-// directly. proposedAt is when this node proposed the launch. It is zero if an earlier leader proposed it.
+// trackWrapperlessLaunch starts a goroutine that runs a wrapperlessLaunch. proposedAt is when this node proposed the
+// launch, or zero if an earlier leader did.
 func (r *runController) trackWrapperlessLaunch(
 	ctx context.Context, launch *saltpeter.Launch, job *saltpeter.Job, proposedAt time.Time,
 ) {
@@ -135,13 +139,15 @@ func (r *runController) trackWrapperlessLaunch(
 		nextAssumeAt:  make(map[string]time.Duration),
 		publishDelays: make(map[string]time.Duration),
 	}
-	if !proposedAt.IsZero() {
+	if tracked.proposedByThisLeader() {
 		tracked.unpublished = toSet(launch.Machines)
 	}
 
-	r.lastWrapperless = launch.ID
+	r.lastWrapperless = launch.ID // keeps adoptWrapperlessLaunch from tracking it again
 	r.leader.wrapperlessLaunches.Go(func() { tracked.run(ctx) })
 }
+
+func (w *wrapperlessLaunch) proposedByThisLeader() bool { return !w.proposedAt.IsZero() }
 
 // run sends the command to the machines, and polls them until no more results are expected. If an earlier leader
 // launched the command, this method only polls.
@@ -151,7 +157,7 @@ func (w *wrapperlessLaunch) run(ctx context.Context) {
 	defer wg.Wait()
 	defer cancel() // runs before wg.Wait
 
-	if !w.proposedAt.IsZero() {
+	if w.proposedByThisLeader() {
 		wg.Go(func() { w.executeWithRetry(ctx) })
 	}
 	wg.Go(func() { w.pollRunningMachines(ctx) })
@@ -182,7 +188,7 @@ func (w *wrapperlessLaunch) narrowLaunchTo(targets []saltpeter.Target) *saltpete
 	part := *w.launch
 	part.Machines = nil
 	part.Targets = nil
-	part.AllMatched = false
+	part.AllMatched = false // the launcher must list the machines, and not send to the job's target expression
 	for i := range targets {
 		part.Machines = append(part.Machines, targets[i].Machine)
 		part.Targets = append(part.Targets, targets[i].Ref.Target)

@@ -21,10 +21,10 @@ const (
 	// command.
 	maxResultPollInterval = 2 * time.Second
 	// lateResultPollInterval is how often the leader polls for results after it has stopped waiting for them. By then,
-	// the leader has recorded a guess for each missing result. If the real result arrives, it replaces the guess.
+	// the leader has assumed an outcome for each missing result. If the real result arrives, it replaces that outcome.
 	lateResultPollInterval = 30 * time.Second
 	// lateResultPollPeriod is how long the leader keeps polling for late results. The period begins once the leader has
-	// guessed an outcome for every machine that has not reported.
+	// assumed an outcome for every machine that has not reported.
 	lateResultPollPeriod = 15 * time.Minute
 
 	// maxChunkBytes is the size of the pieces in which a command's output is recorded.
@@ -65,6 +65,8 @@ func (w *wrapperlessLaunch) pollResults(ctx context.Context) {
 		}
 
 		w.fetchAndRecordResults(ctx, unconfirmed)
+
+		// Handle kills and timeouts. A target whose result is overdue is ended as killed or timed out.
 		overdue := w.takeOverdueOutcomes(unfinished, now)
 		w.stopKilledCommands(ctx, unfinished, now)
 		w.proposeEnds(overdue)
@@ -111,8 +113,8 @@ func (w *wrapperlessLaunch) reportsFromResult(
 
 	// If retries delayed the command, report when it really started, unless its start is already recorded.
 	started := w.newStartedUpdate(t.Machine)
-	wasDelayed := started.AtMillis > 0
-	if wasDelayed && t.StartedMillis == 0 {
+	delayMillis := started.AtMillis // this field holds the delay, not a point in time
+	if delayMillis > 0 && t.StartedMillis == 0 {
 		reports = append(reports, w.newReport(t.Ref.Target, started))
 	}
 

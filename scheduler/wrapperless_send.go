@@ -10,9 +10,10 @@ import (
 	"github.com/syscollective/saltpeter/internal/sleep"
 )
 
-// This file sends a command that Salt runs without a wrapper. Sending (publishing) the command also executes it, so it
-// must reach each machine at most once, and only the current leader may send it. A retry therefore covers only the
-// machines that were certainly not reached, and first proves that this node is still the leader.
+// This file sends a command that Salt runs without a wrapper. Salt calls that publishing. A machine executes the
+// command on receipt, so it must reach each machine at most once, and only the current leader may send it. A retry
+// therefore covers only the machines that were certainly not reached, and first proves that this node is still the
+// leader. The set w.unpublished holds those unreached machines.
 
 // maxLeadershipProofAge is how long a node has to send a command to the machines after it proposes the launch through
 // Raft. The limit keeps a former leader from sending commands. A committed proposal proves that the node was the leader
@@ -22,9 +23,9 @@ const maxLeadershipProofAge = 2 * time.Second
 // executeWithRetry executes the command on the launch's machines. It tries a machine again only if the command
 // definitely did not reach that machine. It gives up when the StartWindow timeout expires.
 func (w *wrapperlessLaunch) executeWithRetry(ctx context.Context) {
-	proposedAt := w.proposedAt
+	lastProposedAt := w.proposedAt // w.proposedAt remains the time of the first proposal
 	for attempt := 1; ; attempt++ {
-		err := w.executeOnce(ctx, proposedAt)
+		err := w.executeOnce(ctx, lastProposedAt)
 		w.markKilledTargetsNotStarted(ctx)
 		remaining := w.launchForUnreachedTargets()
 		if ctx.Err() != nil || len(remaining.Targets) == 0 {
@@ -43,8 +44,9 @@ func (w *wrapperlessLaunch) executeWithRetry(ctx context.Context) {
 		// Don't let these machines be assumed lost. They are silent only because the launch has not reached them.
 		w.recordMachinesAlive(remaining.Machines)
 
-		// Commit the launch again, to prove that this node is still the leader.
-		proposedAt = time.Now()
+		// Commit the launch to the Raft log again, to prove that this node is still the leader. ExecuteBatch sends
+		// nothing to the machines, and is safe to repeat.
+		lastProposedAt = time.Now()
 		if _, err := w.leader.state.ExecuteBatch(ctx, w.launch.Run, w.batchIndexInRun()); err != nil {
 			// Either the run is gone, or this node is no longer the leader. The next leader only polls for results.
 			return
@@ -53,9 +55,9 @@ func (w *wrapperlessLaunch) executeWithRetry(ctx context.Context) {
 	}
 }
 
-// executeOnce makes one attempt to execute the command on the machines that have not received it yet. proposedAt is
-// when this node last proposed the launch.
-func (w *wrapperlessLaunch) executeOnce(ctx context.Context, proposedAt time.Time) error {
+// executeOnce makes one attempt to execute the command on the machines that have not received it yet. lastProposedAt
+// is when this node last proposed the launch.
+func (w *wrapperlessLaunch) executeOnce(ctx context.Context, lastProposedAt time.Time) error {
 	launch := w.launchForUnreachedTargets()
 	if len(launch.Targets) == 0 {
 		return nil
@@ -66,10 +68,14 @@ func (w *wrapperlessLaunch) executeOnce(ctx context.Context, proposedAt time.Tim
 	}
 
 	// Record the delay first, because a result can arrive before Execute returns.
-	w.recordPublishDelay(launch.Machines, proposedAt.Sub(w.proposedAt))
-	deadline := proposedAt.Add(maxLeadershipProofAge)
+	firstProposedAt := w.proposedAt
+	w.recordPublishDelay(launch.Machines, lastProposedAt.Sub(firstProposedAt))
+
+	// Execute starts nothing after the deadline. It returns the machines that certainly did not get the command.
+	deadline := lastProposedAt.Add(maxLeadershipProofAge)
 	unreached, err := launcher.Execute(ctx, launch, w.job, deadline)
 
+	// Tell the tracker of silent machines how the attempt went.
 	var wholeBatch *saltpeter.Launch // nil stands for all machines of the batch
 	w.leader.silence.recordPublishAttempt(w.batch, wholeBatch, w.leader.clock.now(), err)
 
@@ -128,8 +134,8 @@ func (w *wrapperlessLaunch) markTargetsNotStarted(
 ) {
 	update.Kind = saltpeter.UpdateDeclined
 	var reports []saltpeter.Report
-	for _, i := range remaining.Targets {
-		reports = append(reports, w.newReport(i, update))
+	for _, targetIndex := range remaining.Targets {
+		reports = append(reports, w.newReport(targetIndex, update))
 	}
 	w.commitTargetReports(ctx, reports)
 }
@@ -153,9 +159,10 @@ func (w *wrapperlessLaunch) skipTargetsInMaintenance(ctx context.Context) {
 	var reports []saltpeter.Report
 	w.mu.Lock()
 	for i, machine := range remaining.Machines {
-		if reason := view.KeptFrom(machine, now); reason != "" {
-			declined := saltpeter.Update{Kind: saltpeter.UpdateDeclined, Text: reason}
-			reports = append(reports, w.newReport(remaining.Targets[i], declined))
+		if maintenanceReason := view.KeptFrom(machine, now); maintenanceReason != "" {
+			targetIndex := remaining.Targets[i] // Targets has one entry for each of Machines
+			declined := saltpeter.Update{Kind: saltpeter.UpdateDeclined, Text: maintenanceReason}
+			reports = append(reports, w.newReport(targetIndex, declined))
 			delete(w.unpublished, machine) // never send the command, even if the report fails
 		}
 	}

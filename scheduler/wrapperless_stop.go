@@ -19,7 +19,7 @@ const assumeResultDelay = 30 * time.Second
 // killAttemptState tracks the attempts to kill the command on one machine. Its times are activeTimeClock readings.
 type killAttemptState struct {
 	noticedAt    time.Duration // when the kill request was first seen
-	softStopAt   time.Duration // when the machine was asked to stop the command, or never
+	softStopAt   time.Duration // when the machine was asked to stop the command; the constant never until then
 	hardStopSent bool          // whether the machine was asked to stop the command immediately
 }
 
@@ -30,7 +30,7 @@ func (w *wrapperlessLaunch) stopKilledCommands(ctx context.Context, unfinished [
 	for i := range unfinished {
 		target := &unfinished[i]
 		kill := w.kills[target.Machine]
-		if kill == nil && target.Killing {
+		if kill == nil && target.Killing { // a kill was committed since the last call
 			kill = &killAttemptState{noticedAt: now, softStopAt: never}
 			w.kills[target.Machine] = kill
 		}
