@@ -38,7 +38,7 @@ func (f *bufferedLogFile) open() error {
 		if mkdirErr := fileSystem.mkdir(f.batch.dir); mkdirErr != nil {
 			return fmt.Errorf("%w: %w", errDirUnwritable, mkdirErr)
 		}
-		f.batch.markDirUnsynced(filepath.Dir(f.batch.dir))
+		f.batch.markDirUnsynced(filepath.Dir(f.batch.dir)) // the new directory is an entry in its parent
 		file, err = fileSystem.open(f.path, create)
 	}
 	if err != nil {

@@ -24,7 +24,7 @@ type logWriteBatch struct {
 	onOpenError  openErrorHandler
 	files        map[string]*bufferedLogFile // by log name; the value is nil if the file could not be opened
 	opened       []*bufferedLogFile
-	byteCount    int64    // bytes rendered so far
+	byteCount    int64    // bytes rendered so far; the files add to it as they are written to
 	unsyncedDirs []string // directories that may have new, unsynced entries
 }
 
@@ -86,7 +86,7 @@ func (b *logWriteBatch) openFiles(items []eventWithLogName) error {
 		return nil
 	}
 
-	updated := b.logs.current.clone()
+	updated := b.logs.current.clone() // the cursor after the last finished batch
 	updated.Files = nil
 	for _, file := range b.opened {
 		updated.Files = append(updated.Files, file.currentCheckpoint()) // b.opened has no duplicates
@@ -113,7 +113,7 @@ func (b *logWriteBatch) writeRecords(ctx context.Context, events eventRange) (ne
 		}
 		switch {
 		case errors.Is(err, ErrOutputPending) && !file.midRecord:
-			// Discard the incomplete record. A later batch starts with this event.
+			// No part of the record has left the buffer, so discard it. A later batch starts with this event.
 			file.buf = file.buf[:recordStart]
 			return e.Seq, err, nil
 		case err != nil:
@@ -154,7 +154,7 @@ func (b *logWriteBatch) sync() error {
 // updateCheckpoint saves the current size of a file as its new rollback point. It is called when another process has
 // changed the file during the batch.
 func (b *logWriteBatch) updateCheckpoint(file *bufferedLogFile) error {
-	updated := b.logs.saved.clone()
+	updated := b.logs.saved.clone() // the cursor on disk, which has this batch's other checkpoints
 	updated.setCheckpoint(file.currentCheckpoint())
 	return b.logs.persistCursor(updated)
 }

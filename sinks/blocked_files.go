@@ -10,9 +10,11 @@ import (
 )
 
 // A log file is "blocked" if it can't be opened although its directory is writable, for example because it has the
-// wrong owner. One such file must not hold up the others. So the cursor moves on, and remembers the first event that
-// the file lacks (logFilesCursor.Blocked). Once the file can be opened, the missing events are read from the feed
-// again.
+// wrong owner. One such file must not hold up the others. So writing moves on, and the file's missing events are read
+// from the change feed again once it can be opened.
+//
+// The cursor, LogFiles.current, tracks this with sequence numbers of events. Next is the next event to write to the
+// other files, and Blocked[name] is the first event that the named file lacks.
 
 // blockedRetryInterval is how often LogFiles retries the log files that it could not open.
 const blockedRetryInterval = 10 * time.Second
@@ -23,7 +25,7 @@ var errStillBlocked = errors.New("log still can't be opened")
 const blockedWarning = "a job log can't be opened: its records wait in the change feed"
 
 // skipBlockedFile handles a failure to open a single log file. It marks the file as blocked, to be retried later. It
-// always returns nil, so that the batch continues with the other files.
+// is an openErrorHandler that always returns nil, so that the batch continues with the other files.
 func (l *LogFiles) skipBlockedFile(name string, seq uint64, err error) error {
 	l.current.markFileBlocked(name, seq)
 	l.warnThrottled(blockedWarning, "err", err)
@@ -51,7 +53,8 @@ func (l *LogFiles) retryBlockedFiles(ctx context.Context, dir string) error {
 	return nil
 }
 
-// backfillBlockedFile writes the records that a log file missed while it could not be opened.
+// backfillBlockedFile writes the records that a log file missed while it could not be opened, one batch at a time.
+// It returns errStillBlocked if the file still can't be opened.
 func (l *LogFiles) backfillBlockedFile(ctx context.Context, dir, name string) error {
 	if err := l.rollBackPartialWrites(name); err != nil {
 		return err
@@ -60,18 +63,19 @@ func (l *LogFiles) backfillBlockedFile(ctx context.Context, dir, name string) er
 	isThisFile := func(other string) bool { return other == name }
 	for l.current.Blocked[name] < l.current.Next {
 		from := l.current.Blocked[name]
-		events, err := l.readEventRange(from, l.current.Next, name, isThisFile)
+		gapLogName := name // if the feed has dropped some of the events, the note about that goes into this file too
+		events, err := l.readEventRange(from, l.current.Next, gapLogName, isThisFile)
 		if err != nil {
 			return fmt.Errorf("read change feed: %w", err)
 		}
 		if events.next == from { // the feed has no more events before the cursor
 			return nil
 		}
-		if dir == "" { // job logs are turned off
+		if dir == "" { // job logs are turned off, so pass over the events without writing them
 			events.items = nil
 		}
 
-		next, waitErr, err := l.writeBatch(ctx, dir, events, abortBatchOnOpenError)
+		firstUnwritten, waitErr, err := l.writeBatch(ctx, dir, events, abortBatchOnOpenError)
 		switch {
 		case errors.Is(err, errStillBlocked):
 			return err
@@ -79,8 +83,8 @@ func (l *LogFiles) backfillBlockedFile(ctx context.Context, dir, name string) er
 			l.consistent = false // roll the files back before the next batch
 			return err
 		}
-		l.current.Blocked[name] = next
-		if waitErr != nil {
+		l.current.Blocked[name] = firstUnwritten
+		if waitErr != nil { // the batch stopped early, because a command's output has not reached this node yet
 			return waitErr
 		}
 	}

@@ -55,22 +55,23 @@ func (l *LogFiles) readEventRange(
 	events := eventRange{next: from, items: make([]eventWithLogName, 0, l.lastItemCount)}
 	defer func() { l.lastItemCount = len(events.items) }()
 
-	names := make(map[string]bool)
+	logNames := make(map[string]bool)
 	textBytes, scanned := 0, 0
 	err := l.opts.Feed.Events(from, func(e saltpeter.Event) bool {
 		if e.Seq >= to {
-			return false
+			return false // stop reading
 		}
 		if e.Seq < events.next {
-			return true
+			return true // skip e
 		}
 
 		// If the feed has dropped the events before e, add a record about this gap. It gets the sequence number just
 		// before e, so that writing it does not move the cursor past e.
 		if e.Seq > events.next {
-			gap := saltpeter.Event{Seq: e.Seq - 1, Millis: e.Millis, Type: gapEvent, Code: int(e.Seq - events.next)}
+			droppedCount := int(e.Seq - events.next)
+			gap := saltpeter.Event{Seq: e.Seq - 1, Millis: e.Millis, Type: gapEvent, Code: droppedCount}
 			events.items = append(events.items, eventWithLogName{gapLogName, gap})
-			names[gapLogName] = true
+			logNames[gapLogName] = true
 		}
 
 		events.next = e.Seq + 1
@@ -78,12 +79,12 @@ func (l *LogFiles) readEventRange(
 		if isLogged(e.Type) && e.Job != "" {
 			if name := fileutil.SafeName(e.Job); includeFile(name) {
 				events.items = append(events.items, eventWithLogName{name, e})
-				names[name] = true
+				logNames[name] = true
 				textBytes += len(e.Text)
 			}
 		}
 
-		isFull := len(events.items) >= maxItems || len(names) >= maxFiles || textBytes >= maxTextBytes
+		isFull := len(events.items) >= maxItems || len(logNames) >= maxFiles || textBytes >= maxTextBytes
 		return !isFull && scanned < maxScannedEvents
 	})
 	return events, err

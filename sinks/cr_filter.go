@@ -48,10 +48,10 @@ func (s *crDelimitedSegment) appendBytes(p []byte, offset, limit int64) {
 	}
 }
 
-// carriageReturnFilter removes overwritten text from a stream, such as the old states of a progress bar. It splits each
-// line at carriage returns, and keeps only the last non-empty part.
+// carriageReturnFilter removes overwritten text from a stream, such as the old states of a progress bar. It keeps only
+// the last non-empty segment of each line.
 //
-// Memory use is bounded for lines of any length. If a part is too long to buffer, the filter rereads it from the
+// Memory use is bounded for lines of any length. If a segment is too long to buffer, the filter rereads it from the
 // source.
 type carriageReturnFilter struct {
 	emit   func(p []byte) error
@@ -121,7 +121,7 @@ func (f *carriageReturnFilter) appendToSegment(p []byte) {
 // if the current segment is empty.
 func (f *carriageReturnFilter) handleCarriageReturn() {
 	if f.current.size > 0 {
-		f.previous, f.current = f.current, f.previous
+		f.previous, f.current = f.current, f.previous // swap, to reuse the old buffer
 		f.current.size = 0
 	}
 }

@@ -11,6 +11,10 @@ import (
 	"strings"
 )
 
+// LogFiles writes events to the jobs' log files in batches, and keeps two cursors: l.current is the position after the
+// last finished batch, and l.saved is the copy in the cursor file. If l.consistent is false, the log files may hold
+// part of an unfinished batch, which must be rolled back.
+
 // logFilesCursor records how far the log files have been written. It is stored as JSON in the node's data directory.
 type logFilesCursor struct {
 	// Next is the sequence number of the next event to write.
@@ -45,14 +49,14 @@ func (c *logFilesCursor) clone() logFilesCursor {
 	}
 }
 
-// markFileBlocked records that the named log file can't be written, and that seq is the first event missing from it. It
+// markFileBlocked records that a job's log file can't be written, and that seq is the first event missing from it. It
 // does nothing if the file is already blocked.
-func (c *logFilesCursor) markFileBlocked(name string, seq uint64) {
+func (c *logFilesCursor) markFileBlocked(escapedJobName string, seq uint64) {
 	if c.Blocked == nil {
 		c.Blocked = make(map[string]uint64)
 	}
-	if _, blocked := c.Blocked[name]; !blocked {
-		c.Blocked[name] = seq
+	if _, blocked := c.Blocked[escapedJobName]; !blocked {
+		c.Blocked[escapedJobName] = seq
 	}
 }
 
@@ -70,7 +74,8 @@ func (l *LogFiles) saveCursorIfNeeded(minAdvance uint64) error {
 	hasOldCheckpoints := len(l.saved.Files) > 0
 	blockedFilesChanged := !maps.Equal(l.saved.Blocked, l.current.Blocked) || len(l.saved.Torn) != len(l.current.Torn)
 	hasAdvanced := l.current.Next-l.saved.Next >= minAdvance
-	if !hasOldCheckpoints && !blockedFilesChanged && !hasAdvanced {
+	isOutOfDate := hasOldCheckpoints || blockedFilesChanged || hasAdvanced
+	if !isOutOfDate {
 		return nil
 	}
 
@@ -96,7 +101,7 @@ func (l *LogFiles) ensureCursorLoaded() error {
 	if l.saveFailed {
 		return l.persistCursor(l.saved)
 	}
-	if l.saved.Next > 0 { // already loaded
+	if l.saved.Next > 0 { // already loaded or saved; the initial value is 0
 		return nil
 	}
 
@@ -117,8 +122,8 @@ func (l *LogFiles) ensureCursorLoaded() error {
 
 // persistCursor writes c to the cursor file, and updates l.saved if that succeeds.
 func (l *LogFiles) persistCursor(c logFilesCursor) error {
-	l.saveFailed = true
 	if err := saveCursor(l.disk, l.opts.Cursor, &c); err != nil {
+		l.saveFailed = true // the file may now hold either c or l.saved
 		return err
 	}
 	l.saveFailed = false

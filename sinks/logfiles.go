@@ -47,6 +47,8 @@ type batchLimits struct {
 
 // LogFiles writes one log file for each job, from the events in the change feed. It writes the events in batches, and
 // keeps its position in the feed in a cursor file.
+//
+// A log file that can't be opened is blocked. Batches leave out its events, and it catches up when a retry succeeds.
 type LogFiles struct {
 	opts     Options
 	log      *slog.Logger
@@ -60,7 +62,8 @@ type LogFiles struct {
 	consistent bool
 	// saved is the cursor as it was last written to disk.
 	saved logFilesCursor
-	// current is the cursor after the last finished batch. Its Files field is unused.
+	// current is the cursor after the last finished batch. Its Next field is the sequence number of the next event to
+	// write, or 0 on a new node. Its Files field is unused.
 	current logFilesCursor
 	// saveFailed is true after a failed save. The cursor on disk may then be newer than l.saved.
 	saveFailed bool
@@ -68,7 +71,7 @@ type LogFiles struct {
 	freeBuffers      [][]byte             // write buffers for reuse
 	lastItemCount    int                  // number of items in the last batch
 	lastWarned       map[string]time.Time // when each warning was last logged
-	lastBlockedRetry time.Time            // when the files that can't be opened were last retried
+	lastBlockedRetry time.Time            // when the blocked files were last retried
 }
 
 // NewLogFiles returns a LogFiles, which writes nothing until Run is called.
@@ -90,7 +93,8 @@ func NewLogFiles(o Options) *LogFiles {
 // warning at most once a minute.
 func (l *LogFiles) Run(ctx context.Context) error {
 	for ctx.Err() == nil {
-		moved := l.opts.Feed.Moved()
+		// This channel is closed when the feed grows. Get it before reading the feed, so that no event is missed.
+		feedGrew := l.opts.Feed.Moved()
 		start := time.Now()
 		more, err := l.processNewEvents(ctx)
 		if ctx.Err() != nil {
@@ -104,7 +108,7 @@ func (l *LogFiles) Run(ctx context.Context) error {
 		case !more:
 			// The logs have caught up. Pause, and then wait for new events.
 			waitForWakeOrTimeout(ctx, nil, l.pauseAfterBatch(time.Since(start)))
-			waitForWakeOrTimeout(ctx, moved, l.maxWaitForEvents())
+			waitForWakeOrTimeout(ctx, feedGrew, l.maxWaitForEvents())
 		}
 	}
 
@@ -115,24 +119,24 @@ func (l *LogFiles) Run(ctx context.Context) error {
 }
 
 // processNewEvents writes at most one batch of new events, and reports whether more are ready. If none are, it also
-// retries the log files that could not be opened, and saves the cursor if necessary.
+// retries the blocked files, and saves the cursor if necessary.
 func (l *LogFiles) processNewEvents(ctx context.Context) (more bool, err error) {
 	if err := l.rollBackUnfinishedBatch(); err != nil {
 		return false, err
 	}
 
-	first, next := l.opts.Feed.Bounds()
+	oldestSeq, endSeq := l.opts.Feed.Bounds() // endSeq is exclusive
 	if l.current.Next == 0 {
-		if first == next { // the feed is empty
+		if oldestSeq == endSeq { // the feed is empty
 			return false, nil
 		}
-		l.current.Next = first // a new node starts with the oldest event in the feed
+		l.current.Next = oldestSeq // a new node starts with the oldest event in the feed
 	}
 
 	// Read the directory after the bounds, so that it comes from settings that are at least as new as the events.
 	dir := l.opts.Dir()
-	if l.current.Next < next {
-		more, err = l.writeNextBatch(ctx, dir, next)
+	if l.current.Next < endSeq {
+		more, err = l.writeNextBatch(ctx, dir, endSeq)
 		if err != nil || more {
 			return more, err
 		}
@@ -147,12 +151,13 @@ func (l *LogFiles) processNewEvents(ctx context.Context) (more bool, err error) 
 // writeNextBatch writes one batch of events, starting at the cursor and stopping before endSeq. It reports whether more
 // events are ready.
 func (l *LogFiles) writeNextBatch(ctx context.Context, dir string, endSeq uint64) (more bool, err error) {
-	from := l.current.Next
+	startSeq := l.current.Next
 	isWritable := func(name string) bool {
 		_, blocked := l.current.Blocked[name]
 		return !blocked
 	}
-	events, err := l.readEventRange(from, endSeq, systemLogName, isWritable)
+	// If the feed has already dropped some of the events, a note about the gap goes to the system log.
+	events, err := l.readEventRange(startSeq, endSeq, systemLogName, isWritable)
 	if err != nil {
 		return false, fmt.Errorf("read change feed: %w", err)
 	}
@@ -160,18 +165,20 @@ func (l *LogFiles) writeNextBatch(ctx context.Context, dir string, endSeq uint64
 		events.items = nil
 	}
 
-	next, waitErr, err := l.writeBatch(ctx, dir, events, l.skipBlockedFile)
+	// waitErr means that the batch stopped early, because some command output has not reached this node yet. Unlike
+	// after err, the events before nextSeq are then written, and the cursor advances.
+	nextSeq, waitErr, err := l.writeBatch(ctx, dir, events, l.skipBlockedFile)
 	if err != nil {
 		l.consistent = false
 		return false, err
 	}
 
-	l.current.Next = next
+	l.current.Next = nextSeq
 	if waitErr != nil {
 		return false, waitErr
 	}
-	hasAdvanced := next > from
-	return hasAdvanced && next < endSeq, nil
+	hasAdvanced := nextSeq > startSeq
+	return hasAdvanced && nextSeq < endSeq, nil
 }
 
 // pauseAfterBatch returns the minimum pause before the next batch, given how long the last batch took.
@@ -181,7 +188,7 @@ func (l *LogFiles) pauseAfterBatch(elapsed time.Duration) time.Duration {
 }
 
 // maxWaitForEvents returns the timeout to use when waiting for new events. It is normally 0, which means no timeout. If
-// some log files could not be opened, it is the interval at which they are retried.
+// some log files are blocked, it is the interval at which they are retried.
 func (l *LogFiles) maxWaitForEvents() time.Duration {
 	if len(l.current.Blocked) > 0 {
 		return blockedRetryInterval

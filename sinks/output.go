@@ -50,33 +50,40 @@ func (r *Renderer) writeOutput(ctx context.Context, w io.Writer, e *saltpeter.Ev
 	r.writeErr = nil
 	r.filter.reset()
 
-	// If the output was deleted after the event, write only a placeholder with its size at the time of the event.
+	// Even if Gaps fails, it may return some of the gaps.
 	gaps, err := r.outputs.Gaps(e.Ref)
-	wasDeletedLater := len(gaps) > 0 && gaps[0].Dropped && e.LeftOut < gaps[0].Bytes
+
+	// Deleted output is always the first gap, and is marked as Dropped. If that gap is larger than all that was missing
+	// at the time of the event, the deletion came later. Then write only a placeholder, with the size at that time.
+	wasDeletedLater := len(gaps) > 0 && gaps[0].Dropped && gaps[0].Bytes > e.LeftOut
 	if wasDeletedLater {
-		dropped := gaps[0]
-		dropped.Bytes = e.Stored + e.LeftOut
-		return true, r.write([]byte(dropped.Placeholder()))
+		deleted := gaps[0]
+		deleted.Bytes = e.Stored + e.LeftOut
+		return true, r.write([]byte(deleted.Placeholder()))
 	}
 
 	gaps = outputGapsAtEventTime(gaps, e.LeftOut)
 	if err == nil {
 		err = r.writeFilteredOutput(gaps, int64(e.Stored))
 	}
-	if err == nil {
-		return true, nil
+	if err != nil {
+		followsOutput := r.filter.offset > 0 || len(gaps) > 0
+		return true, r.handleOutputError(ctx, err, followsOutput)
 	}
-
-	// The caller must handle these errors. Any other error means that the output is unreadable.
-	if r.writeErr != nil || errors.Is(err, ErrOutputPending) || ctx.Err() != nil {
-		return true, err
-	}
-	followsOutput := r.filter.offset > 0 || len(gaps) > 0
-	return true, r.writeReadError(err, followsOutput)
+	return true, nil
 }
 
-// outputGapsAtEventTime filters a list of gaps in a command's output. It keeps only the gaps that already existed when
-// an event was recorded. omittedBytes is how many bytes of output had been omitted by then.
+// handleOutputError returns err if the caller must deal with it: a write failed, the output has yet to reach this node,
+// or ctx has ended. Any other error means that the output is unreadable, and becomes a note in the record.
+func (r *Renderer) handleOutputError(ctx context.Context, err error, followsOutput bool) error {
+	if r.writeErr != nil || errors.Is(err, ErrOutputPending) || ctx.Err() != nil {
+		return err
+	}
+	return r.writeReadError(err, followsOutput)
+}
+
+// outputGapsAtEventTime returns the gaps that already existed at the time of an event, when omittedBytes bytes had been
+// omitted. Those are the first gaps, up to the one that brings their total size to omittedBytes.
 func outputGapsAtEventTime(gaps []saltpeter.OutputGap, omittedBytes uint64) []saltpeter.OutputGap {
 	for i, g := range gaps {
 		if omittedBytes == 0 {
@@ -110,8 +117,8 @@ func (r *Renderer) write(p []byte) error {
 	return r.writeErr
 }
 
-// writeFilteredOutput writes the command's output up to offset storedBytes. It drops text that is overwritten after a
-// carriage return, such as old states of a progress bar. It writes a note in place of each gap in the stored output.
+// writeFilteredOutput writes the command's output up to offset storedBytes, with a placeholder line for each gap. It
+// drops text that is overwritten after a carriage return, such as old states of a progress bar.
 func (r *Renderer) writeFilteredOutput(gaps []saltpeter.OutputGap, storedBytes int64) error {
 	for _, g := range gaps {
 		if err := r.filterOutputUpTo(g.Offset); err != nil {
@@ -126,7 +133,7 @@ func (r *Renderer) writeFilteredOutput(gaps []saltpeter.OutputGap, storedBytes i
 
 // filterOutputUpTo passes the unread output up to offset end through r.filter, and then flushes the filter.
 func (r *Renderer) filterOutputUpTo(end int64) error {
-	start := r.filter.offset
+	start := r.filter.offset // how many bytes the filter has consumed
 	if err := r.readOutputRange(r.readBuf, start, end-start, r.filter.write); err != nil {
 		return err
 	}
@@ -152,6 +159,7 @@ func (r *Renderer) readOutputRange(buf []byte, start, size int64, consume func([
 		if consumeErr := consume(p[:n]); consumeErr != nil {
 			return consumeErr
 		}
+		// An error such as io.EOF is harmless if it comes with the last bytes of the range.
 		if err != nil && off < end {
 			if errors.Is(err, io.EOF) {
 				err = io.ErrUnexpectedEOF

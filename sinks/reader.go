@@ -40,25 +40,24 @@ const (
 
 // Intervals and limits of a Reader that coalesces events because Reader.Every is set.
 const (
-	// maxCoalescedEvents is the maximum number of events in one delivery. It applies only if Reader.Every is set.
+	// maxCoalescedEvents takes the place of maxReadEvents.
 	maxCoalescedEvents = 10_000
 	// coalesceDelay is how long an idle Reader waits for more events after one arrives, so that it can deliver them
-	// together. The delay applies only if Reader.Every is set.
+	// together.
 	coalesceDelay = 500 * time.Millisecond
-	// coalesceSaveInterval is how often an idle Reader saves its position in the event feed. It applies only if the
-	// Reader collects events into batches (Reader.Every > 0).
+	// coalesceSaveInterval is how often an idle Reader saves its cursor.
 	coalesceSaveInterval = time.Minute
 )
 
-// CursorStore stores each Reader's cursor, which is its position in the change feed, in the replicated state.
+// CursorStore stores each Reader's cursor in the replicated state.
 type CursorStore interface {
-	// Mark returns the named reader's position in the event feed. If the reader has no saved position yet, the result's
-	// Next field is 0.
+	// Mark loads the named reader's cursor. Its Next field is the sequence number of the first event to deliver, or 0
+	// if the reader has no saved cursor yet.
 	Mark(name string) saltpeter.FeedReader
 	// Begin returns the sequence number at which a new reader starts. This is the number that the feed's next event
 	// will have.
 	Begin() uint64
-	// Move saves how far a reader has gotten in the event feed.
+	// Move saves a reader's cursor.
 	Move(ctx context.Context, r saltpeter.FeedReader) error
 }
 
@@ -156,7 +155,7 @@ func (r *Reader) Run(ctx context.Context) error {
 		}
 
 		// Do background work before the cursor advances, because the destination may have postponed some events.
-		round.workDelay, round.workResolved = r.doPendingDestinationWork(ctx, round.delivered)
+		round.workDelay, round.workResolved = r.doBackgroundWork(ctx, round.delivered)
 		round.advanced = next > r.cursor.Next
 		r.cursor.Next = next
 
@@ -170,7 +169,7 @@ func (r *Reader) Run(ctx context.Context) error {
 }
 
 // finishRound ends one round of delivery for a Reader that delivers events as they arrive. It periodically saves the
-// Reader's position in the feed. If there are no more events, it waits for new ones.
+// cursor. If there are no more events, it waits for new ones.
 func (r *Reader) finishRound(ctx context.Context, round readerRound) {
 	switch {
 	case round.advanced:
@@ -179,7 +178,7 @@ func (r *Reader) finishRound(ctx context.Context, round readerRound) {
 			r.replicateCursor(ctx)
 		}
 	case r.cursorForNextLeader() == r.saved:
-		// There is nothing to read and nothing to save.
+		// There is nothing to read and nothing to save. A workDelay of 0 means no timeout.
 		waitForWakeOrTimeout(ctx, round.feedMoved, round.workDelay)
 	default:
 		// The cursor is unsaved. Wait briefly, because more events may follow.
@@ -190,8 +189,8 @@ func (r *Reader) finishRound(ctx context.Context, round readerRound) {
 	}
 }
 
-// finishCoalescingRound saves the reader's position if necessary. It then pauses, so that several events can be
-// delivered together. Call it only if the delivery interval, r.Every, is set.
+// finishCoalescingRound ends one round of delivery for a Reader that coalesces. It saves the cursor if necessary, and
+// then pauses, so that several events can be delivered together.
 func (r *Reader) finishCoalescingRound(ctx context.Context, round readerRound) {
 	// Save the cursor after each delivery, so that a new leader repeats at most one delivery. Otherwise save it rarely,
 	// because rescanning unwanted events is harmless.
@@ -210,12 +209,12 @@ func (r *Reader) finishCoalescingRound(ctx context.Context, round readerRound) {
 	}
 }
 
-// doPendingDestinationWork lets the destination do its pending work, such as retries, and updates the delivery problem
+// doBackgroundWork lets a destination that is a BackgroundWorker do its pending work, and updates the delivery problem
 // that operators see. delivered says whether the destination has just received events.
 //
 // It returns the delay until more work is due, and whether the destination has just cleared its backlog or recovered
 // from a problem.
-func (r *Reader) doPendingDestinationWork(ctx context.Context, delivered bool) (delay time.Duration, resolved bool) {
+func (r *Reader) doBackgroundWork(ctx context.Context, delivered bool) (delay time.Duration, resolved bool) {
 	var status WorkStatus
 	if worker, ok := r.Place.(BackgroundWorker); ok {
 		status = worker.Keep(ctx, r.newReporter(ctx))
@@ -224,22 +223,22 @@ func (r *Reader) doPendingDestinationWork(ctx context.Context, delivered bool) (
 		return 0, false
 	}
 
-	pendingFinished := r.oldestPending != 0 && status.Oldest == 0
-	problemCleared := r.hasWorkerProblem && status.Problem == ""
-	resolved = pendingFinished || problemCleared
+	backlogCleared := r.oldestPending != 0 && status.Oldest == 0
+	workerRecovered := r.hasWorkerProblem && status.Problem == ""
 	r.oldestPending = status.Oldest
+	r.hasWorkerProblem = status.Problem != ""
 
-	// Clear a recorded problem only with evidence: a delivery has succeeded, or the worker no longer reports it.
-	mayHaveRecovered := delivered || r.hasWorkerProblem
+	// Clear the cursor's problem only with evidence: a delivery has succeeded, or the worker has recovered.
 	switch {
-	case status.Problem != "" && status.Problem != r.cursor.Problem:
-		r.reportProblem(ctx, status.Problem)
-	case status.Problem == "" && r.cursor.Problem != "" && mayHaveRecovered:
+	case r.hasWorkerProblem:
+		if status.Problem != r.cursor.Problem {
+			r.reportProblem(ctx, status.Problem)
+		}
+	case r.cursor.Problem != "" && (delivered || workerRecovered):
 		r.cursor.Problem, r.cursor.Since = "", 0
 		r.Log.Info("event delivery resumed", "reader", r.Name)
 	}
-	r.hasWorkerProblem = status.Problem != ""
-	return status.Again, resolved
+	return status.Again, backlogCleared || workerRecovered
 }
 
 func (r *Reader) newReporter(ctx context.Context) StatusReporter {
@@ -274,7 +273,7 @@ func (r *Reader) initCursor(ctx context.Context) error {
 				r.Log.Warn("event delivery is delayed", "reader", r.Name, "err", err)
 				warned = true
 			}
-			sleep.For(ctx, busySaveInterval) // Move fails until the last node is upgraded
+			sleep.For(ctx, busySaveInterval) // during an upgrade, saving fails until the last node is upgraded
 		}
 	}
 }
@@ -302,7 +301,7 @@ func (r *Reader) readWantedEvents() (events []Record, next, dropped uint64, err 
 
 		candidate = e.Event
 		if r.Place.Wants(&candidate) {
-			e.Stored = bytes.Clone(e.Stored)
+			e.Stored = bytes.Clone(e.Stored) // the encoded event is valid only during this callback
 			events = append(events, e)
 			size += len(e.Stored)
 		}
@@ -311,8 +310,8 @@ func (r *Reader) readWantedEvents() (events []Record, next, dropped uint64, err 
 	return events, next, dropped, err
 }
 
-// cursorForNextLeader returns the position in the event feed from which the next leader must resume. If the destination
-// has postponed some events, this is the position of the oldest one.
+// cursorForNextLeader returns the cursor from which the next leader must resume. If the destination has postponed some
+// events, it points at the oldest one.
 func (r *Reader) cursorForNextLeader() saltpeter.FeedReader {
 	resume := r.cursor
 	if r.oldestPending != 0 {
@@ -341,7 +340,7 @@ func (r *Reader) reportProblem(ctx context.Context, text string) {
 	}
 
 	if r.cursor.Problem == "" {
-		r.cursor.Since = time.Now().UnixMilli()
+		r.cursor.Since = time.Now().UnixMilli() // when the problem began
 	}
 	r.cursor.Problem = text
 	singleLine := strings.NewReplacer("\t", ": ", "\n", "; ").Replace(text)

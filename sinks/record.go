@@ -63,8 +63,9 @@ func (r *Renderer) writeRecord(ctx context.Context, w io.Writer, e *saltpeter.Ev
 			_, err = fmt.Fprintf(w, "###### Finished %s at %s ################\n", e.Run, timestamp)
 		}
 	case gapEvent:
+		droppedCount := e.Code
 		_, err = fmt.Fprintf(w, "!!!!!! %d events were dropped before they could be written, found at %s !!!!!!\n",
-			e.Code, timestamp)
+			droppedCount, timestamp)
 	case saltpeter.EventMachineResult, saltpeter.EventMachineMaintenance:
 		err = r.writeResult(ctx, w, e, timestamp)
 	}
@@ -120,6 +121,7 @@ func exitReasonNote(e *saltpeter.Event, hasOutput bool) string {
 		}
 		return noteInBrackets(textLost + " - " + text)
 	}
+	// In any other state, the brackets only set the text apart from the output.
 	if text == "" || !hasOutput {
 		return text
 	}

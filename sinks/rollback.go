@@ -10,31 +10,36 @@ import (
 // Each record must appear in its log file exactly once, even after a crash or a failed write. So before a batch of
 // events is written, the cursor file gets a "checkpoint" for each log file: its identity and size. If the batch does
 // not finish, the files are truncated to their checkpoints, and the events are written again.
+//
+// The cursor lists that batch's checkpoints in Files, and its first event in Next. If a file can't be truncated, its
+// checkpoint moves to the Torn list, and the file is "blocked": it gets no records until a later rollback succeeds.
+// l.saved is the cursor as it is on disk, and l.current is the cursor from which writing continues.
 
 // rollBackUnfinishedBatch truncates the log files to the sizes recorded in the saved cursor. This is needed at startup
 // and after every failed write. At other times it does nothing.
 func (l *LogFiles) rollBackUnfinishedBatch() error {
-	if l.consistent {
+	if l.consistent { // no batch is unfinished
 		return nil
 	}
 	if err := l.ensureCursorLoaded(); err != nil {
 		return err
 	}
 
+	// Roll back every file, including those that were already torn. Only those that fail stay in the new cursor.
 	current := l.saved.clone()
 	current.Files, current.Torn = nil, nil
-	for _, f := range slices.Concat(l.saved.Torn, l.saved.Files) {
-		err := f.rollBack(l.disk)
+	for _, checkpoint := range slices.Concat(l.saved.Torn, l.saved.Files) {
+		err := checkpoint.rollBack(l.disk)
 		if err == nil {
 			continue
 		}
 
 		// If the whole directory is affected, fail. Otherwise mark only this file as blocked, to be retried later.
-		if probeErr := l.disk.checkWritable(filepath.Dir(f.Path)); probeErr != nil {
+		if probeErr := l.disk.checkWritable(filepath.Dir(checkpoint.Path)); probeErr != nil {
 			return fmt.Errorf("%w: %w", errDirUnwritable, probeErr)
 		}
-		current.markFileBlocked(f.escapedJobName(), current.Next)
-		current.Torn = append(current.Torn, f)
+		current.markFileBlocked(checkpoint.escapedJobName(), current.Next)
+		current.Torn = append(current.Torn, checkpoint)
 		l.warnThrottled(blockedWarning, "err", err)
 	}
 
@@ -43,21 +48,20 @@ func (l *LogFiles) rollBackUnfinishedBatch() error {
 	return nil
 }
 
-// rollBackPartialWrites removes half-written records from the named log file, after earlier attempts to remove them
-// failed. The pending rollbacks are listed in l.current.Torn, and each one that succeeds is deleted from that list.
-func (l *LogFiles) rollBackPartialWrites(name string) error {
-	for i := 0; i < len(l.current.Torn); {
-		torn := &l.current.Torn[i]
-		if torn.escapedJobName() != name {
-			i++
-			continue
+// rollBackPartialWrites retries the failed rollbacks of one job's log file. Each checkpoint that it rolls back is
+// deleted from l.current.Torn.
+func (l *LogFiles) rollBackPartialWrites(escapedJobName string) error {
+	belongsToJob := func(c fileCheckpoint) bool { return c.escapedJobName() == escapedJobName }
+	for {
+		i := slices.IndexFunc(l.current.Torn, belongsToJob)
+		if i < 0 {
+			return nil
 		}
-		if err := torn.rollBack(l.disk); err != nil {
+		if err := l.current.Torn[i].rollBack(l.disk); err != nil {
 			return fmt.Errorf("%w: %w", errStillBlocked, err)
 		}
 		l.current.Torn = slices.Delete(l.current.Torn, i, i+1)
 	}
-	return nil
 }
 
 // rollBack truncates the log file to its size at the checkpoint. It does nothing if the file has been rotated since.
@@ -67,6 +71,7 @@ func (c *fileCheckpoint) rollBack(d fileSystem) error {
 		return nil
 	}
 
+	// Any other error from stat is ignored, because the file is checked again once it is open.
 	const create = false
 	file, err := d.open(c.Path, create)
 	if err != nil {

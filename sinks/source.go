@@ -16,8 +16,8 @@ var (
 	ErrOutputPending = errors.New("output not on this node yet")
 )
 
-// EventFeed gives LogFiles access to the cluster's ordered log of events. After a restart, the newest events may be
-// missing until the Raft log has been replayed.
+// EventFeed gives LogFiles access to the change feed, the cluster's ordered log of events. After a restart, the newest
+// events may be missing until the Raft log has been replayed.
 type EventFeed interface {
 	// Events calls yield for each event in order, until yield returns false. The from argument is the sequence number
 	// of the first event. If that event was dropped, Events starts at the oldest remaining one. Events that are added
@@ -50,7 +50,7 @@ func (r *Record) ID(cluster string) string {
 	// The sequence number can't serve as the ID, because it may be reused after a cluster recovery.
 	h := sha256.New()
 	h.Write([]byte(cluster))
-	h.Write([]byte{0})
+	h.Write([]byte{0}) // separates the two parts
 	h.Write(r.Stored)
 	return base64.RawURLEncoding.EncodeToString(h.Sum(nil))
 }

@@ -104,12 +104,13 @@ func (c *Channel) Bring(ctx context.Context, events []sinks.Record, reporter sin
 func (c *Channel) sendAsOneMessage(ctx context.Context, events []sinks.Record, reporter sinks.StatusReporter) error {
 	d := &messageDelivery{channel: c, reporter: reporter, attempts: 1, retryDelay: minRetryDelay}
 	d.outageGraceEnd = time.Now().Add(outageGracePeriod)
-	d.restartAsOneMessage(events)
+	d.restartAsOneMessage(events) // queues the first message
 	return d.sendAll(ctx)
 }
 
 // Keep implements sinks.BackgroundWorker. It resends the open and recently resolved alerts once per repeatInterval,
-// because some receivers need that. It does nothing if c.Active is nil.
+// because some receivers need that. It does nothing if c.Active is nil. The result's Again field is the delay until the
+// next call.
 func (c *Channel) Keep(ctx context.Context, _ sinks.StatusReporter) sinks.WorkStatus {
 	if c.Active == nil {
 		return sinks.WorkStatus{}
@@ -122,6 +123,7 @@ func (c *Channel) Keep(ctx context.Context, _ sinks.StatusReporter) sinks.WorkSt
 	if c.lastRepeat.IsZero() {
 		c.resolved = append(c.Ended(), c.resolved...)
 	}
+	// After alertTTL, the receiver has let an alert expire anyway.
 	c.resolved = slices.DeleteFunc(c.resolved, func(r sinks.Record) bool {
 		return time.Since(time.UnixMilli(r.Millis)) >= alertTTL
 	})

@@ -70,7 +70,8 @@ func (c *Composer) compose(events []sinks.Record) *Message {
 		detailed := i < maxDetailedChanges
 		change := c.changeFromEvent(&events[i], detailed)
 		if e.Type == saltpeter.EventOutput {
-			if isVisible := c.fillChangeWithOutput(&change, e, budget, len(events)-i); !isVisible {
+			remainingEvents := len(events) - i // these share what is left of the budget
+			if isVisible := c.fillChangeWithOutput(&change, e, budget, remainingEvents); !isVisible {
 				continue
 			}
 		}
@@ -94,7 +95,8 @@ func (c *Composer) newMessage(changes []Change) *Message {
 		Changes: changes,
 	}
 	for _, change := range latestChangePerJobOrAlert(changes) {
-		if !change.Over && change.Kind != kindOutput { // Over means resolved
+		isOpenProblem := !change.Over && change.Kind != kindOutput // Over means resolved
+		if isOpenProblem {
 			m.State = "problem"
 		}
 	}

@@ -19,11 +19,13 @@ import (
 //
 // An accepted notice proves that the receiver works, so the rejected change is dropped. After a rejected notice,
 // nothing is dropped, and all remaining events are retried as one message.
+//
+// The forms of a message are, in ascending order: formFull, formBrief, formNoOutput, formTitleOnly and formNotice. Each
+// is shorter than the one before.
 
 const (
-	// maxSplits limits how many times a message is split. When a receiver rejects a message, the message is split in
-	// half, and each half may be split again. Without a limit, thousands of failing jobs could flood the receiver with
-	// short messages.
+	// maxSplits limits how many times the messages of one delivery are split in half. Without a limit, thousands of
+	// failing jobs could flood the receiver with short messages.
 	maxSplits = 63
 	// maxSmallMessageChanges decides how to shrink a message that a receiver keeps rejecting. A message with up to this
 	// many changes is split, which preserves the command output. For a message with more changes, the sender first
@@ -38,23 +40,26 @@ type messageDelivery struct {
 
 	parts         [][]sinks.Record // the events still to send; each part is one message
 	splits        int              // how often a message has been split in half
-	receiverWorks bool             // the receiver has accepted a notice
-	attempts      int
-	retryDelay    time.Duration
+	receiverWorks bool             // the receiver has accepted a notice about any of the messages
+	attempts      int              // starts at 1, and grows with each backoff and each test of the receiver
+	retryDelay    time.Duration    // the next backoff
 	// outageGraceEnd is the time until which a message is retried unchanged while the receiver seems to be down.
 	outageGraceEnd time.Time
 
 	// The remaining fields describe the message for parts[0].
-	message         *Message
-	form            messageForm // the form to send next
-	formAfterNotice messageForm // the form to continue with if the receiver accepts a notice
-	noticeDelivered bool        // the receiver has accepted a notice about this message
-	rejectionErr    error       // the error with which the message last failed
+	message *Message
+	form    messageForm // the form to send next
+	// formAfterNotice is the form to continue with if the receiver accepts a notice. It is formFull if the notice only
+	// tests the receiver. It is formNotice if the notice is the last resort, and sendAll then drops the message.
+	formAfterNotice messageForm
+	noticeDelivered bool  // the receiver has accepted a notice about this message
+	rejectionErr    error // the error with which the message last failed
 }
 
 // sendAll sends messages until every event has been delivered or dropped. It returns an error only if ctx is done.
 func (d *messageDelivery) sendAll(ctx context.Context) error {
 	for len(d.parts) > 0 {
+		// Don't send a notice if it is already clear that the message must be dropped.
 		if d.form == formNotice && d.isMessageAtFault() {
 			d.dropRejectedMessage()
 			continue
@@ -89,7 +94,7 @@ func (d *messageDelivery) sendAll(ctx context.Context) error {
 func (d *messageDelivery) handleSuccess() {
 	switch {
 	case d.form == formNotice:
-		if !d.receiverWorks {
+		if !d.receiverWorks { // the receiver is up, so a later outage gets a new grace period
 			d.outageGraceEnd = time.Now().Add(outageGracePeriod)
 		}
 		d.receiverWorks = true
@@ -115,6 +120,7 @@ func (d *messageDelivery) handleFailure(err error) (retryNow bool) {
 		d.recombineSplitMessages()
 		return false
 	case d.suggestsOutage(err) && time.Now().Before(d.outageGraceEnd):
+		// Wait for the receiver to come back, and keep the message as it is.
 		return false
 	case d.receiverWorks || isContentRejection(err):
 		// The message is at fault.
@@ -126,7 +132,7 @@ func (d *messageDelivery) handleFailure(err error) (retryNow bool) {
 		d.rejectionErr = err
 		d.form = formNotice
 		d.formAfterNotice = formFull
-		d.attempts++
+		d.attempts++ // so that the next failure doesn't cause another test
 		return true
 	default:
 		return false
@@ -145,26 +151,31 @@ func (d *messageDelivery) suggestsOutage(err error) bool {
 	return ok && rejection.unavailable
 }
 
-// shortenOrSplitMessage makes a rejected message smaller for the next attempt. It shortens the message or splits it in
-// half. As a last resort, it replaces the message with a "could not be delivered" notice.
+// shortenOrSplitMessage makes a rejected message smaller for the next attempt. It moves on to the next shorter form, or
+// splits the message in half.
 func (d *messageDelivery) shortenOrSplitMessage() {
-	d.form++                       // the next shorter form
-	d.formAfterNotice = formNotice // once the notice is accepted, sendAll drops the message
-	if d.channel.Active != nil {   // a receiver such as Alertmanager needs every alert, so don't shorten the message
-		d.form = formNotice
+	needsEveryAlert := d.channel.Active != nil // set only for a receiver such as Alertmanager
+	if needsEveryAlert {
+		d.form = formNotice // skip the shortened forms
+	} else {
+		d.form++
 	}
+	d.formAfterNotice = formNotice
 
 	part := d.parts[0]
-	if len(part) == 1 || d.splits == maxSplits || d.canShortenWithoutSplitting() {
+	cannotSplit := len(part) == 1 || d.splits == maxSplits
+	if cannotSplit || d.canShortenWithoutSplitting() {
 		return
 	}
+
+	// Split the message instead. Each half starts again at formFull.
 	d.splits++
 	half := len(part) / 2
 	d.setPendingMessages(slices.Replace(d.parts, 0, 1, part[:half], part[half:]))
 }
 
-// canShortenWithoutSplitting reports whether to shorten the current message instead of splitting it into several
-// messages. The shortened message must still mention every change. d.form says how much to shorten it.
+// canShortenWithoutSplitting reports whether to send the current message in the form d.form instead of splitting it.
+// That form must still name every change.
 func (d *messageDelivery) canShortenWithoutSplitting() bool {
 	changes := d.message.Changes
 	if d.form > formNoOutput { // the shorter forms don't list the changes
@@ -179,8 +190,7 @@ func (d *messageDelivery) canShortenWithoutSplitting() bool {
 	return short.LeftOut == 0 && !slices.ContainsFunc(changes, isOmitted)
 }
 
-// isMessageAtFault reports whether the current message itself is the reason that delivery fails. Such a message can be
-// dropped. A broken receiver is ruled out once the receiver has accepted a short "could not be delivered" notice.
+// isMessageAtFault reports whether delivery fails because of the current message, and not because of the receiver.
 func (d *messageDelivery) isMessageAtFault() bool {
 	// A notice about this message is enough. After a notice about an earlier message, the error must also show that
 	// this message's content was rejected.
@@ -238,6 +248,7 @@ func (d *messageDelivery) restartAsOneMessage(events []sinks.Record) {
 }
 
 // setPendingMessages replaces the queue of unsent messages. The parts argument holds one list of events per message.
+// The first message starts at formFull.
 func (d *messageDelivery) setPendingMessages(parts [][]sinks.Record) {
 	d.parts = parts
 	d.form, d.noticeDelivered = formFull, false

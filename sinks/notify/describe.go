@@ -45,7 +45,7 @@ func (c *Composer) changeFromEvent(r *sinks.Record, detailed bool) Change {
 		c.describeDroppedPlannedStart(&change, e)
 	case e.Job == "":
 		change.fillFromClusterAlertEvent(e)
-	case change.Over:
+	case change.Over: // the job's alert is resolved
 		change.fillFromResolvedEvent(e)
 		change.Title += c.describeSkippedMachines(e.Run)
 	case change.Kind == saltpeter.AlertLate:
@@ -110,7 +110,7 @@ func (c *Change) fillFromClusterAlertEvent(e *saltpeter.Event) {
 func (c *Change) fillFromResolvedEvent(e *saltpeter.Event) {
 	duration := max(time.Duration(e.Millis-e.Since)*time.Millisecond, time.Second)
 	c.Title = fmt.Sprintf("%s is ok again, after %s", e.Job, units.FormatRoundedDuration(duration))
-	if c.isJobRemoval() {
+	if c.isJobRemoval() { // the alert ended only because the job was removed
 		c.Title = e.Job + ": " + e.Text
 		c.Reason = ""
 	}
@@ -124,7 +124,8 @@ func (c *Composer) describeSkippedMachines(run string) string {
 		return ""
 	}
 	count, machine := 0, ""
-	c.Targets(run, 0, func(t saltpeter.Target) bool {
+	const firstIndex = 0
+	c.Targets(run, firstIndex, func(t saltpeter.Target) bool {
 		if t.State == saltpeter.InMaintenance {
 			count++
 			machine = t.Machine

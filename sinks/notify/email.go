@@ -30,9 +30,9 @@ type Email struct {
 	// Log receives a warning if some recipients were rejected while others got the message. It may be nil.
 	Log *slog.Logger
 
-	// done marks the recipients that have accepted or permanently rejected a message, so that a retry skips them. Each
-	// key is the message's ID followed by the recipient's address.
-	done          map[string]recipientOutcome
+	// outcomes records which recipients have accepted or permanently rejected a message, so that a retry skips them.
+	// Its keys come from outcomeKey.
+	outcomes      map[string]recipientOutcome
 	currentID     string               // ID of the message that is being sent
 	deferredSince map[string]time.Time // by address: time of the first temporary failure
 }
@@ -45,6 +45,14 @@ const (
 	recipientRejected
 )
 
+func outcomeKey(messageID, address string) string { return messageID + address }
+
+// recipientMail is the copy of a message for one recipient. After sending, msg also holds the result.
+type recipientMail struct {
+	address string
+	msg     *mail.Msg
+}
+
 // deferredRecipientTimeout is how long to keep retrying one recipient after a temporary failure, such as a full
 // mailbox. The limit applies only if other recipients already have the message.
 const deferredRecipientTimeout = 15 * time.Minute
@@ -52,11 +60,12 @@ const deferredRecipientTimeout = 15 * time.Minute
 // Send implements Sender. If the server permanently rejects one recipient, the others still get the message. A retry
 // skips the recipients that already have it.
 func (e *Email) Send(ctx context.Context, m *Message) error {
-	// A new message resets e.done. A "could not be delivered" notice does not: its ID starts with its message's ID.
+	// Between retries of a message, the caller may send a "could not be delivered" notice, whose ID is the message's ID
+	// plus a suffix. Such a notice must not reset the outcomes.
 	isNewMessage := e.currentID == "" || !strings.HasPrefix(m.ID, e.currentID)
 	if isNewMessage {
 		e.currentID = m.ID
-		e.done = map[string]recipientOutcome{}
+		e.outcomes = map[string]recipientOutcome{}
 	}
 
 	ctx, cancel := context.WithTimeout(ctx, 2*sendTimeout)
@@ -66,29 +75,23 @@ func (e *Email) Send(ctx context.Context, m *Message) error {
 		return err
 	}
 
-	// Build one email for each recipient that still needs the message.
-	var mails []*mail.Msg
-	var recipients []string
-	for _, address := range e.To {
-		if _, isDone := e.done[m.ID+address]; isDone {
-			continue
-		}
-		msg, err := e.newMail(m, address)
-		if err != nil {
-			return err
-		}
-		mails = append(mails, msg)
-		recipients = append(recipients, address)
+	mails, err := e.buildMails(m)
+	if err != nil {
+		return err
 	}
-
-	sendErr := client.DialAndSendWithContext(ctx, mails...)
-	results := e.recordRecipientResults(m.ID, mails, recipients)
+	sendErr := sendMails(ctx, client, mails)
+	results := e.recordRecipientResults(m.ID, mails)
+	if results.allFailed() {
+		// Let the next attempt try all recipients again. An operator may fix the problem, or a shorter message may be
+		// accepted.
+		clear(e.outcomes)
+	}
 	if results.mustRetry || !results.delivered {
 		return e.newRejectionError(results, sendErr)
 	}
 
 	// If only some recipients failed, a test message returns the error. A real message only logs it.
-	err = undeliveredError(mails, recipients)
+	err = undeliveredError(mails)
 	if m.isTest() {
 		return err
 	}
@@ -96,6 +99,31 @@ func (e *Email) Send(ctx context.Context, m *Message) error {
 		e.Log.Warn("a notification did not reach all recipients", "err", err)
 	}
 	return nil
+}
+
+// buildMails returns one email for each recipient that still needs m.
+func (e *Email) buildMails(m *Message) ([]recipientMail, error) {
+	var mails []recipientMail
+	for _, address := range e.To {
+		if _, hasOutcome := e.outcomes[outcomeKey(m.ID, address)]; hasOutcome {
+			continue
+		}
+		msg, err := e.newMail(m, address)
+		if err != nil {
+			return nil, err
+		}
+		mails = append(mails, recipientMail{address: address, msg: msg})
+	}
+	return mails, nil
+}
+
+// sendMails sends all mails in one SMTP session.
+func sendMails(ctx context.Context, client *mail.Client, mails []recipientMail) error {
+	var msgs []*mail.Msg
+	for _, m := range mails {
+		msgs = append(msgs, m.msg)
+	}
+	return client.DialAndSendWithContext(ctx, msgs...)
 }
 
 func (e *Email) newMail(m *Message, to string) (*mail.Msg, error) {
@@ -111,7 +139,8 @@ func (e *Email) newMail(m *Message, to string) (*mail.Msg, error) {
 	msg.SetMessageIDWithValue(m.ID + "@" + e.Cluster + ".saltpeter")
 	msg.SetGenHeader("Auto-Submitted", "auto-generated")
 
-	// An email has room for more text than a chat message, so render the changes again with a higher limit.
+	// An email has room for more text than a chat message, so render the changes again with a higher limit. Don't
+	// do that if the text was shortened because the server rejected it.
 	text := m.Text
 	if !m.shortened {
 		text = formatChanges(m.Changes, maxMailTextBytes)
@@ -131,39 +160,34 @@ type mailResults struct {
 // contentStages lists the steps of an SMTP session that transfer the content of a message.
 var contentStages = []mail.SendErrReason{mail.ErrSMTPData, mail.ErrWriteContent, mail.ErrSMTPDataClose}
 
-// recordRecipientResults records which recipients accepted or rejected the message with the given ID. mails[i] is the
-// email that was sent to recipients[i].
-func (e *Email) recordRecipientResults(id string, mails []*mail.Msg, recipients []string) mailResults {
+// recordRecipientResults records which recipients accepted or rejected the message with the given ID.
+func (e *Email) recordRecipientResults(id string, mails []recipientMail) mailResults {
 	var results mailResults
-	for i, msg := range mails {
-		sendErr, _ := errors.AsType[*mail.SendError](msg.SendError())
+	for _, sent := range mails {
+		sendErr, _ := errors.AsType[*mail.SendError](sent.msg.SendError())
 		isContentErr := sendErr != nil && slices.Contains(contentStages, sendErr.Reason)
 		if isContentErr {
 			results.contentFailed = true
 		}
 
 		switch {
-		case msg.IsDelivered(): // ignore errors that occurred after delivery
-			e.done[id+recipients[i]] = recipientAccepted
-			delete(e.deferredSince, recipients[i])
+		case sent.msg.IsDelivered(): // ignore errors that occurred after delivery
+			e.outcomes[outcomeKey(id, sent.address)] = recipientAccepted
+			delete(e.deferredSince, sent.address)
 		case sendErr != nil && sendErr.ErrorCode() >= 500: // in SMTP, 5xx means a permanent failure
-			e.done[id+recipients[i]] = recipientRejected
+			e.outcomes[outcomeKey(id, sent.address)] = recipientRejected
 			if isContentErr {
 				results.contentRejected = true
 			}
 		default:
-			if e.recordTemporaryFailure(recipients[i]) {
+			if e.recordTemporaryFailure(sent.address) {
 				results.mustRetry = true
 			}
 		}
 	}
-	results.delivered = slices.ContainsFunc(e.To, func(to string) bool { return e.done[id+to] == recipientAccepted })
-
-	// If every recipient has failed for good, the next attempt tries them all again. An operator may fix the problem,
-	// or a shorter message may be accepted.
-	if results.allFailed() {
-		clear(e.done)
-	}
+	results.delivered = slices.ContainsFunc(e.To, func(address string) bool {
+		return e.outcomes[outcomeKey(id, address)] == recipientAccepted
+	})
 	return results
 }
 
@@ -192,7 +216,7 @@ func (e *Email) newRejectionError(results mailResults, sendErr error) *Rejection
 	reason = plain.SingleLine(strings.ReplaceAll(reason, "\n", "; "), 2*maxLineBytes)
 	rejection := &RejectionError{
 		Err:     fmt.Errorf("%s: %s%s", e.Server, reason, e.errorHint(sendErr)),
-		Content: results.contentRejected && results.allFailed(),
+		Content: results.contentRejected && results.allFailed(), // tells the caller that a shorter message may work
 	}
 
 	// If the failure is unrelated to the content, request a delay. The message is then retried unchanged.
@@ -203,13 +227,13 @@ func (e *Email) newRejectionError(results mailResults, sendErr error) *Rejection
 }
 
 // undeliveredError returns an error that lists the recipients that did not get the message, or nil if there are none.
-func undeliveredError(mails []*mail.Msg, recipients []string) error {
+func undeliveredError(mails []recipientMail) error {
 	var errs []error
-	for i, msg := range mails {
-		if err := msg.SendError(); err != nil && !msg.IsDelivered() {
+	for _, sent := range mails {
+		if err := sent.msg.SendError(); err != nil && !sent.msg.IsDelivered() {
 			reason, _, _ := strings.Cut(err.Error(), ", affected ") // the rest repeats the address and message ID
 			reason = plain.SingleLine(reason, maxLineBytes)
-			errs = append(errs, fmt.Errorf("not delivered to %s: %s", recipients[i], reason))
+			errs = append(errs, fmt.Errorf("not delivered to %s: %s", sent.address, reason))
 		}
 	}
 	if errs == nil {

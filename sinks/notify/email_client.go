@@ -17,6 +17,7 @@ const maxReplyBytes = 1 << 20
 // implicitTLSPort is the port on which connections start with TLS. Other ports use STARTTLS.
 const implicitTLSPort = 465
 
+// newClient returns an SMTP client whose connections are closed when ctx is done. A nil e.TLS disables TLS.
 func (e *Email) newClient(ctx context.Context) (*mail.Client, error) {
 	host, portText, err := net.SplitHostPort(e.Server)
 	if err != nil {
@@ -37,6 +38,7 @@ func (e *Email) newClient(ctx context.Context) (*mail.Client, error) {
 	options := []mail.Option{
 		mail.WithPort(port), mail.WithTimeout(sendTimeout), mail.WithTLSPolicy(policy),
 		mail.WithDialContextFunc(func(_ context.Context, network, address string) (net.Conn, error) {
+			// Use the outer ctx, which covers the whole session and not only the dial.
 			return e.dial(ctx, network, address, port == implicitTLSPort)
 		}),
 	}

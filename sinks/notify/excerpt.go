@@ -21,9 +21,11 @@ const (
 // outputExcerpt returns the first and last lines of a target's output. It does not wait for output that can't be read
 // yet, because sending the notification is more urgent.
 func (c *Composer) outputExcerpt(t *saltpeter.Target) string {
+	outputSize := t.Stored
+
 	// Read a short output in one piece. Show all of it if the "[…]" marker would replace only one line.
-	if t.Stored <= 2*outputReadBytes {
-		lines := visibleLines(c.readOutput(t, 0, t.Stored))
+	if outputSize <= 2*outputReadBytes {
+		lines := visibleLines(c.readOutput(t, 0, outputSize))
 		if len(lines) <= excerptHeadLines+excerptTailLines+1 {
 			return strings.Join(lines, "\n")
 		}
@@ -36,7 +38,7 @@ func (c *Composer) outputExcerpt(t *saltpeter.Target) string {
 	if strings.Contains(head[lastLineStart:], "\r") {
 		head = head[:lastLineStart] // a later carriage return may overwrite the partial line
 	}
-	tail := c.readOutput(t, int64(t.Stored)-outputReadBytes, outputReadBytes) //nolint:gosec // a size of output
+	tail := c.readOutput(t, int64(outputSize)-outputReadBytes, outputReadBytes) //nolint:gosec // a size of output
 	return joinFirstAndLastLines(visibleLines(head), visibleLines(trimPartialFirstLine(tail)))
 }
 
@@ -64,6 +66,7 @@ func insertGapPlaceholders(text string, start int64, gaps []saltpeter.OutputGap)
 	return text
 }
 
+// joinFirstAndLastLines joins the first lines of head and the last lines of tail, with "[…]" between them.
 func joinFirstAndLastLines(head, tail []string) string {
 	head = head[:min(len(head), excerptHeadLines)]
 	tail = tail[max(len(tail)-excerptTailLines, 0):]

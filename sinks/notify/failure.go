@@ -23,11 +23,13 @@ const (
 // describeFailure fills in a notification about a failed run: the failed machines, and why the first one failed. If
 // detailed is true, it adds an excerpt of that machine's output, and the run's most frequent failure messages.
 func (c *Composer) describeFailure(change *Change, e *saltpeter.Event, detailed bool) {
-	change.Machines = e.Counted
-	change.Failed = e.Counted - e.OK
+	succeeded, total := e.OK, e.Counted
+	change.Machines = total
+	change.Failed = total - succeeded
 	change.Command = plain.SpctlCommand("why", e.Job)
 	change.Retries = c.Runs.Retries(e.Ref.Run)
-	failures := c.Runs.Wrong(e.Ref.Run, max(change.Failed, 1)) // the failed targets
+	limit := max(change.Failed, 1)
+	failures := c.Runs.Wrong(e.Ref.Run, limit) // the failed targets
 
 	// Machines that were canceled before they started are only counted, unless no other machine failed.
 	wasCanceled := func(t saltpeter.Target) bool { return failure.WasCanceledBeforeStart(&t) }
@@ -106,12 +108,13 @@ func (c *Composer) listCauses(failures []saltpeter.Target) (lines []string) {
 
 // readOutputTail returns the whole lines at the end of t's output, or "" if they can't be read immediately.
 func (c *Composer) readOutputTail(t *saltpeter.Target) string {
-	if t.Stored == 0 {
+	outputBytes := t.Stored
+	if outputBytes == 0 {
 		return ""
 	}
-	tail := make([]byte, min(t.Stored, failure.TailBytes))
-	n, _ := c.Outputs.Output(t.Ref, int64(t.Stored)-int64(len(tail)), tail) //nolint:gosec // a size of output
-	return failure.TrimPartialFirstLine(tail[:n], t.Stored)
+	tail := make([]byte, min(outputBytes, failure.TailBytes))
+	n, _ := c.Outputs.Output(t.Ref, int64(outputBytes)-int64(len(tail)), tail) //nolint:gosec // a size of output
+	return failure.TrimPartialFirstLine(tail[:n], outputBytes)
 }
 
 // failureReason returns a one-line description of how a target failed.

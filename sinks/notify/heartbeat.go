@@ -58,7 +58,7 @@ func (h *Heartbeats) Wants(e *saltpeter.Event) bool {
 	// Events from older versions have no Success field, so the run's state decides.
 	ok := e.Success == "yes" || (e.Success == "" && e.State == saltpeter.RunOK.String())
 	succeeded := e.Type == saltpeter.EventRunFinished && ok
-	isLateResult := e.Type == saltpeter.EventMachineResult && e.Again
+	isLateResult := e.Type == saltpeter.EventMachineResult && e.Again // it replaces an assumed result
 	return (succeeded || isLateResult) && h.Address(e.Job) != ""
 }
 
@@ -72,6 +72,7 @@ func (h *Heartbeats) Bring(ctx context.Context, events []sinks.Record, reporter 
 
 	for i := range events {
 		e := &events[i].Event
+		// Wants lets only successful runs and late results through. After a late result, check the run again.
 		if e.Type == saltpeter.EventRunFinished || h.OK(e.Run) {
 			beat := &pendingHeartbeat{seq: e.Seq, pendingSince: time.Now(), retryDelay: minHeartbeatRetryDelay}
 			if previous := h.pending[e.Job]; previous != nil { // the URL has been failing since the earlier heartbeat
@@ -97,6 +98,7 @@ func (h *Heartbeats) Keep(ctx context.Context, reporter sinks.StatusReporter) (s
 	}
 	h.forgetErrorsOfChangedURLs()
 
+	// The next leader resumes at the oldest event that is still pending.
 	for _, beat := range h.pending {
 		if status.Oldest == 0 || beat.seq < status.Oldest {
 			status.Oldest = beat.seq
@@ -104,7 +106,7 @@ func (h *Heartbeats) Keep(ctx context.Context, reporter sinks.StatusReporter) (s
 	}
 	status.Problem = h.Failing.String()
 	if len(h.pending) > 0 {
-		status.Again = minHeartbeatRetryDelay
+		status.Again = minHeartbeatRetryDelay // when to call Keep again
 	}
 	return status
 }
@@ -142,7 +144,7 @@ func (h *Heartbeats) finishOrReschedule(job string, beat *pendingHeartbeat, repo
 		delete(h.pending, job)
 		delete(h.Failing, job)
 	case time.Since(beat.pendingSince) >= maxHeartbeatAge:
-		reporter.Refused(beat.seq, fmt.Sprintf("%s: %v", job, beat.lastErr))
+		reporter.Refused(beat.seq, fmt.Sprintf("%s: %v", job, beat.lastErr)) // tells operators that it was given up
 		delete(h.pending, job)
 	default:
 		beat.nextAttempt = time.Now().Add(beat.retryDelay)

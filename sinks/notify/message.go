@@ -97,7 +97,7 @@ func formatChangeToFit(c Change, available, count int) string {
 		if share-c.sizeWithoutOutput() < minOutputBytes {
 			c.Description = ""
 		}
-		c.limitRunOutput(share - c.sizeWithoutOutput())
+		c.limitRunOutput(share - c.sizeWithoutOutput()) // measure again, because the description may be gone
 	}
 
 	if text := c.format(); len(text) <= available {
@@ -126,6 +126,7 @@ func (c *Change) limitRunOutput(maxBytes int) {
 // format renders a change in full: its title, followed by any details and a blank line.
 func (c *Change) format() string {
 	lines := []string{c.Title}
+	// An excerpt from a failure is indented. A run's output is set off by blank lines instead.
 	output := indent(c.Output)
 	if c.Kind == kindOutput && c.Output != "" {
 		output = "\n" + c.Output + "\n"

@@ -50,14 +50,15 @@ func (c *Channel) sendOutputs(ctx context.Context, events []sinks.Record, report
 
 	deadline := time.Now().Add(maxPendingOutputWait)
 	for part := range slices.Chunk(runs, runsPerMessage) {
-		firstTarget := part[0][0].Ref
+		messageEvents := slices.Concat(part...)
+		firstTarget := messageEvents[0].Ref
 		for c.Composer.isOutputPending(firstTarget) && time.Now().Before(deadline) {
 			reporter.Problem("output is delayed: the leader is still fetching it from other nodes")
 			if !sleep.For(ctx, minRetryDelay) {
 				return ctx.Err()
 			}
 		}
-		if err := c.sendAsOneMessage(ctx, slices.Concat(part...), reporter); err != nil {
+		if err := c.sendAsOneMessage(ctx, messageEvents, reporter); err != nil {
 			return err
 		}
 	}
@@ -81,6 +82,7 @@ func groupEventsByRun(events []sinks.Record) (runs [][]sinks.Record) {
 
 // isOutputPending reports whether this node has yet to fetch a target's output from other nodes.
 func (c *Composer) isOutputPending(ref saltpeter.TargetRef) bool {
+	// Try to read the first byte.
 	_, err := c.Outputs.Output(ref, 0, make([]byte, 1))
 	return errors.Is(err, sinks.ErrOutputPending)
 }
@@ -145,18 +147,22 @@ func (c *Composer) collectOutput(e *saltpeter.Event, budget *outputBudget, maxBy
 		groupByShown:   make(map[[sha256.Size]byte]*identicalOutputGroup),
 	}
 
-	// The event covers e.OK machines that succeeded and printed something, starting at e.Ref. A machine whose result
+	// The event covers the machines that succeeded and printed something, starting at e.Ref. A machine whose result
 	// arrived late is not among them, and has an event of its own.
-	expected, isLateEvent := e.OK, e.Again
+	expected := e.OK // the number of machines that the event covers
+	isLateEvent := e.Again
 	found := 0
 	c.Targets(e.Run, e.Ref.Target, func(t saltpeter.Target) bool {
-		hasOutput := t.Stored+t.LeftOut > 0
+		hasOutput := t.Stored+t.LeftOut > 0 // bytes stored, and bytes omitted because of the job's output limit
 		isLateResult := t.Replaced
 		if t.State == saltpeter.OK && hasOutput && isLateResult == isLateEvent {
 			found++
 			collector.addTarget(&t)
 		}
-		return found < expected && !isLateEvent
+		if isLateEvent {
+			return false // the event is only about the machine at e.Ref
+		}
+		return found < expected
 	})
 
 	// Machines are missing if the run was deleted, or replaced by an earlier state from a backup.
@@ -173,16 +179,18 @@ func (c *Composer) collectOutput(e *saltpeter.Event, budget *outputBudget, maxBy
 type outputCollector struct {
 	composer *Composer
 	budget   *outputBudget
-	maxBytes int
+	maxBytes int // the room for this run's output in the message
 
 	output         runOutput
 	groupByPrinted map[[sha256.Size]byte]*identicalOutputGroup // by the hash of the output as it was printed
 	groupByShown   map[[sha256.Size]byte]*identicalOutputGroup // by the hash of the output as it is shown
-	minBytes       int                                         // size of the groups so far, when fully shortened
+	minBytes       int                                         // room that the groups so far need when fully shortened
 }
 
+// addTarget reads one machine's output and adds it to a group. If that is not possible, it only counts the machine.
 func (c *outputCollector) addTarget(t *saltpeter.Target) {
-	if !c.budget.allowsReading() || c.maxBytes < minOutputBytes {
+	hasRoom := c.maxBytes >= minOutputBytes
+	if !c.budget.allowsReading() || !hasRoom {
 		c.output.omitted++
 		return
 	}
@@ -215,7 +223,7 @@ func (c *outputCollector) addToGroup(machine, printed string, isComplete bool) {
 	if !isComplete {
 		text += "\n" + cutMarker
 	}
-	if text == "" {
+	if text == "" { // the machine printed nothing visible
 		return
 	}
 	shownHash := sha256.Sum256([]byte(text))
@@ -242,8 +250,9 @@ func (c *outputCollector) addToGroup(machine, printed string, isComplete bool) {
 // readOutputStart returns the first size bytes of a target's output. It inserts a marker line at each gap in the stored
 // output. The error is sinks.ErrOutputGone if the output was deleted.
 func (c *Composer) readOutputStart(t *saltpeter.Target, size uint64) (string, error) {
+	const offset = 0
 	b := make([]byte, size)
-	n, err := c.Outputs.Output(t.Ref, 0, b)
+	n, err := c.Outputs.Output(t.Ref, offset, b)
 	if n < len(b) {
 		if errors.Is(err, io.EOF) { // the output was deleted after t was looked up
 			return "", sinks.ErrOutputGone
@@ -255,8 +264,9 @@ func (c *Composer) readOutputStart(t *saltpeter.Target, size uint64) (string, er
 		return string(b), nil
 	}
 	gaps, err := c.Outputs.Gaps(t.Ref)
-	if size == 0 && len(gaps) > 0 && gaps[0].Dropped {
+	allDeleted := size == 0 && len(gaps) > 0 && gaps[0].Dropped // a Dropped gap stands for bytes that were once stored
+	if allDeleted {
 		return "", sinks.ErrOutputGone
 	}
-	return insertGapPlaceholders(string(b), 0, gaps), err
+	return insertGapPlaceholders(string(b), offset, gaps), err
 }

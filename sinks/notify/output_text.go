@@ -78,10 +78,12 @@ func (o *runOutput) format(maxBytes int) string {
 		sizes[i] = group.size()
 	}
 
+	// Each search below returns the first value for which one more would not fit.
+	fits := func(groupCount, limit int) bool { return sumOfCapped(sizes[:groupCount], limit) <= available }
 	// Find how many groups fit when each is shortened as far as allowed.
-	shown := sort.Search(len(sizes), func(i int) bool { return sumOfCapped(sizes[:i+1], minGroupBytes) > available })
+	shown := sort.Search(len(sizes), func(count int) bool { return !fits(count+1, minGroupBytes) })
 	// Find the largest limit per group at which those groups still fit. It shortens only the longest ones.
-	groupBytes := sort.Search(available, func(n int) bool { return sumOfCapped(sizes[:shown], n+1) > available })
+	groupBytes := sort.Search(available, func(limit int) bool { return !fits(shown, limit+1) })
 
 	var b strings.Builder
 	for _, group := range o.groups[:shown] {

@@ -97,6 +97,7 @@ func checkResponse(req *http.Request, resp *http.Response, body []byte) error {
 	switch resp.StatusCode / 100 {
 	case 2:
 		if reason := rejectionReasonInBody(body, excerpt); reason != "" {
+			// Content means that the receiver objects to this message, and may accept a different one.
 			return &RejectionError{Err: fmt.Errorf("%s responded: %s", host, reason), Content: true}
 		}
 		return nil

@@ -35,6 +35,7 @@ func (c *Composer) shortenMessage(m *Message, form messageForm) *Message {
 		return c.newRejectionNotice(m)
 	}
 
+	// Limit each change's output to the longest text that any shortened form allows.
 	changes := slices.Clone(m.Changes)
 	for i := range changes {
 		changes[i].limitRunOutput(maxTextBytesByForm[formBrief])
@@ -51,7 +52,7 @@ func (c *Composer) shortenMessage(m *Message, form messageForm) *Message {
 		short.Text = m.Title
 		short.Changes = []Change{}
 	case form == formNoOutput && len(changes) > maxSmallMessageChanges:
-		// Use the space to name as many changes as possible.
+		// There are too many changes to describe each one. Use the space to name as many as possible.
 		short.Text = formatChanges(titlesOnly(changes), maxTextBytesByForm[form])
 	default:
 		short.Text = formatChanges(changes, maxTextBytesByForm[form])

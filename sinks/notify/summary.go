@@ -19,7 +19,7 @@ func summaryTitle(changes []Change) string {
 		return changes[0].Title
 	}
 
-	var parts []string
+	var clusterTitles []string // titles of the alerts that belong to no job
 	resolved, removed := 0, 0
 	jobsWithOutput := make(map[string]bool)
 	count := make(map[saltpeter.AlertKind]int)
@@ -28,21 +28,22 @@ func summaryTitle(changes []Change) string {
 		switch {
 		case c.isJobRemoval():
 			removed++
-		case c.Over:
+		case c.Over: // the alert has ended
 			resolved++
 		case c.Kind == kindOutput:
 			jobsWithOutput[c.Job] = true
 		case c.Job == "":
-			parts = append(parts, c.Title)
+			clusterTitles = append(clusterTitles, c.Title)
 		default:
 			count[c.Kind]++
 		}
 	}
 
-	// So far, parts holds the titles of the cluster alerts. Keep the first of them, and count everything else.
+	// Name the first few cluster alerts, and only count everything else.
 	const maxClusterTitles = 2
-	if more := len(parts) - maxClusterTitles; more > 0 {
-		parts = append(parts[:maxClusterTitles], fmt.Sprintf("%d more cluster alerts", more))
+	parts := clusterTitles
+	if more := len(clusterTitles) - maxClusterTitles; more > 0 {
+		parts = append(clusterTitles[:maxClusterTitles], fmt.Sprintf("%d more cluster alerts", more))
 	}
 	for _, phrase := range countFormats {
 		if n := count[phrase.kind]; n == 1 {

@@ -68,73 +68,85 @@ func (w *Writer) Keep(ctx context.Context, reporter sinks.StatusReporter) (statu
 	// Report the indices that are still blocked.
 	for _, index := range slices.Sorted(maps.Keys(w.blockedIndices)) {
 		blocked := w.blockedIndices[index]
+		// Oldest is the sequence number at which the next leader resumes, or 0 if no event is waiting.
 		if status.Oldest == 0 || blocked.firstSeq < status.Oldest {
 			status.Oldest = blocked.firstSeq
 		}
 		status.Problem = fmt.Sprintf("%s: %s", index, blocked.reason)
-		status.Again = max(blockedRetryInterval-time.Since(w.lastBlockedRetry), time.Second)
+		untilNextRetry := max(blockedRetryInterval-time.Since(w.lastBlockedRetry), time.Second)
+		status.Again = untilNextRetry // when to call Keep again
 	}
 	return status
 }
 
 // retryBlockedIndex resends, in batches, the documents that an index did not accept earlier. It stops early if the
 // index rejects a whole batch again.
+//
+// It removes the index from w.blockedIndices before it sends the first batch. If the index is still blocked, sending
+// adds it back through postponeUntilIndexUnblocks.
 func (w *Writer) retryBlockedIndex(ctx context.Context, index string, reporter sinks.StatusReporter) error {
-	previous := w.blockedIndices[index]
-	from := previous.firstSeq
+	blocked := w.blockedIndices[index]
+	startSeq := blocked.firstSeq
 	for {
-		events, first, next, err := w.readEventsForIndex(index, from)
+		batch, err := w.readRetryBatch(index, startSeq)
 		if err != nil {
 			// Keep the index blocked, so that the remaining events are retried later.
 			if w.blockedIndices[index] == nil {
-				w.blockedIndices[index] = &blockedIndex{firstSeq: from, reason: previous.reason}
+				w.blockedIndices[index] = &blockedIndex{firstSeq: startSeq, reason: blocked.reason}
 			}
 			return err
 		}
 
-		isFirstBatch := from == previous.firstSeq
+		isFirstBatch := startSeq == blocked.firstSeq
 		if isFirstBatch {
-			delete(w.blockedIndices, index) // Bring blocks the index again if it still rejects documents
-			if first != from {
+			delete(w.blockedIndices, index)
+			// The change feed deletes its oldest events when it reaches the size limit feed_total.
+			eventsWereDeleted := batch.oldestScannedSeq != startSeq
+			if eventsWereDeleted {
 				w.Log.Warn("documents were dropped before their index accepted them: feed_total was too small",
 					"index", index)
-				reporter.Refused(from, index+": feed_total was reached, so its pending documents were dropped")
+				reporter.Refused(startSeq, index+": feed_total was reached, so its pending documents were dropped")
 			}
 		}
 
+		// Bring sends the documents, and adds those that the server accepts to w.storedCount.
 		storedBefore := w.storedCount
-		if err := w.Bring(ctx, events, reporter); err != nil {
+		if err := w.Bring(ctx, batch.events, reporter); err != nil {
 			return err
 		}
-		isLastBatch := len(events) < retryBatchSize
+		isLastBatch := len(batch.events) < retryBatchSize
 		stillBlocked := w.storedCount == storedBefore && w.blockedIndices[index] != nil
 		if isLastBatch || stillBlocked {
 			return nil
 		}
-		from = next
+		startSeq = batch.resumeSeq
 	}
 }
 
-// readEventsForIndex returns up to retryBatchSize events for the given search index. It reads the change feed from
-// sequence number startSeq. If that event was deleted, it begins at the oldest remaining event. It also returns the
-// range of sequence numbers that it scanned, [first, next).
-func (w *Writer) readEventsForIndex(
-	index string, startSeq uint64,
-) (events []sinks.Record, first, next uint64, err error) {
-	next = startSeq
-	err = w.Feed.Records(startSeq, func(r sinks.Record) bool {
-		next = max(next, r.Seq+1)
-		if first == 0 && r.Seq >= startSeq {
-			first = r.Seq
+// retryBatch holds up to retryBatchSize events for one search index.
+type retryBatch struct {
+	events           []sinks.Record
+	oldestScannedSeq uint64 // the first event that was found in the feed, for whichever index; 0 if there was none
+	resumeSeq        uint64 // where the next batch starts
+}
+
+// readRetryBatch reads the given search index's events from the change feed, beginning at sequence number startSeq. If
+// that event was deleted, it begins at the oldest remaining event.
+func (w *Writer) readRetryBatch(index string, startSeq uint64) (retryBatch, error) {
+	batch := retryBatch{resumeSeq: startSeq}
+	err := w.Feed.Records(startSeq, func(r sinks.Record) bool {
+		batch.resumeSeq = max(batch.resumeSeq, r.Seq+1)
+		if batch.oldestScannedSeq == 0 && r.Seq >= startSeq {
+			batch.oldestScannedSeq = r.Seq
 		}
 		if r.Seq >= startSeq && w.Wants(&r.Event) && indexName(w.Server.Index, r.Millis) == index {
 			r.Stored = bytes.Clone(r.Stored)
-			events = append(events, r)
+			batch.events = append(batch.events, r)
 		}
 
 		// Index names sort by date. Stop after the index's day, with a margin for the clocks of different leaders.
 		isPastIndexDay := indexName(w.Server.Index, r.Millis-maxClockSkew.Milliseconds()) > index
-		return len(events) < retryBatchSize && !isPastIndexDay
+		return len(batch.events) < retryBatchSize && !isPastIndexDay
 	})
-	return events, first, next, err
+	return batch, err
 }

@@ -77,7 +77,8 @@ func (w *Writer) newEventDocument(ctx context.Context, e *saltpeter.Event) (*eve
 	case saltpeter.EventLauncherError:
 		doc.Output = e.Text
 	case saltpeter.EventRunFinished:
-		doc.Output = fmt.Sprintf("Completed: %d/%d targets successful", e.OK, e.Counted)
+		succeeded, total := e.OK, e.Counted
+		doc.Output = fmt.Sprintf("Completed: %d/%d targets successful", succeeded, total)
 		if e.State != saltpeter.RunOK.String() {
 			doc.Code = 1
 		}

@@ -78,6 +78,7 @@ func (s *Server) sendBulk(ctx context.Context, batch []*bulkItem) ([]bulkItemRes
 			status, plain.SingleLine(errorReason(response), maxReasonBytes))
 	}
 
+	// The response has one item for each document, keyed by the requested action: {"items": [{"create": {...}}, ...]}.
 	var decoded struct{ Items []map[string]bulkItemResult }
 	if err := json.Unmarshal(response, &decoded); err != nil || len(decoded.Items) != len(batch) {
 		start := response[:min(len(response), maxErrorResponseBytes)]

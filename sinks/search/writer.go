@@ -120,7 +120,7 @@ func (w *Writer) sendWithRetries(ctx context.Context, batch []*bulkItem, reporte
 			}
 			batch = remaining
 			if !busy {
-				continue
+				continue // send any remaining documents without a pause
 			}
 		}
 
@@ -172,7 +172,7 @@ func (w *Writer) handleBulkResults(
 	for i, item := range batch {
 		switch result := &results[i]; result.outcome() {
 		case outcomeStored:
-			if item.legacyFieldsOnly {
+			if item.legacyFieldsOnly { // the reduced form works, so use it for later documents too
 				w.strictIndices[item.index] = true
 			}
 			w.storedCount++
