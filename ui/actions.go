@@ -89,7 +89,8 @@ func startJob(ctx context.Context, pageReq *server.PageRequest, r *http.Request)
 		return "", err
 	}
 
-	// For a rerun, the machines come from an earlier run, the parent.
+	// For a rerun, the machines come from an earlier run, the parent. The other choices need no lookup: machines
+	// holds the names that the user entered, or is empty for all machines.
 	parent := ""
 	switch choice {
 	case "failed":
@@ -102,11 +103,12 @@ func startJob(ctx context.Context, pageReq *server.PageRequest, r *http.Request)
 		}
 	case "alike": // the machines that failed in the same way as the one in the field "like"
 		parent = r.PostFormValue("parent")
-		state, err := pageReq.Summarizer(ctx)
+		summarizer, err := pageReq.Summarizer(ctx)
 		if err != nil {
 			return "", err
 		}
-		machines, err = state.MachinesInSameGroup(ctx, parent, r.PostFormValue("like"), r.PostFormValue("q"))
+		searchText := r.PostFormValue("q")
+		machines, err = summarizer.MachinesInSameGroup(ctx, parent, r.PostFormValue("like"), searchText)
 		if err != nil {
 			return "", err
 		}
@@ -191,9 +193,9 @@ func acknowledgeJobFailure(ctx context.Context, pageReq *server.PageRequest, r *
 
 // readFormPeriod parses the start and end that the user entered for a maintenance window or a job's pause.
 func readFormPeriod(ctx context.Context, pageReq *server.PageRequest, r *http.Request) (maintenancePeriod, error) {
-	state, err := pageReq.Summarizer(ctx)
+	summarizer, err := pageReq.Summarizer(ctx)
 	if err != nil {
 		return maintenancePeriod{}, err
 	}
-	return parseMaintenancePeriod(r.PostFormValue("from"), r.PostFormValue("for"), state.Now, browserZone(r))
+	return parseMaintenancePeriod(r.PostFormValue("from"), r.PostFormValue("for"), summarizer.Now, browserZone(r))
 }

@@ -8,14 +8,16 @@ import (
 
 // activityData is the template data of the Activity page, which lists the actions of users.
 type activityData struct {
-	queryFilters
-	api.Activity
+	queryFilters // the URL's query parameters (Values), and methods that build links from them
+	api.Activity // one page of actions, with its Notes and NextCursor
+
 	Headline string
 	Kinds    []filterLink      // links that filter by kind of action
 	OlderURL string            // URL of the next page, or "" if there is none
 	Unknown  []unknownNameNote // notes about filter values that match nothing
 }
 
+// buildActivityPage returns the name of the Activity page's template, and its data.
 func buildActivityPage(_ context.Context, p *page) (string, any, error) {
 	data := &activityData{queryFilters: p.queryFilters(), Headline: "Who did what"}
 	var err error
@@ -43,7 +45,8 @@ func buildActivityPage(_ context.Context, p *page) (string, any, error) {
 	}
 
 	if data.HasAny("person") {
-		data.Headline = "What " + abbreviateCommand(data.Get("person")) + " did"
+		person := abbreviateCommand(data.Get("person")) // shortens any text to one short line
+		data.Headline = "What " + person + " did"
 	}
 	p.Title = data.Headline
 	return "activity", data, nil

@@ -43,20 +43,22 @@ func (a *ansiRenderer) renderWithGaps(
 		isComplete := isLastChunk || precedesGap // no later chunk continues this part
 
 		var rendered bytes.Buffer
-		n := a.render(&rendered, part.Text, isComplete)
-		if followsGap && n == 0 && !isComplete {
-			return consumed // the next chunk starts at the gap, and will show it
+		partConsumed := a.render(&rendered, part.Text, isComplete)
+		if followsGap && partConsumed == 0 && !isComplete {
+			// Nothing after the gap was consumed, so the next chunk starts at the gap. Don't show the gap twice.
+			return consumed
 		}
 
 		if followsGap {
-			fmt.Fprintf(b, "<span class=\"dim\">%s</span>\n", parts[i-1].Remark)
+			gapMessage := parts[i-1].Remark // a part describes the gap that comes after it
+			fmt.Fprintf(b, "<span class=\"dim\">%s</span>\n", gapMessage)
 		}
 		b.Write(rendered.Bytes())
 		hasEarlierOutput := offset > 0 || followsGap
 		if precedesGap && mayEndMidLine(part.Text, hasEarlierOutput) {
 			b.WriteByte('\n')
 		}
-		consumed += n
+		consumed += partConsumed
 	}
 	return consumed
 }
@@ -64,107 +66,107 @@ func (a *ansiRenderer) renderWithGaps(
 // render appends the HTML for a chunk of output to b, and returns the number of bytes consumed. An incomplete character
 // or control sequence at the end is left for the next call, unless isLastChunk is true.
 func (a *ansiRenderer) render(b *bytes.Buffer, text []byte, isLastChunk bool) int {
-	// Styled text goes into a span, which is opened only when there is text to write.
-	inSpan := false
-	closeSpan := func() {
-		if inSpan {
-			b.WriteString("</span>")
-		}
-		inSpan = false
-	}
-	defer closeSpan()
-	write := func(s string) {
-		if !inSpan && a.style != (textStyle{}) {
-			b.WriteString(`<span class="` + a.style.cssClasses() + `">`)
-			inSpan = true
-		}
-		b.WriteString(s)
-	}
+	out := styledTextWriter{b: b}
+	defer out.closeSpan()
 
 	i := 0
 	for i < len(text) {
-		// Copy a stretch of plain text in one step.
-		plainEnd := i
-		for plainEnd < len(text) && isPlainASCII(text[plainEnd]) {
-			plainEnd++
-		}
-		if plainEnd > i {
-			write(html.EscapeString(string(text[i:plainEnd])))
-			i = plainEnd
-			continue
-		}
-
-		c := text[i]
-		switch {
+		rest := text[i:]
+		size := 1 // number of bytes that this step consumes
+		switch c := rest[0]; {
+		case isPlainASCII(c):
+			size = plainASCIIPrefixLen(rest)
+			out.write(a.style, html.EscapeString(string(rest[:size])))
 		case c == asciiEscape:
-			n, codes := parseEscape(text[i:])
-			isIncomplete := n == 0
-			if isIncomplete && !isLastChunk && len(text)-i < maxEscapeLen {
+			length, styleCodes := parseEscape(rest)
+			if length == incompleteEscape && !isLastChunk && len(rest) < maxEscapeLen {
 				return i
 			}
-			if codes != nil {
-				closeSpan()
-				a.style.applySGR(codes)
+			if styleCodes != nil {
+				out.closeSpan()
+				a.style.applySGR(styleCodes)
 			}
-			i += max(n, 1) // if the sequence never ends, skip only its escape character
+			size = max(length, 1) // if the sequence never ends, skip only its escape character
 		case c == '\r':
-			if i+1 == len(text) && !isLastChunk {
+			if len(rest) == 1 && !isLastChunk {
 				return i // the next chunk may begin with "\n"
 			}
-			if i+1 < len(text) && text[i+1] != '\n' {
-				write("\n") // a terminal would overwrite the line, but the page keeps both versions
+			if len(rest) > 1 && rest[1] != '\n' {
+				out.write(a.style, "\n") // a terminal would overwrite the line, but the page keeps both versions
 			}
-			i++
 		case c < ' ':
-			write(string('␀' + rune(c))) // Unicode's visible symbols for control characters are in ASCII order
-			i++
+			// Unicode's visible symbols for control characters are in ASCII order.
+			out.write(a.style, string('␀'+rune(c)))
 		case c == asciiDelete:
-			write("␡")
-			i++
+			out.write(a.style, "␡")
 		default:
-			if !utf8.FullRune(text[i:]) && !isLastChunk {
+			if !utf8.FullRune(rest) && !isLastChunk {
 				return i
 			}
-			r, n := utf8.DecodeRune(text[i:])
+			var r rune
+			r, size = utf8.DecodeRune(rest)
 			if isUnsafeControl(r) {
 				r = utf8.RuneError
 			}
-			write(string(r))
-			i += n
+			out.write(a.style, string(r))
 		}
+		i += size
 	}
 	return i
 }
 
-// parseEscape parses the escape sequence at the start of text. n is the sequence's length, or 0 if it is incomplete.
-// codes holds the sequence's parameters if it sets the text style, and is nil otherwise.
-func parseEscape(text []byte) (n int, codes []int) {
+// styledTextWriter puts styled text into a <span>. It opens the span only when there is text to write.
+type styledTextWriter struct {
+	b      *bytes.Buffer
+	inSpan bool
+}
+
+// write appends text that is already safe as HTML. Call closeSpan before switching to another style.
+func (w *styledTextWriter) write(style textStyle, safeText string) {
+	if !w.inSpan && style != (textStyle{}) {
+		w.b.WriteString(`<span class="` + style.cssClasses() + `">`)
+		w.inSpan = true
+	}
+	w.b.WriteString(safeText)
+}
+
+func (w *styledTextWriter) closeSpan() {
+	if w.inSpan {
+		w.b.WriteString("</span>")
+	}
+	w.inSpan = false
+}
+
+// incompleteEscape is the length that parseEscape returns if the text ends before the sequence does.
+const incompleteEscape = 0
+
+// parseEscape parses the escape sequence at the start of text. styleCodes holds the sequence's parameters if it sets
+// the text style (an SGR sequence), and is nil otherwise.
+func parseEscape(text []byte) (length int, styleCodes []int) {
 	if len(text) < 2 {
-		return 0, nil
+		return incompleteEscape, nil
 	}
 	switch text[1] {
 	case '[': // parameters, ended by a character that names the command
-		for n = 2; n < len(text); n++ {
-			if text[n] >= '@' && text[n] <= '~' {
-				if text[n] == 'm' {
-					codes = parseSGRCodes(string(text[2:n]))
-				}
-				return n + 1, codes
-			}
-			if text[n] < ' ' {
-				return n, nil // a control character aborted the sequence
+		for i := 2; i < len(text); i++ {
+			switch c := text[i]; {
+			case c == 'm': // the command that sets the style
+				return i + 1, parseSGRCodes(string(text[2:i]))
+			case c >= '@' && c <= '~': // any other command
+				return i + 1, nil
+			case c < ' ': // a control character aborts the sequence
+				return i, nil
 			}
 		}
 	case ']', 'P', '_', '^', 'X': // text for the terminal itself, such as a window title, ended by BEL or "ESC \"
-		for n = 2; n < len(text); n++ {
-			if text[n] == asciiBell {
-				return n + 1, nil
-			}
-			if text[n] == asciiEscape && n+1 < len(text) {
-				return n + 2, nil
-			}
-			if text[n] == '\n' {
-				return n, nil
+		for i := 2; i < len(text); i++ {
+			switch c := text[i]; {
+			case c == asciiBell:
+				return i + 1, nil
+			case c == asciiEscape && i+1 < len(text): // the next byte is assumed to be the backslash
+				return i + 2, nil
+			case c == '\n': // a newline aborts the sequence
+				return i, nil
 			}
 		}
 	case '(', ')', '#', '%': // three bytes long, for example to select a character set
@@ -174,7 +176,7 @@ func parseEscape(text []byte) (n int, codes []int) {
 	default:
 		return 2, nil
 	}
-	return 0, nil
+	return incompleteEscape, nil
 }
 
 // mayEndMidLine reports whether the output received so far might end in the middle of a line. The text argument is the
@@ -185,6 +187,15 @@ func mayEndMidLine(text []byte, hasEarlierOutput bool) bool {
 		return hasEarlierOutput
 	}
 	return text[len(text)-1] != '\n'
+}
+
+// plainASCIIPrefixLen returns the number of plain ASCII characters at the start of text.
+func plainASCIIPrefixLen(text []byte) int {
+	n := 0
+	for n < len(text) && isPlainASCII(text[n]) {
+		n++
+	}
+	return n
 }
 
 // isPlainASCII reports whether c is a printable ASCII character, a newline or a tab.

@@ -18,6 +18,7 @@ type textStyle struct {
 }
 
 // The colors of a textStyle are the 16 basic terminal colors: eight normal ones, and their bright versions.
+// They are numbered from 1, so that the zero textStyle has the default colors.
 const (
 	defaultColor     = 0
 	firstNormalColor = 1
@@ -25,41 +26,58 @@ const (
 	lastColor        = 16
 )
 
+// These bits make up the flags in the text form of a textStyle.
+const (
+	flagBold = 1 << iota
+	flagFaint
+	flagItalic
+	flagUnderline
+	flagInverse
+
+	allStyleFlags = flagBold | flagFaint | flagItalic | flagUnderline | flagInverse
+)
+
 // String encodes the style as "foreground.background.flags", such as "2.0.1". A browser sends this text back when it
 // resumes a stream of output, so that the output continues in the same style.
 func (s textStyle) String() string {
 	flags := 0
-	for i, on := range []bool{s.bold, s.faint, s.italic, s.underline, s.inverse} {
+	addIf := func(on bool, flag int) {
 		if on {
-			flags |= 1 << i
+			flags |= flag
 		}
 	}
+	addIf(s.bold, flagBold)
+	addIf(s.faint, flagFaint)
+	addIf(s.italic, flagItalic)
+	addIf(s.underline, flagUnderline)
+	addIf(s.inverse, flagInverse)
 	return fmt.Sprintf("%d.%d.%d", s.foreground, s.background, flags)
 }
 
 // parseTextStyle decodes the result of [textStyle.String]. It returns the default style if text is invalid.
 func parseTextStyle(text string) textStyle {
-	const allFlags = 1<<5 - 1 // the largest valid value of any field
-	var fields [3]int         // foreground, background, flags
+	const maxValue = allStyleFlags // no color has a larger number
+	var fields [3]int
 	for i, part := range strings.SplitN(text, ".", 3) {
 		v, err := strconv.Atoi(part)
-		if err != nil || v < 0 || v > allFlags {
+		if err != nil || v < 0 || v > maxValue {
 			return textStyle{}
 		}
 		fields[i] = v
 	}
-	hasFlag := func(bit int) bool { return fields[2]&(1<<bit) != 0 }
+	foreground, background, flags := fields[0], fields[1], fields[2]
 	return textStyle{
-		foreground: min(fields[0], lastColor),
-		background: min(fields[1], lastColor),
-		bold:       hasFlag(0),
-		faint:      hasFlag(1),
-		italic:     hasFlag(2),
-		underline:  hasFlag(3),
-		inverse:    hasFlag(4),
+		foreground: min(foreground, lastColor),
+		background: min(background, lastColor),
+		bold:       flags&flagBold != 0,
+		faint:      flags&flagFaint != 0,
+		italic:     flags&flagItalic != 0,
+		underline:  flags&flagUnderline != 0,
+		inverse:    flags&flagInverse != 0,
 	}
 }
 
+// cssClasses returns the classes that show the style on a page. The color classes are numbered from 0.
 func (s textStyle) cssClasses() string {
 	var classes []string
 	if s.foreground >= firstNormalColor {
@@ -81,21 +99,29 @@ func (s textStyle) cssClasses() string {
 	return strings.Join(classes, " ")
 }
 
-// The modes of an extended color. The mode follows the code that says what to color, such as 38.
+// These SGR codes begin an extended color, and say what to color. The next code is the mode.
+const (
+	sgrForegroundColor = 38
+	sgrBackgroundColor = 48
+	sgrUnderlineColor  = 58
+)
+
+// The modes of an extended color.
 const (
 	modeRGB     = 2 // followed by red, green and blue
 	modePalette = 5 // followed by an index into the 256-color palette
 )
 
 // parseSGRCodes parses the parameters of an SGR sequence, such as "1;31". An empty parameter means code 0, which resets
-// the style. The result is never nil.
+// the style. Parsing stops at an invalid parameter, or when there are too many. The result is never nil.
 func parseSGRCodes(text string) []int {
+	const maxCodes = 32
 	codes := []int{}
 	for parameter := range strings.SplitSeq(text, ";") {
 		var numbers []int
 		for part := range strings.SplitSeq(parameter, ":") {
 			n, err := strconv.Atoi(cmp.Or(part, "0"))
-			if err != nil || len(codes)+len(numbers) > 32 {
+			if err != nil || len(codes)+len(numbers) > maxCodes {
 				return codes
 			}
 			numbers = append(numbers, n)
@@ -112,7 +138,7 @@ func toPlainSGRCodes(numbers []int) []int {
 		return numbers
 	}
 	code, mode, values := numbers[0], numbers[1], numbers[2:]
-	isColor := code == 38 || code == 48
+	isColor := code == sgrForegroundColor || code == sgrBackgroundColor
 	switch {
 	case code == 4 && mode == 0: // no underline
 		return []int{24}
@@ -131,53 +157,58 @@ func toPlainSGRCodes(numbers []int) []int {
 
 // applySGR changes the style according to the codes of an SGR sequence. It ignores unknown codes.
 func (s *textStyle) applySGR(codes []int) {
-	for i := 0; i < len(codes); i++ {
-		code := codes[i]
-		switch {
-		case code == 0:
-			*s = textStyle{}
-		case code == 1:
-			s.bold = true
-		case code == 2:
-			s.faint = true
-		case code == 3:
-			s.italic = true
-		case code == 4:
-			s.underline = true
-		case code == 7:
-			s.inverse = true
-		case code == 22:
-			s.bold, s.faint = false, false
-		case code == 23:
-			s.italic = false
-		case code == 24:
-			s.underline = false
-		case code == 27:
-			s.inverse = false
-		case code >= 30 && code <= 37:
-			s.foreground = firstNormalColor + code - 30
-		case code >= 90 && code <= 97:
-			s.foreground = firstBrightColor + code - 90
-		case code == 39:
-			s.foreground = defaultColor
-		case code >= 40 && code <= 47:
-			s.background = firstNormalColor + code - 40
-		case code >= 100 && code <= 107:
-			s.background = firstBrightColor + code - 100
-		case code == 49:
-			s.background = defaultColor
-		case code == 38 || code == 48: // the following codes describe the color
-			color, n := parseExtendedColor(codes[i+1:])
-			i += n
-			if code == 38 {
-				s.foreground = color
-			} else {
-				s.background = color
-			}
-		case code == 58: // the following codes describe the underline's color, which pages don't show
-			_, n := parseExtendedColor(codes[i+1:])
-			i += n
+	for len(codes) > 0 {
+		code, rest := codes[0], codes[1:]
+		consumed := 0 // how many of the remaining codes belong to this one
+		switch code {
+		case sgrForegroundColor:
+			s.foreground, consumed = parseExtendedColor(rest)
+		case sgrBackgroundColor:
+			s.background, consumed = parseExtendedColor(rest)
+		case sgrUnderlineColor: // pages don't show this color
+			_, consumed = parseExtendedColor(rest)
+		default:
+			s.applyBasicSGRCode(code)
 		}
+		codes = rest[consumed:]
+	}
+}
+
+// applyBasicSGRCode applies a code that takes no further codes as arguments.
+func (s *textStyle) applyBasicSGRCode(code int) {
+	switch {
+	case code == 0:
+		*s = textStyle{}
+	case code == 1:
+		s.bold = true
+	case code == 2:
+		s.faint = true
+	case code == 3:
+		s.italic = true
+	case code == 4:
+		s.underline = true
+	case code == 7:
+		s.inverse = true
+	case code == 22:
+		s.bold, s.faint = false, false
+	case code == 23:
+		s.italic = false
+	case code == 24:
+		s.underline = false
+	case code == 27:
+		s.inverse = false
+	case code >= 30 && code <= 37:
+		s.foreground = firstNormalColor + code - 30
+	case code >= 90 && code <= 97:
+		s.foreground = firstBrightColor + code - 90
+	case code == 39:
+		s.foreground = defaultColor
+	case code >= 40 && code <= 47:
+		s.background = firstNormalColor + code - 40
+	case code >= 100 && code <= 107:
+		s.background = firstBrightColor + code - 100
+	case code == 49:
+		s.background = defaultColor
 	}
 }
 
@@ -200,7 +231,7 @@ func basicColorForPaletteIndex(index int) int {
 	const (
 		firstInCube = 16
 		firstGray   = 232
-		cubeStep    = 255 / 5
+		cubeStep    = 255 / 5 // the six levels of a channel span 0 to 255
 	)
 	switch {
 	case index < 0 || index > 255:
@@ -212,7 +243,7 @@ func basicColorForPaletteIndex(index int) int {
 		red, green, blue := n/36, n/6%6, n%6
 		return nearestColor(red*cubeStep, green*cubeStep, blue*cubeStep)
 	default:
-		gray := (index-firstGray)*10 + 8
+		gray := (index-firstGray)*10 + 8 // 8, 18, ..., 238
 		return nearestColor(gray, gray, gray)
 	}
 }
@@ -226,6 +257,7 @@ func nearestColor(red, green, blue int) int {
 		return firstNormalColor + black
 	}
 	hue := black
+	// A channel is part of the hue if it is more than half as bright as the brightest one.
 	for bit, channel := range []int{red, green, blue} {
 		if channel*2 > brightest {
 			hue |= 1 << bit

@@ -6,6 +6,9 @@ import (
 	"github.com/syscollective/saltpeter/api"
 )
 
+// A run and its automatic retries form a chain of attempts. A run's Retry field, an *api.Attempt, gives its place in
+// the chain: Number is the run's own attempt number, while At and Next refer to the retry that follows it.
+
 // startWithRetries is one start of a job, including its retries. The embedded JobStart is the last attempt, which
 // decides the outcome.
 type startWithRetries struct {

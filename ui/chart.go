@@ -118,19 +118,24 @@ const (
 	chartBaseline = 76
 	chartMaxAbove = 72 // the longest bar above the baseline
 	chartMaxBelow = 22 // the longest bar below the baseline
+
+	// Minimum heights keep a single start visible.
+	chartMinAbove           = 5
+	chartMinFailed          = 9
+	chartMinKilledOrSkipped = 4
 )
 
 func (p *page) newJobStartsChart(m api.Minutes) jobStartsChart {
 	chart := jobStartsChart{Width: len(m.OK), Paths: drawStartsPerMinute(m)}
 	for i := range m.OK {
-		chart.Started += m.OK[i] + m.Failed[i]
+		chart.Started += m.OK[i] + m.Failed[i] // OK counts every run that did not fail, even a killed one
 		chart.Failed += m.Failed[i]
 		chart.Killed += killedInMinute(m, i)
 		chart.Skipped += m.Skipped[i]
 		chart.Planned += m.Planned[i]
 	}
-	for _, minutes := range []time.Duration{0, 30, 60, 90, 120} {
-		at := m.From + api.Time((minutes * time.Minute).Milliseconds())
+	for _, offset := range []time.Duration{0, 30 * time.Minute, time.Hour, 90 * time.Minute, 2 * time.Hour} {
+		at := m.From + api.Time(offset.Milliseconds())
 		chart.Labels = append(chart.Labels, p.HourMinute(at))
 	}
 	return chart
@@ -138,51 +143,63 @@ func (p *page) newJobStartsChart(m api.Minutes) jobStartsChart {
 
 // drawStartsPerMinute draws the bars of a jobStartsChart. Each minute is one SVG unit wide.
 func drawStartsPerMinute(m api.Minutes) template.HTML {
-	// Bars are scaled to the busiest minute. Their minimum height keeps a single start visible.
-	peak := 1
+	scale := barScale{peak: 1}
 	for i := range m.OK {
-		peak = max(peak, m.OK[i]+m.Failed[i], m.Planned[i])
-	}
-	barHeight := func(starts, minHeight, maxHeight int) float64 {
-		return float64(minHeight) + float64(starts)/float64(peak)*float64(maxHeight-minHeight)
+		scale.peak = max(scale.peak, m.OK[i]+m.Failed[i], m.Planned[i])
 	}
 
 	paths := svgPaths{}
 	for i := range m.OK {
-		x := float64(i) + .5
+		x := float64(i) + .5 // the middle of the minute
 		killed := killedInMinute(m, i)
 		ok := m.OK[i] - killed // the API's OK count includes killed runs
 
 		// Successful and planned starts rise from the baseline.
-		drawUp := func(class string, height float64) { paths.add(class, "M%.1f %dv-%.1f", x, chartBaseline, height) }
 		if ok > 0 {
-			drawUp("ok", barHeight(ok, 5, chartMaxAbove))
+			paths.addBarUp("ok", x, scale.height(ok, chartMinAbove, chartMaxAbove))
 		}
 		if m.Planned[i] > 0 {
-			height := barHeight(m.Planned[i], 5, chartMaxAbove)
-			drawUp("plan", height)
-			drawUp("hollow", height-1.2) // covers the inside of the bar, leaving an outline
+			const outlineWidth = 1.2
+			height := scale.height(m.Planned[i], chartMinAbove, chartMaxAbove)
+			paths.addBarUp("plan", x, height)
+			paths.addBarUp("hollow", x, height-outlineWidth) // covers the inside of the bar, leaving an outline
 		}
 
 		// Failed, killed and skipped starts are stacked below the baseline, down to the chart's edge at most.
-		y := chartBaseline + 2.0
-		stackDown := func(class string, height float64) {
-			paths.add(class, "M%.1f %.1fv%.1f", x, y, height)
-			y += height
-		}
+		const gapBelowBaseline = 2.0
+		y := chartBaseline + gapBelowBaseline
 		if m.Failed[i] > 0 {
-			stackDown("bad", barHeight(m.Failed[i], 9, chartMaxBelow))
+			height := scale.height(m.Failed[i], chartMinFailed, chartMaxBelow)
+			y = paths.addBarDown("bad", x, y, height)
 		}
 		if killed > 0 {
-			height := barHeight(killed, 4, chartMaxBelow/2)
-			stackDown("killed", min(height, chartHeight-y))
+			height := scale.height(killed, chartMinKilledOrSkipped, chartMaxBelow/2)
+			y = paths.addBarDown("killed", x, y, min(height, chartHeight-y))
 		}
 		if m.Skipped[i] > 0 {
-			height := barHeight(m.Skipped[i], 4, chartMaxBelow/2)
-			stackDown("skip", min(height, chartHeight-y))
+			height := scale.height(m.Skipped[i], chartMinKilledOrSkipped, chartMaxBelow/2)
+			paths.addBarDown("skip", x, y, min(height, chartHeight-y))
 		}
 	}
 	return paths.render("ok", "bad", "killed", "skip", "plan", "hollow")
+}
+
+// barScale scales the bars of a jobStartsChart to the number of starts in the busiest minute.
+type barScale struct{ peak int }
+
+func (s barScale) height(starts, minHeight, maxHeight int) float64 {
+	return float64(minHeight) + float64(starts)/float64(s.peak)*float64(maxHeight-minHeight)
+}
+
+// addBarUp draws a bar that rises from chartBaseline.
+func (p svgPaths) addBarUp(class string, x, height float64) {
+	p.add(class, "M%.1f %dv-%.1f", x, chartBaseline, height)
+}
+
+// addBarDown draws a bar that hangs from top, and returns where it ends.
+func (p svgPaths) addBarDown(class string, x, top, height float64) (bottom float64) {
+	p.add(class, "M%.1f %.1fv%.1f", x, top, height)
+	return top + height
 }
 
 func killedInMinute(m api.Minutes, minute int) int {

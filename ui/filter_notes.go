@@ -73,7 +73,7 @@ type unknownNameData struct {
 // from knownNames, and calls urlFor to link to each one. listLink leads to the full list, such as "All jobs".
 func buildUnknownNamePage(
 	p *page, title, name string, knownNames []string, listLink filterLink, urlFor func(string) string,
-) (string, any, error) {
+) (templateName string, data any, err error) {
 	var note unknownNameNote
 	for _, suggestion := range suggest.Similar(name, knownNames) {
 		note.Suggestions = append(note.Suggestions, filterLink{Label: suggestion, URL: urlFor(suggestion)})

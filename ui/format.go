@@ -109,7 +109,8 @@ func formatLimits(limits saltpeter.Limits) string {
 		case name == saltpeter.LimitCPUs: // in thousandths of a CPU
 			text = strconv.FormatFloat(float64(n)/1000, 'f', -1, 64)
 		case name == "cpu": // CPU time in seconds
-			text = formatDuration(n * 1000)
+			millis := n * 1000
+			text = formatDuration(millis)
 		case name == "nofile" || name == "nproc" || name == "sigpending":
 			text = formatNumber(n)
 		default:

@@ -71,7 +71,7 @@ func buildQuickSearchPage(ctx context.Context, p *page) (string, any, error) {
 	}
 
 	hits = append(hits, p.searchHitsForPattern(ctx, query)...)
-	if len(hits) == 0 {
+	if len(hits) == 0 { // as a last resort, assume a mistyped page name
 		hits = searchHitsForSimilarPages(query)
 	}
 
@@ -114,7 +114,8 @@ func searchHitsForPages(query string) (hits []quickSearchHit) {
 	}
 	for _, filter := range jobStateFilters {
 		text := "Jobs: " + filter.label
-		if filter.state != "" && words.Match(text) {
+		showsAllJobs := filter.state == ""
+		if !showsAllJobs && words.Match(text) {
 			link := buildURL("/ui/jobs", "state", filter.state)
 			hits = append(hits, quickSearchHit{Kind: "page", Text: text, URL: link})
 		}

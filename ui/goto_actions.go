@@ -63,7 +63,7 @@ func (p *page) searchHitsForActions(names *api.Names, verb string) (hits []quick
 		if p.HasGroupPermission("start", j.Group) {
 			offer("start", j.Name, noDetail, jobURL(j.Name)+"#start")
 		}
-		if p.HasGroupPermission("maintenance", j.Group) {
+		if p.HasGroupPermission("maintenance", j.Group) { // this permission also covers pausing
 			if j.Paused {
 				offer("resume", j.Name, noDetail, jobURL(j.Name)+"#resume")
 			} else {
@@ -90,7 +90,8 @@ func (p *page) searchHitsForMaintenance(ctx context.Context, text string) (hits 
 			URL:    maintenanceFormURL(scope, text),
 		})
 	}
-	if slices.Contains(p.Frame.Groups, text) && p.HasGroupPermission("maintenance", text) {
+	isGroup := slices.Contains(p.Frame.Groups, text)
+	if isGroup && p.HasGroupPermission("maintenance", text) {
 		add("group", "the group")
 	}
 	j, isJob := p.state.View.Job(text)

@@ -57,7 +57,7 @@ func appendTagWithGroup(out, tag []byte, group string) []byte {
 	if match == nil {
 		return append(out, tag...)
 	}
-	urlStart, urlEnd := match[2], match[3]
+	urlStart, urlEnd := match[2], match[3] // the pattern's first group
 	oldURL := html.UnescapeString(string(tag[urlStart:urlEnd]))
 	out = append(out, tag[:urlStart]...)
 	out = append(out, html.EscapeString(withGroupParam(oldURL, group))...)
@@ -69,7 +69,7 @@ func appendTagWithGroup(out, tag []byte, group string) []byte {
 func withGroupParam(rawURL, group string) string {
 	page, fragment, hasFragment := strings.Cut(rawURL, "#")
 	path, query, _ := strings.Cut(page, "?")
-	hasGroup := strings.Contains("&"+query, "&group=")
+	hasGroup := strings.Contains("&"+query, "&group=") // the added "&" lets the first parameter match too
 	if group == "" || hasGroup {
 		return rawURL
 	}

@@ -40,10 +40,11 @@ func (r *runListData) newRunHistogram(p *page, m *api.Messages) *runHistogram {
 		return nil
 	}
 	step := api.Time(m.ChartStepMillis)
+	// m.Chart holds the number of runs in each step, oldest first.
 	h := &runHistogram{Step: formatDuration(m.ChartStepMillis), PeakCount: slices.Max(m.Chart)}
 
 	// A search goes back in time, and may stop early. Leave out the steps that it didn't reach, unless they have runs.
-	stoppedEarly := m.Before != 0
+	stoppedEarly := m.Before != 0 // runs with numbers below m.Before were not searched
 	if stoppedEarly {
 		unsearchedMillis := max(m.Reached-m.ChartFrom, 0)
 		firstWithRuns := slices.IndexFunc(m.Chart, func(n int) bool { return n > 0 })
@@ -90,7 +91,7 @@ func (p *page) histogramLabels(from, lengthMillis api.Time) (labels []string) {
 // search.
 func (h *runHistogram) MessageChart(counts []int) template.HTML {
 	const height, minBarHeight = 20, 2
-	paths := svgPaths{}
+	paths := svgPaths{} // grouped by CSS class: "base" for the horizontal axis, and "bad" for the vertical bars
 	paths.add("base", "M0 %dH%d", height, h.Width)
 	peak := max(slices.Max(counts), 1)
 	for i, n := range counts[h.skippedSteps:] {

@@ -33,14 +33,14 @@ func buildJobPage(ctx context.Context, p *page) (string, any, error) {
 	}
 	detail, err := p.state.Job(ctx, name)
 	if err != nil {
-		return buildRemovedJobPage(ctx, p, name, err)
+		return buildRemovedJobPage(ctx, p, name, err) // passes on any error other than "not found"
 	}
 	p.Title = detail.Name
 	if detail.State != "" {
 		p.Title += ", " + stateLabel(detail.State)
 	}
 
-	starts := groupRetries(detail.Starts)
+	starts := groupRetries(detail.Starts) // newest first
 	data := &jobData{JobDetail: detail, History: collapseSimilarRuns(starts), Followers: p.state.DependentJobs(name)}
 	data.Bars, data.Width = p.drawDurationChart(&detail, starts)
 	if detail.Last != nil && stateClass(detail.Last.State) == "bad" {
@@ -76,7 +76,8 @@ func (j *jobData) Predecessors() []string {
 
 // IsBlockedByOverlap reports whether the job can't start now because it is already running.
 func (j *jobData) IsBlockedByOverlap() bool {
-	return j.Running != nil && !j.Job.AllowOverlap && j.Job.Overlap == ""
+	waitsForWholeRun := j.Job.Overlap == "" // otherwise, each machine is checked separately
+	return j.Running != nil && !j.Job.AllowOverlap && waitsForWholeRun
 }
 
 // Summary returns a pointer to the embedded JobSummary. Templates need it for helpers that take a pointer, such as

@@ -41,7 +41,7 @@ func (p *page) drawDurationChart(detail *api.JobDetail, starts []startWithRetrie
 	// Draw the past starts. Unused slots stay empty on the left.
 	var b strings.Builder
 	x := max(minBarSlots-barCount, 0) * barWidth
-	for _, s := range slices.Backward(starts) {
+	for _, s := range slices.Backward(starts) { // starts is sorted newest first
 		if s.Skip != nil {
 			p.drawSkippedBar(&b, x, &s)
 		} else {
@@ -65,6 +65,7 @@ func (p *page) drawDurationChart(detail *api.JobDetail, starts []startWithRetrie
 	// Draw three lines: the baseline, the usual duration, and the current time.
 	fmt.Fprintf(&b, `<path class="plan" d="M0 %dH%d"/>`, barBaseline, x)
 	if detail.UsualMillis > 0 && nowX > 0 {
+		// The line is level with the top of a bar that has the usual duration.
 		share := float64(detail.UsualMillis) / float64(longestMillis)
 		usualY := barBaseline - minBarHeight - share*(maxBarHeight-minBarHeight)
 		fmt.Fprintf(&b, `<path class="usual" d="M0 %.1fH%d"/>`, usualY, nowX)
@@ -80,12 +81,12 @@ func (p *page) drawRunBar(b *strings.Builder, x int, s *startWithRetries, longes
 	class := chartClass(s.State, s.DidNotRun)
 	var top float64
 	switch class {
-	case "bad", "killed":
+	case "bad", "killed": // pointing down
 		top = barBaseline
 	case "skip": // on the baseline, like a skipped start
 		height = 8
 		top = barBaseline - height/2
-	default:
+	default: // "ok" and "run" (still running), pointing up
 		top = barBaseline - height
 	}
 
@@ -96,10 +97,11 @@ func (p *page) drawRunBar(b *strings.Builder, x int, s *startWithRetries, longes
 	}
 	fmt.Fprintf(b, `<a href="%s" tabindex="-1" class="%s">`, html.EscapeString(runURL(s.ID)), class)
 	drawTooltip(b, x, title)
+	// The visible part of a bar is centered in its barWidth.
 	fmt.Fprintf(b, `<rect x="%d" y="%.1f" width="16" height="%.1f"/></a>`, x+4, top, height)
 }
 
-// drawSkippedBar draws a small mark on the baseline for one or more skipped starts.
+// drawSkippedBar draws a small mark, centered on the baseline, for one or more skipped starts.
 func (p *page) drawSkippedBar(b *strings.Builder, x int, s *startWithRetries) {
 	b.WriteString(`<g class="skip">`)
 	drawTooltip(b, x, p.TimeRange(s.Skip.First, s.Skip.Last)+": skipped: "+stateLabel(s.Skip.Reason))

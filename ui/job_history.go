@@ -20,12 +20,14 @@ type historyRow struct {
 // collapseSimilarRuns converts a job's starts to the rows of its history table. Three or more consecutive runs that
 // succeeded, or that failed in the same way, share one row.
 func collapseSimilarRuns(starts []startWithRetries) (rows []historyRow) {
+	const minSeriesLen = 3
 	for i := 0; i < len(starts); {
+		// Find the end of the series that begins at i. Even starts[i] itself may not qualify.
 		end := i
 		for end < len(starts) && canShareHistoryRow(&starts[i], &starts[end]) {
 			end++
 		}
-		if end-i >= 3 {
+		if end-i >= minSeriesLen {
 			rows = append(rows, historyRow{Series: starts[i:end]})
 			i = end
 			continue
@@ -38,9 +40,9 @@ func collapseSimilarRuns(starts []startWithRetries) (rows []historyRow) {
 
 // canShareHistoryRow reports whether two starts of a job can be shown as one row of the history table. They can only if
 // both succeeded, or both failed in the same way.
-func canShareHistoryRow(first, s *startWithRetries) bool {
+func canShareHistoryRow(newest, s *startWithRetries) bool {
 	switch {
-	case s.Skip != nil || s.State != first.State:
+	case s.Skip != nil || s.State != newest.State:
 		return false
 	case s.State == "ok":
 		return s.EarlierAttempts == nil // a success that needed a retry gets its own row
@@ -48,7 +50,7 @@ func canShareHistoryRow(first, s *startWithRetries) bool {
 		isFailure := chartClass(s.State, s.DidNotRun) == "bad"
 		needsOwnRow := s.Note != "" || isRetryPending(s.Retry)
 		// The field First describes a run's first failure.
-		return isFailure && !needsOwnRow && summary.SameFailure(first.First, s.First)
+		return isFailure && !needsOwnRow && summary.SameFailure(newest.First, s.First)
 	}
 }
 

@@ -122,7 +122,7 @@ var dayClausePattern = regexp.MustCompile(`, (every \d|except )`)
 // ScheduleText describes the job's schedule in words. If the description has a time of day, it includes the job's time
 // zone.
 func (p *page) ScheduleText(j *api.JobSummary) string {
-	text := j.Words
+	text := j.Words // the schedule in English
 	if text == "" {
 		return j.Expr
 	}
@@ -159,7 +159,7 @@ func (p *page) LatestSuccessOnSubset(j *api.JobSummary) *api.Start {
 	}
 	// j.Last is the run that determines the job's state. A newer success would have replaced it, unless that success
 	// covered only some machines.
-	newest := &j.Recent[len(j.Recent)-1]
+	newest := &j.Recent[len(j.Recent)-1] // Recent lists the oldest start first
 	if newest.State != "ok" || newest.Run == j.Last.ID || newest.At < j.Last.Started {
 		return nil
 	}

@@ -58,7 +58,7 @@ func writeJSRegexp(b *strings.Builder, re *syntax.Regexp) bool {
 		suffix = "?"
 	case syntax.OpRepeat:
 		suffix = fmt.Sprintf("{%d,%d}", re.Min, re.Max)
-		if re.Max < 0 {
+		if re.Max < 0 { // no upper limit
 			suffix = fmt.Sprintf("{%d,}", re.Min)
 		}
 	default:
@@ -89,6 +89,7 @@ func writeJSRegexpRune(b *strings.Builder, r rune, ignoreCase bool) {
 		return
 	}
 	b.WriteString("[" + escapeJSRegexpRune(r))
+	// SimpleFold cycles through all cases of a letter, and then returns to r.
 	for other := unicode.SimpleFold(r); other != r; other = unicode.SimpleFold(other) {
 		b.WriteString(escapeJSRegexpRune(other))
 	}

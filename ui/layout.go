@@ -47,7 +47,7 @@ func (p *page) Notice() *noticeBanner {
 			text += ", as of " + formatTime(frame.LeaderLost.Time().In(p.zone), p.now)
 		}
 		return &noticeBanner{Class: "bad", Label: "No leader", Text: text + "."}
-	case frame.Banner != "":
+	case frame.Banner != "": // Banner is set only while authentication is off
 		text := "Authentication is off: anyone who can reach this port can start and kill jobs."
 		return &noticeBanner{Class: "warn", Label: "Open", Text: text}
 	case frame.Shadow != nil: // in shadow mode, the cluster only observes while a user migrates to it
@@ -79,13 +79,13 @@ func linksToOtherNodes(r *http.Request, frame *api.Frame) (links []fallbackNodeL
 		pageURL.Scheme = "https"
 	}
 
-	hosts := map[string]string{}
+	hostByNode := map[string]string{}
 	for _, m := range frame.Members {
-		hosts[m.Name], _, _ = net.SplitHostPort(m.Address)
+		hostByNode[m.Name], _, _ = net.SplitHostPort(m.Address)
 	}
 	for _, m := range frame.Members {
-		host := hosts[m.Name]
-		if host != "" && host != hosts[frame.Node] {
+		host := hostByNode[m.Name]
+		if host != "" && host != hostByNode[frame.Node] {
 			pageURL.Host = net.JoinHostPort(host, strconv.Itoa(local.Port))
 			links = append(links, fallbackNodeLink{m.Name, pageURL.String()})
 		}

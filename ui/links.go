@@ -18,27 +18,28 @@ type textOrLink struct {
 // linkPattern matches a URL, including any ASCII punctuation that follows it. It accepts every scheme, so that the
 // "https://" in "git+https://" is not mistaken for a web link.
 //
-// A match ends at a space, a double quote, an angle bracket or non-ASCII punctuation.
+// A match ends at a space (\s, \pZ), a control character (\pC), a quotation mark (", \p{Pi}, \p{Pf}), a backtick
+// (\x60), an angle bracket or non-ASCII punctuation.
 var linkPattern = regexp.MustCompile(
 	`[A-Za-z][A-Za-z0-9+]*://[^\s\pZ\pC\p{Pi}\p{Pf}<>"\x60„…—、。，；：！？（）「」『』【】]+`)
 
 // splitLinks splits text into its http and https links and the text around them.
 func splitLinks(text string) (segments []textOrLink) {
 	emitted := 0 // number of bytes of text that are already in segments
-	for offset := 0; ; {
-		match := linkPattern.FindStringIndex(text[offset:])
+	for searchFrom := 0; ; {
+		match := linkPattern.FindStringIndex(text[searchFrom:])
 		if match == nil {
 			break
 		}
-		start := offset + match[0]
-		link := text[start : offset+match[1]]
+		start := searchFrom + match[0]
+		link := text[start : searchFrom+match[1]]
 		// In a labeled link such as Slack's <URL|label>, and in a table cell, "|" ends the URL.
 		isLabeledOrInCell := start > 0 && strings.IndexByte("<[|", text[start-1]) >= 0
 		if isLabeledOrInCell {
 			link, _, _ = strings.Cut(link, "|")
 		}
 		link = trimTrailingPunctuation(link)
-		offset = start + len(link)
+		searchFrom = start + len(link)
 		if !isWebLink(link) {
 			continue
 		}
@@ -47,7 +48,7 @@ func splitLinks(text string) (segments []textOrLink) {
 			segments = append(segments, textOrLink{Text: text[emitted:start]})
 		}
 		segments = append(segments, textOrLink{Text: link, IsLink: true})
-		emitted = offset
+		emitted = start + len(link)
 	}
 	if emitted < len(text) {
 		segments = append(segments, textOrLink{Text: text[emitted:]})

@@ -68,7 +68,7 @@ type streamedMachineOutput struct {
 // liveStream sends state changes and command output to one browser as server-sent events.
 type liveStream struct {
 	pageReq      *server.PageRequest
-	cluster      *clusterStateCache
+	cluster      *clusterStateCache // supplies stateVersionEvent.Cluster
 	w            http.ResponseWriter
 	rc           *http.ResponseController
 	outputs      []*streamedMachineOutput
@@ -179,6 +179,7 @@ func (s *liveStream) bufferOutputChunk(out *streamedMachineOutput) bool {
 	isLastChunk := isFinal && out.offset+int64(n) >= out.stored.Size()
 	out.hasMore = n == maxOutputChunk && !isLastChunk
 
+	// The renderer may leave an incomplete character or control sequence at the end. The next chunk reads it again.
 	var rendered bytes.Buffer
 	consumed := out.renderer.renderWithGaps(&rendered, text[:n], out.offset, out.stored.Gaps(), isLastChunk)
 	out.offset += int64(consumed)

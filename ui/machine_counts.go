@@ -3,6 +3,9 @@ package ui
 import "github.com/syscollective/saltpeter/api"
 
 // This file has the template helpers that count a run's machines by result, and that put those counts into words.
+//
+// In an api.RunSummary, Finished counts all machines that have a result, including Failed, Skipped and Ignored. Ignored
+// counts the unreachable machines that don't count as failed. Failed includes NotStarted and Killed.
 
 // FailedMachinesText describes how many machines of a run failed, such as "on 2 of 5 machines". The text is meant to
 // follow a word such as "failed" or "killed".

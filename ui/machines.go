@@ -69,11 +69,12 @@ func buildMachinesPage(ctx context.Context, p *page) (string, any, error) {
 		}
 	}
 
-	// The API lists the machines that need attention or match the filter. Collapse only an unfiltered list.
+	// Notable lists the machines that need attention or match the filter. Collapse only an unfiltered list.
 	data.Shown = data.Notable
 	if data.Query == "" && data.State == "" {
 		data.Shown, data.Folded = splitVisibleAndCollapsed(data.Notable, maxUnfoldedMachines)
 	}
+	// A "silent" machine was lost during a run.
 	data.UnresponsiveCount = data.Counts["unreachable"] + data.Counts["silent"]
 	data.Headline = data.headline()
 	p.Title = data.Headline

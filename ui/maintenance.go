@@ -125,7 +125,8 @@ func describeWindowCounts(windows []api.WindowDetail, alreadyDescribed *api.Wind
 	addPhrase("machine", "machine is in maintenance", "machines are in maintenance")
 	addPhrase("job", "job is in maintenance", "jobs are in maintenance")
 	addPhrase("pause", "job is paused", "jobs are paused")
-	return joinNames(phrases, len(phrases), len(phrases))
+	maxShown := len(phrases) // omit none
+	return joinNames(phrases, len(phrases), maxShown)
 }
 
 // MaintenanceScopeText describes the scope of a maintenance window, such as "group db".
@@ -156,7 +157,8 @@ func (p *page) listNamesByScope(ctx context.Context, windows []api.WindowDetail)
 		known["machine"] = p.state.MachineNames(ctx)
 	}
 	if usesScope("job") {
-		p.state.View.Jobs("", func(j saltpeter.JobStatus) bool {
+		const fromFirstJob = ""
+		p.state.View.Jobs(fromFirstJob, func(j saltpeter.JobStatus) bool {
 			known["job"] = append(known["job"], j.Job.Name)
 			return true
 		})

@@ -82,7 +82,7 @@ func (p *page) previewMaintenance(ctx context.Context) maintenanceDraft {
 	return d
 }
 
-// beginMaintenance handles the submitted maintenance form.
+// beginMaintenance handles the submitted maintenance form, and returns the URL of the page to show next.
 func beginMaintenance(ctx context.Context, pageReq *server.PageRequest, r *http.Request) (string, error) {
 	d := maintenanceDraft{
 		Scope:  r.PostFormValue("scope"),
@@ -135,11 +135,11 @@ func (p *page) MaintenanceDenyReason(scope string, names ...string) string {
 		return p.DenyReason("maintenance")
 	}
 	if p.pageReq.Caller().Groups == nil {
-		return ""
+		return "" // the user is not limited to any groups
 	}
 
 	// The user is limited to certain groups, so each name must clearly belong to one of them.
-	reason := p.DenyReason("maintenance")
+	reason := p.DenyReason("maintenance") // names the groups that the user may act on
 	if scope != "group" && scope != "job" {
 		return reason + " This may affect jobs of other groups."
 	}

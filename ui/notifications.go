@@ -77,7 +77,8 @@ func notificationsHeadline(channels []api.Channel) string {
 // the page is filtered by a job group, only that group's jobs are included.
 func (p *page) jobsSendingOutputByChannel() map[string][]string {
 	jobs := make(map[string][]string)
-	p.state.View.Jobs("", func(j saltpeter.JobStatus) bool {
+	const afterName = "" // start with the first job
+	p.state.View.Jobs(afterName, func(j saltpeter.JobStatus) bool {
 		if p.Group != "" && j.Job.Group != p.Group {
 			return true
 		}
@@ -96,7 +97,7 @@ func (*page) ChannelState(c *api.Channel) string {
 		return "down"
 	case c.Waiting > 0:
 		return "waiting"
-	case c.Last != 0:
+	case c.Last != 0: // the channel has delivered something
 		return "ok"
 	default:
 		return "idle" // no recent delivery; older notifications are not stored
@@ -106,6 +107,6 @@ func (*page) ChannelState(c *api.Channel) string {
 // NotifiedChannels lists the channels that a notification was sent to.
 func (*page) NotifiedChannels(n *api.Notification) string {
 	const maxNames = 9
-	channels := n.Told()
-	return joinNames(channels, len(channels), maxNames)
+	deliveredTo := n.Told()
+	return joinNames(deliveredTo, len(deliveredTo), maxNames)
 }

@@ -114,7 +114,7 @@ func splitVisibleAndCollapsed[T any](all []T, limit int) (visible, collapsed []T
 // skippedStartSortKey returns 1 if the starts were skipped on purpose, for example because the job is paused, and 0
 // otherwise. Sorting by this key puts the unexpected skips first.
 func skippedStartSortKey(s *api.SkipSummary) int {
-	if stateClass(s.Reason) == "wait" {
+	if stateClass(s.Reason) == "wait" { // the CSS class of paused, maintenance and the like
 		return 1
 	}
 	return 0
@@ -124,15 +124,16 @@ func skippedStartSortKey(s *api.SkipSummary) int {
 func (p *page) overviewHeadline(o *api.Overview) string {
 	triage := &o.Triage
 	suffix := inGroupPhrase(p.Group)
+	noneFailing := o.Failures == 0
 	switch {
 	case o.Jobs == 0:
 		return "No job is in group " + p.Group
-	case o.Failures == 0 && o.RetryingCount > 0:
+	case noneFailing && o.RetryingCount > 0:
 		return formatCount(o.RetryingCount, "failed run"+suffix+" is", "failed runs"+suffix+" are") +
 			" waiting for a retry"
-	case o.Failures == 0 && o.Jobs == 1:
+	case noneFailing && o.Jobs == 1:
 		return "The only job" + suffix + " is fine"
-	case o.Failures == 0:
+	case noneFailing:
 		return "All " + formatNumber(o.Jobs) + " jobs" + suffix + " are fine"
 	case triage.NewJobs == 0:
 		return "No new problems" + suffix + ", " + formatCount(triage.OldJobs, "job is", "jobs are") + " still failing"
@@ -190,16 +191,17 @@ func (p *page) AffectedJobsText(problem api.Trouble) string {
 // FailingMachinesText describes how many machines a job is still failing on, such as "on 2 of 5 machines".
 func (p *page) FailingMachinesText(j api.FailingJob) string {
 	run := *j.Last
+	stillFailing := j.Machines
 	followUpCauses := []string{saltpeter.CauseRerun, saltpeter.CauseRetry, saltpeter.CauseCatchUp}
 	isFollowUp := slices.Contains(followUpCauses, run.Cause)
-	isPartial := isFollowUp || j.FailsElsewhere || run.Machines < j.Machines
-	if j.Machines > 0 && isPartial {
+	isPartial := isFollowUp || j.FailsElsewhere || run.Machines < stillFailing
+	if stillFailing > 0 && isPartial {
 		// The last run did not include all of the job's machines, so its total would be misleading.
 		const noTotal = 0
-		return describeFailedMachines(j.Machines, j.NotStarted, noTotal)
+		return describeFailedMachines(stillFailing, j.NotStarted, noTotal)
 	}
 	// Describe the last run, but count only the machines that are still failing.
-	run.Failed = j.Machines
+	run.Failed = stillFailing
 	run.NotStarted = j.NotStarted
 	return p.FailedMachinesText(&run)
 }

@@ -65,7 +65,7 @@ func (p *page) renderUncached(build pageBuilder) (v *renderedView, err error) {
 }
 
 // render builds and renders the page's view: the navigation bar and the content, without the surrounding HTML document.
-// If build fails, the view normally shows the error.
+// The caller must have set p.state. If build fails, the view shows the error, unless the request was canceled.
 func (p *page) render(ctx context.Context, build pageBuilder) (*renderedView, error) {
 	p.Frame = p.state.PageHeaderStatus(ctx, p.Group)
 	p.now = p.Frame.Now.Time().In(p.zone)

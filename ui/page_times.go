@@ -18,20 +18,21 @@ func (p *page) TimeOfDay() string { return p.now.Format("15:04:05") }
 func (p *page) TimeRange(first, last api.Time) string {
 	firstTime := first.Time().In(p.zone)
 	lastTime := last.Time().In(p.zone)
-	firstDay := dayPrefix(firstTime, p.now)
+	firstDay := dayPrefix(firstTime, p.now) // such as "Mon ", or "" for today
 	lastDay := dayPrefix(lastTime, p.now)
 	layout := timeLayoutForRange(firstTime, lastTime)
-	from := firstDay + firstTime.Format(layout)
-	to := lastTime.Format(layout)
+	firstText := firstDay + firstTime.Format(layout)
+	lastClock := lastTime.Format(layout)
+	lastText := lastDay + lastClock
 	switch {
-	case from == lastDay+to:
-		return from
+	case firstText == lastText:
+		return firstText
 	case firstDay == lastDay:
-		return from + " to " + to
+		return firstText + " to " + lastClock
 	case lastDay == "":
-		return from + " to today " + to
+		return firstText + " to today " + lastClock
 	default:
-		return from + " to " + lastDay + to
+		return firstText + " to " + lastText
 	}
 }
 

@@ -21,7 +21,7 @@ type parameterField struct {
 
 // parameterFields returns the fields of the Start form for the job's parameters.
 func (p *page) parameterFields(j *jobData) (fields []parameterField) {
-	// Parameters without a default come first, because users must fill them in.
+	// Parameters without a default come first, because users must fill them in. The defaults are in Env.
 	var withoutDefault, withDefault []string
 	for _, name := range slices.Sorted(maps.Keys(j.Job.Parameters)) {
 		if _, hasDefault := j.Job.Env[name]; hasDefault {
@@ -54,7 +54,8 @@ func (p *page) initialParameterValue(j *jobData, name string) string {
 	if p.Rejected != nil && p.Rejected.Form.Has(field) {
 		return p.Rejected.Form.Get(field)
 	}
-	// After a failure, the form offers to repeat the failed run.
+	// After a failure, the form offers to repeat the failed run. FailedRun is only a summary, so the parameters come
+	// from LastEnd, which must be the same run.
 	lastRun := j.Job.LastEnd
 	lastRunFailed := j.FailedRun != nil && lastRun != nil && lastRun.ID == j.FailedRun.ID
 	if lastRunFailed {

@@ -21,7 +21,8 @@ func (p *page) HasPermission(action string) bool {
 // limited to certain groups.
 func (p *page) HasGroupPermission(action, group string) bool {
 	groups := p.pageReq.Caller().Groups
-	return p.HasPermission(action) && (groups == nil || slices.Contains(groups, group))
+	hasAllGroups := groups == nil
+	return p.HasPermission(action) && (hasAllGroups || slices.Contains(groups, group))
 }
 
 // hasPermissionOnAllGroups reports whether the user may perform the action and is not limited to certain groups.
@@ -36,8 +37,9 @@ func (p *page) DenyReason(action string) string {
 	case p.Frame.Leader == "":
 		return "Not possible without a leader."
 	case p.HasPermission(action): // the role is sufficient, so the obstacle must be the user's groups
-		const maxNames = 5
-		return "You may act only on " + joinNames(who.Groups, len(who.Groups), maxNames) + "."
+		const maxShown = 5
+		total := len(who.Groups)
+		return "You may act only on " + joinNames(who.Groups, total, maxShown) + "."
 	case who.Role == "":
 		return "Needs the role " + requiredRoleForAction(action) + "."
 	default:

@@ -18,11 +18,13 @@ type plannedStartData struct {
 	HasJob   bool // false if the job was removed
 }
 
+// buildPlannedStartPage sets p.Title, and returns the name of the page's template and its data.
 func buildPlannedStartPage(p *page, id string) (string, any, error) {
 	start, err := p.state.PlannedStart(id)
 	if err != nil {
 		return "", nil, err
 	}
+	// A start that is no longer pending has the state "started", "skipped" or "canceled".
 	data := &plannedStartData{PlannedManualStart: start, Headline: "The planned start was " + start.State}
 	if start.IsPending() {
 		data.Headline = "Planned for " + p.FullTime(start.At)
@@ -37,7 +39,7 @@ func buildPlannedStartPage(p *page, id string) (string, any, error) {
 func startNowOrLater(
 	ctx context.Context, pageReq *server.PageRequest, r *http.Request, req saltpeter.StartRequest,
 ) (string, error) {
-	// Only an empty field means now. With anything else in it, even a space, the button offers to plan the start.
+	// Don't trim the text. Even a space makes the form's button offer to plan the start, so it must not mean now.
 	text := r.PostFormValue("at")
 	if text == "" {
 		run, err := pageReq.Start(ctx, req)

@@ -32,7 +32,7 @@ func (p *page) queryFilters() queryFilters { return queryFilters{p.r.URL.Path, p
 func (f queryFilters) URLWith(params ...string) string {
 	query := maps.Clone(f.Values)
 	query.Del("cursor")
-	query.Del("long")
+	query.Del("long") // gives one search on the Runs page more time
 	for pair := range slices.Chunk(params, 2) {
 		query.Set(pair[0], pair[1])
 	}

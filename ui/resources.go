@@ -62,7 +62,8 @@ func (p *page) WaitText(r *api.RunSummary) template.HTML {
 
 // AllUnfinishedAreWaiting reports whether all unfinished machines of a run are waiting.
 func (p *page) AllUnfinishedAreWaiting(r *api.RunSummary) bool {
-	return r.WaitsFor != "" && r.Waiting == r.Machines-r.Finished
+	unfinished := r.Machines - r.Finished
+	return r.WaitsFor != "" && r.Waiting == unfinished
 }
 
 // RunState returns the state to display for a run in lists. It is "waiting" if all unfinished machines are waiting.
@@ -90,8 +91,10 @@ func describeWaitCause(job *saltpeter.Job) string {
 		return "to start"
 	}
 	// The real cause of a past wait is not recorded, so list the causes that the job's configuration allows.
-	causes := slices.Clone(job.Uses)
-	policy := cmp.Or(job.Overlap, job.Queue) // what happens if the job is due while it is still running
+	causes := slices.Clone(job.Uses) // the names of the job's resources
+
+	// The job's overlap key says what happens if it is due while still running. One of two fields holds the value.
+	policy := cmp.Or(job.Overlap, job.Queue)
 	if policy == "wait" || policy == "replace" {
 		causes = append(causes, "its previous run")
 	}

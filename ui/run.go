@@ -33,9 +33,11 @@ type runData struct {
 
 	// caughtUp holds the machines that were unreachable, but have since run the job late. A rerun omits them.
 	caughtUp map[string]bool
+	// examples holds the machine names that texts use in place of "1 machine".
 	examples headlineMachineNames
 }
 
+// buildRunPage returns the template name and the data for the page of a run, or of a start that is still planned.
 func buildRunPage(ctx context.Context, p *page) (string, any, error) {
 	id := p.r.PathValue("run")
 	if _, isPlanned := p.state.View.PlannedStart(id); isPlanned {
@@ -60,7 +62,7 @@ func buildRunPage(ctx context.Context, p *page) (string, any, error) {
 	if run, ok := p.state.View.RunByID(detail.Run.ID); ok {
 		data.caughtUp = summary.CaughtUpMachines(p.state.View, run)
 		data.examples = findHeadlineMachineNames(p.state.View, run, data.caughtUp)
-		job, _ := p.state.View.Definition(run.Digest)
+		job, _ := p.state.View.Definition(run.Digest) // describeWaitCause accepts nil
 		data.WaitMillis = p.WaitMillis(run.ID)
 		data.WaitCause = describeWaitCause(job)
 	}
@@ -132,11 +134,11 @@ func (r *runData) RerunTargetText() string {
 	return nameOrCountMachines(r.examples.rerun, r.RerunMachineCount())
 }
 
-// MachinesToRerun returns the names of the machines that failed or were killed. The list may be incomplete, because the
-// API names only the first 200 machines with the same result.
+// MachinesToRerun returns the names of the machines that failed, were killed or were unreachable. The list may be
+// incomplete, because the API names only the first 200 machines with the same result.
 func (r *runData) MachinesToRerun() (names []string) {
 	for _, g := range r.Detail.Groups {
-		if stateClass(g.State) == "bad" || g.State == "killed" {
+		if stateClass(g.State) == "bad" || g.State == "killed" { // "bad" covers all failures, including "unreachable"
 			names = append(names, g.Machines...)
 		}
 	}

@@ -7,6 +7,9 @@ import (
 )
 
 // headline summarizes the run in one sentence, such as "backup failed on db07".
+//
+// The fields r.Failed, r.Unfinished and r.Ignored are numbers of machines. Ignored machines were unreachable, but don't
+// count as failed. The map r.Detail.Run.Counts has the number of machines in each state, and their "total".
 func (r *runData) headline() string {
 	subject := r.Detail.Run.Job
 	if r.IsOneOffCommand() {
@@ -20,35 +23,44 @@ func (r *runData) describeState() string {
 	run := &r.Detail.Run
 	hasMachines := run.Counts["total"] > 0
 	wasCanceled := run.EndReason == saltpeter.ReasonCanceled.String()
-	waiting := run.Counts["waiting"]
 	switch {
+	// The run ended without running its command anywhere.
 	case run.State == "no-targets" && (hasMachines || wasCanceled):
 		return "ran on no machine"
 	case run.State == "no-targets":
 		return "matched no machine"
 	case run.State == "launch-failed":
 		return "could not be started"
+
+	// The run has yet to launch its machines, or the rest of them.
 	case r.AllUnfinishedAreWaiting() && r.Detail.BlockingRun != "":
 		return "is waiting for its previous run to end"
 	case r.AllUnfinishedAreWaiting():
 		return "is waiting for " + r.Detail.WaitsFor
 	case !hasMachines && !r.Final:
 		return "is looking for its machines"
+
+	// The run has launched machines. Bad news comes first.
 	case run.State == "killed":
 		return r.describeKill()
 	case r.Failed > 0 && r.Unfinished > 0:
 		return r.describeFailure() + ", " + formatCount(r.Unfinished, "is", "are") + " not finished"
 	case r.Failed > 0 || run.State == "failed":
 		return r.describeFailure()
-	case waiting > 0 && r.Unfinished > waiting:
-		return "is running on " + r.describeMachines(r.Unfinished-waiting)
-	case waiting > 0 && r.Unfinished == waiting:
-		return "is waiting to start on " + r.describeMachines(r.Unfinished)
 	case r.Unfinished > 0:
-		return "is running on " + r.describeMachines(r.Unfinished)
+		return r.describeUnfinished()
 	default:
 		return "succeeded on " + r.describeMachines(run.Counts["ok"]) + skippedSuffix(run.FailureCounts().Skipped)
 	}
+}
+
+// describeUnfinished returns the end of the headline for a run with unfinished machines and no failures.
+func (r *runData) describeUnfinished() string {
+	running := r.Unfinished - r.Detail.Run.Counts["waiting"]
+	if running > 0 {
+		return "is running on " + r.describeMachines(running)
+	}
+	return "is waiting to start on " + r.describeMachines(r.Unfinished)
 }
 
 // describeKill returns the end of a killed run's headline, such as "was killed by alice". If only some machines were
@@ -113,7 +125,7 @@ func nameOrCountMachines(name string, count int) string {
 }
 
 // headlineMachineNames holds a few machine names for a run's headline. With them, the headline can say "failed on db07"
-// instead of "failed on 1 machine".
+// instead of "failed on 1 machine". It is the type of runData.examples.
 type headlineMachineNames struct {
 	first  string // the run's first machine
 	failed string // a machine that failed, other than by not starting
@@ -127,12 +139,13 @@ type headlineMachineNames struct {
 func findHeadlineMachineNames(
 	v summary.View, r *saltpeter.Run, caughtUp map[string]bool,
 ) (examples headlineMachineNames) {
+	ignoresUnreachable := r.Ignored > 0
 	v.Outcomes(r.Num, func(target uint32, machine string, state saltpeter.TargetState) bool {
 		if target == 0 {
 			examples.first = machine
 		}
-		isFailure := stateClass(state.String()) == "bad"
-		isIgnored := state == saltpeter.Unreachable && r.Ignored > 0
+		isFailure := stateClass(state.String()) == "bad" // this CSS class covers all failures, including NotStarted
+		isIgnored := state == saltpeter.Unreachable && ignoresUnreachable
 		if isFailure && state != saltpeter.NotStarted && !isIgnored {
 			examples.failed = machine
 		}
@@ -145,7 +158,9 @@ func findHeadlineMachineNames(
 	if r.Counts[saltpeter.NotStarted] == 0 {
 		return examples
 	}
-	v.TargetsOf(r.Num, 0, func(t saltpeter.Target) bool {
+	// Only the details of a machine say why it was not started. They are slower to read than the outcomes.
+	const firstTarget = 0
+	v.TargetsOf(r.Num, firstTarget, func(t saltpeter.Target) bool {
 		if failure.WasCanceledBeforeStart(&t) {
 			examples.canceledCount++
 		}

@@ -69,6 +69,7 @@ func (r *runData) groupByOutcome() {
 			Groups: groupsByKind[kind],
 		})
 		width := max(count*outcomeBarWidth/total, minSegmentWidth)
+		// Draw the segment as a horizontal line in SVG path syntax.
 		bar.add(style.barClass, "M%d 5H%d", x, x+width-segmentGap)
 		x += width
 	}
@@ -100,7 +101,7 @@ func (r *runData) outcomeKind(state string) int {
 // countOutcomes counts the run's failed, killed, ignored and unfinished machines.
 func (r *runData) countOutcomes() {
 	counts := r.Detail.Run.Counts
-	r.Ignored = counts["ignored"]
+	r.Ignored = counts["ignored"] // unreachable machines that don't count as failed
 	for state, n := range counts {
 		isSum := state == "total" || state == "counted" // these keys are not states
 		if isSum || r.isIgnoredUnreachable(state) {

@@ -67,11 +67,11 @@ func (p *page) selectMachine(ctx context.Context, data *runData, runID, requeste
 
 	panel.Dropped = data.Detail.Run.OutputDropped
 	panel.NotRestored = data.Detail.Run.OutputNotRestored
-	failedWithOutput := stateClass(panel.State) == "bad" && panel.Stored > 0
+	failedWithOutput := stateClass(panel.State) == "bad" && panel.Stored > 0 // Stored counts bytes of output
 	if failedWithOutput {
 		// Compare the output with that of the last success. The comparison is optional, so errors are ignored.
 		lines, err := p.state.NewOutputSinceLastSuccess(ctx, runID, name)
-		if err == nil && lines.Run != "" {
+		if err == nil && lines.Run != "" { // Run is empty if there is no success to compare with
 			panel.NewLines = &lines
 		}
 	}

@@ -76,7 +76,7 @@ func buildRunListPage(ctx context.Context, p *page) (string, any, error) {
 	}
 	if err == nil {
 		err = data.fillSearchResults(ctx, p, search, view)
-		data.IsTextInvalid = err != nil
+		data.IsTextInvalid = err != nil // parseSearch has accepted everything but the text
 	}
 
 	// An invalid search still shows the form, so that the user can correct it.
@@ -134,7 +134,7 @@ func (r *runListData) listRuns(p *page, search summary.Search) {
 		r.Runs = append(r.Runs, api.FoundRun{Run: run})
 	}
 
-	isLaterPage := search.Before != 0
+	isLaterPage := search.Before != 0 // Before is the run number at which the previous page stopped
 	filtersByState := search.State != nil || search.Unsuccessful
 	if isLaterPage || filtersByState {
 		return
@@ -246,6 +246,7 @@ func (r *runListData) emptyHeadline(search summary.Search) string {
 	case r.UngroupedLineCount() > 0:
 		return "No messages to show"
 	case r.Messages != nil && search.Outcome == nil && !search.Unsuccessful:
+		// Without a text or these filters, the "messages" view covers only machines that failed.
 		return "No run failed on a machine"
 	default:
 		return "No run matches"

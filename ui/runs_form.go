@@ -27,10 +27,10 @@ func (r *runListData) parseSearch(p *page) (summary.Search, error) {
 	if isRelative {
 		query.Set("since", formatTimestamp(api.TimeOf(p.now.Add(-ago))))
 	}
-	search, err := p.pageReq.ParseSearch(query)
+	search, err := p.pageReq.ParseSearch(query) // the form is filled in even if this fails
 	search.IgnoreCase = true
 	search.Limit = maxRunsPerPage
-	search.Lines = 1
+	search.Lines = 1 // matching lines per run
 	search.Budget = searchBudget
 	if r.HasAny("long") {
 		search.Budget = longSearchBudget
@@ -61,7 +61,7 @@ func parseAge(text string) (time.Duration, bool) {
 	}
 	// ParseDuration refuses more than ten years, but a bookmark may use "9999d" for the whole history.
 	digits, inDays := strings.CutSuffix(text, "d")
-	days, err := strconv.ParseUint(digits, 10, 16)
+	days, err := strconv.ParseUint(digits, 10, 16) // 16 bits, so that the duration can't overflow
 	return time.Duration(days) * 24 * time.Hour, inDays && err == nil
 }
 
@@ -82,7 +82,8 @@ func normalizeQuery(query url.Values, zone *time.Location) (normalized url.Value
 	return normalized, !maps.EqualFunc(query, normalized, slices.Equal)
 }
 
-// buildFilterControls fills in the page's filter links and menus.
+// buildFilterControls fills in the page's filter links and menus. Their choices are given in pairs: a label, and then
+// the value of the query parameter.
 func (r *runListData) buildFilterControls(view string) {
 	// A link such as "24 hours" replaces the whole period, so it must drop the other time parameters.
 	openEnded := queryFilters{r.path, maps.Clone(r.Values)}

@@ -24,10 +24,10 @@ func (r *runListData) RunURL(f api.FoundRun) string {
 
 // MachinesText summarizes the results of a run's machines, such as "failed on 2 of 5 machines".
 func (r *runListData) MachinesText(run api.Run) string {
-	ignored := run.Counts["ignored"]
+	ignored := run.Counts["ignored"] // unreachable machines that don't count as failed
 	counts := run.FailureCounts()
 	switch {
-	case run.Machine != nil:
+	case run.Machine != nil: // the list is filtered by one machine
 		return run.Machine.Machine + ": " + stateLabel(run.Machine.State)
 	case run.Counts["total"] == 0:
 		return ""
@@ -78,7 +78,8 @@ func (r *runListData) SearchPhrase(m api.Message) (longest string) {
 	// A message may be the recorded reason why a machine ended, such as a timeout. That text is not in the machine's
 	// output, so a search wouldn't find it.
 	example := m.Examples[0]
-	isFromOutput := r.HasAny("q") || example.State == "failed" || example.State == "ok"
+	isSearchResult := r.HasAny("q") // the query parameter with the search text
+	isFromOutput := isSearchResult || example.State == "failed" || example.State == "ok"
 	if !isFromOutput {
 		return ""
 	}

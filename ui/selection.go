@@ -35,6 +35,7 @@ type selectedJob struct {
 // maxSelectedJobs limits the number of jobs in one form.
 const maxSelectedJobs = 500
 
+// buildBulkActionPage returns the template name and the data of the confirmation page.
 func buildBulkActionPage(ctx context.Context, p *page) (string, any, error) {
 	query := p.r.URL.Query()
 	action := query.Get("do")
@@ -102,13 +103,13 @@ func (p *page) newSelectedJob(j api.JobSummary, isRerun bool) (selectedJob, erro
 // bulkActionBlockedReason explains why the user can't apply an action to the job, or returns "" if the user can. If
 // isRerun is true, the action is to rerun the job. Otherwise it is to mark the job's failure as known.
 func (p *page) bulkActionBlockedReason(j *api.JobSummary, isRerun bool) string {
-	action := "maintenance"
+	permission := "maintenance" // marking a failure as known needs the same permission as maintenance
 	if isRerun {
-		action = "start"
+		permission = "start"
 	}
 	switch {
-	case !p.HasGroupPermission(action, j.Group):
-		return p.DenyReason(action)
+	case !p.HasGroupPermission(permission, j.Group):
+		return p.DenyReason(permission)
 	case isRerun && j.Maintenance != nil:
 		return capitalize(p.MaintenanceScopeText(*j.Maintenance)) + " is in maintenance."
 	default:
@@ -127,6 +128,7 @@ func normalizeSelectedJobs(names []string) ([]string, error) {
 	return names, nil
 }
 
+// rerunSelectedJobs starts each selected job again where it failed. It returns the URL to redirect to.
 func rerunSelectedJobs(ctx context.Context, pageReq *server.PageRequest, r *http.Request) (string, error) {
 	var runs []string
 	err := forEachSelectedJob(r, "started", func(job string) error {
@@ -140,6 +142,7 @@ func rerunSelectedJobs(ctx context.Context, pageReq *server.PageRequest, r *http
 	return "/ui/", err
 }
 
+// acknowledgeSelectedFailures marks the selected jobs' failures as known. It returns the URL to redirect to.
 func acknowledgeSelectedFailures(ctx context.Context, pageReq *server.PageRequest, r *http.Request) (string, error) {
 	remark := strings.TrimSpace(r.PostFormValue("remark"))
 	if remark == "" {

@@ -15,8 +15,8 @@ type startMachineChoices struct {
 	MachineCount   int    // how many machines the job has; 0 if that is not known
 	FailedRun      string // the run whose failed machines are offered; empty if there are none
 	FailedMachines []string
-	HasNotStarted  bool // some of FailedMachines never started the command
-	Rerun          *api.RerunCheck
+	HasNotStarted  bool            // some of FailedMachines never started the command
+	Rerun          *api.RerunCheck // what has changed since FailedRun; nil if FailedRun is empty
 
 	// InMaintenance and FailedInMaintenance count the machines of each set that a start would skip now.
 	InMaintenance, FailedInMaintenance int
@@ -35,7 +35,8 @@ func (p *page) machineChoicesForStart(j *jobData) startMachineChoices {
 	var allMachines []string // an empty subset selects all of the job's machines
 	choices.InMaintenance = p.state.MachinesInMaintenanceAt(j.Name, allMachines, p.Now())
 
-	// Offer the machines of the last failed run. A rejected form keeps the run that it was submitted with.
+	// Offer the machines of the last failed run. A rejected form keeps the run that it was submitted with. Its
+	// field "on" holds the choice of machines (see readMachineChoice), and "parent" holds the run's ID.
 	runID := ""
 	if p.SubmittedValue("on") == "failed" {
 		runID = p.SubmittedValue("parent")

@@ -43,11 +43,11 @@ const maxUnfoldedFailures = 12
 
 func buildTimelinePage(ctx context.Context, p *page) (string, any, error) {
 	query := p.r.URL.Query()
-	from, to, period, err := p.timelinePeriod(query)
+	from, to, periodKind, err := p.timelinePeriod(query)
 	if err != nil {
 		return "", nil, err
 	}
-	links := p.timelinePeriodLinks(period, query.Get("q"))
+	links := p.timelinePeriodLinks(periodKind, query.Get("q"))
 	if from.After(p.now) {
 		// A period in the future has no runs yet, so show the planned starts instead.
 		upcoming := &upcomingRunsData{Query: query.Get("q"), Date: query.Get("date"), Filters: links}
@@ -79,7 +79,7 @@ func buildTimelinePage(ctx context.Context, p *page) (string, any, error) {
 
 	for _, e := range timeline.Events {
 		switch {
-		case !e.Failed:
+		case !e.Failed: // an event is either a failure or a skipped start
 			data.Skips = append(data.Skips, e)
 		case len(data.Failures) < maxUnfoldedFailures:
 			data.Failures = append(data.Failures, e)
@@ -97,8 +97,9 @@ func buildTimelinePage(ctx context.Context, p *page) (string, any, error) {
 	}
 	data.Hours = p.axisLabels(from, to)
 
-	data.Headline = p.timelineHeadline(from, to, period, &timeline)
-	if timeline.OK+timeline.Failed == 0 && timeline.HistoryFrom >= api.TimeOf(to) {
+	data.Headline = p.timelineHeadline(from, to, periodKind, &timeline)
+	endsBeforeHistory := timeline.HistoryFrom >= api.TimeOf(to)
+	if timelineRunCount(&timeline) == 0 && endsBeforeHistory {
 		data.Headline = beforeHistoryHeadline
 	}
 	p.Title = data.Headline
@@ -106,8 +107,8 @@ func buildTimelinePage(ctx context.Context, p *page) (string, any, error) {
 }
 
 // timelinePeriodLinks returns the links that switch the Timeline page to the last 24 hours, last night or the last 7
-// days. period is the kind of period that the page currently shows.
-func (p *page) timelinePeriodLinks(period, search string) []filterLink {
+// days. periodKind is what the page currently shows.
+func (p *page) timelinePeriodLinks(periodKind, search string) []filterLink {
 	defaultURL := buildURL("/ui/timeline", "q", search)
 	weekURL := buildURL("/ui/timeline", "show", periodWeek, "q", search)
 	// Last night's link has absolute times, so that it still shows the same night when it is shared or opened later.
@@ -115,14 +116,14 @@ func (p *page) timelinePeriodLinks(period, search string) []filterLink {
 	nightURL := buildURL("/ui/timeline",
 		"since", formatTimestamp(api.TimeOf(evening)), "until", formatTimestamp(api.TimeOf(morning)), "q", search)
 	return []filterLink{
-		{Label: "24 hours", URL: defaultURL, Count: noCount, IsCurrent: period == periodDefault},
-		{Label: "Last night", URL: nightURL, Count: noCount, IsCurrent: period == periodNight},
-		{Label: "7 days", URL: weekURL, Count: noCount, IsCurrent: period == periodWeek},
+		{Label: "24 hours", URL: defaultURL, Count: noCount, IsCurrent: periodKind == periodDefault},
+		{Label: "Last night", URL: nightURL, Count: noCount, IsCurrent: periodKind == periodNight},
+		{Label: "7 days", URL: weekURL, Count: noCount, IsCurrent: periodKind == periodWeek},
 	}
 }
 
 // timelinePeriod returns the period that the URL's query selects, and its kind, such as periodNight.
-func (p *page) timelinePeriod(query url.Values) (from, to time.Time, kind string, err error) {
+func (p *page) timelinePeriod(query url.Values) (from, to time.Time, periodKind string, err error) {
 	show := query.Get("show")
 	switch {
 	case query.Get("date") != "":
@@ -141,6 +142,7 @@ func (p *page) timelinePeriod(query url.Values) (from, to time.Time, kind string
 		to = time.Date(y, m, d+1, 0, 0, 0, 0, p.zone)
 		return from, to, periodWeek, nil
 	case show == periodDefault:
+		// Round outward to whole hours, so that the period covers the last 24 hours and the next hour.
 		hour := p.now.Truncate(time.Hour)
 		return hour.Add(-24 * time.Hour), hour.Add(2 * time.Hour), periodDefault, nil
 	default:
@@ -164,9 +166,9 @@ func (p *page) classifyPeriod(from, to time.Time) string {
 	}
 }
 
-func (p *page) timelineHeadline(from, to time.Time, period string, t *api.Timeline) string {
+func (p *page) timelineHeadline(from, to time.Time, periodKind string, t *api.Timeline) string {
 	prefix := "In the last 24 hours, "
-	switch period {
+	switch periodKind {
 	case periodNight:
 		prefix = "Last night "
 	case periodWeek:
@@ -176,7 +178,7 @@ func (p *page) timelineHeadline(from, to time.Time, period string, t *api.Timeli
 	case periodRange:
 		prefix = "From " + p.TimeRange(api.TimeOf(from), api.TimeOf(to)) + ", "
 	}
-	if t.Failed == 0 && t.OK == 0 {
+	if timelineRunCount(t) == 0 {
 		return prefix + "nothing ran"
 	}
 	if t.Failed == 0 {
@@ -185,6 +187,9 @@ func (p *page) timelineHeadline(from, to time.Time, period string, t *api.Timeli
 	return prefix + formatCount(t.Failed, "run failed", "runs failed")
 }
 
+// timelineRunCount returns the number of runs in t. The field OK counts all runs that did not fail.
+func timelineRunCount(t *api.Timeline) int { return t.OK + t.Failed }
+
 // ListedHealthyJobs returns up to maxListedJobs of the jobs that had neither a failed run nor a skipped start.
 func (t *timelineData) ListedHealthyJobs() []string {
 	healthyJobs := t.Calm
@@ -192,7 +197,10 @@ func (t *timelineData) ListedHealthyJobs() []string {
 }
 
 // SucceededCount returns the number of finished runs that neither failed nor were killed.
-func (t *timelineData) SucceededCount() int { return t.OK - t.Killed - t.Running }
+func (t *timelineData) SucceededCount() int {
+	notFailed := t.OK
+	return notFailed - t.Killed - t.Running
+}
 
 // JobsNotDueCount returns the number of jobs that have no start in the timeline's period, neither past nor upcoming.
 func (t *timelineData) JobsNotDueCount() int {

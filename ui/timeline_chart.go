@@ -9,9 +9,10 @@ import (
 	"github.com/syscollective/saltpeter/api"
 )
 
-// The Timeline page draws one horizontal lane for each job, as an SVG image 22 units high. Time runs from left to
-// right. A single start is usually a vertical mark, and many starts close together form a horizontal band. In SVG path
-// syntax, "M5 10V3" is a vertical line from (5, 10) to y=3, and "M5 16H40" is a horizontal line from (5, 16) to x=40.
+// The Timeline page draws one horizontal lane for each job, as an SVG image. y runs from 0 at the top to 22 at the
+// bottom, with a baseline at 11. Time runs from left to right. A single start is usually a vertical mark, and many
+// starts close together form a horizontal band. In SVG path syntax, "M5 10V3" is a vertical line from (5, 10) to y=3,
+// and "M5 16H40" is a horizontal line from (5, 16) to x=40.
 
 // laneWidth is the width of a job's row in the timeline, in SVG units.
 const laneWidth = 2880
@@ -27,20 +28,34 @@ type timelineLane struct {
 	Description string
 }
 
-// laneSeries defines how the timeline draws each kind of run, such as ok, failed or skipped. markFormat and bandFormat
-// are fmt format strings that produce SVG path data. Successful runs appear above the baseline, and failed or killed
-// runs below it.
+// shadeClass is the CSS class of the shaded areas that show maintenance windows and pauses.
+const shadeClass = "band"
+
+// laneShape holds the format strings that produce the SVG path data for starts at one height in a lane.
+type laneShape struct {
+	markFormat string // takes x
+	bandFormat string // takes the left and the right x
+}
+
+var (
+	aboveBaseline = laneShape{markFormat: "M%d 10V3", bandFormat: "M%d 6.5H%d"}
+	onBaseline    = laneShape{markFormat: "M%d 9V13", bandFormat: "M%d 11H%d"}
+	belowBaseline = laneShape{markFormat: "M%d 12V20", bandFormat: "M%d 16H%d"}
+)
+
+// laneSeries defines how the timeline draws each kind of run.
 var laneSeries = []struct {
-	class, label           string
-	markFormat, bandFormat string
-	spans                  func(*api.Lane) []api.Span
+	class string // CSS class
+	label string
+	shape laneShape
+	spans func(*api.Lane) []api.Span
 }{
-	{"ok", "ok", "M%d 10V3", "M%d 6.5H%d", func(l *api.Lane) []api.Span { return l.OK }},
-	{"bad", "failed", "M%d 12V20", "M%d 16H%d", func(l *api.Lane) []api.Span { return l.Failed }},
-	{"killed", "killed", "M%d 12V20", "M%d 16H%d", func(l *api.Lane) []api.Span { return l.Killed }},
-	{"skip", "skipped", "M%d 9V13", "M%d 11H%d", func(l *api.Lane) []api.Span { return l.Skipped }},
-	{"run", "running", "M%d 10V3", "M%d 6.5H%d", func(l *api.Lane) []api.Span { return l.Running }},
-	{"plan", "planned", "M%d 10V3", "M%d 6.5H%d", func(l *api.Lane) []api.Span { return l.Planned }},
+	{"ok", "ok", aboveBaseline, func(l *api.Lane) []api.Span { return l.OK }},
+	{"bad", "failed", belowBaseline, func(l *api.Lane) []api.Span { return l.Failed }},
+	{"killed", "killed", belowBaseline, func(l *api.Lane) []api.Span { return l.Killed }},
+	{"skip", "skipped", onBaseline, func(l *api.Lane) []api.Span { return l.Skipped }},
+	{"run", "running", aboveBaseline, func(l *api.Lane) []api.Span { return l.Running }},
+	{"plan", "planned", aboveBaseline, func(l *api.Lane) []api.Span { return l.Planned }},
 }
 
 // timeAxis maps times to horizontal positions in the timeline. Its bounds are in Unix milliseconds.
@@ -68,7 +83,7 @@ func (a timeAxis) drawLane(lane *api.Lane) timelineLane {
 			right = a.position(window.To)
 		}
 		right = max(right, left+minShadeWidth)
-		paths.add("band", "M%d 0H%dV22H%dz", left, right, left)
+		paths.add(shadeClass, "M%d 0H%dV22H%dz", left, right, left) // a rectangle of the lane's full height
 	}
 
 	// Draw the starts. A span holds one start, or N starts that are too close together to draw separately.
@@ -79,38 +94,40 @@ func (a timeAxis) drawLane(lane *api.Lane) timelineLane {
 			to := a.position(span.To)
 			switch {
 			case to-from < minBandWidth:
-				paths.add(series.class, series.markFormat, from)
-			case series.class == "plan": // planned starts are drawn as an outline
+				paths.add(series.class, series.shape.markFormat, from)
+			case series.class == "plan": // a band of planned starts has only its top and bottom edges
 				paths.add(series.class, "M%d 3H%dM%d 9.5H%d", from, to, from, to)
 			default:
-				paths.add(series.class+" many", series.bandFormat, from, to)
+				paths.add(series.class+" many", series.shape.bandFormat, from, to)
 			}
 		}
 	}
 
 	// Describe the lane in words.
 	labels := []string{}
-	for _, kind := range laneSeries {
-		if counts[kind.class] > 0 {
-			labels = append(labels, fmt.Sprintf("%s %s", formatNumber(counts[kind.class]), kind.label))
+	for _, series := range laneSeries {
+		if count := counts[series.class]; count > 0 {
+			labels = append(labels, fmt.Sprintf("%s %s", formatNumber(count), series.label))
 		}
 	}
 
 	// Later classes are painted over earlier ones.
-	svg := paths.render("band", "ok many", "ok", "killed many", "killed", "bad many", "bad",
+	svg := paths.render(shadeClass, "ok many", "ok", "killed many", "killed", "bad many", "bad",
 		"skip many", "skip", "run many", "run", "plan")
 	return timelineLane{Job: lane.Job, Paths: svg, Description: strings.Join(labels, ", ")}
 }
 
 // Legend returns the timeline's legend, which shows each kind of mark and its meaning.
 func (*timelineData) Legend() template.HTML {
-	const key = `<span><svg class="chart" viewBox="0 0 16 22" aria-hidden="true">` +
+	// An entry is an icon 16 units wide, followed by a label. The arguments are the class, the path data and the label.
+	const entryFormat = `<span><svg class="chart" viewBox="0 0 16 22" aria-hidden="true">` +
 		`<path class="%s" d="%s"/><path class="base" d="M0 11H16"/></svg>%s</span> `
+	const iconCenter = 8
 	var b strings.Builder
 	for _, series := range laneSeries {
-		fmt.Fprintf(&b, key, series.class, fmt.Sprintf(series.markFormat, 8), series.label)
+		fmt.Fprintf(&b, entryFormat, series.class, fmt.Sprintf(series.shape.markFormat, iconCenter), series.label)
 	}
-	fmt.Fprintf(&b, key, "band", "M0 0H16V22H0z", "maintenance or paused")
+	fmt.Fprintf(&b, entryFormat, shadeClass, "M0 0H16V22H0z", "maintenance or paused")
 	return template.HTML(b.String()) //nolint:gosec // only constants
 }
 
@@ -141,7 +158,8 @@ func (p *page) axisLabels(from, to time.Time) (labels []axisLabel) {
 
 	for at := from.In(p.zone); at.Before(to); at = at.Add(step) {
 		containsNow := !p.now.Before(at) && p.now.Before(at.Add(step))
-		beginsNewDay := len(labels) > 0 && at.Hour() < int(step.Hours())
+		isFirstAfterMidnight := at.Hour() < int(step.Hours())
+		beginsNewDay := isFirstAfterMidnight && len(labels) > 0
 		switch {
 		case containsNow && !isDaily:
 			labels = append(labels, axisLabel{Text: "now", IsNow: true})
@@ -159,7 +177,8 @@ func dateAxisLabels(from, to time.Time) []axisLabel {
 	const day = 24 * time.Hour
 	const maxDates = 6
 	days := int((to.Sub(from) + day - 1) / day) // rounded up
-	// Phones hide every second label, so the dates must be an even number of days apart.
+	// Phones hide every second label, so the dates must be an even number of days apart. Use the smallest even
+	// number above days/maxDates.
 	daysPerDate := 2 * (days/(2*maxDates) + 1)
 	labels := make([]axisLabel, days)
 	for i := 0; i+daysPerDate <= days; i += daysPerDate {

@@ -64,7 +64,7 @@ func resolveStartAndEnd(
 		start = now
 	}
 	if endText == "" || strings.EqualFold(endText, "forever") {
-		return start, end, nil
+		return start, time.Time{}, nil
 	}
 
 	// Reject a bare number. It would be read as seconds, which a user who types "6" doesn't mean.
@@ -78,6 +78,7 @@ func resolveStartAndEnd(
 		if err != nil {
 			return start, end, err
 		}
+		// The end can move the start: after midnight, 22:00 to 06:00 means the night that has already begun.
 		start, end = units.ResolveRange(startSpec, endSpec, now)
 	}
 

@@ -146,7 +146,7 @@ func (p *page) upcomingHours(planned []api.PlanHour, search string) (hours []hou
 	listedStarts := 0
 	for _, h := range planned {
 		mostStarts = max(mostStarts, h.Starts)
-		listedStarts += len(h.Listed)
+		listedStarts += len(h.Listed) // in a busy period, only some of the starts are listed
 	}
 	expandAll := listedStarts <= maxUnfoldedStarts || len(planned) == 1
 	expandedByUser := p.r.URL.Query()["hour"]
@@ -185,7 +185,7 @@ func (h hourOfUpcomingRuns) HiddenStartCount() int { return h.Starts + h.Skipped
 // RunConflictText describes what will happen in a predicted conflict between runs, such as a skipped start or a wait
 // for a resource.
 func (p *page) RunConflictText(c api.Collision) string {
-	const maxNames = 1
+	const maxNames = 1 // as in "web1 and 3 more"
 	machines := joinNames(c.Machines, c.MachineCount, maxNames)
 	switch c.Kind {
 	case api.CollisionOverrun:

@@ -63,7 +63,7 @@ func (u *UI) routePages(next http.Handler) http.Handler {
 	mux.HandleFunc("GET /ui/static/{version}/{file}", serveStatic)
 	mux.HandleFunc("GET /ui/live", u.requirePermission(server.NeedRead, u.serveLiveStream))
 
-	// Forms.
+	// Forms. If formHandler is given a page after the action, it shows a rejected form again on that page.
 	mux.HandleFunc("GET /ui/group", handleGroupFilterForm)
 	mux.Handle("POST /ui/jobs/{job}/start", u.formHandler(server.NeedStart, startJob, buildJobPage))
 	mux.Handle("POST /ui/jobs/{job}/pause", u.formHandler(server.NeedMaintenance, pauseJob))
@@ -99,6 +99,7 @@ func (u *UI) routePages(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		path := r.URL.Path
 		isRead := r.Method == http.MethodGet || r.Method == http.MethodHead
+		// The API serves the single sign-on URLs, although they begin with /ui/.
 		isPage := path == "/ui" || (strings.HasPrefix(path, "/ui/") && !strings.HasPrefix(path, ssoPathPrefix))
 		isRedirect := isRead && (path == "/" || strings.HasPrefix(path, "/details/"))
 		if isPage || isRedirect {

@@ -50,7 +50,8 @@ func (u *UI) cachedPageHandler(build pageBuilder) http.Handler {
 
 // renderCached returns the view for p from the shared cache, and renders it first if necessary.
 func (u *UI) renderCached(p *page, build pageBuilder) (*renderedView, error) {
-	// Users share a view if they have the same permissions and time zone.
+	// Users share a view if they have the same permissions and time zone. One NUL separates the groups, and two
+	// separate the parts of the key.
 	who := p.pageReq.Caller()
 	groups := strings.Join(who.Groups, "\x00")
 	key := strings.Join([]string{p.RequestURI, who.Role, groups, p.zone.String()}, "\x00\x00")
@@ -146,7 +147,7 @@ func (u *UI) sendFullPage(w http.ResponseWriter, r *http.Request, p *page, v *re
 		return err
 	}
 
-	// Insert the view into the document. The view has already been sanitized.
+	// Insert the view where the template has left viewPlaceholder. The view has already been sanitized.
 	before, after, _ := bytes.Cut(b.Bytes(), []byte(viewPlaceholder))
 	html := slices.Concat(sanitizeControlChars(before), v.html, sanitizeControlChars(after))
 	w.Header().Set("Vary", "Accept-Encoding, Cookie, X-View")
@@ -217,7 +218,7 @@ func sanitizeControlChars(html []byte) []byte {
 			continue
 		case b == 0xe2 && i+2 < len(html) && isBidiControl(html[i+1], html[i+2]):
 			out = append(out, "\uFFFD"...)
-			i += 2
+			i += 2 // both characters take three bytes, so out never overtakes i
 			continue
 		}
 		out = append(out, b)

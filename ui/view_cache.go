@@ -38,6 +38,7 @@ type stateSnapshotCache struct {
 // that a page is rendered once for many users, and different pages can reuse expensive computations.
 type stateSnapshot struct {
 	createdAt time.Time
+	// The future is the read of the state. It provides done, value and err.
 	future[*summary.Summarizer]
 
 	mu            sync.Mutex // guards the fields below
@@ -61,7 +62,7 @@ func (c *stateSnapshotCache) get(
 			}
 			c.current = snap
 			c.mu.Unlock()
-			// Free the snapshot even if no later request replaces it.
+			// Free the snapshot even if no later request replaces it. The delay exceeds its longest lifetime.
 			time.AfterFunc(2*renderTimeout, func() { c.evict(snap) })
 			_, err := snap.compute(ctx, readState)
 			return snap, err

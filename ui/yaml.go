@@ -43,6 +43,7 @@ func writeYAML(b *bytes.Buffer, d *json.Decoder, indent string) error {
 		return nil
 	}
 
+	// Finish the caller's line. Only an empty object or array fits on it.
 	switch {
 	case d.More():
 		b.WriteString("\n")
@@ -103,7 +104,8 @@ func formatYAMLScalar(token json.Token, indent string) string {
 	}
 }
 
-// unquotedPattern matches text that YAML reads as a string even without quotes.
+// unquotedPattern matches text that YAML reads as a string even without quotes. The text starts with a letter, a slash
+// or an underscore, and has no control characters and no punctuation that is special in YAML.
 var unquotedPattern = regexp.MustCompile(`^[A-Za-z/_][^\x00-\x1f:#'"{}\[\],&*!|>%@` + "`" + `]*$`)
 
 // yamlString formats text as a YAML string. It adds quotes if YAML might otherwise read it as something else.
