@@ -184,6 +184,7 @@ func checkGateway(ctx context.Context, dialer Dialer, gateway, cluster string) w
 	ctx, cancel := context.WithTimeout(ctx, checkDialTimeout)
 	defer cancel()
 
+	// dialGateway passes the challenge to the callback, and fails if the callback rejects it.
 	otherCluster := false
 	attempt := dialGateway(ctx, dialer, gateway, func(msg *wire.Message) error {
 		want := cmp.Or(cluster, msg.Cluster)

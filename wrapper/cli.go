@@ -147,7 +147,8 @@ func startDetachedWrapper(opts *Options, args []string, version string, streams 
 		return fmt.Errorf("make state directory: %w", err)
 	}
 
-	// Only a standby wrapper that starts its own replacement passes a readyFD. Otherwise the caller is the Salt minion.
+	// Only a standby wrapper that starts its own replacement passes a readyFD, on which the replacement reports that it
+	// is ready. Otherwise the caller is the Salt minion.
 	startedByMinion := opts.readyFD == 0
 	if opts.SaltKey != "" {
 		opts.newMinionRenameTracker().recordMinionName(startedByMinion)
@@ -216,10 +217,10 @@ func runDetachedWrapper(
 	executor := spawn.NewLocalExecutor(ctx, launchName, opts.SaltKey, log)
 	journal := runfiles.NewFileJournal(opts.State, currentBootID)
 	var handover Handover
-	if opts.Waits {
+	if isStandby := opts.Waits; isStandby {
 		handover = newStandbyProcessHandover(opts.programPath, opts.successorArgs, opts.readyFD)
 	}
-	// Cache addresses on disk, so that a DNS outage doesn't delay the start.
+	// Cache addresses on disk, so that a DNS outage doesn't delay the start. nil selects the system's resolver.
 	dnsCache := dnscache.Open(filepath.Join(opts.State, "names.json"), nil)
 	defer dnsCache.Close()
 	deps := Dependencies{

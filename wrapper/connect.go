@@ -86,8 +86,9 @@ func (s *Session) dialOrder() []string {
 	urls := shuffledURLs(s.urls)
 
 	// Nodes that have rejected this wrapper less often come first. Among equals, the launch's preferred URLs do.
+	preferredURLs := s.opts.First
 	preferenceRank := func(url string) int {
-		if slices.Contains(s.opts.First, url) {
+		if slices.Contains(preferredURLs, url) {
 			return 0
 		}
 		return 1
@@ -159,7 +160,7 @@ func (s *Session) onDialResult(ctx context.Context, result dialResult) {
 
 // onDialFailed schedules the next dial after no gateway was usable.
 func (s *Session) onDialFailed(err error) {
-	// Log less and less often, because the nodes may be unreachable for hours.
+	// The nodes may be unreachable for hours, so log only when dialAttempts is 0, 1, 2, 4, 8 and so on.
 	isPowerOfTwo := s.dialAttempts&(s.dialAttempts-1) == 0
 	if isPowerOfTwo {
 		s.log.Warn("no gateway answers", "tries", s.dialAttempts+1, "err", err)

@@ -76,7 +76,7 @@ func dialFirstUsable(
 			case result.err != nil:
 				errs = append(errs, fmt.Errorf("%s: %w", result.url, result.err))
 				nextDial.Reset(0)
-			case won:
+			case won: // another dial was faster
 				result.link.Close()
 			default:
 				won = true
@@ -144,7 +144,8 @@ func dialBackoff(attempt int) time.Duration {
 
 // requireLeaderContact returns an error unless the node that sent msg has had recent contact with the leader.
 func requireLeaderContact(msg *wire.Message) error {
-	if age := timeSinceLeaderContact(msg); age < 0 || age > unhealthyAfter {
+	age := timeSinceLeaderContact(msg) // negative if there was no contact
+	if age < 0 || age > unhealthyAfter {
 		return fmt.Errorf("gateway is no better than the current one: last contact with the leader %v ago", age)
 	}
 	return nil

@@ -34,7 +34,7 @@ const (
 type sessionEvent struct {
 	kind sessionEventKind
 	run  *localRun // nil for eventHandover
-	err  error
+	err  error     // in eventDeclined and eventEnded, an error from updating the journal
 
 	// release unlocks the job's lock. It is set in an eventLock without an error.
 	release func()
@@ -75,7 +75,7 @@ func (s *Session) onEvent(ev sessionEvent) {
 		}
 		s.recordJobLogError(run, run.log.writeRecord("Job not started: "+ev.text))
 		s.declineRun(run, ev)
-		if run.final != nil {
+		if run.final != nil { // declineRun has prepared this last message, unless reporting has stopped
 			run.final.Unmatched = ev.unmatched
 		}
 	case eventStarted:
@@ -102,7 +102,7 @@ func (s *Session) onCommandEnded(run *localRun, ev sessionEvent) {
 	run.releaseJobLock()
 
 	run.output.Finish(ev.elapsedMS)
-	if run.reportingStopped {
+	if run.reportingStopped { // the cluster rejects the run's updates, so the output goes to the local job log
 		s.finishJobLog(run)
 	}
 	s.recordJobLogError(run, run.log.writeResult(ev, run.spec.Timeout))
@@ -119,7 +119,7 @@ func (s *Session) onCommandEnded(run *localRun, ev sessionEvent) {
 	}
 	run.final.Text = cmp.Or(describeTermination(ev, run.spec.Timeout), ev.text)
 	if run.reportingStopped {
-		run.finish()
+		run.finish() // there is no acknowledgment to wait for
 	}
 }
 

@@ -71,14 +71,14 @@ func (r *commandRunner) run(ctx context.Context) {
 		proc.Close() // a process that is still waiting exits now
 		proc.Wait()
 		proc.Reap()
-		ev.err = r.journal.Remove(r.entry)
+		ev.err = r.journal.Remove(r.entry) // the session only logs this error
 		r.sendEvent(ctx, ev)
 		return
 	}
 	r.startedAt = time.Now()
 	r.sendEvent(ctx, sessionEvent{kind: eventStarted, pid: proc.PID(), startedAt: r.startedAt})
 
-	cause := r.supervise(ctx, proc)
+	cause := r.supervise(ctx, proc) // blocks until the command ends by an exit, a timeout or a kill
 	ev := r.collectResult(proc, cause)
 	ev.err = r.journal.Remove(r.entry)
 	r.sendEvent(ctx, ev)
@@ -114,7 +114,7 @@ func (r *commandRunner) prepareProcess(ctx context.Context) (Process, error) {
 // on success, and an eventDeclined event if the command did not start.
 func (r *commandRunner) startCommand(ctx context.Context, proc Process) sessionEvent {
 	r.entry.PID = proc.PID()
-	r.entry.Start = proc.Start()
+	r.entry.Start = proc.Start() // only returns the start time of the process
 	if err := r.journal.Write(r.entry); err != nil {
 		return newNotStartedEvent(err.Error())
 	}
@@ -128,6 +128,7 @@ func (r *commandRunner) startCommand(ctx context.Context, proc Process) sessionE
 	}
 
 	// A renamed Salt minion can get the same run under both of its names. Only the first wrapper starts the command.
+	// Begin claims the run, or returns the name under which another wrapper has claimed it.
 	if r.minion != nil {
 		if otherName := r.minion.Begin(r.entry.Run); otherName != "" {
 			return r.newDuplicateRunEvent(otherName)
@@ -154,18 +155,20 @@ var errStartHung = errors.New("the file system with its working directory or she
 // awaitExec waits for the result of Process.Exec on the done channel. The exec can hang, for example on a dead file
 // system. So awaitExec kills the process shortly after a kill request arrives or the start timeout expires.
 func (r *commandRunner) awaitExec(ctx context.Context, proc Process, done <-chan error) error {
-	var kills chan time.Duration = r.kills
+	// These two are set to nil after they fire, which disables their cases in the select.
+	kills := r.kills
+	canceled := ctx.Done()
+
 	// forceKill fires when the process is to be killed. Its delay lets a healthy process finish the exec, so that a
 	// kill request reaches the command itself. It also gives a paused wrapper time to read a result that has arrived.
 	var forceKill <-chan time.Time
-	canceled := ctx.Done()
-	grantExpired := time.After(r.spec.StartTimeout())
-	killed := false
+	startTimedOut := time.After(r.spec.StartTimeout())
+	forceKilled := false
 
 	for {
 		select {
 		case err := <-done:
-			if err != nil && killed {
+			if err != nil && forceKilled {
 				return errStartHung
 			}
 			return err
@@ -175,17 +178,18 @@ func (r *commandRunner) awaitExec(ctx context.Context, proc Process, done <-chan
 			forceKill = time.After(execKillDelay)
 		case <-canceled:
 			canceled = nil
-			forceKill = time.After(0)
-		case <-grantExpired:
+			forceKill = time.After(0) // at once
+		case <-startTimedOut:
 			forceKill = time.After(execKillDelay)
 		case <-forceKill:
-			killed = true
+			forceKilled = true
 			proc.SignalAll(syscall.SIGKILL)
 		}
 	}
 }
 
 // collectResult reaps the process of a command that has ended, and returns the event that reports its result.
+// cause says why it ended: wire.CauseExit, wire.CauseTimeout or wire.CauseKill.
 func (r *commandRunner) collectResult(proc Process, cause string) sessionEvent {
 	elapsedMS := r.elapsedMS()
 	cpuTime := r.cpuTime(proc)
@@ -244,12 +248,12 @@ func newKilledBeforeStartEvent() sessionEvent {
 // it under a different minion name, otherName.
 func (r *commandRunner) newDuplicateRunEvent(otherName string) sessionEvent {
 	oldName, newName := otherName, r.spec.Machine
-	if r.minion.Renamed() != "" { // this wrapper is the one with the old name
+	if thisWrapperHasOldName := r.minion.Renamed() != ""; thisWrapperHasOldName {
 		oldName, newName = newName, oldName
 	}
 	ev := newNotStartedEvent(fmt.Sprintf("%s and %s are one machine, which runs the command as %s: "+
 		"the minion was renamed, so delete its old key: salt-key -d %s",
 		oldName, newName, otherName, plain.ShellQuote(oldName)))
-	ev.unmatched = true
+	ev.unmatched = true // marks the run as a duplicate
 	return ev
 }

@@ -81,7 +81,7 @@ func (s *Session) loadCachedGatewayURLs() {
 	}
 	for _, url := range s.deps.Gateways.Known() {
 		if !slices.Contains(s.urls, url) && len(s.urls) < maxGatewayURLs {
-			s.urls = append(slices.Clip(s.urls), url)
+			s.urls = append(slices.Clip(s.urls), url) // Clip, because s.urls may share its array with s.opts.URLs
 		}
 	}
 }
@@ -96,5 +96,5 @@ func (s *Session) updateGatewayURLs(list string) {
 	s.cacheGatewayURLs(reported)
 
 	// Keep the URLs from the command line, because one of them may be a stable address that always leads to some node.
-	s.urls, _ = uniqueAndPreferredURLs(slices.Concat(s.opts.URLs, reported))
+	s.urls, _ = uniqueAndPreferredURLs(slices.Concat(s.opts.URLs, reported)) // only to remove duplicates
 }

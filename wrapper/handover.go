@@ -21,8 +21,7 @@ import (
 // process, for example after an upgrade. The old wrapper is called the predecessor, and the new one the successor. The
 // successor inherits a pipe, and writes one byte to it when it is ready to take over.
 
-// handoverReadyFD is the file descriptor that is used when one standby wrapper replaces another. The new wrapper uses
-// it to tell the old one, "I am ready."
+// handoverReadyFD is the file descriptor of that pipe in the successor.
 const handoverReadyFD = 3
 
 const (
@@ -33,8 +32,7 @@ const (
 	readyTimeout = time.Minute
 )
 
-// Handover lets a standby wrapper start a new wrapper process (its successor), which takes over the machine's future
-// jobs.
+// Handover lets a standby wrapper start its successor, which takes over the machine's future jobs.
 type Handover interface {
 	// Replaced reports whether the binary on disk differs from the one that is running.
 	Replaced() bool
@@ -45,9 +43,8 @@ type Handover interface {
 	Ready()
 }
 
-// ErrNoSuccessor means that the new wrapper binary on disk can't take over from the running one, because the new binary
-// can't run in standby mode. In that mode, a wrapper waits on its machine for jobs. The old wrapper still stops
-// accepting work, and the cluster starts a new wrapper when it needs one.
+// ErrNoSuccessor means that the binary on disk can't run as a standby wrapper. The predecessor still stops accepting
+// work, and the cluster starts a new wrapper when it needs one.
 var ErrNoSuccessor = errors.New("no successor can take over as the standby wrapper")
 
 // standbyProcessHandover implements Handover by starting the sp_wrapper binary that is currently on disk.
@@ -61,7 +58,7 @@ type standbyProcessHandover struct {
 func newStandbyProcessHandover(path string, args []string, readyFD int) *standbyProcessHandover {
 	h := &standbyProcessHandover{path: path, args: args}
 	h.originalFile, _ = os.Stat(path) // nil if the binary is already gone
-	if readyFD == handoverReadyFD {
+	if readyFD == handoverReadyFD {   // readyFD is the --ready flag, which a predecessor passes
 		syscall.CloseOnExec(handoverReadyFD)
 		h.readyPipe = os.NewFile(handoverReadyFD, "ready")
 	}

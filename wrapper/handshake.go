@@ -8,17 +8,19 @@ import (
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 
-// This file implements the start of a gateway connection. The gateway speaks first, with a challenge. The wrapper then
-// identifies itself in one of two ways:
+// This file implements the start of a connection to a gateway, which is the part of a cluster node that serves
+// wrappers. The gateway speaks first, with a challenge. The wrapper then identifies itself in one of two ways:
 //   - A hello message authenticates the machine. The wrapper needs it to learn its runs, and to ask for permission to
 //     start them.
 //   - A resume message presents the secret of one run that the wrapper already has, and asks how to continue that run.
 
-// beginHandshake introduces the wrapper to the node on a new connection. It sends a hello message if the wrapper may
+// beginHandshake introduces the wrapper to the gateway on a new connection. It sends a hello message if the wrapper may
 // still need permission to start a command. Otherwise it asks to resume each unfinished run.
 func (s *Session) beginHandshake(l *gatewayLink) {
-	nodeSupportsMode := s.standby == nil || l.challenge.Waits // older nodes don't support standby wrappers
-	if !s.helloRejected && s.needsHelloMessage() && nodeSupportsMode {
+	// A standby wrapper is started ahead of time and waits for launches. Older gateways don't support that.
+	isStandby := s.standby != nil
+	gatewaySupportsStandby := l.challenge.Waits
+	if !s.helloRejected && s.needsHelloMessage() && (!isStandby || gatewaySupportsStandby) {
 		l.helloPending = true
 		l.enqueueRequest(s.helloMessage(l), s.now)
 		return
@@ -101,7 +103,7 @@ func (s *Session) describeOrphanedCommands() string {
 // now ask for permission to start.
 func (s *Session) onHelloResponse(l *gatewayLink, msg *wire.Message) {
 	if !l.helloPending {
-		// A node sends the same type of message to confirm that a standby wrapper has stopped accepting launches.
+		// A gateway sends the same type of message to confirm that a standby wrapper has stopped accepting launches.
 		if l.drainSent {
 			l.drainAcked = true
 		}
@@ -128,8 +130,8 @@ func (s *Session) onHelloResponse(l *gatewayLink, msg *wire.Message) {
 	}
 }
 
-// onHelloRefused handles a node's rejection of the wrapper's hello message. After a temporary rejection, the session
-// tries another node. After a final one, it stops sending hello messages.
+// onHelloRefused handles a gateway's rejection of the wrapper's hello message. After a temporary rejection, the session
+// tries another gateway. After a final one, it stops sending hello messages.
 func (s *Session) onHelloRefused(l *gatewayLink, msg *wire.Message) {
 	s.log.Warn("hello refused", "url", l.url, "why", msg.Text, "final", msg.Final)
 	if !msg.Final {
@@ -139,21 +141,22 @@ func (s *Session) onHelloRefused(l *gatewayLink, msg *wire.Message) {
 	}
 
 	l.helloPending = false
-	l.registered = false
+	l.registered = false // a standby wrapper's offer to accept launches was rejected too
 	s.helloRejected = true
 
 	// Drop the runs that never asked for permission to start. Ask the cluster about the others, because their
 	// permission may already have been granted.
 	anyResumed := false
 	for _, run := range s.runs {
-		if len(run.requestTimes) == 0 {
+		neverAsked := len(run.requestTimes) == 0
+		if neverAsked {
 			run.finish()
 			continue
 		}
 		anyResumed = true
 		s.attachRunAndScheduleResume(l, run)
 	}
-	s.gotRuns = true
+	s.gotRuns = true // stop waiting for a list of runs
 	if anyResumed {
 		s.markLinkAccepted(l)
 	}
@@ -163,8 +166,9 @@ func (s *Session) onHelloRefused(l *gatewayLink, msg *wire.Message) {
 // asks the cluster for permission to start. A run that may already have permission asks how to resume.
 func (s *Session) attachRunToStartOrResume(l *gatewayLink, run *localRun) {
 	attached := &runConnectionState{run: run, mayRequest: true}
-	if run.phase >= phaseGrantUnknown && run.needsReporting() {
-		attached.resumeAt = s.now
+	mayHavePermission := run.phase >= phaseGrantUnknown // the phases are in the order in which a run reaches them
+	if mayHavePermission && run.needsReporting() {
+		attached.resumeAt = s.now // send a resume message at once
 	} else if run.phase == phaseRequesting {
 		// Don't wait for the response to a request that was sent on an earlier connection.
 		run.requestPending = false
@@ -173,8 +177,8 @@ func (s *Session) attachRunToStartOrResume(l *gatewayLink, run *localRun) {
 	l.attachRun(attached)
 }
 
-// attachRunAndScheduleResume adds the run to the connection and schedules a "resume" message. That message asks the
-// node how to continue the run. The call does nothing if the run has nothing left to report.
+// attachRunAndScheduleResume adds the run to the connection and schedules a resume message. It does nothing if the run
+// has nothing left to report.
 func (s *Session) attachRunAndScheduleResume(l *gatewayLink, run *localRun) {
 	if !run.needsReporting() {
 		return

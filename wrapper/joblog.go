@@ -115,7 +115,7 @@ type jobLogWriter struct {
 // appendWithTimeout appends b to the log at path, and waits at most logWriteTimeout. After a timeout, the write
 // continues in a background goroutine until it finishes or the process exits.
 func (w *jobLogWriter) appendWithTimeout(path string, b []byte) error {
-	stillHung := w.stalled != nil && len(w.stalled) == 0
+	stillHung := w.stalled != nil && len(w.stalled) == 0 // no result in the channel's buffer yet
 	if stillHung {
 		return errLogWriteTimeout
 	}
@@ -149,7 +149,7 @@ func appendToJobLog(path string, b []byte) error {
 func (s *Session) moveOutputToJobLog(run *localRun) {
 	for run.output.FirstUnackedSeq() < run.output.NextSeq() {
 		frame, nextSeq, err := run.output.ReadFrame(run.output.FirstUnackedSeq())
-		if err != nil {
+		if err != nil { // frame then marks the gap, so it is still written
 			s.log.Warn("output is lost", "run", run.assignment.Run, "err", err)
 		}
 		if err := run.log.writeOutput(frame); err != nil {

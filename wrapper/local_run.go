@@ -196,19 +196,24 @@ func (s *Session) acquireJobLock(ctx context.Context, req LockRequest) (func(), 
 		return nil, err
 	}
 
-	// The journal lists commands whose wrapper has died. Check it only after taking the lock, because an earlier check
-	// could miss a wrapper that dies in between.
-	orphans, err := s.deps.Journal.Orphans()
-	for _, orphan := range orphans {
-		if orphan.Job == req.Job {
-			err = &HeldError{Job: req.Job, PID: orphan.PID}
-		}
-	}
-	if err != nil {
+	// Check only after taking the lock, because an earlier check could miss a wrapper that dies in between.
+	if err := s.checkNoOrphanOfJob(req.Job); err != nil {
 		release()
 		return nil, err
 	}
 	return release, nil
+}
+
+// checkNoOrphanOfJob returns a *HeldError if a command of the job is still running although its wrapper has died.
+// Otherwise it returns the error from reading the journal, if any.
+func (s *Session) checkNoOrphanOfJob(job string) error {
+	orphans, err := s.deps.Journal.Orphans()
+	for _, orphan := range orphans {
+		if orphan.Job == job {
+			err = &HeldError{Job: job, PID: orphan.PID}
+		}
+	}
+	return err
 }
 
 // onLockResult handles the result of acquiring the job's lock.
@@ -224,8 +229,8 @@ func (s *Session) onLockResult(run *localRun, ev sessionEvent) {
 		run.phase = phaseRequesting
 		run.nextRequestAt = s.now
 	case s.deps.Minion != nil && s.deps.Minion.Began(run.assignment.Run) != "":
-		// The Salt minion was renamed, and has already started this run under its other name. Ask for a grant anyway,
-		// so that the wrapper can then decline the run as a duplicate.
+		// Began returned the Salt minion's old name: it was renamed, and has already started this run under that name.
+		// Ask for a grant anyway, so that the wrapper can then decline the run as a duplicate.
 		run.phase = phaseRequesting
 		run.nextRequestAt = s.now
 	case errors.Is(ev.err, ErrSameRun):
@@ -252,8 +257,9 @@ func (s *Session) handleRunTimers(run *localRun) {
 		}
 		s.wakeNoLaterThan(run.lockedAckDeadline)
 	case phaseRunning:
-		if nextMS, ok := run.output.Flush(run.elapsedMS(s.now)); ok {
-			s.wakeNoLaterThan(run.startedAt.Add(time.Duration(nextMS) * time.Millisecond))
+		// Flush is rate limited, so some output may have to wait for a later call.
+		if nextFlushMS, hasMore := run.output.Flush(run.elapsedMS(s.now)); hasMore {
+			s.wakeNoLaterThan(run.startedAt.Add(time.Duration(nextFlushMS) * time.Millisecond))
 		}
 		if run.reportingStopped {
 			s.moveOutputToJobLog(run)
@@ -271,6 +277,7 @@ func (s *Session) handleRunTimers(run *localRun) {
 // maybeRequestStart asks the leader for permission to start the command, if a request is due or the previous one got no
 // response in time.
 func (s *Session) maybeRequestStart(run *localRun) {
+	// s.current is the connection to a gateway. attached is nil if there is none, or if it does not carry this run.
 	attached := s.current.findAttachedRun(run)
 	if attached == nil || !attached.mayRequest || run.windowExpired {
 		return
@@ -285,7 +292,8 @@ func (s *Session) maybeRequestStart(run *localRun) {
 		return
 	}
 
-	run.requestTimes = append(run.requestTimes, s.deps.Boot())
+	sinceBoot := s.deps.Boot()
+	run.requestTimes = append(run.requestTimes, sinceBoot)
 	run.requestPending = true
 	run.lastRequestAt = s.now
 	requestNum := uint32(len(run.requestTimes))
@@ -319,7 +327,8 @@ func (s *Session) onStartGranted(run *localRun, msg *wire.Message) {
 	knownRequest := requestNum >= 1 && requestNum <= len(run.requestTimes)
 	if knownRequest && msg.Spec != nil {
 		requestedAt := run.requestTimes[requestNum-1]
-		if s.deps.Boot()-requestedAt <= msg.Spec.StartTimeout() {
+		requestAge := s.deps.Boot() - requestedAt
+		if requestAge <= msg.Spec.StartTimeout() {
 			run.spec = msg.Spec
 			run.deadline = requestedAt + msg.Spec.StartTimeout()
 			run.phase = phaseGranted
@@ -348,7 +357,7 @@ func (s *Session) startCommandRunner(ctx context.Context, run *localRun) {
 		s.setHeartbeatInterval(run.spec.Heartbeat)
 	}
 	out, err := output.NewBuffer(run.spec.OutputLimit, s.deps.Temp)
-	if err != nil {
+	if err != nil { // the buffer is still usable, but keeps less output
 		s.log.Warn("no room for output on disk", "run", run.assignment.Run, "err", err)
 	}
 	run.output = out

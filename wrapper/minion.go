@@ -73,7 +73,7 @@ func newMinionTracker(o *Options) MinionTracker {
 
 // newMinionRenameTracker returns a tracker that detects renames of this wrapper's Salt minion.
 func (o *Options) newMinionRenameTracker() *minionRenameTracker {
-	// Prefer a directory that is fixed for the host, because a rename may also change the state directory.
+	// The default state directory is .../CLUSTER/MACHINE. Prefer its parent, which stays the same after a rename.
 	dir := filepath.Dir(defaultStateDir(o.Cluster, o.Machine))
 	if fileutil.MakeStateDir(fileutil.WrapperProgram, dir) != nil {
 		dir = o.State
@@ -150,9 +150,9 @@ func (m *minionRenameTracker) recordMinionName(startedByMinion bool) {
 	}
 
 	// Keep only the last maxRenames changes. If they are all recent, several minions are sharing the key.
-	renames := len(history.Records) - 1
-	if renames >= maxRenames {
-		history.Records = history.Records[renames-maxRenames:]
+	const maxRecords = maxRenames + 1 // the first name, and one more per change
+	if len(history.Records) >= maxRecords {
+		history.Records = history.Records[len(history.Records)-maxRecords:]
 		history.Shared = time.Since(history.Records[0].At) < renameWindow
 	}
 
@@ -171,13 +171,13 @@ func (m *minionRenameTracker) Renamed() string {
 	return current
 }
 
-// Begin implements MinionTracker.
+// Begin implements MinionTracker. It checks for an earlier start, and records this one.
 func (m *minionRenameTracker) Begin(run string) string {
 	const recordStart = true
 	return m.findStartUnderOtherName(run, recordStart)
 }
 
-// Began implements MinionTracker.
+// Began implements MinionTracker. It only checks for an earlier start.
 func (m *minionRenameTracker) Began(run string) string {
 	const recordStart = false
 	return m.findStartUnderOtherName(run, recordStart)
@@ -202,24 +202,24 @@ func (m *minionRenameTracker) findStartUnderOtherName(run string, recordStart bo
 		return ""
 	}
 
-	// The file is a hash table with slots of a fixed size, so it needs no searching or cleanup. Each slot is one line:
-	// the hash of a run ID, and the hash of the name under which that run was started.
+	// The file is a hash table with slots of a fixed size, so it needs no searching or cleanup. A new run overwrites
+	// any other run in its slot.
 	runHash := hashString(run)
-	runField := fmt.Sprintf("%016x", runHash)
-	formatSlot := func(name string) string { return fmt.Sprintf("%s %016x\n", runField, hashString(name)) }
-	ownSlot := formatSlot(m.name)
-	offset := int64(runHash%maxRememberedRuns) * int64(len(ownSlot))
-	buf := make([]byte, len(ownSlot))
+	ownSlot := formatRunSlot(runHash, m.name)
+	slotSize := len(ownSlot)
+	slotIndex := int64(runHash % maxRememberedRuns)
+	offset := slotIndex * int64(slotSize)
+	buf := make([]byte, slotSize)
 	if _, err := f.ReadAt(buf, offset); err != nil && !errors.Is(err, io.EOF) {
 		return ""
 	}
 
-	stored := string(buf)
-	sameRun := strings.HasPrefix(stored, runField)
-	if sameRun && stored != ownSlot {
+	storedSlot := string(buf)
+	sameRun := strings.HasPrefix(storedSlot, fmt.Sprintf("%016x", runHash))
+	if sameRun && storedSlot != ownSlot {
 		// The slot has only the hash of the other name, so look for that name in the history.
 		for _, record := range history.Records {
-			if formatSlot(record.Name) == stored {
+			if formatRunSlot(runHash, record.Name) == storedSlot {
 				other = record.Name
 			}
 		}
@@ -230,6 +230,12 @@ func (m *minionRenameTracker) findStartUnderOtherName(run string, recordStart bo
 		_, _ = f.WriteAt([]byte(ownSlot), offset) // a full disk must not prevent the start
 	}
 	return ""
+}
+
+// formatRunSlot returns a line of the "runs" file: the hash of a run ID, and the hash of the minion name under which
+// that run was started.
+func formatRunSlot(runHash uint64, name string) string {
+	return fmt.Sprintf("%016x %016x\n", runHash, hashString(name))
 }
 
 func hashString(text string) uint64 {

@@ -115,12 +115,13 @@ func parseWaitSubcommandArgs(args []string) (*Options, error) {
 	if err != nil {
 		return nil, err
 	}
-	if opts.Prove == nil {
+	if opts.Prove == nil { // --identity is "token", but a standby wrapper has no token
 		return nil, fmt.Errorf("--identity: %s can't authenticate a standby wrapper (allowed: %s, %s)",
 			identityToken, identitySalt, identityFile)
 	}
 
-	// Make the paths absolute, because they are used again from another working directory.
+	// Make the paths absolute, because they are used again from another working directory. This changes the flags'
+	// values, so f.Visit below sees the absolute paths.
 	for _, path := range []*string{&f.key, &f.state} {
 		if *path == "" {
 			continue

@@ -7,10 +7,18 @@ import (
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 
-// This file handles the messages that a gateway sends. internal/wire/PROTOCOL.md describes them, and these terms:
+// This file handles the messages that a gateway (the node's end of the connection) sends. internal/wire/PROTOCOL.md
+// describes them, and these terms:
 //   - A grant is the permission to start a run's command. Only one wrapper gets it: the grant holder.
 //   - A resume message asks the cluster how to continue a run, for example after a reconnect.
 //   - A run's final update gives the command's result, or says that the command will never start.
+//   - A run is attached to a connection. What the gateway accepts for the run is tracked per connection: start requests
+//     (mayRequest), and the updates of the grant holder (acceptsUpdates).
+//
+// A run normally passes through phaseNew, phaseAwaitLock, phaseRequesting, phaseGranted, phasePreparing, phaseRunning,
+// phaseFinal and phaseDone. In two more phases, which sort before phaseGranted, the command will never start:
+//   - phaseLockFailed: the run could not get the job's lock, and the wrapper is reporting that.
+//   - phaseGrantUnknown: the wrapper gave up asking for the grant. If it got the grant after all, it must decline it.
 
 // onInboundMessage handles a message or error from a gateway connection. It ignores connections that the session has
 // already closed.
@@ -62,8 +70,8 @@ func (s *Session) onMessageForRun(l *gatewayLink, attached *runConnectionState, 
 		attached.acceptsUpdates = true
 		attached.mayRequest = true // the grant holder may ask again, even if its hello message was rejected
 		attached.resumePending = false
-		attached.nextSeq = max(attached.nextSeq, 1)
-		s.markLinkAccepted(l) // a grant may also be the response to a resume
+		attached.nextSeq = max(attached.nextSeq, 1) // sequence numbers start at 1
+		s.markLinkAccepted(l)                       // a grant may also be the response to a resume
 		s.onStartGranted(run, msg)
 	case wire.TypeResumed:
 		attached.resumePending = false
@@ -99,12 +107,12 @@ func (s *Session) onGatewayRejection(l *gatewayLink, msg *wire.Message) {
 	case run.phase >= phaseGranted:
 		s.stopReportingRun(run, msg.Text)
 	case !msg.Final:
-		// The start request was rejected, but only for now.
+		// The start request was refused, but repeating it may help.
 		run.requestPending = false
 		run.nextRequestAt = s.now.Add(retryDelay(msg))
 	case run.granted:
-		// The command was granted but never executed. Decline it explicitly, because otherwise the cluster can only
-		// assume a result from the wrapper's silence.
+		// A grant arrived earlier, but was not usable, so the command never ran. Decline the grant explicitly,
+		// because otherwise the cluster can only assume a result from the wrapper's silence.
 		attached.acceptsUpdates = true
 		s.reportCommandNotStarted(run, "refused when the start was requested again: "+msg.Text)
 	case len(run.requestTimes) > 1:
@@ -116,8 +124,8 @@ func (s *Session) onGatewayRejection(l *gatewayLink, msg *wire.Message) {
 	}
 }
 
-// onRetryRequest handles a node's response that it can't process a message right now. It schedules that message to be
-// sent again.
+// onRetryRequest handles a gateway's response that it can't process a message right now. It schedules that message to
+// be sent again.
 func (s *Session) onRetryRequest(l *gatewayLink, msg *wire.Message) {
 	retryAt := s.now.Add(retryDelay(msg))
 	if l.helloPending {
@@ -142,8 +150,8 @@ func (s *Session) onRetryRequest(l *gatewayLink, msg *wire.Message) {
 	}
 }
 
-// onResumeResponse handles the leader's instructions on how to continue a run. The wrapper asks for them with a resume
-// message, for example after a reconnect.
+// onResumeResponse handles the response to a resume message. msg.Done means that the cluster already has a final update
+// for the run. msg.Next is the sequence number of the next update that it expects.
 func (s *Session) onResumeResponse(attached *runConnectionState, msg *wire.Message) {
 	run := attached.run
 	switch {
@@ -177,18 +185,20 @@ func (s *Session) onResumeResponseBeforeStart(attached *runConnectionState, msg 
 	state, knownToCluster := saltpeter.ParseTargetState(msg.State)
 	holdsGrant := run.granted || msg.Next > 0 // only the grant holder is sent a sequence number
 	switch {
-	case !knownToCluster || msg.Done: // Done means that the cluster already has a final update
+	case !knownToCluster || msg.Done:
 		run.finish()
 	case state.Final() && holdsGrant:
 		// The cluster has assumed a result. Tell it that the command never ran.
 		attached.acceptsUpdates = true
 		s.reportCommandNotStarted(run, "the run was over before it started")
 	case state.Final():
+		// The run is over, and this wrapper has no grant to decline.
 		run.finish()
 	case msg.Kill:
 		attached.acceptsUpdates = true
 		s.reportKilledBeforeStart(run)
 	case run.phase == phaseGrantUnknown:
+		// The wrapper has given up on starting the command.
 		run.finish()
 	case state == saltpeter.Granted:
 		// The grant should follow. If it doesn't, another start request fetches it.
@@ -198,16 +208,17 @@ func (s *Session) onResumeResponseBeforeStart(attached *runConnectionState, msg 
 		run.nextRequestAt = s.now.Add(time.Second)
 	case s.helloRejected || s.standby != nil:
 		// The run was never granted, and the wrapper can't ask for a grant on this connection. Either its hello message
-		// was rejected, or the node doesn't support standby wrappers.
+		// was rejected, or the gateway doesn't support standby wrappers.
 		run.finish()
 	default:
+		// The run has not been granted yet, so ask again now.
 		attached.mayRequest = true
 		run.requestPending = false
 		run.nextRequestAt = s.now
 	}
 }
 
-// onAck handles a node's acknowledgment by discarding the output that the cluster has committed. If the run's last
+// onAck handles a gateway's acknowledgment by discarding the output that the cluster has committed. If the run's last
 // message was acknowledged too, it finishes the run.
 func (s *Session) onAck(attached *runConnectionState, msg *wire.Message) {
 	run := attached.run
@@ -221,7 +232,8 @@ func (s *Session) onAck(attached *runConnectionState, msg *wire.Message) {
 		run.startedAcked = true
 	}
 	finalAcked := msg.Ended && run.phase == phaseFinal
-	if run.phase == phaseLockFailed || finalAcked {
+	lockFailureAcked := run.phase == phaseLockFailed // such a run has only its "locked" message to report
+	if lockFailureAcked || finalAcked {
 		run.finish()
 	}
 }
@@ -238,7 +250,8 @@ func (s *Session) onResendRequest(l *gatewayLink, attached *runConnectionState, 
 	attached.nextSeq = msg.Next
 	attached.finalSent = false
 
-	// If one of the run's frames is about to be sent, it is now out of order.
+	// If one of the run's frames is about to be sent, it is now out of order, so drop it. l.nextItem is what the link
+	// sends next: either a control message or an output frame.
 	nextIsFrame := l.nextItem != nil && l.nextItem.msg == nil
 	if nextIsFrame && l.nextItem.frame.Run == msg.Run {
 		l.nextItem = nil

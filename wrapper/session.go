@@ -134,7 +134,7 @@ func NewSession(opts *Options, deps Dependencies, hostInfo HostInfo, log *slog.L
 		events:            make(chan sessionEvent),
 		chunks:            make(chan outputChunk),
 	}
-	if opts.Waits {
+	if opts.Waits { // this wrapper is a standby
 		s.standby = new(standbyState)
 	}
 	rand.Read(s.secret[:]) // never fails; crypto/rand crashes the process instead
@@ -167,6 +167,7 @@ func (s *Session) Run(ctx context.Context) error {
 		timer.Reset(s.wakeAt.Sub(s.now))
 
 		// Wait for one thing to happen. Its handler runs after the select, so that it sees the updated s.now.
+		// If a connection is nil or has nothing to send, its channel is nil, which disables its case.
 		currentOut, currentItem := s.nextMessageToSend(s.current)
 		candidateOut, candidateItem := s.nextMessageToSend(s.candidate)
 		var handle func()
@@ -251,7 +252,7 @@ func (s *Session) onStopSignal(sig os.Signal) {
 	s.stopRequested = true // enforceStartDeadlines abandons the runs
 	for _, run := range s.runs {
 		if run.phase == phaseLockFailed {
-			run.finish()
+			run.finish() // don't wait for the cluster to acknowledge the failure
 		}
 	}
 }

@@ -15,25 +15,28 @@ import (
 // wrapper is started ahead of time. It stays connected and receives launches as messages, which saves the time to start
 // and connect.
 //
-// A standby wrapper stops accepting launches when it is idle, is asked to stop, or has started a new process (its
-// successor) to take over. It is then draining: it finishes the runs that it has, and exits.
+// A standby wrapper stops accepting launches when it is idle, is asked to stop, or has handed over to a new process
+// (its successor). It is then draining: it finishes the runs that it has, and exits.
+//
+// The session's loop calls this file's periodic checks whenever it wakes. A check that is not due yet calls
+// wakeNoLaterThan, so that the loop wakes in time for it.
 
 const (
-	// standbyIdleTimeout is how long a standby wrapper waits for a new job before it exits.
+	// standbyIdleTimeout is how long a standby wrapper waits for a launch before it exits.
 	standbyIdleTimeout = 5 * time.Minute
 	// standbyStayTimeout is how long an idle standby wrapper keeps running after a node has asked it to stay.
 	standbyStayTimeout = time.Hour
-	// maxStandbyRuns is how many runs a long-lived (standby) wrapper handles before a new process replaces it. The
-	// limit exists because a wrapper's memory use grows over time.
+	// maxStandbyRuns is how many runs a standby wrapper handles before it hands over. The limit exists because a
+	// wrapper's memory use grows over time.
 	maxStandbyRuns = 200
-	// longCommandThreshold is the running time after which a command counts as long. The command's wrapper then starts
-	// a new wrapper process to take over future jobs. That way, killing the old wrapper doesn't affect those jobs.
+	// longCommandThreshold is the running time after which a command counts as long. Its wrapper then hands over, so
+	// that killing that wrapper doesn't affect later runs.
 	longCommandThreshold = 10 * time.Second
 	// binaryCheckInterval is how often a standby wrapper checks whether its binary was replaced on disk.
 	binaryCheckInterval = 5 * time.Second
-	// handoverRetryDelay is the time between a wrapper's attempts to start a new wrapper process to replace itself.
+	// handoverRetryDelay is the time between two attempts to start a successor.
 	handoverRetryDelay = time.Minute
-	// drainAckTimeout is how long an exiting standby wrapper waits for its node to confirm that no more jobs will come.
+	// drainAckTimeout is how long a draining wrapper waits for its node to confirm that no more launches will come.
 	drainAckTimeout = 5 * time.Second
 	// orphanCheckInterval is the minimum time between two searches for commands that have outlived their wrappers.
 	orphanCheckInterval = time.Second
@@ -42,7 +45,7 @@ const (
 	maxRunsPerConn = 1 << 15
 )
 
-// standbyState is the state that a session has only in a standby wrapper, which stays connected and waits for jobs.
+// standbyState is the state that a session has only in a standby wrapper.
 type standbyState struct {
 	startBootTime    time.Duration // CLOCK_BOOTTIME when the session started
 	lastLaunchAt     time.Time     // when the last launch arrived, or else when the session started
@@ -64,7 +67,7 @@ type standbyLinkState struct {
 	drainAcked bool // the node has confirmed the withdrawal, so no launch is in flight
 }
 
-// acceptsLaunches reports whether the wrapper is a standby wrapper that still accepts new work. In an ordinary wrapper,
+// acceptsLaunches reports whether the wrapper is a standby wrapper that still accepts launches. In an ordinary wrapper,
 // s is nil and the result is false.
 func (s *standbyState) acceptsLaunches() bool { return s != nil && !s.draining }
 
@@ -81,23 +84,22 @@ func (s *Session) initStandby() {
 	}
 }
 
-// standbyHelloMessage returns the message that authenticates a pre-started wrapper on a new connection. It also sets
-// l.registered to true if the wrapper is accepting work.
+// standbyHelloMessage returns the message that authenticates a standby wrapper on a new connection. Unless the wrapper
+// is draining, the message also offers to accept launches, and l.registered records that offer.
 func (s *Session) standbyHelloMessage(l *gatewayLink) *wire.Message {
 	msg := s.newMessageWithWrapperIdentity(wire.TypeWait)
 	l.registered = s.standby.acceptsLaunches()
-	msg.Place = s.opts.Place
+	msg.Place = s.opts.Place // the launcher's key that selects which launches this wrapper gets
 	msg.SinceMS = s.standby.startBootTime.Milliseconds()
-	msg.Done = !l.registered
+	msg.Done = !l.registered // Done means that the wrapper accepts no more launches
 
 	s.addIdentityProof(msg, wire.StandbyTranscript(s.opts.Cluster, s.opts.Machine, l.challenge.Challenge, l.Exporter()))
 	return msg
 }
 
-// onStandbyAccepted resumes the wrapper's unfinished runs on a new connection. It is called when a node accepts the
-// connection of a standby wrapper, which is a wrapper that waits for future commands.
+// onStandbyAccepted resumes the wrapper's unfinished runs, once a node has accepted the new connection l.
 func (s *Session) onStandbyAccepted(l *gatewayLink) {
-	// If this wrapper replaces an older one, that one can now stop accepting launches.
+	// If this wrapper is a successor, tell the old wrapper that it can stop accepting launches.
 	if s.deps.Succession != nil {
 		s.deps.Succession.Ready()
 	}
@@ -160,7 +162,7 @@ func (s *Session) messageWithRunIdentity(attached *runConnectionState, msg wire.
 
 	// A standby wrapper serves many launches, so the run's number on this connection is not enough.
 	run := attached.run
-	nonce := sha256.Sum256(run.secret[:])
+	nonce := sha256.Sum256(run.secret[:]) // a later resume message reveals the secret, to prove who sent this one
 	msg.Launch = run.launch
 	msg.RunNum = run.assignment.RunNum
 	msg.Target = run.assignment.Target
@@ -171,9 +173,8 @@ func (s *Session) messageWithRunIdentity(attached *runConnectionState, msg wire.
 	return &msg
 }
 
-// doDueStandbyWork does the periodic housekeeping of a standby wrapper, which waits on a machine for jobs to run. It
-// removes finished runs. It also decides whether the wrapper should stop taking new runs, or start a new wrapper to
-// replace itself.
+// doDueStandbyWork does the periodic housekeeping of a standby wrapper. It removes finished runs, and decides whether
+// to stop accepting launches or to start a successor.
 func (s *Session) doDueStandbyWork(ctx context.Context) {
 	standby := s.standby
 	if standby == nil {
@@ -212,21 +213,20 @@ func (s *Session) removeFinishedRuns() {
 			l.runs = slices.DeleteFunc(l.runs, func(attached *runConnectionState) bool { return isDone(attached.run) })
 		}
 	}
+	// Runs can only shorten the shared heartbeat interval, so reset it when none is left.
 	if len(s.runs) == 0 {
 		s.heartbeatInterval = defaultHeartbeatInterval
 	}
 }
 
-// stopAcceptingLaunches makes a standby wrapper take no new work. The runs that it has already accepted continue to
-// their end.
+// stopAcceptingLaunches makes the wrapper drain. The runs that it has already accepted continue to their end.
 func (s *Session) stopAcceptingLaunches(reason string) {
 	s.log.Info("no longer accepting launches", "why", reason)
 	s.standby.draining = true
 	s.standby.drainingSince = s.now
 }
 
-// maybeSendDrainNotice notifies the node once this wrapper has stopped accepting new work. Only a standby (pre-started)
-// wrapper sends this notice, and only once per connection.
+// maybeSendDrainNotice withdraws a draining wrapper's offer to accept launches. It does so once per connection.
 func (s *Session) maybeSendDrainNotice(l *gatewayLink) {
 	draining := s.standby != nil && s.standby.draining
 	if draining && l.registered && !l.drainSent {
@@ -235,8 +235,8 @@ func (s *Session) maybeSendDrainNotice(l *gatewayLink) {
 	}
 }
 
-// noMoreLaunchesExpected reports whether this standby (pre-started) wrapper can stop listening for new runs. The
-// wrapper must first stop accepting runs, and then wait for any runs that the node has already sent.
+// noMoreLaunchesExpected reports whether the wrapper is draining, and has waited for any launch that the node had
+// already sent.
 func (s *Session) noMoreLaunchesExpected() bool {
 	standby := s.standby
 	switch {
@@ -246,15 +246,14 @@ func (s *Session) noMoreLaunchesExpected() bool {
 		return true
 	}
 
-	// The node has not confirmed the stop, so it may just have sent a launch. Wait for the confirmation, but not
-	// forever.
+	// The node has not confirmed the withdrawal, so it may just have sent a launch. Wait, but not forever.
 	deadline := standby.drainingSince.Add(drainAckTimeout)
 	s.wakeNoLaterThan(deadline)
 	return !s.now.Before(deadline)
 }
 
-// maybeStartSuccessorWrapper starts a replacement for this standby wrapper, if one is due. The replacement starts in
-// the background, and the session's loop later calls onSuccessorStartResult with the outcome.
+// maybeStartSuccessorWrapper starts a successor in the background, if one is due. The session's loop later calls
+// onSuccessorStartResult with the outcome.
 func (s *Session) maybeStartSuccessorWrapper(ctx context.Context) {
 	standby := s.standby
 	if s.deps.Succession == nil || standby.handoverPending {
@@ -280,8 +279,8 @@ func (s *Session) maybeStartSuccessorWrapper(ctx context.Context) {
 	})
 }
 
-// reasonToReplaceWrapper returns why this standby wrapper should be replaced by a new process, or "" if it can keep
-// accepting launches.
+// reasonToReplaceWrapper returns why this wrapper should hand over to a successor, or "" if there is no need yet. It
+// also schedules the next check.
 func (s *Session) reasonToReplaceWrapper() string {
 	standby := s.standby
 	if standby.runCount >= maxStandbyRuns {
@@ -305,14 +304,14 @@ func (s *Session) reasonToReplaceWrapper() string {
 	}
 	standby.binaryCheckedAt = s.now
 	s.wakeNoLaterThan(s.now.Add(binaryCheckInterval))
-	if s.deps.Succession.Replaced() {
+	if s.deps.Succession.Replaced() { // the binary on disk differs from the running one
 		return "the program was replaced"
 	}
 	return ""
 }
 
-// onSuccessorStartResult handles the result of starting a successor, the standby wrapper that is to replace this one.
-// After a temporary failure, this wrapper keeps accepting launches and tries again later.
+// onSuccessorStartResult handles the result of starting a successor. After a temporary failure, this wrapper keeps
+// accepting launches and tries again later.
 func (s *Session) onSuccessorStartResult(err error) {
 	standby := s.standby
 	standby.handoverPending = false
@@ -323,7 +322,7 @@ func (s *Session) onSuccessorStartResult(err error) {
 	switch {
 	case err == nil:
 		s.stopAcceptingLaunches("a new standby wrapper has taken over")
-	case errors.Is(err, ErrNoSuccessor):
+	case errors.Is(err, ErrNoSuccessor): // the binary on disk can't run as a standby wrapper
 		s.stopAcceptingLaunches(err.Error())
 	default:
 		s.log.Warn("failed to start a new standby wrapper", "err", err)

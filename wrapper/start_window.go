@@ -13,14 +13,16 @@ import (
 // A wrapper that gives up must decline any grant that it has not used. Otherwise the cluster would keep showing the
 // command as possibly running.
 
-// enforceStartDeadlines gives up on runs that have waited too long for permission to start.
+// enforceStartDeadlines gives up on runs that have waited too long for a grant.
 func (s *Session) enforceStartDeadlines() {
+	// s.healthyTime is the clock for all start windows. s.current is the connection to a node, or nil.
 	if s.current != nil && !s.current.unhealthy(s.now) {
 		s.healthyTime += s.now.Sub(s.healthyTimeUpdatedAt)
 	}
 	s.healthyTimeUpdatedAt = s.now
 
-	// Until a gateway has listed the runs, the start window from the command line applies to the whole launch.
+	// Until a node has listed the runs, the start window from the command line applies to the whole launch. A
+	// standby wrapper has no such window, because it waits for future launches.
 	if !s.gotRuns && s.standby == nil {
 		remaining := s.opts.Window - s.healthyTime
 		if s.isStartWindowOver(s.startedAt, remaining) {
@@ -31,7 +33,8 @@ func (s *Session) enforceStartDeadlines() {
 	}
 
 	for _, run := range s.runs {
-		if run.phase <= phaseRequesting {
+		awaitsGrant := run.phase <= phaseRequesting // new, waiting for the job's lock, or asking
+		if awaitsGrant {
 			s.enforceRunStartDeadline(run)
 		}
 	}
@@ -51,11 +54,11 @@ func (s *Session) enforceRunStartDeadline(run *localRun) {
 	// again, and the wrappers under the new name need the job's lock.
 	if s.current == nil && s.deps.Minion != nil {
 		if s.minionNameIfRenamed() != "" {
-			run.requestPending = false
+			run.requestPending = false // don't wait for the response
 			s.giveUpStartingRun(run)
 			return
 		}
-		s.wakeNoLaterThan(s.now.Add(time.Second))
+		s.wakeNoLaterThan(s.now.Add(time.Second)) // check the name again
 	}
 
 	s.wakeNoLaterThan(s.now.Add(remaining))
@@ -68,7 +71,7 @@ func (s *Session) isStartWindowOver(openedAt time.Time, remaining time.Duration)
 	return s.stopRequested || s.now.Sub(openedAt) >= maxStartRequestPeriod || remaining <= 0
 }
 
-// giveUpStartingRun stops asking for permission to start a run. If the last request is still unanswered, the method
+// giveUpStartingRun stops asking for the grant of a run. If the last request is still unanswered, the method
 // only sets a timer to wait for the answer. The caller must then call the method again when the timer fires.
 func (s *Session) giveUpStartingRun(run *localRun) {
 	if !run.windowExpired {
@@ -90,30 +93,30 @@ func (s *Session) giveUpStartingRun(run *localRun) {
 
 	s.log.Info("not started: the start window has expired", "run", run.assignment.Run)
 	switch {
-	case run.granted:
+	case run.granted: // a grant arrived, but could not be used
 		// Decline explicitly, because otherwise the cluster can only assume a result from the wrapper's silence.
 		s.reportCommandNotStarted(run, ErrTooLate.Error())
 		s.scheduleResumeMessage(run)
-	case len(run.requestTimes) > 0:
+	case len(run.requestTimes) > 0: // the wrapper has asked at least once
 		s.askIfStartWasGranted(run)
 	default:
 		run.finish()
 	}
 }
 
-// askIfStartWasGranted releases the job's lock, and asks the leader whether the run was given permission to start. The
-// wrapper may have missed that permission, because a response can be lost, or delayed for hours by an outage.
+// askIfStartWasGranted releases the job's lock, and asks the leader whether the run got a grant. The wrapper may have
+// missed it, because a response can be lost, or delayed for hours by an outage.
 func (s *Session) askIfStartWasGranted(run *localRun) {
 	run.releaseJobLock()
 	run.phase = phaseGrantUnknown
-	run.finalAt = s.now
+	run.finalAt = s.now // when this phase began
 	s.scheduleResumeMessage(run)
 }
 
 // scheduleResumeMessage schedules a message that asks the connected node how to continue the run. It does nothing if
 // that node is already accepting updates for the run.
 func (s *Session) scheduleResumeMessage(run *localRun) {
-	attached := s.current.findAttachedRun(run)
+	attached := s.current.findAttachedRun(run) // also nil if there is no connection
 	if attached == nil {
 		return // the next connection sends resume messages anyway
 	}

@@ -13,6 +13,9 @@ import (
 //   - It sends SIGTERM to all of the command's processes.
 //   - After a grace period, it sends SIGKILL to those that remain.
 //   - It reads the remaining output for a limited time. This is called draining.
+//
+// A timeout or kill request is "late" if all of the command's processes have already exited. Draining then begins at
+// once, and the command still counts as having exited on its own, unless a detached process holds its output open.
 
 const (
 	// defaultKillGrace is the time between SIGTERM and SIGKILL, unless the job or the kill request sets another.
@@ -33,7 +36,7 @@ const (
 type terminationState struct {
 	// cause is the reason to report for the command's end. It is wire.CauseExit until the command is terminated.
 	cause string
-	// lateCause is a timeout or kill request that came after all of the command's processes had exited, or "".
+	// lateCause is the cause of a late timeout or kill request, or "". It replaces cause if the output stays open.
 	lateCause string
 	// descendantsDone is set once the processes that the command started have exited, or are no longer waited for.
 	descendantsDone bool
@@ -90,7 +93,7 @@ func (r *commandRunner) supervise(ctx context.Context, proc Process) string {
 		case <-exited:
 			exited = nil
 			procEnded = true
-			r.exited = true
+			r.exited = true // for terminate
 			// If the job waits for child processes, reading continues until they have closed the output pipe.
 			if !r.spec.WaitForChildren {
 				proc.StopReading()
@@ -116,13 +119,13 @@ func (r *commandRunner) supervise(ctx context.Context, proc Process) string {
 				term.drainTimer.Reset(outputDrainTimeout)
 			}
 		case <-term.drainTimer.C:
-			// The command had exited on its own, so lateCause applies only if its output is being held open.
-			if term.cause == wire.CauseExit {
+			requestWasLate := !term.isTerminating()
+			if requestWasLate {
 				if !readEnded && r.shouldKeepReadingOutput(proc, &term) {
 					term.resetOutputDrainTimer()
 					continue
 				}
-				term.cause = term.lateCause
+				term.cause = term.lateCause // the output is being held open
 			}
 			term.descendantsDone = true
 			// Another SIGKILL catches processes that moved to a new group while the others were being killed.
@@ -137,7 +140,7 @@ func (r *commandRunner) supervise(ctx context.Context, proc Process) string {
 // has an effect. For example, if the command has already timed out, a later request to kill it does not change the
 // grace period.
 func (r *commandRunner) terminate(proc Process, term *terminationState, cause string, grace time.Duration) {
-	alreadyCalled := term.cause != wire.CauseExit || term.lateCause != ""
+	alreadyCalled := term.isTerminating() || term.lateCause != ""
 	if alreadyCalled {
 		return
 	}
@@ -148,13 +151,12 @@ func (r *commandRunner) terminate(proc Process, term *terminationState, cause st
 		grace = defaultKillGrace
 	}
 
-	r.exitedBeforeKill = r.exited
+	r.exitedBeforeKill = r.exited // if so, a timeout or kill is blamed on output that was held open
 	if proc.AnyAlive() {
 		term.cause = cause
 		term.pollTicker.Reset(exitPollInterval)
 	} else {
-		// The command ended on its own, perhaps while the wrapper was paused. Read its remaining output. The cause
-		// applies only if a detached process keeps the output open.
+		// The request is late. The command ended on its own, perhaps while the wrapper was paused.
 		term.lateCause = cause
 		term.resetOutputDrainTimer()
 	}
@@ -163,10 +165,13 @@ func (r *commandRunner) terminate(proc Process, term *terminationState, cause st
 	term.killTimer.Reset(grace)
 }
 
+// isTerminating reports whether the command's end will be reported as a timeout or kill.
+func (t *terminationState) isTerminating() bool { return t.cause != wire.CauseExit }
+
 // awaitsDescendants reports whether the wrapper is terminating the command and must still wait for the command's
 // descendant processes to exit.
 func (t *terminationState) awaitsDescendants() bool {
-	return t.cause != wire.CauseExit && !t.descendantsDone
+	return t.isTerminating() && !t.descendantsDone
 }
 
 // resetOutputDrainTimer allows another outputDrainTimeout for reading the output of a command that has already exited.
@@ -184,14 +189,16 @@ func (t *terminationState) stopTimers() {
 // shouldKeepReadingOutput reports whether to keep reading a command's output after the command has exited. It returns
 // false if the pipe seems to be open only because the command left a detached process behind.
 func (r *commandRunner) shouldKeepReadingOutput(proc Process, term *terminationState) bool {
-	// The wrapper may still be busy with the previous chunk of output, or may have been until just now.
-	readingSince := r.readingSince.Load()
-	if readingSince == nil || time.Since(*readingSince) < exitPollInterval {
+	// Only a read that has blocked for a while shows that the pipe is idle.
+	readingSince := r.readingSince.Load() // nil while readOutput is busy with the previous chunk
+	readIsBlocked := readingSince != nil && time.Since(*readingSince) >= exitPollInterval
+	if !readIsBlocked {
 		return true
 	}
 	if proc.AnyAlive() {
 		return true
 	}
+	// If the timer fired well after its deadline, the wrapper was not running, and had no chance to read.
 	wrapperWasPaused := time.Since(term.drainDeadline) > exitPollInterval
 	return wrapperWasPaused
 }
@@ -199,9 +206,8 @@ func (r *commandRunner) shouldKeepReadingOutput(proc Process, term *terminationS
 // readOutput sends the command's output to the session's loop, until the output ends or Process.StopReading is called.
 // Before it returns, it also sends up to maxDrainBytes of data that is still in the pipe.
 func (r *commandRunner) readOutput(ctx context.Context, proc Process) {
-	draining := false
+	draining := false // set by the first read error, which includes io.EOF and the effect of StopReading
 	drained := 0
-	read := proc.Read
 	for {
 		var buf []byte
 		select {
@@ -210,6 +216,10 @@ func (r *commandRunner) readOutput(ctx context.Context, proc Process) {
 			return
 		}
 
+		read := proc.Read
+		if draining {
+			read = proc.ReadRest // returns only what is already in the pipe
+		}
 		start := time.Now()
 		r.readingSince.Store(&start)
 		n, err := read(buf)
@@ -226,15 +236,13 @@ func (r *commandRunner) readOutput(ctx context.Context, proc Process) {
 			r.freeBuffers <- buf
 		}
 
-		// The first error switches to draining the pipe, and the second ends the loop.
-		if draining {
-			drained += n
-			if err != nil || drained >= maxDrainBytes {
-				return
-			}
-		} else if err != nil {
-			draining = true
-			read = proc.ReadRest
+		if !draining {
+			draining = err != nil
+			continue
+		}
+		drained += n
+		if err != nil || drained >= maxDrainBytes {
+			return
 		}
 	}
 }

@@ -12,6 +12,7 @@ import (
 
 // nextMessageToSend returns the next message for the given connection, and the channel to the connection's writer
 // goroutine. If the connection is nil or has nothing to send, the channel is nil, which disables its case in a select.
+// The message stays in l.nextItem, which the caller clears once the writer has taken it.
 func (s *Session) nextMessageToSend(l *gatewayLink) (chan<- outboundMessage, outboundMessage) {
 	if l == nil {
 		return nil, outboundMessage{}
@@ -32,7 +33,7 @@ func (s *Session) nextMessageToSend(l *gatewayLink) (chan<- outboundMessage, out
 	return l.outgoing, *l.nextItem
 }
 
-// nextUpdateFromAnyRun returns the next message or chunk of output to send on the given link, or nil if there is none.
+// nextUpdateFromAnyRun returns the next message or output frame to send for the connection, or nil if there is none.
 // The runs take turns, so that a run with a lot of output doesn't delay the others.
 func (s *Session) nextUpdateFromAnyRun(l *gatewayLink) *outboundMessage {
 	for i := range l.runs {
@@ -45,7 +46,7 @@ func (s *Session) nextUpdateFromAnyRun(l *gatewayLink) *outboundMessage {
 	return nil
 }
 
-// nextUpdateForRun returns the next message to send to the node about the given run, or nil if none is ready. Status
+// nextUpdateForRun returns the next message to send about the given run, or nil if none is ready. Status
 // updates are sent first, then output, then the final result.
 func (s *Session) nextUpdateForRun(attached *runConnectionState) *outboundMessage {
 	run := attached.run
@@ -113,6 +114,7 @@ func (s *Session) nextOutputFrame(attached *runConnectionState) *outboundMessage
 
 	frame, nextSeq, err := out.ReadFrame(attached.nextSeq)
 	if err != nil {
+		// The frame now marks a gap in the output, and is sent all the same.
 		s.log.Warn("output is lost", "run", attached.run.assignment.Run, "err", err)
 	}
 	frame.Run = attached.number

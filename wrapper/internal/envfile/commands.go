@@ -40,11 +40,11 @@ func (f *File) invalidateChangedVariables(node syntax.Node) {
 				f.invalidateVarsAssignedInWord(node.Value)
 			}
 			return false
-		case *syntax.ParamExp: // $NAME or ${NAME...}
+		case *syntax.ParamExp: // $NAME or ${NAME...}; if it may assign, go on to NAME, which is a Lit
 			return expansionMayAssign(node)
 		case *syntax.CmdSubst, *syntax.Subshell: // $(...) and (...), which can't change this shell's variables
 			return false
-		case *syntax.Lit:
+		case *syntax.Lit: // plain text, which may name a variable
 			f.invalidateIfVariableName(node, node.Value)
 		case *syntax.SglQuoted:
 			f.invalidateIfVariableName(node, node.Value)
@@ -102,6 +102,7 @@ func (f *File) invalidateIfVariableName(node syntax.Node, word string) {
 	}
 }
 
+// invalidateAllVariables forgets all values. Looking up a name that is not assigned again then gives f.unlistedErr.
 func (f *File) invalidateAllVariables(node syntax.Node) {
 	f.variables = make(map[string]variableValue)
 	f.unlistedErr = errorAtLine(node, setByCommandText)

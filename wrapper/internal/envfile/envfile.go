@@ -45,6 +45,7 @@ func Parse(text string) (*File, error) {
 		return nil, fmt.Errorf("line %d: has a NUL character", 1+strings.Count(before, "\n"))
 	}
 
+	// The parser library reads some bytes differently from a real shell, so encode them. Lookup decodes the values.
 	source := encodeForShellParser(strings.ReplaceAll(text, "\r\n", "\n"))
 	script, err := syntax.NewParser(syntax.Variant(syntax.LangBash)).Parse(strings.NewReader(source), "")
 	if err != nil {
@@ -167,6 +168,7 @@ func (f *File) applyExport(cmd *syntax.DeclClause) ([]*syntax.Assign, bool) {
 }
 
 // evaluateAssignment returns the value that an assignment gives its variable, or the reason why the value is unknown.
+// If the assignment may change other variables, such as B in A=${B:=x}, it marks them as unknown.
 func (f *File) evaluateAssignment(assign *syntax.Assign) variableValue {
 	if f.skippedErr != nil {
 		return variableValue{err: f.skippedErr}

@@ -7,6 +7,9 @@ import (
 	"mvdan.cc/sh/v3/syntax"
 )
 
+// The text in this file has been through encodeForShellParser, which replaces each \\ with a placeholder rune, the
+// constant twoBackslashes. The functions here must replace that placeholder again.
+
 // maxExpandedBytes limits the total size of the text that variable references in a file expand to. Without a limit, a
 // file that repeats the line A=$A$A would use exponentially growing memory.
 const maxExpandedBytes = 4 << 20
@@ -43,6 +46,7 @@ func (f *File) expandWordParts(out *strings.Builder, parts []syntax.WordPart, qu
 			if part.Dollar { // shells disagree about $'...' and $"..."
 				return errUnsupportedExpansion
 			}
+			// Single quotes keep both backslashes.
 			out.WriteString(strings.ReplaceAll(part.Value, twoBackslashes, `\\`))
 		case *syntax.DblQuoted:
 			if part.Dollar {
@@ -67,9 +71,11 @@ func (f *File) expandReference(out *strings.Builder, ref *syntax.ParamExp) error
 		return errUnsupportedExpansion
 	}
 	v, ok := f.variables[ref.Param.Value]
-	if !ok || v.err != nil {
+	hasKnownValue := ok && v.err == nil
+	if !hasKnownValue {
 		return errUnknownVariable
 	}
+	// f.expanded counts the bytes that all references in the file have produced so far.
 	if f.expanded+len(v.value) > maxExpandedBytes {
 		return errTooLarge
 	}
@@ -94,19 +100,20 @@ func isPlainVariableReference(ref *syntax.ParamExp) bool {
 
 // appendUnescaped appends text to out without the backslashes that a shell removes.
 func appendUnescaped(out *strings.Builder, text string, quotes quoting) error {
-	for i := 0; i < len(text); i++ {
-		if text[i] == '~' && quotes == unquoted && isTildeExpandedAfter(out.String()) {
+	for text != "" {
+		switch {
+		case text[0] == '~' && quotes == unquoted && isTildeExpandedAfter(out.String()):
 			return errUnsupportedExpansion
-		}
-		if strings.HasPrefix(text[i:], twoBackslashes) {
+		case strings.HasPrefix(text, twoBackslashes): // an escaped backslash
 			out.WriteByte('\\')
-			i += len(twoBackslashes) - 1
-			continue
+			text = text[len(twoBackslashes):]
+		case text[0] == '\\' && len(text) > 1 && isEscapable(text[1], quotes): // any other escaped character
+			out.WriteByte(text[1])
+			text = text[2:]
+		default:
+			out.WriteByte(text[0])
+			text = text[1:]
 		}
-		if text[i] == '\\' && i+1 < len(text) && isEscapable(text[i+1], quotes) {
-			i++ // drop the backslash
-		}
-		out.WriteByte(text[i])
 	}
 	return nil
 }

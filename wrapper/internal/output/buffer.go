@@ -19,7 +19,7 @@ import (
 const (
 	// maxFrameSize is the most bytes of output that one frame holds.
 	maxFrameSize = 32 << 10
-	// flushIntervalMS is the minimum time between two chunks of output, in milliseconds. A full chunk does not have to
+	// flushIntervalMS is the minimum time between two frames of output, in milliseconds. A full frame does not have to
 	// wait.
 	flushIntervalMS = 200
 	// defaultLimit is the output limit of a job that sets none, in bytes.
@@ -81,7 +81,7 @@ func NewBuffer(limit int64, createTemp func() (*os.File, error)) (*Buffer, error
 // Close closes the buffer's temporary files, if it has any.
 func (b *Buffer) Close() {
 	b.ring.file.Close()
-	b.spool.Close()
+	b.spool.Close() // the frame queue's file
 }
 
 // Write adds a piece of the command's output to the buffer. atMS is when the output was written, in milliseconds since
@@ -178,8 +178,8 @@ func (b *Buffer) flushPendingOutput(atMS uint64) {
 	b.nextFlushMS = atMS + flushIntervalMS
 }
 
-// moveRingBytesToFrames moves the oldest n bytes from the ring buffer into frames, the chunks in which output is sent.
-// If earlier bytes were dropped, it first adds a frame that marks the gap.
+// moveRingBytesToFrames moves the oldest n bytes from the ring buffer into frames. If earlier bytes were dropped, it
+// first adds a skip frame.
 func (b *Buffer) moveRingBytesToFrames(n int64, atMS uint64) {
 	for n > 0 {
 		if b.dropped > 0 {
@@ -187,6 +187,7 @@ func (b *Buffer) moveRingBytesToFrames(n int64, atMS uint64) {
 			b.dropped = 0
 		}
 
+		// If the ring buffer's file can't be read, the bytes are lost and data is empty.
 		data, writtenAtMS, lost := b.ring.takeOldest(min(n, maxFrameSize))
 		b.dropped += lost
 		if len(data) == 0 && lost == 0 {

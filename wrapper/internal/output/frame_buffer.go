@@ -21,7 +21,7 @@ const (
 	maxMemoryBytes = 1 << 20
 	// maxSpoolBytes is the size limit of the temporary file for unacknowledged output. Any more output is dropped.
 	maxSpoolBytes = 256 << 20
-	// mergeThreshold is how many frames (chunks of output) must be unacknowledged before the buffer merges small ones.
+	// mergeThreshold is how many frames must be unacknowledged before the buffer merges small ones.
 	// Merging saves memory, because each frame has about 600 bytes of overhead.
 	mergeThreshold = 256
 )
@@ -47,7 +47,7 @@ type outputFrameQueue struct {
 	// sizes[i] is the number of output bytes that sequence number i+1 stands for. If a gateway asks for frames that
 	// were already discarded, these sizes give the length of the gap.
 	sizes      []uint32
-	largeSizes map[uint64]uint64 // by sequence number, for sizes that overflow uint32
+	largeSizes map[uint64]uint64 // by sequence number; overrides sizes for gaps that are too long for a uint32
 }
 
 // bufferedFrame is a chunk of output that stays in an outputFrameQueue until it is acknowledged.
@@ -95,13 +95,13 @@ func (q *outputFrameQueue) addOutputFrame(data []byte, atMS uint64) {
 		return
 	}
 
-	f := bufferedFrame{kind: wire.FrameOutput, seq: q.nextSeq, atMS: atMS, covers: 1, size: len(data)}
-	q.assignSequenceNumber(uint64(len(data)))
+	seq := q.assignSequenceNumber(uint64(len(data)))
+	f := bufferedFrame{kind: wire.FrameOutput, seq: seq, atMS: atMS, covers: 1, size: len(data)}
 	if q.fitsInMemory(data) {
 		f.data = data
 		q.memoryBytes += int64(len(data))
 	} else if !q.writeFrameToSpool(&f, data) {
-		q.recordDroppedFrame(f.seq, atMS, uint64(len(data)))
+		q.recordDroppedFrame(seq, atMS, uint64(len(data)))
 		return
 	}
 	q.frames = append(q.frames, f)
@@ -138,18 +138,18 @@ func (q *outputFrameQueue) mergeIntoLastFrame(data []byte) bool {
 	}
 
 	last.size += len(data)
-	q.sizes[last.seq-1] += uint32(len(data))
+	q.sizes[last.seq-1] += uint32(len(data)) // sequence numbers start at 1
 	return true
 }
 
-// addSkipFrame adds a frame that reports how many bytes of output were dropped.
+// addSkipFrame adds a frame for size bytes of output that were dropped before they reached the queue.
 func (q *outputFrameQueue) addSkipFrame(size, atMS uint64) {
-	f := bufferedFrame{kind: wire.FrameSkip, seq: q.nextSeq, atMS: atMS, covers: 1, skipped: size}
-	q.assignSequenceNumber(size)
+	seq := q.assignSequenceNumber(size)
+	f := bufferedFrame{kind: wire.FrameSkip, seq: seq, atMS: atMS, covers: 1, skipped: size}
 	q.frames = append(q.frames, f)
 }
 
-// recordDroppedFrame records a gap in the output, because a new frame with size bytes could not be stored.
+// recordDroppedFrame records a gap in place of the new output frame seq, whose size bytes could not be stored.
 func (q *outputFrameQueue) recordDroppedFrame(seq, atMS, size uint64) {
 	// If the queue already ends with a gap that has not been sent, extend that gap.
 	if len(q.frames) > 0 {
@@ -164,16 +164,26 @@ func (q *outputFrameQueue) recordDroppedFrame(seq, atMS, size uint64) {
 }
 
 // assignSequenceNumber allocates the next sequence number, and records how many bytes of output that number covers.
-func (q *outputFrameQueue) assignSequenceNumber(size uint64) {
+func (q *outputFrameQueue) assignSequenceNumber(size uint64) uint64 {
+	seq := q.nextSeq
 	if size >= math.MaxUint32 {
 		if q.largeSizes == nil {
 			q.largeSizes = make(map[uint64]uint64)
 		}
-		q.largeSizes[q.nextSeq] = size
+		q.largeSizes[seq] = size
 		size = math.MaxUint32
 	}
 	q.sizes = append(q.sizes, uint32(size))
 	q.nextSeq++
+	return seq
+}
+
+// outputBytesAt returns the size that assignSequenceNumber recorded for seq.
+func (q *outputFrameQueue) outputBytesAt(seq uint64) uint64 {
+	if size, ok := q.largeSizes[seq]; ok {
+		return size
+	}
+	return uint64(q.sizes[seq-1])
 }
 
 // writeFrameToSpool writes a frame's payload to the temporary spool file, and records its offset in f. It returns false
@@ -206,12 +216,12 @@ func (q *outputFrameQueue) appendToSpool(data []byte) bool {
 	return true
 }
 
-// Ack discards all frames with sequence numbers below nextSeq.
-func (q *outputFrameQueue) Ack(nextSeq uint64) {
-	nextSeq = min(nextSeq, q.nextSeq)
+// Ack discards all frames with sequence numbers below endSeq.
+func (q *outputFrameQueue) Ack(endSeq uint64) {
+	endSeq = min(endSeq, q.nextSeq)
 
 	acked := 0
-	for acked < len(q.frames) && q.frames[acked].endSeq() <= nextSeq {
+	for acked < len(q.frames) && q.frames[acked].endSeq() <= endSeq {
 		f := &q.frames[acked]
 		if f.data != nil {
 			q.memoryBytes -= int64(f.size)
@@ -225,15 +235,15 @@ func (q *outputFrameQueue) Ack(nextSeq uint64) {
 		q.frames = q.frames[acked:]
 	}
 
-	q.ackedSeq = max(q.ackedSeq, nextSeq)
-	q.sentSeq = max(q.sentSeq, nextSeq)
+	q.ackedSeq = max(q.ackedSeq, endSeq)
+	q.sentSeq = max(q.sentSeq, endSeq)
 	if q.spooledFrames == 0 {
 		q.spoolEnd = 0 // the file holds no needed data, so reuse it from the start
 	}
 }
 
 // ReadFrame returns the frame with sequence number seq, and the next sequence number to read. seq must be below
-// NextSeq.
+// NextSeq. The frame then counts as sent.
 //
 // If that output is no longer available, the returned frame marks a gap. If the cause is a failed read from disk,
 // ReadFrame also returns the error.
@@ -242,18 +252,21 @@ func (q *outputFrameQueue) ReadFrame(seq uint64) (wire.Frame, uint64, error) {
 	discarded := i == len(q.frames) || q.frames[i].seq > seq
 	if discarded {
 		// Skip ahead to the oldest frame that is still kept.
-		nextSeq := q.nextSeq
+		gapEnd := q.nextSeq
 		if i < len(q.frames) {
-			nextSeq = q.frames[i].seq
+			gapEnd = q.frames[i].seq
 		}
-		return q.newSkipFrame(seq, nextSeq), nextSeq, nil
+		q.sentSeq = max(q.sentSeq, gapEnd)
+		return q.newSkipFrame(seq, gapEnd), gapEnd, nil
 	}
 
 	f := &q.frames[i]
-	nextSeq := f.endSeq()
+	endSeq := f.endSeq()
+	q.sentSeq = max(q.sentSeq, endSeq)
+
 	// If seq is in the middle of a skip frame, return only the rest of that frame.
 	if f.seq < seq {
-		return q.newSkipFrame(seq, nextSeq), nextSeq, nil
+		return q.newSkipFrame(seq, endSeq), endSeq, nil
 	}
 
 	frame := wire.Frame{Kind: f.kind, Seq: f.seq, AtMillis: f.atMS, Data: f.data}
@@ -263,11 +276,10 @@ func (q *outputFrameQueue) ReadFrame(seq uint64) (wire.Frame, uint64, error) {
 	} else if f.isSpooled() {
 		frame.Data = make([]byte, f.size)
 		if _, err := q.spool.ReadAt(frame.Data, f.spoolOffset); err != nil {
-			return q.convertToSkipFrame(f), nextSeq, fmt.Errorf("read spool: %w", err)
+			return q.convertToSkipFrame(f), endSeq, fmt.Errorf("read spool: %w", err)
 		}
 	}
-	q.sentSeq = max(q.sentSeq, nextSeq)
-	return frame, nextSeq, nil
+	return frame, endSeq, nil
 }
 
 // convertToSkipFrame permanently replaces a frame's output with a marker that says how many bytes are missing. It
@@ -277,21 +289,14 @@ func (q *outputFrameQueue) convertToSkipFrame(f *bufferedFrame) wire.Frame {
 	f.skipped = uint64(f.size)
 	f.size = 0
 	q.spooledFrames--
-	q.sentSeq = max(q.sentSeq, f.endSeq())
 	return wire.Frame{Kind: wire.FrameSkip, Seq: f.seq, AtMillis: f.atMS, Covers: f.covers, Skipped: f.skipped}
 }
 
-// newSkipFrame returns a frame that tells the receiver that some output was omitted. The frame covers the sequence
-// numbers in [seq, endSeq), which the queue then treats as sent.
+// newSkipFrame returns a skip frame that covers the sequence numbers in [seq, endSeq).
 func (q *outputFrameQueue) newSkipFrame(seq, endSeq uint64) wire.Frame {
 	f := wire.Frame{Kind: wire.FrameSkip, Seq: seq, Covers: endSeq - seq}
 	for n := seq; n < endSeq; n++ {
-		size := uint64(q.sizes[n-1])
-		if largeSize, ok := q.largeSizes[n]; ok {
-			size = largeSize
-		}
-		f.Skipped += size
+		f.Skipped += q.outputBytesAt(n)
 	}
-	q.sentSeq = max(q.sentSeq, endSeq)
 	return f
 }

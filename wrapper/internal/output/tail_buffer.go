@@ -107,8 +107,7 @@ func (b *ringBuffer) grow(endOffset int64) {
 }
 
 // takeOldest removes the oldest bytes from the buffer, at most n, and returns them. atMS is when the first of those
-// bytes was written. If the buffer's file can't be read, takeOldest discards the bytes and returns their count as the
-// third value.
+// bytes was written. If the buffer's file can't be read, takeOldest discards the bytes and returns their count as lost.
 func (b *ringBuffer) takeOldest(n int64) (data []byte, atMS uint64, lost int64) {
 	n = min(n, b.len())
 	data = make([]byte, n)

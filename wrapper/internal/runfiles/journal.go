@@ -44,7 +44,7 @@ type Journal interface {
 // A sync could delay the start, and is not needed because no command survives a power loss.
 type FileJournal struct {
 	dir       string
-	reserve   diskSpaceReserve
+	reserve   diskSpaceReserve // spare files in dir, for use when the disk is full
 	bootID    string
 	pid       int    // this wrapper's PID
 	startTime uint64 // this wrapper's start time, in clock ticks since boot
@@ -113,7 +113,7 @@ func writeAndRename(tempPath, path string, data []byte) error {
 	return os.Rename(tempPath, path)
 }
 
-// Remove implements Journal.
+// Remove implements Journal. The entry's file becomes a spare file if the reserve has room for it.
 func (j *FileJournal) Remove(entry JournalEntry) error {
 	err := j.reserve.recycle(j.entryPath(entry))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {

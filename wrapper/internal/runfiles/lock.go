@@ -89,6 +89,7 @@ func (l fileLocker) Acquire(ctx context.Context, req LockRequest) (func(), error
 
 	deadline := time.Now().Add(lockTimeout)
 	for {
+		// If the lock is held, owner describes the holder.
 		f, owner, err := lock.tryAcquire()
 		switch {
 		case err == nil:
@@ -109,7 +110,8 @@ func (l fileLocker) Acquire(ctx context.Context, req LockRequest) (func(), error
 	}
 }
 
-// jobLock is a lock that one call of Acquire is trying to take, or has taken.
+// jobLock is a lock that one call of Acquire is trying to take, or has taken. tryAcquire changes its fields when it
+// switches to a spare file or to the fallback path.
 type jobLock struct {
 	self    lockOwner
 	reserve diskSpaceReserve
@@ -119,9 +121,12 @@ type jobLock struct {
 	// /tmp is full or read-only, which matters because a job may be the one that frees up space.
 	fallbackPath string
 
-	open     func(path string) (*os.File, error) // opens or creates the lock file
-	remove   func(path string) error             // disposes of the lock file when the lock is released
-	keepFile bool                                // empty the file on release, instead of removing it
+	// open opens or creates the lock file.
+	open func(path string) (*os.File, error)
+	// remove disposes of the lock file on release. It deletes the file, or returns a spare file to the reserve.
+	remove func(path string) error
+	// keepFile overrides remove: the file is only emptied on release, because other programs may lock it too.
+	keepFile bool
 }
 
 // newJobLock chooses the lock file for a request, and the way to open that file.
@@ -129,20 +134,25 @@ func (l fileLocker) newJobLock(req LockRequest, self lockOwner) *jobLock {
 	lock := &jobLock{self: self, reserve: l.reserve, open: openLockFile, remove: os.Remove}
 	if req.Path != "" {
 		lock.path = req.Path
-		lock.open = func(path string) (f *os.File, err error) {
-			f, lock.keepFile, err = openCustomLockFile(path)
-			return f, err
-		}
+		lock.open = lock.openCustomFile
 		return lock
 	}
 
 	name := "sp_wrapper_" + fileutil.SafeName(req.Job) + ".lock"
 	lock.path = filepath.Join(l.dir, name)
 	if l.guardPath != "" {
+		// Other users can write to l.dir, so root must not trust a file that it finds there.
 		lock.fallbackPath = filepath.Join(filepath.Dir(l.guardPath), name)
 		lock.open = func(path string) (*os.File, error) { return openRootOnlyLockFile(path, l.guardPath) }
 	}
 	return lock
+}
+
+// openCustomFile opens the lock file that a job's lockfile setting names. It sets l.keepFile if the file already
+// existed and was empty.
+func (l *jobLock) openCustomFile(path string) (f *os.File, err error) {
+	f, l.keepFile, err = openCustomLockFile(path)
+	return f, err
 }
 
 // tryAcquire takes the lock without waiting, and returns the locked file. If the lock is held, it returns the owner and
@@ -157,6 +167,7 @@ func (l *jobLock) tryAcquire() (*os.File, lockOwner, error) {
 			continue
 		}
 
+		// After any other failure, switch to the fallback path. This happens at most once.
 		pathUnusable := err != nil && !errors.Is(err, errLockHeld)
 		if pathUnusable && l.fallbackPath != "" {
 			l.path = l.fallbackPath
@@ -165,7 +176,7 @@ func (l *jobLock) tryAcquire() (*os.File, lockOwner, error) {
 			continue
 		}
 
-		// An earlier run may have had to use the fallback, and may still hold that lock.
+		// Getting the usual lock is not enough: an earlier run may still hold the lock at the fallback path.
 		if err == nil && l.fallbackPath != "" {
 			if fallbackOwner, held := flockOwner(l.fallbackPath); held {
 				releaseLockFile(l.path, f, l.self, l.remove)

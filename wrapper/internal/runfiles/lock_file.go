@@ -13,7 +13,8 @@ import (
 )
 
 // This file has the operations on a single lock file. Taking the lock means holding an flock(2) on the file and writing
-// the owner's PID to it. The file may be in a directory that other users can write to, such as /tmp.
+// the owner's PID to it. The file may be in a directory that other users can write to, such as /tmp. A second file
+// next to it, the owner file, holds optional details about the owner, such as its run.
 
 // lockOpenFlags opens an existing lock file without following a symlink or blocking on a pipe.
 const lockOpenFlags = unix.O_RDWR | unix.O_NOFOLLOW | unix.O_CLOEXEC | unix.O_NONBLOCK
@@ -119,7 +120,8 @@ func openLockFile(path string) (*os.File, error) {
 
 // openOrCreate opens the file at path, and creates it if it is missing. It never follows a symlink.
 func openOrCreate(path string) (f *os.File, created bool, err error) {
-	for range 10 {
+	const maxAttempts = 10
+	for range maxAttempts {
 		// Try without O_CREAT first. In a sticky directory, the kernel may reject that flag for another user's file.
 		f, err = os.OpenFile(path, lockOpenFlags, 0)
 		created = errors.Is(err, fs.ErrNotExist)

@@ -23,7 +23,7 @@ type lockOwner struct {
 	startTime uint64 // the process's start time, in clock ticks since boot; 0 if unknown
 }
 
-// ownerFileSuffix is appended to a lock file's path to name the file that describes the lock's owner.
+// ownerFileSuffix is appended to a lock file's path to name its owner file.
 const ownerFileSuffix = ".holder"
 
 // maxOwnerFileSize limits how many bytes of an owner file are read.
@@ -32,30 +32,27 @@ const maxOwnerFileSize = 4096
 // ownerFileReadFlags opens an owner file without following a symlink or blocking on a pipe.
 const ownerFileReadFlags = unix.O_RDONLY | unix.O_NOFOLLOW | unix.O_NONBLOCK | unix.O_CLOEXEC
 
-// readLockOwner returns the process that owns the lock file f, or the zero value if f contains no PID. Details other
-// than the PID come from a second file, and are omitted if that file can't be trusted.
-func readLockOwner(f *os.File, path string) lockOwner {
-	var owner lockOwner
-	text, _ := io.ReadAll(io.NewSectionReader(f, 0, maxLockFileSize))
+// readLockOwner returns the owner of the open lock file at lockPath, or the zero value if the file contains no PID. If
+// the owner file can't be trusted, only the PID is set.
+func readLockOwner(lockFile *os.File, lockPath string) lockOwner {
+	text, _ := io.ReadAll(io.NewSectionReader(lockFile, 0, maxLockFileSize))
 	firstLine, _, _ := strings.Cut(string(text), "\n")
-	owner.pid, _ = strconv.Atoi(strings.TrimSpace(firstLine))
-	if owner.pid == 0 {
+	pid, _ := strconv.Atoi(strings.TrimSpace(firstLine))
+	if pid == 0 {
+		return lockOwner{}
+	}
+
+	// The owner file may be forged or stale. Trust it only if both files name the same PID and belong to the same user.
+	owner, ownerFileUID := readOwnerFile(lockPath)
+	if owner.pid == pid && ownerFileUID == fileUID(lockFile) {
 		return owner
 	}
-
-	// The other details come from the owner file, which may be forged or stale. Trust it only if both files name the
-	// same PID and belong to the same user.
-	details, uid := readOwnerFile(path)
-	if details.pid == owner.pid && uid == fileUID(f) {
-		return details
-	}
-	return owner
+	return lockOwner{pid: pid}
 }
 
-// writeOwnerFile records o as the owner of the lock file at path, in a second file next to it. It ignores errors,
-// because locks also work without that file.
-func (o lockOwner) writeOwnerFile(path string) {
-	path += ownerFileSuffix
+// writeOwnerFile writes o to the owner file of the lock at lockPath. It ignores errors, because the file is optional.
+func (o lockOwner) writeOwnerFile(lockPath string) {
+	path := lockPath + ownerFileSuffix
 	if !canReplaceOwnerFile(path) {
 		return
 	}
@@ -72,8 +69,8 @@ func (o lockOwner) writeOwnerFile(path string) {
 	}
 }
 
-// canReplaceOwnerFile reports whether the file at path may be replaced with the details of a lock's owner. It returns
-// false for an unrelated file that happens to have that name.
+// canReplaceOwnerFile reports whether a new owner file may be written at path. It returns false if an unrelated file
+// happens to have that name.
 func canReplaceOwnerFile(path string) bool {
 	f, err := os.OpenFile(path, ownerFileReadFlags, 0)
 	if err != nil {
@@ -90,27 +87,24 @@ func canReplaceOwnerFile(path string) bool {
 	return isLockFileContent([]byte(firstLine)) && strings.Count(rest, "\n") <= 3
 }
 
-// readOwnerFile reads the file that records who holds the lock at lockPath. It returns the holder's details and the UID
-// of that file's owner. It returns zero values if the file can't be opened.
+// readOwnerFile parses the owner file of the lock at lockPath. uid is the user to whom that file belongs. It returns
+// zero values if the file can't be opened, and leaves missing fields empty.
 func readOwnerFile(lockPath string) (owner lockOwner, uid uint32) {
 	f, err := os.OpenFile(lockPath+ownerFileSuffix, ownerFileReadFlags, 0)
 	if err != nil {
 		return owner, 0
 	}
 	defer f.Close()
-	lines := bufio.NewScanner(io.LimitReader(f, maxOwnerFileSize))
-	for i := 0; lines.Scan(); i++ {
-		switch line := lines.Text(); i {
-		case 0:
-			owner.pid, _ = strconv.Atoi(line)
-		case 1:
-			owner.run = line
-		case 2:
-			owner.machine = line
-		case 3:
-			owner.startTime, _ = strconv.ParseUint(line, 10, 64)
-		}
+
+	var lines [4]string
+	scanner := bufio.NewScanner(io.LimitReader(f, maxOwnerFileSize))
+	for i := 0; i < len(lines) && scanner.Scan(); i++ {
+		lines[i] = scanner.Text()
 	}
+	owner.pid, _ = strconv.Atoi(lines[0])
+	owner.run = lines[1]
+	owner.machine = lines[2]
+	owner.startTime, _ = strconv.ParseUint(lines[3], 10, 64)
 	return owner, fileUID(f)
 }
 

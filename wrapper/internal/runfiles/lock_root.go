@@ -47,8 +47,9 @@ func replaceWithNewFile(path string) (*os.File, error) {
 	}
 
 	err = os.Rename(f.Name(), path)
-	// If a directory is in the way, rename it and leave its contents alone.
-	for tries := 0; errors.Is(err, fs.ErrExist) && tries < 10; tries++ {
+	// If a directory is in the way, rename it and leave its contents alone. Another user may create it again.
+	const maxTries = 10
+	for tries := 0; errors.Is(err, fs.ErrExist) && tries < maxTries; tries++ {
 		_ = os.Rename(path, path+".moved-"+rand.Text())
 		err = os.Rename(f.Name(), path)
 	}
@@ -68,7 +69,9 @@ func isTrustedRootLock(f *os.File, path string) bool {
 		return false
 	}
 	isRegular := st.Mode&unix.S_IFMT == unix.S_IFREG
-	if !isRegular || st.Uid != 0 || st.Nlink != 1 {
+	ownedByRoot := st.Uid == 0
+	hasOneName := st.Nlink == 1 // otherwise it may be a hard link to an unrelated file of root's
+	if !isRegular || !ownedByRoot || !hasOneName {
 		return false
 	}
 	onlyRootCanOpen := st.Mode&0o077 == 0

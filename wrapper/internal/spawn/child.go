@@ -21,10 +21,10 @@ const ChildMode = "child"
 
 // Messages that the child writes to its status pipe. A successful exec closes the pipe.
 const (
-	// statusReady is what the helper process writes just before it executes the command. Any text that follows explains
-	// why the command did not start after all.
+	// statusReady is what the child writes just before it executes the command. Any text that follows explains why the
+	// command did not start after all.
 	statusReady = "\x00"
-	// statusTooLate is what the helper process writes if the deadline for starting the command has passed.
+	// statusTooLate is what the child writes if the deadline for starting the command has passed.
 	statusTooLate = "too late"
 )
 

@@ -9,8 +9,10 @@ import (
 
 // commandEnv returns the environment for a job's command, without its secrets. acct may be nil.
 func commandEnv(inheritedEnv []string, spec *saltpeter.CommandSpec, acct *userAccount) []string {
+	const roomForOwnVars = 10 // for HOME, SP_JOB_NAME and the others below
+
 	// Each call of set overrides any earlier value of the variable.
-	vars := make(map[string]string, len(inheritedEnv)+len(spec.Env)+10)
+	vars := make(map[string]string, len(inheritedEnv)+len(spec.Env)+roomForOwnVars)
 	var order []string
 	set := func(name, value string) {
 		if _, ok := vars[name]; !ok {

@@ -123,7 +123,7 @@ func (e *LocalExecutor) Prepare(ctx context.Context, spec *saltpeter.CommandSpec
 		return nil, err
 	}
 	if err := applyCgroupLimits(prepareCtx, p.PID(), spec); err != nil {
-		p.Close()
+		p.Close() // makes the process exit without running the command
 		p.Wait()
 		p.Reap()
 		return nil, err
@@ -139,6 +139,7 @@ func (e *LocalExecutor) newExecParams(
 	if err != nil {
 		return execParams{}, err
 	}
+	// spec.Script, if set, holds the real command. spec.Command then only makes wrappers that are too old fail.
 	params := execParams{
 		Argv:     []string{"/bin/sh", "-c", cmp.Or(spec.Script, spec.Command)},
 		Env:      commandEnv(e.Env, spec, acct),
@@ -155,7 +156,7 @@ func (e *LocalExecutor) newExecParams(
 	}
 	if spec.Cwd == "" {
 		home := cmp.Or(envValue(params.Env, "HOME"), "/")
-		params.Dirs = []string{home, "/"}
+		params.Dirs = []string{home, "/"} // the command runs in the first one that it can enter
 	}
 	return params, nil
 }

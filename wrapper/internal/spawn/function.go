@@ -34,7 +34,7 @@ const saltOutputWait = 2 * time.Second
 // and arguments of the job's Salt function, such as "state.apply web".
 func saltFunctionArgv(function, saltConfigDir string, secrets map[string]string) []string {
 	// A shell splits the function's text into words and expands its variables, and then replaces itself with this
-	// program. The arguments after the script become $0, $1 and $2.
+	// program. The arguments after the script become $0, $1 and $2. The option -f turns off globbing.
 	self := "/proc/" + strconv.Itoa(os.Getpid()) + "/exe" // works even if the binary has been replaced on disk
 	script := `exec "$0" ` + SaltFunctionMode + ` "$1" "$2" ` + function
 	secretNames := strings.Join(slices.Sorted(maps.Keys(secrets)), " ")
@@ -60,29 +60,42 @@ func SaltFunctionMain(args []string, out io.Writer) int {
 
 	options := append(saltConfigOptions(configDir), "--retcode-passthrough")
 	program, err := exec.LookPath("salt-call")
-	if err == nil && !call.AppliesStates() {
-		argv := slices.Concat([]string{program}, options, call)
-		err = syscall.Exec(program, argv, os.Environ()) // returns only if it fails
-	}
 	if err != nil {
 		fmt.Fprintln(out, formatSaltCallStartError(err))
 		return saltstate.ExitNoResult
 	}
 
-	// The function applies states. Run salt-call as a child process, so that its output can be summarized.
+	if !call.AppliesStates() {
+		argv := slices.Concat([]string{program}, options, call)
+		err := syscall.Exec(program, argv, os.Environ()) // returns only if it fails
+		fmt.Fprintln(out, formatSaltCallStartError(err))
+		return saltstate.ExitNoResult
+	}
+
+	// Run salt-call as a child process, so that its output can be summarized. It must wait for other state runs on the
+	// machine, and print the state results as JSON without extra data around them.
 	options = append(options, "--out=json", "--out-indent=-1")
 	stateArgs := call.WithWaitInQueue().WithoutFullReturn()
 	saltCall := exec.Command(program, append(options, stateArgs...)...)
+	return applyStatesAndPrintSummary(saltCall, call.IsTest(), secretNames, out)
+}
+
+// applyStatesAndPrintSummary calls applySaltStates, writes the summary to out, and returns the job's exit code. It
+// stops waiting for salt-call on SIGTERM.
+func applyStatesAndPrintSummary(saltCall *exec.Cmd, isTest bool, secretNames []string, out io.Writer) int {
 	terminated := make(chan os.Signal, 1)
 	signal.Notify(terminated, syscall.SIGTERM)
 	defer signal.Stop(terminated)
+
 	results := make(chan saltStateRunResult, 1)
 	secrets := newSecretMatcher(secretNames)
-	go func() { results <- applySaltStates(saltCall, call.IsTest(), secrets) }()
-	result := interruptedResult
+	go func() { results <- applySaltStates(saltCall, isTest, secrets) }()
+
+	var result saltStateRunResult
 	select {
 	case result = <-results:
 	case <-terminated: // a kill or timeout, which signals salt-call too
+		result = interruptedResult
 	}
 
 	w := bufio.NewWriter(out)
@@ -113,28 +126,29 @@ func applySaltStates(saltCall *exec.Cmd, isTest bool, secrets *patternMatcher) s
 	// Mask the secrets before building the summary. The job's output is masked again later, but that pass can't
 	// recognize a secret that the summary has shortened or reformatted.
 	stdout, stdoutWriter := io.Pipe()
-	stderr := new(saltstate.StderrErrorExtractor)
-	maskedStderr := &secretMaskingWriter{secretMasker: secretMasker{matcher: secrets}, out: stderr}
-	mask := func(text string) string { return maskText(secrets, text) }
+	stderrErrors := new(saltstate.StderrErrorExtractor) // keeps the error messages that are written to it
+	maskedStderr := &secretMaskingWriter{secretMasker: secretMasker{matcher: secrets}, out: stderrErrors}
+	maskStdout := func(text string) string { return maskText(secrets, text) }
 	saltCall.Stdout = stdoutWriter
 	saltCall.Stderr = maskedStderr
 	saltCall.WaitDelay = saltOutputWait
 
-	answers := make(chan saltstate.CallResult)
-	go func() { answers <- saltstate.ReadCallResult(stdout, mask) }()
+	// Parse the JSON output while salt-call runs. ReadCallResult returns once stdoutWriter is closed.
+	parsed := make(chan saltstate.CallResult)
+	go func() { parsed <- saltstate.ReadCallResult(stdout, maskStdout) }()
 	err := saltCall.Run()
 	_ = stdoutWriter.Close() // closing a pipe in memory never fails
-	_ = maskedStderr.flush() // the filter never fails
-	answer := <-answers
-	if saltCall.ProcessState == nil {
+	_ = maskedStderr.flush() // writing to stderrErrors never fails
+	output := <-parsed
+	if saltCall.ProcessState == nil { // salt-call did not start
 		return saltStateRunResult{[]string{formatSaltCallStartError(err)}, saltstate.ExitNoResult}
 	}
 
-	process := saltstate.SaltCallExit{ExitCode: saltCall.ProcessState.ExitCode(), Stderr: stderr.Messages()}
-	if exit, ok := errors.AsType[*exec.ExitError](err); ok && !exit.Exited() {
-		process.Stderr = append(process.Stderr, exit.Error()) // names the signal
+	exit := saltstate.SaltCallExit{ExitCode: saltCall.ProcessState.ExitCode(), Stderr: stderrErrors.Messages()}
+	if exitErr, ok := errors.AsType[*exec.ExitError](err); ok && !exitErr.Exited() {
+		exit.Stderr = append(exit.Stderr, exitErr.Error()) // names the signal that killed salt-call
 	}
-	lines, exitCode := answer.Summarize(process, isTest)
+	lines, exitCode := output.Summarize(exit, isTest)
 	return saltStateRunResult{lines, exitCode}
 }
 

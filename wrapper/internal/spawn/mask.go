@@ -21,7 +21,7 @@ type outputRange struct{ start, end int64 }
 // depend on how the stream is split into chunks.
 type secretMasker struct {
 	matcher   *patternMatcher
-	state     int32                  // the matcher's state after the last byte read
+	state     int32                  // the matcher's state after the last byte read; starts at 0
 	fragments fragmentedSecretFinder // finds secrets that have invisible bytes in them
 	bytesRead int64                  // length of the stream so far
 	pending   []byte                 // the last bytes read, held back because a secret may begin there
@@ -34,10 +34,13 @@ type secretMasker struct {
 func (m *secretMasker) maskChunk(part []byte) {
 	m.scanForSecrets(part)
 
-	// Stop before the earliest partial match, whether or not invisible bytes interrupt it.
-	endOffset := m.bytesRead - int64(m.matcher.nodes[m.state].partial)
+	// Stop before the earliest partial match. m.matcher tracks the plain one, and m.fragments the one that is
+	// interrupted by invisible bytes, such as color codes.
+	partialMatchLength := m.matcher.nodes[m.state].partial
+	endOffset := m.bytesRead - int64(partialMatchLength)
 	if len(m.fragments.offsets) > 0 {
-		endOffset = min(endOffset, m.fragments.offsets[0])
+		fragmentedMatchStart := m.fragments.offsets[0]
+		endOffset = min(endOffset, fragmentedMatchStart)
 	}
 	m.maskAndFlushOutput(endOffset)
 }
@@ -45,6 +48,8 @@ func (m *secretMasker) maskChunk(part []byte) {
 // maskLastChunk is like maskChunk for the last part of the stream. It holds nothing back.
 func (m *secretMasker) maskLastChunk(part []byte) {
 	m.scanForSecrets(part)
+
+	// Forget the partial matches, because nothing can complete them.
 	m.state = 0
 	m.fragments = fragmentedSecretFinder{}
 	m.maskAndFlushOutput(m.bytesRead)
@@ -55,9 +60,12 @@ func (m *secretMasker) maskLastChunk(part []byte) {
 func (m *secretMasker) scanForSecrets(output []byte) {
 	m.pending = append(m.pending, output...)
 	for _, c := range output {
+		// Does c complete a secret with invisible bytes in it? scanByte needs the state and offset from before c.
 		if match, found := m.fragments.scanByte(m.matcher, m.state, c, m.bytesRead); found {
 			m.addMatch(match)
 		}
+
+		// Does c complete a plain secret? matched is the length of the longest one that ends here.
 		m.bytesRead++
 		m.state = m.matcher.nextState(m.state, c)
 		if length := m.matcher.nodes[m.state].matched; length > 0 {
@@ -83,22 +91,27 @@ func (m *secretMasker) addMatch(match outputRange) {
 // maskAndFlushOutput moves the output before endOffset from m.pending to m.ready, and replaces each secret in it with
 // ***. The caller must choose endOffset so that any incomplete secret stays in m.pending.
 func (m *secretMasker) maskAndFlushOutput(endOffset int64) {
-	offset := m.bytesRead - int64(len(m.pending)) // the offset of m.pending[0]
-	for len(m.matches) > 0 && m.matches[0].start < max(endOffset, offset) {
+	pendingStart := m.bytesRead - int64(len(m.pending)) // the offset of m.pending[0]
+	for len(m.matches) > 0 {
 		match := m.matches[0]
+		// A match that starts before m.pending overlaps a secret that already has its ***, so it is only cut out.
+		needsMask := match.start >= pendingStart
+		if needsMask && match.start >= endOffset {
+			break
+		}
 		m.matches = m.matches[1:]
-		// A match that starts before m.pending overlaps a secret that already has its ***.
-		if match.start >= offset {
-			m.ready = append(m.ready, m.pending[:match.start-offset]...)
+		if needsMask {
+			m.ready = append(m.ready, m.pending[:match.start-pendingStart]...)
 			m.ready = append(m.ready, "***"...)
 		}
-		m.pending = m.pending[match.end-offset:]
-		offset = match.end
+		m.pending = m.pending[match.end-pendingStart:]
+		pendingStart = match.end
 	}
 
-	if endOffset > offset {
-		m.ready = append(m.ready, m.pending[:endOffset-offset]...)
-		m.pending = m.pending[endOffset-offset:]
+	// Pass on the output after the last secret.
+	if length := endOffset - pendingStart; length > 0 {
+		m.ready = append(m.ready, m.pending[:length]...)
+		m.pending = m.pending[length:]
 	}
 }
 
@@ -143,7 +156,7 @@ func maskSecrets(p Process, secrets map[string]string) Process {
 // Read implements Process.
 func (m *secretMaskingProcess) Read(p []byte) (int, error) { return m.readMasked(m.Process.Read, p) }
 
-// ReadRest implements Process.
+// ReadRest implements Process. It continues the same stream as Read.
 func (m *secretMaskingProcess) ReadRest(p []byte) (int, error) {
 	return m.readMasked(m.Process.ReadRest, p)
 }

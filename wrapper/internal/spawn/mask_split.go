@@ -4,16 +4,18 @@ import "github.com/syscollective/saltpeter/internal/plain"
 
 // A secret can appear in output with invisible bytes between its characters. For example, grep may print "hunter2" as
 // "hun\x1b[31mter2", and UTF-16 text has NUL bytes. Web pages and notifications remove such bytes and would then show
-// the secret, so it must be masked too.
+// the secret, so such a fragmented secret must be masked too.
 //
 // secretMasker searches the raw bytes. When an invisible byte interrupts one of its partial matches,
 // fragmentedSecretFinder takes that match over, and continues it with only the visible bytes.
+//
+// Both use the same patternMatcher. Its state is an index into its nodes, and a node holds two lengths that count back
+// from the latest byte: matched is that of a complete secret (or 0), and partial is that of a possible start of one.
 
-// maxFragmentedSecretBytes limits how much output is held back while checking for a fragmented secret. Such a secret
-// has invisible bytes, such as color codes, between its characters.
+// maxFragmentedSecretBytes limits how much output is held back while checking for a fragmented secret.
 const maxFragmentedSecretBytes = 1 << 20
 
-// fragmentedSecretFinder finds secrets that have invisible bytes, such as color codes, between their characters.
+// fragmentedSecretFinder finds fragmented secrets in a stream of output.
 type fragmentedSecretFinder struct {
 	escapes          plain.EscapeScanner
 	lastWasInvisible bool
@@ -23,33 +25,38 @@ type fragmentedSecretFinder struct {
 	offsets []int64
 }
 
-// scanByte looks for secrets that are split up by invisible bytes. Call it for each byte of output, with the byte's
-// offset in the stream. If the byte completes such a secret, scanByte returns the secret's range and true.
+// scanByte looks for fragmented secrets. Call it for each byte of output, with the byte's offset in the stream.
+// If the byte completes such a secret, scanByte returns the secret's range and true.
 //
 // The rawState argument is the matcher's state after all earlier bytes, including the invisible ones.
 func (f *fragmentedSecretFinder) scanByte(m *patternMatcher, rawState int32, c byte, offset int64) (outputRange, bool) {
 	invisible := f.isInvisible(c)
-	previousInvisible := f.lastWasInvisible
+	followsVisibleByte := !f.lastWasInvisible
 	f.lastWasInvisible = invisible
-	tracking := len(f.offsets) > 0
+	hasPartialMatch := len(f.offsets) > 0
 
 	switch {
-	case tracking && !invisible:
+	case hasPartialMatch && !invisible:
 		return f.extendPartialMatch(m, c, offset)
-	case tracking:
+	case hasPartialMatch && invisible:
 		// Give up if the invisible bytes would hold back too much output.
 		if offset-f.offsets[0] > maxFragmentedSecretBytes {
 			f.offsets = nil
 		}
-	case invisible && !previousInvisible:
-		// If c interrupts a partial match, take that match over.
-		f.state = rawState
-		matchStart := offset - int64(m.nodes[rawState].partial)
-		for i := matchStart; i < offset; i++ {
-			f.offsets = append(f.offsets, i)
-		}
+	case invisible && followsVisibleByte:
+		f.takeOverPartialMatch(m, rawState, offset)
 	}
 	return outputRange{}, false
+}
+
+// takeOverPartialMatch copies secretMasker's partial match, which an invisible byte at offset has interrupted. If there
+// is no partial match, f.offsets stays empty.
+func (f *fragmentedSecretFinder) takeOverPartialMatch(m *patternMatcher, rawState int32, offset int64) {
+	f.state = rawState
+	matchStart := offset - int64(m.nodes[rawState].partial)
+	for i := matchStart; i < offset; i++ {
+		f.offsets = append(f.offsets, i)
+	}
 }
 
 // isInvisible reports whether c is part of an escape sequence, or a control character other than white space. It must
@@ -75,10 +82,16 @@ func (f *fragmentedSecretFinder) extendPartialMatch(
 		match = outputRange{start: f.offsets[firstByte], end: offset + 1}
 	}
 
-	// Keep only the bytes that may still become a secret. If they are adjacent, secretMasker's own search covers them.
+	// Keep only the bytes that may still become a secret.
 	f.offsets = f.offsets[len(f.offsets)-int(node.partial):]
-	adjacent := len(f.offsets) > 0 && offset-f.offsets[0] < int64(len(f.offsets))
-	if adjacent {
+	if len(f.offsets) == 0 {
+		return match, found
+	}
+
+	// If no invisible byte is left between them, secretMasker's own search covers them.
+	streamLength := offset - f.offsets[0] + 1
+	hasInvisibleBytes := streamLength > int64(len(f.offsets))
+	if !hasInvisibleBytes {
 		f.offsets = f.offsets[:0]
 	}
 	return match, found

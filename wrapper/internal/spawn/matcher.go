@@ -27,58 +27,83 @@ type trieNode struct {
 	partial              int32 // how many of this prefix's last bytes may still grow into a pattern
 }
 
+// pendingNode is a trie node that still needs its children.
+type pendingNode struct {
+	index    int32    // the node's position in patternMatcher.nodes
+	depth    int32    // the length of the node's prefix
+	patterns []string // the patterns that start with that prefix, sorted
+}
+
 // newPatternMatcher returns a matcher for the given patterns, none of which may be empty. It sorts the slice in place.
 func newPatternMatcher(patterns []string) *patternMatcher {
 	// After sorting, the patterns that share a prefix are adjacent, and the shortest comes first.
 	slices.Sort(patterns)
 
-	// The nodes are built in breadth-first order. The queue has an entry for each node that still needs its children.
-	type entry struct {
-		depth    int32    // the length of the node's prefix
-		patterns []string // the patterns that start with that prefix
-	}
-	queue := []entry{{0, slices.Compact(patterns)}}
+	// Start with the root, which stands for the empty prefix, and build the trie in breadth-first order. A node's
+	// fallback has a shorter prefix, so it is always complete before the node needs it.
 	m := &patternMatcher{nodes: make([]trieNode, 1), labels: make([]byte, 1)}
-
-	for i := 0; len(queue) > 0; i++ {
-		depth := queue[0].depth
-		rest := queue[0].patterns
+	queue := []pendingNode{{patterns: slices.Compact(patterns)}}
+	for len(queue) > 0 {
+		parent := queue[0]
 		queue = queue[1:]
 
-		// A node inherits the matches of its fallback, unless it has longer ones of its own.
-		node := m.nodes[i]
-		node.matched = m.nodes[node.fallback].matched
-		node.partial = m.nodes[node.fallback].partial
-		if len(rest) > 0 && len(rest[0]) == int(depth) {
-			node.matched = depth
-			rest = rest[1:]
+		// If the prefix is itself a pattern, that pattern comes first. All others are longer.
+		longer := parent.patterns
+		isPattern := len(longer) > 0 && len(longer[0]) == int(parent.depth)
+		if isPattern {
+			longer = longer[1:]
 		}
+		startsLongerPattern := len(longer) > 0
+		m.setMatchLengths(parent, isPattern, startsLongerPattern)
 
 		// Add one child for each group of patterns that have the same next byte.
-		node.firstChild = int32(len(m.nodes))
-		for len(rest) > 0 {
-			node.partial = depth
-			label := rest[0][depth]
-			groupSize := 1
-			for groupSize < len(rest) && rest[groupSize][depth] == label {
-				groupSize++
-			}
-
-			var child trieNode
-			if i == 0 {
-				m.root[label] = int32(len(m.nodes))
-			} else {
-				child.fallback = m.nextState(node.fallback, label)
-			}
-			m.nodes = append(m.nodes, child)
-			m.labels = append(m.labels, label)
-			queue = append(queue, entry{depth + 1, rest[:groupSize]})
-			rest = rest[groupSize:]
+		m.nodes[parent.index].firstChild = int32(len(m.nodes))
+		for len(longer) > 0 {
+			group := longer[:countSameByteAt(longer, parent.depth)]
+			child := m.addChild(parent.index, group[0][parent.depth])
+			queue = append(queue, pendingNode{index: child, depth: parent.depth + 1, patterns: group})
+			longer = longer[len(group):]
 		}
-		node.endChild = int32(len(m.nodes))
-		m.nodes[i] = node
+		m.nodes[parent.index].endChild = int32(len(m.nodes))
 	}
 	return m
+}
+
+// setMatchLengths sets the matched and partial fields of a node. Each is the length of the node's whole prefix if that
+// qualifies. Otherwise it is inherited from the node's fallback.
+func (m *patternMatcher) setMatchLengths(p pendingNode, isPattern, startsLongerPattern bool) {
+	node := &m.nodes[p.index]
+	fallback := m.nodes[node.fallback]
+	node.matched, node.partial = fallback.matched, fallback.partial
+	if isPattern {
+		node.matched = p.depth
+	}
+	if startsLongerPattern {
+		node.partial = p.depth
+	}
+}
+
+// addChild appends the node that follows parent on the byte label, and returns its index.
+func (m *patternMatcher) addChild(parent int32, label byte) int32 {
+	index := int32(len(m.nodes))
+	var child trieNode
+	if parent == 0 {
+		m.root[label] = index // a child of the root falls back to the root
+	} else {
+		child.fallback = m.nextState(m.nodes[parent].fallback, label)
+	}
+	m.nodes = append(m.nodes, child)
+	m.labels = append(m.labels, label)
+	return index
+}
+
+// countSameByteAt returns how many patterns at the start of the list have the same byte at the given position.
+func countSameByteAt(patterns []string, position int32) int {
+	n := 1
+	for n < len(patterns) && patterns[n][position] == patterns[0][position] {
+		n++
+	}
+	return n
 }
 
 // nextState returns the matcher's state after it reads the byte c in the given state.

@@ -40,19 +40,19 @@ type pillarResponse struct {
 // saltMask is the text that Salt version 3008 returns in place of a pillar value that it hides.
 const saltMask = "**********"
 
-// readPillarSecrets reads secrets from Salt's pillar. keys maps the name of each environment variable to its pillar
-// key, and the result maps the same names to their values.
-func readPillarSecrets(ctx context.Context, saltDir string, keys map[string]string) (map[string]string, error) {
-	values := make(map[string]string, len(keys))
-	if len(keys) == 0 {
+// readPillarSecrets reads secrets from Salt's pillar. keyByName maps the name of each environment variable to its
+// pillar key, and the result maps the same names to their values.
+func readPillarSecrets(ctx context.Context, saltDir string, keyByName map[string]string) (map[string]string, error) {
+	values := make(map[string]string, len(keyByName))
+	if len(keyByName) == 0 {
 		return values, nil
 	}
 
 	// Query all keys at once, because each salt-call takes seconds.
-	names := slices.Sorted(maps.Keys(keys))
+	names := slices.Sorted(maps.Keys(keyByName))
 	pillarKeys := make([]string, len(names))
 	for i, name := range names {
-		pillarKeys[i] = keys[name]
+		pillarKeys[i] = keyByName[name]
 	}
 	response, err := callUntilContextDone(ctx, func() (pillarResponse, error) {
 		return queryPillar(ctx, saltDir, pillarKeys)
@@ -68,9 +68,9 @@ func readPillarSecrets(ctx context.Context, saltDir string, keys map[string]stri
 	for i, name := range names {
 		switch value := response.Values[i]; value {
 		case nil, "":
-			return nil, fmt.Errorf("secret %s: the machine's pillar has no text at %s", name, keys[name])
+			return nil, fmt.Errorf("secret %s: the machine's pillar has no text at %s", name, pillarKeys[i])
 		case saltMask:
-			return nil, fmt.Errorf("secret %s: the machine's pillar has only Salt's mask at %s", name, keys[name])
+			return nil, fmt.Errorf("secret %s: the machine's pillar has only Salt's mask at %s", name, pillarKeys[i])
 		default:
 			values[name] = fmt.Sprint(value)
 		}
@@ -102,7 +102,7 @@ func queryPillar(ctx context.Context, saltDir string, keys []string) (pillarResp
 	// Give salt-call its own process group, so that a cancellation also kills its children.
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	cmd.Cancel = func() error {
-		reader.Close()
+		reader.Close() // interrupts the decoder
 		return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL)
 	}
 	err = cmd.Start()
@@ -111,13 +111,14 @@ func queryPillar(ctx context.Context, saltDir string, keys []string) (pillarResp
 		return pillarResponse{}, err
 	}
 
+	// Allow one maximum-size value per key. The +1 leaves room for the JSON around the values.
 	const maxEscape = len(`\ud83d\ude00`) // longest JSON encoding of one character
 	maxResponseSize := int64(len(keys)+1) * int64(maxVariableSize*maxEscape)
 	decoder := json.NewDecoder(io.LimitReader(reader, maxResponseSize))
 	decoder.UseNumber()
 	var response pillarResponse
 	decodeErr := decoder.Decode(&response)
-	reader.Close()
+	reader.Close() // keeps salt-call from blocking on a full pipe
 	if err := cmd.Wait(); err != nil {
 		return pillarResponse{}, fmt.Errorf("salt-call: %w: try salt-call pillar.ls on the machine", err)
 	}

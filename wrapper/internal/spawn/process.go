@@ -30,10 +30,11 @@ type localProcess struct {
 // PID implements Process.
 func (p *localProcess) PID() int { return p.proc.Pid }
 
-// Start implements Process.
+// Start implements Process. It returns the process's start time.
 func (p *localProcess) Start() uint64 { return p.startTime }
 
-// Exec implements Process. If the process is killed at the very moment of the exec, Exec may still report success.
+// Exec implements Process. The deadline is a time since boot. If the process is killed at the very moment of the exec,
+// Exec may still report success.
 func (p *localProcess) Exec(deadline time.Duration) error {
 	if p.suspended != nil {
 		return p.suspended.resume(deadline)
@@ -45,7 +46,7 @@ func (p *localProcess) Exec(deadline time.Duration) error {
 	if err != nil {
 		return fmt.Errorf("encode instruction: %w", err)
 	}
-	p.params.Env = nil
+	p.params.Env = nil // no longer needed
 	_, writeErr := p.control.Write(encoded)
 	p.control.Close()
 

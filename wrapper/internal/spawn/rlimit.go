@@ -109,7 +109,8 @@ func maxOpenFiles() uint64 {
 	if n, err := strconv.ParseUint(strings.TrimSpace(string(text)), 10, 64); err == nil {
 		return n
 	}
-	return 1 << 20
+	const kernelDefault = 1 << 20
+	return kernelDefault
 }
 
 // ExplainExceededLimit guesses from a command's exit code which resource limit ended it, and returns a message for the
@@ -126,7 +127,7 @@ func ExplainExceededLimit(limits saltpeter.Limits, code int, cpuTime time.Durati
 	case syscall.SIGKILL:
 		// The kernel enforces the limit on sampled CPU time, which differs a little from the time that /proc reports.
 		allowed := time.Duration(limits["cpu"]) * time.Second
-		tolerance := max(allowed/20, time.Second/2)
+		tolerance := max(allowed/20, time.Second/2) // 5%, but at least half a second
 		if isSet("cpu") && cpuTime >= allowed-tolerance {
 			return fmt.Sprintf("killed, probably for using up its CPU time of %v (limits: cpu)", allowed)
 		}

@@ -35,8 +35,10 @@ const workDirStatTimeout = time.Second
 
 // startSuspended starts a command and stops it before its first instruction.
 func (e *LocalExecutor) startSuspended(params execParams) (*localProcess, error) {
+	workDir := params.Dirs[0] // only the helper process tries the fallback directories that follow
+
 	// Starting a process in a directory on a dead file system would block all other starts by this wrapper.
-	if !isResponsiveDir(params.Dirs[0]) {
+	if !isResponsiveDir(workDir) {
 		return nil, errors.New("the working directory is not responding")
 	}
 
@@ -51,7 +53,7 @@ func (e *LocalExecutor) startSuspended(params execParams) (*localProcess, error)
 	}
 	defer writer.Close()
 	attr := &os.ProcAttr{
-		Dir:   params.Dirs[0],
+		Dir:   workDir,
 		Env:   params.Env,
 		Files: []*os.File{devNull, writer, writer},
 		Sys:   &syscall.SysProcAttr{Setsid: true, Ptrace: true},
@@ -146,7 +148,7 @@ func (p *localProcess) runTracer(params execParams, attr *os.ProcAttr, started c
 }
 
 // pathViaThreadProcDir rewrites an absolute path so that it works only while the calling thread is alive. The new path
-// leads through the thread's directory in /proc.
+// leads into the thread's directory in /proc, and from there back up to the root.
 //
 // Do not call it on the main thread, whose directory remains until the dead process is reaped.
 func pathViaThreadProcDir(path string) string {
@@ -185,6 +187,7 @@ func (p *localProcess) awaitPtraceStop(oomScore string) error {
 }
 
 // resume lets the command run. It fails if the deadline has passed, or if the process died while it was suspended.
+// The deadline is a time since boot.
 func (s *ptraceStoppedCommand) resume(deadline time.Duration) (err error) {
 	s.once.Do(func() {
 		s.deadline <- deadline
