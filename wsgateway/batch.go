@@ -29,7 +29,7 @@ const maxConcurrentReports = 2
 // These limits apply to one target's share of a batch, so that a command with a lot of output cannot crowd out others.
 const (
 	maxUpdatesPerTarget = 64
-	maxBytesPerTarget   = wire.MaxOutput + 4<<10
+	maxBytesPerTarget   = wire.MaxOutput + 4<<10 // the largest output update, plus 4 KiB to spare
 )
 
 // These constants bound the delay before a failed batch is sent again. The maximum is short, because a new leader is
@@ -50,7 +50,8 @@ type updateBatcher struct {
 	metrics       *metrics
 	releaseBudget func(int64) // returns bytes to Gateway.queueBudget
 
-	// queuedUpdates and queuedBytes count the updates that are pending or in flight.
+	// queuedUpdates and queuedBytes count the updates that are pending or in flight. They don't measure queue, which
+	// holds targets.
 	queuedUpdates, queuedBytes atomic.Int64
 	// readyUpdates and readyBytes count the updates that the next Report call could include.
 	readyUpdates, readyBytes atomic.Int64
@@ -64,7 +65,7 @@ type updateBatcher struct {
 
 	mu sync.Mutex // guards queue
 	// queue holds the targets (*sessionTargetState) that have updates to send. A target is never in the queue and in a
-	// batch at the same time, nor in two batches at once.
+	// batch at the same time, nor in two batches at once. Its queued flag stays set while it is in a batch.
 	queue list.List
 }
 
@@ -171,13 +172,13 @@ func (b *updateBatcher) fillBatch() *reportBatch {
 		if target == nil {
 			return batch
 		}
-		report, size, fits := b.takeTargetUpdates(target, batch)
-		if !fits {
+		report, size, noRoom := b.takeTargetUpdates(target, batch)
+		if noRoom {
 			b.requeueFront(target)
 			return batch
 		}
 		if len(report.Updates) == 0 {
-			continue
+			continue // the target has nothing to send any more
 		}
 
 		batch.targets = append(batch.targets, target)
@@ -190,24 +191,24 @@ func (b *updateBatcher) fillBatch() *reportBatch {
 }
 
 // takeTargetUpdates builds a report from the target's pending updates, and marks those updates as in flight. It takes
-// only as many updates as fit in the batch. If none fit, it returns false.
+// only as many updates as fit in the batch. noRoom is true if the target has pending updates, but none of them fit.
 //
-// The caller must add the report to the batch.
+// The caller must add the report to the batch, unless it is empty.
 func (b *updateBatcher) takeTargetUpdates(
 	target *sessionTargetState, batch *reportBatch,
-) (report saltpeter.Report, size int64, fits bool) {
+) (report saltpeter.Report, size int64, noRoom bool) {
 	target.session.mu.Lock()
 	defer target.session.mu.Unlock()
 	if len(target.pending) == 0 {
 		// The updates were dropped while the target was in the queue.
 		target.queued = false
-		return saltpeter.Report{}, 0, true
+		return saltpeter.Report{}, 0, false
 	}
 
 	// Count the updates that fit.
 	maxUpdates := min(b.limits.BatchUpdates-batch.updates, maxUpdatesPerTarget)
 	maxBytes := min(b.limits.BatchBytes-batch.bytes, maxBytesPerTarget)
-	size = reportOverhead
+	size = reportOverhead // the size of a report without updates
 	count := 0
 	for count < len(target.pending) && count < maxUpdates {
 		nextSize := updateSize(&target.pending[count])
@@ -220,19 +221,21 @@ func (b *updateBatcher) takeTargetUpdates(
 		count++
 	}
 	if count == 0 {
-		return saltpeter.Report{}, 0, false
+		return saltpeter.Report{}, 0, true
 	}
 
 	// None of the target's updates is ready until this Report call returns, not even those that stay pending.
 	b.adjustReadyTotals(-len(target.pending), -target.pendingBytes)
 
-	target.pendingBytes -= size - reportOverhead
+	// Move the counted updates from pending to inFlight.
+	takenBytes := size - reportOverhead
+	target.pendingBytes -= takenBytes
 	target.inFlight = target.pending[:count:count] // no spare capacity, because requeueInFlight appends to it
 	target.pending = target.pending[count:]
 	if len(target.pending) == 0 {
-		target.pending = nil
+		target.pending = nil // don't keep the array alive
 	}
-	return saltpeter.Report{Ref: target.ref, Nonce: target.nonce, Updates: target.inFlight}, size, true
+	return saltpeter.Report{Ref: target.ref, Nonce: target.nonce, Updates: target.inFlight}, size, false
 }
 
 // sendBatch sends a batch to the leader, and passes the outcome for each target to that target's session.
@@ -256,7 +259,8 @@ func (b *updateBatcher) sendBatch(ctx context.Context, batch *reportBatch) error
 func (b *updateBatcher) reportToLeader(
 	ctx context.Context, reports []saltpeter.Report,
 ) ([]saltpeter.ReportResponse, error) {
-	ctx, cancel := context.WithTimeout(ctx, b.limits.Report)
+	timeout := b.limits.Report
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	responses, err := b.leader.Report(ctx, reports)
 	if err != nil {
@@ -301,7 +305,7 @@ func (b *updateBatcher) requeueFront(target *sessionTargetState) {
 	sleep.NotifyNonBlocking(b.wake)
 }
 
-// countQueuedUpdate counts a new update of the given size as not yet committed.
+// countQueuedUpdate counts a new pending update of the given size. releaseUpdateQuota undoes this.
 func (b *updateBatcher) countQueuedUpdate(size int64) {
 	b.queuedUpdates.Add(1)
 	b.queuedBytes.Add(size)

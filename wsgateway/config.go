@@ -92,7 +92,8 @@ type Config struct {
 	// KeyMark returns a fingerprint of the key that Salt has accepted for a machine, so that the gateway can notice
 	// when the key changes. It must not query a Salt master. KeyMark is nil if no fingerprints are available.
 	KeyMark func(machine string) string
-	// Waiters tracks the standby wrappers on this node. If it is nil, standby wrappers are rejected.
+	// Waiters tracks the standby wrappers on this node, which connect before there is anything to run. If it is nil,
+	// standby wrappers are rejected.
 	Waiters StandbyRegistry
 
 	Limits     Limits
@@ -103,7 +104,7 @@ type Config struct {
 // Limits bounds the resources that wrappers can use, even if they are broken or hostile. A field that is zero gets a
 // default value.
 type Limits struct {
-	Sessions   int // maximum number of WebSocket connections
+	Sessions   int // maximum number of sessions; a session is one wrapper's WebSocket connection
 	Handshakes int // maximum number of connections not yet upgraded to WebSocket; more wait to be accepted
 	PerMachine int // maximum number of sessions that identified as the same machine
 	Runs       int // maximum number of runs on one session

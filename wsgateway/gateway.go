@@ -29,6 +29,8 @@ const (
 )
 
 // Gateway serves the wrappers that connect to one node. Create it with New and start it with Serve.
+//
+// A wrapper runs commands on a machine. Its connection is a session, and its machine's part in one run is a target.
 type Gateway struct {
 	cfg     Config
 	limits  Limits
@@ -218,7 +220,8 @@ func (g *Gateway) registerSession(s *session) {
 	g.mu.Unlock()
 }
 
-// unregisterSession removes s and its targets from the gateway, and decrements the machine's session count.
+// unregisterSession removes s and its targets from the gateway, and decrements the machine's session count. machine is
+// "" if the session never proved a machine name, and so was not counted.
 func (g *Gateway) unregisterSession(s *session, machine string, targets []*sessionTargetState) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -290,7 +293,7 @@ func (g *Gateway) logRateLimited(level slog.Level, machine, text string, args ..
 }
 
 // millisSinceLeaderContact returns the milliseconds since this node's last contact with the leader, or -1 if there was
-// none.
+// none. The result is a pointer for the optional field wire.Message.LeaderAge, and is never nil.
 func (g *Gateway) millisSinceLeaderContact() *int64 {
 	ms := int64(-1)
 	if age, known := g.cfg.Contact(); known {

@@ -34,10 +34,11 @@ func (s *session) handleHeartbeat(msg *wire.Message) error {
 		s.deadlineSetAt = time.Time{} // makes waitUntilReadyToRead set a new deadline
 	}
 
-	// Schedule the response. It includes the gateways' URLs if they have changed.
+	// Schedule the response. The session's writer goroutine sends whatever the "Due" flags ask for. The response
+	// includes the gateways' URLs if they have changed.
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.lastBeat = msg.N
+	s.lastBeat = msg.N // the heartbeat's number
 	s.beatDue = true
 	urls := *s.gateway.urls.Load()
 	if s.authenticated && urls != s.urls {
@@ -97,6 +98,7 @@ func (h *heartbeatForwarder) run(ctx context.Context) {
 			return
 		case <-h.added:
 		}
+		// Let more heartbeats accumulate.
 		if !sleep.For(ctx, h.limits.HeardEvery) {
 			return
 		}
@@ -114,7 +116,7 @@ func (h *heartbeatForwarder) flush(ctx context.Context) error {
 	clear(h.refs)
 	h.mu.Unlock()
 
-	ctx, cancel := context.WithTimeout(ctx, h.limits.Ask)
+	ctx, cancel := context.WithTimeout(ctx, h.limits.Ask) // Ask is the timeout for calls to the leader
 	defer cancel()
 	for chunk := range slices.Chunk(refs, maxHeartbeatsPerCall) {
 		if err := h.leader.Heard(ctx, chunk); err != nil {

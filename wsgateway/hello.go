@@ -14,7 +14,7 @@ import (
 // shows that the cluster launched the wrapper. The proof is a signature that shows which machine the wrapper runs on.
 // If both are valid, the gateway responds with the list of runs that the wrapper should start.
 
-// noOrdinal is the run number to use when a response is not about a particular run.
+// noOrdinal takes the place of a run's index (its ordinal) in a response that is not about a particular run.
 const noOrdinal = 0
 
 // keyingMaterialBytes is how many bytes the gateway and the wrapper each export from their TLS connection.
@@ -23,20 +23,21 @@ const keyingMaterialBytes = 32
 // handleHello handles a wrapper's opening message. It verifies the wrapper's start token and its machine's identity,
 // and then sends the wrapper its runs.
 func (s *session) handleHello(ctx context.Context, msg *wire.Message) error {
+	// A session opens only once. s.standby is set if it has opened as a standby wrapper, which waits for launches.
 	if s.runsSent || s.helloRejected || s.standby != nil {
 		return newProtocolViolation("second hello")
 	}
-	wrapper, err := parseHello(msg)
+	claimed, err := parseHello(msg)
 	if err != nil {
 		return err
 	}
 
 	// A wrapper that was told to retry sends the message again, but must not change its identity.
-	if s.wrapper != nil && !s.wrapper.matches(wrapper) {
+	if s.wrapper != nil && !s.wrapper.matches(claimed) {
 		return newProtocolViolation("hello changed")
 	}
 
-	err = s.verifyToken(ctx, wrapper.info.Launch, msg.Token)
+	err = s.verifyToken(ctx, claimed.info.Launch, msg.Token)
 	if errors.Is(err, ErrTokenUnchecked) {
 		return s.askWrapperToRetry(noOrdinal, "the token can't be checked here yet")
 	}
@@ -46,29 +47,30 @@ func (s *session) handleHello(ctx context.Context, msg *wire.Message) error {
 		return s.rejectHello("token refused")
 	}
 
-	exporter, err := s.tlsKeyingMaterial()
+	tlsBinding, err := s.tlsKeyingMaterial()
 	if err != nil {
 		return err
 	}
 	cluster := s.gateway.cfg.Cluster
-	transcript := wire.HandshakeTranscript(cluster, msg.Launch, msg.Machine, msg.Nonce, s.challenge[:], exporter)
+	transcript := wire.HandshakeTranscript(cluster, msg.Launch, msg.Machine, msg.Nonce, s.challenge[:], tlsBinding)
 	if err := s.verifyIdentity(ctx, msg, transcript); err != nil {
 		return s.rejectIdentity(msg, err)
 	}
 
 	// Count the session only once, even if the message is repeated.
 	if s.wrapper == nil {
-		if !s.gateway.reserveMachineSessionSlot(wrapper.info.Machine) {
+		if !s.gateway.reserveMachineSessionSlot(claimed.info.Machine) {
 			return errTooManySessions
 		}
 		s.mu.Lock() // the batcher reads s.wrapper when it rejects the updates of a resumed run
-		s.wrapper = wrapper
+		s.wrapper = claimed
 		s.mu.Unlock()
 		s.markAuthenticated()
 	}
 	return s.fetchAndSendAssignedRuns(ctx)
 }
 
+// verifyToken checks a wrapper's start token. limits.Ask is the timeout for such calls to the rest of the node.
 func (s *session) verifyToken(ctx context.Context, launch saltpeter.LaunchID, token string) error {
 	ctx, cancel := context.WithTimeout(ctx, s.gateway.limits.Ask)
 	defer cancel()

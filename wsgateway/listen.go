@@ -61,7 +61,7 @@ type handshakeLimitListener struct {
 
 func (l *handshakeLimitListener) Accept() (net.Conn, error) {
 	select {
-	case l.slots <- struct{}{}:
+	case l.slots <- struct{}{}: // take a slot; Gateway.releaseHandshakeSlot frees it
 	case <-l.stopping:
 		return nil, net.ErrClosed
 	}
@@ -102,6 +102,7 @@ func (g *Gateway) handleUpgrade(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Connection", "close")
 
 	conn, _ := r.Context().Value(connContextKey{}).(net.Conn) // set by newHTTPServer for every connection
+	// The connection is an optionalTLSConn only if TLS is configured.
 	if sniffed, ok := conn.(*optionalTLSConn); ok {
 		tlsConn := sniffed.tlsConn.Load()
 		if tlsConn == nil {
@@ -150,5 +151,6 @@ func (g *Gateway) serveLegacyWrapper(w http.ResponseWriter, r *http.Request) {
 	// This must happen before releaseHandshakeSlot, because Serve waits for handshakeWG first and then for legacyWG.
 	g.legacyWG.Add(1)
 	defer g.legacyWG.Done()
+	// serve calls releaseHandshakeSlot once the connection is upgraded.
 	g.legacy.serve(g.stopping, w, r, g.releaseHandshakeSlot)
 }

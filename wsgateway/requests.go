@@ -18,8 +18,11 @@ import (
 //   - "locked" reports that another run holds the job's lock.
 //
 // The session's reader goroutine waits for the leader's response. This keeps requests in order, and queues a grant
-// before the first update is read. The wait is at most Limits.Ask, so heartbeats are still answered in time. Only a
-// standby wrapper, which serves many launches, has its start requests handled concurrently.
+// before the first update is read. The wait has a timeout (Limits.Ask), so heartbeats are still answered in time. Only
+// a standby wrapper, which serves many launches, has its start requests handled concurrently.
+//
+// A message's Run field is an ordinal: a small number that identifies a target on this session only (target.ordinal).
+// Its RunNum field is the run's number in the cluster.
 
 // These constants limit the lengths of the fields in a wrapper's messages, in bytes.
 const (
@@ -84,6 +87,8 @@ func (s *session) handleStartRequest(ctx context.Context, msg *wire.Message) err
 	s.mu.Lock()
 	wrapper := s.wrapperIdentityFor(target)
 	s.mu.Unlock()
+
+	// Either one is nil, without an error, if the session doesn't know it.
 	if target == nil || wrapper == nil {
 		return newProtocolViolation("start without hello")
 	}
@@ -122,7 +127,10 @@ func (s *session) requestStartGrant(
 	ctx, cancel := context.WithTimeout(ctx, s.gateway.limits.Ask)
 	defer cancel()
 	resp, err := s.gateway.cfg.Leader.Start(ctx, saltpeter.GrantRequest{
-		Sight: wrapper.info, Ref: target.ref, Nonce: wrapper.nonce, Ask: msg.Ask,
+		Sight: wrapper.info, // who is asking
+		Ref:   target.ref,
+		Nonce: wrapper.nonce,
+		Ask:   msg.Ask,
 	})
 	if err == nil && resp.Granted && resp.Spec == nil {
 		err = errGrantWithoutSpec
@@ -187,7 +195,8 @@ func (s *session) handleResume(ctx context.Context, msg *wire.Message) error {
 		return s.askWrapperToRetry(msg.Run, "no answer from the leader")
 	}
 
-	isGrantHolder := !resp.Unknown && resp.Winner
+	runExists := !resp.Unknown
+	isGrantHolder := runExists && resp.Winner
 	if !isGrantHolder {
 		return s.respondToFailedResume(target, &resp)
 	}
@@ -202,6 +211,7 @@ func (s *session) handleResume(ctx context.Context, msg *wire.Message) error {
 
 // respondToFailedResume responds to a wrapper that tried to resume a target without having permission to run it.
 func (s *session) respondToFailedResume(target *sessionTargetState, resp *saltpeter.ResumeResponse) error {
+	// Allow one failure for each run that a session may have.
 	s.failedResumes++
 	if s.failedResumes > s.gateway.limits.Runs {
 		return newProtocolViolation("too many failed resume requests")
@@ -223,11 +233,11 @@ func (s *session) respondToFailedResume(target *sessionTargetState, resp *saltpe
 }
 
 // recordAndSendStartGrant records that this session's wrapper may run the target's command, and then notifies the
-// wrapper.
+// wrapper. requestNum is the Ask field of the wrapper's request, which a "grant" message repeats.
 func (s *session) recordAndSendStartGrant(
 	target *sessionTargetState, nonce saltpeter.Nonce, requestNum uint32, resp *saltpeter.ResumeResponse,
 ) error {
-	// If the wrapper has reconnected, its older sessions give up the target.
+	// If the wrapper has reconnected, its older sessions give up the target. registerTarget returns their entries.
 	for _, other := range s.gateway.registerTarget(target) {
 		other.session.releaseTargetToNewerSession(other, nonce)
 	}
@@ -235,15 +245,7 @@ func (s *session) recordAndSendStartGrant(
 	// Record the grant and queue the response under one lock, so that a kill message can't overtake the response.
 	s.mu.Lock()
 	defer s.mu.Unlock()
-
-	// Recording the grant may drop the pending updates. If so, subtract them from the totals that include them.
-	countedAsReady := target.queued && target.inFlight == nil
-	pendingBytes := target.pendingBytes
-	dropped := target.setAuthorizedWrapper(nonce, resp.Next)
-	if countedAsReady && len(dropped) > 0 {
-		s.gateway.batcher.adjustReadyTotals(-len(dropped), -pendingBytes)
-	}
-	s.releaseUpdateQuota(dropped)
+	s.recordGrantLocked(target, nonce, resp.Next)
 
 	// If the command has not started, send the grant.
 	kill := resp.Kill || target.killCommitted
@@ -274,6 +276,21 @@ func (s *session) recordAndSendStartGrant(
 	return nil
 }
 
+// recordGrantLocked records that the wrapper with the given nonce holds the target's grant. expectedSeq is the sequence
+// number of the wrapper's next update, or 0 for a new grant. The caller must hold s.mu.
+func (s *session) recordGrantLocked(target *sessionTargetState, nonce saltpeter.Nonce, expectedSeq uint64) {
+	// The batcher counts a queued target's pending updates as ready to send, unless earlier ones are still in flight.
+	countedAsReady := target.queued && target.inFlight == nil
+	pendingBytes := target.pendingBytes
+
+	// This drops either all pending updates, which the wrapper will resend, or none.
+	dropped := target.setAuthorizedWrapper(nonce, expectedSeq)
+	if countedAsReady && len(dropped) > 0 {
+		s.gateway.batcher.adjustReadyTotals(-len(dropped), -pendingBytes)
+	}
+	s.releaseUpdateQuota(dropped)
+}
+
 // handleJobLockConflict handles a wrapper's report that it can't start a command, because another run holds the job's
 // lock. It forwards the report to the leader.
 func (s *session) handleJobLockConflict(ctx context.Context, msg *wire.Message) error {
@@ -287,7 +304,8 @@ func (s *session) handleJobLockConflict(ctx context.Context, msg *wire.Message) 
 	s.mu.Unlock()
 
 	// The wrapper must have proved its machine's identity, and must not have the grant yet.
-	if !s.runsSent || target == nil || wrapper == nil || holdsGrant {
+	sessionAccepted := s.runsSent
+	if !sessionAccepted || target == nil || wrapper == nil || holdsGrant {
 		return newProtocolViolation("locked without hello, or after a grant")
 	}
 	if len(msg.Text) > maxTextLen {

@@ -136,7 +136,8 @@ func (k *SaltKeyVerifier) lookupCachedKey(machine string) []byte {
 	return nil
 }
 
-// verifySignature returns nil if signature is a valid signature of transcript by the key in keyPEM.
+// verifySignature returns nil if signature is a valid signature of transcript by the key in keyPEM. An error wraps
+// ErrIdentityUnavailable if the key can't be parsed, and ErrIdentityRefused otherwise.
 func verifySignature(keyPEM, transcript, signature []byte) error {
 	key, err := parseSaltKey(keyPEM)
 	if err != nil {

@@ -163,7 +163,8 @@ func (s *session) resetAuthDeadline() error {
 	if s.authenticated {
 		return nil
 	}
-	if err := s.conn.SetReadDeadline(time.Now().Add(s.gateway.limits.Hello)); err != nil {
+	authTimeout := s.gateway.limits.Hello
+	if err := s.conn.SetReadDeadline(time.Now().Add(authTimeout)); err != nil {
 		return errPeerClosed
 	}
 	return nil
@@ -185,7 +186,8 @@ func (s *session) waitUntilReadyToRead() error {
 	}
 
 	now := time.Now()
-	idleTimeout := max(s.gateway.limits.Idle, 3*s.heartbeatInterval)
+	const minIdleHeartbeats = 3 // a peer with slow heartbeats may stay silent for this many intervals
+	idleTimeout := max(s.gateway.limits.Idle, minIdleHeartbeats*s.heartbeatInterval)
 	// Setting a deadline costs a timer operation, so do it only after a quarter of the timeout has passed.
 	if s.authenticated && now.Sub(s.deadlineSetAt) > idleTimeout/4 {
 		s.deadlineSetAt = now

@@ -29,7 +29,7 @@ func (s *session) findOrAddTarget(ordinal int, ref saltpeter.TargetRef) (*sessio
 	defer s.mu.Unlock()
 	tooManyRuns := ordinal >= s.gateway.limits.Runs
 	if s.standby != nil {
-		// A standby session may have twice its limit, because some of its targets may already be finished.
+		// A standby session may have twice its limit of concurrent runs, because some targets may already be finished.
 		tooManyRuns = len(s.targets) >= 2*s.gateway.limits.Waiting
 	}
 	if tooManyRuns {
@@ -64,11 +64,11 @@ func (s *session) pruneObsoleteTargets(ordinal int, ref saltpeter.TargetRef) (pr
 	// Filter s.targets in place.
 	kept := s.targets[:0]
 	for _, target := range s.targets {
-		finished := target.finished && !target.ackDue && !target.queued && len(target.pending) == 0
+		fullyReported := target.finished && !target.ackDue && !target.queued && len(target.pending) == 0
 		// The wrapper gave up on this target before it got permission to start, and has now received it again.
 		relaunched := target.ref == ref && target.ordinal < ordinal && !target.holdsGrant
 		rejectedLongAgo := !target.rejectedAt.IsZero() && time.Since(target.rejectedAt) > rejectedRunTTL
-		if finished || relaunched || rejectedLongAgo {
+		if fullyReported || relaunched || rejectedLongAgo {
 			pruned = append(pruned, target)
 		} else {
 			kept = append(kept, target)
@@ -99,6 +99,7 @@ func (s *session) targetIndexByOrdinal(ordinal int) (index int, found bool) {
 // targetForMessage returns the target that a "start" or "locked" message refers to, or nil if there is none. A standby
 // wrapper's message may refer to a new target, which is then added to the session.
 func (s *session) targetForMessage(msg *wire.Message) (*sessionTargetState, error) {
+	// msg.Run is the target's ordinal on this session. msg.RunNum is the cluster-wide run number, or 0 if not given.
 	standby := s.standby
 	if standby == nil || msg.RunNum == 0 {
 		return s.targetByOrdinal(msg.Run), nil

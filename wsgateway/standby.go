@@ -14,8 +14,8 @@ import (
 // authenticates with a "wait" message, and stays connected. The gateway then sends it each launch (a list of runs to
 // start). The wrapper must still ask for permission to start each command.
 
-// StandbyRegistry tracks the standby wrappers that are connected to this node. A standby wrapper is started in advance,
-// and waits for jobs to run.
+// StandbyRegistry tracks the standby wrappers that are connected to this node. The gateway's registry is
+// Config.Waiters.
 type StandbyRegistry interface {
 	// Wanted reports whether standby wrappers are enabled.
 	Wanted() bool
@@ -28,17 +28,18 @@ type StandbyRegistry interface {
 	Gone(w StandbyWrapper)
 }
 
-// StandbyWrapper is a wrapper that was started in advance, and is now connected and waiting for jobs to run.
+// StandbyWrapper is a standby wrapper that is connected to this node.
 type StandbyWrapper interface {
 	// Sight returns the information that the wrapper sent about itself.
 	Sight() saltpeter.StandbyInfo
-	// Launch tells the waiting wrapper to execute the given runs. It returns false if the wrapper definitely did not
-	// receive the message.
+	// Launch tells the wrapper to execute the given runs. It returns false if the wrapper definitely did not receive
+	// the message.
 	Launch(id saltpeter.LaunchID, runs []saltpeter.LaunchedRun) bool
 }
 
 const (
-	// maxPlaceLen limits the length of wire.Message.Place, in bytes.
+	// maxPlaceLen limits the length of wire.Message.Place, in bytes. A place is usually the wrapper's path. A standby
+	// wrapper receives only the jobs that have the same place.
 	maxPlaceLen = 4096
 	// maxStandbySilence is how long a standby wrapper may be silent and still receive launches. A longer silence
 	// suggests that its machine is down.
@@ -50,8 +51,7 @@ const (
 	rejectedRunTTL = time.Minute
 )
 
-// standbyWrapperSession holds the extra state of a session with a standby wrapper, which stays connected and serves
-// many launches.
+// standbyWrapperSession holds the extra state of a session with a standby wrapper. It implements StandbyWrapper.
 type standbyWrapperSession struct {
 	session *session
 	info    saltpeter.StandbyInfo
@@ -72,7 +72,7 @@ type standbyWrapperSession struct {
 
 	lastSeen        atomic.Int64  // time of the last message, in nanoseconds since startedAt
 	startedAt       time.Time     // when the wait message arrived
-	acceptsLaunches bool          // the wrapper is registered with Config.Waiters; used only by the reader goroutine
+	acceptsLaunches bool          // the wrapper is in the StandbyRegistry; used only by the reader goroutine
 	unrequestedRuns atomic.Int32  // the number of runs that the wrapper has received but not yet asked to start
 	requestSlots    chan struct{} // one slot per request in flight
 	requests        sync.WaitGroup
@@ -80,8 +80,8 @@ type standbyWrapperSession struct {
 
 func (g *Gateway) standbyEnabled() bool { return g.cfg.Waiters != nil && g.cfg.Waiters.Wanted() }
 
-// handleStandbyMessage handles a "wait" message from a pre-started wrapper. The wrapper sends this message once when it
-// is ready to run jobs, and again when it stops accepting jobs.
+// handleStandbyMessage handles a "wait" message. A wrapper sends one when it is ready for launches, and another with
+// Done set when it stops accepting them. The gateway confirms each with an empty "runs" message.
 func (s *session) handleStandbyMessage(ctx context.Context, msg *wire.Message) error {
 	if s.standby == nil {
 		return s.registerStandby(ctx, msg)
@@ -99,7 +99,9 @@ func (s *session) handleStandbyMessage(ctx context.Context, msg *wire.Message) e
 // registerStandby handles a standby wrapper's first message. It verifies the machine's identity, and then makes the
 // wrapper available for launches.
 func (s *session) registerStandby(ctx context.Context, msg *wire.Message) error {
-	if s.wrapper != nil || s.runsSent || s.helloRejected {
+	// A connection opens with either "hello" or "wait", never both.
+	alreadyOpened := s.wrapper != nil || s.runsSent || s.helloRejected
+	if alreadyOpened {
 		return newProtocolViolation("wait after hello")
 	}
 	info, err := parseStandbyInfo(msg)
@@ -121,17 +123,17 @@ func (s *session) registerStandby(ctx context.Context, msg *wire.Message) error 
 
 	// Verify the machine's identity. Read the fingerprint first, so that a key change during the check is noticed.
 	standby.keyFingerprint.Store(standby.currentKeyFingerprint())
-	exporter, err := s.tlsKeyingMaterial()
+	keyingMaterial, err := s.tlsKeyingMaterial()
 	if err != nil {
 		return err
 	}
-	standby.transcript = wire.StandbyTranscript(s.gateway.cfg.Cluster, msg.Machine, s.challenge[:], exporter)
+	standby.transcript = wire.StandbyTranscript(s.gateway.cfg.Cluster, msg.Machine, s.challenge[:], keyingMaterial)
 	if err := s.verifyIdentity(ctx, msg, standby.transcript); err != nil {
 		return s.rejectIdentity(msg, err)
 	}
 	standby.keyCheckedAt = standby.startedAt
 
-	// Accept the wrapper. An empty list of runs is the confirmation.
+	// Accept the wrapper, and confirm that to it.
 	if !s.gateway.reserveMachineSessionSlot(info.Machine) {
 		return errTooManySessions
 	}
@@ -181,13 +183,16 @@ func (sb *standbyWrapperSession) Launch(id saltpeter.LaunchID, runs []saltpeter.
 	s := sb.session
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
+	// A run enters s.targets when the wrapper asks to start it. Until then, it counts in unrequestedRuns.
 	activeRuns := int(sb.unrequestedRuns.Load()) + len(runs)
 	for _, target := range s.targets {
 		if !target.finished {
 			activeRuns++
 		}
 	}
-	if s.isClosing() || activeRuns > s.gateway.limits.Waiting {
+	maxActiveRuns := s.gateway.limits.Waiting
+	if s.isClosing() || activeRuns > maxActiveRuns {
 		return false
 	}
 
@@ -220,14 +225,15 @@ func (sb *standbyWrapperSession) timeSinceLastMessage() time.Duration {
 	return time.Since(sb.startedAt) - time.Duration(sb.lastSeen.Load())
 }
 
-// rateLimitCost returns how much a standby wrapper's request counts against the session's rate limit. Call it only
-// once per request.
+// rateLimitCost returns how much a standby wrapper's request counts against the session's rate limit. It may also
+// decrement unrequestedRuns, so call it only once per request.
 func (sb *standbyWrapperSession) rateLimitCost(msg *wire.Message) float64 {
 	// The gateway expects one start request for each run that it has sent. Those requests are cheap.
+	const expectedStartCost = 1
 	isExpected := msg.Type == wire.TypeStart && sb.unrequestedRuns.Load() > 0
 	if isExpected {
 		sb.unrequestedRuns.Add(-1)
-		return 1
+		return expectedStartCost
 	}
 	return requestCost
 }

@@ -22,12 +22,14 @@ func (sb *standbyWrapperSession) recheckKeyIfDue(ctx context.Context) error {
 	}
 	elapsed := time.Since(sb.keyCheckedAt)
 	retryDue := sb.keyCheckFailed.Load() && elapsed >= keyRetryDelay
-	periodicCheckDue := elapsed >= sb.session.gateway.limits.ProveEvery
+	checkInterval := sb.session.gateway.limits.ProveEvery
+	periodicCheckDue := elapsed >= checkInterval
 	if !retryDue && !periodicCheckDue {
 		return nil
 	}
 	sb.keyCheckedAt = time.Now()
 	sb.checkingKey.Store(true)
+	// An error from recheckKey is not returned here. It closes the session.
 	return sb.runRequestAsync(ctx, func(ctx context.Context) error {
 		defer sb.checkingKey.Store(false)
 		return sb.recheckKey(ctx)
@@ -48,7 +50,8 @@ func (sb *standbyWrapperSession) isKeyStillAccepted(ctx context.Context) (bool, 
 // recheckKey checks that Salt still accepts the key with which the wrapper proved its identity, and records the result.
 // It returns an error only if the session must be closed.
 func (sb *standbyWrapperSession) recheckKey(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, sb.session.gateway.limits.Ask)
+	verifyTimeout := sb.session.gateway.limits.Ask
+	ctx, cancel := context.WithTimeout(ctx, verifyTimeout)
 	defer cancel()
 	fingerprint := sb.currentKeyFingerprint()
 	err := sb.session.gateway.cfg.Identity.Verify(ctx, sb.info.Machine, sb.proof, sb.transcript)

@@ -85,7 +85,7 @@ func hasSequenceNumber(kind saltpeter.UpdateKind) bool {
 }
 
 // nextSeqAfterUpdate returns the sequence number to expect after the given update. Most updates use one number, but an
-// update about skipped output can use several.
+// update about skipped output can use several. Its Covers field says how many.
 func nextSeqAfterUpdate(update *saltpeter.Update) uint64 { return update.Seq + max(update.Covers, 1) }
 
 // acceptUpdateIfInSequence reports whether an update should be forwarded to the leader. It remembers accepted updates
@@ -172,7 +172,7 @@ func (t *sessionTargetState) applyReportResponse(resp *saltpeter.ReportResponse)
 		return t.dropPendingUpdates()
 	}
 
-	t.committedNext = resp.Next
+	t.committedNext = resp.Next // the sequence number that the leader expects next
 	t.started = resp.Started
 	t.ended = resp.Done
 	t.ackDue = true
@@ -183,7 +183,8 @@ func (t *sessionTargetState) applyReportResponse(resp *saltpeter.ReportResponse)
 		dropped = t.dropPendingUpdates()
 	case resp.Next < nextAfterSent || resp.Later:
 		// The leader accepted only some of the updates, so the pending ones would leave a gap. The wrapper must resend.
-		// If the leader said "later", the resend request waits for the first heartbeat after a pause.
+		// resp.Later means that the leader takes no output for now. The resend request then waits for the first
+		// heartbeat after a pause.
 		dropped = t.dropSequencedUpdates()
 		t.nextSeq = resp.Next
 		t.hasGap = true

@@ -12,10 +12,15 @@ import (
 )
 
 // A wrapper reports on its command in updates, such as the start, a chunk of output or the result. This file validates
-// each update and adds it to the pending updates of its target (one machine's part in a run). The batcher sends them to
-// the leader. Once the leader has committed them, the wrapper gets an acknowledgment.
+// each update and tracks it for its target (one machine's part in a run), through these stages:
+//   - Pending: the update waits in target.pending for the batcher. It is "ready" for the next batch unless earlier
+//     updates of the target are in flight. The batcher keeps totals of the ready updates, to know when a batch is full.
+//   - In flight: the batcher has moved it to target.inFlight, and is sending it to the leader.
+//   - Committed: the session's writer goroutine sends the wrapper an acknowledgment (ack).
 //
-// Until then, an update counts against two memory quotas: one for its session, and one that all sessions share.
+// target.queued is true while the target is in the batcher's queue or has updates in flight.
+//
+// Until it is committed, an update counts against two memory budgets: its session's, and the gateway's queueBudget.
 
 // These are the largest exit code and signal number that a wrapper may report. The replicated state cannot
 // store larger ones.
@@ -36,8 +41,8 @@ func (s *session) handleOutputFrame(ctx context.Context, data []byte) error {
 			Kind:     saltpeter.UpdateSkip,
 			Seq:      frame.Seq,
 			AtMillis: frame.AtMillis,
-			Covers:   frame.Covers,
-			Skipped:  frame.Skipped,
+			Covers:   frame.Covers,  // how many sequence numbers the skip uses up
+			Skipped:  frame.Skipped, // how many bytes were omitted
 		}
 	}
 	return s.handleUpdate(ctx, frame.Run, &update)
@@ -60,7 +65,7 @@ func (s *session) handleJSONUpdate(ctx context.Context, msg *wire.Message) error
 		if !ok {
 			return newMalformedMessageError("declined for an unknown cause")
 		}
-		if msg.Unmatched {
+		if msg.Unmatched { // the machine already runs the command under another name
 			cause = saltpeter.EndUnmatched
 		}
 		update.Kind = saltpeter.UpdateDeclined
@@ -97,7 +102,7 @@ var endCauses = map[string]saltpeter.EndCause{
 func (s *session) handleUpdate(ctx context.Context, ordinal int, update *saltpeter.Update) error {
 	target := s.targetByOrdinal(ordinal)
 	if target == nil {
-		// A standby session removes its obsolete targets. Ignore a late update for one of them.
+		// A standby wrapper serves many runs, and its session forgets the old ones. Ignore a late update for those.
 		if s.standby != nil && ordinal < s.standby.nextOrdinal {
 			return nil
 		}
@@ -118,6 +123,7 @@ func (s *session) handleUpdate(ctx context.Context, ordinal int, update *saltpet
 	}
 	if !target.acceptUpdateIfInSequence(update) {
 		s.gateway.queueBudget.Release(size)
+		// The check may have scheduled an ack for a duplicate, or a resend request (expectDue) for a gap.
 		if target.ackDue || target.expectDue {
 			s.ensureWriterRunning()
 		}
@@ -129,8 +135,8 @@ func (s *session) handleUpdate(ctx context.Context, ordinal int, update *saltpet
 
 // authorizeUpdate reports whether this session may send the update for the target. The caller must hold s.mu.
 func (s *session) authorizeUpdate(target *sessionTargetState, update *saltpeter.Update) bool {
-	// A wrapper needs permission to start the command (the grant). Updates for a superseded target are allowed too,
-	// because they may have been in transit. They are dropped later.
+	// A wrapper needs permission to start the command (the grant). A target is superseded if its wrapper has a newer
+	// session, or the leader has rejected its updates. Updates may still be in transit then, and are dropped later.
 	if target.holdsGrant || target.superseded {
 		return true
 	}
@@ -138,7 +144,8 @@ func (s *session) authorizeUpdate(target *sessionTargetState, update *saltpeter.
 	// Without the grant, a wrapper may only report that it did not start the command. It may have got the grant on an
 	// earlier connection, and been rejected after reconnecting. Its report then changes the outcome from "lost" (253)
 	// to "not started" (254).
-	if update.Kind != saltpeter.UpdateDeclined || !s.runsSent {
+	sessionAccepted := s.runsSent
+	if update.Kind != saltpeter.UpdateDeclined || !sessionAccepted {
 		return false
 	}
 	wrapper := s.wrapperIdentityFor(target)
@@ -214,6 +221,8 @@ func (s *session) onReportResponse(target *sessionTargetState, resp *saltpeter.R
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
+	// Release the updates in flight first, because applyReportResponse clears them. It may also drop pending updates,
+	// and schedule an ack or a resend request.
 	s.releaseUpdateQuota(target.inFlight)
 	dropped := target.applyReportResponse(resp)
 	s.releaseUpdateQuota(dropped)
@@ -221,6 +230,7 @@ func (s *session) onReportResponse(target *sessionTargetState, resp *saltpeter.R
 	if resp.Refused != "" {
 		s.rejectUpdates(target, resp.Refused)
 	} else if resp.Kill && !target.killSent && !target.finished {
+		// The cluster has decided to kill the command, and the wrapper has not been told yet.
 		target.killCommitted = true
 		s.shutdownOnError(s.sendKillLocked(target))
 	}
@@ -247,8 +257,8 @@ func (s *session) rejectUpdates(target *sessionTargetState, reason string) {
 	s.shutdownOnError(s.sendLocked(&wire.Message{Type: wire.TypeRefused, Run: target.ordinal, Text: reason}))
 }
 
-// releaseUpdateQuota stops counting updates against the memory limits of the session and the gateway. Call it when the
-// updates are committed or dropped. The caller must hold s.mu.
+// releaseUpdateQuota stops counting updates against the memory budgets of the session and the gateway. Call it when
+// the updates are committed or dropped. The caller must hold s.mu.
 //
 // If the updates were counted as ready for the next batch, the caller must first call adjustReadyTotals.
 func (s *session) releaseUpdateQuota(updates []saltpeter.Update) {

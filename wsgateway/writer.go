@@ -100,6 +100,7 @@ func (s *session) writeLoop() {
 			}
 		}
 		if closeErr != nil {
+			// s.writing stays true, so that no other writer starts.
 			s.closeWithReason(closeErr)
 			return
 		}
@@ -148,7 +149,7 @@ func (s *session) takeOutgoingMessages() ([][]byte, *closeError) {
 		}
 	}
 
-	// Add the response to the latest heartbeat.
+	// Add the response to the latest heartbeat. N repeats its number. Stay asks an idle standby wrapper not to exit.
 	if s.beatDue {
 		msg := &wire.Message{
 			Type:      wire.TypeBeat,
@@ -172,8 +173,8 @@ func (s *session) takeOutgoingMessages() ([][]byte, *closeError) {
 // gateway sends, so they have their own encoder, which is faster than encoding/json.
 type ackOrResendRequest struct {
 	kind    wire.Type
-	run     int
-	next    uint64
+	run     int    // the run's number on this session
+	next    uint64 // sequence number of the first update that is not committed (ack), or is needed next (expect)
 	started bool
 	ended   bool
 }
