@@ -67,7 +67,7 @@ type Channel struct {
 	Plain  bool     `json:"plain,omitempty"`
 	From   string   `json:"from,omitempty"`
 	To     []string `json:"to,omitempty"`
-	// Access says how nodes authenticate to the destination.
+	// Access says how nodes authenticate to the destination. Search servers use the same settings.
 	Access SearchAccess `json:"access,omitzero"`
 }
 

@@ -4,8 +4,7 @@ package saltpeter
 // either creates a run or records a skip. It decides each tick only once, so a job does not start twice if a claim is
 // repeated or the leader changes.
 
-// Claim asks the state machine to create a job's run for one scheduled time, or to record why that time is skipped. A
-// scheduled time is called a tick.
+// Claim asks the state machine to create a job's run for one tick, or to record why that tick is skipped.
 type Claim struct {
 	Job string `cbor:"1,keyasint"`
 	// Digest identifies the job definition from which the leader computed the tick. The claim is rejected if another
@@ -48,19 +47,17 @@ type ClaimOutcome uint8
 
 // The possible outcomes of a claim.
 const (
-	// ClaimRun means that a run exists for the requested scheduled time. The run was created either by this request or
-	// by an earlier request for the same time.
+	// ClaimRun means that a run exists for the tick. Either this claim or an earlier one created it.
 	ClaimRun ClaimOutcome = iota + 1
-	// ClaimSkipped means that the scheduled time gets no run, and is recorded as skipped.
+	// ClaimSkipped means that the tick gets no run, and is recorded as skipped.
 	ClaimSkipped
-	// ClaimDecided means that the request to start a run came too late, so no run is created. The scheduled time was
-	// already handled earlier, but the history does not show whether the job ran or was skipped.
+	// ClaimDecided means that the claim came too late, so no run is created. The tick was already decided, but the
+	// history does not show whether the job ran or was skipped.
 	ClaimDecided
 	// ClaimStale means that the claim is based on an outdated job definition. The caller must recompute the job's
 	// schedule.
 	ClaimStale
-	// ClaimEarly means that the leader asked to start the job too soon: the request's log entry has a timestamp before
-	// the scheduled time.
+	// ClaimEarly means that the claim came too soon: its log entry has a timestamp before the tick.
 	ClaimEarly
 )
 

@@ -136,7 +136,7 @@ type Event struct {
 	Job    string    `cbor:"4,keyasint,omitempty"`
 	Group  string    `cbor:"5,keyasint,omitempty"`
 	Run    string    `cbor:"6,keyasint,omitempty"`
-	Ref    TargetRef `cbor:"7,keyasint,omitzero"`
+	Ref    TargetRef `cbor:"7,keyasint,omitzero"` // identifies one machine's part in a run, called a target
 	// Machine is empty if the event is about a whole run.
 	Machine string `cbor:"8,keyasint,omitempty"`
 	Code    int    `cbor:"9,keyasint,omitempty"`  // a machine's exit code
@@ -175,6 +175,8 @@ type Event struct {
 
 // FeedReader holds the position and status of one reader of the change feed. A reader delivers events to a destination
 // such as a search server. This record is replicated, so a new leader continues from the same position.
+//
+// A "since" tag marks a field that older versions don't know.
 type FeedReader struct {
 	Name string `cbor:"1,keyasint"`
 	// Next is the sequence number of the first event that has not been delivered.
@@ -200,12 +202,12 @@ type FeedReader struct {
 const (
 	ReaderElasticsearch = "elasticsearch"
 	ReaderOpensearch    = "opensearch"
-	// ReaderHeartbeat names the event consumer that requests a job's heartbeat_url after each successful run.
+	// ReaderHeartbeat names the feed reader that requests a job's heartbeat_url after each successful run.
 	ReaderHeartbeat = "heartbeat"
 )
 
 const (
-	// channelReaderPrefix is the name prefix of the event readers that send events to notification channels, as in
+	// channelReaderPrefix is the name prefix of the feed readers that send events to notification channels, as in
 	// "notify:ops".
 	channelReaderPrefix = "notify:"
 	// outputReaderSuffix marks a change feed reader that delivers job output, as in "notify:ops/output". The suffix is
@@ -216,7 +218,7 @@ const (
 // ReaderOfChannel returns the name of the change feed reader that delivers events to the named channel.
 func ReaderOfChannel(name string) string { return channelReaderPrefix + name }
 
-// OutputReaderOfChannel returns the name of the event reader that sends job output to the given notification channel.
+// OutputReaderOfChannel returns the name of the feed reader that sends job output to the given notification channel.
 // Output and alerts have separate readers, so that output never delays an alert. The output reader is created when it
 // is first needed.
 func OutputReaderOfChannel(name string) string { return ReaderOfChannel(name) + outputReaderSuffix }

@@ -111,7 +111,7 @@ func charClassContains(members string, r rune) bool {
 		isRange := i+2 < len(chars) && chars[i+1] == '-'
 		if isRange {
 			high = chars[i+2]
-			i += 2
+			i += 2 // skip the "-" and the end of the range
 		}
 		if low <= r && r <= high {
 			return true

@@ -110,7 +110,7 @@ func (r *Run) ActiveUntilMillis() int64 {
 	if !r.State.Final() || awaitsRetry {
 		return math.MaxInt64
 	}
-	return max(r.EndedMillis, r.ClaimedMillis)
+	return max(r.EndedMillis, r.ClaimedMillis) // never before the run was created
 }
 
 // TriggeringRunID returns the ID of the run that triggered r through a job dependency, or "" if there is none. A retry
@@ -198,10 +198,11 @@ func ParseRunState(name string) (RunState, bool) {
 	return 0, false
 }
 
-// Final reports whether the run is finished.
+// Final reports whether the run is finished. That is the case in RunOK and all the states that are declared after it.
 func (s RunState) Final() bool { return s >= RunOK }
 
-// Counts holds the number of a run's targets in each state. It is indexed by [TargetState].
+// Counts holds the number of a run's targets in each state. It is indexed by [TargetState], whose highest value is
+// [Unmatched].
 type Counts [Unmatched + 1]uint32
 
 // Total returns the number of targets in all states.

@@ -7,6 +7,10 @@ import (
 	"time"
 )
 
+// A "since" tag marks a field that older versions don't know. The cluster refuses settings that use such a field until
+// all nodes are upgraded. The tag holds the number of the upgrade, and the feature's name for users. With since:"-",
+// older nodes may ignore the field.
+
 // Settings holds the cluster-wide settings from saltpeter_config. They are replicated as part of a [Revision]. Zero
 // durations and sizes are replaced by their defaults when the revision is created.
 type Settings struct {
@@ -177,7 +181,7 @@ func (s Settings) WithMonthOfHistory() Settings {
 // AllowsStandby reports whether standby wrappers are allowed. A standby wrapper is started in advance, and waits on its
 // machine for a job to run.
 func (s *Settings) AllowsStandby() bool {
-	// A waiting wrapper must authenticate with its machine's key. A token would not work, because it identifies a
+	// A standby wrapper must authenticate with its machine's key. A token would not work, because it identifies a
 	// single launch rather than a machine.
 	return !s.NoneWaits && s.WrapperIdentity != IdentityToken
 }

@@ -9,14 +9,14 @@ import (
 type Skip struct {
 	_      struct{} `cbor:",toarray"`
 	Reason SkipReason
-	First  int64 // first skipped tick
-	Last   int64 // last skipped tick
+	First  int64 // first skipped tick, in Unix seconds
+	Last   int64 // last skipped tick, in Unix seconds
 	Count  uint64
 	// Detail describes the cause. For an overlap it names the active run, and possibly a machine on which that run is
 	// active. Otherwise it may describe the maintenance window or pause.
 	Detail string
 	// BlockingRun is the ID of the active run that caused an overlap. Older records lack it, so use
-	// [Skip.BlockingRunID].
+	// [Skip.BlockingRunID]. Snapshots store this field and PlannedStart separately from the Skip.
 	BlockingRun string `cbor:"-"`
 	// PlannedStart is the ID of the planned start that was skipped. It is empty for other kinds of start.
 	PlannedStart string `cbor:"-"`

@@ -12,6 +12,9 @@ import (
 //      wrapper per machine and run gets it, and that wrapper is the grant holder.
 //   3. The grant holder runs the command, and sends its output and result as [Update] values, batched in a [Report].
 //   4. If its connection breaks, the wrapper reconnects and sends a [ResumeRequest].
+//
+// A target is one machine's part in a run, and a [TargetRef] identifies it. A [Nonce] identifies one wrapper: it is the
+// hash of a secret that only that wrapper knows.
 
 // WrapperInfo is the information that a wrapper sends about itself when it connects.
 type WrapperInfo struct {
@@ -41,7 +44,7 @@ type StandbyInfo struct {
 	Since time.Duration `cbor:"6,keyasint,omitempty"`
 }
 
-// LaunchedRun describes a run to a newly launched wrapper, before the wrapper asks for permission to start the command.
+// LaunchedRun describes a run to a newly launched wrapper, before the wrapper requests the grant.
 type LaunchedRun struct {
 	Ref TargetRef `cbor:"1,keyasint"`
 	Run string    `cbor:"2,keyasint"`
@@ -56,8 +59,7 @@ type LaunchedRun struct {
 	After time.Duration `cbor:"9,keyasint,omitempty"`
 }
 
-// GrantRequest is a wrapper's request for permission to run the command on its machine. The permission is called a
-// grant, and the request is also known as a start claim.
+// GrantRequest is a wrapper's request for the grant. It is also known as a start claim.
 type GrantRequest struct {
 	Sight WrapperInfo `cbor:"1,keyasint"` // the wrapper that sends the request
 	Ref   TargetRef   `cbor:"2,keyasint"`
@@ -81,7 +83,7 @@ type GrantResponse struct {
 }
 
 // CommandSpec contains everything that a wrapper needs to run the command. The leader sends it together with the
-// permission to start.
+// grant.
 type CommandSpec struct {
 	Ref     TargetRef         `cbor:"1,keyasint" json:"-"`
 	Run     string            `cbor:"2,keyasint" json:"run"`
@@ -138,18 +140,18 @@ const (
 const TooOldCommand = "echo 'sp_wrapper on this machine is too old for this job: nothing was run. Upgrade it.' >&2; " +
 	"exit 78"
 
-// MaxExecWithin is the longest time that a wrapper may take to start the command after asking for permission.
+// MaxExecWithin is the longest time that a wrapper may take to start the command after requesting the grant.
 // [GrantTTL] never returns more.
 const MaxExecWithin = 20 * time.Second
 
-// GrantTTL returns how long a wrapper has to start the command, measured from its request for permission. lostAfter is
+// GrantTTL returns how long a wrapper has to start the command, measured from its grant request. lostAfter is
 // how long the wrapper may be silent before its machine is recorded as lost.
 func GrantTTL(lostAfter time.Duration) time.Duration {
 	// The command must never start after its machine was recorded as lost, so stay well below lostAfter.
 	return min(MaxExecWithin, lostAfter/3)
 }
 
-// StartTimeout returns how long the wrapper has to start the command, measured from its request for permission.
+// StartTimeout returns how long the wrapper has to start the command, measured from its grant request.
 func (s *CommandSpec) StartTimeout() time.Duration {
 	if s.ExecWithin > 0 {
 		return min(s.ExecWithin, MaxExecWithin)

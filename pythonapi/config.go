@@ -129,7 +129,9 @@ func decodeObjectOrEmpty(data []byte) map[string]any {
 }
 
 // maskSecrets masks possible secrets in a decoded JSON value: strings whose key suggests a secret, and credentials in
-// URLs. maskText is applied to the other strings. It modifies maps and slices in place.
+// URLs. It modifies maps and slices in place.
+//
+// maskText applies if value is a string or a list of strings. Inside a map, each key decides how its value is masked.
 func maskSecrets(value any, maskText func(string) string) any {
 	switch v := value.(type) {
 	case map[string]any:
@@ -159,6 +161,7 @@ func maskSearchServers(list string) string {
 	var masked []string
 	for server := range strings.SplitSeq(list, ",") {
 		server = strings.TrimSpace(server)
+		// Credentials are recognized only in a URL with a scheme, so add one temporarily.
 		missingScheme := ""
 		if !strings.Contains(server, "://") {
 			missingScheme = "http://"

@@ -47,11 +47,13 @@ func (c *browserConn) startRun(ctx context.Context, job string) error {
 	if !c.pageReq.May(server.NeedStart) {
 		return forbiddenError()
 	}
-	_, err := c.pageReq.Start(ctx, saltpeter.StartRequest{Job: job, Key: "ws-" + rand.Text()})
+	idempotencyKey := "ws-" + rand.Text()
+	_, err := c.pageReq.Start(ctx, saltpeter.StartRequest{Job: job, Key: idempotencyKey})
 	return err
 }
 
-// updateSubscriptions adds and removes the job subscriptions that req names.
+// updateSubscriptions adds and removes the job subscriptions that req names. It also detects version 3.1 of the old UI
+// from the form of the request.
 func (c *browserConn) updateSubscriptions(req browserRequest) {
 	added, isString := parseJobNames(req.Subscribe)
 	if isString {

@@ -50,7 +50,8 @@ func newActiveRun(r *saltpeter.Run, machines []string) activeRun {
 // unfinishedMachines returns the names of the run's machines that have no outcome yet.
 func unfinishedMachines(view summary.View, r *saltpeter.Run) []string {
 	names := []string{}
-	view.TargetsOf(r.Num, 0, func(t saltpeter.Target) bool {
+	const fromFirstTarget = 0
+	view.TargetsOf(r.Num, fromFirstTarget, func(t saltpeter.Target) bool {
 		if !t.State.Final() {
 			names = append(names, t.Machine)
 		}
@@ -106,9 +107,11 @@ func newStatusSnapshot(view summary.View) *statusSnapshot {
 		running:   listActiveRuns(view),
 		lastRuns:  map[string]lastRunSummary{},
 	}
-	view.Jobs("", func(j saltpeter.JobStatus) bool {
+	const fromFirstJob = ""
+	view.Jobs(fromFirstJob, func(j saltpeter.JobStatus) bool {
 		if j.LastRun != nil {
-			// LastRun may be unfinished, so the result comes from LastEnd, which is a finished run.
+			// LastRun may be unfinished, so the result comes from LastEnd, which is a finished run. A job without
+			// a finished run counts as OK.
 			ok := j.LastEnd == nil || j.LastEnd.State == saltpeter.RunOK
 			snapshot.lastRuns[j.Job.Name] = lastRunSummary{Run: formatTime(j.LastRun.ClaimedMillis), OK: ok}
 		}

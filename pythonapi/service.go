@@ -36,11 +36,9 @@ type Config struct {
 
 // The values for the "stale" argument of [server.Node.Read].
 const (
-	// readLocal makes [server.Node.Read] return the node's own copy of the state, which may be out of date. This works
-	// even without a leader. It is a value for the "stale" argument.
+	// readLocal returns the node's own copy of the state, which may be out of date. This works even without a leader.
 	readLocal = true
-	// readLatest makes [server.Node.Read] wait until the node's copy of the state is up to date. It is a value for the
-	// "stale" argument.
+	// readLatest waits until the node's copy of the state is up to date.
 	readLatest = false
 )
 

@@ -157,7 +157,7 @@ func (c *browserConn) readRequests(ctx context.Context) {
 // connection ended.
 func (c *browserConn) serve(ctx context.Context) error {
 	for {
-		changed := c.Node.Changed()
+		changed := c.Node.Changed() // get it first, so that no change during the update is missed
 		if err := c.sendUpdates(ctx); err != nil {
 			return err
 		}
@@ -193,7 +193,7 @@ func (c *browserConn) sendUpdates(ctx context.Context) error {
 		}
 	}
 	c.statusStale = status.index != view.Index()
-	if status != c.sentStatus {
+	if status != c.sentStatus { // the cache returns the same pointer until it rebuilds the status
 		if err := c.sendStatus(ctx, status.running, status.lastRuns); err != nil {
 			return err
 		}
@@ -233,11 +233,12 @@ func (c *browserConn) configAndMaintenanceFingerprint(view summary.View) float64
 		fingerprint += float64(rev.Number)
 	}
 
-	// Each active window adds a small fraction that depends on its start time.
+	// Each active window adds a small fraction that depends on its start time. The pause of a job doesn't count.
+	const millisPerUnit = 1e15 // far more than any Unix time in milliseconds
 	now := c.Now().UnixMilli()
 	for _, w := range view.Windows() {
 		if !w.Pause && w.ActiveAt(now) {
-			fingerprint += float64(w.FromMillis) / 1e15
+			fingerprint += float64(w.FromMillis) / millisPerUnit
 		}
 	}
 	return fingerprint

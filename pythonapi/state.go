@@ -89,7 +89,7 @@ func (s *legacyAPIService) buildJobState(view summary.View, j *saltpeter.JobStat
 
 // lastStartOverlapped reports whether the job's most recent start was skipped because an earlier run was still active.
 func lastStartOverlapped(view summary.View, j *saltpeter.JobStatus) bool {
-	// No skip is as recent as sinceTick, so LastSkips is asked only for the newest one.
+	// LastSkips returns the skips since sinceTick, but at least minCount. These values select only the newest one.
 	const sinceTick, minCount = math.MaxInt64, 1
 	skips := view.LastSkips(j.Job.Name, sinceTick, minCount)
 	if len(skips) == 0 {
@@ -125,7 +125,7 @@ func (s *legacyAPIService) addOutputToResults(
 	view.TargetsOf(run, 0, func(t saltpeter.Target) bool {
 		result := results[t.Machine]
 		switch {
-		case t.Stored == 0:
+		case t.Stored == 0: // the size of the stored output
 			result.Output = t.Text // there is no output, so show the explanation of the machine's state
 		case *budget <= 0:
 			result.Output = truncationNotice
@@ -159,5 +159,7 @@ func (s *legacyAPIService) readOutput(
 		s.Log.Debug("read output", "err", err)
 	}
 	complete = int64(n) == output.Size()
-	return string(api.Marked(buf[:n], 0, output.Gaps(), complete)), complete
+	const chunkOffset = 0
+	withGapMarkers := api.Marked(buf[:n], chunkOffset, output.Gaps(), complete)
+	return string(withGapMarkers), complete
 }

@@ -27,7 +27,8 @@ const (
 	maxBytesPerTurn = 1 << 20
 )
 
-// jobOutputSubscription streams the output and details of a job's newest run to one browser.
+// jobOutputSubscription streams the output and details of a job's newest run to one browser. The fields sentStatus and
+// isVersion31 belong to the browserConn, which all of the browser's subscriptions share.
 type jobOutputSubscription struct {
 	*browserConn
 	job             string
@@ -87,7 +88,8 @@ func (s *jobOutputSubscription) switchToRun(ctx context.Context, view summary.Vi
 	s.positions = map[uint32]sentOutputOffset{}
 
 	allMachines := []string{}
-	view.TargetsOf(run.Num, 0, func(t saltpeter.Target) bool {
+	const fromFirstMachine = 0
+	view.TargetsOf(run.Num, fromFirstMachine, func(t saltpeter.Target) bool {
 		allMachines = append(allMachines, t.Machine)
 		return true
 	})
@@ -118,9 +120,10 @@ func (s *jobOutputSubscription) sendOutput(ctx context.Context, view summary.Vie
 	var sendErr error
 	budget := maxBytesPerTurn
 	s.hasMore = false
-	view.TargetsOf(s.runNum, 0, func(t saltpeter.Target) bool {
-		stored := int64(t.Stored) //nolint:gosec // the size fits in an int64
-		for s.positions[t.Ref.Target].bytes < stored {
+	const fromFirstMachine = 0
+	view.TargetsOf(s.runNum, fromFirstMachine, func(t saltpeter.Target) bool {
+		storedBytes := int64(t.Stored) //nolint:gosec // the size fits in an int64
+		for s.positions[t.Ref.Target].bytes < storedBytes {
 			if budget <= 0 {
 				s.hasMore = true
 				return false

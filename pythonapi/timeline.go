@@ -58,8 +58,10 @@ func collectTimelineEvents(ctx context.Context, view summary.View, from, to int6
 		// UntilMillis is exclusive. It must be positive, because 0 would match all runs.
 		UntilMillis: max(to, 0) + 1,
 	}
+	// FindRuns visits the newest runs first.
 	view.FindRuns(filter, func(r *saltpeter.Run, _ *saltpeter.Target) bool {
-		view.TargetsOf(r.Num, 0, func(t saltpeter.Target) bool {
+		const firstTarget = 0
+		view.TargetsOf(r.Num, firstTarget, func(t saltpeter.Target) bool {
 			if inPeriod(t.LaunchedMillis) {
 				events = append(events, timelineEvent{
 					Type: "machine_start", Job: r.Job, Run: r.ID, Time: formatTime(t.LaunchedMillis), Code: "",

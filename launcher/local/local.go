@@ -72,7 +72,7 @@ func DefaultStateBaseDir() string { return fileutil.StateDir(fileutil.WrapperPro
 // are returned.
 //
 // Simulated machines are reported as up. Any other machine that the job lists by name is reported as down, as Salt
-// would do.
+// would do. This needs no ping, so Resolve ignores the last argument, which asks for one.
 func (l *Launcher) Resolve(
 	_ context.Context, job saltpeter.Job, subset []string, _ bool,
 ) ([]saltpeter.ResolvedMachine, error) {
@@ -119,7 +119,7 @@ func (l *Launcher) Publish(
 }
 
 // Place returns a key that identifies the job's pool of pre-started wrapper processes. Jobs with the same key share one
-// pool. Place implements scheduler.Prestarter.
+// pool. An empty key means that the job can't use one. Place implements scheduler.Prestarter.
 func (l *Launcher) Place(job *saltpeter.Job) string {
 	host, err := os.Hostname()
 	if err != nil {

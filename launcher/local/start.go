@@ -37,7 +37,8 @@ func (l *Launcher) startOnSimulatedMachines(
 ) error {
 	permanent, transient := startConcurrently(l.filterSimulatedMachines(machines), startFunc)
 
-	// An unusable wrapper binary may just be in the middle of an upgrade, so try those machines once more.
+	// A permanent failure means that the wrapper binary is unusable. It may just be in the middle of an upgrade, so try
+	// those machines once more.
 	if len(permanent) > 0 && sleep.For(ctx, reinstallDelay) {
 		failedMachines := slices.Collect(maps.Keys(permanent))
 		stillPermanent, moreTransient := startConcurrently(failedMachines, startFunc)
@@ -138,6 +139,7 @@ func (l *Launcher) prepareWrapperArgs(machine string, spec wrapperSpec) ([]strin
 	if err != nil {
 		return nil, fmt.Errorf("prepare machine %s: %w", machine, err)
 	}
+	// The token lets the wrapper ask to start. The pin identifies the certificate authority that it should trust.
 	token, pin, err := l.options.Secrets(id)
 	if err != nil {
 		return nil, err
@@ -148,6 +150,7 @@ func (l *Launcher) prepareWrapperArgs(machine string, spec wrapperSpec) ([]strin
 		subcommand = []string{"launch", "--id", id.String()}
 		modeFlags = []string{"--token", token, "--pin", pin, "--window", spec.startWindow.String()}
 	} else {
+		// A standby wrapper gets only the jobs that have the same --place key.
 		subcommand = []string{"wait"}
 		modeFlags = []string{"--pin", pin, "--place", l.Place(spec.job), "--spread", spec.connectSpread.String()}
 	}
