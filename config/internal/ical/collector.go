@@ -13,8 +13,7 @@ import (
 //   - EXRULE removes occurrences by a rule, and EXDATE removes them by date.
 //   - RECURRENCE-ID marks an event as the replacement for one occurrence of the series that has the same UID.
 //
-// Only whole days count as days off. An eventTiming gives the day on which an occurrence starts (day), the distance
-// from there to its first whole day (offset), and the number of whole days (days). Days are counted from 1970-01-01.
+// Only whole days count as days off. Days are numbered from 1970-01-01.
 
 // daysOffCollector accumulates the days off and the warnings of one file.
 type daysOffCollector struct {

@@ -26,7 +26,8 @@ func TestExpandAgreesWithLibrary(t *testing.T) {
 			text := fmt.Sprintf("FREQ=%s;INTERVAL=%d;WKST=%s;COUNT=%d",
 				base, 1+random.IntN(3), []string{"MO", "SU"}[random.IntN(2)], 1+random.IntN(200))
 			first := random.Int64N(30_000)
-			r, err := parseRecurrenceRule(text, eventTiming{startDay: first, start: dateTime{wall: first * secondsPerDay}})
+			timing := eventTiming{startDay: first, start: dateTime{wall: first * secondsPerDay}}
+			r, err := parseRecurrenceRule(text, timing)
 			if err != nil {
 				t.Fatalf("%s: %v", text, err)
 			}

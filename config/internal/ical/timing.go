@@ -22,7 +22,7 @@ var allDayFlags = []string{"X-MICROSOFT-CDO-ALLDAYEVENT", "X-MICROSOFT-MSNCALEND
 const midnightTolerance = secondsPerMinute
 
 // eventTiming describes which days one occurrence of an event covers. For example, an occurrence from Monday noon to
-// Thursday noon covers Tuesday and Wednesday: day is Monday, offset is 1, and days is 2.
+// Thursday noon covers Tuesday and Wednesday: startDay is Monday, daysToFirstWholeDay is 1, and wholeDays is 2.
 type eventTiming struct {
 	// startDay is the day on which the occurrence starts. Recurrence rules and exclusions refer to this day.
 	startDay int64
