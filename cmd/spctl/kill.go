@@ -158,8 +158,8 @@ func (c *cli) killRun(ctx context.Context, cl *client.Client, run string, machin
 	})
 }
 
-// confirmKill asks the user whether to kill a run, and returns an error if the user declines. It asks only on a
-// terminal, and only if the run is unfinished.
+// confirmKill asks the user whether to kill a run. It asks only on a terminal, and only if the run is unfinished. It
+// returns an error if the user declines, or if the run's state can't be read.
 func (c *cli) confirmKill(ctx context.Context, cl *client.Client, run string, machines []string) error {
 	if !c.stdinTTY || !c.stdoutTTY {
 		return nil
@@ -168,10 +168,16 @@ func (c *cli) confirmKill(ctx context.Context, cl *client.Client, run string, ma
 	reqCtx, cancel := c.requestContext(ctx)
 	defer cancel()
 	resp, err := cl.Run(reqCtx, run)
-	if err != nil || resp.Value.Final() {
-		return nil //nolint:nilerr // the kill request reports the error
+	if saltpeter.CodeOf(err) == saltpeter.CodeNotFound {
+		return nil // the kill request cancels a planned start with this ID, or reports the error
+	}
+	if err != nil {
+		return err
 	}
 	r := &resp.Value
+	if r.Final() {
+		return nil
+	}
 
 	count := len(machines)
 	if count == 0 { // the kill applies to every machine that has no result yet

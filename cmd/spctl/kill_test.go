@@ -1,7 +1,10 @@
 package main
 
 import (
+	"net/http"
+	"net/http/httptest"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -54,5 +57,23 @@ func TestKillByJobNameAsksAboutTheRun(t *testing.T) {
 	assertMatches(t, out+errs, `Kill one_1795417500 on 2 machines\?`)
 	if code != exitConflict || len(n.Actors()) > 0 {
 		t.Errorf("exit %d after %d kills, want %d and none", code, len(n.Actors()), exitConflict)
+	}
+}
+
+func TestKillOnTerminalStopsIfRunLookupFails(t *testing.T) {
+	var killed atomic.Bool
+	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.Method != http.MethodGet {
+			killed.Store(true)
+		}
+		w.Header().Set("Content-Type", "application/problem+json")
+		w.WriteHeader(http.StatusInternalServerError)
+		_, _ = w.Write([]byte(`{"status":500,"code":"internal","detail":"read history: input/output error"}`))
+	}))
+	defer node.Close()
+	code, _, errs := runOnTerminalAt(t, apitest.New(), node.URL, "n\n", "kill", activeRun)
+	assertMatches(t, errs, "input/output error")
+	if code == 0 || killed.Load() {
+		t.Errorf("exit %d, killed = %v; want an error and no kill request", code, killed.Load())
 	}
 }

@@ -16,8 +16,13 @@ import (
 // runOnTerminal runs a command line as if on a terminal, with typed as the user's input.
 func runOnTerminal(t *testing.T, n *apitest.Node, typed string, args ...string) (code int, out, errs string) {
 	t.Helper()
+	return runOnTerminalAt(t, n, serve(t, n), typed, args...)
+}
+
+// runOnTerminalAt is like runOnTerminal, but sends the requests to addr.
+func runOnTerminalAt(t *testing.T, n *apitest.Node, addr, typed string, args ...string) (code int, out, errs string) {
+	t.Helper()
 	var o, e syncBuffer
-	addr := serve(t, n)
 	code = run(t.Context(), processEnv{
 		in:         strings.NewReader(typed),
 		out:        &o,
