@@ -26,12 +26,17 @@ const (
 	// otherEscapePattern matches the terminal escape sequences that the patterns above don't cover, such as "\x1bc"
 	// (reset).
 	otherEscapePattern = "\x1b[ -/]*[0-~]"
+
+	// strayEscapePattern matches an ESC that begins no valid sequence. It could form one with the text that follows,
+	// once the characters between them are removed.
+	strayEscapePattern = "\x1b"
 )
 
 var (
-	// escapeSequence matches any terminal escape sequence.
-	escapeSequence = regexp.MustCompile("(?s)" +
-		strings.Join([]string{csiPattern, stringPattern, otherEscapePattern, csi8BitPattern, string8BitPattern}, "|"))
+	// escapeSequence matches any terminal escape sequence, or else a stray ESC. The first pattern that matches is used.
+	escapeSequence = regexp.MustCompile("(?s)" + strings.Join([]string{
+		csiPattern, stringPattern, otherEscapePattern, csi8BitPattern, string8BitPattern, strayEscapePattern,
+	}, "|"))
 
 	// colorSequence matches an escape sequence that sets the color or style of text, such as "\x1b[1;31m".
 	colorSequence = regexp.MustCompile("^\x1b\\[[0-9;:]*m$")

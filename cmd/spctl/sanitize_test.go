@@ -32,6 +32,9 @@ func TestSanitizeLine(t *testing.T) {
 		"a\u202eb":                  "ab",
 		"a\x1b":                     "a",
 		"\x1b[31ma\rb":              "b",
+		"\x1b[31m\x1b\x01[2J":       "\x1b[31m[2J\x1b[0m",
+		"\x1b[31m\x1b\x1b[6n[2J":    "\x1b[31m[2J\x1b[0m",
+		"\x1b[31ma\x1b":             "\x1b[31ma\x1b[0m",
 	}
 	for in, want := range tests {
 		if got := sanitizeLine(in); got != want {
