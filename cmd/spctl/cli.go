@@ -18,7 +18,7 @@ import (
 	"github.com/syscollective/saltpeter/internal/units"
 )
 
-// defaultTimeout is the time limit for all commands except those that follow a run or a stream.
+// defaultTimeout is the time limit for all commands except those that use longRunningContext.
 const defaultTimeout = 30 * time.Second
 
 // allListItems is the limit that makes the API client fetch a whole list.
@@ -163,7 +163,8 @@ func (c *cli) addGlobalFlags(root *cobra.Command) {
 		"file with an API token (SPCTL_TOKEN_FILE, or the token itself in SPCTL_TOKEN)")
 	flags.StringVar(&c.cred.token, "token", "", "API token; visible to every user of this host, so prefer --token-file")
 	flags.StringVar(&c.timeoutFlag, "timeout", "",
-		"give up after this time, such as 90, 90s or 5m (30s; no limit while following)")
+		"give up after this time, such as 90, 90s or 5m "+
+			"(30s; no limit while following, or for doctor, events, logs, search, shadow and snapshot)")
 
 	// These flags control the output.
 	flags.StringVarP(&c.format, "output", "o", c.format, "table, wide, json, yaml or name")
