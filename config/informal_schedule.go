@@ -60,7 +60,15 @@ func suggestIntervalSchedule(text string) string {
 		return ""
 	}
 
+	// A step can't be as large as the whole cycle, so "*/60" is invalid.
+	isWholeCycle := n == unitsPerCycle
 	switch {
+	case isWholeCycle && inHours:
+		return "@daily"
+	case isWholeCycle && inMinutes:
+		return "@hourly"
+	case isWholeCycle: // 60 seconds
+		return "* * * * *"
 	case inMinutes:
 		return "*/" + number + " * * * *"
 	case inHours:
