@@ -110,7 +110,8 @@ func (r *sourceReader) readStates(file *orderedMap, states []saltScheduleState) 
 		return
 	}
 	for _, state := range states {
-		if _, isRemoved := removals[state.name]; !isRemoved {
+		_, isRemoved := removals[state.name]
+		if state.function == "present" && !isRemoved {
 			r.addStateEntry(state)
 		}
 	}

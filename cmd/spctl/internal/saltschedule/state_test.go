@@ -29,6 +29,15 @@ func TestStatesThatDoNotAddTheirEntry(t *testing.T) {
 	}
 }
 
+func TestRemovalStateWithNamesGetsOneNotePerName(t *testing.T) {
+	for _, function := range []string{"absent", "disabled"} {
+		_, notes := convertPillar(t, "x: {schedule."+function+": [names: [a, b]]}")
+		if strings.Count(notes, "has a schedule."+function+" state") != 2 || strings.Contains(notes, "x: ") {
+			t.Errorf("schedule.%s: got\n%swant notes on a and b only", function, notes)
+		}
+	}
+}
+
 func TestRequisiteWithSeveralKeysExcludesEntry(t *testing.T) {
 	for range 100 { // the result must not depend on the order of map iteration
 		jobs, notes := convertPillar(t, hourlyState+"k: {test.nop: [onchanges_in: {sls: other, schedule: id}]}")
