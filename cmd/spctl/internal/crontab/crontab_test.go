@@ -61,6 +61,24 @@ func TestUnclearUserColumnIsReported(t *testing.T) {
 	}
 }
 
+func TestGuessUserColumnForNameOfUserAndProgram(t *testing.T) {
+	for rest, want := range map[string]userColumnGuess{
+		"mysql /usr/local/bin/dump": columnPresent,
+		"mail [ -x /bin/x ] && x":   columnPresent,
+		"git cd /srv && git gc":     columnUnknown,
+		"git svn fetch":             columnUnknown,
+		"mysql -e 'flush logs'":     columnAbsent,
+		"puppet agent --onetime":    columnAbsent,
+		"sync /mnt/backup":          columnAbsent,
+		"sync":                      columnAbsent,
+		"php /srv/cron.php":         columnAbsent,
+	} {
+		if got := guessUserColumn(rest); got != want {
+			t.Errorf("guessUserColumn(%q) = %d, want %d", rest, got, want)
+		}
+	}
+}
+
 func TestSystemLineWithoutUserIsLeftOut(t *testing.T) {
 	for rest, wantUser := range map[string]string{
 		"cd /srv && php cron.php":  "",

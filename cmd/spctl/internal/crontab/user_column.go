@@ -119,18 +119,41 @@ const (
 func guessUserColumn(afterSchedule string) userColumnGuess {
 	first, afterFirst, hasMore := cutWord(afterSchedule)
 	second, _, _ := cutWord(afterFirst)
+	isUser := slices.Contains(commonUsers, first)
+	isProgram := slices.Contains(commonPrograms, first)
 	switch {
-	case !hasMore || !userNamePattern.MatchString(first) || slices.Contains(commonPrograms, first):
+	case !hasMore || !userNamePattern.MatchString(first):
 		return columnAbsent
-	case slices.Contains(commonUsers, first):
+	case isUser && isProgram:
+		return guessUserOrProgram(first, second)
+	case isProgram:
+		return columnAbsent
+	case isUser:
 		return columnPresent
 	case strings.HasPrefix(second, "-"):
 		return columnAbsent // a command does not begin with an option
-	case strings.HasPrefix(second, "/") || strings.HasPrefix(second, "(") || strings.HasPrefix(second, "["),
-		slices.Contains(commonPrograms, second):
+	case startsLikeCommand(second) || slices.Contains(commonPrograms, second):
 		return columnPresent // the second word looks like a command, not like an argument
 	}
 	return columnUnknown
+}
+
+// guessUserOrProgram is guessUserColumn for a first word that is common both as a user and as a program, such as "git".
+func guessUserOrProgram(first, second string) userColumnGuess {
+	switch {
+	case first == "sync": // the only such program whose first argument is a path
+		return columnAbsent
+	case startsLikeCommand(second):
+		return columnPresent
+	case slices.Contains(commonPrograms, second):
+		return columnUnknown // it can also be a subcommand, as in "git svn"
+	}
+	return columnAbsent
+}
+
+// startsLikeCommand reports whether word begins an absolute path, a subshell or a test.
+func startsLikeCommand(word string) bool {
+	return strings.HasPrefix(word, "/") || strings.HasPrefix(word, "(") || strings.HasPrefix(word, "[")
 }
 
 // checkUserColumn reports whether the first word after a line's schedule can be a user name. If it can't,
