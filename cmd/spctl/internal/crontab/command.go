@@ -17,7 +17,8 @@ var defaultShells = []string{"", "/bin/sh", "/usr/bin/sh", "sh"}
 // reports whether the line can become a job.
 func (r *crontabParser) convertCommand(e *cronEntry, text string) bool {
 	command, input, hasInput := cutStdin(text)
-	parsed, err := syntax.NewParser(syntax.Variant(syntax.LangBash)).Parse(strings.NewReader(command), "")
+	parser := syntax.NewParser(syntax.Variant(syntax.LangBash), syntax.KeepComments(true)) // for isSimpleCommand
+	parsed, err := parser.Parse(strings.NewReader(command), "")
 	switch {
 	case err != nil && hasInput:
 		r.addSkipNote(e.line,
@@ -107,8 +108,8 @@ func withHeredoc(command, input string) string {
 	return command + " <<'" + delimiter + "'\n" + input + delimiter + "\n"
 }
 
-// isSimpleCommand reports whether a shell script is just one program call, without pipes or lists. Only then does an
-// appended redirection apply to the whole script.
+// isSimpleCommand reports whether a shell script is just one program call, without pipes, lists or comments. Only
+// then does an appended redirection apply to the whole script.
 func isSimpleCommand(file *syntax.File) bool {
 	hasTrailingComment := len(file.Last) > 0
 	if len(file.Stmts) != 1 || hasTrailingComment {
@@ -116,7 +117,8 @@ func isSimpleCommand(file *syntax.File) bool {
 	}
 	stmt := file.Stmts[0]
 	call, isCall := stmt.Cmd.(*syntax.CallExpr)
-	return isCall && len(call.Args) > 0 && !stmt.Background && len(stmt.Comments) == 0
+	hasTerminator := stmt.Semicolon.IsValid() // ";" or "&"
+	return isCall && len(call.Args) > 0 && !hasTerminator && len(stmt.Comments) == 0
 }
 
 // hasTemplatePlaceholder reports whether a shell script has an unquoted template placeholder such as {{ name }}, which

@@ -197,6 +197,9 @@ func TestConvertPercentSign(t *testing.T) {
 		{`test \! -e x`, `test \! -e x`},
 		{`cat%a%b`, "cat <<'INPUT'\na\nb\nINPUT\n"},
 		{`true; cat%INPUT`, "{ true; cat\n} <<'INPUT_'\nINPUT\nINPUT_\n"},
+		{`cat # note%a`, "{ cat # note\n} <<'INPUT'\na\nINPUT\n"},
+		{`cat;%a`, "{ cat;\n} <<'INPUT'\na\nINPUT\n"},
+		{`cat &%a`, "{ cat &\n} <<'INPUT'\na\nINPUT\n"},
 		{`cat%`, "cat <<'INPUT'\n\nINPUT\n"},
 	} {
 		jobs, notes := convertLines(t, Options{Personal: true}, "", "* * * * * "+tc.line)
