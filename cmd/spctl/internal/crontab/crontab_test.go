@@ -3,6 +3,7 @@ package crontab
 import (
 	"flag"
 	"fmt"
+	"math"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
@@ -206,6 +207,13 @@ func TestConvertPercentSign(t *testing.T) {
 		if len(jobs) != 1 || jobs[0].Command != tc.want {
 			t.Errorf("%s: jobs = %+v, notes = %v; want one job with the converted command", tc.line, jobs, notes)
 		}
+	}
+}
+
+func TestConvertHugeStepSelectsFirstValue(t *testing.T) {
+	s, _, err := cutStandardSchedule(fmt.Sprintf("5-10/%d 0 */%[1]d * * /x", math.MaxInt))
+	if want := "5 0 1 * *"; err != nil || s.expr != want {
+		t.Errorf("schedule = %q, err = %v; want %q", s.expr, err, want)
 	}
 }
 

@@ -188,7 +188,9 @@ func (f timeFieldSpec) parseItem(item string) (first, last, step int, err error)
 	if first > last {
 		return 0, 0, 0, fmt.Errorf("the range %q goes backwards", rangeText)
 	}
-	return first, last, step, nil
+
+	// Any larger step also selects only the first value, but adding it could overflow.
+	return first, last, min(step, f.high+1), nil
 }
 
 // parseValue parses one value of the field, which is a number or a name such as "jan".
