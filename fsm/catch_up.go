@@ -322,7 +322,7 @@ func (s *state) endCatchUp(j *job, reason string) {
 
 // endAllCatchUps ends the catch-up of every job, and records the reason.
 func (s *state) endAllCatchUps(reason string) {
-	for _, name := range s.jobs.Keys() {
+	for _, name := range slices.All(s.jobs.Keys()) {
 		if s.hasMachinesToCatchUp(name) {
 			s.endCatchUp(s.mutableJob(name), reason)
 		}

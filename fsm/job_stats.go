@@ -78,7 +78,7 @@ func (r *run) commandEndedOnAnyMachine() bool {
 // rebuildJobStats computes each job's last success and last duration from its recent runs. It is needed when the state
 // comes from an older version that did not store them, after an upgrade or a restore.
 func (s *state) rebuildJobStats() {
-	for _, name := range s.jobs.Keys() {
+	for _, name := range slices.All(s.jobs.Keys()) {
 		j := s.mutableJob(name)
 		successMillis, durationMillis := s.findLastSuccessAndDuration(j)
 		j.LastSuccessMillis = max(j.LastSuccessMillis, successMillis)
