@@ -1,6 +1,7 @@
 package documents
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/syscollective/saltpeter"
@@ -48,22 +49,21 @@ func newAlertRaisedEvent(view *fsm.View, alert *saltpeter.JobAlert) saltpeter.Ev
 		Run:    alert.Run,
 		Name:   alert.Name,
 		Text:   alert.Text,
+	}
+	if alert.Kind != saltpeter.AlertFailed {
 		// For a late or missed run, Code is the Unix time at which the run was due. The start of the alert stands in
 		// for that time if it is no longer known.
-		Code: int(alert.Millis / 1000),
-	}
-	if due := alertDueTime(view, alert); due != 0 {
-		event.Code = int(due)
+		event.Code = int(cmp.Or(alertDueTime(view, alert), alert.Millis/1000))
+		return event
 	}
 
-	run, found := view.RunByID(alert.Run)
-	if found && alert.Kind == saltpeter.AlertFailed {
+	// For a failure, Code stays 0, because it would be shown as the number of failures in a row.
+	if run, found := view.RunByID(alert.Run); found {
 		tally := run.CumulativeCounts()
 		event.Ref.Run = run.Num
 		event.OK = int(tally[saltpeter.OK])
 		// Ignored counts the unreachable machines that the job tolerates.
 		event.Counted = tally.Counted() - run.Ignored
-		event.Code = 0 // for a failure, Code would be shown as the number of failures in a row
 	}
 	return event
 }

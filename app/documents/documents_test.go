@@ -216,3 +216,15 @@ func TestNotificationsOmitIgnoredMachines(t *testing.T) {
 		}
 	}
 }
+
+// An alert can outlive its run. Its event must not carry a time in Code, which is shown as the number of failures.
+func TestRepeatedFailureAlertWithoutRunHasNoCount(t *testing.T) {
+	store := apptest.NewStore(t, nil)
+	alert := &saltpeter.JobAlert{
+		Job:   "j",
+		Alert: saltpeter.Alert{Kind: saltpeter.AlertFailed, Run: "j_1", Millis: 1_795_392_000_000},
+	}
+	if got := newAlertRaisedEvent(store.View(), alert).Code; got != 0 {
+		t.Errorf("Code = %d, want 0", got)
+	}
+}
