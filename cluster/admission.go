@@ -229,7 +229,8 @@ func (n *Node) checkJoinFromExistingID(req JoinRequest, m Member) JoinResponse {
 	switch {
 	case m.Addr == req.Addr && m.Voter && hasEmptyLog:
 		return refuseJoin("it is a voter but has lost its Raft log: "+
-			"remove it (%s), empty its data directory and let it join as a new node", n.displayName(m.ID))
+			"remove it (%s), empty its data directory and let it join as a new node",
+			plain.SpctlCommand("cluster remove", n.displayName(m.ID)))
 	case m.Addr == req.Addr || n.addressBook.resolve(m.ID, m.Addr) == req.Addr:
 		// The sender is the member itself, at its configured address or at a confirmed new one.
 		return JoinResponse{Outcome: Admitted}

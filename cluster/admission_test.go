@@ -203,7 +203,7 @@ func TestAdmitRejectsWithReason(t *testing.T) {
 			"one name for all": {JoinRequest{ID: "d", Addr: leader + ":8890"}, Refused,
 				"each node needs its own"},
 			"a lost log": {JoinRequest{ID: "b", Addr: "b:8890", ClusterID: "test"}, Refused,
-				"lost its Raft log"},
+				"lost its Raft log: remove it (spctl cluster remove node-b)"},
 			"one that was removed": {JoinRequest{ID: "d", Addr: "d:8890", ClusterID: "test", LastIndex: 9}, Removed,
 				"empty its data directory"},
 			"a taken name": {JoinRequest{ID: "d", Addr: "d:8890", Name: "taken"}, Refused, "name is taken"},
