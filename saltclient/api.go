@@ -115,7 +115,11 @@ func (a *API) Publish(ctx context.Context, p *Publication) ([]string, error) {
 		return nil, resolveErr
 	case err != nil: // HTTP 500, and the target is not the cause
 		return nil, err
-	case resolveErr == nil && len(matched.Minions) == 0: // the empty response was right
+	case resolveErr != nil:
+		// Don't wrap resolveErr: its class could suggest that nothing was published.
+		return nil, fmt.Errorf("%w: salt-api returned no minions, and the target could not be checked: %s",
+			ErrOutcomeUnknown, resolveErr.Error())
+	case len(matched.Minions) == 0: // the empty response was right
 		return nil, nil
 	default:
 		return nil, fmt.Errorf(

@@ -340,6 +340,19 @@ func TestAPIPublishErrorClasses(t *testing.T) {
 	}
 }
 
+// If the target can't be checked after an empty response, the error must give the cause, and not claim a match. The
+// job may have been published, so the cause must not change the error's class.
+func TestAPIPublishReportsFailedTargetCheck(t *testing.T) {
+	s := newFakeSaltAPI(t)
+	s.queueResponses("test.ping", respondWith(200, `{"return":[{}]}`))
+	s.queueResponses("cache.mine", errorPage(503, "Message timed out"))
+	_, err := s.newClient(APIOptions{}).Publish(t.Context(), pingPublication(listExpr("x")))
+	if !errors.Is(err, ErrOutcomeUnknown) || errors.Is(err, ErrUnreachable) ||
+		!strings.Contains(err.Error(), "Message timed out") {
+		t.Errorf("got %v, want only ErrOutcomeUnknown, with the reason why the check failed", err)
+	}
+}
+
 func TestAPIDoesNotFollowRedirects(t *testing.T) {
 	s := newFakeSaltAPI(t)
 	redirectTarget := httptest.NewServer(
