@@ -42,15 +42,14 @@ func (p *targetPrefetcher) startStandbyWrappers(
 		return // the settings have changed since wrapperPath was computed
 	}
 
+	nowMillis := p.leader.options.Wall().UnixMilli()
 	var machines []string
 	for i := range matched {
 		name := matched[i].Machine
-		if !p.allowStandbyStartAttempt(name, wrapperPath) {
-			continue
+		if maintenanceWindow := view.KeptFrom(name, nowMillis); maintenanceWindow != "" {
+			continue // this must not count as an attempt
 		}
-		nowMillis := p.leader.options.Wall().UnixMilli()
-		maintenanceWindow := view.KeptFrom(name, nowMillis)
-		if maintenanceWindow == "" {
+		if p.allowStandbyStartAttempt(name, wrapperPath) {
 			machines = append(machines, name)
 		}
 	}

@@ -144,6 +144,24 @@ func TestLaunchIsDispatchedToStandbyWrappers(t *testing.T) {
 	}
 }
 
+// Maintenance does not count as a failed attempt to start a standby wrapper, so it causes no backoff.
+func TestStandbyWrapperStartsRightAfterMaintenance(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h, _ := newStandbyHarness(t, map[string]bool{"a": true})
+		defer h.depose()
+		h.model.maintenance["b"] = true
+		h.lead()
+		time.Sleep(5*time.Minute + time.Second)
+		h.model.mu.Lock()
+		delete(h.model.maintenance, "b")
+		h.model.mu.Unlock()
+		time.Sleep(time.Minute)
+		if got, want := drainLogLines(h, "ring"), "+345 ring b for j"; got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	})
+}
+
 // If a job targets grains, launches are dispatched only to machines that confirmed that they match. The other machines
 // get the launch through the launcher, and check their grains then.
 func TestDispatchRequiresGrainConfirmation(t *testing.T) {
