@@ -26,6 +26,10 @@ func isActivationBlocked(err error) bool {
 	return isBlocked
 }
 
+// errFilesReread means that the files were read again during an attempt to activate them. The attempt must be repeated
+// with the newer files.
+var errFilesReread = errors.New("the configuration files were read again")
+
 // loggedDigestLength is how many characters of the configuration files' digest appear in the log.
 const loggedDigestLength = 12
 
@@ -55,7 +59,7 @@ func (f *Files) activateFilesIfAllowed(
 		return nil
 	}
 	if compared.files != files {
-		return nil // the files have changed again, and the next attempt uses the newer ones
+		return errFilesReread
 	}
 	if err := f.checkFilesNotOutdated(leader, &compared, pending); err != nil {
 		return err

@@ -37,7 +37,8 @@ type Files struct {
 	attempted      *config.Result    // the files of the last attempt, successful or not
 	activateErr    error             // why that attempt failed; nil if it succeeded or if the files have errors
 	attemptDone    chan struct{}     // closed and replaced after each attempt
-	queuedRequests activationReasons // users' requests that Lead has not picked up yet
+	queuedRequests activationReasons // users' requests that wait for the files to be read again
+	readyRequests  activationReasons // users' requests for the latest files that Lead has not picked up yet
 
 	// baseDigest identifies the configuration that the last edit of this node's files was based on. It is the digest of
 	// the files that were active in the cluster at that time.
@@ -130,6 +131,8 @@ func (f *Files) setLatestFiles(r *config.Result) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.latest = r
+	f.readyRequests = f.readyRequests.merge(f.queuedRequests)
+	f.queuedRequests = activationReasons{}
 	close(f.changed)
 	f.changed = make(chan struct{})
 }

@@ -135,14 +135,14 @@ func (f *Files) ActivateAtStartup(ctx context.Context, leader Leadership) {
 func (f *Files) Lead(ctx context.Context, leader Leadership, wasRestored bool) error {
 	lastDigest := f.Digest()
 	pending := activationReasons{forced: wasRestored}
-	f.takeActivationRequests()                // discard requests left over from an earlier term
+	f.discardActivationRequests()             // they are left over from an earlier term
 	defer f.recordActivationAttempt(nil, nil) // forget the last attempt when this node stops leading
 
 	for {
 		// Collect the reasons to activate the files. Files that are temporarily unreadable have no digest, and don't
 		// count as changed.
-		files, filesReread := f.latestFiles()
-		pending = pending.merge(f.takeActivationRequests())
+		files, filesReread, requests := f.takeFilesAndRequests()
+		pending = pending.merge(requests)
 		if files.Digest != "" {
 			if lastDigest != "" && files.Digest != lastDigest {
 				pending.changed = true
@@ -152,6 +152,9 @@ func (f *Files) Lead(ctx context.Context, leader Leadership, wasRestored bool) e
 
 		// Try to activate the files.
 		err := f.activateFilesIfAllowed(ctx, leader, files, pending)
+		if errors.Is(err, errFilesReread) {
+			continue // the reasons stay pending
+		}
 		if err == nil {
 			err = f.applyMaintenanceWindows(ctx, leader, files, pending.changed)
 		}
@@ -191,22 +194,29 @@ func (f *Files) Lead(ctx context.Context, leader Leadership, wasRestored bool) e
 	}
 }
 
-// requestActivation queues a user's request to activate the configuration files, for [Files.Lead] to handle. The
-// request is dropped if the leader's term ends first.
+// requestActivation queues a user's request to activate the configuration files, for [Files.Lead] to handle once
+// the files have been read again. The request is dropped if the leader's term ends first.
 func (f *Files) requestActivation(request activationReasons) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.queuedRequests = f.queuedRequests.merge(request)
 }
 
-// takeActivationRequests returns the pending requests to activate the configuration files, merged into a single value,
-// and clears them.
-func (f *Files) takeActivationRequests() activationReasons {
+// takeFilesAndRequests is like latestFiles, but also returns and clears the requests to activate those files, merged
+// into a single value.
+func (f *Files) takeFilesAndRequests() (*config.Result, <-chan struct{}, activationReasons) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	request := f.queuedRequests
+	requests := f.readyRequests
+	f.readyRequests = activationReasons{}
+	return f.latest, f.changed, requests
+}
+
+func (f *Files) discardActivationRequests() {
+	f.mu.Lock()
+	defer f.mu.Unlock()
 	f.queuedRequests = activationReasons{}
-	return request
+	f.readyRequests = activationReasons{}
 }
 
 // recordActivationAttempt records the result of trying to activate the given files, and wakes the callers of

@@ -499,6 +499,52 @@ func TestReload(t *testing.T) {
 	})
 }
 
+// rereadingLeadership calls reread in the middle of the first activation attempt.
+type rereadingLeadership struct {
+	*fakeLeadership
+	once   sync.Once
+	reread func()
+}
+
+func (leader *rereadingLeadership) Active() *saltpeter.Revision {
+	leader.once.Do(leader.reread)
+	return leader.fakeLeadership.Active()
+}
+
+func (n *testNode) rereadFiles() {
+	if _, err := n.watcher.Reload(n.t.Context()); err != nil {
+		n.t.Error(err)
+	}
+}
+
+func TestLeadKeepsForceIfFilesAreRereadDuringAttempt(t *testing.T) {
+	runWithNode(t, func(n *testNode) {
+		leader := &fakeLeadership{}
+		leader.addRevision("restored", false, "old")
+		go func() {
+			const wasRestored = true
+			_ = n.Lead(n.t.Context(), &rereadingLeadership{fakeLeadership: leader, reread: n.rereadFiles}, wasRestored)
+		}()
+		n.assertActive(leader, "after the restore", true)
+	})
+}
+
+// The leader may retry a blocked activation between a user's request and the reread that follows it. The request must
+// not apply to the files from before the reread.
+func TestLeadAppliesRequestOnlyToRereadFiles(t *testing.T) {
+	runWithNode(t, func(n *testNode) {
+		leader := &fakeLeadership{}
+		leader.addRevision("newer", false, "new")
+		stop := n.startLeading(leader, false)
+		n.assertActive(leader, "at first", false)
+		n.requestActivation(activationReasons{forced: true})
+		n.assertActive(leader, "before the reread", false)
+		n.rereadFiles()
+		n.assertActive(leader, "after the reread", true)
+		stop()
+	})
+}
+
 // On a request such as SIGHUP, a node rereads its files immediately, whether or not it is the leader.
 func TestFilesAreRereadOnRequest(t *testing.T) {
 	runWithNode(t, func(n *testNode) {

@@ -82,7 +82,8 @@ func (f *Files) reloadAndWaitForActivation(
 	ctx context.Context, request activationReasons,
 ) (active bool, err error) {
 	f.requestActivation(request)
-	if _, err := f.watcher.Reload(ctx); err != nil {
+	// Reread even if the caller gives up. Otherwise the request would apply to a later, unrelated edit.
+	if _, err := f.watcher.Reload(context.WithoutCancel(ctx)); err != nil {
 		return false, err
 	}
 	return f.waitForActivationAttempt(ctx)
