@@ -4,7 +4,8 @@ package saltpeter
 // either creates a run or records a skip. It decides each tick only once, so a job does not start twice if a claim is
 // repeated or the leader changes.
 
-// Claim asks the state machine to create a job's run for one tick, or to record why that tick is skipped.
+// Claim asks the state machine to create a run for one of a job's scheduled times (a tick). It can also ask the state
+// machine to record why that run is skipped.
 type Claim struct {
 	Job string `cbor:"1,keyasint"`
 	// Digest identifies the job definition from which the leader computed the tick. The claim is rejected if another
@@ -47,17 +48,19 @@ type ClaimOutcome uint8
 
 // The possible outcomes of a claim.
 const (
-	// ClaimRun means that a run exists for the tick. Either this claim or an earlier one created it.
+	// ClaimRun means that the job has a run for the requested scheduled time. The run was created by this claim or by
+	// an earlier one.
 	ClaimRun ClaimOutcome = iota + 1
-	// ClaimSkipped means that the tick gets no run, and is recorded as skipped.
+	// ClaimSkipped means that the job does not run at the scheduled time, and that this time is recorded as skipped.
 	ClaimSkipped
-	// ClaimDecided means that the claim came too late, so no run is created. The tick was already decided, but the
-	// history does not show whether the job ran or was skipped.
+	// ClaimDecided means that the request came too late, so no run is created. The job has already run or been skipped
+	// for this scheduled time, but the history does not show which.
 	ClaimDecided
 	// ClaimStale means that the claim is based on an outdated job definition. The caller must recompute the job's
 	// schedule.
 	ClaimStale
-	// ClaimEarly means that the claim came too soon: its log entry has a timestamp before the tick.
+	// ClaimEarly means that the job was not due yet. The timestamp of the claim's log entry is earlier than the
+	// scheduled time.
 	ClaimEarly
 )
 

@@ -176,7 +176,7 @@ type Event struct {
 // FeedReader holds the position and status of one reader of the change feed. A reader delivers events to a destination
 // such as a search server. This record is replicated, so a new leader continues from the same position.
 //
-// A "since" tag marks a field that older versions don't know.
+// Fields with a "since" struct tag are unknown to older versions of Saltpeter.
 type FeedReader struct {
 	Name string `cbor:"1,keyasint"`
 	// Next is the sequence number of the first event that has not been delivered.
@@ -202,7 +202,7 @@ type FeedReader struct {
 const (
 	ReaderElasticsearch = "elasticsearch"
 	ReaderOpensearch    = "opensearch"
-	// ReaderHeartbeat names the feed reader that requests a job's heartbeat_url after each successful run.
+	// ReaderHeartbeat is the name of the event feed reader that calls a job's heartbeat_url after each successful run.
 	ReaderHeartbeat = "heartbeat"
 )
 

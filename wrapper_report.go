@@ -44,7 +44,8 @@ type StandbyInfo struct {
 	Since time.Duration `cbor:"6,keyasint,omitempty"`
 }
 
-// LaunchedRun describes a run to a newly launched wrapper, before the wrapper requests the grant.
+// LaunchedRun describes a run to a newly launched wrapper. The wrapper receives it before asking for permission to
+// start the command.
 type LaunchedRun struct {
 	Ref TargetRef `cbor:"1,keyasint"`
 	Run string    `cbor:"2,keyasint"`
@@ -59,7 +60,7 @@ type LaunchedRun struct {
 	After time.Duration `cbor:"9,keyasint,omitempty"`
 }
 
-// GrantRequest is a wrapper's request for the grant. It is also known as a start claim.
+// GrantRequest is a wrapper's request for permission to start its command. It is also called a start claim.
 type GrantRequest struct {
 	Sight WrapperInfo `cbor:"1,keyasint"` // the wrapper that sends the request
 	Ref   TargetRef   `cbor:"2,keyasint"`
@@ -82,8 +83,8 @@ type GrantResponse struct {
 	After time.Duration `cbor:"5,keyasint,omitempty"`
 }
 
-// CommandSpec contains everything that a wrapper needs to run the command. The leader sends it together with the
-// grant.
+// CommandSpec contains everything that a wrapper needs to run the command. The leader sends it when it gives the
+// wrapper permission to start.
 type CommandSpec struct {
 	Ref     TargetRef         `cbor:"1,keyasint" json:"-"`
 	Run     string            `cbor:"2,keyasint" json:"run"`
@@ -140,12 +141,12 @@ const (
 const TooOldCommand = "echo 'sp_wrapper on this machine is too old for this job: nothing was run. Upgrade it.' >&2; " +
 	"exit 78"
 
-// MaxExecWithin is the longest time that a wrapper may take to start the command after requesting the grant.
-// [GrantTTL] never returns more.
+// MaxExecWithin is the longest time that a wrapper may take to start the command, counted from when it asks for
+// permission to start. It is the upper limit for [GrantTTL].
 const MaxExecWithin = 20 * time.Second
 
-// GrantTTL returns how long a wrapper has to start the command, measured from its grant request. lostAfter is
-// how long the wrapper may be silent before its machine is recorded as lost.
+// GrantTTL returns how long a wrapper's permission to start a command is valid. The time counts from when the wrapper
+// asked for permission. lostAfter is how long the wrapper may be silent before its machine is recorded as lost.
 func GrantTTL(lostAfter time.Duration) time.Duration {
 	// The command must never start after its machine was recorded as lost, so stay well below lostAfter.
 	return min(MaxExecWithin, lostAfter/3)

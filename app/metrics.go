@@ -132,9 +132,9 @@ func collectJobMetrics(out chan<- prometheus.Metric, status *saltpeter.JobStatus
 	}
 }
 
-// collectDeliveryMetrics sends the metrics about the delivery of events to notification channels and search servers.
-// Each of them gets its events through a reader of the change feed.
+// collectDeliveryMetrics reports how well events are being delivered to notification channels and search servers.
 func (c stateMetricsCollector) collectDeliveryMetrics(out chan<- prometheus.Metric) {
+	// Each channel and each search server gets its events through a reader of the change feed.
 	readers := c.state.View().Readers()
 	for channel, working := range channelHealthGauges(readers) {
 		out <- newGauge(channelWorkingDesc, working, channel)

@@ -69,7 +69,8 @@ func (n *Node) pollVotersAboutAddress(ctx context.Context, mode addressPollMode)
 	return poll
 }
 
-// queryEachAddress calls startQuery for each voter at its known address, and then for any node at each extra address.
+// queryEachAddress calls startQuery for each voter's known address, and then for the extra addresses. For an extra
+// address, it passes anyNodeID as the expected node ID.
 func (n *Node) queryEachAddress(voters []Member, extraAddrs []string, startQuery func(wantID, addr string)) {
 	var doneAddrs []string // addresses that need no further query
 	for _, m := range voters {
@@ -89,8 +90,9 @@ func (n *Node) queryEachAddress(voters []Member, extraAddrs []string, startQuery
 	}
 }
 
-// requestAddressCheck asks the node at addr to check this node's address. That node must have the ID wantID, unless
-// wantID is anyNodeID. ok is true if another process of the same cluster responded.
+// requestAddressCheck asks the peer at addr to check this node's address. The peer must have the ID wantID; pass
+// anyNodeID to accept any peer. The ok result is true only if the response came from another process in the same
+// cluster.
 func (n *Node) requestAddressCheck(
 	ctx context.Context, wantID, addr string, mode addressPollMode,
 ) (resp JoinResponse, ok bool) {
@@ -104,8 +106,10 @@ func (n *Node) requestAddressCheck(
 	return resp, err == nil && resp.ClusterID == n.cfg.ClusterID && !isThisProcess
 }
 
-// recordResponse stores the response to a query for the node wantID, which may be anyNodeID. A voter can respond at
-// several addresses, and its first approval is never replaced.
+// recordResponse stores a node's response to the poll. wantID is the ID of the queried node, or anyNodeID.
+//
+// A voter may respond more than once, from different addresses. Once the voter has approved, its later responses are
+// ignored.
 func (p addressApprovalPoll) recordResponse(wantID string, resp JoinResponse) {
 	responderID := wantID
 	if wantID == anyNodeID {

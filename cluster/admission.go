@@ -58,11 +58,12 @@ func (n *Node) serveJoinConn(ctx context.Context, conn net.Conn, id string) erro
 	return err
 }
 
-// handleMembershipQuery answers a JoinRequest that is only a query, and so never changes the membership. The response
-// identifies this node, and reports any problem with the sender's log or address.
+// handleMembershipQuery answers a JoinRequest that only asks for information. It never changes the membership. The
+// response identifies this node, and has one of these outcomes:
 //
-// The outcome is Outdated if the sender has lost log entries, and Copied if another process runs with its ID.
-// Otherwise it is Admitted, although a query admits nobody.
+//   - Copied: another process is using the sender's ID.
+//   - Outdated: the sender has lost log entries.
+//   - Admitted: neither problem was found.
 func (n *Node) handleMembershipQuery(ctx context.Context, req JoinRequest) JoinResponse {
 	resp := n.addOwnIdentityToResponse(JoinResponse{Outcome: Admitted})
 

@@ -49,8 +49,8 @@ func (d *idleAppendEntriesDelayer) recordAccepted(id raft.ServerID, args *raft.A
 	d.acked[id] = followerLogPositionAfter(args)
 }
 
-// forgetPosition discards a follower's recorded log position after a request has failed or was rejected. The follower
-// may have restarted, so the next request must not be delayed.
+// forgetPosition forgets a follower's log position, so that the next request to that follower is sent without delay.
+// Call it when a request fails or is rejected, because the follower may have restarted.
 func (d *idleAppendEntriesDelayer) forgetPosition(id raft.ServerID) {
 	d.mu.Lock()
 	defer d.mu.Unlock()

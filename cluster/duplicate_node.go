@@ -17,11 +17,11 @@ import (
 // The voter dials the known and the new address. Each process has a random Instance ID, so the responses show whether
 // they come from the sender.
 
-// checkMemberAddress checks the address of the member that sent req, and writes the verdict to resp. The sender may be
-// at its known address, may have moved, or may be a copy of a running member. If the sender has moved and req.Settle is
-// set, the new address is saved.
+// checkMemberAddress checks the address of the member that sent the request. The sender may be at its known address,
+// may have moved, or may be a copy of a running member. If the sender has moved and req.Settle is set, the new address
+// is saved.
 //
-// The verdict is resp.Place, which stays empty if the address is not approved. A member is told why in resp.Reason.
+// If the address is approved, the method sets resp.Place. If it is rejected, resp.Reason says why.
 func (n *Node) checkMemberAddress(ctx context.Context, req JoinRequest, resp *JoinResponse) {
 	configuredAddr := n.addrInRaftConfig(req.ID)
 	if configuredAddr == "" { // the sender is not a member

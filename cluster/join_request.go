@@ -16,12 +16,10 @@ import (
 //
 // Error messages call the request an application, and the response a verdict.
 
-// JoinRequest is a node's request to join the cluster, or a query. Its flags select what it asks for:
+// JoinRequest asks a member to admit the sender to the cluster.
 //
-//	none                      admit the sender
-//	Returns                   identify yourself, and check the sender's log
-//	Returns, Where            also check the sender's address
-//	Returns, Where, Settle    also save that address
+// If the Returns field is set, the request is only a query: the member identifies itself and checks the sender's log. A
+// query can also ask the member to check the sender's address (the Where field) and to save it (the Settle field).
 type JoinRequest struct {
 	ID, Name  string
 	Addr      string // host:port at which other nodes reach the sender

@@ -127,8 +127,8 @@ func (n *Node) saveMemberListFromLeader(resp JoinResponse) {
 	n.leaderMemberList.Store(&memberListFromLeader{members: resp.Members, index: resp.Index})
 }
 
-// lastLogTerm returns the term of the last entry in this node's log, or math.MaxUint64 if Raft does not report it.
-// That value makes every other term look outdated.
+// lastLogTerm returns the term of the last entry in this node's log. If Raft does not report the term, the result is
+// math.MaxUint64, so that all other terms look outdated.
 func (n *Node) lastLogTerm() uint64 {
 	term, err := strconv.ParseUint(n.raft.Stats()["last_log_term"], 10, 64)
 	if err != nil {

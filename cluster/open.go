@@ -222,8 +222,8 @@ func (n *Node) startRaft(initial raft.Configuration, snapshots *gaplessSnapshotS
 	return n.fatalError()
 }
 
-// newRaft creates the Raft instance. If the stores are empty, it first starts a new cluster with the initial
-// configuration, unless the node waits to be admitted to one (Config.Wait).
+// newRaft creates the Raft instance. If the stores are empty, it first bootstraps a new cluster with the initial
+// configuration. It skips that step if Config.Wait is set, because the node will then join an existing cluster.
 func (n *Node) newRaft(raftConf *raft.Config, initial raft.Configuration, snapshots *gaplessSnapshotStore) error {
 	// Some of the store's methods call runtime.Goexit when they fail, which must not end the caller's goroutine.
 	return n.store.runInOwnGoroutine(func() (err error) {

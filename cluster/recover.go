@@ -101,8 +101,8 @@ func (stores *stoppedNodeStores) openVerifiedSnapshots(dir string) (err error) {
 	return stores.snapshots.verify()
 }
 
-// readMembersAndLogEnd reads the cluster's members and the last log index and term from a stopped node's stores. It
-// also returns that node's own entry in the latest Raft configuration, which it finds by the given ID.
+// readMembersAndLogEnd reads a stopped node's stores. It returns the cluster's members, and the index and term of the
+// last log entry. The id argument is the node's own ID, and self is that node's entry in the latest Raft configuration.
 func (stores *stoppedNodeStores) readMembersAndLogEnd(id string) (info Lost, self raft.Server, err error) {
 	// Start from the newest usable snapshot, if there is one.
 	usable, err := stores.snapshots.List()

@@ -81,8 +81,8 @@ type watchdogState struct {
 	emptyEntry *proposal // the latest empty entry that was proposed as a test, or nil
 }
 
-// updateStallCounters checks which of the node's operations have made progress since the previous tick, and updates the
-// stall counters. It also starts the tests that reveal a stall on an idle node.
+// updateStallCounters checks which of the node's operations have made progress since the previous call, and updates the
+// stall counters. An idle node could be stalled without showing it, so the method also starts some test operations.
 func (w *watchdogState) updateStallCounters(n *Node) {
 	isLeader := n.raft.State() == raft.Leader
 	proposalsWaiting := n.proposer.hasUncommitted()

@@ -185,8 +185,8 @@ func (s *scheduleReader) readExcludedDays() string {
 // maxCalendarsInHint is the maximum number of calendar names that a hint lists.
 const maxCalendarsInHint = 20
 
-// calendarHintSuffix returns text that suggests calendar names, such as ", or a calendar: holidays, freeze". The caller
-// appends it to the hint for an invalid item in a job's "except" list.
+// calendarHintSuffix returns the end of an error hint, such as ", or a calendar: holidays, freeze". The hint is about
+// an invalid item in a job's "except" list. The text argument is that item.
 func (s *scheduleReader) calendarHintSuffix(text string) string {
 	if suggestion := didYouMeanIfFewNames(s.mapReader.problemReport, text, s.calendars); suggestion != "" {
 		return "; " + suggestion

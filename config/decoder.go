@@ -118,8 +118,8 @@ func (d *yamlDecoder) newValue(n *yaml.Node) *yamlValue {
 	return &yamlValue{src: d.src, line: n.Line, charCol: n.Column}
 }
 
-// rejectNode reports an error at n, and returns a null value to use in its place. A caller that already has a value
-// ignores the result.
+// rejectNode reports an error at the YAML node n. It returns a null value, which the caller may use in place of the
+// node's value.
 func (d *yamlDecoder) rejectNode(n *yaml.Node, path, hint, format string, args ...any) yamlValueWithSize {
 	v := d.newValue(n)
 	d.rep.errorf(v.pos(), path, hint, format, args...)

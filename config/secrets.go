@@ -17,13 +17,12 @@ const secretHint = "for example, {file: /etc/app/password}, {env_file: /etc/defa
 
 // readSecrets reads a job's "secrets" key, which says where each machine finds the job's secret values. Error messages
 // never quote the key's contents, because a user may have written a secret there by mistake.
-//
-// The arguments of errorf are the position, the key's path, a hint, and then the message.
 func (r jobReader) readSecrets() {
 	f, ok := r.lookUpKey("secrets")
 	if !ok {
 		return
 	}
+	// The arguments of errorf are the position, the key's path, a hint, and then the message.
 	if f.val.kind != kindMap {
 		r.errorf(f.pos().redacted(), r.keyPath(f.name), "write secrets: {NAME: {file: /etc/app/password}}",
 			"is %s, expected a mapping", f.val.kind)

@@ -9,9 +9,9 @@ import (
 )
 
 // warnInsecureSettings warns about settings that open the cluster to anyone who can reach its ports.
-// The arguments of r.warn are the field, a hint on how to fix it, and the message.
 func (r settingsReader) warnInsecureSettings() {
 	s := r.settings
+	// The arguments of r.warn are the field, a hint on how to fix it, and the message.
 	if f, ok := r.lookUpKey("auth"); ok && s.Auth == "none" && r.apiListensBeyondLoopback() {
 		r.warn(f, "remove auth, and give people tokens",
 			"anyone who can reach port %d can start commands on all machines: api_ws opens it to the network",
@@ -30,9 +30,9 @@ func (r settingsReader) warnInsecureSettings() {
 	}
 }
 
-// apiListensBeyondLoopback reports whether the settings let other hosts reach the API. The api_ws setting
-// (APIWS) serves the API on the network.
+// apiListensBeyondLoopback reports whether the settings let other hosts reach the API.
 func (r settingsReader) apiListensBeyondLoopback() bool {
+	// The API is served on the network only if the api_ws setting is on.
 	return r.settings.APIWS && !isLoopback(r.settings.APIBind)
 }
 

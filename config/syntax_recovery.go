@@ -105,8 +105,10 @@ func (r *syntaxErrorRecoverer) recoverEntry(from, to int) {
 	}
 }
 
-// parseWithRepairs parses lines[from:to], and repairs one line at a time until they parse. Each repair reports its own
-// problem, if any. If no repair applies or the budget runs out, it returns the remaining error and its line number.
+// parseWithRepairs parses r.lines[from:to]. After a syntax error, it repairs one line and tries again. Each repair
+// function reports the problem that it fixes, if necessary.
+//
+// If no repair helps, or r.budget is used up, parseWithRepairs returns the remaining error and its line number.
 func (r *syntaxErrorRecoverer) parseWithRepairs(from, to int) (root *yaml.Node, errorLine int, syntaxErr *syntaxError) {
 	for {
 		root, syntaxErr = r.parseLines(from, to)

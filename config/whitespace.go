@@ -59,8 +59,9 @@ func (s *sourceFile) normalizeWhitespace(original *sourceFile, rep *problemRepor
 	}
 }
 
-// firstLookalikeAffectsSyntax reports whether the first lookalike character in line is a space, a colon or invisible.
-// It returns false if there is none.
+// firstLookalikeAffectsSyntax finds the first Unicode character in the line that could be mistaken for ASCII. It
+// reports whether that character is invisible, or looks like a space or a colon. It returns false if the line has no
+// such character.
 func firstLookalikeAffectsSyntax(line string) bool {
 	offset, char := findLookalikeChar(line)
 	if offset < 0 {
@@ -71,7 +72,7 @@ func firstLookalikeAffectsSyntax(line string) bool {
 }
 
 // tryNormalizeWhitespace tries to fix a syntax error by replacing non-ASCII spaces and colons in r.lines[from:to]. It
-// reports whether it succeeded. errorLine counts from 1. r embeds the working copy of the file.
+// reports whether it succeeded. errorLine is the error's line number, starting at 1.
 func (r *syntaxErrorRecoverer) tryNormalizeWhitespace(from, to, errorLine int) bool {
 	if r.asciiOnly { // the file has nothing to replace
 		return false
@@ -111,8 +112,8 @@ func normalizeYAMLLine(line string) string {
 	return line
 }
 
-// applyNormalizedLine replaces s.lines[i] with the normalized text, and warns about the first lookalike in the original
-// line, which must have one.
+// applyNormalizedLine replaces s.lines[i] with the normalized text. The original line must contain a character that is
+// invisible or only looks like ASCII. The method warns about the first such character.
 func (s *sourceFile) applyNormalizedLine(i int, normalized string, original *sourceFile, rep *problemReport) {
 	offset, found := findLookalikeChar(original.lines[i])
 

@@ -14,8 +14,8 @@ import (
 // Alerts are decided from the replicated state alone. Users are therefore notified of each change exactly once,
 // whichever node is the leader.
 
-// minAlertEvents is how many events remain in state.AlertEvents after a trim, which happens at twice this length. That
-// list holds the recent notifications for display, both alerts and notifications with job output.
+// minAlertEvents is how many recent notifications are kept for display, including both alerts and job output. The list
+// (state.AlertEvents) grows to twice this length, and then drops its older half.
 const minAlertEvents = 100
 
 // updateJobAlertLegacy raises the job's alert if the run failed, and ends the alert if the run succeeded. Clusters with
@@ -84,14 +84,14 @@ func (s *state) firstFailureMillis(r *run) int64 {
 	return anyTime
 }
 
-// windowCoversFailure reports whether the maintenance window w had already begun at failedMillis. A nil w covers
-// nothing.
+// windowCoversFailure reports whether the maintenance window had already begun at the time of the failure. It returns
+// false if w is nil.
 func windowCoversFailure(w *saltpeter.Window, failedMillis int64) bool {
 	return w != nil && w.FromMillis <= failedMillis
 }
 
-// anyTime stands in for the time of a failure when that time is unknown or doesn't matter. It is later than every real
-// time, so every maintenance window covers such a failure.
+// anyTime is a placeholder for when the time of a failure is unknown or doesn't matter. It is later than every real
+// time, so the failure never appears to predate a maintenance window.
 const anyTime = math.MaxInt64
 
 // countsAsJobFailure reports whether r counts as a failure of its job. A run that a user killed does not count, and

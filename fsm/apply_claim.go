@@ -33,7 +33,8 @@ func (c *ClaimRuns) apply(a *applier) any {
 	return result
 }
 
-// applyClaim decides whether the claimed tick runs or is skipped, using only the replicated state.
+// applyClaim handles the scheduler's request to start a job for a scheduled time. It decides whether to run the job or
+// skip it, using only the replicated state.
 func (a *applier) applyClaim(claim *saltpeter.Claim) saltpeter.ClaimResult {
 	s := a.s
 	current, ok := s.jobs.Get(claim.Job)
@@ -87,8 +88,8 @@ func (a *applier) applyClaim(claim *saltpeter.Claim) saltpeter.ClaimResult {
 	return saltpeter.ClaimResult{Outcome: saltpeter.ClaimRun, Run: r.Num, RunID: r.ID}
 }
 
-// ticksCoveredByClaim returns the last tick that the claim covers, and how many ticks it covers in all. Only a claim
-// that asks for a skip can cover more than one.
+// ticksCoveredByClaim returns the last scheduled time in the given claim, and the number of scheduled times. A claim is
+// a request to run or skip a job. Only a request to skip can cover several scheduled times.
 func (s *state) ticksCoveredByClaim(claim *saltpeter.Claim) (lastTick int64, count uint64) {
 	if !s.isLeaderSuppliedSkipReason(claim.Skip) {
 		return claim.Tick, 1
@@ -99,7 +100,8 @@ func (s *state) ticksCoveredByClaim(claim *saltpeter.Claim) (lastTick int64, cou
 	return lastTick, min(count, maxCount)
 }
 
-// previousClaimResult returns the earlier decision about one of j's ticks, if there is one.
+// previousClaimResult returns what the cluster has already decided for job j at the given scheduled time, such as to
+// run or skip it. decided is false if there is no decision yet.
 func (s *state) previousClaimResult(j *job, tick int64) (result saltpeter.ClaimResult, decided bool) {
 	if tick <= 0 { // not a valid tick, so it must never get a run
 		return saltpeter.ClaimResult{Outcome: saltpeter.ClaimDecided}, true
@@ -132,8 +134,8 @@ func isMissedStart(reason saltpeter.SkipReason) bool {
 	return reason == saltpeter.SkipMissed || reason == saltpeter.SkipNoLauncher
 }
 
-// checkScheduledRunCanStart decides whether the job's scheduled run must be skipped. It returns the reason for
-// skipping, or the zero Skip if the run can start. One decision applies to all ticks from claim.Tick through lastTick.
+// checkScheduledRunCanStart returns the reason why a scheduled run must be skipped, or the zero Skip if the run can
+// start. The answer applies to every scheduled time from claim.Tick through lastTick.
 func (a *applier) checkScheduledRunCanStart(
 	j *job, def *saltpeter.Job, claim *saltpeter.Claim, lastTick int64,
 ) saltpeter.Skip {
@@ -173,8 +175,8 @@ func (a *applier) checkScheduledRunCanStart(
 	return saltpeter.Skip{}
 }
 
-// newSkipForWindow returns a Skip that gives w as the reason why a job did not start. w is a maintenance window or a
-// pause. The caller fills in which ticks were skipped.
+// newSkipForWindow returns a Skip for a job that was blocked by the given maintenance window or pause. The caller must
+// fill in the scheduled times that were skipped.
 func newSkipForWindow(w *saltpeter.Window) saltpeter.Skip {
 	if w.Pause {
 		return saltpeter.Skip{Reason: saltpeter.SkipPaused, Detail: describeWindow(w)}
@@ -220,7 +222,7 @@ func (s *state) newestActiveRunID(j *job) (id string) {
 	return id
 }
 
-// runForScheduledTime returns j's run for the given tick, or nil.
+// runForScheduledTime returns the job's run for the given scheduled time (in Unix seconds), or nil if there is none.
 func (s *state) runForScheduledTime(j *job, tick int64) (found *run) {
 	// A tick beyond the high-water mark can have a run too: a clock was ahead, and PullMarks then lowered the mark.
 	if tick > j.HighWaterMark {
@@ -241,7 +243,8 @@ func (s *state) runForScheduledTime(j *job, tick int64) (found *run) {
 	return found
 }
 
-// apply lowers every high-water mark that is later than c.To to that time. It is needed after a clock was ahead.
+// apply rewinds the jobs' schedules after a clock was set too far ahead. Each job's HighWaterMark is the latest
+// scheduled time that the job has handled. Any mark after c.To is moved back to c.To.
 func (c *PullMarks) apply(a *applier) any {
 	if refusal := a.checkLeaderTerm(); refusal != nil {
 		return refusal
@@ -267,8 +270,8 @@ func (c *PullMarks) apply(a *applier) any {
 	return Done{}
 }
 
-// rebuildFutureRunIndex recomputes j.futureTicks, which lists the job's runs above its high-water mark. The list is
-// empty unless PullMarks has lowered the mark.
+// rebuildFutureRunIndex recomputes j.futureTicks, the list of runs whose scheduled time is later than j.HighWaterMark.
+// Such runs exist only if a clock was too far ahead, and the PullMarks command then rewound the schedule.
 func (s *state) rebuildFutureRunIndex(j *job) {
 	j.futureTicks = nil
 	firstTick := max(j.HighWaterMark, 0) + 1 // leaves out manual runs, whose tick is 0

@@ -119,12 +119,13 @@ func (a *applier) applyWrapperUpdate(r *run, i uint32, update *saltpeter.Update)
 	}
 }
 
-// checkUpdateInSequence reports whether the update has the sequence number that the run's i-th target expects next. If
-// an update skips a number, all further updates for that target in the same Report command are rejected too.
-// Otherwise a repeat of the command could accept an update that was rejected the first time.
+// checkUpdateInSequence reports whether an update has the next expected sequence number for target i of the run. After
+// a gap in the numbers, it rejects that target's remaining updates in the same Report command.
 func (a *applier) checkUpdateInSequence(r *run, i uint32, update *saltpeter.Update) bool {
 	ref := saltpeter.TargetRef{Run: r.Num, Target: i}
 	next := r.targetAt(i).NextSeq
+	// Remember the gap. If later updates in this command could fill it, applying the command a second time would accept
+	// an update that was rejected the first time.
 	if update.Seq > next {
 		if a.seqGaps == nil {
 			a.seqGaps = make(map[saltpeter.TargetRef]bool)

@@ -174,8 +174,8 @@ func (v *View) RetentionDue(nowMillis int64, proposal *Retain) bool {
 	return clockWentBack || elapsed >= maxRetentionClockStepMillis
 }
 
-// advanceRetentionClock moves the retention clock one step toward nowMillis. It returns the time to measure ages
-// against, which is the earlier of the two.
+// advanceRetentionClock moves s.RetentionClock a limited step toward nowMillis. It returns the earlier of the two
+// times. The caller uses the returned time to calculate how old each run is.
 func (s *state) advanceRetentionClock(nowMillis int64, clockSuspect bool) int64 {
 	// The clock stands still if the wall clock may be wrong, or if the previous round left work unfinished.
 	if clockSuspect || s.LastRetain.Retained.More {

@@ -149,8 +149,9 @@ func (a *applier) flagDuplicateMachineID(r *run, i uint32, wrapper *saltpeter.Wr
 	}
 }
 
-// isOtherHostWithSameID reports whether the given wrapper is on a second host that uses t's machine ID. The first host
-// is the one that was allowed to run the command. It returns false if a duplicate has already been recorded for t.
+// isOtherHostWithSameID detects two hosts that share one machine ID. It returns true if one host was already allowed to
+// run the command for this target, and the given wrapper is on a different host. It returns false if the target is
+// already flagged as having two hosts.
 func (t *target) isOtherHostWithSameID(wrapper *saltpeter.WrapperInfo) bool {
 	wasGranted := t.GrantedMillis != 0
 	if !wasGranted || t.hasFlag(flagTwoHosts) {

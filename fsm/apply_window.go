@@ -38,8 +38,8 @@ func (c *SetWindow) apply(a *applier) any {
 	return SetWindowResult{Window: a.storeUserWindow(w)}
 }
 
-// storeUserWindow stores a window that a user has set, and emits an event if that changes anything. It returns the
-// stored window, which keeps the start time of an equivalent window that it replaces.
+// storeUserWindow stores a user's maintenance window or pause, and returns the stored version. If the new window
+// replaces an equivalent one, the old start time is kept. The method emits an event if anything has changed.
 func (a *applier) storeUserWindow(w saltpeter.Window) saltpeter.Window {
 	// Overwrite the fields that the user doesn't get to choose.
 	w.File = false

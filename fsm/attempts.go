@@ -33,8 +33,8 @@ func (a *applier) retryPicksNewMachines(def *saltpeter.Job, r *run) bool {
 	return def.NumberOfTargets > 0 && r.Attempt.Whole // Whole is false if a user named the machines
 }
 
-// eachAttempt calls yield for each attempt in order, from the original run through its retries to r. If an attempt has
-// been deleted from the history, eachAttempt skips ahead to r. It stops if yield returns false.
+// eachAttempt calls yield for the original run and then for each retry, ending with the given run. If an attempt has
+// been deleted from the history, it skips ahead to the given run. It stops if yield returns false.
 func (s *state) eachAttempt(r *run, yield func(*run) bool) {
 	id := r.ID
 	if r.Attempt != nil {
@@ -70,11 +70,9 @@ const (
 	penaltyNeverPick = -1 << 40
 )
 
-// orderMachinesForRetry sorts draft, the machines that match the job, so that the best ones for the retry come first.
-// It removes any machine that the retry must not use.
-//
-// The cluster may have lost contact with a machine during an earlier attempt. Such a machine is kept only if retryLost
-// is true.
+// orderMachinesForRetry sorts the candidate machines in place, so that the best ones for the retry come first. It also
+// removes the machines that the retry must not use. If the cluster lost contact with a machine during an earlier
+// attempt, that machine is kept only if retryLost is true.
 func (a *applier) orderMachinesForRetry(retry *run, draft *partialMachineList, retryLost bool) {
 	penalty := a.s.machinePenaltiesForRetry(retry, retryLost)
 	excluded := a.s.machinesExcludedFromRetry(retry)
@@ -98,7 +96,8 @@ func (a *applier) orderMachinesForRetry(retry *run, draft *partialMachineList, r
 	draft.Down = down
 }
 
-// machinePenaltiesForRetry returns each machine's total penalty, based on its results in the attempts up to retry.
+// machinePenaltiesForRetry scores the machines by their results in all attempts so far. The retry prefers machines with
+// a low penalty, but never uses a machine with a negative one.
 func (s *state) machinePenaltiesForRetry(retry *run, retryLost bool) map[string]int {
 	penalty := make(map[string]int)
 	s.eachAttempt(retry, func(attempt *run) bool {

@@ -13,8 +13,9 @@ import (
 // are therefore grouped into blocks. A block encodes each run as a row of bytes, and stores its rows in a temporary
 // file. Memory holds only an index of the rows, and a summary that lets a search skip the whole block.
 
-// runBlock is an immutable group of finished runs from one range of run numbers. A row, also called an encoded run, is
-// addressed by its index i in rows. Methods that read a row panic if the disk fails or returns corrupted data.
+// runBlock is an immutable group of finished runs from one range of run numbers. Each run is encoded as one row on
+// disk, and methods identify a row by its index. Methods that read a row panic if the disk fails or returns corrupted
+// data.
 type runBlock struct {
 	// first is the lowest run number in the block's range.
 	first uint64
@@ -98,7 +99,8 @@ func (r valueRange) overlaps(from, to int64) bool { return r.lowest <= to && r.h
 
 func (b *runBlock) runNumber(i int) uint64 { return b.first + uint64(b.rows[i].numOffset) }
 
-// separatelyStoredTargetsAt returns the i-th run's entry in largeTargets, or nil if its targets are in its row.
+// separatelyStoredTargetsAt returns the targets of the block's i-th run if there were too many to store with the run
+// itself. For smaller runs, it returns nil.
 func (b *runBlock) separatelyStoredTargetsAt(i int) *encodedTargets {
 	if i >= len(b.largeTargets) {
 		return nil
@@ -159,8 +161,8 @@ func (b *runBlock) decodeRun(i int, row *encodedRun) *run {
 	return r
 }
 
-// eachEncodedRun calls yield for each run that is still in the block, oldest first, without decoding it. It returns
-// false if yield stopped the iteration. The row is reused, so yield must not keep it.
+// eachEncodedRun calls yield for each run in the block, oldest first, without decoding the run. It returns false if
+// yield stopped the iteration. yield must not keep its row argument, which is reused.
 func (b *runBlock) eachEncodedRun(yield func(i int, row *encodedRun) bool) bool {
 	var row encodedRun
 	data := b.spilled.Bytes()
@@ -182,7 +184,8 @@ func (b *runBlock) eachRunReverse(wantsRow func(encodedRunRef) bool, yield func(
 	return b.eachEncodedRunReverse(wantsRow, func(i int, row *encodedRun) bool { return yield(b.decodeRun(i, row)) })
 }
 
-// eachEncodedRunReverse is like eachRunReverse, but passes yield each run's index and row instead of decoding the run.
+// eachEncodedRunReverse is like eachRunReverse, but does not decode the runs. The callback receives each run's index
+// and encoded form.
 func (b *runBlock) eachEncodedRunReverse(wantsRow func(encodedRunRef) bool, yield func(int, *encodedRun) bool) bool {
 	var data []byte
 	var row encodedRun

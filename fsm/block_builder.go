@@ -89,8 +89,8 @@ func newBlockBuilder(firstNum uint64, old *runBlock) *blockBuilder {
 	return bb
 }
 
-// addRunAndUpdateSummary adds a row for r, whose encoding is at the end of bb.data, and includes r in the block's
-// summary. largeTargets is nil unless the run is large.
+// addRunAndUpdateSummary adds a row for r to the block, and updates the block's summary. The caller must first append
+// the encoded run to bb.data. largeTargets is nil unless the run has so many targets that they are stored separately.
 func (bb *blockBuilder) addRunAndUpdateSummary(r *run, largeTargets *encodedTargets) {
 	numOffset := uint8(r.Num - bb.first) // a block's range is small enough for one byte
 	bb.addEncodedRun(numOffset, runFilterFlags(r), r.Counts.Total(), largeTargets)
@@ -106,8 +106,8 @@ func (bb *blockBuilder) addRunAndUpdateSummary(r *run, largeTargets *encodedTarg
 	}
 }
 
-// addEncodedRun adds a row for the run whose encoding is at the end of bb.data. It leaves the summary unchanged.
-// largeTargets is nil unless the run is large.
+// addEncodedRun adds a row for one run. The caller must already have appended the encoded run to bb.data. The block's
+// summary is not updated. largeTargets is nil unless the run has many targets.
 func (bb *blockBuilder) addEncodedRun(numOffset, flags uint8, targetCount int, largeTargets *encodedTargets) {
 	if largeTargets != nil {
 		// bb.largeTargets is indexed by row, so pad it with nil up to this row.
@@ -138,7 +138,8 @@ func (bb *blockBuilder) finish(file *spill.File, symbols []hashedSymbol, old *ru
 	return &b
 }
 
-// fillMachineFilter sets b.machines to a Bloom filter of the machines of all runs in b, the block that bb has built.
+// fillMachineFilter builds the Bloom filter b.machines, which covers the machines of every run in the block. b must be
+// the block that this builder has just built.
 func (bb *blockBuilder) fillMachineFilter(b, old *runBlock) {
 	// Start from the old block's filter if it has the same size. That saves reading its large runs from disk.
 	b.machines = newBloomFilter(bb.targetCount)

@@ -23,7 +23,8 @@ import (
 // broken machine that answers pings but never starts the job would cause a new run every minute.
 const maxCatchUpTries = 10
 
-// catchUpState identifies the scheduled run that a catch-up makes up for. It is never modified in place.
+// catchUpState describes a scheduled run that some machines missed and have to make up for. A catchUpState is never
+// modified in place.
 type catchUpState struct {
 	// Run, RunID and Tick are the number, ID and scheduled time (in Unix seconds) of the run that the machines missed.
 	// If that run was retried, they refer to its first attempt.
@@ -38,7 +39,8 @@ type catchUpState struct {
 	EndText string `cbor:"6,keyasint,omitempty"`
 }
 
-// machineAwaitingCatchUp is an entry in a job's waiting list. Snapshots store this struct as an array.
+// machineAwaitingCatchUp is a machine that missed a scheduled run, and may still run the job late. Snapshots encode
+// this struct as an array.
 type machineAwaitingCatchUp struct {
 	_       struct{} `cbor:",toarray"`
 	Job     string   `cbor:"-"`
@@ -47,7 +49,8 @@ type machineAwaitingCatchUp struct {
 	Tries int
 }
 
-// newCatchUpMachineIndex returns an empty index for all jobs' waiting lists. It is sorted by job and then by machine.
+// newCatchUpMachineIndex returns an empty index of the machines that are waiting to make up a missed run. The index is
+// sorted by job and then by machine.
 func newCatchUpMachineIndex() *btree.BTreeG[machineAwaitingCatchUp] {
 	less := func(a, b machineAwaitingCatchUp) bool {
 		if a.Job != b.Job {
@@ -69,7 +72,8 @@ type CatchUp struct {
 // Code implements [Command].
 func (*CatchUp) Code() Code { return CodeCatchUp }
 
-// apply starts a catch-up run on those of c.Machines that are ready for it.
+// apply starts a late run of the job on machines that missed its scheduled run. It uses only the machines in c.Machines
+// that may start the job now.
 func (c *CatchUp) apply(a *applier) any {
 	if refusal := a.checkLeaderTerm(); refusal != nil {
 		return refusal
@@ -107,7 +111,8 @@ func (c *CatchUp) apply(a *applier) any {
 	return Done{}
 }
 
-// machinesReadyToCatchUp returns the machines on j's waiting list that may start the job now, sorted by name.
+// machinesReadyToCatchUp returns the machines that missed the job's scheduled run and may start the job now. They are
+// sorted by name.
 func (s *state) machinesReadyToCatchUp(j *job, nowMillis int64) (ready []machineAwaitingCatchUp) {
 	if nowMillis > s.catchUpDeadline(j) {
 		return nil
@@ -126,7 +131,8 @@ func (s *state) machinesReadyToCatchUp(j *job, nowMillis int64) (ready []machine
 	})
 }
 
-// isCatchUpBlockedByActiveRun reports whether an active run of j prevents a catch-up run from starting.
+// isCatchUpBlockedByActiveRun reports whether the job must wait for an active run before it starts a catch-up run. A
+// catch-up run is a late run on machines that were unreachable at the scheduled time.
 func (s *state) isCatchUpBlockedByActiveRun(j *job, def *saltpeter.Job) bool {
 	// With batch_size, a second run would put too many machines to work at once. With a queue, a second run would wait
 	// for the active run or kill it.
@@ -144,7 +150,8 @@ func (s *state) isCatchUpBlockedByActiveRun(j *job, def *saltpeter.Job) bool {
 	return hasBlockingRun || j.ActiveRuns >= s.activeRunLimit(j)
 }
 
-// updateCatchUpMachines updates j's waiting list after its run r has finished.
+// updateCatchUpMachines updates the list of machines that missed a scheduled run of the job and still have to make up
+// for it. It is called after one of the job's runs has finished.
 func (a *applier) updateCatchUpMachines(j *job, r *run) {
 	s := a.s
 	// Ignore the runs of a removed job, and runs that are ended by a restore or recovery.
@@ -183,8 +190,10 @@ func (a *applier) updateCatchUpMachines(j *job, r *run) {
 	}
 }
 
-// planCatchUpForUnreachable replaces j's waiting list with the machines that were unreachable in r. Unless r is a
-// retry, firstAttempt is r itself.
+// planCatchUpForUnreachable records which machines were unreachable in the run r, so that the job can run on them
+// later. They replace any machines that the job was already waiting for.
+//
+// If r is a retry, firstAttempt is the original run. Otherwise the two are the same.
 func (s *state) planCatchUpForUnreachable(j *job, firstAttempt, r *run) {
 	s.clearCatchUpMachines(j.Name)
 	def := s.definitionByDigest(r.Digest).job
@@ -238,8 +247,8 @@ func (s *state) reasonNotToCatchUp(r *run) string {
 	return ""
 }
 
-// recordCatchUpResults updates j's waiting list after the catch-up run r has finished. If too many machines have
-// failed, it ends the catch-up.
+// recordCatchUpResults updates the job's list of machines that missed a scheduled run. The argument r is a finished run
+// that tried those machines again. If too many machines have failed, the job stops waiting for the rest.
 func (s *state) recordCatchUpResults(j *job, r *run) {
 	// Stop waiting for machines that the job no longer matches.
 	noneMatched := r.numTargets() == 0 && r.State == saltpeter.RunNoTargets && r.EndReason != saltpeter.ReasonCanceled
@@ -282,7 +291,8 @@ func (s *state) wasStoppedByFailureLimit(r *run) bool {
 	return r.Counts[saltpeter.NotStarted] > 0 && s.reachedFailureLimit(r)
 }
 
-// machinesAwaitingCatchUp returns the job's waiting list, sorted by name, even if the catch_up deadline has passed.
+// machinesAwaitingCatchUp returns the machines that missed a run of the job and are waiting to run it late. They are
+// sorted by name. The method does not check whether the catch_up deadline has passed.
 func (s *state) machinesAwaitingCatchUp(job string) (list []machineAwaitingCatchUp) {
 	s.awaited.Ascend(machineAwaitingCatchUp{Job: job}, func(m machineAwaitingCatchUp) bool {
 		if m.Job != job {
@@ -307,10 +317,12 @@ func (s *state) clearCatchUpMachines(job string) {
 	}
 }
 
-// failureLimitText is the EndText for a job that has reached its stop_after_failures limit.
+// failureLimitText tells users why a job stopped waiting for unreachable machines: the job reached its
+// stop_after_failures limit.
 const failureLimitText = "too many machines failed (stop_after_failures)"
 
-// endCatchUp clears j's waiting list, and records the reason. It does nothing if no machine on the list has tries left.
+// endCatchUp stops waiting for the machines that missed the job's scheduled run, and records the reason. It does
+// nothing if all of those machines have already used up their tries.
 func (s *state) endCatchUp(j *job, reason string) {
 	if s.hasMachinesToCatchUp(j.Name) {
 		ended := *j.CatchUp
@@ -320,7 +332,8 @@ func (s *state) endCatchUp(j *job, reason string) {
 	}
 }
 
-// endAllCatchUps ends the catch-up of every job, and records the reason.
+// endAllCatchUps makes every job stop waiting for the machines that missed its scheduled run. It records the given
+// reason.
 func (s *state) endAllCatchUps(reason string) {
 	for _, name := range slices.All(s.jobs.Keys()) {
 		if s.hasMachinesToCatchUp(name) {
@@ -329,11 +342,12 @@ func (s *state) endAllCatchUps(reason string) {
 	}
 }
 
-// describeKill returns the EndText for a killed run, such as "alice killed RUN_ID".
+// describeKill says who killed the run, as in "alice killed RUN_ID". The text is used for catchUpState.EndText.
 func (r *run) describeKill() string { return r.KilledBy + " killed " + r.ID }
 
-// catchUpDeadline returns the latest time at which a catch-up run of j may start, in Unix milliseconds. It depends on
-// the job's current catch_up setting. The result is 0 if there is no catch-up, or if the job was removed.
+// catchUpDeadline returns when the job stops waiting for machines that missed its scheduled run, in Unix milliseconds.
+// The deadline is the scheduled time plus the job's current catch_up setting. The result is 0 if j.CatchUp is nil or
+// the job was removed.
 func (s *state) catchUpDeadline(j *job) int64 {
 	if j.CatchUp == nil || !j.Active {
 		return 0
@@ -343,7 +357,8 @@ func (s *state) catchUpDeadline(j *job) int64 {
 	return scheduledMillis + maxWait.Milliseconds()
 }
 
-// endCatchUpIfDisabled ends j's catch-up if the job was removed, or no longer has the catch_up setting.
+// endCatchUpIfDisabled stops waiting for the machines that missed a scheduled run, if the job was removed or no longer
+// has the catch_up setting.
 func (s *state) endCatchUpIfDisabled(j *job) {
 	if j.CatchUp == nil {
 		return
@@ -378,11 +393,10 @@ func (s *state) firstAttemptOf(r *run) *run {
 	return r
 }
 
-// isPartOfCatchUp reports whether r belongs to j's current catch-up. j may be nil. These runs belong to it:
+// isPartOfCatchUp reports whether r belongs to the job's current catch-up. A catch-up reruns a job on machines that
+// were unreachable. It includes the original scheduled run, the reruns, and any retries of those runs.
 //
-//   - the scheduled run that found the machines unreachable
-//   - the catch-up runs that were started for those machines
-//   - the retries of both
+// j may be nil.
 func (s *state) isPartOfCatchUp(j *job, r *run) bool {
 	if j == nil || j.CatchUp == nil {
 		return false
@@ -400,13 +414,15 @@ func (s *state) hasPendingCatchUp(r *run, nowMillis int64) bool {
 	return ok && j.CatchUp != nil && j.CatchUp.Run == r.Num && s.killWouldEndCatchUp(r, nowMillis)
 }
 
-// killWouldEndCatchUp reports whether killing the whole run would also end its job's catch-up.
+// killWouldEndCatchUp reports whether killing the whole run would also end the job's catch-up. During a catch-up, the
+// job waits for machines that missed a scheduled run, and runs on them when they come back.
 func (s *state) killWouldEndCatchUp(r *run, nowMillis int64) bool {
 	j, _ := s.jobs.Get(r.Job)
 	return s.isPartOfCatchUp(j, r) && nowMillis <= s.catchUpDeadline(j) && s.hasMachinesToCatchUp(r.Job)
 }
 
-// hasMachinesToCatchUp reports whether a machine on the job's waiting list has tries left. It ignores the deadline.
+// hasMachinesToCatchUp reports whether the job is still waiting for a machine that missed a scheduled run. A machine
+// that has used up its tries does not count. It does not check whether the deadline for catching up has passed.
 func (s *state) hasMachinesToCatchUp(job string) (found bool) {
 	s.awaited.Ascend(machineAwaitingCatchUp{Job: job}, func(m machineAwaitingCatchUp) bool {
 		if m.Job != job {
@@ -418,7 +434,8 @@ func (s *state) hasMachinesToCatchUp(job string) (found bool) {
 	return found
 }
 
-// isCatchUpRunStillNeeded reports whether any machine of the catch-up run r is still on the job's waiting list.
+// isCatchUpRunStillNeeded reports whether any of the given run's machines is still waiting to make up a missed run of
+// the job.
 func (s *state) isCatchUpRunStillNeeded(r *run) bool {
 	return slices.ContainsFunc(r.Machines, func(machine string) bool {
 		_, isAwaited := s.awaited.Get(machineAwaitingCatchUp{Job: r.Job, Machine: machine})

@@ -10,8 +10,8 @@ import (
 // catch-up run starts it late on the machines that were unreachable (see catch_up.go). This file calls such runs
 // siblings, and handles the cases in which they affect each other.
 
-// catchUpBlocksRetry reports whether a retry of failedRun would collide with an unfinished catch-up run, on a machine
-// where failedRun is the job's latest failure.
+// catchUpBlocksRetry reports whether an unfinished catch-up run includes a machine on which failedRun needs a retry. A
+// catch-up run starts a job late on machines that were unreachable.
 func (s *state) catchUpBlocksRetry(failedRun *run) (found bool) {
 	// Clusters that haven't activated Rules5 have no catch-up runs.
 	if !s.rulesActive(CodeRules5) {
@@ -30,8 +30,10 @@ func (s *state) catchUpBlocksRetry(failedRun *run) (found bool) {
 	return found
 }
 
-// hasFailedSiblingCatchUp reports whether r is a retry, and a sibling catch-up run has left an open failure that counts
-// against the job.
+// hasFailedSiblingCatchUp reports whether a catch-up run for the same scheduled time as r has an unresolved failure. A
+// catch-up run starts the job late on machines that were unreachable.
+//
+// The method considers only failures that count against the job. It returns false if r is not a retry.
 func (s *state) hasFailedSiblingCatchUp(r *run) (found bool) {
 	if r.retryNumber() == 0 {
 		return false
@@ -44,10 +46,10 @@ func (s *state) hasFailedSiblingCatchUp(r *run) (found bool) {
 	return found
 }
 
-// failedInSiblingCatchUp reports whether r is a retry, and the failure happened in a sibling catch-up run or in one of
-// that run's own retries.
+// failedInSiblingCatchUp reports whether the failure comes from a sibling of the retry r. A sibling is a catch-up run
+// for the same scheduled run, or a retry of that catch-up run. The result is false if r is not a retry.
 //
-// Such a failure stays open even if r succeeds, because the retry leaves those machines out.
+// Even if r succeeds, it doesn't fix such a failure, because r doesn't run on that machine.
 func (s *state) failedInSiblingCatchUp(failure openFailure, r *run) bool {
 	failedRun, ok := s.runs.Get(failure.LastRun)
 	if !ok || r.retryNumber() == 0 {

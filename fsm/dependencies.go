@@ -149,8 +149,9 @@ func (a *applier) startDependentJob(j *job, parentID string) {
 	a.registerNewRun(j, next)
 }
 
-// inheritTriggeringRun copies the ID of the triggering run from the original run to r, which is a retry or rerun.
-// Commands see the ID in the environment variable SP_AFTER. The original run may be nil.
+// inheritTriggeringRun gives a retry or rerun the same trigger as the original run, which may be nil. If a job runs
+// after another job, its trigger is the other job's run. Commands get the trigger's ID in the environment variable
+// SP_AFTER.
 func (s *state) inheritTriggeringRun(r, original *run) {
 	// Clusters that haven't activated Rules5 copy nothing.
 	if s.rulesActive(CodeRules5) && original != nil && original.Job == r.Job {

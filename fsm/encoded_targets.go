@@ -137,8 +137,8 @@ func appendEncodedTargets(b []byte, r *run, table *stringTable) []byte {
 	return b
 }
 
-// appendTargetsWithNewSymbols appends n encoded targets to b. It converts their hosts from indexes into oldSymbols to
-// indexes into newTable.
+// appendTargetsWithNewSymbols appends n encoded targets to b, and re-encodes their host names for a new string table.
+// In the input, each host is an index into oldSymbols. In the output, it is an index into newTable.
 func appendTargetsWithNewSymbols(b, encoded []byte, n int, oldSymbols []hashedSymbol, newTable *stringTable) []byte {
 	// Only the first column, the hosts, refers to the string table.
 	var hostColumn column.Column
@@ -205,7 +205,7 @@ func parseColumns(b []byte, n int) (*targetColumns, error) {
 	return c, c.parse(b, n)
 }
 
-// parse fills c from b, the encoding of n targets. c keeps referring to b.
+// parse decodes n targets from b into c. It does not copy b, so the caller must not modify b afterward.
 func (c *targetColumns) parse(b []byte, n int) error {
 	b, ok := c.hosts.Read(b, n)
 	mask, size := binary.Uvarint(b)

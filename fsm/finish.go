@@ -70,7 +70,8 @@ func (a *applier) finishRun(r *run, state saltpeter.RunState) {
 	a.updateJobHealth(j, r, outcomeChange{justFinished: true, recovered: recovered})
 }
 
-// countsAsRecovery reports whether the run r, which has just finished, marks j as healthy, even if it already was.
+// countsAsRecovery reports whether a run that has just finished shows that its job is healthy. The result can be true
+// even if the job was not failing before.
 func (a *applier) countsAsRecovery(j *job, r *run) bool {
 	succeededWithNoFailureLeft := a.hasRecovered(j, r)
 	if !succeededWithNoFailureLeft {

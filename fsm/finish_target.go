@@ -90,8 +90,8 @@ func (a *applier) setTargetState(r *run, i uint32, newState saltpeter.TargetStat
 	return t
 }
 
-// setExitCodeAndResultFlags stores the result's exit code, signal, reason and flags in t. An assumed result is also
-// counted in r.assumedCount.
+// setExitCodeAndResultFlags stores the result's exit code, signal, reason and flags in t. If the result is a guess
+// because the machine never reported one, the method also increments r.assumedCount.
 func (a *applier) setExitCodeAndResultFlags(r *run, t *target, result targetResult) {
 	t.Code = int32(result.state.Code()) // each state has a standard code, such as 124 for TimedOut
 	if result.state == saltpeter.Failed {

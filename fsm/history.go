@@ -64,14 +64,14 @@ type runPackingConfig struct {
 // targets takes about as much memory as this many targets.
 const unpackedRunWeight = 128
 
-// defaultRunPackingConfig returns the production settings for packing. A sweep begins when about 500 small runs have
-// accumulated, or 16 runs of 4,000 machines each.
+// defaultRunPackingConfig returns the production settings for packing finished runs into blocks. With these settings,
+// packing begins after about 500 small runs, or after 16 runs of 4,000 machines each.
 func defaultRunPackingConfig(file *spill.File) runPackingConfig {
 	return runPackingConfig{spillFile: file, runsPerBlock: 128, minLargeTargets: 16, sweepThreshold: 64 << 10}
 }
 
-// endTimeIndexKey sorts finished runs by end time. A key stands either for one unpacked run, or for a whole block. A
-// block sorts just before the earliest of its runs.
+// endTimeIndexKey is a key in the index that sorts finished runs by end time. It refers either to one run in memory, or
+// to a block of runs on disk. A block sorts just before the earliest of its runs.
 type endTimeIndexKey struct {
 	millis   int64  // the run's end time, or the earliest end time in the block
 	num      uint64 // the run's number, or the first run number of the block's range
@@ -199,22 +199,23 @@ func (h *runHistory) addInMemoryRun(r *run) {
 	}
 }
 
-// indexFinishedRun adds the finished run r to the index by end time, and to the backlog of runs to pack.
+// indexFinishedRun adds a finished run to the end-time index and to the packing backlog.
 func (h *runHistory) indexFinishedRun(r *run) {
 	h.byEnd.Set(r.endTimeIndexKey())
 	h.addToPackingBacklog(r)
 }
 
-// addToPackingBacklog adds a finished run's memory cost to a running total. A sweep begins when the total reaches
-// sweepThreshold.
+// addToPackingBacklog adds the estimated memory use of a finished run to the backlog. When the backlog reaches
+// sweepThreshold, the history begins to pack finished runs into blocks.
 func (h *runHistory) addToPackingBacklog(r *run) {
 	h.pendingWeight += unpackedRunWeight + int(r.numTargets())
 	h.pendingInEntry++
 }
 
-// getMutableRun looks up a run by number, and returns a pointer that the caller may modify. It returns nil if the run
-// doesn't exist. The gen argument must be the state's current copy-on-write generation. Each view of the state starts a
-// new generation.
+// getMutableRun returns the run with the given number, or nil if there is none. The caller may modify the run.
+//
+// The gen argument must be the state's current copy-on-write generation, which changes whenever a view of the state is
+// created.
 func (h *runHistory) getMutableRun(num, gen uint64) *run {
 	r, isUnpacked := h.unpacked.Get(num)
 	if isUnpacked && r.gen == gen {

@@ -38,9 +38,11 @@ func (v *View) HistoryFrom(name string) int64 {
 	return fromMillis
 }
 
-// historyStartSearch finds where the gap-free part of a history begins. That is not always at the oldest run. Retention
-// keeps some runs longer than others, such as a job's last success, so a gap may follow them. The search therefore goes
-// on until it finds an ordinary run. The history begins after the last gap before that run.
+// historyStartSearch finds the time since which a history of runs is complete. That may be later than the oldest run,
+// because special runs, such as a job's last success, are kept after their neighbors are deleted.
+//
+// The search goes from the oldest run to the first ordinary run. The complete history begins after the last gap that it
+// passes.
 type historyStartSearch struct {
 	s              *state
 	nothingDeleted bool // the history still has every run that was ever created
@@ -51,7 +53,8 @@ type historyStartSearch struct {
 	resultMillis   int64  // where the history begins; 0 until that is known
 }
 
-// visit examines the next run, and reports whether the search needs more. Runs must be visited oldest first.
+// visit examines one run, and reports whether the search should continue. The caller must pass the runs in order,
+// oldest first.
 func (h *historyStartSearch) visit(r *run) bool {
 	if h.oldestMillis == 0 {
 		h.oldestMillis = r.ClaimedMillis

@@ -25,13 +25,15 @@ func anyBlock(*runBlock) bool { return true }
 // anyRow is the filter that accepts every run in a block.
 func anyRow(encodedRunRef) bool { return true }
 
-// unpackedCursor steps through the unpacked runs while a scan goes through the blocks.
+// unpackedCursor iterates over the runs that have not been packed into blocks. A scan of the history uses it to merge
+// those runs with the packed ones, in order.
 type unpackedCursor struct {
 	iter   btree.MapIter[uint64, *run] // at the next run to yield; the key is the run's number
 	hasRun bool                        // false once iter has passed the end
 }
 
-// yieldUpTo moves forward, and yields the runs whose numbers are below num. It returns false if yield stops the scan.
+// yieldUpTo advances the cursor, and calls yield for each run whose number is less than num. If yield returns false,
+// yieldUpTo stops and returns false too.
 func (c *unpackedCursor) yieldUpTo(num uint64, yield func(*run) bool) bool {
 	for c.hasRun && c.iter.Key() < num {
 		if !yield(c.iter.Value()) {
@@ -42,7 +44,8 @@ func (c *unpackedCursor) yieldUpTo(num uint64, yield func(*run) bool) bool {
 	return true
 }
 
-// yieldDownTo moves backward, and yields the runs numbered num or higher. It returns false if yield stops the scan.
+// yieldDownTo moves the cursor backward and calls yield for each run, as long as the run's number is at least num. It
+// returns false if yield stops the scan.
 func (c *unpackedCursor) yieldDownTo(num uint64, yield func(*run) bool) bool {
 	for c.hasRun && c.iter.Key() >= num {
 		if !yield(c.iter.Value()) {
@@ -68,8 +71,8 @@ func (h *runHistory) Scan(yield func(*run) bool) {
 	h.scanWithoutDecoding(yield, func(b *runBlock, i int, row *encodedRun) bool { return yield(b.decodeRun(i, row)) })
 }
 
-// scanWithoutDecoding visits every run, oldest first. It calls yieldUnpacked for each unpacked run. For each packed
-// run, it calls yieldRow with the block, the row's index in the block, and the row.
+// scanWithoutDecoding visits every run, oldest first. Runs that are stored as ordinary structs go to yieldUnpacked.
+// Runs that are encoded in a block go to yieldRow, along with the block and their index in it.
 func (h *runHistory) scanWithoutDecoding(
 	yieldUnpacked func(*run) bool, yieldRow func(*runBlock, int, *encodedRun) bool,
 ) {
@@ -89,9 +92,10 @@ func (h *runHistory) scanWithoutDecoding(
 	}
 }
 
-// scanBackward calls yield for the runs with numbers up to maxNum, newest first. yield must not modify them.
+// scanBackward calls yield for the runs with numbers up to maxNum, newest first. yield must not modify the runs.
 //
-// A packed run is skipped if wantsBlock or wantsRow rejects it.
+// wantsBlock and wantsRow filter only the runs that are stored in blocks. Such a run is skipped if either function
+// returns false.
 func (h *runHistory) scanBackward(
 	maxNum uint64, wantsBlock func(*runBlock) bool, wantsRow func(encodedRunRef) bool, yield func(*run) bool,
 ) {
@@ -176,8 +180,9 @@ func (h *runHistory) scanByEndTime(onlyWithOutput bool, yield func(*run) bool) {
 	}
 }
 
-// yieldQueuedRunsBefore removes the runs that sort before limit from queue, and yields them in order. A nil limit
-// selects all runs. It returns false if yield stops the scan.
+// yieldQueuedRunsBefore pops runs from the queue in order, and passes each one to yield. It stops before the first run
+// whose key is at or past the limit. A nil limit drains the whole queue. It returns false if yield stopped the
+// iteration.
 func yieldQueuedRunsBefore(queue *btree.BTreeG[*run], limit *endTimeIndexKey, yield func(*run) bool) bool {
 	for {
 		r, ok := queue.Min()
@@ -232,8 +237,8 @@ func (h *runHistory) scanListedRunsBackward(
 	}
 }
 
-// trimNumbersOfFullBlock removes the run numbers in b's range from the end of nums. nums must be sorted, and have no
-// numbers above that range.
+// trimNumbersOfFullBlock returns nums without the run numbers that fall in block b's range. nums must be sorted and
+// must not go beyond that range, so only its end is cut off.
 func trimNumbersOfFullBlock(nums []uint64, b *runBlock) []uint64 {
 	searchFrom := max(0, len(nums)-b.liveRows) // at most liveRows numbers can be in the range
 	offset, _ := slices.BinarySearch(nums[searchFrom:], b.first)

@@ -14,11 +14,11 @@ const maxSymbols = 128 << 10
 // These constants estimate the relative cost of a sweep's steps. They use the same scale as a run's weight, which
 // estimates its memory: unpackedRunWeight for the run itself, plus 1 for each target.
 const (
-	// workToVisitRun is the cost of checking whether one run can be packed.
+	// workToVisitRun is the estimated cost of checking whether one run is ready to be packed into a block.
 	workToVisitRun = unpackedRunWeight / 8
-	// workToPackRun is the cost of writing one run to a block.
+	// workToPackRun is the estimated cost of moving one run from memory to a block on disk.
 	workToPackRun = unpackedRunWeight
-	// workToMoveTarget is the cost of writing one of a large run's targets to disk.
+	// workToMoveTarget is the estimated cost of writing one target to disk, for a run that has many targets.
 	workToMoveTarget = 8
 )
 
@@ -29,8 +29,8 @@ const (
 // running. r.Backs counts those machines.
 func (r *run) isFullyFinished() bool { return r.State.Final() && r.Backs == 0 }
 
-// packSomeFinishedRuns advances the sweep, or starts one if it is due. It is called after each Raft log entry is
-// applied. To keep up, it packs more runs after an entry that finished many runs.
+// packSomeFinishedRuns packs a limited number of finished runs into blocks, to save memory. It is called after each
+// Raft log entry is applied. If that entry finished many runs, the method packs more in order to keep up.
 func (s *state) packSomeFinishedRuns() {
 	h := &s.runs
 
@@ -50,7 +50,8 @@ func (s *state) packSomeFinishedRuns() {
 	}
 }
 
-// isPackingSweepDue reports whether the backlog's weight (h.pendingWeight) is high enough to start a sweep.
+// isPackingSweepDue reports whether it is time to move finished runs into compact storage. The answer depends on how
+// much memory the backlog of finished runs uses.
 func (h *runHistory) isPackingSweepDue() bool {
 	threshold := h.sweepThreshold
 	if !h.eager {
@@ -73,8 +74,8 @@ func (s *state) startPackingSweep() {
 	clear(h.symbols.remapCache) // otherwise the cache would keep old symbol lists alive
 }
 
-// packNextRunBlock packs up to one block of finished runs, and advances h.sweepCursor. It returns an estimate of the
-// work done (see workToPackRun).
+// packNextRunBlock moves the next group of finished runs into a compact block, and advances the history's sweepCursor.
+// It returns an estimate of the work done (see workToPackRun).
 func (s *state) packNextRunBlock() (work int) {
 	h := &s.runs
 	runs := h.nextBlockOfInMemoryRuns()
@@ -153,7 +154,8 @@ func (h *runHistory) packRunsIntoBlock(firstNum uint64, runs []*run) int {
 	return b.liveRows
 }
 
-// shouldKeepRunInMemory reports whether it is too early to pack the finished run r. j is r's job, or nil.
+// shouldKeepRunInMemory reports whether it is too early to move a finished run into compact storage. The argument j is
+// the run's job, and may be nil.
 func (s *state) shouldKeepRunInMemory(j *job, r *run) bool {
 	h := &s.runs
 	if h.eager {

@@ -57,8 +57,8 @@ func (a *applier) updateJobHealth(j *job, r *run, change outcomeChange) {
 	}
 }
 
-// isSupersededByNewerSuccess reports whether j has a successful run that is newer than r, and that has already started
-// the dependent jobs.
+// isSupersededByNewerSuccess reports whether a successful run newer than r has already triggered the jobs that depend
+// on j.
 func (s *state) isSupersededByNewerSuccess(j *job, r *run) bool {
 	lastOK, found := s.runs.Get(j.LastOK)
 	if !found {
@@ -120,8 +120,8 @@ func (a *applier) updateStatusWithoutRecovery(j *job, r *run, change outcomeChan
 	}
 }
 
-// hasRecovered reports whether the finished run r makes j healthy. r must have succeeded at least in part, and j must
-// have no confirmed failures.
+// hasRecovered reports whether the job is healthy now that the given run has finished. The job is healthy if the run
+// succeeded at least in part, and no machine still counts as failing.
 func (a *applier) hasRecovered(j *job, r *run) bool {
 	// A run that a restore of the cluster (a change of epoch) ends proves nothing. If r has a retry, the retry decides.
 	if a.changingEpoch || r.TriedAgain() {
@@ -140,7 +140,8 @@ func (s *state) isFailingOrAwaitingRetry(j *job) bool {
 	return j.FailureStreak > 0 || len(s.runsAwaitingRetry(j.Name)) > 0
 }
 
-// hasUnresolvedFullRunFailure reports whether the job's last full run failed and the job has not recovered since.
+// hasUnresolvedFullRunFailure reports whether the job has yet to recover from a failure of its last full run. A full
+// run does all of the job's work, unlike a run on a few hand-picked machines.
 func (s *state) hasUnresolvedFullRunFailure(j *job) bool {
 	// Clusters that haven't activated Rules5 rely on j.FailureStreak, which misses a failure that a manual run has
 	// taken over.

@@ -48,8 +48,8 @@ func (s *state) scheduledMillis(r *run) int64 {
 // user who planned the run in advance. It is 0 for any other run.
 func (r *run) dueSecond() int64 { return cmp.Or(r.Tick, r.PlannedFor) }
 
-// needsLateAlert reports whether r is still running or waiting for a retry after its deadline, and nothing suppresses
-// an alert about that.
+// needsLateAlert reports whether to alert users that a run is late. A run is late if its deadline has passed and it is
+// still running or waiting for a retry. The result is false if the alert is suppressed.
 func (s *state) needsLateAlert(r *run, nowMillis int64) bool {
 	j, ok := s.jobs.Get(r.Job)
 	if !ok || !j.Active {
@@ -59,8 +59,8 @@ func (s *state) needsLateAlert(r *run, nowMillis int64) bool {
 	return pending && s.latenessMillis(j, r, nowMillis) >= 0 && s.isLateAlertAllowed(j, r, nowMillis)
 }
 
-// isLateAlertAllowed reports whether an alert about the late run r may be raised now. For example, maintenance
-// suppresses the alert, and so does an open lateness alert that is not stale.
+// isLateAlertAllowed reports whether an alert may be raised now to say that the run is late. For example, it returns
+// false during maintenance, or if the job already has a recent alert about lateness.
 func (s *state) isLateAlertAllowed(j *job, r *run, nowMillis int64) bool {
 	def := s.definitionByDigest(j.Digest).job
 	if s.hasStaleLateAlert(j, r, nowMillis) {
@@ -85,8 +85,8 @@ func (s *state) latenessMillis(j *job, r *run, unixMillis int64) int64 {
 // lateAlertIntervalMillis is the minimum time between two alerts about a job that keeps running late.
 const lateAlertIntervalMillis = 3600 * 1000
 
-// hasStaleLateAlert reports whether j has an open lateness alert that an alert about r may replace. An alert is stale
-// if it is about another run, and was raised at least lateAlertIntervalMillis ago.
+// hasStaleLateAlert reports whether the job has an open lateness alert that is stale, and so may be replaced. The alert
+// is stale if it is at least lateAlertIntervalMillis old and is not about the given run.
 func (s *state) hasStaleLateAlert(j *job, r *run, nowMillis int64) bool {
 	// In clusters that haven't activated Rules3, alerts never become stale.
 	alert := j.Alert

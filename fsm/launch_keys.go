@@ -17,10 +17,11 @@ import (
 // maxKeyIDBytes is the maximum length of the key ID in a SetLaunchKey command.
 const maxKeyIDBytes = 64
 
-// lostResultTimeoutMillis is how long the cluster waits for a result from a lost machine. It should be long enough for
-// a disconnected site to come back. The wait begins when the run ends, and stops early if the run is killed.
+// lostResultTimeoutMillis is how long the cluster waits for a result after it loses contact with a machine. It should
+// be long enough for a disconnected site to come back. The wait begins when the run ends, and stops early if the run is
+// killed.
 //
-// The cluster key that the run used can't be removed during the wait, because the machine needs it to authenticate.
+// During the wait, the cluster must keep the key that the run used, because the machine needs that key to authenticate.
 const lostResultTimeoutMillis = 7 * 24 * 3600 * 1000
 
 // apply switches future launches to the given cluster key, and forgets the keys that are no longer needed.
@@ -54,7 +55,8 @@ func currentLaunchKey(keys []saltpeter.LaunchKey) string {
 	return keys[len(keys)-1].Key
 }
 
-// launchKeysInUse returns a new slice of the cluster keys whose wrappers may still report at nowMillis.
+// launchKeysInUse returns the cluster keys that are still needed at nowMillis, in a new slice. A key is needed as long
+// as a wrapper may still use it to report a result.
 func (s *state) launchKeysInUse(nowMillis int64) []saltpeter.LaunchKey {
 	used := make(map[int]bool) // by index in s.LaunchKeys
 	s.eachRunExpectingReports(nowMillis, func(r *run) {

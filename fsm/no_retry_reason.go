@@ -6,8 +6,8 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// recordNoRetryReason stores in r.Attempt.Dropped why the failed run r is not retried, so that users can see it. It
-// does nothing if the job has no retries configured.
+// recordNoRetryReason records why a failed run won't be retried, so that users can see the reason. The reason goes into
+// r.Attempt.Dropped. Nothing is recorded if the job has no retries configured.
 func (a *applier) recordNoRetryReason(j *job, r *run) {
 	// Clusters that haven't activated Rules3 store no reason.
 	if !a.s.rulesActive(CodeRules3) {

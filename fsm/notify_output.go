@@ -19,7 +19,8 @@ const (
 	// maxRecentOutputEvents is how many output events the list of recent notifications normally keeps. Without this
 	// limit, the output of a frequent job would push all alerts out of the list.
 	maxRecentOutputEvents = 20
-	// maxPendingOutputEvents is the higher limit that applies to output events that have not been delivered yet.
+	// maxPendingOutputEvents limits the number of output events in the list of recent notifications. The normal limit
+	// is maxRecentOutputEvents, but undelivered events are kept up to this higher one.
 	maxPendingOutputEvents = 80
 )
 

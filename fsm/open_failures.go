@@ -71,8 +71,8 @@ func (s *state) eachOpenFailure(job string, yield func(openFailure) bool) {
 	})
 }
 
-// hasConfirmedFailure reports whether the job has an open failure that the given run confirmed. Pass anyRun as runNum
-// to check all of the job's runs.
+// hasConfirmedFailure reports whether the job is still failing on some machine because of the given run. A machine's
+// failure is confirmed once the whole run ends as a failure. Pass anyRun as runNum to check all of the job's runs.
 func (s *state) hasConfirmedFailure(job string, runNum uint64) (found bool) {
 	s.eachOpenFailure(job, func(failure openFailure) bool {
 		isConfirmed := failure.ConfirmedRun != 0
@@ -91,8 +91,8 @@ func (t *target) isFailure() bool {
 	return t.endReason() != saltpeter.ReasonNotMatched
 }
 
-// updateFailuresFromTarget opens a failure on the target's machine if the target failed, and clears it if the target
-// succeeded.
+// updateFailuresFromTarget updates the job's failure record for the target's machine. It records a failure if the
+// target failed, and clears the record if the target succeeded.
 //
 // It is called as soon as the target has a result, without waiting for the run to finish. That way, a later success on
 // the same machine can clear the failure even while this run is in progress.
@@ -130,8 +130,8 @@ func (s *state) clearMachineFailure(job, machine string, okRun uint64) {
 	}
 }
 
-// updateFailuresFromRun updates a job's open failures after the run r has finished. A successful full run clears them,
-// and a failed run confirms its own.
+// updateFailuresFromRun updates a job's unresolved failures after one of its runs has finished. If the run did all of
+// the job's work and succeeded, the failures are cleared. If the run failed, its failures now count against the job.
 func (s *state) updateFailuresFromRun(r *run) {
 	// Clusters that haven't activated Rules3 don't track failures.
 	if !s.rulesActive(CodeRules3) {
@@ -172,7 +172,8 @@ func (s *state) recordFailuresOfRunWithoutTargets(r *run) {
 	}
 }
 
-// recordLaunchFailure opens and confirms a failure on a machine where r could not be launched.
+// recordLaunchFailure records that the run could not be launched on the given machine. The failure counts against the
+// job immediately.
 func (s *state) recordLaunchFailure(r *run, machine string) {
 	failure := openFailure{Job: r.Job, Machine: machine, LastRun: r.Num, ConfirmedRun: r.Num}
 
@@ -185,8 +186,8 @@ func (s *state) recordLaunchFailure(r *run, machine string) {
 	s.openFailures.Set(failure)
 }
 
-// clearFailuresAfterFullRun clears a job's open failures after the successful full run r. If r skipped a machine
-// because another run was responsible for it, that machine's failure stays open.
+// clearFailuresAfterFullRun clears a job's recorded failures after a successful run of the whole job. If the run
+// skipped a machine because another run was handling it, that machine's failure is kept.
 func (s *state) clearFailuresAfterFullRun(r *run) {
 	failures := s.openFailuresOf(r.Job)
 	if len(failures) == 0 {
@@ -212,8 +213,8 @@ func (s *state) clearFailuresAfterFullRun(r *run) {
 	}
 }
 
-// confirmFailuresOfRun confirms the open failure of each machine that failed in run r. It does nothing unless the
-// run as a whole failed. It ignores unreachable machines if the job tolerates them.
+// confirmFailuresOfRun marks the unresolved failures of the run's failed machines as confirmed. It does nothing unless
+// the run as a whole failed. It skips unreachable machines if the job tolerates them.
 func (s *state) confirmFailuresOfRun(r *run) {
 	if !countsAsJobFailure(r) {
 		return
@@ -291,7 +292,8 @@ func (s *state) isRetryForFailureOn(r *run, machine string) bool {
 	return failure.LastRun == r.Num && failure.ConfirmedRun != 0
 }
 
-// isResponsibleForFailure reports whether the job has an open failure on t's machine, and r is responsible for it.
+// isResponsibleForFailure reports whether the job is still failing on the target's machine, and that failure is
+// attributed to the given run.
 func (s *state) isResponsibleForFailure(r *run, t *target) bool {
 	// Clusters that haven't activated Rules3 don't track failures, so each run stays responsible for its own.
 	if !s.rulesActive(CodeRules3) {
@@ -313,8 +315,8 @@ func (s *state) effectiveTargetState(r *run, t *target) saltpeter.TargetState {
 	return t.State
 }
 
-// newestFailedRun returns the number of the job's newest run with a confirmed failure, or 0 if there is none. It
-// ignores runs that were deleted, are still in progress, or have been or will be retried.
+// newestFailedRun returns the number of the newest run that left the job with an unresolved failure, or 0 if there is
+// none. It ignores deleted runs and unfinished runs. It also ignores a run that has been retried or will be.
 func (s *state) newestFailedRun(job string) (newest uint64) {
 	var lastChecked uint64 // many failures come from the same run, so avoid reading it again
 	s.eachOpenFailure(job, func(failure openFailure) bool {
@@ -353,7 +355,8 @@ func (s *state) recordMissedStart(job string) {
 // maxFailingMachines is the maximum number of machines that failingMachines returns.
 const maxFailingMachines = 200
 
-// failingMachines returns up to maxFailingMachines machines on which the job has a confirmed failure.
+// failingMachines returns the machines on which the job is failing, up to maxFailingMachines. A machine counts only
+// after the whole run has ended as a failure.
 func (s *state) failingMachines(job string) (machines []string) {
 	s.eachOpenFailure(job, func(failure openFailure) bool {
 		if failure.ConfirmedRun != 0 {

@@ -11,7 +11,7 @@ import (
 // tracking began with Rules3. When a cluster activates those rules, it has runs but no recorded failures, so this file
 // derives the failures from the runs. A job's Runs field lists their numbers, oldest first.
 
-// rebuildOpenFailures computes each job's open failures by replaying the job's recent runs.
+// rebuildOpenFailures recomputes the machines on which each job is still failing, by replaying the job's recent runs.
 func (s *state) rebuildOpenFailures() {
 	s.openFailures = newOpenFailures()
 
@@ -54,7 +54,8 @@ func (s *state) rebuildFailuresOfJob(j *job) {
 	}
 }
 
-// firstRunForFailureRebuild returns the number of the oldest run that must be replayed to find j's open failures.
+// firstRunForFailureRebuild returns the number of the oldest run that is needed to recompute where the job is still
+// failing. The caller replays the job's history from that run on.
 func (s *state) firstRunForFailureRebuild(j *job) (from uint64) {
 	// Find the job's latest success or final failure, and start at its first attempt.
 	for _, num := range slices.Backward(j.Runs) {

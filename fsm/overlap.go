@@ -28,11 +28,10 @@ func (b overlapBlocker) String() string {
 	return b.runID + " on " + b.machine
 }
 
-// findOverlapBlocker returns the active run that prevents job j, whose definition is def, from starting on the given
-// machines. It returns the zero value if nothing blocks the job. An empty machine list means all of the job's machines.
+// findOverlapBlocker returns the active run that prevents job j from starting on the given machines, or the zero value
+// if there is none. An empty list means all of the job's machines. def is the job's definition.
 //
-// If the new run is a retry, ignoredRun is the run that it retries, which never counts as a blocker. Otherwise
-// ignoredRun is nil.
+// For a retry, pass the failed run as ignoredRun, so that it can't block its own retry. For any other run, pass nil.
 func (s *state) findOverlapBlocker(
 	j *job, def *saltpeter.Job, machines []string, ignoredRun *run, millis int64,
 ) overlapBlocker {
@@ -60,8 +59,8 @@ func (s *state) findOverlapBlocker(
 	return s.findBlockerIfAllBusy(j, machines, cancelsWaitingRetries)
 }
 
-// findRunBlockingStart returns an active run of j that by itself blocks a new start, or nil if there is none.
-// onAllMachines says whether the new start is for all of the job's machines.
+// findRunBlockingStart returns an active run that prevents the job from starting again, or nil if no single run does.
+// onAllMachines is true if the new run would cover all of the job's machines.
 func (s *state) findRunBlockingStart(j *job, onAllMachines bool, ignoredRun *run, millis int64) *run {
 	var blocker *run
 	s.eachActiveRun(j.Name, func(r *run) bool {
@@ -78,9 +77,10 @@ func (s *state) findRunBlockingStart(j *job, onAllMachines bool, ignoredRun *run
 	return blocker
 }
 
-// findBlockerIfAllBusy returns the run of j on the first of the machines, if j is busy on all of them. It returns the
-// zero value if any machine is free, or if the list is empty. If cancelsWaitingRetries is true, a machine also counts
-// as free while a retry is only waiting to start there.
+// findBlockerIfAllBusy checks whether the job is busy on all of the given machines. If so, it returns the run that
+// occupies the first machine. It returns the zero value if any machine is free, or if the list is empty.
+//
+// If cancelsWaitingRetries is true, a retry that has not started yet does not make a machine busy.
 func (s *state) findBlockerIfAllBusy(j *job, machines []string, cancelsWaitingRetries bool) overlapBlocker {
 	runIDByMachine := s.busyMachines(j.Name)
 	var firstBlocker overlapBlocker

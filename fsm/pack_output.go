@@ -13,13 +13,14 @@ import (
 // PackOutput commands. The nodes can't build the pack themselves, because some may lack part of the output. A run is
 // packed only once, so late output from a lost machine is stored separately.
 
-// PackOutput is the command that uploads packs, in parts. A complete pack replaces its run's separate outputs.
+// PackOutput is the command that sends parts of packs to all nodes. A pack combines the output of all machines in one
+// run. Once all of its parts have arrived, the pack replaces the per-machine output.
 type PackOutput struct {
 	Parts []OutputPackPart `cbor:"1,keyasint" since:"40,packed output"`
 }
 
-// OutputPackPart carries one part of a pack. The parts must arrive in order. When a new pack begins, any incomplete
-// pack is discarded.
+// OutputPackPart carries one part of a pack, which is the combined output of a run. The parts must arrive in order.
+// When a new pack begins, any incomplete pack is discarded.
 type OutputPackPart struct {
 	Run uint64 `cbor:"1,keyasint"`
 	// Key is the run's OutputKey when the pack was built: its key in the output store, or 0 if that is the run's
@@ -32,7 +33,8 @@ type OutputPackPart struct {
 	Data  []byte `cbor:"6,keyasint"`
 }
 
-// partialOutputPack tracks the unfinished upload of a pack. The state has only one, in PackDraft.
+// partialOutputPack tracks a run's packed output while it is being uploaded in parts. There is at most one such upload
+// at a time, in state.PackDraft.
 type partialOutputPack struct {
 	Key        uint64 `cbor:"1,keyasint"` // the run's outputStoreKey
 	OutputSize uint64 `cbor:"2,keyasint"` // size of the run's output before packing
@@ -53,8 +55,8 @@ func (c *PackOutput) apply(a *applier) any {
 	return Done{}
 }
 
-// storeOutputPackPart writes one part of a pack to the output store. It ignores a part that is outdated, invalid or out
-// of order.
+// storeOutputPackPart writes one part of a run's packed output to the output store. It ignores a part that is outdated,
+// invalid or out of order.
 func (a *applier) storeOutputPackPart(part *OutputPackPart) {
 	s := a.s
 	r, ok := s.runs.Get(part.Run)
@@ -106,8 +108,8 @@ func (a *applier) discardPartialOutputPack() {
 	a.s.PackDraft = partialOutputPack{}
 }
 
-// setPackedOutputSize records that a pack of packSize bytes has replaced replacedBytes of r's output, and updates the
-// total output sizes.
+// setPackedOutputSize updates the run's output size and the overall totals after the output has been packed.
+// replacedBytes is the size of the data before packing, and packSize is its size afterward.
 func (s *state) setPackedOutputSize(r *run, replacedBytes, packSize uint64) {
 	oldSize := r.outputSize()
 	// outputSize is storedBytes - PackedBytes + OutputOverhead, so the pack itself counts as overhead.
@@ -116,18 +118,20 @@ func (s *state) setPackedOutputSize(r *run, replacedBytes, packSize uint64) {
 	s.updateOutputTotals(r, oldSize)
 }
 
-// hasOutputToPack reports whether r has several machines, and stored output that has not been packed yet.
+// hasOutputToPack reports whether the run has stored output that still needs packing. A run on a single machine is
+// never packed.
 func (r *run) hasOutputToPack() bool {
 	return r.numTargets() > 1 && r.storedBytes > 0 && r.PackedBytes == 0 && !r.OutputDropped
 }
 
-// RunsToPack returns the numbers of the runs whose output still has to be packed. Unfinished runs are included,
-// because they may need packing later.
+// RunsToPack returns the numbers of the runs whose output has not been packed yet. It includes unfinished runs, which
+// may need packing later.
 //
-// The results come in pages. The first page has the newest runs, but each page is sorted oldest first. The limit
-// argument is how many runs to examine per page. Runs with numbers below minNum are ignored.
+// Each call returns one page, sorted oldest first. It examines at most "limit" runs, going backward from beforeNum, and
+// ignores runs below minNum.
 //
-// Pass 0 as beforeNum for the first page. To continue, pass the returned "next" value, which is 0 after the last page.
+// Pass 0 as beforeNum to start with the newest run. To continue, pass the returned "next" value, which is 0 after the
+// last page.
 func (v *View) RunsToPack(minNum, beforeNum uint64, limit int) (nums []uint64, next uint64) {
 	maxNum := beforeNum - 1 // if beforeNum is 0, this wraps around to the highest number
 	remaining := limit
@@ -151,11 +155,11 @@ func (v *View) RunsToPack(minNum, beforeNum uint64, limit int) (nums []uint64, n
 // NextRunNumber returns the lowest number that a future run can get.
 func (v *View) NextRunNumber() uint64 { return v.s.LastRun + 1 }
 
-// BuildOutputPackParts builds the pack of the given run, and splits it into parts for PackOutput commands. It returns
-// no parts if a pack would save no space. If the run is still active, it returns wait = true, and the caller should try
-// again later.
+// BuildOutputPackParts merges all output of the given run into a compact form, called a pack. It returns the pack in
+// parts, one for each PackOutput command. It returns no parts if packing would save no space.
 //
-// For the possible errors, see outlog.Store.Frames.
+// If the run is still active, wait is true, and the caller should try again later. For the possible errors, see
+// outlog.Store.Frames.
 func (st *Store) BuildOutputPackParts(num uint64) (parts []OutputPackPart, wait bool, err error) {
 	// Read the run before its output, so that any output that arrives in between invalidates the parts.
 	r, ok := st.View().s.runs.Get(num)

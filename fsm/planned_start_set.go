@@ -79,8 +79,8 @@ func (set *plannedStartSet) pendingOfJob(job string) (list []*plannedStart) {
 	return list
 }
 
-// pruneEnded deletes the starts that were skipped or canceled more than a day before millis. To stay fast, it
-// deletes at most maxDropsPerRound in one call.
+// pruneEnded deletes planned starts that were skipped or canceled more than a day ago. millis is the current time. To
+// stay fast, one call deletes at most maxDropsPerRound entries.
 func (set *plannedStartSet) pruneEnded(millis int64) {
 	const dayMillis = idempotencyKeyTTLMillis // an ended start is kept for as long as an idempotency key
 	for range maxDropsPerRound {

@@ -144,8 +144,8 @@ func (a *applier) notifyIfPlannedRunSkippedMachines(r *run) {
 	a.emitPlannedStartDropped(event, def.Notify)
 }
 
-// describeSkippedMachines returns a message that says how many machines the run skipped, and names one of them. It
-// returns "" if no machine was skipped. The message follows the word "skipped", as in "only on web1 (maintenance)".
+// describeSkippedMachines summarizes which machines the run skipped, or returns "" if it skipped none. The text is
+// meant to follow the word "skipped". For example: "only on web1 (maintenance); the other machines are in run RUN_ID".
 func (r *run) describeSkippedMachines() string {
 	var example string
 	count := 0

@@ -18,7 +18,8 @@ func (s *state) replacesEarlierRuns(r *run) bool {
 	return s.definitionByDigest(r.Digest).job.Queue == saltpeter.QueueReplace && r.retryNumber() == 0
 }
 
-// replacesOnlyOnSharedMachines reports whether r replaces earlier runs, and kills them only on its own machines.
+// replacesOnlyOnSharedMachines reports whether the given run replaces the job's earlier runs only on the machines that
+// it shares with them. Their commands on other machines keep running.
 func (s *state) replacesOnlyOnSharedMachines(r *run) bool {
 	return s.rulesActive(CodeRules5) && s.replacesEarlierRuns(r)
 }
@@ -34,10 +35,11 @@ func (s *state) earlierOverlappingRuns(r *run) (nums []uint64) {
 	return nums
 }
 
-// killCommandsBeingReplaced kills the commands that earlier runs of the job still have on the machines of the new run
-// r. The leader must have sent the complete list of those machines, which is collected in r.draft.
+// killCommandsBeingReplaced makes way for the new run r. It kills the commands that the job's earlier runs still have
+// on r's machines. r.draft must already hold the leader's complete list of those machines.
 //
-// It returns false if r has ended, if it must wait for the commands to exit, or if its machines must be matched again.
+// It returns false if r can't proceed: r has ended, must wait for the commands to exit, or needs a new list of
+// machines.
 func (a *applier) killCommandsBeingReplaced(r *run) (canProceed bool) {
 	matched := r.draft
 	r.ReplaceAttempt = matched.Attempt // if the leader sends this list again, it is not used a second time
@@ -173,8 +175,9 @@ func (a *applier) killReplacedTargets(earlier *run, indexes []uint32, replacemen
 	a.finishRunIfDone(earlier)
 }
 
-// blocksReplacementOn reports whether the run that replaces r must wait. That is the case while r has no targets yet,
-// or is still being killed on any of the given machines. An empty list means all machines.
+// blocksReplacementOn reports whether a new run must wait before it replaces this run on the given machines. The new
+// run must wait if this run has no targets yet, or is still being killed on one of those machines. An empty list means
+// all machines.
 func (r *run) blocksReplacementOn(machines []string) bool {
 	if r.State == saltpeter.RunClaimed {
 		return true // r can't be killed on these machines until it has targets
@@ -189,6 +192,6 @@ func (r *run) blocksReplacementOn(machines []string) bool {
 	return false
 }
 
-// isInProgress reports whether the target's command is running or has yet to start. A lost target is in a final
-// state, but is in progress again once its wrapper has reconnected.
+// isInProgress reports whether the target's command is running or has yet to start. This includes a target that was
+// declared lost, if its wrapper has since reconnected.
 func (t *target) isInProgress() bool { return !t.State.Final() || t.hasFlag(flagReconnected) }

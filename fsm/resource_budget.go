@@ -25,9 +25,10 @@ type resourceSlotBudget struct {
 	fleetSlots int
 }
 
-// resourceSlotBudgetFor returns r's budget. It counts the fleet-wide slots once, and hasSlotFor checks the others.
+// resourceSlotBudgetFor returns a budget that tells how many resource slots the run may take.
 func (s *state) resourceSlotBudgetFor(r *run) resourceSlotBudget {
 	budget := resourceSlotBudget{s: s, run: r, resources: s.resourcesOf(r), fleetSlots: unlimitedSlots}
+	// Count the fleet-wide slots once, here. hasSlotFor checks the per-machine slots later.
 	for _, resource := range budget.resources {
 		free := s.freeResourceSlots(resource, fleetWide)
 		if free == unlimitedSlots {
@@ -55,8 +56,11 @@ func (b *resourceSlotBudget) hasSlotFor(machine string, numPicked int) bool {
 	return numPicked < b.fleetSlots
 }
 
-// freeResourceSlots returns how many slots of a resource are unused. Reserved slots count as unused. The result is
-// unlimitedSlots if the resource is not configured, or is not of the kind that machine asks for.
+// freeResourceSlots returns how many slots of a resource are not in use, including reserved slots. For a per-machine
+// resource, pass a machine name. For a resource that all machines share, pass fleetWide.
+//
+// It returns unlimitedSlots if the resource is not configured, or if the machine argument does not fit the kind of
+// resource.
 func (s *state) freeResourceSlots(resource, machine string) int {
 	limit, ok := s.revision.Settings.Resources[resource]
 	if !ok {
@@ -88,8 +92,8 @@ func (s *state) countReservationsAhead(r *run, resource, machine string, limit i
 	return n
 }
 
-// mayReserveResourceSlot reports whether a waiting run may reserve a free slot. It always may, unless it uses resources
-// of both kinds.
+// mayReserveResourceSlot reports whether a waiting run may reserve a free slot of a resource. The answer can be false
+// only if the run uses both per-machine and fleet-wide resources.
 func (s *state) mayReserveResourceSlot(runNum uint64, machine string) bool {
 	// Until the cluster activates Rules5, there is no such exception.
 	if !s.rulesActive(CodeRules5) {

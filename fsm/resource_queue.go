@@ -76,9 +76,8 @@ func (s *state) removeFromPerMachineQueues(r *run, t *target) {
 	}
 }
 
-// updateFleetResourceQueues updates a run's place in the fleet-wide queue of each resource that it uses. Depending on
-// its current state, the run is added, moved or removed. A per-machine resource gets such an entry too, but
-// wakeResourceQueue ignores it, because that resource has no fleet-wide limit.
+// updateFleetResourceQueues updates r's place in the fleet-wide queues of its resources. It adds, moves or removes the
+// run, depending on the run's current state.
 func (s *state) updateFleetResourceQueues(r *run) {
 	resources := s.resourcesOf(r)
 	newRank := notQueued
@@ -91,6 +90,8 @@ func (s *state) updateFleetResourceQueues(r *run) {
 		return
 	}
 
+	// A per-machine resource gets an entry too. wakeResourceQueue ignores that entry, because such a resource has no
+	// fleet-wide limit.
 	for _, resource := range resources {
 		entry := resourceQueueEntry{resource: resource, machine: fleetWide, num: r.Num}
 		if r.queueRank != notQueued {

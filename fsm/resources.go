@@ -135,8 +135,8 @@ func (s *state) addSlotsInUse(r *run, t *target, delta int) {
 	}
 }
 
-// updateResourceUsage updates the slot counts and queues of shared resources after one of a run's targets has changed.
-// oldState and wasHolding describe the target before the change.
+// updateResourceUsage updates the slot counts and queues of shared resources after the target t has changed. oldState
+// is the target's previous state, and wasHolding says whether the target held any slots before the change.
 func (a *applier) updateResourceUsage(r *run, t *target, oldState saltpeter.TargetState, wasHolding bool) {
 	if len(a.s.resourcesOf(r)) == 0 {
 		return

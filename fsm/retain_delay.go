@@ -119,7 +119,8 @@ func (s *state) deletionDelayEndMillis() int64 {
 	return s.DelayedLimits.SinceMillis + s.revision.Settings.DeletionDelay().Milliseconds()
 }
 
-// endDeletionDelayIfDue lets the lowered limits take effect if history_delay has passed.
+// endDeletionDelayIfDue applies new, lower limits on the history once their grace period is over. The history_delay
+// setting is the length of that period.
 func (s *state) endDeletionDelayIfDue(nowMillis int64) {
 	endMillis := s.deletionDelayEndMillis()
 	if endMillis == 0 || nowMillis < endMillis {

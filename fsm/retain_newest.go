@@ -14,9 +14,10 @@ import (
 //
 // One Retain command does a limited amount of work. A result named "more" is true if another command must continue it.
 
-// enforceOutputLimit deletes output until the total fits in rt.outputLimit. It may first raise that limit, for this
-// command only, to discount output that must stay. Each step does nothing once the total fits.
+// enforceOutputLimit deletes job output until the total size fits in rt.outputLimit. It may raise that limit for the
+// current round, to make room for output that must be kept.
 func (rt *retentionRound) enforceOutputLimit() (more bool) {
+	// Each of the steps below also does nothing once the total fits.
 	if !rt.exceedsOutputLimit() {
 		return false
 	}
@@ -69,8 +70,8 @@ func (rt *retentionRound) enforceOutputLimit() (more bool) {
 	return rt.dropOldestOutput(canDrop)
 }
 
-// runWithExemptOutput returns the run whose output must stay, because users are likely to read it soon. It returns nil
-// if no failed run has output, or if disk space is low.
+// runWithExemptOutput returns a run whose output must not be deleted, because users are likely to read it soon. This is
+// the newest failed run that has output. The result is nil if there is no such run, or if disk space is low.
 func (s *state) runWithExemptOutput() *run {
 	failure := s.newestFailedRunWithOutput()
 	isDiskLow := s.DiskLimit.Node != "" // Node names a node whose disk is too small

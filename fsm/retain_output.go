@@ -8,18 +8,19 @@ import (
 // This file deletes the output of runs, but keeps the runs themselves. One Retain command (a round) may delete only a
 // limited amount. A result named "more" is true if work remains for another round.
 
-// jobOutputUsage is the size of a job's stored output, in two parts.
+// jobOutputUsage is the size of a job's stored output. It separates the bytes that count against the output limit from
+// the bytes that are exempt.
 type jobOutputUsage struct {
 	name        string
 	sharedBytes uint64 // counts against the job's share of the output limit
 	exemptBytes uint64 // may be kept on top of that share
 }
 
-// trimOutputToFairShares deletes the oldest output of jobs that use more than their share of the output limit.
-// exemptBytes returns how many bytes a job may keep on top of its share.
+// trimOutputToFairShares deletes the oldest output of jobs that use more than their share of the output limit. The
+// exemptBytes callback returns how many bytes a job may keep on top of its share.
 //
-// Each function in keepFuncs selects runs whose output is spared. A job is trimmed with the first function, and then
-// with the next one if it is still over its share.
+// It makes one pass over such a job for each function in keepFuncs, until the job fits. During a pass, a run keeps its
+// output if that function returns true for it.
 func (rt *retentionRound) trimOutputToFairShares(
 	exemptBytes func(*job) uint64, keepFuncs ...func(*run) bool,
 ) (more bool) {
@@ -51,8 +52,10 @@ func (rt *retentionRound) trimOutputToFairShares(
 	return false
 }
 
-// jobsOverFairShare divides the available bytes among jobs, which it sorts in place. It returns the jobs to trim,
-// smallest first, and the share that each of them gets. The largest job is always among them.
+// jobsOverFairShare divides the available bytes fairly among the given jobs, and returns the jobs whose output must be
+// trimmed. Each of those jobs may keep "share" bytes.
+//
+// toTrim is sorted smallest first, and always includes the largest job. The function sorts the jobs slice in place.
 func jobsOverFairShare(jobs []jobOutputUsage, available uint64) (toTrim []jobOutputUsage, share uint64) {
 	slices.SortStableFunc(jobs, func(a, b jobOutputUsage) int { return cmp.Compare(a.sharedBytes, b.sharedBytes) })
 	for i, smallest := range jobs {
@@ -110,8 +113,8 @@ func (rt *retentionRound) trimJobOutput(name string, maxBytes uint64, keep func(
 	return more
 }
 
-// dropOutput deletes the output of the run with the given number. It returns true once the round has reached its
-// deletion limit.
+// dropOutput deletes the output of the run with the given number. It returns true if this round of cleanup has now
+// deleted as much as it may.
 func (rt *retentionRound) dropOutput(num uint64) (budgetSpent bool) {
 	r := rt.s.mutableRun(num)
 	rt.s.markOutputMissing(r)
@@ -127,8 +130,8 @@ func (rt *retentionRound) dropOutput(num uint64) (budgetSpent bool) {
 	return rt.trimmedTargets >= maxTargetsPerRound
 }
 
-// markOutputMissing records that the run's output is no longer stored, and counts it as truncated. It returns how
-// many bytes of output the targets had.
+// markOutputMissing records that the run's output is no longer stored. It moves each target's StoredBytes to
+// TruncatedBytes, and returns the total number of bytes moved.
 func (s *state) markOutputMissing(r *run) (bytes uint64) {
 	if r.storedBytes > 0 {
 		for i := range r.numTargets() {

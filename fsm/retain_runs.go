@@ -24,7 +24,7 @@ const (
 	minAssumedRunAgeMillis = 24 * 3600 * 1000
 )
 
-// retentionRound holds the working state of one round.
+// retentionRound holds the working state for one Retain command, which deletes a limited amount of old runs and output.
 type retentionRound struct {
 	a *applier
 	s *state

@@ -79,8 +79,8 @@ func (a *applier) handleDueRetry(r *run) {
 	a.createRetryRun(j, def, r, machines, notRetried)
 }
 
-// createRetryRun creates a run that retries a failed run on the given machines. notRetried counts the other machines by
-// result. Those results count toward the retry's outcome.
+// createRetryRun creates a run that retries a failed run on the given machines. notRetried tallies the earlier results
+// of all other machines. The outcome of the retry includes those results.
 func (a *applier) createRetryRun(
 	j *job, def *saltpeter.Job, failed *run, machines []string, notRetried saltpeter.Counts,
 ) {
@@ -135,8 +135,11 @@ func (a *applier) postponeRetry(r *run) {
 // nothingToRetryText tells users that a retry was canceled because other runs have handled all the failed machines.
 const nothingToRetryText = "each of its machines has succeeded or failed in another run since"
 
-// retryCancelReason returns why r can't be retried on the given machines now, or "" if it can. The reason is
-// stored in the replicated state, so some texts keep their old wording until all nodes are upgraded.
+// retryCancelReason returns the reason why the run can't be retried on the given machines now. It returns "" if the
+// retry may start.
+//
+// The reason becomes part of the replicated state. Some reasons therefore keep their old wording until all nodes are
+// upgraded.
 func (a *applier) retryCancelReason(j *job, def *saltpeter.Job, r *run, machines []string) string {
 	if len(machines) == 0 && a.s.otherRunsHandledAllFailures(r) {
 		return nothingToRetryText

@@ -12,9 +12,11 @@ import (
 //   - The run is still responsible for the failure there (isResponsibleForFailure). It no longer is once a newer run
 //     has succeeded on the machine, has failed there too, or has taken the failure over (see open_failures.go).
 
-// partitionMachinesForRetry returns the names of the run's machines that should be retried, in their original order.
-// Lost machines are included only if retryLost is true. The second result counts all other machines by outcome,
-// including those from earlier attempts.
+// partitionMachinesForRetry splits a run's machines into those to retry and the rest. Machines in the Lost state are
+// retried only if retryLost is true.
+//
+// It returns the names of the machines to retry, in their original order. For the rest, it returns a count per outcome.
+// The counts include machines from earlier attempts.
 func (s *state) partitionMachinesForRetry(r *run, retryLost bool) (machines []string, others saltpeter.Counts) {
 	// Start with the machines that earlier attempts did not pass on to r.
 	others = r.Attempt.Before
@@ -48,9 +50,11 @@ func (s *state) machinesToRetryAfterFailedLaunch(r *run) []string {
 	return slices.DeleteFunc(slices.Clone(r.Machines), isHandledByOtherRun)
 }
 
-// hasRetryableTargets reports whether the finished run r has anything to retry:
-//   - anyRetryable is true if a target failed in a way that allows a retry.
-//   - anyLeftToRetry is true if r is still responsible for a retryable target. The search ends at the first one.
+// hasRetryableTargets reports whether a finished run has anything to retry.
+//
+// anyRetryable is true if a target failed in a way that allows a retry. anyLeftToRetry is true if a retryable target
+// still needs one: no other run has fixed the failure or taken it over. The search stops as soon as anyLeftToRetry is
+// true.
 func (s *state) hasRetryableTargets(r *run, retryLost bool) (anyRetryable, anyLeftToRetry bool) {
 	for i := range r.numTargets() {
 		t := r.targetAt(i)

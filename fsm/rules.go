@@ -39,7 +39,7 @@ func AllRules() []Command { return []Command{&Rules1{}, &Rules2{}, &Rules3{}, &R
 func NewestRules() Command { return &Rules5{} }
 
 // RulesCommandForFeature returns the command, such as Rules3, that a cluster must apply before it can use a feature.
-// code is the command code that the feature needs, as given in the `since` struct tag of the feature's field.
+// The argument is the code from the `since` struct tag on the feature's field.
 func RulesCommandForFeature(code Code) Command {
 	for _, rules := range AllRules() {
 		if rules.Code() >= code {

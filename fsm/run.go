@@ -185,7 +185,7 @@ func (r *run) setTargets(targets []target) {
 	r.indexTargetsByMachine()
 }
 
-// addTargetPage appends a page that holds targets, and adds their states to r.Counts.
+// addTargetPage appends the given targets to the run as a new page, and adds their states to r.Counts.
 func (r *run) addTargetPage(targets []target) {
 	r.pages = append(r.pages, &targetPage{gen: r.gen, targets: targets})
 	for i := range targets {

@@ -112,14 +112,15 @@ func (c *runFieldCodec) readOrWriteBytes(b []byte) []byte {
 	return b
 }
 
-// readOrWriteString encodes or decodes *field. Encoding clears it, because readOrWriteBytes then returns nil.
+// readOrWriteString encodes or decodes *field. Encoding also sets *field to "".
 func (c *runFieldCodec) readOrWriteString(field *string) {
 	*field = string(c.readOrWriteBytes([]byte(*field)))
 }
 
-// readOrWriteTime encodes or decodes the time in *field as an offset from base, and returns the time. The time 0
-// means "never" and has its own encoding. The delta functions modify base, but that affects only the local copy.
+// readOrWriteTime encodes or decodes the time in *field, and returns that time. The encoded form is an offset from the
+// base argument. The time 0 means "never" and has its own encoding.
 func (c *runFieldCodec) readOrWriteTime(field *int64, base int64) int64 {
+	// encodeTimeDelta and decodeTimeDelta modify base, but that affects only the local copy.
 	if c.writing {
 		value := *field
 		offset := encodeTimeDelta(&base, value)

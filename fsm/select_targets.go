@@ -109,10 +109,11 @@ func (s *state) targetLimit(r *run, def *saltpeter.Job) int {
 	return min(failed, stillNeeded)
 }
 
-// pickTargets creates the run's targets from the matched machines. An available machine gets a target in the waiting
-// state, and an unavailable machine gets one in a final state. A nonzero limit caps the number of waiting targets.
+// pickTargets creates the run's targets from the matched machines. The target for an available machine starts in the
+// waiting state. The target for an unavailable machine starts in a final state. A nonzero limit caps the number of
+// waiting targets.
 //
-// It sets r.Selected to the number of waiting targets, and r.AllSelected to whether every matching machine has one.
+// It sets r.Selected to the number of waiting targets. It sets r.AllSelected if the run will use every matched machine.
 func (a *applier) pickTargets(r *run, def *saltpeter.Job, matched *partialMachineList, limit int) []target {
 	// Find the machines on which other runs of the job are in progress, and the IDs of those runs. Clusters that
 	// haven't activated Rules3 do this only for "overlap: machine".
@@ -190,13 +191,14 @@ func (a *applier) countShortfallAsFailures(r *run, targets []target, shortfall i
 	return append(kept, unmatched[:numUnmatched]...)
 }
 
-// unmatchedTargets creates a target for each requested machine that is missing from matched. The requested machines are
-// r.Attempt.Instead or r.Machines. The new targets are already in a final state, so nothing runs on those machines.
+// unmatchedTargets creates a target for each machine that r requested but the job did not match. The new targets are
+// already in a final state, so nothing runs on those machines.
 func (a *applier) unmatchedTargets(r *run, matched []target) (unmatched []target) {
 	seen := make(map[string]bool, len(matched))
 	for i := range matched {
 		seen[matched[i].machine.Value()] = true
 	}
+	// The requested machines are r.Attempt.Instead or r.Machines.
 	for _, name := range r.requestedMachines() {
 		if seen[name] {
 			continue

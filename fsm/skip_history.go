@@ -15,20 +15,22 @@ import (
 
 // These constants limit the number of series in a job's history; see pruneSkips.
 const (
-	// minSkipSeriesPerJob is how many series are kept regardless of their age.
+	// minSkipSeriesPerJob is how many entries a job's history of skipped starts keeps regardless of their age. Each
+	// entry covers a series of consecutive skipped starts.
 	minSkipSeriesPerJob = 100
-	// maxRecentSkipSeries is how many series can be kept for the last hour. It leaves room for a job that is due every
-	// second and skipped every other time, which adds 1,800 series per hour.
+	// maxRecentSkipSeries limits how many entries a job's skip history keeps for the last hour. The limit is high
+	// enough for a job that is due every second and is skipped every other time (1,800 entries per hour).
 	maxRecentSkipSeries = 4000
-	// totalSkipSeriesBudget is how many series all jobs together can keep for the long term. Each job gets an equal
-	// share.
+	// totalSkipSeriesBudget limits the long-term history of skipped starts, in entries across all jobs. Each job gets
+	// an equal share.
 	totalSkipSeriesBudget = 1_000_000
-	// maxSkipSeriesPerJob caps that share. It is enough for a month at one series every five minutes.
+	// maxSkipSeriesPerJob is the most entries that one job's skip history can keep for the long term. It is enough for
+	// a month at one entry every five minutes.
 	maxSkipSeriesPerJob = 10_000
 )
 
-// recordSkip records that the job did not run at one or more scheduled times. It either extends the newest series or
-// starts a new one.
+// recordSkip records that the job did not run at one or more scheduled times. Consecutive skips with the same reason
+// share one entry in the job's history.
 func (a *applier) recordSkip(j *job, skip saltpeter.Skip) {
 	j.SkippedTicks += skip.Count
 
@@ -71,7 +73,7 @@ func (a *applier) recordSkip(j *job, skip saltpeter.Skip) {
 	}
 }
 
-// continuesSkipSeries reports whether skip can be merged into j's newest series.
+// continuesSkipSeries reports whether the given skip can be merged into the newest entry of the job's skip history.
 func (s *state) continuesSkipSeries(j *job, skip *saltpeter.Skip) bool {
 	if !j.SkipSeriesOpen || j.lastSkip.Reason != skip.Reason {
 		return false
@@ -102,7 +104,8 @@ func (a *applier) recordUnscheduledSkip(j *job, skip saltpeter.Skip, dueSeconds 
 	j.SkipSeriesOpen = false
 }
 
-// skipHistory returns all of the job's series, oldest first.
+// skipHistory returns the job's history of skipped starts, oldest first. Each entry covers consecutive starts that were
+// skipped for the same reason.
 func (j *job) skipHistory() []saltpeter.Skip {
 	if j.lastSkip.Count == 0 {
 		return nil
@@ -110,8 +113,10 @@ func (j *job) skipHistory() []saltpeter.Skip {
 	return append(slices.Clip(j.skips), j.lastSkip)
 }
 
-// pruneSkips deletes j's oldest series, to make room for one more. A series stays if it is from the last hour, or if it
-// is within both history_age and the job's long-term limit. The total is capped in either case.
+// pruneSkips deletes the oldest entries from j's history of skipped starts, to make room for a new entry.
+//
+// It keeps the entries from the last hour. It also keeps older entries up to history_age, as far as the job's long-term
+// limit allows. A hard limit on the number of entries overrides both rules.
 func (s *state) pruneSkips(j *job, nowSeconds int64) {
 	longTermLimit := s.maxSkipHistoryEntries()
 	hardLimit := max(maxRecentSkipSeries, longTermLimit)
@@ -130,8 +135,8 @@ func (s *state) pruneSkips(j *job, nowSeconds int64) {
 	}
 }
 
-// maxSkipHistoryEntries returns how many series a job can keep for the long term. Series from the last hour may exceed
-// this limit.
+// maxSkipHistoryEntries returns how many entries a job can keep in its history of skipped starts. The history may
+// exceed this limit to keep entries from the last hour.
 func (s *state) maxSkipHistoryEntries() int {
 	// Clusters that haven't activated Rules4 keep only the minimum.
 	if !s.rulesActive(CodeRules4) {

@@ -68,8 +68,8 @@ func (st *stringTable) internText(text string) uint64 {
 	return uint64(n)
 }
 
-// remapSymbolNumbers converts the numbers of symbols in oldSymbols to their numbers in this table. It modifies the
-// numbers slice in place, and adds any missing symbols to the table.
+// remapSymbolNumbers rewrites the numbers slice in place. Each element is an index into oldSymbols, and becomes the
+// index of the same symbol in this table. Missing symbols are added to the table.
 func (st *stringTable) remapSymbolNumbers(numbers []uint64, oldSymbols []hashedSymbol) {
 	// Lists are only appended to, so the address of the first element identifies a list.
 	oldList := &oldSymbols[0]

@@ -28,8 +28,8 @@ func (v *View) CatchUpCandidates(nowMillis int64, yield func(job string, machine
 	}
 }
 
-// firstCatchUpMachineOfNextJob helps iterate over the jobs that have machines waiting to make up a missed run. It finds
-// the next such job after the given one, in name order, and returns that job's first waiting machine.
+// firstCatchUpMachineOfNextJob finds the next job that has machines waiting to make up a missed run, and returns the
+// first of those machines. It searches the jobs in name order, starting after the given job.
 func (s *state) firstCatchUpMachineOfNextJob(job string) (first machineAwaitingCatchUp, found bool) {
 	nextName := job + "\x00" // the lowest string that sorts after job
 	s.awaited.Ascend(machineAwaitingCatchUp{Job: nextName}, func(m machineAwaitingCatchUp) bool {
@@ -59,8 +59,11 @@ func (v *View) AwaitedMachines(run *saltpeter.Run, nowMillis int64) (machines []
 	return catchUpMachineNames(awaited), v.s.catchUpDeadline(j)
 }
 
-// CatchUpEndText explains to users why the job has stopped waiting for the run's unreachable machines. The run must be
-// a finished scheduled run. The result is "" if the job is still waiting, or never waited.
+// CatchUpEndText returns the reason why a job is no longer waiting for unreachable machines. A job can wait for
+// machines that missed the given run, so that they can run it late. The result is "" if the job is still waiting or
+// never waited.
+//
+// The run must have been started by the schedule, and must have finished.
 func (v *View) CatchUpEndText(run *saltpeter.Run, nowMillis int64) string {
 	j, ok := v.s.jobs.Get(run.Job)
 	if !ok || j.CatchUp == nil || run.Num > j.CatchUp.Run {

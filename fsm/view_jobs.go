@@ -104,8 +104,8 @@ func (v *View) jobStatus(j *job) saltpeter.JobStatus {
 // maxLookBackRuns limits how far back a search goes in a job's history, as a number of runs.
 const maxLookBackRuns = 200
 
-// runShownAsJobStatus returns the run whose outcome users see as j's status, or nil. That is the finished run
-// j.StatusRun, unless it has a retry.
+// runShownAsJobStatus returns the run whose outcome users see as the job's status, or nil if there is none. This is
+// normally j.StatusRun. If that run has been or will be retried, an earlier run is shown instead.
 func (v *View) runShownAsJobStatus(j *job) *saltpeter.Run {
 	statusRun, _ := v.Run(j.StatusRun)
 	if statusRun == nil || !statusRun.TriedAgain() {

@@ -157,10 +157,10 @@ func (s *state) isBlockedByResource(r *run, resource string) bool {
 	return reserved >= free
 }
 
-// machineOfResourceQueue identifies the queue in which r waits for the given resource. If each machine has its own
-// queue, it returns the next machine on which r will launch. If the whole fleet shares one queue, it returns fleetWide.
+// machineOfResourceQueue tells which of a resource's queues the run is waiting in. If the whole fleet shares one queue,
+// the result is fleetWide. If each machine has its own queue, the result is the name of the run's next machine.
 //
-// r must be waiting for a slot, which guarantees that it has a target that is ready to launch.
+// The run must be waiting for a resource slot. Such a run always has a machine that is ready to launch.
 func (s *state) machineOfResourceQueue(r *run, resource string) string {
 	if !s.isPerMachineResource(resource) {
 		return fleetWide

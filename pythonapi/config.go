@@ -128,10 +128,9 @@ func decodeObjectOrEmpty(data []byte) map[string]any {
 	return object
 }
 
-// maskSecrets masks possible secrets in a decoded JSON value: strings whose key suggests a secret, and credentials in
-// URLs. It modifies maps and slices in place.
-//
-// maskText applies if value is a string or a list of strings. Inside a map, each key decides how its value is masked.
+// maskSecrets masks possible secrets in a decoded JSON value, modifying maps and slices in place. Inside a map, it
+// masks credentials in URLs, and any string whose key suggests a secret. Strings outside any map are masked with the
+// maskText function.
 func maskSecrets(value any, maskText func(string) string) any {
 	switch v := value.(type) {
 	case map[string]any:

@@ -84,8 +84,8 @@ func (s *legacyAPIService) currentStatus(view summary.View) *statusSnapshot {
 	return s.cachedStatus(view, maxAge)
 }
 
-// cachedStatus returns the status snapshot that all connections share. It rebuilds the snapshot if the given view has
-// newer state and the snapshot's age is at least maxAge. Successive calls never go back to an older state.
+// cachedStatus returns the status snapshot, which all connections share. If the snapshot is out of date and at least
+// maxAge old, cachedStatus first rebuilds it from the given view. An older view never replaces a newer snapshot.
 func (s *legacyAPIService) cachedStatus(view summary.View, maxAge time.Duration) *statusSnapshot {
 	s.statusMu.Lock()
 	defer s.statusMu.Unlock()

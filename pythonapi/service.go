@@ -36,7 +36,8 @@ type Config struct {
 
 // The values for the "stale" argument of [server.Node.Read].
 const (
-	// readLocal returns the node's own copy of the state, which may be out of date. This works even without a leader.
+	// readLocal makes Read return the node's own copy of the state, which may be out of date. This works even without a
+	// leader.
 	readLocal = true
 	// readLatest waits until the node's copy of the state is up to date.
 	readLatest = false

@@ -27,8 +27,8 @@ const (
 	maxBytesPerTurn = 1 << 20
 )
 
-// jobOutputSubscription streams the output and details of a job's newest run to one browser. The fields sentStatus and
-// isVersion31 belong to the browserConn, which all of the browser's subscriptions share.
+// jobOutputSubscription streams the output and details of a job's newest run to one browser. All of a browser's
+// subscriptions share the embedded browserConn.
 type jobOutputSubscription struct {
 	*browserConn
 	job             string

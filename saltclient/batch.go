@@ -22,7 +22,8 @@ const (
 	maxBundleBytes = 32 << 10
 	// maxBundleMachines limits the number of machines in a bundle.
 	maxBundleMachines = 200
-	// maxBundleOutputBytes limits how much of a minion's output is read for a bundle.
+	// maxBundleOutputBytes limits how much of a minion's output is read for a bundle. A bundle is one Salt job that
+	// carries several launches.
 	maxBundleOutputBytes = 64 << 10
 )
 

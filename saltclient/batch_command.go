@@ -60,8 +60,8 @@ func multiLaunchCommandTemplate(launches []*pendingLaunch) string {
 	)
 }
 
-// sameConditionLaunches holds launches that require the same grains or pillar, so that a machine checks its data once
-// for all of them.
+// sameConditionLaunches groups the launches that have the same condition on grains or pillar data. A machine then
+// checks the condition only once for the whole group.
 type sameConditionLaunches struct {
 	matchTerms        []string            // the condition, such as "G@os:Debian"; nil if there is none
 	launchesByMachine map[string][]string // each launch is written as "launchID:token"

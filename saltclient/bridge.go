@@ -26,8 +26,8 @@ const (
 	// bridgeHungTimeout is how long to wait after a call's deadline before killing a hung bridge.py process. The
 	// process counts as hung if it has sent nothing since the call began.
 	bridgeHungTimeout = 5 * time.Second
-	// bridgeUnansweredCallTimeout is the same limit for a stuck process, which still sends other messages but does not
-	// answer the call.
+	// bridgeUnansweredCallTimeout is how long to wait after a call's deadline before killing a bridge.py process that
+	// still sends other messages. For a silent process, bridgeHungTimeout applies instead.
 	bridgeUnansweredCallTimeout = 30 * time.Second
 	// minBridgeRestartDelay is the delay before the first restart of bridge.py. It doubles with each further restart.
 	minBridgeRestartDelay = 250 * time.Millisecond

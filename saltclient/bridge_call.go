@@ -51,9 +51,10 @@ type bridgeMessage struct {
 }
 
 // call sends a request to bridge.py and waits for the response. ctx must have a deadline. The optional onPart callback
-// receives each partial response. call adds the keys "id", "op" and "expires" to fields.
+// receives each partial response. The fields map is modified: it gets the keys "id", "op" and "expires".
 //
-// An error means that the request was not sent. Any later failure, even a timeout, is in the message's Error field.
+// An error means that the request was not sent. Any later failure, even a timeout, is reported in the Error field of
+// the returned message.
 func (p *bridgeProcess) call(
 	ctx context.Context, op string, fields map[string]any, onPart func(json.RawMessage) error,
 ) (bridgeMessage, error) {

@@ -49,7 +49,7 @@ func (c *masterConnection) waitForLoadLimits(ctx context.Context, slots chan str
 }
 
 // acquireCallQuota waits until a call to the master is allowed. A call that sends data to minions (broadcastSize > 0)
-// must pass the rate limiters. If slots is not nil, the call must also get a slot.
+// is rate limited. If the slots channel is not nil, it acts as a semaphore, and the method acquires it too.
 func (c *masterConnection) acquireCallQuota(
 	ctx context.Context, slots chan struct{}, broadcastSize int,
 ) error {

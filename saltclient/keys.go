@@ -101,8 +101,8 @@ func (c *masterConnection) fetchKey(ctx context.Context, machine string) ([]byte
 	})
 }
 
-// readKeys calls the readKeys function for this connection's master, as soon as the master's load limits allow another
-// query.
+// readKeys asks this connection's master for the accepted public keys of the given machines. It first waits until the
+// master's load limits allow another query.
 func (c *masterConnection) readKeys(ctx context.Context, machines []string) (map[string][]byte, error) {
 	return queryMaster(ctx, c, keyReadTimeout, func(ctx context.Context, m Master) (map[string][]byte, error) {
 		return readKeys(ctx, m, machines)

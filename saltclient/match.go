@@ -148,9 +148,10 @@ func (c *masterConnection) resolveTarget(ctx context.Context, e TargetExpression
 	})
 }
 
-// resolveAndCacheMatch returns the minions that an expression matches on this master, and caches the answer. The
-// request continues even if its callers stop waiting, so that a slow master's answer is available for the next run.
-// A match that starts in the meantime shares that request.
+// resolveAndCacheMatch asks this master which minions match the expression, and caches the answer. Concurrent calls for
+// the same expression share one request.
+//
+// The request continues even if all callers stop waiting, so that a slow master's answer is available for the next run.
 func (c *masterConnection) resolveAndCacheMatch(ctx context.Context, e TargetExpression) (MatchResult, error) {
 	resolve := func(ctx context.Context, e TargetExpression, key string) (MatchResult, error) {
 		found, err := c.resolveTarget(ctx, e)
@@ -172,11 +173,11 @@ func joinReplyErrors(failures []masterReply[MatchResult]) error {
 	return errors.Join(errs...)
 }
 
-// selectMastersForMatch chooses which masters to ask for the minions that match an expression. key is the expression's
-// cache key, and conns must list the working masters first.
+// selectMastersForMatch chooses which Salt masters to ask when resolving a target expression. The key argument is the
+// expression's cache key. In conns, the working masters must come first.
 //
-// It also returns the errors of the masters that it skips, and how long to wait for slow masters after the first
-// answer.
+// The skipped result holds an error for each master that is left out. The grace result is how long to wait for slow
+// masters after the first answer.
 func selectMastersForMatch(
 	conns []*masterConnection, key string,
 ) (toQuery []*masterConnection, skipped []masterReply[MatchResult], grace time.Duration) {

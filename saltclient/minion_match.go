@@ -23,7 +23,8 @@ import (
 // unmatchedCode.
 const (
 	unmatchedCode = 125
-	// unmatchedPrefix is the part of the message that identifies it within an error from Salt.
+	// unmatchedPrefix is the start of the message that a minion prints when it declines a job. It is used to recognize
+	// that message within an error from Salt.
 	unmatchedPrefix = "its own data does not match the targets"
 	unmatchedText   = unmatchedPrefix +
 		", what a Salt master remembers of it is old or missing: salt MINION saltutil.refresh_pillar"
@@ -37,11 +38,12 @@ func (r *Return) isTargetMismatch() bool {
 	return fromScript || fromModule
 }
 
-// unmatchedScript declines the job. A minion that does not match runs it instead of the real command.
+// unmatchedScript is the shell script that a minion runs instead of the job's command if the minion doesn't match the
+// job's targets.
 var unmatchedScript = fmt.Sprintf(`echo "%s"; exit %d`, unmatchedText, unmatchedCode)
 
-// minionDataMatchTerms converts e to compound terms. It returns nil for target types that use only the minion ID, such
-// as globs and lists.
+// minionDataMatchTerms converts the expression to a list of terms in Salt's compound syntax, such as "G@os:Debian". It
+// returns nil for globs, lists and other expressions that match only on the minion ID.
 func (e TargetExpression) minionDataMatchTerms() []string {
 	// For these types, Text[0] is the whole expression.
 	switch e.Type {
@@ -58,8 +60,9 @@ func (e TargetExpression) minionDataMatchTerms() []string {
 // dependsOnMinionData reports whether e can match minions by data such as grains or pillar, and not only by their IDs.
 func (e TargetExpression) dependsOnMinionData() bool { return e.minionDataMatchTerms() != nil }
 
-// termsCheckableByMinion returns e as terms that a minion can check against its own data. It returns nil if there is
-// nothing to check, or if e uses a nodegroup, because only the master knows its nodegroups.
+// termsCheckableByMinion converts the expression to terms such as "G@os:Debian", which a minion can check against its
+// own data. It returns nil if there is nothing to check. It also returns nil if the expression uses a nodegroup,
+// because only the master knows the nodegroups.
 func (e TargetExpression) termsCheckableByMinion() []string {
 	terms := e.minionDataMatchTerms()
 	if hasNodegroup(terms) {
@@ -72,8 +75,8 @@ func hasNodegroup(terms []string) bool {
 	return slices.ContainsFunc(terms, func(term string) bool { return strings.HasPrefix(term, "N@") })
 }
 
-// jinjaIfMinionMatches returns a Jinja template that expands to ifMatch on a minion whose own data matches terms, and
-// to ifMismatch on any other.
+// jinjaIfMinionMatches returns a Jinja if/else template that tests a minion against the given terms, such as
+// "G@os:Debian". The last two arguments are the texts of the two branches.
 func jinjaIfMinionMatches(terms []string, ifMatch, ifMismatch string) string {
 	return "{% if " + jinjaMatchCondition(terms) + " %}" + ifMatch + "{% else %}" + ifMismatch + "{% endif %}"
 }
@@ -82,7 +85,8 @@ func jinjaIfMinionMatches(terms []string, ifMatch, ifMismatch string) string {
 // evaluated.
 func jinjaVerbatim(text string) string { return "{{ " + jinjaString(text) + " }}" }
 
-// jinjaMatchCondition returns a Jinja condition that is true on a minion whose own data matches terms.
+// jinjaMatchCondition returns a Jinja condition that tests a minion against the given terms, such as "G@os:Debian". The
+// minion evaluates the condition with its own data.
 func jinjaMatchCondition(terms []string) string {
 	literals := make([]string, len(terms))
 	for i, term := range terms {

@@ -17,8 +17,8 @@ import (
 // A launch that goes to a standby wrapper bypasses the minion, which would normally check the job's target against its
 // own grains and pillar. Judge makes that check separately.
 
-// StandbyPublication returns the Salt job that starts standby wrappers. The wrappers stagger their connections over the
-// spread duration.
+// StandbyPublication returns the Salt job that starts standby wrappers. The wrappers don't all connect at once, but
+// over a period whose length is the spread argument.
 //
 // The caller must set the Publication's ID and Target fields.
 func (s *PublicationBuilder) StandbyPublication(job *saltpeter.Job, spread time.Duration) (*Publication, error) {
@@ -87,8 +87,8 @@ func (m *Masters) Place(job *saltpeter.Job) string {
 	return job.WrapperPath
 }
 
-// canIntersectWithMinions reports whether one Salt target can mean "matches e and is one of these minions". e must
-// depend on grains or pillar data.
+// canIntersectWithMinions reports whether the expression can be combined with a list of minions into one Salt target,
+// such as "G@os:Debian and L@web1,web2". Call it only for expressions that depend on grains or pillar data.
 func (e TargetExpression) canIntersectWithMinions() bool {
 	// If it can't combine the two, intersectWithMinions returns just the list.
 	anyMinions := []string{"x"}
@@ -107,8 +107,8 @@ func (m *Masters) Judge(ctx context.Context, job *saltpeter.Job, machines []stri
 	return m.ping(ctx, machines, pingOptions{filter: jobTargetExpression(job), idleTimeout: pingIdleTimeout})
 }
 
-// Summon starts standby wrappers on the given machines. The wrappers stagger their connections over the spread
-// duration. Summon implements scheduler.Prestarter.
+// Summon starts wrappers on the given machines before the job is due. The spread argument is the period over which the
+// wrappers connect, so that they don't all connect at once. Summon implements scheduler.Prestarter.
 func (m *Masters) Summon(ctx context.Context, job *saltpeter.Job, machines []string, spread time.Duration) error {
 	buildStandbyPublication := m.opts.Waiting
 	p, err := buildStandbyPublication(job, spread)

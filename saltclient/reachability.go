@@ -89,7 +89,8 @@ func (m *Masters) ProbeMinions(ctx context.Context) []MasterState {
 	return states
 }
 
-// probeMinions probes the master, and records a failed probe if no minion replies. It skips a master without minions.
+// probeMinions checks that the master can reach its minions, by pinging a random sample of them. If no minion replies,
+// it records a failed probe. It does nothing if the master has no minions.
 func (c *masterConnection) probeMinions(ctx context.Context) {
 	c.mu.Lock()
 	minions := slices.Collect(maps.Keys(c.fingerprints.Marks)) // all minions with an accepted key

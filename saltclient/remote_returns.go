@@ -46,12 +46,14 @@ func (r *RemoteMaster) Returns(
 	}
 }
 
-// appendReturnsPage adds a page to the results of the earlier pages. The last earlier result may be incomplete, so the
-// page should begin with the rest of it. If it doesn't, the other node no longer has that result, and it is dropped.
+// appendReturnsPage appends a page of results from another node to the results of the earlier pages. It joins the two
+// parts of a result that spans a page boundary.
 func appendReturnsPage(earlier, page []Return) []Return {
 	if len(earlier) == 0 {
 		return append(earlier, page...)
 	}
+	// The last earlier result may be incomplete, so the page should begin with the rest of it. If the page begins with
+	// another minion, the other node no longer has that result, so drop it.
 	last := len(earlier) - 1
 	complete, incomplete := earlier[:last], earlier[last]
 	if len(page) > 0 && page[0].Minion == incomplete.Minion {
@@ -79,8 +81,10 @@ func pageOfReturns(returns []Return, offset int) (page []Return, more bool) {
 	return page, false
 }
 
-// outputFields returns pointers to r's output strings. Their order must not change, because nodes rely on it when they
-// transfer output in pages. Refused is Salt's error message if the function could not run at all.
+// outputFields returns pointers to the three strings that hold output. One of them is Refused, the error message from
+// Salt when a function can't run at all.
+//
+// The order must not change, because nodes rely on it when they transfer output in pages.
 func (r *Return) outputFields() []*string { return []*string{&r.Stdout, &r.Stderr, &r.Refused} }
 
 // outputSize returns the total length of r's output strings, in bytes.

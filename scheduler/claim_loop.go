@@ -16,7 +16,8 @@ import (
 const (
 	// maxClaimLoopSleep limits how long the claim loop sleeps. The limit lets it notice a clock jump promptly.
 	maxClaimLoopSleep = time.Second
-	// replanDelay is how long to wait before trying again when a claim was rejected.
+	// replanDelay is a short pause before the scheduler checks for due jobs again. It applies when more work may be
+	// waiting, such as after a request to start a job was rejected.
 	replanDelay = 10 * time.Millisecond
 )
 
@@ -140,8 +141,8 @@ func (c *tickClaimLoop) runOnce(ctx context.Context) (time.Duration, error) {
 	return c.nextSleepDuration(), nil
 }
 
-// claimDueTicks commits a claim for every tick that is due. If a claim is rejected, it returns early with replan set to
-// true, and the caller should try again shortly.
+// claimDueTicks commits a claim for each scheduled time that is due. A claim asks the state machine to start a job. If
+// any claim is rejected, the method returns early with replan set to true, and the caller should try again shortly.
 func (c *tickClaimLoop) claimDueTicks(ctx context.Context, now time.Time) (replan bool, err error) {
 	for ctx.Err() == nil {
 		view := c.leader.state.View()
@@ -169,7 +170,8 @@ func (c *tickClaimLoop) claimDueTicks(ctx context.Context, now time.Time) (repla
 	return false, nil
 }
 
-// waitForInFlightClaims waits until the loop's current commit of claims, if any, has succeeded or failed.
+// waitForInFlightClaims blocks while the loop is committing claims to the Raft log. It returns when the commit succeeds
+// or fails.
 func (c *tickClaimLoop) waitForInFlightClaims() {
 	c.committing <- struct{}{}
 	<-c.committing

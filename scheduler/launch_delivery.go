@@ -14,8 +14,8 @@ import (
 // recordPublishAttempt records the result of one attempt to send a job's command to a batch of machines. It reports
 // whether the attempt reached any machine for the first time.
 //
-// publishedPart.Targets holds the target indexes of the machines that were tried. If publishedPart is nil, the whole
-// batch was tried.
+// If the attempt covered only part of the batch, publishedPart lists those machines. A nil publishedPart means the
+// whole batch.
 func (t *silenceTracker) recordPublishAttempt(
 	batch *watchedLaunchBatch, publishedPart *saltpeter.Launch, now time.Duration, err error,
 ) (reachedAny bool) {

@@ -34,8 +34,8 @@ const (
 	maxRebootProbesAtOnce = 500
 )
 
-// rebootSuspect is a target whose machine may have rebooted, because the wrapper that runs its command is silent. Its
-// times are readings of the leader's activeTimeClock.
+// rebootSuspect tracks a target whose wrapper has stopped responding, which may mean that the machine has rebooted. The
+// times in this struct come from the leader's activeTimeClock.
 type rebootSuspect struct {
 	target      saltpeter.Target
 	newBootID   string        // latest boot ID received since the wrapper went silent, if any

@@ -26,8 +26,8 @@ const (
 	// maxLocalResolves limits how many jobs can look up their machines at the same time. It applies only if the lookup
 	// runs on this host instead of in Salt. Thousands of concurrent lookups would use up the CPU.
 	maxLocalResolves = 2
-	// withoutUpCheck is passed as the needUp argument to skip checking which machines are up. All machines then count
-	// as up.
+	// withoutUpCheck is a value for the needUp argument. It means that all machines are assumed to be up, without a
+	// check.
 	withoutUpCheck = false
 )
 
@@ -90,10 +90,11 @@ func (r *runController) allHaveStandbyWrapper(
 	return !slices.ContainsFunc(matched, lacksStandby)
 }
 
-// fallbackMachinesFromLastRun returns the machines of the job's last run. The caller uses them when the launcher is
-// unavailable to match the job's targets.
+// fallbackMachinesFromLastRun returns the machines from the job's last run. The caller uses this list when the launcher
+// is unavailable and can't look up the job's machines.
 //
-// It returns nil if the last run is not a reliable guide, or if none of those machines has a standby wrapper.
+// The result is nil if the last run is not a reliable guide. It is also nil if none of the machines has a wrapper
+// process waiting for jobs.
 func (r *runController) fallbackMachinesFromLastRun(
 	settings *saltpeter.Settings, run *saltpeter.Run, job *saltpeter.Job,
 ) []saltpeter.ResolvedMachine {
@@ -162,8 +163,8 @@ func recentRunOnAllMachines(view View, run *saltpeter.Run) (found *saltpeter.Run
 	return found
 }
 
-// isTooOldForFallback reports whether earlier is too old to supply the machines for run. An old run may lack machines
-// that were added since.
+// isTooOldForFallback reports whether two runs are too far apart for the later one to reuse the earlier one's list of
+// machines. An old list may be missing new machines.
 func isTooOldForFallback(earlier, run *saltpeter.Run) bool {
 	return run.ClaimedMillis-earlier.ClaimedMillis > maxFallbackAge.Milliseconds()
 }

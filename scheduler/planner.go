@@ -18,17 +18,19 @@ const (
 	// onTimeTolerance is how late a job may be started and still count as on time. It applies even if the job's
 	// misfire_grace setting is shorter.
 	onTimeTolerance = 2 * time.Second
-	// maxHighWaterMarkLead is how far a job's mark may be ahead of the current time. If the mark is further ahead, it
-	// was recorded with a wrong clock.
+	// maxHighWaterMarkLead is how far in the future a job's HighWaterMark may be. That field holds the last scheduled
+	// time at which the job ran or was skipped. A value beyond this limit must have come from a wrong clock.
 	maxHighWaterMarkLead = 5 * time.Second
 
 	// maxClaimsPerPlan limits how many claims are proposed at once. Any further claims wait for the next round.
 	maxClaimsPerPlan = 20_000
-	// maxSkippedTicksPerPlan limits how many ticks planClaims can skip in one call. The next call handles the rest.
+	// maxSkippedTicksPerPlan is the maximum number of scheduled times that one call of planClaims can skip. The next
+	// call handles the rest.
 	maxSkippedTicksPerPlan = 1_000_000
 )
 
-// tickPlanner computes which ticks are due. It reads no clock, starts no goroutines and changes only its own state.
+// tickPlanner computes which scheduled runs are due. It never reads the clock or starts goroutines, and it changes only
+// its own state.
 type tickPlanner struct {
 	jobs       map[string]*jobScheduleState
 	heap       heap[*jobScheduleState]
@@ -38,8 +40,8 @@ type tickPlanner struct {
 
 func newTickPlanner() *tickPlanner { return &tickPlanner{jobs: make(map[string]*jobScheduleState)} }
 
-// planDueClaims returns claims for the ticks that are due. If hasLauncher is false, nothing can run, so every claim
-// asks for a skip.
+// planDueClaims returns claims for the scheduled times that are due. A claim asks the cluster to run or skip a job at
+// such a time. If hasLauncher is false, nothing can run, so every claim asks to skip the job.
 func (p *tickPlanner) planDueClaims(now time.Time, hasLauncher bool) []saltpeter.Claim {
 	if !hasLauncher {
 		return p.planClaims(now, saltpeter.SkipNoLauncher)
@@ -51,10 +53,12 @@ func (p *tickPlanner) planDueClaims(now time.Time, hasLauncher bool) []saltpeter
 // forcedSkip argument. A run that is too far overdue is still skipped.
 const noForcedSkip saltpeter.SkipReason = 0
 
-// planClaims returns claims for the ticks that are due, oldest first, and advances each job's mark past them. To skip
-// all of these ticks, pass the reason as forcedSkip. Otherwise pass noForcedSkip.
+// planClaims returns claims for the scheduled times that are due, oldest first. A claim is a request to run or skip a
+// job. The method also advances each job's schedule past those times.
 //
-// One call may not return all claims. The caller must pass the outcome of the claims to applyClaimResults, and then
+// To skip all of the due times, pass the reason as forcedSkip. Otherwise pass noForcedSkip.
+//
+// More claims may remain after one call. The caller must pass the outcome of the claims to applyClaimResults, and then
 // call planClaims again.
 func (p *tickPlanner) planClaims(now time.Time, forcedSkip saltpeter.SkipReason) []saltpeter.Claim {
 	var claims []saltpeter.Claim
@@ -98,10 +102,11 @@ func (p *tickPlanner) planClaims(now time.Time, forcedSkip saltpeter.SkipReason)
 	return claims
 }
 
-// applyClaimResults updates the planner after its claims have been accepted or rejected. results[i] is the result of
-// claims[i]. If any claim was rejected, the method returns true and the caller must plan again.
+// applyClaimResults updates the planner with the cluster's answers to its claims. A claim asks to run or skip a job at
+// a scheduled time. results[i] answers claims[i]. If any claim was rejected, replan is true and the caller must plan
+// again.
 //
-// The method does not start the new runs. The scheduler learns of them through [Scheduler.NotifyStateChanged].
+// The method starts no runs. The scheduler learns of new runs through [Scheduler.NotifyStateChanged].
 func (p *tickPlanner) applyClaimResults(
 	view View, claims []saltpeter.Claim, results []saltpeter.ClaimResult, onBadSchedule func(job string, err error),
 ) (replan bool) {
@@ -122,7 +127,10 @@ func (p *tickPlanner) applyClaimResults(
 }
 
 // syncJobsFromView updates the planner's jobs to match the active jobs in the given view. It reloads only the jobs that
-// have changed. It returns the highest mark of any job.
+// have changed.
+//
+// It returns the highest JobStatus.Mark of all jobs. Mark is the Unix time up to which a job's schedule has been
+// handled.
 func (p *tickPlanner) syncJobsFromView(view View, onBadSchedule func(job string, err error)) (highestMark int64) {
 	p.generation++
 	const fromFirstJob = ""
@@ -151,7 +159,8 @@ func (p *tickPlanner) reloadJob(view View, name string, onBadSchedule func(job s
 	}
 }
 
-// loadJobIfChanged refreshes the planner's copy of a job if the job's definition or mark has changed.
+// loadJobIfChanged refreshes the planner's copy of a job if the job's definition or status.Mark has changed. Mark is
+// the time up to which the job's schedule has been processed.
 func (p *tickPlanner) loadJobIfChanged(status saltpeter.JobStatus, onBadSchedule func(job string, err error)) {
 	j := p.jobs[status.Job.Name]
 	unchanged := j != nil && j.digest == status.Digest && j.mark == status.Mark
@@ -184,8 +193,8 @@ func (p *tickPlanner) setJob(status saltpeter.JobStatus, onBadSchedule func(job 
 	p.queueJobByNextTick(j)
 }
 
-// queueJobByNextTick computes the job's next tick, and puts the job at the matching place in the heap. If the schedule
-// has no more ticks, it removes the job from the heap.
+// queueJobByNextTick computes the job's next scheduled time, and updates the job's position in the heap. If there is no
+// next time, it removes the job from the heap.
 func (p *tickPlanner) queueJobByNextTick(j *jobScheduleState) {
 	next, hasNext := j.schedule.NextUnix(j.mark)
 	if hasNext {
@@ -201,8 +210,8 @@ func (p *tickPlanner) removeJob(name string, j *jobScheduleState) {
 	delete(p.jobs, name)
 }
 
-// nextDueTick returns the earliest tick that has not been handled, and the name of a job that is due then. The tick may
-// be in the past.
+// nextDueTick returns the earliest scheduled time that has not been handled yet, and the name of a job that is due at
+// that time. The time may be in the past.
 func (p *tickPlanner) nextDueTick() (tick int64, job string, ok bool) {
 	j, ok := p.heap.peek()
 	if !ok {
@@ -211,8 +220,8 @@ func (p *tickPlanner) nextDueTick() (tick int64, job string, ok bool) {
 	return j.nextTick, j.name, true
 }
 
-// takeTicksToPrefetch returns the next tick of each job that is due by horizonUnix, so that the caller can prepare for
-// those runs. Once a job has been returned, it is left out for the next prefetchIntervalSeconds.
+// takeTicksToPrefetch returns the next scheduled time of each job that is due by horizonUnix, so that the caller can
+// prepare for those runs. It returns each job at most once every prefetchIntervalSeconds.
 func (p *tickPlanner) takeTicksToPrefetch(nowUnix, horizonUnix int64) (ticks []*upcomingTick) {
 	// Walk the heap as a tree. A job's children are never due before it, so the walk stops at jobs beyond the horizon.
 	var visit func(i int)
@@ -261,16 +270,16 @@ func (j *jobScheduleState) less(other *jobScheduleState) bool {
 
 func (j *jobScheduleState) heapIndexPtr() *int { return &j.heapIndex }
 
-// advanceToNextTick moves the mark to the job's next tick, and computes the following one. It returns false if the
-// schedule has no more ticks.
+// advanceToNextTick moves j.mark and j.nextTick forward by one scheduled time. It returns false if the schedule has no
+// further times.
 func (j *jobScheduleState) advanceToNextTick() (ok bool) {
 	j.mark = j.nextTick
 	j.nextTick, ok = j.schedule.NextUnix(j.mark)
 	return ok
 }
 
-// missedTickCutoff returns a cutoff in Unix seconds. A tick at or before the cutoff is too late to run. The allowed
-// delay is the job's misfire_grace setting or onTimeTolerance, whichever is longer.
+// missedTickCutoff returns the latest scheduled time that is now too late to run, in Unix seconds. A job may start late
+// by its misfire_grace setting or by onTimeTolerance, whichever is longer.
 func (j *jobScheduleState) missedTickCutoff(now time.Time) int64 {
 	if j.misfireGrace <= onTimeTolerance {
 		// A tick that is exactly onTimeTolerance old still runs, so return the last whole second before that.
@@ -280,8 +289,10 @@ func (j *jobScheduleState) missedTickCutoff(now time.Time) int64 {
 	return now.Add(-j.misfireGrace).Unix()
 }
 
-// addSkippedTicksToClaim adds the job's next ticks to a skip claim, up to and including lastUnix, and moves the mark
-// past them. It stops early if claim.Count reaches maxTicks.
+// addSkippedTicksToClaim adds the job's next scheduled times to the given claim, and marks them as handled. The claim
+// is a request to record those times as skipped.
+//
+// The method adds times up to and including lastUnix. It stops early if claim.Count reaches maxTicks.
 func (j *jobScheduleState) addSkippedTicksToClaim(claim *saltpeter.Claim, lastUnix int64, maxTicks int) {
 	hasNext := true
 	for hasNext && j.nextTick <= lastUnix && claim.Count < uint64(maxTicks) {

@@ -15,7 +15,8 @@ import (
 // standby_start.go).
 
 const (
-	// prefetchLeadTime is how long before a tick the leader prefetches.
+	// prefetchLeadTime is how long before a job is due the leader looks up the job's machines and starts wrappers on
+	// them.
 	prefetchLeadTime = 15 * time.Second
 	// prefetchIntervalSeconds is the minimum time between two prefetches for the same job.
 	prefetchIntervalSeconds = 10
@@ -27,9 +28,10 @@ const (
 	maxStandbysForSubsetJob = 50
 )
 
-// targetPrefetcher prefetches for the jobs that are due soon.
+// targetPrefetcher prepares the jobs that are due soon. It looks up their machines and starts wrappers there in
+// advance.
 //
-// Prefetching is only an optimization. Without it, a run goes through the launcher as usual.
+// This is only an optimization. Without it, a run goes through the launcher as usual.
 type targetPrefetcher struct {
 	leader    *leaderTermState
 	upcoming  *inbox[*upcomingTick] // ticks to prepare for
@@ -78,7 +80,8 @@ func (p *targetPrefetcher) run(ctx context.Context) {
 	})
 }
 
-// targetPrefetchTask is the preparation for a group of jobs that are due soon and have the same target expression.
+// targetPrefetchTask is a group of upcoming jobs that the leader prepares together. All jobs in the group have the same
+// target expression.
 type targetPrefetchTask struct {
 	due time.Time // when the first of the jobs is due
 	// jobs holds one job per wrapper path, because jobs with the same path share their standby wrappers. The path is ""
@@ -132,8 +135,8 @@ func (p *targetPrefetcher) groupByTargetExpression(due []*upcomingTick) map[stri
 	return tasks
 }
 
-// runTask finds the machines of the task's jobs, and starts standby wrappers on them. key identifies the jobs' target
-// expression.
+// runTask prepares for the jobs in the given task. It finds their machines, and starts wrappers there in advance. The
+// key argument identifies the target expression that the jobs share.
 func (p *targetPrefetcher) runTask(ctx context.Context, key string, task *targetPrefetchTask) {
 	select {
 	case p.semaphore <- struct{}{}:

@@ -74,14 +74,15 @@ func (p *launchPublisher) deliverToMachines(ctx context.Context) {
 	}
 }
 
-// resendDelayFactors sets how long to wait for wrappers to connect before each resend of a launch. The factors are
-// plain numbers that multiply the silence_to_ping setting.
+// resendDelayFactors sets how long the leader waits for wrappers to connect before it sends a launch request again.
+// Each delay is the silence_to_ping setting times the next factor. Despite their type, the factors are plain numbers.
 var resendDelayFactors = [...]time.Duration{1, 2, 4}
 
-// publishWithRetry asks the launcher to start a wrapper on each machine of part, which is a subset of p.launch.
+// publishWithRetry asks the launcher to start a wrapper on some of the machines in p.launch. The part argument says
+// which ones.
 //
-// It retries failed attempts until the start window ends. It also resends the launch a few times to machines that were
-// reached, but whose wrapper does not connect.
+// It retries failed attempts until the start window ends. If a machine was reached but its wrapper doesn't connect, the
+// request is resent a few times.
 func (p *launchPublisher) publishWithRetry(ctx context.Context, part *saltpeter.Launch) {
 	p.waitForMachineCapacity(ctx)
 
@@ -234,8 +235,8 @@ func (p *launchPublisher) withoutBusyMachines(launch *saltpeter.Launch) *saltpet
 	return remaining
 }
 
-// filterLaunch returns a copy of launch that contains only the targets for which keep returns true. Targets and
-// Machines are parallel lists: each target's index in the run, and the name of its machine.
+// filterLaunch returns a copy of the launch with only the targets for which keep returns true. The keep callback
+// receives each target's index in the run. The parallel lists Targets and Machines are filtered together.
 func filterLaunch(launch *saltpeter.Launch, keep func(target uint32) bool) *saltpeter.Launch {
 	part := *launch
 	part.Machines, part.Targets = nil, nil

@@ -187,8 +187,8 @@ func (r *runController) advanceBatches(
 	}
 }
 
-// endSilentTargetsOfFinishedRun commits any target outcomes that are still queued for a finished run. A finished run
-// can get a new outcome if a lost machine reconnects and then stops responding again.
+// endSilentTargetsOfFinishedRun commits the queued outcomes of machines that went silent after the run finished. This
+// can happen when a lost machine reconnects and then stops responding again.
 func (r *runController) endSilentTargetsOfFinishedRun(ctx context.Context) (controllerStepResult, error) {
 	r.publisher.stop()
 	if ends := r.ends.drain(); len(ends) > 0 {

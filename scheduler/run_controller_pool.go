@@ -54,12 +54,13 @@ func (p *runControllerPool) superviseControllers(ctx context.Context) {
 // It is also true of a finished run in which a lost machine has reconnected, because the machine may go silent again.
 func needsRunController(run *saltpeter.Run) bool { return !run.State.Final() || run.Backs > 0 }
 
-// startOrWakeController starts the goroutine that advances a run, or wakes that goroutine if it exists. The wake
-// channel of the controller's outcome queue (ends) also serves to signal that the run has changed.
+// startOrWakeController starts the goroutine that manages the given run. If that goroutine already exists, it is woken
+// instead.
 func (p *runControllerPool) startOrWakeController(ctx context.Context, wg *sync.WaitGroup, runNum uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.controllers[runNum] != nil {
+		// The wake channel of the controller's outcome queue (ends) also signals that the run has changed.
 		sleep.NotifyNonBlocking(p.controllers[runNum].ends.wake)
 		return
 	}

@@ -14,8 +14,9 @@ import (
 // targets whose check is due. A heartbeat just records the time of contact and doesn't touch the heap, so it is cheap.
 // All times are activeTimeClock readings, which have the type time.Duration.
 
-// silenceTracker detects when a wrapper or its machine goes silent during a run. It watches each target from launch
-// until the target has a result. It resumes watching if the wrapper reconnects after the leader has given up.
+// silenceTracker detects when a wrapper or its machine stops responding during a run. It watches each target from the
+// launch until the result. If the leader gives up on a wrapper that later reconnects, the tracker watches that target
+// again.
 type silenceTracker struct {
 	mu       sync.Mutex // guards the fields below and everything that they point to
 	targets  map[saltpeter.TargetRef]*watchedTarget
@@ -217,7 +218,7 @@ type silenceSweepResult struct {
 	toPing []string
 }
 
-// targetCheck is a target that is due for a check, with what the replicated state says about it.
+// targetCheck pairs a target that is due for a check with the target's record in the replicated state.
 type targetCheck struct {
 	target    *watchedTarget
 	stored    *saltpeter.Target // nil if the target is not in the replicated state

@@ -20,21 +20,24 @@ import (
 type StandbyWrappers interface {
 	// Waits reports whether a standby wrapper on the given machine is connected and waiting for work.
 	Waits(machine, place string) bool
-	// Hand sends a launch to the standby wrappers on its machines. It returns the indexes of the targets that
-	// definitely did not get it.
+	// Hand sends a launch to the wrappers that are already waiting on its machines. It returns the indexes of the
+	// targets that definitely did not receive the launch.
 	Hand(ctx context.Context, place string, launch *saltpeter.Launch, run saltpeter.LaunchedRun) (undelivered []uint32)
 }
 
 // Prestarter is implemented by launchers that can start standby wrappers before a job is due.
 type Prestarter interface {
-	// Place returns a key that says which standby wrappers can run the job. The key is usually the wrapper's path,
-	// and jobs with the same key share wrappers. Place returns "" if the job can't use a standby wrapper.
+	// Place returns the key of the standby wrappers that can run the job, or "" if the job can't use one. A standby
+	// wrapper is a process that waits on a machine for jobs to run.
+	//
+	// The key is usually the wrapper's path. Jobs with the same key share wrappers.
 	Place(job *saltpeter.Job) string
-	// Summon starts a standby wrapper on each of the machines. The wrappers stagger their connections over the duration
-	// spread. A nil error does not guarantee that any wrapper will connect.
+	// Summon starts a wrapper on each of the machines ahead of time, to wait for the job. The wrappers connect at
+	// different times within the given duration. A nil error does not guarantee that any wrapper will connect.
 	Summon(ctx context.Context, job *saltpeter.Job, machines []string, spread time.Duration) error
-	// Judged reports whether the job needs a call to [Prestarter.Judge] before it can use a standby wrapper. That is
-	// so if it selects machines by Salt grains or pillar data, because each machine must check that data itself.
+	// Judged reports whether [Prestarter.Judge] must be called before the job can use a pre-started wrapper. This is
+	// necessary if the job selects machines by Salt grains or pillar data, because each machine must check that data
+	// itself.
 	Judged(job *saltpeter.Job) bool
 	// Judge asks the machines whether their own Salt grains or pillar data match the job's target expression. It
 	// returns the machines that match.
@@ -62,8 +65,8 @@ func (l *leaderTermState) standbyLauncherFor(settings *saltpeter.Settings, job *
 	return nil, ""
 }
 
-// sendToStandbyWrappers sends a launch to those of its machines that have a standby wrapper. It returns one launch for
-// the machines that it reached, and another for the rest. Either is nil if it would have no machines.
+// sendToStandbyWrappers sends a launch to the wrappers that are already waiting on its machines. It returns the launch
+// split in two: dispatched has the machines that were reached, and rest has the others. A part with no machines is nil.
 func (p *launchPublisher) sendToStandbyWrappers(
 	ctx context.Context, launch *saltpeter.Launch,
 ) (dispatched, rest *saltpeter.Launch) {
@@ -101,8 +104,9 @@ func (p *launchPublisher) sendToStandbyWrappers(
 	return splitLaunch(launch, restTargets)
 }
 
-// filterByConfirmedMatch returns a copy of the launch with only the machines that are known to match the job, based on
-// their own Salt grains or pillar data. It also returns the target indexes of all the other machines.
+// filterByConfirmedMatch returns a copy of the launch that keeps only the machines with a confirmed match. A match is
+// confirmed if the machine's own Salt grains or pillar data are known to match the job. The second result holds the
+// target indexes of the omitted machines.
 func (p *launchPublisher) filterByConfirmedMatch(
 	view View, run *saltpeter.Run, launch *saltpeter.Launch,
 ) (kept *saltpeter.Launch, otherTargets []uint32) {
@@ -147,7 +151,8 @@ func splitLaunch(launch *saltpeter.Launch, restTargets []uint32) (dispatched, re
 	return dispatched, rest
 }
 
-// isOneOfTargets returns a function that reports whether a target is in targets. It sorts targets in place.
+// isOneOfTargets returns a function that reports whether the given slice contains a target. isOneOfTargets sorts the
+// slice in place.
 func isOneOfTargets(targets []uint32) func(target uint32) bool {
 	slices.Sort(targets)
 	return func(target uint32) bool {

@@ -12,9 +12,10 @@ import (
 // tries that machine again.
 
 const (
-	// maxStandbyConnectSpread limits the period over which new wrappers spread their first connections.
+	// maxStandbyConnectSpread is the longest period over which newly started wrappers stagger their first connections.
 	maxStandbyConnectSpread = 5 * time.Second
-	// connectSpreadPerStandby is how much each wrapper adds to that period. For example, 500 wrappers get one second.
+	// connectSpreadPerStandby sets the period over which new wrappers spread their first connections. The period grows
+	// by this much per wrapper, so 500 wrappers connect within one second.
 	connectSpreadPerStandby = 2 * time.Millisecond
 )
 
@@ -31,8 +32,8 @@ type standbyStartBackoff struct {
 	notBefore time.Time // earliest time for the next attempt
 }
 
-// startStandbyWrappers starts a standby wrapper on each matched machine. It skips machines that already have one, were
-// tried too recently, or are under maintenance.
+// startStandbyWrappers starts a wrapper in advance on each matched machine. It skips a machine if a wrapper is already
+// waiting there, if the last attempt was too recent, or if the machine is under maintenance.
 func (p *targetPrefetcher) startStandbyWrappers(
 	ctx context.Context, job *saltpeter.Job, wrapperPath string, matched []saltpeter.ResolvedMachine,
 ) {

@@ -71,8 +71,8 @@ func (w *wrapperlessLaunch) recordMachinesAlive(machines []string) {
 	}
 }
 
-// reportsForNewlyStarted returns an UpdateStarted report for each target that is running but not yet recorded as
-// started. Such a target is still in the state Granted.
+// reportsForNewlyStarted returns an UpdateStarted report for each target whose command is running, unless the cluster
+// already knows that the command has started.
 func (w *wrapperlessLaunch) reportsForNewlyStarted(
 	unfinished []saltpeter.Target, running []string,
 ) (reports []saltpeter.Report) {

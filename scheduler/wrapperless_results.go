@@ -20,11 +20,11 @@ const (
 	// maxResultPollInterval is the longest time between polls for results while a machine may still be running the
 	// command.
 	maxResultPollInterval = 2 * time.Second
-	// lateResultPollInterval is how often the leader polls for results after it has stopped waiting for them. By then,
-	// the leader has assumed an outcome for each missing result. If the real result arrives, it replaces that outcome.
+	// lateResultPollInterval is how often the leader polls for overdue results. The leader has already guessed an
+	// outcome for each of them. If the real result arrives, it replaces the guess.
 	lateResultPollInterval = 30 * time.Second
-	// lateResultPollPeriod is how long the leader keeps polling for late results. The period begins once the leader has
-	// assumed an outcome for every machine that has not reported.
+	// lateResultPollPeriod is how long the leader keeps polling for late results. The period begins when the leader has
+	// given up waiting for all the machines that have not reported.
 	lateResultPollPeriod = 15 * time.Minute
 
 	// maxChunkBytes is the size of the pieces in which a command's output is recorded.

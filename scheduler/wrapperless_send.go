@@ -15,9 +15,9 @@ import (
 // therefore covers only the machines that were certainly not reached, and first proves that this node is still the
 // leader. The set w.unpublished holds those unreached machines.
 
-// maxLeadershipProofAge is how long a node has to send a command to the machines after it proposes the launch through
-// Raft. The limit keeps a former leader from sending commands. A committed proposal proves that the node was the leader
-// when it proposed, but not that it still is.
+// maxLeadershipProofAge keeps a former leader from sending commands to machines. Before a node sends a command, it
+// proves that it is the leader by committing a Raft proposal. The proof expires this long after the node made the
+// proposal, because leadership may have changed since.
 const maxLeadershipProofAge = 2 * time.Second
 
 // executeWithRetry executes the command on the launch's machines. It tries a machine again only if the command
@@ -117,8 +117,8 @@ func (w *wrapperlessLaunch) launchForUnreachedTargets() *saltpeter.Launch {
 	return w.narrowLaunchToUnreached(func(t saltpeter.Target) bool { return !t.Killing })
 }
 
-// narrowLaunchToUnreached returns a copy of the launch with fewer targets. A target stays if it is unfinished, it has
-// not received the command, and keep(target) is true.
+// narrowLaunchToUnreached returns a copy of the launch with only the unfinished targets that have not received the
+// command. It also omits any target for which the keep function returns false.
 func (w *wrapperlessLaunch) narrowLaunchToUnreached(keep func(saltpeter.Target) bool) *saltpeter.Launch {
 	unfinished := w.unfinishedTargets()
 	w.mu.Lock()

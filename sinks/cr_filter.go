@@ -48,8 +48,8 @@ func (s *crDelimitedSegment) appendBytes(p []byte, offset, limit int64) {
 	}
 }
 
-// carriageReturnFilter removes overwritten text from a stream, such as the old states of a progress bar. It keeps only
-// the last non-empty segment of each line.
+// carriageReturnFilter removes overwritten text from a stream, such as the old states of a progress bar. It splits each
+// line into segments at carriage returns, and keeps only the last non-empty segment.
 //
 // Memory use is bounded for lines of any length. If a segment is too long to buffer, the filter rereads it from the
 // source.

@@ -46,9 +46,10 @@ type batchLimits struct {
 }
 
 // LogFiles writes one log file for each job, from the events in the change feed. It writes the events in batches, and
-// keeps its position in the feed in a cursor file.
+// saves its position in the feed to a cursor file.
 //
-// A log file that can't be opened is blocked. Batches leave out its events, and it catches up when a retry succeeds.
+// If a log file can't be opened, LogFiles marks the file as blocked and goes on with the others. It writes the missed
+// events once the file can be opened again.
 type LogFiles struct {
 	opts     Options
 	log      *slog.Logger
@@ -118,8 +119,8 @@ func (l *LogFiles) Run(ctx context.Context) error {
 	return nil
 }
 
-// processNewEvents writes at most one batch of new events, and reports whether more are ready. If none are, it also
-// retries the blocked files, and saves the cursor if necessary.
+// processNewEvents writes at most one batch of new events, and reports whether more events are ready. Once it has
+// caught up, it also retries the files that it could not write earlier, and saves its position if necessary.
 func (l *LogFiles) processNewEvents(ctx context.Context) (more bool, err error) {
 	if err := l.rollBackUnfinishedBatch(); err != nil {
 		return false, err

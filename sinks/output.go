@@ -73,8 +73,10 @@ func (r *Renderer) writeOutput(ctx context.Context, w io.Writer, e *saltpeter.Ev
 	return true, nil
 }
 
-// handleOutputError returns err if the caller must deal with it: a write failed, the output has yet to reach this node,
-// or ctx has ended. Any other error means that the output is unreadable, and becomes a note in the record.
+// handleOutputError handles an error that occurred while rendering a command's output. If the output is unreadable, it
+// writes a note in the record.
+//
+// It returns err unchanged if a write failed, if the output hasn't reached this node yet, or if ctx is done.
 func (r *Renderer) handleOutputError(ctx context.Context, err error, followsOutput bool) error {
 	if r.writeErr != nil || errors.Is(err, ErrOutputPending) || ctx.Err() != nil {
 		return err
@@ -82,8 +84,8 @@ func (r *Renderer) handleOutputError(ctx context.Context, err error, followsOutp
 	return r.writeReadError(err, followsOutput)
 }
 
-// outputGapsAtEventTime returns the gaps that already existed at the time of an event, when omittedBytes bytes had been
-// omitted. Those are the first gaps, up to the one that brings their total size to omittedBytes.
+// outputGapsAtEventTime returns the gaps that a command's output already had at the time of an event. omittedBytes is
+// the total size of the gaps at that time.
 func outputGapsAtEventTime(gaps []saltpeter.OutputGap, omittedBytes uint64) []saltpeter.OutputGap {
 	for i, g := range gaps {
 		if omittedBytes == 0 {

@@ -40,7 +40,8 @@ const (
 
 // Intervals and limits of a Reader that coalesces events because Reader.Every is set.
 const (
-	// maxCoalescedEvents takes the place of maxReadEvents.
+	// maxCoalescedEvents limits the number of events in one delivery when Reader.Every is set. Other Readers use
+	// maxReadEvents.
 	maxCoalescedEvents = 10_000
 	// coalesceDelay is how long an idle Reader waits for more events after one arrives, so that it can deliver them
 	// together.
@@ -51,8 +52,8 @@ const (
 
 // CursorStore stores each Reader's cursor in the replicated state.
 type CursorStore interface {
-	// Mark loads the named reader's cursor. Its Next field is the sequence number of the first event to deliver, or 0
-	// if the reader has no saved cursor yet.
+	// Mark loads the named reader's saved position in the event feed. In the result, Next is the sequence number of the
+	// first event to deliver, or 0 if no position has been saved yet.
 	Mark(name string) saltpeter.FeedReader
 	// Begin returns the sequence number at which a new reader starts. This is the number that the feed's next event
 	// will have.
@@ -189,8 +190,8 @@ func (r *Reader) finishRound(ctx context.Context, round readerRound) {
 	}
 }
 
-// finishCoalescingRound ends one round of delivery for a Reader that coalesces. It saves the cursor if necessary, and
-// then pauses, so that several events can be delivered together.
+// finishCoalescingRound ends one round of delivery for a Reader that delivers events in batches. It saves the Reader's
+// position if necessary, and then pauses to let more events accumulate.
 func (r *Reader) finishCoalescingRound(ctx context.Context, round readerRound) {
 	// Save the cursor after each delivery, so that a new leader repeats at most one delivery. Otherwise save it rarely,
 	// because rescanning unwanted events is harmless.
@@ -209,11 +210,11 @@ func (r *Reader) finishCoalescingRound(ctx context.Context, round readerRound) {
 	}
 }
 
-// doBackgroundWork lets a destination that is a BackgroundWorker do its pending work, and updates the delivery problem
-// that operators see. delivered says whether the destination has just received events.
+// doBackgroundWork lets the destination do its pending work, if it is a BackgroundWorker. It also updates the error
+// status that operators see. The caller sets delivered if the destination has just received events.
 //
-// It returns the delay until more work is due, and whether the destination has just cleared its backlog or recovered
-// from a problem.
+// delay is the time until more work is due. resolved is true if the destination has just cleared its backlog or
+// recovered from a problem.
 func (r *Reader) doBackgroundWork(ctx context.Context, delivered bool) (delay time.Duration, resolved bool) {
 	var status WorkStatus
 	if worker, ok := r.Place.(BackgroundWorker); ok {
@@ -310,8 +311,8 @@ func (r *Reader) readWantedEvents() (events []Record, next, dropped uint64, err 
 	return events, next, dropped, err
 }
 
-// cursorForNextLeader returns the cursor from which the next leader must resume. If the destination has postponed some
-// events, it points at the oldest one.
+// cursorForNextLeader returns the position in the event feed at which the next leader must resume. If the destination
+// has postponed any events, the position is that of the oldest postponed event.
 func (r *Reader) cursorForNextLeader() saltpeter.FeedReader {
 	resume := r.cursor
 	if r.oldestPending != 0 {

@@ -48,8 +48,8 @@ func (l *LogFiles) rollBackUnfinishedBatch() error {
 	return nil
 }
 
-// rollBackPartialWrites retries the failed rollbacks of one job's log file. Each checkpoint that it rolls back is
-// deleted from l.current.Torn.
+// rollBackPartialWrites removes partly written data from one job's log file, after an earlier attempt to do so has
+// failed. l.current.Torn lists the pending rollbacks. Each one that succeeds is removed from that list.
 func (l *LogFiles) rollBackPartialWrites(escapedJobName string) error {
 	belongsToJob := func(c fileCheckpoint) bool { return c.escapedJobName() == escapedJobName }
 	for {

@@ -119,7 +119,8 @@ const (
 	chartMaxAbove = 72 // the longest bar above the baseline
 	chartMaxBelow = 22 // the longest bar below the baseline
 
-	// Minimum heights keep a single start visible.
+	// chartMinAbove and the next two constants are minimum bar heights. They keep a bar visible even if it represents
+	// only one run.
 	chartMinAbove           = 5
 	chartMinFailed          = 9
 	chartMinKilledOrSkipped = 4
@@ -196,7 +197,7 @@ func (p svgPaths) addBarUp(class string, x, height float64) {
 	p.add(class, "M%.1f %dv-%.1f", x, chartBaseline, height)
 }
 
-// addBarDown draws a bar that hangs from top, and returns where it ends.
+// addBarDown draws a bar downward from the y coordinate top. It returns the y coordinate of the bar's lower end.
 func (p svgPaths) addBarDown(class string, x, top, height float64) (bottom float64) {
 	p.add(class, "M%.1f %.1fv%.1f", x, top, height)
 	return top + height

@@ -82,14 +82,14 @@ func normalizeQuery(query url.Values, zone *time.Location) (normalized url.Value
 	return normalized, !maps.EqualFunc(query, normalized, slices.Equal)
 }
 
-// buildFilterControls fills in the page's filter links and menus. Their choices are given in pairs: a label, and then
-// the value of the query parameter.
+// buildFilterControls fills in the links and menus that filter the list of runs.
 func (r *runListData) buildFilterControls(view string) {
 	// A link such as "24 hours" replaces the whole period, so it must drop the other time parameters.
 	openEnded := queryFilters{r.path, maps.Clone(r.Values)}
 	openEnded.Del("until")
 	openEnded.Del("active_since")
 	currentPeriod := r.Get("since") + r.Get("until") // matches none of the links if "until" is a time
+	// The choices of all links and menus are given in pairs: a label, and then the value of the query parameter.
 	r.PeriodLinks = openEnded.filterLinks("since", currentPeriod, "24 hours", "24h", "7 days", "7d", "All", "")
 
 	r.ViewLinks = r.filterLinks("view", view, "List", "list", "By message", "messages")

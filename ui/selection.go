@@ -128,7 +128,8 @@ func normalizeSelectedJobs(names []string) ([]string, error) {
 	return names, nil
 }
 
-// rerunSelectedJobs starts each selected job again where it failed. It returns the URL to redirect to.
+// rerunSelectedJobs reruns each selected job on the machines where that job is failing. It returns the URL for the
+// redirect.
 func rerunSelectedJobs(ctx context.Context, pageReq *server.PageRequest, r *http.Request) (string, error) {
 	var runs []string
 	err := forEachSelectedJob(r, "started", func(job string) error {

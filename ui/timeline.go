@@ -187,7 +187,8 @@ func (p *page) timelineHeadline(from, to time.Time, periodKind string, t *api.Ti
 	return prefix + formatCount(t.Failed, "run failed", "runs failed")
 }
 
-// timelineRunCount returns the number of runs in t. The field OK counts all runs that did not fail.
+// timelineRunCount returns the total number of runs in the timeline. Despite its name, t.OK includes every run that did
+// not fail.
 func timelineRunCount(t *api.Timeline) int { return t.OK + t.Failed }
 
 // ListedHealthyJobs returns up to maxListedJobs of the jobs that had neither a failed run nor a skipped start.

@@ -31,7 +31,8 @@ type timelineLane struct {
 // shadeClass is the CSS class of the shaded areas that show maintenance windows and pauses.
 const shadeClass = "band"
 
-// laneShape holds the format strings that produce the SVG path data for starts at one height in a lane.
+// laneShape defines how to draw runs at one height within a row of the timeline. Its fields are format strings for SVG
+// path data.
 type laneShape struct {
 	markFormat string // takes x
 	bandFormat string // takes the left and the right x

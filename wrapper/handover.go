@@ -21,7 +21,8 @@ import (
 // process, for example after an upgrade. The old wrapper is called the predecessor, and the new one the successor. The
 // successor inherits a pipe, and writes one byte to it when it is ready to take over.
 
-// handoverReadyFD is the file descriptor of that pipe in the successor.
+// handoverReadyFD is the file descriptor of a pipe that a new standby wrapper inherits from the old one. The new
+// wrapper writes to the pipe when it is ready to take over.
 const handoverReadyFD = 3
 
 const (
@@ -43,8 +44,8 @@ type Handover interface {
 	Ready()
 }
 
-// ErrNoSuccessor means that the binary on disk can't run as a standby wrapper. The predecessor still stops accepting
-// work, and the cluster starts a new wrapper when it needs one.
+// ErrNoSuccessor means that the binary on disk can't replace the running standby wrapper. The running wrapper stops
+// accepting work anyway, and the cluster starts a new wrapper when it needs one.
 var ErrNoSuccessor = errors.New("no successor can take over as the standby wrapper")
 
 // standbyProcessHandover implements Handover by starting the sp_wrapper binary that is currently on disk.

@@ -171,13 +171,15 @@ func (m *minionRenameTracker) Renamed() string {
 	return current
 }
 
-// Begin implements MinionTracker. It checks for an earlier start, and records this one.
+// Begin implements MinionTracker. If the run has already started under another minion name, Begin returns that name.
+// Otherwise it records that the run is starting, and returns "".
 func (m *minionRenameTracker) Begin(run string) string {
 	const recordStart = true
 	return m.findStartUnderOtherName(run, recordStart)
 }
 
-// Began implements MinionTracker. It only checks for an earlier start.
+// Began implements MinionTracker. If the minion already started the run under an old name, it returns that name. Unlike
+// Begin, it records nothing.
 func (m *minionRenameTracker) Began(run string) string {
 	const recordStart = false
 	return m.findStartUnderOtherName(run, recordStart)

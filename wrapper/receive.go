@@ -124,8 +124,7 @@ func (s *Session) onGatewayRejection(l *gatewayLink, msg *wire.Message) {
 	}
 }
 
-// onRetryRequest handles a gateway's response that it can't process a message right now. It schedules that message to
-// be sent again.
+// onRetryRequest handles a gateway's "try again later" response. It schedules the rejected message to be sent again.
 func (s *Session) onRetryRequest(l *gatewayLink, msg *wire.Message) {
 	retryAt := s.now.Add(retryDelay(msg))
 	if l.helloPending {

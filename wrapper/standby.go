@@ -26,11 +26,11 @@ const (
 	standbyIdleTimeout = 5 * time.Minute
 	// standbyStayTimeout is how long an idle standby wrapper keeps running after a node has asked it to stay.
 	standbyStayTimeout = time.Hour
-	// maxStandbyRuns is how many runs a standby wrapper handles before it hands over. The limit exists because a
-	// wrapper's memory use grows over time.
+	// maxStandbyRuns is how many runs a long-lived wrapper handles before a new process replaces it. The limit exists
+	// because a wrapper's memory use grows over time.
 	maxStandbyRuns = 200
-	// longCommandThreshold is the running time after which a command counts as long. Its wrapper then hands over, so
-	// that killing that wrapper doesn't affect later runs.
+	// longCommandThreshold is how long a command can run before its standby wrapper starts a replacement wrapper. Later
+	// runs go to the replacement, so they are unaffected if someone kills the old wrapper.
 	longCommandThreshold = 10 * time.Second
 	// binaryCheckInterval is how often a standby wrapper checks whether its binary was replaced on disk.
 	binaryCheckInterval = 5 * time.Second
@@ -45,7 +45,7 @@ const (
 	maxRunsPerConn = 1 << 15
 )
 
-// standbyState is the state that a session has only in a standby wrapper.
+// standbyState holds the extra session state of a standby wrapper. A standby wrapper stays connected between runs.
 type standbyState struct {
 	startBootTime    time.Duration // CLOCK_BOOTTIME when the session started
 	lastLaunchAt     time.Time     // when the last launch arrived, or else when the session started
@@ -67,8 +67,8 @@ type standbyLinkState struct {
 	drainAcked bool // the node has confirmed the withdrawal, so no launch is in flight
 }
 
-// acceptsLaunches reports whether the wrapper is a standby wrapper that still accepts launches. In an ordinary wrapper,
-// s is nil and the result is false.
+// acceptsLaunches reports whether this wrapper is on standby and still accepts new runs. It is safe to call on a nil
+// receiver, which stands for an ordinary wrapper.
 func (s *standbyState) acceptsLaunches() bool { return s != nil && !s.draining }
 
 // initStandby initializes a standby wrapper's state. It delays the first dial at random, so that wrappers that were
@@ -84,8 +84,8 @@ func (s *Session) initStandby() {
 	}
 }
 
-// standbyHelloMessage returns the message that authenticates a standby wrapper on a new connection. Unless the wrapper
-// is draining, the message also offers to accept launches, and l.registered records that offer.
+// standbyHelloMessage returns the message that authenticates a pre-started wrapper on a new connection. The message
+// also says whether the wrapper still accepts new runs. The method saves that flag in l.registered.
 func (s *Session) standbyHelloMessage(l *gatewayLink) *wire.Message {
 	msg := s.newMessageWithWrapperIdentity(wire.TypeWait)
 	l.registered = s.standby.acceptsLaunches()
@@ -219,14 +219,16 @@ func (s *Session) removeFinishedRuns() {
 	}
 }
 
-// stopAcceptingLaunches makes the wrapper drain. The runs that it has already accepted continue to their end.
+// stopAcceptingLaunches makes the wrapper refuse new work. The wrapper still finishes the runs that it has already
+// accepted.
 func (s *Session) stopAcceptingLaunches(reason string) {
 	s.log.Info("no longer accepting launches", "why", reason)
 	s.standby.draining = true
 	s.standby.drainingSince = s.now
 }
 
-// maybeSendDrainNotice withdraws a draining wrapper's offer to accept launches. It does so once per connection.
+// maybeSendDrainNotice tells the gateway to send no more launches, if the wrapper is draining. It sends this notice at
+// most once per connection.
 func (s *Session) maybeSendDrainNotice(l *gatewayLink) {
 	draining := s.standby != nil && s.standby.draining
 	if draining && l.registered && !l.drainSent {
@@ -235,8 +237,8 @@ func (s *Session) maybeSendDrainNotice(l *gatewayLink) {
 	}
 }
 
-// noMoreLaunchesExpected reports whether the wrapper is draining, and has waited for any launch that the node had
-// already sent.
+// noMoreLaunchesExpected reports whether the wrapper can assume that no more launches will arrive. The wrapper must
+// have stopped accepting launches, and must have waited for any that were already on their way.
 func (s *Session) noMoreLaunchesExpected() bool {
 	standby := s.standby
 	switch {
@@ -252,8 +254,8 @@ func (s *Session) noMoreLaunchesExpected() bool {
 	return !s.now.Before(deadline)
 }
 
-// maybeStartSuccessorWrapper starts a successor in the background, if one is due. The session's loop later calls
-// onSuccessorStartResult with the outcome.
+// maybeStartSuccessorWrapper starts a new standby wrapper in the background, if it is time to replace this one. The
+// session's loop later calls onSuccessorStartResult with the outcome.
 func (s *Session) maybeStartSuccessorWrapper(ctx context.Context) {
 	standby := s.standby
 	if s.deps.Succession == nil || standby.handoverPending {
@@ -279,8 +281,8 @@ func (s *Session) maybeStartSuccessorWrapper(ctx context.Context) {
 	})
 }
 
-// reasonToReplaceWrapper returns why this wrapper should hand over to a successor, or "" if there is no need yet. It
-// also schedules the next check.
+// reasonToReplaceWrapper returns the reason why a new wrapper process should replace this one, or "" if there is no
+// need yet. It also schedules the next check.
 func (s *Session) reasonToReplaceWrapper() string {
 	standby := s.standby
 	if standby.runCount >= maxStandbyRuns {

@@ -13,7 +13,7 @@ import (
 // A wrapper that gives up must decline any grant that it has not used. Otherwise the cluster would keep showing the
 // command as possibly running.
 
-// enforceStartDeadlines gives up on runs that have waited too long for a grant.
+// enforceStartDeadlines gives up on runs that have waited too long for permission to start.
 func (s *Session) enforceStartDeadlines() {
 	// s.healthyTime is the clock for all start windows. s.current is the connection to a node, or nil.
 	if s.current != nil && !s.current.unhealthy(s.now) {
@@ -71,8 +71,8 @@ func (s *Session) isStartWindowOver(openedAt time.Time, remaining time.Duration)
 	return s.stopRequested || s.now.Sub(openedAt) >= maxStartRequestPeriod || remaining <= 0
 }
 
-// giveUpStartingRun stops asking for the grant of a run. If the last request is still unanswered, the method
-// only sets a timer to wait for the answer. The caller must then call the method again when the timer fires.
+// giveUpStartingRun stops asking the cluster for permission to start a run. If the last request is still unanswered,
+// the method only sets a timer to wait for the answer. The caller must call the method again when the timer fires.
 func (s *Session) giveUpStartingRun(run *localRun) {
 	if !run.windowExpired {
 		run.windowExpired = true
@@ -104,8 +104,8 @@ func (s *Session) giveUpStartingRun(run *localRun) {
 	}
 }
 
-// askIfStartWasGranted releases the job's lock, and asks the leader whether the run got a grant. The wrapper may have
-// missed it, because a response can be lost, or delayed for hours by an outage.
+// askIfStartWasGranted releases the job's lock, and asks the leader whether the run was given permission to start. The
+// wrapper may not know, because the leader's original response could have been lost, or delayed for hours by an outage.
 func (s *Session) askIfStartWasGranted(run *localRun) {
 	run.releaseJobLock()
 	run.phase = phaseGrantUnknown

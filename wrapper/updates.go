@@ -10,9 +10,10 @@ import (
 // A run sends status updates (such as "started"), then numbered frames of output, and last its final update, which
 // gives the result.
 
-// nextMessageToSend returns the next message for the given connection, and the channel to the connection's writer
-// goroutine. If the connection is nil or has nothing to send, the channel is nil, which disables its case in a select.
-// The message stays in l.nextItem, which the caller clears once the writer has taken it.
+// nextMessageToSend returns the channel to the connection's writer goroutine, and the next message to send on it. If
+// the connection is nil or has nothing to send, the channel is nil, so a select never chooses it.
+//
+// The message stays in l.nextItem. The caller must clear that field after sending the message.
 func (s *Session) nextMessageToSend(l *gatewayLink) (chan<- outboundMessage, outboundMessage) {
 	if l == nil {
 		return nil, outboundMessage{}

@@ -29,7 +29,8 @@ const maxConcurrentReports = 2
 // These limits apply to one target's share of a batch, so that a command with a lot of output cannot crowd out others.
 const (
 	maxUpdatesPerTarget = 64
-	maxBytesPerTarget   = wire.MaxOutput + 4<<10 // the largest output update, plus 4 KiB to spare
+	// maxBytesPerTarget fits the largest possible output update, with 4 KiB to spare.
+	maxBytesPerTarget = wire.MaxOutput + 4<<10
 )
 
 // These constants bound the delay before a failed batch is sent again. The maximum is short, because a new leader is

@@ -30,7 +30,8 @@ const (
 
 // Gateway serves the wrappers that connect to one node. Create it with New and start it with Serve.
 //
-// A wrapper runs commands on a machine. Its connection is a session, and its machine's part in one run is a target.
+// A wrapper is the program that runs commands on a machine. A session is one wrapper's connection. A target is one
+// machine's part in one run.
 type Gateway struct {
 	cfg     Config
 	limits  Limits
@@ -220,8 +221,8 @@ func (g *Gateway) registerSession(s *session) {
 	g.mu.Unlock()
 }
 
-// unregisterSession removes s and its targets from the gateway, and decrements the machine's session count. machine is
-// "" if the session never proved a machine name, and so was not counted.
+// unregisterSession removes a session and its targets from the gateway, and decrements the machine's session count.
+// Pass "" as the machine if the session never proved its machine name. Such a session was never counted.
 func (g *Gateway) unregisterSession(s *session, machine string, targets []*sessionTargetState) {
 	g.mu.Lock()
 	defer g.mu.Unlock()

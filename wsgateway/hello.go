@@ -14,7 +14,8 @@ import (
 // shows that the cluster launched the wrapper. The proof is a signature that shows which machine the wrapper runs on.
 // If both are valid, the gateway responds with the list of runs that the wrapper should start.
 
-// noOrdinal takes the place of a run's index (its ordinal) in a response that is not about a particular run.
+// noOrdinal is a placeholder for the run's index in a response. It is used when the response is not about any
+// particular run.
 const noOrdinal = 0
 
 // keyingMaterialBytes is how many bytes the gateway and the wrapper each export from their TLS connection.
@@ -70,7 +71,7 @@ func (s *session) handleHello(ctx context.Context, msg *wire.Message) error {
 	return s.fetchAndSendAssignedRuns(ctx)
 }
 
-// verifyToken checks a wrapper's start token. limits.Ask is the timeout for such calls to the rest of the node.
+// verifyToken checks the token that a wrapper was started with. The check times out after limits.Ask.
 func (s *session) verifyToken(ctx context.Context, launch saltpeter.LaunchID, token string) error {
 	ctx, cancel := context.WithTimeout(ctx, s.gateway.limits.Ask)
 	defer cancel()

@@ -232,8 +232,8 @@ func (s *session) respondToFailedResume(target *sessionTargetState, resp *saltpe
 	return s.sendFinalRunRejection(target, "another wrapper holds this target, or it can no longer start: "+state)
 }
 
-// recordAndSendStartGrant records that this session's wrapper may run the target's command, and then notifies the
-// wrapper. requestNum is the Ask field of the wrapper's request, which a "grant" message repeats.
+// recordAndSendStartGrant records that this session's wrapper may run the target's command, and then tells the wrapper.
+// requestNum identifies the wrapper's request, and is echoed in the Ask field of a "grant" message.
 func (s *session) recordAndSendStartGrant(
 	target *sessionTargetState, nonce saltpeter.Nonce, requestNum uint32, resp *saltpeter.ResumeResponse,
 ) error {
@@ -276,8 +276,9 @@ func (s *session) recordAndSendStartGrant(
 	return nil
 }
 
-// recordGrantLocked records that the wrapper with the given nonce holds the target's grant. expectedSeq is the sequence
-// number of the wrapper's next update, or 0 for a new grant. The caller must hold s.mu.
+// recordGrantLocked records which wrapper has permission to run the target's command. The nonce identifies that
+// wrapper. expectedSeq is the sequence number of the wrapper's next update, or 0 if the permission is new. The caller
+// must hold s.mu.
 func (s *session) recordGrantLocked(target *sessionTargetState, nonce saltpeter.Nonce, expectedSeq uint64) {
 	// The batcher counts a queued target's pending updates as ready to send, unless earlier ones are still in flight.
 	countedAsReady := target.queued && target.inFlight == nil

@@ -136,8 +136,8 @@ func (k *SaltKeyVerifier) lookupCachedKey(machine string) []byte {
 	return nil
 }
 
-// verifySignature returns nil if signature is a valid signature of transcript by the key in keyPEM. An error wraps
-// ErrIdentityUnavailable if the key can't be parsed, and ErrIdentityRefused otherwise.
+// verifySignature checks that the transcript was signed with the key in keyPEM. If the key can't be parsed, the error
+// wraps ErrIdentityUnavailable. If the signature is invalid, the error wraps ErrIdentityRefused.
 func verifySignature(keyPEM, transcript, signature []byte) error {
 	key, err := parseSaltKey(keyPEM)
 	if err != nil {

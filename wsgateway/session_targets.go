@@ -52,10 +52,10 @@ func (s *session) findOrAddTarget(ordinal int, ref saltpeter.TargetRef) (*sessio
 	return s.targets[index], nil
 }
 
-// pruneObsoleteTargets removes and returns the targets that the session no longer needs. It does nothing unless the
-// wrapper is a standby, which stays connected between runs.
+// pruneObsoleteTargets removes the targets that the session no longer needs, and returns them. A target is the part of
+// a run on one machine. The method does nothing unless the session stays open between runs.
 //
-// Call it with s.mu held, just before adding a new target. The ordinal and ref arguments identify that new target.
+// Call it just before adding a new target, and pass that target's ordinal and ref. The caller must hold s.mu.
 func (s *session) pruneObsoleteTargets(ordinal int, ref saltpeter.TargetRef) (pruned []*sessionTargetState) {
 	if s.standby == nil {
 		return nil
@@ -133,8 +133,8 @@ func (s *session) targetForMessage(msg *wire.Message) (*sessionTargetState, erro
 	return target, nil
 }
 
-// wrapperIdentityFor returns the identity that the session's wrapper uses in requests about the given target. It
-// returns nil if the wrapper has no such identity. The caller must hold s.mu.
+// wrapperIdentityFor returns the wrapper identity to send to the leader in requests about the given target. It returns
+// nil if there is none. The caller must hold s.mu.
 func (s *session) wrapperIdentityFor(target *sessionTargetState) *wrapperIdentity {
 	switch {
 	case target == nil:

@@ -28,7 +28,8 @@ type StandbyRegistry interface {
 	Gone(w StandbyWrapper)
 }
 
-// StandbyWrapper is a standby wrapper that is connected to this node.
+// StandbyWrapper is a wrapper that was started ahead of time. It is connected to this node and waits for runs to
+// execute.
 type StandbyWrapper interface {
 	// Sight returns the information that the wrapper sent about itself.
 	Sight() saltpeter.StandbyInfo
@@ -38,8 +39,8 @@ type StandbyWrapper interface {
 }
 
 const (
-	// maxPlaceLen limits the length of wire.Message.Place, in bytes. A place is usually the wrapper's path. A standby
-	// wrapper receives only the jobs that have the same place.
+	// maxPlaceLen is the maximum length of wire.Message.Place, in bytes. That field usually holds the path of the
+	// wrapper binary. A waiting wrapper receives a job only if both have the same Place.
 	maxPlaceLen = 4096
 	// maxStandbySilence is how long a standby wrapper may be silent and still receive launches. A longer silence
 	// suggests that its machine is down.

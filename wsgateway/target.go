@@ -84,8 +84,8 @@ func hasSequenceNumber(kind saltpeter.UpdateKind) bool {
 	return kind == saltpeter.UpdateOutput || kind == saltpeter.UpdateSkip || kind == saltpeter.UpdateResult
 }
 
-// nextSeqAfterUpdate returns the sequence number to expect after the given update. Most updates use one number, but an
-// update about skipped output can use several. Its Covers field says how many.
+// nextSeqAfterUpdate returns the sequence number to expect after the given update. Most updates advance the sequence by
+// one. An update that reports skipped output advances it by update.Covers.
 func nextSeqAfterUpdate(update *saltpeter.Update) uint64 { return update.Seq + max(update.Covers, 1) }
 
 // acceptUpdateIfInSequence reports whether an update should be forwarded to the leader. It remembers accepted updates

@@ -88,8 +88,8 @@ func (v *fakeStateView) AwaitedMachines(run *saltpeter.Run, nowMillis int64) ([]
 	return nil, 0
 }
 
-// CatchUpEndText says why the job stopped waiting for the run's machines. The only reason that the fake knows is a
-// kill.
+// CatchUpEndText explains why the job stopped waiting for the machines that missed the given run. This fake returns an
+// explanation only if the run was killed.
 func (v *fakeStateView) CatchUpEndText(run *saltpeter.Run, nowMillis int64) string {
 	machines, _ := v.AwaitedMachines(run, nowMillis)
 	if len(machines) == 0 && run.KilledBy != "" {

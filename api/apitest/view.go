@@ -218,7 +218,8 @@ func (v *fakeStateView) Unfinished(yield func(*saltpeter.Run) bool) {
 	}
 }
 
-// Retries returns up to limit runs whose retry is due. next is the time of the first retry that it left out, or 0.
+// Retries returns the runs that are due for a retry, up to the given limit. next is the time of the earliest retry that
+// is not in the list, or 0 if there is none.
 func (v *fakeStateView) Retries(nowMillis int64, limit int) (due []uint64, next int64) {
 	var awaitingRetry []*saltpeter.Run
 	for _, r := range v.runs {

@@ -68,8 +68,8 @@ type searchStream struct {
 	unreadable int               // the highest number of damaged output files that a page reported
 }
 
-// readPage makes one attempt to read the rest of the current page. It sets s.pageEnd once the page is complete.
-// Unless the result has done set, retryStream may call it again.
+// readPage makes one attempt to read the rest of the current page. It sets s.pageEnd once the page is complete. If the
+// result's done field is false, retryStream may call readPage again.
 func (s *searchStream) readPage(ctx context.Context) (streamAttemptResult, error) {
 	startCursor := s.query.Get("cursor")
 	if s.runCount == s.limit {

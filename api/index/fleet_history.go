@@ -36,8 +36,9 @@ func (x *Index) loadNextHistoryBatch(ctx context.Context) bool {
 	return x.unloadedBelow != 0
 }
 
-// loadOlderRuns adds one step's worth of runs to the machine summaries. It continues below x.unloadedBelow, or starts
-// at the newest run if that is 0. Afterward, 0 means that all runs are loaded. x.fleetMu must be held.
+// loadOlderRuns adds the next batch of older runs to the machine summaries. The first call starts at the newest run,
+// and later calls continue from x.unloadedBelow. It resets that field to 0 once all runs are loaded. x.fleetMu must be
+// held.
 func (x *Index) loadOlderRuns(view View) {
 	before := x.unloadedBelow
 	x.unloadedBelow = 0 // stays 0 if this step reaches the oldest run
@@ -57,8 +58,8 @@ func (x *Index) loadOlderRuns(view View) {
 	})
 }
 
-// recordTargets adds the results of some machines in run r to their summaries. indexes refers to the run's list of
-// machines, and is in ascending order. x.fleetMu must be held.
+// recordTargets adds some of r's results to the per-machine summaries. The indexes argument selects machines by their
+// position in the run, and must be in ascending order. The caller must hold x.fleetMu.
 func (x *Index) recordTargets(view View, r *saltpeter.Run, indexes []uint32) {
 	for len(indexes) > 0 {
 		recorded := x.recordAdjacentTargets(view, r, indexes)
@@ -66,8 +67,8 @@ func (x *Index) recordTargets(view View, r *saltpeter.Run, indexes []uint32) {
 	}
 }
 
-// recordAdjacentTargets is like recordTargets, but stops at the first gap in indexes. It returns the number of results
-// that it recorded.
+// recordAdjacentTargets is like recordTargets, but handles only the consecutive indexes at the start of the list. For
+// example, given 3, 4 and 7, it handles 3 and 4. It returns the number of results that it recorded.
 func (x *Index) recordAdjacentTargets(view View, r *saltpeter.Run, indexes []uint32) (recorded int) {
 	// TargetsOf decodes one result after another, starting at the given index.
 	view.TargetsOf(r.Num, indexes[0], func(t saltpeter.Target) bool {

@@ -23,7 +23,8 @@ const (
 // defaultCookieLifetime is how long a browser keeps the cookie for a token that doesn't expire.
 const defaultCookieLifetime = 90 * 24 * time.Hour
 
-// expireNow makes the browser delete a cookie. It serves both as a lifetime and as an http.Cookie.MaxAge.
+// expireNow makes the browser delete a cookie. It can be passed as a cookie's lifetime, or assigned to
+// http.Cookie.MaxAge.
 const expireNow = -1
 
 // requestTokenHash returns the hash of the request's token. It tries the Authorization header first, then the cookies.

@@ -12,9 +12,10 @@ import (
 	"github.com/syscollective/saltpeter/internal/cronexpr"
 )
 
-// encodeJob returns the JSON of a job, from the cache if possible. A cached entry expires when the job is next due.
+// encodeJob returns a job as JSON, from the cache if possible. A cache entry expires when the job is next due.
 //
-// next is the job's next scheduled start, and nextPlanned is the next manual start that a user has planned.
+// The next argument is the time of the job's next scheduled run. The nextPlanned argument is the time of the next
+// manual run that a user has planned.
 func (s *Server) encodeJob(
 	view summary.View, job *saltpeter.JobStatus, now time.Time, next, nextPlanned api.Time,
 ) (*preencodedListItem, error) {

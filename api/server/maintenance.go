@@ -44,8 +44,8 @@ func (c *apiCall) requireMaintenanceScopeAndName() (saltpeter.Scope, string, err
 	return scope, name, err
 }
 
-// listMaintenanceWindows responds with the maintenance windows, without pauses. A scope and a name in the request path
-// narrow the list.
+// listMaintenanceWindows responds with the maintenance windows. It omits the windows that represent paused jobs. The
+// request path may filter the list by scope and name.
 func (c *apiCall) listMaintenanceWindows() error {
 	scope, name, err := c.maintenanceScopeFromPath()
 	if err != nil {
@@ -76,8 +76,9 @@ func maintenanceMatchesFilter(w *saltpeter.Window, scope saltpeter.Scope, name s
 }
 
 // maintenanceSortKey returns a unique key that sorts maintenance windows oldest first. The key does not change when the
-// same window is set again. w.File is true for a window from the configuration files.
+// same window is set again.
 func maintenanceSortKey(w *saltpeter.Window) string {
+	// w.File is true for a window from the configuration files.
 	return fmt.Sprintf("%016d %t %s %s", w.FromMillis, w.File, w.Scope, w.Name)
 }
 
@@ -168,8 +169,8 @@ func maintenanceAppliesToName(w *saltpeter.Window, name string) bool {
 	return saltpeter.IsPattern(name) && saltpeter.MatchPattern(name, w.Name)
 }
 
-// parseMaintenanceScope parses a scope from a form of the web UI. An unknown scope is invalid input here, whereas in a
-// request path it means "not found".
+// parseMaintenanceScope parses a maintenance scope that was submitted through the web UI. It reports an unknown scope
+// as invalid input, not as "not found".
 func parseMaintenanceScope(text string) (saltpeter.Scope, error) {
 	scope, ok := saltpeter.ParseScope(text)
 	if !ok {

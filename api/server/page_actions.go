@@ -132,8 +132,8 @@ func (p *PageRequest) EndWindow(ctx context.Context, scope, name string, isPause
 	return p.withContext(ctx).endMaintenanceOrPause(parsedScope, name, isPause)
 }
 
-// MaintenanceImpact returns the runs that a maintenance window from now until endTime would block. An endTime of 0
-// means that the window has no end. name may be a list of names and patterns.
+// MaintenanceImpact returns the runs that would be blocked if a maintenance window began now. The window lasts until
+// endTime, or forever if endTime is 0. The name argument may be a list of names and patterns.
 func (p *PageRequest) MaintenanceImpact(ctx context.Context, scope, name string, endTime api.Time) (api.Impact, error) {
 	const startNow = 0
 	return p.MaintenanceImpactBetween(ctx, scope, name, startNow, endTime)

@@ -19,14 +19,22 @@ import (
 
 // The kinds of cursor, one for each list. Each comment names the list, and then the key that its cursor holds.
 const (
-	cursorActivity      = 'a' // user actions: a time
-	cursorJobs          = 'j' // jobs: a job's name
-	cursorRuns          = 'r' // runs: a run number
-	cursorMachines      = 'm' // a run's machines: the index of the next machine
-	cursorSkips         = 's' // skipped starts: a scheduled time for one job, or a skipSortKey for all jobs
-	cursorConfig        = 'c' // configuration history: a revision number
-	cursorWindows       = 'w' // maintenance windows: a maintenanceSortKey
-	cursorFleet         = 'f' // all machines: a machine's name
+	cursorActivity = 'a' // user actions: a time
+	// cursorJobs marks a cursor for the list of jobs. The cursor holds a job's name.
+	cursorJobs = 'j'
+	// cursorRuns marks a cursor for the list of runs. The cursor holds a run number.
+	cursorRuns = 'r'
+	// cursorMachines marks a cursor for the list of a run's machines. The cursor holds the index of the next machine.
+	cursorMachines = 'm'
+	// cursorSkips marks a cursor for a list of skipped starts. The cursor holds a scheduled time if the list is for one
+	// job, or a skipSortKey if the list is for all jobs.
+	cursorSkips = 's'
+	// cursorConfig marks a cursor for the configuration history. The cursor holds a revision number.
+	cursorConfig = 'c'
+	// cursorWindows marks a cursor for the list of maintenance windows. The cursor holds a maintenanceSortKey.
+	cursorWindows = 'w'
+	// cursorFleet marks a cursor for the list of all machines. The cursor holds a machine's name.
+	cursorFleet         = 'f'
 	cursorResources     = 'u' // shared resources: a resource's name
 	cursorTokens        = 't' // tokens: a token's name and creation time
 	cursorPlannedStarts = 'p' // planned starts: a start's time and ID
@@ -35,7 +43,8 @@ const (
 // Bit sizes for parseNumericPagination, named after the type that the cursor's number must fit into.
 const (
 	uint32Key = 32
-	int64Key  = 63 // without the sign bit
+	// int64Key is 63 because it excludes the sign bit.
+	int64Key  = 63
 	uint64Key = 64
 )
 

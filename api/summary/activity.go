@@ -90,9 +90,9 @@ func (s *Summarizer) Activity(ctx context.Context, q ActivityQuery) (api.Activit
 	return out, nil
 }
 
-// add records action if it matches the query. group is the group of the jobs that the action affects, or noJobGroup.
+// add records the action if it matches the query. The group argument names the affected job group, or is noJobGroup.
 //
-// An action with a zero Time never happened, and is ignored. An example is the revocation of a token that is valid.
+// An action with a zero Time never happened, and is ignored. For example, the revocation time of a valid token is zero.
 func (c *userActionCollector) add(action api.Action, group string) {
 	inPeriod := action.Time != 0 && action.Time < c.Before
 	matchesPerson := c.Person == "" || action.Person == c.Person
@@ -134,8 +134,9 @@ func (c *userActionCollector) buildPage() (items []api.Action, nextBefore api.Ti
 	return items, c.completeFrom
 }
 
-// walkRuns calls yield for each run that matches both q and the collector's own filters, newest first. It stops when
-// yield returns false or after activityReadTimeout. If runs are left unread, it raises c.completeFrom.
+// walkRuns calls yield for each run that matches both the query and the collector's own filters, newest first. It stops
+// when yield returns false, or after activityReadTimeout. If any runs remain unread, it updates c.completeFrom to
+// record how far back it got.
 func (c *userActionCollector) walkRuns(q RunQuery, yield func(*saltpeter.Run) bool) {
 	q.Person = c.Person
 	q.Group = c.Group

@@ -37,11 +37,11 @@ type userActionEventChunk struct {
 	events      []saltpeter.Event
 }
 
-// read returns the events that describe user actions. It loads any uncached events from the change feed, newest first,
-// until the deadline.
+// read returns the events that describe user actions. It may leave out older events, for example if the deadline
+// passes.
 //
-// The list may be incomplete. If so, completeFrom is a time in Unix milliseconds, and only events before that time can
-// be missing. For a complete list, completeFrom is 0.
+// completeFrom is 0 if no events are missing. Otherwise it is a time in Unix milliseconds, and the list is complete
+// from that time on.
 func (c *userActionEventCache) read(
 	ctx context.Context, feed Feed, epoch uint64, deadline time.Time,
 ) (events []saltpeter.Event, completeFrom int64, err error) {

@@ -13,13 +13,16 @@ import (
 const (
 	// maxCatchUpRunsListed limits how many run IDs an [api.CatchUpStatus] lists.
 	maxCatchUpRunsListed = 20
-	// maxAwaitingRunLookback limits how many scheduled runs are searched for the one that a job is catching up on.
+	// maxAwaitingRunLookback limits how many recent runs CatchUpStatusOfJob examines to find the run that some machines
+	// missed.
 	maxAwaitingRunLookback = 200
 )
 
-// catchUpStatusOfRun lists the machines that missed run r and may still catch up, and the catch-up runs so far.
+// catchUpStatusOfRun returns the catch-up status of r, or nil if there is nothing to report. A catch-up run starts a
+// job late on machines that were unreachable. The status lists the catch-up runs so far, and the machines that may
+// still get one.
 //
-// It returns nil if there is nothing to report. r must be a scheduled run or one of its retries.
+// r must be a scheduled run or one of its retries.
 func (s *Summarizer) catchUpStatusOfRun(r *saltpeter.Run) *api.CatchUpStatus {
 	r = firstAttemptOf(s.View, r)
 	isScheduled := r.Tick != 0 // Tick is the scheduled time
@@ -58,7 +61,8 @@ func (s *Summarizer) catchUpStatusOfRun(r *saltpeter.Run) *api.CatchUpStatus {
 	return out
 }
 
-// CatchUpStatusOfJob reports which machines may still catch up on the named job. It returns nil if there are none.
+// CatchUpStatusOfJob reports which machines missed the job's scheduled run and may still run the job late. It returns
+// nil if there are none.
 func (s *Summarizer) CatchUpStatusOfJob(name string) (status *api.CatchUpStatus) {
 	j, ok := s.View.Job(name)
 	if !ok || j.Job.CatchUp == 0 {

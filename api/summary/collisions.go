@@ -211,7 +211,7 @@ func (s *predictedRun) resourceSlotsNeeded() int {
 	return s.job.Job.Batch.SizeFor(max(s.job.machineCount, 1))
 }
 
-// toAPI returns the collision with the names and the number of its jobs filled in.
+// toAPI converts the conflict to an api.Collision, and fills in the job names and the job count.
 func (c *predictedRunConflict) toAPI() api.Collision {
 	out := c.Collision
 	seen := map[*jobForecast]bool{}

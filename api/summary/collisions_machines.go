@@ -74,7 +74,8 @@ func (f *runForecaster) findConcurrentRuns(runs []*predictedRun, minOverlapMilli
 	return sets
 }
 
-// addRunToMachineSets moves each of the run's machines to a new set that includes the run. It updates setByMachine, and
+// addRunToMachineSets records that the given run is active on each of its machines. The setByMachine map holds each
+// machine's set of concurrent runs. The method replaces the affected sets with new ones that include the run, and
 // returns the new sets.
 func (f *runForecaster) addRunToMachineSets(
 	run *predictedRun, setByMachine map[string]*concurrentRuns, minOverlapMillis int64,
@@ -127,8 +128,8 @@ func (c *concurrentRuns) withOverlappingRun(run *predictedRun, minOverlapMillis 
 	return next
 }
 
-// supersedes reports whether c should replace old in a report. That is the case if c contains all runs of old, or if c
-// is full. c must be the result of old.withOverlappingRun.
+// supersedes reports whether the set c should replace the old set in a report. It should if it contains all of the old
+// set's runs, or if it has reached maxConcurrentRuns. The receiver must be a result of old.withOverlappingRun.
 func (c *concurrentRuns) supersedes(old *concurrentRuns) bool {
 	// c has only one run that old lacks, so it is longer exactly if it kept all of old's runs.
 	return len(c.runs) > len(old.runs) || len(c.runs) >= maxConcurrentRuns

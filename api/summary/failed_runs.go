@@ -85,8 +85,8 @@ func interleaveRuns(lists [][]uint64) (merged []uint64) {
 	return merged
 }
 
-// addToFailedRunGroup adds r to groups[key], and creates that group if necessary. The first run that is added to a
-// group is recorded as its newest.
+// addToFailedRunGroup adds a run to groups[key], and creates that group if necessary. A group treats the first run that
+// it receives as its newest run.
 func (s *Summarizer) addToFailedRunGroup(
 	groups map[failedRunGroupKey]*failedRunGroup, key failedRunGroupKey, r *saltpeter.Run, cause mainFailureCause,
 ) {
@@ -114,10 +114,10 @@ func (l *lastOutputLineReader) readCauseBeforeDeadline(r *saltpeter.Run) (cause 
 	return l.causeOnStillFailingMachines(r, cause), true
 }
 
-// causeOnStillFailingMachines returns the run's most frequent cause of failure, ignoring machines that have since
-// recovered. Their errors could hide a current problem.
+// causeOnStillFailingMachines returns the run's most frequent cause of failure. It ignores machines that have since
+// recovered, because their old errors could hide a current problem.
 //
-// overall is the most frequent cause across all machines, and serves as the fallback.
+// The overall argument is the fallback result: the most frequent cause across all machines.
 func (l *lastOutputLineReader) causeOnStillFailingMachines(
 	r *saltpeter.Run, overall mainFailureCause,
 ) mainFailureCause {

@@ -75,8 +75,8 @@ func (j *jobWithHistory) stillFailsOn(machine string) bool {
 	return !hasCompleteFailingMachineList(&j.JobStatus) || slices.Contains(j.FailsOn, machine)
 }
 
-// findOlderOpenFailures returns the latest failure of each machine on which the job is still failing, except for the
-// machines that failed in the last failed run.
+// findOlderOpenFailures returns the latest failure of each machine on which the job is still failing. It leaves out the
+// machines that failed in j.LastEnd, the job's most recent failed run.
 func (j *jobWithHistory) findOlderOpenFailures(v View) (failures []*latestMachineResult) {
 	if !hasCompleteFailingMachineList(&j.JobStatus) {
 		return nil

@@ -50,8 +50,9 @@ func (l *lastOutputLineReader) mainCauseOf(r *saltpeter.Run) mainFailureCause {
 	return cause
 }
 
-// tallyFailedMachines adds the cause of each failed machine of r to tally. It stops after maxCauseReads machines, or at
-// the first one whose output can't be read, for example because l.deadline has passed.
+// tallyFailedMachines adds the cause of each machine's failure in the run to the given counter. It examines at most
+// maxCauseReads machines. It stops early if it can't read a machine's output, for example because l.deadline has
+// passed.
 func (l *lastOutputLineReader) tallyFailedMachines(
 	tally *failure.CauseCounter, r *saltpeter.Run,
 ) (examined int, readFailed bool) {
@@ -79,8 +80,8 @@ func addFailureOfWholeRun(tally *failure.CauseCounter, r *saltpeter.Run) {
 	tally.Add(noMachine, r.State.String(), noExitCode, sanitizeLine(r.Text))
 }
 
-// mainCauseWithinDeadline is like mainCauseOf, but after l.deadline it doesn't even list the machines of a large run.
-// It returns the cached cause of such a run if there is one, or else a placeholder.
+// mainCauseWithinDeadline returns the main reason why the run failed. To save time after l.deadline, it returns a
+// placeholder for any large run that is not in the cache.
 func (l *lastOutputLineReader) mainCauseWithinDeadline(r *saltpeter.Run) mainFailureCause {
 	// Merely listing the failed machines of a large run takes about a millisecond.
 	_, isCached := l.service.tails.mainCauses.Get(runResultsCacheKeyOf(r))

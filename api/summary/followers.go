@@ -30,7 +30,8 @@ func (s *Summarizer) DependentJobs(job string) []string {
 	return found[1:] // without job itself
 }
 
-// indexDependentJobs maps each job to its direct followers. s.directFollowers caches the result.
+// indexDependentJobs returns a map from each job's name to the jobs that run directly after that job. Use
+// s.directFollowers for cached lookups.
 func (s *Summarizer) indexDependentJobs() map[string][]string {
 	followers := map[string][]string{}
 	s.View.Jobs(fromFirstJob, func(j saltpeter.JobStatus) bool {
@@ -67,13 +68,13 @@ func (j *jobForecast) addMaintenanceBlockedStart(at int64) {
 	j.blockedStarts = append(j.blockedStarts, start)
 }
 
-// predictFirstRunnableStart sets j.firstTrigger, the first start that can trigger followers because it has a machine to
-// run on. The search begins at j.firstStart, the first start that isn't skipped. Both are 0 if there is no such start.
-// Use it for jobs that run too often for each run to be predicted.
+// predictFirstRunnableStart finds the job's first start at which not all of its machines are in maintenance. It stores
+// that time, if there is one, in j.firstTrigger. Use it for jobs that run too often to predict every run.
 //
 // startFrom(t) must return the job's first start time at or after t, or 0 if there is none. Times are in Unix
 // milliseconds.
 func (f *runForecaster) predictFirstRunnableStart(j *jobForecast, startFrom func(int64) int64) {
+	// The search begins at j.firstStart, the first start that isn't skipped. It is 0 if there is no such start.
 	if j.firstStart == 0 {
 		return
 	}
@@ -98,8 +99,9 @@ func (f *runForecaster) predictFirstRunnableStart(j *jobForecast, startFrom func
 	j.addMaintenanceBlockedStart(j.firstStart)
 }
 
-// predictBlockedDependentStarts predicts the starts that the follower j misses because a predecessor is paused or in
-// maintenance. Only the first predecessor that blocks j counts. Each result has the time of that predecessor's start.
+// predictBlockedDependentStarts predicts which starts a dependent job will miss because one of its predecessors is
+// paused or in maintenance. Each missed start gets the time at which the predecessor would have started. If several
+// predecessors block the job, only the first one counts.
 func (f *runForecaster) predictBlockedDependentStarts(j *jobForecast) (starts []predictedRun) {
 	names := j.Job.Predecessors()
 	for _, name := range names {

@@ -145,8 +145,8 @@ func (s *Summarizer) upcomingExcludedDays(schedule *saltpeter.Schedule) (days []
 	return days
 }
 
-// machinesWhereJobFails returns the machines on which the job is failing. j.LastEnd, which is a failing
-// job's last failed run, must not be nil.
+// machinesWhereJobFails returns the machines on which the job is failing. The job must have a last failed run, so
+// j.LastEnd must not be nil.
 func (s *Summarizer) machinesWhereJobFails(j *jobWithHistory) []string {
 	names := failingMachineNames(&j.JobStatus)
 	if len(names) > 0 {

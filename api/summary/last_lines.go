@@ -115,8 +115,9 @@ func (l *lastOutputLineReader) outputTailOf(t *saltpeter.Target) (outputTail, bo
 	return tail, true
 }
 
-// findEarlierAttempt returns the failure behind a retry that never started on its machine, for example because of
-// maintenance. This lets users see the real error. It returns false if t is not such a retry, or no failure is found.
+// findEarlierAttempt returns the failed attempt that led to the retry t, so that users can see the real error. It
+// applies only if the retry never started on its machine, for example because of maintenance. It returns false for any
+// other target, or if it finds no failed attempt.
 func (l *lastOutputLineReader) findEarlierAttempt(t *saltpeter.Target) (saltpeter.Target, bool) {
 	if t.State != saltpeter.NotStarted || failure.WasCanceledBeforeStart(t) {
 		return saltpeter.Target{}, false
@@ -190,9 +191,11 @@ func summarizeOutputTail(data []byte, t *saltpeter.Target) outputTail {
 	}
 }
 
-// digestOutputLines computes the normalizedDigest and nameAsTextDigest of an outputTail. Both hash the lines' keys. A
-// line's key is its text with placeholders for numbers, IDs, times and the machine's name. messageKey is the key of the
-// machine's message.
+// digestOutputLines returns two hashes of a machine's output lines, for grouping machines with similar output. Both
+// hashes ignore numbers, IDs and times. The first one also ignores the machine's name.
+//
+// messageKey is the normalized form of the line that explains the machine's result. The text of that line is not
+// hashed.
 func digestOutputLines(lines []string, messageKey []byte, machine string) (normalized, nameAsText saltpeter.Digest) {
 	var normalizedKeys, nameAsTextKeys []byte
 	var parsed failure.ParsedLine // each call of Parse overwrites it

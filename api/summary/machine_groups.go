@@ -197,8 +197,8 @@ func addMachineToGroup(group *api.MachineGroup, t *saltpeter.Target) {
 	group.MaxMillis = max(group.MaxMillis, duration)
 }
 
-// updateHiddenLineCount updates group.MoreLines, the number of output lines that the group does not show. These lines
-// describe other Salt states than the message does. Call it just before the machine t joins the group.
+// updateHiddenLineCount updates group.MoreLines for a machine that is about to join the group. Call it before adding
+// the machine. A group shows only one line of output, and MoreLines counts the remaining lines.
 func (g *machineGrouper) updateHiddenLineCount(group *api.MachineGroup, t *saltpeter.Target) {
 	tail, _ := g.lastLines.outputTailOf(t) // keyOf has read it
 	// The group shows only one line, the message.

@@ -64,8 +64,10 @@ func (g *machineGrouper) mergeGroupsSplitByHostname() {
 	g.order = order
 }
 
-// unmaskHostname treats the name of g's only machine as ordinary text, and reports whether its output then matches that
-// of other machines. If so, it updates g.messages and returns the group's new key. machineCounts is by base key.
+// unmaskHostname reports whether the group's only machine has the same output as other machines when its hostname is
+// left unmasked. If so, it updates g.messages and returns the group's new key.
+//
+// machineCounts holds the number of machines for each [machineGroupKey.baseKey].
 func (g *machineGroup) unmaskHostname(
 	oldKey machineGroupKey, machineCounts map[machineGroupKey]int,
 ) (newKey machineGroupKey, matchesOthers bool) {

@@ -39,7 +39,8 @@ type maintenanceCoverage struct {
 // scope returns the scope that all the windows share.
 func (c *maintenanceCoverage) scope() saltpeter.Scope { return c.windows[0].Scope }
 
-// period returns one of the windows, for reading the start and end that they all share.
+// period returns the first window. All the windows have the same start and end times, so callers can read those times
+// from this one.
 func (c *maintenanceCoverage) period() *saltpeter.Window { return &c.windows[0] }
 
 // MaintenanceCoverage reports which machines, jobs and runs the given maintenance windows affect. It also returns

@@ -13,7 +13,7 @@ import (
 // maxWindowDetails limits how many maintenance windows and pauses [Summarizer.Maintenance] returns.
 const maxWindowDetails = 200
 
-// listedWindow is a maintenance window or pause whose details [Summarizer.Maintenance] is collecting.
+// listedWindow describes one maintenance window or pause. [Summarizer.Maintenance] uses it while building its list.
 type listedWindow struct {
 	window   *saltpeter.Window
 	coverage *maintenanceCoverage // the jobs, runs and machines that the window affects

@@ -20,10 +20,10 @@ import (
 // GroupOutputLines searches the output of runs for search.Text, and groups the matching lines by similarity. Callers
 // should set a time limit in search.Budget.
 //
-// If search.Text is empty, it groups the last lines of failed machines instead. Two options then apply:
+// If search.Text is empty, it groups the last output line of each failed machine instead. Two options then apply:
 //   - search.Outcome selects the machines with that outcome instead of the failed ones.
-//   - search.Unsuccessful adds a line for each unsuccessful run that would otherwise have none. It says why the run
-//     ended.
+//   - search.Unsuccessful also covers unsuccessful runs that have no such line. The reason why the run ended serves as
+//     its line.
 func (s *Summarizer) GroupOutputLines(ctx context.Context, search Search) (api.Messages, error) {
 	// The grouper's chart depends on the oldest run, which is known only once the search starts. Until then, an empty
 	// grouper provides the result in case of an error.
@@ -67,7 +67,8 @@ func (s *Summarizer) groupMatchingLines(
 	return scanner.scan(ctx, s, search, scope, pattern)
 }
 
-// groupLastOutputLines passes the last line of each selected machine in a range of runs to the grouper.
+// groupLastOutputLines goes through the runs that match the search. For each matching machine, it adds the last line of
+// output to the given groups.
 func (s *Summarizer) groupLastOutputLines(
 	ctx context.Context, search *Search, scope searchRunRange, groups *outputLineGrouper,
 ) (api.SearchEnd, error) {
@@ -112,7 +113,8 @@ func (s *Summarizer) groupLastOutputLines(
 	}
 }
 
-// addLastLines adds the last line of each machine in run r that matches the query.
+// addLastLines adds one line for each of the run's machines: the last line of the machine's output. It skips machines
+// that don't match the query.
 func (g *outputLineGrouper) addLastLines(lastLines *lastOutputLineReader, q *RunQuery, r *saltpeter.Run) (err error) {
 	var runGroups runLineGroups // the run's lines, which addRun merges into g
 	var anySelected, anyOutputMissing bool
@@ -147,7 +149,8 @@ func (g *outputLineGrouper) addLastLines(lastLines *lastOutputLineReader, q *Run
 	return err
 }
 
-// addLastLineOfMachine adds the last line of t to runGroups. It returns an error if t's output can't be read.
+// addLastLineOfMachine adds one machine's last line of output to runGroups. It returns an error if the output can't be
+// read.
 func (g *outputLineGrouper) addLastLineOfMachine(
 	runGroups *runLineGroups, lastLines *lastOutputLineReader, r *saltpeter.Run, t *saltpeter.Target,
 ) error {

@@ -31,7 +31,7 @@ func (s *Summarizer) NextStartTimes(ctx context.Context, jobs []*saltpeter.JobSt
 // nextUnskippedStart predicts when the job will start next, or returns 0 if no start is expected. It ignores scheduled
 // times that will probably be skipped.
 //
-// The usual argument is the job's normal duration, or 0 if unknown.
+// The parameter named "usual" is the job's normal duration, or 0 if unknown.
 func (s *Summarizer) nextUnskippedStart(j *saltpeter.JobStatus, usual time.Duration) api.Time {
 	// A run in progress blocks the next starts until its expected end.
 	afterUnix := s.Now.Unix()

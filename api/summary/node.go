@@ -78,8 +78,9 @@ type View interface {
 	// AwaitedMachines returns the machines that missed the given scheduled run and may still run the job late.
 	// untilMillis is the deadline for doing so, in Unix milliseconds, or 0 if no late run is possible.
 	AwaitedMachines(run *saltpeter.Run, nowMillis int64) (machines []string, untilMillis int64)
-	// CatchUpEndText explains why a job has stopped waiting for the machines that missed a scheduled run. It returns ""
-	// if the job is still waiting, or never waited.
+	// CatchUpEndText returns the reason why a job is no longer waiting for unreachable machines. A job can wait for
+	// machines that missed the given run, so that they can run it late. The result is "" if the job is still waiting or
+	// never waited.
 	CatchUpEndText(run *saltpeter.Run, nowMillis int64) string
 	// Windows returns the maintenance windows and pauses, including those that ended recently.
 	Windows() []saltpeter.Window

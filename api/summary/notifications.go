@@ -124,9 +124,9 @@ func wasNotificationAbandoned(v View, channel string, e *saltpeter.Event) bool {
 	})
 }
 
-// failingHeartbeats returns the jobs whose heartbeat URL currently can't be called. One feed reader calls all these
-// URLs, and its Problem text lists the failures by job.
+// failingHeartbeats returns the jobs whose heartbeat URL currently can't be called.
 func failingHeartbeats(v View) (failing []api.Heartbeat) {
+	// One feed reader calls all the heartbeat URLs. Its Problem text lists the failures by job.
 	for _, r := range v.Readers() {
 		if r.Name == saltpeter.ReaderHeartbeat {
 			problems := saltpeter.ParseJobProblems(r.Problem)
@@ -149,7 +149,7 @@ func failingChannels(v View) (failing []api.Channel) {
 	return failing
 }
 
-// channelsWithLostNotifications returns the channels that abandoned a notification within the last day.
+// channelsWithLostNotifications returns the channels that gave up on sending a notification in the last 24 hours.
 func channelsWithLostNotifications(v View, now time.Time) (channels []api.Channel) {
 	for i := range v.Settings().Channels {
 		c := channelStatus(v, &v.Settings().Channels[i], newNotificationDonePredicate(v))

@@ -57,9 +57,8 @@ func (s *Summarizer) summarizePendingRetries(group string) (runs []api.RunSummar
 	return runs, count
 }
 
-// loadPendingRetries adds pending retries to the forecast. Each retry that is due in the forecast's period is appended
-// to its job's plannedStarts, which holds retries as well as the starts that users planned. Times are in Unix
-// milliseconds.
+// loadPendingRetries adds the retries that are due in the forecast's period to the forecast. It appends each retry to
+// its job's plannedStarts list.
 func (f *runForecaster) loadPendingRetries() {
 	s := f.summarizer
 	for _, r := range s.runsAwaitingRetry() {

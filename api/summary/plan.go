@@ -185,8 +185,8 @@ func (s *Summarizer) newRunForecaster(from, to time.Time, jobCount int) *runFore
 	return f
 }
 
-// predictAllJobs predicts when the given jobs will start. It begins with the selected jobs, because a forecast has room
-// for only maxPlanStarts starts.
+// predictAllJobs predicts when the given jobs will run. A forecast holds only maxPlanStarts runs, so the jobs that are
+// marked as selected go first.
 func (f *runForecaster) predictAllJobs(jobs []jobForecast) {
 	for i := range jobs {
 		if jobs[i].selected {
@@ -200,8 +200,8 @@ func (f *runForecaster) predictAllJobs(jobs []jobForecast) {
 	}
 }
 
-// mergeStartsInPeriod merges the predicted runs of all jobs into one list, sorted by start time and then by job name.
-// It leaves out runs that end before the forecast period. The runs in extraStarts are always included.
+// mergeStartsInPeriod returns the jobs' predicted runs that overlap the forecast period, plus all of extraStarts. The
+// list is sorted by start time, and then by job name.
 func (f *runForecaster) mergeStartsInPeriod(jobs []jobForecast, extraStarts []*predictedRun) []*predictedRun {
 	starts := slices.Grow(extraStarts, f.startCount)
 	for i := range jobs {

@@ -12,8 +12,10 @@ import (
 // The forecast covers [f.from, f.to), in Unix milliseconds. It also predicts the starts since f.lookbackFrom, which is
 // earlier, because their runs may last into that period.
 
-// loadPlannedStarts attaches each planned start in the forecast to its job in f.jobs. It returns the starts whose job
-// no longer exists. The isSelected callback reports whether a job matches the forecast's filter.
+// loadPlannedStarts loads the planned starts in the forecast's period. A planned start is a request to run a job later.
+// Each one is attached to its job in f.jobs, or is returned if that job no longer exists.
+//
+// The isSelected callback reports whether a job matches the forecast's filter.
 func (f *runForecaster) loadPlannedStarts(isSelected func(*jobWithHistory) bool) (ofRemovedJobs []*predictedRun) {
 	const ofAllJobs = ""
 	for _, p := range f.summarizer.View.PlannedStarts(ofAllJobs) {
@@ -44,16 +46,16 @@ func (f *runForecaster) loadPlannedStarts(isSelected func(*jobWithHistory) bool)
 	return ofRemovedJobs
 }
 
-// isOnMachineSubset reports whether the start covers only some of its job's machines. That is the case for a retry, and
-// for a start that a user planned for specific machines.
+// isOnMachineSubset reports whether the predicted run covers only some of the job's machines. That is the case for a
+// retry, and for a run that a user planned for specific machines.
 func (s *predictedRun) isOnMachineSubset() bool {
 	// The forecast only lists such starts. It does not predict their overlaps or conflicts, or the jobs that they
 	// trigger, because all of that depends on the machines involved.
 	return s.retryOf != nil || (s.planned != nil && len(s.planned.Request.Machines) > 0)
 }
 
-// machineSubset returns the machines to which the start is restricted. An empty list means all of the job's machines.
-// s must be a retry or a planned start.
+// machineSubset returns the machines that the predicted run is restricted to. An empty list means all of the job's
+// machines. Call it only for a retry, or for a run that a user has planned.
 func (s *predictedRun) machineSubset(view View) []string {
 	if s.retryOf != nil {
 		return FailedMachinesOfRun(view, s.retryOf)
@@ -61,12 +63,13 @@ func (s *predictedRun) machineSubset(view View) []string {
 	return s.planned.Request.Machines
 }
 
-// addRemainingPlannedStarts completes a job's forecast by adding the planned starts that predictJobStarts omitted. For
-// most jobs, those are the starts on a subset of the job's machines. For a job that runs very often (job.frequent),
-// they are all of its planned starts.
+// addRemainingPlannedStarts completes a job's forecast with the planned starts that predictJobStarts left out. A
+// planned start is a request to run the job later.
 func (f *runForecaster) addRemainingPlannedStarts(job *jobForecast) {
 	s := f.summarizer
 	for _, start := range job.plannedStarts {
+		// predictJobStarts leaves out a planned start if the job runs very often, or if the start is limited to some of
+		// the job's machines.
 		isAlreadyPredicted := !job.frequent && !start.isOnMachineSubset()
 		if isAlreadyPredicted {
 			continue

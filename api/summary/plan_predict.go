@@ -163,9 +163,9 @@ func overlapPolicy(j *saltpeter.Job) string {
 	return cmp.Or(j.Overlap, j.Queue, "skip")
 }
 
-// recordFirstStartTimes records that the job is due during the forecast period. It keeps track of the first run that
-// won't be skipped, and of the first run that can trigger other jobs. The caller must pass the runs in chronological
-// order.
+// recordFirstStartTimes updates the job's forecast with one predicted run, and marks the job as due. The forecast keeps
+// two times: when the job first runs, and when it can first trigger other jobs. The caller must pass the runs in
+// chronological order.
 func (j *jobForecast) recordFirstStartTimes(start *predictedRun) {
 	j.isDue = true
 	if j.firstStart == 0 && start.skipReason == 0 {
@@ -221,8 +221,8 @@ func (f *runForecaster) predictFrequentJobStart(
 	}
 }
 
-// predictDependentJobStarts predicts the starts that job's predecessors trigger. If all predecessors are frequent, it
-// returns nil and leaves the prediction to predictFirstDependentStart.
+// predictDependentJobStarts predicts when the given job will be triggered by its predecessors. If all the predecessors
+// run too often to list their runs, it calls predictFirstDependentStart instead and returns nil.
 func (f *runForecaster) predictDependentJobStarts(
 	job *jobForecast, windows []*saltpeter.Window,
 ) (starts []predictedRun) {
@@ -266,8 +266,8 @@ func (f *runForecaster) predictDependentJobStarts(
 	return starts
 }
 
-// predictFirstDependentStart marks job as frequent, and predicts only its first start. firstDue is when its
-// predecessors first trigger it.
+// predictFirstDependentStart predicts only the first run of a job that other jobs trigger. It also sets job.frequent,
+// which means that the job runs too often to list every run. firstDue is the time when the job is first triggered.
 func (f *runForecaster) predictFirstDependentStart(job *jobForecast, firstDue int64, windows []*saltpeter.Window) {
 	job.frequent = true
 	job.isDue = true

@@ -85,7 +85,8 @@ func (f *runForecaster) groupByHour(originMillis int64, runs []*predictedRun) []
 	return hours
 }
 
-// addRunToSpannedHours lists a run as still in progress in each of the given hours, until the run ends.
+// addRunToSpannedHours adds a run to each of the given hours that begins before the run ends. Those hours show the run
+// as still in progress.
 func (f *runForecaster) addRunToSpannedHours(laterHours []api.PlanHour, run *predictedRun) {
 	for i := range laterHours {
 		hour := &laterHours[i]

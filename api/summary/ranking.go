@@ -16,23 +16,26 @@ import (
 // A ranking estimates the work that it does, and stops at a limit. One unit of work is the time needed to read the
 // result of one machine, without its details.
 const (
-	// maxRankingWork limits the work of one ranking.
+	// maxRankingWork limits the estimated cost of computing one ranking. One unit is the time needed to read one
+	// machine's result.
 	maxRankingWork = 60_000_000
-	// workPerRun is the fixed work to read one run.
+	// workPerRun is the estimated cost of reading one run, not counting the results of its machines. It has the same
+	// unit as maxRankingWork.
 	workPerRun = 3000
-	// workPerFailure is the work to count one failure on one machine.
+	// workPerFailure is the estimated cost, in units of work, of counting one failure on one machine.
 	workPerFailure = 100
-	// workPerPattern is the work to match a machine's name against one pattern.
+	// workPerPattern is the estimated cost of matching a machine's name against one pattern.
 	workPerPattern = workPerFailure / 4
 )
 
 // maxRankedJobs limits how many failing jobs a ranking lists for each machine.
 const maxRankedJobs = 10
 
-// RankMachines ranks machines by their failures in the runs that match q. It returns up to limit machines, worst first.
-// It reads only the results of failed machines.
+// RankMachines returns the machines with the worst failure records in the runs that match q, worst first. The limit
+// argument caps the length of the list.
 //
-// Each job with n isolated failures on a machine adds sqrt(n) to the machine's score.
+// Only isolated failures add to a machine's score. A failure is isolated if the run succeeded on nearly all other
+// machines. A job with n such failures adds sqrt(n).
 func RankMachines(v View, q RunQuery, limit int) api.MachineRanking {
 	return machineFailureRanker{view: v, budget: maxRankingWork, shouldCount: countsAgainstMachine}.rank(q, limit)
 }
@@ -93,8 +96,8 @@ func (m machineFailureRanker) rank(q RunQuery, limit int) api.MachineRanking {
 	return out
 }
 
-// countFailedMachines adds to counter the machines that failed in r and match the name patterns. It returns the work
-// that this took.
+// countFailedMachines finds the machines that failed in the run, and adds those that match the name patterns to the
+// counter. It returns an estimate of the work that it did.
 func (m machineFailureRanker) countFailedMachines(
 	counter *failureCounter, r *saltpeter.Run, isFailure func(saltpeter.TargetState) bool, patterns []string,
 ) (work int) {

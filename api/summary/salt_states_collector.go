@@ -38,8 +38,8 @@ type saltStateCollector struct {
 // holds the error message without its numbers.
 type saltStateKey struct{ result, function, id string }
 
-// runSaltStates holds the results of the Salt states that one run's output mentions. It is passed by pointer, because
-// the map stays nil until addState has a result to store.
+// runSaltStates holds the Salt state results found in one run's output. It is passed by pointer, so that addState can
+// create the map on first use.
 type runSaltStates map[saltStateKey]*saltStateAggregate
 
 // saltStateAggregate is an [api.SaltState] whose machines are still being collected.
@@ -76,8 +76,8 @@ func (c *saltStateCollector) addLine(
 	return c.addState(states, t.Machine, line)
 }
 
-// addState records one machine's result for one Salt state in the given map, which belongs to one run. It
-// reports whether it added a new entry to the map.
+// addState adds one machine's result for one Salt state to the results of a run. It reports whether it created a new
+// entry in the states map.
 func (c *saltStateCollector) addState(states *runSaltStates, machine string, line saltstate.SummaryLine) bool {
 	result := strings.ReplaceAll(string(line.Outcome), " ", "-") // the API spells "would change" with a hyphen
 	key := saltStateKey{result: result, function: line.Function, id: line.ID}

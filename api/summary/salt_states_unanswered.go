@@ -48,8 +48,9 @@ func (s *Summarizer) addMissingStateReports(ctx context.Context, c *saltStateCol
 	return ctx.Err()
 }
 
-// addMissingStateReportsOfRun adds an error entry for each machine in the run that started the command, but failed
-// before Salt answered. Pass true for mayLackOutput if some of the run's output may be deleted or unreadable.
+// addMissingStateReportsOfRun adds an error entry for each machine on which the command started, but then failed
+// without an answer from Salt. Set mayLackOutput if some of the run's output may have been deleted or may be
+// unreadable.
 func (c *saltStateCollector) addMissingStateReportsOfRun(v View, r *saltpeter.Run, mayLackOutput bool) {
 	// The search has noted the positions in the run of the unsuccessful machines on which Salt did answer.
 	answered := cmp.Or(c.answeredByRun[r.Num], new(bitSet))
@@ -72,8 +73,8 @@ func (c *saltStateCollector) addMissingStateReportsOfRun(v View, r *saltpeter.Ru
 	c.addRun(r, &errorsOfRun) // merges them into the totals of all runs
 }
 
-// endedBeforeSaltAnswered reports whether t's command is assumed to have started and then died before Salt answered.
-// t must be an unsuccessful target in whose output no answer was found.
+// endedBeforeSaltAnswered reports whether the target's command probably died before Salt returned any results. Call it
+// only if the command was unsuccessful and its output contains no results from Salt.
 func endedBeforeSaltAnswered(t *saltpeter.Target, mayLackOutput bool) bool {
 	// Presumed means that the machine went silent after it got permission to start.
 	mayHaveStarted := t.StartedMillis != 0 || t.Presumed

@@ -16,10 +16,11 @@ import (
 // batch.
 const reasonBatchRuns = 100
 
-// searchReasonsAndEmitRuns passes finished search results to s.onRun, and reports whether the scan should continue. If
+// searchReasonsAndEmitRuns passes search results to s.onRun, and reports whether the scan should continue. If
 // s.includesReasons is set, it first searches each run's failure reasons.
 //
-// It covers the runs numbered above outputDoneAbove. The caller must already have scanned their output.
+// It handles only runs whose number is greater than outputDoneAbove. The caller must already have scanned the output of
+// those runs.
 func (s *runOutputScanner[T]) searchReasonsAndEmitRuns(outputDoneAbove uint64) bool {
 	if !s.includesReasons {
 		return s.emitCompletedRuns(outputDoneAbove)
@@ -39,8 +40,11 @@ func (s *runOutputScanner[T]) searchReasonsAndEmitRuns(outputDoneAbove uint64) b
 	}
 }
 
-// searchFailureReasons searches the failure reasons of one batch of runs. The batch goes from just below run number
-// s.completedFrom down to just above the returned number. That number is stopAt, or higher if the batch fills up first.
+// searchFailureReasons searches the failure reasons in the next batch of runs, starting with the newest run below
+// s.completedFrom.
+//
+// It returns the run number at which it stopped. That run has not been searched. The number is stopAt, unless the batch
+// fills up first.
 func (s *runOutputScanner[T]) searchFailureReasons(stopAt uint64) (reasonsDoneAbove uint64) {
 	// Two kinds of runs have failure reasons: those in which a machine failed, and those that reached no machine.
 	withFailures := s.matcher.filter

@@ -36,7 +36,8 @@ const (
 	// maxExtraPendingRuns is how many runs a search may buffer beyond the number that it still needs for its result.
 	// This limits the search's memory use.
 	maxExtraPendingRuns = 256
-	// deferralsPerHalving is how many runs a scan defers one by one before it defers the older half of its range.
+	// deferralsPerHalving controls how fast a scan sheds work when its buffer is full. The scan normally defers one run
+	// at a time to the next scan. After this many deferrals, it defers the older half of its range at once.
 	deferralsPerHalving = 256
 )
 
@@ -96,8 +97,8 @@ type partiallyScannedRun[T any] struct {
 // errSearchStopped cancels a scan when the search has enough results or has run out of time.
 var errSearchStopped = errors.New("the search was stopped")
 
-// scan performs the whole search over the given range of runs, in as many scans as needed. The result says how far back
-// in the history the search went. The caller must have acquired the searchLimiter.
+// scan searches the output of the given range of runs. The returned SearchEnd says how far back in the history the
+// search got. The caller must have acquired the searchLimiter.
 func (s *runOutputScanner[T]) scan(
 	ctx context.Context, summarizer *Summarizer, search *Search, scope searchRunRange, pattern grep.LineMatcher,
 ) (api.SearchEnd, error) {
@@ -254,7 +255,8 @@ func (s *runOutputScanner[T]) getOrAddPendingRun(num uint64) *partiallyScannedRu
 	return entry
 }
 
-// deferOldestRunToNextScan frees memory by deferring the oldest pending run, and sometimes more.
+// deferOldestRunToNextScan frees memory by leaving the oldest pending run for the next scan. From time to time, it
+// defers many runs at once.
 func (s *runOutputScanner[T]) deferOldestRunToNextScan() {
 	oldest, _, _ := s.pending.Min()
 	s.lowestInScan = oldest + 1
@@ -278,8 +280,8 @@ func (s *runOutputScanner[T]) deferOldestRunToNextScan() {
 	}
 }
 
-// emitCompletedRuns emits the pending runs with numbers above completedAbove, newest first. The caller must have
-// finished searching them. It reports whether the current scan should continue.
+// emitCompletedRuns emits each pending run whose number is greater than completedAbove, newest first. The caller must
+// have finished searching those runs. The result is true if the current scan should continue.
 func (s *runOutputScanner[T]) emitCompletedRuns(completedAbove uint64) bool {
 	clear(s.rejected) // only a cache, which would otherwise keep growing
 

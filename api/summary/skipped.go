@@ -12,11 +12,11 @@ import (
 // each skipped start. One [saltpeter.Skip] record stands for a series of consecutive starts that were skipped for the
 // same reason. It has only their count, and the times of the first and the last.
 
-// recentSkippedStarts returns the records of a job's skipped runs since the given time, oldest first. It goes further
-// back if that is needed to find minRecords records.
+// recentSkippedStarts returns the records of a job's skipped starts since the given time, oldest first. If there are
+// fewer than minRecords, it includes older records too.
 //
-// Records from shadow mode count toward minRecords, but are not returned. In shadow mode, another scheduler runs the
-// job, so nothing was missed.
+// It then removes the records from shadow mode, so the result may be shorter than minRecords. In shadow mode, another
+// scheduler runs the job, so nothing was missed.
 func (s *Summarizer) recentSkippedStarts(job string, sinceUnix int64, minRecords int) []saltpeter.Skip {
 	all := s.View.LastSkips(job, sinceUnix, minRecords)
 	if !slices.ContainsFunc(all, isShadowModeSkip) {

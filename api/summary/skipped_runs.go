@@ -15,12 +15,12 @@ import (
 //
 // An empty run is any run that had no machines (RunNoTargets). Only those of class ClassSkipped are skipped runs.
 
-// maxEmptyRunsPerJob is the maximum number of empty runs that the overview reads for each job. The value covers a whole
-// day at one run per minute.
+// maxEmptyRunsPerJob limits how many empty runs the overview reads for each job. An empty run is a run that had no
+// machines. The limit covers a whole day at one run per minute.
 const maxEmptyRunsPerJob = 1500
 
-// skippedRunCounts counts skipped runs by job and by Run.Text, which says why the run had no machines. Each entry holds
-// the number of runs, and the creation times of the first and the last one.
+// skippedRunCounts counts the runs that were skipped because they had no machines. It groups them by job and by reason
+// (Run.Text). Each group holds a count, and the creation times of its first and last run.
 type skippedRunCounts struct {
 	byJobAndText map[string]map[string]saltpeter.Skip
 	isIncomplete bool // true if some older runs were not read

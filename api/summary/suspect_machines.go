@@ -50,8 +50,9 @@ func countMainMessages(jobs []*failingJobAnalysis) jobCountsByMainMessage {
 	return counts
 }
 
-// pointsToSingleMachine reports whether several jobs fail with the given job's main message, all on the same machine
-// and nowhere else. This suggests that the machine is at fault.
+// pointsToSingleMachine reports whether one machine is the likely cause of the job's failure. It looks at the job's
+// most frequent failure message. The result is true if several jobs fail with that message, and all of them do so on
+// the same single machine.
 func (c jobCountsByMainMessage) pointsToSingleMachine(job *failingJobAnalysis) bool {
 	m := job.failureMessageOnMachine(anyMachine)
 	if m == nil {

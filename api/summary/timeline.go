@@ -96,8 +96,8 @@ func (s *Summarizer) Timeline(ctx context.Context, from, to time.Time, filter Jo
 	return out, nil
 }
 
-// selectLaneHistories returns the histories of the jobs that get a lane, up to maxLanes. These are the jobs with
-// problems. If the user searched for jobs, the other matches follow.
+// selectLaneHistories chooses up to maxLanes jobs to show in the timeline, and returns their histories. Normally it
+// chooses only jobs with problems. If the user entered a search, it fills the remaining rows with other matching jobs.
 func selectLaneHistories(all, withProblems []*timelineJobHistory, filter JobFilter) []*timelineJobHistory {
 	selected := withProblems[:min(len(withProblems), maxLanes)]
 	if strings.TrimSpace(filter.Query) == "" {

@@ -15,7 +15,7 @@ import (
 // so they are read in one pass, newest first, and are not kept in memory. Each run is counted and reduced to a span of
 // time. Spans that are too close together to be drawn separately are merged at once.
 
-// timelineJobHistory accumulates the runs and skips of one lane.
+// timelineJobHistory collects the runs and skipped starts for one job's row in the timeline.
 type timelineJobHistory struct {
 	*jobWithHistory
 	runCount     int // excludes the runs that skipped all their machines

@@ -157,15 +157,16 @@ func (s *Summarizer) failureStreakStart(j *jobWithHistory, cutoffMillis int64) i
 	return s.View.HistoryFrom(j.Job.Name)
 }
 
-// walkFailureStreak reads the runs before j.LastEnd, newest first, until it finds a success or passes cutoffMillis. It
-// returns the end time of the oldest failed run that it reached. tooLong is true if it gave up after index.MaxInARow
-// runs.
+// walkFailureStreak returns the time at which the job's current streak of failures began. That is when the streak's
+// oldest run ended.
 //
-// JobStatus.Failures can't replace this walk, because a restore from a backup resets that counter.
+// The search goes backward from j.LastEnd, and stops early once it passes cutoffMillis. It gives up after
+// index.MaxInARow runs, and then sets tooLong.
 func (s *Summarizer) walkFailureStreak(j *jobWithHistory, cutoffMillis int64) (streakStart int64, tooLong bool) {
 	streakStart = j.LastEnd.EndedMillis
 	fixedMachines := 0 // how many machines succeeded in the runs visited since the last failed one
 	runsRead := 0
+	// The counter JobStatus.Failures can't replace this walk, because restoring a backup resets it.
 	s.View.RunsOfJob(j.Job.Name, j.LastEnd.Num, func(r *saltpeter.Run) bool {
 		switch {
 		case r.State == saltpeter.RunOK && len(r.Machines) == 0:

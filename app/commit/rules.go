@@ -19,8 +19,8 @@ import (
 // as fsm.Rules3. A field that needs newer rules has a "since" struct tag, which gives a command code and the name of
 // the feature. The functions in this file upgrade the rules before such a field is used.
 
-// upgradeFSMRulesIfNeeded activates the rules that the fields of the given value need. If a cluster member is too old
-// for them, it returns an error that names the member and the feature.
+// upgradeFSMRulesIfNeeded upgrades the state machine's rules to a version that supports every field that is set in the
+// given value. If a cluster member is too old for that version, the error names the member and the feature.
 func (c *Committer) upgradeFSMRulesIfNeeded(ctx context.Context, env fsm.Envelope, value any) error {
 	newest, feature := since.NewestFieldInUse(value)
 	needed := fsm.Code(newest)
@@ -35,11 +35,10 @@ func (c *Committer) upgradeFSMRulesIfNeeded(ctx context.Context, env fsm.Envelop
 	return err
 }
 
-// requestFSMRulesUpgrade asks the leader to activate any newer rules that the given values need. Call it
-// before sending the values in a command.
+// requestFSMRulesUpgrade asks the leader to upgrade the state machine's rules, if the given values use a newer feature.
+// It fails if the leader's version is too old.
 //
-// If the leader is too old, this call fails. Without the call, such a leader would silently ignore the fields that it
-// doesn't know.
+// Call it before sending the values in a command. Otherwise an old leader would silently ignore any unknown fields.
 func requestFSMRulesUpgrade(ctx context.Context, c *peer.Client, actor saltpeter.Actor, values ...any) error {
 	newest, feature := 0, ""
 	for _, v := range values {
@@ -88,8 +87,8 @@ func (l *Leadership) UpgradeToNewestRules(ctx context.Context) error {
 	return nil
 }
 
-// UpgradeRulesForConfig activates the rules that the given configuration needs. If a member's version is
-// too old for a feature, the error wraps ErrTooOld.
+// UpgradeRulesForConfig upgrades the state machine's rules to the version that the given configuration needs. If a
+// cluster member is too old for that version, the error wraps ErrTooOld.
 func (l *Leadership) UpgradeRulesForConfig(ctx context.Context, files *config.Result) error {
 	for _, j := range files.Jobs {
 		if err := l.committer.upgradeFSMRulesIfNeeded(ctx, l.Envelope(), j); err != nil {

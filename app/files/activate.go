@@ -36,8 +36,7 @@ const loggedDigestLength = 12
 // activateFilesIfAllowed makes the given files the active configuration, unless they are invalid or already active. It
 // returns an *activationBlockedError if they are not allowed to replace the active configuration.
 //
-// pending holds the reasons for this attempt: the files changed during this leadership (changed), a reload was forced
-// (forced), or a user is switching back to the files after a push (useFiles).
+// The pending argument says what prompted this attempt, such as a changed file or a forced reload.
 func (f *Files) activateFilesIfAllowed(
 	ctx context.Context, leader Leadership, files *config.Result, pending activationReasons,
 ) error {

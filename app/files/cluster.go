@@ -33,8 +33,10 @@ func (c ClusterLeadership) Known(digest string) bool {
 	return c.Roster.State.View().HasAppliedConfigDigest(digest)
 }
 
-// Have implements [Leadership]. It reports whether all or most members have the leader's files, which digest
-// identifies. It also reports whether those files are newer than the active ones, which activeDigest identifies.
+// Have implements [Leadership]. It reports whether all or most members have the same files as the leader, and whether
+// those files are newer than the active ones.
+//
+// The first digest is that of the leader's files, and the second is that of the active files.
 func (c ClusterLeadership) Have(digest, activeDigest string) MembersWithSameFiles {
 	members := c.Members()
 	// The cluster records when files arrive only from version 2 of the state machine's rules. Before that, assume that
@@ -94,8 +96,9 @@ func (c ClusterLeadership) Activate(
 	return c.Scheduler.Apply(ctx, rev)
 }
 
-// activateBeforeSchedulerStarts activates rev at the beginning of the term. The scheduler needs the new schedules to
-// decide which of the times that were missed without a leader to skip.
+// activateBeforeSchedulerStarts activates a configuration revision when this node has just become the leader. Jobs may
+// have missed scheduled times while there was no leader. The scheduler needs the new schedules to decide which of those
+// times to skip.
 func (c ClusterLeadership) activateBeforeSchedulerStarts(ctx context.Context, rev *commit.Revision) error {
 	schedules := make(map[string]saltpeter.Schedule, len(rev.Files.Jobs))
 	for _, j := range rev.Files.Jobs {

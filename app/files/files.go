@@ -86,9 +86,10 @@ func Open(n *config.Node, isStandalone bool, log *slog.Logger, onProgress func(p
 	return f
 }
 
-// chooseStartSettings returns the settings in the files, unless the files have errors or a pushed configuration was
-// active when the node last ran. It then prefers the saved settings. That keeps the previous ports, to which the
-// wrappers of running commands reconnect.
+// chooseStartSettings returns the settings that the node starts with. Normally they come from the configuration files.
+//
+// If the files have errors, or if the node last ran with a pushed configuration, it prefers the settings that the node
+// saved earlier. The node then keeps its ports, so the wrappers of running commands can reconnect.
 func (f *Files) chooseStartSettings() saltpeter.Settings {
 	if f.latest.OK() && !f.state.Pushed {
 		return f.latest.Settings

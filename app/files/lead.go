@@ -17,11 +17,13 @@ import (
 // the files become acceptable once enough members have them.
 
 const (
-	// schedulerPollInterval is how often an activation is retried while the scheduler is starting.
+	// schedulerPollInterval is how often the leader retries activating its configuration files while the scheduler is
+	// starting.
 	schedulerPollInterval = 10 * time.Millisecond
-	// blockedRetryInterval is how often a blocked activation is retried, or one that left out maintenance windows.
+	// blockedRetryInterval is how long the leader waits before it tries again to activate its configuration files. It
+	// applies if the last attempt was blocked, or had to leave out some maintenance windows.
 	blockedRetryInterval = 2 * time.Second
-	// failedRetryInterval is how often an activation is retried after any other error.
+	// failedRetryInterval is how long the leader waits to try again after it fails to activate its configuration files.
 	failedRetryInterval = time.Second
 )
 
@@ -79,8 +81,9 @@ func (r activationReasons) merge(request activationReasons) activationReasons {
 	return r
 }
 
-// afterAttempt returns the reasons that stay pending once an attempt has handled r. A forced activation stays pending
-// until the files are valid. The changed field stays set for as long as this node leads.
+// afterAttempt returns the reasons that are still pending after an attempt to activate the configuration files. It
+// clears useFiles, and clears forced only if the files are valid. It never clears r.changed, which stays set for as
+// long as this node is the leader.
 func (r activationReasons) afterAttempt(filesAreValid bool) activationReasons {
 	r.useFiles = false
 	if filesAreValid {

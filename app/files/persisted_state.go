@@ -21,7 +21,8 @@ import (
 // stateFile is the name of the file in the data directory that stores the persistedConfigBaseline.
 const stateFile = "files.json"
 
-// persistedConfigBaseline is the content of stateFile. Files.state holds it in memory.
+// persistedConfigBaseline helps a node tell whether its configuration files are newer or older than the active
+// configuration. It is saved in stateFile, and kept in memory in Files.state.
 type persistedConfigBaseline struct {
 	// Holds is the baseline. It has a digest for each job, one for the settings, and one for the maintenance windows.
 	Holds configDigests `json:"holds"`
@@ -105,8 +106,10 @@ func (f *Files) compareWithActive(active *saltpeter.Revision) configComparison {
 	return c
 }
 
-// diffOrUpdateBaseline sets c.diff and c.reverted. If the files are the active ones, it makes the active configuration
-// the new baseline instead. It does neither if the files have errors. The caller must hold stateMu.
+// diffOrUpdateBaseline compares this node's configuration files with the active configuration. If they differ, it sets
+// c.diff and c.reverted. If they match, it records the active configuration as the baseline for later comparisons.
+//
+// It does nothing if the files have errors. The caller must hold stateMu.
 func (f *Files) diffOrUpdateBaseline(c *configComparison) (baselineUpdated bool, err error) {
 	activeDigests, err := revisionDigests(c.active)
 	if err != nil {
@@ -188,7 +191,8 @@ func (f *Files) savePersistedState() {
 	}
 }
 
-// BaseDigest returns the digest of the files that were active when this node's files last changed.
+// BaseDigest identifies the configuration on which the last edit of this node's files was based. It returns the digest
+// of the configuration files that were active in the cluster at the time of that edit.
 func (f *Files) BaseDigest() string {
 	f.mu.Lock()
 	defer f.mu.Unlock()

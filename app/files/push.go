@@ -54,8 +54,8 @@ func (p Pusher) Push(ctx context.Context, actor saltpeter.Actor, req api.ConfigP
 	return p.activateWithRetries(ctx, actor, files, baseRevision, view, out)
 }
 
-// activateWithRetries makes valid files the revision that follows baseRevision. preview is the result of previewPush
-// for view. Each retry replaces both with newer ones.
+// activateWithRetries activates the given files as the next configuration revision after baseRevision, and retries
+// after a conflict. The files must be valid. The preview argument must be the result of previewPush(view, files).
 func (p Pusher) activateWithRetries(
 	ctx context.Context, actor saltpeter.Actor, files *config.Result, baseRevision uint64,
 	view *fsm.View, preview api.ConfigPushed,

@@ -62,12 +62,13 @@ func (f *Files) Reload(ctx context.Context, req ReloadRequest) (out api.FilesRea
 	return out, nil
 }
 
-// checkNoNewerPush returns an error if another configuration was pushed after the revision that the user reviewed. It
-// accepts any push if reviewedRevision is 0, or if changes is nil because the files have errors.
+// checkNoNewerPush returns an error if someone has pushed a newer configuration than the one that the user reviewed.
+// The check is skipped if reviewedRevision is 0 or changes is nil.
 func (f *Files) checkNoNewerPush(reviewedRevision uint64, changes *api.ConfigChanges) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	hasNewerPush := f.pushed != nil && reviewedRevision != 0 && reviewedRevision != f.pushed.Number
+	// changes is nil if the files have errors.
 	if !hasNewerPush || changes == nil {
 		return nil
 	}

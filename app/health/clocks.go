@@ -98,8 +98,8 @@ func (c *ClockSkewMonitor) Watch(ctx context.Context) error {
 	return nil
 }
 
-// handleClockSkew transfers leadership if result says that this node's clock can't be trusted, and reports whether it
-// did. If no other node can take over, it stores a warning for [ClockSkewMonitor.Problem] to return.
+// handleClockSkew transfers leadership if the clock comparison shows that this node's clock can't be trusted. If no
+// other node can take over, it stores a warning, which [ClockSkewMonitor.Problem] returns.
 func (c *ClockSkewMonitor) handleClockSkew(ctx context.Context, result clockComparison) (transferred bool) {
 	if !result.skewed {
 		c.problem.Store(nil)
@@ -123,8 +123,8 @@ func (c *ClockSkewMonitor) handleClockSkew(ctx context.Context, result clockComp
 	return true
 }
 
-// setProblem records why this node remains the leader although its clock is off, and logs it unless a problem is
-// already recorded. The node keeps running, because exiting would only cause a restart loop.
+// setProblem records why this node is still the leader even though its clock is off. It also logs the reason, unless a
+// problem was already recorded. The node keeps running, because exiting would only cause a restart loop.
 func (c *ClockSkewMonitor) setProblem(reason string) {
 	if old := c.problem.Swap(&reason); old == nil {
 		c.Log.Error("this node is the leader although its wall clock is off", "err", reason)
@@ -169,7 +169,10 @@ func (c *ClockSkewMonitor) measureClockSkew(ctx context.Context) clockComparison
 }
 
 // evaluateClockSkew decides whether this node's clock is too far off and, if so, which voter should take over as
-// leader. offsets has the other voters that responded, by node ID. voters counts all voters, including this node.
+// leader.
+//
+// The offsets map holds the clock offset of every other voter that responded, by node ID. The voters argument is the
+// total number of voters, including this node.
 func evaluateClockSkew(offsets map[string]time.Duration, voters int) clockComparison {
 	ahead, err := aheadOfMedian(clockOffsetsIncludingSelf(offsets), voters)
 	switch {
@@ -272,7 +275,7 @@ func clockOffsetsIncludingSelf(others map[string]time.Duration) []time.Duration 
 }
 
 // aheadOfMedian returns how far this node's clock is ahead of the median of the Raft voters' clocks. It returns an
-// error unless a majority of the clocks are close to the median. offsets must include this node's own.
+// error unless a majority of the clocks are close to the median. The offsets slice must include an entry for this node.
 func aheadOfMedian(offsets []time.Duration, voters int) (time.Duration, error) {
 	n := len(offsets)
 	if n <= voters/2 {

@@ -150,8 +150,7 @@ func (l *Leader) Start(ctx context.Context, req saltpeter.GrantRequest) (saltpet
 }
 
 // lookupGrantDecision tries to answer a wrapper's request for permission to start, without writing to the Raft log. If
-// it returns decided == false, the caller must commit the request to get an answer. After an error, decided has no
-// meaning.
+// err is nil and decided is false, the caller must commit the request to get an answer.
 func (l *Leader) lookupGrantDecision(
 	ctx context.Context, ref saltpeter.TargetRef, info *saltpeter.WrapperInfo, nonce saltpeter.Nonce,
 ) (outcome fsm.GrantResult, decided bool, err error) {
@@ -271,7 +270,7 @@ func (l *Leader) Resume(ctx context.Context, req saltpeter.ResumeRequest) (saltp
 	return resp, nil
 }
 
-// isGrantHolder reports whether the wrapper with the given nonce holds the target's grant.
+// isGrantHolder reports whether the nonce belongs to the wrapper that was given permission to run the target's command.
 func isGrantHolder(target *saltpeter.Target, nonce saltpeter.Nonce) bool {
 	return target.Won && target.Nonce == nonce
 }

@@ -100,8 +100,8 @@ type trailingAppliedIndex struct {
 	candidateAt time.Time // when candidate was recorded
 }
 
-// update records the node's latest applied Raft index. It returns an index that an earlier call recorded at least
-// minAnnouncedIndexAge ago, or 0 if there is none yet.
+// update takes the node's current applied Raft index, and returns an older index that is safe to announce. The returned
+// index is at least minAnnouncedIndexAge old. The result is 0 if no index is that old yet.
 func (t *trailingAppliedIndex) update(now time.Time, applied uint64) (aged uint64) {
 	if now.Sub(t.candidateAt) >= minAnnouncedIndexAge {
 		t.aged = t.candidate

@@ -53,7 +53,8 @@ const (
 	Removed
 )
 
-// state returns the State that the identity implies. It is never Undecided, which also depends on the configuration.
+// state returns the node's State, based only on its identity. It never returns Undecided, because that state also
+// depends on the configuration.
 func (id *nodeIdentity) state() State {
 	switch {
 	case id.Removed != "":

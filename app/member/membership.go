@@ -24,14 +24,17 @@ var ErrRemoved = errors.New("this node was removed from its cluster")
 type Cluster interface {
 	Members() []cluster.Member
 	Status() cluster.Status
-	// Outdated asks the other members whether this node's data directory is an old copy. If not, reason is empty.
+	// Outdated asks the other members whether this node's data directory is an old copy. It returns a non-empty reason
+	// if a member says so. If another process is using this node's ID, the second result may hold that process's
+	// address.
 	Outdated(ctx context.Context) (reason, original string)
 	RequestJoin(ctx context.Context, addr string) (cluster.JoinResponse, error)
 	// Who returns the identity and cluster of the node at addr.
 	Who(ctx context.Context, addr string) (cluster.JoinResponse, error)
 	// Instance returns a random ID of this process.
 	Instance() string
-	// Insist lets a simple majority of the voters approve this node's new address. On success, reason is empty.
+	// Insist checks this node's new address again, and requires approval from only a simple majority of the voters. It
+	// returns "" on success, or else the reason why the node is still blocked.
 	Insist(ctx context.Context) (reason string)
 }
 

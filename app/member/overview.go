@@ -157,8 +157,9 @@ func (o *ClusterAdmin) tryToCatchUp(ctx context.Context) {
 	_ = o.Peers.Barrier(ctx) // without a leader, the caller reports what this node knows
 }
 
-// memberStatus builds a member's status from its replicated record and its Raft report. It computes the member's lag
-// and clock offset relative to the leader's Raft report. A report's OK field is false if its node did not respond.
+// memberStatus builds a member's status from its replicated record and its health report. The leader argument is the
+// leader's health report, which is the reference for the member's lag and clock offset. In either report, OK is false
+// if the node did not respond.
 func memberStatus(
 	m cluster.Member, record fsm.NodeRecord, report, leader health.Report, isLeader bool,
 ) api.ClusterMember {

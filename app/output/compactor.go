@@ -15,20 +15,21 @@ import (
 // each node takes a Raft snapshot that no longer refers to the retired files, and deletes them.
 
 const (
-	// maxRetiredBytes limits the total size of the retired files that are not deleted yet. Compaction pauses at this
-	// limit. The replacement files are at most half as large as the retired ones.
+	// maxRetiredBytes limits the total size of the files that compaction has replaced but not yet deleted. Compaction
+	// pauses at this limit. The new files take at most half as much space as the files that they replace.
 	maxRetiredBytes = 256 << 20
 	// cleanupSnapshotInterval is the usual minimum time between Raft snapshots that are taken to free disk space. Such
 	// snapshots are costly, because each one writes the whole replicated state.
 	cleanupSnapshotInterval = time.Minute
-	// smallCleanupSnapshotInterval is the minimum time between Raft snapshots that free only a little disk space. Such
-	// a snapshot is larger than the retired files that can be deleted afterward.
+	// smallCleanupSnapshotInterval is the minimum time between Raft snapshots that free little disk space. A snapshot
+	// frees space by allowing old output files to be deleted. This interval applies when those files are smaller than
+	// the snapshot itself.
 	smallCleanupSnapshotInterval = time.Hour
 	// maxCompactDuration limits one round of compaction. The leader starts a round every five seconds. The pause
 	// between rounds gives a lagging node time to fetch the rewritten segments.
 	maxCompactDuration = 5 * time.Second / 2
-	// pausedCompactionPollInterval is how often compaction checks whether it may continue, while it waits for retired
-	// files to be deleted.
+	// pausedCompactionPollInterval is how often a paused compaction checks whether it may continue. Compaction pauses
+	// when too much data from earlier compactions is waiting to be deleted.
 	pausedCompactionPollInterval = 100 * time.Millisecond
 )
 
@@ -80,8 +81,8 @@ func cleanUpDeletionMarkers(ctx context.Context, leader Leadership, store *outlo
 	return err
 }
 
-// mustWaitForDeletion reports whether compaction must pause until the retired files from earlier compactions have been
-// deleted.
+// mustWaitForDeletion reports whether compaction must pause until old files have been deleted. These are the files that
+// earlier compactions replaced.
 func (c Compactor) mustWaitForDeletion() bool {
 	if c.bytesAwaitingDeletion() >= maxRetiredBytes {
 		return true
@@ -89,7 +90,8 @@ func (c Compactor) mustWaitForDeletion() bool {
 	return c.lowOnSpace() && c.bytesAwaitingDeletion() > 0
 }
 
-// bytesAwaitingDeletion returns the size of the retired files, which will be deleted after the next snapshot.
+// bytesAwaitingDeletion returns the total size of the files that compaction has replaced. These files will be deleted
+// after the next snapshot.
 func (c Compactor) bytesAwaitingDeletion() (bytes int64) {
 	if store := c.state.Output(); store != nil {
 		bytes += store.Usage().Retired

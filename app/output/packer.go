@@ -21,7 +21,8 @@ import (
 // A run is "new" if it was unfinished when this node became the leader, or started later. All other runs are "old".
 
 const (
-	// newRunsPackTimeLimit is how long one call of Pack may spend on new runs. Pack checks it before each run.
+	// newRunsPackTimeLimit is how long one call of Pack may spend on new runs. A run is new if it had not finished when
+	// this node became the leader. Pack checks the limit before each run.
 	newRunsPackTimeLimit = 3 * time.Second
 	// oldRunsPackTimeLimit is how long one call of Pack may spend on old runs.
 	oldRunsPackTimeLimit = time.Second / 2

@@ -99,8 +99,8 @@ func (r *Reader) Size() int64 {
 	return r.remote.Total
 }
 
-// Gaps returns the places where output is missing, in order. While this node's copy is incomplete, it returns the gaps
-// that Open or Size last fetched.
+// Gaps returns the places where output is missing, in order. If this node's output store is still incomplete, the
+// result comes from another node, as of the last call to Open or Size.
 func (r *Reader) Gaps() []saltpeter.OutputGap {
 	if !r.store.Incomplete() {
 		return r.localOutputReader.Gaps()

@@ -69,8 +69,10 @@ func (s *Scanner) Scan(ctx context.Context, scan *grep.ScanRequest) (unreadable 
 	return stats.Unread, toSearchError(err)
 }
 
-// segmentSearch holds the state of one Scan. Its methods are the store's callbacks. They translate between the
-// request's run numbers and the store's storage keys, which can differ for output that was restored from a backup.
+// segmentSearch holds the state of one call to Scan. The output store calls its methods during the search.
+//
+// The methods convert between run numbers and storage keys. The two can differ if the output was restored from a
+// backup.
 type segmentSearch struct {
 	scan       *grep.ScanRequest
 	index      runsByStorageKey
@@ -82,8 +84,10 @@ type segmentSearch struct {
 	stopped    bool // the search was told to end early
 }
 
-// selectSegment reports whether to read a segment with the given range of storage keys. If so, it adds the segment to
-// newestRuns. The store calls it for all segments before it reads any.
+// selectSegment reports whether the search must read a segment, given the segment's range of storage keys. For a
+// selected segment, it appends the newest possible run number to s.newestRuns.
+//
+// The store calls selectSegment for every segment before it starts reading.
 func (s *segmentSearch) selectSegment(lowKey, highKey uint64) bool {
 	newest := s.index.newestRunInSegment(storageKeyRange{lowKey, highKey}, s.scan)
 	if newest == 0 { // the segment has none of the requested runs
@@ -109,9 +113,11 @@ func (s *segmentSearch) reportMatch(line outlog.MatchedLine) {
 	})
 }
 
-// finishSegment reports the progress after a segment has been read, and returns whether to continue. It reports none
-// after the last segment, because the store then still has to search the lines whose beginning was unreadable.
+// finishSegment is called after a segment has been read. It reports the search's progress, and returns whether to
+// continue.
 func (s *segmentSearch) finishSegment() bool {
+	// Don't report progress after the last segment. The store must still search any lines whose beginning was
+	// unreadable.
 	if len(s.newestRuns) > 1 {
 		s.newestRuns = s.newestRuns[1:]
 		s.stopped = s.stateWasReplaced() || !s.scan.OnProgress(slices.Max(s.newestRuns))

@@ -49,8 +49,11 @@ func (s *Scanner) indexRunsByStorageKey(
 	return index, err
 }
 
-// mixedSegmentScan finds the highest ordinary run in each mixed segment. The store first calls selectSegment for all
-// segments. For each selected one, in the same order, it then calls visitKey for the keys, and finally finishSegment.
+// mixedSegmentScan examines the segment files that mix ordinary output with output restored from a backup. For each
+// file, it finds the highest run number in the ordinary output.
+//
+// The store first calls selectSegment for all files. It then reads the selected files in the same order. It calls
+// visitKey for the keys in a file, and finishSegment at the end of that file.
 type mixedSegmentScan struct {
 	maxRun uint64 // the highest run number that the search needs
 
@@ -74,7 +77,8 @@ func (m *mixedSegmentScan) selectSegment(low, high uint64) bool {
 	return true
 }
 
-// visitKey takes note of a key in the segment that is being read.
+// visitKey tracks the highest key in the current segment, ignoring output that was restored from a backup. It always
+// returns false, because this scan needs only the keys.
 func (m *mixedSegmentScan) visitKey(key uint64) (searchLines bool) {
 	if key < fsm.RestoredKey {
 		m.highestInCurrent = max(m.highestInCurrent, key)

@@ -13,10 +13,10 @@ import (
 	"github.com/syscollective/saltpeter/sinks"
 )
 
-// Store reads the stored output of commands. A target is one machine in one run, and each target has its own output.
+// Store reads the stored output of commands. Each machine in a run has its own output.
 //
-// The bytes are in the node's output log, state.Output(), which is nil until the node has applied any state. If this
-// node has not fetched all output yet, [Store.Open] reads from other nodes.
+// The data comes from this node's output log, state.Output(). That log is nil until the node has applied some
+// replicated state. While the log is incomplete, [Store.Open] reads from other nodes.
 type Store struct {
 	peers   *peer.Client
 	state   *fsm.Store

@@ -23,9 +23,10 @@ const (
 	dispatchTimeout = time.Second
 )
 
-// Hand starts a run by sending it to the wrappers that are already waiting on its machines. It returns the targets that
-// definitely did not receive the run. Only wrappers with the given place, which is usually the wrapper's path, qualify.
-// Hand implements scheduler.StandbyWrappers.
+// Hand implements scheduler.StandbyWrappers. It sends a run to the wrappers that are already waiting on the run's
+// machines. It returns the targets that definitely did not receive the run.
+//
+// The "place" argument selects which wrappers to use. It is usually the path of the wrapper binary.
 func (r *LeaderRegistry) Hand(
 	ctx context.Context, place string, launch *saltpeter.Launch, run saltpeter.LaunchedRun,
 ) (missed []uint32) {
@@ -95,9 +96,8 @@ func newestStandbyPerHost(entries []registeredStandbyWrapper) []registeredStandb
 	return newest
 }
 
-// waitForInitialSync waits briefly for the nodes to report their standby wrappers to a new leader. It reports
-// whether this node has just become the leader, and does not wait otherwise. A true result does not guarantee that
-// every node has reported.
+// waitForInitialSync reports whether this node has just become the leader. If so, it first waits briefly for all nodes
+// to send their lists of pre-started wrappers. The wait may time out, so some lists may still be missing afterward.
 func (r *LeaderRegistry) waitForInitialSync(ctx context.Context) bool {
 	r.mu.Lock()
 	ready := r.ready // closed when the leader has finished asking the nodes

@@ -37,8 +37,8 @@ type LeaderRegistry struct {
 	lastSeq  uint64 // seq of the wrapper that was added last
 }
 
-// standbyGroupKey is the key for a group of interchangeable standby wrappers on one machine. The place field is
-// usually the path of the wrapper binary (see scheduler.Prestarter).
+// standbyGroupKey identifies a group of interchangeable wrappers that are waiting for work on one machine. Its "place"
+// field is usually the path of the wrapper binary (see scheduler.Prestarter).
 type standbyGroupKey struct{ machine, place string }
 
 // registeredStandbyWrapper describes one standby wrapper and the node that it is connected to.
@@ -86,7 +86,8 @@ func (r *LeaderRegistry) Lead(ctx context.Context) error {
 	return nil
 }
 
-// Waits reports whether the machine has a standby wrapper. See standbyGroupKey for the meaning of place.
+// Waits reports whether a pre-started wrapper is waiting for work on the given machine. The place argument selects the
+// kind of wrapper, and is usually the path of the wrapper binary.
 //
 // Waits implements scheduler.StandbyWrappers.
 func (r *LeaderRegistry) Waits(machine, place string) bool {

@@ -108,8 +108,10 @@ func (r *LocalRegistry) Gone(w wsgateway.StandbyWrapper) {
 	sleep.NotifyNonBlocking(r.wake)
 }
 
-// Deliver sends dispatch.Run to standby wrappers: the one with the ID dispatch.IDs[i] runs dispatch.Targets[i]. It
-// returns the targets whose wrappers definitely did not receive the run. The error is always nil.
+// Deliver sends dispatch.Run to standby wrappers. Each target in dispatch.Targets goes to the wrapper at the same index
+// in dispatch.IDs.
+//
+// It returns the targets whose wrappers definitely did not receive the run. The error is always nil.
 func (r *LocalRegistry) Deliver(dispatch Dispatch) (missed []uint32, err error) {
 	run := dispatch.Run
 	for i := range min(len(dispatch.IDs), len(dispatch.Targets)) {

@@ -72,8 +72,8 @@ func (c *cli) execCommand() *cobra.Command {
 	return cmd
 }
 
-// applyFlagsToRequest validates the flags, and adds the targets and the timeout to the request. targets is the TARGETS
-// argument.
+// applyFlagsToRequest validates the flags, and adds the targets and the timeout to the request. Pass the command line's
+// TARGETS argument as targets.
 func (opts *execOptions) applyFlagsToRequest(targets string) error {
 	body := &opts.body
 	var err error

@@ -94,8 +94,8 @@ func (f *runFollower) follow(ctx context.Context) (client.Answer[api.Run], error
 	return run, cmp.Or(err, streamErr)
 }
 
-// pollRunUntilDone refreshes the machines after each change to the run, until the run finishes or all selected machines
-// have ended. It returns the run's last state.
+// pollRunUntilDone polls the run until it finishes, or until it has ended on all selected machines. It refreshes the
+// list of machines each time the run changes. It returns the run's last state.
 func (f *runFollower) pollRunUntilDone(ctx context.Context) (client.Answer[api.Run], error) {
 	var run client.Answer[api.Run]
 	var etag string // the version of run, or "" before the first response
@@ -156,8 +156,11 @@ func (f *runFollower) refreshMachines(ctx context.Context, run *api.Run) error {
 	return nil
 }
 
-// refreshMachine prints m's state if it has changed, and starts or stops the stream of m's output as needed. width is
-// the width of the column of machine names. If only a single machine is followed, its output has no such column.
+// refreshMachine prints the machine's state if it has changed, and starts or stops streaming the machine's output as
+// needed.
+//
+// Lines begin with the machine's name, padded to the given width. If singleMachine is true, the command's output is
+// printed without the name.
 func (f *runFollower) refreshMachine(ctx context.Context, run *api.Run, m *api.Machine, width int, singleMachine bool) {
 	// A final state is printed after the machine's output, and any other state before it.
 	if f.showStates && !m.Final() {

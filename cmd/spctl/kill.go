@@ -122,8 +122,8 @@ func (c *cli) newSeveralRunsToKillError(job string, runs []api.Run) error {
 		WithHint("%s", strings.Join(lines, "\n"))
 }
 
-// newNothingToKillError returns the error for a job that has no unfinished run. If one of the job's runs awaits a
-// retry, the hint says how to cancel that.
+// newNothingToKillError returns the error for a job that has no unfinished run. If the job has a pending retry, the
+// error includes a hint on how to cancel the retry.
 func newNothingToKillError(ctx context.Context, cl *client.Client, job string) error {
 	err := saltpeter.Errorf(saltpeter.CodeNotFound, "job %s has no unfinished run", job)
 	r, _ := findRunAwaitingRetry(ctx, cl, job) // after an error, the general hint will do

@@ -128,8 +128,9 @@ func (c *cli) showPlannedStart(p *api.PlannedManualStart) {
 	c.printPlannedStartWarnings(p)
 }
 
-// checkPlannedStartHasRun returns a not-found error if the ID belongs to a planned start that has no run. In all
-// other cases it returns nil, even if it can't look up the ID.
+// checkPlannedStartHasRun checks the ID of a planned start, which is a request to run a job later. It returns a
+// not-found error if no run has been created for that request. In all other cases it returns nil, even if the lookup
+// fails.
 func (c *cli) checkPlannedStartHasRun(ctx context.Context, cl *client.Client, id string) error {
 	resp, err := cl.PlannedStart(ctx, id)
 	if err == nil && resp.Value.Run == nil {
@@ -139,8 +140,8 @@ func (c *cli) checkPlannedStartHasRun(ctx context.Context, cl *client.Client, id
 	return nil
 }
 
-// findSkippedPlannedStart fetches the planned start that a JobSkip refers to. It returns nil if the JobSkip is
-// nil, if no planned start was skipped, or if the request fails.
+// findSkippedPlannedStart fetches the planned manual start behind the given JobSkip. It returns nil if the JobSkip is
+// nil or is not about a skipped planned start. It also returns nil if the request fails.
 func findSkippedPlannedStart(ctx context.Context, cl *client.Client, skip *api.JobSkip) *api.PlannedManualStart {
 	if skip == nil || skip.PlannedStart == "" {
 		return nil

@@ -229,8 +229,8 @@ func jobsWithSkippedStarts(skips []api.JobSkip) map[string]bool {
 	return jobs
 }
 
-// firstFailedOrSkippedJob returns a job from the report to suggest for "spctl why", or "" if there is none. It passes
-// over one-off commands (spctl exec), which have no job.
+// firstFailedOrSkippedJob picks a job from the report to use in a "spctl why" hint. It returns "" if there is no
+// suitable job. It ignores one-off commands (spctl exec), which have no job.
 func firstFailedOrSkippedJob(report *periodReport) string {
 	for i := range report.Failures {
 		g := &report.Failures[i]

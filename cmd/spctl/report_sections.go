@@ -59,8 +59,8 @@ func (c *cli) showFailureGroups(groups []api.FailedRunGroup) {
 	}
 }
 
-// selectFailureGroupsToShow splits groups of failed runs into those that get a row in the report and those that don't
-// fit. It keeps their order. Every job gets a row before any job gets a second one.
+// selectFailureGroupsToShow chooses which groups of failed runs fit in the report, at one row per group. Every job gets
+// one row before any job gets a second. Both results keep the original order.
 func selectFailureGroupsToShow(groups []api.FailedRunGroup) (shown, omitted []api.FailedRunGroup) {
 	// Each pass gives every job one more row, until the table is full.
 	isShown := make([]bool, len(groups))

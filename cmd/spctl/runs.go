@@ -84,8 +84,8 @@ func (c *cli) showRuns(runs client.List[api.Run]) {
 	}
 }
 
-// runsTable returns a table of runs. STARTED and BEGAN both show when a run was created (Run.Claimed), as a relative
-// and as an absolute time.
+// runsTable returns a table of runs. Two columns show when a run was created: STARTED as a relative time, and BEGAN as
+// an absolute time.
 func (c *cli) runsTable(runs []api.Run) *table {
 	t := &table{
 		header: []string{

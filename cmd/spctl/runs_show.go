@@ -201,8 +201,8 @@ func (c *cli) withRunHint(ctx context.Context, cl *client.Client, runID string, 
 	return apiErr.WithHint("%s", didYouMean(suggest.Similar(job, allJobNames(ctx, cl)), "see: spctl runs"))
 }
 
-// guessJobName returns the job that a user most likely meant by text. The text may be a job's name, or a run ID, which
-// is the name plus "_" and a suffix.
+// guessJobName returns the name of the job that the user's input most likely refers to. The input may be a job name or
+// a run ID. A run ID consists of the job name, "_" and a suffix.
 func guessJobName(ctx context.Context, cl *client.Client, text string) string {
 	suffixStart := strings.LastIndexByte(text, '_')
 	if suffixStart <= 0 {

@@ -27,8 +27,8 @@ const (
 	// (reset).
 	otherEscapePattern = "\x1b[ -/]*[0-~]"
 
-	// strayEscapePattern matches an ESC that begins no valid sequence. It could form one with the text that follows,
-	// once the characters between them are removed.
+	// strayEscapePattern matches an ESC character that is not part of a valid escape sequence. If such an ESC were
+	// kept, removing the characters after it could create a new sequence.
 	strayEscapePattern = "\x1b"
 )
 

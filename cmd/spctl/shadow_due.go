@@ -29,8 +29,9 @@ type jobDueTimes struct {
 	comparableAfter map[string]int64
 }
 
-// fetchDueTimes returns the times at which each job was due since the given time. It also removes the entries from
-// pythonLog that can't be compared with those times.
+// fetchDueTimes returns the times at which each job was scheduled to start, from the given time onward. It also
+// modifies pythonLog: it removes the entries for periods whose scheduled times are unknown, and the entries that this
+// cluster wrote.
 func fetchDueTimes(
 	ctx context.Context, cl *client.Client, since time.Time, pythonLog *shadow.RunLog,
 ) (*jobDueTimes, error) {
@@ -80,13 +81,15 @@ func fetchDueTimes(
 	return times, nil
 }
 
-// isComparable reports whether unixTime is in the period for which the job's due times are known.
+// isComparable reports whether the job's schedule at unixTime is known. Only then can an actual start be compared with
+// the schedule.
 func (d *jobDueTimes) isComparable(job string, unixTime int64) bool {
 	return unixTime > d.comparableAfter[job]
 }
 
-// removeIncomparableEntries removes the entries from periods with unknown due times. It also removes those that this
-// cluster wrote about ownRuns, because both schedulers may log to the same place.
+// removeIncomparableEntries removes the entries of pythonLog that can't be compared with the schedule. An entry is
+// removed if the job's scheduled times are unknown for that period. It is also removed if this cluster wrote it, which
+// can happen because both schedulers may share a log.
 func (d *jobDueTimes) removeIncomparableEntries(pythonLog *shadow.RunLog, ownRuns []api.Run) {
 	createdAt := map[string]api.Time{} // by run ID
 	for i := range ownRuns {
@@ -128,8 +131,9 @@ func compileSchedule(s *api.Schedule) *cronexpr.Schedule {
 	return schedule
 }
 
-// addSkippedStarts records each due time in a series of skipped starts, except those before sinceUnix. schedule is the
-// job's current schedule, or nil if that is unknown.
+// addSkippedStarts records the scheduled times at which a job was skipped. The series argument describes consecutive
+// skipped starts. Times before sinceUnix are ignored. The schedule argument is the job's current schedule, or nil if it
+// is unknown.
 func (d *jobDueTimes) addSkippedStarts(series *api.JobSkip, schedule *cronexpr.Schedule, sinceUnix int64) {
 	job := series.Job
 	first := series.First.Time().Unix()

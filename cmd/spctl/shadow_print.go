@@ -86,7 +86,7 @@ func (c *cli) showShadowFindings(comparison *shadowComparison) {
 	c.showNewestFindings(all)
 }
 
-// maxFindingsShown is how many findings spctl shadow report lists as text.
+// maxFindingsShown limits the number of findings in the text output of "spctl shadow report".
 const maxFindingsShown = 50
 
 // showNewestFindings prints a table of up to maxFindingsShown findings, newest first. It sorts the given slice in

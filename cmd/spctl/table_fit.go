@@ -147,12 +147,12 @@ func (t *table) columnWidths() []int {
 	return widths
 }
 
-// widenColumnsForRow returns the column widths for a row that has an oversized cell, or nil if the row has none. The
-// result is a copy of sharedWidths, with the columns of the oversized cells widened to fit.
+// widenColumnsForRow returns the column widths for a row with an oversized cell, or nil if the row has no such cell. A
+// cell is oversized if it is wider than its column's entry in naturalWidths.
 //
-// naturalWidths is the result of columnWidths, and a cell that is wider than that is oversized. sharedWidths holds the
-// same widths after shrinkColumns.
+// The result is a copy of sharedWidths, widened to fit the oversized cells.
 func widenColumnsForRow(sharedWidths, naturalWidths []int, row []cell) (rowWidths []int) {
+	// naturalWidths is the result of columnWidths. sharedWidths holds the same widths after shrinkColumns.
 	for i, item := range row {
 		if width := text.StringWidth(item.text); width > naturalWidths[i] {
 			if rowWidths == nil {

@@ -21,9 +21,10 @@ const (
 	red    = "31"
 	green  = "32"
 	yellow = "33"
-	blue   = "36" // cyan, in ANSI terms
-	faint  = "2"
-	bold   = "1"
+	// blue is actually the ANSI color cyan.
+	blue  = "36"
+	faint = "2"
+	bold  = "1"
 )
 
 func isTerminal(f *os.File) bool {

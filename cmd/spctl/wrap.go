@@ -49,14 +49,15 @@ func wrapText(content, firstPrefix, prefix string, width int) string {
 	return b.String() + "\n"
 }
 
-// wrapAdvice wraps a line to the terminal's width, and ends it with a line break. If a wrapped line suggests an spctl
-// command, the command stays whole on a line of its own, so that it can be copied.
+// wrapAdvice wraps a message to the terminal's width, and adds a final newline. It never splits a suggested spctl
+// command, so that the user can copy the command.
 func (c *cli) wrapAdvice(line string) string {
 	if !c.stdoutTTY || c.termWidth == 0 || text.StringWidth(line) <= c.termWidth {
 		return line + "\n"
 	}
 	indent := line[:len(line)-len(strings.TrimLeft(line, " "))]
 	nextIndent := indent + "  "
+	// A suggested command goes on a line of its own.
 	prose, command, hasCommand := strings.Cut(line, ": spctl ")
 	if !hasCommand {
 		return wrapText(line, indent, nextIndent, c.termWidth)

@@ -46,7 +46,9 @@ func (s *Schedule) combinesDayFieldsWithOr(orRequested bool) bool {
 }
 
 // matchingValueBits returns a bit set of the values that a cron field matches. Bit 0 stands for the field's smallest
-// value. Three words hold the largest field, the years. The two day fields are not supported.
+// value. The set has three uint64s because the year field needs that many bits.
+//
+// The function does not support the day-of-month and day-of-week fields.
 func matchingValueBits(spec *fieldSpec, items []fieldItem) (set [3]uint64) {
 	for _, it := range items {
 		if it.kind == kindAny {

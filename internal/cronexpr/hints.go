@@ -101,8 +101,6 @@ func (p *fieldParser) exampleRange() string { return formatRange(p.min+1, p.min+
 
 // suggestForBackwardRange returns a valid replacement for a backward range, such as "22-23,0-2" for the hours 22-2. It
 // assumes that the range was meant to wrap around. For years, it swaps the two ends instead.
-//
-// A range wraps after p.wildcardMax. That equals p.max, except that dow ends at 6 because 7 is Sunday again.
 func (p *fieldParser) suggestForBackwardRange(it fieldItem) string {
 	switch {
 	case p.pos == posYear:
@@ -118,5 +116,6 @@ func (p *fieldParser) suggestForBackwardRange(it fieldItem) string {
 		}
 		return strings.Join(values, ",")
 	}
+	// Wrap after p.wildcardMax, not p.max. They differ only for the day of the week, where 7 is Sunday again.
 	return formatRange(it.lo, p.wildcardMax) + "," + formatRange(p.min, it.hi)
 }

@@ -105,11 +105,12 @@ func (s *Schedule) nextTimeOfDay(timeOfDay int) int {
 	return nextHour*3600 + firstMinute*60 + firstSecond
 }
 
-// nextMatchingDay returns the first matching day after d, as days since 1970-01-01. It returns false if there is none.
-// Days of the month count from 1, so day n of a month is monthStart + n - 1.
+// nextMatchingDay returns the first day after d that matches the schedule, as days since 1970-01-01. It returns false
+// if there is none.
 func (s *Schedule) nextMatchingDay(d date) (int64, bool) {
 	if laterDays := s.dueDaysInMonth(d) >> (d.day + 1); laterDays != 0 {
 		nextDay := d.day + 1 + bits.TrailingZeros32(laterDays)
+		// Subtract 1 because days of the month count from 1.
 		return d.monthStart + int64(nextDay) - 1, true
 	}
 

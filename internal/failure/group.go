@@ -70,8 +70,8 @@ func (g *Group) Merge(other *Group) {
 	}
 }
 
-// countLines adds count lines like m to the group's total, but leaves their values for the caller to count. It sets
-// g.first if the group was empty, and g.isVaried if m's fixed text differs from that of g.first.
+// countLines adds the given count to the number of lines in the group. m is an example of the added lines. The caller
+// must count the values in those lines separately.
 func (g *Group) countLines(m *ParsedLine, count int) {
 	if g.count == 0 {
 		g.first = ParsedLine{Line: m.Line, Key: slices.Clone(m.Key), values: slices.Clone(m.values)}

@@ -60,8 +60,8 @@ func nonEmptySubsets(spans []valueSpan) (subsets [][]valueSpan) {
 	return subsets
 }
 
-// reparseFirstLine parses the group's first line again. The mentions of the machine's name that are in asText become
-// ordinary text, and the others remain values.
+// reparseFirstLine parses the group's first line again. The parser normally treats the machine's name as a value that
+// can differ between lines. At the positions listed in asText, it treats the name as fixed text instead.
 func (g *Group) reparseFirstLine(asText []valueSpan) (reparsed ParsedLine) {
 	// The parser calls this to ask whether the machine's name begins at an offset. 0 means that it doesn't.
 	nameLengthAt := func(start int) int {
@@ -76,8 +76,9 @@ func (g *Group) reparseFirstLine(asText []valueSpan) (reparsed ParsedLine) {
 	return reparsed
 }
 
-// remapValueCounts returns the group's value counts for reparsed, a new parse of its first line. It returns false if it
-// can't compute them. It does not modify the group.
+// remapValueCounts recomputes the group's value counts after the group's first line has been parsed again. The argument
+// is the result of that new parse. The method returns false if the counts can't be carried over. It does not modify the
+// group.
 func (g *Group) remapValueCounts(reparsed *ParsedLine) ([]valueCounts, bool) {
 	// Start by assuming that all lines have the same values as the first.
 	values := make([]valueCounts, len(reparsed.values))
@@ -100,10 +101,11 @@ func (g *Group) remapValueCounts(reparsed *ParsedLine) ([]valueCounts, bool) {
 	return values, true
 }
 
-// UnifyEquivalentCauses gives the same Kind to failures that differ only because one machine's own name became a
-// placeholder. For example, it gives "cannot reach <machine>" on db1 the Kind of "cannot reach db1" on other machines.
+// UnifyEquivalentCauses gives the same Kind to failures that had the same message before machine names were masked. For
+// example, if all machines print "cannot reach db1", db1's own message is masked as "cannot reach <machine>". The
+// function gives db1's failure the same Kind as the others.
 //
-// The original Cause values are not modified. The function puts changed copies into the slice instead.
+// It replaces elements of the slice with changed copies, and does not modify the original Cause values.
 func UnifyEquivalentCauses(causes []*Cause) {
 	_, byKind := mergeByKind(causes)
 	for i, c := range causes {

@@ -78,9 +78,10 @@ func (c *frameChain) linkNewFrames(v *segmentView) error {
 	}
 }
 
-// frameChainCache holds a frameChain for each recently read segment file.
+// frameChainCache holds a frameChain for each recently read segment file. A frameChain tells a reader where the next
+// piece (frame) of a command's output is.
 //
-// A chain takes 8 bytes of memory per frame. The chain of the newest segment also takes a few dozen bytes per key.
+// Each frame costs 8 bytes of memory. In the newest segment, each key costs a few dozen bytes more.
 type frameChainCache struct {
 	// mu guards entries.
 	mu      sync.Mutex

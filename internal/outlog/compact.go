@@ -71,8 +71,8 @@ func newMergedSegment(sources []*segment) *segment {
 	return newSegment(info)
 }
 
-// abortCompaction cleans up after a compaction that failed with err, and removes the unfinished file of merged. It
-// returns an error only if the whole store has failed permanently.
+// abortCompaction cleans up after a failed compaction, and deletes the unfinished file of the merged segment. The err
+// argument is the cause of the failure. The method returns an error only if the whole store has failed permanently.
 func (s *Store) abortCompaction(sources []*segment, merged *segment, err error) error {
 	// A write error has already failed the store.
 	if storeErr := s.Err(); storeErr != nil {

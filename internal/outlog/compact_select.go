@@ -36,8 +36,8 @@ func (s *Store) NextCompaction() (firstNo, lastNo uint64, ok bool) {
 	return 0, 0, false
 }
 
-// NextDeletionMarkerCleanup picks the next segment to compact in order to get rid of deletion markers. ok is false
-// until the markers add up to more than the size of a full segment.
+// NextDeletionMarkerCleanup chooses a segment to compact when deletion markers take up too much space. ok is false
+// unless the total size of the markers exceeds the size of a full segment.
 //
 // Avoid calling this method in a loop, because that could rewrite one segment after another.
 func (s *Store) NextDeletionMarkerCleanup() (firstNo, lastNo uint64, ok bool) {
@@ -77,14 +77,14 @@ func (s *Store) widenCompactionRange(sealed []*segment, i int, earlierSegmentsCl
 	return sealed[first].No, sealed[last].Last
 }
 
-// countReclaimableSegments returns how many segments at the start of the list are each at least half reclaimable, and
-// fit into one compaction. The first one may have any size.
+// countReclaimableSegments returns how many segments at the start of the list are worth compacting together. Compaction
+// must free at least half of each segment, and the segments must fit into one compaction.
 //
-// earlierSegmentsClean describes the segments before the list. It applies to all counted segments, because one
-// compaction frees the dead frames of them all.
+// earlierSegmentsClean is true if no segment before the list still holds deleted output.
 func (s *Store) countReclaimableSegments(sealed []*segment, earlierSegmentsClean bool) int {
 	var keptBytes, readBytes int64
 	for i, seg := range sealed {
+		// earlierSegmentsClean needs no update, because one compaction frees the deleted output of all these segments.
 		if !s.isAtLeastHalfReclaimable(seg, earlierSegmentsClean) {
 			return i
 		}
@@ -94,6 +94,7 @@ func (s *Store) countReclaimableSegments(sealed []*segment, earlierSegmentsClean
 		}
 		// The result must fit into one segment. Reading is limited too, because it blocks appends.
 		tooLarge := keptBytes > s.opts.SegmentBytes || readBytes > 2*s.opts.SegmentBytes
+		// The first segment may have any size.
 		if tooLarge && i > 0 {
 			return i
 		}

@@ -115,11 +115,11 @@ func (c *compactor) recordNewLocationIfLive(r *record, oldSeg uint32, oldOff int
 	return true
 }
 
-// positionOfFirstLiveFrame reports whether k's frame at offset off in segment seg is live. If so, it also returns the
-// frame's position in k's output.
+// positionOfFirstLiveFrame helps to find a key's first live frame, which is the oldest chunk of its output that has not
+// been deleted. It reports whether the frame at the given segment and offset is live. If so, it also returns the
+// frame's position in the output.
 //
-// The position is correct only for the key's first live frame. The caller must check the frames in order, and stop at
-// that one.
+// The caller must check frames in order and stop at the first live one, because the position is wrong for later frames.
 func (c *compactor) positionOfFirstLiveFrame(k Key, seg uint32, off int64) (pos uint64, live bool) {
 	e, ok := c.index.find(k)
 	if !ok {

@@ -1,9 +1,9 @@
 package outlog
 
-// extent is one entry of the index. It locates consecutive frames (chunks) of one command's output in a segment file.
+// extent is an index entry that locates consecutive chunks of one command's output in a segment file.
 //
-// An extent is dense if its frames are adjacent on disk, and sparse if frames of other commands lie between them. Those
-// don't count toward its size.
+// An extent is dense if its chunks are adjacent on disk. It is sparse if output from other commands lies between them.
+// The size of an extent includes only its own chunks.
 type extent struct {
 	// pos is the byte position in the command's output at which the first frame's data starts.
 	pos uint64
@@ -21,10 +21,10 @@ const (
 	// value.
 	maxExtentSeq = 1<<(64-extentSizeBits) - 1
 
-	// maxSparseExtent is the size limit in bytes for a sparse extent. It is high enough to keep the index below 1% of
-	// the data size.
+	// maxSparseExtent is the most bytes that one index entry can cover if its data is not contiguous on disk. The limit
+	// is high enough to keep the index below 1% of the data size.
 	maxSparseExtent = 4 << 10
-	// maxDenseExtent is the size limit in bytes for a dense extent.
+	// maxDenseExtent is the size limit in bytes for an index entry whose chunks of output are adjacent on disk.
 	maxDenseExtent = 128 << 10
 )
 
@@ -37,8 +37,8 @@ func (e extent) diskBytes() int { return int(e.seqAndSize & (1<<extentSizeBits -
 
 func (e extent) firstSeq() uint64 { return e.seqAndSize >> extentSizeBits }
 
-// canExtend reports whether the extent can grow to include one more frame, given the frame's segment, offset and size
-// on disk.
+// canExtend reports whether one more chunk of output can be added to e. The arguments give the chunk's location and
+// size on disk.
 func (e extent) canExtend(seg uint32, off int64, size int) bool {
 	if e.seg != seg {
 		return false
@@ -48,8 +48,8 @@ func (e extent) canExtend(seg uint32, off int64, size int) bool {
 	return total <= maxSparseExtent || (staysDense && total <= maxDenseExtent)
 }
 
-// extend adds a frame of the given size on disk to the end of e. Check canExtend first: its limits keep the sum from
-// overflowing into the sequence number.
+// extend grows e by the given number of bytes on disk. The caller must check canExtend first, or the size could
+// overflow into the upper bits of e.seqAndSize.
 func (e *extent) extend(size int) { e.seqAndSize += uint64(size) }
 
 // startsAfter reports whether e begins later in the output log than the given position. The position is a segment

@@ -119,7 +119,7 @@ func (idx *frameIndex) allocEntry() uint32 {
 	return idx.slabUsed - 1
 }
 
-// drop removes k from the index. Its frames no longer count in liveBytes (see releaseEntry).
+// drop removes a key from the index, and subtracts the size of the key's output from liveBytes.
 func (idx *frameIndex) drop(k Key) {
 	if e, ok := idx.small.get(k.Run); ok && e.target == k.Target {
 		idx.releaseEntry(&e)

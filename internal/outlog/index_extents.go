@@ -28,13 +28,13 @@ func (e *indexEntry) key() Key { return Key{Run: e.run, Target: e.target} }
 
 func (e *indexEntry) hasOverflow() bool { return e.overflowID != 0 }
 
-// overflowOf returns the overflow record of e, which must have one.
+// overflowOf returns the extra data that did not fit in the given index entry. The entry's overflowID must not be 0.
 func (idx *frameIndex) overflowOf(e *indexEntry) *indexEntryOverflow {
 	return &idx.overflows[e.overflowID-1]
 }
 
-// inlineExtent returns the extent of an entry that has no overflow record. The entry stores neither the extent's
-// position in the output (pos) nor its first sequence number, so both are 0.
+// inlineExtent returns the disk location that is stored directly in the index entry. It is valid only if the entry has
+// no overflow record. In the result, pos and the first sequence number are 0, because the entry doesn't store them.
 func (e *indexEntry) inlineExtent() extent {
 	return extent{seg: e.seg, off: e.off, seqAndSize: uint64(e.diskBytes)}
 }
@@ -62,7 +62,8 @@ func (idx *frameIndex) addRecord(r *record, seg uint32, off int64) {
 	idx.saveEntry(&e)
 }
 
-// appendExtent adds ext to the end of e, and adds its size to its segment's count of bytes in use.
+// appendExtent adds ext to the index entry's list of extents. It also updates the number of bytes in use in the
+// extent's segment.
 func (idx *frameIndex) appendExtent(e *indexEntry, ext extent) {
 	idx.liveBytes[ext.seg] += int64(ext.diskBytes())
 	hasNoExtents := !e.hasOverflow() && e.diskBytes == 0
@@ -127,7 +128,8 @@ func (idx *frameIndex) omittedOutputBytes(e *indexEntry) uint64 {
 	return idx.overflowOf(e).skippedBytes
 }
 
-// getOrCreateOverflow returns the overflow record of e. If it has to create one, it changes e.
+// getOrCreateOverflow returns the record for the data that doesn't fit in the index entry itself. If the entry has no
+// such record yet, the method creates one and stores its ID in the entry.
 func (idx *frameIndex) getOrCreateOverflow(e *indexEntry) *indexEntryOverflow {
 	if e.hasOverflow() {
 		return idx.overflowOf(e)
@@ -165,8 +167,8 @@ func (idx *frameIndex) releaseEntry(e *indexEntry) {
 	}
 }
 
-// replaceExtents updates the index after compaction has moved the data of k. newExtents replaces all of the key's
-// extents in segments firstSeg through lastSeg.
+// replaceExtents updates the index after compaction has moved a key's data. It removes the key's old locations in
+// segments firstSeg through lastSeg, and inserts newExtents in their place.
 func (idx *frameIndex) replaceExtents(k Key, firstSeg, lastSeg uint32, newExtents []extent) {
 	e := idx.findOrNew(k)
 	defer idx.saveEntry(&e)
@@ -189,8 +191,8 @@ func (idx *frameIndex) replaceExtents(k Key, firstSeg, lastSeg uint32, newExtent
 	overflow.extents = updated
 }
 
-// dropExtentsBeforeSegment removes the extents of k in the segments numbered below firstKeptSeg. It is used to trim a
-// feed, whose segments hold no other key. So it also removes those segments from idx.liveBytes.
+// dropExtentsBeforeSegment trims the index of the event feed stored under the key k. It forgets all of the feed's data
+// in segments numbered below firstKeptSeg.
 func (idx *frameIndex) dropExtentsBeforeSegment(k Key, firstKeptSeg uint32) {
 	e, ok := idx.find(k)
 	if !ok {
@@ -201,6 +203,7 @@ func (idx *frameIndex) dropExtentsBeforeSegment(k Key, firstKeptSeg uint32) {
 
 	firstKept := countExtentsBeforeSegment(overflow.extents, firstKeptSeg)
 	for _, ext := range overflow.extents[:firstKept] {
+		// A feed's segments hold no other key, so nothing in this segment is still in use.
 		delete(idx.liveBytes, ext.seg)
 	}
 	overflow.extents = slices.Clone(overflow.extents[firstKept:])

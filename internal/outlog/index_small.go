@@ -80,8 +80,8 @@ func (t *smallEntriesByRun) get(run uint64) (indexEntry, bool) {
 	return page.entries[i].toIndexEntry(run), true
 }
 
-// put tries to store e in the table, and reports whether it succeeded. On failure, the caller must store e elsewhere,
-// and the table keeps no older entry for the same run and target.
+// put tries to store e in the table, and reports whether it succeeded. If it fails, the caller must store e elsewhere.
+// A failed call also removes any older entry for the same run and target.
 func (t *smallEntriesByRun) put(e *indexEntry) bool {
 	page, i, occupied := t.findPageAndPosition(e.run)
 	if occupied && uint32(page.entries[i].target) != e.target {

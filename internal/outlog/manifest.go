@@ -82,9 +82,9 @@ func (m Manifest) Validate() error {
 
 // validate checks one segment of a manifest. prevLast is the Last field of the previous segment, and isHead is true for
 // the newest segment.
-//
-// The index can't store a segment number or a file offset above maxOffset. A file starts with magicLen fixed bytes.
 func (i SegmentInfo) validate(prevLast uint64, isHead bool) error {
+	// The index can't store a segment number or a file offset above maxOffset. Every file begins with a header of
+	// magicLen bytes.
 	switch {
 	case i.No <= prevLast || i.Last < i.No || i.Last >= maxOffset:
 		return fmt.Errorf("numbers %d to %d after %d", i.No, i.Last, prevLast)

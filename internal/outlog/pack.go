@@ -28,36 +28,39 @@ import (
 // The texts are not compressed, so a search can scan them directly.
 
 const (
-	// packTarget is the Key.Target under which a run's pack is stored. No real target has this number.
+	// packTarget is a reserved value of Key.Target. It marks the key of a run's pack, which holds the output of all of
+	// the run's machines. No real target has this number.
 	packTarget = math.MaxUint32
 
-	// The size of a pack's header, and the offsets of its second and third fields.
+	// packHeaderLen is the size of a pack's header, in bytes. The next two constants are offsets into that header.
 	packHeaderLen      = 9
 	packDirLenOffset   = 4
 	packSkipFlagOffset = 8
 
-	// LastPart is the sequence number of a pack's last part. The earlier parts are numbered 1, 2, 3 and so on.
+	// LastPart is a reserved sequence number that marks the final part of a run's packed output. The other parts are
+	// numbered from 1.
 	LastPart = math.MaxUint16
 	// PartBytes is the size of each part of a pack. The last part may be smaller.
 	PartBytes = 64 << 10
 
 	maxPackSize = 32 << 20
-	// maxAlwaysPackedOutputSize is the pack size per target up to which output is packed even if it has no duplicates.
-	// Packing such small output saves index entries.
+	// maxAlwaysPackedOutputSize is the threshold for small output, in packed bytes per target. Small output is packed
+	// even if it has no duplicates, because packing also saves index entries.
 	maxAlwaysPackedOutputSize = 4 << 10
 	// packEarlyCheckSize lets BuildPack give up early on a large run. Once the pack exceeds this many bytes,
 	// BuildPack checks after each target whether packing is still worthwhile.
 	packEarlyCheckSize = 2 << 20
 )
 
-// PackKey returns the key of a run's pack.
+// PackKey returns the key under which a run's pack is stored. A pack holds the combined output of the run's machines.
 func PackKey(run uint64) Key { return Key{Run: run, Target: packTarget} }
 
 // isLastPackPart reports whether k and seq identify the last part of a pack.
 func isLastPackPart(k Key, seq uint64) bool { return k.Target == packTarget && seq == LastPart }
 
-// BuildPack returns the encoded pack of a run's outputs, or nil if the pack would be too large or save too little. It
-// does not modify the store, and returns the same errors as Frames.
+// BuildPack merges the outputs of a run's machines into a pack, which stores identical outputs only once. It returns
+// nil if the pack would be too large or would save too little space. It does not modify the store, and returns the same
+// errors as [Store.Frames].
 func (s *Store) BuildPack(run uint64) ([]byte, error) {
 	targets, err := s.UnpackedTargets(run)
 	if err != nil || len(targets) < 2 {
@@ -85,8 +88,8 @@ func (s *Store) BuildPack(run uint64) ([]byte, error) {
 	return w.encode(), nil
 }
 
-// UnpackedTargets returns the targets whose output is not in the given run's pack, in ascending order. The only
-// possible error is ErrSegmentsMissing.
+// UnpackedTargets returns the indexes of a run's machines that have unpacked output, in ascending order. Output is
+// unpacked until the store merges it with the rest of the run's output. The only possible error is ErrSegmentsMissing.
 func (s *Store) UnpackedTargets(run uint64) ([]uint32, error) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()

@@ -25,8 +25,8 @@ type cachedPackDirectory struct {
 	*packDirectory
 }
 
-// packCacheKey identifies one version of a pack. Besides the run's key, it has the number of times that the store has
-// been restored, and the pack's size and location on disk.
+// packCacheKey identifies one version of a run's packed output. The key changes if the store is restored, or if the
+// pack's size or location on disk changes.
 type packCacheKey struct {
 	run, restoreCount, size uint64
 	firstExtent             extent

@@ -12,7 +12,8 @@ import (
 //
 // A pack consists of a header, the directory and the texts, in that order. All numbers in the directory are varints.
 
-// packDirectory is the parsed directory of a pack. It is immutable.
+// packDirectory is the parsed table of contents of a pack. A pack holds the combined output of one run. A packDirectory
+// is immutable.
 type packDirectory struct {
 	data        []byte               // the first bytes of the pack, including the whole directory
 	textOffsets []uint32             // by text ID: where the text starts in the pack; the last item is the pack's end
@@ -25,11 +26,13 @@ type packDirectoryEntry struct {
 	framesStart, framesEnd uint32 // byte range in packDirectory.data that describes the frames
 }
 
-// errIncompletePack means that a pack can't be parsed. That happens if part of it was in a segment that has been lost.
+// errIncompletePack means that a run's packed output can't be parsed. That happens if a file with part of the data has
+// been lost.
 var errIncompletePack = errors.New("pack incomplete")
 
-// parsePackHeader returns the offset at which a pack's texts begin, and whether the pack has any Skip frames. prefix
-// holds the pack's first bytes, and packSize is its total size.
+// parsePackHeader parses the header of a pack, which is the merged output of a run's machines. It returns the offset of
+// the output text within the pack, and whether the output has gaps. The prefix argument holds the first bytes of the
+// pack, and packSize is the size of the whole pack.
 func parsePackHeader(prefix []byte, packSize uint64) (textsStart int, hasSkips bool, err error) {
 	// The header starts with the pack's size.
 	if len(prefix) < packHeaderLen || uint64(binary.LittleEndian.Uint32(prefix)) != packSize {
@@ -43,8 +46,9 @@ func parsePackHeader(prefix []byte, packSize uint64) (textsStart int, hasSkips b
 	return int(end), prefix[packSkipFlagOffset] != 0, nil
 }
 
-// parsePackDirectory parses and validates a pack's directory. prefix holds the pack's first bytes, and packSize is its
-// total size. The result keeps a reference to prefix.
+// parsePackDirectory parses and validates the directory of a pack, which is the merged output of a run's machines. The
+// prefix argument holds the first bytes of the pack, and packSize is the size of the whole pack. The returned directory
+// keeps a reference to the prefix slice.
 func parsePackDirectory(prefix []byte, packSize uint64) (*packDirectory, error) {
 	textsStart, _, err := parsePackHeader(prefix, packSize)
 	if err != nil || textsStart > len(prefix) {
@@ -95,8 +99,8 @@ func (d *varintDecoder) skipPackFrames(count uint64) (dataLen uint64) {
 	return dataLen
 }
 
-// decodePackFrame decodes the next frame in a pack's directory. It returns the Frame without its Data, and the length
-// of that data. prevSeq is the sequence number of the previous frame.
+// decodePackFrame decodes the next frame's metadata from the directory of a run's packed output. It leaves f.Data
+// empty, and returns only the length of the data. prevSeq is the sequence number of the previous frame.
 func (d *varintDecoder) decodePackFrame(prevSeq uint64) (f Frame, dataLen int) {
 	// The first number is twice the increase in Seq, plus 1 for a Skip frame.
 	seqAndKind := d.uvarint()
@@ -129,8 +133,8 @@ func (p *packDirectory) textLen(output packDirectoryEntry) int {
 	return int(p.textOffsets[output.textID+1]-p.textOffsets[output.textID]) - 1
 }
 
-// forEachFrame calls yield for each frame of a target, until yield returns false. It leaves f.Data empty. The frame's
-// data is at [textStart:textEnd] in the target's text.
+// forEachFrame calls yield for each frame of one target's output, until yield returns false. The frames have no Data.
+// Instead, textStart and textEnd say where each frame's bytes are in the target's text.
 func (p *packDirectory) forEachFrame(output packDirectoryEntry, yield func(f Frame, textStart, textEnd int) bool) {
 	d := varintDecoder{buf: p.data[output.framesStart:output.framesEnd]}
 	var prevSeq uint64

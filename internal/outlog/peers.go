@@ -127,8 +127,9 @@ func (s *Store) Complete() bool {
 	return s.complete
 }
 
-// Supply stores a missing segment that was fetched from a peer. offered is the peer's description of the segment, and
-// r reads the segment from its first byte. Once no segment is missing, Supply rebuilds the index, and reads work again.
+// Supply stores a peer's copy of a missing segment file. The offered argument describes the copy, and r provides its
+// content from the first byte. When the last missing segment arrives, Supply rebuilds the index, and the store becomes
+// readable again.
 //
 // Its errors include:
 //   - ErrMismatch if the peer's copy is damaged or incomplete.

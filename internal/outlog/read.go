@@ -16,7 +16,7 @@ import (
 // that was merged into the run's pack. A raw read takes the argument wantPacked, which says whether the caller expects
 // the run to have a pack. Each plan checks this, and the read fails with errPackChanged if it is wrong.
 
-// extentToRead is an extent, with the segment file that holds it.
+// extentToRead locates a piece of a command's output, and gives access to the segment file that contains it.
 type extentToRead struct {
 	ext  extent
 	view *segmentView
@@ -29,7 +29,8 @@ type readPlan struct {
 	restoreCount uint64 // Store.restoreCount when the plan was made
 }
 
-// expectPacked is the value of wantPacked for a run that has a pack.
+// expectPacked is a named value for the wantPacked parameter of the read functions. It means that the caller expects
+// the run's outputs to have been merged into a pack.
 const expectPacked = true
 
 // forEachRawFrame calls yield for each frame stored under k, starting at sequence number fromSeq.
@@ -70,7 +71,8 @@ func findExtentBySeq(exts []extent, seq uint64) int {
 	return max(i-1, 0)
 }
 
-// readRawOutputAt is like ReadAt, but it reads only the output that is stored directly under k.
+// readRawOutputAt is like ReadAt, but it reads only the bytes stored under the key k. It doesn't look for output that
+// was moved into the run's pack.
 func (s *Store) readRawOutputAt(k Key, wantPacked bool, p []byte, off int64) (int, error) {
 	n := 0
 	for {
@@ -132,7 +134,8 @@ func (c *outputRangeCopier) copyRecordData(r *record) (more bool) {
 	return c.copied < len(c.dst)
 }
 
-// copyOutputUsingPlan passes the plan's frames to c. replan is true if the plan became outdated.
+// copyOutputUsingPlan copies output from the disk locations listed in the plan to c's buffer. If replan is true, the
+// plan is out of date and the caller must make a new one.
 func (s *Store) copyOutputUsingPlan(k Key, plan *readPlan, c *outputRangeCopier) (replan bool, err error) {
 	if len(plan.parts) == 0 || len(c.dst) == 0 {
 		return false, nil
@@ -141,8 +144,9 @@ func (s *Store) copyOutputUsingPlan(k Key, plan *readPlan, c *outputRangeCopier)
 	return s.visitFramesUsingPlan(k, plan, c.copyRecordData)
 }
 
-// planRead returns a plan for reading part of the output stored under k. The selectRange callback receives all of the
-// key's extents, and returns the index range [i, j) to read.
+// planRead returns a plan for reading part of the output that is stored under the given key. The selectRange callback
+// chooses the part. It receives the disk locations (extents) of the whole output, and returns the index range [i, j) to
+// read.
 func (s *Store) planRead(k Key, wantPacked bool, selectRange func([]extent) (i, j int)) (*readPlan, error) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
@@ -169,8 +173,8 @@ func (s *Store) planRead(k Key, wantPacked bool, selectRange func([]extent) (i, 
 	return plan, nil
 }
 
-// lookupIndexEntry returns the index entry for k. It returns errPackChanged unless wantPacked matches whether the run
-// has a pack. The caller must hold s.mu.
+// lookupIndexEntry returns the index entry for k. wantPacked says whether the caller expects the run's output to be
+// packed. If the caller is wrong, the error is errPackChanged. The caller must hold s.mu.
 func (s *Store) lookupIndexEntry(k Key, wantPacked bool) (indexEntry, error) {
 	if !s.complete {
 		return indexEntry{}, ErrSegmentsMissing

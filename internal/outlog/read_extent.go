@@ -14,11 +14,12 @@ import (
 // up the offsets of its data and jumps there instead.
 const maxScanGap = 32 << 10
 
-// visitExtentFrames calls visit for each frame in an extent of the key k. If visit returns false, the method stops and
-// returns false too.
+// visitExtentFrames calls the visit function for each chunk of output in the given extent. An extent locates a piece of
+// one command's output, and k identifies that command. If the function returns false, the method stops and returns
+// false.
 //
-// restoreCount is how many times the store has been restored. It keeps a frameChain that was cached before a restore
-// from being used. buf is a reusable read buffer.
+// restoreCount is how many times the store has been restored. The method uses the count to avoid stale cache entries.
+// buf is a reusable read buffer.
 func (s *Store) visitExtentFrames(
 	k Key, part extentToRead, restoreCount uint64, buf *[]byte, visit func(*record) bool,
 ) (more bool, err error) {

@@ -106,9 +106,10 @@ func (s *Store) Frames(k Key, fromSeq uint64, yield func(Frame) bool) error {
 	})
 }
 
-// RawFramesOfPackedRun calls yield for each undecoded frame under the given key. It returns the same errors as Frames.
+// RawFramesOfPackedRun calls yield for each frame of output that arrived after the run was packed. Packing combines a
+// run's output and removes duplicates. If the run has not been packed, yield is never called.
 //
-// It yields only the output that arrived after the run was packed. If the run has no pack, it yields nothing.
+// The frames are not decoded. The errors are the same as for Frames.
 func (s *Store) RawFramesOfPackedRun(k Key, yield func(Frame) bool) error {
 	const fromSeq = 0
 	return ignoreErr(errPackChanged, s.forEachRawFrame(k, expectPacked, fromSeq, yield))
@@ -129,8 +130,8 @@ func (s *Store) ReadAt(k Key, b []byte, off int64) (n int, err error) {
 	return n, err
 }
 
-// readOutputAt implements [Store.ReadAt], without the restarts. p is the directory of the run's pack, or nil if the run
-// has none.
+// readOutputAt makes one attempt at [Store.ReadAt]. If the run's outputs have been merged into a pack, p is that pack's
+// table of contents. Otherwise p is nil.
 func (s *Store) readOutputAt(k Key, p *packDirectory, b []byte, off int64) (int, error) {
 	output, inPack := p.findTarget(k.Target)
 	if !inPack {
@@ -160,8 +161,10 @@ func (s *Store) readOutputAt(k Key, p *packDirectory, b []byte, off int64) (int,
 	return packedBytes + rawBytes, err
 }
 
-// withPackDirectory calls fn with the directory of the pack for k.Run, or with nil if the run has no pack. It starts
-// over whenever fn returns errPackChanged.
+// withPackDirectory calls fn with the directory of k.Run's pack. A pack stores the output of all of a run's machines
+// together. If the run has no pack, fn gets nil.
+//
+// If fn returns errPackChanged, the method reloads the directory and calls fn again.
 func (s *Store) withPackDirectory(k Key, fn func(*packDirectory) error) error {
 	for {
 		p, err := s.loadPackDirectory(k)
@@ -174,8 +177,8 @@ func (s *Store) withPackDirectory(k Key, fn func(*packDirectory) error) error {
 	}
 }
 
-// loadPackDirectory returns the directory of the pack for k.Run, from the cache if possible. It returns nil if the run
-// has no pack, and an empty directory if the pack is incomplete or invalid.
+// loadPackDirectory returns the table of contents of a run's packed output, from the cache if possible. It returns nil
+// if the output of k.Run is not packed. It returns an empty directory if the packed output is incomplete or invalid.
 func (s *Store) loadPackDirectory(k Key) (*packDirectory, error) {
 	s.mu.RLock()
 	e, err := s.lookupIndexEntry(PackKey(k.Run), expectPacked)
@@ -204,8 +207,8 @@ func (s *Store) loadPackDirectory(k Key) (*packDirectory, error) {
 	return p, nil
 }
 
-// readPackDirectory reads the directory of a run's pack from disk. It returns an empty directory if the pack is
-// incomplete or invalid.
+// readPackDirectory reads a pack's table of contents from disk. A pack holds the combined output of one run. If the
+// pack is incomplete or invalid, the result is empty.
 func (s *Store) readPackDirectory(run, packSize uint64) (*packDirectory, error) {
 	readPrefix := func(dst []byte) error { return s.readPackBytes(run, nil, dst, 0) }
 
@@ -229,8 +232,8 @@ func (s *Store) readPackDirectory(run, packSize uint64) (*packDirectory, error) 
 	return p, nil
 }
 
-// readPackBytes fills dst from a run's pack, starting at offset off. knownPrefix is optional. It holds the first bytes
-// of the pack, such as a directory's data field, and can save a disk read.
+// readPackBytes fills dst from a run's packed output, starting at the given offset. If the caller already has the first
+// bytes of the packed output, it can pass them as knownPrefix, which may save a disk read.
 func (s *Store) readPackBytes(run uint64, knownPrefix, dst []byte, off int) error {
 	if len(dst) == 0 {
 		return nil

@@ -255,7 +255,8 @@ func (sr *searcher) close() {
 	sr.store.searches = slices.DeleteFunc(sr.store.searches, func(other *searcher) bool { return other == sr })
 }
 
-// isFrameLive reports whether the frame of key k at offset off in segment seg has not been deleted.
+// isFrameLive reports whether a frame (a chunk of output) still exists or has been deleted. The arguments identify the
+// frame by key, segment number and offset.
 func (sr *searcher) isFrameLive(k Key, seg uint64, off int64) bool {
 	s := sr.store
 	s.mu.RLock()
@@ -273,9 +274,10 @@ func (sr *searcher) isFrameLive(k Key, seg uint64, off int64) bool {
 	return ok && !first.startsAfter(seg, off)
 }
 
-// firstLiveExtent returns where k's undeleted output begins in the segments that this search reads. ok is false if the
-// index doesn't have k. The caller must hold Store.mu.
+// firstLiveExtent returns the location of the oldest output that is still stored for the key k. ok is false if the key
+// is not in the index. The caller must hold Store.mu.
 func (sr *searcher) firstLiveExtent(k Key, mergedIntoPack bool) (first extent, ok bool) {
+	// This search doesn't read packs that were created after it began, so use the output's old location.
 	originalStart, mergedDuringSearch := sr.packedSince[k]
 	if mergedIntoPack && mergedDuringSearch {
 		return originalStart, true

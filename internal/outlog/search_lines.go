@@ -80,8 +80,8 @@ func (sr *searcher) searchFrame(r *record, off int64) {
 	sr.extendLine(line, text[end:])
 }
 
-// lineContinuedByFrame returns the unfinished line that comes just before r in its key's output. The line's text may be
-// empty. It returns nil if r is the first frame of a new key.
+// lineContinuedByFrame returns the unfinished line to which the record's output should be appended. The line's text may
+// be empty. It returns nil if the record holds the very first output for its key.
 func (sr *searcher) lineContinuedByFrame(r *record, off int64) *partialLine {
 	isFirstFrame := r.Seq == 1
 	if i, known := sr.lineByKey[r.key]; known {
@@ -139,8 +139,8 @@ func (sr *searcher) extendLine(line *partialLine, text []byte) {
 	line.Text = append(line.Text, text...)
 }
 
-// searchCompletedLine searches a line whose end has been reached, and then resets the partialLine for reuse. It returns
-// true if the line was reported as a match, now or earlier.
+// searchCompletedLine searches a line after its last piece has been read, and then resets the partialLine for reuse. It
+// returns true if the line has been reported as a match, by this call or an earlier one.
 func (sr *searcher) searchCompletedLine(line *partialLine) bool {
 	reported := line.reported
 	if line.isContinuation {
@@ -153,7 +153,8 @@ func (sr *searcher) searchCompletedLine(line *partialLine) bool {
 	return reported
 }
 
-// saveLineContinuation saves a copy of a line's end for the next, older segment.
+// saveLineContinuation saves a copy of the end of a line that may have begun in an older segment. The search reads that
+// segment next, and joins the two parts.
 func (sr *searcher) saveLineContinuation(line MatchedLine) {
 	line.Text = bytes.Clone(line.Text)
 	sr.nextContinuations[line.Key] = line
@@ -174,8 +175,9 @@ func (sr *searcher) searchLastLinesOfSegment() {
 	clear(sr.nextContinuations)
 }
 
-// joinContinuation appends the end of a line, from a newer segment, to k's unfinished line in the current segment. If
-// they can't be joined, it searches the end alone or saves it for an older segment.
+// joinContinuation reassembles a line of output that is split across segment files. The continuation argument is the
+// end of the line, from a newer segment. The method appends it to the beginning of the line, if the current segment has
+// that beginning.
 func (sr *searcher) joinContinuation(k Key, continuation MatchedLine) {
 	i, hasLine := sr.lineByKey[k]
 	// Deleted output must not become the beginning of a later line.
@@ -192,6 +194,7 @@ func (sr *searcher) joinContinuation(k Key, continuation MatchedLine) {
 
 	line := &sr.lastLines[i]
 	tooLong := len(line.Text)+len(continuation.Text) > maxLineLen
+	// If the two parts can't be joined, search the end alone.
 	if tooLong || !line.mayHaveStarted() {
 		sr.searchLine(&continuation)
 		return
@@ -199,7 +202,8 @@ func (sr *searcher) joinContinuation(k Key, continuation MatchedLine) {
 	line.Text = append(line.Text, continuation.Text...)
 }
 
-// searchLines searches each of the lines in line.Text, which must end with a newline.
+// searchLines splits line.Text into lines, and reports each one that matches the query. The text must end with a
+// newline.
 func (sr *searcher) searchLines(line MatchedLine) {
 	for rest := line.Text; len(rest) > 0; {
 		end := bytes.IndexByte(rest, '\n')

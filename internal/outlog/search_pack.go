@@ -12,8 +12,8 @@ import (
 // On disk, a pack is split into parts. Their sequence numbers count from 1, except that the last one is LastPart. In
 // this file, off is the offset of that last part in the current segment.
 
-// bufferPackAndSearchIfComplete collects the parts of a pack in sr.packBuf. If r is the last part, it searches the
-// whole pack.
+// bufferPackAndSearchIfComplete searches a pack once all of its parts have been read. A pack holds the combined output
+// of one run, and r is one part of it. Earlier parts are collected in sr.packBuf.
 func (sr *searcher) bufferPackAndSearchIfComplete(r *record, off int64) error {
 	isNewPack := r.Seq == 1 || r.key != sr.packKey
 	if isNewPack {
@@ -61,7 +61,7 @@ func (sr *searcher) packSize(k Key, off int64) int {
 	return int(e.storedBytes)
 }
 
-// searchPack searches a run's complete pack.
+// searchPack searches a run's packed output. The pack argument must hold all of the packed data.
 func (sr *searcher) searchPack(run uint64, pack []byte, off int64) error {
 	textsStart, anyOutputOmitted, err := parsePackHeader(pack, uint64(len(pack)))
 	unpackedTargets, targetsErr := sr.store.UnpackedTargets(run) // sorted
@@ -99,8 +99,8 @@ func (sr *searcher) searchPack(run uint64, pack []byte, off int64) error {
 	return nil
 }
 
-// searchPackedOutput searches one target's output in a pack, by passing its original frames to searchFrame. dir.data
-// must hold the whole pack. hasUnpacked is true if the target has more output outside the pack.
+// searchPackedOutput searches one target's output in a pack. A pack stores the output of all of a run's machines
+// together. dir.data must hold the whole pack. hasUnpacked is true if the target has more output outside the pack.
 func (sr *searcher) searchPackedOutput(
 	k Key, dir *packDirectory, output packDirectoryEntry, off int64, hasUnpacked bool,
 ) {

@@ -59,8 +59,8 @@ func (s *Store) syncNthSegment(m *Manifest, n int) error {
 	return s.syncSegment(m.Segments[n], sealed)
 }
 
-// syncSegment syncs a segment to disk, up to the size that the manifest recorded in info. The sealed argument is true
-// if the segment was already sealed at that time.
+// syncSegment syncs the first info.Bytes bytes of a segment to disk. The info argument comes from a manifest. The
+// sealed argument is true if the segment was already sealed when that manifest was created.
 func (s *Store) syncSegment(info SegmentInfo, sealed bool) error {
 	s.mu.RLock()
 	seg := s.findCurrentOrRetiredSegment(info)

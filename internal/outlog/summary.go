@@ -39,8 +39,10 @@ func (s *segmentStats) countRecord(r *record) {
 	s.maxRun = max(s.maxRun, r.key.Run)
 }
 
-// segmentSummaryItem is one element of a segmentSummary. An item of kind Data describes an extent. The other kinds are
-// deletion markers for the output of a Key or of a whole run, and set only kind, key and off.
+// segmentSummaryItem is one entry in a segmentSummary. If its kind is Data, it locates a piece of one command's output.
+//
+// Any other item records that output was deleted, either for one machine or for a whole run. Such an item uses only the
+// fields kind, key and off.
 type segmentSummaryItem struct {
 	kind                      FrameKind
 	diskBytes                 uint32 // total size of the frames on disk
@@ -112,8 +114,8 @@ func (c *checksumReader) ReadAt(p []byte, off int64) (int, error) {
 	return n, err
 }
 
-// segmentSummaryBuilder collects the items of a segmentSummary. It groups output frames into the same extents as the
-// in-memory index does.
+// segmentSummaryBuilder collects the items of a segmentSummary. It groups consecutive pieces of a command's output into
+// one item, in the same way as the in-memory index.
 type segmentSummaryBuilder struct {
 	items []segmentSummaryItem
 	// lastByKey holds the position in items of each key's newest extent.

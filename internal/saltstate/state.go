@@ -93,9 +93,10 @@ func (s *rawState) toResult(key string, mask MaskSecretsFunc) (result stateResul
 	return result, true
 }
 
-// splitStateKey splits a key such as "pkg_|-web_|-nginx_|-installed" into the module ("pkg"), the full function name
-// ("pkg.installed"), and the parts in between. Those are normally the ID and the name, and their secrets are masked.
-// The key must contain keySeparator. idAndName always has at least one element.
+// splitStateKey splits a Salt state key, which must contain keySeparator. For example, "pkg_|-web_|-nginx_|-installed"
+// gives the module "pkg", the function "pkg.installed", and the idAndName ["web", "nginx"].
+//
+// idAndName always has at least one element. Any secrets in it are masked.
 func splitStateKey(key string, mask MaskSecretsFunc) (module, function string, idAndName []string) {
 	parts := strings.Split(key, keySeparator)
 	last := len(parts) - 1

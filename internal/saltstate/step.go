@@ -27,8 +27,8 @@ var (
 // describeOrchestrationFailure explains why a step of a Salt orchestration failed. It returns "" if s is not an
 // orchestration step, or if the reason is unknown.
 //
-// stepKind is the step's own Salt function, such as "salt.state". stepName is its "name" parameter. For salt.function
-// and salt.runner, that is the function that the step calls, such as "cmd.run" or "state.apply".
+// stepKind is the type of the step, such as "salt.function". stepName is the step's "name" parameter, such as
+// "cmd.run".
 func (s *rawState) describeOrchestrationFailure(stepKind, stepName string, mask MaskSecretsFunc) string {
 	if !slices.Contains([]string{"salt.state", "salt.function", "salt.runner"}, stepKind) {
 		return ""
@@ -41,6 +41,7 @@ func (s *rawState) describeOrchestrationFailure(stepKind, stepName string, mask 
 		return ""
 	}
 
+	// For salt.function and salt.runner, stepName is the function that the step calls, such as "state.apply".
 	appliesStates := stepKind == "salt.state" || strings.HasPrefix(stepName, "state.")
 	if stepKind == "salt.runner" && appliesStates {
 		return describeNestedStatesFailure(changes.ByRunner, mask)
@@ -78,8 +79,8 @@ func (s *rawState) describeOrchestrationFailure(stepKind, stepName string, mask 
 	return condenseMessage(label) + ": " + cause
 }
 
-// describeNestedStatesFailure explains in one line why the states that a step applied have failed. result is their JSON
-// output. It returns "" if nothing failed.
+// describeNestedStatesFailure returns a one-line explanation of why a step's nested Salt states failed, or "" if none
+// failed. The result argument is the JSON output of those states.
 func describeNestedStatesFailure(result json.RawMessage, mask MaskSecretsFunc) string {
 	dec := json.NewDecoder(bytes.NewReader(result))
 	dec.UseNumber()
@@ -101,8 +102,8 @@ func describeNestedStatesFailure(result json.RawMessage, mask MaskSecretsFunc) s
 	return lines[len(lines)-1]
 }
 
-// describeFunctionFailure returns the reason why the function that a step called has failed: the end of a command's
-// output, or an error from Salt. For any other kind of result it returns "", because the result could contain a secret.
+// describeFunctionFailure explains why a Salt function failed. It returns the end of a command's output, or an error
+// message from Salt. It returns "" for any other kind of result, which could contain a secret.
 func describeFunctionFailure(function string, result json.RawMessage, mask MaskSecretsFunc) string {
 	var text string
 	if json.Unmarshal(result, &text) != nil { // not a string, so it may be an object with an exit code and output

@@ -90,7 +90,8 @@ func stripPrefixCommands(args []string) []string {
 	return nil
 }
 
-// shells lists the programs that run a script passed with -c. That includes su, runuser and flock, which start one.
+// shells lists the programs that accept a script with -c. The list includes su, runuser and flock, because they pass
+// the script to a shell.
 var shells = []string{"sh", "bash", "dash", "ash", "ksh", "zsh", "su", "runuser", "flock"}
 
 // nestedShellScript extracts SCRIPT from a command such as "bash -c SCRIPT" or "ssh HOST SCRIPT". shouldCheck is false

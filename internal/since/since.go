@@ -30,8 +30,8 @@ type sinceTag struct {
 	name string
 }
 
-// sinceTagScanner checks the `since` tags of all non-zero fields in v, including nested ones, and stores the tag with
-// the highest code in *newest. Each scanner handles one Go type.
+// sinceTagScanner finds the newest feature that a value uses. It reads the `since` tag of every non-zero field,
+// including nested fields. The tag with the highest code is stored in *newest. Each scanner handles one Go type.
 type sinceTagScanner func(v reflect.Value, newest *sinceTag)
 
 // scannerCache maps each reflect.Type to its sinceTagScanner, so that a type's tags are parsed only once.

@@ -68,11 +68,11 @@ func New(options Options) *Launcher {
 // their state.
 func DefaultStateBaseDir() string { return fileutil.StateDir(fileutil.WrapperProgram) }
 
-// Resolve returns the machines that match the job's target expression. If subset is not empty, only machines in subset
-// are returned.
+// Resolve returns the machines that match the job's target expression. A non-empty subset limits the result to those
+// machines.
 //
 // Simulated machines are reported as up. Any other machine that the job lists by name is reported as down, as Salt
-// would do. This needs no ping, so Resolve ignores the last argument, which asks for one.
+// would do. Resolve never pings machines, so it ignores the last argument.
 func (l *Launcher) Resolve(
 	_ context.Context, job saltpeter.Job, subset []string, _ bool,
 ) ([]saltpeter.ResolvedMachine, error) {

@@ -60,8 +60,11 @@ func (m *FakeMaster) nextFault(op string) Fault {
 	return Fault{}
 }
 
-// simulate waits or hangs as the fault specifies, and then returns the fault's error. If ctx ends during the wait, the
-// returned error wraps timeoutErr, which differs by operation: a publish that times out has an unknown outcome.
+// simulate waits or hangs as the fault specifies, and then returns the fault's error. If ctx ends during the wait, it
+// returns an error that wraps timeoutErr.
+//
+// The caller chooses timeoutErr to suit the operation. For example, a timeout while publishing means that the outcome
+// is unknown.
 func (f Fault) simulate(ctx context.Context, timeoutErr error) error {
 	if f.Hang {
 		<-ctx.Done()

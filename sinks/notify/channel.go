@@ -108,9 +108,10 @@ func (c *Channel) sendAsOneMessage(ctx context.Context, events []sinks.Record, r
 	return d.sendAll(ctx)
 }
 
-// Keep implements sinks.BackgroundWorker. It resends the open and recently resolved alerts once per repeatInterval,
-// because some receivers need that. It does nothing if c.Active is nil. The result's Again field is the delay until the
-// next call.
+// Keep implements sinks.BackgroundWorker. Once per repeatInterval, it resends the alerts that are open or were recently
+// resolved, because some receivers need the repetition. It does nothing if c.Active is nil.
+//
+// The returned status says when to call Keep again.
 func (c *Channel) Keep(ctx context.Context, _ sinks.StatusReporter) sinks.WorkStatus {
 	if c.Active == nil {
 		return sinks.WorkStatus{}

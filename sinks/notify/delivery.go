@@ -151,7 +151,7 @@ func (d *messageDelivery) suggestsOutage(err error) bool {
 	return ok && rejection.unavailable
 }
 
-// shortenOrSplitMessage makes a rejected message smaller for the next attempt. It moves on to the next shorter form, or
+// shortenOrSplitMessage makes a rejected message smaller for the next attempt. It either leaves out some detail, or
 // splits the message in half.
 func (d *messageDelivery) shortenOrSplitMessage() {
 	needsEveryAlert := d.channel.Active != nil // set only for a receiver such as Alertmanager
@@ -174,8 +174,8 @@ func (d *messageDelivery) shortenOrSplitMessage() {
 	d.setPendingMessages(slices.Replace(d.parts, 0, 1, part[:half], part[half:]))
 }
 
-// canShortenWithoutSplitting reports whether to send the current message in the form d.form instead of splitting it.
-// That form must still name every change.
+// canShortenWithoutSplitting reports whether the current message should be shortened instead of split in two. d.form
+// selects the shorter version. That version is acceptable only if it still mentions every change.
 func (d *messageDelivery) canShortenWithoutSplitting() bool {
 	changes := d.message.Changes
 	if d.form > formNoOutput { // the shorter forms don't list the changes
@@ -247,8 +247,8 @@ func (d *messageDelivery) restartAsOneMessage(events []sinks.Record) {
 	d.setPendingMessages([][]sinks.Record{events})
 }
 
-// setPendingMessages replaces the queue of unsent messages. The parts argument holds one list of events per message.
-// The first message starts at formFull.
+// setPendingMessages replaces the queue of unsent messages. Each element of parts holds the events for one message. The
+// next attempt sends the first message in full, without shortening it.
 func (d *messageDelivery) setPendingMessages(parts [][]sinks.Record) {
 	d.parts = parts
 	d.form, d.noticeDelivered = formFull, false

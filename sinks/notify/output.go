@@ -187,7 +187,8 @@ type outputCollector struct {
 	minBytes       int                                         // room that the groups so far need when fully shortened
 }
 
-// addTarget reads one machine's output and adds it to a group. If that is not possible, it only counts the machine.
+// addTarget reads one machine's output and adds it to a group. If the output is over budget, deleted or unreadable,
+// addTarget only increments the counter for that case.
 func (c *outputCollector) addTarget(t *saltpeter.Target) {
 	hasRoom := c.maxBytes >= minOutputBytes
 	if !c.budget.allowsReading() || !hasRoom {

@@ -81,9 +81,6 @@ func (w *Writer) Keep(ctx context.Context, reporter sinks.StatusReporter) (statu
 
 // retryBlockedIndex resends, in batches, the documents that an index did not accept earlier. It stops early if the
 // index rejects a whole batch again.
-//
-// It removes the index from w.blockedIndices before it sends the first batch. If the index is still blocked, sending
-// adds it back through postponeUntilIndexUnblocks.
 func (w *Writer) retryBlockedIndex(ctx context.Context, index string, reporter sinks.StatusReporter) error {
 	blocked := w.blockedIndices[index]
 	startSeq := blocked.firstSeq
@@ -99,6 +96,7 @@ func (w *Writer) retryBlockedIndex(ctx context.Context, index string, reporter s
 
 		isFirstBatch := startSeq == blocked.firstSeq
 		if isFirstBatch {
+			// If the index is still blocked, sending the batch adds it back through postponeUntilIndexUnblocks.
 			delete(w.blockedIndices, index)
 			// The change feed deletes its oldest events when it reaches the size limit feed_total.
 			eventsWereDeleted := batch.oldestScannedSeq != startSeq

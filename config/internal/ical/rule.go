@@ -102,8 +102,8 @@ func (r *recurrenceRule) periodBounds(n int64) (periodStart, periodEnd int64) {
 	}
 }
 
-// appendMatchingDays appends the days of one period that match the rule to days. It also returns how many days it
-// examined, so that the caller can limit the total work.
+// appendMatchingDays checks the days from periodStart through periodEnd, and appends those that match the rule. It also
+// returns how many days it examined, so that the caller can limit the total work.
 func (r *recurrenceRule) appendMatchingDays(days []int64, periodStart, periodEnd int64) (_ []int64, steps int64) {
 	day := periodStart
 	for day <= periodEnd {

@@ -150,7 +150,8 @@ func (t *eventTiming) setFullyCoveredDays(from, to int64) {
 	}
 }
 
-// toEventWallTime converts dt to a wall time in the event's zone. If either zone is unknown, it converts nothing.
+// toEventWallTime converts dt to a wall-clock time in the event's time zone. If dt or the event has no known zone, it
+// returns dt.wall unchanged.
 func (t *eventTiming) toEventWallTime(dt dateTime) int64 {
 	if dt.zone == nil || t.zone == nil || dt.zone == t.zone {
 		return dt.wall

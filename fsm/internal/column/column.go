@@ -150,8 +150,8 @@ func roundUpToSupportedWidth(width uint) uint {
 	return width
 }
 
-// fits reports whether v's offset from the base fits in l.width bits. If v is below the base, the offset wraps around.
-// That is harmless, because adding the base wraps it back.
+// fits reports whether v-l.base fits in l.width bits. The subtraction wraps around if v is less than l.base. That is
+// harmless, because adding l.base again still gives v.
 func (l fixedWidthList) fits(v uint64) bool { return (v-l.base)>>l.width == 0 }
 
 // appendValues encodes the given values and appends them to b, after a header with l.width and l.base. Each value is

@@ -102,7 +102,8 @@ func (f *File) invalidateIfVariableName(node syntax.Node, word string) {
 	}
 }
 
-// invalidateAllVariables forgets all values. Looking up a name that is not assigned again then gives f.unlistedErr.
+// invalidateAllVariables forgets the values of all variables. Afterward, looking up a variable returns f.unlistedErr,
+// unless the variable has been assigned again.
 func (f *File) invalidateAllVariables(node syntax.Node) {
 	f.variables = make(map[string]variableValue)
 	f.unlistedErr = errorAtLine(node, setByCommandText)

@@ -179,7 +179,7 @@ func (b *Buffer) flushPendingOutput(atMS uint64) {
 }
 
 // moveRingBytesToFrames moves the oldest n bytes from the ring buffer into frames. If earlier bytes were dropped, it
-// first adds a skip frame.
+// first adds a frame that marks the gap.
 func (b *Buffer) moveRingBytesToFrames(n int64, atMS uint64) {
 	for n > 0 {
 		if b.dropped > 0 {

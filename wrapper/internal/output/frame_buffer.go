@@ -142,14 +142,16 @@ func (q *outputFrameQueue) mergeIntoLastFrame(data []byte) bool {
 	return true
 }
 
-// addSkipFrame adds a frame for size bytes of output that were dropped before they reached the queue.
+// addSkipFrame queues a marker for a gap in the output. The size argument is the number of bytes that were dropped
+// before they reached the queue.
 func (q *outputFrameQueue) addSkipFrame(size, atMS uint64) {
 	seq := q.assignSequenceNumber(size)
 	f := bufferedFrame{kind: wire.FrameSkip, seq: seq, atMS: atMS, covers: 1, skipped: size}
 	q.frames = append(q.frames, f)
 }
 
-// recordDroppedFrame records a gap in place of the new output frame seq, whose size bytes could not be stored.
+// recordDroppedFrame records a gap in the output because a new frame could not be stored. The arguments are that
+// frame's sequence number, its time, and its size in bytes.
 func (q *outputFrameQueue) recordDroppedFrame(seq, atMS, size uint64) {
 	// If the queue already ends with a gap that has not been sent, extend that gap.
 	if len(q.frames) > 0 {
@@ -178,7 +180,7 @@ func (q *outputFrameQueue) assignSequenceNumber(size uint64) uint64 {
 	return seq
 }
 
-// outputBytesAt returns the size that assignSequenceNumber recorded for seq.
+// outputBytesAt returns how many bytes of output the given sequence number covers.
 func (q *outputFrameQueue) outputBytesAt(seq uint64) uint64 {
 	if size, ok := q.largeSizes[seq]; ok {
 		return size
@@ -292,7 +294,8 @@ func (q *outputFrameQueue) convertToSkipFrame(f *bufferedFrame) wire.Frame {
 	return wire.Frame{Kind: wire.FrameSkip, Seq: f.seq, AtMillis: f.atMS, Covers: f.covers, Skipped: f.skipped}
 }
 
-// newSkipFrame returns a skip frame that covers the sequence numbers in [seq, endSeq).
+// newSkipFrame returns a frame that marks a gap in the output. It replaces the frames with sequence numbers in [seq,
+// endSeq).
 func (q *outputFrameQueue) newSkipFrame(seq, endSeq uint64) wire.Frame {
 	f := wire.Frame{Kind: wire.FrameSkip, Seq: seq, Covers: endSeq - seq}
 	for n := seq; n < endSeq; n++ {

@@ -106,8 +106,8 @@ func (b *ringBuffer) grow(endOffset int64) {
 	b.mem = mem
 }
 
-// takeOldest removes the oldest bytes from the buffer, at most n, and returns them. atMS is when the first of those
-// bytes was written. If the buffer's file can't be read, takeOldest discards the bytes and returns their count as lost.
+// takeOldest removes and returns up to n of the oldest bytes in the buffer. atMS is the time when the first byte was
+// written. If the buffer's file can't be read, data is nil and lost is the number of bytes removed.
 func (b *ringBuffer) takeOldest(n int64) (data []byte, atMS uint64, lost int64) {
 	n = min(n, b.len())
 	data = make([]byte, n)

@@ -113,7 +113,8 @@ func writeAndRename(tempPath, path string, data []byte) error {
 	return os.Rename(tempPath, path)
 }
 
-// Remove implements Journal. The entry's file becomes a spare file if the reserve has room for it.
+// Remove implements Journal. It keeps the entry's file as a spare in the disk space reserve. If the reserve is full,
+// Remove deletes the file.
 func (j *FileJournal) Remove(entry JournalEntry) error {
 	err := j.reserve.recycle(j.entryPath(entry))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {

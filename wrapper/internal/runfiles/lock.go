@@ -148,8 +148,8 @@ func (l fileLocker) newJobLock(req LockRequest, self lockOwner) *jobLock {
 	return lock
 }
 
-// openCustomFile opens the lock file that a job's lockfile setting names. It sets l.keepFile if the file already
-// existed and was empty.
+// openCustomFile opens the lock file given in a job's "lockfile" setting. If the file already existed and was empty,
+// other programs may lock it too, so the method sets l.keepFile.
 func (l *jobLock) openCustomFile(path string) (f *os.File, err error) {
 	f, l.keepFile, err = openCustomLockFile(path)
 	return f, err

@@ -32,8 +32,8 @@ const maxOwnerFileSize = 4096
 // ownerFileReadFlags opens an owner file without following a symlink or blocking on a pipe.
 const ownerFileReadFlags = unix.O_RDONLY | unix.O_NOFOLLOW | unix.O_NONBLOCK | unix.O_CLOEXEC
 
-// readLockOwner returns the owner of the open lock file at lockPath, or the zero value if the file contains no PID. If
-// the owner file can't be trusted, only the PID is set.
+// readLockOwner returns the owner of a lock, or the zero value if lockFile contains no PID. The other details about the
+// owner come from a separate file. If that file can't be trusted, only the PID is set.
 func readLockOwner(lockFile *os.File, lockPath string) lockOwner {
 	text, _ := io.ReadAll(io.NewSectionReader(lockFile, 0, maxLockFileSize))
 	firstLine, _, _ := strings.Cut(string(text), "\n")
@@ -87,8 +87,8 @@ func canReplaceOwnerFile(path string) bool {
 	return isLockFileContent([]byte(firstLine)) && strings.Count(rest, "\n") <= 3
 }
 
-// readOwnerFile parses the owner file of the lock at lockPath. uid is the user to whom that file belongs. It returns
-// zero values if the file can't be opened, and leaves missing fields empty.
+// readOwnerFile reads the file that says who holds the lock at lockPath. It also returns the ID of the user who owns
+// that file. It returns zero values if the file can't be opened. Fields that are missing from the file stay empty.
 func readOwnerFile(lockPath string) (owner lockOwner, uid uint32) {
 	f, err := os.OpenFile(lockPath+ownerFileSuffix, ownerFileReadFlags, 0)
 	if err != nil {

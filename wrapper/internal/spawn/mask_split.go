@@ -15,7 +15,8 @@ import "github.com/syscollective/saltpeter/internal/plain"
 // maxFragmentedSecretBytes limits how much output is held back while checking for a fragmented secret.
 const maxFragmentedSecretBytes = 1 << 20
 
-// fragmentedSecretFinder finds fragmented secrets in a stream of output.
+// fragmentedSecretFinder finds secrets that have invisible bytes between their characters. For example, it finds
+// "hunter2" in the output "hun\x1b[31mter2".
 type fragmentedSecretFinder struct {
 	escapes          plain.EscapeScanner
 	lastWasInvisible bool
@@ -25,8 +26,8 @@ type fragmentedSecretFinder struct {
 	offsets []int64
 }
 
-// scanByte looks for fragmented secrets. Call it for each byte of output, with the byte's offset in the stream.
-// If the byte completes such a secret, scanByte returns the secret's range and true.
+// scanByte looks for secrets that have invisible bytes, such as color codes, between their characters. Call it for each
+// byte of output. If the byte completes such a secret, scanByte returns the secret's range and true.
 //
 // The rawState argument is the matcher's state after all earlier bytes, including the invisible ones.
 func (f *fragmentedSecretFinder) scanByte(m *patternMatcher, rawState int32, c byte, offset int64) (outputRange, bool) {
@@ -49,8 +50,9 @@ func (f *fragmentedSecretFinder) scanByte(m *patternMatcher, rawState int32, c b
 	return outputRange{}, false
 }
 
-// takeOverPartialMatch copies secretMasker's partial match, which an invisible byte at offset has interrupted. If there
-// is no partial match, f.offsets stays empty.
+// takeOverPartialMatch is called when an invisible byte appears at the given offset. If the preceding bytes could be
+// the beginning of a secret, it records their offsets so that matching can continue later. If they could not, f.offsets
+// stays empty.
 func (f *fragmentedSecretFinder) takeOverPartialMatch(m *patternMatcher, rawState int32, offset int64) {
 	f.state = rawState
 	matchStart := offset - int64(m.nodes[rawState].partial)

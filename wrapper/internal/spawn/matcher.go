@@ -69,8 +69,8 @@ func newPatternMatcher(patterns []string) *patternMatcher {
 	return m
 }
 
-// setMatchLengths sets the matched and partial fields of a node. Each is the length of the node's whole prefix if that
-// qualifies. Otherwise it is inherited from the node's fallback.
+// setMatchLengths sets the "matched" and "partial" fields of a trie node. The two flags say whether the node's text is
+// a complete pattern, and whether a longer pattern starts with that text.
 func (m *patternMatcher) setMatchLengths(p pendingNode, isPattern, startsLongerPattern bool) {
 	node := &m.nodes[p.index]
 	fallback := m.nodes[node.fallback]
@@ -83,7 +83,8 @@ func (m *patternMatcher) setMatchLengths(p pendingNode, isPattern, startsLongerP
 	}
 }
 
-// addChild appends the node that follows parent on the byte label, and returns its index.
+// addChild adds a trie node under the given parent, and returns the new node's index. The label is the byte that leads
+// from the parent to the new node.
 func (m *patternMatcher) addChild(parent int32, label byte) int32 {
 	index := int32(len(m.nodes))
 	var child trieNode
@@ -97,7 +98,8 @@ func (m *patternMatcher) addChild(parent int32, label byte) int32 {
 	return index
 }
 
-// countSameByteAt returns how many patterns at the start of the list have the same byte at the given position.
+// countSameByteAt counts consecutive patterns, starting with the first one, that have the same byte at the given
+// position.
 func countSameByteAt(patterns []string, position int32) int {
 	n := 1
 	for n < len(patterns) && patterns[n][position] == patterns[0][position] {

@@ -88,8 +88,8 @@ func (d *demo) prepare() (err error) {
 	)
 }
 
-// writeConfig writes the sample configuration in the user's time zone, and loads it into d.files. It also sets
-// d.started.
+// writeConfig writes the sample configuration, and loads it into d.files. The sample jobs use the user's time zone. The
+// method also sets d.started to the current time.
 func (d *demo) writeConfig(wrapper string) error {
 	zone, err := zones.Load(sample.LocalZone())
 	if err != nil {

@@ -96,7 +96,8 @@ func (d *demo) killAllProcesses() {
 // nodePIDs finds the nodes by their --data-dir argument.
 func (d *demo) nodePIDs() []int { return d.findPIDsByPathArgument(`/n[0-9]`) }
 
-// wrapperPIDs finds the wrappers by the state directories of their simulated machines.
+// wrapperPIDs returns the process IDs of the demo's wrappers. It looks for processes that have a simulated machine's
+// state directory on their command line.
 func (d *demo) wrapperPIDs() []int { return d.findPIDsByPathArgument(`/machines/.*/machines/[^/]*`) }
 
 // findPIDsByPathArgument finds processes by a path on their command line. The path must be the demo's directory

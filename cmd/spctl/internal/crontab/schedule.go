@@ -156,8 +156,8 @@ func (f timeFieldSpec) parseValueSet(field string) (set uint64, err error) {
 	return set, nil
 }
 
-// parseItem parses one of a field's comma-separated items, such as "1", "10-30" or "*/5". The item selects the values
-// from first to last, in steps of step.
+// parseItem parses one comma-separated item of a cron field, such as "1", "10-30" or "*/5". It returns the first value,
+// the last value and the step. For example, "10-30/5" gives 10, 30 and 5.
 func (f timeFieldSpec) parseItem(item string) (first, last, step int, err error) {
 	rangeText, stepText, hasStep := strings.Cut(item, "/")
 	if strings.Contains(rangeText, "~") {

@@ -138,7 +138,8 @@ func guessUserColumn(afterSchedule string) userColumnGuess {
 	return columnUnknown
 }
 
-// guessUserOrProgram is guessUserColumn for a first word that is common both as a user and as a program, such as "git".
+// guessUserOrProgram guesses whether a crontab line has a user column, given the first two words after the schedule. It
+// handles the case where the first word could be either a user or a program, such as "git".
 func guessUserOrProgram(first, second string) userColumnGuess {
 	switch {
 	case first == "sync": // the only such program whose first argument is a path

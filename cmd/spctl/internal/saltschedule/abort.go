@@ -149,8 +149,8 @@ func (r *sourceReader) entryOrder() (names []string) {
 	return names
 }
 
-// excludeUnreachedEntries excludes the entries that follow a crashing entry from the import, by setting their obstacle.
-// crashing holds entry names.
+// excludeUnreachedEntries excludes from the import any entry that Salt's scheduler never reaches, because an earlier
+// entry crashes the scheduler. The crashing argument lists the names of the entries that cause a crash.
 func (r *sourceReader) excludeUnreachedEntries(entries []*scheduleEntry, crashing []string) {
 	if len(crashing) == 0 {
 		return
@@ -174,11 +174,14 @@ func (r *sourceReader) excludeUnreachedEntries(entries []*scheduleEntry, crashin
 	}
 }
 
-// mayBlockAdvice ends each warning that says "Salt's scheduler may fail".
+// mayBlockAdvice is the second half of the warning that begins "Salt's scheduler may fail on ENTRY".
 const mayBlockAdvice = "and then skip the entries after it: check that this one ran"
 
-// warnAboutBlockedEntries adds a warning to each schedule entry that Salt may never reach. entries are those of the
-// current file, and crashing and unparsable hold the names of its bad ones.
+// warnAboutBlockedEntries adds a warning to each schedule entry that Salt may never reach because it fails on an
+// earlier entry.
+//
+// All three arguments describe the current file. The first holds its entries, and the other two hold the names of its
+// broken entries.
 func (r *sourceReader) warnAboutBlockedEntries(entries []*scheduleEntry, crashing, unparsable []string) {
 	// Salt merges the files in an unknown order, so any entry of another file may come later.
 	if blockers := slices.Concat(crashing, unparsable); len(blockers) > 0 {
@@ -203,8 +206,8 @@ func (r *sourceReader) warnAboutBlockedEntries(entries []*scheduleEntry, crashin
 	}
 }
 
-// warnAboutAbortingEntry warns that the current file has an entry, called name, that may stop Salt's scheduler. The
-// warning is added later to each entry, in any file, for which affects returns true.
+// warnAboutAbortingEntry records a warning that the named entry in the current file may stop Salt's scheduler. The
+// affects callback is called later, for the entries of all files. It selects the entries that get the warning.
 func (r *sourceReader) warnAboutAbortingEntry(name string, affects func(*scheduleEntry) bool) {
 	r.addWarningForEntries("has "+name+", on which Salt's scheduler may fail "+mayBlockAdvice, affects)
 }

@@ -72,8 +72,9 @@ func checkArguments(args []any, kwargs map[string]any) error {
 	return nil
 }
 
-// hasMultiKeyMappingArgument reports whether the entry passes its function a mapping with several keys, whose order may
-// matter. It ignores the "env" argument, because the order of environment variables doesn't matter.
+// hasMultiKeyMappingArgument reports whether any argument of the entry's Salt function contains a mapping with several
+// keys. The order of those keys may matter. The "env" argument is ignored, because environment variables can be in any
+// order.
 func (e *scheduleEntry) hasMultiKeyMappingArgument() bool {
 	call, _ := e.readFunctionCall()
 	delete(call.kwargs, "env")

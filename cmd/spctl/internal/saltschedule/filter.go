@@ -52,7 +52,7 @@ func (f *startFilter) allowsDate(at time.Time, splay int) bool {
 	return f.until.IsZero() || addSeconds(at, splay).Before(f.until)
 }
 
-// dailyWindowStart returns the time of day from which a daily filter lets the job run.
+// dailyWindowStart returns the time of day at which the allowed period begins. It applies only to daily filters.
 func (f *startFilter) dailyWindowStart() int {
 	if f.outside {
 		return f.to
@@ -60,8 +60,8 @@ func (f *startFilter) dailyWindowStart() int {
 	return f.from
 }
 
-// secondsUntilWindowEnd returns how many seconds after the given time of day a job may still start. The filter must
-// allow that time. If it allows all times of day, the result is maxSplay.
+// secondsUntilWindowEnd returns the number of seconds from the given time of day to the end of the filter's daily
+// window. The given time must be inside the window. If the filter has no daily window, the result is maxSplay.
 func (f *startFilter) secondsUntilWindowEnd(at int) int {
 	switch {
 	case !f.daily:
@@ -162,8 +162,8 @@ func parseAfterOrUntil(key string, v any) (f startFilter, err error) {
 	return startFilter{key: key, until: date}, nil
 }
 
-// applyFilter removes the start times that p.filter excludes, and sets the plan's first and last day. It also shortens
-// the splay, so that the delay can't push a start into an excluded period.
+// applyFilter removes the start times that p.filter excludes, and sets the first and last day of the plan. It also
+// shortens the splay (the random delay), so that a delayed job never starts in an excluded period.
 func (e *scheduleEntry) applyFilter(p *startPlan) error {
 	removedAny, longestSplay := p.removeExcludedTimes()
 	if len(p.timings) == 0 {
@@ -225,8 +225,8 @@ func (p *startPlan) removeExcludedTimes() (removedAny bool, longestSplay int) {
 	return removedAny, longestSplay
 }
 
-// setFirstAndLastDay sets the plan's first and last day from the entry's "after" and "until" keys. earliest and latest
-// are the first and last time of day at which a start can happen.
+// setFirstAndLastDay converts the entry's "after" and "until" keys to the plan's first and last day. The arguments
+// earliest and latest are the job's first and last start time on any day, in seconds since midnight.
 func (e *scheduleEntry) setFirstAndLastDay(p *startPlan, earliest, latest int) {
 	// A job's schedule covers only whole days. If only some of a day's starts are allowed, that day is dropped.
 	const droppedDayWarning = "%s falls between its starts on %s, so the job doesn't run on that day"

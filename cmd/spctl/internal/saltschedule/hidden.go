@@ -103,8 +103,8 @@ func (d UnlistedScheduleDetails) restoreOmittedFields(schedule map[string]any) {
 	}
 }
 
-// hasDetailsFromAllMinions reports whether [UnlistedScheduleDetails] are available for all of the entry's minions. It
-// returns false if the entry names no minions.
+// hasDetailsFromAllMinions reports whether each of the entry's minions has provided its [UnlistedScheduleDetails]. It
+// returns false if the entry has no list of minions.
 func (e *scheduleEntry) hasDetailsFromAllMinions() bool {
 	for _, minion := range e.targets.minions {
 		details := e.src.Hidden[minion]

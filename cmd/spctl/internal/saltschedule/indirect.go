@@ -31,8 +31,8 @@ var (
 // "onfail_in: b" in state a acts like "onfail: a" in state b.
 var reverseRequisiteKeys = []string{"onchanges_in", "onfail_in", "prereq_in", "use_in"}
 
-// excludeIndirectlyEditedEntries searches a Salt state file for states that change schedule entries indirectly, and
-// excludes those entries from the import. It returns true if any state calls a function such as schedule.delete.
+// excludeIndirectlyEditedEntries excludes schedule entries from the import if the given Salt state file changes them
+// indirectly. It returns true if the file calls a function such as schedule.delete.
 func (r *sourceReader) excludeIndirectlyEditedEntries(document map[string]any) (hasCall bool) {
 	for _, id := range sortedKeys(document) {
 		declaration, _ := asMap(document[id])
@@ -75,8 +75,9 @@ func (r *sourceReader) excludeEntriesEditedByCalls(id string, arguments []any) b
 	return len(calls) > 0
 }
 
-// excludeEntriesNamedByRequisites searches one state for reverse requisites, and excludes the entries of the states
-// that they refer to.
+// excludeEntriesNamedByRequisites excludes a schedule entry from the import if the given Salt state modifies it. A
+// state modifies another through a reverse requisite, such as "onfail_in". The id and arguments parameters describe the
+// state that has the requisite.
 func (r *sourceReader) excludeEntriesNamedByRequisites(id string, arguments []any) {
 	for _, item := range arguments {
 		argument, _ := asMap(item)

@@ -12,7 +12,8 @@ import (
 // another. The result depends on the order of the files, which the importer doesn't know. While it reads each file, it
 // records such settings as overrides. After the last file, it leaves out the entries that the overrides affect.
 
-// mergeAdvice continues a message such as "FILE disables it". It tells the user how to import what Salt really runs.
+// mergeAdvice is appended to messages about one schedule file overriding another. It tells the user how to import the
+// merged schedule, which is what Salt really runs.
 const mergeAdvice = ", possibly on the same minions: import the merged result, with --minions"
 
 // entryOverride is a Salt setting that disables, removes or changes schedule entries, possibly in other files. The
@@ -26,17 +27,16 @@ type entryOverride struct {
 	warnOnly bool
 }
 
-// excludeAffectedEntries records that the current file disables or changes some schedule entries, so that they are not
-// imported. The affects function selects the entries. Only entries that may run on one of this file's minions are
-// excluded.
+// excludeAffectedEntries keeps some schedule entries out of the import, because the current file disables or changes
+// them. An entry is excluded if affects(entry) is true and the entry may run on one of the file's minions.
 //
-// The reason text is shown after the file's name, so it must start with a verb, as in "disables it".
+// The reason is shown after the file's name, so it must start with a verb, as in "disables it".
 func (r *sourceReader) excludeAffectedEntries(reason string, affects func(*scheduleEntry) bool) {
 	r.recordOverride(entryOverride{reason: reason, affects: affects})
 }
 
-// addWarningForEntries is like excludeAffectedEntries, but it does not exclude the affected entries from the import. It
-// only attaches the given reason to them as a warning.
+// addWarningForEntries attaches the given reason as a warning to each entry for which the affects function returns
+// true. The entries are still imported.
 func (r *sourceReader) addWarningForEntries(reason string, affects func(*scheduleEntry) bool) {
 	r.recordOverride(entryOverride{reason: reason, affects: affects, warnOnly: true})
 }
@@ -159,8 +159,8 @@ func (c *converter) dropOverriddenEntries(entries []*scheduleEntry, overrides []
 	return kept
 }
 
-// applyOverrides returns an error if one of the overrides excludes e from the import. The overrides that only warn are
-// added to e.differences, the list of warnings about the converted job.
+// applyOverrides applies the overrides that affect the entry. If an override excludes the entry from the import, it
+// returns an error. If an override is only a warning, it adds the warning to e.differences.
 func (e *scheduleEntry) applyOverrides(overrides []entryOverride) error {
 	for _, o := range overrides {
 		applies := o.master == e.master && o.affects(e) && o.targets.mayOverlap(e.targets)
@@ -177,8 +177,11 @@ func (e *scheduleEntry) applyOverrides(overrides []entryOverride) error {
 	return nil
 }
 
-// checkOtherDefinitions returns an error if a different definition of e's name applies to one of e's minions. If that
-// is unclear, it only adds a warning to e. definitions holds the entries with that name, including e.
+// checkOtherDefinitions returns an error if e conflicts with another entry of the same name. Two entries conflict if
+// they differ and apply to the same minion. If a conflict is possible but not certain, the method only adds a warning
+// to e.
+//
+// The definitions argument holds all entries with that name, including e.
 func (e *scheduleEntry) checkOtherDefinitions(definitions []*scheduleEntry) error {
 	for _, other := range definitions {
 		mayShareMinion := other.master == e.master && other.targets.mayOverlap(e.targets)

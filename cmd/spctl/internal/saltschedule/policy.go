@@ -7,8 +7,9 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// commandPolicy holds a minion's cmd_blacklist_glob and cmd_whitelist_glob settings. They limit which commands
-// functions such as cmd.run may execute. They come from a file, or from a minion's JSON (UnlistedScheduleDetails).
+// commandPolicy limits the shell commands that a minion may run through Salt functions such as cmd.run. It holds the
+// minion's cmd_blacklist_glob and cmd_whitelist_glob settings. The settings are read from a file, or from the minion's
+// JSON response (see UnlistedScheduleDetails).
 type commandPolicy struct {
 	Blacklist any `json:"blacklist"`
 	Whitelist any `json:"whitelist"`

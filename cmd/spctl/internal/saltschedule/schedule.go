@@ -73,7 +73,8 @@ func (r *sourceReader) readSchedule(targets targetSet, schedule map[string]any) 
 	r.entries = append(r.entries, entries...)
 }
 
-// newScheduleEntry returns the named entry of a schedule. ownFields holds the keys that the entry itself sets.
+// newScheduleEntry builds one entry of a Salt schedule. The ownFields map holds the entry's own settings, and the
+// schedule map holds the whole schedule.
 func (r *sourceReader) newScheduleEntry(
 	name string, targets targetSet, ownFields, schedule map[string]any,
 ) *scheduleEntry {

@@ -30,8 +30,8 @@ var (
 	// bashVariable matches the variables that bash sets, and other shells don't.
 	bashVariable = regexp.MustCompile(`^(S?RANDOM|PIPESTATUS|BASH.*|HOSTNAME|(HOST|OS|MACH)TYPE|E?UID|GROUPS|SECONDS|` +
 		`EPOCH.*|SHLVL|SHELLOPTS|LINENO|FUNCNAME|DIRSTACK|_|0)$`)
-	// portableArithmetic matches a shell expression such as $((a + 1)) if it uses only the basic operators. None of
-	// +, - and * may directly follow another, which rules out ++, -- and **.
+	// portableArithmetic matches shell arithmetic that uses only the basic operators, such as $((a + 1)). It rejects
+	// "++", "--", "**" and any other pair of those three characters.
 	portableArithmetic = regexp.MustCompile(`^([-+*]?[\w\s$(){}/%])*$`)
 	// portableDescriptor matches the file descriptors that every shell accepts in a redirection: one digit, or "-".
 	portableDescriptor = regexp.MustCompile(`^[0-9-]$`)
@@ -58,7 +58,9 @@ var portableOptions = map[string]*regexp.Regexp{
 }
 
 var (
-	noOptions   = regexp.MustCompile(`^--$`) // allows only the marker for the end of the options
+	// noOptions is the pattern for a command that may not have any options. It matches only "--", which marks the end
+	// of the options.
+	noOptions   = regexp.MustCompile(`^--$`)
 	testOptions = regexp.MustCompile(`^-([bcdefghLnprSstuwxz]|eq|ne|[gl][te]|[no]t|ef)$`)
 )
 

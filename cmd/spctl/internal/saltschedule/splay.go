@@ -21,8 +21,8 @@ const (
 	maxSplay = day
 )
 
-// longSplaySuffix ends two warnings, after words such as "skips the times that pass during". Both say that a job's
-// splay may last until the job is due again.
+// longSplaySuffix is the shared ending of two warnings. Both warn that a job's start delay (splay) may last until the
+// job is due again.
 const longSplaySuffix = "a machine's delay, which is the same in every run, so some machines always run it less often"
 
 // parseSplay parses an entry's "splay" into its minimum and maximum. v is either a number, or a mapping with "start"
@@ -83,8 +83,8 @@ func (e *scheduleEntry) applyIntervalSplay(p *startPlan, minDelay, maxDelay int)
 		formatSeconds(saltInterval+minDelay), formatSeconds(saltInterval+maxDelay), jobBehavior)
 }
 
-// applyFixedTimeSplay sets the splay for a "cron" or "when" entry. A job's splay always begins at zero. To keep Salt's
-// minimum delay, the method moves the start times later by minDelay.
+// applyFixedTimeSplay sets the splay (a random delay) for a "cron" or "when" entry. Salt's splay can have a minimum,
+// but the imported job's splay cannot. To get the same effect, the method moves the start times later by minDelay.
 func (e *scheduleEntry) applyFixedTimeSplay(p *startPlan, minDelay, maxDelay int) error {
 	p.splay = maxDelay - minDelay
 
@@ -138,9 +138,10 @@ func (p *startPlan) delayStarts(seconds int) error {
 	return nil
 }
 
-// checkSplayWithTimeFilter returns an error if Salt would stop running the entry for good. That can happen when an
-// entry has both a splay and a time filter, such as "skip_during_range". p.filter.key is the filter's name. Call it
-// only if the filter excludes at least one start time.
+// checkSplayWithTimeFilter returns an error if Salt would permanently stop running the entry. That can happen when an
+// entry has both a splay (a random delay) and a time filter, such as "skip_during_range".
+//
+// Call this method only if the filter excludes at least one start time.
 func (e *scheduleEntry) checkSplayWithTimeFilter(p *startPlan) error {
 	if !isTruthy(e.fields["splay"]) {
 		return nil
@@ -157,7 +158,8 @@ func (e *scheduleEntry) checkSplayWithTimeFilter(p *startPlan) error {
 	return nil
 }
 
-// shortenSplay reduces the plan's splay to at most limit. A limit below maxSplay comes from the entry's time filter.
+// shortenSplay caps p.splay, the longest random delay before the job starts. The limit is in seconds. It is either
+// maxSplay, or a lower value that keeps the job within the entry's allowed times.
 func (e *scheduleEntry) shortenSplay(p *startPlan, limit int) {
 	if p.splay <= limit {
 		return

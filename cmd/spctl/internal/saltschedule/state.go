@@ -77,8 +77,9 @@ func scheduleStates(document map[string]any) (states []saltScheduleState) {
 	return states
 }
 
-// stateArguments returns the arguments of the state "schedule.<function>", and whether that state was found.
-// declaration is the mapping under one ID in a state file.
+// stateArguments looks for a Salt state such as "schedule.present", and returns its arguments and whether it was found.
+// The function parameter is the part after the dot. The declaration parameter is the mapping under one ID in a state
+// file.
 func stateArguments(declaration map[string]any, function string) ([]any, bool) {
 	if items, ok := declaration["schedule."+function]; ok {
 		return asList(items), true
@@ -117,7 +118,8 @@ func (r *sourceReader) readStates(file *orderedMap, states []saltScheduleState) 
 	}
 }
 
-// entryRemovals maps the name of each entry that a state turns off to that state's function, "absent" or "disabled".
+// entryRemovals finds the schedule entries that the given Salt states remove or disable. It maps each entry's name to
+// "absent" or "disabled".
 func entryRemovals(states []saltScheduleState) map[string]string {
 	removals := make(map[string]string)
 	for _, state := range states {
@@ -130,7 +132,8 @@ func entryRemovals(states []saltScheduleState) map[string]string {
 	return removals
 }
 
-// addStateEntry adds the schedule entry that state defines, or a note that explains why it is skipped.
+// addStateEntry converts a Salt state to a schedule entry, and adds the entry to r. If the state can't be converted, it
+// adds a note with the reason instead.
 func (r *sourceReader) addStateEntry(state saltScheduleState) {
 	e := &scheduleEntry{src: r.src, name: state.name, stateID: state.id, targets: parseTargets(r.src.Targets)}
 	if err := e.setStateArguments(state); err != nil {

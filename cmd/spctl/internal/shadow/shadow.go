@@ -84,8 +84,8 @@ const (
 	// maxStartDelay is how late a run can start and still belong to its scheduled time. It can be short, because the
 	// Python Saltpeter never makes up for a missed start later.
 	maxStartDelay = 10 * time.Minute
-	// duplicateWindow is how soon a run must follow another start of the job, by either scheduler, to count as a
-	// second start for the same tick. A later run is reported as a manual run.
+	// duplicateWindow separates duplicate runs from manual ones. If either scheduler has started a job, another run
+	// within this time is reported as a duplicate. A later run is reported as manual.
 	duplicateWindow = time.Minute
 	// maxClockSkew is the tolerated difference between the clocks of the two schedulers.
 	maxClockSkew = time.Second

@@ -97,8 +97,8 @@ func (c *SimulatedProgramCall) firstArg() string {
 // call in the sample history, and negative for a call in the running demo.
 func (c *SimulatedProgramCall) timeBeforeDemoStart() time.Duration { return c.DemoStart.Sub(c.Time) }
 
-// isInPastPeriod reports whether the call's simulated time falls within a given period before the demo started. For
-// example, isInPastPeriod(9*time.Hour, time.Hour) is true from nine to eight hours before the demo started.
+// isInPastPeriod reports whether this call takes place during a given period of the demo's simulated history. For
+// example, with ago = 9h and length = 1h, the period begins 9 hours before the demo starts and lasts 1 hour.
 func (c *SimulatedProgramCall) isInPastPeriod(ago, length time.Duration) bool {
 	return c.timeBeforeDemoStart() <= ago && c.timeBeforeDemoStart() > ago-length
 }
