@@ -43,7 +43,7 @@ func summaryTitle(changes []Change) string {
 	const maxClusterTitles = 2
 	parts := clusterTitles
 	if more := len(clusterTitles) - maxClusterTitles; more > 0 {
-		parts = append(clusterTitles[:maxClusterTitles], fmt.Sprintf("%d more cluster alerts", more))
+		parts = append(parts[:maxClusterTitles], fmt.Sprintf("%d more cluster alerts", more))
 	}
 	for _, phrase := range countFormats {
 		if n := count[phrase.kind]; n == 1 {
