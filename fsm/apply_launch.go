@@ -100,7 +100,7 @@ func (a *applier) pickNextBatchTargets(r *run) []uint32 {
 	slots := a.s.resourceSlotBudgetFor(r)
 
 	// Consider only the targets whose splay delay is over, which come first. A canceled run must end all its targets.
-	cancelReason := a.recheckRunWaitingForResource(r)
+	cancelReason := a.recordCancelReasonAfterWait(r)
 	end := r.numTargetsPastSplayDelay()
 	if cancelReason != "" {
 		end = r.numTargets()
@@ -127,10 +127,9 @@ func (a *applier) pickNextBatchTargets(r *run) []uint32 {
 	return picked
 }
 
-// recheckRunWaitingForResource checks whether r should still start after it has waited for a shared resource. For
-// example, the job may have been removed during the wait. It returns the reason to cancel r, or "" to let r proceed. It
-// also stores the reason in r.Text.
-func (a *applier) recheckRunWaitingForResource(r *run) string {
+// recordCancelReasonAfterWait returns the reason to cancel a run that has waited for a shared resource, or "" if the
+// run may still start. For example, the job may have been removed during the wait. The reason is also stored in r.Text.
+func (a *applier) recordCancelReasonAfterWait(r *run) string {
 	// Only runs that use resources are checked, and only before their first launch.
 	if len(a.s.resourcesOf(r)) == 0 || len(r.Batches) > 0 {
 		return ""

@@ -101,8 +101,8 @@ func (c *EndTargets) apply(a *applier) any {
 	cancelReason := "" // why the whole run may no longer start
 	deadlinePassed := false
 	if maySkip {
-		cancelReason = a.recheckRunWaitingForResource(r) // also stores the reason in r.Text
-		deadline := a.s.startDeadlineWithSplay(r)        // 0 if there is none
+		cancelReason = a.recordCancelReasonAfterWait(r) // also stores the reason in r.Text
+		deadline := a.s.startDeadlineWithSplay(r)       // 0 if there is none
 		deadlinePassed = deadline != 0 && a.env.Millis >= deadline
 	}
 

@@ -192,7 +192,7 @@ func (b *Bridge) fetchReturnsIntoCache(ctx context.Context, jid string, minions 
 		onPart:            cacheReturn,
 	})
 	if err != nil {
-		b.returns.recordJobCacheLookupFailure(jid)
+		b.returns.allowImmediateLookup(jid)
 		return err
 	}
 	b.returns.recordJobCacheLookupSuccess(jid, time.Since(start))

@@ -188,9 +188,9 @@ func (c *returnCache) takeMinionsDueForLookup(jid string, minions []string, now 
 	return missing
 }
 
-// recordJobCacheLookupFailure notes a failed lookup in the Salt master's job cache. The next lookup of the same Salt
-// job may then happen without the usual delay.
-func (c *returnCache) recordJobCacheLookupFailure(jid string) {
+// allowImmediateLookup lets the next lookup of a Salt job in the master's job cache happen without the usual delay.
+// Call it after a lookup has failed.
+func (c *returnCache) allowImmediateLookup(jid string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.getOrAddJob(jid).nextLookup = time.Time{}

@@ -37,7 +37,7 @@ func newFileCache(fs FS, dir string, maxIdle int) *fileCache {
 // acquire returns an open file, which the caller must pass to c.release when it is done. If create is true, the file is
 // created, or truncated if it exists.
 func (c *fileCache) acquire(name string, create bool) (*fileHandle, error) {
-	if h := c.acquireCached(name, create); h != nil {
+	if h := c.acquireIfOpen(name, create); h != nil {
 		return h, nil
 	}
 
@@ -61,9 +61,9 @@ func (c *fileCache) acquire(name string, create bool) (*fileHandle, error) {
 	return h, nil
 }
 
-// acquireCached returns the named file's handle if the file is already open, or else nil. If the create argument is
+// acquireIfOpen returns the named file's handle if the file is already open, or else nil. If the create argument is
 // true, it evicts any cached handle and returns nil, so that the caller reopens the file.
-func (c *fileCache) acquireCached(name string, create bool) *fileHandle {
+func (c *fileCache) acquireIfOpen(name string, create bool) *fileHandle {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	h := c.open[name]

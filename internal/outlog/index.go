@@ -134,12 +134,12 @@ func (idx *frameIndex) drop(k Key) {
 	id := idx.byKey.idAt(slot)
 	idx.releaseEntry(idx.entryAt(id))
 	idx.byKey.remove(slot, idx.keyHashOf)
-	idx.removeFromRing(id)
+	idx.unlinkFromRun(id)
 }
 
-// removeFromRing removes an index entry from its ring, the circular list that links all entries of one run. As a side
+// unlinkFromRun removes an index entry from the circular list (ring) that links all entries of one run. As a side
 // effect, another entry may get a different ID.
-func (idx *frameIndex) removeFromRing(id uint32) {
+func (idx *frameIndex) unlinkFromRun(id uint32) {
 	e := idx.entryAt(id)
 	runSlot, _ := idx.findRunSlot(e.run)
 	if e.nextInRun == id { // e is the only entry in the ring
