@@ -17,6 +17,7 @@ var defaultShells = []string{"", "/bin/sh", "/usr/bin/sh", "sh"}
 // reports whether the line can become a job.
 func (r *crontabParser) convertCommand(e *cronEntry, text string) bool {
 	command, input, hasInput := cutStdin(text)
+	command = r.unescapeCommand(e.line, command)
 	parser := syntax.NewParser(syntax.Variant(syntax.LangBash), syntax.KeepComments(true)) // for isSimpleCommand
 	parsed, err := parser.Parse(strings.NewReader(command), "")
 	switch {
@@ -46,6 +47,7 @@ func (r *crontabParser) convertCommand(e *cronEntry, text string) bool {
 
 	// The text after cron's % becomes a here-document. Braces make it the input of a whole pipeline or list.
 	if hasInput { // parsed is valid, because a parse error with input returned above
+		command = escapeFinalBackslash(command)
 		if !hasCustomShell && !isSimpleCommand(parsed) {
 			command = "{ " + command + "\n}"
 		}
@@ -72,26 +74,41 @@ func (e *cronEntry) shell() (name string) {
 }
 
 // cutStdin splits a crontab command into the shell command and its standard input. As in cron, the first unescaped %
-// separates the two, and each further % becomes a newline.
+// separates the two, and each further % becomes a newline. The command keeps its backslashes.
 func cutStdin(text string) (command, input string, hasInput bool) {
-	var commandBuf, inputBuf strings.Builder
-	current := &commandBuf
-	for i := 0; i < len(text); i++ {
-		c := text[i]
-		switch {
-		case c == '\\' && i+1 < len(text) && text[i+1] == '%':
-			current.WriteByte('%')
-			i++
-		case c == '%' && !hasInput:
-			hasInput = true
-			current = &inputBuf
-		case c == '%':
-			current.WriteByte('\n')
-		default:
-			current.WriteByte(c)
+	command = text
+	for i := 0; i < len(text) && !hasInput; i++ {
+		switch text[i] {
+		case '\\':
+			i++ // the next character is escaped, even if it is another backslash
+		case '%':
+			command, input, hasInput = text[:i], text[i+1:], true
 		}
 	}
-	return strings.TrimRight(commandBuf.String(), " \t"), inputBuf.String(), hasInput
+	return strings.TrimRight(command, " \t"), strings.NewReplacer(`\%`, "%", "%", "\n").Replace(input), hasInput
+}
+
+// unescapeCommand removes the backslashes that cron removes before it passes a command to the shell. Every cron turns
+// \% into %. Debian's cron also turns two backslashes into one.
+func (r *crontabParser) unescapeCommand(line int, command string) string {
+	const twoBackslashes = `\\`
+	replacement, effect := twoBackslashes, "stays as it is"
+	if r.flavor == Debian {
+		replacement, effect = `\`, "becomes one backslash"
+	}
+	if !r.flavorCertain && strings.Contains(command, twoBackslashes) {
+		r.addNote(line, `\\ %s, as under %s%s`, effect, r.cronFlavorName(), r.cronFlavorHint())
+	}
+	return strings.NewReplacer(`\%`, "%", twoBackslashes, replacement).Replace(command)
+}
+
+// escapeFinalBackslash escapes a lone backslash at the end of a shell command, so that text can follow the command.
+func escapeFinalBackslash(command string) string {
+	backslashCount := len(command) - len(strings.TrimRight(command, `\`))
+	if backslashCount%2 == 1 {
+		return command + `\`
+	}
+	return command
 }
 
 // withHeredoc returns a shell script that runs command with the given input as a here-document.

@@ -167,11 +167,12 @@ func TestConvertDetectsUser(t *testing.T) {
 	}
 }
 
-// A line that cron never ran is reported with the reason and does not become a job.
+// An invalid line is reported with the reason and does not become a job.
 func TestConvertSkipsInvalidLines(t *testing.T) {
 	for _, tc := range []struct{ line, want string }{
 		{"5/15 * * * * /x", `bad minute "5/15"`},
 		{"* * * * fri-mon /x", "goes backwards"},
+		{"0 5,22-2 * * * /x", "check whether this line ran"},
 		{"60 * * * * /x", "not between 0 and 59"},
 		{"*/0 * * * * /x", "greater than 0"},
 		{"* * L * * /x", "bad day of month"},
@@ -206,6 +207,31 @@ func TestConvertPercentSign(t *testing.T) {
 		jobs, notes := convertLines(t, Options{Personal: true}, "", "* * * * * "+tc.line)
 		if len(jobs) != 1 || jobs[0].Command != tc.want {
 			t.Errorf("%s: jobs = %+v, notes = %v; want one job with the converted command", tc.line, jobs, notes)
+		}
+	}
+}
+
+func TestConvertDoubleBackslash(t *testing.T) {
+	for _, tc := range []struct {
+		opts       Options
+		line, want string
+		noteCount  int
+	}{
+		{Options{Cron: Debian}, `echo 'a\\b' 'c\d'`, `echo 'a\b' 'c\d'`, 0},
+		{Options{Cron: Cronie}, `echo 'a\\b' 'c\d'`, `echo 'a\\b' 'c\d'`, 0},
+		{Options{Guess: Debian}, `echo 'a\\b'`, `echo 'a\b'`, 1},
+		{Options{Guess: Cronie}, `echo 'a\\b'`, `echo 'a\\b'`, 1},
+		{Options{Cron: Cronie}, `cat a\\%b`, "cat a\\\\ <<'INPUT'\nb\nINPUT\n", 0},
+		{Options{Cron: Cronie}, `echo \\\%`, `echo \\%`, 0},
+		{Options{Cron: Debian}, `cat%a\\b\%c\\%d\e`, "cat <<'INPUT'\n" + `a\\b%c\%d\e` + "\nINPUT\n", 0},
+		// A single backslash at the end would join the command with the here-document.
+		{Options{Cron: Debian}, `cat a\\%b`, "cat a\\\\ <<'INPUT'\nb\nINPUT\n", 0},
+	} {
+		tc.opts.Personal = true
+		jobs, notes := convertLines(t, tc.opts, "", "* * * * * "+tc.line)
+		if len(jobs) != 1 || jobs[0].Command != tc.want || len(notes) != tc.noteCount {
+			t.Errorf("%s with %+v: jobs = %+v, notes = %v; want the command %q and %d notes",
+				tc.line, tc.opts, jobs, notes, tc.want, tc.noteCount)
 		}
 	}
 }

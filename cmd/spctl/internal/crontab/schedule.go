@@ -89,7 +89,12 @@ func cutStandardSchedule(body string) (s schedule, rest string, err error) {
 			return s, "", fmt.Errorf("is neither a job nor a variable: expected %d fields and a command",
 				len(timeFieldSpecs))
 		}
-		if fields[i], err = spec.translate(fields[i]); err != nil {
+		fields[i], err = spec.translate(fields[i])
+		if errors.Is(err, errBackwardRange) {
+			// Debian's cron ignores such a range, and runs the line if the rest of the schedule matches.
+			return s, "", fmt.Errorf("%w, which selects nothing in cron: check whether this line ran", err)
+		}
+		if err != nil {
 			return s, "", fmt.Errorf("cron never ran this line: %w", err)
 		}
 	}
@@ -156,6 +161,8 @@ func (f timeFieldSpec) parseValueSet(field string) (set uint64, err error) {
 	return set, nil
 }
 
+var errBackwardRange = errors.New("goes backwards")
+
 // parseItem parses one comma-separated item of a cron field, such as "1", "10-30" or "*/5". It returns the first value,
 // the last value and the step. For example, "10-30/5" gives 10, 30 and 5.
 func (f timeFieldSpec) parseItem(item string) (first, last, step int, err error) {
@@ -186,7 +193,7 @@ func (f timeFieldSpec) parseItem(item string) (first, last, step int, err error)
 		}
 	}
 	if first > last {
-		return 0, 0, 0, fmt.Errorf("the range %q goes backwards", rangeText)
+		return 0, 0, 0, fmt.Errorf("the range %q %w", rangeText, errBackwardRange)
 	}
 
 	// Any larger step also selects only the first value, but adding it could overflow.
