@@ -14,13 +14,13 @@ type runSuccessThresholds struct {
 
 // readSuccessThresholds reads the keys "unreachable" and "success" from a job or from saltpeter_config.
 func (r *mapReader) readSuccessThresholds(fallback runSuccessThresholds) runSuccessThresholds {
-	out := runSuccessThresholds{
-		unreachable: r.readUnreachableShare(fallback.unreachable),
-		success:     r.readPercentage("success", fallback.success),
-	}
-	if f, ok := r.lookUpKey("success"); ok && out.success == 0 {
-		r.reportError(f, "write 1% or more; to ignore machines that are down, use unreachable: ignore",
-			"is zero, so a run would succeed even if every machine failed")
+	out := runSuccessThresholds{unreachable: r.readUnreachableShare(fallback.unreachable), success: fallback.success}
+	if f, ok := r.lookUpKey("success"); ok {
+		out.success = r.parsePercentage(f, saltpeter.FullShare, "write a percentage up to 100%, such as 95%")
+		if out.success == 0 {
+			r.reportError(f, "write 1% or more; to ignore machines that are down, use unreachable: ignore",
+				"is zero, so a run would succeed even if every machine failed")
+		}
 	}
 
 	// 100% is the default. Store it as 0, so that the job is encoded the same way as without the key.

@@ -34,8 +34,8 @@ func TestJobThresholds(t *testing.T) {
 		"success: 101%":      "such as 95%",
 		"success: 0%":        "machines that are down, use unreachable: ignore",
 	} {
-		if r := loadYAML(jobYAML(keys)); r.OK() || !strings.Contains(r.String(), hint) {
-			t.Errorf("%s: the expected error and hint are missing: %s", keys, r)
+		if r := loadYAML(jobYAML(keys)); len(r.Problems) != 1 || r.OK() || !strings.Contains(r.String(), hint) {
+			t.Errorf("%s: want one error with the hint %q, got: %s", keys, hint, r)
 		}
 	}
 }
