@@ -124,14 +124,15 @@ func MachinesWithOlderFailures(v View, j *saltpeter.JobStatus) []string {
 }
 
 // machinesFailingFromOtherRuns lists the machines where the job is currently failing. It leaves out the machines that
-// failed in the run with the given number.
+// failed or were killed in the run with the given number.
 func machinesFailingFromOtherRuns(v View, j *saltpeter.JobStatus, run uint64) []string {
 	names := failingMachineNames(j)
 	if len(names) == 0 {
 		return nil
 	}
 	failedInRun := map[string]bool{}
-	v.FindOutcomes(run, index.IsFailure, func(machine string) { failedInRun[machine] = true })
+	isFailedOrKilled := func(s saltpeter.TargetState) bool { return index.IsFailure(s) || s == saltpeter.Killed }
+	v.FindOutcomes(run, isFailedOrKilled, func(machine string) { failedInRun[machine] = true })
 	return slices.DeleteFunc(names, func(name string) bool { return failedInRun[name] })
 }
 

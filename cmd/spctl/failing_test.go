@@ -69,6 +69,24 @@ func TestFailedRerunDoesNotHideOtherFailingMachines(t *testing.T) {
 	assertCommandPrints(t, n, "report", 0, "also still failing on db08\n")
 }
 
+func TestKilledMachineIsNoEarlierFailure(t *testing.T) {
+	n := apitest.New()
+	n.AddJob("dump", func(s *saltpeter.JobStatus) { s.FailsOn = []string{"db07"} })
+	run := n.AddRun("dump", n.Now().Add(-time.Hour), "db07", "db08")
+	n.FinishTarget(run.Num, 0, saltpeter.Killed, 0)
+	n.FinishTarget(run.Num, 1, saltpeter.Failed, 1)
+	if out := assertCommandPrints(t, n, "why dump", 0, "db07"); strings.Contains(out, "earlier") {
+		t.Errorf("the job's only run is reported with earlier failures:\n%s", out)
+	}
+}
+
+func TestBusyMachinesAreNoTargetingProblem(t *testing.T) {
+	run := api.Run{State: saltpeter.RunNoTargets.String(), Counts: map[string]int{saltpeter.Overlapping.String(): 2}}
+	if isTargetingProblem(&run) {
+		t.Error("a run whose machines were all busy is blamed on the job's targets")
+	}
+}
+
 func TestFailedLogsSkipRunsThatHideTheFailure(t *testing.T) {
 	n := apitest.New()
 	n.AddJob("dump", nil)

@@ -165,8 +165,7 @@ func (c *cli) printMaintenanceImpact(scope string, m *api.Maintenance) {
 			units.FormatCount(covers.Jobs, "job"), effect, printable(strings.Join(next, ", ")))
 	}
 
-	shownCount := min(len(covers.RunIDs), maxExamples)
-	ids := printable(strings.Join(covers.RunIDs[:shownCount], ", "))
+	ids := printable(joinNamesUpTo(covers.RunIDs, covers.Runs, maxExamples))
 	switch {
 	case covers.Runs == 1:
 		c.stderrUnlessQuiet("1 run in progress continues: %s\n", ids)

@@ -19,3 +19,12 @@ func TestMaintenanceAnnouncesDroppedRun(t *testing.T) {
 		t.Errorf("exit %d, want 0 and only a notice that 1 waiting run will be dropped: %s", code, errs)
 	}
 }
+
+func TestMaintenanceCountsRunsThatItDoesNotName(t *testing.T) {
+	n := apitest.New()
+	for _, job := range []string{"a", "b", "c", "d", "e"} {
+		n.AddJob(job, nil)
+		n.AddRun(job, n.Now(), "web-1")
+	}
+	assertCommandPrints(t, n, "maintenance on -m web-1 --for 1h", 0, " and 2 more\n")
+}

@@ -147,7 +147,8 @@ func moreLinesSuffix(group *api.MachineGroup) string {
 // isTargetingProblem reports whether a run reached no machine, and the job's target expression may be the cause.
 func isTargetingProblem(r *api.Run) bool {
 	// EndReason is set only in special cases, such as a run that was canceled or was too late.
-	hasOtherCause := r.EndReason != "" || r.Counts[saltpeter.InMaintenance.String()] > 0
+	skippedCount := r.Counts[saltpeter.InMaintenance.String()] + r.Counts[saltpeter.Overlapping.String()]
+	hasOtherCause := r.EndReason != "" || skippedCount > 0
 	if hasOtherCause {
 		return false
 	}
