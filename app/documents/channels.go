@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"encoding/json"
 	"net/http"
+	"slices"
 	"time"
 
 	"github.com/syscollective/saltpeter"
@@ -137,19 +138,49 @@ func (d runHistoryForNotifications) Retries(run uint64) int {
 	return 0
 }
 
-// Wrong returns the run's first failed targets, up to limit.
+// Wrong returns up to limit failed targets of the run. The run's own come first, and then those of earlier attempts
+// that were not retried, such as lost or killed ones.
 func (d runHistoryForNotifications) Wrong(run uint64, limit int) (targets []saltpeter.Target) {
 	view := d.state.View()
-	r, ok := view.Run(run)
+	last, ok := view.Run(run)
 	if !ok {
 		return nil
 	}
-	const firstIndex = 0
-	view.TargetsOf(run, firstIndex, func(t saltpeter.Target) bool {
-		if index.IsFailureInRun(r, t.State) {
-			targets = append(targets, t)
+
+	// The run's counts leave out the failures that another run has fixed in the meantime.
+	remaining := last.CumulativeCounts()
+	retried := make(map[string]bool)
+	for _, attempt := range attemptsNewestFirst(view, last) {
+		const firstIndex = 0
+		view.TargetsOf(attempt.Num, firstIndex, func(t saltpeter.Target) bool {
+			if len(targets) == limit {
+				return false
+			}
+			if index.IsFailureInRun(last, t.State) && !retried[t.Machine] && remaining[t.State] > 0 {
+				remaining[t.State]--
+				targets = append(targets, t)
+			}
+			return true
+		})
+		if attempt.Cause == saltpeter.CauseRetry {
+			for _, machine := range slices.Concat(attempt.Machines, attempt.Attempt.Instead) {
+				retried[machine] = true
+			}
 		}
-		return len(targets) < limit
-	})
+	}
 	return targets
+}
+
+// attemptsNewestFirst returns run, followed by its earlier attempts that are still in the history.
+func attemptsNewestFirst(view *fsm.View, run *saltpeter.Run) []*saltpeter.Run {
+	attempts := []*saltpeter.Run{run}
+	for run.Cause == saltpeter.CauseRetry {
+		previous, ok := view.RunByID(run.Parent)
+		if !ok {
+			break
+		}
+		attempts = append(attempts, previous)
+		run = previous
+	}
+	return attempts
 }

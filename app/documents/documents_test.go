@@ -217,6 +217,32 @@ func TestNotificationsOmitIgnoredMachines(t *testing.T) {
 	}
 }
 
+func TestNotificationsNameMachinesThatWereNotRetried(t *testing.T) {
+	store := apptest.NewStore(t, nil)
+	store.MustApply(fsm.NewestRules())
+	job := apptest.NewJob("j")
+	job.Retry = saltpeter.Retry{Times: 1}
+	store.Activate(job)
+	store.MustApply(&fsm.StartRun{Request: saltpeter.StartRequest{Job: "j", Key: "k"}})
+	store.MustApply(&fsm.SetTargets{Run: 1, Attempt: "1", Last: true, Machines: []string{"retried", "killed"}})
+	store.MustApply(&fsm.Kill{Run: 1, Machines: []string{"killed"}})
+	notStarted := []saltpeter.TargetEnd{{Target: 0, From: saltpeter.Waiting, State: saltpeter.NotStarted}}
+	store.MustApply(&fsm.EndTargets{Run: 1, Ends: notStarted})
+	store.MustApply(&fsm.RetryRuns{Runs: []uint64{1}})
+	store.MustApply(&fsm.SetTargets{Run: 2, Attempt: "2", Last: true, Machines: []string{"retried"}})
+	store.MustApply(&fsm.EndTargets{Run: 2, Ends: notStarted})
+
+	for limit, want := range map[int]string{1: "retried in run 2", 10: "retried in run 2, killed in run 1"} {
+		var got []string
+		for _, target := range (runHistoryForNotifications{store.Store}).Wrong(2, limit) {
+			got = append(got, target.Machine+" in run "+strconv.FormatUint(target.Ref.Run, 10))
+		}
+		if strings.Join(got, ", ") != want {
+			t.Errorf("limit %d: failures = %q, want %q", limit, got, want)
+		}
+	}
+}
+
 // An alert can outlive its run. Its event must not carry a time in Code, which is shown as the number of failures.
 func TestRepeatedFailureAlertWithoutRunHasNoCount(t *testing.T) {
 	store := apptest.NewStore(t, nil)

@@ -38,7 +38,7 @@ const (
 // RunHistory looks up the details of a run that its events don't include. The details are available until the run is
 // removed from the history.
 type RunHistory interface {
-	// Wrong returns a run's failed targets, in order. It returns at most limit of them.
+	// Wrong returns up to limit failed targets of a run, including those of earlier attempts that were not retried.
 	Wrong(run uint64, limit int) []saltpeter.Target
 	// Retries returns how many failed attempts came before the given run. It returns 0 if the run is not a retry.
 	Retries(run uint64) int
