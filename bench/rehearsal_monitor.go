@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"net/http"
+	"os"
 	"slices"
 	"strings"
 	"sync"
@@ -41,6 +42,7 @@ type rehearsalMonitor struct {
 	wg     sync.WaitGroup
 
 	peakRSS, peakAnon []int64 // of the largest node, for each minute
+	mostOpenFiles     []int   // of any node, at the start of each minute; nearly all are wrappers' connections
 	pageTimes         map[string][]time.Duration
 	slowRequests      []row // the requests that exceeded pageBudget
 	pageErrors        int   // includes the requests to a node that was down or starting
@@ -74,6 +76,7 @@ func (m *rehearsalMonitor) sampleMemory(ctx context.Context) {
 		for len(m.peakRSS) <= minute {
 			m.peakRSS = append(m.peakRSS, 0)
 			m.peakAnon = append(m.peakAnon, 0)
+			m.mostOpenFiles = append(m.mostOpenFiles, m.countMostOpenFiles())
 		}
 		for _, n := range *m.nodes.Load() {
 			// A process that has ended uses no memory.
@@ -83,6 +86,15 @@ func (m *rehearsalMonitor) sampleMemory(ctx context.Context) {
 			m.peakAnon[minute] = max(m.peakAnon[minute], anon)
 		}
 	}
+}
+
+// countMostOpenFiles returns the number of open files of the node that has the most.
+func (m *rehearsalMonitor) countMostOpenFiles() (most int) {
+	for _, n := range *m.nodes.Load() {
+		files, _ := os.ReadDir(fmt.Sprintf("/proc/%d/fd", n.pid)) // a process that has ended has none
+		most = max(most, len(files))
+	}
+	return most
 }
 
 // requestPages requests all pages from one node, and then from the next.
@@ -137,6 +149,7 @@ func (m *rehearsalMonitor) addRows(t *table) {
 	})
 	t.add(row{label: "  in each minute, MiB", value: formatMiBList(m.peakRSS)})
 	t.add(row{label: "  without mapped files", value: formatMiBList(m.peakAnon)})
+	t.add(row{label: "  most open files of a node", value: strings.Trim(fmt.Sprint(m.mostOpenFiles), "[]")})
 	answered := 0
 	for _, page := range rehearsalPages() {
 		times := m.pageTimes[page]
