@@ -137,6 +137,24 @@ func TestRestoreBeginsNewEpoch(t *testing.T) {
 	}
 }
 
+func TestRestoreDoesNotCountFailureTwice(t *testing.T) {
+	forOldAndNewRules(t, func(t *testing.T, h *harness, isRules5 bool) {
+		h.configure(saltpeter.DefaultSettings(), testJob("j"))
+		_, launch := h.launchRun("j", t0+1, "m1")
+		parts := h.takeBackup(false)
+		h.endTargets(launch, 1)
+		h.restore("r1", parts)
+
+		want := 2 // as released
+		if isRules5 {
+			want = 1
+		}
+		if got := h.jobStatus("j").Failures; got != want {
+			t.Errorf("%d failures in a row, want %d", got, want)
+		}
+	})
+}
+
 // After a restore, the grant holder continues from the sequence number that the restored state expects.
 func TestGrantHolderResumesAfterRestore(t *testing.T) {
 	for _, withOutput := range []bool{true, false} {
