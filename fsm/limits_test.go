@@ -73,7 +73,7 @@ func TestLimitsAreDocumented(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, line := range []string{
-		"except those in files | 20,000 |", "with a pattern | 200 |", "manual runs per day | 500,000 |",
+		"except those in files | 20,000 |", "with a pattern | 200; then HTTP 409 |", "manual runs per day | 500,000 |",
 		"`allow_overlap` | 10,000, on a million machines", "but at least 100 runs",
 	} {
 		if !strings.Contains(string(page), line) {

@@ -20,7 +20,7 @@ func (c *apiCall) beginStream() (release func(), err error) {
 		limiter = c.srv.adminStreams
 	}
 	if !limiter.tryAcquire(c.caller.limitKey) {
-		return nil, saltpeter.Errorf(saltpeter.CodeTooMany, "this node has too many open streams").
+		return nil, saltpeter.Errorf(saltpeter.CodeTooMany, "too many open streams, on this node or with this token").
 			WithHint("try another node, or follow fewer machines")
 	}
 
