@@ -113,9 +113,10 @@ func listAll[T any](ctx context.Context, c *Client, path string, query url.Value
 		result.Next = page.Value.NextCursor
 		result.Index = page.Value.Index
 		if notes := page.Value.Notes; notes != nil {
-			// Only the first page has notes about the names in the filters. Only the last page has HistoryFrom.
+			// Only the first page has notes about the names in the filters. Only the last has those on the history.
 			result.Notes = cmp.Or(result.Notes, notes)
 			result.Notes.HistoryFrom = notes.HistoryFrom
+			result.Notes.ShorterJobs = notes.ShorterJobs
 		}
 
 		reachedLimit := limit > 0 && len(result.Raw) >= limit

@@ -112,9 +112,12 @@ func (c *apiCall) notesOnMissingResults(
 	if !isLastPage || c.isLongPoll() {
 		return notes
 	}
-	if from := summary.HistoryStartIfTruncated(view, query); from != 0 {
+	from := summary.HistoryStartIfTruncated(view, query)
+	shorterJobs := summary.CountJobsWithShorterHistory(view, query)
+	if from != 0 || shorterJobs > 0 {
 		notes = cmp.Or(notes, &api.FilterNotes{})
 		notes.HistoryFrom = from
+		notes.ShorterJobs = shorterJobs
 	}
 	return notes
 }

@@ -1,6 +1,8 @@
 package summary
 
 import (
+	"cmp"
+
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 )
@@ -17,6 +19,27 @@ func CountRuns(v View, q *RunQuery, beforeNum uint64, budget int) (out api.RunCo
 	})
 	out.HistoryFrom, out.Shorter = historyStart(v, q)
 	return out, next
+}
+
+// CountJobsWithShorterHistory returns how many of q's jobs have lost runs or skips of q's period to their own limits.
+// It returns 0 if q has no time filter, or names exactly one job. [HistoryStartIfTruncated] covers the latter case.
+func CountJobsWithShorterHistory(v View, q *RunQuery) int {
+	earliestRequested := cmp.Or(q.SinceMillis, q.UntilMillis)
+	if earliestRequested == 0 {
+		return 0
+	}
+	_, laterStartByJob := historyStart(v, q)
+	return countStartsAfter(laterStartByJob, earliestRequested)
+}
+
+// countStartsAfter returns the number of jobs whose history begins after the given Unix time.
+func countStartsAfter(startByJob map[string]api.Time, millis int64) (count int) {
+	for _, start := range startByJob {
+		if int64(start) > millis {
+			count++
+		}
+	}
+	return count
 }
 
 // historyStart returns the time at which the stored run history begins. If q names exactly one job, it uses that job's

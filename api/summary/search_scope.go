@@ -79,12 +79,7 @@ func (s *Search) noteIncompleteHistory(v View, end *api.SearchEnd) {
 	if int64(from) > s.SinceMillis {
 		end.HistoryFrom = from
 	}
-
-	for _, jobFrom := range laterStartByJob {
-		if int64(jobFrom) > s.SinceMillis {
-			end.ShorterJobs++
-		}
-	}
+	end.ShorterJobs = countStartsAfter(laterStartByJob, s.SinceMillis)
 }
 
 // countMissingOutput counts the runs that could not be searched because their output is no longer stored. It ignores

@@ -89,14 +89,19 @@ func (c *cli) printFilterNotes(notes *api.FilterNotes) {
 		c.stderr("%s other runs were killed, could not start or had no machines: use --state %s\n",
 			c.colorize(yellow, "!"), api.StateUnsuccessful)
 	}
-	if notes.HistoryFrom != 0 {
-		c.warnHistoryIncomplete(notes.HistoryFrom)
-	}
+	c.warnIfHistoryIncomplete(notes.HistoryFrom, notes.ShorterJobs)
 }
 
-// warnHistoryIncomplete warns that the stored history begins at from, so older runs may be missing.
-func (c *cli) warnHistoryIncomplete(from api.Time) {
-	c.stderr("the history begins at %s; older runs may be missing\n", c.formatTime(from))
+// warnIfHistoryIncomplete warns that older runs may be missing: before from, unless that is 0, and for the given number
+// of jobs with a shorter history.
+func (c *cli) warnIfHistoryIncomplete(from api.Time, shorterJobs int) {
+	if from != 0 {
+		c.stderr("the history begins at %s; older runs may be missing\n", c.formatTime(from))
+	}
+	if shorterJobs > 0 {
+		c.stderr("older runs may be missing for %s with more runs or skips than are kept\n",
+			units.FormatCount(shorterJobs, "job"))
+	}
 }
 
 // describeJobTrend describes a job's last success and its usual duration. Both results are empty if t is nil, because

@@ -53,6 +53,16 @@ func TestMistypedFilterGetsSuggestionAndKeepsExitCode(t *testing.T) {
 	}
 }
 
+func TestRunsWarnsOfJobsWithShorterHistory(t *testing.T) {
+	n := apitest.New()
+	n.AddJob("daily", nil)
+	n.AddJob("frequent", func(s *saltpeter.JobStatus) { s.Trimmed = true })
+	n.AddRun("daily", n.Now().Add(-5*time.Hour), "db1")
+	n.AddRun("frequent", n.Now().Add(-time.Hour), "db1")
+	assertCommandPrints(t, n, "runs --since 3h", 0, "older runs may be missing for 1 job with")
+	assertCommandPrints(t, n, "runs --since 3h -o json", 0, `"shorter_jobs":1`)
+}
+
 func TestRunsPointsToFailuresInOtherStates(t *testing.T) {
 	n := apitest.SampleNode()
 	assertCommandPrints(t, n, "runs rotate_certs --state failed", 0, "use --state unsuccessful")

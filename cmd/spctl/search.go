@@ -140,7 +140,7 @@ func (c *cli) reportSearchOutcome(
 	}
 	c.printMissingOutput(end.Missing)
 	if f.since != "" || !found {
-		c.warnIfSearchPredatesHistory(end)
+		c.warnIfHistoryIncomplete(end.HistoryFrom, end.ShorterJobs)
 	}
 
 	switch {
@@ -177,16 +177,5 @@ func (c *cli) printMissingOutput(missing api.MissingOutput) {
 	report(missing.NotRestored, reasonNotRestored)
 	if missing.AtLeast && missing.Deleted == 0 && missing.NotRestored == 0 {
 		c.stderr("some output may have been deleted: not all runs were checked for that\n")
-	}
-}
-
-// warnIfSearchPredatesHistory prints a warning if the searched period begins before the oldest stored runs.
-func (c *cli) warnIfSearchPredatesHistory(end api.SearchEnd) {
-	if end.HistoryFrom != 0 {
-		c.warnHistoryIncomplete(end.HistoryFrom)
-	}
-	if end.ShorterJobs > 0 {
-		c.stderr("older runs may be missing for %s with more runs or skips than are kept\n",
-			units.FormatCount(end.ShorterJobs, "job"))
 	}
 }
