@@ -117,8 +117,9 @@ func (c *masterConnection) fingerprintOf(machine string) (fingerprint string, de
 // KeyFingerprint returns a string that changes when a master replaces or deletes the machine's accepted key. It uses
 // the most recently polled fingerprints and makes no request.
 func (m *Masters) KeyFingerprint(machine string) string {
+	// This is called for every start on a standby wrapper. Each poll lists the masters, so the list is recent enough.
 	var fingerprints []string
-	for _, c := range m.allConnections() {
+	for _, c := range m.lastListedConnections() {
 		if fingerprint, _ := c.fingerprintOf(machine); fingerprint != "" {
 			fingerprints = append(fingerprints, fingerprint)
 		}

@@ -65,8 +65,9 @@ type Options struct {
 type Masters struct {
 	opts Options
 
-	mu          sync.Mutex // guards connections
+	mu          sync.Mutex // guards connections and lastListed
 	connections map[string]*masterConnection
+	lastListed  []*masterConnection // the connections in order of preference; replaced, never modified
 
 	history    launchRoutingHistory
 	matchGroup singleflight.Group // deduplicates concurrent matches of one expression
@@ -166,7 +167,16 @@ func (m *Masters) allConnections() []*masterConnection {
 		conns = append(conns, c)
 	}
 	m.connections = current
+	m.lastListed = slices.Clone(conns)
 	return conns
+}
+
+// lastListedConnections returns the last result of allConnections, which the caller must not modify. It is much cheaper
+// than listing the masters again.
+func (m *Masters) lastListedConnections() []*masterConnection {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.lastListed
 }
 
 // connectionsHealthyFirst returns all connections in order of preference, with the failing ones last.
