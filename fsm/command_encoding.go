@@ -3,6 +3,7 @@ package fsm
 import (
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/fxamacker/cbor/v2"
 )
@@ -40,15 +41,15 @@ var (
 // Encode returns a command as it is stored in a log entry: its code, the envelope version, and then the CBOR array
 // [envelope, body].
 func Encode(env Envelope, c Command) ([]byte, error) {
-	body, err := cborEncoder.Marshal(c)
-	if err != nil {
+	// Marshaling an encodedCommand would give the same bytes, but would parse the body again to validate it.
+	envelope, envErr := cborEncoder.Marshal(&env)
+	body, bodyErr := cborEncoder.Marshal(c)
+	if err := errors.Join(envErr, bodyErr); err != nil {
 		return nil, fmt.Errorf("encode command %d: %w", c.Code(), err)
 	}
-	b, err := cborEncoder.Marshal(encodedCommand{Env: env, Body: body})
-	if err != nil {
-		return nil, fmt.Errorf("encode command %d: %w", c.Code(), err)
-	}
-	return append([]byte{byte(c.Code()), commandVersion}, b...), nil
+	const cborArrayOfTwo = 0x82
+	header := []byte{byte(c.Code()), commandVersion, cborArrayOfTwo}
+	return slices.Concat(header, envelope, body), nil
 }
 
 // Decode is the inverse of Encode. An unknown code or version results in an error that wraps ErrUnknownCommand.

@@ -110,24 +110,12 @@ func (l *Leader) Hello(ctx context.Context, info saltpeter.WrapperInfo) ([]saltp
 
 // Start decides whether a wrapper may start its command. If so, the response includes the command to run.
 func (l *Leader) Start(ctx context.Context, req saltpeter.GrantRequest) (saltpeter.GrantResponse, error) {
-	wrapper := &req.Sight // the wrapper that is asking
-	target, ok := l.options.State.View().Target(req.Ref)
-	isOwnTarget := ok && target.Launch == wrapper.Launch && target.Machine == wrapper.Machine
-	if isOwnTarget {
-		l.options.Launched(*wrapper)
-		// Record the sign of life before the commit, because the grant holder's silence is measured from its request.
-		awaitsGrant := target.State == saltpeter.Launched
-		if awaitsGrant || target.Nonce == req.Nonce {
-			l.options.Scheduler.Contact(req.Ref)
-		}
-		// If the wrapper is too early, tell it when to ask again.
-		if delay := l.remainingSplayDelay(&target); delay > 0 {
-			return saltpeter.GrantResponse{After: delay}, nil
-		}
+	if delay := l.recordStartRequest(&req); delay > 0 {
+		return saltpeter.GrantResponse{After: delay}, nil
 	}
 
 	// Commit the request, unless the answer is already known.
-	outcome, decided, err := l.lookupGrantDecision(ctx, req.Ref, wrapper, req.Nonce)
+	outcome, decided, err := l.lookupGrantDecision(ctx, req.Ref, &req.Sight, req.Nonce)
 	if err != nil {
 		return saltpeter.GrantResponse{}, err
 	}
@@ -147,6 +135,24 @@ func (l *Leader) Start(ctx context.Context, req saltpeter.GrantRequest) (saltpet
 		}
 	}
 	return resp, nil
+}
+
+// recordStartRequest records that the wrapper has contacted the leader, if it belongs to the target that it asks for.
+// If the wrapper is too early because of the job's splay, the result is how long it must wait.
+func (l *Leader) recordStartRequest(req *saltpeter.GrantRequest) (delay time.Duration) {
+	wrapper := &req.Sight // the wrapper that is asking
+	target, ok := l.options.State.View().Target(req.Ref)
+	if !ok || target.Launch != wrapper.Launch || target.Machine != wrapper.Machine {
+		return 0
+	}
+
+	l.options.Launched(*wrapper)
+	// Record the sign of life before the commit, because the grant holder's silence is measured from its request.
+	awaitsGrant := target.State == saltpeter.Launched
+	if awaitsGrant || target.Nonce == req.Nonce {
+		l.options.Scheduler.Contact(req.Ref)
+	}
+	return l.remainingSplayDelay(&target)
 }
 
 // lookupGrantDecision tries to answer a wrapper's request for permission to start, without writing to the Raft log. If
