@@ -51,7 +51,8 @@ func (a *applier) updateJobAlertLegacy(r *run, alreadyFailed bool) {
 // recordFailureAndAlert handles a failed run that will not be retried. It increments the job's count of consecutive
 // failures, and raises an alert. Set alreadyFailed if the run has been counted before, so that it isn't counted twice.
 func (a *applier) recordFailureAndAlert(j *job, r *run, alreadyFailed bool, event saltpeter.Event) {
-	// A restore keeps the current streak, which may already include a run that was unfinished in the backup.
+	// A run that a restore or recovery ends doesn't extend a streak. A restore keeps the cluster's current streak,
+	// which may already include that run.
 	mayBeCounted := a.changingEpoch && j.FailureStreak > 0 && a.s.rulesActive(CodeRules5)
 	if !alreadyFailed && !mayBeCounted {
 		j.FailureStreak++

@@ -41,7 +41,7 @@ var (
 // Encode returns a command as it is stored in a log entry: its code, the envelope version, and then the CBOR array
 // [envelope, body].
 func Encode(env Envelope, c Command) ([]byte, error) {
-	// Marshaling an encodedCommand would give the same bytes, but would parse the body again to validate it.
+	// Marshaling an encodedCommand would produce the same bytes, but would parse the body again to validate it.
 	envelope, envErr := cborEncoder.Marshal(&env)
 	body, bodyErr := cborEncoder.Marshal(c)
 	if err := errors.Join(envErr, bodyErr); err != nil {

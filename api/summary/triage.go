@@ -166,7 +166,7 @@ func (s *Summarizer) walkFailureStreak(j *jobWithHistory, cutoffMillis int64) (s
 	streakStart = j.LastEnd.EndedMillis
 	fixedMachines := 0 // how many machines succeeded in the runs visited since the last failed one
 	runsRead := 0
-	// The counter JobStatus.Failures can't replace this walk, because restoring a backup resets it.
+	// The counter JobStatus.Failures can't replace this walk, because it may not match the runs of a restored backup.
 	s.View.RunsOfJob(j.Job.Name, j.LastEnd.Num, func(r *saltpeter.Run) bool {
 		switch {
 		case r.State == saltpeter.RunOK && len(r.Machines) == 0:
