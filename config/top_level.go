@@ -22,7 +22,7 @@ func (p *parsedFile) addTopLevelEntry(f yamlField) {
 	if isSection && f.val.isEmptyOrFalse() {
 		return
 	}
-	isMisspelledSection := !isSection && strings.HasPrefix(f.name, "saltpeter") && !isJob(f.val)
+	isMisspelledSection := !isSection && !isJob(f.val) && resemblesSection(f)
 	if isMisspelledSection {
 		p.mayHideMaintenance = true // the entry is rejected below, and may be meant as saltpeter_maintenance
 	}
@@ -46,6 +46,17 @@ func (p *parsedFile) addTopLevelEntry(f yamlField) {
 	default:
 		p.reportNonJob(f)
 	}
+}
+
+// resemblesSection reports whether a top-level entry is probably meant as a section.
+func resemblesSection(f yamlField) bool {
+	if strings.Contains(f.name, "saltpeter") {
+		// A section can be disabled on purpose with a prefix, as in _saltpeter_maintenance.
+		return strings.HasPrefix(f.name, "saltpeter")
+	}
+	// Ignoring a misspelled maintenance section would end the maintenance, so also catch typos in the word saltpeter.
+	hasMaintenanceKey := len(missingKeys(f.val, maintenanceKeys...)) < len(maintenanceKeys)
+	return hasMaintenanceKey && !f.val.isMergeSource && len(suggest.Nearest(f.name, []string{maintenanceKey})) > 0
 }
 
 // normalizeTopLevelEntry corrects variant spellings in a top-level YAML entry, such as Target-Type to target_type. This
