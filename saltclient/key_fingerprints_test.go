@@ -47,6 +47,30 @@ func runWithFingerprintMasters(t *testing.T, isLeader func() bool) (a, b *finger
 	return a, b, m
 }
 
+func TestKeyFingerprintIgnoresRemovedMasterAfterNextPoll(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		master := &fingerprintMaster{stubMaster: &stubMaster{name: "a", keys: []string{"m1"}}}
+		var removed atomic.Bool
+		m := NewMasters(Options{Logger: slog.New(slog.DiscardHandler), Masters: func() []Master {
+			if removed.Load() {
+				return nil
+			}
+			return []Master{master}
+		}})
+		go m.watchKeys(t.Context())
+		synctest.Wait()
+		if m.KeyFingerprint("m1") == "" {
+			t.Fatal("m1 has no fingerprint while its master is listed")
+		}
+
+		removed.Store(true)
+		time.Sleep(2 * fingerprintPollInterval)
+		if got := m.KeyFingerprint("m1"); got != "" {
+			t.Errorf("got fingerprint %q after the master was removed, want none", got)
+		}
+	})
+}
+
 // A key that is deleted on one master must be detected quickly, even while the other master is unreachable.
 func TestWatchKeysDetectsDeletedKey(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
