@@ -158,7 +158,10 @@ func (r *rehearsal) disturb(ctx context.Context, b *bench) error {
 		return err
 	}
 	after, err := followers[0].state()
-	b.table.add(row{label: "new Raft terms", value: fmt.Sprint(after.Term - before.Term), baseline: "1 for the kill"})
+	b.table.add(row{
+		label: "new Raft terms", value: fmt.Sprint(after.Term - before.Term),
+		baseline: "1, or 2 if the replaced node had become the leader",
+	})
 	b.table.add(row{
 		label: "snapshots of one node since the kill", value: fmt.Sprint(len(after.Snapshots) - len(atKill.Snapshots)),
 		baseline: "1 requested",
