@@ -24,6 +24,8 @@ type crontabParser struct {
 	flavorCertain bool   // false if flavor is only a guess
 	hasUserColumn bool   // true if each line has a user name between the schedule and the command
 
+	isUserColumnGuessed bool // true if hasUserColumn comes from the lines' text, not from the options or the path
+
 	// zone, env and comment come from the lines read so far, and apply to the next job.
 	zone    string
 	env     []Variable
@@ -62,7 +64,9 @@ func (r *crontabParser) parseFile() {
 		if hadJobs {
 			r.addSkipNote(wholeFile, "%s ignores this file: %s%s", r.cronFlavorName(), reason, r.cronFlavorHint())
 		}
+		return
 	}
+	r.checkDebianSyntax()
 }
 
 // parseLines parses the crontab's lines into r.entries and r.notes.

@@ -83,18 +83,22 @@ func cutStandardSchedule(body string) (s schedule, rest string, err error) {
 	var fields [5]string
 	rest = body
 	for i, spec := range timeFieldSpecs {
-		var found bool
-		fields[i], rest, found = cutWord(rest)
+		field, afterField, found := cutWord(rest)
+		rest = afterField
 		if !found {
 			return s, "", fmt.Errorf("is neither a job nor a variable: expected %d fields and a command",
 				len(timeFieldSpecs))
 		}
-		fields[i], err = spec.translate(fields[i])
+		fields[i], err = spec.translate(field)
 		if errors.Is(err, errBackwardRange) {
 			// Debian's cron ignores such a range, and runs the line if the rest of the schedule matches.
 			return s, "", fmt.Errorf("%w, which selects nothing in cron: check whether this line ran", err)
 		}
 		if err != nil {
+			if used, ok := spec.readLikeDebian(field); ok {
+				return s, "", fmt.Errorf("%w; Debian's cron reads the field as %q: check whether this line ran",
+					err, used)
+			}
 			return s, "", fmt.Errorf("cron never ran this line: %w", err)
 		}
 	}

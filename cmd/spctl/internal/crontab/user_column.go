@@ -67,6 +67,7 @@ func (r *crontabParser) detectUserColumn(lines []string) bool {
 	case slices.Contains(spoolDirs, dir):
 		return false
 	}
+	r.isUserColumnGuessed = true
 	return r.mostLinesHaveUserColumn(lines)
 }
 
@@ -166,17 +167,20 @@ func (r *crontabParser) checkUserColumn(line int, afterSchedule string) bool {
 		return true // the caller reports a line that ends after its schedule
 	}
 
-	isProgram := slices.Contains(commonPrograms, first)
-	isProgramButNeverUser := isProgram && !slices.Contains(programsLikeUsers, first)
 	isFollowedByOption := strings.HasPrefix(second, "-") && !cronFlagPattern.MatchString(second)
-	if isProgramButNeverUser || isFollowedByOption || !accountPattern.MatchString(first) {
+	if isProgramButNeverUser(first) || isFollowedByOption || !accountPattern.MatchString(first) {
 		r.addSkipNote(line, "the user is missing: add one, such as root, between the schedule and %q", first)
 		return false
 	}
-	if isProgram {
+	if slices.Contains(commonPrograms, first) {
 		r.addNote(line, "%q is read as the user; if it is the command, add a user before it", first)
 	}
 	return true
+}
+
+func isProgramButNeverUser(word string) bool {
+	canBeUser := slices.Contains(commonUsers, word) || slices.Contains(programsLikeUsers, word)
+	return slices.Contains(commonPrograms, word) && !canBeUser
 }
 
 // defaultUser returns the user for lines that have no user column. It is Options.User, if set. Otherwise, a crontab in
