@@ -13,8 +13,8 @@ type FilterNotes struct {
 	// HistoryFrom is when the history begins. It is set only on the last page of a list of runs, and only if the
 	// requested period begins earlier.
 	HistoryFrom Time `json:"history_from,omitempty"`
-	// ShorterJobs counts the selected jobs that have lost runs or skips of the requested period to their own limits.
-	// It is set only on the last page of a list of runs.
+	// ShorterJobs counts the selected jobs that may have lost runs or skips of the requested period to their own
+	// limits. It is set only on the last page of a list of runs.
 	ShorterJobs int `json:"shorter_jobs,omitempty"`
 	// OtherFailures is true if the state filter "failed" found no runs, but the broader [StateUnsuccessful] would.
 	OtherFailures bool `json:"other_failures,omitempty"`

@@ -28,6 +28,9 @@ func (v *View) HistoryFrom(name string) int64 {
 	fromMillis := search.resultMillis
 	if fromMillis == 0 { // the job has no ordinary run, so use the history of all jobs
 		fromMillis = v.HistoryFrom("")
+		if len(j.Runs) >= s.limits.Runs { // the per-job limit may have deleted all runs but the special ones
+			fromMillis = max(fromMillis, search.afterGapMillis)
+		}
 	}
 
 	// The history also includes skipped starts. If their list is full, older ones may have been deleted.

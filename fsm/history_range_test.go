@@ -76,6 +76,27 @@ func TestHistoryFromIgnoresOldLastSuccess(t *testing.T) {
 	assertStartsAtRun(3)
 }
 
+func TestHistoryFromOfJobWithOnlyLastSuccessAndFailure(t *testing.T) {
+	h := newHarnessWithHistory(t, 0)
+	settings := settingsWithLimits(func(s *saltpeter.Settings) { s.HistoryRuns = 2 })
+	h.configure(settings, testJob("large"), testJob("small"))
+	h.runToEnd("large", 0)
+	h.runToEnd("large", 0)
+	var newest uint64
+	for _, code := range []int{0, 1, 1} {
+		h.now += hourMillis
+		newest = h.runToEnd("small", code)
+	}
+	h.now += 2 * hourMillis
+	h.applyAsLeader(&Retain{})
+	if _, kept := h.store.View().Run(newest - 1); kept {
+		t.Fatal("the older failure was not deleted")
+	}
+	if got, want := h.store.View().HistoryFrom("small"), h.run(newest).ClaimedMillis; got != want {
+		t.Errorf("HistoryFrom = %d, want %d, the time of the run after the deleted one", got, want)
+	}
+}
+
 func TestHistoryFromIsUnchangedByRestore(t *testing.T) {
 	for restoreAfter := range 3 {
 		h := newHarnessWithHistory(t, 0)

@@ -21,7 +21,7 @@ func CountRuns(v View, q *RunQuery, beforeNum uint64, budget int) (out api.RunCo
 	return out, next
 }
 
-// CountJobsWithShorterHistory returns how many of q's jobs have lost runs or skips of q's period to their own limits.
+// CountJobsWithShorterHistory counts q's jobs that may have lost runs or skips of q's period to their own limits.
 // It returns 0 if q has no time filter, or names exactly one job. [HistoryStartIfTruncated] covers the latter case.
 func CountJobsWithShorterHistory(v View, q *RunQuery) int {
 	earliestRequested := cmp.Or(q.SinceMillis, q.UntilMillis)
