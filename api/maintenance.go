@@ -28,6 +28,8 @@ type Maintenance struct {
 	Covers  Covers   `json:"covers"`
 	// Warnings has a message for each name or pattern that matches nothing.
 	Warnings []string `json:"warnings"`
+	// Shortened lists the earlier windows that the request replaced with ones that end sooner.
+	Shortened []Window `json:"shortened,omitempty"`
 }
 
 // Lifted is the response to ending a maintenance window or pause.

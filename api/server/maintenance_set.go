@@ -24,6 +24,10 @@ func (c *apiCall) putMaintenanceWindow() error {
 		return err
 	}
 
+	viewBefore, err := c.readStateForRequest()
+	if err != nil {
+		return err
+	}
 	windows, err := c.setMaintenanceWindows(saltpeter.Window{Scope: scope, Name: name}, req)
 	if err != nil {
 		return err
@@ -38,8 +42,30 @@ func (c *apiCall) putMaintenanceWindow() error {
 		out.Windows = append(out.Windows, summary.WindowOf(&windows[i], c.srv.cfg.Now()))
 	}
 	out.Window = out.Windows[0]
+	out.Shortened = findShortenedWindows(viewBefore, windows, c.srv.cfg.Now())
 	out.Covers, out.Warnings = c.srv.summaries.SummarizerFor(view).MaintenanceCoverage(c.r.Context(), windows)
 	return c.respond(http.StatusOK, out)
+}
+
+// findShortenedWindows returns the maintenance windows in viewBefore that one of the stored windows has replaced with
+// an earlier end. The stored windows must all have the same scope.
+func findShortenedWindows(viewBefore summary.View, stored []saltpeter.Window, now time.Time) (shortened []api.Window) {
+	storedByName := make(map[string]*saltpeter.Window, len(stored))
+	for i := range stored {
+		storedByName[stored[i].Name] = &stored[i]
+	}
+	for _, old := range viewBefore.Windows() {
+		w := storedByName[old.Name]
+		if w == nil || w.Scope != old.Scope || old.File || old.Pause || old.OffMillis != 0 {
+			continue
+		}
+		isReplaced := w.FromMillis == old.FromMillis // a replacement keeps the start time
+		endsSooner := w.UntilMillis != 0 && (old.UntilMillis == 0 || w.UntilMillis < old.UntilMillis)
+		if isReplaced && endsSooner {
+			shortened = append(shortened, summary.WindowOf(&old, now))
+		}
+	}
+	return shortened
 }
 
 // startMaintenanceOrPause sets maintenance windows or pauses a job. It returns the first window, or the pause.

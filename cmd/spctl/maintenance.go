@@ -130,7 +130,7 @@ func (c *cli) maintenanceOffCommand() *cobra.Command {
 	scopes := maintenanceScopeFlags{defaultAll: true}
 	cmd := &cobra.Command{
 		Use:   "off [--all|--group G|--job J|-m MACHINE]",
-		Short: "End a maintenance; without flags, the one for all jobs",
+		Short: "End a maintenance, also a planned one; without flags, the one for all jobs",
 		Args:  exactArgs(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			scopeKind, name, err := scopes.parse(cmd)

@@ -28,7 +28,7 @@ func (c *cli) maintenanceOnCommand() *cobra.Command {
 		Short: "Start or schedule maintenance; runs in progress continue",
 		Long: "Start or schedule maintenance. Nothing that it covers starts; runs in progress continue.\n\n" +
 			"Names can be lists (web-1,web-2) and patterns (web-*, db[1-3]). " +
-			"A pattern also covers names that appear later.\n" +
+			"A pattern also covers names that appear later. A name's active maintenance is replaced.\n" +
 			"Times are in your time zone: 22:00, tomorrow 06:00, sat 22:00, 2026-12-24 22:00, 22:00 Europe/Zurich. " +
 			"--from 22:00 --until 06:00 means the coming night, or the current one if it has begun.",
 		Args: func(cmd *cobra.Command, args []string) error {
@@ -137,6 +137,11 @@ func (c *cli) showMaintenanceBegun(scope, name string, m *api.Maintenance) {
 	}
 	c.stdoutUnlessQuiet("Maintenance %s for %s %s%s\n",
 		state, describeScope(scope, name), c.maintenancePeriodText(&m.Window), printable(reason))
+	for i := range m.Shortened {
+		old := &m.Shortened[i]
+		c.stderr("%s this shortens the maintenance for %s, which was on %s\n",
+			c.colorize(yellow, "!"), describeScope(old.Scope, old.Name), printable(c.maintenanceDetails(old)))
+	}
 	c.printMaintenanceImpact(scope, m)
 }
 

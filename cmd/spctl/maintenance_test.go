@@ -28,3 +28,25 @@ func TestMaintenanceCountsRunsThatItDoesNotName(t *testing.T) {
 	}
 	assertCommandPrints(t, n, "maintenance on -m web-1 --for 1h", 0, " and 2 more\n")
 }
+
+func TestMaintenanceWarnsIfItShortensAnother(t *testing.T) {
+	n := apitest.New()
+	for _, step := range []struct {
+		flags       string
+		wantWarning bool
+	}{
+		{"-m web-1 --forever --reason migration", false},
+		{"-m web-2 --for 1m", false},
+		{"-m web-1 --for 1h --reason migration", true},
+		{"-m web-1 --for 2h --reason migration", false},
+		{"-m web-1 --for 1m", true},
+	} {
+		out := assertCommandPrints(t, n, "maintenance on "+step.flags, 0, "Maintenance ON")
+		if strings.Contains(out, "shortens") != step.wantWarning {
+			t.Errorf("%s: want warning = %v, got:\n%s", step.flags, step.wantWarning, out)
+		}
+		if step.wantWarning {
+			assertMatches(t, out, `shortens the maintenance for .*web-1.*"migration"`)
+		}
+	}
+}
