@@ -156,7 +156,9 @@ func (d runHistoryForNotifications) Wrong(run uint64, limit int) (targets []salt
 			if len(targets) == limit {
 				return false
 			}
-			if index.IsFailureInRun(last, t.State) && !retried[t.Machine] && remaining[t.State] > 0 {
+			// Killing a retry leaves the job failing on the killed machines.
+			isFailure := t.State == saltpeter.Killed || index.IsFailureInRun(last, t.State)
+			if isFailure && !retried[t.Machine] && remaining[t.State] > 0 {
 				remaining[t.State]--
 				targets = append(targets, t)
 			}

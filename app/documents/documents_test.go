@@ -243,6 +243,25 @@ func TestNotificationsNameMachinesThatWereNotRetried(t *testing.T) {
 	}
 }
 
+func TestNotificationsNameMachinesOfKilledRetry(t *testing.T) {
+	store := apptest.NewStore(t, nil)
+	store.MustApply(fsm.NewestRules())
+	job := apptest.NewJob("j")
+	job.Retry = saltpeter.Retry{Times: 1}
+	store.Activate(job)
+	store.MustApply(&fsm.StartRun{Request: saltpeter.StartRequest{Job: "j", Key: "k"}})
+	store.MustApply(&fsm.SetTargets{Run: 1, Attempt: "1", Last: true, Machines: []string{"a"}})
+	notStarted := []saltpeter.TargetEnd{{Target: 0, From: saltpeter.Waiting, State: saltpeter.NotStarted}}
+	store.MustApply(&fsm.EndTargets{Run: 1, Ends: notStarted})
+	store.MustApply(&fsm.RetryRuns{Runs: []uint64{1}})
+	store.MustApply(&fsm.SetTargets{Run: 2, Attempt: "2", Last: true, Machines: []string{"a"}})
+	store.MustApply(&fsm.Kill{Run: 2})
+
+	if got := (runHistoryForNotifications{store.Store}).Wrong(2, 10); len(got) != 1 || got[0].Machine != "a" {
+		t.Errorf("failures = %+v, want only machine a", got)
+	}
+}
+
 // An alert can outlive its run. Its event must not carry a time in Code, which is shown as the number of failures.
 func TestRepeatedFailureAlertWithoutRunHasNoCount(t *testing.T) {
 	store := apptest.NewStore(t, nil)
