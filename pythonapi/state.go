@@ -69,7 +69,8 @@ func (s *legacyAPIService) buildJobState(view summary.View, j *saltpeter.JobStat
 	out := jobState{Group: j.Job.Group, Targets: []string{}, Results: map[string]machineResult{}}
 
 	next, hasNext := cronexpr.CompileCached(&j.Job.Schedule).Next(s.Now())
-	if hasNext && j.Paused == nil {
+	isPaused := j.Paused != nil && j.Paused.ActiveAt(s.Now().UnixMilli())
+	if hasNext && !isPaused {
 		out.Next = formatTime(next.UnixMilli())
 	}
 

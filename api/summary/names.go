@@ -96,7 +96,7 @@ func (s *Summarizer) SearchNames(ctx context.Context, text string) (api.Names, e
 	// Add the matching jobs, and the last run of the best match.
 	for i, match := range s.bestMatchingJobs(words) {
 		j, _ := s.View.Job(match.name)
-		out.Jobs = append(out.Jobs, namedJobOf(&j))
+		out.Jobs = append(out.Jobs, s.namedJobOf(&j))
 		if i == 0 && j.LastRun != nil {
 			addRun(j.LastRun)
 		}
@@ -156,7 +156,7 @@ func (s *Summarizer) SimilarNames(ctx context.Context, text string) api.Names {
 	out := api.Names{Machines: suggest.Similar(text, s.MachineNames(ctx))}
 	for _, name := range suggest.Similar(text, s.JobNames()) {
 		if j, ok := s.View.Job(name); ok {
-			out.Jobs = append(out.Jobs, namedJobOf(&j))
+			out.Jobs = append(out.Jobs, s.namedJobOf(&j))
 		} else {
 			out.RemovedJobs = append(out.RemovedJobs, name)
 		}
@@ -164,12 +164,12 @@ func (s *Summarizer) SimilarNames(ctx context.Context, text string) api.Names {
 	return out
 }
 
-func namedJobOf(j *saltpeter.JobStatus) api.NamedJob {
+func (s *Summarizer) namedJobOf(j *saltpeter.JobStatus) api.NamedJob {
 	return api.NamedJob{
 		Name:        j.Job.Name,
 		Group:       j.Job.Group,
 		Command:     plain.SingleLine(j.Job.Command, maxCommandBytes),
-		Paused:      j.Paused != nil,
+		Paused:      j.Paused != nil && j.Paused.ActiveAt(s.Now.UnixMilli()),
 		Description: abbreviateDescription(j.Job),
 	}
 }

@@ -19,7 +19,7 @@ func (c *cli) printDiagnosis(ctx context.Context, cl *client.Client, diag *jobDi
 	if line := describeMachineMaintenance(j); line != "" {
 		lines = append(lines, line+"; see: spctl maintenance")
 	}
-	if w := j.Paused; w != nil {
+	if w := j.Paused; w != nil && (w.Active || w.Planned) {
 		lines = append(lines, joinNonEmpty(": ", w.Actor+" paused it "+c.maintenancePeriodText(w), w.Reason))
 	}
 	if j.Known != nil {

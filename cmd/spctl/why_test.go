@@ -263,3 +263,13 @@ func TestNextStartAfterPauseIsShown(t *testing.T) {
 	})
 	assertCommandPrints(t, n, "why dump", 0, "next: in 55m (paused now)")
 }
+
+func TestWhyOmitsExpiredPause(t *testing.T) {
+	n := apitest.New()
+	n.AddJob("dump", func(s *saltpeter.JobStatus) {
+		s.Paused = &saltpeter.Window{Pause: true, FromMillis: 1, UntilMillis: n.Now().Add(-time.Second).UnixMilli()}
+	})
+	if out := assertCommandPrints(t, n, "why dump", 0, "next: in 55m"); strings.Contains(out, "pause") {
+		t.Errorf("an expired pause is reported:\n%s", out)
+	}
+}
