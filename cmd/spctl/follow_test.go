@@ -505,3 +505,11 @@ func TestAwaitRetryIgnoresOutdatedRun(t *testing.T) {
 		t.Errorf("got %+v, %v, want the run with its retry j_2", run.Value, err)
 	}
 }
+
+func TestStreamLimitDoesNotHideThatRunStarted(t *testing.T) {
+	var errs strings.Builder
+	c := &cli{}
+	c.errOut = &errs
+	_ = c.warnIfRunContinues("j_1", saltpeter.Errorf(saltpeter.CodeTooMany, "too many open streams"))
+	assertMatches(t, errs.String(), "the run has started.*spctl runs show j_1")
+}

@@ -77,3 +77,13 @@ func TestKillOnTerminalStopsIfRunLookupFails(t *testing.T) {
 		t.Errorf("exit %d, killed = %v; want an error and no kill request", code, killed.Load())
 	}
 }
+
+func TestKillOfFinishedMachineDoesNotClaimToEndRun(t *testing.T) {
+	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Content-Type", "application/json")
+		_, _ = w.Write([]byte(`{"run":"j_1","killed":0}`))
+	}))
+	defer node.Close()
+	_, out, errs := runSpctl(t.Context(), apitest.New(), node.URL, nil, "kill", "j_1", "-m", "b")
+	assertMatches(t, out+errs, "nothing was killed: j_1 had already ended on b")
+}

@@ -259,11 +259,14 @@ func (c *cli) awaitRetry(
 	return run, nil
 }
 
-// warnIfRunContinues tells the user that a run is still in progress, if err shows that spctl stopped following it
-// because of an interrupt or a timeout. It returns err unchanged.
+// warnIfRunContinues tells the user that a run is unaffected, if err shows that spctl stopped following it because of
+// an interrupt, a timeout or the node's limit on streams. It returns err unchanged.
 func (c *cli) warnIfRunContinues(run string, err error) error {
 	timedOut := errors.Is(err, context.DeadlineExceeded) || saltpeter.CodeOf(err) == saltpeter.CodeTimeout
 	stoppedEarly := timedOut || errors.Is(err, context.Canceled)
+	if saltpeter.CodeOf(err) == saltpeter.CodeTooMany && !c.wantsJSONOrYAML() {
+		c.stderr("the run has started; see: %s\n", commandHint("runs show", run))
+	}
 	if stoppedEarly && !c.wantsJSONOrYAML() {
 		c.stderr("the run continues; kill it with: %s\n", commandHint("kill", run))
 	}
