@@ -139,8 +139,9 @@ func (c *cli) showMaintenanceBegun(scope, name string, m *api.Maintenance) {
 		state, describeScope(scope, name), c.maintenancePeriodText(&m.Window), printable(reason))
 	for i := range m.Shortened {
 		old := &m.Shortened[i]
-		c.stderr("%s this shortens the maintenance for %s, which was on %s\n",
-			c.colorize(yellow, "!"), describeScope(old.Scope, old.Name), printable(c.maintenanceDetails(old)))
+		origin := joinNonEmpty(": ", old.Actor+" had set "+c.maintenancePeriodText(old), old.Reason)
+		c.stderr("%s this shortens the maintenance for %s, which %s\n",
+			c.colorize(yellow, "!"), describeScope(old.Scope, old.Name), printable(origin))
 	}
 	c.printMaintenanceImpact(scope, m)
 }

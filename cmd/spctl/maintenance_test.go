@@ -46,7 +46,7 @@ func TestMaintenanceWarnsIfItShortensAnother(t *testing.T) {
 			t.Errorf("%s: want warning = %v, got:\n%s", step.flags, step.wantWarning, out)
 		}
 		if step.wantWarning {
-			assertMatches(t, out, `shortens the maintenance for .*web-1.*"migration"`)
+			assertMatches(t, out, `shortens the maintenance for machine web-1, which .* had set .*: migration`)
 		}
 	}
 }
