@@ -347,7 +347,7 @@ func TestConvertSkipsFilesThatCronIgnores(t *testing.T) {
 		{"/etc/cron.d/a.rpmsave", line, FileAttributes{}, "its name", "its name"},
 		{"/etc/cron.d/a~", line, FileAttributes{}, "its name", "its name"},
 		{"/etc/cron.d/.a", line, FileAttributes{}, "its name", "its name"},
-		{"/etc/cron.d/a", line + "# end", FileAttributes{}, "newline", ""},
+		{"/etc/cron.d/a", line + "# end", FileAttributes{}, "", ""},
 		{"/etc/crontab", line + "0 4 * * * root /y", FileAttributes{}, "newline", "ignores it"},
 		{"/etc/cron.d/a", line, FileAttributes{"mira", 0o644, 1}, "owned by mira", "owned by mira"},
 		{"/etc/cron.d/a", line, FileAttributes{"root", 0o664, 1}, "write to it", "write to it"},

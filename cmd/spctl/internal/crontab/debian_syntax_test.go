@@ -52,6 +52,15 @@ func TestDebianSyntaxErrorSkipsFile(t *testing.T) {
 	}
 }
 
+func TestOnlyUnterminatedEntrySkipsDebianFile(t *testing.T) {
+	for lastLine, wantJobs := range map[string]int{"": 1, " \t": 1, "# end": 1, "  # end": 1, "@daily root x": 0} {
+		source := Source{Name: "tab", Path: "/copy/a", InCronDir: true, Text: []byte("@daily root /a\n" + lastLine)}
+		if jobs, notes := Convert([]Source{source}, Options{Cron: Debian, System: true}); len(jobs) != wantJobs {
+			t.Errorf("last line %q: got %d jobs, want %d; notes: %v", lastLine, len(jobs), wantJobs, notes)
+		}
+	}
+}
+
 func TestUncertainDebianSyntaxErrorOnlyWarns(t *testing.T) {
 	const badLine = "0 0 * * monday root x"
 	for _, tc := range []struct {

@@ -1,6 +1,7 @@
 package crontab
 
 import (
+	"bytes"
 	"fmt"
 	"path"
 	"regexp"
@@ -34,16 +35,21 @@ func (r *crontabParser) whyCronIgnoresFile() string {
 	dir, name := path.Split(r.src.Path)
 	isDebian := r.flavor == Debian
 	isInCronD := r.hasUserColumn && path.Clean(dir) != "/etc" // any system crontab but /etc/crontab
-	lacksFinalNewline := len(r.src.Text) > 0 && r.src.Text[len(r.src.Text)-1] != '\n'
 	switch {
 	case isDebian && isInCronD && !debianFileNamePattern.MatchString(name):
 		return "its name has characters other than letters, digits, _ and -"
 	case r.isHiddenOrBackupFile(name):
 		return "its name looks like a backup copy"
-	case isDebian && lacksFinalNewline:
+	case isDebian && endsInUnterminatedEntry(r.src.Text):
 		return "its last line has no newline"
 	}
 	return r.insecureFileReason()
+}
+
+// endsInUnterminatedEntry reports whether a crontab has anything but blanks or a comment after its last newline.
+func endsInUnterminatedEntry(text []byte) bool {
+	lastLine := bytes.TrimLeft(text[bytes.LastIndexByte(text, '\n')+1:], " \t")
+	return len(lastLine) > 0 && lastLine[0] != '#'
 }
 
 // isHiddenOrBackupFile reports whether cron treats a file with this name as a hidden file or a backup copy.
