@@ -155,7 +155,7 @@ func (c *cli) describeSkip(diag *jobDiagnosis) []string {
 	if diag.Run != nil {
 		lines = append(lines, "before that, "+c.runSummaryLine(&diag.Run.Run))
 	}
-	if advice := adviceForSkip(skip); advice != "" {
+	if advice := adviceForSkip(&diag.Job, skip); advice != "" {
 		lines = append(lines, advice)
 	}
 	start := "start it now with: "
@@ -182,11 +182,14 @@ func (c *cli) skipSummaryLine(skip *api.JobSkip) string {
 }
 
 // adviceForSkip returns what the user can do about a skipped start, or "" if there is no advice.
-func adviceForSkip(skip *api.JobSkip) string {
+func adviceForSkip(j *api.Job, skip *api.JobSkip) string {
 	switch skip.Reason {
 	case saltpeter.SkipMaintenance.String():
 		return "a maintenance was on; see what is still on: spctl maintenance"
 	case saltpeter.SkipPaused.String():
+		if j.Paused == nil || !j.Paused.Active {
+			return "the job was paused; the pause has ended"
+		}
 		return "the job was paused; resume it with: " + commandHint("jobs resume", skip.Job)
 	case saltpeter.SkipOverlap.String():
 		return "the previous run was still running; see: " + commandHint("runs", skip.Job)

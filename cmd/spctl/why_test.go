@@ -273,3 +273,13 @@ func TestWhyOmitsExpiredPause(t *testing.T) {
 		t.Errorf("an expired pause is reported:\n%s", out)
 	}
 }
+
+func TestResumeIsAdvisedOnlyDuringPause(t *testing.T) {
+	skip := &api.JobSkip{Job: "dump"}
+	skip.Reason = saltpeter.SkipPaused.String()
+	for pause, want := range map[*api.Window]string{
+		nil: "has ended", {Active: false}: "has ended", {Active: true}: "spctl jobs resume dump",
+	} {
+		assertMatches(t, adviceForSkip(&api.Job{Paused: pause}, skip), want)
+	}
+}
