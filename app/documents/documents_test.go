@@ -217,13 +217,20 @@ func TestNotificationsOmitIgnoredMachines(t *testing.T) {
 	}
 }
 
-func TestNotificationsNameMachinesThatWereNotRetried(t *testing.T) {
+// startJobWithOneRetry returns a store in which run 1 has been created, but has no machines yet.
+func startJobWithOneRetry(t *testing.T) *apptest.Store {
+	t.Helper()
 	store := apptest.NewStore(t, nil)
 	store.MustApply(fsm.NewestRules())
 	job := apptest.NewJob("j")
 	job.Retry = saltpeter.Retry{Times: 1}
 	store.Activate(job)
 	store.MustApply(&fsm.StartRun{Request: saltpeter.StartRequest{Job: "j", Key: "k"}})
+	return store
+}
+
+func TestNotificationsNameMachinesThatWereNotRetried(t *testing.T) {
+	store := startJobWithOneRetry(t)
 	store.MustApply(&fsm.SetTargets{Run: 1, Attempt: "1", Last: true, Machines: []string{"retried", "killed"}})
 	store.MustApply(&fsm.Kill{Run: 1, Machines: []string{"killed"}})
 	notStarted := []saltpeter.TargetEnd{{Target: 0, From: saltpeter.Waiting, State: saltpeter.NotStarted}}
@@ -244,12 +251,7 @@ func TestNotificationsNameMachinesThatWereNotRetried(t *testing.T) {
 }
 
 func TestNotificationsNameMachinesOfKilledRetry(t *testing.T) {
-	store := apptest.NewStore(t, nil)
-	store.MustApply(fsm.NewestRules())
-	job := apptest.NewJob("j")
-	job.Retry = saltpeter.Retry{Times: 1}
-	store.Activate(job)
-	store.MustApply(&fsm.StartRun{Request: saltpeter.StartRequest{Job: "j", Key: "k"}})
+	store := startJobWithOneRetry(t)
 	store.MustApply(&fsm.SetTargets{Run: 1, Attempt: "1", Last: true, Machines: []string{"a"}})
 	notStarted := []saltpeter.TargetEnd{{Target: 0, From: saltpeter.Waiting, State: saltpeter.NotStarted}}
 	store.MustApply(&fsm.EndTargets{Run: 1, Ends: notStarted})

@@ -28,7 +28,8 @@ func (c *cli) maintenanceOnCommand() *cobra.Command {
 		Short: "Start or schedule maintenance; runs in progress continue",
 		Long: "Start or schedule maintenance. Nothing that it covers starts; runs in progress continue.\n\n" +
 			"Names can be lists (web-1,web-2) and patterns (web-*, db[1-3]). " +
-			"A pattern also covers names that appear later. A name's active maintenance is replaced.\n" +
+			"A pattern also covers names that appear later. " +
+			"A maintenance that starts now replaces an active one of the same name.\n" +
 			"Times are in your time zone: 22:00, tomorrow 06:00, sat 22:00, 2026-12-24 22:00, 22:00 Europe/Zurich. " +
 			"--from 22:00 --until 06:00 means the coming night, or the current one if it has begun.",
 		Args: func(cmd *cobra.Command, args []string) error {

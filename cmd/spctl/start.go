@@ -259,7 +259,7 @@ func (c *cli) awaitRetry(
 	return run, nil
 }
 
-// warnIfRunContinues tells the user that a run is unaffected, if err shows that spctl stopped following it because of
+// warnIfRunContinues prints a note that a run is unaffected, if err shows that spctl stopped following it because of
 // an interrupt, a timeout or the node's limit on streams. It returns err unchanged.
 func (c *cli) warnIfRunContinues(run string, err error) error {
 	timedOut := errors.Is(err, context.DeadlineExceeded) || saltpeter.CodeOf(err) == saltpeter.CodeTimeout
