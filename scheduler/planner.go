@@ -72,6 +72,9 @@ func (p *tickPlanner) planClaims(now time.Time, forcedSkip saltpeter.SkipReason)
 		// A claim either runs one tick or skips a range of ticks.
 		claim := saltpeter.Claim{Job: j.name, Digest: j.digest, Tick: j.nextTick}
 		cutoff := j.missedTickCutoff(now)
+		if j.replaces {
+			cutoff = j.extendCutoffToReplacedTicks(cutoff, now)
+		}
 		staysInHeap := false
 		switch {
 		case j.nextTick <= cutoff:
@@ -82,7 +85,7 @@ func (p *tickPlanner) planClaims(now time.Time, forcedSkip saltpeter.SkipReason)
 			j.addSkippedTicksToClaim(&claim, now.Unix(), skipsLeft)
 		default:
 			claim.Cause = saltpeter.CauseTick
-			if now.Sub(time.Unix(j.nextTick, 0)) > onTimeTolerance {
+			if isOverdue(j.nextTick, now) {
 				claim.Cause = saltpeter.CauseMisfire
 			}
 			staysInHeap = j.advanceToNextTick()
@@ -190,6 +193,7 @@ func (p *tickPlanner) setJob(status saltpeter.JobStatus, onBadSchedule func(job 
 	j.digest = status.Digest
 	j.mark = status.Mark
 	j.misfireGrace = status.Job.MisfireGrace
+	j.replaces = status.Job.Queue == saltpeter.QueueReplace
 	p.queueJobByNextTick(j)
 }
 
@@ -253,6 +257,7 @@ type jobScheduleState struct {
 	digest       saltpeter.Digest
 	schedule     *cronexpr.Schedule
 	misfireGrace time.Duration // missed ticks are still run up to this age
+	replaces     bool          // a start kills the job's earlier commands
 	mark         int64         // high-water mark; all ticks up to and including it are handled
 	nextTick     int64         // first tick after mark; valid only while the job is in the heap
 	lastPrefetch int64         // Unix second in which takeTicksToPrefetch last returned the job
@@ -288,6 +293,25 @@ func (j *jobScheduleState) missedTickCutoff(now time.Time) int64 {
 	// A tick that is exactly misfireGrace old is missed.
 	return now.Add(-j.misfireGrace).Unix()
 }
+
+// extendCutoffToReplacedTicks moves the cutoff past each overdue tick whose next tick is due as well. That one would
+// kill its commands at once, so only the newest is worth starting.
+func (j *jobScheduleState) extendCutoffToReplacedTicks(cutoff int64, now time.Time) int64 {
+	tick, ok := j.nextTick, true
+	if tick <= cutoff {
+		tick, ok = j.schedule.NextUnix(cutoff)
+	}
+	for ok && isOverdue(tick, now) {
+		next, hasNext := j.schedule.NextUnix(tick)
+		if !hasNext || next > now.Unix() {
+			break
+		}
+		cutoff, tick = tick, next
+	}
+	return cutoff
+}
+
+func isOverdue(tick int64, now time.Time) bool { return now.Sub(time.Unix(tick, 0)) > onTimeTolerance }
 
 // addSkippedTicksToClaim adds the job's next scheduled times to the given claim, and marks them as handled. The claim
 // is a request to record those times as skipped.

@@ -67,6 +67,46 @@ func TestPlanAges(t *testing.T) {
 	}
 }
 
+func TestPlanStartsOnlyNewestOverdueTickOfReplacingJob(t *testing.T) {
+	const tick = 1_767_225_600 // the start of a minute
+	tests := []struct {
+		name        string
+		grace, late time.Duration
+		want        []string // each claim's first tick in minutes, and what it asks for
+	}{
+		{"one overdue start", time.Hour, 50 * time.Second, []string{"0 misfire"}},
+		{"several", time.Hour, 210 * time.Second, []string{"0 missed 3", "3 misfire"}},
+		{"the newest is on time", time.Hour, time.Minute, []string{"0 missed 1", "1 tick"}},
+		{"some are beyond the grace", 2 * time.Minute, 330 * time.Second, []string{"0 missed 5", "5 misfire"}},
+		{"all are beyond the grace", 10 * time.Second, 90 * time.Second, []string{"0 missed 2"}},
+	}
+	for _, test := range tests {
+		t.Run(test.name, func(t *testing.T) {
+			j := newTestJob("j")
+			j.Schedule.Year, j.MisfireGrace, j.Queue = "2026", test.grace, saltpeter.QueueReplace
+			planAfter := func(mark int64) []saltpeter.Claim {
+				m := newModel(time.Now)
+				m.putJob(j, mark)
+				return newSyncedPlanner(t, m).planDueClaims(time.Unix(tick, 0).Add(test.late), true)
+			}
+
+			var got []string
+			claims := planAfter(tick - 1)
+			if skip := claims[0]; skip.Skip != 0 { // the planner continues once the skip is recorded
+				got = append(got, fmt.Sprint((skip.Tick-tick)/60, " ", skip.Skip, " ", skip.Count))
+				claims = planAfter(skip.Last)
+			}
+			for _, claim := range claims {
+				got = append(got, fmt.Sprint((claim.Tick-tick)/60, " ", claim.Cause))
+			}
+
+			if !slices.Equal(got, test.want) {
+				t.Errorf("claims = %q, want %q", got, test.want)
+			}
+		})
+	}
+}
+
 // Claims are in tick order across all jobs, and a job's consecutive missed ticks form a single claim.
 func TestPlanOrder(t *testing.T) {
 	m := newModel(time.Now)

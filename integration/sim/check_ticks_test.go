@@ -8,6 +8,7 @@ import (
 
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/fsm"
+	"github.com/syscollective/saltpeter/internal/cronexpr"
 )
 
 // secondSet is the simulation's own model of a schedule. It holds the seconds of each minute at which a job is due.
@@ -252,7 +253,7 @@ func (w *world) checkClaimsWereDue(claims map[string]map[int64]tickClaim, period
 }
 
 // checkMissedTicks checks that a tick is recorded as missed only if it was older than the misfire grace at the time of
-// the decision, and no maintenance window or pause covered it.
+// the decision, and no maintenance window or pause covered it. With "overlap: replace", a due next tick is enough.
 func (w *world) checkMissedTicks(log []*committedEntry) {
 	defs := map[saltpeter.Digest]*saltpeter.Job{}
 	windows := &windowModel{}
@@ -281,13 +282,22 @@ func (w *world) checkMissedTicks(log []*committedEntry) {
 				}
 				age := time.Duration(entry.envelopes[i].Millis)*time.Millisecond -
 					time.Duration(max(claim.Tick, claim.Last))*time.Second
-				if j := defs[claim.Digest]; j != nil && age < max(j.MisfireGrace, 2*time.Second) {
+				if j := defs[claim.Digest]; j != nil && age < graceOfTick(j, max(claim.Tick, claim.Last)) {
 					w.history.failf("G2", "ticks up to %d of %s were given up at an age of %s, the grace is %s",
 						max(claim.Tick, claim.Last), claim.Job, age, j.MisfireGrace)
 				}
 			}
 		}
 	}
+}
+
+// graceOfTick returns the age up to which a tick of the job must still be started.
+func graceOfTick(j *saltpeter.Job, tick int64) time.Duration {
+	grace := j.MisfireGrace
+	if next, ok := cronexpr.CompileCached(&j.Schedule).NextUnix(tick); ok && j.Queue == saltpeter.QueueReplace {
+		grace = min(grace, time.Duration(next-tick)*time.Second)
+	}
+	return max(grace, 2*time.Second)
 }
 
 // checkSkipCounts checks that the count in each skip record equals the number of ticks that were due in its range.
