@@ -144,6 +144,26 @@ func TestLaunchIsDispatchedToStandbyWrappers(t *testing.T) {
 	}
 }
 
+// A job is due ten seconds after the election, and the leader learns of the waiting wrappers only after a second.
+func TestNewLeaderAddsNoWrapperBeforeNodesHaveReportedTheirs(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h, standbys := newStandbyHarness(t, map[string]bool{})
+		defer h.depose()
+		time.Sleep(50 * time.Second)
+		h.lead()
+
+		time.Sleep(time.Second)
+		standbys.mu.Lock()
+		standbys.connected = map[string]bool{"a": true, "b": true}
+		standbys.mu.Unlock()
+		time.Sleep(20 * time.Second)
+
+		if got, want := drainLogLines(h, "ring", "hand", "publish"), "+60 hand 10 to a b"; got != want {
+			t.Errorf("got\n%s\nwant\n%s", got, want)
+		}
+	})
+}
+
 // Maintenance does not count as a failed attempt to start a standby wrapper, so it causes no backoff.
 func TestStandbyWrapperStartsRightAfterMaintenance(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
