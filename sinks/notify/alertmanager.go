@@ -57,6 +57,7 @@ var alertNames = map[saltpeter.AlertKind]string{
 	kindRejected:               "SaltpeterAlertRefused",
 	saltpeter.AlertHistory:     "SaltpeterHistoryDeleted",
 	saltpeter.AlertChannel:     "SaltpeterChannelFails",
+	saltpeter.AlertState:       "SaltpeterStateDiffers",
 	saltpeter.AlertLeader:      "SaltpeterNodeHasNoLeader",
 	kindStartDropped:           "SaltpeterStartDropped", // never resent, so it expires after alertTTL
 }

@@ -122,10 +122,10 @@ func (c *Channel) Keep(ctx context.Context, _ sinks.StatusReporter) sinks.WorkSt
 	email, _ := c.Sender.(*Email)
 	hasDeferredMail := email != nil && len(email.deferred) > 0
 	if c.Active == nil && c.expired == nil && !hasDeferredMail {
-		return sinks.WorkStatus{Problem: c.recipientProblem()}
+		return c.status(0)
 	}
 	if wait := time.Until(c.nextRepeat); wait > 0 {
-		return sinks.WorkStatus{Again: wait, Problem: cmp.Or(c.problem, c.recipientProblem())}
+		return c.status(wait)
 	}
 
 	if hasDeferredMail {
@@ -148,15 +148,17 @@ func (c *Channel) Keep(ctx context.Context, _ sinks.StatusReporter) sinks.WorkSt
 		c.problem = err.Error()
 	}
 	c.nextRepeat = time.Now().Add(wait)
-	return sinks.WorkStatus{Again: wait, Problem: cmp.Or(c.problem, c.recipientProblem())}
+	return c.status(wait)
 }
 
-// recipientProblem returns why some recipient of a mail channel doesn't get what the others do, or "".
-func (c *Channel) recipientProblem() string {
+// status returns what the channel has pending. again is the delay until Keep has work, or 0.
+func (c *Channel) status(again time.Duration) sinks.WorkStatus {
+	status := sinks.WorkStatus{Again: again, Problem: c.problem}
 	if email, ok := c.Sender.(*Email); ok {
-		return email.recipientProblem()
+		status.Oldest = email.oldestDeferredEvent()
+		status.Problem = cmp.Or(c.problem, email.recipientProblem())
 	}
-	return ""
+	return status
 }
 
 func (c *Channel) clearProblem() {

@@ -88,7 +88,9 @@ func (c *Composer) compose(events []sinks.Record) *Message {
 	if len(changes) == 0 {
 		return nil
 	}
-	return c.newMessage(changes)
+	m := c.newMessage(changes)
+	m.firstEvent = events[0].Seq
+	return m
 }
 
 // newMessage builds a message from changes, which must not be empty.

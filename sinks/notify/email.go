@@ -41,6 +41,7 @@ type recipientMail struct {
 	address string
 	msg     *mail.Msg
 	created time.Time
+	event   uint64 // see Message.firstEvent
 }
 
 // Send implements Sender. It succeeds if any recipient gets the message. The copies for recipients that the server
@@ -53,7 +54,7 @@ func (e *Email) Send(ctx context.Context, m *Message) error {
 		if err != nil {
 			return err
 		}
-		if next := (recipientMail{address, msg, time.Now()}); len(e.deferred[address]) > 0 {
+		if next := (recipientMail{address, msg, time.Now(), m.firstEvent}); len(e.deferred[address]) > 0 {
 			held = append(held, next)
 		} else {
 			mails = append(mails, next)
@@ -153,7 +154,7 @@ func (e *Email) newRejectionError(mails []recipientMail, sendErr error) *Rejecti
 	reason = plain.SingleLine(strings.ReplaceAll(reason, "\n", "; "), 2*maxLineBytes)
 	rejection := &RejectionError{
 		Err: fmt.Errorf("%s: %s%s", e.Server, reason, e.errorHint(sendErr)),
-		// Content tells the caller that a shorter message may work.
+		// Content means that a shorter message may work.
 		Content: slices.ContainsFunc(mails, func(m recipientMail) bool {
 			return m.hasContentError() && m.isRejected()
 		}),

@@ -8,8 +8,8 @@ import (
 )
 
 // A mail server may defer one recipient and accept the others. That recipient's mails then wait in a queue of their
-// own, so that they delay nobody else. The queue is only in memory, so the channel counts as failing
-// meanwhile: users learn that the recipient may miss mails.
+// own, so that they delay nobody else. The queue is only in memory, so the next leader resumes at its oldest event.
+// The other recipients then get those events twice.
 
 // maxDeferredMails limits the queue of one recipient. Beyond it, the oldest mail is dropped.
 const maxDeferredMails = 100
@@ -63,6 +63,18 @@ func (e *Email) recordResult(m recipientMail) {
 		}
 		e.rejected[m.address] = undeliveredError([]recipientMail{m}).Error()
 	}
+}
+
+// oldestDeferredEvent returns the sequence number of the oldest event that a recipient has yet to get, or 0.
+func (e *Email) oldestDeferredEvent() (oldest uint64) {
+	for _, queue := range e.deferred {
+		for _, m := range queue {
+			if oldest == 0 || (m.event != 0 && m.event < oldest) {
+				oldest = m.event
+			}
+		}
+	}
+	return oldest
 }
 
 // recipientProblem describes the first recipient that doesn't get its mails, or returns "" if all do.

@@ -330,6 +330,9 @@ func TestDeferredRecipientDelaysNobodyAndGetsMailsInOrder(t *testing.T) {
 	if waiting.Again != repeatInterval || !strings.Contains(waiting.Problem, "full@example.org") || done.Problem != "" {
 		t.Errorf("status = %+v and then %+v, want a problem with the recipient until it has its mails", waiting, done)
 	}
+	if waiting.Oldest != 1 || done.Oldest != 0 {
+		t.Errorf("a new leader resumes at %d and then at %d, want 1 and 0", waiting.Oldest, done.Oldest)
+	}
 	for address, got := range backend.received {
 		if len(got) != 2 || !strings.Contains(got[0], "back up failed") || !strings.Contains(got[1], "is ok again") {
 			t.Errorf("%s received %q, want the failure and then the recovery", address, got)

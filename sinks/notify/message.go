@@ -22,6 +22,8 @@ type Message struct {
 	// shortened is true if the message was shortened after a rejection. An email then uses Text as it is, instead of
 	// rendering Changes at full length.
 	shortened bool
+	// firstEvent is the sequence number of the oldest event that the message reports, or 0.
+	firstEvent uint64
 }
 
 // Change is one item of a Message. It describes an alert that was raised or resolved, the output of a run, or a planned

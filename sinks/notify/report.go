@@ -103,8 +103,7 @@ func (c *Composer) reportedFailures(job string, problem *saltpeter.JobProblem) [
 	return targets
 }
 
-// describeNewFailures returns a line that tells the new failures from those that were reported before, or "" if they
-// are all of one kind.
+// describeNewFailures returns a line that names the new failures, or "" if all or none of the failures are new.
 func describeNewFailures(problem *saltpeter.JobProblem) string {
 	if problem.New == 0 || problem.New == problem.Count || problem.Canceled > 0 {
 		return ""
