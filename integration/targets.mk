@@ -35,7 +35,7 @@ sim-twice: #: check whether SEEDS (10) seeds, starting at FROM (1), repeat exact
 	SIM_TWICE=$(if $(SEED),1,$(or $(SEEDS),10)) SIM_FROM=$(or $(SEED),$(FROM),1) \
 	  $(RUN_RIG) -timeout 1h -run TestSameSeedSameRun ./integration/sim
 
-untidy: #: judge the notifications of SEEDS (5000) fleets, starting at seed FROM (1); SEED=n prints one history
+untidy: #: check the notifications of SEEDS (5000) fleets, starting at seed FROM (1); SEED=n prints one history
 	UNTIDY_SEEDS=$(or $(SEEDS),5000) UNTIDY_FROM=$(or $(FROM),1) UNTIDY_SEED=$(SEED) \
 	  go test -count=1 -timeout 1h -run TestNothingFailsUnnoticed ./integration/untidy
 

@@ -4,10 +4,10 @@
 //
 // A world runs the real state machine, the real pacing of reports and the real delivery to webhooks. A small leader and
 // a virtual clock replace Raft, the scheduler and the wrappers, so that hours take milliseconds. Package sim covers
-// those parts. A seed always gives the same history.
+// those parts. A seed always produces the same history.
 //
 // The world writes a history: what the commands did, what the operators did, what the webhooks received, and what the
-// API's summaries and the metrics answered. The judge (judge_*_test.go) reads only that history, and imports nothing
+// API's summaries and the metrics answered. The checker (check_*_test.go) reads only that history, and imports nothing
 // from the product. It doesn't predict the messages.
 // It works out which problems were certainly open and which may have been, and objects only to what no reading of the
 // manual allows.

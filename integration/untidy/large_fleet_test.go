@@ -72,7 +72,7 @@ func (w *world) runOnFleet(fleet []string, failPercent int) {
 	}
 
 	for end := w.now + 5*time.Minute; w.now < end; w.now += stepInterval {
-		w.nextRun = run + 1 // keeps the run out of the judge's history
+		w.nextRun = run + 1 // keeps the run out of the checker's history
 		w.report()
 	}
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/syscollective/saltpeter/fsm"
 )
 
-// This file stands in for the scheduler and the wrappers. It proposes the commands that they would propose.
+// This file simulates the scheduler and the wrappers. It proposes the commands that they would propose.
 
 const (
 	misfireGrace = 2 * time.Minute
@@ -117,7 +117,7 @@ func (w *world) claimTick(job *jobHistory, due instant) {
 	}
 }
 
-// advanceRun gives the run its machines, or launches its next batch.
+// advanceRun sets the run's machines, or launches its next batch.
 func (w *world) advanceRun(r *run) {
 	if r.seen.State == saltpeter.RunClaimed && w.store.View().Held(r.num) == nil && w.chance(80) {
 		w.matchMachines(r)
@@ -209,8 +209,8 @@ func (w *world) startWrapper(r *run, launch saltpeter.LaunchID, ref saltpeter.Ta
 	}
 
 	isGranted := false
-	sight := saltpeter.WrapperInfo{Launch: launch, Machine: m.name, BootID: "boot"}
-	request := saltpeter.GrantRequest{Ref: ref, Nonce: nonce, Ask: 1, Sight: sight}
+	info := saltpeter.WrapperInfo{Launch: launch, Machine: m.name, BootID: "boot"}
+	request := saltpeter.GrantRequest{Ref: ref, Nonce: nonce, Ask: 1, Sight: info}
 	w.apply(&fsm.StartTarget{Ask: request}, func(result any) { isGranted = result.(fsm.GrantResult).Granted })
 	if !isGranted {
 		return

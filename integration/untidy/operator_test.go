@@ -77,7 +77,7 @@ func (w *world) rerunFailed(job *jobHistory) {
 		}
 		var machines []string
 		for _, name := range job.keysAt(w.now).targets {
-			if s.standing(w.now)[name].outcome.isFailure() {
+			if s.resultsAt(w.now)[name].outcome.isFailure() {
 				machines = append(machines, name)
 			}
 		}

@@ -56,7 +56,7 @@ func TestNothingFailsUnnoticed(t *testing.T) {
 			}
 			w := newWorld(t, seed, when)
 
-			violations := judge(w.run())
+			violations := findViolations(w.run())
 
 			for _, v := range violations {
 				t.Errorf("UNTIDY_SEED=%d: %s", seed, v)
@@ -68,13 +68,14 @@ func TestNothingFailsUnnoticed(t *testing.T) {
 	}
 }
 
-// Rules5 keeps one alert for each job and has no record of a start, so the judge must find each of these faults there.
-func TestJudgeRejectsRules5(t *testing.T) {
+// Rules5 keeps one alert for each job and has no record of a start, so the checker must find each of these faults
+// there.
+func TestCheckerRejectsRules5(t *testing.T) {
 	const maxSeeds = 2000
 	unbroken := []rule{ruleReported, ruleTrueRecovery, ruleBounded, ruleAfterOnly, ruleRetryNotStale}
 
 	for seed := uint64(1); seed <= maxSeeds && len(unbroken) > 0; seed++ {
-		for _, v := range judge(newWorld(t, seed, upgradeNever).run()) {
+		for _, v := range findViolations(newWorld(t, seed, upgradeNever).run()) {
 			if i := slices.Index(unbroken, v.rule); i >= 0 {
 				t.Logf("seed %d: %s", seed, v)
 				unbroken = slices.Delete(unbroken, i, i+1)
@@ -87,10 +88,10 @@ func TestJudgeRejectsRules5(t *testing.T) {
 	}
 }
 
-func TestJudgeImportsNothingFromProduct(t *testing.T) {
-	paths, err := filepath.Glob("judge_*_test.go")
+func TestCheckerImportsNothingFromProduct(t *testing.T) {
+	paths, err := filepath.Glob("check_*_test.go")
 	if err != nil || len(paths) == 0 {
-		t.Fatalf("the judge's files are %v: %v", paths, err)
+		t.Fatalf("the checker's files are %v: %v", paths, err)
 	}
 
 	for _, path := range paths {

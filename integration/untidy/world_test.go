@@ -146,7 +146,7 @@ func (w *world) run() *history {
 		if w.now >= w.upgradeAt {
 			w.upgradeAt = never
 			w.mustApply(&fsm.Rules6{})
-			w.judgedFrom = w.now
+			w.checkedFrom = w.now
 			w.note("", "Rules6 is activated")
 		}
 		w.lead()

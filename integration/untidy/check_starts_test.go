@@ -3,14 +3,14 @@ package untidy
 import "slices"
 
 // checkRetries checks that no retry begins a command on a machine where a newer start has succeeded.
-func (j *jobJudge) checkRetries() {
+func (j *jobChecker) checkRetries() {
 	for _, s := range j.starts {
 		for _, retry := range s.attempts[1:] {
 			for _, newer := range j.starts[s.index+1:] {
 				for _, r := range newer.results {
 					command := retry.commands[r.machine]
 					isStale := r.outcome == succeeded && command != nil && r.at < command.from
-					if isStale && r.at >= j.judgedFrom {
+					if isStale && r.at >= j.checkedFrom {
 						j.object(ruleRetryNotStale, command.from, "%s, a retry of %s, ran on %s after %s",
 							retry.id, s, r.machine, newer)
 					}
@@ -21,7 +21,7 @@ func (j *jobJudge) checkRetries() {
 }
 
 // checkFollower checks the starts that this job's outcomes caused in another job.
-func (j *jobJudge) checkFollower(follower *jobHistory) {
+func (j *jobChecker) checkFollower(follower *jobHistory) {
 	triggered := slices.DeleteFunc(slices.Clone(follower.starts), func(s *start) bool { return s.cause != "after" })
 	switch j.name {
 	case follower.versions[0].after:
@@ -31,7 +31,7 @@ func (j *jobJudge) checkFollower(follower *jobHistory) {
 	}
 }
 
-func (j *jobJudge) startOfRun(id string) *start {
+func (j *jobChecker) startOfRun(id string) *start {
 	for _, s := range j.starts {
 		if slices.ContainsFunc(s.attempts, func(a *attempt) bool { return a.id == id }) {
 			return s
@@ -41,7 +41,7 @@ func (j *jobJudge) startOfRun(id string) *start {
 }
 
 // checkAfter pairs each triggered start with a success of its own, and then looks for successes that are left over.
-func (j *jobJudge) checkAfter(follower *jobHistory, triggered []*start) {
+func (j *jobChecker) checkAfter(follower *jobHistory, triggered []*start) {
 	paired := map[*start]bool{}
 	for _, next := range triggered {
 		at := next.first().began
@@ -76,16 +76,16 @@ func (j *jobJudge) checkAfter(follower *jobHistory, triggered []*start) {
 }
 
 // mustStart reports whether nothing can have kept the follower from starting during due, because of start s.
-func (j *jobJudge) mustStart(follower *jobHistory, s *start, due period) bool {
+func (j *jobChecker) mustStart(follower *jobHistory, s *start, due period) bool {
 	life := period{s.first().began, due.to}
-	followerJudge := jobJudge{history: j.history, jobHistory: follower}
+	followerChecker := jobChecker{history: j.history, jobHistory: follower}
 	isInterrupted := s.wasKilledBy(due.to) || slices.ContainsFunc(j.restores, life.contains) || j.wasRemovedDuring(life)
-	return !isInterrupted && due.to < j.end && j.isJudged(s) && follower.versions[0].overlap == "allow" &&
-		!follower.wasRemovedDuring(due) && !followerJudge.isUnderWindow(due)
+	return !isInterrupted && due.to < j.end && j.isChecked(s) && follower.versions[0].overlap == "allow" &&
+		!follower.wasRemovedDuring(due) && !followerChecker.isUnderWindow(due)
 }
 
 // mayBeCompleteAt reports whether s may be a full start that has succeeded at t, counting its repairs.
-func (j *jobJudge) mayBeCompleteAt(s *start, t instant) bool {
+func (j *jobChecker) mayBeCompleteAt(s *start, t instant) bool {
 	if !s.mayBeFull() || s.first().ended > t || s.isRunningAt(t) || s.last().began > t {
 		return false
 	}
@@ -103,16 +103,16 @@ func (j *jobJudge) mayBeCompleteAt(s *start, t instant) bool {
 
 // isCertainlyUndoneAt reports whether the only start after s had failed by t on a machine where s had succeeded, in a
 // job that tolerates no failure.
-func (j *jobJudge) isCertainlyUndoneAt(s *start, t instant) bool {
+func (j *jobChecker) isCertainlyUndoneAt(s *start, t instant) bool {
 	newer := slices.DeleteFunc(slices.Clone(j.starts[s.index+1:]), func(n *start) bool { return n.first().began > t })
 	isTolerant := func(keys *jobKeys) bool { return keys.successPercent < 100 }
-	if len(newer) != 1 || newer[0].mayBeFull() || newer[0].last().ended >= t || newer[0].first().began < j.judgedFrom ||
-		j.anyKeys(period{s.first().began, t}, isTolerant) {
+	if len(newer) != 1 || newer[0].mayBeFull() || newer[0].last().ended >= t ||
+		newer[0].first().began < j.checkedFrom || j.anyKeys(period{s.first().began, t}, isTolerant) {
 		return false
 	}
-	for machine, r := range newer[0].standing(t) {
+	for machine, r := range newer[0].resultsAt(t) {
 		hasRun := newer[0].last().commands[machine] != nil
-		if r.outcome == failed && hasRun && s.standing(t)[machine].outcome == succeeded {
+		if r.outcome == failed && hasRun && s.resultsAt(t)[machine].outcome == succeeded {
 			return true
 		}
 	}
@@ -120,7 +120,7 @@ func (j *jobJudge) isCertainlyUndoneAt(s *start, t instant) bool {
 }
 
 // mayBeUndoneBy reports whether a partial start after s had begun a command by t that did not succeed.
-func (j *jobJudge) mayBeUndoneBy(s *start, t instant) bool {
+func (j *jobChecker) mayBeUndoneBy(s *start, t instant) bool {
 	for _, newer := range j.starts[s.index+1:] {
 		for a, r := range newer.results {
 			if !newer.isFull() && r.at <= t && r.outcome != succeeded && a.commands[r.machine] != nil {
@@ -132,7 +132,7 @@ func (j *jobJudge) mayBeUndoneBy(s *start, t instant) bool {
 }
 
 // mayBeRepairedAt returns when a partial start first succeeded on a machine where s had not.
-func (j *jobJudge) mayBeRepairedAt(s *start, machine string) instant {
+func (j *jobChecker) mayBeRepairedAt(s *start, machine string) instant {
 	repaired := never
 	isAnyMachine := machine == wholeJob || s.first().keys.numberOfTargets > 0
 	for _, other := range j.starts[s.index+1:] {
@@ -149,7 +149,7 @@ func (j *jobJudge) mayBeRepairedAt(s *start, machine string) instant {
 }
 
 // certainlyCompleteDuring returns the period in which s certainly became a complete success, if it did.
-func (j *jobJudge) certainlyCompleteDuring(s *start) (due period, isCertain bool) {
+func (j *jobChecker) certainlyCompleteDuring(s *start) (due period, isCertain bool) {
 	ended := s.last().ended
 	if !s.isFull() || ended == never {
 		return period{}, false
@@ -160,7 +160,7 @@ func (j *jobJudge) certainlyCompleteDuring(s *start) (due period, isCertain bool
 
 	// Otherwise, the next starts must be flawless repairs that begin when s is over, and cover all of its failures.
 	failures := j.certainFailures(s, ended)
-	for _, r := range s.standing(ended) {
+	for _, r := range s.resultsAt(ended) {
 		if r.outcome != succeeded && (!slices.Contains(failures, r) || r.outcome == lost) {
 			return period{}, false
 		}
@@ -184,7 +184,7 @@ func (j *jobJudge) certainlyCompleteDuring(s *start) (due period, isCertain bool
 	return period{}, false
 }
 
-func (j *jobJudge) checkAfterFailure(follower *jobHistory, triggered []*start) {
+func (j *jobChecker) checkAfterFailure(follower *jobHistory, triggered []*start) {
 	paired := map[*start]bool{}
 	for _, next := range triggered {
 		at := next.first().began

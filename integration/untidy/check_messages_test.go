@@ -35,10 +35,10 @@ func (v violation) String() string {
 	return fmt.Sprintf("%s: %s at %s: %s", v.rule, v.job, formatInstant(v.at), v.text)
 }
 
-// judge returns the first violation of each rule by each job.
-func judge(h *history) (violations []violation) {
+// findViolations returns the first violation of each rule by each job.
+func findViolations(h *history) (violations []violation) {
 	for _, job := range h.jobs {
-		j := &jobJudge{history: h, jobHistory: job}
+		j := &jobChecker{history: h, jobHistory: job}
 		for _, channel := range j.channels() {
 			for _, p := range j.certainProblems() {
 				j.checkReported(p, channel)
@@ -60,14 +60,14 @@ func judge(h *history) (violations []violation) {
 	return violations
 }
 
-func (j *jobJudge) object(broken rule, at instant, format string, args ...any) {
+func (j *jobChecker) object(broken rule, at instant, format string, args ...any) {
 	isRepeat := slices.ContainsFunc(j.violations, func(v violation) bool { return v.rule == broken })
-	if at >= j.judgedFrom && !isRepeat {
+	if at >= j.checkedFrom && !isRepeat {
 		j.violations = append(j.violations, violation{broken, j.name, at, fmt.Sprintf(format, args...)})
 	}
 }
 
-func (j *jobJudge) channels() (all []string) {
+func (j *jobChecker) channels() (all []string) {
 	for i := range j.versions {
 		all = append(all, j.versions[i].channels...)
 	}
@@ -75,7 +75,7 @@ func (j *jobJudge) channels() (all []string) {
 	return slices.Compact(all)
 }
 
-func (j *jobJudge) messagesTo(channel string) []message {
+func (j *jobChecker) messagesTo(channel string) []message {
 	return slices.DeleteFunc(slices.Clone(j.messages), func(m message) bool { return m.channel != channel })
 }
 
@@ -97,17 +97,17 @@ func (p *problem) String() string {
 	return fmt.Sprintf("%s: %s on %s since %s", p.source, p.kind, p.machine, formatInstant(p.from))
 }
 
-func (j *jobJudge) certainProblems() []*problem {
+func (j *jobChecker) certainProblems() []*problem {
 	if j.problems == nil {
 		j.problems = slices.Concat([]*problem{}, j.failures(), j.missedStarts(), j.lateStarts(), j.blockedStarts())
 	}
 	return j.problems
 }
 
-func (j *jobJudge) failures() (problems []*problem) {
+func (j *jobChecker) failures() (problems []*problem) {
 	for _, s := range j.starts {
 		decided := j.decidedBy(s)
-		if decided == never || !j.isJudged(s) {
+		if decided == never || !j.isChecked(s) {
 			continue
 		}
 		for _, r := range j.certainFailures(s, decided) {
@@ -126,7 +126,7 @@ func (j *jobJudge) failures() (problems []*problem) {
 	return problems
 }
 
-func (j *jobJudge) wasEverNotStarted(machine string) bool {
+func (j *jobChecker) wasEverNotStarted(machine string) bool {
 	for _, s := range j.starts {
 		for _, r := range s.results {
 			if r.machine == machine && r.outcome == notStarted {
@@ -137,21 +137,21 @@ func (j *jobJudge) wasEverNotStarted(machine string) bool {
 	return false
 }
 
-// isJudged reports whether the rules under test are responsible for the start's failures. They are not if older rules
+// isChecked reports whether the rules under test are responsible for the start's failures. They are not if older rules
 // had a chance to forget them.
-func (j *jobJudge) isJudged(s *start) bool {
-	isBeforeUpgrade := func(t instant) bool { return t >= s.first().began && t < j.judgedFrom }
-	hasNextStart := s.index+1 < len(j.starts) && j.starts[s.index+1].first().began < j.judgedFrom
+func (j *jobChecker) isChecked(s *start) bool {
+	isBeforeUpgrade := func(t instant) bool { return t >= s.first().began && t < j.checkedFrom }
+	hasNextStart := s.index+1 < len(j.starts) && j.starts[s.index+1].first().began < j.checkedFrom
 	return !hasNextStart && !slices.ContainsFunc(j.actions, isBeforeUpgrade) &&
 		!slices.ContainsFunc(j.restores, isBeforeUpgrade)
 }
 
 // endOfCertainty returns the time until which the failure r, which is certain at from, stays certain.
-func (j *jobJudge) endOfCertainty(s *start, r result, from instant) instant {
+func (j *jobChecker) endOfCertainty(s *start, r result, from instant) instant {
 	end := min(j.mayEndAt(s, r), j.removalAfter(from)+1)
-	// A late result, or the end of another failure, can bring the start within what the job tolerates.
+	// A late result, or the end of another failure, can put the start within what the job tolerates.
 	var moments []instant
-	for _, other := range s.standing(from) {
+	for _, other := range s.resultsAt(from) {
 		if other.outcome.isFailure() {
 			moments = append(moments, j.mayEndAt(s, other))
 		}
@@ -168,7 +168,7 @@ func (j *jobJudge) endOfCertainty(s *start, r result, from instant) instant {
 	return end
 }
 
-func (j *jobJudge) missedStarts() (problems []*problem) {
+func (j *jobChecker) missedStarts() (problems []*problem) {
 	for _, at := range j.missed {
 		p := &problem{
 			period: period{at, never}, kind: "missed", machine: wholeJob, source: "a start without a leader",
@@ -184,17 +184,17 @@ func (j *jobJudge) missedStarts() (problems []*problem) {
 				p.to = min(p.to, max(s.first().began, at))
 			}
 		}
-		if at >= j.judgedFrom && !j.isUnderWindow(p.arose) {
+		if at >= j.checkedFrom && !j.isUnderWindow(p.arose) {
 			problems = append(problems, p)
 		}
 	}
 	return problems
 }
 
-func (j *jobJudge) lateStarts() (problems []*problem) {
+func (j *jobChecker) lateStarts() (problems []*problem) {
 	for _, s := range j.starts {
 		limit := s.first().keys.finishWithin
-		if limit == 0 || s.cause != "tick" || s.due < j.judgedFrom {
+		if limit == 0 || s.cause != "tick" || s.due < j.checkedFrom {
 			continue
 		}
 		for _, a := range s.attempts {
@@ -211,7 +211,7 @@ func (j *jobJudge) lateStarts() (problems []*problem) {
 }
 
 // blockedStarts finds three starts in a row that were skipped, wholly or on a machine, behind one long command.
-func (j *jobJudge) blockedStarts() (problems []*problem) {
+func (j *jobChecker) blockedStarts() (problems []*problem) {
 	for _, s := range j.starts {
 		for _, a := range s.attempts {
 			for _, machine := range a.matched {
@@ -224,12 +224,12 @@ func (j *jobJudge) blockedStarts() (problems []*problem) {
 	return problems
 }
 
-func (j *jobJudge) startsBlockedBy(a *attempt, machine string) *problem {
+func (j *jobChecker) startsBlockedBy(a *attempt, machine string) *problem {
 	command := a.commands[machine]
 	if command == nil {
 		return nil
 	}
-	running := period{max(command.from, j.judgedFrom), min(command.to, a.ended, a.killedAt)}
+	running := period{max(command.from, j.checkedFrom), min(command.to, a.ended, a.killedAt)}
 	for _, r := range a.results {
 		if r.machine == machine {
 			running.to = min(running.to, r.at)
@@ -249,7 +249,7 @@ func (j *jobJudge) startsBlockedBy(a *attempt, machine string) *problem {
 		}
 		at, isSkipped := t.at, t.start == nil
 		if t.start != nil {
-			r := t.start.standing(t.start.first().matchedAt)[machine]
+			r := t.start.resultsAt(t.start.first().matchedAt)[machine]
 			at, isSkipped = r.at, r.outcome == busy
 		}
 		if !isSkipped || t.at-command.from < 2*j.longestSuccessBefore(at) {
@@ -266,14 +266,16 @@ func (j *jobJudge) startsBlockedBy(a *attempt, machine string) *problem {
 	return nil
 }
 
-func (j *jobJudge) covers(w *window) bool { return w.machine == "" && (w.job == "" || w.job == j.name) }
+func (j *jobChecker) covers(w *window) bool {
+	return w.machine == "" && (w.job == "" || w.job == j.name)
+}
 
-func (j *jobJudge) isUnderWindow(p period) bool {
+func (j *jobChecker) isUnderWindow(p period) bool {
 	return slices.ContainsFunc(j.windows, func(w *window) bool { return j.covers(w) && w.overlaps(p) })
 }
 
 // holds returns the periods during which maintenance or a mark may hold the problem back.
-func (j *jobJudge) holds(p *problem) (holds []period) {
+func (j *jobChecker) holds(p *problem) (holds []period) {
 	// A window holds back what arises under it. That includes a newer failure that takes this one's place.
 	arisings := []period{p.arose}
 	for _, s := range j.starts {
@@ -296,7 +298,7 @@ func (j *jobJudge) holds(p *problem) (holds []period) {
 	}
 
 	for _, mark := range j.marks {
-		markedAt := max(mark.from, j.judgedFrom) // a mark of older rules covers whatever fails at the upgrade
+		markedAt := max(mark.from, j.checkedFrom) // a mark of older rules covers whatever fails at the upgrade
 		if p.machine == wholeJob || j.mayFailDuring(p.machine, period{markedAt, markedAt}) {
 			if !j.hasEndedBetween(p.machine, period{markedAt, p.arose.from}) {
 				holds = append(holds, *mark)
@@ -307,7 +309,7 @@ func (j *jobJudge) holds(p *problem) (holds []period) {
 }
 
 // hasEndedBetween reports whether all failures on the machine certainly ended during p.
-func (j *jobJudge) hasEndedBetween(machine string, p period) bool {
+func (j *jobChecker) hasEndedBetween(machine string, p period) bool {
 	return machine != wholeJob && p.from < p.to && !j.mayFailDuring(machine, period{p.to, p.to})
 }
 
@@ -315,7 +317,7 @@ func (j *jobJudge) hasEndedBetween(machine string, p period) bool {
 func (m *message) mentions(p *problem) bool {
 	isBlocked := strings.Contains(m.Title, "blocked")
 	switch {
-	case m.Over || m.saysFine():
+	case m.Over || m.reportsNoProblem():
 		return false
 	case p.kind == "blocked" || p.kind == "late": // both are about a run that doesn't end
 		return isBlocked || m.Kind == "late"
@@ -326,19 +328,19 @@ func (m *message) mentions(p *problem) bool {
 	}
 }
 
-// saysFine reports whether the message says that the job has no problem, without being a recovery.
-func (m *message) saysFine() bool { return strings.HasSuffix(m.Title, "at the moment") }
+// reportsNoProblem reports whether the message says that the job has no problem, without being a recovery.
+func (m *message) reportsNoProblem() bool { return strings.HasSuffix(m.Title, "at the moment") }
 
 // retracts reports whether a reader of the message would think that the problem has ended.
 func (m *message) retracts(p *problem) bool {
-	return m.Over || m.saysFine() || (p.kind == "failed" && slices.Contains(m.EndedOn, p.machine))
+	return m.Over || m.reportsNoProblem() || (p.kind == "failed" && slices.Contains(m.EndedOn, p.machine))
 }
 
 // knows reports whether the channel's messages up to t say that the job has the problem.
-func (j *jobJudge) knows(messages []message, p *problem, t instant) bool {
+func (j *jobChecker) knows(messages []message, p *problem, t instant) bool {
 	for _, m := range slices.Backward(messages) {
 		// An alert that was open at the upgrade counts for whatever was wrong then.
-		isOldAlert := m.at < j.judgedFrom && !m.Over && j.wasWrongAtUpgrade(p)
+		isOldAlert := m.at < j.checkedFrom && !m.Over && j.wasWrongAtUpgrade(p)
 		switch {
 		case m.at > t:
 		case m.mentions(p) || isOldAlert:
@@ -350,12 +352,12 @@ func (j *jobJudge) knows(messages []message, p *problem, t instant) bool {
 	return false
 }
 
-func (j *jobJudge) wasWrongAtUpgrade(p *problem) bool {
-	return p.machine == wholeJob || j.mayFailDuring(p.machine, period{j.judgedFrom, j.judgedFrom})
+func (j *jobChecker) wasWrongAtUpgrade(p *problem) bool {
+	return p.machine == wholeJob || j.mayFailDuring(p.machine, period{j.checkedFrom, j.checkedFrom})
 }
 
 // nextSummaryBy returns when the pause of a job that is unsteady at t ends at the latest. For a steady job, that is t.
-func (j *jobJudge) nextSummaryBy(t instant) instant {
+func (j *jobChecker) nextSummaryBy(t instant) instant {
 	const firstPause, longestPause = 15 * time.Minute, 4 * time.Hour
 	var pause time.Duration
 	var last instant
@@ -375,13 +377,13 @@ func (j *jobJudge) nextSummaryBy(t instant) instant {
 	return max(t, last+pause)
 }
 
-// checkReported checks that the channel hears of the problem, and is not left thinking that it has ended.
-func (j *jobJudge) checkReported(p *problem, channel string) {
+// checkReported checks that the channel is notified of the problem, and is not left thinking that it has ended.
+func (j *jobChecker) checkReported(p *problem, channel string) {
 	if !p.isReportable {
 		return
 	}
 	messages := j.messagesTo(channel)
-	moments := []instant{max(p.from, j.judgedFrom)}
+	moments := []instant{max(p.from, j.checkedFrom)}
 	for _, m := range messages {
 		if m.retracts(p) && !j.keysAt(m.at).isRemoved {
 			moments = append(moments, m.at)
@@ -399,14 +401,14 @@ func (j *jobJudge) checkReported(p *problem, channel string) {
 	for _, mark := range j.marks {
 		// The mark must have covered the problem, and no other mark may have replaced it.
 		isReplaced := slices.ContainsFunc(j.marks, func(other *period) bool { return other.from == mark.to })
-		if p.kind == "failed" && mark.from > max(p.from, j.judgedFrom) && mark.to < p.to && !isReplaced {
+		if p.kind == "failed" && mark.from > max(p.from, j.checkedFrom) && mark.to < p.to && !isReplaced {
 			j.checkMentioned(p, channel, mark.to, " after its mark ended")
 		}
 	}
 }
 
 // heldUntil returns the first time from t on at which no rule holds the problem back.
-func (j *jobJudge) heldUntil(p *problem, t instant) instant {
+func (j *jobChecker) heldUntil(p *problem, t instant) instant {
 	holds := j.holds(p)
 	for t < j.end {
 		t = j.nextSummaryBy(t)
@@ -421,7 +423,7 @@ func (j *jobJudge) heldUntil(p *problem, t instant) instant {
 }
 
 // checkMentioned checks that a message about the problem follows soon after t, or as soon as nothing holds it back.
-func (j *jobJudge) checkMentioned(p *problem, channel string, t instant, occasion string) {
+func (j *jobChecker) checkMentioned(p *problem, channel string, t instant, occasion string) {
 	due := j.heldUntil(p, t)
 	deadline := j.deadline(due)
 
@@ -434,8 +436,8 @@ func (j *jobJudge) checkMentioned(p *problem, channel string, t instant, occasio
 		return
 	}
 	// A removed job's failures are reported once, unless a rule holds them back. Then they end.
-	isReportOwed := p.kind == "failed" && t == p.from && due == t && j.keysAt(t).since <= p.arose.to
-	if j.wasRemovedDuring(period{p.arose.from, deadline}) && !isReportOwed {
+	mustBeReported := p.kind == "failed" && t == p.from && due == t && j.keysAt(t).since <= p.arose.to
+	if j.wasRemovedDuring(period{p.arose.from, deadline}) && !mustBeReported {
 		return
 	}
 
@@ -446,28 +448,28 @@ func (j *jobJudge) checkMentioned(p *problem, channel string, t instant, occasio
 	}
 	isReport := func(m message) bool { return m.at >= from && m.at <= deadline && m.mentions(p) }
 	if !slices.ContainsFunc(j.messagesTo(channel), isReport) {
-		j.object(ruleReported, t, "%s was not told%s by %s: %s", channel, occasion, formatInstant(deadline), p)
+		j.object(ruleReported, t, "%s was not notified%s by %s: %s", channel, occasion, formatInstant(deadline), p)
 	}
 }
 
-// checkRecoveries checks that the job had no open problem whenever the channel was told that it is ok again.
-func (j *jobJudge) checkRecoveries(channel string) {
+// checkRecoveries checks that the job had no open problem whenever the channel got a recovery.
+func (j *jobChecker) checkRecoveries(channel string) {
 	for _, m := range j.messagesTo(channel) {
 		if !m.Over || !slices.Contains(j.keysAt(m.at).channels, channel) {
 			continue
 		}
 		for _, p := range j.certainProblems() {
 			if p.from < m.at && m.at < p.to && !j.wasRemovedDuring(period{p.arose.from, m.at}) {
-				j.object(ruleTrueRecovery, m.at, "%s was told %q despite %s", channel, m.Title, p)
+				j.object(ruleTrueRecovery, m.at, "%s got %q despite %s", channel, m.Title, p)
 			}
 		}
 		for _, s := range j.starts {
-			isBeingRetried := len(s.attempts) > 1 && s.last().ended > m.at && j.isJudged(s)
+			isBeingRetried := len(s.attempts) > 1 && s.last().ended > m.at && j.isChecked(s)
 			if !isBeingRetried || j.wasRemovedDuring(period{s.first().began, m.at}) {
 				continue
 			}
 			if failures := j.certainFailures(s, m.at); len(failures) > 0 && len(j.certainFailures(s, m.at+grace)) > 0 {
-				j.object(ruleTrueRecovery, m.at, "%s was told %q while %s was being retried on %s",
+				j.object(ruleTrueRecovery, m.at, "%s got %q while %s was being retried on %s",
 					channel, m.Title, s, failures[0].machine)
 			}
 		}
@@ -475,11 +477,11 @@ func (j *jobJudge) checkRecoveries(channel string) {
 }
 
 // checkRecoverySent checks that the channel's alert ends once the job has succeeded everywhere, and stays that way.
-func (j *jobJudge) checkRecoverySent(channel string) {
+func (j *jobChecker) checkRecoverySent(channel string) {
 	messages := j.messagesTo(channel)
 	for _, s := range j.starts {
 		ended := s.last().ended
-		if !s.isFull() || s.hasParameters || !s.isFlawless() || s.first().began < j.judgedFrom {
+		if !s.isFull() || s.hasParameters || !s.isFlawless() || s.first().began < j.checkedFrom {
 			continue
 		}
 		deadline := j.deadline(ended)
@@ -510,7 +512,7 @@ func (s *start) isFlawless() bool {
 }
 
 // isCalm reports whether nothing but flawless starts happened to the job during p, which begins with s.
-func (j *jobJudge) isCalm(s *start, p period) bool {
+func (j *jobChecker) isCalm(s *start, p period) bool {
 	for _, other := range j.starts {
 		lastNews := j.decidedBy(other)
 		for _, a := range other.attempts {
@@ -529,7 +531,7 @@ func (j *jobJudge) isCalm(s *start, p period) bool {
 }
 
 // checkAlarms checks that each machine that a message names has failed, and that no message repeats the one before.
-func (j *jobJudge) checkAlarms(channel string) {
+func (j *jobChecker) checkAlarms(channel string) {
 	var previous message
 	var announced []string // an update can also name failures that are still held back, and that are reported later
 	var since instant      // when the channel last got a message, apart from those that came together with this one
@@ -544,12 +546,12 @@ func (j *jobJudge) checkAlarms(channel string) {
 		}
 		for _, machine := range m.FailedOn {
 			if !j.mayFailDuring(machine, during) {
-				j.object(ruleTrueAlarm, m.at, "%s was told %q, but %s doesn't fail", channel, m.Title, machine)
+				j.object(ruleTrueAlarm, m.at, "%s got %q, but %s doesn't fail", channel, m.Title, machine)
 			}
 		}
 		isNews := func(machine string) bool { return !slices.Contains(announced, machine) }
 		if !slices.ContainsFunc(m.FailedOn, isNews) && j.isRepeat(&previous, &m) {
-			j.object(ruleBounded, m.at, "%s was told %q again", channel, m.Title)
+			j.object(ruleBounded, m.at, "%s got %q again", channel, m.Title)
 		}
 		if m.Over || (!m.Update && m.Kind == "failed") {
 			announced = m.FailedOn
@@ -559,7 +561,7 @@ func (j *jobJudge) checkAlarms(channel string) {
 }
 
 // isRepeat reports whether m reports the same failures as previous, although nothing has changed in between.
-func (j *jobJudge) isRepeat(previous, m *message) bool {
+func (j *jobChecker) isRepeat(previous, m *message) bool {
 	machines := slices.Sorted(slices.Values(m.FailedOn))
 	isSame := len(machines) > 0 && slices.Equal(machines, slices.Sorted(slices.Values(previous.FailedOn)))
 	if !isSame || m.NotStarted > 0 || m.Update || m.Unsteady || previous.Unsteady {
@@ -585,7 +587,7 @@ func (j *jobJudge) isRepeat(previous, m *message) bool {
 
 // checkMessageCount checks how many messages the job causes in a short and in a long period. Each action of an operator
 // may add a problem and its recovery.
-func (j *jobJudge) checkMessageCount(channel string) {
+func (j *jobChecker) checkMessageCount(channel string) {
 	limits := []struct {
 		within   time.Duration
 		messages int

@@ -14,7 +14,7 @@ type answer struct {
 }
 
 // checkAnswer compares the views with each other, and with what the commands did.
-func (j *jobJudge) checkAnswer(a *answer) {
+func (j *jobChecker) checkAnswer(a *answer) {
 	isFailing, agree := sameValue(a.isFailing)
 	if !agree {
 		j.object(ruleSameAnswer, a.at, "is the job failing? %v", a.isFailing)
@@ -47,7 +47,7 @@ func (j *jobJudge) checkAnswer(a *answer) {
 }
 
 // countFailedStarts returns how many starts had certainly failed by t, and how many may have failed or been killed.
-func (j *jobJudge) countFailedStarts(t instant) (least, most int) {
+func (j *jobChecker) countFailedStarts(t instant) (least, most int) {
 	for _, s := range j.starts {
 		if s.first().began > t {
 			break
@@ -57,7 +57,7 @@ func (j *jobJudge) countFailedStarts(t instant) (least, most int) {
 			least++
 		}
 		isPlainSuccess := s.first().ended <= t && len(s.attempts) == 1 && !s.wasKilledBy(t) &&
-			!s.hasLateResultBy(never) && s.isCertainSuccess(t) && s.first().began >= j.judgedFrom
+			!s.hasLateResultBy(never) && s.isCertainSuccess(t) && s.first().began >= j.checkedFrom
 		if !isPlainSuccess {
 			most++
 		}

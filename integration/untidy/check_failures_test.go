@@ -9,32 +9,32 @@ import (
 // This file works out what is certain about a job's starts and failures. Where the manual leaves room, a start is
 // neither certainly failed nor certainly ok, and a failure "may end" at the first moment at which any reading ends it.
 
-// jobJudge judges one job.
-type jobJudge struct {
+// jobChecker checks one job.
+type jobChecker struct {
 	*history
 	*jobHistory
 	problems   []*problem // caches certainProblems
 	violations []violation
 }
 
-// standing returns each machine's result in the start at time t. A retry that didn't get to a machine leaves its
+// resultsAt returns each machine's result in the start at time t. A retry that didn't get to a machine leaves its
 // earlier result.
-func (s *start) standing(t instant) map[string]result {
-	standing := map[string]result{}
+func (s *start) resultsAt(t instant) map[string]result {
+	byMachine := map[string]result{}
 	for _, a := range s.attempts {
 		if a != s.first() && a.matchedAt <= t {
-			delete(standing, wholeJob)
+			delete(byMachine, wholeJob)
 		}
 		for _, r := range a.results {
-			_, hasEarlier := standing[r.machine]
+			_, hasEarlier := byMachine[r.machine]
 			keepsEarlier := r.outcome == stopped || r.outcome == interrupted || r.outcome == busy
-			isRetryWithoutMachines := r.machine == wholeJob && len(standing) > 0
+			isRetryWithoutMachines := r.machine == wholeJob && len(byMachine) > 0
 			if r.at <= t && !(hasEarlier && keepsEarlier) && !isRetryWithoutMachines {
-				standing[r.machine] = r
+				byMachine[r.machine] = r
 			}
 		}
 	}
-	return standing
+	return byMachine
 }
 
 // tally counts the machines of a start.
@@ -54,7 +54,7 @@ func (c tally) isSuccess(keys *jobKeys) bool {
 func (s *start) mayBeSuccess(t instant, isExcused func(result) bool) bool {
 	var count tally
 	excused := 0
-	for _, r := range s.standing(t) {
+	for _, r := range s.resultsAt(t) {
 		switch {
 		case r.outcome == succeeded:
 			count.ok++
@@ -75,7 +75,7 @@ func (s *start) mayBeSuccess(t instant, isExcused func(result) bool) bool {
 		}
 		// Other machines have stood in for the failed ones, so only as many count as in the first run.
 		places := 0
-		for _, r := range s.standing(s.first().ended) {
+		for _, r := range s.resultsAt(s.first().ended) {
 			if !r.outcome.isSkip() {
 				places++
 			}
@@ -89,7 +89,7 @@ func (s *start) mayBeSuccess(t instant, isExcused func(result) bool) bool {
 // isCertainSuccess reports whether the start's own runs had made it a success at t.
 func (s *start) isCertainSuccess(t instant) bool {
 	var count tally
-	for _, r := range s.standing(t) {
+	for _, r := range s.resultsAt(t) {
 		switch r.outcome {
 		case succeeded:
 			count.ok++
@@ -118,7 +118,7 @@ func (s *start) hasCommandFailedOn(machine string) bool {
 }
 
 // mayEndAt returns the earliest time at which the failure r of start s may have ended.
-func (j *jobJudge) mayEndAt(s *start, r result) instant {
+func (j *jobChecker) mayEndAt(s *start, r result) instant {
 	end := never
 	picksMachines := s.first().keys.numberOfTargets > 0
 	isAnyMachine := picksMachines || r.machine == wholeJob
@@ -157,7 +157,7 @@ func (j *jobJudge) mayEndAt(s *start, r result) instant {
 
 // fullStartMayEndAt returns the earliest time at which a newer full start may end the failure r without a success on
 // its machine.
-func (j *jobJudge) fullStartMayEndAt(full *start, r result, isAnyMachine bool) instant {
+func (j *jobChecker) fullStartMayEndAt(full *start, r result, isAnyMachine bool) instant {
 	for _, a := range full.attempts {
 		if a.matchedAt != never && r.machine != wholeJob && !slices.Contains(a.keys.targets, r.machine) {
 			return a.matchedAt
@@ -168,9 +168,9 @@ func (j *jobJudge) fullStartMayEndAt(full *start, r result, isAnyMachine bool) i
 	}
 
 	for _, t := range j.momentsOfChange(full) {
-		next, hasResult := full.standing(t)[r.machine]
-		saysNothing := !hasResult || next.outcome == stopped || next.outcome == off || next.outcome == busy
-		if saysNothing && r.outcome != off && !isAnyMachine {
+		next, hasResult := full.resultsAt(t)[r.machine]
+		isInconclusive := !hasResult || next.outcome == stopped || next.outcome == off || next.outcome == busy
+		if isInconclusive && r.outcome != off && !isAnyMachine {
 			continue
 		}
 		if full.mayBeSuccess(t, func(other result) bool { return j.hasNewerSuccess(full, other.machine, t) }) {
@@ -181,7 +181,7 @@ func (j *jobJudge) fullStartMayEndAt(full *start, r result, isAnyMachine bool) i
 }
 
 // momentsOfChange returns the times at which the start may have turned into a success, in order.
-func (j *jobJudge) momentsOfChange(s *start) (moments []instant) {
+func (j *jobChecker) momentsOfChange(s *start) (moments []instant) {
 	ended := s.first().ended
 	if ended == never {
 		return nil
@@ -211,7 +211,7 @@ func (j *jobJudge) momentsOfChange(s *start) (moments []instant) {
 }
 
 // hasNewerSuccess reports whether a start after s had succeeded on the machine by t.
-func (j *jobJudge) hasNewerSuccess(s *start, machine string, t instant) bool {
+func (j *jobChecker) hasNewerSuccess(s *start, machine string, t instant) bool {
 	isAnyMachine := machine == wholeJob || s.first().keys.numberOfTargets > 0
 	for _, other := range j.starts[s.index+1:] {
 		if other.first().began > t {
@@ -228,14 +228,14 @@ func (j *jobJudge) hasNewerSuccess(s *start, machine string, t instant) bool {
 
 // certainFailures returns the failures of s that are certainly open at t, sorted by machine. It returns none unless the
 // start had certainly failed by then. A retry may still follow.
-func (j *jobJudge) certainFailures(s *start, t instant) (failures []result) {
+func (j *jobChecker) certainFailures(s *start, t instant) (failures []result) {
 	if s.first().ended > t {
 		return nil
 	}
-	standing := s.standing(t)
+	byMachine := s.resultsAt(t)
 	mayIgnoreOff := s.cause == "catch-up" || j.mayIgnoreOff(s, t)
-	for _, machine := range slices.Sorted(maps.Keys(standing)) {
-		r := standing[machine]
+	for _, machine := range slices.Sorted(maps.Keys(byMachine)) {
+		r := byMachine[machine]
 		// A restore abandons the start, and with it the results that are still to come.
 		isAbandoned := slices.ContainsFunc(j.restores, period{s.first().began, r.at}.contains)
 		if r.outcome.isFailure() && !(r.outcome == off && mayIgnoreOff) && !isAbandoned && j.mayEndAt(s, r) > t {
@@ -254,9 +254,9 @@ func (j *jobJudge) certainFailures(s *start, t instant) (failures []result) {
 }
 
 // mayIgnoreOff reports whether the machines that were off in s may be within the share that the job ignores at t.
-func (j *jobJudge) mayIgnoreOff(s *start, t instant) bool {
+func (j *jobChecker) mayIgnoreOff(s *start, t instant) bool {
 	offCount, counted := 0, 0
-	for _, r := range s.standing(t) {
+	for _, r := range s.resultsAt(t) {
 		if r.outcome == off && !j.hasNewerSuccess(s, r.machine, t) {
 			offCount++
 		}
@@ -270,7 +270,7 @@ func (j *jobJudge) mayIgnoreOff(s *start, t instant) bool {
 }
 
 // removalAfter returns the first time from t on at which the job is not in the configuration.
-func (j *jobJudge) removalAfter(t instant) instant {
+func (j *jobChecker) removalAfter(t instant) instant {
 	if j.keysAt(t).isRemoved {
 		return t
 	}
@@ -283,7 +283,7 @@ func (j *jobJudge) removalAfter(t instant) instant {
 }
 
 // decidedBy returns the time by which the start is certainly over: its last run has ended, and no retry can be waiting.
-func (j *jobJudge) decidedBy(s *start) instant {
+func (j *jobChecker) decidedBy(s *start) instant {
 	last := s.last()
 	hasRetriesLeft := func(keys *jobKeys) bool { return keys.retries >= len(s.attempts) }
 	if last.ended == never {
@@ -313,7 +313,7 @@ func (j *jobJudge) decidedBy(s *start) instant {
 }
 
 // isPastNotifyAfter reports whether the machine, or the job, has certainly failed often enough in a row with start s.
-func (j *jobJudge) isPastNotifyAfter(s *start, machine string, t instant) bool {
+func (j *jobChecker) isPastNotifyAfter(s *start, machine string, t instant) bool {
 	needed := s.first().keys.notifyAfter
 	j.anyKeys(period{s.first().began, j.deadline(t)}, func(keys *jobKeys) bool {
 		needed = max(needed, keys.notifyAfter)
@@ -329,7 +329,7 @@ func (j *jobJudge) isPastNotifyAfter(s *start, machine string, t instant) bool {
 	later := never
 	for _, earlier := range slices.Backward(j.starts[:s.index+1]) {
 		decided := j.decidedBy(earlier)
-		isInOrder := decided <= min(t, later) && decided >= j.judgedFrom && !earlier.hasParameters
+		isInOrder := decided <= min(t, later) && decided >= j.checkedFrom && !earlier.hasParameters
 		if !isInOrder || j.wasRemovedDuring(period{earlier.first().began, t}) {
 			break
 		}
@@ -352,12 +352,12 @@ func (j *jobJudge) isPastNotifyAfter(s *start, machine string, t instant) bool {
 }
 
 // certainlyEndsAt returns the time by which a failure on the machine in start s has certainly ended.
-func (j *jobJudge) certainlyEndsAt(s *start, r result) instant {
+func (j *jobChecker) certainlyEndsAt(s *start, r result) instant {
 	for _, other := range j.starts[s.index+1:] {
 		if other.hasParameters {
 			continue
 		}
-		next, hasResult := other.standing(never)[r.machine]
+		next, hasResult := other.resultsAt(never)[r.machine]
 		if hasResult && next.outcome == succeeded {
 			return max(j.decidedBy(other), j.decidedBy(s), r.at)
 		}
@@ -366,7 +366,7 @@ func (j *jobJudge) certainlyEndsAt(s *start, r result) instant {
 }
 
 // mayFailDuring reports whether the job may have had a failure on the machine at some time in p.
-func (j *jobJudge) mayFailDuring(machine string, p period) bool {
+func (j *jobChecker) mayFailDuring(machine string, p period) bool {
 	for _, s := range j.starts {
 		for _, r := range s.results {
 			isBad := r.machine == machine && r.outcome != succeeded && r.outcome != inMaintenance
@@ -379,7 +379,7 @@ func (j *jobJudge) mayFailDuring(machine string, p period) bool {
 }
 
 // longestSuccessBefore returns an upper limit for how long the job's last success took.
-func (j *jobJudge) longestSuccessBefore(t instant) (longest time.Duration) {
+func (j *jobChecker) longestSuccessBefore(t instant) (longest time.Duration) {
 	for _, s := range j.starts {
 		for _, a := range s.attempts {
 			hasSuccess := slices.ContainsFunc(a.results, func(r result) bool { return r.outcome == succeeded })

@@ -7,7 +7,8 @@ import (
 	"time"
 )
 
-// instant is the time since the simulation began. Each log entry has its own instant, so instants also give the order.
+// instant is the time since the simulation began. Each log entry has its own instant, so instants also define the
+// order.
 type instant = time.Duration
 
 const never instant = math.MaxInt64 / 2
@@ -19,15 +20,15 @@ func (p period) contains(t instant) bool { return p.from <= t && t <= p.to }
 
 func (p period) overlaps(other period) bool { return p.from <= other.to && other.from <= p.to }
 
-// history is everything that the judge knows.
+// history is everything that the checker knows.
 type history struct {
 	jobs     []*jobHistory
 	outages  []period  // there was no leader
 	restores []instant // the cluster was restored or recovered
 	windows  []*window
-	// judgedFrom is when the rules under test became active.
-	judgedFrom instant
-	end        instant
+	// checkedFrom is when the rules under test became active.
+	checkedFrom instant
+	end         instant
 }
 
 // window is maintenance or a pause. With neither a job nor a machine, it covers everything.
@@ -98,7 +99,7 @@ type attempt struct {
 	results      []result // oldest first; a lost machine can have two
 }
 
-// wholeJob stands in for a machine's name if a run failed before it had machines.
+// wholeJob replaces a machine's name if a run failed before it had machines.
 const wholeJob = "*"
 
 type result struct {
