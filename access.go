@@ -156,4 +156,6 @@ type Actor struct {
 	TokenHash Digest `cbor:",omitzero"`
 	// KeyPrefix is put before the actor's idempotency keys when they are stored, so that each caller has its own keys.
 	KeyPrefix string `cbor:",omitempty"`
+	// CommandID is a random number that is the same each time that one command of the actor is sent, or 0.
+	CommandID uint64 `cbor:",omitempty"`
 }

@@ -34,6 +34,8 @@ const (
 	AlertHistory AlertKind = "history"
 	// AlertChannel means that delivery to the notification channel in [Alert.Name] fails.
 	AlertChannel AlertKind = "channel"
+	// AlertState means that the state of the node in [Alert.Name] differs from that of the others.
+	AlertState AlertKind = "state"
 	// AlertLeader means that the node in [Alert.Name] has no leader. That node sends it, and it is never replicated.
 	AlertLeader AlertKind = "leader"
 )

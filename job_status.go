@@ -42,6 +42,8 @@ type JobStatus struct {
 	TracksProblems bool
 	// Unsteady is true if the job changes so often that it is reported in summaries.
 	Unsteady bool
+	// AwaitsRetry is true if one of the job's starts waits for a retry. It is false before fsm.Rules6.
+	AwaitsRetry bool
 	// Known is set if a user has marked all of the job's problems as known.
 	Known *KnownFailure
 	// Skipped is the total number of scheduled times that were skipped since the job was added.

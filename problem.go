@@ -9,9 +9,9 @@ type JobProblem struct {
 	Run string `cbor:"2,keyasint,omitempty"`
 	// Count is the number of affected machines. It is 0 if the problem concerns the job as a whole.
 	Count int `cbor:"3,keyasint,omitempty"`
-	// Machines lists the first few of them. Those that users have not heard of come first.
+	// Machines lists the first few of them. Those that have not been reported come first.
 	Machines []ProblemMachine `cbor:"4,keyasint,omitempty"`
-	// New is the number of affected machines that users have not heard of.
+	// New is the number of affected machines that have not been reported.
 	New int `cbor:"5,keyasint,omitempty"`
 	// Canceled is the number of affected machines that never started, because the run was stopped.
 	Canceled int `cbor:"6,keyasint,omitempty"`

@@ -82,8 +82,12 @@ type ClusterMember struct {
 	Self  bool   `json:"self"`  // true for the responding node
 	// Problem is set if the member is up, but can't be reached because it has a different cluster key.
 	Problem string `json:"problem,omitempty"`
-	// Stuck says why a member that responds could not stand in for a lost one, such as "can't connect to sp-1".
+	// Stuck says why a member that responds could not replace a lost one, such as "can't connect to sp-1".
 	Stuck string `json:"stuck,omitempty"`
+	// Diverged is true if the member's copy of the state differed from the others' at the last comparison.
+	Diverged bool `json:"diverged,omitempty"`
+	// ComparedAt is the index of the log entry at which the member last hashed its state for that, or 0.
+	ComparedAt uint64 `json:"compared_at,omitempty"`
 	// RoundTrips has the member's round trip to each other member in milliseconds, by name.
 	RoundTrips map[string]int64 `json:"round_trips_ms,omitempty"`
 	// WriteMillis is how long a write to the member's log takes, including its syncs.

@@ -63,13 +63,18 @@ func (c JobChange) Text() string {
 
 // ChangesText describes how the revision changed the jobs, such as "cleanup removed, backup changed (schedule)". If
 // their names are unknown, it counts them: "2 jobs added, 1 removed".
-func (r *Revision) ChangesText() string {
+func (r *Revision) ChangesText() string { return r.describeChanges(maxJobsNamed) }
+
+// AllChangesText is like ChangesText, but names every job that the revision has recorded.
+func (r *Revision) AllChangesText() string { return r.describeChanges(len(r.Changes)) }
+
+func (r *Revision) describeChanges(maxNames int) string {
 	var parts []string
 	for _, change := range r.Changes {
 		parts = append(parts, change.Job+" "+change.Text())
 	}
 	if len(parts) > 0 {
-		return units.JoinNames(parts, r.Added+r.Changed+r.Removed, maxJobsNamed)
+		return units.JoinNames(parts, r.Added+r.Changed+r.Removed, maxNames)
 	}
 
 	addPart := func(count int, verb string) {

@@ -131,6 +131,8 @@ type Job struct {
 	LastEnd *Run `json:"last_end"`
 	// Failing is true if the job has an open problem of any kind. Every list and count of failing jobs agrees with it.
 	Failing bool `json:"failing"`
+	// AwaitsRetry is true if one of the job's starts waits for a retry. Newer runs may have finished.
+	AwaitsRetry bool `json:"awaits_retry,omitempty"`
 	// HoldsBack names the jobs that have not started because this job has failed. HeldBackBy is the reverse: it names
 	// the failing job that this job follows, directly or through others.
 	HoldsBack  []string `json:"holds_back,omitempty"`

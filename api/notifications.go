@@ -74,7 +74,7 @@ type Notification struct {
 	Time Time `json:"time"`
 	// Over is true if the alert ended, and false if it was raised.
 	Over bool `json:"over"`
-	// Update is true if the notification reports no new problem, only how the job stands.
+	// Update is true if the notification reports no new problem, only the job's current status.
 	Update bool `json:"update,omitempty"`
 	Alert
 	// Waiting names the channels to which delivery is still pending.

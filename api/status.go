@@ -17,6 +17,8 @@ type Status struct {
 	Banner string `json:"banner,omitempty"` // see [Banner]
 	// Forming explains why the node is not a working member of a cluster. It is empty if the node is one.
 	Forming string `json:"forming,omitempty"`
+	// RestoredParts is how many parts of a backup the nodes have received, during a restore.
+	RestoredParts int `json:"restored_parts,omitempty"`
 
 	Launcher Launcher   `json:"launcher"`
 	Config   ConfigInfo `json:"config"`

@@ -26,6 +26,7 @@ import (
 	"github.com/syscollective/saltpeter/app/ingest"
 	"github.com/syscollective/saltpeter/app/internal/gctune"
 	"github.com/syscollective/saltpeter/app/internal/retention"
+	"github.com/syscollective/saltpeter/app/internal/statecheck"
 	"github.com/syscollective/saltpeter/app/member"
 	"github.com/syscollective/saltpeter/app/output"
 	"github.com/syscollective/saltpeter/app/peer"
@@ -95,6 +96,7 @@ type App struct {
 	clusterStandbys *waiting.LeaderRegistry  // tracks which node each standby wrapper is connected to
 	admitter        *member.Admitter         // admits and removes members
 	clocks          *health.ClockSkewMonitor // compares the nodes' clocks
+	stateChecker    *statecheck.Checker      // hashes the state, for comparison with the other nodes
 	claimStats      health.ClaimStats        // measures how late scheduled runs are claimed
 
 	// Components that serve API requests. Requests about machines go to salt and doctor, through machineAPIBackend.
@@ -120,11 +122,12 @@ type listeners struct {
 // Run is called. The caller must call Close to release these resources.
 func New(opts Options) (*App, error) {
 	a := &App{
-		opts:       opts,
-		wallClock:  opts.Seams.Wall, // nil except in tests
-		registry:   prometheus.NewRegistry(),
-		startedAt:  time.Now(),
-		raftFailed: make(chan error, 1),
+		opts:         opts,
+		stateChecker: statecheck.New(),
+		wallClock:    opts.Seams.Wall, // nil except in tests
+		registry:     prometheus.NewRegistry(),
+		startedAt:    time.Now(),
+		raftFailed:   make(chan error, 1),
 	}
 	a.log = cmp.Or(opts.Log, slog.New(slog.DiscardHandler))
 	if a.wallClock == nil {
@@ -183,6 +186,7 @@ func (a *App) Run(ctx context.Context) error {
 		g.Go(func() error { return a.launchKeys.CheckKeyFile(ctx) })
 		g.Go(func() error { return a.localStandbys.Run(ctx) })
 		g.Go(func() error { return a.segments.Fetch(ctx) })
+		g.Go(func() error { return a.stateChecker.Run(ctx, a.requestCheckpoint) })
 		g.Go(func() error { return a.newJobLogSink().Run(ctx) })
 	}
 

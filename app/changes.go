@@ -17,6 +17,9 @@ func (a *App) recordStateChange(change fsm.Change) {
 		anyRunMayHaveChanged := change.Whole || change.Epoch // after a snapshot, a restore or a recovery
 		a.changedRuns.Record(change.Index, change.Runs, anyRunMayHaveChanged)
 	}
+	if change.Checkpoint != nil {
+		a.stateChecker.Submit(change.Checkpoint)
+	}
 	a.changes.Record(change) // notifyComponents gets the change later, on another goroutine
 }
 

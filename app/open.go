@@ -12,7 +12,6 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/index"
 	"github.com/syscollective/saltpeter/app/backup"
 	"github.com/syscollective/saltpeter/app/commit"
@@ -398,10 +397,7 @@ func (a *App) createAPIComponents() {
 		Wall:      a.wallClock,
 		Log:       a.log,
 		Leader:    func() (id string, self bool) { return a.node.LeaderID(), a.leaderTerm.Load() != 0 },
-		Nodes: func(ctx context.Context) api.Cluster {
-			status, _ := a.members.Inspect(ctx)
-			return status
-		},
+		Nodes:     a.inspectAfterCheckpoint,
 	}
 
 	a.backups = &backup.Backups{

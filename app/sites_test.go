@@ -1,6 +1,7 @@
 package app
 
 import (
+	"bytes"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -9,11 +10,14 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/app/commit"
 	"github.com/syscollective/saltpeter/cluster"
+	"github.com/syscollective/saltpeter/fsm"
 )
 
-// assertCanLose checks that every running node gives the same verdict.
+// assertCanLose checks that every running node reports the same reserve.
 func (tc *testCluster) assertCanLose(want int) {
 	tc.t.Helper()
 	for name, a := range tc.nodes {
@@ -109,4 +113,56 @@ func TestLeaderWithSlowDiskHandsOver(t *testing.T) {
 		isSlow[slow].Store(false)
 		time.Sleep(2 * time.Second) // lets its last slow write finish
 	})
+}
+
+// A node that has applied something else than the others keeps working, so only the hashes can show it.
+func TestDoctorAndHealthNameNodeWhoseStateDiffers(t *testing.T) {
+	var isBuggy atomic.Bool
+	prepare := func(tc *testCluster) {
+		tc.adjustOptions = func(name string, o *Options) {
+			if name == "c" {
+				o.Seams.FSM = func(store *fsm.Store) raft.FSM { return misreadingFSM{store, &isBuggy} }
+			}
+		}
+	}
+	withCustomCluster(t, prepare, func(tc *testCluster) {
+		ctx, node := tc.t.Context(), tc.nodes["a"]
+		time.Sleep(5 * time.Second)
+		before, _ := node.doctor.Diagnose(ctx, nil)
+
+		isBuggy.Store(true)
+		window := &fsm.SetWindow{Window: saltpeter.Window{Scope: saltpeter.ScopeAll, Reason: "original"}}
+		_, err := commit.ProposeViaLeader[fsm.SetWindowResult](ctx, node.peers, saltpeter.Actor{}, window)
+		if err != nil {
+			tc.t.Fatal(err)
+		}
+		diagnosis, _ := node.doctor.Diagnose(ctx, nil)
+		health, _ := tc.nodes["b"].members.Health(ctx)
+
+		allAgree := func(c api.Check) bool { return strings.HasPrefix(c.Text, "n-a, n-b, n-c had the same state") }
+		if !slices.ContainsFunc(before.Checks, allAgree) {
+			tc.t.Errorf("at first, the doctor finds %+v, want equal states", before.Checks)
+		}
+		isOther := func(c api.Check) bool { return !strings.Contains(c.Text, "state differs") }
+		for _, checks := range [][]api.Check{diagnosis.Checks, health.Checks} {
+			odd := slices.DeleteFunc(checks, isOther)
+			if len(odd) != 1 || odd[0].Node != "n-c" {
+				tc.t.Errorf("differences = %+v, want one for n-c", odd)
+			}
+		}
+	})
+}
+
+// misreadingFSM changes a word in each entry while isBuggy is true.
+type misreadingFSM struct {
+	*fsm.Store
+	isBuggy *atomic.Bool
+}
+
+func (f misreadingFSM) Apply(log *raft.Log) any {
+	read := *log
+	if f.isBuggy.Load() {
+		read.Data = bytes.ReplaceAll(log.Data, []byte("original"), []byte("mistaken"))
+	}
+	return f.Store.Apply(&read)
 }

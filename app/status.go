@@ -32,6 +32,7 @@ func (a *App) status() summary.NodeStatus {
 		Launcher: a.salt.Problem(), // empty if the launcher works
 	}
 	status.UnmergedProblems = a.files.UnmergedProblems()
+	status.RestoredParts = a.state.View().RestoredParts()
 	status.Leader = a.roster.Lookup(raftStatus.LeaderID).Name
 	status.Members = a.describeMembers(&raftStatus)
 
@@ -156,6 +157,7 @@ func (a *App) healthReport(struct{}) (health.HostReport, error) {
 	}
 
 	report.Leads = a.leaderStats()
+	report.State = a.stateChecker.Last()
 	report.Zones = zones.Version()
 	if a.api != nil { // nil while the node is still being opened
 		if cert := a.api.Certificate(); cert != nil {

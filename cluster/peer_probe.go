@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// Heartbeats show only that the leader can reach a follower with small packets. To stand in for a lost node, a voter
+// Heartbeats show only that the leader can reach a follower with small packets. To replace a lost node, a voter
 // must also reach the others, and keep up with the log. So each node regularly asks each other voter for its last log
 // index. That writes nothing to the log.
 

@@ -71,7 +71,18 @@ func (n *Node) submitProposal(ctx context.Context, p *proposal) (commitResult, e
 	if err := n.proposer.enqueueWhenSpaceFree(ctx, p); err != nil {
 		return commitResult{}, err
 	}
+	if onQueued, ok := ctx.Value(queuedCallbackKey{}).(func()); ok {
+		onQueued()
+	}
 	return p.wait(ctx)
+}
+
+type queuedCallbackKey struct{}
+
+// WithQueuedCallback returns a context with which Propose calls onQueued before it waits for the commit. A command of
+// the same priority that is proposed from then on follows this one in the log.
+func WithQueuedCallback(ctx context.Context, onQueued func()) context.Context {
+	return context.WithValue(ctx, queuedCallbackKey{}, onQueued)
 }
 
 // commitResult is the outcome of a committed proposal: the position of its log entry, and the state machine's results.

@@ -30,6 +30,17 @@ type Lost struct {
 	LastIndex uint64
 	LastTerm  uint64
 	Alone     bool // whether this node is already the only member
+
+	snapshotIndex uint64 // the last entry that the newest snapshot includes
+}
+
+// CheckErasable returns an error unless index is 0, or the commands from that entry on can be erased.
+func (l Lost) CheckErasable(index uint64) error {
+	if index != 0 && (index <= l.snapshotIndex || index > l.LastIndex) {
+		return fmt.Errorf("entry %d is not among entries %d to %d, which follow this node's last snapshot",
+			index, l.snapshotIndex+1, l.LastIndex)
+	}
+	return nil
 }
 
 // InspectDataDir reads the data directory of a stopped node. The error wraps ErrStore if a node is running on the
@@ -48,14 +59,21 @@ func InspectDataDir(dir, id string) (Lost, error) {
 //
 // Recover appends a single log entry, so a crash leaves either the old state or the new one. Calling Recover again has
 // no effect.
-func Recover(dir, id string) (Lost, error) {
+func Recover(dir, id string) (Lost, error) { return RecoverBefore(dir, id, 0) }
+
+// RecoverBefore is like Recover, but also erases the commands from the entry with the given index on, in the same
+// write. Use it if the state machine can't apply that entry. The index 0 erases nothing.
+func RecoverBefore(dir, id string, index uint64) (Lost, error) {
 	stores, err := openStoppedNodeStores(dir)
 	if err != nil {
 		return Lost{}, err
 	}
 	info, self, err := stores.readMembersAndLogEnd(id)
-	if err == nil && !info.Alone {
-		err = stores.makeSoleVoter(info, self)
+	if err == nil {
+		err = info.CheckErasable(index)
+	}
+	if err == nil && (!info.Alone || index != 0) {
+		err = stores.makeSoleVoter(info, self, index)
 	}
 	return info, errors.Join(err, stores.disk.Close())
 }
@@ -113,6 +131,7 @@ func (stores *stoppedNodeStores) readMembersAndLogEnd(id string) (info Lost, sel
 	if len(usable) > 0 {
 		info.LastIndex = usable[0].Index
 		info.LastTerm = usable[0].Term
+		info.snapshotIndex = usable[0].Index
 		conf = usable[0].Configuration
 	}
 
@@ -150,7 +169,19 @@ func (stores *stoppedNodeStores) readMembersAndLogEnd(id string) (info Lost, sel
 }
 
 // makeSoleVoter increases the term, and then appends a Raft configuration in which this node is the only member.
-func (stores *stoppedNodeStores) makeSoleVoter(info Lost, self raft.Server) error {
+// Unless eraseFrom is 0, it also replaces the commands from that entry on with entries that do nothing.
+func (stores *stoppedNodeStores) makeSoleVoter(info Lost, self raft.Server, eraseFrom uint64) error {
+	var entries []*raft.Log
+	for index := eraseFrom; eraseFrom != 0 && index <= info.LastIndex; index++ {
+		var log raft.Log
+		if err := stores.store.readLog(index, &log); err != nil {
+			return err
+		}
+		if log.Type == raft.LogCommand {
+			entries = append(entries, &raft.Log{Index: index, Term: log.Term, Type: raft.LogNoop})
+		}
+	}
+
 	term, err := stores.store.GetUint64([]byte(currentTermKey))
 	if err != nil && !isNotFound(err) {
 		return err
@@ -164,8 +195,8 @@ func (stores *stoppedNodeStores) makeSoleVoter(info Lost, self raft.Server) erro
 		if err := stores.store.SetUint64([]byte(currentTermKey), term); err != nil {
 			return err
 		}
-		return stores.store.StoreLog(&raft.Log{
+		return stores.store.StoreLogs(append(entries, &raft.Log{
 			Index: info.LastIndex + 1, Term: term, Type: raft.LogConfiguration, Data: raft.EncodeConfiguration(conf),
-		})
+		}))
 	})
 }

@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// Raft gives a whole exchange one deadline, which a slow link can't meet, and reads a snapshot without any. The types
-// in this file replace both with one rule: a transfer may take as long as it needs, but it must not fall silent.
+// Raft sets one deadline for a whole exchange, which a slow link can't meet, and reads a snapshot without any. The
+// types in this file replace both with one rule: a transfer may take as long as it needs, but it must not fall silent.
 
 const (
 	// minBytesPerSecond is the speed of the slowest usable link. Bytes that a connection has accepted may still be in a

@@ -26,7 +26,7 @@ type transport struct {
 	delayer    *idleAppendEntriesDelayer
 	heartbeats heartbeatAcks
 	roundTrips rttTracker
-	// transfers tracks the requests that bring a follower up to date. Commits may have to wait for them.
+	// transfers tracks the requests that a follower needs to catch up. Commits may have to wait for them.
 	transfers stuckCallMonitor
 
 	minHeartbeatInterval time.Duration

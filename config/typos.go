@@ -10,7 +10,7 @@ import (
 )
 
 // Unknown keys and entries are ignored, because existing files have them on purpose. But a misspelled word looks the
-// same, and can switch off a job, maintenance or notifications. The active configuration tells the two apart: ignored
+// same, and can switch off a job, maintenance or notifications. The active configuration distinguishes the two: ignored
 // text is a typo if it describes something that is active now, and that the new files no longer have.
 
 // suspectedTypo is ignored text that may be a mistake.

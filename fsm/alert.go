@@ -7,7 +7,7 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// An alert tells channels about a problem of a job (see problems_report.go) or of the cluster (see cluster_alerts.go).
+// An alert notifies channels of a problem of a job (see problems_report.go) or of the cluster (see cluster_alerts.go).
 // Raising or ending an alert appends an event to the change feed, and the feed's readers deliver the notifications (see
 // sinks/notify). This file has what all alerts share.
 

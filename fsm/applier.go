@@ -54,6 +54,8 @@ type applier struct {
 	// usageChanged is true if a run has acquired, released or queued for a slot of a shared resource. See
 	// wakeFleetResourceQueues.
 	usageChanged bool
+	// isCheckpoint is true if the entry has a Checkpoint command.
+	isCheckpoint bool
 	// changedJobs lists the jobs to settle after the current command.
 	changedJobs []changedJob
 	// changed collects what the entry changed. It is passed to Options.Changed after the entry is applied.
@@ -80,6 +82,8 @@ type Change struct {
 	Empty bool
 	// Whole is true if a snapshot replaced the whole state, so any run may have changed.
 	Whole bool
+	// Checkpoint is the state after the entry if that has a [Checkpoint] command, and otherwise nil.
+	Checkpoint *View
 }
 
 // checkLeaderTerm rejects a command that was proposed in one raft term but committed in another. This keeps a former

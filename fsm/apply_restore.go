@@ -303,6 +303,7 @@ func (s *state) carryOverClusterData(old *state) {
 	s.LastLaunch = max(old.LastLaunch, s.LastLaunch)
 	s.LastOutputKey = old.LastOutputKey
 	s.LastLossRound = old.LastLossRound
+	s.Commands = old.Commands
 
 	// Keep the progress of retention and of the change feed's readers.
 	s.LastRetain = old.LastRetain
@@ -362,4 +363,12 @@ func (r *run) hasOutput() bool {
 		}
 	}
 	return false
+}
+
+// RestoredParts returns how many parts of a backup have been uploaded for a restore that is not complete.
+func (v *View) RestoredParts() int {
+	if v.s.restoreDraft == nil {
+		return 0
+	}
+	return v.s.restoreDraft.nextPart
 }

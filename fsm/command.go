@@ -69,6 +69,7 @@ const (
 	CodeCatchUp            Code = 45
 	CodeRules6             Code = 46
 	CodeReportProblems     Code = 47
+	CodeCheckpoint         Code = 48
 )
 
 // Envelope holds the metadata that accompanies every command.
@@ -87,9 +88,10 @@ type Envelope struct {
 	// Groups limits the actor to the jobs of these groups. Empty means all groups. Older versions don't know this
 	// field, but they also have no tokens that would set it.
 	Groups []string `cbor:"6,keyasint,omitempty"`
-	// TokenHash and KeyPrefix are described in [saltpeter.Actor]. Only Rules6 and later use them.
+	// TokenHash, KeyPrefix and CommandID are described in [saltpeter.Actor]. Only Rules6 and later use them.
 	TokenHash saltpeter.Digest `cbor:"7,keyasint,omitzero"`
 	KeyPrefix string           `cbor:"8,keyasint,omitempty"`
+	CommandID uint64           `cbor:"9,keyasint,omitempty"`
 }
 
 // Tick returns the envelope's time in Unix seconds.
@@ -153,6 +155,7 @@ var commandFactories = [...]func() Command{
 	CodeCatchUp:            func() Command { return new(CatchUp) },
 	CodeRules6:             func() Command { return new(Rules6) },
 	CodeReportProblems:     func() Command { return new(ReportProblems) },
+	CodeCheckpoint:         func() Command { return new(Checkpoint) },
 }
 
 // NewestCode is the highest command code that is defined.

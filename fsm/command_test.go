@@ -139,6 +139,7 @@ func goldenCommands() []Command {
 			Jobs:   []JobReport{{Job: "j", Pace: ReportPace{Millis: 1, Open: 2, Messages: 3, PauseMillis: 4}}},
 			Remind: []string{"ops"},
 		},
+		&Checkpoint{},
 	}
 }
 

@@ -75,7 +75,7 @@ func (h *harness) applyWith(env Envelope, c Command) any {
 	return result
 }
 
-// reportProblems reports each job that has something to tell.
+// reportProblems reports each job that has unreported changes.
 func (h *harness) reportProblems(pace ReportPace) {
 	h.t.Helper()
 	if h.store.state.unreportedJobs.Len() == 0 {

@@ -39,6 +39,9 @@ func (a *applier) registerNewRun(j *job, r *run) {
 	j.ActiveRuns++
 	if s.usesStarts() {
 		s.recordNewAttempt(j, r)
+		if s.mayWaitInQueue(r) {
+			j.NewestQueuedRun = r.Num
+		}
 	}
 	j.SkipSeriesOpen = false // the next skipped start gets a new entry in the job's history of skips
 	// After a run for all machines, the jobs that j depends on must all succeed again. Retries don't count.

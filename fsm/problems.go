@@ -9,8 +9,8 @@ import (
 )
 
 // A problem is one thing that is wrong with a job, on one machine or as a whole. This file opens and ends the problems
-// of failed starts. problems_overdue.go has those of starts that are missing or late, and problems_report.go tells the
-// channels. docs/notifications.md states the rules.
+// of failed starts. problems_overdue.go has those of starts that are missing or late, and problems_report.go notifies
+// the channels. docs/notifications.md states the rules.
 
 // problemKind is the kind of a problem. The values are stored, and a job's problems are sorted by them.
 type problemKind uint8
@@ -120,7 +120,7 @@ func (a *applier) continueProblem(j *job, earlier *problem) problem {
 	}
 	j.Reports.ChangedMillis = a.env.Millis
 	p := problem{Millis: a.env.Millis, OnlyOff: true}
-	if earlier != nil { // the channels never heard of its end
+	if earlier != nil { // its end was never reported
 		p.Reportable = earlier.Reportable
 		p.Reported = earlier.Reported
 		p.SaltStates = earlier.SaltStates
@@ -223,7 +223,7 @@ func (a *applier) endProblems(j *job, r *run, decide func(*problem) saltpeter.Pr
 			continue
 		}
 
-		// Nobody needs to hear of a problem that was held back until its end.
+		// A problem that was held back until its end is never reported.
 		p := &j.mutableProblems()[i]
 		p.Reportable = p.Reportable && !a.s.isHeldBack(j, p, a.env.Millis)
 		p.End = end
@@ -276,7 +276,7 @@ func (a *applier) endProblemsAfterAttempt(j *job, st *start, r *run) {
 		case !startedJob: // a run that ran nowhere is no recovery
 			return 0
 		case t.State == saltpeter.InMaintenance && a.s.windows.activeForMachine(p.Machine, t.EndedMillis) != nil:
-			return saltpeter.ProblemInMaintenance // the state alone also stands for a run that was canceled
+			return saltpeter.ProblemInMaintenance // a canceled run's targets have this state too
 		default:
 			return 0
 		}

@@ -11,7 +11,7 @@ import (
 // This file opens the problems of a job that doesn't get its work done in time: a start is missed, is skipped behind a
 // run that doesn't end, or exceeds finish_within.
 
-// openMissedProblem records that no node made the starts that skip stands for. Only a later start ends the problem.
+// openMissedProblem records that no node made the starts in skip. Only a later start ends the problem.
 func (a *applier) openMissedProblem(j *job, skip *saltpeter.Skip, count int) {
 	p := a.continueProblem(j, j.findProblem(problemMissed, noMachine))
 	if p.Streak == 0 {

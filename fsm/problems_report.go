@@ -6,11 +6,11 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// A job's channels are told the difference between its open problems and those that they know of. The leader decides
+// A job's channels are sent the difference between its open problems and those that they know of. The leader decides
 // when (see app/alerts), and proposes ReportProblems. Applying it computes the difference and appends it to the change
 // feed, so each change is reported exactly once, whichever node leads.
 //
-// job.Alert describes what the channels were told last. It is set from the first report until the recovery.
+// job.Alert describes the last report. It is set from the first report until the recovery.
 
 // reportLog holds the facts about a job's reports that its problems don't.
 type reportLog struct {
@@ -39,7 +39,7 @@ type ReportPace struct {
 	// Millis is the time of the last message, and Open the number of problems that were open then.
 	Millis int64 `cbor:"1,keyasint,omitempty"`
 	Open   int   `cbor:"2,keyasint,omitempty"`
-	// Messages counts the messages that were sent in quick succession.
+	// Messages counts the messages that were sent without a long pause.
 	Messages int `cbor:"3,keyasint,omitempty"`
 	// PauseMillis is the pause before the next summary of an unsteady job. It is 0 for any other job. The recovery of
 	// an unsteady job is not reported.
@@ -55,7 +55,7 @@ type JobReport struct {
 	Pace ReportPace `cbor:"2,keyasint,omitzero"`
 }
 
-// ReportProblems is the command that tells channels what has changed about their jobs' problems.
+// ReportProblems is the command that notifies channels of the changes in their jobs' problems.
 type ReportProblems struct {
 	Jobs []JobReport `cbor:"1,keyasint,omitempty" since:"46,notify"`
 	// Remind lists the channels that get all of their open alerts again.
@@ -81,7 +81,7 @@ func (c *ReportProblems) apply(a *applier) any {
 	return Done{}
 }
 
-// Unreported describes what a job's channels have yet to hear.
+// Unreported describes the changes that have not been sent to a job's channels.
 type Unreported struct {
 	Job string
 	// New is true if the channels don't know of some problem. Ended is true if one that they know of has ended.
@@ -92,6 +92,8 @@ type Unreported struct {
 	Removed bool
 	// Open is the number of open problems, without those that are held back.
 	Open int
+	// FailsAsWhole is true if one of those is a start that failed before it had machines.
+	FailsAsWhole bool
 	// Recovered is true if the job has no open problem at all.
 	Recovered bool
 	// ChangedMillis is when a problem last began, changed or ended.
@@ -115,13 +117,16 @@ func (s *state) findUnreported(j *job, nowMillis int64) Unreported {
 		isNew := s.isNews(j, p, nowMillis)
 		u.New = u.New || isNew
 		u.Ended = u.Ended || (p.Reported && (p.Improved || !p.isOpen()))
-		u.Open += boolToInt(p.isOpen() && (p.Reported || isNew))
+		if p.isOpen() && (p.Reported || isNew) {
+			u.Open++
+			u.FailsAsWhole = u.FailsAsWhole || (p.Kind == problemFailed && p.Machine == noMachine)
+		}
 		u.Recovered = u.Recovered && !p.isOpen()
 	}
 
 	// Good news waits while a start that has failed somewhere is being retried.
 	u.Ended = (u.Ended || (u.Recovered && j.Alert != nil && !u.Pace.Unsteady())) && !j.isRetrying()
-	hasNewAudience := len(s.untoldChannels(j)) > 0 && j.hasOpenProblem(isReportedAndUnmarked)
+	hasNewAudience := len(s.addedChannels(j)) > 0 && j.hasOpenProblem(isReportedAndUnmarked)
 	u.Requested = hasNewAudience || j.hasExpiredMark(nowMillis)
 	u.Removed = !j.Active
 	return u
@@ -134,7 +139,7 @@ func (j *job) isRetrying() bool {
 	return j.Active && slices.ContainsFunc(j.Starts, func(st start) bool { return st.Open && len(st.Machines) > 0 })
 }
 
-// isNews reports whether the job's channels must be told of the problem now.
+// isNews reports whether the problem must be reported now.
 func (s *state) isNews(j *job, p *problem, nowMillis int64) bool {
 	if p.Reported || !p.Reportable || len(s.channelsOfJob(j)) == 0 {
 		return false
@@ -159,8 +164,8 @@ func (s *state) channelsOfJob(j *job) []string {
 	return s.definitionByDigest(j.Digest).job.Notify
 }
 
-// untoldChannels returns the job's channels that were added since its alert was last reported.
-func (s *state) untoldChannels(j *job) []string {
+// addedChannels returns the job's channels that were added since its alert was last reported.
+func (s *state) addedChannels(j *job) []string {
 	if j.Alert == nil {
 		return nil
 	}
@@ -169,8 +174,8 @@ func (s *state) untoldChannels(j *job) []string {
 	})
 }
 
-// toldChannels returns the channels that know of the job's alert and still exist.
-func (s *state) toldChannels(j *job) []string {
+// notifiedChannels returns the channels that know of the job's alert and still exist.
+func (s *state) notifiedChannels(j *job) []string {
 	return slices.DeleteFunc(slices.Clone(j.Alert.Channels), func(name string) bool {
 		hasName := func(c saltpeter.Channel) bool { return c.Name == name }
 		exists := slices.ContainsFunc(s.revision.Settings.Channels, hasName)
@@ -186,14 +191,14 @@ func (s *state) updateUnreportedIndex(j *job) {
 	})
 	hasRecovered := j.Alert != nil && !j.hasOpenProblem(anyProblem)
 	markExpires := j.KnownFailure != nil && j.KnownFailure.UntilMillis != 0
-	if mayNeedReport || hasRecovered || markExpires || j.Reports.Pace.Unsteady() || len(s.untoldChannels(j)) > 0 {
+	if mayNeedReport || hasRecovered || markExpires || j.Reports.Pace.Unsteady() || len(s.addedChannels(j)) > 0 {
 		s.unreportedJobs.Set(j.Name, struct{}{})
 	} else if _, isIndexed := s.unreportedJobs.Get(j.Name); isIndexed {
 		s.unreportedJobs.Delete(j.Name)
 	}
 }
 
-// reportJob tells the job's channels what they have yet to hear. It stores the pace if it has anything to tell.
+// reportJob sends the job's unreported changes to its channels. It stores the pace if there are any.
 func (a *applier) reportJob(j *job, pace ReportPace) {
 	if j.hasExpiredMark(a.env.Millis) {
 		const noActor = ""
@@ -229,13 +234,13 @@ func (a *applier) reportJob(j *job, pace ReportPace) {
 }
 
 // reportNewProblems emits an event for each kind of problem that some channel doesn't know all of. It reports whether
-// all channels have then heard how the job stands, including which problems have ended.
+// all channels then have the job's current status, including which problems have ended.
 func (a *applier) reportNewProblems(j *job, report saltpeter.ProblemReport) (isComplete bool) {
-	untold := a.s.untoldChannels(j)
+	added := a.s.addedChannels(j)
 	report.Ended, report.EndedCount = j.listEndedProblems()
 	hasEndedNews := false
 
-	// The last event of a job stands for it in Alertmanager and in titles, so the worst kind goes last.
+	// The last event of a job represents it in Alertmanager and in titles, so the worst kind goes last.
 	for kind := numProblemKinds; kind > 0; {
 		kind--
 		var news, known []*problem
@@ -252,14 +257,14 @@ func (a *applier) reportNewProblems(j *job, report saltpeter.ProblemReport) (isC
 		}
 
 		// A list of machines that fail anyway would hide the news that the job can't run at all.
-		if len(news) == 1 && news[0].Machine == noMachine && len(untold) == 0 {
+		if len(news) == 1 && news[0].Machine == noMachine && len(added) == 0 {
 			known = nil
 		}
 		if len(news) > 0 {
 			a.raiseJobAlert(j, j.newAlertEvent(news, known, report), a.s.channelsOfJob(j))
 			isComplete = true
-		} else if len(untold) > 0 && slices.ContainsFunc(known, isReportedAndUnmarked) {
-			a.raiseJobAlert(j, j.newAlertEvent(known, nil, saltpeter.ProblemReport{}), untold)
+		} else if len(added) > 0 && slices.ContainsFunc(known, isReportedAndUnmarked) {
+			a.raiseJobAlert(j, j.newAlertEvent(known, nil, saltpeter.ProblemReport{}), added)
 		}
 		for _, p := range news {
 			p.Reported = true
@@ -275,7 +280,7 @@ func (a *applier) raiseJobAlert(j *job, e saltpeter.Event, channels []string) {
 		j.Reports.AlertGroup = j.Group
 	} else {
 		alert.Millis = j.Alert.Millis
-		alert.Channels = a.s.toldChannels(j)
+		alert.Channels = a.s.notifiedChannels(j)
 	}
 	for _, channel := range channels {
 		if !slices.Contains(alert.Channels, channel) {
@@ -310,7 +315,7 @@ func (j *job) addressAlertEvent(e saltpeter.Event, channels []string) saltpeter.
 	return e
 }
 
-// reportRecovery ends the job's alert, and tells all who know of it.
+// reportRecovery ends the job's alert, and notifies the channels that received it.
 func (a *applier) reportRecovery(j *job, report saltpeter.ProblemReport) {
 	endedBy := j.Reports.EndedBy
 	if endedBy.ID == "" {
@@ -324,7 +329,7 @@ func (a *applier) reportRecovery(j *job, report saltpeter.ProblemReport) {
 		Text:   endedBy.Text,
 		Report: &report,
 	}
-	if channels := a.s.toldChannels(j); len(channels) > 0 {
+	if channels := a.s.notifiedChannels(j); len(channels) > 0 {
 		a.emitAlertEvent(j.addressAlertEvent(e, channels))
 	}
 	j.Alert = nil

@@ -376,7 +376,7 @@ func TestRemovedJobStartsNoFurtherBatch(t *testing.T) {
 	h.assertReports("failed m2", "over")
 }
 
-func TestNewChannelIsToldOfOpenProblems(t *testing.T) {
+func TestNewChannelIsNotifiedOfOpenProblems(t *testing.T) {
 	h := newReportingHarness(t, nil)
 	h.runEverywhere(1)
 

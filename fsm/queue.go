@@ -124,7 +124,7 @@ func (s *state) wasWaitingOnlyFor(r, endedRun *run) bool {
 
 // wakeQueuedRuns tells the leader to recheck any queued runs that may be waiting for run r.
 func (a *applier) wakeQueuedRuns(r *run) {
-	if a.s.definitionByDigest(r.Digest).job.AllowOverlap && !a.s.jobUsesQueue(r.Job) {
+	if a.s.definitionByDigest(r.Digest).job.AllowOverlap && !a.s.mayHaveQueuedRun(r.Job) {
 		return // with allow_overlap there may be thousands of active runs, and none is queued
 	}
 	a.s.eachActiveRun(r.Job, func(other *run) bool {
@@ -135,11 +135,14 @@ func (a *applier) wakeQueuedRuns(r *run) {
 	})
 }
 
-// jobUsesQueue reports whether the named job queues overlapping runs instead of skipping them. It returns false if the
-// job is not in the current configuration.
-func (s *state) jobUsesQueue(job string) bool {
+// mayHaveQueuedRun reports whether the named job queues overlapping runs, or has a run from a time when it did.
+func (s *state) mayHaveQueuedRun(job string) bool {
 	j, ok := s.jobs.Get(job)
-	return ok && j.Active && s.definitionByDigest(j.Digest).job.Queue != ""
+	if !ok {
+		return false
+	}
+	queued, isStored := s.runs.Get(j.NewestQueuedRun)
+	return (isStored && s.mayWaitInQueue(queued)) || (j.Active && s.definitionByDigest(j.Digest).job.Queue != "")
 }
 
 // refreshQueuedRunDefinition switches the queued run r to its job's current definition, and returns true. If r can no

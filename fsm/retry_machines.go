@@ -11,7 +11,7 @@ import (
 //   - Its result allows a retry (isRetryable).
 //   - No newer start has run there, or is doing so when the retry is due (see start_order.go).
 
-// runFailures tells what has become of one run's failures.
+// runFailures reports what has become of one run's failures.
 type runFailures interface {
 	// isUnresolved reports whether the run has failed on the machine, and no newer run has a result there.
 	isUnresolved(machine string) bool

@@ -38,7 +38,7 @@ type Rules5 struct{}
 //   - A lost machine can block its job, and a removed job starts no further batch.
 //   - notify_output also sends the output of failed machines, and a failing channel is reported on the others.
 //   - Revoking a token cancels only the starts that this token planned.
-//   - Each caller has its own idempotency keys.
+//   - Each caller has its own idempotency keys, and a user's command is applied only once.
 //   - The limits on planned starts apply to each group of jobs separately.
 //   - Revisions name the jobs and keys that they change, and a kill of single machines names its user.
 type Rules6 struct{}

@@ -21,7 +21,7 @@ type saltStateLines struct {
 }
 
 const (
-	// wholeRunError stands in for a state's hash if Salt applied no states at all. It sorts before all hashes.
+	// wholeRunError replaces a state's hash if Salt applied no states at all. It sorts before all hashes.
 	wholeRunError = 0
 	// maxStateLineBytes is how much of a line is read. The state's ID is at the beginning.
 	maxStateLineBytes = 1000

@@ -44,7 +44,7 @@ type trigger struct {
 	succeeded bool
 }
 
-// settle brings j's problems, status and dependent jobs up to date with its starts. changedRun is the number of the run
+// settle updates j's problems, status and dependent jobs from its starts. changedRun is the number of the run
 // that made this necessary, or 0.
 func (a *applier) settle(j *job, changedRun uint64) {
 	if !j.Active {
@@ -67,7 +67,7 @@ func (a *applier) settle(j *job, changedRun uint64) {
 	}
 }
 
-// settleStart gives a start the effects of its outcome, unless an attempt is unfinished or a retry is still needed.
+// settleStart applies the effects of a start's outcome, unless an attempt is unfinished or a retry is still needed.
 func (a *applier) settleStart(j *job, st *start, changedRun uint64) (triggers []trigger) {
 	if st.Running || (st.HasSucceeded && !st.Open) {
 		return nil

@@ -96,7 +96,7 @@ func TestRetryOnOtherMachineDoesNotEndBlock(t *testing.T) {
 	h.assertReports()
 }
 
-func TestReturningChannelIsToldWhatItMissed(t *testing.T) {
+func TestReturningChannelIsSentWhatItMissed(t *testing.T) {
 	h := newReportingHarness(t, nil)
 	settings := saltpeter.DefaultSettings()
 	settings.Channels = []saltpeter.Channel{{Name: "dba"}, {Name: "ops"}}
@@ -108,4 +108,30 @@ func TestReturningChannelIsToldWhatItMissed(t *testing.T) {
 	h.configure(settings, notifyingJob("j", 0, "dba", "ops"))
 
 	h.assertReports("failed m1 m2")
+}
+
+func TestFailedLaunchIsUnreportedAsFailureOfWholeJob(t *testing.T) {
+	h := newReportingHarness(t, nil)
+	h.delaysReports = true
+
+	mustAccept(t, h.applyAsLeader(&EndRun{Run: h.startManually("j", nil), State: saltpeter.RunLaunchFailed}))
+
+	if u := h.store.state.findUnreported(h.store.state.mutableJob("j"), h.now); !u.New || !u.FailsAsWhole {
+		t.Errorf("unreported = %+v, want a new failure of the whole job", u)
+	}
+}
+
+func TestStatusShowsRetryBehindNewerRun(t *testing.T) {
+	h := newReportingHarness(t, withOneRetry)
+	first := h.runEverywhere(1, 0)
+	h.runOn("m2", 0)
+	waiting := h.jobStatus("j")
+
+	h.now += 60_000
+	h.launchRetry(first.Run)
+
+	if started := h.jobStatus("j"); !waiting.AwaitsRetry || started.AwaitsRetry {
+		t.Errorf("AwaitsRetry is %t and then %t, want true until the retry starts",
+			waiting.AwaitsRetry, started.AwaitsRetry)
+	}
 }

@@ -475,6 +475,8 @@ func TestSnapshotWritesEveryField(t *testing.T) {
 	withStarts.Blockers = []blocker{{Run: 1}}
 	withStarts.SuccessDurationMillis = 1
 	withStarts.SkippedRuns = 1
+	withStarts.NewestQueuedRun = 1
+	h.store.state.Commands = []rememberedCommand{{ID: 1}}
 	withStarts.LastChange = &saltpeter.JobChange{
 		Job: "a", Kind: "changed", Keys: []string{"command"}, Revision: 1, Millis: 1, Person: "p", Node: "n",
 	}

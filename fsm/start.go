@@ -64,7 +64,7 @@ type machineResult struct {
 	SaltStates []uint32 `cbor:"6,keyasint,omitempty"`
 }
 
-// noMachine stands in for a machine's name where a result or a problem concerns the job as a whole.
+// noMachine replaces a machine's name where a result or a problem concerns the job as a whole.
 const noMachine = ""
 
 func (r *run) machineResultAt(i uint32) machineResult {

@@ -109,7 +109,7 @@ func (j *job) pruneNewerResults() {
 	}
 }
 
-// newerStarts tells what the starts after one start have done on its machines. It implements runFailures.
+// newerStarts reports what the starts after one start have done on its machines. It implements runFailures.
 type newerStarts struct {
 	j  *job
 	st *start // nil if the start is over

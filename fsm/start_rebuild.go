@@ -103,7 +103,7 @@ func (s *state) convertNewerResults(j *job, st *start, r *run) {
 }
 
 // convertFailuresToProblems turns the job's confirmed failures and its alert into problems. An open alert counts as
-// told for all of them, so that the upgrade repeats no message.
+// the report of all of them, so that the upgrade repeats no message.
 func (s *state) convertFailuresToProblems(j *job) {
 	template := problem{Streak: j.FailureStreak, Marked: j.KnownFailure != nil, Millis: anyTime}
 	if j.Alert != nil {

@@ -112,6 +112,7 @@ type clusterMetadata struct {
 	DelayedLimits previousRetentionLimits `cbor:"33,keyasint,omitzero"`  // the limits before one was lowered
 	DiskLimit     DiskLimit               `cbor:"34,keyasint,omitzero"`  // how much output fits on the nodes' disks
 	Reminders     []reminder              `cbor:"35,keyasint,omitempty"` // when channels were last reminded
+	Commands      []rememberedCommand     `cbor:"36,keyasint,omitempty"` // users' recent commands, oldest first
 }
 
 // jobDefinition is one version of a job's definition, identified by its digest.
@@ -178,6 +179,9 @@ type job struct {
 	// SkippedRuns counts the runs that were skipped on all machines.
 	SkippedRuns uint64               `cbor:"33,keyasint,omitempty"`
 	LastChange  *saltpeter.JobChange `cbor:"34,keyasint,omitempty"`
+
+	// NewestQueuedRun is the number of the newest run that was allowed to wait for earlier runs, or 0.
+	NewestQueuedRun uint64 `cbor:"35,keyasint,omitempty"`
 
 	// startsGen and problemsGen are the generations in which Starts and Problems were last copied.
 	startsGen, problemsGen uint64

@@ -3,6 +3,7 @@ package fsm
 import (
 	"errors"
 	"fmt"
+	"runtime/debug"
 	"sync"
 	"sync/atomic"
 
@@ -13,7 +14,7 @@ import (
 )
 
 // ErrHalted is wrapped by every error from a Store that has halted. A Store halts if it doesn't understand a log entry,
-// or if its storage fails. It then applies nothing more, and the process must exit.
+// if applying one panics, or if its storage fails. It then applies nothing more, and the process must exit.
 var ErrHalted = errors.New("state machine halted")
 
 // Options configures a Store.
@@ -155,6 +156,9 @@ func (st *Store) Apply(log *raft.Log) any {
 	if haltErr == nil {
 		st.state.Index = log.Index
 		st.state.packSomeFinishedRuns()
+		if a.isCheckpoint {
+			a.changed.Checkpoint = &View{s: st.state.immutableCopy()}
+		}
 	}
 	st.view = nil
 	st.mu.Unlock()
@@ -169,11 +173,22 @@ func (st *Store) Apply(log *raft.Log) any {
 // maxMillis is the latest time that a command can have. It is the last millisecond of the year 9999.
 const maxMillis = 253_402_300_799_999
 
+// panicFormat describes a panic, given the entry's index, the panic's value and the stack. A bug ends every node at the
+// same entry, and again after each restart.
+const panicFormat = "entry %d can't be applied: %v; if all nodes stop here, use a corrected version, " +
+	"or run on one node: saltpeter recover --before %[1]d\n%[3]s"
+
 // applyCommand applies one command of the log entry with the given index, and returns its result. st.mu must be held.
-func (st *Store) applyCommand(a *applier, index uint64, encoded []byte) any {
+func (st *Store) applyCommand(a *applier, index uint64, encoded []byte) (result any) {
 	if st.haltErr != nil {
 		return st.haltErr
 	}
+	defer func() {
+		if cause := recover(); cause != nil {
+			st.halt(fmt.Errorf(panicFormat, index, cause, debug.Stack()))
+			result = st.haltErr
+		}
+	}()
 	env, cmd, err := Decode(encoded)
 	if err != nil {
 		st.halt(fmt.Errorf("entry %d: %w", index, err))
@@ -188,7 +203,7 @@ func (st *Store) applyCommand(a *applier, index uint64, encoded []byte) any {
 		a.s.raiseHighestCommandCode(code)
 	}
 
-	result := cmd.apply(a)
+	result = a.applyOnce(cmd)
 	a.settleChangedJobs()
 	a.wakeFleetResourceQueues()
 	if st.haltErr != nil { // a write to the output store or the change feed failed

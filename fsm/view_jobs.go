@@ -77,6 +77,7 @@ func (v *View) jobStatus(j *job) saltpeter.JobStatus {
 		LastDurationMillis: j.LastDurationMillis,
 		Trimmed:            historyAtLimit,
 		TracksProblems:     v.s.usesStarts(),
+		AwaitsRetry:        slices.ContainsFunc(j.Starts, func(st start) bool { return st.Open && !st.Running }),
 		Unsteady:           j.Reports.Pace.Unsteady(),
 	}
 

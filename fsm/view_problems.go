@@ -12,8 +12,8 @@ import (
 // maxListedMachines is how many machines the description of a problem names.
 const maxListedMachines = 20
 
-// summarizeProblems describes problems of one kind. Those in news come first. It also returns the problem that stands
-// for them all, which is the newest of news if there are any. The two lists must not both be empty.
+// summarizeProblems describes problems of one kind. Those in news come first. It also returns the problem that
+// represents them all, which is the newest of news if there are any. The two lists must not both be empty.
 func summarizeProblems(news, others []*problem) (summary saltpeter.JobProblem, newest *problem) {
 	candidates := others
 	if len(news) > 0 {
@@ -102,7 +102,7 @@ func (j *job) openProblemsOfWorstKind(matches func(*problem) bool) []*problem {
 	return nil
 }
 
-// currentAlertEvent returns an event that says how the job stands. The job must have an alert.
+// currentAlertEvent returns an event that describes the job's current problems. The job must have an alert.
 func (j *job) currentAlertEvent(report saltpeter.ProblemReport) saltpeter.Event {
 	// Problems that are marked or were held back are named only if nothing else keeps the alert open.
 	for _, matches := range [...]func(*problem) bool{isReportedAndUnmarked, anyProblem} {
@@ -138,7 +138,7 @@ func (j *job) listEndedProblems() (machines []saltpeter.ProblemMachine, count in
 	return machines, count
 }
 
-// AlertEvent returns an event that says how a job with an open alert stands now. It returns false if the job has no
+// AlertEvent returns an event that describes the current problems of a job. It returns false if the job has no open
 // alert, or if the cluster has not activated Rules6.
 func (v *View) AlertEvent(job string) (saltpeter.Event, bool) {
 	j, ok := v.s.jobs.Get(job)

@@ -59,7 +59,7 @@ func TestJobPageShowsWhenMarkExpires(t *testing.T) {
 	assertPageContains(t, newHandler(t, f), "/ui/jobs/dump", "until it ends, at most until ")
 }
 
-func TestNotificationsPageTellsUpdatesFromNewFailures(t *testing.T) {
+func TestNotificationsPageDistinguishesUpdatesFromNewFailures(t *testing.T) {
 	f := &fakeFleet{Node: apitest.New()}
 	f.Configure(func(s *saltpeter.Settings) { s.Channels = []saltpeter.Channel{{Name: "dba"}} })
 	f.AddJob("dump", func(j *saltpeter.JobStatus) { j.Unsteady = true })

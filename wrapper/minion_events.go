@@ -48,7 +48,7 @@ func awaitMinionReload(ctx context.Context, network, address string) bool {
 		return true
 	}
 
-	// The minion has stopped. Jobs go on without it, but it loads everything again when it starts.
+	// The minion has stopped. Jobs continue without it, but it loads everything again when it starts.
 	for {
 		select {
 		case <-ctx.Done():

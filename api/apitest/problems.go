@@ -7,7 +7,7 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// AddJobsWithProblems adds jobs whose last runs don't tell how they stand:
+// AddJobsWithProblems adds jobs whose last runs don't show their problems:
 //   - "hung" is blocked behind a run that is in progress on web2. The method returns that run.
 //   - "killed" fails on web1, in a run that a user killed on web2.
 //   - "restored" fails on web1, in a run that is not in the history. The history has no run of it.

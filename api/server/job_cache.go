@@ -45,6 +45,7 @@ type jobCacheKey struct {
 	paused           *saltpeter.Window
 	isPaused         bool
 	tracksProblems   bool
+	awaitsRetry      bool
 	next             api.Time
 	nextPlanned      api.Time
 	maintenance      api.Window
@@ -68,6 +69,7 @@ func newJobCacheKey(job *saltpeter.JobStatus, context *summary.JobContext, now t
 		paused:         job.Paused,
 		isPaused:       job.PausedAt(now.UnixMilli()),
 		tracksProblems: job.TracksProblems,
+		awaitsRetry:    job.AwaitsRetry,
 		next:           context.Next,
 		nextPlanned:    context.NextPlanned,
 		heldBackBy:     context.HeldBackBy,

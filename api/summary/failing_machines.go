@@ -64,7 +64,7 @@ func newestUnmarkedDueMillis(j *saltpeter.JobStatus) (millis int64) {
 	return millis
 }
 
-// openFailures holds all machines on which a job is failing, sorted by name. The empty name stands for a failure of the
+// openFailures holds all machines on which a job is failing, sorted by name. The empty name represents a failure of the
 // job as a whole.
 type openFailures []saltpeter.OpenFailure
 

@@ -112,6 +112,7 @@ func JobOf(status *saltpeter.JobStatus, now time.Time, nextStart api.Time) api.J
 		LastRun:               runToAPIOrNil(status.LastRun),
 		LastEnd:               runToAPIOrNil(lastFinishedRunToReport(status)),
 		Failing:               status.IsFailing(),
+		AwaitsRetry:           status.AwaitsRetry,
 		FailsOn:               failingMachineNames(status),
 		FailuresEnded:         haveFailuresEnded(status),
 		Known:                 KnownFailureOf(status.Known),

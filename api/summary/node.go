@@ -217,6 +217,8 @@ type NodeStatus struct {
 	// launcher works.
 	Launcher string
 	Feed     api.FeedInfo
+	// RestoredParts is as in [api.Status].
+	RestoredParts int
 }
 
 // findTargetsInState filters a run's machines by state, using the wanted function. It calls yield for each match, until

@@ -171,6 +171,10 @@ func (w *Watcher) detectProblems(ctx context.Context) (alerts []saltpeter.Alert)
 		if problem := hosts[m.ID].Certificate; problem != "" {
 			certProblems = append(certProblems, m.Name+" ("+problem+")")
 		}
+		if m.Diverged {
+			text := "The state of node " + m.Name + " differs from that of the others, so the node must be replaced"
+			alerts = append(alerts, saltpeter.Alert{Kind: saltpeter.AlertState, Name: m.Name, Text: text})
+		}
 		if n := hosts[m.ID].Errors; n > 0 {
 			configErrors = append(configErrors, fmt.Sprintf("%s (%s)", m.Name, units.FormatCount(n, "error")))
 		}

@@ -12,8 +12,8 @@ import (
 	"github.com/syscollective/saltpeter/internal/sleep"
 )
 
-// The replicated state knows each job's problems, and which of them its channels have been told. This file decides when
-// to tell them the rest. None of this needs a new version of the state machine's rules to change.
+// The replicated state knows each job's problems, and which of them have been reported. This file decides when to
+// report the rest. None of this needs a new version of the state machine's rules to change.
 
 const (
 	// reportInterval is how often the leader looks for problems to report.
@@ -21,13 +21,15 @@ const (
 	// maxReportedJobs is the maximum number of jobs in one command.
 	maxReportedJobs = 1000
 
-	// steadyMessages is how many messages in quick succession a job can cause before it counts as unsteady.
-	steadyMessages = 4
-	// quietPeriod ends a quick succession of messages. An unsteady job settles when it hasn't changed for as long.
+	// maxSingleMessages is how many messages a job can cause without a quietPeriod before it counts as unsteady.
+	maxSingleMessages = 4
+	// quietPeriod ends a series of messages. An unsteady job settles when it hasn't changed for as long.
 	quietPeriod = time.Hour
 	// The pause between the summaries of an unsteady job doubles from minSummaryPause to maxSummaryPause.
 	minSummaryPause = 15 * time.Minute
 	maxSummaryPause = 4 * time.Hour
+	// allMachines is the number of failing machines for a job that fails as a whole. No fleet is half as large.
+	allMachines = 1 << 28
 )
 
 // ReportJobs reports the jobs' problems and sends reminders, until ctx is done. Only the leader runs it. It uses only
@@ -63,6 +65,9 @@ func DueReports(view *fsm.View, now time.Time) *fsm.ReportProblems {
 func nextPace(u *fsm.Unreported, nowMillis int64) (next fsm.ReportPace, isDue bool) {
 	last := u.Pace
 	next = fsm.ReportPace{Millis: nowMillis, Open: u.Open, Messages: 1}
+	if u.FailsAsWhole {
+		next.Open = allMachines
+	}
 	hasChanges := u.New || u.Ended
 	// A time in the future comes from a clock that was ahead, and must not hold anything back.
 	hasPassed := func(sinceMillis, durationMillis int64) bool {
@@ -77,7 +82,7 @@ func nextPace(u *fsm.Unreported, nowMillis int64) (next fsm.ReportPace, isDue bo
 			next.Messages = last.Messages + 1
 		}
 		isJustRecovery := u.Recovered && !u.New
-		if next.Messages > steadyMessages && !isJustRecovery {
+		if next.Messages > maxSingleMessages && !isJustRecovery {
 			next.PauseMillis = minSummaryPause.Milliseconds()
 		}
 		return next, hasChanges || u.Requested
@@ -88,7 +93,7 @@ func nextPace(u *fsm.Unreported, nowMillis int64) (next fsm.ReportPace, isDue bo
 		return next, hasChanges || u.Requested
 	default:
 		next.PauseMillis = last.PauseMillis
-		hasDoubled := u.New && u.Open >= 2*max(last.Open, 1)
+		hasDoubled := u.New && next.Open >= 2*max(last.Open, 1)
 		return next, hasDoubled || u.Requested
 	}
 }

@@ -71,6 +71,18 @@ func TestUnsteadyJobIsReportedAtOnceWhenFailuresDouble(t *testing.T) {
 	}
 }
 
+func TestUnsteadyJobIsReportedAtOnceWhenItCannotStart(t *testing.T) {
+	var j pacedJob
+	j.pass(6, func(int) { j.failOn(100) })
+
+	j.state.FailsAsWhole = true
+	j.pass(2, func(int) { j.failOn(101) })
+
+	if want := []int{0, 1, 2, 3, 4, 6}; !slices.Equal(j.sentAt, want) {
+		t.Errorf("messages in minutes %v, want %v", j.sentAt, want)
+	}
+}
+
 func TestFlappingJobSettlesAfterAnHourWithoutChange(t *testing.T) {
 	var j pacedJob
 

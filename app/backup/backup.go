@@ -1,11 +1,12 @@
 // Package backup implements the API requests that save the replicated state to a file and restore it. Its main type is
-// [Backups]. It starts no goroutines.
+// [Backups]. Its goroutines end before its methods return.
 //
 // A restore changes nothing until its last command is applied. The whole backup is validated first. It is rejected if
 // any member's version can't apply it, because that member would halt.
 package backup
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -13,6 +14,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"github.com/syscollective/saltpeter"
@@ -247,15 +249,19 @@ func (b *Backups) commitRestore(
 
 	// Commit the backup to the Raft log in parts. They have no effect yet. If this step is interrupted, the state stays
 	// as it was, and the next restore discards the parts.
+	upload := partUpload{send: func(part *fsm.RestorePart) error {
+		_, err := commit.ProposeViaLeader[fsm.RestorePartResult](ctx, b.Peers, actor, part)
+		return err
+	}}
 	part := 0
 	_, _, err := backupfile.Read(file, func(kind backupfile.PartKind, body []byte) error {
-		_, err := commit.ProposeViaLeader[fsm.RestorePartResult](ctx, b.Peers, actor, &fsm.RestorePart{
-			ID: restoreCmd.ID, Part: part, Kind: kind, Data: body, Epoch: expectedEpoch,
+		err := upload.add(&fsm.RestorePart{
+			ID: restoreCmd.ID, Part: part, Kind: kind, Data: slices.Clone(body), Epoch: expectedEpoch,
 		})
 		part++
 		return err
 	})
-	if err != nil {
+	if err := cmp.Or(err, upload.waitUntilAtMost(0)); err != nil {
 		return fsm.Restored{}, err
 	}
 

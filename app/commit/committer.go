@@ -36,6 +36,8 @@ type Committer struct {
 	// Claimed is called after the scheduler's claims (its decisions to run jobs) are committed. millis is the current
 	// Unix time in milliseconds. Claimed may be nil.
 	Claimed func(millis int64, claims []saltpeter.Claim, results []saltpeter.ClaimResult)
+
+	restoreOrder restoreOrder
 }
 
 func (c *Committer) view() *fsm.View { return c.Roster.State.View() }

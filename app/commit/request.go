@@ -3,6 +3,7 @@ package commit
 import (
 	"context"
 	"errors"
+	"math/rand/v2"
 
 	"github.com/fxamacker/cbor/v2"
 
@@ -71,7 +72,12 @@ func ProposeViaLeaderWithRetryFlag[Result any](
 	if err := requestFSMRulesUpgrade(ctx, c, actor, cmd); err != nil {
 		return res, false, err
 	}
-	return peer.AskLeaderWithRetry[Result](ctx, c, peer.CommitCommand, ProposeRequest{actor: actor, command: cmd})
+	kind := peer.CommitBulkCommand
+	if _, isBulk := cmd.(*fsm.RestorePart); !isBulk {
+		kind = peer.CommitCommand
+		actor.CommandID = rand.Uint64()
+	}
+	return peer.AskLeaderWithRetry[Result](ctx, c, kind, ProposeRequest{actor: actor, command: cmd})
 }
 
 // HandleRequest handles a ProposeRequest on the leader. It commits the command and returns the state machine's result.
@@ -88,6 +94,9 @@ func (c *Committer) HandleRequest(ctx context.Context, req ProposeRequest) (any,
 	if isRulesUpgrade && c.view().RulesActive(code) {
 		return fsm.Done{}, nil
 	}
+	if part, ok := cmd.(*fsm.RestorePart); ok {
+		return c.Propose(c.restoreOrder.waitForTurn(ctx, part), cluster.Low, c.actorEnvelope(req.actor), cmd)
+	}
 	return c.Propose(ctx, cluster.High, c.actorEnvelope(req.actor), cmd)
 }
 
@@ -101,5 +110,6 @@ func (c *Committer) actorEnvelope(actor saltpeter.Actor) fsm.Envelope {
 		Groups:    actor.Groups,
 		TokenHash: actor.TokenHash,
 		KeyPrefix: actor.KeyPrefix,
+		CommandID: actor.CommandID,
 	}
 }

@@ -50,6 +50,23 @@ func (f *findings) checkNodeLinks(status *api.Cluster) {
 	}
 }
 
+// checkNodeStates reports which members have the same state. checkNodeLinks reports one whose state differs.
+func (f *findings) checkNodeStates(status *api.Cluster) {
+	var index uint64
+	for i := range status.Members {
+		index = max(index, status.Members[i].ComparedAt)
+	}
+	var names []string
+	for i := range status.Members {
+		if m := &status.Members[i]; m.ComparedAt == index && !m.Diverged {
+			names = append(names, m.Name)
+		}
+	}
+	if index > 0 && len(names) > 1 {
+		f.addOK("state", "%s had the same state at entry %d", formatTruncatedList(names), index)
+	}
+}
+
 // checkGatewayURLs checks the URLs at which wrappers connect to the nodes. Each URL must be valid and resolve to an
 // address. If usesSalt is true, the wrappers run on other hosts, so a loopback address is a problem too.
 func (f *findings) checkGatewayURLs(

@@ -110,6 +110,7 @@ func (d *Doctor) runClusterChecks(ctx context.Context, f *findings) {
 	clusterStatus := d.Nodes(ctx)
 	f.checkNodeClocks(&clusterStatus)
 	f.checkNodeLinks(&clusterStatus)
+	f.checkNodeStates(&clusterStatus)
 }
 
 // wrapperPathsAndGatewayURLs returns the paths of the wrapper binaries that jobs use, the most common first. There is

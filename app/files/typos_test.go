@@ -107,7 +107,7 @@ func TestTypoStopsBeingErrorOnceJobIsGone(t *testing.T) {
 	})
 }
 
-func TestProblemsSayIfErrorsKeepMaintenanceOn(t *testing.T) {
+func TestProblemsReportIfErrorsKeepMaintenanceOn(t *testing.T) {
 	for _, tc := range []struct {
 		text string
 		want bool

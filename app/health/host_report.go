@@ -1,5 +1,7 @@
 package health
 
+import "github.com/syscollective/saltpeter/app/internal/statecheck"
+
 // HostReport is a node's report on its own health. Its CBOR keys are numbers, so that later versions can add fields.
 type HostReport struct {
 	// DiskFree and DiskAll are the free and total bytes of the data directory's file system.
@@ -43,6 +45,8 @@ type HostReport struct {
 	WriteMillis int64 `cbor:"19,keyasint,omitempty"`
 	// AvoidsLeading is the node's setting avoid_leading.
 	AvoidsLeading bool `cbor:"20,keyasint,omitempty"`
+	// State is the hash of the node's state at the last checkpoint.
+	State statecheck.Hash `cbor:"21,keyasint,omitzero"`
 }
 
 // LeaderStats is the part of a health report that only the leader can provide.

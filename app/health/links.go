@@ -50,12 +50,17 @@ func (f *Findings) checkNetworkLinks(reports map[string]HostReport) {
 	}
 }
 
-// CheckLinksAndDisk adds a finding if a voter could not stand in for a lost one, or if its disk is slow.
+// CheckLinksAndDisk adds a finding if a voter could not replace a lost one, if its state has diverged, or if its disk
+// is slow.
 func (f *Findings) CheckLinksAndDisk(m *api.ClusterMember) {
+	if m.Diverged {
+		f.Add(api.LevelFail, "state", m.Name, "keep a copy of its data directory, and replace the node",
+			"its state differs from that of the other nodes")
+	}
 	if m.Stuck != "" && m.Voter {
 		f.Add(api.LevelFail, "links", m.Name,
 			"the node port must be open in both directions; see \"What sites need\" in: spctl help cluster",
-			"%s, so it can't stand in for a lost node", m.Stuck)
+			"%s, so it can't replace a lost node", m.Stuck)
 	}
 	if m.WriteMillis > slowWriteMillis {
 		f.Add(api.LevelWarn, "disk", m.Name, "give it faster storage; while it leads, commands start late",

@@ -13,6 +13,7 @@ import (
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/app/commit"
 	"github.com/syscollective/saltpeter/app/health"
+	"github.com/syscollective/saltpeter/app/internal/statecheck"
 	"github.com/syscollective/saltpeter/app/peer"
 	"github.com/syscollective/saltpeter/cluster"
 	"github.com/syscollective/saltpeter/cluster/gossip"
@@ -112,6 +113,10 @@ func (o *ClusterAdmin) Inspect(ctx context.Context) (api.Cluster, map[string]hea
 
 	out.Faults = o.Membership.Faults()
 	out.Healthy = leaderID != "" && len(out.Faults) == 0
+	var hashes []statecheck.Hash
+	for id := range hosts {
+		hashes = append(hashes, hosts[id].State)
+	}
 	alive := map[string]bool{}
 	for _, m := range nodeStatus.Members {
 		// Combine everything that is known about the member.
@@ -122,6 +127,8 @@ func (o *ClusterAdmin) Inspect(ctx context.Context) (api.Cluster, map[string]hea
 		}
 		if host, ok := hosts[m.ID]; ok {
 			addHostReport(&member, &host)
+			member.ComparedAt = host.State.Index
+			member.Diverged = statecheck.IsOdd(host.State, hashes)
 			o.addLinks(&member, &host, raftReports, leaderID != "")
 		}
 		member.Name = cmp.Or(o.Roster.NameOf(m.ID), gossipPeers[m.ID].About.Name, m.ID)
@@ -137,7 +144,7 @@ func (o *ClusterAdmin) Inspect(ctx context.Context) (api.Cluster, map[string]hea
 		alive[m.ID] = raftReports[m.ID].OK && member.Stuck == ""
 		caughtUp := member.Lag == nil || *member.Lag <= api.HealthyLag
 		hasAllOutput := hosts[m.ID].Missing == 0 // Missing counts the storage files that it has yet to fetch
-		memberHealthy := alive[m.ID] && m.Voter && caughtUp && hasAllOutput
+		memberHealthy := alive[m.ID] && m.Voter && caughtUp && hasAllOutput && !member.Diverged
 		if !memberHealthy {
 			out.Healthy = false
 		}

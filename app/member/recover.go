@@ -36,7 +36,11 @@ func InspectRecovery(n config.Node) (RecoveryPreview, error) {
 // Recover makes a stopped node the only member of its cluster. Use it after the cluster has lost its majority for good.
 //
 // A crash during Recover leaves the node either unchanged or recovered, and it is safe to call Recover again.
-func Recover(n config.Node) error {
+func Recover(n config.Node) error { return RecoverBefore(n, 0) }
+
+// RecoverBefore is like [Recover], but keeps only the state before the log entry with the given index. The index 0
+// keeps everything.
+func RecoverBefore(n config.Node, index uint64) error {
 	id, raftDir, err := loadRecoverableNode(n)
 	if err != nil {
 		return err
@@ -46,18 +50,24 @@ func Recover(n config.Node) error {
 		return explainRecoveryError(n, err)
 	}
 	// A node that is alone because of an earlier Recover may repeat the call.
-	if raftState.Alone && !id.Recovered {
+	if raftState.Alone && !id.Recovered && index == 0 {
 		return saltpeter.Errorf(saltpeter.CodeConflict, "this node is the only member of its cluster already").
 			WithHint("start it")
+	}
+	if err := raftState.CheckErasable(index); err != nil {
+		return err
 	}
 
 	// Set Recovered before removing the other members, because the only member must not continue in the old epoch. A
 	// crash in between is harmless: a node that still has other members ignores the flag.
 	id.Recovered = true
+	if index != 0 {
+		id.Epoch = 0 // an earlier recovery's new epoch may be among the erased entries
+	}
 	if err := id.save(n.DataDir); err != nil {
 		return err
 	}
-	_, err = cluster.Recover(raftDir, id.NodeID)
+	_, err = cluster.RecoverBefore(raftDir, id.NodeID, index)
 	return explainRecoveryError(n, err)
 }
 
@@ -107,9 +117,9 @@ func loadRecoverableNode(n config.Node) (nodeIdentity, string, error) {
 	case id.state() == Removed:
 		return id, "", saltpeter.Errorf(saltpeter.CodeConflict, "%w: %s", ErrRemoved, id.Removed).
 			WithHint("recover a node that was not removed from the cluster")
-	case id.state() != Clustered:
+	case id.state() == Waiting:
 		return id, "", saltpeter.Errorf(saltpeter.CodeConflict,
-			"this node is not a member of a cluster of several nodes: there is nothing to recover")
+			"this node is not a member of a cluster: there is nothing to recover")
 	}
 	return id, filepath.Join(n.DataDir, "raft"), nil
 }

@@ -29,6 +29,8 @@ var (
 	Heartbeats = LeaderKind{6, cluster.Normal}
 	// CommitCommand asks the leader to commit a command to the Raft log.
 	CommitCommand = LeaderKind{7, cluster.High}
+	// CommitBulkCommand is the same request, for a large command that must not delay other requests.
+	CommitBulkCommand = LeaderKind{7, cluster.Low}
 	// RemoveMember asks the leader to remove a node from the cluster.
 	RemoveMember = LeaderKind{8, cluster.High}
 	// TransferLeadership asks the leader to let another node take over.

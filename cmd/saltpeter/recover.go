@@ -2,6 +2,7 @@ package main
 
 import (
 	"bufio"
+	"cmp"
 	"os"
 	"strings"
 
@@ -20,6 +21,7 @@ func runRecover(args []string) int {
 	config.AddFlags(fs)
 	assumeYes := fs.BoolP("yes", "y", false, "do not ask for confirmation")
 	dryRun := fs.Bool("dry-run", false, "show what would be done, change nothing")
+	before := fs.Uint64("before", 0, "keep only the state before this log entry, at which all nodes have stopped")
 	fs.Usage = func() {
 		printStdout(
 			"saltpeter recover makes this host's stopped node the only member of its cluster, "+
@@ -34,7 +36,7 @@ func runRecover(args []string) int {
 	if fatal := printSettingsProblems(problems); fatal {
 		return exitUsage
 	}
-	if err := recoverWithConfirmation(node, *assumeYes, *dryRun); err != nil {
+	if err := recoverWithConfirmation(node, *before, *assumeYes, *dryRun); err != nil {
 		printError(err)
 		return exitFailed
 	}
@@ -42,12 +44,12 @@ func runRecover(args []string) int {
 }
 
 // recoverWithConfirmation explains what a recovery would do, asks the user to confirm, and then recovers the node.
-func recoverWithConfirmation(node config.Node, assumeYes, dryRun bool) error {
+func recoverWithConfirmation(node config.Node, before uint64, assumeYes, dryRun bool) error {
 	info, err := member.InspectRecovery(node)
-	if err != nil {
+	if err := cmp.Or(err, info.CheckErasable(before)); err != nil {
 		return err
 	}
-	if info.Pending && info.Alone { // the node is the only member, and has not been started since its recovery
+	if info.Pending && info.Alone && before == 0 { // the node has not been started since its recovery
 		printStdout("This node is already recovered: start it.\n")
 		return nil
 	}
@@ -61,9 +63,13 @@ func recoverWithConfirmation(node config.Node, assumeYes, dryRun bool) error {
 		}
 		printStdout("  %s  %s  %s\n", m.ID, m.Addr, status)
 	}
-	printStdout("Everything in this node's log is kept, even entries never confirmed by a majority. " +
-		"Entries that only the others had are LOST.\n" +
-		"At its next start a new epoch begins: unfinished runs end as 253 (restored), " +
+	if before == 0 {
+		printStdout("Everything in this node's log is kept, even entries never confirmed by a majority. " +
+			"Entries that only the others had are LOST.\n")
+	} else {
+		printStdout("Entry %d and all later ones are LOST.\n", before)
+	}
+	printStdout("At its next start a new epoch begins: unfinished runs end as 253 (restored), " +
 		"earlier scheduled times are not caught up,\n" +
 		"and maintenance is on. Other nodes must join with empty data directories.\n")
 
@@ -76,7 +82,7 @@ func recoverWithConfirmation(node config.Node, assumeYes, dryRun bool) error {
 			return err
 		}
 	}
-	if err := member.Recover(node); err != nil {
+	if err := member.RecoverBefore(node, before); err != nil {
 		return err
 	}
 	printStdout("Recovered. Start this node, check its state, then: spctl maintenance off --all\n")

@@ -92,11 +92,17 @@ func TestReportOmitsCatchUpRunWithoutMachines(t *testing.T) {
 
 func TestPlannedRerunIsRefusedWhileMachinesAreAwaited(t *testing.T) {
 	n := apitest.New()
-	n.AddJob("update", func(s *saltpeter.JobStatus) { s.Job.CatchUp = 20 * time.Hour })
+	n.AddJob("update", func(s *saltpeter.JobStatus) {
+		s.Job.CatchUp = 20 * time.Hour
+		s.FailsOn = []string{"desk-1"}
+	})
 	run := n.AddRunAwaitingMachines("update", "desk-1")
 	at := n.Now().Add(time.Hour).Format(time.RFC3339)
-	_, _, errs := runSpctl(t.Context(), n, serve(t, n), nil, "start", "update", "--failed-of", run.ID, "--at", at)
-	if !strings.Contains(errs, "may catch up first") {
-		t.Errorf("stderr = %q, want a refusal", errs)
+
+	for _, selection := range []string{"--failed-of=" + run.ID, "--failed"} {
+		_, _, errs := runSpctl(t.Context(), n, serve(t, n), nil, "start", "update", selection, "--at", at)
+		if !strings.Contains(errs, "may catch up first") {
+			t.Errorf("%s: stderr = %q, want a refusal", selection, errs)
+		}
 	}
 }

@@ -43,7 +43,7 @@ func TestWhyQuotesWarningsAboutJob(t *testing.T) {
 	}
 }
 
-func TestWhyAndStatusSayThatErrorsKeepMaintenanceOn(t *testing.T) {
+func TestWhyAndStatusReportThatErrorsKeepMaintenanceOn(t *testing.T) {
 	const message = "maintenance from the files lasts until their errors are fixed"
 	n := apitest.SampleNode()
 	n.SetStatus(func(s *summary.NodeStatus) {

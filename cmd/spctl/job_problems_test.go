@@ -95,7 +95,7 @@ func TestKnownRefusesInvalidExpiry(t *testing.T) {
 	}
 }
 
-func TestNotifyTellsUpdatesFromNewFailures(t *testing.T) {
+func TestNotifyDistinguishesUpdatesFromNewFailures(t *testing.T) {
 	for _, test := range []struct {
 		want   string
 		report saltpeter.ProblemReport
@@ -123,4 +123,25 @@ func TestNotifyTellsUpdatesFromNewFailures(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestWhyAdvisesNoRerunDuringRerun(t *testing.T) {
+	n := apitest.New()
+	n.AddJobsWithProblems()
+	rerun := n.AddRun("killed", n.Now(), "web1", "web2")
+	n.FinishTarget(rerun.Num, 0, saltpeter.OK, 0)
+
+	out := assertCommandPrints(t, n, "why killed", 0, "until that run ends, it counts as failing on web1")
+
+	if strings.Contains(out, "spctl start") || strings.Contains(out, "has not succeeded") {
+		t.Errorf("want no verdict and no advice while the rerun is in progress:\n%s", out)
+	}
+}
+
+func TestJobsShowsRetryBehindNewerRun(t *testing.T) {
+	n := apitest.New()
+	n.AddJob("dump", func(j *saltpeter.JobStatus) { j.AwaitsRetry = true })
+	n.FinishTarget(n.AddRun("dump", n.Now(), "web1").Num, 0, saltpeter.OK, 0)
+
+	assertCommandPrints(t, n, "jobs", 0, "ok on 1, an older run waits for its retry")
 }

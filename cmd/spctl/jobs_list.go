@@ -58,7 +58,10 @@ func (c *cli) jobListRow(j *api.Job) []any {
 		result = cell{result.text + ", no longer failing", plain}
 	}
 	if hasOlderUnfinishedRun(j) {
-		result.text += ", an older run goes on"
+		result.text += ", an older run is in progress"
+	}
+	if j.AwaitsRetry && j.LastRun != nil && !j.LastRun.AwaitsRetry() {
+		result.text += ", an older run waits for its retry"
 	}
 	for _, p := range j.Problems {
 		switch {

@@ -116,7 +116,9 @@ func (c *cli) listRevisions(ctx context.Context, cl *client.Client, limit int) e
 			from += " (by " + r.By + ")"
 		}
 		changes := ""
-		if len(r.Changes) > 0 {
+		if len(r.Changes) > 0 && c.format == formatWide {
+			changes = r.AllChangesText()
+		} else if len(r.Changes) > 0 {
 			changes = r.ChangesText()
 		}
 		t.addRow(r.Revision, c.formatTime(r.Since), from, r.Jobs, r.Added, r.Changed, r.Removed, changes)

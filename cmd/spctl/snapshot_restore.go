@@ -7,6 +7,7 @@ import (
 	"io"
 	"os"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -15,6 +16,7 @@ import (
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/client"
 	"github.com/syscollective/saltpeter/internal/backup"
+	"github.com/syscollective/saltpeter/internal/sleep"
 	"github.com/syscollective/saltpeter/internal/units"
 )
 
@@ -81,8 +83,23 @@ func (c *cli) restoreBackup(
 			return err
 		}
 	}
+	progressCtx, stopProgress := context.WithCancel(ctx)
+	var progress sync.WaitGroup
+	progress.Go(func() { c.showRestoreProgress(progressCtx, cl, preview.Value.Totals.Parts) })
 	resp, err := sendBackup(ctx, cl, file, flags)
+	stopProgress()
+	progress.Wait()
 	return printResponse(c, resp, err, c.showRestoreResult)
+}
+
+// showRestoreProgress prints how much of the backup has reached the nodes, every few seconds until ctx is done.
+func (c *cli) showRestoreProgress(ctx context.Context, cl *client.Client, parts int) {
+	const interval = 5 * time.Second
+	for sleep.For(ctx, interval) {
+		if status, err := cl.Status(ctx); err == nil && status.Value.RestoredParts > 0 {
+			c.stderrUnlessQuiet("copied to the nodes: %d%%\n", 100*status.Value.RestoredParts/max(parts, 1))
+		}
+	}
 }
 
 // showRestorePlan prints what restoring a backup would do. plan is the result of a dry run.

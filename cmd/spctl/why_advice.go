@@ -10,7 +10,7 @@ import (
 	"github.com/syscollective/saltpeter/api/client"
 )
 
-// chooseNextStep returns the last lines of "spctl why", which give at most one command that changes something. The
+// chooseNextStep returns the last lines of "spctl why", which suggest at most one command that changes something. The
 // first case that applies wins.
 func chooseNextStep(ctx context.Context, cl *client.Client, diag *jobDiagnosis) []string {
 	j := &diag.Job
@@ -35,6 +35,8 @@ func chooseNextStep(ctx context.Context, cl *client.Client, diag *jobDiagnosis) 
 		return []string{"once maintenance is over, start it with: " + start}
 	case wasScheduledStartSkipped:
 		return []string{"start it now with: " + start}
+	case diag.Run != nil && !diag.Run.Run.Final():
+		return nil // that run may yet repair the failures
 	case len(j.FailsElsewhere) > 0: // repeating one run can't clear the failures of several
 		return []string{adviceForFailuresOfSeveralRuns(ctx, cl, diag)}
 	case failedRun != nil:

@@ -101,6 +101,9 @@ func (c *cli) describeOpenFailures(diag *jobDiagnosis) (lines []string) {
 		return []string{"it is no longer failing"}
 	case diag.Failed != nil && len(j.FailsOn) == 0:
 		return append([]string{"it has failed as a whole:"}, c.describeRun(diag.Failed)...)
+	case diag.Failed != nil && diag.Run != nil && !diag.Run.Run.Final(): // failures end only when that run does
+		lines = []string{"until that run ends, it counts as failing on " + joinFirstNames(j.FailsOn) + ":"}
+		lines = append(lines, c.describeRun(diag.Failed)...)
 	case diag.Failed != nil: // an earlier run than diag.Run has the open failures
 		lines = []string{"it has not succeeded on " + joinFirstNames(j.FailsOn) + " since it failed:"}
 		lines = append(lines, c.describeRun(diag.Failed)...)

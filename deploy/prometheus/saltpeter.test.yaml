@@ -20,7 +20,7 @@ tests:
       - eval_time: 5m
         alertname: SaltpeterNoLeader
         exp_alerts: [{exp_labels: {job: saltpeter}}]
-  - name: a node answers, but can't stand in for another
+  - name: a node answers, but can't replace another
     interval: 30s
     input_series:
       - {series: 'saltpeter_cluster_can_lose{job="saltpeter", instance="a"}', values: '1 1 0x20'}

@@ -99,7 +99,7 @@ func TestViewsAgree(t *testing.T) {
 			}
 		}
 		for _, job := range failing {
-			assertSays(t, tc.get(node, "/ui/jobs/"+job), "Mark as known …")
+			assertContains(t, tc.get(node, "/ui/jobs/"+job), "Mark as known …")
 		}
 	})
 
@@ -110,37 +110,37 @@ func TestViewsAgree(t *testing.T) {
 		if !maps.Equal(timeline.Starts, want) {
 			t.Errorf("the timeline counts %v, want %v", timeline.Starts, want)
 		}
-		assertSays(t, tc.get(node, "/ui/timeline?group=asked"), "5 starts failed")
-		assertSays(t, spctl("report", "--group", "asked"),
+		assertContains(t, tc.get(node, "/ui/timeline?group=asked"), "5 starts failed")
+		assertContains(t, spctl("report", "--group", "asked"),
 			"1 start ok, 5 failed, 1 killed, 1 waiting for a retry, 1 still running; 1 job did not run")
 	})
 
 	t.Run("a retried start has all its machines", func(t *testing.T) {
-		assertSays(t, spctl("report", "--group", "asked"), "failed on 1 of 3", "m2: ERROR: disk full")
-		assertSays(t, spctl("jobs", "broken"), "failed on 1 of 3")
+		assertContains(t, spctl("report", "--group", "asked"), "failed on 1 of 3", "m2: ERROR: disk full")
+		assertContains(t, spctl("jobs", "broken"), "failed on 1 of 3")
 	})
 
 	t.Run("a stopped chain", func(t *testing.T) {
-		assertSays(t, spctl("report", "--group", "asked"), "verify")
-		assertSays(t, spctl("why", "broken"), "verify")
-		assertSays(t, tc.get(node, "/ui/"), "verify")
-		assertSays(t, tc.get(node, "/ui/jobs/verify"), "Held back")
+		assertContains(t, spctl("report", "--group", "asked"), "verify")
+		assertContains(t, spctl("why", "broken"), "verify")
+		assertContains(t, tc.get(node, "/ui/"), "verify")
+		assertContains(t, tc.get(node, "/ui/jobs/verify"), "Held back")
 	})
 
 	t.Run("a kill names its person", func(t *testing.T) {
-		assertSays(t, spctl("activity", "--kind", "kill"), "partly", "m2", "stopped")
-		assertSays(t, spctl("why", "partly"), "killed by ")
+		assertContains(t, spctl("activity", "--kind", "kill"), "partly", "m2", "stopped")
+		assertContains(t, spctl("why", "partly"), "killed by ")
 	})
 
 	t.Run("maintenance by pattern", func(t *testing.T) {
-		assertSays(t, spctl("why", "db-dump"), "maintenance")
-		assertSays(t, spctl("jobs", "show", "db-dump"), "aintenance")
+		assertContains(t, spctl("why", "db-dump"), "maintenance")
+		assertContains(t, spctl("jobs", "show", "db-dump"), "aintenance")
 	})
 
 	t.Run("a mark shows at once", func(t *testing.T) {
 		spctl("jobs", "-o", "json") // fills the cache
 		spctl("jobs", "known", "rollout", "ticket 7")
-		assertSays(t, spctl("jobs", "-o", "json"), "ticket 7")
+		assertContains(t, spctl("jobs", "-o", "json"), "ticket 7")
 	})
 
 	t.Run("a change names its job and keys", func(t *testing.T) {
@@ -150,14 +150,14 @@ func TestViewsAgree(t *testing.T) {
 			got, err := tc.nodes[node].Job(ctx, "nowhere")
 			return err == nil && got.Value.Targets[0] == "other-*", err
 		})
-		assertSays(t, spctl("config", "history", "-o", "wide"), "nowhere changed (targets)")
-		assertSays(t, spctl("activity", "--kind", "config", "-o", "wide"), "nowhere changed (targets)")
-		assertSays(t, spctl("why", "nowhere"), "(targets)")
-		assertSays(t, tc.get(node, "/ui/jobs/nowhere"), "(targets)")
+		assertContains(t, spctl("config", "history", "-o", "wide"), "nowhere changed (targets)")
+		assertContains(t, spctl("activity", "--kind", "config", "-o", "wide"), "nowhere changed (targets)")
+		assertContains(t, spctl("why", "nowhere"), "(targets)")
+		assertContains(t, tc.get(node, "/ui/jobs/nowhere"), "(targets)")
 	})
 }
 
-func assertSays(t *testing.T, text string, parts ...string) {
+func assertContains(t *testing.T, text string, parts ...string) {
 	t.Helper()
 	for _, part := range parts {
 		if !strings.Contains(html.UnescapeString(text), part) {

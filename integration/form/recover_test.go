@@ -7,6 +7,7 @@ import (
 	"net/url"
 	"os"
 	"os/exec"
+	"strconv"
 	"strings"
 	"syscall"
 	"testing"
@@ -88,6 +89,34 @@ func TestRecoverFromLostMajority(t *testing.T) {
 	tc.waitHealthy(3)
 	if list, err := tc.nodes[3].Maintenance(t.Context()); err != nil || len(list.Items) != 0 {
 		t.Errorf("maintenance after a restart = %+v, %v, want none (no new epoch)", list.Items, err)
+	}
+}
+
+func TestRecoverKeepsOnlyStateBeforeEntry(t *testing.T) {
+	tc := newTestCluster(t)
+	leader := tc.formCluster()
+	tc.spctl(leader, 0, "jobs", "pause", "long")
+	status, err := tc.nodes[leader].Status(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	tc.spctl(leader, 0, "jobs", "pause", "tick")
+	for i := 1; i <= 3; i++ {
+		tc.stopNode(i, syscall.SIGKILL)
+	}
+
+	tc.runRecover(leader, 1, "-y", "--before", "999999")
+	tc.runRecover(leader, 0, "-y", "--before", strconv.FormatUint(status.Value.Index+1, 10))
+	tc.startNode(leader, tc.addr(leader))
+
+	tc.waitFor("the new epoch", func(ctx context.Context) (bool, error) {
+		list, err := tc.nodes[leader].Maintenance(ctx)
+		return len(list.Items) == 1, err
+	})
+	for job, wantPause := range map[string]bool{"long": true, "tick": false} {
+		if got, err := tc.nodes[leader].Job(t.Context(), job); err != nil || (got.Value.Paused != nil) != wantPause {
+			t.Errorf("%s has the pause %+v, %v; want one: %t", job, got.Value.Paused, err, wantPause)
+		}
 	}
 }
 

@@ -134,7 +134,7 @@ var (
 
 // These patterns look at the form of a line, and expect it as it was printed.
 var (
-	// detailPattern matches an error that goes on to give details: after a colon or a bracket, or after its log level.
+	// detailPattern matches an error that is followed by details: after a colon or a bracket, or after its log level.
 	detailPattern = regexp.MustCompile(`(?i:err|exception|fatal|panic|crit|emerg|abort|fail).*([:\]]\W*\w|:$)|^E: |` +
 		`\b(ERR|ERROR|FATAL|CRITICAL|SEVERE)\b\W+\w`)
 

@@ -106,7 +106,7 @@ func formatLeaf(token json.Token, indent string) string {
 	}
 }
 
-// formatNumber gives a number with an exponent the point and the sign that YAML 1.1 requires.
+// formatNumber adds the point and the sign that YAML 1.1 requires to a number with an exponent.
 func formatNumber(number string) string {
 	mantissa, exponent, hasExponent := strings.Cut(strings.ToLower(number), "e")
 	if !hasExponent {

@@ -226,7 +226,7 @@ func FormatCount(n int, noun string) string {
 }
 
 // JoinNames joins up to limit names and counts the rest, as in "a, b and 3 more". names may itself be incomplete, so
-// total gives the full count.
+// total is the full count.
 func JoinNames(names []string, total, limit int) string {
 	names = names[:min(len(names), limit)]
 	text := strings.Join(names, ", ")

@@ -16,7 +16,7 @@ import (
 	"github.com/syscollective/saltpeter/saltclient"
 )
 
-// The tests in this file require a minimum speed, so integration/salt/run runs nothing beside them.
+// The tests in this file require a minimum speed, so integration/salt/run runs them alone.
 
 // This test covers what the contract suite does not, such as a failure of the bridge process itself.
 func TestBridgeOnRealSalt(t *testing.T) {

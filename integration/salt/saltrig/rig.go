@@ -128,7 +128,7 @@ type Rig struct {
 }
 
 // startTimeout limits how long a rig may take to start, including the first installation of Salt and the wait for
-// its turn, which on a busy host comes after all earlier tests. rig.py itself gives Salt five minutes.
+// its turn, which on a busy host comes after all earlier tests. rig.py itself allows Salt five minutes.
 const startTimeout = 3 * time.Hour
 
 // Start starts a rig and closes it when the test ends. The test fails if the rig can't be started.

@@ -62,12 +62,12 @@ var allowedImports = map[string][]string{
 	"app/output": {"app/commit", "app/peer", "cluster", "fsm", "internal/outlog", "internal/sleep", "internal/units",
 		"sinks", "internal/grep"},
 	"app/health": {"api", "app/commit", "app/peer", "cluster", "internal/buildinfo", "internal/keys", "internal/sleep",
-		"internal/units", "internal/plain"},
+		"internal/units", "internal/plain", "app/internal/statecheck"},
 	"app/ingest": {"app/commit", "app/peer", "cluster", "config", "fsm", "internal/keys", "internal/ratelimit",
 		"internal/sleep", "internal/wire", "wsgateway", "internal/plain", "internal/saltargs"},
 	"app/member": {"api", "app/health", "app/commit", "app/peer", "cluster", "cluster/gossip", "config", "fsm",
 		"internal/buildinfo", "internal/keys", "internal/sleep", "internal/uuid", "internal/fileutil",
-		"internal/plain"},
+		"internal/plain", "app/internal/statecheck"},
 	"app/salt": {"api", "app/health", "app/peer", "cluster", "config", "fsm", "app/internal/secret",
 		"internal/sleep", "launcher/local", "saltclient", "scheduler", "wsgateway"},
 	"app/doctor": {"api", "app/health", "app/peer", "app/salt", "fsm", "internal/buildinfo", "internal/wire",
@@ -78,7 +78,8 @@ var allowedImports = map[string][]string{
 	"app/files": {"api", "app/commit", "app/peer", "cluster", "config", "fsm", "internal/sleep", "internal/uuid",
 		"internal/fileutil", "scheduler", "internal/jsonkeys"},
 
-	"app/internal/retention": {"api", "app/health", "fsm", "internal/units"},
+	"app/internal/retention":  {"api", "app/health", "fsm", "internal/units"},
+	"app/internal/statecheck": {"fsm"},
 
 	"cmd/saltpeter": {"cmd/saltpeter/internal/demo", "app", "app/member", "config",
 		"internal/buildinfo", "internal/dnscache", "integration/crash/seams"},
@@ -95,9 +96,9 @@ var allowedImports = map[string][]string{
 // appLayers lists the packages below app, lowest layer first. Each may import only those before it, and none may import
 // app.
 var appLayers = []string{
-	"app/internal/gctune", "app/internal/orphans", "app/internal/secret", "app/peer", "app/apptest", "app/commit",
-	"app/output", "app/documents", "app/health", "app/internal/retention", "app/alerts", "app/ingest", "app/waiting",
-	"app/member", "app/salt", "app/doctor", "app/backup", "app/files",
+	"app/internal/gctune", "app/internal/orphans", "app/internal/secret", "app/internal/statecheck", "app/peer",
+	"app/apptest", "app/commit", "app/output", "app/documents", "app/health", "app/internal/retention", "app/alerts",
+	"app/ingest", "app/waiting", "app/member", "app/salt", "app/doctor", "app/backup", "app/files",
 }
 
 func TestAppPackagesImportOnlyLowerLayers(t *testing.T) {

@@ -18,7 +18,7 @@ type execParams struct {
 	Deadline time.Duration `json:"deadline"` // latest CLOCK_BOOTTIME for the exec
 }
 
-// applyToProcess gives a process that has not begun the command yet its OOM score and limits. Both ways of starting a
+// applyToProcess sets the OOM score and limits of a process that has not begun the command. Both ways of starting a
 // command call it: runTracer normally, and execCommand where ptrace can't be used.
 func (p *execParams) applyToProcess(pid int) error {
 	if p.OOMScore != "" {

@@ -39,7 +39,7 @@ type functionJob struct {
 	LockPath    string   // the file that the minion's state jobs lock in turn
 }
 
-// executorSettings tells salt_executor.py what to check.
+// executorSettings lists what salt_executor.py must check.
 type executorSettings struct {
 	MinionID          string `json:"minion_id"` // the ID that salt-call's configuration must have; empty for any
 	NeedsTestArgument bool   `json:"needs_test_argument"`

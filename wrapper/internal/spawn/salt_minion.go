@@ -38,7 +38,7 @@ func FindSaltMinion(machine, keyPath string) SaltMinion {
 		ModuleDirs: filepath.SplitList(os.Getenv(wire.MinionModuleDirsEnv)),
 		SudoUser:   os.Getenv(wire.MinionSudoUserEnv),
 	}
-	// Python puts the directory of salt-minion first in its module path, unless it is told not to.
+	// Python puts the directory of salt-minion first in its module path, unless an option prevents that.
 	if dir := os.Getenv(wire.MinionScriptDirEnv); filepath.IsAbs(dir) {
 		minion.ProgramDirs = append(minion.ProgramDirs, dir)
 	}

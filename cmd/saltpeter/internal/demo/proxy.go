@@ -31,7 +31,7 @@ type notification struct {
 	} `json:"changes"`
 }
 
-// The hosts in the URLs of forwarded requests. They tell dialNode how to reach a node.
+// The hosts in the URLs of forwarded requests. They select how dialNode reaches a node.
 const (
 	// viaSocket selects the node's Unix socket, where the proxy is an admin.
 	viaSocket = "socket"

@@ -1,7 +1,7 @@
 // Command generate writes random logs for one version of the rules. Its arguments are the version and the file.
 //
-// It plays the leader, the machines and the operators of a small cluster. Each log turns on a random set of features,
-// so that rare combinations occur often enough.
+// It simulates the leader, the machines and the operators of a small cluster. Each log turns on a random set of
+// features, so that rare combinations occur often enough.
 package main
 
 import (
