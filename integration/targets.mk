@@ -7,7 +7,7 @@ RUN_RIG = go test -tags system -count=1 -v
 .PHONY: race fuzz sim sim-twice crashpoints outage torture hosts hostile mutations planted mutate test-packages
 .PHONY: test-upgrade untidy
 .PHONY: salt-up salt-down integration integration-smoke integration-all integration-search search-up
-.PHONY: bench bench-all bench-history bench-salt
+.PHONY: bench bench-all bench-history bench-salt bench-sites
 
 # The race detector needs cgo. The programs that tests build don't, so they share compiled packages with "make build".
 race: needs-race #: run make test with the race detector, on PKG (./...); RUN, TESTFLAGS
@@ -26,10 +26,10 @@ fuzz: #: run every fuzz target in PKG (./...) for SECONDS (20)
 
 # Simulation
 
-sim: #: simulate SEEDS (2000) clusters, starting at seed FROM (1); SEED=n prints one history
+sim: #: simulate SEEDS (2000) clusters, starting at seed FROM (1); SEED=n prints one history; RUN
 	set -o pipefail; \
 	SIM_SEEDS=$(or $(SEEDS),2000) SIM_FROM=$(or $(FROM),1) $(if $(SEED),SIM_SEED=$(SEED) SIM_LOG=1) \
-	  $(RUN_RIG) -timeout 4h -run TestSim ./integration/sim | grep -vE '^=== |^ *--- PASS: TestSim/'
+	  $(RUN_RIG) -timeout 4h -run '$(or $(value RUN),TestSim)' ./integration/sim | grep -vE '^=== |^ +--- PASS'
 
 sim-twice: #: check whether SEEDS (10) seeds, starting at FROM (1), repeat exactly; SEED=n checks one
 	SIM_TWICE=$(if $(SEED),1,$(or $(SEEDS),10)) SIM_FROM=$(or $(SEED),$(FROM),1) \
@@ -136,6 +136,12 @@ bench-%: build $(OLD_BENCH) #: run one measurement, such as bench-ticks; N, OLD,
 
 bench-history: build $(OLD_BENCH) #: measure a month of history, and a search in 2 GiB of output; OLD
 	$(RUN_BENCH) history search
+
+bench-sites: needs-root-system #: measure slow links, and count elections for SECONDS (1800); OLD (24376b6), RUN
+	set -eo pipefail; old=$$(mktemp -d); trap 'rm -rf "$$old"' EXIT; \
+	git archive $(or $(OLD),24376b6) | tar -x -C $$old; go build -C $$old ./cmd/saltpeter; \
+	SP_SITES=$(or $(SECONDS),1800) OLD_PROGRAM=$$old/saltpeter \
+	  $(RUN_RIG) -timeout 2h -run 'TestMeasureSites/$(value RUN)' ./integration/hosts
 
 bench-salt: #: measure starts on real Salt against LocalClient; VERSION_SALT=3006
 	@$(MAKE) --no-print-directory integration SALT_BENCH=1 PART=jobs \

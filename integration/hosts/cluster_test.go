@@ -139,8 +139,16 @@ func (c *testCluster) stopNodes(sig syscall.Signal, nodes ...*rig.Node) {
 // slow on a busy host.
 func (c *testCluster) waitFor(description string, check func(ctx context.Context) error) (elapsed time.Duration) {
 	c.t.Helper()
+	return c.waitAtMost(time.Minute, description, check)
+}
+
+// waitAtMost is waitFor with another timeout.
+func (c *testCluster) waitAtMost(
+	timeout time.Duration, description string, check func(ctx context.Context) error,
+) (elapsed time.Duration) {
+	c.t.Helper()
 	start := time.Now()
-	err := rig.WaitFor(c.t.Context(), time.Minute, description, func() error {
+	err := rig.WaitFor(c.t.Context(), timeout, description, func() error {
 		ctx, cancel := context.WithTimeout(c.t.Context(), 5*time.Second)
 		defer cancel()
 		return check(ctx)

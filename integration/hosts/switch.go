@@ -3,6 +3,7 @@ package hosts
 import (
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"net/netip"
 	"os"
 	"slices"
@@ -17,16 +18,22 @@ const (
 	prefixLength     = 16      // prefix length of the subnet that all hosts share
 	maxQueuedPackets = 4096    // per direction between two hosts
 	maxPacketSize    = 1 << 16 // in bytes
+	// maxQueueTime is the size of a router's buffer. A link with limited bandwidth drops a packet that would wait longer.
+	maxQueueTime = 100 * time.Millisecond
 )
 
 // Switch forwards IPv4 packets between hosts. It does so in user space, because not every kernel can delay packets.
 type Switch struct {
 	wg sync.WaitGroup
 
-	mu     sync.Mutex // guards the fields below, and each host's addr and disconnected
+	mu     sync.Mutex // guards the fields below, and each host's addr, disconnected and packetLimit
 	hosts  []*Host
 	queues map[route]chan delayedPacket
 	delay  func(from, to *Host) time.Duration
+
+	bitsPerSecond int                 // in each direction between two hosts; 0 is unlimited
+	loss          float64             // the probability that a packet is dropped
+	busyUntil     map[route]time.Time // when the packets in a queue will have been sent
 }
 
 // route identifies one direction of the link between two hosts.
@@ -44,11 +51,16 @@ type Host struct {
 	tun          *os.File
 	addr         netip.Addr
 	disconnected bool
+	packetLimit  int // the size of the largest packet that reaches the host; 0 is unlimited
 }
 
 // NewSwitch returns a switch with no hosts and no delay.
 func NewSwitch() *Switch {
-	return &Switch{queues: map[route]chan delayedPacket{}, delay: func(_, _ *Host) time.Duration { return 0 }}
+	return &Switch{
+		queues:    map[route]chan delayedPacket{},
+		delay:     func(_, _ *Host) time.Duration { return 0 },
+		busyUntil: map[route]time.Time{},
+	}
 }
 
 // Add creates a host with the IP address addr and connects it to the switch.
@@ -128,6 +140,20 @@ func (s *Switch) SetDelay(f func(from, to *Host) time.Duration) {
 	s.delay = f
 }
 
+// SetLimits limits the bandwidth in each direction between two hosts, and drops packets with the probability loss.
+func (s *Switch) SetLimits(bitsPerSecond int, loss float64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.bitsPerSecond, s.loss = bitsPerSecond, loss
+}
+
+// DropLargePackets drops the packets to h that have more than limit bytes, as a tunnel with a wrong MTU does.
+func (s *Switch) DropLargePackets(h *Host, limit int) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	h.packetLimit = limit
+}
+
 // forwardPackets forwards every packet that a host sends, until the host's device is closed.
 func (s *Switch) forwardPackets(from *Host) {
 	buf := make([]byte, maxPacketSize)
@@ -141,7 +167,7 @@ func (s *Switch) forwardPackets(from *Host) {
 }
 
 // enqueuePacket queues a packet for its destination. It drops the packet if it is not IPv4, no host has the destination
-// address, either host is disconnected, or the queue is full.
+// address, either host is disconnected, the link loses it, or the queue is full.
 func (s *Switch) enqueuePacket(from *Host, data []byte) {
 	if len(data) < 20 || data[0]>>4 != 4 {
 		return
@@ -154,6 +180,10 @@ func (s *Switch) enqueuePacket(from *Host, data []byte) {
 		return
 	}
 	to := s.hosts[i]
+	sentAt, ok := s.transmitLocked(route{from, to}, len(data))
+	if !ok {
+		return
+	}
 	queue := s.queues[route{from, to}]
 	if queue == nil {
 		queue = make(chan delayedPacket, maxQueuedPackets)
@@ -161,9 +191,24 @@ func (s *Switch) enqueuePacket(from *Host, data []byte) {
 		s.wg.Go(func() { deliverPackets(queue, to.tun) })
 	}
 	select {
-	case queue <- delayedPacket{time.Now().Add(s.delay(from, to)), slices.Clone(data)}:
+	case queue <- delayedPacket{sentAt.Add(s.delay(from, to)), slices.Clone(data)}:
 	default:
 	}
+}
+
+// transmitLocked returns when a packet of the given size will have been sent over r, or false if the link drops it.
+func (s *Switch) transmitLocked(r route, size int) (sentAt time.Time, ok bool) {
+	now := time.Now()
+	wait := max(s.busyUntil[r].Sub(now), 0)
+	isTooLarge := r.to.packetLimit > 0 && size > r.to.packetLimit
+	if isTooLarge || wait > maxQueueTime || rand.Float64() < s.loss {
+		return time.Time{}, false
+	}
+	if s.bitsPerSecond > 0 {
+		wait += time.Duration(8*size) * time.Second / time.Duration(s.bitsPerSecond)
+	}
+	s.busyUntil[r] = now.Add(wait)
+	return s.busyUntil[r], true
 }
 
 // deliverPackets writes the queued packets to tun in order, each at its delivery time.

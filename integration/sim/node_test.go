@@ -49,8 +49,9 @@ type node struct {
 	// lastDisrupted is when the node's last pause ends or its last leadership transfer began, in Unix nanoseconds. The
 	// node is allowed to exit on its own until 30 seconds after that time.
 	lastDisrupted  atomic.Int64
-	diskFailing    atomic.Bool // a disk fault is active, until the next start
-	logDiskFailing atomic.Bool // writes to the Raft log fail
+	diskFailing    atomic.Bool  // a disk fault is active, until the next start
+	logDiskFailing atomic.Bool  // writes to the Raft log fail
+	logWriteTime   atomic.Int64 // how long each write to the Raft log takes, in nanoseconds
 
 	// lifecycleLock is held while the process starts or ends. It is a channel because synctest's clock does not advance
 	// while a goroutine waits for a mutex.
@@ -281,6 +282,7 @@ type faultyLogStore struct {
 func (s *faultyLogStore) StoreLogs(logs []*raft.Log) error {
 	s.proc.node.gate.wait()
 	s.proc.node.w.sleepJitter()
+	s.proc.node.w.sleep(time.Duration(s.proc.node.logWriteTime.Load()))
 	if s.proc.killed.Load() {
 		return errPowerOff
 	}

@@ -38,20 +38,10 @@ const minSeedsForRequiredEvents = 100
 var requiredEvents = []string{eventCaughtUp, eventPlannedRan, eventPlannedSkipped, eventPlannedCanceled}
 
 func TestSim(t *testing.T) {
-	firstSeed := uint64(1)
-	numSeeds := uint64(defaultSeeds)
+	firstSeed, numSeeds := selectedSeeds(t, defaultSeeds)
 	timeLimit := defaultTimeLimit
-	if v, ok := numberFromEnv(t, "SIM_SEEDS"); ok {
-		numSeeds, timeLimit = v, 24*time.Hour
-	}
-	if v, ok := numberFromEnv(t, "SIM_FROM"); ok {
-		firstSeed = v
-	}
-	if v, ok := numberFromEnv(t, "SIM_SEED"); ok {
-		firstSeed, numSeeds = v, 1
-	}
-	if numSeeds == 0 {
-		t.Fatal("SIM_SEEDS must be at least 1")
+	if os.Getenv("SIM_SEEDS") != "" {
+		timeLimit = 24 * time.Hour
 	}
 	deterministic := os.Getenv("SIM_ALIKE") != ""
 	if deterministic {
@@ -92,6 +82,25 @@ func TestSim(t *testing.T) {
 			t.Errorf("none of %d seeds had the event %q, so its checks had nothing to check", stats.seeds, kind)
 		}
 	}
+}
+
+// selectedSeeds returns the range of seeds that the environment selects.
+func selectedSeeds(t *testing.T, defaultCount uint64) (first, count uint64) {
+	t.Helper()
+	first, count = 1, defaultCount
+	if v, ok := numberFromEnv(t, "SIM_SEEDS"); ok {
+		count = v
+	}
+	if v, ok := numberFromEnv(t, "SIM_FROM"); ok {
+		first = v
+	}
+	if v, ok := numberFromEnv(t, "SIM_SEED"); ok {
+		first, count = v, 1
+	}
+	if count == 0 {
+		t.Fatal("SIM_SEEDS must be at least 1")
+	}
+	return first, count
 }
 
 // numberFromEnv returns the number in an environment variable, and whether the variable is set. A value that is not a
