@@ -24,20 +24,24 @@ func TestTokenCreationAndRevocation(t *testing.T) {
 		created.RevokedMillis != 0 {
 		t.Fatalf("token = %+v, want it created now by tester and not revoked", created)
 	}
+
 	h.now += 1000
 	if again := putToken(h, "ci", 1).(TokenResult).Token; !reflect.DeepEqual(again, created) {
 		t.Fatalf("repeated PutToken = %+v, want the same token", again)
 	}
+
 	mustReject(t, putToken(h, "ci", 2), saltpeter.CodeConflict)  // the name is already used
 	mustReject(t, putToken(h, "bot", 1), saltpeter.CodeConflict) // the secret belongs to another token
 	revoked := h.apply(&RevokeToken{Hash: created.Hash}).(TokenResult).Token
 	if revoked.RevokedMillis != h.now || revoked.RevokedBy != "tester" || revoked.ValidAt(h.now) {
 		t.Fatalf("token = %+v, want it revoked now by tester and invalid", revoked)
 	}
+
 	mustReject(t, putToken(h, "ci", 1), saltpeter.CodeConflict) // a delayed copy of the original command
 	if got, ok := h.store.View().Token(created.Hash); !ok || !reflect.DeepEqual(got, revoked) {
 		t.Fatalf("stored token = %+v, want the revoked token", got)
 	}
+
 	next := putToken(h, "ci", 3).(TokenResult).Token
 	// A delayed copy of the revocation must not affect the new token with the same name.
 	if !reflect.DeepEqual(h.apply(&RevokeToken{Hash: created.Hash}).(TokenResult).Token, revoked) {
@@ -46,6 +50,7 @@ func TestTokenCreationAndRevocation(t *testing.T) {
 	if got, _ := h.store.View().Token(next.Hash); !got.ValidAt(h.now) {
 		t.Fatal("a late revocation invalidated the next token with the same name")
 	}
+
 	mustReject(t, h.apply(&RevokeToken{Hash: saltpeter.Digest{9}}), saltpeter.CodeNotFound)
 	types := map[saltpeter.EventType]int{}
 	for _, e := range h.events() {
@@ -54,6 +59,7 @@ func TestTokenCreationAndRevocation(t *testing.T) {
 	if types[saltpeter.EventTokenCreated] != 2 || types[saltpeter.EventTokenRevoked] != 1 {
 		t.Errorf("event counts = %v, want 2 created and 1 revoked", types)
 	}
+
 	store := storeFromSnapshot(t, outlog.NewCrashFS(1), "/d", snapshotBytes(t, h.store))
 	if got, _ := store.View().Token(created.Hash); !reflect.DeepEqual(got, revoked) || len(store.View().Tokens()) != 2 {
 		t.Errorf("after a restart: token = %+v among %d, want the revoked token among 2",
@@ -68,6 +74,7 @@ func TestTokenCreationAndRevocation(t *testing.T) {
 func TestEventsCarryRequestID(t *testing.T) {
 	h := newHarness(t)
 	h.configure(saltpeter.DefaultSettings(), testJob("j"))
+
 	env := h.envelope()
 	env.Request = "r-1"
 	run := h.applyWith(env, &StartRun{Request: saltpeter.StartRequest{Job: "j", Key: "k"}}).(RunStarted).Run
@@ -93,27 +100,36 @@ func TestEventsCarryRequestID(t *testing.T) {
 func TestPutTokenRejectsInvalidTokens(t *testing.T) {
 	h := newHarness(t)
 	good := saltpeter.Token{Name: "ci", Role: saltpeter.RoleAdmin, Hash: saltpeter.Digest{1}}
-	for name, corrupt := range map[string]func(*saltpeter.Token){
-		"no name":         func(t *saltpeter.Token) { t.Name = "" },
-		"a space":         func(t *saltpeter.Token) { t.Name = "c i" },
-		"a line end":      func(t *saltpeter.Token) { t.Name = "ci\n" },
-		"a long name":     func(t *saltpeter.Token) { t.Name = string(bytes.Repeat([]byte("x"), 65)) },
-		"no role":         func(t *saltpeter.Token) { t.Role = 0 },
-		"an unknown role": func(t *saltpeter.Token) { t.Role = saltpeter.RoleAdmin + 1 },
-		"no hash":         func(t *saltpeter.Token) { t.Hash = saltpeter.Digest{} },
-		"over already":    func(t *saltpeter.Token) { t.ExpiresMillis = h.now },
-		"before 1970":     func(t *saltpeter.Token) { t.ExpiresMillis = -1 },
-		"after 9999":      func(t *saltpeter.Token) { t.ExpiresMillis = maxMillis + 1 },
-	} {
-		bad := good
-		corrupt(&bad)
-		if r, ok := h.apply(&PutToken{Token: bad}).(*Refusal); !ok || r.Code != saltpeter.CodeInvalid {
-			t.Errorf("%s: got %+v, want a refusal with CodeInvalid", name, r)
-		}
+
+	tests := []struct {
+		name    string
+		corrupt func(*saltpeter.Token)
+	}{
+		{"no name", func(t *saltpeter.Token) { t.Name = "" }},
+		{"a space", func(t *saltpeter.Token) { t.Name = "c i" }},
+		{"a line end", func(t *saltpeter.Token) { t.Name = "ci\n" }},
+		{"a long name", func(t *saltpeter.Token) { t.Name = string(bytes.Repeat([]byte("x"), 65)) }},
+		{"no role", func(t *saltpeter.Token) { t.Role = 0 }},
+		{"an unknown role", func(t *saltpeter.Token) { t.Role = saltpeter.RoleAdmin + 1 }},
+		{"no hash", func(t *saltpeter.Token) { t.Hash = saltpeter.Digest{} }},
+		{"over already", func(t *saltpeter.Token) { t.ExpiresMillis = h.now }},
+		{"before 1970", func(t *saltpeter.Token) { t.ExpiresMillis = -1 }},
+		{"after 9999", func(t *saltpeter.Token) { t.ExpiresMillis = maxMillis + 1 }},
+	}
+
+	for _, test := range tests {
+		t.Run(test.name, func(t *testing.T) {
+			bad := good
+			test.corrupt(&bad)
+			if r, ok := h.apply(&PutToken{Token: bad}).(*Refusal); !ok || r.Code != saltpeter.CodeInvalid {
+				t.Errorf("got %+v, want a refusal with CodeInvalid", r)
+			}
+		})
 	}
 	if n := len(h.store.View().Tokens()); n != 0 {
 		t.Fatalf("got %d tokens, want 0", n)
 	}
+
 	good.ExpiresMillis = h.now + 1
 	mustAccept(t, h.apply(&PutToken{Token: good}))
 	if got, _ := h.store.View().Token(good.Hash); !got.ValidAt(h.now) || got.ValidAt(h.now+1) {
@@ -124,11 +140,13 @@ func TestPutTokenRejectsInvalidTokens(t *testing.T) {
 func TestTokenLimits(t *testing.T) {
 	h := newHarness(t)
 	hash := func(i int) saltpeter.Digest { return saltpeter.DigestOf(fmt.Append(nil, i)) }
+
 	put := func(i int) any {
 		return h.apply(&PutToken{
 			Token: saltpeter.Token{Name: fmt.Sprint("t", i), Role: saltpeter.RoleViewer, Hash: hash(i)},
 		})
 	}
+
 	for i := range saltpeter.MaxTokens {
 		mustAccept(t, put(i))
 	}
@@ -137,6 +155,7 @@ func TestTokenLimits(t *testing.T) {
 		h.now++
 		mustAccept(t, h.apply(&RevokeToken{Hash: hash(i)}))
 	}
+
 	if n := h.store.state.countRevokedTokens(); n != maxRevokedTokens {
 		t.Errorf("%d revoked tokens are kept, want %d", n, maxRevokedTokens)
 	}
@@ -146,6 +165,7 @@ func TestTokenLimits(t *testing.T) {
 	if _, ok := h.store.View().Token(hash(20)); !ok {
 		t.Error("a newer revoked token was deleted before the older ones")
 	}
+
 	mustAccept(t, put(saltpeter.MaxTokens))
 }
 
@@ -162,15 +182,18 @@ func TestLaunchKeyRotation(t *testing.T) {
 	h := newHarness(t)
 	long, short := testJob("long"), testJob("short")
 	h.configure(saltpeter.DefaultSettings(), long, short)
+
 	key := func(launch *saltpeter.Launch) string { return h.store.View().LaunchKey(launch.ID) }
 	_, keylessLaunch := h.launchRun("long", t0+1, "m1")
 	if key(keylessLaunch) != "" || h.store.View().NewestLaunchKey() != "" {
 		t.Fatalf("launch key = %q, want none before SetLaunchKey", key(keylessLaunch))
 	}
+
 	end := func(launch *saltpeter.Launch) {
 		h.requestGrant(launch, 0, 1)
 		h.report(targetRef(launch, 0), 1, resultUpdate(1, 0))
 	}
+
 	end(keylessLaunch)
 	mustAccept(t, h.applyAsLeader(&SetLaunchKey{Key: "old"}))
 	mustAccept(t, h.applyAsLeader(&SetLaunchKey{Key: "old"}))
@@ -181,6 +204,7 @@ func TestLaunchKeyRotation(t *testing.T) {
 		t.Fatalf("keys: long run %q, short run %q, newest %q; want old, new, new",
 			key(longLaunch), key(shortLaunch), h.store.View().NewestLaunchKey())
 	}
+
 	end(shortLaunch)
 	// Switch back and forth, as leaders with different key files would. Only the keys that unfinished runs need are
 	// kept.
@@ -198,6 +222,7 @@ func TestLaunchKeyRotation(t *testing.T) {
 		inUse["old"][0].Job != "long" {
 		t.Fatalf("KeysInUse = %v, want only old, used by job long", inUse)
 	}
+
 	mustReject(t, h.applyAsLeader(&SetLaunchKey{}), saltpeter.CodeInvalid)
 	stale := h.envelope()
 	stale.Term = h.term + 1
@@ -214,27 +239,32 @@ func TestLaunchKeyRotation(t *testing.T) {
 // A lost machine may still be running the command, and may reconnect with its result. The key of its launch stays in
 // use until the result arrives, the run is killed, or a week has passed.
 func TestLostTargetKeepsLaunchKeyInUse(t *testing.T) {
-	for name, test := range map[string]struct {
+	tests := []struct {
+		name      string
 		afterLoss func(h *harness, ref saltpeter.TargetRef)
 		wantInUse bool
 	}{
-		"silent":          {func(*harness, saltpeter.TargetRef) {}, true},
-		"silent for long": {func(h *harness, _ saltpeter.TargetRef) { h.now += lostResultTimeoutMillis + 1 }, false},
-		"killed":          {func(h *harness, ref saltpeter.TargetRef) { h.apply(&Kill{Run: ref.Run}) }, false},
-		"back":            {func(h *harness, ref saltpeter.TargetRef) { h.report(ref, 1, outputUpdate(1, "x")) }, true},
-		"has told": {func(h *harness, ref saltpeter.TargetRef) {
+		{"silent", func(*harness, saltpeter.TargetRef) {}, true},
+		{"silent for long", func(h *harness, _ saltpeter.TargetRef) { h.now += lostResultTimeoutMillis + 1 }, false},
+		{"killed", func(h *harness, ref saltpeter.TargetRef) { h.apply(&Kill{Run: ref.Run}) }, false},
+		{"back", func(h *harness, ref saltpeter.TargetRef) { h.report(ref, 1, outputUpdate(1, "x")) }, true},
+		{"has told", func(h *harness, ref saltpeter.TargetRef) {
 			h.report(ref, 1, resultUpdate(1, 0))
 		}, false},
-	} {
-		t.Run(name, func(t *testing.T) {
+	}
+
+	for _, test := range tests {
+		t.Run(test.name, func(t *testing.T) {
 			h := newHarness(t)
 			h.configure(saltpeter.DefaultSettings(), testJob("j"))
+
 			mustAccept(t, h.applyAsLeader(&SetLaunchKey{Key: "old"}))
 			_, launch := h.launchRun("j", t0+1, "m1")
 			h.requestGrant(launch, 0, 1)
 			h.markLost(targetRef(launch, 0))
 			test.afterLoss(h, targetRef(launch, 0))
 			mustAccept(t, h.applyAsLeader(&SetLaunchKey{Key: "new"}))
+
 			if runs := h.store.View().RunsByLaunchKey(h.now)["old"]; (len(runs) == 1) != test.wantInUse {
 				t.Errorf("old key is in use by %d runs, which is not the expected number", len(runs))
 			}

@@ -46,15 +46,18 @@ func TestAlertIsRaisedOnFailureAndEndedOnRecovery(t *testing.T) {
 	h := newHarnessWithNewestRules(t)
 	h.configure(saltpeter.DefaultSettings(), notifyingJob("j", 0, "ops", "chat"), testJob("silent"),
 		notifyingJob("third", 3, "ops"))
+
 	for _, code := range []int{0, 1, 1, 0, 0} {
 		h.runToEnd("j", code)
 		h.runToEnd("silent", code)
 	}
 	h.assertAlerts("alert-raised failed j ops,chat", "alert-ended failed j ops,chat")
+
 	for _, code := range []int{1, 1, 0, 1, 1} {
 		h.runToEnd("third", code)
 	}
 	h.assertAlerts(h.alerts()[:2]...)
+
 	s, _, err := readSnapshot(strings.NewReader(string(snapshotBytes(t, h.store))), eagerPacking)
 	if err != nil {
 		t.Fatal(err)
@@ -63,12 +66,14 @@ func TestAlertIsRaisedOnFailureAndEndedOnRecovery(t *testing.T) {
 		t.Errorf("after a snapshot: FailureStreak = %d, AlertEvents = %+v; want 2 of each",
 			j.FailureStreak, s.AlertEvents)
 	}
+
 	h.runToEnd("third", 1)
 	h.assertAlerts("alert-raised failed j ops,chat", "alert-ended failed j ops,chat", "alert-raised failed third ops")
 	last := h.store.View().Told()[2]
 	if last.Code != 3 || last.Counted != 1 || last.OK != 0 || last.Run == "" || last.Ref.Run == 0 || last.Since == 0 {
 		t.Errorf("alert = %+v, want code 3, 0 of 1 machines ok, and its run and start time", last)
 	}
+
 	h.configure(saltpeter.DefaultSettings(), notifyingJob("j", 0, "ops"))
 	// Removing a job ends its alert.
 	h.assertAlerts(append(h.alerts()[:3], "alert-ended failed third ops")...)
@@ -104,6 +109,7 @@ func TestMaintenanceBeforeRetryDoesNotHideEarlierFailure(t *testing.T) {
 			j := notifyingJob("j", 0, "ops")
 			j.Retry = saltpeter.Retry{Times: 1}
 			h.configure(saltpeter.DefaultSettings(), j)
+
 			launch := h.launchNext(h.resolveTo(h.startManually("j", nil), "m"))
 			h.requestGrant(launch, 0, 1)
 			fail := func() { h.report(targetRef(launch, 0), 1, resultUpdate(1, 1)) }
@@ -127,25 +133,31 @@ func TestMaintenanceBeforeRetryDoesNotHideEarlierFailure(t *testing.T) {
 }
 
 func TestRetryDroppedUnderLaterMaintenanceRaisesAlert(t *testing.T) {
-	for name, dropRetry := range map[string]func(h *harness, run uint64){
-		"a start on no machine": func(h *harness, _ uint64) {
+	tests := []struct {
+		name      string
+		dropRetry func(h *harness, run uint64)
+	}{
+		{"a start on no machine", func(h *harness, _ uint64) {
 			h.startMaintenance("m")
 			h.resolveTo(h.startManually("j", nil), "m")
-		},
-		"maintenance of the job": func(h *harness, run uint64) {
+		}},
+		{"maintenance of the job", func(h *harness, run uint64) {
 			h.apply(&SetWindow{Window: saltpeter.Window{Scope: saltpeter.ScopeJob, Name: "j"}})
 			h.retryNow(run)
-		},
-	} {
-		t.Run(name, func(t *testing.T) {
+		}},
+	}
+
+	for _, test := range tests {
+		t.Run(test.name, func(t *testing.T) {
 			forOldAndNewRules(t, func(_ *testing.T, h *harness, isRules5 bool) {
 				j := notifyingJob("j", 0, "ops")
 				j.Retry = saltpeter.Retry{Times: 1}
 				h.configure(saltpeter.DefaultSettings(), j)
+
 				launch := h.launchNext(h.resolveTo(h.startManually("j", nil), "m"))
 				h.endAll(launch, 1)
 				h.now += 1000
-				dropRetry(h, launch.Run)
+				test.dropRetry(h, launch.Run)
 				if isRules5 {
 					h.assertAlerts("alert-raised failed j ops")
 				} else {
@@ -174,8 +186,10 @@ func TestLateResultEndsAlert(t *testing.T) {
 func TestMissedStartsRaiseOneAlert(t *testing.T) {
 	h := newHarnessWithNewestRules(t)
 	h.configure(saltpeter.DefaultSettings(), notifyingJob("j", 0, "ops"))
+
 	status := h.jobStatus("j")
 	h.now += 100_000
+
 	skip := func(from, to int64) {
 		h.applyAsLeader(&ClaimRuns{
 			Claims: []saltpeter.Claim{
@@ -190,15 +204,18 @@ func TestMissedStartsRaiseOneAlert(t *testing.T) {
 			},
 		})
 	}
+
 	skip(t0+1, t0+10)
 	skip(t0+11, t0+20)
 	h.assertAlerts("alert-raised missed j ops")
 	if e := h.store.View().Told()[0]; e.Code != t0+1 || e.Counted != 10 {
 		t.Errorf("alert = %+v, want 10 missed starts from t0+1", e)
 	}
+
 	res := h.claim("j", h.now/1000)
 	h.applyAsLeader(&EndRun{Run: res.Run, State: saltpeter.RunNoTargets})
 	h.assertAlerts("alert-raised missed j ops", "alert-raised failed j ops")
+
 	h.runToEnd("j", 0)
 	h.assertAlerts("alert-raised missed j ops", "alert-raised failed j ops", "alert-ended failed j ops")
 }
@@ -210,17 +227,20 @@ func TestNotificationChannelsHaveFeedReaders(t *testing.T) {
 	settings := saltpeter.DefaultSettings()
 	settings.Channels = []saltpeter.Channel{{Name: "chat"}, {Name: "ops"}}
 	h.configure(settings, notifyingJob("j", 0, "ops"))
+
 	parts := h.takeBackup(false)
 	firstSeq := h.readerCursor(saltpeter.ReaderOfChannel("ops"))
 	h.runToEnd("j", 1)
 	if e := h.store.View().Told()[0]; firstSeq == 0 || e.Seq < firstSeq {
 		t.Errorf("alert is event %d, reader cursor is %d; want a nonzero cursor not past it", e.Seq, firstSeq)
 	}
+
 	h.restore("r", parts)
 	alerts := h.alerts()
 	mustAccept(t, h.apply(&LiftWindow{Scope: saltpeter.ScopeAll}))
 	h.runToEnd("j", 1)
 	h.assertAlerts(alerts...)
+
 	h.runToEnd("j", 0)
 	h.assertAlerts(append(alerts, "alert-ended failed j ops")...)
 	settings.Channels = settings.Channels[:1]
@@ -237,9 +257,11 @@ func TestAlertIsRaisedOnlyAfterLastRetry(t *testing.T) {
 	j := notifyingJob("j", 0, "ops")
 	j.Retry = saltpeter.Retry{Times: 1, Delay: time.Second}
 	h.configure(saltpeter.DefaultSettings(), j)
+
 	first, launch := h.launchRun("j", h.now/1000+1, "m", "n")
 	h.endTargets(launch, 0, 1)
 	h.assertAlerts()
+
 	h.now += 1000
 	next, launch := h.launchRetry(first.Num)
 	h.endTargets(launch, 1)
@@ -247,10 +269,12 @@ func TestAlertIsRaisedOnlyAfterLastRetry(t *testing.T) {
 	if e := h.store.View().Told()[0]; e.Ref.Run != next.Num || e.OK != 1 || e.Counted != 2 || e.Code != 1 {
 		t.Errorf("alert = %+v, want the last retry, with code 1 and 1 of 2 machines ok", e)
 	}
+
 	h.runToEnd("j", 0)
 	_, launch = h.launchRun("j", h.now/1000+1, "m")
 	h.endTargets(launch, 1)
 	h.assertAlerts("alert-raised failed j ops", "alert-ended failed j ops")
+
 	// The next run cancels the pending retry, so the failure becomes final.
 	h.launchRun("j", h.now/1000+1, "m")
 	h.assertAlerts("alert-raised failed j ops", "alert-ended failed j ops", "alert-raised failed j ops")

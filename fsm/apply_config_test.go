@@ -23,11 +23,13 @@ func TestApplyConfigInParts(t *testing.T) {
 	a, digestA := encodedJob(t, testJob("a"))
 	b, digestB := encodedJob(t, testJob("b"))
 	mustAccept(t, h.apply(&PutDefinitions{Encoded: [][]byte{a, b}}))
+
 	applyPart := func(id string, n int, last bool, jobs ...saltpeter.JobDigest) any {
 		return h.applyAsLeader(&ApplyConfig{
 			ID: id, Part: n, Last: last, Jobs: jobs, Settings: []byte("{}"), FilesDigest: "f-" + id,
 		})
 	}
+
 	mustReject(t, applyPart("x", 1, true, digestB), saltpeter.CodeConflict)
 	mustReject(t, applyPart("x", -1, true, digestB), saltpeter.CodeConflict)
 	mustAccept(t, applyPart("x", 0, false, digestA))
@@ -37,6 +39,7 @@ func TestApplyConfigInParts(t *testing.T) {
 	if h.store.View().JobCount() != 0 {
 		t.Fatal("the configuration became active before its last part")
 	}
+
 	mustAccept(t, applyPart("x", 1, false, digestB))
 	mustAccept(t, applyPart("x", 1, false, digestB)) // a repeated part
 	mustAccept(t, applyPart("x", 2, true))
@@ -46,11 +49,13 @@ func TestApplyConfigInParts(t *testing.T) {
 		v.HasAppliedConfigDigest("f-y") {
 		t.Fatalf("revision = %+v, want number 1 with 2 jobs and digest f-x", v.Revision())
 	}
+
 	mustAccept(t, applyPart("x", 2, true))
 	mustAccept(t, applyPart("x", 0, false))
 	if h.store.View().Revision().Number != 1 || h.store.state.configDraft != nil {
 		t.Fatal("the active revision was applied again")
 	}
+
 	mustAccept(t, applyPart("z", 0, true, digestB))
 	if h.store.View().JobCount() != 1 || h.store.View().Revision().Number != 2 ||
 		!h.store.View().HasAppliedConfigDigest("f-x") {
@@ -87,25 +92,29 @@ func TestInvalidConfigurationIsRejected(t *testing.T) {
 	if h.store.state.definitions.Len() != 0 {
 		t.Fatal("a rejected command stored a definition")
 	}
+
 	mustReject(t, h.apply(&PutDefinitions{Encoded: [][]byte{[]byte(`{"name":"a\n"}`)}}), saltpeter.CodeInvalid)
 	mustAccept(t, h.apply(&PutDefinitions{Encoded: [][]byte{a, b}}))
-	tests := map[string]struct {
+
+	tests := []struct {
+		name     string
 		jobs     []saltpeter.JobDigest
 		settings string
 		want     saltpeter.ErrorCode
 	}{
-		"no definition":     {[]saltpeter.JobDigest{{Name: "c"}}, "{}", saltpeter.CodeConflict},
-		"another's":         {[]saltpeter.JobDigest{{Name: "a", Digest: digestB.Digest}}, "{}", saltpeter.CodeInvalid},
-		"not in order":      {[]saltpeter.JobDigest{digestB, digestA}, "{}", saltpeter.CodeInvalid},
-		"twice":             {[]saltpeter.JobDigest{digestA, digestA}, "{}", saltpeter.CodeInvalid},
-		"no settings":       {[]saltpeter.JobDigest{digestA}, "", saltpeter.CodeInvalid},
-		"wrong settings":    {[]saltpeter.JobDigest{digestA}, "[]", saltpeter.CodeInvalid},
-		"settings' numbers": {[]saltpeter.JobDigest{digestA}, `{"history_runs":"many"}`, saltpeter.CodeInvalid},
+		{"no definition", []saltpeter.JobDigest{{Name: "c"}}, "{}", saltpeter.CodeConflict},
+		{"another's", []saltpeter.JobDigest{{Name: "a", Digest: digestB.Digest}}, "{}", saltpeter.CodeInvalid},
+		{"not in order", []saltpeter.JobDigest{digestB, digestA}, "{}", saltpeter.CodeInvalid},
+		{"twice", []saltpeter.JobDigest{digestA, digestA}, "{}", saltpeter.CodeInvalid},
+		{"no settings", []saltpeter.JobDigest{digestA}, "", saltpeter.CodeInvalid},
+		{"wrong settings", []saltpeter.JobDigest{digestA}, "[]", saltpeter.CodeInvalid},
+		{"settings' numbers", []saltpeter.JobDigest{digestA}, `{"history_runs":"many"}`, saltpeter.CodeInvalid},
 	}
-	for name, test := range tests {
-		t.Run(name, func(t *testing.T) {
+
+	for _, test := range tests {
+		t.Run(test.name, func(t *testing.T) {
 			mustReject(t, h.applyAsLeader(&ApplyConfig{
-				ID: name, Last: true, Jobs: test.jobs, Settings: []byte(test.settings),
+				ID: test.name, Last: true, Jobs: test.jobs, Settings: []byte(test.settings),
 			}), test.want)
 		})
 	}
@@ -113,6 +122,7 @@ func TestInvalidConfigurationIsRejected(t *testing.T) {
 		h.store.View().Settings().HistoryRuns != saltpeter.DefaultSettings().HistoryRuns {
 		t.Fatal("a rejected configuration changed the revision or the settings")
 	}
+
 	mustReject(t, h.apply(&InitCluster{}), saltpeter.CodeInvalid)
 	mustAccept(t, h.apply(&InitCluster{ClusterID: "c"}))
 	mustReject(t, h.apply(&InitCluster{ClusterID: "d"}), saltpeter.CodeConflict)
@@ -146,12 +156,14 @@ func TestRunsKeepTheirDefinition(t *testing.T) {
 		j.Command = fmt.Sprint(i)
 		h.configure(settings, j)
 	}
+
 	if def, ok := h.store.View().Definition(r.Digest); !ok || def.Command != "true" {
 		t.Fatal("the run's definition is missing or changed")
 	}
 	if n := h.store.state.definitions.Len(); n != 2 {
 		t.Fatalf("%d definitions, want 2", n)
 	}
+
 	// An unreferenced definition stays until the next revision, because a proposer that has seen it will not upload it
 	// again.
 	h.apply(&Kill{Run: r.Num})
@@ -161,6 +173,7 @@ func TestRunsKeepTheirDefinition(t *testing.T) {
 	if _, ok := h.store.View().Run(r.Num); ok || h.store.state.definitions.Len() != 2 {
 		t.Fatalf("run kept = %t, %d definitions; want false and 2", ok, h.store.state.definitions.Len())
 	}
+
 	b, err := json.Marshal(settings)
 	if err != nil {
 		t.Fatal(err)
@@ -180,26 +193,31 @@ func TestRemovedJobKeepsHistoryAndHighWaterMark(t *testing.T) {
 	h.now = (t0 + 20) * 1000
 	first := h.claim("a", t0+20)
 	h.configure(settings)
+
 	mustReject(t, h.apply(&StartRun{Request: saltpeter.StartRequest{Job: "a", Key: "k"}}), saltpeter.CodeNotFound)
 	count := 0
 	h.store.View().RunsOfJob("a", 0, func(*saltpeter.Run) bool { count++; return true })
 	if count != 1 {
 		t.Fatal("the history of a removed job was not kept")
 	}
+
 	h.now += 10_000
 	h.configure(settings, testJob("a"))
 	if status := h.jobStatus("a"); status.Mark != t0+30 || status.Active != 1 || status.LastRun.Num != first.Run {
 		t.Fatalf("status = %+v, want mark t0+30 and the first run still active", status)
 	}
+
 	if got := h.claim("a", t0+25); got.Outcome != saltpeter.ClaimDecided {
 		t.Fatalf("claim below the mark = %+v, want ClaimDecided", got)
 	}
+
 	// Job b never ran. Its high-water mark is still kept for a while, in case the clock goes backward.
 	h.now = (t0 + removedJobTTLSeconds) * 1000
 	h.apply(&Retain{})
 	if _, ok := h.store.state.jobs.Get("b"); !ok {
 		t.Fatal("removed job b was deleted before its TTL expired")
 	}
+
 	h.now += 2000
 	h.apply(&Retain{})
 	if _, ok := h.store.state.jobs.Get("b"); ok || h.store.state.removedJobs.Len() != 0 {
@@ -215,6 +233,7 @@ func TestRevisionHistory(t *testing.T) {
 	h.configure(settings, a, testJob("c"))
 	a.Command = "false"
 	h.configure(settings, a, testJob("b"), testJob("c"))
+
 	var got []string
 	for _, r := range h.store.View().History() {
 		got = append(got, fmt.Sprint(r.Number, ": ", r.Jobs, " jobs, ", r.Added, " ", r.Changed, " ", r.Removed))
@@ -225,6 +244,7 @@ func TestRevisionHistory(t *testing.T) {
 	if want := "1: 2 jobs, 2 0 0|2: 2 jobs, 1 0 1|3: 3 jobs, 1 1 0"; strings.Join(got, "|") != want {
 		t.Errorf("history = %q, want %q", got, want)
 	}
+
 	for range maxPastRevisions {
 		h.configure(settings)
 	}
@@ -276,6 +296,7 @@ func TestApplyConfigChecksBaseRevision(t *testing.T) {
 			ID: id, Last: true, Settings: []byte("{}"), FilesDigest: id, From: from, Pushed: pushed, By: "by-" + id,
 		})
 	}
+
 	mustReject(t, apply("early", 1, true), saltpeter.CodeConflict)
 	mustAccept(t, apply("a", 0, false))
 	mustReject(t, apply("late", 0, true), saltpeter.CodeConflict) // based on no revision, but now there is one
@@ -290,6 +311,7 @@ func TestApplyConfigChecksBaseRevision(t *testing.T) {
 		!past[1].Pushed || past[0].By != "by-a" {
 		t.Fatalf("revision = %+v, history = %+v; want 2 revisions, only the second pushed", rev, past)
 	}
+
 	mustAccept(t, apply("c", 2, false))
 	if h.store.View().Revision().Pushed {
 		t.Error("the revision is still marked as pushed after applying from files")

@@ -12,13 +12,16 @@ import (
 func TestSetTargetsInParts(t *testing.T) {
 	h := newHarness(t)
 	h.configure(saltpeter.DefaultSettings(), testJob("j"))
+
 	h.now += 1000
 	num := h.claim("j", t0+1).Run
+
 	applyPart := func(attempt string, n int, last bool, down []int, machines ...string) any {
 		return h.applyAsLeader(&SetTargets{
 			Run: num, Attempt: attempt, Part: n, Last: last, Down: down, Machines: machines,
 		})
 	}
+
 	mustReject(t, applyPart("1", 1, true, nil, "x"), saltpeter.CodeConflict)
 	mustReject(t, applyPart("1", -1, true, nil, "x"), saltpeter.CodeConflict)
 	mustAccept(t, applyPart("1", 0, false, nil, "a", "b"))
@@ -36,29 +39,38 @@ func TestSetTargetsInParts(t *testing.T) {
 	if want := []string{"c waiting", "d unreachable", "e unreachable", "f waiting"}; !slices.Equal(got, want) {
 		t.Fatalf("targets = %v, want %v", got, want)
 	}
+
 	mustAccept(t, applyPart("2", 2, true, nil, "f"))
 	mustAccept(t, applyPart("3", 0, true, nil, "z"))
 	if h.run(num).Counts.Total() != 4 {
 		t.Fatal("a second target list changed the run's targets")
 	}
+
 	mustReject(t, h.applyAsLeader(&SetTargets{Run: 99, Last: true}), saltpeter.CodeNotFound)
 }
 
 func TestSetTargetsWithLaunchEqualsTwoCommands(t *testing.T) {
-	for name, down := range map[string][]int{"all up": nil, "one down": {1}, "all down": {0, 1, 2}} {
-		t.Run(name, func(t *testing.T) {
+	tests := []struct {
+		name string
+		down []int
+	}{{"all up", nil}, {"one down", []int{1}}, {"all down", []int{0, 1, 2}}}
+
+	for _, test := range tests {
+		t.Run(test.name, func(t *testing.T) {
 			newCommand := func(launch bool) (*harness, *SetTargets) {
 				h := newHarness(t)
 				mustAccept(t, h.apply(&Rules5{}))
 				job := testJob("j")
 				job.Batch.Size = 2
 				h.configure(saltpeter.DefaultSettings(), job)
+
 				h.now += 1000
 				return h, &SetTargets{
 					Run: h.claim("j", t0+1).Run, Attempt: "1", Last: true, Machines: []string{"a", "b", "c"},
-					Down: down, Launch: launch,
+					Down: test.down, Launch: launch,
 				}
 			}
+
 			separate, setTargets := newCommand(false)
 			mustAccept(t, separate.applyAsLeader(setTargets))
 			want := separate.applyAsLeader(&LaunchBatch{Run: setTargets.Run})
@@ -67,6 +79,7 @@ func TestSetTargetsWithLaunchEqualsTwoCommands(t *testing.T) {
 				if got := combined.applyAsLeader(setTargets); !reflect.DeepEqual(got, want) {
 					t.Errorf("result %+v, want %+v", got, want)
 				}
+
 				num := setTargets.Run
 				if got, want := combined.run(num), separate.run(num); !reflect.DeepEqual(got, want) {
 					t.Errorf("run %+v, want %+v", got, want)
@@ -81,21 +94,25 @@ func TestSetTargetsWithLaunchEqualsTwoCommands(t *testing.T) {
 
 // With number_of_targets, a machine that is down fails the run only if too few other machines are up.
 func TestNumberOfTargets(t *testing.T) {
-	for name, test := range map[string]struct {
+	tests := []struct {
+		name    string
 		down    []int
 		picked  []string
 		targets int
 		state   saltpeter.RunState
 	}{
 		// Machine a is under maintenance in both cases.
-		"enough are up":  {[]int{1, 5}, []string{"c", "d"}, 3, saltpeter.RunOK},
-		"too few are up": {[]int{1, 2, 3, 5}, []string{"e"}, 6, saltpeter.RunFailed},
-	} {
-		t.Run(name, func(t *testing.T) {
+		{"enough are up", []int{1, 5}, []string{"c", "d"}, 3, saltpeter.RunOK},
+		{"too few are up", []int{1, 2, 3, 5}, []string{"e"}, 6, saltpeter.RunFailed},
+	}
+
+	for _, test := range tests {
+		t.Run(test.name, func(t *testing.T) {
 			h := newHarness(t)
 			j := testJob("j")
 			j.NumberOfTargets = 2
 			h.configure(saltpeter.DefaultSettings(), j)
+
 			h.apply(&SetWindow{Window: saltpeter.Window{Scope: saltpeter.ScopeMachine, Name: "a"}})
 			h.now += 1000
 			num := h.claim("j", t0+1).Run
@@ -107,6 +124,7 @@ func TestNumberOfTargets(t *testing.T) {
 				h.run(num).Counts.Total() != test.targets {
 				t.Fatalf("wrong machines or target count: launch = %+v, run = %+v", launch, h.run(num))
 			}
+
 			for i := range launch.Machines {
 				h.requestGrant(launch, i, 1)
 				h.report(targetRef(launch, i), 1, resultUpdate(1, 0))
@@ -162,11 +180,13 @@ func TestLaunchBatchOrder(t *testing.T) {
 	j := testJob("j")
 	j.AllowOverlap, j.Batch = true, saltpeter.Batch{Size: 2}
 	h.configure(saltpeter.DefaultSettings(), j)
+
 	r, first := h.launchRun("j", t0+1, "a", "b", "c")
 	if again := h.applyAsLeader(&LaunchBatch{Run: r.Num}).(BatchLaunched).Launch; again.ID != first.ID ||
 		!slices.Equal(again.Machines, []string{"a", "b"}) {
 		t.Fatalf("repeated launch = %+v, want the first launch %+v on a and b", again, first)
 	}
+
 	// The first batch has not ended.
 	mustReject(t, h.applyAsLeader(&LaunchBatch{Run: r.Num, Batch: 1}), saltpeter.CodeConflict)
 	h.requestGrant(first, 0, 1)
@@ -174,6 +194,7 @@ func TestLaunchBatchOrder(t *testing.T) {
 	h.applyAsLeader(&EndTargets{
 		Run: r.Num, Ends: []saltpeter.TargetEnd{{Target: 1, From: saltpeter.Launched, State: saltpeter.NotStarted}},
 	})
+
 	// A started target still blocks the next batch.
 	mustReject(t, h.applyAsLeader(&LaunchBatch{Run: r.Num, Batch: 1}), saltpeter.CodeConflict)
 	h.report(targetRef(first, 0), 1, resultUpdate(1, 0))
@@ -191,6 +212,7 @@ func TestLaunchBatchOrder(t *testing.T) {
 			nil || h.store.View().TargetsOfLaunchOnMachine(first.ID, "c") != nil {
 		t.Fatalf("LaunchedOn = %+v, want each machine found only under its own launch", got)
 	}
+
 	mustReject(t, h.applyAsLeader(&LaunchBatch{Run: 99}), saltpeter.CodeNotFound)
 }
 
@@ -220,26 +242,30 @@ func TestLaunchFromEarlierTermIsRejected(t *testing.T) {
 // A launcher may publish to the job's target expression only if the batch contains every machine that the expression
 // matched.
 func TestLaunchAllMatched(t *testing.T) {
-	tests := map[string]struct {
+	tests := []struct {
+		name             string
 		subset, machines []string
 		down             []int
 		want             bool
 	}{
-		"all":       {nil, []string{"a", "b"}, nil, true},
-		"one down":  {nil, []string{"a", "b"}, []int{0}, false},
-		"one maint": {nil, []string{"a", "m"}, nil, false},
-		"a subset":  {[]string{"a"}, []string{"a"}, nil, false},
+		{"all", nil, []string{"a", "b"}, nil, true},
+		{"one down", nil, []string{"a", "b"}, []int{0}, false},
+		{"one maint", nil, []string{"a", "m"}, nil, false},
+		{"a subset", []string{"a"}, []string{"a"}, nil, false},
 	}
-	for name, test := range tests {
-		t.Run(name, func(t *testing.T) {
+
+	for _, test := range tests {
+		t.Run(test.name, func(t *testing.T) {
 			h := newHarness(t)
 			h.configure(saltpeter.DefaultSettings(), testJob("j"))
+
 			h.apply(&SetWindow{Window: saltpeter.Window{Scope: saltpeter.ScopeMachine, Name: "m"}})
 			r := h.apply(&StartRun{
 				Request: saltpeter.StartRequest{Job: "j", Key: "k", Machines: test.subset},
 			}).(RunStarted)
 			h.applyAsLeader(&SetTargets{Run: r.Run, Attempt: "1", Last: true, Machines: test.machines, Down: test.down})
 			launch := h.applyAsLeader(&LaunchBatch{Run: r.Run}).(BatchLaunched).Launch
+
 			if launch.AllMatched != test.want {
 				t.Fatalf("launch has the wrong AllMatched: %+v", launch)
 			}
@@ -256,6 +282,7 @@ func TestEndTargetsAllowsOnlyValidTransitions(t *testing.T) {
 				j := testJob("j")
 				j.Batch = saltpeter.Batch{Size: 1}
 				h.configure(saltpeter.DefaultSettings(), j)
+
 				_, launch := h.launchRun("j", t0+1, "a", "b")
 				ref := saltpeter.TargetRef{Run: launch.Run, Target: uint32(boolToInt(actual == saltpeter.Waiting))}
 				if actual >= saltpeter.Granted {
@@ -285,30 +312,33 @@ func TestEndTargetsAllowsOnlyValidTransitions(t *testing.T) {
 }
 
 func TestRunsWithoutTargets(t *testing.T) {
-	tests := map[string]struct {
+	tests := []struct {
+		name   string
 		endRun func(h *harness, num uint64)
 		state  saltpeter.RunState
 		text   string
 	}{
-		"nothing matched": {func(h *harness, num uint64) {
+		{"nothing matched", func(h *harness, num uint64) {
 			h.applyAsLeader(&EndRun{Run: num, State: saltpeter.RunNoTargets})
 		}, saltpeter.RunNoTargets, "no machine matched"},
-		"an empty list": {func(h *harness, num uint64) { h.applyAsLeader(&SetTargets{Run: num, Last: true}) },
+		{"an empty list", func(h *harness, num uint64) { h.applyAsLeader(&SetTargets{Run: num, Last: true}) },
 			saltpeter.RunNoTargets, "no machine matched"},
-		"an error": {func(h *harness, num uint64) {
+		{"an error", func(h *harness, num uint64) {
 			h.applyAsLeader(&EndRun{Run: num, State: saltpeter.RunLaunchFailed, Text: "why"})
 		}, saltpeter.RunLaunchFailed, "why"},
-		"maintenance": {func(h *harness, num uint64) {
+		{"maintenance", func(h *harness, num uint64) {
 			h.applyAsLeader(&SetTargets{Run: num, Last: true, Machines: []string{"m"}})
 		}, saltpeter.RunNoTargets, "every machine that matched is under maintenance"},
-		"a kill": {func(h *harness, num uint64) { h.apply(&Kill{Run: num}) }, saltpeter.RunKilled, ""},
-		"another state": {func(h *harness, num uint64) { h.applyAsLeader(&EndRun{Run: num, State: saltpeter.RunOK}) },
+		{"a kill", func(h *harness, num uint64) { h.apply(&Kill{Run: num}) }, saltpeter.RunKilled, ""},
+		{"another state", func(h *harness, num uint64) { h.applyAsLeader(&EndRun{Run: num, State: saltpeter.RunOK}) },
 			saltpeter.RunClaimed, ""},
 	}
-	for name, test := range tests {
-		t.Run(name, func(t *testing.T) {
+
+	for _, test := range tests {
+		t.Run(test.name, func(t *testing.T) {
 			h := newHarness(t)
 			h.configure(saltpeter.DefaultSettings(), testJob("j"))
+
 			h.apply(&SetWindow{Window: saltpeter.Window{Scope: saltpeter.ScopeMachine, Name: "m"}})
 			h.now += 1000
 			num := h.claim("j", t0+1).Run
@@ -320,6 +350,7 @@ func TestRunsWithoutTargets(t *testing.T) {
 			if got := h.jobStatus("j").Active; got != boolToInt(test.state == saltpeter.RunClaimed) {
 				t.Fatalf("got %d active runs, want 1 if the run is still claimed, else 0", got)
 			}
+
 			eventCount := 0
 			for _, e := range h.events() {
 				eventCount += boolToInt(e.Type == saltpeter.EventNoTargets && e.Text == test.text)
@@ -340,6 +371,7 @@ func TestRunsWithoutTargets(t *testing.T) {
 func TestKillSomeMachines(t *testing.T) {
 	h := newHarness(t)
 	h.configure(saltpeter.DefaultSettings(), testJob("j"))
+
 	r, launch := h.launchRun("j", t0+1, "a", "b", "c")
 	h.requestGrant(launch, 0, 1)
 	mustReject(t, h.apply(&Kill{Run: r.Num, Machines: []string{"a", "x"}}), saltpeter.CodeNotFound)
@@ -354,12 +386,14 @@ func TestKillSomeMachines(t *testing.T) {
 		!h.requestGrant(launch, 2, 1).Granted {
 		t.Fatalf("run = %+v, want it still running and the third machine granted", got)
 	}
+
 	h.report(targetRef(launch, 0), 1, resultUpdate(1, 0))
 	h.report(targetRef(launch, 2), 1, resultUpdate(1, 0))
 	if got := h.run(r.Num); got.State != saltpeter.RunFailed || got.Counts[saltpeter.OK] != 2 {
 		// a run counts as killed only if the whole run was killed
 		t.Fatalf("run = %+v, want it failed with 2 machines ok", got)
 	}
+
 	h.now++
 	mustReject(t, h.apply(kill), saltpeter.CodeConflict)
 	mustReject(t, h.apply(&Kill{Run: r.Num}), saltpeter.CodeConflict)

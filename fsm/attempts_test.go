@@ -61,8 +61,9 @@ func TestRunEndsAfterJobWasEditedAndRemoved(t *testing.T) {
 func TestRetryPicksNewMachines(t *testing.T) {
 	h := newHarnessWithNewestRules(t)
 	h.configure(saltpeter.DefaultSettings(), subsetJob(1, 4, true))
+
 	_, launch := h.launchRun("j", t0+1, "a", "b", "c", "d")
-	for i, step := range []struct {
+	steps := []struct {
 		code    int
 		matched []string
 		want    string
@@ -71,7 +72,9 @@ func TestRetryPicksNewMachines(t *testing.T) {
 		{asLost, []string{"b", "-c", "a"}, "a"}, // lost machines come last; down machines are skipped
 		{asUnreachable, []string{"a", "b"}, "b"},
 		{1, []string{"b", "a"}, "b"}, // a was lost, b failed twice
-	} {
+	}
+
+	for i, step := range steps {
 		h.endTargets(launch, step.code)
 		var got []string
 		launch, got = h.retryOnMatched(launch.Run, step.matched...)
@@ -82,6 +85,7 @@ func TestRetryPicksNewMachines(t *testing.T) {
 			t.Errorf("namedMachines = %d, want 0", h.store.View().s.namedMachines)
 		}
 	}
+
 	h.endTargets(launch, 0)
 	if r := h.run(launch.Run); r.State != saltpeter.RunOK || r.Text != "1 of 1 machines ok, after 4 retries" {
 		t.Errorf("run is %s (%s), want ok after 4 retries", r.State, r.Text)
@@ -145,6 +149,7 @@ func TestRetryKeepsNamedMachines(t *testing.T) {
 			r, launch = h.launchRun("j", t0+1, "a", "b")
 			h.endTargets(launch, 1)
 		}
+
 		if next, _ := h.launchRetry(r.Num); !slices.Equal(next.Machines, []string{"a"}) {
 			t.Errorf("%s: retry machines = %v, want [a]", name, next.Machines)
 		}
@@ -153,7 +158,7 @@ func TestRetryKeepsNamedMachines(t *testing.T) {
 
 func TestNoRetryReason(t *testing.T) {
 	const lostHint = ", and the command may still run there (`retry: {lost: true}` retries those too)"
-	for _, c := range []struct {
+	tests := []struct {
 		name  string
 		times int
 		codes []int
@@ -165,30 +170,37 @@ func TestNoRetryReason(t *testing.T) {
 		{"killed", 2, []int{1}, true, "killed by tester"},
 		{"no retries", 0, []int{1}, false, ""},
 		{"all is well", 2, []int{0}, false, ""},
-	} {
-		h := newHarnessWithNewestRules(t)
-		h.configure(saltpeter.DefaultSettings(), retryingJob(c.times))
-		r, launch := h.launchRun("j", t0+1, []string{"a", "b", "c"}[:len(c.codes)]...)
-		if c.kill {
-			h.apply(&Kill{Run: r.Num})
-		} else {
-			h.endTargets(launch, c.codes...)
-		}
-		got := ""
-		if a := h.run(r.Num).Attempt; a != nil {
-			got = a.Dropped
-		}
-		if got != c.want {
-			t.Errorf("%s: reason = %q, want %q", c.name, got, c.want)
-		}
+	}
+
+	for _, test := range tests {
+		t.Run(test.name, func(t *testing.T) {
+			h := newHarnessWithNewestRules(t)
+			h.configure(saltpeter.DefaultSettings(), retryingJob(test.times))
+
+			r, launch := h.launchRun("j", t0+1, []string{"a", "b", "c"}[:len(test.codes)]...)
+			if test.kill {
+				h.apply(&Kill{Run: r.Num})
+			} else {
+				h.endTargets(launch, test.codes...)
+			}
+			got := ""
+			if a := h.run(r.Num).Attempt; a != nil {
+				got = a.Dropped
+			}
+			if got != test.want {
+				t.Errorf("reason = %q, want %q", got, test.want)
+			}
+		})
 	}
 	h := newHarnessWithNewestRules(t)
 	h.configure(saltpeter.DefaultSettings(), retryingJob(1))
+
 	_, launch := h.launchRun("j", t0+1, "a", "b")
 	h.endTargets(launch, 1, asLost)
 	h.now += 300_000
 	next, launch := h.launchRetry(launch.Run)
 	h.endTargets(launch, 1)
+
 	if got := h.run(next.Num).Attempt.Dropped; got != "the retry limit is reached (once)" {
 		t.Errorf("after the last retry: reason = %q, want the retry limit", got)
 	}

@@ -26,7 +26,7 @@ func (h *harness) startAs(caller Envelope, start *StartRun) string {
 
 func TestRevokingTokenCancelsOnlyItsOwnStarts(t *testing.T) {
 	earlierHash, hash := saltpeter.Digest{1}, saltpeter.Digest{2}
-	for _, test := range []struct {
+	tests := []struct {
 		name             string
 		planned, revoked Command // the rules at each time
 		wantOthers       string
@@ -34,7 +34,8 @@ func TestRevokingTokenCancelsOnlyItsOwnStarts(t *testing.T) {
 		{"Rules5", &Rules5{}, &Rules5{}, saltpeter.StartCanceled},
 		{"planned before Rules6", &Rules5{}, &Rules6{}, saltpeter.StartPlanned},
 		{"Rules6", &Rules6{}, &Rules6{}, saltpeter.StartPlanned},
-	} {
+	}
+	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {
 			h := newPlanningHarness(t)
 			h.apply(test.planned)
@@ -165,13 +166,14 @@ func TestCallersKeyExpiresAfterPlannedStartIsCanceled(t *testing.T) {
 }
 
 func TestOneGroupCannotUseUpLimitsOnPlannedStarts(t *testing.T) {
-	for _, test := range []struct {
+	tests := []struct {
 		name             string
 		starts, machines int
 	}{
 		{"starts", maxPlannedStarts, 1},
 		{"machines", 100, 10_000},
-	} {
+	}
+	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {
 			h := newPlanningHarness(t)
 			other := testJob("other")

@@ -92,6 +92,7 @@ func TestCatchUpRunsOnceOnMachinesThatAreBack(t *testing.T) {
 	if !slices.Equal(machines, []string{"a", "b"}) || until != (scheduled.Tick+3600)*1000 {
 		t.Fatalf("awaited = %q until %d, want a and b for an hour after the tick", machines, until)
 	}
+
 	r := h.catchUp("up", "a", "a", "stranger")
 	if r.Cause != saltpeter.CauseCatchUp || r.Parent != scheduled.ID || !slices.Equal(r.Machines, []string{"a"}) {
 		t.Fatalf("run = %+v, want a catch-up of %s on a alone", r, scheduled.ID)
@@ -99,11 +100,13 @@ func TestCatchUpRunsOnceOnMachinesThatAreBack(t *testing.T) {
 	if h.catchUp("a", "b") != nil {
 		t.Error("a second catch-up run began while the first was unfinished")
 	}
+
 	h.finish(r, 1)
 	h.assertCandidates("b")
 	if h.catchUp("a") != nil {
 		t.Error("a repeated proposal started the job again on a machine where it failed")
 	}
+
 	h.now = until + 1
 	h.assertCandidates()
 	if h.catchUp("b") != nil {
@@ -285,38 +288,48 @@ func TestKillEndsCatchUp(t *testing.T) {
 }
 
 func TestCatchUpEndText(t *testing.T) {
-	for want, end := range map[string]func(h *catchUpHarness, r *saltpeter.Run){
-		"":                                   func(*catchUpHarness, *saltpeter.Run) {},
-		" killed j_":                         func(h *catchUpHarness, r *saltpeter.Run) { h.apply(&Kill{Run: r.Num}) },
-		"2 machines did not start within 1h": func(h *catchUpHarness, _ *saltpeter.Run) { h.now += 3601_000 },
-		"a later scheduled run":              func(h *catchUpHarness, _ *saltpeter.Run) { h.runScheduled(0) },
-		"covered all": func(h *catchUpHarness, _ *saltpeter.Run) {
+	tests := []struct {
+		want string
+		end  func(h *catchUpHarness, r *saltpeter.Run)
+	}{
+		{"", func(*catchUpHarness, *saltpeter.Run) {}},
+		{" killed j_", func(h *catchUpHarness, r *saltpeter.Run) { h.apply(&Kill{Run: r.Num}) }},
+		{"2 machines did not start within 1h", func(h *catchUpHarness, _ *saltpeter.Run) { h.now += 3601_000 }},
+		{"a later scheduled run", func(h *catchUpHarness, _ *saltpeter.Run) { h.runScheduled(0) }},
+		{"covered all", func(h *catchUpHarness, _ *saltpeter.Run) {
 			h.finish(h.catchUp("a", "b"), 0, 0)
-		},
-		"stop_after_failures": func(h *catchUpHarness, _ *saltpeter.Run) { h.finish(h.catchUp("a"), 1) },
-		"an edit removed catch_up": func(h *catchUpHarness, _ *saltpeter.Run) {
+		}},
+		{"stop_after_failures", func(h *catchUpHarness, _ *saltpeter.Run) { h.finish(h.catchUp("a"), 1) }},
+		{"an edit removed catch_up", func(h *catchUpHarness, _ *saltpeter.Run) {
 			h.edit(func(j *saltpeter.Job) { j.CatchUp = 0 })
-		},
-		"the job was removed": func(h *catchUpHarness, _ *saltpeter.Run) {
+		}},
+		{"the job was removed", func(h *catchUpHarness, _ *saltpeter.Run) {
 			h.configure(saltpeter.DefaultSettings(), testJob("other"))
 			h.edit(nil)
 			h.assertCandidates()
-		},
-		"restored": func(h *catchUpHarness, _ *saltpeter.Run) {
+		}},
+		{"restored", func(h *catchUpHarness, _ *saltpeter.Run) {
 			h.restore("r", h.takeBackup(false))
-		},
-		"2 machines stayed unreachable": func(h *catchUpHarness, _ *saltpeter.Run) {
+		}},
+		{"2 machines stayed unreachable", func(h *catchUpHarness, _ *saltpeter.Run) {
 			for range maxCatchUpTries {
 				h.finish(h.catchUp("a", "b"), asUnreachable, asUnreachable)
 			}
-		},
-	} {
-		h := newCatchUpHarness(t, func(j *saltpeter.Job) { j.Batch.Size, j.StopAfter.Machines = 5, 1 })
-		r := h.runScheduled(0, "a", "b")
-		end(h, r)
-		if got := h.store.View().CatchUpEndText(r, h.now); !strings.Contains(got, want) || (want == "" && got != "") {
-			t.Errorf("got %q, want %q", got, want)
-		}
+		}},
+	}
+
+	for _, test := range tests {
+		t.Run(test.want, func(t *testing.T) {
+			h := newCatchUpHarness(t, func(j *saltpeter.Job) { j.Batch.Size, j.StopAfter.Machines = 5, 1 })
+			r := h.runScheduled(0, "a", "b")
+
+			test.end(h, r)
+
+			got := h.store.View().CatchUpEndText(r, h.now)
+			if !strings.Contains(got, test.want) || (test.want == "" && got != "") {
+				t.Errorf("got %q, want %q", got, test.want)
+			}
+		})
 	}
 }
 
@@ -336,6 +349,7 @@ func TestCatchUpRunThatWaitsForResourceEndsWithTheWait(t *testing.T) {
 			h.job.CatchUp = 0
 			h.configure(settings, h.job)
 		}
+
 		h.applyAsLeader(&LaunchBatch{Run: queued})
 		if r := h.run(queued); (r.State == saltpeter.RunNoTargets) != (end != "nothing") {
 			t.Errorf("%s: the run is %s (%s), want it dropped only if the wait has ended", end, r.State, r.Text)

@@ -28,47 +28,60 @@ func (h *harness) jobStatus(name string) saltpeter.JobStatus {
 func TestClaimRunsIgnoresInvalidClaims(t *testing.T) {
 	h := newHarness(t)
 	h.configure(saltpeter.DefaultSettings(), testJob("j"))
+
 	h.now = (t0 + 100) * 1000
 	digest := h.jobStatus("j").Digest
 	mark := h.jobStatus("j").Mark
-	tests := map[string]struct {
+
+	tests := []struct {
+		name  string
 		claim saltpeter.Claim
 		want  saltpeter.ClaimResult
 	}{
-		"another definition": {
+		{
+			"another definition",
 			saltpeter.Claim{Job: "j", Tick: t0 + 1},
 			saltpeter.ClaimResult{Outcome: saltpeter.ClaimStale},
 		},
-		"unknown job": {
+		{
+			"unknown job",
 			saltpeter.Claim{Job: "x", Digest: digest, Tick: t0 + 1},
 			saltpeter.ClaimResult{Outcome: saltpeter.ClaimStale},
 		},
-		"a manual run's tick": {
+		{
+			"a manual run's tick",
 			saltpeter.Claim{Job: "j", Digest: digest},
 			saltpeter.ClaimResult{Outcome: saltpeter.ClaimDecided},
 		},
-		"before 1970": {
+		{
+			"before 1970",
 			saltpeter.Claim{Job: "j", Digest: digest, Tick: -1},
 			saltpeter.ClaimResult{Outcome: saltpeter.ClaimDecided},
 		},
-		"the end of time": {
+		{
+			"the end of time",
 			saltpeter.Claim{Job: "j", Digest: digest, Tick: math.MaxInt64},
 			saltpeter.ClaimResult{Outcome: saltpeter.ClaimEarly},
 		},
-		"a skip beyond now": {
+		{
+			"a skip beyond now",
 			saltpeter.Claim{Job: "j", Digest: digest, Tick: t0 + 1, Last: t0 + 101, Skip: saltpeter.SkipMissed},
 			saltpeter.ClaimResult{Outcome: saltpeter.ClaimEarly},
 		},
-		"a skip without an end": {
+		{
+			"a skip without an end",
 			saltpeter.Claim{Job: "j", Digest: digest, Tick: t0 + 1, Last: math.MaxInt64, Skip: saltpeter.SkipMissed},
 			saltpeter.ClaimResult{Outcome: saltpeter.ClaimEarly},
 		},
 	}
+
 	h.apply(&StartRun{Request: saltpeter.StartRequest{Job: "j", Key: "k"}})
-	for name, test := range tests {
-		if got := h.applyClaims(test.claim)[0]; got != test.want {
-			t.Errorf("%s: claim = %+v, want %+v", name, got, test.want)
-		}
+	for _, test := range tests {
+		t.Run(test.name, func(t *testing.T) {
+			if got := h.applyClaims(test.claim)[0]; got != test.want {
+				t.Errorf("claim = %+v, want %+v", got, test.want)
+			}
+		})
 	}
 	if h.jobStatus("j").Mark != mark {
 		t.Errorf("mark = %d, want it unchanged", h.jobStatus("j").Mark)
@@ -103,6 +116,7 @@ func TestConsecutiveSkipsFormSeries(t *testing.T) {
 	h := newHarness(t)
 	j := testJob("j")
 	h.configure(saltpeter.DefaultSettings(), j)
+
 	h.now = (t0 + 1000) * 1000
 	first := h.claim("j", t0+1)
 	h.claim("j", t0+2)
@@ -111,10 +125,12 @@ func TestConsecutiveSkipsFormSeries(t *testing.T) {
 	if before[0].Count != 1 || before[0].Last != t0+2 {
 		t.Fatalf("skips of an earlier view changed: %+v", before)
 	}
+
 	want := saltpeter.Skip{Reason: saltpeter.SkipOverlap, First: t0 + 2, Last: t0 + 3, Count: 2, Detail: first.RunID}
 	if got := h.store.View().Skips("j"); len(got) != 1 || got[0] != want {
 		t.Fatalf("skips = %+v, want one overlap series from t0+2 to t0+3", got)
 	}
+
 	// A run between two skips with the same reason splits them into two series.
 	h.apply(&Kill{Run: first.Run})
 	second := h.claim("j", t0+4)
@@ -122,6 +138,7 @@ func TestConsecutiveSkipsFormSeries(t *testing.T) {
 	if got := h.store.View().Skips("j"); second.Outcome != saltpeter.ClaimRun || len(got) != 2 || got[1].First != t0+5 {
 		t.Fatalf("skips = %+v, want a run and then a second series starting at t0+5", got)
 	}
+
 	// Lowering the high-water mark also starts a new series, because the same ticks are decided again.
 	h.applyAsLeader(&PullMarks{To: t0 + 4})
 	h.claim("j", t0+5)
@@ -135,6 +152,7 @@ func TestConsecutiveSkipsFormSeries(t *testing.T) {
 func TestSkipSeriesOfLastHourAreKept(t *testing.T) {
 	h := newHarness(t)
 	h.configure(saltpeter.DefaultSettings(), testJob("j"))
+
 	digest := h.jobStatus("j").Digest
 	skip := func(n, intervalSeconds int64) []saltpeter.Skip {
 		claims := make([]saltpeter.Claim, n)
@@ -147,14 +165,17 @@ func TestSkipSeriesOfLastHourAreKept(t *testing.T) {
 		h.applyClaims(claims...)
 		return h.store.View().Skips("j")
 	}
+
 	if got := skip(1800, 2); len(got) != 1800 || got[0].First != t0+2 {
 		t.Errorf("kept %d series of the last hour, want all 1800", len(got))
 	}
+
 	h.now += 2 * hourMillis
 	if got := skip(2, 2); len(got) != minSkipSeriesPerJob || got[minSkipSeriesPerJob-1].Last != h.now/1000 {
 		t.Errorf("two hours later: kept %d series ending with %+v, want the newest minSkipSeriesPerJob",
 			len(got), got[len(got)-1])
 	}
+
 	correctTime := h.now
 	h.now += 100 * hourMillis
 	skip(3000, 1)
@@ -211,12 +232,14 @@ func TestPauseSkipsTicksButAllowsManualRuns(t *testing.T) {
 func TestStartKeyExpiresAfterOneDay(t *testing.T) {
 	h := newHarness(t)
 	h.configure(saltpeter.DefaultSettings(), testJob("j"))
+
 	mustReject(t, h.apply(&StartRun{Request: saltpeter.StartRequest{Job: "j"}}), saltpeter.CodeInvalid)
 	first := h.apply(&StartRun{Request: saltpeter.StartRequest{Job: "j", Key: "k", Parent: "p"}}).(RunStarted)
 	if r := h.run(first.Run); r.Cause != "rerun" || r.Parent != "p" || r.Actor != "tester" || r.Tick != 0 ||
 		r.Key != "k" {
 		t.Fatalf("run = %+v, want a rerun of p by tester with key k and no tick", r)
 	}
+
 	h.apply(&Kill{Run: first.Run})
 	start := func() any {
 		return h.apply(&StartRun{Request: saltpeter.StartRequest{Job: "j", Key: "k", Parent: "p"}})
@@ -226,6 +249,7 @@ func TestStartKeyExpiresAfterOneDay(t *testing.T) {
 	if got := start(); got != first {
 		t.Fatalf("start within a day = %+v, want the first run", got)
 	}
+
 	h.now++
 	h.apply(&Retain{})
 	if got := start().(RunStarted); got.Run == first.Run {

@@ -136,6 +136,7 @@ func TestParametersAreCheckedAgainAfterEdit(t *testing.T) {
 		"DAYS is not a parameter": nil,
 		"":                        {"DAYS": `\d`}, // the values are still valid
 	}
+
 	configure := func(h *harness, parameters map[string]string) {
 		j := testJob("clean")
 		j.Queue = saltpeter.QueueWait
@@ -143,6 +144,7 @@ func TestParametersAreCheckedAgainAfterEdit(t *testing.T) {
 		j.Parameters = parameters
 		h.configure(saltpeter.DefaultSettings(), j)
 	}
+
 	values := map[string]string{"DAYS": "2"}
 	for problem, edited := range edits {
 		// launchThenEdit returns the launch of a first run. If queue is set, a second start waits behind it.
@@ -155,6 +157,7 @@ func TestParametersAreCheckedAgainAfterEdit(t *testing.T) {
 			configure(h, edited)
 			return launch
 		}
+
 		forOldAndNewRules(t, func(t *testing.T, h *harness, isRules5 bool) {
 			launch := launchThenEdit(h, true)
 			h.endTargets(launch, 0)
@@ -233,6 +236,7 @@ func TestRetrySkipsMachineOfNewerRun(t *testing.T) {
 			j := testJob("j")
 			j.Queue, j.Retry = queue, saltpeter.Retry{Times: 1}
 			h.configure(saltpeter.DefaultSettings(), j)
+
 			first := h.launchNext(h.resolveTo(h.startManually("j", nil), "m1", "m2"))
 			for i := range first.Targets {
 				h.requestGrant(first, i, 1)
@@ -240,9 +244,11 @@ func TestRetrySkipsMachineOfNewerRun(t *testing.T) {
 			}
 			h.launchNext(h.startOn([]string{"m1"}, "m1"))
 			retry := h.applyAsLeader(&RetryRuns{Runs: []uint64{first.Run}}).(RetryRunsResult).Runs[0]
+
 			if waits := h.store.View().Held(retry) != nil; waits == isRules5 {
 				t.Fatalf("overlap: %s: retry waits = %t, want true only before Rules5", queue, waits)
 			}
+
 			if isRules5 && !slices.Equal(h.launchNext(h.resolveTo(retry, "m1", "m2")).Machines, []string{"m2"}) {
 				t.Errorf("overlap: %s: the retry doesn't run on m2 alone", queue)
 			}

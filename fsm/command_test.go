@@ -152,6 +152,7 @@ func TestCommandEncodingIsStable(t *testing.T) {
 		if int(c.Code()) != i+1 {
 			t.Fatalf("%T has code %d, want %d", c, c.Code(), i+1)
 		}
+
 		b, err := Encode(goldenEnvelope, c)
 		if err != nil {
 			t.Fatal(err)
@@ -161,6 +162,7 @@ func TestCommandEncodingIsStable(t *testing.T) {
 	if len(lines) != int(NewestCode) {
 		t.Fatalf("got %d golden commands, want NewestCode = %d", len(lines), NewestCode)
 	}
+
 	golden, err := os.ReadFile(file)
 	if err != nil && !*updateGolden {
 		t.Fatal(err)
@@ -189,6 +191,7 @@ func TestCommandRoundTrip(t *testing.T) {
 		if v := reflect.ValueOf(c).Elem(); firstUnsetField(v) != "" {
 			t.Errorf("%T: field %s of the golden value is not set", c, firstUnsetField(v))
 		}
+
 		b, err := Encode(goldenEnvelope, c)
 		if err != nil {
 			t.Fatal(err)

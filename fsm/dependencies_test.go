@@ -28,10 +28,12 @@ func (h *harness) parentRunIDs(name string) (parents []string) {
 func TestSuccessStartsDependentJobs(t *testing.T) {
 	h := newHarness(t)
 	h.configure(saltpeter.DefaultSettings(), dependentJob("b"), dependentJob("c"), testJob("j"))
+
 	h.runToEnd("j", 1)
 	if got := h.parentRunIDs("b"); got != nil {
 		t.Fatalf("after a failure: b started after %v, want no start", got)
 	}
+
 	okRun := h.run(h.runToEnd("j", 0))
 	for _, name := range []string{"b", "c"} {
 		if got := h.parentRunIDs(name); len(got) != 1 || got[0] != okRun.ID {
@@ -41,6 +43,7 @@ func TestSuccessStartsDependentJobs(t *testing.T) {
 	if r := h.jobStatus("b").LastRun; r.State != saltpeter.RunClaimed || r.Tick != 0 || r.Actor != "schedule" {
 		t.Errorf("dependent run = %+v, want it claimed by the schedule without a tick", r)
 	}
+
 	h.runToEnd("j", 0)
 	if got := h.store.View().Skips("b"); len(got) != 1 || got[0].Reason != saltpeter.SkipOverlap ||
 		!strings.HasPrefix(got[0].Detail, "b_") || !strings.Contains(got[0].Detail, " goes on; due after j_") {
@@ -76,6 +79,7 @@ func TestDependentJobIsNotStartedAfterPartialRunOrInWindow(t *testing.T) {
 			t.Errorf("want one %s skip and no start; got skips %+v, started after %v", want, got, h.parentRunIDs("b"))
 		}
 	}
+
 	h := newHarness(t)
 	h.configure(saltpeter.DefaultSettings(), dependentJob("b"), testJob("j"))
 	num := h.apply(&StartRun{
@@ -94,6 +98,7 @@ func TestDependentJobStartsOnceAfterRetryOrLateResult(t *testing.T) {
 	h := newHarness(t)
 	j := retryingJob(1)
 	h.configure(saltpeter.DefaultSettings(), dependentJob("b"), j)
+
 	_, launch := h.launchRun("j", t0+1, "a", "c")
 	h.endTargets(launch, 0, 1)
 	h.now += 300_000
@@ -102,6 +107,7 @@ func TestDependentJobStartsOnceAfterRetryOrLateResult(t *testing.T) {
 	if got := h.parentRunIDs("b"); len(got) != 1 || got[0] != next.ID {
 		t.Errorf("b started after %v, want once after %s", got, next.ID)
 	}
+
 	h = newHarness(t)
 	h.configure(saltpeter.DefaultSettings(), dependentJob("b"), testJob("j"))
 	r, launch := h.launchRun("j", t0+1, "a")
@@ -109,6 +115,7 @@ func TestDependentJobStartsOnceAfterRetryOrLateResult(t *testing.T) {
 	if got := h.parentRunIDs("b"); got != nil {
 		t.Errorf("after a lost machine: b started after %v, want no start", got)
 	}
+
 	h.report(targetRef(launch, 0), 1, resultUpdate(1, 0))
 	if got := h.parentRunIDs("b"); len(got) != 1 || got[0] != r.ID {
 		t.Errorf("after the late result: b started after %v, want once after that run", got)

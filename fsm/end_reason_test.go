@@ -16,38 +16,45 @@ func (h *harness) reloadedView(t *testing.T) *View {
 
 func TestTargetEndReason(t *testing.T) {
 	late := saltpeter.TargetEnd{From: saltpeter.Waiting, State: saltpeter.NotStarted, Text: "within 1m (start_within)"}
-	for want, endTarget := range map[saltpeter.EndReason]func(h *harness) (run uint64){
-		saltpeter.ReasonNotMatched: func(h *harness) uint64 {
+	tests := []struct {
+		want      saltpeter.EndReason
+		endTarget func(h *harness) (run uint64)
+	}{
+		{saltpeter.ReasonNotMatched, func(h *harness) uint64 {
 			return h.startOn([]string{"m1"}, "m2")
-		},
-		saltpeter.ReasonTooLate: func(h *harness) uint64 {
+		}},
+		{saltpeter.ReasonTooLate, func(h *harness) uint64 {
 			run := h.startOn(nil, "m1")
 			h.now += time.Hour.Milliseconds()
 			h.applyAsLeader(&EndTargets{Run: run, Ends: []saltpeter.TargetEnd{late}})
 			return run
-		},
-		saltpeter.ReasonRestored: func(h *harness) uint64 {
+		}},
+		{saltpeter.ReasonRestored, func(h *harness) uint64 {
 			run := h.startOn(nil, "m1")
 			h.apply(&BeginEpoch{Epoch: h.store.state.Epoch + 1})
 			return run
-		},
-		saltpeter.ReasonDeclined: func(h *harness) uint64 {
+		}},
+		{saltpeter.ReasonDeclined, func(h *harness) uint64 {
 			launch := h.launchNext(h.startOn(nil, "m1"))
 			h.requestGrant(launch, 0, 1)
 			h.report(targetRef(launch, 0), 1, saltpeter.Update{Kind: saltpeter.UpdateDeclined, Text: "no such user"})
 			return launch.Run
-		},
-	} {
-		t.Run(want.String(), func(t *testing.T) {
+		}},
+	}
+
+	for _, test := range tests {
+		t.Run(test.want.String(), func(t *testing.T) {
 			forOldAndNewRules(t, func(t *testing.T, h *harness, isRules5 bool) {
 				j := testJob("j")
 				j.StartWithin = time.Minute
 				h.configure(saltpeter.DefaultSettings(), j)
-				run := endTarget(h)
+
+				run := test.endTarget(h)
 				got, _ := h.reloadedView(t).FindTarget(run, "m1")
-				if got.EndReason != want {
-					t.Errorf("target %+v, want reason %q", got, want)
+				if got.EndReason != test.want {
+					t.Errorf("target %+v, want reason %q", got, test.want)
 				}
+
 				r, _ := h.store.state.runs.Get(run)
 				if isStored := r.targetAt(got.Ref.Target).Flags>>endReasonShift != 0; isStored != isRules5 {
 					t.Errorf("reason is stored: %t, want %t", isStored, isRules5)

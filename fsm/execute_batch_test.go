@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"fmt"
 	"math"
 	"testing"
 
@@ -29,6 +30,7 @@ func (h *harness) reportExecution(
 func TestExecuteBatchGrantsItsTargets(t *testing.T) {
 	h := newHarness(t)
 	h.configure(saltpeter.DefaultSettings(), testJob("j"))
+
 	r, launch := h.executeRun(t0+1, "a", "b")
 	if got := h.applyAsLeader(&ExecuteBatch{Run: r.Num}).(BatchLaunched); got.Launch == nil ||
 		got.Launch.ID != launch.ID || len(h.run(r.Num).Batches) != 1 {
@@ -40,6 +42,7 @@ func TestExecuteBatchGrantsItsTargets(t *testing.T) {
 			t.Fatalf("target = %+v, want it granted with the wrapperless nonce", got)
 		}
 	}
+
 	// No wrapper gets a grant for such a target, even if it presents the execution's own nonce.
 	forged := newGrantRequest(launch, 0, 1)
 	for _, nonce := range []saltpeter.Nonce{{1}, saltpeter.WrapperlessNonce(launch.ID)} {
@@ -48,9 +51,11 @@ func TestExecuteBatchGrantsItsTargets(t *testing.T) {
 			t.Errorf("StartTarget with forged nonce %x was granted", nonce)
 		}
 	}
+
 	if resp := h.reportExecution(launch, 0, outputUpdate(1, "hi"), resultUpdate(2, 3)); !resp.Done {
 		t.Errorf("response = %+v, want Done", resp)
 	}
+
 	if resp := h.reportExecution(launch, 0, resultUpdate(1, 0)); !resp.Done || resp.Next != 3 {
 		t.Errorf("second result: response = %+v, want Done and Next = 3", resp)
 	}
@@ -63,7 +68,7 @@ func TestExecuteBatchGrantsItsTargets(t *testing.T) {
 // The leader may assume that a command without a wrapper timed out or was killed. For a command with a wrapper, it may
 // only assume that the machine is lost.
 func TestEndTargetsAssumesResultsWithoutWrapper(t *testing.T) {
-	for _, c := range []struct {
+	tests := []struct {
 		name     string
 		started  bool
 		killed   bool
@@ -79,50 +84,58 @@ func TestEndTargetsAssumesResultsWithoutWrapper(t *testing.T) {
 		{"killed by nobody", true, false, saltpeter.Killed, false},
 		{"not started", false, false, saltpeter.NotStarted, false},
 		{"ok", true, false, saltpeter.OK, false},
-	} {
+	}
+
+	for _, test := range tests {
 		for _, useWrapper := range []bool{false, true} {
-			h := newHarness(t)
-			h.configure(saltpeter.DefaultSettings(), testJob("j"))
-			var launch *saltpeter.Launch
-			nonce, from := saltpeter.Nonce{1}, saltpeter.Granted
-			if useWrapper {
-				_, launch = h.launchRun("j", t0+1, "a")
-				h.requestGrant(launch, 0, 1)
-			} else {
-				_, launch = h.executeRun(t0+1, "a")
-				nonce = saltpeter.WrapperlessNonce(launch.ID)
-			}
-			if c.started {
-				from = saltpeter.Started
-				h.apply(&Report{
-					Reports: []saltpeter.Report{
-						{
-							Ref:     targetRef(launch, 0),
-							Nonce:   nonce,
-							Updates: []saltpeter.Update{{Kind: saltpeter.UpdateStarted}},
+			t.Run(fmt.Sprintf("%s,wrapper=%t", test.name, useWrapper), func(t *testing.T) {
+				h := newHarness(t)
+				h.configure(saltpeter.DefaultSettings(), testJob("j"))
+
+				var launch *saltpeter.Launch
+				nonce, from := saltpeter.Nonce{1}, saltpeter.Granted
+				if useWrapper {
+					_, launch = h.launchRun("j", t0+1, "a")
+					h.requestGrant(launch, 0, 1)
+				} else {
+					_, launch = h.executeRun(t0+1, "a")
+					nonce = saltpeter.WrapperlessNonce(launch.ID)
+				}
+				if test.started {
+					from = saltpeter.Started
+					h.apply(&Report{
+						Reports: []saltpeter.Report{
+							{
+								Ref:     targetRef(launch, 0),
+								Nonce:   nonce,
+								Updates: []saltpeter.Update{{Kind: saltpeter.UpdateStarted}},
+							},
 						},
-					},
+					})
+				}
+				if test.killed {
+					h.apply(&Kill{Run: launch.Run})
+				}
+
+				h.applyAsLeader(&EndTargets{
+					Run:  launch.Run,
+					Ends: []saltpeter.TargetEnd{{Target: 0, From: from, State: test.to, Text: "silent"}},
 				})
-			}
-			if c.killed {
-				h.apply(&Kill{Run: launch.Run})
-			}
-			h.applyAsLeader(&EndTargets{
-				Run: launch.Run, Ends: []saltpeter.TargetEnd{{Target: 0, From: from, State: c.to, Text: "silent"}},
+
+				want := test.accepted && (!useWrapper || test.to == saltpeter.Lost)
+				got := h.target(targetRef(launch, 0))
+				if (got.State == test.to && got.Presumed) != want || (!want && got.State != from) {
+					t.Errorf("target = %+v, want an assumed result if allowed, else no change", got)
+				}
+
+				if !want || useWrapper {
+					return
+				}
+				h.reportExecution(launch, 0, resultUpdate(1, 0))
+				if got := h.target(targetRef(launch, 0)); got.State != saltpeter.OK || got.Presumed || !got.Replaced {
+					t.Errorf("after a result: target = %+v, want the assumed result replaced by ok", got)
+				}
 			})
-			want := c.accepted && (!useWrapper || c.to == saltpeter.Lost)
-			got := h.target(targetRef(launch, 0))
-			if (got.State == c.to && got.Presumed) != want || (!want && got.State != from) {
-				t.Errorf("%s, wrapper %v: target = %+v, want an assumed result if allowed, else no change",
-					c.name, useWrapper, got)
-			}
-			if !want || useWrapper {
-				continue
-			}
-			h.reportExecution(launch, 0, resultUpdate(1, 0))
-			if got := h.target(targetRef(launch, 0)); got.State != saltpeter.OK || got.Presumed || !got.Replaced {
-				t.Errorf("%s, then a result: target = %+v, want the assumed result replaced by ok", c.name, got)
-			}
 		}
 	}
 }
@@ -155,7 +168,8 @@ func TestWrapperlessCommandStartsAtPublish(t *testing.T) {
 		return saltpeter.Update{Kind: saltpeter.UpdateStarted, AtMillis: delayMillis}
 	}
 	const reportedAfterMillis = 5000
-	for _, c := range []struct {
+
+	tests := []struct {
 		name            string
 		rules           Command
 		assumedLost     bool
@@ -169,21 +183,26 @@ func TestWrapperlessCommandStartsAtPublish(t *testing.T) {
 		{"published late", &Rules5{}, false, started(3000), 3000},
 		{"delay beyond now", &Rules5{}, false, started(math.MaxUint64), reportedAfterMillis},
 		{"old rules", &Rules4{}, false, started(3000), reportedAfterMillis},
-	} {
-		h := newHarness(t)
-		mustAccept(t, h.apply(c.rules))
-		h.configure(saltpeter.DefaultSettings(), testJob("j"))
-		_, launch := h.executeRun(t0+1, "a")
-		h.now += reportedAfterMillis
-		if c.assumedLost {
-			lost := saltpeter.TargetEnd{From: saltpeter.Granted, State: saltpeter.Lost}
-			h.applyAsLeader(&EndTargets{Run: launch.Run, Ends: []saltpeter.TargetEnd{lost}})
-		}
-		h.reportExecution(launch, 0, c.first)
-		got := h.target(targetRef(launch, 0))
-		if after := got.StartedMillis - got.GrantedMillis; after != c.wantAfterMillis {
-			t.Errorf("%s: started %d ms after the grant, want %d", c.name, after, c.wantAfterMillis)
-		}
+	}
+
+	for _, test := range tests {
+		t.Run(test.name, func(t *testing.T) {
+			h := newHarness(t)
+			mustAccept(t, h.apply(test.rules))
+			h.configure(saltpeter.DefaultSettings(), testJob("j"))
+
+			_, launch := h.executeRun(t0+1, "a")
+			h.now += reportedAfterMillis
+			if test.assumedLost {
+				lost := saltpeter.TargetEnd{From: saltpeter.Granted, State: saltpeter.Lost}
+				h.applyAsLeader(&EndTargets{Run: launch.Run, Ends: []saltpeter.TargetEnd{lost}})
+			}
+			h.reportExecution(launch, 0, test.first)
+			got := h.target(targetRef(launch, 0))
+			if after := got.StartedMillis - got.GrantedMillis; after != test.wantAfterMillis {
+				t.Errorf("started %d ms after the grant, want %d", after, test.wantAfterMillis)
+			}
+		})
 	}
 }
 

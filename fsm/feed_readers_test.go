@@ -45,6 +45,7 @@ func TestSearchServersHaveFeedReaders(t *testing.T) {
 	if len(h.store.View().Readers()) != 0 {
 		t.Fatal("a reader was created under the rules of the first release")
 	}
+
 	mustAccept(t, h.apply(NewestRules()))
 	applySettings("none", `{}`)
 	applySettings("one", `{"elasticsearch":"http://a"}`)
@@ -52,12 +53,14 @@ func TestSearchServersHaveFeedReaders(t *testing.T) {
 	if firstSeq != h.store.View().NextEventSeq() {
 		t.Errorf("reader starts at event %d, want %d", firstSeq, h.store.View().NextEventSeq())
 	}
+
 	parts := h.takeBackup(false)
 	applySettings("another", `{"elasticsearch":"http://b","opensearch":"http://c"}`)
 	if h.readerCursor(saltpeter.ReaderElasticsearch) != firstSeq ||
 		h.readerCursor(saltpeter.ReaderOpensearch) <= firstSeq {
 		t.Errorf("readers = %v, want Elasticsearch unchanged and OpenSearch at a later event", h.store.View().Readers())
 	}
+
 	mustAccept(t,
 		h.applyAsLeader(&MoveReader{
 			Reader: saltpeter.FeedReader{Name: saltpeter.ReaderElasticsearch, Next: firstSeq + 1},
@@ -66,6 +69,7 @@ func TestSearchServersHaveFeedReaders(t *testing.T) {
 	if h.readerCursor(saltpeter.ReaderElasticsearch) != firstSeq+1 {
 		t.Errorf("after a restore: cursor = %d, want %d", h.readerCursor(saltpeter.ReaderElasticsearch), firstSeq+1)
 	}
+
 	applySettings("off", `{}`)
 	if len(h.store.View().Readers()) != 0 {
 		t.Errorf("without a server: readers = %v, want none", h.store.View().Readers())

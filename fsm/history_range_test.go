@@ -10,6 +10,7 @@ import (
 func TestSkipSeriesAreKeptForHistoryAgeUpToLimit(t *testing.T) {
 	h := newHarnessWithHistory(t, 0)
 	h.configure(saltpeter.DefaultSettings(), testJob("small"))
+
 	digest := h.jobStatus("small").Digest
 	skip := func(n, intervalSeconds int64) []saltpeter.Skip {
 		claims := make([]saltpeter.Claim, n)
@@ -25,18 +26,23 @@ func TestSkipSeriesAreKeptForHistoryAgeUpToLimit(t *testing.T) {
 		h.applyClaims(claims...)
 		return h.store.View().Skips("small")
 	}
+
 	all := skip(40*24, 3600)
 	if len(all) != 35*24+1 || h.jobStatus("small").Trimmed {
 		t.Errorf("kept %d series after 40 days, want 35*24+1 and the job not marked as trimmed", len(all))
 	}
-	for _, c := range []struct{ hoursAgo, minCount, want int }{
+
+	tests := []struct{ hoursAgo, minCount, want int }{
 		{9, 0, 10}, {9, 30, 30}, {-1, 0, 0}, {-1, 1, 1}, {-1, 5000, len(all)},
-	} {
-		got := h.store.View().LastSkips("small", h.now/1000-int64(c.hoursAgo)*3600, c.minCount)
-		if !slices.Equal(got, all[len(all)-c.want:]) {
-			t.Errorf("%+v: got %d series, want the newest ones in that range", c, len(got))
+	}
+
+	for _, test := range tests {
+		got := h.store.View().LastSkips("small", h.now/1000-int64(test.hoursAgo)*3600, test.minCount)
+		if !slices.Equal(got, all[len(all)-test.want:]) {
+			t.Errorf("%+v: got %d series, want the newest ones in that range", test, len(got))
 		}
 	}
+
 	for range 6 {
 		all = skip(2000, 60)
 	}
@@ -52,10 +58,12 @@ func TestHistoryFromIgnoresOldLastSuccess(t *testing.T) {
 	if from := h.store.View().HistoryFrom(""); from != 0 {
 		t.Errorf("HistoryFrom of an empty history = %d, want 0", from)
 	}
+
 	for _, code := range []int{0, 1, 1, 1, 1} {
 		h.now += hourMillis
 		h.runToEnd("small", code)
 	}
+
 	assertStartsAtRun := func(num uint64) {
 		t.Helper()
 		v := h.store.View()
@@ -66,6 +74,7 @@ func TestHistoryFromIgnoresOldLastSuccess(t *testing.T) {
 			}
 		}
 	}
+
 	assertStartsAtRun(1)
 	second, _ := h.store.View().Run(2)
 	h.now = second.EndedMillis + h.store.View().HistoryLimits().AgeMillis + 1000

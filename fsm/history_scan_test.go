@@ -45,13 +45,17 @@ func TestActiveSinceFindsSameRunsAfterPacking(t *testing.T) {
 		})
 		return nums
 	}
-	for since, want := range map[int64][]uint64{
-		longEndMillis:     {lastShort, endless.Num, awaitingRetry, long.Num},
-		longEndMillis + 1: {lastShort, endless.Num, awaitingRetry},
-		h.now + 1:         {endless.Num, awaitingRetry},
-	} {
-		if got := findActiveSince(packed, since); !slices.Equal(got, want) {
-			t.Errorf("since %d: found %v, want %v", since, got, want)
+	tests := []struct {
+		since int64
+		want  []uint64
+	}{
+		{longEndMillis, []uint64{lastShort, endless.Num, awaitingRetry, long.Num}},
+		{longEndMillis + 1, []uint64{lastShort, endless.Num, awaitingRetry}},
+		{h.now + 1, []uint64{endless.Num, awaitingRetry}},
+	}
+	for _, test := range tests {
+		if got := findActiveSince(packed, test.since); !slices.Equal(got, test.want) {
+			t.Errorf("since %d: found %v, want %v", test.since, got, test.want)
 		}
 	}
 	for _, r := range unpacked.runs.all() {

@@ -172,6 +172,7 @@ func TestPackedTargetsKeepEveryField(t *testing.T) {
 			list[i].State = saltpeter.TargetState(i % 14)
 			list[i].Batch = int32(i%2 - 1)
 			list[i].Code = int32(i - 3)
+
 			// Clocks can go backward, so a start may precede its grant.
 			list[i].StartedMillis = list[i].GrantedMillis - int64(i%3)
 		}
@@ -229,11 +230,13 @@ func TestLateResultUpdatesPackedRun(t *testing.T) {
 		t.Fatalf("first large run unpacked = %t, %d of %d unpacked; want false and at most 300",
 			isUnpacked, h.store.state.runs.unpacked.Len(), h.store.state.runs.Len())
 	}
+
 	before, ref := h.store.View(), saltpeter.TargetRef{Run: first.Num}
 	if got := before.TargetsOfLaunchOnMachine(first.Batches[0].Launch, "web-0"); len(got) != 1 || !got[0].Presumed ||
 		!got[0].Won {
 		t.Fatalf("LaunchedOn = %+v, want one granted target with an assumed result", got)
 	}
+
 	h.report(ref, 1, resultUpdate(1, 0))
 	if got := h.target(ref); got.State != saltpeter.OK || !got.Replaced {
 		t.Errorf("after the late result: target = %+v, want it replaced by ok", got)
@@ -242,6 +245,7 @@ func TestLateResultUpdatesPackedRun(t *testing.T) {
 		t.Errorf("target in an earlier view = %+v, want it still lost", got)
 	}
 	checkConsistent(t, h.store.state)
+
 	unpacked, _, err := readSnapshot(bytes.NewReader(snapshotBytes(t, h.store)), noPacking)
 	if err != nil {
 		t.Fatal(err)
@@ -313,6 +317,7 @@ func TestSnapshotHasNoPackedRowsBeforeRules4(t *testing.T) {
 	h := newHarness(t)
 	h.apply(&Rules3{})
 	h.configure(saltpeter.DefaultSettings(), testJob("j"))
+
 	h.runToEnd("j", 0)
 	kinds := func() (kinds []recordKind) {
 		reader := newRecordReader(stateBytes(t, h.store.state))
@@ -321,11 +326,13 @@ func TestSnapshotHasNoPackedRowsBeforeRules4(t *testing.T) {
 		}
 		return kinds
 	}
+
 	if got := kinds(); slices.Contains(got, kindRows) || !slices.Contains(got, kindPage) ||
 		h.store.state.runs.blocks.Len() != 1 {
 		t.Errorf("before Rules4: records = %v, %d blocks; want pages, no packed rows and 1 block",
 			got, h.store.state.runs.blocks.Len())
 	}
+
 	h.apply(&Rules4{})
 	if got := kinds(); !slices.Contains(got, kindRows) || slices.Contains(got, kindPage) {
 		t.Errorf("under Rules4: records = %v, want packed rows and no pages", got)
@@ -392,6 +399,7 @@ func TestFailedHistoryReadHaltsStore(t *testing.T) {
 	store := New(Options{FS: outlog.NewCrashFS(1), Dir: "/d", Shelf: must(spill.Open(path))})
 	defer store.Close()
 	snap := snapshotBytes(t, newHarnessWithHistory(t, 1).store)
+
 	if err := store.Restore(io.NopCloser(bytes.NewReader(snap))); err != nil {
 		t.Fatal(err)
 	}
@@ -406,6 +414,7 @@ func TestFailedHistoryReadHaltsStore(t *testing.T) {
 		})
 		t.Fatal("the history was read from an empty file")
 	}()
+
 	<-store.Halted()
 	if err := store.Err(); !errors.Is(err, ErrHalted) || !errors.Is(err, io.EOF) {
 		t.Errorf("store.Err() = %v, want ErrHalted and io.EOF", err)

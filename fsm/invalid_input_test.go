@@ -72,22 +72,28 @@ func TestApplySurvivesArbitraryCommands(t *testing.T) {
 
 // Updates are ignored if their numbers would overflow, or if the output store would reject their chunk.
 func TestReportIgnoresOutOfRangeUpdates(t *testing.T) {
-	tests := map[string]saltpeter.Update{
-		"covers all numbers": {Kind: saltpeter.UpdateSkip, Seq: 1, Covers: math.MaxUint64},
-		"skips all bytes":    {Kind: saltpeter.UpdateSkip, Seq: 1, Skipped: math.MaxUint64},
-		"too large":          {Kind: saltpeter.UpdateOutput, Seq: 1, Data: make([]byte, outlog.MaxData+1)},
-		"covers too many":    {Kind: saltpeter.UpdateSkip, Seq: 1, Covers: saltpeter.MaxSkipSpan + 1},
-		"skips too many":     {Kind: saltpeter.UpdateSkip, Seq: 1, Skipped: saltpeter.MaxSkipped + 1},
+	tests := []struct {
+		name   string
+		update saltpeter.Update
+	}{
+		{"covers all numbers", saltpeter.Update{Kind: saltpeter.UpdateSkip, Seq: 1, Covers: math.MaxUint64}},
+		{"skips all bytes", saltpeter.Update{Kind: saltpeter.UpdateSkip, Seq: 1, Skipped: math.MaxUint64}},
+		{"too large", saltpeter.Update{Kind: saltpeter.UpdateOutput, Seq: 1, Data: make([]byte, outlog.MaxData+1)}},
+		{"covers too many", saltpeter.Update{Kind: saltpeter.UpdateSkip, Seq: 1, Covers: saltpeter.MaxSkipSpan + 1}},
+		{"skips too many", saltpeter.Update{Kind: saltpeter.UpdateSkip, Seq: 1, Skipped: saltpeter.MaxSkipped + 1}},
 	}
-	for name, update := range tests {
-		t.Run(name, func(t *testing.T) {
+
+	for _, test := range tests {
+		t.Run(test.name, func(t *testing.T) {
 			h := newHarness(t)
 			h.configure(saltpeter.DefaultSettings(), testJob("j"))
+
 			_, launch := h.launchRun("j", t0+1, "m")
 			h.requestGrant(launch, 0, 1)
-			if resp := h.report(targetRef(launch, 0), 1, update); resp.Next != 1 || resp.Refused != "" {
+			if resp := h.report(targetRef(launch, 0), 1, test.update); resp.Next != 1 || resp.Refused != "" {
 				t.Fatalf("response = %+v, want Next = 1 and no refusal", resp)
 			}
+
 			for _, valid := range []saltpeter.Update{
 				// Covers is ignored here, because it only applies to UpdateSkip.
 				{Kind: saltpeter.UpdateOutput, Seq: 1, Covers: 5, Data: []byte("x")},
@@ -99,6 +105,7 @@ func TestReportIgnoresOutOfRangeUpdates(t *testing.T) {
 				got.LeftOut != saltpeter.MaxSkipped || got.Stored != 1 {
 				t.Fatalf("target = %+v, want the skip capped at MaxSkipSpan and MaxSkipped, 1 byte stored", got)
 			}
+
 			resp := h.report(targetRef(launch, 0), 1, saltpeter.Update{
 				Kind: saltpeter.UpdateResult, Seq: 2 + saltpeter.MaxSkipSpan, Code: math.MaxInt64, Signal: 300,
 			})
@@ -116,18 +123,20 @@ func TestMalformedEntryHaltsStore(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	tests := map[string]struct {
+	tests := []struct {
+		name string
 		data []byte
 		want error
 	}{
-		"no framing":      {[]byte{99}, entry.ErrMalformed},
-		"unknown command": {entry.AppendCommand(nil, []byte{200, 1, 0x80}), ErrUnknownCommand},
-		"unknown version": {entry.AppendCommand(nil, append([]byte{1, 9}, good[2:]...)), ErrUnknownCommand},
-		"cut short":       {entry.AppendCommand(nil, good[:len(good)-1]), ErrHalted},
-		"good, then bad":  {entry.AppendCommand(entry.AppendCommand(nil, good), []byte{1}), ErrHalted},
+		{"no framing", []byte{99}, entry.ErrMalformed},
+		{"unknown command", entry.AppendCommand(nil, []byte{200, 1, 0x80}), ErrUnknownCommand},
+		{"unknown version", entry.AppendCommand(nil, append([]byte{1, 9}, good[2:]...)), ErrUnknownCommand},
+		{"cut short", entry.AppendCommand(nil, good[:len(good)-1]), ErrHalted},
+		{"good, then bad", entry.AppendCommand(entry.AppendCommand(nil, good), []byte{1}), ErrHalted},
 	}
-	for name, test := range tests {
-		t.Run(name, func(t *testing.T) {
+
+	for _, test := range tests {
+		t.Run(test.name, func(t *testing.T) {
 			var changed int
 			store := New(Options{FS: outlog.NewCrashFS(1), Dir: "/d", Changed: func(Change) { changed++ }})
 			got, _ := store.Apply(&raft.Log{Index: 1, Data: test.data}).(error)
@@ -139,6 +148,7 @@ func TestMalformedEntryHaltsStore(t *testing.T) {
 			default:
 				t.Fatal("Halted is not closed")
 			}
+
 			next := &raft.Log{Index: 2, Data: entry.AppendCommand(nil, good)}
 			if err, _ := store.Apply(next).(error); !errors.Is(err, ErrHalted) {
 				t.Fatalf("Apply after halting = %v, want ErrHalted", err)

@@ -11,14 +11,17 @@ import (
 func TestKnownFailureLastsUntilNextSuccess(t *testing.T) {
 	h := newHarness(t)
 	h.configure(saltpeter.DefaultSettings(), testJob("j"))
+
 	markKnown := &MarkKnown{Job: "j", Remark: "disk is ordered"}
 	if r, rejected := h.apply(markKnown).(*Refusal); !rejected || r.Code != saltpeter.CodeConflict {
 		t.Errorf("job without runs: got %+v, want a refusal with CodeConflict", r)
 	}
+
 	h.runToEnd("j", 0)
 	if r, rejected := h.apply(markKnown).(*Refusal); !rejected || !strings.Contains(r.Message, "does not fail") {
 		t.Errorf("job that is ok: got %+v, want a refusal with \"does not fail\"", r)
 	}
+
 	h.runToEnd("j", 1)
 	mustAccept(t, h.apply(markKnown))
 	mustAccept(t, h.apply(markKnown)) // a repeated proposal
@@ -27,6 +30,7 @@ func TestKnownFailureLastsUntilNextSuccess(t *testing.T) {
 		got.Millis == 0 {
 		t.Fatalf("after another failure: Known = %+v, want its remark, actor and time kept", got)
 	}
+
 	s, _, err := readSnapshot(strings.NewReader(string(snapshotBytes(t, h.store))), eagerPacking)
 	if err != nil {
 		t.Fatal(err)
@@ -34,10 +38,12 @@ func TestKnownFailureLastsUntilNextSuccess(t *testing.T) {
 	if j, _ := s.jobs.Get("j"); j.KnownFailure == nil || *j.KnownFailure != *h.jobStatus("j").Known {
 		t.Errorf("after a snapshot: KnownFailure = %+v, want it unchanged", j.KnownFailure)
 	}
+
 	h.runToEnd("j", 0)
 	if got := h.jobStatus("j").Known; got != nil {
 		t.Errorf("after a success: Known = %+v, want nil", got)
 	}
+
 	h.runToEnd("j", 1)
 	mustAccept(t, h.apply(markKnown))
 	mustAccept(t, h.apply(&MarkKnown{Job: "j", Off: true}))

@@ -14,12 +14,14 @@ func TestMarkLateRaisesOneAlert(t *testing.T) {
 	j := notifyingJob("j", 3, "ops")
 	j.FinishWithin, j.Retry = time.Hour, saltpeter.Retry{Times: 1, Delay: 2 * time.Hour}
 	h.configure(saltpeter.DefaultSettings(), j)
+
 	r, launch := h.launchRun("j", h.now/1000+1, "m")
 	lateRuns := func() []uint64 { return h.store.View().LateRuns(h.now, 9) }
 	h.now = r.Tick*1000 + 3599_000
 	if got := lateRuns(); len(got) != 0 {
 		t.Fatalf("late runs before the deadline = %v, want none", got)
 	}
+
 	mustAccept(t, h.applyAsLeader(&MarkLate{Runs: []uint64{r.Num, 99}}))
 	h.assertAlerts()
 	h.endTargets(launch, 1) // the run now awaits its retry
@@ -31,6 +33,7 @@ func TestMarkLateRaisesOneAlert(t *testing.T) {
 	if e := h.store.View().Told()[0]; int64(e.Code) != r.Tick || len(lateRuns()) != 0 {
 		t.Errorf("alert = %+v, late runs = %v; want the run's tick and no late runs left", e, lateRuns())
 	}
+
 	h.now += 2 * 3600_000
 	_, launch = h.launchRetry(r.Num)
 	h.endTargets(launch, 0)
@@ -44,6 +47,7 @@ func TestRunThatFinishesLateRaisesAlert(t *testing.T) {
 	j := notifyingJob("j", 0, "ops")
 	j.FinishWithin = time.Minute
 	h.configure(saltpeter.DefaultSettings(), j)
+
 	run := func(durationMillis int64, leaderChecks bool) {
 		r, launch := h.launchRun("j", h.now/1000+1, "m")
 		h.now = r.Tick*1000 + durationMillis
@@ -53,25 +57,30 @@ func TestRunThatFinishesLateRaisesAlert(t *testing.T) {
 		}
 		h.endTargets(launch, 0)
 	}
+
 	run(59_999, false)
 	h.assertAlerts()
 	run(61_900, false)
 	if e := h.store.View().Told()[0]; e.Text != "finished 2s late" {
 		t.Errorf("alert = %+v, want text \"finished 2s late\"", e)
 	}
+
 	want := []string{"alert-raised late j ops"}
 	run(70_000, false)
 	run(3600_000, false)
 	h.assertAlerts(want...)
+
 	run(10_000, false)
 	want = append(want, "alert-ended late j ops")
 	h.assertAlerts(want...)
+
 	run(70_000, true) // an alert about a run in progress ends with that run
 	want = append(want, "alert-raised late j ops", "alert-ended late j ops")
 	h.assertAlerts(want...)
 	if e := h.store.View().Told()[len(want)-1]; e.Text != "finished 11s late" {
 		t.Errorf("alert = %+v, want text \"finished 11s late\"", e)
 	}
+
 	run(7200_000, false)
 	if e := h.store.View().Told()[len(want)]; e.Text != "finished 1h59m late" {
 		t.Errorf("alert = %+v, want text \"finished 1h59m late\"", e)
@@ -84,15 +93,18 @@ func TestSetAlertsNotifiesOncePerChange(t *testing.T) {
 	settings := saltpeter.DefaultSettings()
 	salt := saltpeter.Alert{Kind: saltpeter.AlertSalt, Text: "no master"}
 	window := saltpeter.Alert{Kind: saltpeter.AlertMaintenance, Name: "all"}
+
 	// No channel is configured yet, so this notifies no one.
 	mustAccept(t, h.applyAsLeader(&SetAlerts{Alerts: []saltpeter.Alert{salt}}))
 	settings.Notify = []string{"ops"}
 	h.configure(settings)
+
 	for range 2 {
 		mustAccept(t, h.applyAsLeader(&SetAlerts{Alerts: []saltpeter.Alert{salt, window}}))
 		h.term++
 	}
 	h.assertAlerts("alert-raised salt  ops", "alert-raised maintenance  ops")
+
 	mustAccept(t, h.applyAsLeader(&SetAlerts{Alerts: []saltpeter.Alert{window}}))
 	h.assertAlerts("alert-raised salt  ops", "alert-raised maintenance  ops", "alert-ended salt  ops")
 	var remaining []saltpeter.JobAlert
@@ -103,6 +115,7 @@ func TestSetAlertsNotifiesOncePerChange(t *testing.T) {
 	if len(remaining) != 1 || remaining[0].Name != "all" || remaining[0].Millis == 0 {
 		t.Errorf("open alerts = %+v, want only the maintenance alert, with its time", remaining)
 	}
+
 	mustReject(t, h.applyAsLeader(&SetAlerts{Alerts: make([]saltpeter.Alert, maxClusterAlerts+1)}),
 		saltpeter.CodeTooLarge)
 }

@@ -27,6 +27,7 @@ func TestOpenWindowLimit(t *testing.T) {
 		}
 		return c
 	}
+
 	for range 2 { // setting the same windows again does not count twice
 		mustAccept(t, h.apply(halfOfLimit("a")))
 		mustAccept(t, h.apply(halfOfLimit("b")))
@@ -48,11 +49,13 @@ func TestManualRunLimits(t *testing.T) {
 	settings := saltpeter.DefaultSettings()
 	settings.HistoryTargets = 150
 	h := newConfiguredHarness(t, settings, job)
+
 	n := 0
 	start := func(machines ...string) any {
 		n++
 		return h.apply(&StartRun{Request: saltpeter.StartRequest{Job: "j", Key: fmt.Sprint(n), Machines: machines}})
 	}
+
 	names := strings.Split(strings.Repeat("m,", 99)+"m", ",")
 	mustAccept(t, start(names...))
 	mustReject(t, start(names...), saltpeter.CodeTooMany)
@@ -61,6 +64,7 @@ func TestManualRunLimits(t *testing.T) {
 	}
 	mustReject(t, start(), saltpeter.CodeTooMany)
 	h.now += 1000
+
 	if res := h.claim("j", t0+1); res.Skip != saltpeter.SkipOverlap {
 		t.Errorf("claim = %+v, want SkipOverlap", res)
 	}

@@ -30,6 +30,7 @@ func TestRebootConfirmsFailureAndSchedulesRetry(t *testing.T) {
 	for _, from := range []saltpeter.TargetState{saltpeter.Granted, saltpeter.Started, saltpeter.Lost} {
 		h := newHarnessWithNewestRules(t)
 		h.configure(saltpeter.DefaultSettings(), retryingJob(1))
+
 		r, launch := h.launchRun("j", t0+1, "a")
 		ref := targetRef(launch, 0)
 		if from == saltpeter.Lost {
@@ -43,6 +44,7 @@ func TestRebootConfirmsFailureAndSchedulesRetry(t *testing.T) {
 				h.report(ref, 1, saltpeter.Update{Kind: saltpeter.UpdateStarted})
 			}
 		}
+
 		h.endByReboot(ref, from)
 		got, _ := h.store.View().Target(ref)
 		run := h.run(r.Num)
@@ -54,6 +56,7 @@ func TestRebootConfirmsFailureAndSchedulesRetry(t *testing.T) {
 		if a := run.Attempt; a.RetryMillis == 0 || a.Dropped != "" {
 			t.Errorf("%s: attempt = %+v, want a retry scheduled", from, a)
 		}
+
 		h.requestGrantWithBootID(launch, "another")
 		if h.target(ref).TwoHosts {
 			t.Errorf("%s: the rebooted machine is marked as two hosts", from)

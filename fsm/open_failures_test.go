@@ -79,6 +79,7 @@ func TestOpenFailureIsClearedOnlyOnItsMachine(t *testing.T) {
 	j := notifyingJob("j", 0, "ops")
 	j.Retry = saltpeter.Retry{Times: 1, Delay: 5 * time.Minute}
 	h.configure(saltpeter.DefaultSettings(), dependentJob("b"), j)
+
 	first := h.launchManually("j", nil, "m1", "m2")
 	h.endTargets(first, 0, 1)
 	h.endTargets(h.launchManually("j", []string{"m1"}), 0)
@@ -86,13 +87,16 @@ func TestOpenFailureIsClearedOnlyOnItsMachine(t *testing.T) {
 		t.Fatalf("after a run on the healthy machine: attempt = %+v, success = %s; want a retry and no",
 			got.Attempt, h.lastEventSuccess())
 	}
+
 	h.now += 300_000
 	next, launch := h.launchRetry(first.Run)
 	h.endTargets(launch, 1)
 	h.assertFailing("j", next.Num, "m2")
+
 	h.endTargets(h.launchManually("j", []string{"m1"}), 0)
 	h.assertFailing("j", next.Num, "m2")
 	h.assertAlerts("alert-raised failed j ops")
+
 	fixed := h.launchManually("j", []string{"m2"})
 	h.endTargets(fixed, 0)
 	h.assertFailing("j", fixed.Run)
@@ -101,6 +105,7 @@ func TestOpenFailureIsClearedOnlyOnItsMachine(t *testing.T) {
 		t.Fatalf("after the failed machine succeeded: success = %s, b after %v; want yes and one start",
 			h.lastEventSuccess(), got)
 	}
+
 	h.endTargets(h.launchManually("j", []string{"m1"}), 0)
 	if h.lastEventSuccess() != "no" || len(h.parentRunIDs("b")) != 1 {
 		t.Error("a single-machine run of a healthy job counted as a success of the whole job")
@@ -114,6 +119,7 @@ func TestRetrySkipsClearedFailures(t *testing.T) {
 	j := notifyingJob("j", 0, "ops")
 	j.Retry = saltpeter.Retry{Times: 1, Delay: 5 * time.Minute}
 	h.configure(saltpeter.DefaultSettings(), j)
+
 	first := h.launchManually("j", nil, "m1", "m2", "m3")
 	h.endTargets(first, 0, 1, 1)
 	h.endTargets(h.launchManually("j", []string{"m2"}), 0)
@@ -122,10 +128,12 @@ func TestRetrySkipsClearedFailures(t *testing.T) {
 	if !slices.Equal(next.Machines, []string{"m3"}) {
 		t.Fatalf("retry machines = %v, want [m3]", next.Machines)
 	}
+
 	h.endTargets(launch, 0)
 	if h.run(next.Num).Text != "3 of 3 machines ok, after a retry" || h.lastEventSuccess() != "yes" {
 		t.Errorf("retry = %+v, want 3 of 3 machines ok and a success event", h.run(next.Num))
 	}
+
 	first = h.launchManually("j", nil, "m1", "m2")
 	h.endTargets(first, 0, 1)
 	h.endTargets(h.launchManually("j", []string{"m2"}), 0)
@@ -165,6 +173,7 @@ func TestOpenFailureStaysOnSkippedMachine(t *testing.T) {
 	j := notifyingJob("j", 0, "ops")
 	j.Overlap = saltpeter.OverlapMachine
 	h.configure(saltpeter.DefaultSettings(), j)
+
 	first := h.launchManually("j", nil, "m1", "m2")
 	h.endTargets(first, 0, 1)
 	hanging := h.launchManually("j", nil, "m1", "m2")
@@ -178,25 +187,27 @@ func TestOpenFailureStaysOnSkippedMachine(t *testing.T) {
 	h.report(targetRef(hanging, 1), 1, resultUpdate(1, 1))
 	h.assertFailing("j", hanging.Run, "m2")
 	h.assertAlerts("alert-raised failed j ops", "alert-raised missed j ops") // three starts have skipped m2
+
 	h.endTargets(h.launchManually("j", nil, "m1", "m2"), 0, 0)
 	h.assertFailing("j", 0)
 	h.assertAlerts("alert-raised failed j ops", "alert-raised missed j ops", "alert-ended missed j ops")
 }
 
 func TestOpenFailuresAfterNextRun(t *testing.T) {
-	for name, c := range map[string]struct {
+	tests := []struct {
+		name    string
 		editJob func(*saltpeter.Job)
 		nextRun func(h *harness)
 		want    []string
 	}{
-		"a success of the whole job settles what it no longer matches": {nil,
+		{"a success of the whole job settles what it no longer matches", nil,
 			func(h *harness) { h.endTargets(h.launchManually("j", nil, "m1"), 0) }, nil},
-		"a failure of it settles the machines that are ok": {nil, func(h *harness) {
+		{"a failure of it settles the machines that are ok", nil, func(h *harness) {
 			h.endTargets(h.launchManually("j", nil, "m1", "m2", "m3"), 1, 0, 1)
 		}, []string{"m1", "m3"}},
-		"a run on two machines settles one and adds the other": {nil,
+		{"a run on two machines settles one and adds the other", nil,
 			func(h *harness) { h.endTargets(h.launchManually("j", []string{"m1", "m2"}), 1, 0) }, []string{"m1", "m3"}},
-		"a machine that doesn't exist is no failure": {nil, func(h *harness) {
+		{"a machine that doesn't exist is no failure", nil, func(h *harness) {
 			h.now += 1000
 			num := h.apply(&StartRun{
 				Request: saltpeter.StartRequest{Job: "j", Key: "typo", Machines: []string{"mm"}},
@@ -208,40 +219,44 @@ func TestOpenFailuresAfterNextRun(t *testing.T) {
 			mustAccept(h.t, h.applyAsLeader(&SetTargets{Run: num, Attempt: "1", Last: true, Machines: []string{"m2"}}))
 			h.endTargets(h.applyAsLeader(&LaunchBatch{Run: num}).(BatchLaunched).Launch, 0)
 		}, []string{"m3"}},
-		"a kill settles nothing": {nil, func(h *harness) {
+		{"a kill settles nothing", nil, func(h *harness) {
 			launch := h.launchManually("j", nil, "m1", "m2", "m3")
 			h.apply(&Kill{Run: launch.Run})
 		}, []string{"m2", "m3"}},
-		"a success that the job puts up with settles all": {func(j *saltpeter.Job) { j.Success = 5000 },
+		{"a success that the job puts up with settles all", func(j *saltpeter.Job) { j.Success = 5000 },
 			func(h *harness) { h.endTargets(h.launchManually("j", nil, "m1", "m2", "m3", "m4"), 0, 1, 1, 0) }, nil},
-		"as many machines as the job asks for are the whole job": {func(j *saltpeter.Job) { j.NumberOfTargets = 3 },
+		{"as many machines as the job asks for are the whole job", func(j *saltpeter.Job) { j.NumberOfTargets = 3 },
 			func(h *harness) { h.endTargets(h.launchManually("j", []string{"m4", "m5", "m6"}), 0, 0, 0) }, nil},
-		"a launch that failed is of the whole job": {nil, func(h *harness) {
+		{"a launch that failed is of the whole job", nil, func(h *harness) {
 			h.now += 1000
 			num := h.apply(&StartRun{Request: saltpeter.StartRequest{Job: "j", Key: "launch"}}).(RunStarted).Run
 			h.applyAsLeader(&EndRun{Run: num, State: saltpeter.RunLaunchFailed})
 			h.endTargets(h.launchManually("j", []string{"m2", "m3"}), 0, 0)
 		}, []string{""}},
-		"until it is known on which machines": {nil, func(h *harness) {
+		{"until it is known on which machines", nil, func(h *harness) {
 			h.now += 1000
 			num := h.apply(&StartRun{Request: saltpeter.StartRequest{Job: "j", Key: "launch"}}).(RunStarted).Run
 			h.applyAsLeader(&EndRun{Run: num, State: saltpeter.RunLaunchFailed})
 			h.endTargets(h.launchManually("j", nil, "m1", "m2", "m3"), 0, 1, 0)
 		}, []string{"m2"}},
-	} {
-		t.Run(name, func(t *testing.T) {
+	}
+
+	for _, test := range tests {
+		t.Run(test.name, func(t *testing.T) {
 			h := newHarnessWithNewestRules(t)
 			j := testJob("j")
-			if c.editJob != nil {
-				c.editJob(j)
+			if test.editJob != nil {
+				test.editJob(j)
 			}
 			h.configure(saltpeter.DefaultSettings(), j)
+
 			h.endTargets(h.launchManually("j", nil, "m1", "m2", "m3"), 0, 1, 1)
 			h.assertFailing("j", 0, "m2", "m3")
-			c.nextRun(h)
-			h.assertFailing("j", 0, c.want...)
+			test.nextRun(h)
+			h.assertFailing("j", 0, test.want...)
+
 			s, _, err := readSnapshot(strings.NewReader(string(snapshotBytes(t, h.store))), eagerPacking)
-			if err != nil || !slices.Equal(s.machinesWithFailures("j"), c.want) {
+			if err != nil || !slices.Equal(s.machinesWithFailures("j"), test.want) {
 				t.Errorf("after a snapshot: wrong failing machines %v, err = %v", s.machinesWithFailures("j"), err)
 			}
 		})
@@ -255,12 +270,14 @@ func TestLateResultClearsOnlyItsOwnFailure(t *testing.T) {
 	j := notifyingJob("j", 0, "ops")
 	j.Retry = saltpeter.Retry{Times: 1, Delay: time.Minute}
 	h.configure(saltpeter.DefaultSettings(), dependentJob("b"), j)
+
 	first := h.launchManually("j", nil, "m1", "m2", "m3")
 	h.endTargets(first, 0, asLost, 1)
 	h.now += 60_000
 	next, launch := h.launchRetry(first.Run)
 	h.endTargets(launch, 0)
 	h.assertFailing("j", next.Num, "m2")
+
 	h.endTargets(h.launchManually("j", []string{"m1"}), 0)
 	h.report(targetRef(first, 1), 2, resultUpdate(1, 0))
 	h.assertFailing("j", next.Num)
@@ -268,6 +285,7 @@ func TestLateResultClearsOnlyItsOwnFailure(t *testing.T) {
 	if got := h.parentRunIDs("b"); len(got) != 1 {
 		t.Errorf("b started after %v, want one start", got)
 	}
+
 	first = h.launchManually("j", nil, "m1", "m2")
 	h.endTargets(first, 0, asLost)
 	newer := h.launchManually("j", []string{"m2"})
@@ -322,6 +340,7 @@ func TestRules3RebuildsOpenFailures(t *testing.T) {
 func TestMissedStartAlertEndsWithWholeJobSuccess(t *testing.T) {
 	h := newHarnessWithNewestRules(t)
 	h.configure(saltpeter.DefaultSettings(), dependentJob("b"), notifyingJob("j", 0, "ops"))
+
 	before := h.launchManually("j", nil, "m1")
 	h.now += 10_000
 	h.applyAsLeader(&ClaimRuns{
@@ -342,6 +361,7 @@ func TestMissedStartAlertEndsWithWholeJobSuccess(t *testing.T) {
 	if got := h.parentRunIDs("b"); !slices.Equal(got, []string{h.run(before.Run).ID}) {
 		t.Errorf("b started after %v, want only after the successful run", got)
 	}
+
 	h.endTargets(h.launchManually("j", nil, "m1"), 0)
 	h.assertAlerts("alert-raised missed j ops", "alert-ended missed j ops")
 }

@@ -23,34 +23,39 @@ func (h *harness) outputBytesOnDisk() int64 { return h.store.Output().Usage().To
 // However many chunks a machine sends, the output store grows only by a bounded amount. Every byte that was sent is
 // counted as either stored or truncated.
 func TestOutputChunksHaveBoundedStorage(t *testing.T) {
-	chunkKinds := map[string]func(seq uint64) saltpeter.Update{
-		"what was left out": func(seq uint64) saltpeter.Update {
+	chunkKinds := []struct {
+		name     string
+		newChunk func(seq uint64) saltpeter.Update
+	}{
+		{"what was left out", func(seq uint64) saltpeter.Update {
 			return saltpeter.Update{Kind: saltpeter.UpdateSkip, Seq: seq, Skipped: 1, AtMillis: 1 << 63}
-		},
-		"a byte each": func(seq uint64) saltpeter.Update {
+		}},
+		{"a byte each", func(seq uint64) saltpeter.Update {
 			return outputUpdate(seq, "x")
-		},
-		"nothing each": func(seq uint64) saltpeter.Update {
+		}},
+		{"nothing each", func(seq uint64) saltpeter.Update {
 			return saltpeter.Update{Kind: saltpeter.UpdateOutput, Seq: seq}
-		},
+		}},
 	}
-	for name, newChunk := range chunkKinds {
-		t.Run(name, func(t *testing.T) {
+
+	for _, test := range chunkKinds {
+		t.Run(test.name, func(t *testing.T) {
 			h, ref := newGrantedTargetWithRules(t, NewestRules())
 			job := h.store.state.definitionByDigest(h.run(ref.Run).Digest).job
 			const sent = 5000
 			before, updates := h.outputBytesOnDisk(), make([]saltpeter.Update, sent)
 			for i := range updates {
-				updates[i] = newChunk(uint64(i) + 1)
+				updates[i] = test.newChunk(uint64(i) + 1)
 			}
 			resp := h.report(ref, 1, updates...)
 			got := h.target(ref)
-			sample := newChunk(1)
+			sample := test.newChunk(1)
 			if size := sample.Skipped + uint64(len(sample.Data)); resp.Next != sent+1 ||
 				got.Stored+got.LeftOut != sent*size {
 				t.Errorf("%d chunks of %d bytes: next %d, %d stored, %d left out; want all accounted for",
 					sent, size, resp.Next, got.Stored, got.LeftOut)
 			}
+
 			maxGrowth := int64(maxStoredChunks(job)*45 + MaxStoredOutput(job))
 			if growth := h.outputBytesOnDisk() - before; growth > maxGrowth {
 				t.Errorf("the store grew by %d bytes, want at most %d", growth, maxGrowth)
@@ -58,6 +63,7 @@ func TestOutputChunksHaveBoundedStorage(t *testing.T) {
 			if r := h.store.state.mutableRun(ref.Run); int64(r.outputSize()) != h.outputBytesOnDisk()-before {
 				t.Errorf("outputSize = %d, want the %d bytes on disk", r.outputSize(), h.outputBytesOnDisk()-before)
 			}
+
 			if resp := h.report(ref, 1, resultUpdate(sent+1, 0)); !resp.Done {
 				t.Errorf("response to the result = %+v, want Done", resp)
 			}
@@ -86,9 +92,14 @@ func TestOutputChunksOfCorrectWrapperAreAllStored(t *testing.T) {
 // Since Rules2, the storage overhead of each chunk counts toward output_total, until its run is deleted. Before Rules2,
 // no node counts it.
 func TestChunkOverheadCountsTowardOutputTotal(t *testing.T) {
-	for name, rules := range map[string]Command{"before": &Rules1{}, "after": &Rules2{}} {
-		t.Run(name, func(t *testing.T) {
-			h, ref := newGrantedTargetWithRules(t, rules)
+	tests := []struct {
+		name  string
+		rules Command
+	}{{"before", &Rules1{}}, {"after", &Rules2{}}}
+
+	for _, test := range tests {
+		t.Run(test.name, func(t *testing.T) {
+			h, ref := newGrantedTargetWithRules(t, test.rules)
 			h.report(ref, 1, outputUpdate(1, "x"), saltpeter.Update{Kind: saltpeter.UpdateSkip, Seq: 2, Skipped: 7})
 			r := h.store.state.mutableRun(ref.Run)
 			key := outputKeyOf(ref)
@@ -101,10 +112,12 @@ func TestChunkOverheadCountsTowardOutputTotal(t *testing.T) {
 				t.Errorf("output size = %d for the run and %d in total, want %d",
 					r.outputSize(), h.store.state.outputBytes, want)
 			}
+
 			s, _, err := readSnapshot(bytes.NewReader(snapshotBytes(t, h.store)), eagerPacking)
 			if err != nil || s.outputBytes != want {
 				t.Errorf("after a snapshot: outputBytes = %d, want %d (err = %v)", s.outputBytes, want, err)
 			}
+
 			h.report(ref, 1, resultUpdate(3, 0))
 			a := &applier{s: h.store.state, env: &Envelope{}, effects: (*outputAndFeedWriter)(h.store)}
 			a.dropRun(h.store.state.mutableRun(ref.Run))
@@ -120,14 +133,17 @@ func TestChunkOverheadCountsTowardOutputTotal(t *testing.T) {
 func TestDecidedGrantMatchesStartTarget(t *testing.T) {
 	h := newHarness(t)
 	h.configure(saltpeter.DefaultSettings(), testJob("j"))
+
 	_, launch := h.launchRun("j", t0+1, "m")
 	settled := func(nonce byte) (GrantResult, bool) {
 		request := newGrantRequest(launch, 0, nonce)
 		return h.store.View().DecidedGrant(request.Ref, &request.Sight, request.Nonce)
 	}
+
 	if _, ok := settled(1); ok {
 		t.Fatal("DecidedGrant decided a request that can still be granted")
 	}
+
 	h.requestGrant(launch, 0, 1)
 	steps := []func(){
 		func() {},
@@ -145,11 +161,13 @@ func TestDecidedGrantMatchesStartTarget(t *testing.T) {
 			}
 		}
 	}
+
 	other := newGrantRequest(launch, 0, 2)
 	other.Sight.BootID = "another"
 	if _, ok := h.store.View().DecidedGrant(other.Ref, &other.Sight, other.Nonce); ok {
 		t.Error("DecidedGrant decided a request from a second host, which must be recorded")
 	}
+
 	other.Sight.Machine = "n"
 	if got, ok := h.store.View().DecidedGrant(other.Ref, &other.Sight, other.Nonce); !ok ||
 		got.Refusal != rejectUnknownLaunch {

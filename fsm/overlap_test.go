@@ -23,6 +23,7 @@ func TestOverlapMachineSkipsOnlyBusyMachine(t *testing.T) {
 	j := testJob("j")
 	j.Overlap = saltpeter.OverlapMachine
 	h.configure(saltpeter.DefaultSettings(), j)
+
 	first, launch := h.launchRun("j", t0+1, "a", "b", "c")
 	h.endTargets(launch, 0, 0)
 	h.requestGrant(launch, 2, 3) // c hangs
@@ -31,17 +32,20 @@ func TestOverlapMachineSkipsOnlyBusyMachine(t *testing.T) {
 		if got := h.targetStates(r.Num); !slices.Equal(got, []string{"a launched", "b launched", "c overlap"}) {
 			t.Fatalf("targets = %v, want a and b launched and c skipped for overlap", got)
 		}
+
 		h.endTargets(launch, 0, 0)
 		if got := h.run(r.Num); got.State != saltpeter.RunOK ||
 			h.target(saltpeter.TargetRef{Run: r.Num, Target: 2}).Text != first.ID+" still goes on here" {
 			t.Fatalf("run = %+v, want it ok with the skipped target naming the first run", got)
 		}
 	}
+
 	emptyRun, _ := h.launchRun("j", t0+4, "c")
 	if got := h.run(emptyRun.Num); got.State != saltpeter.RunNoTargets ||
 		got.Text != "the job still runs on every machine that matched" {
 		t.Errorf("run is %s (%s), want no-targets because every machine is busy", got.State, got.Text)
 	}
+
 	h.applyAsLeader(&EndTargets{
 		Run: launch.Run, Ends: []saltpeter.TargetEnd{{Target: 2, From: saltpeter.Granted, State: saltpeter.Lost}},
 	})
@@ -50,6 +54,7 @@ func TestOverlapMachineSkipsOnlyBusyMachine(t *testing.T) {
 	if got := h.targetStates(afterReconnect.Num); !slices.Equal(got, []string{"c overlap"}) {
 		t.Errorf("reconnected machine: targets = %v, want [c overlap]", got)
 	}
+
 	h.report(targetRef(launch, 2), 3, resultUpdate(1, 0))
 	last, _ := h.launchRun("j", t0+6, "c")
 	if got := h.targetStates(last.Num); !slices.Equal(got, []string{"c launched"}) {
@@ -70,37 +75,42 @@ func TestOverlapSkipsTickOnlyIfWholeJobIsBusy(t *testing.T) {
 			}
 		}
 	}
-	for name, c := range map[string]struct {
+
+	tests := []struct {
+		name          string
 		targets       string // a comma-separated list, or a glob
 		setup         func(h *harness)
 		elapsedMillis int64
 		skipped       bool
 	}{
-		"a run on one machine of all":        {"*", runOnM1, 60_000, false},
-		"a run on the only machine of a job": {"m1", runOnM1, 60_000, true},
-		"a run on one machine of a list":     {"m1,m2", runOnM1, 60_000, false},
-		"a run on all machines of a list": {"m1,m2",
+		{"a run on one machine of all", "*", runOnM1, 60_000, false},
+		{"a run on the only machine of a job", "m1", runOnM1, 60_000, true},
+		{"a run on one machine of a list", "m1,m2", runOnM1, 60_000, false},
+		{"a run on all machines of a list", "m1,m2",
 			func(h *harness) { h.launchManually("j", []string{"m2", "m1"}) }, 60_000, true},
-		"a command that runs on one of all": {"*", func(h *harness) {
+		{"a command that runs on one of all", "*", func(h *harness) {
 			launch := h.launchManually("j", nil, "m1", "m2")
 			h.endTargets(launch, 0)
 			h.requestGrant(launch, 1, 1)
 		}, 60_000, true},
-		"machines of which none has said a word": {"*", launchWithSilentM1(), 60_000, true},
-		"a silent machine, for a second":         {"*", launchWithSilentM1(0), 1000, true},
-		"a silent machine, for long":             {"*", launchWithSilentM1(1), 5000, false},
-	} {
-		t.Run(name, func(t *testing.T) {
+		{"machines of which none has said a word", "*", launchWithSilentM1(), 60_000, true},
+		{"a silent machine, for a second", "*", launchWithSilentM1(0), 1000, true},
+		{"a silent machine, for long", "*", launchWithSilentM1(1), 5000, false},
+	}
+
+	for _, test := range tests {
+		t.Run(test.name, func(t *testing.T) {
 			h := newHarnessWithNewestRules(t)
 			j := testJob("j")
-			j.Targets = strings.Split(c.targets, ",")
+			j.Targets = strings.Split(test.targets, ",")
 			if len(j.Targets) > 1 {
 				j.TargetType = "list"
 			}
 			h.configure(saltpeter.DefaultSettings(), j)
-			c.setup(h)
-			h.now += c.elapsedMillis
-			if got := h.claim("j", h.now/1000); (got.Skip == saltpeter.SkipOverlap) != c.skipped {
+
+			test.setup(h)
+			h.now += test.elapsedMillis
+			if got := h.claim("j", h.now/1000); (got.Skip == saltpeter.SkipOverlap) != test.skipped {
 				t.Errorf("claim = %+v, want SkipOverlap only if the whole job is busy", got)
 			}
 		})
@@ -108,21 +118,24 @@ func TestOverlapSkipsTickOnlyIfWholeJobIsBusy(t *testing.T) {
 }
 
 func TestBatchesStopAfterFailures(t *testing.T) {
-	for name, test := range map[string]struct {
+	tests := []struct {
+		name        string
 		limit       saltpeter.MachineLimit
 		unreachable saltpeter.Share
 		codes       []int
 		stops       bool
 	}{
-		"fewer fail":          {saltpeter.MachineLimit{Machines: 2}, 0, []int{0, 1}, false},
-		"so many fail":        {saltpeter.MachineLimit{Machines: 2}, 0, []int{1, asUnreachable}, true},
-		"exactly the share":   {saltpeter.MachineLimit{Share: 2500}, 0, []int{0, 1}, true},
-		"less than the share": {saltpeter.MachineLimit{Share: 2600}, 0, []int{0, 1}, false},
-		"unreachable ones are ignored": {saltpeter.MachineLimit{Machines: 1}, saltpeter.FullShare,
+		{"fewer fail", saltpeter.MachineLimit{Machines: 2}, 0, []int{0, 1}, false},
+		{"so many fail", saltpeter.MachineLimit{Machines: 2}, 0, []int{1, asUnreachable}, true},
+		{"exactly the share", saltpeter.MachineLimit{Share: 2500}, 0, []int{0, 1}, true},
+		{"less than the share", saltpeter.MachineLimit{Share: 2600}, 0, []int{0, 1}, false},
+		{"unreachable ones are ignored", saltpeter.MachineLimit{Machines: 1}, saltpeter.FullShare,
 			[]int{0, asUnreachable}, false},
-		"no limit": {saltpeter.MachineLimit{}, 0, []int{1, 1}, false},
-	} {
-		t.Run(name, func(t *testing.T) {
+		{"no limit", saltpeter.MachineLimit{}, 0, []int{1, 1}, false},
+	}
+
+	for _, test := range tests {
+		t.Run(test.name, func(t *testing.T) {
 			h := newHarness(t)
 			mustAccept(t, h.apply(NewestRules()))
 			j := testJob("j")
@@ -130,6 +143,7 @@ func TestBatchesStopAfterFailures(t *testing.T) {
 			j.StopAfter = test.limit
 			j.Unreachable = test.unreachable
 			h.configure(saltpeter.DefaultSettings(), j)
+
 			h.now = (t0 + 1) * 1000
 			num := h.claim("j", t0+1).Run
 			mustAccept(t, h.applyAsLeader(&SetTargets{
@@ -141,6 +155,7 @@ func TestBatchesStopAfterFailures(t *testing.T) {
 			if (again == nil) != (next == nil) || (next == nil) != test.stops {
 				t.Fatalf("next batch = %+v, repeated = %+v; want both nil only if the run stops", next, again)
 			}
+
 			if !test.stops {
 				return
 			}
@@ -158,18 +173,22 @@ func TestBatchesStopAfterFailures(t *testing.T) {
 // A machine that reports that it does not match the job's targets does not count for the run, with or without a
 // wrapper. Before Rules2, it counts as not started.
 func TestUnmatchedMachinesDoNotCount(t *testing.T) {
-	for name, test := range map[string]struct {
+	tests := []struct {
+		name  string
 		rules Command
 		state saltpeter.TargetState
 		run   saltpeter.RunState
 	}{
-		"older rules": {&Rules1{}, saltpeter.NotStarted, saltpeter.RunFailed},
-		"newer rules": {&Rules2{}, saltpeter.Unmatched, saltpeter.RunOK},
-	} {
-		t.Run(name, func(t *testing.T) {
+		{"older rules", &Rules1{}, saltpeter.NotStarted, saltpeter.RunFailed},
+		{"newer rules", &Rules2{}, saltpeter.Unmatched, saltpeter.RunOK},
+	}
+
+	for _, test := range tests {
+		t.Run(test.name, func(t *testing.T) {
 			h := newHarness(t)
 			h.apply(test.rules)
 			h.configure(saltpeter.DefaultSettings(), testJob("j"))
+
 			end := func(launch *saltpeter.Launch, target uint32) {
 				h.applyAsLeader(&EndTargets{
 					Run: launch.Run,
@@ -177,11 +196,13 @@ func TestUnmatchedMachinesDoNotCount(t *testing.T) {
 						{Target: target, From: saltpeter.Launched, State: saltpeter.Unmatched, Text: "no"},
 					},
 				})
+
 				// Under the old rules, the proposer sends NotStarted instead.
 				if test.state == saltpeter.NotStarted {
 					if got := h.target(targetRef(launch, int(target))); got.State != saltpeter.Launched {
 						t.Errorf("target = %+v, want Unmatched ignored under the old rules", got)
 					}
+
 					h.applyAsLeader(&EndTargets{
 						Run: launch.Run,
 						Ends: []saltpeter.TargetEnd{
@@ -190,6 +211,7 @@ func TestUnmatchedMachinesDoNotCount(t *testing.T) {
 					})
 				}
 			}
+
 			r, launch := h.launchRun("j", t0+1, "a", "b")
 			end(launch, 1)
 			h.endTargets(launch, 0)
@@ -197,12 +219,14 @@ func TestUnmatchedMachinesDoNotCount(t *testing.T) {
 			if b := h.target(targetRef(launch, 1)); b.State != test.state || b.Text != "no" || got.State != test.run {
 				t.Errorf("with a wrapper: wrong state for the run (%s) or the unmatched target %+v", got.State, b)
 			}
+
 			r, launch = h.launchRun("j", t0+2, "c")
 			end(launch, 0)
 			if got := h.run(r.Num); test.run == saltpeter.RunOK &&
 				(got.State != saltpeter.RunNoTargets || got.Text != "no machine matched by its own data") {
 				t.Errorf("only machine unmatched: run is %s (%s), want no-targets", got.State, got.Text)
 			}
+
 			_, launch = h.launchRun("j", t0+3, "d")
 			h.requestGrant(launch, 0, 9)
 			h.report(targetRef(launch, 0), 9, saltpeter.Update{

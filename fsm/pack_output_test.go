@@ -101,21 +101,23 @@ func (f packFixture) restoreFrom(parts []RestorePart) {
 
 func TestPackedOutput(t *testing.T) {
 	const largeTotal = 1 << 20
-	for name, c := range map[string]struct {
+	tests := []struct {
+		name  string
 		total int64
 		steps func(f packFixture)
 	}{
-		"comes twice, then a lost machine sends more": {largeTotal, func(f packFixture) {
+		{"comes twice, then a lost machine sends more", largeTotal, func(f packFixture) {
 			parts := f.buildParts()
 			f.applyParts(parts[:2])
 			f.applyParts(parts[1:2])
 			f.applyParts(parts[2:])
 			f.applyParts(parts)
 			f.assertOutput(1, machineOutput, machineOutput)
+
 			f.reportLateOutput()
 			f.assertOutput(2, machineOutput, machineOutput+"late")
 		}},
-		"is overtaken by late output": {largeTotal, func(f packFixture) {
+		{"is overtaken by late output", largeTotal, func(f packFixture) {
 			parts := f.buildParts()
 			f.applyParts(parts[:2])
 			f.reportLateOutput()
@@ -124,46 +126,46 @@ func TestPackedOutput(t *testing.T) {
 			f.applyParts(f.buildParts())
 			f.assertOutput(1, machineOutput, machineOutput+"late")
 		}},
-		"lacks a part": {largeTotal, func(f packFixture) {
+		{"lacks a part", largeTotal, func(f packFixture) {
 			f.applyParts(slices.Delete(f.buildParts(), 1, 2))
 			f.assertOutput(11, machineOutput, machineOutput)
 		}},
-		"comes from a deposed leader": {largeTotal, func(f packFixture) {
+		{"comes from a deposed leader", largeTotal, func(f packFixture) {
 			env := f.envelope()
 			env.Term, f.term = f.term, f.term+1
 			mustReject(f.t, f.applyWith(env, &PackOutput{Parts: f.buildParts()}), saltpeter.CodeNoLeader)
 			f.assertOutput(10, machineOutput, machineOutput)
 		}},
-		"is overtaken by retention": {2000, func(f packFixture) {
+		{"is overtaken by retention", 2000, func(f packFixture) {
 			parts := f.buildParts()
 			f.apply(&Retain{})
 			f.applyParts(parts)
 			f.assertOutput(0, "", "")
 		}},
-		"counts with its packed size": {2000, func(f packFixture) {
+		{"counts with its packed size", 2000, func(f packFixture) {
 			f.applyParts(f.buildParts())
 			f.apply(&Retain{})
 			f.assertOutput(1, machineOutput, machineOutput)
 		}},
-		"is dropped": {100, func(f packFixture) {
+		{"is dropped", 100, func(f packFixture) {
 			f.applyParts(f.buildParts())
 			f.apply(&Retain{})
 			f.reportLateOutput()
 			f.assertOutput(1, "", "late")
 		}},
-		"stays packed in a backup": {largeTotal, func(f packFixture) {
+		{"stays packed in a backup", largeTotal, func(f packFixture) {
 			f.applyParts(f.buildParts())
 			f.reportLateOutput()
 			f.restoreFrom(backupParts(f.t, f.store, true))
 			f.assertOutput(2, machineOutput, machineOutput+"late")
 		}},
-		"is kept by the restore of an earlier backup without output": {largeTotal, func(f packFixture) {
+		{"is kept by the restore of an earlier backup without output", largeTotal, func(f packFixture) {
 			saved := backupParts(f.t, f.store, false)
 			f.applyParts(f.buildParts())
 			f.restoreFrom(saved)
 			f.assertOutput(1, machineOutput, machineOutput)
 		}},
-		"is overtaken by a restore": {largeTotal, func(f packFixture) {
+		{"is overtaken by a restore", largeTotal, func(f packFixture) {
 			parts := f.buildParts()
 			f.applyParts(parts[:2])
 			f.restoreFrom(backupParts(f.t, f.store, true))
@@ -172,10 +174,12 @@ func TestPackedOutput(t *testing.T) {
 			f.applyParts(f.buildParts())
 			f.assertOutput(1, machineOutput, machineOutput)
 		}},
-	} {
-		t.Run(name, func(t *testing.T) {
-			f := newPackFixture(t, c.total)
-			c.steps(f)
+	}
+
+	for _, test := range tests {
+		t.Run(test.name, func(t *testing.T) {
+			f := newPackFixture(t, test.total)
+			test.steps(f)
 			loaded := storeFromSnapshot(t, outlog.NewCrashFS(1), "/d", snapshotBytes(t, f.store))
 			if loaded.state.outputBytes != f.store.state.outputBytes ||
 				loaded.SnapshotSize() != f.store.SnapshotSize() || loaded.SnapshotSize() == 0 {
@@ -201,6 +205,7 @@ func TestDiskSizeRaisesOnlyDefaultOutputTotal(t *testing.T) {
 		settings.Written = []byte(c.written)
 		h.apply(c.rules)
 		h.configure(settings)
+
 		if s := h.store.state; s.outputLimitFor(&Retain{Output: 3 * defaultTotal}) != c.want ||
 			s.outputLimitFor(&Retain{Output: 5}) != 5 {
 			t.Errorf("%T with %s: output limit = %d, want only the default total raised",

@@ -75,9 +75,11 @@ func TestPlannedStartBecomesRunOnlyWhenDue(t *testing.T) {
 	if due, next := h.store.View().DuePlannedStarts(h.now, 10); len(due) > 0 || next != plannedAt*1000 {
 		t.Fatalf("due = %q, next = %d, want only the planned time", due, next)
 	}
+
 	if h.startPlanned(id, plannedAt*1000-1) != nil {
 		t.Fatal("the run was created early")
 	}
+
 	edited := plannedJob()
 	edited.Command = "new"
 	h.configure(saltpeter.DefaultSettings(), edited)
@@ -90,6 +92,7 @@ func TestPlannedStartBecomesRunOnlyWhenDue(t *testing.T) {
 	if def, _ := h.store.View().Definition(r.Digest); def.Command != "new" {
 		t.Errorf("the run has the command %q, want the current one", def.Command)
 	}
+
 	h.term++
 	h.startPlanned(id, h.now+1)
 	if h.store.state.LastRun != r.Num || len(h.store.View().PlannedStarts("")) > 0 {
@@ -136,7 +139,8 @@ func TestPlannedStartIsSkippedWithReason(t *testing.T) {
 			h.configure(saltpeter.DefaultSettings(), j)
 		}
 	}
-	for _, c := range []struct {
+
+	tests := []struct {
 		text       string
 		reason     saltpeter.SkipReason
 		lateMillis int64
@@ -160,19 +164,22 @@ func TestPlannedStartIsSkippedWithReason(t *testing.T) {
 		{"maintenance of", saltpeter.SkipMaintenance, 0, func(h *harness) {
 			h.apply(&SetWindow{Window: saltpeter.Window{Scope: saltpeter.ScopeAll}})
 		}},
-	} {
-		t.Run(c.text, func(t *testing.T) {
+	}
+
+	for _, test := range tests {
+		t.Run(test.text, func(t *testing.T) {
 			h := newPlanningHarness(t)
 			id := h.plan("k")
-			c.prevent(h)
-			if r := h.startPlanned(id, plannedAt*1000+c.lateMillis); r != nil {
+			test.prevent(h)
+			if r := h.startPlanned(id, plannedAt*1000+test.lateMillis); r != nil {
 				t.Fatalf("run = %+v, want none", r)
 			}
+
 			h.startPlanned(id, h.now)
-			h.assertDropped(id, saltpeter.StartSkipped, c.text, "ops")
+			h.assertDropped(id, saltpeter.StartSkipped, test.text, "ops")
 			skips := h.store.View().Skips("j")
-			if len(skips) != 1 || skips[0].Reason != c.reason || !strings.Contains(skips[0].Detail, id) {
-				t.Fatalf("skips = %+v, want one for %s that names %s", skips, c.reason, id)
+			if len(skips) != 1 || skips[0].Reason != test.reason || !strings.Contains(skips[0].Detail, id) {
+				t.Fatalf("skips = %+v, want one for %s that names %s", skips, test.reason, id)
 			}
 			if p, _ := h.store.View().PlannedStart(id); p.Request.Parameters["V"] != "14" {
 				t.Errorf("request = %+v, want it kept, so that users can plan it again", p.Request)
@@ -180,10 +187,12 @@ func TestPlannedStartIsSkippedWithReason(t *testing.T) {
 			if skips[0].Last != plannedAt {
 				t.Errorf("the skip is dated %d, want the planned time %d", skips[0].Last, plannedAt)
 			}
+
 			loaded, _, err := readSnapshot(bytes.NewReader(snapshotBytes(t, h.store)), eagerPacking)
 			if err != nil || (&View{loaded}).Skips("j")[0].PlannedStart != id {
 				t.Errorf("load the snapshot: %v, or its skip doesn't name %s", err, id)
 			}
+
 			mustReject(t, h.apply(&CancelPlannedStart{ID: id}), saltpeter.CodeConflict)
 		})
 	}

@@ -446,13 +446,19 @@ func TestLateRunDoesNotRepeatFailure(t *testing.T) {
 }
 
 func TestLostMachineBlocksJobThatPicksMachines(t *testing.T) {
-	for name, release := range map[string]func(*harness, *saltpeter.Launch){
-		"its result":  func(h *harness, lost *saltpeter.Launch) { h.report(targetRef(lost, 0), 1, resultUpdate(1, 1)) },
-		"a kill":      func(h *harness, lost *saltpeter.Launch) { mustAccept(h.t, h.apply(&Kill{Run: lost.Run})) },
-		"a reboot":    func(h *harness, lost *saltpeter.Launch) { h.endByReboot(targetRef(lost, 0), saltpeter.Lost) },
-		"the timeout": func(h *harness, _ *saltpeter.Launch) { h.now += 2 * time.Hour.Milliseconds() },
-	} {
-		t.Run(name, func(t *testing.T) {
+	tests := []struct {
+		name    string
+		release func(*harness, *saltpeter.Launch)
+	}{
+		{"its result", func(h *harness, lost *saltpeter.Launch) {
+			h.report(targetRef(lost, 0), 1, resultUpdate(1, 1))
+		}},
+		{"a kill", func(h *harness, lost *saltpeter.Launch) { mustAccept(h.t, h.apply(&Kill{Run: lost.Run})) }},
+		{"a reboot", func(h *harness, lost *saltpeter.Launch) { h.endByReboot(targetRef(lost, 0), saltpeter.Lost) }},
+		{"the timeout", func(h *harness, _ *saltpeter.Launch) { h.now += 2 * time.Hour.Milliseconds() }},
+	}
+	for _, test := range tests {
+		t.Run(test.name, func(t *testing.T) {
 			h := newReportingHarness(t, func(j *saltpeter.Job) {
 				j.NumberOfTargets = 1
 				j.Timeout = time.Hour
@@ -468,7 +474,7 @@ func TestLostMachineBlocksJobThatPicksMachines(t *testing.T) {
 			}
 			h.assertReports("failed m1", "blocked m1")
 
-			release(h, lost)
+			test.release(h, lost)
 			h.endTargets(h.launchManually("j", nil, "m2"), 0)
 			h.assertReports("over")
 		})

@@ -98,22 +98,26 @@ func TestNoRetryAfterStartWithin(t *testing.T) {
 	j := testJob("j")
 	j.StartWithin, j.Retry = time.Minute, saltpeter.Retry{Times: 5, Delay: 50 * time.Second}
 	h.configure(saltpeter.DefaultSettings(), j)
+
 	_, launch := h.launchRun("j", t0+1, "a")
 	if deadline, reason := h.store.View().StartBy(launch.Run); deadline != (t0+61)*1000 ||
 		!strings.Contains(reason, "1m") {
 		t.Errorf("StartBy = %d, %s; want t0+61 and a reason naming 1m", deadline, reason)
 	}
+
 	h.endTargets(launch, 1)
 	first := h.run(launch.Run)
 	if first.Attempt == nil || first.Attempt.RetryMillis == 0 {
 		t.Fatalf("attempt = %+v, want a retry scheduled", first.Attempt)
 	}
+
 	h.now = first.Attempt.RetryMillis
 	h.applyAsLeader(&RetryRuns{Runs: []uint64{launch.Run}})
 	retry, ok := h.store.View().RunByID(h.run(launch.Run).Attempt.Next)
 	if !ok {
 		t.Fatal("the retry run was not found")
 	}
+
 	mustAccept(t, h.applyAsLeader(&EndRun{Run: retry.Num, State: saltpeter.RunLaunchFailed, Text: "x"}))
 	if got := h.run(retry.Num).Attempt; got.RetryMillis != 0 || !strings.Contains(got.Dropped, "start_within") {
 		t.Errorf("attempt = %+v, want the retry dropped because of start_within", got)
@@ -132,6 +136,7 @@ func TestAfterAllAndAfterFailure(t *testing.T) {
 	a.Retry = saltpeter.Retry{Times: 1}
 	both.AfterAll, ticket.AfterFailure = []string{"a", "b"}, "a"
 	h.configure(saltpeter.DefaultSettings(), a, b, both, ticket)
+
 	tick := int64(t0)
 	run := func(job string, code int) uint64 {
 		t.Helper()
@@ -141,29 +146,36 @@ func TestAfterAllAndAfterFailure(t *testing.T) {
 		h.endTargets(launch, code)
 		return launch.Run
 	}
+
 	countRuns := func(job string) (n int) {
 		h.store.View().RunsOfJob(job, 0, func(*saltpeter.Run) bool { n++; return true })
 		return n
 	}
-	for i, step := range []struct {
+
+	steps := []struct {
 		job  string
 		code int
 		want int
-	}{{"a", 0, 0}, {"a", 0, 0}, {"b", 0, 1}, {"b", 0, 1}, {"b", 1, 1}, {"a", 0, 2}} {
+	}{{"a", 0, 0}, {"a", 0, 0}, {"b", 0, 1}, {"b", 0, 1}, {"b", 1, 1}, {"a", 0, 2}}
+
+	for i, step := range steps {
 		run(step.job, step.code)
 		if got := countRuns("both"); got != step.want {
 			t.Errorf("after step %d: job both started %d times, want %d", i, got, step.want)
 		}
+
 		// End the job's own runs, so that they don't block its next start.
 		h.store.View().RunsOfJob("both", 0, func(r *saltpeter.Run) bool {
 			h.applyAsLeader(&EndRun{Run: r.Num, State: saltpeter.RunNoTargets})
 			return true
 		})
 	}
+
 	failed := run("a", 1)
 	if countRuns("ticket") != 0 {
 		t.Error("ticket started while a retry is pending")
 	}
+
 	h.now = h.run(failed).Attempt.RetryMillis
 	h.applyAsLeader(&RetryRuns{Runs: []uint64{failed}})
 	retry, _ := h.store.View().RunByID(h.run(failed).Attempt.Next)
@@ -186,6 +198,7 @@ func TestMissedStartTriggersAfterFailureJobs(t *testing.T) {
 	a, ticket := testJob("a"), testJob("ticket")
 	ticket.AfterFailure = "a"
 	h.configure(saltpeter.DefaultSettings(), a, ticket)
+
 	h.now += 100_000
 	status, _ := h.store.View().Job("a")
 	h.applyAsLeader(&ClaimRuns{
@@ -233,11 +246,13 @@ func TestQueueIgnoresRunsOnOtherMachines(t *testing.T) {
 	j := testJob("j")
 	j.Queue, j.Retry = saltpeter.QueueReplace, saltpeter.Retry{Times: 1}
 	h.configure(saltpeter.DefaultSettings(), j)
+
 	start := func(key string, machines ...string) uint64 {
 		return h.apply(&StartRun{
 			Request: saltpeter.StartRequest{Job: "j", Key: key, Machines: machines},
 		}).(RunStarted).Run
 	}
+
 	launchAndGrant := func(run uint64, machines ...string) *saltpeter.Launch {
 		t.Helper()
 		mustAccept(t, h.applyAsLeader(&SetTargets{Run: run, Attempt: "1", Last: true, Machines: machines}))
@@ -247,6 +262,7 @@ func TestQueueIgnoresRunsOnOtherMachines(t *testing.T) {
 		}
 		return launch
 	}
+
 	first := launchAndGrant(start("1", "a", "b"), "a", "b")
 	other := launchAndGrant(start("2", "c"), "c")
 	h.endTargets(first, 1, 0)
@@ -257,11 +273,13 @@ func TestQueueIgnoresRunsOnOtherMachines(t *testing.T) {
 	if h.run(other.Run).KilledBy != "" || h.store.View().Held(retry.Num) != nil {
 		t.Fatalf("a retry on %v killed or waits for the run on c", retry.Machines)
 	}
+
 	launchAndGrant(retry.Num, "a")
 	all := start("3")
 	if h.run(other.Run).KilledBy == "" || h.run(retry.Num).KilledBy == "" {
 		t.Error("a start on all machines did not replace both partial runs")
 	}
+
 	h.report(targetRef(other, 0), 1, saltpeter.Update{
 		Kind: saltpeter.UpdateResult, Seq: 1, Code: 143, Cause: saltpeter.EndKill,
 	})

@@ -49,31 +49,36 @@ func (h *harness) startMaintenance(machine string) {
 
 func TestReplaceKillsOnlyWhereItStarts(t *testing.T) {
 	all := []string{"m1", "m2", "m3"}
-	for name, c := range map[string]struct {
+	tests := []struct {
+		name                               string
 		named, matched, maintained, killed []string
 	}{
-		"all machines":      {matched: all, killed: all},
-		"one machine":       {named: []string{"m2"}, matched: []string{"m2"}, killed: []string{"m2"}},
-		"no longer matched": {matched: []string{"m3", "m4"}, killed: []string{"m3"}},
-		"some maintained":   {matched: all, maintained: []string{"m1"}, killed: []string{"m2", "m3"}},
-		"all maintained":    {matched: all, maintained: all},
-	} {
-		forOldAndNewRules(t, func(t *testing.T, h *harness, isRules5 bool) {
-			first := h.runReplaceableJob(0, all...)
-			for _, machine := range c.maintained {
-				h.startMaintenance(machine)
-			}
-			h.startOn(c.named, c.matched...)
-			want := all
-			if isRules5 {
-				want = c.killed
-			}
-			if got := h.machinesBeingKilled(first); !slices.Equal(got, want) {
-				t.Errorf("%s: kills on %q, want %q", name, got, want)
-			}
-			if killed := h.run(first.Run).KilledBy != ""; killed != (len(want) == len(all)) {
-				t.Errorf("%s: whole run marked as killed = %t, want true only if all machines are", name, killed)
-			}
+		{name: "all machines", matched: all, killed: all},
+		{name: "one machine", named: []string{"m2"}, matched: []string{"m2"}, killed: []string{"m2"}},
+		{name: "no longer matched", matched: []string{"m3", "m4"}, killed: []string{"m3"}},
+		{name: "some maintained", matched: all, maintained: []string{"m1"}, killed: []string{"m2", "m3"}},
+		{name: "all maintained", matched: all, maintained: all},
+	}
+
+	for _, test := range tests {
+		t.Run(test.name, func(t *testing.T) {
+			forOldAndNewRules(t, func(t *testing.T, h *harness, isRules5 bool) {
+				first := h.runReplaceableJob(0, all...)
+				for _, machine := range test.maintained {
+					h.startMaintenance(machine)
+				}
+				h.startOn(test.named, test.matched...)
+				want := all
+				if isRules5 {
+					want = test.killed
+				}
+				if got := h.machinesBeingKilled(first); !slices.Equal(got, want) {
+					t.Errorf("kills on %q, want %q", got, want)
+				}
+				if killed := h.run(first.Run).KilledBy != ""; killed != (len(want) == len(all)) {
+					t.Errorf("whole run marked as killed = %t, want true only if all machines are", killed)
+				}
+			})
 		})
 	}
 }

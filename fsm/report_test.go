@@ -35,29 +35,32 @@ func (h *harness) markLost(ref saltpeter.TargetRef) {
 func TestReportDeclined(t *testing.T) {
 	declined := saltpeter.Update{Kind: saltpeter.UpdateDeclined, Text: "too late"}
 	kill := saltpeter.Update{Kind: saltpeter.UpdateDeclined, Cause: saltpeter.EndKill}
-	tests := map[string]struct {
+
+	tests := []struct {
+		name   string
 		setup  func(h *harness, ref saltpeter.TargetRef)
 		update saltpeter.Update
 		want   saltpeter.TargetState
 	}{
-		"after the grant":   {func(*harness, saltpeter.TargetRef) {}, declined, saltpeter.NotStarted},
-		"because of a kill": {func(*harness, saltpeter.TargetRef) {}, kill, saltpeter.Killed},
-		"after silence": {func(h *harness, ref saltpeter.TargetRef) { h.markLost(ref) }, declined,
+		{"after the grant", func(*harness, saltpeter.TargetRef) {}, declined, saltpeter.NotStarted},
+		{"because of a kill", func(*harness, saltpeter.TargetRef) {}, kill, saltpeter.Killed},
+		{"after silence", func(h *harness, ref saltpeter.TargetRef) { h.markLost(ref) }, declined,
 			saltpeter.NotStarted},
-		"killed in silence": {func(h *harness, ref saltpeter.TargetRef) { h.markLost(ref) }, kill, saltpeter.Killed},
-		"after it started": {func(h *harness, ref saltpeter.TargetRef) {
+		{"killed in silence", func(h *harness, ref saltpeter.TargetRef) { h.markLost(ref) }, kill, saltpeter.Killed},
+		{"after it started", func(h *harness, ref saltpeter.TargetRef) {
 			h.report(ref, 1, saltpeter.Update{Kind: saltpeter.UpdateStarted})
 		}, declined, saltpeter.Started},
-		"after output": {func(h *harness, ref saltpeter.TargetRef) {
+		{"after output", func(h *harness, ref saltpeter.TargetRef) {
 			h.report(ref, 1, saltpeter.Update{Kind: saltpeter.UpdateOutput, Seq: 1})
 		}, declined, saltpeter.Started},
-		"after it came back": {func(h *harness, ref saltpeter.TargetRef) {
+		{"after it came back", func(h *harness, ref saltpeter.TargetRef) {
 			h.markLost(ref)
 			h.report(ref, 1, saltpeter.Update{Kind: saltpeter.UpdateStarted})
 		}, declined, saltpeter.Lost},
 	}
-	for name, test := range tests {
-		t.Run(name, func(t *testing.T) {
+
+	for _, test := range tests {
+		t.Run(test.name, func(t *testing.T) {
 			h, ref := newGrantedTarget(t)
 			test.setup(h, ref)
 			resp := h.report(ref, 1, test.update)
@@ -93,6 +96,7 @@ func TestReportIsIdempotent(t *testing.T) {
 			Updates: []saltpeter.Update{{Kind: saltpeter.UpdateOutput, Seq: seq, Data: []byte{byte('0' + seq)}}},
 		}
 	}
+
 	// Nothing is accepted after a gap. Otherwise a repeat of this command would accept more than the original did.
 	c := &Report{Reports: []saltpeter.Report{outputReport(2), outputReport(1)}}
 	for range 2 {
@@ -106,6 +110,7 @@ func TestReportIsIdempotent(t *testing.T) {
 			t.Fatalf("responses = %+v, want Next = 3 for both", resp)
 		}
 	}
+
 	soft := saltpeter.Update{Kind: saltpeter.UpdateSoftTimeout, Text: "slow"}
 	remark := saltpeter.Update{Kind: saltpeter.UpdateRemark, Text: "look"}
 	h.report(ref, 1, soft, remark)
@@ -133,6 +138,7 @@ func TestReportResultStates(t *testing.T) {
 		{saltpeter.Update{Code: 0, Cause: saltpeter.EndTimeout}, saltpeter.TimedOut, 124},
 		{saltpeter.Update{Code: 0, Cause: saltpeter.EndKill}, saltpeter.Killed, 143},
 	}
+
 	for _, test := range tests {
 		t.Run(fmt.Sprintf("%d cause %d", test.update.Code, test.update.Cause), func(t *testing.T) {
 			h, ref := newGrantedTarget(t)
@@ -157,6 +163,7 @@ func TestReconnectedTargetCanBeKilled(t *testing.T) {
 	if next.Run != ref.Run || h.jobStatus("j").Active != 0 {
 		t.Fatalf("got %+v, want the same run and no active runs", next)
 	}
+
 	h.now += 10_000
 	for range 2 {
 		h.report(ref, 1, saltpeter.Update{Kind: saltpeter.UpdateStarted})
@@ -164,18 +171,22 @@ func TestReconnectedTargetCanBeKilled(t *testing.T) {
 			t.Fatalf("run = %+v, want it failed but active, with 1 reconnected machine", r)
 		}
 	}
+
 	if got := h.apply(&Kill{Run: ref.Run}); got != (KillResult{Pending: 1}) || !h.target(ref).Killing {
 		t.Fatalf("Kill of a reconnected machine = %+v, want 1 pending", got)
 	}
+
 	if resp := h.report(ref, 1); !resp.Kill {
 		t.Fatalf("response = %+v, want Kill set for the grant holder", resp)
 	}
+
 	resp := h.report(ref, 1, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 1, Cause: saltpeter.EndKill})
 	got, r := h.target(ref), h.run(ref.Run)
 	if resp.Kill || !got.Replaced || got.Killing || got.Text != "" || r.State != saltpeter.RunKilled || r.Backs != 0 ||
 		r.EndedMillis != first.EndedMillis || h.jobStatus("j").Active != 0 {
 		t.Fatalf("target = %+v, run = %+v; want the run killed and inactive, its end time unchanged", got, r)
 	}
+
 	var results, replacements, ends int
 	for _, e := range h.events() {
 		results += boolToInt(e.Type == saltpeter.EventMachineResult)
@@ -185,6 +196,7 @@ func TestReconnectedTargetCanBeKilled(t *testing.T) {
 	if results != 2 || replacements != 1 || ends != 1 {
 		t.Fatalf("got %d results, %d replacements, %d run ends; want 2, 1, 1", results, replacements, ends)
 	}
+
 	h.now++
 	mustReject(t, h.apply(&Kill{Run: ref.Run}), saltpeter.CodeConflict)
 }
@@ -210,26 +222,35 @@ func TestNotStartedTargetIsNeverGranted(t *testing.T) {
 func TestMismatchedGrantRequestsAreRejected(t *testing.T) {
 	h := newHarness(t)
 	h.configure(saltpeter.DefaultSettings(), testJob("j"))
+
 	_, launch := h.launchRun("j", t0+1, "m", "n")
-	tests := map[string]func(*saltpeter.GrantRequest){
-		"another machine": func(request *saltpeter.GrantRequest) { request.Sight.Machine = "n" },
-		"another launch":  func(request *saltpeter.GrantRequest) { request.Sight.Launch++ },
-		"another run":     func(request *saltpeter.GrantRequest) { request.Ref.Run++ },
-		"no such target":  func(request *saltpeter.GrantRequest) { request.Ref.Target = 2 },
+	tests := []struct {
+		name    string
+		corrupt func(*saltpeter.GrantRequest)
+	}{
+		{"another machine", func(request *saltpeter.GrantRequest) { request.Sight.Machine = "n" }},
+		{"another launch", func(request *saltpeter.GrantRequest) { request.Sight.Launch++ }},
+		{"another run", func(request *saltpeter.GrantRequest) { request.Ref.Run++ }},
+		{"no such target", func(request *saltpeter.GrantRequest) { request.Ref.Target = 2 }},
 	}
-	for name, corrupt := range tests {
-		request := newGrantRequest(launch, 0, 1)
-		corrupt(&request)
-		if got := h.apply(&StartTarget{Ask: request}).(GrantResult); got.Granted || got.Refusal == "" {
-			t.Errorf("%s: StartTarget = %+v, want a refusal", name, got)
-		}
-		got, ok := h.apply(&RefuseLock{
-			Refusal: saltpeter.LockRefusal{Sight: request.Sight, Ref: request.Ref},
-		}).(GrantResult)
-		if !ok || got.Refusal == "" {
-			t.Errorf("%s: a mismatched RefuseLock was accepted", name)
-		}
+
+	for _, test := range tests {
+		t.Run(test.name, func(t *testing.T) {
+			request := newGrantRequest(launch, 0, 1)
+			test.corrupt(&request)
+			if got := h.apply(&StartTarget{Ask: request}).(GrantResult); got.Granted || got.Refusal == "" {
+				t.Errorf("StartTarget = %+v, want a refusal", got)
+			}
+
+			got, ok := h.apply(&RefuseLock{
+				Refusal: saltpeter.LockRefusal{Sight: request.Sight, Ref: request.Ref},
+			}).(GrantResult)
+			if !ok || got.Refusal == "" {
+				t.Error("a mismatched RefuseLock was accepted")
+			}
+		})
 	}
+
 	lock := &RefuseLock{
 		Refusal: saltpeter.LockRefusal{
 			Sight: newGrantRequest(launch, 1, 1).Sight, Ref: targetRef(launch, 1), Text: "held",
@@ -239,6 +260,7 @@ func TestMismatchedGrantRequestsAreRejected(t *testing.T) {
 	if got := h.target(targetRef(launch, 1)); got.State != saltpeter.NotStarted || got.Presumed || got.Text != "held" {
 		t.Errorf("target = %+v, want it confirmed not started with text \"held\"", got)
 	}
+
 	h.requestGrant(launch, 0, 1)
 	lock.Refusal.Ref = targetRef(launch, 0)
 	lock.Refusal.Sight.Machine = "m"
@@ -256,10 +278,12 @@ func TestReconnectedTargetGoesSilentAgain(t *testing.T) {
 	h.report(ref, 1, saltpeter.Update{Kind: saltpeter.UpdateStarted})
 	h.markLost(ref)
 	lost := h.target(ref)
+
 	countReconnected := func() (n int) {
 		h.store.View().Backs(func(r *saltpeter.Run) bool { n += r.Backs; return true })
 		return n
 	}
+
 	silent := &EndTargets{
 		Run: ref.Run, Ends: []saltpeter.TargetEnd{{From: saltpeter.Lost, State: saltpeter.Lost, Text: "again"}},
 	}
@@ -271,6 +295,7 @@ func TestReconnectedTargetGoesSilentAgain(t *testing.T) {
 			t.Fatalf("target = %+v, %d reconnected, %d active; want it reconnected, 1 and 1",
 				got, countReconnected(), h.jobStatus("j").Active)
 		}
+
 		events := len(h.events())
 		for _, from := range []saltpeter.TargetState{saltpeter.Started, saltpeter.OK} {
 			h.applyAsLeader(&EndTargets{Run: ref.Run, Ends: []saltpeter.TargetEnd{{From: from, State: from}}})
@@ -290,6 +315,7 @@ func TestReconnectedTargetGoesSilentAgain(t *testing.T) {
 			t.Fatal("events were emitted when the target went silent again")
 		}
 	}
+
 	h.report(ref, 1, resultUpdate(1, 0))
 	if got := h.target(ref); got.State != saltpeter.OK || !got.Replaced || got.Back ||
 		h.run(ref.Run).State != saltpeter.RunOK {
@@ -301,6 +327,7 @@ func TestReconnectedTargetGoesSilentAgain(t *testing.T) {
 func TestFinishedRunWithReconnectedTargetStaysActive(t *testing.T) {
 	h := newHarness(t)
 	h.configure(saltpeter.DefaultSettings(), testJob("j"))
+
 	r, launch := h.launchRun("j", t0+1, "a", "b")
 	h.requestGrant(launch, 0, 1)
 	h.requestGrant(launch, 1, 1)
@@ -311,10 +338,12 @@ func TestFinishedRunWithReconnectedTargetStaysActive(t *testing.T) {
 		t.Fatalf("run = %+v, %d active; want it failed but active, with 1 reconnected machine",
 			got, h.jobStatus("j").Active)
 	}
+
 	h.now += 2000
 	if got := h.claim("j", t0+2); got.Skip != saltpeter.SkipOverlap || h.store.View().Skips("j")[0].Detail != r.ID {
 		t.Fatalf("claim = %+v, want SkipOverlap naming the finished run", got)
 	}
+
 	h.report(targetRef(launch, 0), 1, resultUpdate(1, 0))
 	if got := h.run(r.Num); got.State != saltpeter.RunOK || h.jobStatus("j").Active != 0 {
 		t.Fatalf("run = %+v, want it ok and no longer active", got)

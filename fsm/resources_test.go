@@ -129,6 +129,7 @@ func TestWaitingRunsEventuallyGetSlots(t *testing.T) {
 			jobs = append(jobs, j)
 		}
 		ld.configure(settings, jobs...)
+
 		ld.now += 1000
 		for _, j := range jobs {
 			machines := []string{"m0"}
@@ -141,6 +142,7 @@ func TestWaitingRunsEventuallyGetSlots(t *testing.T) {
 				Run: ld.claim(j.Name, t0+1).Run, Attempt: "1", Last: true, Machines: machines,
 			}))
 		}
+
 		for steps := 0; ld.store.state.unfinished.Len() > 0; steps++ {
 			if len(ld.changedRuns)+len(ld.inFlight) == 0 || ld.rnd.IntN(10) == 0 {
 				ld.awaitSplay()
@@ -154,6 +156,7 @@ func TestWaitingRunsEventuallyGetSlots(t *testing.T) {
 			default:
 				ld.advanceTarget()
 			}
+
 			for name, limit := range settings.Resources {
 				for i := range 6 {
 					machine := fmt.Sprint("m", i)
@@ -167,6 +170,7 @@ func TestWaitingRunsEventuallyGetSlots(t *testing.T) {
 				}
 			}
 		}
+
 		if n := ld.store.state.usage.inUse.Len() + ld.store.state.usage.queues.Len(); n != 0 {
 			t.Fatalf("seed %d: %d slots are held or awaited after all runs ended, want 0", seed, n)
 		}
@@ -182,6 +186,7 @@ func TestFreeSlotGoesToRunWithFewestSlots(t *testing.T) {
 	big, small := testJob("big"), testJob("small")
 	big.Uses, small.Uses = []string{"db"}, []string{"db"}
 	ld.configure(settings, big, small)
+
 	ld.now += 1000
 	first := ld.claim("big", t0+1).Run
 	mustAccept(t,
@@ -192,12 +197,14 @@ func TestFreeSlotGoesToRunWithFewestSlots(t *testing.T) {
 	if len(launch.Targets) != 2 || ld.store.View().FindsPlace(second) {
 		t.Fatalf("launched %d machines, want 2 and no slot left for the second run", len(launch.Targets))
 	}
+
 	ld.requestGrant(launch, 0, 1)
 	ld.requestGrant(launch, 1, 1)
 	ld.report(targetRef(launch, 0), 1, resultUpdate(1, 0))
 	if !ld.store.View().FindsPlace(second) || ld.store.View().FindsPlace(first) {
 		t.Error("the free slot did not go to the run with the fewest slots")
 	}
+
 	settings.Resources = map[string]saltpeter.Resource{"db": {Most: 4}}
 	clear(ld.changedRuns)
 	ld.configure(settings, big, small)
@@ -247,6 +254,7 @@ func TestFindsPlaceCostIsIndependentOfQueueLength(t *testing.T) {
 			jobs = append(jobs, j)
 		}
 		h.configure(settings, jobs...)
+
 		h.now += 1000
 		var last uint64
 		for i, j := range jobs {
@@ -256,6 +264,7 @@ func TestFindsPlaceCostIsIndependentOfQueueLength(t *testing.T) {
 				h.applyAsLeader(&LaunchBatch{Run: last})
 			}
 		}
+
 		// Short rounds, so that some of them are not interrupted on a busy host.
 		v, best := h.store.View(), time.Hour
 		for range 1000 {
@@ -267,6 +276,7 @@ func TestFindsPlaceCostIsIndependentOfQueueLength(t *testing.T) {
 		}
 		return best
 	}
+
 	if few, many := cost(100), cost(1000); many > 5*few {
 		t.Errorf("FindsPlace takes %s with 1,000 queued runs, want at most 5 times the %s with 100",
 			many/20, few/20)

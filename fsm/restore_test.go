@@ -104,6 +104,7 @@ func TestRestoreBeginsNewEpoch(t *testing.T) {
 	if h.store.Worked() == 0 {
 		t.Error("Worked() = 0, so a large restore would look like a stalled disk")
 	}
+
 	v := h.store.View()
 	if v.Epoch() != 2 || v.ClusterID() != "cluster-1" || len(v.Nodes()) != 1 || v.Index() != h.index ||
 		v.NextEventSeq() <= before.NextEventSeq() {
@@ -128,10 +129,12 @@ func TestRestoreBeginsNewEpoch(t *testing.T) {
 	if ws := v.Windows(); len(ws) != 1 || ws[0].Scope != saltpeter.ScopeAll || !ws[0].ActiveAt(h.now) {
 		t.Errorf("windows = %+v, want one active global maintenance", ws)
 	}
+
 	status, _ := v.Job("a")
 	if status.Mark != h.now/1000 || h.claim("a", t0+1801).Outcome != saltpeter.ClaimDecided {
 		t.Errorf("mark = %d, want the restore time, with earlier ticks already decided", status.Mark)
 	}
+
 	if res := h.claim("a", h.now/1000+1); res.Outcome == saltpeter.ClaimRun {
 		t.Error("a run was claimed during the maintenance after a restore")
 	}
@@ -163,15 +166,18 @@ func TestGrantHolderResumesAfterRestore(t *testing.T) {
 		if resp := h.report(running, 2, outputUpdate(3, "end")); resp.Next != 2 || resp.Refused != "" {
 			t.Fatalf("response = %+v, want Next = 2 and no refusal", resp)
 		}
+
 		skip := saltpeter.Update{Kind: saltpeter.UpdateSkip, Seq: 2, Covers: 1, Skipped: 8}
 		if resp := h.report(running, 2, skip, outputUpdate(3, "end"), resultUpdate(4, 7)); resp.Next != 5 ||
 			!resp.Done {
 			t.Fatalf("response = %+v, want Next = 5 and Done", resp)
 		}
+
 		tgt := h.target(running)
 		if tgt.State != saltpeter.Failed || tgt.Code != 7 || !tgt.Replaced || tgt.Presumed {
 			t.Errorf("target = %+v, want the assumed result replaced by a failure with code 7", tgt)
 		}
+
 		want, truncated := "b's beginning, end", uint64(8)
 		if !withOutput {
 			want, truncated = "end", 8+15
@@ -257,6 +263,7 @@ func TestRestoreRejectsInvalidAndForeignBackups(t *testing.T) {
 		c.restoreDraft = nil
 		return stateBytes(t, c)
 	}
+
 	before := comparableState()
 	assertUnchanged := func(name string) {
 		t.Helper()
@@ -264,6 +271,7 @@ func TestRestoreRejectsInvalidAndForeignBackups(t *testing.T) {
 			t.Errorf("%s: the state changed", name)
 		}
 	}
+
 	mustReject(t, h.apply(&Restore{ID: "x", Parts: 1}), saltpeter.CodeConflict)
 	mustReject(t, h.apply(&RestorePart{ID: "x", Part: 1, Kind: backup.KindSnapshot}), saltpeter.CodeConflict)
 	mustReject(t, h.apply(&RestorePart{ID: "x", Kind: backup.KindEnd}), saltpeter.CodeInvalid)
@@ -273,11 +281,13 @@ func TestRestoreRejectsInvalidAndForeignBackups(t *testing.T) {
 		saltpeter.CodeInvalid)
 	mustReject(t, h.restore("short", parts[:len(parts)-1]), saltpeter.CodeInvalid)
 	assertUnchanged("a record that is not whole")
+
 	foreign := newHarness(t)
 	mustAccept(t, foreign.apply(&InitCluster{ClusterID: "another"}))
 	foreignParts := foreign.takeBackup(true)
 	mustReject(t, h.restore("foreign", foreignParts), saltpeter.CodeConflict)
 	assertUnchanged("a foreign record")
+
 	for _, p := range foreignParts {
 		p.ID = "foreign"
 		mustAccept(t, h.apply(&p))
@@ -337,11 +347,13 @@ func TestRestoreFromEarlierEpochIsRejected(t *testing.T) {
 	if got, ok := h.restore("r1", parts).(Restored); !ok || got.Epoch != 2 {
 		t.Fatalf("Restore = %+v, want epoch 2", got)
 	}
+
 	comparableState := func() []byte {
 		c := h.store.state.immutableCopy()
 		c.Index = 0
 		return stateBytes(t, c)
 	}
+
 	before := comparableState()
 	for i := range late {
 		mustReject(t, h.apply(&late[i]), saltpeter.CodeConflict)
@@ -354,6 +366,7 @@ func TestRestoreFromEarlierEpochIsRejected(t *testing.T) {
 	if !bytes.Equal(comparableState(), before) {
 		t.Error("the rejected restore changed the state")
 	}
+
 	for i := range late {
 		late[i].ID, late[i].Epoch = "anew", 2
 		mustAccept(t, h.apply(&late[i]))

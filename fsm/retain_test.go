@@ -48,6 +48,7 @@ const hourMillis = 3600 * 1000
 func TestRetainEnforcesRunsPerJob(t *testing.T) {
 	h := newHarness(t)
 	h.configure(settingsWithLimits(func(s *saltpeter.Settings) { s.HistoryRuns = 3 }), testJob("a"), testJob("b"))
+
 	ok, fail := h.runToEnd("a", 0), h.runToEnd("a", 1)
 	nums := []uint64{ok, fail}
 	for range 4 {
@@ -59,10 +60,12 @@ func TestRetainEnforcesRunsPerJob(t *testing.T) {
 		t.Fatalf("Retain = %+v, want 3 runs deleted (older than an hour, except the last success)", got)
 	}
 	h.assertKeptRuns(ok, nums[4], nums[5], other)
+
 	h.now += 10 * hourMillis
 	if got := h.apply(&Retain{}).(Retained); got != (Retained{}) {
 		t.Fatalf("Retain = %+v, want nothing deleted", got)
 	}
+
 	for range 3 {
 		h.runToEnd("a", 0)
 	}
@@ -111,18 +114,25 @@ func TestRetainDeletesRemovedJob(t *testing.T) {
 // A run that was claimed by a clock that was days ahead is kept until its time comes. It does not keep any limit from
 // deleting other runs, either before or after that time.
 func TestFutureRunDoesNotBlockRetention(t *testing.T) {
-	for name, limit := range map[string]func(*saltpeter.Settings){
-		"by age":    func(s *saltpeter.Settings) { s.HistoryAge = 10 * time.Hour },
-		"by number": func(s *saltpeter.Settings) { s.HistoryRuns = 10 },
-	} {
-		t.Run(name, func(t *testing.T) {
+	tests := []struct {
+		name  string
+		limit func(*saltpeter.Settings)
+	}{
+		{"by age", func(s *saltpeter.Settings) { s.HistoryAge = 10 * time.Hour }},
+		{"by number", func(s *saltpeter.Settings) { s.HistoryRuns = 10 }},
+	}
+
+	for _, test := range tests {
+		t.Run(test.name, func(t *testing.T) {
 			h := newHarness(t)
-			h.configure(settingsWithLimits(limit), testJob("a"))
+			h.configure(settingsWithLimits(test.limit), testJob("a"))
+
 			correctTime := h.now
 			h.now += 4 * 24 * hourMillis
 			futureRun := h.runToEnd("a", 0)
 			h.now = correctTime
 			h.applyAsLeader(&PullMarks{To: h.now / 1000})
+
 			for range 5 * 24 {
 				h.now += hourMillis - 1000
 				h.runToEnd("a", 0)
@@ -177,24 +187,28 @@ func TestUnreachableMachineDoesNotDelayRetention(t *testing.T) {
 }
 
 func TestRetainEnforcesTotalsOnYoungRuns(t *testing.T) {
-	tests := map[string]struct {
+	tests := []struct {
+		name  string
 		limit func(*saltpeter.Settings)
 		kept  []uint64
 	}{
-		"targets": {func(s *saltpeter.Settings) { s.HistoryTargets = 3 }, []uint64{1, 4, 5}},
-		"output":  {func(s *saltpeter.Settings) { s.OutputTotal = 20 }, []uint64{1, 5}},
-		"almost":  {func(s *saltpeter.Settings) { s.HistoryTargets = 1 }, []uint64{5}},
-		"nothing": {func(s *saltpeter.Settings) { s.HistoryTargets = 0 }, nil},
+		{"targets", func(s *saltpeter.Settings) { s.HistoryTargets = 3 }, []uint64{1, 4, 5}},
+		{"output", func(s *saltpeter.Settings) { s.OutputTotal = 20 }, []uint64{1, 5}},
+		{"almost", func(s *saltpeter.Settings) { s.HistoryTargets = 1 }, []uint64{5}},
+		{"nothing", func(s *saltpeter.Settings) { s.HistoryTargets = 0 }, nil},
 	}
-	for name, test := range tests {
-		t.Run(name, func(t *testing.T) {
+
+	for _, test := range tests {
+		t.Run(test.name, func(t *testing.T) {
 			h := newHarness(t)
 			h.configure(settingsWithLimits(test.limit), testJob("a"))
+
 			h.runToEnd("a", 0) // only the newest failure outlasts the newest success
 			for range 4 {
 				h.runToEnd("a", 1)
 			}
 			res := h.apply(&Retain{}).(Retained)
+
 			if res.Runs != 5-len(test.kept) || res.Early != res.Runs ||
 				h.store.View().DroppedEarly() != uint64(res.Early) {
 				t.Fatalf("Retain = %+v, DroppedEarly = %d; want the excess runs deleted and counted as early",
@@ -214,6 +228,7 @@ func TestOutputTotalDeletesOnlyRunsWithOutput(t *testing.T) {
 	h := newHarness(t)
 	h.configure(settingsWithLimits(func(s *saltpeter.Settings) { s.OutputTotal = 100 }), testJob("long"),
 		testJob("loud"), testJob("silent"))
+
 	for range 5 {
 		h.now += 1000
 		_, launch := h.launchRun("silent", h.now/1000, "m")
@@ -225,6 +240,7 @@ func TestOutputTotalDeletesOnlyRunsWithOutput(t *testing.T) {
 	long, launch := h.launchRun("long", h.now/1000, "m")
 	h.requestGrant(launch, 0, 1)
 	h.report(targetRef(launch, 0), 1, outputUpdate(1, strings.Repeat("x", 200)))
+
 	if got := h.apply(&Retain{}).(Retained); got != (Retained{Runs: 1, Targets: 1, Early: 1}) {
 		t.Errorf("Retain = %+v, want 1 run with 1 target deleted early", got)
 	}
@@ -244,10 +260,12 @@ func TestRetainNeverDeletesRunsStillNeeded(t *testing.T) {
 		s.HistoryAge = 0
 		s.HistoryRuns = 0
 	}), j)
+
 	claimed := h.claim("a", t0)
 	if claimed.Outcome == saltpeter.ClaimRun {
 		t.Fatal("the tick at which the job was committed was claimed as a run")
 	}
+
 	h.now += 1000
 	running, _ := h.launchRun("a", h.now/1000, "m")
 	h.now += 1000
@@ -280,6 +298,7 @@ func TestRetainCountsRunsWithoutTargets(t *testing.T) {
 func TestRetainAppliesEachRoundOnceInOrder(t *testing.T) {
 	h := newHarness(t)
 	h.configure(settingsWithLimits(func(s *saltpeter.Settings) { s.HistoryTargets = 2 }), testJob("a"))
+
 	for range 3 {
 		h.runToEnd("a", 1)
 	}
@@ -297,6 +316,7 @@ func TestRetainAppliesEachRoundOnceInOrder(t *testing.T) {
 	if h.store.View().NextRetentionNumber() != 2 {
 		t.Fatal("NextRetentionNumber() is not 2")
 	}
+
 	h.apply(&Retain{Round: 2})
 	h.assertKeptRuns(3, 4)
 }
@@ -306,6 +326,7 @@ func TestRetainLimitsWorkPerRound(t *testing.T) {
 	h := newHarness(t)
 	j := testJob("job-00000")
 	h.configure(settingsWithLimits(func(s *saltpeter.Settings) { s.HistoryTargets = 100 }), j)
+
 	addFinishedRuns(h, 2*maxDropsPerRound, 2)
 	view := h.store.View()
 	for round, want := range []Retained{
@@ -319,12 +340,14 @@ func TestRetainLimitsWorkPerRound(t *testing.T) {
 		}
 		checkConsistent(t, h.store.state)
 	}
+
 	for h.apply(&Retain{}).(Retained).More {
 	}
 	if h.store.state.targetCount != 100 || view.TargetCount() != 4*maxDropsPerRound {
 		t.Fatalf("%d targets are kept, the earlier view has %d; want 100 and the view unchanged",
 			h.store.state.targetCount, view.TargetCount())
 	}
+
 	n := 0
 	view.RunsOfJob(j.Name, 0, func(*saltpeter.Run) bool { n++; return true })
 	if n != 2*maxDropsPerRound {
@@ -336,6 +359,7 @@ func TestRetainLimitsWorkPerRound(t *testing.T) {
 func TestEnforceRunsPerJobResumesAtCursor(t *testing.T) {
 	h := newHarness(t)
 	h.configure(settingsWithLimits(func(s *saltpeter.Settings) { s.HistoryRuns = 0 }), testJob("job-00000"))
+
 	addFinishedRuns(h, 2, 1)
 	s := h.store.state
 	round := retentionRound{a: &applier{s: s, env: &Envelope{Millis: h.now}, effects: noEffects{}}, s: s}
@@ -347,6 +371,7 @@ func TestEnforceRunsPerJobResumesAtCursor(t *testing.T) {
 	if s.RetainCursor == "" {
 		t.Fatal("the first pass did not stop at a cursor")
 	}
+
 	round.enforceRunsPerJob()
 	if s.RetainCursor != "" {
 		t.Fatalf("RetainCursor = %q after the second pass, want it empty", s.RetainCursor)
@@ -401,6 +426,7 @@ func (h *harness) checkRetention(clockSuspect bool) {
 func TestRetainKeepsHistoryWhenClockJumpsAhead(t *testing.T) {
 	h := newHarness(t)
 	h.configure(settingsWithLimits(func(s *saltpeter.Settings) { s.HistoryAge = 30 * 24 * time.Hour }), testJob("a"))
+
 	deploy := &StartRun{Request: saltpeter.StartRequest{Job: "a", Key: "deploy-7"}}
 	started := h.apply(deploy)
 	h.apply(&Kill{Run: 1})
@@ -408,6 +434,7 @@ func TestRetainKeepsHistoryWhenClockJumpsAhead(t *testing.T) {
 	h.runToEnd("a", 0)
 	h.apply(&SetWindow{Window: saltpeter.Window{Scope: saltpeter.ScopeAll, UntilMillis: h.now + 3*hourMillis}})
 	h.checkRetention(false)
+
 	correctTime := h.now
 	for range 10 {
 		h.now = correctTime + 40*24*hourMillis
@@ -416,9 +443,11 @@ func TestRetainKeepsHistoryWhenClockJumpsAhead(t *testing.T) {
 	h.now = correctTime + 1000
 	h.checkRetention(false)
 	h.assertKeptRuns(1, 2, 3)
+
 	if got := h.claim("a", h.now/1000); got.Skip != saltpeter.SkipMaintenance {
 		t.Errorf("claim = %+v, want SkipMaintenance after the clock jump", got)
 	}
+
 	if got := h.apply(deploy); got != started {
 		t.Errorf("start with the same key = %+v, want the original run", got)
 	}
@@ -429,9 +458,11 @@ func TestRetainKeepsHistoryWhenClockJumpsAhead(t *testing.T) {
 func TestRetentionClockAdvancesInSteps(t *testing.T) {
 	h := newHarness(t)
 	h.configure(settingsWithLimits(func(s *saltpeter.Settings) { s.HistoryAge = 2 * time.Hour }), testJob("a"))
+
 	old := h.runToEnd("a", 0)
 	newest := h.runToEnd("a", 0)
 	h.checkRetention(false)
+
 	h.now += 48 * hourMillis
 	for range 100 {
 		h.checkRetention(true)
@@ -468,12 +499,14 @@ func TestRetainDue(t *testing.T) {
 	settings := saltpeter.DefaultSettings()
 	settings.HistoryRuns = 2
 	h.configure(settings, testJob("j"))
+
 	isDue := func(after int64, clockSuspect bool) bool {
 		return h.store.View().RetentionDue(h.now+after, &Retain{Doubt: clockSuspect})
 	}
 	if !isDue(0, false) {
 		t.Error("the first round is not due")
 	}
+
 	h.apply(&Retain{Round: h.store.View().NextRetentionNumber()})
 	if isDue(maxRetentionClockStepMillis-1, false) || !isDue(maxRetentionClockStepMillis, false) ||
 		isDue(maxRetentionClockStepMillis, true) ||
@@ -492,17 +525,26 @@ func TestRetainDue(t *testing.T) {
 	if isDue(0, false) || !isDue(overfullIntervalMillis, false) || !isDue(0, true) {
 		t.Error("with an overfull job, retention is not due at the expected interval")
 	}
-	for name, change := range map[string]func(*saltpeter.Settings){
-		"output_total":    func(s *saltpeter.Settings) { s.OutputTotal = 1000 },
-		"history_targets": func(s *saltpeter.Settings) { s.HistoryTargets = 2 },
-	} {
-		lowered := settings
-		change(&lowered)
-		h.configure(lowered, testJob("j"))
-		if !isDue(0, false) {
-			t.Errorf("retention is not due immediately when %s is exceeded", name)
-		}
+
+	tests := []struct {
+		name   string
+		change func(*saltpeter.Settings)
+	}{
+		{"output_total", func(s *saltpeter.Settings) { s.OutputTotal = 1000 }},
+		{"history_targets", func(s *saltpeter.Settings) { s.HistoryTargets = 2 }},
 	}
+
+	for _, test := range tests {
+		t.Run(test.name, func(t *testing.T) {
+			lowered := settings
+			test.change(&lowered)
+			h.configure(lowered, testJob("j"))
+			if !isDue(0, false) {
+				t.Errorf("retention is not due immediately when %s is exceeded", test.name)
+			}
+		})
+	}
+
 	h.configure(settings, testJob("j"))
 	h.apply(&Rules3{})
 	if small := (&Retain{Output: 1000}); !h.store.View().RetentionDue(h.now, small) ||

@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -61,6 +62,7 @@ func TestRetryKeepsFailureOfMachineUnderMaintenance(t *testing.T) {
 					h.startMaintenance("m2")
 				}
 			}
+
 			maintainAt(0)
 			retry := h.retryNow(first)
 			maintainAt(1)
@@ -105,7 +107,7 @@ func TestLaterRetryRunsOnMachineAfterMaintenance(t *testing.T) {
 }
 
 func TestManualRunInProgressTakesOverFromRetry(t *testing.T) {
-	for _, c := range []struct {
+	tests := []struct {
 		manualEndsFirst bool
 		manualCode      int
 		wantDependents  string // after the manual run and its retry have ended
@@ -114,30 +116,35 @@ func TestManualRunInProgressTakesOverFromRetry(t *testing.T) {
 		{true, 1, "verify"},
 		{false, 0, "ticket verify"},
 		{false, 1, "ticket verify"},
-	} {
-		h := newHarness(t)
-		h.apply(&Rules5{})
-		first := h.failOnBothMachines(1)
-		manual := h.launchNext(h.startOn([]string{"m2"}, "m2"))
-		retry := h.launchNext(h.retryNow(first))
-		if !c.manualEndsFirst {
-			h.endAll(retry, 0)
-			if got := h.startedDependents(); got != "ticket" || h.run(retry.Run).State != saltpeter.RunFailed {
-				t.Errorf("%+v: retry is %s and started %q, want failed and ticket while m2 fails",
-					c, h.run(retry.Run).State, got)
+	}
+
+	for _, test := range tests {
+		t.Run(fmt.Sprintf("first=%t,code=%d", test.manualEndsFirst, test.manualCode), func(t *testing.T) {
+			h := newHarness(t)
+			h.apply(&Rules5{})
+			first := h.failOnBothMachines(1)
+			manual := h.launchNext(h.startOn([]string{"m2"}, "m2"))
+			retry := h.launchNext(h.retryNow(first))
+			if !test.manualEndsFirst {
+				h.endAll(retry, 0)
+				if got := h.startedDependents(); got != "ticket" || h.run(retry.Run).State != saltpeter.RunFailed {
+					t.Errorf("retry is %s and started %q, want failed and ticket while m2 fails",
+						h.run(retry.Run).State, got)
+				}
 			}
-		}
-		h.endAll(manual, c.manualCode)
-		if c.manualCode != 0 {
-			h.endAll(h.launchNext(h.retryNow(manual.Run)), 0)
-		}
-		if c.manualEndsFirst {
-			h.endAll(retry, 0)
-		}
-		if got := h.startedDependents(); got != c.wantDependents || h.store.state.hasConfirmedFailure("j", 0) {
-			t.Errorf("%+v: started %q, open failures = %+v; wrong dependents or a confirmed failure",
-				c, got, h.store.state.openFailuresOf("j"))
-		}
+
+			h.endAll(manual, test.manualCode)
+			if test.manualCode != 0 {
+				h.endAll(h.launchNext(h.retryNow(manual.Run)), 0)
+			}
+			if test.manualEndsFirst {
+				h.endAll(retry, 0)
+			}
+			if got := h.startedDependents(); got != test.wantDependents || h.store.state.hasConfirmedFailure("j", 0) {
+				t.Errorf("started %q, open failures = %+v; wrong dependents or a confirmed failure",
+					got, h.store.state.openFailuresOf("j"))
+			}
+		})
 	}
 }
 

@@ -64,6 +64,7 @@ func (h *harness) launchRetry(num uint64) (*saltpeter.Run, *saltpeter.Launch) {
 func TestRetryRunsOnFailedMachines(t *testing.T) {
 	h := newHarness(t)
 	h.configure(saltpeter.DefaultSettings(), retryingJob(2))
+
 	_, launch := h.launchRun("j", t0+1, "a", "b", "c", "d")
 	h.endTargets(launch, 0, 3, asUnreachable, asLost)
 	first := h.run(launch.Run)
@@ -76,39 +77,46 @@ func TestRetryRunsOnFailedMachines(t *testing.T) {
 	if got, next := h.store.View().Retries(due-1, 9); len(got) != 0 || next != due {
 		t.Errorf("Retries = %v, next at %d; want none due before the retry time", got, next)
 	}
+
 	h.now = due - 1
 	if got := h.applyAsLeader(&RetryRuns{Runs: []uint64{launch.Run}}).(RetryRunsResult); got.Runs[0] != 0 ||
 		h.run(launch.Run).Attempt.RetryMillis != due {
 		t.Fatalf("early RetryRuns = %+v, want no run and the retry still pending", got)
 	}
+
 	h.now = due
 	second, secondLaunch := h.launchRetry(launch.Run)
 	if !slices.Equal(second.Machines, []string{"b", "c"}) || second.Parent != first.ID || second.Cause != "retry" ||
 		second.Key != "retry 1 of "+first.ID || second.Tick != 0 {
 		t.Fatalf("retry = %+v, want retry 1 of the first run on b and c", second)
 	}
+
 	repeated := h.applyAsLeader(&RetryRuns{Runs: []uint64{launch.Run, 77}}).(RetryRunsResult)
 	if !slices.Equal(repeated.Runs, []uint64{second.Num, 0}) || h.store.View().s.runs.Len() != 2 {
 		t.Fatalf("repeated RetryRuns = %+v, want the same retry and no new run", repeated)
 	}
+
 	h.endTargets(secondLaunch, 0, 1)
 	h.now += 300_000
 	third, thirdLaunch := h.launchRetry(second.Num)
 	if !slices.Equal(third.Machines, []string{"c"}) {
 		t.Fatalf("second retry = %+v, want only machine c", third)
 	}
+
 	h.endTargets(thirdLaunch, 0)
 	if got := h.run(third.Num); got.State != saltpeter.RunFailed || got.Text != "3 of 4 machines ok, after 2 retries" ||
 		got.TriedAgain() {
 		t.Fatalf("with a lost machine: run is %s (%s), attempt %+v; want failed and no retry",
 			got.State, got.Text, got.Attempt)
 	}
+
 	// The lost machine reports a late success.
 	h.report(targetRef(launch, 3), 4, resultUpdate(1, 0))
 	if got := h.run(third.Num); got.State != saltpeter.RunOK || got.Text != "4 of 4 machines ok, after 2 retries" ||
 		h.jobStatus("j").LastEnd.Num != third.Num {
 		t.Fatalf("after the late result: run is %s (%s), want 4 of 4 machines ok", got.State, got.Text)
 	}
+
 	var ends []int64
 	for _, e := range h.events() {
 		if e.Type == saltpeter.EventRunFinished {
@@ -128,14 +136,17 @@ func TestRetryOfLostMachinesIsOptIn(t *testing.T) {
 		j := retryingJob(1)
 		j.Retry.Lost = retryLost
 		h.configure(saltpeter.DefaultSettings(), j)
+
 		_, launch := h.launchRun("j", t0+1, "a", "b")
 		h.endTargets(launch, asLost, asLost)
 		if got := h.run(launch.Run); got.TriedAgain() != retryLost {
 			t.Fatalf("retry lost = %v: attempt = %+v, want a retry only if opted in", retryLost, got.Attempt)
 		}
+
 		if !retryLost {
 			continue
 		}
+
 		// Machine b reconnects, and is still running the command.
 		h.report(targetRef(launch, 1), 2, saltpeter.Update{Kind: saltpeter.UpdateStarted})
 		h.now += 300_000
@@ -150,56 +161,65 @@ func TestPendingRetryIsDropped(t *testing.T) {
 	window := func(win saltpeter.Window) func(*harness, *saltpeter.Launch) {
 		return func(h *harness, _ *saltpeter.Launch) { h.apply(&SetWindow{Window: win}) }
 	}
-	for reason, cancelRetry := range map[string]func(h *harness, launch *saltpeter.Launch){
-		"the next start came first: j_": func(h *harness, _ *saltpeter.Launch) {
+
+	tests := []struct {
+		reason      string
+		cancelRetry func(h *harness, launch *saltpeter.Launch)
+	}{
+		{"the next start came first: j_", func(h *harness, _ *saltpeter.Launch) {
 			h.now += 60_000
 			h.claim("j", h.now/1000)
-		},
-		"another start came first: j_": func(h *harness, _ *saltpeter.Launch) {
+		}},
+		{"another start came first: j_", func(h *harness, _ *saltpeter.Launch) {
 			h.apply(&StartRun{Request: saltpeter.StartRequest{Job: "j", Key: "k"}})
-		},
-		"maintenance of all by tester": window(saltpeter.Window{Scope: saltpeter.ScopeAll}),
-		`pause of job "j" by tester`:   window(saltpeter.Window{Scope: saltpeter.ScopeJob, Name: "j", Pause: true}),
-		"killed by tester": func(h *harness, launch *saltpeter.Launch) {
+		}},
+		{"maintenance of all by tester", window(saltpeter.Window{Scope: saltpeter.ScopeAll})},
+		{`pause of job "j" by tester`, window(saltpeter.Window{Scope: saltpeter.ScopeJob, Name: "j", Pause: true})},
+		{"killed by tester", func(h *harness, launch *saltpeter.Launch) {
 			mustAccept(h.t, h.apply(&Kill{Run: launch.Run}))
 			mustAccept(h.t, h.apply(&Kill{Run: launch.Run}))
-		},
-		"the job is no longer there": func(h *harness, _ *saltpeter.Launch) {
+		}},
+		{"the job is no longer there", func(h *harness, _ *saltpeter.Launch) {
 			h.configure(saltpeter.DefaultSettings(), testJob("other"))
-		},
-		"the job is not tried again any": func(h *harness, _ *saltpeter.Launch) {
+		}},
+		{"the job is not tried again any", func(h *harness, _ *saltpeter.Launch) {
 			h.configure(saltpeter.DefaultSettings(), testJob("j"))
-		},
-		restoredText: func(h *harness, _ *saltpeter.Launch) {
+		}},
+		{restoredText, func(h *harness, _ *saltpeter.Launch) {
 			h.apply(&BeginEpoch{Epoch: 9, Reason: "r"})
-		},
-		"it is ok after all": func(h *harness, launch *saltpeter.Launch) {
+		}},
+		{"it is ok after all", func(h *harness, launch *saltpeter.Launch) {
 			h.report(targetRef(launch, 0), 1, resultUpdate(1, 0))
-		},
-	} {
-		t.Run(reason, func(t *testing.T) {
+		}},
+	}
+
+	for _, test := range tests {
+		t.Run(test.reason, func(t *testing.T) {
 			h := newHarness(t)
 			j := retryingJob(1)
 			codes := []int{1}
-			if reason == "it is ok after all" {
+			if test.reason == "it is ok after all" {
 				codes[0], j.Retry.Lost = asLost, true
 			}
 			h.configure(saltpeter.DefaultSettings(), j)
 			_, launch := h.launchRun("j", t0+1, "a")
 			h.endTargets(launch, codes...)
-			cancelRetry(h, launch)
+
+			test.cancelRetry(h, launch)
 			runs := h.store.View().s.runs.Len()
 			h.now += 300_000
 			if got := h.applyAsLeader(&RetryRuns{Runs: []uint64{launch.Run}}).(RetryRunsResult); got.Runs[0] != 0 ||
 				h.store.View().s.runs.Len() != runs {
 				t.Fatalf("RetryRuns = %+v, want no new run", got)
 			}
-			if got := h.run(launch.Run); got.TriedAgain() || !strings.HasPrefix(got.Attempt.Dropped, reason) {
+			if got := h.run(launch.Run); got.TriedAgain() || !strings.HasPrefix(got.Attempt.Dropped, test.reason) {
 				t.Errorf("attempt = %+v, want the retry dropped with its reason", got.Attempt)
 			}
+
 			all := h.events()
 			i := slices.IndexFunc(all, func(e saltpeter.Event) bool { return e.Type == saltpeter.EventRetryDropped })
-			if i < 0 || all[i].State != h.run(launch.Run).State.String() || !strings.HasPrefix(all[i].Text, reason) {
+			state := h.run(launch.Run).State.String()
+			if i < 0 || all[i].State != state || !strings.HasPrefix(all[i].Text, test.reason) {
 				t.Errorf("no event has the run's state and the drop reason (index %d in %+v)", i, all)
 			}
 		})

@@ -77,12 +77,14 @@ func TestNewFieldsHaveSinceTags(t *testing.T) {
 			case isNew && needsTag && !hasTag:
 				t.Errorf("%s is new: give it a tag `since:\"%d,its name for people\"`", line, NewestRules().Code())
 			}
+
 			// A version that doesn't know a field never sees its contents, so only untagged fields are visited.
 			if code == 0 {
 				visit(field.Type)
 			}
 		}
 	}
+
 	for _, newCommand := range commandFactories[1:] {
 		visit(reflect.TypeOf(newCommand()))
 	}

@@ -10,6 +10,7 @@ import (
 func TestRunFromClaimToResult(t *testing.T) {
 	h := newHarness(t)
 	h.configure(saltpeter.DefaultSettings(), testJob("j"))
+
 	r, launch := h.launchRun("j", t0+1, "a", "b")
 	if r.ID != "j_1795392001" || r.State != saltpeter.RunRunning {
 		t.Fatalf("run = %+v, want j_1795392001 running", r)
@@ -19,6 +20,7 @@ func TestRunFromClaimToResult(t *testing.T) {
 			t.Fatalf("machine %d: response = %+v, want a grant", i, resp)
 		}
 	}
+
 	a, b := targetRef(launch, 0), targetRef(launch, 1)
 	resp := h.report(a, 1, saltpeter.Update{Kind: saltpeter.UpdateStarted}, outputUpdate(1, "hello"),
 		resultUpdate(2, 0))
@@ -28,16 +30,19 @@ func TestRunFromClaimToResult(t *testing.T) {
 	if h.run(r.Num).State != saltpeter.RunRunning {
 		t.Fatal("the run finished before its last target")
 	}
+
 	h.report(b, 2, resultUpdate(1, 3))
 	if got := h.run(r.Num); got.State != saltpeter.RunFailed || got.Counts[saltpeter.OK] != 1 ||
 		got.Counts[saltpeter.Failed] != 1 {
 		t.Fatalf("run = %+v, want it failed with 1 machine ok and 1 failed", got)
 	}
+
 	output := make([]byte, 10)
 	n, _ := h.store.Output().ReadAt(outputKeyOf(a), output, 0)
 	if string(output[:n]) != "hello" {
 		t.Fatalf("output = %q, want hello", output[:n])
 	}
+
 	status, _ := h.store.View().Job("j")
 	if status.Active != 0 || status.LastEnd.Num != r.Num {
 		t.Fatalf("job status = %+v, want no active runs and this run as LastEnd", status)
@@ -47,27 +52,32 @@ func TestRunFromClaimToResult(t *testing.T) {
 func TestStartTargetRejectsSecondNonce(t *testing.T) {
 	h := newHarness(t)
 	h.configure(saltpeter.DefaultSettings(), testJob("j"))
+
 	_, launch := h.launchRun("j", t0+1, "a")
 	for range 2 {
 		if !h.requestGrant(launch, 0, 1).Granted {
 			t.Fatal("the first nonce was refused")
 		}
 	}
+
 	if h.requestGrant(launch, 0, 2).Granted {
 		t.Fatal("a second nonce was granted")
 	}
 	if h.target(targetRef(launch, 0)).TwoHosts {
 		t.Fatal("a target with one boot ID is marked as two hosts")
 	}
+
 	if resp := h.report(targetRef(launch, 0), 2, saltpeter.Update{Kind: saltpeter.UpdateStarted}); resp.Refused == "" {
 		t.Fatal("a report with a nonce that was not granted was accepted")
 	}
+
 	other := newGrantRequest(launch, 0, 3)
 	other.Sight.BootID = "another"
 	h.apply(&StartTarget{Ask: other})
 	if !h.target(targetRef(launch, 0)).TwoHosts {
 		t.Fatal("a target with two boot IDs is not marked as two hosts")
 	}
+
 	h.report(targetRef(launch, 0), 1, saltpeter.Update{Kind: saltpeter.UpdateStarted})
 	if h.requestGrant(launch, 0, 1).Granted {
 		t.Fatal("the target was granted again after it started")
@@ -77,6 +87,7 @@ func TestStartTargetRejectsSecondNonce(t *testing.T) {
 func TestReportStopsAtSequenceGap(t *testing.T) {
 	h := newHarness(t)
 	h.configure(saltpeter.DefaultSettings(), testJob("j"))
+
 	_, launch := h.launchRun("j", t0+1, "a")
 	h.requestGrant(launch, 0, 1)
 	ref := targetRef(launch, 0)
@@ -86,13 +97,16 @@ func TestReportStopsAtSequenceGap(t *testing.T) {
 	if resp := h.report(ref, 1, chunk(1, "a"), chunk(3, "c"), resultUpdate(4, 0)); resp.Next != 2 || resp.Done {
 		t.Fatalf("answer %+v, want next 2", resp)
 	}
+
 	if resp := h.report(ref, 1, chunk(1, "a"), chunk(2, "b"), chunk(3, "c")); resp.Next != 4 {
 		t.Fatalf("answer %+v, want next 4", resp)
 	}
+
 	skip := saltpeter.Update{Kind: saltpeter.UpdateSkip, Seq: 4, Covers: 3, Skipped: 100}
 	if resp := h.report(ref, 1, skip, chunk(7, "d")); resp.Next != 8 {
 		t.Fatalf("answer %+v, want next 8", resp)
 	}
+
 	got := h.target(ref)
 	if got.Stored != 4 || got.LeftOut != 100 {
 		t.Fatalf("stored %d bytes and left out %d, want 4 and 100", got.Stored, got.LeftOut)
@@ -102,23 +116,29 @@ func TestReportStopsAtSequenceGap(t *testing.T) {
 func TestTickIsClaimedOnce(t *testing.T) {
 	h := newHarness(t)
 	h.configure(saltpeter.DefaultSettings(), testJob("j"))
+
 	h.now = (t0 + 10) * 1000
 	first := h.claim("j", t0+5)
 	if first.Outcome != saltpeter.ClaimRun {
 		t.Fatalf("first claim = %+v, want a run", first)
 	}
+
 	if again := h.claim("j", t0+5); again != first {
 		t.Fatalf("repeated claim = %+v, want %+v", again, first)
 	}
+
 	if late := h.claim("j", t0+4); late.Outcome != saltpeter.ClaimDecided {
 		t.Fatalf("claim below the mark = %+v, want ClaimDecided", late)
 	}
+
 	if early := h.claim("j", t0+11); early.Outcome != saltpeter.ClaimEarly {
 		t.Fatalf("claim of a future tick = %+v, want ClaimEarly", early)
 	}
+
 	if overlapping := h.claim("j", t0+6); overlapping.Skip != saltpeter.SkipOverlap {
 		t.Fatalf("overlapping claim = %+v, want SkipOverlap", overlapping)
 	}
+
 	h.applyAsLeader(&PullMarks{To: t0})
 	if again := h.claim("j", t0+5); again != first {
 		t.Fatalf("claim after PullMarks = %+v, want the first result", again)
@@ -148,24 +168,29 @@ func TestMissedTicksAreRecorded(t *testing.T) {
 func TestMissedTicksUnderMaintenance(t *testing.T) {
 	all := saltpeter.Window{Scope: saltpeter.ScopeAll}
 	paused := saltpeter.Window{Scope: saltpeter.ScopeJob, Name: "j", Pause: true}
-	for name, test := range map[string]struct {
+
+	tests := []struct {
+		name          string
 		win           saltpeter.Window // set at t0+10
 		canceled      bool             // at t0+30
 		first, last   int64
 		plannerReason saltpeter.SkipReason
 		want          saltpeter.SkipReason
 	}{
-		"within a maintenance":       {all, false, 11, 40, saltpeter.SkipMissed, saltpeter.SkipMaintenance},
-		"within one that is over":    {all, true, 10, 29, saltpeter.SkipMissed, saltpeter.SkipMaintenance},
-		"within a pause":             {paused, false, 11, 40, saltpeter.SkipMissed, saltpeter.SkipPaused},
-		"without a launcher":         {all, false, 11, 40, saltpeter.SkipNoLauncher, saltpeter.SkipMaintenance},
-		"from before it began":       {all, false, 9, 40, saltpeter.SkipMissed, saltpeter.SkipMissed},
-		"until after it was lifted":  {all, true, 11, 30, saltpeter.SkipMissed, saltpeter.SkipMissed},
-		"launcherless before it all": {all, false, 1, 9, saltpeter.SkipNoLauncher, saltpeter.SkipNoLauncher},
-	} {
-		t.Run(name, func(t *testing.T) {
+		{"within a maintenance", all, false, 11, 40, saltpeter.SkipMissed, saltpeter.SkipMaintenance},
+		{"within one that is over", all, true, 10, 29, saltpeter.SkipMissed, saltpeter.SkipMaintenance},
+		{"within a pause", paused, false, 11, 40, saltpeter.SkipMissed, saltpeter.SkipPaused},
+		{"without a launcher", all, false, 11, 40, saltpeter.SkipNoLauncher, saltpeter.SkipMaintenance},
+		{"from before it began", all, false, 9, 40, saltpeter.SkipMissed, saltpeter.SkipMissed},
+		{"until after it was lifted", all, true, 11, 30, saltpeter.SkipMissed, saltpeter.SkipMissed},
+		{"launcherless before it all", all, false, 1, 9, saltpeter.SkipNoLauncher, saltpeter.SkipNoLauncher},
+	}
+
+	for _, test := range tests {
+		t.Run(test.name, func(t *testing.T) {
 			h := newHarness(t)
 			h.configure(saltpeter.DefaultSettings(), testJob("j"))
+
 			h.now = (t0 + 10) * 1000
 			mustAccept(t, h.apply(&SetWindow{Window: test.win}))
 			if test.canceled {
@@ -205,21 +230,25 @@ func TestClaimFromEarlierTermIsRejected(t *testing.T) {
 func TestMaintenanceBlocksScheduledAndManualRuns(t *testing.T) {
 	h := newHarness(t)
 	h.configure(saltpeter.DefaultSettings(), testJob("j"))
+
 	h.now = (t0 + 10) * 1000
 	mustAccept(t, h.apply(&SetWindow{Window: saltpeter.Window{Scope: saltpeter.ScopeGroup, Name: "g", Reason: "SAN"}}))
 	// The tick is before the window, but is decided during it.
 	if res := h.claim("j", t0+9); res.Skip != saltpeter.SkipMaintenance {
 		t.Fatalf("claim at t0+9 = %+v, want SkipMaintenance", res)
 	}
+
 	mustReject(t, h.apply(&StartRun{Request: saltpeter.StartRequest{Job: "j", Key: "k"}}), saltpeter.CodeConflict)
 	h.now = (t0 + 20) * 1000
 	if got := h.apply(&LiftWindow{Scope: saltpeter.ScopeGroup, Name: "g"}).(LiftWindowResult); got.Count != 1 {
 		t.Fatalf("LiftWindow = %+v, want 1 window lifted", got)
 	}
+
 	// The tick is within the window, but is decided after it.
 	if res := h.claim("j", t0+15); res.Skip != saltpeter.SkipMaintenance {
 		t.Fatalf("claim at t0+15 = %+v, want SkipMaintenance", res)
 	}
+
 	if res := h.claim("j", t0+20); res.Outcome != saltpeter.ClaimRun {
 		t.Fatalf("claim at t0+20 = %+v, want a run", res)
 	}
@@ -230,6 +259,7 @@ func TestMachineMaintenanceIsCheckedAtEveryStep(t *testing.T) {
 	j := testJob("j")
 	j.Batch = saltpeter.Batch{Size: 1}
 	h.configure(saltpeter.DefaultSettings(), j)
+
 	startMaintenance := func(machine string) {
 		mustAccept(t, h.apply(&SetWindow{Window: saltpeter.Window{Scope: saltpeter.ScopeMachine, Name: machine}}))
 	}
@@ -239,12 +269,14 @@ func TestMachineMaintenanceIsCheckedAtEveryStep(t *testing.T) {
 	if h.target(saltpeter.TargetRef{Run: r.Num}).State != saltpeter.InMaintenance {
 		t.Fatal("SetTargets did not mark the machine as under maintenance")
 	}
+
 	h.requestGrant(launch, 0, 1)
 	h.report(targetRef(launch, 0), 1, resultUpdate(1, 0))
 	secondLaunch := h.applyAsLeader(&LaunchBatch{Run: r.Num, Batch: 1}).(BatchLaunched).Launch
 	if len(secondLaunch.Machines) != 1 || secondLaunch.Machines[0] != "d" {
 		t.Fatalf("LaunchBatch launched %v, want [d]", secondLaunch.Machines)
 	}
+
 	startMaintenance("d")
 	if resp := h.requestGrant(secondLaunch, 0, 2); resp.Granted {
 		t.Fatal("StartTarget granted under maintenance")
@@ -261,6 +293,7 @@ func TestMachineMaintenanceIsCheckedAtEveryStep(t *testing.T) {
 func TestAssumedResultIsReplacedOnce(t *testing.T) {
 	h := newHarness(t)
 	h.configure(saltpeter.DefaultSettings(), testJob("j"))
+
 	r, launch := h.launchRun("j", t0+1, "a")
 	ref := targetRef(launch, 0)
 	h.requestGrant(launch, 0, 1)
@@ -272,27 +305,33 @@ func TestAssumedResultIsReplacedOnce(t *testing.T) {
 	if got := h.target(ref); got.Code != 253 || !got.Presumed || ended.State != saltpeter.RunFailed {
 		t.Fatalf("target = %+v, want an assumed code 253 and the run failed", got)
 	}
+
 	if h.claim("j", t0+1).Run != r.Num {
 		t.Fatal("claiming the tick again did not return the same run")
 	}
+
 	h.now += 60_000
 	resp := h.report(ref, 1, saltpeter.Update{Kind: saltpeter.UpdateStarted}, outputUpdate(1, "x"))
 	if resp.Next != 2 || !h.target(ref).Back {
 		t.Fatalf("response = %+v, want Next = 2 and the target reconnected", resp)
 	}
+
 	if res := h.claim("j", t0+30); res.Skip != saltpeter.SkipOverlap {
 		t.Fatalf("claim = %+v, want SkipOverlap while the reconnected command runs", res)
 	}
+
 	h.report(ref, 1, resultUpdate(2, 0))
 	got, after := h.target(ref), h.run(r.Num)
 	if got.State != saltpeter.OK || got.Presumed || !got.Replaced || got.Back || after.State != saltpeter.RunOK ||
 		after.EndedMillis != ended.EndedMillis {
 		t.Fatalf("target = %+v, run = %+v; want both ok and the run's end time unchanged", got, after)
 	}
+
 	h.report(ref, 1, resultUpdate(3, 9))
 	if got := h.target(ref); got.State != saltpeter.OK {
 		t.Fatalf("a confirmed outcome changed: %+v", got)
 	}
+
 	if res := h.claim("j", t0+40); res.Outcome != saltpeter.ClaimRun {
 		t.Fatalf("claim = %+v, want a run now that the command has ended", res)
 	}
@@ -301,6 +340,7 @@ func TestAssumedResultIsReplacedOnce(t *testing.T) {
 func TestKillWholeRun(t *testing.T) {
 	h := newHarness(t)
 	h.configure(saltpeter.DefaultSettings(), testJob("j"))
+
 	r, launch := h.launchRun("j", t0+1, "a", "b", "c")
 	h.requestGrant(launch, 0, 1)
 	h.requestGrant(launch, 1, 2)
@@ -308,12 +348,15 @@ func TestKillWholeRun(t *testing.T) {
 	if got := h.apply(&Kill{Run: r.Num}).(KillResult); got != (KillResult{Ended: 1, Pending: 2}) {
 		t.Fatalf("Kill = %+v, want 1 ended and 2 pending", got)
 	}
+
 	if h.requestGrant(launch, 2, 3).Granted {
 		t.Fatal("a target was granted after the kill")
 	}
+
 	if resp := h.requestGrant(launch, 0, 1); !resp.Granted || !resp.Kill {
 		t.Fatalf("response = %+v, want a grant with Kill set", resp)
 	}
+
 	h.report(targetRef(launch, 0), 1, saltpeter.Update{Kind: saltpeter.UpdateDeclined, Cause: saltpeter.EndKill})
 	h.report(targetRef(launch, 1), 2, saltpeter.Update{
 		Kind: saltpeter.UpdateResult, Seq: 1, Code: 143, Cause: saltpeter.EndKill,
@@ -321,6 +364,7 @@ func TestKillWholeRun(t *testing.T) {
 	if got := h.run(r.Num); got.State != saltpeter.RunKilled || got.Counts[saltpeter.Killed] != 3 {
 		t.Fatalf("run = %+v, want it killed on all 3 machines", got)
 	}
+
 	h.now++ // with the same timestamp, it would count as a repeat of the first Kill
 	mustReject(t, h.apply(&Kill{Run: r.Num}), saltpeter.CodeConflict)
 }
@@ -388,6 +432,7 @@ func TestApplyConfigSetsHighWaterMarks(t *testing.T) {
 	rescheduled := *b
 	rescheduled.Schedule.Sec = "5"
 	h.configure(settings, &sameSchedule, &rescheduled, testJob("c"))
+
 	mark := func(name string) int64 {
 		status, ok := h.store.View().Job(name)
 		if !ok {
@@ -395,9 +440,11 @@ func TestApplyConfigSetsHighWaterMarks(t *testing.T) {
 		}
 		return status.Mark - t0
 	}
+
 	if mark("a") != 0 || mark("b") != 10 || mark("c") != 10 {
 		t.Fatalf("marks of a, b, c = %d, %d, %d; want 0, 10, 10", mark("a"), mark("b"), mark("c"))
 	}
+
 	h.configure(settings, &sameSchedule)
 	if _, ok := h.store.View().Job("b"); ok {
 		t.Fatal("a removed job is still active")

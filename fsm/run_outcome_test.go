@@ -13,79 +13,99 @@ func TestComputeOutcomeAppliesThresholds(t *testing.T) {
 	failed := saltpeter.Failed
 	unreachable := saltpeter.Unreachable
 	maintenance := saltpeter.InMaintenance
-	for name, test := range map[string]struct {
+
+	tests := []struct {
+		name                 string
 		unreachable, success saltpeter.Share
 		counts               counts
 		want                 saltpeter.RunState
 		ignored              int
 		text                 string
 	}{
-		"by default each fails the run": {
+		{
+			"by default each fails the run",
 			0, 0, counts{ok: 3999, unreachable: 1},
 			saltpeter.RunFailed, 0, "",
 		},
-		"ignored": {
+		{
+			"ignored",
 			saltpeter.FullShare, 0, counts{ok: 3, unreachable: 7},
 			saltpeter.RunOK, 7, "3 of 10 machines ok, 7 unreachable (not counted)",
 		},
-		"ignored, but one failed": {
+		{
+			"ignored, but one failed",
 			saltpeter.FullShare, 0, counts{ok: 3, unreachable: 7, failed: 1},
 			saltpeter.RunFailed, 7, "3 of 11 machines ok, 7 unreachable (not counted); 100% needed",
 		},
-		"all are dead": {
+		{
+			"all are dead",
 			saltpeter.FullShare, 0, counts{unreachable: 7},
 			saltpeter.RunFailed, 0, "no machine was reached",
 		},
-		"all that are not under maintenance": {
+		{
+			"all that are not under maintenance",
 			saltpeter.FullShare, 100, counts{unreachable: 1, maintenance: 9},
 			saltpeter.RunFailed, 0, "no machine was reached",
 		},
-		"all are under maintenance": {
+		{
+			"all are under maintenance",
 			saltpeter.FullShare, 0, counts{maintenance: 9},
 			saltpeter.RunNoTargets, 0, "",
 		},
-		"exactly the share": {
+		{
+			"exactly the share",
 			200, 0, counts{ok: 49, unreachable: 1},
 			saltpeter.RunOK, 1, "49 of 50 machines ok, 1 unreachable (not counted)",
 		},
-		"more than the share": {
+		{
+			"more than the share",
 			200, 0, counts{ok: 48, unreachable: 1},
 			saltpeter.RunFailed, 0, "48 of 49 machines ok, 1 unreachable (more than 2%: counted); 100% needed",
 		},
-		"maintenance does not make room": {
+		{
+			"maintenance does not make room",
 			200, 0, counts{ok: 48, unreachable: 1, maintenance: 100},
 			saltpeter.RunFailed, 0, "48 of 49 machines ok, 1 unreachable (more than 2%: counted); 100% needed",
 		},
-		"enough are ok": {
+		{
+			"enough are ok",
 			0, 9500, counts{ok: 95, failed: 3, unreachable: 2},
 			saltpeter.RunOK, 0, "95 of 100 machines ok, 2 unreachable",
 		},
-		"not enough": {
+		{
+			"not enough",
 			0, 9500, counts{ok: 94, failed: 4, unreachable: 2},
 			saltpeter.RunFailed, 0, "94 of 100 machines ok, 2 unreachable; 95% needed",
 		},
-		"enough of those that are reached": {
+		{
+			"enough of those that are reached",
 			200, 9500, counts{ok: 95, failed: 5, unreachable: 2},
 			saltpeter.RunOK, 2, "95 of 102 machines ok, 2 unreachable (not counted)",
 		},
-		"more than the share, but enough is ok": {
+		{
+			"more than the share, but enough is ok",
 			200, 9500, counts{ok: 96, unreachable: 4},
 			saltpeter.RunOK, 0, "96 of 100 machines ok, 4 unreachable (more than 2%: counted)",
 		},
-		"all ok": {
+		{
+			"all ok",
 			200, 9500, counts{ok: 3},
 			saltpeter.RunOK, 0, "",
 		},
-		"lost ones may have run": {
+		{
+			"lost ones may have run",
 			saltpeter.FullShare, 0, counts{ok: 3, saltpeter.Lost: 1},
 			saltpeter.RunFailed, 0, "3 of 4 machines ok; 100% needed",
 		},
-		"a few are killed": {
+		{
+			"a few are killed",
 			0, 5000, counts{ok: 3, saltpeter.Killed: 1},
 			saltpeter.RunOK, 0, "3 of 4 machines ok",
 		},
-	} {
-		t.Run(name, func(t *testing.T) {
+	}
+
+	for _, test := range tests {
+		t.Run(test.name, func(t *testing.T) {
 			r := &run{}
 			for state, n := range test.counts {
 				r.Counts[state] = n
@@ -109,6 +129,7 @@ func TestLateResultRecomputesOutcome(t *testing.T) {
 	job := testJob("j")
 	job.Success, job.Unreachable = 6000, saltpeter.FullShare
 	h.configure(saltpeter.DefaultSettings(), job)
+
 	r, launch := h.launchRun("j", t0+1, "a", "b", "c")
 	for i := range 2 {
 		h.requestGrant(launch, i, byte(i+1))
@@ -125,6 +146,7 @@ func TestLateResultRecomputesOutcome(t *testing.T) {
 		t.Fatalf("run is %s with %d ignored (%s), want failed, 1 ignored and 1 of 3 ok",
 			got.State, got.Ignored, got.Text)
 	}
+
 	h.report(targetRef(launch, 1), 2, resultUpdate(1, 0))
 	if got := h.run(r.Num); got.State != saltpeter.RunOK || got.Ignored != 1 ||
 		got.Text != "2 of 3 machines ok, 1 unreachable (not counted)" {

@@ -83,16 +83,19 @@ func TestRetryDoesNotPickMachineOfManualRun(t *testing.T) {
 }
 
 func TestRetryWithTooFewMachinesFails(t *testing.T) {
-	for name, test := range map[string]struct {
+	tests := []struct {
+		name                                string
 		inMaintenance, matched, wantFailing []string
 	}{
-		"some in maintenance":     {[]string{"b"}, []string{"a", "b"}, []string{"b"}},
-		"all in maintenance":      {[]string{"a", "b", "c"}, []string{"c", "a", "b"}, []string{"a", "b"}},
-		"the replacement is down": {[]string{"b"}, []string{"a", "b", "-c"}, []string{"b"}},
-		"one no longer matches":   {nil, []string{"a"}, []string{"b"}},
-		"a replacement is up":     {[]string{"b"}, []string{"a", "b", "c"}, nil},
-	} {
-		t.Run(name, func(t *testing.T) {
+		{"some in maintenance", []string{"b"}, []string{"a", "b"}, []string{"b"}},
+		{"all in maintenance", []string{"a", "b", "c"}, []string{"c", "a", "b"}, []string{"a", "b"}},
+		{"the replacement is down", []string{"b"}, []string{"a", "b", "-c"}, []string{"b"}},
+		{"one no longer matches", nil, []string{"a"}, []string{"b"}},
+		{"a replacement is up", []string{"b"}, []string{"a", "b", "c"}, nil},
+	}
+
+	for _, test := range tests {
+		t.Run(test.name, func(t *testing.T) {
 			h := newHarnessWithNewestRules(t)
 			run := h.failSubsetJob(1, 1)
 			for _, machine := range test.inMaintenance {
@@ -102,6 +105,7 @@ func TestRetryWithTooFewMachinesFails(t *testing.T) {
 				h.endAll(launch, 0)
 			}
 			h.assertFailing("j", 0, test.wantFailing...)
+
 			retry := h.store.View().newestRun("j")
 			wantRetry := len(test.wantFailing) > 0 && len(test.inMaintenance) > 0
 			if retry.Counts.Counted() != 2 || retry.TriedAgain() != wantRetry {
@@ -149,13 +153,18 @@ func TestRetryIsKeptUntilManualRunHasTargets(t *testing.T) {
 }
 
 func TestManualRunSupersedesRetryOnlyWithEnoughMachines(t *testing.T) {
-	for name, test := range map[string]struct{ named, matched, wantFailing []string }{
-		"both can run":          {[]string{"a", "c"}, []string{"a", "c"}, nil},
-		"one is in maintenance": {[]string{"a", "paused"}, []string{"a", "paused"}, []string{"b"}},
-		"one is mistyped":       {[]string{"a", "typo"}, []string{"a"}, []string{"b"}},
-		"none can run":          {[]string{"paused", "typo"}, []string{"paused"}, []string{"a", "b"}},
-	} {
-		t.Run(name, func(t *testing.T) {
+	tests := []struct {
+		name                        string
+		named, matched, wantFailing []string
+	}{
+		{"both can run", []string{"a", "c"}, []string{"a", "c"}, nil},
+		{"one is in maintenance", []string{"a", "paused"}, []string{"a", "paused"}, []string{"b"}},
+		{"one is mistyped", []string{"a", "typo"}, []string{"a"}, []string{"b"}},
+		{"none can run", []string{"paused", "typo"}, []string{"paused"}, []string{"a", "b"}},
+	}
+
+	for _, test := range tests {
+		t.Run(test.name, func(t *testing.T) {
 			h := newHarnessWithNewestRules(t)
 			failed := h.failSubsetJob(1, 1)
 			h.startMaintenance("paused")
@@ -164,10 +173,12 @@ func TestManualRunSupersedesRetryOnlyWithEnoughMachines(t *testing.T) {
 			if h.retryNow(failed) != 0 {
 				t.Fatal("the retry started before the manual run had its targets")
 			}
+
 			launch := h.launchNext(h.resolveTo(manual, test.matched...))
 			if got, want := h.run(failed).TriedAgain(), len(test.wantFailing) > 0; got != want {
 				t.Errorf("the retry is pending: %t, want %t", got, want)
 			}
+
 			if launch != nil {
 				h.endAll(launch, 0)
 			}

@@ -16,10 +16,12 @@ func TestShadowModeSkipsEveryTick(t *testing.T) {
 	settings := saltpeter.DefaultSettings()
 	h.configure(settings, takenOver, shadowed)
 	mustAccept(t, h.apply(NewestRules()))
+
 	// This run is still in progress when shadow mode begins.
 	earlierRun, _ := h.launchRun("theirs", t0+1, "a")
 	settings.Shadow, settings.TakenOver = true, []string{"db-*"}
 	h.configure(settings, takenOver, shadowed)
+
 	eventsBefore := len(h.events())
 	for tick := int64(t0 + 2); tick < t0+5; tick++ {
 		h.now = tick * 1000
@@ -27,6 +29,7 @@ func TestShadowModeSkipsEveryTick(t *testing.T) {
 			t.Errorf("claim = %+v, want it skipped with SkipShadow", r)
 		}
 	}
+
 	h.now = (t0 + 7) * 1000
 	status := h.jobStatus("theirs")
 	h.applyClaims(
@@ -45,13 +48,16 @@ func TestShadowModeSkipsEveryTick(t *testing.T) {
 			t.Errorf("event = %+v, want only skip events in shadow mode", e)
 		}
 	}
+
 	mustReject(t, h.apply(&StartRun{Request: saltpeter.StartRequest{Job: "theirs", Key: "1"}}), saltpeter.CodeConflict)
 	if r := h.claim("ours", t0+7); r.Outcome != saltpeter.ClaimRun {
 		t.Errorf("claim of a job that was taken over = %+v, want a run", r)
 	}
+
 	if _, rejected := h.apply(&Kill{Run: earlierRun.Num}).(*Refusal); rejected {
 		t.Error("the kill of a run from before shadow mode was rejected")
 	}
+
 	settings.Shadow = false
 	h.configure(settings, takenOver, shadowed)
 	if h.store.View().Settings().IsGroupInShadowMode("web") {

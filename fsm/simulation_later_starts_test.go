@@ -273,10 +273,12 @@ func TestRandomLaterStarts(t *testing.T) {
 		if series == 10 {
 			t.Fatalf("%d planned runs and %d catch-up grants were checked, want both", plannedRuns, catchUpGrants)
 		}
+
 		rapid.Check(t, func(t *rapid.T) {
 			sim := newSimulation(t)
 			sim.apply(NewestRules())
 			sim.configureCatchUp()
+
 			for range rapid.IntRange(5, 15).Draw(t, "rounds") {
 				pick(sim, "step", sim.claimNextTick, sim.laterStartStep, sim.catchUpAndRetry, sim.laterStartStep,
 					sim.step, sim.configureCatchUp)()
@@ -290,5 +292,6 @@ func TestRandomLaterStarts(t *testing.T) {
 			catchUpGrants += sim.laterStarts.catchUpGrants
 		})
 	}
+
 	t.Logf("checked %d planned runs and %d grants of catch-up runs", plannedRuns, catchUpGrants)
 }

@@ -40,20 +40,24 @@ func (h *harness) runForMillis(name string, tick, millis int64) {
 // After an outage, one run catches up, and the other ticks are recorded as missed. They count as overlaps only if the
 // command takes longer than the interval between ticks.
 func TestTicksDuringOutageAreMissedNotOverlapping(t *testing.T) {
-	for name, test := range map[string]struct {
+	tests := []struct {
+		name            string
 		newRules        bool
 		durationMillis  int64
 		runningAtOutage bool
 		want            []string
 	}{
-		"a short command":                            {true, 300, false, []string{"missed 19"}},
-		"one that was in progress":                   {true, 300, true, []string{"missed 20"}},
-		"a command that takes longer than the ticks": {true, 1500, false, []string{"overlap 19"}},
-		"before all nodes know the difference":       {false, 300, false, []string{"overlap 19"}},
-	} {
-		t.Run(name, func(t *testing.T) {
+		{"a short command", true, 300, false, []string{"missed 19"}},
+		{"one that was in progress", true, 300, true, []string{"missed 20"}},
+		{"a command that takes longer than the ticks", true, 1500, false, []string{"overlap 19"}},
+		{"before all nodes know the difference", false, 300, false, []string{"overlap 19"}},
+	}
+
+	for _, test := range tests {
+		t.Run(test.name, func(t *testing.T) {
 			h := newHarness(t)
 			h.configure(saltpeter.DefaultSettings(), testJob("j"))
+
 			if test.newRules {
 				mustAccept(t, h.apply(NewestRules()))
 			}
@@ -68,6 +72,7 @@ func TestTicksDuringOutageAreMissedNotOverlapping(t *testing.T) {
 			if got := h.skipSummaries("j"); !slices.Equal(got, test.want) {
 				t.Errorf("skips = %v, want %v", got, test.want)
 			}
+
 			h.now += 1000
 			h.claim("j", last+21)
 			if h.skipSummaries("j")[len(h.skipSummaries("j"))-1] != "overlap 1" && test.durationMillis < 1000 &&
@@ -85,6 +90,7 @@ func TestSkipSeriesAreSplitByReason(t *testing.T) {
 	for _, newRules := range []bool{true, false} {
 		h := newHarness(t)
 		h.configure(saltpeter.DefaultSettings(), testJob("j"))
+
 		if newRules {
 			mustAccept(t, h.apply(NewestRules()))
 		}

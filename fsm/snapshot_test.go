@@ -66,6 +66,7 @@ func TestDamagedSnapshotsAreRejected(t *testing.T) {
 	h := newHarnessWithAllRecords(t)
 	snap := snapshotBytes(t, h.store)
 	other := newHarnessWithActiveRuns(t)
+
 	before, view := stateBytes(t, other.store.state), other.store.View()
 	assertRejected := func(name string, b []byte) {
 		t.Helper()
@@ -73,6 +74,7 @@ func TestDamagedSnapshotsAreRejected(t *testing.T) {
 			t.Fatalf("%s: Restore = %v, want ErrSnapshot", name, err)
 		}
 	}
+
 	for n := 0; n < len(snap); n += 1 + n%13 {
 		assertRejected("truncated", snap[:n])
 		flipped := slices.Clone(snap)
@@ -111,6 +113,7 @@ func TestInconsistentSnapshotsAreRejected(t *testing.T) {
 		"settings":               func(s *state) { s.settingsJSON = []byte("{") },
 		"definition":             func(s *state) { s.definitions.Set("x", &jobDefinition{encoded: []byte("{")}) },
 	}
+
 	for name, corrupt := range tests {
 		t.Run(name, func(t *testing.T) {
 			h := newHarnessWithActiveRuns(t)
@@ -204,6 +207,7 @@ func TestSnapshotVersion1Loads(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	b, err := os.ReadFile(file)
 	if err != nil {
 		t.Fatal(err)
@@ -291,6 +295,7 @@ func checkVersion1Contents(t *testing.T, v *View) {
 func TestGrantHolderSurvivesSnapshot(t *testing.T) {
 	h := newHarness(t)
 	h.configure(saltpeter.DefaultSettings(), testJob("j"))
+
 	r, launch := h.launchRun("j", t0+1, "a", "b")
 	h.requestGrant(launch, 0, 1)
 	h.requestGrant(launch, 1, 1)
@@ -421,11 +426,13 @@ func newHarnessWithAllFields(t testing.TB) *harness {
 func TestSnapshotFormatIsStable(t *testing.T) {
 	const file = "testdata/snapshot-rich.snap"
 	got := snapshotBytes(t, newHarnessWithAllFields(t).store)
+
 	if _, err := os.Stat(file); *updateGolden && errors.Is(err, os.ErrNotExist) {
 		if err := os.WriteFile(file, got, 0o644); err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	want, err := os.ReadFile(file)
 	if err != nil {
 		t.Fatal(err)
@@ -433,6 +440,7 @@ func TestSnapshotFormatIsStable(t *testing.T) {
 	if !bytes.Equal(got, want) {
 		t.Errorf("snapshot (%d bytes) differs from the golden one (%d bytes)", len(got), len(want))
 	}
+
 	s, head, err := readSnapshot(bytes.NewReader(want), eagerPacking)
 	if err != nil {
 		t.Fatal(err)
@@ -447,6 +455,7 @@ func TestSnapshotFormatIsStable(t *testing.T) {
 // Every field of every record type must have a nonzero value somewhere in the snapshot of a fully populated state.
 func TestSnapshotWritesEveryField(t *testing.T) {
 	h := newHarnessWithAllFields(t)
+
 	// These fields are newer than testdata/snapshot-rich.snap, so they are only set here.
 	h.store.state.mutableJob("b").LastSuccessMillis = 1
 	h.store.state.mutableJob("b").LastDurationMillis = 1
@@ -485,6 +494,7 @@ func TestSnapshotWritesEveryField(t *testing.T) {
 		EndedBy:       endingRun{Num: 1, ID: "a_1", Text: "t"},
 		ChangedMillis: 1, AlertGroup: "g", LastChannels: []string{"ops"}, Outdated: []string{"ops"},
 	}
+
 	reader := &snapshotReader{r: bufio.NewReader(bytes.NewReader(snapshotBytes(t, h.store))), sum: sha256.New()}
 	reader.readBytes(len(snapshotMagic) + 1)
 	isSet := make(map[string]bool)
@@ -517,6 +527,7 @@ func TestSnapshotWritesEveryField(t *testing.T) {
 		}
 		collectSetFields(isSet, v.Elem())
 	}
+
 	for name, written := range isSet {
 		if !written {
 			t.Errorf("%s is never written", name)

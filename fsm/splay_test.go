@@ -45,6 +45,7 @@ func TestSplayDelaysCountFromStartOfBatch(t *testing.T) {
 		h := newHarness(t)
 		h.apply(&Rules5{})
 		job := h.configureSplayedJob(len(batches[0]))
+
 		run := h.resolveTo(h.startManually("dump", nil), slices.Concat(batches...)...)
 		for _, batch := range batches {
 			batchStart := h.now

@@ -36,18 +36,21 @@ func TestWindowPatternCoversNewNames(t *testing.T) {
 	grouped := testJob("x")
 	grouped.Group = "b1"
 	h.configure(saltpeter.DefaultSettings(), covered, free, grouped)
+
 	h.now += 10_000
 	for _, name := range []string{"backup", "x"} {
 		if res := h.claim(name, t0+10); res.Skip != saltpeter.SkipMaintenance {
 			t.Errorf("claim of %s = %+v, want a maintenance skip", name, res)
 		}
 	}
+
 	r, _ := h.launchRun("free", t0+11, "web-new", "db-1", "db-2")
 	for i, want := range []saltpeter.TargetState{saltpeter.InMaintenance, saltpeter.InMaintenance, saltpeter.Launched} {
 		if got := h.target(saltpeter.TargetRef{Run: r.Num, Target: uint32(i)}).State; got != want {
 			t.Errorf("machine %d is %s, want %s", i, got, want)
 		}
 	}
+
 	if got := h.apply(&LiftWindow{Scope: saltpeter.ScopeMachine, Name: "web-*"}).(LiftWindowResult); got.Count != 1 ||
 		h.store.View().KeptFrom("web-new", h.now) != "" {
 		t.Errorf("LiftWindow = %+v, want 1 window lifted and web-new out of maintenance", got)
@@ -57,12 +60,14 @@ func TestWindowPatternCoversNewNames(t *testing.T) {
 func TestPlannedWindowStartsOnSchedule(t *testing.T) {
 	h := newHarness(t)
 	h.configure(saltpeter.DefaultSettings(), jobAllowingOverlap("j"))
+
 	h.now = (t0 + 10) * 1000
 	plan := newSetWindows(saltpeter.Window{
 		Scope: saltpeter.ScopeAll, Planned: true, FromMillis: (t0 + 20) * 1000, UntilMillis: (t0 + 30) * 1000,
 	})
 	mustAccept(t, h.apply(plan))
 	mustAccept(t, h.apply(plan))
+
 	if n := len(h.store.View().Windows()); n != 1 {
 		t.Fatalf("got %d windows after applying the same plan twice, want 1", n)
 	}
@@ -85,6 +90,7 @@ func TestPlannedWindowStartsOnSchedule(t *testing.T) {
 func TestCanceledPlannedWindowHasNoEffect(t *testing.T) {
 	h := newHarness(t)
 	h.configure(saltpeter.DefaultSettings(), jobAllowingOverlap("j"))
+
 	h.now = (t0 + 10) * 1000
 	mustAccept(t, h.apply(newSetWindows(saltpeter.Window{
 		Scope: saltpeter.ScopeAll, Planned: true, FromMillis: (t0 + 60) * 1000,
@@ -93,14 +99,17 @@ func TestCanceledPlannedWindowHasNoEffect(t *testing.T) {
 	if got := h.apply(&LiftWindow{Scope: saltpeter.ScopeAll}).(LiftWindowResult); got.Count != 1 {
 		t.Fatalf("LiftWindow = %+v, want 1 window lifted", got)
 	}
+
 	h.now += 500
 	if got := h.claim("j", t0+11); got.Outcome != saltpeter.ClaimRun {
 		t.Errorf("claim of a tick before the cancellation = %+v, want a run", got)
 	}
+
 	h.now = (t0 + 61) * 1000
 	if got := h.claim("j", t0+61); got.Outcome != saltpeter.ClaimRun {
 		t.Errorf("claim of a tick in the canceled window = %+v, want a run", got)
 	}
+
 	mustAccept(t, h.apply(newSetWindows(saltpeter.Window{Scope: saltpeter.ScopeMachine, Name: "m"})))
 	mustAccept(t, h.apply(newSetWindows(saltpeter.Window{
 		Scope: saltpeter.ScopeMachine, Name: "m", Planned: true, FromMillis: h.now + 1000,
@@ -113,21 +122,24 @@ func TestCanceledPlannedWindowHasNoEffect(t *testing.T) {
 func TestSetWindowsIsAtomic(t *testing.T) {
 	h := newHarness(t)
 	h.configure(saltpeter.DefaultSettings(), testJob("j"))
-	tests := map[string]struct {
+
+	tests := []struct {
+		name string
 		last saltpeter.Window
 		want saltpeter.ErrorCode
 	}{
-		"a pause": {saltpeter.Window{Scope: saltpeter.ScopeJob, Name: "j", Pause: true},
+		{"a pause", saltpeter.Window{Scope: saltpeter.ScopeJob, Name: "j", Pause: true},
 			saltpeter.CodeInvalid},
-		"all with a name": {saltpeter.Window{Scope: saltpeter.ScopeAll, Name: "x"}, saltpeter.CodeInvalid},
-		"a pattern without": {saltpeter.Window{Scope: saltpeter.ScopeJob, Name: "j", Pattern: true},
+		{"all with a name", saltpeter.Window{Scope: saltpeter.ScopeAll, Name: "x"}, saltpeter.CodeInvalid},
+		{"a pattern without", saltpeter.Window{Scope: saltpeter.ScopeJob, Name: "j", Pattern: true},
 			saltpeter.CodeInvalid},
-		"over before it began": {saltpeter.Window{
+		{"over before it began", saltpeter.Window{
 			Scope: saltpeter.ScopeAll, Planned: true, FromMillis: h.now + 9, UntilMillis: h.now + 9,
 		}, saltpeter.CodeInvalid},
 	}
-	for name, test := range tests {
-		t.Run(name, func(t *testing.T) {
+
+	for _, test := range tests {
+		t.Run(test.name, func(t *testing.T) {
 			mustReject(t, h.apply(newSetWindows(append(machineWindows("m"), test.last)...)), test.want)
 			if got := h.store.View().Windows(); len(got) != 0 {
 				t.Errorf("windows = %+v, want none after a rejected command", got)
@@ -149,6 +161,7 @@ func TestSetWindowsIsAtomic(t *testing.T) {
 func TestFileWindowWildcardsNeedRules1(t *testing.T) {
 	h := newHarness(t)
 	h.configure(saltpeter.DefaultSettings(), testJob("j"))
+
 	jobs, settings := h.store.state.revision.Jobs, h.store.state.settingsJSON
 	apply := func(id string) {
 		mustAccept(t, h.apply(&ApplyConfig{
@@ -160,18 +173,22 @@ func TestFileWindowWildcardsNeedRules1(t *testing.T) {
 			Maintenance: saltpeter.FileMaintenance{Machines: []string{"web-*"}},
 		}))
 	}
+
 	apply("1")
 	if h.store.View().KeptFrom("web-1", h.now) != "" {
 		t.Fatal("the wildcard took effect before Rules1")
 	}
+
 	mustAccept(t, h.apply(&Rules1{}))
 	if h.store.View().KeptFrom("web-1", h.now) != "" {
 		t.Fatal("the wildcard took effect before the files were applied again")
 	}
+
 	apply("2")
 	if h.store.View().KeptFrom("web-1", h.now) == "" {
 		t.Fatal("web-1 is not under maintenance after the files were applied again")
 	}
+
 	h.now += 1000
 	mustAccept(t, h.apply(&MaintainFiles{
 		On:  saltpeter.FileMaintenance{Groups: []string{"g"}},

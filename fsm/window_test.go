@@ -15,6 +15,7 @@ func TestWindowTakesEffectAtCommit(t *testing.T) {
 	j := testJob("j")
 	j.AllowOverlap = true
 	h.configure(saltpeter.DefaultSettings(), j)
+
 	h.now = (t0 + 20) * 1000
 	_, launch := h.launchRun("j", t0+1, "m")
 	h.apply(&SetWindow{Window: saltpeter.Window{Scope: saltpeter.ScopeMachine, Name: "m"}})
@@ -23,13 +24,16 @@ func TestWindowTakesEffectAtCommit(t *testing.T) {
 	if res := h.claim("j", t0+10); res.Skip != saltpeter.SkipMaintenance {
 		t.Fatalf("claim = %+v, want a maintenance skip", res)
 	}
+
 	if h.requestGrant(launch, 0, 1).Granted {
 		t.Fatal("a start was granted under maintenance")
 	}
+
 	mustReject(t, h.apply(&StartRun{Request: saltpeter.StartRequest{Job: "j", Key: "k"}}), saltpeter.CodeConflict)
 	if got := h.apply(&LiftWindow{Scope: saltpeter.ScopeAll}).(LiftWindowResult); got.Count != 1 {
 		t.Fatalf("LiftWindow = %+v, want 1 window lifted", got)
 	}
+
 	mustAccept(t, h.apply(&StartRun{Request: saltpeter.StartRequest{Job: "j", Key: "k"}}))
 	if res := h.claim("j", t0+10); res.Skip != saltpeter.SkipMaintenance {
 		t.Fatalf("repeated claim = %+v, want the earlier maintenance skip", res) // the tick was already decided
@@ -37,25 +41,28 @@ func TestWindowTakesEffectAtCommit(t *testing.T) {
 }
 
 func TestTickInsideWindowIsSkippedWhenDecidedLater(t *testing.T) {
-	tests := map[string]struct {
+	tests := []struct {
+		name  string
 		until int64 // ms after the window began; 0 means that it is canceled after 10 s
 		tick  int64 // seconds after the window began
 		skip  bool
 	}{
-		"before one that was lifted":    {0, -5, true}, // canceling also skips earlier undecided ticks
-		"inside one that was lifted":    {0, 5, true},
-		"when it was lifted":            {0, 10, false},
-		"before one that ended":         {10_000, -5, false},
-		"at the beginning of one":       {10_000, 0, true},
-		"inside one that ended":         {10_000, 9, true},
-		"when it ended":                 {10_000, 10, false},
-		"after one that ended":          {10_000, 11, false},
-		"a second of one that ended in": {10_500, 10, true},
+		{"before one that was lifted", 0, -5, true}, // canceling also skips earlier undecided ticks
+		{"inside one that was lifted", 0, 5, true},
+		{"when it was lifted", 0, 10, false},
+		{"before one that ended", 10_000, -5, false},
+		{"at the beginning of one", 10_000, 0, true},
+		{"inside one that ended", 10_000, 9, true},
+		{"when it ended", 10_000, 10, false},
+		{"after one that ended", 10_000, 11, false},
+		{"a second of one that ended in", 10_500, 10, true},
 	}
-	for name, test := range tests {
-		t.Run(name, func(t *testing.T) {
+
+	for _, test := range tests {
+		t.Run(test.name, func(t *testing.T) {
 			h := newHarness(t)
 			h.configure(saltpeter.DefaultSettings(), testJob("j"))
+
 			h.now = (t0 + 10) * 1000
 			win := saltpeter.Window{Scope: saltpeter.ScopeGroup, Name: "g"}
 			if test.until != 0 {
@@ -67,6 +74,7 @@ func TestTickInsideWindowIsSkippedWhenDecidedLater(t *testing.T) {
 				h.apply(&LiftWindow{Scope: saltpeter.ScopeGroup, Name: "g"})
 			}
 			h.now += 10_000
+
 			if got := h.claim("j", t0+10+test.tick); (got.Skip == saltpeter.SkipMaintenance) != test.skip {
 				t.Fatalf("claim = %+v, want a maintenance skip exactly if the window covers the tick", got)
 			}
@@ -131,6 +139,7 @@ func TestTickJustBeforeCancellationIsSkipped(t *testing.T) {
 func TestSetWindowRejectsInvalidWindows(t *testing.T) {
 	h := newHarness(t)
 	h.configure(saltpeter.DefaultSettings(), testJob("j"))
+
 	tests := map[string]struct {
 		win  saltpeter.Window
 		want saltpeter.ErrorCode
@@ -146,6 +155,7 @@ func TestSetWindowRejectsInvalidWindows(t *testing.T) {
 		"over before it began": {saltpeter.Window{Scope: saltpeter.ScopeAll, UntilMillis: h.now},
 			saltpeter.CodeInvalid},
 	}
+
 	for name, test := range tests {
 		t.Run(name, func(t *testing.T) {
 			mustReject(t, h.apply(&SetWindow{Window: test.win}), test.want)
@@ -156,28 +166,34 @@ func TestSetWindowRejectsInvalidWindows(t *testing.T) {
 func TestSetWindowAndLiftWindowAreIdempotent(t *testing.T) {
 	h := newHarness(t)
 	h.configure(saltpeter.DefaultSettings(), testJob("j"))
+
 	setWindow := &SetWindow{Window: saltpeter.Window{Scope: saltpeter.ScopeMachine, Name: "m", Reason: "RAM"}}
 	first := h.apply(setWindow).(SetWindowResult)
 	h.now += 5000
 	if again := h.apply(setWindow); again != first {
 		t.Fatalf("repeated SetWindow = %+v, want %+v", again, first)
 	}
+
 	setWindow.Window.UntilMillis = h.now + 1000
 	longer := h.apply(setWindow).(SetWindowResult).Window
 	if longer.FromMillis != first.Window.FromMillis || len(h.store.View().Windows()) != 1 || longer.Actor != "tester" {
 		t.Fatalf("windows = %+v, want one with its original start and actor", h.store.View().Windows())
 	}
+
 	cancel := &LiftWindow{Scope: saltpeter.ScopeMachine, Name: "m"}
 	if got := h.apply(cancel); got != (LiftWindowResult{Count: 1}) {
 		t.Fatalf("LiftWindow = %+v, want 1 window lifted", got)
 	}
+
 	if got := h.apply(cancel); got != (LiftWindowResult{Count: 1}) {
 		t.Fatalf("repeated LiftWindow = %+v, want 1 window lifted again", got)
 	}
+
 	h.now++
 	if got := h.apply(cancel); got != (LiftWindowResult{}) {
 		t.Fatalf("later LiftWindow = %+v, want nothing lifted", got)
 	}
+
 	count := make(map[saltpeter.EventType]int)
 	for _, e := range h.events() {
 		count[e.Type]++
@@ -213,6 +229,7 @@ func TestWindowsFromConfigurationFiles(t *testing.T) {
 		c := &ApplyConfig{ID: fmt.Sprint(h.index), Last: true, Settings: []byte("{}"), Maintenance: maintenance}
 		mustAccept(t, h.applyAsLeader(c))
 	}
+
 	activeWindows := func() (names []string) {
 		for _, win := range h.store.state.windows.list {
 			if isWindowActive(win, h.now) {
@@ -221,10 +238,12 @@ func TestWindowsFromConfigurationFiles(t *testing.T) {
 		}
 		return names
 	}
+
 	applyFiles(saltpeter.FileMaintenance{Global: true, Machines: []string{"a", "b", "b"}})
 	if got := h.apply(&LiftWindow{Scope: saltpeter.ScopeAll}); got != (LiftWindowResult{File: true}) {
 		t.Fatalf("LiftWindow = %+v, want nothing lifted and File set", got)
 	}
+
 	h.apply(&SetWindow{Window: saltpeter.Window{Scope: saltpeter.ScopeMachine, Name: "a"}})
 	h.now -= 60_000 // the next revision comes from a node whose clock lags behind
 	applyFiles(saltpeter.FileMaintenance{Machines: []string{"b", "c"}})
@@ -233,6 +252,7 @@ func TestWindowsFromConfigurationFiles(t *testing.T) {
 	if got := activeWindows(); !reflect.DeepEqual(got, want) {
 		t.Fatalf("active windows = %v, want %v", got, want)
 	}
+
 	applyFiles(saltpeter.FileMaintenance{})
 	if got, want := activeWindows(), []string{"machineafalse"}; !reflect.DeepEqual(got, want) {
 		t.Fatalf("active windows = %v, want %v", got, want)
@@ -242,6 +262,7 @@ func TestWindowsFromConfigurationFiles(t *testing.T) {
 func TestRetainDeletesEndedWindows(t *testing.T) {
 	h := newHarness(t)
 	h.configure(saltpeter.DefaultSettings(), testJob("j"))
+
 	h.apply(&SetWindow{Window: saltpeter.Window{Scope: saltpeter.ScopeAll, UntilMillis: h.now + 1000}})
 	h.apply(&SetWindow{Window: saltpeter.Window{Scope: saltpeter.ScopeMachine, Name: "m"}})
 	h.now += 1000 + endedWindowTTLMillis
@@ -249,11 +270,13 @@ func TestRetainDeletesEndedWindows(t *testing.T) {
 	if n := len(h.store.View().Windows()); n != 2 {
 		t.Fatalf("%d windows, want 2", n)
 	}
+
 	h.now++
 	h.apply(&Retain{})
 	if list := h.store.View().Windows(); len(list) != 1 || list[0].Name != "m" {
 		t.Fatalf("windows = %+v, want only the one for m", list)
 	}
+
 	list := make([]*saltpeter.Window, maxStoredWindows+10)
 	for i := range list {
 		list[i] = &saltpeter.Window{
@@ -290,11 +313,13 @@ func TestBeginEpoch(t *testing.T) {
 	if r := h.run(3); r.State != saltpeter.RunLaunchFailed || r.Text != "restored" || h.run(4).EndedMillis != ended {
 		t.Fatalf("run 3 = %+v, want launch-failed with text \"restored\", and run 4 unchanged", r)
 	}
+
 	// The new epoch begins under maintenance.
 	mustReject(t, h.apply(&StartRun{Request: saltpeter.StartRequest{Job: "a", Key: "k"}}), saltpeter.CodeConflict)
 	if resp := h.report(granted, 1, resultUpdate(1, 0)); !resp.Done {
 		t.Fatalf("report of the grant holder = %+v, want Done", resp)
 	}
+
 	h.apply(&LiftWindow{Scope: saltpeter.ScopeAll})
 	h.now += 1000
 	events := h.store.View().NextEventSeq()
@@ -303,6 +328,7 @@ func TestBeginEpoch(t *testing.T) {
 	if h.store.View().Epoch() != 2 || h.store.View().NextEventSeq() != events {
 		t.Fatal("BeginEpoch with a current or older epoch had an effect")
 	}
+
 	// Run numbers jump ahead, because wrappers may still refer to numbers that the lost state had assigned.
 	got := h.apply(&StartRun{Request: saltpeter.StartRequest{Job: "a", Key: "k"}}).(RunStarted)
 	if got.Run <= epochRunNumberGap {
@@ -315,6 +341,7 @@ func TestPullMarksKeepsRunsOfFutureTicks(t *testing.T) {
 	a, b := testJob("a"), testJob("b")
 	a.AllowOverlap = true
 	h.configure(saltpeter.DefaultSettings(), a, b)
+
 	h.now = (t0 + 1000) * 1000
 	futureClaim := h.claim("a", t0+1000)
 	h.now = (t0 + 10) * 1000
@@ -322,10 +349,12 @@ func TestPullMarksKeepsRunsOfFutureTicks(t *testing.T) {
 	if h.jobStatus("a").Mark != t0+10 || h.jobStatus("b").Mark != t0 {
 		t.Fatalf("marks = %d and %d, want t0+10 and t0", h.jobStatus("a").Mark, h.jobStatus("b").Mark)
 	}
+
 	h.now += 1000
 	if got := h.claim("a", t0+11); got.Outcome != saltpeter.ClaimRun || got.Run == futureClaim.Run {
 		t.Fatalf("claim = %+v, want a new run", got)
 	}
+
 	h.now = (t0 + 1000) * 1000
 	if got := h.claim("a", t0+1000); got != futureClaim {
 		t.Fatalf("claim = %+v, want the tick's existing run", got)
@@ -340,11 +369,13 @@ func TestPullMarksKeepsRunsOfFutureTicks(t *testing.T) {
 func TestPullMarksThenSkipSeriesOverExistingRun(t *testing.T) {
 	h := newHarness(t)
 	h.configure(saltpeter.DefaultSettings(), testJob("j"))
+
 	h.now = (t0 + 100) * 1000
 	futureClaim := h.claim("j", t0+100)
 	h.now = (t0 + 10) * 1000
 	h.applyAsLeader(&PullMarks{To: t0 + 10})
 	h.now = (t0 + 200) * 1000
+
 	missed := func(tick int64, count uint64) saltpeter.ClaimResult {
 		c := saltpeter.Claim{
 			Job:    "j",
@@ -356,6 +387,7 @@ func TestPullMarksThenSkipSeriesOverExistingRun(t *testing.T) {
 		}
 		return h.applyAsLeader(&ClaimRuns{Claims: []saltpeter.Claim{c}}).(ClaimRunsResult).Results[0]
 	}
+
 	if got := missed(t0+100, 3); got != futureClaim || h.jobStatus("j").Mark != t0+100 {
 		t.Fatalf("claim = %+v, mark = %d; want the existing run and t0+100", got, h.jobStatus("j").Mark)
 	}

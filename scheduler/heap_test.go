@@ -38,6 +38,7 @@ func TestHeap(t *testing.T) {
 		if len(h.items) != len(members) {
 			t.Fatalf("%d items, want %d", len(h.items), len(members))
 		}
+
 		var last *jobScheduleState
 		for x, ok := h.peek(); ok; x, ok = h.peek() {
 			if last != nil && x.less(last) {

@@ -58,6 +58,7 @@ func TestEarlyClaimIsPlannedAgain(t *testing.T) {
 		h := newHarness(t)
 		defer h.depose()
 		h.noLauncher.Store(true)
+
 		// The commands' timestamps lag behind the scheduler's clock.
 		h.model.wall = func() time.Time { return h.wall().Add(-300 * time.Millisecond) }
 		h.model.putJob(newTestJob("j"), time.Now().Unix())
@@ -103,6 +104,7 @@ func TestClaimErrorEndsLeadership(t *testing.T) {
 		if err := h.sched.Apply(t.Context(), nil); !errors.Is(err, ErrNotLeading) {
 			t.Errorf("Apply after the error = %v, want ErrNotLeading", err)
 		}
+
 		// These calls must be harmless while the node is not leading.
 		h.sched.NotifyStateChanged([]uint64{1}, true)
 		h.sched.Contact(saltpeter.TargetRef{Run: 1})
@@ -133,6 +135,7 @@ func TestRejectedProposalsDoNotBlockOtherRuns(t *testing.T) {
 			t.Errorf("%d rejections, runs %s and %s, want at least 8 and only the first run blocked",
 				rejections, first, second)
 		}
+
 		time.Sleep(120 * time.Second)
 		h.model.mu.Lock()
 		defer h.model.mu.Unlock()
@@ -206,6 +209,7 @@ func TestDriverIgnoresRunRemovedByRestore(t *testing.T) {
 		}
 		h.lead()
 		time.Sleep(121 * time.Second)
+
 		// The unfinished run belongs to the second tick.
 		if status := h.sched.Status(); removed != 1 || status.Unfinished != 1 {
 			t.Errorf("removed %d runs, status = %+v, want 1 removed and 1 unfinished", removed, status)
@@ -247,6 +251,7 @@ func TestApplyReturnsTimeoutAndRejection(t *testing.T) {
 		if err := h.sched.Apply(ctx, nil); !errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("Apply = %v, want DeadlineExceeded", err)
 		}
+
 		close(gate)
 		synctest.Wait()
 		rejectedErr := errors.New("wrong")
@@ -268,6 +273,7 @@ func TestApplyPlansNewJobImmediately(t *testing.T) {
 		h := newHarness(t)
 		defer h.depose()
 		h.noLauncher.Store(true)
+
 		// The job must be planned even without a change notification.
 		h.model.onChange = func([]uint64, bool) {}
 		h.lead()
@@ -309,6 +315,7 @@ func TestManualRunUsesRequestedMachines(t *testing.T) {
 		if got != "[a c]" {
 			t.Errorf("launched on %s, want [a c]", got)
 		}
+
 		h.model.applyExternal(func() ([]uint64, bool) {
 			num := h.model.createRun(h.model.jobs["j"], 0, "manual")
 			h.model.runs[num].Machines = []string{"x"}
@@ -548,14 +555,17 @@ func TestManyRunsFinishWithoutLeaks(t *testing.T) {
 		if status := h.sched.Status(); status.Unfinished != 1000 || status.Watched > 3000 || status.Watched < 1000 {
 			t.Errorf("initial status = %+v, want 1000 unfinished and 1000 to 3000 watched", status)
 		}
+
 		time.Sleep(61 * time.Second)
 		if status := h.sched.Status(); status.Unfinished != 0 || status.Watched != 0 {
 			t.Errorf("final status = %+v, want nothing unfinished or watched", status)
 		}
+
 		l := h.sched.current.Load()
 		if len(l.silence.machines)+len(l.silence.byLaunch)+len(l.silence.heap.items) > 0 {
 			t.Error("the silence tracker still holds state of finished runs")
 		}
+
 		h.model.mu.Lock()
 		defer h.model.mu.Unlock()
 		for num, r := range h.model.runs {

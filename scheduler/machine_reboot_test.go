@@ -11,7 +11,7 @@ import (
 // A machine with a silent wrapper is probed once it is up again. A new boot ID fails the target, even if it was already
 // assumed lost. The old boot ID proves nothing, so the target is assumed lost at the usual time.
 func TestRebootEndsSilentTarget(t *testing.T) {
-	for _, c := range []struct {
+	tests := []struct {
 		name       string
 		bootID     string
 		downtime   time.Duration // measured from the command's start
@@ -22,8 +22,10 @@ func TestRebootEndsSilentTarget(t *testing.T) {
 		{"up when it was lost", "new", 5 * time.Minute, 7 * time.Minute, saltpeter.Failed},
 		{"a container, or a wrapper that was killed", "old", 0, 61 * time.Second, saltpeter.Lost},
 		{"down for good", "new", time.Hour, 61 * time.Second, saltpeter.Lost},
-	} {
-		t.Run(c.name, func(t *testing.T) {
+	}
+
+	for _, test := range tests {
+		t.Run(test.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				h := newHarness(t)
 				defer h.depose()
@@ -34,7 +36,7 @@ func TestRebootEndsSilentTarget(t *testing.T) {
 				h.launcher.onPublish = func(l *saltpeter.Launch) {
 					info := saltpeter.WrapperInfo{Launch: l.ID, Machine: "a", BootID: "old"}
 					if !startedAt.IsZero() {
-						info.BootID = c.bootID
+						info.BootID = test.bootID
 						h.sched.WrapperConnected(info)
 						return
 					}
@@ -48,21 +50,25 @@ func TestRebootEndsSilentTarget(t *testing.T) {
 						h.model.jobs["j"].paused = true
 						return []uint64{l.Run}, true
 					})
+
 					setDown := func(down bool) {
 						h.launcher.mu.Lock()
 						defer h.launcher.mu.Unlock()
 						h.launcher.down["a"] = down
 					}
+
 					setDown(true)
-					time.AfterFunc(c.downtime, func() { setDown(false) })
+					time.AfterFunc(test.downtime, func() { setDown(false) })
 				}
+
 				h.lead()
-				time.Sleep(time.Minute + c.checkAfter)
+				time.Sleep(time.Minute + test.checkAfter)
+
 				h.model.mu.Lock()
 				defer h.model.mu.Unlock()
 				for _, r := range h.model.runs {
 					got := r.targets[0]
-					if got.State != c.state || (c.state == saltpeter.Failed && got.Text != rebootText) {
+					if got.State != test.state || (test.state == saltpeter.Failed && got.Text != rebootText) {
 						t.Errorf("target is %s: %s, want the case's state, with rebootText if failed",
 							got.State, got.Text)
 					}

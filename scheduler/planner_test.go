@@ -27,7 +27,7 @@ func failOnBadSchedule(t testing.TB) func(string, error) {
 // A tick is on time if it is up to 2 s late. After that it is caught up until misfire_grace, and then it is missed.
 func TestPlanAges(t *testing.T) {
 	const tick = 1_767_225_600 // the start of a minute
-	for _, c := range []struct {
+	tests := []struct {
 		grace time.Duration
 		now   time.Time
 		want  string
@@ -44,26 +44,30 @@ func TestPlanAges(t *testing.T) {
 		{time.Second, timeAfterTick(tick+2, 0), "tick"},
 		{3500 * time.Millisecond, timeAfterTick(tick+3, 499), "misfire"},
 		{3500 * time.Millisecond, timeAfterTick(tick+3, 500), "missed"},
-	} {
-		m := newModel(time.Now)
-		j := newTestJob("j")
-		j.Schedule.Year, j.MisfireGrace = "2026", c.grace
-		m.putJob(j, tick-1)
-		claims := newSyncedPlanner(t, m).planDueClaims(c.now, true)
-		got := "none"
-		for _, claim := range claims {
-			if claim.Tick != tick {
-				// With the longest delays, the next minute's tick is due as well.
-				continue
+	}
+
+	for _, test := range tests {
+		t.Run(fmt.Sprintf("grace=%s,late=%s", test.grace, test.now.Sub(timeAfterTick(tick, 0))), func(t *testing.T) {
+			m := newModel(time.Now)
+			j := newTestJob("j")
+			j.Schedule.Year, j.MisfireGrace = "2026", test.grace
+			m.putJob(j, tick-1)
+			claims := newSyncedPlanner(t, m).planDueClaims(test.now, true)
+			got := "none"
+			for _, claim := range claims {
+				if claim.Tick != tick {
+					// With the longest delays, the next minute's tick is due as well.
+					continue
+				}
+				got = claim.Cause
+				if claim.Skip != 0 {
+					got = claim.Skip.String()
+				}
 			}
-			got = claim.Cause
-			if claim.Skip != 0 {
-				got = claim.Skip.String()
+			if got != test.want {
+				t.Errorf("got %s, want %s", got, test.want)
 			}
-		}
-		if got != c.want {
-			t.Errorf("grace %s, %s late: %s, want %s", c.grace, c.now.Sub(timeAfterTick(tick, 0)), got, c.want)
-		}
+		})
 	}
 }
 
@@ -187,6 +191,7 @@ func TestPlanSplitsLargeBacklog(t *testing.T) {
 				t.Fatalf("claim = %+v, want Count to match its range and be within maxSkippedTicksPerPlan", c)
 			}
 		}
+
 		acceptClaims(t, p, m, claims)
 	}
 	for job, mark := range marks {
@@ -208,6 +213,7 @@ func TestSyncTouchesOnlyChanges(t *testing.T) {
 		m.putJob(j, 1000)
 	}
 	p := newTickPlanner()
+
 	compiled := func() int {
 		distinct := map[*cronexpr.Schedule]bool{}
 		for _, j := range p.jobs {
@@ -215,10 +221,12 @@ func TestSyncTouchesOnlyChanges(t *testing.T) {
 		}
 		return len(distinct)
 	}
+
 	p.syncJobsFromView(modelView{m}, failOnBadSchedule(t))
 	if n := compiled(); n != 10 {
 		t.Fatalf("compiled %d schedules, want 10", n)
 	}
+
 	changed := newTestJob("j5")
 	changed.Schedule.Sec = "33"
 	m.putJob(changed, 1005)
@@ -228,6 +236,7 @@ func TestSyncTouchesOnlyChanges(t *testing.T) {
 		len(p.jobs) != 99 {
 		t.Errorf("latest mark %d, %d compiled, %d jobs, want 5000, 11 and 99", latest, compiled(), len(p.jobs))
 	}
+
 	got := []int64{p.jobs["j4"].nextTick, p.jobs["j5"].nextTick, p.jobs["j7"].nextTick}
 	if !slices.Equal(got, []int64{1024, 1053, 5047}) {
 		t.Errorf("next ticks = %v, want [1024 1053 5047]", got)
@@ -256,6 +265,7 @@ func TestPlanIgnoresJobsWithoutTicks(t *testing.T) {
 	if !slices.Equal(reported, []string{"bad"}) {
 		t.Errorf("reported jobs = %q, want only bad", reported)
 	}
+
 	m.jobs["good"].mark = 1_767_225_660
 	repaired := newTestJob("bad")
 	m.putJob(repaired, 1_767_225_600)
@@ -279,6 +289,7 @@ func TestApplyResultsReloadsRejectedJobs(t *testing.T) {
 		if len(claims) != 2 {
 			t.Fatalf("claims = %+v, want 2", claims)
 		}
+
 		var want int64
 		switch outcome {
 		case saltpeter.ClaimDecided: // a maintenance window was canceled in the meantime
@@ -299,6 +310,7 @@ func TestApplyResultsReloadsRejectedJobs(t *testing.T) {
 			t.Errorf("outcome %d: next tick = %d, want %d", outcome, next, want)
 		}
 	}
+
 	m := newModel(time.Now)
 	m.putJob(newTestJob("j"), 1199)
 	p := newSyncedPlanner(t, m)

@@ -90,11 +90,13 @@ func TestReplaceEndsRunsOfDeletedJobs(t *testing.T) {
 			if err := state.SetTargets(t.Context(), runs[name], machines); err != nil {
 				t.Fatal(err)
 			}
+
 			// ExecuteBatch moves machine a to Granted.
 			if _, err := state.ExecuteBatch(t.Context(), runs[name], 0); err != nil {
 				t.Fatal(err)
 			}
 		}
+
 		err := h.sched.ApplyConfigBeforeLead(t.Context(), 1, nil, func(job string) (saltpeter.Schedule, bool) {
 			return newTestJob("stays").Schedule, job == "stays"
 		})

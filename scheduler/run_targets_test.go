@@ -29,32 +29,38 @@ func (v candidateView) KeptFrom(machine string, _ int64) string {
 
 func TestTrimCandidateMachines(t *testing.T) {
 	const fleet, wanted = 1000, 2
-	for name, test := range map[string]struct {
+	tests := []struct {
+		name          string
 		firstUp       int // the machines before it are down
 		activeRuns    int
 		retry         int
 		inMaintenance string
 		want          int
 	}{
-		"all up":                      {want: wanted + spareCandidates},
-		"most down":                   {firstUp: fleet - wanted, want: wanted + spareCandidates},
-		"the last in maintenance":     {inMaintenance: "m999", want: wanted + spareCandidates + 1},
-		"too few up":                  {firstUp: fleet - 1, want: fleet},
-		"too few outside maintenance": {firstUp: fleet - wanted, inMaintenance: "m999", want: fleet},
-		"another run":                 {activeRuns: 2, want: fleet},
-		"retry":                       {retry: 1, want: fleet},
-	} {
-		var machines []saltpeter.ResolvedMachine
-		for i := range fleet {
-			machines = append(machines, saltpeter.ResolvedMachine{Machine: fmt.Sprint("m", i), Up: i >= test.firstUp})
-		}
-		view := candidateView{activeRuns: test.activeRuns, inMaintenance: test.inMaintenance}
-		run := &saltpeter.Run{Attempt: &saltpeter.Attempt{Number: test.retry}}
-		got := trimCandidateMachines(view, run, &saltpeter.Job{NumberOfTargets: wanted}, machines, time.Now())
-		firstUp := slices.IndexFunc(got, func(m saltpeter.ResolvedMachine) bool { return m.Up })
-		if len(got) != test.want || firstUp < 0 || got[firstUp] != machines[test.firstUp] {
-			t.Errorf("%s: kept %d machines, want %d that include m%d", name, len(got), test.want, test.firstUp)
-		}
+		{name: "all up", want: wanted + spareCandidates},
+		{name: "most down", firstUp: fleet - wanted, want: wanted + spareCandidates},
+		{name: "the last in maintenance", inMaintenance: "m999", want: wanted + spareCandidates + 1},
+		{name: "too few up", firstUp: fleet - 1, want: fleet},
+		{name: "too few outside maintenance", firstUp: fleet - wanted, inMaintenance: "m999", want: fleet},
+		{name: "another run", activeRuns: 2, want: fleet},
+		{name: "retry", retry: 1, want: fleet},
+	}
+
+	for _, test := range tests {
+		t.Run(test.name, func(t *testing.T) {
+			var machines []saltpeter.ResolvedMachine
+			for i := range fleet {
+				machine := saltpeter.ResolvedMachine{Machine: fmt.Sprint("m", i), Up: i >= test.firstUp}
+				machines = append(machines, machine)
+			}
+			view := candidateView{activeRuns: test.activeRuns, inMaintenance: test.inMaintenance}
+			run := &saltpeter.Run{Attempt: &saltpeter.Attempt{Number: test.retry}}
+			got := trimCandidateMachines(view, run, &saltpeter.Job{NumberOfTargets: wanted}, machines, time.Now())
+			firstUp := slices.IndexFunc(got, func(m saltpeter.ResolvedMachine) bool { return m.Up })
+			if len(got) != test.want || firstUp < 0 || got[firstUp] != machines[test.firstUp] {
+				t.Errorf("kept %d machines, want %d that include m%d", len(got), test.want, test.firstUp)
+			}
+		})
 	}
 }
 

@@ -36,7 +36,8 @@ func TestEvaluateSilence(t *testing.T) {
 	withPing := func(p lastPingState) func(*watchedTarget) {
 		return func(target *watchedTarget) { markReached(target); target.machine.ping = p }
 	}
-	for _, c := range []struct {
+
+	tests := []struct {
 		name  string
 		state saltpeter.TargetState
 		now   time.Duration
@@ -87,31 +88,36 @@ func TestEvaluateSilence(t *testing.T) {
 		{"publishing is executing, and failed", saltpeter.Granted, 60 * s, func(target *watchedTarget) {
 			target.batch.wrapperless, target.publishFailure = true, "broken pipe"
 		}, "end 253 broken pipe"},
-	} {
-		tracker, _ := newTrackerWithBatch("web-1")
-		target := tracker.targets[saltpeter.TargetRef{Run: 1}]
-		if c.setup != nil {
-			c.setup(target)
-		}
-		decision := decideSilentTargetAction(target, c.state, &settings, 60*s, c.now)
-		got := "wait " + decision.nextCheck.String()
-		switch {
-		case decision.end != nil:
-			got = fmt.Sprintf("end %d %s", decision.end.State.Code(), decision.end.Text)
-			if decision.end.From != c.state {
-				t.Errorf("%s: From = %s, want the target's current state", c.name, decision.end.From)
+	}
+
+	for _, test := range tests {
+		t.Run(test.name, func(t *testing.T) {
+			tracker, _ := newTrackerWithBatch("web-1")
+			target := tracker.targets[saltpeter.TargetRef{Run: 1}]
+			if test.setup != nil {
+				test.setup(target)
 			}
-		case decision.ping:
-			got = "ping"
-		}
-		action, text, _ := strings.Cut(c.want, " ")
-		code, text, _ := strings.Cut(text, " ")
-		if !strings.HasPrefix(got, strings.TrimSpace(action+" "+code)) || !strings.Contains(got, text) {
-			t.Errorf("%s: %q, want %q", c.name, got, c.want)
-		}
-		if decision.nextCheck <= c.now {
-			t.Errorf("%s: next check at %s, want after %s", c.name, decision.nextCheck, c.now)
-		}
+			decision := decideSilentTargetAction(target, test.state, &settings, 60*s, test.now)
+			got := "wait " + decision.nextCheck.String()
+			switch {
+			case decision.end != nil:
+				got = fmt.Sprintf("end %d %s", decision.end.State.Code(), decision.end.Text)
+				if decision.end.From != test.state {
+					t.Errorf("From = %s, want the target's current state", decision.end.From)
+				}
+			case decision.ping:
+				got = "ping"
+			}
+
+			action, text, _ := strings.Cut(test.want, " ")
+			code, text, _ := strings.Cut(text, " ")
+			if !strings.HasPrefix(got, strings.TrimSpace(action+" "+code)) || !strings.Contains(got, text) {
+				t.Errorf("%q, want %q", got, test.want)
+			}
+			if decision.nextCheck <= test.now {
+				t.Errorf("next check at %s, want after %s", decision.nextCheck, test.now)
+			}
+		})
 	}
 }
 
@@ -120,6 +126,7 @@ func TestEvaluateSilence(t *testing.T) {
 func TestAdmitLimitsPendingLaunches(t *testing.T) {
 	const timeout = 5 * time.Second
 	tracker := newSilenceTracker()
+
 	launch := func(run uint64, machines ...string) *watchedLaunchBatch {
 		b := &watchedLaunchBatch{launch: saltpeter.LaunchID(run)}
 		targets := make([]uint32, len(machines))
@@ -129,12 +136,14 @@ func TestAdmitLimitsPendingLaunches(t *testing.T) {
 		tracker.watchTargets(b, run, targets, machines, 0)
 		return b
 	}
+
 	assertAdmit := func(b *watchedLaunchBatch, now time.Duration, want bool) {
 		t.Helper()
 		if got := tracker.tryReserveMachineCapacity(b, now, timeout); got != want {
 			t.Errorf("reserving capacity for launch %d at %s = %v, want the opposite", b.launch, now, got)
 		}
 	}
+
 	var sent []*watchedLaunchBatch
 	for i := range maxPendingLaunchesPerMachine {
 		sent = append(sent, launch(uint64(i+1), "a"))
@@ -144,24 +153,31 @@ func TestAdmitLimitsPendingLaunches(t *testing.T) {
 	assertAdmit(queued, time.Second, false)
 	assertAdmit(launch(51, "b"), time.Second, true)
 	assertAdmit(launch(52, "a", "b"), time.Second, true)
+
 	tracker.recordWrapperConnected(sent[0].launch, "a", 2*time.Second)
 	// The launch for both machines is still pending too.
 	assertAdmit(queued, 2*time.Second, false)
+
 	tracker.recordLaunchRefusals(sent[1].launch, []saltpeter.WrapperlessResult{{Machine: "a", Text: "no such file"}},
 		2*time.Second)
 	assertAdmit(queued, 2*time.Second, true)
+
 	last := launch(53, "a")
 	assertAdmit(last, 2*time.Second, false)
+
 	// A wrapper connected recently, so the machine is just busy.
 	assertAdmit(last, time.Second+timeout, false)
 	assertAdmit(launch(54, "a", "b"), time.Second+timeout, true)
 	assertAdmit(last, time.Second+timeout, false)
+
 	tracker.recordWrapperConnected(54, "a", time.Second+timeout)
 	// A much later launch connected, so the first launches no longer count as pending.
 	assertAdmit(last, time.Second+timeout, true)
+
 	tracker.unwatchBatch(last)
 	// The batch has ended, so it has no machines to wait for.
 	assertAdmit(last, time.Second, true)
+
 	fleet := machineNames(maxThrottledBatchSize + 1)
 	for i := range 2 * maxPendingLaunchesPerMachine {
 		assertAdmit(launch(uint64(100+i), fleet...), time.Minute, true)
@@ -181,6 +197,7 @@ func TestSilenceTrackerReleasesState(t *testing.T) {
 		t.Errorf("result = %+v with %d watched, want unknown targets dropped without ending them",
 			result, tracker.targetCount())
 	}
+
 	tracker, b := newTrackerWithBatch("a", "b", "c")
 	tracker.targets[saltpeter.TargetRef{Run: 1, Target: 2}].machine.ping.running = true
 	tracker.unwatchBatch(b)
@@ -188,10 +205,12 @@ func TestSilenceTrackerReleasesState(t *testing.T) {
 		t.Errorf("tracker has %d targets, %d launches, %d machines, want only the pinged machine",
 			len(tracker.targets), len(tracker.byLaunch), len(tracker.machines))
 	}
+
 	tracker.recordPing([]string{"c", "unknown"}, pingUnanswered, 0)
 	if len(tracker.machines) != 0 {
 		t.Error("a machine is still tracked after its ping finished")
 	}
+
 	// Contact from targets that are not watched is harmless.
 	tracker.recordContact(saltpeter.TargetRef{Run: 1}, 0)
 	tracker.recordWrapperConnected(7, "a", 0)
@@ -293,6 +312,7 @@ func TestRunningClockExcludesSuspendedTime(t *testing.T) {
 		if got := clock.now(); got != 600*time.Millisecond {
 			t.Errorf("clock between advances = %s, want 600ms", got)
 		}
+
 		for range 8 {
 			clock.advance()
 			time.Sleep(silenceSweepInterval)
@@ -300,6 +320,7 @@ func TestRunningClockExcludesSuspendedTime(t *testing.T) {
 		if got := clock.now(); got != 2600*time.Millisecond {
 			t.Errorf("clock after regular advances = %s, want 2.6s", got)
 		}
+
 		clock.advance()
 		time.Sleep(90 * time.Second)
 		before := clock.now()
@@ -357,6 +378,7 @@ func TestTakeoverSilenceBeginsAtBarrier(t *testing.T) {
 		if ends := filterEndLines(h.model.drainLog()); len(ends) > 0 {
 			t.Fatalf("targets ended too early: %q", ends)
 		}
+
 		time.Sleep(2 * time.Second)
 		if ends := filterEndLines(h.model.drainLog()); len(ends) != 2 || !strings.Contains(ends[0], "253") {
 			t.Errorf("ends after 60s of silence = %q, want 2, the first with code 253", ends)
@@ -374,7 +396,8 @@ func TestBusyTargets(t *testing.T) {
 	launchIDAt := func(d time.Duration) saltpeter.LaunchID {
 		return saltpeter.LaunchIDAt(time.Unix(1_800_000_000, 0).Add(d))
 	}
-	for _, c := range []struct {
+
+	tests := []struct {
 		launchOffset time.Duration // time of the last wrapper's launch, relative to the batch
 		connectedAgo time.Duration
 		busy         bool
@@ -384,20 +407,26 @@ func TestBusyTargets(t *testing.T) {
 		{0, 3 * time.Second, false},
 		{2 * time.Second, time.Second, false},
 		{-time.Hour, time.Second, false},
-	} {
-		tracker, b := newTrackerWithBatch("a")
-		b.launch = launchIDAt(0)
-		tracker.recordPublishAttempt(b, nil, 0, nil)
-		tracker.recordWrapperConnected(launchIDAt(c.launchOffset), "a", time.Minute-c.connectedAgo)
-		if busy := tracker.targetsOnBusyMachines(b, time.Minute); len(busy) > 0 != c.busy {
-			t.Errorf("case %+v: busy targets = %v, want some only if the case is busy", c, busy)
-		}
 	}
+
+	for _, test := range tests {
+		t.Run(fmt.Sprintf("launch=%s,connected=%s", test.launchOffset, test.connectedAgo), func(t *testing.T) {
+			tracker, b := newTrackerWithBatch("a")
+			b.launch = launchIDAt(0)
+			tracker.recordPublishAttempt(b, nil, 0, nil)
+			tracker.recordWrapperConnected(launchIDAt(test.launchOffset), "a", time.Minute-test.connectedAgo)
+			if busy := tracker.targetsOnBusyMachines(b, time.Minute); len(busy) > 0 != test.busy {
+				t.Errorf("busy targets = %v, want busy = %t", busy, test.busy)
+			}
+		})
+	}
+
 	tracker, b := newTrackerWithBatch("a")
 	tracker.recordPublishAttempt(b, nil, 0, nil)
 	if busy := tracker.targetsOnBusyMachines(b, time.Second); len(busy) > 0 {
 		t.Errorf("busy targets = %v, want none before any wrapper connects", busy)
 	}
+
 	tracker, b = newTrackerWithBatch("a")
 	b.launch = launchIDAt(0)
 	tracker.recordPublishAttempt(b, nil, 0, saltpeter.UnreachedError{"a": "its master fails"})

@@ -237,6 +237,7 @@ func TestStandbyWrappersAreNotUsedWhenDisabled(t *testing.T) {
 				h.model.putJob(&j, time.Now().Unix())
 				h.lead()
 				time.Sleep(70 * time.Second)
+
 				if got := drainLogLines(h, "ring", "hand"); got != "" {
 					t.Error(got)
 				}
@@ -281,6 +282,7 @@ func TestEditOfLauncherSettingsOutdatesPrefetchedTargets(t *testing.T) {
 				edit(&h.model.settings)
 				h.model.mu.Unlock()
 				time.Sleep(6 * time.Second)
+
 				if got, want := drainLogLines(h, "publish"), "+60 publish 10 to a c"; got != want {
 					t.Errorf("got %q, want %q", got, want)
 				}
@@ -298,6 +300,7 @@ func TestNewLeaderUsesLastRunWhenGrainsAreUnconfirmed(t *testing.T) {
 			h, _ := newStandbyHarness(t, map[string]bool{"a": true, "b": true})
 			defer h.depose()
 			h.targetByGrain()
+
 			// Machine a reports that its grains don't match.
 			h.launcher.onPublish = func(launch *saltpeter.Launch) {
 				h.sched.WrapperConnected(saltpeter.WrapperInfo{Launch: launch.ID, Machine: "a"})
@@ -320,6 +323,7 @@ func TestNewLeaderUsesLastRunWhenGrainsAreUnconfirmed(t *testing.T) {
 			if got := drainLogLines(h, "hand"); got != want {
 				t.Errorf("faults %s: unexpected dispatches:\n%s", faults, got)
 			}
+
 			h.model.mu.Lock()
 			defer h.model.mu.Unlock()
 			// If Resolve still works, it returns machine a, so the run keeps waiting for that machine.
@@ -364,6 +368,7 @@ func TestStandbyWrappersRunJobsWhileMastersAreDown(t *testing.T) {
 			if got := drainLogLines(h, "hand"); got != strings.Join(want, "\n") {
 				t.Errorf("standby %t: unexpected dispatches:\n%s", hasStandby, got)
 			}
+
 			h.model.mu.Lock()
 			defer h.model.mu.Unlock()
 			state := h.model.runs[3].State
@@ -411,6 +416,7 @@ func TestPendingLaunchIsDispatchedToNewStandby(t *testing.T) {
 		if got := drainLogLines(h, "hand"); got != "+60 hand 10 to a\n+65 hand 10 to b" {
 			t.Error(got)
 		}
+
 		h.model.mu.Lock()
 		defer h.model.mu.Unlock()
 		if state := h.model.runs[1].State; state != saltpeter.RunOK {
