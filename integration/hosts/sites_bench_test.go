@@ -140,7 +140,7 @@ func (c *testCluster) measureCatchUp(behind *rig.Node, size int) {
 
 	delays := c.waitForTicks(start, time.Now())
 	c.logAgainstCopy(size, elapsed, baseline)
-	c.t.Logf("commands started at most %s late", slices.Max(delays))
+	c.t.Logf("commands started at most %.1f s late", slices.Max(delays).Seconds())
 }
 
 func measureRestore(t *testing.T) {
@@ -217,7 +217,8 @@ func measureFailover(t *testing.T) {
 		pauses = append(pauses, cluster.cutOffLeader())
 	}
 	slices.Sort(pauses)
-	t.Logf("the first new start comes after %s at the median, and %s at most", median(pauses), slices.Max(pauses))
+	t.Logf("the first new start comes after %.1f s at the median, and %.1f s at most",
+		median(pauses).Seconds(), slices.Max(pauses).Seconds())
 }
 
 func median(sorted []time.Duration) time.Duration {

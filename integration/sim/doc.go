@@ -18,7 +18,9 @@
 // and the cluster has become idle, the guarantees are checked against these records. The checks have their own model of
 // schedules, state transitions and maintenance windows, and don't rely on the product's code for them.
 //
-// These environment variables control TestSim:
+// TestTwoNodesAreEnough checks G10 in the same world, with slow links and one lasting fault.
+//
+// These environment variables control both tests:
 //
 //   - SIM_SEEDS is the number of seeds to run.
 //   - SIM_FROM is the first seed.
