@@ -88,25 +88,28 @@ func measureCatchUpOnSnapshot(t *testing.T) {
 	}
 	// The state keeps earlier versions of the files, so it grows with each one.
 	var size int64
-	for version := 0; size == 0; version++ {
+	for version := 0; size < backlogBytes*3/4; version++ {
+		if version == 20 {
+			t.Fatalf("the snapshot has only %d bytes", size)
+		}
 		cluster.activateLargeFile(version)
 		snapshots, err := filepath.Glob(filepath.Join(leader.Dir, "data/raft/snapshots/*[0-9]/state.bin"))
 		cluster.must(err)
 		for _, path := range snapshots {
 			info, err := os.Stat(path)
 			cluster.must(err)
-			size = info.Size()
+			size = max(size, info.Size())
 		}
 	}
 	cluster.measureCatchUp(behind, int(size))
 }
 
-// activateLargeFile replaces a configuration file of 3 MB that hardly compresses, and waits until it is active.
+// activateLargeFile replaces a configuration file of 8 MB that hardly compresses, and waits until it is active.
 func (c *testCluster) activateLargeFile(version int) {
 	c.t.Helper()
 	var file bytes.Buffer
 	random := make([]byte, 15_000)
-	for i := range 150 {
+	for i := range 400 {
 		_, _ = rand.Read(random) // never fails
 		fmt.Fprintf(&file, "large-%d-%d: {schedule: never, targets: m1, command: 'true %s'}\n",
 			version, i, base64.StdEncoding.EncodeToString(random))

@@ -18,7 +18,7 @@ const (
 	prefixLength     = 16      // prefix length of the subnet that all hosts share
 	maxQueuedPackets = 4096    // per direction between two hosts
 	maxPacketSize    = 1 << 16 // in bytes
-	// maxQueueTime is the size of a router's buffer. A link with limited bandwidth drops a packet that would wait longer.
+	// maxQueueTime is the size of a router's buffer. A link drops a packet that would wait longer.
 	maxQueueTime = 100 * time.Millisecond
 )
 

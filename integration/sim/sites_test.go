@@ -225,7 +225,8 @@ func (s *sites) checkNextMinute(because string) {
 
 	s.executions.mu.Lock()
 	defer s.executions.mu.Unlock()
-	for due := from.Truncate(tickInterval).Add(tickInterval); due.Sub(from) <= time.Minute; due = due.Add(tickInterval) {
+	for i := range time.Minute / tickInterval {
+		due := from.Truncate(tickInterval).Add((i + 1) * tickInterval)
 		for _, m := range s.machines {
 			var lateness []time.Duration
 			for _, e := range s.executions.execs {
