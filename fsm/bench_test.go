@@ -24,7 +24,7 @@ func newBenchHarness(b *testing.B, jobs int, settings saltpeter.Settings) *harne
 	b.Helper()
 	h := &harness{t: b, term: 1, now: t0 * 1000}
 	h.store = New(Options{FS: outlog.OS(), Dir: b.TempDir(), Shelf: must(spill.Open(b.TempDir() + "/shelf"))})
-	h.apply(&Rules4{})
+	h.apply(NewestRules())
 	b.Cleanup(func() {
 		if err := h.store.Close(); err != nil {
 			b.Error(err)

@@ -125,7 +125,7 @@ func (l *snapshotLoader) indexRun(r *run) (*job, error) {
 	s.runs.count++
 	s.runs.highestNum = r.Num
 	l.idBuckets[bucket] = append(l.idBuckets[bucket], entry)
-	def.refs++ // safe in place, because no view exists yet
+	def.refs++
 	s.targetCount += r.Counts.Total()
 	s.outputBytes += r.outputSize()
 	if j != nil {

@@ -155,7 +155,7 @@ func (s *state) newStart(j *job, r *run) start {
 		Attempts: []uint64{r.Num},
 		Running:  true,
 		Open:     true,
-		Defaults: usesDefaultParameters(s.definitionByDigest(r.Digest).job, r.Parameters),
+		Defaults: s.usesDefaultParameters(r),
 		Planned:  r.PlannedMillis != 0,
 	}
 	if r.Cause == saltpeter.CauseCatchUp && j.CatchUp != nil {
@@ -164,10 +164,14 @@ func (s *state) newStart(j *job, r *run) start {
 	return st
 }
 
-// usesDefaultParameters reports whether the values are the job's defaults. If a parameter has no default, the job has
+// usesDefaultParameters reports whether r has its job's default values. If a parameter has no default, the job has
 // no usual way to run, and so all values count as defaults.
-func usesDefaultParameters(def *saltpeter.Job, values map[string]string) bool {
-	return len(values) == 0 || jobparams.AreDefaults(def, values) || jobparams.Check(def, nil) != nil
+func (s *state) usesDefaultParameters(r *run) bool {
+	if len(r.Parameters) == 0 {
+		return true
+	}
+	def := s.definitionByDigest(r.Digest).job
+	return jobparams.AreDefaults(def, r.Parameters) || jobparams.Check(def, nil) != nil
 }
 
 // recordNewAttempt records a new run, as a new start or as a retry of an existing one.

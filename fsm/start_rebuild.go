@@ -170,7 +170,7 @@ func (s *state) attributeProblemToRun(p *problem, r *run) {
 	p.RunID = r.ID
 	p.Text = r.Text
 	p.Count = counts.Counted() - r.Ignored
-	p.Defaults = usesDefaultParameters(s.definitionByDigest(r.Digest).job, r.Parameters)
+	p.Defaults = s.usesDefaultParameters(r)
 	p.OnlyOff = p.State == saltpeter.Unreachable
 }
 

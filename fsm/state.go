@@ -120,8 +120,10 @@ type jobDefinition struct {
 	digest           saltpeter.Digest
 	job              *saltpeter.Job
 	encoded          []byte
-	refs             int      // number of active jobs and retained runs that refer to it
 	usesWithEveryJob []string // job.Uses plus the resource saltpeter.AllJobsResource; nil for a one-off job
+	// refs is the number of active jobs and retained runs that refer to the definition. It is modified in place, so
+	// views must not read it.
+	refs int
 }
 
 // job is the state of one job. When the job is removed from the configuration, this state remains, with Active false.
@@ -366,7 +368,5 @@ func (s *state) addDefinitionRef(d saltpeter.Digest, delta int) {
 
 	// A definition with a count of 0 is kept until the next configuration is activated. Uploads omit the definitions
 	// that the cluster already has, so an upload in progress may rely on this one.
-	c := *def
-	c.refs += delta
-	s.definitions.Set(string(d[:]), &c)
+	def.refs += delta
 }
