@@ -298,5 +298,18 @@ func measureUpgrade(t *testing.T) {
 		cluster.waitUntilHealthy()
 	}
 	delays := cluster.waitForTicks(start, time.Now().Add(30*time.Second))
+
+	// States that older versions have written must not count as different.
+	cluster.waitFor("the nodes to find their states equal", func(ctx context.Context) error {
+		status, err := cluster.clients[cluster.Nodes[0]].Cluster(ctx)
+		members := status.Value.Members
+		isUnconfirmed := func(m api.ClusterMember) bool {
+			return m.Diverged || m.ComparedAt == 0 || m.ComparedAt != members[0].ComparedAt
+		}
+		if slices.ContainsFunc(members, isUnconfirmed) {
+			return fmt.Errorf("the members are %+v", members)
+		}
+		return err
+	})
 	t.Logf("all %d starts are made, at most %.1f s late", len(delays), slices.Max(delays).Seconds())
 }

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/client"
 	"github.com/syscollective/saltpeter/cluster"
 )
@@ -196,6 +197,9 @@ func (s *sites) canLoseNode() (canLose bool) {
 		err := s.operator.withClient(n, requestTimeout, func(ctx context.Context, c *client.Client) error {
 			resp, err := c.Cluster(ctx)
 			s.history.logf("%s says that the cluster can lose %d", n.name, resp.Value.CanLose)
+			if slices.ContainsFunc(resp.Value.Members, func(m api.ClusterMember) bool { return m.Diverged }) {
+				s.history.failf("replicas", "%s says that a state differs: %+v", n.name, resp.Value.Members)
+			}
 			canLose = canLose || resp.Value.CanLose > 0
 			return err
 		})
