@@ -96,7 +96,7 @@ func (p *localProcess) runTracer(params execParams, attr *os.ProcAttr, started c
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
 
-	// pathViaThreadProcDir doesn't work on the main thread. While this goroutine occupies that thread, a new goroutine
+	// pathViaThreadProcDir may not work on the main thread. While this goroutine occupies that thread, a new goroutine
 	// is sure to get another one.
 	if unix.Gettid() == os.Getpid() {
 		done := make(chan struct{})
@@ -110,7 +110,7 @@ func (p *localProcess) runTracer(params execParams, attr *os.ProcAttr, started c
 
 	// If the wrapper were killed just after the fork, init would become the tracer, and the command would stay stopped
 	// forever. A path that stops working when this thread dies makes the exec fail instead.
-	proc, err := os.StartProcess(pathViaThreadProcDir(params.Argv[0]), params.Argv, attr)
+	proc, err := os.StartProcess(pathViaThreadProcDir(os.Getpid(), unix.Gettid(), params.Argv[0]), params.Argv, attr)
 	if err != nil {
 		started <- err
 		return
@@ -146,12 +146,13 @@ func (p *localProcess) runTracer(params execParams, attr *os.ProcAttr, started c
 	}
 }
 
-// pathViaThreadProcDir rewrites an absolute path so that it works only while the calling thread is alive. The new path
-// leads into the thread's directory in /proc, and from there back up to the root.
+// pathViaThreadProcDir rewrites an absolute path so that it works only while the given thread is alive. The new path
+// leads into the thread's directory in /proc, and from there back up to the root. It passes through net/stat, which a
+// dying thread loses before its children get a new parent. The directory itself remains a little longer.
 //
-// Do not call it on the main thread, whose directory remains until the dead process is reaped.
-func pathViaThreadProcDir(path string) string {
-	return fmt.Sprintf("/proc/%d/task/%d/../../../..%s", os.Getpid(), unix.Gettid(), path)
+// Old kernels cache net/stat. So don't use the main thread, whose directory remains until the dead process is reaped.
+func pathViaThreadProcDir(pid, tid int, path string) string {
+	return fmt.Sprintf("/proc/%d/task/%d/net/stat/../../../../../..%s", pid, tid, path)
 }
 
 // awaitPtraceStop waits until ptrace has stopped the command, and records its start time.

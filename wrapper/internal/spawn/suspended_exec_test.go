@@ -132,6 +132,27 @@ func TestSuspendedCommandDiesWithWrapper(t *testing.T) {
 	}
 }
 
+// A process that has not been reaped shows the moment in which a thread has lost its children, but is still in /proc.
+func TestPathViaDyingThreadFails(t *testing.T) {
+	if _, err := os.Stat(pathViaThreadProcDir(os.Getpid(), os.Getpid(), "/bin/sh")); err != nil {
+		t.Errorf("the path through a live thread: %v", err)
+	}
+
+	dead := exec.Command("true")
+	if err := dead.Start(); err != nil {
+		t.Fatal(err)
+	}
+	defer dead.Wait()
+	pid := dead.Process.Pid
+	if err := unix.Waitid(unix.P_PID, pid, new(unix.Siginfo), unix.WEXITED|unix.WNOWAIT, nil); err != nil {
+		t.Fatal(err)
+	}
+
+	if _, err := os.Stat(pathViaThreadProcDir(pid, pid, "/bin/sh")); !errors.Is(err, os.ErrNotExist) {
+		t.Errorf("the path through a dead thread gives %v, want that it doesn't exist", err)
+	}
+}
+
 // superviseKilledWrappers repeatedly starts a wrapper that kills itself, and inherits the processes that it leaves. It
 // returns exit code 1 if one of them is stopped.
 func superviseKilledWrappers() int {
