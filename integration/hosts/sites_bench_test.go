@@ -123,7 +123,7 @@ func (c *testCluster) activateLargeFile(version int) {
 }
 
 // measureCatchUp starts a node that lacks so many bytes, and waits until it has applied all but the newest
-// entries. The jobs must go on meanwhile.
+// entries. The jobs must continue meanwhile.
 func (c *testCluster) measureCatchUp(behind *rig.Node, size int) {
 	c.t.Helper()
 	c.useReferenceLinks()

@@ -173,7 +173,7 @@ func (s *sites) restartWithBacklog(n, _ *node) {
 	n.start()
 }
 
-// slowDownLinks gives the nodes links that are at worst like the reference link of docs/cluster.md. With its 1 % of
+// slowDownLinks makes the links between nodes at worst like the reference link of docs/cluster.md. With its 1 % of
 // loss, a TCP connection gets about 190 kB a second. slowDownLinks returns how long a copy of the backlog then takes.
 func (s *sites) slowDownLinks() (copyTime time.Duration) {
 	bytesPerSecond := []int{190_000, 400_000, 1_250_000}[s.randIntN(3)]
@@ -210,7 +210,7 @@ func (s *sites) canLoseNode() (canLose bool) {
 	return canLose
 }
 
-// loseNode kills a random node for good, and checks that the jobs go on.
+// loseNode kills a random node for good, and checks that the jobs continue.
 func (s *sites) loseNode() {
 	n := s.operator.randomNode()
 	s.history.recordFault("kill-node", "%s", n.name)
