@@ -154,6 +154,10 @@ type Limits struct {
 	ProveEvery time.Duration
 }
 
+// defaultLeaderTimeout is almost as long as a wrapper waits for a silent node. A repeated call needs a new commit, so
+// with slow disks a shorter timeout would make every attempt fail.
+const defaultLeaderTimeout = 9 * time.Second
+
 // withDefaults returns l with default values in place of zero fields. The defaults are sized for 20,000 sessions.
 func (l Limits) withDefaults() Limits {
 	return Limits{
@@ -167,8 +171,8 @@ func (l Limits) withDefaults() Limits {
 		Idle:           cmp.Or(l.Idle, 90*time.Second),
 		Write:          cmp.Or(l.Write, 10*time.Second),
 		Close:          cmp.Or(l.Close, time.Second),
-		Ask:            cmp.Or(l.Ask, 5*time.Second),
-		Report:         cmp.Or(l.Report, 5*time.Second),
+		Ask:            cmp.Or(l.Ask, defaultLeaderTimeout),
+		Report:         cmp.Or(l.Report, defaultLeaderTimeout),
 		Rate:           cmp.Or(l.Rate, 8000),
 		Burst:          cmp.Or(l.Burst, 16_000),
 		SessionUpdates: cmp.Or(l.SessionUpdates, 2048),

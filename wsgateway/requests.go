@@ -17,9 +17,9 @@ import (
 //   - "resume" continues a target after the wrapper has reconnected.
 //   - "locked" reports that another run holds the job's lock.
 //
-// The session's reader goroutine waits for the leader's response. This keeps requests in order, and queues a grant
-// before the first update is read. The wait has a timeout (Limits.Ask), so heartbeats are still answered in time. Only
-// a standby wrapper, which serves many launches, has its start requests handled concurrently.
+// Start requests are handled concurrently. A grant expires, so it must not wait behind the commits for a wrapper's
+// other runs. For the other requests, the session's reader goroutine waits for the leader's response. The wait has a
+// timeout (Limits.Ask), so heartbeats are still answered in time.
 //
 // A message's Run field is an ordinal: a small number that identifies a target on this session only (target.ordinal).
 // Its RunNum field is the run's number in the cluster.
@@ -36,6 +36,8 @@ const (
 	// minRetryDelay is the shortest time that a wrapper waits before it repeats a request. The actual delay is random
 	// and up to twice as long, so that a fleet does not retry all at once.
 	minRetryDelay = 300 * time.Millisecond
+	// maxConcurrentRequests limits the requests of one session that run in the background.
+	maxConcurrentRequests = 256
 )
 
 var errGrantWithoutSpec = errors.New("grant without a spec")
@@ -100,12 +102,29 @@ func (s *session) handleStartRequest(ctx context.Context, msg *wire.Message) err
 
 	// Register the target before calling the leader, because a kill may arrive in the meantime and must find it.
 	s.gateway.registerTarget(target)
-	if s.standby == nil {
-		return s.requestStartGrant(ctx, target, wrapper, msg)
-	}
-	return s.standby.runRequestAsync(ctx, func(ctx context.Context) error {
+	return s.runRequestAsync(ctx, func(ctx context.Context) error {
 		return s.requestStartGrant(ctx, target, wrapper, msg)
 	})
+}
+
+// runRequestAsync calls doRequest in a new goroutine. It blocks while too many requests are in progress. If doRequest
+// returns a *closeError, the session is closed.
+func (s *session) runRequestAsync(ctx context.Context, doRequest func(context.Context) error) error {
+	select {
+	case s.requestSlots <- struct{}{}:
+	case <-s.done:
+		return errPeerClosed
+	}
+
+	s.requests.Go(func() {
+		defer func() { <-s.requestSlots }()
+		if err := doRequest(ctx); err != nil {
+			s.mu.Lock()
+			defer s.mu.Unlock()
+			s.shutdownOnError(err)
+		}
+	})
+	return nil
 }
 
 // requestStartGrant asks the leader for permission to start a command, and sends the outcome to the wrapper as a

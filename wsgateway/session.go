@@ -50,6 +50,8 @@ type session struct {
 
 	done            chan struct{} // closed by shutdown
 	updatesReleased chan struct{} // capacity 1; signals that updates were committed or dropped
+	requestSlots    chan struct{} // one slot per request that runs in the background
+	requests        sync.WaitGroup
 
 	mu             sync.Mutex
 	targets        []*sessionTargetState // the wrapper's runs, sorted by their number on this session
@@ -76,7 +78,13 @@ func (w *wrapperIdentity) matches(other *wrapperIdentity) bool {
 }
 
 func newSession(g *Gateway, conn net.Conn) *session {
-	return &session{gateway: g, conn: conn, done: make(chan struct{}), updatesReleased: make(chan struct{}, 1)}
+	return &session{
+		gateway:         g,
+		conn:            conn,
+		done:            make(chan struct{}),
+		updatesReleased: make(chan struct{}, 1),
+		requestSlots:    make(chan struct{}, maxConcurrentRequests),
+	}
 }
 
 // run is the session's reader goroutine. It handles messages until the session ends, and then cleans up. Requests to
@@ -93,9 +101,10 @@ func (s *session) run(ctx, readCtx context.Context) {
 
 	s.shutdown(closeErr)
 	if s.standby != nil {
-		cancel() // abort the standby wrapper's outstanding requests
-		s.standby.stop()
+		s.standby.stopAcceptingLaunches()
 	}
+	cancel() // abort the outstanding requests
+	s.requests.Wait()
 	s.unregister()
 }
 

@@ -287,6 +287,32 @@ func TestHeartbeatResponseIncludesGatewayURLs(t *testing.T) {
 	})
 }
 
+func TestSlowCommitsOfGrantsOverlap(t *testing.T) {
+	runInBubble(t, func(t *testing.T) {
+		const runs, commitTime = 5, 6 * time.Second
+		leader := newFakeLeader(t)
+		for i := range uint64(runs) {
+			leader.addTarget(saltpeter.TargetRef{Run: i + 1}, testLaunch, "web-1")
+		}
+		c := startGateway(t, leader, nil).mustDial()
+		c.send(newHello(testLaunch, "web-1", "a"))
+		c.expectMessage(wire.TypeRuns)
+		leader.setFault(func(string) (bool, bool) { time.Sleep(commitTime); return true, true })
+		start := time.Now()
+
+		for run := range runs {
+			c.send(&wire.Message{Type: wire.TypeStart, Run: run, Ask: 1})
+		}
+		for range runs {
+			c.expectMessage(wire.TypeGrant)
+		}
+
+		if took := time.Since(start); took >= 2*commitTime {
+			t.Errorf("%d grants took %s, want about the %s of one commit", runs, took, commitTime)
+		}
+	})
+}
+
 // The gateway never issues a grant on its own. Every request goes to the leader, and without a leader there is no
 // grant.
 func TestGrantRequiresLeaderResponse(t *testing.T) {

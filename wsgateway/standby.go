@@ -2,7 +2,6 @@ package wsgateway
 
 import (
 	"context"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -45,8 +44,6 @@ const (
 	// maxStandbySilence is how long a standby wrapper may be silent and still receive launches. A longer silence
 	// suggests that its machine is down.
 	maxStandbySilence = 10 * time.Second
-	// maxStandbyRequests limits the concurrent requests of one standby wrapper.
-	maxStandbyRequests = 256
 	// rejectedRunTTL is how long a session remembers a run after the wrapper was denied permission to start it. The
 	// wrapper has this long to confirm that it did not start the command.
 	rejectedRunTTL = time.Minute
@@ -71,12 +68,10 @@ type standbyWrapperSession struct {
 	keyRevoked     atomic.Bool  // the key is no longer accepted, so no commands may start
 	keyFingerprint atomic.Value // holds the key's fingerprint (a string) at the last successful check
 
-	lastSeen        atomic.Int64  // time of the last message, in nanoseconds since startedAt
-	startedAt       time.Time     // when the wait message arrived
-	acceptsLaunches bool          // the wrapper is in the StandbyRegistry; used only by the reader goroutine
-	unrequestedRuns atomic.Int32  // the number of runs that the wrapper has received but not yet asked to start
-	requestSlots    chan struct{} // one slot per request in flight
-	requests        sync.WaitGroup
+	lastSeen        atomic.Int64 // time of the last message, in nanoseconds since startedAt
+	startedAt       time.Time    // when the wait message arrived
+	acceptsLaunches bool         // the wrapper is in the StandbyRegistry; used only by the reader goroutine
+	unrequestedRuns atomic.Int32 // the number of runs that the wrapper has received but not yet asked to start
 }
 
 func (g *Gateway) standbyEnabled() bool { return g.cfg.Waiters != nil && g.cfg.Waiters.Wanted() }
@@ -114,13 +109,7 @@ func (s *session) registerStandby(ctx context.Context, msg *wire.Message) error 
 		return s.send(&wire.Message{Type: wire.TypeRefused, Text: "no wrapper may wait here"})
 	}
 
-	standby := &standbyWrapperSession{
-		session:      s,
-		info:         *info,
-		proof:        msg.Proof,
-		startedAt:    time.Now(),
-		requestSlots: make(chan struct{}, maxStandbyRequests),
-	}
+	standby := &standbyWrapperSession{session: s, info: *info, proof: msg.Proof, startedAt: time.Now()}
 
 	// Verify the machine's identity. Read the fingerprint first, so that a key change during the check is noticed.
 	standby.keyFingerprint.Store(standby.currentKeyFingerprint())
@@ -211,13 +200,6 @@ func (sb *standbyWrapperSession) stopAcceptingLaunches() {
 	}
 }
 
-// stop unregisters the wrapper and waits for its requests to finish. The caller must first cancel the context of
-// those requests.
-func (sb *standbyWrapperSession) stop() {
-	sb.stopAcceptingLaunches()
-	sb.requests.Wait()
-}
-
 func (sb *standbyWrapperSession) recordMessageArrival() {
 	sb.lastSeen.Store(int64(time.Since(sb.startedAt)))
 }
@@ -237,24 +219,4 @@ func (sb *standbyWrapperSession) rateLimitCost(msg *wire.Message) float64 {
 		return expectedStartCost
 	}
 	return requestCost
-}
-
-// runRequestAsync calls doRequest in a new goroutine, so that a standby wrapper can have several requests in progress.
-// It blocks while there are too many. If doRequest returns a *closeError, the session is closed.
-func (sb *standbyWrapperSession) runRequestAsync(ctx context.Context, doRequest func(context.Context) error) error {
-	select {
-	case sb.requestSlots <- struct{}{}:
-	case <-sb.session.done:
-		return errPeerClosed
-	}
-
-	sb.requests.Go(func() {
-		defer func() { <-sb.requestSlots }()
-		if err := doRequest(ctx); err != nil {
-			sb.session.mu.Lock()
-			defer sb.session.mu.Unlock()
-			sb.session.shutdownOnError(err)
-		}
-	})
-	return nil
 }

@@ -30,7 +30,7 @@ func (sb *standbyWrapperSession) recheckKeyIfDue(ctx context.Context) error {
 	sb.keyCheckedAt = time.Now()
 	sb.checkingKey.Store(true)
 	// An error from recheckKey is not returned here. It closes the session.
-	return sb.runRequestAsync(ctx, func(ctx context.Context) error {
+	return sb.session.runRequestAsync(ctx, func(ctx context.Context) error {
 		defer sb.checkingKey.Store(false)
 		return sb.recheckKey(ctx)
 	})
