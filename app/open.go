@@ -146,6 +146,7 @@ func (a *App) createStateMachine() {
 		hooks.Machine(&fsmOpts)
 	}
 	a.state = fsm.New(fsmOpts)
+	a.files.Definition = func(d saltpeter.Digest) (*saltpeter.Job, bool) { return a.state.View().Definition(d) }
 
 	a.compactor = output.NewCompactor(a.state, a.diskGuard.LowOnSpace)
 	a.roster = commit.NodeDirectory{ID: a.membership.NodeID, Name: nodeCfg.Name, State: a.state}

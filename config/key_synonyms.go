@@ -165,6 +165,7 @@ func (r jobReader) warnUnknownKey(f yamlField) {
 		hint = suggest.DidYouMean(f.name, jobKeys) + " " + hint
 		intended = nearest[0]
 	}
+	r.suspectMisspelledKey(f, intended)
 
 	message := f.name + " is not a key of a job"
 	_, hasIntendedKey := r.mapping.field(intended)

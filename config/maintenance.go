@@ -146,7 +146,11 @@ func (m *maintenanceReader) readNames(
 			if recordPositions {
 				m.positions[name] = item.pos()
 			}
-			m.warnIfUnknownName(r, item, name, known, unknownMessage)
+			// A machine may be unknown only because no job lists it by name.
+			if m.warnIfUnknownName(r, item, name, known, unknownMessage) && key != "machines" {
+				r.suspectMisspelledName(item, name, "would end active maintenance", namesUnderMaintenance)
+				r.suspects[len(r.suspects)-1].hidesMaintenance = true
+			}
 		}
 	}
 
@@ -156,22 +160,23 @@ func (m *maintenanceReader) readNames(
 	return out
 }
 
-// warnIfUnknownName warns if name, which may be a pattern, matches nothing in knownSet. It does nothing if knownSet is
-// nil.
+// warnIfUnknownName warns if name, which may be a pattern, matches nothing in knownSet, and reports whether it has
+// warned. It does nothing if knownSet is nil.
 func (m *maintenanceReader) warnIfUnknownName(
 	r *mapReader, f yamlField, name string, knownSet map[string]bool, unknownMessage string,
-) {
+) bool {
 	if knownSet == nil || knownSet[name] {
-		return
+		return false
 	}
 	if saltpeter.IsPattern(name) {
 		for candidate := range knownSet {
 			if saltpeter.MatchPattern(name, candidate) {
-				return
+				return false
 			}
 		}
 	}
 	r.warn(f, didYouMean(m.problemReport, name, knownSet), "%s: %s", name, unknownMessage)
+	return true
 }
 
 // collectMaintenanceNames returns the names of the jobs, groups and machines that are valid in a saltpeter_maintenance

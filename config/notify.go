@@ -217,8 +217,9 @@ func (l *loader) warnUnknownNotifyGroups(defaults *notifyDefaults, knownGroups m
 	// This reader has nothing to read. It only gives the warnings their path.
 	reporter := newMapReader(&l.problemReport, &yamlValue{}, joinPath(configKey, "notify"))
 	for _, group := range defaults.groupFields {
-		if group.name != "*" {
-			nameChecker.warnIfUnknownName(reporter, group, group.name, knownGroups, "no job is in this group")
+		const problem = "no job is in this group"
+		if group.name != "*" && nameChecker.warnIfUnknownName(reporter, group, group.name, knownGroups, problem) {
+			reporter.suspectMisspelledName(group, group.name, "would stop notifications", groupsWithOwnChannels)
 		}
 	}
 }

@@ -1,7 +1,9 @@
 package config
 
 import (
+	"bytes"
 	"encoding/json"
+	"maps"
 	"slices"
 	"strings"
 
@@ -13,16 +15,41 @@ import (
 // same, and can switch off a job, maintenance or notifications. The active configuration distinguishes the two: ignored
 // text is a typo if it describes something that is active now, and that the new files no longer have.
 
+// activeConfig is the configuration that new files would replace.
+type activeConfig struct {
+	*saltpeter.Revision
+	definition func(saltpeter.Digest) (*saltpeter.Job, bool)
+}
+
+// jobDigest returns the digest of the named job's definition, or false if there is no such job.
+func (a *activeConfig) jobDigest(name string) (saltpeter.Digest, bool) {
+	i, found := slices.BinarySearchFunc(a.Jobs, name,
+		func(j saltpeter.JobDigest, name string) int { return strings.Compare(j.Name, name) })
+	if !found {
+		return saltpeter.Digest{}, false
+	}
+	return a.Jobs[i].Digest, true
+}
+
+// writtenKeys returns the values in a mapping that was stored as the user wrote it.
+func writtenKeys(written json.RawMessage) (values map[string]json.RawMessage) {
+	_ = json.Unmarshal(written, &values) // anything but a mapping has no keys
+	return values
+}
+
 // suspectedTypo is ignored text that may be a mistake.
 type suspectedTypo struct {
 	problem          saltpeter.Problem // the error to report if it is one
-	switchesOff      func(active *saltpeter.Revision, files *Result) bool
+	switchesOff      func(active *activeConfig, files *Result) bool
 	hidesMaintenance bool
 }
 
 // CheckAgainst returns r with an error for each ignored word that would switch off a part of the active configuration.
-// It returns r itself if there is no such word, and never modifies r.
-func (r *Result) CheckAgainst(active *saltpeter.Revision) *Result {
+// definition looks up the active jobs. CheckAgainst returns r itself if there is no such word, and never modifies r.
+func (r *Result) CheckAgainst(
+	revision *saltpeter.Revision, definition func(saltpeter.Digest) (*saltpeter.Job, bool),
+) *Result {
+	active := &activeConfig{revision, definition}
 	checked := *r
 	checked.suspects = nil
 	checked.Problems = slices.Clone(r.Problems)
@@ -45,7 +72,7 @@ func (r *Result) CheckAgainst(active *saltpeter.Revision) *Result {
 
 // suspectTypo records ignored text at pos, which becomes an error if switchesOff returns true.
 func (r *problemReport) suspectTypo(
-	pos sourcePosition, path, hint, message string, switchesOff func(*saltpeter.Revision, *Result) bool,
+	pos sourcePosition, path, hint, message string, switchesOff func(*activeConfig, *Result) bool,
 ) {
 	problem := newProblem(LevelError, pos.redacted(), path, hint, replaceUnprintable(message))
 	r.suspects = append(r.suspects, suspectedTypo{problem: problem, switchesOff: switchesOff})
@@ -66,14 +93,55 @@ func (r *problemReport) suspectMisspelledJob(f yamlField) {
 		r.suspectTypo(field.key.pos(), joinPath(f.name, field.name),
 			"write "+intended+"; to stop the job, write schedule: never or delete it",
 			"would remove the active job "+f.name+": "+field.name+" is not a key of a job",
-			func(active *saltpeter.Revision, files *Result) bool {
-				_, isActive := slices.BinarySearchFunc(active.Jobs, f.name,
-					func(j saltpeter.JobDigest, name string) int { return strings.Compare(j.Name, name) })
+			func(active *activeConfig, files *Result) bool {
+				_, isActive := active.jobDigest(f.name)
 				_, isDefinedElsewhere := files.targetsPos[f.name]
 				return isActive && !isDefinedElsewhere
 			})
 		return
 	}
+}
+
+// suspectMisspelledKey records that a job ignores its key f, although f resembles the key intended. That is a typo if f
+// is new, and the job's value for intended is no longer the active one.
+func (r jobReader) suspectMisspelledKey(f yamlField, intended string) {
+	if intended == "" || strings.IndexAny(f.name, "._") == 0 { // a prefix disables a key on purpose
+		return
+	}
+	job := r.job
+	r.suspectTypo(f.key.pos(), r.keyPath(f.name), "write "+intended+"; to drop the key, delete it",
+		"would take "+intended+" from the active job "+job.Name+": "+f.name+" is not a key of a job",
+		func(active *activeConfig, _ *Result) bool {
+			digest, _ := active.jobDigest(job.Name)
+			activeJob, isActive := active.definition(digest)
+			if !isActive {
+				return false
+			}
+			before, after := writtenKeys(activeJob.Written), writtenKeys(job.Written)
+			return before[f.name] == nil && before[intended] != nil && !bytes.Equal(before[intended], after[intended])
+		})
+}
+
+// suspectMisspelledName records that the name in f is no job or group. That is a typo if the name has replaced a
+// similar one in a list. names returns that list for a configuration.
+func (r *mapReader) suspectMisspelledName(
+	f yamlField, name, effect string, names func(*saltpeter.Settings, saltpeter.FileMaintenance) []string,
+) {
+	r.suspectTypo(f.pos(), r.keyPath(f.name), "correct the name, or delete it", effect+": "+name+" is unknown",
+		func(active *activeConfig, files *Result) bool {
+			before := names(&active.Settings, active.Maintenance)
+			after := setOf(names(&files.Settings, files.Maintenance))
+			dropped := slices.DeleteFunc(slices.Clone(before), func(name string) bool { return after[name] })
+			return len(suggest.Nearest(name, dropped)) > 0 && !slices.Contains(before, name)
+		})
+}
+
+func namesUnderMaintenance(_ *saltpeter.Settings, m saltpeter.FileMaintenance) []string {
+	return slices.Concat(m.Groups, m.Jobs)
+}
+
+func groupsWithOwnChannels(s *saltpeter.Settings, _ saltpeter.FileMaintenance) []string {
+	return slices.Collect(maps.Keys(writtenKeys(writtenKeys(s.Written)["notify"])))
 }
 
 // suspectMaintenance records that f is ignored, although it may be meant as saltpeter_maintenance.
@@ -84,7 +152,7 @@ func (r *problemReport) suspectMaintenance(f yamlField) {
 	ignored, _ := readMaintenance(new(problemReport), []yamlField{f}, validMaintenanceNames{})
 	r.suspectTypo(f.key.pos(), f.name, "write "+maintenanceKey+" at the left margin; to end the maintenance, delete it",
 		"would end active maintenance: "+f.name+" is ignored here",
-		func(active *saltpeter.Revision, files *Result) bool {
+		func(active *activeConfig, files *Result) bool {
 			before, after := active.Maintenance, files.Maintenance
 			return (ignored.Global && before.Global && !after.Global) ||
 				dropsAny(ignored.Machines, before.Machines, after.Machines) ||
@@ -111,7 +179,7 @@ func (r *problemReport) suspectNotifySetting(f yamlField, path string) {
 	}
 	r.suspectTypo(f.key.pos(), path, "write notify in "+configKey+"; to notify nobody, delete it",
 		"would stop notifications: "+path+" is ignored",
-		func(active *saltpeter.Revision, files *Result) bool {
+		func(active *activeConfig, files *Result) bool {
 			return hasNotify(&active.Settings) && !hasNotify(&files.Settings)
 		})
 }
@@ -120,7 +188,7 @@ func (r *problemReport) suspectNotifySetting(f yamlField, path string) {
 func (r *mapReader) suspectMissingChannel(f yamlField, name string) {
 	r.suspectTypo(f.pos(), r.keyPath(f.name), "restore "+notifyKey+"; to notify nobody, delete the name too",
 		"would stop notifications: the active channel "+name+" is no longer in "+notifyKey,
-		func(active *saltpeter.Revision, _ *Result) bool {
+		func(active *activeConfig, _ *Result) bool {
 			hasName := func(c saltpeter.Channel) bool { return c.Name == name }
 			return slices.ContainsFunc(active.Settings.Channels, hasName)
 		})

@@ -22,6 +22,9 @@ import (
 
 // Files tracks the current contents of this node's configuration directory.
 type Files struct {
+	// Definition looks up a job of the active configuration. Set it before Run is called.
+	Definition func(saltpeter.Digest) (*saltpeter.Job, bool)
+
 	node          *config.Node
 	standalone    bool // no other node connects to this one
 	log           *slog.Logger
@@ -66,6 +69,7 @@ type Files struct {
 // not nil, Open calls it with the percentage read so far.
 func Open(n *config.Node, isStandalone bool, log *slog.Logger, onProgress func(percent int)) *Files {
 	f := &Files{
+		Definition:  func(saltpeter.Digest) (*saltpeter.Job, bool) { return nil, false },
 		node:        n,
 		standalone:  isStandalone,
 		log:         log,
@@ -129,7 +133,7 @@ func (f *Files) setLatestFiles(r *config.Result) {
 	r.Settings = f.node.ApplySearchOverrides(settings) // apply node options such as --elasticsearch
 	f.unchecked = r
 	if active := f.lastComparison.active; active != nil {
-		r = r.CheckAgainst(active)
+		r = r.CheckAgainst(active, f.Definition)
 	}
 
 	// Save valid settings for the next start, unless a pushed configuration overrides them.

@@ -25,7 +25,8 @@ type fakeLeadership struct {
 	mu            sync.Mutex // guards the fields below
 	history       []string   // digests of all revisions, including the active one
 	active        *saltpeter.Revision
-	announced     string // digest passed to the last Announce call
+	definitions   sync.Map // from saltpeter.Digest to *saltpeter.Job
+	announced     string   // digest passed to the last Announce call
 	holders       MembersWithSameFiles
 	activateErr   error
 	inMaintenance []string // machine names
@@ -40,6 +41,12 @@ func (leader *fakeLeadership) Active() *saltpeter.Revision {
 		return &saltpeter.Revision{}
 	}
 	return leader.active
+}
+
+func (leader *fakeLeadership) definition(digest saltpeter.Digest) (*saltpeter.Job, bool) {
+	stored, ok := leader.definitions.Load(digest)
+	job, _ := stored.(*saltpeter.Job)
+	return job, ok
 }
 
 // addRevision activates a revision as if it came from another node or a push. Each job's digest is the first letter of
@@ -113,6 +120,7 @@ func (leader *fakeLeadership) Activate(_ context.Context, r *config.Result, from
 			return err
 		}
 		rev.Jobs = append(rev.Jobs, saltpeter.JobDigest{Name: j.Name, Digest: saltpeter.DigestOf(enc)})
+		leader.definitions.Store(saltpeter.DigestOf(enc), j)
 	}
 	leader.history = append(leader.history, r.Digest)
 	leader.active = rev

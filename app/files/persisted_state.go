@@ -76,7 +76,7 @@ func (f *Files) compareWithActive(active *saltpeter.Revision) configComparison {
 	}
 
 	// Some errors depend on the active revision, which may have changed since the files were read.
-	if checked := f.unchecked.CheckAgainst(active); checked.Counts.Errors != files.Counts.Errors {
+	if checked := f.unchecked.CheckAgainst(active, f.Definition); checked.Counts.Errors != files.Counts.Errors {
 		files = checked
 		f.mu.Lock()
 		f.replaceLatest(files)

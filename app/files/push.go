@@ -38,7 +38,7 @@ func (p Pusher) Push(ctx context.Context, actor saltpeter.Actor, req api.ConfigP
 	view := p.State.View()
 	// Files that are based on another revision are refused for that reason, whatever they would switch off.
 	if active := view.Revision(); baseRevision == active.Number || (req.DryRun && baseRevision == 0) {
-		files = files.CheckAgainst(active)
+		files = files.CheckAgainst(active, view.Definition)
 	}
 	out, err := previewPush(view, files)
 	if err != nil {

@@ -13,10 +13,13 @@ import (
 
 const (
 	opsChannel      = "saltpeter_notify:\n  ops: {webhook: 'http://127.0.0.1:1/ops'}\n"
-	filesBeforeTypo = "saltpeter_config:\n  notify: [ops]\nsaltpeter_maintenance:\n  machines: [m2]\n" + opsChannel +
+	filesBeforeTypo = "saltpeter_config:\n  notify: {'*': [ops], db: [ops]}\n" +
+		"saltpeter_maintenance:\n  machines: [m2]\n  jobs: [legacy]\n" + opsChannel +
 		"backup: {schedule: '0 2 * * *', targets: m1, command: x}\n" +
 		"verify: {after: backup2, targets: m1, command: x}\n" +
 		"backup2: {min: 0, hour: 2, dom: '*', mon: '*', dow: '*', targets: m1, command: x}\n" +
+		".base: &base {targets: m1, command: shared}\n" +
+		"dump: {<<: *base, after: backup2, schedule: '@daily', command: own, group: db, notify: [ops], timout: 1m}\n" +
 		"legacy: {min: 5, hour: 3, dom: '*', mon: '*', dow: '*', targets: m1, command: x}\n"
 )
 
@@ -38,17 +41,30 @@ func TestLeadRejectsTypoThatSwitchesSomethingOff(t *testing.T) {
 		{"channels", "saltpeter_notify", "notifications", "the active channel ops"},
 		{"lost channels", opsChannel, "", "the active channel ops"},
 		{"notify", "  notify:", "  notfy:", "would stop notifications"},
+		{"schedule beside after", "schedule: '@daily'", "shedule: '@daily'", "would take schedule from the active job"},
+		{"key that overrides a shared one", "command: own", "comand: own", "would take command from the active job"},
+		{"job's channels", "db, notify", "db, notfy", "would take notify from the active job dump"},
+		{"job's group", "group: db", "gruop: db", "would take group from the active job dump"},
+		{"job under maintenance", "[legacy]", "[legcy]", "would end active maintenance: legcy"},
+		{"group with channels", "db: [ops]", "bd: [ops]", "would stop notifications: bd"},
 		{"settings", "saltpeter_config", "settings", "would stop notifications"},
 
 		{"deleted schedule", "schedule: '0 2 * * *', ", "", ""},
 		{"disabled maintenance", "saltpeter_maintenance", "_saltpeter_maintenance", ""},
-		{"deleted notify", "notify: [ops]", "notify: []", ""},
+		{"deleted notify", "{'*': [ops], db: [ops]}", "[]", ""},
+		{"disabled key", "db, notify", "db, _notify", ""},
+		{"key that the job never had", "group: db", "group: db, usr: nobody", ""},
+		{"edit beside an old typo", "command: own", "command: new", ""},
+		{"maintenance of a future job", "[legacy]", "[legacy, legacy2]", ""},
 		{"entry that was never a job", "legacy:", "draft: {shedule: never, targets: m1, command: x}\nlegacy:", ""},
 		{"maintenance that was never on", "legacy:", "maintenance: {machines: [m3]}\nlegacy:", ""},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			runWithNode(t, func(n *testNode) {
 				leader := &fakeLeadership{}
+				n.stateMu.Lock()
+				n.Definition = leader.definition
+				n.stateMu.Unlock()
 				defer n.startLeading(leader, false)()
 				n.writeText(filesBeforeTypo)
 				n.assertActive(leader, "before the edit", true)
