@@ -13,7 +13,7 @@ import (
 	"github.com/syscollective/saltpeter/internal/saltstate"
 )
 
-// Programs print the cause of a failure first, and then its consequences and their closing remarks. So FindMessage
+// Programs print the cause of a failure first, and then its consequences and their closing remarks. So findMessage
 // looks for the last block of errors, and takes the first of them. It ignores the lines that the job also prints when
 // it succeeds. classify.go has the kinds of line.
 
@@ -56,8 +56,12 @@ func MessageForTarget(t *saltpeter.Target, tail string, readMore TailReader, usu
 		message, isCause := findMessage(tail, t.Machine, usual)
 		if !isCause && readMore != nil && t.Stored > TailBytes {
 			if earlier, isCause := findMessage(readMore(MaxSearchedBytes), t.Machine, usual); isCause {
-				return earlier
+				message = earlier
 			}
+		}
+		// The command can't know that its secret may have been misread.
+		if message != "" && strings.HasPrefix(recordedReason, "secret ") {
+			return message + " (" + recordedReason + ")"
 		}
 		return cmp.Or(message, recordedReason)
 	case t.State == saltpeter.OK || !t.State.Final():
@@ -114,15 +118,8 @@ func visibleText(rawLine string) string {
 var stateLinePattern = regexp.MustCompile(
 	`^(` + string(saltstate.Failed) + `|` + string(saltstate.WouldChange) + `) \w+\.\w+ `)
 
-// FindMessage returns the line of a failed command's output that most likely explains the failure. If no line names a
-// cause, it joins the two most promising ones.
-func FindMessage(output string) string {
-	const noMachine = ""
-	message, _ := findMessage(output, noMachine, nil)
-	return message
-}
-
-// findMessage is like FindMessage, but ignores the usual lines. It also reports whether the message names a cause.
+// findMessage returns the line of a failed command's output that most likely explains the failure, and whether it names
+// a cause. If no line does, it joins the two most promising ones. It ignores the usual lines.
 func findMessage(output, machine string, usual UsualLines) (message string, isCause bool) {
 	last := LastLine(output)
 	if last == "" {

@@ -96,7 +96,7 @@ func TestFindMessageInEndings(t *testing.T) {
 		before, after, _ := strings.Cut("\n"+marked, "\n>")
 		want, _, _ := strings.Cut(plain.StripEscapes(after), "\n")
 		for _, newline := range []string{"\n", "\r\n"} {
-			if got := FindMessage(strings.ReplaceAll(before+"\n"+after, "\n", newline)); got != want {
+			if got := messageOf(strings.ReplaceAll(before+"\n"+after, "\n", newline)); got != want {
 				t.Errorf("%s: got %q, want %q", name, got, want)
 			}
 		}
@@ -117,7 +117,7 @@ func TestFindMessageEditsLines(t *testing.T) {
 			"processing:\n a\nE: Sub-process /usr/bin/dpkg returned an error code (1)": "dpkg: error processing " +
 			"package a (--configure): it depends on b",
 	} {
-		if got := FindMessage(output); got != want {
+		if got := messageOf(output); got != want {
 			t.Errorf("%q: got %q, want %q", output, got, want)
 		}
 	}
@@ -131,6 +131,7 @@ func TestMessageOf(t *testing.T) {
 	}{
 		{saltpeter.Target{State: saltpeter.Failed}, "error: no rows"},
 		{saltpeter.Target{State: saltpeter.Failed, Signal: 9, Text: "out of memory"}, "out of memory"},
+		{saltpeter.Target{State: saltpeter.Failed, Text: "secret PW: empty"}, "error: no rows (secret PW: empty)"},
 		{saltpeter.Target{State: saltpeter.Failed, Signal: 9}, "ended by signal 9, after: done"},
 		{saltpeter.Target{State: saltpeter.TimedOut, Text: "timed out"}, "timed out"},
 		{saltpeter.Target{State: saltpeter.OK}, "done"},
@@ -170,11 +171,16 @@ func BenchmarkFindMessage(b *testing.B) {
 	for i := range 1000 {
 		outputs = append(outputs, strings.Repeat(fmt.Sprintf("copied %d files\n", i), 50)+endings["rsync"])
 	}
-	for name, find := range map[string]func(string) string{"last-line": LastLine, "message": FindMessage} {
+	for name, find := range map[string]func(string) string{"last-line": LastLine, "message": messageOf} {
 		b.Run(name, func(b *testing.B) {
 			for i := 0; b.Loop(); i++ {
 				find(outputs[i%len(outputs)])
 			}
 		})
 	}
+}
+
+func messageOf(output string) string {
+	message, _ := findMessage(output, "", nil)
+	return message
 }

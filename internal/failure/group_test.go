@@ -95,6 +95,6 @@ func FuzzGroup(f *testing.F) {
 			t.Errorf("the text for the only line %q is %q", a, got)
 		}
 		groupOf(a, b).Text()
-		FindMessage(a + "\n" + b)
+		messageOf(a + "\n" + b)
 	})
 }

@@ -2,6 +2,7 @@ package envfile
 
 import (
 	"fmt"
+	"regexp"
 	"strings"
 
 	"mvdan.cc/sh/v3/syntax"
@@ -20,6 +21,8 @@ func Value(text, name string) (value, warning string, err error) {
 
 	line := findLastAssignment(text, name)
 	switch {
+	case err == nil && value == "":
+		return "", "its value is empty", nil
 	case line.number == 0 || (err == nil && value == line.value):
 		return value, "", err
 	case err == nil:
@@ -38,15 +41,17 @@ type assignmentLine struct {
 	source string // the file from the "=" on, including all later lines
 }
 
+// quotedValuePattern matches text in single or double quotes, which a comment may follow.
+var quotedValuePattern = regexp.MustCompile(`^(?:'(.*?)'|"(.*?)")(?:\s+#.*)?$`)
+
 // findLastAssignment returns the last line of text that assigns to the variable.
 func findLastAssignment(text, name string) (last assignmentLine) {
 	number, offset := 0, 0
 	for line := range strings.Lines(text) {
 		number++
 		if assigned, value, found := cutAssignment(line); found && assigned == name {
-			isQuoted := len(value) > 1 && startsWithQuote(value) && value[len(value)-1] == value[0]
-			if isQuoted {
-				value = value[1 : len(value)-1]
+			if quoted := quotedValuePattern.FindStringSubmatch(value); quoted != nil {
+				value = quoted[1] + quoted[2]
 			}
 			last = assignmentLine{number, value, text[offset+strings.Index(line, "="):]}
 		}
@@ -55,8 +60,13 @@ func findLastAssignment(text, name string) (last assignmentLine) {
 	return last
 }
 
+// cutAssignment splits a line at its first "=". Like systemd, it also accepts "NAME = text".
 func cutAssignment(line string) (name, text string, found bool) {
-	return strings.Cut(strings.TrimSpace(strings.TrimPrefix(strings.TrimSpace(line), "export ")), "=")
+	name, text, found = strings.Cut(strings.TrimSpace(strings.TrimPrefix(strings.TrimSpace(line), "export ")), "=")
+	if trimmed := strings.TrimSpace(name); trimmed != name {
+		return trimmed, strings.TrimSpace(text), found
+	}
+	return name, text, found
 }
 
 func startsWithQuote(text string) bool { return strings.IndexAny(text, `"'`) == 0 }
@@ -100,14 +110,16 @@ func (l assignmentLine) needsShell(fileText string) (needed bool) {
 	return needed
 }
 
-// choosesBetweenValues reports whether the file assigns to the variable more than once, and has an if, a case or a +=
-// that may decide the result.
+// choosesBetweenValues reports whether the file assigns to the variable more than once, and has an if, a case, a +=
+// or an assignment after && or || that may decide the result.
 func (f *File) choosesBetweenValues(name string) bool {
 	assignments, hasLogic := 0, false
 	for node := range syntax.Preorder(f.script) {
 		switch node := node.(type) {
 		case *syntax.IfClause, *syntax.CaseClause:
 			hasLogic = true
+		case *syntax.BinaryCmd:
+			hasLogic = hasLogic || strings.Contains(f.source[node.Y.Pos().Offset():node.Y.End().Offset()], name+"=")
 		case *syntax.Assign:
 			if !node.Naked && node.Name.Value == name {
 				assignments++

@@ -13,6 +13,9 @@ func TestValueReadsShellAndLiteralFiles(t *testing.T) {
 		{"export KEY='hunter $two'\n", "hunter $two", ""},
 		{"KEY=\"hunter two\"\nA=$(date)\n", "hunter two", ""},
 		{"A=1 KEY=hunter\n", "hunter", ""},
+		{"KEY='hunter' # isn't 'old'\n", "hunter", ""},
+		{"KEY=\n", "", "its value is empty"},
+		{"KEY=\"\"\n", "", "its value is empty"},
 
 		// The shell's value stays.
 		{"KEY={\"hunter\":\"v\"}\n", "{hunter:v}", differs},
@@ -34,6 +37,8 @@ func TestValueReadsShellAndLiteralFiles(t *testing.T) {
 		{"KEY=\"hunter\nA=\"x\"\n", "\"hunter", literal},
 		{"KEY=hunter's\nA=don't edit\n", "hunter's", literal},
 		{"KEY=hunter`1\nA=b`c\n", "hunter`1", literal},
+		{"KEY=\"hunter$two\" # prod\n", "hunter$two", literal},
+		{"KEY=old\nKEY = hunter\n", "hunter", "line 2 is taken literally"},
 		{"KEY=~hunter\n", "~hunter", literal},
 		{"KEY=a b\nKEY=hunter two\n", "hunter two", "line 2 is taken literally"},
 
@@ -74,6 +79,7 @@ func TestValueRejectsWhatOnlyShellCanCompute(t *testing.T) {
 		"KEY=\"hunter\ntwo\"\nNOTE=don't edit",
 		"if true; then\nKEY=a\nelse\nKEY=hunter\nfi",
 		"KEY=a\nKEY+=hunter",
+		"KEY=a\n[ -f /prod ] && KEY=hunter",
 		"KEYS=hunter\n#KEY=hunter",
 	} {
 		t.Run(text, func(t *testing.T) {

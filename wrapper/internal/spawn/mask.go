@@ -3,6 +3,7 @@ package spawn
 import (
 	"errors"
 	"io"
+	"slices"
 	"strings"
 )
 
@@ -116,17 +117,17 @@ func (m *secretMasker) maskAndFlushOutput(endOffset int64) {
 }
 
 // maskableLines returns the strings to mask in a command's output: each line of each secret, without surrounding
-// spaces. It omits lines that are too short to mask.
+// spaces, and also as "set -x" quotes it. It omits lines that are too short to mask.
 func maskableLines(secrets map[string]string) (lines []string) {
 	for _, value := range secrets {
 		for line := range strings.Lines(value) {
 			line = strings.TrimSpace(line)
 			if len(line) >= minMaskedLength {
-				lines = append(lines, line)
+				lines = append(lines, line, strings.ReplaceAll(line, "'", `'\''`))
 			}
 		}
 	}
-	return lines
+	return slices.Compact(lines)
 }
 
 // maskText replaces every secret that matcher finds in text with ***. The text must be complete, not one part of a

@@ -63,13 +63,14 @@ func maskInRandomChunks(rnd *rand.Rand, secrets map[string]string, text string) 
 func TestMaskSecretsAcrossChunks(t *testing.T) {
 	secrets := map[string]string{
 		"A": "correct horse", "B": "correct horse battery", "C": "-----BEGIN KEY-----\r\nc2VjcmV0\r\nabc\r\n",
-		"D": "short", "E": "battery staple",
+		"D": "short", "E": "battery staple", "F": "it's mine",
 	}
 	rnd := rand.New(rand.NewPCG(1, 2))
 	for _, tt := range []struct{ text, want string }{
 		{"correct correct horse battery correct horse bat\n", "correct *** *** bat\n"},
 		{"c2VjcmV0c2VjcmV0 -----BEGIN KEY----- abc short correct hor", "****** *** abc short correct hor"},
 		{"(correct horse battery staple)", "(***)"},
+		{`+ login 'it'\''s mine'`, "+ login '***'"},
 		{"a \x1b[1mcorrect\x1b[m\x1b[K horse\x1b(B!", "a \x1b[1m***\x1b(B!"},
 		{"c\x002\x00V\x00j\x00c\x00m\x00V\x000\x00", "***\x00"},
 		{"\x1b]0;title\nc2V\x1b[0mjcmV0 c2V\x1b[0mjcm", "\x1b]0;title\n*** c2V\x1b[0mjcm"},
