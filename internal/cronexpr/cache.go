@@ -40,7 +40,9 @@ func compileJobSchedule(s *saltpeter.Schedule) *Schedule {
 		return invalidSchedule(err)
 	}
 	fields := Fields{Sec: s.Sec, Min: s.Min, Hour: s.Hour, Dom: s.Dom, Mon: s.Mon, Dow: s.Dow, Year: s.Year}
-	compiled, err := Compile(fields, Options{Location: loc, Or: s.MatchAny, Every: s.Every, Except: s.Except})
+	// The configuration has already warned if the job doesn't say how its day fields combine.
+	opts := Options{Location: loc, Or: s.MatchAny, And: !s.MatchAny, Every: s.Every, Except: s.Except}
+	compiled, err := Compile(fields, opts)
 	if err != nil {
 		return invalidSchedule(err)
 	}

@@ -61,3 +61,11 @@ func TestOfCachesSchedules(t *testing.T) {
 		t.Errorf("the cache has %d entries, want at most maxCachedSchedules", n)
 	}
 }
+
+func TestJobScheduleDoesNotAskForDayMatch(t *testing.T) {
+	s := saltpeter.Schedule{Sec: "0", Min: "0", Hour: "0", Dom: "13", Mon: "*", Dow: "5", Year: "*"}
+
+	if warnings := CompileCached(&s).Warnings(); len(warnings) > 0 {
+		t.Errorf("warnings = %q, want none", warnings)
+	}
+}
