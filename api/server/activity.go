@@ -13,7 +13,7 @@ import (
 func (c *apiCall) getUserActivityLog() error {
 	query := c.parseActivityQuery()
 	return c.respondFromView(func(view summary.View) (any, error) {
-		return c.buildActivityPage(c.srv.summaries.SummarizerFor(view), query)
+		return c.buildActivityPage(c.summarizerFor(view), query)
 	})
 }
 

@@ -95,7 +95,7 @@ func (c *apiCall) notesOnUnknownNames(view summary.View, query *summary.RunQuery
 	if !hasNames || !c.wantsFirstPageNotes() {
 		return nil
 	}
-	return c.srv.summaries.SummarizerFor(view).CheckFilterNames(c.r.Context(), query, isEmpty)
+	return c.summarizerFor(view).CheckFilterNames(c.r.Context(), query, isEmpty)
 }
 
 // wantsFirstPageNotes reports whether a list response should include notes about its filter, such as a warning about an
@@ -110,7 +110,7 @@ func (c *apiCall) isLongPoll() bool { return c.params["wait"] != "" }
 func (c *apiCall) addUnsuccessfulRunsHint(
 	notes *api.FilterNotes, view summary.View, query *summary.RunQuery,
 ) *api.FilterNotes {
-	if !c.wantsFirstPageNotes() || !c.srv.summaries.SummarizerFor(view).MissesUnsuccessfulRuns(*query) {
+	if !c.wantsFirstPageNotes() || !c.summarizerFor(view).MissesUnsuccessfulRuns(*query) {
 		return notes
 	}
 	notes = cmp.Or(notes, &api.FilterNotes{})

@@ -29,7 +29,7 @@ func (c *apiCall) listJobs() error {
 			return true
 		})
 
-		summarizer := c.srv.summaries.SummarizerFor(view)
+		summarizer := c.summarizerFor(view)
 		nextScheduled, err := summarizer.NextStartTimes(c.r.Context(), jobs)
 		if err != nil {
 			return nil, err
@@ -60,7 +60,7 @@ func (c *apiCall) getJob() error {
 		if err != nil {
 			return nil, err
 		}
-		summarizer := c.srv.summaries.SummarizerFor(view)
+		summarizer := c.summarizerFor(view)
 		next, err := summarizer.NextStartTimes(c.r.Context(), []*saltpeter.JobStatus{&job})
 		if err != nil {
 			return nil, err

@@ -65,7 +65,7 @@ func (c *apiCall) killExistingRun(view summary.View, run *saltpeter.Run, machine
 
 	// A job may be waiting for unreachable machines to catch up, that is, to run it late. Killing the whole run can end
 	// that wait. If it did, report the number of those machines.
-	before := c.srv.summaries.SummarizerFor(view).CatchUpStatusOfJob(run.Job)
+	before := c.summarizerFor(view).CatchUpStatusOfJob(run.Job)
 	if before.IsWaiting() {
 		after := c.srv.summaries.SummarizerFor(viewAfter).CatchUpStatusOfJob(run.Job)
 		if !after.IsWaiting() {

@@ -43,7 +43,7 @@ func (c *apiCall) putMaintenanceWindow() error {
 	}
 	out.Window = out.Windows[0]
 	out.Shortened = findShortenedWindows(viewBefore, windows, c.srv.cfg.Now())
-	out.Covers, out.Warnings = c.srv.summaries.SummarizerFor(view).MaintenanceCoverage(c.r.Context(), windows)
+	out.Covers, out.Warnings = c.summarizerFor(view).MaintenanceCoverage(c.r.Context(), windows)
 	return c.respond(http.StatusOK, out)
 }
 

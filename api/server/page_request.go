@@ -61,7 +61,7 @@ func (p *PageRequest) Summarizer(ctx context.Context) (*summary.Summarizer, erro
 		return nil, err
 	}
 
-	p.summarizer = p.c.srv.summaries.SummarizerFor(view)
+	p.summarizer = p.c.summarizerFor(view)
 	p.summarizer.Stale = stale
 	p.summarizer.IgnoreLeftOut = true // don't blame machines that a stopped run never reached
 	p.summarizer.RankingTimeout = pageRankingTimeout

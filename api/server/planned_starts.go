@@ -27,7 +27,7 @@ func (c *apiCall) listPlannedStarts() error {
 
 	return c.respondWithLongPoll(func(view summary.View) (any, error) {
 		page := pageWithETag[api.PlannedManualStart]{Items: []api.PlannedManualStart{}, Index: view.Index()}
-		summarizer := c.srv.summaries.SummarizerFor(view)
+		summarizer := c.summarizerFor(view)
 
 		// Predicting a start's problems is slow, so describe only the starts on this page.
 		view.ScanPlannedStarts(afterMillis, afterID, func(p saltpeter.PlannedStart) bool {
@@ -98,7 +98,7 @@ func (c *apiCall) planManualRun(req saltpeter.StartRequest, at api.Time) (api.Pl
 	if err != nil {
 		return api.PlannedManualStart{}, err
 	}
-	planned, err := c.srv.summaries.SummarizerFor(view).PlannedStart(id)
+	planned, err := c.summarizerFor(view).PlannedStart(id)
 	if err != nil {
 		return planned, saltpeter.Errorf(saltpeter.CodeNotFound, "run %s is no longer in the history", id)
 	}

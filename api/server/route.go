@@ -70,7 +70,7 @@ func streamRoute(h routeFunc, params ...string) route {
 func summaryRoute(build func(c *apiCall, summarizer *summary.Summarizer) (any, error), params ...string) route {
 	return longPollRoute(func(c *apiCall) error {
 		return c.respondWithLongPoll(func(view summary.View) (any, error) {
-			return build(c, c.srv.summaries.SummarizerFor(view))
+			return build(c, c.summarizerFor(view))
 		})
 	}, params...)
 }
@@ -100,4 +100,8 @@ func jsonWriteRoute[B any](need Need, handle func(*apiCall, B) error) route {
 // withPaginationParams returns the query parameter names "limit" and "cursor", followed by params.
 func withPaginationParams(params ...string) []string {
 	return append([]string{"limit", "cursor"}, params...)
+}
+
+func (c *apiCall) summarizerFor(view summary.View) *summary.Summarizer {
+	return c.srv.summaries.SummarizerFor(view)
 }

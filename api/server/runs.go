@@ -45,7 +45,7 @@ func (c *apiCall) getRun() error {
 		if err != nil {
 			return nil, err
 		}
-		return c.srv.summaries.SummarizerFor(view).FullRun(run), nil
+		return c.summarizerFor(view).FullRun(run), nil
 	})
 }
 
@@ -144,7 +144,7 @@ func (c *apiCall) checkStartRequest(req *saltpeter.StartRequest) error {
 	if err != nil {
 		return err
 	}
-	if err := c.srv.summaries.SummarizerFor(view).CheckPlannedRerun(req); err != nil && !c.isRepeatedStart(view, req) {
+	if err := c.summarizerFor(view).CheckPlannedRerun(req); err != nil && !c.isRepeatedStart(view, req) {
 		return err
 	}
 	return c.checkJobParameters(view, req)

@@ -53,7 +53,7 @@ func (c *apiCall) serveSearch(respond func(*summary.Summarizer, summary.Search) 
 		return err
 	}
 	defer release()
-	return respond(c.srv.summaries.SummarizerFor(view), search)
+	return respond(c.summarizerFor(view), search)
 }
 
 // respondWithSearchResult adds the cursor for the next page to a search result, and sends the result. searchEnd must

@@ -32,7 +32,7 @@ func (c *apiCall) getStatus() error {
 		return err
 	}
 
-	status := c.srv.summaries.SummarizerFor(view).Status(c.r.Context())
+	status := c.summarizerFor(view).Status(c.r.Context())
 	status.Stale = stale
 	status.Certificate = c.srv.Certificate()
 	if c.srv.cfg.Machines != nil && status.Forming == "" {

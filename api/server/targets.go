@@ -41,7 +41,7 @@ func (c *apiCall) listJobTargets(ping bool) error {
 			return nil, err
 		}
 		matched, err := c.srv.cfg.Machines.Match(c.r.Context(), job.Job.TargetType, job.Job.Targets, ping)
-		return c.srv.summaries.SummarizerFor(view).Targets(job.Job, matched), err
+		return c.summarizerFor(view).Targets(job.Job, matched), err
 	})
 }
 

@@ -34,9 +34,8 @@ func (c *cli) activityCommand() *cobra.Command {
 	}
 	cmd.Flags().StringVar(&person, "person", "", "only this user's actions")
 	cmd.Flags().StringVar(&kinds, "kind", "", "only these kinds: "+strings.Join(api.ActionKinds(), ", "))
-	cmd.Flags().StringVar(&group, "group", "", "only the jobs of this group")
+	c.addGroupFlag(cmd, &group)
 	cmd.Flags().IntVar(&limit, "limit", 30, "at most this many; 0 for all")
-	c.registerFlagCompletion(cmd, "group", (*cli).groupNames)
 	return cmd
 }
 

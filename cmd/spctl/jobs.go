@@ -53,11 +53,10 @@ func (c *cli) jobsCommand() *cobra.Command {
 		})
 	})
 
-	cmd.Flags().StringVar(&f.group, "group", "", "only the jobs of this group")
+	c.addGroupFlag(cmd, &f.group)
 	cmd.Flags().BoolVar(&f.failing, "failing", false, "only the jobs that still fail, or are blocked, missed or late")
 	cmd.Flags().BoolVar(&f.slower, "slower", false, "only the jobs that take 50% longer than 1 to 4 weeks ago")
 	cmd.Flags().StringVar(&f.search, "search", "", "like TEXT, but matches the same jobs in every output format")
-	c.registerFlagCompletion(cmd, "group", (*cli).groupNames)
 
 	cmd.AddCommand(
 		c.jobsShowCommand(),

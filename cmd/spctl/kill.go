@@ -217,6 +217,11 @@ func (c *cli) confirm(ctx context.Context, question string) error {
 	return silentExitError(exitConflict)
 }
 
+func (c *cli) addGroupFlag(cmd *cobra.Command, group *string) {
+	cmd.Flags().StringVar(group, "group", "", "only the jobs of this group")
+	c.registerFlagCompletion(cmd, "group", (*cli).groupNames)
+}
+
 func (c *cli) addMachineFlag(cmd *cobra.Command, machines *[]string) {
 	cmd.Flags().StringArrayVarP(machines, "machine", "m", nil, "only these machines, comma-separated or repeated")
 	c.registerFlagCompletion(cmd, "machine", (*cli).machineNames)

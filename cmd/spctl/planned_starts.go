@@ -228,8 +228,7 @@ func (c *cli) plannedStartsCommand() *cobra.Command {
 			return printList(c, starts, err, "no start is planned", c.showPlannedStarts)
 		}),
 	}
-	cmd.Flags().StringVar(&group, "group", "", "only the jobs of this group")
-	c.registerFlagCompletion(cmd, "group", (*cli).groupNames)
+	c.addGroupFlag(cmd, &group)
 	return c.completeFirstArg(cmd, (*cli).jobNames)
 }
 

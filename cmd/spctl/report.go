@@ -41,8 +41,7 @@ func (c *cli) reportCommand() *cobra.Command {
 		"start of the period: 12h, 22:00, yesterday 18:00, 2026-12-24")
 	cmd.Flags().StringVar(&until, "until", "",
 		"end of the period (now); on an earlier day, the period starts at the preceding 18:00")
-	cmd.Flags().StringVar(&group, "group", "", "only the jobs of this group")
-	c.registerFlagCompletion(cmd, "group", (*cli).groupNames)
+	c.addGroupFlag(cmd, &group)
 	return cmd
 }
 

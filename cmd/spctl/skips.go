@@ -35,8 +35,7 @@ func (c *cli) skipsCommand() *cobra.Command {
 	}
 	cmd.Flags().StringVar(&since, "since", "", "only since then: 2h, 22:00, yesterday 18:00")
 	cmd.Flags().StringVar(&until, "until", "", "only before")
-	cmd.Flags().StringVar(&group, "group", "", "only the jobs of this group")
-	c.registerFlagCompletion(cmd, "group", (*cli).groupNames)
+	c.addGroupFlag(cmd, &group)
 	return c.completeFirstArg(cmd, (*cli).jobNames)
 }
 

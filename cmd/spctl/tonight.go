@@ -30,8 +30,7 @@ func (c *cli) tonightCommand() *cobra.Command {
 			})
 		}),
 	}
-	cmd.Flags().StringVar(&group, "group", "", "only the jobs of this group")
-	c.registerFlagCompletion(cmd, "group", (*cli).groupNames)
+	c.addGroupFlag(cmd, &group)
 	return cmd
 }
 
