@@ -15,7 +15,7 @@ import (
 	"github.com/syscollective/saltpeter/cluster"
 	"github.com/syscollective/saltpeter/config"
 	"github.com/syscollective/saltpeter/internal/keys"
-	"github.com/syscollective/saltpeter/internal/outlog"
+	"github.com/syscollective/saltpeter/internal/test/crashfs"
 	"github.com/syscollective/saltpeter/internal/test/vnet"
 )
 
@@ -25,7 +25,7 @@ type testCluster struct {
 	dir          string
 	net          *vnet.Network
 	nodes        map[string]*App
-	disks        map[string]*outlog.CrashFS
+	disks        map[string]*crashfs.FS
 	logs         map[string]*cluster.MemoryStorage
 	stopFuncs    map[string]func()
 	clockOffsets map[string]*atomic.Int64 // offset of each node's wall clock, in nanoseconds
@@ -58,7 +58,7 @@ func withCustomCluster(t *testing.T, prepare, test func(tc *testCluster)) {
 			dir:          dir,
 			net:          vnet.New(1),
 			nodes:        map[string]*App{},
-			disks:        map[string]*outlog.CrashFS{},
+			disks:        map[string]*crashfs.FS{},
 			logs:         map[string]*cluster.MemoryStorage{},
 			stopFuncs:    map[string]func(){},
 			clockOffsets: map[string]*atomic.Int64{},
@@ -66,7 +66,7 @@ func withCustomCluster(t *testing.T, prepare, test func(tc *testCluster)) {
 		}
 		prepare(tc)
 		for i, name := range nodeNames {
-			tc.disks[name], tc.logs[name] = outlog.NewCrashFS(uint64(i)), cluster.NewMemoryStorage()
+			tc.disks[name], tc.logs[name] = crashfs.New(uint64(i)), cluster.NewMemoryStorage()
 			tc.clockOffsets[name] = new(atomic.Int64)
 			for _, d := range []string{tc.configDir(name), tc.dataDir(name)} {
 				if err := os.MkdirAll(d, 0o700); err != nil {

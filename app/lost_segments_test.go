@@ -5,12 +5,13 @@ import (
 	"time"
 
 	"github.com/syscollective/saltpeter/internal/outlog"
+	"github.com/syscollective/saltpeter/internal/test/crashfs"
 )
 
 // lostDiskManifest returns a manifest of output segments that no node in the cluster has.
 func lostDiskManifest(t *testing.T) outlog.Manifest {
 	t.Helper()
-	s, err := outlog.Open(outlog.NewCrashFS(9), "/gone", outlog.Options{SegmentBytes: 1000, Origin: "gone"}, nil)
+	s, err := outlog.Open(crashfs.New(9), "/gone", outlog.Options{SegmentBytes: 1000, Origin: "gone"}, nil)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -22,6 +22,7 @@ import (
 	"github.com/syscollective/saltpeter/cluster"
 	"github.com/syscollective/saltpeter/fsm"
 	"github.com/syscollective/saltpeter/internal/outlog"
+	"github.com/syscollective/saltpeter/internal/test/crashfs"
 	"github.com/syscollective/saltpeter/scheduler"
 )
 
@@ -98,7 +99,7 @@ func withCustomLateNode(t *testing.T, adjust func(*Options), test func(f *lateNo
 		f.activeRun, f.nextSeq = f.startRun("grows"), 1
 		f.writeOutput(f.activeRun, 1000)
 		time.Sleep(10 * time.Second) // wait until a snapshot is taken and the log is truncated
-		tc.disks[f.lateNode], tc.logs[f.lateNode] = outlog.NewCrashFS(9), cluster.NewMemoryStorage()
+		tc.disks[f.lateNode], tc.logs[f.lateNode] = crashfs.New(9), cluster.NewMemoryStorage()
 		for _, name := range nodeNames {
 			if name != f.lateNode {
 				tc.net.SetDelay(name, f.lateNode, fixtureLatency)

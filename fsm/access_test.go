@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/outlog"
+	"github.com/syscollective/saltpeter/internal/test/crashfs"
 )
 
 func putToken(h *harness, name string, hash byte) any {
@@ -60,7 +60,7 @@ func TestTokenCreationAndRevocation(t *testing.T) {
 		t.Errorf("event counts = %v, want 2 created and 1 revoked", types)
 	}
 
-	store := storeFromSnapshot(t, outlog.NewCrashFS(1), "/d", snapshotBytes(t, h.store))
+	store := storeFromSnapshot(t, crashfs.New(1), "/d", snapshotBytes(t, h.store))
 	if got, _ := store.View().Token(created.Hash); !reflect.DeepEqual(got, revoked) || len(store.View().Tokens()) != 2 {
 		t.Errorf("after a restart: token = %+v among %d, want the revoked token among 2",
 			got, len(store.View().Tokens()))
@@ -227,7 +227,7 @@ func TestLaunchKeyRotation(t *testing.T) {
 	stale := h.envelope()
 	stale.Term = h.term + 1
 	mustReject(t, h.applyWith(stale, &SetLaunchKey{Key: "other"}), saltpeter.CodeNoLeader)
-	store := storeFromSnapshot(t, outlog.NewCrashFS(1), "/d", snapshotBytes(t, h.store))
+	store := storeFromSnapshot(t, crashfs.New(1), "/d", snapshotBytes(t, h.store))
 	if store.View().LaunchKey(longLaunch.ID) != "old" || store.View().NewestLaunchKey() != "new" {
 		t.Error("the launch keys were not restored from the snapshot")
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/syscollective/saltpeter/internal/entry"
 	"github.com/syscollective/saltpeter/internal/outlog"
 	"github.com/syscollective/saltpeter/internal/spill"
+	"github.com/syscollective/saltpeter/internal/test/crashfs"
 )
 
 // newBenchHarness returns a harness with the given number of jobs, named job-00000, job-00001 and so on. Its store uses
@@ -354,7 +355,7 @@ func restoreFromFile(b *testing.B, name string, targets int) {
 	if err != nil {
 		b.Fatal(err)
 	}
-	store := New(Options{FS: outlog.NewCrashFS(1), Dir: "/d", Shelf: must(spill.Open(name + ".shelf"))})
+	store := New(Options{FS: crashfs.New(1), Dir: "/d", Shelf: must(spill.Open(name + ".shelf"))})
 	if err := store.Restore(f); err != nil {
 		b.Fatal(err)
 	}

@@ -5,13 +5,13 @@ import (
 	"time"
 
 	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/outlog"
+	"github.com/syscollective/saltpeter/internal/test/crashfs"
 )
 
 // reloadedView returns a view of the harness's state after a round trip through a snapshot.
 func (h *harness) reloadedView(t *testing.T) *View {
 	t.Helper()
-	return storeFromSnapshot(t, outlog.NewCrashFS(1), "/d", snapshotBytes(t, h.store)).View()
+	return storeFromSnapshot(t, crashfs.New(1), "/d", snapshotBytes(t, h.store)).View()
 }
 
 func TestTargetEndReason(t *testing.T) {

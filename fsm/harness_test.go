@@ -12,6 +12,7 @@ import (
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/internal/entry"
 	"github.com/syscollective/saltpeter/internal/outlog"
+	"github.com/syscollective/saltpeter/internal/test/crashfs"
 )
 
 // t0 is the time at which the tests start, in Unix seconds: 2026-11-23 00:00:00 UTC.
@@ -36,7 +37,7 @@ type harness struct {
 // newHarness returns a harness with an empty in-memory store, in which no Rules command has been applied.
 func newHarness(t testing.TB) *harness {
 	h := &harness{t: t, term: 1, now: t0 * 1000}
-	h.store = New(Options{FS: outlog.NewCrashFS(1), Dir: "/d"})
+	h.store = New(Options{FS: crashfs.New(1), Dir: "/d"})
 	h.store.state.runs.runPackingConfig = eagerPacking
 	t.Cleanup(func() {
 		if err := h.store.Close(); err != nil {

@@ -17,8 +17,8 @@ import (
 	"unique"
 
 	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/outlog"
 	"github.com/syscollective/saltpeter/internal/spill"
+	"github.com/syscollective/saltpeter/internal/test/crashfs"
 )
 
 // checkSameQueryResults checks that the run queries of got return the same results as a linear search in unpacked, a
@@ -349,7 +349,7 @@ func TestDefaultHistoryLimitsRiseWithRules4(t *testing.T) {
 	}
 	h.apply(&Rules4{})
 	want := HistoryLimits{AgeMillis: 35 * 24 * hourMillis, Runs: 1000, Targets: 50_000_000, AllRuns: 2_000_000}
-	restarted := New(Options{FS: outlog.NewCrashFS(1), Dir: "/d"})
+	restarted := New(Options{FS: crashfs.New(1), Dir: "/d"})
 	if err := restarted.Restore(io.NopCloser(bytes.NewReader(snapshotBytes(t, h.store)))); err != nil {
 		t.Fatal(err)
 	}
@@ -396,7 +396,7 @@ func TestFailedHistoryReadHaltsStore(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "history.tmp")
 	file := must(os.Create(path)) // stays usable after spill.Open unlinks it
 	defer file.Close()
-	store := New(Options{FS: outlog.NewCrashFS(1), Dir: "/d", Shelf: must(spill.Open(path))})
+	store := New(Options{FS: crashfs.New(1), Dir: "/d", Shelf: must(spill.Open(path))})
 	defer store.Close()
 	snap := snapshotBytes(t, newHarnessWithHistory(t, 1).store)
 

@@ -11,6 +11,7 @@ import (
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/internal/entry"
 	"github.com/syscollective/saltpeter/internal/outlog"
+	"github.com/syscollective/saltpeter/internal/test/crashfs"
 	"pgregory.net/rapid"
 )
 
@@ -138,7 +139,7 @@ func TestMalformedEntryHaltsStore(t *testing.T) {
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {
 			var changed int
-			store := New(Options{FS: outlog.NewCrashFS(1), Dir: "/d", Changed: func(Change) { changed++ }})
+			store := New(Options{FS: crashfs.New(1), Dir: "/d", Changed: func(Change) { changed++ }})
 			got, _ := store.Apply(&raft.Log{Index: 1, Data: test.data}).(error)
 			if !errors.Is(got, test.want) || !errors.Is(got, ErrHalted) || !errors.Is(store.Err(), ErrHalted) {
 				t.Fatalf("Apply = %v, want the entry's error and a halted store", got)

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/outlog"
+	"github.com/syscollective/saltpeter/internal/test/crashfs"
 )
 
 // splitPackParts splits a pack into parts of at most size bytes.
@@ -180,7 +180,7 @@ func TestPackedOutput(t *testing.T) {
 		t.Run(test.name, func(t *testing.T) {
 			f := newPackFixture(t, test.total)
 			test.steps(f)
-			loaded := storeFromSnapshot(t, outlog.NewCrashFS(1), "/d", snapshotBytes(t, f.store))
+			loaded := storeFromSnapshot(t, crashfs.New(1), "/d", snapshotBytes(t, f.store))
 			if loaded.state.outputBytes != f.store.state.outputBytes ||
 				loaded.SnapshotSize() != f.store.SnapshotSize() || loaded.SnapshotSize() == 0 {
 				t.Errorf("a snapshot of %d bytes counts %d bytes of output, want %d and %d",

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/outlog"
+	"github.com/syscollective/saltpeter/internal/test/crashfs"
 )
 
 // fakeLeader drives runs in random order, the way the leader does. It only examines a run after the store has reported
@@ -30,7 +30,7 @@ type launchedTarget struct {
 
 func newFakeLeader(t *testing.T, seed uint64, rules Command) *fakeLeader {
 	ld := &fakeLeader{harness: newHarness(t), rnd: rand.New(rand.NewPCG(seed, 7)), changedRuns: make(map[uint64]bool)}
-	ld.store = New(Options{FS: outlog.NewCrashFS(1), Dir: "/d", Changed: func(ch Change) {
+	ld.store = New(Options{FS: crashfs.New(1), Dir: "/d", Changed: func(ch Change) {
 		for _, num := range ch.Runs {
 			ld.changedRuns[num] = true
 		}

@@ -11,6 +11,7 @@ import (
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/internal/backup"
 	"github.com/syscollective/saltpeter/internal/outlog"
+	"github.com/syscollective/saltpeter/internal/test/crashfs"
 )
 
 func encodeFrames(t testing.TB, list ...backup.Frame) []byte {
@@ -384,7 +385,7 @@ func TestRestorePartsSurviveSnapshot(t *testing.T) {
 		p.ID = "r1"
 		mustAccept(t, h.apply(&p))
 	}
-	fs := outlog.NewCrashFS(1)
+	fs := crashfs.New(1)
 	replica := &harness{
 		t: t, index: h.index, term: 1, now: h.now, store: storeFromSnapshot(t, fs, "/d", snapshotBytes(t, h.store)),
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/internal/entry"
 	"github.com/syscollective/saltpeter/internal/outlog"
+	"github.com/syscollective/saltpeter/internal/test/crashfs"
 	"pgregory.net/rapid"
 )
 
@@ -23,7 +24,7 @@ type replica struct {
 }
 
 func newReplica(p runPackingConfig) *replica {
-	r := &replica{fs: outlog.NewCrashFS(1)}
+	r := &replica{fs: crashfs.New(1)}
 	r.store = New(replicaOptions(r.fs))
 	r.store.state.runs.runPackingConfig = p
 	return r
@@ -230,7 +231,7 @@ func (sim *simulation) snapshotStep() {
 				len(sim.entriesSinceSnapshot))
 		}
 	case 2:
-		sim.joined = restoreReplica(sim.t, outlog.NewCrashFS(1), sim.primary.snapshot(sim.t))
+		sim.joined = restoreReplica(sim.t, crashfs.New(1), sim.primary.snapshot(sim.t))
 	}
 }
 

@@ -15,7 +15,7 @@ import (
 
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/internal/backup"
-	"github.com/syscollective/saltpeter/internal/outlog"
+	"github.com/syscollective/saltpeter/internal/test/crashfs"
 )
 
 // newHarnessWithAllRecords returns a harness whose snapshot has records of all the usual kinds, including unfinished
@@ -129,7 +129,7 @@ func TestInconsistentSnapshotsAreRejected(t *testing.T) {
 func TestStoreRestoreCallsChanged(t *testing.T) {
 	h := newHarnessWithAllRecords(t)
 	var changes []Change
-	store := New(Options{FS: outlog.NewCrashFS(1), Dir: "/d", Changed: func(c Change) { changes = append(changes, c) }})
+	store := New(Options{FS: crashfs.New(1), Dir: "/d", Changed: func(c Change) { changes = append(changes, c) }})
 	empty := store.View()
 	if err := store.Restore(io.NopCloser(bytes.NewReader(snapshotBytes(t, h.store)))); err != nil {
 		t.Fatal(err)
@@ -212,7 +212,7 @@ func TestSnapshotVersion1Loads(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	store := storeFromSnapshot(t, outlog.NewCrashFS(1), "/d", b)
+	store := storeFromSnapshot(t, crashfs.New(1), "/d", b)
 	checkConsistent(t, store.state)
 	checkVersion1Contents(t, store.View())
 	if s := store.state; s.configDraft == nil || s.configDraft.ID != "half" || len(s.configDraft.Jobs) != 1 ||
@@ -306,7 +306,7 @@ func TestGrantHolderSurvivesSnapshot(t *testing.T) {
 		index: h.index,
 		term:  1,
 		now:   h.now,
-		store: storeFromSnapshot(t, outlog.NewCrashFS(1), "/d", snapshotBytes(t, h.store)),
+		store: storeFromSnapshot(t, crashfs.New(1), "/d", snapshotBytes(t, h.store)),
 	}
 	for _, node := range []*harness{h, restarted} {
 		if node.requestGrant(launch, 1, 2).Granted ||

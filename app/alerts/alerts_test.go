@@ -61,6 +61,25 @@ func TestDetectProblems(t *testing.T) {
 	}
 }
 
+func TestDifferingStateRaisesAlertForItsNode(t *testing.T) {
+	members := []api.ClusterMember{
+		{Member: api.Member{Name: "sp-1"}},
+		{Member: api.Member{Name: "sp-2"}, Diverged: true},
+	}
+	w := Watcher{
+		Cluster: func(context.Context) (api.Cluster, map[string]health.HostReport) {
+			return api.Cluster{Members: members}, nil
+		},
+		Salt: func() string { return "" },
+	}
+
+	got := w.detectProblems(t.Context())
+
+	if len(got) != 1 || got[0].Kind != saltpeter.AlertState || got[0].Name != "sp-2" {
+		t.Errorf("problems = %+v, want one about the state of sp-2", got)
+	}
+}
+
 // storeProposer is a commit.TermProposer that applies commands directly to a store.
 type storeProposer struct{ store *apptest.Store }
 

@@ -15,7 +15,7 @@ import (
 	"github.com/syscollective/saltpeter/cluster"
 	"github.com/syscollective/saltpeter/fsm"
 	"github.com/syscollective/saltpeter/internal/entry"
-	"github.com/syscollective/saltpeter/internal/outlog"
+	"github.com/syscollective/saltpeter/internal/test/crashfs"
 )
 
 // Store is a state machine for tests, which applies commands without a cluster. It implements commit.Proposer and
@@ -35,7 +35,7 @@ func NewStore(t testing.TB, changed func(fsm.Change)) *Store {
 // NewStoreWithOptions is like NewStore, but takes custom options. The store's files are always kept in memory.
 func NewStoreWithOptions(t testing.TB, opts fsm.Options) *Store {
 	const seed = 1
-	opts.FS = outlog.NewCrashFS(seed)
+	opts.FS = crashfs.New(seed)
 	opts.Dir = "/d"
 	s := &Store{t: t, Store: fsm.New(opts)}
 	t.Cleanup(func() {
@@ -49,16 +49,16 @@ func NewStoreWithOptions(t testing.TB, opts fsm.Options) *Store {
 // MustApply applies cmd and returns its result. It fails the test if the command is rejected.
 func (s *Store) MustApply(cmd fsm.Command) any {
 	s.t.Helper()
-	result := s.apply(cmd)
+	result := s.apply(cmd, 0)
 	if rejection, rejected := result.(*fsm.Refusal); rejected {
 		s.t.Fatalf("%T: %+v", cmd, rejection)
 	}
 	return result
 }
 
-func (s *Store) apply(cmd fsm.Command) any {
+func (s *Store) apply(cmd fsm.Command, commandID uint64) any {
 	s.t.Helper()
-	b, err := fsm.Encode(fsm.Envelope{Millis: time.Now().UnixMilli(), Actor: "tester"}, cmd)
+	b, err := fsm.Encode(fsm.Envelope{Millis: time.Now().UnixMilli(), Actor: "tester", CommandID: commandID}, cmd)
 	if err != nil {
 		s.t.Fatal(err)
 	}
@@ -76,11 +76,11 @@ func (s *Store) Propose(_ context.Context, _ cluster.Priority, b []byte) (cluste
 	if len(b) > cluster.MaxCommand {
 		return cluster.ProposalResult{}, fmt.Errorf("propose %d bytes: %w", len(b), cluster.ErrTooLarge)
 	}
-	_, cmd, err := fsm.Decode(b)
+	envelope, cmd, err := fsm.Decode(b)
 	if err != nil {
 		return cluster.ProposalResult{}, err
 	}
-	return cluster.ProposalResult{Value: s.apply(cmd)}, nil
+	return cluster.ProposalResult{Value: s.apply(cmd, envelope.CommandID)}, nil
 }
 
 // Members returns nil, because a Store has no cluster.

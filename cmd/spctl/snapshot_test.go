@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"context"
 	"io"
 	"net/http"
 	"net/http/httptest"
@@ -9,10 +10,12 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/syscollective/saltpeter/api/apitest"
+	"github.com/syscollective/saltpeter/api/client"
 	"github.com/syscollective/saltpeter/internal/backup"
 )
 
@@ -166,6 +169,32 @@ func TestSnapshotFromStandardInput(t *testing.T) {
 			code, received.Len(), len(data), errs)
 	}
 }
+
+func TestRestoreShowsProgress(t *testing.T) {
+	t.Parallel()
+	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		_, _ = io.WriteString(w, `{"restored_parts": 3}`)
+	}))
+	defer node.Close()
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	var printed string
+	c := &cli{addr: node.URL, processEnv: processEnv{getenv: func(string) string { return "" }}}
+	c.errOut = writerFunc(func(line []byte) { printed = string(line); cancel() })
+
+	err := c.withClient(ctx, func(ctx context.Context, cl *client.Client) error {
+		c.showRestoreProgress(ctx, cl, 12)
+		return nil
+	})
+
+	if want := "copied to the nodes: 25%\n"; err != nil || printed != want {
+		t.Errorf("printed %q with the error %v, want %q", printed, err, want)
+	}
+}
+
+type writerFunc func([]byte)
+
+func (f writerFunc) Write(b []byte) (int, error) { f(b); return len(b), nil }
 
 func TestRestoreDryRunAnnouncesDeletionAndPushedConfig(t *testing.T) {
 	addr, data, _ := newFakeBackupServer(t)

@@ -147,7 +147,7 @@ func (c *testCluster) measureCatchUp(behind *rig.Node, size int) {
 }
 
 func measureRestore(t *testing.T) {
-	cluster := newSites(t, 0, "")
+	cluster := newSites(t, 10, "")
 	cluster.runExports(backupBytes / exportBytes)
 	leader := cluster.waitForLeader()
 	var backup bytes.Buffer
@@ -160,9 +160,13 @@ func measureRestore(t *testing.T) {
 	start := time.Now()
 	_, err := cluster.clients[leader].RestoreSnapshot(t.Context(), &backup, false, false)
 	cluster.must(err)
+	lastDue := time.Now().Add(-30 * time.Second) // the restore drops the runs that are in progress at its end
 	cluster.waitAtMost(transferTimeout, "all nodes to catch up", cluster.CheckHealthy)
 
 	cluster.logAgainstCopy(size, time.Since(start), baseline)
+	if delays := cluster.waitForTicks(start, lastDue); len(delays) > 0 {
+		t.Logf("commands started at most %.1f s late", slices.Max(delays).Seconds())
+	}
 }
 
 // copyWithTLS sends size bytes from one node's host to each of the others at once, and returns how long that took.

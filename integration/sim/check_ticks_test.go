@@ -8,7 +8,6 @@ import (
 
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/fsm"
-	"github.com/syscollective/saltpeter/internal/cronexpr"
 )
 
 // secondSet is the simulation's own model of a schedule. It holds the seconds of each minute at which a job is due.
@@ -294,7 +293,11 @@ func (w *world) checkMissedTicks(log []*committedEntry) {
 // graceOfTick returns the age up to which a tick of the job must still be started.
 func graceOfTick(j *saltpeter.Job, tick int64) time.Duration {
 	grace := j.MisfireGrace
-	if next, ok := cronexpr.CompileCached(&j.Schedule).NextUnix(tick); ok && j.Queue == saltpeter.QueueReplace {
+	if seconds, _ := parseSeconds(j.Schedule.Sec); j.Queue == saltpeter.QueueReplace && j.Schedule.Mon != neverMonth {
+		next := tick + 1
+		for next < tick+60 && !seconds.isDue(next) {
+			next++
+		}
 		grace = min(grace, time.Duration(next-tick)*time.Second)
 	}
 	return max(grace, 2*time.Second)

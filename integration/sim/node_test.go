@@ -17,7 +17,7 @@ import (
 	"github.com/syscollective/saltpeter/cluster"
 	"github.com/syscollective/saltpeter/config"
 	"github.com/syscollective/saltpeter/fsm"
-	"github.com/syscollective/saltpeter/internal/outlog"
+	"github.com/syscollective/saltpeter/internal/test/crashfs"
 	"github.com/syscollective/saltpeter/internal/wire"
 	"github.com/syscollective/saltpeter/scheduler"
 	"github.com/syscollective/saltpeter/wsgateway"
@@ -43,7 +43,7 @@ type node struct {
 	configDir   string
 	dataDir     string
 	raftStorage *cluster.MemoryStorage
-	disk        *outlog.CrashFS
+	disk        *crashfs.FS
 	gate        pauseGate    // closed while the process is paused
 	clockOffset atomic.Int64 // offset of the wall clock, in nanoseconds
 	// lastDisrupted is when the node's last pause ends or its last leadership transfer began, in Unix nanoseconds. The
@@ -81,7 +81,7 @@ func newNode(w *world, name string) *node {
 		name:          name,
 		lifecycleLock: make(chan struct{}, 1),
 		raftStorage:   cluster.NewMemoryStorage(),
-		disk:          outlog.NewCrashFS(w.seed + uint64(name[0])),
+		disk:          crashfs.New(w.seed + uint64(name[0])),
 	}
 	n.configDir = filepath.Join(w.dir, name, "config")
 	n.dataDir = filepath.Join(w.dir, name, "data")

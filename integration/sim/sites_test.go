@@ -157,6 +157,11 @@ func (s *sites) run(fault siteFault) {
 func (s *sites) restartWithBacklog(n, _ *node) {
 	n.kill(false)
 	s.sleep(5 * time.Second)
+	s.runNoisyJob()
+	n.start()
+}
+
+func (s *sites) runNoisyJob() {
 	err := s.operator.withClient(s.operator.randomRunningNode(), requestTimeout,
 		func(ctx context.Context, c *client.Client) error {
 			_, err := c.Start(ctx, client.Start{Job: "noisy"})
@@ -170,7 +175,6 @@ func (s *sites) restartWithBacklog(n, _ *node) {
 		s.backlogBytes = int(target.Stored)
 		return target.State == saltpeter.OK
 	})
-	n.start()
 }
 
 // slowDownLinks makes the links between nodes at worst like the reference link of docs/cluster.md. With its 1 % of
@@ -179,6 +183,13 @@ func (s *sites) slowDownLinks() (copyTime time.Duration) {
 	bytesPerSecond := []int{190_000, 400_000, 1_250_000}[s.randIntN(3)]
 	roundTrip := []time.Duration{30, 100, 100}[s.randIntN(3)] * time.Millisecond
 	s.history.logf("links have a round trip of %s and %d bytes a second", roundTrip, bytesPerSecond)
+	s.setRoundTrip(roundTrip)
+	s.net.SetBandwidth(bytesPerSecond)
+	s.net.SetRetransmissions(0.01, roundTrip+200*time.Millisecond)
+	return time.Duration(s.backlogBytes) * time.Second / time.Duration(bytesPerSecond)
+}
+
+func (s *sites) setRoundTrip(roundTrip time.Duration) {
 	for _, from := range s.nodes {
 		for _, to := range s.nodes {
 			if from != to {
@@ -186,9 +197,6 @@ func (s *sites) slowDownLinks() (copyTime time.Duration) {
 			}
 		}
 	}
-	s.net.SetBandwidth(bytesPerSecond)
-	s.net.SetRetransmissions(0.01, roundTrip+200*time.Millisecond)
-	return time.Duration(s.backlogBytes) * time.Second / time.Duration(bytesPerSecond)
 }
 
 // canLoseNode reports whether any node says that the cluster can lose a node.

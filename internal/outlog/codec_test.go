@@ -9,6 +9,8 @@ import (
 	"testing"
 
 	"github.com/fxamacker/cbor/v2"
+
+	"github.com/syscollective/saltpeter/internal/test/crashfs"
 )
 
 // TestFrameEncodingIsStable pins the on-disk format, because each release must read the files of the previous one.
@@ -73,7 +75,7 @@ func decodeManifest(b []byte) (Manifest, error) {
 }
 
 func FuzzDecodeManifest(f *testing.F) {
-	s := mustOpen(f, NewCrashFS(1), testDir, testOpts, nil)
+	s := mustOpen(f, crashfs.New(1), testDir, testOpts, nil)
 	appendUntilSegment(f, s, 4, 60, Key{1, 1}, Key{2, 1})
 	must(f, s.DropRun(1))
 	must(f, s.Compact(1, 2))
@@ -89,7 +91,7 @@ func FuzzDecodeManifest(f *testing.F) {
 		}
 		opts := testOpts
 		opts.Origin = m.Origin + "x"
-		disk := NewCrashFS(1)
+		disk := crashfs.New(1)
 		reopened, err := Open(disk, testDir, opts, &m)
 		must(t, err)
 		must(t, reopened.Append(Key{1, 1}, Frame{Seq: 1, Kind: Data, Data: []byte("x")}))
@@ -97,7 +99,7 @@ func FuzzDecodeManifest(f *testing.F) {
 }
 
 func FuzzDecodeSummary(f *testing.F) {
-	s := mustOpen(f, NewCrashFS(1), testDir, testOpts, nil)
+	s := mustOpen(f, crashfs.New(1), testDir, testOpts, nil)
 	appendUntilSegment(f, s, 2, 60, Key{1, 1}, Key{2, 1})
 	info := s.Manifest().Segments[0]
 	summary, err := s.loadSummary(s.viewOfSegment(s.segs[0]))

@@ -6,9 +6,11 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/syscollective/saltpeter/internal/test/crashfs"
 )
 
-func readCrashFile(t *testing.T, disk *CrashFS, name string) (string, bool) {
+func readCrashFile(t *testing.T, disk *crashfs.FS, name string) (string, bool) {
 	t.Helper()
 	f, err := disk.Open(name, false)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -30,7 +32,7 @@ func readCrashFile(t *testing.T, disk *CrashFS, name string) (string, bool) {
 func TestCrashFSLosesOnlyUnsyncedData(t *testing.T) {
 	seen := make(map[string]int)
 	for seed := range uint64(500) {
-		disk := NewCrashFS(seed)
+		disk := crashfs.New(seed)
 		f, err := disk.Open("d/a", true)
 		must(t, err)
 		_, err = f.WriteAt([]byte("synced"), 0)
@@ -74,7 +76,7 @@ func TestCrashFSLosesOnlyUnsyncedData(t *testing.T) {
 func TestCrashFSMayUndoUnsyncedRemove(t *testing.T) {
 	reappeared := 0
 	for seed := range uint64(50) {
-		disk := NewCrashFS(seed)
+		disk := crashfs.New(seed)
 		_, err := disk.Open("d/a", true)
 		must(t, err)
 		must(t, disk.SyncDir("d"))
@@ -93,10 +95,10 @@ func TestCrashFSMayUndoUnsyncedRemove(t *testing.T) {
 	}
 }
 
-// A store on a CrashFS needs no real time and leaves no goroutines behind.
+// A store on a crashfs.FS needs no real time and leaves no goroutines behind.
 func TestStoreWorksInSynctestBubble(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s, err := Open(NewCrashFS(1), testDir, testOpts, nil)
+		s, err := Open(crashfs.New(1), testDir, testOpts, nil)
 		must(t, err)
 		done := make(chan error)
 		go func() {

@@ -9,6 +9,8 @@ import (
 	"testing"
 
 	"pgregory.net/rapid"
+
+	"github.com/syscollective/saltpeter/internal/test/crashfs"
 )
 
 var feedOpts = Options{SegmentBytes: 400, Origin: "a"}
@@ -49,7 +51,7 @@ func assertFeed(t fataler, f *Feed, next uint64) {
 }
 
 func TestFeedDropsOldestSegments(t *testing.T) {
-	disk := NewCrashFS(1)
+	disk := crashfs.New(1)
 	f := mustOpenFeed(t, disk, feedOpts, nil)
 	assertFeed(t, f, 1)
 	for seq := uint64(1); seq <= 200; seq++ {
@@ -75,8 +77,8 @@ func TestFeedDropsOldestSegments(t *testing.T) {
 // TestFeedSurvivesCrashes appends, takes snapshots and crashes, and compares the result with a feed that never crashed.
 func TestFeedSurvivesCrashes(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		disk := NewCrashFS(rapid.Uint64().Draw(t, "seed"))
-		f, reference := mustOpenFeed(t, disk, feedOpts, nil), mustOpenFeed(t, NewCrashFS(0), feedOpts, nil)
+		disk := crashfs.New(rapid.Uint64().Draw(t, "seed"))
+		f, reference := mustOpenFeed(t, disk, feedOpts, nil), mustOpenFeed(t, crashfs.New(0), feedOpts, nil)
 		next := uint64(1)
 		var durable *Manifest
 		snapshotSeq := uint64(1)
@@ -117,14 +119,14 @@ func TestFeedSurvivesCrashes(t *testing.T) {
 // as it appends and drops records with segments missing. Reads must work once those segments are fetched or dropped.
 func TestFeedRestoredFromSnapshot(t *testing.T) {
 	for _, supply := range []bool{true, false} {
-		a := mustOpenFeed(t, NewCrashFS(0), feedOpts, nil)
+		a := mustOpenFeed(t, crashfs.New(0), feedOpts, nil)
 		seq := uint64(1)
 		for ; seq < 100; seq++ {
 			must(t, a.Append(seq, feedRecord(seq), feedLimit))
 		}
 		opts := feedOpts
 		opts.Origin = "b"
-		b := mustOpenFeed(t, NewCrashFS(1), opts, nil)
+		b := mustOpenFeed(t, crashfs.New(1), opts, nil)
 		must(t, b.Restore(roundTripManifest(t, a.Manifest())))
 		missing := len(b.Missing())
 		if missing < 3 {

@@ -26,7 +26,7 @@ const (
 )
 
 // File is an open file. ReadAt and WriteAt may be called from several goroutines.
-type File interface {
+type File = interface {
 	io.ReaderAt
 	io.WriterAt
 	io.Closer

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"pgregory.net/rapid"
+
+	"github.com/syscollective/saltpeter/internal/test/crashfs"
 )
 
 // TestIndexMatchesMap compares the index with a Go map after random inserts and drops of keys that often collide.
@@ -50,7 +52,7 @@ func TestIndexMatchesMap(t *testing.T) {
 }
 
 func TestIndexBoundsExtentCount(t *testing.T) {
-	s := mustOpen(t, NewCrashFS(1), testDir, Options{}, nil)
+	s := mustOpen(t, crashfs.New(1), testDir, Options{}, nil)
 	fillStore(t, s, 8<<20, 100, 50)
 	denseKey := Key{1 << 40, 0}
 	for i := range uint64(64) {
@@ -83,7 +85,7 @@ func TestExtentSeqSaturates(t *testing.T) {
 // TestReadInterleavedKeys reads keys whose frames are interleaved so finely that reads need a frameChain. It covers
 // both sealed segments and the growing head.
 func TestReadInterleavedKeys(t *testing.T) {
-	s := mustOpen(t, NewCrashFS(1), testDir, Options{SegmentBytes: 1 << 20}, nil)
+	s := mustOpen(t, crashfs.New(1), testDir, Options{SegmentBytes: 1 << 20}, nil)
 	rng := rand.New(rand.NewPCG(1, 1))
 	m := model{}
 	for round := range 3 {

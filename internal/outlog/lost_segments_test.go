@@ -4,6 +4,8 @@ import (
 	"errors"
 	"fmt"
 	"testing"
+
+	"github.com/syscollective/saltpeter/internal/test/crashfs"
 )
 
 // mustReadStream returns the output of k, or "" if k has none.
@@ -98,13 +100,13 @@ func (s *sequentialReader) Read(p []byte) (int, error) {
 
 func TestFeedContinuesAfterLostSegments(t *testing.T) {
 	opts := testOpts
-	a := mustOpenFeed(t, NewCrashFS(1), opts, nil)
+	a := mustOpenFeed(t, crashfs.New(1), opts, nil)
 	rec := make([]byte, 100)
 	for seq := uint64(1); seq <= 30; seq++ {
 		must(t, a.Append(seq, rec, 1<<20))
 	}
 	opts.Origin = "b"
-	b := mustOpenFeed(t, NewCrashFS(2), opts, nil)
+	b := mustOpenFeed(t, crashfs.New(2), opts, nil)
 	must(t, b.Restore(a.Manifest()))
 	lost := b.Missing()
 	if len(lost) < 3 {

@@ -12,6 +12,8 @@ import (
 	"testing"
 
 	"pgregory.net/rapid"
+
+	"github.com/syscollective/saltpeter/internal/test/crashfs"
 )
 
 const testDir = "out"
@@ -241,7 +243,7 @@ func roundTripManifest(t fataler, m Manifest) Manifest {
 // crashHarness puts a store through writes, snapshots, crashes and restarts. A reference store receives only the
 // writes.
 type crashHarness struct {
-	disk        *CrashFS
+	disk        *crashfs.FS
 	store       *Store
 	reference   *Store
 	model       model
@@ -317,11 +319,11 @@ func (h *crashHarness) restart(t *rapid.T) {
 func TestStoreMatchesModelAcrossCrashes(t *testing.T) {
 	crashes, compactions := 0, 0
 	rapid.Check(t, func(t *rapid.T) {
-		h := &crashHarness{disk: NewCrashFS(rapid.Uint64().Draw(t, "seed")), model: model{}}
+		h := &crashHarness{disk: crashfs.New(rapid.Uint64().Draw(t, "seed")), model: model{}}
 		var err error
 		h.store, err = Open(h.disk, testDir, testOpts, nil)
 		must(t, err)
-		h.reference, err = Open(NewCrashFS(0), testDir, testOpts, nil)
+		h.reference, err = Open(crashfs.New(0), testDir, testOpts, nil)
 		must(t, err)
 		t.Repeat(map[string]func(*rapid.T){
 			"do":       h.applyRandomOps,
@@ -352,11 +354,11 @@ func TestStoreRestoredFromSnapshotCatchesUp(t *testing.T) {
 	supplied, unknown := 0, 0
 	rapid.Check(t, func(t *rapid.T) {
 		m := model{}
-		a, err := Open(NewCrashFS(0), testDir, testOpts, nil)
+		a, err := Open(crashfs.New(0), testDir, testOpts, nil)
 		must(t, err)
 		opts := testOpts
 		opts.Origin = "b"
-		disk := NewCrashFS(1)
+		disk := crashfs.New(1)
 		b, err := Open(disk, testDir, opts, nil)
 		must(t, err)
 		applyOps := func(n int, stores ...*Store) []writeOp {

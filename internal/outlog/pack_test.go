@@ -13,6 +13,8 @@ import (
 	"testing"
 
 	"pgregory.net/rapid"
+
+	"github.com/syscollective/saltpeter/internal/test/crashfs"
 )
 
 // appendPack appends the pack b in parts of the given size. It omits the last part unless complete is set.
@@ -82,10 +84,10 @@ func mustSearchSorted(t fataler, s *Store, lines LineMatcher, afterSegment func(
 func TestPackedReadsMatchUnpacked(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		intn := func(n int) int { return rapid.IntRange(0, n-1).Draw(t, "n") }
-		disk, opts := NewCrashFS(1), Options{SegmentBytes: int64(100 + intn(900)), Origin: "a"}
+		disk, opts := crashfs.New(1), Options{SegmentBytes: int64(100 + intn(900)), Origin: "a"}
 		s, err := Open(disk, testDir, opts, nil)
 		must(t, err)
-		unpacked, err := Open(NewCrashFS(1), testDir, Options{}, nil)
+		unpacked, err := Open(crashfs.New(1), testDir, Options{}, nil)
 		must(t, err)
 		seqs, isPacked := map[Key]uint64{}, map[uint64]bool{}
 		pack := func(run uint64, complete bool) {
@@ -187,7 +189,7 @@ func TestPackOnlyWhenWorthwhile(t *testing.T) {
 		"equal, and large":     {20, func(int) []byte { return make([]byte, 200_000) }, 200_200},
 		"different, and large": {20, padded(200_000), 0},
 	} {
-		s := mustOpen(t, NewCrashFS(1), testDir, Options{}, nil)
+		s := mustOpen(t, crashfs.New(1), testDir, Options{}, nil)
 		appendRunOutput(t, s, 1, c.targets, c.text)
 		if size := packRun(t, s, 1); size > c.maxSize || (c.maxSize > 0 && s.Usage().Keys != 1) {
 			t.Errorf("%s: pack has %d bytes, store has %d keys; want at most maxSize, and 1 key if packed",
@@ -204,7 +206,7 @@ func TestPackOnlyWhenWorthwhile(t *testing.T) {
 }
 
 func TestSearchDoesNotJoinLineToDroppedOutput(t *testing.T) {
-	s := mustOpen(t, NewCrashFS(1), testDir, Options{SegmentBytes: 1 << 10}, nil)
+	s := mustOpen(t, crashfs.New(1), testDir, Options{SegmentBytes: 1 << 10}, nil)
 	late := Key{1, 5}
 	must(t, s.Append(late, Frame{Kind: Data, Seq: 1, Data: []byte("dropped, no line feed")}))
 	must(t, s.DropRun(1))
@@ -222,7 +224,7 @@ func TestSearchDoesNotJoinLineToDroppedOutput(t *testing.T) {
 
 func TestReadAtDuringPacking(t *testing.T) {
 	const runs = 200
-	s := mustOpen(t, NewCrashFS(1), testDir, Options{SegmentBytes: 1 << 10}, nil)
+	s := mustOpen(t, crashfs.New(1), testDir, Options{SegmentBytes: 1 << 10}, nil)
 	for run := range uint64(runs) {
 		appendRunOutput(t, s, run, 3, func(int) []byte { return []byte("early ") })
 	}
@@ -249,7 +251,7 @@ func TestReadAtDuringPacking(t *testing.T) {
 // store.
 func TestCorruptPackIsIsolated(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		s, err := Open(NewCrashFS(1), testDir, Options{}, nil)
+		s, err := Open(crashfs.New(1), testDir, Options{}, nil)
 		must(t, err)
 		appendRunOutput(t, s, 1, 3, func(i int) []byte { return fmt.Appendln(nil, "a", i%2) })
 		appendRunOutput(t, s, 2, 1, func(int) []byte { return []byte("whole\n") })

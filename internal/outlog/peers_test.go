@@ -9,16 +9,18 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
+
+	"github.com/syscollective/saltpeter/internal/test/crashfs"
 )
 
 // newRestoredPair returns a store a with four segments, and a store b on another node that was restored from a's
 // manifest. It also returns b's disk and a model of the output.
-func newRestoredPair(t *testing.T) (a, b *Store, disk *CrashFS, m model) {
-	a = mustOpen(t, NewCrashFS(1), testDir, testOpts, nil)
+func newRestoredPair(t *testing.T) (a, b *Store, disk *crashfs.FS, m model) {
+	a = mustOpen(t, crashfs.New(1), testDir, testOpts, nil)
 	m = appendUntilSegment(t, a, 4, 60, Key{1, 1}, Key{1, 2})
 	opts := testOpts
 	opts.Origin = "b"
-	disk = NewCrashFS(2)
+	disk = crashfs.New(2)
 	b = mustOpen(t, disk, testDir, opts, nil)
 	must(t, b.Restore(roundTripManifest(t, a.Manifest())))
 	return a, b, disk, m
@@ -158,7 +160,7 @@ func TestReindexRecoversFromReadError(t *testing.T) {
 	a, _, _, m := newRestoredPair(t)
 	opts, armed := testOpts, new(atomic.Bool)
 	opts.Origin = "b"
-	b := mustOpen(t, failingFS{NewCrashFS(2), armed}, testDir, opts, nil)
+	b := mustOpen(t, failingFS{crashfs.New(2), armed}, testDir, opts, nil)
 	must(t, b.Restore(roundTripManifest(t, a.Manifest())))
 	toFetch := b.Missing()
 	for i, info := range toFetch {
@@ -178,7 +180,7 @@ func TestReindexRecoversFromReadError(t *testing.T) {
 
 // A segment that is compacted away during a read loses its file, but must not be marked as missing.
 func TestMarkMissingIgnoresCompactedSegment(t *testing.T) {
-	s := mustOpen(t, NewCrashFS(1), testDir, testOpts, nil)
+	s := mustOpen(t, crashfs.New(1), testDir, testOpts, nil)
 	m := appendUntilSegment(t, s, 3, 60, Key{1, 1})
 	old := s.segs.find(1)
 	must(t, s.Compact(1, 2))
@@ -205,8 +207,8 @@ func TestRestoreKeepsSegmentsUnknownToPeer(t *testing.T) {
 func TestCompactFetchesResultOfDamagedSource(t *testing.T) {
 	opts := testOpts
 	opts.PeersHaveCopies = true
-	disk := NewCrashFS(1)
-	good, bad := mustOpen(t, NewCrashFS(3), testDir, opts, nil), mustOpen(t, disk, testDir, opts, nil)
+	disk := crashfs.New(1)
+	good, bad := mustOpen(t, crashfs.New(3), testDir, opts, nil), mustOpen(t, disk, testDir, opts, nil)
 	m := appendUntilSegment(t, good, 4, 60, Key{1, 1}, Key{1, 2})
 	appendUntilSegment(t, bad, 4, 60, Key{1, 1}, Key{1, 2})
 	disk.Corrupt(segmentPath(bad.Manifest().Segments[0]), 30, 4)
@@ -214,7 +216,7 @@ func TestCompactFetchesResultOfDamagedSource(t *testing.T) {
 		must(t, s.Compact(1, 2))
 	}
 	opts.Origin = "fed"
-	restored := mustOpen(t, NewCrashFS(2), testDir, opts, nil)
+	restored := mustOpen(t, crashfs.New(2), testDir, opts, nil)
 	must(t, restored.Restore(roundTripManifest(t, bad.Manifest())))
 	for _, s := range []*Store{bad, restored} {
 		for _, info := range s.Missing() {
@@ -228,7 +230,7 @@ func TestVerifyMarksDamagedSegmentMissing(t *testing.T) {
 	a, b, _, m := newRestoredPair(t)
 	must(t, fetchSegment(a, b, b.Missing()[0]))
 	damaged := a.Manifest().Segments[0]
-	a.fs.(*CrashFS).Corrupt(segmentPath(damaged), 30, 4)
+	a.fs.(*crashfs.FS).Corrupt(segmentPath(damaged), 30, 4)
 	assertErrorIs(t, a.Verify(damaged.No), ErrCorrupt)
 	must(t, a.Verify(damaged.No+1))
 	if missing := a.Missing(); len(missing) != 1 || !missing[0].isSameGeneration(damaged) {
@@ -240,10 +242,10 @@ func TestVerifyMarksDamagedSegmentMissing(t *testing.T) {
 
 // A node that has only fallen behind fetches just the segments that it does not have.
 func TestRestoreKeepsMatchingSegments(t *testing.T) {
-	a := mustOpen(t, NewCrashFS(1), testDir, testOpts, nil)
+	a := mustOpen(t, crashfs.New(1), testDir, testOpts, nil)
 	opts := testOpts
 	opts.Origin = "b"
-	b := mustOpen(t, NewCrashFS(2), testDir, opts, nil)
+	b := mustOpen(t, crashfs.New(2), testDir, opts, nil)
 	appendUntilSegment(t, b, 3, 60, Key{1, 1}, Key{1, 2})
 	m := appendUntilSegment(t, a, 5, 60, Key{1, 1}, Key{1, 2})
 	must(t, b.Restore(roundTripManifest(t, a.Manifest())))
@@ -259,7 +261,7 @@ func TestRestoreKeepsMatchingSegments(t *testing.T) {
 }
 
 func TestRestoreRejectsInvalidManifest(t *testing.T) {
-	s := mustOpen(t, NewCrashFS(1), testDir, testOpts, nil)
+	s := mustOpen(t, crashfs.New(1), testDir, testOpts, nil)
 	must(t, s.Append(Key{1, 1}, dataFrame(1, 1)))
 	assertErrorIs(t, s.Restore(Manifest{}), ErrBadManifest)
 	must(t, s.Append(Key{1, 1}, dataFrame(2, 1)))

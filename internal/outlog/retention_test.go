@@ -2,13 +2,15 @@ package outlog
 
 import (
 	"testing"
+
+	"github.com/syscollective/saltpeter/internal/test/crashfs"
 )
 
 // TestCompactionKeepsStoreSmall simulates many runs, half of which have no output. Most are dropped soon, some much
 // later and a few never. Disk usage must stay close to the live size, the segment list must stay short, and compaction
 // work must be proportional to the bytes written.
 func TestCompactionKeepsStoreSmall(t *testing.T) {
-	s := mustOpen(t, NewCrashFS(1), testDir, Options{SegmentBytes: 4 << 10}, nil)
+	s := mustOpen(t, crashfs.New(1), testDir, Options{SegmentBytes: 4 << 10}, nil)
 	const runs = 20_000
 	written, rewritten := int64(0), int64(0)
 	for run := uint64(1); run <= runs; run++ {
@@ -60,7 +62,7 @@ func TestCompactionKeepsStoreSmall(t *testing.T) {
 // A single compaction removes all completely dead segments without reading them. No compaction reads more than two
 // segments.
 func TestCompactSkipsReadingDeadSegments(t *testing.T) {
-	disk := NewCrashFS(1)
+	disk := crashfs.New(1)
 	s := mustOpen(t, disk, testDir, testOpts, nil)
 	appendUntilSegment(t, s, 50, 60, Key{1, 1}, Key{1, 2})
 	appendUntilSegment(t, s, 60, 60, Key{2, 1}, Key{2, 2})

@@ -11,6 +11,8 @@ import (
 	"testing"
 
 	"pgregory.net/rapid"
+
+	"github.com/syscollective/saltpeter/internal/test/crashfs"
 )
 
 type substringMatcher string
@@ -37,7 +39,7 @@ func mustSearch(t fataler, s *Store, q SearchQuery) (lines []string) {
 // positions, interleaved and dropped, and segments are compacted.
 func TestSearchMatchesModel(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		s, err := Open(NewCrashFS(1), testDir, Options{
+		s, err := Open(crashfs.New(1), testDir, Options{
 			SegmentBytes: int64(rapid.IntRange(60, 400).Draw(t, "segment")),
 		}, nil)
 		must(t, err)
@@ -102,7 +104,7 @@ func TestSearchMatchesModel(t *testing.T) {
 
 // A line of several megabytes that contains one match is reported exactly once.
 func TestSearchFindsLongLineOnce(t *testing.T) {
-	s := mustOpen(t, NewCrashFS(1), testDir, Options{SegmentBytes: 1 << 20}, nil)
+	s := mustOpen(t, crashfs.New(1), testDir, Options{SegmentBytes: 1 << 20}, nil)
 	k := Key{Run: 1}
 	line := strings.Repeat("x", 3<<20)
 	at := maxLineLen - 3 // the match spans two parts of the line
@@ -120,7 +122,7 @@ func TestSearchFindsLongLineOnce(t *testing.T) {
 
 // A search starts at the newest segment and stops when SearchQuery.Next returns false.
 func TestSearchStartsAtNewestSegment(t *testing.T) {
-	s := mustOpen(t, NewCrashFS(1), testDir, Options{SegmentBytes: 100}, nil)
+	s := mustOpen(t, crashfs.New(1), testDir, Options{SegmentBytes: 100}, nil)
 	for run := range uint64(20) {
 		must(t, s.Append(Key{Run: run + 1}, Frame{
 			Kind: Data, Seq: 1, Data: fmt.Appendf(nil, "line of %d, %s\n", run+1, strings.Repeat("-", 60)),

@@ -14,6 +14,8 @@ import (
 	"sync"
 	"syscall"
 	"testing"
+
+	"github.com/syscollective/saltpeter/internal/test/crashfs"
 )
 
 func dataFrame(seq uint64, n int) Frame {
@@ -34,7 +36,7 @@ func appendUntilSegment(t testing.TB, s *Store, no uint64, n int, keys ...Key) m
 }
 
 func TestStoreRejectsInvalidArguments(t *testing.T) {
-	s := mustOpen(t, NewCrashFS(1), testDir, testOpts, nil)
+	s := mustOpen(t, crashfs.New(1), testDir, testOpts, nil)
 	k := Key{1, 1}
 	for name, c := range map[string]struct {
 		f    Frame
@@ -66,7 +68,7 @@ func TestStoreRejectsInvalidArguments(t *testing.T) {
 }
 
 func TestFramesStopsWhenYieldReturnsFalse(t *testing.T) {
-	s := mustOpen(t, NewCrashFS(1), testDir, testOpts, nil)
+	s := mustOpen(t, crashfs.New(1), testDir, testOpts, nil)
 	k := Key{1, 1}
 	appendUntilSegment(t, s, 4, 50, k)
 	var got []uint64
@@ -81,28 +83,28 @@ func TestFramesStopsWhenYieldReturnsFalse(t *testing.T) {
 
 // TestOpenRejectsDamagedSegments damages the files that a node's own manifest lists.
 func TestOpenRejectsDamagedSegments(t *testing.T) {
-	for name, damage := range map[string]func(*CrashFS, Manifest){
-		"sealed segment gone": func(disk *CrashFS, m Manifest) { _ = disk.Remove(segmentPath(m.Segments[1])) },
-		"sealed segment cut": func(disk *CrashFS, m Manifest) {
+	for name, damage := range map[string]func(*crashfs.FS, Manifest){
+		"sealed segment gone": func(disk *crashfs.FS, m Manifest) { _ = disk.Remove(segmentPath(m.Segments[1])) },
+		"sealed segment cut": func(disk *crashfs.FS, m Manifest) {
 			f, _ := disk.Open(segmentPath(m.Segments[1]), false)
 			_ = f.Truncate(m.Segments[1].Bytes - 1)
 		},
-		"head gone": func(disk *CrashFS, m Manifest) { _ = disk.Remove(segmentPath(m.Segments[len(m.Segments)-1])) },
-		"head cut": func(disk *CrashFS, m Manifest) {
+		"head gone": func(disk *crashfs.FS, m Manifest) { _ = disk.Remove(segmentPath(m.Segments[len(m.Segments)-1])) },
+		"head cut": func(disk *crashfs.FS, m Manifest) {
 			head := m.Segments[len(m.Segments)-1]
 			f, _ := disk.Open(segmentPath(head), false)
 			_ = f.Truncate(head.Bytes - 1)
 		},
-		"bit flipped in the head": func(disk *CrashFS, m Manifest) {
+		"bit flipped in the head": func(disk *crashfs.FS, m Manifest) {
 			disk.Corrupt(segmentPath(m.Segments[len(m.Segments)-1]), 40, 1)
 		},
-		"bit flipped and no index": func(disk *CrashFS, m Manifest) {
+		"bit flipped and no index": func(disk *crashfs.FS, m Manifest) {
 			disk.Corrupt(segmentPath(m.Segments[0]), 40, 1)
 			_ = disk.Remove(filepath.Join(testDir, m.Segments[0].indexFileName()))
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			disk := NewCrashFS(1)
+			disk := crashfs.New(1)
 			s := mustOpen(t, disk, testDir, testOpts, nil)
 			appendUntilSegment(t, s, 4, 50, Key{1, 1}, Key{1, 2})
 			must(t, s.Append(Key{2, 1}, dataFrame(1, 100)))
@@ -122,7 +124,7 @@ func TestOpenRejectsDamagedSegments(t *testing.T) {
 }
 
 func TestOpenIgnoresDamagedIndexFile(t *testing.T) {
-	disk := NewCrashFS(1)
+	disk := crashfs.New(1)
 	s := mustOpen(t, disk, testDir, testOpts, nil)
 	m := appendUntilSegment(t, s, 4, 50, Key{1, 1}, Key{1, 2})
 	snap := s.Manifest()
@@ -139,7 +141,7 @@ func TestOpenIgnoresDamagedIndexFile(t *testing.T) {
 // TestReadDetectsBitFlips flips a bit in each byte of a sealed segment. Reads must return the correct bytes or
 // ErrCorrupt.
 func TestReadDetectsBitFlips(t *testing.T) {
-	disk := NewCrashFS(1)
+	disk := crashfs.New(1)
 	s := mustOpen(t, disk, testDir, testOpts, nil)
 	keys := []Key{{1, 1}, {1, 2}, {3, 1}}
 	m := appendUntilSegment(t, s, 3, 60, keys...)
@@ -175,7 +177,7 @@ func TestReadDetectsBitFlips(t *testing.T) {
 // If no other node has a copy, compaction keeps a corrupt segment. Its intact frames stay readable, and it is not
 // proposed for compaction again.
 func TestCompactKeepsCorruptSegment(t *testing.T) {
-	disk := NewCrashFS(1)
+	disk := crashfs.New(1)
 	s := mustOpen(t, disk, testDir, testOpts, nil)
 	m := appendUntilSegment(t, s, 2, 60, Key{1, 2}, Key{1, 1}, Key{1, 3})
 	seg := s.Manifest().Segments[0]
@@ -201,7 +203,7 @@ func TestCompactKeepsCorruptSegment(t *testing.T) {
 }
 
 func TestSyncRejectsCorruptSegment(t *testing.T) {
-	disk := NewCrashFS(1)
+	disk := crashfs.New(1)
 	s := mustOpen(t, disk, testDir, testOpts, nil)
 	appendUntilSegment(t, s, 3, 60, Key{1, 1})
 	m := s.Manifest()
@@ -213,11 +215,11 @@ func TestSyncRejectsCorruptSegment(t *testing.T) {
 func TestWriteFailuresArePermanent(t *testing.T) {
 	for _, cause := range []error{syscall.ENOSPC, syscall.EIO} {
 		for name, c := range map[string]struct {
-			injectFault func(*CrashFS, error)
+			injectFault func(*crashfs.FS, error)
 			run         func(*Store) error
 		}{
 			"write": {
-				func(disk *CrashFS, err error) { disk.FailWrites(err, 3) },
+				func(disk *crashfs.FS, err error) { disk.FailWrites(err, 3) },
 				func(s *Store) error {
 					for i := uint64(1); i < 1000; i++ {
 						if err := s.Append(Key{7, 0}, dataFrame(i, 50)); err != nil {
@@ -228,24 +230,24 @@ func TestWriteFailuresArePermanent(t *testing.T) {
 				},
 			},
 			"write in sync": {
-				func(disk *CrashFS, err error) { disk.FailWrites(err, 0) },
+				func(disk *crashfs.FS, err error) { disk.FailWrites(err, 0) },
 				func(s *Store) error { return s.Sync(s.Manifest()) },
 			},
 			"sync": {
-				func(disk *CrashFS, err error) { disk.FailSyncs(err, 0) },
+				func(disk *crashfs.FS, err error) { disk.FailSyncs(err, 0) },
 				func(s *Store) error { return s.Sync(s.Manifest()) },
 			},
 			"sync of the directory": {
-				func(disk *CrashFS, err error) { disk.FailSyncs(err, 5) }, // three segments, two index files
+				func(disk *crashfs.FS, err error) { disk.FailSyncs(err, 5) }, // three segments, two index files
 				func(s *Store) error { return s.Sync(s.Manifest()) },
 			},
 			"compact": {
-				func(disk *CrashFS, err error) { disk.FailWrites(err, 0) },
+				func(disk *crashfs.FS, err error) { disk.FailWrites(err, 0) },
 				func(s *Store) error { return s.Compact(1, 2) },
 			},
 		} {
 			t.Run(fmt.Sprintf("%s %v", name, cause), func(t *testing.T) {
-				disk := NewCrashFS(3)
+				disk := crashfs.New(3)
 				s := mustOpen(t, disk, testDir, testOpts, nil)
 				m := appendUntilSegment(t, s, 3, 50, Key{1, 1}, Key{1, 2})
 				must(t, s.Append(Key{2, 1}, dataFrame(1, 100)))
@@ -465,7 +467,7 @@ func assertStampedReads(t *testing.T, s *Store, k Key, p []byte) {
 // Reading unflushed frames that are interleaved with other keys needs a frameChain. Building the chain reads the start
 // of the segment, which is already in the file.
 func TestFramesReadsUnflushedInterleavedFrames(t *testing.T) {
-	s := mustOpen(t, NewCrashFS(1), testDir, Options{}, nil)
+	s := mustOpen(t, crashfs.New(1), testDir, Options{}, nil)
 	mixed, other := Key{1, 1}, Key{2, 1}
 	seq := uint64(0)
 	fill := func(bytes int) {

@@ -16,7 +16,7 @@ import (
 
 	"github.com/hashicorp/raft"
 	"github.com/syscollective/saltpeter/fsm"
-	"github.com/syscollective/saltpeter/internal/outlog"
+	"github.com/syscollective/saltpeter/internal/test/crashfs"
 )
 
 // Log is a Raft log in term 1, and the hashes that a release computed for it.
@@ -40,7 +40,7 @@ const SnapshotHashBytes = 2
 // Replay applies entries to an empty state machine. It takes a snapshot after each entry for whose position
 // wantsSnapshot returns true.
 func Replay(entries [][]byte, wantsSnapshot func(position int) bool) (Hashes, error) {
-	store := fsm.New(fsm.Options{FS: outlog.NewCrashFS(1), Dir: "/d"})
+	store := fsm.New(fsm.Options{FS: crashfs.New(1), Dir: "/d"})
 	defer func() { _ = store.Close() }()
 
 	hashes := Hashes{Snapshots: make([]byte, SnapshotHashBytes*len(entries))}

@@ -13,8 +13,8 @@ import (
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/fsm"
 	"github.com/syscollective/saltpeter/internal/entry"
-	"github.com/syscollective/saltpeter/internal/outlog"
 	"github.com/syscollective/saltpeter/internal/since"
+	"github.com/syscollective/saltpeter/internal/test/crashfs"
 	"github.com/syscollective/saltpeter/internal/test/pinned"
 )
 
@@ -44,7 +44,7 @@ type world struct {
 func generateLog(version, seed int) [][]byte {
 	w := &world{
 		random:   rand.New(rand.NewPCG(uint64(version), uint64(seed))),
-		store:    fsm.New(fsm.Options{FS: outlog.NewCrashFS(1), Dir: "/d"}),
+		store:    fsm.New(fsm.Options{FS: crashfs.New(1), Dir: "/d"}),
 		now:      1795392000_000,
 		features: make(map[string]bool),
 	}

@@ -1,4 +1,6 @@
-package outlog
+// Package crashfs is an in-memory implementation of outlog.FS for tests. It can simulate a power loss and inject
+// errors. It starts no goroutines and uses no clock, so it works with testing/synctest.
+package crashfs
 
 import (
 	"io"
@@ -11,11 +13,18 @@ import (
 	"sync"
 )
 
-// CrashFS is an in-memory file system for tests. It can simulate a power loss and inject errors. Create one with
-// NewCrashFS.
-//
-// It starts no goroutines and uses no clock, so it works with testing/synctest.
-type CrashFS struct {
+// File is identical to outlog.File. It is repeated because outlog's own tests import this package.
+type File = interface {
+	io.ReaderAt
+	io.WriterAt
+	io.Closer
+	Size() (int64, error)
+	Truncate(size int64) error
+	Sync() error
+}
+
+// FS is the file system. Create one with New.
+type FS struct {
 	// mu guards the fields below and all files.
 	mu             sync.Mutex
 	rand           *rand.Rand
@@ -65,9 +74,9 @@ type unsyncedDirChange struct {
 	node *inode // nil if the name was removed
 }
 
-// NewCrashFS returns an empty CrashFS. The seed determines what each Crash loses.
-func NewCrashFS(seed uint64) *CrashFS {
-	return &CrashFS{
+// New returns an empty FS. The seed determines what each Crash loses.
+func New(seed uint64) *FS {
+	return &FS{
 		rand:    rand.New(rand.NewPCG(seed, 0)),
 		names:   make(map[string]*inode),
 		durable: make(map[string]*inode),
@@ -76,14 +85,14 @@ func NewCrashFS(seed uint64) *CrashFS {
 
 // FailWrites makes writes fail with err after n more have succeeded. Truncations and file creations count as writes. A
 // failed write may be partly applied. A nil err stops the failures.
-func (c *CrashFS) FailWrites(err error, n int) {
+func (c *FS) FailWrites(err error, n int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.writeFaults = faultInjector{err, n}
 }
 
 // FailSyncs makes syncs fail with err after n more have succeeded. A nil err stops the failures.
-func (c *CrashFS) FailSyncs(err error, n int) {
+func (c *FS) FailSyncs(err error, n int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.syncFaults = faultInjector{err, n}
@@ -91,7 +100,7 @@ func (c *CrashFS) FailSyncs(err error, n int) {
 
 // Crash simulates a power loss. Each unsynced write, truncation or directory change is randomly kept or lost, and a
 // write may also be cut short. Files that were open become invalid.
-func (c *CrashFS) Crash() {
+func (c *FS) Crash() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.crashCount++
@@ -116,7 +125,7 @@ func (c *CrashFS) Crash() {
 	c.names = maps.Clone(c.durable)
 }
 
-func (c *CrashFS) makeDirChangeDurable(change unsyncedDirChange) {
+func (c *FS) makeDirChangeDurable(change unsyncedDirChange) {
 	if change.node == nil {
 		delete(c.durable, change.name)
 		return
@@ -126,7 +135,7 @@ func (c *CrashFS) makeDirChangeDurable(change unsyncedDirChange) {
 
 // inodesThatMaySurviveCrash returns all files that may survive a crash. The order is deterministic, so that the outcome
 // depends only on the seed.
-func (c *CrashFS) inodesThatMaySurviveCrash() []*inode {
+func (c *FS) inodesThatMaySurviveCrash() []*inode {
 	var nodes []*inode
 	for _, name := range slices.Sorted(maps.Keys(c.durable)) {
 		nodes = append(nodes, c.durable[name])
@@ -141,7 +150,7 @@ func (c *CrashFS) inodesThatMaySurviveCrash() []*inode {
 
 // applyPendingWritesRandomly simulates the effect of a power loss on one file. Each unsynced write is randomly kept,
 // lost or cut short.
-func (c *CrashFS) applyPendingWritesRandomly(node *inode) {
+func (c *FS) applyPendingWritesRandomly(node *inode) {
 	const (
 		keep = iota
 		lose
@@ -181,7 +190,7 @@ func (w fileWrite) apply(b []byte) []byte {
 
 // Corrupt damages the byte at offset off of a file by XORing it with mask. The damage survives a Crash if the byte was
 // synced. It returns false if there is no such byte.
-func (c *CrashFS) Corrupt(name string, off int64, mask byte) bool {
+func (c *FS) Corrupt(name string, off int64, mask byte) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	node := c.names[filepath.Clean(name)]
@@ -195,8 +204,8 @@ func (c *CrashFS) Corrupt(name string, off int64, mask byte) bool {
 	return true
 }
 
-// Open implements FS.
-func (c *CrashFS) Open(name string, create bool) (File, error) {
+// Open implements outlog.FS.
+func (c *FS) Open(name string, create bool) (File, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	name = filepath.Clean(name)
@@ -215,15 +224,15 @@ func (c *CrashFS) Open(name string, create bool) (File, error) {
 		c.names[name] = node
 		c.pendingChanges = append(c.pendingChanges, unsyncedDirChange{name, node})
 	}
-	f := &crashFSFile{fs: c, node: node, crashCountAtOpen: c.crashCount}
+	f := &openFile{fs: c, node: node, crashCountAtOpen: c.crashCount}
 	if create && len(node.data) > 0 {
 		f.applyUnsyncedWrite(fileWrite{truncate: true})
 	}
 	return f, nil
 }
 
-// Remove implements FS.
-func (c *CrashFS) Remove(name string) error {
+// Remove implements outlog.FS.
+func (c *FS) Remove(name string) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	name = filepath.Clean(name)
@@ -235,8 +244,8 @@ func (c *CrashFS) Remove(name string) error {
 	return nil
 }
 
-// Names implements FS.
-func (c *CrashFS) Names(dir string) ([]string, error) {
+// Names implements outlog.FS.
+func (c *FS) Names(dir string) ([]string, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	var names []string
@@ -249,11 +258,11 @@ func (c *CrashFS) Names(dir string) ([]string, error) {
 	return names, nil
 }
 
-// MkdirAll implements FS. It does nothing, because directories in a CrashFS are implicit and are never lost.
-func (c *CrashFS) MkdirAll(string) error { return nil }
+// MkdirAll implements outlog.FS. It does nothing, because directories in a FS are implicit and are never lost.
+func (c *FS) MkdirAll(string) error { return nil }
 
-// SyncDir implements FS.
-func (c *CrashFS) SyncDir(dir string) error {
+// SyncDir implements outlog.FS.
+func (c *FS) SyncDir(dir string) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if err := c.syncFaults.errForNextOperation(); err != nil {
@@ -272,26 +281,26 @@ func (c *CrashFS) SyncDir(dir string) error {
 	return nil
 }
 
-type crashFSFile struct {
-	fs               *CrashFS
+type openFile struct {
+	fs               *FS
 	node             *inode
 	crashCountAtOpen int
 }
 
 // checkValid returns fs.ErrClosed if f was opened before the last crash. The caller must hold f.fs.mu.
-func (f *crashFSFile) checkValid() error {
+func (f *openFile) checkValid() error {
 	if f.crashCountAtOpen != f.fs.crashCount {
 		return fs.ErrClosed
 	}
 	return nil
 }
 
-func (f *crashFSFile) applyUnsyncedWrite(w fileWrite) {
+func (f *openFile) applyUnsyncedWrite(w fileWrite) {
 	f.node.data = w.apply(f.node.data)
 	f.node.pending = append(f.node.pending, w)
 }
 
-func (f *crashFSFile) ReadAt(p []byte, off int64) (int, error) {
+func (f *openFile) ReadAt(p []byte, off int64) (int, error) {
 	f.fs.mu.Lock()
 	defer f.fs.mu.Unlock()
 	if err := f.checkValid(); err != nil {
@@ -307,7 +316,7 @@ func (f *crashFSFile) ReadAt(p []byte, off int64) (int, error) {
 	return n, nil
 }
 
-func (f *crashFSFile) WriteAt(p []byte, off int64) (int, error) {
+func (f *openFile) WriteAt(p []byte, off int64) (int, error) {
 	f.fs.mu.Lock()
 	defer f.fs.mu.Unlock()
 	if err := f.checkValid(); err != nil {
@@ -322,7 +331,7 @@ func (f *crashFSFile) WriteAt(p []byte, off int64) (int, error) {
 	return len(p), nil
 }
 
-func (f *crashFSFile) Truncate(size int64) error {
+func (f *openFile) Truncate(size int64) error {
 	f.fs.mu.Lock()
 	defer f.fs.mu.Unlock()
 	if err := f.checkValid(); err != nil {
@@ -335,13 +344,13 @@ func (f *crashFSFile) Truncate(size int64) error {
 	return nil
 }
 
-func (f *crashFSFile) Size() (int64, error) {
+func (f *openFile) Size() (int64, error) {
 	f.fs.mu.Lock()
 	defer f.fs.mu.Unlock()
 	return int64(len(f.node.data)), f.checkValid()
 }
 
-func (f *crashFSFile) Sync() error {
+func (f *openFile) Sync() error {
 	f.fs.mu.Lock()
 	defer f.fs.mu.Unlock()
 	if err := f.checkValid(); err != nil {
@@ -357,4 +366,4 @@ func (f *crashFSFile) Sync() error {
 	return nil
 }
 
-func (f *crashFSFile) Close() error { return nil }
+func (f *openFile) Close() error { return nil }
