@@ -38,6 +38,10 @@ type testEnv struct {
 	startTime time.Time
 }
 
+// patientPings is for allTargetTypeJobs. Their first launches reach six minions at once, which may share two cores. The
+// minions then need up to half a minute for their backlog, and would count as down with the default timeout.
+const patientPings = "  ping_timeout: 45s\n"
+
 // allTargetTypeJobs returns one job for each target type, plus a frequent, a long, a batched and a manual job. Each
 // job's Machines field is the number of minions that it matches.
 func allTargetTypeJobs() []*rig.Job {
@@ -77,6 +81,14 @@ func allTargetTypeJobs() []*rig.Job {
 // newTestEnv starts Salt and a cluster that runs jobs. The options can change how Salt is set up.
 func newTestEnv(t *testing.T, jobs []*rig.Job, options ...func(*saltrig.Options)) *testEnv {
 	t.Helper()
+	return newTestEnvWithSettings(t, "", jobs, options...)
+}
+
+// newTestEnvWithSettings is like newTestEnv, but adds lines to saltpeter_config.
+func newTestEnvWithSettings(
+	t *testing.T, settings string, jobs []*rig.Job, options ...func(*saltrig.Options),
+) *testEnv {
+	t.Helper()
 	ids := make([]string, numMinions)
 	for i := range ids {
 		ids[i] = fmt.Sprintf("m%d", i+1)
@@ -99,7 +111,7 @@ func newTestEnv(t *testing.T, jobs []*rig.Job, options ...func(*saltrig.Options)
 	env.must(os.MkdirAll(binDir, 0o755))
 	bin, err := linkPrograms(binDir)
 	env.must(err)
-	env.cluster, err = rig.NewCluster(dir, bin, 3, jobs, "")
+	env.cluster, err = rig.NewCluster(dir, bin, 3, jobs, settings)
 	env.must(err)
 	env.cluster.MachineCount, env.cluster.UseSalt = numMinions, true
 	env.must(env.cluster.WriteConfig())
@@ -283,7 +295,7 @@ func TestClusterOnSalt(t *testing.T) {
 func testClusterWithFaults(t *testing.T, standby bool) {
 	t.Helper()
 	t.Parallel()
-	env := newTestEnv(t, allTargetTypeJobs())
+	env := newTestEnvWithSettings(t, patientPings, allTargetTypeJobs())
 	env.setStandbyWrappers(standby)
 	env.runPhase("all well", 35*time.Second, nil)
 	env.runPhase("the leader is killed", 15*time.Second, func() error {
@@ -320,7 +332,7 @@ func testClusterWithFaults(t *testing.T, standby bool) {
 // This is the short test that CI runs. It covers every target type while a leader and a master are killed.
 func TestSmokeOnSalt(t *testing.T) {
 	t.Parallel()
-	env := newTestEnv(t, allTargetTypeJobs())
+	env := newTestEnvWithSettings(t, patientPings, allTargetTypeJobs())
 	env.runPhase("all well", 20*time.Second, nil)
 	env.runPhase("the leader is killed", 15*time.Second, func() error {
 		return env.killAndRestart(env.leader(), 3*time.Second)

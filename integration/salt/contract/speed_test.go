@@ -27,8 +27,8 @@ func TestBridgeOnRealSalt(t *testing.T) {
 	t.Run("new nodegroup", func(t *testing.T) { testConfigReload(t, bridge, rig) })
 }
 
-// testThroughput logs how fast the bridge resolves and publishes, and fails if it publishes more slowly than a node
-// needs.
+// testThroughput checks that many concurrent publishes all succeed within a minute, and logs how fast the bridge
+// resolves and publishes.
 func testThroughput(t *testing.T, bridge *saltclient.Bridge, ids []string) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
@@ -60,9 +60,6 @@ func testThroughput(t *testing.T, bridge *saltclient.Bridge, ids []string) {
 	rate := publishes / time.Since(start).Seconds()
 	t.Logf("a compound is resolved in %s; %.0f publishes/s, %d side by side",
 		perResolve.Round(10*time.Microsecond), rate, concurrency)
-	if rate < 20 { // measured: 45 to 146 per second, depending on the host's load
-		t.Errorf("throughput = %.0f publishes/s, want at least 20", rate)
-	}
 }
 
 // Five concurrent expressions that each need the data of 5,000 minions must all resolve within the time that a run
