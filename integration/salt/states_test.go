@@ -45,6 +45,8 @@ block:
         echo blocked >> DIR/ledger; echo >> DIR/began;
         while test -e DIR/hold; do sleep 0.1; done; echo released >> DIR/ledger # hunter2`,
 	"parallel.sls": `
+"echo 'no rows' >&2; false # hunter2": cmd.run
+unchanged: test.succeed_without_changes
 quick:
   cmd.run: [{name: 'true'}, {parallel: true}]
 block:
@@ -236,7 +238,8 @@ func TestStateJobs(t *testing.T) {
 	release()
 	release = env.startBlocking(func() { id = env.startRun("parallel") })
 	env.must(env.operator.Kill(env.ctx, id))
-	env.assertResult(id, "web-1", 143, interrupted)
+	const finished = "changed cmd.run quick\nfailed cmd.run echo…: exit code 1: no rows\n"
+	env.assertResult(id, "web-1", 143, finished+interrupted)
 	release()
 	run("nginx", 0, "") // the ended runs don't block later ones
 

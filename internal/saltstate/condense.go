@@ -13,7 +13,7 @@ const maxCauseBytes = 400
 // Python's HTTP errors quote a URL without its host, as in "url: /path?query".
 var (
 	urlUserPattern  = regexp.MustCompile(`(://)[^/\s]+@`)
-	urlQueryPattern = regexp.MustCompile(`((?:https?://|url: /)[^\s?]*\?)[^\s'")]+`)
+	urlQueryPattern = regexp.MustCompile(`((?:\w://|url: /)[^\s?]*\?)[^\s'")]+`)
 )
 
 // commandStartErrorPattern matches the command line and the environment in Salt's error about starting a command.

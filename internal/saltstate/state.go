@@ -77,6 +77,9 @@ func (s *rawState) toResult(key string, mask MaskSecretsFunc) (result stateResul
 	var command string
 	if takesCommandAsNameArg(function) {
 		command = strings.Join(idAndName[1:], keySeparator)
+		if command == result.ID { // a state without a name runs its ID
+			result.ID = redactAfterFirstWord(command)
+		}
 	} else if len(idAndName) == 2 { // with more parts, it is unclear where the name begins
 		result.name = idAndName[1]
 	}
@@ -123,19 +126,25 @@ func (s *rawState) addFailureDetails(result *stateResult, module, command string
 	comment := s.commentText()
 	result.notRun = s.SkipReason == "require_failed" || strings.HasPrefix(comment, "One or more requisite failed")
 
-	// Hide the command, unless it is shown anyway as the state's ID. Don't replace a command of a single word, because
-	// that word could be part of any message.
-	comment = mask(comment)
-	if command != result.ID && strings.Contains(command, " ") {
-		comment = strings.ReplaceAll(comment, command, "…")
+	// Salt quotes the command, and so does a shell that can't parse one of its lines. Don't replace a line of a single
+	// word, because that word could be part of any message.
+	maskCommand := func(text string) string {
+		text = mask(text)
+		for _, part := range append([]string{command}, strings.Split(command, "\n")...) {
+			if part = strings.TrimSpace(part); strings.Contains(part, " ") {
+				text = strings.ReplaceAll(text, part, "…")
+			}
+		}
+		return text
 	}
+	comment = maskCommand(comment)
 
 	// An unknown function may be a misspelled cmd.run, so its name may be a command too.
 	if strings.HasPrefix(comment, "State '"+result.Function+"' was not found") {
 		result.name = redactAfterFirstWord(result.name)
 	}
 
-	result.Cause = s.describeFailure(result.Function, result.name, comment, mask)
+	result.Cause = s.describeFailure(result.Function, result.name, comment, maskCommand)
 }
 
 // hasChangesDespiteFailure reports whether the Salt state s made changes even though it failed. The module argument

@@ -71,6 +71,13 @@ func TestFunctionRunsSaltCall(t *testing.T) {
 			want: `error: stopped while applying cmd.run "a: b"` + "\n",
 		},
 		{
+			name: "interrupted after other states", function: "state.apply",
+			script: `echo '"pkg_|-web_|-nginx_|-installed": {"result": true, "changes": {"omitted": true}}' >&3; ` +
+				`echo '{"stage": "applying", "function": "cmd.run", "id": "mysql -px", "is_id_name": true}' >&3; ` +
+				interrupt,
+			want: "changed pkg.installed web\nerror: stopped while applying cmd.run mysql…\n",
+		},
+		{
 			name: "killed after a long diff", function: "state.apply",
 			script: "{ echo '[ERROR   ] File changed:'; yes +secret | head -n 2000; } >&2; kill -9 $$",
 			want:   "error: no usable result from salt-call (exit code -1): signal: killed\n",

@@ -19,7 +19,8 @@ import salt.utils.minion
 
 Mapping = Dict[str, Any]
 
-# The file on which the wrapper reads how far a state run has come. Each line is a saltstate.Progress.
+# The file on which the wrapper reads how far a state run has come. Each line is a saltstate.Progress, or the
+# result of a state.
 PROGRESS_FD = 3
 POLL_SECONDS = 0.5
 
@@ -126,7 +127,7 @@ def _add_success_to_return() -> None:
 
 
 class _Progress:
-    """Reports what a state run is waiting for. It never reports a state's name, which can be a command line."""
+    """Reports what a state run is waiting for, and what it has done."""
 
     def __init__(self, inode: int) -> None:
         try:
@@ -139,14 +140,27 @@ class _Progress:
         self._running: List[Mapping] = []  # the states in progress, innermost last
         self._parallel: Mapping = {}  # the states that run in other processes, by their key in the results
 
-    def report(self, stage: str, function: str = "", state_id: str = "") -> None:
-        record = {"stage": stage, "function": function, "id": state_id, "handles_failures": self._handles_failures}
-        line = json.dumps(record) + "\n"
+    def report(self, stage: str, function: str = "", state_id: str = "", is_id_name: bool = False) -> None:
+        record = {"stage": stage, "function": function, "id": state_id, "is_id_name": is_id_name}
+        self._write(json.dumps(dict(record, handles_failures=self._handles_failures)))
+
+    def _report_result(self, key: str, result: Mapping) -> None:
+        """Reports a state that has changed or failed. Salt itself returns no results if the run is interrupted."""
+        if result.get("result") is True and not result.get("changes"):
+            return
+        if result.get("result") is not False:  # the wrapper doesn't need the diffs
+            result = dict(result, changes={"omitted": True})
+        try:
+            self._write(json.dumps({key: result}, default=str)[1:-1])
+        except (TypeError, ValueError):  # the changes have keys that JSON doesn't allow
+            self._write(json.dumps({key: {"result": result.get("result"), "changes": {"omitted": True}}})[1:-1])
+
+    def _write(self, line: str) -> None:
         if not self._is_open or line == self._last_line:
             return
         self._last_line = line
         try:
-            os.write(PROGRESS_FD, line.encode())
+            os.write(PROGRESS_FD, (line + "\n").encode())
         except OSError:  # a full disk must not stop the states
             pass
 
@@ -170,6 +184,8 @@ class _Progress:
             del self._running[depth:]
             if low.get("parallel") and _is_unfinished(result):
                 self._parallel[salt.state._gen_tag(low)] = low
+            elif depth == 0 and not low.get("__prereq__") and isinstance(result, dict):  # prereq only tests the state
+                self._report_result(salt.state._gen_tag(low), result)
             self._report_state()
             return result
 
@@ -177,6 +193,7 @@ class _Progress:
             are_done = reconcile_procs(state, results)
             for key in [key for key in self._parallel if key in results and not _is_unfinished(results[key])]:
                 del self._parallel[key]
+                self._report_result(key, results[key])
                 self._report_state()
             return are_done
 
@@ -188,7 +205,8 @@ class _Progress:
             self.report("between states")
             return
         low = candidates[0]
-        self.report("applying", "{}.{}".format(low.get("state"), low.get("fun")), str(low.get("__id__", "")))
+        function, state_id = "{}.{}".format(low.get("state"), low.get("fun")), low.get("__id__", "")
+        self.report("applying", function, str(state_id), state_id == low.get("name"))
 
 
 def _is_unfinished(result: Mapping) -> bool:

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"math"
 	"math/rand/v2"
 	"os"
 	"os/exec"
@@ -168,7 +169,9 @@ func (r *stateRun) applyOnce(ctx context.Context) (stateRunResult, error) {
 	select {
 	case output = <-parsed:
 	case <-ctx.Done():
-		return newStoppedResult(r.readProgress().Describe(r.mask)), nil
+		result := newStoppedResult(r.readProgress().Describe(r.mask))
+		result.lines = append(r.summarizeFinishedStates(), result.lines...)
+		return result, nil
 	}
 
 	progress := r.readProgress()
@@ -184,6 +187,9 @@ func (r *stateRun) applyOnce(ctx context.Context) (stateRunResult, error) {
 		exit.Stderr = append(exit.Stderr, exitErr.Error()) // names the signal that killed salt-call
 	}
 	lines, exitCode := output.Summarize(exit, r.call.IsTest())
+	if exit.InterruptedWhile != "" {
+		lines = append(r.summarizeFinishedStates(), lines...)
+	}
 	isBusy := output.IsBusy() && exit.InterruptedWhile == "" // a state's own salt-call can print the same answer
 	return stateRunResult{lines: lines, exitCode: exitCode, isBusy: isBusy}, nil
 }
@@ -197,6 +203,12 @@ func (r *stateRun) readProgress() saltstate.Progress {
 	tail := make([]byte, min(info.Size(), progressTailSize))
 	n, _ := r.progressFile.ReadAt(tail, info.Size()-int64(len(tail)))
 	return saltstate.LastProgress(tail[:n])
+}
+
+// summarizeFinishedStates lists what an interrupted salt-call had done, because salt-call itself prints nothing then.
+func (r *stateRun) summarizeFinishedStates() []string {
+	records := io.NewSectionReader(r.progressFile, 0, math.MaxInt64)
+	return saltstate.SummarizeFinishedStates(records, r.mask, r.call.IsTest())
 }
 
 func (r *stateRun) mask(text string) string { return maskText(r.secrets, text) }
