@@ -38,9 +38,9 @@ type testEnv struct {
 	startTime time.Time
 }
 
-// patientPings is for allTargetTypeJobs. Their first launches reach six minions at once, which may share two cores. The
-// minions then need up to half a minute for their backlog, and would count as down with the default timeout.
-const patientPings = "  ping_timeout: 45s\n"
+// longPingTimeout is for allTargetTypeJobs. Their first launches reach six minions at once, which may share two cores.
+// The minions then need up to half a minute for their backlog, and would count as down with the default timeout.
+const longPingTimeout = "  ping_timeout: 45s\n"
 
 // allTargetTypeJobs returns one job for each target type, plus a frequent, a long, a batched and a manual job. Each
 // job's Machines field is the number of minions that it matches.
@@ -295,7 +295,7 @@ func TestClusterOnSalt(t *testing.T) {
 func testClusterWithFaults(t *testing.T, standby bool) {
 	t.Helper()
 	t.Parallel()
-	env := newTestEnvWithSettings(t, patientPings, allTargetTypeJobs())
+	env := newTestEnvWithSettings(t, longPingTimeout, allTargetTypeJobs())
 	env.setStandbyWrappers(standby)
 	env.runPhase("all well", 35*time.Second, nil)
 	env.runPhase("the leader is killed", 15*time.Second, func() error {
@@ -332,7 +332,7 @@ func testClusterWithFaults(t *testing.T, standby bool) {
 // This is the short test that CI runs. It covers every target type while a leader and a master are killed.
 func TestSmokeOnSalt(t *testing.T) {
 	t.Parallel()
-	env := newTestEnvWithSettings(t, patientPings, allTargetTypeJobs())
+	env := newTestEnvWithSettings(t, longPingTimeout, allTargetTypeJobs())
 	env.runPhase("all well", 20*time.Second, nil)
 	env.runPhase("the leader is killed", 15*time.Second, func() error {
 		return env.killAndRestart(env.leader(), 3*time.Second)
