@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"runtime"
 	"strconv"
 	"syscall"
 	"time"
@@ -78,8 +79,10 @@ func CloseExtraFilesOnExec() {
 // execCommand applies the command's settings to the calling process, and then replaces that process with the command.
 // It returns only on failure.
 func execCommand(params execParams, bootTime func() time.Duration, status io.Writer) error {
+	// Some settings, such as niceness, belong to a thread. The command inherits those of the thread that executes it.
+	runtime.LockOSThread()
 	// Do this before switching users, while the process may still raise its limits.
-	if err := params.applyToProcess(os.Getpid()); err != nil {
+	if err := params.applyToProcess(syscall.Gettid()); err != nil {
 		return err
 	}
 	if params.User != nil && params.User.NeedsSwitch {
