@@ -1,6 +1,7 @@
 package crash
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -96,7 +97,7 @@ func (s *Sweep) runChain(
 		job.Every *= max(s.Slowdown, 1)
 	}
 	cluster, err := newCrashCluster(dir, s.Bin, cases[0].Nodes, jobs,
-		timingConfig+fmt.Sprintf("  waiting_wrappers: %t\n", cases[0].Standby))
+		cmp.Or(s.Timeouts, timingConfig)+fmt.Sprintf("  waiting_wrappers: %t\n", cases[0].Standby))
 	if err == nil {
 		err = appendSecondKey(cluster)
 	}

@@ -28,6 +28,7 @@ type Sweep struct {
 	Log         io.Writer
 	Bin         rig.Binaries // built by Run if empty
 	Slowdown    int          // multiplies each job's interval; 0 means 1
+	Timeouts    string       // lines of saltpeter_config that replace timingConfig, if not empty
 	// Prepare, if set, is called for each cluster before it starts. It can replace the simulated machines with real
 	// ones, for example.
 	Prepare func(*rig.Cluster) error

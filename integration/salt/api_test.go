@@ -32,7 +32,12 @@ func (e *testEnv) writeSaltAPIConfig() error {
 // docs/salt.md lists.
 func TestClusterThroughSaltAPI(t *testing.T) {
 	t.Parallel()
-	env := newTestEnv(t, allTargetTypeJobs(), func(o *saltrig.Options) {
+	// Through salt-api, the master needs over a second of processor time to match a job's targets.
+	jobs := allTargetTypeJobs()
+	for _, job := range jobs {
+		job.Every *= 4
+	}
+	env := newTestEnvWithSettings(t, longPingTimeout, jobs, func(o *saltrig.Options) {
 		o.API = true
 		o.MasterOpts = map[string]any{
 			"netapi_enable_clients": []string{"local_async", "runner", "wheel"},
@@ -43,11 +48,11 @@ func TestClusterThroughSaltAPI(t *testing.T) {
 			}}},
 		}
 	})
-	env.runPhase("all well", 30*time.Second, nil)
+	env.runPhase("all well", 60*time.Second, nil)
 	env.runPhase("the leader is killed", 20*time.Second, func() error {
 		return env.killAndRestart(env.leader(), 3*time.Second)
 	})
-	env.runPhase("a master and its salt-api are killed", 30*time.Second, func() error {
+	env.runPhase("a master and its salt-api are killed", 60*time.Second, func() error {
 		return errors.Join(env.salt.Kill("m1-api"), env.salt.Kill("m1"))
 	})
 	env.stopAndVerify()

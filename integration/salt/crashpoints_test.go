@@ -42,8 +42,10 @@ func TestCrashPointsOnSalt(t *testing.T) {
 		Seed:        1,
 		ChainLength: len(launchCrashPoints),
 		Parallel:    1,
-		Slowdown:    6, // a minion of Salt 3008 needs over a second of processor time for each job
 		Log:         t.Output(),
+		// A real minion needs up to a second of processor time for each job, and answers a ping only after its backlog.
+		Slowdown: 8,
+		Timeouts: "  start_window: 35\n  silence_to_ping: 5\n  ping_timeout: 25\n  lost_after: 45\n",
 		Prepare: func(c *rig.Cluster) error {
 			c.UseSalt = true
 			for i, n := range c.Nodes {

@@ -264,7 +264,7 @@ func TestStateJobWithMasterDown(t *testing.T) {
 	env.waitForState(run, "web-1", "started")
 	env.must(env.salt.Kill("m1"))
 	env.must(os.Remove(gate))
-	if strings.HasPrefix(env.salt.Version, "3008") { // its salt-call never gives up
+	if !strings.HasPrefix(env.salt.Version, "3006") { // a newer salt-call keeps waiting
 		env.assertResult(run, "web-1", 124, "error: stopped while starting salt-call, .* the master\n")
 	} else {
 		env.assertResult(run, "web-1", 1, `(salt-call: .*\n)*error: no usable result from salt-call.*[Mm]aster.*\n`)
