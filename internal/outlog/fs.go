@@ -26,6 +26,8 @@ const (
 )
 
 // File is an open file. ReadAt and WriteAt may be called from several goroutines.
+//
+// It is an alias, so that package crashfs can implement FS without importing this package.
 type File = interface {
 	io.ReaderAt
 	io.WriterAt

@@ -40,3 +40,21 @@ func TestFailedStateHidesCommandsAndQueries(t *testing.T) {
 		})
 	}
 }
+
+// Each failed state is a problem of its own, so two states must never get the same line.
+func TestCommandsWithSameFirstWordStayDistinct(t *testing.T) {
+	summarize := func(firstResult, secondResult string) string {
+		output := `{"local": {` +
+			`"cmd_|-apt update_|-apt update_|-run": {"__run_num__": 0, "result": ` + firstResult + `},` +
+			`"cmd_|-apt upgrade_|-apt upgrade_|-run": {"__run_num__": 1, "result": ` + secondResult + `}}}`
+		result := ReadCallResult(strings.NewReader(output), func(text string) string { return text })
+		lines, _ := result.Summarize(SaltCallExit{ExitCode: 2}, false)
+		return strings.Join(lines, "\n")
+	}
+
+	first, second := summarize("false", "true"), summarize("true", "false")
+
+	if first == second || strings.Contains(first+second, "apt up") {
+		t.Errorf("the summaries are %q and %q, want different ones without the commands", first, second)
+	}
+}
