@@ -10,6 +10,7 @@ import (
 	"net"
 	"time"
 
+	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 )
 
@@ -88,7 +89,7 @@ func (n *Node) open() error {
 }
 
 // openStores opens the log, the stable store and the snapshots, and checks that they are consistent with each other.
-func (n *Node) openStores(raftLog *raftLogger) (*gaplessSnapshotStore, error) {
+func (n *Node) openStores(raftLog hclog.Logger) (*gaplessSnapshotStore, error) {
 	var log raft.LogStore
 	var stable raft.StableStore
 	snapshots := &gaplessSnapshotStore{}
@@ -160,7 +161,7 @@ func (n *Node) setUpPort() {
 }
 
 // setUpRaftTransport creates the transport that carries Raft's messages over n.port.
-func (n *Node) setUpRaftTransport(raftLog *raftLogger) {
+func (n *Node) setUpRaftTransport(raftLog hclog.Logger) {
 	gate := &unreachableFollowerGate{
 		isLeaderOf:    n.isLeaderAndHasMember,
 		leaderChanged: n.leaderChange.changed,
@@ -196,7 +197,7 @@ func (n *Node) setUpRaftTransport(raftLog *raftLogger) {
 
 // startRaft configures and starts Raft, which restores the newest snapshot. The initial argument lists the members of a
 // new cluster. It is ignored if the node already has a log.
-func (n *Node) startRaft(initial raft.Configuration, snapshots *gaplessSnapshotStore, raftLog *raftLogger) error {
+func (n *Node) startRaft(initial raft.Configuration, snapshots *gaplessSnapshotStore, raftLog hclog.Logger) error {
 	timings := n.cfg.Timings
 	raftConf := raft.DefaultConfig()
 	raftConf.LocalID = raft.ServerID(n.cfg.ID)
