@@ -86,11 +86,17 @@ type Change struct {
 	Checkpoint *View
 }
 
-// checkLeaderTerm rejects a command that was proposed in one raft term but committed in another. This keeps a former
-// leader from starting anything (guarantee G7 in docs/promises.md).
-func (a *applier) checkLeaderTerm() *Refusal {
+// checkLeaderTerm rejects a leader's decision that was proposed in one raft term but committed in another. This keeps a
+// former leader from starting anything (guarantee G7 in docs/promises.md).
+func (a *applier) checkLeaderTerm(cmd Command) *Refusal {
 	// Term is 0 in commands that the leader did not plan, such as a user's request.
-	if a.env.Term != 0 && a.env.Term != a.term {
+	if a.env.Term == 0 || a.env.Term == a.term {
+		return nil
+	}
+	switch cmd.(type) {
+	case *ApplyConfig, *CatchUp, *ClaimRuns, *EndRun, *EndTargets, *ExecuteBatch, *ForgetNode, *LaunchBatch,
+		*LoseSegments, *MaintainFiles, *MarkLate, *MoveReader, *PackOutput, *PullMarks, *ReportProblems,
+		*RetryRuns, *SetAlerts, *SetLaunchKey, *SetTargets, *StartPlanned:
 		return &Refusal{
 			Code:    saltpeter.CodeNoLeader,
 			Message: fmt.Sprintf("planned in term %d, committed in term %d", a.env.Term, a.term),

@@ -18,10 +18,6 @@ import (
 
 // apply handles the claims in order, and returns one result for each.
 func (c *ClaimRuns) apply(a *applier) any {
-	if refusal := a.checkLeaderTerm(); refusal != nil {
-		return refusal
-	}
-
 	// If a clock was ahead when a window was canceled, the window would go on blocking ticks. Repair that first.
 	a.s.clampFutureWindowCancellations(a.env.Tick() * 1000)
 
@@ -247,10 +243,6 @@ func (s *state) runForScheduledTime(j *job, tick int64) (found *run) {
 // apply rewinds the jobs' schedules after a clock was set too far ahead. Each job's HighWaterMark is the latest
 // scheduled time that the job has handled. Any mark after c.To is moved back to c.To.
 func (c *PullMarks) apply(a *applier) any {
-	if refusal := a.checkLeaderTerm(); refusal != nil {
-		return refusal
-	}
-
 	var ahead []string
 	a.s.jobs.Scan(func(name string, j *job) bool {
 		if j.HighWaterMark > c.To {

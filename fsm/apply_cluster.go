@@ -31,9 +31,6 @@ func (c *SetNode) apply(a *applier) any {
 
 // apply deletes the node's record.
 func (c *ForgetNode) apply(a *applier) any {
-	if refusal := a.checkLeaderTerm(); refusal != nil { // only the current leader knows the members
-		return refusal
-	}
 	if old, ok := a.s.nodes.Delete(c.ID); ok {
 		a.emitEvent(saltpeter.Event{
 			Type: saltpeter.EventNodeChanged, Actor: old.Name, Text: a.s.wordingForClusterVersion(nodeRemovedText),

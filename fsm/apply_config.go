@@ -47,9 +47,6 @@ func newJobDefinition(digest saltpeter.Digest, j *saltpeter.Job, encoded []byte)
 
 // apply adds one part to the draft of a revision. If it is the last part, apply activates the revision.
 func (c *ApplyConfig) apply(a *applier) any {
-	if refusal := a.checkLeaderTerm(); refusal != nil {
-		return refusal
-	}
 	s := a.s
 	if s.revision.Number > 0 && s.revision.Proposal == c.ID {
 		return Done{} // this proposal is already the active revision

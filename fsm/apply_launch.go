@@ -27,10 +27,6 @@ func (c *ExecuteBatch) apply(a *applier) any {
 // launchBatch launches a run's next batch of machines. It returns a BatchLaunched, which is empty if there is nothing
 // to launch, or a *Refusal.
 func (a *applier) launchBatch(run uint64, batch int, method launchMethod) any {
-	if refusal := a.checkLeaderTerm(); refusal != nil {
-		return refusal
-	}
-
 	s := a.s
 	r := s.mutableRun(run)
 	switch {

@@ -12,9 +12,6 @@ import (
 
 // apply marks the listed segments (files of output or events) as lost, and emits an event about the loss.
 func (c *LoseSegments) apply(a *applier) any {
-	if refusal := a.checkLeaderTerm(); refusal != nil { // only the current leader asks the members for their segments
-		return refusal
-	}
 	if len(c.Segments) == 0 || c.Round != a.s.LastLossRound+1 {
 		return Done{}
 	}

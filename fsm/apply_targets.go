@@ -26,9 +26,6 @@ func (c *SetTargets) apply(a *applier) any {
 // setTargets stores the list of machines that match a run's job. The list may arrive in parts, one per command. After
 // the last part, setTargets selects the run's targets from the list. It returns Done or a *Refusal.
 func (a *applier) setTargets(c *SetTargets) any {
-	if refusal := a.checkLeaderTerm(); refusal != nil {
-		return refusal
-	}
 	r := a.s.mutableRun(c.Run)
 	if r == nil {
 		return rejectMissingRun(c.Run)
@@ -87,9 +84,6 @@ func (c *SetTargets) downFlags() []bool {
 
 // apply ends the listed targets with the results that the leader has inferred.
 func (c *EndTargets) apply(a *applier) any {
-	if refusal := a.checkLeaderTerm(); refusal != nil {
-		return refusal
-	}
 	r := a.s.mutableRun(c.Run)
 	if r == nil {
 		return rejectMissingRun(c.Run)
@@ -189,9 +183,6 @@ func canInferWrapperlessResult(t *target, newState saltpeter.TargetState) bool {
 
 // apply ends a run that has no targets yet.
 func (c *EndRun) apply(a *applier) any {
-	if refusal := a.checkLeaderTerm(); refusal != nil {
-		return refusal
-	}
 	r := a.s.mutableRun(c.Run)
 	if r == nil {
 		return rejectMissingRun(c.Run)

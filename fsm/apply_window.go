@@ -150,10 +150,6 @@ func hasValidScope(w *saltpeter.Window) bool {
 // apply updates the maintenance windows that come from the configuration files. It ends the windows in c.Off, and
 // starts the ones in c.On.
 func (c *MaintainFiles) apply(a *applier) any {
-	if refusal := a.checkLeaderTerm(); refusal != nil {
-		return refusal
-	}
-
 	// Edit a copy of the list of all windows. An ended window stays in the list, marked as canceled.
 	list := slices.Clone(a.s.windows.list)
 	activeIndex := map[configFileWindowKey]int{} // the position in list of each active window from the files

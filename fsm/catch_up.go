@@ -75,9 +75,6 @@ func (*CatchUp) Code() Code { return CodeCatchUp }
 // apply starts a late run of the job on machines that missed its scheduled run. It uses only the machines in c.Machines
 // that may start the job now.
 func (c *CatchUp) apply(a *applier) any {
-	if refusal := a.checkLeaderTerm(); refusal != nil {
-		return refusal
-	}
 	s := a.s
 	j := s.mutableJob(c.Job)
 	if j == nil {

@@ -20,9 +20,6 @@ type SetAlerts struct {
 }
 
 func (c *SetAlerts) apply(a *applier) any {
-	if refusal := a.checkLeaderTerm(); refusal != nil {
-		return refusal
-	}
 	if len(c.Alerts) > maxClusterAlerts {
 		return newRefusal(saltpeter.CodeTooLarge, "%d alerts are too many", len(c.Alerts))
 	}

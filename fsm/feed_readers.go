@@ -28,10 +28,6 @@ type MoveReader struct {
 func (*MoveReader) Code() Code { return CodeMoveReader }
 
 func (c *MoveReader) apply(a *applier) any {
-	if refusal := a.checkLeaderTerm(); refusal != nil {
-		return refusal
-	}
-
 	reader := c.Reader
 	if reader.Name == "" || len(reader.Name) > maxReaderNameBytes {
 		return newRefusal(saltpeter.CodeInvalid, "a reader needs a name of up to %d bytes", maxReaderNameBytes)

@@ -26,9 +26,6 @@ const lostResultTimeoutMillis = 7 * 24 * 3600 * 1000
 
 // apply switches future launches to the given cluster key, and forgets the keys that are no longer needed.
 func (c *SetLaunchKey) apply(a *applier) any {
-	if refusal := a.checkLeaderTerm(); refusal != nil {
-		return refusal
-	}
 	if c.Key == "" || len(c.Key) > maxKeyIDBytes {
 		return newRefusal(saltpeter.CodeInvalid, "%q is not the id of a key", c.Key)
 	}

@@ -46,9 +46,6 @@ type partialOutputPack struct {
 func (*PackOutput) Code() Code { return CodePackOutput }
 
 func (c *PackOutput) apply(a *applier) any {
-	if refusal := a.checkLeaderTerm(); refusal != nil { // parts from two leaders must not be mixed
-		return refusal
-	}
 	for i := range c.Parts {
 		a.storeOutputPackPart(&c.Parts[i])
 	}

@@ -132,10 +132,6 @@ type StartPlanned struct {
 func (*StartPlanned) Code() Code { return CodeStartPlanned }
 
 func (c *StartPlanned) apply(a *applier) any {
-	if refusal := a.checkLeaderTerm(); refusal != nil {
-		return refusal
-	}
-
 	// Repair maintenance windows that were canceled while a clock was ahead. They could otherwise block these starts.
 	a.s.clampFutureWindowCancellations(a.env.Tick() * 1000)
 

@@ -134,9 +134,6 @@ type MarkLate struct {
 }
 
 func (c *MarkLate) apply(a *applier) any {
-	if refusal := a.checkLeaderTerm(); refusal != nil {
-		return refusal
-	}
 	for _, num := range c.Runs {
 		r, ok := a.s.runs.Get(num)
 		if !ok || !a.s.isNewlyOverdue(r, a.env.Millis) {

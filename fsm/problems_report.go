@@ -66,9 +66,6 @@ type ReportProblems struct {
 func (*ReportProblems) Code() Code { return CodeReportProblems }
 
 func (c *ReportProblems) apply(a *applier) any {
-	if refusal := a.checkLeaderTerm(); refusal != nil {
-		return refusal
-	}
 	for i := range c.Jobs {
 		if j := a.s.mutableJob(c.Jobs[i].Job); j != nil {
 			a.reportJob(j, c.Jobs[i].Pace)

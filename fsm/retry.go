@@ -20,10 +20,6 @@ type RetryRuns struct {
 }
 
 func (c *RetryRuns) apply(a *applier) any {
-	if refusal := a.checkLeaderTerm(); refusal != nil {
-		return refusal
-	}
-
 	// A maintenance window can block a retry, so first repair those that were canceled while a clock was ahead.
 	nowSeconds := a.env.Tick()
 	a.s.clampFutureWindowCancellations(nowSeconds * 1000)

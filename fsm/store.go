@@ -203,7 +203,11 @@ func (st *Store) applyCommand(a *applier, index uint64, encoded []byte) (result 
 		a.s.raiseHighestCommandCode(code)
 	}
 
-	result = a.applyOnce(cmd)
+	if refusal := a.checkLeaderTerm(cmd); refusal != nil {
+		result = refusal
+	} else {
+		result = a.applyOnce(cmd)
+	}
 	a.settleChangedJobs()
 	a.wakeFleetResourceQueues()
 	if st.haltErr != nil { // a write to the output store or the change feed failed
