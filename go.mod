@@ -39,6 +39,7 @@ require (
 	github.com/zitadel/oidc/v3 v3.55.1 // tests: a certified OpenID provider
 	golang.org/x/net v0.63.0 // tests: a name server
 	golang.org/x/oauth2 v0.38.0 // single sign-on: code flow with PKCE
+	golang.org/x/text v0.44.0 // files in UTF-16 and other encodings
 	golang.org/x/time v0.16.0 // rate limits
 	mvdan.cc/sh/v3 v3.15.0 // parses shell commands, for warnings and crontab imports, and env_file secrets
 )
@@ -90,7 +91,6 @@ require (
 	go.opentelemetry.io/otel/trace v1.46.0 // indirect
 	golang.org/x/crypto v0.59.0 // indirect
 	golang.org/x/mod v0.43.0 // indirect
-	golang.org/x/text v0.44.0 // indirect
 	golang.org/x/tools v0.53.0 // indirect
 	google.golang.org/protobuf v1.36.12 // indirect
 )

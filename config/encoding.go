@@ -2,77 +2,46 @@ package config
 
 import (
 	"bytes"
-	"encoding/binary"
 	"fmt"
 	"strings"
-	"unicode/utf16"
 	"unicode/utf8"
-)
 
-// The sizes in bytes of a code unit, the fixed-size number from which an encoding builds its characters.
-const (
-	utf16UnitSize = 2
-	utf32UnitSize = 4
+	"golang.org/x/text/encoding"
+	"golang.org/x/text/encoding/charmap"
+	"golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/encoding/unicode/utf32"
 )
-
-// byteOrderMarks lists the byte-order marks of UTF-32 and UTF-16. The UTF-32 marks come first, because one of them
-// begins with a UTF-16 mark.
-var byteOrderMarks = []struct {
-	bom      string
-	order    binary.ByteOrder
-	unitSize int
-}{
-	{"\x00\x00\xFE\xFF", binary.BigEndian, utf32UnitSize},
-	{"\xFF\xFE\x00\x00", binary.LittleEndian, utf32UnitSize},
-	{"\xFE\xFF", binary.BigEndian, utf16UnitSize},
-	{"\xFF\xFE", binary.LittleEndian, utf16UnitSize},
-}
 
 // convertToUTF8 converts a file's contents from UTF-16 or UTF-32 to UTF-8, and removes any byte-order mark. It returns
 // text in any other encoding unchanged, even if that is not valid UTF-8.
 func convertToUTF8(data []byte) (string, error) {
-	for _, e := range byteOrderMarks {
-		if rest, ok := bytes.CutPrefix(data, []byte(e.bom)); ok {
-			return decodeUTF16Or32(rest, e.order, e.unitSize)
-		}
-	}
-
+	begins := func(prefix string) bool { return bytes.HasPrefix(data, []byte(prefix)) }
 	// UTF-16 may lack a byte-order mark. YAML then expects the first character to be ASCII, so one of the first two
 	// bytes is zero.
-	if len(data) >= 2 && data[0] == 0 && data[1] != 0 {
-		return decodeUTF16Or32(data, binary.BigEndian, utf16UnitSize)
-	}
-	if len(data) >= 2 && data[0] != 0 && data[1] == 0 {
-		return decodeUTF16Or32(data, binary.LittleEndian, utf16UnitSize)
+	beginsWithASCII16 := len(data) >= 2 && (data[0] == 0) != (data[1] == 0)
+
+	// With UseBOM, a mark overrides the byte order. UTF-32 comes first, because one of its marks begins like UTF-16's.
+	switch {
+	case begins("\x00\x00\xFE\xFF"), begins("\xFF\xFE\x00\x00"):
+		return decodeUTF(data, utf32.UTF32(utf32.BigEndian, utf32.UseBOM), 32)
+	case begins("\xFE\xFF"), beginsWithASCII16 && data[0] == 0:
+		return decodeUTF(data, unicode.UTF16(unicode.BigEndian, unicode.UseBOM), 16)
+	case begins("\xFF\xFE"), beginsWithASCII16:
+		return decodeUTF(data, unicode.UTF16(unicode.LittleEndian, unicode.UseBOM), 16)
 	}
 	return strings.TrimPrefix(string(data), "\uFEFF"), nil
 }
 
-// decodeUTF16Or32 converts UTF-16 or UTF-32 text to UTF-8. unitSize selects the encoding, and is utf16UnitSize or
-// utf32UnitSize.
-func decodeUTF16Or32(data []byte, order binary.ByteOrder, unitSize int) (string, error) {
-	name := fmt.Sprintf("UTF-%d", 8*unitSize)
-	if len(data)%unitSize != 0 {
-		return "", fmt.Errorf("the file is %s and ends in the middle of a character", name)
+// decodeUTF converts text to UTF-8 from an encoding whose code units have the given number of bits.
+func decodeUTF(data []byte, from encoding.Encoding, bits int) (string, error) {
+	if len(data)*8%bits != 0 {
+		return "", fmt.Errorf("the file is UTF-%d and ends in the middle of a character", bits)
 	}
-
-	var text []rune
-	if unitSize == utf32UnitSize {
-		for i := 0; i < len(data); i += unitSize {
-			text = append(text, rune(order.Uint32(data[i:]))) //nolint:gosec // invalid values become U+FFFD
-		}
-	} else {
-		units := make([]uint16, 0, len(data)/unitSize)
-		for i := 0; i < len(data); i += unitSize {
-			units = append(units, order.Uint16(data[i:]))
-		}
-		text = utf16.Decode(units)
+	text, err := from.NewDecoder().String(string(data))
+	if err != nil || strings.ContainsRune(text, utf8.RuneError) {
+		return "", fmt.Errorf("the file looks like UTF-%d, but is not valid in that encoding", bits)
 	}
-
-	if strings.ContainsRune(string(text), utf8.RuneError) {
-		return "", fmt.Errorf("the file looks like %s, but is not valid in that encoding", name)
-	}
-	return string(text), nil
+	return text, nil
 }
 
 // checkUTF8 reports whether src is valid UTF-8, and adds an error to rep if not. It tolerates invalid bytes in comment
@@ -92,7 +61,7 @@ func checkUTF8(src *sourceFile, rep *problemReport) bool {
 		offset := len(validUTF8Prefix(line))
 		badByte := line[offset]
 		guess := ""
-		if char := decodeWindows1252(badByte); char != 0 {
+		if char := charmap.Windows1252.DecodeByte(badByte); char != utf8.RuneError {
 			guess = fmt.Sprintf(", which is %c in Windows-1252", char)
 		}
 		pos := sourcePosition{src: src, line: i + 1, col: offset + 1, length: 1}
@@ -101,21 +70,6 @@ func checkUTF8(src *sourceFile, rep *problemReport) bool {
 		return false
 	}
 	return true
-}
-
-// windows1252Chars holds the characters that Windows-1252 assigns to the bytes 0x80 to 0x9F, in order. A space marks an
-// unassigned byte.
-const windows1252Chars = "€ ‚ƒ„…†‡ˆ‰Š‹Œ Ž  ‘’“”•–—˜™š›œ žŸ"
-
-// decodeWindows1252 returns the Windows-1252 character for a non-ASCII byte, or 0 if the byte is unassigned.
-func decodeWindows1252(b byte) rune {
-	if b >= 0xA0 {
-		return rune(b) // these bytes have the same numbers in Unicode
-	}
-	if c := []rune(windows1252Chars)[b-0x80]; c != ' ' {
-		return c
-	}
-	return 0
 }
 
 func validUTF8Prefix(s string) string {
