@@ -72,6 +72,23 @@ func TestReload(t *testing.T) {
 	})
 }
 
+// Only the replicated state knows that the job has a timeout, so this covers the way from there to the check for typos.
+func TestReloadRefusesTypoInActiveKey(t *testing.T) {
+	withCluster(t, nil, func(tc *testCluster) {
+		leader := tc.leader()
+		time.Sleep(10 * time.Second)
+		for _, key := range []string{"timeout", "timout"} {
+			tc.writeConfig(leader.membership.NodeID, "saltpeter_config: {launcher: local, auth: none}\n"+
+				"k: {schedule: '0 0 1 1 *', targets: m1, command: 'true', "+key+": 5h}\n")
+			const force = false
+			got, err := leader.apiBackend.Reload(tc.t.Context(), saltpeter.Actor{Name: "ann"}, force)
+			if want := key == "timeout"; err != nil || got.InForce != want {
+				t.Fatalf("Reload with the key %s = %+v, %v, want InForce %t", key, got, err, want)
+			}
+		}
+	})
+}
+
 // Files that were reverted while a standalone node was down become active, because no other node can have newer ones.
 func TestRevertedFilesActivateOnStandaloneNode(t *testing.T) {
 	o := Options{Node: mustNodeConfig(t, t.TempDir())}
