@@ -7,6 +7,8 @@ import (
 	"html"
 	"net/http"
 	"strings"
+
+	"github.com/syscollective/saltpeter/internal/plain"
 )
 
 // maxErrorTextBytes limits how much of a Salt error message is kept.
@@ -98,8 +100,5 @@ func summarizeError(text string) string {
 
 	isSpaceOrControl := func(r rune) bool { return r <= ' ' || r == 0x7f }
 	text = strings.Join(strings.FieldsFunc(text, isSpaceOrControl), " ")
-	if len(text) > maxErrorTextBytes {
-		text = strings.ToValidUTF8(text[:maxErrorTextBytes], "") + "…"
-	}
-	return text
+	return plain.Truncate(text, maxErrorTextBytes)
 }

@@ -9,10 +9,11 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"strings"
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/syscollective/saltpeter/internal/plain"
 )
 
 // The node and bridge.py exchange JSON objects, one per line, over the process's stdin and stdout. A response carries
@@ -169,9 +170,7 @@ func (p *bridgeProcess) readResponses(stdout io.Reader, onReady func()) {
 			p.bridge.saltLog.logLine(p.bridge.opts.Name, "unexpected output from the bridge: "+lines.Text())
 			continue
 		}
-		if len(line.Error) > maxLogLineBytes { // the text is copied into errors and logs
-			line.Error = strings.ToValidUTF8(line.Error[:maxLogLineBytes], "") + "…"
-		}
+		line.Error = plain.Truncate(line.Error, maxLogLineBytes) // the text is copied into errors and logs
 
 		switch {
 		case line.Event == "fatal":

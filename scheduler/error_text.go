@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/plain"
 )
 
 const (
@@ -16,22 +17,14 @@ const (
 	maxLauncherErrorBytes = 1000
 )
 
-// truncate shortens text to at most maxBytes of valid UTF-8, and appends an ellipsis if it was too long.
-func truncate(text string, maxBytes int) string {
-	if len(text) <= maxBytes {
-		return text
-	}
-	return strings.ToValidUTF8(text[:maxBytes], "") + "…"
-}
-
 // truncatedErrorText returns err's message, shortened so that it can be stored in the replicated state.
-func truncatedErrorText(err error) string { return truncate(err.Error(), maxLauncherErrorBytes) }
+func truncatedErrorText(err error) string { return plain.Truncate(err.Error(), maxLauncherErrorBytes) }
 
 // noMachinesMatchedMessage returns the explanation for a run whose job matched no machines.
 func noMachinesMatchedMessage(run *saltpeter.Run, job *saltpeter.Job) string {
-	expression := truncate(strings.Join(job.Targets, ","), maxQuotedExpressionBytes)
+	expression := plain.Truncate(strings.Join(job.Targets, ","), maxQuotedExpressionBytes)
 	if len(run.Machines) > 0 {
-		requested := truncate(strings.Join(run.Machines, ","), maxQuotedExpressionBytes)
+		requested := plain.Truncate(strings.Join(run.Machines, ","), maxQuotedExpressionBytes)
 		return fmt.Sprintf("%s %q matches none of the machines asked for: %s", job.TargetType, expression, requested)
 	}
 	return fmt.Sprintf("no machine matches %s %q", job.TargetType, expression)

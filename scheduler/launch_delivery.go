@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/plain"
 )
 
 // A launch is a request to start a wrapper on each machine of a batch, and a publisher is the goroutine that sends it.
@@ -46,7 +47,7 @@ func (t *silenceTracker) recordPublishAttempt(
 			target.publishFailure = truncatedErrorText(err)
 			continue
 		}
-		target.publishFailure = truncate(unreached[target.machine.name], maxLauncherErrorBytes)
+		target.publishFailure = plain.Truncate(unreached[target.machine.name], maxLauncherErrorBytes)
 		if target.publishFailure != "" {
 			continue // the attempt missed this machine
 		}

@@ -5,10 +5,10 @@ import (
 	"crypto/rand"
 	"crypto/sha256"
 	"errors"
-	"strings"
 	"time"
 
 	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/plain"
 	"github.com/syscollective/saltpeter/internal/wire"
 	"github.com/syscollective/saltpeter/wrapper/internal/output"
 )
@@ -434,9 +434,4 @@ func (s *Session) stopReportingRun(run *localRun, reason string) {
 // accepts it.
 const maxTextLength = 2000
 
-func truncateText(text string) string {
-	if len(text) <= maxTextLength {
-		return text
-	}
-	return strings.ToValidUTF8(text[:maxTextLength], "") + "…"
-}
+func truncateText(text string) string { return plain.Truncate(text, maxTextLength) }

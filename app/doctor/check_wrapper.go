@@ -15,6 +15,7 @@ import (
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/app/health"
 	"github.com/syscollective/saltpeter/internal/buildinfo"
+	"github.com/syscollective/saltpeter/internal/plain"
 	"github.com/syscollective/saltpeter/internal/wire"
 	"github.com/syscollective/saltpeter/saltclient"
 )
@@ -245,9 +246,5 @@ func (c *machineChecker) installHint() string {
 
 // oneLineExcerpt returns the beginning of the text as a single line.
 func oneLineExcerpt(text string) string {
-	text = strings.Join(strings.Fields(text), " ")
-	if len(text) > maxExcerptBytes {
-		text = strings.ToValidUTF8(text[:maxExcerptBytes], "") + "…"
-	}
-	return text
+	return plain.Truncate(strings.Join(strings.Fields(text), " "), maxExcerptBytes)
 }

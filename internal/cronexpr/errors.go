@@ -3,6 +3,8 @@ package cronexpr
 import (
 	"fmt"
 	"strings"
+
+	"github.com/syscollective/saltpeter/internal/plain"
 )
 
 // FieldError is one problem in the text of a schedule.
@@ -50,9 +52,4 @@ func (e Errors) Unwrap() []error {
 // maxQuotedLen is the maximum number of bytes of input that an error quotes.
 const maxQuotedLen = 64
 
-func truncateText(text string) string {
-	if len(text) <= maxQuotedLen {
-		return text
-	}
-	return strings.ToValidUTF8(text[:maxQuotedLen], "") + "…"
-}
+func truncateText(text string) string { return plain.Truncate(text, maxQuotedLen) }

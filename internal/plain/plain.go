@@ -5,21 +5,20 @@ package plain
 import (
 	"strings"
 	"unicode"
-	"unicode/utf8"
 )
 
 // SingleLine converts text to a single line without escape sequences or control characters. It truncates a line that is
 // longer than maxBytes, and appends an ellipsis.
 func SingleLine(text string, maxBytes int) string {
-	text = strings.TrimSpace(removeControls(text))
+	return Truncate(strings.TrimSpace(removeControls(text)), maxBytes)
+}
+
+// Truncate shortens text that is longer than maxBytes, and appends an ellipsis. It never splits a character.
+func Truncate(text string, maxBytes int) string {
 	if len(text) <= maxBytes {
 		return text
 	}
-	cut := maxBytes
-	for !utf8.RuneStart(text[cut]) {
-		cut--
-	}
-	return text[:cut] + "…"
+	return strings.ToValidUTF8(text[:maxBytes], "") + "…"
 }
 
 // ElideMiddle shortens a line to about maxBytes by replacing its middle with an ellipsis. It keeps more of the end than

@@ -4,6 +4,8 @@ import (
 	"regexp"
 	"strings"
 	"unicode"
+
+	"github.com/syscollective/saltpeter/internal/plain"
 )
 
 // maxCauseBytes is the length at which the explanation of a Salt state's failure is truncated.
@@ -39,10 +41,7 @@ func condenseMessage(message string) string {
 	message = urlUserPattern.ReplaceAllString(message, "${1}…@")
 	message = urlQueryPattern.ReplaceAllString(message, "${1}…")
 
-	if len(message) > maxCauseBytes {
-		return strings.ToValidUTF8(message[:maxCauseBytes], "") + "…"
-	}
-	return message
+	return plain.Truncate(message, maxCauseBytes)
 }
 
 // yamlCrash is a misleading exception from Salt 3007, which can crash while reporting a YAML error in a template. The

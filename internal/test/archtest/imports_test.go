@@ -71,7 +71,7 @@ var allowedImports = map[string][]string{
 	"app/salt": {"api", "app/health", "app/peer", "cluster", "config", "fsm", "app/internal/secret",
 		"internal/sleep", "launcher/local", "saltclient", "scheduler", "wsgateway"},
 	"app/doctor": {"api", "app/health", "app/peer", "app/salt", "fsm", "internal/buildinfo", "internal/wire",
-		"saltclient", "internal/units"},
+		"saltclient", "internal/units", "internal/plain"},
 	"app/waiting": {"internal/sleep", "wsgateway"},
 	"app/backup": {"api", "app/commit", "app/peer", "cluster", "fsm", "internal/backup", "internal/buildinfo",
 		"internal/outlog", "internal/sleep", "internal/units", "internal/uuid"},
