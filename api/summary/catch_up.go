@@ -38,7 +38,7 @@ func (s *Summarizer) catchUpStatusOfRun(r *saltpeter.Run) *api.CatchUpStatus {
 	// List the machines that the job is waiting for, or say why it has stopped waiting.
 	out := &api.CatchUpStatus{Run: r.ID, Awaited: []string{}, Runs: []string{}}
 	if machines, deadline := s.View.AwaitedMachines(r, s.Now.UnixMilli()); len(machines) > 0 {
-		out.Awaited = machines[:min(len(machines), maxGroupNames)] // a response lists only this many names
+		out.Awaited = firstN(machines, maxGroupNames) // a response lists only this many names
 		out.AwaitedCount = len(machines)
 		out.Until = api.Time(deadline)
 	} else if r.Counts[saltpeter.Unreachable] > 0 {

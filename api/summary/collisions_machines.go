@@ -47,7 +47,7 @@ func (f *runForecaster) findMachineConflicts(
 			Collision: api.Collision{
 				At:           api.Time(lastToStart.at),
 				Needed:       len(set.runs), // each run takes one slot of a per-machine resource
-				Machines:     set.machines[:min(len(set.machines), set.machineCount)],
+				Machines:     firstN(set.machines, set.machineCount),
 				MachineCount: set.machineCount,
 			},
 			runs: set.runs,

@@ -49,7 +49,7 @@ func (s *Summarizer) CheckFilterNames(ctx context.Context, q *RunQuery, isEmpty 
 	if len(notes.Unknown) == 0 && len(notes.RemovedJobs) == 0 {
 		return nil
 	}
-	notes.Unknown = notes.Unknown[:min(len(notes.Unknown), maxUnknownNames)]
+	notes.Unknown = firstN(notes.Unknown, maxUnknownNames)
 	return &notes
 }
 

@@ -2,7 +2,6 @@ package summary
 
 import (
 	"context"
-	"maps"
 	"slices"
 	"time"
 
@@ -62,17 +61,18 @@ func (s *Summarizer) knownMachines(ctx context.Context) []string {
 	ctx, cancel := context.WithTimeout(ctx, fleetTimeout)
 	defer cancel()
 
-	names := map[string]bool{}
+	var names []string
 	if s.service.Launcher != nil {
 		const ping = false
 		if matched, err := s.service.Launcher.Match(ctx, "glob", []string{"*"}, ping); err == nil {
 			for i := range matched.Machines {
-				names[matched.Machines[i].Machine] = true
+				names = append(names, matched.Machines[i].Machine)
 			}
 		}
 	}
-	s.addMachinesFromHistory(ctx, names)
-	return slices.Sorted(maps.Keys(names))
+	names = append(names, s.MachineNames(ctx)...)
+	slices.Sort(names)
+	return slices.Compact(names)
 }
 
 // MachineNames returns the sorted names of the machines that took part in runs.
@@ -80,16 +80,13 @@ func (s *Summarizer) MachineNames(ctx context.Context) []string {
 	ctx, cancel := context.WithTimeout(ctx, fleetTimeout)
 	defer cancel()
 
-	names := map[string]bool{}
-	s.addMachinesFromHistory(ctx, names)
-	return slices.Sorted(maps.Keys(names))
-}
-
-func (s *Summarizer) addMachinesFromHistory(ctx context.Context, names map[string]bool) {
-	addName := func(m *index.Machine) { names[m.Name] = true }
+	var names []string
+	addName := func(m *index.Machine) { names = append(names, m.Name) }
 	if err := s.service.index.ForEachMachine(ctx, s.View.Index(), addName); err != nil {
 		s.service.Log.Debug("failed to list machines from the run history", "err", err)
 	}
+	slices.Sort(names)
+	return names
 }
 
 // Targets returns the machines that a job would run on now. The caller supplies the matching machines. Targets adds any

@@ -54,7 +54,7 @@ func (s *Summarizer) findHeldBackJobs(j *saltpeter.JobStatus) []string {
 		return nil
 	}
 	followers := s.DependentJobs(j.Job.Name)
-	return followers[:min(len(followers), maxGroupNames)]
+	return firstN(followers, maxGroupNames)
 }
 
 // findFailingPredecessor returns the nearest job that j follows, directly or through others, and that holds it back. It

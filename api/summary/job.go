@@ -23,7 +23,7 @@ type JobContext struct {
 
 // ContextOf returns the context of a job. The caller supplies the time of the job's next start.
 func (s *Summarizer) ContextOf(status *saltpeter.JobStatus, nextStart api.Time) JobContext {
-	maintenance, _ := s.windows.activeForJob(status.Job.Name, status.Job.Group)
+	maintenance := s.windows.activeForJob(status.Job.Name, status.Job.Group)
 	return JobContext{
 		Next:        nextStart,
 		NextPlanned: s.NextPlannedStart(status.Job.Name),

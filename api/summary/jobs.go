@@ -88,7 +88,7 @@ func (s *Summarizer) jobStartHistory(j *jobWithHistory, lastLines *lastOutputLin
 	}
 
 	slices.SortStableFunc(starts, func(a, b api.JobStart) int { return cmp.Compare(b.Started, a.Started) })
-	return starts[:min(len(starts), maxJobStarts)]
+	return firstN(starts, maxJobStarts)
 }
 
 // upcomingStartTimes returns the job's next scheduled times, except those that will be skipped.
@@ -152,7 +152,7 @@ func (s *Summarizer) summarizeFailingMachines(
 	slices.SortStableFunc(open, func(a, b saltpeter.OpenFailure) int { return cmp.Compare(rank(b), rank(a)) })
 
 	out := []api.FailingMachine{}
-	for _, f := range open[:min(len(open), maxFailingMachines)] {
+	for _, f := range firstN(open, maxFailingMachines) {
 		machine := api.FailingMachine{
 			Machine: f.Machine, State: f.State.String(), InARow: f.Streak, Of: cmp.Or(runsRead, f.Streak+1),
 		}

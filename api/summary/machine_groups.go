@@ -176,13 +176,8 @@ func addMachineToGroup(group *api.MachineGroup, t *saltpeter.Target) {
 
 	startedMillis := cmp.Or(t.StartedMillis, t.LaunchedMillis)
 	if !t.State.Final() {
-		// A group of unfinished machines has no durations.
-		group.MinMillis = 0
-		group.MaxMillis = 0
-		isEarliest := group.Started == 0 || api.Time(startedMillis) < group.Started
-		if startedMillis != 0 && isEarliest {
-			group.Started = api.Time(startedMillis)
-		}
+		// All machines of a group are in the same state, so this group has no durations.
+		group.Started = minNonzero(group.Started, api.Time(startedMillis))
 		return
 	}
 

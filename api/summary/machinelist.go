@@ -107,9 +107,9 @@ func (s *Summarizer) Machines(ctx context.Context, query, state, group string) (
 	slices.Sort(out.Down)
 	out.NotableCount = len(notable)
 	out.FineCount = len(out.Fine)
-	out.Down = out.Down[:min(len(out.Down), maxDownMachines)]
-	out.Fine = out.Fine[:min(len(out.Fine), maxListedMachines)]
-	for _, machine := range notable[:min(len(notable), maxListedMachines)] {
+	out.Down = firstN(out.Down, maxDownMachines)
+	out.Fine = firstN(out.Fine, maxListedMachines)
+	for _, machine := range firstN(notable, maxListedMachines) {
 		out.Notable = append(out.Notable, *machine)
 	}
 	return out, s.addRecentResults(ctx, out.Notable)

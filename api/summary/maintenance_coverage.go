@@ -67,7 +67,7 @@ func (s *Summarizer) MaintenanceCoverage(ctx context.Context, windows []saltpete
 	ignoreSchedule := func(*cronexpr.Schedule) {}
 	firstStarts := cov.firstAffectedStartPerJob(ignoreSchedule)
 	out.Jobs = len(firstStarts)
-	out.Next = firstStarts[:min(len(firstStarts), maxCoveredListed)]
+	out.Next = firstN(firstStarts, maxCoveredListed)
 	return out, warnings
 }
 
@@ -90,8 +90,7 @@ func (c *maintenanceCoverage) firstAffectedStartPerJob(onSchedule func(*cronexpr
 		after = begin.Add(-time.Nanosecond) // so that a start exactly at begin is found
 	}
 	c.summarizer.View.Jobs(fromFirstJob, func(j saltpeter.JobStatus) bool {
-		isPaused := j.Paused != nil && j.Paused.ActiveAt(after.UnixMilli())
-		if !c.coversJob(&j) || isPaused {
+		if !c.coversJob(&j) || j.PausedAt(after.UnixMilli()) {
 			return true
 		}
 		schedule := cronexpr.CompileCached(&j.Job.Schedule)
@@ -102,9 +101,7 @@ func (c *maintenanceCoverage) firstAffectedStartPerJob(onSchedule func(*cronexpr
 			return true
 		}
 		planned := firstByJob[j.Job.Name] // 0 if the job has no affected planned start
-		if planned == 0 || api.TimeOf(next) < planned {
-			firstByJob[j.Job.Name] = api.TimeOf(next)
-		}
+		firstByJob[j.Job.Name] = minNonzero(planned, api.TimeOf(next))
 		onSchedule(schedule)
 		return true
 	})
@@ -149,7 +146,7 @@ func (c *maintenanceCoverage) coversRun(r *saltpeter.Run) bool {
 	if slices.ContainsFunc(c.windows, func(w saltpeter.Window) bool { return w.CoversJob(r.Job, r.Group) }) {
 		return true
 	}
-	for _, name := range c.machines.names[:min(len(c.machines.names), maxMachineLookups)] {
+	for _, name := range firstN(c.machines.names, maxMachineLookups) {
 		if t, ok := c.summarizer.View.FindTarget(r.Num, name); ok && !t.State.Final() {
 			return true
 		}

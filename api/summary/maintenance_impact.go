@@ -39,7 +39,7 @@ func (s *Summarizer) MaintenanceImpact(ctx context.Context, windows []saltpeter.
 	cov, warnings := s.newMaintenanceCoverage(ctx, windows)
 	machines := slices.Sorted(slices.Values(cov.machines.names))
 	out := api.Impact{
-		Warnings: warnings, MachineCount: len(machines), Machines: machines[:min(len(machines), maxImpactNames)],
+		Warnings: warnings, MachineCount: len(machines), Machines: firstN(machines, maxImpactNames),
 	}
 
 	// Find the affected jobs, and count their blocked starts. The callback is called once for each job that would miss
@@ -57,7 +57,7 @@ func (s *Summarizer) MaintenanceImpact(ctx context.Context, windows []saltpeter.
 
 	// firstStarts has one entry for each affected job, earliest first.
 	out.Jobs = len(firstStarts)
-	out.Next = firstStarts[:min(len(firstStarts), maxImpactNames)]
+	out.Next = firstN(firstStarts, maxImpactNames)
 	if len(firstStarts) > 0 {
 		out.First = firstStarts[0].At
 		out.FirstJob = firstStarts[0].Job

@@ -75,7 +75,7 @@ func (s *Summarizer) windowsToList() []saltpeter.Window {
 			return -1
 		}
 	})
-	return windows[:min(len(windows), maxWindowDetails)]
+	return firstN(windows, maxWindowDetails)
 }
 
 // coveragePerMaintenanceWindow returns, for each maintenance window, the jobs and machines that it covers.
@@ -138,8 +138,5 @@ func (s *Summarizer) updateNextSkippedStart(detail *api.WindowDetail, w *saltpet
 	if !hasNext || !w.ActiveAt(nextUnix*1000) {
 		return
 	}
-	next := unixSecondsToAPITime(nextUnix)
-	if detail.NextSkipped == 0 || next < detail.NextSkipped {
-		detail.NextSkipped = next
-	}
+	detail.NextSkipped = minNonzero(detail.NextSkipped, unixSecondsToAPITime(nextUnix))
 }

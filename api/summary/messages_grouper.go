@@ -231,7 +231,7 @@ func (g *outputLineGrouper) toAPI(limit int) api.Messages {
 		return cmp.Or(cmp.Compare(b.Runs, a.Runs), cmp.Compare(b.Machines, a.Machines), cmp.Compare(b.Last, a.Last))
 	})
 	if limit > 0 {
-		out.Items = out.Items[:min(limit, len(out.Items))]
+		out.Items = firstN(out.Items, limit)
 	}
 	return out
 }

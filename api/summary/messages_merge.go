@@ -73,7 +73,7 @@ func (g *outputLineGroup) merge(other *outputLineGroup) {
 	// Keep the newest examples.
 	g.Examples = append(g.Examples, other.Examples...)
 	slices.SortStableFunc(g.Examples, func(a, b api.FoundLine) int { return cmp.Compare(b.Time, a.Time) })
-	g.Examples = g.Examples[:min(len(g.Examples), maxExamples)]
+	g.Examples = firstN(g.Examples, maxExamples)
 
 	g.Runs += other.Runs
 	for step, runs := range other.Chart { // the number of runs in each time step

@@ -36,7 +36,7 @@ type SearchTerms []string
 // ParseSearchTerms splits text into lowercase words. It keeps only the first maxQueryWords.
 func ParseSearchTerms(text string) SearchTerms {
 	words := strings.Fields(strings.ToLower(text))
-	return words[:min(len(words), maxQueryWords)]
+	return firstN(words, maxQueryWords)
 }
 
 // Match reports whether text contains all the words, ignoring case.
@@ -65,7 +65,6 @@ func (s *Summarizer) SearchNames(ctx context.Context, text string) (api.Names, e
 	out := api.Names{Jobs: []api.NamedJob{}, Machines: []string{}, Runs: []api.RunSummary{}}
 	words := ParseSearchTerms(text)
 	addRun := func(r *saltpeter.Run) {
-		const unknownUsualDuration = 0
 		isListed := slices.ContainsFunc(out.Runs, func(listed api.RunSummary) bool { return listed.ID == r.ID })
 		if !isListed {
 			out.Runs = append(out.Runs, s.summarizeRun(r, unknownUsualDuration))
@@ -169,7 +168,7 @@ func (s *Summarizer) namedJobOf(j *saltpeter.JobStatus) api.NamedJob {
 		Name:        j.Job.Name,
 		Group:       j.Job.Group,
 		Command:     plain.SingleLine(j.Job.Command, maxCommandBytes),
-		Paused:      j.Paused != nil && j.Paused.ActiveAt(s.Now.UnixMilli()),
+		Paused:      j.PausedAt(s.Now.UnixMilli()),
 		Description: abbreviateDescription(j.Job),
 	}
 }
@@ -192,6 +191,6 @@ func (b *bestNameMatches) add(rank int, name string) {
 	if pos >= maxNameMatches {
 		return
 	}
-	kept := (*b)[:min(len(*b), maxNameMatches-1)] // leave room for match
+	kept := firstN(*b, maxNameMatches-1) // leave room for match
 	*b = slices.Insert(kept, pos, match)
 }

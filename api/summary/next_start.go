@@ -41,13 +41,18 @@ func (s *Summarizer) nextUnskippedStart(j *saltpeter.JobStatus, usual time.Durat
 		afterUnix = max(afterUnix, expectedEndMillis/1000)
 	}
 
-	schedule := cronexpr.CompileCached(&j.Job.Schedule)
-	windows := s.windows.forJob(j.Job.Name, j.Job.Group)
-	next, due := nextStartOutsideMaintenance(schedule, windows, afterUnix)
+	next, due := s.nextStartOfJob(j.Job, afterUnix)
 	if !due {
 		return 0
 	}
 	return unixSecondsToAPITime(next)
+}
+
+// nextStartOfJob returns the job's first scheduled time after afterUnix that is outside its maintenance windows and
+// pauses, in Unix seconds. It returns false if there is no such time.
+func (s *Summarizer) nextStartOfJob(job *saltpeter.Job, afterUnix int64) (atUnix int64, due bool) {
+	windows := s.windows.forJob(job.Name, job.Group)
+	return nextStartOutsideMaintenance(cronexpr.CompileCached(&job.Schedule), windows, afterUnix)
 }
 
 // isUnfinishedRunOnAllMachines reports whether r is still in progress, and is not limited to a list of machines. It

@@ -48,11 +48,11 @@ func (s *Summarizer) Overview(ctx context.Context, group string, newFailureCutof
 	out.Failures = len(failing) // the full count, whereas out.Failing is limited
 	lastLines := s.newLastOutputLineReader(ctx)
 	out.Triage = s.triageFailingJobs(failing, newFailureCutoff, lastLines)
-	for _, j := range failing[:min(len(failing), maxFailing)] {
+	for _, j := range firstN(failing, maxFailing) {
 		out.Failing = append(out.Failing, s.summarizeJob(j, lastLines))
 	}
 	var noLastLines *lastOutputLineReader // a recovered job has no failure message to read
-	for _, j := range recovered[:min(len(recovered), maxRecovered)] {
+	for _, j := range firstN(recovered, maxRecovered) {
 		out.Recovered = append(out.Recovered, s.summarizeJob(j, noLastLines))
 	}
 
@@ -129,13 +129,11 @@ func (s *Summarizer) nextStarts(jobs []*jobWithHistory) (next []api.Planned, fre
 			frequentCount++
 			continue
 		}
-		next = append(next, api.Planned{
-			Job: j.Job.Name, Group: j.Job.Group, At: j.nextStart, Machines: j.nextMachineCount,
-		})
+		next = append(next, j.toAPIUpcomingStart(int64(j.nextStart)))
 	}
 
 	slices.SortStableFunc(next, func(a, b api.Planned) int { return cmp.Compare(a.At, b.At) })
-	return next[:min(len(next), maxNextListed)], frequentCount
+	return firstN(next, maxNextListed), frequentCount
 }
 
 // runsTooOftenToList reports whether the job's next two scheduled times are less than minListedInterval apart.

@@ -3,7 +3,6 @@ package summary
 import (
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
-	"github.com/syscollective/saltpeter/api/index"
 )
 
 // A user can plan a manual start of a job for a later time. This file adds these planned starts to the forecast of
@@ -34,10 +33,7 @@ func (f *runForecaster) loadPlannedStarts(isSelected func(*jobWithHistory) bool)
 		}
 
 		// The job was removed, so the start needs a placeholder for it.
-		removed := &jobWithHistory{
-			JobStatus: saltpeter.JobStatus{Job: &saltpeter.Job{Name: p.Request.Job, Group: p.Group}},
-			history:   &index.Job{},
-		}
+		removed := newPlaceholderJob(p.Request.Job, p.Group)
 		start.job = &jobForecast{jobWithHistory: removed, selected: isSelected(removed)}
 		if at >= f.from {
 			ofRemovedJobs = append(ofRemovedJobs, &start)

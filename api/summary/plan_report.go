@@ -132,7 +132,7 @@ func (f *runForecaster) addMaintenanceWindowsToPlan(out *api.Plan) {
 }
 
 // toAPIUpcomingStart describes a start of the job at the given time.
-func (j *jobForecast) toAPIUpcomingStart(at int64) api.Planned {
+func (j *jobWithHistory) toAPIUpcomingStart(at int64) api.Planned {
 	return api.Planned{Job: j.Job.Name, Group: j.Job.Group, At: api.Time(at), Machines: j.nextMachineCount}
 }
 

@@ -5,7 +5,6 @@ import (
 
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
-	"github.com/syscollective/saltpeter/internal/cronexpr"
 	"github.com/syscollective/saltpeter/internal/jobparams"
 	"github.com/syscollective/saltpeter/internal/units"
 )
@@ -107,9 +106,8 @@ func (s *Summarizer) collidesWithSchedule(req *saltpeter.StartRequest) bool {
 		return false
 	}
 
-	windows := s.windows.forJob(req.Job, j.Job.Group)
 	searchAfter := req.At - 1 // so that the search includes req.At
-	next, found := nextStartOutsideMaintenance(cronexpr.CompileCached(&j.Job.Schedule), windows, searchAfter)
+	next, found := s.nextStartOfJob(j.Job, searchAfter)
 	return found && next == req.At
 }
 

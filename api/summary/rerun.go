@@ -74,7 +74,7 @@ func (s *Summarizer) CheckRerun(r *saltpeter.Run) *api.RerunCheck {
 
 	check := &api.RerunCheck{
 		Machines:      len(machines),
-		Names:         machines[:min(len(machines), maxGroupNames)],
+		Names:         firstN(machines, maxGroupNames),
 		InMaintenance: s.MachinesInMaintenanceAt(r.Job, machines, api.TimeOf(s.Now)),
 	}
 	if job, ok := s.View.Job(r.Job); ok {

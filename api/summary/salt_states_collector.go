@@ -170,7 +170,7 @@ func (c *saltStateCollector) toAPI(end api.SearchEnd) api.SaltStates {
 
 	limit := cmp.Or(c.search.Limit, maxSaltStates)
 	allMachines := slices.Sorted(maps.Keys(c.machines))
-	for _, total := range totals[:min(len(totals), limit)] {
+	for _, total := range firstN(totals, limit) {
 		// List the first of the state's machines, in order of name.
 		listedCount := min(total.MachineCount, maxGroupNames)
 		for _, name := range allMachines {

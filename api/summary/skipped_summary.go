@@ -29,7 +29,7 @@ func (s *Summarizer) summarizeSkippedStarts(
 	groups := s.groupSkippedStarts(jobs, periodStart.Unix(), periodEndUnix)
 	slices.SortStableFunc(groups, func(a, b *skippedStartGroup) int { return cmp.Compare(b.Last, a.Last) })
 	groups = mergeRepeatedSkipGroups(groups)
-	groups = groups[:min(len(groups), maxSkipSummaries)]
+	groups = firstN(groups, maxSkipSummaries)
 
 	out := make([]api.SkipSummary, len(groups))
 	for i, group := range groups {
@@ -39,7 +39,7 @@ func (s *Summarizer) summarizeSkippedStarts(
 
 	out = append(out, skippedRuns.summarize(jobs)...)
 	slices.SortStableFunc(out, func(a, b api.SkipSummary) int { return cmp.Compare(b.Last, a.Last) })
-	return out[:min(len(out), maxSkipSummaries)]
+	return firstN(out, maxSkipSummaries)
 }
 
 // groupSkippedStarts finds the times in a period when the given jobs were skipped, and groups them by cause.

@@ -58,7 +58,7 @@ func (s *Summarizer) findSlowerJobs(allJobs []*jobWithHistory) map[string]jobSlo
 
 	// Refresh the oldest results first.
 	slices.SortFunc(expired, func(a, b string) int { return current[a].checkedAt.Compare(current[b].checkedAt) })
-	for _, name := range expired[:min(len(expired), maxSlowdownChecks)] {
+	for _, name := range firstN(expired, maxSlowdownChecks) {
 		current[name] = jobSlowdownCheck{slowerThan: s.jobDurationTrend(name).SlowerThan, checkedAt: s.Now}
 	}
 	cache.byJob = current

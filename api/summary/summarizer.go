@@ -107,3 +107,6 @@ func (s *Service) SummarizerFor(v View) *Summarizer {
 	summarizer.directFollowers = sync.OnceValue(summarizer.indexDependentJobs)
 	return summarizer
 }
+
+// firstN returns the first n items, or all of them if there are fewer. The result shares its array with items.
+func firstN[T any](items []T, n int) []T { return items[:min(len(items), n)] }

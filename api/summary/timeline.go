@@ -102,7 +102,7 @@ func (s *Summarizer) Timeline(ctx context.Context, from, to time.Time, filter Jo
 // selectLaneHistories chooses up to maxLanes jobs to show in the timeline, and returns their histories. Normally it
 // chooses only jobs with problems. If the user entered a search, it fills the remaining rows with other matching jobs.
 func selectLaneHistories(all, withProblems []*timelineJobHistory, filter JobFilter) []*timelineJobHistory {
-	selected := withProblems[:min(len(withProblems), maxLanes)]
+	selected := firstN(withProblems, maxLanes)
 	if strings.TrimSpace(filter.Query) == "" {
 		return selected
 	}
@@ -177,7 +177,7 @@ func (s *Summarizer) timelineEvents(
 		events = append(events, newSkipEvent(&skips[i]))
 	}
 	events = append(events, failures...)
-	events = events[:min(len(events), maxTimelineEvents)]
+	events = firstN(events, maxTimelineEvents)
 
 	slices.SortStableFunc(events, func(a, b api.TimelineEvent) int { return cmp.Compare(b.Last, a.Last) })
 	return events

@@ -104,11 +104,9 @@ func (s *Summarizer) firstStartBetween(j *jobWithHistory, from, to time.Time) in
 		return 0
 	}
 
-	schedule := cronexpr.CompileCached(&j.Job.Schedule)
-	windows := s.windows.forJob(j.Job.Name, j.Job.Group)
 	earliestUnix := max(int64(j.nextStart)/1000, from.Unix())
 	// The search finds only times after its argument, so begin one second early.
-	atUnix, found := nextStartOutsideMaintenance(schedule, windows, earliestUnix-1)
+	atUnix, found := s.nextStartOfJob(j.Job, earliestUnix-1)
 	if !found || atUnix > to.Unix() {
 		return 0
 	}

@@ -75,13 +75,13 @@ func (s *Summarizer) triageFailingJobs(
 	out.NewJobs = len(newFailures)
 	out.OldJobs = len(old)
 	out.Known = len(acknowledged)
-	for _, j := range old[:min(len(old), maxFailing)] {
+	for _, j := range firstN(old, maxFailing) {
 		out.Old = append(out.Old, s.summarizeFailingJob(&failingJobAnalysis{jobWithHistory: j}))
 	}
 
 	// Read the messages of the new failures. Begin with the small runs, so that one run on thousands of machines can't
 	// use up all the time.
-	newFailures = newFailures[:min(len(newFailures), maxNewJobs)]
+	newFailures = firstN(newFailures, maxNewJobs)
 	slices.SortStableFunc(newFailures, func(a, b *failingJobAnalysis) int {
 		return cmp.Compare(failedMachineCount(a.LastEnd), failedMachineCount(b.LastEnd))
 	})

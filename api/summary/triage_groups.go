@@ -206,7 +206,7 @@ func (s *Summarizer) summarizeFailingJob(job *failingJobAnalysis) api.FailingJob
 
 	// job.canceled says why some machines never started. That is a consequence of the failure, so it comes last.
 	messages := slices.Concat(job.messages, job.canceled)
-	for _, m := range messages[:min(len(messages), maxJobMessages)] {
+	for _, m := range firstN(messages, maxJobMessages) {
 		line := api.MachineLine{Line: m.Text(), State: m.State, Machine: m.Machine, Count: m.Count()}
 		if f := open.find(m.Machine); f != nil && f.Run != job.LastEnd.Num {
 			earlier, _ := s.View.Run(f.Run) // the message was read from it

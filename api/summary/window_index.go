@@ -65,20 +65,15 @@ func (x *maintenanceWindowIndex) forJob(job, group string) (found []*saltpeter.W
 	return found
 }
 
-// activeForJob returns the maintenance window and the pause that block a job now. Each result is nil if there is none.
-// Of several maintenance windows, or several pauses, it returns the one that ends last.
-func (x *maintenanceWindowIndex) activeForJob(job, group string) (maintenance, pause *saltpeter.Window) {
+// activeForJob returns the maintenance window that blocks a job now, or nil if there is none. Of several windows, it
+// returns the one that ends last. It ignores pauses.
+func (x *maintenanceWindowIndex) activeForJob(job, group string) (maintenance *saltpeter.Window) {
 	for _, w := range x.forJob(job, group) {
-		if !w.ActiveAt(x.nowMillis) {
-			continue
-		}
-		if w.Pause {
-			pause = laterEnding(pause, w)
-		} else {
+		if !w.Pause && w.ActiveAt(x.nowMillis) {
 			maintenance = laterEnding(maintenance, w)
 		}
 	}
-	return maintenance, pause
+	return maintenance
 }
 
 // activeForMachine returns an active maintenance window that covers machine, or nil if there is none.
