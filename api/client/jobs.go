@@ -23,11 +23,8 @@ func (c *Client) Job(ctx context.Context, name string) (Answer[api.Job], error) 
 // NextOf returns the next n scheduled times of a job after the given time. The result also lists days that match the
 // schedule but are excluded from it, for example by a calendar.
 func (c *Client) NextOf(ctx context.Context, job string, after time.Time, n int) (Answer[api.NextStarts], error) {
-	return doJSONRequest[api.NextStarts](ctx, c, request{
-		method: http.MethodGet,
-		path:   "jobs/" + pathEscape(job) + "/next",
-		query:  url.Values{"after": {after.UTC().Format(time.RFC3339)}, "n": {strconv.Itoa(n)}},
-	})
+	query := url.Values{"after": {after.UTC().Format(time.RFC3339)}, "n": {strconv.Itoa(n)}}
+	return getJSONWithQuery[api.NextStarts](ctx, c, "jobs/"+pathEscape(job)+"/next", query)
 }
 
 // Skips lists the scheduled times of a job that did not become runs.

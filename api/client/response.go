@@ -24,7 +24,7 @@ type Answer[T any] struct {
 
 // getJSON sends a GET request for path, and decodes the JSON response.
 func getJSON[T any](ctx context.Context, c *Client, path string) (Answer[T], error) {
-	return doJSONRequest[T](ctx, c, request{method: http.MethodGet, path: path})
+	return getJSONWithQuery[T](ctx, c, path, nil)
 }
 
 // getJSONWithQuery is like getJSON, but adds query parameters to the request.

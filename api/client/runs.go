@@ -103,15 +103,14 @@ func newStartRequest(s Start, at *api.Time) request {
 	body := api.StartBody{
 		Note: s.Note, Machines: s.Machines, Parent: s.Parent, FailedOf: s.FailedOf, Parameters: s.Parameters, At: at,
 	}
-	r := request{
-		method:        http.MethodPost,
-		path:          "jobs/" + pathEscape(s.Job) + "/runs",
-		body:          body,
-		header:        http.Header{},
-		nonIdempotent: s.Key == "",
-	}
-	if s.Key != "" {
-		r.header.Set("Idempotency-Key", s.Key)
+	return newPostWithKey("jobs/"+pathEscape(s.Job)+"/runs", body, s.Key)
+}
+
+// newPostWithKey returns a POST request with an idempotency key. If key is empty, the request is not safe to repeat.
+func newPostWithKey(path string, body any, key string) request {
+	r := request{method: http.MethodPost, path: path, body: body, nonIdempotent: key == ""}
+	if key != "" {
+		r.header = http.Header{"Idempotency-Key": {key}}
 	}
 	return r
 }
@@ -121,11 +120,7 @@ func newStartRequest(s Start, at *api.Time) request {
 // key is an optional idempotency key: requests with the same key return the same run. Without a key, Exec does not
 // retry a request that may have taken effect.
 func (c *Client) Exec(ctx context.Context, body api.ExecBody, key string) (Answer[api.Run], error) {
-	r := request{method: http.MethodPost, path: "exec", body: body, header: http.Header{}, nonIdempotent: key == ""}
-	if key != "" {
-		r.header.Set("Idempotency-Key", key)
-	}
-	return doJSONRequest[api.Run](ctx, c, r)
+	return doJSONRequest[api.Run](ctx, c, newPostWithKey("exec", body, key))
 }
 
 // Resources lists the shared resources, each with the runs that use it or wait for it. A resource has a number of

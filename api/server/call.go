@@ -169,8 +169,12 @@ func (c *apiCall) sendJSON(status int, body []byte) {
 // writeBody writes p to the response body. A failure only means that the client has disconnected, so it is just logged.
 func (c *apiCall) writeBody(p []byte) {
 	if _, err := c.w.Write(p); err != nil {
-		c.srv.cfg.Log.Debug("client is gone", "request", c.actor.Request, "err", err)
+		c.logClientGone(err)
 	}
+}
+
+func (c *apiCall) logClientGone(err error) {
+	c.srv.cfg.Log.Debug("client is gone", "request", c.actor.Request, "err", err)
 }
 
 func computeETag(body []byte) string {

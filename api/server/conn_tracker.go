@@ -6,6 +6,8 @@ import (
 	"net/http"
 	"sync"
 	"time"
+
+	"github.com/syscollective/saltpeter/internal/sleep"
 )
 
 // connTracker tracks a server's connections, so that shutdown can wait for them to close. During shutdown, it closes
@@ -51,12 +53,8 @@ func (t *connTracker) onConnState(conn net.Conn, state http.ConnState) {
 
 // signalIfDrainedLocked wakes up drain if all connections except the HTTP/2 ones have closed. t.mu must be held.
 func (t *connTracker) signalIfDrainedLocked() {
-	if t.drained == nil || t.open > len(t.http2Conns) {
-		return
-	}
-	select {
-	case t.drained <- struct{}{}:
-	default:
+	if t.drained != nil && t.open <= len(t.http2Conns) {
+		sleep.NotifyNonBlocking(t.drained)
 	}
 }
 

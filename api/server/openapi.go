@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"encoding/json"
 	"maps"
 	"net/http"
@@ -139,10 +140,7 @@ var successStatuses = map[string]string{
 }
 
 func (b *schemaBuilder) buildResponses(method, path string, rt route) jsonObject {
-	status := "200"
-	if other := successStatuses[method+" "+path]; other != "" {
-		status = other
-	}
+	status := cmp.Or(successStatuses[method+" "+path], "200")
 	content := b.buildContent(rt.responseType)
 	success := jsonObject{"description": "done", "content": content}
 	out := jsonObject{

@@ -39,7 +39,7 @@ func (c *apiCall) beginStream() (release func(), err error) {
 func (c *apiCall) resetWriteDeadline() {
 	deadline := time.Now().Add(streamWriteTimeout)
 	if err := http.NewResponseController(c.w).SetWriteDeadline(deadline); err != nil {
-		c.srv.cfg.Log.Debug("client is gone", "request", c.actor.Request, "err", err)
+		c.logClientGone(err)
 	}
 }
 
@@ -50,7 +50,7 @@ func (c *apiCall) writeStreamChunk(rc *http.ResponseController, p []byte) bool {
 		_, err = c.w.Write(p)
 	}
 	if err != nil {
-		c.srv.cfg.Log.Debug("client is gone", "request", c.actor.Request, "err", err)
+		c.logClientGone(err)
 	}
 	return err == nil
 }

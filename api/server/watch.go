@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/syscollective/saltpeter/api/summary"
+	"github.com/syscollective/saltpeter/internal/sleep"
 )
 
 // This file implements long polling: with the "wait" parameter, a read blocks until there is something new for the
@@ -109,14 +110,7 @@ func (c *apiCall) waitForChange(changed <-chan struct{}, timeout <-chan time.Tim
 		return false
 	}
 
-	debounce := time.NewTimer(minRebuildInterval)
-	defer debounce.Stop()
-	select {
-	case <-debounce.C:
-		return true
-	case <-c.r.Context().Done():
-		return false
-	}
+	return sleep.For(c.r.Context(), minRebuildInterval)
 }
 
 // waitParam parses the "wait" query parameter, which is a number of seconds or a duration such as 30s, up to

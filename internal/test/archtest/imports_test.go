@@ -41,7 +41,7 @@ var allowedImports = map[string][]string{
 		"internal/bounded"},
 	"saltclient": {"internal/bounded", "internal/sleep", "internal/plain", "internal/wire"},
 	"ui": {"api", "api/server", "api/summary", "internal/failure", "internal/plain",
-		"internal/suggest", "internal/units", "internal/zones", "internal/jsonyaml"},
+		"internal/suggest", "internal/units", "internal/zones", "internal/jsonyaml", "internal/sleep"},
 	"pythonapi": {"api", "api/server", "api/summary", "internal/cronexpr", "internal/units"},
 
 	"wrapper": {"internal/fileutil", "internal/wire", "internal/keys", "internal/dnscache",
@@ -52,7 +52,8 @@ var allowedImports = map[string][]string{
 		"internal/saltstate", "internal/script", "internal/jobparams", "internal/units", "internal/failure",
 		"internal/cache", "internal/sleep"},
 	"api/server": {"api", "api/index", "api/summary", "internal/cronexpr", "internal/ratelimit", "internal/plain",
-		"internal/bounded", "internal/jobparams", "internal/saltargs", "internal/grep", "internal/units"},
+		"internal/bounded", "internal/jobparams", "internal/saltargs", "internal/grep", "internal/units",
+		"internal/sleep"},
 	"api/client":  {"api", "internal/bounded", "internal/sleep"},
 	"api/apitest": {"api", "api/summary", "internal/grep"},
 
