@@ -13,8 +13,8 @@ import (
 
 // textStyle is the color and emphasis of a command's output at some position.
 type textStyle struct {
-	foreground, background                  int
-	bold, faint, italic, underline, inverse bool
+	foreground, background int
+	flags                  int // a combination of flagBold, flagFaint and so on
 }
 
 // The colors of a textStyle are the 16 basic terminal colors: eight normal ones, and their bright versions.
@@ -26,7 +26,7 @@ const (
 	lastColor        = 16
 )
 
-// These bits make up the flags in the text form of a textStyle.
+// These bits make up the flags of a textStyle.
 const (
 	flagBold = 1 << iota
 	flagFaint
@@ -40,18 +40,7 @@ const (
 // String encodes the style as "foreground.background.flags", such as "2.0.1". A browser sends this text back when it
 // resumes a stream of output, so that the output continues in the same style.
 func (s textStyle) String() string {
-	flags := 0
-	addIf := func(on bool, flag int) {
-		if on {
-			flags |= flag
-		}
-	}
-	addIf(s.bold, flagBold)
-	addIf(s.faint, flagFaint)
-	addIf(s.italic, flagItalic)
-	addIf(s.underline, flagUnderline)
-	addIf(s.inverse, flagInverse)
-	return fmt.Sprintf("%d.%d.%d", s.foreground, s.background, flags)
+	return fmt.Sprintf("%d.%d.%d", s.foreground, s.background, s.flags)
 }
 
 // parseTextStyle decodes the result of [textStyle.String]. It returns the default style if text is invalid.
@@ -66,15 +55,7 @@ func parseTextStyle(text string) textStyle {
 		fields[i] = v
 	}
 	foreground, background, flags := fields[0], fields[1], fields[2]
-	return textStyle{
-		foreground: min(foreground, lastColor),
-		background: min(background, lastColor),
-		bold:       flags&flagBold != 0,
-		faint:      flags&flagFaint != 0,
-		italic:     flags&flagItalic != 0,
-		underline:  flags&flagUnderline != 0,
-		inverse:    flags&flagInverse != 0,
-	}
+	return textStyle{foreground: min(foreground, lastColor), background: min(background, lastColor), flags: flags}
 }
 
 // cssClasses returns the classes that show the style on a page. The color classes are numbered from 0.
@@ -86,16 +67,16 @@ func (s textStyle) cssClasses() string {
 	if s.background >= firstNormalColor {
 		classes = append(classes, "g"+strconv.Itoa(s.background-firstNormalColor))
 	}
-	addIf := func(on bool, class string) {
-		if on {
+	addIfSet := func(flag int, class string) {
+		if s.flags&flag != 0 {
 			classes = append(classes, class)
 		}
 	}
-	addIf(s.bold, "bo")
-	addIf(s.faint, "fa")
-	addIf(s.italic, "sl")
-	addIf(s.underline, "li")
-	addIf(s.inverse, "in")
+	addIfSet(flagBold, "bo")
+	addIfSet(flagFaint, "fa")
+	addIfSet(flagItalic, "sl")
+	addIfSet(flagUnderline, "li")
+	addIfSet(flagInverse, "in")
 	return strings.Join(classes, " ")
 }
 
@@ -180,23 +161,23 @@ func (s *textStyle) applyBasicSGRCode(code int) {
 	case code == 0:
 		*s = textStyle{}
 	case code == 1:
-		s.bold = true
+		s.flags |= flagBold
 	case code == 2:
-		s.faint = true
+		s.flags |= flagFaint
 	case code == 3:
-		s.italic = true
+		s.flags |= flagItalic
 	case code == 4:
-		s.underline = true
+		s.flags |= flagUnderline
 	case code == 7:
-		s.inverse = true
+		s.flags |= flagInverse
 	case code == 22:
-		s.bold, s.faint = false, false
+		s.flags &^= flagBold | flagFaint
 	case code == 23:
-		s.italic = false
+		s.flags &^= flagItalic
 	case code == 24:
-		s.underline = false
+		s.flags &^= flagUnderline
 	case code == 27:
-		s.inverse = false
+		s.flags &^= flagInverse
 	case code >= 30 && code <= 37:
 		s.foreground = firstNormalColor + code - 30
 	case code >= 90 && code <= 97:

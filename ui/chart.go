@@ -130,7 +130,7 @@ func (p *page) newJobStartsChart(m api.Minutes) jobStartsChart {
 	for i := range m.OK {
 		chart.Started += m.OK[i] + m.Failed[i] // OK counts every run that did not fail, even a killed one
 		chart.Failed += m.Failed[i]
-		chart.Killed += killedInMinute(m, i)
+		chart.Killed += m.Killed[i]
 		chart.Skipped += m.Skipped[i]
 		chart.Planned += m.Planned[i]
 	}
@@ -151,7 +151,7 @@ func drawStartsPerMinute(m api.Minutes) template.HTML {
 	paths := svgPaths{}
 	for i := range m.OK {
 		x := float64(i) + .5 // the middle of the minute
-		killed := killedInMinute(m, i)
+		killed := m.Killed[i]
 		ok := m.OK[i] - killed // the API's OK count includes killed runs
 
 		// Successful and planned starts rise from the baseline.
@@ -200,11 +200,4 @@ func (p svgPaths) addBarUp(class string, x, height float64) {
 func (p svgPaths) addBarDown(class string, x, top, height float64) (bottom float64) {
 	p.add(class, "M%.1f %.1fv%.1f", x, top, height)
 	return top + height
-}
-
-func killedInMinute(m api.Minutes, minute int) int {
-	if m.Killed == nil { // the field is optional
-		return 0
-	}
-	return m.Killed[minute]
 }

@@ -207,12 +207,8 @@ func (p *page) searchHitsForPattern(ctx context.Context, pattern string) (hits [
 	return hits
 }
 
-// countWildcardMatches returns how many names match a wildcard pattern such as "db-*". It returns 0 if pattern has no
-// wildcards.
+// countWildcardMatches returns how many names match a wildcard pattern such as "db-*".
 func countWildcardMatches(pattern string, names []string) (n int) {
-	if !saltpeter.IsPattern(pattern) {
-		return 0
-	}
 	for _, name := range names {
 		if saltpeter.MatchPattern(pattern, name) {
 			n++
@@ -222,7 +218,7 @@ func countWildcardMatches(pattern string, names []string) (n int) {
 }
 
 func (p *page) describeRun(r *api.RunSummary) string {
-	at := formatTime(r.Started.Time().In(p.zone), p.now)
+	at := p.timeText(r.Started)
 	switch r.State {
 	case saltpeter.StartPlanned:
 		return "planned for " + at

@@ -90,7 +90,7 @@ func (p *page) drawRunBar(b *strings.Builder, x int, s *startWithRetries, longes
 		top = barBaseline - height
 	}
 
-	started := formatTime(s.Started.Time().In(p.zone), p.now)
+	started := p.timeText(s.Started)
 	title := fmt.Sprintf("%s: %s, %s", started, stateLabel(s.State), formatDuration(elapsed))
 	if class == "run" {
 		title = started + ": running"
@@ -110,7 +110,7 @@ func (p *page) drawSkippedBar(b *strings.Builder, x int, s *startWithRetries) {
 
 func (p *page) drawPlannedBar(b *strings.Builder, x int, at api.Time, height float64) {
 	b.WriteString(`<g class="plan">`)
-	drawTooltip(b, x, "planned "+formatTime(at.Time().In(p.zone), p.now))
+	drawTooltip(b, x, "planned "+p.timeText(at))
 	fmt.Fprintf(b, `<rect x="%d" y="%.1f" width="14" height="%.1f"/></g>`, x+5, barBaseline-height, height)
 }
 

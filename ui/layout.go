@@ -44,7 +44,7 @@ func (p *page) Notice() *noticeBanner {
 			"Running commands continue, and their results are kept. " +
 			"This page shows the last state that " + frame.Node + " knows"
 		if frame.LeaderLost != 0 {
-			text += ", as of " + formatTime(frame.LeaderLost.Time().In(p.zone), p.now)
+			text += ", as of " + p.timeText(frame.LeaderLost)
 		}
 		return &noticeBanner{Class: "bad", Label: "No leader", Text: text + "."}
 	case frame.Banner != "": // Banner is set only while authentication is off

@@ -16,6 +16,7 @@ import (
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api/server"
 	"github.com/syscollective/saltpeter/api/summary"
+	"github.com/syscollective/saltpeter/internal/sleep"
 )
 
 // Open pages stay up to date through server-sent events. Each browser has one stream for all its tabs, with two events:
@@ -226,11 +227,7 @@ func (s *liveStream) flush() bool {
 // waitForEvents blocks until there may be something to send. It reports whether the stream should continue.
 func (s *liveStream) waitForEvents(r *http.Request) bool {
 	// Always pause first, to limit the rate of events.
-	pause := time.NewTimer(minChunkInterval)
-	defer pause.Stop()
-	select {
-	case <-pause.C:
-	case <-r.Context().Done():
+	if !sleep.For(r.Context(), minChunkInterval) {
 		return false
 	}
 

@@ -60,7 +60,7 @@ func (p *page) summarizeMaintenance(active []api.WindowDetail, known namesByScop
 	// The headline names the broadest window, and the subheading counts the others.
 	headline = capitalize(p.MaintenanceScopeText(broadest.Window)) + " is in maintenance"
 	if broadest.Until != 0 {
-		headline += " until " + formatTime(broadest.Until.Time().In(p.zone), p.now)
+		headline += " until " + p.timeText(broadest.Until)
 	}
 	var sentences []string
 	if others != "" {

@@ -97,7 +97,7 @@ func (p *page) explainMissingLeader(data *overviewData) {
 	p.Title = "No leader"
 	data.Headline = "No job can start"
 	if lost := p.Frame.LeaderLost; lost != 0 {
-		data.Headline = "No job has started since " + formatTime(lost.Time().In(p.zone), p.now)
+		data.Headline = "No job has started since " + p.timeText(lost)
 	}
 	data.NoLeaderText = "There is no leader. When enough nodes are back, jobs that have just missed a start run " +
 		"at once; the others wait for their next scheduled time."

@@ -13,6 +13,9 @@ import (
 // TimeOfDay returns the current time in the user's time zone, such as "15:04:05".
 func (p *page) TimeOfDay() string { return p.now.Format("15:04:05") }
 
+// timeText formats t in the user's time zone, with its day unless that is today.
+func (p *page) timeText(t api.Time) string { return formatTime(t.Time().In(p.zone), p.now) }
+
 // TimeRange formats the period from first to last, such as "Mon 03:00 to 04:30". If both times would look the same, it
 // returns just one.
 func (p *page) TimeRange(first, last api.Time) string {
@@ -46,7 +49,7 @@ func (p *page) TimeWithRelative(t api.Time) template.HTML {
 
 // ShortTime returns an HTML time element that shows t in a short form, such as "Wed 03:00".
 func (p *page) ShortTime(t api.Time) template.HTML {
-	element := `<time datetime="` + formatTimestamp(t) + `">` + formatTime(t.Time().In(p.zone), p.now) + `</time>`
+	element := `<time datetime="` + formatTimestamp(t) + `">` + p.timeText(t) + `</time>`
 	return template.HTML(element) //nolint:gosec // no user input
 }
 

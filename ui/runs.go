@@ -139,17 +139,16 @@ func (r *runListData) listRuns(p *page, search summary.Search) {
 	if isLaterPage || filtersByState {
 		return
 	}
-	p.state.View.Unfinished(func(run *saltpeter.Run) bool {
+	for run := range p.state.View.Unfinished {
 		if !search.MatchesRun(p.state.View, run) {
-			return true
+			continue
 		}
 		if len(r.Running) == maxListedRunning {
 			r.HasMoreRunning = true
-			return false
+			return
 		}
 		r.Running = append(r.Running, summary.RunOf(run))
-		return true
-	})
+	}
 }
 
 // fillHeadlineAndLinks sets the headline, notes and links that surround the search results on the Runs page.

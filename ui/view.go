@@ -37,13 +37,7 @@ func (u *UI) cachedPageHandler(build pageBuilder) http.Handler {
 	handle := func(w http.ResponseWriter, r *http.Request, pageReq *server.PageRequest) error {
 		p := newPage(r, pageReq)
 		v, err := u.renderCached(p, build)
-		if r.Context().Err() != nil {
-			return nil //nolint:nilerr // the browser has disconnected
-		}
-		if err != nil {
-			return err
-		}
-		return u.sendFragmentOrFullPage(w, r, p, v)
+		return u.sendRenderResult(w, r, p, v, err)
 	}
 	return u.requirePermission(server.NeedRead, handle)
 }
@@ -85,20 +79,20 @@ func (u *UI) uncachedPageHandler(build pageBuilder) http.Handler {
 			return nil
 		}
 		v, err := p.renderUncached(build)
-		if r.Context().Err() != nil {
-			return nil //nolint:nilerr // the browser has disconnected
-		}
-		if err != nil {
-			return err
-		}
-		return u.sendFragmentOrFullPage(w, r, p, v)
+		return u.sendRenderResult(w, r, p, v, err)
 	}
 	return u.requirePermission(server.NeedRead, handle)
 }
 
-// sendFragmentOrFullPage sends v to the browser as a complete HTML document. If the request came from the script of an
-// open page, it sends only the HTML fragment.
-func (u *UI) sendFragmentOrFullPage(w http.ResponseWriter, r *http.Request, p *page, v *renderedView) error {
+// sendRenderResult sends v to the browser as a complete HTML document, or returns renderErr if rendering failed. If the
+// request came from the script of an open page, it sends only the HTML fragment.
+func (u *UI) sendRenderResult(w http.ResponseWriter, r *http.Request, p *page, v *renderedView, renderErr error) error {
+	if r.Context().Err() != nil {
+		return nil //nolint:nilerr // the browser has disconnected
+	}
+	if renderErr != nil {
+		return renderErr
+	}
 	if isJavaScriptRequest(r) {
 		u.sendPageFragment(w, r, v)
 		return nil
