@@ -125,12 +125,11 @@ func (s *legacyAPIService) killRuns(ctx context.Context, pageReq *server.PageReq
 	}
 
 	var runIDs []string
-	view.Unfinished(func(r *saltpeter.Run) bool {
+	for r := range view.Unfinished {
 		if r.Job == scope.job && (scope.runID == "" || r.ID == scope.runID) {
 			runIDs = append(runIDs, r.ID)
 		}
-		return true
-	})
+	}
 	if len(runIDs) == 0 {
 		return saltpeter.Errorf(saltpeter.CodeConflict, "job %q does not run", scope.job)
 	}

@@ -35,10 +35,9 @@ func (s *legacyAPIService) getActiveRuns(r *http.Request, _ *server.PageRequest)
 // listActiveRuns returns a JSON object that maps the ID of each unfinished run to its activeRun, newest first.
 func listActiveRuns(view summary.View) orderedObject {
 	out := orderedObject{}
-	view.Unfinished(func(r *saltpeter.Run) bool {
+	for r := range view.Unfinished {
 		out = append(out, orderedObjectEntry{key: r.ID, value: newActiveRun(r, unfinishedMachines(view, r))})
-		return true
-	})
+	}
 	slices.Reverse(out)
 	return out
 }

@@ -69,8 +69,7 @@ func (s *legacyAPIService) buildJobState(view summary.View, j *saltpeter.JobStat
 	out := jobState{Group: j.Job.Group, Targets: []string{}, Results: map[string]machineResult{}}
 
 	next, hasNext := cronexpr.CompileCached(&j.Job.Schedule).Next(s.Now())
-	isPaused := j.Paused != nil && j.Paused.ActiveAt(s.Now().UnixMilli())
-	if hasNext && !isPaused {
+	if hasNext && !j.PausedAt(s.Now().UnixMilli()) {
 		out.Next = formatTime(next.UnixMilli())
 	}
 
