@@ -52,7 +52,7 @@ func (c *cli) clusterCommand() *cobra.Command {
 		Args:  argsInRange(0, "NODE"),
 		RunE:  c.clientRunE(c.transferLeader),
 	}
-	c.completeFirstArg(transfer, (*cli).nodeNames)
+	c.completeFirstArg(transfer, nodeNames)
 
 	cmd.AddCommand(status, members, health, c.clusterInitCommand(), moved, transfer)
 	cmd.AddCommand(c.clusterRemoveCommand(), c.clusterLeaveCommand(), c.recoverCommand())
@@ -89,7 +89,7 @@ func (c *cli) clusterRemoveCommand() *cobra.Command {
 		}),
 	}
 	cmd.Flags().BoolVar(&force, "force", false, forceRemovalUsage)
-	return c.completeFirstArg(cmd, (*cli).nodeNames)
+	return c.completeFirstArg(cmd, nodeNames)
 }
 
 func (c *cli) clusterLeaveCommand() *cobra.Command {

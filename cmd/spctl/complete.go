@@ -16,9 +16,8 @@ import (
 // completionTimeout limits how long shell completion waits for a node.
 const completionTimeout = 2 * time.Second
 
-// completer returns the candidates for shell completion, such as the names of all jobs. Most completers are
-// method expressions, such as (*cli).jobNames.
-type completer func(c *cli, ctx context.Context, cl *client.Client) []string
+// completer returns the candidates for shell completion, such as the names of all jobs.
+type completer func(ctx context.Context, cl *client.Client) []string
 
 // completeFirstArg sets up shell completion for the first argument of cmd, and returns cmd.
 func (c *cli) completeFirstArg(cmd *cobra.Command, complete completer) *cobra.Command {
@@ -61,19 +60,15 @@ func (c *cli) runCompleter(ctx context.Context, complete completer) []string {
 	}
 	ctx, cancel := context.WithTimeout(ctx, completionTimeout)
 	defer cancel()
-	return complete(c, ctx, cl)
+	return complete(ctx, cl)
 }
 
 // fixedCompleter returns a completer that offers a fixed list of values.
 func fixedCompleter(list ...string) completer {
-	return func(*cli, context.Context, *client.Client) []string { return list }
+	return func(context.Context, *client.Client) []string { return list }
 }
 
-func (c *cli) jobNames(ctx context.Context, cl *client.Client) []string {
-	return allJobNames(ctx, cl)
-}
-
-func (c *cli) groupNames(ctx context.Context, cl *client.Client) []string {
+func groupNames(ctx context.Context, cl *client.Client) []string {
 	jobs, err := cl.Jobs(ctx, nil, allListItems)
 	groups := collectNames(jobs.Items, err, func(j *api.Job) string { return j.Group })
 	slices.Sort(groups)
@@ -83,17 +78,17 @@ func (c *cli) groupNames(ctx context.Context, cl *client.Client) []string {
 // maxRunSuggestions is how many of the newest runs shell completion offers.
 const maxRunSuggestions = 50
 
-func (c *cli) recentRunIDs(ctx context.Context, cl *client.Client) []string {
+func recentRunIDs(ctx context.Context, cl *client.Client) []string {
 	return fetchRunIDs(ctx, cl, nil)
 }
 
-func (c *cli) unfinishedRunIDs(ctx context.Context, cl *client.Client) []string {
+func unfinishedRunIDs(ctx context.Context, cl *client.Client) []string {
 	return fetchRunIDs(ctx, cl, url.Values{"state": {"unfinished"}})
 }
 
 // jobNamesAndRunIDs returns the shell completion candidates for an argument that is either a job name or a run ID.
-func (c *cli) jobNamesAndRunIDs(ctx context.Context, cl *client.Client) []string {
-	return append(c.jobNames(ctx, cl), fetchRunIDs(ctx, cl, nil)...)
+func jobNamesAndRunIDs(ctx context.Context, cl *client.Client) []string {
+	return append(allJobNames(ctx, cl), recentRunIDs(ctx, cl)...)
 }
 
 func fetchRunIDs(ctx context.Context, cl *client.Client, query url.Values) []string {
@@ -101,23 +96,23 @@ func fetchRunIDs(ctx context.Context, cl *client.Client, query url.Values) []str
 	return collectNames(runs.Items, err, func(r *api.Run) string { return r.ID })
 }
 
-func (c *cli) machineNames(ctx context.Context, cl *client.Client) []string {
+func machineNames(ctx context.Context, cl *client.Client) []string {
 	machines, err := cl.Fleet(ctx)
 	return collectNames(machines.Items, err, func(m *api.FleetMachine) string { return m.Machine })
 }
 
-func (c *cli) nodeNames(ctx context.Context, cl *client.Client) []string {
+func nodeNames(ctx context.Context, cl *client.Client) []string {
 	cluster, err := cl.Cluster(ctx)
 	return collectNames(cluster.Value.Members, err, func(m *api.ClusterMember) string { return m.Name })
 }
 
-func (c *cli) tokenNames(ctx context.Context, cl *client.Client) []string {
+func tokenNames(ctx context.Context, cl *client.Client) []string {
 	const includeRevoked = false
 	tokens, err := cl.Tokens(ctx, includeRevoked)
 	return collectNames(tokens.Items, err, func(t *api.Token) string { return t.Name })
 }
 
-func (c *cli) channelNames(ctx context.Context, cl *client.Client) []string {
+func channelNames(ctx context.Context, cl *client.Client) []string {
 	resp, err := cl.Notifications(ctx)
 	return collectNames(resp.Value.Channels, err, func(ch *api.Channel) string { return ch.Name })
 }

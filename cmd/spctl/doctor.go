@@ -37,7 +37,7 @@ func (c *cli) doctorCommand() *cobra.Command {
 		},
 	}
 	cmd.Flags().BoolVar(&all, "all", false, "check every machine, and show only problems")
-	return c.completeFirstArg(cmd, (*cli).machineNames)
+	return c.completeFirstArg(cmd, machineNames)
 }
 
 func (c *cli) diagnoseMachines(ctx context.Context, cl *client.Client, machines []string) error {

@@ -68,7 +68,7 @@ func (c *cli) execCommand() *cobra.Command {
 	flags.StringVar(&opts.timeout, "timeout", "", "kill it after this time, such as 90, 90s or 5m (1h)")
 	flags.StringVar(&opts.body.Note, "note", "", "a note to store with the run")
 	flags.BoolVar(&opts.background, "background", false, "do not wait for it to finish")
-	flags.BoolVarP(&opts.yes, "yes", "y", false, "do not ask")
+	addYesFlag(cmd, &opts.yes)
 	return cmd
 }
 

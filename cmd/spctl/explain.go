@@ -80,7 +80,7 @@ func (c *cli) explainCommand() *cobra.Command {
 		"with --job: read the job from this directory instead of the active configuration")
 	flags.StringVar(&f.after, "after", "", "list times after this one, such as 2026-01-02T15:04:05Z (now)")
 	flags.IntVarP(&f.count, "n", "n", 5, "how many to list")
-	c.registerFlagCompletion(cmd, "job", (*cli).jobNames)
+	c.registerFlagCompletion(cmd, "job", allJobNames)
 	return cmd
 }
 

@@ -87,7 +87,7 @@ func (c *cli) jobsShowCommand() *cobra.Command {
 			})
 		}),
 	}
-	return c.completeFirstArg(cmd, (*cli).jobNames)
+	return c.completeFirstArg(cmd, allJobNames)
 }
 
 func (c *cli) showJob(j *api.Job, trend *api.Trend) {

@@ -39,8 +39,8 @@ func (c *cli) killCommand() *cobra.Command {
 		},
 	}
 	c.addMachineFlag(cmd, &machines)
-	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask")
-	return c.completeFirstArg(cmd, (*cli).killableIDs)
+	addYesFlag(cmd, &yes)
+	return c.completeFirstArg(cmd, killableIDs)
 }
 
 // killRunOrJob kills a run on the given machines, or on all machines if the list is empty. The name argument is either
@@ -217,14 +217,18 @@ func (c *cli) confirm(ctx context.Context, question string) error {
 	return silentExitError(exitConflict)
 }
 
+func addYesFlag(cmd *cobra.Command, yes *bool) {
+	cmd.Flags().BoolVarP(yes, "yes", "y", false, "do not ask")
+}
+
 func (c *cli) addGroupFlag(cmd *cobra.Command, group *string) {
 	cmd.Flags().StringVar(group, "group", "", "only the jobs of this group")
-	c.registerFlagCompletion(cmd, "group", (*cli).groupNames)
+	c.registerFlagCompletion(cmd, "group", groupNames)
 }
 
 func (c *cli) addMachineFlag(cmd *cobra.Command, machines *[]string) {
 	cmd.Flags().StringArrayVarP(machines, "machine", "m", nil, "only these machines, comma-separated or repeated")
-	c.registerFlagCompletion(cmd, "machine", (*cli).machineNames)
+	c.registerFlagCompletion(cmd, "machine", machineNames)
 }
 
 // parseMachineNames returns the machine names given with the -m flag. Each value of the flag can be a comma-separated

@@ -69,7 +69,7 @@ func (c *cli) logsCommand() *cobra.Command {
 	cmd.Flags().BoolVar(&f.failed, "failed", false, "only machines that failed")
 	cmd.Flags().IntVar(&f.tail, "tail", wholeOutput, "only this many lines from the end of each machine's output")
 	cmd.Flags().StringVar(&f.since, "since", "", "all runs of the job that started since: 2h, 22:00, yesterday 18:00")
-	return c.completeFirstArg(cmd, (*cli).jobNamesAndRunIDs)
+	return c.completeFirstArg(cmd, jobNamesAndRunIDs)
 }
 
 // showLogsSince prints the output of all of a job's runs in the period given by --since, oldest first.

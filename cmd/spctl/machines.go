@@ -49,7 +49,7 @@ func (c *cli) machinesCommand() *cobra.Command {
 	cmd.Flags().IntVar(&limit, "limit", 20, "how many machines to rank")
 	c.addRunFilterFlags(cmd, &f)
 	cmd.Flags().Lookup("since").Usage = sinceActiveUsage
-	return c.completeFirstArg(cmd, (*cli).machineNames)
+	return c.completeFirstArg(cmd, machineNames)
 }
 
 // rankFailingMachines prints up to limit machines on which runs have failed, the worst first. If text is not empty,

@@ -79,9 +79,9 @@ func (s *maintenanceScopeFlags) register(c *cli, cmd *cobra.Command) {
 	flags.StringArrayVar(&s.groups, "group", nil, "the jobs of groups: db,web or db*")
 	flags.StringArrayVar(&s.jobs, "job", nil, "jobs: backup,vacuum or backup*")
 	flags.StringArrayVarP(&s.machines, "machine", "m", nil, "machines, in all jobs: web-1,web-2 or web-*")
-	c.registerFlagCompletion(cmd, "group", (*cli).groupNames)
-	c.registerFlagCompletion(cmd, "job", (*cli).jobNames)
-	c.registerFlagCompletion(cmd, "machine", (*cli).machineNames)
+	c.registerFlagCompletion(cmd, "group", groupNames)
+	c.registerFlagCompletion(cmd, "job", allJobNames)
+	c.registerFlagCompletion(cmd, "machine", machineNames)
 }
 
 // parse returns what the maintenance window covers. scope is "all", "group", "job" or "machine", and name lists the

@@ -58,7 +58,7 @@ func (c *cli) maintenanceOnCommand() *cobra.Command {
 	cmd.Flags().StringVar(&f.until, "until", "", "when it ends")
 	cmd.Flags().BoolVar(&f.forever, "forever", false, "with no end time")
 	cmd.Flags().StringVar(&f.reason, "reason", "", "why")
-	cmd.Flags().BoolVarP(&f.yes, "yes", "y", false, "do not ask")
+	addYesFlag(cmd, &f.yes)
 	return cmd
 }
 

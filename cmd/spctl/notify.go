@@ -29,7 +29,7 @@ func (c *cli) notifyCommand() *cobra.Command {
 		Short: "Send a test message from every node, since any node can become the leader",
 		Args:  exactArgs("CHANNEL"),
 		RunE:  c.clientRunE(c.testChannel),
-	}, (*cli).channelNames))
+	}, channelNames))
 	return cmd
 }
 

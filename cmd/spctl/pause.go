@@ -33,7 +33,7 @@ func (c *cli) pauseCommand() *cobra.Command {
 	}
 	cmd.Flags().StringVar(&reason, "reason", "", "why")
 	cmd.Flags().StringVar(&durationText, "for", "", "for how long, such as 90s, 5m, 2h (until it is resumed)")
-	return c.completeFirstArg(cmd, (*cli).jobNames)
+	return c.completeFirstArg(cmd, allJobNames)
 }
 
 func (c *cli) resumeCommand() *cobra.Command {
@@ -52,7 +52,7 @@ func (c *cli) resumeCommand() *cobra.Command {
 				}
 			})
 		}),
-	}, (*cli).jobNames)
+	}, allJobNames)
 }
 
 // maintenancePeriodText says when a maintenance window or pause ends. If it has not begun yet, the text also says when

@@ -229,7 +229,7 @@ func (c *cli) plannedStartsCommand() *cobra.Command {
 		}),
 	}
 	c.addGroupFlag(cmd, &group)
-	return c.completeFirstArg(cmd, (*cli).jobNames)
+	return c.completeFirstArg(cmd, allJobNames)
 }
 
 func (c *cli) showPlannedStarts(starts []api.PlannedManualStart) {
@@ -243,8 +243,8 @@ func (c *cli) showPlannedStarts(starts []api.PlannedManualStart) {
 }
 
 // killableIDs returns the IDs of unfinished runs and planned starts, for the shell completion of "spctl kill".
-func (c *cli) killableIDs(ctx context.Context, cl *client.Client) []string {
+func killableIDs(ctx context.Context, cl *client.Client) []string {
 	starts, err := cl.PlannedStarts(ctx, nil)
 	planned := collectNames(starts.Items, err, func(p *api.PlannedManualStart) string { return p.ID })
-	return append(c.unfinishedRunIDs(ctx, cl), planned...)
+	return append(unfinishedRunIDs(ctx, cl), planned...)
 }

@@ -34,7 +34,7 @@ func (c *cli) recoverCommand() *cobra.Command {
 			return c.runSaltpeterRecover(cmd.Context(), args[0], options)
 		},
 	}
-	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask")
+	addYesFlag(cmd, &yes)
 	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "show what would be done, change nothing")
 	return cmd
 }

@@ -34,9 +34,9 @@ func (c *cli) addRunFilterFlags(cmd *cobra.Command, f *runFilterFlags) {
 	flags.StringVar(&f.cause, "cause", "",
 		"only runs with these causes, comma-separated: "+strings.Join(api.CauseWords(), ", "))
 	flags.StringVar(&f.person, "person", "", "only runs that this person started or killed")
-	c.registerFlagCompletion(cmd, "machine", (*cli).machineNames)
-	c.registerFlagCompletion(cmd, "group", (*cli).groupNames)
-	c.registerFlagCompletion(cmd, "job", (*cli).jobNames)
+	c.registerFlagCompletion(cmd, "machine", machineNames)
+	c.registerFlagCompletion(cmd, "group", groupNames)
+	c.registerFlagCompletion(cmd, "job", allJobNames)
 	c.registerFlagCompletion(cmd, "state", fixedCompleter(states...))
 	c.registerFlagCompletion(cmd, "outcome", fixedCompleter(outcomes...))
 	c.registerFlagCompletion(cmd, "cause", fixedCompleter(api.CauseWords()...))

@@ -48,7 +48,7 @@ func (c *cli) runsCommand() *cobra.Command {
 	cmd.Flags().IntVar(&limit, "limit", 20, "maximum number to list")
 	cmd.Flags().StringVar(&cursor, "cursor", "", "continue a list from its next_cursor")
 	cmd.AddCommand(c.runsShowCommand(), c.runsMachinesCommand())
-	return c.completeFirstArg(cmd, (*cli).jobNames)
+	return c.completeFirstArg(cmd, allJobNames)
 }
 
 func (c *cli) listRuns(ctx context.Context, cl *client.Client, query url.Values, limit int) error {

@@ -25,7 +25,7 @@ func (c *cli) runsMachinesCommand() *cobra.Command {
 		}),
 	}
 	cmd.Flags().StringVar(&state, "state", "", "only these states, comma-separated, such as failed,lost or unfinished")
-	return c.completeFirstArg(cmd, (*cli).recentRunIDs)
+	return c.completeFirstArg(cmd, recentRunIDs)
 }
 
 func (c *cli) showMachines(machines []api.Machine) {

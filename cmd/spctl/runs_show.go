@@ -29,7 +29,7 @@ func (c *cli) runsShowCommand() *cobra.Command {
 			return c.showRunOrPlannedStart(ctx, cl, args[0])
 		}),
 	}
-	return c.completeFirstArg(cmd, (*cli).recentRunIDs)
+	return c.completeFirstArg(cmd, recentRunIDs)
 }
 
 func (c *cli) showRunOrPlannedStart(ctx context.Context, cl *client.Client, id string) error {

@@ -50,7 +50,7 @@ func (c *cli) statesCommand() *cobra.Command {
 	flags.IntVar(&f.limit, "limit", defaultStatesLimit, "how many states; 0 for all")
 	flags.StringVar(&f.cursor, "cursor", "", "continue with the runs that an earlier call did not reach")
 	c.registerFlagCompletion(cmd, "result", fixedCompleter(api.SaltStateResults()...))
-	c.registerFlagCompletion(cmd, "run", (*cli).recentRunIDs)
+	c.registerFlagCompletion(cmd, "run", recentRunIDs)
 	return cmd
 }
 

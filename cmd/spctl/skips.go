@@ -36,7 +36,7 @@ func (c *cli) skipsCommand() *cobra.Command {
 	cmd.Flags().StringVar(&since, "since", "", "only since then: 2h, 22:00, yesterday 18:00")
 	cmd.Flags().StringVar(&until, "until", "", "only before")
 	c.addGroupFlag(cmd, &group)
-	return c.completeFirstArg(cmd, (*cli).jobNames)
+	return c.completeFirstArg(cmd, allJobNames)
 }
 
 // listSkips prints the times when jobs were due but were skipped, within the given period. The job and group arguments

@@ -52,7 +52,7 @@ func (c *cli) snapshotRestoreCommand() *cobra.Command {
 			return c.restoreBackup(ctx, cl, f, checked.about, flags)
 		},
 	}
-	cmd.Flags().BoolVarP(&flags.yes, "yes", "y", false, "do not ask")
+	addYesFlag(cmd, &flags.yes)
 	cmd.Flags().BoolVar(&flags.dryRun, "dry-run", false,
 		"check the file against the cluster, and show what would be done")
 	cmd.Flags().BoolVar(&flags.foreign, "foreign", false,

@@ -52,11 +52,11 @@ func (c *cli) startCommand() *cobra.Command {
 	cmd.Flags().StringVar(&f.at, "at", "", "plan the start for this time, such as 02:00")
 	cmd.Flags().BoolVar(&f.rerun.failing, "failed", false, "only the machines on which the job is failing")
 	cmd.Flags().StringVar(&f.rerun.runID, "failed-of", "", "only the machines that failed in this run")
-	c.registerFlagCompletion(cmd, "failed-of", (*cli).recentRunIDs)
-	cmd.Flags().BoolVarP(&f.yes, "yes", "y", false, "do not ask")
+	c.registerFlagCompletion(cmd, "failed-of", recentRunIDs)
+	addYesFlag(cmd, &f.yes)
 	cmd.Flags().StringVar(&f.note, "note", "", "a note to store with the run")
 	cmd.Flags().StringVar(&f.idempotencyKey, "idempotency-key", "", "the same key gives the same run for 24 hours")
-	return c.completeFirstArg(cmd, (*cli).jobNames)
+	return c.completeFirstArg(cmd, allJobNames)
 }
 
 // parseStartRequest builds a request from the command line of spctl start. It also returns the time given with --at,

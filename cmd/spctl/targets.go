@@ -29,7 +29,7 @@ func (c *cli) targetsCommand() *cobra.Command {
 		}),
 	}
 	cmd.Flags().BoolVar(&ping, "ping", false, "check which machines are up")
-	return c.completeFirstArg(cmd, (*cli).jobNames)
+	return c.completeFirstArg(cmd, allJobNames)
 }
 
 func (c *cli) showTargets(t *api.JobTargets) {

@@ -152,7 +152,7 @@ func (c *cli) tokenRevokeCommand() *cobra.Command {
 		},
 		RunE: c.clientRunE(c.revokeTokens),
 	}
-	return c.completeFirstArg(cmd, (*cli).tokenNames)
+	return c.completeFirstArg(cmd, tokenNames)
 }
 
 func (c *cli) revokeTokens(ctx context.Context, cl *client.Client, names []string) error {

@@ -26,7 +26,7 @@ func (c *cli) whyCommand() *cobra.Command {
 		}),
 	}
 	cmd.Flags().StringVar(&at, "at", "", "when it was due: 02:00, yesterday 02:00, 2026-12-24 02:00; or a day")
-	return c.completeFirstArg(cmd, (*cli).jobNames)
+	return c.completeFirstArg(cmd, allJobNames)
 }
 
 // jobDiagnosis is the output of "spctl why". It holds what is known about one start of a job: the last start, or the
