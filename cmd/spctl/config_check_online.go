@@ -62,7 +62,7 @@ func (c *cli) checkTargets(ctx context.Context, result *config.Result) error {
 
 	slices.Sort(masterErrors)
 	for _, message := range slices.Compact(masterErrors) {
-		c.stderr("%s %s\n", c.colorize(yellow, "!"), printable(message))
+		c.printLabeled(yellow, "!", message)
 	}
 	return nil
 }
@@ -173,8 +173,7 @@ func (c *cli) checkAgainstActiveConfig(ctx context.Context, dir string, result *
 	files, _ := config.ReadDir(dir) // any problems with reading are already in result
 	dryRun, err := c.sendConfigPush(ctx, api.ConfigPush{Files: toAPIConfigFiles(files), DryRun: true})
 	if err != nil {
-		c.stderr("%s can't tell whether these files delete history: %s\n",
-			c.colorize(yellow, "!"), printable(err.Error()))
+		c.printLabeled(yellow, "!", "can't tell whether these files delete history: "+err.Error())
 		return
 	}
 

@@ -121,7 +121,7 @@ func (c *cli) printErrorJSON(e *saltpeter.Error) {
 
 // printError writes e to standard error as text: first the message, then any detailed problems, and then the hint.
 func (c *cli) printError(e *saltpeter.Error) {
-	c.stderr("%s %s\n", c.colorize(red, "error:"), printable(e.Message))
+	c.printLabeled(red, "error:", e.Message)
 
 	for _, p := range e.Problems {
 		if p.Message == e.Message && p.Hint == e.Hint && p.Line == 0 {

@@ -47,12 +47,12 @@ func (c *cli) explainCommand() *cobra.Command {
 			// Warn about flags that have no effect. Using both --job and --expr is an error, further down.
 			hasScheduleFlags := f.ScheduleText != (cronexpr.ScheduleText{})
 			if f.job != "" && !f.hasExpr && hasScheduleFlags {
-				c.stderr("%s --timezone, --day-match, --every and --except are ignored with --job; "+
-					"to try a change, use --files DIR\n", c.colorize(yellow, "warning:"))
+				c.printLabeled(yellow, "warning:", "--timezone, --day-match, --every and --except are ignored "+
+					"with --job; to try a change, use --files DIR")
 			}
 			if f.job == "" && f.hasExpr && f.filesDir != "" {
-				c.stderr("%s --files is ignored with --expr; to explain a job in these files, use --job JOB\n",
-					c.colorize(yellow, "warning:"))
+				c.printLabeled(yellow, "warning:",
+					"--files is ignored with --expr; to explain a job in these files, use --job JOB")
 			}
 			switch {
 			case f.job == "":
@@ -122,8 +122,8 @@ func (c *cli) loadJobToExplain(dir, name string) (*saltpeter.Job, error) {
 		return nil, saltpeter.Errorf(saltpeter.CodeConfig, "can't explain %s: %s has %s", name, dir, errorCount)
 	}
 	if len(errs) > 0 {
-		c.stderr("%s these files can't be activated because of %s elsewhere; see: %s\n",
-			c.colorize(yellow, "warning:"), errorCount, commandHint("config check", dir))
+		c.printLabeled(yellow, "warning:",
+			"these files can't be activated because of "+errorCount+" elsewhere; see: "+commandHint("config check", dir))
 	}
 	return result.Jobs[i], nil
 }

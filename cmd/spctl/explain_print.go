@@ -17,7 +17,7 @@ import (
 // backup".
 func (c *cli) showExplanation(explanation *cronexpr.Explanation, zoneName string, triggers []string) error {
 	for _, w := range explanation.Warnings {
-		c.stderr("%s %s\n", c.colorize(yellow, "warning:"), printable(w))
+		c.printLabeled(yellow, "warning:", w)
 	}
 	if explanation.Never && len(triggers) > 0 {
 		c.stdout("it has no scheduled time, and starts after %s\n", printable(strings.Join(triggers, ", and after ")))
@@ -129,7 +129,7 @@ func describeTriggers(afterSuccessOf []string, afterFailureOf string) (triggers 
 // that only sets spctl's exit code.
 func (c *cli) printExprErrors(expr string, errs cronexpr.Errors) error {
 	for _, e := range errs {
-		c.stderr("%s %s: %s\n", c.colorize(red, "error:"), e.Field, printable(e.Msg))
+		c.printLabeled(red, "error:", e.Field+": "+e.Msg)
 
 		isAboutOtherFlag := slices.Contains([]string{"timezone", "every", "except"}, e.Field)
 		start, end := e.Offset, e.Offset+e.Len

@@ -79,15 +79,14 @@ func (c *cli) printFilterNotes(notes *api.FilterNotes) {
 		return
 	}
 	for _, u := range notes.Unknown {
-		c.stderr("%s %s\n", c.colorize(yellow, "!"),
-			printable(joinNonEmpty("; ", u.Message, suggest.FormatDidYouMean(u.Suggestions))))
+		c.printLabeled(yellow, "!", joinNonEmpty("; ", u.Message, suggest.FormatDidYouMean(u.Suggestions)))
 	}
 	for _, job := range notes.RemovedJobs {
 		c.stderrUnlessQuiet("job %s was removed; its runs are kept\n", printable(job))
 	}
 	if notes.OtherFailures {
-		c.stderr("%s other runs were killed, could not start or had no machines: use --state %s\n",
-			c.colorize(yellow, "!"), api.StateUnsuccessful)
+		c.printLabeled(yellow, "!",
+			"other runs were killed, could not start or had no machines: use --state "+api.StateUnsuccessful)
 	}
 	if !notes.NothingDeleted {
 		c.warnIfHistoryIncomplete(notes.HistoryFrom, notes.ShorterJobs)

@@ -116,12 +116,12 @@ func (c *cli) printImportNotes(notes []crontab.Note) (omitted int) {
 	for _, n := range notes {
 		if n.Skipped {
 			omitted++
-			c.stderr("%s %s\n", c.colorize(red, "left out:"), printable(n.String()))
+			c.printLabeled(red, "left out:", n.String())
 		}
 	}
 	for _, n := range notes {
 		if !n.Skipped {
-			c.stderr("%s %s\n", c.colorize(yellow, "note:"), printable(n.String()))
+			c.printLabeled(yellow, "note:", n.String())
 		}
 	}
 	return omitted

@@ -230,15 +230,15 @@ func (c *cli) reportCrontabImport(sources []crontab.Source, jobs []crontab.Job, 
 		}
 	}
 	if withoutUser > 0 {
-		c.stderr("%s no user is set for %s: the jobs run as root unless you pass --user\n",
-			c.colorize(yellow, "note:"), units.FormatCount(withoutUser, "job"))
+		c.printLabeled(yellow, "note:",
+			"no user is set for "+units.FormatCount(withoutUser, "job")+": the jobs run as root unless you pass --user")
 	}
 
 	hasUninspectedHost := slices.ContainsFunc(sources, func(s crontab.Source) bool { return s.Host == nil })
 	if hasUninspectedHost && len(jobs) > 0 {
 		const note = "cron also gave jobs the variables in /etc/environment and the limits in " +
 			"/etc/security/limits.conf; to keep them, see: spctl help crontabs"
-		c.stderr("%s %s\n", c.colorize(yellow, "note:"), note)
+		c.printLabeled(yellow, "note:", note)
 	}
 
 	omittedFiles := 0

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"os/exec"
 	"slices"
 	"strings"
@@ -107,7 +108,7 @@ func compoundExpression(targets string) string {
 // what was imported, such as "crontabs".
 func (c *cli) reportUnresponsiveMinions(f *importFlags, kind string) {
 	if len(f.unresponsive) > 0 {
-		c.stderr("%s the %s of %s, which did not answer: %s\n", c.colorize(red, "left out:"), kind,
-			units.FormatCount(len(f.unresponsive), "minion"), printable(strings.Join(f.unresponsive, ", ")))
+		c.printLabeled(red, "left out:", fmt.Sprintf("the %s of %s, which did not answer: %s",
+			kind, units.FormatCount(len(f.unresponsive), "minion"), strings.Join(f.unresponsive, ", ")))
 	}
 }

@@ -52,16 +52,7 @@ func describeInvalidConfig(ctx context.Context, cl *client.Client, job string) [
 // warnAboutInvalidConfig warns if the node's configuration files have errors, which keep recent edits from becoming
 // active. It quotes one error, preferably about the given job.
 func (c *cli) warnAboutInvalidConfig(ctx context.Context, cl *client.Client, job string) {
-	for _, line := range describeInvalidConfig(ctx, cl, job) {
-		c.warn(line)
-	}
-}
-
-// printJobWarnings prints the warnings that the node found in a job's definition.
-func (c *cli) printJobWarnings(ctx context.Context, cl *client.Client, job string) {
-	for _, line := range describeJobWarnings(ctx, cl, job) {
-		c.warn(line)
-	}
+	c.warn(describeInvalidConfig(ctx, cl, job)...)
 }
 
 // describeJobWarnings returns one line for each warning that the node found in a job's definition.

@@ -184,6 +184,6 @@ func (c *cli) printRemainingMaintenance(ctx context.Context, cl *client.Client, 
 		}
 	}
 	for _, line := range c.maintenanceLines(remaining) {
-		c.stderr("%s still applies: %s\n", c.colorize(yellow, "!"), printable(line))
+		c.printLabeled(yellow, "!", "still applies: "+line)
 	}
 }

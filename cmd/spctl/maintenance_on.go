@@ -141,8 +141,8 @@ func (c *cli) showMaintenanceBegun(scope, name string, m *api.Maintenance) {
 	for i := range m.Shortened {
 		old := &m.Shortened[i]
 		origin := joinNonEmpty(": ", old.Actor+" had set "+c.maintenancePeriodText(old), old.Reason)
-		c.stderr("%s this shortens the maintenance for %s, which %s\n",
-			c.colorize(yellow, "!"), describeScope(old.Scope, old.Name), printable(origin))
+		c.printLabeled(yellow, "!",
+			"this shortens the maintenance for "+describeScope(old.Scope, old.Name)+", which "+origin)
 	}
 	c.printMaintenanceImpact(scope, m)
 }
@@ -185,6 +185,6 @@ func (c *cli) printMaintenanceImpact(scope string, m *api.Maintenance) {
 	}
 
 	for _, w := range m.Warnings {
-		c.stderr("%s %s\n", c.colorize(yellow, "!"), printable(w))
+		c.printLabeled(yellow, "!", w)
 	}
 }

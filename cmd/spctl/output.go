@@ -75,9 +75,16 @@ func (c *cli) printWarnings(warnings ...string) {
 	}
 }
 
-// warn prints a warning to standard error.
-func (c *cli) warn(text string) {
-	c.stderr("%s\n", c.colorize(yellow, strings.TrimSuffix(c.wrapAdvice("! "+printable(text)), "\n")))
+// warn prints each warning to standard error.
+func (c *cli) warn(warnings ...string) {
+	for _, text := range warnings {
+		c.stderr("%s\n", c.colorize(yellow, strings.TrimSuffix(c.wrapAdvice("! "+printable(text)), "\n")))
+	}
+}
+
+// printLabeled prints one line to standard error: a colored label, such as "error:", followed by text.
+func (c *cli) printLabeled(color, label, text string) {
+	c.stderr("%s %s\n", c.colorize(color, label), printable(text))
 }
 
 // printSecret writes a secret to standard output. If standard output is a regular file, it first makes the file

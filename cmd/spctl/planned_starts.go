@@ -96,7 +96,7 @@ func (c *cli) describePlannedStartState(p *api.PlannedManualStart) string {
 
 func (c *cli) printPlannedStartWarnings(p *api.PlannedManualStart) {
 	for _, warning := range p.Warnings {
-		c.stderr("%s %s\n", c.colorize(yellow, "!"), printable(warning))
+		c.printLabeled(yellow, "!", warning)
 	}
 }
 
@@ -157,8 +157,8 @@ func findSkippedPlannedStart(ctx context.Context, cl *client.Client, skip *api.J
 // won't stop them.
 func (c *cli) warnAboutPlannedStarts(ctx context.Context, cl *client.Client, job string) {
 	if count := countPlannedStarts(ctx, cl, job); count > 0 {
-		c.stderr("%s the pause doesn't stop its %s; see: %s\n",
-			c.colorize(yellow, "!"), units.FormatCount(count, "planned start"), commandHint("jobs planned", job))
+		c.printLabeled(yellow, "!", "the pause doesn't stop its "+units.FormatCount(count, "planned start")+
+			"; see: "+commandHint("jobs planned", job))
 	}
 }
 

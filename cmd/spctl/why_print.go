@@ -66,11 +66,17 @@ func (c *cli) printDiagnosis(ctx context.Context, cl *client.Client, diag *jobDi
 	}
 	lines = append(lines, chooseNextStep(ctx, cl, diag)...)
 
+	c.printLinesWithJobWarnings(ctx, cl, diag, lines)
+}
+
+// printLinesWithJobWarnings prints the lines of a diagnosis, followed by the warnings about its job.
+func (c *cli) printLinesWithJobWarnings(ctx context.Context, cl *client.Client, diag *jobDiagnosis, lines []string) {
 	for _, line := range lines {
 		c.stdout("%s", c.wrapAdvice(printable(line)))
 	}
+	j := &diag.Job
 	c.warnAboutInvalidConfig(ctx, cl, j.Name)
-	c.printJobWarnings(ctx, cl, j.Name)
+	c.warn(describeJobWarnings(ctx, cl, j.Name)...)
 	c.warnAboutOutdatedRuns(ctx, j.Name, diag.Run, diag.Blocker)
 	c.warnAboutMaintenance(*j)
 }

@@ -48,11 +48,6 @@ func (c *cli) diagnoseRemovedJob(ctx context.Context, cl *client.Client, newest 
 	if c.wantsJSONOrYAML() {
 		return c.printValue(diag)
 	}
-	for _, line := range lines {
-		c.stdout("%s", c.wrapAdvice(printable(line)))
-	}
-	c.warnAboutInvalidConfig(ctx, cl, newest.Job)
-	c.printJobWarnings(ctx, cl, newest.Job)
-	c.warnAboutOutdatedRuns(ctx, newest.Job, diag.Run)
+	c.printLinesWithJobWarnings(ctx, cl, &diag, lines)
 	return nil
 }
