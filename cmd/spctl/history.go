@@ -24,13 +24,14 @@ func fetchHistoryStart(ctx context.Context, cl *client.Client, job string) (api.
 	return counts.HistoryFrom, err
 }
 
-// timeFromQuery returns the RFC 3339 time in the named query parameter, or 0 if the parameter is missing.
-func timeFromQuery(query url.Values, name string) api.Time {
-	t, err := time.Parse(time.RFC3339, query.Get(name))
-	if err != nil {
-		return 0
+// fetchNewestRun returns the newest run of a job. The run is nil if there is none, or if the request fails.
+func fetchNewestRun(ctx context.Context, cl *client.Client, job string) (*api.Run, error) {
+	const limit = 1 // runs are listed newest first
+	runs, err := cl.Runs(ctx, url.Values{"job": {job}}, limit)
+	if err != nil || len(runs.Items) == 0 {
+		return nil, err
 	}
-	return api.TimeOf(t)
+	return &runs.Items[0], nil
 }
 
 // findRunOfInactiveJob returns the newest run of a job that is not in the active configuration, such as a removed job.
@@ -42,14 +43,10 @@ func findRunOfInactiveJob(ctx context.Context, cl *client.Client, job string, fi
 	if saltpeter.CodeOf(findErr) != saltpeter.CodeNotFound {
 		return nil
 	}
-	const limit = 1
-	runs, err := cl.Runs(ctx, url.Values{"job": {job}}, limit)
-	if err != nil || len(runs.Items) == 0 {
+	// Another job's run means that the node read the name as a pattern.
+	newest, _ := fetchNewestRun(ctx, cl, job)
+	if newest == nil || newest.Job != job {
 		return nil
-	}
-	newest := &runs.Items[0]
-	if newest.Job != job {
-		return nil // the node read the name as a pattern, which matched another job
 	}
 	return newest
 }

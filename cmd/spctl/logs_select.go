@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"net/url"
 	"slices"
 	"strings"
 
@@ -22,11 +21,9 @@ func (c *cli) findRunByIDOrJob(ctx context.Context, cl *client.Client, runOrJob 
 		return nil, runErr
 	}
 
-	const limit = 1 // runs are listed newest first
-	runs, listErr := cl.Runs(ctx, url.Values{"job": {runOrJob}}, limit)
-	if listErr == nil && len(runs.Items) > 0 {
-		c.stderr("newest run of %s: %s\n", printable(runOrJob), printable(runs.Items[0].ID))
-		return &runs.Items[0], nil
+	if newest, _ := fetchNewestRun(ctx, cl, runOrJob); newest != nil {
+		c.stderr("newest run of %s: %s\n", printable(runOrJob), printable(newest.ID))
+		return newest, nil
 	}
 
 	_, jobErr := cl.Job(ctx, runOrJob)

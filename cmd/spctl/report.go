@@ -7,6 +7,7 @@ import (
 	"net/url"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -73,8 +74,16 @@ type periodReport struct {
 
 // period returns the start and the end of the report's period. An end of 0 means now.
 func (p *periodReport) period() (since, until api.Time) {
-	span := url.Values{"since": {p.Since}, "until": {p.Until}}
-	return timeFromQuery(span, "since"), timeFromQuery(span, "until")
+	return parseTimestamp(p.Since), parseTimestamp(p.Until)
+}
+
+// parseTimestamp parses an RFC 3339 time. It returns 0 if text is empty or invalid.
+func parseTimestamp(text string) api.Time {
+	t, err := time.Parse(time.RFC3339, text)
+	if err != nil {
+		return 0
+	}
+	return api.TimeOf(t)
 }
 
 // hasSkipsOutsidePeriod reports whether the report's totals include any skipped starts from outside the report's

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"net/url"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -53,35 +54,20 @@ func (c *cli) runsCommand() *cobra.Command {
 
 func (c *cli) listRuns(ctx context.Context, cl *client.Client, query url.Values, limit int) error {
 	runs, err := cl.Runs(ctx, query, limit)
-	if err != nil {
-		return err
+	if err == nil && len(runs.Items) == 0 { // the job's name may be misspelled
+		err = checkJobFilter(ctx, cl, query.Get("job"))
 	}
-	if len(runs.Items) == 0 { // the job's name may be misspelled
-		if err := checkJobFilter(ctx, cl, query.Get("job")); err != nil {
-			return err
-		}
-	}
-	c.printFilterNotes(runs.Notes)
-	if c.wantsJSONOrYAML() {
-		return printRawList(c, runs)
-	}
-	c.showRuns(runs)
-	return nil
-}
 
-func (c *cli) showRuns(runs client.List[api.Run]) {
-	if len(runs.Items) == 0 {
-		c.stderrUnlessQuiet("no runs\n")
-		return
-	}
-	if runs.Items[0].Machine != nil { // the list is filtered by a single machine
-		c.printTable(c.machineRunsTable(runs.Items))
-	} else {
-		c.printTable(c.runsTable(runs.Items))
-	}
-	if runs.Next != "" {
-		c.stderrUnlessQuiet("there are more: --limit, or --cursor %s\n", runs.Next)
-	}
+	return printList(c, runs, err, "no runs", func(items []api.Run) {
+		t := c.runsTable(items)
+		if items[0].Machine != nil { // the list is filtered by a single machine
+			c.addMachineColumns(t, items)
+		}
+		c.printTable(t)
+		if runs.Next != "" {
+			c.stderrUnlessQuiet("there are more: --limit, or --cursor %s\n", runs.Next)
+		}
+	})
 }
 
 // runsTable returns a table of runs. Two columns show when a run was created: STARTED as a relative time, and BEGAN as
@@ -103,27 +89,18 @@ func (c *cli) runsTable(runs []api.Run) *table {
 	return t
 }
 
-// machineRunsTable returns a table of runs that also shows one machine's result in each run.
-func (c *cli) machineRunsTable(runs []api.Run) *table {
-	t := &table{
-		header: []string{
-			"RUN", "STARTED", "BY", "TOOK", "RESULT", "NOTE", "THIS MACHINE", "CODE", "TOOK HERE", "GROUP", "BEGAN",
-			"ENDED", "CAUSE", "ORIGIN",
-		},
-		wideColumns: 5,
-		optional:    []string{"BY", "TOOK", "NOTE", "TOOK HERE"},
-	}
+// addMachineColumns adds one machine's result in each run to t, which must be the runsTable of the same runs.
+func (c *cli) addMachineColumns(t *table, runs []api.Run) {
+	column := len(t.header) - t.wideColumns // after NOTE
+	t.header = slices.Insert(t.header, column, "THIS MACHINE", "CODE", "TOOK HERE")
+	t.optional = append(t.optional, "NOTE", "TOOK HERE")
+	t.wrapLastColumn = false
+
 	for i := range runs {
-		r := &runs[i]
-		m := r.Machine
-		if m == nil { // this page of the list came from an older node
-			m = &api.Machine{}
-		}
-		t.addRow(r.ID, c.relativeTime(r.Claimed), startedBy(r), c.formatRunDuration(r), c.runResultCell(r),
-			c.runNotesText(r), machineStateCell(m), formatOptional(m.Code, "%d"), c.formatElapsed(m.Started, m.Ended),
-			r.Group, c.formatTime(r.Claimed), c.formatTime(r.Ended), r.Cause, r.Origin)
+		m := cmp.Or(runs[i].Machine, &api.Machine{}) // a page of the list from an older node has no machine
+		cells := newRow(machineStateCell(m), formatOptional(m.Code, "%d"), c.formatElapsed(m.Started, m.Ended))
+		t.rows[i] = slices.Insert(t.rows[i], column, cells...)
 	}
-	return t
 }
 
 // runNotesText returns the text of the NOTE column for a run.

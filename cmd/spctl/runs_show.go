@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"net/url"
 	"slices"
 	"strings"
 	"time"
@@ -186,13 +185,12 @@ func (c *cli) withRunHint(ctx context.Context, cl *client.Client, runID string, 
 
 	// Suggest the job's newest run, or else similar job names.
 	job := guessJobName(ctx, cl, runID)
-	const maxRuns = 1 // runs are listed newest first
-	runs, listErr := cl.Runs(ctx, url.Values{"job": {job}}, maxRuns)
+	newest, listErr := fetchNewestRun(ctx, cl, job)
 	if listErr != nil {
 		return err
 	}
-	if len(runs.Items) > 0 {
-		return apiErr.WithHint("the newest run of %s is %s\nsee: %s", job, runs.Items[0].ID, commandHint("runs", job))
+	if newest != nil {
+		return apiErr.WithHint("the newest run of %s is %s\nsee: %s", job, newest.ID, commandHint("runs", job))
 	}
 	if _, jobErr := cl.Job(ctx, job); jobErr == nil {
 		return saltpeter.Errorf(saltpeter.CodeNotFound, "the history has no run of job %s", job).

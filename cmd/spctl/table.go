@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -27,21 +28,20 @@ type table struct {
 	optional []string
 }
 
-// addRow appends a row. An argument that is not a cell is formatted with fmt.Sprint. Empty cells are shown as "-".
-func (t *table) addRow(cells ...any) {
-	var row []cell
+// addRow appends a row, which it builds with newRow.
+func (t *table) addRow(cells ...any) { t.rows = append(t.rows, newRow(cells...)) }
+
+// newRow returns a table row. An argument that is not a cell is formatted with fmt.Sprint. Empty cells become "-".
+func newRow(cells ...any) (row []cell) {
 	for _, v := range cells {
 		item, ok := v.(cell)
 		if !ok {
 			item = cell{text: fmt.Sprint(v)}
 		}
-		item.text = printable(item.text)
-		if item.text == "" {
-			item.text = "-"
-		}
+		item.text = cmp.Or(printable(item.text), "-")
 		row = append(row, item)
 	}
-	t.rows = append(t.rows, row)
+	return row
 }
 
 // printTable writes t to standard output. On a terminal, it fits the table to the width, except with -o wide.

@@ -51,14 +51,9 @@ func findRunOrSkip(
 // findLastRunAndSkip returns the job's newest run. If a scheduled start was skipped after that run, it also returns the
 // newest such skip. Either result may be nil.
 func findLastRunAndSkip(ctx context.Context, cl *client.Client, job string) (*api.Run, *api.JobSkip, error) {
-	const limit = 1
-	runs, err := cl.Runs(ctx, url.Values{"job": {job}}, limit)
+	run, err := fetchNewestRun(ctx, cl, job)
 	if err != nil {
 		return nil, nil, err
-	}
-	var run *api.Run
-	if len(runs.Items) > 0 {
-		run = &runs.Items[0]
 	}
 
 	skip, err := findNewestSkip(ctx, cl, job, func(s *api.Skip) bool {
