@@ -59,7 +59,7 @@ func (c *cli) showHealthChecks(h *api.Health, locationHeader, hintSep string) {
 	c.printTable(t)
 }
 
-func levelCell(level string) cell {
-	colors := map[string]string{api.LevelOK: green, api.LevelWarn: yellow, api.LevelFail: red}
-	return cell{level, colors[level]}
-}
+// levelColors maps the level of a health check to its color.
+var levelColors = map[string]string{api.LevelOK: green, api.LevelWarn: yellow, api.LevelFail: red}
+
+func levelCell(level string) cell { return cell{level, levelColors[level]} }

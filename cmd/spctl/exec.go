@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"crypto/rand"
-	"errors"
 	"fmt"
 	"strings"
 
@@ -119,7 +118,7 @@ func (c *cli) execOnMachines(ctx context.Context, opts *execOptions) error {
 	defer cancel()
 	idempotencyKey := "spctl-" + rand.Text()
 	resp, err := cl.Exec(reqCtx, opts.body, idempotencyKey)
-	if e, ok := errors.AsType[*saltpeter.Error](err); ok && e.Code == saltpeter.CodeTimeout {
+	if e := errorWithCode(err, saltpeter.CodeTimeout); e != nil {
 		return e.WithHint("the run may or may not have started; see: spctl runs %s", saltpeter.ExecJob)
 	}
 	if err != nil {

@@ -150,3 +150,11 @@ func (c *cli) printError(e *saltpeter.Error) {
 func usageErrorf(format string, args ...any) *saltpeter.Error {
 	return saltpeter.Errorf(saltpeter.CodeInvalid, format, args...)
 }
+
+// errorWithCode returns the *saltpeter.Error in err if it has the given code, and otherwise nil.
+func errorWithCode(err error, code saltpeter.ErrorCode) *saltpeter.Error {
+	if e, ok := errors.AsType[*saltpeter.Error](err); ok && e.Code == code {
+		return e
+	}
+	return nil
+}

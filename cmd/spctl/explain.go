@@ -1,12 +1,10 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -122,8 +120,8 @@ func (c *cli) loadJobToExplain(dir, name string) (*saltpeter.Job, error) {
 		return nil, saltpeter.Errorf(saltpeter.CodeConfig, "can't explain %s: %s has %s", name, dir, errorCount)
 	}
 	if len(errs) > 0 {
-		c.printLabeled(yellow, "warning:",
-			"these files can't be activated because of "+errorCount+" elsewhere; see: "+commandHint("config check", dir))
+		c.printLabeled(yellow, "warning:", "these files can't be activated because of "+errorCount+
+			" elsewhere; see: "+commandHint("config check", dir))
 	}
 	return result.Jobs[i], nil
 }
@@ -131,11 +129,9 @@ func (c *cli) loadJobToExplain(dir, name string) (*saltpeter.Job, error) {
 // problemAffectsSchedule reports whether a configuration problem may make the job's schedule wrong. That is so if the
 // problem is in the job itself, or in a calendar of days that the job excludes.
 func problemAffectsSchedule(p saltpeter.Problem, job *saltpeter.Job) bool {
-	isUnder := func(path string) bool { return p.Path == path || strings.HasPrefix(p.Path, path+".") }
-
 	// Any problem in the job counts. For example, a job that is defined twice is still parsed, but may have the wrong
 	// schedule.
-	if isUnder(job.Name) {
+	if isProblemUnder(p, job.Name) {
 		return true
 	}
 
@@ -144,7 +140,7 @@ func problemAffectsSchedule(p saltpeter.Problem, job *saltpeter.Job) bool {
 	if p.Path == calendarsPath && len(calendars) > 0 {
 		return true
 	}
-	return slices.ContainsFunc(calendars, func(name string) bool { return isUnder(calendarsPath + "." + name) })
+	return slices.ContainsFunc(calendars, func(name string) bool { return isProblemUnder(p, calendarsPath+"."+name) })
 }
 
 // explainJob prints when a job is due, according to the cluster's active configuration.
@@ -208,9 +204,9 @@ func (f *explainFlags) parseAfterFlag(c *cli) (time.Time, error) {
 	if f.after == "" {
 		return now, nil
 	}
-	userZone := cmp.Or(c.zone.location, time.UTC)
+
 	for _, layout := range []string{time.RFC3339, time.DateOnly} {
-		if after, err := time.ParseInLocation(layout, f.after, userZone); err == nil {
+		if after, err := time.ParseInLocation(layout, f.after, c.userZone()); err == nil {
 			return after, nil
 		}
 	}

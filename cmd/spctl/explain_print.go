@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"time"
+	"unicode/utf8"
 
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
@@ -33,7 +34,7 @@ func (c *cli) showExplanation(explanation *cronexpr.Explanation, zoneName string
 		return saltpeter.Errorf(saltpeter.CodeConfig, "%w", err)
 	}
 	zoneName = cmp.Or(zoneName, "UTC")
-	userZone := cmp.Or(c.zone.location, time.UTC)
+	userZone := c.userZone()
 	zonesDiffer := slices.ContainsFunc(explanation.Next, func(at time.Time) bool {
 		return utcOffset(at, userZone) != utcOffset(at, jobZone)
 	})
@@ -135,8 +136,8 @@ func (c *cli) printExprErrors(expr string, errs cronexpr.Errors) error {
 		start, end := e.Offset, e.Offset+e.Len
 		isWithinExpr := start >= 0 && end <= len(expr)
 		if !isAboutOtherFlag && isWithinExpr && strings.TrimSpace(expr) != "" {
-			indent := strings.Repeat(" ", runeCount(expr[:start]))
-			underline := strings.Repeat("^", max(runeCount(expr[start:end]), 1))
+			indent := strings.Repeat(" ", utf8.RuneCountInString(expr[:start]))
+			underline := strings.Repeat("^", max(utf8.RuneCountInString(expr[start:end]), 1))
 			c.stderr("  %s\n  %s%s\n", printable(expr), indent, underline)
 		}
 
@@ -149,5 +150,3 @@ func (c *cli) printExprErrors(expr string, errs cronexpr.Errors) error {
 	}
 	return silentExitError(exitInvalidConfig)
 }
-
-func runeCount(s string) int { return len([]rune(s)) }

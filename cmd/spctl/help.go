@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -56,9 +57,7 @@ func (c *cli) showHelp(root *cobra.Command, args []string) error {
 
 	requested := strings.Join(args, "-")
 	topic := strings.ToLower(strings.TrimSuffix(requested, ".md"))
-	if newTopic, moved := movedTopics[topic]; moved {
-		topic = newTopic
-	}
+	topic = cmp.Or(movedTopics[topic], topic)
 
 	page, err := docs.Pages.ReadFile(topic + ".md")
 	isPage := err == nil

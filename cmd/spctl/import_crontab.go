@@ -78,11 +78,9 @@ func (c *cli) importCrontabs(im *crontabImportOptions, sources []crontab.Source)
 
 // readSources reads the crontabs named in args, or fetches them from the minions if --minions is given.
 func (im *crontabImportOptions) readSources(cmd *cobra.Command, args []string) ([]crontab.Source, error) {
-	if im.Zone != "" {
-		if _, err := cronexpr.LoadLocation(im.Zone); err != nil {
-			return nil, usageErrorf("--timezone %q is not a time zone", im.Zone).
-				WithHint("write a name such as Europe/Zurich")
-		}
+	if _, err := cronexpr.LoadLocation(im.Zone); err != nil {
+		return nil, usageErrorf("--timezone %q is not a time zone", im.Zone).
+			WithHint("write a name such as Europe/Zurich")
 	}
 	if !slices.Contains([]string{"", crontab.Debian, crontab.Cronie}, im.Cron) {
 		return nil, usageErrorf("--cron %q is not known", im.Cron).WithHint("allowed: debian, cronie")

@@ -69,9 +69,7 @@ func (f *importFlags) runSalt(ctx context.Context, result any, args ...string) (
 		return "", saltCommandError(err, strings.TrimSpace(stderr.String()))
 	}
 
-	if json.Valid(out) { // otherwise result stays empty, and the caller reports the output
-		_ = json.Unmarshal(out, result)
-	}
+	_ = json.Unmarshal(out, result) // if out is not JSON, result stays empty, and the caller reports the output
 	return strings.TrimSpace(string(out) + stderr.String()), nil
 }
 

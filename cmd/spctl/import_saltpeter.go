@@ -84,9 +84,7 @@ func (c *cli) classifyJobCompatibility(
 	// Assign each problem to its job, which may change the verdict.
 	otherProblems = []saltpeter.Problem{}
 	for _, p := range result.Problems {
-		i := slices.IndexFunc(jobs, func(j jobCompatibility) bool {
-			return p.Path == j.Name || strings.HasPrefix(p.Path, j.Name+".")
-		})
+		i := slices.IndexFunc(jobs, func(j jobCompatibility) bool { return isProblemUnder(p, j.Name) })
 		if i < 0 {
 			otherProblems = append(otherProblems, p)
 			continue

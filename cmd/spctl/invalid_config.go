@@ -27,8 +27,7 @@ func describeInvalidConfig(ctx context.Context, cl *client.Client, job string) [
 		return nil
 	}
 
-	// The job's paths are its name, and the keys below it, such as "backup.retry".
-	isAboutJob := func(p saltpeter.Problem) bool { return strings.HasPrefix(p.Path+".", job+".") }
+	isAboutJob := func(p saltpeter.Problem) bool { return isProblemUnder(p, job) }
 	problem := errs[0]
 	if i := slices.IndexFunc(errs, isAboutJob); i >= 0 {
 		problem = errs[i]
@@ -47,6 +46,11 @@ func describeInvalidConfig(ctx context.Context, cl *client.Client, job string) [
 		}
 	}
 	return lines
+}
+
+// isProblemUnder reports whether p is about the given path or a key below it, such as "backup.retry" for "backup".
+func isProblemUnder(p saltpeter.Problem, path string) bool {
+	return strings.HasPrefix(p.Path+".", path+".")
 }
 
 // warnAboutInvalidConfig warns if the node's configuration files have errors, which keep recent edits from becoming

@@ -47,7 +47,6 @@ func (c *cli) jobsCommand() *cobra.Command {
 		jobs, err := c.findJobs(ctx, cl, cmd, f)
 		return printList(c, jobs, err, emptyMessage, func(jobs []api.Job) {
 			c.showJobs(jobs)
-			const anyJob = ""
 			c.warnAboutInvalidConfig(ctx, cl, anyJob)
 			c.warnAboutMaintenance(jobs...)
 		})

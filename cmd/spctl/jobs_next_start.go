@@ -7,7 +7,7 @@ import (
 // nextRunCell returns a table cell that says when a job is due next, or why it has no next scheduled time.
 // j.Next is the next scheduled start, and j.NextPlanned is the next manual one. Each is 0 if there is none.
 func (c *cli) nextRunCell(j *api.Job) cell {
-	paused := j.Paused != nil && j.Paused.Active
+	paused := isPaused(j)
 	resumesBeforeNext := paused && j.Paused.Until != 0 && j.Paused.Until <= j.Next
 	switch {
 	case isNextStartManual(j):
@@ -28,7 +28,7 @@ func (c *cli) nextRunCell(j *api.Job) cell {
 // jobNextStartLine says when the job starts next, and whether a pause or maintenance affects it.
 func (c *cli) jobNextStartLine(j *api.Job) string {
 	line := c.nextRunCell(j).text
-	if j.Paused != nil && j.Paused.Active {
+	if isPaused(j) {
 		if line != "paused" { // the line shows a start that the pause doesn't prevent, such as a planned one
 			line += "; paused"
 		}
@@ -36,6 +36,9 @@ func (c *cli) jobNextStartLine(j *api.Job) string {
 	}
 	return joinNonEmpty("; ", line, describeMachineMaintenance(j))
 }
+
+// isPaused reports whether a pause of the job is active now.
+func isPaused(j *api.Job) bool { return j.Paused != nil && j.Paused.Active }
 
 // startsOnlyAfterOtherJobs reports whether a job has no scheduled times, but starts after other jobs.
 func startsOnlyAfterOtherJobs(j *api.Job) bool {

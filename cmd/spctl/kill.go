@@ -145,7 +145,7 @@ func (c *cli) killRun(ctx context.Context, cl *client.Client, run string, machin
 			c.stdoutUnlessQuiet("the planned start %s is canceled\n", printable(run))
 		case k.Killed == 0 && len(machines) > 0:
 			c.stdoutUnlessQuiet("nothing was killed: %s had already ended on %s\n",
-				printable(run), printable(units.JoinNames(machines, len(machines), maxNamesListed)))
+				printable(run), printable(joinNamesTruncated(machines, len(machines))))
 		case k.Killed == 0 && k.NoLongerAwaited > 0:
 			c.stdoutUnlessQuiet("%s had no command running\n", printable(run))
 		case k.Killed == 0: // the run had no machines yet, or was waiting for a retry
@@ -184,11 +184,7 @@ func (c *cli) confirmKill(ctx context.Context, cl *client.Client, run string, ma
 
 	count := len(machines)
 	if count == 0 { // the kill applies to every machine that has no result yet
-		for _, state := range saltpeter.TargetStates() {
-			if !state.Final() {
-				count += r.Counts[state.String()]
-			}
-		}
+		count = countUnfinishedMachines(r)
 	}
 	return c.confirm(ctx, fmt.Sprintf("Kill %s on %s?", printable(r.ID), units.FormatCount(count, "machine")))
 }

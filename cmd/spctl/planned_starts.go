@@ -197,7 +197,7 @@ func (c *cli) showPlannedStartsOfJob(starts []api.PlannedManualStart) {
 // withRemovedJobHint adds a hint to a "job not found" error. If the job was removed but still has planned starts, the
 // hint says how to list them. Otherwise it gives general help, such as similar job names.
 func withRemovedJobHint(ctx context.Context, cl *client.Client, job string, err error) error {
-	if e, ok := errors.AsType[*saltpeter.Error](err); ok && e.Code == saltpeter.CodeNotFound {
+	if e := errorWithCode(err, saltpeter.CodeNotFound); e != nil {
 		if count := countPlannedStarts(ctx, cl, job); count > 0 {
 			return e.WithHint("it was removed, but still has %s; see: %s",
 				units.FormatCount(count, "planned start"), commandHint("jobs planned", job))

@@ -3,7 +3,6 @@ package main
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -171,8 +170,8 @@ func stateCountsLine(r *api.Run) string {
 
 // withRunHint adds advice to a "run not found" error. It returns other errors unchanged.
 func (c *cli) withRunHint(ctx context.Context, cl *client.Client, runID string, err error) error {
-	apiErr, ok := errors.AsType[*saltpeter.Error](err)
-	if !ok || apiErr.Code != saltpeter.CodeNotFound {
+	apiErr := errorWithCode(err, saltpeter.CodeNotFound)
+	if apiErr == nil {
 		return err
 	}
 	if _, runErr := cl.Run(ctx, runID); runErr == nil {

@@ -150,7 +150,7 @@ func (c *cli) startRun(ctx context.Context, req client.Start, follow bool) error
 	reqCtx, cancel := c.requestContext(ctx)
 	defer cancel()
 	resp, err := cl.Start(reqCtx, req)
-	if e, ok := errors.AsType[*saltpeter.Error](err); ok && e.Code == saltpeter.CodeTimeout {
+	if e := errorWithCode(err, saltpeter.CodeTimeout); e != nil {
 		return e.WithHint(
 			"the run may or may not have started; this command retries without starting a second run:\n%s",
 			idempotentStartCommandLine(req))

@@ -3,7 +3,6 @@ package main
 import (
 	"cmp"
 	"context"
-	"errors"
 	"net/url"
 	"slices"
 
@@ -48,7 +47,7 @@ func (c *cli) selectRerunMachines(ctx context.Context, f rerunFlags, req *client
 // selectFailingMachines limits a start request to the machines on which the job has failed and not succeeded since.
 func (c *cli) selectFailingMachines(ctx context.Context, cl *client.Client, req *client.Start) error {
 	resp, err := cl.FailingMachines(ctx, req.Job)
-	if e, ok := errors.AsType[*saltpeter.Error](err); ok && e.Code == saltpeter.CodeConflict {
+	if e := errorWithCode(err, saltpeter.CodeConflict); e != nil {
 		// The job is not failing.
 		return e.WithHint("for a run that was killed or awaits its retry, use --failed-of RUN; see: %s",
 			commandHint("why", req.Job))

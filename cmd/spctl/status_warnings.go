@@ -87,8 +87,7 @@ func (w *statusWarnings) addCertificateProblem(cert *api.Certificate) {
 	if cert == nil || cert.Level == "" {
 		return
 	}
-	colors := map[string]string{api.LevelWarn: yellow, api.LevelFail: red}
-	w.addf(colors[cert.Level], "API: %s (%s)", cert.Problem, api.CertificateHint)
+	w.addf(levelColors[cert.Level], "API: %s (%s)", cert.Problem, api.CertificateHint)
 }
 
 // addDeliveryProblems warns about events, notifications and heartbeats that the cluster could not deliver.

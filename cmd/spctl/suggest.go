@@ -3,7 +3,6 @@ package main
 import (
 	"cmp"
 	"context"
-	"errors"
 	"slices"
 	"strings"
 
@@ -74,8 +73,8 @@ func findCommandPaths(parent *cobra.Command, name string) (paths []string) {
 // explainJobNotFound adds the likely cause to a "job not found" error: a misspelled name, a removed job or invalid
 // configuration files. It returns other errors unchanged.
 func explainJobNotFound(ctx context.Context, cl *client.Client, name string, err error) error {
-	apiErr, ok := errors.AsType[*saltpeter.Error](err)
-	if !ok || apiErr.Code != saltpeter.CodeNotFound {
+	apiErr := errorWithCode(err, saltpeter.CodeNotFound)
+	if apiErr == nil {
 		return err
 	}
 
@@ -103,8 +102,8 @@ func allJobNames(ctx context.Context, cl *client.Client) []string {
 // withMachineHint adds a "did you mean" hint to err if the user named a machine that is not in the run. It returns err
 // unchanged if all the names are valid, or if err is not a not-found error.
 func withMachineHint(ctx context.Context, cl *client.Client, run string, names []string, err error) error {
-	apiErr, ok := errors.AsType[*saltpeter.Error](err)
-	if !ok || apiErr.Code != saltpeter.CodeNotFound || len(names) == 0 {
+	apiErr := errorWithCode(err, saltpeter.CodeNotFound)
+	if apiErr == nil || len(names) == 0 {
 		return err
 	}
 	machines, listErr := cl.Machines(ctx, run, nil, allListItems)

@@ -29,7 +29,7 @@ func chooseNextStep(ctx context.Context, cl *client.Client, diag *jobDiagnosis) 
 		return []string{"before you start it again, see what was planned: " + commandHint("runs show", diag.Planned.ID)}
 	case wasScheduledStartSkipped && diag.Blocker != nil && !diag.Blocker.Run.Final():
 		return []string{"if it hangs, end it: " + commandHint("kill", diag.Blocker.Run.ID)}
-	case skip.Reason == saltpeter.SkipPaused.String() && j.Paused != nil && j.Paused.Active:
+	case skip.Reason == saltpeter.SkipPaused.String() && isPaused(j):
 		return []string{"resume it with: " + commandHint("jobs resume", j.Name)}
 	case wasScheduledStartSkipped && skip.Reason == saltpeter.SkipMaintenance.String():
 		return []string{"once maintenance is over, start it with: " + start}

@@ -183,8 +183,7 @@ func findExcludedDayReason(
 	lastDay := period.to.In(zone).Format(time.DateOnly)
 	for _, excluded := range excludedDays {
 		if excluded.Day == firstDay || excluded.Day == lastDay {
-			reason = excluded.For
-			return reason, nextDue, nil
+			return excluded.For, nextDue, nil
 		}
 	}
 	return "", nextDue, nil

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"slices"
 
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
@@ -61,7 +62,7 @@ func awaitedPredecessors(j *api.Job) []string {
 		return []string{j.After}
 	}
 	// AfterMissing holds the jobs in j.AfterAll that have yet to succeed. Copy it, so that the caller can append.
-	return append([]string(nil), j.AfterMissing...)
+	return slices.Clone(j.AfterMissing)
 }
 
 // describeBlockingState returns a phrase that explains why the job isn't succeeding, such as "is paused". It returns ""
@@ -71,7 +72,7 @@ func describeBlockingState(j *api.Job) string {
 	switch {
 	case j.Maintenance != nil:
 		return "is in maintenance"
-	case j.Paused != nil && j.Paused.Active:
+	case isPaused(j):
 		return "is paused"
 	case next != nil && next.InMaintenance == next.Machines: // all machines will be in maintenance at the next start
 		return next.MaintenanceText()

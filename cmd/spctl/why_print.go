@@ -171,7 +171,7 @@ func describeSkipCause(j *api.Job, skip *api.JobSkip) string {
 	case saltpeter.SkipMaintenance.String():
 		return "a maintenance was on; see what is still on: spctl maintenance"
 	case saltpeter.SkipPaused.String():
-		if j.Paused == nil || !j.Paused.Active {
+		if !isPaused(j) {
 			return "the job was paused; the pause has ended"
 		}
 		return ""
