@@ -97,7 +97,7 @@ func (c *cli) rootCommand() *cobra.Command {
 			"Without a command, spctl shows the status. It looks for a node in this order: --addr, SPCTL_ADDR, this " +
 			"host's unix socket if you may open it, http://127.0.0.1:8888.",
 		Version:           version(),
-		Args:              c.rejectUnknownCommand,
+		Args:              rejectUnknownCommand,
 		RunE:              c.clientRunE(c.runStatusCommand),
 		PersistentPreRunE: c.checkGlobalFlags,
 		SilenceErrors:     true,
@@ -107,7 +107,7 @@ func (c *cli) rootCommand() *cobra.Command {
 	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
 		args := cmd.Flags().Args()
 		if cmd == root && len(args) > 0 { // the flag belongs to an unknown command
-			return c.rejectUnknownCommand(cmd, args)
+			return rejectUnknownCommand(cmd, args)
 		}
 		return usageErrorf("%w", err).WithHint("see: %s --help", cmd.CommandPath())
 	})

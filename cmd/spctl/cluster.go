@@ -19,7 +19,7 @@ func (c *cli) clusterCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "cluster",
 		Short: "Show or create the cluster, and change its members",
-		Args:  c.rejectUnknownCommand,
+		Args:  rejectUnknownCommand,
 		RunE:  c.clientRunE(c.runClusterStatus),
 	}
 	status := &cobra.Command{

@@ -20,7 +20,7 @@ type configCheckResult struct {
 }
 
 func (c *cli) configCommand() *cobra.Command {
-	return c.newParentCommand("config", "Check and push configuration files; show the active ones",
+	return newParentCommand("config", "Check and push configuration files; show the active ones",
 		c.configCheckCommand(),
 		c.configPushCommand(),
 		c.configSourceCommand(),

@@ -19,7 +19,7 @@ import (
 )
 
 func (c *cli) importCommand() *cobra.Command {
-	return c.newParentCommand("import", "Convert another scheduler's entries into jobs",
+	return newParentCommand("import", "Convert another scheduler's entries into jobs",
 		c.importCrontabCommand(), c.importSaltCommand(), c.importSaltpeterCommand())
 }
 

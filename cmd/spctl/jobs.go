@@ -27,7 +27,7 @@ func (c *cli) jobsCommand() *cobra.Command {
 			"With -o name, json or yaml, TEXT matches only names and descriptions; --search always matches everything.",
 		Args: func(cmd *cobra.Command, args []string) error {
 			if len(args) > 1 { // several arguments mean that the first is a mistyped subcommand
-				return c.rejectUnknownCommand(cmd, args)
+				return rejectUnknownCommand(cmd, args)
 			}
 			if len(args) == 1 && f.search != "" {
 				return usageErrorf("the text is given twice").WithHint("leave out %s or --search", shellQuote(args[0]))
@@ -93,7 +93,7 @@ func (c *cli) showJob(j *api.Job, trend *api.Trend) {
 	lastOK, duration := c.describeJobTrend(trend)
 	last := "-"
 	if j.LastRun != nil {
-		last = j.LastRun.ID + " " + c.runResultCell(j.LastRun.AsStart()).text + " " + c.relativeTime(j.LastRun.Claimed)
+		last = j.LastRun.ID + " " + runResultCell(j.LastRun.AsStart()).text + " " + c.relativeTime(j.LastRun.Claimed)
 	}
 	timeout := "none"
 	if j.Timeout > 0 {

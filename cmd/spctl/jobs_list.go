@@ -49,7 +49,7 @@ func (c *cli) jobListRow(j *api.Job) []any {
 	if r := j.LastRun; r != nil {
 		last = c.relativeTime(r.Claimed)
 		elapsed = c.formatRunDuration(r)
-		result = c.runResultCell(r.AsStart())
+		result = runResultCell(r.AsStart())
 	}
 	if len(j.Problems) == 0 && hasFailuresFromOlderRuns(j) {
 		result = cell{result.text + ", still fails on " + joinFirstNames(j.FailsOn), red}

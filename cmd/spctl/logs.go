@@ -128,7 +128,7 @@ func (c *cli) showOrFollowLogs(ctx context.Context, cl *client.Client, runOrJob 
 // showLogs prints the output that a run has stored so far.
 func (c *cli) showLogs(ctx context.Context, cl *client.Client, run *api.Run, f logFlags) error {
 	c.printOutputDropReason(run)
-	machines, err := c.fetchMachines(ctx, cl, run.ID, f.machines)
+	machines, err := fetchMachines(ctx, cl, run.ID, f.machines)
 	if err != nil {
 		return err
 	}
@@ -237,7 +237,7 @@ func (c *cli) followLogs(ctx context.Context, cl *client.Client, run *api.Run, f
 	runHasMachines := run.Counts["total"] > 0 // false for a run that was just created
 	if runHasMachines {
 		// Check the names now. Otherwise spctl would wait for a mistyped machine until the run finishes.
-		if _, err := c.fetchMachines(ctx, cl, run.ID, names); err != nil {
+		if _, err := fetchMachines(ctx, cl, run.ID, names); err != nil {
 			return err
 		}
 	}

@@ -93,7 +93,7 @@ func (c *cli) selectRunWithFailures(
 }
 
 // fetchMachines returns the named machines of a run, or all its machines if names is empty.
-func (c *cli) fetchMachines(ctx context.Context, cl *client.Client, run string, names []string) ([]api.Machine, error) {
+func fetchMachines(ctx context.Context, cl *client.Client, run string, names []string) ([]api.Machine, error) {
 	if len(names) == 0 {
 		all, err := cl.Machines(ctx, run, nil, allListItems)
 		return all.Items, err

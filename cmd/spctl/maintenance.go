@@ -17,7 +17,7 @@ func (c *cli) maintenanceCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "maintenance",
 		Short: "Show, start and end maintenance, which keeps jobs from starting",
-		Args:  c.rejectUnknownCommand,
+		Args:  rejectUnknownCommand,
 		RunE:  c.clientRunE(c.listMaintenance),
 	}
 	show := &cobra.Command{

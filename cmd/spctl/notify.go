@@ -21,7 +21,7 @@ func (c *cli) notifyCommand() *cobra.Command {
 		Long: "Show the notification channels, recent notifications, and those waiting because a channel doesn't " +
 			"accept them.\n\n" +
 			"Channels are defined in the configuration files: spctl help notifications.",
-		Args: c.rejectUnknownCommand,
+		Args: rejectUnknownCommand,
 		RunE: c.clientRunE(c.listNotifications),
 	}
 	cmd.AddCommand(c.completeFirstArg(&cobra.Command{

@@ -40,7 +40,7 @@ func argsInRange(minCount int, names ...string) cobra.PositionalArgs {
 
 // rejectUnknownCommand is the argument validator for a command that only takes subcommands. It rejects any argument and
 // suggests similar command names.
-func (c *cli) rejectUnknownCommand(cmd *cobra.Command, args []string) error {
+func rejectUnknownCommand(cmd *cobra.Command, args []string) error {
 	if len(args) == 0 {
 		return nil
 	}

@@ -13,11 +13,11 @@ import (
 const anyJob = ""
 
 // newParentCommand returns a command that only contains subcommands. Run by itself, it prints its help.
-func (c *cli) newParentCommand(name, short string, subcommands ...*cobra.Command) *cobra.Command {
+func newParentCommand(name, short string, subcommands ...*cobra.Command) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   name,
 		Short: short,
-		Args:  c.rejectUnknownCommand,
+		Args:  rejectUnknownCommand,
 		RunE:  func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 	cmd.AddCommand(subcommands...)

@@ -9,7 +9,7 @@ import (
 )
 
 // runResultCell returns a run's result in the color of its state.
-func (c *cli) runResultCell(r *api.Run) cell {
+func runResultCell(r *api.Run) cell {
 	color := red
 	switch {
 	case r.State == saltpeter.RunOK.String():

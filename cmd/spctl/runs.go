@@ -83,7 +83,7 @@ func (c *cli) runsTable(runs []api.Run) *table {
 	}
 	for i := range runs {
 		r := &runs[i]
-		t.addRow(r.ID, c.relativeTime(r.Claimed), startedBy(r), c.formatRunDuration(r), c.runResultCell(r),
+		t.addRow(r.ID, c.relativeTime(r.Claimed), startedBy(r), c.formatRunDuration(r), runResultCell(r),
 			c.runNotesText(r), r.Group, c.formatTime(r.Claimed), c.formatTime(r.Ended), r.Cause, r.Origin)
 	}
 	return t

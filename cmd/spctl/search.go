@@ -105,7 +105,7 @@ func (c *cli) showFoundRun(r *api.FoundRun) {
 		c.stdout("%s\n", printable(r.Run.ID))
 		return
 	}
-	state := c.colorize(c.runResultCell(&r.Run).color, r.Run.State)
+	state := c.colorize(runResultCell(&r.Run).color, r.Run.State)
 	c.stdout("%s  %s  %s on %s\n", printable(r.Run.ID), state,
 		units.FormatCount(r.Matches, "line"), units.FormatCount(r.Machines, "machine"))
 	for i := range r.Lines {

@@ -21,7 +21,7 @@ import (
 // times with the Python Saltpeter's log. Each problem, such as a missed, late or duplicate start, is called a finding.
 
 func (c *cli) shadowCommand() *cobra.Command {
-	return c.newParentCommand("shadow", "Compare this cluster with the scheduler that it will replace",
+	return newParentCommand("shadow", "Compare this cluster with the scheduler that it will replace",
 		c.shadowReportCommand())
 }
 

@@ -14,7 +14,7 @@ import (
 )
 
 func (c *cli) snapshotCommand() *cobra.Command {
-	return c.newParentCommand("snapshot", "Save, inspect and restore backups",
+	return newParentCommand("snapshot", "Save, inspect and restore backups",
 		c.snapshotSaveCommand(), c.snapshotInspectCommand(), c.snapshotRestoreCommand())
 }
 

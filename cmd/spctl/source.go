@@ -17,7 +17,7 @@ func (c *cli) configSourceCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "source",
 		Short: "Show the active configuration's revision and where it came from",
-		Args:  c.rejectUnknownCommand,
+		Args:  rejectUnknownCommand,
 		RunE:  c.clientRunE(c.runConfigSource),
 	}
 	var dryRun, yes bool

@@ -24,7 +24,7 @@ func (c *cli) tokenCommand() *cobra.Command {
 			"Roles: viewer reads; operator also starts, kills, pauses and sets maintenance; " +
 			"admin may do everything.\n" +
 			"operator:db,web is an operator for the jobs of these groups only.",
-		Args: c.rejectUnknownCommand,
+		Args: rejectUnknownCommand,
 		RunE: c.clientRunE(func(ctx context.Context, cl *client.Client, _ []string) error {
 			const includeRevoked = false
 			return c.listTokens(ctx, cl, includeRevoked)
