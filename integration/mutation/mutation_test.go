@@ -28,6 +28,7 @@ var requiredMutations = []string{
 	"busy-machine-taken", "retry-doubled", "grant-keeps-machine-awaited", "planned-start-stays-pending",
 	"canceled-start-runs", "one-machine-hides-all", "kill-hides-failures", "success-clears-other-failures",
 	"partial-success-starts-after", "retry-undoes-newer-run", "hung-run-silent",
+	"repeated-command-applied", "restore-parts-unordered", "differing-state-silent",
 }
 
 // mutation is a parsed patch file.
