@@ -311,6 +311,9 @@ func (c *checker) hasReasonNotToStart(job *Job, run *Run, target *Target) bool {
 		if c.stoppedAfterFailures(job, run, target) || c.retryHadToSkip(run, target) || job.Lockfile != "" {
 			return true
 		}
+		if c.minionMayHaveBeenDown(target.Machine, run) { // a minion that is killed forgets the launches it has queued
+			return true
+		}
 		if job.AllowOverlap {
 			return false
 		}
