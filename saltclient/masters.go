@@ -49,6 +49,9 @@ type Options struct {
 	// QuestionID returns a Salt job ID that no launch will ever use. It is needed to query minions, to combine launches
 	// into one Salt job, and to start standby wrappers.
 	QuestionID func(machines []string) saltpeter.LaunchID
+	// PingTimeout returns how long a machine may take to reply to a ping. It can only lengthen the wait before a run
+	// counts a machine as down. It may be nil.
+	PingTimeout func() time.Duration
 	// Leads reports whether this node is the leader. Only the leader probes whether minions reply through each master.
 	// If Leads is nil, Run never probes.
 	Leads      func() bool

@@ -779,6 +779,24 @@ func TestPingAfterSlowMatch(t *testing.T) {
 	})
 }
 
+func TestResolveWaitsForSlowMachinesUntilPingTimeout(t *testing.T) {
+	for setting, wantUp := range map[time.Duration]bool{time.Second: false, 15 * time.Second: false, time.Minute: true} {
+		synctest.Test(t, func(t *testing.T) {
+			a, b, m := newTwoStubMasters()
+			m.opts.PingTimeout = func() time.Duration { return setting }
+			a.connected, b.connected = []string{"m1"}, []string{"m2"}
+			b.latency = 10 * time.Second
+
+			job := saltpeter.Job{TargetType: "list", Targets: []string{"m1", "m2"}}
+			resolved, err := m.Resolve(t.Context(), job, nil, true)
+			if err != nil || len(resolved) != 2 || !resolved[0].Up || resolved[1].Up != wantUp {
+				t.Errorf("Resolve with a timeout of %s = %+v, %v, want m1 up, and m2 up = %t",
+					setting, resolved, err, wantUp)
+			}
+		})
+	}
+}
+
 // A machine counts as up if any wrapper recently connected from it, even if it does not reply to the ping in time.
 func TestResolveCountsRecentWrapperAsUp(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

@@ -17,13 +17,13 @@ const (
 	// pingFallbackDelay is the wait before an unanswered ping is repeated through all masters. The first attempt uses
 	// only one master per machine.
 	pingFallbackDelay = 2 * time.Second
-	// pingIdleTimeout is how long a run waits for the next reply when it pings its machines. After this much silence,
-	// the machines that have not replied are considered down. The timeout is long enough even for a minion on a busy
-	// host.
-	pingIdleTimeout = 5 * time.Second
-	// pingTimeout is the longest total time that a run waits for its machines to reply to a ping. It starts after the
-	// masters have said which machines match the job's target.
+	// pingTimeout is the total time that a run waits for its machines to reply to a ping, unless Options.PingTimeout is
+	// longer. It starts after the masters have said which machines match the job's target.
 	pingTimeout = 15 * time.Second
+	// pingIdleDivisor keeps a machine that is down from delaying a run by the whole timeout. Once one machine has
+	// replied, the run waits only this fraction of the timeout for each further reply.
+	pingIdleDivisor = 3
+	pingIdleTimeout = pingTimeout / pingIdleDivisor
 )
 
 // needAllMachines is the value of a job's NumberOfTargets if the job runs on all matching machines.
@@ -59,15 +59,19 @@ func (m *Masters) pingAndRecordMissedReplies(
 func (m *Masters) findUpMachines(
 	ctx context.Context, machines []string, target TargetExpression, found mergedTargetMatch, neededCount int,
 ) (map[string]bool, error) {
+	timeout := pingTimeout
+	if m.opts.PingTimeout != nil {
+		timeout = max(timeout, m.opts.PingTimeout())
+	}
 	needsAll := neededCount == needAllMachines
-	opts := pingOptions{filter: target, idleTimeout: pingIdleTimeout}
+	opts := pingOptions{filter: target, idleTimeout: timeout / pingIdleDivisor}
 	if needsAll && target.dependsOnMinionData() {
 		// A machine whose own data does not match must not count as down. It reports the mismatch at launch.
 		opts.filter = TargetExpression{}
 	}
 
 	start := time.Now()
-	pingCtx, cancel := context.WithTimeout(ctx, pingTimeout)
+	pingCtx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	answered, err := m.ping(pingCtx, machines, opts)
 	if err != nil {

@@ -74,6 +74,7 @@ func New(opts Options) *Connections {
 		Waiting:     c.buildStandbyPublication,
 		Together:    mayCombineLaunches,
 		QuestionID:  c.NewQueryID,
+		PingTimeout: func() time.Duration { return c.opts.State.View().Settings().PingTimeout },
 		Leads:       func() bool { return c.opts.Term() != 0 },
 		Logger:      opts.Log.With("component", "saltclient"),
 		Registerer:  opts.Metrics,
