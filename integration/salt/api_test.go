@@ -32,10 +32,16 @@ func (e *testEnv) writeSaltAPIConfig() error {
 // docs/salt.md lists.
 func TestClusterThroughSaltAPI(t *testing.T) {
 	t.Parallel()
-	// Through salt-api, the master needs over a second of processor time to match a job's targets.
+	// Through salt-api, the master needs over a second of processor time to match a job's targets. Two cores
+	// can't keep up with every target type on a schedule, so the test starts those jobs one after another.
 	jobs := allTargetTypeJobs()
+	var unscheduled []string
 	for _, job := range jobs {
 		job.Every *= 4
+		if job.TargetType != "" {
+			job.Every = 0
+			unscheduled = append(unscheduled, job.Name)
+		}
 	}
 	env := newTestEnvWithSettings(t, longPingTimeout, jobs, func(o *saltrig.Options) {
 		o.API = true
@@ -48,12 +54,22 @@ func TestClusterThroughSaltAPI(t *testing.T) {
 			}}},
 		}
 	})
-	env.runPhase("all well", 60*time.Second, nil)
+	runEveryTargetType := func() error {
+		for _, job := range unscheduled {
+			run, err := env.operator.StartManualRun(env.ctx, job)
+			if err != nil || run == "" {
+				return errors.Join(errors.New("can't start "+job), err)
+			}
+			env.waitForRunEnd(run)
+		}
+		return nil
+	}
+	env.runPhase("all well", 10*time.Second, runEveryTargetType)
 	env.runPhase("the leader is killed", 20*time.Second, func() error {
 		return env.killAndRestart(env.leader(), 3*time.Second)
 	})
-	env.runPhase("a master and its salt-api are killed", 60*time.Second, func() error {
-		return errors.Join(env.salt.Kill("m1-api"), env.salt.Kill("m1"))
+	env.runPhase("a master and its salt-api are killed", 10*time.Second, func() error {
+		return errors.Join(env.salt.Kill("m1-api"), env.salt.Kill("m1"), runEveryTargetType())
 	})
 	env.stopAndVerify()
 }
