@@ -56,11 +56,7 @@ func TestClusterThroughSaltAPI(t *testing.T) {
 	})
 	runEveryTargetType := func() error {
 		for _, job := range unscheduled {
-			run, err := env.operator.StartManualRun(env.ctx, job)
-			if err != nil || run == "" {
-				return errors.Join(errors.New("can't start "+job), err)
-			}
-			env.waitForRunEnd(run)
+			env.waitForRunEnd(env.startRun(job))
 		}
 		return nil
 	}
