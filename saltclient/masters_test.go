@@ -780,7 +780,7 @@ func TestPingAfterSlowMatch(t *testing.T) {
 }
 
 func TestResolveWaitsForSlowMachinesUntilPingTimeout(t *testing.T) {
-	for setting, wantUp := range map[time.Duration]bool{time.Second: false, 15 * time.Second: false, time.Minute: true} {
+	for setting, wantUp := range map[time.Duration]bool{time.Second: false, pingTimeout: false, time.Minute: true} {
 		synctest.Test(t, func(t *testing.T) {
 			a, b, m := newTwoStubMasters()
 			m.opts.PingTimeout = func() time.Duration { return setting }
