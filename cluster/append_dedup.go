@@ -17,6 +17,10 @@ import (
 // it. The request is then sent anyway, in case the follower missed something.
 const maxRedundantAppendDelay = time.Second
 
+// commitDelaysPerTrip divides the round-trip time into the delay of a request that has only a new commit index. One
+// commit often leads to the next entry, which would otherwise wait a whole round trip for that request's response.
+const commitDelaysPerTrip = 8
+
 // idleAppendEntriesDelayer delays AppendEntries requests that contain nothing new for the follower. This saves most of
 // an idle cluster's work.
 type idleAppendEntriesDelayer struct {
@@ -33,20 +37,12 @@ type idleAppendEntriesDelayer struct {
 // followerLogPosition is the term, last index and commit index that a follower has received from the leader.
 type followerLogPosition struct{ term, last, commit uint64 }
 
-// followerLogPositionAfter returns the position that a follower has once it accepts the request.
-func followerLogPositionAfter(args *raft.AppendEntriesRequest) followerLogPosition {
-	return followerLogPosition{
-		term:   args.Term,
-		last:   args.PrevLogEntry + uint64(len(args.Entries)),
-		commit: args.LeaderCommitIndex,
-	}
-}
-
 // recordAccepted records the log position of a follower that has accepted the request.
 func (d *idleAppendEntriesDelayer) recordAccepted(id raft.ServerID, args *raft.AppendEntriesRequest) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.acked[id] = followerLogPositionAfter(args)
+	last := args.PrevLogEntry + uint64(len(args.Entries))
+	d.acked[id] = followerLogPosition{term: args.Term, last: last, commit: args.LeaderCommitIndex}
 }
 
 // forgetPosition forgets a follower's log position, so that the next request to that follower is sent without delay.
@@ -57,21 +53,28 @@ func (d *idleAppendEntriesDelayer) forgetPosition(id raft.ServerID) {
 	delete(d.acked, id)
 }
 
-// mayDelay reports whether an AppendEntries request may be delayed because it contains nothing new for the follower.
-func (d *idleAppendEntriesDelayer) mayDelay(id raft.ServerID, args *raft.AppendEntriesRequest) bool {
+// maxDelay returns how long an AppendEntries request may wait for new entries, or 0 if it must be sent at once.
+func (d *idleAppendEntriesDelayer) maxDelay(
+	id raft.ServerID, args *raft.AppendEntriesRequest, roundTrip time.Duration,
+) time.Duration {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.transferring() || len(args.Entries) > 0 {
-		return false
+	acked := d.acked[id]
+	if d.transferring() || len(args.Entries) > 0 || acked.term != args.Term || acked.last != args.PrevLogEntry {
+		return 0
 	}
-	allCommitted := args.LeaderCommitIndex >= args.PrevLogEntry
-	return allCommitted && d.acked[id] == followerLogPositionAfter(args)
+	if acked.commit == args.LeaderCommitIndex && acked.commit >= acked.last {
+		return maxRedundantAppendDelay
+	}
+	return roundTrip / commitDelaysPerTrip
 }
 
-// waitForEntries waits up to maxRedundantAppendDelay for new log entries, and adds them to the request. It fails if
-// this node is closing or is no longer the follower's leader. Call it only if mayDelay returned true.
-func (d *idleAppendEntriesDelayer) waitForEntries(id raft.ServerID, args *raft.AppendEntriesRequest) error {
-	if err := d.delay(id, args); err != nil {
+// waitForEntries waits up to limit for new log entries, and adds them to the request. It fails if this node is closing
+// or is no longer the follower's leader.
+func (d *idleAppendEntriesDelayer) waitForEntries(
+	id raft.ServerID, args *raft.AppendEntriesRequest, limit time.Duration,
+) error {
+	if err := d.delay(id, args, limit); err != nil {
 		return err
 	}
 	entries := d.cachedEntriesAfter(args)
@@ -84,10 +87,10 @@ func (d *idleAppendEntriesDelayer) waitForEntries(id raft.ServerID, args *raft.A
 	return nil
 }
 
-// delay holds back an empty AppendEntries request for up to maxRedundantAppendDelay. It returns early if new log
-// entries arrive, or if leadership is lost or being transferred. It returns ErrClosed if the node is closing.
-func (d *idleAppendEntriesDelayer) delay(id raft.ServerID, args *raft.AppendEntriesRequest) error {
-	timer := time.NewTimer(maxRedundantAppendDelay)
+// delay holds back an empty AppendEntries request for up to limit. It returns early if new log entries arrive, or if
+// leadership is lost or being transferred. It returns ErrClosed if the node is closing.
+func (d *idleAppendEntriesDelayer) delay(id raft.ServerID, args *raft.AppendEntriesRequest, limit time.Duration) error {
+	timer := time.NewTimer(limit)
 	defer timer.Stop()
 	for {
 		// Get the channels before the check, so that no change is missed.

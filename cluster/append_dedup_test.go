@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"net"
+	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -42,6 +43,33 @@ func TestIdleLeaderReplicatesPromptly(t *testing.T) {
 				t.Errorf("committed after %s, applied by all after %s, want within 5ms and 3*commitTimeout",
 					commitTime, applyTime)
 			}
+		}
+	})
+}
+
+// A start takes three commits in a row. None may wait for the request that only announces the one before.
+func TestConsecutiveCommitsTakeOneRoundTripEach(t *testing.T) {
+	runInBubble(t, func(t *testing.T) {
+		tc, leader := startThreeNodes(t, nil)
+		defer tc.stopAll()
+		const roundTrip = 100 * time.Millisecond
+		tc.setLinks(roundTrip, 0)
+		time.Sleep(10 * time.Second)
+
+		var durations []time.Duration
+		for range 20 {
+			time.Sleep(3 * roundTrip)
+			tc.mustPropose(leader, "first")
+			time.Sleep(5 * time.Millisecond) // the caller's own work
+			start := time.Now()
+			tc.mustPropose(leader, "next")
+			durations = append(durations, time.Since(start))
+		}
+
+		// A few commits wait for the entry that the watchdog proposes every second.
+		slices.Sort(durations)
+		if durations[len(durations)/2] > roundTrip*11/10 {
+			t.Errorf("with a round trip of %s, the commits took %s", roundTrip, durations)
 		}
 	})
 }

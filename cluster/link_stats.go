@@ -33,6 +33,12 @@ func (r *rttTracker) record(id string, rtt time.Duration) {
 	r.byPeer[id] = rtt
 }
 
+func (r *rttTracker) average(id string) time.Duration {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.byPeer[id]
+}
+
 // averages returns the average round-trip time to each follower, by node ID.
 func (r *rttTracker) averages() map[string]time.Duration {
 	r.mu.Lock()

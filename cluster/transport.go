@@ -10,7 +10,7 @@ import (
 // Raft sends its messages through the transport in this file, which differs from Raft's own in these ways:
 //
 //   - It requests no votes until a member has connected to this node (see address_change.go).
-//   - It delays AppendEntries requests that contain nothing new (see append_dedup.go).
+//   - It delays AppendEntries requests that contain no entries (see append_dedup.go).
 //   - It holds back requests to a follower that is down, until the follower responds again (see follower_gate.go).
 //   - It limits the size of an AppendEntries request.
 //   - It sends fewer heartbeats than Raft asks for, but repeats one whose response is late.
@@ -54,16 +54,15 @@ func (t *transport) RequestVote(
 	return t.NetworkTransport.RequestVote(id, target, args, resp)
 }
 
-// AppendEntries implements raft.Transport. It may delay a request that contains nothing new, or one for a follower that
-// is down.
+// AppendEntries implements raft.Transport. It may delay a request without entries, or one for a follower that is down.
 func (t *transport) AppendEntries(
 	id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse,
 ) error {
 	if isHeartbeat(args) {
 		return t.sendHeartbeat(id, target, args, resp)
 	}
-	if t.delayer.mayDelay(id, args) {
-		if err := t.delayer.waitForEntries(id, args); err != nil {
+	if limit := t.delayer.maxDelay(id, args, t.roundTrips.average(string(id))); limit > 0 {
+		if err := t.delayer.waitForEntries(id, args, limit); err != nil {
 			return err
 		}
 	}
