@@ -47,7 +47,8 @@ func TestMeasureSites(t *testing.T) {
 	t.Run("snapshot", measureCatchUpOnSnapshot)
 	t.Run("restore", measureRestore)
 	t.Run("failover", measureFailover)
-	t.Run("delay", measureStartDelay)
+	t.Run("delay", func(t *testing.T) { measureStartDelay(t, "") })
+	t.Run("old-delay", func(t *testing.T) { measureStartDelay(t, oldProgram(t)) })
 	t.Run("stuck", measureReportOfStuckNode)
 	t.Run("disk", measureSlowDisk)
 	t.Run("upgrade", measureUpgrade)
@@ -232,17 +233,31 @@ func median(sorted []time.Duration) time.Duration {
 	return sorted[len(sorted)/2].Round(time.Millisecond)
 }
 
-func measureStartDelay(t *testing.T) {
-	cluster := newSites(t, 2, "")
-	measure := func() time.Duration {
-		from := time.Now().Add(10 * time.Second) // by then, a wrapper is waiting
-		return median(cluster.waitForTicks(from, from.Add(time.Minute)))
+// measureStartDelay measures a machine whose wrapper waits at the node of its own site. That node leads at first, and
+// then follows.
+func measureStartDelay(t *testing.T, program string) {
+	cluster := newSites(t, 0, program)
+	home, other := cluster.waitForLeader(), cluster.waitForFollower()
+	tick := cluster.Job("tick")
+	tick.Every, tick.ServerHost = 2, home.Addr
+	cluster.must(cluster.WriteConfig())
+	measure := func(roundTrip time.Duration) time.Duration {
+		cluster.setRoundTripTime(roundTrip)
+		from := time.Now().Add(15 * time.Second) // by then, a wrapper is waiting
+		return median(cluster.waitForTicks(from, from.Add(30*time.Second)))
 	}
-	near := measure()
-	cluster.setRoundTripTime(referenceRoundTrip)
-	far := measure()
-	t.Logf("a command starts after %s instead of %s, which is %.1f round trips later",
-		far, near, float64(far-near)/float64(referenceRoundTrip))
+	near := measure(0)
+	logDelay := func(place string) {
+		far := measure(referenceRoundTrip)
+		t.Logf("at %s, a command starts after %s instead of %s, which is %.1f round trips later",
+			place, far, near, float64(far-near)/float64(referenceRoundTrip))
+	}
+
+	logDelay("the leader's site")
+	cluster.setRoundTripTime(0)
+	_, err := cluster.clients[home].TransferLeader(t.Context(), other.Name)
+	cluster.must(err)
+	logDelay("another site")
 }
 
 // The node still gets heartbeats and answers them, but no entry with output reaches it.
@@ -287,11 +302,17 @@ func measureSlowDisk(t *testing.T) {
 		elapsed.Seconds(), len(delays), slices.Max(delays).Seconds())
 }
 
-func measureUpgrade(t *testing.T) {
-	if os.Getenv("OLD_PROGRAM") == "" {
+func oldProgram(t *testing.T) string {
+	t.Helper()
+	program := os.Getenv("OLD_PROGRAM")
+	if program == "" {
 		t.Fatal("OLD_PROGRAM is not set: run make bench-sites")
 	}
-	cluster := newSites(t, 2, os.Getenv("OLD_PROGRAM"))
+	return program
+}
+
+func measureUpgrade(t *testing.T) {
+	cluster := newSites(t, 2, oldProgram(t))
 	cluster.useReferenceLinks()
 	start := time.Now()
 	for _, n := range cluster.Nodes {

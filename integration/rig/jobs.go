@@ -44,7 +44,8 @@ type Job struct {
 	// SingleTicks replaces Every with a schedule that is due only once, at the last of these Unix times. The others are
 	// from earlier versions of the job. The checker accepts one run for each, but requires none.
 	SingleTicks []int64
-	CatchUp     bool // sets catch_up to an hour
+	CatchUp     bool   // sets catch_up to an hour
+	ServerHost  string // the address that wrappers dial first
 }
 
 // isDue reports whether unixTime is a tick of the job. This is the only schedule logic in the checker.
@@ -119,6 +120,9 @@ func (j *Job) toYAML(c *Cluster) string {
 	}
 	if j.CatchUp {
 		b.WriteString("  catch_up: 1h\n")
+	}
+	if j.ServerHost != "" {
+		fmt.Fprintf(&b, "  saltpeter_server_host: %s\n", j.ServerHost)
 	}
 	if j.BatchSize > 0 {
 		fmt.Fprintf(&b, "  batch_size: %d\n", j.BatchSize)
