@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"reflect"
+	"slices"
 	"strings"
 	"testing"
 
@@ -207,6 +208,22 @@ func TestCommandRoundTrip(t *testing.T) {
 		}
 		if _, _, err := Decode(append(b, 0)); err == nil {
 			t.Errorf("%T: Decode accepted a trailing byte", c)
+		}
+	}
+}
+
+// A former leader must decide nothing. Whoever adds a command has to say here or in checkLeaderTerm whether it is such
+// a decision.
+func TestLeadersDecisionsNeedTheirOwnTerm(t *testing.T) {
+	validInAnyTerm := strings.Fields(`BeginEpoch CancelPlannedStart Checkpoint CompactOutput InitCluster Kill LiftWindow
+		MarkKnown PutDefinitions PutToken RefuseLock Report Restore RestorePart Retain RevokeToken Rules1 Rules2 Rules3
+		Rules4 Rules5 Rules6 RunCommand SetNode SetWindow SetWindows StartRun StartTarget`)
+	a := &applier{env: &Envelope{Term: 1}, term: 2}
+
+	for _, c := range goldenCommands() {
+		name := reflect.TypeOf(c).Elem().Name()
+		if refused := a.checkLeaderTerm(c) != nil; refused == slices.Contains(validInAnyTerm, name) {
+			t.Errorf("list %s either in checkLeaderTerm or in validInAnyTerm", name)
 		}
 	}
 }
