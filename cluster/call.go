@@ -182,7 +182,11 @@ func (n *Node) handleFrame(ctx context.Context, f *frame) ([]byte, error) {
 		return binary.BigEndian.AppendUint64(nil, committed.index), err
 	case frameLogPosition:
 		payload := binary.BigEndian.AppendUint64(nil, n.raft.CurrentTerm())
-		return binary.BigEndian.AppendUint64(payload, n.raft.LastIndex()), nil
+		payload = binary.BigEndian.AppendUint64(payload, n.raft.LastIndex())
+		if f.kind == kindWithWriteTime {
+			payload = binary.AppendVarint(payload, int64(n.store.medianWriteTime()))
+		}
+		return payload, nil
 	case framePeerCall:
 		if n.cfg.PeerHandler == nil {
 			return nil, &remoteHandlerError{Text: fmt.Sprintf("no handler for peer requests of kind %d", f.kind)}

@@ -31,7 +31,7 @@ type checksumStore struct {
 
 	mu         sync.Mutex // guards the fields below
 	failErr    error
-	writeTimes [5]time.Duration // of the last calls of StoreLogs, oldest first
+	writeTimes samples
 }
 
 func newChecksumStore(log raft.LogStore, stable raft.StableStore, onFailure func(error)) *checksumStore {
@@ -155,26 +155,25 @@ func (s *checksumStore) StoreLogs(logs []*raft.Log) error {
 	for i, log := range logs {
 		checksummed[i] = addChecksum(log)
 	}
-	start := time.Now()
+	defer s.recordWrite(time.Now())
 	err := s.runStoreOp("write entries", func() error { return s.log.StoreLogs(checksummed) })
 	if err == nil {
 		s.cache.put(logs)
 		s.appended.notify()
 	}
+	return err
+}
 
+func (s *checksumStore) recordWrite(start time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	last := copy(s.writeTimes[:], s.writeTimes[1:])
-	s.writeTimes[last] = time.Since(start)
-	return err
+	s.writeTimes = s.writeTimes.with(time.Since(start))
 }
 
 func (s *checksumStore) medianWriteTime() time.Duration {
 	s.mu.Lock()
-	times := s.writeTimes
-	s.mu.Unlock()
-	slices.Sort(times[:])
-	return times[len(times)/2]
+	defer s.mu.Unlock()
+	return s.writeTimes.median()
 }
 
 // DeleteRange implements raft.LogStore.
@@ -187,6 +186,7 @@ func (s *checksumStore) DeleteRange(first, last uint64) error {
 // otherwise panic, or vote twice in one term.
 func (s *checksumStore) Set(key, value []byte) error {
 	checksummed := binary.BigEndian.AppendUint32(slices.Clone(value), valueChecksum(key, value))
+	defer s.recordWrite(time.Now())
 	err := s.runStoreOp("write "+string(key), func() error { return s.stable.Set(key, checksummed) })
 	return s.exitGoroutineOnFailure(err)
 }

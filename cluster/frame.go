@@ -42,6 +42,9 @@ const (
 	frameJoin
 )
 
+// kindWithWriteTime is the kind of a frameLogPosition that also asks for the time of a write. Old nodes ignore it.
+const kindWithWriteTime = 1
+
 const (
 	// frameHeaderSize is the size in bytes of a frame without its payload.
 	frameHeaderSize = lengthFieldSize + 3 + 8

@@ -22,7 +22,8 @@ func (n *Node) LeaderContact() (age time.Duration, known bool) {
 	age, known = n.contact.age()
 	if known { // so Raft has started
 		leader, _ := n.knownLeader()
-		age = max(age, n.probes.unansweredFor(leader.ID))
+		unansweredFor, _ := n.probes.status(leader.ID)
+		age = max(age, unansweredFor)
 	}
 	return age, known
 }

@@ -1,49 +1,49 @@
 package cluster
 
 import (
-	"maps"
 	"slices"
 	"sync"
 	"time"
 )
 
 const (
-	// rttSmoothingDivisor smooths the average round-trip time. Each new sample has a weight of 1/rttSmoothingDivisor.
-	rttSmoothingDivisor = 8
+	// maxSamples is how many measurements a median is taken from.
+	maxSamples = 5
 	// electionHistoryWindow is how far back LinkStats counts leader elections.
 	electionHistoryWindow = 10 * time.Minute
 	maxElectionHistory    = 100
 )
 
-// rttTracker keeps a moving average of the round-trip time to each other node.
+// samples holds the last few measurements of a duration, oldest first. Their median ignores a lost packet or a pause.
+type samples []time.Duration
+
+func (s samples) with(latest time.Duration) samples {
+	return append(s[max(len(s)+1-maxSamples, 0):], latest)
+}
+
+func (s samples) median() time.Duration {
+	if len(s) == 0 {
+		return 0
+	}
+	return slices.Sorted(slices.Values(s))[(len(s)-1)/2]
+}
+
+// rttTracker measures the round-trip time to each other node.
 type rttTracker struct {
 	mu     sync.Mutex // guards byPeer
-	byPeer map[string]time.Duration
+	byPeer map[string]samples
 }
 
 func (r *rttTracker) record(id string, rtt time.Duration) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.byPeer == nil {
-		r.byPeer = map[string]time.Duration{}
-	}
-	if old, known := r.byPeer[id]; known {
-		rtt = old + (rtt-old)/rttSmoothingDivisor
-	}
-	r.byPeer[id] = rtt
+	r.byPeer[id] = r.byPeer[id].with(rtt)
 }
 
-func (r *rttTracker) average(id string) time.Duration {
+func (r *rttTracker) median(id string) time.Duration {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.byPeer[id]
-}
-
-// averages returns the average round-trip time to each follower, by node ID.
-func (r *rttTracker) averages() map[string]time.Duration {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return maps.Clone(r.byPeer)
+	return r.byPeer[id].median()
 }
 
 // electionHistory records the times of recent leader elections.
@@ -79,23 +79,27 @@ func (h *electionHistory) countRecent() int {
 type LinkStats struct {
 	// Slow is the factor by which this node's timeouts are extended for a slow network (Timings.Slow).
 	Slow int
-	// Trips holds the average round-trip time to other nodes, by ID.
+	// Trips holds the median of the last few round trips to each other voter, by ID.
 	Trips map[string]time.Duration
 	// Elections is the number of leaders elected in the last ten minutes, up to 100.
 	Elections int
 	// Behind is true unless this node has lately confirmed that it keeps up with the leader's log.
 	Behind bool
-	// Unreached lists the IDs of the voters that have stopped answering this node's requests.
+	// Unreached lists the IDs of the voters that have stopped answering this node, or accepting its connections.
 	Unreached []string
-	// WriteTime is the median duration of this node's last few writes to the log.
+	// WriteTime is the median duration of this node's last few writes of log entries or votes.
 	WriteTime time.Duration
 }
 
 // LinkStats returns the round-trip times and recent elections that this node has observed.
 func (n *Node) LinkStats() LinkStats {
 	var unreached []string
+	trips := map[string]time.Duration{}
 	for _, m := range n.otherVoters() {
-		if n.probes.unansweredFor(m.ID) > maxStaleness {
+		if trip := n.transport.roundTrips.median(m.ID); trip > 0 {
+			trips[m.ID] = trip
+		}
+		if _, isUnreached := n.probes.status(m.ID); isUnreached {
 			unreached = append(unreached, m.ID)
 		}
 	}
@@ -104,7 +108,7 @@ func (n *Node) LinkStats() LinkStats {
 		Unreached: unreached,
 		WriteTime: n.store.medianWriteTime(),
 		Slow:      n.cfg.Timings.Slow,
-		Trips:     n.transport.roundTrips.averages(),
+		Trips:     trips,
 		Elections: n.elections.countRecent(),
 	}
 }

@@ -92,7 +92,7 @@ func (n *Node) updateAddressOrPromote(ctx context.Context, m Member) error {
 	}
 
 	queryCtx, cancel := context.WithTimeout(ctx, n.cfg.Timings.Election)
-	lastIndex, err := n.fetchLastIndex(queryCtx, m)
+	lastIndex, _, err := n.fetchLogStatus(queryCtx, m)
 	cancel()
 	if err != nil {
 		return err

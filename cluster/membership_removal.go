@@ -108,7 +108,7 @@ func (n *Node) Alive(ctx context.Context) map[string]bool {
 		group.Go(func() {
 			var err error
 			if !m.Self {
-				_, err = n.fetchLastIndex(ctx, m)
+				_, _, err = n.fetchLogStatus(ctx, m)
 			}
 			mu.Lock()
 			defer mu.Unlock()

@@ -47,7 +47,7 @@ func Open(cfg Config) (*Node, error) {
 		memberAdmitted: make(chan struct{}, 1),
 		closing:        make(chan struct{}),
 		failed:         make(chan struct{}),
-		probes:         peerProbes{failingSince: map[string]time.Time{}, inFlight: map[string]bool{}},
+		probes:         peerProbes{voters: map[string]*voterStatus{}},
 	}
 	n.addrState.instance = rand.Text()
 	n.addrState.checkLock = make(chan struct{}, 1)
@@ -189,6 +189,7 @@ func (n *Node) setUpRaftTransport(raftLog hclog.Logger) {
 		gate:             gate,
 		addrState:        &n.addrState,
 		delayer:          delayer,
+		roundTrips:       rttTracker{byPeer: map[string]samples{}},
 		heartbeats:       heartbeatAcks{sentAt: map[raft.ServerID]time.Time{}},
 
 		minHeartbeatInterval: n.cfg.Timings.Heartbeat / heartbeatsPerTimeout,

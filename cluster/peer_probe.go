@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"sync"
 	"time"
@@ -9,6 +10,9 @@ import (
 // Heartbeats show only that the leader can reach a follower with small packets. To replace a lost node, a voter
 // must also reach the others, and keep up with the log. So each node regularly asks each other voter for its last log
 // index. That writes nothing to the log.
+//
+// An open connection can outlast a fault that would stop an election, such as a new firewall rule. So a node also opens
+// new ones. Their TLS handshakes need full-size packets, which some links drop.
 
 const (
 	// probeInterval is the time between two probes of a voter.
@@ -17,14 +21,25 @@ const (
 	firstProbeInterval = 200 * time.Millisecond
 	// maxStaleness is how old a node's log or its last answer from a voter may be, before that counts as a fault.
 	maxStaleness = 10 * time.Second
+	// connectInterval is the time between two new connections to a voter. None for twice as long is a fault.
+	connectInterval = 10 * time.Second
+	// writesPerElection is how many writes an election waits for. The candidate and the voter need three each, and the
+	// rest is left for the network.
+	writesPerElection = 8
 )
+
+// voterStatus is what the probes have shown about one voter.
+type voterStatus struct {
+	inFlight     bool
+	failingSince time.Time     // zero if the voter answered the last probe
+	connectedAt  time.Time     // when a new connection last worked, or else the time of the first probe
+	writeTime    time.Duration // as reported by the voter; 0 if it didn't answer
+}
 
 // peerProbes holds the results of this node's probes.
 type peerProbes struct {
-	mu sync.Mutex // guards the fields below
-	// failingSince says since when each voter has not answered, by ID. It omits those that answered the last probe.
-	failingSince map[string]time.Time
-	inFlight     map[string]bool
+	mu     sync.Mutex              // guards the fields below
+	voters map[string]*voterStatus // by ID
 	// awaitedIndex was the leader's last index at awaitedAt. That is zero once this node has applied the entry.
 	awaitedIndex uint64
 	awaitedAt    time.Time
@@ -40,14 +55,20 @@ func (n *Node) probeVotersLoop(ctx context.Context) {
 	for {
 		leaderChanged := n.leaderChange.changed()
 		voters := n.otherVoters()
+		slowestWrite := n.store.medianWriteTime()
 		p.mu.Lock()
 		for _, m := range voters {
-			if !p.inFlight[m.ID] {
-				p.inFlight[m.ID] = true
-				group.Go(func() { n.probeVoter(ctx, m) })
+			status := cmp.Or(p.voters[m.ID], &voterStatus{connectedAt: time.Now()})
+			p.voters[m.ID] = status
+			slowestWrite = max(slowestWrite, status.writeTime)
+			if !status.inFlight {
+				status.inFlight = true
+				needsConnection := time.Since(status.connectedAt) >= connectInterval
+				group.Go(func() { n.probeVoter(ctx, m, needsConnection) })
 			}
 		}
 		p.mu.Unlock()
+		n.adjustRaftConfig(slowestWrite)
 
 		interval := probeInterval
 		if _, err := n.knownLeader(); err == nil && n.isBehind() {
@@ -62,25 +83,41 @@ func (n *Node) probeVotersLoop(ctx context.Context) {
 	}
 }
 
-func (n *Node) probeVoter(ctx context.Context, m Member) {
+// adjustRaftConfig lets elections last until the slowest voter has stored its vote, and scales the snapshot threshold.
+// Only one goroutine may call it.
+func (n *Node) adjustRaftConfig(slowestWrite time.Duration) {
+	conf := n.raft.ReloadableConfig()
+	conf.ElectionTimeout = max(n.cfg.Timings.Election, writesPerElection*slowestWrite)
+	conf.SnapshotThreshold = n.snapshotThreshold()
+	if err := n.raft.ReloadConfig(conf); err != nil {
+		n.log.Warn("adjust the Raft settings", "err", err)
+	}
+}
+
+func (n *Node) probeVoter(ctx context.Context, m Member, needsConnection bool) {
 	ctx, cancel := context.WithTimeout(ctx, n.cfg.Timings.RPC)
 	defer cancel()
 	sentAt := time.Now()
-	lastIndex, err := n.fetchLastIndex(ctx, m)
+	lastIndex, writeTime, err := n.fetchLogStatus(ctx, m)
+	roundTrip := time.Since(sentAt)
+	hasConnected := needsConnection && err == nil && n.canConnect(ctx, m)
 	leader, _ := n.knownLeader()
 
 	p := &n.probes
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	delete(p.inFlight, m.ID)
+	status := p.voters[m.ID]
+	status.inFlight = false
+	status.writeTime = writeTime
 	if err != nil {
-		if p.failingSince[m.ID].IsZero() {
-			p.failingSince[m.ID] = sentAt
-		}
+		status.failingSince = cmp.Or(status.failingSince, sentAt)
 		return
 	}
-	delete(p.failingSince, m.ID)
-	n.transport.roundTrips.record(m.ID, time.Since(sentAt))
+	status.failingSince = time.Time{}
+	if hasConnected {
+		status.connectedAt = sentAt
+	}
+	n.transport.roundTrips.record(m.ID, roundTrip)
 
 	p.checkAwaited(n.raft.AppliedIndex())
 	// A lower index means that a new leader has dropped the awaited entry.
@@ -88,6 +125,14 @@ func (n *Node) probeVoter(ctx context.Context, m Member) {
 		p.awaitedIndex = lastIndex
 		p.awaitedAt = sentAt
 	}
+}
+
+func (n *Node) canConnect(ctx context.Context, m Member) bool {
+	conn, err := n.port.connect(ctx, connKindLink, m.ID, m.Addr)
+	if err == nil {
+		conn.Close()
+	}
+	return err == nil
 }
 
 // checkAwaited advances currentAt if the awaited entry has been applied. p.mu must be held.
@@ -110,12 +155,16 @@ func (n *Node) isBehind() bool {
 	return time.Since(p.currentAt) > maxStaleness
 }
 
-// unansweredFor returns for how long a voter has not answered this node's probes, or 0.
-func (p *peerProbes) unansweredFor(id string) time.Duration {
+// status returns for how long a voter has not answered this node's probes, and whether it counts as out of reach.
+func (p *peerProbes) status(id string) (unansweredFor time.Duration, isUnreached bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if since, isFailing := p.failingSince[id]; isFailing {
-		return time.Since(since)
+	status, isKnown := p.voters[id]
+	if !isKnown {
+		return 0, false
 	}
-	return 0
+	if !status.failingSince.IsZero() {
+		unansweredFor = time.Since(status.failingSince)
+	}
+	return unansweredFor, unansweredFor > maxStaleness || time.Since(status.connectedAt) > 2*connectInterval
 }

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -172,4 +173,97 @@ func TestFollowerThatCannotDialLeaderLosesContact(t *testing.T) {
 				age, stats.Unreached, leader)
 		}
 	})
+}
+
+// An election needs new connections, which a stateful firewall can refuse while the old ones still work.
+func TestVoterThatRefusesNewConnectionsIsUnreached(t *testing.T) {
+	runInBubble(t, func(t *testing.T) {
+		tc, leader := startThreeNodes(t, nil)
+		defer tc.stopAll()
+		from, to := tc.otherIDs(leader)[0], tc.otherIDs(leader)[1]
+		isUnreached := func() bool { return slices.Equal(tc.nodes[from].LinkStats().Unreached, []string{to}) }
+		time.Sleep(time.Minute)
+		if unreached := tc.nodes[from].LinkStats().Unreached; len(unreached) > 0 {
+			t.Fatalf("%q are unreached before the fault", unreached)
+		}
+
+		tc.net.RefuseDials(from, to)
+		tc.waitUntil(25*time.Second, "the fault is reported", isUnreached)
+
+		tc.net.HealAll()
+		tc.waitUntil(5*time.Second, "the repair is reported", func() bool { return !isUnreached() })
+	})
+}
+
+func TestRoundTripIgnoresPauseOfOtherNode(t *testing.T) {
+	runInBubble(t, func(t *testing.T) {
+		tc, leader := startThreeNodes(t, nil)
+		defer tc.stopAll()
+		const roundTrip = 100 * time.Millisecond
+		tc.setLinks(roundTrip, 0)
+		watcher, paused := tc.otherIDs(leader)[0], tc.otherIDs(leader)[1]
+		time.Sleep(20 * time.Second)
+
+		tc.net.Pause(paused)
+		time.Sleep(4 * time.Second)
+		tc.net.Resume(paused)
+
+		for range 100 {
+			time.Sleep(roundTrip)
+			if got := tc.nodes[watcher].LinkStats().Trips[paused]; got != roundTrip {
+				t.Fatalf("the round trip is %s, want %s", got, roundTrip)
+			}
+		}
+	})
+}
+
+// slowStableStore takes a while for each write of a term or a vote.
+type slowStableStore struct {
+	raft.StableStore
+	writeTime *atomic.Int64 // in nanoseconds
+}
+
+func (s slowStableStore) Set(key, value []byte) error {
+	time.Sleep(time.Duration(s.writeTime.Load()))
+	return s.StableStore.Set(key, value)
+}
+
+// A vote takes three writes, which can last longer than the default election timeout. Here the disks become slow just
+// as the leader fails, so nobody has measured them.
+func TestElectionWaitsForSlowDisks(t *testing.T) {
+	for name, test := range map[string]struct {
+		writeTime time.Duration
+		slowNodes int
+		limit     time.Duration
+	}{
+		"one is sluggish":   {280 * time.Millisecond, 1, 30 * time.Second},
+		"both are sluggish": {280 * time.Millisecond, 2, time.Minute},
+		"one is slow":       {1800 * time.Millisecond, 1, 2 * time.Minute},
+		"both are slow":     {1800 * time.Millisecond, 2, 5 * time.Minute},
+	} {
+		t.Run(name, func(t *testing.T) {
+			runInBubble(t, func(t *testing.T) {
+				writeTimes := map[string]*atomic.Int64{}
+				tc, leader := startThreeNodes(t, func(id string, cfg *Config) {
+					writeTime := new(atomic.Int64)
+					writeTimes[id] = writeTime
+					cfg.WrapStableStore = func(s raft.StableStore) raft.StableStore {
+						return slowStableStore{s, writeTime}
+					}
+				})
+				defer tc.stopAll()
+				tc.setLinks(100*time.Millisecond, 0)
+				time.Sleep(10 * time.Second)
+				others := tc.otherIDs(leader)
+				for _, id := range others[:test.slowNodes] {
+					writeTimes[id].Store(int64(test.writeTime))
+				}
+
+				tc.crash(leader)
+
+				leads := func(id string) bool { return tc.nodes[id].leading.Load() != nil }
+				tc.waitUntil(test.limit, "a new leader", func() bool { return slices.ContainsFunc(others, leads) })
+			})
+		})
+	}
 }

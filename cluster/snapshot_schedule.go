@@ -8,10 +8,10 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Raft takes a snapshot after a certain number of log entries (see scaleSnapshotThreshold). That is not enough, because
-// an entry can have any size up to 256 KiB. So the node also takes one after a certain number of bytes (see
-// snapshotDue). Both limits grow with the size of the last snapshot, because large snapshots would otherwise account
-// for most disk writes.
+// Raft takes a snapshot after a certain number of log entries (see snapshotThreshold). That is not enough, because an
+// entry can have any size up to 256 KiB. So the node also takes one after a certain number of bytes (see snapshotDue).
+// Both limits grow with the size of the last snapshot, because large snapshots would otherwise account for most disk
+// writes.
 
 // snapshotRetryDelay is the time between a failed snapshot and the next attempt.
 const snapshotRetryDelay = 10 * time.Second
@@ -32,7 +32,6 @@ func (n *Node) snapshotLoop(ctx context.Context) {
 		case <-ticker.C:
 		}
 		saver.saveIfIdle(n) // idle means that no entry was applied since the previous tick
-		n.scaleSnapshotThreshold()
 
 		var due bool
 		if lastAttemptFailed {
@@ -72,22 +71,13 @@ func (n *Node) snapshotDue(sinceLast time.Duration) bool {
 	return n.cfg.SnapshotDue != nil && n.cfg.SnapshotDue(sinceLast)
 }
 
-// scaleSnapshotThreshold adjusts how many log entries Raft waits for between snapshots. The larger the last snapshot
+// snapshotThreshold returns how many log entries Raft should wait for between snapshots. The larger the last snapshot
 // was, the longer Raft waits.
-func (n *Node) scaleSnapshotThreshold() {
+func (n *Node) snapshotThreshold() uint64 {
 	sizer, ok := n.fsmAdapter.inner.(SnapshotSizer)
 	// A threshold that was set below the default is never raised.
 	if !ok || n.cfg.Timings.SnapshotLogs < defaultSnapshotLogs {
-		return
+		return n.cfg.Timings.SnapshotLogs
 	}
-
-	conf := n.raft.ReloadableConfig()
-	threshold := max(n.cfg.Timings.SnapshotLogs, uint64(sizer.SnapshotSize()/snapshotBytesPerEntry))
-	if threshold == conf.SnapshotThreshold {
-		return
-	}
-	conf.SnapshotThreshold = threshold
-	if err := n.raft.ReloadConfig(conf); err != nil {
-		n.log.Warn("set snapshot threshold", "err", err)
-	}
+	return max(n.cfg.Timings.SnapshotLogs, uint64(sizer.SnapshotSize()/snapshotBytesPerEntry))
 }

@@ -63,7 +63,7 @@ func (n *Node) checkAfterFailedTransfer(successor Member, cause error) error {
 		}
 		if _, err := n.proposeBarrier(ctx); err == nil || errors.Is(err, ErrClosed) {
 			return fmt.Errorf("%w: %s did not take over in time, with a round trip of %d ms; see raft_multiplier",
-				ErrNoSuccessor, successor.ID, n.transport.roundTrips.averages()[successor.ID].Milliseconds())
+				ErrNoSuccessor, successor.ID, n.transport.roundTrips.median(successor.ID).Milliseconds())
 		}
 	}
 	if n.raft.State() != raft.Leader {
@@ -78,7 +78,7 @@ func (n *Node) checkAfterFailedTransfer(successor Member, cause error) error {
 func (n *Node) handoverTimeout() time.Duration {
 	const roundTripsWithDial = 4
 	var slowest time.Duration
-	for _, roundTrip := range n.transport.roundTrips.averages() {
+	for _, roundTrip := range n.LinkStats().Trips {
 		slowest = max(slowest, roundTrip)
 	}
 	return n.cfg.Timings.Election + roundTripsWithDial*slowest
@@ -113,7 +113,7 @@ func (n *Node) findSuccessor(ctx context.Context, id string) (Member, error) {
 // waitForCatchUp polls m until its log reaches index, and reports whether that happened before ctx ended.
 func (n *Node) waitForCatchUp(ctx context.Context, m Member, index uint64) bool {
 	for {
-		lastIndex, err := n.fetchLastIndex(ctx, m)
+		lastIndex, _, err := n.fetchLogStatus(ctx, m)
 		if err == nil && lastIndex >= index {
 			return true
 		}
@@ -123,15 +123,16 @@ func (n *Node) waitForCatchUp(ctx context.Context, m Member, index uint64) bool 
 	}
 }
 
-// fetchLastIndex asks m for the last index of its log.
-func (n *Node) fetchLastIndex(ctx context.Context, m Member) (uint64, error) {
-	resp, err := n.links.roundTrip(ctx, m, &frame{typ: frameLogPosition, prio: High})
+// fetchLogStatus asks m for the last index of its log, and for the time that a write takes. Old nodes omit the time.
+func (n *Node) fetchLogStatus(ctx context.Context, m Member) (lastIndex uint64, writeTime time.Duration, err error) {
+	resp, err := n.links.roundTrip(ctx, m, &frame{typ: frameLogPosition, prio: High, kind: kindWithWriteTime})
 	if err != nil {
-		return 0, err
+		return 0, 0, err
 	}
 	// The response holds m's term and then its last index, 8 bytes each.
-	if len(resp) != 16 {
-		return 0, fmt.Errorf("%w: peer state of %d bytes", errMalformedFrame, len(resp))
+	if len(resp) < 16 {
+		return 0, 0, fmt.Errorf("%w: peer state of %d bytes", errMalformedFrame, len(resp))
 	}
-	return binary.BigEndian.Uint64(resp[8:]), nil
+	nanoseconds, _ := binary.Varint(resp[16:])
+	return binary.BigEndian.Uint64(resp[8:]), time.Duration(nanoseconds), nil
 }

@@ -51,6 +51,10 @@ func (t *transport) RequestVote(
 	if !t.addrState.reachedByPeer.Load() {
 		return errNotReachedByPeer
 	}
+	if err := t.NetworkTransport.RequestVote(id, target, args, resp); err == nil {
+		return nil
+	}
+	// The voter may still be storing its vote. It then gives the same answer to a second request.
 	return t.NetworkTransport.RequestVote(id, target, args, resp)
 }
 
@@ -61,7 +65,7 @@ func (t *transport) AppendEntries(
 	if isHeartbeat(args) {
 		return t.sendHeartbeat(id, target, args, resp)
 	}
-	if limit := t.delayer.maxDelay(id, args, t.roundTrips.average(string(id))); limit > 0 {
+	if limit := t.delayer.maxDelay(id, args, t.roundTrips.median(string(id))); limit > 0 {
 		if err := t.delayer.waitForEntries(id, args, limit); err != nil {
 			return err
 		}

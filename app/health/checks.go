@@ -142,7 +142,7 @@ func (f *Findings) checkMember(m, leader *api.ClusterMember) {
 		return
 	}
 	if m.State == "unreachable" {
-		hint := "is it running?"
+		hint := "is it running, and can this node reach it?"
 		// Removing a member requires a majority.
 		if leader != nil {
 			hint += " if it is gone for good: " + plain.SpctlCommand("cluster remove", m.Name)

@@ -59,11 +59,11 @@ func (f *Findings) CheckLinksAndDisk(m *api.ClusterMember) {
 	}
 	if m.Stuck != "" && m.Voter {
 		f.Add(api.LevelFail, "links", m.Name,
-			"the node port must be open in both directions; see \"What sites need\" in: spctl help cluster",
+			"if this lasts, check its disk and links; see \"What sites need\" in: spctl help cluster",
 			"%s, so it can't replace a lost node", m.Stuck)
 	}
 	if m.WriteMillis > slowWriteMillis {
-		f.Add(api.LevelWarn, "disk", m.Name, "give it faster storage; while it leads, commands start late",
+		f.Add(api.LevelWarn, "disk", m.Name, "give it faster storage; elections take longer, and commands can start late",
 			"a write to its log takes %d ms (limit %d ms)", m.WriteMillis, slowWriteMillis)
 	}
 }

@@ -158,6 +158,9 @@ func (o *ClusterAdmin) Inspect(ctx context.Context) (api.Cluster, map[string]hea
 	return out, hosts
 }
 
+// maxWriteMillis is the longest write of a node that counts as a reserve. Elections and starts need several in a row.
+const maxWriteMillis = 1000
+
 // addLinks adds to a member's status how well it works with the other members. Each member measures that itself, so
 // every node reaches the same verdict.
 func (o *ClusterAdmin) addLinks(
@@ -175,7 +178,11 @@ func (o *ClusterAdmin) addLinks(
 			out.RoundTrips[name] = millis
 		}
 	}
-	if out.Stuck == "" && host.Behind && hasLeader {
+	switch {
+	case out.Stuck != "" || len(reports) == 1:
+	case host.WriteMillis > maxWriteMillis:
+		out.Stuck = "needs over a second for a write to its disk"
+	case host.Behind && hasLeader:
 		out.Stuck = "doesn't keep up with the leader"
 	}
 }

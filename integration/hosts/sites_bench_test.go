@@ -254,6 +254,9 @@ func measureStartDelay(t *testing.T, program string) {
 	}
 
 	logDelay("the leader's site")
+	if program != "" {
+		return // after an election, the old program starts another wrapper, at the new leader's site
+	}
 	cluster.setRoundTripTime(0)
 	_, err := cluster.clients[home].TransferLeader(t.Context(), other.Name)
 	cluster.must(err)
@@ -267,14 +270,7 @@ func measureReportOfStuckNode(t *testing.T) {
 	cluster.waitUntilHealthy()
 
 	cluster.network.DropLargePackets(cluster.hostOf(cluster.waitForFollower()), 1200)
-	elapsed := cluster.waitFor("every node to report it", func(ctx context.Context) error {
-		for _, n := range cluster.Nodes {
-			if status, err := cluster.clients[n].Cluster(ctx); err != nil || status.Value.CanLose > 0 {
-				return errors.Join(err, fmt.Errorf("%s doesn't", n.Name))
-			}
-		}
-		return nil
-	})
+	elapsed := cluster.waitForReportOfNoReserve()
 	t.Logf("every node says after %.1f s that the cluster has no reserve", elapsed.Seconds())
 }
 

@@ -4,6 +4,7 @@ package hosts
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strconv"
@@ -152,4 +153,27 @@ func TestJobsGoOnOverReferenceLink(t *testing.T) {
 	cluster.waitUntilHealthy()
 
 	t.Logf("the first new start came %s after the cut", cluster.cutOffLeader())
+}
+
+// A tunnel with a wrong MTU passes heartbeats and small entries, so it does no harm until a job prints something.
+func TestIdleClusterReportsLinkThatDropsLargePackets(t *testing.T) {
+	cluster := newSites(t, 0, "")
+	cluster.waitUntilHealthy()
+
+	cluster.network.DropLargePackets(cluster.hostOf(cluster.waitForFollower()), 1476)
+
+	cluster.waitForReportOfNoReserve()
+}
+
+// waitForReportOfNoReserve waits until every node says that the cluster can't lose one, and returns how long that took.
+func (c *testCluster) waitForReportOfNoReserve() time.Duration {
+	c.t.Helper()
+	return c.waitFor("every node to report it", func(ctx context.Context) error {
+		for _, n := range c.Nodes {
+			if status, err := c.clients[n].Cluster(ctx); err != nil || status.Value.CanLose > 0 {
+				return errors.Join(err, fmt.Errorf("%s doesn't", n.Name))
+			}
+		}
+		return nil
+	})
 }

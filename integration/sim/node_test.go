@@ -257,6 +257,7 @@ func (n *node) configureCluster(proc *nodeProcess, c *cluster.Config) {
 		c.TLS = nil
 	}
 	c.WrapLogStore = func(inner raft.LogStore) raft.LogStore { return &faultyLogStore{LogStore: inner, proc: proc} }
+	c.WrapStableStore = func(inner raft.StableStore) raft.StableStore { return slowStableStore{inner, n} }
 }
 
 func (n *node) configureGateway(c *wsgateway.Config) {
@@ -270,6 +271,17 @@ func (n *node) wrapProposer(proc *nodeProcess, p app.Proposer) app.Proposer {
 		proc.raft = t
 	}
 	return recordingProposer{p, proc}
+}
+
+// slowStableStore takes as long for a term or a vote as the node's log takes for entries.
+type slowStableStore struct {
+	raft.StableStore
+	node *node
+}
+
+func (s slowStableStore) Set(key, value []byte) error {
+	s.node.w.sleep(time.Duration(s.node.logWriteTime.Load()))
+	return s.StableStore.Set(key, value)
 }
 
 // faultyLogStore is a Raft log store with random write delays. Writes fail after the process is killed, and during a

@@ -51,6 +51,13 @@ var siteFaults = []siteFault{
 		s.net.RefuseDials(n.name, other.name)
 		s.net.Reset(n.name, other.name)
 	}},
+	{name: "stateful-firewall", inject: func(s *sites, n, other *node) {
+		s.net.RefuseDials(n.name, other.name)
+		s.net.RefuseDials(other.name, n.name)
+	}},
+	{name: "sluggish-disk", keepsReserve: true, inject: func(s *sites, n, _ *node) {
+		n.logWriteTime.Store(int64(100*time.Millisecond + s.randDuration(800*time.Millisecond)))
+	}},
 	{name: "slow-disk", inject: func(_ *sites, n, _ *node) { n.logWriteTime.Store(int64(slowWrite)) }},
 	{name: "slow-disks", inject: func(s *sites, _, _ *node) {
 		for _, n := range s.nodes {
@@ -125,11 +132,7 @@ func (s *sites) run(fault siteFault) {
 	s.startNodes()
 	s.sleep(10*time.Second + s.randDuration(tickInterval))
 
-	// Half of the faults hit the leader.
-	first := s.randIntN(3)
-	for s.randIntN(2) == 0 && s.nodes[first] != s.lastLeader.Load() {
-		first = s.randIntN(3)
-	}
+	first := s.pickNode()
 	n, other := s.nodes[first], s.nodes[(first+1+s.randIntN(2))%3]
 	s.history.recordFault(fault.name, "%s, with %s", n.name, other.name)
 	fault.inject(s, n, other)
@@ -151,6 +154,15 @@ func (s *sites) run(fault siteFault) {
 	} else if fault.keepsReserve {
 		s.history.failf("G10", "all nodes are sound, but the cluster says that it can't lose one")
 	}
+}
+
+// pickNode returns the index of a random node. The leader is the most likely one.
+func (s *sites) pickNode() int {
+	i := s.randIntN(3)
+	for s.randIntN(2) == 0 && s.nodes[i] != s.lastLeader.Load() {
+		i = s.randIntN(3)
+	}
+	return i
 }
 
 // restartWithBacklog restarts n after the other nodes have stored the output of the job "noisy".
@@ -220,7 +232,7 @@ func (s *sites) canLoseNode() (canLose bool) {
 
 // loseNode kills a random node for good, and checks that the jobs continue.
 func (s *sites) loseNode() {
-	n := s.operator.randomNode()
+	n := s.nodes[s.pickNode()]
 	s.history.recordFault("kill-node", "%s", n.name)
 	n.kill(false)
 	s.checkNextMinute("the cluster said that it can lose a node")

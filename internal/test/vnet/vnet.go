@@ -79,8 +79,13 @@ func (n *Network) Heal(from, to string) {
 	n.updateAndNotify(func() { delete(n.cut, directedLink{from, to}) })
 }
 
-// HealAll restores all cut paths. Paused hosts stay paused.
-func (n *Network) HealAll() { n.updateAndNotify(func() { clear(n.cut) }) }
+// HealAll restores all cut paths, and ends RefuseDials. Paused hosts stay paused.
+func (n *Network) HealAll() {
+	n.updateAndNotify(func() {
+		clear(n.refused)
+		clear(n.cut)
+	})
+}
 
 // Isolate cuts the paths between host and each of the others, in both directions.
 func (n *Network) Isolate(host string, others ...string) {
