@@ -93,8 +93,7 @@ func timeLayoutForRange(first, last time.Time) string {
 
 // dayPrefix returns the day to show in front of a clock time, such as "Wed " or "3 Nov ". It returns "" for today.
 func dayPrefix(at, now time.Time) string {
-	y, m, d := now.Date()
-	midnight := time.Date(y, m, d, 0, 0, 0, 0, now.Location())
+	midnight := wallClockTime(now, 0, 0)
 	isWithinDays := func(days int) bool {
 		return !at.Before(midnight.AddDate(0, 0, -days)) && at.Before(midnight.AddDate(0, 0, days+1))
 	}
@@ -103,11 +102,17 @@ func dayPrefix(at, now time.Time) string {
 		return ""
 	case isWithinDays(6):
 		return at.Format("Mon ")
-	case at.Year() == y:
+	case at.Year() == now.Year():
 		return at.Format("2 Jan ")
 	default:
 		return at.Format("2 Jan 2006 ")
 	}
+}
+
+// wallClockTime returns the given full hour on the day that is daysLater calendar days after t, in t's time zone.
+func wallClockTime(t time.Time, daysLater, hour int) time.Time {
+	y, m, d := t.Date()
+	return time.Date(y, m, d+daysLater, hour, 0, 0, 0, t.Location())
 }
 
 // formatRelativeTime formats a time relative to now: "in 17 h", "3 min ago". Keep it consistent with ui.js, which

@@ -141,10 +141,7 @@ func (p *page) timelinePeriod(query url.Values) (from, to time.Time, periodKind 
 		from, to = p.lastNight()
 		return from, to, periodNight, nil
 	case show == periodWeek:
-		y, m, d := p.now.Date()
-		from = time.Date(y, m, d-6, 0, 0, 0, 0, p.zone)
-		to = time.Date(y, m, d+1, 0, 0, 0, 0, p.zone)
-		return from, to, periodWeek, nil
+		return wallClockTime(p.now, -6, 0), wallClockTime(p.now, 1, 0), periodWeek, nil
 	case show == periodDefault:
 		// Round outward to whole hours, so that the period covers the last 24 hours and the next hour.
 		hour := p.now.Truncate(time.Hour)
@@ -158,8 +155,7 @@ func (p *page) timelinePeriod(query url.Values) (from, to time.Time, periodKind 
 // otherwise periodRange. It uses the user's time zone.
 func (p *page) classifyPeriod(from, to time.Time) string {
 	evening, morning := p.lastNight()
-	y, m, d := from.In(p.zone).Date()
-	midnight := time.Date(y, m, d, 0, 0, 0, 0, p.zone)
+	midnight := wallClockTime(from.In(p.zone), 0, 0)
 	switch {
 	case from.Equal(evening) && to.Equal(morning):
 		return periodNight

@@ -155,6 +155,5 @@ func (p *page) DateParamTimeZone() string {
 
 // lastNight returns the period from 18:00 yesterday to 08:00 today. Before 08:00, the period has not ended yet.
 func (p *page) lastNight() (from, to time.Time) {
-	y, m, d := p.now.Date()
-	return time.Date(y, m, d-1, 18, 0, 0, 0, p.zone), time.Date(y, m, d, 8, 0, 0, 0, p.zone)
+	return wallClockTime(p.now, -1, 18), wallClockTime(p.now, 0, 8)
 }

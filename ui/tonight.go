@@ -52,11 +52,10 @@ func buildTonightPage(ctx context.Context, p *page) (string, any, error) {
 		Query: query.Get("q"), Date: query.Get("date"), From: query.Get("from"), To: query.Get("to"),
 	}
 
-	y, m, d := p.now.Date()
-	if p.now.Hour() < morningHour {
-		d-- // the night began yesterday
+	endOfTonight := wallClockTime(p.now, 1, noonHour)
+	if p.now.Hour() < morningHour { // the night began yesterday
+		endOfTonight = wallClockTime(p.now, 0, noonHour)
 	}
-	endOfTonight := time.Date(y, m, d+1, noonHour, 0, 0, 0, p.zone)
 
 	var from, to time.Time
 	var err error
@@ -93,10 +92,7 @@ func (p *page) parseNight(date string) (from, to time.Time, err error) {
 	if err != nil {
 		return from, to, err
 	}
-	y, m, d := day.Date()
-	from = time.Date(y, m, d, eveningHour, 0, 0, 0, day.Location())
-	to = time.Date(y, m, d+1, noonHour, 0, 0, 0, day.Location())
-	return from, to, nil
+	return wallClockTime(day, 0, eveningHour), wallClockTime(day, 1, noonHour), nil
 }
 
 // buildUpcomingRunsPage builds the page that shows which jobs will start in the given period. The data argument must
