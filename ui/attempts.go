@@ -17,8 +17,8 @@ type startWithRetries struct {
 }
 
 // groupRetries combines each run with its retries into one entry. The input and the result are sorted newest first.
-func groupRetries(all []api.JobStart) []startWithRetries {
-	starts := make([]startWithRetries, 0, len(all))
+func groupRetries(all []api.JobStart) []*startWithRetries {
+	starts := make([]*startWithRetries, 0, len(all))
 	indexByRunID := map[string]int{} // maps the run ID of each attempt to its entry in starts
 	for _, s := range all {
 		// If s was retried, its retry is newer and has already been seen. s joins the retry's entry.
@@ -32,7 +32,7 @@ func groupRetries(all []api.JobStart) []startWithRetries {
 		if s.ID != "" { // a skipped start has no run ID
 			indexByRunID[s.ID] = len(starts)
 		}
-		starts = append(starts, startWithRetries{JobStart: s})
+		starts = append(starts, &startWithRetries{JobStart: s})
 	}
 	return starts
 }

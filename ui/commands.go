@@ -11,10 +11,7 @@ import (
 type execRunsData struct{ Starts []*startWithRetries }
 
 func buildExecRunsPage(ctx context.Context, p *page) (string, any, error) {
-	data := &execRunsData{}
-	for _, s := range groupRetries(p.state.RecentExecRuns(ctx)) {
-		data.Starts = append(data.Starts, &s)
-	}
+	data := &execRunsData{Starts: groupRetries(p.state.RecentExecRuns(ctx))}
 	p.Title = "One-off commands"
 	return "commands", data, nil
 }

@@ -28,7 +28,7 @@ const minBarSlots = 40
 
 // drawDurationChart draws a bar for each of the job's recent starts, oldest first, followed by its upcoming starts.
 // Successes point up, failures point down, and the height shows the duration.
-func (p *page) drawDurationChart(detail *api.JobDetail, starts []startWithRetries) (svg template.HTML, width int) {
+func (p *page) drawDurationChart(detail *api.JobDetail, starts []*startWithRetries) (svg template.HTML, width int) {
 	barCount := len(starts) + len(detail.Upcoming)
 	if barCount == 0 {
 		return "", 0
@@ -43,9 +43,9 @@ func (p *page) drawDurationChart(detail *api.JobDetail, starts []startWithRetrie
 	x := max(minBarSlots-barCount, 0) * barWidth
 	for _, s := range slices.Backward(starts) { // starts is sorted newest first
 		if s.Skip != nil {
-			p.drawSkippedBar(&b, x, &s)
+			p.drawSkippedBar(&b, x, s)
 		} else {
-			p.drawRunBar(&b, x, &s, longestMillis)
+			p.drawRunBar(&b, x, s, longestMillis)
 		}
 		x += barWidth
 	}

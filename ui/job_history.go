@@ -13,18 +13,18 @@ import (
 // historyRow is one row of a job's history table: either a single start, or several consecutive starts with the same
 // outcome.
 type historyRow struct {
-	Single *startWithRetries  // nil if the row is a series
-	Series []startWithRetries // newest first
+	Single *startWithRetries   // nil if the row is a series
+	Series []*startWithRetries // newest first
 }
 
 // collapseSimilarRuns converts a job's starts to the rows of its history table. Three or more consecutive runs that
 // succeeded, or that failed in the same way, share one row.
-func collapseSimilarRuns(starts []startWithRetries) (rows []historyRow) {
+func collapseSimilarRuns(starts []*startWithRetries) (rows []historyRow) {
 	const minSeriesLen = 3
 	for i := 0; i < len(starts); {
 		// Find the end of the series that begins at i. Even starts[i] itself may not qualify.
 		end := i
-		for end < len(starts) && canShareHistoryRow(&starts[i], &starts[end]) {
+		for end < len(starts) && canShareHistoryRow(starts[i], starts[end]) {
 			end++
 		}
 		if end-i >= minSeriesLen {
@@ -32,7 +32,7 @@ func collapseSimilarRuns(starts []startWithRetries) (rows []historyRow) {
 			i = end
 			continue
 		}
-		rows = append(rows, historyRow{Single: &starts[i]})
+		rows = append(rows, historyRow{Single: starts[i]})
 		i++
 	}
 	return rows

@@ -24,9 +24,7 @@ func buildRemovedJobPage(ctx context.Context, p *page, name string, findErr erro
 	}
 
 	data := &removedJobData{Planned: p.state.PlannedStarts(name), AllRunsURL: buildURL("/ui/runs", "job", name)}
-	for _, s := range groupRetries(p.state.RecentStartsOfRemovedJob(ctx, name)) {
-		data.Starts = append(data.Starts, &s)
-	}
+	data.Starts = groupRetries(p.state.RecentStartsOfRemovedJob(ctx, name))
 
 	if len(data.Planned)+len(data.Starts) == 0 {
 		title := "No job is named " + abbreviateCommand(name)
