@@ -188,7 +188,7 @@ func (p *page) searchHitsForPattern(ctx context.Context, pattern string) (hits [
 	if !saltpeter.IsPattern(pattern) {
 		return nil
 	}
-	if n := countWildcardMatches(pattern, p.state.MachineNames(ctx)); n > 0 {
+	if n := len(matchingNames(pattern, p.state.MachineNames(ctx))); n > 0 {
 		hits = append(hits, quickSearchHit{
 			Kind:   "search",
 			Text:   "Runs on " + pattern,
@@ -196,7 +196,7 @@ func (p *page) searchHitsForPattern(ctx context.Context, pattern string) (hits [
 			URL:    buildURL("/ui/runs", "machine", pattern),
 		})
 	}
-	if n := countWildcardMatches(pattern, p.state.JobNames()); n > 0 {
+	if n := len(matchingNames(pattern, p.state.JobNames())); n > 0 {
 		hits = append(hits, quickSearchHit{
 			Kind:   "search",
 			Text:   "Runs of " + pattern,
@@ -207,14 +207,14 @@ func (p *page) searchHitsForPattern(ctx context.Context, pattern string) (hits [
 	return hits
 }
 
-// countWildcardMatches returns how many names match a wildcard pattern such as "db-*".
-func countWildcardMatches(pattern string, names []string) (n int) {
+// matchingNames returns the names that match a wildcard pattern such as "db-*".
+func matchingNames(pattern string, names []string) (matching []string) {
 	for _, name := range names {
 		if saltpeter.MatchPattern(pattern, name) {
-			n++
+			matching = append(matching, name)
 		}
 	}
-	return n
+	return matching
 }
 
 func (p *page) describeRun(r *api.RunSummary) string {

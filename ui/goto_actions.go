@@ -102,7 +102,7 @@ func (p *page) searchHitsForMaintenance(ctx context.Context, text string) (hits 
 	// A pattern may affect the jobs of any group.
 	if saltpeter.IsPattern(text) && p.hasPermissionOnAllGroups("maintenance") {
 		addIfMatching := func(scope string, names []string) {
-			if n := countWildcardMatches(text, names); n > 0 {
+			if n := len(matchingNames(text, names)); n > 0 {
 				add(scope, formatCount(n, scope, scope+"s"))
 			}
 		}

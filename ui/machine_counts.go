@@ -59,11 +59,7 @@ func (p *page) IgnoredMachinesSuffix(r *api.RunSummary) string { return unreacha
 // MachinesNotRunSuffix returns a text such as ", 8 not started, 2 unreachable". Pages append it to the number of
 // successful machines, so that users don't assume that all the others failed.
 func (p *page) MachinesNotRunSuffix(r *api.RunSummary) string {
-	suffix := skippedSuffix(r.Skipped) + unreachableSuffix(r.Ignored)
-	if r.NotStarted == 0 {
-		return suffix
-	}
-	return ", " + formatNumber(r.NotStarted) + " not started" + suffix
+	return countSuffix(r.NotStarted, "not started") + skippedSuffix(r.Skipped) + unreachableSuffix(r.Ignored)
 }
 
 // ProgressText returns a text such as "1 of 5 done, 2 skipped" for an unfinished run.
@@ -71,16 +67,14 @@ func (p *page) ProgressText(r *api.RunSummary) string {
 	return formatNumber(r.Finished-r.Skipped) + " of " + formatNumber(r.Machines) + " done" + skippedSuffix(r.Skipped)
 }
 
-func skippedSuffix(count int) string {
-	if count == 0 {
-		return ""
-	}
-	return ", " + formatNumber(count) + " skipped"
-}
+func skippedSuffix(count int) string { return countSuffix(count, "skipped") }
 
-func unreachableSuffix(count int) string {
+func unreachableSuffix(count int) string { return countSuffix(count, "unreachable") }
+
+// countSuffix returns a text such as ", 2 skipped", or "" if count is 0.
+func countSuffix(count int, label string) string {
 	if count == 0 {
 		return ""
 	}
-	return ", " + formatNumber(count) + " unreachable"
+	return ", " + formatNumber(count) + " " + label
 }

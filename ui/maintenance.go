@@ -168,7 +168,7 @@ func (p *page) listNamesByScope(ctx context.Context, windows []api.WindowDetail)
 }
 
 // namesInWindow returns the names of the machines, groups or jobs that the maintenance window w covers.
-func (k namesByScope) namesInWindow(w *api.Window) (covered []string) {
+func (k namesByScope) namesInWindow(w *api.Window) []string {
 	names := k[w.Scope]
 	if len(names) == 0 {
 		return []string{w.Name} // there is nothing to compare the name with, so assume that it exists
@@ -179,10 +179,5 @@ func (k namesByScope) namesInWindow(w *api.Window) (covered []string) {
 	if !saltpeter.IsPattern(w.Name) {
 		return nil
 	}
-	for _, name := range names {
-		if saltpeter.MatchPattern(w.Name, name) {
-			covered = append(covered, name)
-		}
-	}
-	return covered
+	return matchingNames(w.Name, names)
 }
