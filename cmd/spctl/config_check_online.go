@@ -61,9 +61,7 @@ func (c *cli) checkTargets(ctx context.Context, result *config.Result) error {
 	}
 
 	slices.Sort(masterErrors)
-	for _, message := range slices.Compact(masterErrors) {
-		c.printLabeled(yellow, "!", message)
-	}
+	c.printNotices(slices.Compact(masterErrors)...)
 	return nil
 }
 
@@ -173,7 +171,7 @@ func (c *cli) checkAgainstActiveConfig(ctx context.Context, dir string, result *
 	files, _ := config.ReadDir(dir) // any problems with reading are already in result
 	dryRun, err := c.sendConfigPush(ctx, api.ConfigPush{Files: toAPIConfigFiles(files), DryRun: true})
 	if err != nil {
-		c.printLabeled(yellow, "!", "can't tell whether these files delete history: "+err.Error())
+		c.printNotices("can't tell whether these files delete history: " + err.Error())
 		return
 	}
 

@@ -309,5 +309,5 @@ func (c *cli) backOffOnTransientError(ctx context.Context, err error, lastRespon
 
 // printRetrying prints err with a note that spctl is trying again.
 func (c *cli) printRetrying(err error) {
-	c.printLabeled(yellow, "!", err.Error()+"; trying again")
+	c.printNotices(err.Error() + "; trying again")
 }

@@ -76,14 +76,14 @@ func (c *cli) printFilterNotes(notes *api.FilterNotes) {
 		return
 	}
 	for _, u := range notes.Unknown {
-		c.printLabeled(yellow, "!", joinNonEmpty("; ", u.Message, suggest.FormatDidYouMean(u.Suggestions)))
+		c.printNotices(joinNonEmpty("; ", u.Message, suggest.FormatDidYouMean(u.Suggestions)))
 	}
 	for _, job := range notes.RemovedJobs {
 		c.stderrUnlessQuiet("job %s was removed; its runs are kept\n", printable(job))
 	}
 	if notes.OtherFailures {
-		c.printLabeled(yellow, "!",
-			"other runs were killed, could not start or had no machines: use --state "+api.StateUnsuccessful)
+		c.printNotices(
+			"other runs were killed, could not start or had no machines: use --state " + api.StateUnsuccessful)
 	}
 	if !notes.NothingDeleted {
 		c.warnIfHistoryIncomplete(notes.HistoryFrom, notes.ShorterJobs)

@@ -114,7 +114,7 @@ func (c *cli) warnAboutMaintenance(jobs ...api.Job) {
 	for i := range jobs {
 		if w := jobs[i].Maintenance; w != nil && !printed[*w] {
 			printed[*w] = true
-			c.printLabeled(yellow, "!", c.maintenanceLine(w))
+			c.printNotices(c.maintenanceLine(w))
 		}
 	}
 }

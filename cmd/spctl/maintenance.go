@@ -184,6 +184,6 @@ func (c *cli) printRemainingMaintenance(ctx context.Context, cl *client.Client, 
 		}
 	}
 	for _, line := range c.maintenanceLines(remaining) {
-		c.printLabeled(yellow, "!", "still applies: "+line)
+		c.printNotices("still applies: " + line)
 	}
 }

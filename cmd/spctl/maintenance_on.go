@@ -141,8 +141,7 @@ func (c *cli) showMaintenanceBegun(scope, name string, m *api.Maintenance) {
 	for i := range m.Shortened {
 		old := &m.Shortened[i]
 		origin := joinNonEmpty(": ", old.Actor+" had set "+c.maintenancePeriodText(old), old.Reason)
-		c.printLabeled(yellow, "!",
-			"this shortens the maintenance for "+describeScope(old.Scope, old.Name)+", which "+origin)
+		c.printNotices("this shortens the maintenance for " + describeScope(old.Scope, old.Name) + ", which " + origin)
 	}
 	c.printMaintenanceImpact(scope, m)
 }
@@ -184,7 +183,5 @@ func (c *cli) printMaintenanceImpact(scope string, m *api.Maintenance) {
 			units.FormatCount(covers.Waiting, "waiting run"))
 	}
 
-	for _, w := range m.Warnings {
-		c.printLabeled(yellow, "!", w)
-	}
+	c.printNotices(m.Warnings...)
 }

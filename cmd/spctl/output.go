@@ -87,6 +87,13 @@ func (c *cli) printLabeled(color, label, text string) {
 	c.stderr("%s %s\n", c.colorize(color, label), printable(text))
 }
 
+// printNotices prints each notice to standard error, after a yellow "!". Unlike warn, it doesn't wrap long lines.
+func (c *cli) printNotices(notices ...string) {
+	for _, text := range notices {
+		c.printLabeled(yellow, "!", text)
+	}
+}
+
 // printSecret writes a secret to standard output. If standard output is a regular file, it first makes the file
 // private, because files created by shell redirection are usually world-readable.
 func (c *cli) printSecret(text string) error {

@@ -77,7 +77,7 @@ func (c *cli) printNewPlannedStart(p *api.PlannedManualStart) {
 	default:
 		c.stdout("%s\n", printable(c.describePlannedStartState(p)))
 	}
-	c.printPlannedStartWarnings(p)
+	c.printNotices(p.Warnings...)
 }
 
 // describePlannedStartState says in one sentence what has become of a planned start.
@@ -91,12 +91,6 @@ func (c *cli) describePlannedStartState(p *api.PlannedManualStart) string {
 		return fmt.Sprintf("%s has already finished: %s", p.ID, formatRunResult(p.Run))
 	default:
 		return fmt.Sprintf("%s is already running, since %s", p.ID, c.formatTime(p.At))
-	}
-}
-
-func (c *cli) printPlannedStartWarnings(p *api.PlannedManualStart) {
-	for _, warning := range p.Warnings {
-		c.printLabeled(yellow, "!", warning)
 	}
 }
 
@@ -125,7 +119,7 @@ func (c *cli) showPlannedStart(p *api.PlannedManualStart) {
 		{"Machines", joinFirstNames(p.Subset)},
 		{"Repeats", p.Parent},
 	})
-	c.printPlannedStartWarnings(p)
+	c.printNotices(p.Warnings...)
 }
 
 // checkPlannedStartHasRun checks the ID of a planned start, which is a request to run a job later. It returns a
@@ -157,8 +151,8 @@ func findSkippedPlannedStart(ctx context.Context, cl *client.Client, skip *api.J
 // won't stop them.
 func (c *cli) warnAboutPlannedStarts(ctx context.Context, cl *client.Client, job string) {
 	if count := countPlannedStarts(ctx, cl, job); count > 0 {
-		c.printLabeled(yellow, "!", "the pause doesn't stop its "+units.FormatCount(count, "planned start")+
-			"; see: "+commandHint("jobs planned", job))
+		c.printNotices("the pause doesn't stop its " + units.FormatCount(count, "planned start") +
+			"; see: " + commandHint("jobs planned", job))
 	}
 }
 
