@@ -158,3 +158,5 @@ func errorWithCode(err error, code saltpeter.ErrorCode) *saltpeter.Error {
 	}
 	return nil
 }
+
+func isNotFound(err error) bool { return saltpeter.CodeOf(err) == saltpeter.CodeNotFound }

@@ -18,7 +18,7 @@ import (
 func fetchHistoryStart(ctx context.Context, cl *client.Client, job string) (api.Time, error) {
 	// The time comes with every count of runs. Count those in a rare state, so that the node has little to do.
 	counts, err := cl.CountRuns(ctx, buildQuery(map[string]string{"job": job, "state": saltpeter.RunClaimed.String()}))
-	if saltpeter.CodeOf(err) == saltpeter.CodeNotFound {
+	if isNotFound(err) {
 		return 0, nil
 	}
 	return counts.HistoryFrom, err
@@ -40,7 +40,7 @@ func fetchNewestRun(ctx context.Context, cl *client.Client, job string) (*api.Ru
 // Call it after a failed lookup of the job, and pass the error as findErr. It searches only if findErr is a not-found
 // error.
 func findRunOfInactiveJob(ctx context.Context, cl *client.Client, job string, findErr error) *api.Run {
-	if saltpeter.CodeOf(findErr) != saltpeter.CodeNotFound {
+	if !isNotFound(findErr) {
 		return nil
 	}
 	// Another job's run means that the node read the name as a pattern.

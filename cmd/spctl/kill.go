@@ -60,7 +60,7 @@ func (c *cli) killRunOrJob(ctx context.Context, cl *client.Client, name string, 
 
 	// Try name as a run ID first. If there is no such run, this fails without asking the user.
 	killErr := confirmAndKill(name)
-	if saltpeter.CodeOf(killErr) != saltpeter.CodeNotFound {
+	if !isNotFound(killErr) {
 		return killErr
 	}
 
@@ -79,7 +79,7 @@ func (c *cli) killRunOrJob(ctx context.Context, cl *client.Client, name string, 
 
 // isJobNameNotRunID reports whether name is a job's name, and not also a run's ID.
 func isJobNameNotRunID(ctx context.Context, cl *client.Client, name string) bool {
-	if _, err := cl.Run(ctx, name); saltpeter.CodeOf(err) != saltpeter.CodeNotFound {
+	if _, err := cl.Run(ctx, name); !isNotFound(err) {
 		return false
 	}
 	_, err := cl.Job(ctx, name)
@@ -171,7 +171,7 @@ func (c *cli) confirmKill(ctx context.Context, cl *client.Client, run string, ma
 	reqCtx, cancel := c.requestContext(ctx)
 	defer cancel()
 	resp, err := cl.Run(reqCtx, run)
-	if saltpeter.CodeOf(err) == saltpeter.CodeNotFound {
+	if isNotFound(err) {
 		return nil // the kill request cancels a planned start with this ID, or reports the error
 	}
 	if err != nil {

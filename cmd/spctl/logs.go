@@ -256,7 +256,7 @@ func (c *cli) followLogs(ctx context.Context, cl *client.Client, run *api.Run, f
 
 	// The output of a failed run may end abruptly, so say what happened.
 	latest := &lastResponse.Value // with -m, the run may be unfinished
-	failed := latest.Final() && latest.State != saltpeter.RunOK.String()
+	failed := latest.Final() && !isRunOK(latest)
 	if failed && !f.raw && !c.wantsJSONOrYAML() {
 		c.stderr("run %s is %s\n", printable(latest.ID), latest.State)
 	}

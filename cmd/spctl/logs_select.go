@@ -17,7 +17,7 @@ func (c *cli) findRunByIDOrJob(ctx context.Context, cl *client.Client, runOrJob 
 	if runErr == nil {
 		return &resp.Value, nil
 	}
-	if saltpeter.CodeOf(runErr) != saltpeter.CodeNotFound {
+	if !isNotFound(runErr) {
 		return nil, runErr
 	}
 
@@ -82,7 +82,7 @@ func (c *cli) selectRunWithFailures(
 	failed := &runs.Items[i]
 
 	// A later success on all of the job's machines resolves the failure, unless a retry is still pending.
-	succeededEverywhere := newest.State == saltpeter.RunOK.String() && len(newest.Subset) == 0
+	succeededEverywhere := isRunOK(newest) && len(newest.Subset) == 0
 	if succeededEverywhere && !failed.AwaitsRetry() {
 		c.stderrUnlessQuiet("the last failure was %s; see: %s\n",
 			c.relativeTime(failed.Claimed), commandHint("logs", failed.ID, "--failed"))

@@ -209,7 +209,7 @@ func (c *cli) plannedStartsCommand() *cobra.Command {
 		RunE: c.clientRunE(func(ctx context.Context, cl *client.Client, args []string) error {
 			job := firstArgOr(args, "")
 			starts, err := cl.PlannedStarts(ctx, buildQuery(map[string]string{"job": job, "group": group}))
-			if saltpeter.CodeOf(err) == saltpeter.CodeNotFound {
+			if isNotFound(err) {
 				return newStartAtUnsupportedError() // the node is too old to have this endpoint
 			}
 

@@ -122,7 +122,7 @@ func (c *cli) printPeriodReport(ctx context.Context, cl *client.Client, group, s
 	})
 
 	failing, err := fetchFailingJobs(ctx, cl, group)
-	if err != nil && saltpeter.CodeOf(err) != saltpeter.CodeNotFound { // an older node may lack the route
+	if err != nil && !isNotFound(err) { // an older node may lack the route
 		return err
 	}
 	for i := range failing {
@@ -151,7 +151,7 @@ func (p *periodReport) fetchRuns(ctx context.Context, cl *client.Client, periodQ
 	query.Set("last_attempts", "true") // of a run that was retried, only the last attempt in the period counts
 
 	groups, err := cl.FailedRuns(ctx, query)
-	isOlderNode := saltpeter.CodeOf(err) == saltpeter.CodeNotFound
+	isOlderNode := isNotFound(err)
 	if isOlderNode { // an older node can only list the runs that began in the period
 		query = periodQuery
 	} else if err != nil {
@@ -191,7 +191,7 @@ func (p *periodReport) fetchNonOKRuns(
 	ctx context.Context, cl *client.Client, query url.Values,
 ) (client.List[api.Run], error) {
 	counts, err := cl.CountRuns(ctx, query)
-	cannotCount := saltpeter.CodeOf(err) == saltpeter.CodeNotFound
+	cannotCount := isNotFound(err)
 	if cannotCount {
 		return cl.Runs(ctx, query, allListItems)
 	}

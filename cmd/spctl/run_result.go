@@ -12,13 +12,15 @@ import (
 func runResultCell(r *api.Run) cell {
 	color := red
 	switch {
-	case r.State == saltpeter.RunOK.String():
+	case isRunOK(r):
 		color = green
 	case !r.Final():
 		color = blue
 	}
 	return cell{formatRunResult(r), color}
 }
+
+func isRunOK(r *api.Run) bool { return r.State == saltpeter.RunOK.String() }
 
 // formatRunResult formats a run's state and its machine counts. Examples are "ok on 3", "failed on 1 of 3" and
 // "ok on 1 of 3, 2 skipped".
@@ -46,9 +48,9 @@ func formatRunResult(r *api.Run) string {
 		return r.State
 	case !r.Final():
 		return fmt.Sprintf("%s, %d of %d done", r.State, finished, notIgnored) + skippedSuffix
-	case r.State == saltpeter.RunOK.String() && succeeded == notIgnored:
+	case isRunOK(r) && succeeded == notIgnored:
 		return fmt.Sprintf("ok on %d", succeeded)
-	case r.State == saltpeter.RunOK.String():
+	case isRunOK(r):
 		return "ok on " + formatCountOfTotal(succeeded, allMachines) + skippedSuffix
 	case r.State == saltpeter.RunKilled.String() || r.State == saltpeter.RunFailed.String():
 		details := failureCounts.Text(formatCountOfTotal, strconv.Itoa) // such as "on 1 of 6, 4 not started"

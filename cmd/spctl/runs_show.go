@@ -32,7 +32,7 @@ func (c *cli) runsShowCommand() *cobra.Command {
 
 func (c *cli) showRunOrPlannedStart(ctx context.Context, cl *client.Client, id string) error {
 	resp, err := cl.Run(ctx, id)
-	if saltpeter.CodeOf(err) == saltpeter.CodeNotFound {
+	if isNotFound(err) {
 		// The ID may belong to a start that was planned with "spctl start --at".
 		if planned, plannedErr := cl.PlannedStart(ctx, id); plannedErr == nil {
 			if planned.Value.Run == nil {

@@ -11,7 +11,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/client"
 	"github.com/syscollective/saltpeter/internal/units"
@@ -112,7 +111,7 @@ func (c *cli) showSaltStates(all *api.SaltStates) {
 // states.
 func (c *cli) showSaltStatesOfRun(ctx context.Context, cl *client.Client, run string) {
 	resp, err := cl.SaltStates(ctx, url.Values{"run": {run}, "limit": {strconv.Itoa(defaultStatesLimit)}})
-	if saltpeter.CodeOf(err) == saltpeter.CodeNotFound { // the node is too old to support Salt states
+	if isNotFound(err) { // the node is too old to support Salt states
 		return
 	}
 	if err == nil && !resp.Value.Complete {

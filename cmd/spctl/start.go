@@ -203,7 +203,7 @@ func (c *cli) followStartedRun(ctx context.Context, cl *client.Client, started *
 	} else {
 		c.printRunResult(&run.Value)
 	}
-	if run.Value.State != saltpeter.RunOK.String() {
+	if !isRunOK(&run.Value) {
 		return silentExitError(exitFailed)
 	}
 	return nil
@@ -277,7 +277,7 @@ func (c *cli) warnIfRunContinues(run string, err error) error {
 // printRunResult prints a one-line summary of a finished run to standard error.
 func (c *cli) printRunResult(r *api.Run) {
 	symbol := c.colorize(red, "✗")
-	if r.State == saltpeter.RunOK.String() {
+	if isRunOK(r) {
 		symbol = c.colorize(green, "✓")
 	}
 	text := joinNonEmpty(" — ", formatRunResult(r), r.Text) + " in " + c.formatRunDuration(r)

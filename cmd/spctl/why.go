@@ -131,7 +131,7 @@ func (d *jobDiagnosis) fetchEarlierFailures(ctx context.Context, cl *client.Clie
 		detail, err := cl.RunGroups(ctx, failedID)
 		if err == nil {
 			d.Failed = &detail.Value
-		} else if saltpeter.CodeOf(err) != saltpeter.CodeNotFound { // the run may have left the history
+		} else if !isNotFound(err) { // the run may have left the history
 			return err
 		}
 	}

@@ -200,7 +200,7 @@ func findBlockingRun(ctx context.Context, cl *client.Client, diag *jobDiagnosis)
 		return diag.Run, nil
 	}
 	detail, err := cl.RunGroups(ctx, id)
-	if saltpeter.CodeOf(err) == saltpeter.CodeNotFound {
+	if isNotFound(err) {
 		return nil, nil
 	}
 	return &detail.Value, err

@@ -4,7 +4,6 @@ import (
 	"context"
 	"slices"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/client"
 )
@@ -50,7 +49,7 @@ func describeBlockedPredecessors(ctx context.Context, cl *client.Client, j *api.
 // machines. Such a partial run can succeed without triggering the follower.
 func isBlockedByPartialRun(predecessor, follower *api.Job) bool {
 	r := predecessor.LastRun
-	if r == nil || len(r.Subset) == 0 || r.State != saltpeter.RunOK.String() {
+	if r == nil || len(r.Subset) == 0 || !isRunOK(r) {
 		return false
 	}
 	return follower.LastRun == nil || follower.LastRun.Claimed < r.Claimed // Claimed is when a run was created
@@ -78,7 +77,7 @@ func describeBlockingState(j *api.Job) string {
 		return next.MaintenanceText()
 	case len(j.FailsOn) > 0:
 		return "is failing on " + joinFirstNames(j.FailsOn)
-	case j.LastEnd != nil && j.LastEnd.State != saltpeter.RunOK.String():
+	case j.LastEnd != nil && !isRunOK(j.LastEnd):
 		return "last ended as " + j.LastEnd.State
 	default:
 		return ""
