@@ -53,7 +53,7 @@ func (c *cli) saveBackup(ctx context.Context, cl *client.Client, path string, fl
 		return usageErrorf("%s is a directory", path).
 			WithHint("name a file in it: %s", filepath.Join(path, "saltpeter.backup"))
 	case exists && !flags.force && isFileOrDisk(info):
-		return saltpeter.Errorf(saltpeter.CodeConflict, "%s already exists", path).WithHint("--force overwrites it")
+		return conflictErrorf("%s already exists", path).WithHint("--force overwrites it")
 	case exists && !info.Mode().IsRegular():
 		// Opening or writing a pipe can block without regard to ctx.
 		checked, err = runInterruptibly(ctx, func() (verifiedBackup, error) {

@@ -4,8 +4,6 @@ import (
 	"cmp"
 	"crypto/x509"
 	"os"
-
-	"github.com/syscollective/saltpeter"
 )
 
 // loadCACerts reads the certificates in the file named by --ca-file or SPCTL_CA_FILE. It returns nil if neither is set.
@@ -20,7 +18,7 @@ func (c *cli) loadCACerts() (*x509.CertPool, error) {
 	}
 	pool := x509.NewCertPool()
 	if !pool.AppendCertsFromPEM(text) {
-		return nil, saltpeter.Errorf(saltpeter.CodeInvalid, "%s contains no certificate", file).
+		return nil, usageErrorf("%s contains no certificate", file).
 			WithHint("it must be PEM: -----BEGIN CERTIFICATE-----")
 	}
 	return pool, nil

@@ -146,9 +146,19 @@ func (c *cli) printError(e *saltpeter.Error) {
 	}
 }
 
-// usageErrorf returns an error for an invalid command line.
+// usageErrorf returns an error for an invalid command line, or for an invalid file that it names.
 func usageErrorf(format string, args ...any) *saltpeter.Error {
 	return saltpeter.Errorf(saltpeter.CodeInvalid, format, args...)
+}
+
+// notFoundErrorf returns an error that makes spctl exit with exitNotFound.
+func notFoundErrorf(format string, args ...any) *saltpeter.Error {
+	return saltpeter.Errorf(saltpeter.CodeNotFound, format, args...)
+}
+
+// conflictErrorf returns an error that makes spctl exit with exitConflict.
+func conflictErrorf(format string, args ...any) *saltpeter.Error {
+	return saltpeter.Errorf(saltpeter.CodeConflict, format, args...)
 }
 
 // errorWithCode returns the *saltpeter.Error in err if it has the given code, and otherwise nil.

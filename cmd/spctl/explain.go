@@ -108,7 +108,7 @@ func (c *cli) loadJobToExplain(dir, name string) (*saltpeter.Job, error) {
 	i := slices.IndexFunc(result.Jobs, func(j *saltpeter.Job) bool { return j.Name == name })
 	found := i >= 0
 	if !found && result.OK() {
-		return nil, saltpeter.Errorf(saltpeter.CodeNotFound, "%s has no job %s", dir, name)
+		return nil, notFoundErrorf("%s has no job %s", dir, name)
 	}
 
 	errs := slices.DeleteFunc(result.Problems, func(p saltpeter.Problem) bool { return p.Level != config.LevelError })

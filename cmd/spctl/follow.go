@@ -219,7 +219,7 @@ func (f *runFollower) checkSelectedMachines(ctx context.Context, machines []api.
 		delete(missing, machines[i].Machine)
 	}
 	for name := range missing { // report any one of them
-		err := saltpeter.Errorf(saltpeter.CodeNotFound, "machine %q is not in run %s", name, f.runID)
+		err := notFoundErrorf("machine %q is not in run %s", name, f.runID)
 		return withMachineHint(ctx, f.cl, f.runID, []string{name}, err)
 	}
 	return nil

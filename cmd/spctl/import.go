@@ -12,7 +12,6 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/cmd/spctl/internal/crontab"
 	"github.com/syscollective/saltpeter/config"
 	"github.com/syscollective/saltpeter/internal/fileutil"
@@ -64,7 +63,7 @@ func (c *cli) writeImportedJobs(dir string, jobs []crontab.Job) error {
 		return c.printImportedJobs(jobs)
 	}
 	if _, err := os.Stat(dir); errors.Is(err, fs.ErrNotExist) {
-		return saltpeter.Errorf(saltpeter.CodeNotFound, "there is no directory %s: nothing was written", dir).
+		return notFoundErrorf("there is no directory %s: nothing was written", dir).
 			WithHint("create it, or choose another directory")
 	}
 
@@ -82,7 +81,7 @@ func (c *cli) writeImportedJobs(dir string, jobs []crontab.Job) error {
 			return err
 		}
 		if _, err := os.Lstat(path); err == nil {
-			return saltpeter.Errorf(saltpeter.CodeConflict, "%s already exists: nothing was written", path).
+			return conflictErrorf("%s already exists: nothing was written", path).
 				WithHint("move the file, or choose another directory")
 		}
 		texts[path] = text

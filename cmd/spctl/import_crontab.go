@@ -16,7 +16,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/cmd/spctl/internal/crontab"
 	"github.com/syscollective/saltpeter/internal/bounded"
 	"github.com/syscollective/saltpeter/internal/cronexpr"
@@ -185,7 +184,7 @@ func listCrontabFiles(path string) (files []string, isDir bool, err error) {
 	info, err := os.Stat(path)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		return nil, false, saltpeter.Errorf(saltpeter.CodeNotFound, "there is no %s", path)
+		return nil, false, notFoundErrorf("there is no %s", path)
 	case err != nil:
 		return nil, false, fmt.Errorf("access %s: %w", path, err)
 	case !info.IsDir():

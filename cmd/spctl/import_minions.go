@@ -28,7 +28,7 @@ func (f *importFlags) callMinions(ctx context.Context, function ...string) (map[
 		return nil, err
 	}
 	if len(responses) == 0 {
-		return nil, saltpeter.Errorf(saltpeter.CodeNotFound, "no minion answered for %q: %.300s", f.minions, output)
+		return nil, notFoundErrorf("no minion answered for %q: %.300s", f.minions, output)
 	}
 
 	// With --static, Salt silently omits minions that are down, so ask which minions match.

@@ -11,7 +11,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/cmd/spctl/internal/saltschedule"
 	"github.com/syscollective/saltpeter/internal/cronexpr"
 	"github.com/syscollective/saltpeter/internal/units"
@@ -131,7 +130,7 @@ func (im *saltImportOptions) readSource(arg string, guessMaster bool) (src salts
 		src.Name = "standard input"
 	}
 	if src.Text, err = os.ReadFile(file); err != nil {
-		return src, saltpeter.Errorf(saltpeter.CodeNotFound, "read schedules: %w", err)
+		return src, notFoundErrorf("read schedules: %w", err)
 	}
 	absPath, err := filepath.Abs(file)
 	if err != nil {

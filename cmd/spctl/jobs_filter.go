@@ -7,7 +7,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/client"
 	"github.com/syscollective/saltpeter/internal/suggest"
@@ -93,9 +92,9 @@ func newNoJobMatchesError(
 	// The text may be a mistyped subcommand or job name.
 	similar := suggest.Nearest(text, append(subcommandNames(cmd), allJobNames(ctx, cl)...))
 	if !searchedAllFields {
-		return saltpeter.Errorf(saltpeter.CodeNotFound, "%s has %q in its name or description", subject, text).
+		return notFoundErrorf("%s has %q in its name or description", subject, text).
 			WithHint("%s", didYouMean(similar, "to search commands and machines too, use --search"))
 	}
-	return saltpeter.Errorf(saltpeter.CodeNotFound, "%s matches %q", subject, text).
+	return notFoundErrorf("%s matches %q", subject, text).
 		WithHint("%s", didYouMean(similar, "see: spctl jobs, spctl jobs --help"))
 }

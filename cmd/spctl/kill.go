@@ -9,7 +9,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/client"
 	"github.com/syscollective/saltpeter/internal/units"
@@ -118,14 +117,14 @@ func (c *cli) newSeveralRunsToKillError(job string, runs []api.Run) error {
 	if len(runs) > maxNamesListed {
 		lines = append(lines, "see all: "+commandHint("runs", job, "--state", "unfinished"))
 	}
-	return saltpeter.Errorf(saltpeter.CodeNotFound, "job %s has %d unfinished runs, so name one", job, len(runs)).
+	return notFoundErrorf("job %s has %d unfinished runs, so name one", job, len(runs)).
 		WithHint("%s", strings.Join(lines, "\n"))
 }
 
 // newNothingToKillError returns the error for a job that has no unfinished run. If the job has a pending retry, the
 // error includes a hint on how to cancel the retry.
 func newNothingToKillError(ctx context.Context, cl *client.Client, job string) error {
-	err := saltpeter.Errorf(saltpeter.CodeNotFound, "job %s has no unfinished run", job)
+	err := notFoundErrorf("job %s has no unfinished run", job)
 	r, _ := findRunAwaitingRetry(ctx, cl, job) // after an error, the general hint will do
 
 	// A name that looks like a pattern may have matched another job.
@@ -207,7 +206,7 @@ func (c *cli) confirm(ctx context.Context, question string) error {
 	}
 
 	if c.wantsJSONOrYAML() {
-		return saltpeter.Errorf(saltpeter.CodeConflict, "canceled").WithHint("answer y, or give -y")
+		return conflictErrorf("canceled").WithHint("answer y, or give -y")
 	}
 	c.stderr("Canceled\n")
 	return silentExitError(exitConflict)

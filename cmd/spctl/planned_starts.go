@@ -58,7 +58,7 @@ func (c *cli) planStart(ctx context.Context, cl *client.Client, req client.Start
 }
 
 func newStartAtUnsupportedError() error {
-	return saltpeter.Errorf(saltpeter.CodeConflict, "the node doesn't know spctl start --at yet").
+	return conflictErrorf("the node doesn't know spctl start --at yet").
 		WithHint("upgrade all nodes first; spctl cluster status shows their versions")
 }
 
@@ -128,7 +128,7 @@ func (c *cli) showPlannedStart(p *api.PlannedManualStart) {
 func (c *cli) checkPlannedStartHasRun(ctx context.Context, cl *client.Client, id string) error {
 	resp, err := cl.PlannedStart(ctx, id)
 	if err == nil && resp.Value.Run == nil {
-		return saltpeter.Errorf(saltpeter.CodeNotFound, "%s", c.describePlannedStartState(&resp.Value)).
+		return notFoundErrorf("%s", c.describePlannedStartState(&resp.Value)).
 			WithHint("see: %s", commandHint("runs show", id))
 	}
 	return nil

@@ -8,8 +8,6 @@ import (
 	"path/filepath"
 
 	"github.com/spf13/cobra"
-
-	"github.com/syscollective/saltpeter"
 )
 
 // recoverCommand returns the command "spctl cluster recover". It delegates to "saltpeter recover", because spctl does
@@ -44,7 +42,7 @@ func (c *cli) recoverCommand() *cobra.Command {
 func (c *cli) runSaltpeterRecover(ctx context.Context, dataDir string, options []string) error {
 	binary, err := findNodeBinary()
 	if err != nil {
-		return saltpeter.Errorf(saltpeter.CodeInvalid,
+		return usageErrorf(
 			"the saltpeter program is neither beside spctl nor in PATH: %w", err).
 			WithHint("run on the node's host: saltpeter recover --data-dir %s", dataDir)
 	}

@@ -192,7 +192,7 @@ func (c *cli) withRunHint(ctx context.Context, cl *client.Client, runID string, 
 		return apiErr.WithHint("the newest run of %s is %s\nsee: %s", job, newest.ID, commandHint("runs", job))
 	}
 	if _, jobErr := cl.Job(ctx, job); jobErr == nil {
-		return saltpeter.Errorf(saltpeter.CodeNotFound, "the history has no run of job %s", job).
+		return notFoundErrorf("the history has no run of job %s", job).
 			WithHint("it has not run yet, or its runs were deleted; see: %s", commandHint("why", job))
 	}
 	return apiErr.WithHint("%s", didYouMean(suggest.Similar(job, allJobNames(ctx, cl)), "see: spctl runs"))

@@ -9,7 +9,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/client"
 	"github.com/syscollective/saltpeter/cmd/spctl/internal/shadow"
@@ -96,7 +95,7 @@ func (c *cli) runShadowReport(ctx context.Context, cl *client.Client, opts *shad
 
 	pythonLog, err := c.readPythonRunLog(ctx, opts)
 	if err != nil {
-		return saltpeter.Errorf(saltpeter.CodeNotFound, "%v", err)
+		return notFoundErrorf("%v", err)
 	}
 	ctx, cancel := c.longRunningContext(ctx) // a day of a large fleet's runs can exceed the default timeout
 	defer cancel()
@@ -179,7 +178,7 @@ func (c *cli) compareStarts(
 	comparison.Unknown = append(comparison.Unknown, dueTimes.jobsOnlyInPython(pythonLog)...)
 
 	if comparison.due == 0 {
-		return nil, saltpeter.Errorf(saltpeter.CodeConflict,
+		return nil, conflictErrorf(
 			"this cluster has recorded no start in shadow mode since %s", c.formatTime(api.TimeOf(opts.from))).
 			WithHint("set shadow: true in saltpeter_config, and try again a minute after a job was due")
 	}

@@ -98,13 +98,13 @@ func backupReadError(path string, err error) error {
 	case err == nil:
 		return nil
 	case errors.Is(err, backup.ErrNotBackup):
-		return saltpeter.Errorf(saltpeter.CodeInvalid, "%s is %w", path, err).
+		return usageErrorf("%s is %w", path, err).
 			WithHint("backups are made by: spctl snapshot save FILE")
 	case errors.Is(err, backup.ErrNewerFormat):
-		return saltpeter.Errorf(saltpeter.CodeInvalid, "%s: %w", path, err).
+		return usageErrorf("%s: %w", path, err).
 			WithHint("use the spctl and the nodes of the version that saved it")
 	case errors.Is(err, backup.ErrDamaged):
-		return saltpeter.Errorf(saltpeter.CodeInvalid, "%s: %w", path, err).
+		return usageErrorf("%s: %w", path, err).
 			WithHint("take another backup; compare its sha256 with what snapshot save printed")
 	}
 	return fileError("read", path, err)

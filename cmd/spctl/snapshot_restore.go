@@ -12,7 +12,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/client"
 	"github.com/syscollective/saltpeter/internal/backup"
@@ -151,14 +150,14 @@ func sendBackup(
 // <description> to continue". Without a terminal, it returns an error.
 func (c *cli) confirmByTyping(ctx context.Context, description, expectedText string) error {
 	if !c.stdinTTY {
-		return saltpeter.Errorf(saltpeter.CodeConflict, "this needs confirmation").
+		return conflictErrorf("this needs confirmation").
 			WithHint("there is no terminal to ask on: give -y")
 	}
 	c.stderr("Type %s to continue (%s): ", description, printable(expectedText))
 	answer, err := c.readLine(ctx)
 	if err == nil && answer != expectedText {
 		c.stderr("\n")
-		return saltpeter.Errorf(saltpeter.CodeConflict, "that is not %s: nothing was changed", description)
+		return conflictErrorf("that is not %s: nothing was changed", description)
 	}
 	return err
 }

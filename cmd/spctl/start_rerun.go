@@ -58,7 +58,7 @@ func (c *cli) selectFailingMachines(ctx context.Context, cl *client.Client, req 
 	failing := &resp.Value
 	reusesParameters := len(req.Parameters) == 0
 	if reusesParameters && failing.ParameterConflict != "" {
-		return saltpeter.Errorf(saltpeter.CodeConflict, "not started: %s", failing.ParameterConflict).
+		return conflictErrorf("not started: %s", failing.ParameterConflict).
 			WithHint("set the parameters, or use --failed-of for each run in: %s",
 				commandHint("runs", req.Job, "--state", "failed"))
 	}
@@ -110,7 +110,7 @@ func fetchFailedMachineNames(ctx context.Context, cl *client.Client, run *api.Ru
 		}
 	}
 	if err == nil && len(names) == 0 {
-		err = saltpeter.Errorf(saltpeter.CodeConflict, "run %s failed on no machine", run.ID).
+		err = conflictErrorf("run %s failed on no machine", run.ID).
 			WithHint("see: %s", commandHint("runs machines", run.ID))
 	}
 	return names, err

@@ -84,7 +84,7 @@ func explainJobNotFound(ctx context.Context, cl *client.Client, name string, err
 	oldRun := findRunOfInactiveJob(ctx, cl, name, findErr)
 	wasRemoved := oldRun != nil && oldRun.Cause != saltpeter.CauseExec
 	if wasRemoved {
-		return saltpeter.Errorf(saltpeter.CodeNotFound, "job %q was removed", name).
+		return notFoundErrorf("job %q was removed", name).
 			WithHint("its runs are kept: %s", commandHint("runs", name))
 	}
 

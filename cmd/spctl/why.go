@@ -8,7 +8,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/client"
 )
@@ -65,7 +64,7 @@ func (c *cli) diagnoseJob(ctx context.Context, cl *client.Client, name, at strin
 	runOfRemovedJob := findRunOfInactiveJob(ctx, cl, name, jobErr)
 	if jobErr != nil && runOfRemovedJob == nil {
 		if _, runErr := cl.Run(ctx, name); runErr == nil {
-			return saltpeter.Errorf(saltpeter.CodeNotFound, "%s is a run, not a job", name).
+			return notFoundErrorf("%s is a run, not a job", name).
 				WithHint("see: %s", commandHint("runs show", name))
 		}
 		return explainJobNotFound(ctx, cl, name, jobErr)
