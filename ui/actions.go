@@ -30,7 +30,7 @@ func (u *UI) formHandler(need server.Need, action formAction, errorPage ...pageB
 	return u.requirePermission(need, func(w http.ResponseWriter, r *http.Request, pageReq *server.PageRequest) error {
 		r.Body = http.MaxBytesReader(w, r.Body, maxFormBytes)
 		if err := r.ParseForm(); err != nil {
-			return saltpeter.Errorf(saltpeter.CodeInvalid, "read form: %w", err)
+			return invalidErrorf("read form: %w", err)
 		}
 
 		redirectURL, err := action(r.Context(), pageReq, r)

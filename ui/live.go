@@ -13,7 +13,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api/server"
 	"github.com/syscollective/saltpeter/api/summary"
 	"github.com/syscollective/saltpeter/internal/sleep"
@@ -117,17 +116,17 @@ func (s *liveStream) run(r *http.Request) {
 func (s *liveStream) openOutputs(r *http.Request) error {
 	specs := r.URL.Query()["out"]
 	if len(specs) > maxFollowedOutputs {
-		return saltpeter.Errorf(saltpeter.CodeInvalid, "more than %d outputs in one stream", maxFollowedOutputs)
+		return invalidErrorf("more than %d outputs in one stream", maxFollowedOutputs)
 	}
 	for _, spec := range specs {
 		fields := strings.Split(spec, "\n")
 		if len(fields) != 5 {
-			return saltpeter.Errorf(saltpeter.CodeInvalid, "out has %d parts, not 5", len(fields))
+			return invalidErrorf("out has %d parts, not 5", len(fields))
 		}
 		id, run, machine, offsetText, style := fields[0], fields[1], fields[2], fields[3], fields[4]
 		offset, err := strconv.ParseInt(offsetText, 10, 64)
 		if err != nil || offset < 0 {
-			return saltpeter.Errorf(saltpeter.CodeInvalid, "%q is not a valid offset", offsetText)
+			return invalidErrorf("%q is not a valid offset", offsetText)
 		}
 
 		// Skip an output that can't be opened now, for example because its node is down, so that the others still work.

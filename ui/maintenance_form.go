@@ -105,7 +105,7 @@ func beginMaintenance(ctx context.Context, pageReq *server.PageRequest, r *http.
 		return "", err
 	}
 	if d.Scope != "all" && d.Name == "" {
-		return "", saltpeter.Errorf(saltpeter.CodeInvalid, "the name of the %s is missing", d.Scope)
+		return "", invalidErrorf("the name of the %s is missing", d.Scope)
 	}
 
 	impact, err := pageReq.MaintenanceImpactBetween(ctx, d.Scope, d.Name, period.From, period.Until)
@@ -168,7 +168,7 @@ func (d maintenanceDraft) checkScope() error {
 	if d.Scope != "all" || d.Name == "" {
 		return nil
 	}
-	return saltpeter.Errorf(saltpeter.CodeInvalid, "names are entered, but “Everything” is chosen").
+	return invalidErrorf("names are entered, but “Everything” is chosen").
 		WithHint("choose Machines, Groups or Jobs, or remove the names")
 }
 

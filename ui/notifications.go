@@ -38,7 +38,7 @@ func buildNotificationsPage(ctx context.Context, p *page) (string, any, error) {
 	if p.r.Method == http.MethodPost {
 		name := p.r.PostFormValue("channel")
 		if name == "" {
-			return "", nil, saltpeter.Errorf(saltpeter.CodeInvalid, "choose a channel")
+			return "", nil, invalidErrorf("choose a channel")
 		}
 		tested, err := p.pageReq.TestChannel(ctx, name)
 		if err != nil {

@@ -124,8 +124,13 @@ func (p *page) NewIdempotencyKey() string { return rand.Text() }
 
 // invalidParamError returns the error for an invalid query parameter. want describes the valid values.
 func invalidParamError(name, value, want string) error {
-	return saltpeter.Errorf(saltpeter.CodeInvalid, "%s=%q is not valid on this page", name, value).
+	return invalidErrorf("%s=%q is not valid on this page", name, value).
 		WithHint("use %s", want)
+}
+
+// invalidErrorf returns an error for an invalid form or request.
+func invalidErrorf(format string, args ...any) *saltpeter.Error {
+	return saltpeter.Errorf(saltpeter.CodeInvalid, format, args...)
 }
 
 // buildNotFoundPage returns a "not found" error. It is the builder for URLs that match no page.

@@ -51,7 +51,7 @@ func startNowOrLater(
 	}
 	at, hint, err := units.ParseStartTime(text, state.Now, browserZone(r))
 	if err != nil {
-		return "", saltpeter.Errorf(saltpeter.CodeInvalid, "%w", err).WithHint("%s", hint)
+		return "", invalidErrorf("%w", err).WithHint("%s", hint)
 	}
 	planned, err := pageReq.PlanStart(ctx, req, api.TimeOf(at))
 	return planned.ID, err

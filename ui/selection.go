@@ -131,7 +131,7 @@ func normalizeSelectedJobs(names []string) ([]string, error) {
 	names = slices.Compact(slices.Sorted(slices.Values(names)))
 	if len(names) == 0 || len(names) > maxSelectedJobs {
 		jobs := formatCount(len(names), "job is", "jobs are")
-		return nil, saltpeter.Errorf(saltpeter.CodeInvalid, "%s selected", jobs).
+		return nil, invalidErrorf("%s selected", jobs).
 			WithHint("select between 1 and %d jobs", maxSelectedJobs)
 	}
 	return names, nil
@@ -156,7 +156,7 @@ func rerunSelectedJobs(ctx context.Context, pageReq *server.PageRequest, r *http
 func acknowledgeSelectedFailures(ctx context.Context, pageReq *server.PageRequest, r *http.Request) (string, error) {
 	remark := strings.TrimSpace(r.PostFormValue("remark"))
 	if remark == "" {
-		return "", saltpeter.Errorf(saltpeter.CodeInvalid, "the remark is empty").
+		return "", invalidErrorf("the remark is empty").
 			WithHint("say what others should know")
 	}
 	return "/ui/", forEachSelectedJob(r, "marked", func(job string) error {

@@ -71,17 +71,17 @@ func readMachineChoice(r *http.Request) (choice string, names []string, err erro
 	switch choice {
 	case "some":
 		if len(names) == 0 {
-			return "", nil, saltpeter.Errorf(saltpeter.CodeInvalid, "no machine is named").
+			return "", nil, invalidErrorf("no machine is named").
 				WithHint("write their names, or choose all machines")
 		}
 	case "", "all", "failed", "alike":
 		if len(names) > 0 {
-			return "", nil, saltpeter.Errorf(saltpeter.CodeInvalid,
+			return "", nil, invalidErrorf(
 				"machines are named, but “only these” is not chosen").
 				WithHint("choose it, or remove the names")
 		}
 	default:
-		return "", nil, saltpeter.Errorf(saltpeter.CodeInvalid, "unknown choice of machines %.50q", choice)
+		return "", nil, invalidErrorf("unknown choice of machines %.50q", choice)
 	}
 	return choice, names, nil
 }

@@ -7,7 +7,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/internal/units"
 	"github.com/syscollective/saltpeter/internal/zones"
@@ -32,14 +31,14 @@ func parseMaintenancePeriod(fromText, endText string, now time.Time, zone *time.
 	}
 	startSpec, err := units.ParseTimeSpec(fromText, now, zone)
 	if err != nil {
-		return maintenancePeriod{}, saltpeter.Errorf(saltpeter.CodeInvalid, "%w", err).
+		return maintenancePeriod{}, invalidErrorf("%w", err).
 			WithHint("write a start such as 22:00, sat 22:00 or 2026-12-24 22:00, or leave it empty to begin now")
 	}
 
 	endZone := cmp.Or(startSpec.Zone(), zone) // if the start names a time zone, that zone also applies to the end
 	start, end, err := resolveStartAndEnd(startSpec, strings.TrimSpace(endText), now, endZone)
 	if err != nil {
-		return maintenancePeriod{}, saltpeter.Errorf(saltpeter.CodeInvalid, "%w", err).
+		return maintenancePeriod{}, invalidErrorf("%w", err).
 			WithHint("write a duration such as 2h, a time such as 06:00, tomorrow 06:00, sat 22:00 " +
 				"or 2026-12-24 22:00, or forever")
 	}
