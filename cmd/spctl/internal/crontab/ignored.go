@@ -18,8 +18,8 @@ type FileAttributes struct {
 
 // InCronDir reports whether file is /etc/crontab or is in a directory from which cron reads crontabs.
 func InCronDir(file string) bool {
-	dir, _ := path.Split(file)
-	return file == "/etc/crontab" || path.Clean(dir) == "/etc/cron.d" || slices.Contains(spoolDirs, path.Clean(dir))
+	dir := path.Dir(file)
+	return file == "/etc/crontab" || dir == "/etc/cron.d" || slices.Contains(spoolDirs, dir)
 }
 
 // debianFileNamePattern matches the file names that Debian's cron accepts in /etc/cron.d.

@@ -3,6 +3,7 @@ package crontab
 import (
 	"fmt"
 	"path"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -139,18 +140,10 @@ func literalText(w *syntax.Word) string {
 	return b.String()
 }
 
+var invalidSlugChar = regexp.MustCompile(`[^A-Za-z0-9_-]`)
+
 // slugify replaces every character except ASCII letters, digits, _ and - with a hyphen, so that the result never needs
 // quoting. It trims leading and trailing hyphens.
 func slugify(text string) string {
-	var b strings.Builder
-	for _, c := range text {
-		isLetter := (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z')
-		isDigit := c >= '0' && c <= '9'
-		if isLetter || isDigit || c == '_' || c == '-' {
-			b.WriteRune(c)
-		} else {
-			b.WriteByte('-')
-		}
-	}
-	return strings.Trim(b.String(), "-")
+	return strings.Trim(invalidSlugChar.ReplaceAllString(text, "-"), "-")
 }

@@ -1,6 +1,7 @@
 package saltschedule
 
 import (
+	"cmp"
 	"fmt"
 	"regexp"
 	"slices"
@@ -31,9 +32,7 @@ func (e *scheduleEntry) readCron(p *startPlan) error {
 	v := e.fields["cron"]
 	text, _ := v.(string)
 	text = strings.ToLower(text)
-	if expanded, ok := cronMacros[text]; ok {
-		text = expanded
-	}
+	text = cmp.Or(cronMacros[text], text)
 
 	fields := strings.Fields(text)
 	if len(fields) != 5 && len(fields) != 6 {

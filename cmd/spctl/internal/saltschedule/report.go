@@ -1,10 +1,10 @@
 package saltschedule
 
 import (
-	"fmt"
 	"strings"
 
 	"github.com/syscollective/saltpeter/cmd/spctl/internal/crontab"
+	"github.com/syscollective/saltpeter/internal/units"
 )
 
 // maxNamedMinions is the maximum number of minions listed in one note.
@@ -18,11 +18,8 @@ const maxRepeatedNotes = 3
 func (c *converter) recordSkippedEntry(e *scheduleEntry, reason error) {
 	text := e.name + ": " + reason.Error()
 	minions := sortedUnique(e.targets.minions)
-	if len(minions) > maxNamedMinions {
-		named, others := minions[:maxNamedMinions], minions[maxNamedMinions:]
-		text += fmt.Sprintf(" (on %s and %d more)", strings.Join(named, ", "), len(others))
-	} else if len(minions) > 0 {
-		text += " (on " + strings.Join(minions, ", ") + ")"
+	if len(minions) > 0 {
+		text += " (on " + units.JoinNames(minions, len(minions), maxNamedMinions) + ")"
 	}
 	c.notes = append(c.notes, crontab.Note{Source: e.src.Name, Skipped: true, Text: text})
 }

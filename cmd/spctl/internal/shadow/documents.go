@@ -2,6 +2,7 @@ package shadow
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -112,9 +113,7 @@ func (s *SearchServer) request(ctx context.Context, method, path string, body an
 	resp, err := s.Client.Do(req)
 	if err != nil {
 		// Remove the client's wrapping, which repeats the whole URL.
-		if inner := errors.Unwrap(err); inner != nil {
-			err = inner
-		}
+		err = cmp.Or(errors.Unwrap(err), err)
 		return nil, fmt.Errorf("%s does not answer: %w", req.URL.Host, bounded.ShortenError(err))
 	}
 	defer resp.Body.Close()
