@@ -79,7 +79,7 @@ func (e *scheduleEntry) hasUnparsableFilter(key string) bool {
 		_, err := parseAfterOrUntil(key, e.fields[key])
 		return e.has(key) && err != nil
 	}
-	if !isTruthy(e.fields[key]) {
+	if !e.hasTruthy(key) {
 		return false
 	}
 

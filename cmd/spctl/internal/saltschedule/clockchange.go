@@ -14,7 +14,7 @@ func (e *scheduleEntry) warnAboutClockChanges(p *startPlan) {
 
 	// A cron entry needs a warning only if it has more than fixed start times: a "*" in a time field, a splay, or a
 	// filter that excludes a part of each day.
-	hasMoreThanFixedTimes := p.useWildcards || isTruthy(e.fields["splay"]) || p.filter.daily
+	hasMoreThanFixedTimes := p.useWildcards || e.hasTruthy("splay") || p.filter.daily
 	switch {
 	case p.kind != kindCron: // the entry has "when" or "once"
 		e.addDifference("in the hour of a clock change, Salt ran it twice, or skipped it and sometimes all later " +

@@ -107,10 +107,10 @@ func (e *scheduleEntry) checkEnabled() error {
 	if e.fromScheduleList && e.fields["enabled"] == false {
 		return errors.New("is disabled, unless it has enabled: 'false' in quotes, which Salt lists alike but runs")
 	}
-	if e.has("enabled") && !isTruthy(e.fields["enabled"]) {
+	if e.hasFalsy("enabled") {
 		return errors.New("is disabled")
 	}
-	if isTruthy(e.fields["dry_run"]) {
+	if e.hasTruthy("dry_run") {
 		return errors.New("has dry_run, so Salt doesn't run it")
 	}
 	text, isText := e.fields["enabled"].(string)
@@ -123,7 +123,7 @@ func (e *scheduleEntry) checkEnabled() error {
 
 // warnAboutUnsupportedKeys adds a warning for each key of the entry that is in use but has no equivalent in a job.
 func (e *scheduleEntry) warnAboutUnsupportedKeys() {
-	if e.has("return_job") && !isTruthy(e.fields["return_job"]) {
+	if e.hasFalsy("return_job") {
 		e.addDifference("return_job kept its output from the master, but Saltpeter stores it")
 	}
 	for _, key := range sortedKeys(e.fields) {
@@ -131,7 +131,7 @@ func (e *scheduleEntry) warnAboutUnsupportedKeys() {
 			continue
 		}
 		// A false value has no effect, but "active: False" was probably meant to disable the entry.
-		if !isTruthy(e.fields[key]) && !resemblesEnabledKey(key) {
+		if !e.hasTruthy(key) && !resemblesEnabledKey(key) {
 			continue
 		}
 		text := cmp.Or(unsupportedKeyNotes[key], e.describeIgnoredKey(key))
@@ -164,7 +164,7 @@ func (e *scheduleEntry) describeIgnoredKey(key string) string {
 func (e *scheduleEntry) warnAboutConcurrentRuns(jobCount int) {
 	maxRunning, _ := toInteger(e.fields["maxrunning"])
 	switch {
-	case e.has("jid_include") && !isTruthy(e.fields["jid_include"]):
+	case e.hasFalsy("jid_include"):
 		e.addDifference("without jid_include, any number could run at the same time; now only one can")
 	case maxRunning > 1:
 		e.addDifference("up to %s could run at the same time; now only one can",

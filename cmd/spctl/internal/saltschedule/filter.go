@@ -81,7 +81,7 @@ func (e *scheduleEntry) readFilter(now time.Time) (effective startFilter, err er
 
 	var keys []string
 	for _, key := range filterKeys {
-		isTurnedOff := key == "skip_during_range" && !isTruthy(e.fields[key])
+		isTurnedOff := key == "skip_during_range" && !e.hasTruthy(key)
 		if e.has(key) && !isTurnedOff {
 			keys = append(keys, key)
 		}
@@ -107,10 +107,10 @@ func (e *scheduleEntry) readFilter(now time.Time) (effective startFilter, err er
 }
 
 func (e *scheduleEntry) parseFilter(key string) (startFilter, error) {
-	if key == "after" || key == "until" {
+	if isSingleTimeFilter(key) {
 		return parseAfterOrUntil(key, e.fields[key])
 	}
-	if isTruthy(e.fields["skip_function"]) {
+	if e.hasTruthy("skip_function") {
 		return startFilter{}, fmt.Errorf("has %s with a skip_function, which can't be carried over", key)
 	}
 	return parseRange(key, e.fields[key])
@@ -169,10 +169,10 @@ func (e *scheduleEntry) applyFilter(p *startPlan) error {
 	if len(p.timings) == 0 {
 		// No start is left. In the first two cases, Salt did run the entry, but at other times.
 		switch {
-		case p.filter.key == "skip_during_range" && isTruthy(e.fields["run_after_skip_range"]):
+		case p.filter.key == "skip_during_range" && e.hasTruthy("run_after_skip_range"):
 			return errors.New("skip_during_range excludes all its times, but with run_after_skip_range, Salt runs it " +
 				"when the range ends: write that time in a new schedule")
-		case p.kind == kindCron && isTruthy(e.fields["splay"]):
+		case p.kind == kindCron && e.hasTruthy("splay"):
 			return fmt.Errorf("%s excludes all its times; with splay, Salt only made up for them later", p.filter.key)
 		case removedAny:
 			return fmt.Errorf("%s excludes all its times", p.filter.key)

@@ -60,7 +60,7 @@ func (e *scheduleEntry) saltStartsPerDay(interval int, f startFilter) (fewest, m
 
 	// Salt postpones a start outside the window until the window opens, if the entry has a splay (a random delay) or
 	// the window comes from the "range" key.
-	if isTruthy(e.fields["splay"]) {
+	if e.hasTruthy("splay") {
 		minDelay, maxDelay, _ := parseSplay(e.fields["splay"]) // applySplay has checked it
 		fewest = startsPerDayIfPostponed(interval+maxDelay, windowLength)
 		most = startsPerDayIfPostponed(interval+minDelay, windowLength)

@@ -130,5 +130,5 @@ func (r *sourceReader) dropSDBEntries(minion string, schedule map[string]any) {
 // mayHavePlaintextSecrets reports whether the entry's arguments could contain secrets in clear text. That is true of
 // any arguments from Salt's schedule.list, which prints decrypted secrets like ordinary values.
 func (e *scheduleEntry) mayHavePlaintextSecrets() bool {
-	return e.fromScheduleList && (isTruthy(e.fields["args"]) || isTruthy(e.fields["kwargs"]))
+	return e.fromScheduleList && (e.hasTruthy("args") || e.hasTruthy("kwargs"))
 }

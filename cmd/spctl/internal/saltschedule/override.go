@@ -120,7 +120,7 @@ func (r *sourceReader) excludeNameIfUnrunnable(e *scheduleEntry) {
 }
 
 func (e *scheduleEntry) isDisabled() bool {
-	return (e.has("enabled") && !isTruthy(e.fields["enabled"])) || isTruthy(e.fields["dry_run"])
+	return e.hasFalsy("enabled") || e.hasTruthy("dry_run")
 }
 
 func (e *scheduleEntry) hasTimeAndFunction() bool {

@@ -73,6 +73,12 @@ func (e *scheduleEntry) has(key string) bool {
 	return ok
 }
 
+// hasTruthy reports whether the entry has the key, with a value that Python treats as true.
+func (e *scheduleEntry) hasTruthy(key string) bool { return isTruthy(e.fields[key]) }
+
+// hasFalsy reports whether the entry has the key, with a value that Python treats as false.
+func (e *scheduleEntry) hasFalsy(key string) bool { return e.has(key) && !e.hasTruthy(key) }
+
 // isFromState reports whether a schedule.present state defines the entry.
 func (e *scheduleEntry) isFromState() bool { return e.stateID != "" }
 

@@ -44,7 +44,7 @@ func parseSplay(v any) (minDelay, maxDelay int, err error) {
 // applySplay sets p.splay from the entry's "splay" key, or to a default. It adds a warning if the job will be delayed
 // differently than under Salt.
 func (e *scheduleEntry) applySplay(p *startPlan) error {
-	if !isTruthy(e.fields["splay"]) {
+	if !e.hasTruthy("splay") {
 		runsOnMinions := !e.master
 		if p.interval >= minIntervalForSplay && runsOnMinions {
 			splay := min(p.interval/4, maxDefaultSplay)
@@ -143,7 +143,7 @@ func (p *startPlan) delayStarts(seconds int) error {
 //
 // Call this method only if the filter excludes at least one start time.
 func (e *scheduleEntry) checkSplayWithTimeFilter(p *startPlan) error {
-	if !isTruthy(e.fields["splay"]) {
+	if !e.hasTruthy("splay") {
 		return nil
 	}
 
@@ -168,7 +168,7 @@ func (e *scheduleEntry) shortenSplay(p *startPlan, limit int) {
 	switch {
 	case limit == maxSplay:
 		e.addDifference("splay is shortened to %s, which is a job's maximum", formatSeconds(limit))
-	case isTruthy(e.fields["splay"]): // a default splay is shortened without a warning
+	case e.hasTruthy("splay"): // a default splay is shortened without a warning
 		e.addDifference("splay is shortened to %s, so that no start violates %s", formatSeconds(limit), p.filter.key)
 	}
 }

@@ -45,7 +45,7 @@ func (n *jobCountsByWarning) add(e *scheduleEntry, job crontab.Job, plan *startP
 	if plan.kind == kindInterval {
 		n.withInterval += jobCount
 	}
-	if plan.splay > 0 && !isTruthy(e.fields["splay"]) {
+	if plan.splay > 0 && !e.hasTruthy("splay") {
 		n.withDefaultSplay += jobCount
 	}
 	if job.Command != "" && !e.master { // a master's entry called a runner, and used no minion's shell
