@@ -2,6 +2,7 @@ package pythonapi
 
 import (
 	"encoding/json"
+	"maps"
 	"net/http"
 	"net/url"
 	"slices"
@@ -78,10 +79,8 @@ func maintenanceAt(view summary.View, nowMillis int64) maintenanceStatus {
 // jobInLegacyFormat returns a job's definition as the user wrote it, and fills in the keys that the old UI expects. It
 // masks the heartbeat URL and the values of environment variables.
 func jobInLegacyFormat(j *saltpeter.Job) map[string]any {
-	out := decodeObjectOrEmpty(j.Written)
-
 	// The old UI shows the seven schedule fields even if the user wrote the schedule in another form.
-	defaults := map[string]any{
+	out := map[string]any{
 		"sec":     j.Schedule.Sec,
 		"min":     j.Schedule.Min,
 		"hour":    j.Schedule.Hour,
@@ -92,11 +91,7 @@ func jobInLegacyFormat(j *saltpeter.Job) map[string]any {
 		"utc":     false,
 		"timeout": int64(j.Timeout.Seconds()),
 	}
-	for key, value := range defaults {
-		if _, written := out[key]; !written {
-			out[key] = value
-		}
-	}
+	maps.Copy(out, decodeObjectOrEmpty(j.Written)) // the keys that the user wrote replace these defaults
 
 	// The command and the group must be strings. Any other type leaves the old UI's job list empty.
 	out["command"] = j.Command

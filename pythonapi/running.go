@@ -1,10 +1,10 @@
 package pythonapi
 
 import (
-	"bytes"
 	"encoding/json"
 	"net/http"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/syscollective/saltpeter"
@@ -131,12 +131,8 @@ type orderedObjectEntry struct {
 
 // MarshalJSON encodes the entries in order.
 func (o orderedObject) MarshalJSON() ([]byte, error) {
-	var b bytes.Buffer
-	b.WriteByte('{')
-	for i, e := range o {
-		if i > 0 {
-			b.WriteByte(',')
-		}
+	var members []string
+	for _, e := range o {
 		key, err := json.Marshal(e.key)
 		if err != nil {
 			return nil, err
@@ -145,12 +141,9 @@ func (o orderedObject) MarshalJSON() ([]byte, error) {
 		if err != nil {
 			return nil, err
 		}
-		b.Write(key)
-		b.WriteByte(':')
-		b.Write(value)
+		members = append(members, string(key)+":"+string(value))
 	}
-	b.WriteByte('}')
-	return b.Bytes(), nil
+	return []byte("{" + strings.Join(members, ",") + "}"), nil
 }
 
 // withFirst returns a copy of o that begins with the given entry. Any other entry with the same key is removed.
