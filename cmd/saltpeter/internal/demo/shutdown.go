@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strconv"
 	"syscall"
 	"time"
@@ -106,12 +107,7 @@ func (d demoDir) findPIDsByPathArgument(pattern string) []int {
 	argPattern := regexp.MustCompile("^" + regexp.QuoteMeta(d.dir) + pattern + "$")
 	return findPIDs(func(dir string) bool {
 		cmdline, _ := os.ReadFile(dir + "/cmdline")
-		for arg := range bytes.SplitSeq(cmdline, []byte{0}) {
-			if argPattern.Match(arg) {
-				return true
-			}
-		}
-		return false
+		return slices.ContainsFunc(bytes.Split(cmdline, []byte{0}), argPattern.Match)
 	})
 }
 
