@@ -104,9 +104,9 @@ func (c *cli) showJob(j *api.Job, trend *api.Trend) {
 		heartbeat = api.Masked(j.HeartbeatURL) + " after each success"
 	}
 
-	c.printFields([][2]string{{"Job", j.Name}})
+	c.printFields([]field{{"Job", j.Name}})
 	c.printFields(descriptionFields(j))
-	c.printFields([][2]string{
+	c.printFields([]field{
 		{"Group", j.Group},
 		{"Schedule", scheduleText(&j.Schedule)},
 		{"Next", c.jobNextStartLine(j)},
@@ -134,9 +134,9 @@ func (c *cli) showJob(j *api.Job, trend *api.Trend) {
 		{"Fails on", joinFirstNames(j.FailsOn)},
 	})
 	for _, p := range j.Problems {
-		c.printFields([][2]string{{"Problem", problemLine("it", p)}})
+		c.printFields([]field{{"Problem", problemLine("it", p)}})
 	}
-	c.printFields([][2]string{
+	c.printFields([]field{
 		{"Known", c.describeKnownFailure(j.Known)},
 		{"Chain", heldBackLine(j)},
 		{"Skipped", fmt.Sprint(j.Skipped + j.SkippedRuns)},
@@ -156,21 +156,21 @@ func (c *cli) describeLastChange(j *api.Job) string {
 
 // descriptionFields returns one label and value pair for each line of a job's description. Only the first pair has a
 // label.
-func descriptionFields(j *api.Job) (fields [][2]string) {
+func descriptionFields(j *api.Job) (fields []field) {
 	label := "About"
 	for line := range strings.SplitSeq(j.Description, "\n") {
-		fields = append(fields, [2]string{label, line})
+		fields = append(fields, field{label, line})
 		label = ""
 	}
 	return fields
 }
 
 // commandField returns a label and a value that show what the job runs: a Salt function or a shell command.
-func commandField(j *api.Job) [2]string {
+func commandField(j *api.Job) field {
 	if j.Function != "" {
-		return [2]string{"Function", j.Function}
+		return field{"Function", j.Function}
 	}
-	return [2]string{"Command", j.Command}
+	return field{"Command", j.Command}
 }
 
 // scheduleText returns a job's schedule in words, followed by its cron expression and time zone.
@@ -297,13 +297,14 @@ func formatJobSeconds(seconds float64) string {
 	return units.FormatDuration(time.Duration(seconds * float64(time.Second)))
 }
 
-// printFields prints label and value pairs, one per line. It skips pairs with an empty value.
-func (c *cli) printFields(fields [][2]string) {
-	for _, field := range fields {
-		label, value := field[0], field[1]
-		if value == "" {
-			continue
+// field is one line in the details of a job, a run or a planned start.
+type field struct{ label, value string }
+
+// printFields prints fields, one per line. It skips those with an empty value.
+func (c *cli) printFields(fields []field) {
+	for _, f := range fields {
+		if f.value != "" {
+			c.stdout("%s %s\n", c.colorize(faint, fmt.Sprintf("%-10s", f.label)), printable(f.value))
 		}
-		c.stdout("%s %s\n", c.colorize(faint, fmt.Sprintf("%-10s", label)), printable(value))
 	}
 }

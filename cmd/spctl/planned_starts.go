@@ -105,7 +105,7 @@ func (c *cli) showPlannedStart(p *api.PlannedManualStart) {
 	if p.Ended != 0 {
 		ended = c.formatTime(p.Ended)
 	}
-	c.printFields([][2]string{
+	c.printFields([]field{
 		{"Run", p.ID},
 		{"Job", p.Job},
 		{"State", p.State},
@@ -178,12 +178,12 @@ func plannedStartDetails(p *api.PlannedManualStart) string {
 func (c *cli) showPlannedStartsOfJob(starts []api.PlannedManualStart) {
 	for i := range starts {
 		p := &starts[i]
-		c.printFields([][2]string{
+		c.printFields([]field{
 			{"Planned", p.ID + " at " + c.formatAbsAndRelativeTime(p.At)},
 			{"", joinNonEmpty(" · ", "by "+p.Actor, plannedStartDetails(p))},
 		})
 		for _, warning := range p.Warnings {
-			c.printFields([][2]string{{"", "! " + warning}})
+			c.printFields([]field{{"", "! " + warning}})
 		}
 	}
 }

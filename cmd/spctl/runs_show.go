@@ -70,15 +70,15 @@ func (c *cli) showRun(r *api.Run, waitsFor string) {
 		byLabel = "Started by"
 	}
 
-	fields := [][2]string{
+	c.printFields([]field{
 		{"Run", r.ID},
 		{"Job", r.Job},
 		{"State", formatRunResult(r)},
 		{"Waits for", waitsFor},
 		{"Changed", jobChangeAdvice(r)},
-	}
-	fields = append(fields, oneOffCommandFields(r)...)
-	fields = append(fields, [][2]string{
+	})
+	c.printFields(oneOffCommandFields(r))
+	c.printFields([]field{
 		{"Why", joinNonEmpty("; ", missedRunLine(r), r.Text)},
 		{"Scheduled", c.formatTime(r.Scheduled)},
 		{"Planned", planned},
@@ -97,20 +97,19 @@ func (c *cli) showRun(r *api.Run, waitsFor string) {
 		{"Reconnected", reconnected},
 		{"Output", outputDropReason(r)},
 		{"Digest", r.Digest},
-	}...)
-	c.printFields(fields)
+	})
 }
 
 // killedRunField returns the label and the value that say when a run was killed, and by whom. The value is empty if the
 // run was not killed.
-func (c *cli) killedRunField(r *api.Run) [2]string {
+func (c *cli) killedRunField(r *api.Run) field {
 	switch {
 	case r.KilledAfterEnd: // the kill only canceled a pending retry or catch-up run
-		return [2]string{"Canceled", "further attempts, at " + c.formatTime(r.Killed) + " by " + r.KilledBy}
+		return field{"Canceled", "further attempts, at " + c.formatTime(r.Killed) + " by " + r.KilledBy}
 	case r.KilledBy != "":
-		return [2]string{"Killed", c.formatTime(r.Killed) + " by " + r.KilledBy}
+		return field{"Killed", c.formatTime(r.Killed) + " by " + r.KilledBy}
 	default:
-		return [2]string{"Killed", ""}
+		return field{"Killed", ""}
 	}
 }
 
@@ -129,16 +128,16 @@ func describeStartedBy(r *api.Run) string {
 
 // oneOffCommandFields returns the labels and values that describe a run of "spctl exec". For other runs, the values are
 // empty.
-func oneOffCommandFields(r *api.Run) [][2]string {
+func oneOffCommandFields(r *api.Run) []field {
 	request := r.Exec
 	if request == nil { // older nodes report only the command
-		return [][2]string{{"Command", r.Command}}
+		return []field{{"Command", r.Command}}
 	}
 	targets := request.TargetsText()
 	if request.AtOnce > 0 {
 		targets += fmt.Sprintf(", %d at a time", request.AtOnce)
 	}
-	return [][2]string{
+	return []field{
 		{"Command", request.Command},
 		{"Targets", targets},
 		{"As user", cmp.Or(request.User, "the wrapper's user")},
