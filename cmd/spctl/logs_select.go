@@ -63,7 +63,7 @@ func (c *cli) selectRunWithFailures(
 ) (*api.Run, error) {
 	var failureStates []string
 	for _, state := range api.MachineWords() {
-		if isFailedMachine(&api.Machine{State: state}) {
+		if isFailedState(state) {
 			failureStates = append(failureStates, state)
 		}
 	}
@@ -109,17 +109,17 @@ func fetchMachines(ctx context.Context, cl *client.Client, run string, names []s
 	return machines, nil
 }
 
-// isFailedMachine reports whether m has a final result that is neither ok nor skipped.
-func isFailedMachine(m *api.Machine) bool {
-	s, ok := saltpeter.ParseTargetState(m.State)
+// isFailedState reports whether state is a machine's final result that is neither ok nor skipped.
+func isFailedState(state string) bool {
+	s, ok := saltpeter.ParseTargetState(state)
 	return ok && s.IsUnsuccessful()
 }
 
-// countsAsFailed is like isFailedMachine, but returns false for an unreachable machine that the run ignores. A run
+// countsAsFailed is like isFailedState, but returns false for an unreachable machine that the run ignores. A run
 // ignores machines only once it has finished.
 func countsAsFailed(run *api.Run, m *api.Machine) bool {
 	isIgnored := m.State == saltpeter.Unreachable.String() && run.Counts["ignored"] > 0
-	return isFailedMachine(m) && !isIgnored
+	return isFailedState(m.State) && !isIgnored
 }
 
 // countFailedMachines returns the number of machines that have not succeeded. It ignores machines that don't count

@@ -105,7 +105,7 @@ func fetchFailedMachineNames(ctx context.Context, cl *client.Client, run *api.Ru
 	var noFilter url.Values
 	machines, err := cl.Machines(ctx, run.ID, noFilter, allListItems)
 	for i := range machines.Items {
-		if isFailedMachine(&machines.Items[i]) {
+		if isFailedState(machines.Items[i].State) {
 			names = append(names, machines.Items[i].Machine)
 		}
 	}
