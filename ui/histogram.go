@@ -82,7 +82,7 @@ func (p *page) histogramLabels(from, lengthMillis api.Time) (labels []string) {
 	const labelCount = 4
 	for i := range api.Time(labelCount) {
 		at := from + lengthMillis*i/(labelCount-1)
-		labels = append(labels, at.Time().In(p.zone).Format(layout))
+		labels = append(labels, p.inUserZone(at).Format(layout))
 	}
 	return labels
 }

@@ -142,11 +142,11 @@ func (p *page) formatInZone(t api.Time, zone string) string {
 		return ""
 	}
 	inZone := t.Time().In(loc)
-	inUserZone := t.Time().In(p.zone)
-	if inZone.Format("15:04") == inUserZone.Format("15:04") {
+	forUser := p.inUserZone(t)
+	if inZone.Format("15:04") == forUser.Format("15:04") {
 		return ""
 	}
-	if inZone.Day() != inUserZone.Day() {
+	if inZone.Day() != forUser.Day() {
 		return inZone.Format("Mon 15:04 MST")
 	}
 	return inZone.Format("15:04 MST")

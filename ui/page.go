@@ -68,7 +68,7 @@ func (p *page) renderUncached(build pageBuilder) (v *renderedView, err error) {
 // The caller must have set p.state. If build fails, the view shows the error, unless the request was canceled.
 func (p *page) render(ctx context.Context, build pageBuilder) (*renderedView, error) {
 	p.Frame = p.state.PageHeaderStatus(ctx, p.Group)
-	p.now = p.Frame.Now.Time().In(p.zone)
+	p.now = p.inUserZone(p.Frame.Now)
 
 	// Collect the page's data. If that fails, switch to the error template.
 	templateName, data, err := build(ctx, p)

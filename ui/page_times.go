@@ -2,6 +2,7 @@ package ui
 
 import (
 	"html/template"
+	"time"
 
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/summary"
@@ -14,13 +15,15 @@ import (
 func (p *page) TimeOfDay() string { return p.now.Format("15:04:05") }
 
 // timeText formats t in the user's time zone, with its day unless that is today.
-func (p *page) timeText(t api.Time) string { return formatTime(t.Time().In(p.zone), p.now) }
+func (p *page) timeText(t api.Time) string { return formatTime(p.inUserZone(t), p.now) }
+
+func (p *page) inUserZone(t api.Time) time.Time { return t.Time().In(p.zone) }
 
 // TimeRange formats the period from first to last, such as "Mon 03:00 to 04:30". If both times would look the same, it
 // returns just one.
 func (p *page) TimeRange(first, last api.Time) string {
-	firstTime := first.Time().In(p.zone)
-	lastTime := last.Time().In(p.zone)
+	firstTime := p.inUserZone(first)
+	lastTime := p.inUserZone(last)
 	firstDay := dayPrefix(firstTime, p.now) // such as "Mon ", or "" for today
 	lastDay := dayPrefix(lastTime, p.now)
 	layout := timeLayoutForRange(firstTime, lastTime)
@@ -41,7 +44,7 @@ func (p *page) TimeRange(first, last api.Time) string {
 
 // TimeWithRelative returns an HTML time element that shows t and how far away it is, such as "03:00 in 17 h".
 func (p *page) TimeWithRelative(t api.Time) template.HTML {
-	at := t.Time().In(p.zone)
+	at := p.inUserZone(t)
 	relative := `<small>` + volatileStart + formatRelativeTime(at, p.now) + volatileEnd + `</small>`
 	element := `<time datetime="` + formatTimestamp(t) + `">` + formatTime(at, p.now) + " " + relative + `</time>`
 	return template.HTML(element) //nolint:gosec // no user input
@@ -110,7 +113,7 @@ func (p *page) elapsedMillis(r *api.RunSummary) int64 {
 
 // FullTime formats t with its date and time zone, for times that the user must verify: "Sat 26 Dec 06:00 CET".
 func (p *page) FullTime(t api.Time) string {
-	at := t.Time().In(p.zone)
+	at := p.inUserZone(t)
 	if at.Year() != p.now.Year() {
 		return at.Format("Mon 2 Jan 2006 15:04 MST")
 	}
@@ -118,4 +121,4 @@ func (p *page) FullTime(t api.Time) string {
 }
 
 // HourMinute formats the time of day of t, such as "15:04".
-func (p *page) HourMinute(t api.Time) string { return t.Time().In(p.zone).Format("15:04") }
+func (p *page) HourMinute(t api.Time) string { return p.inUserZone(t).Format("15:04") }

@@ -152,7 +152,7 @@ func (p *page) upcomingHours(planned []api.PlanHour, search string) (hours []hou
 		if h.Starts+h.Skipped+stillRunning == 0 {
 			continue
 		}
-		begin := h.From.Time().In(p.zone)
+		begin := p.inUserZone(h.From)
 		hourURL := buildURL("/ui/tonight",
 			"from", begin.Format(time.RFC3339), "to", begin.Add(time.Hour).Format(time.RFC3339), "q", search)
 		hour := hourOfUpcomingRuns{
