@@ -188,22 +188,18 @@ func (p *page) searchHitsForPattern(ctx context.Context, pattern string) (hits [
 	if !saltpeter.IsPattern(pattern) {
 		return nil
 	}
-	if n := len(matchingNames(pattern, p.state.MachineNames(ctx))); n > 0 {
-		hits = append(hits, quickSearchHit{
-			Kind:   "search",
-			Text:   "Runs on " + pattern,
-			Detail: formatCount(n, "machine", "machines"),
-			URL:    buildURL("/ui/runs", "machine", pattern),
-		})
+	addIfMatching := func(kind, title string, names []string) {
+		if n := len(matchingNames(pattern, names)); n > 0 {
+			hits = append(hits, quickSearchHit{
+				Kind:   "search",
+				Text:   title + pattern,
+				Detail: formatCount(n, kind, kind+"s"),
+				URL:    buildURL("/ui/runs", kind, pattern),
+			})
+		}
 	}
-	if n := len(matchingNames(pattern, p.state.JobNames())); n > 0 {
-		hits = append(hits, quickSearchHit{
-			Kind:   "search",
-			Text:   "Runs of " + pattern,
-			Detail: formatCount(n, "job", "jobs"),
-			URL:    buildURL("/ui/runs", "job", pattern),
-		})
-	}
+	addIfMatching("machine", "Runs on ", p.state.MachineNames(ctx))
+	addIfMatching("job", "Runs of ", p.state.JobNames())
 	return hits
 }
 
