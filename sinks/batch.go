@@ -39,6 +39,10 @@ type openErrorHandler func(name string, firstSeq uint64, err error) error
 func (l *LogFiles) writeBatch(
 	ctx context.Context, dir string, events eventRange, onOpenError openErrorHandler,
 ) (next uint64, waitErr, err error) {
+	if dir == "" { // job logs are turned off, so pass over the events without writing them
+		return events.next, nil, nil
+	}
+
 	b := &logWriteBatch{logs: l, dir: dir, onOpenError: onOpenError, files: make(map[string]*bufferedLogFile)}
 	defer func() { err = errors.Join(err, b.close()) }()
 

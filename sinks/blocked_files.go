@@ -71,9 +71,6 @@ func (l *LogFiles) backfillBlockedFile(ctx context.Context, dir, name string) er
 		if events.next == from { // the feed has no more events before the cursor
 			return nil
 		}
-		if dir == "" { // job logs are turned off, so pass over the events without writing them
-			events.items = nil
-		}
 
 		firstUnwritten, waitErr, err := l.writeBatch(ctx, dir, events, abortBatchOnOpenError)
 		switch {

@@ -162,9 +162,6 @@ func (l *LogFiles) writeNextBatch(ctx context.Context, dir string, endSeq uint64
 	if err != nil {
 		return false, fmt.Errorf("read change feed: %w", err)
 	}
-	if dir == "" { // job logs are turned off
-		events.items = nil
-	}
 
 	// waitErr means that the batch stopped early, because some command output has not reached this node yet. Unlike
 	// after err, the events before nextSeq are then written, and the cursor advances.
