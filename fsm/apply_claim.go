@@ -200,6 +200,11 @@ func (a *applier) overlapCountsAsMissedStart(j *job, claim *saltpeter.Claim, pre
 		return true
 	}
 
+	// A result that had to wait for a leader makes its run look longer than it was.
+	if a.s.rulesActive(CodeRules6) && statusRun.EndedMillis > claim.Tick*1000 {
+		return true
+	}
+
 	// A job that takes longer than the interval between its ticks would have overlapped anyway.
 	durationMillis := statusRun.EndedMillis - statusRun.ClaimedMillis
 	intervalMillis := (claim.Tick - previousTick) * 1000

@@ -35,6 +35,7 @@ type Rules5 struct{}
 // Rules6 is the command that activates version 6 of the rules:
 //
 //   - Starts have records, and jobs have problems that are reported by difference (see DESIGN.md).
+//   - A run that ended during an outage doesn't turn the starts that were missed into overlaps.
 //   - A lost machine can block its job, and a removed job starts no further batch.
 //   - notify_output also sends the output of failed machines, and a failing channel is reported on the others.
 //   - Revoking a token cancels only the starts that this token planned.

@@ -84,6 +84,23 @@ func TestTicksDuringOutageAreMissedNotOverlapping(t *testing.T) {
 	}
 }
 
+// A command that ends during an outage is recorded as ending after it. That must not make the job look as if it always
+// overlaps, because nobody would be notified of the lost starts.
+func TestRunThatSpansOutageHidesNoMissedStart(t *testing.T) {
+	for rules, want := range map[Command]string{&Rules5{}: "overlap 19", &Rules6{}: "missed 19"} {
+		h := newHarness(t)
+		h.configure(saltpeter.DefaultSettings(), testJob("j"))
+		mustAccept(t, h.apply(rules))
+		h.runForMillis("j", t0+1, 21_000)
+
+		h.claimLate("j", t0+2, t0+21)
+
+		if got := h.skipSummaries("j"); !slices.Equal(got, []string{want}) {
+			t.Errorf("%T: skips = %v, want %s", rules, got, want)
+		}
+	}
+}
+
 // Each maintenance window that caused skips gets its own series and its own event. Under the old rules, the series are
 // merged.
 func TestSkipSeriesAreSplitByReason(t *testing.T) {
