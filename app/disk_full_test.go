@@ -79,6 +79,7 @@ func TestLeaderStepsDownWhenDiskIsFull(t *testing.T) {
 		if newLeader.membership.NodeID != others[1] {
 			f.t.Fatalf("leader = %s, want %s", newLeader.membership.NodeID, others[1])
 		}
+		f.assertCanLose(0) // the old leader would accept no output if it had to lead again
 		term := newLeader.node.Status().Term
 		f.writeOutput(f.activeRun, 1000)
 		f.report(f.activeRun, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: f.nextSeq})

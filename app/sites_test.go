@@ -56,6 +56,18 @@ func TestFollowersThatCannotConnectAreNoReserve(t *testing.T) {
 	})
 }
 
+// The leader is near both followers, but neither of them could keep a lease with only the other.
+func TestFollowersThatAreTooFarApartAreNoReserve(t *testing.T) {
+	withCluster(t, nil, func(tc *testCluster) {
+		followers := tc.followers()
+
+		tc.net.SetDelay(followers[0], followers[1], 450*time.Millisecond)
+		time.Sleep(20 * time.Second)
+
+		tc.assertCanLose(0)
+	})
+}
+
 func TestNodesThatAvoidLeadingHandOver(t *testing.T) {
 	avoid := func(tc *testCluster) {
 		tc.adjustOptions = func(name string, o *Options) { o.Node.AvoidLeading = name != "c" }

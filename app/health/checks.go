@@ -125,7 +125,7 @@ func (f *Findings) checkQuorum(status *api.Cluster) {
 	}
 	f.Add(api.LevelOK, "leader", noNode, noHint, "%s leads, term %d", status.Leader, status.Term)
 	if status.Voters > 1 && status.CanLose == 0 {
-		f.Add(api.LevelWarn, "quorum", noNode, "bring the missing nodes back, or add one",
+		f.Add(api.LevelWarn, "quorum", noNode, "repair the nodes that are down or faulty, or add one",
 			"the cluster can't lose any of its %d voters", status.Voters)
 	} else {
 		f.Add(api.LevelOK, "quorum", noNode, noHint, "%d of %d voters may fail", status.CanLose, status.Voters)

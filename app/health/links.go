@@ -10,6 +10,10 @@ const (
 	// maxRoundTripMillis is the highest acceptable round-trip time between nodes, if raft_multiplier is 1. The limit
 	// grows in proportion to that setting. A slower network can make leadership unstable.
 	maxRoundTripMillis = 150
+	// A node doesn't count as a reserve with a round trip above failoverRoundTripMillis, which grows in the same way,
+	// or with writes above failoverWriteMillis. No leader might last.
+	failoverRoundTripMillis = 300
+	failoverWriteMillis     = 1000
 	// electionWarningThreshold is how many elections within ten minutes trigger a warning. A rolling restart of all
 	// nodes stays below this number.
 	electionWarningThreshold = 6
@@ -48,6 +52,25 @@ func (f *Findings) checkNetworkLinks(reports map[string]HostReport) {
 			"look for slow disks, slow links and nodes that restart; for slow links "+hint,
 			"%d leaders in the last ten minutes", elections)
 	}
+}
+
+// IsTooFar reports whether the round trip to the node with the given ID is too long for the two to keep a leader.
+func (r *HostReport) IsTooFar(id string) bool {
+	return r.Trips[id] > failoverRoundTripMillis*int64(max(r.Slow, 1))
+}
+
+// Shortfall returns a reason, apart from its links, why the node could not replace a lost one. It is "" if there is
+// none.
+func (r *HostReport) Shortfall(hasLeader bool) string {
+	switch {
+	case r.DiskFree < minFreeBytes(r.DiskAll):
+		return "has too little disk space to accept output"
+	case r.WriteMillis > failoverWriteMillis:
+		return "needs over a second for a write to its disk"
+	case r.Behind && hasLeader:
+		return "doesn't keep up with the leader"
+	}
+	return ""
 }
 
 // CheckLinksAndDisk adds a finding if a voter could not replace a lost one, if its state has diverged, or if its disk

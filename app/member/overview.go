@@ -158,9 +158,6 @@ func (o *ClusterAdmin) Inspect(ctx context.Context) (api.Cluster, map[string]hea
 	return out, hosts
 }
 
-// maxWriteMillis is the longest write of a node that counts as a reserve. Elections and starts need several in a row.
-const maxWriteMillis = 1000
-
 // addLinks adds to a member's status how well it works with the other members. Each member measures that itself, so
 // every node reaches the same verdict.
 func (o *ClusterAdmin) addLinks(
@@ -176,14 +173,13 @@ func (o *ClusterAdmin) addLinks(
 			out.Stuck = max(out.Stuck, "can't connect to "+name) // the same one each time, if there are several
 		} else if millis, ok := host.Trips[id]; ok {
 			out.RoundTrips[name] = millis
+			if host.IsTooFar(id) {
+				out.Stuck = max(out.Stuck, "has a round trip to "+name+" that is too long for its raft_multiplier")
+			}
 		}
 	}
-	switch {
-	case out.Stuck != "" || len(reports) == 1:
-	case host.WriteMillis > maxWriteMillis:
-		out.Stuck = "needs over a second for a write to its disk"
-	case host.Behind && hasLeader:
-		out.Stuck = "doesn't keep up with the leader"
+	if len(reports) > 1 {
+		out.Stuck = cmp.Or(out.Stuck, host.Shortfall(hasLeader))
 	}
 }
 

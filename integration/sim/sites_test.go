@@ -55,6 +55,7 @@ var siteFaults = []siteFault{
 		s.net.RefuseDials(n.name, other.name)
 		s.net.RefuseDials(other.name, n.name)
 	}},
+	{name: "far-link", inject: func(s *sites, n, other *node) { s.farLink = []*node{n, other} }},
 	{name: "sluggish-disk", keepsReserve: true, inject: func(s *sites, n, _ *node) {
 		n.logWriteTime.Store(int64(100*time.Millisecond + s.randDuration(800*time.Millisecond)))
 	}},
@@ -124,7 +125,8 @@ func newSitesPlan(seed uint64) *plan {
 // sites is a world whose nodes are far from each other.
 type sites struct {
 	*world
-	backlogBytes int // the output that a node must fetch
+	backlogBytes int     // the output that a node must fetch
+	farLink      []*node // the two ends of a link with a longer round trip, or nil
 }
 
 func (s *sites) run(fault siteFault) {
@@ -196,6 +198,12 @@ func (s *sites) slowDownLinks() (copyTime time.Duration) {
 	roundTrip := []time.Duration{30, 100, 100}[s.randIntN(3)] * time.Millisecond
 	s.history.logf("links have a round trip of %s and %d bytes a second", roundTrip, bytesPerSecond)
 	s.setRoundTrip(roundTrip)
+	if s.farLink != nil {
+		farTrip := 150*time.Millisecond + s.randDuration(450*time.Millisecond)
+		s.history.logf("the far link has a round trip of %s", farTrip)
+		s.net.SetDelay(s.farLink[0].name, s.farLink[1].name, farTrip/2)
+		s.net.SetDelay(s.farLink[1].name, s.farLink[0].name, farTrip/2)
+	}
 	s.net.SetBandwidth(bytesPerSecond)
 	s.net.SetRetransmissions(0.01, roundTrip+200*time.Millisecond)
 	return time.Duration(s.backlogBytes) * time.Second / time.Duration(bytesPerSecond)
