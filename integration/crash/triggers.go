@@ -12,8 +12,8 @@ import (
 )
 
 // reducedOutputTotal is the output_total that makes retention drop output. It is less than bulkRuns runs of jobBulk
-// write. It is also far more than the other jobs write while it applies, so retention drops only runs that had already
-// finished when the limit was set.
+// write. It is also far more than the other jobs write while it applies, so retention deletes only the output of runs
+// that had already finished when the limit was set.
 const (
 	reducedOutputTotal = 3 << 19
 	bulkRuns           = 8
@@ -47,7 +47,7 @@ func (ch *chain) resetOutputTotal(ctx context.Context) error {
 }
 
 // writeBulkOutput produces more output than reducedOutputTotal allows. It then collects all finished runs as evidence,
-// before retention can drop them.
+// before retention can delete their output.
 func (ch *chain) writeBulkOutput(ctx context.Context) error {
 	if err := ch.resetOutputTotal(ctx); err != nil {
 		return err
@@ -80,6 +80,7 @@ func (ch *chain) writeBulkOutput(ctx context.Context) error {
 			return err
 		}
 	}
+	ch.earlyEvidence.OutputMayExpire = true
 	return ch.cluster.CollectFinished(ctx, &ch.earlyEvidence)
 }
 

@@ -10,6 +10,9 @@ import (
 // Evidence is everything that the checker knows about a test: the jobs, the harness's own history, the execution logs
 // and the API's responses.
 type Evidence struct {
+	// OutputMayExpire is true if the test lowers output_total, after it has collected the runs that have finished.
+	OutputMayExpire bool
+
 	jobs        []*Job
 	history     *History
 	finalWindow *MaintenanceWindow // the maintenance window that ended the test

@@ -80,14 +80,19 @@ func (c *Cluster) CollectFinished(ctx context.Context, into *Evidence) error {
 	return nil
 }
 
-// Merge copies the runs that e does not have from other, with their targets and output.
+// Merge copies the runs that e does not have from other, with their targets and output. If other's output was allowed
+// to expire, Merge also copies the targets whose output has been deleted since.
 func (e *Evidence) Merge(other *Evidence) {
+	e.OutputMayExpire = other.OutputMayExpire
 	known := make(map[string]bool)
 	for _, run := range e.runs {
 		known[run.ID] = true
 	}
 	for _, run := range other.runs {
 		if known[run.ID] {
+			if other.OutputMayExpire {
+				e.mergeExpiredOutput(other, run.ID)
+			}
 			continue
 		}
 		e.runs = append(e.runs, run)
@@ -95,6 +100,18 @@ func (e *Evidence) Merge(other *Evidence) {
 		for _, t := range e.Targets[run.ID] {
 			k := TargetKey{run.ID, t.Machine}
 			e.output[k] = other.output[k]
+		}
+	}
+}
+
+// mergeExpiredOutput puts back the output that a run had in the earlier evidence, where all of it has been deleted.
+func (e *Evidence) mergeExpiredOutput(earlier *Evidence, run string) {
+	for i, before := range earlier.Targets[run] {
+		if now := &e.Targets[run][i]; now.Stored == 0 && now.LeftOut == before.LeftOut+before.Stored {
+			now.Stored = before.Stored
+			now.LeftOut = before.LeftOut
+			key := TargetKey{run, now.Machine}
+			e.output[key] = earlier.output[key]
 		}
 	}
 }
