@@ -54,7 +54,7 @@ func (t *transport) RequestVote(
 	if err := t.NetworkTransport.RequestVote(id, target, args, resp); err == nil {
 		return nil
 	}
-	// The voter may still be storing its vote. It then gives the same answer to a second request.
+	// The voter may still be storing its vote. It then returns the same answer to a second request.
 	return t.NetworkTransport.RequestVote(id, target, args, resp)
 }
 
