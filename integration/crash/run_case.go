@@ -31,6 +31,7 @@ func (ch *chain) runCase(ctx context.Context, testCase Case) (hits int, err erro
 	switch p.trigger {
 	case byRetention:
 		err = errors.Join(err, ch.resetOutputTotal(ctx))
+		ch.earlyEvidence.OutputExpiresUntil = time.Now()
 	case byOutputLoss:
 		err = errors.Join(err, ch.waitForReadableOutput(ctx))
 	case byCatchUp:

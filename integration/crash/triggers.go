@@ -12,8 +12,7 @@ import (
 )
 
 // reducedOutputTotal is the output_total that makes retention drop output. It is less than bulkRuns runs of jobBulk
-// write. It is also far more than the other jobs write while it applies, so retention deletes only the output of runs
-// that had already finished when the limit was set.
+// write.
 const (
 	reducedOutputTotal = 3 << 19
 	bulkRuns           = 8
@@ -80,7 +79,6 @@ func (ch *chain) writeBulkOutput(ctx context.Context) error {
 			return err
 		}
 	}
-	ch.earlyEvidence.OutputMayExpire = true
 	return ch.cluster.CollectFinished(ctx, &ch.earlyEvidence)
 }
 

@@ -10,8 +10,8 @@ import (
 // Evidence is everything that the checker knows about a test: the jobs, the harness's own history, the execution logs
 // and the API's responses.
 type Evidence struct {
-	// OutputMayExpire is true if the test lowers output_total, after it has collected the runs that have finished.
-	OutputMayExpire bool
+	// OutputExpiresUntil is when the test last raised output_total again after lowering it, or zero.
+	OutputExpiresUntil time.Time
 
 	jobs        []*Job
 	history     *History
@@ -426,6 +426,8 @@ func (c *checker) checkOutput(
 			reportTarget("G3", "%d bytes of output and %d left out, the command wrote %d",
 				len(got), target.LeftOut, len(want))
 		}
+	case target.LeftOut == len(want) && len(got) == 0 && target.Ended.Before(c.OutputExpiresUntil):
+		// Retention has deleted this output before the test could collect it.
 	case target.LeftOut != 0:
 		reportTarget("G3", "%d bytes were left out", target.LeftOut)
 	case wantComplete && !bytes.Equal(got, want), !bytes.HasPrefix(want, got):

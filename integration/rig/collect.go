@@ -83,14 +83,14 @@ func (c *Cluster) CollectFinished(ctx context.Context, into *Evidence) error {
 // Merge copies the runs that e does not have from other, with their targets and output. If other's output was allowed
 // to expire, Merge also copies the targets whose output has been deleted since.
 func (e *Evidence) Merge(other *Evidence) {
-	e.OutputMayExpire = other.OutputMayExpire
+	e.OutputExpiresUntil = other.OutputExpiresUntil
 	known := make(map[string]bool)
 	for _, run := range e.runs {
 		known[run.ID] = true
 	}
 	for _, run := range other.runs {
 		if known[run.ID] {
-			if other.OutputMayExpire {
+			if !other.OutputExpiresUntil.IsZero() {
 				e.mergeExpiredOutput(other, run.ID)
 			}
 			continue
