@@ -73,6 +73,8 @@ type Member struct {
 	// Seen is "alive", "gone", or empty if unknown. It comes from gossip, the status messages that nodes exchange
 	// directly, so it is available without a leader. It is only informational.
 	Seen string `json:"seen,omitempty"`
+	// Stuck says why a member that is running could not replace a lost one, such as "can't connect to sp-1".
+	Stuck string `json:"stuck,omitempty"`
 }
 
 // ClusterMember is a [Member] together with the status that it reports about itself.
@@ -82,8 +84,6 @@ type ClusterMember struct {
 	Self  bool   `json:"self"`  // true for the responding node
 	// Problem is set if the member is up, but can't be reached because it has a different cluster key.
 	Problem string `json:"problem,omitempty"`
-	// Stuck says why a member that responds could not replace a lost one, such as "can't connect to sp-1".
-	Stuck string `json:"stuck,omitempty"`
 	// Diverged is true if the member's copy of the state differed from the others' at the last comparison.
 	Diverged bool `json:"diverged,omitempty"`
 	// ComparedAt is the index of the log entry at which the member last hashed its state for that, or 0.

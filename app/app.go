@@ -186,6 +186,7 @@ func (a *App) Run(ctx context.Context) error {
 		g.Go(func() error { return a.launchKeys.CheckKeyFile(ctx) })
 		g.Go(func() error { return a.localStandbys.Run(ctx) })
 		g.Go(func() error { return a.segments.Fetch(ctx) })
+		g.Go(func() error { return a.members.WatchReserve(ctx) })
 		g.Go(func() error { return a.stateChecker.Run(ctx, a.requestCheckpoint) })
 		g.Go(func() error { return a.newJobLogSink().Run(ctx) })
 	}

@@ -31,6 +31,8 @@ func (tc *testCluster) assertCanLose(want int) {
 	}
 }
 
+func isStuck(m api.Member) bool { return m.Stuck != "" }
+
 // The leader reaches both followers. But if it were lost, they could not elect a new one.
 func TestFollowersThatCannotConnectAreNoReserve(t *testing.T) {
 	withCluster(t, nil, func(tc *testCluster) {
@@ -42,6 +44,12 @@ func TestFollowersThatCannotConnectAreNoReserve(t *testing.T) {
 		time.Sleep(20 * time.Second)
 
 		tc.assertCanLose(0)
+		time.Sleep(10 * time.Second)
+		for name, a := range tc.nodes { // pages use this status, and don't ask the other nodes
+			if members := a.status().Members; !slices.ContainsFunc(members, isStuck) {
+				tc.t.Errorf("%s shows no stuck member: %+v", name, members)
+			}
+		}
 		health, _ := tc.leader().members.Health(tc.t.Context())
 		namesLink := func(c api.Check) bool {
 			return c.Level == api.LevelFail && strings.Contains(c.Text, "can't connect to n-"+followers[1])
@@ -53,6 +61,9 @@ func TestFollowersThatCannotConnectAreNoReserve(t *testing.T) {
 		tc.net.HealAll()
 		time.Sleep(10 * time.Second)
 		tc.assertCanLose(1)
+		if members := tc.leader().status().Members; slices.ContainsFunc(members, isStuck) {
+			tc.t.Errorf("after the repair, the members are %+v", members)
+		}
 	})
 }
 

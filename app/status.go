@@ -71,6 +71,7 @@ func (a *App) describeMembers(raftStatus *cluster.Status) (members []api.Member)
 			Version:      record.Version,
 			ConfigDigest: record.Files,
 			Seen:         gossipPeers[m.ID].State,
+			Stuck:        a.members.Stuck(m.ID),
 		})
 	}
 	slices.SortFunc(members, func(x, y api.Member) int { return strings.Compare(x.Name, y.Name) })

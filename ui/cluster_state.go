@@ -38,10 +38,16 @@ func (p *page) DownNodesText() string {
 	return joinNames(names, len(names), maxNames) + " are down"
 }
 
-// clusterStateFingerprint combines the leader's name, the nodes that are down and the number of configuration errors
-// into one string. An open page refreshes when this string changes.
+// clusterStateFingerprint combines the leader's name, the nodes that are down or stuck, and the number of configuration
+// errors into one string. An open page refreshes when this string changes.
 func clusterStateFingerprint(leader string, members []api.Member, configErrors int) string {
-	return url.Values{"leader": {leader}, "down": downNodes(members), "errors": {strconv.Itoa(configErrors)}}.Encode()
+	state := url.Values{"leader": {leader}, "down": downNodes(members), "errors": {strconv.Itoa(configErrors)}}
+	for _, m := range members {
+		if m.Stuck != "" {
+			state.Add("stuck", m.Name)
+		}
+	}
+	return state.Encode()
 }
 
 // clusterStateLifetime is how long a clusterStateCache keeps its value.

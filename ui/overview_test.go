@@ -44,6 +44,21 @@ func TestOverviewNamesDownNodesAndLeader(t *testing.T) {
 	}
 }
 
+// Gossip sees all three nodes, so only the members' own reports show that one of them is no reserve.
+func TestOverviewCountsNoStuckNodeAsReserve(t *testing.T) {
+	f := newSampleFleet()
+	f.setNodes("n1", [3]string{"alive", "alive", "alive"})
+	stateBefore := get(t, newHandler(t, f), "/ui/", "X-View", "1").Header().Get("X-Cluster")
+
+	f.SetStatus(func(s *summary.NodeStatus) { s.Members[1].Stuck = "can't connect to n3" })
+
+	h := newHandler(t, f)
+	assertOmits(t, assertPageContains(t, h, "/ui/", "The cluster can't lose a node"), "is healthy")
+	if state := get(t, h, "/ui/", "X-View", "1").Header().Get("X-Cluster"); state == stateBefore {
+		t.Errorf("X-Cluster is still %q, so open pages would not refresh", state)
+	}
+}
+
 func TestPagesShowConfigurationErrors(t *testing.T) {
 	const healthy, notice = "The cluster is healthy and can lose 1 of 3", "Broken configuration"
 	f := newSampleFleet() // its files have only a warning

@@ -91,7 +91,7 @@ func faultTolerance(members []api.Member) (voters, canLose int) {
 	for _, m := range members {
 		if m.Voter {
 			voters++
-			if m.Seen != "gone" { // Seen is the member's state according to gossip
+			if m.Seen != "gone" && m.Stuck == "" { // Seen is the member's state according to gossip
 				alive++
 			}
 		}

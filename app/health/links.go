@@ -81,7 +81,7 @@ func (f *Findings) CheckLinksAndDisk(m *api.ClusterMember) {
 			"its state differs from that of the other nodes")
 	}
 	if m.Stuck != "" && m.Voter {
-		f.Add(api.LevelFail, "links", m.Name,
+		f.Add(api.LevelFail, "member", m.Name,
 			"if this lasts, check its disk and links; see \"What sites need\" in: spctl help cluster",
 			"%s, so it can't replace a lost node", m.Stuck)
 	}

@@ -34,6 +34,8 @@ type ClusterAdmin struct {
 	Retention func() []saltpeter.Alert
 	Wall      func() time.Time
 	Log       *slog.Logger
+
+	stuck sync.Map // the last results of WatchReserve, by node ID
 }
 
 // Cluster queries every member and returns the cluster's status, including a summary of the schedules.
@@ -88,6 +90,14 @@ func (o *ClusterAdmin) Health(ctx context.Context) (api.Health, error) {
 // Unlike [ClusterAdmin.Cluster], it leaves out the costly summary of the schedules. The leader can therefore call it
 // every few seconds.
 func (o *ClusterAdmin) Inspect(ctx context.Context) (api.Cluster, map[string]health.HostReport) {
+	if o.Membership.IsServing() {
+		o.tryToCatchUp(ctx) // a node that has just started may not know the other members' names yet
+	}
+	return o.queryMembers(ctx)
+}
+
+// queryMembers is like Inspect, but adds nothing to the log.
+func (o *ClusterAdmin) queryMembers(ctx context.Context) (api.Cluster, map[string]health.HostReport) {
 	out := api.Cluster{
 		ID:      o.Membership.ClusterID,
 		Members: []api.ClusterMember{},
@@ -97,8 +107,6 @@ func (o *ClusterAdmin) Inspect(ctx context.Context) (api.Cluster, map[string]hea
 		return out, nil
 	}
 
-	// A node that has just started may not know the other members' names yet.
-	o.tryToCatchUp(ctx)
 	nodeStatus := o.Membership.node.Status()
 	leaderID := nodeStatus.LeaderID
 	out.Term = nodeStatus.Term

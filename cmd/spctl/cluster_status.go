@@ -192,8 +192,13 @@ func describeMemberProblems(cluster *api.Cluster, m, leader *api.ClusterMember) 
 		problems = append(problems, "is catching up and does not vote yet")
 	case m.Lag != nil && *m.Lag > api.HealthyLag:
 		problems = append(problems, fmt.Sprintf("is catching up (%d entries behind)", *m.Lag))
+	case m.Stuck != "":
+		problems = append(problems, m.Stuck)
 	}
 
+	if m.Diverged {
+		problems = append(problems, "state differs from that of the others")
+	}
 	if versionDiffers(m, leader) {
 		problems = append(problems, "version differs from the leader's")
 	}

@@ -195,6 +195,23 @@ func TestClusterStatusFitsIn80Columns(t *testing.T) {
 	}
 }
 
+func TestStatusCommandsNameStuckMember(t *testing.T) {
+	member := api.Member{Name: "sp-2", Voter: true, Seen: "alive", Stuck: "can't connect to sp-3"}
+	var status api.Status
+	status.Cluster.Members = []api.Member{member}
+
+	var warnings statusWarnings
+	warnings.addMemberProblems(&status)
+	problems := describeMemberProblems(&api.Cluster{}, &api.ClusterMember{Member: member, Diverged: true}, nil)
+
+	if len(warnings.lines) != 1 || !strings.HasPrefix(warnings.lines[0].text, "sp-2 can't connect to sp-3") {
+		t.Errorf("status warns %v, want the stuck member", warnings.lines)
+	}
+	if len(problems) != 2 || problems[0] != member.Stuck || !strings.HasPrefix(problems[1], "state differs") {
+		t.Errorf("cluster status warns %q, want the link and the state", problems)
+	}
+}
+
 func TestFormatMillis(t *testing.T) {
 	for ms, want := range map[int64]string{0: "0 ms", 999: "999 ms", 2138: "2.1 s", 69014: "1m", 7_200_000: "2h"} {
 		if got := formatMillis(ms, " "); got != want {

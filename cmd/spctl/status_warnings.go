@@ -107,13 +107,15 @@ func (w *statusWarnings) addDeliveryProblems(s *api.Status) {
 	}
 }
 
-// addMemberProblems warns about nodes that are down, or whose files differ from the active configuration.
+// addMemberProblems warns about nodes that are down or stuck, or whose files differ from the active configuration.
 func (w *statusWarnings) addMemberProblems(s *api.Status) {
 	var differFromPushed []string
 	for i := range s.Cluster.Members {
 		m := &s.Cluster.Members[i]
 		if m.Seen == "gone" {
 			w.addf(yellow, "%s is down; see: spctl cluster health", m.Name)
+		} else if m.Stuck != "" {
+			w.addf(yellow, "%s %s; see: spctl cluster health", m.Name, m.Stuck)
 		}
 
 		differs := m.ConfigDigest != "" && s.Config.Digest != "" && m.ConfigDigest != s.Config.Digest
