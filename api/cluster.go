@@ -73,7 +73,7 @@ type Member struct {
 	// Seen is "alive", "gone", or empty if unknown. It comes from gossip, the status messages that nodes exchange
 	// directly, so it is available without a leader. It is only informational.
 	Seen string `json:"seen,omitempty"`
-	// Stuck says why a member that is running could not replace a lost one, such as "can't connect to sp-1".
+	// Stuck says why a member that is running could not replace a lost one, such as "has no reliable link to sp-1".
 	Stuck string `json:"stuck,omitempty"`
 }
 

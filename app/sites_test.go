@@ -52,7 +52,7 @@ func TestFollowersThatCannotConnectAreNoReserve(t *testing.T) {
 		}
 		health, _ := tc.leader().members.Health(tc.t.Context())
 		namesLink := func(c api.Check) bool {
-			return c.Level == api.LevelFail && strings.Contains(c.Text, "can't connect to n-"+followers[1])
+			return c.Level == api.LevelFail && strings.Contains(c.Text, "has no reliable link to n-"+followers[1])
 		}
 		if !slices.ContainsFunc(health.Checks, namesLink) {
 			tc.t.Errorf("health doesn't name the link: %+v", health.Checks)
@@ -64,6 +64,24 @@ func TestFollowersThatCannotConnectAreNoReserve(t *testing.T) {
 		if members := tc.leader().status().Members; slices.ContainsFunc(members, isStuck) {
 			tc.t.Errorf("after the repair, the members are %+v", members)
 		}
+	})
+}
+
+// No single cut lasts long enough to be a fault.
+func TestFollowersWhoseLinkFlapsAreNoReserve(t *testing.T) {
+	withCluster(t, nil, func(tc *testCluster) {
+		followers := tc.followers()
+
+		for range 4 {
+			tc.net.CutBoth(followers[0], followers[1])
+			time.Sleep(5 * time.Second)
+			tc.net.HealAll()
+			time.Sleep(time.Second)
+		}
+
+		tc.assertCanLose(0)
+		time.Sleep(30 * time.Second)
+		tc.assertCanLose(1)
 	})
 }
 
@@ -133,6 +151,7 @@ func TestLeaderWithSlowDiskHandsOver(t *testing.T) {
 		if tc.leader().membership.NodeID == slow {
 			tc.t.Errorf("%s still leads", slow)
 		}
+		tc.assertCanLose(0)
 		isSlow[slow].Store(false)
 		time.Sleep(2 * time.Second) // lets its last slow write finish
 	})

@@ -85,7 +85,7 @@ type LinkStats struct {
 	Elections int
 	// Behind is true unless this node has lately confirmed that it keeps up with the leader's log.
 	Behind bool
-	// Unreached lists the IDs of the voters that have stopped answering this node, or accepting its connections.
+	// Unreached lists the IDs of the voters that don't answer this node reliably, or don't accept its connections.
 	Unreached []string
 	// WriteTime is the median duration of this node's last few writes of log entries or votes.
 	WriteTime time.Duration

@@ -23,6 +23,9 @@ const (
 	maxStaleness = 10 * time.Second
 	// connectInterval is the time between two new connections to a voter. None for twice as long is a fault.
 	connectInterval = 10 * time.Second
+	// A stall is a time without an answer that is longer than minStall. Two within flapWindow are a fault.
+	minStall   = 2500 * time.Millisecond
+	flapWindow = 30 * time.Second
 	// writesPerElection is how many writes an election waits for. The candidate and the voter need three each, and the
 	// rest is left for the network.
 	writesPerElection = 8
@@ -34,6 +37,7 @@ type voterStatus struct {
 	failingSince time.Time     // zero if the voter answered the last probe
 	connectedAt  time.Time     // when a new connection last worked, or else the time of the first probe
 	writeTime    time.Duration // as reported by the voter; 0 if it didn't answer
+	stalls       [2]time.Time  // when the last two stalls ended, oldest first
 }
 
 // peerProbes holds the results of this node's probes.
@@ -113,6 +117,9 @@ func (n *Node) probeVoter(ctx context.Context, m Member, needsConnection bool) {
 		status.failingSince = cmp.Or(status.failingSince, sentAt)
 		return
 	}
+	if time.Since(cmp.Or(status.failingSince, sentAt)) > minStall {
+		status.stalls = [2]time.Time{status.stalls[1], time.Now()}
+	}
 	status.failingSince = time.Time{}
 	if hasConnected {
 		status.connectedAt = sentAt
@@ -166,5 +173,6 @@ func (p *peerProbes) status(id string) (unansweredFor time.Duration, isUnreached
 	if !status.failingSince.IsZero() {
 		unansweredFor = time.Since(status.failingSince)
 	}
-	return unansweredFor, unansweredFor > maxStaleness || time.Since(status.connectedAt) > 2*connectInterval
+	isFlapping := time.Since(status.stalls[0]) < flapWindow
+	return unansweredFor, isFlapping || unansweredFor > maxStaleness || time.Since(status.connectedAt) > 2*connectInterval
 }

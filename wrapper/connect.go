@@ -144,6 +144,7 @@ func (s *Session) onDialResult(ctx context.Context, result dialResult) {
 	l := &gatewayLink{
 		Link:      result.link,
 		url:       result.url,
+		skipped:   result.skipped,
 		challenge: result.challenge,
 		outgoing:  make(chan outboundMessage),
 		openedAt:  s.now,

@@ -32,6 +32,7 @@ var (
 type gatewayConn struct {
 	link      Link
 	url       string
+	skipped   []string // the URLs that were dialed earlier
 	challenge *wire.Message
 }
 
@@ -89,6 +90,7 @@ func dialFirstUsable(
 	if winner.link == nil {
 		return gatewayConn{}, fmt.Errorf("%w: %w", errNoUsableGateway, errors.Join(errs...))
 	}
+	winner.skipped = urls[:slices.Index(urls, winner.url)]
 	return winner, nil
 }
 

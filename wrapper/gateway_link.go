@@ -14,6 +14,7 @@ import (
 type gatewayLink struct {
 	Link
 	url       string
+	skipped   []string           // the URLs that were dialed earlier
 	challenge *wire.Message      // the gateway's first message
 	cancel    context.CancelFunc // stops the reader and writer goroutines
 

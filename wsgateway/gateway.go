@@ -67,6 +67,9 @@ type Gateway struct {
 	// can have several entries, one for each session that refers to it.
 	targets            map[saltpeter.TargetRef][]*sessionTargetState
 	sessionsPerMachine map[string]int // the number of sessions, by machine name
+	connectedAt        time.Time      // when the gateway last accepted a connection, or else was created
+	// skips holds the last few times at which wrappers reported that they had skipped a gateway, by its URL.
+	skips map[string][minSkips]time.Time
 }
 
 // New returns a Gateway. It starts no goroutines and holds no resources until Serve is called.
@@ -84,6 +87,8 @@ func New(cfg Config) *Gateway {
 		sessions:           map[*session]struct{}{},
 		targets:            map[saltpeter.TargetRef][]*sessionTargetState{},
 		sessionsPerMachine: map[string]int{},
+		connectedAt:        time.Now(),
+		skips:              map[string][minSkips]time.Time{},
 	}
 	g.readBuffers.New = newReadBuffer
 	g.logLimiter = ratelimit.NewLogLimiter(machineLogInterval, machineLogBurst)

@@ -81,6 +81,7 @@ func (g *Gateway) trackPendingHandshakes(_ net.Conn, state http.ConnState) {
 		// http.Server.Serve returns.
 		g.handshakeWG.Add(1)
 		g.numHandshakes.Add(1)
+		g.recordConnection()
 	case http.StateClosed:
 		// An upgraded connection never reaches this state. Its HTTP handler releases the slot instead.
 		g.releaseHandshakeSlot()

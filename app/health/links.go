@@ -2,6 +2,7 @@ package health
 
 import (
 	"fmt"
+	"time"
 
 	"github.com/syscollective/saltpeter/api"
 )
@@ -14,6 +15,8 @@ const (
 	// or with writes above failoverWriteMillis. No leader might last.
 	failoverRoundTripMillis = 300
 	failoverWriteMillis     = 1000
+	// maxReportDelay is how long after dialing a node a wrapper may still report that it has skipped it.
+	maxReportDelay = 10 * time.Second
 	// electionWarningThreshold is how many elections within ten minutes trigger a warning. A rolling restart of all
 	// nodes stays below this number.
 	electionWarningThreshold = 6
@@ -59,6 +62,17 @@ func (r *HostReport) IsTooFar(id string) bool {
 	return r.Trips[id] > failoverRoundTripMillis*int64(max(r.Slow, 1))
 }
 
+// IsSkippedByMachines reports whether wrappers have kept failing to reach this node at gatewayURL since it last
+// accepted a connection. Their reports went to the other nodes.
+func (r *HostReport) IsSkippedByMachines(gatewayURL string, all map[string]HostReport) bool {
+	for id := range all {
+		if age, ok := all[id].Skipped[gatewayURL]; ok && age < r.GatewayIdle-maxReportDelay {
+			return true
+		}
+	}
+	return false
+}
+
 // Shortfall returns a reason, apart from its links, why the node could not replace a lost one. It is "" if there is
 // none.
 func (r *HostReport) Shortfall(hasLeader bool) string {
@@ -82,7 +96,7 @@ func (f *Findings) CheckLinksAndDisk(m *api.ClusterMember) {
 	}
 	if m.Stuck != "" && m.Voter {
 		f.Add(api.LevelFail, "member", m.Name,
-			"if this lasts, check its disk and links; see \"What sites need\" in: spctl help cluster",
+			"if this lasts, run spctl doctor --all; see \"What sites need\" in: spctl help cluster",
 			"%s, so it can't replace a lost node", m.Stuck)
 	}
 	if m.WriteMillis > slowWriteMillis {

@@ -138,6 +138,9 @@ func (o *ClusterAdmin) queryMembers(ctx context.Context) (api.Cluster, map[strin
 			member.ComparedAt = host.State.Index
 			member.Diverged = statecheck.IsOdd(host.State, hashes)
 			o.addLinks(&member, &host, raftReports, leaderID != "")
+			if url := o.Roster.Lookup(m.ID).Gateway; host.IsSkippedByMachines(url, hosts) {
+				member.Stuck = cmp.Or(member.Stuck, "can't be reached by machines at "+url)
+			}
 		}
 		member.Name = cmp.Or(o.Roster.NameOf(m.ID), gossipPeers[m.ID].About.Name, m.ID)
 		out.Members = append(out.Members, member)
@@ -178,7 +181,7 @@ func (o *ClusterAdmin) addLinks(
 			continue // nobody can reach a member that is down
 		}
 		if slices.Contains(host.Unreached, id) {
-			out.Stuck = max(out.Stuck, "can't connect to "+name) // the same one each time, if there are several
+			out.Stuck = max(out.Stuck, "has no reliable link to "+name) // the same one each time, if there are several
 		} else if millis, ok := host.Trips[id]; ok {
 			out.RoundTrips[name] = millis
 			if host.IsTooFar(id) {

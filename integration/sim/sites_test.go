@@ -39,6 +39,8 @@ type siteFault struct {
 	inject func(s *sites, n, other *node)
 	// keepsReserve means that all three nodes can work again, so the cluster must say that it can lose one.
 	keepsReserve bool
+	// needsNewWrappers means that the fault shows only when a wrapper connects, so none may be waiting.
+	needsNewWrappers bool
 }
 
 var siteFaults = []siteFault{
@@ -55,6 +57,8 @@ var siteFaults = []siteFault{
 		s.net.RefuseDials(n.name, other.name)
 		s.net.RefuseDials(other.name, n.name)
 	}},
+	{name: "wrapper-firewall", inject: (*sites).blockMachines, needsNewWrappers: true},
+	{name: "flapping-link", inject: (*sites).flapLink},
 	{name: "far-link", inject: func(s *sites, n, other *node) { s.farLink = []*node{n, other} }},
 	{name: "sluggish-disk", keepsReserve: true, inject: func(s *sites, n, _ *node) {
 		n.logWriteTime.Store(int64(100*time.Millisecond + s.randDuration(800*time.Millisecond)))
@@ -81,7 +85,7 @@ func TestTwoNodesAreEnough(t *testing.T) {
 			seedDir := filepath.Join(dir, strconv.FormatUint(seed, 10))
 			defer os.RemoveAll(seedDir)
 			synctest.Test(t, func(t *testing.T) {
-				s := &sites{world: newWorld(t, newSitesPlan(seed), keyring, keyFile, seedDir)}
+				s := &sites{world: newWorld(t, newSitesPlan(seed, fault), keyring, keyFile, seedDir)}
 				s.run(fault)
 				s.shutdown()
 				s.reportResult()
@@ -90,8 +94,31 @@ func TestTwoNodesAreEnough(t *testing.T) {
 	}
 }
 
+func TestNodeThatMachinesCannotReachIsNoReserve(t *testing.T) {
+	keyring, keyFile := newClusterKey(t)
+	dir := memoryTempDir(t)
+	synctest.Test(t, func(t *testing.T) {
+		s := &sites{world: newWorld(t, newSitesPlan(1, siteFault{needsNewWrappers: true}), keyring, keyFile, dir)}
+		s.faultPeriods.begin()
+		s.startNodes()
+		defer s.shutdown()
+		s.sleep(10 * time.Second)
+
+		s.blockMachines(s.nodes[0], s.nodes[1])
+		if s.canLoseNode() {
+			t.Error("machines reach only one node, but the cluster says that it can lose one")
+		}
+
+		s.net.HealAll()
+		s.sleep(4 * time.Minute) // enough wrappers for some to pick each node
+		if !s.canLoseNode() {
+			t.Error("after the repair, the cluster says that it can't lose a node")
+		}
+	})
+}
+
 // newSitesPlan returns a plan with a job that is due every tickInterval, and a job that prints 2 to 8 MiB.
-func newSitesPlan(seed uint64) *plan {
+func newSitesPlan(seed uint64, fault siteFault) *plan {
 	rng := rand.New(rand.NewPCG(seed, 1))
 	tick := testJob{
 		name:      "tick",
@@ -116,7 +143,7 @@ func newSitesPlan(seed uint64) *plan {
 	if rng.IntN(2) == 0 { // a node that returns then needs a snapshot
 		p.timings = cluster.Timings{SnapshotLogs: 20, SnapshotEvery: 5 * time.Second, TrailingLogs: 10}
 	}
-	if rng.IntN(3) == 0 {
+	if rng.IntN(3) == 0 || fault.needsNewWrappers {
 		p.settings = append(p.settings, "waiting_wrappers: false")
 	}
 	return p
@@ -127,6 +154,7 @@ type sites struct {
 	*world
 	backlogBytes int     // the output that a node must fetch
 	farLink      []*node // the two ends of a link with a longer round trip, or nil
+	isFlapping   bool
 }
 
 func (s *sites) run(fault siteFault) {
@@ -173,6 +201,30 @@ func (s *sites) restartWithBacklog(n, _ *node) {
 	s.sleep(5 * time.Second)
 	s.runNoisyJob()
 	n.start()
+}
+
+// blockMachines keeps all machines from connecting to two of the nodes, and gives them time to try.
+func (s *sites) blockMachines(n, other *node) {
+	for _, m := range s.machines {
+		s.net.CutBoth(m.name, n.name)
+		s.net.CutBoth(m.name, other.name)
+	}
+	s.sleep(2 * time.Minute)
+}
+
+// flapLink cuts and heals the link between two nodes every few seconds, until the world shuts down.
+func (s *sites) flapLink(n, other *node) {
+	down, up := time.Second+s.randDuration(9*time.Second), 300*time.Millisecond+s.randDuration(4*time.Second)
+	s.isFlapping = true
+	s.history.logf("the link is down for %s, and then up for %s", down, up)
+	go func() {
+		for s.ctx.Err() == nil {
+			s.net.CutBoth(n.name, other.name)
+			s.sleep(down)
+			s.net.HealAll()
+			s.sleep(up)
+		}
+	}()
 }
 
 func (s *sites) runNoisyJob() {
@@ -249,8 +301,8 @@ func (s *sites) loseNode() {
 // checkNextMinute checks that each start of the next minute runs once on every machine, and in time.
 func (s *sites) checkNextMinute(because string) {
 	maxLateness := 15 * time.Second
-	if slices.ContainsFunc(s.nodes, func(n *node) bool { return n.logWriteTime.Load() > 0 }) {
-		maxLateness = 45 * time.Second // a start needs several commits, one after another
+	if s.isFlapping || slices.ContainsFunc(s.nodes, func(n *node) bool { return n.logWriteTime.Load() > 0 }) {
+		maxLateness = 45 * time.Second // a start needs several commits, and each can wait for the link or the disk
 	}
 	from := time.Now()
 	s.sleep(time.Minute + maxLateness)

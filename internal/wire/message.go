@@ -155,6 +155,8 @@ type Message struct {
 	Nonce   Base64Bytes    `json:"nonce,omitempty"` // SHA-256 of the wrapper's secret
 	Token   string         `json:"token,omitempty"` // allows the wrapper to request starts for this launch
 	Proof   *IdentityProof `json:"proof,omitempty"`
+	// Skipped lists the gateway URLs that the wrapper dialed before this one, without getting a usable answer in time.
+	Skipped []string `json:"skipped,omitempty"`
 
 	// Place is set in a "wait" message. It is a key chosen by the launcher, usually the wrapper's path. The standby
 	// wrapper receives only the jobs that have the same key.

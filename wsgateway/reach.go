@@ -1,0 +1,46 @@
+package wsgateway
+
+import (
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/syscollective/saltpeter/internal/wire"
+)
+
+// Only machines can find out whether they reach a node. A wrapper dials the nodes in random order, and tells the one
+// that answers which others it has skipped. A node that was merely slower has still accepted the connection. So a node
+// is out of reach if wrappers keep skipping it while it accepts nothing.
+
+// minSkips is how many wrappers must have skipped a gateway. Lost packets could explain fewer.
+const minSkips = 3
+
+// Reach returns how long ago this gateway last accepted a connection. For each gateway that wrappers have skipped, it
+// also returns the age of the oldest of their last few reports, by URL.
+func (g *Gateway) Reach() (idle time.Duration, skipped map[string]time.Duration) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	skipped = map[string]time.Duration{}
+	for url, times := range g.skips {
+		skipped[url] = time.Since(times[0])
+	}
+	return time.Since(g.connectedAt), skipped
+}
+
+func (g *Gateway) recordConnection() {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.connectedAt = time.Now()
+}
+
+// recordSkipped notes the URLs that an authenticated wrapper has skipped. It ignores those of no member.
+func (g *Gateway) recordSkipped(urls []string) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	for url := range strings.SplitSeq(*g.urls.Load(), ",") {
+		if slices.Contains(urls, url+wire.Path) {
+			times := g.skips[url]
+			g.skips[url] = [minSkips]time.Time(append(times[1:], time.Now()))
+		}
+	}
+}
