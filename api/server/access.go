@@ -86,7 +86,7 @@ func (c *apiCall) authorize(need Need) error {
 // checkAccess is like authorize, but logs nothing. It also stores the caller's identity in c.
 func (c *apiCall) checkAccess(need Need) error {
 	// Use this node's copy of the settings, so that access can be checked without a leader.
-	view, err := c.srv.cfg.Node.Read(c.r.Context(), staleRead)
+	view, err := c.node.Read(c.r.Context(), staleRead)
 	if err == nil && view.Settings().Auth == "none" {
 		c.w.Header().Set("X-Saltpeter-Auth", "none")
 	}
@@ -139,7 +139,7 @@ func (c *apiCall) accessDeniedError(view summary.View, perm permission) error {
 	}
 
 	// The caller sent no token. Ask for one, unless this node is not ready to check tokens.
-	if !c.srv.cfg.Node.Contact().Working {
+	if !c.node.Contact().Working {
 		return c.notClusterMemberError()
 	}
 	if view.Revision().Number == 0 {
@@ -186,7 +186,7 @@ func (c *apiCall) checkLoopbackHost() error {
 		return nil
 	}
 	switch strings.ToLower(strings.TrimSuffix(host, ".")) {
-	case "", "localhost", strings.ToLower(c.srv.cfg.Node.Contact().Name):
+	case "", "localhost", strings.ToLower(c.node.Contact().Name):
 		return nil
 	}
 

@@ -58,7 +58,7 @@ func (c *apiCall) authenticate(view summary.View) (principal, error) {
 		caller.role = saltpeter.RoleAdmin
 		caller.authMethod = "auth: none"
 		token, found := findToken(view, hash)
-		if found && parseErr == nil && token.ValidAt(c.srv.cfg.Now().UnixMilli()) {
+		if found && parseErr == nil && token.ValidAt(c.now().UnixMilli()) {
 			caller.name = token.Name
 			caller.tokenHash = hash
 		}
@@ -117,7 +117,7 @@ func (c *apiCall) lookupValidToken(view summary.View, hash saltpeter.Digest, lim
 	// many failures is probably guessing, and gets no second lookup.
 	if !ok && c.srv.authFailures.Delay(limitKey) == 0 {
 		fresh, err := c.readFreshState()
-		if err != nil && !c.srv.cfg.Node.Contact().Working { // Working: this node is a working member of the cluster
+		if err != nil && !c.node.Contact().Working { // Working: this node is a working member of the cluster
 			return token, c.notClusterMemberError()
 		}
 		if err != nil {
@@ -141,7 +141,7 @@ func (c *apiCall) checkTokenValid(token *saltpeter.Token) error {
 	case token.RevokedMillis != 0:
 		return saltpeter.Errorf(saltpeter.CodeUnauthenticated, "token %s was revoked at %s",
 			token.Name, formatUnixMillis(token.RevokedMillis)).WithHint("%s", c.tokenHint())
-	case !token.ValidAt(c.srv.cfg.Now().UnixMilli()):
+	case !token.ValidAt(c.now().UnixMilli()):
 		return saltpeter.Errorf(saltpeter.CodeUnauthenticated, "token %s expired at %s",
 			token.Name, formatUnixMillis(token.ExpiresMillis)).WithHint("%s", c.tokenHint())
 	default:
@@ -159,7 +159,7 @@ func (c *apiCall) confirmTokenWithLeader(perm permission) error {
 		return c.recheckToken(c.freshView)
 	}
 
-	contact := c.srv.cfg.Node.Contact()
+	contact := c.node.Contact()
 	leaderReachable := contact.Leader != "" && contact.Working
 	if !leaderReachable && !perm.isWrite() {
 		return nil
@@ -179,7 +179,7 @@ func (c *apiCall) confirmTokenWithLeader(perm permission) error {
 func (c *apiCall) readFreshState() (summary.View, error) {
 	ctx, cancel := context.WithTimeout(c.r.Context(), leaderConfirmTimeout)
 	defer cancel()
-	view, err := c.srv.cfg.Node.Read(ctx, strongRead)
+	view, err := c.node.Read(ctx, strongRead)
 	if err == nil {
 		c.freshView = view
 	}
@@ -204,7 +204,7 @@ func (c *apiCall) recheckToken(view summary.View) error {
 // isTokenInvalidated reports whether the request's token has been revoked or has expired. If so, a streaming response
 // must end.
 func (c *apiCall) isTokenInvalidated() bool {
-	view, err := c.srv.cfg.Node.Read(c.r.Context(), staleRead)
+	view, err := c.node.Read(c.r.Context(), staleRead)
 	return err == nil && c.recheckToken(view) != nil
 }
 

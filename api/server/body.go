@@ -2,6 +2,7 @@ package server
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -146,10 +147,7 @@ func describeJSONTypeError(err error) string {
 		return err.Error()
 	}
 	descriptions := map[string]string{"string": "a string", "bool": "true or false", "slice": "a list of strings"}
-	want := descriptions[typeErr.Type.Kind().String()]
-	if want == "" {
-		want = "a number"
-	}
+	want := cmp.Or(descriptions[typeErr.Type.Kind().String()], "a number")
 	return fmt.Sprintf("expected %s, got %s", want, typeErr.Value)
 }
 

@@ -7,6 +7,7 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"encoding/json"
+	"log/slog"
 	"net/http"
 	"net/url"
 	"strconv"
@@ -24,6 +25,9 @@ const leaderConfirmTimeout = 2 * time.Second
 // apiCall holds the state of one API request.
 type apiCall struct {
 	srv        *Server
+	node       Node
+	now        func() time.Time
+	log        *slog.Logger
 	w          http.ResponseWriter
 	r          *http.Request
 	origin     Origin
@@ -79,7 +83,7 @@ func (c *apiCall) readState(ctx context.Context, stale bool) (summary.View, erro
 	view := c.freshView
 	c.freshView = nil
 	if view == nil || stale {
-		view, err = c.srv.cfg.Node.Read(ctx, stale)
+		view, err = c.node.Read(ctx, stale)
 	}
 	if err != nil {
 		if saltpeter.CodeOf(err) == saltpeter.CodeNoLeader {
@@ -98,7 +102,7 @@ func (c *apiCall) readState(ctx context.Context, stale bool) (summary.View, erro
 // heard from the leader. Clients can use them to estimate how old a stale read is.
 func (c *apiCall) setLeaderHeaders() {
 	h := c.w.Header()
-	contact := c.srv.cfg.Node.Contact()
+	contact := c.node.Contact()
 	h.Set("X-Saltpeter-Served-By", url.PathEscape(contact.Name))
 	h.Set("X-Saltpeter-Known-Leader", strconv.FormatBool(contact.Leader != ""))
 	if contact.Leader != "" {
@@ -174,7 +178,7 @@ func (c *apiCall) writeBody(p []byte) {
 }
 
 func (c *apiCall) logClientGone(err error) {
-	c.srv.cfg.Log.Debug("client is gone", "request", c.actor.Request, "err", err)
+	c.log.Debug("client is gone", "request", c.actor.Request, "err", err)
 }
 
 func computeETag(body []byte) string {

@@ -13,7 +13,7 @@ import (
 func (c *apiCall) listConfigRevisions() error {
 	limit, before := c.parseNumericPagination(cursorConfig, uint64Key)
 	return c.respondWithLongPoll(func(view summary.View) (any, error) {
-		page := pageWithETag[api.Revision]{Items: []api.Revision{}, Index: view.Index()}
+		page := newEmptyPage[api.Revision](view)
 		for _, revision := range slices.Backward(view.History()) {
 			if before != 0 && revision.Number >= before {
 				continue
@@ -30,7 +30,7 @@ func (c *apiCall) listConfigRevisions() error {
 
 // reloadConfig makes the leader reload its configuration files, and responds with the revision that is then active.
 func (c *apiCall) reloadConfig(body api.ForceBody) error {
-	return c.respondWithReloadResult(c.srv.cfg.Node.Reload(c.r.Context(), c.actor, body.Force))
+	return c.respondWithReloadResult(c.node.Reload(c.r.Context(), c.actor, body.Force))
 }
 
 // respondWithReloadResult sends the response to a configuration reload: the outcome of reading the leader's files, and

@@ -43,7 +43,7 @@ func (c *apiCall) getEvents() error {
 	_, hasFollow := c.params["follow"]
 	follow := !hasFollow || c.boolParam("follow")
 	s := &changeFeedStream{
-		feed:          c.srv.cfg.Node.Events(),
+		feed:          c.node.Events(),
 		resumeAfterID: cmp.Or(c.r.Header.Get("Last-Event-ID"), c.params["since"]),
 		topics:        c.parseEventTopicFilter(),
 	}
@@ -72,7 +72,7 @@ func (c *apiCall) getEvents() error {
 
 	if s.wantsLeaderEvents() {
 		s.pollInterval = leaderPollInterval
-		s.leader = c.srv.cfg.Node.Contact().Leader
+		s.leader = c.node.Contact().Leader
 	}
 	if follow {
 		// Send an ID now, so that a client that is disconnected before the first event can resume.
@@ -123,7 +123,7 @@ func (s *changeFeedStream) run(follow bool) {
 		changed := s.feed.Moved() // get the channel before reading, so that no new event is missed
 		more, err := s.queueEventBatch()
 		if err != nil {
-			s.c.srv.cfg.Log.Error("read change feed", "request", s.c.actor.Request, "err", err)
+			s.c.log.Error("read change feed", "request", s.c.actor.Request, "err", err)
 			return
 		}
 		if !s.flush() {
@@ -182,11 +182,11 @@ func (s *changeFeedStream) wantsLeaderEvents() bool {
 
 // queueLeaderChange queues an event if this node has lost its leader or has a new one.
 func (s *changeFeedStream) queueLeaderChange() {
-	current := s.c.srv.cfg.Node.Contact().Leader
+	current := s.c.node.Contact().Leader
 	if !s.wantsLeaderEvents() || current == s.leader {
 		return
 	}
-	e := api.Event{ID: s.resumeEventID(), Type: eventLeaderWon, Time: api.TimeOf(s.c.srv.cfg.Now()), Text: current}
+	e := api.Event{ID: s.resumeEventID(), Type: eventLeaderWon, Time: api.TimeOf(s.c.now()), Text: current}
 	if current == "" {
 		e.Type = eventLeaderLost
 		e.Text = s.leader
@@ -209,7 +209,7 @@ func (s *changeFeedStream) waitForMore(changed <-chan struct{}) bool {
 
 	// End the stream if the cluster has begun a new epoch. The client then reconnects with its old event ID, and gets a
 	// gap event.
-	view, err := s.c.srv.cfg.Node.Read(s.c.r.Context(), staleRead)
+	view, err := s.c.node.Read(s.c.r.Context(), staleRead)
 	return err == nil && view.Epoch() == s.epoch
 }
 

@@ -98,7 +98,10 @@ func (s *Server) routeHandler(origin Origin, findRoutes func(*http.Request) (map
 // newCall returns the apiCall for a new request. It assigns the request ID, and sets the headers that every response
 // has.
 func (s *Server) newCall(w http.ResponseWriter, r *http.Request, origin Origin) *apiCall {
-	c := &apiCall{srv: s, w: w, r: r, origin: origin, actor: saltpeter.Actor{Request: requestID(r)}}
+	c := &apiCall{
+		srv: s, node: s.cfg.Node, now: s.cfg.Now, log: s.cfg.Log,
+		w: w, r: r, origin: origin, actor: saltpeter.Actor{Request: requestID(r)},
+	}
 	c.actor.Name, c.actor.Origin = connIdentity(r, origin)
 	h := w.Header()
 	h.Set("X-Request-Id", c.actor.Request)

@@ -72,7 +72,7 @@ func (c *apiCall) getJob() error {
 // listNextScheduledTimes lists a job's next scheduled times.
 func (c *apiCall) listNextScheduledTimes() error {
 	count := c.intParam("n", defaultNextTicks, 1, maxNextTicks)
-	after := c.timeParam("after", c.srv.cfg.Now())
+	after := c.timeParam("after", c.now())
 	return c.respondFromView(func(view summary.View) (any, error) {
 		job, err := c.jobFromPath(view)
 		if err != nil {

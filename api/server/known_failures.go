@@ -57,9 +57,9 @@ func (c *apiCall) setKnownFailureMark(job string, body api.KnownBody, unmark boo
 		return err
 	}
 	if body.For == 0 {
-		return c.srv.cfg.Node.MarkKnown(c.r.Context(), c.actor, job, body.Remark, unmark)
+		return c.node.MarkKnown(c.r.Context(), c.actor, job, body.Remark, unmark)
 	}
-	marker, ok := c.srv.cfg.Node.(ExpiringMarker)
+	marker, ok := c.node.(ExpiringMarker)
 	if !ok {
 		return invalidFieldError("for", "is not supported by this node", "")
 	}

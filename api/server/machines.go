@@ -17,7 +17,7 @@ func (c *apiCall) listRunMachines() error {
 			return nil, err
 		}
 
-		page := pageWithETag[api.Machine]{Items: []api.Machine{}, Index: view.Index()}
+		page := newEmptyPage[api.Machine](view)
 		view.TargetsOf(run.Num, uint32(from), func(target saltpeter.Target) bool {
 			if matchesState != nil && !matchesState(target.State) {
 				return true

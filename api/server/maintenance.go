@@ -60,7 +60,7 @@ func (c *apiCall) listMaintenanceWindows() error {
 			if hasScope && !maintenanceMatchesFilter(&w, scope, name) {
 				continue
 			}
-			apiWindow := summary.WindowOf(&w, c.srv.cfg.Now())
+			apiWindow := summary.WindowOf(&w, c.now())
 			if !w.Pause && (apiWindow.Active || includeInactive) {
 				windows[maintenanceSortKey(&w)] = apiWindow
 			}
@@ -114,7 +114,7 @@ func (c *apiCall) endMaintenanceOrPause(scope saltpeter.Scope, nameList string, 
 
 	result := api.Lifted{Active: []api.Window{}}
 	for _, name := range expandMaintenancePatterns(view, scope, names, isPause) {
-		endedCount, err := c.srv.cfg.Node.LiftWindow(c.r.Context(), c.actor, scope, name, isPause)
+		endedCount, err := c.node.LiftWindow(c.r.Context(), c.actor, scope, name, isPause)
 		if err != nil {
 			return result, err
 		}
@@ -126,7 +126,7 @@ func (c *apiCall) endMaintenanceOrPause(scope saltpeter.Scope, nameList string, 
 		return api.Lifted{}, err
 	}
 	for _, w := range view.Windows() {
-		apiWindow := summary.WindowOf(&w, c.srv.cfg.Now())
+		apiWindow := summary.WindowOf(&w, c.now())
 		if w.Scope != scope || w.Pause != isPause || !apiWindow.Active {
 			continue
 		}

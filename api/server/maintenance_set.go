@@ -39,10 +39,10 @@ func (c *apiCall) putMaintenanceWindow() error {
 
 	out := api.Maintenance{Windows: []api.Window{}}
 	for i := range windows {
-		out.Windows = append(out.Windows, summary.WindowOf(&windows[i], c.srv.cfg.Now()))
+		out.Windows = append(out.Windows, summary.WindowOf(&windows[i], c.now()))
 	}
 	out.Window = out.Windows[0]
-	out.Shortened = findShortenedWindows(viewBefore, windows, c.srv.cfg.Now())
+	out.Shortened = findShortenedWindows(viewBefore, windows, c.now())
 	out.Covers, out.Warnings = c.summarizerFor(view).MaintenanceCoverage(c.r.Context(), windows)
 	return c.respond(http.StatusOK, out)
 }
@@ -75,7 +75,7 @@ func (c *apiCall) startMaintenanceOrPause(w saltpeter.Window, req api.Maintenanc
 		return api.Window{}, err
 	}
 	_, err = c.readStateAfterWrite() // called to update the response's X-Saltpeter-Index header
-	return summary.WindowOf(&windows[0], c.srv.cfg.Now()), err
+	return summary.WindowOf(&windows[0], c.now()), err
 }
 
 // setMaintenanceWindows atomically sets one or more maintenance windows, one for each name listed in template.Name.
@@ -89,7 +89,7 @@ func (c *apiCall) setMaintenanceWindows(
 	}
 	template.Actor = c.actor.Name
 	template.Reason = req.Reason
-	if err := setMaintenancePeriod(&req, &template, c.srv.cfg.Now()); err != nil {
+	if err := setMaintenancePeriod(&req, &template, c.now()); err != nil {
 		return nil, err
 	}
 
@@ -107,10 +107,10 @@ func (c *apiCall) setMaintenanceWindows(
 
 	// Prefer SetWindow, which works with nodes of every version. It handles only one plain window that starts now.
 	if len(windows) == 1 && !windows[0].Pattern && !windows[0].Planned {
-		w, err := c.srv.cfg.Node.SetWindow(c.r.Context(), c.actor, windows[0])
+		w, err := c.node.SetWindow(c.r.Context(), c.actor, windows[0])
 		return []saltpeter.Window{w}, err
 	}
-	return c.srv.cfg.Node.SetWindows(c.r.Context(), c.actor, windows)
+	return c.node.SetWindows(c.r.Context(), c.actor, windows)
 }
 
 // setMaintenancePeriod validates the times in req and sets the start and end of w.

@@ -35,8 +35,8 @@ func (c *apiCall) waitForIndex(index uint64) bool {
 	timeout := time.NewTimer(minIndexTimeout)
 	defer timeout.Stop()
 	for {
-		changed := c.srv.cfg.Node.Changed()
-		view, err := c.srv.cfg.Node.Read(c.r.Context(), staleRead)
+		changed := c.node.Changed()
+		view, err := c.node.Read(c.r.Context(), staleRead)
 		if err != nil {
 			return false
 		}

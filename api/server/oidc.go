@@ -196,7 +196,7 @@ func (c *apiCall) exchangeCodeForClaims(
 
 	// Verify the ID token and read its claims.
 	rawIDToken, _ := token.Extra("id_token").(string)
-	idVerifier := provider.Verifier(&oidc.Config{ClientID: settings.ClientID, Now: c.srv.cfg.Now})
+	idVerifier := provider.Verifier(&oidc.Config{ClientID: settings.ClientID, Now: c.now})
 	idToken, err := idVerifier.Verify(ctx, rawIDToken)
 	if err != nil {
 		err = bounded.ShortenError(err)
@@ -220,7 +220,7 @@ func (c *apiCall) exchangeCodeForClaims(
 		}
 
 		// By default, Keycloak puts the roles only in the access token.
-		accessVerifier := provider.Verifier(&oidc.Config{SkipClientIDCheck: true, Now: c.srv.cfg.Now})
+		accessVerifier := provider.Verifier(&oidc.Config{SkipClientIDCheck: true, Now: c.now})
 		accessToken, err := accessVerifier.Verify(ctx, token.AccessToken)
 		if err == nil && accessToken.Subject == idToken.Subject {
 			mergeClaims(claims, settings, accessToken.Claims)
@@ -243,7 +243,7 @@ func (c *apiCall) startSession(settings *saltpeter.OIDC, claims map[string]any, 
 
 	// Create the token, and store it in the browser in place of any previous one.
 	secret := api.NewSecret()
-	now := c.srv.cfg.Now()
+	now := c.now()
 	c.actor.Name = name
 	c.actor.Origin = signOnOrigin + " " + c.r.RemoteAddr
 	if err := c.evictTokens(name); err != nil { // makes room by revoking old tokens
@@ -256,7 +256,7 @@ func (c *apiCall) startSession(settings *saltpeter.OIDC, claims map[string]any, 
 		Hash:          saltpeter.DigestOf([]byte(secret)),
 		ExpiresMillis: now.Add(sessionLifetime).UnixMilli(),
 	}
-	if _, err := c.srv.cfg.Node.PutToken(c.r.Context(), c.actor, token); err != nil {
+	if _, err := c.node.PutToken(c.r.Context(), c.actor, token); err != nil {
 		return err
 	}
 	c.revokePreviousSession(token.Hash)

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"encoding/json"
 	"reflect"
 	"regexp"
@@ -73,9 +74,7 @@ func (b *schemaBuilder) structSchemaRef(t reflect.Type) jsonObject {
 		if field.Anonymous || !field.IsExported() || key == "-" {
 			continue
 		}
-		if key == "" {
-			key = field.Name
-		}
+		key = cmp.Or(key, field.Name)
 
 		// A nil *uint64 with a tag option such as omitempty is left out of the JSON, so its value is never null.
 		valueType := field.Type

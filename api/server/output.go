@@ -53,7 +53,7 @@ func (c *apiCall) getOutput() error {
 	if err != nil {
 		return err
 	}
-	out, err := c.srv.cfg.Node.Output(c.r.Context(), target.Ref)
+	out, err := c.node.Output(c.r.Context(), target.Ref)
 	if err != nil {
 		return err
 	}
@@ -147,7 +147,7 @@ func (c *apiCall) sendOutputEvents(
 		more, final := out.More(), out.Final()
 		chunk, err := readOutputChunk(run, target, out, offset, outputChunkSize)
 		if err != nil {
-			c.srv.cfg.Log.Error("read output", "request", c.actor.Request, "err", err)
+			c.log.Error("read output", "request", c.actor.Request, "err", err)
 			return nil
 		}
 
@@ -206,7 +206,7 @@ func (c *apiCall) copyOutput(out summary.Output, offset, length int64, buf []byt
 			length -= int64(n)
 		}
 		if err != nil && !errors.Is(err, io.EOF) {
-			c.srv.cfg.Log.Error("read output", "request", c.actor.Request, "err", err)
+			c.log.Error("read output", "request", c.actor.Request, "err", err)
 			return offset, false
 		}
 		if n == 0 {

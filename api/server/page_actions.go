@@ -201,11 +201,11 @@ func (p *PageRequest) DiagnoseMachine(ctx context.Context, machine string) ([]ap
 }
 
 // Leader returns the name of the leader that this node knows, or "" if there is none.
-func (p *PageRequest) Leader() string { return p.c.srv.cfg.Node.Contact().Leader }
+func (p *PageRequest) Leader() string { return p.c.node.Contact().Leader }
 
 // NodeStatus returns this node's status without blocking.
 func (p *PageRequest) NodeStatus(ctx context.Context) summary.NodeStatus {
-	return p.c.srv.cfg.Node.Status(ctx)
+	return p.c.node.Status(ctx)
 }
 
 // MarkFailureKnown marks a failing job as a known failure, which shows that a user is aware of the problem. The mark

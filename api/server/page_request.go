@@ -71,7 +71,7 @@ func (p *PageRequest) Summarizer(ctx context.Context) (*summary.Summarizer, erro
 // readStateForPage returns the up-to-date replicated state if a leader responds within pageReadTimeout. Otherwise it
 // returns this node's own copy, and stale is true.
 func (p *PageRequest) readStateForPage(ctx context.Context) (view summary.View, stale bool, err error) {
-	contact := p.c.srv.cfg.Node.Contact()
+	contact := p.c.node.Contact()
 	canAskLeader := contact.Leader != "" && contact.Working // Working: this node is a working member of the cluster
 	if canAskLeader {
 		readCtx, cancel := context.WithTimeout(ctx, pageReadTimeout)
@@ -104,7 +104,7 @@ func (p *PageRequest) RaftIndex() uint64 {
 		last, _ := changeTracker.LastChange()
 		return last
 	}
-	view, err := p.c.srv.cfg.Node.Read(p.c.r.Context(), staleRead)
+	view, err := p.c.node.Read(p.c.r.Context(), staleRead)
 	if err != nil {
 		return 0
 	}

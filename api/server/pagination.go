@@ -68,7 +68,7 @@ func (c *apiCall) parseNumericPagination(kind byte, bits int) (limit int, after 
 // paginate sorts items by their map keys and returns the page that the request asks for. kind is the type of cursor,
 // such as cursorTokens. Use it only for short lists, because every request sorts the whole list.
 func paginate[T any](c *apiCall, view summary.View, kind byte, items map[string]T) (pageWithETag[T], error) {
-	page := pageWithETag[T]{Items: []T{}, Index: view.Index()}
+	page := newEmptyPage[T](view)
 	limit, after := c.parsePagination(kind)
 	if c.paramErr != nil {
 		return page, c.paramErr
@@ -131,6 +131,11 @@ func invalidCursorError(cursor string) error {
 
 // pageWithETag is an api.Page that computes its own ETag.
 type pageWithETag[T any] api.Page[T]
+
+// newEmptyPage returns a page at the view's Raft index. Its items are encoded as [], not null.
+func newEmptyPage[T any](view summary.View) pageWithETag[T] {
+	return pageWithETag[T]{Items: []T{}, Index: view.Index()}
+}
 
 // encodeWithETag returns the page as JSON, and its ETag. The ETag does not cover p.Index, because that Raft index grows
 // with every change of the replicated state, even if the items stay the same.

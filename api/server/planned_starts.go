@@ -26,7 +26,7 @@ func (c *apiCall) listPlannedStarts() error {
 	afterMillis, _ := strconv.ParseInt(afterTime, 10, 64) // 0 on the first page
 
 	return c.respondWithLongPoll(func(view summary.View) (any, error) {
-		page := pageWithETag[api.PlannedManualStart]{Items: []api.PlannedManualStart{}, Index: view.Index()}
+		page := newEmptyPage[api.PlannedManualStart](view)
 		summarizer := c.summarizerFor(view)
 
 		// Predicting a start's problems is slow, so describe only the starts on this page.
@@ -89,7 +89,7 @@ func (c *apiCall) planManualRun(req saltpeter.StartRequest, at api.Time) (api.Pl
 	if err := c.checkStartRequest(&req); err != nil {
 		return api.PlannedManualStart{}, err
 	}
-	id, err := c.srv.cfg.Node.PlanStart(c.r.Context(), c.actor, req)
+	id, err := c.node.PlanStart(c.r.Context(), c.actor, req)
 	if err != nil {
 		return api.PlannedManualStart{}, err
 	}
@@ -115,7 +115,7 @@ func (c *apiCall) cancelPlannedStart(id string, machines []string) (api.Killed, 
 	}
 
 	// CodeNotFound may mean that the start has just become a run, so look for that run before giving up.
-	cancelErr := c.srv.cfg.Node.CancelPlannedStart(c.r.Context(), c.actor, id)
+	cancelErr := c.node.CancelPlannedStart(c.r.Context(), c.actor, id)
 	if cancelErr != nil && saltpeter.CodeOf(cancelErr) != saltpeter.CodeNotFound {
 		return api.Killed{}, cancelErr
 	}

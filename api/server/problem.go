@@ -80,7 +80,7 @@ func (c *apiCall) respondError(err error) {
 
 // logInternalError logs an error that is the server's fault.
 func (c *apiCall) logInternalError(err error) {
-	c.srv.cfg.Log.Error("request failed",
+	c.log.Error("request failed",
 		"request", c.actor.Request, "method", c.r.Method, "path", c.r.URL.EscapedPath(), "err", err)
 }
 

@@ -16,7 +16,7 @@ const maxNextTicks = 1000
 // explainSchedule responds with an explanation of the cron expression in the request body, including its next scheduled
 // times. An invalid expression is reported in the response body, with status 200.
 func (c *apiCall) explainSchedule() error {
-	body := api.ExplainBody{After: api.TimeOf(c.srv.cfg.Now()), N: defaultNextTicks}
+	body := api.ExplainBody{After: api.TimeOf(c.now()), N: defaultNextTicks}
 	if err := c.decodeBody(&body); err != nil {
 		return err
 	}

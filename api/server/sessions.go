@@ -53,11 +53,11 @@ func sessionUser(session *saltpeter.Token) string {
 // evictTokens makes room for a new token by revoking up to maxEvictedTokens old ones. The user argument names the new
 // token's owner if the token comes from single sign-on, and is empty for other tokens.
 func (c *apiCall) evictTokens(user string) error {
-	view, err := c.srv.cfg.Node.Read(c.r.Context(), strongRead)
+	view, err := c.node.Read(c.r.Context(), strongRead)
 	if err != nil {
 		return err
 	}
-	now := c.srv.cfg.Now().UnixMilli()
+	now := c.now().UnixMilli()
 	tokens := tokensInEvictionOrder(view, now)
 
 	// Count how many tokens must go to stay within the user's limit and the cluster's limit. An excess of 0 or less
@@ -86,7 +86,7 @@ func (c *apiCall) evictTokens(user string) error {
 			continue
 		}
 
-		if _, err := c.srv.cfg.Node.RevokeTokenKeepingStarts(c.r.Context(), c.actor, token.Hash); err != nil {
+		if _, err := c.node.RevokeTokenKeepingStarts(c.r.Context(), c.actor, token.Hash); err != nil {
 			return err
 		}
 		totalExcess--
@@ -140,10 +140,10 @@ func (c *apiCall) revokeCookieSession(keepHash saltpeter.Digest) error {
 	defer cancel()
 
 	// Catch up with the leader, because this node may not have the token yet.
-	view, leaderErr := c.srv.cfg.Node.Read(ctx, strongRead)
+	view, leaderErr := c.node.Read(ctx, strongRead)
 	if leaderErr != nil {
 		// Nothing can be revoked now. But that is no error if this node's copy shows that the token needs no revoking.
-		view, err = c.srv.cfg.Node.Read(c.r.Context(), staleRead)
+		view, err = c.node.Read(c.r.Context(), staleRead)
 		if err != nil {
 			return leaderErr
 		}
@@ -152,7 +152,7 @@ func (c *apiCall) revokeCookieSession(keepHash saltpeter.Digest) error {
 	if !ok {
 		return leaderErr // nil if the view is up to date, because the token then doesn't exist
 	}
-	if !isSignOnSession(&token) || !token.ValidAt(c.srv.cfg.Now().UnixMilli()) {
+	if !isSignOnSession(&token) || !token.ValidAt(c.now().UnixMilli()) {
 		return nil
 	}
 	if leaderErr != nil {
@@ -160,7 +160,7 @@ func (c *apiCall) revokeCookieSession(keepHash saltpeter.Digest) error {
 	}
 
 	c.actor.Name = token.Name
-	if _, err := c.srv.cfg.Node.RevokeTokenKeepingStarts(ctx, c.actor, hash); err != nil {
+	if _, err := c.node.RevokeTokenKeepingStarts(ctx, c.actor, hash); err != nil {
 		return sessionNotRevokedError(&token, err)
 	}
 	return nil
@@ -178,7 +178,7 @@ func sessionNotRevokedError(token *saltpeter.Token, cause error) error {
 // session's token. Errors are only logged, since the old session expires eventually.
 func (c *apiCall) revokePreviousSession(newHash saltpeter.Digest) {
 	if err := c.revokeCookieSession(newHash); err != nil {
-		c.srv.cfg.Log.Warn("the browser's previous session could not be revoked",
+		c.log.Warn("the browser's previous session could not be revoked",
 			"request", c.actor.Request, "err", err)
 	}
 }

@@ -129,7 +129,7 @@ func (c *apiCall) listJobSkippedStarts() error {
 			}
 		}
 
-		page := pageWithETag[api.Skip]{Items: []api.Skip{}, Index: view.Index()}
+		page := newEmptyPage[api.Skip](view)
 		var addedTime int64 // the time of the page's last item, which becomes the next cursor
 		for _, skip := range skips {
 			if skip.First <= int64(afterTime) {

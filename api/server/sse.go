@@ -42,7 +42,7 @@ func startEventStream(c *apiCall) *eventStream {
 func (s *eventStream) queueEvent(kind, id string, v any) {
 	body, err := json.Marshal(v)
 	if err != nil {
-		s.c.srv.cfg.Log.Error("encode event", "err", err) // not expected: every event type can be encoded
+		s.c.log.Error("encode event", "err", err) // not expected: every event type can be encoded
 		return
 	}
 	fmt.Fprintf(&s.buf, "event: %s\n", kind)

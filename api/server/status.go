@@ -21,7 +21,7 @@ func (c *apiCall) getStatus() error {
 	}
 
 	// Forming is set while the node waits to join a cluster, or after its removal. It then has no leader to wait for.
-	stale := consistency == "stale" || c.srv.cfg.Node.Status(c.r.Context()).Forming != ""
+	stale := consistency == "stale" || c.node.Status(c.r.Context()).Forming != ""
 	view, err := c.readState(ctx, stale)
 	if err != nil && c.r.Context().Err() == nil {
 		// The read failed, but the client is still waiting. Fall back to this node's own state.
@@ -42,5 +42,5 @@ func (c *apiCall) getStatus() error {
 }
 
 func (c *apiCall) getVersion() error {
-	return c.respond(http.StatusOK, api.Version{Version: c.srv.cfg.Node.Status(c.r.Context()).Version, API: "v1"})
+	return c.respond(http.StatusOK, api.Version{Version: c.node.Status(c.r.Context()).Version, API: "v1"})
 }

@@ -61,8 +61,8 @@ const (
 )
 
 func (c *apiCall) getJobTimeline() error {
-	from := c.timeParam("from", c.srv.cfg.Now().Add(-defaultTimelinePast))
-	to := c.timeParam("to", c.srv.cfg.Now().Add(defaultTimelineFuture))
+	from := c.timeParam("from", c.now().Add(-defaultTimelinePast))
+	to := c.timeParam("to", c.now().Add(defaultTimelineFuture))
 	filter := summary.JobFilter{Query: c.params["q"], Group: c.params["group"]}
 	return c.respondWithLongPoll(func(view summary.View) (any, error) {
 		return c.summarizerFor(view).Timeline(c.r.Context(), from, to, filter)
@@ -72,7 +72,7 @@ func (c *apiCall) getJobTimeline() error {
 // getRunForecast lists the runs that are scheduled in a time range, by default for 24 hours from the start of this
 // hour.
 func (c *apiCall) getRunForecast() error {
-	from := c.timeParam("from", c.srv.cfg.Now().Truncate(time.Hour))
+	from := c.timeParam("from", c.now().Truncate(time.Hour))
 	to := c.timeParam("to", from.Add(24*time.Hour))
 	filter := summary.JobFilter{Query: c.params["q"], Group: c.params["group"]}
 	return c.respondFromView(func(view summary.View) (any, error) {

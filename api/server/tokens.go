@@ -53,7 +53,7 @@ func (c *apiCall) listTokens() error {
 		for _, t := range view.Tokens() {
 			if all || t.RevokedMillis == 0 {
 				sortKey := fmt.Sprintf("%s %016d", t.Name, t.CreatedMillis)
-				tokens[sortKey] = toAPIToken(&t, c.srv.cfg.Now())
+				tokens[sortKey] = toAPIToken(&t, c.now())
 			}
 		}
 		return paginate(c, view, cursorTokens, tokens)
@@ -77,7 +77,7 @@ func (c *apiCall) createToken(body api.TokenBody) error {
 		return invalidFieldError("expires", "is more than ten years", "leave it out for a token that does not expire")
 	}
 	if lifetime > 0 {
-		token.ExpiresMillis = c.srv.cfg.Now().Add(max(lifetime, time.Millisecond)).UnixMilli()
+		token.ExpiresMillis = c.now().Add(max(lifetime, time.Millisecond)).UnixMilli()
 	}
 
 	// Revoke old tokens if the cluster has no room for another one.
@@ -88,11 +88,11 @@ func (c *apiCall) createToken(body api.TokenBody) error {
 
 	secret := api.NewSecret()
 	token.Hash = saltpeter.DigestOf([]byte(secret))
-	created, err := c.srv.cfg.Node.PutToken(c.r.Context(), c.actor, token)
+	created, err := c.node.PutToken(c.r.Context(), c.actor, token)
 	if err != nil {
 		return err
 	}
-	out := toAPIToken(&created, c.srv.cfg.Now())
+	out := toAPIToken(&created, c.now())
 	out.Secret = secret
 	return c.respond(http.StatusCreated, out)
 }
@@ -115,11 +115,11 @@ func (c *apiCall) revokeToken() error {
 		return err
 	}
 
-	revoked, err := c.srv.cfg.Node.RevokeToken(c.r.Context(), c.actor, token.Hash)
+	revoked, err := c.node.RevokeToken(c.r.Context(), c.actor, token.Hash)
 	if err != nil {
 		return err
 	}
-	out := toAPIToken(&revoked, c.srv.cfg.Now())
+	out := toAPIToken(&revoked, c.now())
 	if after, err := c.readStateAfterWrite(); err == nil { // the token is revoked even if the count is unknown
 		out.CanceledStarts = countCanceledStarts(view, after, name)
 	}

@@ -78,7 +78,7 @@ func (c *apiCall) longPoll(
 	defer timeout.Stop()
 	for {
 		// Get the channel before reading, so that no change is missed.
-		changed := c.srv.cfg.Node.Changed()
+		changed := c.node.Changed()
 		view, err := c.readLocalState()
 		if err != nil {
 			return nil, "", err
