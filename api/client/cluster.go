@@ -31,25 +31,19 @@ func (c *Client) Health(ctx context.Context) (Answer[api.Health], error) {
 // InitCluster creates a new cluster, whose only member is the node at the client's first address. That node restarts
 // after it responds. No other address is tried, because that could create two clusters that run the same jobs.
 func (c *Client) InitCluster(ctx context.Context) (Answer[api.ClusterBegun], error) {
-	return doJSONRequest[api.ClusterBegun](ctx, c.First(), request{
-		method: http.MethodPost, path: "cluster/init", body: struct{}{},
-	})
+	return sendJSON[api.ClusterBegun](ctx, c.First(), http.MethodPost, "cluster/init", struct{}{})
 }
 
 // InitClusterBeside is like InitCluster, but forces the creation of the new cluster. It proceeds even if the node's
 // configured peers don't respond, or already belong to another cluster.
 func (c *Client) InitClusterBeside(ctx context.Context) (Answer[api.ClusterBegun], error) {
-	return doJSONRequest[api.ClusterBegun](ctx, c.First(), request{
-		method: http.MethodPost, path: "cluster/init", body: api.ForceBody{Force: true},
-	})
+	return sendJSON[api.ClusterBegun](ctx, c.First(), http.MethodPost, "cluster/init", api.ForceBody{Force: true})
 }
 
 // ConfirmMove tells a node that its network address was changed on purpose, and that no other node uses the same data
 // directory. The request goes only to the client's first address, which must belong to the moved node.
 func (c *Client) ConfirmMove(ctx context.Context) (Answer[api.Member], error) {
-	return doJSONRequest[api.Member](ctx, c.First(), request{
-		method: http.MethodPost, path: "cluster/moved", body: struct{}{},
-	})
+	return sendJSON[api.Member](ctx, c.First(), http.MethodPost, "cluster/moved", struct{}{})
 }
 
 // TransferLeader makes the named member the leader. If the name is empty, the current leader chooses its successor.

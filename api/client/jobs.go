@@ -45,18 +45,13 @@ func (c *Client) FailingMachines(ctx context.Context, job string) (Answer[api.Fa
 
 // Pause pauses a job, so that its scheduled starts are skipped.
 func (c *Client) Pause(ctx context.Context, job string, s Span) (Answer[api.Window], error) {
-	return doJSONRequest[api.Window](ctx, c, request{
-		method: http.MethodPost,
-		path:   "jobs/" + pathEscape(job) + "/pause",
-		body:   api.PauseBody{For: api.Duration(max(s.For, 0)), Reason: s.Reason},
-	})
+	return sendJSON[api.Window](ctx, c, http.MethodPost, "jobs/"+pathEscape(job)+"/pause",
+		api.PauseBody{For: api.Duration(max(s.For, 0)), Reason: s.Reason})
 }
 
 // Resume resumes a paused job.
 func (c *Client) Resume(ctx context.Context, job string) (Answer[api.Lifted], error) {
-	return doJSONRequest[api.Lifted](ctx, c, request{
-		method: http.MethodPost, path: "jobs/" + pathEscape(job) + "/resume", body: struct{}{},
-	})
+	return sendJSON[api.Lifted](ctx, c, http.MethodPost, "jobs/"+pathEscape(job)+"/resume", struct{}{})
 }
 
 // MarkKnown marks a failing job as a known failure, which shows that a user is aware of the problem. The mark covers
@@ -70,14 +65,10 @@ func (c *Client) MarkKnownFor(
 	ctx context.Context, job, remark string, duration time.Duration,
 ) (Answer[api.KnownJob], error) {
 	body := api.KnownBody{Remark: remark, For: api.Duration(duration)}
-	return doJSONRequest[api.KnownJob](ctx, c, request{
-		method: http.MethodPut, path: "jobs/" + pathEscape(job) + "/known", body: body,
-	})
+	return sendJSON[api.KnownJob](ctx, c, http.MethodPut, "jobs/"+pathEscape(job)+"/known", body)
 }
 
 // UnmarkKnown removes the mark that MarkKnown set.
 func (c *Client) UnmarkKnown(ctx context.Context, job string) (Answer[api.KnownJob], error) {
-	return doJSONRequest[api.KnownJob](ctx, c, request{
-		method: http.MethodDelete, path: "jobs/" + pathEscape(job) + "/known",
-	})
+	return sendJSON[api.KnownJob](ctx, c, http.MethodDelete, "jobs/"+pathEscape(job)+"/known", nil)
 }

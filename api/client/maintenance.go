@@ -41,9 +41,7 @@ func (p Plan) body() api.MaintenanceBody {
 // BeginMaintenance starts or schedules a maintenance window. scope is "all", "group", "job" or "machine". name may be a
 // comma-separated list, and may contain wildcards. The response describes what the window covers.
 func (c *Client) BeginMaintenance(ctx context.Context, scope, name string, p Plan) (Answer[api.Maintenance], error) {
-	got, err := doJSONRequest[api.Maintenance](ctx, c, request{
-		method: http.MethodPut, path: maintenanceWindowPath(scope, name), body: p.body(),
-	})
+	got, err := sendJSON[api.Maintenance](ctx, c, http.MethodPut, maintenanceWindowPath(scope, name), p.body())
 	if err != nil {
 		return got, err
 	}
@@ -70,19 +68,13 @@ type Span struct {
 
 // MaintenanceOn starts a maintenance window. It replaces any window with the same scope and name.
 func (c *Client) MaintenanceOn(ctx context.Context, scope, name string, s Span) (Answer[api.Window], error) {
-	return doJSONRequest[api.Window](ctx, c, request{
-		method: http.MethodPut,
-		path:   maintenanceWindowPath(scope, name),
-		body:   Plan{For: s.For, Reason: s.Reason}.body(),
-	})
+	return sendJSON[api.Window](ctx, c, http.MethodPut, maintenanceWindowPath(scope, name),
+		Plan{For: s.For, Reason: s.Reason}.body())
 }
 
 // MaintenanceOff ends a maintenance window.
 func (c *Client) MaintenanceOff(ctx context.Context, scope, name string) (Answer[api.Lifted], error) {
-	return doJSONRequest[api.Lifted](ctx, c, request{
-		method: http.MethodDelete,
-		path:   maintenanceWindowPath(scope, name),
-	})
+	return sendJSON[api.Lifted](ctx, c, http.MethodDelete, maintenanceWindowPath(scope, name), nil)
 }
 
 func maintenanceWindowPath(scope, name string) string {

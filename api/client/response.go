@@ -32,6 +32,11 @@ func getJSONWithQuery[T any](ctx context.Context, c *Client, path string, query 
 	return doJSONRequest[T](ctx, c, request{method: http.MethodGet, path: path, query: query})
 }
 
+// sendJSON sends a request that needs no retry or timeout options, and decodes the JSON response. body may be nil.
+func sendJSON[T any](ctx context.Context, c *Client, method, path string, body any) (Answer[T], error) {
+	return doJSONRequest[T](ctx, c, request{method: method, path: path, body: body})
+}
+
 // doJSONRequest sends a request and decodes its JSON response.
 func doJSONRequest[T any](ctx context.Context, c *Client, r request) (Answer[T], error) {
 	resp, err := c.send(ctx, r)

@@ -132,7 +132,6 @@ func (c *Client) Resources(ctx context.Context) (List[api.ResourceUse], error) {
 // Kill kills a run on the named machines. Pass nil for all machines; an empty list is rejected. If run is the ID of a
 // planned start, Kill cancels that start.
 func (c *Client) Kill(ctx context.Context, run string, machines []string) (Answer[api.Killed], error) {
-	return doJSONRequest[api.Killed](ctx, c, request{
-		method: http.MethodPost, path: "runs/" + pathEscape(run) + "/kill", body: api.MachinesBody{Machines: machines},
-	})
+	return sendJSON[api.Killed](ctx, c, http.MethodPost, "runs/"+pathEscape(run)+"/kill",
+		api.MachinesBody{Machines: machines})
 }

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -31,9 +32,7 @@ const messagesTimeout = 20 * time.Second
 func (c *Client) Search(
 	ctx context.Context, query url.Values, limit int, handle func(Answer[api.FoundRun]) error,
 ) (api.SearchEnd, error) {
-	if limit == 0 {
-		limit = math.MaxInt32
-	}
+	limit = cmp.Or(limit, math.MaxInt32)
 	s := searchStream{client: c, query: url.Values{"format": {"sse"}}, limit: limit, handle: handle}
 	maps.Copy(s.query, query)
 
