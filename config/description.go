@@ -23,7 +23,7 @@ func (r jobReader) readDescription() {
 	if !ok {
 		return
 	}
-	if f.val.kind == kindList || f.val.kind == kindMap {
+	if f.val.isListOrMap() {
 		r.warn(f, "write text in quotes, or description: | followed by indented lines",
 			"is %s, expected text: it is ignored", f.val.kind)
 		return

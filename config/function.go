@@ -281,7 +281,7 @@ func (r jobReader) rejectSeparateSaltArgs() {
 // formatFunctionArgument formats v as one shell-quoted argument for salt-call. prefix is "name=" for a keyword
 // argument, and empty for a positional one.
 func formatFunctionArgument(prefix string, v *yamlValue) string {
-	if v.kind == kindMap || v.kind == kindList {
+	if v.isListOrMap() {
 		return plain.ShellQuote(prefix + string(v.toJSON()))
 	}
 	return prefix + plain.ShellQuote(v.text)

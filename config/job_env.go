@@ -46,7 +46,7 @@ func (r jobReader) readEnvVar(entry yamlField) {
 
 	text := entry.val.text // the value that the command gets
 	var pythonText string  // the value that the Python Saltpeter passed, for a scalar
-	isCollection := entry.val.kind == kindList || entry.val.kind == kindMap
+	isCollection := entry.val.isListOrMap()
 	if isCollection {
 		text = entry.val.pythonRepr()
 	} else {

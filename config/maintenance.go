@@ -122,7 +122,7 @@ func (m *maintenanceReader) readNames(
 	if !ok || f.val.isEmptyOrFalse() {
 		return nil
 	}
-	if f.val.kind != kindList && f.val.kind != kindMap { // stringItems reports a mapping as an error
+	if !f.val.isListOrMap() { // stringItems reports a mapping as an error
 		r.warn(f, fmt.Sprintf("write %s: [a, b]", key),
 			"is a string, and puts that name under maintenance (the Python program ignored anything but a list)")
 	}

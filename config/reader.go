@@ -40,6 +40,15 @@ func (r *mapReader) lookUpKey(key string) (yamlField, bool) {
 	return f, ok && f.val.kind != kindNull
 }
 
+// requireKey is like lookUpKey, but reports an error if the key is absent or its value is empty.
+func (r *mapReader) requireKey(key, hint string) (yamlField, bool) {
+	f, ok := r.lookUpKey(key)
+	if !ok {
+		r.errorf(r.mapping.pos(), r.keyPath(key), hint, "%s is missing", key)
+	}
+	return f, ok
+}
+
 // nestedMapReader returns a reader for the mapping in f. The reader accepts other spellings of validKeys, such as
 // Target-Type for target_type.
 func (r *mapReader) nestedMapReader(f yamlField, validKeys []string) *mapReader {

@@ -56,9 +56,7 @@ func (r *mapReader) readChoice(key string, choices ...string) string {
 
 // readRequiredMatchingString returns the string value of a required key. The value must match pattern.
 func (r *mapReader) readRequiredMatchingString(key string, pattern *regexp.Regexp, hint string) string {
-	if _, ok := r.lookUpKey(key); !ok {
-		r.errorf(r.mapping.pos(), r.keyPath(key), hint, "%s is missing", key)
-	}
+	r.requireKey(key, hint)
 	return r.readOptionalMatchingString(key, pattern, hint)
 }
 

@@ -1,6 +1,7 @@
 package config
 
 import (
+	"cmp"
 	"slices"
 	"strconv"
 	"strings"
@@ -55,10 +56,8 @@ func (r jobReader) readUsedResources(s *settingsWithJobDefaults) {
 		}
 
 		f, _ := r.lookUpKey("uses")
-		hint := didYouMeanIfFewNames(r.problemReport, name, s.Resources)
-		if hint == "" {
-			hint = "write in " + configKey + ": resources: {" + name + ": 1}"
-		}
+		hint := cmp.Or(didYouMeanIfFewNames(r.problemReport, name, s.Resources),
+			"write in "+configKey+": resources: {"+name+": 1}")
 		r.reportError(f, hint, "there is no resource %s", replaceUnprintable(name))
 	}
 	slices.Sort(r.job.Uses)

@@ -94,9 +94,8 @@ func (r settingsReader) readSaltAPIEndpoint(item yamlField) saltpeter.SaltAPI {
 
 func (r *mapReader) readEndpointURL() string {
 	const hint = "for example, https://salt.example:8000"
-	f, ok := r.lookUpKey("url")
+	f, ok := r.requireKey("url", hint)
 	if !ok {
-		r.errorf(r.mapping.pos(), r.keyPath("url"), hint, "url is missing")
 		return ""
 	}
 	text := r.readString("url", "")

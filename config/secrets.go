@@ -38,18 +38,19 @@ func (r jobReader) readSecrets() {
 // readSecret adds one entry of "secrets" to the job. The entry's key is the name of an environment variable.
 func (r jobReader) readSecret(entry yamlField) {
 	path := r.keyPath("secrets." + entry.name)
+	keyPos := entry.key.pos().redacted()
 	_, inEnv := r.job.Env[entry.name]
 	switch {
 	case strings.HasPrefix(entry.name, "SP_"):
-		r.errorf(entry.key.pos().redacted(), r.keyPath("secrets"), "use another name",
+		r.errorf(keyPos, r.keyPath("secrets"), "use another name",
 			"%s is not a valid secret name: names that begin with SP_ are reserved", replaceUnprintable(entry.name))
 		// Go on to check the entry's value too.
 	case !variableNamePattern.MatchString(entry.name):
-		r.errorf(entry.key.pos().redacted(), r.keyPath("secrets"), "write letters, digits and _",
+		r.errorf(keyPos, r.keyPath("secrets"), "write letters, digits and _",
 			"%s is not a valid secret name", replaceUnprintable(entry.name))
 		return
 	case inEnv:
-		r.errorf(entry.key.pos().redacted(), path, "leave one out", "is in env too")
+		r.errorf(keyPos, path, "leave one out", "is in env too")
 		return
 	case entry.val.kind != kindMap:
 		r.errorf(entry.pos().redacted(), path, secretHint, "does not say where the machine finds the value")

@@ -1,6 +1,7 @@
 package config
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 
@@ -176,10 +177,7 @@ func (p *parsedFile) checkJobName(f yamlField) bool {
 // rejectMisspelledSection reports an error for a misspelled section name, such as saltpeter_confg. Otherwise the
 // section would be silently ignored.
 func (p *parsedFile) rejectMisspelledSection(f yamlField) {
-	hint := suggest.DidYouMean(f.name, sectionKeys)
-	if hint == "" {
-		hint = "known: " + strings.Join(sectionKeys, ", ")
-	}
+	hint := cmp.Or(suggest.DidYouMean(f.name, sectionKeys), "known: "+strings.Join(sectionKeys, ", "))
 	p.errorf(f.key.pos(), f.name, hint, "%s is neither a job nor a section", f.name)
 }
 

@@ -104,9 +104,7 @@ const webURLHint = "for example, https://sso.example"
 
 // readRequiredWebURL is like readWebURL, but reports an error if the key is absent.
 func (r *mapReader) readRequiredWebURL(key string) string {
-	if _, ok := r.lookUpKey(key); !ok {
-		r.errorf(r.mapping.pos(), r.keyPath(key), webURLHint, "%s is missing", key)
-	}
+	r.requireKey(key, webURLHint)
 	return r.readWebURL(key)
 }
 
