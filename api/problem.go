@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"net/http"
@@ -96,9 +97,7 @@ func toPublicError(err error) *saltpeter.Error {
 // Err converts the problem back to an error that a client can show. It is the inverse of [NewProblem].
 func (p Problem) Err() *saltpeter.Error {
 	e := &saltpeter.Error{Code: p.Code, Message: p.Detail, Hint: p.Hint}
-	if e.Message == "" {
-		e.Message = p.Title
-	}
+	e.Message = cmp.Or(e.Message, p.Title)
 	for _, d := range p.Errors {
 		e.Problems = append(e.Problems, saltpeter.Problem{
 			File: d.File, Line: d.Line, Col: d.Col, Path: d.Pointer, Level: "error", Message: d.Message, Hint: d.Hint,

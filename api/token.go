@@ -28,15 +28,8 @@ func NewSecret() string {
 // IsSecret reports whether text has the format of a token secret.
 func IsSecret(text string) bool {
 	rest, ok := strings.CutPrefix(text, secretPrefix)
-	if !ok || len(rest) != secretEncoding.EncodedLen(secretBytes) {
-		return false
-	}
-	for _, c := range rest {
-		if !strings.ContainsRune(secretAlphabet, c) {
-			return false
-		}
-	}
-	return true
+	isInAlphabet := strings.Trim(rest, secretAlphabet) == ""
+	return ok && isInAlphabet && len(rest) == secretEncoding.EncodedLen(secretBytes)
 }
 
 // Token describes an API token. Secret is set only in the response that creates the token.

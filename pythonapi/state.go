@@ -1,6 +1,7 @@
 package pythonapi
 
 import (
+	"cmp"
 	"context"
 	"io"
 	"math"
@@ -104,10 +105,7 @@ func lastStartOverlapped(view summary.View, j *saltpeter.JobStatus) bool {
 
 func newMachineResult(run *saltpeter.Run, t *saltpeter.Target) machineResult {
 	// If the command has not started, show the time of the latest step toward its start.
-	started := max(t.StartedMillis, t.GrantedMillis, t.LaunchedMillis)
-	if started == 0 {
-		started = run.ClaimedMillis
-	}
+	started := cmp.Or(max(t.StartedMillis, t.GrantedMillis, t.LaunchedMillis), run.ClaimedMillis)
 
 	result := machineResult{Started: formatTime(started), Code: "", Version: t.WrapperVersion}
 	if t.State.Final() {

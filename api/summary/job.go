@@ -9,7 +9,6 @@ import (
 
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
-	"github.com/syscollective/saltpeter/internal/cronexpr"
 )
 
 // JobContext holds what the API says about a job that its status alone doesn't determine.
@@ -125,7 +124,7 @@ func JobOf(status *saltpeter.JobStatus, now time.Time, nextStart api.Time) api.J
 		AfterMissing:          status.AfterMissing,
 	}
 
-	schedule := cronexpr.CompileCached(&job.Schedule)
+	schedule := scheduleOf(job)
 	_, hasFutureTicks := schedule.Next(now)
 	out.Schedule.Except = schedule.ExcludedDateNames()
 	out.Schedule.Words = describeTriggers(job, schedule.Description(), hasFutureTicks)

@@ -6,7 +6,6 @@ import (
 
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
-	"github.com/syscollective/saltpeter/internal/cronexpr"
 )
 
 // JobFilter selects jobs. An empty field matches all jobs.
@@ -121,6 +120,6 @@ func (s *Summarizer) lastStartWasSkipped(j *jobWithHistory) bool {
 
 // hasNoFutureScheduledTime reports whether the job's schedule will never be due again.
 func (s *Summarizer) hasNoFutureScheduledTime(j *jobWithHistory) bool {
-	_, due := cronexpr.CompileCached(&j.Job.Schedule).NextUnix(s.Now.Unix())
+	_, due := scheduleOf(j.Job).NextUnix(s.Now.Unix())
 	return !due
 }

@@ -9,7 +9,6 @@ import (
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/index"
-	"github.com/syscollective/saltpeter/internal/cronexpr"
 	"github.com/syscollective/saltpeter/internal/plain"
 )
 
@@ -26,7 +25,7 @@ const stateSkipped = "skipped"
 // nil, the summary also describes that run's first failure.
 func (s *Summarizer) summarizeJob(j *jobWithHistory, lastLines *lastOutputLineReader) api.JobSummary {
 	scheduleHasEnded := j.nextStart == 0 && s.hasNoFutureScheduledTime(j)
-	scheduleText := cronexpr.CompileCached(&j.Job.Schedule).Description()
+	scheduleText := scheduleOf(j.Job).Description()
 	out := api.JobSummary{
 		Name:        j.Job.Name,
 		Group:       j.Job.Group,

@@ -51,8 +51,7 @@ func (s *Summarizer) Job(ctx context.Context, name string) (api.JobDetail, error
 
 	// Replace the basic summary of the run in progress with a complete one.
 	if out.Running != nil {
-		running := s.summarizeRun(j.LastRun, usualDuration)
-		out.Running = &running
+		out.Running = new(s.summarizeRun(j.LastRun, usualDuration))
 	}
 	out.Trend = s.jobDurationTrend(name)
 	out.Off = s.upcomingExcludedDays(&status.Job.Schedule)
@@ -97,7 +96,7 @@ func (s *Summarizer) upcomingStartTimes(j *jobWithHistory) []api.Time {
 	if j.nextStart == 0 {
 		return next
 	}
-	schedule := cronexpr.CompileCached(&j.Job.Schedule)
+	schedule := scheduleOf(j.Job)
 	windows := s.windows.forJob(j.Job.Name, j.Job.Group)
 	atUnix := int64(j.nextStart) / 1000 // an api.Time is in milliseconds
 	found := true

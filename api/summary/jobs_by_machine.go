@@ -6,7 +6,6 @@ import (
 	"strings"
 
 	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/cronexpr"
 )
 
 // This file finds the jobs that run on given machines. The job search uses it, so that typing "web1" finds a job with
@@ -170,7 +169,7 @@ func (s *Summarizer) machinesMatching(word string, fleet []string) *machineSet {
 
 // searchableText returns the lowercase text that job searches are matched against.
 func searchableText(j *jobWithHistory) string {
-	scheduleText := cronexpr.CompileCached(&j.Job.Schedule).Description()
+	scheduleText := scheduleOf(j.Job).Description()
 	fields := []string{j.Job.Name, j.Job.Group, scheduleText, j.Job.AfterFailure, j.Job.Command, j.Job.Description}
 	parts := slices.Concat(fields, j.Job.Predecessors(), j.Job.Targets)
 	if j.LastEnd != nil {

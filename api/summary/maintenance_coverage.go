@@ -93,7 +93,7 @@ func (c *maintenanceCoverage) firstAffectedStartPerJob(onSchedule func(*cronexpr
 		if !c.coversJob(&j) || j.PausedAt(after.UnixMilli()) {
 			return true
 		}
-		schedule := cronexpr.CompileCached(&j.Job.Schedule)
+		schedule := scheduleOf(j.Job)
 		next, hasNext := schedule.Next(after)
 		isOpenEnded := period.UntilMillis == 0
 		isBeforeEnd := isOpenEnded || next.Before(time.UnixMilli(period.UntilMillis))

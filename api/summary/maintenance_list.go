@@ -7,7 +7,6 @@ import (
 
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
-	"github.com/syscollective/saltpeter/internal/cronexpr"
 )
 
 // maxWindowDetails limits how many maintenance windows and pauses [Summarizer.Maintenance] returns.
@@ -134,7 +133,7 @@ func (s *Summarizer) updateNextSkippedStart(detail *api.WindowDetail, w *saltpet
 	if !detail.Active {
 		return
 	}
-	nextUnix, hasNext := cronexpr.CompileCached(&j.Job.Schedule).NextUnix(s.Now.Unix())
+	nextUnix, hasNext := scheduleOf(j.Job).NextUnix(s.Now.Unix())
 	if !hasNext || !w.ActiveAt(nextUnix*1000) {
 		return
 	}

@@ -99,7 +99,7 @@ func (s *Summarizer) addUpcomingStartCounts(j *jobWithHistory, perMinute []int) 
 	if firstOffset >= int64(len(perMinute)) {
 		return
 	}
-	schedule := cronexpr.CompileCached(&j.Job.Schedule)
+	schedule := scheduleOf(j.Job)
 	startsPerMinute := s.service.tickCounts.get(currentMinute, schedule)
 	for i := firstOffset; i < int64(len(perMinute)); i++ {
 		if i == 0 {

@@ -52,11 +52,16 @@ func (s *Summarizer) nextUnskippedStart(j *saltpeter.JobStatus, usual time.Durat
 // pauses, in Unix seconds. It returns false if there is no such time.
 func (s *Summarizer) nextStartOfJob(job *saltpeter.Job, afterUnix int64) (atUnix int64, due bool) {
 	windows := s.windows.forJob(job.Name, job.Group)
-	return nextStartOutsideMaintenance(cronexpr.CompileCached(&job.Schedule), windows, afterUnix)
+	return nextStartOutsideMaintenance(scheduleOf(job), windows, afterUnix)
 }
 
 // isUnfinishedRunOnAllMachines reports whether r is still in progress, and is not limited to a list of machines. It
 // returns false if r is nil.
 func isUnfinishedRunOnAllMachines(r *saltpeter.Run) bool {
 	return r != nil && !r.State.Final() && len(r.Machines) == 0
+}
+
+// scheduleOf returns the job's compiled schedule, from a cache.
+func scheduleOf(job *saltpeter.Job) *cronexpr.Schedule {
+	return cronexpr.CompileCached(&job.Schedule)
 }

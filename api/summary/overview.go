@@ -8,7 +8,6 @@ import (
 
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
-	"github.com/syscollective/saltpeter/internal/cronexpr"
 )
 
 // Limits on the lists in an overview.
@@ -139,7 +138,7 @@ func (s *Summarizer) nextStarts(jobs []*jobWithHistory) (next []api.Planned, fre
 // runsTooOftenToList reports whether the job's next two scheduled times are less than minListedInterval apart.
 func (j *jobWithHistory) runsTooOftenToList() bool {
 	nextUnix := int64(j.nextStart) / 1000
-	followingUnix, isDueAgain := cronexpr.CompileCached(&j.Job.Schedule).NextUnix(nextUnix)
+	followingUnix, isDueAgain := scheduleOf(j.Job).NextUnix(nextUnix)
 	return isDueAgain && followingUnix-nextUnix < int64(minListedInterval/time.Second)
 }
 

@@ -31,7 +31,7 @@ func (f *runForecaster) predictJobStarts(job *jobForecast) {
 		return
 	}
 
-	schedule := cronexpr.CompileCached(&job.Job.Schedule)
+	schedule := scheduleOf(job.Job)
 	windows := f.summarizer.windows.forJob(job.Job.Name, job.Job.Group)
 	ticks := f.scheduledTimesOf(schedule)
 	if len(ticks) > f.maxListedTicks {

@@ -4,7 +4,6 @@ import (
 	"cmp"
 
 	"github.com/syscollective/saltpeter/api"
-	"github.com/syscollective/saltpeter/internal/cronexpr"
 )
 
 // This file turns the predicted runs of a forecast into an [api.Plan]: its totals, its hours and its maintenance
@@ -35,7 +34,7 @@ func (j *jobForecast) addToPlanTotals(out *api.Plan) {
 	}
 	out.FrequentCount++
 	if out.FrequentCount <= maxFrequentJobs {
-		schedule := cronexpr.CompileCached(&j.Job.Schedule)
+		schedule := scheduleOf(j.Job)
 		secondBeforeStart := j.firstStart/1000 - 1 // NextUnix finds only later times
 		_, hasFutureTicks := schedule.NextUnix(secondBeforeStart)
 		out.Frequent = append(out.Frequent, api.FrequentJob{

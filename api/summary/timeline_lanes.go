@@ -7,7 +7,6 @@ import (
 
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
-	"github.com/syscollective/saltpeter/internal/cronexpr"
 )
 
 // This file builds one job's row (lane) in a timeline chart. A row consists of spans. Each span is a range of time that
@@ -76,7 +75,7 @@ func (h *timelineJobHistory) skippedSpans(from, to time.Time) (spans []api.Span)
 // upcomingTimelineSpans returns the job's upcoming starts in the given period as time ranges for the timeline, earliest
 // first. It includes both scheduled starts and starts that users have planned.
 func (s *Summarizer) upcomingTimelineSpans(j *jobWithHistory, from, to time.Time) (spans []api.Span) {
-	schedule := cronexpr.CompileCached(&j.Job.Schedule)
+	schedule := scheduleOf(j.Job)
 	windows := s.windows.forJob(j.Job.Name, j.Job.Group)
 	mergeDistance := timelineSpanMergeThreshold(from, to)
 

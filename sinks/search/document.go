@@ -69,8 +69,7 @@ func (w *Writer) newEventDocument(ctx context.Context, e *saltpeter.Event) (*eve
 	cause, elapsed := w.History.Took(e)
 	doc.Cause = cause
 	if elapsed >= 0 {
-		seconds := elapsed.Seconds()
-		doc.Duration = &seconds
+		doc.Duration = new(elapsed.Seconds())
 	}
 
 	switch e.Type {
