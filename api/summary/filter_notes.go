@@ -219,10 +219,9 @@ func findUnknownNames(filter, subject string, names, sortedKnown []string) (unkn
 func (s *Summarizer) JobNames() []string { return jobNames(s.View) }
 
 func jobNames(v View) (names []string) {
-	v.Jobs(fromFirstJob, func(j saltpeter.JobStatus) bool {
+	for j := range jobsIn(v) {
 		names = append(names, j.Job.Name)
-		return true
-	})
+	}
 	for _, j := range RemovedJobs(v) {
 		names = append(names, j.Name)
 	}

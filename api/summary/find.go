@@ -1,6 +1,7 @@
 package summary
 
 import (
+	"iter"
 	"strings"
 
 	"github.com/syscollective/saltpeter"
@@ -51,4 +52,9 @@ func FindMachine(v View, r *saltpeter.Run, name string) (saltpeter.Target, error
 		return t, notFoundErr.WithHint("the machines of the run are not known yet")
 	}
 	return t, notFoundErr.WithHint("see GET /api/v1/runs/{run}/machines")
+}
+
+// jobsIn yields the view's active jobs in order of name.
+func jobsIn(v View) iter.Seq[saltpeter.JobStatus] {
+	return func(yield func(saltpeter.JobStatus) bool) { v.Jobs(fromFirstJob, yield) }
 }

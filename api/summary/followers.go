@@ -82,12 +82,11 @@ func (s *Summarizer) findFailingPredecessor(j *saltpeter.JobStatus) string {
 // s.directFollowers for cached lookups.
 func (s *Summarizer) indexDependentJobs() map[string][]string {
 	followers := map[string][]string{}
-	s.View.Jobs(fromFirstJob, func(j saltpeter.JobStatus) bool {
+	for j := range jobsIn(s.View) {
 		for _, predecessor := range j.Job.Predecessors() {
 			followers[predecessor] = append(followers[predecessor], j.Job.Name)
 		}
-		return true
-	})
+	}
 	return followers
 }
 

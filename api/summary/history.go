@@ -78,14 +78,13 @@ func historyStart(v View, q *RunQuery) (from api.Time, laterStartByJob map[strin
 		return from, laterStartByJob
 	}
 
-	v.Jobs(fromFirstJob, func(j saltpeter.JobStatus) bool {
+	for j := range jobsIn(v) {
 		// A job's history can only be shorter if it was trimmed to the per-job limit.
 		if j.Trimmed && filter.PassesJob(j.Job.Name, j.Job.Group) {
 			if jobFrom := api.Time(v.HistoryFrom(j.Job.Name)); jobFrom > from {
 				laterStartByJob[j.Job.Name] = jobFrom
 			}
 		}
-		return true
-	})
+	}
 	return from, laterStartByJob
 }

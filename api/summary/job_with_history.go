@@ -50,16 +50,15 @@ func (s *Summarizer) allJobs(ctx context.Context) (*sortedJobLists, error) {
 		return s.jobLists, nil
 	}
 
-	// View.Jobs yields the jobs in order of name.
+	// jobsIn yields the jobs in order of name.
 	jobs := []*jobWithHistory{}
 	names := []string{}
-	s.View.Jobs(fromFirstJob, func(j saltpeter.JobStatus) bool {
+	for j := range jobsIn(s.View) {
 		info := &jobWithHistory{JobStatus: j, sortKey: j.Job.Group + "\n" + j.Job.Name}
 		info.machineCount, info.nextMachineCount = s.lastAndNextMachineCount(&j)
 		jobs = append(jobs, info)
 		names = append(names, j.Job.Name)
-		return true
-	})
+	}
 
 	histories, err := s.service.index.Jobs(ctx, names, s.View.Index())
 	if err != nil {

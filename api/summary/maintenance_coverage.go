@@ -89,22 +89,21 @@ func (c *maintenanceCoverage) firstAffectedStartPerJob(onSchedule func(*cronexpr
 	if begin := time.UnixMilli(period.FromMillis); begin.After(after) {
 		after = begin.Add(-time.Nanosecond) // so that a start exactly at begin is found
 	}
-	c.summarizer.View.Jobs(fromFirstJob, func(j saltpeter.JobStatus) bool {
+	for j := range jobsIn(c.summarizer.View) {
 		if !c.coversJob(&j) || j.PausedAt(after.UnixMilli()) {
-			return true
+			continue
 		}
 		schedule := scheduleOf(j.Job)
 		next, hasNext := schedule.Next(after)
 		isOpenEnded := period.UntilMillis == 0
 		isBeforeEnd := isOpenEnded || next.Before(time.UnixMilli(period.UntilMillis))
 		if !hasNext || !isBeforeEnd {
-			return true
+			continue
 		}
 		planned := firstByJob[j.Job.Name] // 0 if the job has no affected planned start
 		firstByJob[j.Job.Name] = minNonzero(planned, api.TimeOf(next))
 		onSchedule(schedule)
-		return true
-	})
+	}
 
 	starts := make([]api.Next, 0, len(firstByJob))
 	for job, at := range firstByJob {
@@ -203,14 +202,13 @@ func (s *Summarizer) newMaintenanceCoverage(
 // groups.
 func (s *Summarizer) jobOrGroupNames(scope saltpeter.Scope) []string {
 	names := map[string]bool{}
-	s.View.Jobs(fromFirstJob, func(j saltpeter.JobStatus) bool {
+	for j := range jobsIn(s.View) {
 		if scope == saltpeter.ScopeJob {
 			names[j.Job.Name] = true
 		} else {
 			names[j.Job.Group] = true
 		}
-		return true
-	})
+	}
 	return slices.Sorted(maps.Keys(names))
 }
 

@@ -31,7 +31,7 @@ func (s *Summarizer) Maintenance(ctx context.Context) []api.WindowDetail {
 	}
 
 	// Count the jobs that each window affects, and the starts that it skips.
-	s.View.Jobs(fromFirstJob, func(j saltpeter.JobStatus) bool {
+	for j := range jobsIn(s.View) {
 		for _, l := range listed {
 			// A window for machines affects the jobs that run there, but doesn't skip their starts.
 			affectsJob := l.coverage.coversJob(&j)
@@ -44,8 +44,7 @@ func (s *Summarizer) Maintenance(ctx context.Context) []api.WindowDetail {
 				s.updateNextSkippedStart(l.detail, l.window, &j)
 			}
 		}
-		return true
-	})
+	}
 
 	// Count the runs that are still going on inside each active window.
 	for r := range s.View.Unfinished {

@@ -121,19 +121,18 @@ func (s *Summarizer) SearchNames(ctx context.Context, text string) (api.Names, e
 
 // bestMatchingJobs returns the active jobs that match the words best, by name, command or description.
 func (s *Summarizer) bestMatchingJobs(words SearchTerms) (jobs bestNameMatches) {
-	s.View.Jobs(fromFirstJob, func(j saltpeter.JobStatus) bool {
+	for j := range jobsIn(s.View) {
 		switch {
 		case words.Match(j.Job.Name):
 			jobs.add(words.rank(j.Job.Name), j.Job.Name)
 		case len(jobs) == maxNameMatches && jobs[maxNameMatches-1].rank <= rankNameContains:
-			return true // the list is full of matches by name, which rank better
+			continue // the list is full of matches by name, which rank better
 		case words.Match(j.Job.Command):
 			jobs.add(rankCommand, j.Job.Name)
 		case j.Job.Description != "" && words.Match(j.Job.Name+"\n"+j.Job.Description):
 			jobs.add(rankDescription, j.Job.Name)
 		}
-		return true
-	})
+	}
 	return jobs
 }
 

@@ -4,7 +4,6 @@ import (
 	"context"
 	"slices"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 )
 
@@ -59,7 +58,7 @@ type failingJobCounts struct{ known, failing int }
 // countFailingJobs counts the failing jobs in each job group. Groups without failures are included.
 func (s *Summarizer) countFailingJobs() map[string]failingJobCounts {
 	groups := map[string]failingJobCounts{}
-	s.View.Jobs(fromFirstJob, func(j saltpeter.JobStatus) bool {
+	for j := range jobsIn(s.View) {
 		counts := groups[j.Job.Group]
 		if j.IsFailing() {
 			if j.Known != nil {
@@ -69,8 +68,7 @@ func (s *Summarizer) countFailingJobs() map[string]failingJobCounts {
 			}
 		}
 		groups[j.Job.Group] = counts
-		return true
-	})
+	}
 	return groups
 }
 
