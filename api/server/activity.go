@@ -44,7 +44,7 @@ func (c *apiCall) parseActivityQuery() summary.ActivityQuery {
 
 // buildActivityPage returns the page of user actions that query selects, with the cursor for the next page.
 func (c *apiCall) buildActivityPage(summarizer *summary.Summarizer, query summary.ActivityQuery) (api.Activity, error) {
-	out, err := summarizer.Activity(c.r.Context(), query)
+	out, err := summarizer.Activity(c.ctx(), query)
 	if out.Before != 0 {
 		out.NextCursor = encodeNumericCursor(cursorActivity, uint64(out.Before))
 	}
@@ -52,7 +52,7 @@ func (c *apiCall) buildActivityPage(summarizer *summary.Summarizer, query summar
 	// If nothing matches at all, tell the client which names in the filters are unknown.
 	isFirstPage := query.Before == 0
 	if err == nil && isFirstPage && len(out.Items) == 0 {
-		out.Notes = summarizer.CheckActivityNames(c.r.Context(), &query)
+		out.Notes = summarizer.CheckActivityNames(c.ctx(), &query)
 	}
 	return out, err
 }

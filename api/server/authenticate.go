@@ -177,7 +177,7 @@ func (c *apiCall) confirmTokenWithLeader(perm permission) error {
 // readFreshState reads the replicated state once this node has applied all acknowledged writes. It waits for at most
 // leaderConfirmTimeout. It also saves the result in c.freshView, so that the request need not wait a second time.
 func (c *apiCall) readFreshState() (summary.View, error) {
-	ctx, cancel := context.WithTimeout(c.r.Context(), leaderConfirmTimeout)
+	ctx, cancel := context.WithTimeout(c.ctx(), leaderConfirmTimeout)
 	defer cancel()
 	view, err := c.node.Read(ctx, strongRead)
 	if err == nil {
@@ -204,7 +204,7 @@ func (c *apiCall) recheckToken(view summary.View) error {
 // isTokenInvalidated reports whether the request's token has been revoked or has expired. If so, a streaming response
 // must end.
 func (c *apiCall) isTokenInvalidated() bool {
-	view, err := c.node.Read(c.r.Context(), staleRead)
+	view, err := c.node.Read(c.ctx(), staleRead)
 	return err == nil && c.recheckToken(view) != nil
 }
 

@@ -43,6 +43,9 @@ type apiCall struct {
 	freshView summary.View
 }
 
+// ctx returns the context of the request.
+func (c *apiCall) ctx() context.Context { return c.r.Context() }
+
 // routeFunc serves one route. If it returns an error, the client gets the error as an api.Problem.
 type routeFunc func(*apiCall) error
 
@@ -63,7 +66,7 @@ func (c *apiCall) readStateForRequest() (summary.View, error) {
 		stale = reachedMinIndex
 	}
 
-	view, err := c.readState(c.r.Context(), stale)
+	view, err := c.readState(c.ctx(), stale)
 	if err == nil && view.Index() < minIndex {
 		return nil, saltpeter.Errorf(saltpeter.CodeConflict, "this cluster has not reached index %d: it is at %d",
 			minIndex, view.Index()).
@@ -115,13 +118,13 @@ func (c *apiCall) setLeaderHeaders() {
 
 // readLocalState reads this node's copy of the replicated state, without waiting for the leader.
 func (c *apiCall) readLocalState() (summary.View, error) {
-	return c.readState(c.r.Context(), staleRead)
+	return c.readState(c.ctx(), staleRead)
 }
 
 // readStateAfterWrite reads the replicated state, including the write that this request just made. If no leader
 // responds, it returns this node's own copy, which may lack the write.
 func (c *apiCall) readStateAfterWrite() (summary.View, error) {
-	ctx, cancel := context.WithTimeout(c.r.Context(), leaderConfirmTimeout)
+	ctx, cancel := context.WithTimeout(c.ctx(), leaderConfirmTimeout)
 	defer cancel()
 	c.freshView = nil // the cached view predates the write
 	view, err := c.readState(ctx, strongRead)

@@ -34,5 +34,5 @@ func (c *apiCall) removeMember() error {
 	if c.paramErr != nil {
 		return c.paramErr
 	}
-	return c.respondOrError(c.srv.cfg.Cluster.Remove(c.r.Context(), c.actor, c.r.PathValue("node"), force))
+	return c.respondOrError(c.srv.cfg.Cluster.Remove(c.ctx(), c.actor, c.r.PathValue("node"), force))
 }

@@ -30,7 +30,7 @@ func (c *apiCall) listConfigRevisions() error {
 
 // reloadConfig makes the leader reload its configuration files, and responds with the revision that is then active.
 func (c *apiCall) reloadConfig(body api.ForceBody) error {
-	return c.respondWithReloadResult(c.node.Reload(c.r.Context(), c.actor, body.Force))
+	return c.respondWithReloadResult(c.node.Reload(c.ctx(), c.actor, body.Force))
 }
 
 // respondWithReloadResult sends the response to a configuration reload: the outcome of reading the leader's files, and
@@ -41,7 +41,7 @@ func (c *apiCall) respondWithReloadResult(result api.FilesRead, err error) error
 	}
 
 	c.freshView = nil // the cached view predates the reload
-	view, err := c.readState(c.r.Context(), strongRead)
+	view, err := c.readState(c.ctx(), strongRead)
 	if err != nil {
 		return err
 	}

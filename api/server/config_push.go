@@ -26,7 +26,7 @@ func (c *apiCall) getConfigSource() error {
 			Nodes:    []api.NodeFiles{},
 		}
 
-		for _, member := range c.node.Status(c.r.Context()).Members {
+		for _, member := range c.node.Status(c.ctx()).Members {
 			node := api.NodeFiles{Node: member.Name, Leader: member.Leader}
 			if member.ConfigDigest != "" { // otherwise the node has not reported its files yet
 				node.Same = new(member.ConfigDigest == rev.FilesDigest)
@@ -54,12 +54,12 @@ func (c *apiCall) pushConfig() error {
 		push.From = *body.From
 	}
 
-	result, err := c.node.PushConfig(c.r.Context(), c.actor, push)
+	result, err := c.node.PushConfig(c.ctx(), c.actor, push)
 	result.Problems = append([]saltpeter.Problem{}, result.Problems...) // encode nil as [], not null
 	return c.respondOrError(result, err)
 }
 
 // revertToLocalConfigFiles replaces a configuration that a user pushed through the API with the nodes' own files.
 func (c *apiCall) revertToLocalConfigFiles(body api.BackBody) error {
-	return c.respondWithReloadResult(c.node.UseFiles(c.r.Context(), c.actor, body.From, body.DryRun))
+	return c.respondWithReloadResult(c.node.UseFiles(c.ctx(), c.actor, body.From, body.DryRun))
 }

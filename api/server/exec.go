@@ -34,7 +34,7 @@ func (c *apiCall) startExecCommand(body api.ExecBody) error {
 
 	job := newExecJob(&body, view)
 	req := saltpeter.StartRequest{Job: job.Name, Key: key, Note: body.Note}
-	run, err := c.node.Exec(c.r.Context(), c.actor, job, req)
+	run, err := c.node.Exec(c.ctx(), c.actor, job, req)
 	if err != nil {
 		return err
 	}

@@ -95,7 +95,7 @@ func (c *apiCall) notesOnUnknownNames(view summary.View, query *summary.RunQuery
 	if !hasNames || !c.wantsFirstPageNotes() {
 		return nil
 	}
-	return c.summarizerFor(view).CheckFilterNames(c.r.Context(), query, isEmpty)
+	return c.summarizerFor(view).CheckFilterNames(c.ctx(), query, isEmpty)
 }
 
 // wantsFirstPageNotes reports whether a list response should include notes about its filter, such as a warning about an

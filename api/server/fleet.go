@@ -4,7 +4,7 @@ import "github.com/syscollective/saltpeter/api/summary"
 
 func (c *apiCall) listFleetMachines() error {
 	return c.respondFromView(func(view summary.View) (any, error) {
-		machines, err := c.summarizerFor(view).Fleet(c.r.Context())
+		machines, err := c.summarizerFor(view).Fleet(c.ctx())
 		if err != nil {
 			return nil, err
 		}

@@ -127,7 +127,7 @@ func (c *apiCall) serveRoute(rt route) error {
 		return err
 	}
 	if !rt.longRunning {
-		ctx, cancel := context.WithTimeout(c.r.Context(), callTimeout)
+		ctx, cancel := context.WithTimeout(c.ctx(), callTimeout)
 		defer cancel()
 		c.r = c.r.WithContext(ctx)
 	}

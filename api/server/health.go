@@ -15,7 +15,7 @@ const defaultMaxLag = 1000
 
 // healthz responds with 200 unless something in this process is broken, such as a failing store or a stalled loop.
 func (c *apiCall) healthz() error {
-	return c.respondHealth(c.node.Status(c.r.Context()).Faults)
+	return c.respondHealth(c.node.Status(c.ctx()).Faults)
 }
 
 // readyz responds with 200 if this node is ready for requests: nothing is broken, it knows a leader, it has applied
@@ -25,7 +25,7 @@ func (c *apiCall) readyz() error {
 	maxLag := c.intParam("max_lag", defaultMaxLag, 0, math.MaxInt64)
 	leaderlessSeconds := c.intParam("leaderless", 0, 0, math.MaxInt32)
 
-	node := c.node.Status(c.r.Context())
+	node := c.node.Status(c.ctx())
 	problems := slices.Concat(node.Faults, node.Unready)
 
 	// The "leaderless" parameter lets the node stay ready for that many seconds after its last contact with a leader.
@@ -46,7 +46,7 @@ func (c *apiCall) readyz() error {
 		problems = append(problems, cert.Problem)
 	}
 
-	view, err := c.node.Read(c.r.Context(), staleRead)
+	view, err := c.node.Read(c.ctx(), staleRead)
 	switch {
 	case err != nil:
 		problems = append(problems, "the replicated state can't be read")
@@ -58,7 +58,7 @@ func (c *apiCall) readyz() error {
 
 // serveIsLeaderProbe responds with 200 only on the leader.
 func (c *apiCall) serveIsLeaderProbe() error {
-	node := c.node.Status(c.r.Context())
+	node := c.node.Status(c.ctx())
 	if node.Leader == "" || node.Leader != node.Name || node.Role != "leader" {
 		return c.respondHealth([]string{"this node is not the leader"})
 	}

@@ -22,7 +22,7 @@ func (c *apiCall) countRuns() error {
 func (c *apiCall) groupFailedRuns() error {
 	query := c.parseRunQuery()
 	return c.respondFromView(func(view summary.View) (any, error) {
-		return c.summarizerFor(view).FailedRuns(c.r.Context(), query)
+		return c.summarizerFor(view).FailedRuns(c.ctx(), query)
 	})
 }
 

@@ -30,7 +30,7 @@ func (c *apiCall) listJobs() error {
 		})
 
 		summarizer := c.summarizerFor(view)
-		nextScheduled, err := summarizer.NextStartTimes(c.r.Context(), jobs)
+		nextScheduled, err := summarizer.NextStartTimes(c.ctx(), jobs)
 		if err != nil {
 			return nil, err
 		}
@@ -61,7 +61,7 @@ func (c *apiCall) getJob() error {
 			return nil, err
 		}
 		summarizer := c.summarizerFor(view)
-		next, err := summarizer.NextStartTimes(c.r.Context(), []*saltpeter.JobStatus{&job})
+		next, err := summarizer.NextStartTimes(c.ctx(), []*saltpeter.JobStatus{&job})
 		if err != nil {
 			return nil, err
 		}

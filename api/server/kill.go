@@ -52,7 +52,7 @@ func (c *apiCall) killExistingRun(view summary.View, run *saltpeter.Run, machine
 		}
 	}
 
-	killedCount, err := c.node.Kill(c.r.Context(), c.actor, run.Num, slices.Clip(machines))
+	killedCount, err := c.node.Kill(c.ctx(), c.actor, run.Num, slices.Clip(machines))
 	if err != nil {
 		return api.Killed{}, err
 	}

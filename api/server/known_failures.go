@@ -57,11 +57,11 @@ func (c *apiCall) setKnownFailureMark(job string, body api.KnownBody, unmark boo
 		return err
 	}
 	if body.For == 0 {
-		return c.node.MarkKnown(c.r.Context(), c.actor, job, body.Remark, unmark)
+		return c.node.MarkKnown(c.ctx(), c.actor, job, body.Remark, unmark)
 	}
 	marker, ok := c.node.(ExpiringMarker)
 	if !ok {
 		return invalidFieldError("for", "is not supported by this node", "")
 	}
-	return marker.MarkKnownFor(c.r.Context(), c.actor, job, body.Remark, time.Duration(body.For))
+	return marker.MarkKnownFor(c.ctx(), c.actor, job, body.Remark, time.Duration(body.For))
 }

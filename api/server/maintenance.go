@@ -114,7 +114,7 @@ func (c *apiCall) endMaintenanceOrPause(scope saltpeter.Scope, nameList string, 
 
 	result := api.Lifted{Active: []api.Window{}}
 	for _, name := range expandMaintenancePatterns(view, scope, names, isPause) {
-		endedCount, err := c.node.LiftWindow(c.r.Context(), c.actor, scope, name, isPause)
+		endedCount, err := c.node.LiftWindow(c.ctx(), c.actor, scope, name, isPause)
 		if err != nil {
 			return result, err
 		}

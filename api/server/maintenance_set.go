@@ -43,7 +43,7 @@ func (c *apiCall) putMaintenanceWindow() error {
 	}
 	out.Window = out.Windows[0]
 	out.Shortened = findShortenedWindows(viewBefore, windows, c.now())
-	out.Covers, out.Warnings = c.summarizerFor(view).MaintenanceCoverage(c.r.Context(), windows)
+	out.Covers, out.Warnings = c.summarizerFor(view).MaintenanceCoverage(c.ctx(), windows)
 	return c.respond(http.StatusOK, out)
 }
 
@@ -107,10 +107,10 @@ func (c *apiCall) setMaintenanceWindows(
 
 	// Prefer SetWindow, which works with nodes of every version. It handles only one plain window that starts now.
 	if len(windows) == 1 && !windows[0].Pattern && !windows[0].Planned {
-		w, err := c.node.SetWindow(c.r.Context(), c.actor, windows[0])
+		w, err := c.node.SetWindow(c.ctx(), c.actor, windows[0])
 		return []saltpeter.Window{w}, err
 	}
-	return c.node.SetWindows(c.r.Context(), c.actor, windows)
+	return c.node.SetWindows(c.ctx(), c.actor, windows)
 }
 
 // setMaintenancePeriod validates the times in req and sets the start and end of w.

@@ -36,7 +36,7 @@ func (c *apiCall) waitForIndex(index uint64) bool {
 	defer timeout.Stop()
 	for {
 		changed := c.node.Changed()
-		view, err := c.node.Read(c.r.Context(), staleRead)
+		view, err := c.node.Read(c.ctx(), staleRead)
 		if err != nil {
 			return false
 		}
@@ -47,7 +47,7 @@ func (c *apiCall) waitForIndex(index uint64) bool {
 		case <-changed:
 		case <-timeout.C:
 			return false
-		case <-c.r.Context().Done():
+		case <-c.ctx().Done():
 			return false
 		}
 	}

@@ -20,6 +20,6 @@ func (c *apiCall) testNotificationChannel(name string) (api.ChannelTested, error
 			WithHint("channels are named in saltpeter_notify; see: spctl notify")
 	}
 
-	nodes, err := c.node.TestChannel(c.r.Context(), c.actor, name)
+	nodes, err := c.node.TestChannel(c.ctx(), c.actor, name)
 	return api.ChannelTested{Channel: name, Nodes: nodes}, err
 }

@@ -117,7 +117,7 @@ func (c *apiCall) beginSignOn(settings *saltpeter.OIDC) error {
 		return nil
 	}
 
-	provider, _, err := c.srv.oidcProvider.get(c.r.Context(), settings)
+	provider, _, err := c.srv.oidcProvider.get(c.ctx(), settings)
 	if err != nil {
 		return err
 	}
@@ -177,7 +177,7 @@ func (c *apiCall) finishSignOn(settings *saltpeter.OIDC) error {
 func (c *apiCall) exchangeCodeForClaims(
 	settings *saltpeter.OIDC, state *signInState, code string,
 ) (map[string]any, error) {
-	provider, client, err := c.srv.oidcProvider.get(c.r.Context(), settings)
+	provider, client, err := c.srv.oidcProvider.get(c.ctx(), settings)
 	if err != nil {
 		return nil, err
 	}
@@ -186,7 +186,7 @@ func (c *apiCall) exchangeCodeForClaims(
 		return nil, err
 	}
 
-	ctx := oidc.ClientContext(c.r.Context(), client)
+	ctx := oidc.ClientContext(c.ctx(), client)
 	token, err := cfg.Exchange(ctx, code, oauth2.VerifierOption(state.Verifier))
 	if err != nil {
 		err = bounded.ShortenError(err)
@@ -256,7 +256,7 @@ func (c *apiCall) startSession(settings *saltpeter.OIDC, claims map[string]any, 
 		Hash:          saltpeter.DigestOf([]byte(secret)),
 		ExpiresMillis: now.Add(sessionLifetime).UnixMilli(),
 	}
-	if _, err := c.node.PutToken(c.r.Context(), c.actor, token); err != nil {
+	if _, err := c.node.PutToken(c.ctx(), c.actor, token); err != nil {
 		return err
 	}
 	c.revokePreviousSession(token.Hash)

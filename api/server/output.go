@@ -53,7 +53,7 @@ func (c *apiCall) getOutput() error {
 	if err != nil {
 		return err
 	}
-	out, err := c.node.Output(c.r.Context(), target.Ref)
+	out, err := c.node.Output(c.ctx(), target.Ref)
 	if err != nil {
 		return err
 	}
@@ -266,7 +266,7 @@ func (c *apiCall) streamOutput(out summary.Output, offset, endOffset int64) bool
 
 		select {
 		case <-more:
-		case <-c.r.Context().Done():
+		case <-c.ctx().Done():
 			return false
 		case <-c.shutdownChan():
 			return false

@@ -89,7 +89,7 @@ func (c *apiCall) planManualRun(req saltpeter.StartRequest, at api.Time) (api.Pl
 	if err := c.checkStartRequest(&req); err != nil {
 		return api.PlannedManualStart{}, err
 	}
-	id, err := c.node.PlanStart(c.r.Context(), c.actor, req)
+	id, err := c.node.PlanStart(c.ctx(), c.actor, req)
 	if err != nil {
 		return api.PlannedManualStart{}, err
 	}
@@ -115,7 +115,7 @@ func (c *apiCall) cancelPlannedStart(id string, machines []string) (api.Killed, 
 	}
 
 	// CodeNotFound may mean that the start has just become a run, so look for that run before giving up.
-	cancelErr := c.node.CancelPlannedStart(c.r.Context(), c.actor, id)
+	cancelErr := c.node.CancelPlannedStart(c.ctx(), c.actor, id)
 	if cancelErr != nil && saltpeter.CodeOf(cancelErr) != saltpeter.CodeNotFound {
 		return api.Killed{}, cancelErr
 	}

@@ -25,7 +25,7 @@ func (c *apiCall) isIdempotent() bool {
 // respondError sends err to the client as an api.Problem in JSON. For a request to the web UI, it sends an error page
 // instead.
 func (c *apiCall) respondError(err error) {
-	if c.r.Context().Err() != nil && errors.Is(err, context.Canceled) {
+	if c.ctx().Err() != nil && errors.Is(err, context.Canceled) {
 		return // the client has disconnected
 	}
 

@@ -60,11 +60,11 @@ func (s *Server) routes() map[string]route {
 		"GET runs/{run}": longPollRoute((*apiCall).getRun).
 			withDoc("Show a run", api.Run{}),
 		"GET runs/{run}/groups": summaryRoute(func(c *apiCall, sum *summary.Summarizer) (any, error) {
-			return sum.Run(c.r.Context(), c.r.PathValue("run"), c.params["q"])
+			return sum.Run(c.ctx(), c.r.PathValue("run"), c.params["q"])
 		}, "q").withDoc("List a run's machines, grouped by outcome and output", api.RunDetail{}),
 		"GET runs/{run}/machines/{machine}/new-lines": summaryRoute(
 			func(c *apiCall, sum *summary.Summarizer) (any, error) {
-				return sum.NewOutputSinceLastSuccess(c.r.Context(), c.r.PathValue("run"), c.r.PathValue("machine"))
+				return sum.NewOutputSinceLastSuccess(c.ctx(), c.r.PathValue("run"), c.r.PathValue("machine"))
 			},
 		).withDoc("List the lines of a machine's output that the job's last success did not print", api.NewLines{}),
 		"POST runs/{run}/kill": jsonWriteRoute(NeedKill, (*apiCall).postKillRun).
@@ -100,7 +100,7 @@ func (s *Server) routes() map[string]route {
 			withDoc("List user actions, newest first; token actions only if the caller may list tokens",
 				api.Activity{}),
 		"GET summaries/names": summaryRoute(func(c *apiCall, sum *summary.Summarizer) (any, error) {
-			return sum.SearchNames(c.r.Context(), c.params["q"])
+			return sum.SearchNames(c.ctx(), c.params["q"])
 		}, "q").withDoc("Find jobs, machines and runs by part of their name", api.Names{}),
 
 		// Summaries, which the web pages also show.
@@ -109,15 +109,15 @@ func (s *Server) routes() map[string]route {
 		"GET summaries/jobs": longPollRoute((*apiCall).getJobSummaries, withPaginationParams("q", "state", "group")...).
 			withDoc("Summarize the recent runs of each job", api.JobList{}),
 		"GET summaries/jobs/{job}": summaryRoute(func(c *apiCall, sum *summary.Summarizer) (any, error) {
-			return sum.Job(c.r.Context(), c.r.PathValue("job"))
+			return sum.Job(c.ctx(), c.r.PathValue("job"))
 		}).withDoc("Summarize a job's recent runs", api.JobDetail{}),
 		"GET summaries/jobs/{job}/warnings": summaryRoute(func(c *apiCall, sum *summary.Summarizer) (any, error) {
-			return sum.JobWarnings(c.r.Context(), c.r.PathValue("job")), nil
+			return sum.JobWarnings(c.ctx(), c.r.PathValue("job")), nil
 		}).withDoc("List the warnings about a job in this node's configuration files", api.JobWarnings{}),
 		"GET summaries/machines": longPollRoute((*apiCall).getMachineSummaries, "q", "state", "group").
 			withDoc("Summarize the recent runs on each machine", api.MachineList{}),
 		"GET summaries/machines/{machine}": summaryRoute(func(c *apiCall, sum *summary.Summarizer) (any, error) {
-			return sum.Machine(c.r.Context(), c.r.PathValue("machine"), c.params["group"])
+			return sum.Machine(c.ctx(), c.r.PathValue("machine"), c.params["group"])
 		}, "group").withDoc("Summarize the recent runs on a machine", api.MachineSummary{}),
 		"GET summaries/runs": readAccessRoute((*apiCall).countRuns,
 			append([]string{"cursor"}, periodFilterParams...)...).
@@ -130,7 +130,7 @@ func (s *Server) routes() map[string]route {
 		"GET summaries/maintenance": longPollRoute((*apiCall).listMaintenanceDetails).
 			withDoc("List maintenance windows and pauses, with what they cover", api.Page[api.WindowDetail]{}),
 		"GET summaries/config": summaryRoute(func(c *apiCall, sum *summary.Summarizer) (any, error) {
-			return sum.Config(c.r.Context()), nil
+			return sum.Config(c.ctx()), nil
 		}).withDoc("Show the configuration and any problems in its files", api.ConfigDetail{}),
 		"GET summaries/timeline": longPollRoute((*apiCall).getJobTimeline, "from", "to", "q", "group").
 			withDoc("Summarize past and upcoming runs in a time range", api.Timeline{}),
@@ -227,23 +227,23 @@ func maintenanceRoutes() map[string]route {
 func (s *Server) clusterRoutes() map[string]route {
 	return map[string]route{
 		"GET cluster": readAccessRoute(func(c *apiCall) error {
-			return c.respondOrError(s.cfg.Cluster.Cluster(c.r.Context()))
+			return c.respondOrError(s.cfg.Cluster.Cluster(c.ctx()))
 		}).withDoc("Show the status of all nodes", api.Cluster{}),
 		"GET cluster/health": readAccessRoute(func(c *apiCall) error {
-			return c.respondOrError(s.cfg.Cluster.Health(c.r.Context()))
+			return c.respondOrError(s.cfg.Cluster.Health(c.ctx()))
 		}).withDoc("List problems that need attention", api.Health{}),
 		"POST cluster/init": jsonWriteRoute(NeedCluster, func(c *apiCall, body api.ForceBody) error {
-			return c.respondOrError(s.cfg.Cluster.Init(c.r.Context(), c.actor, body.Force))
+			return c.respondOrError(s.cfg.Cluster.Init(c.ctx(), c.actor, body.Force))
 		}).withDoc("Start a new cluster with this node", api.ClusterBegun{}, `{}`),
 		"POST cluster/moved": bodylessWriteRoute(NeedCluster, func(c *apiCall) error {
-			return c.respondOrError(s.cfg.Cluster.Moved(c.r.Context(), c.actor))
+			return c.respondOrError(s.cfg.Cluster.Moved(c.ctx(), c.actor))
 		}).withDoc("Confirm that this node has moved and that no copy of its data directory is running",
 			api.Member{}),
 		"POST cluster/leave": jsonWriteRoute(NeedCluster, func(c *apiCall, body api.ForceBody) error {
-			return c.respondOrError(s.cfg.Cluster.Leave(c.r.Context(), c.actor, body.Force))
+			return c.respondOrError(s.cfg.Cluster.Leave(c.ctx(), c.actor, body.Force))
 		}).withDoc("Remove this node from its cluster", api.Removed{}, `{}`),
 		"POST cluster/transfer-leader": jsonWriteRoute(NeedCluster, func(c *apiCall, body api.ToBody) error {
-			return c.respondOrError(s.cfg.Cluster.Transfer(c.r.Context(), c.actor, body.To))
+			return c.respondOrError(s.cfg.Cluster.Transfer(c.ctx(), c.actor, body.To))
 		}).withDoc("Transfer leadership to another node", api.Transferred{}, `{}`),
 		"DELETE cluster/members/{node}": route{
 			handle: (*apiCall).removeMember,

@@ -123,7 +123,7 @@ func (c *apiCall) startManualRun(req saltpeter.StartRequest) (*saltpeter.Run, er
 	if err := c.checkStartRequest(&req); err != nil {
 		return nil, err
 	}
-	run, err := c.node.Start(c.r.Context(), c.actor, req)
+	run, err := c.node.Start(c.ctx(), c.actor, req)
 	if err != nil {
 		return nil, err
 	}

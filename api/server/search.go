@@ -74,7 +74,7 @@ func setSearchNextCursor(end *api.SearchEnd) {
 // getGroupedOutputLines searches the output of runs, and groups the lines that it finds by message.
 func (c *apiCall) getGroupedOutputLines() error {
 	return c.serveSearch(func(summarizer *summary.Summarizer, search summary.Search) error {
-		messages, err := summarizer.GroupOutputLines(c.r.Context(), search)
+		messages, err := summarizer.GroupOutputLines(c.ctx(), search)
 		isEmpty := err == nil && messages.Runs == 0
 		messages.Notes = c.notesOnUnknownNames(summarizer.View, &search.RunQuery, isEmpty)
 		return c.respondWithSearchResult(&messages, &messages.SearchEnd, err)
@@ -92,7 +92,7 @@ func (c *apiCall) listSaltStates() error {
 	}
 
 	return c.serveSearch(func(summarizer *summary.Summarizer, search summary.Search) error {
-		states, err := summarizer.SaltStates(c.r.Context(),
+		states, err := summarizer.SaltStates(c.ctx(),
 			summary.SaltStateSearch{Search: search, Run: c.params["run"], Results: results})
 		isEmpty := err == nil && states.Total == 0
 		states.Notes = c.notesOnUnknownNames(summarizer.View, &search.RunQuery, isEmpty)
@@ -112,7 +112,7 @@ func (c *apiCall) searchRunOutput() error {
 		if format == "sse" {
 			return c.sendSearchEvents(summarizer, search)
 		}
-		found, err := summarizer.Search(c.r.Context(), search)
+		found, err := summarizer.Search(c.ctx(), search)
 		isEmpty := err == nil && len(found.Items) == 0
 		found.Notes = c.notesOnUnknownNames(summarizer.View, &search.RunQuery, isEmpty)
 		return c.respondWithSearchResult(&found, &found.SearchEnd, err)
@@ -154,7 +154,7 @@ func (c *apiCall) sendSearchEvents(summarizer *summary.Summarizer, search summar
 		return c.r.Method != http.MethodHead && !c.isTokenInvalidated()
 	}
 
-	end, err := summarizer.StreamSearch(c.r.Context(), search, sendResult)
+	end, err := summarizer.StreamSearch(c.ctx(), search, sendResult)
 	if events == nil && err != nil {
 		c.resetWriteDeadline()
 		return err
@@ -168,7 +168,7 @@ func (c *apiCall) sendSearchEvents(summarizer *summary.Summarizer, search summar
 	if err == nil {
 		end.Notes = c.notesOnUnknownNames(summarizer.View, &search.RunQuery, isEmpty)
 		events.queueEvent("end", end.NextCursor, end)
-	} else if c.r.Context().Err() == nil {
+	} else if c.ctx().Err() == nil {
 		problem := api.NewProblem(err)
 		if problem.Status == http.StatusInternalServerError {
 			c.logInternalError(err)

@@ -245,7 +245,7 @@ type serveContextKey struct{}
 // shutdownChan returns a channel that is closed when the server begins to shut down. It returns nil if the request did
 // not come through [Server.Serve].
 func (c *apiCall) shutdownChan() <-chan struct{} {
-	if serveCtx, ok := c.r.Context().Value(serveContextKey{}).(context.Context); ok {
+	if serveCtx, ok := c.ctx().Value(serveContextKey{}).(context.Context); ok {
 		return serveCtx.Done()
 	}
 	return nil

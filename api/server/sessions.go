@@ -53,7 +53,7 @@ func sessionUser(session *saltpeter.Token) string {
 // evictTokens makes room for a new token by revoking up to maxEvictedTokens old ones. The user argument names the new
 // token's owner if the token comes from single sign-on, and is empty for other tokens.
 func (c *apiCall) evictTokens(user string) error {
-	view, err := c.node.Read(c.r.Context(), strongRead)
+	view, err := c.node.Read(c.ctx(), strongRead)
 	if err != nil {
 		return err
 	}
@@ -86,7 +86,7 @@ func (c *apiCall) evictTokens(user string) error {
 			continue
 		}
 
-		if _, err := c.node.RevokeTokenKeepingStarts(c.r.Context(), c.actor, token.Hash); err != nil {
+		if _, err := c.node.RevokeTokenKeepingStarts(c.ctx(), c.actor, token.Hash); err != nil {
 			return err
 		}
 		totalExcess--
@@ -136,14 +136,14 @@ func (c *apiCall) revokeCookieSession(keepHash saltpeter.Digest) error {
 	if err != nil || !present || !c.fromCookie || hash == keepHash {
 		return nil //nolint:nilerr // there is nothing to end
 	}
-	ctx, cancel := context.WithTimeout(c.r.Context(), signOutTimeout)
+	ctx, cancel := context.WithTimeout(c.ctx(), signOutTimeout)
 	defer cancel()
 
 	// Catch up with the leader, because this node may not have the token yet.
 	view, leaderErr := c.node.Read(ctx, strongRead)
 	if leaderErr != nil {
 		// Nothing can be revoked now. But that is no error if this node's copy shows that the token needs no revoking.
-		view, err = c.node.Read(c.r.Context(), staleRead)
+		view, err = c.node.Read(c.ctx(), staleRead)
 		if err != nil {
 			return leaderErr
 		}

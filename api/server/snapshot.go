@@ -39,7 +39,7 @@ func (c *apiCall) saveSnapshot() error {
 	defer release()
 
 	w := &deadlineResponseWriter{c: c}
-	err = c.srv.cfg.Backups.Save(c.r.Context(), w, api.SaveOptions{Output: withOutput, Stale: consistency == "stale"})
+	err = c.srv.cfg.Backups.Save(c.ctx(), w, api.SaveOptions{Output: withOutput, Stale: consistency == "stale"})
 	if err != nil && w.started {
 		// It is too late to send an error. The client will notice that the backup lacks its ending.
 		c.log.Warn("backup interrupted", "request", c.actor.Request, "err", err)
@@ -87,7 +87,7 @@ func (c *apiCall) restoreSnapshot() error {
 		return err
 	}
 	defer release()
-	result, err := c.srv.cfg.Backups.Restore(c.r.Context(), c.actor, &deadlineBodyReader{c: c},
+	result, err := c.srv.cfg.Backups.Restore(c.ctx(), c.actor, &deadlineBodyReader{c: c},
 		api.RestoreOptions{DryRun: dryRun, Foreign: foreign})
 	c.resetWriteDeadline() // beginStream removed the deadline
 	return c.respondOrError(result, err)

@@ -88,7 +88,7 @@ func (s *eventStream) waitForMore(changed <-chan struct{}) bool {
 	case <-changed:
 	case <-keepAlive.C:
 		s.buf.WriteString(": still here\n\n")
-	case <-s.c.r.Context().Done():
+	case <-s.c.ctx().Done():
 		return false
 	case <-s.c.shutdownChan():
 		return false

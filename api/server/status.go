@@ -13,7 +13,7 @@ const statusTimeout = 2 * time.Second
 
 // getStatus responds with this node's status. It works even without a leader, which is when operators need it most.
 func (c *apiCall) getStatus() error {
-	ctx, cancel := context.WithTimeout(c.r.Context(), statusTimeout)
+	ctx, cancel := context.WithTimeout(c.ctx(), statusTimeout)
 	defer cancel()
 	consistency := c.enumParam("consistency", "strong", "stale")
 	if c.paramErr != nil {
@@ -21,9 +21,9 @@ func (c *apiCall) getStatus() error {
 	}
 
 	// Forming is set while the node waits to join a cluster, or after its removal. It then has no leader to wait for.
-	stale := consistency == "stale" || c.node.Status(c.r.Context()).Forming != ""
+	stale := consistency == "stale" || c.node.Status(c.ctx()).Forming != ""
 	view, err := c.readState(ctx, stale)
-	if err != nil && c.r.Context().Err() == nil {
+	if err != nil && c.ctx().Err() == nil {
 		// The read failed, but the client is still waiting. Fall back to this node's own state.
 		stale = true
 		view, err = c.readLocalState()
@@ -32,15 +32,15 @@ func (c *apiCall) getStatus() error {
 		return err
 	}
 
-	status := c.summarizerFor(view).Status(c.r.Context())
+	status := c.summarizerFor(view).Status(c.ctx())
 	status.Stale = stale
 	status.Certificate = c.srv.Certificate()
 	if c.srv.cfg.Machines != nil && status.Forming == "" {
-		status.Launcher.Masters = c.srv.cfg.Machines.Masters(c.r.Context())
+		status.Launcher.Masters = c.srv.cfg.Machines.Masters(c.ctx())
 	}
 	return c.respond(http.StatusOK, status)
 }
 
 func (c *apiCall) getVersion() error {
-	return c.respond(http.StatusOK, api.Version{Version: c.node.Status(c.r.Context()).Version, API: "v1"})
+	return c.respond(http.StatusOK, api.Version{Version: c.node.Status(c.ctx()).Version, API: "v1"})
 }

@@ -16,7 +16,7 @@ import (
 func (c *apiCall) getJobsOverview() error {
 	since := c.timeParam("new_since", time.Time{})
 	return c.respondWithLongPoll(func(view summary.View) (any, error) {
-		return c.summarizerFor(view).Overview(c.r.Context(), c.params["group"], since)
+		return c.summarizerFor(view).Overview(c.ctx(), c.params["group"], since)
 	})
 }
 
@@ -27,7 +27,7 @@ func (c *apiCall) getJobSummaries() error {
 	}
 	limit, after := c.parsePagination(cursorJobs)
 	return c.respondWithLongPoll(func(view summary.View) (any, error) {
-		list, err := c.summarizerFor(view).Jobs(c.r.Context(), filter, after, limit)
+		list, err := c.summarizerFor(view).Jobs(c.ctx(), filter, after, limit)
 		if list.NextCursor != "" {
 			// The summarizer returns a bare job name. Turn it into an opaque cursor.
 			list.NextCursor = encodeCursor(cursorJobs, list.NextCursor)
@@ -42,14 +42,14 @@ func (c *apiCall) getMachineSummaries() error {
 		return invalidParamError("state", state, "one of "+strings.Join(summary.MachineStates, ", "))
 	}
 	return c.respondWithLongPoll(func(view summary.View) (any, error) {
-		return c.summarizerFor(view).Machines(c.r.Context(), c.params["q"], state, c.params["group"])
+		return c.summarizerFor(view).Machines(c.ctx(), c.params["q"], state, c.params["group"])
 	})
 }
 
 func (c *apiCall) listMaintenanceDetails() error {
 	return c.respondWithLongPoll(func(view summary.View) (any, error) {
 		return pageWithETag[api.WindowDetail]{
-			Items: c.summarizerFor(view).Maintenance(c.r.Context()), Index: view.Index(),
+			Items: c.summarizerFor(view).Maintenance(c.ctx()), Index: view.Index(),
 		}, nil
 	})
 }
@@ -65,7 +65,7 @@ func (c *apiCall) getJobTimeline() error {
 	to := c.timeParam("to", c.now().Add(defaultTimelineFuture))
 	filter := summary.JobFilter{Query: c.params["q"], Group: c.params["group"]}
 	return c.respondWithLongPoll(func(view summary.View) (any, error) {
-		return c.summarizerFor(view).Timeline(c.r.Context(), from, to, filter)
+		return c.summarizerFor(view).Timeline(c.ctx(), from, to, filter)
 	})
 }
 
@@ -77,9 +77,9 @@ func (c *apiCall) getRunForecast() error {
 	filter := summary.JobFilter{Query: c.params["q"], Group: c.params["group"]}
 	return c.respondFromView(func(view summary.View) (any, error) {
 		summarizer := c.summarizerFor(view)
-		plan, err := summarizer.ForecastRuns(c.r.Context(), from, to, filter)
+		plan, err := summarizer.ForecastRuns(c.ctx(), from, to, filter)
 		isEmpty := plan.Jobs == 0
-		plan.Notes = summarizer.CheckFilterNames(c.r.Context(), &summary.RunQuery{Group: filter.Group}, isEmpty)
+		plan.Notes = summarizer.CheckFilterNames(c.ctx(), &summary.RunQuery{Group: filter.Group}, isEmpty)
 		return plan, err
 	})
 }
@@ -102,6 +102,6 @@ func (c *apiCall) previewMaintenanceImpact() error {
 			// No maintenance can have such a name, so report an empty impact with a warning.
 			return api.Impact{Next: []api.Next{}, Warnings: []string{api.NewProblem(err).Detail}}, nil
 		}
-		return c.summarizerFor(view).MaintenanceImpact(c.r.Context(), windows), nil
+		return c.summarizerFor(view).MaintenanceImpact(c.ctx(), windows), nil
 	})
 }

@@ -40,7 +40,7 @@ func (c *apiCall) listJobTargets(ping bool) error {
 		if err != nil {
 			return nil, err
 		}
-		matched, err := c.srv.cfg.Machines.Match(c.r.Context(), job.Job.TargetType, job.Job.Targets, ping)
+		matched, err := c.srv.cfg.Machines.Match(c.ctx(), job.Job.TargetType, job.Job.Targets, ping)
 		return c.summarizerFor(view).Targets(job.Job, matched), err
 	})
 }
@@ -58,7 +58,7 @@ func (c *apiCall) resolveTargetExpression() error {
 	if body.TargetType == "" || strings.TrimSpace(body.TargetType) != body.TargetType {
 		return invalidFieldError("target_type", "is not a target type", "glob, list, compound, …")
 	}
-	return c.respondOrError(c.srv.cfg.Machines.Match(c.r.Context(), body.TargetType, body.Targets, withoutPing))
+	return c.respondOrError(c.srv.cfg.Machines.Match(c.ctx(), body.TargetType, body.Targets, withoutPing))
 }
 
 // diagnoseMachines checks for problems between this node, Salt and the machines.
@@ -75,7 +75,7 @@ func (c *apiCall) diagnoseMachines(body api.DoctorBody) error {
 	case body.After != "" && !body.All:
 		return invalidFieldError("after", "requires all", "pass the value of next from the previous answer")
 	case body.All:
-		return c.respondOrError(c.srv.cfg.Machines.DiagnoseFleet(c.r.Context(), body.After))
+		return c.respondOrError(c.srv.cfg.Machines.DiagnoseFleet(c.ctx(), body.After))
 	}
-	return c.respondOrError(c.srv.cfg.Machines.Diagnose(c.r.Context(), machines))
+	return c.respondOrError(c.srv.cfg.Machines.Diagnose(c.ctx(), machines))
 }

@@ -88,7 +88,7 @@ func (c *apiCall) createToken(body api.TokenBody) error {
 
 	secret := api.NewSecret()
 	token.Hash = saltpeter.DigestOf([]byte(secret))
-	created, err := c.node.PutToken(c.r.Context(), c.actor, token)
+	created, err := c.node.PutToken(c.ctx(), c.actor, token)
 	if err != nil {
 		return err
 	}
@@ -115,7 +115,7 @@ func (c *apiCall) revokeToken() error {
 		return err
 	}
 
-	revoked, err := c.node.RevokeToken(c.r.Context(), c.actor, token.Hash)
+	revoked, err := c.node.RevokeToken(c.ctx(), c.actor, token.Hash)
 	if err != nil {
 		return err
 	}

@@ -104,13 +104,13 @@ func (c *apiCall) waitForChange(changed <-chan struct{}, timeout <-chan time.Tim
 	case <-changed:
 	case <-timeout:
 		return false
-	case <-c.r.Context().Done():
+	case <-c.ctx().Done():
 		return false
 	case <-c.shutdownChan():
 		return false
 	}
 
-	return sleep.For(c.r.Context(), minRebuildInterval)
+	return sleep.For(c.ctx(), minRebuildInterval)
 }
 
 // waitParam parses the "wait" query parameter, which is a number of seconds or a duration such as 30s, up to
