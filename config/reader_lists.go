@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"iter"
 	"strings"
+	"unicode"
 )
 
 // maxItemSize is the maximum size of one string in a list, in bytes.
@@ -69,7 +70,7 @@ func (r *mapReader) checkStringItem(item yamlField, seenItems map[string]bool) b
 			"%s looks like text, but YAML reads it as empty", text)
 	case !isScalar || strings.TrimSpace(text) == "":
 		r.reportError(item, "write a string", "is %s, expected a string", v.describe())
-	case strings.ContainsFunc(text, isControlChar):
+	case strings.ContainsFunc(text, unicode.IsControl):
 		r.reportError(item, "leave it out", "contains a control character")
 	case len(text) > maxItemSize:
 		r.reportError(item, "shorten it", "has %d bytes (at most %d)", len(text), maxItemSize)
@@ -82,6 +83,3 @@ func (r *mapReader) checkStringItem(item yamlField, seenItems map[string]bool) b
 	}
 	return false
 }
-
-// isControlChar reports whether c is an ASCII or Latin-1 control character.
-func isControlChar(c rune) bool { return c < 0x20 || (c >= 0x7f && c < 0xa0) }
