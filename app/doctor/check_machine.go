@@ -78,7 +78,7 @@ func (c *machineChecker) checkKeyAccepted() bool {
 		return true
 	case len(m.KeyErrs) > 0:
 		c.addProblem(api.LevelFail, "key", "see the findings for the masters",
-			"failed to get the key status from any master: %s", errorsAsOneLine(m.KeyErrs))
+			"failed to get the key status from any master: %s", health.OneLine(errors.Join(m.KeyErrs...)))
 	case c.mastersWithKeyStatus(isPending) != "":
 		c.addProblem(api.LevelFail, "key", "accept it: "+c.saltKeyCommand("-a"),
 			"no master has accepted a key of minion %s; a key is pending on %s",
@@ -197,6 +197,3 @@ func (c *machineChecker) saltKeyCommand(option string) string {
 
 // singleQuote quotes text for a POSIX shell.
 func singleQuote(text string) string { return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'" }
-
-// errorsAsOneLine formats several errors as one line.
-func errorsAsOneLine(errs []error) string { return health.OneLine(errors.Join(errs...)) }
