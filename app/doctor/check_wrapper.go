@@ -96,7 +96,9 @@ func (c *machineChecker) checkWrapperReport() {
 			"jobs with function or pillar secrets can't run: %s", oneLineExcerpt(report.SaltCallError))
 	}
 	c.checkGateways(report.Gateways)
-	c.checkClock(time.UnixMilli(report.Millis))
+	if !c.simulated { // a simulated machine has the node's own clock
+		c.checkClock(time.UnixMilli(report.Millis))
+	}
 }
 
 // checkWrapperVersion adds a finding about the wrapper's version. It returns the decoded report of the wrapper's
