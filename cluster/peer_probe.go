@@ -174,5 +174,6 @@ func (p *peerProbes) status(id string) (unansweredFor time.Duration, isUnreached
 		unansweredFor = time.Since(status.failingSince)
 	}
 	isFlapping := time.Since(status.stalls[0]) < flapWindow
-	return unansweredFor, isFlapping || unansweredFor > maxStaleness || time.Since(status.connectedAt) > 2*connectInterval
+	refusesConnections := time.Since(status.connectedAt) > 2*connectInterval
+	return unansweredFor, isFlapping || refusesConnections || unansweredFor > maxStaleness
 }
