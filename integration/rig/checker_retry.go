@@ -84,12 +84,33 @@ func (c *checker) checkDependentRuns(job *Job) {
 			continue
 		}
 		count := started[run.ID]
-		isMissing := count == 0 && run.State == "ok" && !c.hasCorrectedResult(run)
+		isMissing := count == 0 && run.State == "ok" && !c.hasCorrectedResult(run) && !c.skippedFailingMachine(run)
 		if count > 1 || isMissing {
 			c.report("after", *run.Claimed, "run %s is %s, and %s was started or skipped %d times for it",
 				run.ID, run.State, job.Name, count)
 		}
 	}
+}
+
+// skippedFailingMachine reports whether the run left out a busy machine whose last result for the job was a failure
+// when the run ended. Such a run is no complete success.
+func (c *checker) skippedFailingMachine(run *Run) bool {
+	return slices.ContainsFunc(c.Targets[run.ID], func(skipped Target) bool {
+		if skipped.State != "overlap" {
+			return false
+		}
+		last := Target{State: "ok"}
+		for i := range c.runs {
+			for _, target := range c.Targets[c.runs[i].ID] {
+				isResult := target.State != "overlap" && target.State != "maintenance"
+				isLater := target.Ended.After(last.Ended) && !target.Ended.After(*run.Ended)
+				if c.runs[i].Job == run.Job && target.Machine == skipped.Machine && isResult && isLater {
+					last = target
+				}
+			}
+		}
+		return last.State != "ok"
+	})
 }
 
 // hasCorrectedResult reports whether one of the run's machines was given up as lost, and later reported its real
