@@ -37,6 +37,7 @@ type proposer struct {
 	queues   [numPriorities][]*proposal
 	bytes    int // total size of the queued proposals
 	commands int // total number of queued commands
+	bulk     bulkWindow
 	closed   bool
 }
 
@@ -46,6 +47,8 @@ type inFlightLogEntry struct {
 	items      []*proposal
 	proposedAt time.Time
 	size       int
+	// bulkBytes is the size of the entry's proposals with Low priority. bulkInFlight adds those that were ahead of it.
+	bulkBytes, bulkInFlight int
 }
 
 func newProposer(n *Node) *proposer {
@@ -120,7 +123,11 @@ func (p *proposer) run(ctx context.Context) {
 
 		// Check ctx again, because submitBatchToRaft can block and the select above doesn't prefer ctx.Done.
 		for ctx.Err() == nil && p.shouldSubmitBatch(overdue) {
-			p.submitBatchToRaft()
+			batch := p.dequeueBatch()
+			if len(batch.items) == 0 {
+				break // the proposals were withdrawn, or must wait for the bulk window
+			}
+			p.submitBatchToRaft(batch)
 			lingerTimer, overdue = nil, false
 		}
 
@@ -177,21 +184,15 @@ func (p *proposer) hasQueuedProposals() bool {
 	return p.queueLenLocked() > 0
 }
 
-// submitBatchToRaft builds one entry from the queued proposals and passes it to Raft.
-func (p *proposer) submitBatchToRaft() {
-	items, size := p.dequeueBatch()
-	if len(items) == 0 {
-		return
-	}
-
-	data := entry.AppendCommand(make([]byte, 0, size), nil) // a nil command writes only the entry's header
-	for _, item := range items {
+// submitBatchToRaft builds one entry from the batch's proposals and passes it to Raft.
+func (p *proposer) submitBatchToRaft(batch *inFlightLogEntry) {
+	data := entry.AppendCommand(make([]byte, 0, batch.size), nil) // a nil command writes only the entry's header
+	for _, item := range batch.items {
 		for _, cmd := range item.cmds {
 			data = entry.AppendCommand(data, cmd)
 		}
 	}
 
-	batch := &inFlightLogEntry{items: items, proposedAt: time.Now(), size: len(data)}
 	p.inFlight.Add(1)
 	if err := p.node.fatalError(); err != nil {
 		batch.future = rejectedFuture{err}
@@ -202,35 +203,40 @@ func (p *proposer) submitBatchToRaft() {
 	p.submitted <- batch // never blocks, because the channel's capacity is maxEntriesInFlight
 }
 
-// dequeueBatch removes as many proposals from the queues as fit in one log entry, highest priority first. It returns
-// them with the entry's size in bytes.
-func (p *proposer) dequeueBatch() (items []*proposal, size int) {
+// dequeueBatch removes as many proposals from the queues as fit in one log entry, highest priority first.
+func (p *proposer) dequeueBatch() *inFlightLogEntry {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	size = entryHeaderBytes
+	batch := &inFlightLogEntry{proposedAt: time.Now(), size: entryHeaderBytes}
 	commands := 0
 	for prio := range p.queues {
 		dequeued := 0
 		for _, item := range p.queues[prio] {
 			// Stop at the first proposal that does not fit. Otherwise small proposals could starve a large one of
 			// higher priority. An entry without commands takes the next proposal, whatever its size.
-			fits := size+item.size <= maxEntryBytes && commands+len(item.cmds) <= maxEntryCommands
-			if commands > 0 && !fits {
+			fits := batch.size+item.size <= maxEntryBytes && commands+len(item.cmds) <= maxEntryCommands
+			isBulk := item.prio == Low && !p.closed
+			if (commands > 0 && !fits) || (isBulk && !p.bulk.admits(item.size)) {
 				p.removeFirstLocked(prio, dequeued)
-				return items, size
+				return batch
 			}
 
 			dequeued++
 			if !item.state.CompareAndSwap(stateQueued, stateSent) {
 				continue // the caller has withdrawn the proposal
 			}
-			items = append(items, item)
-			size += item.size
+			batch.items = append(batch.items, item)
+			batch.size += item.size
 			commands += len(item.cmds)
+			if isBulk {
+				p.bulk.inFlight += item.size
+				batch.bulkBytes += item.size
+				batch.bulkInFlight = p.bulk.inFlight
+			}
 		}
 		p.removeFirstLocked(prio, dequeued)
 	}
-	return items, size
+	return batch
 }
 
 // removeFirstLocked removes the first n proposals from the queue for prio, and frees their space.
@@ -252,12 +258,8 @@ func (p *proposer) close() {
 	p.mu.Lock()
 	p.closed = true
 	p.mu.Unlock()
-	for {
-		items, _ := p.dequeueBatch()
-		if len(items) == 0 {
-			return
-		}
-		for _, item := range items {
+	for p.hasQueuedProposals() {
+		for _, item := range p.dequeueBatch().items {
 			item.finish(commitResult{}, ErrClosed)
 		}
 	}
@@ -280,6 +282,9 @@ func (p *proposer) deliverResults() {
 			item.finish(itemResult, err)
 		}
 
+		p.mu.Lock()
+		p.bulk.release(batch, p.node.store.medianWriteTime)
+		p.mu.Unlock()
 		p.node.metrics.observeProposedEntry(batch, err)
 		p.lastBatchSize.Store(int32(len(batch.items)))
 		p.inFlight.Add(-1)

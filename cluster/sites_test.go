@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -263,6 +264,52 @@ func TestElectionWaitsForSlowDisks(t *testing.T) {
 
 				leads := func(id string) bool { return tc.nodes[id].leading.Load() != nil }
 				tc.waitUntil(test.limit, "a new leader", func() bool { return slices.ContainsFunc(others, leads) })
+			})
+		})
+	}
+}
+
+func TestBulkTransferLeavesRoomForUrgentCommands(t *testing.T) {
+	const partBytes, senders, partsPerSender = 96 << 10, 8, 10
+	for _, bytesPerSecond := range []int{slowLinkBytes, 400_000, 1_250_000} {
+		t.Run(fmt.Sprintf("%d bytes a second", bytesPerSecond), func(t *testing.T) {
+			runInBubble(t, func(t *testing.T) {
+				tc, leader := startThreeNodes(t, nil)
+				defer tc.stopAll()
+				tc.setLinks(100*time.Millisecond, bytesPerSecond)
+				timeCommit := func(prio Priority, size int) time.Duration {
+					start := time.Now()
+					if _, err := tc.nodes[leader].Propose(t.Context(), prio, make([]byte, size)); err != nil {
+						t.Error(err)
+					}
+					return time.Since(start)
+				}
+				idle, start := timeCommit(High, 100), time.Now()
+
+				var finished atomic.Int32
+				for range senders {
+					go func() {
+						for range partsPerSender {
+							timeCommit(Low, partBytes)
+						}
+						finished.Add(1)
+					}()
+				}
+				var delays []time.Duration
+				tc.waitUntil(5*time.Minute, "the end of the transfer", func() bool {
+					delays = append(delays, timeCommit(High, 100)-idle)
+					return finished.Load() == senders
+				})
+
+				// At worst, a command waits for one part, and shares its entry with the next.
+				slices.Sort(delays)
+				if delays[len(delays)/2] > time.Second || slices.Max(delays) > 1500*time.Millisecond {
+					t.Errorf("urgent commands were delayed by %v", delays)
+				}
+				plainCopy := senders * partsPerSender * partBytes * time.Second / time.Duration(bytesPerSecond)
+				if took := time.Since(start); took > 2*plainCopy {
+					t.Errorf("the transfer took %s, and a plain copy takes %s", took, plainCopy)
+				}
 			})
 		})
 	}
