@@ -67,7 +67,7 @@ type Gateway struct {
 	// can have several entries, one for each session that refers to it.
 	targets            map[saltpeter.TargetRef][]*sessionTargetState
 	sessionsPerMachine map[string]int // the number of sessions, by machine name
-	connectedAt        time.Time      // when the gateway last accepted a connection, or else was created
+	connectedAt        time.Time      // when a client last began a TLS handshake, or else when New ran
 	// skips holds the last few times at which wrappers reported that they had skipped a gateway, by its URL.
 	skips map[string][minSkips]time.Time
 }

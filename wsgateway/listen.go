@@ -48,7 +48,7 @@ func (g *Gateway) wrapListener(ln net.Listener) net.Listener {
 	if g.cfg.TLS == nil {
 		return limited
 	}
-	return &optionalTLSListener{Listener: limited, tlsConfig: g.cfg.TLS}
+	return &optionalTLSListener{Listener: limited, gateway: g}
 }
 
 // handshakeLimitListener accepts a connection only while the number of handshakes in progress is below the limit. When
@@ -81,7 +81,6 @@ func (g *Gateway) trackPendingHandshakes(_ net.Conn, state http.ConnState) {
 		// http.Server.Serve returns.
 		g.handshakeWG.Add(1)
 		g.numHandshakes.Add(1)
-		g.recordConnection()
 	case http.StateClosed:
 		// An upgraded connection never reaches this state. Its HTTP handler releases the slot instead.
 		g.releaseHandshakeSlot()
@@ -138,6 +137,7 @@ func (g *Gateway) handleUpgrade(w http.ResponseWriter, r *http.Request) {
 	defer g.releaseHandshakeSlot()
 
 	s.ws = ws
+	g.recordConnection() // for a gateway without TLS
 	g.metrics.sessions.Inc()
 	select {
 	case g.newSessions <- s:

@@ -9,13 +9,13 @@ import (
 )
 
 // Only machines can find out whether they reach a node. A wrapper dials the nodes in random order, and tells the one
-// that answers which others it has skipped. A node that was merely slower has still accepted the connection. So a node
-// is out of reach if wrappers keep skipping it while it accepts nothing.
+// that answers which others it has skipped. A node that was merely slower has still seen a TLS handshake begin. So a
+// node is out of reach if wrappers keep skipping it while it sees none. A monitor's port check doesn't count.
 
 // minSkips is how many wrappers must have skipped a gateway. Lost packets could explain fewer.
 const minSkips = 3
 
-// Reach returns how long ago this gateway last accepted a connection. For each gateway that wrappers have skipped, it
+// Reach returns how long ago a client last began a TLS handshake. For each gateway that wrappers have skipped, it
 // also returns the age of the oldest of their last few reports, by URL.
 func (g *Gateway) Reach() (idle time.Duration, skipped map[string]time.Duration) {
 	g.mu.Lock()

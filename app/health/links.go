@@ -17,6 +17,8 @@ const (
 	failoverWriteMillis     = 1000
 	// maxReportDelay is how long after dialing a node a wrapper may still report that it has skipped it.
 	maxReportDelay = 10 * time.Second
+	// With a round trip above maxDialTripMillis, a wrapper gives up on a node for a nearer one before it is connected.
+	maxDialTripMillis = 200
 	// electionWarningThreshold is how many elections within ten minutes trigger a warning. A rolling restart of all
 	// nodes stays below this number.
 	electionWarningThreshold = 6
@@ -66,7 +68,8 @@ func (r *HostReport) IsTooFar(id string) bool {
 // accepted a connection. Their reports went to the other nodes.
 func (r *HostReport) IsSkippedByMachines(gatewayURL string, all map[string]HostReport) bool {
 	for id := range all {
-		if age, ok := all[id].Skipped[gatewayURL]; ok && age < r.GatewayIdle-maxReportDelay {
+		age, wasSkipped := all[id].Skipped[gatewayURL]
+		if wasSkipped && age < r.GatewayIdle-maxReportDelay && r.Trips[id] <= maxDialTripMillis {
 			return true
 		}
 	}

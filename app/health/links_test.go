@@ -3,6 +3,7 @@ package health
 import (
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/syscollective/saltpeter/api"
 )
@@ -27,5 +28,50 @@ func TestCheckLinksSuggestsMultiplier(t *testing.T) {
 		if (test.want == "" && len(f) > 0) || (test.want != "" && !warned) {
 			t.Errorf("%s: unexpected findings %+v", name, f)
 		}
+	}
+}
+
+func TestShortfall(t *testing.T) {
+	const disk = 100 << 30
+	tests := []struct {
+		name string
+		host HostReport
+		want string // part of the reason; empty for a reserve
+	}{
+		{"slow writes", HostReport{DiskAll: disk, DiskFree: disk, WriteMillis: 900}, ""},
+		{"writes over a second", HostReport{DiskAll: disk, DiskFree: disk, WriteMillis: 1100}, "a write"},
+		{"full disk", HostReport{DiskAll: disk, DiskFree: 1 << 20}, "disk space"},
+		{"behind", HostReport{DiskAll: disk, DiskFree: disk, Behind: true}, "keep up"},
+	}
+	for _, test := range tests {
+		t.Run(test.name, func(t *testing.T) {
+			got := test.host.Shortfall(true)
+
+			if (got == "") != (test.want == "") || !strings.Contains(got, test.want) {
+				t.Errorf("got %q, want %q", got, test.want)
+			}
+		})
+	}
+}
+
+func TestIsSkippedByMachines(t *testing.T) {
+	const url = "wss://b:8889"
+	reports := map[string]HostReport{"a": {Skipped: map[string]time.Duration{url: time.Minute}}}
+	tests := []struct {
+		name string
+		host HostReport
+		want bool
+	}{
+		{"no connection since", HostReport{GatewayIdle: time.Hour, Trips: map[string]int64{"a": 100}}, true},
+		{"a connection since", HostReport{GatewayIdle: time.Second, Trips: map[string]int64{"a": 100}}, false},
+		{"too far to connect first", HostReport{GatewayIdle: time.Hour, Trips: map[string]int64{"a": 280}}, false},
+		{"an older program", HostReport{}, false},
+	}
+	for _, test := range tests {
+		t.Run(test.name, func(t *testing.T) {
+			if got := test.host.IsSkippedByMachines(url, reports); got != test.want {
+				t.Errorf("got %t, want %t", got, test.want)
+			}
+		})
 	}
 }
