@@ -89,7 +89,7 @@ func measureCatchUpOnSnapshot(t *testing.T) {
 	}
 	// The state keeps earlier versions of the files, so it grows with each one.
 	var size int64
-	for version := 0; size < backlogBytes*3/4; version++ {
+	for version := 0; size < backlogBytes; version++ {
 		if version == 20 {
 			t.Fatalf("the snapshot has only %d bytes", size)
 		}
@@ -105,12 +105,12 @@ func measureCatchUpOnSnapshot(t *testing.T) {
 	cluster.measureCatchUp(behind, int(size))
 }
 
-// activateLargeFile replaces a configuration file of 8 MB that hardly compresses, and waits until it is active.
+// activateLargeFile replaces a configuration file of 10 MB that hardly compresses, and waits until it is active.
 func (c *testCluster) activateLargeFile(version int) {
 	c.t.Helper()
 	var file bytes.Buffer
 	random := make([]byte, 15_000)
-	for i := range 400 {
+	for i := range 500 {
 		_, _ = rand.Read(random) // never fails
 		fmt.Fprintf(&file, "large-%d-%d: {schedule: never, targets: m1, command: 'true %s'}\n",
 			version, i, base64.StdEncoding.EncodeToString(random))
@@ -166,7 +166,8 @@ func measureRestore(t *testing.T) {
 
 	cluster.logAgainstCopy(size, time.Since(start), baseline)
 	if delays := cluster.waitForTicks(start, lastDue); len(delays) > 0 {
-		t.Logf("commands started at most %.1f s late", slices.Max(delays).Seconds())
+		t.Logf("commands started %.1f s late at the median, and %.1f s at most",
+			median(delays).Seconds(), slices.Max(delays).Seconds())
 	}
 }
 
