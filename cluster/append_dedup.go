@@ -15,7 +15,7 @@ import (
 
 // maxRedundantAppendDelay is the longest time that the leader holds back an AppendEntries request with nothing new in
 // it. The request is then sent anyway, in case the follower missed something.
-const maxRedundantAppendDelay = time.Second
+const maxRedundantAppendDelay = 3 * time.Second
 
 // commitDelaysPerTrip divides the round-trip time into the delay of a request that has only a new commit index. One
 // commit often leads to the next entry, which would otherwise wait a whole round trip for that request's response.

@@ -193,6 +193,7 @@ func (n *Node) setUpRaftTransport(raftLog hclog.Logger) {
 		heartbeats:       heartbeatAcks{sentAt: map[raft.ServerID]time.Time{}},
 
 		minHeartbeatInterval: n.cfg.Timings.Heartbeat / heartbeatsPerTimeout,
+		openedAt:             time.Now(),
 	}
 }
 

@@ -30,6 +30,7 @@ type transport struct {
 	transfers stuckCallMonitor
 
 	minHeartbeatInterval time.Duration
+	openedAt             time.Time // the start of the first heartbeat interval
 }
 
 // heartbeatsPerTimeout limits how many heartbeats a follower gets per heartbeat timeout (Timings.Heartbeat). Without
@@ -109,12 +110,12 @@ func firstEntries(entries []*raft.Log, maxBytes int) []*raft.Log {
 func (t *transport) sendHeartbeat(
 	id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse,
 ) error {
-	// Wait for the minimum interval since the last acknowledged heartbeat. Failed heartbeats cause no wait, so the
-	// leader notices quickly when a follower comes back.
-	notBefore := t.heartbeats.lastSentAt(id).Add(t.minHeartbeatInterval)
-	if wait := time.Until(notBefore); wait > 0 {
+	// A follower gets one acknowledged heartbeat in each interval. All followers share the intervals, so an idle leader
+	// wakes up once for all of them. Failed heartbeats cause no wait, so the leader soon notices a follower's return.
+	elapsed := time.Since(t.openedAt) % t.minHeartbeatInterval
+	if time.Since(t.heartbeats.lastSentAt(id)) <= elapsed {
 		select {
-		case <-time.After(wait):
+		case <-time.After(t.minHeartbeatInterval - elapsed):
 		case <-t.gate.closing:
 			return ErrClosed
 		}

@@ -152,6 +152,7 @@ func (g *Gossip) memberlistConfig(
 	conf.DeadNodeReclaimTime = rejoinAtNewAddrDelay
 	conf.GossipInterval = broadcastInterval
 	conf.PushPullInterval = fullSyncInterval
+	conf.EnableCompression = false // the packets are small, and each compression allocates 64 KiB
 
 	conf.Delegate = g.delegate
 	conf.Alive = g.delegate
