@@ -5,6 +5,7 @@ import (
 	"net"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -86,6 +87,27 @@ func TestIdleLeaderSendsThreeHeartbeatsPerTimeout(t *testing.T) {
 		}
 		if got := len(sendTimes); got < 3*timeouts || got > 3*timeouts+2 {
 			t.Errorf("sent %d heartbeats in %d timeouts, want %d", got, timeouts, 3*timeouts)
+		}
+	})
+}
+
+// The leader should wake up once for all followers, also if one of them has been away.
+func TestIdleLeaderSendsHeartbeatsTogether(t *testing.T) {
+	runInBubble(t, func(t *testing.T) {
+		tc, leader := startThreeNodes(t, nil)
+		defer tc.stopAll()
+		followers := tc.otherIDs(leader)
+		tc.crash(followers[0])
+		time.Sleep(time.Second)
+
+		tc.start(followers[0])
+		time.Sleep(5 * time.Second)
+		synctest.Wait()
+
+		acks := &tc.nodes[leader].transport.heartbeats
+		first, second := acks.lastSentAt(raft.ServerID(followers[0])), acks.lastSentAt(raft.ServerID(followers[1]))
+		if !first.Equal(second) {
+			t.Errorf("the heartbeats were sent %s apart", first.Sub(second).Abs())
 		}
 	})
 }
