@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"syscall"
 	"time"
 
@@ -171,7 +172,10 @@ func (ch *chain) restartOrResume(ctx context.Context, nodes []*rig.Node, action 
 // armAndTrigger arms nodes with setting, and performs the action that makes them reach p.
 func (ch *chain) armAndTrigger(ctx context.Context, p crashPoint, setting string, hitNodes func() []*rig.Node) error {
 	switch {
-	case p.trigger == byNodeStart, p.trigger == byReconnect && len(ch.cluster.Nodes) == 1:
+	case p.trigger == byNodeStart:
+		return ch.restartLeaderArmed(ctx, setting, hitNodes)
+	case p.trigger == byReconnect && ch.rand.IntN(len(ch.cluster.Nodes)) == 0:
+		// Standby wrappers stay with their node, so each node must get its turn to be restarted.
 		return ch.restartLeaderArmed(ctx, setting, hitNodes)
 	case p.trigger == byClockSkew:
 		return ch.skewClocks(ctx, p, setting)
@@ -290,20 +294,16 @@ func (ch *chain) restartLeaderArmed(ctx context.Context, setting string, hitNode
 	return nil
 }
 
-// restartOtherNode kills and restarts one node other than armed, so that its wrappers reconnect to another node.
+// restartOtherNode kills and restarts a random node other than armed, so that its wrappers reconnect to another node.
 func (ch *chain) restartOtherNode(armed *rig.Node) error {
 	from := time.Now()
-	for _, n := range ch.cluster.Nodes {
-		if n == armed {
-			continue
-		}
-		if err := n.Stop(syscall.SIGKILL, 10*time.Second); err != nil {
-			return err
-		}
-		if err := n.Start(); err != nil {
-			return err
-		}
-		break
+	others := slices.DeleteFunc(slices.Clone(ch.cluster.Nodes), func(n *rig.Node) bool { return n == armed })
+	victim := others[ch.rand.IntN(len(others))]
+	if err := victim.Stop(syscall.SIGKILL, 10*time.Second); err != nil {
+		return err
+	}
+	if err := victim.Start(); err != nil {
+		return err
 	}
 	ch.history.RecordNodeOutage(from, time.Now())
 	return nil
