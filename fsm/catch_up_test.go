@@ -226,6 +226,58 @@ func TestRetryOfFailedLaunchSkipsMachinesThatCaughtUp(t *testing.T) {
 	}
 }
 
+func TestMachineIsRetriedOnceAfterCatchUpFailedToStart(t *testing.T) {
+	failLaunch := func(h *catchUpHarness) {
+		h.applyAsLeader(&EndRun{Run: h.catchUp("a").Num, State: saltpeter.RunLaunchFailed})
+	}
+	failWrapper := func(h *catchUpHarness) {
+		launch := h.launchNext(h.resolveTo(h.catchUp("a").Num, "a"))
+		end := saltpeter.TargetEnd{Target: launch.Targets[0], From: saltpeter.Launched, State: saltpeter.NotStarted}
+		h.applyAsLeader(&EndTargets{Run: launch.Run, Ends: []saltpeter.TargetEnd{end}})
+	}
+	cases := []struct {
+		name     string
+		catchUps []func(*catchUpHarness)
+	}{
+		{"launch fails", []func(*catchUpHarness){failLaunch}},
+		{"wrapper does not start", []func(*catchUpHarness){failWrapper}},
+		{"two catch-up runs fail", []func(*catchUpHarness){failLaunch, failWrapper}},
+	}
+	for _, c := range cases {
+		t.Run(c.name, func(t *testing.T) {
+			h := newCatchUpHarness(t, func(j *saltpeter.Job) {
+				j.Unreachable = 0
+				j.Retry = saltpeter.Retry{Times: 1}
+			})
+			h.apply(&Rules6{})
+			h.runScheduled(0, "a", "b")
+			for _, fail := range c.catchUps {
+				fail(h)
+			}
+
+			var ranOn []string
+			due, _ := h.store.View().Retries(h.now, 9)
+			for _, num := range due {
+				if next := h.applyAsLeader(&RetryRuns{Runs: []uint64{num}}).(RetryRunsResult).Runs[0]; next != 0 {
+					retry := h.run(next)
+					h.finish(retry, make([]int, len(retry.Machines))...)
+					ranOn = append(ranOn, retry.Machines...)
+				}
+			}
+
+			slices.Sort(ranOn)
+			if !slices.Equal(ranOn, []string{"a", "b"}) {
+				t.Errorf("the retries ran on %q, want a and b once each", ranOn)
+			}
+			if status := h.jobStatus("j"); len(status.FailsOn) > 0 || status.LastSuccessMillis == 0 {
+				t.Errorf("the job fails on %q, last success at %d; want a success",
+					status.FailsOn, status.LastSuccessMillis)
+			}
+			h.assertCandidates()
+		})
+	}
+}
+
 func TestScheduledRunWithoutMachinesKeepsAwaitedMachines(t *testing.T) {
 	h := newCatchUpHarness(t, func(j *saltpeter.Job) { j.Retry = saltpeter.Retry{Times: 1} })
 	h.runScheduled(0, "a")

@@ -295,3 +295,70 @@ func TestRandomLaterStarts(t *testing.T) {
 
 	t.Logf("checked %d planned runs and %d grants of catch-up runs", plannedRuns, catchUpGrants)
 }
+
+// advanceOneRun takes a single step in one unfinished run, so that the steps of several runs interleave.
+func (sim *simulation) advanceOneRun() {
+	s := sim.primary.store.state
+	if s.unfinished.Len() == 0 {
+		sim.catchUpAndRetry()
+		return
+	}
+	r, _ := s.runs.Get(pick(sim, "run", s.unfinished.Keys()...))
+	if r.State == saltpeter.RunClaimed {
+		sim.apply(pick[Command](sim, "resolve",
+			&SetTargets{Run: r.Num, Attempt: "all", Last: true, Launch: true, Machines: r.Machines},
+			&EndRun{Run: r.Num, State: saltpeter.RunLaunchFailed}))
+		return
+	}
+
+	var commands []Command
+	for i := range r.numTargets() {
+		commands = append(commands, nextCommandsForTarget(r, i)...)
+	}
+	sim.apply(pick(sim, "next", commands...))
+}
+
+// nextCommandsForTarget returns the commands that a leader or a wrapper could send next about target i of r.
+func nextCommandsForTarget(r *run, i uint32) []Command {
+	t := r.targetAt(i)
+	ref := saltpeter.TargetRef{Run: r.Num, Target: i}
+	nonce := saltpeter.Nonce{1}
+	end := func(state saltpeter.TargetState) Command {
+		return &EndTargets{Run: r.Num, Ends: []saltpeter.TargetEnd{{Target: i, From: t.State, State: state}}}
+	}
+	exit := func(code int) Command {
+		report := saltpeter.Report{Ref: ref, Nonce: nonce, Updates: []saltpeter.Update{resultUpdate(1, code)}}
+		return &Report{Reports: []saltpeter.Report{report}}
+	}
+
+	switch t.State {
+	case saltpeter.Waiting:
+		return []Command{&LaunchBatch{Run: r.Num, Batch: len(r.Batches)}}
+	case saltpeter.Launched:
+		wrapper := saltpeter.WrapperInfo{Launch: r.Batches[t.Batch].Launch, Machine: t.machine.Value()}
+		grant := &StartTarget{Ask: saltpeter.GrantRequest{Sight: wrapper, Ref: ref, Nonce: nonce}}
+		return []Command{grant, end(saltpeter.NotStarted), end(saltpeter.Unreachable)}
+	case saltpeter.Granted:
+		return []Command{exit(0), exit(1), end(saltpeter.Lost)}
+	default:
+		return nil
+	}
+}
+
+// All runs of this simulation belong to one scheduled time, at which every machine was unreachable.
+func TestRandomCatchUpsAndRetriesStartEachMachineOnce(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) {
+		sim := newSimulation(t)
+		sim.apply(NewestRules())
+		sim.configureCatchUp()
+		sim.claimNextTick()
+		sim.apply(&SetTargets{Run: 1, Attempt: "all", Last: true, Machines: []string{"m1", "m2"}, Down: []int{0, 1}})
+
+		for range 40 {
+			sim.now += pick[int64](sim, "time", 0, retryPostponementMillis)
+			pick(sim, "step", sim.advanceOneRun, sim.catchUpAndRetry, sim.advanceOneRun)()
+		}
+
+		sim.finish()
+	})
+}

@@ -14,7 +14,7 @@ import (
 // newerResult is the newest result of a job's command on one machine.
 type newerResult struct {
 	Machine string `cbor:"1,keyasint,omitempty"`
-	// Start is the number of the newest start whose command ran there.
+	// Start is the number of the newest start whose command ran there, or whose catch-up failed there.
 	Start uint64 `cbor:"2,keyasint,omitempty"`
 	// OK is the number of the newest start that succeeded there, and DefaultOK that of the newest one that did so with
 	// the default parameters.
@@ -63,10 +63,18 @@ func (j *job) hasOlderStart(st *start) bool {
 }
 
 // recordNewerResults remembers where the attempt r of st has run its command, if an older start needs to know.
+//
+// A catch-up shares its scheduled time with older starts, and only one of them may retry a machine. So its failures
+// count even if the command never started.
 func (j *job) recordNewerResults(st *start, r *run) {
 	if !j.hasOlderStart(st) {
 		return
 	}
+	if st.CatchesUp != 0 {
+		failures := slices.DeleteFunc(slices.Clone(st.Machines), func(m machineResult) bool { return m.isBusy() })
+		j.mergeNewerResults(st, failures)
+	}
+
 	var results []machineResult
 	for i := range r.numTargets() {
 		if t := r.targetAt(i); t.hasRunCommand() {
@@ -136,7 +144,7 @@ func (s *state) startsAfter(r *run) *newerStarts {
 	return newer
 }
 
-// haveRunOn reports whether the command of a newer start has ended on the machine.
+// haveRunOn reports whether the command of a newer start has ended on the machine, or a catch-up has failed there.
 func (n *newerStarts) haveRunOn(machine string) bool {
 	if n.st == nil {
 		return false
