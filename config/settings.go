@@ -233,10 +233,15 @@ func (r settingsReader) checkEncodedSize() {
 func (r settingsReader) warnUnknownKey(f yamlField) {
 	pos := f.key.pos()
 	path := r.keyPath(f.name)
+	// Every valid setting has been looked up by now, so r.used lists them all.
+	validKeys := slices.Sorted(maps.Keys(r.used))
 
 	r.suspectMaintenance(f)
-	if len(suggest.Nearest(f.name, []string{"notify", "notifications"})) > 0 {
-		r.suspectNotifySetting(f, path)
+	for _, intended := range suggest.Nearest(f.name, validKeys) {
+		r.suspectSetting(f, path, intended)
+	}
+	if len(suggest.Nearest(f.name, []string{"notifications"})) > 0 {
+		r.suspectSetting(f, path, "notify")
 	}
 
 	// The key may be a setting of a single node.
@@ -257,7 +262,5 @@ func (r settingsReader) warnUnknownKey(f yamlField) {
 		return
 	}
 
-	// Every valid setting has been looked up by now, so r.used lists them all.
-	validKeys := slices.Collect(maps.Keys(r.used))
 	r.warnf(pos, path, unknownKeyHint(f.name, validKeys), "%s is not a setting, and has no effect", f.name)
 }

@@ -55,14 +55,16 @@ func (p *parsedFile) suspectTyposInNonJob(f yamlField) {
 	p.suspectMisspelledJob(f)
 
 	// A prefix, as in _saltpeter_maintenance or old_saltpeter_config, disables a section on purpose.
-	isDisabled := strings.IndexAny(f.name, "._") == 0 || strings.Contains(f.name, "_saltpeter") ||
+	isDisabled := f.hasDisablingPrefix() || strings.Contains(f.name, "_saltpeter") ||
 		strings.Contains(f.name, "-saltpeter")
 	if isDisabled || f.val.isMergeSource {
 		return
 	}
 	p.suspectMaintenance(f)
-	if notify, ok := f.val.field("notify"); ok && len(missingJobKeys(f.val)) > 0 {
-		p.suspectNotifySetting(notify, joinPath(f.name, notify.name))
+	for _, field := range f.val.fields {
+		if settingKeys()[field.name] && len(missingJobKeys(f.val)) > 0 {
+			p.suspectSetting(field, joinPath(f.name, field.name), field.name)
+		}
 	}
 }
 

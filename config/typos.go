@@ -12,7 +12,7 @@ import (
 )
 
 // Unknown keys and entries are ignored, because existing files have them on purpose. But a misspelled word looks the
-// same, and can switch off a job, maintenance or notifications. The active configuration distinguishes the two: ignored
+// same, and can switch off a job, a setting or maintenance. The active configuration distinguishes the two: ignored
 // text is a typo if it describes something that is active now, and that the new files no longer have.
 
 // activeConfig is the configuration that new files would replace.
@@ -105,7 +105,7 @@ func (r *problemReport) suspectMisspelledJob(f yamlField) {
 // suspectMisspelledKey records that a job ignores its key f, although f resembles the key intended. That is a typo if f
 // is new, and the job's value for intended is no longer the active one.
 func (r jobReader) suspectMisspelledKey(f yamlField, intended string) {
-	if intended == "" || strings.IndexAny(f.name, "._") == 0 { // a prefix disables a key on purpose
+	if intended == "" || f.hasDisablingPrefix() {
 		return
 	}
 	job := r.job
@@ -171,18 +171,24 @@ func dropsAny(names, before, after []string) bool {
 	})
 }
 
-// suspectNotifySetting records that f is ignored, although it may be meant as the "notify" setting.
-func (r *problemReport) suspectNotifySetting(f yamlField, path string) {
-	hasNotify := func(s *saltpeter.Settings) bool {
-		var written map[string]any
-		return json.Unmarshal(s.Written, &written) == nil && written["notify"] != nil
+// suspectSetting records that f is ignored, although it may be meant as the setting intended.
+func (r *problemReport) suspectSetting(f yamlField, path, intended string) {
+	if f.hasDisablingPrefix() {
+		return
 	}
-	r.suspectTypo(f.key.pos(), path, "write notify in "+configKey+"; to notify nobody, delete it",
-		"would stop notifications: "+path+" is ignored",
+	hasSetting := func(s *saltpeter.Settings) bool {
+		var written map[string]any
+		return json.Unmarshal(s.Written, &written) == nil && written[intended] != nil
+	}
+	r.suspectTypo(f.key.pos(), path, "write "+intended+" in "+configKey+"; to drop the setting, delete this key",
+		"would drop the active setting "+intended+": "+path+" is ignored",
 		func(active *activeConfig, files *Result) bool {
-			return hasNotify(&active.Settings) && !hasNotify(&files.Settings)
+			return hasSetting(&active.Settings) && !hasSetting(&files.Settings)
 		})
 }
+
+// hasDisablingPrefix reports whether f is switched off on purpose, as in _notify or .notify.
+func (f yamlField) hasDisablingPrefix() bool { return strings.IndexAny(f.name, "._") == 0 }
 
 // suspectMissingChannel records that f names a channel while the files define none.
 func (r *mapReader) suspectMissingChannel(f yamlField, name string) {

@@ -13,7 +13,7 @@ import (
 
 const (
 	opsChannel      = "saltpeter_notify:\n  ops: {webhook: 'http://127.0.0.1:1/ops'}\n"
-	filesBeforeTypo = "saltpeter_config:\n  notify: {'*': [ops], db: [ops]}\n" +
+	filesBeforeTypo = "saltpeter_config:\n  shadow: true\n  notify: {'*': [ops], db: [ops]}\n" +
 		"saltpeter_maintenance:\n  machines: [m2]\n  jobs: [legacy]\n" + opsChannel +
 		"backup: {schedule: '0 2 * * *', targets: m1, command: x}\n" +
 		"verify: {after: backup2, targets: m1, command: x}\n" +
@@ -40,18 +40,24 @@ func TestLeadRejectsTypoThatSwitchesSomethingOff(t *testing.T) {
 		{"indented maintenance", "saltpeter_maintenance:\n", "  saltpeter_maintenance:\n  ", "would end active"},
 		{"channels", "saltpeter_notify", "notifications", "the active channel ops"},
 		{"lost channels", opsChannel, "", "the active channel ops"},
-		{"notify", "  notify:", "  notfy:", "would stop notifications"},
+		{"notify", "  notify:", "  notfy:", "would drop the active setting notify"},
+		{"synonym of notify", "  notify:", "  notifications:", "would drop the active setting notify"},
+		{"shadow", "shadow:", "shadwo:", "would drop the active setting shadow"},
+		{"section with shadow", "saltpeter_config", "saltpter_config", "would drop the active setting shadow"},
 		{"schedule beside after", "schedule: '@daily'", "shedule: '@daily'", "would take schedule from the active job"},
 		{"key that overrides a shared one", "command: own", "comand: own", "would take command from the active job"},
 		{"job's channels", "db, notify", "db, notfy", "would take notify from the active job dump"},
 		{"job's group", "group: db", "gruop: db", "would take group from the active job dump"},
 		{"job under maintenance", "[legacy]", "[legcy]", "would end active maintenance: legcy"},
 		{"group with channels", "db: [ops]", "bd: [ops]", "would stop notifications: bd"},
-		{"settings", "saltpeter_config", "settings", "would stop notifications"},
+		{"settings", "saltpeter_config", "settings", "would drop the active setting notify"},
 
 		{"deleted schedule", "schedule: '0 2 * * *', ", "", ""},
 		{"disabled maintenance", "saltpeter_maintenance", "_saltpeter_maintenance", ""},
 		{"deleted notify", "{'*': [ops], db: [ops]}", "[]", ""},
+		{"disabled setting", "shadow:", "_shadow:", ""},
+		{"deleted setting", "  shadow: true\n", "", ""},
+		{"setting that was never set", "shadow: true", "shadow: true\n  lost_aftr: 5m", ""},
 		{"disabled key", "db, notify", "db, _notify", ""},
 		{"key that the job never had", "group: db", "group: db, usr: nobody", ""},
 		{"edit beside an old typo", "command: own", "command: new", ""},
