@@ -375,15 +375,16 @@ func (a *App) createLeaderComponents() {
 func (a *App) createAPIComponents() {
 	a.apiBackend = apiBackend{a}
 	a.members = &member.ClusterAdmin{
-		Membership: a.membership,
-		Roster:     a.roster,
-		Peers:      a.peers,
-		Reports:    a.healthReports,
-		Gossip:     a.gossip,
-		Masters:    a.salt.Masters,
-		Wall:       a.wallClock,
-		Log:        a.log,
-		Retention:  a.retentionWarnings,
+		Membership:  a.membership,
+		Roster:      a.roster,
+		Peers:       a.peers,
+		Reports:     a.healthReports,
+		Gossip:      a.gossip,
+		Masters:     a.salt.Masters,
+		SaltProblem: a.salt.Problem,
+		Wall:        a.wallClock,
+		Log:         a.log,
+		Retention:   a.retentionWarnings,
 	}
 
 	a.doctor = &doctor.Doctor{

@@ -310,6 +310,35 @@ func TestSaltLaunchSettingSelectsFunction(t *testing.T) {
 	})
 }
 
+func TestHealthFailsUnlessOneMasterWorks(t *testing.T) {
+	cases := []struct {
+		name          string
+		masters, down []string
+		wantHealthy   bool
+	}{
+		{name: "one of two is down", masters: []string{"b", "c"}, down: []string{"b"}, wantHealthy: true},
+		{name: "all are down", masters: []string{"b", "c"}, down: []string{"b", "c"}},
+		{name: "there is none"},
+	}
+	for _, c := range cases {
+		t.Run(c.name, func(t *testing.T) {
+			withSaltCluster(t, c.masters, func(tc *testCluster, masters map[string]*fakeMaster) {
+				for _, name := range c.down {
+					masters[name].setDown(true)
+				}
+
+				time.Sleep(30 * time.Second)
+
+				for name, a := range tc.nodes {
+					if got, err := a.members.Health(tc.t.Context()); err != nil || got.Healthy != c.wantHealthy {
+						t.Errorf("Health on %s = %+v, %v, want healthy = %t", name, got, err, c.wantHealthy)
+					}
+				}
+			})
+		})
+	}
+}
+
 // If no node runs on a Salt master, ticks are recorded as skipped and manual runs are rejected immediately.
 func TestTicksAreSkippedWithoutMaster(t *testing.T) {
 	withSaltCluster(t, nil, func(tc *testCluster, _ map[string]*fakeMaster) {

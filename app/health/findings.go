@@ -32,8 +32,8 @@ func (f *Findings) AddMasters(masters []api.SaltMaster) {
 			continue
 		}
 
-		// It is a failure if none of the master's minions respond. Other problems are only warnings, because running
-		// commands can continue for an hour without a master.
+		// It is a failure if none of the master's minions respond. Other problems are only warnings, because another
+		// master may work.
 		level := api.LevelWarn
 		if m.Silent {
 			level = api.LevelFail

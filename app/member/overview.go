@@ -21,7 +21,7 @@ import (
 )
 
 // ClusterAdmin serves the cluster API on any node: status, health, and operations such as removing a member. All fields
-// except Masters and Retention are required.
+// except Masters, SaltProblem and Retention are required.
 type ClusterAdmin struct {
 	Membership *Membership
 	Roster     commit.NodeDirectory
@@ -30,6 +30,8 @@ type ClusterAdmin struct {
 	Gossip     Gossip
 	// Masters returns the status of the Salt masters. If it is nil, they are not checked.
 	Masters func(context.Context) []api.SaltMaster
+	// SaltProblem returns why no Salt master can start commands, or "" if one can. It may be nil.
+	SaltProblem func() string
 	// Retention returns warnings if run history is being deleted earlier than configured. It may be nil.
 	Retention func() []saltpeter.Alert
 	Wall      func() time.Time
@@ -73,6 +75,11 @@ func (o *ClusterAdmin) Health(ctx context.Context) (api.Health, error) {
 	}
 	const noNode, noHint = "", ""
 	if o.Membership.IsServing() {
+		if o.SaltProblem != nil {
+			if problem := o.SaltProblem(); problem != "" {
+				findings.Add(api.LevelFail, "salt", noNode, "see: spctl doctor", "%s", problem)
+			}
+		}
 		for _, alert := range health.FailingChannels(o.Roster.State.View().Readers(), o.Wall()) {
 			findings.Add(api.LevelFail, "notify", noNode, "see: spctl notify", "%s", alert.Text)
 		}
