@@ -96,9 +96,7 @@ func (a *applier) endRebootedTarget(r *run, i uint32, text string) {
 func (a *applier) reconsiderRetry(r *run) {
 	// Forget why the run was not retried. Modify a copy, because views share r.Attempt.
 	if r.Attempt != nil {
-		attempt := *r.Attempt
-		attempt.Dropped = ""
-		r.Attempt = &attempt
+		r.mutableAttempt().Dropped = ""
 	}
 
 	if j := a.s.mutableJob(r.Job); j != nil {

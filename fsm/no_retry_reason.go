@@ -30,14 +30,8 @@ func (a *applier) recordNoRetryReason(j *job, r *run) {
 		return
 	}
 
-	// Modify a copy, because views share r.Attempt. A run that has none yet is its own first attempt.
-	forAllMachines := len(r.Machines) == 0
-	attempt := saltpeter.Attempt{First: r.ID, Whole: forAllMachines}
-	if r.Attempt != nil {
-		attempt = *r.Attempt
-	}
-	attempt.Dropped = a.noRetryReason(j, r, &retry)
-	r.Attempt = &attempt
+	reason := a.noRetryReason(j, r, &retry)
+	r.mutableAttempt().Dropped = reason
 }
 
 // noRetryReason returns the text that tells users why the failed run r is not retried. All nodes must store the same

@@ -50,6 +50,17 @@ func (r *run) retryNumber() int {
 	return r.Attempt.Number
 }
 
+// mutableAttempt replaces r.Attempt with a copy that no view shares, and returns it. A run that has none yet is its own
+// first attempt.
+func (r *run) mutableAttempt() *saltpeter.Attempt {
+	attempt := saltpeter.Attempt{First: r.ID, Whole: len(r.Machines) == 0}
+	if r.Attempt != nil {
+		attempt = *r.Attempt
+	}
+	r.Attempt = &attempt
+	return r.Attempt
+}
+
 // handleDueRetry is called when it is time to retry a failed run. It starts, postpones or cancels the retry.
 func (a *applier) handleDueRetry(r *run) {
 	j := a.s.mutableJob(r.Job)
@@ -103,11 +114,10 @@ func (a *applier) createRetryRun(
 	}
 	retry.Key = fmt.Sprintf("retry %d of %s", retry.Attempt.Number, retry.Attempt.First)
 
-	// Link the failed run to its retry. Modify a copy, because views share failed.Attempt.
-	attempt := *failed.Attempt
+	// Link the failed run to its retry.
+	attempt := failed.mutableAttempt()
 	attempt.RetryMillis = 0
 	attempt.Next = retry.ID
-	failed.Attempt = &attempt
 	a.markRunChanged(failed.Num)
 
 	a.s.namedMachines += len(machines) // counts the machine names in runs that have no targets yet
@@ -122,9 +132,7 @@ const retryPostponementMillis = 30_000
 // postponeRetry reschedules the retry of r for retryPostponementMillis from now.
 func (a *applier) postponeRetry(r *run) {
 	a.s.untrackRetry(r)
-	attempt := *r.Attempt // modify a copy, because views share r.Attempt
-	attempt.RetryMillis = a.env.Millis + retryPostponementMillis
-	r.Attempt = &attempt
+	r.mutableAttempt().RetryMillis = a.env.Millis + retryPostponementMillis
 	a.s.trackRetry(r)
 	a.markRunChanged(r.Num)
 }

@@ -30,10 +30,9 @@ func (a *applier) propagateLateResultToRetries(r *run, i uint32, oldState saltpe
 			a.s.clearInheritedFailure(retry, machine)
 		}
 
-		attempt := *retry.Attempt // modify a copy, because views share retry.Attempt
+		attempt := retry.mutableAttempt()
 		attempt.Before[oldState]--
 		attempt.Before[newState]++
-		retry.Attempt = &attempt
 		a.markRunChanged(retry.Num)
 		if retry.State.Final() && retry.State != saltpeter.RunLaunchFailed {
 			a.recomputeOutcome(retry)

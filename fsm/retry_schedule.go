@@ -25,30 +25,24 @@ func (a *applier) scheduleRetry(j *job, r *run) {
 		return
 	}
 
-	// Give r its own copy of Attempt to modify, because read-only views of the state share the old one.
-	forAllMachines := len(r.Machines) == 0
-	attempt := saltpeter.Attempt{First: r.ID, Whole: forAllMachines}
-	if r.Attempt != nil {
-		attempt = *r.Attempt
-	}
-	r.Attempt = &attempt
+	attempt := r.mutableAttempt()
 
 	// If the retry is unnecessary or too late, Dropped tells users why there is none.
 	if newer := a.s.supersedingRun(j, r); newer != nil {
-		r.Attempt.Dropped = supersededRetryMessage(newer)
+		attempt.Dropped = supersededRetryMessage(newer)
 		return
 	}
 	if failedOnMachines && !anyLeftToRetry {
-		r.Attempt.Dropped = nothingToRetryText
+		attempt.Dropped = nothingToRetryText
 		return
 	}
 	retryAt := a.env.Millis + policy.Delay.Milliseconds()
 	if deadline := a.s.startDeadline(r); deadline != 0 && retryAt > deadline {
-		r.Attempt.Dropped = "a retry would start too late (start_within)"
+		attempt.Dropped = "a retry would start too late (start_within)"
 		return
 	}
 
-	r.Attempt.RetryMillis = retryAt
+	attempt.RetryMillis = retryAt
 	a.s.trackRetry(r)
 }
 
@@ -80,10 +74,9 @@ func (s *state) runsAwaitingRetry(job string) (nums []uint64) {
 // cancelRetry cancels the scheduled retry of r and records the reason. This makes r's failure final.
 func (a *applier) cancelRetry(r *run, reason string) {
 	a.s.untrackRetry(r)
-	attempt := *r.Attempt // modify a copy, because views share r.Attempt
+	attempt := r.mutableAttempt()
 	attempt.RetryMillis = 0
 	attempt.Dropped = reason
-	r.Attempt = &attempt
 	a.markRunChanged(r.Num)
 	a.emitRunEvent(r, saltpeter.Event{Type: saltpeter.EventRetryDropped, State: r.State.String(), Text: reason})
 
