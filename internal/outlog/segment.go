@@ -19,9 +19,6 @@ func newSegment(info SegmentInfo) *segment {
 	return &segment{SegmentInfo: info, segmentStats: newSegmentStats()}
 }
 
-// isMissing reports whether this node has yet to fetch all or part of the segment.
-func (seg *segment) isMissing() bool { return seg.SegmentInfo.isMissing() }
-
 // segmentView is a snapshot of a segment's contents, including bytes that have not been written to its file yet. It can
 // be read without a lock.
 type segmentView struct {
