@@ -8,6 +8,7 @@ import (
 	"unicode"
 
 	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/sets"
 )
 
 // settingKeys returns the valid keys of the saltpeter_config section.
@@ -22,11 +23,11 @@ var settingKeys = sync.OnceValue(func() map[string]bool {
 	return r.used
 })
 
-var jobKeySet = sync.OnceValue(func() map[string]bool { return setOf(jobKeys) })
+var jobKeySet = sync.OnceValue(func() map[string]bool { return sets.Of(jobKeys) })
 
 // allKnownKeys returns every predefined key that a configuration file can contain. User-chosen names are not included.
 var allKnownKeys = sync.OnceValue(func() map[string]bool {
-	all := setOf(slices.Concat(jobKeys, maintenanceKeys, saltAPIKeys, oidcKeys, retryKeys, channelKeys, sectionKeys))
+	all := sets.Of(slices.Concat(jobKeys, maintenanceKeys, saltAPIKeys, oidcKeys, retryKeys, channelKeys, sectionKeys))
 	maps.Copy(all, settingKeys())
 	return all
 })
@@ -76,12 +77,4 @@ func (r *problemReport) normalizeKeySpelling(m *yamlValue, path string, known ma
 		out.fields[i].name = name
 	}
 	return out
-}
-
-func setOf(items []string) map[string]bool {
-	set := make(map[string]bool, len(items))
-	for _, item := range items {
-		set[item] = true
-	}
-	return set
 }

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/sets"
 	"github.com/syscollective/saltpeter/internal/suggest"
 )
 
@@ -199,7 +200,7 @@ func (l *loader) collectMaintenanceNames(jobs []*saltpeter.Job, s *settingsWithJ
 	// Only Salt knows the real machines. The files list machines only for the local launcher, which simulates them on
 	// this host.
 	if s.Launcher == saltpeter.LauncherLocal {
-		known.machines = setOf(s.LocalMinions)
+		known.machines = sets.Of(s.LocalMinions)
 	}
 	return known
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/sets"
 	"github.com/syscollective/saltpeter/internal/suggest"
 	"github.com/syscollective/saltpeter/internal/units"
 )
@@ -183,7 +184,7 @@ func (r *mapReader) readChannelNames(f yamlField, definedChannels []saltpeter.Ch
 // warnUnusedChannels warns about notification channels that no "notify" or "notify_output" key refers to. Defining a
 // channel is not enough to receive notifications.
 func (l *loader) warnUnusedChannels(s *settingsWithJobDefaults, jobs []*saltpeter.Job) {
-	used := setOf(s.Notify)
+	used := sets.Of(s.Notify)
 	for _, job := range jobs {
 		for _, name := range slices.Concat(job.Notify, job.NotifyOutput) {
 			used[name] = true

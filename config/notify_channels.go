@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/sets"
 	"github.com/syscollective/saltpeter/internal/units"
 )
 
@@ -61,7 +62,7 @@ func readChannels(rep *problemReport, sections []yamlField) []saltpeter.Channel 
 				// Don't show the value, which may be a secret.
 				rep.errorf(f.key.pos(), path, channelHint, "is %s, expected a mapping", f.val.kind)
 			default:
-				mapping := rep.normalizeKeySpelling(f.val, path, setOf(channelKeys))
+				mapping := rep.normalizeKeySpelling(f.val, path, sets.Of(channelKeys))
 				r := channelReader{newMapReader(rep, mapping, path)}
 				channels = append(channels, r.readChannel(f))
 			}

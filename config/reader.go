@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/syscollective/saltpeter/internal/sets"
 	"github.com/syscollective/saltpeter/internal/suggest"
 )
 
@@ -53,7 +54,7 @@ func (r *mapReader) requireKey(key, hint string) (yamlField, bool) {
 // Target-Type for target_type.
 func (r *mapReader) nestedMapReader(f yamlField, validKeys []string) *mapReader {
 	path := r.keyPath(f.name)
-	mapping := r.normalizeKeySpelling(f.val, path, setOf(validKeys))
+	mapping := r.normalizeKeySpelling(f.val, path, sets.Of(validKeys))
 	return newMapReader(r.problemReport, mapping, path)
 }
 
@@ -91,7 +92,7 @@ func unknownKeyHint(name string, known []string) string {
 }
 
 // requiredKeys holds the keys that must not be empty in a job. Leaving any other key empty causes only a warning.
-var requiredKeys = setOf(append([]string{"schedule", "command", "targets"}, requiredScheduleFields...))
+var requiredKeys = sets.Of(append([]string{"schedule", "command", "targets"}, requiredScheduleFields...))
 
 // warnEmptyKeys warns about known keys that have no value, because the default may not be what the user intended.
 func (r *mapReader) warnEmptyKeys() {

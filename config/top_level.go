@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/sets"
 	"github.com/syscollective/saltpeter/internal/suggest"
 )
 
@@ -100,7 +101,7 @@ func (p *parsedFile) normalizeTopLevelEntry(f yamlField) yamlField {
 	case configKey:
 		f.val = p.normalizeKeySpelling(f.val, f.name, settingKeys())
 	case maintenanceKey:
-		f.val = p.normalizeKeySpelling(f.val, f.name, setOf(maintenanceKeys))
+		f.val = p.normalizeKeySpelling(f.val, f.name, sets.Of(maintenanceKeys))
 	case notifyKey:
 		// Its keys are user-chosen channel names.
 	default:

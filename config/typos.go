@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/sets"
 	"github.com/syscollective/saltpeter/internal/suggest"
 )
 
@@ -130,7 +131,7 @@ func (r *mapReader) suspectMisspelledName(
 	r.suspectTypo(f.pos(), r.keyPath(f.name), "correct the name, or delete it", effect+": "+name+" is unknown",
 		func(active *activeConfig, files *Result) bool {
 			before := names(&active.Settings, active.Maintenance)
-			after := setOf(names(&files.Settings, files.Maintenance))
+			after := sets.Of(names(&files.Settings, files.Maintenance))
 			dropped := slices.DeleteFunc(slices.Clone(before), func(name string) bool { return after[name] })
 			return len(suggest.Nearest(name, dropped)) > 0 && !slices.Contains(before, name)
 		})

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/syscollective/saltpeter/internal/sets"
 	"github.com/syscollective/saltpeter/internal/sleep"
 )
 
@@ -18,7 +19,7 @@ const (
 
 // Ping implements Master. It publishes test.ping, and polls the master's job cache for the replies.
 func (a *API) Ping(ctx context.Context, ping Ping, answered func(minion string)) error {
-	wanted := stringSet(ping.Minions)
+	wanted := sets.Of(ping.Minions)
 	pending := make(map[string]bool, len(ping.Minions))
 
 	// Publish to all targets under one job ID, which Salt chooses at the first publish.

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/sets"
 )
 
 // This file implements the Master interface for Bridge. Each method sends a request to bridge.py, a helper process that
@@ -126,7 +127,7 @@ func (b *Bridge) Ping(ctx context.Context, ping Ping, answered func(minion strin
 
 	// Subscribe before publishing, so that no reply is missed.
 	jid := b.returns.newPingID(time.Now())
-	wanted := stringSet(ping.Minions)
+	wanted := sets.Of(ping.Minions)
 	pending := make(map[string]bool, len(ping.Minions)) // the wanted minions that the master expects to reply
 	replies, unsubscribe := b.returns.subscribe(jid, wanted)
 	defer unsubscribe()

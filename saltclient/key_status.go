@@ -5,6 +5,8 @@ import (
 	"encoding/json"
 	"slices"
 	"sync"
+
+	"github.com/syscollective/saltpeter/internal/sets"
 )
 
 // This file finds out why a master does not treat a minion normally, for example because the minion's key is still
@@ -88,7 +90,7 @@ func (a *API) Standings(ctx context.Context, minions []string) (map[string]KeySt
 		return nil, err
 	}
 
-	wanted := stringSet(minions)
+	wanted := sets.Of(minions)
 	out := make(map[string]KeyStatus)
 	setFlag := func(ids []string, set func(*KeyStatus)) {
 		for _, id := range ids {

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/sets"
 )
 
 // With Salt's multi-master failover, several masters have a minion's key, but the minion listens to only one of them.
@@ -132,7 +133,7 @@ func (h *launchRoutingHistory) recordWrapperConnected(id saltpeter.LaunchID, mac
 
 // recordMissedPings records which of the pinged machines did not reply.
 func (h *launchRoutingHistory) recordMissedPings(pinged, answered []string) {
-	up := stringSet(answered)
+	up := sets.Of(answered)
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if len(h.missedPing) >= maxTrackedMachines {

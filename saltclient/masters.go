@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sync/singleflight"
 
 	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/sets"
 )
 
 const (
@@ -215,7 +216,7 @@ func (m *Masters) Resolve(
 	machines := slices.Clone(found.all)
 	neededCount := job.NumberOfTargets // how many machines must be up; needAllMachines if the job has no limit
 	if len(subset) > 0 {
-		inSubset := stringSet(subset)
+		inSubset := sets.Of(subset)
 		machines = slices.DeleteFunc(machines, func(id string) bool { return !inSubset[id] })
 		neededCount = needAllMachines
 	}
@@ -239,12 +240,4 @@ func (m *Masters) Resolve(
 func sortUnique(ids []string) []string {
 	slices.Sort(ids)
 	return slices.Compact(ids)
-}
-
-func stringSet(ids []string) map[string]bool {
-	set := make(map[string]bool, len(ids))
-	for _, id := range ids {
-		set[id] = true
-	}
-	return set
 }

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/syscollective/saltpeter/internal/sets"
 	"github.com/syscollective/saltpeter/internal/sleep"
 )
 
@@ -83,7 +84,7 @@ func (m *Masters) findUpMachines(
 	if hasDeadline && time.Until(deadline) <= 0 {
 		return nil, fmt.Errorf("ping minions: %w", context.DeadlineExceeded)
 	}
-	up := stringSet(answered)
+	up := sets.Of(answered)
 	hasWorkingMaster := found.minionsOnWorkingMasters()
 
 	// A busy minion replies late, but a recent wrapper connection for another launch also proves that it is up.

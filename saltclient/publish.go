@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/sets"
 )
 
 // Publishing a launch sends a Salt job that starts the wrapper on the launch's machines. A master answers a publish
@@ -130,7 +131,7 @@ func (m *Masters) publishToGroup(
 		return group.machines, err
 	}
 
-	known := stringSet(expected)
+	known := sets.Of(expected)
 	var reached, missing []string
 	for _, id := range group.machines {
 		if known[id] {

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"slices"
 	"time"
+
+	"github.com/syscollective/saltpeter/internal/sets"
 )
 
 // Not every node runs on a host with a Salt master. A node can use another node's master instead: it sends each call as
@@ -70,7 +72,7 @@ func (r *RemoteMaster) Ping(ctx context.Context, p Ping, answered func(string)) 
 
 	// The other node returns all replies to a request together, so one slow minion would delay them all. Collect the
 	// quick replies first, in a request with a short idle timeout.
-	pending := stringSet(p.Minions)
+	pending := sets.Of(p.Minions)
 	quickPing := p
 	quickPing.Quiet = remotePingIdleTimeout
 	err := r.pingOnce(ctx, quickPing, func(minion string) {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/internal/cronexpr"
+	"github.com/syscollective/saltpeter/internal/sets"
 )
 
 // A job with the catch_up setting makes up for runs that a machine missed because it was down. The replicated state
@@ -99,7 +100,7 @@ func (l *leaderTermState) pingMachinesWithMissedRuns(ctx context.Context, machin
 		}
 		up = append(up, answered...)
 	}
-	return toSet(up)
+	return sets.Of(up)
 }
 
 // markUnreachableForCatchUp changes a target's outcome from NotStarted to Unreachable, so that the machine can run the

@@ -6,6 +6,7 @@ import (
 
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/internal/plain"
+	"github.com/syscollective/saltpeter/internal/sets"
 )
 
 // A launch is a request to start a wrapper on each machine of a batch, and a publisher is the goroutine that sends it.
@@ -28,10 +29,7 @@ func (t *silenceTracker) recordPublishAttempt(
 	triedAll := publishedPart == nil || len(publishedPart.Targets) >= len(batch.targets)
 	var tried map[uint32]bool
 	if !triedAll {
-		tried = make(map[uint32]bool, len(publishedPart.Targets))
-		for _, index := range publishedPart.Targets {
-			tried[index] = true
-		}
+		tried = sets.Of(publishedPart.Targets)
 	}
 
 	t.mu.Lock()

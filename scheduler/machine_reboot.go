@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/sets"
 	"github.com/syscollective/saltpeter/internal/sleep"
 )
 
@@ -248,7 +249,7 @@ func (r *rebootDetector) probeBootIDs(ctx context.Context, view View, targets []
 	}
 
 	// Send them the original launch again. This starts a new wrapper, which reports the boot ID when it connects.
-	for _, launch := range rebuildLaunches(view, targets, toSet(answered)) {
+	for _, launch := range rebuildLaunches(view, targets, sets.Of(answered)) {
 		run, _ := view.Run(launch.Run)
 		job, ok := view.Definition(run.Digest)
 		if !ok || ctx.Err() != nil {

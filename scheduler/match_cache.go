@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/sets"
 )
 
 // The prefetcher caches which machines each target expression matches, so that a run doesn't have to wait for the
@@ -197,7 +198,7 @@ func (p *targetPrefetcher) refreshMatchConfirmations(
 	entry.confirmingSince = time.Time{}
 	entry.confirmFailed = err != nil
 	if err == nil {
-		entry.confirmed = toSet(confirmed)
+		entry.confirmed = sets.Of(confirmed)
 		entry.confirmedAt = start
 	}
 }

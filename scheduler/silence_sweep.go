@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/sets"
 )
 
 // The sweep is the leader's periodic check for silent targets: machines in a run whose wrapper sends no sign of life.
@@ -84,7 +85,7 @@ func (l *leaderTermState) watchReconnectedTargets(
 func (l *leaderTermState) pingMachines(ctx context.Context, machines []string) {
 	settings := l.state.View().Settings()
 	launcher := l.launcherFor(settings)
-	tracker := &pingResponseTracker{leader: l, pending: toSet(machines), responders: make(chan string, len(machines))}
+	tracker := &pingResponseTracker{leader: l, pending: sets.Of(machines), responders: make(chan string, len(machines))}
 
 	// A machine may respond although its wrapper never started. While the ping runs, fetch the launch errors of such
 	// machines. The goroutine ends when tracker.responders is closed.
@@ -120,12 +121,4 @@ func (l *leaderTermState) pingMachines(ctx context.Context, machines []string) {
 		result = pingInconclusive
 	}
 	l.silence.recordPing(unresponsive, result, clockEnd)
-}
-
-func toSet(names []string) map[string]bool {
-	set := make(map[string]bool, len(names))
-	for _, name := range names {
-		set[name] = true
-	}
-	return set
 }

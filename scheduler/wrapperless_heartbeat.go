@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/sets"
 	"github.com/syscollective/saltpeter/internal/sleep"
 )
 
@@ -63,7 +64,7 @@ func (w *wrapperlessLaunch) queryMachinesStillRunning(
 // recordMachinesAlive records a sign of life for the launch's targets on the given machines.
 func (w *wrapperlessLaunch) recordMachinesAlive(machines []string) {
 	now := w.leader.clock.now()
-	alive := toSet(machines)
+	alive := sets.Of(machines)
 	for i, machine := range w.launch.Machines { // Targets[i] is the index of Machines[i] in the run
 		if alive[machine] {
 			w.leader.silence.recordContact(saltpeter.TargetRef{Run: w.launch.Run, Target: w.launch.Targets[i]}, now)
@@ -76,7 +77,7 @@ func (w *wrapperlessLaunch) recordMachinesAlive(machines []string) {
 func (w *wrapperlessLaunch) reportsForNewlyStarted(
 	unfinished []saltpeter.Target, running []string,
 ) (reports []saltpeter.Report) {
-	isRunning := toSet(running)
+	isRunning := sets.Of(running)
 	for _, t := range unfinished {
 		if isRunning[t.Machine] && t.State == saltpeter.Granted {
 			reports = append(reports, w.newReport(t.Ref.Target, w.newStartedUpdate(t.Machine)))

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/sets"
 )
 
 // A job with "use_wrapper: false" has Salt run its command directly. No wrapper connects to the cluster, so the leader
@@ -140,7 +141,7 @@ func (r *runController) trackWrapperlessLaunch(
 		publishDelays: make(map[string]time.Duration),
 	}
 	if tracked.proposedByThisLeader() {
-		tracked.unpublished = toSet(launch.Machines)
+		tracked.unpublished = sets.Of(launch.Machines)
 	}
 
 	r.lastWrapperless = launch.ID // keeps adoptWrapperlessLaunch from tracking it again

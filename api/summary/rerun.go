@@ -10,6 +10,7 @@ import (
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/internal/plain"
+	"github.com/syscollective/saltpeter/internal/sets"
 	"github.com/syscollective/saltpeter/internal/units"
 )
 
@@ -155,10 +156,7 @@ const maxNewerRuns = 10
 // findNewerResults returns the newest result that the job's command has had since the run failed, on each of the given
 // machines that has one.
 func findNewerResults(v View, failed *saltpeter.Run, machines []string) map[string]*latestMachineResult {
-	pending := make(map[string]bool, len(machines))
-	for _, machine := range machines {
-		pending[machine] = true
-	}
+	pending := sets.Of(machines)
 
 	latest := map[string]*latestMachineResult{}
 	runsRead := 0

@@ -10,6 +10,7 @@ import (
 	"github.com/syscollective/saltpeter/cluster"
 	"github.com/syscollective/saltpeter/fsm"
 	"github.com/syscollective/saltpeter/internal/outlog"
+	"github.com/syscollective/saltpeter/internal/sets"
 	"github.com/syscollective/saltpeter/internal/units"
 )
 
@@ -168,10 +169,7 @@ func (s SegmentReplicator) askForMissingSegments(
 
 // intersectSegments returns the segments that are in both x and y, in the order of x.
 func intersectSegments(x, y []fsm.LostSegment) (out []fsm.LostSegment) {
-	inY := make(map[fsm.LostSegment]bool, len(y))
-	for _, segment := range y {
-		inY[segment] = true
-	}
+	inY := sets.Of(y)
 	for _, segment := range x {
 		if inY[segment] {
 			out = append(out, segment)

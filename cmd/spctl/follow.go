@@ -14,6 +14,7 @@ import (
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/client"
+	"github.com/syscollective/saltpeter/internal/sets"
 	"github.com/syscollective/saltpeter/internal/sleep"
 )
 
@@ -73,10 +74,7 @@ func newRunFollower(c *cli, cl *client.Client, runID string, machines []string) 
 		endedSlots:    make(chan struct{}, maxEndedStreams),
 	}
 	if len(machines) > 0 {
-		f.selected = map[string]bool{}
-		for _, m := range machines {
-			f.selected[m] = true
-		}
+		f.selected = sets.Of(machines)
 	}
 	return f
 }

@@ -20,6 +20,7 @@ import (
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/internal/fileutil"
 	"github.com/syscollective/saltpeter/internal/match"
+	"github.com/syscollective/saltpeter/internal/sets"
 )
 
 // Options configures a Launcher. All fields are required unless their comment states otherwise.
@@ -51,11 +52,7 @@ func New(options Options) *Launcher {
 	return &Launcher{
 		options: options,
 		simulatedMachines: sync.OnceValue(func() map[string]bool {
-			simulated := map[string]bool{}
-			for _, m := range options.Machines() {
-				simulated[m] = true
-			}
-			return simulated
+			return sets.Of(options.Machines())
 		}),
 		machinesDigest: sync.OnceValue(func() string {
 			names := slices.Sorted(slices.Values(options.Machines()))
