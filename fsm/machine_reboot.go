@@ -94,7 +94,7 @@ func (a *applier) endRebootedTarget(r *run, i uint32, text string) {
 // reconsiderRetry decides again whether to retry the failed run r. A retry may have become safe, because a command that
 // might have been running is now known to have ended.
 func (a *applier) reconsiderRetry(r *run) {
-	// Forget why the run was not retried. Modify a copy, because views share r.Attempt.
+	// Forget why the run was not retried.
 	if r.Attempt != nil {
 		r.mutableAttempt().Dropped = ""
 	}
