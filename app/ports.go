@@ -5,6 +5,8 @@ import (
 	"crypto/ed25519"
 	"fmt"
 	"net"
+	"slices"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
@@ -15,6 +17,7 @@ import (
 	"github.com/syscollective/saltpeter/app/ingest"
 	"github.com/syscollective/saltpeter/app/salt"
 	"github.com/syscollective/saltpeter/config"
+	"github.com/syscollective/saltpeter/fsm"
 	"github.com/syscollective/saltpeter/internal/buildinfo"
 	"github.com/syscollective/saltpeter/launcher/local"
 	"github.com/syscollective/saltpeter/pythonapi"
@@ -162,6 +165,11 @@ func (a *App) openGateway() error {
 		Waiters:    a.localStandbys,
 		Log:        a.log,
 		Registerer: a.registry,
+		IsNodeUpSince: func(url string, since time.Time) bool {
+			return slices.ContainsFunc(a.state.View().Nodes(), func(n fsm.NodeRecord) bool {
+				return n.Gateway == url && a.node.IsVoterUpSince(n.ID, since)
+			})
+		},
 	}
 	if a.opts.Seams.Gateway != nil {
 		a.opts.Seams.Gateway(&cfg)

@@ -15,6 +15,9 @@ import (
 // minSkips is how many wrappers must have skipped a gateway. Lost packets could explain fewer.
 const minSkips = 3
 
+// outageNoticeTime is how long it takes to know whether another node was up. Nodes connect every 10 to 12 seconds.
+const outageNoticeTime = 15 * time.Second
+
 // Reach returns how long ago a client last began a TLS handshake. For each gateway that wrappers have skipped, it
 // also returns the age of the oldest of their last few reports, by URL.
 func (g *Gateway) Reach() (idle time.Duration, skipped map[string]time.Duration) {
@@ -33,14 +36,21 @@ func (g *Gateway) recordConnection() {
 	g.connectedAt = time.Now()
 }
 
-// recordSkipped notes the URLs that an authenticated wrapper has skipped. It ignores those of no member.
+// recordSkipped notes the URLs that an authenticated wrapper has skipped. It ignores those of no member, and those of
+// nodes that were down or cut off. Such a report says nothing about the node's port, and would outlast the outage.
 func (g *Gateway) recordSkipped(urls []string) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
+	now := time.Now()
 	for url := range strings.SplitSeq(*g.urls.Load(), ",") {
-		if slices.Contains(urls, url+wire.Path) {
-			times := g.skips[url]
-			g.skips[url] = [minSkips]time.Time(append(times[1:], time.Now()))
+		if g.cfg.IsNodeUpSince == nil || !slices.Contains(urls, url+wire.Path) {
+			continue
 		}
+		time.AfterFunc(outageNoticeTime, func() {
+			if g.cfg.IsNodeUpSince(url, now) {
+				g.mu.Lock()
+				defer g.mu.Unlock()
+				times := g.skips[url]
+				g.skips[url] = [minSkips]time.Time(append(times[1:], now))
+			}
+		})
 	}
 }

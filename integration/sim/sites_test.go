@@ -95,15 +95,7 @@ func TestTwoNodesAreEnough(t *testing.T) {
 }
 
 func TestNodeThatMachinesCannotReachIsNoReserve(t *testing.T) {
-	keyring, keyFile := newClusterKey(t)
-	dir := memoryTempDir(t)
-	synctest.Test(t, func(t *testing.T) {
-		s := &sites{world: newWorld(t, newSitesPlan(1, siteFault{needsNewWrappers: true}), keyring, keyFile, dir)}
-		s.faultPeriods.begin()
-		s.startNodes()
-		defer s.shutdown()
-		s.sleep(10 * time.Second)
-
+	withNewWrappers(t, func(t *testing.T, s *sites) {
 		s.blockMachines(s.nodes[0], s.nodes[1])
 		if s.canLoseNode() {
 			t.Error("machines reach only one node, but the cluster says that it can lose one")
@@ -114,6 +106,50 @@ func TestNodeThatMachinesCannotReachIsNoReserve(t *testing.T) {
 		if !s.canLoseNode() {
 			t.Error("after the repair, the cluster says that it can't lose a node")
 		}
+	})
+}
+
+// No wrapper connects after the outage, so only earlier reports can decide.
+func TestOutageChangesNoVerdictOnWrapperPort(t *testing.T) {
+	for name, isBlocked := range map[string]bool{"open port": false, "blocked port": true} {
+		t.Run(name, func(t *testing.T) {
+			withNewWrappers(t, func(t *testing.T, s *sites) {
+				cutOff := s.nodes[0]
+				for _, m := range s.machines {
+					s.net.CutBoth(m.name, cutOff.name)
+				}
+				if isBlocked {
+					s.sleep(5 * time.Minute)
+				}
+
+				for _, n := range s.nodes[1:] {
+					s.net.CutBoth(n.name, cutOff.name)
+				}
+				s.sleep(5 * time.Minute)
+				s.pauseTicks(s.nodes[1])
+				s.net.HealAll()
+				s.sleep(reportTime)
+
+				if canLose := s.canLoseNode(); canLose == isBlocked {
+					t.Errorf("the cluster can lose a node: %t, want %t", canLose, !isBlocked)
+				}
+			})
+		})
+	}
+}
+
+// withNewWrappers runs test on three nodes that start a new wrapper for each run.
+func withNewWrappers(t *testing.T, test func(*testing.T, *sites)) {
+	t.Helper()
+	keyring, keyFile := newClusterKey(t)
+	dir := memoryTempDir(t)
+	synctest.Test(t, func(t *testing.T) {
+		s := &sites{world: newWorld(t, newSitesPlan(1, siteFault{needsNewWrappers: true}), keyring, keyFile, dir)}
+		s.faultPeriods.begin()
+		s.startNodes()
+		defer s.shutdown()
+		s.sleep(10 * time.Second)
+		test(t, s)
 	})
 }
 
@@ -225,6 +261,18 @@ func (s *sites) flapLink(n, other *node) {
 			s.sleep(up)
 		}
 	}()
+}
+
+// pauseTicks pauses the job "tick" through the node n, and lets its last wrappers finish.
+func (s *sites) pauseTicks(n *node) {
+	err := s.operator.withClient(n, requestTimeout, func(ctx context.Context, c *client.Client) error {
+		_, err := c.Pause(ctx, "tick", client.Span{})
+		return err
+	})
+	if err != nil {
+		s.t.Errorf("pause tick: %v", err)
+	}
+	s.sleep(3 * time.Second)
 }
 
 func (s *sites) runNoisyJob() {
