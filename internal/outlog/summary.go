@@ -129,13 +129,13 @@ func (b *segmentSummaryBuilder) add(r *record, off int64) {
 	switch r.Kind {
 	case kindDropKey:
 		delete(b.lastByKey, r.key)
-		b.items = append(b.items, segmentSummaryItem{kind: r.Kind, key: r.key, off: off})
 	case kindDropRun:
 		b.runDropAt[r.key.Run] = int32(len(b.items))
-		b.items = append(b.items, segmentSummaryItem{kind: r.Kind, key: r.key, off: off})
 	default:
 		b.addData(r, off)
+		return
 	}
+	b.items = append(b.items, segmentSummaryItem{kind: r.Kind, key: r.key, off: off})
 }
 
 func (b *segmentSummaryBuilder) addData(r *record, off int64) {
