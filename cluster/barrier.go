@@ -73,10 +73,6 @@ type sharedBarrierRequest struct {
 	err   error
 }
 
-func newBarrierBatcher(request func(ctx context.Context) (uint64, error), closed <-chan struct{}) *barrierBatcher {
-	return &barrierBatcher{request: request, wake: make(chan struct{}, 1), closed: closed}
-}
-
 // wait returns the log index of a barrier that the leader committed after this call began. Concurrent callers may share
 // that barrier.
 func (b *barrierBatcher) wait(ctx context.Context) (uint64, error) {

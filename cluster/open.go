@@ -70,7 +70,7 @@ func (n *Node) open() error {
 	}
 	n.fsmAdapter = newFSMAdapter(n.cfg.FSM, n.stopWithError)
 	n.proposer = newProposer(n)
-	n.barriers = newBarrierBatcher(n.requestBarrier, n.closing)
+	n.barriers = &barrierBatcher{request: n.requestBarrier, wake: make(chan struct{}, 1), closed: n.closing}
 
 	raftLog := newRaftLogger(n.log)
 	snapshots, err := n.openStores(raftLog)

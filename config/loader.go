@@ -216,7 +216,7 @@ func (r *Result) recordSettingPositions(configSection *yamlValue) {
 // valid or not.
 func (l *loader) readJobsInto(out *Result, settings *settingsWithJobDefaults, cache *parseCache) []*saltpeter.Job {
 	const percentAlreadyDone = 50 // parsing the files was the first half of the load
-	schedules := newScheduleCompiler()
+	schedules := &scheduleCompiler{cache: map[scheduleInput]scheduleCompileResult{}}
 	schedules.calendars = settings.calendars
 
 	var allJobs []*saltpeter.Job

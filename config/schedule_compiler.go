@@ -21,10 +21,6 @@ type scheduleCompileResult struct {
 	err      error
 }
 
-func newScheduleCompiler() *scheduleCompiler {
-	return &scheduleCompiler{cache: make(map[scheduleInput]scheduleCompileResult)}
-}
-
 // compile compiles a schedule, or returns the cached result. The loc argument must match the time zone name in the
 // input.
 func (c *scheduleCompiler) compile(input scheduleInput, loc *time.Location) scheduleCompileResult {

@@ -11,6 +11,8 @@ import (
 	"sync"
 	"time"
 
+	"golang.org/x/time/rate"
+
 	"github.com/syscollective/saltpeter/internal/sleep"
 )
 
@@ -92,7 +94,7 @@ func NewBridge(opts BridgeOptions) *Bridge {
 	return &Bridge{
 		opts:    opts,
 		returns: newReturnCache(),
-		saltLog: newLogForwarder(opts.Logger),
+		saltLog: &logForwarder{logger: opts.Logger, limiter: rate.NewLimiter(logLinesPerSecond, logBurst)},
 		changed: make(chan struct{}),
 	}
 }

@@ -28,10 +28,6 @@ type logForwarder struct {
 	dropped int        // lines dropped since the last one that was logged
 }
 
-func newLogForwarder(logger *slog.Logger) *logForwarder {
-	return &logForwarder{logger: logger, limiter: rate.NewLimiter(logLinesPerSecond, logBurst)}
-}
-
 // forwardLines logs each line from r until reading fails. It truncates long lines.
 func (f *logForwarder) forwardLines(r io.Reader, master string) {
 	lines := bufio.NewReaderSize(r, maxLogLineBytes)

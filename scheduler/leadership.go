@@ -41,7 +41,7 @@ func newLeaderTermState(s *Scheduler, term uint64) *leaderTermState {
 		clock:   newActiveTimeClock(),
 		silence: newSilenceTracker(),
 	}
-	l.controllers = newRunControllerPool(l)
+	l.controllers = &runControllerPool{leader: l, pending: newInbox[uint64](), controllers: map[uint64]*runController{}}
 	l.prefetcher = newTargetPrefetcher(l)
 	l.newStandbys = newInbox[string]()
 	l.localResolves = make(chan struct{}, maxLocalResolves)

@@ -18,10 +18,6 @@ type runControllerPool struct {
 	controllers map[uint64]*runController
 }
 
-func newRunControllerPool(l *leaderTermState) *runControllerPool {
-	return &runControllerPool{leader: l, pending: newInbox[uint64](), controllers: make(map[uint64]*runController)}
-}
-
 // superviseControllers starts a controller for each run that needs one, until ctx is done. It then waits for the
 // controllers to exit.
 func (p *runControllerPool) superviseControllers(ctx context.Context) {

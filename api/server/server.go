@@ -195,7 +195,9 @@ func (s *Server) Serve(ctx context.Context, ln net.Listener, origin Origin) erro
 
 	if s.certs != nil && origin == OriginNetwork {
 		srv.TLSConfig = s.certs.tlsConfig()
-		sniffer := newTLSSniffingListener(ln, srv.TLSConfig)
+		sniffer := &tlsSniffingListener{
+			Listener: ln, config: srv.TLSConfig, ready: make(chan net.Conn), closed: make(chan struct{}),
+		}
 		ln = sniffer
 		snifferDone := make(chan struct{})
 		go func() {

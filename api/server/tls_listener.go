@@ -29,10 +29,6 @@ type tlsSniffingListener struct {
 	sniffers  sync.WaitGroup // running sniffProtocol goroutines
 }
 
-func newTLSSniffingListener(ln net.Listener, config *tls.Config) *tlsSniffingListener {
-	return &tlsSniffingListener{Listener: ln, config: config, ready: make(chan net.Conn), closed: make(chan struct{})}
-}
-
 // run accepts connections until the listener is closed, then waits for all sniffProtocol goroutines to finish.
 func (l *tlsSniffingListener) run(log *slog.Logger) {
 	for {

@@ -30,10 +30,6 @@ type memberlistDelegate struct {
 	seen map[string]Peer // by node ID
 }
 
-func newMemberlistDelegate(cfg *Config) *memberlistDelegate {
-	return &memberlistDelegate{cfg: cfg, seen: map[string]Peer{}}
-}
-
 // NodeMeta returns the encoded metadata that this node publishes about itself.
 func (d *memberlistDelegate) NodeMeta(int) []byte { return d.cfg.About().encode() }
 

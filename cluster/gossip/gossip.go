@@ -117,7 +117,7 @@ func Open(cfg Config) (*Gossip, error) {
 		return nil, errors.New("open gossip port: no key")
 	}
 
-	g.delegate = newMemberlistDelegate(&g.cfg)
+	g.delegate = &memberlistDelegate{cfg: &g.cfg, seen: map[string]Peer{}}
 	logger := log.New(logWriter{g.log}, "", 0)
 	trans, err := newConnLimitingTransport(host, g.port, logger, g.delegate.setProbeRefused)
 	if err != nil {

@@ -30,10 +30,6 @@ type fileHandle struct {
 	idleElem *list.Element // element in fileCache.idle, or nil if the file is not idle
 }
 
-func newFileCache(fs FS, dir string, maxIdle int) *fileCache {
-	return &fileCache{fs: fs, dir: dir, maxIdle: maxIdle, open: make(map[string]*fileHandle), idle: list.New()}
-}
-
 // acquire returns an open file, which the caller must pass to c.release when it is done. If create is true, the file is
 // created, or truncated if it exists.
 func (c *fileCache) acquire(name string, create bool) (*fileHandle, error) {

@@ -1,6 +1,7 @@
 package outlog
 
 import (
+	"container/list"
 	"fmt"
 	"slices"
 	"strings"
@@ -17,7 +18,8 @@ import (
 // node: then Open succeeds, and Store.Missing reports the segment.
 func Open(fs FS, dir string, opts Options, m *Manifest) (*Store, error) {
 	opts = opts.withDefaults()
-	s := &Store{fs: fs, dir: dir, opts: opts, files: newFileCache(fs, dir, opts.MaxOpenFiles)}
+	files := &fileCache{fs: fs, dir: dir, maxIdle: opts.MaxOpenFiles, open: map[string]*fileHandle{}, idle: list.New()}
+	s := &Store{fs: fs, dir: dir, opts: opts, files: files}
 	if err := fs.MkdirAll(dir); err != nil {
 		return nil, fmt.Errorf("make output directory: %w", err)
 	}
