@@ -125,8 +125,8 @@ func (s *Session) challengeValidator() func(*wire.Message) error {
 		if err := validateChallenge(challenge, cluster); err != nil {
 			return err
 		}
-		if isReplacement {
-			return requireLeaderContact(challenge)
+		if isReplacement && !reportsLeaderContact(challenge) {
+			return errNoLeaderContact
 		}
 		return nil
 	}
@@ -148,7 +148,7 @@ func (s *Session) onDialResult(ctx context.Context, result dialResult) {
 		challenge: result.challenge,
 		outgoing:  make(chan outboundMessage),
 		openedAt:  s.now,
-		leaderAge: timeSinceLeaderContact(result.challenge),
+		hasLeader: reportsLeaderContact(result.challenge),
 	}
 	if s.current == nil {
 		s.current = l
@@ -203,9 +203,7 @@ func (s *Session) dropLink(l *gatewayLink, reason string) {
 		return
 	}
 	s.log.Info("dropping the connection", "url", l.url, "why", reason)
-	if l.cancel != nil {
-		l.cancel()
-	}
+	l.cancel()
 	l.Close()
 
 	if l.accepted && s.now.Sub(l.openedAt) > minStableConnAge {

@@ -26,6 +26,7 @@ const longOutageAttempts = 1000
 var (
 	errNoUsableGateway  = errors.New("no gateway sent a usable challenge")
 	errNoStandbySupport = errors.New("gateway does not support standby wrappers")
+	errNoLeaderContact  = errors.New("gateway has no contact with the leader")
 )
 
 // gatewayConn is a newly opened connection to a gateway, together with the gateway's first message (the challenge).
@@ -142,15 +143,6 @@ func dialBackoff(attempt int) time.Duration {
 		ceiling = 30 * time.Second
 	}
 	return ceiling/2 + rand.N(ceiling/2)
-}
-
-// requireLeaderContact returns an error unless the node that sent msg has had recent contact with the leader.
-func requireLeaderContact(msg *wire.Message) error {
-	age := timeSinceLeaderContact(msg) // negative if there was no contact
-	if age < 0 || age > unhealthyAfter {
-		return fmt.Errorf("gateway is no better than the current one: last contact with the leader %v ago", age)
-	}
-	return nil
 }
 
 func shuffledURLs(urls []string) []string {

@@ -10,7 +10,7 @@ import (
 )
 
 // gatewayLink is a session's state for one connection to a cluster node's gateway. It holds the messages that are
-// waiting to be sent, and what the node has reported, such as its last contact with the leader.
+// waiting to be sent, and what the node has reported, such as its contact with the leader.
 type gatewayLink struct {
 	Link
 	url       string
@@ -26,8 +26,8 @@ type gatewayLink struct {
 	helloRetryAt   time.Time // when to send hello again; zero if no retry is scheduled
 	accepted       bool      // the node has accepted this wrapper
 	openedAt       time.Time
-	leaderAge      time.Duration // time since the node's last contact with the leader; negative if never
-	awaitingSince  time.Time     // when the wait for a response began; zero if none is pending
+	hasLeader      bool      // the node's last report showed recent contact with the leader
+	awaitingSince  time.Time // when the wait for a response began; zero if none is pending
 	lastHeartbeat  time.Time
 	heartbeatCount uint64
 
@@ -125,8 +125,7 @@ func (l *gatewayLink) enqueueRequest(msg *wire.Message, now time.Time) {
 
 // unhealthy reports whether the node has stopped responding or has lost contact with the leader.
 func (l *gatewayLink) unhealthy(now time.Time) bool {
-	lostLeader := l.leaderAge < 0 || l.leaderAge > unhealthyAfter
-	return lostLeader || l.unresponsive(now)
+	return !l.hasLeader || l.unresponsive(now)
 }
 
 // unresponsive reports whether the wrapper has been waiting for a response for longer than unhealthyAfter.
@@ -168,14 +167,8 @@ func (l *gatewayLink) attachRun(attached *runConnectionState) {
 	l.runs = append(l.runs, attached)
 }
 
-// noLeaderContact stands in for the time since a node's last contact with the leader, if the node never had contact.
-const noLeaderContact time.Duration = -1
-
-// timeSinceLeaderContact returns how long ago the sender of msg last heard from the leader. It returns noLeaderContact
-// if the sender reports no contact.
-func timeSinceLeaderContact(msg *wire.Message) time.Duration {
-	if msg.LeaderAge == nil || *msg.LeaderAge < 0 {
-		return noLeaderContact
-	}
-	return time.Duration(*msg.LeaderAge) * time.Millisecond
+// reportsLeaderContact reports whether the sender of msg has had recent contact with the leader. A negative age means
+// that it has none.
+func reportsLeaderContact(msg *wire.Message) bool {
+	return msg.LeaderAge != nil && *msg.LeaderAge >= 0 && *msg.LeaderAge <= unhealthyAfter.Milliseconds()
 }

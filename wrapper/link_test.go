@@ -178,7 +178,8 @@ func TestDialFirstUsable(t *testing.T) {
 			}
 		}()
 		anyChallenge := func(msg *wire.Message) error { return validateChallenge(msg, testCluster) }
-		withLeader := func(msg *wire.Message) error { return requireLeaderContact(msg) }
+		connected := &Session{opts: &Options{Cluster: testCluster}, current: &gatewayLink{}}
+		withLeader := connected.challengeValidator()
 		tests := []struct {
 			urls     string
 			validate func(*wire.Message) error

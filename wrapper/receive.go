@@ -36,7 +36,7 @@ func (s *Session) onInboundMessage(in inboundMessage) {
 	msg := in.msg
 	switch msg.Type {
 	case wire.TypeBeat:
-		l.leaderAge = timeSinceLeaderContact(msg)
+		l.hasLeader = reportsLeaderContact(msg)
 		if msg.URLs != "" {
 			s.updateGatewayURLs(msg.URLs)
 		}
