@@ -52,7 +52,10 @@ func parseDateSpan(text string) (dateSpan, error) {
 	annualTo, toIsAnnual := parseAnnualDay(toText)
 	switch {
 	case fromIsAnnual && toIsAnnual:
-		return newYearlySpan(annualFrom, annualTo), nil
+		// A span such as "24 dec..2 jan" ends in the next year.
+		return dateSpan{
+			yearly: true, first: annualFrom, last: annualTo, wraps: isAlwaysEarlier(annualTo, annualFrom),
+		}, nil
 	case fromErr == nil && toIsAnnual, toErr == nil && fromIsAnnual:
 		return dateSpan{}, fmt.Errorf("%q has a year at one end only", truncateText(text))
 	case fromErr != nil:

@@ -10,12 +10,6 @@ import "fmt"
 // 1901 and 2099.
 const weekdayCycleYears = 28
 
-// newYearlySpan returns a span of days that recurs every year. If lastDay always comes before firstDay, as in
-// "24 dec..2 jan", the span ends in the next year.
-func newYearlySpan(firstDay, lastDay annualDay) dateSpan {
-	return dateSpan{yearly: true, first: firstDay, last: lastDay, wraps: isAlwaysEarlier(lastDay, firstDay)}
-}
-
 // isAlwaysEarlier reports whether a comes before b in every year.
 func isAlwaysEarlier(a, b annualDay) bool {
 	if a == b {
