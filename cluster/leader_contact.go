@@ -28,6 +28,18 @@ func (n *Node) LeaderContact() (age time.Duration, known bool) {
 	return age, known
 }
 
+// SteadyLeaderContact is like LeaderContact, but reports no contact while the link to the leader counts as faulty. A
+// link that works only for moments lets heartbeats through, although requests may never complete.
+func (n *Node) SteadyLeaderContact() (age time.Duration, known bool) {
+	n.probes.mu.Lock()
+	leaderID := n.probes.lastLeader
+	n.probes.mu.Unlock()
+
+	age, known = n.LeaderContact()
+	_, isUnreached := n.probes.status(leaderID)
+	return age, known && !isUnreached
+}
+
 // leaderContactTracker records when this node last had contact with a working leader.
 type leaderContactTracker struct {
 	mu   sync.Mutex // guards last

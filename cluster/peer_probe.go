@@ -44,6 +44,8 @@ type voterStatus struct {
 type peerProbes struct {
 	mu     sync.Mutex              // guards the fields below
 	voters map[string]*voterStatus // by ID
+	// lastLeader is the ID of the latest known leader. Raft forgets it whenever heartbeats pause.
+	lastLeader string
 	// awaitedIndex was the leader's last index at awaitedAt. That is zero once this node has applied the entry.
 	awaitedIndex uint64
 	awaitedAt    time.Time
@@ -60,7 +62,9 @@ func (n *Node) probeVotersLoop(ctx context.Context) {
 		leaderChanged := n.leaderChange.changed()
 		voters := n.otherVoters()
 		slowestWrite := n.store.medianWriteTime()
+		leader, leaderErr := n.knownLeader()
 		p.mu.Lock()
+		p.lastLeader = cmp.Or(leader.ID, p.lastLeader)
 		for _, m := range voters {
 			status := cmp.Or(p.voters[m.ID], &voterStatus{connectedAt: time.Now()})
 			p.voters[m.ID] = status
@@ -75,7 +79,7 @@ func (n *Node) probeVotersLoop(ctx context.Context) {
 		n.adjustRaftConfig(slowestWrite)
 
 		interval := probeInterval
-		if _, err := n.knownLeader(); err == nil && n.isBehind() {
+		if leaderErr == nil && n.isBehind() {
 			interval = firstProbeInterval
 		}
 		select {

@@ -36,7 +36,7 @@ type Leader interface {
 }
 
 // LeaderContactFunc returns the time since this node last had contact with the leader. The second result is false if
-// the node never had contact.
+// the node never had contact, or its link to the leader is faulty. Wrappers then move to another node if they can.
 type LeaderContactFunc func() (age time.Duration, known bool)
 
 // TokenVerifier checks start tokens. A wrapper presents such a token to show that the cluster launched it.

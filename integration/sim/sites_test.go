@@ -138,6 +138,25 @@ func TestOutageChangesNoVerdictOnWrapperPort(t *testing.T) {
 	}
 }
 
+// The link is never down for the ten seconds after which wrappers leave a node, and never up long enough for a start.
+func TestWrappersLeaveNodeWithFlappingLink(t *testing.T) {
+	for _, down := range []time.Duration{7 * time.Second, 9200 * time.Millisecond, 9700 * time.Millisecond} {
+		t.Run(down.String(), func(t *testing.T) {
+			withNewWrappers(t, func(_ *testing.T, s *sites) {
+				leader := s.lastLeader.Load()
+				follower := s.nodes[(slices.Index(s.nodes, leader)+1)%len(s.nodes)]
+				s.setRoundTrip(100 * time.Millisecond)
+
+				s.flapLinkEvery(leader, follower, down, 200*time.Millisecond)
+				s.sleep(settleTime)
+
+				s.checkNextMinute("two nodes are sound")
+				s.reportResult()
+			})
+		})
+	}
+}
+
 // withNewWrappers runs test on three nodes that start a new wrapper for each run.
 func withNewWrappers(t *testing.T, test func(*testing.T, *sites)) {
 	t.Helper()
@@ -252,6 +271,10 @@ func (s *sites) blockMachines(n, other *node) {
 func (s *sites) flapLink(n, other *node) {
 	down, up := time.Second+s.randDuration(9*time.Second), 300*time.Millisecond+s.randDuration(4*time.Second)
 	s.isFlapping = true
+	s.flapLinkEvery(n, other, down, up)
+}
+
+func (s *sites) flapLinkEvery(n, other *node, down, up time.Duration) {
 	s.history.logf("the link is down for %s, and then up for %s", down, up)
 	go func() {
 		for s.ctx.Err() == nil {

@@ -141,8 +141,8 @@ type Message struct {
 	Challenge Base64Bytes `json:"challenge,omitempty"` // 32 random bytes
 	Waits     bool        `json:"waits,omitempty"`     // the gateway accepts standby wrappers
 
-	// LeaderAge is the number of milliseconds since the node last had contact with the leader, or -1 if it never had
-	// any. The gateway sets it in "challenge" and "beat" messages.
+	// LeaderAge is the number of milliseconds since the node last had contact with the leader. It is -1 if the node
+	// never had any, or if its link to the leader is faulty. The gateway sets it in "challenge" and "beat" messages.
 	LeaderAge *int64 `json:"leader_age_ms,omitempty"`
 
 	// These fields belong to a "hello" message. A "wait" message also uses those that describe the machine.
