@@ -158,7 +158,7 @@ func (a *App) openGateway() error {
 		Node:       a.opts.Node.Name,
 		TLS:        tls,
 		Leader:     ingest.LeaderClient{Peers: a.peers, Alive: a.resendPendingKills},
-		Contact:    a.node.SteadyLeaderContact,
+		Contact:    a.node.UsableLeaderContact,
 		Tokens:     a.launchKeys,
 		Identity:   a.newIdentityVerifier(),
 		KeyMark:    a.salt.Client.KeyFingerprint,

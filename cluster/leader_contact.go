@@ -28,9 +28,9 @@ func (n *Node) LeaderContact() (age time.Duration, known bool) {
 	return age, known
 }
 
-// SteadyLeaderContact is like LeaderContact, but reports no contact while the link to the leader counts as faulty. A
+// UsableLeaderContact is like LeaderContact, but reports no contact while the link to the leader counts as faulty. A
 // link that works only for moments lets heartbeats through, although requests may never complete.
-func (n *Node) SteadyLeaderContact() (age time.Duration, known bool) {
+func (n *Node) UsableLeaderContact() (age time.Duration, known bool) {
 	n.probes.mu.Lock()
 	leaderID := n.probes.lastLeader
 	n.probes.mu.Unlock()

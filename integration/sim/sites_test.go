@@ -157,6 +157,21 @@ func TestWrappersLeaveNodeWithFlappingLink(t *testing.T) {
 	}
 }
 
+// The follower tells wrappers that it has no leader, but its open connections still carry their requests.
+func TestWrappersUseNodeWithFaultyLinkIfTheyReachNoOther(t *testing.T) {
+	withNewWrappers(t, func(_ *testing.T, s *sites) {
+		i := slices.Index(s.nodes, s.lastLeader.Load())
+		leader, follower, third := s.nodes[i], s.nodes[(i+1)%3], s.nodes[(i+2)%3]
+		s.blockMachines(leader, third)
+
+		s.net.RefuseDials(follower.name, leader.name)
+		s.sleep(settleTime)
+
+		s.checkNextMinute("the follower is still connected to the leader")
+		s.reportResult()
+	})
+}
+
 // withNewWrappers runs test on three nodes that start a new wrapper for each run.
 func withNewWrappers(t *testing.T, test func(*testing.T, *sites)) {
 	t.Helper()
