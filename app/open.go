@@ -400,6 +400,8 @@ func (a *App) createAPIComponents() {
 		Log:       a.log,
 		Leader:    func() (id string, self bool) { return a.node.LeaderID(), a.leaderTerm.Load() != 0 },
 		Nodes:     a.inspectAfterCheckpoint,
+
+		RecordReach: a.newReachRecorder().Record,
 	}
 
 	a.backups = &backup.Backups{

@@ -5,8 +5,6 @@ import (
 	"crypto/ed25519"
 	"fmt"
 	"net"
-	"slices"
-	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
@@ -14,7 +12,9 @@ import (
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/server"
+	"github.com/syscollective/saltpeter/app/commit"
 	"github.com/syscollective/saltpeter/app/ingest"
+	"github.com/syscollective/saltpeter/app/internal/reach"
 	"github.com/syscollective/saltpeter/app/salt"
 	"github.com/syscollective/saltpeter/config"
 	"github.com/syscollective/saltpeter/fsm"
@@ -147,6 +147,19 @@ func apiTLSFiles(settings *saltpeter.Settings) *api.TLSFiles {
 	return &api.TLSFiles{Cert: settings.APITLSCert, Key: settings.APITLSKey}
 }
 
+func (a *App) newReachRecorder() *reach.Recorder {
+	return &reach.Recorder{
+		State:         a.state,
+		URLs:          a.gateways.All,
+		HasSteadyLink: a.node.HasSteadyLink,
+		Propose: func(ctx context.Context, cmd fsm.Command) {
+			if _, err := commit.ProposeViaLeader[fsm.Done](ctx, a.peers, saltpeter.Actor{}, cmd); err != nil {
+				a.log.Warn("record which nodes a machine reaches", "err", err)
+			}
+		},
+	}
+}
+
 // openGateway creates the gateway, which is the server that the wrappers on the machines connect to.
 func (a *App) openGateway() error {
 	tls, err := a.keyring.GatewayServerTLS()
@@ -165,11 +178,7 @@ func (a *App) openGateway() error {
 		Waiters:    a.localStandbys,
 		Log:        a.log,
 		Registerer: a.registry,
-		IsNodeUpSince: func(url string, since time.Time) bool {
-			return slices.ContainsFunc(a.state.View().Nodes(), func(n fsm.NodeRecord) bool {
-				return n.Gateway == url && a.node.IsVoterUpSince(n.ID, since)
-			})
-		},
+		Reach:      a.newReachRecorder(),
 	}
 	if a.opts.Seams.Gateway != nil {
 		a.opts.Seams.Gateway(&cfg)

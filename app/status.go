@@ -155,7 +155,6 @@ func (a *App) healthReport(struct{}) (health.HostReport, error) {
 	}
 	if a.gateway != nil {
 		report.Wrappers = a.gateway.Stats().Sessions
-		report.GatewayIdle, report.Skipped = a.gateway.Reach()
 	}
 
 	report.Leads = a.leaderStats()

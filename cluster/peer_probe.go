@@ -166,13 +166,12 @@ func (n *Node) isBehind() bool {
 	return time.Since(p.currentAt) > maxStaleness
 }
 
-// IsVoterUpSince reports whether another voter has accepted a connection after the given time, and its link has not
-// stalled since shortly before that time.
-func (n *Node) IsVoterUpSince(id string, since time.Time) bool {
+// HasSteadyLink returns false if another voter fails to answer this node's probes, or has recently stalled.
+func (n *Node) HasSteadyLink(id string) bool {
 	n.probes.mu.Lock()
 	defer n.probes.mu.Unlock()
 	status := n.probes.voters[id]
-	return status != nil && status.connectedAt.After(since) && since.Sub(status.stalls[1]) > minStall
+	return status == nil || (status.failingSince.IsZero() && time.Since(status.stalls[1]) > flapWindow)
 }
 
 // status returns for how long a voter has not answered this node's probes, and whether it counts as out of reach.

@@ -316,6 +316,7 @@ func (s *state) carryOverClusterData(old *state) {
 	s.raiseHighestCommandCode(old.HighestCode)
 	s.AlertEvents = old.AlertEvents
 	s.ClusterAlerts = old.ClusterAlerts
+	s.UnreachedGateways = old.UnreachedGateways
 	s.Reminders = old.Reminders
 	s.DiskLimit = old.DiskLimit
 }

@@ -70,6 +70,8 @@ const (
 	CodeRules6             Code = 46
 	CodeReportProblems     Code = 47
 	CodeCheckpoint         Code = 48
+
+	CodeSetUnreachedGateways Code = 49
 )
 
 // Envelope holds the metadata that accompanies every command.
@@ -156,6 +158,8 @@ var commandFactories = [...]func() Command{
 	CodeRules6:             func() Command { return new(Rules6) },
 	CodeReportProblems:     func() Command { return new(ReportProblems) },
 	CodeCheckpoint:         func() Command { return new(Checkpoint) },
+
+	CodeSetUnreachedGateways: func() Command { return new(SetUnreachedGateways) },
 }
 
 // NewestCode is the highest command code that is defined.

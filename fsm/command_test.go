@@ -141,6 +141,7 @@ func goldenCommands() []Command {
 			Remind: []string{"ops"},
 		},
 		&Checkpoint{},
+		&SetUnreachedGateways{Machine: "m1", URLs: []string{"wss://b:8889", "wss://c:8889"}},
 	}
 }
 
@@ -217,7 +218,7 @@ func TestCommandRoundTrip(t *testing.T) {
 func TestLeadersDecisionsNeedTheirOwnTerm(t *testing.T) {
 	validInAnyTerm := strings.Fields(`BeginEpoch CancelPlannedStart Checkpoint CompactOutput InitCluster Kill LiftWindow
 		MarkKnown PutDefinitions PutToken RefuseLock Report Restore RestorePart Retain RevokeToken Rules1 Rules2 Rules3
-		Rules4 Rules5 Rules6 RunCommand SetNode SetWindow SetWindows StartRun StartTarget`)
+		Rules4 Rules5 Rules6 RunCommand SetNode SetUnreachedGateways SetWindow SetWindows StartRun StartTarget`)
 	a := &applier{env: &Envelope{Term: 1}, term: 2}
 
 	for _, c := range goldenCommands() {

@@ -425,6 +425,8 @@ func (sim *simulation) applyRareCommand() {
 			pace := ReportPace{PauseMillis: pick(sim, "pause", int64(0), 0, 1000)}
 			jobs := []JobReport{{"a", pace}, {"b", pace}, {"c", pace}}
 			sim.apply(&ReportProblems{Jobs: jobs, Remind: []string{"ops"}})
+			urls := []string{"wss://b", "wss://c"}[sim.intn(3, "urls"):]
+			sim.apply(&SetUnreachedGateways{Machine: pick(sim, "machine", "m1", "m2"), URLs: urls})
 		}
 		sim.apply(&SetAlerts{
 			Alerts: []saltpeter.Alert{

@@ -475,6 +475,7 @@ func TestSnapshotWritesEveryField(t *testing.T) {
 		AllowedGroups: []string{"g"},
 		Notify:        []string{"ops"},
 	})
+	h.store.state.UnreachedGateways = []SetUnreachedGateways{{Machine: "m", URLs: []string{"wss://b"}}}
 	h.store.state.Reminders = []reminder{{Channel: "ops", Millis: 1}}
 	h.store.state.mutableRun(4).SaltStateLines = []saltStateLines{{Target: 1}}
 	withStarts := h.store.state.mutableJob("a")

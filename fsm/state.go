@@ -113,6 +113,8 @@ type clusterMetadata struct {
 	DiskLimit     DiskLimit               `cbor:"34,keyasint,omitzero"`  // how much output fits on the nodes' disks
 	Reminders     []reminder              `cbor:"35,keyasint,omitempty"` // when channels were last reminded
 	Commands      []rememberedCommand     `cbor:"36,keyasint,omitempty"` // users' recent commands, oldest first
+	// UnreachedGateways holds the last report of each machine that reaches too few nodes.
+	UnreachedGateways []SetUnreachedGateways `cbor:"37,keyasint,omitempty"`
 }
 
 // jobDefinition is one version of a job's definition, identified by its digest.

@@ -144,7 +144,6 @@ func (s *Session) onDialResult(ctx context.Context, result dialResult) {
 	l := &gatewayLink{
 		Link:      result.link,
 		url:       result.url,
-		skipped:   result.skipped,
 		challenge: result.challenge,
 		outgoing:  make(chan outboundMessage),
 		openedAt:  s.now,
@@ -289,8 +288,9 @@ func (s *Session) sendHeartbeatIfDue(l *gatewayLink) {
 	l.lastHeartbeat = s.now
 	l.heartbeatCount++
 	if len(l.controlQueue) < stalledQueueLength {
-		msg := &wire.Message{Type: wire.TypeBeat, N: l.heartbeatCount, AfterMS: s.heartbeatInterval.Milliseconds()}
-		l.enqueueRequest(msg, s.now)
+		l.enqueueRequest(&wire.Message{
+			Type: wire.TypeBeat, N: l.heartbeatCount, AfterMS: s.heartbeatInterval.Milliseconds(), CanCheck: true,
+		}, s.now)
 	}
 	s.wakeNoLaterThan(s.now.Add(s.heartbeatInterval))
 }

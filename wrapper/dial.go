@@ -33,7 +33,6 @@ var (
 type gatewayConn struct {
 	link      Link
 	url       string
-	skipped   []string // the URLs that were dialed earlier
 	challenge *wire.Message
 }
 
@@ -91,7 +90,6 @@ func dialFirstUsable(
 	if winner.link == nil {
 		return gatewayConn{}, fmt.Errorf("%w: %w", errNoUsableGateway, errors.Join(errs...))
 	}
-	winner.skipped = urls[:slices.Index(urls, winner.url)]
 	return winner, nil
 }
 

@@ -14,8 +14,8 @@ import (
 type gatewayLink struct {
 	Link
 	url       string
-	skipped   []string           // the URLs that were dialed earlier
 	challenge *wire.Message      // the gateway's first message
+	ctx       context.Context    //nolint:containedctx // ends when the connection is dropped
 	cancel    context.CancelFunc // stops the reader and writer goroutines
 
 	outgoing     chan outboundMessage // unbuffered; read by the writer goroutine
@@ -30,6 +30,7 @@ type gatewayLink struct {
 	awaitingSince  time.Time // when the wait for a response began; zero if none is pending
 	lastHeartbeat  time.Time
 	heartbeatCount uint64
+	isChecking     bool // the node has asked for a check of the gateways, which is not over yet
 
 	// runs are the runs that are attached to this connection, sorted by number. Messages identify a run by its number,
 	// which is valid only on this connection.
@@ -74,6 +75,7 @@ type inboundMessage struct {
 // start starts the link's reader and writer goroutines. They exit when ctx is done or the connection fails.
 func (l *gatewayLink) start(ctx context.Context, s *Session) {
 	ctx, l.cancel = context.WithCancel(ctx)
+	l.ctx = ctx
 	s.wg.Go(func() { l.readLoop(ctx, s.inbound) })
 	s.wg.Go(func() { l.writeLoop(ctx, s.inbound) })
 }

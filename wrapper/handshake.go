@@ -56,7 +56,6 @@ func (s *Session) helloMessage(l *gatewayLink) *wire.Message {
 	msg.Nonce = s.nonce[:]
 	msg.Token = s.opts.Token
 	msg.Text = s.orphanWarning
-	msg.Skipped = l.skipped
 
 	transcript := wire.HandshakeTranscript(
 		s.opts.Cluster, s.opts.Launch, s.opts.Machine, s.nonce[:], l.challenge.Challenge, l.Exporter())

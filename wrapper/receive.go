@@ -44,6 +44,8 @@ func (s *Session) onInboundMessage(in inboundMessage) {
 		if s.standby != nil {
 			s.standby.onStayRequest(msg.Stay, s.now)
 		}
+	case wire.TypeCheck:
+		s.onCheckMessage(l, msg)
 	case wire.TypeRuns:
 		s.onHelloResponse(l, msg)
 	case wire.TypeRefused:

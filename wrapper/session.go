@@ -247,7 +247,7 @@ func (s *Session) finished() bool {
 			return false
 		}
 	}
-	return true
+	return !s.mustFinishCheck()
 }
 
 // onStopSignal handles a signal such as SIGTERM. The session then abandons the runs that have no permission to start

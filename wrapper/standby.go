@@ -102,7 +102,6 @@ func (s *Session) standbyHelloMessage(l *gatewayLink) *wire.Message {
 	msg.Place = s.opts.Place // the launcher's key that selects which launches this wrapper gets
 	msg.SinceMS = s.standby.startBootTime.Milliseconds()
 	msg.Done = !l.registered // Done means that the wrapper accepts no more launches
-	msg.Skipped = l.skipped
 
 	s.addIdentityProof(msg, wire.StandbyTranscript(s.opts.Cluster, s.opts.Machine, l.challenge.Challenge, l.Exporter()))
 	return msg

@@ -95,9 +95,8 @@ type Config struct {
 	// Waiters tracks the standby wrappers on this node, which connect before there is anything to run. If it is nil,
 	// standby wrappers are rejected.
 	Waiters StandbyRegistry
-	// IsNodeUpSince reports whether the node with the given gateway URL has been in contact with this one since the
-	// given time. If it is nil, the gateway doesn't track which nodes wrappers have skipped.
-	IsNodeUpSince func(url string, since time.Time) bool
+	// Reach receives the results of the wrappers' checks of all gateways. If it is nil, no checks are requested.
+	Reach reachRecorder
 
 	Limits     Limits
 	Log        *slog.Logger          // nil discards logs

@@ -66,10 +66,9 @@ type Gateway struct {
 	// targets holds the state of each target whose wrapper has asked for permission to start, or has resumed. A target
 	// can have several entries, one for each session that refers to it.
 	targets            map[saltpeter.TargetRef][]*sessionTargetState
-	sessionsPerMachine map[string]int // the number of sessions, by machine name
-	connectedAt        time.Time      // when a client last began a TLS handshake, or else when New ran
-	// skips holds the last few times at which wrappers reported that they had skipped a gateway, by its URL.
-	skips map[string][minSkips]time.Time
+	sessionsPerMachine map[string]int  // the number of sessions, by machine name
+	checkRoundStart    time.Time       // see reach.go
+	askedToCheck       map[string]bool // the machines that were asked in this round
 }
 
 // New returns a Gateway. It starts no goroutines and holds no resources until Serve is called.
@@ -87,8 +86,6 @@ func New(cfg Config) *Gateway {
 		sessions:           map[*session]struct{}{},
 		targets:            map[saltpeter.TargetRef][]*sessionTargetState{},
 		sessionsPerMachine: map[string]int{},
-		connectedAt:        time.Now(),
-		skips:              map[string][minSkips]time.Time{},
 	}
 	g.readBuffers.New = newReadBuffer
 	g.logLimiter = ratelimit.NewLogLimiter(machineLogInterval, machineLogBurst)

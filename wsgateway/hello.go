@@ -67,7 +67,6 @@ func (s *session) handleHello(ctx context.Context, msg *wire.Message) error {
 		s.wrapper = claimed
 		s.mu.Unlock()
 		s.markAuthenticated()
-		s.gateway.recordSkipped(msg.Skipped)
 	}
 	return s.fetchAndSendAssignedRuns(ctx)
 }

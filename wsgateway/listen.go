@@ -48,7 +48,7 @@ func (g *Gateway) wrapListener(ln net.Listener) net.Listener {
 	if g.cfg.TLS == nil {
 		return limited
 	}
-	return &optionalTLSListener{Listener: limited, gateway: g}
+	return &optionalTLSListener{Listener: limited, tlsConfig: g.cfg.TLS}
 }
 
 // handshakeLimitListener accepts a connection only while the number of handshakes in progress is below the limit. When
@@ -137,7 +137,6 @@ func (g *Gateway) handleUpgrade(w http.ResponseWriter, r *http.Request) {
 	defer g.releaseHandshakeSlot()
 
 	s.ws = ws
-	g.recordConnection() // for a gateway without TLS
 	g.metrics.sessions.Inc()
 	select {
 	case g.newSessions <- s:

@@ -1,56 +1,82 @@
 package wsgateway
 
 import (
-	"slices"
+	"context"
+	"math/rand/v2"
 	"strings"
 	"time"
 
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 
-// Only machines can find out whether they reach a node. A wrapper dials the nodes in random order, and tells the one
-// that answers which others it has skipped. A node that was merely slower has still seen a TLS handshake begin. So a
-// node is out of reach if wrappers keep skipping it while it sees none. A monitor's port check doesn't count.
+// Only a machine can find out which nodes it reaches, and an open connection can outlast a new firewall rule. So in
+// each round, the gateway asks one wrapper of each machine to open a new connection to every node.
 
-// minSkips is how many wrappers must have skipped a gateway. Lost packets could explain fewer.
-const minSkips = 3
+const (
+	// A round lasts minCheckRound, plus checkRoundPerMachine for each machine. That bounds the average traffic.
+	minCheckRound        = time.Minute
+	checkRoundPerMachine = 200 * time.Millisecond
+	// checkSpacing is the time between the checks of machines that are asked at once.
+	checkSpacing = 20 * time.Millisecond
+	// A failure counts only after checkAttempts in a row, because a machine may hang or lose its network for a moment.
+	checkAttempts   = 3
+	checkRetryDelay = 3 * time.Second
+	// minGatewaysToCheck is the size of the smallest cluster that can lose a node.
+	minGatewaysToCheck = 3
+)
 
-// outageNoticeTime is how long it takes to know whether another node was up. Nodes connect every 10 to 12 seconds.
-const outageNoticeTime = 15 * time.Second
-
-// Reach returns how long ago a client last began a TLS handshake. For each gateway that wrappers have skipped, it
-// also returns the age of the oldest of their last few reports, by URL.
-func (g *Gateway) Reach() (idle time.Duration, skipped map[string]time.Duration) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	skipped = map[string]time.Duration{}
-	for url, times := range g.skips {
-		skipped[url] = time.Since(times[0])
-	}
-	return time.Since(g.connectedAt), skipped
+// reachRecorder judges and stores the results of the checks.
+type reachRecorder interface {
+	// UnreachedMajority returns nil if the machine has reached enough nodes.
+	UnreachedMajority(dialed []wire.DialCheckResult) []string
+	Record(ctx context.Context, machine string, dialed []wire.DialCheckResult)
 }
 
-func (g *Gateway) recordConnection() {
+// requestCheckIfDue asks the wrapper to check the gateways, unless its machine has been asked in this round.
+func (s *session) requestCheckIfDue() error {
+	g := s.gateway
+	machine := s.verifiedMachineName()
+	numGateways := strings.Count(*g.urls.Load(), ",") + 1
+	if g.cfg.Reach == nil || machine == "" || s.checksLeft > 0 || numGateways < minGatewaysToCheck {
+		return nil
+	}
+
 	g.mu.Lock()
-	defer g.mu.Unlock()
-	g.connectedAt = time.Now()
+	numAsked := time.Duration(len(g.askedToCheck))
+	if time.Since(g.checkRoundStart) > minCheckRound+numAsked*checkRoundPerMachine {
+		g.checkRoundStart = time.Now()
+		g.askedToCheck = map[string]bool{}
+	}
+	wasAsked := g.askedToCheck[machine]
+	g.askedToCheck[machine] = true
+	g.mu.Unlock()
+	if wasAsked {
+		return nil
+	}
+	s.checksLeft = checkAttempts
+	return s.requestCheck(rand.N(time.Duration(g.numSessions.Load()+1) * checkSpacing))
 }
 
-// recordSkipped notes the URLs that an authenticated wrapper has skipped. It ignores those of no member, and those of
-// nodes that were down or cut off. Such a report says nothing about the node's port, and would outlast the outage.
-func (g *Gateway) recordSkipped(urls []string) {
-	now := time.Now()
-	for url := range strings.SplitSeq(*g.urls.Load(), ",") {
-		if g.cfg.IsNodeUpSince == nil || !slices.Contains(urls, url+wire.Path) {
-			continue
-		}
-		time.AfterFunc(outageNoticeTime, func() {
-			if g.cfg.IsNodeUpSince(url, now) {
-				g.mu.Lock()
-				defer g.mu.Unlock()
-				times := g.skips[url]
-				g.skips[url] = [minSkips]time.Time(append(times[1:], now))
-			}
-		})
+func (s *session) requestCheck(delay time.Duration) error {
+	return s.send(&wire.Message{Type: wire.TypeCheck, URLs: *s.gateway.urls.Load(), AfterMS: delay.Milliseconds()})
+}
+
+// handleCheckResult asks for another attempt, or records the result and tells the wrapper that the check is over.
+func (s *session) handleCheckResult(ctx context.Context, msg *wire.Message) error {
+	if s.checksLeft == 0 {
+		return newProtocolViolation("check without request")
 	}
+	s.checksLeft--
+	recorder := s.gateway.cfg.Reach
+	if s.checksLeft > 0 && recorder.UnreachedMajority(msg.Gateways) != nil {
+		return s.requestCheck(checkRetryDelay)
+	}
+
+	s.checksLeft = 0
+	return s.runRequestAsync(ctx, func(ctx context.Context) error {
+		ctx, cancel := context.WithTimeout(ctx, s.gateway.limits.Ask)
+		defer cancel()
+		recorder.Record(ctx, s.verifiedMachineName(), msg.Gateways)
+		return s.send(&wire.Message{Type: wire.TypeCheck, Done: true})
+	})
 }

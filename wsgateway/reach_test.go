@@ -1,42 +1,108 @@
 package wsgateway
 
 import (
-	"crypto/tls"
+	"context"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/coder/websocket"
+
+	"github.com/syscollective/saltpeter/internal/wire"
 )
 
-func TestReachIgnoresPortChecks(t *testing.T) {
-	tests := []struct {
-		name     string
-		sent     string
-		wantIdle time.Duration
-	}{
-		{"port check", "", time.Minute},
-		{"HTTP check", "G", time.Minute},
-		{"wrapper that found a faster node", "\x16", 0},
+// fakeReachRecorder receives each recorded machine and result.
+type fakeReachRecorder chan string
+
+func (fakeReachRecorder) UnreachedMajority(dialed []wire.DialCheckResult) []string {
+	if dialed[0].Result == wire.DialOK {
+		return nil
 	}
-	for _, test := range tests {
-		t.Run(test.name, func(t *testing.T) {
+	return []string{"wss://b", "wss://c"}
+}
+
+func (f fakeReachRecorder) Record(_ context.Context, machine string, dialed []wire.DialCheckResult) {
+	f <- machine + " " + dialed[0].Result
+}
+
+func startCheckingGateway(t *testing.T) (*testGateway, fakeReachRecorder) {
+	t.Helper()
+	recorded := make(fakeReachRecorder, checkAttempts)
+	gw := startGateway(t, newFakeLeaderWithTarget(t), func(cfg *Config) { cfg.Reach = recorded })
+	gw.gateway.SetURLs([]string{"wss://a", "wss://b", "wss://c"})
+	return gw, recorded
+}
+
+// isAskedToCheck sends a heartbeat, and reports whether a request for a check precedes the response.
+func (c *testClient) isAskedToCheck(canCheck bool) bool {
+	c.t.Helper()
+	c.send(&wire.Message{Type: wire.TypeBeat, CanCheck: canCheck})
+	if c.nextMessage().Type != wire.TypeCheck {
+		return false
+	}
+	c.expectMessage(wire.TypeBeat)
+	return true
+}
+
+func (c *testClient) sendCheckResult(result string) {
+	c.send(&wire.Message{Type: wire.TypeCheck, Gateways: []wire.DialCheckResult{{Result: result}}})
+}
+
+func TestFailedCheckIsRepeatedBeforeItCounts(t *testing.T) {
+	for name, results := range map[string][]string{
+		"success":         {wire.DialOK},
+		"passing failure": {wire.DialTimeout, wire.DialTimeout, wire.DialOK},
+		"lasting failure": {wire.DialTimeout, wire.DialTimeout, wire.DialTimeout},
+	} {
+		t.Run(name, func(t *testing.T) {
 			runInBubble(t, func(t *testing.T) {
-				gw := startGateway(t, nil, func(cfg *Config) { cfg.TLS = new(tls.Config) })
-				time.Sleep(time.Minute)
-
-				conn, err := gw.ln.dial(t.Context())
-				if err != nil {
-					t.Fatal(err)
+				gw, recorded := startCheckingGateway(t)
+				c := gw.dialWithGrant("w")
+				isAsked := c.isAskedToCheck(true)
+				for i, result := range results {
+					if !isAsked || len(recorded) > 0 {
+						t.Fatalf("the check ended after %d attempts", i)
+					}
+					c.sendCheckResult(result)
+					isAsked = !c.expectMessage(wire.TypeCheck).Done
 				}
-				if _, err := conn.Write([]byte(test.sent)); err != nil {
-					t.Fatal(err)
-				}
-				conn.Close()
-				synctest.Wait()
-
-				if idle, _ := gw.gateway.Reach(); idle != test.wantIdle {
-					t.Errorf("idle for %s, want %s", idle, test.wantIdle)
+				if got, want := <-recorded, "web-1 "+results[len(results)-1]; got != want || isAsked {
+					t.Errorf("recorded %q, asked again: %t, want %q and false", got, isAsked, want)
 				}
 			})
 		})
 	}
+}
+
+func TestMachineIsCheckedOncePerRound(t *testing.T) {
+	runInBubble(t, func(t *testing.T) {
+		gw, _ := startCheckingGateway(t)
+		c := gw.dialWithGrant("w")
+		if c.isAskedToCheck(false) {
+			t.Fatal("an older wrapper was asked")
+		}
+		for round := range 2 {
+			if !c.isAskedToCheck(true) {
+				t.Fatalf("not asked in round %d", round)
+			}
+			c.sendCheckResult(wire.DialOK)
+			c.expectMessage(wire.TypeCheck)
+			time.Sleep(minCheckRound)
+			if c.isAskedToCheck(true) {
+				t.Fatalf("asked twice in round %d", round)
+			}
+			time.Sleep(time.Second)
+		}
+	})
+}
+
+func TestUnauthenticatedPeerCannotReportCheck(t *testing.T) {
+	runInBubble(t, func(t *testing.T) {
+		gw, _ := startCheckingGateway(t)
+		c := gw.mustDial()
+		if c.isAskedToCheck(true) {
+			t.Error("the peer was asked")
+		}
+		c.sendCheckResult(wire.DialTimeout)
+		c.expectClosed(websocket.StatusPolicyViolation)
+	})
 }

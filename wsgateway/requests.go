@@ -52,7 +52,14 @@ func (s *session) handleMessage(ctx context.Context, msg *wire.Message) error {
 				return err
 			}
 		}
+		if msg.CanCheck {
+			if err := s.requestCheckIfDue(); err != nil {
+				return err
+			}
+		}
 		return s.handleHeartbeat(msg)
+	case wire.TypeCheck:
+		return s.handleCheckResult(ctx, msg)
 	case wire.TypeStarted, wire.TypeResult, wire.TypeDeclined, wire.TypeRemark, wire.TypeSoftTimeout:
 		return s.handleJSONUpdate(ctx, msg)
 	case wire.TypeHello:

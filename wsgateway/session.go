@@ -47,6 +47,7 @@ type session struct {
 	heartbeatInterval time.Duration // the time between the peer's heartbeats, as it announced
 	limiter           tokenBucket   // limits the rate of the peer's messages
 	failedResumes     int           // the number of resume requests that didn't have the right secret
+	checksLeft        int           // the attempts that remain of a check of the gateways, or 0
 
 	done            chan struct{} // closed by shutdown
 	updatesReleased chan struct{} // capacity 1; signals that updates were committed or dropped

@@ -132,7 +132,6 @@ func (s *session) registerStandby(ctx context.Context, msg *wire.Message) error 
 	s.runsSent = true
 	s.mu.Unlock()
 	s.markAuthenticated()
-	s.gateway.recordSkipped(msg.Skipped)
 	if err := s.send(&wire.Message{Type: wire.TypeRuns}); err != nil {
 		return err
 	}

@@ -19,7 +19,7 @@ const tlsHandshakeByte = 0x16
 // optionalTLSListener accepts both TLS and plaintext connections.
 type optionalTLSListener struct {
 	net.Listener
-	gateway *Gateway
+	tlsConfig *tls.Config
 }
 
 func (l *optionalTLSListener) Accept() (net.Conn, error) {
@@ -27,14 +27,14 @@ func (l *optionalTLSListener) Accept() (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &optionalTLSConn{Conn: c, gateway: l.gateway}, nil
+	return &optionalTLSConn{Conn: c, tlsConfig: l.tlsConfig}, nil
 }
 
 // optionalTLSConn is a connection that detects from its first byte whether the client uses TLS. The detection happens
 // in the first Read or Write. Doing it in Accept would let a silent client block all others.
 type optionalTLSConn struct {
 	net.Conn  // the raw connection
-	gateway   *Gateway
+	tlsConfig *tls.Config
 	sniffOnce sync.Once
 	sniffErr  error
 	inner     net.Conn                 // used for reads and writes once the first byte has arrived
@@ -51,8 +51,7 @@ func (c *optionalTLSConn) detectTLS() error {
 		}
 		c.inner = &firstByteReplayConn{Conn: c.Conn, reader: io.MultiReader(bytes.NewReader(first), c.Conn)}
 		if first[0] == tlsHandshakeByte {
-			c.gateway.recordConnection()
-			tlsConn := tls.Server(c.inner, c.gateway.cfg.TLS)
+			tlsConn := tls.Server(c.inner, c.tlsConfig)
 			c.tlsConn.Store(tlsConn)
 			c.inner = tlsConn
 		}

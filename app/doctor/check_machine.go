@@ -9,6 +9,7 @@ import (
 
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/app/health"
+	"github.com/syscollective/saltpeter/internal/wire"
 	"github.com/syscollective/saltpeter/saltclient"
 )
 
@@ -39,6 +40,8 @@ type machineInfo struct {
 	PingErr      error             // set if the ping could not be sent
 	SelfCheckErr error             // set if the wrapper's self-check could not be requested
 	Reply        *saltclient.Reply // the reply to the wrapper's self-check, or nil
+	// Dialed holds the wrapper's attempts to reach the gateways, once checkMachine has parsed Reply.
+	Dialed []wire.DialCheckResult
 }
 
 // machineChecker turns the information collected about one machine into findings.

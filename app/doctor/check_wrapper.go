@@ -193,6 +193,7 @@ var dialHints = map[string]string{
 
 // checkGateways adds findings about which nodes the machine can connect to.
 func (c *machineChecker) checkGateways(dialed []wire.DialCheckResult) {
+	c.machine.Dialed = dialed
 	reached := 0
 	for i := range dialed {
 		if dialed[i].Result == wire.DialOK {

@@ -1,8 +1,8 @@
 // Package doctor diagnoses problems on the path from the nodes to the machines and suggests fixes. A [Doctor] queries
 // the Salt masters, minions and wrappers, and turns their responses into checks.
 //
-// Every goroutine ends before the call that started it returns. A diagnosis changes nothing and never starts a job's
-// command. The wrappers that it runs only inspect their own host.
+// Every goroutine ends before the call that started it returns. A diagnosis never starts a job's command. The
+// wrappers that it runs only inspect their own host.
 package doctor
 
 import (
@@ -20,6 +20,7 @@ import (
 	"github.com/syscollective/saltpeter/app/peer"
 	"github.com/syscollective/saltpeter/app/salt"
 	"github.com/syscollective/saltpeter/fsm"
+	"github.com/syscollective/saltpeter/internal/wire"
 	"github.com/syscollective/saltpeter/saltclient"
 )
 
@@ -29,7 +30,7 @@ const diagnoseTimeout = 27 * time.Second
 // maxServerHosts is the maximum number of distinct hosts to check from the jobs' saltpeter_server_host settings.
 const maxServerHosts = 8
 
-// Doctor diagnoses the Salt masters, machines and wrappers of a cluster. All fields are required.
+// Doctor diagnoses the Salt masters, machines and wrappers of a cluster. All fields except RecordReach are required.
 type Doctor struct {
 	ClusterID string
 	State     *fsm.Store
@@ -46,6 +47,8 @@ type Doctor struct {
 	Secrets func(saltpeter.LaunchID) (token, pin string, err error)
 	// Waits reports whether a standby wrapper with that path is waiting on the machine, as far as this node knows.
 	Waits func(machine, wrapperPath string) bool
+	// RecordReach stores which gateways a machine has reached. Without results, it forgets the earlier ones.
+	RecordReach func(ctx context.Context, machine string, dialed []wire.DialCheckResult)
 	// Lookup resolves a host name.
 	Lookup func(ctx context.Context, host string) ([]string, error)
 	Wall   func() time.Time

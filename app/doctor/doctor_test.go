@@ -15,6 +15,8 @@ import (
 
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/app/apptest"
+	"github.com/syscollective/saltpeter/fsm"
 	"github.com/syscollective/saltpeter/internal/buildinfo"
 	"github.com/syscollective/saltpeter/internal/wire"
 	"github.com/syscollective/saltpeter/saltclient"
@@ -411,6 +413,35 @@ func TestCheckGatewayURLs(t *testing.T) {
 }
 
 // DiagnoseFleet checks a large fleet in batches and returns only the problems.
+func TestDiagnosisRecordsReach(t *testing.T) {
+	store := apptest.NewStore(t, nil)
+	store.MustApply(&fsm.SetUnreachedGateways{Machine: "deleted", URLs: []string{"wss://a", "wss://b"}})
+	runWithFleet(t, []string{"a"}, nil,
+		func(d *Doctor, fleet *salttest.Fleet, _ map[string]*salttest.FakeMaster) {
+			wrappers := &fakeWrappers{
+				commands:   map[saltpeter.LaunchID]string{},
+				rawReplies: map[string]saltclient.Return{"db19": {Code: 127}},
+			}
+			fleet.OnExecute(wrappers.reply)
+			fleet.UpdateMinion("web-12", func(m *salttest.Minion) { m.Down = true })
+			d.State = store.Store
+			var mu sync.Mutex
+			var got []string
+			d.RecordReach = func(_ context.Context, machine string, dialed []wire.DialCheckResult) {
+				mu.Lock()
+				defer mu.Unlock()
+				got = append(got, fmt.Sprint(machine, " ", len(dialed)))
+			}
+
+			_, err := d.DiagnoseFleet(context.Background(), "")
+
+			slices.Sort(got)
+			if want := []string{"db07 2", "deleted 0", "web-12 0"}; err != nil || !slices.Equal(got, want) {
+				t.Errorf("recorded %q, %v, want %q", got, err, want)
+			}
+		})
+}
+
 func TestDiagnoseFleet(t *testing.T) {
 	runWithFleet(t, []string{"a"}, nil,
 		func(d *Doctor, fleet *salttest.Fleet, masters map[string]*salttest.FakeMaster) {

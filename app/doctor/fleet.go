@@ -2,6 +2,7 @@ package doctor
 
 import (
 	"context"
+	"maps"
 	"slices"
 
 	"github.com/syscollective/saltpeter"
@@ -58,16 +59,18 @@ func (d *Doctor) DiagnoseFleet(ctx context.Context, afterName string) (api.Diagn
 }
 
 // listMachines returns the sorted names of all machines. These are the simulated machines if the launcher is local, and
-// otherwise the minions whose keys a master has accepted.
+// otherwise the minions whose keys a master has accepted. Machines that have reported unreached gateways are included
+// even if their keys were deleted, so that the diagnosis can drop their reports.
 func (d *Doctor) listMachines(ctx context.Context) (machines []string, err error) {
 	settings := d.State.View().Settings()
 	if settings.Launcher == saltpeter.LauncherLocal {
 		return slices.Sorted(slices.Values(salt.LocalMachines(settings))), nil
 	}
-	// The matches are sorted by name.
 	matches, _, err := d.Salt.Client.MatchMinions(ctx, saltclient.TargetExpression{Type: "glob", Text: []string{"*"}})
 	for _, match := range matches {
 		machines = append(machines, match.Machine)
 	}
-	return machines, err
+	machines = slices.AppendSeq(machines, maps.Keys(d.State.View().UnreachedGateways()))
+	slices.Sort(machines)
+	return slices.Compact(machines), err
 }

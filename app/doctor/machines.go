@@ -59,6 +59,8 @@ func (d *Doctor) DiagnoseMachines(ctx context.Context, machines []string) ([]api
 
 	// Turn the collected information into findings.
 	usesKeyAuth := settings.WrapperIdentity != saltpeter.IdentityToken
+	var wg sync.WaitGroup
+	defer wg.Wait()
 	for _, id := range machines {
 		m := &machineInfo{
 			ID:           id,
@@ -78,6 +80,12 @@ func (d *Doctor) DiagnoseMachines(ctx context.Context, machines []string) ([]api
 			m.SilentMaster = findMasterWithSilentMinions(m.AcceptedKeys, masters)
 		}
 		f.checkMachine(m, checkedPath, selfCheckRequestedAt, usesKeyAuth)
+
+		// A machine that is down or deleted can't withdraw its last report. It reports again if it returns.
+		isGone := !m.Up && m.PingErr == nil && len(m.KeyErrs) == 0 && m.SilentMaster == nil
+		if d.RecordReach != nil && (isGone || m.Dialed != nil) {
+			wg.Go(func() { d.RecordReach(ctx, id, m.Dialed) })
+		}
 	}
 	return f.Findings, nil
 }

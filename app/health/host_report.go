@@ -1,10 +1,6 @@
 package health
 
-import (
-	"time"
-
-	"github.com/syscollective/saltpeter/app/internal/statecheck"
-)
+import "github.com/syscollective/saltpeter/app/internal/statecheck"
 
 // HostReport is a node's report on its own health. Its CBOR keys are numbers, so that later versions can add fields.
 type HostReport struct {
@@ -51,9 +47,6 @@ type HostReport struct {
 	AvoidsLeading bool `cbor:"20,keyasint,omitempty"`
 	// State is the hash of the node's state at the last checkpoint.
 	State statecheck.Hash `cbor:"21,keyasint,omitzero"`
-	// GatewayIdle and Skipped are the results of wsgateway.Gateway.Reach.
-	GatewayIdle time.Duration            `cbor:"22,keyasint,omitempty"`
-	Skipped     map[string]time.Duration `cbor:"23,keyasint,omitempty"`
 }
 
 // LeaderStats is the part of a health report that only the leader can provide.

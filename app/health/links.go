@@ -2,7 +2,6 @@ package health
 
 import (
 	"fmt"
-	"time"
 
 	"github.com/syscollective/saltpeter/api"
 )
@@ -15,10 +14,6 @@ const (
 	// or with writes above failoverWriteMillis. No leader might last.
 	failoverRoundTripMillis = 300
 	failoverWriteMillis     = 1000
-	// maxReportDelay is how long after dialing a node a wrapper may still report that it has skipped it.
-	maxReportDelay = 10 * time.Second
-	// With a round trip above maxDialTripMillis, a wrapper gives up on a node for a nearer one before it is connected.
-	maxDialTripMillis = 200
 	// electionWarningThreshold is how many elections within ten minutes trigger a warning. A rolling restart of all
 	// nodes stays below this number.
 	electionWarningThreshold = 6
@@ -62,18 +57,6 @@ func (f *Findings) checkNetworkLinks(reports map[string]HostReport) {
 // IsTooFar reports whether the round trip to the node with the given ID is too long for the two to keep a leader.
 func (r *HostReport) IsTooFar(id string) bool {
 	return r.Trips[id] > failoverRoundTripMillis*int64(max(r.Slow, 1))
-}
-
-// IsSkippedByMachines reports whether wrappers have kept failing to reach this node at gatewayURL since it last
-// accepted a connection. Their reports went to the other nodes.
-func (r *HostReport) IsSkippedByMachines(gatewayURL string, all map[string]HostReport) bool {
-	for id := range all {
-		age, wasSkipped := all[id].Skipped[gatewayURL]
-		if wasSkipped && age < r.GatewayIdle-maxReportDelay && r.Trips[id] <= maxDialTripMillis {
-			return true
-		}
-	}
-	return false
 }
 
 // Shortfall returns a reason, apart from its links, why the node could not replace a lost one. It is "" if there is

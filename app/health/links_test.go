@@ -3,7 +3,6 @@ package health
 import (
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/syscollective/saltpeter/api"
 )
@@ -49,28 +48,6 @@ func TestShortfall(t *testing.T) {
 
 			if (got == "") != (test.want == "") || !strings.Contains(got, test.want) {
 				t.Errorf("got %q, want %q", got, test.want)
-			}
-		})
-	}
-}
-
-func TestIsSkippedByMachines(t *testing.T) {
-	const url = "wss://b:8889"
-	reports := map[string]HostReport{"a": {Skipped: map[string]time.Duration{url: time.Minute}}}
-	tests := []struct {
-		name string
-		host HostReport
-		want bool
-	}{
-		{"no connection since", HostReport{GatewayIdle: time.Hour, Trips: map[string]int64{"a": 100}}, true},
-		{"a connection since", HostReport{GatewayIdle: time.Second, Trips: map[string]int64{"a": 100}}, false},
-		{"too far to connect first", HostReport{GatewayIdle: time.Hour, Trips: map[string]int64{"a": 280}}, false},
-		{"an older program", HostReport{}, false},
-	}
-	for _, test := range tests {
-		t.Run(test.name, func(t *testing.T) {
-			if got := test.host.IsSkippedByMachines(url, reports); got != test.want {
-				t.Errorf("got %t, want %t", got, test.want)
 			}
 		})
 	}

@@ -145,9 +145,6 @@ func (o *ClusterAdmin) queryMembers(ctx context.Context) (api.Cluster, map[strin
 			member.ComparedAt = host.State.Index
 			member.Diverged = statecheck.IsOdd(host.State, hashes)
 			o.addLinks(&member, &host, raftReports, leaderID != "")
-			if url := o.Roster.Lookup(m.ID).Gateway; host.IsSkippedByMachines(url, hosts) {
-				member.Stuck = cmp.Or(member.Stuck, "can't be reached by machines at "+url)
-			}
 		}
 		member.Name = cmp.Or(o.Roster.NameOf(m.ID), gossipPeers[m.ID].About.Name, m.ID)
 		out.Members = append(out.Members, member)
@@ -199,6 +196,20 @@ func (o *ClusterAdmin) addLinks(
 	if len(reports) > 1 {
 		out.Stuck = cmp.Or(out.Stuck, host.Shortfall(hasLeader))
 	}
+	if len(reports) > 2 { // machines don't check a smaller cluster
+		out.Stuck = cmp.Or(out.Stuck, o.describeBlockedMachine(o.Roster.Lookup(out.ID).Gateway))
+	}
+}
+
+// describeBlockedMachine names a machine that reaches too few nodes, and can't reach the gateway at url. It returns ""
+// if there is none.
+func (o *ClusterAdmin) describeBlockedMachine(url string) (text string) {
+	for machine, urls := range o.Roster.State.View().UnreachedGateways() {
+		if slices.Contains(urls, url) {
+			text = max(text, "can't be reached by machine "+machine+" at "+url) // the same one each time
+		}
+	}
+	return text
 }
 
 // tryToCatchUp waits briefly for this node to apply all committed log entries.

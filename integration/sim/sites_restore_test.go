@@ -18,7 +18,7 @@ func TestRestoreThroughFarNodeSendsPartsTogether(t *testing.T) {
 	keyring, keyFile := newClusterKey(t)
 	dir := memoryTempDir(t)
 	synctest.Test(t, func(t *testing.T) {
-		s := &sites{world: newWorld(t, newSitesPlan(1, siteFault{}), keyring, keyFile, dir)}
+		s := &sites{world: newWorld(t, newSitesPlan(1), keyring, keyFile, dir)}
 		s.faultPeriods.begin()
 		s.startNodes()
 		defer s.shutdown()

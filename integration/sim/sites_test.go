@@ -29,6 +29,8 @@ const (
 	settleTime = time.Minute
 	// reportTime is how long the cluster may need to notice that it has lost its reserve.
 	reportTime = 30 * time.Second
+	// machineReportTime is how long it may need to notice a change in the links from machines.
+	machineReportTime = 2 * time.Minute
 	// slowWrite is how long a slow disk takes for a write to the Raft log, which is two syncs of 0.9 seconds.
 	slowWrite = 1800 * time.Millisecond
 )
@@ -39,8 +41,6 @@ type siteFault struct {
 	inject func(s *sites, n, other *node)
 	// keepsReserve means that all three nodes can work again, so the cluster must say that it can lose one.
 	keepsReserve bool
-	// needsNewWrappers means that the fault shows only when a wrapper connects, so none may be waiting.
-	needsNewWrappers bool
 }
 
 var siteFaults = []siteFault{
@@ -57,7 +57,8 @@ var siteFaults = []siteFault{
 		s.net.RefuseDials(n.name, other.name)
 		s.net.RefuseDials(other.name, n.name)
 	}},
-	{name: "wrapper-firewall", inject: (*sites).blockMachines, needsNewWrappers: true},
+	{name: "wrapper-firewall", inject: (*sites).blockMachines},
+	{name: "one-machine-firewall", inject: (*sites).refuseOneMachine},
 	{name: "flapping-link", inject: (*sites).flapLink},
 	{name: "far-link", inject: func(s *sites, n, other *node) { s.farLink = []*node{n, other} }},
 	{name: "sluggish-disk", keepsReserve: true, inject: func(s *sites, n, _ *node) {
@@ -85,54 +86,10 @@ func TestTwoNodesAreEnough(t *testing.T) {
 			seedDir := filepath.Join(dir, strconv.FormatUint(seed, 10))
 			defer os.RemoveAll(seedDir)
 			synctest.Test(t, func(t *testing.T) {
-				s := &sites{world: newWorld(t, newSitesPlan(seed, fault), keyring, keyFile, seedDir)}
+				s := &sites{world: newWorld(t, newSitesPlan(seed), keyring, keyFile, seedDir)}
 				s.run(fault)
 				s.shutdown()
 				s.reportResult()
-			})
-		})
-	}
-}
-
-func TestNodeThatMachinesCannotReachIsNoReserve(t *testing.T) {
-	withNewWrappers(t, func(t *testing.T, s *sites) {
-		s.blockMachines(s.nodes[0], s.nodes[1])
-		if s.canLoseNode() {
-			t.Error("machines reach only one node, but the cluster says that it can lose one")
-		}
-
-		s.net.HealAll()
-		s.sleep(4 * time.Minute) // enough wrappers for some to pick each node
-		if !s.canLoseNode() {
-			t.Error("after the repair, the cluster says that it can't lose a node")
-		}
-	})
-}
-
-// No wrapper connects after the outage, so only earlier reports can decide.
-func TestOutageChangesNoVerdictOnWrapperPort(t *testing.T) {
-	for name, isBlocked := range map[string]bool{"open port": false, "blocked port": true} {
-		t.Run(name, func(t *testing.T) {
-			withNewWrappers(t, func(t *testing.T, s *sites) {
-				cutOff := s.nodes[0]
-				for _, m := range s.machines {
-					s.net.CutBoth(m.name, cutOff.name)
-				}
-				if isBlocked {
-					s.sleep(5 * time.Minute)
-				}
-
-				for _, n := range s.nodes[1:] {
-					s.net.CutBoth(n.name, cutOff.name)
-				}
-				s.sleep(5 * time.Minute)
-				s.pauseTicks(s.nodes[1])
-				s.net.HealAll()
-				s.sleep(reportTime)
-
-				if canLose := s.canLoseNode(); canLose == isBlocked {
-					t.Errorf("the cluster can lose a node: %t, want %t", canLose, !isBlocked)
-				}
 			})
 		})
 	}
@@ -175,10 +132,17 @@ func TestWrappersUseNodeWithFaultyLinkIfTheyReachNoOther(t *testing.T) {
 // withNewWrappers runs test on three nodes that start a new wrapper for each run.
 func withNewWrappers(t *testing.T, test func(*testing.T, *sites)) {
 	t.Helper()
+	withSites(t, "waiting_wrappers: false", test)
+}
+
+func withSites(t *testing.T, setting string, test func(*testing.T, *sites)) {
+	t.Helper()
+	p := newSitesPlan(1)
+	p.settings = []string{setting}
 	keyring, keyFile := newClusterKey(t)
 	dir := memoryTempDir(t)
 	synctest.Test(t, func(t *testing.T) {
-		s := &sites{world: newWorld(t, newSitesPlan(1, siteFault{needsNewWrappers: true}), keyring, keyFile, dir)}
+		s := &sites{world: newWorld(t, p, keyring, keyFile, dir)}
 		s.faultPeriods.begin()
 		s.startNodes()
 		defer s.shutdown()
@@ -188,7 +152,7 @@ func withNewWrappers(t *testing.T, test func(*testing.T, *sites)) {
 }
 
 // newSitesPlan returns a plan with a job that is due every tickInterval, and a job that prints 2 to 8 MiB.
-func newSitesPlan(seed uint64, fault siteFault) *plan {
+func newSitesPlan(seed uint64) *plan {
 	rng := rand.New(rand.NewPCG(seed, 1))
 	tick := testJob{
 		name:      "tick",
@@ -213,7 +177,7 @@ func newSitesPlan(seed uint64, fault siteFault) *plan {
 	if rng.IntN(2) == 0 { // a node that returns then needs a snapshot
 		p.timings = cluster.Timings{SnapshotLogs: 20, SnapshotEvery: 5 * time.Second, TrailingLogs: 10}
 	}
-	if rng.IntN(3) == 0 || fault.needsNewWrappers {
+	if rng.IntN(3) == 0 {
 		p.settings = append(p.settings, "waiting_wrappers: false")
 	}
 	return p
@@ -279,7 +243,14 @@ func (s *sites) blockMachines(n, other *node) {
 		s.net.CutBoth(m.name, n.name)
 		s.net.CutBoth(m.name, other.name)
 	}
-	s.sleep(2 * time.Minute)
+	s.sleep(machineReportTime)
+}
+
+// refuseOneMachine is like blockMachines, but affects only one machine, and leaves its open connections working.
+func (s *sites) refuseOneMachine(n, other *node) {
+	s.net.RefuseDials(s.machines[0].name, n.name)
+	s.net.RefuseDials(s.machines[0].name, other.name)
+	s.sleep(machineReportTime)
 }
 
 // flapLink cuts and heals the link between two nodes every few seconds, until the world shuts down.

@@ -84,9 +84,12 @@ const (
 	// TypeLaunch sends new runs to a standby wrapper, which is already connected and waiting for work. The wrapper must
 	// still ask for permission to start each one.
 	TypeLaunch Type = "launch"
+	// TypeCheck asks the wrapper to dial all gateways, or ends that check if Message.Done is set. The wrapper sends its
+	// results in a message of the same type.
+	TypeCheck Type = "check"
 )
 
-// Messages that the wrapper sends, in addition to TypeBeat.
+// Messages that the wrapper sends, in addition to TypeBeat and TypeCheck.
 const (
 	// TypeHello is a newly launched wrapper's first message. It proves the machine's identity.
 	TypeHello Type = "hello"
@@ -155,8 +158,6 @@ type Message struct {
 	Nonce   Base64Bytes    `json:"nonce,omitempty"` // SHA-256 of the wrapper's secret
 	Token   string         `json:"token,omitempty"` // allows the wrapper to request starts for this launch
 	Proof   *IdentityProof `json:"proof,omitempty"`
-	// Skipped lists the gateway URLs that the wrapper dialed before this one, without getting a usable answer in time.
-	Skipped []string `json:"skipped,omitempty"`
 
 	// Place is set in a "wait" message. It is a key chosen by the launcher, usually the wrapper's path. The standby
 	// wrapper receives only the jobs that have the same key.
@@ -180,7 +181,8 @@ type Message struct {
 	// Final is set in a "refused" message if repeating the request will not help.
 	Final bool `json:"final,omitempty"`
 	// AfterMS is a delay in milliseconds. In a "retry" message, it is the time until the wrapper should repeat its
-	// request. In a wrapper's heartbeat, it is the time until the next heartbeat.
+	// request. In a wrapper's heartbeat, it is the time until the next heartbeat. In a "check" message, it is the time
+	// until the wrapper should dial.
 	AfterMS int64 `json:"after_ms,omitempty"`
 
 	// Secret is set in a "resume" message. It proves that this wrapper got permission to start, because its hash is the
@@ -192,8 +194,8 @@ type Message struct {
 	Target uint32 `json:"target,omitempty"`
 	// State is set in a "resumed" message. It is the name of the target's state, or StateUnknown.
 	State string `json:"state,omitempty"`
-	// Done has two meanings. In a "resumed" message, it says that the command's final update is committed. In a "wait"
-	// message, it says that the wrapper accepts no more launches.
+	// Done says in a "resumed" message that the command's final update is committed. In a "wait" message, it says that
+	// the wrapper accepts no more launches. In a "check" message, it says that the check is over.
 	Done bool `json:"done,omitempty"`
 
 	// Next is the sequence number of the next update that the cluster expects. It is set in "ack", "expect" and
@@ -219,8 +221,12 @@ type Message struct {
 	// could be started.
 	Stay bool `json:"stay,omitempty"`
 	// URLs lists the current gateways, in the format of the --urls flag. It is set in a heartbeat response if the list
-	// has not yet been sent on this connection.
+	// has not yet been sent on this connection, and in a request for a check.
 	URLs string `json:"urls,omitempty"`
+	// CanCheck is set in the heartbeats of a wrapper that understands "check" messages.
+	CanCheck bool `json:"can_check,omitempty"`
+	// Gateways holds the results in a wrapper's "check" message.
+	Gateways []DialCheckResult `json:"gateways,omitempty"`
 
 	// GraceMS is set in a "kill" message. It is the time between SIGTERM and SIGKILL in milliseconds, or 0 to use the
 	// job's setting.
