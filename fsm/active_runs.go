@@ -4,8 +4,9 @@ import (
 	"math"
 	"unique"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/tidwall/btree"
+
+	"github.com/syscollective/saltpeter"
 )
 
 // A run is active while its command may still run on some machine. Only active runs can keep their job from starting
@@ -25,7 +26,7 @@ type jobRunKey struct {
 
 func newJobRunIndex() *btree.BTreeG[jobRunKey] {
 	less := func(a, b jobRunKey) bool { return a.job < b.job || (a.job == b.job && a.num < b.num) }
-	return btree.NewBTreeGOptions(less, btree.Options{NoLocks: true})
+	return newTree(less)
 }
 
 // updateActiveRunIndex adds r to the index of active runs if r is active, and otherwise removes it from the index.

@@ -4,8 +4,9 @@ import (
 	"slices"
 	"unique"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/tidwall/btree"
+
+	"github.com/syscollective/saltpeter"
 )
 
 // A machine that is unreachable at the scheduled time misses the job. With the catch_up setting, the job runs there
@@ -58,7 +59,7 @@ func newCatchUpMachineIndex() *btree.BTreeG[machineAwaitingCatchUp] {
 		}
 		return a.Machine < b.Machine
 	}
-	return btree.NewBTreeGOptions(less, btree.Options{NoLocks: true})
+	return newTree(less)
 }
 
 // CatchUp is the command that runs a job on machines that were unreachable at the scheduled time. The leader proposes

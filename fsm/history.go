@@ -3,9 +3,10 @@ package fsm
 import (
 	"slices"
 
+	"github.com/tidwall/btree"
+
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/internal/spill"
-	"github.com/tidwall/btree"
 )
 
 // The history keeps each run in one of two forms. A run that is likely to change is unpacked: an ordinary struct in
@@ -102,7 +103,7 @@ func newRunHistory(p runPackingConfig) runHistory {
 		unpacked:         new(btree.Map[uint64, *run]),
 		blocks:           new(btree.Map[uint64, *runBlock]),
 		byID:             runIDIndex{new(btree.Map[uint16, []uint64])},
-		byEnd:            btree.NewBTreeGOptions(endTimeIndexKey.less, btree.Options{NoLocks: true}),
+		byEnd:            newTree(endTimeIndexKey.less),
 		byLaunch:         new(btree.Map[int64, uint64]),
 		symbols:          newStringTable(),
 	}

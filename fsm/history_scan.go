@@ -152,7 +152,7 @@ func (h *runHistory) scanByEndTime(onlyWithOutput bool, yield func(*run) bool) {
 	// The index byEnd has only one key per block, at the block's earliest end time. The block's other runs may have
 	// ended much later. So runs first go into a sorted queue, and leave it once the scan has passed their end time.
 	less := func(a, b *run) bool { return a.endTimeIndexKey().less(b.endTimeIndexKey()) }
-	queue := btree.NewBTreeGOptions(less, btree.Options{NoLocks: true})
+	queue := newTree(less)
 	enqueue := func(r *run) bool {
 		if !onlyWithOutput || r.outputSize() > 0 {
 			queue.Set(r)

@@ -3,8 +3,9 @@ package fsm
 import (
 	"unique"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/tidwall/btree"
+
+	"github.com/syscollective/saltpeter"
 )
 
 // This file decides whether a job is failing, from Rules3 to Rules5. The job's last run is not enough for that, because
@@ -50,7 +51,7 @@ const anyRun = 0
 
 func newOpenFailures() *btree.BTreeG[openFailure] {
 	less := func(a, b openFailure) bool { return a.Job < b.Job || (a.Job == b.Job && a.Machine < b.Machine) }
-	return btree.NewBTreeGOptions(less, btree.Options{NoLocks: true})
+	return newTree(less)
 }
 
 // openFailuresOf returns the job's open failures, sorted by machine.

@@ -3,8 +3,9 @@ package fsm
 import (
 	"slices"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/tidwall/btree"
+
+	"github.com/syscollective/saltpeter"
 )
 
 // A job can use resources, each of which has a limited number of slots, either fleet-wide or per machine. A target
@@ -27,7 +28,7 @@ type resourceUsage struct {
 func newResourceUsage() resourceUsage {
 	return resourceUsage{
 		inUse:  new(btree.Map[string, int]),
-		queues: btree.NewBTreeGOptions(resourceQueueEntry.less, btree.Options{NoLocks: true}),
+		queues: newTree(resourceQueueEntry.less),
 	}
 }
 

@@ -372,3 +372,8 @@ func (s *state) addDefinitionRef(d saltpeter.Digest, delta int) {
 	// that the cluster already has, so an upload in progress may rely on this one.
 	def.refs += delta
 }
+
+// newTree returns an empty B-tree without locks. Readers need none, because they work on copies.
+func newTree[T any](less func(a, b T) bool) *btree.BTreeG[T] {
+	return btree.NewBTreeGOptions(less, btree.Options{NoLocks: true})
+}

@@ -22,7 +22,7 @@ func newTimeIndex[T cmp.Ordered]() *btree.BTreeG[timeKey[T]] {
 		}
 		return a.id < b.id
 	}
-	return btree.NewBTreeGOptions(less, btree.Options{NoLocks: true})
+	return newTree(less)
 }
 
 // dueEntries returns the IDs of the entries that are due at nowMillis, up to the given limit. It also returns the due

@@ -3,8 +3,9 @@ package fsm
 import (
 	"slices"
 
-	"github.com/syscollective/saltpeter"
 	"github.com/tidwall/btree"
+
+	"github.com/syscollective/saltpeter"
 )
 
 // windowSet holds the maintenance windows and pauses. It indexes them by scope (such as job or machine) and name, so
@@ -35,7 +36,7 @@ func newWindowSet(list []*saltpeter.Window) windowSet {
 		}
 		return a.name < b.name
 	}
-	ws := windowSet{list: list, byScope: btree.NewBTreeGOptions(less, btree.Options{NoLocks: true})}
+	ws := windowSet{list: list, byScope: newTree(less)}
 	for _, win := range list {
 		ws.addToIndex(win)
 	}
