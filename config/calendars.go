@@ -55,8 +55,7 @@ func (l *loader) readCalendars(r *mapReader) calendars {
 func (l *loader) readCalendarMapping(r *mapReader, f yamlField) calendars {
 	out := make(calendars)
 	if f.val.kind != kindMap {
-		r.reportError(f, "write calendars: {holidays: [25 dec, 2027-03-26]}",
-			"is %s, expected named lists of days", f.val.describe())
+		r.reportWrongValue(f, "named lists of days", "write calendars: {holidays: [25 dec, 2027-03-26]}")
 		return out
 	}
 

@@ -63,7 +63,7 @@ func TestDocsListEveryKeyAndDefault(t *testing.T) {
 	node := section("configuration.md", "Settings of one node")
 	fs := pflag.NewFlagSet("", pflag.ContinueOnError)
 	AddFlags(fs)
-	for _, o := range nodeOptions() {
+	for _, o := range new(Node).options() {
 		name := "`--" + o.flag + "`"
 		if o.short != "" {
 			name = "`-" + o.short + "`, " + name

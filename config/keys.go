@@ -35,7 +35,7 @@ var allKnownKeys = sync.OnceValue(func() map[string]bool {
 // nodeSettingsFileKeys returns the valid keys of the node settings file.
 func nodeSettingsFileKeys() map[string]bool {
 	known := make(map[string]bool)
-	for _, o := range nodeOptions() {
+	for _, o := range new(Node).options() {
 		known[fileKeyForFlag(o.flag)] = true
 	}
 	return known

@@ -60,157 +60,157 @@ type Node struct {
 type nodeOption struct {
 	flag, short string // the flag's long and one-letter names, without dashes
 	usage       string
-	valuePtr    func(n *Node) any       // returns the setting's field in n: a *string, *int, *bool or *[]string
+	valuePtr    any                     // points to the field in a Node: a *string, *int, *bool or *[]string
 	validate    func(text string) error // optional
 }
 
-// nodeOptions returns all node settings. Each setting's flag name also determines its environment variable and its key
+// options returns all settings of n. Each setting's flag name also determines its environment variable and its key
 // in the node settings file.
-func nodeOptions() []nodeOption {
+func (n *Node) options() []nodeOption {
 	return []nodeOption{
 		{
 			flag:     "configdir",
 			short:    "c",
 			usage:    "configuration directory",
-			valuePtr: func(n *Node) any { return &n.ConfigDir },
+			valuePtr: &n.ConfigDir,
 			validate: checkNotEmpty,
 		},
 		{
 			flag:     "logdir",
 			short:    "l",
 			usage:    "log directory; empty = no job log files",
-			valuePtr: func(n *Node) any { return &n.LogDir },
+			valuePtr: &n.LogDir,
 		},
 		{
 			flag:     "api",
 			short:    "a",
 			usage:    "serve the HTTP API on all addresses, not only loopback",
-			valuePtr: func(n *Node) any { return &n.API },
+			valuePtr: &n.API,
 		},
 		{
 			flag:     "port",
 			short:    "p",
 			usage:    "HTTP API port",
-			valuePtr: func(n *Node) any { return &n.APIPort },
+			valuePtr: &n.APIPort,
 		},
 		{
 			flag:     "websocket-port",
 			short:    "w",
 			usage:    "port for wrappers",
-			valuePtr: func(n *Node) any { return &n.WrapperPort },
+			valuePtr: &n.WrapperPort,
 		},
 		{
 			flag:     "websocket-host",
 			usage:    "address to listen on for wrappers",
-			valuePtr: func(n *Node) any { return &n.WebsocketHost },
+			valuePtr: &n.WebsocketHost,
 			validate: checkListenAddress,
 		},
 		{
 			flag:     "elasticsearch",
 			short:    "e",
 			usage:    "Elasticsearch server for documents of runs",
-			valuePtr: func(n *Node) any { return &n.Elasticsearch },
+			valuePtr: &n.Elasticsearch,
 			validate: checkSearchURLs,
 		},
 		{
 			flag:     "opensearch",
 			short:    "o",
 			usage:    "OpenSearch server for documents of runs",
-			valuePtr: func(n *Node) any { return &n.Opensearch },
+			valuePtr: &n.Opensearch,
 			validate: checkSearchURLs,
 		},
 		{
 			flag:     "index",
 			short:    "i",
 			usage:    "index name for Elasticsearch and OpenSearch",
-			valuePtr: func(n *Node) any { return &n.Index },
+			valuePtr: &n.Index,
 			validate: checkIndexName,
 		},
 		{
 			flag:     "data-dir",
 			usage:    "directory for this node's state",
-			valuePtr: func(n *Node) any { return &n.DataDir },
+			valuePtr: &n.DataDir,
 			validate: checkNotEmpty,
 		},
 		{
 			flag:     "local-state",
 			usage:    "state directory for the machines that this host simulates",
-			valuePtr: func(n *Node) any { return &n.LocalState },
+			valuePtr: &n.LocalState,
 			validate: checkNotEmpty,
 		},
 		{
 			flag:     "socket",
 			usage:    "unix socket of the API",
-			valuePtr: func(n *Node) any { return &n.Socket },
+			valuePtr: &n.Socket,
 			validate: checkSocketPath,
 		},
 		{
 			flag:     "bind",
 			usage:    "address to listen on for API, wrappers, nodes and gossip",
-			valuePtr: func(n *Node) any { return &n.Bind },
+			valuePtr: &n.Bind,
 			validate: checkListenAddress,
 		},
 		{
 			flag:     "name",
 			usage:    "name of this node (default: the host's name)",
-			valuePtr: func(n *Node) any { return &n.Name },
+			valuePtr: &n.Name,
 			validate: checkNodeName,
 		},
 		{
 			flag:     "advertise",
 			usage:    "address at which other nodes and wrappers reach this node",
-			valuePtr: func(n *Node) any { return &n.Advertise },
+			valuePtr: &n.Advertise,
 			validate: checkHost,
 		},
 		{
 			flag:     "join",
 			usage:    "address of a node of the cluster to join (repeatable)",
-			valuePtr: func(n *Node) any { return &n.Join },
+			valuePtr: &n.Join,
 			validate: checkHost,
 		},
 		{
 			flag:     "key-file",
 			usage:    "file with the cluster's key (default: in the data directory)",
-			valuePtr: func(n *Node) any { return &n.KeyFile },
+			valuePtr: &n.KeyFile,
 			validate: checkKeyFilePath,
 		},
 		{
 			flag:     "node-file",
 			usage:    "file with this node's own settings",
-			valuePtr: func(n *Node) any { return &n.NodeFile },
+			valuePtr: &n.NodeFile,
 			validate: checkNotEmpty,
 		},
 		{
 			flag:     "node-port",
 			usage:    "port for other nodes",
-			valuePtr: func(n *Node) any { return &n.NodePort },
+			valuePtr: &n.NodePort,
 		},
 		{
 			flag:     "gossip-port",
 			usage:    "port for gossip (TCP and UDP)",
-			valuePtr: func(n *Node) any { return &n.GossipPort },
+			valuePtr: &n.GossipPort,
 		},
 		{
 			flag:     "raft-multiplier",
 			usage:    "multiplier for timeouts between nodes, for slow links: 1 to 10",
-			valuePtr: func(n *Node) any { return &n.RaftMultiplier },
+			valuePtr: &n.RaftMultiplier,
 			validate: checkRaftMultiplier,
 		},
 		{
 			flag:     "avoid-leading",
 			usage:    "let another node lead whenever one is healthy, for a far or small site",
-			valuePtr: func(n *Node) any { return &n.AvoidLeading },
+			valuePtr: &n.AvoidLeading,
 		},
 		{
 			flag:     "salt-config",
 			usage:    "directory with the configuration of the Salt master on this host",
-			valuePtr: func(n *Node) any { return &n.SaltConfig },
+			valuePtr: &n.SaltConfig,
 			validate: checkNotEmpty,
 		},
 		{
 			flag:     "salt-python",
 			usage:    "Python that Salt is installed in (default: found by its salt-master program)",
-			valuePtr: func(n *Node) any { return &n.SaltPython },
+			valuePtr: &n.SaltPython,
 			validate: checkNotEmpty,
 		},
 	}
@@ -239,8 +239,8 @@ func defaultNode() Node {
 // AddFlags defines the node's flags and their defaults on fs.
 func AddFlags(fs *pflag.FlagSet) {
 	n := defaultNode()
-	for _, o := range nodeOptions() {
-		switch v := o.valuePtr(&n).(type) {
+	for _, o := range n.options() {
+		switch v := o.valuePtr.(type) {
 		case *string:
 			fs.StringP(o.flag, o.short, *v, o.usage)
 		case *int:

@@ -22,7 +22,7 @@ func ReadNode(fs *pflag.FlagSet, environ []string) (Node, []saltpeter.Problem) {
 	n := defaultNode()
 	rep := new(problemReport)
 	n.Version, _ = fs.GetBool("version")
-	env := envValuesByFlagName(environ, rep)
+	env := n.envValuesByFlagName(environ, rep)
 
 	// Read the node settings file first, so that the other sources override it. Only the default file may be missing.
 	fileMustExist := false
@@ -37,7 +37,7 @@ func ReadNode(fs *pflag.FlagSet, environ []string) (Node, []saltpeter.Problem) {
 	n.readSettingsFile(rep, fileMustExist)
 
 	// Apply each option's environment variable, and then its flag, which takes precedence.
-	for _, o := range nodeOptions() {
+	for _, o := range n.options() {
 		if text, ok := env[o.flag]; ok {
 			n.setOption(rep, o, splitCommaList(text), envNameForFlag(o.flag))
 		}
@@ -59,10 +59,10 @@ func ReadNode(fs *pflag.FlagSet, environ []string) (Node, []saltpeter.Problem) {
 
 // envValuesByFlagName returns the node settings that the SALTPETER_* environment variables give, keyed by flag name. It
 // warns about variables that look misspelled.
-func envValuesByFlagName(environ []string, rep *problemReport) map[string]string {
+func (n *Node) envValuesByFlagName(environ []string, rep *problemReport) map[string]string {
 	var knownNames []string
 	flagByName := make(map[string]string)
-	for _, o := range nodeOptions() {
+	for _, o := range n.options() {
 		name := envNameForFlag(o.flag)
 		knownNames = append(knownNames, name)
 		flagByName[name] = o.flag
@@ -121,15 +121,15 @@ func splitCommaList(text string) []string {
 // setOption sets one node option and records where its value came from. If the value is invalid, it adds an error to
 // rep instead.
 func (n *Node) setOption(rep *problemReport, o nodeOption, values []string, source string) {
-	if err := o.parseAndSet(n, values); err != nil {
+	if err := o.parseAndSet(values); err != nil {
 		rep.addProblem(saltpeter.Problem{File: source, Level: LevelError, Message: err.Error()})
 		return
 	}
 	n.sources[o.flag] = source
 }
 
-// parseAndSet validates values and stores them in the option's field of n.
-func (o nodeOption) parseAndSet(n *Node, values []string) error {
+// parseAndSet validates values and stores them in the option's field.
+func (o nodeOption) parseAndSet(values []string) error {
 	if o.validate != nil {
 		for _, value := range values {
 			if err := o.validate(value); err != nil {
@@ -140,7 +140,7 @@ func (o nodeOption) parseAndSet(n *Node, values []string) error {
 
 	// The value of an environment variable arrives split at commas. Join it again for options that aren't lists.
 	text := strings.Join(values, ",")
-	switch v := o.valuePtr(n).(type) {
+	switch v := o.valuePtr.(type) {
 	case *string:
 		*v = text
 	case *[]string:
@@ -212,7 +212,7 @@ func (n *Node) parseSettingsFile(rep *problemReport, data []byte) {
 	top = rep.normalizeKeySpelling(top, path, nodeSettingsFileKeys())
 	r := newMapReader(rep, top, path)
 	var known []string
-	for _, o := range nodeOptions() {
+	for _, o := range n.options() {
 		if o.flag == "node-file" {
 			continue // the file can't set its own path
 		}
@@ -233,7 +233,7 @@ func (n *Node) setOptionFromFile(r *mapReader, o nodeOption) {
 
 	// Convert the YAML value to text, so that it goes through the same parsing as a flag.
 	var values []string
-	switch o.valuePtr(n).(type) {
+	switch o.valuePtr.(type) {
 	case *[]string:
 		for _, item := range r.readStrings(f.name, allowScalar) {
 			values = append(values, splitCommaList(item)...)
@@ -247,7 +247,7 @@ func (n *Node) setOptionFromFile(r *mapReader, o nodeOption) {
 	default:
 		values = []string{r.readString(f.name, "")}
 	}
-	if err := o.parseAndSet(n, values); err != nil {
+	if err := o.parseAndSet(values); err != nil {
 		r.reportError(f, "", "%v", err)
 		return
 	}

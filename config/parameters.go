@@ -27,8 +27,7 @@ func (r jobReader) readParameters() {
 		return
 	}
 	if f.val.kind != kindMap {
-		r.reportError(f, `write parameters: {VERSION: '\d+\.\d+'}`, "is %s, expected a pattern for each variable",
-			f.val.describe())
+		r.reportWrongValue(f, "a pattern for each variable", `write parameters: {VERSION: '\d+\.\d+'}`)
 		return
 	}
 

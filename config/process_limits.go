@@ -37,8 +37,7 @@ func (r jobReader) readProcessLimits() {
 		return
 	}
 	if f.val.kind != kindMap {
-		r.reportError(f, "write limits: {memory: 2GiB, cpus: 1.5, nofile: 65536}",
-			"is %s, expected a mapping", f.val.describe())
+		r.reportWrongValue(f, "a mapping", "write limits: {memory: 2GiB, cpus: 1.5, nofile: 65536}")
 		return
 	}
 
@@ -127,7 +126,7 @@ func (r *mapReader) readSizeLimit(name string, f yamlField) int64 {
 	size, err := units.ParseSize(text)
 	switch {
 	case err != nil:
-		r.reportError(f, "write a size such as 64KiB or 2GiB, or unlimited", "is %s, expected a size", f.val.describe())
+		r.reportWrongValue(f, "a size", "write a size such as 64KiB or 2GiB, or unlimited")
 	case f.val.kind == kindInt && size != 0:
 		hint := fmt.Sprintf("write %s: %sKiB for what limits.conf calls %s", name, f.val.text, f.val.text)
 		r.reportError(f, hint, "has no unit")
@@ -144,7 +143,7 @@ func (r *mapReader) readCPUTimeLimit(f yamlField) int64 {
 	d, err := units.ParseDuration(text)
 	switch {
 	case err != nil || d < time.Second || d > units.MaxDuration:
-		r.reportError(f, "write a time such as 90s or 5m, or unlimited", "is %s, expected 1s or more", f.val.describe())
+		r.reportWrongValue(f, "1s or more", "write a time such as 90s or 5m, or unlimited")
 	case f.val.kind == kindInt:
 		hint := fmt.Sprintf("write cpu: %sm for what limits.conf calls %s", f.val.text, f.val.text)
 		r.reportError(f, hint, "has no unit")

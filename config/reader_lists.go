@@ -36,7 +36,7 @@ func (r *mapReader) stringItems(key string, acceptScalar bool) iter.Seq2[yamlFie
 		}
 		isSingleValue := !f.val.isListOrMap()
 		if f.val.kind == kindMap || (isSingleValue && !acceptScalar) {
-			r.reportError(f, fmt.Sprintf("write %s: [a, b]", key), "is %s, expected a list", f.val.describe())
+			r.reportWrongValue(f, "a list", fmt.Sprintf("write %s: [a, b]", key))
 			return
 		}
 

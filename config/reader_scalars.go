@@ -103,7 +103,7 @@ func (r *mapReader) readBool(key string, fallback bool) bool {
 			return resolved.boolVal
 		}
 	}
-	r.reportError(f, "write true or false", "is %s, expected true or false", f.val.describe())
+	r.reportWrongValue(f, "true or false", "write true or false")
 	return fallback
 }
 
@@ -131,7 +131,7 @@ func (r *mapReader) readDuration(key string, fallback, low, high time.Duration) 
 	}
 	text, _ := f.val.pythonStr()
 	if f.val.kind == kindBool || f.val.kind == kindDate || f.val.isListOrMap() {
-		r.reportError(f, units.DurationHint, "is %s, expected a duration", f.val.describe())
+		r.reportWrongValue(f, "a duration", units.DurationHint)
 		return fallback
 	}
 
@@ -160,7 +160,7 @@ func (r *mapReader) readSize(key string, fallback, low, high int64) int64 {
 	}
 	text, _ := f.val.pythonStr()
 	if f.val.kind != kindInt && f.val.kind != kindString && f.val.kind != kindFloat {
-		r.reportError(f, units.SizeHint, "is %s, expected a size", f.val.describe())
+		r.reportWrongValue(f, "a size", units.SizeHint)
 		return fallback
 	}
 
@@ -199,4 +199,9 @@ func (r *mapReader) noteLegacyTypeCoercion(f yamlField) {
 		r.noteLegacyDifference(f, fmt.Sprintf("quote it: '%s'", f.val.text),
 			"is %s, as written (the Python program got %s from YAML)", f.val.text, pythonText)
 	}
+}
+
+// reportWrongValue reports that a field's value is not what was expected, such as "a list".
+func (r *mapReader) reportWrongValue(f yamlField, expected, hint string) {
+	r.reportError(f, hint, "is %s, expected %s", f.val.describe(), expected)
 }

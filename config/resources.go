@@ -19,8 +19,7 @@ func (r settingsReader) readResources() {
 		return
 	}
 	if f.val.kind != kindMap {
-		r.reportError(f, "write resources: {oracle: 4, disk: 1 per machine}", "is %s, expected a mapping",
-			f.val.describe())
+		r.reportWrongValue(f, "a mapping", "write resources: {oracle: 4, disk: 1 per machine}")
 		return
 	}
 

@@ -245,7 +245,7 @@ func (r settingsReader) warnUnknownKey(f yamlField) {
 	}
 
 	// The key may be a setting of a single node.
-	for _, option := range nodeOptions() {
+	for _, option := range new(Node).options() {
 		if f.name != fileKeyForFlag(option.flag) {
 			continue
 		}

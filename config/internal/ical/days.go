@@ -1,8 +1,6 @@
 package ical
 
-import (
-	"time"
-)
+import "time"
 
 // This package represents a day as the number of days since 1970-01-01.
 

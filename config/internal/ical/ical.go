@@ -6,9 +6,7 @@
 // reads no clock and starts no goroutines.
 package ical
 
-import (
-	"errors"
-)
+import "errors"
 
 // maxDay is 2099-12-31, in days since 1970-01-01. Schedules end on that date, so the package returns no later days.
 const maxDay = 47481
