@@ -11,28 +11,29 @@ import (
 	"github.com/syscollective/saltpeter/app/output"
 	"github.com/syscollective/saltpeter/fsm"
 	"github.com/syscollective/saltpeter/internal/jobmetrics"
+	"github.com/syscollective/saltpeter/internal/metric"
 	"github.com/syscollective/saltpeter/internal/spill"
 )
 
 // Most of these metrics describe the replicated state, and every node exports them from its own copy. Only the leader
 // exports the firing lag, which is the delay from a job's scheduled time until its run is recorded (claimed).
 var (
-	missedTicksDesc = prometheus.NewDesc("saltpeter_missed_ticks_24h",
-		"Scheduled times in the last 24 hours, over all jobs, that no node could start in time.", nil, nil)
-	unfinishedRunsDesc = prometheus.NewDesc("saltpeter_unfinished_runs", "Runs in progress.", nil, nil)
-	firingLagDesc      = prometheus.NewDesc("saltpeter_firing_lag_seconds",
+	missedTicksDesc = metric.Desc("saltpeter_missed_ticks_24h",
+		"Scheduled times in the last 24 hours, over all jobs, that no node could start in time.")
+	unfinishedRunsDesc = metric.Desc("saltpeter_unfinished_runs", "Runs in progress.")
+	firingLagDesc      = metric.Desc("saltpeter_firing_lag_seconds",
 		"Delay from a scheduled time to its claim: 99th percentile of the leader's last 1,000 claims. "+
-			"Absent on other nodes.", nil, nil)
-	readerLagDesc = prometheus.NewDesc("saltpeter_reader_behind_seconds",
-		"Age of the oldest event not yet delivered to a search server.", []string{"reader"}, nil)
-	channelWorkingDesc = prometheus.NewDesc("saltpeter_channel_working",
-		"1 unless delivery to a notification channel is failing.", []string{"channel"}, nil)
-	readerRejectedDesc = prometheus.NewDesc("saltpeter_reader_refused_total",
-		"Documents that a search server rejected permanently.", []string{"reader"}, nil)
-	readerDroppedDesc = prometheus.NewDesc("saltpeter_reader_dropped_total",
-		"Events dropped by feed_total before they reached a search server.", []string{"reader"}, nil)
-	configErrorsDesc = prometheus.NewDesc("saltpeter_config_errors",
-		"Errors in this node's configuration files. Files with errors are not activated.", nil, nil)
+			"Absent on other nodes.")
+	readerLagDesc = metric.Desc("saltpeter_reader_behind_seconds",
+		"Age of the oldest event not yet delivered to a search server.", "reader")
+	channelWorkingDesc = metric.Desc("saltpeter_channel_working",
+		"1 unless delivery to a notification channel is failing.", "channel")
+	readerRejectedDesc = metric.Desc("saltpeter_reader_refused_total",
+		"Documents that a search server rejected permanently.", "reader")
+	readerDroppedDesc = metric.Desc("saltpeter_reader_dropped_total",
+		"Events dropped by feed_total before they reached a search server.", "reader")
+	configErrorsDesc = metric.Desc("saltpeter_config_errors",
+		"Errors in this node's configuration files. Files with errors are not activated.")
 )
 
 // newHistoryFileGauge returns a gauge for the disk space that the run history's temporary file (history.tmp) uses. The
@@ -68,16 +69,16 @@ func (c stateMetricsCollector) Collect(out chan<- prometheus.Metric) {
 	jobmetrics.Collect(out, c.state.View())
 
 	schedules := member.SummarizeSchedules(c.state.View(), c.wallClock())
-	out <- newGauge(missedTicksDesc, float64(schedules.Missed))
-	out <- newGauge(unfinishedRunsDesc, float64(schedules.Running))
+	out <- metric.Gauge(missedTicksDesc, schedules.Missed)
+	out <- metric.Gauge(unfinishedRunsDesc, schedules.Running)
 
 	_, claims, p99LagMillis, isLeader := c.claimStats.Stats()
 	if isLeader && claims > 0 {
-		out <- newGauge(firingLagDesc, millisToSeconds(p99LagMillis))
+		out <- metric.Gauge(firingLagDesc, millisToSeconds(p99LagMillis))
 	}
 
 	c.collectDeliveryMetrics(out)
-	out <- newGauge(configErrorsDesc, float64(countConfigErrors(c.problems())))
+	out <- metric.Gauge(configErrorsDesc, float64(countConfigErrors(c.problems())))
 }
 
 // collectDeliveryMetrics reports how well events are being delivered to notification channels and search servers.
@@ -85,15 +86,15 @@ func (c stateMetricsCollector) collectDeliveryMetrics(out chan<- prometheus.Metr
 	// Each channel and each search server gets its events through a reader of the change feed.
 	readers := c.state.View().Readers()
 	for channel, working := range channelHealthGauges(readers) {
-		out <- newGauge(channelWorkingDesc, working, channel)
+		out <- metric.Gauge(channelWorkingDesc, working, channel)
 	}
 	for _, reader := range readers {
 		if saltpeter.IsChannelReader(reader.Name) || reader.Name == saltpeter.ReaderHeartbeat {
 			continue // not a search server
 		}
-		out <- newGauge(readerLagDesc, c.feedReaderLag(reader.Next).Seconds(), reader.Name)
-		out <- newCounter(readerRejectedDesc, float64(reader.Refused), reader.Name)
-		out <- newCounter(readerDroppedDesc, float64(reader.Dropped), reader.Name)
+		out <- metric.Gauge(readerLagDesc, c.feedReaderLag(reader.Next).Seconds(), reader.Name)
+		out <- metric.Counter(readerRejectedDesc, reader.Refused, reader.Name)
+		out <- metric.Counter(readerDroppedDesc, reader.Dropped, reader.Name)
 	}
 }
 
@@ -128,14 +129,6 @@ func (c stateMetricsCollector) feedReaderLag(nextEventNum uint64) (age time.Dura
 		return 0
 	}
 	return age
-}
-
-func newGauge(desc *prometheus.Desc, value float64, labels ...string) prometheus.Metric {
-	return prometheus.MustNewConstMetric(desc, prometheus.GaugeValue, value, labels...)
-}
-
-func newCounter(desc *prometheus.Desc, value float64, labels ...string) prometheus.Metric {
-	return prometheus.MustNewConstMetric(desc, prometheus.CounterValue, value, labels...)
 }
 
 func millisToSeconds(millis int64) float64 { return float64(millis) / 1000 }

@@ -25,6 +25,9 @@ type metrics struct {
 func newMetrics(leaderContact func() (time.Duration, bool)) *metrics {
 	registry := prometheus.NewRegistry()
 	factory := promauto.With(registry)
+	counterWithLabel := func(name, label, help string) *prometheus.CounterVec {
+		return factory.NewCounterVec(prometheus.CounterOpts{Name: name, Help: help}, []string{label})
+	}
 
 	factory.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "saltpeter_cluster_leader_contact_age_seconds",
@@ -38,10 +41,8 @@ func newMetrics(leaderContact func() (time.Duration, bool)) *metrics {
 
 	return &metrics{
 		registry: registry,
-		entries: factory.NewCounterVec(prometheus.CounterOpts{
-			Name: "saltpeter_cluster_entries_total",
-			Help: "Log entries proposed here, by outcome.",
-		}, []string{"outcome"}),
+		entries: counterWithLabel("saltpeter_cluster_entries_total", "outcome",
+			"Log entries proposed here, by outcome."),
 		commands: factory.NewCounter(prometheus.CounterOpts{
 			Name: "saltpeter_cluster_commands_total",
 			Help: "Committed commands proposed by this node.",
@@ -59,22 +60,16 @@ func newMetrics(leaderContact func() (time.Duration, bool)) *metrics {
 			Name: "saltpeter_cluster_leading",
 			Help: "1 while this node runs the leader's tasks.",
 		}),
-		calls: factory.NewCounterVec(prometheus.CounterOpts{
-			Name: "saltpeter_cluster_calls_total",
-			Help: "Requests to the leader sent from here, by outcome.",
-		}, []string{"outcome"}),
+		calls: counterWithLabel("saltpeter_cluster_calls_total", "outcome",
+			"Requests to the leader sent from here, by outcome."),
 		conns: factory.NewGauge(prometheus.GaugeOpts{
 			Name: "saltpeter_cluster_connections",
 			Help: "Accepted connections on the node port.",
 		}),
-		rejectedConns: factory.NewCounterVec(prometheus.CounterOpts{
-			Name: "saltpeter_cluster_refused_connections_total",
-			Help: "Connections refused on the node port, by reason.",
-		}, []string{"reason"}),
-		snapshots: factory.NewCounterVec(prometheus.CounterOpts{
-			Name: "saltpeter_cluster_snapshots_total",
-			Help: "Snapshots taken because of the log's size, by outcome.",
-		}, []string{"outcome"}),
+		rejectedConns: counterWithLabel("saltpeter_cluster_refused_connections_total", "reason",
+			"Connections refused on the node port, by reason."),
+		snapshots: counterWithLabel("saltpeter_cluster_snapshots_total", "outcome",
+			"Snapshots taken because of the log's size, by outcome."),
 	}
 }
 

@@ -6,17 +6,18 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/internal/metric"
 )
 
 var (
-	diskFreeDesc = prometheus.NewDesc("saltpeter_disk_free_bytes",
-		"Free space on the data directory's file system.", nil, nil)
-	diskSizeDesc = prometheus.NewDesc("saltpeter_disk_size_bytes",
-		"Size of the data directory's file system.", nil, nil)
-	clockOffsetDesc = prometheus.NewDesc("saltpeter_clock_offset_seconds",
-		"How far this node's clock is ahead of the median of the nodes. Absent if no other node answers.", nil, nil)
-	canLoseDesc = prometheus.NewDesc("saltpeter_cluster_can_lose",
-		"How many more nodes may fail before no job starts. Only a leader of three or more voters has it.", nil, nil)
+	diskFreeDesc = metric.Desc("saltpeter_disk_free_bytes",
+		"Free space on the data directory's file system.")
+	diskSizeDesc = metric.Desc("saltpeter_disk_size_bytes",
+		"Size of the data directory's file system.")
+	clockOffsetDesc = metric.Desc("saltpeter_clock_offset_seconds",
+		"How far this node's clock is ahead of the median of the nodes. Absent if no other node answers.")
+	canLoseDesc = metric.Desc("saltpeter_cluster_can_lose",
+		"How many more nodes may fail before no job starts. Only a leader of three or more voters has it.")
 )
 
 // Metrics is a Prometheus collector that measures this node's disk and clock, and the cluster's reserve, at each
@@ -39,16 +40,16 @@ func (m Metrics) Describe(descs chan<- *prometheus.Desc) {
 // Collect implements prometheus.Collector.
 func (m Metrics) Collect(out chan<- prometheus.Metric) {
 	if free, total := m.Disk.Free(); total > 0 {
-		out <- prometheus.MustNewConstMetric(diskFreeDesc, prometheus.GaugeValue, float64(free))
-		out <- prometheus.MustNewConstMetric(diskSizeDesc, prometheus.GaugeValue, float64(total))
+		out <- metric.Gauge(diskFreeDesc, free)
+		out <- metric.Gauge(diskSizeDesc, total)
 	}
 	if ahead, known := m.Clocks.Offset(context.Background()); known {
-		out <- prometheus.MustNewConstMetric(clockOffsetDesc, prometheus.GaugeValue, ahead.Seconds())
+		out <- metric.Gauge(clockOffsetDesc, ahead.Seconds())
 	}
 	if m.Cluster == nil {
 		return
 	}
 	if status := m.Cluster(context.Background()); status.Voters > 2 {
-		out <- prometheus.MustNewConstMetric(canLoseDesc, prometheus.GaugeValue, float64(status.CanLose))
+		out <- metric.Gauge(canLoseDesc, status.CanLose)
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/fsm"
+	"github.com/syscollective/saltpeter/internal/metric"
 )
 
 // jobLabel is the metric label for a job's name. It can't be "job", because Prometheus adds that label to every time
@@ -16,33 +17,33 @@ import (
 const jobLabel = "job_name"
 
 var (
-	jobLastRunOKDesc = prometheus.NewDesc("saltpeter_job_last_run_ok",
+	jobLastRunOKDesc = metric.Desc("saltpeter_job_last_run_ok",
 		"1 if the run that decides the job's status is ok, otherwise 0. Absent until a run has finished.",
-		[]string{jobLabel}, nil)
-	jobLastRunEndDesc = prometheus.NewDesc("saltpeter_job_last_run_end_timestamp_seconds",
-		"When the run that decides the job's status ended.", []string{jobLabel}, nil)
-	jobLastSuccessDesc = prometheus.NewDesc("saltpeter_job_last_success_timestamp_seconds",
+		jobLabel)
+	jobLastRunEndDesc = metric.Desc("saltpeter_job_last_run_end_timestamp_seconds",
+		"When the run that decides the job's status ended.", jobLabel)
+	jobLastSuccessDesc = metric.Desc("saltpeter_job_last_success_timestamp_seconds",
 		"When a start on all of the job's machines last succeeded, counting its repairs. "+
 			"Without any success, it is 0 once the job has failed or was skipped, and absent before.",
-		[]string{jobLabel}, nil)
-	jobLastDurationDesc = prometheus.NewDesc("saltpeter_job_last_duration_seconds",
+		jobLabel)
+	jobLastDurationDesc = metric.Desc("saltpeter_job_last_duration_seconds",
 		"Time from the first launch to the end of the job's last run on all its machines, ok or failed. "+
 			"Runs that were killed or stopped, saw no command end, or had busy or lost machines don't count. "+
 			"Absent until there is such a run.",
-		[]string{jobLabel}, nil)
-	jobProblemsDesc = prometheus.NewDesc("saltpeter_job_open_problems",
+		jobLabel)
+	jobProblemsDesc = metric.Desc("saltpeter_job_open_problems",
 		"Open problems of one kind (failed, blocked, missed or late): one for each machine, or one for the whole "+
 			"job. The label known is true if a user's mark covers all of them. Absent while there are none.",
-		[]string{jobLabel, "kind", "known"}, nil)
-	jobSkippedTicksDesc = prometheus.NewDesc("saltpeter_job_skipped_ticks_total",
-		"Scheduled times that were skipped without a run, since the job was added.", []string{jobLabel}, nil)
-	jobSkippedStartsDesc = prometheus.NewDesc("saltpeter_job_skipped_starts_total",
+		jobLabel, "kind", "known")
+	jobSkippedTicksDesc = metric.Desc("saltpeter_job_skipped_ticks_total",
+		"Scheduled times that were skipped without a run, since the job was added.", jobLabel)
+	jobSkippedStartsDesc = metric.Desc("saltpeter_job_skipped_starts_total",
 		"Starts that were skipped for any reason, as a whole or on each machine (spctl jobs skips JOB).",
-		[]string{jobLabel}, nil)
-	jobFailingDesc = prometheus.NewDesc("saltpeter_job_failing",
+		jobLabel)
+	jobFailingDesc = metric.Desc("saltpeter_job_failing",
 		"1 if the job has an open problem (spctl jobs --failing), otherwise 0. "+
 			"The label known is true if a user's mark covers all of its problems.",
-		[]string{jobLabel, "known"}, nil)
+		jobLabel, "known")
 )
 
 // Describe sends the descriptions of the metrics to descs.
@@ -68,32 +69,32 @@ func Collect(out chan<- prometheus.Metric, view *fsm.View) {
 // collectJob sends the metrics of one job to out.
 func collectJob(out chan<- prometheus.Metric, status *saltpeter.JobStatus, tracksSuccesses bool) {
 	job := status.Job.Name
-	out <- newCounter(jobSkippedTicksDesc, status.Skipped, job)
-	out <- newCounter(jobSkippedStartsDesc, status.Skipped+status.SkippedRuns, job)
-	out <- newGauge(jobFailingDesc, oneIf(status.IsFailing()), job, strconv.FormatBool(status.Known != nil))
+	out <- metric.Counter(jobSkippedTicksDesc, status.Skipped, job)
+	out <- metric.Counter(jobSkippedStartsDesc, status.Skipped+status.SkippedRuns, job)
+	out <- metric.Gauge(jobFailingDesc, oneIf(status.IsFailing()), job, strconv.FormatBool(status.Known != nil))
 
 	for _, p := range status.Problems {
 		kind := string(p.Kind)
 		if p.Blocked {
 			kind = api.JobProblemBlocked
 		}
-		out <- newGauge(jobProblemsDesc, float64(max(p.Count, 1)), job, kind, strconv.FormatBool(p.Known))
+		out <- metric.Gauge(jobProblemsDesc, float64(max(p.Count, 1)), job, kind, strconv.FormatBool(p.Known))
 	}
 
 	if end := status.LastEnd; end != nil {
-		out <- newGauge(jobLastRunOKDesc, oneIf(end.State == saltpeter.RunOK), job)
-		out <- newGauge(jobLastRunEndDesc, float64(end.EndedMillis)/1000, job)
+		out <- metric.Gauge(jobLastRunOKDesc, oneIf(end.State == saltpeter.RunOK), job)
+		out <- metric.Gauge(jobLastRunEndDesc, float64(end.EndedMillis)/1000, job)
 	}
 
 	// A job that has never succeeded exports a time of 0, so that alerts fire. But it exports nothing while it is still
 	// waiting for its first start.
 	hasOutcome := status.LastSuccessMillis != 0 || hasFailedOrSkipped(status)
 	if tracksSuccesses && hasOutcome {
-		out <- newGauge(jobLastSuccessDesc, float64(status.LastSuccessMillis)/1000, job)
+		out <- metric.Gauge(jobLastSuccessDesc, float64(status.LastSuccessMillis)/1000, job)
 	}
 
 	if status.LastDurationMillis != 0 {
-		out <- newGauge(jobLastDurationDesc, float64(status.LastDurationMillis)/1000, job)
+		out <- metric.Gauge(jobLastDurationDesc, float64(status.LastDurationMillis)/1000, job)
 	}
 }
 
@@ -101,14 +102,6 @@ func collectJob(out chan<- prometheus.Metric, status *saltpeter.JobStatus, track
 func hasFailedOrSkipped(status *saltpeter.JobStatus) bool {
 	endedBadly := status.LastEnd != nil && status.LastEnd.State != saltpeter.RunOK
 	return endedBadly || status.Failures > 0 || status.Skipped > 0
-}
-
-func newGauge(desc *prometheus.Desc, value float64, labels ...string) prometheus.Metric {
-	return prometheus.MustNewConstMetric(desc, prometheus.GaugeValue, value, labels...)
-}
-
-func newCounter(desc *prometheus.Desc, value uint64, job string) prometheus.Metric {
-	return prometheus.MustNewConstMetric(desc, prometheus.CounterValue, float64(value), job)
 }
 
 func oneIf(condition bool) float64 {
