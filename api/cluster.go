@@ -1,8 +1,6 @@
 package api
 
-import (
-	"time"
-)
+import "time"
 
 // These are the thresholds for a healthy cluster member.
 const (

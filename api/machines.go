@@ -1,8 +1,6 @@
 package api
 
-import (
-	"github.com/syscollective/saltpeter"
-)
+import "github.com/syscollective/saltpeter"
 
 // A command runs on a machine in four steps. Salt launches the wrapper, a small program on the machine. The cluster
 // grants the wrapper permission to start. The wrapper starts the command. Finally it reports the result. If the wrapper

@@ -1,8 +1,6 @@
 package api
 
-import (
-	"github.com/syscollective/saltpeter"
-)
+import "github.com/syscollective/saltpeter"
 
 // Status is the responding node's view of itself, its cluster and the replicated state.
 type Status struct {

@@ -153,6 +153,7 @@ func New(opts Options) (*App, error) {
 // If Run returns [ErrRestart], the caller must close the node and create a new one, as [Serve] does.
 func (a *App) Run(ctx context.Context) error {
 	g, ctx := errgroup.WithContext(ctx)
+	start := func(run func(context.Context) error) { g.Go(func() error { return run(ctx) }) }
 
 	// When ctx is done, node.Run hands over the leadership and returns. Raft itself stays open until Close, so that
 	// requests in flight still get a response.
@@ -165,37 +166,37 @@ func (a *App) Run(ctx context.Context) error {
 	})
 
 	// These components run on every node, even on one that is waiting to join or has been removed.
-	g.Go(func() error { return a.waitForStateMachineHalt(ctx) })
+	start(a.waitForStateMachineHalt)
 	g.Go(func() error { return a.changes.Deliver(ctx, a.notifyComponents) })
-	g.Go(func() error { return a.files.Run(ctx) })
+	start(a.files.Run)
 	g.Go(func() error { return a.files.ReloadOnRequest(ctx, a.opts.Reload) })
-	g.Go(func() error { return a.membership.Run(ctx) })
-	g.Go(func() error { return a.diskGuard.Watch(ctx) })
+	start(a.membership.Run)
+	start(a.diskGuard.Watch)
 	if a.opts.OwnsProcess {
-		g.Go(func() error { return gctune.Run(ctx) })
+		start(gctune.Run)
 	}
-	g.Go(func() error { return a.gossip.Run(ctx) })
-	g.Go(func() error { return a.newOutageReporter().Run(ctx) })
+	start(a.gossip.Run)
+	start(a.newOutageReporter().Run)
 
 	// These run only on a working member of a cluster.
 	if a.membership.IsServing() {
-		g.Go(func() error { return a.catchUpThenTrackConfig(ctx) })
-		g.Go(func() error { return a.salt.Run(ctx) })
-		g.Go(func() error { return a.announcer.Run(ctx) })
+		start(a.catchUpThenTrackConfig)
+		start(a.salt.Run)
+		start(a.announcer.Run)
 		g.Go(func() error { return a.gateways.Announce(ctx, a.gateway.SetURLs) })
-		g.Go(func() error { return a.launchKeys.CheckKeyFile(ctx) })
-		g.Go(func() error { return a.localStandbys.Run(ctx) })
-		g.Go(func() error { return a.segments.Fetch(ctx) })
-		g.Go(func() error { return a.members.WatchReserve(ctx) })
+		start(a.launchKeys.CheckKeyFile)
+		start(a.localStandbys.Run)
+		start(a.segments.Fetch)
+		start(a.members.WatchReserve)
 		g.Go(func() error { return a.stateChecker.Run(ctx, a.requestCheckpoint) })
-		g.Go(func() error { return a.newJobLogSink().Run(ctx) })
+		start(a.newJobLogSink().Run)
 	}
 
 	// Serve wrappers and API clients.
 	if a.listeners.wrapper != nil {
 		g.Go(func() error { return a.gateway.Serve(ctx, a.listeners.wrapper) })
 	}
-	g.Go(func() error { return a.api.RefreshSummariesLoop(ctx) })
+	start(a.api.RefreshSummariesLoop)
 	if a.listeners.socket != nil {
 		g.Go(func() error { return a.api.Serve(ctx, a.listeners.socket, server.OriginSocket) })
 	}

@@ -207,7 +207,7 @@ func (r *runController) backOffAfterError(ctx context.Context, err error) {
 	if ctx.Err() != nil {
 		return
 	}
-	if _, ok := r.leader.state.View().Run(r.num); !ok {
+	if _, ok := r.readRun(); !ok {
 		// A backup without this run was restored in the meantime. The next step ends the controller.
 		return
 	}
@@ -248,7 +248,7 @@ func (r *runController) timerForStartDeadline() <-chan time.Time {
 // nextSplayDelayTimer returns a channel that fires when it is time to launch the run's next machine. This applies only
 // to jobs that stagger their machines with the "splay" setting. It returns nil if there is nothing to wait for.
 func (r *runController) nextSplayDelayTimer() <-chan time.Time {
-	run, ok := r.leader.state.View().Run(r.num)
+	run, ok := r.readRun()
 	if !ok || run.Splay == nil {
 		return nil
 	}
@@ -278,3 +278,6 @@ func buildNotStartedOutcomes(
 	})
 	return ends
 }
+
+// readRun returns the run as it is now, or false if it was deleted.
+func (r *runController) readRun() (*saltpeter.Run, bool) { return r.leader.state.View().Run(r.num) }

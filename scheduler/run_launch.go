@@ -32,7 +32,7 @@ func (r *runController) launchNextBatch(
 // nextStepAfterEmptyLaunch decides what the controller does after it tried to launch a batch and found no machines. If
 // the run has changed since runBeforeLaunch, the controller continues at once. Otherwise it waits for a change.
 func (r *runController) nextStepAfterEmptyLaunch(runBeforeLaunch *saltpeter.Run) controllerStepResult {
-	current, ok := r.leader.state.View().Run(r.num)
+	current, ok := r.readRun()
 	unchanged := ok && current.Counts == runBeforeLaunch.Counts // Counts is the number of targets in each state
 	if unchanged {
 		return stepIdle
@@ -113,7 +113,7 @@ func (r *runController) watchPreviousLeaderTargets(view View) {
 // recordSplayDeadlines tells the silence tracker when each wrapper's start delay ends. The delays come from the job's
 // splay setting, which staggers starts.
 func (r *runController) recordSplayDeadlines(batch *watchedLaunchBatch, job *saltpeter.Job) {
-	run, ok := r.leader.state.View().Run(r.num)
+	run, ok := r.readRun()
 	if job.Splay == 0 || !ok {
 		return
 	}

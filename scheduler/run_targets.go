@@ -27,7 +27,7 @@ func (r *runController) resolveTargets(
 	machines, err := r.matchMachines(ctx, settings, run, job, needUp)
 
 	// Matching takes a while. Its result, even an error, matters only if the run still needs targets.
-	current, ok := r.leader.state.View().Run(r.num)
+	current, ok := r.readRun()
 	if !ok || current.State != saltpeter.RunClaimed {
 		return stepAgain, nil // the run was killed in the meantime
 	}

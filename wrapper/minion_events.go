@@ -8,6 +8,8 @@ import (
 	"net"
 	"path/filepath"
 	"time"
+
+	"github.com/syscollective/saltpeter/internal/sleep"
 )
 
 // Only the Salt minion knows whether it is in blackout, and launches that go to a standby wrapper bypass it. A blackout
@@ -50,10 +52,8 @@ func awaitMinionReload(ctx context.Context, network, address string) bool {
 
 	// The minion has stopped. Jobs continue without it, but it loads everything again when it starts.
 	for {
-		select {
-		case <-ctx.Done():
+		if !sleep.For(ctx, minionRedialInterval) {
 			return false
-		case <-time.After(minionRedialInterval):
 		}
 		if conn, err := dialer.DialContext(ctx, network, address); err == nil {
 			conn.Close()

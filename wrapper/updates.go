@@ -1,8 +1,6 @@
 package wrapper
 
-import (
-	"github.com/syscollective/saltpeter/internal/wire"
-)
+import "github.com/syscollective/saltpeter/internal/wire"
 
 // This file chooses the next message to send to a gateway. Updates about a run are not queued. They are built from the
 // run's state when the connection is ready for one, so that they can be sent again after a reconnect.

@@ -86,7 +86,7 @@ func (c *apiCall) authorize(need Need) error {
 // checkAccess is like authorize, but logs nothing. It also stores the caller's identity in c.
 func (c *apiCall) checkAccess(need Need) error {
 	// Use this node's copy of the settings, so that access can be checked without a leader.
-	view, err := c.node.Read(c.ctx(), staleRead)
+	view, err := c.localView()
 	if err == nil && view.Settings().Auth == "none" {
 		c.w.Header().Set("X-Saltpeter-Auth", "none")
 	}

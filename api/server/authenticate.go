@@ -204,7 +204,7 @@ func (c *apiCall) recheckToken(view summary.View) error {
 // isTokenInvalidated reports whether the request's token has been revoked or has expired. If so, a streaming response
 // must end.
 func (c *apiCall) isTokenInvalidated() bool {
-	view, err := c.node.Read(c.ctx(), staleRead)
+	view, err := c.localView()
 	return err == nil && c.recheckToken(view) != nil
 }
 

@@ -214,3 +214,6 @@ func encodeJSON(v any) ([]byte, error) {
 	}
 	return b.Bytes(), nil
 }
+
+// localView returns this node's copy of the state, which may be stale.
+func (c *apiCall) localView() (summary.View, error) { return c.node.Read(c.ctx(), staleRead) }

@@ -209,7 +209,7 @@ func (s *changeFeedStream) waitForMore(changed <-chan struct{}) bool {
 
 	// End the stream if the cluster has begun a new epoch. The client then reconnects with its old event ID, and gets a
 	// gap event.
-	view, err := s.c.node.Read(s.c.ctx(), staleRead)
+	view, err := s.c.localView()
 	return err == nil && view.Epoch() == s.epoch
 }
 

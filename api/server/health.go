@@ -46,7 +46,7 @@ func (c *apiCall) readyz() error {
 		problems = append(problems, cert.Problem)
 	}
 
-	view, err := c.node.Read(c.ctx(), staleRead)
+	view, err := c.localView()
 	switch {
 	case err != nil:
 		problems = append(problems, "the replicated state can't be read")

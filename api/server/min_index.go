@@ -36,7 +36,7 @@ func (c *apiCall) waitForIndex(index uint64) bool {
 	defer timeout.Stop()
 	for {
 		changed := c.node.Changed()
-		view, err := c.node.Read(c.ctx(), staleRead)
+		view, err := c.localView()
 		if err != nil {
 			return false
 		}

@@ -104,7 +104,7 @@ func (p *PageRequest) RaftIndex() uint64 {
 		last, _ := changeTracker.LastChange()
 		return last
 	}
-	view, err := p.c.node.Read(p.c.ctx(), staleRead)
+	view, err := p.c.localView()
 	if err != nil {
 		return 0
 	}

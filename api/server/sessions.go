@@ -143,7 +143,7 @@ func (c *apiCall) revokeCookieSession(keepHash saltpeter.Digest) error {
 	view, leaderErr := c.node.Read(ctx, strongRead)
 	if leaderErr != nil {
 		// Nothing can be revoked now. But that is no error if this node's copy shows that the token needs no revoking.
-		view, err = c.node.Read(c.ctx(), staleRead)
+		view, err = c.localView()
 		if err != nil {
 			return leaderErr
 		}

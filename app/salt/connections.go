@@ -66,7 +66,7 @@ type Connections struct {
 func New(opts Options) *Connections {
 	c := &Connections{opts: opts}
 	mayCombineLaunches := func() bool {
-		return c.opts.State.View().Settings().SaltLaunch != saltpeter.SaltLaunchModule
+		return c.settings().SaltLaunch != saltpeter.SaltLaunchModule
 	}
 	c.Client = saltclient.NewMasters(saltclient.Options{
 		Masters:     c.listMasters,
@@ -74,7 +74,7 @@ func New(opts Options) *Connections {
 		Waiting:     c.buildStandbyPublication,
 		Together:    mayCombineLaunches,
 		QuestionID:  c.NewQueryID,
-		PingTimeout: func() time.Duration { return c.opts.State.View().Settings().PingTimeout },
+		PingTimeout: func() time.Duration { return c.settings().PingTimeout },
 		Leads:       func() bool { return c.opts.Term() != 0 },
 		Logger:      opts.Log.With("component", "saltclient"),
 		Registerer:  opts.Metrics,
@@ -155,7 +155,7 @@ func (c *Connections) buildStandbyPublication(
 }
 
 func (c *Connections) newPublicationBuilder() *saltclient.PublicationBuilder {
-	settings := c.opts.State.View().Settings()
+	settings := c.settings()
 	return &saltclient.PublicationBuilder{
 		Cluster:  c.opts.ClusterID,
 		URLs:     c.opts.URLs,
@@ -182,3 +182,5 @@ func (c *Connections) NewQueryID(machines []string) saltpeter.LaunchID {
 		}
 	}
 }
+
+func (c *Connections) settings() *saltpeter.Settings { return c.opts.State.View().Settings() }

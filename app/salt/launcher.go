@@ -59,7 +59,7 @@ func (c *Connections) newLocalLauncher(settings *saltpeter.Settings) *local.Laun
 func (c *Connections) CheckLocalWrapper(
 	ctx context.Context, path, machine string, urls []string, pin string,
 ) ([]byte, error) {
-	return c.localLauncherFor(c.opts.State.View().Settings()).Check(ctx, path, machine, urls, pin)
+	return c.localLauncherFor(c.settings()).Check(ctx, path, machine, urls, pin)
 }
 
 // LocalMachines returns the machines that this host simulates when the local launcher is selected.

@@ -22,7 +22,7 @@ const pingTimeout = 10 * time.Second
 func (c *Connections) Match(
 	ctx context.Context, targetType string, targets []string, shouldPing bool,
 ) (api.Matched, error) {
-	settings := c.opts.State.View().Settings()
+	settings := c.settings()
 	launcher := c.Launcher(settings)
 	if launcher == nil {
 		return api.Matched{}, noMasterError(c.Problem())

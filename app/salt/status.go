@@ -25,7 +25,7 @@ const (
 
 // Problem returns a user-facing explanation of why no machine can be reached, or "" if machines are reachable.
 func (c *Connections) Problem() string {
-	if c.opts.State.View().Settings().Launcher == saltpeter.LauncherLocal {
+	if c.settings().Launcher == saltpeter.LauncherLocal {
 		return ""
 	}
 	states := c.Client.States()
@@ -59,7 +59,7 @@ func (c *Connections) Status() []api.SaltMaster { return toAPIMasters(c.Client.S
 // Masters returns the status of each Salt master, or nil if the cluster does not use Salt. It is like
 // [Connections.Status], but adds what only the leader knows.
 func (c *Connections) Masters(ctx context.Context) []api.SaltMaster {
-	if c.opts.State.View().Settings().Launcher != saltpeter.LauncherSalt {
+	if c.settings().Launcher != saltpeter.LauncherSalt {
 		return nil
 	}
 	masters := c.Status()

@@ -1,8 +1,6 @@
 package waiting
 
-import (
-	"github.com/syscollective/saltpeter"
-)
+import "github.com/syscollective/saltpeter"
 
 // Nodes of different versions exchange the types in this file, so fields may be added but never changed or removed.
 

@@ -1,8 +1,6 @@
 package main
 
-import (
-	"github.com/syscollective/saltpeter/api"
-)
+import "github.com/syscollective/saltpeter/api"
 
 // nextRunCell returns a table cell that says when a job is due next, or why it has no next scheduled time.
 // j.Next is the next scheduled start, and j.NextPlanned is the next manual one. Each is 0 if there is none.

@@ -1,8 +1,6 @@
 package main
 
-import (
-	"github.com/spf13/cobra"
-)
+import "github.com/spf13/cobra"
 
 // exactArgs returns a cobra validator that requires one positional argument per name. The names appear in error
 // messages.

@@ -2,7 +2,6 @@ package outlog
 
 import (
 	"errors"
-	"fmt"
 	"slices"
 )
 
@@ -79,7 +78,7 @@ func (s *Store) abortCompaction(sources []*segment, merged *segment, err error) 
 		return storeErr
 	}
 	if removeErr := s.files.remove(merged.fileName()); removeErr != nil {
-		return s.markFailed(fmt.Errorf("remove segment %d: %w", merged.No, removeErr))
+		return s.markSegmentFailed("remove", merged.No, removeErr)
 	}
 
 	s.mu.Lock()

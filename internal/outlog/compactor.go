@@ -168,12 +168,12 @@ func (c *compactor) flush() error {
 	if c.outFile == nil {
 		h, err := c.store.files.acquire(c.out.fileName(), createOrTruncate)
 		if err != nil {
-			return c.store.markFailed(fmt.Errorf("create segment %d: %w", c.out.No, err))
+			return c.store.markSegmentFailed("create", c.out.No, err)
 		}
 		c.outFile = h
 	}
 	if _, err := c.outFile.WriteAt(c.buf, c.out.flushed); err != nil {
-		return c.store.markFailed(fmt.Errorf("write segment %d: %w", c.out.No, err))
+		return c.store.markSegmentFailed("write", c.out.No, err)
 	}
 	c.out.flushed += int64(len(c.buf))
 	c.buf = c.buf[:0]

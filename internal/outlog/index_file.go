@@ -3,7 +3,6 @@ package outlog
 import (
 	"encoding/binary"
 	"errors"
-	"fmt"
 	"hash/crc32"
 	"path/filepath"
 )
@@ -55,14 +54,14 @@ func (s *Store) readIndexFile(info SegmentInfo) (*segmentSummary, bool) {
 func (s *Store) writeIndexFile(info SegmentInfo, summary *segmentSummary, sync bool) error {
 	f, err := s.fs.Open(filepath.Join(s.dir, info.indexFileName()), createOrTruncate)
 	if err != nil {
-		return s.markFailed(fmt.Errorf("create index of segment %d: %w", info.No, err))
+		return s.markSegmentFailed("create index of", info.No, err)
 	}
 	_, err = f.WriteAt(encodeSummary(info, summary), 0)
 	if err == nil && sync {
 		err = f.Sync()
 	}
 	if err = errors.Join(err, f.Close()); err != nil {
-		return s.markFailed(fmt.Errorf("write index of segment %d: %w", info.No, err))
+		return s.markSegmentFailed("write index of", info.No, err)
 	}
 	return nil
 }

@@ -1,8 +1,6 @@
 package outlog
 
-import (
-	"fmt"
-)
+import "fmt"
 
 const manifestVersion = 1
 

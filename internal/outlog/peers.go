@@ -200,7 +200,7 @@ func (s *Store) receiveSegment(local, offered SegmentInfo, r io.Reader) error {
 	createOrTruncate := wholeFile && !isNewest
 	h, err := s.files.acquire(local.fileName(), createOrTruncate)
 	if err != nil {
-		return s.markFailed(fmt.Errorf("open segment %d: %w", local.No, err))
+		return s.markSegmentFailed("open", local.No, err)
 	}
 	defer s.files.release(h)
 
@@ -224,7 +224,7 @@ func (s *Store) receiveSegment(local, offered SegmentInfo, r io.Reader) error {
 		err = s.fs.SyncDir(s.dir)
 	}
 	if err != nil {
-		return s.markFailed(fmt.Errorf("sync segment %d: %w", local.No, err))
+		return s.markSegmentFailed("sync", local.No, err)
 	}
 	return nil
 }

@@ -117,7 +117,7 @@ func (s *Store) findCurrentOrRetiredSegment(info SegmentInfo) *segment {
 func (s *Store) syncSegmentFile(v *segmentView, info SegmentInfo) error {
 	h, err := s.files.acquire(info.fileName(), openExisting)
 	if err != nil {
-		return s.markFailed(fmt.Errorf("open segment %d: %w", info.No, err))
+		return s.markSegmentFailed("open", info.No, err)
 	}
 	defer s.files.release(h)
 
@@ -125,11 +125,11 @@ func (s *Store) syncSegmentFile(v *segmentView, info SegmentInfo) error {
 	// so the next flush writes the same bytes again.
 	if unflushed := info.Bytes - v.flushed; unflushed > 0 {
 		if _, err := h.WriteAt(v.tail[:unflushed], v.flushed); err != nil {
-			return s.markFailed(fmt.Errorf("write segment %d: %w", info.No, err))
+			return s.markSegmentFailed("write", info.No, err)
 		}
 	}
 	if err := h.Sync(); err != nil {
-		return s.markFailed(fmt.Errorf("sync segment %d: %w", info.No, err))
+		return s.markSegmentFailed("sync", info.No, err)
 	}
 	return nil
 }
@@ -145,7 +145,7 @@ func (s *Store) ensureIndexFile(info SegmentInfo) error {
 	if err != nil {
 		// Only a restart repairs this. Open then truncates the files to an older snapshot, and the Raft log still has
 		// the data.
-		return s.markFailed(fmt.Errorf("check segment %d: %w", info.No, err))
+		return s.markSegmentFailed("check", info.No, err)
 	}
 	return s.writeIndexFile(info, summary, withSync)
 }

@@ -199,11 +199,11 @@ func (s *Store) startSegment(segNo uint64) error {
 
 	h, err := s.files.acquire(seg.fileName(), createOrTruncate)
 	if err != nil {
-		return s.markFailed(fmt.Errorf("create segment %d: %w", segNo, err))
+		return s.markSegmentFailed("create", segNo, err)
 	}
 	defer s.files.release(h)
 	if _, err := h.WriteAt([]byte(segmentMagic), 0); err != nil {
-		return s.markFailed(fmt.Errorf("write segment %d: %w", segNo, err))
+		return s.markSegmentFailed("write", segNo, err)
 	}
 
 	s.mu.Lock()
@@ -314,4 +314,9 @@ func (s *Store) Usage() Usage {
 		usage.Keys = s.index.len()
 	}
 	return usage
+}
+
+// markSegmentFailed is like markFailed, for an action such as "write" that has failed on a segment.
+func (s *Store) markSegmentFailed(action string, segNo uint64, err error) error {
+	return s.markFailed(fmt.Errorf("%s segment %d: %w", action, segNo, err))
 }

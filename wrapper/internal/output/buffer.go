@@ -5,9 +5,7 @@
 // kept is dropped, and a "skip frame" reports the size of the gap. The package starts no goroutines.
 package output
 
-import (
-	"os"
-)
+import "os"
 
 // Long output is kept in three parts, each up to half the size of the output limit:
 //

@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/syscollective/saltpeter/internal/fileutil"
+	"github.com/syscollective/saltpeter/internal/sleep"
 	"github.com/syscollective/saltpeter/wrapper/internal/procfs"
 )
 
@@ -102,10 +103,8 @@ func (l fileLocker) Acquire(ctx context.Context, req LockRequest) (func(), error
 			return nil, &LockHeldError{Job: req.Job, PID: owner.pid}
 		}
 
-		select {
-		case <-ctx.Done():
+		if !sleep.For(ctx, lockRetryInterval) {
 			return nil, ctx.Err()
-		case <-time.After(lockRetryInterval):
 		}
 	}
 }

@@ -14,6 +14,7 @@ import (
 	"unicode"
 
 	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/sleep"
 )
 
 // A job's "memory" and "cpus" limits apply to all of its processes together. The kernel enforces them through a control
@@ -85,10 +86,8 @@ func awaitCgroupController(ctx context.Context, pid int, unit, controller string
 		if err != nil || isCgroupLimitEnforced(string(cgroups), unit, controller, "/sys/fs/cgroup") {
 			return err
 		}
-		select {
-		case <-ctx.Done():
+		if !sleep.For(ctx, 2*time.Millisecond) {
 			return errors.New("its cgroup controller is not enabled for systemd units on this machine")
-		case <-time.After(2 * time.Millisecond):
 		}
 	}
 }

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/syscollective/saltpeter/internal/saltstate"
+	"github.com/syscollective/saltpeter/internal/sleep"
 )
 
 // Salt applies one set of states at a time on a minion, and refuses other state runs meanwhile. A state job waits for
@@ -107,9 +108,7 @@ func (r *stateRun) applyInTurn(ctx context.Context) (stateRunResult, error) {
 		if !result.isBusy {
 			return result, err
 		}
-		select {
-		case <-time.After(rand.N(maxBusyDelay)):
-		case <-ctx.Done():
+		if !sleep.For(ctx, rand.N(maxBusyDelay)) {
 			return newStoppedResult("waiting for another state run"), nil
 		}
 	}

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/syscollective/saltpeter/internal/bounded"
+	"github.com/syscollective/saltpeter/internal/sleep"
 )
 
 // This file puts a running process into a systemd unit of its own. Such a unit is called a scope. It is created with
@@ -109,10 +110,8 @@ func awaitProcessInUnit(ctx context.Context, pid, unit string) error {
 		if err != nil || bytes.Contains(cgroups, []byte(unit)) {
 			return err
 		}
-		select {
-		case <-ctx.Done():
+		if !sleep.For(ctx, 2*time.Millisecond) {
 			return ctx.Err()
-		case <-time.After(2 * time.Millisecond):
 		}
 	}
 }

@@ -1,8 +1,6 @@
 package crontab
 
-import (
-	"strings"
-)
+import "strings"
 
 // The cron implementations on Linux, also called flavors. They differ in how they read crontabs.
 const (
