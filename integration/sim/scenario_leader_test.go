@@ -113,10 +113,11 @@ func TestLeaderClockJumpSkipsNoTicks(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			jobs := []testJob{
 				{
-					name:      "often",
-					seconds:   "*/2",
-					script:    commandScript{onSIGTERM: "exit"},
-					extraYAML: []string{"targets: m1"},
+					name:    "often",
+					seconds: "*/2",
+					script:  commandScript{onSIGTERM: "exit"},
+					// The tick that the handover delays can start just before the next one.
+					extraYAML: []string{"targets: m1", "allow_overlap: 'i know what i am doing!'"},
 				},
 			}
 			runScenario(t, 3, jobs, func(t *testing.T, w *world) {
