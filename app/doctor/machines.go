@@ -31,6 +31,12 @@ func (d *Doctor) DiagnoseMachines(ctx context.Context, machines []string) ([]api
 	settings := d.State.View().Settings()
 	if settings.Launcher == saltpeter.LauncherLocal {
 		d.checkSimulatedMachines(ctx, &f, machines)
+		if d.RecordReach != nil {
+			// Simulated machines move with the leader, so their reports may describe another host.
+			for id := range d.State.View().UnreachedGateways() {
+				d.RecordReach(ctx, id, nil)
+			}
+		}
 		return f.Findings, nil
 	}
 	if !d.Salt.Client.HasMasters() {
