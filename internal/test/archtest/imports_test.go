@@ -45,7 +45,7 @@ var allowedImports = map[string][]string{
 	"pythonapi": {"api", "api/server", "api/summary", "internal/cronexpr", "internal/units"},
 
 	"wrapper": {"internal/fileutil", "internal/wire", "internal/keys", "internal/dnscache",
-		"internal/bounded", "internal/saltstate", "internal/plain"},
+		"internal/bounded", "internal/saltstate", "internal/plain", "internal/sleep"},
 
 	"api/index": {},
 	"api/summary": {"api", "api/index", "internal/cronexpr", "internal/plain", "internal/suggest", "internal/grep",
@@ -63,7 +63,7 @@ var allowedImports = map[string][]string{
 	"app/output": {"app/commit", "app/peer", "cluster", "fsm", "internal/outlog", "internal/sleep", "internal/units",
 		"sinks", "internal/grep", "internal/sets"},
 	"app/health": {"api", "app/commit", "app/peer", "cluster", "internal/buildinfo", "internal/keys", "internal/sleep",
-		"internal/units", "internal/plain", "app/internal/statecheck"},
+		"internal/units", "internal/plain", "app/internal/statecheck", "internal/metric"},
 	"app/ingest": {"app/commit", "app/peer", "cluster", "config", "fsm", "internal/keys", "internal/ratelimit",
 		"internal/sleep", "internal/wire", "wsgateway", "internal/plain", "internal/saltargs"},
 	"app/member": {"api", "app/health", "app/commit", "app/peer", "cluster", "cluster/gossip", "config", "fsm",
@@ -79,6 +79,7 @@ var allowedImports = map[string][]string{
 	"app/files": {"api", "app/commit", "app/peer", "cluster", "config", "fsm", "internal/sleep", "internal/uuid",
 		"internal/fileutil", "scheduler", "internal/jsonkeys"},
 
+	"app/internal/reach":      {"fsm", "internal/wire"},
 	"app/internal/retention":  {"api", "app/health", "fsm", "internal/units"},
 	"app/internal/statecheck": {"fsm"},
 
@@ -100,6 +101,7 @@ var appLayers = []string{
 	"app/internal/gctune", "app/internal/orphans", "app/internal/secret", "app/internal/statecheck", "app/peer",
 	"app/apptest", "app/commit", "app/output", "app/documents", "app/health", "app/internal/retention", "app/alerts",
 	"app/ingest", "app/waiting", "app/member", "app/salt", "app/doctor", "app/backup", "app/files",
+	"app/internal/reach",
 }
 
 func TestAppPackagesImportOnlyLowerLayers(t *testing.T) {
