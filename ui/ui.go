@@ -42,22 +42,27 @@ func (u *UI) routePages(next http.Handler) http.Handler {
 	mux := http.NewServeMux()
 
 	// Pages.
-	mux.Handle("GET /ui/{$}", u.cachedPageHandler(buildOverviewPage))
-	mux.Handle("GET /ui/failing", u.cachedPageHandler(buildBulkActionPage))
-	mux.Handle("GET /ui/jobs", u.cachedPageHandler(buildJobListPage))
-	mux.Handle("GET /ui/jobs/{job}", u.cachedPageHandler(buildJobPage))
+	cachedPages := map[string]pageBuilder{
+		"GET /ui/{$}":           buildOverviewPage,
+		"GET /ui/failing":       buildBulkActionPage,
+		"GET /ui/jobs":          buildJobListPage,
+		"GET /ui/jobs/{job}":    buildJobPage,
+		"GET /ui/goto":          buildQuickSearchPage,
+		"GET /ui/runs/{run}":    buildRunPage,
+		"GET /ui/resources":     buildResourcesPage,
+		"GET /ui/timeline":      buildTimelinePage,
+		"GET /ui/tonight":       buildTonightPage,
+		"GET /ui/machines":      buildMachinesPage,
+		"GET /ui/maintenance":   buildMaintenancePage,
+		"GET /ui/notifications": buildNotificationsPage,
+		"GET /ui/cluster":       buildClusterPage,
+		"GET /ui/":              buildNotFoundPage,
+	}
+	for pattern, build := range cachedPages {
+		mux.Handle(pattern, u.cachedPageHandler(build))
+	}
 	mux.Handle("GET /ui/runs", u.uncachedPageHandler(buildRunListPage))
 	mux.Handle("GET /ui/activity", u.uncachedPageHandler(buildActivityPage))
-	mux.Handle("GET /ui/goto", u.cachedPageHandler(buildQuickSearchPage))
-	mux.Handle("GET /ui/runs/{run}", u.cachedPageHandler(buildRunPage))
-	mux.Handle("GET /ui/resources", u.cachedPageHandler(buildResourcesPage))
-	mux.Handle("GET /ui/timeline", u.cachedPageHandler(buildTimelinePage))
-	mux.Handle("GET /ui/tonight", u.cachedPageHandler(buildTonightPage))
-	mux.Handle("GET /ui/machines", u.cachedPageHandler(buildMachinesPage))
-	mux.Handle("GET /ui/maintenance", u.cachedPageHandler(buildMaintenancePage))
-	mux.Handle("GET /ui/notifications", u.cachedPageHandler(buildNotificationsPage))
-	mux.Handle("GET /ui/cluster", u.cachedPageHandler(buildClusterPage))
-	mux.Handle("GET /ui/", u.cachedPageHandler(buildNotFoundPage))
 
 	// Static files and live updates.
 	mux.HandleFunc("GET /ui/static/{version}/{file}", serveStatic)
