@@ -175,6 +175,11 @@ func (w *Watcher) detectProblems(ctx context.Context) (alerts []saltpeter.Alert)
 			text := "The state of node " + m.Name + " differs from that of the others, so the node must be replaced"
 			alerts = append(alerts, saltpeter.Alert{Kind: saltpeter.AlertState, Name: m.Name, Text: text})
 		}
+		// The other fault may have kept the quorum alert open for days, which must not hide this one.
+		if m.State == "unreachable" && slices.ContainsFunc(status.Members, isStuck) {
+			text := "Node " + m.Name + " does not answer, and another node is faulty too"
+			alerts = append(alerts, saltpeter.Alert{Kind: saltpeter.AlertNode, Name: m.Name, Text: text})
+		}
 		if n := hosts[m.ID].Errors; n > 0 {
 			configErrors = append(configErrors, fmt.Sprintf("%s (%s)", m.Name, units.FormatCount(n, "error")))
 		}
@@ -215,6 +220,8 @@ func (w *Watcher) detectProblems(ctx context.Context) (alerts []saltpeter.Alert)
 	return alerts
 }
 
+func isStuck(m api.ClusterMember) bool { return m.Stuck != "" }
+
 // formatUnreachableMembers returns a text such as ": a, b do not answer", to append to an alert. It returns "" if all
 // members are reachable.
 func formatUnreachableMembers(status *api.Cluster) string {
@@ -225,7 +232,7 @@ func formatUnreachableMembers(status *api.Cluster) string {
 		}
 	}
 	if len(names) == 0 {
-		i := slices.IndexFunc(status.Members, func(m api.ClusterMember) bool { return m.Stuck != "" })
+		i := slices.IndexFunc(status.Members, isStuck)
 		if i < 0 {
 			return ""
 		}

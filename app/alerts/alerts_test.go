@@ -80,6 +80,25 @@ func TestDifferingStateRaisesAlertForItsNode(t *testing.T) {
 	}
 }
 
+func TestOpenQuorumAlertDoesNotHideLostNode(t *testing.T) {
+	members := []api.ClusterMember{{}, {}, {Member: api.Member{Name: "sp-3"}}}
+	members[1].Stuck = "can't be reached by machine m1"
+	w := Watcher{
+		Cluster: func(context.Context) (api.Cluster, map[string]health.HostReport) {
+			return api.Cluster{Voters: 3, Members: members}, nil
+		},
+		Salt: func() string { return "" },
+	}
+	before := w.detectProblems(t.Context())
+
+	members[2].State = "unreachable"
+	got := w.detectProblems(t.Context())
+
+	if len(got) != 2 || got[0].Name != "sp-3" || containsAlert(before, got[0]) {
+		t.Errorf("problems = %+v, want a new one about sp-3 besides %+v", got, before)
+	}
+}
+
 // storeProposer is a commit.TermProposer that applies commands directly to a store.
 type storeProposer struct{ store *apptest.Store }
 

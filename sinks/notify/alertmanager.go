@@ -58,6 +58,7 @@ var alertNames = map[saltpeter.AlertKind]string{
 	saltpeter.AlertHistory:     "SaltpeterHistoryDeleted",
 	saltpeter.AlertChannel:     "SaltpeterChannelFails",
 	saltpeter.AlertState:       "SaltpeterStateDiffers",
+	saltpeter.AlertNode:        "SaltpeterNodeDoesNotAnswer",
 	saltpeter.AlertLeader:      "SaltpeterNodeHasNoLeader",
 	kindStartDropped:           "SaltpeterStartDropped", // never resent, so it expires after alertTTL
 }
