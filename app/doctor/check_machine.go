@@ -40,7 +40,8 @@ type machineInfo struct {
 	PingErr      error             // set if the ping could not be sent
 	SelfCheckErr error             // set if the wrapper's self-check could not be requested
 	Reply        *saltclient.Reply // the reply to the wrapper's self-check, or nil
-	// Dialed holds the wrapper's attempts to reach the gateways, once checkMachine has parsed Reply.
+	// Dialed holds the wrapper's attempts to reach the gateways, once checkMachine has parsed Reply. It stays nil
+	// if the machine has no connection at all.
 	Dialed []wire.DialCheckResult
 }
 

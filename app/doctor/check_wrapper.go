@@ -193,12 +193,16 @@ var dialHints = map[string]string{
 
 // checkGateways adds findings about which nodes the machine can connect to.
 func (c *machineChecker) checkGateways(dialed []wire.DialCheckResult) {
-	c.machine.Dialed = dialed
 	reached := 0
 	for i := range dialed {
 		if dialed[i].Result == wire.DialOK {
 			reached++
 		}
+	}
+
+	// A machine without any connection runs no jobs now, so it has nothing to lose with a node.
+	if reached > 0 || c.machine.HasStandby {
+		c.machine.Dialed = dialed
 	}
 
 	// One reachable node is enough to start commands. The others are needed only for failover.

@@ -414,13 +414,18 @@ func TestCheckGatewayURLs(t *testing.T) {
 
 // DiagnoseFleet checks a large fleet in batches and returns only the problems.
 func TestDiagnosisRecordsReach(t *testing.T) {
+	failAll := func(r *wire.CheckReport) { r.Gateways = []wire.DialCheckResult{{Result: wire.DialTimeout}} }
 	store := apptest.NewStore(t, nil)
 	store.MustApply(&fsm.SetUnreachedGateways{Machine: "deleted", URLs: []string{"wss://a", "wss://b"}})
 	runWithFleet(t, []string{"a"}, nil,
 		func(d *Doctor, fleet *salttest.Fleet, _ map[string]*salttest.FakeMaster) {
 			wrappers := &fakeWrappers{
 				commands:   map[saltpeter.LaunchID]string{},
-				rawReplies: map[string]saltclient.Return{"db19": {Code: 127}},
+				rawReplies: map[string]saltclient.Return{"db19": {Code: 127}, "no-cmd": {Refused: "not available"}},
+				modify:     map[string]func(*wire.CheckReport){"cut-off": failAll, "waits": failAll},
+			}
+			for _, id := range []string{"no-cmd", "cut-off", "waits"} {
+				fleet.UpdateMinion(id, func(*salttest.Minion) {})
 			}
 			fleet.OnExecute(wrappers.reply)
 			fleet.UpdateMinion("web-12", func(m *salttest.Minion) { m.Down = true })
@@ -436,7 +441,8 @@ func TestDiagnosisRecordsReach(t *testing.T) {
 			_, err := d.DiagnoseFleet(context.Background(), "")
 
 			slices.Sort(got)
-			if want := []string{"db07 2", "deleted 0", "web-12 0"}; err != nil || !slices.Equal(got, want) {
+			want := []string{"cut-off 0", "db07 2", "db19 0", "deleted 0", "waits 1", "web-12 0"}
+			if err != nil || !slices.Equal(got, want) {
 				t.Errorf("recorded %q, %v, want %q", got, err, want)
 			}
 		})

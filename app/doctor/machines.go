@@ -87,9 +87,9 @@ func (d *Doctor) DiagnoseMachines(ctx context.Context, machines []string) ([]api
 		}
 		f.checkMachine(m, checkedPath, selfCheckRequestedAt, usesKeyAuth)
 
-		// A machine that is down or deleted can't withdraw its last report. It reports again if it returns.
+		// A machine without a working wrapper can't withdraw its last report. It reports again once it has one.
 		isGone := !m.Up && m.PingErr == nil && len(m.KeyErrs) == 0 && m.SilentMaster == nil
-		if d.RecordReach != nil && (isGone || m.Dialed != nil) {
+		if d.RecordReach != nil && (isGone || (m.Reply != nil && m.Reply.Refused == "")) {
 			wg.Go(func() { d.RecordReach(ctx, id, m.Dialed) })
 		}
 	}
