@@ -3,6 +3,8 @@ package main
 import (
 	"strings"
 	"testing"
+
+	"github.com/syscollective/saltpeter/api"
 )
 
 func TestTableLongNameDoesNotPadOtherRows(t *testing.T) {
@@ -43,5 +45,18 @@ func TestTableWrapsLastColumnOnNarrowTerminal(t *testing.T) {
 		if got := out.String(); got != want {
 			t.Errorf("width %d: got\n%s\nwant\n%s", width, got, want)
 		}
+	}
+}
+
+func TestHealthAdviceIsNotCutOffOnTerminal(t *testing.T) {
+	var out syncBuffer
+	c := &cli{processEnv: processEnv{out: &out, stdoutTTY: true, termWidth: 80}, color: "never"}
+	checks := make([]api.Check, 20)
+	checks[0] = api.Check{Level: api.LevelFail, Text: strings.Repeat("long ", 40), Hint: "advice"}
+
+	c.showHealthChecks(&api.Health{Checks: checks}, "NODE", ": ")
+
+	if !strings.Contains(out.String(), "advice") {
+		t.Errorf("the advice is missing:\n%s", out.String())
 	}
 }
