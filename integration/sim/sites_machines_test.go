@@ -63,6 +63,7 @@ func TestOutageIsNotBlamedOnMachines(t *testing.T) {
 		s.nodes[0].kill(false)
 		s.sleep(5 * time.Minute)
 		s.pauseTicks(s.nodes[1])
+		s.sleep(time.Minute) // the last wrappers finish their checks
 
 		s.nodes[0].start()
 		s.sleep(reportTime)
