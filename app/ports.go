@@ -151,7 +151,7 @@ func (a *App) newReachRecorder() *reach.Recorder {
 	return &reach.Recorder{
 		State:         a.state,
 		URLs:          a.gateways.All,
-		HasSteadyLink: a.node.HasSteadyLink,
+		HasStableLink: a.node.HasStableLink,
 		Propose: func(ctx context.Context, cmd fsm.Command) {
 			if _, err := commit.ProposeViaLeader[fsm.Done](ctx, a.peers, saltpeter.Actor{}, cmd); err != nil {
 				a.log.Warn("record which nodes a machine reaches", "err", err)

@@ -166,8 +166,8 @@ func (n *Node) isBehind() bool {
 	return time.Since(p.currentAt) > maxStaleness
 }
 
-// HasSteadyLink returns false if another voter fails to answer this node's probes, or has recently stalled.
-func (n *Node) HasSteadyLink(id string) bool {
+// HasStableLink returns false if another voter fails to answer this node's probes, or has recently stalled.
+func (n *Node) HasStableLink(id string) bool {
 	n.probes.mu.Lock()
 	defer n.probes.mu.Unlock()
 	status := n.probes.voters[id]

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-func TestHasSteadyLink(t *testing.T) {
+func TestHasStableLink(t *testing.T) {
 	now := time.Now()
 	var n Node
 	n.probes.voters = map[string]*voterStatus{
@@ -14,7 +14,7 @@ func TestHasSteadyLink(t *testing.T) {
 		"down":          {failingSince: now},
 	}
 	for id, want := range map[string]bool{"back for long": true, "just back": false, "down": false, "itself": true} {
-		if got := n.HasSteadyLink(id); got != want {
+		if got := n.HasStableLink(id); got != want {
 			t.Errorf("%s: got %t, want %t", id, got, want)
 		}
 	}

@@ -25,7 +25,7 @@ const (
 	minGatewaysToCheck = 3
 )
 
-// reachRecorder judges and stores the results of the checks.
+// reachRecorder evaluates and stores the results of the checks.
 type reachRecorder interface {
 	// UnreachedMajority returns nil if the machine has reached enough nodes.
 	UnreachedMajority(dialed []wire.DialCheckResult) []string

@@ -13,13 +13,13 @@ import (
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 
-// Recorder judges the results of a machine's attempts to connect to each gateway. All fields are required.
+// Recorder evaluates the results of a machine's attempts to connect to each gateway. All fields are required.
 type Recorder struct {
 	State *fsm.Store
 	// URLs returns the gateway URLs of all members.
 	URLs func() []string
-	// HasSteadyLink reports whether the node with the given ID has answered this node without a recent interruption.
-	HasSteadyLink func(id string) bool
+	// HasStableLink reports whether the node with the given ID has answered this node without a recent interruption.
+	HasStableLink func(id string) bool
 	// Propose commits a command. It may fail, because the machine will report again.
 	Propose func(context.Context, fsm.Command)
 }
@@ -52,7 +52,7 @@ func (r *Recorder) Record(ctx context.Context, machine string, dialed []wire.Dia
 	if unreached != nil {
 		// A failure to reach a node that was down says nothing about the machine, and would outlast the outage.
 		for _, n := range view.Nodes() {
-			if i := slices.Index(unreached, n.Gateway); i >= 0 && !r.HasSteadyLink(n.ID) {
+			if i := slices.Index(unreached, n.Gateway); i >= 0 && !r.HasStableLink(n.ID) {
 				unreached = slices.Delete(unreached, i, i+1)
 			}
 		}

@@ -23,7 +23,7 @@ func newRecorder(t *testing.T, members, down string, rules fsm.Command) *Recorde
 	return &Recorder{
 		State:         store.Store,
 		URLs:          func() []string { return urls },
-		HasSteadyLink: func(id string) bool { return !strings.Contains(down, id) },
+		HasStableLink: func(id string) bool { return !strings.Contains(down, id) },
 		Propose:       func(_ context.Context, cmd fsm.Command) { store.MustApply(cmd) },
 	}
 }
