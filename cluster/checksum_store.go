@@ -167,7 +167,7 @@ func (s *checksumStore) StoreLogs(logs []*raft.Log) error {
 func (s *checksumStore) recordWrite(start time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.writeTimes = s.writeTimes.with(time.Since(start))
+	s.writeTimes = s.writeTimes.with(time.Since(start), writeSamples)
 }
 
 func (s *checksumStore) medianWriteTime() time.Duration {

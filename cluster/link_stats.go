@@ -7,8 +7,10 @@ import (
 )
 
 const (
-	// maxSamples is how many measurements a median is taken from.
-	maxSamples = 5
+	// Medians are taken from this many measurements. Round trips need more, because a link with 1 % loss delays three
+	// of five probes now and then.
+	writeSamples     = 5
+	roundTripSamples = 11
 	// electionHistoryWindow is how far back LinkStats counts leader elections.
 	electionHistoryWindow = 10 * time.Minute
 	maxElectionHistory    = 100
@@ -17,8 +19,8 @@ const (
 // samples holds the last few measurements of a duration, oldest first. Their median ignores a lost packet or a pause.
 type samples []time.Duration
 
-func (s samples) with(latest time.Duration) samples {
-	return append(s[max(len(s)+1-maxSamples, 0):], latest)
+func (s samples) with(latest time.Duration, limit int) samples {
+	return append(s[max(len(s)+1-limit, 0):], latest)
 }
 
 func (s samples) median() time.Duration {
@@ -37,7 +39,7 @@ type rttTracker struct {
 func (r *rttTracker) record(id string, rtt time.Duration) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.byPeer[id] = r.byPeer[id].with(rtt)
+	r.byPeer[id] = r.byPeer[id].with(rtt, roundTripSamples)
 }
 
 func (r *rttTracker) median(id string) time.Duration {

@@ -19,3 +19,19 @@ func TestHasStableLink(t *testing.T) {
 		}
 	}
 }
+
+func TestRoundTripIgnoresRetransmissionsButFollowsLastingDelay(t *testing.T) {
+	const usual, delayed = 100 * time.Millisecond, 400 * time.Millisecond
+	for numDelayed, want := range map[int]time.Duration{3: usual, 5: usual, 6: delayed} {
+		trips := rttTracker{byPeer: map[string]samples{}}
+		for range 20 {
+			trips.record("b", usual)
+		}
+		for range numDelayed {
+			trips.record("b", delayed)
+		}
+		if got := trips.median("b"); got != want {
+			t.Errorf("after %d delayed probes: got %s, want %s", numDelayed, got, want)
+		}
+	}
+}

@@ -334,6 +334,10 @@ func (s *sites) canLoseNode() (canLose bool) {
 		err := s.operator.withClient(n, requestTimeout, func(ctx context.Context, c *client.Client) error {
 			resp, err := c.Cluster(ctx)
 			s.history.logf("%s says that the cluster can lose %d", n.name, resp.Value.CanLose)
+			for i := range resp.Value.Members {
+				m := &resp.Value.Members[i]
+				s.history.logf("  %s is %s %s", m.Name, m.State, m.Stuck)
+			}
 			if slices.ContainsFunc(resp.Value.Members, func(m api.ClusterMember) bool { return m.Diverged }) {
 				s.history.failf("replicas", "%s says that a state differs: %+v", n.name, resp.Value.Members)
 			}
