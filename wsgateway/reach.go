@@ -61,7 +61,7 @@ func (s *session) requestCheck(delay time.Duration) error {
 	return s.send(&wire.Message{Type: wire.TypeCheck, URLs: *s.gateway.urls.Load(), AfterMS: delay.Milliseconds()})
 }
 
-// handleCheckResult asks for another attempt, or records the result and tells the wrapper that the check is over.
+// handleCheckResult asks for another attempt, or records the result and ends the check.
 func (s *session) handleCheckResult(ctx context.Context, msg *wire.Message) error {
 	if s.checksLeft == 0 {
 		return newProtocolViolation("check without request")

@@ -412,7 +412,6 @@ func TestCheckGatewayURLs(t *testing.T) {
 	}
 }
 
-// DiagnoseFleet checks a large fleet in batches and returns only the problems.
 func TestDiagnosisRecordsReach(t *testing.T) {
 	failAll := func(r *wire.CheckReport) { r.Gateways = []wire.DialCheckResult{{Result: wire.DialTimeout}} }
 	store := apptest.NewStore(t, nil)
@@ -448,6 +447,7 @@ func TestDiagnosisRecordsReach(t *testing.T) {
 		})
 }
 
+// DiagnoseFleet checks a large fleet in batches and returns only the problems.
 func TestDiagnoseFleet(t *testing.T) {
 	runWithFleet(t, []string{"a"}, nil,
 		func(d *Doctor, fleet *salttest.Fleet, masters map[string]*salttest.FakeMaster) {

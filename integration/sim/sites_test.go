@@ -114,7 +114,7 @@ func TestWrappersLeaveNodeWithFlappingLink(t *testing.T) {
 	}
 }
 
-// The follower tells wrappers that it has no leader, but its open connections still carry their requests.
+// The follower reports to wrappers that it has no leader, but its open connections still carry their requests.
 func TestWrappersUseNodeWithFaultyLinkIfTheyReachNoOther(t *testing.T) {
 	withNewWrappers(t, func(_ *testing.T, s *sites) {
 		i := slices.Index(s.nodes, s.lastLeader.Load())

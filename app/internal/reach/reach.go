@@ -44,7 +44,7 @@ func (r *Recorder) UnreachedMajority(dialed []wire.DialCheckResult) []string {
 	return unreached
 }
 
-// Record updates the machine's record, if the results change it. Without results, it deletes the record.
+// Record stores the machine's unreached gateways if they have changed. Without results, it deletes them.
 func (r *Recorder) Record(ctx context.Context, machine string, dialed []wire.DialCheckResult) {
 	view := r.State.View()
 	unreached := r.UnreachedMajority(dialed)
