@@ -62,6 +62,7 @@ func (d *Doctor) checkSimulatedMachines(ctx context.Context, f *findings, machin
 		}
 		f.AddMachine(api.LevelFail, "machine", id, "add it to local_minions in saltpeter_config",
 			"not simulated on this host (launcher: local)")
+		d.recordReach(ctx, id, nil, true)
 	}
 
 	d.runLocalSelfChecks(ctx, selfChecks, urls)
@@ -72,7 +73,9 @@ func (d *Doctor) checkSimulatedMachines(ctx context.Context, f *findings, machin
 			f.AddMachine(api.LevelFail, "wrapper", c.machine, noHint, "%v", c.err)
 			continue
 		}
-		d.newSimulatedMachineChecker(f, c, c.machine).checkWrapperReport()
+		checker := d.newSimulatedMachineChecker(f, c, c.machine)
+		checker.checkWrapperReport()
+		d.recordReach(ctx, c.machine, checker.machine.Dialed, false)
 	}
 }
 

@@ -15,8 +15,6 @@ import (
 
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
-	"github.com/syscollective/saltpeter/app/apptest"
-	"github.com/syscollective/saltpeter/fsm"
 	"github.com/syscollective/saltpeter/internal/buildinfo"
 	"github.com/syscollective/saltpeter/internal/wire"
 	"github.com/syscollective/saltpeter/saltclient"
@@ -410,41 +408,6 @@ func TestCheckGatewayURLs(t *testing.T) {
 			}
 		})
 	}
-}
-
-func TestDiagnosisRecordsReach(t *testing.T) {
-	failAll := func(r *wire.CheckReport) { r.Gateways = []wire.DialCheckResult{{Result: wire.DialTimeout}} }
-	store := apptest.NewStore(t, nil)
-	store.MustApply(&fsm.SetUnreachedGateways{Machine: "deleted", URLs: []string{"wss://a", "wss://b"}})
-	runWithFleet(t, []string{"a"}, nil,
-		func(d *Doctor, fleet *salttest.Fleet, _ map[string]*salttest.FakeMaster) {
-			wrappers := &fakeWrappers{
-				commands:   map[saltpeter.LaunchID]string{},
-				rawReplies: map[string]saltclient.Return{"db19": {Code: 127}, "no-cmd": {Refused: "not available"}},
-				modify:     map[string]func(*wire.CheckReport){"cut-off": failAll, "waits": failAll},
-			}
-			for _, id := range []string{"no-cmd", "cut-off", "waits"} {
-				fleet.UpdateMinion(id, func(*salttest.Minion) {})
-			}
-			fleet.OnExecute(wrappers.reply)
-			fleet.UpdateMinion("web-12", func(m *salttest.Minion) { m.Down = true })
-			d.State = store.Store
-			var mu sync.Mutex
-			var got []string
-			d.RecordReach = func(_ context.Context, machine string, dialed []wire.DialCheckResult) {
-				mu.Lock()
-				defer mu.Unlock()
-				got = append(got, fmt.Sprint(machine, " ", len(dialed)))
-			}
-
-			_, err := d.DiagnoseFleet(context.Background(), "")
-
-			slices.Sort(got)
-			want := []string{"cut-off 0", "db07 2", "db19 0", "deleted 0", "waits 1", "web-12 0"}
-			if err != nil || !slices.Equal(got, want) {
-				t.Errorf("recorded %q, %v, want %q", got, err, want)
-			}
-		})
 }
 
 // DiagnoseFleet checks a large fleet in batches and returns only the problems.

@@ -60,17 +60,20 @@ func (d *Doctor) DiagnoseFleet(ctx context.Context, afterName string) (api.Diagn
 
 // listMachines returns the sorted names of all machines. These are the simulated machines if the launcher is local, and
 // otherwise the minions whose keys a master has accepted. Machines that have reported unreached gateways are included
-// even if their keys were deleted, so that the diagnosis can drop their reports.
+// even if they were deleted, so that the diagnosis can drop their reports.
 func (d *Doctor) listMachines(ctx context.Context) (machines []string, err error) {
-	settings := d.State.View().Settings()
-	if settings.Launcher == saltpeter.LauncherLocal {
-		return slices.Sorted(slices.Values(salt.LocalMachines(settings))), nil
+	view := d.State.View()
+	if settings := view.Settings(); settings.Launcher == saltpeter.LauncherLocal {
+		machines = slices.Clone(salt.LocalMachines(settings))
+	} else {
+		everyMinion := saltclient.TargetExpression{Type: "glob", Text: []string{"*"}}
+		matches, _, matchErr := d.Salt.Client.MatchMinions(ctx, everyMinion)
+		for _, match := range matches {
+			machines = append(machines, match.Machine)
+		}
+		err = matchErr
 	}
-	matches, _, err := d.Salt.Client.MatchMinions(ctx, saltclient.TargetExpression{Type: "glob", Text: []string{"*"}})
-	for _, match := range matches {
-		machines = append(machines, match.Machine)
-	}
-	machines = slices.AppendSeq(machines, maps.Keys(d.State.View().UnreachedGateways()))
+	machines = slices.AppendSeq(machines, maps.Keys(view.UnreachedGateways()))
 	slices.Sort(machines)
 	return slices.Compact(machines), err
 }

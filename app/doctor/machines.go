@@ -31,12 +31,6 @@ func (d *Doctor) DiagnoseMachines(ctx context.Context, machines []string) ([]api
 	settings := d.State.View().Settings()
 	if settings.Launcher == saltpeter.LauncherLocal {
 		d.checkSimulatedMachines(ctx, &f, machines)
-		if d.RecordReach != nil {
-			// Simulated machines move with the leader, so their reports may describe another host.
-			for id := range d.State.View().UnreachedGateways() {
-				d.RecordReach(ctx, id, nil)
-			}
-		}
 		return f.Findings, nil
 	}
 	if !d.Salt.Client.HasMasters() {
@@ -86,14 +80,28 @@ func (d *Doctor) DiagnoseMachines(ctx context.Context, machines []string) ([]api
 			m.SilentMaster = findMasterWithSilentMinions(m.AcceptedKeys, masters)
 		}
 		f.checkMachine(m, checkedPath, selfCheckRequestedAt, usesKeyAuth)
-
-		// A machine without a working wrapper can't withdraw its last report. It reports again once it has one.
-		isGone := !m.Up && m.PingErr == nil && len(m.KeyErrs) == 0 && m.SilentMaster == nil
-		if d.RecordReach != nil && (isGone || (m.Reply != nil && m.Reply.Refused == "")) {
-			wg.Go(func() { d.RecordReach(ctx, id, m.Dialed) })
-		}
+		wg.Go(func() { d.recordReach(ctx, id, m.Dialed, d.isOutOfService(m, wrapperPaths)) })
 	}
 	return f.Findings, nil
+}
+
+// recordReach replaces the stored result of a machine's gateway check. Without a new result, the old one holds as long
+// as the machine is in service.
+func (d *Doctor) recordReach(ctx context.Context, machine string, dialed []wire.DialCheckResult, isOutOfService bool) {
+	if d.RecordReach != nil && (dialed != nil || isOutOfService) {
+		d.RecordReach(ctx, machine, dialed)
+	}
+}
+
+// isOutOfService reports whether the machine is known to start no more wrappers. A missed ping alone doesn't show that.
+func (d *Doctor) isOutOfService(m *machineInfo, wrapperPaths []string) bool {
+	if m.Reply != nil {
+		// Only the first path was tried.
+		return m.Reply.Code == saltclient.ExitMissing && len(wrapperPaths) == 1 && !m.HasStandby
+	}
+	isDeleted := len(m.AcceptedKeys) == 0 && len(m.KeyErrs) == 0
+	isInMaintenance := d.State.View().KeptFrom(m.ID, d.Wall().UnixMilli()) != ""
+	return isDeleted || isInMaintenance
 }
 
 // machineReachability is what the Salt masters report about the keys of some machines, and the result of a ping.
