@@ -175,6 +175,7 @@ func (l *fakeLeader) Resume(_ context.Context, req saltpeter.ResumeRequest) (sal
 	resp := saltpeter.ResumeResponse{State: target.state, Done: target.done}
 	if target.state >= saltpeter.Granted && target.nonce == req.Nonce {
 		resp.Winner = true
+		resp.Machine = target.machine
 		resp.Next = target.next
 		resp.Kill = target.kill
 		if target.state == saltpeter.Granted {

@@ -73,7 +73,7 @@ func (s *session) handleHello(ctx context.Context, msg *wire.Message) error {
 
 // verifyToken checks the token that a wrapper was started with. The check times out after limits.Ask.
 func (s *session) verifyToken(ctx context.Context, launch saltpeter.LaunchID, token string) error {
-	ctx, cancel := context.WithTimeout(ctx, s.gateway.limits.Ask)
+	ctx, cancel := s.requestContext(ctx)
 	defer cancel()
 	return s.gateway.cfg.Tokens.Verify(ctx, launch, token)
 }
@@ -115,7 +115,7 @@ func hasValidNames(msg *wire.Message) bool {
 // verifyIdentity checks the identity of the machine that sent the message. msg.Proof must be that machine's signature
 // of the given transcript.
 func (s *session) verifyIdentity(ctx context.Context, msg *wire.Message, transcript []byte) error {
-	ctx, cancel := context.WithTimeout(ctx, s.gateway.limits.Ask)
+	ctx, cancel := s.requestContext(ctx)
 	defer cancel()
 	return s.gateway.cfg.Identity.Verify(ctx, msg.Machine, msg.Proof, transcript)
 }
@@ -154,7 +154,7 @@ func (s *session) tlsKeyingMaterial() ([]byte, error) {
 // fetchAndSendAssignedRuns asks the leader for the runs that are assigned to this session's wrapper, and sends the list
 // to the wrapper.
 func (s *session) fetchAndSendAssignedRuns(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, s.gateway.limits.Ask)
+	ctx, cancel := s.requestContext(ctx)
 	defer cancel()
 	runs, err := s.gateway.cfg.Leader.Hello(ctx, s.wrapper.info)
 	switch {

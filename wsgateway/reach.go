@@ -1,6 +1,7 @@
 package wsgateway
 
 import (
+	"cmp"
 	"context"
 	"math/rand/v2"
 	"strings"
@@ -35,7 +36,7 @@ type reachRecorder interface {
 // requestCheckIfDue asks the wrapper to check the gateways, unless its machine has been asked in this round.
 func (s *session) requestCheckIfDue() error {
 	g := s.gateway
-	machine := s.verifiedMachineName()
+	machine := cmp.Or(s.verifiedMachineName(), s.resumedMachine)
 	numGateways := strings.Count(*g.urls.Load(), ",") + 1
 	if g.cfg.Reach == nil || machine == "" || s.checksLeft > 0 || numGateways < minGatewaysToCheck {
 		return nil
@@ -73,10 +74,11 @@ func (s *session) handleCheckResult(ctx context.Context, msg *wire.Message) erro
 	}
 
 	s.checksLeft = 0
+	machine := cmp.Or(s.verifiedMachineName(), s.resumedMachine)
 	return s.runRequestAsync(ctx, func(ctx context.Context) error {
-		ctx, cancel := context.WithTimeout(ctx, s.gateway.limits.Ask)
+		ctx, cancel := s.requestContext(ctx)
 		defer cancel()
-		recorder.Record(ctx, s.verifiedMachineName(), msg.Gateways)
+		recorder.Record(ctx, machine, msg.Gateways)
 		return s.send(&wire.Message{Type: wire.TypeCheck, Done: true})
 	})
 }

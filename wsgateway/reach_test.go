@@ -106,3 +106,23 @@ func TestUnauthenticatedPeerCannotReportCheck(t *testing.T) {
 		c.expectClosed(websocket.StatusPolicyViolation)
 	})
 }
+
+func TestResumedWrapperReportsOnlyForItsOwnMachine(t *testing.T) {
+	runInBubble(t, func(t *testing.T) {
+		gw, recorded := startCheckingGateway(t)
+		gw.dialWithGrant("w")
+		c := gw.mustDial()
+		resume := newResume(testRef, "w")
+		resume.Launch, resume.Machine = testLaunch.String(), "another"
+		c.send(resume)
+		c.expectMessage(wire.TypeGrant)
+
+		if !c.isAskedToCheck(true) {
+			t.Fatal("the wrapper was not asked")
+		}
+		c.sendCheckResult(wire.DialOK)
+		if got, want := <-recorded, "web-1 "+wire.DialOK; got != want {
+			t.Errorf("recorded %q, want %q", got, want)
+		}
+	})
+}

@@ -114,6 +114,17 @@ func (s *session) handleStartRequest(ctx context.Context, msg *wire.Message) err
 	})
 }
 
+// requestContext limits the time that the session waits for the leader or a Salt master.
+func (s *session) requestContext(ctx context.Context) (context.Context, context.CancelFunc) {
+	return context.WithTimeout(ctx, s.gateway.limits.Ask)
+}
+
+// retryAfterLeaderError asks the wrapper to repeat a request about the target that the leader has not answered.
+func (s *session) retryAfterLeaderError(target *sessionTargetState, err error) error {
+	s.gateway.log.Debug("no leader response", "run", target.ref.Run, "target", target.ref.Target, "err", err)
+	return s.askWrapperToRetry(target.ordinal, "no answer from the leader")
+}
+
 // runRequestAsync calls doRequest in a new goroutine. It blocks while too many requests are in progress. If doRequest
 // returns a *closeError, the session is closed.
 func (s *session) runRequestAsync(ctx context.Context, doRequest func(context.Context) error) error {
@@ -150,7 +161,7 @@ func (s *session) requestStartGrant(
 		}
 	}
 
-	ctx, cancel := context.WithTimeout(ctx, s.gateway.limits.Ask)
+	ctx, cancel := s.requestContext(ctx)
 	defer cancel()
 	resp, err := s.gateway.cfg.Leader.Start(ctx, saltpeter.GrantRequest{
 		Sight: wrapper.info, // who is asking
@@ -162,9 +173,7 @@ func (s *session) requestStartGrant(
 		err = errGrantWithoutSpec
 	}
 	if err != nil {
-		s.gateway.log.Debug("no leader response to start",
-			"run", target.ref.Run, "target", target.ref.Target, "err", err)
-		return s.askWrapperToRetry(msg.Run, "no answer from the leader")
+		return s.retryAfterLeaderError(target, err)
 	}
 
 	if resp.After > 0 {
@@ -208,17 +217,15 @@ func (s *session) handleResume(ctx context.Context, msg *wire.Message) error {
 
 	// The leader identifies a wrapper by its nonce, which is the hash of its secret.
 	nonce := saltpeter.Nonce(sha256.Sum256(msg.Secret))
-	ctx, cancel := context.WithTimeout(ctx, s.gateway.limits.Ask)
+	ctx, cancel := s.requestContext(ctx)
 	defer cancel()
 	resp, err := s.gateway.cfg.Leader.Resume(ctx, saltpeter.ResumeRequest{Ref: target.ref, Nonce: nonce})
 	if err != nil {
-		s.gateway.log.Debug("no leader response to resume",
-			"run", target.ref.Run, "target", target.ref.Target, "err", err)
 		// The peer may be a legitimate wrapper, so allow it enough time to repeat the request.
 		if err := s.resetAuthDeadline(); err != nil {
 			return err
 		}
-		return s.askWrapperToRetry(msg.Run, "no answer from the leader")
+		return s.retryAfterLeaderError(target, err)
 	}
 
 	runExists := !resp.Unknown
@@ -229,6 +236,7 @@ func (s *session) handleResume(ctx context.Context, msg *wire.Message) error {
 
 	s.gateway.metrics.requests.WithLabelValues("resumed").Inc()
 	s.markAuthenticated()
+	s.resumedMachine = resp.Machine
 	if info := parseWrapperInfo(msg); info != nil {
 		target.requester = &wrapperIdentity{info: *info, nonce: nonce}
 	}
@@ -339,13 +347,11 @@ func (s *session) handleJobLockConflict(ctx context.Context, msg *wire.Message) 
 		return newMalformedMessageError("text is too long")
 	}
 
-	ctx, cancel := context.WithTimeout(ctx, s.gateway.limits.Ask)
+	ctx, cancel := s.requestContext(ctx)
 	defer cancel()
 	err = s.gateway.cfg.Leader.Lock(ctx, saltpeter.LockRefusal{Sight: wrapper.info, Ref: target.ref, Text: msg.Text})
 	if err != nil {
-		s.gateway.log.Debug("no leader response to lock",
-			"run", target.ref.Run, "target", target.ref.Target, "err", err)
-		return s.askWrapperToRetry(msg.Run, "no answer from the leader")
+		return s.retryAfterLeaderError(target, err)
 	}
 	return s.send(&wire.Message{Type: wire.TypeAck, Run: msg.Run, Ended: true})
 }

@@ -47,6 +47,7 @@ type session struct {
 	heartbeatInterval time.Duration // the time between the peer's heartbeats, as it announced
 	limiter           tokenBucket   // limits the rate of the peer's messages
 	failedResumes     int           // the number of resume requests that didn't have the right secret
+	resumedMachine    string        // the machine of the run that the peer has resumed, according to the leader
 	checksLeft        int           // the attempts that remain of a check of the gateways, or 0
 
 	done            chan struct{} // closed by shutdown

@@ -278,6 +278,7 @@ func (l *Leader) Resume(ctx context.Context, req saltpeter.ResumeRequest) (saltp
 		return resp, nil
 	}
 	l.options.Scheduler.Contact(req.Ref)
+	resp.Machine = target.Machine
 	if target.State == saltpeter.Granted {
 		resp.Spec = l.buildCommandSpec(req.Ref)
 	}

@@ -30,6 +30,27 @@ func TestMachineThatReachesOneNodeLeavesNoReserve(t *testing.T) {
 	})
 }
 
+// The only wrappers are those of long commands, which have reconnected without a new "hello".
+func TestMachineIsCheckedAfterReconnecting(t *testing.T) {
+	p := newSitesPlan(1)
+	p.settings = []string{"waiting_wrappers: false"}
+	p.jobs[0].script.duration = time.Hour
+	withSitesPlan(t, p, func(t *testing.T, s *sites) {
+		s.sleep(2 * tickInterval)
+		s.pauseTicks(s.nodes[2])
+		for _, n := range s.nodes {
+			s.net.Reset(s.machines[0].name, n.name)
+		}
+		s.sleep(reportTime)
+
+		s.refuseOneMachine(s.nodes[0], s.nodes[1])
+
+		if s.canLoseNode() {
+			t.Error("a machine reaches only one node, but the cluster says that it can lose one")
+		}
+	})
+}
+
 // No wrapper connects after the restart, so only earlier reports can decide.
 func TestRestartChangesNoVerdictOnMachines(t *testing.T) {
 	for name, isBlocked := range map[string]bool{"open ports": false, "blocked ports": true} {

@@ -139,6 +139,11 @@ func withSites(t *testing.T, setting string, test func(*testing.T, *sites)) {
 	t.Helper()
 	p := newSitesPlan(1)
 	p.settings = []string{setting}
+	withSitesPlan(t, p, test)
+}
+
+func withSitesPlan(t *testing.T, p *plan, test func(*testing.T, *sites)) {
+	t.Helper()
 	keyring, keyFile := newClusterKey(t)
 	dir := memoryTempDir(t)
 	synctest.Test(t, func(t *testing.T) {
