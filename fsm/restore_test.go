@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/fxamacker/cbor/v2"
+
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/internal/backup"
 	"github.com/syscollective/saltpeter/internal/outlog"
@@ -201,6 +202,23 @@ func TestRestoreWithoutOutputKeepsExistingOutput(t *testing.T) {
 	}
 	if tgt := h.target(running); tgt.Stored != 0 || tgt.LeftOut != 15 {
 		t.Errorf("running target = %+v, want 0 bytes stored and 15 left out", tgt)
+	}
+}
+
+// A restore doesn't change the network, so the current reports of machines win over those in the backup.
+func TestRestoreKeepsUnreachedGateways(t *testing.T) {
+	h := newHarness(t)
+	h.apply(&SetUnreachedGateways{Machine: "repaired", URLs: []string{"wss://a"}})
+	parts := h.takeBackup(false)
+	h.apply(&SetUnreachedGateways{Machine: "repaired"})
+	h.apply(&SetUnreachedGateways{Machine: "blocked", URLs: []string{"wss://b"}})
+
+	if got, ok := h.restore("r1", parts).(Restored); !ok {
+		t.Fatalf("Restore = %+v, want success", got)
+	}
+
+	if got := h.store.View().UnreachedGateways(); len(got) != 1 || !slices.Equal(got["blocked"], []string{"wss://b"}) {
+		t.Errorf("UnreachedGateways = %v, want only wss://b for the machine blocked", got)
 	}
 }
 
