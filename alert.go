@@ -36,7 +36,7 @@ const (
 	AlertChannel AlertKind = "channel"
 	// AlertState means that the state of the node in [Alert.Name] differs from that of the others.
 	AlertState AlertKind = "state"
-	// AlertNode means that the node in [Alert.Name] does not answer, while another node is faulty too.
+	// AlertNode means that the node in [Alert.Name] does not answer.
 	AlertNode AlertKind = "node"
 	// AlertLeader means that the node in [Alert.Name] has no leader. That node sends it, and it is never replicated.
 	AlertLeader AlertKind = "leader"

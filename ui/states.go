@@ -15,7 +15,7 @@ func stateClass(state string) string {
 	case "ok", "answers", "leads", "follows", "live":
 		return "ok"
 	case "failed", "timeout", "lost", "unreachable", "not-started", "launch-failed", "fail", "gone", "silent", "error",
-		"late", "blocked", "quorum", "salt", "config", "certificate", "channel", "state", "down":
+		"late", "blocked", "quorum", "salt", "config", "certificate", "channel", "state", "node", "down":
 		return "bad"
 	case "running", "started", "granted", "launched", "claimed":
 		return "run"
@@ -48,7 +48,7 @@ func stateLabel(state string) string {
 		return "Salt unavailable"
 	case "shadow":
 		return "shadow mode"
-	case "quorum", "salt", "config", "certificate", "history", "channel", "state":
+	case "quorum", "salt", "config", "certificate", "history", "channel", "state", "node":
 		return "cluster"
 	default:
 		return state

@@ -165,7 +165,7 @@ func containsAlert(alerts []saltpeter.Alert, a saltpeter.Alert) bool {
 // detectProblems returns an alert for each current problem with the nodes, the Salt connection or history retention.
 func (w *Watcher) detectProblems(ctx context.Context) (alerts []saltpeter.Alert) {
 	status, hosts := w.Cluster(ctx)
-	var configErrors, certProblems []string
+	var configErrors, certProblems, faults []string
 	for i := range status.Members {
 		m := &status.Members[i]
 		if problem := hosts[m.ID].Certificate; problem != "" {
@@ -175,10 +175,15 @@ func (w *Watcher) detectProblems(ctx context.Context) (alerts []saltpeter.Alert)
 			text := "The state of node " + m.Name + " differs from that of the others, so the node must be replaced"
 			alerts = append(alerts, saltpeter.Alert{Kind: saltpeter.AlertState, Name: m.Name, Text: text})
 		}
-		// The other fault may have kept the quorum alert open for days, which must not hide this one.
-		if m.State == "unreachable" && slices.ContainsFunc(status.Members, isStuck) {
-			text := "Node " + m.Name + " does not answer, and another node is faulty too"
-			alerts = append(alerts, saltpeter.Alert{Kind: saltpeter.AlertNode, Name: m.Name, Text: text})
+		if m.State == "unreachable" {
+			fault := m.Name + " does not answer"
+			faults = append(faults, fault)
+			// The quorum alert is not enough, because another fault may have kept it open for days.
+			if w.State.View().RulesActive(fsm.CodeRules6) {
+				alerts = append(alerts, saltpeter.Alert{Kind: saltpeter.AlertNode, Name: m.Name, Text: "Node " + fault})
+			}
+		} else if m.Stuck != "" {
+			faults = append(faults, m.Name+" "+m.Stuck)
 		}
 		if n := hosts[m.ID].Errors; n > 0 {
 			configErrors = append(configErrors, fmt.Sprintf("%s (%s)", m.Name, units.FormatCount(n, "error")))
@@ -202,8 +207,8 @@ func (w *Watcher) detectProblems(ctx context.Context) (alerts []saltpeter.Alert)
 	if status.Voters > 2 && status.CanLose == 0 {
 		alerts = append(alerts, saltpeter.Alert{
 			Kind: saltpeter.AlertQuorum,
-			Text: fmt.Sprintf("The cluster can't lose another of its %d nodes%s",
-				status.Voters, formatUnreachableMembers(&status)),
+			Text: fmt.Sprintf("The cluster can't lose another of its %d nodes: %s",
+				status.Voters, cmp.Or(strings.Join(faults, "; "), "a node is not ready")),
 		})
 	}
 	if problem := w.Salt(); problem != "" {
@@ -218,30 +223,6 @@ func (w *Watcher) detectProblems(ctx context.Context) (alerts []saltpeter.Alert)
 		}
 	}
 	return alerts
-}
-
-func isStuck(m api.ClusterMember) bool { return m.Stuck != "" }
-
-// formatUnreachableMembers returns a text such as ": a, b do not answer", to append to an alert. It returns "" if all
-// members are reachable.
-func formatUnreachableMembers(status *api.Cluster) string {
-	var names []string
-	for i := range status.Members {
-		if status.Members[i].State == "unreachable" {
-			names = append(names, status.Members[i].Name)
-		}
-	}
-	if len(names) == 0 {
-		i := slices.IndexFunc(status.Members, isStuck)
-		if i < 0 {
-			return ""
-		}
-		return ": " + status.Members[i].Name + " " + status.Members[i].Stuck
-	}
-	if len(names) == 1 {
-		return ": " + names[0] + " does not answer"
-	}
-	return ": " + strings.Join(names, ", ") + " do not answer"
 }
 
 // forgottenMaintenanceAlerts returns an alert for each maintenance window that has been active for a day and has no end

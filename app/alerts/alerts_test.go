@@ -3,6 +3,7 @@ package alerts
 import (
 	"context"
 	"encoding/json"
+	"slices"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -25,6 +26,7 @@ func TestDetectProblems(t *testing.T) {
 	var hosts map[string]health.HostReport
 	saltProblem := ""
 	w := Watcher{
+		State:   apptest.NewStore(t, nil).Store, // without Rules6, a lost node has no alert of its own
 		Cluster: func(context.Context) (api.Cluster, map[string]health.HostReport) { return cl, hosts },
 		Salt:    func() string { return saltProblem },
 	}
@@ -80,22 +82,42 @@ func TestDifferingStateRaisesAlertForItsNode(t *testing.T) {
 	}
 }
 
-func TestOpenQuorumAlertDoesNotHideLostNode(t *testing.T) {
-	members := []api.ClusterMember{{}, {}, {Member: api.Member{Name: "sp-3"}}}
-	members[1].Stuck = "can't be reached by machine m1"
-	w := Watcher{
-		Cluster: func(context.Context) (api.Cluster, map[string]health.HostReport) {
-			return api.Cluster{Voters: 3, Members: members}, nil
-		},
-		Salt: func() string { return "" },
-	}
-	before := w.detectProblems(t.Context())
+func TestLostNodeRaisesItsOwnAlert(t *testing.T) {
+	const quorum = "The cluster can't lose another of its 3 nodes: "
+	const lost = "Node sp-3 does not answer"
+	store := apptest.NewStore(t, nil)
+	store.MustApply(&fsm.Rules6{})
+	for name, test := range map[string]struct {
+		voters, canLose int
+		otherFault      string
+		want            []string
+	}{
+		"with a reserve":       {5, 1, "", []string{lost}},
+		"without a reserve":    {3, 0, "", []string{lost, quorum + "sp-3 does not answer"}},
+		"beside another fault": {3, 0, "is slow", []string{lost, quorum + "sp-2 is slow; sp-3 does not answer"}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			members := []api.ClusterMember{
+				{Member: api.Member{Name: "sp-2", Stuck: test.otherFault}},
+				{Member: api.Member{Name: "sp-3"}, State: "unreachable"},
+			}
+			w := Watcher{
+				State: store.Store,
+				Cluster: func(context.Context) (api.Cluster, map[string]health.HostReport) {
+					return api.Cluster{Voters: test.voters, CanLose: test.canLose, Members: members}, nil
+				},
+				Salt: func() string { return "" },
+			}
 
-	members[2].State = "unreachable"
-	got := w.detectProblems(t.Context())
+			var got []string
+			for _, alert := range w.detectProblems(t.Context()) {
+				got = append(got, alert.Text)
+			}
 
-	if len(got) != 2 || got[0].Name != "sp-3" || containsAlert(before, got[0]) {
-		t.Errorf("problems = %+v, want a new one about sp-3 besides %+v", got, before)
+			if !slices.Equal(got, test.want) {
+				t.Errorf("problems = %q, want %q", got, test.want)
+			}
+		})
 	}
 }
 

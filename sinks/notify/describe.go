@@ -101,7 +101,7 @@ var clusterAlertTexts = map[saltpeter.AlertKind]struct{ command, resolvedTitle s
 	saltpeter.AlertHistory:     {"spctl status", "History deletion warning cleared: "},
 	saltpeter.AlertChannel:     {"spctl notify", "Delivery no longer fails on channel "},
 	saltpeter.AlertState:       {"spctl doctor --all", "No difference is known any more in the state of "},
-	saltpeter.AlertNode:        {"spctl cluster health", "One of two faults has ended; check the state of node "},
+	saltpeter.AlertNode:        {"spctl cluster health", "The cluster is no longer missing node "},
 	saltpeter.AlertLeader:      {command: "spctl cluster health"},
 	saltpeter.AlertMaintenance: {"spctl maintenance", "Maintenance has ended or now has an end time: "},
 }
