@@ -3,6 +3,7 @@ package fsm
 import (
 	"encoding/json"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
@@ -315,5 +316,20 @@ func TestApplyConfigChecksBaseRevision(t *testing.T) {
 	mustAccept(t, apply("c", 2, false))
 	if h.store.View().Revision().Pushed {
 		t.Error("the revision is still marked as pushed after applying from files")
+	}
+}
+
+// The job of spctl exec is left without runs, so all replicas must prune it, whether or not they have restarted.
+func TestRefusedExecLeavesReplicasEqual(t *testing.T) {
+	h := newHarnessWithNewestRules(t)
+	h.configure(settingsWithLimits(func(s *saltpeter.Settings) { s.HistoryTargets = 1 }))
+	j := testJob(saltpeter.ExecJob)
+	j.OneOff = true
+	request := saltpeter.StartRequest{Job: j.Name, Key: "k", Machines: []string{"m1", "m2"}}
+
+	mustReject(t, h.apply(&RunCommand{Definition: must(j.Encode()), Request: request}), saltpeter.CodeTooMany)
+
+	if got, want := h.store.state.removedJobs.Keys(), h.reloadedView(t).s.removedJobs.Keys(); !slices.Equal(got, want) {
+		t.Errorf("jobs to prune = %q, but %q after a restart", got, want)
 	}
 }

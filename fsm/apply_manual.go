@@ -147,6 +147,10 @@ func (c *RunCommand) apply(a *applier) any {
 	}
 	s.removedJobs.Delete(j.Name) // that set holds inactive jobs without runs, and j is about to get one
 	j.Digest = digest
+	if s.rulesActive(CodeRules6) {
+		// A refusal leaves j without runs. A node that loads a snapshot then marks it, so all nodes must.
+		defer s.markRemovedJobForPruning(j)
+	}
 
 	return a.startManualRun(j, def, &c.Request, saltpeter.CauseExec, digest)
 }

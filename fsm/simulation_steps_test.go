@@ -7,8 +7,9 @@ import (
 	"reflect"
 	"slices"
 
-	"github.com/syscollective/saltpeter"
 	"pgregory.net/rapid"
+
+	"github.com/syscollective/saltpeter"
 )
 
 // step performs one randomly chosen action.
@@ -496,6 +497,9 @@ func (sim *simulation) applyRareCommand() {
 func (sim *simulation) execCommand() {
 	if !sim.primary.store.state.rulesActive(CodeRules3) {
 		return
+	}
+	if s := sim.primary.store.state; !s.rulesActive(CodeRules6) && s.namedMachines > s.maxInMemoryTargets() {
+		return // under the released rules, replicas differ after a refusal (see TestRefusedExecLeavesReplicasEqual)
 	}
 	j := testJob(saltpeter.ExecJob)
 	j.OneOff = true
