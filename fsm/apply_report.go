@@ -122,7 +122,7 @@ func (a *applier) applyWrapperUpdate(r *run, i uint32, update *saltpeter.Update)
 // checkUpdateInSequence reports whether an update has the next expected sequence number for target i of the run. After
 // a gap in the numbers, it rejects that target's remaining updates in the same Report command.
 func (a *applier) checkUpdateInSequence(r *run, i uint32, update *saltpeter.Update) bool {
-	ref := saltpeter.TargetRef{Run: r.Num, Target: i}
+	ref := r.targetRef(i)
 	next := r.targetAt(i).NextSeq
 	// Remember the gap. If later updates in this command could fill it, applying the command a second time would accept
 	// an update that was rejected the first time.
@@ -212,7 +212,7 @@ func (a *applier) recordOutput(r *run, i uint32, update *saltpeter.Update) {
 	t.TruncatedBytes += frame.Skipped
 	t.NextSeq = frame.Seq + 1
 	// Change.Words lists the targets that have new output.
-	a.changed.Words = append(a.changed.Words, saltpeter.TargetRef{Run: r.Num, Target: i})
+	a.changed.Words = append(a.changed.Words, r.targetRef(i))
 }
 
 // storeOutputFrame writes a frame of t's output to the output store, and updates the output sizes. i is t's index in r.

@@ -260,9 +260,11 @@ func (a *applier) endProblemsAfterAttempt(j *job, st *start, r *run) {
 		case p.Kind == problemLate || p.Start > st.number():
 			return 0
 		case p.Kind == problemBlocked:
-			m := st.resultOn(p.Machine) // a retry has no target there
-			isStillBusy := (t != nil && t.State == saltpeter.Overlapping) || (m != nil && m.isBusy())
-			return fixedIf(startedJob && p.Start < st.number() && !isStillBusy)
+			isFree := len(r.requestedMachines()) == 0 // a run that names other machines has only avoided the obstacle
+			if t != nil {
+				isFree = t.State != saltpeter.Overlapping
+			}
+			return fixedIf(startedJob && p.Start < st.number() && isFree)
 		case p.Kind == problemFailed && picksMachines:
 			return 0 // the outcome of the start decides
 		case p.Machine == noMachine:
@@ -308,7 +310,8 @@ func (a *applier) endProblemsAfterSuccess(j *job, st *start, r *run) {
 		if !st.Whole || m == nil {
 			return 0
 		}
-		if wasAbsent := m.isBusy() || m.State == saltpeter.Unreachable; wasAbsent && !p.OnlyOff {
+		// A busy machine has no result to tolerate. It may even be dead, with an earlier run waiting for its answer.
+		if m.isBusy() || (m.State == saltpeter.Unreachable && !p.OnlyOff) {
 			return 0
 		}
 		return saltpeter.ProblemTolerated

@@ -36,20 +36,15 @@ type blocker struct {
 	// Skips counts those starts. The first was due at FirstSecond.
 	Skips       int   `cbor:"2,keyasint,omitempty"`
 	FirstSecond int64 `cbor:"3,keyasint,omitempty"`
-	// IsProblem is true once the problem has been opened.
-	IsProblem bool `cbor:"4,keyasint,omitempty"`
 }
 
 // recordBlockedStart records that a start, due at the given time, was skipped behind the run with the ID runID.
 func (a *applier) recordBlockedStart(j *job, runID string, dueSecond int64) {
 	r := a.s.runs.findByID(runID)
-	if r == nil {
+	if r == nil || j.hasOpenProblem(func(p *problem) bool { return p.Kind == problemBlocked && p.Run == r.Num }) {
 		return
 	}
 	i := slices.IndexFunc(j.Blockers, func(b blocker) bool { return b.Run == r.Num })
-	if i >= 0 && j.Blockers[i].IsProblem {
-		return
-	}
 	j.Blockers = slices.Clone(j.Blockers) // views share the old list
 	if i < 0 {
 		i = len(j.Blockers)
@@ -61,7 +56,6 @@ func (a *applier) recordBlockedStart(j *job, runID string, dueSecond int64) {
 	// A run that isn't active blocks by a lost machine. That may last until a user acts, so it is reported at once.
 	lastsTooLong := a.env.Millis-r.ClaimedMillis >= 2*j.SuccessDurationMillis
 	if !r.isActive() || (b.Skips >= minBlockedStarts && lastsTooLong) {
-		b.IsProblem = true
 		a.openBlockedProblems(j, r, b)
 	}
 }

@@ -234,7 +234,9 @@ func (a *applier) reportJob(j *job, pace ReportPace) {
 // all channels then have the job's current status, including which problems have ended.
 func (a *applier) reportNewProblems(j *job, report saltpeter.ProblemReport) (isComplete bool) {
 	added := a.s.addedChannels(j)
-	report.Ended, report.EndedCount = j.listEndedProblems()
+	if !j.isRetrying() { // until the retry is over, the channels must go on believing that these problems are open
+		report.Ended, report.EndedCount = j.listEndedProblems()
+	}
 	hasEndedNews := false
 
 	// The last event of a job represents it in Alertmanager and in titles, so the worst kind goes last.

@@ -114,6 +114,28 @@ func TestMachineThatIsOffKeepsItsFailure(t *testing.T) {
 	h.assertFailing("j", 0, "m2")
 }
 
+// A frequent job skips a dead machine as busy, while an earlier run still waits for its answer.
+func TestSkippingDeadMachineIsNoRecovery(t *testing.T) {
+	for _, notifyAfter := range []int{1, 3} {
+		t.Run(fmt.Sprint("notify_after ", notifyAfter), func(t *testing.T) {
+			h := newReportingHarness(t, func(j *saltpeter.Job) { j.NotifyAfter = notifyAfter })
+			h.runEverywhere(0, asUnreachable)
+
+			for range 2 {
+				waiting := h.launchManually("j", []string{"m2"})
+				h.endTargets(h.launchManually("j", nil, "m1", "m2"), 0)
+				h.endTargets(waiting, asUnreachable)
+			}
+			h.assertReports("failed m2")
+			h.assertStartsAfterSuccess(0)
+
+			h.runEverywhere(0, 0)
+			h.assertReports("over")
+			h.assertStartsAfterSuccess(1)
+		})
+	}
+}
+
 func TestRunSkippedOnEveryMachineIsNoRecovery(t *testing.T) {
 	h := newReportingHarness(t, nil)
 	failed := h.runEverywhere(1)
@@ -572,4 +594,29 @@ func TestReminderListsOnlyUnmarkedProblems(t *testing.T) {
 	h.runEverywhere(1, 1)
 	h.apply(&ReportProblems{Remind: []string{"ops"}})
 	h.assertReports("failed m2 m1", "reminder m2")
+}
+
+func TestHangingRunStaysProblemWhileItBlocksStarts(t *testing.T) {
+	h := newHarnessWithNewestRules(t)
+	j := notifyingJob("j", 0, "ops")
+	j.NumberOfTargets = 1
+	h.configure(saltpeter.DefaultSettings(), j)
+	h.requestGrant(h.launchManually("j", nil, "m1"), 0, 1)
+	skipStarts := func() {
+		for range minBlockedStarts {
+			h.now += time.Minute.Milliseconds()
+			h.claim("j", h.now/1000)
+		}
+	}
+	skipStarts()
+	h.assertReports("blocked m1")
+
+	h.runOn("m2", 0)
+	h.assertReports()
+
+	h.configure(saltpeter.DefaultSettings())
+	h.assertReports("over")
+	h.configure(saltpeter.DefaultSettings(), j)
+	skipStarts()
+	h.assertReports("blocked m1")
 }

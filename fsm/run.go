@@ -143,6 +143,10 @@ const (
 
 func (t *target) hasFlag(f targetFlags) bool { return t.Flags&f != 0 }
 
+func (r *run) targetRef(i uint32) saltpeter.TargetRef {
+	return saltpeter.TargetRef{Run: r.Num, Target: i}
+}
+
 // targetAt returns target i, for reading only.
 func (r *run) targetAt(i uint32) *target {
 	if r.packed != nil {

@@ -71,7 +71,7 @@ func (r *run) machineResultAt(i uint32) machineResult {
 	t := r.targetAt(i)
 	return machineResult{
 		Machine:  t.machine.Value(),
-		Ref:      saltpeter.TargetRef{Run: r.Num, Target: i},
+		Ref:      r.targetRef(i),
 		State:    t.State,
 		Code:     t.Code,
 		Canceled: t.State == saltpeter.NotStarted && t.endReason() == saltpeter.ReasonCanceled,
@@ -346,7 +346,7 @@ func (a *applier) recordLateResult(j *job, r *run, i uint32) {
 // startOutcome is the outcome of a start so far.
 type startOutcome struct {
 	failed, succeeded bool // neither is true if no machine took part, or if a user killed the start
-	// repaired is true if newer starts have succeeded where this one failed, and it would be a failure without them.
+	// repaired is true if newer starts have succeeded where this one didn't, and it would be no success without them.
 	repaired bool
 	// toleratesOff is true if the unreachable machines don't count.
 	toleratesOff bool
@@ -360,7 +360,8 @@ type startOutcome struct {
 // outcomeOf returns the outcome of a start, counting its repairs. def has the thresholds that apply.
 func (j *job) outcomeOf(st *start, def *saltpeter.Job) (outcome startOutcome) {
 	// A killed start has failed only if it would have with every excused machine ok.
-	succeeded := st.Succeeded + st.Excused
+	ownSuccesses := st.Succeeded + st.Excused
+	succeeded := ownSuccesses
 	failed, unreachable := 0, 0
 	repairs, repairedUnreachable := 0, 0
 	for i := range st.Machines {
@@ -380,9 +381,9 @@ func (j *job) outcomeOf(st *start, def *saltpeter.Job) (outcome startOutcome) {
 		return outcome
 	}
 
-	outcome.repaired = repairs > 0
-	if outcome.repaired && hasThresholds(def) {
-		unrepaired := outcomeByThresholds(def, succeeded-repairs, unreachable+repairedUnreachable, succeeded+failed)
+	if succeeded > ownSuccesses {
+		unrepaired := outcomeByThresholds(
+			def, ownSuccesses, unreachable+repairedUnreachable, ownSuccesses+repairs+failed)
 		outcome.repaired = unrepaired.state != saltpeter.RunOK
 	}
 

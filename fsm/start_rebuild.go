@@ -37,6 +37,7 @@ func (s *state) convertToStarts() {
 			s.convertFailuresToProblems(j)
 		}
 		s.updateUnreportedIndex(j)
+		s.markRemovedJobForPruning(j) // see RunCommand.apply
 	}
 	s.openFailures = newOpenFailures()
 }
@@ -55,8 +56,8 @@ func (s *state) convertRunsToStarts(j *job) {
 		if !j.Active || r.Followed {
 			break
 		}
-		if r.State.Final() && !r.TriedAgain() && s.isFullRunOfJob(r) {
-			if s.hasConfirmedFailure(j.Name, anyRun) {
+		if r.State.Final() && s.isFullRunOfJob(r) { // it supersedes the older ones, even while it is being retried
+			if !r.TriedAgain() && s.hasConfirmedFailure(j.Name, anyRun) {
 				lastAttempts = append(lastAttempts, num)
 			}
 			break

@@ -140,7 +140,7 @@ func (v *View) OutputKey(ref saltpeter.TargetRef) (outlog.Key, bool) {
 func (r *run) exportTarget(i uint32) saltpeter.Target {
 	t := r.targetAt(i)
 	out := saltpeter.Target{
-		Ref:           saltpeter.TargetRef{Run: r.Num, Target: i},
+		Ref:           r.targetRef(i),
 		Machine:       t.machine.Value(),
 		State:         t.State,
 		Code:          int(t.Code),

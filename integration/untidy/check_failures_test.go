@@ -26,8 +26,10 @@ func (s *start) resultsAt(t instant) map[string]result {
 			delete(byMachine, wholeJob)
 		}
 		for _, r := range a.results {
-			_, hasEarlier := byMachine[r.machine]
-			keepsEarlier := r.outcome == stopped || r.outcome == interrupted || r.outcome == busy
+			earlier, hasEarlier := byMachine[r.machine]
+			ranEarlier := earlier.outcome == succeeded || earlier.outcome == failed || earlier.outcome == lost
+			keepsEarlier := r.outcome == stopped || r.outcome == interrupted || r.outcome == busy ||
+				(ranEarlier && (r.outcome == off || r.outcome == notStarted))
 			isRetryWithoutMachines := r.machine == wholeJob && len(byMachine) > 0
 			if r.at <= t && !(hasEarlier && keepsEarlier) && !isRetryWithoutMachines {
 				byMachine[r.machine] = r
@@ -169,8 +171,9 @@ func (j *jobChecker) fullStartMayEndAt(full *start, r result, isAnyMachine bool)
 
 	for _, t := range j.momentsOfChange(full) {
 		next, hasResult := full.resultsAt(t)[r.machine]
-		isInconclusive := !hasResult || next.outcome == stopped || next.outcome == off || next.outcome == busy
-		if isInconclusive && r.outcome != off && !isAnyMachine {
+		wasNotTried := !hasResult || next.outcome == stopped || next.outcome == busy
+		isInconclusive := wasNotTried || (next.outcome == off && r.outcome != off)
+		if isInconclusive && !isAnyMachine {
 			continue
 		}
 		if full.mayBeSuccess(t, func(other result) bool { return j.hasNewerSuccess(full, other.machine, t) }) {

@@ -564,7 +564,9 @@ func (j *jobChecker) checkAlarms(channel string) {
 func (j *jobChecker) isRepeat(previous, m *message) bool {
 	machines := slices.Sorted(slices.Values(m.FailedOn))
 	isSame := len(machines) > 0 && slices.Equal(machines, slices.Sorted(slices.Values(previous.FailedOn)))
-	if !isSame || m.NotStarted > 0 || m.Update || m.Unsteady || previous.Unsteady {
+	// A machine that was only spared is reported again when the job really fails there.
+	mayHaveBeenSpared := m.NotStarted > 0 || slices.ContainsFunc(machines, j.wasEverNotStarted)
+	if !isSame || mayHaveBeenSpared || m.Update || m.Unsteady || previous.Unsteady {
 		return false
 	}
 	between := period{previous.at, m.at}

@@ -40,11 +40,25 @@ type wrapper struct {
 	rebooted bool
 }
 
+// unansweredLaunch is a launch on a machine that is off.
+type unansweredLaunch struct {
+	ref      saltpeter.TargetRef
+	deadline instant
+}
+
+func (w *world) expireUnansweredLaunches() {
+	for len(w.unanswered) > 0 && w.unanswered[0].deadline <= w.now {
+		w.endTarget(w.unanswered[0].ref, saltpeter.Launched, saltpeter.Unreachable, nil)
+		w.unanswered = w.unanswered[1:]
+	}
+}
+
 // lead does everything that is due, except for reports.
 func (w *world) lead() {
 	for _, r := range slices.Clone(w.active) {
 		r.wrappers = slices.DeleteFunc(r.wrappers, func(wr *wrapper) bool { return w.stepWrapper(r, wr) })
 	}
+	w.expireUnansweredLaunches()
 	w.claimTicks()
 
 	nowMillis := w.wall().UnixMilli()
@@ -200,7 +214,8 @@ func (j *jobHistory) keysOf(definition *saltpeter.Job, fallback jobKeys) jobKeys
 
 func (w *world) startWrapper(r *run, launch saltpeter.LaunchID, ref saltpeter.TargetRef, m *machine) {
 	if m.isOff(w.now) {
-		w.endTarget(ref, saltpeter.Launched, saltpeter.Unreachable, nil)
+		w.unanswered = append(w.unanswered, unansweredLaunch{ref, w.now + w.answerTimeout})
+		w.expireUnansweredLaunches()
 		return
 	}
 	if r.keys.overlap != "allow" && w.holdsLock(r.job, m) {

@@ -61,6 +61,10 @@ type world struct {
 	tickedUntil instant
 	mail        mailbox
 	diary       []diaryLine
+
+	// answerTimeout is how long a launch waits for a machine that is off.
+	answerTimeout time.Duration
+	unanswered    []unansweredLaunch // oldest first
 }
 
 // diaryLine describes something that happened to a job, or to all jobs if job is empty.
@@ -87,6 +91,9 @@ func newWorld(t testing.TB, seed uint64, when upgrade) *world {
 		}
 	}
 	w.planJobs()
+	if seed%5 == 0 { // stands for jobs that are due every few seconds, and so start again during the wait
+		w.answerTimeout = 16 * time.Minute
+	}
 
 	w.mustApply(&fsm.InitCluster{ClusterID: "untidy"})
 	w.mustApply(&fsm.Rules5{})
