@@ -154,7 +154,7 @@ func (a *applier) emitRunEvent(r *run, e saltpeter.Event) {
 
 func (a *applier) emitTargetEvent(r *run, i uint32, e saltpeter.Event) {
 	e.Ref.Target = i
-	e.Machine = r.targetAt(i).machine.Value()
+	e.Machine = r.targetAt(i).machineName()
 	a.emitRunEvent(r, e)
 }
 

@@ -78,7 +78,7 @@ func (a *applier) recordKillOfMachines(r *run, indexes []uint32, actor string) {
 	for _, i := range indexes {
 		t := r.targetAt(i)
 		if !t.hasFlag(flagKilling) && (!t.State.Final() || t.commandMayBeRunning()) {
-			names = append(names, t.machine.Value())
+			names = append(names, t.machineName())
 		}
 	}
 	if len(names) > 0 {

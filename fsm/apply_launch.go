@@ -112,7 +112,7 @@ func (a *applier) pickNextBatchTargets(r *run) []uint32 {
 			switch {
 			case skipReason != "":
 				a.skipTarget(r, i, skipReason)
-			case slots.hasSlotFor(t.machine.Value(), len(picked)):
+			case slots.hasSlotFor(t.machineName(), len(picked)):
 				picked = append(picked, i)
 			default: // a shared resource has no free slot for this target
 				anyStillWaiting = true
@@ -148,7 +148,7 @@ func (a *applier) targetSkipReason(t *target, runCancelReason string) string {
 	if runCancelReason != "" {
 		return runCancelReason
 	}
-	if w := a.s.windows.activeForMachine(t.machine.Value(), a.env.Millis); w != nil {
+	if w := a.s.windows.activeForMachine(t.machineName(), a.env.Millis); w != nil {
 		return describeWindow(w)
 	}
 	return ""
@@ -160,7 +160,7 @@ func (a *applier) targetSkipReason(t *target, runCancelReason string) string {
 // NotStarted instead, so that the machine still counts as failed.
 func (a *applier) skipTarget(r *run, i uint32, reason string) {
 	r.AllSelected = false // the run no longer covers every machine that the job matches
-	state := a.s.stateForSkippedTarget(r, r.targetAt(i).machine.Value(), saltpeter.InMaintenance)
+	state := a.s.stateForSkippedTarget(r, r.targetAt(i).machineName(), saltpeter.InMaintenance)
 	a.endTarget(r, i, targetResult{state: state, text: reason})
 }
 
@@ -179,7 +179,7 @@ func launchRequestForBatch(r *run, batch int) *saltpeter.Launch {
 		AllMatched: runHasAllMatched && batchIsWholeRun,
 	}
 	for _, i := range b.Targets {
-		launch.Machines = append(launch.Machines, r.targetAt(i).machine.Value())
+		launch.Machines = append(launch.Machines, r.targetAt(i).machineName())
 	}
 	return launch
 }

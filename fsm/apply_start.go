@@ -86,7 +86,7 @@ func (s *state) findRequestedRun(ref saltpeter.TargetRef, wrapper *saltpeter.Wra
 	if t.Batch < 0 { // the target is in no batch yet
 		return nil, rejectNotLaunched
 	}
-	if t.machine.Value() != wrapper.Machine || r.Batches[t.Batch].Launch != wrapper.Launch {
+	if t.machineName() != wrapper.Machine || r.Batches[t.Batch].Launch != wrapper.Launch {
 		return nil, rejectUnknownLaunch
 	}
 	return r, ""

@@ -103,7 +103,7 @@ func (s *state) machinePenaltiesForRetry(retry *run, retryLost bool) map[string]
 	s.eachAttempt(retry, func(attempt *run) bool {
 		for i := range attempt.numTargets() {
 			t := attempt.targetAt(i)
-			machine := t.machine.Value()
+			machine := t.machineName()
 			isStillRunning := t.hasFlag(flagReconnected)
 			mayBeRunning := t.hasFlag(flagAssumed) // the machine never reported, so the leader guessed its result
 			switch {
@@ -139,7 +139,7 @@ func (s *state) machinesExcludedFromRetry(retry *run) map[string]bool {
 		}
 		for i := range attempt.numTargets() {
 			if t := attempt.targetAt(i); !t.State.IsSkipped() {
-				excluded[t.machine.Value()] = true
+				excluded[t.machineName()] = true
 			}
 		}
 		return true
@@ -173,7 +173,7 @@ func (s *state) machinesSucceededAfter(job string, runNum uint64) (machines []st
 		}
 		for i := range r.numTargets() {
 			if t := r.targetAt(i); t.State == saltpeter.OK {
-				machines = append(machines, t.machine.Value())
+				machines = append(machines, t.machineName())
 			}
 		}
 	}

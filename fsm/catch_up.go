@@ -209,7 +209,7 @@ func (s *state) planCatchUpForUnreachable(j *job, firstAttempt, r *run) {
 
 	for i := range r.numTargets() {
 		if t := r.targetAt(i); t.State == saltpeter.Unreachable {
-			s.awaited.Set(machineAwaitingCatchUp{Job: j.Name, Machine: t.machine.Value()})
+			s.awaited.Set(machineAwaitingCatchUp{Job: j.Name, Machine: t.machineName()})
 		}
 	}
 
@@ -222,7 +222,7 @@ func (s *state) planCatchUpForUnreachable(j *job, firstAttempt, r *run) {
 		}
 		for i := range later.numTargets() {
 			if t := later.targetAt(i); t.GrantedMillis != 0 { // the machine got permission to start
-				s.removeCatchUpMachine(j.Name, t.machine.Value())
+				s.removeCatchUpMachine(j.Name, t.machineName())
 			}
 		}
 	}
@@ -261,7 +261,7 @@ func (s *state) recordCatchUpResults(j *job, r *run) {
 		staysOnList := t.State == saltpeter.Unreachable || t.State == saltpeter.InMaintenance ||
 			t.State == saltpeter.Overlapping
 		if !staysOnList {
-			s.removeCatchUpMachine(j.Name, t.machine.Value())
+			s.removeCatchUpMachine(j.Name, t.machineName())
 		}
 	}
 

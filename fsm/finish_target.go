@@ -57,7 +57,7 @@ func (a *applier) replaceAssumedResult(r *run, i uint32, result targetResult) {
 	const stillRunning = false
 	a.setReconnected(r, t, stillRunning)
 	if t.State == saltpeter.OK && !a.s.usesStarts() {
-		a.s.clearMachineFailure(r.Job, t.machine.Value(), r.Num)
+		a.s.clearMachineFailure(r.Job, t.machineName(), r.Num)
 	}
 	if r.State.Final() && a.s.usesStarts() {
 		a.recordLateResult(a.s.mutableJob(r.Job), r, i)
@@ -86,7 +86,7 @@ func (a *applier) setTargetState(r *run, i uint32, newState saltpeter.TargetStat
 
 	// Granted means that the machine may start the command. It then no longer has to make up for a run that it missed.
 	if newState == saltpeter.Granted {
-		a.s.removeCatchUpMachine(r.Job, t.machine.Value())
+		a.s.removeCatchUpMachine(r.Job, t.machineName())
 	}
 	a.updateResourceUsage(r, t, oldState, heldSlotsBefore)
 	a.markRunChanged(r.Num)

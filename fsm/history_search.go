@@ -150,7 +150,7 @@ func (v *View) FindOutcomes(num uint64, wantsState func(saltpeter.TargetState) b
 	for i := range r.numTargets() {
 		t := r.targetAt(i)
 		if stateMask&(1<<t.State) != 0 {
-			yield(t.machine.Value())
+			yield(t.machineName())
 		}
 	}
 }
@@ -165,7 +165,7 @@ func (v *View) Outcomes(num uint64, yield func(target uint32, machine string, st
 	if r.packed == nil {
 		for i := range r.numTargets() {
 			t := r.targetAt(i)
-			if !yield(i, t.machine.Value(), t.State) {
+			if !yield(i, t.machineName(), t.State) {
 				break
 			}
 		}

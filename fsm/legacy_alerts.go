@@ -90,7 +90,7 @@ func (s *state) failedOnlyUnderMaintenance(r *run, failedMillis, nowMillis int64
 		if t.State == saltpeter.OK || t.State.IsSkipped() {
 			continue
 		}
-		w := s.windows.activeForMachine(t.machine.Value(), nowMillis)
+		w := s.windows.activeForMachine(t.machineName(), nowMillis)
 		if !windowCoversFailure(w, failedMillis) {
 			return false
 		}

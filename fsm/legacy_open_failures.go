@@ -91,9 +91,9 @@ func (s *state) updateFailuresFromTarget(r *run, t *target) {
 	}
 	switch {
 	case t.State == saltpeter.OK:
-		s.clearMachineFailure(r.Job, t.machine.Value(), r.Num)
+		s.clearMachineFailure(r.Job, t.machineName(), r.Num)
 	case t.isFailure():
-		failure := openFailure{Job: r.Job, Machine: t.machine.Value()}
+		failure := openFailure{Job: r.Job, Machine: t.machineName()}
 		previous, _ := s.openFailures.Get(failure)
 		failure.LastRun = max(previous.LastRun, r.Num)
 		failure.ConfirmedRun = previous.ConfirmedRun
@@ -187,7 +187,7 @@ func (s *state) clearFailuresAfterFullRun(r *run) {
 	busyCount := int(r.Counts[saltpeter.Overlapping]) // lets the loop stop once it has found them all
 	for i := uint32(0); i < r.numTargets() && len(busy) < busyCount; i++ {
 		if t := r.targetAt(i); t.State == saltpeter.Overlapping {
-			busy[t.machine.Value()] = true
+			busy[t.machineName()] = true
 		}
 	}
 
@@ -215,7 +215,7 @@ func (s *state) confirmFailuresOfRun(r *run) {
 			continue
 		}
 		// If the failure is no longer open, the machine has succeeded since.
-		if failure, isOpen := s.openFailures.Get(openFailure{Job: r.Job, Machine: t.machine.Value()}); isOpen {
+		if failure, isOpen := s.openFailures.Get(openFailure{Job: r.Job, Machine: t.machineName()}); isOpen {
 			failure.ConfirmedRun = max(failure.ConfirmedRun, r.Num)
 			s.openFailures.Set(failure)
 		}
@@ -320,7 +320,7 @@ func (s *state) clearReplacedMachineFailures(r *run) {
 	tookPart := make(map[string]bool)
 	for i := range r.numTargets() {
 		t := r.targetAt(i)
-		tookPart[t.machine.Value()] = !t.State.IsSkipped()
+		tookPart[t.machineName()] = !t.State.IsSkipped()
 	}
 	for _, machine := range r.Attempt.Instead {
 		if !tookPart[machine] {

@@ -74,7 +74,7 @@ func (s *state) describeLostMachines(r *run) string {
 			// flagAssumed means that the machine reported no result, so the leader inferred one.
 			isLost := t.hasFlag(flagAssumed) && t.State != saltpeter.OK
 			if isLost {
-				names = append(names, t.machine.Value())
+				names = append(names, t.machineName())
 			}
 			if attempt == r && t.isRetryable(retryLost) {
 				hasOtherFailures = true

@@ -64,7 +64,7 @@ func (a *applier) emitLateOutputEvent(r *run, i uint32) {
 	e := saltpeter.Event{
 		Channels: channels,
 		Ref:      saltpeter.TargetRef{Target: i},
-		Machine:  t.machine.Value(),
+		Machine:  t.machineName(),
 		Again:    true, // the real result replaces the one that the leader had assumed
 	}
 	a.s.countInOutputEvent(&e, t)

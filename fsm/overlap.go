@@ -167,7 +167,7 @@ func (s *state) predictMatchedMachines(j *job, def *saltpeter.Job) (names []stri
 		}
 		for i := range r.numTargets() {
 			if t := r.targetAt(i); t.State != saltpeter.Unmatched {
-				names = append(names, t.machine.Value())
+				names = append(names, t.machineName())
 			}
 		}
 		break

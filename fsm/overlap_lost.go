@@ -63,7 +63,7 @@ func (s *state) findLostBlocker(j *job, def *saltpeter.Job, machines []string, n
 	for i := range j.Starts {
 		s.eachLostCommand(j, &j.Starts[i], nowMillis, func(r *run, t *target) {
 			if !t.hasFlag(flagReconnected) { // otherwise its run is active, and blocks as any other
-				blocker = overlapBlocker{runID: r.ID, machine: t.machine.Value(), isLost: true}
+				blocker = overlapBlocker{runID: r.ID, machine: t.machineName(), isLost: true}
 			}
 		})
 	}

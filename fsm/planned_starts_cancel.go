@@ -176,7 +176,7 @@ func (r *run) describeSkippedMachines() string {
 			continue
 		}
 		if count == 0 {
-			example = fmt.Sprintf("%s (%s)", t.machine.Value(), state)
+			example = fmt.Sprintf("%s (%s)", t.machineName(), state)
 		}
 		count++
 	}

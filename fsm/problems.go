@@ -248,7 +248,7 @@ func (a *applier) endProblemsAfterAttempt(j *job, st *start, r *run) {
 	targets := make(map[string]*target, r.numTargets())
 	for i := range r.numTargets() {
 		t := r.targetAt(i)
-		targets[t.machine.Value()] = t
+		targets[t.machineName()] = t
 	}
 	picksMachines := a.s.definitionByDigest(r.Digest).job.NumberOfTargets > 0
 	hasAllTargets := len(r.requestedMachines()) == 0 && !picksMachines

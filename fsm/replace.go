@@ -105,7 +105,7 @@ func (a *applier) killEarlierCommandsOn(isReplaced func(machine string) bool, re
 		for i := range earlier.numTargets() {
 			t := earlier.targetAt(i)
 			needsKill := t.isInProgress() || t.commandMayBeRunning() // the latter includes lost machines
-			if needsKill && isReplaced(t.machine.Value()) {
+			if needsKill && isReplaced(t.machineName()) {
 				indexes = append(indexes, i)
 			}
 		}
@@ -123,8 +123,8 @@ func (a *applier) describeMaintenanceConflict(r *run) string {
 		for i := range earlier.numTargets() {
 			t := earlier.targetAt(i)
 			isRunning := t.isInProgress() && t.commandMayBeRunning() // allowed to start, and not lost
-			if isRunning && a.s.windows.activeForMachine(t.machine.Value(), a.env.Millis) != nil {
-				return earlier.ID + " still runs on " + t.machine.Value() + ", which is under maintenance"
+			if isRunning && a.s.windows.activeForMachine(t.machineName(), a.env.Millis) != nil {
+				return earlier.ID + " still runs on " + t.machineName() + ", which is under maintenance"
 			}
 		}
 	}
@@ -187,7 +187,7 @@ func (r *run) blocksReplacementOn(machines []string) bool {
 	for i := range r.numTargets() {
 		t := r.targetAt(i)
 		isBeingKilled := t.hasFlag(flagKilling) && t.isInProgress()
-		if isBeingKilled && (len(machines) == 0 || slices.Contains(machines, t.machine.Value())) {
+		if isBeingKilled && (len(machines) == 0 || slices.Contains(machines, t.machineName())) {
 			return true
 		}
 	}

@@ -113,7 +113,7 @@ func (s *state) mayReserveResourceSlot(runNum uint64, machine string) bool {
 
 	// Reserve a per-machine slot only on the machine that is launched next. The run's other machines may wait for
 	// hours.
-	nextMachine := r.firstTargetReadyToLaunch().machine.Value()
+	nextMachine := r.firstTargetReadyToLaunch().machineName()
 	if slotIsPerMachine {
 		return machine == nextMachine
 	}

@@ -61,7 +61,7 @@ func (s *state) queueForResources(r *run, firstTarget uint32) {
 		// Each waiting target joins the queue on its own machine, once its start delay (splay) is over.
 		for i := firstTarget; i < r.numTargetsPastSplayDelay(); i++ {
 			if t := r.targetAt(i); t.State == saltpeter.Waiting {
-				s.usage.queues.Set(resourceQueueEntry{resource: resource, machine: t.machine.Value(), num: r.Num})
+				s.usage.queues.Set(resourceQueueEntry{resource: resource, machine: t.machineName(), num: r.Num})
 			}
 		}
 	}
@@ -71,7 +71,7 @@ func (s *state) queueForResources(r *run, firstTarget uint32) {
 func (s *state) removeFromPerMachineQueues(r *run, t *target) {
 	for _, resource := range s.resourcesOf(r) {
 		if s.isPerMachineResource(resource) {
-			s.usage.queues.Delete(resourceQueueEntry{resource: resource, machine: t.machine.Value(), num: r.Num})
+			s.usage.queues.Delete(resourceQueueEntry{resource: resource, machine: t.machineName(), num: r.Num})
 		}
 	}
 }
@@ -184,7 +184,7 @@ func (a *applier) wakePerMachineResourceQueues(r *run, machine string) {
 			continue
 		}
 		for i := range r.numTargets() {
-			a.wakeResourceQueue(resource, r.targetAt(i).machine.Value())
+			a.wakeResourceQueue(resource, r.targetAt(i).machineName())
 		}
 	}
 }

@@ -124,7 +124,7 @@ func (s *state) runsThatMayUseSlots() []uint64 {
 // count and the count for t's machine.
 func (s *state) addSlotsInUse(r *run, t *target, delta int) {
 	for _, resource := range s.resourcesOf(r) {
-		for _, key := range []string{slotUsageKey(resource, fleetWide), slotUsageKey(resource, t.machine.Value())} {
+		for _, key := range []string{slotUsageKey(resource, fleetWide), slotUsageKey(resource, t.machineName())} {
 			count, _ := s.usage.inUse.Get(key)
 			count += delta
 			if count == 0 {
@@ -163,6 +163,6 @@ func (a *applier) updateResourceUsage(r *run, t *target, oldState saltpeter.Targ
 	gaveUpSlots := (wasHolding || wasWaiting) && !isHolding
 	leftFleetQueues := wasInFleetQueues && r.queueRank == notQueued
 	if gaveUpSlots || leftFleetQueues {
-		a.wakePerMachineResourceQueues(r, t.machine.Value())
+		a.wakePerMachineResourceQueues(r, t.machineName())
 	}
 }

@@ -14,7 +14,7 @@ import (
 // counts and the outcome of each retry of r. i is the machine's index in r, and oldState is the machine's state before
 // the report.
 func (a *applier) propagateLateResultToRetries(r *run, i uint32, oldState saltpeter.TargetState) {
-	machine := r.targetAt(i).machine.Value()
+	machine := r.targetAt(i).machineName()
 	newState := r.targetAt(i).State
 
 	for retry := a.s.mutableRetryOf(r); retry != nil; retry = a.s.mutableRetryOf(retry) {

@@ -34,7 +34,7 @@ func needsRetry(failures runFailures, machine string) bool {
 
 func (r *run) hasUnresolvedFailure(failures runFailures) bool {
 	for i := range r.numTargets() {
-		if t := r.targetAt(i); t.isFailure() && failures.isUnresolved(t.machine.Value()) {
+		if t := r.targetAt(i); t.isFailure() && failures.isUnresolved(t.machineName()) {
 			return true
 		}
 	}
@@ -56,9 +56,9 @@ func (s *state) partitionMachinesForRetry(r *run, retryLost bool) (machines []st
 	failures := s.failuresOf(r)
 	for i := range r.numTargets() {
 		switch t := r.targetAt(i); {
-		case t.isRetryable(retryLost) && needsRetry(failures, t.machine.Value()):
-			machines = append(machines, t.machine.Value())
-		case t.isFailure() && failures.isFixed(t.machine.Value()):
+		case t.isRetryable(retryLost) && needsRetry(failures, t.machineName()):
+			machines = append(machines, t.machineName())
+		case t.isFailure() && failures.isFixed(t.machineName()):
 			others[saltpeter.OK]++
 		default:
 			others[t.State]++
@@ -101,7 +101,7 @@ func (s *state) hasRetryableTargets(r *run, retryLost bool) (anyRetryable, anyLe
 		if countsAsFailure {
 			anyRetryable = true
 		}
-		if needsRetry(failures, t.machine.Value()) {
+		if needsRetry(failures, t.machineName()) {
 			return anyRetryable, true
 		}
 	}

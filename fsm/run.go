@@ -143,6 +143,8 @@ const (
 
 func (t *target) hasFlag(f targetFlags) bool { return t.Flags&f != 0 }
 
+func (t *target) machineName() string { return t.machine.Value() }
+
 func (r *run) targetRef(i uint32) saltpeter.TargetRef {
 	return saltpeter.TargetRef{Run: r.Num, Target: i}
 }

@@ -178,7 +178,7 @@ func (a *applier) countShortfallAsFailures(r *run, targets []target, shortfall i
 	// First count the machines that failed in the previous attempt, and are now busy or under maintenance.
 	for i := range targets {
 		t := &targets[i]
-		if shortfall > 0 && t.State.IsSkipped() && a.s.isRetryForFailureOn(r, t.machine.Value()) {
+		if shortfall > 0 && t.State.IsSkipped() && a.s.isRetryForFailureOn(r, t.machineName()) {
 			t.setStateAndExitCode(saltpeter.NotStarted)
 			shortfall--
 		}
@@ -206,7 +206,7 @@ func (a *applier) countShortfallAsFailures(r *run, targets []target, shortfall i
 func (a *applier) unmatchedTargets(r *run, matched []target) (unmatched []target) {
 	seen := make(map[string]bool, len(matched))
 	for i := range matched {
-		seen[matched[i].machine.Value()] = true
+		seen[matched[i].machineName()] = true
 	}
 	// The requested machines are r.Attempt.Instead or r.Machines.
 	for _, name := range r.requestedMachines() {

@@ -152,7 +152,7 @@ func newTargetPageRecord(num uint64, p *targetPage) *targetPageRecord {
 		t := &p.targets[i]
 		info := t.host.Value()
 		record.Targets[i] = targetRecord{
-			Machine:      t.machine.Value(),
+			Machine:      t.machineName(),
 			targetStatus: t.targetStatus,
 			BootID:       info.bootID,
 			Host:         info.host,

@@ -31,14 +31,14 @@ func sortBySplay(targets []target, def *saltpeter.Job, batchSize int) {
 	delays := make(map[string]int64, len(targets))
 	for _, t := range targets {
 		if !t.State.Final() {
-			delays[t.machine.Value()] = def.SplayDelay(t.machine.Value()).Milliseconds()
+			delays[t.machineName()] = def.SplayDelay(t.machineName()).Milliseconds()
 		}
 	}
 
 	waiting := targets[:len(delays)] // delays has one entry for each waiting target
 	for batch := range slices.Chunk(waiting, max(batchSize, 1)) {
 		slices.SortStableFunc(batch, func(a, b target) int {
-			return cmp.Compare(delays[a.machine.Value()], delays[b.machine.Value()])
+			return cmp.Compare(delays[a.machineName()], delays[b.machineName()])
 		})
 	}
 }
@@ -87,7 +87,7 @@ func (a *applier) releaseTargetsPastSplayDelay(r *run) {
 		}
 
 		t := r.targetAt(splay.Due)
-		delayEndMillis := splay.BeganMillis + def.SplayDelay(t.machine.Value()).Milliseconds()
+		delayEndMillis := splay.BeganMillis + def.SplayDelay(t.machineName()).Milliseconds()
 		if t.State == saltpeter.Waiting && delayEndMillis > a.env.Millis {
 			splay.NextMillis = delayEndMillis
 			break

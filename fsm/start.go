@@ -70,7 +70,7 @@ const noMachine = ""
 func (r *run) machineResultAt(i uint32) machineResult {
 	t := r.targetAt(i)
 	return machineResult{
-		Machine:  t.machine.Value(),
+		Machine:  t.machineName(),
 		Ref:      r.targetRef(i),
 		State:    t.State,
 		Code:     t.Code,
@@ -248,7 +248,7 @@ func (s *state) addResultsOfAttempt(st *start, r *run) {
 // countTarget counts target i of the attempt r. It returns the machine's new entry, if that changes.
 func (st *start) countTarget(r *run, i uint32) (result machineResult, isUpdate bool) {
 	t := r.targetAt(i)
-	earlier := st.resultOn(t.machine.Value())
+	earlier := st.resultOn(t.machineName())
 	result = r.machineResultAt(i)
 
 	switch {

@@ -78,7 +78,7 @@ func (j *job) recordNewerResults(st *start, r *run) {
 	var results []machineResult
 	for i := range r.numTargets() {
 		if t := r.targetAt(i); t.hasRunCommand() {
-			results = append(results, machineResult{Machine: t.machine.Value(), State: t.State})
+			results = append(results, machineResult{Machine: t.machineName(), State: t.State})
 		}
 	}
 	j.mergeNewerResults(st, results)

@@ -178,7 +178,7 @@ func (s *state) attributeProblemToRun(p *problem, r *run) {
 func (r *run) targetIndexesByMachine() map[string]uint32 {
 	indexes := make(map[string]uint32, r.numTargets())
 	for i := range r.numTargets() {
-		indexes[r.targetAt(i).machine.Value()] = i
+		indexes[r.targetAt(i).machineName()] = i
 	}
 	return indexes
 }

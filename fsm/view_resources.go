@@ -93,7 +93,7 @@ func (v *View) FindsPlace(num uint64) bool {
 	// No target before launchCursor is waiting, and the targets whose delay is over come first.
 	for i := r.launchCursor; i < r.numTargetsPastSplayDelay(); i++ {
 		t := r.targetAt(i)
-		if t.State == saltpeter.Waiting && slots.hasSlotFor(t.machine.Value(), numPicked) {
+		if t.State == saltpeter.Waiting && slots.hasSlotFor(t.machineName(), numPicked) {
 			return true
 		}
 	}
@@ -165,5 +165,5 @@ func (s *state) machineOfResourceQueue(r *run, resource string) string {
 	if !s.isPerMachineResource(resource) {
 		return fleetWide
 	}
-	return r.firstTargetReadyToLaunch().machine.Value()
+	return r.firstTargetReadyToLaunch().machineName()
 }

@@ -141,7 +141,7 @@ func (r *run) exportTarget(i uint32) saltpeter.Target {
 	t := r.targetAt(i)
 	out := saltpeter.Target{
 		Ref:           r.targetRef(i),
-		Machine:       t.machine.Value(),
+		Machine:       t.machineName(),
 		State:         t.State,
 		Code:          int(t.Code),
 		Signal:        int(t.Signal),
