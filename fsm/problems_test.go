@@ -620,3 +620,23 @@ func TestHangingRunStaysProblemWhileItBlocksStarts(t *testing.T) {
 	skipStarts()
 	h.assertReports("blocked m1")
 }
+
+func TestRetryThatMissesFailedMachineIsNotOK(t *testing.T) {
+	h := newReportingHarness(t, func(j *saltpeter.Job) {
+		j.Retry = saltpeter.Retry{Times: 2, Delay: time.Minute}
+		j.Unreachable = saltpeter.FullShare
+	})
+	first := h.runEverywhere(0, 1)
+	h.now += 60_000
+	_, retry := h.launchRetry(first.Run)
+
+	h.endTargets(retry, asUnreachable)
+
+	if r, _ := h.store.state.runs.Get(retry.Run); r.State != saltpeter.RunFailed {
+		t.Fatalf("the retry is %s, want failed", r.State)
+	}
+	h.now += 120_000
+	_, retry = h.launchRetry(retry.Run)
+	h.endTargets(retry, 0)
+	h.assertStartsAfterSuccess(1)
+}

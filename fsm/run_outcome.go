@@ -24,6 +24,12 @@ func (a *applier) decideFinalRunState(r *run) saltpeter.RunState {
 			outcome = byCounts
 		}
 	}
+	if outcome.ignored > 0 && a.s.usesStarts() {
+		if failed := a.s.countUnreachableAfterFailure(r); failed > 0 {
+			counts := r.CumulativeCounts()
+			outcome = outcomeByThresholds(job, int(counts[saltpeter.OK]), outcome.ignored-failed, counts.Counted())
+		}
+	}
 	r.Ignored = outcome.ignored
 	if a.s.usesStarts() && (r.EndReason == 0 || r.EndReason == saltpeter.ReasonAlreadyFailed) {
 		r.EndReason = 0 // a late result may have changed it
@@ -37,6 +43,20 @@ func (a *applier) decideFinalRunState(r *run) saltpeter.RunState {
 		r.Text = outcome.text
 	}
 	return outcome.state
+}
+
+// countUnreachableAfterFailure returns the number of machines that r did not reach, and on which an earlier attempt's
+// command has failed. Being off doesn't excuse that failure.
+func (s *state) countUnreachableAfterFailure(r *run) (count int) {
+	j, _ := s.jobs.Get(r.Job)
+	st := j.startOf(r.Num)
+	for i := range r.numTargets() {
+		if t := r.targetAt(i); st != nil && t.State == saltpeter.Unreachable {
+			m := st.resultOn(t.machineName())
+			count += boolToInt(m != nil && m.Ref.Run < r.Num && m.ranCommand())
+		}
+	}
+	return count
 }
 
 // computeOutcome decides whether r has succeeded or failed. All of its targets must have ended.
