@@ -182,7 +182,7 @@ func canStoreChunk(update *saltpeter.Update) bool {
 // counted as truncated.
 func (a *applier) recordOutput(r *run, i uint32, update *saltpeter.Update) {
 	t := r.mutableTarget(i)
-	job := a.s.definitionByDigest(r.Digest).job
+	job := a.s.definitionOfRun(r)
 	withinChunkLimit := !a.s.rulesActive(CodeRules2) || update.Seq <= maxStoredChunks(job)
 
 	frame := outlog.Frame{Seq: update.Seq, Kind: outlog.Data, AtMillis: update.AtMillis, Data: update.Data}

@@ -112,7 +112,7 @@ func (a *applier) grantCommandStart(r *run, req *saltpeter.GrantRequest) GrantRe
 	}
 
 	// Only with allow_overlap can a newer start have run here since the retry got its targets.
-	if a.s.definitionByDigest(r.Digest).job.AllowOverlap && a.s.findOvertakenMachines(r)(wrapper.Machine) {
+	if a.s.definitionOfRun(r).AllowOverlap && a.s.findOvertakenMachines(r)(wrapper.Machine) {
 		a.endTarget(r, i, notStartedResult(saltpeter.ReasonCanceled, overtakenText))
 		a.finishRunIfDone(r)
 		return r.targetAt(i).responseToStartRequest(req.Nonce)

@@ -193,7 +193,7 @@ func (a *applier) updateCatchUpMachines(j *job, r *run) {
 // If r is a retry, firstAttempt is the original run. Otherwise the two are the same.
 func (s *state) planCatchUpForUnreachable(j *job, firstAttempt, r *run) {
 	s.clearCatchUpMachines(j.Name)
-	def := s.definitionByDigest(r.Digest).job
+	def := s.definitionOfRun(r)
 	failed, total := r.failedAndTotalMachines(def)
 	j.CatchUp = &catchUpState{
 		Run:     firstAttempt.Num,
@@ -231,7 +231,7 @@ func (s *state) planCatchUpForUnreachable(j *job, firstAttempt, r *run) {
 // reasonNotToCatchUp checks whether the machines that missed a scheduled run may run the job later. It returns "" if
 // they may, and otherwise the reason why not. The run must have finished.
 func (s *state) reasonNotToCatchUp(r *run) string {
-	def := s.definitionByDigest(r.Digest).job
+	def := s.definitionOfRun(r)
 	switch {
 	case r.KilledBy != "":
 		return r.describeKill()
@@ -278,7 +278,7 @@ func (s *state) recordCatchUpResults(j *job, r *run) {
 // reachedFailureLimit reports whether the given run has enough failed machines to reach the job's stop_after_failures
 // limit. Failures in other runs don't count.
 func (s *state) reachedFailureLimit(r *run) bool {
-	def := s.definitionByDigest(r.Digest).job
+	def := s.definitionOfRun(r)
 	return def.StopAfter.Reached(r.failedAndTotalMachines(def))
 }
 

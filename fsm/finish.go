@@ -129,7 +129,7 @@ func newRunFinishedEvent(r *run, state saltpeter.RunState) saltpeter.Event {
 func (s *state) describeWhyNoMachineRan(r *run) string {
 	allUnmatched := r.Counts[saltpeter.Unmatched] == r.numTargets()
 	// Selected is the number of machines that were picked to run the command. A limit comes from number_of_targets.
-	pickedWithLimit := r.Selected > 0 && s.targetLimit(r, s.definitionByDigest(r.Digest).job) > 0
+	pickedWithLimit := r.Selected > 0 && s.targetLimit(r, s.definitionOfRun(r)) > 0
 
 	switch {
 	case r.numTargets() == 0:

@@ -19,13 +19,13 @@ func (s *state) isFullRunOfJob(r *run) bool {
 		notSkipped := r.Counts.Total() - r.Counts.Skipped()
 		machineCount = min(r.Selected, notSkipped)
 	}
-	return meetsNumberOfTargets(s.definitionByDigest(r.Digest).job, machineCount)
+	return meetsNumberOfTargets(s.definitionOfRun(r), machineCount)
 }
 
 // isRequestedAsFullRun reports whether enough machines were requested for r to count as a complete run of its job.
 // Unlike isFullRunOfJob, it counts a requested machine even if that machine was unavailable.
 func (s *state) isRequestedAsFullRun(r *run) bool {
-	return s.isFullRunOfJob(r) || meetsNumberOfTargets(s.definitionByDigest(r.Digest).job, len(r.Machines))
+	return s.isFullRunOfJob(r) || meetsNumberOfTargets(s.definitionOfRun(r), len(r.Machines))
 }
 
 // meetsNumberOfTargets reports whether the job sets number_of_targets, and machineCount is at least that number.

@@ -22,7 +22,7 @@ func (a *applier) recordNoRetryReason(j *job, r *run) {
 	}
 
 	// Use the job's current retry settings. If the job was removed (it is not Active), use those that r ran with.
-	retry := a.s.definitionByDigest(r.Digest).job.Retry
+	retry := a.s.definitionOfRun(r).Retry
 	if j.Active {
 		retry = a.s.definitionByDigest(j.Digest).job.Retry
 	}

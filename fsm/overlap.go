@@ -116,7 +116,7 @@ const silentLaunchMillis = 5000
 // blocksNewRunsOfJob reports whether the active run r blocks new runs of its job completely. If the result is false, a
 // new run may start, but must skip the machines where r is still busy.
 func (s *state) blocksNewRunsOfJob(r *run, millis int64) bool {
-	def := s.definitionByDigest(r.Digest).job
+	def := s.definitionOfRun(r)
 
 	// A run on named machines, such as a retry, does not block. The exception is a run on enough machines to meet the
 	// job's number_of_targets, because that run does the job's whole work.
@@ -182,7 +182,7 @@ func (s *state) overlapScope(r *run) []string {
 		return r.Machines
 	}
 	req := saltpeter.StartRequest{Parent: r.Parent, Machines: r.Machines}
-	return s.overlapScopeOfRequest(s.definitionByDigest(r.Digest).job, &req)
+	return s.overlapScopeOfRequest(s.definitionOfRun(r), &req)
 }
 
 // overlapScopeOfRequest returns the machines on which a requested manual run must not overlap with other runs of the

@@ -43,7 +43,7 @@ func (s *state) eachLostCommand(j *job, st *start, nowMillis int64, yield func(*
 			continue
 		}
 		t := r.targetAt(m.Ref.Target)
-		ranWith := s.definitionByDigest(r.Digest).job
+		ranWith := s.definitionOfRun(r)
 		latestEndMillis := t.GrantedMillis + (ranWith.Timeout + ranWith.KillGrace).Milliseconds() + r.LostAfterMillis
 		hasTimedOut := ranWith.Timeout > 0 && nowMillis >= latestEndMillis
 		if t.commandMayBeRunning() && !t.hasFlag(flagKilling) && !hasTimedOut {

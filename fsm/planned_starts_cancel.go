@@ -134,7 +134,7 @@ func (a *applier) notifyIfPlannedRunSkippedMachines(r *run) {
 		reason = r.describeSkippedMachines()
 	}
 	// If the user named no machines, a job with number_of_targets may have found enough other ones.
-	def := a.s.definitionByDigest(r.Digest).job
+	def := a.s.definitionOfRun(r)
 	userNamedMachines := len(r.Machines) > 0
 	machinesWithOutcome := r.Counts.Counted() // excludes the skipped ones
 	foundEnoughMachines := !userNamedMachines && meetsNumberOfTargets(def, machinesWithOutcome)

@@ -138,7 +138,7 @@ func (j *job) putProblems(problems ...problem) {
 func (a *applier) openFailuresOfStart(j *job, st *start, last *run, outcome *startOutcome) {
 	// With number_of_targets, the job has one problem, whichever machines failed last.
 	var shared *problem
-	if a.s.definitionByDigest(last.Digest).job.NumberOfTargets > 0 {
+	if a.s.definitionOfRun(last).NumberOfTargets > 0 {
 		shared = j.takeFailuresUpTo(st.number())
 	}
 
@@ -250,7 +250,7 @@ func (a *applier) endProblemsAfterAttempt(j *job, st *start, r *run) {
 		t := r.targetAt(i)
 		targets[t.machineName()] = t
 	}
-	picksMachines := a.s.definitionByDigest(r.Digest).job.NumberOfTargets > 0
+	picksMachines := a.s.definitionOfRun(r).NumberOfTargets > 0
 	hasAllTargets := len(r.requestedMachines()) == 0 && !picksMachines
 	startedJob := st.Whole && r.Counts.Counted() > 0
 
@@ -294,7 +294,7 @@ func fixedIf(isFixed bool) saltpeter.ProblemEnd {
 
 // endProblemsAfterSuccess ends the problems that are over because the start st has succeeded, by the run r.
 func (a *applier) endProblemsAfterSuccess(j *job, st *start, r *run) {
-	picksMachines := a.s.definitionByDigest(r.Digest).job.NumberOfTargets > 0
+	picksMachines := a.s.definitionOfRun(r).NumberOfTargets > 0
 	a.endLatenessAfterSuccess(j, st, r)
 	a.endProblems(j, r, func(p *problem) saltpeter.ProblemEnd {
 		switch {

@@ -66,7 +66,7 @@ func (s *state) mustWaitFor(r, earlier *run) bool {
 // mayWaitInQueue reports whether the run r can be queued behind an earlier run of the same job. It returns false if r
 // has already started.
 func (s *state) mayWaitInQueue(r *run) bool {
-	if r.State != saltpeter.RunClaimed || s.definitionByDigest(r.Digest).job.Queue == "" {
+	if r.State != saltpeter.RunClaimed || s.definitionOfRun(r).Queue == "" {
 		return false
 	}
 	// A retry skips busy machines instead of waiting. If it waited, it would undo the newer run's work there. In
@@ -124,7 +124,7 @@ func (s *state) wasWaitingOnlyFor(r, endedRun *run) bool {
 
 // wakeQueuedRuns tells the leader to recheck any queued runs that may be waiting for run r.
 func (a *applier) wakeQueuedRuns(r *run) {
-	if a.s.definitionByDigest(r.Digest).job.AllowOverlap && !a.s.mayHaveQueuedRun(r.Job) {
+	if a.s.definitionOfRun(r).AllowOverlap && !a.s.mayHaveQueuedRun(r.Job) {
 		return // with allow_overlap there may be thousands of active runs, and none is queued
 	}
 	a.s.eachActiveRun(r.Job, func(other *run) bool {
@@ -197,7 +197,7 @@ func (a *applier) waitingRunCancelReason(j *job, r *run) string {
 		return "catching up has ended"
 	}
 	if r.retryNumber() == 0 {
-		def := s.definitionByDigest(r.Digest).job
+		def := s.definitionOfRun(r)
 		if blocker := s.findLostBlocker(j, def, s.overlapScope(r), a.env.Millis); blocker.isLost {
 			return s.describeLostBlocker(blocker)
 		}

@@ -15,7 +15,7 @@ import (
 // replacesEarlierRuns reports whether r kills the earlier runs of its job and takes their place ("overlap: replace"). A
 // retry never does.
 func (s *state) replacesEarlierRuns(r *run) bool {
-	return s.definitionByDigest(r.Digest).job.Queue == saltpeter.QueueReplace && r.retryNumber() == 0
+	return s.definitionOfRun(r).Queue == saltpeter.QueueReplace && r.retryNumber() == 0
 }
 
 // replacesOnlyOnSharedMachines reports whether the given run replaces the job's earlier runs only on the machines that
@@ -63,7 +63,7 @@ func (a *applier) killCommandsBeingReplaced(r *run) (canProceed bool) {
 	}
 
 	available := a.availableMachines(matched)
-	picksItsMachines := a.s.definitionByDigest(r.Digest).job.NumberOfTargets > 0
+	picksItsMachines := a.s.definitionOfRun(r).NumberOfTargets > 0
 	// The overlap scope is empty unless r is limited to certain machines.
 	if picksItsMachines && len(a.s.overlapScope(r)) == 0 {
 		// Any machine can do the job's work. If r can start somewhere, it replaces the commands on all machines.

@@ -46,7 +46,7 @@ func (a *applier) endRunsOfRemovedResources() {
 			continue // the job is still in the configuration
 		}
 
-		for _, resource := range a.s.definitionByDigest(r.Digest).job.Uses {
+		for _, resource := range a.s.definitionOfRun(r).Uses {
 			if _, exists := a.s.revision.Settings.Resources[resource]; !exists {
 				a.cancelWaitingTargets(a.s.mutableRun(num), "the job and its resource "+resource+" were removed")
 				break

@@ -140,7 +140,7 @@ func (s *state) canLaunchNextBatch(r *run) bool {
 
 	// Some runs are launched in parts only because of start delays (splay) or scarce resource slots. Their earlier
 	// commands may keep running. That needs the wrapper: without it, the leader tracks only one launch at a time.
-	def := s.definitionByDigest(r.Digest).job
+	def := s.definitionOfRun(r)
 	limitedBySlotsOnly := len(s.resourcesOf(r)) > 0 && def.Batch.Size == 0 && def.UseWrapper
 	if r.Splay != nil || limitedBySlotsOnly {
 		return launched == 0

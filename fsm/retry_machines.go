@@ -71,7 +71,7 @@ func (s *state) partitionMachinesForRetry(r *run, retryLost bool) (machines []st
 func (s *state) machinesToRetryAfterFailedLaunch(r *run) []string {
 	// A retry on all machines leaves out the covered ones once it knows its targets.
 	isForAllMachines := len(r.Machines) == 0
-	ignoresNewerRuns := !s.usesStarts() && s.definitionByDigest(r.Digest).job.CatchUp == 0
+	ignoresNewerRuns := !s.usesStarts() && s.definitionOfRun(r).CatchUp == 0
 	if isForAllMachines || ignoresNewerRuns {
 		return r.requestedMachines()
 	}

@@ -16,7 +16,7 @@ type runOutcome struct {
 // decideFinalRunState returns the final state of a run whose targets have all ended. The caller must store that state.
 // The function also stores the details of the outcome in r.Ignored and r.Text.
 func (a *applier) decideFinalRunState(r *run) saltpeter.RunState {
-	job := a.s.definitionByDigest(r.Digest).job
+	job := a.s.definitionOfRun(r)
 	outcome := r.computeOutcome(job)
 	if a.s.usesStarts() && outcome.state == saltpeter.RunKilled && r.EndReason == saltpeter.ReasonReplaced {
 		// The machines that the next start has killed are failures, which the job's thresholds may tolerate.

@@ -22,7 +22,7 @@ import (
 // already list all machines that match the job.
 func (a *applier) selectTargets(r *run) {
 	matched := r.draft
-	def := a.s.definitionByDigest(r.Digest).job
+	def := a.s.definitionOfRun(r)
 	if r.mayRetryOnOtherMachines() {
 		a.orderMachinesForRetry(r, matched, def.Retry.Lost)
 	}

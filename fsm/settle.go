@@ -76,7 +76,7 @@ func (a *applier) settleStart(j *job, st *start, changedRun uint64) (triggers []
 	if !ok {
 		return nil
 	}
-	outcome := j.outcomeOf(st, a.s.definitionByDigest(last.Digest).job)
+	outcome := j.outcomeOf(st, a.s.definitionOfRun(last))
 	if last.awaitsRetry() {
 		st.Open = true
 		if outcome.failed {

@@ -18,7 +18,7 @@ import (
 // each machine does its own waiting.
 func (s *state) waitsForSplayBeforeLaunch(r *run) bool {
 	// Clusters that haven't activated Rules5 always launch at once.
-	return s.rulesActive(CodeRules5) && s.definitionByDigest(r.Digest).job.Splay > 0 && len(s.resourcesOf(r)) > 0
+	return s.rulesActive(CodeRules5) && s.definitionOfRun(r).Splay > 0 && len(s.resourcesOf(r)) > 0
 }
 
 // sortBySplay moves the waiting targets to the front of the slice, and divides them into batches of batchSize. Within
@@ -69,7 +69,7 @@ func (a *applier) releaseTargetsPastSplayDelay(r *run) {
 	if r.Splay == nil || r.Counts[saltpeter.Waiting] == 0 {
 		return
 	}
-	def := a.s.definitionByDigest(r.Digest).job
+	def := a.s.definitionOfRun(r)
 	before := *r.Splay
 	splay := before      // modify a copy, because views share r.Splay
 	splay.NextMillis = 0 // when the next delay ends; set below if a target has to wait

@@ -170,7 +170,7 @@ func (s *state) usesDefaultParameters(r *run) bool {
 	if len(r.Parameters) == 0 {
 		return true
 	}
-	def := s.definitionByDigest(r.Digest).job
+	def := s.definitionOfRun(r)
 	return jobparams.AreDefaults(def, r.Parameters) || jobparams.Check(def, nil) != nil
 }
 

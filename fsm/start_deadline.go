@@ -44,7 +44,7 @@ func (s *state) definitionForStartDeadline(r *run) *saltpeter.Job {
 	if isConfigured && s.rulesActive(CodeRules5) && s.blockingRun(r) != nil { // r is queued behind another run
 		return s.definitionByDigest(j.Digest).job
 	}
-	return s.definitionByDigest(r.Digest).job
+	return s.definitionOfRun(r)
 }
 
 // startDeadlineWithSplay is like startDeadline, but extends the deadline by the job's splay. The splay is a deliberate
@@ -55,7 +55,7 @@ func (s *state) startDeadlineWithSplay(r *run) int64 {
 		return 0
 	}
 	// Each batch of machines waits for the splay anew.
-	splayMillis := s.definitionByDigest(r.Digest).job.Splay.Milliseconds()
+	splayMillis := s.definitionOfRun(r).Splay.Milliseconds()
 	return millis + r.numBatchesBegun()*splayMillis
 }
 

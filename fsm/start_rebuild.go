@@ -71,7 +71,7 @@ func (s *state) convertRunsToStarts(j *job) {
 		st.Late = j.Alert != nil && j.Alert.Kind == saltpeter.AlertLate && s.inSameRetryChain(r, j.Alert.Run)
 		s.convertNewerResults(j, st, r)
 		// If a finished start has no failure left, the older rules have already decided what follows from it.
-		if !st.Open && !j.outcomeOf(st, s.definitionByDigest(r.Digest).job).failed {
+		if !st.Open && !j.outcomeOf(st, s.definitionOfRun(r)).failed {
 			st.Superseded = true
 		}
 	}
@@ -198,7 +198,7 @@ func (a *applier) abandonStarts() {
 				a.endFailuresWhereSucceeded(j, &st, last)
 				last = st.countRunningCommandsAsLost(last)
 			}
-			if outcome := j.outcomeOf(&st, a.s.definitionByDigest(last.Digest).job); outcome.failed {
+			if outcome := j.outcomeOf(&st, a.s.definitionOfRun(last)); outcome.failed {
 				a.openFailuresOfStart(j, &st, last, &outcome)
 				j.FailureStreak += boolToInt(!st.HasFailed)
 			}

@@ -355,6 +355,9 @@ func (s *state) mutableRun(num uint64) *run { return s.runs.getMutableRun(num, s
 // unfinishedRunNumbers returns the numbers of all unfinished runs in a new slice, oldest first.
 func (s *state) unfinishedRunNumbers() []uint64 { return s.unfinished.Keys() }
 
+// definitionOfRun returns the version of the job that r uses.
+func (s *state) definitionOfRun(r *run) *saltpeter.Job { return s.definitionByDigest(r.Digest).job }
+
 // definitionByDigest returns the job definition with the given digest, or nil.
 func (s *state) definitionByDigest(d saltpeter.Digest) *jobDefinition {
 	def, _ := s.definitions.Get(string(d[:]))

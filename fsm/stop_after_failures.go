@@ -12,7 +12,7 @@ import (
 // enforceStopAfterFailures checks whether the run has reached the job's stop_after_failures limit. If so, it cancels
 // the run on all machines that are still waiting to start.
 func (a *applier) enforceStopAfterFailures(r *run) {
-	def := a.s.definitionByDigest(r.Digest).job
+	def := a.s.definitionOfRun(r)
 	failed, total := r.failedAndTotalMachines(def)
 	if !def.StopAfter.Reached(failed, total) {
 		return
