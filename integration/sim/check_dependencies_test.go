@@ -38,13 +38,36 @@ func (w *world) checkAfterSuccess(view *fsm.View) {
 				w.history.failf("after", "%s (%s, followed %v) has started %s %d times",
 					r.ID, r.State, r.Followed, j.name, starts)
 			}
-			succeeded := r.State == saltpeter.RunOK && !r.TriedAgain() && !retriesRunWithFailedCatchUp(view, r)
+			succeeded := r.State == saltpeter.RunOK && !r.TriedAgain() && !retriesRunWithFailedCatchUp(view, r) &&
+				!skippedFailingMachine(view, r)
 			if starts == 0 && !configEdited && forAllMachines && succeeded && !hasCorrectedResult(view, r) {
 				w.history.failf("after", "%s is ok and has not started %s", r.ID, j.name)
 			}
 			return true
 		})
 	}
+}
+
+// skippedFailingMachine reports whether r skipped a busy machine whose latest result was a failure when r ended. The
+// dependent jobs then don't start.
+func skippedFailingMachine(view *fsm.View, r *saltpeter.Run) (found bool) {
+	latest := map[string]saltpeter.Target{}
+	view.RunsOfJob(r.Job, 0, func(other *saltpeter.Run) bool {
+		view.TargetsOf(other.Num, 0, func(t saltpeter.Target) bool {
+			isResult := other.State.Final() && other.EndedMillis <= r.EndedMillis && !t.State.IsSkipped()
+			if isResult && other.Num > latest[t.Machine].Ref.Run {
+				latest[t.Machine] = t
+			}
+			return true
+		})
+		return true
+	})
+	view.TargetsOf(r.Num, 0, func(t saltpeter.Target) bool {
+		result, hasResult := latest[t.Machine]
+		found = t.State == saltpeter.Overlapping && hasResult && result.State != saltpeter.OK
+		return !found
+	})
+	return found
 }
 
 // retriesRunWithFailedCatchUp reports whether r retries a scheduled run, and a catch-up run of that run had failed when
