@@ -234,7 +234,7 @@ func (a *applier) reportJob(j *job, pace ReportPace) {
 // all channels then have the job's current status, including which problems have ended.
 func (a *applier) reportNewProblems(j *job, report saltpeter.ProblemReport) (isComplete bool) {
 	added := a.s.addedChannels(j)
-	if !j.isRetrying() { // until the retry is over, the channels must go on believing that these problems are open
+	if !j.isRetrying() { // until the retry is over, these problems count as open for the channels
 		report.Ended, report.EndedCount = j.listEndedProblems()
 	}
 	hasEndedNews := false

@@ -91,7 +91,7 @@ func newWorld(t testing.TB, seed uint64, when upgrade) *world {
 		}
 	}
 	w.planJobs()
-	if seed%5 == 0 { // stands for jobs that are due every few seconds, and so start again during the wait
+	if seed%5 == 0 { // represents jobs that are due every few seconds, and so start again during the wait
 		w.answerTimeout = 16 * time.Minute
 	}
 
