@@ -80,7 +80,7 @@ func (d *Doctor) DiagnoseMachines(ctx context.Context, machines []string) ([]api
 			m.SilentMaster = findMasterWithSilentMinions(m.AcceptedKeys, masters)
 		}
 		f.checkMachine(m, checkedPath, selfCheckRequestedAt, usesKeyAuth)
-		wg.Go(func() { d.recordReach(ctx, id, m.Dialed, d.isOutOfService(m, wrapperPaths)) })
+		wg.Go(func() { d.recordReach(ctx, id, m.Dialed, m.isOutOfService(wrapperPaths)) })
 	}
 	return f.Findings, nil
 }
@@ -94,14 +94,12 @@ func (d *Doctor) recordReach(ctx context.Context, machine string, dialed []wire.
 }
 
 // isOutOfService reports whether the machine is known to start no more wrappers. A missed ping alone doesn't show that.
-func (d *Doctor) isOutOfService(m *machineInfo, wrapperPaths []string) bool {
+func (m *machineInfo) isOutOfService(wrapperPaths []string) bool {
 	if m.Reply != nil {
 		// Only the first path was tried.
 		return m.Reply.Code == saltclient.ExitMissing && len(wrapperPaths) == 1 && !m.HasStandby
 	}
-	isDeleted := len(m.AcceptedKeys) == 0 && len(m.KeyErrs) == 0
-	isInMaintenance := d.State.View().KeptFrom(m.ID, d.Wall().UnixMilli()) != ""
-	return isDeleted || isInMaintenance
+	return len(m.AcceptedKeys) == 0 && len(m.KeyErrs) == 0 // its key was deleted
 }
 
 // machineReachability is what the Salt masters report about the keys of some machines, and the result of a ping.

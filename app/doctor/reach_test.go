@@ -52,19 +52,20 @@ func newStoreWithBlockedMachines(t *testing.T, wrapperPaths []string, machines .
 	return store
 }
 
-// The machines "cut-off", "no-cmd", "old" and "web-12" yield no result but may still run jobs, so their records stay.
+// The machines "cut-off", "no-cmd", "old", "serviced" and "web-12" yield no result. They may still run jobs, so their
+// records stay.
 func TestDiagnosisRecordsReach(t *testing.T) {
 	failAll := func(r *wire.CheckReport) { r.Gateways = []wire.DialCheckResult{{Result: wire.DialTimeout}} }
 	for name, test := range map[string]struct {
 		paths []string
 		want  string
 	}{
-		"one wrapper path":  {[]string{"/a"}, "db07 2, db19 0, deleted 0, retired 0, waits 1"},
-		"two wrapper paths": {[]string{"/a", "/b"}, "db07 2, deleted 0, retired 0, waits 1"},
+		"one wrapper path":  {[]string{"/a"}, "db07 2, db19 0, deleted 0, waits 1"},
+		"two wrapper paths": {[]string{"/a", "/b"}, "db07 2, deleted 0, waits 1"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			store := newStoreWithBlockedMachines(t, test.paths, "deleted")
-			for _, machine := range []string{"retired", "cut-off"} {
+			for _, machine := range []string{"serviced", "cut-off"} {
 				store.MustApply(&fsm.SetWindow{Window: saltpeter.Window{Scope: saltpeter.ScopeMachine, Name: machine}})
 			}
 			runWithFleet(t, []string{"a"}, nil,
@@ -80,7 +81,7 @@ func TestDiagnosisRecordsReach(t *testing.T) {
 					for _, id := range []string{"no-cmd", "cut-off", "old", "waits"} {
 						fleet.UpdateMinion(id, func(*salttest.Minion) {})
 					}
-					for _, id := range []string{"web-12", "retired"} {
+					for _, id := range []string{"web-12", "serviced"} {
 						fleet.UpdateMinion(id, func(m *salttest.Minion) { m.Down = true })
 					}
 					d.State = store.Store

@@ -204,8 +204,12 @@ func (o *ClusterAdmin) addLinks(
 // describeBlockedMachine names a machine that reaches too few nodes, and can't reach the gateway at url. It returns ""
 // if there is none.
 func (o *ClusterAdmin) describeBlockedMachine(url string) (text string) {
-	for machine, urls := range o.Roster.State.View().UnreachedGateways() {
-		if slices.Contains(urls, url) {
+	view := o.Roster.State.View()
+	records := view.UnreachedGateways()
+	for machine, urls := range records {
+		// Maintenance suspends a finding. If the list is full, though, it may be missing machines that are in service.
+		isSuspended := len(records) < fsm.MaxBlockedMachines && view.KeptFrom(machine, o.Wall().UnixMilli()) != ""
+		if !isSuspended && slices.Contains(urls, url) {
 			text = max(text, "can't be reached by machine "+machine+" at "+url) // the same one each time
 		}
 	}

@@ -1,0 +1,45 @@
+package member
+
+import (
+	"strconv"
+	"testing"
+	"time"
+
+	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/app/apptest"
+	"github.com/syscollective/saltpeter/app/commit"
+	"github.com/syscollective/saltpeter/fsm"
+)
+
+func TestMaintenanceSuspendsBlockedMachine(t *testing.T) {
+	const url = "wss://b"
+	for name, test := range map[string]struct {
+		machines    int
+		elapsed     time.Duration
+		wantBlocked bool
+	}{
+		"during maintenance":       {1, time.Minute, false},
+		"after maintenance":        {1, 2 * time.Hour, true},
+		"others may not be listed": {fsm.MaxBlockedMachines, time.Minute, true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			store := apptest.NewStore(t, nil)
+			start := time.Now()
+			for i := range test.machines {
+				machine := "m" + strconv.Itoa(i)
+				store.MustApply(&fsm.SetUnreachedGateways{Machine: machine, URLs: []string{url}})
+				store.MustApply(&fsm.SetWindow{Window: saltpeter.Window{
+					Scope: saltpeter.ScopeMachine, Name: machine, UntilMillis: start.Add(time.Hour).UnixMilli(),
+				}})
+			}
+			admin := &ClusterAdmin{
+				Roster: commit.NodeDirectory{State: store.Store},
+				Wall:   func() time.Time { return start.Add(test.elapsed) },
+			}
+
+			if got := admin.describeBlockedMachine(url); (got != "") != test.wantBlocked {
+				t.Errorf("got %q, want a blocked machine: %t", got, test.wantBlocked)
+			}
+		})
+	}
+}
