@@ -321,15 +321,25 @@ func TestApplyConfigChecksBaseRevision(t *testing.T) {
 
 // The job of spctl exec is left without runs, so all replicas must prune it, whether or not they have restarted.
 func TestRefusedExecLeavesReplicasEqual(t *testing.T) {
-	h := newHarnessWithNewestRules(t)
-	h.configure(settingsWithLimits(func(s *saltpeter.Settings) { s.HistoryTargets = 1 }))
-	j := testJob(saltpeter.ExecJob)
-	j.OneOff = true
-	request := saltpeter.StartRequest{Job: j.Name, Key: "k", Machines: []string{"m1", "m2"}}
+	for _, rules := range []Command{&Rules5{}, &Rules6{}} {
+		h := newHarness(t)
+		mustAccept(t, h.apply(rules))
+		h.configure(settingsWithLimits(func(s *saltpeter.Settings) { s.HistoryTargets = 1 }))
+		j := testJob(saltpeter.ExecJob)
+		j.OneOff = true
+		request := saltpeter.StartRequest{Job: j.Name, Key: "k", Machines: []string{"m1", "m2"}}
 
-	mustReject(t, h.apply(&RunCommand{Definition: must(j.Encode()), Request: request}), saltpeter.CodeTooMany)
+		exec := &RunCommand{Definition: must(j.Encode()), Request: request}
+		if rules.Code() == CodeRules6 {
+			mustReject(t, h.apply(exec), saltpeter.CodeTooMany)
+		} else {
+			h.applyEntry(h.encodeEntry(exec)) // the invariants don't hold until the upgrade
+			mustAccept(t, h.apply(&Rules6{}))
+		}
 
-	if got, want := h.store.state.removedJobs.Keys(), h.reloadedView(t).s.removedJobs.Keys(); !slices.Equal(got, want) {
-		t.Errorf("jobs to prune = %q, but %q after a restart", got, want)
+		got, want := h.store.state.removedJobs.Keys(), h.reloadedView(t).s.removedJobs.Keys()
+		if !slices.Equal(got, want) {
+			t.Errorf("refused under %T: jobs to prune = %q, but %q after a restart", rules, got, want)
+		}
 	}
 }
