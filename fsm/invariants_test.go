@@ -248,8 +248,7 @@ func checkRun(t testingT, r *run, job *saltpeter.Job) {
 	}
 	outcome := r.computeOutcome(job)
 	decidedByTargets := r.State.Final() && r.State != saltpeter.RunLaunchFailed && r.numTargets() > 0
-	countsEarlierFailures := r.retryNumber() > 0 && r.Ignored < outcome.ignored // see countUnreachableAfterFailure
-	if decidedByTargets && !countsEarlierFailures && (r.State != outcome.state || r.Ignored != outcome.ignored) {
+	if decidedByTargets && (r.State != outcome.state || r.Ignored != outcome.ignored) {
 		t.Fatalf("run %d is %s with %d ignored, want %+v as computed from its targets",
 			r.Num, r.State, r.Ignored, outcome)
 	}

@@ -49,6 +49,9 @@ type run struct {
 	ReplaceAttempt string `cbor:"50,keyasint,omitempty"`
 	// SaltStateLines collects the Salt states that have failed, until the run finishes (see salt_states.go).
 	SaltStateLines []saltStateLines `cbor:"54,keyasint,omitempty"`
+	// UnreachableAfterFailure counts the unreachable machines of a finished retry on which the command had failed
+	// before. Being off doesn't excuse that failure, so the job's "unreachable" threshold doesn't cover them.
+	UnreachableAfterFailure int `cbor:"55,keyasint,omitempty"`
 
 	// pages holds the targets, unless packed does.
 	pages []*targetPage

@@ -17,17 +17,14 @@ type runOutcome struct {
 // The function also stores the details of the outcome in r.Ignored and r.Text.
 func (a *applier) decideFinalRunState(r *run) saltpeter.RunState {
 	job := a.s.definitionOfRun(r)
+	if a.s.usesStarts() && !r.State.Final() {
+		r.UnreachableAfterFailure = a.s.countUnreachableAfterFailure(r)
+	}
 	outcome := r.computeOutcome(job)
 	if a.s.usesStarts() && outcome.state == saltpeter.RunKilled && r.EndReason == saltpeter.ReasonReplaced {
 		// The machines that the next start has killed are failures, which the job's thresholds may tolerate.
 		if byCounts := r.computeOutcomeByCounts(job); byCounts.state == saltpeter.RunOK {
 			outcome = byCounts
-		}
-	}
-	if outcome.ignored > 0 && a.s.usesStarts() {
-		if failed := a.s.countUnreachableAfterFailure(r); failed > 0 {
-			counts := r.CumulativeCounts()
-			outcome = outcomeByThresholds(job, int(counts[saltpeter.OK]), outcome.ignored-failed, counts.Counted())
 		}
 	}
 	r.Ignored = outcome.ignored
@@ -46,14 +43,14 @@ func (a *applier) decideFinalRunState(r *run) saltpeter.RunState {
 }
 
 // countUnreachableAfterFailure returns the number of machines that r did not reach, and on which an earlier attempt's
-// command has failed. Being off doesn't excuse that failure.
+// command has failed. The start must not contain r's own results yet.
 func (s *state) countUnreachableAfterFailure(r *run) (count int) {
 	j, _ := s.jobs.Get(r.Job)
 	st := j.startOf(r.Num)
 	for i := range r.numTargets() {
 		if t := r.targetAt(i); st != nil && t.State == saltpeter.Unreachable {
 			m := st.resultOn(t.machineName())
-			count += boolToInt(m != nil && m.Ref.Run < r.Num && m.ranCommand())
+			count += boolToInt(m != nil && m.ranCommand())
 		}
 	}
 	return count
@@ -78,7 +75,7 @@ func (r *run) computeOutcomeByCounts(job *saltpeter.Job) runOutcome {
 	counts := r.CumulativeCounts()
 	counted := counts.Counted() // the machines that were not skipped
 	succeeded := int(counts[saltpeter.OK])
-	unreachable := int(counts[saltpeter.Unreachable])
+	unreachable := int(counts[saltpeter.Unreachable]) - r.UnreachableAfterFailure
 
 	var outcome runOutcome
 	switch {

@@ -478,6 +478,7 @@ func TestSnapshotWritesEveryField(t *testing.T) {
 	h.store.state.UnreachedGateways = []SetUnreachedGateways{{Machine: "m", URLs: []string{"wss://b"}}}
 	h.store.state.Reminders = []reminder{{Channel: "ops", Millis: 1}}
 	h.store.state.mutableRun(4).SaltStateLines = []saltStateLines{{Target: 1}}
+	h.store.state.mutableRun(4).UnreachableAfterFailure = 1
 	withStarts := h.store.state.mutableJob("a")
 	withStarts.Starts = []start{{Attempts: []uint64{1}}}
 	withStarts.NewerResults = []newerResult{{Machine: "m"}}
