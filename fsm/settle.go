@@ -169,6 +169,9 @@ func (a *applier) fireTrigger(j *job, t trigger) {
 		return
 	}
 
+	if r.Followed {
+		return // one run can complete two overlapping starts
+	}
 	r.Followed = true
 	if a.s.definitionByDigest(j.Digest).job.HeartbeatURL != "" {
 		a.emitRunEvent(r, saltpeter.Event{Type: saltpeter.EventJobSucceeded})
