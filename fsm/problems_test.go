@@ -640,3 +640,56 @@ func TestRetryThatMissesFailedMachineIsNotOK(t *testing.T) {
 	h.endTargets(retry, 0)
 	h.assertStartsAfterSuccess(1)
 }
+
+func TestRetryThatMissedFailedMachineStaysFailedAfterLateResult(t *testing.T) {
+	h := newReportingHarness(t, func(j *saltpeter.Job) {
+		withOneRetry(j)
+		j.Unreachable = saltpeter.FullShare
+	})
+	first := h.runEverywhere(asLost, 1)
+	h.now += 60_000
+	_, retry := h.launchRetry(first.Run)
+	h.endTargets(retry, asUnreachable)
+	h.now += (48 * time.Hour).Milliseconds()
+	h.runEverywhere(0, 0)
+	if j, _ := h.store.state.jobs.Get("j"); j.startOf(retry.Run) != nil {
+		t.Fatal("the start is still stored")
+	}
+
+	h.report(targetRef(first, 0), 1, resultUpdate(1, 0))
+
+	const want = "1 of 2 machines ok; 100% needed, after a retry"
+	if r, _ := h.store.state.runs.Get(retry.Run); r.State != saltpeter.RunFailed || r.Text != want {
+		t.Fatalf("the retry is %s (%s), want failed (%s)", r.State, r.Text, want)
+	}
+}
+
+// The next start cancels a retry that is still waiting for a dead machine.
+func TestCanceledRetryKeepsEarlierResult(t *testing.T) {
+	h := newReportingHarness(t, withOneRetry)
+	first := h.runEverywhere(0, asUnreachable)
+	h.now += 60_000
+	h.launchRetry(first.Run)
+
+	second := h.runEverywhere(0, asUnreachable)
+	h.assertReports("failed m2")
+
+	h.now += 60_000
+	_, retry := h.launchRetry(second.Run)
+	h.endTargets(retry, asUnreachable)
+	h.assertReports()
+}
+
+func TestRunThatCompletesTwoStartsTriggersOnce(t *testing.T) {
+	h := newReportingHarness(t, func(j *saltpeter.Job) { j.Overlap = saltpeter.OverlapMachine })
+	h.runEverywhere(0, 1)
+	slow := h.launchManually("j", nil, "m1", "m2")
+	h.endTargets(slow, 0)
+	h.endTargets(h.launchManually("j", nil, "m1", "m2"), 0) // skips m2
+	h.assertStartsAfterSuccess(0)
+
+	h.requestGrant(slow, 1, 2)
+	h.report(targetRef(slow, 1), 2, resultUpdate(1, 0))
+
+	h.assertStartsAfterSuccess(1)
+}

@@ -264,8 +264,8 @@ func (st *start) countTarget(r *run, i uint32) (result machineResult, isUpdate b
 	case t.State == saltpeter.Unreachable && r.Cause == saltpeter.CauseCatchUp:
 		return result, false // the scheduled start has counted that already
 	case earlier != nil:
-		// A machine that failed doesn't get a milder result by being off or busy in the retry.
-		return result, t.isFailure() && (result.ranCommand() || !earlier.ranCommand())
+		// A machine that failed doesn't get a milder result by being off, busy or spared in the retry.
+		return result, t.isFailure() && !result.Canceled && (result.ranCommand() || !earlier.ranCommand())
 	default:
 		return result, t.isFailure() || result.isBusy()
 	}

@@ -29,7 +29,7 @@ func (s *start) resultsAt(t instant) map[string]result {
 			earlier, hasEarlier := byMachine[r.machine]
 			ranEarlier := earlier.outcome == succeeded || earlier.outcome == failed || earlier.outcome == lost
 			keepsEarlier := r.outcome == stopped || r.outcome == interrupted || r.outcome == busy ||
-				(ranEarlier && (r.outcome == off || r.outcome == notStarted))
+				r.outcome == spared || (ranEarlier && (r.outcome == off || r.outcome == notStarted))
 			isRetryWithoutMachines := r.machine == wholeJob && len(byMachine) > 0
 			if r.at <= t && !(hasEarlier && keepsEarlier) && !isRetryWithoutMachines {
 				byMachine[r.machine] = r
@@ -101,7 +101,7 @@ func (s *start) isCertainSuccess(t instant) bool {
 			}
 			count.off++
 		case inMaintenance:
-		case failed, lost, notStarted:
+		case failed, lost, notStarted, spared:
 			count.failed++
 		default:
 			return false

@@ -116,6 +116,7 @@ const (
 	off           outcome = "off"
 	lost          outcome = "lost"
 	notStarted    outcome = "not started"
+	spared        outcome = "spared"  // the run was canceled before it got to the machine
 	stopped       outcome = "stopped" // by a kill of the whole run
 	interrupted   outcome = "interrupted by a restore"
 	busy          outcome = "busy"
@@ -123,7 +124,9 @@ const (
 	notTargeted   outcome = "not targeted"
 )
 
-func (o outcome) isFailure() bool { return o == failed || o == off || o == lost || o == notStarted }
+func (o outcome) isFailure() bool {
+	return slices.Contains([]outcome{failed, off, lost, notStarted, spared}, o)
+}
 
 func (o outcome) isSkip() bool { return o == busy || o == inMaintenance || o == notTargeted }
 

@@ -88,9 +88,9 @@ type problem struct {
 	arose period
 	// isReportable is false if notify_after may be holding the problem back.
 	isReportable bool
-	// wasNotStarted is true if the machine has failed without beginning a command. Messages only count such machines.
-	wasNotStarted bool
-	source        string
+	// wasSpared is true if a canceled run has left the machine out. Messages only count such machines.
+	wasSpared bool
+	source    string
 }
 
 func (p *problem) String() string {
@@ -114,8 +114,8 @@ func (j *jobChecker) failures() (problems []*problem) {
 			p := &problem{
 				period: period{decided, j.endOfCertainty(s, r, decided)}, kind: "failed", machine: r.machine,
 				arose: period{s.first().began, decided}, source: s.String(),
-				wasNotStarted: j.wasEverNotStarted(r.machine),
-				isReportable:  j.isPastNotifyAfter(s, r.machine, decided),
+				wasSpared:    j.wasEverSpared(r.machine),
+				isReportable: j.isPastNotifyAfter(s, r.machine, decided),
 			}
 			if s.first().keys.numberOfTargets > 0 {
 				p.machine = wholeJob
@@ -126,10 +126,10 @@ func (j *jobChecker) failures() (problems []*problem) {
 	return problems
 }
 
-func (j *jobChecker) wasEverNotStarted(machine string) bool {
+func (j *jobChecker) wasEverSpared(machine string) bool {
 	for _, s := range j.starts {
 		for _, r := range s.results {
-			if r.machine == machine && r.outcome == notStarted {
+			if r.machine == machine && r.outcome == spared {
 				return true
 			}
 		}
@@ -322,7 +322,7 @@ func (m *message) mentions(p *problem) bool {
 	case p.kind == "blocked" || p.kind == "late": // both are about a run that doesn't end
 		return isBlocked || m.Kind == "late"
 	case p.kind == "failed" && p.machine != wholeJob:
-		return m.Kind == "failed" && (slices.Contains(m.FailedOn, p.machine) || (p.wasNotStarted && m.NotStarted > 0))
+		return m.Kind == "failed" && (slices.Contains(m.FailedOn, p.machine) || (p.wasSpared && m.NotStarted > 0))
 	default:
 		return m.Kind == p.kind && !isBlocked
 	}
@@ -564,9 +564,7 @@ func (j *jobChecker) checkAlarms(channel string) {
 func (j *jobChecker) isRepeat(previous, m *message) bool {
 	machines := slices.Sorted(slices.Values(m.FailedOn))
 	isSame := len(machines) > 0 && slices.Equal(machines, slices.Sorted(slices.Values(previous.FailedOn)))
-	// A machine that was only spared is reported again when the job really fails there.
-	mayHaveBeenSpared := m.NotStarted > 0 || slices.ContainsFunc(machines, j.wasEverNotStarted)
-	if !isSame || mayHaveBeenSpared || m.Update || m.Unsteady || previous.Unsteady {
+	if !isSame || m.NotStarted > 0 || m.Update || m.Unsteady || previous.Unsteady {
 		return false
 	}
 	between := period{previous.at, m.at}

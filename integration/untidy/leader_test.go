@@ -368,6 +368,8 @@ func outcomeWithoutReport(r *run, t *saltpeter.Target) outcome {
 		return stopped
 	case t.State == saltpeter.Unmatched || t.WasRequestedButUnmatched():
 		return notTargeted
+	case t.State == saltpeter.NotStarted && t.EndReason == saltpeter.ReasonCanceled:
+		return spared
 	}
 	return map[saltpeter.TargetState]outcome{
 		saltpeter.Killed: failed, saltpeter.Lost: lost, saltpeter.NotStarted: notStarted, saltpeter.Unreachable: off,

@@ -15,7 +15,9 @@ import (
 const defaultSeeds = 300
 
 // seedsOfFixedFaults holds higher seeds that have found faults in the product.
-var seedsOfFixedFaults = []uint64{423, 889, 2559, 2814, 2962, 3322, 3765, 10147, 12633, 13213, 13952, 16484}
+var seedsOfFixedFaults = []uint64{
+	405, 423, 889, 1680, 2559, 2814, 2962, 3322, 3765, 10147, 12633, 13213, 13952, 16484,
+}
 
 func numberFromEnv(t *testing.T, name string, fallback uint64) uint64 {
 	t.Helper()
