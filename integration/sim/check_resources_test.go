@@ -100,7 +100,8 @@ func (w *world) checkQueuedStarts(log []*committedEntry, view *fsm.View) {
 				// A new leader may accept a start just before it applies a deletion that was waiting for it.
 				jobRemoved := configEdited &&
 					(run.EndReason == saltpeter.ReasonCanceled || strings.HasPrefix(run.Text, "the job was deleted"))
-				if !blocked && !jobRemoved {
+				behindLost := slices.Contains(j.extraYAML, "number_of_targets: 1") && followsLostCommand(view, run)
+				if !blocked && !jobRemoved && !behindLost {
 					w.history.failf("wait", "%s was not started: %s", run.ID, run.Text)
 				}
 			}
@@ -113,7 +114,7 @@ func (w *world) checkQueuedStarts(log []*committedEntry, view *fsm.View) {
 				}
 			}
 			view.TargetsOf(run.Num, 0, func(target saltpeter.Target) bool {
-				delays := time.Duration(splaysBeforeLaunch(j, run, target, oldRuns[run.Num])) * j.splay
+				delays := time.Duration(w.plan.splaysBeforeLaunch(j, run, target, oldRuns[run.Num])) * j.splay
 				late := time.UnixMilli(target.LaunchedMillis).Sub(due.Add(j.startWithin + delays))
 				tooLate := late > 2*w.plan.maxClockOffset+time.Second && !w.plan.clocksJump
 				if j.startWithin > 0 && target.LaunchedMillis != 0 && tooLate {
@@ -146,12 +147,25 @@ func runsResolvedBeforeRules5(log []*committedEntry) map[uint64]bool {
 	return runs
 }
 
+// followsLostCommand reports whether the run's text names an earlier run that had lost a machine by then.
+func followsLostCommand(view *fsm.View, run *saltpeter.Run) (found bool) {
+	id, _, _ := strings.Cut(run.Text, " ")
+	if earlier, ok := view.RunByID(id); ok && earlier.Job == run.Job {
+		view.TargetsOf(earlier.Num, 0, func(t saltpeter.Target) bool {
+			found = (t.Presumed || t.Replaced) && t.EndedMillis <= run.EndedMillis
+			return !found
+		})
+	}
+	return found
+}
+
 // splaysBeforeLaunch returns how many splay delays may pass before a machine is launched: one for each earlier batch,
 // and its own if the job uses resources.
 //
 // A run from before Rules5 waits after each launch even if it uses resources, so every earlier launch counts.
-func splaysBeforeLaunch(j testJob, run *saltpeter.Run, target saltpeter.Target, isBeforeRules5 bool) int {
-	if len(j.uses) == 0 || isBeforeRules5 {
+func (p *plan) splaysBeforeLaunch(j testJob, run *saltpeter.Run, target saltpeter.Target, isBeforeRules5 bool) int {
+	_, limitsAllJobs := p.resources["*"]
+	if (len(j.uses) == 0 && !limitsAllJobs) || isBeforeRules5 {
 		return slices.IndexFunc(run.Batches, func(b saltpeter.RunBatch) bool { return b.Launch == target.Launch })
 	}
 	if slices.Contains(j.extraYAML, "batch_size: 1") {
