@@ -13,7 +13,8 @@ import (
 const configReadDelay = 10 * time.Second
 
 // checkConfig checks that a leader with outdated files never reverts the configuration. The contents of an earlier
-// revision may become active again only if the leader's files changed during its term.
+// revision may become active again only if the leader's files changed during its term, or if all nodes have gone back
+// to those files.
 func (w *world) checkConfig(log []*committedEntry) {
 	termStart := map[uint64]time.Time{}
 	var digests []string // file digests of all revisions so far, in order
@@ -34,9 +35,10 @@ func (w *world) checkConfig(log []*committedEntry) {
 			filesChangedAt := w.files.lastChange(leader, entry.appliedAt)
 			// A single node's files may have changed while the node was down, and no other node has newer files.
 			singleNodeEdit := len(w.nodes) == 1 && filesChangedAt.After(lastActivation)
+			isRollback := singleNodeEdit || w.files.becameEqual(lastActivation, entry.appliedAt)
 			lastActivation = entry.appliedAt
 			changedBeforeTerm := filesChangedAt.Before(termStart[entry.term].Add(-configReadDelay))
-			if slices.Contains(digests, apply.FilesDigest) && changedBeforeTerm && !singleNodeEdit {
+			if slices.Contains(digests, apply.FilesDigest) && changedBeforeTerm && !isRollback {
 				w.history.failf("config",
 					"%s put a configuration of an earlier revision into force at %d, in its term since %s; "+
 						"its files are those of %s",

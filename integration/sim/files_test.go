@@ -20,6 +20,12 @@ type configFiles struct {
 	invalidOn          *node  // node whose file is invalid until the next edit
 	versions           []string
 	changeTimes        map[string][]time.Time // when each node's files changed, by node name
+	writes             []fileWrite            // oldest first
+}
+
+type fileWrite struct {
+	at         time.Time
+	node, text string
 }
 
 func newConfigFiles(w *world) *configFiles {
@@ -63,6 +69,7 @@ func (f *configFiles) writeCurrent(n *node) {
 func (f *configFiles) writeFile(n *node, text string) {
 	path := filepath.Join(n.configDir, "jobs.yaml")
 	f.changeTimes[n.name] = append(f.changeTimes[n.name], time.Now())
+	f.writes = append(f.writes, fileWrite{time.Now(), n.name, text})
 	if err := os.WriteFile(path+".new", []byte(text), 0o600); err != nil {
 		f.w.t.Error(err)
 		return
@@ -90,6 +97,22 @@ func (f *configFiles) lastChange(nodeName string, before time.Time) (last time.T
 		}
 	}
 	return last
+}
+
+// becameEqual reports whether all nodes had the same files at the time to, and one of them got those after from.
+func (f *configFiles) becameEqual(from, to time.Time) bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	texts := map[string]string{}
+	var last fileWrite
+	for _, write := range f.writes {
+		if !write.at.After(to) && texts[write.node] != write.text {
+			texts[write.node] = write.text
+			last = write
+		}
+	}
+	differs := func(n *node) bool { return texts[n.name] != last.text }
+	return last.at.After(from) && !slices.ContainsFunc(f.w.nodes, differs)
 }
 
 // writeOldVersion writes a random earlier version of the configuration to n. This simulates a restore from a backup, or
