@@ -11,7 +11,7 @@ import (
 )
 
 // newestReleasedRules is the highest version of the rules that has a file in testdata/rules.
-const newestReleasedRules = 5
+const newestReleasedRules = 6
 
 // If this test fails, old and new nodes would reach different states from one log. Put the change behind unreleased
 // rules, and never record a released version again.
@@ -19,12 +19,7 @@ func TestReleasedRulesAreUnchanged(t *testing.T) {
 	for version := range newestReleasedRules + 1 {
 		t.Run(fmt.Sprint("rules", version), func(t *testing.T) {
 			t.Parallel()
-			logs, err := pinned.ReadFile(fmt.Sprintf("testdata/rules/%d.gob.gz", version))
-			if err != nil || len(logs) == 0 {
-				t.Fatalf("read %d logs: %v", len(logs), err)
-			}
-
-			for i, log := range logs {
+			for i, log := range recordedLogs(t, version) {
 				t.Run(fmt.Sprint("log", i), func(t *testing.T) {
 					// Snapshots take most of the time, so all are compared only to locate a difference.
 					const snapshotInterval = 16
@@ -35,6 +30,48 @@ func TestReleasedRulesAreUnchanged(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestEveryReleasedCommandIsRecorded(t *testing.T) {
+	newestReleased := fsm.NewestCode
+	if rules := fsm.AllRules(); len(rules) > newestReleasedRules {
+		newestReleased = rules[newestReleasedRules].Code() - 1
+	}
+
+	isRecorded := make(map[fsm.Code]bool)
+	for version := range newestReleasedRules + 1 {
+		for _, log := range recordedLogs(t, version) {
+			for _, data := range log.Entries {
+				for _, encoded := range splitEntry(t, data) {
+					isRecorded[fsm.Code(encoded[0])] = true
+				}
+			}
+		}
+	}
+
+	for code := fsm.Code(1); code <= newestReleased; code++ {
+		if !isRecorded[code] {
+			t.Errorf("no recorded log has command %d; add it to internal/test/pinned/generate", code)
+		}
+	}
+}
+
+func recordedLogs(t *testing.T, version int) []pinned.Log {
+	t.Helper()
+	logs, err := pinned.ReadFile(fmt.Sprintf("testdata/rules/%d.gob.gz", version))
+	if err != nil || len(logs) == 0 {
+		t.Fatalf("read %d logs: %v", len(logs), err)
+	}
+	return logs
+}
+
+func splitEntry(t *testing.T, data []byte) [][]byte {
+	t.Helper()
+	commands, err := entry.SplitCommands(data)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return commands
 }
 
 // firstDifference replays a log, and describes the first entry whose hashes differ from the recorded ones. It returns
@@ -69,13 +106,8 @@ func firstDifference(t *testing.T, log pinned.Log, snapshotInterval int) string 
 
 func describeEntry(t *testing.T, data []byte) string {
 	t.Helper()
-	commands, err := entry.SplitCommands(data)
-	if err != nil {
-		t.Fatal(err)
-	}
-
 	var text string
-	for _, encoded := range commands {
+	for _, encoded := range splitEntry(t, data) {
 		env, command, err := fsm.Decode(encoded)
 		if err != nil {
 			t.Fatal(err)

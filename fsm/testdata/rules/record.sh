@@ -2,7 +2,7 @@
 # Usage: record.sh VERSION COMMIT
 #
 # Records random logs for a version of the rules, with the hashes that the release at COMMIT computes for them.
-# Version 0 was recorded with 78eab0a, 1 and 2 with 0a89896, 3 and 4 with 043a218, and 5 with 24376b6.
+# Version 0 was recorded with 78eab0a, 1 and 2 with 0a89896, 3 and 4 with 043a218, 5 with 24376b6, and 6 with d080422.
 set -eu
 
 cd "$(git rev-parse --show-toplevel)"
@@ -13,8 +13,10 @@ git archive "$2" | tar -x -C "$release"
 rm -rf "$release/internal/test/pinned"
 mkdir -p "$release/internal/test"
 cp -r internal/test/pinned "$release/internal/test"
-if ! grep -rq 'func NewCrashFS' "$release/internal/outlog"; then # its name before 24376b6
-	sed -i 's/NewCrashFS/NewLossy/' "$release/internal/test/pinned/pinned.go"
+if [ ! -d "$release/internal/test/crashfs" ]; then # before d080422, outlog had the in-memory file system
+	constructor=$(grep -rhoE 'New(CrashFS|Lossy)\b' "$release/internal/outlog" | sort | head -n 1)
+	sed -i "s,internal/test/crashfs,internal/outlog,; s/crashfs\.New/outlog.$constructor/" \
+		"$release/internal/test/pinned/pinned.go"
 fi
 
 go run ./internal/test/pinned/generate "$1" "$release/logs"

@@ -2,6 +2,7 @@ package main
 
 import (
 	"encoding/json"
+	"slices"
 	"time"
 
 	"github.com/syscollective/saltpeter"
@@ -10,27 +11,42 @@ import (
 
 // configure activates a configuration. Job "a" has random keys, "b" and "c" follow it, and "d" competes with it.
 func (w *world) configure() {
-	isEdit := w.store.View().JobCount() > 0
-	if isEdit { // change some of the keys
-		for _, option := range jobOptions {
-			if w.chance(15) {
-				w.features[option.key] = !w.features[option.key]
-			}
-		}
+	config := &fsm.ApplyConfig{}
+	if w.store.View().JobCount() == 0 {
+		w.activateJobs(config, w.settings(), w.jobs())
+		return
 	}
 
-	put := &fsm.PutDefinitions{}
-	config := &fsm.ApplyConfig{ID: w.newID(), Last: true, FilesDigest: "f", Settings: must(json.Marshal(w.settings()))}
-	for _, job := range w.jobs() {
-		if !w.allows(job) || isEdit && w.chance(15) {
-			continue
+	for _, option := range jobOptions {
+		if w.chance(15) {
+			w.features[option.key] = !w.features[option.key]
 		}
-		encoded := must(job.Encode())
-		put.Encoded = append(put.Encoded, encoded)
-		config.Jobs = append(config.Jobs, saltpeter.JobDigest{Name: job.Name, Digest: saltpeter.DigestOf(encoded)})
 	}
-	if isEdit && w.chance(10) {
+	if w.chance(10) {
 		config.Maintenance = saltpeter.FileMaintenance{Global: w.chance(30), Machines: machines[:1]}
+	}
+	if w.maxCode >= fsm.CodeRules2 {
+		config.Pushed = w.chance(30)
+		config.From = w.store.View().Revision().Number
+		config.By = pick(w, "", "bob")
+	}
+	w.activateJobs(config, w.settings(), slices.DeleteFunc(w.jobs(), func(*saltpeter.Job) bool { return w.chance(15) }))
+}
+
+// activateJobs completes config with the settings and those jobs that the active rules allow, and applies it.
+func (w *world) activateJobs(config *fsm.ApplyConfig, settings saltpeter.Settings, jobs []*saltpeter.Job) {
+	config.ID = w.newID()
+	config.Last = true
+	config.FilesDigest = "f"
+	config.Settings = must(json.Marshal(settings))
+
+	put := &fsm.PutDefinitions{}
+	for _, job := range jobs {
+		if w.allows(job) {
+			encoded := must(job.Encode())
+			put.Encoded = append(put.Encoded, encoded)
+			config.Jobs = append(config.Jobs, saltpeter.JobDigest{Name: job.Name, Digest: saltpeter.DigestOf(encoded)})
+		}
 	}
 	w.apply(put, config)
 }
@@ -41,6 +57,12 @@ func (w *world) settings() saltpeter.Settings {
 		s.Channels = []saltpeter.Channel{{Name: "ops", Kind: saltpeter.ChannelWebhook}}
 		s.Notify = []string{"ops"}
 		s.Shadow = len(w.entries) > 2 && w.chance(15)
+	}
+	if w.maxCode >= fsm.CodeRules2 && w.chance(70) {
+		s.Channels = append(s.Channels, saltpeter.Channel{Name: "pager", Kind: saltpeter.ChannelWebhook})
+	}
+	if w.maxCode >= fsm.CodeRules6 && w.has("reminders", 30) {
+		s.Channels[0].Remind = time.Minute
 	}
 	if w.maxCode >= fsm.CodeRules3 {
 		s.Resources = map[string]saltpeter.Resource{"db": {Most: pick(w, 1, 2)}, "disk": {Most: 1, Each: true}}
@@ -106,7 +128,20 @@ var jobOptions = []struct {
 	percent int
 	set     func(w *world, j *saltpeter.Job)
 }{
-	{"notify", 85, func(_ *world, j *saltpeter.Job) { j.Notify = []string{"ops"} }},
+	{"notify", 85, func(w *world, j *saltpeter.Job) {
+		j.Notify = pick(w, []string{"ops"}, []string{"ops"}, []string{"pager"}, []string{"ops", "pager"})
+	}},
+	{"heartbeat_url", 25, func(_ *world, j *saltpeter.Job) { j.HeartbeatURL = "http://localhost/" }},
+	{"group", 10, func(_ *world, j *saltpeter.Job) { j.Group = "h" }},
+	{"function", 25, func(_ *world, j *saltpeter.Job) {
+		j.Function = "state.apply"
+		j.OutputLimit = 1 << 20
+	}},
+	{"written keys", 70, func(w *world, j *saltpeter.Job) {
+		j.Written = json.RawMessage(pick(w, `{"command":"a"}`, `{"command":"b"}`, `{"command":"a","user":"u"}`))
+	}},
+	{"schedule: never", 15, func(_ *world, j *saltpeter.Job) { j.Schedule = saltpeter.Schedule{Written: "never"} }},
+	{"timeout", 40, func(_ *world, j *saltpeter.Job) { j.Timeout = 30 * time.Second }},
 	{"notify_output", 20, func(_ *world, j *saltpeter.Job) { j.NotifyOutput = j.Notify }},
 	{"notify_after", 25, func(_ *world, j *saltpeter.Job) { j.NotifyAfter = 2 }},
 	{"finish_within", 30, func(_ *world, j *saltpeter.Job) { j.FinishWithin = 10 * time.Second }},
@@ -139,6 +174,11 @@ var jobOptions = []struct {
 			j.CatchUp = pick(w, time.Minute, time.Hour, time.Hour)
 		}
 	}},
-	{"parameters", 25, func(_ *world, j *saltpeter.Job) { j.Parameters = map[string]string{"p": "0"} }},
+	{"parameters", 25, func(w *world, j *saltpeter.Job) {
+		j.Parameters = map[string]string{"p": pick(w, "0", "[0-9]", "[0-9]")}
+		if w.has("default values", 70) {
+			j.Env = map[string]string{"p": "1"}
+		}
+	}},
 	{"no wrapper", 8, func(_ *world, j *saltpeter.Job) { j.UseWrapper = false }},
 }

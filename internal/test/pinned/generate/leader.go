@@ -30,6 +30,7 @@ func (w *world) step() {
 		return
 	}
 	w.fireTimers()
+	w.reportProblems()
 	w.store.View().Unfinished(func(r *saltpeter.Run) bool {
 		w.advanceRun(r.Num)
 		return true
@@ -196,10 +197,10 @@ func (w *world) startCommand(t saltpeter.Target) {
 		w.apply(ask, ask, &second)
 	case w.chance(8):
 		w.apply(ask)
-	case w.chance(45):
+	case w.chance(45) && !w.runsFunction(t):
 		w.apply(ask, report(t, started, w.result(t)))
 	default:
-		w.apply(ask, report(t, started, saltpeter.Update{Kind: saltpeter.UpdateOutput, Seq: 1, Data: []byte("hello")}))
+		w.apply(ask, report(t, append([]saltpeter.Update{started}, w.firstOutput(t)...)...))
 	}
 }
 
@@ -232,7 +233,7 @@ func (w *world) result(t saltpeter.Target) saltpeter.Update {
 	switch {
 	case t.Killing && w.chance(80):
 		result.Code, result.Cause = 143, saltpeter.EndKill
-	case w.chance(15) || w.has("many failures", 50) && w.chance(30):
+	case w.chance(15) || w.has("many failures", 50) && w.chance(30) || w.runsFunction(t) && w.chance(60):
 		result.Code, result.Cause = 1, pick(w, saltpeter.EndExit, saltpeter.EndExit, saltpeter.EndTimeout)
 	}
 	return result

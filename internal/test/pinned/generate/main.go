@@ -21,7 +21,7 @@ import (
 func main() {
 	version := must(strconv.Atoi(os.Args[1]))
 	// Later versions have more features to combine.
-	logs := make([]pinned.Log, 60+20*version)
+	logs := make([]pinned.Log, 60+30*version)
 	for i := range logs {
 		logs[i].Entries = generateLog(version, i)
 	}
@@ -39,6 +39,7 @@ type world struct {
 	maxCode  fsm.Code // the highest command code that the active rules allow
 	features map[string]bool
 	backup   []fsm.RestorePart
+	requests []request // the commands that users have sent
 }
 
 func generateLog(version, seed int) [][]byte {
@@ -56,12 +57,15 @@ func generateLog(version, seed int) [][]byte {
 	w.apply(&fsm.InitCluster{ClusterID: "c"})
 	w.configure()
 
-	for length := 70 + 12*version; len(w.entries) < length; {
+	for length := 70 + 20*version; len(w.entries) < length; {
 		if active < version && len(w.entries) > length/2 {
 			active = version
 			w.activateRules(active)
 		}
 		w.step()
+	}
+	if seed == 1 {
+		w.exceedLimits()
 	}
 	return w.entries
 }
@@ -85,10 +89,20 @@ func (w *world) allows(v any) bool {
 
 // apply appends one entry with those commands that the active rules allow, and returns the last result.
 func (w *world) apply(commands ...fsm.Command) any {
+	requests := make([]request, len(commands))
+	for i, c := range commands {
+		requests[i] = request{fsm.Envelope{Actor: "ann"}, c}
+	}
+	return w.applyRequests(requests...)
+}
+
+// applyRequests is like apply, for commands with envelopes of their own.
+func (w *world) applyRequests(requests ...request) any {
 	var data []byte
-	for _, c := range commands {
-		if c.Code() <= w.maxCode && w.allows(c) {
-			data = entry.AppendCommand(data, must(fsm.Encode(fsm.Envelope{Millis: w.now, Actor: "ann"}, c)))
+	for _, r := range requests {
+		r.envelope.Millis = w.now
+		if r.command.Code() <= w.maxCode && w.allows(r.command) {
+			data = entry.AppendCommand(data, must(fsm.Encode(r.envelope, r.command)))
 		}
 	}
 	if data == nil {

@@ -16,7 +16,7 @@ func (w *world) operate() {
 		w.startManually()
 	case n < 25:
 	case n < 38 && w.has("kills", 50):
-		w.apply(&fsm.Kill{Run: w.pickRun().Num, Machines: pick(w, nil, nil, machines[:1], machines[1:2])})
+		w.applyAsUser(&fsm.Kill{Run: w.pickRun().Num, Machines: pick(w, nil, nil, machines[:1], machines[1:2])})
 	case n < 38:
 	case n < 55 && w.has("maintenance", 40):
 		w.changeWindow()
@@ -24,8 +24,8 @@ func (w *world) operate() {
 	case n < 65 && w.has("edits", 40):
 		w.configure()
 	case n < 65:
-	case n < 72 && w.has("known failures", 35):
-		w.apply(&fsm.MarkKnown{Job: "a", Remark: "disk", Off: w.chance(25)})
+	case n < 72 && w.has("known failures", 60):
+		w.applyAsUser(&fsm.MarkKnown{Job: "a", Remark: "disk", Off: w.chance(25), ForMillis: pick[int64](w, 0, 9000)})
 	case n < 72:
 	case n < 82 && w.has("retention", 25):
 		w.retain()
@@ -40,7 +40,7 @@ func (w *world) operate() {
 
 func (w *world) startManually() {
 	request := saltpeter.StartRequest{
-		Job: pick(w, "a", "a", "a", "a", "a", "b"), Key: w.newID(),
+		Job: pick(w, "a", "a", "a", "a", "a", "b"), Key: pick(w, w.newID(), w.newID(), w.newID(), "shared"),
 		Machines: pick(w, nil, nil, machines[:1], machines[1:2], machines[:2]),
 	}
 	if r := w.pickRun(); r.ID != "" && w.chance(30) {
@@ -52,14 +52,17 @@ func (w *world) startManually() {
 	if w.has("planned starts", 50) && w.maxCode >= fsm.CodeRules5 && w.chance(60) {
 		request.At = w.now/1000 + pick[int64](w, 0, 1, 5, 30, 30)
 	}
-	started, _ := w.apply(&fsm.StartRun{Request: request}).(fsm.RunStarted)
+	started, _ := w.applyAsUser(&fsm.StartRun{Request: request}).(fsm.RunStarted)
 
 	switch {
 	case request.At != 0 && w.chance(15):
-		w.apply(&fsm.CancelPlannedStart{ID: started.RunID})
-	case w.chance(5):
+		w.applyAsUser(&fsm.CancelPlannedStart{ID: started.RunID})
+	case request.At != 0 && w.chance(20):
+		token := saltpeter.Token{Name: "ann", Role: saltpeter.Role(1), Hash: pick(w, callers[:2]...).TokenHash}
+		w.apply(&fsm.PutToken{Token: token}, &fsm.RevokeToken{Hash: token.Hash, KeepStarts: w.chance(20)})
+	case w.chance(10):
 		request.Note = pick(w, "", "same key")
-		w.apply(&fsm.StartRun{Request: request})
+		w.applyAsUser(&fsm.StartRun{Request: request})
 	}
 }
 
@@ -75,18 +78,18 @@ func (w *world) changeWindow() {
 	window.UntilMillis = w.now + pick[int64](w, 15_000, 40_000)
 	switch n := w.random.IntN(100); {
 	case n < 60 && !window.Pattern:
-		w.apply(&fsm.SetWindow{Window: window})
+		w.applyAsUser(&fsm.SetWindow{Window: window})
 	case n < 75:
 		if w.chance(50) {
 			window.Planned, window.FromMillis = true, w.now+5000
 		}
-		w.apply(&fsm.SetWindows{Windows: []saltpeter.Window{window}})
+		w.applyAsUser(&fsm.SetWindows{Windows: []saltpeter.Window{window}})
 	case n < 82:
 		files := saltpeter.FileMaintenance{Machines: []string{"m[13]"}, Jobs: []string{"b"}}
 		w.apply(pick(w, &fsm.MaintainFiles{On: files}, &fsm.MaintainFiles{Off: files}))
 	default:
 		window = pick(w, append(slices.Clone(w.store.View().Windows()), window)...)
-		w.apply(&fsm.LiftWindow{Scope: window.Scope, Name: window.Name, Pause: window.Pause})
+		w.applyAsUser(&fsm.LiftWindow{Scope: window.Scope, Name: window.Name, Pause: window.Pause})
 	}
 }
 
@@ -145,9 +148,20 @@ func (w *world) applyRareCommand() {
 	}
 	token := saltpeter.Token{Name: "ann", Role: saltpeter.Role(1), Hash: saltpeter.Digest{1}}
 	alerts := []saltpeter.Alert{{Kind: saltpeter.AlertSalt}, {Kind: saltpeter.AlertMaintenance, Name: "m1"}}
+	if w.maxCode >= fsm.CodeRules5 && w.chance(50) {
+		alerts = append(alerts, saltpeter.Alert{Kind: saltpeter.AlertChannel, Name: "ops"})
+	}
+	lost := []fsm.LostSegment{{No: 900, Last: 900}}
 
 	w.apply(pick(w,
 		[]fsm.Command{runExec},
+		[]fsm.Command{&fsm.Checkpoint{}, &fsm.SetUnreachedGateways{
+			Machine: pick(w, machines[:2]...), URLs: pick(w, nil, []string{"wss://b"}, []string{"wss://c"}),
+		}},
+		[]fsm.Command{
+			&fsm.CompactOutput{From: 1, To: 1},
+			&fsm.LoseSegments{Round: pick[uint64](w, 1, 2), Feed: w.chance(50), Segments: lost},
+		},
 		[]fsm.Command{
 			&fsm.BeginEpoch{Epoch: w.store.View().Epoch() + 1, Reason: "recovered"},
 			&fsm.LiftWindow{Scope: saltpeter.ScopeAll},
