@@ -62,6 +62,50 @@ func TestCheckValues(t *testing.T) {
 	}
 }
 
+func TestCheckValuesAcceptsNamesThatPatternSpellsOut(t *testing.T) {
+	for _, tc := range []struct {
+		args, pattern, value string
+		isRefused            bool
+	}{
+		{`"$X"`, `test=True|test=False`, "test=False", false},
+		{`"$X"`, `^(test=(True|False))?$`, "test=True", false},
+		{`"$X"`, `saltenv=[a-z]+`, "saltenv=dev", false},
+		{`"$X"`, `(salt|pillar)env=.*`, "pillarenv=é --local", false},
+		{`"$X"`, `(?i)test=true`, "test=True", false},
+		{`"$X"`, `(env1|env2)=\w{1,9}`, "env2=a", false},
+		{`"$X"`, `--log-level=\w+`, "--log-level=debug", false},
+		{`"$X"`, `-l|-t`, "-t", false},
+		{`"$X"`, `.*|--local`, "--local", false},
+		{`"$X"`, `a.*=c`, "a/b=c", false},
+		{`$X`, `\w+( (test|saltenv)=\w+)*`, "web test=True saltenv=dev", false},
+		{`"$X=True"`, `test|mock`, "mock", false},
+		{`"--$X"`, `local`, "local", false},
+
+		{`"$X"`, `test=True|.*`, "--local", true},
+		{`"$X"`, `test=True|.*`, "test=False", true},
+		{`"$X"`, `\w+=True`, "test=True", true},
+		{`"$X"`, `salt\w+=dev`, "saltenv=dev", true},
+		{`"$X"`, `test.True`, "test=True", true},
+		{`"$X"`, `--[a-z]+`, "--local", true},
+		{`"$X"`, `-[a-z]`, "-m", true},
+		{`"$X"`, `[-acol]+`, "--local", true},
+		{`"$X"`, `\w*(-\w*)*`, "--", true},
+		{`$X`, `saltenv=.+`, "saltenv=dev --local", true},
+		{`"$A$X"`, `=True`, "=True", true},
+	} {
+		t.Run(tc.pattern+" with "+tc.value, func(t *testing.T) {
+			patterns := map[string]string{"A": `\w+`, "X": tc.pattern}
+			job := &saltpeter.Job{Function: "state.apply " + tc.args, Parameters: patterns}
+
+			err := CheckValues(job, map[string]string{"A": "mock", "X": tc.value})
+
+			if isRefused := err != nil; isRefused != tc.isRefused {
+				t.Errorf("got %v, want refused: %v", err, tc.isRefused)
+			}
+		})
+	}
+}
+
 func TestRequiredVariables(t *testing.T) {
 	const function = `state.apply "$A" ${B}x '$QUOTED' \$ESCAPED ${OPTIONAL:+$C} "$(for i in 1; do echo $i; done)"`
 

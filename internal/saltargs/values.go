@@ -27,19 +27,27 @@ var (
 )
 
 // CheckValues returns an error if a parameter's value adds, removes or changes an option or a named argument in the
-// job's function. A parameter's default is the job's own text, and may do that.
+// job's function. A parameter's default is the job's own text, and may do that. So may the text that its pattern
+// spells out.
 func CheckValues(job *saltpeter.Job, values map[string]string) error {
 	if job.Function == "" || len(values) == 0 {
 		return nil
 	}
-	words := parseWords(job.Function)
+	if compareWithMasked(job, values, func(value, _ string) string { return maskAll(value) }) == nil {
+		return nil
+	}
+	return compareWithMasked(job, values, maskWildcards)
+}
 
-	// Start with harmless values of the same layout, and put in one real value after another.
+// compareWithMasked starts with masked values, and puts in one real value after another. It returns an error for the
+// first value that changes the names of the function's options and named arguments.
+func compareWithMasked(job *saltpeter.Job, values map[string]string, mask func(value, pattern string) string) error {
+	words := parseWords(job.Function)
 	variables := make(map[string]string)
 	maps.Copy(variables, job.Env)
 	for name, value := range values {
 		if value != job.Env[name] {
-			value = nonSpacePattern.ReplaceAllString(value, "1")
+			value = mask(value, job.Parameters[name])
 		}
 		variables[name] = value
 	}
