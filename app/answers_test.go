@@ -19,9 +19,6 @@ import (
 // newGeneratorWithJobs returns a generator whose store has the newest rules and the given number of jobs.
 func newGeneratorWithJobs(t testing.TB, count int, changed func(fsm.Change)) *runGenerator {
 	store := apptest.NewStore(t, changed)
-	for _, rules := range fsm.AllRules() {
-		store.MustApply(rules)
-	}
 	var jobs []*saltpeter.Job
 	for i := range count {
 		jobs = append(jobs, apptest.NewJob(fmt.Sprintf("job-%02d", i)))

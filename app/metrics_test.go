@@ -42,6 +42,9 @@ func TestStateMetricsCollector(t *testing.T) {
 		"saltpeter_missed_ticks_24h":                0,
 		"saltpeter_unfinished_runs":                 0,
 		"saltpeter_config_errors":                   1,
+
+		"saltpeter_job_last_success_timestamp_seconds backup": 0,
+		"saltpeter_job_open_problems backup failed false":     1,
 	}
 	for name, value := range want {
 		if actual, ok := got[name]; !ok || actual != value {
@@ -55,7 +58,7 @@ func TestStateMetricsCollector(t *testing.T) {
 
 func TestLastSuccessAndDurationMetrics(t *testing.T) {
 	const success, duration = "saltpeter_job_last_success_timestamp_seconds ", "saltpeter_job_last_duration_seconds "
-	store := apptest.NewStore(t, nil)
+	store := apptest.NewStoreWithRules(t, fsm.CodeRules4)
 	store.Activate(apptest.NewJob("bad"), apptest.NewJob("good"), apptest.NewJob("new"))
 	for job, code := range map[string]int{"bad": 1, "good": 0} {
 		run := store.MustApply(&fsm.StartRun{Request: saltpeter.StartRequest{Job: job, Key: job}}).(fsm.RunStarted).Run

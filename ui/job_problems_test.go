@@ -55,6 +55,7 @@ func TestJobPageShowsWhenMarkExpires(t *testing.T) {
 	f.AddJob("dump", func(j *saltpeter.JobStatus) {
 		j.Known = &saltpeter.KnownFailure{Actor: "ann", UntilMillis: f.Now().UnixMilli() + 1000}
 	})
+	f.addRun("dump", f.Now(), "x")
 
 	assertPageContains(t, newHandler(t, f), "/ui/jobs/dump", "until it ends, at most until ")
 }

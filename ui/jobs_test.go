@@ -60,7 +60,7 @@ func TestJobListMarksSlowerJobs(t *testing.T) {
 }
 
 func TestJobListShowsThatRunningJobIsFailing(t *testing.T) {
-	f := newRolloutFleet("web-001")
+	f := newRolloutFleet()
 	f.addRun("update", f.ago(time.Hour), "x")
 	f.addRun("update", f.ago(time.Minute), "s")
 	assertInOrder(t, assertPageContains(t, newHandler(t, f), "/ui/jobs"), ">running</span>", ">failing</span>")
@@ -68,15 +68,22 @@ func TestJobListShowsThatRunningJobIsFailing(t *testing.T) {
 
 func TestMistypedMachineDoesNotMakeJobFail(t *testing.T) {
 	f := newRolloutFleet()
-	f.addRun("update", f.ago(time.Hour), "on", func(r *saltpeter.Run) { r.Machines = []string{"web-001", "web-002"} })
+	run := f.addRun("update", f.ago(time.Hour), "on")
+	f.MakePartial(run.Num)
+	f.UpdateTarget(run.Num, 1, func(t *saltpeter.Target) { t.EndReason = saltpeter.ReasonNotMatched })
+
+	assertPageContains(t, newHandler(t, f), "/ui/", "The only job is fine")
+
+	f.UseRules5()
+
 	assertPageContains(t, newHandler(t, f), "/ui/", "The only job is fine")
 }
 
 func TestPagesCountOnlyMachinesThatStillFail(t *testing.T) {
-	f := newRolloutFleet("web-002", "web-003")
+	f := newRolloutFleet()
 	f.addRun("update", f.ago(time.Hour), "xxx")
 	assertOmits(t, assertPageContains(t, newHandler(t, f), "/ui/jobs/update"), "more machine")
-	f.addRun("update", f.ago(time.Minute), "ox")
+	f.MakePartial(f.addRun("update", f.ago(time.Minute), "ox").Num)
 	assertPageContains(t, newHandler(t, f), "/ui/jobs/update", "with earlier runs, it fails on 2 machines")
 }
 

@@ -11,15 +11,15 @@ import (
 	"github.com/syscollective/saltpeter/api/apitest"
 )
 
-// newRolloutFleet returns a fleet with the job "update", which still fails on the given machines.
-func newRolloutFleet(failsOn ...string) *fakeFleet {
+// newRolloutFleet returns a fleet with the job "update".
+func newRolloutFleet() *fakeFleet {
 	f := &fakeFleet{Node: apitest.New()}
-	f.AddJob("update", func(j *saltpeter.JobStatus) { j.FailsOn = failsOn })
+	f.AddJob("update", nil)
 	return f
 }
 
 func TestStoppedRolloutIsNotShownAsFailedEverywhere(t *testing.T) {
-	f := newRolloutFleet("web-001", "web-002", "web-003")
+	f := newRolloutFleet()
 	run := f.addFailedRun("update", time.Hour, "xcc", "no such package")
 	h := newHandler(t, f)
 	for path, want := range map[string]string{
@@ -45,17 +45,16 @@ func TestOverviewCountsNotStartedMachinesOfLargeRollout(t *testing.T) {
 }
 
 func TestOverviewCountsNotStartedMachinesAfterRerun(t *testing.T) {
-	for _, test := range []struct {
-		rerun, want string
-		failsOn     []string
-	}{
-		{"x", "fails on 1 machine, 2 not started", []string{"web-001", "web-002", "web-003"}},
-		{"xx", "fails on 2 machines, 1 not started", []string{"web-001", "web-002", "web-003"}},
-		{"o", "fails with 2 of 3 machines not started", []string{"web-002", "web-003"}},
+	for _, test := range []struct{ rerun, want string }{
+		{"x", "fails on 1 machine, 2 not started"},
+		{"xx", "fails on 2 machines, 1 not started"},
+		{"o", "fails with 2 of 3 machines not started"},
 	} {
-		f := newRolloutFleet(test.failsOn...)
+		f := newRolloutFleet()
 		f.addRun("update", f.ago(time.Hour), "xcc")
-		f.addRun("update", f.ago(time.Minute), test.rerun, func(r *saltpeter.Run) { r.Cause = saltpeter.CauseRerun })
+		rerun := f.addRun("update", f.ago(time.Minute), test.rerun,
+			func(r *saltpeter.Run) { r.Cause = saltpeter.CauseRerun })
+		f.MakePartial(rerun.Num)
 		assertPageContains(t, newHandler(t, f), "/ui/", test.want)
 	}
 }
@@ -65,12 +64,12 @@ func TestRerunFromOverviewDoesNotMixParameters(t *testing.T) {
 		f := &fakeFleet{Node: apitest.New()}
 		f.AddJob("update", func(j *saltpeter.JobStatus) {
 			j.Job.Parameters = map[string]string{"VERSION": ".*"}
-			j.FailsOn = []string{"web-001", "web-002"}
 		})
 		f.addRun("update", f.ago(time.Hour), "ox",
 			func(r *saltpeter.Run) { r.Parameters = map[string]string{"VERSION": "1.4"} })
-		f.addRun("update", f.ago(time.Minute), "x",
+		canary := f.addRun("update", f.ago(time.Minute), "x",
 			func(r *saltpeter.Run) { r.Parameters = map[string]string{"VERSION": canaryVersion} })
+		f.MakePartial(canary.Num)
 		h := newHandler(t, f)
 		want := "<code>VERSION=1.4</code>"
 		if wantStatus == http.StatusConflict {

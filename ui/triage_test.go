@@ -127,7 +127,11 @@ func TestOverviewDatesFailureAfterPartialRerun(t *testing.T) {
 func TestSelectionRerunsJobsOnFailingMachines(t *testing.T) {
 	f := newFailingFleet()
 	// The job's other machines have succeeded since its last run.
-	f.AddJob("update", func(j *saltpeter.JobStatus) { j.FailsOn = []string{"web-002", "web-004"} })
+	repair := f.AddRun("update", f.ago(time.Hour), "web-001", "web-003", "web-005")
+	f.MakePartial(repair.Num)
+	for i := range 3 {
+		f.FinishTarget(repair.Num, i, saltpeter.OK, 0)
+	}
 	h := newHandler(t, f)
 	assertPageContains(t, h, "/ui/", `form="selected" name="job" value="chronic"`, "fails on 2 of 6 machines",
 		`href="/ui/failing?do=start&amp;job=update"`)
@@ -270,12 +274,13 @@ func TestPageLinksToOtherNodes(t *testing.T) {
 }
 
 func TestPagesFollowFailuresAcrossRuns(t *testing.T) {
-	f := newRolloutFleet("web-002", "web-003")
+	f := newRolloutFleet()
 	first := f.addFailedRun("update", time.Hour, "xxo", "disk # is full")
 	rerun := f.addRun("update", f.ago(30*time.Minute), "o")
 	f.UpdateRun(rerun.Num, func(r *saltpeter.Run) { r.Machines = []string{"web-001"} })
 	failOnThird := func() {
 		r := f.AddRun("update", f.ago(time.Minute), "web-003")
+		f.MakePartial(r.Num)
 		f.AppendOutput(r.Num, 0, []byte("no such package\n"))
 		f.FinishTarget(r.Num, 0, saltpeter.Failed, 1)
 	}

@@ -33,6 +33,7 @@ type Node struct {
 // fakeState is the fake node's replicated state.
 type fakeState struct {
 	isNewCluster bool
+	usesRules5   bool
 	index        uint64
 	settings     saltpeter.Settings
 	revision     saltpeter.Revision
@@ -43,6 +44,7 @@ type fakeState struct {
 	outputs      map[saltpeter.TargetRef]*storedOutput
 	skips        map[string][]saltpeter.Skip
 	windows      []saltpeter.Window
+	markedRuns   map[string]uint64 // each job's newest failed run at the time of its last mark
 
 	planned    map[string]saltpeter.PlannedStart // keyed by ID
 	plansByKey map[string]saltpeter.PlannedStart // planned starts as first requested, keyed by idempotency key
@@ -61,7 +63,8 @@ type fakeState struct {
 	tokens       []saltpeter.Token
 }
 
-// New returns the leader of a single-node cluster that has no jobs and requires no authentication.
+// New returns the leader of a single-node cluster that has no jobs and requires no authentication. It follows the
+// newest rules.
 func New() *Node {
 	return &Node{
 		state:      initialState(),
@@ -89,6 +92,7 @@ func initialState() fakeState {
 		targets:    map[uint64][]saltpeter.Target{},
 		outputs:    map[saltpeter.TargetRef]*storedOutput{},
 		skips:      map[string][]saltpeter.Skip{},
+		markedRuns: map[string]uint64{},
 		planned:    map[string]saltpeter.PlannedStart{},
 		plansByKey: map[string]saltpeter.PlannedStart{},
 		awaited:    map[string]pendingCatchUp{},
@@ -169,7 +173,8 @@ func (n *Node) Actors() []saltpeter.Actor {
 	return slices.Clone(n.actors)
 }
 
-// AddJob adds an hourly job. If f is not nil, it can modify the job before it is added.
+// AddJob adds an hourly job. If f is not nil, it can modify the job before it is added. The job's failures
+// follow from its runs, unless f sets Problems.
 func (n *Node) AddJob(name string, f func(*saltpeter.JobStatus)) {
 	job := &saltpeter.Job{
 		Name:         name,
@@ -255,4 +260,10 @@ func (n *Node) SetNewCluster() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.state.isNewCluster = true
+}
+
+// UseRules5 makes the node behave like a cluster that has not activated fsm.Rules6. Its jobs then have no problems,
+// and tests set FailsOn themselves.
+func (n *Node) UseRules5() {
+	n.updateState(func(state *fakeState) { state.usesRules5 = true })
 }

@@ -18,7 +18,7 @@ func (n *Node) AddJobsWithProblems() (hung *saltpeter.Run) {
 	hourAgo := fromNow(-time.Hour)
 	addJob := func(job string, problem saltpeter.JobProblem, machines ...string) {
 		n.AddJob(job, func(j *saltpeter.JobStatus) {
-			j.TracksProblems = true
+			j.Problems = []saltpeter.JobProblem{}
 			problem.Run = formatRunID(job, hourAgo.Unix())
 			problem.Count = len(machines)
 			for _, machine := range machines {
@@ -57,11 +57,11 @@ func (n *Node) AddJobsWithProblems() (hung *saltpeter.Run) {
 	return hung
 }
 
-// OpenFailures attributes each machine in the job's FailsOn to the newest failed run that did not succeed there.
-func (v *fakeStateView) OpenFailures(job string) (failures []saltpeter.OpenFailure) {
+// declaredFailures attributes each machine in the job's FailsOn to the newest failed run that did not succeed there.
+func (v *fakeStateView) declaredFailures(job string) (failures []saltpeter.OpenFailure) {
 	for _, machine := range slices.Sorted(slices.Values(v.jobs[job].FailsOn)) {
 		f := saltpeter.OpenFailure{Machine: machine}
-		if v.jobs[job].TracksProblems {
+		if !v.usesRules5 {
 			f.State = saltpeter.Failed
 			f.Streak = 1
 		}

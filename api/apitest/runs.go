@@ -60,6 +60,16 @@ func (s *fakeState) addTargets(run *saltpeter.Run, machines []string) {
 	}
 }
 
+// MakePartial records that a user named the run's machines. The run then ends no failure on any other machine.
+func (n *Node) MakePartial(runNum uint64) {
+	n.updateRun(runNum, func(state *fakeState, run *saltpeter.Run) {
+		run.Machines = nil
+		for _, t := range state.targets[runNum] {
+			run.Machines = append(run.Machines, t.Machine)
+		}
+	})
+}
+
 // UpdateRun applies f to the run with the given number.
 func (n *Node) UpdateRun(runNum uint64, f func(*saltpeter.Run)) {
 	n.updateRun(runNum, func(_ *fakeState, run *saltpeter.Run) { f(run) })
@@ -81,12 +91,13 @@ func (n *Node) updateRun(runNum uint64, f func(*fakeState, *saltpeter.Run)) {
 func (n *Node) UpdateTarget(runNum uint64, position int, f func(*saltpeter.Target)) {
 	n.updateRun(runNum, func(state *fakeState, run *saltpeter.Run) {
 		f(&state.targets[runNum][position])
-		recomputeRun(run, state.targets[runNum])
+		state.recomputeRun(run)
 	})
 }
 
 // recomputeRun derives a run's counts, times and state from its machines.
-func recomputeRun(run *saltpeter.Run, targets []saltpeter.Target) {
+func (s *fakeState) recomputeRun(run *saltpeter.Run) {
+	targets := s.targets[run.Num]
 	run.Counts = saltpeter.Counts{}
 	for _, t := range targets {
 		run.Counts[t.State]++
@@ -105,6 +116,10 @@ func recomputeRun(run *saltpeter.Run, targets []saltpeter.Target) {
 	switch {
 	case run.KilledBy != "":
 		run.State = saltpeter.RunKilled
+		hasFailed := func(t saltpeter.Target) bool { return run.CountsAsFailure(t.State) }
+		if run.EndReason == 0 && !s.usesRules5 && slices.ContainsFunc(targets, hasFailed) {
+			run.EndReason = saltpeter.ReasonAlreadyFailed
+		}
 	case int(run.Counts[saltpeter.OK]) == run.Counts.Counted(): // all succeeded, apart from skipped machines
 		run.State = saltpeter.RunOK
 	default:

@@ -28,6 +28,7 @@ type fakeStateView struct{ fakeState }
 func (s *fakeState) newSnapshot() *fakeStateView {
 	v := &fakeStateView{*s}
 	v.jobs = maps.Clone(s.jobs)
+	v.markedRuns = maps.Clone(s.markedRuns)
 	v.skips = maps.Clone(s.skips)
 	v.targets = maps.Clone(s.targets)
 	v.runs = slices.Clone(s.runs)
@@ -91,6 +92,10 @@ func (v *fakeStateView) Job(name string) (saltpeter.JobStatus, bool) {
 		if r.State != saltpeter.RunOK {
 			j.LastFail = r.Num
 		}
+	}
+	j.TracksProblems = !v.usesRules5
+	if v.derivesProblems(name) {
+		v.addFailuresToStatus(&j)
 	}
 	return j, ok && !j.Job.OneOff // Exec stores one-off commands as jobs, but they are not listed
 }

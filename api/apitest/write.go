@@ -31,35 +31,39 @@ func (n *Node) Reload(ctx context.Context, actor saltpeter.Actor, force bool) (a
 	return api.FilesRead{Node: status.Leader, InForce: !hasError, Problems: status.Problems}, nil
 }
 
-// MarkKnown implements server.Node. It marks a job's failure as a known problem, or removes the mark.
+// MarkKnown implements server.Node. It marks a job's open problems as known, or removes the mark.
 func (n *Node) MarkKnown(_ context.Context, actor saltpeter.Actor, job, remark string, unmark bool) error {
-	if err := n.recordWrite(actor); err != nil {
-		return err
+	if unmark {
+		return n.setMark(actor, job, nil)
 	}
-	n.updateState(func(state *fakeState) {
-		j := state.jobs[job]
-		j.Known = nil
-		if !unmark {
-			j.Known = &saltpeter.KnownFailure{Remark: remark, Actor: actor.Name, Millis: fixedNow.UnixMilli()}
-		}
-		state.jobs[job] = j
+	return n.setMark(actor, job, &saltpeter.KnownFailure{
+		Remark: remark, Actor: actor.Name, Millis: fixedNow.UnixMilli(),
 	})
-	return nil
 }
 
 // MarkKnownFor is like MarkKnown, but the mark expires after the given duration.
 func (n *Node) MarkKnownFor(_ context.Context, actor saltpeter.Actor, job, remark string, d time.Duration) error {
+	return n.setMark(actor, job, &saltpeter.KnownFailure{
+		Remark: remark, Actor: actor.Name, Millis: fixedNow.UnixMilli(), UntilMillis: fromNow(d).UnixMilli(),
+	})
+}
+
+func (n *Node) setMark(actor saltpeter.Actor, job string, mark *saltpeter.KnownFailure) (err error) {
 	if err := n.recordWrite(actor); err != nil {
 		return err
 	}
 	n.updateState(func(state *fakeState) {
-		j := state.jobs[job]
-		j.Known = &saltpeter.KnownFailure{
-			Remark: remark, Actor: actor.Name, Millis: fixedNow.UnixMilli(), UntilMillis: fromNow(d).UnixMilli(),
+		status, _ := state.newSnapshot().Job(job)
+		if mark != nil && status.TracksProblems && !status.IsFailing() {
+			err = saltpeter.Errorf(saltpeter.CodeConflict, "job %q has no problem to mark as known", job)
+			return
 		}
+		j := state.jobs[job]
+		j.Known = mark
 		state.jobs[job] = j
+		state.markedRuns[job] = status.LastFail
 	})
-	return nil
+	return err
 }
 
 // TestChannel implements server.Node. It reports success for this node and a failure for a second node.

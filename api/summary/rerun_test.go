@@ -13,6 +13,7 @@ import (
 func TestRerunKeepsNumberOfTargets(t *testing.T) {
 	for numberOfTargets, want := range [][]string{{"a", "b", "c"}, {"c"}, {"c", "a"}} {
 		n := apitest.New()
+		n.UseRules5() // newer rules keep only the last run's failures of such a job
 		n.AddJob("backup", func(j *saltpeter.JobStatus) {
 			j.Job.NumberOfTargets = numberOfTargets
 			j.FailsOn = []string{"a", "b", "c"}

@@ -26,7 +26,7 @@ func TestDetectProblems(t *testing.T) {
 	var hosts map[string]health.HostReport
 	saltProblem := ""
 	w := Watcher{
-		State:   apptest.NewStore(t, nil).Store, // without Rules6, a lost node has no alert of its own
+		State:   apptest.NewStoreWithRules(t, fsm.CodeRules5).Store, // a lost node has no alert of its own
 		Cluster: func(context.Context) (api.Cluster, map[string]health.HostReport) { return cl, hosts },
 		Salt:    func() string { return saltProblem },
 	}
@@ -86,7 +86,6 @@ func TestLostNodeRaisesItsOwnAlert(t *testing.T) {
 	const quorum = "The cluster can't lose another of its 3 nodes: "
 	const lost = "Node sp-3 does not answer"
 	store := apptest.NewStore(t, nil)
-	store.MustApply(&fsm.Rules6{})
 	for name, test := range map[string]struct {
 		voters, canLose int
 		otherFault      string
@@ -139,7 +138,6 @@ func startWatch(t *testing.T, saltProblem func() string, jobs ...*saltpeter.Job)
 	if err != nil {
 		t.Fatal(err)
 	}
-	store.MustApply(&fsm.Rules2{})
 	store.MustApply(&fsm.ApplyConfig{ID: "2", Last: true, Jobs: store.View().Revision().Jobs, Settings: encoded})
 	w := Watcher{
 		State: store.Store, Wall: time.Now, Salt: saltProblem,
@@ -214,6 +212,9 @@ func TestWatchReportsLateRunAndForgottenWindow(t *testing.T) {
 		} {
 			time.Sleep(time.Until(now.Add(step.after)))
 			synctest.Wait()
+			if reports := DueReports(store.View(), time.Now()); reports != nil {
+				store.MustApply(reports)
+			}
 			got := ""
 			store.View().Alerts(func(a saltpeter.JobAlert) bool {
 				got += a.Job + " " + string(a.Kind)

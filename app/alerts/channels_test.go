@@ -20,7 +20,6 @@ func TestWatchReportsChannelThatFailsForOneMinute(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		store.MustApply(fsm.NewestRules())
 		store.MustApply(&fsm.ApplyConfig{ID: "3", Last: true, Settings: encoded})
 		since := time.Now().UnixMilli()
 		alertsAfter := func(problem string, wait time.Duration) []saltpeter.Alert {

@@ -26,14 +26,30 @@ type Store struct {
 	index uint64 // index of the last applied log entry
 }
 
-// NewStore returns a Store that is closed when the test ends. If changed is not nil, it is called with the changes of
-// each applied command.
+// NewStore returns a Store with the newest rules, which is closed when the test ends. If changed is not nil, it is
+// called with the changes of each applied command.
 func NewStore(t testing.TB, changed func(fsm.Change)) *Store {
 	return NewStoreWithOptions(t, fsm.Options{Changed: changed})
 }
 
 // NewStoreWithOptions is like NewStore, but takes custom options. The store's files are always kept in memory.
 func NewStoreWithOptions(t testing.TB, opts fsm.Options) *Store {
+	s := newStore(t, opts)
+	s.MustApply(fsm.NewestRules())
+	return s
+}
+
+// NewStoreWithRules returns a Store with an older version of the rules, such as fsm.CodeRules5. With fsm.BaseCode, it
+// has applied no command at all.
+func NewStoreWithRules(t testing.TB, version fsm.Code) *Store {
+	s := newStore(t, fsm.Options{})
+	if version != fsm.BaseCode {
+		s.MustApply(fsm.RulesCommandForFeature(version))
+	}
+	return s
+}
+
+func newStore(t testing.TB, opts fsm.Options) *Store {
 	const seed = 1
 	opts.FS = crashfs.New(seed)
 	opts.Dir = "/d"

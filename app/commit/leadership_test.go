@@ -146,9 +146,8 @@ func TestSetTargetsAndLaunchLaunchesOnlyWithRules5(t *testing.T) {
 	for i := range machines {
 		machines[i] = saltpeter.ResolvedMachine{Machine: fmt.Sprintf("web-%05d.example.com", i), Up: true}
 	}
-	for rules, wantLaunched := range map[fsm.Command]int{&fsm.Rules4{}: 0, &fsm.Rules5{}: len(machines)} {
-		store := apptest.NewStore(t, nil)
-		store.MustApply(rules)
+	for rules, wantLaunched := range map[fsm.Command]int{&fsm.Rules4{}: 0, fsm.NewestRules(): len(machines)} {
+		store := apptest.NewStoreWithRules(t, rules.Code())
 		store.Activate(apptest.NewJob("job"))
 		request := saltpeter.StartRequest{Job: "job", Key: "k"}
 		num := store.MustApply(&fsm.StartRun{Request: request}).(fsm.RunStarted).Run

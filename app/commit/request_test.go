@@ -49,7 +49,6 @@ func (l *forgetfulLeader) Call(
 func TestRepeatedRequestTakesEffectOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := apptest.NewStore(t, nil)
-		store.MustApply(&fsm.Rules6{})
 		window := saltpeter.Window{Scope: saltpeter.ScopeMachine, Name: "db-1"}
 		setWindow := func() { store.MustApply(&fsm.SetWindow{Window: window}) }
 		setWindow()

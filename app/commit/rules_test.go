@@ -30,7 +30,7 @@ func (p twoMembers) HoldMembers(_ context.Context, f func([]cluster.Member) erro
 // A feature that an older member does not support is rejected with an error that names both. Once all members support
 // it, the first use succeeds immediately.
 func TestNewFeaturesRequireSupportOnAllMembers(t *testing.T) {
-	store := apptest.NewStore(t, nil)
+	store := apptest.NewStoreWithRules(t, fsm.BaseCode)
 	c := &Committer{
 		Roster:   NodeDirectory{ID: "1", Name: "sp-1", State: store.Store},
 		Members:  twoMembers{},
@@ -87,7 +87,7 @@ func TestNewFeaturesRequireSupportOnAllMembers(t *testing.T) {
 // While a member runs an earlier release, each key for failure handling or notifications is rejected by name. The same
 // files are accepted without those keys.
 func TestRetryAndNotifyKeysRequireSupportOnAllMembers(t *testing.T) {
-	store := apptest.NewStore(t, nil)
+	store := apptest.NewStoreWithRules(t, fsm.BaseCode)
 	leadership := (&Committer{
 		Roster:   NodeDirectory{ID: "1", Name: "sp-1", State: store.Store},
 		Members:  twoMembers{},
@@ -153,7 +153,7 @@ func assertKeyRejected(t *testing.T, leadership *Leadership, feature, section, k
 // Each key for queued starts, resource slots and job inputs is rejected by name, even if the older member supports
 // everything before those keys.
 func TestRules3KeysRequireSupportOnAllMembers(t *testing.T) {
-	store := apptest.NewStore(t, nil)
+	store := apptest.NewStoreWithRules(t, fsm.BaseCode)
 	leadership := (&Committer{
 		Roster:   NodeDirectory{ID: "1", Name: "sp-1", State: store.Store},
 		Members:  twoMembers{},

@@ -73,7 +73,6 @@ func newFakeSearchServer(t *testing.T) (address string, runs <-chan string) {
 // After the settings change, new events go to the newly configured destination.
 func TestLeadFollowsDestinationChanges(t *testing.T) {
 	store := apptest.NewStore(t, nil)
-	store.MustApply(fsm.NewestRules())
 	job := apptest.NewJob("j")
 	job.AllowOverlap = true
 	enc, err := job.Encode()
@@ -156,7 +155,6 @@ func TestLeadFollowsDestinationChanges(t *testing.T) {
 // A configured channel is notified once for each change, even across leader changes.
 func TestLeadNotifiesChannelOnce(t *testing.T) {
 	store := apptest.NewStore(t, nil)
-	store.MustApply(fsm.NewestRules())
 	got := make(chan string, 16)
 	s := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 		var message struct{ Title string }
@@ -201,7 +199,6 @@ func TestLeadNotifiesChannelOnce(t *testing.T) {
 func TestNotificationsOmitIgnoredMachines(t *testing.T) {
 	for tolerance, want := range map[saltpeter.Share]int{0: 2, saltpeter.FullShare: 1} {
 		store := apptest.NewStore(t, nil)
-		store.MustApply(fsm.NewestRules())
 		job := apptest.NewJob("j")
 		job.Unreachable = tolerance
 		store.Activate(job)
@@ -222,7 +219,6 @@ func TestNotificationsOmitIgnoredMachines(t *testing.T) {
 func startJobWithOneRetry(t *testing.T) *apptest.Store {
 	t.Helper()
 	store := apptest.NewStore(t, nil)
-	store.MustApply(fsm.NewestRules())
 	job := apptest.NewJob("j")
 	job.Retry = saltpeter.Retry{Times: 1}
 	store.Activate(job)

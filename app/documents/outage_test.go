@@ -231,7 +231,7 @@ func TestOutageOutlastsRestart(t *testing.T) {
 				stop := r.start(true)
 				r.pass(2*time.Minute, false)
 				stop()
-				r.store = apptest.NewStore(t, nil) // the log has not been replayed yet
+				r.store = apptest.NewStoreWithRules(t, fsm.BaseCode) // the log has not been replayed yet
 
 				stop = r.start(test.isMember)
 				r.pass(2*time.Minute, false)

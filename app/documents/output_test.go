@@ -32,7 +32,6 @@ func TestOutputDoesNotDelayFailureOnSameChannel(t *testing.T) {
 	}))
 	t.Cleanup(s.Close)
 	store := apptest.NewStore(t, nil)
-	store.MustApply(fsm.NewestRules())
 	job := apptest.NewJob("j")
 	job.Description = "Lists full disks."
 	job.Notify = []string{"ops"}

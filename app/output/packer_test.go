@@ -13,6 +13,7 @@ import (
 
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/app/apptest"
+	"github.com/syscollective/saltpeter/app/commit"
 	"github.com/syscollective/saltpeter/cluster"
 	"github.com/syscollective/saltpeter/fsm"
 )
@@ -93,7 +94,7 @@ func (n *testNode) assertOutput(ref saltpeter.TargetRef, want string, gaps ...sa
 func TestPackerPacksOldAndNewRuns(t *testing.T) {
 	// The clock in the bubble does not advance, so no round runs out of time.
 	synctest.Test(t, func(t *testing.T) {
-		n := newTestNode(t)
+		n := &testNode{apptest.NewStoreWithRules(t, fsm.CodeRules3), t, commit.NewStateChangeNotifier()}
 		job := apptest.NewJob("slow")
 		job.AllowOverlap = true
 		n.Activate(job)
@@ -108,7 +109,7 @@ func TestPackerPacksOldAndNewRuns(t *testing.T) {
 			}
 		}
 		packAndAssertKeys(125) // nothing is packed while older members may not support packs
-		n.MustApply(&fsm.Rules4{})
+		n.MustApply(fsm.NewestRules())
 		packAndAssertKeys(6)
 		fresh := n.startRunWithOutput(3)
 		n.finishTargets(fresh)
@@ -139,11 +140,10 @@ func TestReaderReportsDroppedOutput(t *testing.T) {
 		defer cancel()
 		n := newTestNode(t)
 		n.Activate(apptest.NewJob("slow"))
-		n.MustApply(&fsm.Rules4{})
 		refs := n.startRunWithOutput(2)
 		n.finishTargets(refs[:1])
 		n.markLost(refs[1])
-		n.MustApply(&fsm.Retain{Output: 1})
+		n.MustApply(&fsm.Retain{Output: 1, Disk: fsm.DiskLimit{Node: "a"}}) // a full disk spares no failed run
 		n.reportLate(refs[1])
 		gap := saltpeter.OutputGap{Bytes: uint64(len(outputOf(0))), Dropped: true}
 		n.assertOutput(refs[0], "", gap)

@@ -94,7 +94,6 @@ func TestPlannedRerunIsRefusedWhileMachinesAreAwaited(t *testing.T) {
 	n := apitest.New()
 	n.AddJob("update", func(s *saltpeter.JobStatus) {
 		s.Job.CatchUp = 20 * time.Hour
-		s.FailsOn = []string{"desk-1"}
 	})
 	run := n.AddRunAwaitingMachines("update", "desk-1")
 	at := n.Now().Add(time.Hour).Format(time.RFC3339)

@@ -59,11 +59,13 @@ func TestKnownFailureIsShown(t *testing.T) {
 
 func TestFailedRerunDoesNotHideOtherFailingMachines(t *testing.T) {
 	n := apitest.New()
-	n.AddJob("dump", func(s *saltpeter.JobStatus) { s.FailsOn = []string{"db07", "db08"} })
-	// As many machines did not succeed in the rerun as are failing, but not the same ones.
-	rerun := n.AddRun("dump", n.Now().Add(-time.Hour), "db07", "db09")
+	n.AddJob("dump", nil)
+	first := n.AddRun("dump", n.Now().Add(-2*time.Hour), "db08")
+	n.FinishTarget(first.Num, 0, saltpeter.Failed, 1)
+	rerun := n.AddRun("dump", n.Now().Add(-time.Hour), "db07")
+	n.MakePartial(rerun.Num)
 	n.FinishTarget(rerun.Num, 0, saltpeter.Failed, 1)
-	n.FinishTarget(rerun.Num, 1, saltpeter.Failed, 1)
+
 	assertCommandPrints(t, n, "jobs", 0, "still fails on db07, db08")
 	assertCommandPrints(t, n, "why dump", 0, "it is failing on db07, db08")
 	assertCommandPrints(t, n, "report", 0, "also still failing on db08\n")
@@ -71,7 +73,7 @@ func TestFailedRerunDoesNotHideOtherFailingMachines(t *testing.T) {
 
 func TestKilledMachineIsNoEarlierFailure(t *testing.T) {
 	n := apitest.New()
-	n.AddJob("dump", func(s *saltpeter.JobStatus) { s.FailsOn = []string{"db07"} })
+	n.AddJob("dump", nil)
 	run := n.AddRun("dump", n.Now().Add(-time.Hour), "db07", "db08")
 	n.FinishTarget(run.Num, 0, saltpeter.Killed, 0)
 	n.FinishTarget(run.Num, 1, saltpeter.Failed, 1)
@@ -153,7 +155,7 @@ func TestJobsListsSlowerJobs(t *testing.T) {
 
 func TestReportNamesMachineThatStillFails(t *testing.T) {
 	n := apitest.New()
-	n.AddJob("dump", func(s *saltpeter.JobStatus) { s.FailsOn = []string{"app-02"} })
+	n.AddJob("dump", nil)
 	for _, messages := range [][]string{{"no route\n"}, {"disk full\n", "no table\n"}} {
 		r := n.AddRun("dump", n.Now().Add(-time.Hour), []string{"app-01", "app-02"}[:len(messages)]...)
 		for i, message := range messages {
@@ -175,9 +177,13 @@ func TestLongResultKeepsJobsAligned(t *testing.T) {
 		n.AddJob(job, nil)
 		addFinishedRun(n, job, time.Hour, saltpeter.Failed, "")
 	}
-	n.AddJob("dump", func(s *saltpeter.JobStatus) { s.FailsOn = []string{"app-02.example.com", "app-03.example.com"} })
-	addFinishedRun(n, "dump", time.Hour, saltpeter.Failed, "")
-	addFinishedRun(n, "dump", time.Minute, saltpeter.OK, "")
+	n.AddJob("dump", nil)
+	failed := n.AddRun("dump", n.Now().Add(-time.Hour), "app-02.example.com", "app-03.example.com")
+	n.FinishTarget(failed.Num, 0, saltpeter.Failed, 1)
+	n.FinishTarget(failed.Num, 1, saltpeter.Failed, 1)
+	elsewhere := n.AddRun("dump", n.Now().Add(-time.Minute), "db07")
+	n.MakePartial(elsewhere.Num)
+	n.FinishTarget(elsewhere.Num, 0, saltpeter.OK, 0)
 	_, out, _ := runOnTerminal(t, n, "", "jobs", "--failing")
 	assertMatches(t, out, `\n    still fails on app-02.example.com, app-03.example.com\n`)
 	for line := range strings.Lines(out) {
@@ -189,7 +195,7 @@ func TestLongResultKeepsJobsAligned(t *testing.T) {
 
 func TestRetryThatDidNotStartKeepsEarlierMessage(t *testing.T) {
 	n := apitest.New()
-	n.AddJob("dump", func(s *saltpeter.JobStatus) { s.FailsOn = []string{"db07"} })
+	n.AddJob("dump", nil)
 	first := n.AddRun("dump", n.Now().Add(-time.Hour), "db07")
 	n.AppendOutput(first.Num, 0, []byte("error: disk full\n"))
 	n.FinishTarget(first.Num, 0, saltpeter.Failed, 1)
@@ -219,9 +225,10 @@ func TestReportPutsOpenFailureFirst(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			n := apitest.New()
-			n.AddJob("dep", func(s *saltpeter.JobStatus) { s.FailsOn = []string{"db07"} })
+			n.AddJob("dep", nil)
 			addFinishedRun(n, "dep", 3*time.Hour, saltpeter.Failed, "disk full")
 			r := n.AddRun("dep", n.Now().Add(-time.Hour), "web-01", "db-01")
+			n.MakePartial(r.Num)
 			n.FinishTarget(r.Num, 0, saltpeter.OK, 0)
 			n.FinishTarget(r.Num, 1, test.target, 1)
 			n.UpdateTarget(r.Num, 1, func(t *saltpeter.Target) { t.EndReason = test.reason })

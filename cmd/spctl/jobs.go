@@ -134,7 +134,10 @@ func (c *cli) showJob(j *api.Job, trend *api.Trend) {
 		{"Fails on", joinFirstNames(j.FailsOn)},
 	})
 	for _, p := range j.Problems {
-		c.printFields([]field{{"Problem", problemLine("it", p)}})
+		repeatsFailsOn := p.Kind == api.JobProblemFailed && p.Count > 0 && p.Count == len(j.FailsOn)
+		if !repeatsFailsOn || (p.Known && j.Known == nil) {
+			c.printFields([]field{{"Problem", problemLine("it", p)}})
+		}
 	}
 	c.printFields([]field{
 		{"Known", c.describeKnownFailure(j.Known)},

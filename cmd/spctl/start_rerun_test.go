@@ -12,12 +12,11 @@ import (
 	"github.com/syscollective/saltpeter/api/apitest"
 )
 
-// newFailingDeployNode returns a node whose job "deploy" has the parameter V, and is failing on the given machines.
-func newFailingDeployNode(failsOn ...string) *apitest.Node {
+// newNodeWithParameter returns a node whose job "deploy" has the parameter V.
+func newNodeWithParameter() *apitest.Node {
 	n := apitest.New()
 	n.AddJob("deploy", func(j *saltpeter.JobStatus) {
 		j.Job.Parameters = map[string]string{"V": ".*"}
-		j.FailsOn = failsOn
 	})
 	return n
 }
@@ -43,9 +42,10 @@ func addDeployRun(n *apitest.Node, ago time.Duration, version string, machines .
 }
 
 func TestStartFailedRunsWhereJobStillFails(t *testing.T) {
-	n := newFailingDeployNode("a", "c")
+	n := newNodeWithParameter()
 	addDeployRun(n, time.Hour, "1", "!a", "!b", "!c", "d")
 	last := addDeployRun(n, time.Minute, "1", "!a", "b")
+	n.MakePartial(last.Num)
 	_, out, errs := runSpctl(t.Context(), n, serve(t, n), nil, "start", "deploy", "--failed", "-o", "json")
 	var got api.Run
 	if err := json.Unmarshal([]byte(out), &got); err != nil {
@@ -57,9 +57,9 @@ func TestStartFailedRunsWhereJobStillFails(t *testing.T) {
 }
 
 func TestStartFailedDoesNotMixParameters(t *testing.T) {
-	n := newFailingDeployNode("a", "b")
+	n := newNodeWithParameter()
 	addDeployRun(n, time.Hour, "1", "a", "!b")
-	addDeployRun(n, time.Minute, "2", "!a")
+	n.MakePartial(addDeployRun(n, time.Minute, "2", "!a").Num)
 	assertMatches(t, assertCommandPrints(t, n, "why deploy", 0, "repeat each failed run"), "; with V=2")
 	addr := serve(t, n)
 	code, _, errs := runSpctl(t.Context(), n, addr, nil, "start", "deploy", "--failed")
@@ -72,7 +72,7 @@ func TestStartFailedDoesNotMixParameters(t *testing.T) {
 }
 
 func TestStartFailedRefusesHealthyJob(t *testing.T) {
-	n := newFailingDeployNode()
+	n := newNodeWithParameter()
 	addDeployRun(n, time.Hour, "1", "a")
 	code, _, errs := runSpctl(t.Context(), n, serve(t, n), nil, "start", "deploy", "--failed")
 	if code == 0 || !strings.Contains(errs, "is not failing") {
@@ -81,7 +81,7 @@ func TestStartFailedRefusesHealthyJob(t *testing.T) {
 }
 
 func TestFailedOfAsksBeforeUndoingNewerRun(t *testing.T) {
-	n := newFailingDeployNode()
+	n := newNodeWithParameter()
 	old := addDeployRun(n, time.Hour, "1", "!a", "b")
 	addDeployRun(n, time.Minute, "2", "a", "b")
 	code, _, errs := runOnTerminal(t, n, "n\n", "start", "deploy", "--failed-of", old.ID)
@@ -94,21 +94,21 @@ func TestFailedOfAsksBeforeUndoingNewerRun(t *testing.T) {
 func TestWhyAdvisesOnlyUsefulReruns(t *testing.T) {
 	for name, test := range map[string]struct {
 		newerRun       []string
-		failsOn        []string
+		isPartial      bool
 		maintenance    bool
 		jobMaintenance bool
 		targets        []string // after an edit
 		want           string   // the end of the output
 	}{
 		"nothing changed":       {want: "--failed-of RUN --follow\n"},
-		"one repaired":          {newerRun: []string{"a"}, failsOn: []string{"b"}, want: "deploy --failed --follow\n"},
+		"one repaired":          {newerRun: []string{"a"}, isPartial: true, want: "deploy --failed --follow\n"},
 		"not failing":           {newerRun: []string{"a"}, want: "has since succeeded on a\n"},
-		"other targets":         {targets: []string{"c"}, failsOn: []string{"a"}, want: "start deploy --follow\n"},
+		"other targets":         {targets: []string{"c"}, want: "start deploy --follow\n"},
 		"all repaired":          {newerRun: []string{"a", "b"}, want: "succeeded on all 2 failed machines\n"},
 		"job under maintenance": {jobMaintenance: true, want: "job is in maintenance; see: spctl maintenance\n"},
 		"under maintenance":     {maintenance: true, want: "in maintenance; see: spctl maintenance\n"},
 	} {
-		n := newFailingDeployNode(test.failsOn...)
+		n := newNodeWithParameter()
 		old := addDeployRun(n, time.Hour, "1", "!a", "!b")
 		if test.targets != nil {
 			n.AddJob("deploy", func(j *saltpeter.JobStatus) {
@@ -117,7 +117,10 @@ func TestWhyAdvisesOnlyUsefulReruns(t *testing.T) {
 			})
 		}
 		if test.newerRun != nil {
-			addDeployRun(n, time.Minute, "1", test.newerRun...)
+			newer := addDeployRun(n, time.Minute, "1", test.newerRun...)
+			if test.isPartial {
+				n.MakePartial(newer.Num)
+			}
 		}
 		if test.jobMaintenance {
 			n.AddWindow(saltpeter.Window{Scope: saltpeter.ScopeJob, Name: "deploy", FromMillis: 1})
@@ -136,7 +139,7 @@ func TestWhyAdvisesOnlyUsefulReruns(t *testing.T) {
 
 func TestRerunPrintsReusedParameters(t *testing.T) {
 	for args, wantNote := range map[string]bool{"--failed": true, "--failed-of RUN": true, "--failed V=2": false} {
-		n := newFailingDeployNode("a")
+		n := newNodeWithParameter()
 		last := addDeployRun(n, time.Hour, "1", "!a")
 		command := strings.Fields("start deploy " + strings.Replace(args, "RUN", last.ID, 1))
 		code, _, errs := runSpctl(t.Context(), n, serve(t, n), nil, command...)
@@ -147,9 +150,9 @@ func TestRerunPrintsReusedParameters(t *testing.T) {
 }
 
 func TestWhyAdvisesRerunOnAllFailingMachines(t *testing.T) {
-	n := newFailingDeployNode("a", "b")
+	n := newNodeWithParameter()
 	addDeployRun(n, time.Hour, "1", "!a", "b")
-	addDeployRun(n, time.Minute, "1", "!b")
+	n.MakePartial(addDeployRun(n, time.Minute, "1", "!b").Num)
 	got := assertCommandPrints(t, n, "why deploy", 0, "spctl start deploy --failed --follow")
 	if strings.Contains(got, "--failed-of") {
 		t.Errorf("why advises a rerun on only some of the machines:\n%s", got)
@@ -160,8 +163,32 @@ func TestWhyAdvisesRerunOnAllFailingMachines(t *testing.T) {
 	assertCommandPrints(t, n, "why deploy", 0, "its targets no longer match a; a full run")
 }
 
+func TestWhyAdvisesFullRunAfterRerunMatchedNothing(t *testing.T) {
+	n := newNodeWithParameter()
+	addDeployRun(n, time.Hour, "1", "!a", "b")
+	rerun := n.AddRun("deploy", n.Now())
+	n.UpdateRun(rerun.Num, func(r *saltpeter.Run) { r.Machines = []string{"a"} })
+
+	n.EndRun(rerun.Num, saltpeter.RunNoTargets, "no machine matched")
+
+	assertCommandPrints(t, n, "why deploy", 0, "its targets no longer match a; a full run")
+}
+
+// Before Rules6, a job has no problems, and spctl decides from its runs.
+func TestFailingJobUnderRules5(t *testing.T) {
+	n := apitest.New()
+	n.UseRules5()
+	n.AddJob("deploy", func(j *saltpeter.JobStatus) { j.FailsOn = []string{"a"} })
+
+	addDeployRun(n, time.Hour, "1", "!a", "b")
+	n.MakePartial(addDeployRun(n, time.Minute, "1", "b").Num)
+
+	assertCommandPrints(t, n, "jobs --failing", 0, "ok on 1, still fails on a")
+	assertCommandPrints(t, n, "why deploy", 0, "it has not succeeded on a since it failed")
+}
+
 func TestWhyShowsTwoPendingRetries(t *testing.T) {
-	n := newFailingDeployNode()
+	n := newNodeWithParameter()
 	for i, machine := range []string{"!a", "!b"} {
 		n.UpdateRun(addDeployRun(n, time.Duration(2-i)*time.Minute, "1", machine).Num, func(r *saltpeter.Run) {
 			r.Attempt = &saltpeter.Attempt{First: r.ID, RetryMillis: n.Now().Add(time.Minute).UnixMilli()}
@@ -172,7 +199,7 @@ func TestWhyShowsTwoPendingRetries(t *testing.T) {
 
 func TestStartWarnsAboutForgottenParameters(t *testing.T) {
 	for args, wantWarning := range map[string]bool{"-m a": true, "-m b": false, "-m a V=3": false} {
-		n := newFailingDeployNode("a")
+		n := newNodeWithParameter()
 		addDeployRun(n, time.Hour, "2", "!a", "b")
 		_, _, errs := runSpctl(t.Context(), n, serve(t, n), nil, strings.Fields("start deploy "+args)...)
 		if strings.Contains(errs, "it failed on a with V=2") != wantWarning {

@@ -18,6 +18,7 @@ func chooseNextStep(ctx context.Context, cl *client.Client, diag *jobDiagnosis) 
 	wasScheduledStartSkipped := diag.Skip != nil && skip.PlannedStart == ""
 	failure := findFailure(j.Problems)
 	failedRun := diag.findRunToRepeat()
+	unmatched := diag.findUnmatchedFailingMachines()
 	start := commandHint("start", j.Name, "--follow")
 
 	switch {
@@ -37,6 +38,8 @@ func chooseNextStep(ctx context.Context, cl *client.Client, diag *jobDiagnosis) 
 		return []string{"start it now with: " + start}
 	case diag.Run != nil && !diag.Run.Run.Final():
 		return nil // that run may yet repair the failures
+	case len(unmatched) > 0: // a rerun can't reach them
+		return []string{"its targets no longer match " + joinFirstNames(unmatched) + "; " + fullRunAdvice(j.Name)}
 	case len(j.FailsElsewhere) > 0: // repeating one run can't clear the failures of several
 		return []string{adviceForFailuresOfSeveralRuns(ctx, cl, diag)}
 	case failedRun != nil:
@@ -64,11 +67,6 @@ func (d *jobDiagnosis) findRunToRepeat() *api.RunDetail {
 
 func adviceForFailuresOfSeveralRuns(ctx context.Context, cl *client.Client, diag *jobDiagnosis) string {
 	j := &diag.Job
-	if last := cmp.Or(diag.Failed, diag.Run); last != nil {
-		if unmatched := findUnmatchedMachines(last, j.FailsOn); len(unmatched) > 0 {
-			return "its targets no longer match " + joinFirstNames(unmatched) + "; " + fullRunAdvice(j.Name)
-		}
-	}
 	failing, err := cl.FailingMachines(ctx, j.Name)
 	if err == nil && failing.Value.ParameterConflict != "" {
 		return failing.Value.ParameterConflict + "; repeat each failed run with --failed-of"
@@ -121,6 +119,21 @@ func fullRunAdvice(job string) string {
 
 func rerunFailingMachinesAdvice(job string) string {
 	return "run it again where it still fails: " + commandHint("start", job, "--failed", "--follow")
+}
+
+// findUnmatchedFailingMachines returns the failing machines that the job's last run or last failed run did not match.
+func (d *jobDiagnosis) findUnmatchedFailingMachines() []string {
+	for _, last := range []*api.Run{d.Job.LastRun, d.Job.LastEnd} {
+		for _, detail := range []*api.RunDetail{d.Run, d.Failed} {
+			if last == nil || detail == nil || detail.Run.ID != last.ID {
+				continue
+			}
+			if unmatched := findUnmatchedMachines(detail, d.Job.FailsOn); len(unmatched) > 0 {
+				return unmatched
+			}
+		}
+	}
+	return nil
 }
 
 // findUnmatchedMachines returns those of the given machines that did not match the job's target expression in a run.

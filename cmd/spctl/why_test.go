@@ -71,11 +71,12 @@ func TestWhyExplainsDayOff(t *testing.T) {
 // A run on the healthy machine doesn't hide the failure on the broken one.
 func TestOpenFailureShownAfterSuccessElsewhere(t *testing.T) {
 	n := apitest.New()
-	n.AddJob("sync", func(j *saltpeter.JobStatus) { j.FailsOn = []string{"web2"} })
+	n.AddJob("sync", nil)
 	failed := n.AddRun("sync", n.Now().Add(-time.Hour), "web1", "web2")
 	n.FinishTarget(failed.Num, 0, saltpeter.OK, 0)
 	n.FinishTarget(failed.Num, 1, saltpeter.Failed, 3)
 	healthy := n.AddRun("sync", n.Now().Add(-time.Minute), "web1")
+	n.MakePartial(healthy.Num)
 	n.FinishTarget(healthy.Num, 0, saltpeter.OK, 0)
 	addr := serve(t, n)
 	for command, want := range map[string]string{
@@ -223,7 +224,8 @@ func TestWhyExplainsTimeBeforeJobWasDefined(t *testing.T) {
 
 func TestWhyNamesBlockedPredecessor(t *testing.T) {
 	n := apitest.New()
-	n.AddJob("export", func(s *saltpeter.JobStatus) { s.FailsOn = []string{"db07"} })
+	n.AddJob("export", nil)
+	addFinishedRun(n, "export", time.Hour, saltpeter.Failed, "")
 	for name, predecessor := range map[string]string{"load": "export", "mail": "load"} {
 		n.AddJob(name, func(s *saltpeter.JobStatus) {
 			s.Job.Schedule.Year = "2020"

@@ -136,7 +136,7 @@ func runsResolvedBeforeRules5(log []*committedEntry) map[uint64]bool {
 	runs := map[uint64]bool{}
 	for _, entry := range log {
 		for _, cmd := range entry.cmds {
-			if cmd.Code() == fsm.CodeRules5 || cmd.Code() == fsm.CodeRules6 { // newer rules include the older
+			if cmd.Code() >= fsm.CodeRules5 { // newer rules include the older
 				return runs
 			}
 			if set, ok := cmd.(*fsm.SetTargets); ok && set.Last {

@@ -32,7 +32,7 @@ func numberFromEnv(t *testing.T, name string, fallback uint64) uint64 {
 	return number
 }
 
-// Every fourth seed begins under Rules5, and activates Rules6 while its jobs are running.
+// Every fourth seed begins under Rules5, and activates the newest rules while its jobs are running.
 func TestNothingFailsUnnoticed(t *testing.T) {
 	first := numberFromEnv(t, "UNTIDY_FROM", 1)
 	count := numberFromEnv(t, "UNTIDY_SEEDS", defaultSeeds)

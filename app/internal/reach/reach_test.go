@@ -14,8 +14,7 @@ import (
 // newRecorder returns a recorder for nodes whose IDs and URLs are single letters.
 func newRecorder(t *testing.T, members, down string, rules fsm.Command) *Recorder {
 	t.Helper()
-	store := apptest.NewStore(t, nil)
-	store.MustApply(rules)
+	store := apptest.NewStoreWithRules(t, rules.Code())
 	urls := strings.Split(members, "")
 	for _, id := range urls {
 		store.MustApply(&fsm.SetNode{Node: fsm.NodeRecord{ID: id, Name: id, Gateway: id}})
@@ -56,7 +55,7 @@ func TestRecord(t *testing.T) {
 	}
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {
-			r := newRecorder(t, test.members, test.down, &fsm.Rules6{})
+			r := newRecorder(t, test.members, test.down, fsm.NewestRules())
 			r.Propose(t.Context(), &fsm.SetUnreachedGateways{Machine: "m", URLs: strings.Split(test.before, "")})
 			index := r.State.AppliedIndex()
 
@@ -73,7 +72,7 @@ func TestRecord(t *testing.T) {
 }
 
 func TestRecordLimitsWritesOfBlockedFleet(t *testing.T) {
-	for rules, want := range map[fsm.Command]uint64{&fsm.Rules5{}: 0, &fsm.Rules6{}: fsm.MaxBlockedMachines} {
+	for rules, want := range map[fsm.Command]uint64{&fsm.Rules5{}: 0, fsm.NewestRules(): fsm.MaxBlockedMachines} {
 		r := newRecorder(t, "abc", "", rules)
 		index := r.State.AppliedIndex()
 		for i := range 1000 {

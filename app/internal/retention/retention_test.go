@@ -81,7 +81,6 @@ func TestLimit(t *testing.T) {
 
 func TestWarnings(t *testing.T) {
 	store := apptest.NewStore(t, nil)
-	store.MustApply(&fsm.Rules5{})
 	store.Activate(apptest.NewJob("j"))
 	for i := range 3 {
 		started := store.MustApply(&fsm.StartRun{Request: saltpeter.StartRequest{Job: "j", Key: fmt.Sprint(i)}})

@@ -1,7 +1,7 @@
 // Package contract has the contract tests of the replicated state: sequences of calls, and the result that each call
-// must have. [TestLeader] covers the calls of the scheduler, and [TestWrappers] those of wrappers and gateways. The
-// tests run against the real state and against each fake that replaces part of it in other tests, so that the fakes
-// stay accurate. The package starts no goroutines of its own.
+// must have. [TestLeader] covers the calls of the scheduler, [TestWrappers] those of wrappers and gateways, and
+// [TestProblems] the problems that readers see. The tests run against the real state and against each fake that
+// replaces part of it in other tests, so that the fakes stay accurate. The package starts no goroutines of its own.
 package contract
 
 import (
