@@ -23,6 +23,8 @@ func (r *Run) CountsAsFailure(state TargetState) bool {
 
 // FailsJob reports whether r counts against its job, unless a retry follows. A killed run does if the next start has
 // replaced it, or if it had failed before the kill.
+//
+// The state machine uses it while it applies commands, so a change of its results needs new rules (see package fsm).
 func (r *Run) FailsJob() bool {
 	switch r.State {
 	case RunFailed, RunLaunchFailed:

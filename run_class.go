@@ -36,6 +36,8 @@ var runClassNames = [...]string{
 func (c RunClass) String() string { return runClassNames[c] }
 
 // Class returns the run's class.
+//
+// The state machine uses it while it applies commands, so a change of its results needs new rules (see package fsm).
 func (r *Run) Class() RunClass {
 	switch {
 	case !r.State.Final():

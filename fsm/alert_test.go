@@ -28,12 +28,6 @@ func (h *harness) assertAlerts(want ...string) {
 	}
 }
 
-func newHarnessWithNewestRules(t *testing.T) *harness {
-	h := newHarness(t)
-	mustAccept(t, h.apply(NewestRules()))
-	return h
-}
-
 func notifyingJob(name string, notifyAfter int, channels ...string) *saltpeter.Job {
 	j := testJob(name)
 	j.Notify, j.NotifyAfter = channels, notifyAfter
@@ -43,7 +37,7 @@ func notifyingJob(name string, notifyAfter int, channels ...string) *saltpeter.J
 // Users are notified when a job starts failing and when it recovers, but not in between. The failure streak and the
 // alert events survive a snapshot.
 func TestAlertIsRaisedOnFailureAndEndedOnRecovery(t *testing.T) {
-	h := newHarnessWithNewestRules(t)
+	h := newHarness(t)
 	h.configure(saltpeter.DefaultSettings(), notifyingJob("j", 0, "ops", "chat"), testJob("silent"),
 		notifyingJob("third", 3, "ops"))
 
@@ -88,7 +82,7 @@ func TestFailureIsReportedWhenItsMarkOrMaintenanceEnds(t *testing.T) {
 		"maintenance of the machine": {&SetWindow{Window: machine}, &LiftWindow{Scope: machine.Scope, Name: "n"}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			h := newHarnessWithNewestRules(t)
+			h := newHarness(t)
 			h.configure(saltpeter.DefaultSettings(), notifyingJob("j", 2, "ops"))
 			h.endTargets(h.launchManually("j", nil, "m", "n"), 0, 1)
 
@@ -170,7 +164,7 @@ func TestRetryDroppedUnderLaterMaintenanceRaisesAlert(t *testing.T) {
 
 // A late result can turn a failure into a success, which ends the alert.
 func TestLateResultEndsAlert(t *testing.T) {
-	h := newHarnessWithNewestRules(t)
+	h := newHarness(t)
 	h.configure(saltpeter.DefaultSettings(), notifyingJob("j", 0, "ops"))
 	_, launch := h.launchRun("j", h.now/1000+1, "m")
 	h.endTargets(launch, asLost)
@@ -184,7 +178,7 @@ func TestLateResultEndsAlert(t *testing.T) {
 
 // Missed starts raise one alert, however many follow. A run without targets counts as a failure.
 func TestMissedStartsRaiseOneAlert(t *testing.T) {
-	h := newHarnessWithNewestRules(t)
+	h := newHarness(t)
 	h.configure(saltpeter.DefaultSettings(), notifyingJob("j", 0, "ops"))
 
 	status := h.jobStatus("j")
@@ -223,7 +217,7 @@ func TestMissedStartsRaiseOneAlert(t *testing.T) {
 // Each notification channel has a change feed reader for as long as it is in the settings. Restoring a backup does not
 // undo the alerts that were already sent.
 func TestNotificationChannelsHaveFeedReaders(t *testing.T) {
-	h := newHarnessWithNewestRules(t)
+	h := newHarness(t)
 	settings := saltpeter.DefaultSettings()
 	settings.Channels = []saltpeter.Channel{{Name: "chat"}, {Name: "ops"}}
 	h.configure(settings, notifyingJob("j", 0, "ops"))
@@ -253,7 +247,7 @@ func TestNotificationChannelsHaveFeedReaders(t *testing.T) {
 
 // A run and its retries raise at most one alert, which describes the outcome after the last attempt.
 func TestAlertIsRaisedOnlyAfterLastRetry(t *testing.T) {
-	h := newHarnessWithNewestRules(t)
+	h := newHarness(t)
 	j := notifyingJob("j", 0, "ops")
 	j.Retry = saltpeter.Retry{Times: 1, Delay: time.Second}
 	h.configure(saltpeter.DefaultSettings(), j)

@@ -321,20 +321,19 @@ func TestApplyConfigChecksBaseRevision(t *testing.T) {
 
 // The job of spctl exec is left without runs, so all replicas must prune it, whether or not they have restarted.
 func TestRefusedExecLeavesReplicasEqual(t *testing.T) {
-	for _, rules := range []Command{&Rules5{}, &Rules6{}} {
-		h := newHarness(t)
-		mustAccept(t, h.apply(rules))
+	for _, rules := range []Command{&Rules5{}, NewestRules()} {
+		h := newHarnessWithRules(t, rules)
 		h.configure(settingsWithLimits(func(s *saltpeter.Settings) { s.HistoryTargets = 1 }))
 		j := testJob(saltpeter.ExecJob)
 		j.OneOff = true
 		request := saltpeter.StartRequest{Job: j.Name, Key: "k", Machines: []string{"m1", "m2"}}
 
 		exec := &RunCommand{Definition: must(j.Encode()), Request: request}
-		if rules.Code() == CodeRules6 {
+		if rules.Code() >= CodeRules6 {
 			mustReject(t, h.apply(exec), saltpeter.CodeTooMany)
 		} else {
 			h.applyEntry(h.encodeEntry(exec)) // the invariants don't hold until the upgrade
-			mustAccept(t, h.apply(&Rules6{}))
+			mustAccept(t, h.apply(NewestRules()))
 		}
 
 		got, want := h.store.state.removedJobs.Keys(), h.reloadedView(t).s.removedJobs.Keys()

@@ -176,6 +176,9 @@ func (a *applier) swapInRestoredState(restored *state) (missingBytes uint64) {
 	restored.carryOverClusterData(&old)
 	if restored.usesStarts() {
 		restored.carryOverProblems(&old)
+		for _, j := range slices.All(restored.jobs.Values()) {
+			restored.updateUnreportedIndex(j)
+		}
 	}
 
 	// Abandon any retention pass or upload that was in progress.

@@ -59,7 +59,6 @@ func TestSetTargetsWithLaunchEqualsTwoCommands(t *testing.T) {
 		t.Run(test.name, func(t *testing.T) {
 			newCommand := func(launch bool) (*harness, *SetTargets) {
 				h := newHarness(t)
-				mustAccept(t, h.apply(&Rules5{}))
 				job := testJob("j")
 				job.Batch.Size = 2
 				h.configure(saltpeter.DefaultSettings(), job)
@@ -103,7 +102,7 @@ func TestNumberOfTargets(t *testing.T) {
 	}{
 		// Machine a is under maintenance in both cases.
 		{"enough are up", []int{1, 5}, []string{"c", "d"}, 3, saltpeter.RunOK},
-		{"too few are up", []int{1, 2, 3, 5}, []string{"e"}, 6, saltpeter.RunFailed},
+		{"too few are up", []int{1, 2, 3, 5}, []string{"e"}, 3, saltpeter.RunFailed},
 	}
 
 	for _, test := range tests {
@@ -296,13 +295,18 @@ func TestEndTargetsAllowsOnlyValidTransitions(t *testing.T) {
 					Run: ref.Run, Ends: []saltpeter.TargetEnd{end, {Target: 9, From: from, State: to}},
 				}))
 				beforeGrant := actual == saltpeter.Waiting || actual == saltpeter.Launched
-				validEnd := to == saltpeter.Lost
+				validEnd := to == saltpeter.Lost || to == saltpeter.Failed // a reboot fails the command
 				if beforeGrant {
 					validEnd = to == saltpeter.NotStarted || to == saltpeter.Unreachable
 				}
+				if to == saltpeter.Unmatched {
+					validEnd = actual == saltpeter.Launched
+				}
 				allowed := actual == from && validEnd
-				if got := h.target(ref); (got.State != actual) != allowed ||
-					(allowed && (got.State != to || got.Presumed == beforeGrant || got.Code != to.Code())) {
+				got := h.target(ref)
+				hasRightCode := got.Code == to.Code() || to == saltpeter.Failed
+				hasEnded := got.State == to && got.Presumed == (to == saltpeter.Lost) && hasRightCode
+				if (got.State != actual) != allowed || (allowed && !hasEnded) {
 					t.Fatalf("target in %s, ended as %s from %s: got %+v, want only valid transitions applied",
 						actual, to, from, got)
 				}

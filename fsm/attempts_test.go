@@ -44,7 +44,7 @@ func (h *harness) retryOnMatched(num uint64, matched ...string) (*saltpeter.Laun
 // A run can end after its job was edited and then removed. By then, the job's last definition has been deleted, because
 // nothing refers to it.
 func TestRunEndsAfterJobWasEditedAndRemoved(t *testing.T) {
-	h := newHarnessWithNewestRules(t)
+	h := newHarness(t)
 	h.configure(saltpeter.DefaultSettings(), retryingJob(1))
 	_, launch := h.launchRun("j", t0+1, "a")
 	changed := retryingJob(2)
@@ -59,7 +59,7 @@ func TestRunEndsAfterJobWasEditedAndRemoved(t *testing.T) {
 }
 
 func TestRetryPicksNewMachines(t *testing.T) {
-	h := newHarnessWithNewestRules(t)
+	h := newHarness(t)
 	h.configure(saltpeter.DefaultSettings(), subsetJob(1, 4, true))
 
 	_, launch := h.launchRun("j", t0+1, "a", "b", "c", "d")
@@ -94,7 +94,7 @@ func TestRetryPicksNewMachines(t *testing.T) {
 
 // A retry does not pick a machine that has already succeeded, or where the command may still be running.
 func TestRetrySkipsSucceededAndLostMachines(t *testing.T) {
-	h := newHarnessWithNewestRules(t)
+	h := newHarness(t)
 	h.configure(saltpeter.DefaultSettings(), subsetJob(4, 2, false))
 	r, launch := h.launchRun("j", t0+1, "ok", "fails", "lost", "away")
 	h.endTargets(launch, 0, 1, asLost, asUnreachable)
@@ -112,7 +112,7 @@ func TestRetrySkipsSucceededAndLostMachines(t *testing.T) {
 }
 
 func TestRetryFailsWhenNoMachineIsLeft(t *testing.T) {
-	h := newHarnessWithNewestRules(t)
+	h := newHarness(t)
 	h.configure(saltpeter.DefaultSettings(), subsetJob(2, 1, false))
 	_, launch := h.launchRun("j", t0+1, "ok", "gone")
 	h.endTargets(launch, 0, 1)
@@ -131,28 +131,16 @@ func (v *View) newestRun(job string) *saltpeter.Run {
 	return r
 }
 
-// A retry stays on the same machines if a user named them, or if the old rules are active.
 func TestRetryKeepsNamedMachines(t *testing.T) {
-	for name, h := range map[string]*harness{"named": newHarnessWithNewestRules(t), "old rules": newHarness(t)} {
-		h.configure(saltpeter.DefaultSettings(), subsetJob(1, 1, false))
-		var r *saltpeter.Run
-		if name == "named" {
-			started := h.apply(&StartRun{
-				Request: saltpeter.StartRequest{Job: "j", Key: "k", Machines: []string{"a"}},
-			}).(RunStarted)
-			mustAccept(t,
-				h.applyAsLeader(&SetTargets{Run: started.Run, Attempt: "1", Last: true, Machines: []string{"a"}}))
-			h.endTargets(h.applyAsLeader(&LaunchBatch{Run: started.Run}).(BatchLaunched).Launch, 1)
-			r = h.run(started.Run)
-		} else {
-			var launch *saltpeter.Launch
-			r, launch = h.launchRun("j", t0+1, "a", "b")
-			h.endTargets(launch, 1)
-		}
+	h := newHarness(t)
+	h.configure(saltpeter.DefaultSettings(), subsetJob(1, 1, false))
+	launch := h.launchManually("j", []string{"a"})
+	h.endTargets(launch, 1)
 
-		if next, _ := h.launchRetry(r.Num); !slices.Equal(next.Machines, []string{"a"}) {
-			t.Errorf("%s: retry machines = %v, want [a]", name, next.Machines)
-		}
+	next, _ := h.launchRetry(launch.Run)
+
+	if !slices.Equal(next.Machines, []string{"a"}) {
+		t.Errorf("retry machines = %v, want [a]", next.Machines)
 	}
 }
 
@@ -174,7 +162,7 @@ func TestNoRetryReason(t *testing.T) {
 
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {
-			h := newHarnessWithNewestRules(t)
+			h := newHarness(t)
 			h.configure(saltpeter.DefaultSettings(), retryingJob(test.times))
 
 			r, launch := h.launchRun("j", t0+1, []string{"a", "b", "c"}[:len(test.codes)]...)
@@ -192,7 +180,7 @@ func TestNoRetryReason(t *testing.T) {
 			}
 		})
 	}
-	h := newHarnessWithNewestRules(t)
+	h := newHarness(t)
 	h.configure(saltpeter.DefaultSettings(), retryingJob(1))
 
 	_, launch := h.launchRun("j", t0+1, "a", "b")

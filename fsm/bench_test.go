@@ -234,6 +234,7 @@ func addFinishedRuns(h *harness, runs, machineCount int) {
 			}
 			(&Report{Reports: []saltpeter.Report{rep}}).apply(a)
 		}
+		a.settleChangedJobs()
 		a.changed = Change{}
 		s.packSomeFinishedRuns()
 	}

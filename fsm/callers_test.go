@@ -32,13 +32,12 @@ func TestRevokingTokenCancelsOnlyItsOwnStarts(t *testing.T) {
 		wantOthers       string
 	}{
 		{"Rules5", &Rules5{}, &Rules5{}, saltpeter.StartCanceled},
-		{"planned before Rules6", &Rules5{}, &Rules6{}, saltpeter.StartPlanned},
-		{"Rules6", &Rules6{}, &Rules6{}, saltpeter.StartPlanned},
+		{"planned before Rules6", &Rules5{}, NewestRules(), saltpeter.StartPlanned},
+		{"newest rules", NewestRules(), NewestRules(), saltpeter.StartPlanned},
 	}
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {
-			h := newPlanningHarness(t)
-			h.apply(test.planned)
+			h := newPlanningHarnessWithRules(t, test.planned)
 			h.putToken(earlierHash)
 			byEarlierToken := h.startAs(Envelope{Actor: "ann", TokenHash: earlierHash}, planCommand("a", plannedAt))
 			h.apply(&RevokeToken{Hash: earlierHash, KeepStarts: true})
@@ -46,7 +45,9 @@ func TestRevokingTokenCancelsOnlyItsOwnStarts(t *testing.T) {
 			h.putToken(hash)
 			byLogin := h.startAs(Envelope{Actor: "ann", Origin: "unix socket"}, planCommand("b", plannedAt))
 			byToken := h.startAs(Envelope{Actor: "ann", TokenHash: hash}, planCommand("c", plannedAt))
-			h.apply(test.revoked)
+			if test.revoked.Code() != test.planned.Code() {
+				h.apply(test.revoked)
+			}
 
 			mustAccept(t, h.apply(&RevokeToken{Hash: hash}))
 
@@ -64,7 +65,6 @@ func TestRevokingTokenCancelsOnlyItsOwnStarts(t *testing.T) {
 func TestRevokingTokenIgnoresOriginOfNewStarts(t *testing.T) {
 	hash := saltpeter.Digest{1}
 	h := newPlanningHarness(t)
-	h.apply(&Rules6{})
 	h.putToken(hash)
 	byToken := h.startAs(Envelope{Actor: "ann", Origin: "unix socket", TokenHash: hash}, planCommand("a", plannedAt))
 	withoutToken := h.startAs(Envelope{Actor: "ann", Origin: "127.0.0.1:1"}, planCommand("b", plannedAt))
@@ -79,7 +79,6 @@ func TestRevokingTokenIgnoresOriginOfNewStarts(t *testing.T) {
 
 func TestSnapshotKeepsThatNoTokenPlannedStart(t *testing.T) {
 	h := newPlanningHarness(t)
-	h.apply(&Rules6{})
 	id := h.startAs(Envelope{Actor: "ann"}, planCommand("a", plannedAt))
 
 	s, _, err := readSnapshot(bytes.NewReader(snapshotBytes(t, h.store)), eagerPacking)
@@ -97,12 +96,14 @@ var (
 	dbTeam  = Envelope{Actor: "db", KeyPrefix: "token db "}
 )
 
-// forImmediateAndPlannedStarts runs a test under Rules5 for both kinds of start. The start function returns a request
-// with the key "deploy-1" and the given note.
-func forImmediateAndPlannedStarts(t *testing.T, test func(t *testing.T, h *harness, start func(string) *StartRun)) {
+// forImmediateAndPlannedStarts runs a test for both kinds of start. The start function returns a request with the key
+// "deploy-1" and the given note.
+func forImmediateAndPlannedStarts(
+	t *testing.T, rules Command, test func(t *testing.T, h *harness, start func(string) *StartRun),
+) {
 	for name, at := range map[string]int64{"immediate": 0, "planned": plannedAt} {
 		t.Run(name, func(t *testing.T) {
-			h := newPlanningHarness(t)
+			h := newPlanningHarnessWithRules(t, rules)
 			overlapping := plannedJob()
 			overlapping.AllowOverlap = true
 			h.configure(saltpeter.DefaultSettings(), overlapping)
@@ -120,9 +121,7 @@ func (h *harness) assertKeyMismatch(caller Envelope, start *StartRun) {
 }
 
 func TestEachCallerHasItsOwnIdempotencyKeys(t *testing.T) {
-	forImmediateAndPlannedStarts(t, func(t *testing.T, h *harness, start func(string) *StartRun) {
-		h.apply(&Rules6{})
-
+	forImmediateAndPlannedStarts(t, NewestRules(), func(t *testing.T, h *harness, start func(string) *StartRun) {
 		web := h.startAs(webTeam, start("a"))
 		db := h.startAs(dbTeam, start("a"))
 
@@ -137,11 +136,11 @@ func TestEachCallerHasItsOwnIdempotencyKeys(t *testing.T) {
 }
 
 func TestIdempotencyKeyFromBeforeRules6StaysValid(t *testing.T) {
-	forImmediateAndPlannedStarts(t, func(t *testing.T, h *harness, start func(string) *StartRun) {
+	forImmediateAndPlannedStarts(t, &Rules5{}, func(t *testing.T, h *harness, start func(string) *StartRun) {
 		web := h.startAs(webTeam, start("a"))
 		h.assertKeyMismatch(dbTeam, start("b"))
 
-		h.apply(&Rules6{})
+		h.apply(NewestRules())
 
 		if again := h.startAs(webTeam, start("a")); again != web {
 			t.Errorf("the repeated request got run %s, want %s", again, web)
@@ -155,7 +154,6 @@ func TestIdempotencyKeyFromBeforeRules6StaysValid(t *testing.T) {
 
 func TestCallersKeyExpiresAfterPlannedStartIsCanceled(t *testing.T) {
 	h := newPlanningHarness(t)
-	h.apply(&Rules6{})
 	id := h.startAs(webTeam, planCommand("k", plannedAt))
 
 	mustAccept(t, h.apply(&CancelPlannedStart{ID: id}))
@@ -175,7 +173,7 @@ func TestOneGroupCannotUseUpLimitsOnPlannedStarts(t *testing.T) {
 	}
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {
-			h := newPlanningHarness(t)
+			h := newPlanningHarnessWithRules(t, &Rules5{})
 			other := testJob("other")
 			other.Group = "other"
 			h.configure(saltpeter.DefaultSettings(), plannedJob(), other)
@@ -192,7 +190,7 @@ func TestOneGroupCannotUseUpLimitsOnPlannedStarts(t *testing.T) {
 			}
 			mustReject(t, plan("other"), saltpeter.CodeTooMany)
 
-			h.apply(&Rules6{})
+			h.apply(NewestRules())
 
 			mustAccept(t, plan("other"))
 			mustReject(t, plan("j"), saltpeter.CodeTooMany)

@@ -10,7 +10,7 @@ import (
 )
 
 func TestReadSnapshotRejectsNewerVersion(t *testing.T) {
-	h := newHarness(t)
+	h := newHarnessWithRules(t, noRules)
 	if got := h.store.View().HighestUsedCode(); got != BaseCode {
 		t.Fatalf("HighestUsedCode() = %d, want BaseCode", got)
 	}

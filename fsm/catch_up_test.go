@@ -18,7 +18,6 @@ type catchUpHarness struct {
 
 func newCatchUpHarness(t *testing.T, change func(*saltpeter.Job)) *catchUpHarness {
 	h := &catchUpHarness{newHarness(t), testJob("j")}
-	h.apply(&Rules5{})
 	h.job.CatchUp = time.Hour
 	h.job.Unreachable = saltpeter.FullShare
 	h.job.Notify = []string{"ops"}
@@ -192,7 +191,7 @@ func TestRetryOfScheduledRunKeepsFailureOfCatchUp(t *testing.T) {
 	}
 }
 
-func TestDependentJobWaitsForFailedCatchUp(t *testing.T) {
+func TestDependentJobStartsOnceDespiteFailedCatchUp(t *testing.T) {
 	h := newCatchUpHarness(t, nil)
 	h.job.Retry = saltpeter.Retry{Times: 1}
 	next := testJob("next")
@@ -203,10 +202,8 @@ func TestDependentJobWaitsForFailedCatchUp(t *testing.T) {
 	for _, failed := range []*saltpeter.Run{scheduled, catchUp} {
 		_, launch := h.launchRetry(failed.Num)
 		h.endTargets(launch, 0)
-		hasStarted, hasSucceeded := h.jobStatus("next").LastRun != nil, h.jobStatus("j").LastSuccessMillis != 0
-		if want := failed == catchUp; hasStarted != want || hasSucceeded != want {
-			t.Errorf("after the retry of %s: next started = %t, j succeeded = %t, want %t",
-				failed.Cause, hasStarted, hasSucceeded, want)
+		if starts := len(h.parentRunIDs("next")) + len(h.store.View().Skips("next")); starts != 1 {
+			t.Errorf("after the retry of %s: next was triggered %d times, want 1", failed.Cause, starts)
 		}
 	}
 }
@@ -249,7 +246,6 @@ func TestMachineIsRetriedOnceAfterCatchUpFailedToStart(t *testing.T) {
 				j.Unreachable = 0
 				j.Retry = saltpeter.Retry{Times: 1}
 			})
-			h.apply(&Rules6{})
 			h.runScheduled(0, "a", "b")
 			for _, fail := range c.catchUps {
 				fail(h)

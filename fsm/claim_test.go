@@ -127,6 +127,7 @@ func TestConsecutiveSkipsFormSeries(t *testing.T) {
 	}
 
 	want := saltpeter.Skip{Reason: saltpeter.SkipOverlap, First: t0 + 2, Last: t0 + 3, Count: 2, Detail: first.RunID}
+	want.BlockingRun = first.RunID
 	if got := h.store.View().Skips("j"); len(got) != 1 || got[0] != want {
 		t.Fatalf("skips = %+v, want one overlap series from t0+2 to t0+3", got)
 	}
@@ -151,7 +152,7 @@ func TestConsecutiveSkipsFormSeries(t *testing.T) {
 // clock could create any number of them.
 func TestSkipSeriesOfLastHourAreKept(t *testing.T) {
 	h := newHarness(t)
-	h.configure(saltpeter.DefaultSettings(), testJob("j"))
+	h.configure(settingsWithLimits(func(s *saltpeter.Settings) { s.HistoryAge = time.Hour }), testJob("j"))
 
 	digest := h.jobStatus("j").Digest
 	skip := func(n, intervalSeconds int64) []saltpeter.Skip {
@@ -181,8 +182,8 @@ func TestSkipSeriesOfLastHourAreKept(t *testing.T) {
 	skip(3000, 1)
 	h.now = correctTime
 	h.applyAsLeader(&PullMarks{To: h.now / 1000})
-	if got := skip(3000, 1); len(got) != maxRecentSkipSeries {
-		t.Errorf("kept %d series, want maxRecentSkipSeries", len(got))
+	if got := skip(9000, 1); len(got) != maxSkipSeriesPerJob {
+		t.Errorf("kept %d series, want maxSkipSeriesPerJob", len(got))
 	}
 }
 
@@ -301,7 +302,7 @@ func TestEndWindowHintAndDescribeWindow(t *testing.T) {
 // A claim with SkipChanged records ticks that a configuration change dropped. Before Rules3, that reason is ignored,
 // and the claim becomes a run.
 func TestClaimWithSkipChangedNeedsRules3(t *testing.T) {
-	h := newHarness(t)
+	h := newHarnessWithRules(t, noRules)
 	h.configure(saltpeter.DefaultSettings(), testJob("j"))
 	h.now = (t0 + 100) * 1000
 	claim := saltpeter.Claim{
@@ -310,7 +311,7 @@ func TestClaimWithSkipChangedNeedsRules3(t *testing.T) {
 	if got := h.applyClaims(claim)[0]; got.Outcome != saltpeter.ClaimRun || h.jobStatus("j").Mark != t0+10 {
 		t.Errorf("before Rules3: claim = %+v, want a run and mark t0+10", got)
 	}
-	h.apply(&Rules3{})
+	h.apply(NewestRules())
 	claim.Tick, claim.Last = t0+20, t0+22
 	got, skips := h.applyClaims(claim)[0], h.store.View().Skips("j")
 	want := (saltpeter.Skip{Reason: saltpeter.SkipChanged, First: t0 + 20, Last: t0 + 22, Count: 3})

@@ -15,16 +15,15 @@ func TestAlertAboutChannelGoesToOtherChannels(t *testing.T) {
 		failing []string // the alert is about the first
 		want    []string
 	}{
-		{"a job's channel", &Rules6{}, []string{"ops"}, []string{"dba"}, []string{"ops"}},
-		{"one of the cluster's", &Rules6{}, []string{"chat", "ops"}, []string{"ops"}, []string{"chat"}},
-		{"the cluster's only one", &Rules6{}, []string{"ops"}, []string{"ops"}, []string{"chat", "dba"}},
-		{"all of the cluster's", &Rules6{}, []string{"chat", "ops"}, []string{"ops", "chat"}, []string{"chat", "dba"}},
+		{"a job's channel", NewestRules(), []string{"ops"}, []string{"dba"}, []string{"ops"}},
+		{"one of the cluster's", NewestRules(), []string{"chat", "ops"}, []string{"ops"}, []string{"chat"}},
+		{"the cluster's only one", NewestRules(), []string{"ops"}, []string{"ops"}, []string{"chat", "dba"}},
+		{"all of the cluster's", NewestRules(), []string{"chat", "ops"}, []string{"ops", "chat"}, []string{"chat", "dba"}},
 		{"older rules", &Rules5{}, []string{"chat", "ops"}, []string{"ops"}, []string{"chat", "ops"}},
 	}
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {
-			h := newHarness(t)
-			mustAccept(t, h.apply(test.rules))
+			h := newHarnessWithRules(t, test.rules)
 			settings := settingsWithWebhooks("chat", "dba", "ops")
 			settings.Notify = test.notify
 			h.configure(settings)

@@ -12,11 +12,10 @@ import (
 // forOldAndNewRules runs a test under Rules4, whose results must not change, and under Rules5.
 func forOldAndNewRules(t *testing.T, test func(t *testing.T, h *harness, isRules5 bool)) {
 	t.Helper()
-	for name, rules := range map[string]Command{"Rules4": &Rules4{}, "Rules5": &Rules5{}} {
+	for name, rules := range map[string]Command{"Rules4": &Rules4{}, "newest": NewestRules()} {
 		t.Run(name, func(t *testing.T) {
-			h := newHarness(t)
-			h.apply(rules)
-			test(t, h, rules.Code() == CodeRules5)
+			h := newHarnessWithRules(t, rules)
+			test(t, h, rules.Code() >= CodeRules5)
 		})
 	}
 }
@@ -258,7 +257,6 @@ func TestRetrySkipsMachineOfNewerRun(t *testing.T) {
 
 func TestWaitsForReturnsOnlyFullResources(t *testing.T) {
 	h := newHarness(t)
-	h.apply(&Rules5{})
 	settings := saltpeter.DefaultSettings()
 	settings.Resources = map[string]saltpeter.Resource{"db": {Most: 5}, "disk": {Most: 1, Each: true}, "*": {Most: 9}}
 	a, b := testJob("a"), testJob("b")
@@ -272,18 +270,18 @@ func TestWaitsForReturnsOnlyFullResources(t *testing.T) {
 }
 
 func TestFailedLaunchKeepsNewerFailure(t *testing.T) {
-	forOldAndNewRules(t, func(t *testing.T, h *harness, isRules5 bool) {
-		j := testJob("j")
-		j.AllowOverlap = true
-		h.configure(saltpeter.DefaultSettings(), j)
-		older := h.apply(&StartRun{Request: saltpeter.StartRequest{Job: "j", Key: "k", Machines: []string{"m"}}})
-		newer := h.runToEnd("j", 1)
-		h.applyAsLeader(&EndRun{Run: older.(RunStarted).Run, State: saltpeter.RunLaunchFailed})
-		if failures := h.store.state.openFailuresOf("j"); len(failures) != 1 ||
-			(failures[0].LastRun == newer) != isRules5 {
-			t.Errorf("open failures = %+v, want one, from the newer run %d under Rules5 only", failures, newer)
-		}
-	})
+	h := newHarness(t)
+	j := testJob("j")
+	j.AllowOverlap = true
+	h.configure(saltpeter.DefaultSettings(), j)
+	older := h.apply(&StartRun{Request: saltpeter.StartRequest{Job: "j", Key: "k", Machines: []string{"m"}}})
+	newer := h.runToEnd("j", 1)
+
+	h.applyAsLeader(&EndRun{Run: older.(RunStarted).Run, State: saltpeter.RunLaunchFailed})
+
+	if failures := h.store.View().OpenFailures("j"); len(failures) != 1 || failures[0].Run != newer {
+		t.Errorf("open failures = %+v, want one, from the newer run %d", failures, newer)
+	}
 }
 
 func TestWaitingRunReservesOnlyItsNextMachine(t *testing.T) {
@@ -368,7 +366,6 @@ func TestSkippedStartKeepsSuccessesOfAfterList(t *testing.T) {
 
 func TestStartWithinAddsSplayOfEachBatch(t *testing.T) {
 	h := newHarness(t)
-	h.apply(&Rules5{})
 	j := testJob("j")
 	j.StartWithin = time.Second
 	j.Splay = time.Minute
@@ -386,7 +383,6 @@ func TestStartWithinAddsSplayOfEachBatch(t *testing.T) {
 func TestStartByReportsMissingLeaderForLateClaim(t *testing.T) {
 	for late, want := range map[int64]string{0: "its turn did not come", 10: "no leader was ready"} {
 		h := newHarness(t)
-		h.apply(&Rules5{})
 		j := testJob("j")
 		j.StartWithin = 10 * time.Second
 		h.configure(saltpeter.DefaultSettings(), j)

@@ -8,7 +8,7 @@ import (
 // This file declares the commands, which are the only way to change the replicated state. Each command has a code, a
 // struct with its arguments, and an apply method in another file. Most of the newer structs are next to that method.
 //
-// The commands Rules1 to Rules6 have no arguments. Each activates a new version of the state machine's behavior.
+// The commands Rules1, Rules2 and so on each activate a new version of the state machine's behavior.
 //
 // A `since` tag marks a field that older versions don't know. It holds the command code that every node must support
 // before the field may be used, and the feature's name for error messages. `since:"-"` means that older nodes may
@@ -72,6 +72,7 @@ const (
 	CodeCheckpoint         Code = 48
 
 	CodeSetUnreachedGateways Code = 49
+	CodeRules7               Code = 50
 )
 
 // Envelope holds the metadata that accompanies every command.
@@ -160,6 +161,7 @@ var commandFactories = [...]func() Command{
 	CodeCheckpoint:         newCommand[Checkpoint],
 
 	CodeSetUnreachedGateways: newCommand[SetUnreachedGateways],
+	CodeRules7:               newCommand[Rules7],
 }
 
 // newCommand returns an empty command of type *C.

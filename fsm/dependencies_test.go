@@ -46,7 +46,7 @@ func TestSuccessStartsDependentJobs(t *testing.T) {
 
 	h.runToEnd("j", 0)
 	if got := h.store.View().Skips("b"); len(got) != 1 || got[0].Reason != saltpeter.SkipOverlap ||
-		!strings.HasPrefix(got[0].Detail, "b_") || !strings.Contains(got[0].Detail, " goes on; due after j_") {
+		!strings.HasPrefix(got[0].Detail, "b_") || !strings.Contains(got[0].Detail, " is still running; due after j_") {
 		t.Errorf("skips = %+v, want one overlap skip naming the active and the triggering run", got)
 	}
 }

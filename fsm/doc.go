@@ -30,6 +30,9 @@
 // # Invariants
 //
 //   - Every command is idempotent. Applying it twice in a row leaves the same state and returns the same result.
+//   - A refused command changes nothing, except that it may activate its rules. [RunCommand] still stores its job, and
+//     [RestorePart] and [Restore] may discard the upload in progress.
+//   - Every index equals the one that a node rebuilds from a snapshot.
 //   - Each tick of a job gets at most one run, and each target is granted to at most one nonce.
 //   - A confirmed result never changes. An assumed result is replaced at most once, by the grant holder's own report.
 //   - A target's numbered updates are accepted only in order, without gaps.

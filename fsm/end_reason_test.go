@@ -66,7 +66,6 @@ func TestTargetEndReason(t *testing.T) {
 
 func TestLateResultClearsEndReason(t *testing.T) {
 	h := newHarness(t)
-	h.apply(&Rules5{})
 	h.configure(saltpeter.DefaultSettings(), testJob("j"))
 	launch := h.launchNext(h.startOn(nil, "m1"))
 	h.requestGrant(launch, 0, 1)

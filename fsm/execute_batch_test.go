@@ -176,19 +176,18 @@ func TestWrapperlessCommandStartsAtPublish(t *testing.T) {
 		first           saltpeter.Update
 		wantAfterMillis int64
 	}{
-		{"result", &Rules5{}, false, resultUpdate(1, 0), 0},
-		{"output", &Rules5{}, false, outputUpdate(1, "hi"), 0},
-		{"found running", &Rules5{}, false, started(0), 0},
-		{"result after lost", &Rules5{}, true, resultUpdate(1, 0), 0},
-		{"published late", &Rules5{}, false, started(3000), 3000},
-		{"delay beyond now", &Rules5{}, false, started(math.MaxUint64), reportedAfterMillis},
+		{"result", NewestRules(), false, resultUpdate(1, 0), 0},
+		{"output", NewestRules(), false, outputUpdate(1, "hi"), 0},
+		{"found running", NewestRules(), false, started(0), 0},
+		{"result after lost", NewestRules(), true, resultUpdate(1, 0), 0},
+		{"published late", NewestRules(), false, started(3000), 3000},
+		{"delay beyond now", NewestRules(), false, started(math.MaxUint64), reportedAfterMillis},
 		{"old rules", &Rules4{}, false, started(3000), reportedAfterMillis},
 	}
 
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {
-			h := newHarness(t)
-			mustAccept(t, h.apply(test.rules))
+			h := newHarnessWithRules(t, test.rules)
 			h.configure(saltpeter.DefaultSettings(), testJob("j"))
 
 			_, launch := h.executeRun(t0+1, "a")
@@ -209,7 +208,7 @@ func TestWrapperlessCommandStartsAtPublish(t *testing.T) {
 // Windows exit codes exceed one byte, and may be negative.
 func TestWindowsExitCodesAreStored(t *testing.T) {
 	for _, code := range []int{256, 3010, -1073741819} {
-		h := newHarnessWithNewestRules(t)
+		h := newHarness(t)
 		h.configure(saltpeter.DefaultSettings(), testJob("j"))
 		_, launch := h.executeRun(t0+1, "a")
 		h.reportExecution(launch, 0, resultUpdate(1, code))

@@ -37,7 +37,7 @@ func TestMoveReaderNeverMovesBackward(t *testing.T) {
 // A search server's reader starts at the first event after the server was configured. Restoring a backup does not move
 // the reader back.
 func TestSearchServersHaveFeedReaders(t *testing.T) {
-	h := newHarness(t)
+	h := newHarnessWithRules(t, noRules)
 	applySettings := func(id, settings string) {
 		mustAccept(t, h.applyAsLeader(&ApplyConfig{ID: id, Last: true, Settings: []byte(settings)}))
 	}

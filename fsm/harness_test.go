@@ -34,8 +34,14 @@ type harness struct {
 	checkedReports int
 }
 
-// newHarness returns a harness with an empty in-memory store, in which no Rules command has been applied.
-func newHarness(t testing.TB) *harness {
+// newHarness returns a harness with an empty in-memory store and the newest rules, which every cluster activates.
+func newHarness(t testing.TB) *harness { return newHarnessWithRules(t, NewestRules()) }
+
+// noRules stands for the behavior of the first release.
+var noRules Command
+
+// newHarnessWithRules returns a harness for tests of older behavior and of upgrades.
+func newHarnessWithRules(t testing.TB, rules Command) *harness {
 	h := &harness{t: t, term: 1, now: t0 * 1000}
 	h.store = New(Options{FS: crashfs.New(1), Dir: "/d"})
 	h.store.state.runs.runPackingConfig = eagerPacking
@@ -44,6 +50,9 @@ func newHarness(t testing.TB) *harness {
 			t.Errorf("close: %v", err)
 		}
 	})
+	if rules != noRules {
+		mustAccept(t, h.apply(rules))
+	}
 	return h
 }
 
@@ -54,6 +63,10 @@ func (h *harness) envelope() Envelope {
 // apply applies a command in its own log entry, and returns the result.
 func (h *harness) apply(c Command) any {
 	h.t.Helper()
+	activatesRules := RulesCommandForFeature(c.Code()).Code() == c.Code()
+	if activatesRules && h.store.state.rulesActive(c.Code()) {
+		h.t.Fatalf("%T is already active; use newHarnessWithRules to start with older rules", c)
+	}
 	return h.applyWith(h.envelope(), c)
 }
 
@@ -110,6 +123,9 @@ func (h *harness) applyAndCheck(env Envelope, c Command) any {
 	}
 	if !h.skipChecks {
 		checkConsistent(h.t, h.store.state)
+	}
+	if c.Code() == CodeRestore {
+		checkEqualsReloadedState(h.t, h.store.state)
 	}
 	return results[0]
 }

@@ -10,7 +10,7 @@ import (
 )
 
 func TestActiveSinceFindsSameRunsAfterPacking(t *testing.T) {
-	h := newHarnessWithNewestRules(t)
+	h := newHarness(t)
 	h.store.state.runs.runPackingConfig = eagerPacking
 	retried := testJob("retried")
 	retried.Retry = saltpeter.Retry{Times: 1, Delay: time.Hour}

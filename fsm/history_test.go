@@ -187,13 +187,16 @@ func TestPackedTargetsKeepEveryField(t *testing.T) {
 	}
 }
 
-// newHarnessWithHistory returns a harness under Rules4 with smallRuns runs on one machine, and one run on 20 machines
-// for every 100 of them. It packs runs as in production, into a real spill file.
+// newHarnessWithHistory returns a harness with smallRuns runs on one machine, and one run on 20 machines for every
+// 100 of them. It packs runs as in production, into a real spill file.
 func newHarnessWithHistory(t testing.TB, smallRuns int) *harness {
-	h := newHarness(t)
+	return newHarness(t).withHistory(smallRuns)
+}
+
+func (h *harness) withHistory(smallRuns int) *harness {
+	t := h.t
 	h.store.state.runs.runPackingConfig = defaultRunPackingConfig(must(spill.Open(filepath.Join(t.TempDir(), "shelf"))))
 	h.skipChecks = true
-	h.apply(&Rules4{})
 	h.configure(settingsWithLimits(func(*saltpeter.Settings) {}), testJob("large"), testJob("small"))
 	var machines []string
 	for i := range 20 {
@@ -259,7 +262,7 @@ func TestLateResultUpdatesPackedRun(t *testing.T) {
 // file.
 func TestPackedSnapshotFormatIsStable(t *testing.T) {
 	const file = "testdata/snapshot-rows.snap"
-	h := newHarnessWithHistory(t, 110)
+	h := newHarnessWithRules(t, &Rules4{}).withHistory(110)
 	var got bytes.Buffer
 	if err := (&snapshot{state: h.store.state}).write(&got); err != nil {
 		t.Fatal(err)
@@ -314,8 +317,7 @@ func FuzzRows(f *testing.F) {
 }
 
 func TestSnapshotHasNoPackedRowsBeforeRules4(t *testing.T) {
-	h := newHarness(t)
-	h.apply(&Rules3{})
+	h := newHarnessWithRules(t, &Rules3{})
 	h.configure(saltpeter.DefaultSettings(), testJob("j"))
 
 	h.runToEnd("j", 0)
@@ -340,7 +342,7 @@ func TestSnapshotHasNoPackedRowsBeforeRules4(t *testing.T) {
 }
 
 func TestDefaultHistoryLimitsRiseWithRules4(t *testing.T) {
-	h := newHarness(t)
+	h := newHarnessWithRules(t, noRules)
 	settings := saltpeter.DefaultSettings()
 	settings.Written = []byte(`{"history_runs": 1000}`)
 	h.configure(settings, testJob("j"))

@@ -17,8 +17,9 @@ import (
 
 // newHarnessWithActiveRuns returns a harness with four runs at different stages: running, between batches, only
 // claimed, and finished.
-func newHarnessWithActiveRuns(t testing.TB) *harness {
-	h := newHarness(t)
+func newHarnessWithActiveRuns(t testing.TB) *harness { return newHarness(t).withActiveRuns() }
+
+func (h *harness) withActiveRuns() *harness {
 	a, b := testJob("a"), testJob("b")
 	a.AllowOverlap, b.AllowOverlap = true, true
 	b.Batch = saltpeter.Batch{Size: 1}
@@ -38,7 +39,7 @@ func newHarnessWithActiveRuns(t testing.TB) *harness {
 	h.requestGrant(launch, 0, 1)
 	h.report(targetRef(launch, 0), 1, resultUpdate(1, 0))
 	if h.run(done.Num).State != saltpeter.RunOK {
-		t.Fatal("the fourth run is not ok")
+		h.t.Fatal("the fourth run is not ok")
 	}
 	return h
 }

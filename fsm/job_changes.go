@@ -20,7 +20,7 @@ const (
 func (a *applier) recordJobChange(
 	c *ApplyConfig, summary *saltpeter.PastRevision, j *job, kind string, edited *jobDefinition,
 ) {
-	if !a.s.usesStarts() {
+	if !a.s.recordsJobChanges() {
 		return
 	}
 	change := saltpeter.JobChange{

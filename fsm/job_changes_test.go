@@ -17,7 +17,7 @@ func (h *harness) lastChanges() (changes []string) {
 }
 
 func TestRevisionNamesChangedJobsAndKeys(t *testing.T) {
-	h := newHarnessWithNewestRules(t)
+	h := newHarness(t)
 	job := func(name, command string) *saltpeter.Job {
 		j := notifyingJob(name, 0)
 		j.Command = command
@@ -66,7 +66,7 @@ func TestKillOfMachineNamesItsUser(t *testing.T) {
 }
 
 func TestReplacedMachineNamesReplacingRun(t *testing.T) {
-	h := newHarnessWithNewestRules(t)
+	h := newHarness(t)
 	launch := h.runReplaceableJob(0, "m1", "m2")
 
 	replacement := h.run(h.startOn([]string{"m2"}, "m2"))

@@ -26,7 +26,7 @@ func (h *harness) assertJobStats(after string, successMillis, durationSeconds in
 }
 
 func TestJobStatsWithRunsOnSomeMachines(t *testing.T) {
-	h := newHarnessWithNewestRules(t)
+	h := newHarness(t)
 	h.configure(saltpeter.DefaultSettings(), testJob("j"))
 	h.finishAfter(1, h.launchManually("j", []string{"m1"}), 0)
 	h.assertJobStats("a trial on one machine", 0, 0)
@@ -41,7 +41,7 @@ func TestJobStatsWithRunsOnSomeMachines(t *testing.T) {
 }
 
 func TestJobStatsIgnoreRunThatSkipsHangingMachine(t *testing.T) {
-	h := newHarnessWithNewestRules(t)
+	h := newHarness(t)
 	j := testJob("j")
 	j.Overlap = saltpeter.OverlapMachine
 	h.configure(saltpeter.DefaultSettings(), j)
@@ -51,7 +51,7 @@ func TestJobStatsIgnoreRunThatSkipsHangingMachine(t *testing.T) {
 }
 
 func TestJobStatsWithRetries(t *testing.T) {
-	h := newHarnessWithNewestRules(t)
+	h := newHarness(t)
 	j := testJob("j")
 	j.Retry = saltpeter.Retry{Times: 2, Delay: time.Second}
 	h.configure(saltpeter.DefaultSettings(), j)
@@ -70,7 +70,7 @@ func TestJobStatsWithRetries(t *testing.T) {
 }
 
 func TestJobStatsIgnoreKilledAndEmptyRuns(t *testing.T) {
-	h := newHarnessWithNewestRules(t)
+	h := newHarness(t)
 	h.configure(saltpeter.DefaultSettings(), testJob("j"))
 	success := h.finishAfter(10, h.launchManually("j", nil, "m1", "m2"), 0, 0)
 	killed := h.launchManually("j", nil, "m1", "m2")
@@ -88,7 +88,7 @@ func TestJobStatsIgnoreKilledAndEmptyRuns(t *testing.T) {
 
 // A late success is dated at the end of its run, and never replaces a newer success.
 func TestJobStatsWithLateResults(t *testing.T) {
-	h := newHarnessWithNewestRules(t)
+	h := newHarness(t)
 	h.configure(saltpeter.DefaultSettings(), testJob("j"))
 	older := h.launchManually("j", nil, "m1")
 	h.finishAfter(10, older, asLost)
@@ -102,7 +102,7 @@ func TestJobStatsWithLateResults(t *testing.T) {
 }
 
 func TestJobStatsWhileFailedMachineIsBusy(t *testing.T) {
-	h := newHarnessWithNewestRules(t)
+	h := newHarness(t)
 	j := testJob("j")
 	j.Overlap = saltpeter.OverlapMachine
 	h.configure(saltpeter.DefaultSettings(), j)
@@ -115,7 +115,7 @@ func TestJobStatsWhileFailedMachineIsBusy(t *testing.T) {
 }
 
 func TestJobStatsOutliveRuns(t *testing.T) {
-	h := newHarness(t)
+	h := newHarnessWithRules(t, noRules)
 	h.configure(settingsWithLimits(func(s *saltpeter.Settings) { s.HistoryRuns = 2 }), testJob("j"))
 	mustAccept(t, h.apply(NewestRules())) // after the limit is set, so that it applies without a delay
 	full := h.launchManually("j", nil, "m1", "m2")
@@ -135,8 +135,7 @@ func TestJobStatsOutliveRuns(t *testing.T) {
 // The values are computed from the history when the cluster upgrades, and when it restores a backup from before the
 // upgrade. A restore keeps a success that is newer than the backup.
 func TestJobStatsAfterUpgradeAndRestore(t *testing.T) {
-	h := newHarness(t)
-	mustAccept(t, h.apply(&Rules4{}))
+	h := newHarnessWithRules(t, &Rules4{})
 	h.configure(saltpeter.DefaultSettings(), testJob("j"))
 	success := h.finishAfter(10, h.launchManually("j", nil, "m1", "m2"), 0, 0)
 	h.finishAfter(20, h.launchManually("j", nil, "m1", "m2"), 0, 1)

@@ -18,8 +18,8 @@ func TestKnownFailureLastsUntilNextSuccess(t *testing.T) {
 	}
 
 	h.runToEnd("j", 0)
-	if r, rejected := h.apply(markKnown).(*Refusal); !rejected || !strings.Contains(r.Message, "does not fail") {
-		t.Errorf("job that is ok: got %+v, want a refusal with \"does not fail\"", r)
+	if r, rejected := h.apply(markKnown).(*Refusal); !rejected || !strings.Contains(r.Message, "has no problem") {
+		t.Errorf("job that is ok: got %+v, want a refusal with \"has no problem\"", r)
 	}
 
 	h.runToEnd("j", 1)

@@ -10,7 +10,7 @@ import (
 // A job that exceeds finish_within raises one alert, which ends when the job finishes. The time counts from when the
 // run was due, and includes its retries.
 func TestMarkLateRaisesOneAlert(t *testing.T) {
-	h := newHarnessWithNewestRules(t)
+	h := newHarness(t)
 	j := notifyingJob("j", 3, "ops")
 	j.FinishWithin, j.Retry = time.Hour, saltpeter.Retry{Times: 1, Delay: 2 * time.Hour}
 	h.configure(saltpeter.DefaultSettings(), j)
@@ -43,7 +43,7 @@ func TestMarkLateRaisesOneAlert(t *testing.T) {
 // A run that finishes late raises an alert even if the leader never saw it overdue. That alert stays open until a
 // run finishes on time.
 func TestRunThatFinishesLateRaisesAlert(t *testing.T) {
-	h := newHarnessWithNewestRules(t)
+	h := newHarness(t)
 	j := notifyingJob("j", 0, "ops")
 	j.FinishWithin = time.Minute
 	h.configure(saltpeter.DefaultSettings(), j)
@@ -89,7 +89,7 @@ func TestRunThatFinishesLateRaisesAlert(t *testing.T) {
 
 // A cluster alert notifies users once when it begins and once when it ends, even across leader changes.
 func TestSetAlertsNotifiesOncePerChange(t *testing.T) {
-	h := newHarnessWithNewestRules(t)
+	h := newHarness(t)
 	settings := saltpeter.DefaultSettings()
 	salt := saltpeter.Alert{Kind: saltpeter.AlertSalt, Text: "no master"}
 	window := saltpeter.Alert{Kind: saltpeter.AlertMaintenance, Name: "all"}

@@ -12,7 +12,7 @@ import (
 // newConfiguredHarness returns a harness with the given settings and jobs, in which the newest rules are active.
 func newConfiguredHarness(t *testing.T, settings saltpeter.Settings, jobs ...*saltpeter.Job) *harness {
 	t.Helper()
-	h := newHarness(t)
+	h := newHarnessWithRules(t, noRules)
 	h.configure(settings, jobs...)
 	mustAccept(t, h.apply(NewestRules()))
 	return h

@@ -28,7 +28,7 @@ func (h *harness) requestGrantWithBootID(launch *saltpeter.Launch, bootID string
 // first assumed lost.
 func TestRebootConfirmsFailureAndSchedulesRetry(t *testing.T) {
 	for _, from := range []saltpeter.TargetState{saltpeter.Granted, saltpeter.Started, saltpeter.Lost} {
-		h := newHarnessWithNewestRules(t)
+		h := newHarness(t)
 		h.configure(saltpeter.DefaultSettings(), retryingJob(1))
 
 		r, launch := h.launchRun("j", t0+1, "a")
@@ -64,27 +64,17 @@ func TestRebootConfirmsFailureAndSchedulesRetry(t *testing.T) {
 	}
 }
 
-// A new boot ID does not prove a reboot if two hosts share the machine's ID, if the grant holder has reconnected, or
-// under the old rules.
-func TestRebootIsIgnoredForTwoHostsAndOldRules(t *testing.T) {
-	for name, prepare := range map[string]func(h *harness, launch *saltpeter.Launch){
-		"two hosts": func(h *harness, launch *saltpeter.Launch) { h.requestGrantWithBootID(launch, "another") },
-		"old rules": nil,
-	} {
-		h := newHarness(t)
-		if prepare != nil {
-			h = newHarnessWithNewestRules(t)
-		}
-		h.configure(saltpeter.DefaultSettings(), retryingJob(1))
-		_, launch := h.launchRun("j", t0+1, "a")
-		h.requestGrant(launch, 0, 1)
-		if prepare != nil {
-			prepare(h, launch)
-		}
-		h.endByReboot(targetRef(launch, 0), saltpeter.Granted)
-		if h.target(targetRef(launch, 0)).State != saltpeter.Granted {
-			t.Errorf("%s: the reboot ended the target, want it still granted", name)
-		}
+func TestRebootIsIgnoredForTwoHosts(t *testing.T) {
+	h := newHarness(t)
+	h.configure(saltpeter.DefaultSettings(), retryingJob(1))
+	_, launch := h.launchRun("j", t0+1, "a")
+	h.requestGrant(launch, 0, 1)
+	h.requestGrantWithBootID(launch, "another")
+
+	h.endByReboot(targetRef(launch, 0), saltpeter.Granted)
+
+	if h.target(targetRef(launch, 0)).State != saltpeter.Granted {
+		t.Error("the reboot ended the target, want it still granted")
 	}
 }
 

@@ -26,7 +26,7 @@ func jobWithOutputChannels(channels ...string) *saltpeter.Job {
 }
 
 func newHarnessWithOutputJob(t *testing.T) *harness {
-	h := newHarnessWithNewestRules(t)
+	h := newHarness(t)
 	h.configure(settingsWithWebhooks("chat", "ops"), jobWithOutputChannels("ops"))
 	return h
 }
@@ -72,20 +72,8 @@ func TestOutputEventCountsMachinesWithOutput(t *testing.T) {
 	h.assertOutputEvents("2.1 x3 [ops]")
 }
 
-func TestOutputEventBeforeRules6CoversOnlySuccesses(t *testing.T) {
-	h := newHarness(t)
-	mustAccept(t, h.apply(&Rules5{}))
-	h.configure(settingsWithWebhooks("ops"), jobWithOutputChannels("ops"))
-	_, launch := h.launchRun("j", h.now/1000+1, "a", "b")
-
-	h.endTargetWithOutput(launch, 0, 1)
-	h.endTargetWithOutput(launch, 1, 0)
-
-	h.assertOutputEvents("1.1 x1 [ops]")
-}
-
 func TestOutputEventOfRetryCoversOnlyItsOwnMachines(t *testing.T) {
-	h := newHarnessWithNewestRules(t)
+	h := newHarness(t)
 	j := jobWithOutputChannels("ops")
 	j.Retry = saltpeter.Retry{Times: 1, Delay: time.Second}
 	h.configure(settingsWithWebhooks("ops"), j)
@@ -175,7 +163,7 @@ func TestOutputReaderLastsFromFirstOutputUntilChannelIsRemoved(t *testing.T) {
 }
 
 func TestOutputEventsKeepAlertsInRecentNotifications(t *testing.T) {
-	h := newHarnessWithNewestRules(t)
+	h := newHarness(t)
 	h.configure(settingsWithWebhooks("ops"), notifyingJob("failing", 0, "ops"), jobWithOutputChannels("ops"))
 	h.runToEnd("failing", 1)
 	for _, wantOutputs := range []int{maxPendingOutputEvents, maxRecentOutputEvents} {

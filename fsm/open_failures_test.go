@@ -75,7 +75,7 @@ func (h *harness) lastEventSuccess() (last string) {
 // A success on a healthy machine does not clear the failure on another machine. Until the failed machine succeeds, the
 // failure stays open, its retry stays planned, and heartbeat_url is not called.
 func TestOpenFailureIsClearedOnlyOnItsMachine(t *testing.T) {
-	h := newHarnessWithNewestRules(t)
+	h := newHarness(t)
 	j := notifyingJob("j", 0, "ops")
 	j.Retry = saltpeter.Retry{Times: 1, Delay: 5 * time.Minute}
 	h.configure(saltpeter.DefaultSettings(), dependentJob("b"), j)
@@ -115,7 +115,7 @@ func TestOpenFailureIsClearedOnlyOnItsMachine(t *testing.T) {
 // If a manual run succeeds on a failed machine before the retry is due, the retry skips that machine, and no alert is
 // raised for it.
 func TestRetrySkipsClearedFailures(t *testing.T) {
-	h := newHarnessWithNewestRules(t)
+	h := newHarness(t)
 	j := notifyingJob("j", 0, "ops")
 	j.Retry = saltpeter.Retry{Times: 1, Delay: 5 * time.Minute}
 	h.configure(saltpeter.DefaultSettings(), j)
@@ -146,7 +146,7 @@ func TestRetrySkipsClearedFailures(t *testing.T) {
 
 // While a run is still in progress on one machine, another run can already clear its failure on a different machine.
 func TestOpenFailureIsClearedBeforeItsRunEnds(t *testing.T) {
-	h := newHarnessWithNewestRules(t)
+	h := newHarness(t)
 	j := notifyingJob("j", 0, "ops")
 	j.Retry = saltpeter.Retry{Times: 1, Delay: time.Minute}
 	h.configure(saltpeter.DefaultSettings(), j)
@@ -169,7 +169,7 @@ func TestOpenFailureIsClearedBeforeItsRunEnds(t *testing.T) {
 // With "overlap: machine", runs skip a machine on which the job hangs. Their successes on other machines don't clear
 // the failure on the skipped machine.
 func TestOpenFailureStaysOnSkippedMachine(t *testing.T) {
-	h := newHarnessWithNewestRules(t)
+	h := newHarness(t)
 	j := notifyingJob("j", 0, "ops")
 	j.Overlap = saltpeter.OverlapMachine
 	h.configure(saltpeter.DefaultSettings(), j)
@@ -243,7 +243,7 @@ func TestOpenFailuresAfterNextRun(t *testing.T) {
 
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {
-			h := newHarnessWithNewestRules(t)
+			h := newHarness(t)
 			j := testJob("j")
 			if test.editJob != nil {
 				test.editJob(j)
@@ -266,7 +266,7 @@ func TestOpenFailuresAfterNextRun(t *testing.T) {
 // A late success clears the assumed failure, even if a retry has taken that failure over. It does not clear the failure
 // of a newer run.
 func TestLateResultClearsOnlyItsOwnFailure(t *testing.T) {
-	h := newHarnessWithNewestRules(t)
+	h := newHarness(t)
 	j := notifyingJob("j", 0, "ops")
 	j.Retry = saltpeter.Retry{Times: 1, Delay: time.Minute}
 	h.configure(saltpeter.DefaultSettings(), dependentJob("b"), j)
@@ -300,8 +300,7 @@ func TestLateResultClearsOnlyItsOwnFailure(t *testing.T) {
 // When Rules3 becomes active, open failures are derived from each job's newest runs. This happens both in an upgraded
 // cluster and when an older backup is restored.
 func TestRules3RebuildsOpenFailures(t *testing.T) {
-	h := newHarness(t)
-	mustAccept(t, h.apply(&Rules2{}))
+	h := newHarnessWithRules(t, &Rules2{})
 	j := notifyingJob("j", 0, "ops")
 	j.Retry = saltpeter.Retry{Times: 1, Delay: time.Minute}
 	h.configure(saltpeter.DefaultSettings(), notifyingJob("hung", 0), j, notifyingJob("ok", 0))
@@ -330,7 +329,7 @@ func TestRules3RebuildsOpenFailures(t *testing.T) {
 	h.assertAlerts("alert-raised failed j ops", "alert-ended failed j ops")
 
 	// A cluster with a history of its own keeps its problems, so restore into a new one.
-	h = newHarnessWithNewestRules(t)
+	h = newHarness(t)
 	h.restore("r", parts)
 	check()
 }
@@ -338,7 +337,7 @@ func TestRules3RebuildsOpenFailures(t *testing.T) {
 // The alert for a missed start ends only when the whole job succeeds, in a run that began after the miss. Dependent
 // jobs don't wait for that.
 func TestMissedStartAlertEndsWithWholeJobSuccess(t *testing.T) {
-	h := newHarnessWithNewestRules(t)
+	h := newHarness(t)
 	h.configure(saltpeter.DefaultSettings(), dependentJob("b"), notifyingJob("j", 0, "ops"))
 
 	before := h.launchManually("j", nil, "m1")

@@ -8,15 +8,6 @@ import (
 	"github.com/syscollective/saltpeter/internal/outlog"
 )
 
-// newGrantedTargetWithRules is like newGrantedTarget, but then applies the given Rules command, unless it is nil.
-func newGrantedTargetWithRules(t *testing.T, rules Command) (*harness, saltpeter.TargetRef) {
-	h, ref := newGrantedTarget(t)
-	if rules != nil {
-		mustAccept(t, h.apply(rules))
-	}
-	return h, ref
-}
-
 // outputBytesOnDisk returns the total size of the output segments.
 func (h *harness) outputBytesOnDisk() int64 { return h.store.Output().Usage().Total }
 
@@ -40,7 +31,7 @@ func TestOutputChunksHaveBoundedStorage(t *testing.T) {
 
 	for _, test := range chunkKinds {
 		t.Run(test.name, func(t *testing.T) {
-			h, ref := newGrantedTargetWithRules(t, NewestRules())
+			h, ref := newGrantedTarget(t)
 			job := h.store.state.definitionByDigest(h.run(ref.Run).Digest).job
 			const sent = 5000
 			before, updates := h.outputBytesOnDisk(), make([]saltpeter.Update, sent)
@@ -75,7 +66,6 @@ func TestOutputChunksHaveBoundedStorage(t *testing.T) {
 // chunks of one byte.
 func TestOutputChunksOfCorrectWrapperAreAllStored(t *testing.T) {
 	h, job := newHarness(t), testJob("j")
-	mustAccept(t, h.apply(NewestRules()))
 	job.OutputLimit = 4000
 	h.configure(saltpeter.DefaultSettings(), job)
 	_, launch := h.launchRun("j", t0+1, "m")
@@ -95,7 +85,7 @@ func TestChunkOverheadCountsTowardOutputTotal(t *testing.T) {
 	tests := []struct {
 		name  string
 		rules Command
-	}{{"before", &Rules1{}}, {"after", &Rules2{}}}
+	}{{"before", &Rules1{}}, {"after", NewestRules()}}
 
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {

@@ -35,7 +35,7 @@ func TestOverlapMachineSkipsOnlyBusyMachine(t *testing.T) {
 
 		h.endTargets(launch, 0, 0)
 		if got := h.run(r.Num); got.State != saltpeter.RunOK ||
-			h.target(saltpeter.TargetRef{Run: r.Num, Target: 2}).Text != first.ID+" still goes on here" {
+			h.target(saltpeter.TargetRef{Run: r.Num, Target: 2}).Text != first.ID+" is still running on this machine" {
 			t.Fatalf("run = %+v, want it ok with the skipped target naming the first run", got)
 		}
 	}
@@ -100,7 +100,7 @@ func TestOverlapSkipsTickOnlyIfWholeJobIsBusy(t *testing.T) {
 
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {
-			h := newHarnessWithNewestRules(t)
+			h := newHarness(t)
 			j := testJob("j")
 			j.Targets = strings.Split(test.targets, ",")
 			if len(j.Targets) > 1 {
@@ -137,7 +137,6 @@ func TestBatchesStopAfterFailures(t *testing.T) {
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {
 			h := newHarness(t)
-			mustAccept(t, h.apply(NewestRules()))
 			j := testJob("j")
 			j.Batch = saltpeter.Batch{Size: 2}
 			j.StopAfter = test.limit
@@ -180,13 +179,12 @@ func TestUnmatchedMachinesDoNotCount(t *testing.T) {
 		run   saltpeter.RunState
 	}{
 		{"older rules", &Rules1{}, saltpeter.NotStarted, saltpeter.RunFailed},
-		{"newer rules", &Rules2{}, saltpeter.Unmatched, saltpeter.RunOK},
+		{"newer rules", NewestRules(), saltpeter.Unmatched, saltpeter.RunOK},
 	}
 
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {
-			h := newHarness(t)
-			h.apply(test.rules)
+			h := newHarnessWithRules(t, test.rules)
 			h.configure(saltpeter.DefaultSettings(), testJob("j"))
 
 			end := func(launch *saltpeter.Launch, target uint32) {
@@ -223,7 +221,7 @@ func TestUnmatchedMachinesDoNotCount(t *testing.T) {
 			r, launch = h.launchRun("j", t0+2, "c")
 			end(launch, 0)
 			if got := h.run(r.Num); test.run == saltpeter.RunOK &&
-				(got.State != saltpeter.RunNoTargets || got.Text != "no machine matched by its own data") {
+				(got.State != saltpeter.RunNoTargets || got.Text != "no machine's own grains or pillar match the targets") {
 				t.Errorf("only machine unmatched: run is %s (%s), want no-targets", got.State, got.Text)
 			}
 

@@ -15,7 +15,7 @@ import (
 )
 
 func TestPanicHaltsStoreAndNamesEntry(t *testing.T) {
-	h := newHarnessWithNewestRules(t)
+	h := newHarness(t)
 	h.store.state.jobs = nil
 	encoded := must(Encode(h.envelope(), &MarkKnown{Job: "j"}))
 
@@ -31,7 +31,7 @@ func TestPanicHaltsStoreAndNamesEntry(t *testing.T) {
 }
 
 func TestRepeatedLiftKeepsWindowThatWasSetSince(t *testing.T) {
-	h := newHarnessWithNewestRules(t)
+	h := newHarness(t)
 	set := &SetWindow{Window: saltpeter.Window{Scope: saltpeter.ScopeAll}}
 	lift := &LiftWindow{Scope: saltpeter.ScopeAll}
 	mustAccept(t, h.apply(set))
@@ -49,7 +49,7 @@ func TestRepeatedLiftKeepsWindowThatWasSetSince(t *testing.T) {
 }
 
 func TestOnlyRecentCommandsAreRemembered(t *testing.T) {
-	h := newHarnessWithNewestRules(t)
+	h := newHarness(t)
 	h.skipChecks = true
 
 	for id := range uint64(maxRememberedCommands + 1) {
@@ -76,7 +76,7 @@ func TestHashSurvivesSnapshotAndShowsDifference(t *testing.T) {
 }
 
 func TestQueuedRunIsWokenAfterItsJobAllowsOverlapAgain(t *testing.T) {
-	h := newHarnessWithNewestRules(t)
+	h := newHarness(t)
 	overlapping, replacing := testJob("j"), testJob("j")
 	overlapping.AllowOverlap = true
 	replacing.Queue = saltpeter.QueueReplace

@@ -66,6 +66,12 @@ func (f packFixture) applyParts(parts []OutputPackPart) {
 	mustAccept(f.t, f.applyAsLeader(&PackOutput{Parts: parts}))
 }
 
+// retain applies a round of retention. The newest run keeps its output regardless, so another run comes first.
+func (f packFixture) retain() {
+	f.runWithOutput("chatty", 1, 1)
+	f.apply(&Retain{})
+}
+
 func (f packFixture) reportLateOutput() {
 	f.report(f.lost, 1, outputUpdate(2, "late"), resultUpdate(3, 0))
 }
@@ -138,20 +144,20 @@ func TestPackedOutput(t *testing.T) {
 		}},
 		{"is overtaken by retention", 2000, func(f packFixture) {
 			parts := f.buildParts()
-			f.apply(&Retain{})
+			f.retain()
 			f.applyParts(parts)
-			f.assertOutput(0, "", "")
+			f.assertOutput(1, "", "")
 		}},
 		{"counts with its packed size", 2000, func(f packFixture) {
 			f.applyParts(f.buildParts())
-			f.apply(&Retain{})
-			f.assertOutput(1, machineOutput, machineOutput)
+			f.retain()
+			f.assertOutput(2, machineOutput, machineOutput)
 		}},
 		{"is dropped", 100, func(f packFixture) {
 			f.applyParts(f.buildParts())
-			f.apply(&Retain{})
+			f.retain()
 			f.reportLateOutput()
-			f.assertOutput(1, "", "late")
+			f.assertOutput(2, "", "late")
 		}},
 		{"stays packed in a backup", largeTotal, func(f packFixture) {
 			f.applyParts(f.buildParts())
@@ -197,11 +203,11 @@ func TestDiskSizeRaisesOnlyDefaultOutputTotal(t *testing.T) {
 		written string
 		want    int64
 	}{
-		{&Rules4{}, `{}`, 3 * defaultTotal},
-		{&Rules4{}, `{"output_total":"2GiB"}`, defaultTotal},
+		{NewestRules(), `{}`, 3 * defaultTotal},
+		{NewestRules(), `{"output_total":"2GiB"}`, defaultTotal},
 		{&Rules3{}, `{}`, defaultTotal},
 	} {
-		h, settings := newHarness(t), saltpeter.DefaultSettings()
+		h, settings := newHarnessWithRules(t, noRules), saltpeter.DefaultSettings()
 		settings.Written = []byte(c.written)
 		h.apply(c.rules)
 		h.configure(settings)

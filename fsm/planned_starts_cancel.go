@@ -129,6 +129,10 @@ func (a *applier) notifyIfPlannedRunSkippedMachines(r *run) {
 		return
 	}
 
+	if r.MatchedNoMachine() && r.FailsJob() && a.s.reportsUnmatchedPlannedStartOnce() {
+		return
+	}
+
 	reason := r.Text // explains why no machine ran
 	if r.State != saltpeter.RunNoTargets {
 		reason = r.describeSkippedMachines()

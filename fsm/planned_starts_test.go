@@ -24,9 +24,10 @@ func plannedJob() *saltpeter.Job {
 	return j
 }
 
-func newPlanningHarness(t *testing.T) *harness {
-	h := newHarness(t)
-	h.apply(&Rules5{})
+func newPlanningHarness(t *testing.T) *harness { return newPlanningHarnessWithRules(t, NewestRules()) }
+
+func newPlanningHarnessWithRules(t *testing.T, rules Command) *harness {
+	h := newHarnessWithRules(t, rules)
 	h.configure(saltpeter.DefaultSettings(), plannedJob())
 	return h
 }
@@ -260,8 +261,8 @@ func TestPlannedRunWithoutMachinesIsReportedWhileJobIsFailing(t *testing.T) {
 	h.runToEnd("j", 1)
 	id := h.plan("k")
 	h.applyAsLeader(&EndRun{Run: h.startPlanned(id, plannedAt*1000).Num, State: saltpeter.RunNoTargets})
-	if events := h.store.View().Told(); len(events) != 2 || events[1].Type != saltpeter.EventStartDropped {
-		t.Errorf("notifications = %+v, want the earlier failure and the dropped start", events)
+	if events := h.store.View().Told(); len(events) != 2 || events[1].Run != id {
+		t.Errorf("notifications = %+v, want the earlier failure and that of the planned start", events)
 	}
 }
 
@@ -345,12 +346,13 @@ func TestCanceledPlannedStartNeverRuns(t *testing.T) {
 
 func TestRevokedTokenLosesItsPlannedStarts(t *testing.T) {
 	h := newPlanningHarness(t)
-	id := h.plan("k")
+	h.startAs(Envelope{Actor: "ann", TokenHash: saltpeter.Digest{2}}, planCommand("signed out", plannedAt))
+	id := h.startAs(Envelope{Actor: "ann", TokenHash: saltpeter.Digest{3}}, planCommand("k", plannedAt))
 	putToken(h, "bob", 1)
 	putToken(h, "ann", 2)
 	h.apply(&RevokeToken{Hash: saltpeter.Digest{1}})
 	h.apply(&RevokeToken{Hash: saltpeter.Digest{2}, KeepStarts: true})
-	if len(h.store.View().PlannedStarts("j")) != 1 {
+	if len(h.store.View().PlannedStarts("j")) != 2 {
 		t.Fatal("another user's token, or signing out, canceled the start")
 	}
 	putToken(h, "ann", 3)
@@ -371,7 +373,6 @@ func TestRestoreCancelsPlannedStarts(t *testing.T) {
 
 func TestPlannedStartsAreListedByJobAndTime(t *testing.T) {
 	h := newHarness(t)
-	h.apply(&Rules5{})
 	h.configure(saltpeter.DefaultSettings(), testJob("j"), testJob("j_1"))
 	for i, job := range []string{"j", "j_1", "j"} {
 		mustAccept(t, h.apply(&StartRun{

@@ -54,7 +54,7 @@ type problem struct {
 
 	// Streak counts the starts in a row that had this problem.
 	Streak int `cbor:"18,keyasint,omitempty"`
-	// Defaults is true if one of them used the default parameters, and OnlyOff if the machine was off in all of them.
+	// Defaults is true if one of them needs the default parameters, and OnlyOff if the machine was off in all of them.
 	Defaults bool `cbor:"19,keyasint,omitempty"`
 	OnlyOff  bool `cbor:"20,keyasint,omitempty"`
 	// Partial is true if the late start was for only some of the job's machines.
@@ -154,7 +154,7 @@ func (a *applier) openFailuresOfStart(j *job, st *start, last *run, outcome *sta
 		if !p.Reportable || !earlier.isOpen() {
 			p.Millis = st.FirstEndMillis
 		}
-		p.Defaults = p.Defaults || st.Defaults
+		p.Defaults = p.Defaults || st.needsDefaults()
 		p.OnlyOff = p.OnlyOff && m.State == saltpeter.Unreachable
 		p.Streak += boolToInt(p.Start != st.number())
 		if st.Planned { // nobody watches it, and no further start will follow

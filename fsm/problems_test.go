@@ -44,7 +44,7 @@ func (h *harness) assertReports(want ...string) {
 
 // newReportingHarness configures a job "j" that notifies "ops", and a job "b" that starts after it.
 func newReportingHarness(t *testing.T, edit func(*saltpeter.Job)) *harness {
-	h := newHarnessWithNewestRules(t)
+	h := newHarness(t)
 	j := notifyingJob("j", 0, "ops")
 	if edit != nil {
 		edit(j)
@@ -282,21 +282,49 @@ func TestStartThatSkippedFailingMachineWaitsForItsRepair(t *testing.T) {
 	h.assertStartsAfterSuccess(1)
 }
 
-func TestFailureWithDefaultParametersNeedsThemToEnd(t *testing.T) {
-	h := newReportingHarness(t, func(j *saltpeter.Job) {
-		j.Parameters = map[string]string{"DRY": "yes|no"}
-		j.Env = map[string]string{"DRY": "no"}
-	})
-	run := func(dry string, code int) {
-		h.endAll(h.launchNext(h.resolveTo(h.startManually("j", map[string]string{"DRY": dry}), "m1")), code)
+func TestOnlyFailureOfAutomaticStartNeedsDefaultParametersToEnd(t *testing.T) {
+	tests := []struct {
+		name      string
+		rules     Command // at the time of the failure
+		scheduled bool
+	}{
+		{"scheduled", NewestRules(), true},
+		{"manual", NewestRules(), false},
+		{"scheduled under Rules6", &Rules6{}, true},
+		{"manual under Rules6", &Rules6{}, false},
+		{"manual under Rules5", &Rules5{}, false},
 	}
+	for _, test := range tests {
+		t.Run(test.name, func(t *testing.T) {
+			h := newHarnessWithRules(t, test.rules)
+			j := notifyingJob("j", 0, "ops")
+			j.Parameters = map[string]string{"DRY": "yes|no"}
+			j.Env = map[string]string{"DRY": "no"}
+			h.configure(saltpeter.DefaultSettings(), j)
+			run := func(dry string, code int) {
+				h.endAll(h.launchNext(h.resolveTo(h.startManually("j", map[string]string{"DRY": dry}), "m1")), code)
+			}
+			if test.scheduled {
+				_, launch := h.launchRun("j", t0+1, "m1")
+				h.endAll(launch, 1)
+			}
+			run("no", 1)
+			if test.rules.Code() >= CodeRules6 {
+				h.assertReports("failed m1")
+			}
+			if test.rules.Code() != NewestRules().Code() {
+				h.apply(NewestRules())
+			}
 
-	run("no", 1)
-	run("yes", 0)
-	h.assertReports("failed m1")
+			run("yes", 0)
 
-	run("no", 0)
-	h.assertReports("over")
+			if test.scheduled {
+				h.assertReports()
+				run("no", 0)
+			}
+			h.assertReports("over")
+		})
+	}
 }
 
 func TestMarkCoversOnlyOpenProblems(t *testing.T) {
@@ -503,28 +531,65 @@ func TestLostMachineBlocksJobThatPicksMachines(t *testing.T) {
 	}
 }
 
+// failWithOutput lets the job "j" fail on m1.
+func (h *harness) failWithOutput(chunks ...string) {
+	launch := h.launchManually("j", nil, "m1")
+	h.requestGrant(launch, 0, 1)
+	for i, chunk := range chunks {
+		h.report(targetRef(launch, 0), 1, outputUpdate(uint64(i+1), chunk))
+	}
+	h.report(targetRef(launch, 0), 1, resultUpdate(uint64(len(chunks)+1), 1))
+}
+
+func TestUpgradeKeepsMarkUntilAnotherSaltStateFails(t *testing.T) {
+	const ntp, sshd = "failed service.running ntp: no\n", "failed service.running sshd: no\n"
+	tests := []struct {
+		name      string
+		viaRules6 bool
+		output    string
+		want      []string
+	}{
+		{"same state", false, ntp, nil},
+		{"same state, by way of Rules6", true, ntp, nil},
+		{"another state", false, ntp + sshd, []string{"failed m1"}},
+	}
+	for _, test := range tests {
+		t.Run(test.name, func(t *testing.T) {
+			h := newHarnessWithRules(t, &Rules5{})
+			j := notifyingJob("j", 0, "ops")
+			j.Function = "state.apply"
+			h.configure(saltpeter.DefaultSettings(), j)
+			h.failWithOutput(ntp)
+			mustAccept(t, h.apply(&MarkKnown{Job: "j"}))
+			if test.viaRules6 {
+				h.apply(&Rules6{})
+			}
+
+			h.apply(h.store.NewRules7())
+			h.failWithOutput(test.output)
+
+			h.assertReports(test.want...)
+			if isKnown := h.jobStatus("j").Known != nil; isKnown != (test.want == nil) {
+				t.Errorf("known = %t, want the opposite", isKnown)
+			}
+		})
+	}
+}
+
 func TestEachFailedSaltStateIsAProblem(t *testing.T) {
 	h := newReportingHarness(t, func(j *saltpeter.Job) { j.Function = "state.apply" })
-	fail := func(chunks ...string) {
-		launch := h.launchManually("j", nil, "m1")
-		h.requestGrant(launch, 0, 1)
-		for i, chunk := range chunks {
-			h.report(targetRef(launch, 0), 1, outputUpdate(uint64(i+1), chunk))
-		}
-		h.report(targetRef(launch, 0), 1, resultUpdate(uint64(len(chunks)+1), 1))
-	}
 
-	fail("failed service.running ntp: at 10:00\n")
-	fail("changed file.managed motd\nfailed service.run", "ning ntp: at 11:00\n")
+	h.failWithOutput("failed service.running ntp: at 10:00\n")
+	h.failWithOutput("changed file.managed motd\nfailed service.run", "ning ntp: at 11:00\n")
 	h.assertReports("failed m1")
 
-	fail("failed service.running ntp: at 12:00\nfailed service.running sshd: no\n")
+	h.failWithOutput("failed service.running ntp: at 12:00\nfailed service.running sshd: no\n")
 	h.assertReports("failed m1")
 
-	fail("failed service.running sshd: no\n")
+	h.failWithOutput("failed service.running sshd: no\n")
 	h.assertReports("update m1")
 
-	fail("error: the states can't be rendered\n")
+	h.failWithOutput("error: the states can't be rendered\n")
 	h.assertReports("failed m1")
 }
 
@@ -547,9 +612,23 @@ func TestRestoreKeepsProblemsAndMarksOfTheCluster(t *testing.T) {
 	}
 }
 
+func TestRestoreForgetsReportThatOnlyTheBackupNeeded(t *testing.T) {
+	h := newReportingHarness(t, nil)
+	h.delaysReports = true
+	h.runEverywhere(1)
+	parts := h.takeBackup(false)
+	h.delaysReports = false
+	h.runEverywhere(0)
+
+	mustAccept(t, h.restore("r", parts))
+
+	if got := h.store.state.unreportedJobs.Keys(); len(got) > 0 {
+		t.Errorf("jobs that may need a report = %q, want none", got)
+	}
+}
+
 func TestUpgradeRepeatsNoAlertAndKeepsRetry(t *testing.T) {
-	h := newHarness(t)
-	mustAccept(t, h.apply(&Rules5{}))
+	h := newHarnessWithRules(t, &Rules5{})
 	j := notifyingJob("j", 0, "ops")
 	withOneRetry(j)
 	h.configure(saltpeter.DefaultSettings(), dependentJob("b"), j)
@@ -557,7 +636,7 @@ func TestUpgradeRepeatsNoAlertAndKeepsRetry(t *testing.T) {
 	waiting := h.runEverywhere(1, 1)
 	h.runOn("m2", 0)
 
-	mustAccept(t, h.apply(&Rules6{}))
+	mustAccept(t, h.apply(NewestRules()))
 	h.assertReports()
 
 	h.now += 60_000
@@ -571,14 +650,13 @@ func TestUpgradeRepeatsNoAlertAndKeepsRetry(t *testing.T) {
 }
 
 func TestUpgradeTriggersNothingForStartThatIsOver(t *testing.T) {
-	h := newHarness(t)
-	mustAccept(t, h.apply(&Rules5{}))
+	h := newHarnessWithRules(t, &Rules5{})
 	h.configure(saltpeter.DefaultSettings(), dependentJob("b"), testJob("j"))
 	h.runEverywhere(1, 0)
 	h.runOn("m2", 1)
 	h.runOn("m1", 0)
 
-	mustAccept(t, h.apply(&Rules6{}))
+	mustAccept(t, h.apply(NewestRules()))
 	h.configure(saltpeter.DefaultSettings(), dependentJob("b"), notifyingJob("j", 0, "ops"))
 
 	h.assertStartsAfterSuccess(0)
@@ -597,7 +675,7 @@ func TestReminderListsOnlyUnmarkedProblems(t *testing.T) {
 }
 
 func TestHangingRunStaysProblemWhileItBlocksStarts(t *testing.T) {
-	h := newHarnessWithNewestRules(t)
+	h := newHarness(t)
 	j := notifyingJob("j", 0, "ops")
 	j.NumberOfTargets = 1
 	h.configure(saltpeter.DefaultSettings(), j)

@@ -12,7 +12,6 @@ import (
 // it. queue is the job's Queue setting.
 func newHarnessWithQueuedRun(t *testing.T, queue string) (h *harness, launch *saltpeter.Launch, second uint64) {
 	h = newHarness(t)
-	h.apply(&Rules3{})
 	j := testJob("j")
 	j.Queue = queue
 	j.Notify = []string{"ops"}
@@ -22,6 +21,9 @@ func newHarnessWithQueuedRun(t *testing.T, queue string) (h *harness, launch *sa
 	h.requestGrant(launch, 0, 1)
 	h.now += 1000
 	res := h.claim("j", t0+2)
+	if queue == saltpeter.QueueReplace { // a run replaces others once it knows its machines
+		h.resolveTo(res.Run, "a")
+	}
 	if r := h.run(res.Run); r.State != saltpeter.RunClaimed || r.Tick != t0+2 || h.store.View().Held(r.Num) == nil {
 		t.Fatalf("run = %+v, want it claimed for t0+2 and held", r)
 	}
@@ -94,7 +96,6 @@ func TestQueueReplaceKillsPreviousRun(t *testing.T) {
 // start_within also applies to retries, so no attempt starts after the deadline.
 func TestNoRetryAfterStartWithin(t *testing.T) {
 	h := newHarness(t)
-	h.apply(&Rules3{})
 	j := testJob("j")
 	j.StartWithin, j.Retry = time.Minute, saltpeter.Retry{Times: 5, Delay: 50 * time.Second}
 	h.configure(saltpeter.DefaultSettings(), j)
@@ -128,7 +129,6 @@ func TestNoRetryAfterStartWithin(t *testing.T) {
 // on a failure starts when no retry is left.
 func TestAfterAllAndAfterFailure(t *testing.T) {
 	h := newHarness(t)
-	h.apply(&Rules3{})
 	a := testJob("a")
 	b := testJob("b")
 	both := testJob("both")
@@ -156,7 +156,7 @@ func TestAfterAllAndAfterFailure(t *testing.T) {
 		job  string
 		code int
 		want int
-	}{{"a", 0, 0}, {"a", 0, 0}, {"b", 0, 1}, {"b", 0, 1}, {"b", 1, 1}, {"a", 0, 2}}
+	}{{"a", 0, 0}, {"a", 0, 0}, {"b", 0, 1}, {"b", 0, 1}, {"b", 1, 1}, {"a", 0, 1}, {"b", 0, 2}}
 
 	for i, step := range steps {
 		run(step.job, step.code)
@@ -194,7 +194,6 @@ func TestAfterAllAndAfterFailure(t *testing.T) {
 // A missed start counts as a failure. It starts the jobs that depend on a failure, once per series of missed ticks.
 func TestMissedStartTriggersAfterFailureJobs(t *testing.T) {
 	h := newHarness(t)
-	h.apply(&Rules3{})
 	a, ticket := testJob("a"), testJob("ticket")
 	ticket.AfterFailure = "a"
 	h.configure(saltpeter.DefaultSettings(), a, ticket)
@@ -222,7 +221,6 @@ func TestMissedStartTriggersAfterFailureJobs(t *testing.T) {
 // A user may start a paused job. That still holds when such a run has to wait for an earlier run or for a resource.
 func TestQueuedManualRunIgnoresPause(t *testing.T) {
 	h := newHarness(t)
-	h.apply(&Rules3{})
 	settings := saltpeter.DefaultSettings()
 	settings.Resources = map[string]saltpeter.Resource{"db": {Most: 1}}
 	j := testJob("j")
@@ -242,7 +240,6 @@ func TestQueuedManualRunIgnoresPause(t *testing.T) {
 // Runs on different machines neither wait for nor replace each other. A retry never replaces another run.
 func TestQueueIgnoresRunsOnOtherMachines(t *testing.T) {
 	h := newHarness(t)
-	h.apply(&Rules3{})
 	j := testJob("j")
 	j.Queue, j.Retry = saltpeter.QueueReplace, saltpeter.Retry{Times: 1}
 	h.configure(saltpeter.DefaultSettings(), j)
@@ -275,7 +272,7 @@ func TestQueueIgnoresRunsOnOtherMachines(t *testing.T) {
 	}
 
 	launchAndGrant(retry.Num, "a")
-	all := start("3")
+	all := h.resolveTo(start("3"), "a", "b", "c")
 	if h.run(other.Run).KilledBy == "" || h.run(retry.Num).KilledBy == "" {
 		t.Error("a start on all machines did not replace both partial runs")
 	}

@@ -85,7 +85,6 @@ func TestReplaceKillsOnlyWhereItStarts(t *testing.T) {
 
 func TestReplacingStartWaitsOnlyForKilledCommands(t *testing.T) {
 	h := newHarness(t)
-	h.apply(&Rules5{})
 	first := h.runReplaceableJob(0, "m1", "m2")
 	second := h.startOn([]string{"m2"}, "m2")
 	if h.store.View().Held(second) == nil {
@@ -102,7 +101,6 @@ func TestReplacingStartWaitsOnlyForKilledCommands(t *testing.T) {
 func TestReplaceWithNumberOfTargets(t *testing.T) {
 	for _, maintained := range []string{"other", "m1"} {
 		h := newHarness(t)
-		h.apply(&Rules5{})
 		first := h.runReplaceableJob(1, "m1", "m2")
 		h.startMaintenance(maintained)
 		second := h.run(h.startOn(nil, "m2", "m1"))
@@ -116,7 +114,6 @@ func TestReplaceWithNumberOfTargets(t *testing.T) {
 
 func TestEditedJobIsResolvedAgainBeforeItReplaces(t *testing.T) {
 	h := newHarness(t)
-	h.apply(&Rules5{})
 	first := h.runReplaceableJob(0, "m1")
 	second := h.startManually("j", nil)
 	edited := testJob("j")
@@ -133,7 +130,6 @@ func TestEditedJobIsResolvedAgainBeforeItReplaces(t *testing.T) {
 
 func TestExpiredStartReplacesNothing(t *testing.T) {
 	h := newHarness(t)
-	h.apply(&Rules5{})
 	j := testJob("j")
 	j.Queue, j.StartWithin = saltpeter.QueueReplace, time.Minute
 	h.configure(saltpeter.DefaultSettings(), j)

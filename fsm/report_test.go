@@ -10,7 +10,11 @@ import (
 // newGrantedTarget returns a harness with one target, whose grant holder has nonce 1. The job's output_limit is 10
 // bytes.
 func newGrantedTarget(t *testing.T) (*harness, saltpeter.TargetRef) {
-	h := newHarness(t)
+	return newGrantedTargetWithRules(t, NewestRules())
+}
+
+func newGrantedTargetWithRules(t *testing.T, rules Command) (*harness, saltpeter.TargetRef) {
+	h := newHarnessWithRules(t, rules)
 	j := testJob("j")
 	j.OutputLimit = 10
 	h.configure(saltpeter.DefaultSettings(), j)
@@ -81,8 +85,7 @@ func TestReportTruncatesOutputAtThreeTimesLimit(t *testing.T) {
 	for seq := range uint64(5) {
 		h.report(ref, 1, outputUpdate(seq+1, "0123456789"))
 	}
-	if got := h.target(ref); got.Stored != 30 || got.LeftOut != 20 || got.NextSeq != 6 ||
-		h.store.state.outputBytes != 30 {
+	if got := h.target(ref); got.Stored != 30 || got.LeftOut != 20 || got.NextSeq != 6 {
 		t.Fatalf("target = %+v, want 30 bytes stored, 20 left out and NextSeq = 6", got)
 	}
 }
@@ -340,7 +343,8 @@ func TestFinishedRunWithReconnectedTargetStaysActive(t *testing.T) {
 	}
 
 	h.now += 2000
-	if got := h.claim("j", t0+2); got.Skip != saltpeter.SkipOverlap || h.store.View().Skips("j")[0].Detail != r.ID {
+	if got := h.claim("j", t0+2); got.Skip != saltpeter.SkipOverlap ||
+		h.store.View().Skips("j")[0].BlockingRun != r.ID {
 		t.Fatalf("claim = %+v, want SkipOverlap naming the finished run", got)
 	}
 

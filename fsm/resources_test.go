@@ -29,7 +29,7 @@ type launchedTarget struct {
 }
 
 func newFakeLeader(t *testing.T, seed uint64, rules Command) *fakeLeader {
-	ld := &fakeLeader{harness: newHarness(t), rnd: rand.New(rand.NewPCG(seed, 7)), changedRuns: make(map[uint64]bool)}
+	ld := &fakeLeader{harness: newHarnessWithRules(t, noRules), rnd: rand.New(rand.NewPCG(seed, 7)), changedRuns: make(map[uint64]bool)}
 	ld.store = New(Options{FS: crashfs.New(1), Dir: "/d", Changed: func(ch Change) {
 		for _, num := range ch.Runs {
 			ld.changedRuns[num] = true
@@ -106,7 +106,7 @@ func (ld *fakeLeader) advanceTarget() {
 func TestWaitingRunsEventuallyGetSlots(t *testing.T) {
 	limits := map[string]saltpeter.Resource{"db": {Most: 3}, "licence": {Most: 1}, "disk": {Most: 1, Each: true}}
 	for seed := range uint64(1000) {
-		ld := newFakeLeader(t, seed, []Command{&Rules3{}, &Rules5{}, &Rules5{}, &Rules5{}}[seed%4])
+		ld := newFakeLeader(t, seed, NewestRules())
 		settings := saltpeter.DefaultSettings()
 		settings.Resources = maps.Clone(limits)
 		if seed%3 == 0 {
@@ -180,7 +180,7 @@ func TestWaitingRunsEventuallyGetSlots(t *testing.T) {
 // A free slot goes to the run that holds the fewest slots, and then to the oldest. A run on many machines therefore
 // can't starve a small one.
 func TestFreeSlotGoesToRunWithFewestSlots(t *testing.T) {
-	ld := newFakeLeader(t, 1, &Rules3{})
+	ld := newFakeLeader(t, 1, NewestRules())
 	settings := saltpeter.DefaultSettings()
 	settings.Resources = map[string]saltpeter.Resource{"db": {Most: 2}}
 	big, small := testJob("big"), testJob("small")
@@ -215,7 +215,7 @@ func TestFreeSlotGoesToRunWithFewestSlots(t *testing.T) {
 
 // A per-machine slot goes to the oldest run, however many slots that run holds on other machines.
 func TestResourcesListsPerMachineQueueOldestFirst(t *testing.T) {
-	ld := newFakeLeader(t, 1, &Rules5{})
+	ld := newFakeLeader(t, 1, NewestRules())
 	settings := saltpeter.DefaultSettings()
 	settings.Resources = map[string]saltpeter.Resource{"disk": {Most: 1, Each: true}}
 	holder, older, newer := testJob("holder"), testJob("older"), testJob("newer")
@@ -244,7 +244,6 @@ func TestFindsPlaceCostIsIndependentOfQueueLength(t *testing.T) {
 	cost := func(runs int) time.Duration {
 		h := newHarness(t)
 		h.skipChecks = true
-		h.apply(&Rules3{})
 		settings := saltpeter.DefaultSettings()
 		settings.Resources = map[string]saltpeter.Resource{"db": {Most: 3}}
 		var jobs []*saltpeter.Job

@@ -223,29 +223,20 @@ func TestRestoreKeepsUnreachedGateways(t *testing.T) {
 }
 
 func TestRestoreMarksRunsWhoseOutputIsMissing(t *testing.T) {
-	for _, rules := range []Command{&Rules4{}, &Rules5{}} {
-		h, parts, finished, running := newHarnessWithBackup(t, false)
-		h.apply(rules)
-		h.restore("r1", parts)
-		packed, _, err := readSnapshot(bytes.NewReader(snapshotBytes(t, h.store)), eagerPacking)
-		if err != nil {
-			t.Fatal(err)
-		}
-		var want []uint64
-		if rules.Code() == CodeRules5 {
-			want = []uint64{running.Run}
-		}
-		for _, v := range []*View{h.store.View(), {s: packed}} {
-			var got []uint64
-			v.FindRuns(saltpeter.RunFilter{OutputDropped: true}, func(r *saltpeter.Run, _ *saltpeter.Target) bool {
-				got = append(got, r.Num)
-				return true
-			})
-			kept, _ := v.Run(finished.Run)
-			lacking, _ := v.Run(running.Run)
-			if !slices.Equal(got, want) || kept.OutputNotRestored || lacking.OutputNotRestored != (want != nil) {
-				t.Errorf("%T: runs %v lack output, want %v\n%+v\n%+v", rules, got, want, kept, lacking)
-			}
+	h, parts, finished, running := newHarnessWithBackup(t, false)
+
+	h.restore("r1", parts)
+
+	for _, v := range []*View{h.store.View(), h.reloadedView(t)} {
+		var got []uint64
+		v.FindRuns(saltpeter.RunFilter{OutputDropped: true}, func(r *saltpeter.Run, _ *saltpeter.Target) bool {
+			got = append(got, r.Num)
+			return true
+		})
+		kept, _ := v.Run(finished.Run)
+		lacking, _ := v.Run(running.Run)
+		if !slices.Equal(got, []uint64{running.Run}) || kept.OutputNotRestored || !lacking.OutputNotRestored {
+			t.Errorf("runs %v lack output, want %v\n%+v\n%+v", got, running.Run, kept, lacking)
 		}
 	}
 }

@@ -63,7 +63,6 @@ func TestLoweredLimitDeletesEstimatedAmountAfterDelay(t *testing.T) {
 func TestEstimateCountsOldestRunsFirst(t *testing.T) {
 	for _, runs := range []int{60, 2 * maxSamples} {
 		h := newHarness(t)
-		h.apply(&Rules5{})
 		h.skipChecks, h.store.state.runs.runPackingConfig = true, defaultRunPackingConfig(nil)
 		h.configure(settingsWithLimits(func(*saltpeter.Settings) {}), testJob("narrow"), testJob("wide"))
 		for range runs {
@@ -82,7 +81,6 @@ func TestEstimateCountsOldestRunsFirst(t *testing.T) {
 func TestLoweredLimitCanBeReverted(t *testing.T) {
 	for name, lower := range limitReductions {
 		h := newHarness(t)
-		h.apply(&Rules5{})
 		h.fillHistory()
 		before := h.storedHistory()
 		h.configure(settingsWithLimits(lower), testJob("j"))
@@ -98,7 +96,6 @@ func TestLoweredLimitCanBeReverted(t *testing.T) {
 
 func TestOnlyLoweringRestartsDelay(t *testing.T) {
 	h := newHarness(t)
-	h.apply(&Rules5{})
 	h.fillHistory()
 	for _, step := range []struct {
 		runs     int
@@ -131,7 +128,6 @@ func TestRaisingHistoryTargetsEndsItsWarning(t *testing.T) {
 
 func TestOutputTotalDeletesOlderOutputBeforeNewest(t *testing.T) {
 	h := newHarnessWithOutputTotal(t, 10_000)
-	h.apply(&Rules5{})
 	// These are the oldest runs, but too small to be worth deleting.
 	tiny := []uint64{h.runWithOutput("quiet", 10, 0), h.runWithOutput("quiet", 10, 0)}
 	var routine []uint64
@@ -144,7 +140,6 @@ func TestOutputTotalDeletesOlderOutputBeforeNewest(t *testing.T) {
 
 func TestLastSuccessLosesOutputBeforeLastFailure(t *testing.T) {
 	h := newHarnessWithOutputTotal(t, 10_000)
-	h.apply(&Rules5{})
 	failure := h.runWithOutput("quiet", 4000, 1)
 	h.runWithOutput("chatty", 4000, 0)
 	newest := h.runWithOutput("flood", 4000, 1)
@@ -153,7 +148,6 @@ func TestLastSuccessLosesOutputBeforeLastFailure(t *testing.T) {
 
 func TestNewestFailureKeepsOutputAboveTotal(t *testing.T) {
 	h := newHarnessWithOutputTotal(t, 10_000)
-	h.apply(&Rules5{})
 	old, newer := h.runWithOutput("quiet", 1000, 0), h.runWithOutput("quiet", 1000, 0)
 	flood := h.startWithOutput("flood", 50_000)
 	h.assertOutputAfterRetain(old, newer, flood.Run)
@@ -169,7 +163,6 @@ func TestPreviewBackupUsesLimitsThatBecomeActive(t *testing.T) {
 	}
 	for pushed, wantDeleted := range map[bool]int{false: 8, true: 3} {
 		h := newHarness(t)
-		h.apply(&Rules5{})
 		h.fillHistory()
 		active := h.store.View().Revision()
 		mustAccept(t, h.applyAsLeader(&ApplyConfig{

@@ -49,7 +49,6 @@ func (h *harness) assertOutputAfterRetain(want ...uint64) {
 
 func newHarnessWithOutputTotal(t *testing.T, total int64) *harness {
 	h := newHarness(t)
-	h.apply(&Rules4{})
 	h.configure(settingsWithLimits(func(s *saltpeter.Settings) { s.OutputTotal = total }), testJob("chatty"),
 		testJob("flood"), testJob("quiet"))
 	return h

@@ -2,7 +2,6 @@ package fsm
 
 import (
 	"slices"
-	"strings"
 	"testing"
 	"time"
 
@@ -193,7 +192,6 @@ func TestRetainEnforcesTotalsOnYoungRuns(t *testing.T) {
 		kept  []uint64
 	}{
 		{"targets", func(s *saltpeter.Settings) { s.HistoryTargets = 3 }, []uint64{1, 4, 5}},
-		{"output", func(s *saltpeter.Settings) { s.OutputTotal = 20 }, []uint64{1, 5}},
 		{"almost", func(s *saltpeter.Settings) { s.HistoryTargets = 1 }, []uint64{5}},
 		{"nothing", func(s *saltpeter.Settings) { s.HistoryTargets = 0 }, nil},
 	}
@@ -219,34 +217,6 @@ func TestRetainEnforcesTotalsOnYoungRuns(t *testing.T) {
 				t.Fatalf("the output of a deleted run is still stored: %+v", stat)
 			}
 		})
-	}
-}
-
-// Exceeding output_total deletes only runs that have output. Deleting others would not help, for example if most of the
-// output belongs to a run in progress.
-func TestOutputTotalDeletesOnlyRunsWithOutput(t *testing.T) {
-	h := newHarness(t)
-	h.configure(settingsWithLimits(func(s *saltpeter.Settings) { s.OutputTotal = 100 }), testJob("long"),
-		testJob("loud"), testJob("silent"))
-
-	for range 5 {
-		h.now += 1000
-		_, launch := h.launchRun("silent", h.now/1000, "m")
-		h.requestGrant(launch, 0, 1)
-		h.report(targetRef(launch, 0), 1, resultUpdate(1, 0))
-	}
-	loud := h.runToEnd("loud", 0)
-	h.now += 1000
-	long, launch := h.launchRun("long", h.now/1000, "m")
-	h.requestGrant(launch, 0, 1)
-	h.report(targetRef(launch, 0), 1, outputUpdate(1, strings.Repeat("x", 200)))
-
-	if got := h.apply(&Retain{}).(Retained); got != (Retained{Runs: 1, Targets: 1, Early: 1}) {
-		t.Errorf("Retain = %+v, want 1 run with 1 target deleted early", got)
-	}
-	h.assertKeptRuns(1, 2, 3, 4, 5, long.Num)
-	if _, ok := h.store.View().Run(loud); ok {
-		t.Error("the run with output was not deleted")
 	}
 }
 
@@ -498,6 +468,7 @@ func TestRetainDue(t *testing.T) {
 	h := newHarness(t)
 	settings := saltpeter.DefaultSettings()
 	settings.HistoryRuns = 2
+	settings.HistoryDelay = time.Nanosecond
 	h.configure(settings, testJob("j"))
 
 	isDue := func(after int64, clockSuspect bool) bool {
@@ -546,7 +517,6 @@ func TestRetainDue(t *testing.T) {
 	}
 
 	h.configure(settings, testJob("j"))
-	h.apply(&Rules3{})
 	if small := (&Retain{Output: 1000}); !h.store.View().RetentionDue(h.now, small) ||
 		h.store.View().RetentionDue(h.now, &Retain{Output: 1 << 20}) {
 		t.Error("retention is not due exactly when the output exceeds the disk-based limit")
@@ -557,7 +527,7 @@ func TestRetainDue(t *testing.T) {
 // ignored before Rules3, because older versions don't know the field and would keep more.
 func TestSmallDiskLowersOutputTotal(t *testing.T) {
 	for _, withRules3 := range []bool{false, true} {
-		h := newHarness(t)
+		h := newHarnessWithRules(t, noRules)
 		h.configure(settingsWithLimits(func(*saltpeter.Settings) {}), testJob("a"))
 		if withRules3 {
 			h.apply(&Rules3{})

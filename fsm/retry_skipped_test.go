@@ -92,7 +92,6 @@ func TestFullRunRecoversWithoutMachineUnderMaintenance(t *testing.T) {
 
 func TestLaterRetryRunsOnMachineAfterMaintenance(t *testing.T) {
 	h := newHarness(t)
-	h.apply(&Rules5{})
 	first := h.failOnBothMachines(2)
 	window := saltpeter.Window{Scope: saltpeter.ScopeMachine, Name: "m2", UntilMillis: h.now + 5000}
 	mustAccept(t, h.apply(&SetWindow{Window: window}))
@@ -121,7 +120,6 @@ func TestManualRunInProgressTakesOverFromRetry(t *testing.T) {
 	for _, test := range tests {
 		t.Run(fmt.Sprintf("first=%t,code=%d", test.manualEndsFirst, test.manualCode), func(t *testing.T) {
 			h := newHarness(t)
-			h.apply(&Rules5{})
 			first := h.failOnBothMachines(1)
 			manual := h.launchNext(h.startOn([]string{"m2"}, "m2"))
 			retry := h.launchNext(h.retryNow(first))
@@ -150,7 +148,6 @@ func TestManualRunInProgressTakesOverFromRetry(t *testing.T) {
 
 func TestDroppedRetryRecordsReason(t *testing.T) {
 	h := newHarness(t)
-	h.apply(&Rules5{})
 	first := h.failOnBothMachines(1)
 	manual := h.launchNext(h.startOn([]string{"m1", "m2"}, "m1", "m2"))
 	if h.retryNow(first) != 0 || !strings.Contains(h.run(first).Attempt.Dropped, "a newer run is in progress") {
@@ -164,26 +161,26 @@ func TestDroppedRetryRecordsReason(t *testing.T) {
 }
 
 func TestRetryOfManualRunStartsDependents(t *testing.T) {
-	forOldAndNewRules(t, func(t *testing.T, h *harness, isRules5 bool) {
-		first := h.failOnBothMachines(1)
-		manual := h.launchNext(h.startOn([]string{"m1", "m2"}, "m1", "m2"))
-		h.endAll(manual, 1)
-		h.retryNow(first) // dropped: the manual run has taken over
-		h.endAll(h.launchNext(h.retryNow(manual.Run)), 0)
-		if got := h.startedDependents(); (got == "verify") != isRules5 {
-			t.Errorf("started %q, want verify under Rules5 only", got)
-		}
-		before := len(h.keptRuns())
-		h.endAll(h.launchNext(h.startOn([]string{"m1"}, "m1")), 0)
-		if added := len(h.keptRuns()) - before; added != 1 || h.jobStatus("verify").Skipped > 0 {
-			t.Errorf("another manual run added %d runs, want 1 and no attempt to start verify", added)
-		}
-	})
+	h := newHarness(t)
+	first := h.failOnBothMachines(1)
+	manual := h.launchNext(h.startOn([]string{"m1", "m2"}, "m1", "m2"))
+	h.endAll(manual, 1)
+
+	h.retryNow(first) // dropped, because the manual run has taken over
+	h.endAll(h.launchNext(h.retryNow(manual.Run)), 0)
+
+	if got := h.startedDependents(); got != "ticket verify" {
+		t.Errorf("started %q, want ticket for the dropped retry, and verify for the repair", got)
+	}
+	before := len(h.keptRuns())
+	h.endAll(h.launchNext(h.startOn([]string{"m1"}, "m1")), 0)
+	if added := len(h.keptRuns()) - before; added != 1 || h.jobStatus("verify").Skipped > 0 {
+		t.Errorf("another manual run added %d runs, want 1 and no attempt to start verify", added)
+	}
 }
 
 func TestNewRunTakesMachinesThatRetryHasNotStarted(t *testing.T) {
 	h := newHarness(t)
-	h.apply(&Rules5{})
 	retry := h.launchNext(h.retryNow(h.failOnBothMachines(2)))
 	h.requestGrant(retry, 0, 1) // the retry runs on m1, but has not started on m2
 	next := h.launchNext(h.startOn(nil, "m1", "m2"))
@@ -199,7 +196,6 @@ func TestNewRunTakesMachinesThatRetryHasNotStarted(t *testing.T) {
 
 func TestReplacedRunDoesNotStartDependentsAgain(t *testing.T) {
 	h := newHarness(t)
-	h.apply(&Rules5{})
 	j, verify := testJob("j"), testJob("verify")
 	j.Queue = saltpeter.QueueReplace
 	verify.After = "j"

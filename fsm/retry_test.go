@@ -179,16 +179,16 @@ func TestPendingRetryIsDropped(t *testing.T) {
 			mustAccept(h.t, h.apply(&Kill{Run: launch.Run}))
 			mustAccept(h.t, h.apply(&Kill{Run: launch.Run}))
 		}},
-		{"the job is no longer there", func(h *harness, _ *saltpeter.Launch) {
+		{"the job was removed", func(h *harness, _ *saltpeter.Launch) {
 			h.configure(saltpeter.DefaultSettings(), testJob("other"))
 		}},
-		{"the job is not tried again any", func(h *harness, _ *saltpeter.Launch) {
+		{"no retries are left", func(h *harness, _ *saltpeter.Launch) {
 			h.configure(saltpeter.DefaultSettings(), testJob("j"))
 		}},
 		{restoredText, func(h *harness, _ *saltpeter.Launch) {
 			h.apply(&BeginEpoch{Epoch: 9, Reason: "r"})
 		}},
-		{"it is ok after all", func(h *harness, launch *saltpeter.Launch) {
+		{"a late result made the run succeed", func(h *harness, launch *saltpeter.Launch) {
 			h.report(targetRef(launch, 0), 1, resultUpdate(1, 0))
 		}},
 	}
@@ -198,7 +198,7 @@ func TestPendingRetryIsDropped(t *testing.T) {
 			h := newHarness(t)
 			j := retryingJob(1)
 			codes := []int{1}
-			if test.reason == "it is ok after all" {
+			if test.reason == "a late result made the run succeed" {
 				codes[0], j.Retry.Lost = asLost, true
 			}
 			h.configure(saltpeter.DefaultSettings(), j)
@@ -240,8 +240,8 @@ func TestNoRetryForSupersededOrKilledRun(t *testing.T) {
 		t.Errorf("attempt = %+v, want the retry dropped in favor of the next start", got)
 	}
 	h.apply(&Kill{Run: secondLaunch.Run})
-	if got := h.run(secondLaunch.Run); got.State != saltpeter.RunKilled || got.Attempt != nil {
-		t.Errorf("run is %s with attempt %+v, want killed and no attempt", got.State, got.Attempt)
+	if got := h.run(secondLaunch.Run); got.State != saltpeter.RunKilled || got.TriedAgain() {
+		t.Errorf("run is %s with attempt %+v, want killed and no retry", got.State, got.Attempt)
 	}
 }
 

@@ -44,13 +44,19 @@ type Rules5 struct{}
 //   - Revisions name the jobs and keys that they change, and a kill of single machines names its user.
 type Rules6 struct{}
 
+// Rules7 is the command that activates version 7 of the rules. Each change has a method at the end of this file.
+type Rules7 struct {
+	// FailedStates completes the failures from before Rules6, which didn't record Salt states (see [Store.NewRules7]).
+	FailedStates []failedSaltStates `cbor:"1,keyasint,omitempty" since:"50,the upgrade"`
+}
+
 // AllRules returns the commands that activate each version of the rules, from Rules1 to the newest.
 func AllRules() []Command {
-	return []Command{&Rules1{}, &Rules2{}, &Rules3{}, &Rules4{}, &Rules5{}, &Rules6{}}
+	return []Command{&Rules1{}, &Rules2{}, &Rules3{}, &Rules4{}, &Rules5{}, &Rules6{}, &Rules7{}}
 }
 
 // NewestRules returns the command that activates the newest version of the rules.
-func NewestRules() Command { return &Rules6{} }
+func NewestRules() Command { return &Rules7{} }
 
 // RulesCommandForFeature returns the command, such as Rules3, that a cluster must apply before it can use a feature.
 // The argument is the code from the `since` struct tag on the feature's field.
@@ -81,6 +87,9 @@ func (*Rules5) Code() Code { return CodeRules5 }
 // Code implements [Command].
 func (*Rules6) Code() Code { return CodeRules6 }
 
+// Code implements [Command].
+func (*Rules7) Code() Code { return CodeRules7 }
+
 // The commands have little or nothing to do when they are applied. Store.applyCommand records the highest code of all
 // commands, and that alone activates the rules.
 
@@ -92,6 +101,13 @@ func (*Rules6) apply(*applier) any { return Done{} }
 
 func (*Rules5) apply(a *applier) any {
 	a.wakeAllWaitingRuns() // the new rules may change the order of the resource queues
+	return Done{}
+}
+
+func (c *Rules7) apply(a *applier) any {
+	for _, failed := range c.FailedStates {
+		a.s.addMissingSaltStates(failed)
+	}
 	return Done{}
 }
 
@@ -109,6 +125,7 @@ func (s *state) raiseHighestCommandCode(code Code) {
 	hadRules4 := s.rulesActive(CodeRules4)
 	hadRules5 := s.rulesActive(CodeRules5)
 	hadRules6 := s.rulesActive(CodeRules6)
+	hadRules7 := s.rulesActive(CodeRules7)
 	s.HighestCode = max(s.HighestCode, min(code, CodeRules6-1)) // the steps up to Rules5 need the older rules
 
 	if !hadRules3 && s.rulesActive(CodeRules3) {
@@ -126,6 +143,9 @@ func (s *state) raiseHighestCommandCode(code Code) {
 	if !hadRules6 && s.rulesActive(CodeRules6) {
 		s.convertToStarts()
 	}
+	if !hadRules7 && s.rulesActive(CodeRules7) {
+		s.convertFailuresOfManualJobs()
+	}
 }
 
 // usesStarts reports whether the state has records of starts and problems. If not, legacy_*.go takes their place.
@@ -134,3 +154,13 @@ func (s *state) usesStarts() bool { return s.rulesActive(CodeRules6) }
 // RulesActive reports whether the cluster has activated the given version of the rules. A version is identified by its
 // command code, such as CodeRules3.
 func (v *View) RulesActive(rules Code) bool { return v.s.rulesActive(rules) }
+
+// recordsJobChanges reports whether revisions name the jobs and keys that they change.
+func (s *state) recordsJobChanges() bool { return s.rulesActive(CodeRules6) }
+
+// repairsManualStartsWithAnyValues reports whether a success with any parameters repairs a start that a user made.
+func (s *state) repairsManualStartsWithAnyValues() bool { return s.rulesActive(CodeRules7) }
+
+// reportsUnmatchedPlannedStartOnce reports whether a planned start that matches no machine is reported only as a
+// failure, and not also as skipped.
+func (s *state) reportsUnmatchedPlannedStartOnce() bool { return s.rulesActive(CodeRules7) }

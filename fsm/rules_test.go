@@ -13,7 +13,7 @@ import (
 )
 
 func TestRulesAreActivatedByTheirCommand(t *testing.T) {
-	h := newHarness(t)
+	h := newHarnessWithRules(t, noRules)
 	if h.store.View().RulesActive(CodeRules1) {
 		t.Fatal("Rules1 is active before its command was applied")
 	}

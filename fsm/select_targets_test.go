@@ -40,10 +40,9 @@ func TestRunCountsNoMoreThanNumberOfTargets(t *testing.T) {
 }
 
 func TestRetryOfRunFromOldRulesKeepsNumberOfTargets(t *testing.T) {
-	h := newHarness(t)
-	h.apply(&Rules4{})
+	h := newHarnessWithRules(t, &Rules4{})
 	run := h.failWithAllMachinesDown()
-	h.apply(&Rules5{})
+	h.apply(NewestRules())
 	if _, got := h.retryOnMatched(run, "a", "b", "c"); len(got) != 1 {
 		t.Errorf("the retry ran on %q, want one machine", got)
 	}
@@ -72,7 +71,7 @@ func TestRetryDoesNotPickMachineOfManualRun(t *testing.T) {
 		"not part of any attempt": {"d", 0, []string{"d", "a", "b", "c"}, []string{"a", "b", "c"}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			h := newHarnessWithNewestRules(t)
+			h := newHarness(t)
 			run := h.failSubsetJob(1, 1, 1)
 			h.endTargets(h.launchManually("j", []string{test.machine}), test.code)
 			if _, got := h.retryOnMatched(run, test.matched...); !slices.Equal(got, test.want) {
@@ -96,7 +95,7 @@ func TestRetryWithTooFewMachinesFails(t *testing.T) {
 
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {
-			h := newHarnessWithNewestRules(t)
+			h := newHarness(t)
 			run := h.failSubsetJob(1, 1)
 			for _, machine := range test.inMaintenance {
 				h.startMaintenance(machine)
@@ -117,7 +116,7 @@ func TestRetryWithTooFewMachinesFails(t *testing.T) {
 }
 
 func TestRetryFailsIfReplacementEntersMaintenance(t *testing.T) {
-	h := newHarnessWithNewestRules(t)
+	h := newHarness(t)
 	launch, _ := h.retryOnMatched(h.failSubsetJob(1), "a", "b")
 	h.startMaintenance("b")
 	h.requestGrant(launch, 0, 1)
@@ -165,7 +164,7 @@ func TestManualRunSupersedesRetryOnlyWithEnoughMachines(t *testing.T) {
 
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {
-			h := newHarnessWithNewestRules(t)
+			h := newHarness(t)
 			failed := h.failSubsetJob(1, 1)
 			h.startMaintenance("paused")
 			request := saltpeter.StartRequest{Job: "j", Key: "k", Machines: test.named}
@@ -214,7 +213,7 @@ func TestRerunConflictsWithRunOnOtherMachine(t *testing.T) {
 
 func TestPlannedRerunConflictsOnlyWhenDue(t *testing.T) {
 	for _, otherHasEnded := range []bool{false, true} {
-		h := newHarnessWithNewestRules(t)
+		h := newHarness(t)
 		request, launch := h.prepareOverlappingRerun("")
 		request.At = t0 + 10
 		result := h.apply(&StartRun{Request: request})
@@ -230,7 +229,7 @@ func TestPlannedRerunConflictsOnlyWhenDue(t *testing.T) {
 
 func TestRerunWaitsForRunOnOtherMachine(t *testing.T) {
 	for _, queue := range []string{saltpeter.QueueWait, saltpeter.QueueReplace} {
-		h := newHarnessWithNewestRules(t)
+		h := newHarness(t)
 		request, launch := h.prepareOverlappingRerun(queue)
 		result := h.apply(&StartRun{Request: request})
 		rerun := result.(RunStarted).Run
@@ -264,7 +263,7 @@ func TestRunSaysThatPickedMachineEnteredMaintenance(t *testing.T) {
 }
 
 func TestRetrySaysThatEditRemovedItsMachines(t *testing.T) {
-	h := newHarnessWithNewestRules(t)
+	h := newHarness(t)
 	run := h.failSubsetJob(0, 1)
 	edited := subsetJob(2, 3, false)
 	edited.Targets = []string{"a"}

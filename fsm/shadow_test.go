@@ -15,7 +15,6 @@ func TestShadowModeSkipsEveryTick(t *testing.T) {
 	shadowed.Group, takenOver.Group = "web", "db-1"
 	settings := saltpeter.DefaultSettings()
 	h.configure(settings, takenOver, shadowed)
-	mustAccept(t, h.apply(NewestRules()))
 
 	// This run is still in progress when shadow mode begins.
 	earlierRun, _ := h.launchRun("theirs", t0+1, "a")
@@ -62,17 +61,5 @@ func TestShadowModeSkipsEveryTick(t *testing.T) {
 	h.configure(settings, takenOver, shadowed)
 	if h.store.View().Settings().IsGroupInShadowMode("web") {
 		t.Error("the group is still in shadow mode after the setting was removed")
-	}
-}
-
-// The shadow setting is ignored until the rules that introduce it are active, so that old entries replay unchanged.
-func TestShadowModeIsIgnoredUnderOldRules(t *testing.T) {
-	h := newHarness(t)
-	settings := saltpeter.DefaultSettings()
-	settings.Shadow = true
-	h.configure(settings, testJob("j"))
-	h.now += 1000
-	if r := h.claim("j", t0+1); r.Outcome != saltpeter.ClaimRun {
-		t.Errorf("claim = %+v, want a run under the old rules", r)
 	}
 }

@@ -151,6 +151,10 @@ func (sim *simulation) apply(c Command) any {
 	sim.compareReplicas(c, once, b, res)
 	s := sim.primary.store.state
 	checkConsistent(sim.t, s)
+	checkEqualsReloadedState(sim.t, s)
+	if _, isRefused := res.(*Refusal); isRefused {
+		checkRefusalChangedNothing(sim.t, before.s, s, c)
+	}
 	sim.transitions.check(sim.t, s, sim.now/1000, c.Code() == CodePullMarks)
 	sim.checkMaintenance(c, env, startsBefore)
 	checkCombinedKeys(sim.t, before.s, s, c, env)
@@ -332,9 +336,10 @@ func TestRandomSimulations(t *testing.T) {
 func runSimulations(t *testing.T, seen map[Code]int) {
 	rapid.Check(t, func(t *rapid.T) {
 		sim := newSimulation(t)
-		if sim.chance(60, "new rules") {
-			sim.apply(pick[Command](sim, "rules",
-				NewestRules(), NewestRules(), &Rules5{}, &Rules4{}, &Rules3{}, &Rules2{}, &Rules1{}))
+		if sim.chance(50, "newest rules") {
+			sim.apply(NewestRules())
+		} else if rules := pick(sim, "rules", append(AllRules(), noRules)...); rules != noRules {
+			sim.apply(rules)
 		}
 		sim.configure()
 		for range rapid.IntRange(20, 120).Draw(t, "steps") {
@@ -358,10 +363,6 @@ func (sim *simulation) configure() {
 	settings.Resources = pick(sim, "resources", nil,
 		map[string]saltpeter.Resource{"db": {Most: 2}, "heavy": {Most: 1, Each: true}},
 		map[string]saltpeter.Resource{"db": {Most: 1}, "*": {Most: 3}})
-	settingsJSON, err := json.Marshal(settings)
-	if err != nil {
-		sim.t.Fatalf("settings: %v", err)
-	}
 	sim.configs++
 	put := &PutDefinitions{}
 	conf := &ApplyConfig{ID: fmt.Sprint("c", sim.configs), FilesDigest: fmt.Sprint("f", sim.intn(3, "files"))}
@@ -433,6 +434,7 @@ func (sim *simulation) configure() {
 			return
 		}
 	}
-	conf.Last, conf.Settings = true, settingsJSON
+	conf.Last = true
+	conf.Settings = must(json.Marshal(settings))
 	sim.apply(conf)
 }

@@ -55,7 +55,7 @@ func TestTicksDuringOutageAreMissedNotOverlapping(t *testing.T) {
 
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {
-			h := newHarness(t)
+			h := newHarnessWithRules(t, noRules)
 			h.configure(saltpeter.DefaultSettings(), testJob("j"))
 
 			if test.newRules {
@@ -87,8 +87,8 @@ func TestTicksDuringOutageAreMissedNotOverlapping(t *testing.T) {
 // A command that ends during an outage is recorded as ending after it. That must not make the job look as if it always
 // overlaps, because nobody would be notified of the lost starts.
 func TestRunThatSpansOutageHidesNoMissedStart(t *testing.T) {
-	for rules, want := range map[Command]string{&Rules5{}: "overlap 19", &Rules6{}: "missed 19"} {
-		h := newHarness(t)
+	for rules, want := range map[Command]string{&Rules5{}: "overlap 19", NewestRules(): "missed 19"} {
+		h := newHarnessWithRules(t, noRules)
 		h.configure(saltpeter.DefaultSettings(), testJob("j"))
 		mustAccept(t, h.apply(rules))
 		h.runForMillis("j", t0+1, 21_000)
@@ -105,7 +105,7 @@ func TestRunThatSpansOutageHidesNoMissedStart(t *testing.T) {
 // merged.
 func TestSkipSeriesAreSplitByReason(t *testing.T) {
 	for _, newRules := range []bool{true, false} {
-		h := newHarness(t)
+		h := newHarnessWithRules(t, noRules)
 		h.configure(saltpeter.DefaultSettings(), testJob("j"))
 
 		if newRules {

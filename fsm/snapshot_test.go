@@ -20,8 +20,11 @@ import (
 
 // newHarnessWithAllRecords returns a harness whose snapshot has records of all the usual kinds, including unfinished
 // drafts.
-func newHarnessWithAllRecords(t testing.TB) *harness {
-	h := newHarnessWithActiveRuns(t)
+func newHarnessWithAllRecords(t testing.TB) *harness { return newHarness(t).withAllRecords() }
+
+func (h *harness) withAllRecords() *harness {
+	t := h.t
+	h.withActiveRuns()
 	mustAccept(t, h.apply(&InitCluster{ClusterID: "cluster-1"}))
 	mustAccept(t, h.apply(&StartRun{
 		Request: saltpeter.StartRequest{Job: "a", Key: "key-1", Note: "by hand", Machines: []string{"m2"}},
@@ -351,7 +354,7 @@ func TestRestartFromSnapshotKeepsOutputAndFeed(t *testing.T) {
 // newHarnessWithAllFields is like newHarnessWithAllRecords, but also sets every field of those records to a nonzero
 // value.
 func newHarnessWithAllFields(t testing.TB) *harness {
-	h := newHarnessWithAllRecords(t)
+	h := newHarnessWithRules(t, noRules).withAllRecords()
 	h.now += 1000
 	h.store.state.HighestCode = CodeRules3
 	h.store.state.RetainCursor = "a"

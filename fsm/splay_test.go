@@ -43,7 +43,6 @@ func TestSplayDelayComesBeforeResource(t *testing.T) {
 func TestSplayDelaysCountFromStartOfBatch(t *testing.T) {
 	for _, batches := range [][][]string{{{"m1", "m2", "m3", "m4"}}, {{"m1", "m2"}, {"m3", "m4"}, {"m5"}}} {
 		h := newHarness(t)
-		h.apply(&Rules5{})
 		job := h.configureSplayedJob(len(batches[0]))
 
 		run := h.resolveTo(h.startManually("dump", nil), slices.Concat(batches...)...)

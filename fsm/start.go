@@ -23,6 +23,8 @@ type start struct {
 	Whole bool `cbor:"3,keyasint,omitempty"`
 	// Defaults is true if the start uses the job's default parameters.
 	Defaults bool `cbor:"4,keyasint,omitempty"`
+	// Manual is true if a user made the start. It is always false before Rules7.
+	Manual bool `cbor:"16,keyasint,omitempty"`
 	// Planned is true if a user planned the start in advance.
 	Planned bool `cbor:"5,keyasint,omitempty"`
 	// CatchesUp is the number of the scheduled start that this one makes up for, or 0.
@@ -50,6 +52,13 @@ type start struct {
 func (st *start) number() uint64 { return st.Attempts[0] }
 
 func (st *start) lastAttempt() uint64 { return st.Attempts[len(st.Attempts)-1] }
+
+// needsDefaults reports whether only a start with the default parameters can repair this one.
+func (st *start) needsDefaults() bool { return st.Defaults && !st.Manual }
+
+func (r *run) isManual() bool {
+	return r.Cause == saltpeter.CauseManual || r.Cause == saltpeter.CauseRerun
+}
 
 // machineResult is a start's result on one machine.
 type machineResult struct {
@@ -156,6 +165,7 @@ func (s *state) newStart(j *job, r *run) start {
 		Running:  true,
 		Open:     true,
 		Defaults: s.usesDefaultParameters(r),
+		Manual:   r.isManual() && s.repairsManualStartsWithAnyValues(),
 		Planned:  r.PlannedMillis != 0,
 	}
 	if r.Cause == saltpeter.CauseCatchUp && j.CatchUp != nil {

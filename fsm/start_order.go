@@ -32,11 +32,10 @@ func (j *job) newerResultOn(machine string) newerResult {
 	return key
 }
 
-// isRepaired reports whether a start newer than st has succeeded on the machine. If st used the default parameters,
-// the newer start must have used them too.
+// isRepaired reports whether a start newer than st has succeeded on the machine, with the parameters that st needs.
 func (j *job) isRepaired(st *start, machine string) bool {
 	newer := j.newerResultOn(machine)
-	if st.Defaults {
+	if st.needsDefaults() {
 		return newer.DefaultOK > st.number()
 	}
 	return newer.OK > st.number()

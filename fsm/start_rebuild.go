@@ -164,6 +164,23 @@ func (s *state) convertFailuresToProblems(j *job) {
 	}
 }
 
+// convertFailuresOfManualJobs lets a success with any parameters end the open failures of jobs that only users start.
+func (s *state) convertFailuresOfManualJobs() {
+	isAutomatic := func(num uint64) bool {
+		r, _ := s.runs.Get(num)
+		return !r.isManual() && r.retryNumber() == 0
+	}
+	for _, name := range slices.All(s.jobs.Keys()) {
+		j := s.mutableJob(name)
+		if len(j.Problems) == 0 || len(j.Runs) == 0 || slices.ContainsFunc(j.recentRunNumbers(), isAutomatic) {
+			continue
+		}
+		for i, p := range slices.All(j.mutableProblems()) {
+			j.Problems[i].Defaults = p.Defaults && p.Kind != problemFailed
+		}
+	}
+}
+
 func (s *state) attributeProblemToRun(p *problem, r *run) {
 	counts := r.CumulativeCounts()
 	p.Start = s.firstAttemptOf(r).Num

@@ -159,7 +159,7 @@ func TestSetWindowsIsAtomic(t *testing.T) {
 // Wildcards in the configuration files only take effect since Rules1, because older versions treat every name
 // literally.
 func TestFileWindowWildcardsNeedRules1(t *testing.T) {
-	h := newHarness(t)
+	h := newHarnessWithRules(t, noRules)
 	h.configure(saltpeter.DefaultSettings(), testJob("j"))
 
 	jobs, settings := h.store.state.revision.Jobs, h.store.state.settingsJSON

@@ -89,6 +89,9 @@ func (c *Committer) proposeIfAllMembersSupport(
 	if !fsm.LocalCapabilities().Supports(cmd.Code()) {
 		return nil, newNodeTooOldError(c.Roster.Name, buildinfo.Version(), CommandName(cmd.Code()))
 	}
+	if cmd.Code() == fsm.CodeRules7 {
+		cmd = c.Roster.State.NewRules7()
+	}
 	// HoldMembers keeps the list of members from changing until the callback returns.
 	err = c.Members.HoldMembers(ctx, func(members []cluster.Member) error {
 		result, err = c.ProposeWithMembers(ctx, members, prio, env, cmd)

@@ -100,7 +100,7 @@ func newWorld(t testing.TB, seed uint64, when upgrade) *world {
 	upgradeAt := w.minutes(20, 240)
 	switch when {
 	case upgradeFirst:
-		w.mustApply(&fsm.Rules6{})
+		w.mustApply(fsm.NewestRules())
 	case upgradeMidway:
 		w.upgradeAt = upgradeAt
 	case upgradeNever:
@@ -152,7 +152,7 @@ func (w *world) run() *history {
 
 		if w.now >= w.upgradeAt {
 			w.upgradeAt = never
-			w.mustApply(&fsm.Rules6{})
+			w.mustApply(fsm.NewestRules())
 			w.checkedFrom = w.now
 			w.note("", "Rules6 is activated")
 		}

@@ -71,6 +71,8 @@ func needsQuotes(id string) bool {
 func ErrorLine(cause string) string { return SummaryLine{Outcome: Error, Cause: cause}.String() }
 
 // ParseSummaryLine parses a line that [SummaryLine.String] wrote. It returns false for any other text.
+//
+// The state machine uses it while it applies commands, so a change of its results needs new rules (see package fsm).
 func ParseSummaryLine(text string) (SummaryLine, bool) {
 	if cause, ok := strings.CutPrefix(text, string(Error)+": "); ok {
 		return SummaryLine{Outcome: Error, Cause: cause}, true
