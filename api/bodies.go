@@ -15,7 +15,8 @@ type (
 		// Machines limits the run to these machines. Omit it to run on all of the job's machines. An empty list is
 		// rejected.
 		Machines []string `json:"machines,omitzero"`
-		// Parent is the ID of the run to repeat, which must be a run of the same job.
+		// Parent is the ID of the run to repeat. It is ignored if it names no run, or another job's run on whose
+		// group the caller may not act.
 		Parent string `json:"parent,omitempty"`
 		// FailedOf is the ID of a run to repeat on the machines where it failed or was killed. It can't be combined
 		// with Machines or Parent.

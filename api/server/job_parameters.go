@@ -1,6 +1,7 @@
 package server
 
 import (
+	"slices"
 	"strconv"
 	"strings"
 
@@ -11,7 +12,7 @@ import (
 )
 
 // checkJobParameters validates the parent and the parameters of a manual run against its job. It may set
-// req.Parameters and req.Digest.
+// req.Parent, req.Parameters and req.Digest.
 func (c *apiCall) checkJobParameters(view summary.View, req *saltpeter.StartRequest) error {
 	status, ok := view.Job(req.Job)
 	if !ok {
@@ -19,18 +20,8 @@ func (c *apiCall) checkJobParameters(view summary.View, req *saltpeter.StartRequ
 	}
 	jobHasParameters := len(status.Job.Parameters) > 0
 
-	// A rerun inherits the parameters of its parent, the run that it repeats.
-	if req.Parent != "" {
-		parent, err := findRunOfJob(view, req.Parent, req.Job)
-		// A parent that has left the history will do, unless the rerun needs its parameters.
-		needsParameters := jobHasParameters && len(req.Parameters) == 0
-		mayBeDeleted := saltpeter.CodeOf(err) == saltpeter.CodeNotFound && isRunIDOf(req.Parent, req.Job)
-		if err != nil && (!mayBeDeleted || needsParameters) && !c.isRepeatedStart(view, req) {
-			return err
-		}
-		if err == nil && len(req.Parameters) == 0 {
-			req.Parameters = parent.Parameters
-		}
+	if err := c.resolveParent(view, req, jobHasParameters); err != nil {
+		return err
 	}
 	if !jobHasParameters && len(req.Parameters) == 0 {
 		return nil
@@ -55,6 +46,35 @@ func (c *apiCall) checkJobParameters(view summary.View, req *saltpeter.StartRequ
 	// request differ from the first once the job is edited.
 	if !isPlanned {
 		req.Digest = status.Digest.String()
+	}
+	return nil
+}
+
+// resolveParent lets a start without parameters inherit those of its parent. It drops a parent that names no run, or a
+// run of another job on whose group the caller may not act.
+func (c *apiCall) resolveParent(view summary.View, req *saltpeter.StartRequest, jobHasParameters bool) error {
+	if req.Parent == "" {
+		return nil
+	}
+	needsParameters := jobHasParameters && len(req.Parameters) == 0
+	parent, err := summary.FindRun(view, req.Parent)
+
+	switch {
+	case err != nil && isRunIDOf(req.Parent, req.Job):
+		// A parent that has left the history will do, unless the rerun needs its parameters.
+		if needsParameters && !c.isRepeatedStart(view, req) {
+			return err
+		}
+	case err != nil:
+		req.Parent = ""
+	case parent.Job == req.Job:
+		if len(req.Parameters) == 0 {
+			req.Parameters = parent.Parameters
+		}
+	case len(c.actor.Groups) > 0 && !slices.Contains(c.actor.Groups, parent.Group):
+		req.Parent = ""
+	case needsParameters:
+		req.Parameters = parent.Parameters
 	}
 	return nil
 }

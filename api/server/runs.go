@@ -131,8 +131,8 @@ func (c *apiCall) startManualRun(req saltpeter.StartRequest) (*saltpeter.Run, er
 	return run, err
 }
 
-// checkStartRequest validates a request for a manual run, from whichever route or page. It may set req.Parameters and
-// req.Digest.
+// checkStartRequest validates a request for a manual run, from whichever route or page. It may set req.Parent,
+// req.Parameters and req.Digest.
 func (c *apiCall) checkStartRequest(req *saltpeter.StartRequest) error {
 	if err := checkTextField("note", req.Note, maxNoteLen); err != nil {
 		return err

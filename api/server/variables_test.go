@@ -5,8 +5,10 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/apitest"
 	"github.com/syscollective/saltpeter/api/server"
 )
@@ -96,27 +98,58 @@ func TestStartRefusesValueThatBecomesAnOption(t *testing.T) {
 	}
 }
 
-func TestParentMustBeRunOfSameJob(t *testing.T) {
-	n := apitest.New()
-	n.AddJob("load", nil)
-	n.AddJob("other", nil)
-	own := n.AddRun("load", n.Now(), "m1")
-	foreign := n.AddRun("other", n.Now(), "m1")
-	handler := newServer(t, n).Handler(server.OriginSocket)
-
+func TestStartIgnoresParentThatCallerMayNotUse(t *testing.T) {
 	for _, test := range []struct {
-		name, body string
-		want       int
+		name, role, job, parent string
+		wantParent              bool
+		wantValue               string
 	}{
-		{"own run", `{"parent": "` + own.ID + `"}`, 201},
-		{"another job's run", `{"parent": "` + foreign.ID + `"}`, 400},
-		{"another job's run, planned", `{"parent": "` + foreign.ID + `", "at": "2027-01-01T00:00:00Z"}`, 400},
-		{"deleted run", `{"parent": "load_1"}`, 201},
-		{"another job's deleted run", `{"parent": "other_1"}`, 404},
-		{"no run, with parameters", `{"parent": "nonsense", "parameters": {"A": "1"}}`, 404},
+		{"own run", "operator:main", "load", "load_100", true, "load"},
+		{"own deleted run", "operator", "plain", "plain_1", true, ""},
+		{"another job's run", "operator", "load", "other_100", true, "other"},
+		{"another job's run in the caller's groups", "operator:main,db", "load", "other_100", true, "other"},
+		{"another job's run, for a job without parameters", "operator", "plain", "other_100", true, ""},
+		{"another group's run", "operator:main", "load", "other_100", false, ""},
+		{"another job's deleted run", "operator", "load", "other_1", false, ""},
+		{"free text", "operator", "load", "ticket 4711", false, ""},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			requestJSON[any](t, handler, "POST", "jobs/load/runs", test.body, test.want)
+			s := newServer(t, newNodeWithParents())
+			token := requestJSON[api.Token](t, s.Handler(server.OriginSocket), "POST", "tokens",
+				`{"name": "ci", "role": "`+test.role+`"}`, 201)
+
+			run := requestJSON[api.Run](t, s.Handler(server.OriginNetwork), "POST", "jobs/"+test.job+"/runs",
+				`{"parent": "`+test.parent+`"}`, 201, "Authorization: Bearer "+token.Secret)
+
+			if (run.Parent != "") != test.wantParent || run.Parameters["A"] != test.wantValue {
+				t.Errorf("parent %q and parameters %v, want a parent: %t, and A=%q",
+					run.Parent, run.Parameters, test.wantParent, test.wantValue)
+			}
 		})
 	}
+}
+
+func TestStartThatNeedsParametersOfDeletedParentIsRefused(t *testing.T) {
+	handler := newServer(t, newNodeWithParents()).Handler(server.OriginSocket)
+
+	requestJSON[any](t, handler, "POST", "jobs/load/runs", `{"parent": "load_1"}`, 404)
+}
+
+// newNodeWithParents returns a node with the runs load_100 and other_100, whose parameter A is their job's name.
+func newNodeWithParents() *apitest.Node {
+	n := apitest.New()
+	n.Configure(func(s *saltpeter.Settings) { s.Auth = "token" })
+	n.AddJob("plain", nil)
+	for job, group := range map[string]string{"load": "main", "other": "db"} {
+		n.AddJob(job, func(j *saltpeter.JobStatus) {
+			j.Job.Group = group
+			j.Job.Parameters = map[string]string{"A": ".*"}
+			j.Job.Env = map[string]string{"A": "default"}
+		})
+		n.UpdateRun(n.AddRun(job, time.Unix(100, 0), "m1").Num, func(r *saltpeter.Run) {
+			r.Group = group
+			r.Parameters = map[string]string{"A": job}
+		})
+	}
+	return n
 }
