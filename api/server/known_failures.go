@@ -53,9 +53,22 @@ func (c *apiCall) setKnownFailureMark(job string, body api.KnownBody, unmark boo
 	if err != nil {
 		return err
 	}
-	if _, err := summary.FindJob(view, job); err != nil {
+	status, err := summary.FindJob(view, job)
+	if err != nil {
 		return err
 	}
+
+	// Scripts mark a job after any run that wasn't ok. If that run opened no problem, as after a kill, there is nothing
+	// to mark. The command is proposed all the same, because applying it checks the caller's groups.
+	err = c.proposeKnownFailureMark(job, body, unmark)
+	lastRunNotOK := status.LastEnd != nil && status.LastEnd.State != saltpeter.RunOK
+	if saltpeter.CodeOf(err) == saltpeter.CodeConflict && status.TracksProblems && lastRunNotOK {
+		return nil
+	}
+	return err
+}
+
+func (c *apiCall) proposeKnownFailureMark(job string, body api.KnownBody, unmark bool) error {
 	if body.For == 0 {
 		return c.node.MarkKnown(c.ctx(), c.actor, job, body.Remark, unmark)
 	}

@@ -267,3 +267,17 @@ func TestRetryIsNotAttributedToSchedule(t *testing.T) {
 	})
 	assertMatches(t, assertCommandPrints(t, n, "runs show "+retry.ID, 0, "By"), `^By +automatic retry of dump_1 `)
 }
+
+func TestKnownSucceedsAfterRunThatWasOnlyKilled(t *testing.T) {
+	n := apitest.New()
+	n.AddJob("dump", nil)
+	n.AddJob("fine", nil)
+	addFinishedRun(n, "fine", time.Hour, saltpeter.OK, "")
+	run := n.AddRun("dump", n.Now(), "db07")
+
+	assertCommandPrints(t, n, "kill --yes "+run.ID, 0, run.ID)
+
+	assertCommandPrints(t, n, "jobs known dump ticket", 0, "nothing was marked")
+	assertCommandPrints(t, n, "jobs known dump --for 1h -o json", 0, `"known":null`)
+	assertCommandPrints(t, n, "jobs known fine", exitConflict, "no problem to mark")
+}

@@ -41,9 +41,12 @@ func (c *cli) knownFailureCommand() *cobra.Command {
 			err = explainJobNotFound(ctx, cl, job, err)
 
 			return printResponse(c, resp, err, func(marked *api.KnownJob) {
-				if off {
+				switch {
+				case off:
 					c.stdout("the failure of %s is not marked as known\n", printable(job))
-				} else {
+				case marked.Known == nil:
+					c.stdout("%s has no open problem, so nothing was marked\n", printable(job))
+				default:
 					c.stdout("the open problems of %s are marked as known, each until it ends%s\n",
 						printable(job), c.markExpirySuffix(marked.Known))
 				}
