@@ -74,7 +74,7 @@ func run(ctx context.Context, env processEnv, args []string) int {
 	root.SetErr(env.errOut)
 	err := root.ExecuteContext(ctx)
 	if help.Len() > 0 {
-		c.stdout("%s", &help)
+		c.printData("%s", &help)
 	}
 
 	// A command that has no error message of its own reports a failed write to standard output.
@@ -265,9 +265,20 @@ func (c *cli) stderr(format string, args ...any) {
 	fmt.Fprintf(c.errOut, format, args...) //nolint:errcheck // there is nowhere to report this error
 }
 
-// stdout formats text and writes it to standard output. After a failed write it does nothing, and spctl reports the
-// error when the command ends. Code that must stop at a failed write checks c.outErr.
+// stdout prints text for people. Standard output holds only data in the formats for programs, so -o name moves the text
+// to standard error. JSON and YAML omit it: they have its facts, and their errors must stay valid JSON.
 func (c *cli) stdout(format string, args ...any) {
+	switch {
+	case c.isForPeople():
+		c.printData(format, args...)
+	case c.format == formatName:
+		c.stderr("%s", sanitizeText(fmt.Sprintf(format, args...)))
+	}
+}
+
+// printData writes to standard output in every format. After a failed write it does nothing, and spctl reports the
+// error when the command ends. Code that must stop at a failed write checks c.outErr.
+func (c *cli) printData(format string, args ...any) {
 	if c.outErr != nil {
 		return
 	}
@@ -286,7 +297,7 @@ func (c *cli) printRaw(raw json.RawMessage) error {
 	if err != nil {
 		return err
 	}
-	c.stdout("%s", text)
+	c.printData("%s", text)
 	return c.outErr
 }
 

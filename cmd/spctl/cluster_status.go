@@ -92,13 +92,15 @@ func shortClusterID(id string) string {
 
 func clusterMemberTable(cluster *api.Cluster) *table {
 	t := &table{
-		tight: true,
+		tight:      true,
+		nameColumn: noNameColumn, // the first column also marks the answering node
 		header: []string{
 			"NODE", "ROLE", "VOTE", "ADDRESS", "VERSION", "APPLIED", "LAG", "SEEN", "CLOCK", "DISK", "WRAPPERS",
 		},
 	}
 	leader := findLeader(cluster)
 	for i := range cluster.Members {
+		t.names = append(t.names, cluster.Members[i].Name)
 		t.addRow(memberRow(&cluster.Members[i], leader)...)
 	}
 	return t

@@ -49,11 +49,11 @@ func (c *cli) printCommandHelp(cmd *cobra.Command, _ []string) {
 	width := c.textWidth()
 	printSection := func(title, body string) {
 		if body != "" {
-			c.stdout("\n%s\n%s", c.colorize(bold, title+":"), body)
+			c.printData("\n%s\n%s", c.colorize(bold, title+":"), body)
 		}
 	}
 
-	c.stdout("%s", wrapDescription(cmp.Or(cmd.Long, cmd.Short), width))
+	c.printData("%s", wrapDescription(cmp.Or(cmd.Long, cmd.Short), width))
 	printSection("Usage", formatUsage(cmd, width))
 	for _, group := range groupSubcommands(cmd) {
 		printSection(group.title, formatCommandList(group.commands, cmd.Commands(), width))
@@ -67,7 +67,7 @@ func (c *cli) printCommandHelp(cmd *cobra.Command, _ []string) {
 		printSection("Manual (spctl help TOPIC)", wrapText(strings.Join(helpTopics(), ", "), "  ", "  ", width))
 	}
 	if cmd.HasAvailableSubCommands() {
-		c.stdout("\nFor a command's flags and examples: %s COMMAND --help\n", cmd.CommandPath())
+		c.printData("\nFor a command's flags and examples: %s COMMAND --help\n", cmd.CommandPath())
 	}
 }
 

@@ -59,7 +59,7 @@ func (c *cli) streamEvents(ctx context.Context, cl *client.Client, req client.Ev
 		if c.wantsJSONOrYAML() {
 			return c.printRaw(e.Raw)
 		}
-		c.stdout("%s\n", c.eventLine(&e.Event))
+		c.printNameOr(e.Event.ID, func() { c.stdout("%s\n", c.eventLine(&e.Event)) })
 		return c.outErr // stop once a write to standard output has failed
 	})
 }

@@ -161,10 +161,11 @@ func (c *cli) printStartedRun(resp client.Answer[api.Run]) error {
 	if c.wantsJSONOrYAML() {
 		return c.printRaw(resp.Raw)
 	}
-	if c.quiet || c.format == formatName {
-		c.stdout("%s\n", printable(resp.Value.ID))
-	} else {
-		c.stdout("started %s; see: %s\n", printable(resp.Value.ID), commandHint("logs -f", resp.Value.ID))
+	id := resp.Value.ID
+	if c.quiet {
+		c.printNames(id)
+		return nil
 	}
+	c.printNameOr(id, func() { c.stdout("started %s; see: %s\n", printable(id), commandHint("logs -f", id)) })
 	return nil
 }

@@ -65,9 +65,9 @@ func (c *cli) showHelp(root *cobra.Command, args []string) error {
 	// If a page and a command have the same name, prefer the page. The command's help is also available through --help.
 	switch {
 	case isPage:
-		c.stdout("%s", renderManualPage(string(page), c.textWidth(), c.useColor()))
+		c.printData("%s", renderManualPage(string(page), c.textWidth(), c.useColor()))
 		if isCommand {
-			c.stdout("\nFor the command's flags and examples: %s --help\n", command.CommandPath())
+			c.printData("\nFor the command's flags and examples: %s --help\n", command.CommandPath())
 		}
 		return nil
 	case isCommand:

@@ -105,7 +105,7 @@ func (c *cli) printImportedJobs(jobs []crontab.Job) error {
 	if err != nil {
 		return err
 	}
-	c.stdout("%s", text)
+	c.printData("%s", text)
 	return c.outErr
 }
 

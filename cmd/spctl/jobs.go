@@ -80,8 +80,10 @@ func (c *cli) jobsShowCommand() *cobra.Command {
 			err = withRemovedJobHint(ctx, cl, args[0], err)
 			return printResponse(c, resp, err, func(j *api.Job) {
 				detail, _ := cl.JobDetail(ctx, j.Name) // if this fails, only the trend is missing
-				c.showJob(j, detail.Value.Trend)
-				c.showPlannedStartsOfJob(j.PlannedStarts)
+				c.printNameOr(j.Name, func() {
+					c.showJob(j, detail.Value.Trend)
+					c.showPlannedStartsOfJob(j.PlannedStarts)
+				})
 				c.warnAboutMaintenance(*j)
 			})
 		}),

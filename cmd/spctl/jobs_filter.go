@@ -33,8 +33,7 @@ func (c *cli) findJobs(
 	if text := cmp.Or(f.text, f.search); text != "" {
 		// Scripts read the other output formats and act on the listed jobs. For them, the TEXT argument must keep
 		// matching only names and descriptions, as it did in earlier versions.
-		isTable := c.format == formatTable || c.format == formatWide
-		searchAllFields := isTable || f.search != ""
+		searchAllFields := c.isForPeople() || f.search != ""
 
 		// The server's search covers more fields, such as commands and machines.
 		var foundByServer map[string]bool

@@ -93,6 +93,7 @@ func (c *cli) showMachineRanking(r *api.MachineRanking) {
 	t := &table{
 		header:         []string{"RANK", "MACHINE", "ALONE", "FAILED", "LAST", "FAILS ALONE IN", "LAST RUN"},
 		wideColumns:    1,
+		nameColumn:     1,
 		wrapLastColumn: true,
 	}
 	for _, m := range r.Machines {

@@ -98,7 +98,7 @@ func (c *cli) showRecentNotifications(recent []api.Notification) {
 	}
 
 	c.stdout("\n")
-	t := &table{header: []string{"TIME", "WHAT", "JOB", "RUN", "SENT TO", "WAITS FOR"}}
+	t := &table{header: []string{"TIME", "WHAT", "JOB", "RUN", "SENT TO", "WAITS FOR"}, nameColumn: noNameColumn}
 	hasUndelivered := slices.ContainsFunc(recent, func(n api.Notification) bool { return len(n.NotTold) > 0 })
 	if hasUndelivered {
 		t.header = append(t.header, "NOT SENT TO")

@@ -35,6 +35,23 @@ func (c *cli) checkOutputFormat() error {
 
 func (c *cli) wantsJSONOrYAML() bool { return c.format == formatJSON || c.format == formatYAML }
 
+func (c *cli) isForPeople() bool { return c.format != formatName && !c.wantsJSONOrYAML() }
+
+// printNameOr prints an item's name with -o name, and otherwise calls showText.
+func (c *cli) printNameOr(name string, showText func()) {
+	if c.format == formatName {
+		c.printNames(name)
+		return
+	}
+	showText()
+}
+
+func (c *cli) printNames(names ...string) {
+	for _, name := range names {
+		c.printData("%s\n", printable(name))
+	}
+}
+
 // formatAsJSONOrYAML formats a JSON object in the selected output format, JSON or YAML.
 func (c *cli) formatAsJSONOrYAML(raw json.RawMessage) (string, error) {
 	if c.format != formatYAML {
@@ -54,9 +71,9 @@ func (c *cli) formatAsJSONOrYAML(raw json.RawMessage) (string, error) {
 	return text, nil
 }
 
-// stdoutUnlessQuiet writes a status message to standard output, except with --quiet or -o name.
+// stdoutUnlessQuiet writes a status message to standard output, except with --quiet or in a format for programs.
 func (c *cli) stdoutUnlessQuiet(format string, args ...any) {
-	if !c.quiet && c.format != formatName {
+	if !c.quiet && c.isForPeople() {
 		c.stdout(format, args...)
 	}
 }
@@ -68,7 +85,7 @@ func (c *cli) stderrUnlessQuiet(format string, args ...any) {
 	}
 }
 
-// printWarnings writes each warning on its own line to standard output.
+// printWarnings writes each warning on its own line, as text for people.
 func (c *cli) printWarnings(warnings ...string) {
 	for _, warning := range warnings {
 		c.stdout("%s\n", c.colorize(yellow, "! "+printable(warning)))
@@ -104,7 +121,7 @@ func (c *cli) printSecret(text string) error {
 		c.makeFileOwnerOnly(f, info)
 	}
 
-	c.stdout("%s", text)
+	c.printData("%s", text)
 	if c.outErr != nil || !regular {
 		return c.outErr
 	}

@@ -66,8 +66,8 @@ func newStartAtUnsupportedError() error {
 func (c *cli) printNewPlannedStart(p *api.PlannedManualStart) {
 	// If the request was a repeat, p is the original start, which may no longer be pending.
 	switch {
-	case c.quiet || c.format == formatName:
-		c.stdout("%s\n", printable(p.ID))
+	case c.quiet || !c.isForPeople():
+		c.printNames(p.ID)
 		if !p.IsPending() {
 			c.stderr("%s\n", printable(c.describePlannedStartState(p)))
 		}

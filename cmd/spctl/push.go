@@ -72,15 +72,13 @@ func (c *cli) pushConfig(ctx context.Context, opts pushOptions) error {
 	}
 
 	c.stderrUnlessQuiet("%s", config.Format(preview.Problems))
-	if !c.wantsJSONOrYAML() {
-		title := "no configuration is active yet; these files add"
-		if preview.Revision > 0 {
-			title = fmt.Sprintf("changes to revision %d", preview.Revision)
-		}
-		c.showConfigChanges(title, preview.Changes, preview.Keys)
-		if c.outErr != nil {
-			return c.outErr // don't push changes that the user could not see
-		}
+	title := "no configuration is active yet; these files add"
+	if preview.Revision > 0 {
+		title = fmt.Sprintf("changes to revision %d", preview.Revision)
+	}
+	c.showConfigChanges(title, preview.Changes, preview.Keys)
+	if c.outErr != nil {
+		return c.outErr // don't push changes that the user could not see
 	}
 
 	if opts.dryRun {

@@ -25,7 +25,7 @@ const (
 // showFailedSection prints the part of a report that lists the failed runs.
 func (c *cli) showFailedSection(report *periodReport) {
 	// report.Failed holds the runs. report.Failures groups them by job and message, which is the normal view.
-	if len(report.Failures) > 0 && c.format != formatName {
+	if len(report.Failures) > 0 {
 		heading := "Failed"
 		if report.Starts[api.ClassKilled] > 0 {
 			heading = "Failed or killed"
@@ -44,6 +44,7 @@ func (c *cli) showFailedSection(report *periodReport) {
 
 func (c *cli) showFailureGroups(groups []api.FailedRunGroup) {
 	t := &table{
+		nameColumn:     noNameColumn,
 		header:         []string{"JOB", "NOW", "RUNS", "FIRST", "LAST", "LAST RESULT", "MESSAGE"},
 		wrapLastColumn: true,
 		optional:       []string{"FIRST"},
@@ -181,7 +182,7 @@ func (c *cli) showProblemsSection(report *periodReport) {
 			}
 		}
 	}
-	if len(lines) == 0 || c.format == formatName {
+	if len(lines) == 0 {
 		return
 	}
 	if c.format != formatWide {

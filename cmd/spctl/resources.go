@@ -25,9 +25,10 @@ func (c *cli) resourcesCommand() *cobra.Command {
 // showResources prints one row for each run that holds or waits for a resource. A resource has a number of slots, which
 // limits how many commands may use it at the same time.
 func (c *cli) showResources(all []api.ResourceUse) {
-	t := &table{header: []string{"RESOURCE", "USED", "RUN", "MACHINES", "STATE"}}
+	t := &table{header: []string{"RESOURCE", "USED", "RUN", "MACHINES", "STATE"}, nameColumn: noNameColumn}
 	for i := range all {
 		r := &all[i]
+		t.names = append(t.names, r.Name)
 		slots := r.Most
 		used := fmt.Sprintf("%d of %d", r.Used, slots)
 		if r.PerMachine {

@@ -36,7 +36,9 @@ func (c *cli) showRunOrPlannedStart(ctx context.Context, cl *client.Client, id s
 		// The ID may belong to a start that was planned with "spctl start --at".
 		if planned, plannedErr := cl.PlannedStart(ctx, id); plannedErr == nil {
 			if planned.Value.Run == nil {
-				return printResponse(c, planned, nil, c.showPlannedStart)
+				return printResponse(c, planned, nil, func(p *api.PlannedManualStart) {
+					c.printNameOr(p.ID, func() { c.showPlannedStart(p) })
+				})
 			}
 			resp, err = cl.Run(ctx, id) // the run began between the two requests
 		}
@@ -50,8 +52,10 @@ func (c *cli) showRunOrPlannedStart(ctx context.Context, cl *client.Client, id s
 				waitsFor = detail.Value.WaitsFor
 			}
 		}
-		c.showRun(r, waitsFor)
-		c.showSaltStatesOfRun(ctx, cl, r.ID)
+		c.printNameOr(r.ID, func() {
+			c.showRun(r, waitsFor)
+			c.showSaltStatesOfRun(ctx, cl, r.ID)
+		})
 	})
 }
 

@@ -90,13 +90,13 @@ func (c *cli) showSaltStates(all *api.SaltStates) {
 	t := &table{
 		header:         []string{"RESULT", "FUNCTION", "ID", "RUNS", "LAST", "MACHINES", "CAUSE", "JOBS", "LAST RUN"},
 		wideColumns:    2, // the last two appear only with -o wide
-		nameColumn:     2, // -o name prints the ID
+		nameColumn:     noNameColumn,
 		wrapLastColumn: true,
 	}
 	for i := range all.Items {
 		s := &all.Items[i]
-		if c.format == formatName && s.Result == api.StateError { // -o name prints IDs, and an error has none
-			continue
+		if s.Result != api.StateError { // an error has no ID
+			t.names = append(t.names, s.ID)
 		}
 		t.addRow(saltStateResultCell(s), s.Function, s.ID, s.Runs, c.formatShortTime(s.Last),
 			c.formatSaltStateMachines(s), s.CauseText(), strings.Join(s.Jobs, ", "), s.LastRun)
@@ -126,7 +126,7 @@ func (c *cli) showSaltStatesOfRun(ctx context.Context, cl *client.Client, run st
 		s := &resp.Value.Items[i]
 		t.addRow(saltStateResultCell(s), s.Function, s.ID, c.formatSaltStateMachines(s), s.CauseText())
 	}
-	if len(t.rows) > 0 && c.format != formatName {
+	if len(t.rows) > 0 {
 		c.stdout("\n")
 		c.printTable(t)
 	}

@@ -85,7 +85,9 @@ func (c *cli) searchCommand() *cobra.Command {
 			end, err := withRunsInProgress(query, func(query url.Values) (api.SearchEnd, error) {
 				return cl.Search(ctx, query, f.limit, func(r client.Answer[api.FoundRun]) error {
 					found = true
-					return printResponse(c, r, nil, c.showFoundRun) // nil: the request has not failed
+					return printResponse(c, r, nil, func(r *api.FoundRun) {
+						c.printNameOr(r.Run.ID, func() { c.showFoundRun(r) })
+					})
 				})
 			})
 			if err != nil {
@@ -101,10 +103,6 @@ func (c *cli) searchCommand() *cobra.Command {
 }
 
 func (c *cli) showFoundRun(r *api.FoundRun) {
-	if c.format == formatName {
-		c.stdout("%s\n", printable(r.Run.ID))
-		return
-	}
 	state := c.colorize(runResultCell(&r.Run).color, r.Run.State)
 	c.stdout("%s  %s  %s on %s\n", printable(r.Run.ID), state,
 		units.FormatCount(r.Matches, "line"), units.FormatCount(r.Machines, "machine"))

@@ -62,11 +62,12 @@ func (c *cli) showMessageGroups(all *api.Messages) {
 // The message has a line of its own, so that it is never truncated.
 func (c *cli) showMessageGroup(m *api.Message) {
 	example := &m.Examples[0]
-	text := printable(cmp.Or(m.Text, example.Line, "no output, "+formatStateAndExitCode(example)))
-	if c.format == formatName {
-		c.stdout("%s\n", text)
-		return
-	}
+	text := cmp.Or(m.Text, example.Line, "no output, "+formatStateAndExitCode(example))
+	c.printNameOr(text, func() { c.showMessageWithOrigin(printable(text), m) })
+}
+
+func (c *cli) showMessageWithOrigin(text string, m *api.Message) {
+	example := &m.Examples[0]
 
 	// Name the jobs and machines if there are few. Otherwise count them.
 	jobs := units.FormatCount(m.Jobs, "job")

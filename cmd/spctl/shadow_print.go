@@ -93,7 +93,7 @@ const maxFindingsShown = 50
 // place.
 func (c *cli) showNewestFindings(all []shadow.Finding) {
 	slices.SortStableFunc(all, func(a, b shadow.Finding) int { return b.Last.Compare(a.Last) })
-	findings := &table{header: []string{"JOB", "WHAT", "TIMES", "FIRST", "LAST"}}
+	findings := &table{header: []string{"JOB", "WHAT", "TIMES", "FIRST", "LAST"}, nameColumn: noNameColumn}
 	for _, f := range all[:min(len(all), maxFindingsShown)] {
 		description := f.What
 		if maxDelaySeconds := f.Late; maxDelaySeconds > 0 {

@@ -77,7 +77,7 @@ func (c *cli) switchToLocalConfig(ctx context.Context, dryRun, yes bool) error {
 	}
 	reloaded := &preview.Value // what the switch would do
 
-	if reloaded.Changes != nil && !c.wantsJSONOrYAML() {
+	if reloaded.Changes != nil {
 		title := fmt.Sprintf("changes to revision %d from the files of the leader, %s",
 			reloaded.Revision, printable(reloaded.Node))
 		c.showConfigChanges(title, reloaded.Changes, nil) // nil: don't list each job's changed keys

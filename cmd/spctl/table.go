@@ -20,13 +20,17 @@ type table struct {
 	tight bool
 	// wideColumns is how many trailing columns are printed only with -o wide.
 	wideColumns int
-	// nameColumn is the index of the column that -o name prints.
+	// nameColumn is the index of the column that -o name prints. If it is noNameColumn, -o name prints names instead.
 	nameColumn int
+	names      []string
 	// If wrapLastColumn is true and the table is too wide for the terminal, the last cell moves below its row.
 	wrapLastColumn bool
 	// optional names the columns that are omitted, in this order, while the table is too wide for the terminal.
 	optional []string
 }
+
+// noNameColumn marks a table in which no column holds the plain names of the command's items.
+const noNameColumn = -1
 
 // addRow appends a row, which it builds with newRow.
 func (t *table) addRow(cells ...any) { t.rows = append(t.rows, newRow(cells...)) }
@@ -101,8 +105,12 @@ func (c *cli) writeTableRow(b *strings.Builder, row []cell, widths []int, gap in
 }
 
 func (c *cli) printNameColumn(t *table) {
+	if t.nameColumn == noNameColumn {
+		c.printNames(t.names...)
+		return
+	}
 	for _, row := range t.rows {
-		c.stdout("%s\n", row[t.nameColumn].text)
+		c.printData("%s\n", row[t.nameColumn].text)
 	}
 }
 

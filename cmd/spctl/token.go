@@ -179,7 +179,7 @@ func (c *cli) whoamiCommand() *cobra.Command {
 		RunE: c.clientRunE(func(ctx context.Context, cl *client.Client, _ []string) error {
 			resp, err := cl.Whoami(ctx)
 			return printResponse(c, resp, err, func(w *api.Whoami) {
-				c.stdout("%s, role %s (%s)\n", printable(w.Name), w.Role, w.How)
+				c.printNameOr(w.Name, func() { c.stdout("%s, role %s (%s)\n", printable(w.Name), w.Role, w.How) })
 			})
 		}),
 	}

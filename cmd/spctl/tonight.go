@@ -77,9 +77,7 @@ func (c *cli) showUpcomingStarts(plan *api.Plan) {
 	if omitted > 0 || plan.Incomplete {
 		c.stderr("there are too many starts to list them all; choose a --group\n")
 	}
-	if c.format != formatName {
-		c.showScheduleCollisions(plan)
-	}
+	c.showScheduleCollisions(plan)
 }
 
 // describeExpectedStart returns the note for an upcoming start: what triggers it, and what may prevent it.
@@ -107,7 +105,7 @@ func (c *cli) showScheduleCollisions(plan *api.Plan) {
 		return
 	}
 	c.stdoutUnlessQuiet("\n%s\n", units.FormatCount(plan.CollisionCount, "collision"))
-	t := &table{header: []string{"JOBS", "TIME", "PROBLEM"}, wrapLastColumn: true}
+	t := &table{header: []string{"JOBS", "TIME", "PROBLEM"}, nameColumn: noNameColumn, wrapLastColumn: true}
 	for i := range plan.Collisions {
 		collision := &plan.Collisions[i]
 		t.addRow(joinNamesTruncated(collision.Jobs, collision.JobCount), c.formatMinute(collision.At),
