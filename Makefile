@@ -40,8 +40,9 @@ build: ## build saltpeter, spctl and sp_wrapper into bin/; VERSION=1.2.3 names t
 demo: build ## run three nodes with sample jobs and history, until Ctrl-C
 	@deploy/demo/run
 
+# Many tests wait for processes and timeouts, so more packages run at once than there are cores. "make lint" runs vet.
 test: ## run the tests that need only Go; PKG=./fsm RUN='Retry|Kill' TESTFLAGS=-v
-	go test $(RUN_FILTER) $(TESTFLAGS) $(or $(PKG),./...)
+	go test -p $$(($$(nproc) + 2)) -vet=off $(RUN_FILTER) $(TESTFLAGS) $(or $(PKG),./...)
 
 # With PKG, the tests themselves say what they lack.
 SYSTEM_NEEDS = $(if $(PKG),$(if $(findstring $(UI),$(PKG)),$(UI)/node_modules/.installed),needs-root-system-ui)

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"io"
+	"runtime/debug"
 	"testing"
 
 	"github.com/fxamacker/cbor/v2"
@@ -14,6 +15,11 @@ import (
 	"github.com/syscollective/saltpeter/internal/outlog"
 	"github.com/syscollective/saltpeter/internal/test/crashfs"
 )
+
+func TestMain(m *testing.M) {
+	debug.SetGCPercent(800) // the checks after each command make much garbage
+	m.Run()
+}
 
 // t0 is the time at which the tests start, in Unix seconds: 2026-11-23 00:00:00 UTC.
 const t0 = 1795392000

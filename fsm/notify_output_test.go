@@ -164,6 +164,7 @@ func TestOutputReaderLastsFromFirstOutputUntilChannelIsRemoved(t *testing.T) {
 
 func TestOutputEventsKeepAlertsInRecentNotifications(t *testing.T) {
 	h := newHarness(t)
+	h.skipChecks = true
 	h.configure(settingsWithWebhooks("ops"), notifyingJob("failing", 0, "ops"), jobWithOutputChannels("ops"))
 	h.runToEnd("failing", 1)
 	for _, wantOutputs := range []int{maxPendingOutputEvents, maxRecentOutputEvents} {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/internal/test/crashfs"
+	"github.com/syscollective/saltpeter/internal/test/testenv"
 )
 
 // fakeLeader drives runs in random order, the way the leader does. It only examines a run after the store has reported
@@ -105,7 +106,7 @@ func (ld *fakeLeader) advanceTarget() {
 // Every waiting run eventually gets its resource slots, and no limit is exceeded, regardless of the order of events.
 func TestWaitingRunsEventuallyGetSlots(t *testing.T) {
 	limits := map[string]saltpeter.Resource{"db": {Most: 3}, "licence": {Most: 1}, "disk": {Most: 1, Each: true}}
-	for seed := range uint64(1000) {
+	for seed := range testenv.Seeds(150, 1000) {
 		ld := newFakeLeader(t, seed, NewestRules())
 		settings := saltpeter.DefaultSettings()
 		settings.Resources = maps.Clone(limits)

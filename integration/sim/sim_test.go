@@ -16,12 +16,13 @@ import (
 	"time"
 
 	"github.com/syscollective/saltpeter/api/client"
+	"github.com/syscollective/saltpeter/internal/test/testenv"
 )
 
 const (
 	// Without SIM_SEEDS, TestSim runs up to defaultSeeds seeds, and starts no more after defaultTimeLimit. Two idle
 	// cores can run about 300 seeds in that time. The first minSeeds seeds to start always run, which takes a minute if
-	// 20 programs compete for two cores.
+	// 20 programs compete for two cores. Without the build tag "system", no others run.
 	//
 	// The default seeds are fixed, so that a new contributor's tests don't fail because of an undiscovered bug. Use
 	// "make sim" to search for such bugs.
@@ -37,8 +38,15 @@ const minSeedsForRequiredEvents = 100
 // requiredEvents lists the events that TestSim must cause at least once.
 var requiredEvents = []string{eventCaughtUp, eventPlannedRan, eventPlannedSkipped, eventPlannedCanceled}
 
+func TestMain(m *testing.M) {
+	if os.Getenv("SIM_ALIKE") == "" {
+		debug.SetGCPercent(400) // the simulation makes much garbage, and keeps little
+	}
+	m.Run()
+}
+
 func TestSim(t *testing.T) {
-	firstSeed, numSeeds := selectedSeeds(t, defaultSeeds)
+	firstSeed, numSeeds := selectedSeeds(t, testenv.Seeds(minSeeds, defaultSeeds))
 	timeLimit := defaultTimeLimit
 	if os.Getenv("SIM_SEEDS") != "" {
 		timeLimit = 24 * time.Hour
@@ -51,9 +59,6 @@ func TestSim(t *testing.T) {
 	keyring, keyFile := newClusterKey(t)
 	stats := eventStats{counts: map[string]int{}}
 	startedAt, seedsStarted := time.Now(), atomic.Int64{}
-	if !deterministic {
-		defer debug.SetGCPercent(debug.SetGCPercent(400))
-	}
 	t.Run("seeds", func(t *testing.T) {
 		for seed := firstSeed; seed < firstSeed+numSeeds; seed++ {
 			t.Run(strconv.FormatUint(seed, 10), func(t *testing.T) {

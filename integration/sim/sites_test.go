@@ -6,7 +6,6 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
-	"runtime/debug"
 	"slices"
 	"strconv"
 	"testing"
@@ -17,6 +16,7 @@ import (
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/client"
 	"github.com/syscollective/saltpeter/cluster"
+	"github.com/syscollective/saltpeter/internal/test/testenv"
 )
 
 // This file checks G10. Three nodes with the default timeouts are joined by slow links, and get one lasting fault that
@@ -72,13 +72,11 @@ var siteFaults = []siteFault{
 	}},
 }
 
-// By default, each fault gets two seeds. SIM_SEEDS, SIM_FROM and SIM_SEED work as for TestSim.
+// Each fault gets one seed, or two in the system tests. SIM_SEEDS, SIM_FROM and SIM_SEED work as for TestSim.
 func TestTwoNodesAreEnough(t *testing.T) {
-	firstSeed, numSeeds := selectedSeeds(t, uint64(2*len(siteFaults)))
+	firstSeed, numSeeds := selectedSeeds(t, testenv.Seeds(1, 2)*uint64(len(siteFaults)))
 	dir := memoryTempDir(t)
 	keyring, keyFile := newClusterKey(t)
-	gcPercent := debug.SetGCPercent(400)
-	t.Cleanup(func() { debug.SetGCPercent(gcPercent) })
 	for seed := firstSeed; seed < firstSeed+numSeeds; seed++ {
 		fault := siteFaults[seed%uint64(len(siteFaults))]
 		t.Run(fmt.Sprintf("%d-%s", seed, fault.name), func(t *testing.T) {

@@ -11,6 +11,7 @@ import (
 	"net"
 	"net/http"
 	"os"
+	"runtime/debug"
 	"slices"
 	"strings"
 	"sync"
@@ -31,6 +32,7 @@ import (
 func TestMain(m *testing.M) {
 	// The product's HTTP clients copy the default transport.
 	http.DefaultTransport = &http.Transport{DialContext: dialMailbox, DisableKeepAlives: true}
+	debug.SetGCPercent(800) // a world makes much garbage, and keeps little
 	os.Exit(m.Run())
 }
 

@@ -10,6 +10,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/syscollective/saltpeter/internal/test/testenv"
 )
 
 // checkAllZoneChanges makes the zone tests cover every offset change of every zone instead of a sample.
@@ -74,7 +76,7 @@ func TestClockChangesInEveryZone(t *testing.T) {
 			changes = changes[:min(len(changes), 2)]
 		}
 		for _, period := range changes {
-			for range 4 {
+			for range testenv.Seeds(1, 4) {
 				assertDueAroundChange(t, loc, period, randomExprNearChange(rng, period))
 				checked++
 			}

@@ -43,3 +43,12 @@ func RequireProgram(t testing.TB, name string) string {
 	SkipOrFail(t, "the program "+name)
 	return ""
 }
+
+// Seeds returns how many random cases a test should run: few in a plain "go test", and many with the build tag
+// "system".
+func Seeds(few, many uint64) uint64 {
+	if strict {
+		return many
+	}
+	return few
+}
