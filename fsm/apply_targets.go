@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/sets"
 )
 
 // A new run is in state RunClaimed, and has no targets (machines) yet. The leader asks Salt which machines match, and
@@ -66,6 +67,11 @@ func (a *applier) setTargets(c *SetTargets) any {
 		if canProceed := a.killCommandsBeingReplaced(r); !canProceed {
 			return Done{}
 		}
+	}
+	a.departed = nil
+	if a.s.forgetsDepartedMachines() && len(c.Left) > 0 {
+		a.departed = sets.Of(c.Left)
+		a.forgetMachines(a.s.mutableJob(r.Job), r, a.departed)
 	}
 	a.selectTargets(r)
 	return Done{}

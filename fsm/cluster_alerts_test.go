@@ -18,7 +18,8 @@ func TestAlertAboutChannelGoesToOtherChannels(t *testing.T) {
 		{"a job's channel", NewestRules(), []string{"ops"}, []string{"dba"}, []string{"ops"}},
 		{"one of the cluster's", NewestRules(), []string{"chat", "ops"}, []string{"ops"}, []string{"chat"}},
 		{"the cluster's only one", NewestRules(), []string{"ops"}, []string{"ops"}, []string{"chat", "dba"}},
-		{"all of the cluster's", NewestRules(), []string{"chat", "ops"}, []string{"ops", "chat"}, []string{"chat", "dba"}},
+		{"all of the cluster's", NewestRules(), []string{"chat", "ops"}, []string{"ops", "chat"},
+			[]string{"chat", "dba"}},
 		{"older rules", &Rules5{}, []string{"chat", "ops"}, []string{"ops"}, []string{"chat", "ops"}},
 	}
 	for _, test := range tests {

@@ -237,6 +237,9 @@ type SetTargets struct {
 	Down []int `cbor:"6,keyasint,omitempty"`
 	// Launch makes the command also launch the first batch. It then returns the same result as LaunchBatch.
 	Launch bool `cbor:"7,keyasint,omitempty" since:"42,launch with the targets"`
+	// Left lists machines on which the job has failed, and which its targets no longer match. It is set in the last
+	// part, and only for a run on named machines.
+	Left []string `cbor:"8,keyasint,omitempty" since:"50,machines that have left"`
 }
 
 // LaunchBatch is the command that launches a run on its next batch of machines, under a new launch ID.

@@ -221,7 +221,8 @@ func TestUnmatchedMachinesDoNotCount(t *testing.T) {
 			r, launch = h.launchRun("j", t0+2, "c")
 			end(launch, 0)
 			if got := h.run(r.Num); test.run == saltpeter.RunOK &&
-				(got.State != saltpeter.RunNoTargets || got.Text != "no machine's own grains or pillar match the targets") {
+				(got.State != saltpeter.RunNoTargets ||
+					got.Text != "no machine's own grains or pillar match the targets") {
 				t.Errorf("only machine unmatched: run is %s (%s), want no-targets", got.State, got.Text)
 			}
 

@@ -30,7 +30,11 @@ type launchedTarget struct {
 }
 
 func newFakeLeader(t *testing.T, seed uint64, rules Command) *fakeLeader {
-	ld := &fakeLeader{harness: newHarnessWithRules(t, noRules), rnd: rand.New(rand.NewPCG(seed, 7)), changedRuns: make(map[uint64]bool)}
+	ld := &fakeLeader{
+		harness:     newHarnessWithRules(t, noRules),
+		rnd:         rand.New(rand.NewPCG(seed, 7)),
+		changedRuns: make(map[uint64]bool),
+	}
 	ld.store = New(Options{FS: crashfs.New(1), Dir: "/d", Changed: func(ch Change) {
 		for _, num := range ch.Runs {
 			ld.changedRuns[num] = true

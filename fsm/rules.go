@@ -164,3 +164,6 @@ func (s *state) repairsManualStartsWithAnyValues() bool { return s.rulesActive(C
 // reportsUnmatchedPlannedStartOnce reports whether a planned start that matches no machine is reported only as a
 // failure, and not also as skipped.
 func (s *state) reportsUnmatchedPlannedStartOnce() bool { return s.rulesActive(CodeRules7) }
+
+// forgetsDepartedMachines reports whether a run on named machines ends the failures of machines that have left the job.
+func (s *state) forgetsDepartedMachines() bool { return s.rulesActive(CodeRules7) }

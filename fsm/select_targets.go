@@ -49,6 +49,9 @@ func (a *applier) selectTargets(r *run) {
 		targets = append(targets, a.unmatchedTargets(r, targets)...)
 	}
 	a.storeSelectedTargets(r, def, targets)
+	if len(a.departed) > 0 && r.isManual() && r.Counts[saltpeter.Unmatched] == r.numTargets() {
+		r.EndReason = saltpeter.ReasonCanceled // nothing is left to repair, which is no failure
+	}
 
 	// A run that does all of the job's work makes pending retries unnecessary. For a run on named machines, that is
 	// known only now. Clusters that haven't activated Rules5 decide it when the run is created.
@@ -220,7 +223,7 @@ func (a *applier) unmatchedTargets(r *run, matched []target) (unmatched []target
 		t.Text = notMatchedText
 		a.s.setTargetEndReason(&t, saltpeter.ReasonNotMatched)
 		// If the job has stopped matching the machine since an earlier run, the machine is skipped and does not fail.
-		if a.s.isRetryOfEditedJob(r) || r.Cause == saltpeter.CauseCatchUp {
+		if a.s.isRetryOfEditedJob(r) || r.Cause == saltpeter.CauseCatchUp || a.departed[name] {
 			t.setStateAndExitCode(saltpeter.Unmatched)
 		}
 		unmatched = append(unmatched, t)

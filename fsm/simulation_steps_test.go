@@ -131,6 +131,9 @@ func (sim *simulation) driveRun() {
 			}
 		}
 		setTargets.Launch = sim.chance(30, "launch at once")
+		if ok && len(r.Machines) > 0 && sim.chance(30, "left") {
+			setTargets.Left = []string{fmt.Sprint("m", sim.intn(5, "machine"))}
+		}
 		sim.apply(setTargets)
 	case r.State == saltpeter.RunClaimed:
 		sim.apply(&EndRun{

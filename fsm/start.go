@@ -217,6 +217,7 @@ func (a *applier) recordFinishedAttempt(j *job, r *run) {
 	}
 	j.recordNewerResults(st, r)
 	a.endProblemsAfterAttempt(j, st, r)
+	a.forgetUnmatchedMachines(j, r)
 
 	if duration := a.s.representativeDurationMillis(r); duration != 0 {
 		j.LastDurationMillis = duration

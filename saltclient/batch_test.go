@@ -124,7 +124,7 @@ func TestPublishBundlesConcurrentLaunches(t *testing.T) {
 			launch.ID += saltpeter.LaunchID(n)
 			launch.Machines = []string{s.keys[n%3]}
 			if n == 7 {
-				launch.Machines = []string{"a", "nobody"}
+				launch.Machines = []string{"a", "b"}
 			}
 			g.Go(func() error { return m.Publish(t.Context(), launch, &saltpeter.Job{WrapperPath: "/w"}, time.Minute) })
 			if n == 0 {
@@ -136,7 +136,7 @@ func TestPublishBundlesConcurrentLaunches(t *testing.T) {
 		}
 		calls := s.drainCalls()
 		elapsed := time.Since(start)
-		wantCalls := []string{"publish list a", "publish list a,b,c,nobody"}
+		wantCalls := []string{"publish list a", "publish list a,b,c"}
 		if !slices.Equal(calls, wantCalls) || elapsed > 300*time.Millisecond {
 			t.Errorf("calls = %q after %v, want the bundled calls within 300ms", calls, elapsed)
 		}

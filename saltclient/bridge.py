@@ -565,9 +565,10 @@ class Bridge:
                 state = (key_store.fetch("keys", minion) or {}).get("state")
                 status = {s: s == state for s in ("accepted", "pending", "rejected")}
                 status["denied"] = bool(key_store.fetch("denied_keys", minion))
-            status["blank"] = bool(status.pop("accepted") and has_data_cache
-                                   and not data_cache.contains("grains", minion)
-                                   and not data_cache.contains("minions/" + minion, "data"))
+            # Up to Salt 3007, one entry holds both grains and pillar.
+            if status.pop("accepted") and has_data_cache and not data_cache.contains("minions/" + minion, "data"):
+                status["blank"] = not data_cache.contains("grains", minion)
+                status["no_pillar"] = not status["blank"] and not data_cache.contains("pillar", minion)
             if any(status.values()):
                 statuses[minion] = status
         return statuses

@@ -347,7 +347,8 @@ salt.config.master_config = lambda file: dict(master_config(file), **{"keys.cach
 			"m1", "m2", "new", "bad", "none", "../master", "",
 		})
 		want := map[string]KeyStatus{
-			"m1": {Blank: true}, "m2": {Denied: true}, "new": {Pending: true}, "bad": {Rejected: true},
+			"m1": {Blank: true}, "m2": {Denied: true, NoPillar: true},
+			"new": {Pending: true}, "bad": {Rejected: true},
 		}
 		if err != nil || !maps.Equal(got, want) {
 			t.Errorf("%s: unexpected key statuses: %+v, %v", name, got, err)

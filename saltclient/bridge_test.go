@@ -103,8 +103,6 @@ func timeoutContext(t *testing.T, d time.Duration) context.Context {
 	return ctx
 }
 
-var allMinions = TargetExpression{Type: "glob", Text: []string{"*"}}
-
 // waitForBridgeStart waits until the bridge's first process is ready.
 func waitForBridgeStart(t *testing.T, b *Bridge) {
 	t.Helper()

@@ -45,6 +45,7 @@ type masterConnection struct {
 	reachability  minionReachability
 	contacted     bool // a success or a failure has been recorded
 	counts        callMetrics
+	keylessSince  time.Time // since when the master has had no accepted keys, or zero
 }
 
 func newMasterConnection(limits Limits) *masterConnection {

@@ -100,6 +100,9 @@ func (c *masterConnection) recordHealthCheck(health Health, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.health = health
+	if health.Minions > 0 {
+		c.keylessSince = time.Time{}
+	}
 }
 
 // recordSuccess marks the master as working.

@@ -45,6 +45,11 @@ func (m *Masters) Execute(
 		return m.runCommandWithoutWrapper(ctx, c, p, keyCheckTimeout, group.machines)
 	}
 	unreached, errs := m.sendWithFailover(ctx, conns, launch.Machines, splitIntoLists, send)
+	if target := jobTargetExpression(job); len(errs) == 0 && len(unreached) > 0 && target.Type != "list" {
+		if departed := m.findDeparted(ctx, target, unreached); len(departed) > 0 {
+			return unreached, unknownMinionsError{departed: departed}
+		}
+	}
 	return unreached, errors.Join(errs...)
 }
 
@@ -78,18 +83,13 @@ func (m *Masters) runCommandWithoutWrapper(
 	_, err = c.publish(ctx, &p)
 	switch {
 	case err == nil:
-		m.history.recordPublish(p.ID, c.getMaster().Name(), withKey)
+		m.history.recordPublish(p.ID, c.getMaster().Name())
 		return withoutKey, nil
 	case isDefinitelyNotPublished(err):
 		return machines, err
 	default: // the job may have been published, so the machines with a key must not be retried
 		return withoutKey, err
 	}
-}
-
-// machinesExcept returns a copy of machines without the excluded ones.
-func machinesExcept(machines, excluded []string) []string {
-	return slices.DeleteFunc(slices.Clone(machines), func(id string) bool { return slices.Contains(excluded, id) })
 }
 
 // isDefinitelyNotPublished reports whether an error guarantees that nothing was published.

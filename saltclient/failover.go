@@ -4,11 +4,14 @@ import (
 	"context"
 	"slices"
 	"sync"
+	"time"
+
+	"github.com/syscollective/saltpeter/internal/sleep"
 )
 
 // A master may be down, or may not know a machine. So a Salt job is sent in up to one attempt per master. In each
 // attempt, every machine that is still unreached is assigned to its next master. A machine starts with its preferred
-// master, if earlier launches have shown which master it listens to.
+// master, if a ping has shown which master it listens to.
 
 // recipientGroup is a group of machines that one Salt job is meant to reach, with the Salt target that selects them.
 type recipientGroup struct {
@@ -105,5 +108,49 @@ func connectionForAttempt(conns []*masterConnection, preferredMaster string, att
 		return conns[attempt-1] // the masters before the preferred one are tried one attempt later
 	default:
 		return conns[attempt]
+	}
+}
+
+// sendThroughAllMasters is like sendWithFailover, but uses all working masters at once. A minion that listens to
+// several of them runs the Salt job only once.
+func (m *Masters) sendThroughAllMasters(
+	ctx context.Context, conns []*masterConnection, machines []string,
+	split func(machines []string) []recipientGroup, send sendFunc,
+) (unreached []string, errs []error) {
+	unreached = machines
+	var failing []*masterConnection
+	var mu sync.Mutex // guards unreached and errs
+	var wg sync.WaitGroup
+	for _, c := range conns {
+		if !c.isWorking() {
+			failing = append(failing, c)
+			continue
+		}
+		wg.Go(func() {
+			missed, masterErrs := m.sendWithFailover(ctx, []*masterConnection{c}, machines, split, send)
+			mu.Lock()
+			defer mu.Unlock()
+			unreached = machinesAmong(unreached, missed)
+			errs = append(errs, masterErrs...)
+		})
+	}
+	wg.Wait()
+
+	unreached, moreErrs := m.sendWithFailover(ctx, failing, unreached, split, send)
+	return unreached, append(errs, moreErrs...)
+}
+
+// locateInterval is how often the node looks for machines whose master is in doubt.
+const locateInterval = time.Second
+
+// runLocateLoop pings the machines in m.unlocated until ctx is done, so that their next launch needs no repeat.
+func (m *Masters) runLocateLoop(ctx context.Context) {
+	for sleep.For(ctx, locateInterval) {
+		var machines []string
+		for machine := range m.unlocated.Range {
+			m.unlocated.Delete(machine)
+			machines = append(machines, machine.(string))
+		}
+		m.locate(ctx, machines)
 	}
 }

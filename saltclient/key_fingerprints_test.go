@@ -118,13 +118,13 @@ func TestPublishReportsRenamedMinion(t *testing.T) {
 			c.fingerprints.KeyFingerprints.Marks = map[string]string{"m1": "k", "m2": "k", "m3": "other"}
 		}
 		a.connected, b.connected = []string{"m2"}, []string{"m2"}
-		publish := func() unknownMinionsError {
+		publish := func() map[string]string {
 			err := m.Publish(t.Context(), newLaunch(7, "m1", "m2", "m3"), webJob, time.Minute)
 			renamed, _ := errors.AsType[unknownMinionsError](err)
-			if err != nil && renamed == nil {
+			if err != nil && renamed.unknown == nil {
 				t.Error(err)
 			}
-			return renamed
+			return renamed.unknown
 		}
 		if renamed := publish(); renamed != nil { // no ping has been missed yet
 			t.Errorf("renamed before any missed ping = %v, want none", renamed)

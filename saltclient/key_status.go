@@ -20,9 +20,10 @@ type KeyStatus struct {
 	Rejected bool `json:"rejected" cbor:"2,keyasint,omitempty"` // an operator has rejected the key
 	// Denied is true if a minion with this ID presented a key that differs from the master's copy.
 	Denied bool `json:"denied" cbor:"3,keyasint,omitempty"`
-	// Blank is true if the minion is accepted but the master has no cached grains or pillar for it. The minion then
-	// matches every grain or pillar target.
+	// Blank is true if the minion is accepted but the master has no cached grains or pillar for it.
 	Blank bool `json:"blank" cbor:"4,keyasint,omitempty"`
+	// NoPillar is true if the master has the minion's grains, but not its pillar. salt-api doesn't report this.
+	NoPillar bool `json:"no_pillar,omitempty" cbor:"5,keyasint,omitempty"`
 }
 
 // keyStatusReader is an optional interface for masters that can report the KeyStatus of minions.

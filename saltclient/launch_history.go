@@ -10,8 +10,7 @@ import (
 )
 
 // With Salt's multi-master failover, several masters have a minion's key, but the minion listens to only one of them.
-// Salt does not report which one. So the node learns it from retries: if a wrapper connects after its launch was
-// repeated through another master, that master becomes the machine's preferred master.
+// Salt does not report which one. So a machine's preferred master is the one through which it last answered a ping.
 
 const (
 	// maxTrackedLaunches is how many launches a launchRoutingHistory remembers.
@@ -36,7 +35,7 @@ type launchRoutingHistory struct {
 type launchRecord struct {
 	masters    []string             // masters that published the launch
 	bundles    []saltpeter.LaunchID // IDs of the Salt jobs that carried the launch together with others
-	retriedVia map[string]string    // machine → master that was tried after another one
+	isRepeated bool                 // the launch was sent again after a master had published it
 }
 
 func newLaunchHistory() launchRoutingHistory {
@@ -61,25 +60,29 @@ func (h *launchRoutingHistory) mastersAndBundleIDs(
 	return nil, nil
 }
 
-// recordPublish records that a Salt master sent a launch request to the given machines.
-func (h *launchRoutingHistory) recordPublish(id saltpeter.LaunchID, master string, machines []string) {
+// recordPublish records that a Salt master sent a launch.
+func (h *launchRoutingHistory) recordPublish(id saltpeter.LaunchID, master string) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	record := h.getOrAddLaunch(id)
 	if !slices.Contains(record.masters, master) {
 		record.masters = append(record.masters, master)
 	}
+}
 
-	// Once a second master is involved, remember through which master each machine was tried last.
-	if len(record.masters) < 2 {
-		return
-	}
-	if record.retriedVia == nil {
-		record.retriedVia = make(map[string]string)
-	}
-	for _, machine := range machines {
-		record.retriedVia[machine] = master
-	}
+// recordAttempt records that a launch is about to be sent, and reports whether a master has published it before.
+func (h *launchRoutingHistory) recordAttempt(id saltpeter.LaunchID) (isRepeat bool) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	record := h.getOrAddLaunch(id)
+	record.isRepeated = len(record.masters) > 0
+	return record.isRepeated
+}
+
+func (h *launchRoutingHistory) wasRepeated(id saltpeter.LaunchID) bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.launches[id] != nil && h.launches[id].isRepeated
 }
 
 // recordLaunchInBundle records that a launch was published together with others, as one Salt job with the ID bundleID.
@@ -106,8 +109,8 @@ func (h *launchRoutingHistory) getOrAddLaunch(id saltpeter.LaunchID) *launchReco
 	return record
 }
 
-// recordWrapperConnected records that a launch's wrapper connected from the given machine.
-func (h *launchRoutingHistory) recordWrapperConnected(id saltpeter.LaunchID, machine string) {
+// recordWrapperConnected records that a wrapper connected from the given machine.
+func (h *launchRoutingHistory) recordWrapperConnected(machine string) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 
@@ -118,17 +121,17 @@ func (h *launchRoutingHistory) recordWrapperConnected(id saltpeter.LaunchID, mac
 	}
 	h.lastSeen[machine] = time.Now()
 	delete(h.missedPing, machine)
+}
 
-	// If the launch was repeated through another master, prefer that master for the machine from now on.
-	record := h.launches[id]
-	if record == nil || record.retriedVia[machine] == "" {
-		return
-	}
-	if len(h.preferredMasters) >= maxTrackedMachines {
+// recordPingReply records that a machine has answered through a master.
+func (h *launchRoutingHistory) recordPingReply(machine, master string) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.preferredMasters[machine] == "" && len(h.preferredMasters) >= maxTrackedMachines {
 		clear(h.preferredMasters)
 	}
-	h.preferredMasters[machine] = record.retriedVia[machine]
-	delete(record.retriedVia, machine)
+	h.preferredMasters[machine] = master
+	delete(h.missedPing, machine)
 }
 
 // recordMissedPings records which of the pinged machines did not reply.

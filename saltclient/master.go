@@ -65,6 +65,8 @@ func jobTargetExpression(job *saltpeter.Job) TargetExpression {
 type MatchResult struct {
 	Minions []string // sorted
 	Missing []string // IDs in a list target that have no accepted key; sorted
+
+	isKeyless bool // see masterConnection.mayHaveLostKeys
 }
 
 // Ping is a request to check which minions are up.

@@ -53,6 +53,9 @@ type Options struct {
 	// PingTimeout returns how long a machine may take to reply to a ping. It can only lengthen the wait before a run
 	// counts a machine as down. It may be nil.
 	PingTimeout func() time.Duration
+	// LastRun returns the machines that were part of the last run with the given targets, and those that were unmatched
+	// in it. If it is nil, a job has only the machines that the masters match.
+	LastRun func(TargetExpression) (members, unmatched []string)
 	// Leads reports whether this node is the leader. Only the leader probes whether minions reply through each master.
 	// If Leads is nil, Run never probes.
 	Leads      func() bool
@@ -62,8 +65,7 @@ type Options struct {
 }
 
 // Masters launches jobs through several Salt masters: the local one, salt-api endpoints and the masters of other nodes.
-// It uses the first master that works. If a retry shows that a machine is reachable only through another master, it
-// remembers that master for the machine.
+// It uses the first master that works. A machine that has answered through another master is reached through that one.
 //
 // The Run method owns the goroutines that monitor the masters. All other methods may be called at any time.
 type Masters struct {
@@ -73,8 +75,13 @@ type Masters struct {
 	connections map[string]*masterConnection
 	lastListed  []*masterConnection // the connections in order of preference; replaced, never modified
 
-	history    launchRoutingHistory
-	matchGroup singleflight.Group // deduplicates concurrent matches of one expression
+	history     launchRoutingHistory
+	matchGroup  singleflight.Group // deduplicates concurrent matches of one expression
+	memberGroup singleflight.Group // the same for findMachines
+	// declined holds, for each expression, the minions without cached data that found that they don't match it.
+	declined targetMatchCache
+	// unlocated holds the names of the machines whose master is in doubt.
+	unlocated sync.Map
 }
 
 // NewMasters returns a Masters. Call Run to start monitoring the masters.
@@ -96,6 +103,7 @@ func (m *Masters) Run(ctx context.Context) error {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	wg.Go(func() { m.watchKeys(ctx) })
+	wg.Go(func() { m.runLocateLoop(ctx) })
 	wg.Go(func() { m.runMinionProbeLoop(ctx) })
 
 	ticker := time.NewTicker(healthCheckInterval)
@@ -120,6 +128,9 @@ func (m *Masters) checkHealth(ctx context.Context) {
 			return // an interrupted check says nothing about the master
 		}
 		c.recordHealthCheck(health, err)
+		if m.opts.Leads != nil && !m.opts.Leads() {
+			c.lastMatches.clear() // they would be outdated when this node leads again
+		}
 
 		state := c.state()
 		failing := state.Err != nil
@@ -208,7 +219,7 @@ var errNoMaster = fmt.Errorf("%w: no Salt master is known: no node runs on one, 
 func (m *Masters) Resolve(
 	ctx context.Context, job saltpeter.Job, subset []string, needUp bool,
 ) ([]saltpeter.ResolvedMachine, error) {
-	found, err := m.matchTarget(ctx, jobTargetExpression(&job))
+	found, err := m.findMachines(ctx, jobTargetExpression(&job))
 	if err != nil {
 		return nil, err
 	}
@@ -240,4 +251,18 @@ func (m *Masters) Resolve(
 func sortUnique(ids []string) []string {
 	slices.Sort(ids)
 	return slices.Compact(ids)
+}
+
+// machinesExcept returns a copy of machines without the excluded ones.
+func machinesExcept(machines, excluded []string) []string {
+	if len(machines) == 0 {
+		return nil
+	}
+	isExcluded := sets.Of(excluded)
+	return slices.DeleteFunc(slices.Clone(machines), func(id string) bool { return isExcluded[id] })
+}
+
+// machinesAmong returns those of the machines that are also among the others.
+func machinesAmong(machines, others []string) []string {
+	return machinesExcept(machines, machinesExcept(machines, others))
 }

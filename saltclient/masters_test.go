@@ -302,6 +302,8 @@ func TestResolveEmptyMatchWithFailingMaster(t *testing.T) {
 			t.Errorf("found %d, %v, want 3", len(found), err)
 		}
 		b.keys = nil
+		m.Resolve(t.Context(), *webJob, nil, false)
+		time.Sleep(keylessMasterGrace)
 		if found, err := m.Resolve(t.Context(), *webJob, nil, false); err != nil || len(found) > 0 {
 			t.Errorf("found %d, %v, want an empty match and no error", len(found), err)
 		}
@@ -385,11 +387,11 @@ func TestPublishFailsOver(t *testing.T) {
 		a.setError(nil)
 		b.setError(nil)
 		a.keys = []string{"m1"}
-		if err := publish(5, "m1", "m2", "nobody"); err != nil {
+		if err := publish(5, "m1", "m2"); err != nil {
 			t.Fatal(err)
 		}
-		assertStrings(t, "a that knows one", a.drainCalls(), "publish list m1,m2,nobody")
-		assertStrings(t, "b that knows another", b.drainCalls(), "publish list m2,nobody")
+		assertStrings(t, "a that knows one", a.drainCalls(), "publish list m1,m2")
+		assertStrings(t, "b that knows another", b.drainCalls(), "publish list m2")
 	})
 }
 
@@ -439,8 +441,8 @@ func TestPublishReportsUnreachedMachines(t *testing.T) {
 		t.Errorf("err = %v, unreached = %q, want only m2, with master b's error", err, unreached)
 	}
 	b.setError(nil)
-	if err := m.Publish(t.Context(), newLaunch(1, "m2", "nobody"), webJob, time.Minute); err != nil {
-		t.Errorf("Publish after b recovered = %v, want nil despite the unknown machine", err)
+	if err := m.Publish(t.Context(), newLaunch(1, "m2"), webJob, time.Minute); err != nil {
+		t.Errorf("Publish after b recovered = %v, want nil", err)
 	}
 }
 
@@ -551,13 +553,9 @@ func TestPublishLearnsPreferredMaster(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		publish(1, "m1", "m2", "m3")
+		m.Locate(t.Context(), []string{"m1", "m2", "m3"})
 		a.drainCalls()
-		publish(1, "m2", "m3") // retry the machines whose wrappers did not connect
-		assertStrings(t, "a again", a.drainCalls())
-		assertStrings(t, "b", b.drainCalls(), "publish list m2,m3")
-		m.WrapperConnected(1, "m2")
-		m.WrapperConnected(1, "m3")
+		b.drainCalls()
 
 		publish(2, "m1", "m2", "m3")
 		assertStrings(t, "a later", a.drainCalls(), "publish list m1")
@@ -1008,7 +1006,7 @@ func TestKeysDenialDoesNotFailMaster(t *testing.T) {
 func TestLaunchHistoryIsBounded(t *testing.T) {
 	history := newLaunchHistory()
 	for i := range saltpeter.LaunchID(3 * maxTrackedLaunches) {
-		history.recordPublish(i, "a", []string{"m"})
+		history.recordPublish(i, "a")
 	}
 	oldest, _ := history.mastersAndBundleIDs(0)
 	newest, _ := history.mastersAndBundleIDs(3*maxTrackedLaunches - 1)

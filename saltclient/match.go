@@ -30,6 +30,8 @@ const matchTimeout = 20 * time.Second
 type mergedTargetMatch struct {
 	all    []string                       // union of all matches, sorted
 	byConn map[*masterConnection][]string // matches of each master
+	// isRemembered is true for the masters whose matches are from an earlier answer.
+	isRemembered map[*masterConnection]bool
 }
 
 // minionsOnWorkingMasters returns the set of minions that matched on at least one working Salt master.
@@ -62,7 +64,13 @@ func (m *Masters) matchTarget(ctx context.Context, e TargetExpression) (mergedTa
 
 // matchOnAllMasters asks all masters which minions match e, and combines their answers. key is e's cache key.
 func (m *Masters) matchOnAllMasters(ctx context.Context, e TargetExpression, key string) (mergedTargetMatch, error) {
-	merged := mergedTargetMatch{byConn: make(map[*masterConnection][]string)}
+	merged := mergedTargetMatch{
+		byConn: make(map[*masterConnection][]string), isRemembered: make(map[*masterConnection]bool),
+	}
+	useLastMatches := func(c *masterConnection) {
+		merged.byConn[c] = m.lastMatchedMinions(c, e)
+		merged.isRemembered[c] = true
+	}
 	conns := m.connectionsHealthyFirst()
 	if len(conns) == 0 {
 		return merged, errNoMaster
@@ -76,6 +84,9 @@ func (m *Masters) matchOnAllMasters(ctx context.Context, e TargetExpression, key
 	failures = append(failures, skipped...)
 	for _, answer := range answers {
 		merged.byConn[answer.conn] = answer.value.Minions
+		if answer.value.isKeyless {
+			useLastMatches(answer.conn)
+		}
 	}
 
 	// Failures are tolerated only if at least one master has answered.
@@ -86,7 +97,7 @@ func (m *Masters) matchOnAllMasters(ctx context.Context, e TargetExpression, key
 		// For a master that failed, use its last answer. Otherwise, the machines that only this master knows would be
 		// dropped from runs while it restarts.
 		for _, failure := range failures {
-			merged.byConn[failure.conn] = m.lastMatchedMinions(failure.conn, key)
+			useLastMatches(failure.conn)
 		}
 	}
 
@@ -155,6 +166,9 @@ func (c *masterConnection) resolveTarget(ctx context.Context, e TargetExpression
 func (c *masterConnection) resolveAndCacheMatch(ctx context.Context, e TargetExpression) (MatchResult, error) {
 	resolve := func(ctx context.Context, e TargetExpression, key string) (MatchResult, error) {
 		found, err := c.resolveTarget(ctx, e)
+		if err == nil && len(found.Minions) == 0 && c.mayHaveLostKeys(ctx) {
+			return MatchResult{isKeyless: true}, nil
+		}
 		// An expression that a master rejects matches no minion on that master.
 		if err == nil || errors.Is(err, ErrExpression) {
 			// Store a non-nil slice even for an empty match, because nil means that the master never answered.
@@ -202,17 +216,20 @@ func selectMastersForMatch(
 	return toQuery, skipped, grace
 }
 
-// lastMatchedMinions returns the minions that a master last matched for the expression with the given cache key. It
-// returns nil if the master has never answered for that expression.
-func (m *Masters) lastMatchedMinions(c *masterConnection, key string) []string {
-	last, cached := c.lastMatches.lookup(key)
-	if !cached {
-		// The nil entry ensures that the warning is logged only once.
-		c.lastMatches.store(key, nil)
-		m.opts.Logger.Warn(
-			"salt master never answered a target match: machines that only it knows are missing from runs",
-			"master", c.getMaster().Name(), "targets", key)
+// lastMatchedMinions returns the minions that a master last matched for e. If it has never answered this leader, it may
+// have matched any machine of the last run.
+func (m *Masters) lastMatchedMinions(c *masterConnection, e TargetExpression) []string {
+	last, cached := c.lastMatches.lookup(e.cacheKey())
+	if cached {
+		return last
 	}
+	if m.opts.LastRun != nil {
+		last, _ = m.opts.LastRun(e)
+	}
+	c.lastMatches.store(e.cacheKey(), last)
+	m.opts.Logger.Warn(
+		"salt master never answered a target match: new machines that only it knows are missing from runs",
+		"master", c.getMaster().Name(), "targets", e.cacheKey())
 	return last
 }
 

@@ -50,3 +50,10 @@ func (c *targetMatchCache) lookup(key string) (ids []string, cached bool) {
 
 // cacheKey returns a string that identifies e.
 func (e TargetExpression) cacheKey() string { return e.Type + " " + strings.Join(e.Text, ",") }
+
+func (c *targetMatchCache) clear() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.current = nil
+	c.previous = nil
+}

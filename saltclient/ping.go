@@ -17,7 +17,8 @@ import (
 const (
 	// pingFallbackDelay is the wait before an unanswered ping is repeated through all masters. The first attempt uses
 	// only one master per machine.
-	pingFallbackDelay = 2 * time.Second
+	pingFallbackDelay       = 2 * time.Second
+	urgentPingFallbackDelay = 500 * time.Millisecond
 	// pingTimeout is the total time that a run waits for its machines to reply to a ping, unless Options.PingTimeout is
 	// longer. It starts after the masters have said which machines match the job's target.
 	pingTimeout = 15 * time.Second
@@ -40,6 +41,23 @@ func (m *Masters) Ping(ctx context.Context, machines []string) ([]string, error)
 func (m *Masters) PingEach(ctx context.Context, machines []string, answered func(machine string)) error {
 	_, err := m.pingAndRecordMissedReplies(ctx, machines, pingOptions{onReply: answered})
 	return err
+}
+
+// Locate finds out which master each machine listens to, if there are several. Call it before [Masters.Execute].
+func (m *Masters) Locate(ctx context.Context, machines []string) {
+	if len(m.allConnections()) > 1 {
+		m.locate(ctx, machines)
+	}
+}
+
+func (m *Masters) locate(ctx context.Context, machines []string) {
+	if len(machines) == 0 {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, pingTimeout)
+	defer cancel()
+	// A machine that doesn't answer keeps its last master.
+	_, _ = m.ping(ctx, machines, pingOptions{isUrgent: true, idleTimeout: pingIdleTimeout})
 }
 
 // pingAndRecordMissedReplies pings machines and records in the launch history which of them did not reply.
@@ -111,6 +129,8 @@ type pingOptions struct {
 	filter TargetExpression
 	// idleTimeout ends the ping if this much time passes after a reply without another one. Zero means no limit.
 	idleTimeout time.Duration
+	// isUrgent shortens the wait before silent machines are pinged through all masters.
+	isUrgent bool
 	// onReply is called once for each machine that replies. It may be nil.
 	onReply func(machine string)
 }
@@ -127,6 +147,7 @@ func (m *Masters) ping(ctx context.Context, machines []string, opts pingOptions)
 		pingOptions: opts,
 		total:       len(machines),
 		cancel:      cancel,
+		history:     &m.history,
 		up:          make(map[string]bool, len(machines)),
 	}
 
@@ -139,8 +160,12 @@ func (m *Masters) ping(ctx context.Context, machines []string, opts pingOptions)
 
 	// After a delay, ping the machines that have not replied again, this time through every master.
 	if len(conns) > 1 {
+		delay := pingFallbackDelay
+		if opts.isUrgent {
+			delay = urgentPingFallbackDelay
+		}
 		wg.Go(func() {
-			if !sleep.For(ctx, pingFallbackDelay) {
+			if !sleep.For(ctx, delay) {
 				return
 			}
 			unanswered := collector.unanswered(machines)

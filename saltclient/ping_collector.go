@@ -12,8 +12,9 @@ import (
 // have replied, or once the idle timeout has passed since the last reply.
 type pingCollector struct {
 	pingOptions
-	total  int                // number of machines that are pinged
-	cancel context.CancelFunc // ends the ping on all masters
+	total   int                   // number of machines that are pinged
+	cancel  context.CancelFunc    // ends the ping on all masters
+	history *launchRoutingHistory // needed only by pingViaMaster
 
 	mu        sync.Mutex      // guards the fields below
 	up        map[string]bool // machines that have replied
@@ -33,7 +34,10 @@ func (p *pingCollector) pingViaMaster(ctx context.Context, c *masterConnection, 
 	// For a majority of the machines, the master may target the filter expression instead of listing them.
 	isMajority := 2*len(machines) > p.total
 	ping := Ping{Minions: machines, By: p.filter, Most: isMajority, Quiet: p.idleTimeout}
-	err := c.ping(ctx, timeout, ping, p.handleReply)
+	err := c.ping(ctx, timeout, ping, func(machine string) {
+		p.history.recordPingReply(machine, c.getMaster().Name())
+		p.handleReply(machine)
+	})
 
 	p.mu.Lock()
 	defer p.mu.Unlock()

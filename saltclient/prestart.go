@@ -116,7 +116,8 @@ func (m *Masters) Summon(ctx context.Context, job *saltpeter.Job, machines []str
 		return err
 	}
 	p.ID = m.opts.QuestionID(machines) // a Salt job ID that no real launch uses
-	err = m.publishToAllMachines(ctx, p, &saltpeter.Launch{ID: p.ID, Machines: machines}, job)
+	const viaAllMasters = true         // this job is not repeated soon
+	err = m.publishToAllMachines(ctx, p, &saltpeter.Launch{ID: p.ID, Machines: machines}, job, viaAllMasters)
 
 	// Ignore machines that Salt doesn't know. The job's launch will report them later.
 	if _, ok := errors.AsType[unknownMinionsError](err); ok {

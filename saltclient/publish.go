@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/sets"
 )
 
 // Publishing a launch sends a Salt job that starts the wrapper on the launch's machines. A master answers a publish
@@ -18,7 +17,7 @@ import (
 // Publish starts the wrappers of a launch on its machines. window is how long each wrapper has to start the command.
 //
 // If one master fails or does not know a machine, Publish tries the next one. A repeated call for the same launch
-// prefers the masters that have not published it yet.
+// goes through all masters, because the machines may listen to any of them.
 func (m *Masters) Publish(
 	ctx context.Context, launch *saltpeter.Launch, job *saltpeter.Job, window time.Duration,
 ) error {
@@ -27,14 +26,16 @@ func (m *Masters) Publish(
 		return err
 	}
 	p.ID = launch.ID
-	return m.publishToAllMachines(ctx, p, launch, job)
+	isRepeat := m.history.recordAttempt(launch.ID)
+	return m.publishToAllMachines(ctx, p, launch, job, isRepeat)
 }
 
-// publishToAllMachines sends the Salt job p to all machines of a launch, through as many masters as necessary.
+// publishToAllMachines sends the Salt job p to all machines of a launch, through as many masters as necessary. With
+// viaAll, it also uses every other master that works.
 func (m *Masters) publishToAllMachines(
-	ctx context.Context, p *Publication, launch *saltpeter.Launch, job *saltpeter.Job,
+	ctx context.Context, p *Publication, launch *saltpeter.Launch, job *saltpeter.Job, viaAll bool,
 ) error {
-	conns := m.connectionsUntriedFirst(launch.ID)
+	conns := m.connectionsHealthyFirst()
 	if len(conns) == 0 {
 		return errNoMaster
 	}
@@ -43,7 +44,11 @@ func (m *Masters) publishToAllMachines(
 	send := func(c *masterConnection, _ int, group recipientGroup) ([]string, error) {
 		return m.publishToGroup(ctx, c, *p, group)
 	}
-	unreached, errs := m.sendWithFailover(ctx, conns, launch.Machines, split, send)
+	sendToMachines := m.sendWithFailover
+	if viaAll {
+		sendToMachines = m.sendThroughAllMasters
+	}
+	unreached, errs := sendToMachines(ctx, conns, launch.Machines, split, send)
 
 	if len(errs) > 0 {
 		if len(unreached) == len(launch.Machines) {
@@ -56,10 +61,7 @@ func (m *Masters) publishToAllMachines(
 	if len(unreached) == 0 {
 		return m.checkRenamedMinions(launch.Machines)
 	}
-	if job.TargetType == "list" && ctx.Err() == nil {
-		return m.checkKeysAccepted(ctx, unreached)
-	}
-	return nil
+	return m.checkKeysAccepted(ctx, jobTargetExpression(job), unreached)
 }
 
 // newUnreachedError returns an error that makes the scheduler publish to the given machines again, or nil if there are
@@ -74,17 +76,6 @@ func newUnreachedError(machines []string, errs []error) error {
 		reasons[id] = text
 	}
 	return reasons
-}
-
-// connectionsUntriedFirst returns all connections in the order in which to try them for a launch. Masters that have
-// already published the launch come last.
-func (m *Masters) connectionsUntriedFirst(id saltpeter.LaunchID) []*masterConnection {
-	conns := m.connectionsHealthyFirst()
-	used, _ := m.history.mastersAndBundleIDs(id)
-	wasUsed := func(c *masterConnection) bool { return slices.Contains(used, c.getMaster().Name()) }
-	unusedConns := slices.DeleteFunc(slices.Clone(conns), wasUsed)
-	usedConns := slices.DeleteFunc(conns, func(c *masterConnection) bool { return !wasUsed(c) })
-	return slices.Concat(unusedConns, usedConns)
 }
 
 // splitIntoRecipientGroups splits the machines of a launch into groups. Each group can be reached by publishing one
@@ -131,22 +122,16 @@ func (m *Masters) publishToGroup(
 		return group.machines, err
 	}
 
-	known := sets.Of(expected)
-	var reached, missing []string
-	for _, id := range group.machines {
-		if known[id] {
-			reached = append(reached, id)
-		} else {
-			missing = append(missing, id)
-		}
-	}
-	m.history.recordPublish(p.ID, c.getMaster().Name(), reached)
-	return missing, nil
+	m.history.recordPublish(p.ID, c.getMaster().Name())
+	return machinesExcept(group.machines, expected), nil
 }
 
 // WrapperConnected records that a wrapper on the given machine has connected for the given launch.
 func (m *Masters) WrapperConnected(id saltpeter.LaunchID, machine string) {
-	m.history.recordWrapperConnected(id, machine)
+	m.history.recordWrapperConnected(machine)
+	if m.history.wasRepeated(id) && len(m.lastListedConnections()) > 1 {
+		m.unlocated.Store(machine, nil) // any master may have reached it
+	}
 }
 
 // Certain reports whether a successful Publish guarantees that all wrappers have started. With Salt it never does,

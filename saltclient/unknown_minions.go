@@ -3,6 +3,8 @@ package saltclient
 import (
 	"context"
 	"fmt"
+	"maps"
+	"slices"
 	"time"
 
 	"github.com/syscollective/saltpeter/internal/plain"
@@ -13,14 +15,20 @@ import (
 
 // unknownMinionsError lists machines that will never start a wrapper, although the publish succeeded. It maps each
 // machine to the reason. It implements scheduler.UnknownMachinesError.
-type unknownMinionsError map[string]string
+type unknownMinionsError struct {
+	unknown  map[string]string // still part of the job
+	departed map[string]string
+}
 
 func (e unknownMinionsError) Error() string {
-	return fmt.Sprintf("%d machines can't be reached", len(e))
+	return fmt.Sprintf("%d machines can't be reached", len(e.unknown)+len(e.departed))
 }
 
 // Unknown returns the reason why each machine can't be reached.
-func (e unknownMinionsError) Unknown() map[string]string { return e }
+func (e unknownMinionsError) Unknown() map[string]string { return e.unknown }
+
+// Departed returns the reason why each of the other machines has left the job.
+func (e unknownMinionsError) Departed() map[string]string { return e.departed }
 
 // renameDetectionWindow is how far back to look for signs that a minion was renamed. The signs are a missed ping under
 // the old name, and a wrapper connection with the same key under a new name.
@@ -30,7 +38,7 @@ const renameDetectionWindow = 10 * time.Minute
 // renamed if it recently missed a ping, and a wrapper with the same key recently connected under another name.
 func (m *Masters) checkRenamedMinions(machines []string) error {
 	since := time.Now().Add(-renameDetectionWindow)
-	renamed := make(unknownMinionsError)
+	renamed := make(map[string]string)
 	for _, id := range machines {
 		if !m.history.missedPingSince(id, since) {
 			continue
@@ -45,18 +53,18 @@ func (m *Masters) checkRenamedMinions(machines []string) error {
 	if len(renamed) == 0 {
 		return nil
 	}
-	return renamed
+	return unknownMinionsError{unknown: renamed}
 }
 
 // checkKeysAccepted returns an unknownMinionsError that lists the machines whose keys no master has accepted. It
 // returns nil if there are no such machines, or if any master fails to answer.
-func (m *Masters) checkKeysAccepted(ctx context.Context, machines []string) error {
+func (m *Masters) checkKeysAccepted(ctx context.Context, target TargetExpression, machines []string) error {
 	matches, masterErrs, err := m.MatchMinions(ctx, TargetExpression{Type: "list", Text: machines})
 	if err != nil || len(masterErrs) > 0 {
 		return nil //nolint:nilerr // a master that did not respond may have the keys
 	}
 
-	unknown := make(unknownMinionsError)
+	unknown := make(map[string]string)
 	for _, match := range matches {
 		if len(match.Masters) == 0 {
 			unknown[match.Machine] = "no Salt master has accepted a key of " + match.Machine + ": " +
@@ -66,5 +74,20 @@ func (m *Masters) checkKeysAccepted(ctx context.Context, machines []string) erro
 	if len(unknown) == 0 {
 		return nil
 	}
-	return unknown
+	departed := m.findDeparted(ctx, target, slices.Collect(maps.Keys(unknown)))
+	maps.DeleteFunc(unknown, func(id, _ string) bool { return departed[id] != "" })
+	return unknownMinionsError{unknown: unknown, departed: departed}
+}
+
+// findDeparted returns an explanation for each of the machines that has left a job, because its key is gone.
+func (m *Masters) findDeparted(ctx context.Context, target TargetExpression, machines []string) map[string]string {
+	machines = machinesExcept(machines, target.listedNames())
+	departed := make(map[string]string)
+	facts, isAnyDown, err := m.lookUpMinions(ctx, target, machines)
+	for _, id := range machines {
+		if err == nil && !isAnyDown && facts[id].accepted == 0 && !facts[id].isPending {
+			departed[id] = "no Salt master has its key any more"
+		}
+	}
+	return departed
 }

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/syscollective/saltpeter"
@@ -14,6 +15,8 @@ import (
 
 // fakeLauncher is a launcher with configurable responses. It records its calls in the model's log.
 type fakeLauncher struct {
+	isDemoted atomic.Bool // machine b has lost its matching grains
+
 	model        *model
 	mu           sync.Mutex
 	machines     []string

@@ -7,15 +7,10 @@ import (
 	"time"
 
 	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/sets"
 )
 
 // The prefetcher caches which machines each target expression matches, so that a run doesn't have to wait for the
 // launcher (usually Salt).
-//
-// Some expressions use Salt's grains or pillar, which are data about a machine. Salt lets each machine (minion) check
-// such an expression itself. A launch that goes straight to a standby wrapper bypasses that check, so the prefetcher
-// asks the machines in advance to confirm the match, and caches their answers too.
 
 const (
 	// matchRefreshAge is the age at which a job's cached list of machines needs a refresh. If the list will be older
@@ -26,12 +21,6 @@ const (
 	// maxFallbackAge is the maximum age of a fallback list of a job's machines. When the launcher is unavailable, the
 	// scheduler falls back on an older list, such as the machines of the job's last run.
 	maxFallbackAge = time.Hour
-	// grainsConfirmationInterval is how often machines are asked to confirm that their own Salt grains or pillar data
-	// match a job's target expression.
-	grainsConfirmationInterval = 8 * time.Minute
-	// maxGrainsConfirmationAge is how long to trust a machine's confirmation that its Salt grains or pillar data match
-	// a job. While the launcher is unresponsive, the limit is maxFallbackAge instead.
-	maxGrainsConfirmationAge = 10 * time.Minute
 )
 
 // targetMatchCacheEntry caches the machines that one target expression matches.
@@ -44,13 +33,11 @@ type targetMatchCacheEntry struct {
 	failed       bool                // whether the last query failed with a temporary error
 	failingSince time.Time           // when queries began to fail; zero unless failed is true
 
-	// confirmed holds the machines that confirmed that their own grains or pillar match. It is used only for
-	// expressions that depend on that data.
-	confirmed map[string]bool
-	// confirmedAt is the start of the last successful confirmation, or zero if there was none.
+	// confirmed holds the machines that confirmed that their own grains or pillar match, each with the value of
+	// targetPrefetcher.connections when it was asked. It is used only for expressions that depend on that data.
+	confirmed map[string]uint64
+	// confirmedAt is the start of the last successful confirmation by all machines, or zero if there was none.
 	confirmedAt time.Time
-	// confirmingSince is the start of the confirmation that is in progress, or zero if there is none.
-	confirmingSince time.Time
 	// confirmFailed reports whether the last confirmation failed because the machines could not be queried.
 	confirmFailed bool
 }
@@ -149,87 +136,4 @@ func (p *targetPrefetcher) cachedTargets(
 	// After a long outage, stop reporting it, so that each run asks the launcher itself.
 	outageIsRecent := entry.failingSince.IsZero() || time.Since(entry.failingSince) < maxFallbackAge
 	return nil, false, outageIsRecent
-}
-
-// confirmMatchOnMinions keeps only the machines that agree that the job targets them. Each machine decides from its own
-// Salt grains or pillar data. Recent answers are reused.
-func (p *targetPrefetcher) confirmMatchOnMinions(
-	ctx context.Context, prestarter Prestarter, key string, job *saltpeter.Job, matched []saltpeter.ResolvedMachine,
-) (result []saltpeter.ResolvedMachine) {
-	p.mu.Lock()
-	entry := p.matches[key]
-	stale := entry != nil && time.Since(entry.confirmedAt) > grainsConfirmationInterval
-	p.mu.Unlock()
-	if stale && len(matched) > 0 {
-		p.refreshMatchConfirmations(ctx, prestarter, entry, job, matched)
-	}
-
-	isConfirmed := p.machinesWithConfirmedMatch(job)
-	for i := range matched {
-		if isConfirmed[matched[i].Machine] {
-			result = append(result, matched[i])
-		}
-	}
-	return result
-}
-
-// refreshMatchConfirmations asks the machines whether they match the job's target expression, and stores their answers
-// in entry.
-func (p *targetPrefetcher) refreshMatchConfirmations(
-	ctx context.Context, prestarter Prestarter, entry *targetMatchCacheEntry,
-	job *saltpeter.Job, matched []saltpeter.ResolvedMachine,
-) {
-	machines := make([]string, len(matched))
-	for i := range matched {
-		machines[i] = matched[i].Machine
-	}
-	ctx, cancel := context.WithTimeout(ctx, prefetchLeadTime)
-	defer cancel()
-
-	start := time.Now()
-	p.mu.Lock()
-	entry.confirmingSince = start
-	p.mu.Unlock()
-
-	confirmed, err := prestarter.Judge(ctx, job, machines) // returns the machines that say they match
-
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	entry.confirmingSince = time.Time{}
-	entry.confirmFailed = err != nil
-	if err == nil {
-		entry.confirmed = sets.Of(confirmed)
-		entry.confirmedAt = start
-	}
-}
-
-// machinesWithConfirmedMatch returns the machines that recently confirmed that their Salt grains or pillar data match
-// the job. It returns nil if there are no recent confirmations. The caller must not modify the map.
-func (p *targetPrefetcher) machinesWithConfirmedMatch(job *saltpeter.Job) map[string]bool {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	entry := p.matches[targetExpressionCacheKey(job)]
-	if entry == nil || time.Since(entry.confirmedAt) > maxFallbackAge {
-		return nil
-	}
-	// Older answers are good enough only while the launcher is unresponsive.
-	if time.Since(entry.confirmedAt) > maxGrainsConfirmationAge && !entry.isLauncherUnresponsive() {
-		return nil
-	}
-	return entry.confirmed
-}
-
-// isMinionMatchCheckFailing reports whether attempts to confirm the job's machines are failing or taking too long. Each
-// attempt asks the machines whether they match the job's target expression.
-func (p *targetPrefetcher) isMinionMatchCheckFailing(job *saltpeter.Job) bool {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	entry := p.matches[targetExpressionCacheKey(job)]
-	if entry == nil {
-		return false
-	}
-	if entry.confirmFailed || entry.isLauncherUnresponsive() {
-		return true
-	}
-	return !entry.confirmingSince.IsZero() && time.Since(entry.confirmingSince) >= minResolveTimeout
 }

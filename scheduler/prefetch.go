@@ -3,10 +3,12 @@ package scheduler
 import (
 	"context"
 	"maps"
+	"slices"
 	"sync"
 	"time"
 
 	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/sleep"
 )
 
 // Asking Salt for a job's machines and starting wrappers on them takes time. To start jobs punctually, the leader does
@@ -37,10 +39,12 @@ type targetPrefetcher struct {
 	upcoming  *inbox[*upcomingTick] // ticks to prepare for
 	semaphore chan struct{}         // enforces maxConcurrentPrefetches
 
-	mu         sync.Mutex                        // guards the fields below
-	matches    map[string]*targetMatchCacheEntry // keyed by targetExpressionCacheKey
-	backoffs   map[standbyWrapperKey]*standbyStartBackoff
-	lastPruned time.Time // when unused entries were last removed
+	mu          sync.Mutex                        // guards the fields below
+	matches     map[string]*targetMatchCacheEntry // keyed by targetExpressionCacheKey
+	backoffs    map[standbyWrapperKey]*standbyStartBackoff
+	connected   map[string]standbyConnection // keyed by machine
+	connections uint64                       // counts the calls of recordNewStandbys
+	lastPruned  time.Time                    // when unused entries were last removed
 }
 
 // upcomingTick is a scheduled time of a job that will be due soon.
@@ -56,6 +60,7 @@ func newTargetPrefetcher(l *leaderTermState) *targetPrefetcher {
 		semaphore: make(chan struct{}, maxConcurrentPrefetches),
 		matches:   make(map[string]*targetMatchCacheEntry),
 		backoffs:  make(map[standbyWrapperKey]*standbyStartBackoff),
+		connected: make(map[string]standbyConnection),
 	}
 }
 
@@ -74,7 +79,10 @@ func (p *targetPrefetcher) run(ctx context.Context) {
 			}
 			wg.Go(func() {
 				defer inFlight.Delete(key)
-				p.runTask(ctx, key, task)
+				mustConfirmAgain := p.runTask(ctx, key, task)
+				if mustConfirmAgain && sleep.For(ctx, standbyConnectTime) {
+					p.runTask(ctx, key, task)
+				}
 			})
 		}
 	})
@@ -137,12 +145,14 @@ func (p *targetPrefetcher) groupByTargetExpression(due []*upcomingTick) map[stri
 
 // runTask prepares for the jobs in the given task. It finds their machines, and starts wrappers there in advance. The
 // key argument identifies the target expression that the jobs share.
-func (p *targetPrefetcher) runTask(ctx context.Context, key string, task *targetPrefetchTask) {
+//
+// It returns true if the machines must confirm their match again, because some of their wrappers have yet to connect.
+func (p *targetPrefetcher) runTask(ctx context.Context, key string, task *targetPrefetchTask) (mustConfirmAgain bool) {
 	select {
 	case p.semaphore <- struct{}{}:
 		defer func() { <-p.semaphore }()
 	case <-ctx.Done():
-		return
+		return false
 	}
 
 	// The jobs share their target expression, so any of them can be used to find the machines. Prefer a job that uses
@@ -155,7 +165,7 @@ func (p *targetPrefetcher) runTask(ctx context.Context, key string, task *target
 	}
 	matched, ok := p.resolveTargets(ctx, key, anyJob, task.due)
 	if !ok {
-		return
+		return false
 	}
 
 	// If the expression uses Salt grains or pillar, keep only the machines that confirm the match themselves.
@@ -168,13 +178,17 @@ func (p *targetPrefetcher) runTask(ctx context.Context, key string, task *target
 	for wrapperPath, job := range task.jobs {
 		picksFewOfMany := job.NumberOfTargets != 0 && len(matched) > maxStandbysForSubsetJob
 		if wrapperPath != "" && !picksFewOfMany {
+			lacksWrapper := func(m saltpeter.ResolvedMachine) bool {
+				return !p.leader.options.Waiters.Waits(m.Machine, wrapperPath)
+			}
+			mustConfirmAgain = mustConfirmAgain || (needsConfirmation && slices.ContainsFunc(matched, lacksWrapper))
 			p.startStandbyWrappers(ctx, job, wrapperPath, matched)
 		}
 	}
+	return mustConfirmAgain
 }
 
-// pruneUnusedCacheEntries removes the entries of p.matches and p.backoffs that have been unused for maxFallbackAge. It
-// does so at most once a minute.
+// pruneUnusedCacheEntries removes the entries that have been unused for maxFallbackAge, at most once a minute.
 func (p *targetPrefetcher) pruneUnusedCacheEntries() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -185,6 +199,7 @@ func (p *targetPrefetcher) pruneUnusedCacheEntries() {
 	maps.DeleteFunc(p.matches, func(_ string, entry *targetMatchCacheEntry) bool {
 		return !entry.querying && time.Since(entry.lastQueryAt) > maxFallbackAge
 	})
+	maps.DeleteFunc(p.connected, func(_ string, c standbyConnection) bool { return time.Since(c.at) > maxFallbackAge })
 	maps.DeleteFunc(p.backoffs, func(_ standbyWrapperKey, backoff *standbyStartBackoff) bool {
 		return time.Since(backoff.notBefore) > maxFallbackAge
 	})

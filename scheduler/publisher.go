@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/syscollective/saltpeter"
@@ -24,6 +25,7 @@ type launchPublisher struct {
 	batch      *watchedLaunchBatch
 	cancel     context.CancelFunc // nil until start is called
 	done       chan struct{}      // closed when the goroutine exits
+	hasFailed  atomic.Bool        // an attempt has reached no machine
 }
 
 func (p *launchPublisher) start(ctx context.Context) {
@@ -127,6 +129,7 @@ func (p *launchPublisher) publishWithRetry(ctx context.Context, part *saltpeter.
 				"run", pending.RunID, "launch", pending.ID.String(), "err", err)
 			// Try the standby wrappers again. More of them may be eligible once Salt is known to be failing (see
 			// filterByConfirmedMatch).
+			p.hasFailed.Store(!reachedAny)
 			p.sendToStandbyWrappers(ctx, pending)
 			sleep.For(ctx, retryDelay(attempt, pending.Run)) // the run's number seeds the jitter
 		}
@@ -197,6 +200,9 @@ func (p *launchPublisher) publishOnce(
 	}
 	if unknown, ok := errors.AsType[UnknownMachinesError](err); ok {
 		leader.silence.recordLaunchFailures(launch.ID, saltpeter.Unreachable, unknown.Unknown(), leader.clock.now())
+		if departed, ok := unknown.(departedMachinesError); ok {
+			leader.silence.recordLaunchFailures(launch.ID, saltpeter.Unmatched, departed.Departed(), leader.clock.now())
+		}
 		err = nil // the launch was sent to all other machines
 	}
 	if errors.Is(err, context.DeadlineExceeded) && callCtx.Err() != nil {

@@ -51,6 +51,7 @@ type runController struct {
 	batches           []*watchedLaunchBatch // batches that are watched for silence
 	publisher         *launchPublisher      // sends the newest batch to its machines; stop is safe on nil
 	lastWrapperless   saltpeter.LaunchID    // launch that adoptWrapperlessLaunch can skip
+	locatedAt         time.Time             // when locateNextBatch last finished
 }
 
 func newRunController(l *leaderTermState, runNum uint64) *runController {

@@ -25,6 +25,10 @@ func (r *runController) resolveTargets(
 	picksMachines := job.NumberOfTargets > 0 && !hasRequestedMachines
 	needUp := picksMachines || job.Batch.Size > 0
 	machines, err := r.matchMachines(ctx, settings, run, job, needUp)
+	var left []string
+	if err == nil {
+		left = r.findDepartedMachines(ctx, run, job, machines)
+	}
 
 	// Matching takes a while. Its result, even an error, matters only if the run still needs targets.
 	current, ok := r.readRun()
@@ -36,7 +40,7 @@ func (r *runController) resolveTargets(
 		return stepDone, nil //nolint:nilerr // losing the leadership is not an error of the run
 	case err != nil:
 		return stepAgain, r.handleResolveError(ctx, settings, run, err)
-	case len(machines) == 0:
+	case len(machines)+len(left) == 0:
 		err = r.leader.state.EndRun(ctx, r.num, saltpeter.RunNoTargets, noMachinesMatchedMessage(run, job))
 		return stepAgain, r.checkTargetsWereSet(err)
 	}
@@ -51,7 +55,7 @@ func (r *runController) resolveTargets(
 		rand.Shuffle(len(machines), func(i, j int) { machines[i], machines[j] = machines[j], machines[i] })
 		machines = trimCandidateMachines(r.leader.state.View(), run, job, machines, r.leader.options.Wall())
 	}
-	return stepAgain, r.commitTargets(ctx, run, job, machines)
+	return stepAgain, r.commitTargets(ctx, run, job, machines, left)
 }
 
 // handleResolveError handles a failure to get the run's machines from the launcher. It either sleeps until the next
@@ -75,14 +79,15 @@ func (r *runController) handleResolveError(
 	return r.checkTargetsWereSet(err)
 }
 
-// commitTargets records the machines as the run's targets. If possible, it also launches the first batch.
+// commitTargets records the machines as the run's targets. If possible, it also launches the first batch. left is the
+// result of findDepartedMachines.
 func (r *runController) commitTargets(
-	ctx context.Context, run *saltpeter.Run, job *saltpeter.Job, machines []saltpeter.ResolvedMachine,
+	ctx context.Context, run *saltpeter.Run, job *saltpeter.Job, machines []saltpeter.ResolvedMachine, left []string,
 ) error {
 	// Skip the step that takes over targets from an earlier leader. The run is new, so it has none.
 	r.watchingInherited = true
 
-	if canLaunchImmediately(r.leader.state.View(), run, job) {
+	if len(left) == 0 && canLaunchImmediately(r.leader.state.View(), run, job) {
 		launch, err := r.leader.state.SetTargetsAndLaunch(ctx, r.num, machines)
 		if launch != nil {
 			r.startPublishing(ctx, launch, job)
@@ -90,7 +95,12 @@ func (r *runController) commitTargets(
 		return r.checkTargetsWereSet(err)
 	}
 
-	err := r.leader.state.SetTargets(ctx, r.num, machines)
+	var err error
+	if len(left) > 0 {
+		err = r.leader.state.(departureRecorder).SetTargetsAfterDepartures(ctx, r.num, machines, left)
+	} else {
+		err = r.leader.state.SetTargets(ctx, r.num, machines)
+	}
 	if err == nil && job.Queue == saltpeter.QueueReplace {
 		// With "overlap: replace", the list may only have been used to kill an earlier run's commands. The run then
 		// still has no targets, which is not an error. It is resolved again later.

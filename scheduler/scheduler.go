@@ -129,6 +129,7 @@ func (s *Scheduler) Doubts(ref saltpeter.TargetRef) bool {
 // It does not block.
 func (s *Scheduler) StandbysConnected(machines []string) {
 	if l := s.current.Load(); l != nil {
+		l.prefetcher.recordNewStandbys(machines)
 		l.newStandbys.add(machines)
 	}
 }

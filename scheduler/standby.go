@@ -111,8 +111,8 @@ func (p *launchPublisher) filterByConfirmedMatch(
 	view View, run *saltpeter.Run, launch *saltpeter.Launch,
 ) (kept *saltpeter.Launch, otherTargets []uint32) {
 	prefetcher := p.controller.leader.prefetcher
-	confirmed := prefetcher.machinesWithConfirmedMatch(p.job)
-	if confirmed == nil && prefetcher.isMinionMatchCheckFailing(p.job) {
+	confirmed, cannotAsk := prefetcher.machinesWithConfirmedMatch(p.job, launch.Machines, p.hasFailed.Load())
+	if confirmed == nil && cannotAsk {
 		// The machines can't be asked, so rely on the job's last run.
 		confirmed = machinesThatCompletedLastRun(view, run)
 	}

@@ -74,6 +74,10 @@ func (f *fakeLauncher) Judge(ctx context.Context, job *saltpeter.Job, machines [
 		return nil, err
 	}
 	f.model.logf("judge %s for %s", strings.Join(machines, " "), job.Name)
+	if f.isDemoted.Load() {
+		<-ctx.Done() // a minion that doesn't match stays silent
+		return nil, nil
+	}
 	return []string{"b"}, nil
 }
 
@@ -200,6 +204,59 @@ func TestDispatchRequiresGrainConfirmation(t *testing.T) {
 }
 
 // A job that can't use standby wrappers doesn't prevent the confirmation for another job with the same targets.
+func TestNewStandbyWrapperNeedsNewConfirmation(t *testing.T) {
+	tests := []struct {
+		name       string
+		reloadAt   time.Duration // the runs are due at 60 s and 120 s
+		isDemoted  bool
+		wantHanded bool
+	}{
+		{"same role", 70 * time.Second, false, true},
+		{"demoted", 70 * time.Second, true, false},
+		{"demoted just before the run", 119 * time.Second, true, false},
+	}
+	for _, test := range tests {
+		t.Run(test.name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				h, _ := newStandbyHarness(t, map[string]bool{"b": true})
+				h.targetByGrain()
+				defer h.depose()
+				h.lead()
+				time.Sleep(test.reloadAt)
+				h.model.drainLog()
+
+				h.launcher.isDemoted.Store(test.isDemoted)
+				h.sched.StandbysConnected([]string{"b"})
+				time.Sleep(130*time.Second - test.reloadAt)
+
+				if got := drainLogLines(h, "hand"); (got != "") != test.wantHanded {
+					t.Errorf("launches to waiting wrappers: %q, want any: %t", got, test.wantHanded)
+				}
+			})
+		})
+	}
+}
+
+func TestWrapperStartedForRunIsConfirmedInTime(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h, standbys := newStandbyHarness(t, map[string]bool{})
+		h.targetByGrain()
+		defer h.depose()
+		h.lead()
+		time.Sleep(46 * time.Second)
+
+		standbys.mu.Lock()
+		standbys.connected["b"] = true
+		standbys.mu.Unlock()
+		h.sched.StandbysConnected([]string{"b"})
+		time.Sleep(20 * time.Second)
+
+		if got, want := drainLogLines(h, "hand"), "+60 hand 10 to b"; got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	})
+}
+
 func TestPrefetchConfirmsGrainsWhenJobsShareTargets(t *testing.T) {
 	for range 30 { // the order of the jobs varies
 		synctest.Test(t, func(t *testing.T) {

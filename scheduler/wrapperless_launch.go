@@ -67,10 +67,43 @@ type wrapperlessLaunch struct {
 	nextAssumeAt map[string]time.Duration     // earliest time to propose each machine's assumed result again
 }
 
+// machineLocator is implemented by launchers that have several ways to reach a machine.
+type machineLocator interface {
+	// Locate finds out which way reaches each machine now.
+	Locate(ctx context.Context, machines []string)
+}
+
+// maxLocationAge is how long a run relies on the result of Locate. A run with resources launches its machines in many
+// small steps, and must not ping all that wait at each of them.
+const maxLocationAge = 10 * time.Second
+
+// locateNextBatch prepares the launcher for a command that can be sent only once. It comes before the launch is
+// committed, because a leader that died in between would leave the machines lost.
+func (r *runController) locateNextBatch(ctx context.Context, run *saltpeter.Run, job *saltpeter.Job) {
+	view := r.leader.state.View()
+	locator, ok := r.leader.launcherFor(view.Settings()).(machineLocator)
+	if !ok || (job.Batch.Size == 0 && time.Since(r.locatedAt) < maxLocationAge) {
+		return
+	}
+	var machines []string
+	size := job.Batch.SizeFor(run.Counts.Total())
+	const firstTarget = 0
+	view.TargetsOf(run.Num, firstTarget, func(t saltpeter.Target) bool {
+		if t.State == saltpeter.Waiting {
+			machines = append(machines, t.Machine)
+		}
+		return len(machines) < size
+	})
+	locator.Locate(ctx, machines)
+	r.locatedAt = time.Now()
+}
+
 // launchWithoutWrappers launches the run's next batch of machines, and has Salt execute the command on them directly.
 func (r *runController) launchWithoutWrappers(
 	ctx context.Context, run *saltpeter.Run, job *saltpeter.Job,
 ) (controllerStepResult, error) {
+	r.locateNextBatch(ctx, run, job)
+
 	// There is no wrapper to ask for permission to start, so the launch's log entry serves as that permission.
 	// ExecuteBatch only commits the entry, and sends nothing to the machines.
 	proposedAt := time.Now()

@@ -27,6 +27,9 @@ func (w *wrapperlessLaunch) executeWithRetry(ctx context.Context) {
 	for attempt := 1; ; attempt++ {
 		err := w.executeOnce(ctx, lastProposedAt)
 		w.markKilledTargetsNotStarted(ctx)
+		if departed, ok := errors.AsType[departedMachinesError](err); ok {
+			w.markTargetsUnmatched(ctx, departed.Departed())
+		}
 		remaining := w.launchForUnreachedTargets()
 		if ctx.Err() != nil || len(remaining.Targets) == 0 {
 			return
@@ -146,6 +149,15 @@ func (w *wrapperlessLaunch) markKilledTargetsNotStarted(ctx context.Context) {
 	killed := w.narrowLaunchToUnreached(func(t saltpeter.Target) bool { return t.Killing })
 	update := saltpeter.Update{Cause: saltpeter.EndKill, Text: "killed before it was started"}
 	w.markTargetsNotStarted(ctx, killed, update)
+}
+
+// markTargetsUnmatched ends the targets of the machines that have left the job, and never received the command.
+func (w *wrapperlessLaunch) markTargetsUnmatched(ctx context.Context, reasonByMachine map[string]string) {
+	departed := w.narrowLaunchToUnreached(func(t saltpeter.Target) bool { return reasonByMachine[t.Machine] != "" })
+	if len(departed.Machines) > 0 {
+		update := saltpeter.Update{Cause: saltpeter.EndUnmatched, Text: reasonByMachine[departed.Machines[0]]}
+		w.markTargetsNotStarted(ctx, departed, update)
+	}
 }
 
 // skipTargetsInMaintenance keeps the command from being sent to machines that have entered maintenance, and records

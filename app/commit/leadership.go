@@ -130,8 +130,35 @@ func (l *Leadership) CatchUp(ctx context.Context, job string, machines []string)
 
 // SetTargets records on which machines a run is to execute. A long list takes several log entries.
 func (l *Leadership) SetTargets(ctx context.Context, run uint64, machines []saltpeter.ResolvedMachine) error {
-	const launchFirstBatch = false
-	_, err := l.proposeTargets(ctx, run, machines, launchFirstBatch)
+	_, err := l.proposeTargets(ctx, Split(machines, estimateMachineSize), fsm.SetTargets{Run: run})
+	return err
+}
+
+// FailedMachines returns the machines whose failures would end with the run, if they had left its job. It returns none
+// while a member is too old for that.
+func (l *Leadership) FailedMachines(run *saltpeter.Run) (machines []string) {
+	view := l.committer.view()
+	if !view.RulesActive(fsm.CodeRules7) {
+		return nil
+	}
+	for _, failure := range view.OpenFailures(run.Job) {
+		if failure.Machine != "" {
+			machines = append(machines, failure.Machine)
+		}
+	}
+	if run.Cause == saltpeter.CauseRetry {
+		machines = append(machines, run.Machines...)
+	}
+	return machines
+}
+
+// SetTargetsAfterDepartures is like SetTargets, and also records that some machines have left the run's job. If they
+// are too many for one log entry, the job's next run finds the rest.
+func (l *Leadership) SetTargetsAfterDepartures(
+	ctx context.Context, run uint64, machines []saltpeter.ResolvedMachine, left []string,
+) error {
+	parts := append(Split(machines, estimateMachineSize), nil) // the machines that left get a part of their own
+	_, err := l.proposeTargets(ctx, parts, fsm.SetTargets{Run: run, Left: Split(left, estimateStringSize)[0]})
 	return err
 }
 
@@ -141,22 +168,24 @@ func (l *Leadership) SetTargetsAndLaunch(
 	ctx context.Context, run uint64, machines []saltpeter.ResolvedMachine,
 ) (*saltpeter.Launch, error) {
 	launchFirstBatch := l.committer.view().RulesActive(fsm.CodeRules5) // older clusters need a separate command
-	result, err := l.proposeTargets(ctx, run, machines, launchFirstBatch)
+	result, err := l.proposeTargets(ctx, Split(machines, estimateMachineSize),
+		fsm.SetTargets{Run: run, Launch: launchFirstBatch})
 	launched, _ := result.(fsm.BatchLaunched) // the zero value if nothing was launched
 	return launched.Launch, err
 }
 
-// proposeTargets commits the list of a run's machines. It splits a long list across several Raft commands, and returns
-// the result of the last command. If launchFirstBatch is true, that command also records that the first batch of
-// machines is being launched.
+// proposeTargets commits the list of a run's machines, with one command for each part. last has the run's number, and
+// the fields that only the last command sets. The result is that of the last command.
 func (l *Leadership) proposeTargets(
-	ctx context.Context, run uint64, machines []saltpeter.ResolvedMachine, launchFirstBatch bool,
+	ctx context.Context, parts [][]saltpeter.ResolvedMachine, last fsm.SetTargets,
 ) (result any, err error) {
 	attempt := uuid.New() // tells the state machine which parts belong together
-	parts := Split(machines, estimateMachineSize)
 	for i, part := range parts {
-		cmd := &fsm.SetTargets{Run: run, Attempt: attempt, Part: i, Last: i == len(parts)-1}
-		cmd.Launch = launchFirstBatch && cmd.Last
+		cmd := &fsm.SetTargets{Run: last.Run, Attempt: attempt, Part: i, Last: i == len(parts)-1}
+		if cmd.Last {
+			cmd.Launch = last.Launch
+			cmd.Left = last.Left
+		}
 		for indexInPart, m := range part {
 			cmd.Machines = append(cmd.Machines, m.Machine)
 			if !m.Up {

@@ -75,6 +75,7 @@ func New(opts Options) *Connections {
 		Together:    mayCombineLaunches,
 		QuestionID:  c.NewQueryID,
 		PingTimeout: func() time.Duration { return c.settings().PingTimeout },
+		LastRun:     (&lastRunFinder{state: opts.State}).machines,
 		Leads:       func() bool { return c.opts.Term() != 0 },
 		Logger:      opts.Log.With("component", "saltclient"),
 		Registerer:  opts.Metrics,

@@ -92,3 +92,27 @@ func TestMinionRechecksTargetsAgainstOwnData(t *testing.T) {
 	}))
 	env.must(env.cluster.StopAll())
 }
+
+func TestMachineStaysWithoutCachedDataAndLeavesWithItsKey(t *testing.T) {
+	t.Parallel()
+	env := newTestEnv(t, []*rig.Job{{Name: rig.JobManual, Targets: "m1", Machines: 1}}, func(o *saltrig.Options) {
+		o.Minions, o.IDs = 2, o.IDs[:2]
+	})
+	env.writeJobs("own", map[string]map[string]any{
+		"old": {"command": "false", "targets": "m1 or I@tier:back", "target_type": "compound"},
+		"new": {"command": "false", "targets": "role:db", "target_type": "grain"},
+	})
+	env.waitForState(env.startRun("old"), "m2", "failed")
+
+	for _, master := range env.salt.Masters {
+		env.runSaltCommand(env.ctx, master, "salt-run", "cache.clear_all", "m2")
+	}
+	env.waitForState(env.startRun("old"), "m2", "failed")
+	env.waitForState(env.startRun("new"), "m2", "failed")
+
+	for _, master := range env.salt.Masters {
+		env.runSaltCommand(env.ctx, master, "salt-key", "-y", "-d", "m2")
+	}
+	env.waitForState(env.startRun("old", "m2"), "m2", "unmatched")
+	env.must(env.cluster.StopAll())
+}

@@ -36,8 +36,7 @@ type Minion struct {
 	Grains           map[string]string
 	Pillar           map[string]string
 	KeyStatus        saltclient.KeyStatus // reported by all masters
-	// UncachedOn lists the masters that have no cached grains or pillar for this minion. On those masters, it matches
-	// every grain and pillar target.
+	// UncachedOn lists the masters that have no cached grains or pillar for this minion.
 	UncachedOn []string
 
 	key        []byte
@@ -46,6 +45,10 @@ type Minion struct {
 
 // Fleet is a set of simulated minions. It records the jobs that they have run.
 type Fleet struct {
+	// OmitsUncached makes masters match no minion whose data they lack, as Salt 3008 does. Otherwise they match all of
+	// those. Set it before use.
+	OmitsUncached bool
+
 	mu         sync.Mutex // guards the fields below
 	minions    map[string]*Minion
 	groups     map[string][]string // minion IDs by nodegroup

@@ -87,9 +87,10 @@ func (f *Fleet) compileMatcher(e saltclient.TargetExpression, master string) (ma
 				data = minion.Pillar
 			}
 
-			// As in Salt 3007, a minion matches if the master has no cached data for it. UncachedOn lists the
-			// masters that have none, so it never applies to noMaster.
-			return data[key] == value || slices.Contains(minion.UncachedOn, master)
+			if slices.Contains(minion.UncachedOn, master) { // never true for noMaster
+				return !f.OmitsUncached
+			}
+			return data[key] == value || text == "id:*"
 		}, nil
 	}
 	return nil, fmt.Errorf("%w: %s %q", saltclient.ErrExpression, e.Type, text)

@@ -31,7 +31,7 @@ var allowedImports = map[string][]string{
 	"cluster": {"internal/entry", "internal/keys", "internal/sleep", "internal/plain"},
 	"config": {"internal/zones", "internal/cronexpr", "internal/match", "internal/script", "internal/suggest",
 		"internal/units", "internal/plain", "internal/saltstate", "internal/saltargs", "internal/sets"},
-	"fsm": {"internal/units", "internal/backup", "internal/entry", "internal/outlog",
+	"fsm": {"internal/units", "internal/backup", "internal/entry", "internal/outlog", "internal/sets",
 		"internal/spill", "internal/jobparams", "internal/plain", "internal/saltstate", "internal/jsonkeys"},
 	"scheduler": {"internal/cronexpr", "internal/sleep", "internal/plain", "internal/sets"},
 	"sinks": {"internal/fileutil", "internal/plain", "internal/sleep",

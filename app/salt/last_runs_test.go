@@ -1,0 +1,34 @@
+package salt
+
+import (
+	"slices"
+	"testing"
+
+	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/app/apptest"
+	"github.com/syscollective/saltpeter/fsm"
+	"github.com/syscollective/saltpeter/saltclient"
+)
+
+func TestLastRunHasOnlyMachinesThatTheTargetsMatched(t *testing.T) {
+	store := apptest.NewStore(t, nil)
+	other := apptest.NewJob("other")
+	other.Targets = []string{"db*"}
+	store.Activate(apptest.NewJob("a"), apptest.NewJob("b"), other)
+	failOn := func(job, machine string, named ...string) {
+		request := saltpeter.StartRequest{Job: job, Key: machine, Machines: named}
+		num := store.MustApply(&fsm.StartRun{Request: request}).(fsm.RunStarted).Run
+		store.MustApply(&fsm.SetTargets{Run: num, Last: true, Machines: []string{machine}, Down: []int{0}})
+	}
+	failOn("b", "gone")
+	failOn("a", "m1")
+	failOn("b", "m2", "m2", "typo")
+	failOn("other", "db1")
+
+	finder := lastRunFinder{state: store.Store}
+	members, _ := finder.machines(saltclient.TargetExpression{Type: "glob", Text: []string{"*"}})
+
+	if want := []string{"m1", "m2"}; !slices.Equal(members, want) {
+		t.Errorf("members = %q, want %q", members, want)
+	}
+}

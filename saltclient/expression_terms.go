@@ -1,0 +1,69 @@
+package saltclient
+
+import (
+	"slices"
+	"strings"
+)
+
+// hasTermType reports whether a term of a compound expression has one of the given letters before its "@". A
+// delimiter may follow the letter.
+func hasTermType(term, letters string) bool {
+	at := strings.IndexByte(term, '@')
+	return (at == 1 || at == 2) && strings.Contains(letters, term[:1])
+}
+
+// isDataTerm reports whether a term is about grains, pillar or addresses.
+func isDataTerm(term string) bool { return hasTermType(term, "GPIJS") }
+
+// usesTermTypes reports whether e has a term with one of the given letters, or a nodegroup, which may contain any.
+func (e TargetExpression) usesTermTypes(letters string) bool {
+	return slices.ContainsFunc(e.minionDataMatchTerms(),
+		func(term string) bool { return hasTermType(term, letters+"N") })
+}
+
+// The arguments of withoutDataTerms.
+const (
+	bestCase  = true
+	worstCase = false
+)
+
+// withoutDataTerms returns an expression about IDs alone. In the best case, it matches the minions that e matches with
+// some data. In the worst case, it matches those that e matches with any data.
+func (e TargetExpression) withoutDataTerms(isBestCase bool) TargetExpression {
+	words := e.minionDataMatchTerms()
+	wanted := isBestCase            // the value that the next term must have
+	enclosing := []bool{isBestCase} // the same for each open parenthesis
+	for i, word := range words {
+		switch {
+		case word == "not":
+			wanted = !wanted
+			continue
+		case word == "(":
+			enclosing = append(enclosing, wanted)
+		case word == ")" && len(enclosing) > 1:
+			enclosing = enclosing[:len(enclosing)-1]
+		case isDataTerm(word) && wanted:
+			words[i] = "*"
+		case isDataTerm(word):
+			words[i] = "E@/" // no ID has a slash
+		}
+		wanted = enclosing[len(enclosing)-1]
+	}
+	if text := strings.Join(words, " "); text != "*" {
+		return TargetExpression{Type: "compound", Text: []string{text}}
+	}
+	return allMinions
+}
+
+var allMinions = TargetExpression{Type: "glob", Text: []string{"*"}}
+
+// listedNames returns the IDs that e spells out. The result may also have words that are no IDs.
+func (e TargetExpression) listedNames() (names []string) {
+	if e.Type == "list" || e.Type == "glob" {
+		return e.Text
+	}
+	for _, term := range e.minionDataMatchTerms() {
+		names = append(names, strings.Split(strings.TrimPrefix(term, "L@"), ",")...)
+	}
+	return names
+}

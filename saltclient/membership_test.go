@@ -1,0 +1,229 @@
+package saltclient_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"maps"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/saltclient"
+	"github.com/syscollective/saltpeter/saltclient/salttest"
+)
+
+// site is a fleet with the masters "one" and "two", as a leader sees it that has just taken over. The minions db1 and
+// db2 have the role db, and web has none.
+type site struct {
+	*salttest.Fleet
+	*saltclient.Masters
+	t                  *testing.T
+	masters            []saltclient.Master
+	members, unmatched []string // of the last run
+}
+
+func newSite(t *testing.T, members ...string) *site {
+	s := &site{Fleet: salttest.NewFleet("web"), t: t, members: members}
+	for _, id := range []string{"db1", "db2"} {
+		s.UpdateMinion(id, func(m *salttest.Minion) { m.Grains = map[string]string{"role": "db"} })
+	}
+	s.masters = []saltclient.Master{s.NewMaster("one"), s.NewMaster("two")}
+	s.Masters = saltclient.NewMasters(saltclient.Options{
+		Masters: func() []saltclient.Master { return s.masters },
+		LastRun: func(saltclient.TargetExpression) (_, _ []string) { return s.members, s.unmatched },
+		Publication: func(*saltpeter.Launch, *saltpeter.Job, time.Duration) (*saltclient.Publication, error) {
+			return &saltclient.Publication{Function: "cmd.run_all"}, nil
+		},
+		Logger: slog.New(slog.DiscardHandler),
+	})
+	return s
+}
+
+func compoundJob(targets string) *saltpeter.Job {
+	return &saltpeter.Job{TargetType: "compound", Targets: []string{targets}, Command: "true"}
+}
+
+func (s *site) assertMachines(targets, want string) {
+	s.t.Helper()
+	found, err := s.Resolve(s.t.Context(), *compoundJob(targets), nil, false)
+	var names []string
+	for _, machine := range found {
+		names = append(names, machine.Machine)
+	}
+	if got := strings.Join(names, " "); got != want || err != nil {
+		s.t.Errorf("%s has the machines %q (%v), want %q", targets, got, err, want)
+	}
+}
+
+func TestMissingKnowledgeMakesNoMachineJoinOrLeave(t *testing.T) {
+	both := []string{"one", "two"}
+	pending := saltclient.KeyStatus{Pending: true}
+	const member, newcomer = true, false
+	tests := []struct {
+		name, targets string
+		wasMember     bool
+		db2           salttest.Minion
+		want          string
+	}{
+		{"member without data", "G@role:db", member, salttest.Minion{UncachedOn: both}, "db1 db2"},
+		{"silent member without data", "G@role:db", member, salttest.Minion{UncachedOn: both, Down: true}, "db1 db2"},
+		{"newcomer without data", "G@role:db", newcomer, salttest.Minion{UncachedOn: both}, "db1 db2"},
+		{"silent newcomer", "G@role:db", newcomer, salttest.Minion{UncachedOn: both, Down: true}, "db1"},
+		{"negated term", "db* and not ( G@a:b or I@c:d )", newcomer, salttest.Minion{UncachedOn: both}, "db1 db2"},
+		{"excluded by its ID", "G@role:db and not db2", newcomer, salttest.Minion{UncachedOn: both}, "db1"},
+		{"included by its ID", "G@role:db or db*", newcomer, salttest.Minion{UncachedOn: both, Down: true}, "db1 db2"},
+		{"another master has data", "G@role:db", newcomer, salttest.Minion{UncachedOn: both[:1]}, "db1"},
+		{"that data may be old", "G@role:db", member, salttest.Minion{UncachedOn: both[:1]}, "db1 db2"},
+		{"no pillar", "db1 or I@a:b", member, salttest.Minion{KeyStatus: saltclient.KeyStatus{NoPillar: true}},
+			"db1 db2"},
+		{"new role", "G@role:db", member, salttest.Minion{}, "db1"},
+		{"key deleted", "db*", member, salttest.Minion{NoKey: true}, "db1"},
+		{"key pending", "db*", member, salttest.Minion{NoKey: true, KeyStatus: pending}, "db1 db2"},
+		{"first key pending", "db*", newcomer, salttest.Minion{NoKey: true, KeyStatus: pending}, "db1"},
+		{"listed by name", "L@db1,db2", member, salttest.Minion{NoKey: true}, "db1 db2"},
+	}
+	for _, test := range tests {
+		for _, version := range []int{3006, 3008} {
+			t.Run(fmt.Sprint(test.name, "/", version), func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) {
+					s := newSite(t, "db1")
+					s.OmitsUncached = version == 3008
+					if test.wasMember {
+						s.members = append(s.members, "db2")
+					}
+
+					s.UpdateMinion("db2", func(m *salttest.Minion) { *m = test.db2 })
+
+					s.assertMachines(test.targets, test.want)
+				})
+			})
+		}
+	}
+}
+
+func TestMinionsWithoutDataDelayOnlyOneRun(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newSite(t, "db1")
+		both := []string{"one", "two"}
+		s.UpdateMinion("web", func(m *salttest.Minion) { m.UncachedOn = both })
+		s.UpdateMinion("db2", func(m *salttest.Minion) { *m = salttest.Minion{UncachedOn: both, Down: true} })
+		s.assertMachines("G@role:db", "db1 web")
+		start := time.Now()
+
+		for _, s.unmatched = range [][]string{{"web"}, nil} {
+			s.assertMachines("G@role:db", "db1")
+		}
+
+		if waited := time.Since(start); waited > 0 {
+			t.Errorf("later runs waited for %s", waited)
+		}
+	})
+}
+
+// deadMaster answers no query.
+type deadMaster struct{ saltclient.Master }
+
+func (deadMaster) Resolve(context.Context, saltclient.TargetExpression) (saltclient.MatchResult, error) {
+	return saltclient.MatchResult{}, saltclient.ErrUnreachable
+}
+
+func TestMasterThatIsDownKeepsMachinesUntilItIsRemoved(t *testing.T) {
+	for _, targets := range []string{"db*", "G@role:db"} {
+		synctest.Test(t, func(t *testing.T) {
+			s := newSite(t, "db1", "db2", "db3")
+			s.masters[1] = deadMaster{s.masters[1]}
+			s.assertMachines(targets, "db1 db2 db3")
+			s.assertMachines(targets, "db1 db2 db3")
+
+			s.masters = s.masters[:1]
+
+			s.assertMachines(targets, "db1 db2")
+		})
+	}
+}
+
+func TestMasterWithoutKeysCountsAsDownForOneDay(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newSite(t, "db1", "db2", "db3")
+		s.masters[1] = salttest.NewFleet().NewMaster("two")
+		s.assertMachines("db*", "db1 db2 db3")
+
+		time.Sleep(24 * time.Hour)
+
+		s.assertMachines("db*", "db1 db2")
+	})
+}
+
+func TestMachineWhoseKeyIsDeletedBeforeItsTurnHasLeft(t *testing.T) {
+	type departedError interface {
+		error
+		Departed() map[string]string
+	}
+	tests := []struct {
+		name, targets string
+		isPending     bool
+		want          []string
+	}{
+		{"deleted", "db*", false, []string{"db2"}},
+		{"pending", "db*", true, nil},
+		{"listed by name", "db1 or db2", false, nil},
+	}
+	for _, test := range tests {
+		t.Run(test.name, func(t *testing.T) {
+			s := newSite(t)
+			s.UpdateMinion("db2", func(m *salttest.Minion) { m.NoKey, m.KeyStatus.Pending = true, test.isPending })
+			launch := &saltpeter.Launch{ID: 1, Machines: []string{"db1", "db2"}}
+
+			publishErr := s.Publish(t.Context(), launch, compoundJob(test.targets), time.Minute)
+			_, executeErr := s.Execute(t.Context(), launch, compoundJob(test.targets), time.Now().Add(time.Minute))
+
+			for _, err := range []error{publishErr, executeErr} {
+				var got []string
+				if departed, ok := errors.AsType[departedError](err); ok {
+					got = slices.Sorted(maps.Keys(departed.Departed()))
+				}
+				if !slices.Equal(got, test.want) {
+					t.Errorf("departed = %q (%v), want %q", got, err, test.want)
+				}
+			}
+		})
+	}
+}
+
+func TestMinionIsReachedAfterEachFailover(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newSite(t)
+		s.masters = append(s.masters, s.NewMaster("three"))
+		go s.Run(t.Context())
+		job := &saltpeter.Job{TargetType: "glob", Targets: []string{"db*"}, Command: "true"}
+		launch := &saltpeter.Launch{Machines: []string{"db1", "db2"}}
+		countPublishesUntilStart := func() (count int) {
+			for launch.ID++; len(s.Executions(launch.ID)) < 2 && count < 9; count++ {
+				s.Publish(t.Context(), launch, job, time.Minute)
+			}
+			s.WrapperConnected(launch.ID, "db2")
+			time.Sleep(5 * time.Second)
+			return count
+		}
+
+		for _, master := range []string{"three", "two", "one"} {
+			s.UpdateMinion("db2", func(m *salttest.Minion) { m.Masters = []string{master} })
+			if first, second := countPublishesUntilStart(), countPublishesUntilStart(); first != 2 || second != 1 {
+				t.Errorf("on %s: launches took %d and %d publishes, want 2 and 1", master, first, second)
+			}
+		}
+
+		s.UpdateMinion("db2", func(m *salttest.Minion) { m.Masters = []string{"two"} })
+		launch.ID++
+		s.Locate(t.Context(), launch.Machines)
+		s.Execute(t.Context(), launch, job, time.Now().Add(time.Second))
+		if got := s.Executions(launch.ID); got["db1"] != 1 || got["db2"] != 1 {
+			t.Errorf("executions without the wrapper = %v, want one each", got)
+		}
+	})
+}
