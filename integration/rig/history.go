@@ -108,10 +108,14 @@ type Operator struct {
 	actionMu sync.Mutex // held during each action of RunActions
 }
 
-// StartManualRun starts a run of the job and reads it back from one of the nodes. It returns the run's ID, or "" if the
-// request was rejected.
-func (o *Operator) StartManualRun(ctx context.Context, job string) (string, error) {
-	return o.startRun(ctx, "/jobs/"+job+"/runs", map[string]any{"note": "by hand"})
+// StartManualRun starts a run of the job, on the given machines if there are any, and reads it back from one of the
+// nodes. It returns the run's ID, or "" if the request was rejected.
+func (o *Operator) StartManualRun(ctx context.Context, job string, machines ...string) (string, error) {
+	body := map[string]any{"note": "by hand"}
+	if len(machines) > 0 {
+		body["machines"] = machines
+	}
+	return o.startRun(ctx, "/jobs/"+job+"/runs", body)
 }
 
 // RunExecJob starts an ad hoc command, as "spctl exec" does. The command and its machines come from Cluster.ExecJob,

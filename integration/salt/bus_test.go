@@ -197,9 +197,9 @@ func (e *testEnv) writeJobs(name string, jobs map[string]map[string]any) {
 }
 
 // startRun starts a manual run of job and returns the run's ID.
-func (e *testEnv) startRun(job string) (run string) {
+func (e *testEnv) startRun(job string, machines ...string) (run string) {
 	e.t.Helper()
-	run, err := e.operator.StartManualRun(e.ctx, job)
+	run, err := e.operator.StartManualRun(e.ctx, job, machines...)
 	e.must(err)
 	if run == "" {
 		e.t.Fatalf("%s was not started", job)
