@@ -87,6 +87,8 @@ type Problem struct {
 	Message string `json:"message"`
 	Hint    string `json:"hint,omitempty"`   // allowed values, or a suggested replacement
 	Source  string `json:"source,omitempty"` // text of the affected line
+	// Ignored is true if the problem concerns a part of the files that has no effect. A strict check fails on it.
+	Ignored bool `json:"ignored,omitempty"`
 	// Python is true if the problem only points out a difference from the Python Saltpeter, this program's predecessor.
 	Python bool `json:"-"`
 	// Always is true if the job would have the same problem in the Python Saltpeter. It tells users who migrate that

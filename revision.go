@@ -17,6 +17,8 @@ type Revision struct {
 	Jobs        []JobDigest     `cbor:"8,keyasint,omitempty"` // sorted by name
 	// Pushed reports whether a user pushed the revision. If so, the nodes don't apply their own files.
 	Pushed bool `cbor:"9,keyasint,omitempty"`
+	// Files names the files that define something, sorted. It is empty for revisions from before fsm.Rules7.
+	Files []string `cbor:"10,keyasint,omitempty"`
 }
 
 // PastRevision summarizes one revision in the configuration history. Despite the name, the active revision has one too.
@@ -38,7 +40,21 @@ type PastRevision struct {
 	// Changes describes the first few of the jobs that differ, removed and changed ones first. It is empty before
 	// fsm.Rules6.
 	Changes []JobChange `cbor:"11,keyasint,omitempty"`
+	// SettingChanges names the settings and channels that differ. It is empty before fsm.Rules7.
+	SettingChanges []SettingChange `cbor:"12,keyasint,omitempty"`
 }
+
+// SettingChange says how a revision changes one setting or notification channel. It never contains a value.
+type SettingChange struct {
+	// Type is "setting" or "channel".
+	Type string `json:"type" cbor:"1,keyasint,omitempty" since:"-"`
+	Name string `json:"name" cbor:"2,keyasint,omitempty" since:"-"`
+	// Kind is "added", "changed" or "removed".
+	Kind string `json:"kind" cbor:"3,keyasint,omitempty" since:"-"`
+}
+
+// Subject returns the type and the name, such as "channel ops".
+func (c SettingChange) Subject() string { return c.Type + " " + c.Name }
 
 // JobChange says how a revision has changed one job.
 type JobChange struct {

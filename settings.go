@@ -70,6 +70,8 @@ type Settings struct {
 	OpensearchAccess    SearchAccess `json:"opensearch_access,omitzero" since:"29,opensearch_access"`
 	// ClusterName is the cluster's display name.
 	ClusterName string `json:"cluster_name,omitempty" since:"-"`
+	// PublicURL is the address at which users reach the web UI, without a trailing slash. All links begin with it.
+	PublicURL string `json:"public_url,omitempty" since:"-"`
 
 	// Shadow reports that another scheduler still runs the jobs, so this cluster must not start them. TakenOver lists
 	// the exceptions: the job groups that this cluster already runs.

@@ -67,6 +67,7 @@ func (c *ApplyConfig) apply(a *applier) any {
 		draft.Maintenance.Machines = slices.Concat(draft.Maintenance.Machines, c.Maintenance.Machines)
 		draft.Maintenance.Groups = slices.Concat(draft.Maintenance.Groups, c.Maintenance.Groups)
 		draft.Maintenance.Jobs = slices.Concat(draft.Maintenance.Jobs, c.Maintenance.Jobs)
+		draft.Files = slices.Concat(draft.Files, c.Files)
 		draft.NextPart++
 	}
 
@@ -74,15 +75,14 @@ func (c *ApplyConfig) apply(a *applier) any {
 		s.configDraft = &draft
 		return Done{}
 	}
-	return a.activateRevision(c, draft.Jobs, draft.Maintenance)
+	return a.activateRevision(c, &draft)
 }
 
 // activateRevision activates a new revision of the configuration. A revision is uploaded in parts, and c is the last
-// one. The jobs and maintenance arguments combine the contents of all parts.
-func (a *applier) activateRevision(
-	c *ApplyConfig, jobs []saltpeter.JobDigest, maintenance saltpeter.FileMaintenance,
-) any {
+// one. The draft combines the contents of all parts.
+func (a *applier) activateRevision(c *ApplyConfig, draft *partialConfigUpload) any {
 	s := a.s
+	jobs := draft.Jobs
 
 	// Validate everything before the first change.
 	hasBaseRevision := c.From != 0 || c.Pushed // a push from revision 0 expects a cluster without a configuration
@@ -108,7 +108,8 @@ func (a *applier) activateRevision(
 		Proposal:    c.ID,
 		FilesDigest: c.FilesDigest,
 		Settings:    settings,
-		Maintenance: maintenance,
+		Maintenance: draft.Maintenance,
+		Files:       draft.Files,
 		Jobs:        jobs,
 		Pushed:      c.Pushed,
 	}
@@ -130,7 +131,7 @@ func (a *applier) activateRevision(
 	// Update everything else that depends on the configuration.
 	s.markJobsOverRunLimit()
 	a.applyResourceChange(&old.Settings)
-	s.syncConfigFileWindows(maintenance, a.env.Millis, a.env.Actor)
+	s.syncConfigFileWindows(draft.Maintenance, a.env.Millis, a.env.Actor)
 	a.changed.Plan = true
 	a.emitEvent(saltpeter.Event{
 		Type: saltpeter.EventConfigApplied, Actor: a.env.Actor, Text: c.FilesDigest, Counted: len(jobs),
@@ -165,6 +166,7 @@ func (a *applier) recordPastRevision(c *ApplyConfig, summary saltpeter.PastRevis
 	s := a.s
 	summary.Pushed = c.Pushed
 	summary.By = c.By
+	summary.SettingChanges = c.SettingChanges
 	summary.Number = s.revision.Number
 	summary.Millis = a.env.Millis
 	summary.Actor = a.env.Actor

@@ -342,3 +342,21 @@ func TestRefusedExecLeavesReplicasEqual(t *testing.T) {
 		}
 	}
 }
+
+func TestApplyConfigRecordsFilesAndSettingChanges(t *testing.T) {
+	h := newHarness(t)
+	changes := []saltpeter.SettingChange{{Type: "channel", Name: "ops", Kind: "removed"}}
+
+	mustAccept(t, h.applyAsLeader(&ApplyConfig{ID: "x", Files: []string{"a.yaml"}}))
+	mustAccept(t, h.applyAsLeader(&ApplyConfig{
+		ID: "x", Part: 1, Last: true, Files: []string{"b.yaml"}, Settings: []byte("{}"), SettingChanges: changes,
+	}))
+
+	v := h.store.View()
+	if got := v.Revision().Files; !slices.Equal(got, []string{"a.yaml", "b.yaml"}) {
+		t.Errorf("files = %q, want those of both parts", got)
+	}
+	if got := v.History()[0].SettingChanges; !slices.Equal(got, changes) {
+		t.Errorf("changes = %v, want %v", got, changes)
+	}
+}

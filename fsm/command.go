@@ -210,6 +210,10 @@ type ApplyConfig struct {
 	From uint64 `cbor:"9,keyasint,omitempty" since:"34,the revision that a configuration was made from"`
 	// By is the user who asked to activate a node's files. It is set in the last part.
 	By string `cbor:"10,keyasint,omitempty" since:"34,who had a configuration become active"`
+	// Files continues the list of the revision's files.
+	Files []string `cbor:"11,keyasint,omitempty" since:"50,the files of a revision"`
+	// SettingChanges is recorded in the history. It is set in the last part.
+	SettingChanges []saltpeter.SettingChange `cbor:"12,keyasint,omitempty" since:"50,the history of settings"`
 }
 
 // ClaimRuns is the command that turns scheduled times (ticks) into runs, or records why they are skipped.

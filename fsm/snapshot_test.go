@@ -491,6 +491,8 @@ func TestSnapshotWritesEveryField(t *testing.T) {
 	withStarts.SkippedRuns = 1
 	withStarts.NewestQueuedRun = 1
 	h.store.state.Commands = []rememberedCommand{{ID: 1}}
+	h.store.state.revision.Files = []string{"a.yaml"}
+	h.store.state.configDraft.Files = []string{"b.yaml"}
 	withStarts.LastChange = &saltpeter.JobChange{
 		Job: "a", Kind: "changed", Keys: []string{"command"}, Revision: 1, Millis: 1, Person: "p", Node: "n",
 	}

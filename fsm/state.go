@@ -257,6 +257,7 @@ type partialConfigUpload struct {
 	NextPart    int                       `cbor:"10,keyasint,omitempty"`
 	Jobs        []saltpeter.JobDigest     `cbor:"11,keyasint,omitempty"`
 	Maintenance saltpeter.FileMaintenance `cbor:"26,keyasint,omitzero"`
+	Files       []string                  `cbor:"45,keyasint,omitempty"`
 }
 
 // partialMachineList collects the machines that match a run's job. A long list arrives in several SetTargets commands.
