@@ -45,7 +45,7 @@ func (l *loader) readCalendars(r *mapReader) calendars {
 			hint := "for example, calendars: {holidays: " + name + "} in " + configKey
 			wholeFile := sourcePosition{src: newSourceFile(name, "")}
 			const noKeyPath = ""
-			l.warnf(wholeFile, noKeyPath, hint, "no calendar uses this file")
+			l.warnIgnoredf(wholeFile, noKeyPath, hint, "no calendar uses this file")
 		}
 	}
 	return out

@@ -39,7 +39,7 @@ func (r jobReader) readCatchUp() {
 		r.reportError(f, "leave out catch_up or "+r.keyThatDisabledWrapper(),
 			"needs the wrapper: without it, a machine that was unreachable may have run the command")
 	case schedule.IsNeverDueAfter(oldestTimeToCatchUp):
-		r.warn(f, "add a schedule, or leave it out", "has no effect: only scheduled runs are caught up")
+		r.warnIgnored(f, "add a schedule, or leave it out", "has no effect: only scheduled runs are caught up")
 	}
 
 	// A job with no scheduled times at all must not start by itself. It may still be waiting for machines that missed a

@@ -75,6 +75,7 @@ func (d *yamlDecoder) decode(n *yaml.Node, path string, depth int) yamlValueWith
 		}
 		out := d.decode(n.Alias, path, depth)
 		out.aliasedSize = out.size
+		out.val.isAliased = true
 		return out
 	}
 
@@ -223,7 +224,7 @@ func (d *yamlDecoder) decodeMapping(n *yaml.Node, v *yamlValue, path string, dep
 func (d *yamlDecoder) reportDuplicateKey(first, duplicate *yamlValue, path string) {
 	// Usually this is a warning, and the last value applies, as in PyYAML. It is an error at the top level, where a job
 	// would be lost, and in saltpeter_config and saltpeter_maintenance.
-	reportf := d.rep.warnf
+	reportf := d.rep.warnIgnoredf
 	detail := "the last one applies, as in the Python program"
 	if path == "" || strings.HasPrefix(path, configKey) || strings.HasPrefix(path, maintenanceKey) {
 		reportf = d.rep.errorf

@@ -24,7 +24,7 @@ func (r jobReader) readDescription() {
 		return
 	}
 	if f.val.isListOrMap() {
-		r.warn(f, "write text in quotes, or description: | followed by indented lines",
+		r.warnIgnored(f, "write text in quotes, or description: | followed by indented lines",
 			"is %s, expected text: it is ignored", f.val.kind)
 		return
 	}
@@ -37,7 +37,7 @@ func (r jobReader) readDescription() {
 
 	text := plain.MultiLine(f.val.text)
 	if length := utf8.RuneCountInString(text); length > maxDescriptionLength {
-		r.warn(f, "shorten it, and link to the rest", "has %d characters (at most %d): the rest is not shown",
+		r.warnIgnored(f, "shorten it, and link to the rest", "has %d characters (at most %d): the rest is not shown",
 			length, maxDescriptionLength)
 		text = truncateDescription(text)
 	}

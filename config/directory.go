@@ -115,13 +115,14 @@ func stripPathFromError(err error) error {
 
 // wrongExtensionPattern matches YAML files with a mistaken extension, such as .yml or .yaml.txt. It deliberately does
 // not match backup copies (.bak, ~).
-var wrongExtensionPattern = regexp.MustCompile(`(?i)^([^.].*)\.(?:ya?ml(?:\.txt)?)$`)
+var wrongExtensionPattern = regexp.MustCompile(`(?i)^([^.].*)\.(?:ya?ml|yam|ymal|yalm)(?:\.txt)?\s*$`)
 
 // ignoredEntryWarning returns a warning if an entry of dir looks like configuration but is not read. Examples are a
 // file named jobs.yml, and a subdirectory that contains YAML files.
 func ignoredEntryWarning(dir string, entry os.DirEntry) (_ saltpeter.Problem, found bool) {
 	p := saltpeter.Problem{
 		File: entry.Name(), Level: LevelWarning, Message: "is not read: only *.yaml and *.ics files are",
+		Ignored: true,
 	}
 
 	match := wrongExtensionPattern.FindStringSubmatch(entry.Name())

@@ -120,7 +120,7 @@ func (r jobReader) checkFunctionCall(f yamlField, words []string) {
 		r.warn(f, "write test=True for a dry run", "with mock=True, the job succeeds without checking any state")
 	}
 	if call.HasQueueTrue() {
-		r.warn(f, "leave it out", "queue=True is ignored: the job always waits for other state runs")
+		r.warnIgnored(f, "leave it out", "queue=True is ignored: the job always waits for other state runs")
 	}
 	if slices.ContainsFunc(words, func(word string) bool { return strings.HasPrefix(word, "--module-e") }) {
 		r.warn(f, "set module_executors in the minion's configuration",

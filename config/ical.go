@@ -51,7 +51,11 @@ func (l *loader) readICal(name string, file *iCalFile) {
 		return
 	}
 	for _, warning := range cal.Warnings {
-		l.warnf(sourcePosition{src: src, line: warning.Line, col: 1}, "", warning.Hint, "%s", warning.Message)
+		reportf := l.warnf
+		if warning.Ignored {
+			reportf = l.warnIgnoredf
+		}
+		reportf(sourcePosition{src: src, line: warning.Line, col: 1}, "", warning.Hint, "%s", warning.Message)
 	}
 
 	file.days = cronexpr.FormatDateSpans(cal.Spans)

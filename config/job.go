@@ -124,6 +124,7 @@ func (r jobReader) readOrIgnore(read func(jobReader)) {
 	for _, p := range trial.problems {
 		if p.Level == LevelError {
 			p.Level = LevelWarning
+			p.Ignored = true
 			p.Message += "; the key is ignored"
 		}
 		r.addProblem(p)
@@ -178,7 +179,7 @@ func (r jobReader) readRunLimits(s *settingsWithJobDefaults) {
 	j.Timeout = r.readTimeout()
 	j.SoftTimeout = r.readDuration("soft_timeout", 0, 0, units.MaxDuration)
 	if f, ok := r.lookUpKey("soft_timeout"); ok && j.Timeout > 0 && j.SoftTimeout >= j.Timeout {
-		r.warn(f, "make it shorter than the timeout", "is never reached: the timeout is %s",
+		r.warnIgnored(f, "make it shorter than the timeout", "is never reached: the timeout is %s",
 			units.FormatDuration(j.Timeout))
 	}
 
@@ -201,7 +202,7 @@ func (r jobReader) readTimeout() time.Duration {
 	}
 
 	if hasHardTimeout {
-		r.warn(hardTimeoutField, "leave one of them out", "hard_timeout has no effect when timeout is set")
+		r.warnIgnored(hardTimeoutField, "leave one of them out", "hard_timeout has no effect when timeout is set")
 	}
 	timeout := r.readDuration("timeout", defaultTimeout, 0, units.MaxDuration)
 
@@ -257,7 +258,7 @@ func (r jobReader) readAllowOverlap() {
 	isFalse := f.val.kind == kindBool && !f.val.boolVal
 	meansOff := isFalse || text == "0" || text == ""
 	if !r.job.AllowOverlap && !meansOff {
-		r.warn(f, fmt.Sprintf("write allow_overlap: '%s'", saltpeter.AllowOverlapPhrase),
+		r.warnIgnored(f, fmt.Sprintf("write allow_overlap: '%s'", saltpeter.AllowOverlapPhrase),
 			"overlap stays off: the value must match the required sentence exactly")
 	}
 	if r.job.AllowOverlap && r.job.Queue != "" {
@@ -306,7 +307,7 @@ func (r *mapReader) readWrapperPath(key, fallback string) string {
 	path := r.readString(key, fallback)
 	if f, ok := r.lookUpKey(key); ok && strings.HasSuffix(path, ".py") {
 		// The Python wrapper can't be used, because it starts commands without the cluster's permission.
-		r.warn(f, "leave it out",
+		r.warnIgnored(f, "leave it out",
 			"is the Python program's wrapper, which does not work with this version: %s is used instead",
 			cmp.Or(fallback, defaultWrapperPath))
 		return fallback
@@ -317,7 +318,7 @@ func (r *mapReader) readWrapperPath(key, fallback string) string {
 // warnIfUTCKeyIsSet warns that a job's "utc" key has no effect. The Python Saltpeter ignored it too.
 func (r jobReader) warnIfUTCKeyIsSet() {
 	if f, ok := r.lookUpKey("utc"); ok {
-		r.warn(f, "leave it out; write timezone: Europe/Bucharest for local time",
+		r.warnIgnored(f, "leave it out; write timezone: Europe/Bucharest for local time",
 			"has no effect: schedules are in UTC, as they always were")
 	}
 }
@@ -330,7 +331,7 @@ func (r jobReader) readGroup() {
 	}
 	name := f.val.text
 	if saltpeter.CheckJobName(name) != nil { // groups follow the same naming rules as jobs
-		r.warn(f, "write a name, or leave it out",
+		r.warnIgnored(f, "write a name, or leave it out",
 			"is not a valid group name: the group is %s, the file's name, as in the Python program", r.job.Group)
 		return
 	}
@@ -363,7 +364,7 @@ func (r jobReader) checkEncodedSize(f yamlField) {
 	// Earlier versions ignored the description, so it must not make a job invalid. Drop it and check again.
 	if r.job.Description != "" {
 		description, _ := r.lookUpKey("description")
-		r.warn(description, "shorten the job's longest keys", "is ignored, because the job is too large")
+		r.warnIgnored(description, "shorten the job's longest keys", "is ignored, because the job is too large")
 		r.job.Description = ""
 		r.checkEncodedSize(f)
 		return

@@ -144,13 +144,13 @@ func (r jobReader) warnUnknownKey(f yamlField) {
 	key := canonicalKey(f.name)
 	if triesToDisableJob(f) {
 		hint := "write schedule: never, or pause it: spctl pause"
-		r.warnf(pos, path, hint, "%s does nothing: the job still runs", f.name)
+		r.warnIgnoredf(pos, path, hint, "%s does nothing: the job still runs", f.name)
 		return
 	}
 	if afterKey := nextJobKeySynonyms[key]; afterKey != "" && f.val.kind == kindString {
 		thisJob, nextJob := r.path, replaceUnprintable(f.val.text) // a job's path is just its name
 		hint := fmt.Sprintf("write in %s: %s: %s", nextJob, afterKey, thisJob)
-		r.warnf(pos, path, hint, "%s does nothing: the later job must name the earlier one", f.name)
+		r.warnIgnoredf(pos, path, hint, "%s does nothing: the later job must name the earlier one", f.name)
 		return
 	}
 
@@ -172,7 +172,7 @@ func (r jobReader) warnUnknownKey(f yamlField) {
 	if !hasIntendedKey && missingKeyEffects[intended] != "" {
 		message += ": " + missingKeyEffects[intended]
 	}
-	r.warnf(pos, path, hint, "%s", message)
+	r.warnIgnoredf(pos, path, hint, "%s", message)
 }
 
 // findKeySynonym returns the first field of m whose name is a synonym of key.

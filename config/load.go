@@ -37,6 +37,8 @@ type Result struct {
 	Digest string
 	Files  []string // the file names, sorted
 	Counts ResultCounts
+	// UsedFiles names the files that have a job, a section or a calendar, sorted.
+	UsedFiles []string
 	// MaintenanceWhole reports whether the Maintenance field is complete, despite any errors in other parts of the
 	// files. Only then may a caller end the maintenance of something that the field doesn't list.
 	MaintenanceWhole bool
@@ -67,7 +69,13 @@ func Load(dir string) *Result {
 }
 
 // Parse is like [Load], but takes files that have already been read. They may be in any order.
-func Parse(files []File) *Result {
+func Parse(files []File) *Result { return new(parseCache).parse(files) }
+
+// ParseUntrusted is like [Parse], but looks up none of the paths and host names in the files. The result then reveals
+// nothing about this host, but must not be activated.
+func ParseUntrusted(files []File) *Result { return (&parseCache{isUntrusted: true}).parse(files) }
+
+func (c *parseCache) parse(files []File) *Result {
 	files = slices.Clone(files)
 	slices.SortFunc(files, func(a, b File) int { return strings.Compare(a.Name, b.Name) })
 
@@ -88,11 +96,21 @@ func Parse(files []File) *Result {
 	if len(files) == 0 {
 		addError("", "there is no file", "send saltpeter_config: {} if you want no jobs")
 	}
-	return new(parseCache).load(files, problems)
+	return c.load(files, problems)
 }
 
 // OK reports whether the configuration has no errors and can be activated.
 func (r *Result) OK() bool { return r.Counts.Errors == 0 }
+
+// RejectIgnored turns the problems about ignored parts of the files into errors.
+func (r *Result) RejectIgnored() {
+	for i := range r.Problems {
+		if r.Problems[i].Ignored {
+			r.Problems[i].Level = LevelError
+		}
+	}
+	r.updateCounts()
+}
 
 // AddTargetsProblem adds a problem that the caller found with a job's targets. The problem points at the job's
 // "targets" key.
@@ -118,10 +136,12 @@ func (r *Result) AddSettingsProblem(level, message, hint string) {
 }
 
 func (r *Result) addProblem(level string, pos sourcePosition, path, hint, message string) {
-	// Build the problem in the same way as those that the loader finds.
-	var rep problemReport
-	rep.addProblemAt(level, pos, path, hint, message)
-	r.Problems = append(r.Problems, rep.problems...)
+	r.AddProblem(newProblem(level, pos, path, hint, message))
+}
+
+// AddProblem adds a problem that a node has found.
+func (r *Result) AddProblem(p saltpeter.Problem) {
+	r.Problems = append(r.Problems, p)
 	sortProblems(r.Problems)
 	r.updateCounts()
 }

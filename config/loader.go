@@ -2,6 +2,7 @@ package config
 
 import (
 	"bytes"
+	"regexp"
 	"slices"
 	"strings"
 	"unicode/utf8"
@@ -57,10 +58,22 @@ func (p *parsedFile) parse(f File) {
 	}
 
 	p.parseYAMLFile(src)
+	if strings.HasPrefix(f.Name, ".") && !p.definesSomething() && !ownKeyPattern.MatchString(text) {
+		*p = parsedFile{data: f.Data} // another tool's file, such as .pre-commit-config.yaml
+		return
+	}
 	// A rejected part can't be inspected, so any mention of maintenance in the file counts.
 	if p.errorCount > 0 && strings.Contains(strings.ToLower(text), "maintenance") {
 		p.mayHideMaintenance = true
 	}
+}
+
+// ownKeyPattern matches the keys that identify a file as Saltpeter's, even if it can't be parsed.
+var ownKeyPattern = regexp.MustCompile(`(?i)\b(saltpeter_(config|maintenance|notify)\b|targets['"]?\s*:)`)
+
+// definesSomething reports whether the file has a job, a section or a calendar.
+func (p *parsedFile) definesSomething() bool {
+	return len(p.jobs)+len(p.configs)+len(p.maintenance)+len(p.channels) > 0 || p.iCalName != ""
 }
 
 // parseYAMLFile splits a YAML file into sections and jobs.

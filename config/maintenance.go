@@ -72,7 +72,7 @@ func (m *maintenanceReader) readSection(r *mapReader, known validMaintenanceName
 		reportf := r.errorf
 		isNote := f.val.kind == kindString && suggest.DidYouMean(f.name, maintenanceKeys) == ""
 		if isNote {
-			reportf = r.warnf
+			reportf = r.warnIgnoredf
 		}
 		hint := unknownKeyHint(f.name, maintenanceKeys)
 		reportf(f.key.pos(), r.keyPath(f.name), hint, "%s is not a key of %s", f.name, maintenanceKey)
@@ -83,7 +83,7 @@ func (m *maintenanceReader) readGlobal(r *mapReader) {
 	f, hasValue := r.lookUpKey("global") // f.val is nil if the key is absent
 	isPresentButEmpty := f.val != nil && !hasValue
 	if isPresentButEmpty {
-		r.warn(f, "write true or false", "is empty: it puts nothing under maintenance")
+		r.warnIgnored(f, "write true or false", "is empty: it puts nothing under maintenance")
 	}
 
 	enabled := r.readBool("global", false)
@@ -176,7 +176,7 @@ func (m *maintenanceReader) warnIfUnknownName(
 			}
 		}
 	}
-	r.warn(f, didYouMean(m.problemReport, name, knownSet), "%s: %s", name, unknownMessage)
+	r.warnIgnored(f, didYouMean(m.problemReport, name, knownSet), "%s: %s", name, unknownMessage)
 	return true
 }
 

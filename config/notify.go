@@ -99,7 +99,7 @@ func (r jobReader) readNotifyOutput(s *settingsWithJobDefaults) {
 	}
 	// Only warn about a value that can't name a channel, because earlier versions ignored this key.
 	if isTrue := f.val.kind == kindBool && f.val.boolVal; isTrue || f.val.kind == kindMap {
-		r.warn(f, "write notify_output: [CHANNEL]", "is ignored: name the channels that receive the output")
+		r.warnIgnored(f, "write notify_output: [CHANNEL]", "is ignored: name the channels that receive the output")
 		return
 	}
 
@@ -125,7 +125,7 @@ func (r jobReader) readDeadlineAndHeartbeatURL() {
 	const noDeadline, minDeadline = 0, time.Second
 	r.job.FinishWithin = r.readDuration("finish_within", noDeadline, minDeadline, units.MaxDuration)
 	if f, ok := r.lookUpKey("finish_within"); ok && len(r.job.Notify) == 0 {
-		r.warn(f, "write notify: [CHANNEL]", "nobody is notified about this job")
+		r.warnIgnored(f, "write notify: [CHANNEL]", "nobody is notified about this job")
 	}
 
 	f, ok := r.lookUpKey("heartbeat_url")
@@ -160,7 +160,7 @@ func (r *mapReader) readChannelNames(f yamlField, definedChannels []saltpeter.Ch
 
 	if len(definedChannels) == 0 {
 		// Only warn, because files written before channels existed may have this key.
-		r.warn(f, channelHint, "nobody is notified: there is no channel in %s", notifyKey)
+		r.warnIgnored(f, channelHint, "nobody is notified: there is no channel in %s", notifyKey)
 		for i, name := range names {
 			r.suspectMissingChannel(nameFields[i], name)
 		}
@@ -195,7 +195,8 @@ func (l *loader) warnUnusedChannels(s *settingsWithJobDefaults, jobs []*saltpete
 		for _, f := range section.val.fields {
 			if channelNamePattern.MatchString(f.name) && !used[f.name] {
 				hint := fmt.Sprintf("write notify: [%s] in %s, or in a job", f.name, configKey)
-				l.warnf(f.key.pos(), joinPath(notifyKey, f.name), hint, "this channel is unused: no notify names it")
+				l.warnIgnoredf(f.key.pos(), joinPath(notifyKey, f.name), hint,
+					"this channel is unused: no notify names it")
 			}
 		}
 	}

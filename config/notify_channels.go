@@ -116,7 +116,7 @@ func (r channelReader) readRemind(c *saltpeter.Channel) {
 	const never = 0
 	c.Remind = r.readDuration("remind", never, time.Minute, units.MaxDuration)
 	if f, ok := r.lookUpKey("remind"); ok && c.Kind == saltpeter.ChannelAlertmanager {
-		r.warn(f, "set repeat_interval in Alertmanager", "is ignored: Alertmanager repeats its alerts by itself")
+		r.warnIgnored(f, "set repeat_interval in Alertmanager", "is ignored: Alertmanager repeats its alerts by itself")
 		c.Remind = never
 	}
 }
@@ -150,7 +150,7 @@ func (r channelReader) readEmailChannel(c *saltpeter.Channel) {
 func (r channelReader) readAddresses(key string) []string {
 	f, hasValue := r.lookUpKey(key)
 	if !hasValue || len(f.val.asList()) == 0 {
-		r.warn(f, "write at least one address", "is empty: the channel can't deliver any notification")
+		r.warnIgnored(f, "write at least one address", "is empty: the channel can't deliver any notification")
 	}
 	return r.readStrings(key, allowScalar)
 }

@@ -163,9 +163,10 @@ func (r jobReader) warnIfEnvIsNotPassed() {
 	case !ok || len(dropped) == 0:
 		return
 	case len(dropped) == len(r.job.Env):
-		r.warn(f, hint, "is not passed to the command with %s, as in the Python program", r.keyThatDisabledWrapper())
+		r.warnIgnored(f, hint,
+			"is not passed to the command with %s, as in the Python program", r.keyThatDisabledWrapper())
 	default:
-		r.warn(f, hint, "only the defaults of parameters are passed to the command with %s, not %s",
+		r.warnIgnored(f, hint, "only the defaults of parameters are passed to the command with %s, not %s",
 			r.keyThatDisabledWrapper(), replaceUnprintable(strings.Join(dropped, ", ")))
 	}
 }

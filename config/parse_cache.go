@@ -14,6 +14,8 @@ type parseCache struct {
 	files    map[string]*parsedFile   // by file name; each file holds its cachedJobEntry values
 	settings *settingsWithJobDefaults // the settings with which the cached jobs were read
 	progress func(percent int)        // optional callback for the progress of a load
+
+	isUntrusted bool // see ParseUntrusted
 }
 
 // parseAndValidate parses and validates the configuration files. Unlike [parseCache.load], it neither recovers
@@ -29,6 +31,7 @@ func (c *parseCache) parseAndValidate(
 		today:              time.Now().UTC().Format(time.DateOnly),
 		mayHideMaintenance: hasUnreadableFiles, // an unreadable file may have a maintenance section
 	}
+	l.isUntrusted = c.isUntrusted
 	for _, p := range readProblems {
 		l.addProblem(p)
 	}
@@ -55,6 +58,11 @@ func (c *parseCache) parseAndValidate(
 		return c.parseAndValidate(files, readProblems, watchdog)
 	}
 	c.files = parsedFiles
+	for _, f := range files {
+		if parsedFiles[f.Name].definesSomething() {
+			result.UsedFiles = append(result.UsedFiles, f.Name)
+		}
+	}
 	l.finishResult(result, files, hasUnreadableFiles)
 	return result
 }

@@ -105,7 +105,7 @@ func (r *mapReader) warnEmptyKeys() {
 		if f.val.text != "" { // the user wrote null or ~, and may have meant that as text
 			hint += ": '" + f.val.text + "' in quotes is the text"
 		}
-		r.warn(f, hint, "is empty, and is treated as not set")
+		r.warnIgnored(f, hint, "is empty, and is treated as not set")
 	}
 }
 
@@ -126,6 +126,11 @@ func (r *mapReader) reportError(f yamlField, hint, format string, args ...any) {
 // warn adds a warning at the value of f.
 func (r *mapReader) warn(f yamlField, hint, format string, args ...any) {
 	r.warnf(r.valuePos(f), r.keyPath(f.name), hint, format, args...)
+}
+
+// warnIgnored adds a warning that the value of f has no effect.
+func (r *mapReader) warnIgnored(f yamlField, hint, format string, args ...any) {
+	r.warnIgnoredf(r.valuePos(f), r.keyPath(f.name), hint, format, args...)
 }
 
 // noteLegacyDifference adds a note that the Python Saltpeter handled the value of f differently.

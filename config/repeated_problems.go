@@ -16,6 +16,7 @@ const maxProblemsPerKey = 5
 type similarProblemKey struct {
 	file, path, level string
 	python            bool // the problems only point out differences from the Python Saltpeter
+	ignored           bool
 }
 
 // similarProblemCount counts the problems in one group of similar problems.
@@ -32,7 +33,9 @@ func (r *problemReport) suppressExcessProblem(p saltpeter.Problem) bool {
 		return false // the problem is not at a YAML key
 	}
 
-	key := similarProblemKey{file: p.File, path: trimListIndex(p.Path), level: p.Level, python: p.Python}
+	key := similarProblemKey{
+		file: p.File, path: trimListIndex(p.Path), level: p.Level, python: p.Python, ignored: p.Ignored,
+	}
 	if r.repeats == nil {
 		r.repeats = make(map[similarProblemKey]similarProblemCount)
 	}

@@ -32,6 +32,7 @@ type problemReport struct {
 	errorCount      int  // includes duplicate and suppressed errors
 	suggestionCount int  // number of "did you mean" searches so far
 	isLegacy        bool // the files seem to be written for this program's predecessor, the Python Saltpeter
+	isUntrusted     bool // the files must not make this host look up a path or a name
 }
 
 // problemDedupKey holds the parts of a problem that must be equal for it to count as a duplicate.
@@ -49,6 +50,13 @@ func (r *problemReport) errorf(pos sourcePosition, path, hint, format string, ar
 
 func (r *problemReport) warnf(pos sourcePosition, path, hint, format string, args ...any) {
 	r.addProblemAt(LevelWarning, pos, path, hint, fmt.Sprintf(format, args...))
+}
+
+// warnIgnoredf adds a warning about text that has no effect. A strict check fails on it.
+func (r *problemReport) warnIgnoredf(pos sourcePosition, path, hint, format string, args ...any) {
+	problem := newProblem(LevelWarning, pos, path, hint, fmt.Sprintf(format, args...))
+	problem.Ignored = true
+	r.addProblem(problem)
 }
 
 func (r *problemReport) notef(pos sourcePosition, path, hint, format string, args ...any) {

@@ -48,7 +48,7 @@ func (r jobReader) readRetry() {
 	}
 	r.job.Retry = retry
 	if alwaysRecursWithin(&r.job.Schedule, retry.Delay) {
-		r.warn(f, "make the delay shorter",
+		r.warnIgnored(f, "make the delay shorter",
 			"never happens: the job is due again after %s, and a new run replaces a pending retry",
 			units.FormatDuration(longestUpcomingInterval(&r.job.Schedule)))
 	}

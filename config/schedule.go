@@ -227,7 +227,7 @@ func (s *scheduleReader) readDayFilters(input *scheduleInput) {
 		}
 		s.keyFields[name] = f
 		if input.isNever() {
-			s.warn(f, "leave it out", "has no effect: the job has no schedule")
+			s.warnIgnored(f, "leave it out", "has no effect: the job has no schedule")
 		}
 	}
 
@@ -260,7 +260,8 @@ func (s *scheduleReader) toSchedule(input scheduleInput, result scheduleCompileR
 		if input.every != "" || input.except != "" {
 			keys = "the schedule, every and except"
 		}
-		s.warn(s.firstPresentField("dom", "schedule"), "", "the job is never due: no day matches all of %s", keys)
+		s.warnIgnored(s.firstPresentField("dom",
+			"schedule"), "", "the job is never due: no day matches all of %s", keys)
 	}
 
 	fields := result.fields

@@ -86,6 +86,9 @@ func (r *mapReader) warnInsecureEndpoint(endpoint *saltpeter.SaltAPI) {
 // warnIfWorldReadable warns if every user of this host can read the secret file at path. It does nothing if the file
 // does not exist on this host.
 func (r *mapReader) warnIfWorldReadable(f yamlField, path string) {
+	if r.isUntrusted {
+		return
+	}
 	const readableByOthers = 0o004
 	info, err := os.Stat(path)
 	if err != nil {

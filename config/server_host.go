@@ -48,7 +48,7 @@ func (r *mapReader) readServerHost(key, fallback string) string {
 	if f, ok := r.lookUpKey(key); ok && text != "" {
 		const anyValidPort = "1" // only the error matters here
 		if _, err := ServerAddress(text, anyValidPort); err != nil {
-			r.warn(f, "write HOST or HOST:PORT", "%v: wrappers connect only to the nodes", err)
+			r.warnIgnored(f, "write HOST or HOST:PORT", "%v: wrappers connect only to the nodes", err)
 		}
 	}
 	return text

@@ -117,7 +117,7 @@ func (r settingsReader) readGeneralSettings() {
 	s.Launcher = r.readChoice("launcher", saltpeter.LauncherSalt, saltpeter.LauncherLocal)
 	s.LocalMinions = r.readStrings("local_minions", requireList)
 	if f, ok := r.lookUpKey("local_minions"); ok && s.Launcher != saltpeter.LauncherLocal {
-		r.warn(f, "write launcher: local to simulate these machines on this host",
+		r.warnIgnored(f, "write launcher: local to simulate these machines on this host",
 			"has no effect with launcher: %s", s.Launcher)
 	}
 	if s.Launcher == saltpeter.LauncherLocal && len(s.LocalMinions) == 0 {
@@ -135,7 +135,7 @@ func (r settingsReader) readGeneralSettings() {
 
 	s.SaltLaunch = r.readChoice("salt_launch", saltpeter.SaltLaunchRunAll, saltpeter.SaltLaunchModule)
 	if f, ok := r.lookUpKey("salt_launch"); ok && s.Launcher != saltpeter.LauncherSalt {
-		r.warn(f, "leave it out", "has no effect with launcher: %s", s.Launcher)
+		r.warnIgnored(f, "leave it out", "has no effect with launcher: %s", s.Launcher)
 	}
 
 	s.Debug = r.readBool("debug", s.Debug)
@@ -251,16 +251,16 @@ func (r settingsReader) warnUnknownKey(f yamlField) {
 		}
 		hint := fmt.Sprintf("write %s in %s, or use --%s or %s on each node",
 			f.name, DefaultNodeFile, option.flag, envNameForFlag(option.flag))
-		r.warnf(pos, path, hint,
+		r.warnIgnoredf(pos, path, hint,
 			"%s has no effect here: it differs from node to node, and these files are for the whole cluster", f.name)
 		return
 	}
 
 	// It may be a top-level section that is indented by mistake.
 	if f.name == notifyKey || f.name == maintenanceKey {
-		r.warnf(pos, path, "move it to the left margin, beside "+configKey, "has no effect here")
+		r.warnIgnoredf(pos, path, "move it to the left margin, beside "+configKey, "has no effect here")
 		return
 	}
 
-	r.warnf(pos, path, unknownKeyHint(f.name, validKeys), "%s is not a setting, and has no effect", f.name)
+	r.warnIgnoredf(pos, path, unknownKeyHint(f.name, validKeys), "%s is not a setting, and has no effect", f.name)
 }

@@ -35,6 +35,9 @@ func (r settingsReader) readAddress(key, fallback string) string {
 	text := r.readString(key, fallback)
 	addr, err := parseListenAddress(text)
 	if err != nil && checkHost(text) == nil {
+		if r.isUntrusted {
+			return fallback
+		}
 		addr, err = resolveHost(text)
 	}
 	if err != nil {

@@ -83,7 +83,7 @@ func (r settingsReader) readIndexName(key, fallback string) string {
 	text := r.readString(key, fallback)
 	if err := checkIndexName(text); err != nil {
 		f, _ := r.lookUpKey(key)
-		r.warn(f, "write lower-case letters, digits, - and _", "%v: %s is used instead", err, fallback)
+		r.warnIgnored(f, "write lower-case letters, digits, - and _", "%v: %s is used instead", err, fallback)
 		return fallback
 	}
 	return text

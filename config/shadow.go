@@ -6,7 +6,7 @@ func (r settingsReader) readShadowMode() {
 	r.settings.Shadow = r.readBool("shadow", false)
 	r.settings.TakenOver = r.readStrings("taken_over", allowScalar)
 	if f, ok := r.lookUpKey("taken_over"); ok && !r.settings.Shadow {
-		r.warn(f, "leave it out, or write shadow: true",
+		r.warnIgnored(f, "leave it out, or write shadow: true",
 			"has no effect without shadow: this cluster starts the jobs of all groups")
 	}
 }

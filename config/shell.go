@@ -35,7 +35,7 @@ func (r jobReader) readShell() {
 	if suggestion := suggest.DidYouMean(f.val.text, shells); suggestion != "" {
 		hint = suggestion + " " + hint
 	}
-	r.warn(f, hint, "is ignored: the command is run by /bin/sh")
+	r.warnIgnored(f, hint, "is ignored: the command is run by /bin/sh")
 }
 
 // readUseWrapper reads the "use_wrapper" key, and reports whether the job's command runs under sp_wrapper. That is the

@@ -39,7 +39,7 @@ func (r jobReader) readStopAfterFailures() {
 	_, catchesUp := r.lookUpKey("catch_up")
 	someStartLater := r.job.Batch.Size != 0 || usesResources || catchesUp
 	if !someStartLater {
-		r.warn(f, "add batch_size, such as 10%", "has no effect without batch_size: all machines start at once")
+		r.warnIgnored(f, "add batch_size, such as 10%", "has no effect without batch_size: all machines start at once")
 	}
 }
 
@@ -89,7 +89,7 @@ func (r jobReader) warnIfDelayPastStartDeadline() {
 		return
 	}
 	if f, ok := r.lookUpKey("retry"); ok && r.job.Retry.Delay >= deadline {
-		r.warn(f, "make the delay shorter, or start_within longer",
+		r.warnIgnored(f, "make the delay shorter, or start_within longer",
 			"never happens: retries must also start within %s (start_within)", units.FormatDuration(deadline))
 	}
 	if f, ok := r.lookUpKey("splay"); ok && r.job.Splay >= deadline {

@@ -46,9 +46,25 @@ func (p *parsedFile) addTopLevelEntry(f yamlField) {
 	case isMisspelledSection:
 		p.rejectMisspelledSection(f)
 	default:
+		first := len(p.problems)
 		p.reportNonJob(f)
+		for i := first; i < len(p.problems); i++ {
+			p.problems[i].Ignored = !isUsedTemplate(f)
+		}
 		p.suspectTyposInNonJob(f)
 	}
+}
+
+// isUsedTemplate reports whether other entries copy from f, which is no job. If f contains a job or looks like one, it
+// is not enough that they copy one of its values.
+func isUsedTemplate(f yamlField) bool {
+	if f.val.isAliased {
+		return f.val.line >= f.key.line
+	}
+	containsJob := slices.ContainsFunc(f.val.fields, func(child yamlField) bool {
+		return isJob(child.val) && !child.val.isAliased
+	})
+	return !containsJob && len(missingJobKeys(f.val)) > 0 && f.val.definesUsedAnchor(f.key.line)
 }
 
 // suspectTyposInNonJob records what an ignored top-level entry may be meant as.

@@ -2,6 +2,7 @@ package config
 
 import (
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 )
@@ -16,6 +17,7 @@ type yamlValue struct {
 	list          []*yamlValue // a list's items
 	fields        []yamlField  // a mapping's fields in order, with unique keys
 	isMergeSource bool         // another mapping merges this one with <<
+	isAliased     bool         // an alias refers to this value
 
 	src     *sourceFile
 	line    int // one-based line number
@@ -148,4 +150,14 @@ func (v *yamlValue) keyName() string {
 		return "null"
 	}
 	return v.text
+}
+
+// definesUsedAnchor reports whether an alias refers to v or to a value within it. Values from before firstLine don't
+// count, because v only refers to those.
+func (v *yamlValue) definesUsedAnchor(firstLine int) bool {
+	if v.isAliased {
+		return v.line >= firstLine
+	}
+	return slices.ContainsFunc(v.list, func(item *yamlValue) bool { return item.definesUsedAnchor(firstLine) }) ||
+		slices.ContainsFunc(v.fields, func(f yamlField) bool { return f.val.definesUsedAnchor(firstLine) })
 }

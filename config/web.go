@@ -22,15 +22,31 @@ const oidcHint = "write oidc: {issuer: 'https://sso.example', client_id: saltpet
 // characters.
 var clientIDPattern = regexp.MustCompile(`^[^\x00-\x20\x7f]{1,256}$`)
 
-// readWebSettings reads the settings for the web UI: the cluster name, the TLS certificate and single sign-on.
+// readWebSettings reads the settings for the web UI: its name and address, the TLS certificate and single sign-on.
 func (r settingsReader) readWebSettings() {
 	const maxClusterNameBytes = 64
 	r.settings.ClusterName = r.readString("cluster_name", "")
 	if f, ok := r.lookUpKey("cluster_name"); ok && len(r.settings.ClusterName) > maxClusterNameBytes {
 		r.reportError(f, "at most 64 bytes", "is too long")
 	}
+	r.readPublicURL()
 	r.readTLSFiles()
 	r.readOIDC()
+}
+
+// readPublicURL reads the address for links. An invalid one is only a warning, because older files may have this key.
+func (r settingsReader) readPublicURL() {
+	f, ok := r.lookUpKey("public_url")
+	if !ok {
+		return
+	}
+	address := strings.TrimRight(strings.TrimSpace(f.val.text), "/")
+	if err := checkWebURL(address); err != nil {
+		r.warnIgnored(f, "for example, https://saltpeter.example.org", "is ignored: %v", err)
+		return
+	}
+	r.settings.PublicURL = strings.TrimSuffix(address, "/ui") // as copied from a browser
+	r.warnIfURLHasPath("public_url", r.settings.PublicURL)
 }
 
 // readTLSFiles reads the paths of the API's TLS certificate and private key. Both must be set, or neither.
@@ -83,18 +99,18 @@ func (r settingsReader) readOIDC() {
 		sub.errorf(f.pos(), sub.path, "leave one out", "client_secret_file and client_secret_env are both set")
 	}
 	sub.warnWildcardRoles(oidc.Issuer)
-	sub.warnIfURLHasPath(oidc.URL)
+	sub.warnIfURLHasPath("url", oidc.URL)
 	sub.rejectUnknownKeys("oidc", oidcKeys)
 	r.settings.OIDC = oidc
 }
 
 // warnIfURLHasPath warns if the public URL of the web UI has a path, because the UI works only at the root of a host.
-func (r *mapReader) warnIfURLHasPath(publicURL string) {
+func (r *mapReader) warnIfURLHasPath(key, publicURL string) {
 	u, err := url.Parse(publicURL)
 	if err != nil || strings.Trim(u.Path, "/") == "" {
 		return
 	}
-	f, _ := r.lookUpKey("url")
+	f, _ := r.lookUpKey(key)
 	r.warn(f, "write "+u.Scheme+"://"+u.Host+", and give Saltpeter a host name of its own",
 		"the web pages don't work under a path, such as %s", u.Path)
 }

@@ -24,6 +24,8 @@ type Warning struct {
 	Line    int // line of the first such event
 	Message string
 	Hint    string
+	// Ignored is true if something that may be meant as time off has no effect.
+	Ignored bool
 }
 
 // Error explains why a file can't be used.

@@ -62,7 +62,9 @@ func parseCalendars(text string, visit func(*component) error) ([]Warning, error
 	if len(p.open) > 1 || len(p.calendar.events) == 0 {
 		return nil, &Error{Message: "is incomplete: it ends without END:VCALENDAR", Hint: downloadHint}
 	}
-	warning := Warning{p.calendar.line, "has no END:VCALENDAR, so later events may be missing", downloadHint}
+	warning := Warning{
+		Line: p.calendar.line, Message: "has no END:VCALENDAR, so later events may be missing", Hint: downloadHint,
+	}
 	return []Warning{warning}, visit(p.calendar)
 }
 

@@ -10,7 +10,10 @@ import (
 
 // warningReason holds the text and hint for one kind of warning about calendar events. The text completes a phrase such
 // as "3 events ...", for example with "ignored for being canceled".
-type warningReason struct{ text, hint string }
+type warningReason struct {
+	text, hint string
+	ignored    bool // see Warning.Ignored
+}
 
 const (
 	allDayHint = "make days off all-day events, or add their dates to the calendar's list"
@@ -19,12 +22,14 @@ const (
 
 var (
 	warnNoWholeDay = &warningReason{
-		text: "ignored for not covering a whole day",
-		hint: allDayHint,
+		text:    "ignored for not covering a whole day",
+		hint:    allDayHint,
+		ignored: true,
 	}
 	warnPartlyCovered = &warningReason{
-		text: "cut to whole days, without a partly covered first or last day",
-		hint: allDayHint,
+		text:    "cut to whole days, without a partly covered first or last day",
+		hint:    allDayHint,
+		ignored: true,
 	}
 	warnEndsBeforeStart = &warningReason{
 		text: "with the end before the start, read as one day",
@@ -46,20 +51,23 @@ var (
 		hint: "remove such events, or use a calendar that has only public holidays",
 	}
 	warnNeverRepeats = &warningReason{
-		text: "with a rule that matches no day",
-		hint: "correct the rule",
+		text:    "with a rule that matches no day",
+		hint:    "correct the rule",
+		ignored: true,
 	}
 	warnIgnoredLimit = &warningReason{
-		text: "repeated as if its invalid COUNT, INTERVAL or UNTIL were absent",
-		hint: "correct the rule",
+		text:    "repeated as if its invalid COUNT, INTERVAL or UNTIL were absent",
+		hint:    "correct the rule",
+		ignored: true,
 	}
 	warnMonthAssumed = &warningReason{
 		text: "with a yearly rule without BYMONTH, repeated only in the month of DTSTART",
 		hint: checkHint,
 	}
 	warnChangesSeries = &warningReason{
-		text: "with RANGE=THISANDFUTURE, applied to one occurrence only",
-		hint: checkHint,
+		text:    "with RANGE=THISANDFUTURE, applied to one occurrence only",
+		hint:    checkHint,
+		ignored: true,
 	}
 )
 
@@ -120,7 +128,7 @@ func (w *warningCollector) toWarnings() (all []Warning) {
 		if group.hasMore {
 			message += " and others"
 		}
-		all = append(all, Warning{Line: group.line, Message: message, Hint: group.hint})
+		all = append(all, Warning{Line: group.line, Message: message, Hint: group.hint, Ignored: group.ignored})
 	}
 	return all
 }
