@@ -5,6 +5,7 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"fmt"
+	"os"
 	"time"
 )
 
@@ -36,11 +37,21 @@ const (
 // Check loads the certificate and key files, and returns the certificate's status. If the files are already loaded, use
 // [CertificateOf].
 func (f TLSFiles) Check(now time.Time) Certificate {
-	pair, err := tls.LoadX509KeyPair(f.Cert, f.Key)
+	pair, err := f.Load()
 	if err != nil {
 		return Certificate{Level: LevelFail, Problem: err.Error()}
 	}
 	return CertificateOf(&pair, now)
+}
+
+// Load reads the certificate and its key. It accepts only regular files, because reading a pipe could block forever.
+func (f TLSFiles) Load() (tls.Certificate, error) {
+	for _, path := range []string{f.Cert, f.Key} {
+		if info, err := os.Stat(path); err == nil && !info.Mode().IsRegular() {
+			return tls.Certificate{}, fmt.Errorf("read %s: not a regular file", path)
+		}
+	}
+	return tls.LoadX509KeyPair(f.Cert, f.Key)
 }
 
 // CertificateOf returns the status of a certificate at the given time. Pass nil if the certificate could not be loaded.

@@ -18,6 +18,8 @@ const LeaderWait = 5 * time.Second
 // Cluster is the status of the cluster, as seen by the responding node.
 type Cluster struct {
 	ID string `json:"id"`
+	// Name is the setting cluster_name.
+	Name string `json:"name,omitempty"`
 	// Leader is the leader's name, or empty if no leader is known.
 	Leader string `json:"leader"`
 	Term   uint64 `json:"term"` // Raft's leadership number, higher for each new leader

@@ -32,6 +32,8 @@ type Revision struct {
 	By string `json:"by,omitempty"`
 	// Changes names up to 20 of the jobs that differ. It is omitted if older nodes recorded the revision.
 	Changes []JobChange `json:"changes,omitempty"`
+	// SettingChanges names the settings and channels that differ.
+	SettingChanges []saltpeter.SettingChange `json:"setting_changes,omitempty"`
 }
 
 // JobChange says how a revision has changed one job.
@@ -62,13 +64,35 @@ func (c JobChange) Text() string {
 }
 
 // ChangesText describes how the revision changed the jobs, such as "cleanup removed, backup changed (schedule)". If
-// their names are unknown, it counts them: "2 jobs added, 1 removed".
+// their names are unknown, it counts them: "2 jobs added, 1 removed". The settings and channels follow.
 func (r *Revision) ChangesText() string { return r.describeChanges(maxJobsNamed) }
 
-// AllChangesText is like ChangesText, but names every job that the revision has recorded.
-func (r *Revision) AllChangesText() string { return r.describeChanges(len(r.Changes)) }
+// AllChangesText is like ChangesText, but names everything that the revision has recorded.
+func (r *Revision) AllChangesText() string {
+	return r.describeChanges(len(r.Changes) + len(r.SettingChanges))
+}
 
 func (r *Revision) describeChanges(maxNames int) string {
+	var settings []string
+	notAdded := 0
+	for _, change := range r.SettingChanges {
+		settings = append(settings, change.Subject()+" "+change.Kind)
+		if change.Kind != "added" {
+			notAdded++
+		}
+	}
+	if len(settings) == 0 {
+		return r.describeJobChanges(maxNames)
+	}
+
+	text := units.JoinNames(settings, len(settings), notAdded+maxNames) // the additions come last
+	if r.Added+r.Changed+r.Removed == 0 {
+		return text
+	}
+	return r.describeJobChanges(maxNames) + "; " + text
+}
+
+func (r *Revision) describeJobChanges(maxNames int) string {
 	var parts []string
 	for _, change := range r.Changes {
 		parts = append(parts, change.Job+" "+change.Text())

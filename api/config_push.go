@@ -7,6 +7,8 @@ type ConfigPush struct {
 	Files  []ConfigFile
 	From   uint64 // the revision that the files are based on, or 0 if none was active
 	DryRun bool
+	// Restricted marks the dry run of a user who is no admin. The result must depend only on what a viewer may read.
+	Restricted bool
 }
 
 // ConfigFile is the name and content of one file of a configuration directory.
@@ -31,4 +33,9 @@ type ConfigPushed struct {
 	// Keys maps each changed job's name to the keys whose values change. Changed settings are listed under
 	// "saltpeter_config".
 	Keys map[string][]string `json:"keys,omitempty"`
+	// DroppedFiles names the files of the active configuration that are missing or empty in the push. It is omitted if
+	// those files are unknown, because older nodes recorded the revision.
+	DroppedFiles []string `json:"dropped_files,omitzero"`
+	// PartlyCompared names the settings and channels that may differ in parts that the caller may not read.
+	PartlyCompared []string `json:"partly_compared,omitempty"`
 }

@@ -322,6 +322,7 @@ func (b apiBackend) Status(context.Context) summary.NodeStatus { return b.status
 func (b apiBackend) Reload(ctx context.Context, actor saltpeter.Actor, force bool) (api.FilesRead, error) {
 	req := files.ReloadRequest{Actor: actor, Force: force}
 	result, _, err := peer.AskLeaderWithRetry[api.FilesRead](ctx, b.peers, peer.ReloadFiles, req)
+	b.addNodeWarnings(ctx, &result)
 	thisNodeIsLeader := result.Node == b.roster.Name
 	if err != nil || thisNodeIsLeader {
 		return result, err
@@ -344,9 +345,17 @@ func (b apiBackend) Reload(ctx context.Context, actor saltpeter.Actor, force boo
 	return result, nil
 }
 
+// addNodeWarnings adds the nodes' problems with the settings to the result of a reload, if the files are active.
+func (b apiBackend) addNodeWarnings(ctx context.Context, result *api.FilesRead) {
+	if result.InForce && b.peers.Barrier(ctx) == nil {
+		result.Problems = slices.Concat(result.Problems, b.checkSettingsOnNodes(ctx, b.state.View().Settings()))
+	}
+}
+
 // PushConfig activates a configuration that a user pushed. It works on any node.
 func (b apiBackend) PushConfig(ctx context.Context, actor saltpeter.Actor, p api.ConfigPush) (api.ConfigPushed, error) {
-	return files.Pusher{Files: b.files, Peers: b.peers, State: b.state}.Push(ctx, actor, p)
+	pusher := files.Pusher{Files: b.files, Peers: b.peers, State: b.state, CheckOnNodes: b.checkSettingsOnNodes}
+	return pusher.Push(ctx, actor, p)
 }
 
 // UseFiles switches the cluster from a pushed configuration back to the configuration files on the leader. The result
@@ -362,6 +371,7 @@ func (b apiBackend) UseFiles(
 	if err != nil {
 		return result, err
 	}
+	b.addNodeWarnings(ctx, &result)
 	for _, m := range b.status().Members {
 		hasOtherFiles := m.ConfigDigest != "" && m.ConfigDigest != result.Digest
 		isLeader := m.Name == result.Node

@@ -65,6 +65,7 @@ type App struct {
 	api       *server.Server
 	gossip    member.Gossip // nil until it is opened
 	listeners listeners
+	settings  appliedSettings
 
 	// Components that run on every node.
 	membership    *member.Membership          // this node's membership state
@@ -129,6 +130,7 @@ func New(opts Options) (*App, error) {
 		startedAt:    time.Now(),
 		raftFailed:   make(chan error, 1),
 	}
+	a.settings.changed = make(chan struct{}, 1)
 	a.log = cmp.Or(opts.Log, slog.New(slog.DiscardHandler))
 	if a.wallClock == nil {
 		a.wallClock = time.Now
@@ -169,6 +171,7 @@ func (a *App) Run(ctx context.Context) error {
 	start(a.waitForStateMachineHalt)
 	g.Go(func() error { return a.changes.Deliver(ctx, a.notifyComponents) })
 	start(a.files.Run)
+	start(a.watchSettings)
 	g.Go(func() error { return a.files.ReloadOnRequest(ctx, a.opts.Reload) })
 	start(a.membership.Run)
 	start(a.diskGuard.Watch)
@@ -220,6 +223,7 @@ func (a *App) catchUpThenTrackConfig(ctx context.Context) error {
 		}
 	}
 	a.caughtUp.Store(true)
+	sleep.NotifyNonBlocking(a.settings.changed)
 	return a.files.TrackActive(ctx, func() *saltpeter.Revision { return a.state.View().Revision() })
 }
 

@@ -5,6 +5,7 @@ import (
 
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/fsm"
+	"github.com/syscollective/saltpeter/internal/sleep"
 )
 
 // recordStateChange takes note of the changes that one log entry made to the replicated state. The state machine calls
@@ -36,6 +37,7 @@ func (a *App) notifyComponents(change fsm.Change) {
 	if jobsOrSettingsChanged {
 		a.files.NotifyApplied()
 		a.updateLogLevel()
+		sleep.NotifyNonBlocking(a.settings.changed)
 	}
 	if len(change.Runs) > 0 || jobsOrSettingsChanged {
 		a.scheduler.NotifyStateChanged(change.Runs, jobsOrSettingsChanged)

@@ -45,6 +45,8 @@ func TestReload(t *testing.T) {
 		if history := v.History(); len(history) != 2 || history[1].Added != 1 || history[1].Removed != 1 ||
 			v.Revision().Number != 2 {
 			t.Errorf("history = %+v, want revision 2 to add one job and remove one", history)
+		} else if history[1].By != "ann" {
+			t.Errorf("the reload is recorded for %q, want ann", history[1].By)
 		}
 		if got := reload(settings + "k: 1\nl: 2\n"); got.InForce || len(got.Problems) != 2 {
 			t.Errorf("Reload of broken files = %+v, want inactive with 2 problems", got)

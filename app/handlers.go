@@ -38,6 +38,7 @@ func (a *App) newPeerHandlers() peer.Handlers {
 		peer.DispatchLaunch:  peer.NewNodeHandler(a.localStandbys.Deliver),
 		peer.Salt:            a.salt.Serve,
 		peer.TestChannel:     a.newEventForwarder().HandleChannelTest,
+		peer.CheckSettings:   peer.NewNodeHandler(a.checkProposedSettings),
 		peer.SaltMasters: peer.NewNodeHandler(func(struct{}) ([]api.SaltMaster, error) {
 			return a.salt.Status(), nil
 		}),

@@ -25,7 +25,6 @@ import (
 	"github.com/syscollective/saltpeter/app/salt"
 	"github.com/syscollective/saltpeter/app/waiting"
 	"github.com/syscollective/saltpeter/cluster"
-	"github.com/syscollective/saltpeter/config"
 	"github.com/syscollective/saltpeter/fsm"
 	"github.com/syscollective/saltpeter/internal/dnscache"
 	"github.com/syscollective/saltpeter/internal/outlog"
@@ -46,7 +45,8 @@ func (a *App) open() error {
 
 	onProgress := func(percent int) { startup.percentRead.Store(int32(percent)) }
 	a.files = files.Open(&a.opts.Node, a.membership.IsStandalone(), a.log.With("component", "config"), onProgress)
-	a.listenAddrs = config.ListenAddresses(a.opts.Node, a.files.StartSettings())
+	a.settings.listen = a.chooseListenSettings()
+	a.listenAddrs = a.settings.listen.addresses(&a.opts.Node)
 	startup.switchAddresses(a.listenAddrs, a.files.StartSettings())
 	if err := a.listenAddrs.Check(a.membership.IsStandalone()); err != nil {
 		return err
@@ -151,7 +151,7 @@ func (a *App) createStateMachine() {
 	a.compactor = output.NewCompactor(a.state, a.diskGuard.LowOnSpace)
 	a.roster = commit.NodeDirectory{ID: a.membership.NodeID, Name: nodeCfg.Name, State: a.state}
 	a.registry.MustRegister(stateMetricsCollector{
-		state: a.state, problems: a.files.Problems, claimStats: &a.claimStats, wallClock: a.wallClock,
+		state: a.state, problems: a.configProblems, claimStats: &a.claimStats, wallClock: a.wallClock,
 	})
 }
 

@@ -26,14 +26,18 @@ func (a *App) pageURL(jobName, runID string) string {
 
 // uiBaseURL returns the URL at which users can reach the web UI from other hosts, or "" if there is none.
 func (a *App) uiBaseURL() string {
+	settings := a.state.View().Settings()
+	if settings.PublicURL != "" {
+		return settings.PublicURL
+	}
 	// The settings for single sign-on (OIDC) may name the UI's external URL.
-	if oidc := a.state.View().Settings().OIDC; oidc != nil && oidc.URL != "" {
+	if oidc := settings.OIDC; oidc != nil && oidc.URL != "" {
 		return strings.TrimSuffix(oidc.URL, "/")
 	}
 
 	// Otherwise use the first API address that is not a loopback address.
 	scheme := "http://"
-	if a.files.StartSettings().APITLSCert != "" {
+	if a.api.Certificate() != nil {
 		scheme = "https://"
 	}
 	for _, listenAddr := range a.listenAddrs.API {

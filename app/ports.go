@@ -1,6 +1,7 @@
 package app
 
 import (
+	"cmp"
 	"context"
 	"crypto/ed25519"
 	"fmt"
@@ -38,6 +39,7 @@ func (a *App) openPorts() (err error) {
 		// Record the URL at which wrappers reach this node.
 		a.gateways.Own = ingest.GatewayURL(&a.opts.Node, a.listeners.wrapper, localOnly)
 	}
+	a.saveListenSettings()
 	return a.openGateway()
 }
 
@@ -80,11 +82,8 @@ func (a *App) openAPI() error {
 // createAPIServer creates the server for the API, the web UI and the metrics. The members of the Unix group
 // socketGroupID have admin access through the unix socket.
 func (a *App) createAPIServer(socketGroupID int) error {
-	settings := a.files.StartSettings()
-	certFiles := apiTLSFiles(&settings)
 	var err error
 	a.api, err = server.New(server.Config{
-		TLS:         certFiles,
 		Node:        a.apiBackend,
 		Cluster:     a.members,
 		Machines:    machineAPIBackend{a.salt, a.doctor},
@@ -103,10 +102,7 @@ func (a *App) createAPIServer(socketGroupID int) error {
 		return err
 	}
 
-	if certFiles != nil {
-		a.api.Certificate() // logs any problem with the certificate at startup
-		a.registerCertificateMetrics()
-	}
+	a.useTLSFiles(a.settings.listen.TLS)
 
 	// Also serve the HTTP API of the older Python version of Saltpeter.
 	pythonapi.Mount(pythonapi.Config{
@@ -120,23 +116,25 @@ func (a *App) createAPIServer(socketGroupID int) error {
 	return nil
 }
 
-// registerCertificateMetrics exports the status of the API's TLS certificate.
-func (a *App) registerCertificateMetrics() {
+// newCertificateMetrics returns the metrics for the status of the API's TLS certificate.
+func (a *App) newCertificateMetrics() []prometheus.Collector {
+	// TLS may be turned off during a scrape.
+	status := func() *api.Certificate { return cmp.Or(a.api.Certificate(), &api.Certificate{}) }
 	expiry := prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "saltpeter_api_certificate_expiry_timestamp_seconds",
 		Help: "When the API certificate expires; 0 if none can be used. Absent without TLS.",
-	}, func() float64 { return millisToSeconds(int64(a.api.Certificate().Until)) })
+	}, func() float64 { return millisToSeconds(int64(status().Until)) })
 
 	warnings := prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "saltpeter_api_certificate_warnings",
 		Help: "1 if the API certificate expires soon or can't be used. Absent without TLS.",
 	}, func() float64 {
-		if hasProblem := a.api.Certificate().Level != ""; hasProblem {
+		if hasProblem := status().Level != ""; hasProblem {
 			return 1
 		}
 		return 0
 	})
-	a.registry.MustRegister(expiry, warnings)
+	return []prometheus.Collector{expiry, warnings}
 }
 
 // apiTLSFiles returns the paths of the API's certificate and key, or nil if the API uses plain HTTP.

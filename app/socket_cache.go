@@ -3,6 +3,7 @@ package app
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"net"
 	"os"
 	"slices"
@@ -14,7 +15,7 @@ import (
 
 // listenSocketCache keeps the API's listening sockets open while the node restarts within the process. Clients that
 // connect in the meantime wait instead of being refused. A nil *listenSocketCache keeps nothing open, and
-// supports only listen and closeTCPExcept.
+// supports only listen, addresses and closeTCPExcept.
 type listenSocketCache struct {
 	mu       sync.Mutex                     // guards the fields below
 	sockets  map[string]*cachedListenSocket // by address
@@ -72,6 +73,16 @@ func (c *listenSocketCache) listen(
 	}
 	c.sockets[addr] = cached
 	return ln, nil
+}
+
+// addresses returns the addresses of the cached sockets.
+func (c *listenSocketCache) addresses() []string {
+	if c == nil {
+		return nil
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return slices.Collect(maps.Keys(c.sockets))
 }
 
 // closeUnused closes the cached sockets that the node no longer listens on. Call it after each start of the node.

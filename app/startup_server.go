@@ -89,6 +89,7 @@ func (s *startupProgressServer) start(listen config.ListenerAddresses, settings 
 func (s *startupProgressServer) switchAddresses(addrs config.ListenerAddresses, settings saltpeter.Settings) {
 	s.percentRead.Store(100)
 	if slices.Equal(s.listenAddrs.API, addrs.API) {
+		s.sockets.closeTCPExcept(addrs.API) // left over from before a restart within this process
 		return
 	}
 	s.stop()

@@ -28,7 +28,7 @@ func (a *App) status() summary.NodeStatus {
 		Commit:   raftStatus.CommitIndex,
 		Applied:  raftStatus.AppliedIndex,
 		Started:  a.startedAt,
-		Problems: a.files.Problems(),
+		Problems: a.configProblems(),
 		Launcher: a.salt.Problem(), // empty if the launcher works
 	}
 	status.UnmergedProblems = a.files.UnmergedProblems()
@@ -55,6 +55,11 @@ func (a *App) status() summary.NodeStatus {
 		status.Retention = append(status.Retention, w.Text)
 	}
 	return status
+}
+
+// configProblems returns this node's problems with its settings and its files.
+func (a *App) configProblems() []saltpeter.Problem {
+	return slices.Concat(a.settings.currentWarnings(), a.files.Problems())
 }
 
 // describeMembers returns what this node knows about each member of the cluster, sorted by name.
@@ -138,6 +143,7 @@ func (a *App) healthReport(struct{}) (health.HostReport, error) {
 	}
 
 	report.Errors = countConfigErrors(a.files.Problems())
+	report.Settings = a.settings.currentWarnings()
 	report.Faults = a.faults()
 
 	// Network.

@@ -34,6 +34,13 @@ func (n *Node) PushConfig(_ context.Context, actor saltpeter.Actor, push api.Con
 		Changed:  []string{"backup_databases"},
 		Removed:  []string{"rotate_certs"},
 		Settings: true,
+		SettingChanges: []saltpeter.SettingChange{
+			{Type: "channel", Name: "ops", Kind: "removed"}, {Type: "setting", Name: "history_age", Kind: "changed"},
+		},
+	}
+	out.DroppedFiles = []string{"certs.yaml"}
+	if push.Restricted {
+		out.PartlyCompared = []string{"channel mail"}
 	}
 	out.Keys = map[string][]string{"backup_databases": {"command", "timeout"}, "saltpeter_config": {"history_age"}}
 

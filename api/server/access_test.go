@@ -95,6 +95,7 @@ func TestAccessMatrix(t *testing.T) {
 		{"POST /api/v1/jobs/backup_databases/targets", "", 200, false, true},
 		{"POST /api/v1/targets", `{"target_type":"pillar_pcre","targets":["db:password:^a"]}`, 200, false, false},
 		{"POST /api/v1/cluster/transfer-leader", "{}", 200, false, false},
+		{"PUT /api/v1/config", `{"files":[],"dry_run":true}`, 200, true, true},
 		{"GET /api/v1/tokens", "", 200, false, false},
 		{"POST /api/v1/tokens", `{"name":"x","role":"viewer"}`, 201, false, false},
 		{"DELETE /api/v1/tokens/nothing", "", 404, false, false},
@@ -669,6 +670,35 @@ func TestActorIdentifiesTokenAndOwnerOfKeys(t *testing.T) {
 			actors := n.Actors()
 			if got := actors[len(actors)-1]; got.TokenHash != test.wantHash || got.KeyPrefix != test.wantPrefix {
 				t.Errorf("actor = %+v, want the hash %s and the prefix %q", got, test.wantHash, test.wantPrefix)
+			}
+		})
+	}
+}
+
+func TestOnlyAdminsSeeTokenEventsAndPushUnrestricted(t *testing.T) {
+	for _, role := range []string{"viewer", "operator", "admin"} {
+		t.Run(role, func(t *testing.T) {
+			n, tokens := newNodeWithTokens(t)
+			n.AddEvents(saltpeter.Event{Type: saltpeter.EventTokenCreated, Text: "deploy (admin)"})
+			h := newServer(t, n).Handler(server.OriginNetwork)
+			request := func(method, path, body string) string {
+				resp := doRequest(h, method, "/api/v1/"+path, body, "Authorization: Bearer "+tokens[role])
+				return string(mustReadBody(t, resp))
+			}
+
+			events := request("GET", "events?since=0&follow=false", "")
+			preview := request("PUT", "config", `{"files":[],"dry_run":true}`)
+			push := request("PUT", "config", `{"files":[],"from":7}`)
+
+			isAdmin := role == "admin"
+			if strings.Contains(events, "deploy") != isAdmin {
+				t.Errorf("events = %s", events)
+			}
+			if strings.Contains(preview, "partly_compared") == isAdmin {
+				t.Errorf("preview = %s", preview)
+			}
+			if strings.Contains(push, "this needs admin") == isAdmin {
+				t.Errorf("push = %s", push)
 			}
 		})
 	}

@@ -3,9 +3,9 @@ package server
 import (
 	"context"
 	"crypto/tls"
+	"errors"
 	"fmt"
 	"log/slog"
-	"os"
 	"sync"
 	"time"
 
@@ -28,15 +28,30 @@ type certReloader struct {
 // certCheckInterval is the minimum time between two checks of the certificate files.
 const certCheckInterval = time.Second
 
-func (c *certReloader) tlsConfig() *tls.Config {
+// SetTLS makes the network listeners use the given files for new connections, or plain HTTP if files is nil.
+func (s *Server) SetTLS(files *api.TLSFiles) {
+	if files == nil {
+		s.certs.Store(nil)
+		return
+	}
+	s.certs.Store(&certReloader{files: *files, log: s.cfg.Log})
+}
+
+func (s *Server) usesTLS() bool { return s.certs.Load() != nil }
+
+func (s *Server) tlsConfig() *tls.Config {
 	return &tls.Config{
 		MinVersion:     tls.VersionTLS12,
-		GetCertificate: c.getCertificate,
+		GetCertificate: s.getCertificate,
 		NextProtos:     []string{"h2", "http/1.1"},
 	}
 }
 
-func (c *certReloader) getCertificate(*tls.ClientHelloInfo) (*tls.Certificate, error) {
+func (s *Server) getCertificate(*tls.ClientHelloInfo) (*tls.Certificate, error) {
+	c := s.certs.Load()
+	if c == nil {
+		return nil, errors.New("TLS was turned off")
+	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.refreshActiveCert()
@@ -75,7 +90,9 @@ func (c *certReloader) shouldKeepActiveCert(now time.Time) bool {
 // loadIfChanged reads the certificate files into c.onDisk if they have changed, and logs any problem with them. c.mu
 // must be held.
 func (c *certReloader) loadIfChanged(now time.Time) {
-	fingerprint := fileFingerprint(c.files.Cert) + fileFingerprint(c.files.Key)
+	// Compare the contents, because a replaced file may have the size and time of the old one.
+	pair, err := c.files.Load()
+	fingerprint := fmt.Sprintf("%x %v", pair.Certificate, err)
 	if fingerprint == c.fingerprint {
 		return
 	}
@@ -83,7 +100,6 @@ func (c *certReloader) loadIfChanged(now time.Time) {
 	c.fingerprint = fingerprint
 	c.onDisk = nil
 	c.loadErr = nil
-	pair, err := tls.LoadX509KeyPair(c.files.Cert, c.files.Key)
 	if err != nil {
 		c.loadErr = fmt.Errorf("read the API certificate: %w", err)
 		c.log.Error("the API certificate can't be used", "err", err, "kept", c.active != nil)
@@ -135,21 +151,13 @@ func (c *certReloader) status() api.Certificate {
 
 // Certificate returns the status of the network listeners' TLS certificate, or nil if they use plain HTTP.
 func (s *Server) Certificate() *api.Certificate {
-	if s.certs == nil {
+	certs := s.certs.Load()
+	if certs == nil {
 		return nil
 	}
-	return new(s.certs.status())
+	return new(certs.status())
 }
 
 func isCertValid(pair *tls.Certificate, now time.Time) bool {
 	return api.CertificateOf(pair, now).Level != api.LevelFail
-}
-
-// fileFingerprint returns a string that changes when the file's size or modification time changes.
-func fileFingerprint(path string) string {
-	info, err := os.Stat(path)
-	if err != nil {
-		return err.Error()
-	}
-	return fmt.Sprintf("%d %d ", info.ModTime().UnixNano(), info.Size())
 }

@@ -11,6 +11,9 @@ import (
 // maxConfigPushSize limits the request body of a configuration push, in bytes.
 const maxConfigPushSize = 64 << 20
 
+// maxRestrictedPushSize takes its place for a user who is no admin.
+const maxRestrictedPushSize = 16 << 20
+
 // getConfigSource responds with the source of the active configuration: the nodes' own files, or files that a user
 // pushed. The response also shows which nodes have files that match the active configuration.
 func (c *apiCall) getConfigSource() error {
@@ -38,13 +41,41 @@ func (c *apiCall) getConfigSource() error {
 }
 
 // pushConfig activates the configuration files in the request body, in place of the nodes' own files. Pushing the files
-// that are already active changes nothing.
+// that are already active changes nothing. A dry run needs only read access.
 func (c *apiCall) pushConfig() error {
+	if c.caller.role < permissions[NeedCluster].minRole {
+		return c.previewConfigRestricted()
+	}
+	if err := c.authorize(NeedCluster); err != nil {
+		return err
+	}
 	var body api.PushBody
 	if err := c.decodeBodyWithLimit(&body, maxConfigPushSize); err != nil {
 		return err
 	}
-	push := api.ConfigPush{Files: body.Files, DryRun: body.DryRun}
+	return c.respondToPush(&body, api.ConfigPush{Files: body.Files, DryRun: body.DryRun})
+}
+
+// previewConfigRestricted serves a dry run for a user who is no admin, and refuses a real push.
+func (c *apiCall) previewConfigRestricted() error {
+	var body api.PushBody
+	if err := c.decodeBodyWithLimit(&body, maxRestrictedPushSize); err != nil {
+		return err
+	}
+	if !body.DryRun {
+		return c.authorize(NeedCluster)
+	}
+
+	select {
+	case c.srv.previewSlot <- struct{}{}:
+		defer func() { <-c.srv.previewSlot }()
+	case <-c.ctx().Done():
+		return c.ctx().Err()
+	}
+	return c.respondToPush(&body, api.ConfigPush{Files: body.Files, DryRun: true, Restricted: true})
+}
+
+func (c *apiCall) respondToPush(body *api.PushBody, push api.ConfigPush) error {
 	// From is the revision that the files are based on. Only a dry run may omit it.
 	if body.From == nil && !body.DryRun {
 		return invalidFieldError("from", "is missing",

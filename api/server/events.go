@@ -154,13 +154,19 @@ func (s *changeFeedStream) queueEventBatch() (more bool, err error) {
 		}
 		count++
 		s.next = e.Seq + 1
-		if s.topics.matches(&e) {
+		if s.topics.matches(&e) && s.c.mayReadEvent(&e) {
 			event := toAPIEvent(s.epoch, &e)
 			s.queueEvent(event.Type, event.ID, event)
 		}
 		return true
 	})
 	return more, err
+}
+
+// mayReadEvent reports whether the caller may see e. Events about tokens need the right to list tokens.
+func (c *apiCall) mayReadEvent(e *saltpeter.Event) bool {
+	isAboutToken := e.Type == saltpeter.EventTokenCreated || e.Type == saltpeter.EventTokenRevoked
+	return !isAboutToken || c.caller.role >= permissions[needTokens].minRole
 }
 
 // Leader events are not part of the change feed, because nothing can be recorded without a leader. Each node generates

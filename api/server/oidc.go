@@ -307,7 +307,11 @@ func (c *apiCall) readSignInState() (state signInState, ok bool) {
 // clusterBaseURL returns the URL at which browsers reach this cluster. If none is configured, it returns the URL that
 // this request used.
 func (c *apiCall) clusterBaseURL(settings *saltpeter.OIDC) string {
-	return cmp.Or(strings.TrimSuffix(settings.URL, "/"), c.requestBaseURL())
+	publicURL := ""
+	if view, err := c.localView(); err == nil {
+		publicURL = view.Settings().PublicURL
+	}
+	return cmp.Or(strings.TrimSuffix(settings.URL, "/"), publicURL, c.requestBaseURL())
 }
 
 func (c *apiCall) requestBaseURL() string {

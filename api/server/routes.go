@@ -158,8 +158,8 @@ func (s *Server) routes() map[string]route {
 		}).withDoc("Have every node send a test message to a channel", api.ChannelTested{}),
 		"GET config": longPollRoute((*apiCall).getConfigSource).
 			withDoc("Show the active configuration and its source", api.ConfigSource{}),
-		"PUT config": route{handle: (*apiCall).pushConfig, requestType: api.PushBody{}, need: NeedCluster}.
-			withDoc("Activate pushed files instead of the nodes' own", api.ConfigPushed{},
+		"PUT config": route{handle: (*apiCall).pushConfig, requestType: api.PushBody{}, need: NeedRead}.
+			withDoc("Preview pushed files; only an admin can activate them", api.ConfigPushed{},
 				`{"files": [{"name": "jobs.yaml", "text": "saltpeter_config: {}"}], "from": 7, "dry_run": true}`),
 		"POST config/files": jsonWriteRoute(NeedCluster, (*apiCall).revertToLocalConfigFiles).
 			withDoc("Return to the nodes' own files after a push", api.Reloaded{}, `{"from": 7, "dry_run": true}`),

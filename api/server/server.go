@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
+	"sync/atomic"
 	"time"
 
 	"github.com/syscollective/saltpeter"
@@ -77,7 +78,7 @@ type Config struct {
 	// ProblemPage renders an error as a web page. It is used for requests under /ui/ that the web UI's handler doesn't
 	// serve, such as single sign-on. If it is nil, their errors are sent as JSON.
 	ProblemPage func(w http.ResponseWriter, r *http.Request, p api.Problem)
-	// TLS enables TLS on the network listeners. If it is nil, they use plain HTTP.
+	// TLS enables TLS on the network listeners. If it is nil, they use plain HTTP. See also [Server.SetTLS].
 	TLS *api.TLSFiles
 	// ShowProblem formats a problem in a configuration file as several lines of text, including the faulty line. The
 	// default is Problem.String.
@@ -104,7 +105,9 @@ type Server struct {
 
 	oidcProvider oidcProviderCache
 
-	certs *certReloader // nil for plain HTTP
+	certs atomic.Pointer[certReloader] // nil for plain HTTP
+
+	previewSlot chan struct{} // lets users who are no admins parse only one configuration at a time
 
 	startupErr func() error // set only in the placeholder server that [NewStartupPlaceholder] returns
 
@@ -131,6 +134,7 @@ func New(cfg Config) (*Server, error) {
 	maxStreamsPerAdmin := cfg.MaxStreams
 	s := &Server{
 		cfg:           cfg,
+		previewSlot:   make(chan struct{}, 1),
 		rejections:    newRejectedRequestLogger(cfg.Log),
 		writeLimiter:  ratelimit.New[string](time.Second/writeRate, writeBurst),
 		authFailures:  ratelimit.New[string](authFailureInterval, authFailureBurst),
@@ -145,9 +149,7 @@ func New(cfg Config) (*Server, error) {
 			Log:      cfg.Log,
 		}),
 	}
-	if cfg.TLS != nil {
-		s.certs = &certReloader{files: *cfg.TLS, log: cfg.Log}
-	}
+	s.SetTLS(cfg.TLS)
 	return s, nil
 }
 
@@ -193,10 +195,12 @@ func (s *Server) Serve(ctx context.Context, ln net.Listener, origin Origin) erro
 	}
 	srv.ConnState = conns.onConnState
 
-	if s.certs != nil && origin == OriginNetwork {
-		srv.TLSConfig = s.certs.tlsConfig()
+	if origin == OriginNetwork {
+		srv.Handler = s.rejectPlainHTTP(srv.Handler)
+		srv.TLSConfig = s.tlsConfig()
 		sniffer := &tlsSniffingListener{
 			Listener: ln, config: srv.TLSConfig, ready: make(chan net.Conn), closed: make(chan struct{}),
+			usesTLS: s.usesTLS,
 		}
 		ln = sniffer
 		snifferDone := make(chan struct{})

@@ -16,9 +16,7 @@ func NewStartupPlaceholder(startupErr func() error, cfg Config) *Server {
 		cfg.Log = slog.New(slog.DiscardHandler)
 	}
 	s := &Server{startupErr: startupErr, cfg: cfg}
-	if cfg.TLS != nil {
-		s.certs = &certReloader{files: *cfg.TLS, log: cfg.Log}
-	}
+	s.SetTLS(cfg.TLS)
 	return s
 }
 

@@ -6,6 +6,8 @@ import (
 	"errors"
 	"log/slog"
 	"net"
+	"net/http"
+	"net/netip"
 	"sync"
 	"time"
 )
@@ -18,10 +20,11 @@ import (
 const acceptRetryDelay = 100 * time.Millisecond
 
 // tlsSniffingListener serves TLS to all clients, but also accepts plain HTTP over loopback, so that existing local
-// programs keep working.
+// programs keep working. While TLS is off, it passes connections on unchanged.
 type tlsSniffingListener struct {
 	net.Listener
 	config    *tls.Config
+	usesTLS   func() bool
 	ready     chan net.Conn // connections whose protocol is known, for Accept
 	closed    chan struct{} // closed when the inner listener fails or is closed
 	closeOnce sync.Once
@@ -42,6 +45,10 @@ func (l *tlsSniffingListener) run(log *slog.Logger) {
 			l.stop(err)
 			l.sniffers.Wait()
 			return
+		}
+		if !l.usesTLS() {
+			l.ready <- conn // http.Server calls Accept until it fails
+			continue
 		}
 		l.sniffers.Go(func() { l.sniffProtocol(conn) })
 	}
@@ -77,6 +84,19 @@ func (l *tlsSniffingListener) sniffProtocol(conn net.Conn) {
 	case <-l.closed:
 		_ = conn.Close()
 	}
+}
+
+// rejectPlainHTTP refuses requests from other hosts on connections that were opened before TLS was turned on.
+func (s *Server) rejectPlainHTTP(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		remote, _ := netip.ParseAddrPort(r.RemoteAddr) // an invalid address is not a loopback address
+		if r.TLS == nil && s.usesTLS() && !remote.Addr().IsLoopback() {
+			w.Header().Set("Connection", "close")
+			http.Error(w, "Client sent an HTTP request to an HTTPS server.", http.StatusBadRequest) // as net/http does
+			return
+		}
+		next.ServeHTTP(w, r)
+	})
 }
 
 // tlsHandshakeRecord is the first byte that a TLS client sends.

@@ -405,3 +405,38 @@ func TestServeTLSSurvivesTemporaryAcceptError(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+// remoteListener makes its connections appear to come from another host.
+type remoteListener struct{ net.Listener }
+
+func (l remoteListener) Accept() (net.Conn, error) {
+	conn, err := l.Listener.Accept()
+	return remoteConn{conn}, err
+}
+
+type remoteConn struct{ net.Conn }
+
+func (remoteConn) RemoteAddr() net.Addr { return &net.TCPAddr{IP: net.IPv4(192, 0, 2, 1), Port: 1} }
+
+func TestSetTLSEndsOpenPlainConnection(t *testing.T) {
+	s := newServer(t, apitest.SampleNode())
+	ln, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	served := make(chan error)
+	go func() { served <- s.Serve(t.Context(), remoteListener{ln}, server.OriginNetwork) }()
+	t.Cleanup(func() { <-served })
+	status := func() int {
+		resp := mustGet(t, "http://"+ln.Addr().String()+"/healthz")
+		mustReadBody(t, resp)
+		return resp.StatusCode
+	}
+	before := status()
+
+	s.SetTLS(&api.TLSFiles{Cert: "cert", Key: "key"})
+
+	if after := status(); before != 200 || after != 400 {
+		t.Errorf("statuses = %d, then %d, want 200, then 400", before, after)
+	}
+}

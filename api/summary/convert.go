@@ -25,6 +25,8 @@ func RevisionOf(r *saltpeter.PastRevision) api.Revision {
 		Removed:  r.Removed,
 		By:       r.By,
 		Changes:  changes,
+
+		SettingChanges: r.SettingChanges,
 	}
 }
 

@@ -2,13 +2,12 @@ package summary
 
 import (
 	"maps"
-	"net/url"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/internal/settingsview"
 )
 
 // A channel is a destination for notifications, such as a webhook or an email address. Notifications are made from the
@@ -200,7 +199,7 @@ func channelStatus(v View, c *saltpeter.Channel, isDone notificationDonePredicat
 	out := channelDeliveryStatus(v, c.Name)
 	out.Name = c.Name
 	out.Kind = c.Kind
-	out.To = describeDestination(c)
+	out.To = settingsview.Destination(c)
 
 	notifiedEvents := v.Told() // oldest first, so the newest delivery ends up in out.Last
 	for _, e := range notifiedEvents {
@@ -214,16 +213,4 @@ func channelStatus(v View, c *saltpeter.Channel, isDone notificationDonePredicat
 		}
 	}
 	return out
-}
-
-// describeDestination lists where a channel sends notifications: its email addresses, and the host of each URL. The
-// rest of a URL is omitted, because it may be a secret.
-func describeDestination(c *saltpeter.Channel) string {
-	destinations := slices.Clone(c.To)
-	for _, address := range c.URLs {
-		if u, err := url.Parse(address); err == nil {
-			destinations = append(destinations, u.Host)
-		}
-	}
-	return strings.Join(destinations, ", ")
 }

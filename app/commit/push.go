@@ -32,7 +32,7 @@ func Push(ctx context.Context, c *peer.Client, actor saltpeter.Actor, view *fsm.
 		return err
 	}
 	const omitGroupAndJobWindows = false
-	parts, err := splitRevision(rev, digests, omitGroupAndJobWindows)
+	parts, err := splitRevision(rev.withDetails(view), digests, omitGroupAndJobWindows)
 	if err != nil {
 		return err
 	}

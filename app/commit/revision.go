@@ -10,6 +10,7 @@ import (
 	"github.com/syscollective/saltpeter/cluster"
 	"github.com/syscollective/saltpeter/config"
 	"github.com/syscollective/saltpeter/fsm"
+	"github.com/syscollective/saltpeter/internal/settingsview"
 	"github.com/syscollective/saltpeter/scheduler"
 )
 
@@ -20,6 +21,29 @@ type Revision struct {
 	From   uint64 // number of the revision that the files are based on, or 0 if not specified
 	Pushed bool   // a user pushed the files
 	By     string // the user who requested the activation of a node's files, if any
+
+	fileNames      []string
+	settingChanges []saltpeter.SettingChange
+}
+
+// maxSettingChangesBytes limits what the history records about the settings and channels of one revision.
+const maxSettingChangesBytes = 8 << 10
+
+// withDetails returns a copy of r that names its files and its changes to the settings, if all nodes can store them.
+func (r Revision) withDetails(view *fsm.View) *Revision {
+	if !view.RulesActive(fsm.CodeRules7) {
+		return &r
+	}
+	r.fileNames = r.Files.UsedFiles
+	size := 0
+	for _, change := range settingsview.Diff(view.Settings(), &r.Files.Settings) {
+		const overhead = 24 // bytes for the type, the kind and the encoding
+		if grown := size + len(change.Name) + overhead; grown <= maxSettingChangesBytes {
+			size = grown
+			r.settingChanges = append(r.settingChanges, change)
+		}
+	}
+	return &r
 }
 
 // ApplyConfig activates the configuration c, with now as its activation time. c must be a *Revision or a
@@ -47,7 +71,7 @@ func (l *Leadership) applyRevision(ctx context.Context, rev *Revision, now time.
 
 	// Clusters that haven't activated Rules1 don't support maintenance windows for groups and jobs.
 	omitGroupAndJobWindows := !l.committer.view().RulesActive(fsm.CodeRules1)
-	parts, err := splitRevision(rev, digests, omitGroupAndJobWindows)
+	parts, err := splitRevision(rev.withDetails(l.committer.view()), digests, omitGroupAndJobWindows)
 	if err != nil {
 		return err
 	}
@@ -79,7 +103,7 @@ func splitRevision(
 		maintenance.Jobs = nil
 	}
 
-	// List the jobs, the maintenance windows, and then one item for everything else, which marks the last command.
+	// List the jobs, maintenance windows and files, and then one item for the rest, which marks the last command.
 	var items []revisionItem
 	for _, job := range digests {
 		addJob := func(c *fsm.ApplyConfig) { c.Jobs = append(c.Jobs, job) }
@@ -89,6 +113,10 @@ func splitRevision(
 		addWindow := func(c *fsm.ApplyConfig) { entry.addTo(&c.Maintenance) }
 		items = append(items, revisionItem{size: estimateMaintenanceEntrySize(entry), addTo: addWindow})
 	}
+	for _, name := range rev.fileNames {
+		addFile := func(c *fsm.ApplyConfig) { c.Files = append(c.Files, name) }
+		items = append(items, revisionItem{size: estimateStringSize(name), addTo: addFile})
+	}
 	addRest := func(c *fsm.ApplyConfig) {
 		c.Last = true
 		c.FilesDigest = rev.Files.Digest
@@ -97,8 +125,9 @@ func splitRevision(
 		c.From = rev.From
 		c.Pushed = rev.Pushed
 		c.By = rev.By
+		c.SettingChanges = rev.settingChanges
 	}
-	items = append(items, revisionItem{size: len(settings), addTo: addRest})
+	items = append(items, revisionItem{size: len(settings) + maxSettingChangesBytes, addTo: addRest})
 
 	// Split the items into groups that fit into a log entry, and build one command from each group.
 	var parts []*fsm.ApplyConfig

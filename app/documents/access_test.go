@@ -66,3 +66,19 @@ func TestHTTPClientUsesProxy(t *testing.T) {
 		}
 	}
 }
+
+func TestNewCAFileChangesDestinations(t *testing.T) {
+	access := saltpeter.SearchAccess{CAFile: t.TempDir() + "/ca.pem"}
+	settings := &saltpeter.Settings{Channels: []saltpeter.Channel{{Name: "ops", Access: access}}}
+	channel := channelConfigForFeedReader(settings, saltpeter.ReaderOfChannel("ops"))
+	search := newSearchServerConfig("s", "i", access)
+
+	os.WriteFile(access.CAFile, []byte("new"), 0o600)
+
+	if channel == channelConfigForFeedReader(settings, saltpeter.ReaderOfChannel("ops")) {
+		t.Error("the channel keeps its old CA")
+	}
+	if search == newSearchServerConfig("s", "i", access) {
+		t.Error("the search server keeps its old CA")
+	}
+}

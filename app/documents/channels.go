@@ -20,6 +20,7 @@ import (
 type channelConfig struct {
 	encoded    string // the saltpeter.Channel as JSON, which makes it comparable
 	outputOnly bool   // deliver job output, instead of all other events
+	caVersion  fileVersion
 }
 
 // channelConfigForFeedReader looks up a notification channel by the name of its change feed reader. It returns the
@@ -34,7 +35,9 @@ func channelConfigForFeedReader(settings *saltpeter.Settings, readerName string)
 			continue
 		}
 		if text, err := json.Marshal(c); err == nil {
-			return channelConfig{encoded: string(text), outputOnly: isOutputReader}
+			return channelConfig{
+				encoded: string(text), outputOnly: isOutputReader, caVersion: versionOfFile(c.Access.CAFile),
+			}
 		}
 	}
 	return nil

@@ -2,6 +2,7 @@ package documents
 
 import (
 	"maps"
+	"os"
 	"slices"
 	"time"
 
@@ -75,10 +76,25 @@ func (w *EventForwarder) readerNames() []string {
 	return names
 }
 
+// fileVersion changes when a file is created or replaced. It makes a destination reopen with its new ca_file.
+type fileVersion struct{ size, modifiedNanos int64 }
+
+func versionOfFile(path string) fileVersion {
+	if path == "" {
+		return fileVersion{}
+	}
+	info, err := os.Stat(path)
+	if err != nil {
+		return fileVersion{}
+	}
+	return fileVersion{info.Size(), info.ModTime().UnixNano()}
+}
+
 // searchServerConfig is the configuration of an Elasticsearch or OpenSearch destination.
 type searchServerConfig struct {
 	addresses, index string
 	access           saltpeter.SearchAccess
+	caVersion        fileVersion
 }
 
 // newSearchServerConfig returns the configuration of a search server, or nil if addresses is empty.
@@ -86,7 +102,7 @@ func newSearchServerConfig(addresses, index string, access saltpeter.SearchAcces
 	if addresses == "" {
 		return nil
 	}
-	return searchServerConfig{addresses, index, access}
+	return searchServerConfig{addresses, index, access, versionOfFile(access.CAFile)}
 }
 
 func (c searchServerConfig) open(w *EventForwarder) (sinks.Destination, error) {

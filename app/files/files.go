@@ -166,6 +166,20 @@ func (f *Files) latestFiles() (*config.Result, <-chan struct{}) {
 // StartSettings returns the settings that this node started with, which determine its ports.
 func (f *Files) StartSettings() saltpeter.Settings { return f.startSettings }
 
+// LastValidSettings returns the settings with which this node would start now.
+func (f *Files) LastValidSettings() saltpeter.Settings {
+	f.stateMu.Lock()
+	defer f.stateMu.Unlock()
+	return f.chooseStartSettings()
+}
+
+// IsPushed reports whether the last active configuration that this node saw was pushed.
+func (f *Files) IsPushed() bool {
+	f.stateMu.Lock()
+	defer f.stateMu.Unlock()
+	return f.state.Pushed
+}
+
 // LatestValid returns the most recently read configuration files, or nil if they have errors.
 func (f *Files) LatestValid() *config.Result {
 	if r, _ := f.latestFiles(); r.OK() {

@@ -76,6 +76,8 @@ func (r activationReasons) merge(request activationReasons) activationReasons {
 	r.useFiles = r.useFiles || request.useFiles
 	if request.by != "" { // the newest user's request wins
 		r.by = request.by
+	}
+	if request.useFiles {
 		r.from = request.from
 	}
 	return r

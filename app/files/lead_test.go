@@ -404,8 +404,8 @@ func TestStartSettingsFollowPush(t *testing.T) {
 		if got := portAfterRestart(); got != 7002 {
 			t.Errorf("port after a push = %d, want 7002", got)
 		}
-		if p := n.Problems(); len(p) != 1 || !strings.Contains(p[0].Message, "7002") {
-			t.Errorf("problems = %+v, want one that names port 7002", p)
+		if got := n.LastValidSettings(); got.APIPort != 7002 {
+			t.Errorf("settings for the next start = %+v, want port 7002", got)
 		}
 		if _, err := n.watcher.Reload(n.t.Context()); err != nil {
 			t.Fatal(err)

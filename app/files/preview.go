@@ -10,10 +10,12 @@ import (
 	"github.com/syscollective/saltpeter/config"
 	"github.com/syscollective/saltpeter/fsm"
 	"github.com/syscollective/saltpeter/internal/jsonkeys"
+	"github.com/syscollective/saltpeter/internal/settingsview"
 )
 
-// previewPush returns what the files would change in the active configuration.
-func previewPush(view *fsm.View, files *config.Result) (api.ConfigPushed, error) {
+// previewPush returns what the files would change in the active configuration. If isRestricted is true, the result
+// doesn't depend on the secrets in the active settings.
+func (p Pusher) previewPush(view *fsm.View, files *config.Result, isRestricted bool) (api.ConfigPushed, error) {
 	active := view.Revision()
 	out := api.ConfigPushed{Valid: files.OK(), Revision: active.Number, Jobs: len(files.Jobs), Problems: files.Problems}
 	if !files.OK() {
@@ -29,8 +31,28 @@ func previewPush(view *fsm.View, files *config.Result) (api.ConfigPushed, error)
 	}
 	out.Changes = diffDigests(activeDigests, newDigests)
 	out.Changes.Deletes = estimateHistoryDeletion(view, files.Settings)
+	if isRestricted {
+		out.Changes.SettingChanges, out.PartlyCompared = settingsview.DiffMasked(&active.Settings, &files.Settings)
+		out.Changes.Settings = len(out.Changes.SettingChanges) > 0
+	} else {
+		out.Changes.SettingChanges = settingsview.Diff(&active.Settings, &files.Settings)
+	}
+	out.DroppedFiles = p.droppedFiles(active, files)
 	out.Keys, err = changedConfigKeys(view, files, out.Changes)
 	return out, err
+}
+
+// droppedFiles returns the files of the active revision that define nothing in files. It returns nil only if the
+// revision's files are unknown.
+func (p Pusher) droppedFiles(active *saltpeter.Revision, files *config.Result) []string {
+	names := active.Files
+	if own := p.Files.LatestValid(); own != nil && own.Digest == active.FilesDigest {
+		names = own.UsedFiles // older versions recorded no names
+	}
+	return slices.DeleteFunc(slices.Clone(names), func(name string) bool {
+		_, isKept := slices.BinarySearch(files.UsedFiles, name)
+		return isKept
+	})
 }
 
 // estimateHistoryDeletion estimates how much stored history the settings would delete if they became active now.
@@ -44,7 +66,13 @@ func estimateHistoryDeletion(view *fsm.View, settings saltpeter.Settings) api.De
 func changedConfigKeys(view *fsm.View, files *config.Result, changes *api.ConfigChanges) (map[string][]string, error) {
 	out := map[string][]string{}
 	if changes.Settings {
-		out[settingsSection] = jsonkeys.Differing(view.Settings().Written, files.Settings.Written)
+		out[settingsSection] = []string{}
+		for _, change := range changes.SettingChanges {
+			if change.Type == "setting" {
+				out[settingsSection] = append(out[settingsSection], change.Name)
+			}
+		}
+		slices.Sort(out[settingsSection])
 	}
 	for _, name := range changes.Changed {
 		// files.Jobs is sorted by name.

@@ -2,9 +2,6 @@ package files
 
 import (
 	"errors"
-	"fmt"
-	"slices"
-	"strings"
 
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/config"
@@ -33,9 +30,6 @@ func (f *Files) Problems() []saltpeter.Problem {
 			})
 		}
 		out = append(out, f.fileProblems()...)
-		if areValid {
-			out = append(out, f.restartImpactWarnings(f.latest.Settings)...)
-		}
 	}
 	if f.latest.Counts.Jobs == 0 && (isFreshInstall || areValid) {
 		out = append(out, saltpeter.Problem{
@@ -97,7 +91,6 @@ func (f *Files) problemsInOverriddenFiles() (out []saltpeter.Problem) {
 			out[i].Level = config.LevelWarning
 		}
 	}
-	out = append(out, f.restartImpactWarnings(f.pushed.Settings)...)
 	return append(out, f.node.SecurityWarnings(f.pushed.Settings)...)
 }
 
@@ -125,24 +118,4 @@ func (f *Files) activationProblem() saltpeter.Problem {
 // configuration directory acceptable. The caller must hold f.mu.
 func (f *Files) isFreshInstall() bool {
 	return f.latest.Counts.Files == 0 && f.standalone && len(f.savedSettings) == 0
-}
-
-// restartImpactWarnings returns a warning if the given settings would make this node's next restart fail, or would
-// change its listen addresses.
-func (f *Files) restartImpactWarnings(settings saltpeter.Settings) []saltpeter.Problem {
-	p := saltpeter.Problem{File: f.node.ConfigDir, Level: config.LevelWarning}
-	current := config.ListenAddresses(*f.node, f.startSettings)
-	afterRestart := config.ListenAddresses(*f.node, settings)
-	err := afterRestart.Check(f.standalone)
-	switch {
-	case err != nil:
-		p.Message = "this node could not restart with these settings: " + err.Error()
-	case current.Wrapper != afterRestart.Wrapper || !slices.Equal(current.API, afterRestart.API):
-		p.Message = fmt.Sprintf("this node listens on %s (API) and %s (wrappers); its settings say %s and %s",
-			strings.Join(current.API, " "), current.Wrapper, strings.Join(afterRestart.API, " "), afterRestart.Wrapper)
-		p.Hint = "they apply after the next restart"
-	default:
-		return nil
-	}
-	return []saltpeter.Problem{p}
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/syscollective/saltpeter/app/peer"
 	"github.com/syscollective/saltpeter/config"
 	"github.com/syscollective/saltpeter/fsm"
+	"github.com/syscollective/saltpeter/internal/settingsview"
 	"github.com/syscollective/saltpeter/internal/uuid"
 )
 
@@ -23,12 +24,14 @@ type Pusher struct {
 	Files *Files // this node's files; the node's options also apply to pushed settings
 	Peers *peer.Client
 	State *fsm.Store
+	// CheckOnNodes, if set, returns the problems that the nodes would have with the settings.
+	CheckOnNodes func(context.Context, *saltpeter.Settings) []saltpeter.Problem
 }
 
 // Push activates configuration files that a user has sent, and returns what they change. It fails if the files have
 // errors, or if they are not based on the active revision. A dry run activates nothing.
 func (p Pusher) Push(ctx context.Context, actor saltpeter.Actor, req api.ConfigPush) (api.ConfigPushed, error) {
-	files := p.Files.parsePushedFiles(req.Files)
+	files := p.Files.parsePushedFiles(req.Files, req.Restricted)
 	baseRevision := req.From
 
 	// Catch up with the leader, and compare the files with the active revision.
@@ -40,11 +43,14 @@ func (p Pusher) Push(ctx context.Context, actor saltpeter.Actor, req api.ConfigP
 	if active := view.Revision(); baseRevision == active.Number || (req.DryRun && baseRevision == 0) {
 		files = files.CheckAgainst(active, view.Definition)
 	}
-	out, err := previewPush(view, files)
+	out, err := p.previewPush(view, files, req.Restricted)
 	if err != nil {
 		return out, err
 	}
-	if req.DryRun {
+	if files.OK() && !req.Restricted && p.CheckOnNodes != nil {
+		out.Problems = slices.Concat(out.Problems, p.CheckOnNodes(ctx, &files.Settings))
+	}
+	if req.DryRun || req.Restricted {
 		activeRevision := out.Revision
 		isOutdated := baseRevision != 0 && baseRevision != activeRevision // a dry run may omit the base revision
 		if files.OK() && isOutdated {
@@ -59,7 +65,7 @@ func (p Pusher) Push(ctx context.Context, actor saltpeter.Actor, req api.ConfigP
 }
 
 // activateWithRetries activates the given files as the next configuration revision after baseRevision, and retries
-// after a conflict. The files must be valid. The preview argument must be the result of previewPush(view, files).
+// after a conflict. The files must be valid. The preview argument must be the result of previewPush for them.
 func (p Pusher) activateWithRetries(
 	ctx context.Context, actor saltpeter.Actor, files *config.Result, baseRevision uint64,
 	view *fsm.View, preview api.ConfigPushed,
@@ -86,7 +92,8 @@ func (p Pusher) activateWithRetries(
 			return preview, err
 		}
 		view = p.State.View()
-		if preview, err = previewPush(view, files); err != nil {
+		const isRestricted = false
+		if preview, err = p.previewPush(view, files, isRestricted); err != nil {
 			return preview, err
 		}
 	}
@@ -110,12 +117,13 @@ func (p Pusher) Reload(ctx context.Context, req ReloadRequest) (api.FilesRead, e
 	p.Files.stateMu.Unlock()
 	if req.DryRun && out.Changes != nil && files != nil {
 		out.Changes.Deletes = estimateHistoryDeletion(p.State.View(), files.Settings)
+		out.Changes.SettingChanges = settingsview.Diff(p.State.View().Settings(), &files.Settings)
 	}
 	return out, err
 }
 
 // parsePushedFiles parses configuration files that a user pushed.
-func (f *Files) parsePushedFiles(pushed []api.ConfigFile) *config.Result {
+func (f *Files) parsePushedFiles(pushed []api.ConfigFile, isRestricted bool) *config.Result {
 	list := make([]config.File, len(pushed))
 	for i, file := range pushed {
 		list[i] = config.File{Name: file.Name, Data: file.Data}
@@ -124,7 +132,11 @@ func (f *Files) parsePushedFiles(pushed []api.ConfigFile) *config.Result {
 		}
 	}
 
-	result := config.Parse(list)
+	parse := config.Parse
+	if isRestricted {
+		parse = config.ParseUntrusted
+	}
+	result := parse(list)
 	// Drop the notes about differences from Saltpeter's Python version. Only an explicit check shows those.
 	result.Problems = slices.DeleteFunc(result.Problems, func(p saltpeter.Problem) bool { return p.Python })
 	result.Settings = f.node.ApplySearchOverrides(result.Settings)

@@ -47,10 +47,7 @@ func (f *Files) Reload(ctx context.Context, req ReloadRequest) (out api.FilesRea
 
 	// Activate the files. out.InForce tells the user whether that worked.
 	if !req.DryRun {
-		request := activationReasons{forced: req.Force, useFiles: switchToFiles, from: reviewedRevision}
-		if req.Force || switchToFiles {
-			request.by = req.Name
-		}
+		request := activationReasons{forced: req.Force, useFiles: switchToFiles, from: reviewedRevision, by: req.Name}
 		if out.InForce, err = f.reloadAndWaitForActivation(ctx, request); err != nil {
 			return out, err
 		}

@@ -118,8 +118,9 @@ func (f *Findings) checkAllMembers(status *api.Cluster, reports map[string]HostR
 func (f *Findings) checkQuorum(status *api.Cluster) {
 	if status.Leader == "" {
 		f.Add(api.LevelFail, "leader", noNode,
-			"runs in progress continue; start the nodes that are down, or see \"Lost majority\" in: "+
-				"spctl help recovery",
+			"runs in progress continue; ask the other nodes first: they may be working, with only this one cut off, "+
+				"and recovering it would then run every job twice; start the nodes that are down, "+
+				"and only if most are gone for good, see \"Lost majority\" in: spctl help recovery",
 			"no leader is known")
 		return
 	}
@@ -260,6 +261,10 @@ func (f *Findings) checkHostReport(node string, report *HostReport) {
 			level = api.LevelFail
 		}
 		f.Add(level, "certificate", node, api.CertificateHint, "API: %s", problem)
+	}
+
+	for _, p := range report.Settings {
+		f.Add(api.LevelWarn, "settings", node, p.Hint, "%s", p.Message)
 	}
 
 	if report.Errors > 0 {

@@ -1,6 +1,9 @@
 package health
 
-import "github.com/syscollective/saltpeter/app/internal/statecheck"
+import (
+	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/app/internal/statecheck"
+)
 
 // HostReport is a node's report on its own health. Its CBOR keys are numbers, so that later versions can add fields.
 type HostReport struct {
@@ -47,6 +50,8 @@ type HostReport struct {
 	AvoidsLeading bool `cbor:"20,keyasint,omitempty"`
 	// State is the hash of the node's state at the last checkpoint.
 	State statecheck.Hash `cbor:"21,keyasint,omitzero"`
+	// Settings has a warning for each setting that the node can't use, or that needs a restart.
+	Settings []saltpeter.Problem `cbor:"22,keyasint,omitempty"`
 }
 
 // LeaderStats is the part of a health report that only the leader can provide.

@@ -168,6 +168,7 @@ func (o *ClusterAdmin) queryMembers(ctx context.Context) (api.Cluster, map[strin
 	out.CanLose = max(cluster.FailureTolerance(nodeStatus.Members, alive), 0)
 
 	revision := o.Roster.State.View().Revision()
+	out.Name = revision.Settings.ClusterName
 	out.ConfigDigest = revision.FilesDigest
 	out.ConfigSource = api.SourceOf(revision)
 	return out, hosts

@@ -68,4 +68,6 @@ var (
 	DispatchLaunch = Kind{9, cluster.High}
 	// TestChannel asks a node to test whether it can deliver to a notification channel.
 	TestChannel = Kind{10, cluster.High}
+	// CheckSettings asks a node whether it can use the paths and addresses in the given settings.
+	CheckSettings = Kind{11, cluster.Normal}
 )

@@ -32,7 +32,8 @@ func (c *cli) showCluster(cluster *api.Cluster) {
 	voters := units.FormatCount(cluster.Voters, "voter")
 	canLose := units.FormatCount(cluster.CanLose, "node")
 	c.stdout("Cluster   %s (%s) · %s · can lose %s\nLeader    %s\n",
-		shortClusterID(cluster.ID), voters, health, canLose, printable(describeClusterLeader(cluster)))
+		printable(cmp.Or(cluster.Name, shortClusterID(cluster.ID))), voters, health, canLose,
+		printable(describeClusterLeader(cluster)))
 
 	if len(cluster.Members) > 0 {
 		c.printTable(clusterMemberTable(cluster))

@@ -29,14 +29,19 @@ func (c *cli) configCommand() *cobra.Command {
 	)
 }
 
+const strictHelp = "With --strict, anything that would be ignored is an error, such as an unknown key, " +
+	"an entry that is no job, a .yml file, or files in a subdirectory."
+
 func (c *cli) configCheckCommand() *cobra.Command {
-	var online bool
+	var online, strict bool
 	cmd := &cobra.Command{
 		Use:   "check [DIR]",
 		Short: "Check the *.yaml files of a directory (/etc/saltpeter); needs no node",
 		Long: "Check the *.yaml files of a directory (/etc/saltpeter) without a node. " +
 			"The exit code is 8 if they could not be activated.\n\n" +
-			"With --online, a node also matches every job's targets; this needs the admin role. " +
+			strictHelp + "\n\n" +
+			"With --online, a node also compares the files with the active configuration. For an admin, it matches " +
+			"every job's targets too, and all nodes check the paths and addresses in the settings. " +
 			"An unknown nodegroup or a malformed compound expression is an error, " +
 			"and so is a misspelled word that would switch off an active job, maintenance or channel. " +
 			"An expression that matches no machine is a warning, " +
@@ -53,12 +58,21 @@ func (c *cli) configCheckCommand() *cobra.Command {
 				if err := c.checkTargets(ctx, result); err != nil {
 					return err
 				}
-				c.checkAgainstActiveConfig(ctx, dir, result)
+				if err := c.checkAgainstActiveConfig(ctx, dir, result); err != nil {
+					if strict {
+						return err
+					}
+					c.printNotices("can't tell whether these files delete history: " + err.Error())
+				}
+			}
+			if strict {
+				result.RejectIgnored()
 			}
 			return c.showConfigCheck(result)
 		},
 	}
 	cmd.Flags().BoolVar(&online, "online", false, "ask a node what the jobs' targets match")
+	cmd.Flags().BoolVar(&strict, "strict", false, "fail if a part of the files would be ignored")
 	return cmd
 }
 

@@ -46,10 +46,14 @@ func (c *cli) checkTargets(ctx context.Context, result *config.Result) error {
 		return err
 	}
 	matches, err := matchTargetExpressions(ctx, cl, result.Jobs)
-	if err != nil {
-		return err
+	if err == nil {
+		err = checkMaintenanceMachines(ctx, cl, result)
 	}
-	if err := checkMaintenanceMachines(ctx, cl, result); err != nil {
+	if saltpeter.CodeOf(err) == saltpeter.CodeForbidden { // an expression can test a guess about a pillar
+		c.printNotices("the targets, and the paths and addresses on the nodes, were not checked: " + err.Error())
+		return nil
+	}
+	if err != nil {
 		return err
 	}
 
@@ -77,7 +81,7 @@ func matchTargetExpressions(
 		}
 	}
 
-	var g errgroup.Group
+	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(maxConcurrentMatches)
 	for _, m := range matches {
 		g.Go(func() error { return m.fetch(ctx, cl) })
@@ -160,25 +164,24 @@ func checkMaintenanceMachines(ctx context.Context, cl *client.Client, result *co
 	return nil
 }
 
-// checkAgainstActiveConfig adds to result the errors that only a node finds in the files in dir. It adds a warning if
+// checkAgainstActiveConfig adds to result the problems that only nodes find in the files in dir. It adds a warning if
 // activating them would delete stored run history.
-func (c *cli) checkAgainstActiveConfig(ctx context.Context, dir string, result *config.Result) {
+func (c *cli) checkAgainstActiveConfig(ctx context.Context, dir string, result *config.Result) error {
 	if !result.OK() {
-		return
+		return nil
 	}
 
 	// Push the files as a dry run, so that a node reports what would change.
 	files, _ := config.ReadDir(dir) // any problems with reading are already in result
 	dryRun, err := c.sendConfigPush(ctx, api.ConfigPush{Files: toAPIConfigFiles(files), DryRun: true})
 	if err != nil {
-		c.printNotices("can't tell whether these files delete history: " + err.Error())
-		return
+		return err
 	}
 
 	for _, p := range dryRun.Value.Problems {
-		if p.Level == config.LevelError {
-			result.Problems = append(result.Problems, p)
-			result.Counts.Errors++
+		isAboutNode := !slices.Contains(result.Files, p.File)
+		if p.Level == config.LevelError || isAboutNode {
+			result.AddProblem(p)
 		}
 	}
 
@@ -187,4 +190,5 @@ func (c *cli) checkAgainstActiveConfig(ctx context.Context, dir string, result *
 		result.AddSettingsProblem(config.LevelWarning, historyDeletionText(changes.Deletes),
 			"check their numbers and units")
 	}
+	return nil
 }

@@ -22,6 +22,7 @@ type pushOptions struct {
 	from    uint64 // the configuration revision that the files are based on
 	hasFrom bool   // true if --from was given
 	dryRun  bool
+	strict  bool
 	yes     bool
 }
 
@@ -33,11 +34,13 @@ func (c *cli) configPushCommand() *cobra.Command {
 		Long: "Activate the *.yaml files of a directory for the whole cluster, from any host. A node checks them " +
 			"like its own files and shows what they change.\n\n" +
 			"After a push, the nodes' own files are ignored until you run: spctl config source files. A push " +
-			"includes jobs, settings, channels and maintenance. Files and variables that it refers to, such as " +
+			"replaces all jobs, settings, channels and maintenance. Files and variables that it refers to, such as " +
 			"password files, must exist on the nodes. Each node keeps its own /etc/saltpeter-node.yaml.\n\n" +
 			"If the files are based on a revision other than the active one, the push is refused and the differences " +
 			"are shown (exit code 5). The base is --from, or else the revision that the displayed changes refer to. " +
-			"Files with errors change nothing (exit code 8).",
+			"Files with errors change nothing (exit code 8).\n\n" +
+			strictHelp + " So is a new path or address that a node can't use. " +
+			"A strict push that drops a whole file needs -y (exit code 5), and so does its dry run.",
 		Args: exactArgs("DIR"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			opts.dir, opts.hasFrom = args[0], cmd.Flags().Changed("from")
@@ -46,8 +49,10 @@ func (c *cli) configPushCommand() *cobra.Command {
 	}
 	cmd.Flags().Uint64Var(&opts.from, "from", 0,
 		"the revision that the files are based on; if another is active, nothing changes")
-	cmd.Flags().BoolVar(&opts.dryRun, "dry-run", false, "only show what would change")
-	cmd.Flags().BoolVarP(&opts.yes, "yes", "y", false, "do not ask before jobs are removed or history is deleted")
+	cmd.Flags().BoolVar(&opts.dryRun, "dry-run", false, "only show what would change; a viewer may do this")
+	cmd.Flags().BoolVar(&opts.strict, "strict", false,
+		"fail if a part of the files would be ignored, or a whole file dropped without -y")
+	cmd.Flags().BoolVarP(&opts.yes, "yes", "y", false, "do not ask before anything is removed")
 	return cmd
 }
 
@@ -67,6 +72,9 @@ func (c *cli) pushConfig(ctx context.Context, opts pushOptions) error {
 	}
 	preview := &dryRunResp.Value
 	preview.Problems = slices.Insert(preview.Problems, 0, readProblems...) // an empty list stays [] in JSON
+	if opts.strict {
+		rejectIgnored(preview, files)
+	}
 	if !preview.Valid {
 		return c.showInvalidConfig(preview)
 	}
@@ -77,10 +85,21 @@ func (c *cli) pushConfig(ctx context.Context, opts pushOptions) error {
 		title = fmt.Sprintf("changes to revision %d", preview.Revision)
 	}
 	c.showConfigChanges(title, preview.Changes, preview.Keys)
+	for _, name := range preview.DroppedFiles {
+		c.stdoutUnlessQuiet("%s\n", c.colorize(red, "- file "+printable(name)))
+	}
+	if names := preview.PartlyCompared; len(names) > 0 {
+		c.stdoutUnlessQuiet("compared only as far as a viewer may read: %s\n", printable(strings.Join(names, ", ")))
+	}
 	if c.outErr != nil {
 		return c.outErr // don't push changes that the user could not see
 	}
 
+	if opts.strict && !opts.yes {
+		if err := checkNoFileDropped(preview); err != nil {
+			return err
+		}
+	}
 	if opts.dryRun {
 		if c.wantsJSONOrYAML() {
 			return c.printValue(preview)
@@ -106,6 +125,50 @@ func (c *cli) pushConfig(ctx context.Context, opts pushOptions) error {
 			p.Revision, units.FormatCount(p.Jobs, "job"))
 		c.warnAboutOutdatedRuns(ctx, anyJob)
 	})
+}
+
+// rejectIgnored makes the preview invalid if a part of the files would be ignored.
+func rejectIgnored(preview *api.ConfigPushed, files []config.File) {
+	// An older node reports these problems without marking them.
+	isIgnored := map[string]bool{}
+	for _, p := range config.ParseUntrusted(files).Problems {
+		isIgnored[p.String()] = p.Ignored
+	}
+	for i, p := range preview.Problems {
+		if p.Ignored || isIgnored[p.String()] {
+			preview.Problems[i].Level = config.LevelError
+			preview.Valid = false
+			preview.Changes = nil
+		}
+	}
+}
+
+// checkNoFileDropped returns an error if the push drops a whole file of the active configuration, or may do so.
+func checkNoFileDropped(preview *api.ConfigPushed) error {
+	const hint = "a push replaces the whole configuration; if you mean that, give -y"
+	if names := preview.DroppedFiles; len(names) > 0 {
+		return conflictErrorf("nothing was changed: the push would drop %s",
+			units.JoinNames(names, len(names), maxChangesShown)).WithHint(hint)
+	}
+
+	changes := preview.Changes
+	hasUnnamedChanges := changes.Maintenance || (changes.Settings && len(changes.SettingChanges) == 0)
+	mayRemove := len(changes.Removed)+len(settingSubjects(changes, "removed")) > 0 || hasUnnamedChanges
+	if preview.DroppedFiles == nil && preview.Revision > 0 && mayRemove {
+		return conflictErrorf("nothing was changed: the push may drop a file, and revision %d doesn't list its files",
+			preview.Revision).WithHint(hint)
+	}
+	return nil
+}
+
+// settingSubjects names the settings and channels that have the given kind of change.
+func settingSubjects(changes *api.ConfigChanges, kind string) (subjects []string) {
+	for _, change := range changes.SettingChanges {
+		if change.Kind == kind {
+			subjects = append(subjects, printable(change.Subject()))
+		}
+	}
+	return subjects
 }
 
 func (c *cli) sendConfigPush(ctx context.Context, p api.ConfigPush) (resp client.Answer[api.ConfigPushed], err error) {
@@ -142,12 +205,15 @@ func (c *cli) showInvalidConfig(result *api.ConfigPushed) error {
 	return silentExitError(exitInvalidConfig)
 }
 
-// confirmDestructiveChanges asks for confirmation on a terminal if a configuration change removes jobs or deletes
-// history.
+// confirmDestructiveChanges asks for confirmation on a terminal if a configuration change removes jobs, channels or
+// settings, or deletes history.
 func (c *cli) confirmDestructiveChanges(ctx context.Context, changes *api.ConfigChanges) error {
 	var losses []string
 	if len(changes.Removed) > 0 {
 		losses = append(losses, units.FormatCount(len(changes.Removed), "job"))
+	}
+	if removed := settingSubjects(changes, "removed"); len(removed) > 0 {
+		losses = append(losses, strings.Join(removed, ", "))
 	}
 	if changes.Deletes != (api.Deletion{}) {
 		losses = append(losses, changes.Deletes.String())
@@ -158,10 +224,10 @@ func (c *cli) confirmDestructiveChanges(ctx context.Context, changes *api.Config
 	return c.confirm(ctx, "Remove "+strings.Join(losses, ", and ")+"?")
 }
 
-// maxChangesShown is the maximum number of configuration changes that spctl prints as text.
+// maxChangesShown limits the added and changed jobs that spctl prints as text. Removals are always printed.
 const maxChangesShown = 100
 
-// showConfigChanges prints one line for each job that is added, changed or removed. changedKeysByJob may be nil. If it
+// showConfigChanges prints one line for each job, setting and channel that differs. changedKeysByJob may be nil. If it
 // has an entry for a job, the job's line also names the changed keys.
 func (c *cli) showConfigChanges(title string, changes *api.ConfigChanges, changedKeysByJob map[string][]string) {
 	if changes.Empty() {
@@ -181,18 +247,23 @@ func (c *cli) showConfigChanges(title string, changes *api.ConfigChanges, change
 	}
 	add(green, "+", changes.Added...)
 	add(yellow, "~", changes.Changed...)
+	// LeftOut counts the jobs that the node omitted from its response.
+	shown := min(len(lines), maxChangesShown)
+	if more := len(lines) - shown + changes.LeftOut; more > 0 {
+		lines = append(lines[:shown], fmt.Sprintf("and %d more; -o json lists them", more))
+	}
 	add(red, "-", changes.Removed...)
-	if changes.Settings {
+
+	add(green, "+", settingSubjects(changes, "added")...)
+	add(yellow, "~", settingSubjects(changes, "changed")...)
+	add(red, "-", settingSubjects(changes, "removed")...)
+	if changes.Settings && len(changes.SettingChanges) == 0 { // an older node doesn't name them
 		add(yellow, "~", "saltpeter_config")
 	}
 	if changes.Maintenance {
 		add(yellow, "~", "saltpeter_maintenance")
 	}
 
-	if more := len(lines) - maxChangesShown; more > 0 {
-		// LeftOut counts the jobs that the node omitted from its response.
-		lines = append(lines[:maxChangesShown], fmt.Sprintf("and %d more; -o json lists them", more+changes.LeftOut))
-	}
 	if changes.Deletes != (api.Deletion{}) {
 		lines = append(lines, c.colorize(red, "- history: "+historyDeletionText(changes.Deletes)))
 	}

@@ -116,9 +116,10 @@ func (c *cli) listRevisions(ctx context.Context, cl *client.Client, limit int) e
 			from += " (by " + r.By + ")"
 		}
 		changes := ""
-		if len(r.Changes) > 0 && c.format == formatWide {
+		hasNames := len(r.Changes)+len(r.SettingChanges) > 0
+		if hasNames && c.format == formatWide {
 			changes = r.AllChangesText()
-		} else if len(r.Changes) > 0 {
+		} else if hasNames {
 			changes = r.ChangesText()
 		}
 		t.addRow(r.Revision, c.formatTime(r.Since), from, r.Jobs, r.Added, r.Changed, r.Removed, changes)

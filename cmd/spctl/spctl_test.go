@@ -245,6 +245,8 @@ func TestScreens(t *testing.T) {
 		{"config-push-missing", []string{"config", "push", "testdata/config/none"}},
 		{"config-push-missing-json", []string{"config", "push", "testdata/config/none", "-o", "json"}},
 		{"config-push-outdated", []string{"config", "push", "testdata/config/good", "--from", "6"}},
+		{"config-check-strict", []string{"config", "check", "testdata/config/typo", "--strict"}},
+		{"config-push-strict", []string{"config", "push", "testdata/config/good", "--strict"}},
 		{"config-push-nothing", []string{"config", "push"}},
 		{"config-source", []string{"config", "source"}},
 		{"config-source-json", []string{"config", "source", "-o", "json"}},

@@ -42,7 +42,7 @@ var allowedImports = map[string][]string{
 	"saltclient": {"internal/bounded", "internal/sleep", "internal/plain", "internal/wire", "internal/sets"},
 	"ui": {"api", "api/server", "api/summary", "internal/failure", "internal/plain",
 		"internal/suggest", "internal/units", "internal/zones", "internal/jsonyaml", "internal/sleep"},
-	"pythonapi": {"api", "api/server", "api/summary", "internal/cronexpr", "internal/units"},
+	"pythonapi": {"api", "api/server", "api/summary", "internal/cronexpr", "internal/units", "internal/settingsview"},
 
 	"wrapper": {"internal/fileutil", "internal/wire", "internal/keys", "internal/dnscache",
 		"internal/bounded", "internal/saltstate", "internal/plain", "internal/sleep"},
@@ -50,7 +50,7 @@ var allowedImports = map[string][]string{
 	"api/index": {},
 	"api/summary": {"api", "api/index", "internal/cronexpr", "internal/plain", "internal/suggest", "internal/grep",
 		"internal/saltstate", "internal/script", "internal/jobparams", "internal/units", "internal/failure",
-		"internal/cache", "internal/sleep", "internal/sets"},
+		"internal/cache", "internal/sleep", "internal/sets", "internal/settingsview"},
 	"api/server": {"api", "api/index", "api/summary", "internal/cronexpr", "internal/ratelimit", "internal/plain",
 		"internal/bounded", "internal/jobparams", "internal/saltargs", "internal/grep", "internal/units",
 		"internal/sleep"},
@@ -59,7 +59,7 @@ var allowedImports = map[string][]string{
 
 	"app/peer": {"api", "cluster", "internal/sleep"},
 	"app/commit": {"app/peer", "cluster", "config", "fsm", "internal/buildinfo", "internal/since", "internal/sleep",
-		"internal/uuid", "scheduler", "internal/plain"},
+		"internal/uuid", "scheduler", "internal/plain", "internal/settingsview"},
 	"app/output": {"app/commit", "app/peer", "cluster", "fsm", "internal/outlog", "internal/sleep", "internal/units",
 		"sinks", "internal/grep", "internal/sets"},
 	"app/health": {"api", "app/commit", "app/peer", "cluster", "internal/buildinfo", "internal/keys", "internal/sleep",
@@ -77,7 +77,7 @@ var allowedImports = map[string][]string{
 	"app/backup": {"api", "app/commit", "app/peer", "cluster", "fsm", "internal/backup", "internal/buildinfo",
 		"internal/outlog", "internal/sleep", "internal/units", "internal/uuid"},
 	"app/files": {"api", "app/commit", "app/peer", "cluster", "config", "fsm", "internal/sleep", "internal/uuid",
-		"internal/fileutil", "scheduler", "internal/jsonkeys"},
+		"internal/fileutil", "scheduler", "internal/jsonkeys", "internal/settingsview"},
 
 	"app/internal/reach":      {"fsm", "internal/wire"},
 	"app/internal/retention":  {"api", "app/health", "fsm", "internal/units"},

@@ -1,0 +1,1 @@
+purge: {schedule: never, targets: web1, command: id, usr: nobody}

@@ -1,0 +1,82 @@
+package settingsview
+
+import (
+	"cmp"
+	"encoding/json"
+	"slices"
+	"strings"
+
+	"github.com/syscollective/saltpeter"
+)
+
+// valueTable holds the value of each setting and channel as JSON. Its keys have no Kind.
+type valueTable map[saltpeter.SettingChange]string
+
+func newValueTable(settings map[string]any, channels []saltpeter.Channel) valueTable {
+	table := valueTable{}
+	add := func(typ, name string, value any) {
+		text, _ := json.Marshal(value) // settings are always stored as JSON
+		table[saltpeter.SettingChange{Type: typ, Name: name}] = string(text)
+	}
+	for name, value := range settings {
+		if value != nil { // an empty key sets nothing
+			add("setting", name, value)
+		}
+	}
+	for _, channel := range channels {
+		add("channel", channel.Name, channel)
+	}
+	return table
+}
+
+// maskedValueTable returns only the values that a viewer may read.
+func maskedValueTable(s *saltpeter.Settings) valueTable {
+	var channels []saltpeter.Channel
+	for _, c := range s.Channels {
+		channels = append(channels, saltpeter.Channel{Name: c.Name, Kind: c.Kind, To: []string{Destination(&c)}})
+	}
+	return newValueTable(Masked(s), channels)
+}
+
+// Diff returns the settings and channels that differ: first the removed ones, then the changed and the added ones.
+func Diff(before, after *saltpeter.Settings) []saltpeter.SettingChange {
+	return diffTables(
+		newValueTable(writtenValues(before), before.Channels), newValueTable(writtenValues(after), after.Channels))
+}
+
+// DiffMasked is like [Diff], but compares only what a viewer may read, so its results can't confirm a guessed secret.
+// partlyCompared names the settings and channels that may differ in their other parts.
+func DiffMasked(before, after *saltpeter.Settings) (changes []saltpeter.SettingChange, partlyCompared []string) {
+	oldTable, newTable := maskedValueTable(before), maskedValueTable(after)
+	for key, value := range oldTable {
+		hasHiddenParts := key.Type == "channel" || strings.Contains(value, Mask)
+		if hasHiddenParts && newTable[key] == value {
+			partlyCompared = append(partlyCompared, key.Subject())
+		}
+	}
+	slices.Sort(partlyCompared)
+	return diffTables(oldTable, newTable), partlyCompared
+}
+
+func diffTables(before, after valueTable) (changes []saltpeter.SettingChange) {
+	add := func(change saltpeter.SettingChange, kind string) {
+		change.Kind = kind
+		changes = append(changes, change)
+	}
+	for key, value := range before {
+		if after[key] == "" {
+			add(key, "removed")
+		} else if after[key] != value {
+			add(key, "changed")
+		}
+	}
+	for key := range after {
+		if before[key] == "" {
+			add(key, "added")
+		}
+	}
+	slices.SortFunc(changes, func(a, b saltpeter.SettingChange) int {
+		return cmp.Or(cmp.Compare(b.Kind, a.Kind), cmp.Compare(a.Subject(), b.Subject()))
+	})
+	return changes
+}
