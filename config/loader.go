@@ -69,7 +69,7 @@ func (p *parsedFile) parse(f File) {
 }
 
 // ownKeyPattern matches the keys that identify a file as Saltpeter's, even if it can't be parsed.
-var ownKeyPattern = regexp.MustCompile(`(?i)\b(saltpeter_(config|maintenance|notify)\b|targets['"]?\s*:)`)
+var ownKeyPattern = regexp.MustCompile(`(?im)^saltpeter|\b(saltpeter_\w+|targets)['"]?\s*:`)
 
 // definesSomething reports whether the file has a job, a section or a calendar.
 func (p *parsedFile) definesSomething() bool {

@@ -260,8 +260,8 @@ func (s *scheduleReader) toSchedule(input scheduleInput, result scheduleCompileR
 		if input.every != "" || input.except != "" {
 			keys = "the schedule, every and except"
 		}
-		s.warnIgnored(s.firstPresentField("dom",
-			"schedule"), "", "the job is never due: no day matches all of %s", keys)
+		s.warnIgnored(s.firstPresentField("dom", "schedule"), "",
+			"the job is never due: no day matches all of %s", keys)
 	}
 
 	fields := result.fields

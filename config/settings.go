@@ -82,6 +82,7 @@ func (l *loader) readSettings(section *yamlValue, channels []saltpeter.Channel) 
 
 	r.warnInsecureSettings()
 	r.forEachUnknownKey(r.warnUnknownKey)
+	r.warnEmptyKeys()
 	r.checkEncodedSize()
 	return s
 }

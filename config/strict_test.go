@@ -20,6 +20,7 @@ func TestRejectIgnored(t *testing.T) {
 		{"two typos", "b.yaml", "b: {shedule: never, tagets: m, command: x}", true},
 		{"typos beside an alias", "b.yaml", "t: {env: &e {A: b}}\nb: {shedule: never, env: *e}", true},
 		{"unknown setting", "b.yaml", "saltpeter_config: {histry_age: 9d}", true},
+		{"empty setting", "b.yaml", "saltpeter_config: {api_tls_cert: }", true},
 		{"invalid public_url", "b.yaml", "saltpeter_config: {public_url: example.org}", true},
 		{"maintenance of no job", "b.yaml", "saltpeter_maintenance: {jobs: [c]}", true},
 		{"wrong extension", "b.yml", "b: {" + keys + "}", true},
@@ -53,14 +54,15 @@ func TestRejectIgnored(t *testing.T) {
 	}
 }
 
-func TestBrokenHiddenJobFileIsAnError(t *testing.T) {
-	result := Parse([]File{
-		{Name: "a.yaml", Data: []byte("saltpeter_config: {}")},
-		{Name: ".b.yaml", Data: []byte("- b: {schedule: never, targets: m, command: x}")},
-	})
+func TestBrokenHiddenFileIsAnError(t *testing.T) {
+	for _, text := range []string{"- b: {targets: m, command: x}", "saltpeter_maintenence: {global: true}"} {
+		t.Run(text, func(t *testing.T) {
+			files := []File{{"a.yaml", []byte("saltpeter_config: {}")}, {".b.yaml", []byte(text)}}
 
-	if result.OK() {
-		t.Error("the file was skipped, which would remove its jobs")
+			if Parse(files).OK() {
+				t.Error("the file was skipped, which would remove what it defines")
+			}
+		})
 	}
 }
 
