@@ -32,14 +32,12 @@ type standbyConnection struct {
 	at     time.Time
 }
 
-// recordNewStandbys makes the machines' confirmations outdated.
-func (p *targetPrefetcher) recordNewStandbys(machines []string) {
+// recordNewStandby makes the machine's confirmations outdated.
+func (p *targetPrefetcher) recordNewStandby(machine string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.connections++
-	for _, machine := range machines {
-		p.connected[machine] = standbyConnection{p.connections, time.Now()}
-	}
+	p.connected[machine] = standbyConnection{p.connections, time.Now()}
 }
 
 // confirmMatchOnMinions keeps only the machines that agree that the job targets them. It asks those whose answers are

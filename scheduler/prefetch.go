@@ -43,7 +43,7 @@ type targetPrefetcher struct {
 	matches     map[string]*targetMatchCacheEntry // keyed by targetExpressionCacheKey
 	backoffs    map[standbyWrapperKey]*standbyStartBackoff
 	connected   map[string]standbyConnection // keyed by machine
-	connections uint64                       // counts the calls of recordNewStandbys
+	connections uint64                       // counts the calls of recordNewStandby
 	lastPruned  time.Time                    // when unused entries were last removed
 }
 

@@ -129,8 +129,14 @@ func (s *Scheduler) Doubts(ref saltpeter.TargetRef) bool {
 // It does not block.
 func (s *Scheduler) StandbysConnected(machines []string) {
 	if l := s.current.Load(); l != nil {
-		l.prefetcher.recordNewStandbys(machines)
 		l.newStandbys.add(machines)
+	}
+}
+
+// StandbyStarted notifies the scheduler that a standby wrapper has connected for the first time. It does not block.
+func (s *Scheduler) StandbyStarted(machine string) {
+	if l := s.current.Load(); l != nil {
+		l.prefetcher.recordNewStandby(machine)
 	}
 }
 

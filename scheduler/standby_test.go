@@ -226,7 +226,7 @@ func TestNewStandbyWrapperNeedsNewConfirmation(t *testing.T) {
 				h.model.drainLog()
 
 				h.launcher.isDemoted.Store(test.isDemoted)
-				h.sched.StandbysConnected([]string{"b"})
+				h.sched.StandbyStarted("b")
 				time.Sleep(130*time.Second - test.reloadAt)
 
 				if got := drainLogLines(h, "hand"); (got != "") != test.wantHanded {
@@ -248,7 +248,7 @@ func TestWrapperStartedForRunIsConfirmedInTime(t *testing.T) {
 		standbys.mu.Lock()
 		standbys.connected["b"] = true
 		standbys.mu.Unlock()
-		h.sched.StandbysConnected([]string{"b"})
+		h.sched.StandbyStarted("b")
 		time.Sleep(20 * time.Second)
 
 		if got, want := drainLogLines(h, "hand"), "+60 hand 10 to b"; got != want {

@@ -15,7 +15,7 @@ import (
 // and asks for the full list again.
 
 // LeaderRegistry is the leader's list of standby wrappers, which wait on machines for a command to run. It records
-// which node each wrapper is connected to. All exported fields are required.
+// which node each wrapper is connected to. All exported fields except Started are required.
 type LeaderRegistry struct {
 	// Ask requests the list of standby wrappers from every node, and calls onUpdate as each response arrives.
 	Ask func(ctx context.Context, onUpdate func(StandbyListUpdate))
@@ -24,6 +24,9 @@ type LeaderRegistry struct {
 	HandAt func(ctx context.Context, node string, dispatch Dispatch) ([]uint32, error)
 	// Came is called when standby wrappers have connected. It receives the names of their machines.
 	Came func(machines []string)
+	// Started is called for a machine whose wrapper is new, and has not just reconnected, before that wrapper can get a
+	// launch. It must not call the registry.
+	Started func(machine string)
 	// Stay reports whether standby wrappers should keep running even if they receive no launches.
 	Stay func() bool
 	Log  *slog.Logger
@@ -35,6 +38,17 @@ type LeaderRegistry struct {
 	// wrappers lists the standby wrappers of each machine and place, the newest first.
 	wrappers map[standbyGroupKey][]registeredStandbyWrapper
 	lastSeq  uint64 // seq of the wrapper that was added last
+	// lastAdded holds the wrapper that connected last for each machine and place, even if it has disconnected.
+	lastAdded map[standbyGroupKey]wrapperProcess
+}
+
+// maxRememberedWrappers limits LeaderRegistry.lastAdded in a fleet whose machines come and go.
+const maxRememberedWrappers = 100_000
+
+// wrapperProcess identifies a wrapper across its connections.
+type wrapperProcess struct {
+	bootID    string
+	startTime time.Duration
 }
 
 // standbyGroupKey identifies a group of interchangeable wrappers that are waiting for work on one machine. Its "place"
@@ -65,6 +79,7 @@ func (r *LeaderRegistry) Lead(ctx context.Context) error {
 	r.ready = ready
 	r.nodes = make(map[string]*standbyWrappersOnNode)
 	r.wrappers = make(map[standbyGroupKey][]registeredStandbyWrapper)
+	r.lastAdded = make(map[standbyGroupKey]wrapperProcess)
 	r.mu.Unlock()
 
 	// Ask every node for its full list.
@@ -169,6 +184,15 @@ func (r *LeaderRegistry) addWrapper(node string, state *standbyWrappersOnNode, w
 	info := &wrapper.Sight // what the wrapper reported about itself
 	key := standbyGroupKey{info.Machine, info.Place}
 	state.keys[wrapper.ID] = key
+
+	process := wrapperProcess{info.BootID, info.Since}
+	if last, isKnown := r.lastAdded[key]; r.Started != nil && (!isKnown || last != process) {
+		if len(r.lastAdded) >= maxRememberedWrappers {
+			clear(r.lastAdded)
+		}
+		r.lastAdded[key] = process
+		r.Started(info.Machine)
+	}
 
 	r.lastSeq++
 	entries := append(slices.Clone(r.wrappers[key]), registeredStandbyWrapper{

@@ -299,3 +299,27 @@ func TestRegistriesConvergeAfterLostUpdates(t *testing.T) {
 		}
 	})
 }
+
+func TestWrapperThatReconnectsIsNotNew(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		started := 0
+		r := &LeaderRegistry{
+			Ask:     func(context.Context, func(StandbyListUpdate)) {},
+			Came:    func([]string) {},
+			Started: func(string) { started++ },
+		}
+		go r.Lead(t.Context())
+		synctest.Wait()
+		connect := func(node string, since time.Duration) int {
+			wrapper := StandbyWrapper{ID: 1, Sight: saltpeter.StandbyInfo{Machine: "m", Since: since}}
+			r.applyUpdateAndNotify(&StandbyListUpdate{Node: node, All: true, Came: []StandbyWrapper{wrapper}})
+			return started
+		}
+
+		got := [...]int{connect("a", time.Second), connect("b", time.Second), connect("c", time.Minute)}
+
+		if got != [...]int{1, 1, 2} {
+			t.Errorf("new wrappers after a start, a reconnection and another start = %v, want 1, 1 and 2", got)
+		}
+	})
+}
