@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/cache"
 )
 
 // salt-api is Salt's HTTP interface to a master. Each request names a function and a "client", which says where the
@@ -62,9 +63,10 @@ type API struct {
 	runnerSlots   chan struct{} // semaphore of size maxConcurrentRunners
 	pingPollSlots chan struct{} // semaphore of size maxConcurrentPingPolls
 
-	mu     sync.Mutex   // guards the fields below
-	client *http.Client // nil until first use
-	info   masterInfo
+	mu        sync.Mutex        // guards the fields below
+	client    *http.Client      // nil until first use
+	caVersion cache.FileVersion // of the CA file that client uses
+	info      masterInfo
 	// keysListedAt is when KeyMarks last listed the accepted keys. If Salt denies the listing, it is set to a future
 	// time to delay the next attempt.
 	keysListedAt time.Time

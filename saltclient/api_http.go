@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/syscollective/saltpeter/internal/bounded"
+	"github.com/syscollective/saltpeter/internal/cache"
 )
 
 const (
@@ -110,11 +111,12 @@ func decodeJSONString(raw json.RawMessage) (text string, isString bool) {
 	return text, err == nil && len(raw) > 0 && raw[0] == '"'
 }
 
-// httpClient returns the HTTP client, which it creates on first use.
+// httpClient returns the HTTP client, which it creates on first use, and when the CA file changes.
 func (a *API) httpClient() (*http.Client, error) {
+	caVersion := cache.VersionOfFile(a.opts.CAFile)
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if a.client != nil {
+	if a.client != nil && a.caVersion == caVersion {
 		return a.client, nil
 	}
 
@@ -122,6 +124,7 @@ func (a *API) httpClient() (*http.Client, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrUnreachable, err)
 	}
+	a.caVersion = caVersion
 	a.client = &http.Client{
 		// Following a redirect would send the password or token to another server.
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },

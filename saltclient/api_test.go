@@ -401,9 +401,18 @@ func TestAPICustomCA(t *testing.T) {
 	if err := os.WriteFile(file, cert, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	got, err := s.newClient(APIOptions{CAFile: file}).Publish(t.Context(), pingPublication(listExpr("a")))
+	a := s.newClient(APIOptions{CAFile: file})
+	got, err := a.Publish(t.Context(), pingPublication(listExpr("a")))
 	if err != nil || !slices.Equal(got, []string{"a"}) {
 		t.Error(got, err)
+	}
+
+	if err := os.WriteFile(file, []byte("replaced"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+
+	if _, err := a.Health(t.Context()); err == nil || !strings.Contains(err.Error(), "ca_file") {
+		t.Errorf("Health after the file was replaced = %v, want an error about ca_file", err)
 	}
 }
 

@@ -16,6 +16,7 @@ import (
 
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/internal/bounded"
+	"github.com/syscollective/saltpeter/internal/cache"
 )
 
 const (
@@ -28,12 +29,13 @@ const (
 )
 
 // oidcProviderCache caches the OpenID provider's endpoints and the HTTP client that connects to them, until the
-// settings change.
+// settings or the CA file change.
 type oidcProviderCache struct {
-	mu       sync.Mutex // guards what follows
-	settings *saltpeter.OIDC
-	provider *oidc.Provider
-	client   *http.Client
+	mu        sync.Mutex // guards what follows
+	settings  *saltpeter.OIDC
+	caVersion cache.FileVersion
+	provider  *oidc.Provider
+	client    *http.Client
 }
 
 // get returns the OpenID provider for the given settings, and its HTTP client. Unless they are cached, it fetches the
@@ -41,7 +43,8 @@ type oidcProviderCache struct {
 func (p *oidcProviderCache) get(ctx context.Context, settings *saltpeter.OIDC) (*oidc.Provider, *http.Client, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.provider != nil && p.settings == settings { // each revision of the configuration has its own pointer
+	caVersion := cache.VersionOfFile(settings.CAFile)
+	if p.provider != nil && p.settings == settings && p.caVersion == caVersion { // each revision has its own pointer
 		return p.provider, p.client, nil
 	}
 
@@ -64,6 +67,7 @@ func (p *oidcProviderCache) get(ctx context.Context, settings *saltpeter.OIDC) (
 	}
 
 	p.settings = settings
+	p.caVersion = caVersion
 	p.provider = provider
 	p.client = client
 	return provider, client, nil

@@ -10,6 +10,7 @@ import (
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/app/internal/secret"
 	"github.com/syscollective/saltpeter/fsm"
+	"github.com/syscollective/saltpeter/internal/cache"
 	"github.com/syscollective/saltpeter/internal/failure"
 	"github.com/syscollective/saltpeter/sinks"
 	"github.com/syscollective/saltpeter/sinks/notify"
@@ -20,7 +21,7 @@ import (
 type channelConfig struct {
 	encoded    string // the saltpeter.Channel as JSON, which makes it comparable
 	outputOnly bool   // deliver job output, instead of all other events
-	caVersion  fileVersion
+	caVersion  cache.FileVersion
 }
 
 // channelConfigForFeedReader looks up a notification channel by the name of its change feed reader. It returns the
@@ -36,7 +37,7 @@ func channelConfigForFeedReader(settings *saltpeter.Settings, readerName string)
 		}
 		if text, err := json.Marshal(c); err == nil {
 			return channelConfig{
-				encoded: string(text), outputOnly: isOutputReader, caVersion: versionOfFile(c.Access.CAFile),
+				encoded: string(text), outputOnly: isOutputReader, caVersion: cache.VersionOfFile(c.Access.CAFile),
 			}
 		}
 	}

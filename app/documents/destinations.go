@@ -2,11 +2,11 @@ package documents
 
 import (
 	"maps"
-	"os"
 	"slices"
 	"time"
 
 	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/cache"
 	"github.com/syscollective/saltpeter/sinks"
 	"github.com/syscollective/saltpeter/sinks/notify"
 	"github.com/syscollective/saltpeter/sinks/search"
@@ -76,25 +76,11 @@ func (w *EventForwarder) readerNames() []string {
 	return names
 }
 
-// fileVersion changes when a file is created or replaced. It makes a destination reopen with its new ca_file.
-type fileVersion struct{ size, modifiedNanos int64 }
-
-func versionOfFile(path string) fileVersion {
-	if path == "" {
-		return fileVersion{}
-	}
-	info, err := os.Stat(path)
-	if err != nil {
-		return fileVersion{}
-	}
-	return fileVersion{info.Size(), info.ModTime().UnixNano()}
-}
-
 // searchServerConfig is the configuration of an Elasticsearch or OpenSearch destination.
 type searchServerConfig struct {
 	addresses, index string
 	access           saltpeter.SearchAccess
-	caVersion        fileVersion
+	caVersion        cache.FileVersion
 }
 
 // newSearchServerConfig returns the configuration of a search server, or nil if addresses is empty.
@@ -102,7 +88,7 @@ func newSearchServerConfig(addresses, index string, access saltpeter.SearchAcces
 	if addresses == "" {
 		return nil
 	}
-	return searchServerConfig{addresses, index, access, versionOfFile(access.CAFile)}
+	return searchServerConfig{addresses, index, access, cache.VersionOfFile(access.CAFile)}
 }
 
 func (c searchServerConfig) open(w *EventForwarder) (sinks.Destination, error) {

@@ -1,4 +1,5 @@
-// Package cache provides a size-limited map for values that can be computed again. It starts no goroutines.
+// Package cache provides a size-limited map for values that can be computed again, and tells when a cached file has
+// changed. It starts no goroutines.
 package cache
 
 import "sync"

@@ -39,7 +39,8 @@ var allowedImports = map[string][]string{
 	"wsgateway": {"internal/ratelimit", "internal/sleep", "internal/wire"},
 	"launcher": {"internal/match", "internal/sleep", "internal/wire", "internal/fileutil",
 		"internal/bounded", "internal/sets"},
-	"saltclient": {"internal/bounded", "internal/sleep", "internal/plain", "internal/wire", "internal/sets"},
+	"saltclient": {"internal/bounded", "internal/sleep", "internal/plain", "internal/wire", "internal/sets",
+		"internal/cache"},
 	"ui": {"api", "api/server", "api/summary", "internal/failure", "internal/plain",
 		"internal/suggest", "internal/units", "internal/zones", "internal/jsonyaml", "internal/sleep"},
 	"pythonapi": {"api", "api/server", "api/summary", "internal/cronexpr", "internal/units", "internal/settingsview"},
@@ -53,7 +54,7 @@ var allowedImports = map[string][]string{
 		"internal/cache", "internal/sleep", "internal/sets", "internal/settingsview"},
 	"api/server": {"api", "api/index", "api/summary", "internal/cronexpr", "internal/ratelimit", "internal/plain",
 		"internal/bounded", "internal/jobparams", "internal/saltargs", "internal/grep", "internal/units",
-		"internal/sleep"},
+		"internal/sleep", "internal/cache"},
 	"api/client":  {"api", "internal/bounded", "internal/sleep"},
 	"api/apitest": {"api", "api/summary", "internal/grep"},
 
