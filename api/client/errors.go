@@ -143,17 +143,29 @@ func decodeError(addr Addr, resp *http.Response) error {
 		}
 	}
 
-	// Any other response comes from a proxy or from an unrelated server.
-	const format = "%s answers %.100s and does not look like a saltpeter node"
-	e := saltpeter.Errorf(saltpeter.CodeInternal, format, addr, resp.Status).WithHint(wrongAddressHint)
+	return errorFromOtherServer(addr, resp)
+}
+
+// errorFromOtherServer describes an error response that no node has written. If the status is typical of a proxy, the
+// address is probably right, and the hint is about the proxy.
+func errorFromOtherServer(addr Addr, resp *http.Response) error {
+	const noNodeHint = "check the nodes, and that the proxy uses TLS if they do; see: spctl help production"
+	e := saltpeter.Errorf(saltpeter.CodeInternal, "a proxy at %s answers %.100s", addr, resp.Status)
 	switch resp.StatusCode {
+	case http.StatusRequestEntityTooLarge:
+		return e.WithHint("raise the proxy's limit on the size of requests; in nginx, that is client_max_body_size")
+	case http.StatusRequestTimeout, http.StatusRequestURITooLong, http.StatusTooManyRequests:
+		return e.WithHint("raise the proxy's limit, or use the address of a node")
 	case http.StatusServiceUnavailable:
 		e.Code = saltpeter.CodeUnavailable
+		return e.WithHint(noNodeHint)
 	case http.StatusBadGateway, http.StatusGatewayTimeout:
 		e.Code = saltpeter.CodeUnavailable
 		e.Err = errBadGateway
+		return e.WithHint(noNodeHint)
 	}
-	return e
+	const format = "%s answers %.100s and does not look like a saltpeter node"
+	return saltpeter.Errorf(saltpeter.CodeInternal, format, addr, resp.Status).WithHint(wrongAddressHint)
 }
 
 // drainAndClose reads the rest of a small response body and closes it, so that the connection can be reused.
