@@ -17,7 +17,9 @@ jobs:
           fetch-depth: 0 # the version comes from the tag
       - uses: actions/setup-go@v6
         with:
-          go-version-file: go.mod
+          # The newest patch release, as in the tests. go.mod names the oldest, which lacks the security fixes.
+          go-version: "1.26"
+          check-latest: true
       - run: make packages
       - run: gh release create "$GITHUB_REF_NAME" --verify-tag --generate-notes dist/packages/*
         env:

@@ -10,7 +10,9 @@ tests:
     alert_rule_test:
       - eval_time: 5m
         alertname: SaltpeterNoLeader
-        exp_alerts: [{exp_labels: {job: saltpeter}}]
+        exp_alerts:
+          - exp_labels: {job: saltpeter, severity: critical}
+            exp_annotations: {summary: "The cluster has no leader, so no job starts"}
   - name: nodes answer, and none leads
     interval: 30s
     input_series:
@@ -19,7 +21,9 @@ tests:
     alert_rule_test:
       - eval_time: 5m
         alertname: SaltpeterNoLeader
-        exp_alerts: [{exp_labels: {job: saltpeter}}]
+        exp_alerts:
+          - exp_labels: {job: saltpeter, severity: critical}
+            exp_annotations: {summary: "The cluster has no leader, so no job starts"}
   - name: a node answers, but can't replace another
     interval: 30s
     input_series:
@@ -27,7 +31,9 @@ tests:
     alert_rule_test:
       - eval_time: 8m
         alertname: SaltpeterNoReserve
-        exp_alerts: [{exp_labels: {job: saltpeter}}]
+        exp_alerts:
+          - exp_labels: {job: saltpeter, severity: warning}
+            exp_annotations: {summary: "The loss of one more node would stop jobs; see spctl cluster health"}
   - name: one leads
     interval: 30s
     input_series:
@@ -49,10 +55,14 @@ tests:
     alert_rule_test:
       - eval_time: 6m
         alertname: SaltpeterDiskLow
-        exp_alerts: [{exp_labels: {instance: a}}]
+        exp_alerts:
+          - exp_labels: {instance: a, severity: warning}
+            exp_annotations: {summary: "The disk of node a is over 90 % full"}
       - eval_time: 6m
         alertname: SaltpeterClockOff
-        exp_alerts: [{exp_labels: {instance: b}}]
+        exp_alerts:
+          - exp_labels: {instance: b, severity: warning}
+            exp_annotations: {summary: "The clock of node b is off by over a second"}
   - name: one job's last success is too old, and one node is behind on another job
     interval: 30s
     input_series:
@@ -65,7 +75,9 @@ tests:
     alert_rule_test:
       - eval_time: 15m
         alertname: SaltpeterNoRecentSuccess
-        exp_alerts: [{exp_labels: {job_name: old}}]
+        exp_alerts:
+          - exp_labels: {job_name: old, severity: warning}
+            exp_annotations: {summary: "Job old has not succeeded recently"}
   - name: a failing job has one alert before, during and after a change of leader
     interval: 30s
     input_series:
@@ -76,13 +88,19 @@ tests:
     alert_rule_test:
       - eval_time: 1m
         alertname: SaltpeterJobFailed
-        exp_alerts: [{exp_labels: {job_name: backup, known: "false"}}]
+        exp_alerts:
+          - exp_labels: {job_name: backup, known: "false", severity: warning}
+            exp_annotations: {summary: "Job backup is failing"}
       - eval_time: 4m
         alertname: SaltpeterJobFailed
-        exp_alerts: [{exp_labels: {job_name: backup, known: "false"}}]
+        exp_alerts:
+          - exp_labels: {job_name: backup, known: "false", severity: warning}
+            exp_annotations: {summary: "Job backup is failing"}
       - eval_time: 9m
         alertname: SaltpeterJobFailed
-        exp_alerts: [{exp_labels: {job_name: backup, known: "false"}}]
+        exp_alerts:
+          - exp_labels: {job_name: backup, known: "false", severity: warning}
+            exp_annotations: {summary: "Job backup is failing"}
   - name: a killed run, and the stale answer of a node that is cut off, raise no alert
     interval: 30s
     input_series:
@@ -108,10 +126,14 @@ tests:
     alert_rule_test:
       - eval_time: 5m
         alertname: SaltpeterJobFailed
-        exp_alerts: [{exp_labels: {job_name: backup}}]
+        exp_alerts:
+          - exp_labels: {job_name: backup, severity: warning}
+            exp_annotations: {summary: "Job backup is failing"}
       - eval_time: 5m
         alertname: SaltpeterMissed
-        exp_alerts: [{}]
+        exp_alerts:
+          - exp_labels: {severity: warning}
+            exp_annotations: {summary: "A job has missed a start; see spctl jobs --failing"}
   - name: each cluster has its own alerts
     interval: 30s
     input_series:
@@ -124,15 +146,23 @@ tests:
     alert_rule_test:
       - eval_time: 5m
         alertname: SaltpeterNoLeader
-        exp_alerts: [{exp_labels: {cluster: prod}}, {exp_labels: {cluster: lab, job: saltpeter}}]
+        exp_alerts:
+          - exp_labels: {cluster: prod, severity: critical}
+            exp_annotations: {summary: "The cluster has no leader, so no job starts"}
+          - exp_labels: {cluster: lab, job: saltpeter, severity: critical}
+            exp_annotations: {summary: "The cluster has no leader, so no job starts"}
       - eval_time: 5m
         alertname: SaltpeterJobFailed
         exp_alerts:
-          - exp_labels: {cluster: staging, job_name: x, known: "true"}
-          - exp_labels: {cluster: prod, job_name: x, known: "false"}
+          - exp_labels: {cluster: staging, job_name: x, known: "true", severity: warning}
+            exp_annotations: {summary: "Job x is failing"}
+          - exp_labels: {cluster: prod, job_name: x, known: "false", severity: warning}
+            exp_annotations: {summary: "Job x is failing"}
       - eval_time: 5m
         alertname: SaltpeterMissed
-        exp_alerts: [{exp_labels: {cluster: prod}}]
+        exp_alerts:
+          - exp_labels: {cluster: prod, severity: warning}
+            exp_annotations: {summary: "A job has missed a start; see spctl jobs --failing"}
   - name: a job with a limit has vanished from one cluster, and another has yet to run
     interval: 30s
     input_series:
@@ -144,4 +174,6 @@ tests:
     alert_rule_test:
       - eval_time: 25m
         alertname: SaltpeterNoRecentSuccess
-        exp_alerts: [{exp_labels: {cluster: prod, job_name: gone}}]
+        exp_alerts:
+          - exp_labels: {cluster: prod, job_name: gone, severity: warning}
+            exp_annotations: {summary: "Job gone has not succeeded recently"}
