@@ -14,7 +14,7 @@ UI := integration/ui
 
 # The packages whose tests have the build tag "system" or use testenv, except those with a target of their own.
 SYSTEM_TESTS = $(shell grep -rlE --include='*_test.go' --exclude-dir=node_modules '^//go:build system|/testenv"' .)
-OWN_TARGET = $(addprefix ./integration/,ui/ salt/% search/ migration/)
+OWN_TARGET = $(addprefix ./integration/,ui/ salt/% search/ migration/ production/)
 SYSTEM_PACKAGES = $(filter-out $(OWN_TARGET),$(sort $(dir $(SYSTEM_TESTS))))
 
 # "$(value RUN)" keeps make from expanding a $ in the pattern.

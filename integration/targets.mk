@@ -5,7 +5,7 @@
 RUN_RIG = go test -tags system -count=1 -v
 
 .PHONY: race fuzz sim sim-twice crashpoints outage torture hosts hostile mutations planted mutate test-packages
-.PHONY: test-upgrade untidy
+.PHONY: test-upgrade untidy test-production production-up production-down
 .PHONY: salt-up salt-down integration integration-smoke integration-all integration-search search-up
 .PHONY: bench bench-all bench-history bench-salt bench-sites
 
@@ -77,6 +77,20 @@ test-upgrade: #: upgrade a cluster from the commit OLD (043a218) while starts or
 	set -eo pipefail; old=$$(mktemp -d); trap 'rm -rf "$$old"' EXIT; \
 	git archive $(or $(OLD),043a218) | tar -x -C $$old; go build -C $$old ./cmd/saltpeter; \
 	OLD_PROGRAM=$$old/saltpeter go test -tags system,upgrade -count=1 -v -run TestUpgradeWhile ./integration/form
+
+# The deployment of docs/production.md
+
+PRODUCTION_NEEDS = needs-root-packages-salt-production
+RUN_PRODUCTION = SALT_VERSION=$(VERSION_SALT) $(RUN_RIG) -timeout 1h ./integration/production -programs='$(OLD)'
+
+test-production: $(PRODUCTION_NEEDS) #: test docs/production.md; SCENE="role push", OLD, KEEP, REUSE, VERSION_SALT
+	$(RUN_PRODUCTION) -scenes='$(SCENE)' -keep=$(or $(KEEP),0) -reuse=$(or $(REUSE),0)
+
+production-up: $(PRODUCTION_NEEDS) #: set up that deployment and leave it running; BARE=1: only Salt; OLD, VERSION_SALT
+	$(RUN_PRODUCTION) -keep -stop-after=$(if $(filter 1,$(BARE)),hosts,page)
+
+production-down: #: delete its hosts
+	@integration/production/hosts down
 
 # Real Salt and search servers
 

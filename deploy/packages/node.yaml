@@ -34,6 +34,8 @@ contents:
   - {src: "${STAGE}/man", expand: true, dst: /usr/share/man, type: tree}
   # The files with which a Salt master installs the wrapper on its minions; see docs/quickstart.md.
   - {src: "${STAGE}/salt", expand: true, dst: /usr/share/saltpeter/salt, type: tree}
+  # The files of docs/production.md.
+  - {src: "${STAGE}/production", expand: true, dst: /usr/share/saltpeter/production, type: tree}
   - {src: ../prometheus/saltpeter.rules.yaml, dst: /usr/share/saltpeter/saltpeter.rules.yaml, file_info: {mode: 0644}}
   - {src: ../haproxy/haproxy.cfg, dst: /usr/share/saltpeter/haproxy.cfg, file_info: {mode: 0644}}
   - {src: saltpeter.logrotate, dst: /etc/logrotate.d/saltpeter, type: "config|noreplace", file_info: {mode: 0644}}
