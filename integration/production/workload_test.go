@@ -65,7 +65,7 @@ func (r *rig) startWorkload() {
 	r.waitForFailureMessage("dump", "db-2")
 }
 
-// checkWorkload checks that no start was missed, no command ran twice, and no false recovery was sent.
+// checkWorkload checks that no start was missed, no command ran twice, and no false recovery or alarm was sent.
 func (r *rig) checkWorkload() {
 	r.Helper()
 	r.checkManualStart("dump", "db-1", "db-2")
@@ -73,6 +73,11 @@ func (r *rig) checkWorkload() {
 		r.checkTicks(tickInterval)
 	}
 	r.checkNoRecovery("dump", "db-2", "prune")
+	for i, c := range r.chatChanges("dump") {
+		if len(without(c.FailedOn, "db-2")) > 0 {
+			r.reportOnce("false alarm in the chat's message %d about dump: %s", i+1, c.Title)
+		}
+	}
 
 	seen := map[execution]bool{}
 	for _, e := range r.executions() {
