@@ -40,8 +40,23 @@ func maskedValueTable(s *saltpeter.Settings) valueTable {
 
 // Diff returns the settings and channels that differ: first the removed ones, then the changed and the added ones.
 func Diff(before, after *saltpeter.Settings) []saltpeter.SettingChange {
-	return diffTables(
-		newValueTable(writtenValues(before), before.Channels), newValueTable(writtenValues(after), after.Channels))
+	return diffTables(fullValueTable(before), fullValueTable(after))
+}
+
+// fullValueTable pairs each written setting with the value that it was read as. The same text can be read differently
+// after an upgrade, for example if the older version ignored the key.
+func fullValueTable(s *saltpeter.Settings) valueTable {
+	var parsed map[string]json.RawMessage
+	text, _ := json.Marshal(s) // settings are always stored as JSON
+	_ = json.Unmarshal(text, &parsed)
+
+	values := map[string]any{}
+	for name, written := range writtenValues(s) {
+		if written != nil {
+			values[name] = []any{written, parsed[name]}
+		}
+	}
+	return newValueTable(values, s.Channels)
 }
 
 // DiffMasked is like [Diff], but compares only what a viewer may read, so its results can't confirm a guessed secret.
