@@ -46,6 +46,11 @@ boot_host() {
 remove_hosts() {
   local netns
   run_podman rm -fa -t 0 > /dev/null 2>&1 || true
+  # Podman's helpers outlive their containers for a moment, and still write to the work directory.
+  for _ in {1..300}; do
+    pgrep -f -- "$work_dir/c[ /]" > /dev/null || break
+    sleep 0.1
+  done
   for netns in /run/netns/"$netns_prefix"-*; do
     [ ! -e "$netns" ] || ip netns del "${netns##*/}"
   done

@@ -119,7 +119,7 @@ after-long: {after: long, targets: db-1, command: record}
 // removeDeployment undoes the page's steps, as far as is needed to follow it again, and clears the test's logs.
 func (r *rig) removeDeployment() {
 	r.runOnEach(masters, "dpkg --purge saltpeter; rm -rf setup /etc/saltpeter*")
-	r.runOnEach(minions, "systemctl stop 'sp_wrapper-*'; : > /var/log/executions")
+	r.runOnEach(minions, "systemctl kill -s KILL 'sp_wrapper-*' || true; : > /var/log/executions")
 	r.run("lb", "systemctl disable --now haproxy nginx")
 	r.run("ci", "rm -r fleet")
 	r.run("monitor", `systemctl stop prometheus prometheus-alertmanager
