@@ -55,7 +55,7 @@ func TestRejectIgnored(t *testing.T) {
 }
 
 func TestBrokenHiddenFileIsAnError(t *testing.T) {
-	for _, text := range []string{"- b: {targets: m, command: x}", "saltpeter_maintenence: {global: true}"} {
+	for _, text := range []string{"- b: {targets: m, command: x}", "saltpeter_maintnance: {global: true}"} {
 		t.Run(text, func(t *testing.T) {
 			files := []File{{"a.yaml", []byte("saltpeter_config: {}")}, {".b.yaml", []byte(text)}}
 
