@@ -35,7 +35,7 @@ func (l *leaderTermState) fetchLaunchErrors(ctx context.Context, selectTargets f
 }
 
 // onlineMachinesWithoutWrapper returns the machines that are up but have not connected a wrapper, grouped by launch. A
-// machine counts as up if it answered a ping after receiving the launch.
+// machine counts as up if it answered a ping, or made contact for another run, after receiving the launch.
 //
 // selectTargets chooses the targets to examine, and runs with t.mu held. Keep the selection small, because every
 // connecting wrapper needs that lock.
@@ -50,7 +50,8 @@ func (t *silenceTracker) onlineMachinesWithoutWrapper(
 		ping := &target.machine.ping
 		receivedLaunch := target.reachedAt != never
 		pingedAfterLaunch := receivedLaunch && target.reachedAt <= ping.startedAt
-		isUp := pingedAfterLaunch && ping.answered
+		hasOtherContact := receivedLaunch && target.machine.lastContact > target.reachedAt // which postpones the ping
+		isUp := hasOtherContact || (pingedAfterLaunch && ping.answered)
 		expectsWrapper := !batch.wrapperless && !target.wrapperSeen && target.failReason == ""
 		if isUp && expectsWrapper {
 			machinesByLaunch[batch.launch] = append(machinesByLaunch[batch.launch], target.machine.name)

@@ -457,3 +457,16 @@ func TestUnreportedByLaunchScansOnlySelectedTargets(t *testing.T) {
 		}
 	}
 }
+
+// A frequent job keeps its machine from ever being pinged.
+func TestMachineThatRunsOtherJobsIsAskedForItsRefusal(t *testing.T) {
+	tracker, b := newTrackerWithBatch("a", "b")
+	tracker.recordPublishAttempt(b, nil, time.Second, nil)
+
+	tracker.recordWrapperConnected(b.launch+1, "a", 2*time.Second)
+
+	asked := tracker.onlineMachinesWithoutWrapper(func() []*watchedTarget { return b.targets })
+	if !slices.Equal(asked[b.launch], []string{"a"}) {
+		t.Errorf("asked = %v, want only machine a", asked)
+	}
+}
