@@ -48,8 +48,6 @@ type applier struct {
 	// jobsWithBacklog holds the jobs for which the current ClaimRuns command has claimed an overdue scheduled time. The
 	// whole job is marked, because the last claims of a backlog may be recent enough to look punctual.
 	jobsWithBacklog map[string]bool
-	// departed holds the machines in the field Left of the current SetTargets command.
-	departed map[string]bool
 	// changingEpoch is true while unfinished runs are being ended after a restore or recovery. Those runs trigger no
 	// alerts, retries or dependent jobs.
 	changingEpoch bool

@@ -4,7 +4,6 @@ import (
 	"slices"
 
 	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/sets"
 )
 
 // A new run is in state RunClaimed, and has no targets (machines) yet. The leader asks Salt which machines match, and
@@ -68,10 +67,8 @@ func (a *applier) setTargets(c *SetTargets) any {
 			return Done{}
 		}
 	}
-	a.departed = nil
 	if a.s.forgetsDepartedMachines() && len(c.Left) > 0 {
-		a.departed = sets.Of(c.Left)
-		a.forgetMachines(a.s.mutableJob(r.Job), r, a.departed)
+		a.s.mutableJob(r.Job).mutableStartOf(r.Num).addDeparted(c.Left)
 	}
 	a.selectTargets(r)
 	return Done{}

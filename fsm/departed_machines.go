@@ -2,45 +2,85 @@ package fsm
 
 import (
 	"slices"
+	"strings"
 
 	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/sets"
 )
 
 // A run on all of a job's machines shows by itself which of them have left. A run on named machines doesn't, so the
-// leader adds them to SetTargets.
+// leader adds them to SetTargets. Either way, the departures take effect when the run ends, together with its results.
 
-// forgetMachines ends the failures of machines that have left j, as the run r has found. They also stop counting in
-// the job's other starts, which may make one of those a success.
-func (a *applier) forgetMachines(j *job, r *run, hasLeft map[string]bool) {
+// addDeparted notes machines that have left the job. st may be nil.
+func (st *start) addDeparted(machines []string) {
+	if st != nil {
+		st.Departed = slices.Compact(mergeSorted(st.Departed, slices.Clone(machines), strings.Compare))
+	}
+}
+
+// departedMachines returns the machines that are known to have left the job of the unfinished run r.
+func (s *state) departedMachines(r *run) []string {
+	j, _ := s.jobs.Get(r.Job)
+	if st := j.startOf(r.Num); st != nil {
+		return st.Departed
+	}
+	return nil
+}
+
+// forgetDepartedMachines ends the failures of the machines that have left j, now that st's attempt r has ended. Those
+// machines also stop counting in older starts, which may make one of them a success.
+func (a *applier) forgetDepartedMachines(j *job, st *start, r *run) {
+	if !a.s.forgetsDepartedMachines() {
+		return
+	}
+	departed := slices.Concat(st.Departed, j.findDepartures(r))
+	if len(departed) == 0 {
+		return
+	}
+	st.Departed = nil
+	hasLeft := sets.Of(departed)
 	a.endProblems(j, r, func(p *problem) saltpeter.ProblemEnd {
-		if p.Kind == problemFailed && hasLeft[p.Machine] && p.Start <= r.Num {
+		if p.Kind == problemFailed && hasLeft[p.Machine] && p.Start <= st.number() {
 			return saltpeter.ProblemNotTargeted
 		}
 		return 0
 	})
 
-	j.unshareStarts()
-	for i := range j.Starts {
-		if st := &j.Starts[i]; !st.Running && st.lastAttempt() < r.Num {
-			st.Machines = slices.DeleteFunc(slices.Clone(st.Machines),
-				func(m machineResult) bool { return hasLeft[m.Machine] })
+	for i := 0; i < len(j.Starts) && j.Starts[i].number() <= st.number(); i++ {
+		other := &j.Starts[i]
+		if other.Running { // its end must not open the problems again
+			other.addDeparted(departed)
+			continue
 		}
+		other.Machines = slices.DeleteFunc(slices.Clone(other.Machines), func(m machineResult) bool {
+			hasJustRun := m.Ref.Run == r.Num && m.ranCommand()
+			return hasLeft[m.Machine] && !hasJustRun
+		})
 	}
-	j.NewerResults = slices.DeleteFunc(slices.Clone(j.NewerResults),
-		func(newer newerResult) bool { return hasLeft[newer.Machine] && newer.OK < newer.Start })
-	a.markJobChanged(j, nil)
+	j.NewerResults = slices.DeleteFunc(slices.Clone(j.NewerResults), func(newer newerResult) bool {
+		return hasLeft[newer.Machine] && newer.OK < newer.Start && newer.Start < st.number()
+	})
 }
 
-// forgetUnmatchedMachines handles the named machines of the finished run r that have left since its launch, or whose
-// own data doesn't match the job.
-func (a *applier) forgetUnmatchedMachines(j *job, r *run) {
-	if !a.s.forgetsDepartedMachines() || len(r.Machines) == 0 || r.Counts[saltpeter.Unmatched] == 0 {
-		return
+// findDepartures returns the machines that the finished run r itself shows to have left the job.
+func (j *job) findDepartures(r *run) (machines []string) {
+	if len(r.Machines) == 0 {
+		for i := range j.Problems {
+			p := &j.Problems[i]
+			if p.End != saltpeter.ProblemNotTargeted || j.Reports.EndedBy.Num != r.Num {
+				continue
+			}
+			index, isTarget := r.findMachine(p.Machine)
+			if !isTarget || r.targetAt(index).State == saltpeter.Unmatched {
+				machines = append(machines, p.Machine)
+			}
+		}
+		return machines
 	}
-	hasLeft := make(map[string]bool)
 	for i := range r.numTargets() {
-		t := r.targetAt(i)
-		hasLeft[t.machineName()] = t.State == saltpeter.Unmatched && t.Batch != noBatch
+		if t := r.targetAt(i); t.State == saltpeter.Unmatched && t.Batch != noBatch {
+			machines = append(machines, t.machineName())
+		}
 	}
-	a.forgetMachines(j, r, hasLeft)
+	return machines
 }

@@ -75,3 +75,24 @@ func TestNamedMachineThatDeclinesHasLeft(t *testing.T) {
 	h.assertReports("failed m1", "over")
 	h.assertStartsAfterSuccess(1)
 }
+
+func TestDepartureStartsNoDependentJobIfItsRunFails(t *testing.T) {
+	h := newReportingHarness(t, nil)
+	h.runEverywhere(1, 0)
+
+	h.endAll(h.launchNext(h.startAfterDeparture("m1", "m2")), 1)
+
+	h.assertReports("failed m1", "failed m2")
+	h.assertStartsAfterSuccess(0)
+}
+
+func TestOlderRunDoesNotReopenProblemOfMachineThatLeft(t *testing.T) {
+	h := newReportingHarness(t, func(j *saltpeter.Job) { j.AllowOverlap = true })
+	h.runEverywhere(0, asUnreachable)
+	older := h.launchManually("j", nil, "m1", "m2")
+
+	h.runEverywhere(0)
+	h.endTargets(older, 0, asUnreachable)
+
+	h.assertReports("failed m2", "over")
+}

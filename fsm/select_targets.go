@@ -6,6 +6,7 @@ import (
 	"unique"
 
 	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/sets"
 )
 
 // Once the leader has found the machines that match a job, the run turns them into targets. Normally it runs on all of
@@ -49,7 +50,7 @@ func (a *applier) selectTargets(r *run) {
 		targets = append(targets, a.unmatchedTargets(r, targets)...)
 	}
 	a.storeSelectedTargets(r, def, targets)
-	if len(a.departed) > 0 && r.isManual() && r.Counts[saltpeter.Unmatched] == r.numTargets() {
+	if r.isManual() && r.Counts[saltpeter.Unmatched] == r.numTargets() && len(a.s.departedMachines(r)) > 0 {
 		r.EndReason = saltpeter.ReasonCanceled // nothing is left to repair, which is no failure
 	}
 
@@ -211,6 +212,7 @@ func (a *applier) unmatchedTargets(r *run, matched []target) (unmatched []target
 	for i := range matched {
 		seen[matched[i].machineName()] = true
 	}
+	hasLeft := sets.Of(a.s.departedMachines(r))
 	// The requested machines are r.Attempt.Instead or r.Machines.
 	for _, name := range r.requestedMachines() {
 		if seen[name] {
@@ -223,7 +225,7 @@ func (a *applier) unmatchedTargets(r *run, matched []target) (unmatched []target
 		t.Text = notMatchedText
 		a.s.setTargetEndReason(&t, saltpeter.ReasonNotMatched)
 		// If the job has stopped matching the machine since an earlier run, the machine is skipped and does not fail.
-		if a.s.isRetryOfEditedJob(r) || r.Cause == saltpeter.CauseCatchUp || a.departed[name] {
+		if a.s.isRetryOfEditedJob(r) || r.Cause == saltpeter.CauseCatchUp || hasLeft[name] {
 			t.setStateAndExitCode(saltpeter.Unmatched)
 		}
 		unmatched = append(unmatched, t)

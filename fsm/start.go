@@ -35,6 +35,8 @@ type start struct {
 	Excused   int `cbor:"8,keyasint,omitempty"`
 	// Machines holds the machines that failed or were busy, sorted by name.
 	Machines []machineResult `cbor:"9,keyasint,omitempty"`
+	// Departed lists the machines that were found to have left the job while the current attempt runs, sorted.
+	Departed []string `cbor:"17,keyasint,omitempty"`
 	// FirstEndMillis is when the first attempt ended.
 	FirstEndMillis int64 `cbor:"10,keyasint,omitempty"`
 
@@ -217,7 +219,7 @@ func (a *applier) recordFinishedAttempt(j *job, r *run) {
 	}
 	j.recordNewerResults(st, r)
 	a.endProblemsAfterAttempt(j, st, r)
-	a.forgetUnmatchedMachines(j, r)
+	a.forgetDepartedMachines(j, st, r)
 
 	if duration := a.s.representativeDurationMillis(r); duration != 0 {
 		j.LastDurationMillis = duration
