@@ -456,7 +456,11 @@ class Bridge:
 
     def op_resolve(self, request):
         """Return the minions that an expression matches according to the master's caches."""
-        return self._match(request["type"], request["text"])
+        result = self._match(request["type"], request["text"])
+        if request.get("pillar"):   # only Salt 3008 has these two banks, and can lose one without the other
+            cache = self.config.get(new_matcher).cache
+            result["nopillar"] = sorted(set(cache.list("grains")) - set(cache.list("pillar")))
+        return result
 
     def _match(self, target_type, text):
         if target_type not in TARGET_TYPES:

@@ -52,7 +52,9 @@ func (b *Bridge) Resolve(ctx context.Context, e TargetExpression) (MatchResult, 
 	if err := e.validate(); err != nil {
 		return matched, err
 	}
-	err := b.query(ctx, "resolve", map[string]any{"type": e.Type, "text": e.textForSalt()}, &matched)
+	usesPillar := e.usesTermTypes("IJ") && e.termsCheckableByMinion() != nil
+	fields := map[string]any{"type": e.Type, "text": e.textForSalt(), "pillar": usesPillar}
+	err := b.query(ctx, "resolve", fields, &matched)
 	if err == nil && e.Type == "list" { // the IDs that Salt never saw are missing too
 		matched = matchResultForListTarget(e.Text, matched.Minions)
 	}

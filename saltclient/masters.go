@@ -238,6 +238,12 @@ func (m *Masters) Resolve(
 		if err != nil {
 			return nil, err
 		}
+		// The ping waits longest for a machine that is just being retired.
+		silent := slices.DeleteFunc(slices.Clone(machines), func(id string) bool { return up[id] })
+		if m.opts.LastRun != nil && neededCount == needAllMachines {
+			departed := m.findDeparted(ctx, jobTargetExpression(&job), silent)
+			machines = slices.DeleteFunc(machines, func(id string) bool { return departed[id] != "" })
+		}
 	}
 
 	resolved := make([]saltpeter.ResolvedMachine, len(machines))

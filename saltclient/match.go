@@ -32,6 +32,7 @@ type mergedTargetMatch struct {
 	byConn map[*masterConnection][]string // matches of each master
 	// isRemembered is true for the masters whose matches are from an earlier answer.
 	isRemembered map[*masterConnection]bool
+	noPillar     map[*masterConnection][]string // see MatchResult
 }
 
 // minionsOnWorkingMasters returns the set of minions that matched on at least one working Salt master.
@@ -65,7 +66,9 @@ func (m *Masters) matchTarget(ctx context.Context, e TargetExpression) (mergedTa
 // matchOnAllMasters asks all masters which minions match e, and combines their answers. key is e's cache key.
 func (m *Masters) matchOnAllMasters(ctx context.Context, e TargetExpression, key string) (mergedTargetMatch, error) {
 	merged := mergedTargetMatch{
-		byConn: make(map[*masterConnection][]string), isRemembered: make(map[*masterConnection]bool),
+		byConn:       make(map[*masterConnection][]string),
+		isRemembered: make(map[*masterConnection]bool),
+		noPillar:     make(map[*masterConnection][]string),
 	}
 	useLastMatches := func(c *masterConnection) {
 		merged.byConn[c] = m.lastMatchedMinions(c, e)
@@ -84,6 +87,7 @@ func (m *Masters) matchOnAllMasters(ctx context.Context, e TargetExpression, key
 	failures = append(failures, skipped...)
 	for _, answer := range answers {
 		merged.byConn[answer.conn] = answer.value.Minions
+		merged.noPillar[answer.conn] = answer.value.NoPillar
 		if answer.value.isKeyless {
 			useLastMatches(answer.conn)
 		}

@@ -33,6 +33,25 @@ func (m *Masters) findMachines(ctx context.Context, e TargetExpression) (mergedT
 	return resolveWithSingleflight(ctx, &m.memberGroup, e, m.correctMatch)
 }
 
+// MatchLikeRun is like [Masters.MatchMinions], but returns the machines that a run would have now.
+func (m *Masters) MatchLikeRun(ctx context.Context, e TargetExpression) ([]MinionMatch, []error, error) {
+	matches, masterErrs, err := m.MatchMinions(ctx, e)
+	if err != nil || e.Type == "list" {
+		return matches, masterErrs, err
+	}
+	found, err := m.findMachines(ctx, e)
+	hasID := func(match MinionMatch, id string) bool { return match.Machine == id }
+	withKey := slices.DeleteFunc(slices.Clone(matches), func(match MinionMatch) bool { return len(match.Masters) == 0 })
+	switch {
+	case err != nil || slices.EqualFunc(withKey, found.all, hasID):
+		return matches, masterErrs, nil //nolint:nilerr // masterErrs names the masters that failed
+	case len(found.all) == 0:
+		return nil, masterErrs, nil
+	default:
+		return m.MatchMinions(ctx, TargetExpression{Type: "list", Text: found.all})
+	}
+}
+
 // correctMatch matches e on the masters, and then decides about the minions that they know too little of.
 func (m *Masters) correctMatch(ctx context.Context, e TargetExpression, key string) (mergedTargetMatch, error) {
 	found, unknown, err := m.matchWithCachedData(ctx, e)
@@ -97,14 +116,16 @@ func (m *Masters) matchWithCachedData(
 		return found, nil, err
 	}
 
-	var certain []string
+	var certain, decided []string
 	for c, matched := range found.byConn {
+		withData := machinesExcept(known.byConn[c], found.noPillar[c])
+		decided = append(decided, withData...)
 		if !found.isRemembered[c] && !known.isRemembered[c] {
-			matched = machinesAmong(matched, known.byConn[c])
+			matched = machinesAmong(matched, withData)
 		}
 		certain = append(certain, matched...)
 	}
-	unknown = machinesExcept(candidates.all, slices.Concat(known.all, certain))
+	unknown = machinesExcept(candidates.all, slices.Concat(decided, certain))
 	if len(unknown) > 0 && e.Type == "compound" { // some may match by their ID alone
 		byID, _ := m.matchTarget(ctx, e.withoutDataTerms(worstCase))
 		certain = append(certain, byID.all...)

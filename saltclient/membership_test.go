@@ -58,11 +58,17 @@ func (s *site) assertMachines(targets, want string) {
 	if got := strings.Join(names, " "); got != want || err != nil {
 		s.t.Errorf("%s has the machines %q (%v), want %q", targets, got, err, want)
 	}
+
+	shown, _, _ := s.MatchLikeRun(s.t.Context(), saltclient.TargetExpression{Type: "compound", Text: []string{targets}})
+	if !slices.EqualFunc(shown, names, func(m saltclient.MinionMatch, id string) bool { return m.Machine == id }) {
+		s.t.Errorf("users are shown %v, but a run has %q", shown, names)
+	}
 }
 
 func TestMissingKnowledgeMakesNoMachineJoinOrLeave(t *testing.T) {
 	both := []string{"one", "two"}
 	pending := saltclient.KeyStatus{Pending: true}
+	noPillar := saltclient.KeyStatus{NoPillar: true}
 	const member, newcomer = true, false
 	tests := []struct {
 		name, targets string
@@ -79,8 +85,9 @@ func TestMissingKnowledgeMakesNoMachineJoinOrLeave(t *testing.T) {
 		{"included by its ID", "G@role:db or db*", newcomer, salttest.Minion{UncachedOn: both, Down: true}, "db1 db2"},
 		{"another master has data", "G@role:db", newcomer, salttest.Minion{UncachedOn: both[:1]}, "db1"},
 		{"that data may be old", "G@role:db", member, salttest.Minion{UncachedOn: both[:1]}, "db1 db2"},
-		{"no pillar", "db1 or I@a:b", member, salttest.Minion{KeyStatus: saltclient.KeyStatus{NoPillar: true}},
-			"db1 db2"},
+		{"no pillar", "db1 or I@a:b", member, salttest.Minion{KeyStatus: noPillar}, "db1 db2"},
+		{"newcomer without pillar", "db1 or I@a:b", newcomer, salttest.Minion{KeyStatus: noPillar}, "db1 db2"},
+		{"silent without pillar", "not I@a:b", newcomer, salttest.Minion{KeyStatus: noPillar, Down: true}, "db1 web"},
 		{"new role", "G@role:db", member, salttest.Minion{}, "db1"},
 		{"key deleted", "db*", member, salttest.Minion{NoKey: true}, "db1"},
 		{"key pending", "db*", member, salttest.Minion{NoKey: true, KeyStatus: pending}, "db1 db2"},
@@ -224,6 +231,20 @@ func TestMinionIsReachedAfterEachFailover(t *testing.T) {
 		s.Execute(t.Context(), launch, job, time.Now().Add(time.Second))
 		if got := s.Executions(launch.ID); got["db1"] != 1 || got["db2"] != 1 {
 			t.Errorf("executions without the wrapper = %v, want one each", got)
+		}
+	})
+}
+
+func TestMachineThatIsRetiredDuringPingHasLeft(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newSite(t, "db1", "db2")
+		s.UpdateMinion("db2", func(m *salttest.Minion) { m.Down = true })
+		time.AfterFunc(time.Second, func() { s.UpdateMinion("db2", func(m *salttest.Minion) { m.NoKey = true }) })
+
+		found, err := s.Resolve(t.Context(), *compoundJob("db*"), nil, true)
+
+		if err != nil || len(found) != 1 {
+			t.Errorf("machines = %v (%v), want only db1", found, err)
 		}
 	})
 }

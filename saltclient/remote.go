@@ -35,7 +35,7 @@ func (r *RemoteMaster) Name() string { return r.Node }
 // Resolve implements Master.
 func (r *RemoteMaster) Resolve(ctx context.Context, e TargetExpression) (MatchResult, error) {
 	resp, err := r.roundTrip(ctx, &remoteRequest{Kind: kindResolve, Target: e})
-	return MatchResult{Minions: resp.Minions, Missing: resp.Missing}, err
+	return MatchResult{Minions: resp.Minions, Missing: resp.Missing, NoPillar: resp.NoPillar}, err
 }
 
 // Publish implements Master.

@@ -46,6 +46,7 @@ func (req *remoteRequest) execute(
 		matched, err = master.Resolve(ctx, req.Target)
 		resp.Minions = matched.Minions
 		resp.Missing = matched.Missing
+		resp.NoPillar = matched.NoPillar
 	case kindPublish:
 		resp.Minions, err = req.publish(ctx, master, newestTerm)
 	case kindPing:

@@ -104,7 +104,7 @@ func addSimulatedMachineMatches(ctx context.Context, launcher scheduler.Launcher
 // addSaltMatches asks the Salt masters which machines match result.Targets, and appends those machines to
 // result.Machines.
 func (c *Connections) addSaltMatches(ctx context.Context, result *api.Matched) error {
-	matches, masterErrs, err := c.Client.MatchMinions(ctx, saltclient.TargetExpression{
+	matches, masterErrs, err := c.Client.MatchLikeRun(ctx, saltclient.TargetExpression{
 		Type: result.TargetType, Text: result.Targets,
 	})
 	switch {

@@ -28,6 +28,10 @@ func (m *FakeMaster) match(e saltclient.TargetExpression) (saltclient.MatchResul
 		if matches(id) {
 			out.Minions = append(out.Minions, id)
 		}
+		usesPillar := e.Type == "pillar" || strings.Contains(strings.Join(e.Text, " "), "I@")
+		if usesPillar && fleet.minions[id].KeyStatus.NoPillar {
+			out.NoPillar = append(out.NoPillar, id)
+		}
 	}
 
 	if e.Type == "list" {
