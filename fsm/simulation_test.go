@@ -8,6 +8,7 @@ import (
 	"slices"
 	"testing"
 	"time"
+	"unicode/utf8"
 
 	"github.com/hashicorp/raft"
 	"github.com/syscollective/saltpeter"
@@ -169,6 +170,9 @@ func isIdempotent(c Command) bool {
 		return false
 	case *Retain: // only numbered rounds are deduplicated, and a leader proposes no others
 		return c.Round != 0
+	case *SetAlerts: // the state corrects invalid UTF-8, and then takes the repeat for another alert
+		isInvalid := func(a saltpeter.Alert) bool { return !utf8.ValidString(string(a.Kind) + a.Name) }
+		return !slices.ContainsFunc(c.Alerts, isInvalid)
 	default:
 		return true
 	}
