@@ -31,7 +31,7 @@ const (
 )
 
 // listingCommands maps command lines to the pattern of each line that they print with -o name. An empty pattern means
-// that they print nothing. RUN stands for a failed run, and DIR for the node's directory.
+// that they print nothing. RUN is replaced by a failed run's ID, and DIR by the node's directory.
 var listingCommands = map[string]string{
 	"":                        ``,
 	"activity":                `(started|planned|created|set|loaded) .*`,
@@ -190,7 +190,9 @@ func startNodeWithProblems(t *testing.T) *realNode {
 }
 
 func startRealNode(t *testing.T, dir, jobs string) *realNode {
-	if out, err := exec.Command("go", "build", "-o", dir, "../sp_wrapper").CombinedOutput(); err != nil {
+	// A test binary records no commit. The wrapper must not either, or doctor would report different versions.
+	build := exec.Command("go", "build", "-buildvcs=false", "-o", dir, "../sp_wrapper")
+	if out, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("build the wrapper: %v: %s", err, out)
 	}
 	err := errors.Join(
