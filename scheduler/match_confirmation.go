@@ -22,6 +22,9 @@ const (
 	// maxGrainsConfirmationAge is how long to trust a machine's confirmation that its Salt grains or pillar data match
 	// a job. While the launcher is unresponsive, the limit is maxFallbackAge instead.
 	maxGrainsConfirmationAge = 10 * time.Minute
+	// unconfirmedRetryInterval is how often a machine that didn't renew its confirmation is asked again.
+	// A minion that doesn't match stays silent, and so does one that is busy.
+	unconfirmedRetryInterval = 30 * time.Second
 	// standbyConnectTime is how long the prefetcher waits for new standby wrappers before it asks their machines again.
 	standbyConnectTime = maxStandbyConnectSpread + 2*time.Second
 )
@@ -41,7 +44,7 @@ func (p *targetPrefetcher) recordNewStandby(machine string) {
 }
 
 // confirmMatchOnMinions keeps only the machines that agree that the job targets them. It asks those whose answers are
-// too old or outdated.
+// too old, outdated or missing.
 func (p *targetPrefetcher) confirmMatchOnMinions(
 	ctx context.Context, prestarter Prestarter, key string, job *saltpeter.Job, matched []saltpeter.ResolvedMachine,
 ) []saltpeter.ResolvedMachine {
@@ -54,14 +57,19 @@ func (p *targetPrefetcher) confirmMatchOnMinions(
 
 	start := time.Now()
 	asksAll := start.Sub(entry.confirmedAt) > grainsConfirmationInterval
+	isRetryDue := start.Sub(entry.askedAt) >= unconfirmedRetryInterval
 	var asked []string
 	for _, m := range matched {
 		number, wasConfirmed := entry.confirmed[m.Machine]
-		if asksAll || (wasConfirmed && number < p.connected[m.Machine].number) {
+		isOutdated := wasConfirmed && number < p.connected[m.Machine].number
+		if asksAll || isOutdated || (entry.unrenewed[m.Machine] && isRetryDue) {
 			asked = append(asked, m.Machine)
 		}
 	}
-	if len(asked) > 0 {
+	if len(asked) == 0 {
+		entry.confirmFailed = false
+	} else {
+		entry.askedAt = start
 		ctx, cancel := context.WithTimeout(ctx, prefetchLeadTime)
 		defer cancel()
 		number := p.connections
@@ -73,6 +81,7 @@ func (p *targetPrefetcher) confirmMatchOnMinions(
 		if err == nil {
 			if asksAll {
 				entry.confirmed = make(map[string]uint64, len(confirmed))
+				entry.unrenewed = make(map[string]bool)
 				entry.confirmedAt = start
 			}
 			entry.replaceConfirmations(asked, confirmed, number)
@@ -86,10 +95,14 @@ func (p *targetPrefetcher) confirmMatchOnMinions(
 
 func (e *targetMatchCacheEntry) replaceConfirmations(asked, confirmed []string, connectionNumber uint64) {
 	for _, machine := range asked {
-		delete(e.confirmed, machine)
+		if _, wasConfirmed := e.confirmed[machine]; wasConfirmed {
+			delete(e.confirmed, machine)
+			e.unrenewed[machine] = true
+		}
 	}
 	for _, machine := range confirmed {
 		e.confirmed[machine] = connectionNumber
+		delete(e.unrenewed, machine)
 	}
 }
 

@@ -203,7 +203,6 @@ func TestDispatchRequiresGrainConfirmation(t *testing.T) {
 	})
 }
 
-// A job that can't use standby wrappers doesn't prevent the confirmation for another job with the same targets.
 func TestNewStandbyWrapperNeedsNewConfirmation(t *testing.T) {
 	tests := []struct {
 		name       string
@@ -257,6 +256,28 @@ func TestWrapperStartedForRunIsConfirmedInTime(t *testing.T) {
 	})
 }
 
+func TestMachineThatMissesOneConfirmationIsAskedAgain(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h, _ := newStandbyHarness(t, map[string]bool{"b": true})
+		h.targetByGrain()
+		defer h.depose()
+		h.lead()
+		time.Sleep(70 * time.Second)
+		h.model.drainLog()
+
+		h.launcher.isDemoted.Store(true) // it stays silent
+		h.sched.StandbyStarted("b")
+		time.Sleep(time.Minute)
+		h.launcher.isDemoted.Store(false)
+		time.Sleep(time.Minute)
+
+		if got := drainLogLines(h, "hand"); !strings.HasPrefix(got, "+180 hand") {
+			t.Errorf("launches to waiting wrappers: %q, want only the third run's", got)
+		}
+	})
+}
+
+// A job that can't use standby wrappers doesn't prevent the confirmation for another job with the same targets.
 func TestPrefetchConfirmsGrainsWhenJobsShareTargets(t *testing.T) {
 	for range 30 { // the order of the jobs varies
 		synctest.Test(t, func(t *testing.T) {
