@@ -703,3 +703,23 @@ func TestOnlyAdminsSeeTokenEventsAndPushUnrestricted(t *testing.T) {
 		})
 	}
 }
+
+func TestViewerDoesNotSeeHeartbeatURL(t *testing.T) {
+	n, tokens := newNodeWithTokens(t)
+	n.AddJob("beat", func(j *saltpeter.JobStatus) {
+		j.Job.HeartbeatURL = "https://hc.example/s3cret"
+		j.Job.Written = []byte(`{"heartbeat_url": "https://hc.example/s3cret"}`)
+	})
+	h := newServer(t, n).Handler(server.OriginNetwork)
+
+	for _, path := range []string{"jobs", "jobs/beat", "summaries/jobs/beat"} {
+		for _, role := range []string{"admin", "viewer", "operator"} { // in this order, a shared cache would show
+			body := string(mustReadBody(t, doRequest(h, "GET", "/api/v1/"+path, "",
+				"Authorization: Bearer "+tokens[role])))
+
+			if !strings.Contains(body, "hc.example") || strings.Contains(body, "s3cret") == (role == "viewer") {
+				t.Errorf("%s reads %s: %s", role, path, body)
+			}
+		}
+	}
+}

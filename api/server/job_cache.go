@@ -18,9 +18,11 @@ func (s *Server) encodeJob(
 ) (*preencodedListItem, error) {
 	context := summarizer.ContextOf(job, nextStart)
 	now := summarizer.Now
+	key := newJobCacheKey(job, &context, now)
+	key.isMasked = summarizer.MasksHeartbeatURLs && job.Job.HeartbeatURL != ""
 
 	// On a miss, the callback returns the value to encode and its expiry time in Unix seconds.
-	return s.jobCache.get(job.Job.Name, newJobCacheKey(job, &context, now), now.Unix(), func() (any, int64) {
+	return s.jobCache.get(job.Job.Name, key, now.Unix(), func() (any, int64) {
 		expiresUnix, hasNext := cronexpr.CompileCached(&job.Job.Schedule).NextUnix(now.Unix())
 		if !hasNext {
 			expiresUnix = math.MaxInt64
@@ -44,6 +46,7 @@ type jobCacheKey struct {
 	known            *saltpeter.KnownFailure
 	paused           *saltpeter.Window
 	isPaused         bool
+	isMasked         bool
 	tracksProblems   bool
 	awaitsRetry      bool
 	next             api.Time

@@ -3,6 +3,7 @@ package server
 import (
 	"strings"
 
+	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api/summary"
 )
 
@@ -103,5 +104,7 @@ func withPaginationParams(params ...string) []string {
 }
 
 func (c *apiCall) summarizerFor(view summary.View) *summary.Summarizer {
-	return c.srv.summaries.SummarizerFor(view)
+	summarizer := c.srv.summaries.SummarizerFor(view)
+	summarizer.MasksHeartbeatURLs = c.caller.role < saltpeter.RoleOperator
+	return summarizer
 }

@@ -216,4 +216,13 @@ func TestSignInRedirectsToConfiguredHost(t *testing.T) {
 	if !strings.Contains(resp.Header.Get("Location"), "redirect_uri=https%3A%2F%2Fsp.example") {
 		t.Errorf("socket: redirected to %s, want the configured URL as redirect_uri", resp.Header.Get("Location"))
 	}
+
+	n.Configure(func(settings *saltpeter.Settings) {
+		settings.OIDC.URL = ""
+		settings.PublicURL = "https://lb.example"
+	})
+	resp = doRequest(newServer(t, n).Handler(server.OriginSocket), "GET", "/ui/oidc", "")
+	if to := resp.Header.Get("Location"); !strings.Contains(to, "redirect_uri=https%3A%2F%2Flb.example") {
+		t.Errorf("redirected to %s, want public_url as redirect_uri", to)
+	}
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/internal/settingsview"
 )
 
 // JobContext holds what the API says about a job that its status alone doesn't determine.
@@ -33,7 +34,8 @@ func (s *Summarizer) ContextOf(status *saltpeter.JobStatus, nextStart api.Time) 
 	}
 }
 
-// ListedJob returns a job as lists of jobs show it. The result depends only on the arguments and the time.
+// ListedJob returns a job as lists of jobs show it. The result depends only on the arguments, the time and
+// MasksHeartbeatURLs.
 func (s *Summarizer) ListedJob(status *saltpeter.JobStatus, context *JobContext) api.Job {
 	out := JobOf(status, s.Now, context.Next)
 	out.NextPlanned = context.NextPlanned
@@ -42,6 +44,9 @@ func (s *Summarizer) ListedJob(status *saltpeter.JobStatus, context *JobContext)
 	out.HoldsBack = context.HoldsBack
 	out.HeldBackBy = context.HeldBackBy
 	out.FailsElsewhere = MachinesWithOlderFailures(s.View, status)
+	if s.MasksHeartbeatURLs && out.HeartbeatURL != "" {
+		out.HeartbeatURL = api.Masked(out.HeartbeatURL)
+	}
 	return out
 }
 
@@ -50,6 +55,9 @@ func (s *Summarizer) FullJob(status *saltpeter.JobStatus, nextStart api.Time) ap
 	out := s.ListedJob(status, new(s.ContextOf(status, nextStart)))
 	s.AddPendingStarts(&out)
 	out.Written = status.Job.Written // the user's YAML, converted to JSON
+	if s.MasksHeartbeatURLs {
+		out.Written = settingsview.MaskHeartbeatURL(out.Written, api.Masked)
+	}
 	out.Source = s.service.Node.Source(status.Job.Name, status.Digest)
 	return out
 }

@@ -57,7 +57,7 @@ func (s *Summarizer) Job(ctx context.Context, name string) (api.JobDetail, error
 	out.Off = s.upcomingExcludedDays(&status.Job.Schedule)
 
 	out.Job = s.FullJob(&status, j.nextStart)
-	out.Definition = string(status.Job.Written)
+	out.Definition = string(out.Job.Written)
 	return out, nil
 }
 

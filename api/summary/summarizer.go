@@ -78,6 +78,8 @@ type Summarizer struct {
 	View    View
 	Now     time.Time
 	Stale   bool // true if no leader has confirmed that the view is current
+	// MasksHeartbeatURLs reduces the heartbeat_url of each job to its scheme and host.
+	MasksHeartbeatURLs bool
 	// IgnoreLeftOut affects how [Summarizer.Machines] and [Summarizer.Machine] count failures. If it is set, a machine
 	// does not count as failed when its run was stopped before the command started there. The web pages set it, because
 	// they show which machines are at fault. The API doesn't.

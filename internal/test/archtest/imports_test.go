@@ -41,7 +41,7 @@ var allowedImports = map[string][]string{
 		"internal/bounded", "internal/sets"},
 	"saltclient": {"internal/bounded", "internal/sleep", "internal/plain", "internal/wire", "internal/sets",
 		"internal/cache"},
-	"ui": {"api", "api/server", "api/summary", "internal/failure", "internal/plain",
+	"ui": {"api", "api/server", "api/summary", "internal/failure", "internal/plain", "internal/settingsview",
 		"internal/suggest", "internal/units", "internal/zones", "internal/jsonyaml", "internal/sleep"},
 	"pythonapi": {"api", "api/server", "api/summary", "internal/cronexpr", "internal/units", "internal/settingsview"},
 
