@@ -133,6 +133,17 @@ func TestNodeStartsDespitePushedPort(t *testing.T) {
 	}
 }
 
+func TestLogDirectoryMustBeWritableOrCreatable(t *testing.T) {
+	file := writeKeyPair(t, 1)
+
+	if err := checkWritableDir(t.TempDir() + "/new/logs"); err != nil {
+		t.Errorf("a directory that can be created: %v", err)
+	}
+	if checkWritableDir(file) == nil || checkWritableDir(file+"/logs") == nil {
+		t.Error("a file passes as a directory")
+	}
+}
+
 func TestEveryNodeChecksPushedPaths(t *testing.T) {
 	withCluster(t, nil, func(tc *testCluster) {
 		time.Sleep(10 * time.Second)

@@ -68,7 +68,7 @@ func (a *App) settingsForThisNode() *saltpeter.Settings {
 func (a *App) applySettings(s *saltpeter.Settings) {
 	warnings := a.checkSettings(s)
 
-	// Unusable files would lock out the client that brings the correction. The API server watches the files in use.
+	// Unusable files would lock out the client that sends the correction. The API server watches the files in use.
 	if wanted := listenSettingsOf(s).TLS; wanted != a.settings.listen.TLS {
 		tlsWarnings := a.checkNewTLSFiles(wanted)
 		if len(tlsWarnings) == 0 {

@@ -43,7 +43,7 @@ type harness struct {
 // newHarness returns a harness with an empty in-memory store and the newest rules, which every cluster activates.
 func newHarness(t testing.TB) *harness { return newHarnessWithRules(t, NewestRules()) }
 
-// noRules stands for the behavior of the first release.
+// noRules selects the behavior of the first release.
 var noRules Command
 
 // newHarnessWithRules returns a harness for tests of older behavior and of upgrades.

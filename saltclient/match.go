@@ -19,7 +19,7 @@ import (
 // after the first answer, and uses each missing master's last answer to the same expression.
 //
 // Each connection caches these answers in lastMatches. An expression has no entry there if the master was not asked
-// yet, and a nil entry if it was asked but has never answered.
+// yet. If it was asked but has never answered, the entry holds the machines of the last run, or nil without one.
 
 // matchTimeout is how long a master may take to match an expression. To match grains or pillar, the master must scan
 // the data of all its minions.

@@ -7,14 +7,14 @@ import (
 	"time"
 )
 
-// A master's match can't tell "no" from "I don't know". This file corrects the matches, so that missing knowledge
+// A master's match doesn't distinguish "no" from "no data". This file corrects the matches, so that missing data
 // makes no machine join or leave a job. The members of an expression are the machines of its last run, which every
 // leader knows.
 //
 // A minion without cached data is asked by launching on it: it checks the expression itself (see minion_match.go).
 
 const (
-	// newcomerWait is how long a run waits to hear whether minions without cached data are up. A minion that was silent
+	// newcomerWait is how long a run waits for minions without cached data to answer a ping. A minion that was silent
 	// is not waited for during silentNewcomerMemory, and is pinged again after silentNewcomerPause.
 	newcomerWait         = 2 * time.Second
 	silentNewcomerPause  = time.Minute

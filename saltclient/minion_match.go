@@ -9,9 +9,9 @@ import (
 	"unicode"
 )
 
-// A master matches grains and pillar against its cached copy of each minion's data, which may be stale. It also counts
-// a minion as matched if it has no copy: the cache may be disabled or deleted, or the minion may only ever have used
-// another master. So each minion checks the expression against its own data before it starts anything.
+// A master matches grains and pillar against its cached copy of each minion's data, which may be stale. It may also
+// have no copy: the cache may be disabled or deleted, or the minion may only ever have used another master.
+// So each minion checks the expression against its own data before it starts anything.
 //
 // The check is part of the command rather than the target. In the target, it would make the master scan the data of all
 // its minions again for every launch, which takes seconds with thousands of minions.

@@ -25,8 +25,8 @@ var (
 	minions  = slices.Concat(masters, machines)
 )
 
-// patience limits each wait.
-const patience = 90 * time.Second
+// maxWait limits each wait.
+const maxWait = 90 * time.Second
 
 // rig is the running deployment. Its T is that of the current scene.
 type rig struct {
@@ -73,7 +73,7 @@ func (r *rig) mustExec(program string, args ...string) string {
 
 // try runs a shell script on a host, up to its first command that fails.
 func (r *rig) try(host, script string) (string, error) {
-	return execute(2*patience, "./hosts", "on", host, "set -e\n"+script)
+	return execute(2*maxWait, "./hosts", "on", host, "set -e\n"+script)
 }
 
 // run is like try, but ends the scene if the script fails.
@@ -123,7 +123,7 @@ func (r *rig) pollUntil(deadline time.Time, condition func() bool) bool {
 // waitFor waits until condition is true, or ends the scene.
 func (r *rig) waitFor(description string, condition func() bool) {
 	r.Helper()
-	if !r.pollUntil(time.Now().Add(patience), condition) {
+	if !r.pollUntil(time.Now().Add(maxWait), condition) {
 		r.Fatalf("timed out waiting for %s", description)
 	}
 }
@@ -132,7 +132,7 @@ func (r *rig) waitFor(description string, condition func() bool) {
 func (r *rig) runUntilOK(host, script string) {
 	r.Helper()
 	var err error
-	r.pollUntil(time.Now().Add(patience), func() bool {
+	r.pollUntil(time.Now().Add(maxWait), func() bool {
 		_, err = r.try(host, script)
 		return err == nil
 	})

@@ -64,7 +64,7 @@ func TestProduction(t *testing.T) {
 	for _, s := range selected {
 		t.Run(s.name, func(t *testing.T) {
 			r.T = t
-			r.playScene(s)
+			r.runScene(s)
 		})
 		r.T = t
 		if ctx.Err() != nil {
@@ -91,8 +91,8 @@ func selectScenes(t *testing.T) []scene {
 	return selected
 }
 
-// playScene runs a scene, and checks what must hold in all scenes.
-func (r *rig) playScene(s scene) {
+// runScene runs a scene, and checks what must hold in all scenes.
+func (r *rig) runScene(s scene) {
 	defer func() {
 		if r.Failed() {
 			r.logDiagnostics()

@@ -153,7 +153,7 @@ func (r *rig) checkManualStart(job string, want ...string) {
 	}
 }
 
-// checkNoRecovery checks a job that still fails on a machine. Nobody may have been told otherwise, and the job that
+// checkNoRecovery checks a job that still fails on a machine. No message may have said otherwise, and the job that
 // comes after it must not have started.
 func (r *rig) checkNoRecovery(job, machine, nextJob string) {
 	r.Helper()

@@ -1,4 +1,4 @@
-// Package cache provides a size-limited map for values that can be computed again, and tells when a cached file has
+// Package cache provides a size-limited map for values that can be computed again, and detects when a cached file has
 // changed. It starts no goroutines.
 package cache
 

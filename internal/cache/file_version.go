@@ -2,7 +2,7 @@ package cache
 
 import "os"
 
-// FileVersion changes when a file is created or replaced. It tells when something that was read from it is outdated.
+// FileVersion changes when a file is created or replaced. It shows when something that was read from it is outdated.
 type FileVersion struct{ size, modifiedNanos int64 }
 
 // VersionOfFile returns the zero version if path is empty, or the file is missing.
