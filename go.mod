@@ -30,7 +30,6 @@ require (
 	github.com/coreos/go-systemd/v22 v22.7.0 // readiness and watchdog messages
 	github.com/emersion/go-sasl v0.0.0-20241020182733-b788ff22d5a6 // tests: logins of the mail server
 	github.com/emersion/go-smtp v0.26.0 // tests: a mail server
-	github.com/gobwas/ws v1.6.1 // benchmarks: simulated wrappers that use little CPU
 	github.com/santhosh-tekuri/jsonschema/v6 v6.0.3 // tests: checks answers against openapi.json
 	github.com/spf13/pflag v1.0.10 // flags
 	github.com/teambition/rrule-go v1.8.2 // parses the rules of recurring iCalendar events; tests compare with its expansion
@@ -57,7 +56,6 @@ require (
 	github.com/go-json-experiment/json v0.0.0-20260213210345-44df1a37e875 // indirect
 	github.com/go-logr/logr v1.4.4 // indirect
 	github.com/go-logr/stdr v1.2.2 // indirect
-	github.com/gobwas/httphead v0.1.0 // indirect
 	github.com/google/btree v1.1.3 // indirect
 	github.com/google/uuid v1.6.0 // indirect
 	github.com/gorilla/securecookie v1.1.2 // indirect

@@ -76,6 +76,18 @@ func (c *benchCluster) writeConfig(config string) error {
 	return os.WriteFile(filepath.Join(c.dir, "config", "bench.yaml"), []byte(config), 0o600)
 }
 
+// activateConfig replaces the configuration, which has the given number of jobs.
+func (c *benchCluster) activateConfig(ctx context.Context, config string, jobs int) error {
+	if err := c.writeConfig(config); err != nil {
+		return err
+	}
+	reload := func(api *client.Client) error { return dropResult(api.Reload(ctx, true)) }
+	if err := c.withLeader(ctx, reload); err != nil {
+		return err
+	}
+	return c.waitForJobs(ctx, jobs)
+}
+
 // waitForJobs waits until every node has the given number of active jobs.
 func (c *benchCluster) waitForJobs(ctx context.Context, jobs int) error {
 	for _, n := range c.nodes {
@@ -201,77 +213,6 @@ func (c *benchCluster) waitForLeader(ctx context.Context) (*benchNode, error) {
 	}
 }
 
-// startFleet starts a process that simulates wrappers. Their connections are spread evenly over all nodes.
-func (c *benchCluster) startFleet(ctx context.Context, machines, maxWrappers int) (*rig.Proc, error) {
-	spec, err := c.prepareFleet(machines, maxWrappers)
-	if err != nil {
-		return nil, err
-	}
-	return c.bench.startProcess(ctx, "fleet", spec, nil, nil, os.Stderr)
-}
-
-// startInProcessFleets makes every node simulate the wrappers for its launches inside its own process. The nodes must
-// have been started with rig.PublishInProcessFleet.
-func (c *benchCluster) startInProcessFleets(machines, maxWrappers int) error {
-	spec, err := c.prepareFleet(machines, maxWrappers)
-	if err != nil {
-		return err
-	}
-	for _, n := range c.nodes {
-		if err := n.Call("play", spec, nil); err != nil {
-			return n.withLogTail(err)
-		}
-	}
-	return nil
-}
-
-// wrapperCounts returns how many simulated wrappers are done, failed or still active, summed over all nodes.
-func (c *benchCluster) wrapperCounts() (sum rig.WrapperCounts, err error) {
-	for _, n := range c.nodes {
-		var counts rig.WrapperCounts
-		if err := n.Call("lives", nil, &counts); err != nil {
-			return sum, n.withLogTail(err)
-		}
-		sum.Done += counts.Done
-		sum.Failed += counts.Failed
-		sum.Active += counts.Active
-		if counts.FirstError != "" {
-			sum.FirstError = counts.FirstError
-		}
-	}
-	return sum, nil
-}
-
-// prepareFleet returns the spec for a fleet of simulated wrappers whose connections are spread over all nodes. It also
-// creates a key for the simulated machines and makes the cluster accept it.
-func (c *benchCluster) prepareFleet(machines, maxWrappers int) (rig.FleetSpec, error) {
-	spec := rig.FleetSpec{MaxWrappers: maxWrappers}
-	for _, n := range c.nodes {
-		var info rig.NodeInfo
-		if err := n.Call("ready", nil, &info); err != nil {
-			return spec, n.withLogTail(err)
-		}
-		spec.Addrs = append(spec.Addrs, info.Gateway)
-		spec.Cluster = info.Cluster
-		if !c.spec.DisableTLS {
-			spec.Pin = info.Pin
-		}
-	}
-	if err := c.nodes[0].Call("accept", machines, &spec.Seed); err != nil {
-		return spec, c.nodes[0].withLogTail(err)
-	}
-	return spec, nil
-}
-
-// launchJob starts a manual run of a job on the leader and waits for its launch.
-func (c *benchCluster) launchJob(ctx context.Context, job string) (rig.LaunchInfo, error) {
-	leader, err := c.waitForLeader(ctx)
-	if err != nil {
-		return rig.LaunchInfo{}, err
-	}
-	return leader.launchJob(ctx, job)
-}
-
 // claimsDuring calls f and returns statistics on the claims (log entries that create runs) that were committed
 // meanwhile. It sums over all nodes, so it does not matter which one was the leader.
 func (c *benchCluster) claimsDuring(f func() error) (total rig.ClaimStats, err error) {
@@ -340,18 +281,4 @@ func (c *benchCluster) stop() error {
 		errs = append(errs, n.stop())
 	}
 	return errors.Join(errs...)
-}
-
-// forwardLaunches sends every launch to the fleet until ctx ends.
-func forwardLaunches(ctx context.Context, launches <-chan rig.LaunchInfo, fleet *rig.Proc) {
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case launch := <-launches:
-			if fleet.Call("live", launch, nil) != nil {
-				return // the next request to the fleet will report the failure
-			}
-		}
-	}
 }

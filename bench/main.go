@@ -30,7 +30,7 @@ import (
 type bench struct {
 	program     string // this executable
 	oldProgram  string // bench of an older commit, to compare with; may be empty
-	nodeProgram string // the one of these two that runs the current measurement's nodes
+	nodeProgram string // the one of these two that runs the current measurement's nodes and wrappers
 	dir         string // temporary directory of the current measurement
 	wrapperPath string // path of sp_wrapper
 	profileDir  string // directory for node profiles; empty disables profiling
@@ -42,6 +42,10 @@ type bench struct {
 	table      *table
 	procs      []*rig.Proc // child processes of the current measurement
 	clusters   int         // clusters that the current measurement has started
+	cgroups    []string    // directories that limitCPU has created
+
+	loads           string // those of "overload" to run, separated by commas; empty for all
+	usesOldWrappers bool
 }
 
 // measurement is a benchmark that can be selected by name on the command line.
@@ -73,6 +77,8 @@ func allMeasurements() []measurement {
 		{"failures", "5,000 failing runs in a minute, with and without notifications", 12 * time.Minute,
 			measureFailures},
 		{"cluster-runs", "runs per second through three nodes", 20 * time.Minute, measureClusterRuns},
+		{"overload", "three nodes with a tenth of a core each, and too much work; needs root", time.Hour,
+			measureOverload},
 		{"cluster-push", "claims while 200 wrappers send output at full speed", 6 * time.Minute,
 			measureClusterOutputFlood},
 		{"cluster-pages", "list 5,000 jobs, 50 per page, on a follower: stale and strong reads", 5 * time.Minute,
@@ -106,6 +112,8 @@ func run(args []string) int {
 	fs.StringVar(&b.wrapperPath, "wrapper", "bin/sp_wrapper", "the wrapper's binary")
 	fs.StringVar(&b.profileDir, "profile", "", "write CPU profiles of the nodes into this directory")
 	fs.StringVar(&b.oldProgram, "old", "", "also measure the nodes of this other build of bench")
+	fs.BoolVar(&b.usesOldWrappers, "old-wrappers", false, "with -old: measure this commit's nodes with those wrappers")
+	fs.StringVar(&b.loads, "loads", "", "for \"overload\": none, or of 0.5x,1x,2x,5x,burst,output,handover,salt,dead")
 	fs.BoolVar(&b.longRun, "long", false, "run \"cluster-runs\" for ten minutes")
 	fs.IntVar(&b.count, "n", 0,
 		"number of trials for \"failover\" (20 of each kind), "+
@@ -179,7 +187,7 @@ func selectMeasurements(names []string) ([]measurement, error) {
 func (b *bench) runMeasurement(ctx context.Context, baseDir string, m measurement) error {
 	fmt.Fprintf(os.Stderr, "%s: %s …\n", m.name, m.description)
 	start := time.Now()
-	if b.oldProgram != "" && m.name != clusterIdleName {
+	if b.oldProgram != "" && !b.usesOldWrappers && m.name != clusterIdleName {
 		if err := b.measureNodesOf(ctx, b.oldProgram, baseDir, m); err != nil {
 			fmt.Fprintf(os.Stderr, "%s: the old nodes could not be measured: %v\n", m.name, err)
 		}
@@ -210,6 +218,10 @@ func (b *bench) killProcesses() error {
 		errs = append(errs, proc.Kill())
 	}
 	b.procs = nil
+	for _, dir := range b.cgroups {
+		errs = append(errs, os.Remove(dir))
+	}
+	b.cgroups = nil
 	for _, pid := range findProcesses(b.dir) {
 		_ = syscall.Kill(pid, syscall.SIGKILL) // the process may have exited already
 	}

@@ -20,6 +20,9 @@ const configLoadTimeout = time.Minute
 // allowOverlap is the job setting that lets runs of one job overlap.
 const allowOverlap = "allow_overlap: i know what i am doing!"
 
+// manualJob lets a measurement wait for a configuration before its wrappers are connected.
+const manualJob = "manual: {schedule: never, targets: m-0, command: 'true'}\n"
+
 // longTimeouts are settings that keep a node from giving up on machines whose simulated wrappers are slow to connect.
 var longTimeouts = []string{"start_window: 15m", "silence_to_ping: 10m"}
 
@@ -38,9 +41,9 @@ func baseConfig(machines int, extra ...string) string {
 func (b *bench) startProcess(
 	ctx context.Context, role string, spec, ready any, onEvent func(string, json.RawMessage), log *os.File,
 ) (*rig.Proc, error) {
-	program := b.program
-	if role == "node" {
-		program = b.nodeProgram
+	program := b.nodeProgram
+	if role == "fleet" && b.usesOldWrappers {
+		program = b.oldProgram
 	}
 	p, err := rig.Start(ctx, program, role, spec, ready, onEvent, log)
 	if err == nil {
@@ -150,24 +153,6 @@ func (n *benchNode) waitForState(ctx context.Context, description string, condit
 	}
 }
 
-// launchJob starts a manual run of a job and waits until the node sends a launch event for that job. It returns the
-// launch, which holds what simulated wrappers need to connect.
-func (n *benchNode) launchJob(ctx context.Context, job string) (rig.LaunchInfo, error) {
-	if err := n.Call("start", job, nil); err != nil {
-		return rig.LaunchInfo{}, n.withLogTail(err)
-	}
-	for {
-		select {
-		case launch := <-n.launches:
-			if launch.Job == job {
-				return launch, nil
-			}
-		case <-ctx.Done():
-			return rig.LaunchInfo{}, fmt.Errorf("wait for the launch of %s: %w", job, ctx.Err())
-		}
-	}
-}
-
 // startProfile profiles the node until the returned function is called. It does nothing without the -profile flag.
 func (n *benchNode) startProfile(name string) (stop func() error) {
 	if n.bench.profileDir == "" {
@@ -183,19 +168,6 @@ func (n *benchNode) startProfile(name string) (stop func() error) {
 }
 
 func (n *benchNode) stop() error { return errors.Join(n.Stop(), n.log.Close()) }
-
-// startFleet starts a process of simulated wrappers that connect to this node. Their machines are named m-0 to
-// m-(machines-1).
-func (n *benchNode) startFleet(ctx context.Context, machines, maxWrappers int) (*rig.Proc, error) {
-	var seed []byte
-	if err := n.Call("accept", machines, &seed); err != nil {
-		return nil, n.withLogTail(err)
-	}
-	spec := rig.FleetSpec{
-		Addrs: []string{n.Gateway}, Pin: n.Pin, Cluster: n.Cluster, Seed: seed, MaxWrappers: maxWrappers,
-	}
-	return n.bench.startProcess(ctx, "fleet", spec, nil, nil, os.Stderr)
-}
 
 // sleep waits for d. It returns the context's error if ctx ends first.
 func sleep(ctx context.Context, d time.Duration) error {

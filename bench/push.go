@@ -2,21 +2,20 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 	"time"
 
+	"github.com/syscollective/saltpeter/api/client"
 	"github.com/syscollective/saltpeter/bench/rig"
 )
 
 const (
-	pushWrappers  = 200
-	pushJobs      = 50 // jobs that are due every second
-	pushDuration  = 20 * time.Second
-	pushChunkSize = 32 << 10 // the chunk size that sp_wrapper uses for continuous output
-	pushWindow    = 32       // unacknowledged chunks allowed, as in sp_wrapper
-
-	maxConcurrentDials = 64
+	pushWrappers = 200
+	pushJobs     = 50 // jobs that are due every second
+	pushDuration = 20 * time.Second
+	pushBytes    = 16 << 20 // that each machine prints
 )
 
 // measureClusterOutputFlood measures how late three nodes claim scheduled runs while wrappers send output as fast as
@@ -27,16 +26,8 @@ func measureClusterOutputFlood(ctx context.Context, b *bench) error {
 	if err != nil {
 		return err
 	}
-	launch, err := c.launchJob(ctx, "pusher")
+	fleet, err := b.startFleetFor(ctx, c.nodes, pushWrappers, 0)
 	if err != nil {
-		return err
-	}
-	fleet, err := c.startFleet(ctx, pushWrappers, 0)
-	if err != nil {
-		return err
-	}
-	if err := fleet.Call("win", rig.OpenSessionsRequest{LaunchInfo: launch, Parallel: maxConcurrentDials},
-		nil); err != nil {
 		return err
 	}
 	baseline, err := c.claimsDuring(func() error { return sleep(ctx, pushDuration/2) })
@@ -44,24 +35,23 @@ func measureClusterOutputFlood(ctx context.Context, b *bench) error {
 		return err
 	}
 	stopProfile := c.startProfile("push")
-	var stats rig.PushStats
 	start := time.Now()
 	duringPush, err := c.claimsDuring(func() error {
-		return fleet.Call("push", rig.PushRequest{
-			Duration: pushDuration, ChunkSize: pushChunkSize, Window: pushWindow,
-		}, &stats)
+		err := c.withLeader(ctx, func(api *client.Client) error {
+			return dropResult(api.Start(ctx, client.Start{Job: "pusher"}))
+		})
+		return errors.Join(err, sleep(ctx, pushDuration))
 	})
-	if err != nil {
+	counts, countErr := fleet.countsSince(nil)
+	if err := errors.Join(err, countErr); err != nil {
 		return err
 	}
 	if err := stopProfile(); err != nil {
 		return err
 	}
 	b.table.add(row{
-		label: "output of 200 wrappers", value: formatMiB(float64(stats.Bytes)/pushDuration.Seconds()) + "/s",
-	})
-	b.table.add(row{
-		label: "  ack latency, p50 / p99", value: formatDuration(stats.P50) + " / " + formatDuration(stats.P99),
+		label: "output of 200 wrappers",
+		value: formatMiB(float64(counts[rig.BytesStored])/pushDuration.Seconds()) + "/s",
 	})
 	p99 := percentile(duringPush.CommitDelays, 99)
 	baselineP99 := percentile(baseline.CommitDelays, 99)
@@ -86,16 +76,14 @@ func measureClusterOutputFlood(ctx context.Context, b *bench) error {
 		budget:       fmt.Sprintf("≥ %d", want),
 		withinBudget: duringPush.Runs >= want,
 	})
-	if err := fleet.Stop(); err != nil {
-		return err
-	}
-	return c.stop()
+	return nil
 }
 
 func pushConfig() string {
 	var config strings.Builder
 	config.WriteString(baseConfig(pushWrappers, longTimeouts...))
-	config.WriteString("pusher: {schedule: '0 0 0 1 1 * 2099', targets: '*', command: 'true', output_limit: 256MiB}\n")
+	fmt.Fprintf(&config, "pusher: {schedule: never, targets: '*', command: '%s', output_limit: 32MiB}\n",
+		rig.Command(0, pushBytes))
 	for i := range pushJobs {
 		fmt.Fprintf(&config, "job-%02d: {schedule: '* * * * * *', targets: m-0, command: 'true', %s}\n",
 			i, allowOverlap)

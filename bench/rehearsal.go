@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io"
 	"net/url"
-	"os"
 	"slices"
 	"strings"
 	"syscall"
@@ -23,12 +22,15 @@ const (
 	rehearsalMinutes   = 20
 	fleetJob           = "job-00000" // runs on all machines; the generated history has this name
 	fleetJobInterval   = 5 * time.Minute
+
+	fullHourJobs  = 10              // each runs once on all machines
+	fullHourDelay = 5 * time.Second // after the end of the period
 )
 
 // rehearsal runs the largest supported fleet on three nodes, and disturbs it as operators and failures would.
 type rehearsal struct {
 	cluster    *benchCluster
-	fleet      *rig.Proc
+	fleet      *fleet
 	start, end time.Time // the period whose scheduled starts are checked
 	monitor    *rehearsalMonitor
 }
@@ -42,7 +44,7 @@ func measureRehearsal(ctx context.Context, b *bench) error {
 	// The fleet's job is due in the first minute of the period, and then every five minutes.
 	r.start = time.Now().Add(30 * time.Second).Truncate(time.Minute).Add(time.Minute)
 	r.end = r.start.Add(time.Duration(cmp.Or(b.count, rehearsalMinutes)) * time.Minute)
-	if err := r.cluster.writeConfig(rehearsalConfig(r.start)); err != nil {
+	if err := r.cluster.writeConfig(rehearsalConfig(r.start) + fullHourConfig(r.end.Add(fullHourDelay))); err != nil {
 		return err
 	}
 	if err := r.cluster.resumeAfterRestore(ctx); err != nil {
@@ -54,6 +56,9 @@ func measureRehearsal(ctx context.Context, b *bench) error {
 	}
 	r.monitor = startRehearsalMonitor(ctx, r.cluster.nodes, r.start)
 	err := r.disturb(ctx, b)
+	if err == nil {
+		err = r.measureFullHour(ctx, b.table)
+	}
 	r.monitor.stop()
 	r.monitor.addRows(b.table)
 	if err != nil {
@@ -81,6 +86,14 @@ func rehearsalConfig(start time.Time) string {
 	return config.String()
 }
 
+func fullHourConfig(at time.Time) (config string) {
+	for i := range fullHourJobs {
+		config += fmt.Sprintf("hourly-%d: {schedule: '%s', timezone: UTC, targets: '*', command: 'true'}\n",
+			i, schedulesOfSeconds(at, 1)[0])
+	}
+	return config
+}
+
 // setUp starts the cluster, restores a month of history, and connects the wrappers.
 func (r *rehearsal) setUp(ctx context.Context, b *bench) (err error) {
 	const jobs = rehearsalSmallJobs + 1
@@ -93,15 +106,11 @@ func (r *rehearsal) setUp(ctx context.Context, b *bench) (err error) {
 	if err := r.cluster.restoreMonth(ctx, month, jobs); err != nil {
 		return err
 	}
-	spec, err := r.cluster.prepareFleet(rehearsalMachines, 1)
-	if err != nil {
+	const failurePercent = 1
+	if r.fleet, err = b.startFleetFor(ctx, r.cluster.nodes, rehearsalMachines, failurePercent); err != nil {
 		return err
 	}
-	spec.FailurePercent = 1
-	if r.fleet, err = b.startProcess(ctx, "fleet", spec, nil, nil, os.Stderr); err != nil {
-		return err
-	}
-	return r.fleet.Call("wait", rehearsalMachines, nil)
+	return r.fleet.connectStandbys(ctx)
 }
 
 // disturb kills the leader in the middle of the fleet's second run (in a short period, the first), replaces a node,
@@ -178,9 +187,6 @@ func (r *rehearsal) takeBackup(ctx context.Context) error {
 
 // addStartRows compares the starts that were due with those that the cluster recorded and the wrappers made.
 func (r *rehearsal) addStartRows(ctx context.Context, t *table) error {
-	if err := sleep(ctx, 5*time.Second); err != nil { // the last runs of the period end
-		return err
-	}
 	minutes := int(r.end.Sub(r.start).Minutes())
 	due := minutes*rehearsalSmallJobs + (minutes+4)/5*rehearsalMachines
 	byState := map[string]int{}
@@ -195,8 +201,9 @@ func (r *rehearsal) addStartRows(ctx context.Context, t *table) error {
 		}
 		return err
 	})
-	var stats rig.StandbyStats
-	if err = errors.Join(err, r.fleet.Call("taken", nil, &stats)); err != nil {
+	counts, countErr := r.fleet.countsSince(nil)
+	delays, delaysErr := r.fleet.delays(fleetJob)
+	if err = errors.Join(err, countErr, delaysErr); err != nil {
 		return err
 	}
 	ran := byState["ok"] + byState["failed"]
@@ -209,15 +216,35 @@ func (r *rehearsal) addStartRows(ctx context.Context, t *table) error {
 			t.add(row{label: "  " + state + " instead", value: fmt.Sprint(byState[state])})
 		}
 	}
-	t.add(row{
-		label: "  started twice", value: fmt.Sprint(stats.Duplicates), budget: "0", withinBudget: stats.Duplicates == 0,
-	})
-	t.add(row{
-		label: "  from scheduled time to grant: p50 / p99 / max",
-		value: formatGrantDelays(stats),
-	})
-	t.add(row{label: "  connections that wrappers lost", value: fmt.Sprint(stats.Disconnects)})
+	t.add(countRow("  started twice", int(counts[rig.Duplicates]), 0))
+	t.add(row{label: "  delay of the job on all machines: p50 / p99 / max", value: formatDelays(delays)})
+	t.add(row{label: "  wrappers that Salt started for one command", value: fmt.Sprint(counts[rig.NewWrappers])})
 	return nil
+}
+
+// measureFullHour waits for the jobs that are due together on all machines at the end of the period.
+func (r *rehearsal) measureFullHour(ctx context.Context, t *table) error {
+	n := r.cluster.nodes[0]
+	before, stateErr := n.state()
+	countsBefore, err := r.fleet.countsSince(nil)
+	if err := errors.Join(stateErr, err, sleep(ctx, time.Until(r.end.Add(fullHourDelay)))); err != nil {
+		return err
+	}
+	start := time.Now()
+	for unfinished := 1; unfinished > 0; {
+		if err := errors.Join(sleep(ctx, 2*time.Second), n.Call("unfinished", "hourly-", &unfinished)); err != nil {
+			return err
+		}
+	}
+
+	after, stateErr := n.state()
+	counts, countErr := r.fleet.countsSince(countsBefore)
+	delays, err := r.fleet.delays("hourly-")
+	t.add(countRow("full hour: commands of ten jobs on all machines", len(delays), fullHourJobs*rehearsalMachines))
+	t.add(row{label: "  their delay: p50 / p99 / max", value: formatDelays(delays)})
+	t.add(countRow("  elections", int(after.Term-before.Term), 0))
+	t.add(generatorRow(counts, time.Since(start)))
+	return errors.Join(stateErr, countErr, err)
 }
 
 // restartLeader kills the leader n, starts it again, and waits until it has the history it had before.

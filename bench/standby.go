@@ -6,7 +6,6 @@ import (
 	"crypto/ed25519"
 	"errors"
 	"fmt"
-	"os"
 	"time"
 
 	"github.com/syscollective/saltpeter/bench/rig"
@@ -17,8 +16,6 @@ const (
 	standbySeconds  = 60 // how long the job is due every second on all machines
 
 	bareStandbySeconds = 10 // the same for the baseline
-
-	standbyConnectTime = 15 * time.Second // for the node to start, and the wrappers to connect
 )
 
 // measureStandby runs the "waiting" measurement. It measures the starts of a job that is due every second on thousands
@@ -29,21 +26,22 @@ func measureStandby(ctx context.Context, b *bench) error {
 		return err
 	}
 	seconds := cmp.Or(b.count, standbySeconds)
-	firstTick := time.Now().UTC().Add(standbyConnectTime).Truncate(time.Second)
-	jobsConfig, jobs := everySecondConfig(firstTick, seconds)
-	n, err := b.startNode(ctx, "waiting", baseConfig(standbyMachines)+jobsConfig, jobs, rig.PublishStandby, 0)
+	n, err := b.startNode(ctx, "waiting", baseConfig(standbyMachines)+manualJob, 1, rig.PublishStandby, 0)
 	if err != nil {
 		return err
 	}
-	fleet, err := n.startFleet(ctx, standbyMachines, 1)
+	fleet, err := b.startFleetFor(ctx, []*benchNode{n}, standbyMachines, 0)
 	if err != nil {
 		return err
 	}
-	if err := fleet.Call("wait", standbyMachines, nil); err != nil {
+	if err := fleet.connectStandbys(ctx); err != nil {
 		return n.withLogTail(err)
 	}
-	if time.Now().After(firstTick) {
-		return errors.New("the wrappers did not connect in time")
+	firstTick := time.Now().Add(overloadSetUpTime).Truncate(time.Second)
+	single := &benchCluster{nodes: []*benchNode{n}, dir: n.dir}
+	config, jobs := everySecondConfig(firstTick, seconds)
+	if err := single.activateConfig(ctx, baseConfig(standbyMachines)+config, jobs); err != nil {
+		return err
 	}
 	stopProfile := n.startProfile("waiting")
 	idle, err := n.Usage(true)
@@ -68,33 +66,30 @@ func measureStandby(ctx context.Context, b *bench) error {
 	if err != nil {
 		return err
 	}
-	var fallbackLaunches int64
-	if err := n.Call("unhanded", nil, &fallbackLaunches); err != nil {
-		return err
-	}
-	var stats rig.StandbyStats
-	if err := fleet.Call("taken", nil, &stats); err != nil {
+	counts, countErr := fleet.countsSince(nil)
+	delays, err := fleet.delays("all")
+	if err := errors.Join(countErr, err); err != nil {
 		return err
 	}
 	want := standbyMachines * seconds
 	b.table.add(row{
 		label:        fmt.Sprintf("starts on 4,000 machines, a job each second for %d s", seconds),
-		value:        fmt.Sprint(stats.Starts),
+		value:        fmt.Sprint(len(delays)),
 		baseline:     fmt.Sprint(want) + " due",
-		ratio:        float64(stats.Starts) / float64(want),
+		ratio:        float64(len(delays)) / float64(want),
 		budget:       "all",
-		withinBudget: stats.Starts == want,
+		withinBudget: len(delays) == want,
 	})
 	b.table.add(row{
 		label:        "  duplicated / started by the launcher",
-		value:        fmt.Sprintf("%d / %d", stats.Duplicates, fallbackLaunches),
+		value:        fmt.Sprintf("%d / %d", counts[rig.Duplicates], counts[rig.NewWrappers]),
 		budget:       "0 duplicated",
-		withinBudget: stats.Duplicates == 0,
+		withinBudget: counts[rig.Duplicates] == 0,
 	})
 	b.table.add(row{
-		label: "  from scheduled time to grant: p50 / p99 / max",
-		value: formatGrantDelays(stats), baseline: formatGrantDelays(bare) + ", bare server",
-		ratio: float64(stats.P50) / float64(bare.P50),
+		label: "  from scheduled time to command: p50 / p99 / max",
+		value: formatDelays(delays), baseline: formatDelays(bare) + ", bare server",
+		ratio: float64(percentile(delays, 50)) / float64(percentile(bare, 50)),
 	})
 	b.table.add(row{
 		label: "  cores of the node", value: fmt.Sprintf("%.2f", (after.CPU-before.CPU).Seconds()/float64(seconds)),
@@ -103,60 +98,37 @@ func measureStandby(ctx context.Context, b *bench) error {
 		label: "  node memory: all wrappers idle / at the end",
 		value: formatMiB(float64(idle.AnonRSS)) + " / " + formatMiB(float64(after.AnonRSS)),
 	})
-	if stats.Disconnects > 0 {
-		b.table.add(row{
-			label: "  wrappers that lost their connection",
-			value: fmt.Sprintf("%d: %.80s", stats.Disconnects, stats.FirstError),
-		})
-	}
-	return errors.Join(stopProfile(), fleet.Stop(), n.stop())
+	b.table.add(generatorRow(counts, time.Since(firstTick)))
+	return stopProfile()
 }
 
 // everySecondConfig returns the YAML for a start on all machines in each of the given seconds from first on, and the
 // number of jobs in it. There is one job for each minute that the period touches.
 func everySecondConfig(first time.Time, seconds int) (config string, jobs int) {
-	for seconds > 0 {
-		count := min(seconds, 60-first.Second())
-		config += fmt.Sprintf(
-			"all-%d: {schedule: '%d-%d %d %d * * *', timezone: UTC, targets: '*', command: 'true', %s}\n",
-			jobs, first.Second(), first.Second()+count-1, first.Minute(), first.Hour(), allowOverlap)
-		first = first.Add(time.Duration(count) * time.Second)
-		seconds -= count
+	for _, schedule := range schedulesOfSeconds(first, seconds) {
+		config += fmt.Sprintf("all-%d: {schedule: '%s', timezone: UTC, targets: '*', command: 'true', %s}\n",
+			jobs, schedule, allowOverlap)
 		jobs++
 	}
 	return config, jobs
 }
 
-// measureBareStandbys measures the same simulated wrappers against a server that grants every start at once.
-func (b *bench) measureBareStandbys(ctx context.Context) (stats rig.StandbyStats, err error) {
+// measureBareStandbys returns the delays of the same wrappers with a server that grants every start at once.
+func (b *bench) measureBareStandbys(ctx context.Context) ([]time.Duration, error) {
 	var endpoint rig.BareEndpoint
 	server, err := b.startProcess(ctx, "bare-standby", nil, &endpoint, nil, nil)
 	if err != nil {
-		return stats, err
+		return nil, err
 	}
 	spec := rig.FleetSpec{Addrs: []string{endpoint.Addr}, Pin: endpoint.Pin, Seed: make([]byte, ed25519.SeedSize)}
-	fleet, err := b.startProcess(ctx, "fleet", spec, nil, nil, os.Stderr)
+	fleet, err := b.startFleet(ctx, spec, standbyMachines, nil)
 	if err != nil {
-		return stats, err
+		return nil, err
 	}
-	if err := fleet.Call("wait", standbyMachines, nil); err != nil {
-		return stats, err
+	if err := errors.Join(fleet.connectStandbys(ctx), server.Call("launch", bareStandbySeconds, nil)); err != nil {
+		return nil, err
 	}
-	if err := server.Call("launch", bareStandbySeconds, nil); err != nil {
-		return stats, err
-	}
-	if err := sleep(ctx, time.Second); err != nil { // the last second of the period
-		return stats, err
-	}
-	if err := errors.Join(fleet.Call("taken", nil, &stats), fleet.Stop(), server.Stop()); err != nil {
-		return stats, err
-	}
-	if want := standbyMachines * bareStandbySeconds; stats.Starts != want {
-		return stats, fmt.Errorf("the bare server granted %d of %d starts", stats.Starts, want)
-	}
-	return stats, nil
-}
-
-func formatGrantDelays(stats rig.StandbyStats) string {
-	return formatDuration(stats.P50) + " / " + formatDuration(stats.P99) + " / " + formatDuration(stats.Max)
+	waitErr := fleet.waitForCount(ctx, rig.Results, standbyMachines*bareStandbySeconds)
+	delays, err := fleet.delays("all")
+	return delays, errors.Join(waitErr, err, b.killProcesses())
 }

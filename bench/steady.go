@@ -33,7 +33,7 @@ func steadyConfig() string {
 	return config.String()
 }
 
-// startSteadyCluster starts three nodes that start 40 runs a second, and a process that simulates their wrappers. If
+// startSteadyCluster starts three nodes that start 40 runs a second, and a fleet with a new wrapper for each. If
 // month is not nil, the nodes get that history first.
 func (b *bench) startSteadyCluster(ctx context.Context, name string, month *monthHistory) (*benchCluster, error) {
 	c, err := b.startCluster(ctx, name, clusterNodes, steadyConfig(), steadyJobs,
@@ -49,12 +49,8 @@ func (b *bench) startSteadyCluster(ctx context.Context, name string, month *mont
 			return nil, err
 		}
 	}
-	fleet, err := c.startFleet(ctx, steadyStartsPerSecond, clusterMaxWrappers)
-	if err != nil {
-		return nil, err
-	}
-	go forwardLaunches(ctx, c.launches, fleet)
-	return c, nil
+	_, err = b.startFleetFor(ctx, c.nodes, steadyStartsPerSecond, 0)
+	return c, err
 }
 
 // measureSteadyLoad measures the CPU and memory use of three nodes that start 40 runs a second.

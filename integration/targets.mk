@@ -136,9 +136,12 @@ bench: #: run every Go benchmark in PKG (./...) once
 OLD_BENCH = $(if $(OLD),bin/old-bench-$(OLD))
 RUN_BENCH = go run ./bench $(if $(OLD),-old $(OLD_BENCH)) $(BENCHFLAGS)
 
-bin/old-bench-%:
+# Today's benchmarks, with the nodes and wrappers of an older commit. d080422 doesn't export its dialer.
+bin/old-bench-%: $(wildcard bench/*.go bench/*/*.go)
 	set -eo pipefail; old=$$(mktemp -d); trap 'rm -rf "$$old"' EXIT; \
-	git archive $* | tar -x -C $$old; go build -C $$old -o '$(CURDIR)/$@' ./bench
+	git archive $* | tar -x -C $$old --exclude=bench; cp -r bench $$old; \
+	grep -q '^func NewDialer' $$old/wrapper/link.go || echo 'var NewDialer = newDialer' >> $$old/wrapper/link.go; \
+	go build -C $$old -o '$(CURDIR)/$@' ./bench
 
 .PRECIOUS: bin/old-bench-%
 

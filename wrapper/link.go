@@ -47,6 +47,9 @@ type webSocketDialer struct {
 	dial func(ctx context.Context, network, addr string) (net.Conn, error)
 }
 
+// NewDialer returns the Dialer that sp_wrapper uses, without its cache of host names.
+func NewDialer(pin keys.Pin) Dialer { return newDialer(pin) }
+
 func newDialer(pin keys.Pin) *webSocketDialer {
 	d := &net.Dialer{KeepAlive: 15 * time.Second}
 	return &webSocketDialer{tls: keys.PinnedClientTLS(pin), dial: d.DialContext}

@@ -16,14 +16,16 @@ import (
 )
 
 // bareStandbyRole is the role of a bare server for standby wrappers. It grants every start at once, and it verifies and
-// stores nothing. The delay that remains is the cost of the connections and of the simulated wrappers.
+// stores nothing. The delay that remains is the cost of the connections and of the wrappers.
 type bareStandbyRole struct{ bareServer }
 
 func (b *bareStandbyRole) setUp(json.RawMessage, emitFunc) (any, error) {
 	return b.serve(func(ws *websocket.Conn) {
 		ctx := context.Background()
-		err := sendBareMessage(ctx, ws, &wire.Message{Type: wire.TypeChallenge, Challenge: make([]byte, 32)})
-		for err == nil { // the wrapper counts a broken connection
+		err := sendBareMessage(ctx, ws, &wire.Message{
+			Type: wire.TypeChallenge, Versions: []int{wire.Version}, Waits: true, LeaderAge: new(int64),
+		})
+		for err == nil {
 			err = answerStandbyMessage(ctx, ws)
 		}
 	})
@@ -39,15 +41,16 @@ func answerStandbyMessage(ctx context.Context, ws *websocket.Conn) error {
 	if err != nil {
 		return err
 	}
-	response := &wire.Message{Run: request.Run}
+	response := &wire.Message{Run: request.Run, Ask: request.Ask}
 	switch request.Type {
 	case wire.TypeWait:
 		response.Type = wire.TypeRuns
 	case wire.TypeBeat:
 		response.Type = wire.TypeBeat
+		response.LeaderAge = new(int64)
 	case wire.TypeStart:
 		response.Type = wire.TypeGrant
-		response.Spec = &saltpeter.CommandSpec{Command: "true"}
+		response.Spec = &saltpeter.CommandSpec{Job: "all", Run: fmt.Sprint("all_", request.RunNum), Command: "true"}
 	case wire.TypeResult:
 		response.Type = wire.TypeAck
 		response.Ended = true
@@ -74,7 +77,8 @@ func (b *bareStandbyRole) launchEverySecond(seconds int) (any, error) {
 	firstTick := time.Now().Unix() + 1
 	for tick := firstTick; tick < firstTick+int64(seconds); tick++ {
 		sleep.For(ctx, time.Until(time.Unix(tick, 0)))
-		launch := &wire.Message{Type: wire.TypeLaunch, Runs: []wire.RunAssignment{{Run: fmt.Sprint("all_", tick)}}}
+		run := wire.RunAssignment{RunNum: uint64(tick), AllowOverlap: true, StartWindowMS: 60_000}
+		launch := &wire.Message{Type: wire.TypeLaunch, Runs: []wire.RunAssignment{run}}
 		for _, ws := range conns {
 			if err := sendBareMessage(ctx, ws, launch); err != nil {
 				return nil, err

@@ -1,4 +1,4 @@
-// Package rig provides the processes that the measurements in bench use: nodes, fleets of simulated wrappers, and bare
+// Package rig provides the processes that the measurements in bench use: nodes, fleets of wrappers, and bare
 // prototypes that serve as baselines. Each runs in its own process, because file descriptors are limited and because a
 // node's CPU and memory must be measured separately.
 //
@@ -10,5 +10,5 @@
 // The node role assembles package app as cmd/saltpeter does. It uses app's hooks to record when claims were committed,
 // how many bytes were written to the Raft log, and how long snapshots took.
 //
-// The JSON names in requests and responses must not change, so that bench can run the nodes of an older commit.
+// To measure an older commit, make builds this package in that commit's tree. So it may use only what d080422 has.
 package rig

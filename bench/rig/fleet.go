@@ -3,275 +3,243 @@ package rig
 import (
 	"context"
 	"crypto/ed25519"
-	"crypto/tls"
 	"encoding/json"
 	"errors"
-	"fmt"
-	"slices"
+	"log/slog"
+	"math/rand/v2"
+	"os"
+	"runtime"
+	"runtime/debug"
+	"strings"
 	"sync"
-	"sync/atomic"
 	"time"
 
-	"golang.org/x/sync/errgroup"
+	"github.com/syscollective/saltpeter/internal/keys"
+	"github.com/syscollective/saltpeter/internal/sleep"
+	"github.com/syscollective/saltpeter/internal/wire"
+	"github.com/syscollective/saltpeter/wrapper"
 )
 
-// FleetSpec configures a fleet of simulated wrappers.
+// A fleet runs the sessions of many real wrappers in one process, so they dial, repeat, hand over and check ports as
+// sp_wrapper does. Only their machines are simulated (see machine.go).
+
+// FleetSpec configures a fleet.
 type FleetSpec struct {
-	Addrs          []string // gateway addresses, used in turn
-	Pin, Cluster   string   // an empty Pin disables TLS
-	Seed           []byte   // seed of the Ed25519 key that all machines share
-	FailurePercent int      // share of the standby wrappers' commands that print an error and fail
-	MaxWrappers    int      `json:"Lives"` // limit on concurrent short-lived wrappers
+	Addrs          []string // of the gateways
+	Pin, Cluster   string
+	Seed           []byte // seed of the Ed25519 key that all machines share
+	Dir            string // for output that doesn't fit in memory
+	FailurePercent int    // share of the commands that print an error and fail
 }
 
-// fleetRole simulates many wrappers in one process.
-type fleetRole struct {
-	spec FleetSpec
-	tls  *tls.Config
-	key  ed25519.PrivateKey
+// Counter names something that a fleet counts.
+type Counter string
 
-	ctx      context.Context //nolint:containedctx // lives from setUp to tearDown
-	cancel   context.CancelFunc
-	wg       sync.WaitGroup
-	sessions []*session
-	// standbys are the standby wrappers that the "wait" request started.
-	standbys     []*standbyWrapper
-	standbyDials chan struct{} // a semaphore for their connection attempts
-
-	slots                    chan struct{}
-	finished, failed, active atomic.Int64
-	dialCount                atomic.Uint64
-	firstError               atomic.Pointer[string]
-}
-
-// session is a wrapper connection that stays open.
-type session struct {
-	mu sync.Mutex // held while a goroutine uses the connection
-	*wrapperConn
-}
+// The counters of a fleet.
+const (
+	Commands       Counter = "commands"
+	Duplicates     Counter = "duplicates" // commands that a machine had already run
+	Results        Counter = "results"    // acknowledged by a node
+	StartRequests  Counter = "start requests"
+	Dials          Counter = "dials"
+	BytesSent      Counter = "bytes sent"
+	BytesStored    Counter = "bytes stored" // of output that a node has acknowledged
+	NewWrappers    Counter = "new wrappers" // started for one launch
+	ReadyStandbys  Counter = "ready standbys"
+	StalledMillis  Counter = "stalled ms"  // time in which the fleet's process had more work than CPU
+	RefusedByFleet Counter = "not started" // wrappers beyond maxWrappers
+)
 
 const (
-	heartbeatInterval = 20 * time.Second // the gateway closes connections that are silent for 90 s
-	heartbeatWorkers  = 8
+	// maxWrappers keeps a process below 20,000 open files, even if each wrapper dials three nodes at once.
+	maxWrappers = 6000
+	// A fleet counts as stalled while its goroutines wait longer than maxFleetLag for the CPU.
+	maxFleetLag = 100 * time.Millisecond
+	// successorTimeout is how long sp_wrapper waits for its successor.
+	successorTimeout = time.Minute
 )
 
-func (f *fleetRole) setUp(raw json.RawMessage, _ emitFunc) (any, error) {
-	var spec FleetSpec
-	if err := json.Unmarshal(raw, &spec); err != nil {
-		return nil, err
-	}
-	return nil, f.configure(spec)
+type fleetRole struct {
+	spec    FleetSpec
+	options wrapper.Options // those that all wrappers share
+	began   time.Time
+	slots   chan struct{} // one for each running wrapper
+
+	ctx    context.Context //nolint:containedctx // lives from setUp to tearDown
+	cancel context.CancelFunc
+	wg     sync.WaitGroup
+
+	mu       sync.Mutex // guards the fields below, and the maps of each machine
+	machines map[string]*machine
+	counts   map[Counter]int64
+	delays   map[string][]time.Duration // from the scheduled time to the command, by job
 }
 
-func (f *fleetRole) configure(spec FleetSpec) (err error) {
-	f.spec = spec
-	if f.spec.Pin != "" {
-		if f.tls, err = pinnedTLSConfig(f.spec.Pin); err != nil {
-			return err
-		}
-	}
-	f.key = ed25519.NewKeyFromSeed(f.spec.Seed)
-	f.slots = make(chan struct{}, max(f.spec.MaxWrappers, 1))
+func (f *fleetRole) setUp(raw json.RawMessage, _ emitFunc) (any, error) {
 	f.ctx, f.cancel = context.WithCancel(context.Background())
-	return nil
+	if err := json.Unmarshal(raw, &f.spec); err != nil {
+		return nil, err
+	}
+	pin, err := keys.ParsePin(f.spec.Pin)
+	if err != nil {
+		return nil, err
+	}
+	key := ed25519.NewKeyFromSeed(f.spec.Seed)
+	f.options = wrapper.Options{Cluster: f.spec.Cluster, Pin: pin, Place: standbyInstallPath}
+	f.options.Prove = func(transcript []byte) (*wire.IdentityProof, error) {
+		public := wire.Base64Bytes(key.Public().(ed25519.PublicKey))
+		return &wire.IdentityProof{Kind: wire.ProofFileKey, Key: public, Signature: ed25519.Sign(key, transcript)}, nil
+	}
+	for _, addr := range f.spec.Addrs {
+		f.options.URLs = append(f.options.URLs, "wss://"+addr+wire.Path)
+	}
+
+	f.began = time.Now()
+	f.slots = make(chan struct{}, maxWrappers)
+	f.machines = map[string]*machine{}
+	f.counts = map[Counter]int64{}
+	f.delays = map[string][]time.Duration{}
+	debug.SetGCPercent(300) // the fleet shares its cores with the nodes
+	logLines()
+	f.wg.Go(f.measureStalls)
+	return nil, nil
 }
 
 func (f *fleetRole) handlers() map[string]handler {
 	handlers := commonHandlers()
-	handlers["win"] = withArg(f.openSessions)
-	handlers["push"] = withArg(f.push)
-	handlers["live"] = withArg(f.startWrappers)
-	handlers["wait"] = withArg(f.startStandbys)
-	handlers["taken"] = func(json.RawMessage) (any, error) { return f.stopStandbys() }
-	handlers["lives"] = func(json.RawMessage) (any, error) { return f.wrapperCounts(), nil }
+	handlers["launch"] = withArg(f.launch)
+	handlers["delays"] = withArg(f.delaysOfJobs)
+	handlers["counts"] = func(json.RawMessage) (any, error) {
+		f.mu.Lock()
+		defer f.mu.Unlock()
+		encoded, err := json.Marshal(f.counts)
+		return json.RawMessage(encoded), err
+	}
+	handlers["power-off"] = withArg(func(names []string) (any, error) {
+		for _, name := range names {
+			f.machineNamed(name).isOff.Store(true)
+		}
+		return nil, nil
+	})
 	return handlers
 }
 
-// OpenSessionsRequest asks a fleet to open one wrapper connection for each machine of a launch. Each connection obtains
-// its grant (the permission to start the command) and then stays open.
-type OpenSessionsRequest struct {
-	LaunchInfo
-	Parallel int
+func (f *fleetRole) count(c Counter, n int) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.counts[c] += int64(n)
 }
 
-func (f *fleetRole) openSessions(req OpenSessionsRequest) (any, error) {
-	start := time.Now()
-	sessions := make([]*session, len(req.Machines))
-	g, ctx := errgroup.WithContext(f.ctx)
-	g.SetLimit(req.Parallel)
-	for i, machine := range req.Machines {
-		g.Go(func() error {
-			conn, err := dial(ctx, f.nextGateway(), f.tls)
-			if err != nil {
-				return fmt.Errorf("dial %d: %w", i, err)
+func (f *fleetRole) delaysOfJobs(prefix string) (any, error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	var all []time.Duration
+	for job, delays := range f.delays {
+		if strings.HasPrefix(job, prefix) {
+			all = append(all, delays...)
+		}
+	}
+	return all, nil
+}
+
+func (f *fleetRole) measureStalls() {
+	for last := time.Now(); sleep.For(f.ctx, maxFleetLag); last = time.Now() {
+		runtime.Gosched()
+		if lag := time.Since(last) - maxFleetLag; lag > maxFleetLag {
+			f.count(StalledMillis, int(lag.Milliseconds()))
+		}
+	}
+}
+
+// launch starts a wrapper on each machine, and doesn't wait for it.
+func (f *fleetRole) launch(launch LaunchInfo) (any, error) {
+	for _, name := range launch.Machines {
+		m := f.machineNamed(name)
+		opts := f.options
+		opts.Machine = name
+		opts.Launch = launch.Launch
+		opts.Token = launch.Token
+		opts.Window = launch.Window
+		opts.Spread = launch.Spread
+		opts.Waits = launch.Launch == ""
+		if !opts.Waits {
+			if m.hasSeen(launch.Launch) {
+				continue // a minion runs each Salt job once
 			}
-			sessions[i] = &session{wrapperConn: conn}
-			if err := conn.obtainGrant(f.credentialsFor(&req.LaunchInfo, machine)); err != nil {
-				return fmt.Errorf("win on %s: %w", machine, err)
-			}
-			return nil
-		})
-	}
-	err := g.Wait()
-	elapsed := time.Since(start)
-	f.sessions = append(f.sessions, slices.DeleteFunc(sessions, func(s *session) bool { return s == nil })...)
-	if err == nil {
-		f.startHeartbeats()
-	}
-	return elapsed, err
-}
-
-// nextGateway returns the address of the next gateway in round-robin order.
-func (f *fleetRole) nextGateway() string {
-	return f.spec.Addrs[f.dialCount.Add(1)%uint64(len(f.spec.Addrs))]
-}
-
-func (f *fleetRole) credentialsFor(launch *LaunchInfo, machine string) *credentials {
-	return &credentials{
-		cluster: f.spec.Cluster, launch: launch.Launch, token: launch.Token, machine: machine, key: f.key,
-	}
-}
-
-// startHeartbeats starts goroutines that send heartbeats on idle sessions.
-func (f *fleetRole) startHeartbeats() {
-	for i := range heartbeatWorkers {
-		f.wg.Go(func() {
-			ticker := time.NewTicker(heartbeatInterval)
-			defer ticker.Stop()
-			for {
-				select {
-				case <-f.ctx.Done():
-					return
-				case <-ticker.C:
-				}
-				for k := i; k < len(f.sessions); k += heartbeatWorkers {
-					f.heartbeatIfIdle(f.sessions[k])
-				}
-			}
-		})
-	}
-}
-
-func (f *fleetRole) heartbeatIfIdle(s *session) {
-	if !s.mu.TryLock() {
-		return // the session is in use, so it needs no heartbeat
-	}
-	defer s.mu.Unlock()
-	if err := s.heartbeat(); err != nil && f.ctx.Err() == nil {
-		f.recordFailure(fmt.Errorf("beat: %w", err))
-	}
-}
-
-func (f *fleetRole) recordFailure(err error) {
-	f.failed.Add(1)
-	text := err.Error()
-	f.firstError.CompareAndSwap(nil, &text)
-}
-
-// PushRequest asks a fleet to send output on every session, as fast as the window of unacknowledged chunks allows.
-type PushRequest struct {
-	Duration          time.Duration
-	ChunkSize, Window int
-}
-
-// PushStats holds the throughput and ack latency that a fleet measured while sending output.
-type PushStats struct {
-	Bytes    uint64 // acknowledged before the time was up
-	P50, P99 time.Duration
-}
-
-func (f *fleetRole) push(req PushRequest) (any, error) {
-	var mu sync.Mutex
-	var chunks atomic.Uint64
-	var latencies []time.Duration
-	deadline := time.Now().Add(req.Duration)
-	var g errgroup.Group
-	for _, s := range f.sessions {
-		g.Go(func() error {
-			s.mu.Lock()
-			defer s.mu.Unlock()
-			acked, sample, err := s.push(deadline, req.ChunkSize, req.Window)
-			chunks.Add(acked)
-			mu.Lock()
-			defer mu.Unlock()
-			latencies = append(latencies, sample...)
-			return err
-		})
-	}
-	err := g.Wait()
-	stats := PushStats{Bytes: chunks.Load() * uint64(req.ChunkSize)}
-	if len(latencies) > 0 {
-		slices.Sort(latencies)
-		stats.P50 = latencies[len(latencies)/2]
-		stats.P99 = latencies[len(latencies)*99/100]
-	}
-	return stats, err
-}
-
-// WrapperCounts counts the short-lived wrappers of a fleet that have finished, have failed, or are still active.
-type WrapperCounts struct {
-	Done, Failed int64
-	Active       int64  `json:"Under"`
-	FirstError   string `json:"Trouble"` // text of the first error
-}
-
-func (f *fleetRole) wrapperCounts() (counts WrapperCounts) {
-	if f == nil {
-		return counts
-	}
-	counts = WrapperCounts{Done: f.finished.Load(), Failed: f.failed.Load(), Active: f.active.Load()}
-	if text := f.firstError.Load(); text != nil {
-		counts.FirstError = *text
-	}
-	return counts
-}
-
-// startWrappers starts a short-lived simulated wrapper for each machine of a launch. It does not wait for the wrappers
-// to finish.
-func (f *fleetRole) startWrappers(launch LaunchInfo) (any, error) {
-	for _, machine := range launch.Machines {
-		f.active.Add(1)
-		f.wg.Go(func() {
-			defer f.active.Add(-1)
-			select {
-			case f.slots <- struct{}{}:
-				defer func() { <-f.slots }()
-			case <-f.ctx.Done():
-				return
-			}
-			if err := f.runWrapper(f.credentialsFor(&launch, machine)); err != nil && f.ctx.Err() == nil {
-				f.recordFailure(err)
-				return
-			}
-			f.finished.Add(1)
-		})
+			f.count(NewWrappers, 1)
+		}
+		f.startWrapper(m, opts, launch.Delay/2+rand.N(launch.Delay+1))
 	}
 	return nil, nil
 }
 
-func (f *fleetRole) runWrapper(creds *credentials) error {
-	conn, err := dial(f.ctx, f.nextGateway(), f.tls)
+// startWrapper returns a channel that is closed once a standby wrapper is ready.
+func (f *fleetRole) startWrapper(m *machine, opts wrapper.Options, delay time.Duration) <-chan struct{} {
+	select {
+	case f.slots <- struct{}{}:
+	default:
+		f.count(RefusedByFleet, 1)
+		return nil
+	}
+	successor := &handover{machine: m, opts: opts, ready: make(chan struct{})}
+	deps := wrapper.Dependencies{
+		Dialer: countingDialer{wrapper.NewDialer(opts.Pin), m}, Locker: m, Journal: m, Executor: m,
+		Boot: f.timeSinceBoot, Temp: f.createTemp, Succession: successor,
+	}
+	host := wrapper.HostInfo{BootID: "boot-" + opts.Machine, Host: opts.Machine, Build: "bench"}
+	f.wg.Go(func() {
+		defer func() { <-f.slots }()
+		if sleep.For(f.ctx, delay) && !m.isOff.Load() {
+			_ = wrapper.NewSession(&opts, deps, host, slog.New(slog.DiscardHandler)).Run(f.ctx) // fails only with ctx
+		}
+	})
+	return successor.ready
+}
+
+func (f *fleetRole) timeSinceBoot() time.Duration { return time.Since(f.began) }
+
+func (f *fleetRole) createTemp() (*os.File, error) {
+	file, err := os.CreateTemp(f.spec.Dir, "spool")
 	if err != nil {
-		return err
+		return nil, err
 	}
-	defer conn.conn.Close()
-	if err := conn.runToCompletion(creds); err != nil {
-		return fmt.Errorf("live on %s: %w", creds.machine, err)
-	}
-	return nil
+	return file, os.Remove(file.Name())
 }
 
 func (f *fleetRole) tearDown() error {
-	if f.cancel == nil {
-		return nil
-	}
-	f.cancel()
-	var errs []error
-	for _, s := range f.sessions {
-		if err := s.conn.Close(); err != nil {
-			errs = append(errs, err)
-		}
+	if f.cancel != nil {
+		f.cancel()
 	}
 	f.wg.Wait()
-	return errors.Join(errs...)
+	return nil
+}
+
+// handover implements wrapper.Handover by starting another session.
+type handover struct {
+	machine *machine
+	opts    wrapper.Options
+	ready   chan struct{}
+	once    sync.Once
+}
+
+func (*handover) Replaced() bool { return false }
+
+func (h *handover) Ready() {
+	h.once.Do(func() {
+		h.machine.fleet.count(ReadyStandbys, 1)
+		close(h.ready)
+	})
+}
+
+func (h *handover) Start(ctx context.Context) error {
+	opts := h.opts
+	opts.Spread = 0
+	select {
+	case <-h.machine.fleet.startWrapper(h.machine, opts, 0):
+		return nil
+	case <-time.After(successorTimeout):
+		return errors.New("the successor is not ready")
+	case <-ctx.Done():
+		return ctx.Err()
+	}
 }

@@ -30,23 +30,14 @@ type fakeLauncher struct {
 	node *nodeRole
 }
 
-func (l fakeLauncher) Publish(_ context.Context, launch *saltpeter.Launch, _ *saltpeter.Job, _ time.Duration) error {
+func (l fakeLauncher) Publish(
+	_ context.Context, launch *saltpeter.Launch, _ *saltpeter.Job, window time.Duration,
+) error {
 	switch l.node.spec.Publish {
 	case PublishAsEvent:
-		info, err := l.node.launchInfo(launch)
-		if err != nil {
-			return err
-		}
-		l.node.emit("launch", info)
-	case PublishInProcessFleet:
-		info, err := l.node.launchInfo(launch)
-		if err != nil {
-			return err
-		}
-		if f := l.node.inProcessFleet.Load(); f != nil {
-			_, err = f.startWrappers(info)
-		}
-		return err
+		return l.node.emitLaunch(launch, window, 0)
+	case PublishStandby:
+		return l.node.emitLaunch(launch, window, saltDelay)
 	case PublishInstantResults:
 		// Use the node's context, because the one passed to Publish ends as soon as every machine has its grant.
 		l.node.running.Go(func() {
@@ -58,26 +49,18 @@ func (l fakeLauncher) Publish(_ context.Context, launch *saltpeter.Launch, _ *sa
 	return nil
 }
 
-// launchInfo returns the parts of a launch that a wrapper needs, including its start token.
-func (n *nodeRole) launchInfo(launch *saltpeter.Launch) (LaunchInfo, error) {
+// emitLaunch sends the parent process what the wrappers of a launch need, including its start token.
+func (n *nodeRole) emitLaunch(launch *saltpeter.Launch, window, delay time.Duration) error {
 	id := launch.ID.String()
 	clusterID, err := n.clusterID()
 	if err != nil {
-		return LaunchInfo{}, err
+		return err
 	}
 	token := n.keyring.StartToken(n.store.Load().View().Epoch(), clusterID, id)
-	return LaunchInfo{Job: launch.Job, Launch: id, Token: token, Machines: launch.Machines}, nil
-}
-
-// startInProcessFleet creates a fleet in the node's own process to simulate the wrappers of later launches. All of its
-// machines share one key.
-func (n *nodeRole) startInProcessFleet(spec FleetSpec) (any, error) {
-	f := new(fleetRole)
-	if err := f.configure(spec); err != nil {
-		return nil, err
-	}
-	n.inProcessFleet.Store(f)
-	return nil, nil
+	n.emit("launch", LaunchInfo{
+		Job: launch.Job, Launch: id, Token: token, Machines: launch.Machines, Window: window, Delay: delay,
+	})
+	return nil
 }
 
 // Ping implements scheduler.Launcher. No machine responds, because none exists.

@@ -24,7 +24,6 @@ import (
 	"github.com/syscollective/saltpeter/fsm"
 	"github.com/syscollective/saltpeter/internal/keys"
 	"github.com/syscollective/saltpeter/scheduler"
-	"github.com/syscollective/saltpeter/wsgateway"
 )
 
 // These are the publish modes, which determine how a node carries out its launches.
@@ -37,11 +36,8 @@ const (
 	PublishNothing = "nobody"
 	// PublishInstantResults makes the node's own process commit every grant and result immediately.
 	PublishInstantResults = "answer"
-	// PublishStandby expects a fleet to simulate a standby wrapper on every machine.
+	// PublishStandby is like PublishAsEvent, but behaves like Salt, and also starts standby wrappers.
 	PublishStandby = "waits"
-	// PublishInProcessFleet simulates the wrappers in the node's own process. They connect to the gateways of all nodes
-	// in turn.
-	PublishInProcessFleet = "play"
 )
 
 // OutputJob is the name of the job whose targets report output in PublishInstantResults mode.
@@ -58,10 +54,9 @@ type NodeSpec struct {
 	StandbyMachines int
 
 	// The remaining fields apply to cluster members.
-	SharedDir  string   `json:"Shared"` // holds the shared config, key and machines; empty for a standalone node
-	Bind       string   // the node's IP address; it listens on the default ports
-	Join       []string // addresses of all nodes
-	DisableTLS bool     `json:"Plain"` // the gateway serves wrappers without TLS
+	SharedDir string   `json:"Shared"` // holds the shared config, key and machines; empty for a standalone node
+	Bind      string   // the node's IP address; it listens on the default ports
+	Join      []string // addresses of all nodes
 }
 
 // NodeInfo holds the addresses and identity that a running node reports to the parent process.
@@ -73,10 +68,12 @@ type NodeInfo struct {
 	Socket  string // path of the API's unix socket
 }
 
-// LaunchInfo describes a launch to the simulated wrappers that carry it out.
+// LaunchInfo asks a fleet to start wrappers. If Launch is empty, they are standby wrappers.
 type LaunchInfo struct {
 	Job, Launch, Token string
 	Machines           []string
+	Window, Spread     time.Duration // the wrapper's flags of these names
+	Delay              time.Duration // the average time until a wrapper starts
 }
 
 // nodeRole is the role of a process that runs a real node, built by package app.
@@ -87,20 +84,17 @@ type nodeRole struct {
 	keyring         *keys.Keyring
 	cachedClusterID atomic.Pointer[string] // nil until a cluster has been formed
 
-	store          atomic.Pointer[fsm.Store] // replaced when the node's membership state changes
-	clusterNode    atomic.Pointer[cluster.Node]
-	claims         claimRecorder
-	logCounts      logCounter
-	snapshots      snapshotRecorder
-	addrs          map[string]net.Addr
-	ctx            context.Context //nolint:containedctx // lives from setUp to tearDown
-	cancel         context.CancelFunc
-	running        sync.WaitGroup
-	serveErr       error
-	inProcessFleet atomic.Pointer[fleetRole] // used in PublishInProcessFleet mode
-	// fallbackLaunches counts, in PublishStandby mode, the machines whose launch went to the launcher instead of a
-	// standby wrapper.
-	fallbackLaunches  atomic.Int64
+	store             atomic.Pointer[fsm.Store] // replaced when the node's membership state changes
+	clusterNode       atomic.Pointer[cluster.Node]
+	claims            claimRecorder
+	logCounts         logCounter
+	snapshots         snapshotRecorder
+	addrs             map[string]net.Addr
+	ctx               context.Context //nolint:containedctx // lives from setUp to tearDown
+	cancel            context.CancelFunc
+	running           sync.WaitGroup
+	serveErr          error
+	assumedLost       atomic.Int64
 	snapshotRequested atomic.Bool
 	exitCode          atomic.Int64 // reported for every command in PublishInstantResults mode
 }
@@ -226,7 +220,7 @@ func (n *nodeRole) hooks() app.Hooks {
 			if c, ok := p.(*cluster.Node); ok {
 				n.clusterNode.Store(c)
 			}
-			return &recordingProposer{Proposer: p, recorder: &n.claims}
+			return &recordingProposer{Proposer: p, recorder: &n.claims, assumedLost: &n.assumedLost}
 		},
 	}
 	if n.spec.SharedDir == "" {
@@ -237,9 +231,6 @@ func (n *nodeRole) hooks() app.Hooks {
 			}
 			return ln, err
 		}
-	}
-	if n.spec.DisableTLS {
-		hooks.Gateway = func(c *wsgateway.Config) { c.TLS = nil }
 	}
 	if n.spec.Publish != PublishRealWrappers {
 		machines := MachineNames(n.spec.StandbyMachines)
@@ -266,6 +257,8 @@ type NodeState struct {
 	Snapshots  []SnapshotStats // snapshots taken since the process started
 	Readers    int             // change feed readers, such as search servers
 	Behind     uint64          // events not yet read, summed over all readers
+
+	AssumedLost int64 // machines that this node has proposed to record as lost
 }
 
 func (n *nodeRole) handlers() map[string]handler {
@@ -294,6 +287,8 @@ func (n *nodeRole) handlers() map[string]handler {
 			LogBytes:   n.logCounts.bytes.Load(),
 			LogEntries: n.logCounts.entries.Load(),
 			Snapshots:  n.snapshots.list(),
+
+			AssumedLost: n.assumedLost.Load(),
 		}, nil
 	}
 	handlers["barrier"] = func(json.RawMessage) (any, error) {
@@ -307,11 +302,20 @@ func (n *nodeRole) handlers() map[string]handler {
 	handlers["start"] = withArg(n.startRun)
 	handlers["output"] = withArg(n.targetOutput)
 	handlers["fail"] = withArg(func(code int64) (any, error) { n.exitCode.Store(code); return nil, nil })
-	handlers["unhanded"] = func(json.RawMessage) (any, error) { return n.fallbackLaunches.Load(), nil }
+	handlers["unfinished"] = withArg(n.countUnfinishedRuns)
 	handlers["accept"] = withArg(n.acceptMachineKey)
-	handlers["play"] = withArg(n.startInProcessFleet)
-	handlers["lives"] = func(json.RawMessage) (any, error) { return n.inProcessFleet.Load().wrapperCounts(), nil }
 	return handlers
+}
+
+// countUnfinishedRuns counts the unfinished runs of the jobs whose names begin with prefix.
+func (n *nodeRole) countUnfinishedRuns(prefix string) (any, error) {
+	count := 0
+	for run := range n.store.Load().View().Unfinished {
+		if strings.HasPrefix(run.Job, prefix) {
+			count++
+		}
+	}
+	return count, nil
 }
 
 // probeCommits commits barriers (log entries that need no command) one after another for the given duration. It returns
@@ -372,10 +376,5 @@ func (n *nodeRole) tearDown() error {
 	}
 	n.cancel()
 	n.running.Wait()
-	if f := n.inProcessFleet.Load(); f != nil {
-		if err := f.tearDown(); err != nil {
-			return err
-		}
-	}
 	return errors.Join(n.serveErr, n.app.Close())
 }

@@ -32,12 +32,25 @@ type claimRecord struct {
 // and applied.
 type recordingProposer struct {
 	app.Proposer
-	recorder *claimRecorder
+	recorder    *claimRecorder
+	assumedLost *atomic.Int64
+}
+
+func (p *recordingProposer) countAssumedLost(encoded []byte) {
+	_, cmd, _ := fsm.Decode(encoded) // this process has encoded it
+	for _, end := range cmd.(*fsm.EndTargets).Ends {
+		if end.State == saltpeter.Lost {
+			p.assumedLost.Add(1)
+		}
+	}
 }
 
 func (p *recordingProposer) Propose(
 	ctx context.Context, priority cluster.Priority, cmd []byte,
 ) (cluster.ProposalResult, error) {
+	if len(cmd) > 0 && fsm.Code(cmd[0]) == fsm.CodeEndTargets {
+		p.countAssumedLost(cmd)
+	}
 	if len(cmd) == 0 || fsm.Code(cmd[0]) != fsm.CodeClaimRuns {
 		return p.Proposer.Propose(ctx, priority, cmd)
 	}

@@ -9,11 +9,13 @@ import (
 	"github.com/syscollective/saltpeter/scheduler"
 )
 
-const standbyInstallPath = "bench"
+const (
+	standbyInstallPath = "bench"
+	// saltDelay is about how long Salt takes to start a wrapper.
+	saltDelay = 400 * time.Millisecond
+)
 
-// standbyLauncher is a launcher for measurements in which every machine has a standby wrapper, which is already
-// connected and waits for runs. The scheduler should then not need the launcher. So standbyLauncher starts nothing, and
-// only counts the machines that it is asked to launch.
+// standbyLauncher behaves like Salt with minions that are all up. A fleet starts its wrappers.
 type standbyLauncher struct {
 	fakeLauncher
 	machines []string
@@ -26,7 +28,10 @@ func (l standbyLauncher) Resolve(
 	if len(l.machines) == 0 || len(subset) > 0 {
 		return l.fakeLauncher.Resolve(ctx, job, subset, needUp)
 	}
-	names, err := match.Machines(l.machines, job.TargetType, job.Targets)
+	names := job.Targets
+	if job.TargetType != "list" {
+		names, err = match.Machines(l.machines, job.TargetType, job.Targets)
+	}
 	for _, name := range names {
 		resolved = append(resolved, saltpeter.ResolvedMachine{Machine: name, Up: true})
 	}
@@ -37,7 +42,8 @@ var _ scheduler.Prestarter = standbyLauncher{}
 
 func (standbyLauncher) Place(*saltpeter.Job) string { return standbyInstallPath }
 
-func (standbyLauncher) Summon(context.Context, *saltpeter.Job, []string, time.Duration) error {
+func (l standbyLauncher) Summon(_ context.Context, _ *saltpeter.Job, machines []string, spread time.Duration) error {
+	l.node.emit("launch", LaunchInfo{Machines: machines, Spread: spread, Delay: saltDelay})
 	return nil
 }
 
@@ -47,8 +53,10 @@ func (standbyLauncher) Judge(_ context.Context, _ *saltpeter.Job, machines []str
 	return machines, nil
 }
 
-// Publish implements scheduler.Launcher.
-func (l standbyLauncher) Publish(_ context.Context, launch *saltpeter.Launch, _ *saltpeter.Job, _ time.Duration) error {
-	l.node.fallbackLaunches.Add(int64(len(launch.Machines)))
-	return nil
+func (standbyLauncher) Certain() bool { return false }
+
+func (standbyLauncher) Gathers() bool { return true }
+
+func (standbyLauncher) Ping(_ context.Context, machines []string) ([]string, error) {
+	return machines, nil
 }
