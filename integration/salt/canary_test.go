@@ -167,9 +167,14 @@ func (e *testEnv) assertMarkerOnDisk(marker string) {
 		dirs["job logs of "+n.Name] = filepath.Join(n.Dir, "log")
 	}
 	for description, dir := range dirs {
-		if found, _, err := newSearcher(marker).searchDir(dir); err != nil || len(found) == 0 {
-			e.t.Errorf("the marker was not found in the %s (%s): %v", description, dir, err)
-		}
+		// Logs are written a moment after the run has ended.
+		e.must(rig.WaitFor(e.ctx, 30*time.Second, "the marker in the "+description, func() error {
+			found, _, err := newSearcher(marker).searchDir(dir)
+			if err == nil && len(found) == 0 {
+				return fmt.Errorf("no file in %s has it", dir)
+			}
+			return err
+		}))
 	}
 	journal := filepath.Join(e.salt.Dir, "mn01", "sp_wrapper")
 	if _, err := os.Stat(journal); err != nil {
