@@ -14,6 +14,9 @@ const (
 	maxRetryDelay = 200 * time.Millisecond
 )
 
+// maxPollingRequests is how many requests of one node can be waiting for their next attempt to reach the leader.
+const maxPollingRequests = 16
+
 type leaderWaitContextKey struct{}
 
 // WithLeaderWait returns a context that limits how long Call and Barrier wait for a leader to be available. The limit
@@ -116,21 +119,37 @@ func (n *Node) retryUntilHandled(ctx context.Context, attempt func(context.Conte
 		waitExpired = time.After(maxWait)
 	}
 	for delay := minRetryDelay; ; delay = min(delay*2, maxRetryDelay) {
-		leaderChanged := n.leaderChange.changed()
+		leaderChanged, otherHandled := n.leaderChange.changed(), n.retryHandled.changed()
 		err := attempt(ctx)
 		if !isSafeToRetry(err) {
+			if isRetry := delay > minRetryDelay; isRetry && ctx.Err() == nil {
+				n.retryHandled.notify()
+			}
 			return err
 		}
 
-		select {
-		case <-n.closing:
-			return ErrClosed
-		case <-ctx.Done():
-			return fmt.Errorf("%w, gave up: %w", wrapAsNotLeader(err), ctx.Err())
-		case <-waitExpired:
-			return wrapAsNotLeader(err)
-		case <-leaderChanged:
-		case <-time.After(delay):
+		// However many requests wait, only a few poll. The others follow once one of those gets through.
+		pollSlots := n.pollSlots
+		var pollDue <-chan time.Time
+		for isWaiting := true; isWaiting; {
+			isWaiting = false
+			select {
+			case <-n.closing:
+				return ErrClosed
+			case <-ctx.Done():
+				return fmt.Errorf("%w, gave up: %w", wrapAsNotLeader(err), ctx.Err())
+			case <-waitExpired:
+				return wrapAsNotLeader(err)
+			case <-leaderChanged:
+				delay = minRetryDelay
+			case <-otherHandled:
+			case <-pollDue:
+			case pollSlots <- struct{}{}:
+				time.AfterFunc(delay, func() { <-n.pollSlots })
+				pollSlots = nil
+				pollDue = time.After(delay)
+				isWaiting = true
+			}
 		}
 	}
 }

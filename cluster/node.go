@@ -46,6 +46,8 @@ type Node struct {
 	barriers         *barrierBatcher
 	links            *peerLinkPool
 	leaderChange     *changeNotifier                      // notified when the leader changes or a member is removed
+	retryHandled     *changeNotifier                      // notified when a repeated request has reached the leader
+	pollSlots        chan struct{}                        // enforces maxPollingRequests
 	leaderMemberList atomic.Pointer[memberListFromLeader] // nil if there is none
 
 	leading        atomic.Pointer[activeLeaderTerm] // nil unless this node is serving as the leader

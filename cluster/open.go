@@ -43,6 +43,8 @@ func Open(cfg Config) (*Node, error) {
 		cfg:            cfg,
 		log:            cfg.Logger.With("component", "cluster"),
 		leaderChange:   newChangeNotifier(),
+		retryHandled:   newChangeNotifier(),
+		pollSlots:      make(chan struct{}, maxPollingRequests),
 		membershipLock: make(chan struct{}, 1),
 		memberAdmitted: make(chan struct{}, 1),
 		closing:        make(chan struct{}),

@@ -3,6 +3,7 @@ package cluster
 import (
 	"context"
 	"net"
+	"runtime"
 	"sync"
 	"time"
 )
@@ -41,6 +42,9 @@ func (q *sendQueue) writeLoop(ctx context.Context, conn net.Conn, pingTicks <-ch
 		case <-pingTicks:
 			q.push(&frame{typ: framePing, prio: High})
 		}
+
+		// Let the goroutines that are ready add their frames, such as the other answers that one commit has produced.
+		runtime.Gosched()
 
 		// Write batches until the queue is empty.
 		for {
