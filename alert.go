@@ -38,6 +38,8 @@ const (
 	AlertState AlertKind = "state"
 	// AlertNode means that the node in [Alert.Name] does not answer.
 	AlertNode AlertKind = "node"
+	// AlertOverload means that the nodes have had too much work for a while, and that this has cost a start.
+	AlertOverload AlertKind = "overload"
 	// AlertLeader means that the node in [Alert.Name] has no leader. That node sends it, and it is never replicated.
 	AlertLeader AlertKind = "leader"
 )

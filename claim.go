@@ -12,14 +12,17 @@ type Claim struct {
 	// definition is active.
 	Digest Digest `cbor:"2,keyasint"`
 	Tick   int64  `cbor:"3,keyasint"` // Unix seconds
-	// Skip is the reason for skipping the tick, or 0 to request a run. It can be [SkipMissed], [SkipNoLauncher] or
-	// [SkipChanged]. The state machine detects the other reasons by itself.
+	// Skip is the reason for skipping the tick, or 0 to request a run. It can be [SkipMissed], [SkipNoLauncher],
+	// [SkipChanged] or [SkipOverload]. The state machine detects the other reasons by itself.
 	Skip SkipReason `cbor:"4,keyasint,omitempty"`
 	// Last and Count let one claim skip several consecutive ticks. The claim then covers Count ticks, from Tick to
 	// Last.
 	Last  int64  `cbor:"5,keyasint,omitempty"`
 	Count uint64 `cbor:"6,keyasint,omitempty"`
 	Cause string `cbor:"7,keyasint,omitempty"` // such as CauseTick
+	// DelayedRun is the number of the job's oldest run that waits because the nodes have too much work, or 0.
+	// Neither it nor a later run counts as hanging.
+	DelayedRun uint64 `cbor:"8,keyasint,omitempty" since:"50,the backlog"`
 }
 
 // The possible values of [Claim.Cause] and [Run.Cause], which record why a run was started.

@@ -62,6 +62,8 @@ const (
 	//   - The job was deleted or rescheduled while all nodes were down.
 	//   - An edit of the job prevented a [PlannedStart].
 	SkipChanged
+	// SkipOverload means that the nodes had too much work to start the earlier runs of a job that may overlap.
+	SkipOverload
 )
 
 var skipReasonNames = [...]string{
@@ -72,6 +74,7 @@ var skipReasonNames = [...]string{
 	SkipNoLauncher:  "no-launcher",
 	SkipShadow:      "shadow",
 	SkipChanged:     "changed",
+	SkipOverload:    "overload",
 }
 
 // String returns the reason's name as used in messages, the API and the manual.

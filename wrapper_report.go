@@ -79,7 +79,7 @@ type GrantResponse struct {
 	// Kill reports that a kill has been committed, so the wrapper must decline to run the command.
 	Kill bool `cbor:"4,keyasint,omitempty"`
 	// After is how long the wrapper must wait before it repeats its request. It is set only if the machine's start
-	// delay (see [Job.Splay]) is not over. The request is then neither granted nor rejected.
+	// delay (see [Job.Splay]) is not over, or the leader is too busy. The request is then neither granted nor rejected.
 	After time.Duration `cbor:"5,keyasint,omitempty"`
 }
 

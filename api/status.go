@@ -42,6 +42,8 @@ type Status struct {
 	// Retention has warnings about history that is being deleted, or soon will be, because of lowered limits or full
 	// disks.
 	Retention []string `json:"retention,omitempty"`
+	// Overload is a warning that the nodes have too much work, or empty.
+	Overload string `json:"overload,omitempty"`
 	// Certificate is the status of the responding node's API certificate. It is omitted if the API does not use TLS.
 	Certificate *Certificate `json:"certificate,omitempty"`
 }

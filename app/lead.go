@@ -129,6 +129,7 @@ func (a *App) runLeaderComponents(ctx context.Context, leadership *commit.Leader
 		Salt:      a.salt.Problem,
 		Wall:      a.wallClock,
 		Retention: a.retentionWarnings,
+		Backlog:   a.members.Backlog,
 	}
 	g.Go(func() error { return watcher.Lead(ctx, leadership) })
 	g.Go(func() error { return watcher.ReportJobs(ctx, leadership) })

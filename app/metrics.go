@@ -10,6 +10,7 @@ import (
 	"github.com/syscollective/saltpeter/app/member"
 	"github.com/syscollective/saltpeter/app/output"
 	"github.com/syscollective/saltpeter/fsm"
+	"github.com/syscollective/saltpeter/internal/backlog"
 	"github.com/syscollective/saltpeter/internal/jobmetrics"
 	"github.com/syscollective/saltpeter/internal/metric"
 	"github.com/syscollective/saltpeter/internal/spill"
@@ -24,6 +25,8 @@ var (
 	firingLagDesc      = metric.Desc("saltpeter_firing_lag_seconds",
 		"Delay from a scheduled time to its claim: 99th percentile of the leader's last 1,000 claims. "+
 			"Absent on other nodes.")
+	backlogDesc = metric.Desc("saltpeter_backlog_seconds",
+		"Age of the oldest launch or update that waits on this node; 0 below two seconds.", "queue")
 	readerLagDesc = metric.Desc("saltpeter_reader_behind_seconds",
 		"Age of the oldest event not yet delivered to a search server.", "reader")
 	channelWorkingDesc = metric.Desc("saltpeter_channel_working",
@@ -43,6 +46,19 @@ func newHistoryFileGauge(file *spill.File) prometheus.GaugeFunc {
 		Name: "saltpeter_history_file_bytes",
 		Help: "Disk space that the packed history uses in the data directory (history.tmp, which du does not show).",
 	}, func() float64 { return float64(file.DiskUsage()) })
+}
+
+// backlogCollector exports the age of the work that waits on this node.
+type backlogCollector func() backlog.ByJob
+
+// Describe implements prometheus.Collector.
+func (backlogCollector) Describe(descs chan<- *prometheus.Desc) { descs <- backlogDesc }
+
+// Collect implements prometheus.Collector.
+func (own backlogCollector) Collect(out chan<- prometheus.Metric) {
+	total := own().Total()
+	out <- metric.Gauge(backlogDesc, total.LaunchAge.Seconds(), "launches")
+	out <- metric.Gauge(backlogDesc, total.UpdateAge.Seconds(), "updates")
 }
 
 // stateMetricsCollector is a Prometheus collector that computes metrics from the replicated state on every scrape.

@@ -26,6 +26,7 @@ import (
 	"github.com/syscollective/saltpeter/app/waiting"
 	"github.com/syscollective/saltpeter/cluster"
 	"github.com/syscollective/saltpeter/fsm"
+	"github.com/syscollective/saltpeter/internal/backlog"
 	"github.com/syscollective/saltpeter/internal/dnscache"
 	"github.com/syscollective/saltpeter/internal/outlog"
 	"github.com/syscollective/saltpeter/internal/spill"
@@ -344,12 +345,13 @@ func (a *App) createLeaderComponents() {
 		waiters = hooks.Waiters(waiters)
 	}
 	a.scheduler = scheduler.New(scheduler.Options{
-		State:    func(term uint64) scheduler.ReplicatedState { return a.committer.Leadership(term) },
-		Launcher: a.launcherFor,
-		Waiters:  waiters,
-		Clocks:   a.clocks,
-		Wall:     a.wallClock,
-		Logger:   a.log,
+		State:          func(term uint64) scheduler.ReplicatedState { return a.committer.Leadership(term) },
+		Launcher:       a.launcherFor,
+		Waiters:        waiters,
+		ClusterBacklog: func() backlog.ByJob { return a.members.Backlog() },
+		Clocks:         a.clocks,
+		Wall:           a.wallClock,
+		Logger:         a.log,
 	})
 
 	a.ingest = ingest.NewLeader(ingest.Options{
@@ -357,6 +359,7 @@ func (a *App) createLeaderComponents() {
 		Committer: a.committer,
 		Barrier:   a.waitForBarrier,
 		Scheduler: a.scheduler,
+		Admit:     a.scheduler.Admit,
 		Launched:  a.notifyWrapperConnected,
 		DiskShort: a.diskGuard.NearlyFull,
 	})
@@ -375,6 +378,7 @@ func (a *App) createLeaderComponents() {
 // createAPIComponents creates the components that serve user requests.
 func (a *App) createAPIComponents() {
 	a.apiBackend = apiBackend{a}
+	a.registry.MustRegister(backlogCollector(a.ownBacklog))
 	a.members = &member.ClusterAdmin{
 		Membership:  a.membership,
 		Roster:      a.roster,
@@ -383,6 +387,7 @@ func (a *App) createAPIComponents() {
 		Gossip:      a.gossip,
 		Masters:     a.salt.Masters,
 		SaltProblem: a.salt.Problem,
+		OwnBacklog:  a.ownBacklog,
 		Wall:        a.wallClock,
 		Log:         a.log,
 		Retention:   a.retentionWarnings,

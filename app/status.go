@@ -12,6 +12,7 @@ import (
 	"github.com/syscollective/saltpeter/app/member"
 	"github.com/syscollective/saltpeter/cluster"
 	"github.com/syscollective/saltpeter/config"
+	"github.com/syscollective/saltpeter/internal/backlog"
 	"github.com/syscollective/saltpeter/internal/buildinfo"
 	"github.com/syscollective/saltpeter/internal/zones"
 )
@@ -50,6 +51,9 @@ func (a *App) status() summary.NodeStatus {
 		status.Feed = api.FeedInfo{First: bounds.First, Next: bounds.Next, Dropped: bounds.Dropped}
 	}
 	status.Faults = a.faults()
+	if warning := a.members.Backlog().Warning(); warning != "" {
+		status.Overload = warning + "; " + backlog.Advice
+	}
 	status.ClusterFaults = a.membership.Faults()
 	for _, w := range a.retentionWarnings() {
 		status.Retention = append(status.Retention, w.Text)
@@ -161,6 +165,7 @@ func (a *App) healthReport(struct{}) (health.HostReport, error) {
 	}
 	if a.gateway != nil {
 		report.Wrappers = a.gateway.Stats().Sessions
+		report.Backlog = a.ownBacklog()
 	}
 
 	report.Leads = a.leaderStats()
@@ -173,6 +178,18 @@ func (a *App) healthReport(struct{}) (health.HostReport, error) {
 		}
 	}
 	return report, nil
+}
+
+// ownBacklog returns the launches and updates that wait on this node.
+func (a *App) ownBacklog() backlog.ByJob {
+	shares := a.scheduler.Backlog()
+	view := a.state.View()
+	for num, share := range a.gateway.Backlog() {
+		if run, ok := view.Run(num); ok {
+			shares.Add(run.Job, share)
+		}
+	}
+	return shares
 }
 
 // countConfigErrors returns the number of problems that prevent the configuration files from being activated.

@@ -61,6 +61,10 @@ func (a *applier) applyClaim(claim *saltpeter.Claim) saltpeter.ClaimResult {
 		a.jobsWithBacklog[j.Name] = true
 	}
 
+	if claim.DelayedRun != 0 && s.recordsBacklog() {
+		a.markRunsDelayed(j, claim)
+	}
+
 	def := s.definitionByDigest(j.Digest).job
 	if skip := a.checkScheduledRunCanStart(j, def, claim, lastTick); skip.Reason != 0 {
 		if skip.Reason == saltpeter.SkipOverlap && a.overlapCountsAsMissedStart(j, claim, previousTick) {
@@ -121,7 +125,8 @@ func (s *state) previousClaimResult(j *job, tick int64) (result saltpeter.ClaimR
 // isLeaderSuppliedSkipReason reports whether the leader may give this reason for skipping a run. The leader supplies
 // only the reasons that the state machine can't work out itself, such as a missed start.
 func (s *state) isLeaderSuppliedSkipReason(reason saltpeter.SkipReason) bool {
-	return isMissedStart(reason) || (reason == saltpeter.SkipChanged && s.rulesActive(CodeRules3))
+	return isMissedStart(reason) || (reason == saltpeter.SkipChanged && s.rulesActive(CodeRules3)) ||
+		(reason == saltpeter.SkipOverload && s.recordsBacklog())
 }
 
 // isMissedStart reports whether reason means that a job should have started but did not. Skips that users configured,

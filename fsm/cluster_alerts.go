@@ -14,7 +14,7 @@ import (
 const maxClusterAlerts = 100
 
 // SetAlerts is the command that replaces the open alerts about the cluster's health. It raises the listed alerts that
-// are new, and ends the open alerts that are not listed. The state machine fills in each alert's time and channels.
+// are new, and ends the open alerts that are not listed. The state machine adds the time and the cluster's channels.
 type SetAlerts struct {
 	Alerts []saltpeter.Alert `cbor:"1,keyasint" since:"34,notify"`
 }
@@ -45,7 +45,15 @@ func (c *SetAlerts) apply(a *applier) any {
 			Millis:   a.env.Millis,
 			Channels: channels,
 		}
-		if !containsAlert(open, &alert) && len(channels) > 0 {
+		if a.s.addsChannelsToClusterAlerts() {
+			alert.Channels = slices.Concat(channels, channelsExcept(listed.Channels, channels))
+		}
+		i := slices.IndexFunc(open, func(o saltpeter.Alert) bool {
+			return o.Kind == alert.Kind && o.Name == alert.Name
+		})
+		if i >= 0 {
+			a.addChannelsToClusterAlert(&open[i], alert.Channels)
+		} else if len(alert.Channels) > 0 {
 			open = append(open, alert)
 			a.emitClusterAlertEvent(saltpeter.EventAlertRaised, &alert)
 		}
@@ -57,6 +65,20 @@ func (c *SetAlerts) apply(a *applier) any {
 	})
 	a.s.ClusterAlerts = open
 	return Done{}
+}
+
+// addChannelsToClusterAlert sends an open alert to those of the channels that don't have it yet.
+func (a *applier) addChannelsToClusterAlert(open *saltpeter.Alert, channels []string) {
+	added := *open
+	added.Channels = channelsExcept(channels, open.Channels)
+	if len(added.Channels) > 0 && a.s.addsChannelsToClusterAlerts() {
+		open.Channels = slices.Concat(open.Channels, added.Channels)
+		a.emitClusterAlertEvent(saltpeter.EventAlertRaised, &added)
+	}
+}
+
+func channelsExcept(channels, others []string) []string {
+	return slices.DeleteFunc(slices.Clone(channels), func(name string) bool { return slices.Contains(others, name) })
 }
 
 // channelsOfClusterAlert returns the channels that receive a new cluster alert. The alert about a failing channel goes

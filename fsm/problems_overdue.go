@@ -36,6 +36,19 @@ type blocker struct {
 	// Skips counts those starts. The first was due at FirstSecond.
 	Skips       int   `cbor:"2,keyasint,omitempty"`
 	FirstSecond int64 `cbor:"3,keyasint,omitempty"`
+	// DelayedMillis is when the run was last known to wait for the nodes, or 0. Its time counts from then.
+	DelayedMillis int64 `cbor:"4,keyasint,omitempty"`
+}
+
+// markRunsDelayed forgets the starts that were skipped behind the runs which, according to claim, wait for the nodes.
+func (a *applier) markRunsDelayed(j *job, claim *saltpeter.Claim) {
+	a.s.eachActiveRun(j.Name, func(r *run) bool {
+		if r.Num >= claim.DelayedRun {
+			j.Blockers = slices.DeleteFunc(slices.Clone(j.Blockers), func(b blocker) bool { return b.Run == r.Num })
+			j.Blockers = append(j.Blockers, blocker{Run: r.Num, FirstSecond: claim.Tick, DelayedMillis: a.env.Millis})
+		}
+		return true
+	})
 }
 
 // recordBlockedStart records that a start, due at the given time, was skipped behind the run with the ID runID.
@@ -54,7 +67,7 @@ func (a *applier) recordBlockedStart(j *job, runID string, dueSecond int64) {
 	b.Skips++
 
 	// A run that isn't active blocks by a lost machine. That may last until a user acts, so it is reported at once.
-	lastsTooLong := a.env.Millis-r.ClaimedMillis >= 2*j.SuccessDurationMillis
+	lastsTooLong := a.env.Millis-max(r.ClaimedMillis, b.DelayedMillis) >= 2*j.SuccessDurationMillis
 	if !r.isActive() || (b.Skips >= minBlockedStarts && lastsTooLong) {
 		a.openBlockedProblems(j, r, b)
 	}

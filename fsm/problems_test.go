@@ -771,3 +771,32 @@ func TestRunThatCompletesTwoStartsTriggersOnce(t *testing.T) {
 
 	h.assertStartsAfterSuccess(1)
 }
+
+func TestRunThatWaitsForNodesDoesNotHang(t *testing.T) {
+	h := newHarness(t)
+	j := notifyingJob("j", 0, "ops")
+	j.NumberOfTargets = 1
+	h.configure(saltpeter.DefaultSettings(), j)
+	launch := h.launchManually("j", nil, "m1")
+	h.requestGrant(launch, 0, 1)
+	status, _ := h.store.View().Job("j")
+	claimStarts := func(claim saltpeter.Claim) (last saltpeter.SkipReason) {
+		claim.Job = "j"
+		claim.Digest = status.Digest
+		for range minBlockedStarts {
+			h.now += time.Minute.Milliseconds()
+			claim.Tick = h.now / 1000
+			last = h.applyAsLeader(&ClaimRuns{Claims: []saltpeter.Claim{claim}}).(ClaimRunsResult).Results[0].Skip
+		}
+		return last
+	}
+
+	claimStarts(saltpeter.Claim{DelayedRun: launch.Run})
+	if got := claimStarts(saltpeter.Claim{Skip: saltpeter.SkipOverload}); got != saltpeter.SkipOverload {
+		t.Errorf("the recorded reason is %s, want overload", got)
+	}
+	h.assertReports()
+
+	claimStarts(saltpeter.Claim{DelayedRun: launch.Run + 1})
+	h.assertReports("blocked m1")
+}

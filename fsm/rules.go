@@ -167,3 +167,12 @@ func (s *state) reportsUnmatchedPlannedStartOnce() bool { return s.rulesActive(C
 
 // forgetsDepartedMachines reports whether a run on named machines ends the failures of machines that have left the job.
 func (s *state) forgetsDepartedMachines() bool { return s.rulesActive(CodeRules7) }
+
+// recordsBacklog reports whether claims can say that the nodes have too much work.
+func (s *state) recordsBacklog() bool { return s.rulesActive(CodeRules7) }
+
+// RecordsBacklog reports whether claims may have a DelayedRun or the reason SkipOverload.
+func (v *View) RecordsBacklog() bool { return v.s.recordsBacklog() }
+
+// addsChannelsToClusterAlerts reports whether the leader can name further channels for an alert about the cluster.
+func (s *state) addsChannelsToClusterAlerts() bool { return s.rulesActive(CodeRules7) }

@@ -80,6 +80,8 @@ func (sim *simulation) claim() {
 			claim.Count = 2
 		case 1:
 			claim.Digest[0]++
+		case 2:
+			claim.DelayedRun = sim.pickRun()
 		}
 		if claim.Tick > lastTicks[j.Name] {
 			lastTicks[j.Name] = max(claim.Tick, claim.Last)

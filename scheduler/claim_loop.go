@@ -152,6 +152,7 @@ func (c *tickClaimLoop) claimDueTicks(ctx context.Context, now time.Time) (repla
 			return false, nil
 		}
 
+		c.leader.markBackloggedClaims(view, claims)
 		c.committing <- struct{}{}
 		results, err := c.leader.state.Claim(ctx, claims)
 		<-c.committing
@@ -162,6 +163,7 @@ func (c *tickClaimLoop) claimDueTicks(ctx context.Context, now time.Time) (repla
 			return false, fmt.Errorf("claim %d scheduled times: %d answers", len(claims), len(results))
 		}
 
+		c.leader.recordLostStarts(view, claims, results)
 		anyRejected := c.planner.applyClaimResults(c.leader.state.View(), claims, results, c.logBadSchedule)
 		if anyRejected {
 			return true, nil

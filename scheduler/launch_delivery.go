@@ -1,6 +1,7 @@
 package scheduler
 
 import (
+	"cmp"
 	"errors"
 	"time"
 
@@ -73,7 +74,7 @@ func (t *silenceTracker) uncontactedTargetsByPublisher(machines []string) map[*l
 	found := make(map[*launchPublisher][]uint32)
 	for _, target := range t.targetsOnMachinesLocked(machines) {
 		publisher := target.batch.publisher
-		expectsWrapper := !target.batch.wrapperless && !target.wrapperSeen
+		expectsWrapper := !target.batch.wrapperless && !target.wrapperSeen && !target.isQueued
 		if publisher != nil && expectsWrapper {
 			found[publisher] = append(found[publisher], target.ref.Target)
 		}
@@ -81,15 +82,65 @@ func (t *silenceTracker) uncontactedTargetsByPublisher(machines []string) map[*l
 	return found
 }
 
-// targetsWithWrapperContact returns the indexes of the batch's targets whose wrapper has contacted the cluster.
-func (t *silenceTracker) targetsWithWrapperContact(batch *watchedLaunchBatch) map[uint32]bool {
+// eachTarget calls visit for each watched target of a launch, while it holds t.mu.
+func (t *silenceTracker) eachTarget(launch *saltpeter.Launch, visit func(*watchedTarget)) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	for _, index := range launch.Targets {
+		if target := t.targets[saltpeter.TargetRef{Run: launch.Run, Target: index}]; target != nil {
+			visit(target)
+		}
+	}
+}
+
+// targetsWithWrapperContact returns the indexes of the launch's targets whose wrapper has contacted the cluster.
+func (t *silenceTracker) targetsWithWrapperContact(launch *saltpeter.Launch) map[uint32]bool {
 	contacted := make(map[uint32]bool)
-	for _, target := range batch.targets {
+	t.eachTarget(launch, func(target *watchedTarget) {
 		if target.wrapperSeen {
 			contacted[target.ref.Target] = true
 		}
-	}
+	})
 	return contacted
+}
+
+// markQueued records that the targets of a launch, which may be nil, join the launchQueue. It returns those that were
+// not in it already, or nil.
+func (t *silenceTracker) markQueued(launch *saltpeter.Launch) *saltpeter.Launch {
+	if launch == nil {
+		return nil
+	}
+	var alreadyQueued []uint32
+	t.eachTarget(launch, func(target *watchedTarget) {
+		if target.isQueued {
+			alreadyQueued = append(alreadyQueued, target.ref.Target)
+		}
+		target.isQueued = true
+	})
+	added, _ := splitLaunch(launch, alreadyQueued)
+	return added
+}
+
+func (t *silenceTracker) markDequeued(launch *saltpeter.Launch, queueTime time.Duration) {
+	t.eachTarget(launch, func(target *watchedTarget) {
+		target.isQueued = false
+		target.queueTime += queueTime
+	})
+}
+
+func (t *silenceTracker) longestQueueTime(launch *saltpeter.Launch) (longest time.Duration) {
+	t.eachTarget(launch, func(target *watchedTarget) { longest = max(longest, target.queueTime) })
+	return longest
+}
+
+// recordFirstRequest returns when the target's wrapper first had to queue with a request to start.
+func (t *silenceTracker) recordFirstRequest(ref saltpeter.TargetRef, now time.Duration) time.Duration {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	target := t.targets[ref]
+	if target == nil {
+		return now
+	}
+	target.firstRequestAt = cmp.Or(target.firstRequestAt, now)
+	return target.firstRequestAt
 }

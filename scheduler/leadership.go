@@ -20,6 +20,7 @@ type leaderTermState struct {
 	reboots     *rebootDetector    // detects machines that reboot during a run
 	controllers *runControllerPool // has one goroutine for each run that the leader must advance
 	claimLoop   *tickClaimLoop     // creates a run whenever a job is due
+	queue       *launchQueue       // limits the wrappers that await their grant
 
 	// localResolves is a semaphore that enforces maxLocalResolves.
 	localResolves chan struct{}
@@ -42,6 +43,7 @@ func newLeaderTermState(s *Scheduler, term uint64) *leaderTermState {
 		silence: newSilenceTracker(),
 	}
 	l.controllers = &runControllerPool{leader: l, pending: newInbox[uint64](), controllers: map[uint64]*runController{}}
+	l.queue = newLaunchQueue(l.clock)
 	l.prefetcher = newTargetPrefetcher(l)
 	l.newStandbys = newInbox[string]()
 	l.localResolves = make(chan struct{}, maxLocalResolves)
@@ -59,6 +61,7 @@ func (l *leaderTermState) runScheduler(ctx context.Context) error {
 	var wg sync.WaitGroup
 	wg.Go(func() { l.controllers.superviseControllers(ctx) })
 	wg.Go(func() { l.monitorSilentTargets(ctx) })
+	wg.Go(func() { l.queue.resizeWhileBusy(ctx) })
 	wg.Go(func() { l.reboots.run(ctx) })
 	wg.Go(func() { l.runCatchUpLoop(ctx) })
 	wg.Go(func() { l.prefetcher.run(ctx) })

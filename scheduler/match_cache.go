@@ -70,6 +70,7 @@ func (p *targetPrefetcher) resolveTargets(
 	ctx context.Context, key string, job *saltpeter.Job, dueAt time.Time,
 ) (matched []saltpeter.ResolvedMachine, ok bool) {
 	settings := p.leader.state.View().Settings()
+	untilDue := max(0, dueAt.Sub(p.leader.options.Wall()))
 
 	// Answer from the cache if it is fresh enough, or if another query is already refreshing it.
 	p.mu.Lock()
@@ -80,12 +81,7 @@ func (p *targetPrefetcher) resolveTargets(
 	}
 	now := time.Now()
 	hasValidList := entry.isValidForSettings(settings)
-	isFreshWhenDue := func() bool {
-		age := now.Sub(entry.resolvedAt)
-		untilDue := max(0, dueAt.Sub(p.leader.options.Wall()))
-		return age+untilDue <= matchRefreshAge
-	}
-	if entry.querying || (hasValidList && isFreshWhenDue()) {
+	if entry.querying || (hasValidList && now.Sub(entry.resolvedAt)+untilDue <= matchRefreshAge) {
 		defer p.mu.Unlock()
 		return entry.machines, hasValidList
 	}

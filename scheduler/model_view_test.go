@@ -45,7 +45,11 @@ func (v modelView) Jobs(after string, yield func(saltpeter.JobStatus) bool) {
 	all := make([]saltpeter.JobStatus, 0, len(v.model.jobs))
 	for _, j := range v.model.jobs {
 		if j.job.Name > after {
-			all = append(all, j.status())
+			status := j.status()
+			if last := v.model.runs[j.ticks[j.mark]]; last != nil {
+				status.LastRun = new(last.Run)
+			}
+			all = append(all, status)
 		}
 	}
 	v.model.mu.Unlock()
@@ -65,6 +69,8 @@ func (v modelView) Definition(d saltpeter.Digest) (*saltpeter.Job, bool) {
 }
 
 func (v modelView) EndsRestarted() bool { return true }
+
+func (v modelView) RecordsBacklog() bool { return true }
 
 func (v modelView) Doubtful(after int64, yield func(*saltpeter.Run) bool) {
 	v.model.mu.Lock()
@@ -162,10 +168,20 @@ func dueKeys[K cmp.Ordered](times map[K]int64, millis int64, limit int) (due []K
 }
 
 // The model has no resource limits or queued runs, so the following methods return constants.
-func (modelView) Held(uint64) *saltpeter.Run     { return nil }
-func (modelView) UsesOf(uint64) []string         { return nil }
-func (modelView) FindsPlace(uint64) bool         { return true }
-func (modelView) StartBy(uint64) (int64, string) { return 0, "" }
+func (modelView) Held(uint64) *saltpeter.Run { return nil }
+func (modelView) UsesOf(uint64) []string     { return nil }
+func (modelView) FindsPlace(uint64) bool     { return true }
+
+func (v modelView) StartBy(num uint64) (int64, string) {
+	run, ok := v.Run(num)
+	if !ok {
+		return 0, ""
+	}
+	if job, ok := v.Definition(run.Digest); ok && job.StartWithin > 0 {
+		return run.Tick*1000 + job.StartWithin.Milliseconds(), "too late"
+	}
+	return 0, ""
+}
 
 func (v modelView) Backs(yield func(*saltpeter.Run) bool) {
 	v.model.mu.Lock()

@@ -38,6 +38,7 @@ type targetPrefetcher struct {
 	leader    *leaderTermState
 	upcoming  *inbox[*upcomingTick] // ticks to prepare for
 	semaphore chan struct{}         // enforces maxConcurrentPrefetches
+	hadRuns   bool                  // some job had run before this term
 
 	mu          sync.Mutex                        // guards the fields below
 	matches     map[string]*targetMatchCacheEntry // keyed by targetExpressionCacheKey
@@ -54,7 +55,13 @@ type upcomingTick struct {
 }
 
 func newTargetPrefetcher(l *leaderTermState) *targetPrefetcher {
+	hadRuns := false
+	l.state.View().Jobs("", func(job saltpeter.JobStatus) bool {
+		hadRuns = job.LastRun != nil
+		return !hadRuns
+	})
 	return &targetPrefetcher{
+		hadRuns:   hadRuns,
 		leader:    l,
 		upcoming:  newInbox[*upcomingTick](),
 		semaphore: make(chan struct{}, maxConcurrentPrefetches),
@@ -79,9 +86,14 @@ func (p *targetPrefetcher) run(ctx context.Context) {
 			}
 			wg.Go(func() {
 				defer inFlight.Delete(key)
-				mustConfirmAgain := p.runTask(ctx, key, task)
+				// If no job has run yet, hardly any wrapper can be waiting.
+				if p.hadRuns && p.leader.clock.now() < standbyReportTime {
+					p.runTask(ctx, key, task, withoutStandbyStarts)
+					sleep.For(ctx, standbyReportTime-p.leader.clock.now())
+				}
+				mustConfirmAgain := p.runTask(ctx, key, task, withStandbyStarts)
 				if mustConfirmAgain && sleep.For(ctx, standbyConnectTime) {
-					p.runTask(ctx, key, task)
+					p.runTask(ctx, key, task, withStandbyStarts)
 				}
 			})
 		}
@@ -143,11 +155,15 @@ func (p *targetPrefetcher) groupByTargetExpression(due []*upcomingTick) map[stri
 	return tasks
 }
 
+const withStandbyStarts, withoutStandbyStarts = true, false
+
 // runTask prepares for the jobs in the given task. It finds their machines, and starts wrappers there in advance. The
 // key argument identifies the target expression that the jobs share.
 //
 // It returns true if the machines must confirm their match again, because some of their wrappers have yet to connect.
-func (p *targetPrefetcher) runTask(ctx context.Context, key string, task *targetPrefetchTask) (mustConfirmAgain bool) {
+func (p *targetPrefetcher) runTask(
+	ctx context.Context, key string, task *targetPrefetchTask, startsStandbys bool,
+) (mustConfirmAgain bool) {
 	select {
 	case p.semaphore <- struct{}{}:
 		defer func() { <-p.semaphore }()
@@ -177,7 +193,7 @@ func (p *targetPrefetcher) runTask(ctx context.Context, key string, task *target
 
 	for wrapperPath, job := range task.jobs {
 		picksFewOfMany := job.NumberOfTargets != 0 && len(matched) > maxStandbysForSubsetJob
-		if wrapperPath != "" && !picksFewOfMany {
+		if startsStandbys && wrapperPath != "" && !picksFewOfMany {
 			lacksWrapper := func(m saltpeter.ResolvedMachine) bool {
 				return !p.leader.options.Waiters.Waits(m.Machine, wrapperPath)
 			}

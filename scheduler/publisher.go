@@ -24,56 +24,61 @@ type launchPublisher struct {
 	job        *saltpeter.Job
 	batch      *watchedLaunchBatch
 	cancel     context.CancelFunc // nil until start is called
-	done       chan struct{}      // closed when the goroutine exits
-	hasFailed  atomic.Bool        // an attempt has reached no machine
+	running    sync.WaitGroup
+	hasFailed  atomic.Bool // an attempt has reached no machine
 }
 
 func (p *launchPublisher) start(ctx context.Context) {
 	ctx, p.cancel = context.WithCancel(ctx)
-	p.done = make(chan struct{})
-	go func() {
-		defer close(p.done)
-		p.deliverToMachines(ctx)
-	}()
+	p.running.Go(func() { p.deliverToMachines(ctx) })
 }
 
-// stop cancels publishing and waits for the goroutine to exit. It is safe to call on a nil or unstarted publisher.
+// stop cancels publishing and waits for its goroutines. It is safe to call on a nil or unstarted publisher.
 func (p *launchPublisher) stop() {
 	if p == nil || p.cancel == nil {
 		return
 	}
 	p.cancel()
-	<-p.done
+	p.running.Wait()
 }
 
-// standbyRequestTimeout is how long the leader waits for a standby wrapper to respond to a launch. The wrapper responds
-// by asking for permission to run the command. If no request arrives in time, the launcher starts another wrapper.
-//
-// The timeout doesn't include the leader's reply, which can be slow under load.
-const standbyRequestTimeout = time.Second
+// fallbackInterval is the shortest time between two publishes for standby wrappers that have missed one launch.
+const fallbackInterval = 250 * time.Millisecond
 
 // deliverToMachines sends the launch to all its machines. It uses standby (pre-started) wrappers where they exist, and
 // the launcher for the other machines.
 func (p *launchPublisher) deliverToMachines(ctx context.Context) {
-	dispatched, rest := p.sendToStandbyWrappers(ctx, p.launch)
-	var wg sync.WaitGroup
-	defer wg.Wait()
-	if rest != nil {
-		wg.Go(func() { p.publishWithRetry(ctx, rest) })
-	}
-	if dispatched == nil {
+	withStandby, rest := p.splitByStandby(ctx, p.launch)
+	if withStandby == nil {
+		p.publishWithRetry(ctx, rest)
 		return
 	}
-
-	// Fall back to the launcher for the standby wrappers that don't ask for permission to start in time.
-	if !sleep.For(ctx, standbyRequestTimeout) {
-		return // ctx is done
+	if rest != nil {
+		p.running.Go(func() { p.publishWithRetry(ctx, rest) })
 	}
-	if late := p.keepTargetsAwaitingWrapper(dispatched); late != nil {
+
+	missed := newInbox[*saltpeter.Launch]()
+	startFallback := sync.OnceFunc(func() { p.running.Go(func() { p.publishMissedParts(ctx, missed) }) })
+	p.sendInTurns(ctx, withStandby, func(part *saltpeter.Launch) {
+		if part != nil {
+			missed.add([]*saltpeter.Launch{part})
+			startFallback()
+		}
+	})
+}
+
+// publishMissedParts falls back to the launcher for the standby wrappers that don't respond, until ctx is done.
+func (p *launchPublisher) publishMissedParts(ctx context.Context, missed *inbox[*saltpeter.Launch]) {
+	missed.consume(ctx, func(parts []*saltpeter.Launch) {
+		if len(parts) == 0 {
+			return
+		}
+		late := joinLaunches(parts...)
 		p.controller.leader.log.Debug("waiting wrappers did not request their start in time",
 			"run", p.launch.RunID, "machines", len(late.Machines))
-		p.publishWithRetry(ctx, late)
-	}
+		p.running.Go(func() { p.publishWithRetry(ctx, late) })
+		sleep.For(ctx, fallbackInterval)
+	})
 }
 
 // resendDelayFactors sets how long the leader waits for wrappers to connect before it sends a launch request again.
@@ -89,15 +94,19 @@ func (p *launchPublisher) publishWithRetry(ctx context.Context, part *saltpeter.
 	p.waitForMachineCapacity(ctx)
 
 	leader := p.controller.leader
+	windowStart := p.batch.startedAt + leader.silence.longestQueueTime(part)
 	resends := 0 // how often the launch was sent again to machines that it had already reached
 	for attempt := 1; ctx.Err() == nil; attempt++ {
 		// Select the machines that still need the launch.
 		settings := leader.state.View().Settings()
-		windowExpired := leader.clock.now() >= p.batch.startedAt+settings.StartWindow
+		windowExpired := leader.clock.now() >= windowStart+settings.StartWindow
 		pending := p.keepTargetsAwaitingWrapper(part)
 		if pending == nil || windowExpired {
 			return
 		}
+		// AllMatched lets the launcher send to the job's whole target expression, which includes the other machines.
+		// Allow that only if they are the minority.
+		pending.AllMatched = pending.AllMatched && 2*len(part.Targets) > len(p.launch.Targets)
 		if resends > 0 {
 			pending = p.withoutBusyMachines(pending)
 		}
@@ -128,9 +137,9 @@ func (p *launchPublisher) publishWithRetry(ctx context.Context, part *saltpeter.
 			leader.log.Log(ctx, failureLogLevel(attempt), "failed to publish launch",
 				"run", pending.RunID, "launch", pending.ID.String(), "err", err)
 			// Try the standby wrappers again. More of them may be eligible once Salt is known to be failing (see
-			// filterByConfirmedMatch).
+			// splitByStandby).
 			p.hasFailed.Store(!reachedAny)
-			p.sendToStandbyWrappers(ctx, pending)
+			p.running.Go(func() { p.retryStandbyWrappers(ctx, pending) })
 			sleep.For(ctx, retryDelay(attempt, pending.Run)) // the run's number seeds the jitter
 		}
 	}
@@ -219,7 +228,7 @@ func publishTimeout(settings *saltpeter.Settings) time.Duration { return setting
 // returns nil if there are no such targets. The copy keeps the launch's ID.
 func (p *launchPublisher) keepTargetsAwaitingWrapper(launch *saltpeter.Launch) *saltpeter.Launch {
 	view := p.controller.leader.state.View()
-	contacted := p.controller.leader.silence.targetsWithWrapperContact(p.batch)
+	contacted := p.controller.leader.silence.targetsWithWrapperContact(launch)
 	remaining := filterLaunch(launch, func(target uint32) bool {
 		t, ok := view.Target(saltpeter.TargetRef{Run: p.launch.Run, Target: target})
 		return ok && !contacted[target] && t.State == saltpeter.Launched

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/backlog"
 	"github.com/syscollective/saltpeter/internal/sleep"
 )
 
@@ -30,6 +31,8 @@ type Options struct {
 	// Waiters gives access to standby wrappers, which are started in advance and wait for launches. It may be nil. It
 	// is used only if the launcher is a [Prestarter] and the settings allow standby wrappers.
 	Waiters StandbyWrappers
+	// ClusterBacklog returns the backlog that the nodes last reported. It must be fast, and may be nil.
+	ClusterBacklog func() backlog.ByJob
 	// Clocks compares this node's wall clock with those of the other nodes.
 	Clocks ClockComparer
 	// Wall returns the time on this node's wall clock. It defaults to time.Now.
@@ -59,6 +62,9 @@ type Scheduler struct {
 func New(options Options) *Scheduler {
 	if options.Wall == nil {
 		options.Wall = time.Now
+	}
+	if options.ClusterBacklog == nil {
+		options.ClusterBacklog = func() backlog.ByJob { return nil }
 	}
 	options.Logger = cmp.Or(options.Logger, slog.New(slog.DiscardHandler))
 	return &Scheduler{options: options}

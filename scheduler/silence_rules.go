@@ -59,9 +59,13 @@ func decideUnstartedTargetAction(
 		return newEndTargetAction(target, saltpeter.Launched, target.failState, now, target.failReason)
 	}
 
-	// The start window opens at the launch, the last contact or the end of the start delay (splay), whichever is
+	if target.isQueued {
+		return silentTargetAction{nextCheck: now + min(settings.StartWindow, lostAfter)}
+	}
+
+	// The start window opens at the target's turn, the last contact or the end of the start delay (splay), whichever is
 	// latest.
-	windowStart := max(target.batch.startedAt, target.lastContact, target.splayEnd)
+	windowStart := max(target.batch.startedAt+target.queueTime, target.lastContact, target.splayEnd)
 	windowEnd := windowStart + settings.StartWindow
 	if now >= windowEnd {
 		text := notStartedReason(target, settings)

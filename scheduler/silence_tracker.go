@@ -164,7 +164,7 @@ func (t *silenceTracker) silentTargets(
 	defer t.mu.Unlock()
 	limits := make(map[uint64]time.Duration) // caches maxSilence
 	for ref, target := range t.targets {
-		if now < target.lastContact+minSilenceToSuspectReboot || target.batch.wrapperless {
+		if now < target.lastContact+minSilenceToSuspectReboot || target.batch.wrapperless || target.isQueued {
 			continue
 		}
 		if _, known := limits[ref.Run]; !known {

@@ -20,6 +20,8 @@ import (
 type StandbyWrappers interface {
 	// Waits reports whether a standby wrapper on the given machine is connected and waiting for work.
 	Waits(machine, place string) bool
+	// AwaitFirstReports waits briefly if this node has just become the leader, and may not know all wrappers yet.
+	AwaitFirstReports(ctx context.Context)
 	// Hand sends a launch to the wrappers that are already waiting on its machines. It returns the indexes of the
 	// targets that definitely did not receive the launch.
 	Hand(ctx context.Context, place string, launch *saltpeter.Launch, run saltpeter.LaunchedRun) (undelivered []uint32)
@@ -65,32 +67,53 @@ func (l *leaderTermState) standbyLauncherFor(settings *saltpeter.Settings, job *
 	return nil, ""
 }
 
-// sendToStandbyWrappers sends a launch to the wrappers that are already waiting on its machines. It returns the launch
-// split in two: dispatched has the machines that were reached, and rest has the others. A part with no machines is nil.
-func (p *launchPublisher) sendToStandbyWrappers(
+// splitByStandby splits a launch, which may be nil, into the machines that a standby wrapper can serve and the rest. A
+// part with no machines is nil.
+func (p *launchPublisher) splitByStandby(
 	ctx context.Context, launch *saltpeter.Launch,
-) (dispatched, rest *saltpeter.Launch) {
+) (withStandby, rest *saltpeter.Launch) {
 	leader := p.controller.leader
 	view := leader.state.View()
-	settings := view.Settings()
-	prestarter, wrapperPath := leader.standbyLauncherFor(settings, p.job)
-	run, ok := view.Run(launch.Run)
-	if prestarter == nil || !ok {
+	prestarter, wrapperPath := leader.standbyLauncherFor(view.Settings(), p.job)
+	run, ok := view.Run(p.launch.Run)
+	if launch == nil || prestarter == nil || !ok {
 		return nil, launch
+	}
+	lacksStandby := func(machine string) bool { return !leader.options.Waiters.Waits(machine, wrapperPath) }
+	if slices.ContainsFunc(launch.Machines, lacksStandby) {
+		leader.options.Waiters.AwaitFirstReports(ctx)
 	}
 
 	// If the job selects machines by Salt grains or pillar, only machines that have confirmed the match are eligible.
-	eligible := launch
-	var restTargets []uint32
-	if needsConfirmedMatch := prestarter.Judged(p.job); needsConfirmedMatch {
-		eligible, restTargets = p.filterByConfirmedMatch(view, run, launch)
-	}
-	if len(eligible.Targets) == 0 {
-		return nil, launch
+	needsConfirmation := prestarter.Judged(p.job)
+	var confirmed map[string]bool
+	if needsConfirmation {
+		var cannotAsk bool
+		confirmed, cannotAsk = leader.prefetcher.machinesWithConfirmedMatch(p.job, launch.Machines, p.hasFailed.Load())
+		if confirmed == nil && cannotAsk {
+			confirmed = machinesThatCompletedLastRun(view, run)
+		}
 	}
 
-	standbys := leader.options.Waiters
-	undelivered := standbys.Hand(ctx, wrapperPath, eligible, saltpeter.LaunchedRun{
+	var restTargets []uint32
+	for i, machine := range launch.Machines {
+		if lacksStandby(machine) || (needsConfirmation && !confirmed[machine]) {
+			restTargets = append(restTargets, launch.Targets[i]) // the two lists are parallel
+		}
+	}
+	return splitLaunch(launch, restTargets)
+}
+
+// handToStandbyWrappers sends a launch at once. It returns the targets that definitely did not receive it.
+func (p *launchPublisher) handToStandbyWrappers(ctx context.Context, launch *saltpeter.Launch) (undelivered []uint32) {
+	leader := p.controller.leader
+	view := leader.state.View()
+	_, wrapperPath := leader.standbyLauncherFor(view.Settings(), p.job)
+	run, ok := view.Run(launch.Run)
+	if !ok {
+		return nil
+	}
+	return leader.options.Waiters.Hand(ctx, wrapperPath, launch, saltpeter.LaunchedRun{
 		Ref:          saltpeter.TargetRef{Run: launch.Run},
 		Run:          launch.RunID,
 		Job:          launch.Job,
@@ -98,37 +121,14 @@ func (p *launchPublisher) sendToStandbyWrappers(
 		AllowOverlap: p.job.AllowOverlap,
 		State:        saltpeter.Launched,
 		Heartbeat:    run.HeartbeatInterval(),
-		StartWindow:  settings.StartWindow,
+		StartWindow:  view.Settings().StartWindow,
 	})
-	restTargets = append(restTargets, undelivered...)
-	return splitLaunch(launch, restTargets)
 }
 
-// filterByConfirmedMatch returns a copy of the launch that keeps only the machines with a confirmed match. A match is
-// confirmed if the machine's own Salt grains or pillar data are known to match the job. The second result holds the
-// target indexes of the omitted machines.
-func (p *launchPublisher) filterByConfirmedMatch(
-	view View, run *saltpeter.Run, launch *saltpeter.Launch,
-) (kept *saltpeter.Launch, otherTargets []uint32) {
-	prefetcher := p.controller.leader.prefetcher
-	confirmed, cannotAsk := prefetcher.machinesWithConfirmedMatch(p.job, launch.Machines, p.hasFailed.Load())
-	if confirmed == nil && cannotAsk {
-		// The machines can't be asked, so rely on the job's last run.
-		confirmed = machinesThatCompletedLastRun(view, run)
-	}
-
-	kept = new(*launch)
-	kept.Machines, kept.Targets = nil, nil
-	for i, machine := range launch.Machines {
-		target := launch.Targets[i] // the two lists are parallel
-		if confirmed[machine] {
-			kept.Machines = append(kept.Machines, machine)
-			kept.Targets = append(kept.Targets, target)
-		} else {
-			otherTargets = append(otherTargets, target)
-		}
-	}
-	return kept, otherTargets
+// retryStandbyWrappers sends a launch to the standby wrappers of machines that the launcher is responsible for too.
+func (p *launchPublisher) retryStandbyWrappers(ctx context.Context, launch *saltpeter.Launch) {
+	withStandby, _ := p.splitByStandby(ctx, launch)
+	p.sendInTurns(ctx, withStandby, func(*saltpeter.Launch) {})
 }
 
 // splitLaunch splits a launch into two. The second one gets restTargets, and the first one gets all other targets. A
@@ -144,10 +144,6 @@ func splitLaunch(launch *saltpeter.Launch, restTargets []uint32) (dispatched, re
 	inRest := isOneOfTargets(restTargets)
 	dispatched = filterLaunch(launch, func(target uint32) bool { return !inRest(target) })
 	rest = filterLaunch(launch, inRest)
-
-	// AllMatched lets the launcher send to the job's whole target expression, which includes the dispatched machines.
-	// Allow that only if they are the minority.
-	rest.AllMatched = rest.AllMatched && len(rest.Targets) > len(dispatched.Targets)
 	return dispatched, rest
 }
 
@@ -192,7 +188,7 @@ func (l *leaderTermState) sendLaunchesToNewStandbys(ctx context.Context) {
 		for publisher, targets := range l.silence.uncontactedTargetsByPublisher(machines) {
 			forNewStandbys := filterLaunch(publisher.launch, isOneOfTargets(targets))
 			if pending := publisher.keepTargetsAwaitingWrapper(forNewStandbys); pending != nil {
-				wg.Go(func() { publisher.sendToStandbyWrappers(ctx, pending) })
+				wg.Go(func() { publisher.retryStandbyWrappers(ctx, pending) })
 			}
 		}
 	})

@@ -17,8 +17,8 @@ const (
 	// connectSpreadPerStandby sets the period over which new wrappers spread their first connections. The period grows
 	// by this much per wrapper, so 500 wrappers connect within one second.
 	connectSpreadPerStandby = 2 * time.Millisecond
-	// standbyReportTime is how long a new leader starts no wrappers. By then, those that already wait have reconnected
-	// and their nodes have reported them. Otherwise each election would add a wrapper to every machine.
+	// standbyReportTime is how long a new leader postpones starting wrappers. By then, those that already wait have
+	// reconnected and been reported. Otherwise each election would add a wrapper to every machine.
 	standbyReportTime = 3 * time.Second
 )
 
@@ -44,10 +44,6 @@ func (p *targetPrefetcher) startStandbyWrappers(
 	prestarter, currentPath := p.leader.standbyLauncherFor(view.Settings(), job)
 	if prestarter == nil || currentPath != wrapperPath {
 		return // the settings have changed since wrapperPath was computed
-	}
-
-	if p.leader.clock.now() < standbyReportTime {
-		return
 	}
 
 	nowMillis := p.leader.options.Wall().UnixMilli()

@@ -29,6 +29,8 @@ func (f *fakeStandbys) Waits(machine, place string) bool {
 	return ok && place == "here"
 }
 
+func (*fakeStandbys) AwaitFirstReports(context.Context) {}
+
 func (f *fakeStandbys) Hand(
 	_ context.Context, _ string, launch *saltpeter.Launch, run saltpeter.LaunchedRun,
 ) (undelivered []uint32) {
@@ -121,6 +123,13 @@ func drainLogLines(h *harness, prefixes ...string) string {
 			out = append(out, strings.TrimSuffix(strings.TrimSuffix(timestamp, "s"), ".000")+" "+message)
 		}
 	}
+	// The two ways of sending a launch run concurrently.
+	for i := 1; i < len(out); i++ {
+		timestamp, _, isHand := strings.Cut(out[i], " hand ")
+		if isHand && strings.HasPrefix(out[i-1], timestamp+" publish ") {
+			out[i-1], out[i] = out[i], out[i-1]
+		}
+	}
 	return strings.Join(out, "\n")
 }
 
@@ -148,24 +157,42 @@ func TestLaunchIsDispatchedToStandbyWrappers(t *testing.T) {
 	}
 }
 
-// A job is due ten seconds after the election, and the leader learns of the waiting wrappers only after a second.
-func TestNewLeaderAddsNoWrapperBeforeNodesHaveReportedTheirs(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		h, standbys := newStandbyHarness(t, map[string]bool{})
-		defer h.depose()
-		time.Sleep(50 * time.Second)
-		h.lead()
+// A job is due ten seconds after the election, and the leader learns of a's waiting wrapper only after a second.
+func TestNewLeaderPostponesWrappersUntilNodesHaveReportedTheirs(t *testing.T) {
+	tests := []struct {
+		name    string
+		hadRuns bool
+		want    string
+	}{
+		{"new cluster", false, "+110 ring a b for j"},
+		{"after an election", true, "+113 ring b for j"},
+	}
+	for _, test := range tests {
+		t.Run(test.name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				h, standbys := newStandbyHarness(t, map[string]bool{})
+				defer h.depose()
+				if test.hadRuns {
+					h.lead()
+				}
+				time.Sleep(100 * time.Second)
+				h.depose()
+				time.Sleep(10 * time.Second)
+				h.model.drainLog()
 
-		time.Sleep(time.Second)
-		standbys.mu.Lock()
-		standbys.connected = map[string]bool{"a": true, "b": true}
-		standbys.mu.Unlock()
-		time.Sleep(20 * time.Second)
+				h.lead()
+				time.Sleep(time.Second)
+				standbys.mu.Lock()
+				standbys.connected["a"] = true
+				standbys.mu.Unlock()
+				time.Sleep(20 * time.Second)
 
-		if got, want := drainLogLines(h, "ring", "hand", "publish"), "+60 hand 10 to a b"; got != want {
-			t.Errorf("got\n%s\nwant\n%s", got, want)
-		}
-	})
+				if got := drainLogLines(h, "ring"); got != test.want {
+					t.Errorf("got %q, want %q", got, test.want)
+				}
+			})
+		})
+	}
 }
 
 // Maintenance does not count as a failed attempt to start a standby wrapper, so it causes no backoff.

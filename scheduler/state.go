@@ -57,6 +57,8 @@ type View interface {
 	// EndsRestarted reports whether the leader may mark a command as ended when the command's machine has rebooted. It
 	// returns false until every node runs a version with this feature.
 	EndsRestarted() bool
+	// RecordsBacklog reports whether claims may have a DelayedRun or the reason SkipOverload.
+	RecordsBacklog() bool
 	// Target returns the state of one machine in one run.
 	Target(ref saltpeter.TargetRef) (saltpeter.Target, bool)
 	// TargetsOf yields the run's targets in order. The from argument is the index of the first target to yield.

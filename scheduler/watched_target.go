@@ -21,6 +21,11 @@ type watchedTarget struct {
 	lastContact time.Duration
 	// splayEnd is the time when the wrapper's start delay ends, if the job staggers its starts (splay).
 	splayEnd time.Duration
+	// isQueued is true while the launch waits in the launchQueue. queueTime is how long it has waited there before.
+	isQueued  bool
+	queueTime time.Duration
+	// firstRequestAt is when the wrapper first asked to start without having a place in that queue's window, or 0.
+	firstRequestAt time.Duration
 	// wrapperSeen is true once the wrapper has made contact.
 	wrapperSeen bool
 	// failReason explains why the machine started no wrapper. It is empty if no such failure is known.

@@ -19,7 +19,8 @@ func stateClass(state string) string {
 		return "bad"
 	case "running", "started", "granted", "launched", "claimed":
 		return "run"
-	case "overlap", "missed", "no-targets", "no-launcher", "stale", "warn", "warning", "seeks", "start-dropped":
+	case "overlap", "missed", "no-targets", "no-launcher", "stale", "warn", "warning", "seeks", "start-dropped",
+		"overload":
 		return "warn"
 	case "paused", "maintenance", "skipped", "waiting", "unmatched":
 		return "wait"

@@ -217,6 +217,8 @@ func (p *page) SkipReasonText(reason string) string {
 		return "the cluster had no leader at that time"
 	case "no-launcher":
 		return "Salt could not be reached"
+	case "overload":
+		return "the cluster had too much work"
 	case "changed":
 		return "the job was changed or removed before it could start"
 	default:

@@ -56,9 +56,13 @@ func (s *Session) maybeDial(ctx context.Context) {
 
 	urls := s.dialOrder()
 	validate := s.challengeValidator()
+	stagger := dialStagger
+	if (s.standby != nil && !s.gotRuns) || s.hasDialFailed {
+		stagger = slowDialStagger
+	}
 	s.dialing = true
 	s.wg.Go(func() {
-		winner, err := dialFirstUsable(ctx, s.deps.Dialer, urls, validate)
+		winner, err := dialFirstUsable(ctx, s.deps.Dialer, urls, stagger, validate)
 		select {
 		case s.dialResults <- dialResult{winner, err}:
 		case <-ctx.Done():
@@ -136,6 +140,7 @@ func (s *Session) challengeValidator() func(*wire.Message) error {
 // connected session keeps it as a possible replacement.
 func (s *Session) onDialResult(ctx context.Context, result dialResult) {
 	s.dialing = false
+	s.hasDialFailed = result.err != nil
 	if result.err != nil {
 		s.onDialFailed(result.err)
 		return

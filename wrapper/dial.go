@@ -14,6 +14,9 @@ import (
 const (
 	// dialStagger is how long a wrapper waits for one gateway before it also dials the next one.
 	dialStagger = 250 * time.Millisecond
+	// slowDialStagger replaces it where more dials would only add to the nodes' work: for the first connection of a
+	// standby wrapper, which no command waits for, and after no gateway has answered.
+	slowDialStagger = 2 * time.Second
 	// dialTimeout is how long one dial may take, including the wait for the gateway's first message.
 	dialTimeout = 10 * time.Second
 )
@@ -45,9 +48,9 @@ type dialResult struct {
 // dialFirstUsable dials the gateways in the order of urls, and returns the first connection whose opening message
 // passes validate. By the time it returns, all other connections are closed and their goroutines have exited.
 func dialFirstUsable(
-	ctx context.Context, dialer Dialer, urls []string, validate func(*wire.Message) error,
+	ctx context.Context, dialer Dialer, urls []string, stagger time.Duration, validate func(*wire.Message) error,
 ) (gatewayConn, error) {
-	ctx, cancel := context.WithTimeout(ctx, dialTimeout+time.Duration(len(urls))*dialStagger)
+	ctx, cancel := context.WithTimeout(ctx, dialTimeout+time.Duration(len(urls))*stagger)
 	defer cancel()
 	nextDial := time.NewTimer(0)
 	defer nextDial.Stop()
@@ -61,7 +64,7 @@ func dialFirstUsable(
 	results := make(chan dialResult)
 	canDialMore := func() bool { return !won && started < len(urls) }
 
-	// The dials overlap: each starts dialStagger after the previous one, or as soon as a dial fails.
+	// The dials overlap: each starts after the stagger, or as soon as a dial fails.
 	for ended < started || canDialMore() {
 		select {
 		case <-nextDial.C:
@@ -69,7 +72,7 @@ func dialFirstUsable(
 				url := urls[started]
 				go func() { results <- dialGateway(ctx, dialer, url, validate) }()
 				started++
-				nextDial.Reset(dialStagger)
+				nextDial.Reset(stagger)
 			}
 		case result := <-results:
 			ended++

@@ -2,6 +2,7 @@ package wrapper
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"errors"
@@ -88,7 +89,9 @@ type fakeNode struct {
 	urls              string        // the gateway list that it reports
 	noStandby         bool          // acts like an old version without standby wrappers
 	stay              bool          // asks standby wrappers to stay
-	standbyLinks      []*fakeLink   // connections of standby wrappers, newest last
+	handoverSpread    time.Duration
+	window            uint64      // for the challenge
+	standbyLinks      []*fakeLink // connections of standby wrappers, newest last
 	links             []*fakeLink
 	hellos            int
 	dials             int
@@ -185,7 +188,7 @@ func (l *fakeLink) Send(ctx context.Context, msg *wire.Message) error {
 func (l *fakeLink) SendFrame(ctx context.Context, f *wire.Frame) error {
 	state := l.node.state
 	state.mu.Lock()
-	if t := l.targets[f.Run]; t != nil && f.Seq >= t.nextSeq+maxUnackedFrames {
+	if t := l.targets[f.Run]; t != nil && f.Seq >= t.nextSeq+cmp.Or(l.node.window, maxUnackedFrames) {
 		state.addViolation(fmt.Sprintf("frame %d is outside of the window from %d", f.Seq, t.nextSeq))
 	}
 	state.mu.Unlock()
@@ -226,6 +229,7 @@ func (l *fakeLink) serve() {
 		Cluster:   testCluster,
 		Challenge: make([]byte, 32),
 		LeaderAge: age,
+		Window:    l.node.window,
 		Waits:     !l.node.noStandby,
 	})
 	var pending []func()
@@ -340,6 +344,7 @@ func (l *fakeLink) handle(item any) (commit, respond func()) {
 		node.heartbeatInterval = time.Duration(msg.AfterMS) * time.Millisecond
 		response := wire.Message{
 			Type: wire.TypeBeat, N: msg.N, LeaderAge: node.leaderAgeMS(), URLs: node.urls, Stay: node.stay,
+			SpreadMS: node.handoverSpread.Milliseconds(),
 		}
 		return nil, func() { l.sendToWrapper(response) }
 	}

@@ -53,6 +53,7 @@ type runConnectionState struct {
 
 	nextSeq  uint64 // sequence number of the next frame to send
 	ackedSeq uint64 // this node has acknowledged all lower sequence numbers
+	window   uint64 // how many sequence numbers may be unacknowledged
 
 	// Each of these records that a message about the run was already sent on this connection.
 	startedSent, softTimeoutSent, warningSent, finalSent bool
@@ -165,6 +166,7 @@ func (l *gatewayLink) attachedRunByNumber(number int) *runConnectionState {
 // by that number.
 func (l *gatewayLink) attachRun(attached *runConnectionState) {
 	attached.number = l.nextRunNumber
+	attached.window = cmp.Or(l.challenge.Window, maxUnackedFrames)
 	l.nextRunNumber++
 	l.runs = append(l.runs, attached)
 }

@@ -68,12 +68,15 @@ func (d *webSocketDialer) Dial(ctx context.Context, url string) (Link, error) {
 	transport := &http.Transport{
 		DisableKeepAlives:      true,
 		MaxResponseHeaderBytes: bounded.MaxHeaderBytes,
-		DialTLSContext: func(ctx context.Context, network, addr string) (net.Conn, error) {
+		// The context from net/http outlives the request, so an abandoned dial would stay open.
+		DialTLSContext: func(_ context.Context, network, addr string) (net.Conn, error) {
 			conn, keyingMaterial, err := d.dialTLS(ctx, network, addr)
 			exporter = keyingMaterial
 			return conn, err
 		},
 	}
+
+	defer transport.CloseIdleConnections() // a handshake may end just after the request was canceled
 
 	conn, _, err := websocket.Dial(ctx, url, &websocket.DialOptions{ //nolint:bodyclose // the library owns the body
 		HTTPClient:      &http.Client{Transport: transport},

@@ -148,7 +148,7 @@ func TestLinkOutlivesDialContext(t *testing.T) {
 	gateway := newTestGateway(t, newFakeState(defaultSpec()))
 	ctx, cancel := context.WithCancel(t.Context())
 	conn, err := dialFirstUsable(ctx, newDialer(gateway.keyring.GatewayCAPin()), []string{gateway.url + wire.Path},
-		func(msg *wire.Message) error { return validateChallenge(msg, testCluster) })
+		dialStagger, func(msg *wire.Message) error { return validateChallenge(msg, testCluster) })
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -198,7 +198,7 @@ func TestDialFirstUsable(t *testing.T) {
 		}
 		for _, tt := range tests {
 			start := time.Now()
-			conn, err := dialFirstUsable(t.Context(), net, strings.Fields(tt.urls), tt.validate)
+			conn, err := dialFirstUsable(t.Context(), net, strings.Fields(tt.urls), dialStagger, tt.validate)
 			if conn.url != tt.winner || (err != nil) != (tt.winner == "") ||
 				(err != nil && !errors.Is(err, errNoUsableGateway)) {
 				t.Errorf("%s: connected to %q, %v, want the case's winner or errNoUsableGateway",

@@ -1,6 +1,7 @@
 package wrapper
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/syscollective/saltpeter"
@@ -43,6 +44,7 @@ func (s *Session) onInboundMessage(in inboundMessage) {
 		// A node can ask an idle standby wrapper to keep running.
 		if s.standby != nil {
 			s.standby.onStayRequest(msg.Stay, s.now)
+			s.standby.handoverSpread = time.Duration(msg.SpreadMS) * time.Millisecond
 		}
 	case wire.TypeCheck:
 		s.onCheckMessage(l, msg)
@@ -229,6 +231,7 @@ func (s *Session) onAck(attached *runConnectionState, msg *wire.Message) {
 		attached.ackedSeq = max(attached.ackedSeq, ackedSeq)
 		attached.nextSeq = max(attached.nextSeq, attached.ackedSeq)
 	}
+	attached.window = cmp.Or(msg.Window, attached.window)
 	if msg.Started {
 		run.startedAcked = true
 	}

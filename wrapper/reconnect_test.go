@@ -205,6 +205,7 @@ func TestSessionResumesAllRunsAfterDisconnect(t *testing.T) {
 // still sent.
 func TestExpectRewindsOnlyOneRun(t *testing.T) {
 	l := &gatewayLink{}
+	l.challenge = new(wire.Message)
 	for range 2 {
 		out, err := output.NewBuffer(0, nil)
 		if err != nil {

@@ -14,8 +14,11 @@ const (
 	// maxStartRequestPeriod is the longest time for which a wrapper keeps asking for permission to start a command,
 	// even if the job's settings allow more.
 	maxStartRequestPeriod = 15 * time.Minute
-	// startRequestTimeout is how long a wrapper waits for a response before it asks again for permission to start.
-	startRequestTimeout = 5 * time.Second
+	// startRequestTimeout is how long a wrapper waits for a response before it asks again for permission to start. A
+	// node answers sooner, if only with "retry".
+	startRequestTimeout = 10 * time.Second
+	// catchUpTime lets a wrapper that was paused read the messages that arrived meanwhile.
+	catchUpTime = 5 * time.Second
 	// minRequestInterval is the minimum time between two requests for permission to start a command. It applies when
 	// the wrapper has to ask again, for example because the first permission had expired.
 	minRequestInterval = time.Second
@@ -27,8 +30,8 @@ const (
 	// lockedAckTimeout is how long a wrapper waits for an acknowledgment after it has reported that it could not get
 	// the job's lock.
 	lockedAckTimeout = 5 * time.Second
-	// maxUnackedFrames is how many output frames a run may send before it must wait for an acknowledgment. A frame that
-	// covers several sequence numbers counts once for each of them.
+	// maxUnackedFrames is how many output frames a run may send before it must wait for an acknowledgment, unless the
+	// node allows fewer. A frame that covers several sequence numbers counts once for each of them.
 	maxUnackedFrames = 32
 
 	// defaultHeartbeatInterval is the time between heartbeats, until the cluster sets another.
@@ -98,6 +101,7 @@ type Session struct {
 
 	current, candidate *gatewayLink // the connection in use, and one that may replace it
 	dialing            bool
+	hasDialFailed      bool // the last attempt found no usable gateway
 	nextDialAt         time.Time
 	dialAttempts       int
 	urls               []string       // gateway URLs from the launch, and those reported since

@@ -56,10 +56,12 @@ type standbyState struct {
 	binaryCheckedAt  time.Time
 	orphansCheckedAt time.Time
 
-	handoverPending bool      // a successor is being started
-	nextHandoverAt  time.Time // earliest time for the next handover attempt
-	draining        bool      // no more launches are accepted
-	drainingSince   time.Time
+	handoverSpread    time.Duration // the node asks for a random delay of up to this long before a handover
+	isHandoverDelayed bool          // nextHandoverAt is the end of that delay
+	handoverPending   bool          // a successor is being started
+	nextHandoverAt    time.Time     // earliest time for the next handover attempt
+	draining          bool          // no more launches are accepted
+	drainingSince     time.Time
 }
 
 // standbyLinkState tracks whether a standby wrapper is offering to accept launches on one connection to a node.
@@ -278,7 +280,14 @@ func (s *Session) maybeStartSuccessorWrapper(ctx context.Context) {
 		return
 	}
 	reason := s.reasonToReplaceWrapper()
-	if reason == "" {
+	// The reasons tend to apply to a whole fleet at once.
+	standby.isHandoverDelayed = reason != "" && !standby.isHandoverDelayed && standby.handoverSpread > 0
+	if standby.isHandoverDelayed {
+		standby.nextHandoverAt = s.now.Add(rand.N(standby.handoverSpread))
+		standby.binaryCheckedAt = time.Time{}
+		s.wakeNoLaterThan(standby.nextHandoverAt)
+	}
+	if reason == "" || standby.isHandoverDelayed {
 		return
 	}
 

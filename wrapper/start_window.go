@@ -80,10 +80,9 @@ func (s *Session) giveUpStartingRun(run *localRun) {
 	}
 
 	// The response to a pending request may be a late grant, which the wrapper must decline. Wait as long as that grant
-	// would be valid. Wait at least startRequestTimeout, so that a wrapper that was paused can read the messages that
-	// arrived meanwhile.
+	// would be valid. Wait at least catchUpTime.
 	deadline := run.lastRequestAt.Add(saltpeter.MaxExecWithin)
-	if minDeadline := run.windowExpiredAt.Add(startRequestTimeout); deadline.Before(minDeadline) {
+	if minDeadline := run.windowExpiredAt.Add(catchUpTime); deadline.Before(minDeadline) {
 		deadline = minDeadline
 	}
 	if run.requestPending && s.now.Before(deadline) {

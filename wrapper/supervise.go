@@ -27,6 +27,8 @@ const (
 	outputDrainTimeout = 2 * time.Second
 	// outputChunkSize is the most bytes that one read of a command's output returns.
 	outputChunkSize = 64 << 10
+	// firstChunkSize replaces it until a read has filled that much, because most commands print little.
+	firstChunkSize = 2 << 10
 	// maxDrainBytes limits how much output is still read from the pipe after a command has ended. Its child processes
 	// could otherwise keep the pipe full forever.
 	maxDrainBytes = 1 << 20
@@ -52,8 +54,8 @@ type terminationState struct {
 func (r *commandRunner) supervise(ctx context.Context, proc Process) string {
 	// With two buffers, one can be filled while the session processes the other.
 	r.freeBuffers = make(chan []byte, 2)
-	r.freeBuffers <- make([]byte, outputChunkSize)
-	r.freeBuffers <- make([]byte, outputChunkSize)
+	r.freeBuffers <- make([]byte, firstChunkSize)
+	r.freeBuffers <- make([]byte, firstChunkSize)
 	readDone := make(chan struct{})
 	go func() {
 		defer close(readDone)
@@ -208,6 +210,7 @@ func (r *commandRunner) shouldKeepReadingOutput(proc Process, term *terminationS
 func (r *commandRunner) readOutput(ctx context.Context, proc Process) {
 	draining := false // set by the first read error, which includes io.EOF and the effect of StopReading
 	drained := 0
+	chunkSize := firstChunkSize
 	for {
 		var buf []byte
 		select {
@@ -216,6 +219,9 @@ func (r *commandRunner) readOutput(ctx context.Context, proc Process) {
 			return
 		}
 
+		if len(buf) < chunkSize {
+			buf = make([]byte, chunkSize)
+		}
 		read := proc.Read
 		if draining {
 			read = proc.ReadRest // returns only what is already in the pipe
@@ -224,6 +230,9 @@ func (r *commandRunner) readOutput(ctx context.Context, proc Process) {
 		r.readingSince.Store(&start)
 		n, err := read(buf)
 		r.readingSince.Store(nil)
+		if n == len(buf) {
+			chunkSize = outputChunkSize
+		}
 
 		if n > 0 {
 			chunk := outputChunk{run: r.localRun, data: buf[:n], elapsedMS: r.elapsedMS(), recycle: r.freeBuffers}

@@ -106,7 +106,7 @@ func (s *Session) nextOutputFrame(attached *runConnectionState) *outboundMessage
 	out := attached.run.output
 	attached.nextSeq = max(attached.nextSeq, 1) // the first frame has number 1
 	allSent := attached.nextSeq >= out.NextSeq()
-	tooManyUnacked := attached.nextSeq >= out.FirstUnackedSeq()+maxUnackedFrames
+	tooManyUnacked := attached.nextSeq >= out.FirstUnackedSeq()+min(attached.window, maxUnackedFrames)
 	if allSent || tooManyUnacked {
 		return nil
 	}

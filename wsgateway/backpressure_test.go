@@ -140,8 +140,9 @@ func TestBackpressureTimeoutClosesSession(t *testing.T) {
 				gw := startGateway(t, leader, configure)
 				c := gw.dialWithGrant("a")
 				leader.setFault(func(string) (bool, bool) { return false, false })
-				for seq := uint64(1); seq <= 5; seq++ {
-					c.sendOutput(seq, strings.Repeat("x", 16<<10))
+				updates := min(gw.gateway.limits.SessionUpdates, maxUpdateSize/(7<<10)) + 1
+				for seq := range uint64(updates) {
+					c.sendOutput(seq+1, strings.Repeat("x", 7<<10)) // larger ones would be postponed
 				}
 				start := time.Now()
 				c.expectClosed(websocket.StatusTryAgainLater)

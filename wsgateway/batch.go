@@ -40,6 +40,14 @@ const (
 	maxReportBackoff = 200 * time.Millisecond
 )
 
+// For busyPeriod after a batch of busyTargets, the gateway collects updates for busyLinger. A short command's start and
+// result then share one log entry and one ack.
+const (
+	busyTargets = 8
+	busyPeriod  = 500 * time.Millisecond
+	busyLinger  = 50 * time.Millisecond
+)
+
 var errResponseMismatch = errors.New("responses don't match the reports")
 
 // updateBatcher combines the updates of all sessions into batches, and sends each batch to the leader in
@@ -59,15 +67,18 @@ type updateBatcher struct {
 
 	// collecting (capacity 1) is a lock that lets only one goroutine collect a batch at a time.
 	collecting chan struct{}
+	busyUntil  time.Time // guarded by collecting
 	// wake (capacity 1) signals that the queue is not empty.
 	wake chan struct{}
 	// batchFull (capacity 1) signals that there are enough updates for a full batch, which ends the wait for more.
 	batchFull chan struct{}
 
-	mu sync.Mutex // guards queue
-	// queue holds the targets (*sessionTargetState) that have updates to send. A target is never in the queue and in a
-	// batch at the same time, nor in two batches at once. Its queued flag stays set while it is in a batch.
-	queue list.List
+	mu sync.Mutex // guards the fields below
+	// queue holds the targets that have updates to send. A target is never in the queue and in a batch at the same
+	// time, nor in two batches at once. Its queued flag stays set while it is in a batch.
+	queue targetQueue
+	// workingSince is when the leader began to accept batches again. It is zero after a failure.
+	workingSince time.Time
 }
 
 func newUpdateBatcher(
@@ -79,6 +90,7 @@ func newUpdateBatcher(
 		log:           log,
 		metrics:       metrics,
 		releaseBudget: releaseBudget,
+		queue:         targetQueue{bulk: map[uint64]*list.List{}},
 		collecting:    make(chan struct{}, 1),
 		wake:          make(chan struct{}, 1),
 		batchFull:     make(chan struct{}, 1),
@@ -140,6 +152,9 @@ func (b *updateBatcher) nextBatch(ctx context.Context) (*reportBatch, bool) {
 			return nil, false
 		}
 		if batch := b.fillBatch(); len(batch.reports) > 0 {
+			if len(batch.reports) >= busyTargets {
+				b.busyUntil = time.Now().Add(busyPeriod)
+			}
 			return batch, true
 		}
 	}
@@ -156,8 +171,12 @@ func (b *updateBatcher) waitForMoreUpdates(ctx context.Context) bool {
 	if b.readyUpdates.Load() >= int64(b.limits.BatchUpdates) || b.readyBytes.Load() >= b.limits.BatchBytes {
 		return true
 	}
+	linger := b.limits.BatchLinger
+	if time.Now().Before(b.busyUntil) {
+		linger = max(linger, busyLinger)
+	}
 	select {
-	case <-time.After(b.limits.BatchLinger):
+	case <-time.After(linger):
 	case <-b.batchFull:
 	case <-ctx.Done():
 		return false
@@ -169,13 +188,17 @@ func (b *updateBatcher) waitForMoreUpdates(ctx context.Context) bool {
 func (b *updateBatcher) fillBatch() *reportBatch {
 	batch := &reportBatch{}
 	for batch.updates < b.limits.BatchUpdates {
-		target := b.dequeue()
+		// Each batch begins with one target's bulk output, so that small updates can't crowd it out.
+		target, wasBulk := b.dequeue(len(batch.reports) == 0)
 		if target == nil {
 			return batch
 		}
+		if !wasBulk && b.requeueIfBulk(target) {
+			continue
+		}
 		report, size, noRoom := b.takeTargetUpdates(target, batch)
 		if noRoom {
-			b.requeueFront(target)
+			b.requeueFront(target, wasBulk)
 			return batch
 		}
 		if len(report.Updates) == 0 {
@@ -244,6 +267,7 @@ func (b *updateBatcher) sendBatch(ctx context.Context, batch *reportBatch) error
 	start := time.Now()
 	responses, err := b.reportToLeader(ctx, batch.reports)
 	b.metrics.observeLeaderReportCall(start, batch, err)
+	b.recordReportOutcome(err)
 	if err != nil {
 		for _, target := range batch.targets {
 			target.session.requeueAfterFailedReport(target)
@@ -283,25 +307,32 @@ func (b *updateBatcher) reportToLeader(
 func (b *updateBatcher) enqueue(target *sessionTargetState) {
 	target.queued = true
 	b.mu.Lock()
-	b.queue.PushBack(target)
+	b.queue.laneFor(target, target.pendingBytes > maxSmallBytes).PushBack(target)
 	b.mu.Unlock()
 	sleep.NotifyNonBlocking(b.wake)
 }
 
-func (b *updateBatcher) dequeue() *sessionTargetState {
+func (b *updateBatcher) dequeue(prefersBulk bool) (target *sessionTargetState, wasBulk bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.queue.Len() == 0 {
-		return nil
+	return b.queue.pop(prefersBulk)
+}
+
+// requeueIfBulk queues a target again if its updates have become bulk output while it waited.
+func (b *updateBatcher) requeueIfBulk(target *sessionTargetState) bool {
+	target.session.mu.Lock()
+	defer target.session.mu.Unlock()
+	isBulk := target.pendingBytes > maxSmallBytes
+	if isBulk {
+		b.enqueue(target)
 	}
-	target, _ := b.queue.Remove(b.queue.Front()).(*sessionTargetState)
-	return target
+	return isBulk
 }
 
 // requeueFront puts a dequeued target back at the front of the queue.
-func (b *updateBatcher) requeueFront(target *sessionTargetState) {
+func (b *updateBatcher) requeueFront(target *sessionTargetState, wasBulk bool) {
 	b.mu.Lock()
-	b.queue.PushFront(target)
+	b.queue.unpop(target, wasBulk)
 	b.mu.Unlock()
 	sleep.NotifyNonBlocking(b.wake)
 }

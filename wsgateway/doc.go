@@ -33,6 +33,7 @@
 //   - A session may send updates only if it received the grant, or presented the grant holder's secret. The one
 //     exception is the update that says that the command was never started.
 //   - Requests (hello, start, resume, locked) go straight to the leader and never wait behind updates.
-//   - The gateway stops reading from a session that has too many pending updates, and disconnects a peer that does not
-//     read. Neither delays other sessions.
+//   - Small updates go before the bulk output of other targets. Bulk output that doesn't fit is requested again later.
+//   - The gateway stops reading from a session that has too many small updates pending, and disconnects a peer that
+//     does not read. Neither delays other sessions.
 package wsgateway

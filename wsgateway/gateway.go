@@ -66,8 +66,9 @@ type Gateway struct {
 	// targets holds the state of each target whose wrapper has asked for permission to start, or has resumed. A target
 	// can have several entries, one for each session that refers to it.
 	targets            map[saltpeter.TargetRef][]*sessionTargetState
-	sessionsPerMachine map[string]int  // the number of sessions, by machine name
-	checkRoundStart    time.Time       // see reach.go
+	sessionsPerMachine map[string]int // the number of sessions, by machine name
+	checkRoundStart    time.Time      // see reach.go
+	nextCheckAt        time.Time
 	askedToCheck       map[string]bool // the machines that were asked in this round
 }
 

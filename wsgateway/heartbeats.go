@@ -55,7 +55,7 @@ func (s *session) handleHeartbeat(msg *wire.Message) error {
 		s.gateway.heartbeats.add(target.ref)
 
 		// If updates are still missing, repeat the request to resend them.
-		if target.hasGap && !target.isOutputPaused() {
+		if target.hasGap && !target.isOutputPaused() && s.hasRoomToResume() {
 			target.expectDue = true
 		}
 	}

@@ -48,7 +48,7 @@ func (g *Gateway) wrapListener(ln net.Listener) net.Listener {
 	if g.cfg.TLS == nil {
 		return limited
 	}
-	return &optionalTLSListener{Listener: limited, tlsConfig: g.cfg.TLS}
+	return &optionalTLSListener{Listener: limited, tlsConfig: paceHandshakes(g.cfg.TLS)}
 }
 
 // handshakeLimitListener accepts a connection only while the number of handshakes in progress is below the limit. When

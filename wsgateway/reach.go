@@ -3,7 +3,6 @@ package wsgateway
 import (
 	"cmp"
 	"context"
-	"math/rand/v2"
 	"strings"
 	"time"
 
@@ -14,11 +13,12 @@ import (
 // each round, the gateway asks one wrapper of each machine to open a new connection to every node.
 
 const (
-	// A round lasts minCheckRound, plus checkRoundPerMachine for each machine. That bounds the average traffic.
-	minCheckRound        = time.Minute
-	checkRoundPerMachine = 200 * time.Millisecond
-	// checkSpacing is the time between the checks of machines that are asked at once.
-	checkSpacing = 20 * time.Millisecond
+	// A round lasts minCheckRound, plus checkSpacing for each machine.
+	minCheckRound = time.Minute
+	// checkSpacing is the time between the checks of two machines.
+	checkSpacing = 200 * time.Millisecond
+	// maxCheckDelay is how far ahead checks are planned. A wrapper doesn't exit before its check.
+	maxCheckDelay = time.Minute
 	// A failure counts only after checkAttempts in a row, because a machine may hang or lose its network for a moment.
 	checkAttempts   = 3
 	checkRetryDelay = 3 * time.Second
@@ -44,18 +44,22 @@ func (s *session) requestCheckIfDue() error {
 
 	g.mu.Lock()
 	numAsked := time.Duration(len(g.askedToCheck))
-	if time.Since(g.checkRoundStart) > minCheckRound+numAsked*checkRoundPerMachine {
+	if time.Since(g.checkRoundStart) > minCheckRound+numAsked*checkSpacing {
 		g.checkRoundStart = time.Now()
 		g.askedToCheck = map[string]bool{}
 	}
-	wasAsked := g.askedToCheck[machine]
-	g.askedToCheck[machine] = true
+	delay := max(time.Until(g.nextCheckAt), 0)
+	isDue := !g.askedToCheck[machine] && delay < maxCheckDelay
+	if isDue {
+		g.askedToCheck[machine] = true
+		g.nextCheckAt = time.Now().Add(delay + checkSpacing)
+	}
 	g.mu.Unlock()
-	if wasAsked {
+	if !isDue {
 		return nil
 	}
 	s.checksLeft = checkAttempts
-	return s.requestCheck(rand.N(time.Duration(g.numSessions.Load()+1) * checkSpacing))
+	return s.requestCheck(delay)
 }
 
 func (s *session) requestCheck(delay time.Duration) error {

@@ -17,8 +17,8 @@ import (
 //   - "resume" continues a target after the wrapper has reconnected.
 //   - "locked" reports that another run holds the job's lock.
 //
-// Start requests are handled concurrently. A grant expires, so it must not wait behind the commits for a wrapper's
-// other runs. For the other requests, the session's reader goroutine waits for the leader's response. The wait has a
+// Start requests for different runs are handled concurrently, because a grant expires.
+// For the other requests, the session's reader goroutine waits for the leader's response. The wait has a
 // timeout (Limits.Ask), so heartbeats are still answered in time.
 //
 // A message's Run field is an ordinal: a small number that identifies a target on this session only (target.ordinal).
@@ -109,9 +109,26 @@ func (s *session) handleStartRequest(ctx context.Context, msg *wire.Message) err
 
 	// Register the target before calling the leader, because a kill may arrive in the meantime and must find it.
 	s.gateway.registerTarget(target)
+
+	// The leader gets one request at a time for each target. Of those that arrive meanwhile, only the newest is kept.
+	request := &startRequest{wrapper, msg}
+	if target.newestRequest.Swap(request) != nil {
+		return nil
+	}
 	return s.runRequestAsync(ctx, func(ctx context.Context) error {
-		return s.requestStartGrant(ctx, target, wrapper, msg)
+		for {
+			err := s.requestStartGrant(ctx, target, request.wrapper, request.msg)
+			if err != nil || target.newestRequest.CompareAndSwap(request, nil) {
+				return err
+			}
+			request = target.newestRequest.Load()
+		}
 	})
+}
+
+type startRequest struct {
+	wrapper *wrapperIdentity
+	msg     *wire.Message
 }
 
 // requestContext limits the time that the session waits for the leader or a Salt master.
@@ -177,11 +194,11 @@ func (s *session) requestStartGrant(
 	}
 
 	if resp.After > 0 {
-		// The job staggers its starts across machines, and it is not this machine's turn yet.
+		// The job staggers its starts across machines, or the leader is busy.
 		return s.send(&wire.Message{
 			Type:    wire.TypeRetry,
 			Run:     msg.Run,
-			Text:    "the job spreads its starts",
+			Text:    "it is not this machine's turn yet",
 			AfterMS: resp.After.Milliseconds() + 1, // round up
 		})
 	}

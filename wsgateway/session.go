@@ -165,6 +165,7 @@ func (s *session) sendChallenge() error {
 		Challenge: s.challenge[:],
 		LeaderAge: s.gateway.millisSinceLeaderContact(),
 		Waits:     s.gateway.standbyEnabled(),
+		Window:    minOutputWindow,
 	})
 }
 

@@ -47,6 +47,8 @@ const (
 	// rejectedRunTTL is how long a session remembers a run after the wrapper was denied permission to start it. The
 	// wrapper has this long to confirm that it did not start the command.
 	rejectedRunTTL = time.Minute
+	// handoversPerSecond is how fast the wrappers of one gateway are replaced when all have a reason at once.
+	handoversPerSecond = 10
 )
 
 // standbyWrapperSession holds the extra state of a session with a standby wrapper. It implements StandbyWrapper.

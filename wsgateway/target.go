@@ -1,6 +1,7 @@
 package wsgateway
 
 import (
+	"sync/atomic"
 	"time"
 
 	"github.com/syscollective/saltpeter"
@@ -18,7 +19,9 @@ import (
 type sessionTargetState struct {
 	session *session
 	ordinal int // the run's number on this session; see wire.Message.Run
-	ref     saltpeter.TargetRef
+	// newestRequest is the wrapper's last request to start. It is nil once that has been answered.
+	newestRequest atomic.Pointer[startRequest]
+	ref           saltpeter.TargetRef
 
 	// requester is the wrapper's identity for this target. It is set only for standby wrappers and wrappers that have
 	// resumed the run.
@@ -39,6 +42,10 @@ type sessionTargetState struct {
 	inFlight []saltpeter.Update
 	// queued is true while the target is in the batcher's queue or has updates in flight.
 	queued bool
+	// waitingSince is when the oldest update that is not committed arrived, or could have arrived (see recordCommit).
+	waitingSince time.Time
+	// heldBackAt is when the last batch was committed, if the window then kept the wrapper from sending more.
+	heldBackAt time.Time
 	// seenKinds records which kinds of unnumbered update have arrived on this session.
 	seenKinds [saltpeter.UpdateSoftTimeout + 1]bool
 	// hasGap is true while the gateway is waiting for the wrapper to resend its updates, starting at nextSeq.
@@ -51,6 +58,7 @@ type sessionTargetState struct {
 	committedNext  uint64 // all updates numbered below this one are committed
 	started, ended bool   // whether the command's start and its end are committed
 	ackDue         bool   // the writer must send an ack
+	window         uint64 // see wire.Message.Window
 
 	rejectedAt time.Time // when the wrapper's grant request was rejected, or zero if it was not
 
@@ -78,6 +86,13 @@ const (
 
 func updateSize(update *saltpeter.Update) int64 {
 	return int64(len(update.Data) + len(update.Text) + updateOverhead)
+}
+
+func totalSize(updates []saltpeter.Update) (size int64) {
+	for i := range updates {
+		size += updateSize(&updates[i])
+	}
+	return size
 }
 
 func hasSequenceNumber(kind saltpeter.UpdateKind) bool {
@@ -221,9 +236,7 @@ func (t *sessionTargetState) dropPendingUpdates() []saltpeter.Update {
 // requeueInFlight moves the updates that were in flight back to the front of the pending updates. It is called when
 // sending them to the leader has failed.
 func (t *sessionTargetState) requeueInFlight() {
-	for i := range t.inFlight {
-		t.pendingBytes += updateSize(&t.inFlight[i])
-	}
+	t.pendingBytes += totalSize(t.inFlight)
 	// inFlight has no spare capacity (see takeTargetUpdates), so append cannot overwrite the pending updates.
 	t.pending = append(t.inFlight, t.pending...)
 	t.inFlight = nil

@@ -2,6 +2,7 @@ package wsgateway
 
 import (
 	"bytes"
+	"context"
 	"crypto/tls"
 	"errors"
 	"io"
@@ -49,11 +50,15 @@ func (c *optionalTLSConn) detectTLS() error {
 		if _, c.sniffErr = io.ReadFull(c.Conn, first); c.sniffErr != nil {
 			return
 		}
-		c.inner = &firstByteReplayConn{Conn: c.Conn, reader: io.MultiReader(bytes.NewReader(first), c.Conn)}
+		replay := firstByteReplayConn{Conn: c.Conn, reader: io.MultiReader(bytes.NewReader(first), c.Conn)}
+		c.inner = &replay
 		if first[0] == tlsHandshakeByte {
-			tlsConn := tls.Server(c.inner, c.tlsConfig)
+			paced := &pacedConn{firstByteReplayConn: replay}
+			defer paced.releaseSlot()
+			tlsConn := tls.Server(paced, c.tlsConfig)
 			c.tlsConn.Store(tlsConn)
 			c.inner = tlsConn
+			c.sniffErr = tlsConn.HandshakeContext(context.Background()) // net/http has set a deadline
 		}
 	})
 	return c.sniffErr

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"time"
 
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/internal/sleep"
@@ -108,8 +109,11 @@ func (s *session) handleUpdate(ctx context.Context, ordinal int, update *saltpet
 		return newProtocolViolation("update for a run that was not granted or resumed on this connection")
 	}
 
-	// Reserve memory before taking the lock, because the reservation may block.
 	size := updateSize(update)
+	if size > maxSmallBytes && s.postponeOutputIfFull(target, size) {
+		return nil
+	}
+	// Reserve memory before taking the lock, because the reservation may block.
 	if err := s.reserveQueueBytes(ctx, size); err != nil {
 		return err
 	}
@@ -169,6 +173,9 @@ func (s *session) queueUpdate(target *sessionTargetState, update *saltpeter.Upda
 
 	switch {
 	case !target.queued:
+		if time.Since(target.heldBackAt) > maxStreamPause {
+			target.waitingSince = time.Now()
+		}
 		s.enqueueTargetForBatching(target)
 	case target.inFlight == nil:
 		// The target is already waiting for a batch, and the new update can go into the same one.
@@ -222,6 +229,7 @@ func (s *session) onReportResponse(target *sessionTargetState, resp *saltpeter.R
 
 	// Release the updates in flight first, because applyReportResponse clears them. It may also drop pending updates,
 	// and schedule an ack or a resend request.
+	s.gateway.batcher.recordCommit(target)
 	s.releaseUpdateQuota(target.inFlight)
 	dropped := target.applyReportResponse(resp)
 	s.releaseUpdateQuota(dropped)
@@ -264,10 +272,7 @@ func (s *session) releaseUpdateQuota(updates []saltpeter.Update) {
 	if len(updates) == 0 {
 		return
 	}
-	var size int64
-	for i := range updates {
-		size += updateSize(&updates[i])
-	}
+	size := totalSize(updates)
 	s.unackedUpdates -= len(updates)
 	s.unackedBytes -= size
 	s.gateway.batcher.releaseUpdateQuota(len(updates), size)

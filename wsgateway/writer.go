@@ -144,6 +144,7 @@ func (s *session) takeOutgoingMessages() ([][]byte, *closeError) {
 				next:    target.committedNext,
 				started: target.started,
 				ended:   target.ended,
+				window:  target.window,
 			}
 			messages = append(messages, ack.encode())
 		}
@@ -156,6 +157,9 @@ func (s *session) takeOutgoingMessages() ([][]byte, *closeError) {
 			N:         s.lastBeat,
 			LeaderAge: s.gateway.millisSinceLeaderContact(),
 			Stay:      s.standby != nil && s.gateway.cfg.Waiters.Stay(),
+		}
+		if s.standby != nil {
+			msg.SpreadMS = s.gateway.numSessions.Load() / handoversPerSecond * 1000
 		}
 		if s.urlsDue {
 			msg.URLs = s.urls
@@ -177,6 +181,7 @@ type ackOrResendRequest struct {
 	next    uint64 // sequence number of the first update that is not committed (ack), or is needed next (expect)
 	started bool
 	ended   bool
+	window  uint64
 }
 
 // encode returns the same JSON as wire.Encode, such as {"type":"ack","run":3,"next":17,"started":true}.
@@ -198,6 +203,10 @@ func (m *ackOrResendRequest) encode() []byte {
 	}
 	if m.ended {
 		data = append(data, `,"ended":true`...)
+	}
+	if m.window != 0 {
+		data = append(data, `,"window":`...)
+		data = strconv.AppendUint(data, m.window, 10)
 	}
 	return append(data, '}')
 }

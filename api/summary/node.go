@@ -207,6 +207,8 @@ type NodeStatus struct {
 	ClusterFaults []string
 	// Retention has warnings about history that is being deleted early, or will be.
 	Retention []string
+	// Overload is a warning that the nodes have too much work, or empty.
+	Overload string
 	// Unready lists reasons why this node should not receive requests yet, in addition to those that the API detects
 	// itself.
 	Unready []string

@@ -40,6 +40,7 @@ func (s *Summarizer) Status(ctx context.Context) api.Status {
 		Runs:        api.RunsInfo{DroppedEarly: v.DroppedEarly()},
 		Feed:        node.Feed,
 		Retention:   node.Retention,
+		Overload:    node.Overload,
 		Readers:     s.feedReaderStatuses(),
 		Channels:    failingChannels(v),
 		NotTold:     channelsWithLostNotifications(v, now),

@@ -21,6 +21,7 @@ import (
 	"github.com/syscollective/saltpeter/app/health"
 	"github.com/syscollective/saltpeter/cluster"
 	"github.com/syscollective/saltpeter/fsm"
+	"github.com/syscollective/saltpeter/internal/backlog"
 	"github.com/syscollective/saltpeter/internal/sleep"
 	"github.com/syscollective/saltpeter/internal/units"
 )
@@ -39,7 +40,7 @@ const (
 	maxWindowAlerts = 20
 )
 
-// Watcher periodically checks for conditions that users must be notified of. All fields except Retention are required.
+// Watcher periodically checks for conditions that users must be notified of. Retention and Backlog may be nil.
 type Watcher struct {
 	State *fsm.Store
 	// Cluster queries the members. It returns the cluster's status and each member's health report by node ID.
@@ -49,9 +50,12 @@ type Watcher struct {
 	Wall func() time.Time // returns the wall-clock time
 	// Retention returns the warnings about history that is deleted early.
 	Retention func() []saltpeter.Alert
+	// Backlog returns the work that waits on all nodes.
+	Backlog func() backlog.ByJob
 
 	// pendingSince holds the alerts that are waiting to be raised or cleared, and the time at which each began to wait.
 	pendingSince map[alertKey]time.Time
+	overload     overloadPeriod
 }
 
 type alertKey struct {
@@ -73,11 +77,11 @@ func (w *Watcher) Lead(ctx context.Context, proposer commit.TermProposer) error 
 		}
 
 		active := activeClusterAlerts(view)
-		if len(active) == 0 && len(view.Settings().Notify) == 0 {
+		if len(active) == 0 && len(view.Settings().Notify)+len(view.Settings().Channels) == 0 {
 			continue // there is nothing to clear, and nobody to notify
 		}
 		next := w.desiredClusterAlerts(ctx, view, active)
-		if !slices.EqualFunc(next, active, sameAlert) {
+		if !slices.EqualFunc(next, active, isUpToDate) {
 			_, _ = proposer.Propose(ctx, cluster.Low, &fsm.SetAlerts{Alerts: next})
 		}
 	}
@@ -85,6 +89,12 @@ func (w *Watcher) Lead(ctx context.Context, proposer commit.TermProposer) error 
 }
 
 func sameAlert(a, b saltpeter.Alert) bool { return a.Kind == b.Kind && a.Name == b.Name }
+
+// isUpToDate reports whether the open alert is the wanted one, and has gone to all of its channels.
+func isUpToDate(wanted, open saltpeter.Alert) bool {
+	isMissing := func(channel string) bool { return !slices.Contains(open.Channels, channel) }
+	return sameAlert(wanted, open) && !slices.ContainsFunc(wanted.Channels, isMissing)
+}
 
 // activeClusterAlerts returns the active alerts that concern the cluster rather than a job.
 func activeClusterAlerts(view *fsm.View) (alerts []saltpeter.Alert) {
@@ -103,14 +113,17 @@ func activeClusterAlerts(view *fsm.View) (alerts []saltpeter.Alert) {
 func (w *Watcher) desiredClusterAlerts(
 	ctx context.Context, view *fsm.View, active []saltpeter.Alert,
 ) []saltpeter.Alert {
+	detected := w.detectOverload(view, active)
 	if len(view.Settings().Notify) == 0 {
-		// Nobody is to be notified, so clear all alerts at once.
-		w.pendingSince = map[alertKey]time.Time{}
-		return nil
-	}
-	detected := append(w.detectProblems(ctx), forgottenMaintenanceAlerts(view, w.Wall())...)
-	if view.RulesActive(fsm.CodeRules6) && len(view.Settings().Channels) > 1 { // a single channel has nowhere to go
-		detected = append(detected, health.FailingChannels(view.Readers(), w.Wall())...)
+		// Only jobs have channels, so clear the other alerts at once.
+		active = slices.DeleteFunc(slices.Clone(active), func(a saltpeter.Alert) bool {
+			return a.Kind != saltpeter.AlertOverload
+		})
+	} else {
+		detected = slices.Concat(detected, w.detectProblems(ctx), forgottenMaintenanceAlerts(view, w.Wall()))
+		if view.RulesActive(fsm.CodeRules6) && len(view.Settings().Channels) > 1 { // a single channel has nowhere to go
+			detected = append(detected, health.FailingChannels(view.Readers(), w.Wall())...)
+		}
 	}
 
 	// debounce notes that an alert is waiting to be raised or cleared, and reports whether it has waited long enough.
@@ -133,7 +146,7 @@ func (w *Watcher) desiredClusterAlerts(
 	for _, a := range detected {
 		// A history alert announces a deadline, so a leader change must not delay it by another minute.
 		hasDeadline := a.Kind == saltpeter.AlertHistory
-		hasWaited := a.Kind == saltpeter.AlertChannel
+		hasWaited := a.Kind == saltpeter.AlertChannel || a.Kind == saltpeter.AlertOverload
 		if containsAlert(active, a) || hasDeadline || hasWaited || debounce(a) {
 			next = append(next, a)
 		}

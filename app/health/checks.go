@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/internal/backlog"
 	"github.com/syscollective/saltpeter/internal/plain"
 	"github.com/syscollective/saltpeter/internal/units"
 )
@@ -44,7 +45,11 @@ func CheckCluster(status *api.Cluster, reports map[string]HostReport, duplicates
 		f.checkQuorum(status)
 	}
 
-	f.checkNetworkLinks(reports)
+	if warning := SumBacklogs(reports).Warning(); warning != "" {
+		f.Add(api.LevelWarn, "load", noNode, backlog.Advice, "%s", warning)
+	} else {
+		f.checkNetworkLinks(reports) // busy nodes answer slowly on any network
+	}
 	f.checkAllMembers(status, reports)
 	if status.ConfigSource == api.SourcePushed {
 		f.addPushedConfigFinding(status)

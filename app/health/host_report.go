@@ -3,6 +3,7 @@ package health
 import (
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/app/internal/statecheck"
+	"github.com/syscollective/saltpeter/internal/backlog"
 )
 
 // HostReport is a node's report on its own health. Its CBOR keys are numbers, so that later versions can add fields.
@@ -52,6 +53,19 @@ type HostReport struct {
 	State statecheck.Hash `cbor:"21,keyasint,omitzero"`
 	// Settings has a warning for each setting that the node can't use, or that needs a restart.
 	Settings []saltpeter.Problem `cbor:"22,keyasint,omitempty"`
+	// Backlog is the work that waits on this node.
+	Backlog backlog.ByJob `cbor:"23,keyasint,omitempty"`
+}
+
+// SumBacklogs returns the backlog of all nodes together.
+func SumBacklogs(reports map[string]HostReport) backlog.ByJob {
+	sum := backlog.ByJob{}
+	for id := range reports {
+		for job, share := range reports[id].Backlog {
+			sum.Add(job, share)
+		}
+	}
+	return sum
 }
 
 // LeaderStats is the part of a health report that only the leader can provide.

@@ -1,10 +1,13 @@
 package health
 
 import (
+	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/internal/backlog"
 )
 
 // Slow links produce a warning that suggests a raft_multiplier, whether or not leaders already change often. The
@@ -50,5 +53,19 @@ func TestShortfall(t *testing.T) {
 				t.Errorf("got %q, want %q", got, test.want)
 			}
 		})
+	}
+}
+
+func TestBacklogReplacesAdviceAboutLinks(t *testing.T) {
+	share := func(machines int) backlog.Share { return backlog.Share{Machines: machines, LaunchAge: time.Minute} }
+	reports := map[string]HostReport{
+		"1": {Trip: 900, Backlog: backlog.ByJob{"a": share(1), "b": share(5), "c": share(4), "d": share(3)}},
+		"2": {Backlog: backlog.ByJob{"d": share(3)}},
+	}
+
+	got := fmt.Sprint(CheckCluster(&api.Cluster{Leader: "n1"}, reports, nil))
+
+	if !strings.Contains(got, "from d, b, c and 1 other job") || strings.Contains(got, "raft_multiplier") {
+		t.Errorf("health = %s", got)
 	}
 }

@@ -40,7 +40,9 @@ type Options struct {
 	Barrier   func(context.Context) error // blocks until State includes all acknowledged writes
 	Scheduler Scheduler
 	Launched  func(saltpeter.WrapperInfo) // called whenever a launched wrapper makes contact
-	DiskShort func() bool                 // reports whether disk space is too low to accept output
+	// Admit is as in package scheduler. If it is nil, no request has to wait.
+	Admit     func(context.Context, saltpeter.TargetRef) (done func(), askAgainAfter time.Duration)
+	DiskShort func() bool // reports whether disk space is too low to accept output
 }
 
 // Leader handles the requests that the gateways of all nodes forward to the cluster's leader.
@@ -61,6 +63,10 @@ func NewLeader(options Options) *Leader {
 		chunkLimiter:  ratelimit.New[saltpeter.TargetRef](chunkInterval, chunkBurst),
 	}
 }
+
+// maxQueueTime extends a wrapper's start window, so that it doesn't give up while it waits for its turn. No wrapper
+// would wait longer.
+const maxQueueTime = 15 * time.Minute
 
 // Hello tells a newly connected wrapper which runs were launched on its machine. The list may be stale. That is
 // harmless, because the wrapper still needs the leader's permission to start each run.
@@ -103,7 +109,7 @@ func (l *Leader) Hello(ctx context.Context, info saltpeter.WrapperInfo) ([]saltp
 			AllowOverlap: job.AllowOverlap,
 			State:        target.State,
 			Heartbeat:    run.HeartbeatInterval(),
-			StartWindow:  delay + view.Settings().StartWindow,
+			StartWindow:  delay + view.Settings().StartWindow + maxQueueTime,
 			After:        delay,
 		})
 	}
@@ -120,6 +126,13 @@ func (l *Leader) Start(ctx context.Context, req saltpeter.GrantRequest) (saltpet
 	outcome, decided, err := l.lookupGrantDecision(ctx, req.Ref, &req.Sight, req.Nonce)
 	if err != nil {
 		return saltpeter.GrantResponse{}, err
+	}
+	if !decided && l.options.Admit != nil {
+		done, delay := l.options.Admit(ctx, req.Ref)
+		if done == nil {
+			return saltpeter.GrantResponse{After: delay}, nil
+		}
+		defer done()
 	}
 	if !decided {
 		result, err := l.propose(ctx, cluster.High, &fsm.StartTarget{Ask: req})

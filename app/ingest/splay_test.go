@@ -28,8 +28,8 @@ func TestSplayDelaysGrant(t *testing.T) {
 			runs, err := leader.Hello(t.Context(), info)
 			want := job.SplayDelay("m").Truncate(time.Millisecond) - time.Second
 			if err != nil || runs[0].After.Truncate(time.Millisecond) != want ||
-				runs[0].StartWindow != runs[0].After+time.Minute {
-				t.Fatalf("runs = %+v, %v, want a delay of %s and a start window 1m longer", runs, err, want)
+				runs[0].StartWindow != runs[0].After+time.Minute+maxQueueTime {
+				t.Fatalf("runs = %+v, %v, want a delay of %s and a start window after it", runs, err, want)
 			}
 			req := saltpeter.GrantRequest{
 				Sight: info, Ref: saltpeter.TargetRef{Run: 1}, Nonce: saltpeter.Nonce{1}, Ask: 1,

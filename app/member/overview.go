@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/syscollective/saltpeter"
@@ -18,10 +19,11 @@ import (
 	"github.com/syscollective/saltpeter/cluster"
 	"github.com/syscollective/saltpeter/cluster/gossip"
 	"github.com/syscollective/saltpeter/fsm"
+	"github.com/syscollective/saltpeter/internal/backlog"
 )
 
 // ClusterAdmin serves the cluster API on any node: status, health, and operations such as removing a member. All fields
-// except Masters, SaltProblem and Retention are required.
+// except Masters, SaltProblem, Retention and OwnBacklog are required.
 type ClusterAdmin struct {
 	Membership *Membership
 	Roster     commit.NodeDirectory
@@ -34,10 +36,13 @@ type ClusterAdmin struct {
 	SaltProblem func() string
 	// Retention returns warnings if run history is being deleted earlier than configured. It may be nil.
 	Retention func() []saltpeter.Alert
-	Wall      func() time.Time
-	Log       *slog.Logger
+	// OwnBacklog returns the work that waits on this node. It may be nil.
+	OwnBacklog func() backlog.ByJob
+	Wall       func() time.Time
+	Log        *slog.Logger
 
-	stuck sync.Map // the last results of WatchReserve, by node ID
+	stuck   sync.Map     // the last results of WatchReserve, by node ID
+	backlog atomic.Value // the backlog.ByJob that the members last reported
 }
 
 // Cluster queries every member and returns the cluster's status, including a summary of the schedules.
@@ -126,6 +131,7 @@ func (o *ClusterAdmin) queryMembers(ctx context.Context) (api.Cluster, map[strin
 	gossipPeers := GossipPeersByID(o.Gossip)
 	wg.Wait()
 
+	o.backlog.Store(health.SumBacklogs(hosts))
 	out.Faults = o.Membership.Faults()
 	out.Healthy = leaderID != "" && len(out.Faults) == 0
 	var hashes []statecheck.Hash
@@ -189,7 +195,7 @@ func (o *ClusterAdmin) addLinks(
 			out.Stuck = max(out.Stuck, "has no reliable link to "+name) // the same one each time, if there are several
 		} else if millis, ok := host.Trips[id]; ok {
 			out.RoundTrips[name] = millis
-			if host.IsTooFar(id) {
+			if host.IsTooFar(id) && len(o.Backlog()) == 0 { // busy nodes answer slowly on any network
 				out.Stuck = max(out.Stuck, "has a round trip to "+name+" that is too long for its raft_multiplier")
 			}
 		}

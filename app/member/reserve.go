@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/syscollective/saltpeter/internal/backlog"
 	"github.com/syscollective/saltpeter/internal/sleep"
 )
 
@@ -14,9 +15,14 @@ const (
 	unhealthyWatchInterval = 2 * time.Second
 )
 
-// WatchReserve keeps the results of [ClusterAdmin.Stuck] up to date, until ctx ends.
+// WatchReserve keeps the results of [ClusterAdmin.Stuck] and [ClusterAdmin.Backlog] up to date, until ctx ends.
 func (o *ClusterAdmin) WatchReserve(ctx context.Context) error {
-	for interval := unhealthyWatchInterval; sleep.For(ctx, interval); {
+	var quietUntil time.Time
+	for sleep.For(ctx, unhealthyWatchInterval) {
+		hasBacklog := len(o.Backlog()) > 0 || (o.OwnBacklog != nil && len(o.OwnBacklog()) > 0)
+		if time.Now().Before(quietUntil) && !hasBacklog {
+			continue
+		}
 		status, _ := o.queryMembers(ctx)
 		for i := range status.Members {
 			m := &status.Members[i]
@@ -26,9 +32,9 @@ func (o *ClusterAdmin) WatchReserve(ctx context.Context) error {
 			o.stuck.Store(m.ID, m.Stuck)
 		}
 
-		interval = unhealthyWatchInterval
+		quietUntil = time.Time{}
 		if status.Healthy {
-			interval = healthyWatchInterval
+			quietUntil = time.Now().Add(healthyWatchInterval)
 		}
 	}
 	return nil
@@ -39,4 +45,10 @@ func (o *ClusterAdmin) Stuck(id string) string {
 	value, _ := o.stuck.Load(id)
 	reason, _ := value.(string)
 	return reason
+}
+
+// Backlog returns the work that waited on all members when they were last asked. The caller must not modify it.
+func (o *ClusterAdmin) Backlog() backlog.ByJob {
+	last, _ := o.backlog.Load().(backlog.ByJob)
+	return last
 }

@@ -21,6 +21,8 @@ const (
 	// connected to it. A timeout doesn't mean that the request was lost. Some wrappers may still receive it, and will
 	// then ask the leader for permission to start.
 	dispatchTimeout = time.Second
+	// maxReportGap is the longest time between two reports of a node that works.
+	maxReportGap = keepaliveInterval + updateTimeout
 )
 
 // Hand implements scheduler.StandbyWrappers. It sends a run to the wrappers that are already waiting on the run's
@@ -31,11 +33,6 @@ func (r *LeaderRegistry) Hand(
 	ctx context.Context, place string, launch *saltpeter.Launch, run saltpeter.LaunchedRun,
 ) (missed []uint32) {
 	dispatches, missed := r.splitLaunchByNode(place, launch, run)
-	// A new leader may not know all wrappers yet. If so, wait for the nodes to report them, and look again.
-	if len(missed) > 0 && r.waitForInitialSync(ctx) {
-		dispatches, missed = r.splitLaunchByNode(place, launch, run)
-	}
-
 	results := make(chan []uint32, len(dispatches))
 	for node, dispatch := range dispatches {
 		go func() { results <- r.dispatchToNode(ctx, node, dispatch) }()
@@ -96,15 +93,15 @@ func newestStandbyPerHost(entries []registeredStandbyWrapper) []registeredStandb
 	return newest
 }
 
-// waitForInitialSync reports whether this node has just become the leader. If so, it first waits briefly for all nodes
-// to send their lists of pre-started wrappers. The wait may time out, so some lists may still be missing afterward.
-func (r *LeaderRegistry) waitForInitialSync(ctx context.Context) bool {
+// AwaitFirstReports implements scheduler.StandbyWrappers. If this node has just become the leader, it waits briefly for
+// all nodes to send their lists of standby wrappers. The wait may time out, so some lists may still be missing.
+func (r *LeaderRegistry) AwaitFirstReports(ctx context.Context) {
 	r.mu.Lock()
 	ready := r.ready // closed when the leader has finished asking the nodes
 	remaining := time.Until(r.leadingSince.Add(initialSyncTimeout))
 	r.mu.Unlock()
 	if ready == nil || remaining <= 0 {
-		return false
+		return
 	}
 
 	select {
@@ -112,7 +109,6 @@ func (r *LeaderRegistry) waitForInitialSync(ctx context.Context) bool {
 	case <-time.After(remaining):
 	case <-ctx.Done():
 	}
-	return true
 }
 
 // dispatchToNode forwards a launch to a node, for the machines that are connected to that node. It returns the indexes
@@ -125,10 +121,15 @@ func (r *LeaderRegistry) dispatchToNode(ctx context.Context, node string, dispat
 		return missed
 	}
 
-	// Forget the node's wrappers until it reports them again.
 	r.Log.Debug("failed to forward launch to node", "node", node, "err", err)
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.removeNode(node)
+	// Forget the node's wrappers until it reports them again, unless it is only slow. Salt would start a second wrapper
+	// on each of its machines.
+	state := r.nodes[node]
+	isOnlySlow := callCtx.Err() != nil && state != nil && time.Since(state.reportedAt) < maxReportGap
+	if !isOnlySlow {
+		r.removeNode(node)
+	}
 	return nil // the launch may have been delivered
 }

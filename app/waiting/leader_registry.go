@@ -69,6 +69,7 @@ type standbyWrappersOnNode struct {
 	incarnation uint64                     // a random number that changes when the node restarts
 	lastChange  uint64                     // number of the node's latest change that the leader has applied
 	keys        map[uint64]standbyGroupKey // each wrapper's key in LeaderRegistry.wrappers, by wrapper ID
+	reportedAt  time.Time
 }
 
 // Lead maintains the registry while this node is the leader. It returns when ctx is canceled.
@@ -165,6 +166,7 @@ func (r *LeaderRegistry) applyUpdate(update *StandbyListUpdate) (added []string,
 	}
 
 	state.lastChange = update.To
+	state.reportedAt = time.Now()
 	for _, id := range disconnectedIDs {
 		r.removeWrapper(update.Node, state, id)
 	}

@@ -239,21 +239,23 @@ func TestNewLeaderLearnsStandbyWrappers(t *testing.T) {
 	})
 }
 
-// An unresponsive node delays one launch by a second, and does not delay later launches.
-func TestHandRemovesUnresponsiveNode(t *testing.T) {
+func TestHandForgetsWrappersOnlyOfNodeThatStaysSilent(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newFakeCluster(t, "n1")
 		r := c.electLeader()
 		c.registries["n1"].Came(newFakeWaiter("a", "x", 1))
 		time.Sleep(10 * time.Millisecond)
 		c.setPartitioned("n1", true)
-		for i, want := range []int{0, 1} {
-			start := time.Now()
-			missed := r.Hand(t.Context(), "p", newLaunch("a"), saltpeter.LaunchedRun{})
-			if elapsed := time.Since(start); len(missed) != want || elapsed > dispatchTimeout ||
-				(i == 1 && elapsed > initialSyncTimeout) {
-				t.Errorf("launch %d: missed %v after %v, wrong count or too slow", i, missed, elapsed)
-			}
+
+		missed := r.Hand(t.Context(), "p", newLaunch("a"), saltpeter.LaunchedRun{})
+		if len(missed) != 0 || !r.Waits("a", "p") {
+			t.Errorf("one slow answer has cost the node's wrapper; missed %v", missed)
+		}
+
+		time.Sleep(maxReportGap)
+		r.Hand(t.Context(), "p", newLaunch("a"), saltpeter.LaunchedRun{})
+		if r.Waits("a", "p") {
+			t.Error("the wrapper of a silent node still gets launches")
 		}
 	})
 }

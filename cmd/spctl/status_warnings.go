@@ -46,6 +46,9 @@ func (c *cli) showStatusWarnings(s *api.Status, failingJobs []api.JobSummary) {
 		w.add(yellow, s.Forming)
 	}
 
+	if s.Overload != "" {
+		w.add(yellow, s.Overload)
+	}
 	var overdue []string
 	for i := range failingJobs {
 		overdue = append(overdue, overdueLines(failingJobs[i].Name, failingJobs[i].Problems)...)

@@ -181,6 +181,8 @@ func describeSkipCause(j *api.Job, skip *api.JobSkip) string {
 		return "no node could start it in time (misfire_grace); see: spctl events --topics cluster"
 	case saltpeter.SkipNoLauncher.String():
 		return "nothing could start it on machines; see: spctl doctor"
+	case saltpeter.SkipOverload.String():
+		return "the cluster had too much work to start its earlier runs; see: spctl cluster health"
 	case saltpeter.SkipChanged.String():
 		return "the job was changed or removed before the start; see: spctl config history"
 	default:

@@ -204,6 +204,10 @@ type Message struct {
 	Started bool   `json:"started,omitempty"` // set in an "ack" once the command's start is committed
 	Ended   bool   `json:"ended,omitempty"`   // set in an "ack" once the final update is committed
 
+	// Window is how many sequence numbers of a run may be unacknowledged. A "challenge" sets it for each new run, and
+	// an "ack" changes it for one run. 0 changes nothing.
+	Window uint64 `json:"window,omitempty"`
+
 	// These fields describe a command's start or end, in "started", "result" and "declined" messages.
 	PID      int    `json:"pid,omitempty"`
 	Seq      uint64 `json:"seq,omitempty"`   // the update's sequence number
@@ -220,6 +224,8 @@ type Message struct {
 	// Stay is set in a heartbeat response. It asks an idle standby wrapper to keep running, because no replacement
 	// could be started.
 	Stay bool `json:"stay,omitempty"`
+	// SpreadMS is set in a heartbeat response. A standby wrapper delays its handover by a random part of this time.
+	SpreadMS int64 `json:"spread_ms,omitempty"`
 	// URLs lists the current gateways, in the format of the --urls flag. It is set in a heartbeat response if the list
 	// has not yet been sent on this connection, and in a request for a check.
 	URLs string `json:"urls,omitempty"`

@@ -59,6 +59,7 @@ var alertNames = map[saltpeter.AlertKind]string{
 	saltpeter.AlertChannel:     "SaltpeterChannelFails",
 	saltpeter.AlertState:       "SaltpeterStateDiffers",
 	saltpeter.AlertNode:        "SaltpeterNodeDoesNotAnswer",
+	saltpeter.AlertOverload:    "SaltpeterOverloaded",
 	saltpeter.AlertLeader:      "SaltpeterNodeHasNoLeader",
 	kindStartDropped:           "SaltpeterStartDropped", // never resent, so it expires after alertTTL
 }

@@ -102,6 +102,7 @@ var clusterAlertTexts = map[saltpeter.AlertKind]struct{ command, resolvedTitle s
 	saltpeter.AlertChannel:     {"spctl notify", "Delivery no longer fails on channel "},
 	saltpeter.AlertState:       {"spctl doctor --all", "No difference is known any more in the state of "},
 	saltpeter.AlertNode:        {"spctl cluster health", "The cluster is no longer missing node "},
+	saltpeter.AlertOverload:    {"spctl cluster health", "The cluster keeps up with its work again"},
 	saltpeter.AlertLeader:      {command: "spctl cluster health"},
 	saltpeter.AlertMaintenance: {"spctl maintenance", "Maintenance has ended or now has an end time: "},
 }

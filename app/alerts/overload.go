@@ -1,0 +1,53 @@
+package alerts
+
+import (
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/fsm"
+)
+
+// overloadPeriod is a time in which every check has found too much work.
+type overloadPeriod struct {
+	since     time.Time // zero outside such a time
+	lostStart bool
+	channels  []string // of the jobs that have lost a start
+}
+
+// detectOverload returns an alert if the cluster has had too much work for a minute, and that has cost a start.
+func (w *Watcher) detectOverload(view *fsm.View, active []saltpeter.Alert) []saltpeter.Alert {
+	if w.Backlog == nil || !view.RecordsBacklog() {
+		return nil
+	}
+	shares := w.Backlog()
+	warning := shares.Warning()
+	period := &w.overload
+	if warning == "" {
+		*period = overloadPeriod{}
+		return nil
+	}
+
+	if period.since.IsZero() {
+		period.since = time.Now()
+	}
+	for name, share := range shares {
+		if status, ok := view.Job(name); ok && share.LostStart {
+			period.lostStart = true
+			period.channels = append(period.channels, status.Job.Notify...)
+		}
+	}
+	slices.Sort(period.channels)
+	period.channels = slices.Compact(period.channels)
+
+	alert := saltpeter.Alert{
+		Kind: saltpeter.AlertOverload, Text: strings.ToUpper(warning[:1]) + warning[1:], Channels: period.channels,
+	}
+	hasChannel := len(period.channels)+len(view.Settings().Notify) > 0
+	isDue := hasChannel && period.lostStart && time.Since(period.since) >= debounceDelay
+	if !isDue && !containsAlert(active, alert) {
+		return nil
+	}
+	return []saltpeter.Alert{alert}
+}

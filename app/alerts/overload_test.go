@@ -1,0 +1,60 @@
+package alerts
+
+import (
+	"context"
+	"fmt"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/app/health"
+	"github.com/syscollective/saltpeter/internal/backlog"
+)
+
+func TestOverloadAlertsEachChannelOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		noProblem := func() string { return "" }
+		store, stop := startWatch(t, noProblem,
+			&saltpeter.Job{Name: "a", Notify: []string{"db"}}, &saltpeter.Job{Name: "b", Notify: []string{"db", "web"}})
+		stop()
+		var current atomic.Value
+		w := Watcher{
+			State: store.Store, Wall: time.Now, Salt: noProblem,
+			Cluster: func(context.Context) (api.Cluster, map[string]health.HostReport) { return api.Cluster{}, nil },
+			Backlog: func() backlog.ByJob { return current.Load().(backlog.ByJob) },
+		}
+		go w.Lead(t.Context(), storeProposer{store})
+		late := backlog.Share{LaunchAge: time.Minute}
+		lost := backlog.Share{LostStart: true}
+		time.Sleep(time.Second)
+
+		for i, step := range []struct {
+			backlog backlog.ByJob
+			seconds time.Duration
+			want    string // the channels of each message
+		}{
+			{backlog.ByJob{"a": lost}, 50, ""},
+			{nil, 10, ""},
+			{backlog.ByJob{"a": late, "b": late}, 300, ""},
+			{backlog.ByJob{"a": lost, "b": late}, 300, "[ops db]"},
+			{backlog.ByJob{"a": lost, "b": lost}, 300, "[web]"},
+			{nil, 50, ""},
+			{nil, 30, "[ops db web]"},
+		} {
+			before := len(store.View().Told())
+			current.Store(step.backlog)
+			time.Sleep(step.seconds * time.Second)
+
+			got := ""
+			for _, event := range store.View().Told()[before:] {
+				got += fmt.Sprint(event.Channels)
+			}
+			if got != step.want {
+				t.Errorf("step %d: messages to %q, want %q", i, got, step.want)
+			}
+		}
+	})
+}

@@ -1,0 +1,118 @@
+package scheduler
+
+import (
+	"slices"
+	"time"
+
+	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/backlog"
+)
+
+// This file decides what a backlog means for a job's next starts, and reports it.
+
+const (
+	// maxOverlappingWait is how long the runs of a job with allow_overlap may queue before its starts are skipped.
+	maxOverlappingWait = 10 * time.Second
+	// lostStartMemory is how long a lost start is reported. Alerts are checked more often than that.
+	lostStartMemory = 15 * time.Second
+)
+
+// Backlog returns the launches that wait on this node. The result is never nil.
+func (s *Scheduler) Backlog() backlog.ByJob {
+	shares := backlog.ByJob{}
+	l := s.current.Load()
+	if l == nil {
+		return shares
+	}
+
+	q := l.queue
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	now := q.clock.now()
+	for name, at := range q.lostStartAt {
+		if now-at > lostStartMemory {
+			delete(q.lostStartAt, name)
+		} else {
+			shares.Add(name, backlog.Share{LostStart: true})
+		}
+	}
+	for name, job := range q.jobs {
+		if share := job.share(now); share.LaunchAge >= backlog.MinAge {
+			shares.Add(name, share)
+		}
+	}
+	return shares
+}
+
+func (j *queuedJob) share(now time.Duration) (sum backlog.Share) {
+	for _, ticket := range slices.Concat(j.requests, j.launches) {
+		sum = sum.Plus(backlog.Share{Machines: ticket.waiting, LaunchAge: now - ticket.since, OldestRun: ticket.run})
+	}
+	return sum
+}
+
+// backlogOf returns a job's share of the backlog. It also returns how long its runs queue: the time so far, or the time
+// that its last machine still needs at the job's current rate.
+func (q *launchQueue) backlogOf(name string) (share backlog.Share, wait time.Duration) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	job := q.jobs[name]
+	if job == nil {
+		return backlog.Share{}, 0
+	}
+	now := q.clock.now()
+	share = job.share(now)
+	if share.LaunchAge < backlog.MinAge {
+		return backlog.Share{}, 0
+	}
+	if job.served >= minWindowSize { // fewer say little about the rate
+		wait = (now - job.since) / time.Duration(job.served) * time.Duration(share.Machines)
+	}
+	return share, max(wait, share.LaunchAge)
+}
+
+func (q *launchQueue) recordLostStart(job string) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.lostStartAt[job] = q.clock.now()
+}
+
+// markBackloggedClaims notes in each claim whether earlier runs of its job wait in the backlog. Only allow_overlap
+// would let such runs pile up, so those claims become skips.
+func (l *leaderTermState) markBackloggedClaims(view View, claims []saltpeter.Claim) {
+	if !view.RecordsBacklog() {
+		return
+	}
+	onAllNodes := l.options.ClusterBacklog()
+	for i := range claims {
+		claim := &claims[i]
+		share, wait := l.queue.backlogOf(claim.Job)
+		if reported := onAllNodes[claim.Job]; reported.UpdateAge > 0 {
+			share = share.Plus(reported)
+		}
+		if share.OldestRun == 0 || claim.Skip != 0 {
+			continue
+		}
+		job, ok := view.Definition(claim.Digest)
+		if !ok || !job.AllowOverlap {
+			claim.DelayedRun = share.OldestRun
+		} else if wait >= maxOverlappingWait {
+			claim.Skip = saltpeter.SkipOverload
+		}
+	}
+}
+
+// recordLostStarts remembers the claims that the backlog has kept from all or some of their machines.
+func (l *leaderTermState) recordLostStarts(view View, claims []saltpeter.Claim, results []saltpeter.ClaimResult) {
+	for i := range claims {
+		isLost := results[i].Skip == saltpeter.SkipOverload
+		if claims[i].DelayedRun != 0 {
+			job, ok := view.Definition(claims[i].Digest)
+			skipsBusyMachines := results[i].Outcome == saltpeter.ClaimRun && ok && job.Queue != saltpeter.QueueWait
+			isLost = skipsBusyMachines || results[i].Skip == saltpeter.SkipOverlap
+		}
+		if isLost {
+			l.queue.recordLostStart(claims[i].Job)
+		}
+	}
+}

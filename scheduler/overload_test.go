@@ -1,0 +1,219 @@
+package scheduler
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/sets"
+)
+
+// busyFleet has the wrappers of a leader that can grant 20 starts a second, and lacks CPU while it does.
+type busyFleet struct {
+	*harness
+	hasStandbys bool
+	cpu         chan struct{}
+	wrappers    sync.WaitGroup
+
+	mu                     sync.Mutex
+	inFlight, mostInFlight int // wrappers whose launch or request the leader has to answer
+	requests               int
+	started                map[string][]string // machines, by job
+}
+
+// runBusyFleet leads for a while.
+func runBusyFleet(t *testing.T, machines int, hasStandbys bool, d time.Duration, jobs ...*saltpeter.Job) *busyFleet {
+	f := &busyFleet{
+		harness: newHarness(t), hasStandbys: hasStandbys, cpu: make(chan struct{}, 1), started: map[string][]string{},
+	}
+	ctx, cancel := context.WithCancel(t.Context())
+	f.sched.options.Waiters = busyStandbys{f, ctx.Done()}
+	f.launcher.uncertain = true
+	f.launcher.onPublish = func(launch *saltpeter.Launch) { f.startWrappers(ctx.Done(), launch) }
+	f.launcher.machines = nil
+	for i := range machines {
+		f.launcher.machines = append(f.launcher.machines, fmt.Sprintf("m%03d", i))
+	}
+	for _, job := range jobs {
+		f.model.putJob(job, time.Now().Unix())
+	}
+
+	f.lead()
+	time.Sleep(d)
+	f.depose()
+	cancel()
+	f.wrappers.Wait()
+	return f
+}
+
+func newJobDueAt(name, seconds string) *saltpeter.Job {
+	job := newTestJob(name)
+	job.Schedule.Sec = seconds
+	job.Schedule.Min = "0"
+	return job
+}
+
+type busyStandbys struct {
+	*busyFleet
+	stopped <-chan struct{}
+}
+
+func (s busyStandbys) Waits(string, string) bool       { return s.hasStandbys }
+func (busyStandbys) AwaitFirstReports(context.Context) {}
+
+func (s busyStandbys) Hand(_ context.Context, _ string, launch *saltpeter.Launch, _ saltpeter.LaunchedRun) []uint32 {
+	s.count(len(launch.Targets), 0)
+	s.startWrappers(s.stopped, launch)
+	return nil
+}
+
+func (f *busyFleet) count(inFlight, requests int) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.inFlight += inFlight
+	f.mostInFlight = max(f.mostInFlight, f.inFlight)
+	f.requests += requests
+}
+
+func (f *busyFleet) startWrappers(stopped <-chan struct{}, launch *saltpeter.Launch) {
+	for i, machine := range launch.Machines {
+		f.wrappers.Go(func() {
+			defer f.awaitTurn(saltpeter.TargetRef{Run: launch.Run, Target: launch.Targets[i]})()
+			defer f.count(-1, 0)
+			select {
+			case f.cpu <- struct{}{}:
+				defer func() { <-f.cpu }()
+			case <-stopped:
+				return
+			}
+			time.Sleep(50 * time.Millisecond)
+			if l := f.sched.current.Load(); l != nil {
+				l.queue.resize(time.Second)
+				f.completeTarget(launch.Run, machine)
+				f.started[launch.Job] = append(f.started[launch.Job], machine)
+			}
+		})
+	}
+}
+
+func (f *busyFleet) awaitTurn(ref saltpeter.TargetRef) (done func()) {
+	for delay := time.Duration(0); done == nil; {
+		time.Sleep(delay)
+		f.count(0, 1)
+		f.sched.Contact(ref)
+		done, delay = f.sched.Admit(context.Background(), ref)
+	}
+	if !f.hasStandbys {
+		f.count(1, 0)
+	}
+	return done
+}
+
+// The work takes longer than the start window.
+func TestOverloadOnlyDelays(t *testing.T) {
+	tests := []struct {
+		name                   string
+		hasStandbys            bool
+		publishes, maxRequests int // for all jobs, and for each command
+	}{
+		{"standby wrappers", true, 0, 1},
+		{"wrappers that Salt starts", false, 10, 8},
+	}
+	for _, test := range tests {
+		t.Run(test.name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				var jobs []*saltpeter.Job
+				for i := range 10 {
+					jobs = append(jobs, newJobDueAt(fmt.Sprint("j", i), "1"))
+				}
+
+				f := runBusyFleet(t, 200, test.hasStandbys, 130*time.Second, jobs...)
+
+				for _, job := range jobs {
+					if got := len(f.started[job.Name]); got != 200 {
+						t.Errorf("%s started %d of 200 commands", job.Name, got)
+					}
+				}
+				if f.mostInFlight > 3*minWindowSize || f.requests > 2000*test.maxRequests {
+					t.Errorf("%d requests, and %d in flight", f.requests, f.mostInFlight)
+				}
+				log := drainLogLines(f.harness, "publish", "ping", "end")
+				if strings.Count(log, "+") != test.publishes {
+					t.Errorf("want only %d publishes, got %.500s", test.publishes, log)
+				}
+			})
+		})
+	}
+}
+
+func TestJobsTakeTurns(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		urgent := newJobDueAt("urgent", "10")
+		urgent.StartWithin = 55 * time.Second
+
+		f := runBusyFleet(t, 800, true, 50*time.Second, newJobDueAt("first", "1"), newJobDueAt("later", "10"), urgent)
+
+		if later, urgent := len(f.started["later"]), len(f.started["urgent"]); later < 80 || urgent < 3*later {
+			t.Errorf("the later job started %d commands, and the one with a deadline %d", later, urgent)
+		}
+	})
+}
+
+func TestNextRunBeginsWithMachinesThatMissedTheirTurn(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		job := newJobDueAt("j", "1,30")
+		job.StartWithin = 5 * time.Second
+
+		f := runBusyFleet(t, 800, true, time.Minute, job)
+
+		started := f.started["j"]
+		if len(started) < 200 || len(started) > 500 || len(sets.Of(started)) != len(started) {
+			t.Errorf("two short runs started %d commands on %d machines", len(started), len(sets.Of(started)))
+		}
+		for run := range (modelView{f.model}).Unfinished {
+			t.Errorf("run %d has not ended", run.Num)
+		}
+	})
+}
+
+func TestOverlappingRunsDoNotPileUp(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		job := newJobDueAt("j", "1-40")
+		job.AllowOverlap = true
+
+		f := runBusyFleet(t, 100, true, 65*time.Second, job)
+
+		skips := strings.Count(drainLogLines(f.harness, "skip"), "overload")
+		if started := len(f.started["j"]); started < 800 || started != 100*(40-skips) {
+			t.Errorf("%d commands started, and %d of 40 starts were skipped", started, skips)
+		}
+	})
+}
+
+func TestWindowFollowsOnlyCPU(t *testing.T) {
+	q := newLaunchQueue(newActiveTimeClock())
+	sizeAfter := func(cpuWait time.Duration) int {
+		for range 100 {
+			q.resize(cpuWait)
+		}
+		return q.size
+	}
+	initial := q.size
+
+	idle := sizeAfter(time.Second)
+	q.update(func() { q.addLocked(&queueTicket{waiting: 10_000}) })
+	q.answering = 1
+	stalled := sizeAfter(0)
+	q.answering = 0
+	slowLink := sizeAfter(0)
+	busy := sizeAfter(time.Second)
+
+	if idle != initial || stalled != initial || slowLink != maxWindowSize || busy != minWindowSize {
+		t.Errorf("sizes: idle %d, stalled %d, slow link %d, busy %d", idle, stalled, slowLink, busy)
+	}
+}
