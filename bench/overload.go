@@ -30,7 +30,6 @@ type load struct {
 	commands          int // that are due in each second
 	seconds           int
 	command           string
-	settings          []string // for saltpeter_config
 	powersOffHalf     bool
 	// minRate is the goal for the results per second, as a share of the capacity. Without it, all commands must run.
 	minRate float64
@@ -60,8 +59,7 @@ func overloadLoads(capacity float64) (loads []load) {
 			machines: 750, commands: 750, seconds: 1, command: rig.Command(25, smallOutputBytes),
 		}, {
 			name: "salt", description: "three jobs on 600 machines without waiting wrappers",
-			machines: overloadMachines, commands: 3 * overloadMachines, seconds: 1, command: short,
-			settings: []string{"waiting_wrappers: false"},
+			machines: overloadMachines, commands: 3 * overloadMachines, seconds: 1, command: rig.WithoutStandby,
 		}, {
 			name: "dead", description: "half of 600 machines have just lost power",
 			machines: overloadMachines, commands: overloadMachines, seconds: 1, command: short, powersOffHalf: true,

@@ -41,7 +41,7 @@ func (b *bench) startOverloadTrial(
 	ctx context.Context, l *load, jobsFrom func(start time.Time) string,
 ) (t *overloadTrial, err error) {
 	t = new(overloadTrial)
-	settings := baseConfig(1, l.settings...)
+	settings := baseConfig(1)
 	spare := []string{rig.MachineName(l.machines)}
 	jobs := jobConfig("victim", "never", spare, rig.Command(600, 0), true)
 	t.cluster, err = b.startCluster(ctx, l.name, clusterNodes, settings+jobs, 1,
@@ -52,10 +52,8 @@ func (b *bench) startOverloadTrial(
 	if t.fleet, err = b.startFleetFor(ctx, t.cluster.nodes, l.machines+1, 0); err != nil {
 		return nil, err
 	}
-	if len(l.settings) == 0 {
-		if err := t.fleet.connectStandbys(ctx); err != nil {
-			return nil, err
-		}
+	if err := t.fleet.connectStandbys(ctx); err != nil {
+		return nil, err
 	}
 
 	t.start = time.Now().Add(overloadSetUpTime).Truncate(time.Second)

@@ -40,7 +40,15 @@ func (l standbyLauncher) Resolve(
 
 var _ scheduler.Prestarter = standbyLauncher{}
 
-func (standbyLauncher) Place(*saltpeter.Job) string { return standbyInstallPath }
+// WithoutStandby is a command that never gets a standby wrapper, as if its job had been started by hand.
+const WithoutStandby = "true without a standby wrapper"
+
+func (standbyLauncher) Place(job *saltpeter.Job) string {
+	if job.Command == WithoutStandby {
+		return ""
+	}
+	return standbyInstallPath
+}
 
 func (l standbyLauncher) Summon(_ context.Context, _ *saltpeter.Job, machines []string, spread time.Duration) error {
 	l.node.emit("launch", LaunchInfo{Machines: machines, Spread: spread, Delay: saltDelay})
