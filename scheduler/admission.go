@@ -44,6 +44,17 @@ func (s *Scheduler) Admit(ctx context.Context, ref saltpeter.TargetRef) (done fu
 	return nil, delay/2 + rand.N(delay/2+1)
 }
 
+// admitNewRun waits for a run's turn to commit its machines, or until ctx is done. The caller must then call done.
+// Without a window of their own, thousands of small runs would fill the Raft log ahead of grants and operators.
+func (l *leaderTermState) admitNewRun(ctx context.Context, runNum uint64) (done func()) {
+	q := l.newRuns
+	ticket := l.newTicket(runNum, 1)
+	q.update(func() { q.addLocked(ticket) })
+	defer q.leave(ticket)
+	places := q.awaitPlaces(ctx, ticket)
+	return func() { q.update(func() { q.used -= places }) }
+}
+
 // newTicket returns a ticket for some machines of a run.
 func (l *leaderTermState) newTicket(runNum uint64, machines int) *queueTicket {
 	ticket := &queueTicket{run: runNum, since: l.clock.now(), waiting: machines}

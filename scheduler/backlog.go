@@ -20,12 +20,14 @@ const (
 // Backlog returns the launches that wait on this node. The result is never nil.
 func (s *Scheduler) Backlog() backlog.ByJob {
 	shares := backlog.ByJob{}
-	l := s.current.Load()
-	if l == nil {
-		return shares
+	if l := s.current.Load(); l != nil {
+		l.queue.addBacklog(shares)
+		l.newRuns.addBacklog(shares)
 	}
+	return shares
+}
 
-	q := l.queue
+func (q *launchQueue) addBacklog(shares backlog.ByJob) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	now := q.clock.now()
@@ -41,7 +43,6 @@ func (s *Scheduler) Backlog() backlog.ByJob {
 			shares.Add(name, share)
 		}
 	}
-	return shares
 }
 
 func (j *queuedJob) share(now time.Duration) (sum backlog.Share) {
@@ -65,7 +66,8 @@ func (q *launchQueue) backlogOf(name string) (share backlog.Share, wait time.Dur
 	if share.LaunchAge < backlog.MinAge {
 		return backlog.Share{}, 0
 	}
-	if job.served >= minWindowSize { // fewer say little about the rate
+	machinesPerRun := share.Machines / max(len(job.launches), 1)
+	if job.served >= min(minWindowSize, machinesPerRun) { // fewer say little about the rate
 		wait = (now - job.since) / time.Duration(job.served) * time.Duration(share.Machines)
 	}
 	return share, max(wait, share.LaunchAge)
@@ -87,6 +89,8 @@ func (l *leaderTermState) markBackloggedClaims(view View, claims []saltpeter.Cla
 	for i := range claims {
 		claim := &claims[i]
 		share, wait := l.queue.backlogOf(claim.Job)
+		newShare, newWait := l.newRuns.backlogOf(claim.Job)
+		share, wait = share.Plus(newShare), wait+newWait
 		if reported := onAllNodes[claim.Job]; reported.UpdateAge > 0 {
 			share = share.Plus(reported)
 		}

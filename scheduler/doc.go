@@ -31,7 +31,7 @@
 //   - A launch that Salt executes without a wrapper has up to three goroutines (see wrapperlessLaunch). They record its
 //     results and may outlive the run.
 //   - Each part of a launch that has gone to standby wrappers has a goroutine for a second, and one resizes the window
-//     of the launchQueue.
+//     of each launchQueue.
 //   - One goroutine advances the activeTimeClock and looks for silent targets. Each ping has its own goroutine.
 //
 // # Invariants

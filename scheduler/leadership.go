@@ -21,6 +21,7 @@ type leaderTermState struct {
 	controllers *runControllerPool // has one goroutine for each run that the leader must advance
 	claimLoop   *tickClaimLoop     // creates a run whenever a job is due
 	queue       *launchQueue       // limits the wrappers that await their grant
+	newRuns     *launchQueue       // limits the runs whose machines are being committed
 
 	// localResolves is a semaphore that enforces maxLocalResolves.
 	localResolves chan struct{}
@@ -44,6 +45,7 @@ func newLeaderTermState(s *Scheduler, term uint64) *leaderTermState {
 	}
 	l.controllers = &runControllerPool{leader: l, pending: newInbox[uint64](), controllers: map[uint64]*runController{}}
 	l.queue = newLaunchQueue(l.clock)
+	l.newRuns = newLaunchQueue(l.clock)
 	l.prefetcher = newTargetPrefetcher(l)
 	l.newStandbys = newInbox[string]()
 	l.localResolves = make(chan struct{}, maxLocalResolves)
@@ -62,6 +64,7 @@ func (l *leaderTermState) runScheduler(ctx context.Context) error {
 	wg.Go(func() { l.controllers.superviseControllers(ctx) })
 	wg.Go(func() { l.monitorSilentTargets(ctx) })
 	wg.Go(func() { l.queue.resizeWhileBusy(ctx) })
+	wg.Go(func() { l.newRuns.resizeWhileBusy(ctx) })
 	wg.Go(func() { l.reboots.run(ctx) })
 	wg.Go(func() { l.runCatchUpLoop(ctx) })
 	wg.Go(func() { l.prefetcher.run(ctx) })

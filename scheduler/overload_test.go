@@ -195,6 +195,64 @@ func TestOverlappingRunsDoNotPileUp(t *testing.T) {
 	})
 }
 
+// slowLog commits the machines of 100 runs a second, on a leader that lacks CPU.
+type slowLog struct {
+	memoryState
+	sched                *Scheduler
+	cpu                  chan struct{}
+	mu                   sync.Mutex
+	waiting, mostWaiting int
+}
+
+func (l *slowLog) count(change int) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.waiting += change
+	l.mostWaiting = max(l.mostWaiting, l.waiting)
+}
+
+func (l *slowLog) SetTargetsAndLaunch(
+	ctx context.Context, num uint64, machines []saltpeter.ResolvedMachine,
+) (*saltpeter.Launch, error) {
+	l.count(1)
+	defer l.count(-1)
+	l.cpu <- struct{}{}
+	defer func() { <-l.cpu }()
+	time.Sleep(10 * time.Millisecond)
+	if leader := l.sched.current.Load(); leader != nil {
+		leader.newRuns.resize(time.Second)
+	}
+	return l.memoryState.SetTargetsAndLaunch(ctx, num, machines)
+}
+
+func TestSmallRunsDoNotFillTheLog(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newHarness(t)
+		log := &slowLog{sched: h.sched, cpu: make(chan struct{}, 1)}
+		h.sched.options.State = func(term uint64) ReplicatedState {
+			log.memoryState = memoryState{h.model, term}
+			return log
+		}
+		for i := range 400 {
+			job := newJobDueAt(fmt.Sprint("j", i), "1-9")
+			job.AllowOverlap = true
+			h.model.putJob(job, time.Now().Unix())
+		}
+
+		h.lead()
+		time.Sleep(10 * time.Second)
+		warning := h.sched.Backlog().Warning()
+		h.depose()
+
+		if log.mostWaiting == 0 || log.mostWaiting > 2*minWindowSize {
+			t.Errorf("%d runs waited for the log at once", log.mostWaiting)
+		}
+		if !strings.Contains(warning, "starts were skipped") {
+			t.Errorf("warning = %q, want one about skipped starts", warning)
+		}
+	})
+}
+
 func TestWindowFollowsOnlyCPU(t *testing.T) {
 	q := newLaunchQueue(newActiveTimeClock())
 	sizeAfter := func(cpuWait time.Duration) int {

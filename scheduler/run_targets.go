@@ -28,6 +28,8 @@ func (r *runController) resolveTargets(
 	var left []string
 	if err == nil {
 		left = r.findDepartedMachines(ctx, run, job, machines)
+		done := r.leader.admitNewRun(ctx, r.num)
+		defer done()
 	}
 
 	// Matching takes a while. Its result, even an error, matters only if the run still needs targets.
