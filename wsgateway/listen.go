@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
+	"runtime"
 
 	"github.com/coder/websocket"
 
@@ -57,9 +58,17 @@ type handshakeLimitListener struct {
 	net.Listener
 	slots    chan struct{}
 	stopping <-chan struct{}
+	accepted int // net/http accepts in one goroutine
 }
 
+// acceptsPerTurn keeps a flood of connections from putting thousands of new goroutines ahead of Raft's.
+const acceptsPerTurn = 4
+
 func (l *handshakeLimitListener) Accept() (net.Conn, error) {
+	l.accepted++
+	if l.accepted%acceptsPerTurn == 0 {
+		runtime.Gosched()
+	}
 	select {
 	case l.slots <- struct{}{}: // take a slot; Gateway.releaseHandshakeSlot frees it
 	case <-l.stopping:

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"runtime"
 	"time"
 
 	"github.com/syscollective/saltpeter"
@@ -110,8 +111,11 @@ func (s *session) handleUpdate(ctx context.Context, ordinal int, update *saltpet
 	}
 
 	size := updateSize(update)
-	if size > maxSmallBytes && s.postponeOutputIfFull(target, size) {
-		return nil
+	if size > maxSmallBytes {
+		runtime.Gosched() // older wrappers send a megabyte each, which Raft's goroutines must not wait behind
+		if s.postponeOutputIfFull(target, size) {
+			return nil
+		}
 	}
 	// Reserve memory before taking the lock, because the reservation may block.
 	if err := s.reserveQueueBytes(ctx, size); err != nil {
