@@ -1,6 +1,7 @@
 package wsgateway
 
 import (
+	"runtime"
 	"time"
 
 	"github.com/syscollective/saltpeter/internal/backlog"
@@ -19,6 +20,8 @@ const (
 	windowBytes = 4 << 20
 	// maxStreamPause is how soon after an ack a wrapper sends the output that its window has held back.
 	maxStreamPause = time.Second
+	// maxBulkWait limits how long one frame delays the messages behind it.
+	maxBulkWait = time.Second
 )
 
 // recordCommit adjusts a target's window and waiting time when its updates in flight have been committed. The caller
@@ -36,6 +39,17 @@ func (b *updateBatcher) recordCommit(target *sessionTargetState) {
 		target.heldBackAt = time.Now() // the rest of its output has been waiting too
 	} else {
 		target.waitingSince = time.Now()
+	}
+}
+
+// awaitBulkTurn lets one frame of bulk output pass each time the node's other goroutines have had the CPU. Older
+// wrappers send a megabyte each at once, and Raft must not wait behind all of them.
+func (b *updateBatcher) awaitBulkTurn() {
+	select {
+	case b.bulkTurn <- struct{}{}:
+		runtime.Gosched()
+		<-b.bulkTurn
+	case <-time.After(maxBulkWait):
 	}
 }
 

@@ -72,6 +72,8 @@ type updateBatcher struct {
 	wake chan struct{}
 	// batchFull (capacity 1) signals that there are enough updates for a full batch, which ends the wait for more.
 	batchFull chan struct{}
+	// bulkTurn (capacity 1) is held in awaitBulkTurn.
+	bulkTurn chan struct{}
 
 	mu sync.Mutex // guards the fields below
 	// queue holds the targets that have updates to send. A target is never in the queue and in a batch at the same
@@ -94,6 +96,7 @@ func newUpdateBatcher(
 		collecting:    make(chan struct{}, 1),
 		wake:          make(chan struct{}, 1),
 		batchFull:     make(chan struct{}, 1),
+		bulkTurn:      make(chan struct{}, 1),
 	}
 }
 

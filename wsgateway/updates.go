@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"log/slog"
-	"runtime"
 	"time"
 
 	"github.com/syscollective/saltpeter"
@@ -112,7 +111,7 @@ func (s *session) handleUpdate(ctx context.Context, ordinal int, update *saltpet
 
 	size := updateSize(update)
 	if size > maxSmallBytes {
-		runtime.Gosched() // older wrappers send a megabyte each, which Raft's goroutines must not wait behind
+		s.gateway.batcher.awaitBulkTurn()
 		if s.postponeOutputIfFull(target, size) {
 			return nil
 		}
