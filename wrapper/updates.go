@@ -101,7 +101,7 @@ func (s *Session) nextStatusUpdate(attached *runConnectionState) *outboundMessag
 }
 
 // nextOutputFrame returns the run's next output frame. It returns nil if there is none, or if the number of
-// unacknowledged frames has reached maxUnackedFrames.
+// unacknowledged frames has reached the window.
 func (s *Session) nextOutputFrame(attached *runConnectionState) *outboundMessage {
 	out := attached.run.output
 	attached.nextSeq = max(attached.nextSeq, 1) // the first frame has number 1

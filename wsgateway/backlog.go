@@ -2,8 +2,10 @@ package wsgateway
 
 import (
 	"runtime"
+	"slices"
 	"time"
 
+	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/internal/backlog"
 )
 
@@ -34,6 +36,9 @@ func (b *updateBatcher) recordCommit(target *sessionTargetState) {
 	isBulk := totalSize(target.inFlight) > maxSmallBytes
 	if isBulk {
 		target.window = uint64(min(max(windowBytes/frameBytes/(numBulk+1), minOutputWindow), maxOutputWindow))
+	} else if slices.ContainsFunc(target.inFlight, isOutput) {
+		// Otherwise a command that prints line by line would fall behind on a slow link.
+		target.window = min(max(target.window, minOutputWindow)+1, maxOutputWindow)
 	}
 	if isBulk && target.window < maxOutputWindow {
 		target.heldBackAt = time.Now() // the rest of its output has been waiting too
@@ -41,6 +46,8 @@ func (b *updateBatcher) recordCommit(target *sessionTargetState) {
 		target.waitingSince = time.Now()
 	}
 }
+
+func isOutput(update saltpeter.Update) bool { return update.Kind == saltpeter.UpdateOutput }
 
 // awaitBulkTurn lets one frame of bulk output pass each time the node's other goroutines have had the CPU. Older
 // wrappers send a megabyte each at once, and Raft must not wait behind all of them.

@@ -102,6 +102,22 @@ func TestOtherUpdatesPassBulkOutput(t *testing.T) {
 	}
 }
 
+func TestWindowGrowsWithSmallOutput(t *testing.T) {
+	runInBubble(t, func(t *testing.T) {
+		c := startGateway(t, newFakeLeaderWithTarget(t), nil).dialWithGrant("w")
+
+		var window uint64
+		for seq := uint64(1); seq <= maxOutputWindow; seq++ {
+			c.sendOutput(seq, "line\n")
+			window = c.expectAck(seq + 1).Window
+		}
+
+		if window != maxOutputWindow {
+			t.Errorf("window = %d, want the largest", window)
+		}
+	})
+}
+
 func TestFullGatewayPostponesOutputAndAnswersHeartbeats(t *testing.T) {
 	runInBubble(t, func(t *testing.T) {
 		leader := newFakeLeaderWithTarget(t)
