@@ -86,7 +86,7 @@ func (f *Findings) CheckLinksAndDisk(m *api.ClusterMember) {
 			"%s, so it can't replace a lost node", m.Stuck)
 	}
 	if m.WriteMillis > slowWriteMillis {
-		f.Add(api.LevelWarn, "disk", m.Name, "give it faster storage, or elections and starts can be late",
+		f.Add(api.LevelWarn, "disk", m.Name, "give it faster storage or more CPU, or elections and starts can be late",
 			"a write to its log takes %d ms (limit %d ms)", m.WriteMillis, slowWriteMillis)
 	}
 }

@@ -3,6 +3,7 @@ package health
 import (
 	"context"
 	"log/slog"
+	"runtime"
 	"time"
 
 	"github.com/syscollective/saltpeter/internal/sleep"
@@ -22,7 +23,7 @@ func (v Voters) TransferIfUnfit(
 	ctx context.Context, avoidsLeading bool, writeTime func() time.Duration, log *slog.Logger,
 ) error {
 	for sleep.UntilNextPoll(ctx, fitnessCheckInterval) {
-		isSlow := writeTime().Milliseconds() > slowWriteMillis
+		isSlow := isDiskSlow(writeTime(), measureCPUWait)
 		if !isSlow && !avoidsLeading {
 			continue
 		}
@@ -37,4 +38,21 @@ func (v Voters) TransferIfUnfit(
 		}
 	}
 	return nil
+}
+
+// isDiskSlow reports whether writes take too long even without their waits for the CPU. A leader that is only busy must
+// stay, because the work would move to its successor.
+func isDiskSlow(writeTime time.Duration, cpuWait func() time.Duration) bool {
+	return writeTime.Milliseconds() > slowWriteMillis && (writeTime-cpuWait()).Milliseconds() > slowWriteMillis
+}
+
+// measureCPUWait returns how long a goroutine waits for the CPU if it blocks about as often as a write to the log.
+func measureCPUWait() time.Duration {
+	const blocks, pause = 10, 5 * time.Millisecond
+	start := time.Now()
+	for range blocks {
+		time.Sleep(pause)
+		runtime.Gosched() // a goroutine that a timer wakes goes ahead of the others
+	}
+	return time.Since(start) - blocks*pause
 }
