@@ -34,6 +34,8 @@ func chooseNextStep(ctx context.Context, cl *client.Client, diag *jobDiagnosis) 
 		return []string{"resume it with: " + commandHint("jobs resume", j.Name)}
 	case wasScheduledStartSkipped && skip.Reason == saltpeter.SkipMaintenance.String():
 		return []string{"once maintenance is over, start it with: " + start}
+	case skip.Reason == saltpeter.SkipOverload.String():
+		return []string{"see which jobs cause the backlog: spctl status"}
 	case wasScheduledStartSkipped:
 		return []string{"start it now with: " + start}
 	case diag.Run != nil && !diag.Run.Run.Final():

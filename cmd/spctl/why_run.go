@@ -29,7 +29,8 @@ func (c *cli) describeRun(detail *api.RunDetail) (lines []string) {
 	}
 	if failures.waitedTooLong || r.EndReason == saltpeter.ReasonTooLate.String() {
 		lines = append(lines,
-			"see what it waited for: spctl resources; "+commandHint("runs", r.Job)+"; or raise start_within")
+			"see what it waited for: spctl status; spctl resources; "+commandHint("runs", r.Job)+
+				"; or raise start_within")
 	} else if isTargetingProblem(r) && jobExists {
 		lines = append(lines,
 			"check what the targets match now: spctl config check --online; "+commandHint("jobs targets", r.Job))

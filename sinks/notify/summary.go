@@ -43,7 +43,7 @@ func summaryTitle(changes []Change) string {
 	const maxClusterTitles, maxJobsInTitle = 2, 3
 	parts := clusterTitles
 	if more := len(clusterTitles) - maxClusterTitles; more > 0 {
-		parts = append(parts[:maxClusterTitles], fmt.Sprintf("%d more cluster alerts", more))
+		parts = append(parts[:maxClusterTitles], units.FormatCount(more, "more cluster alert"))
 	}
 	for _, phrase := range countFormats {
 		n := len(jobs[phrase.kind])
