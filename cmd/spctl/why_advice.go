@@ -35,7 +35,7 @@ func chooseNextStep(ctx context.Context, cl *client.Client, diag *jobDiagnosis) 
 	case wasScheduledStartSkipped && skip.Reason == saltpeter.SkipMaintenance.String():
 		return []string{"once maintenance is over, start it with: " + start}
 	case skip.Reason == saltpeter.SkipOverload.String():
-		return []string{"see which jobs cause the backlog: spctl status"}
+		return nil // another start would add to the work
 	case wasScheduledStartSkipped:
 		return []string{"start it now with: " + start}
 	case diag.Run != nil && !diag.Run.Run.Final():
