@@ -178,9 +178,19 @@ func (s *Session) onDialFailed(err error) {
 	}
 }
 
+// maxBackoffWithLaunch is the number of attempts for which dialBackoff returns at most a second.
+const maxBackoffWithLaunch = 2
+
 // scheduleRedial sets the time of the next dial, and advances the backoff.
 func (s *Session) scheduleRedial() {
-	delay := dialBackoff(s.dialAttempts)
+	attempts := s.dialAttempts
+	// A standby wrapper may hold a job's lock for a launch that another wrapper has served. It must learn that before
+	// the job's next run gives up on the lock.
+	awaitsGrant := func(run *localRun) bool { return run.phase <= phaseRequesting }
+	if s.standby != nil && slices.ContainsFunc(s.runs, awaitsGrant) {
+		attempts = min(attempts, maxBackoffWithLaunch)
+	}
+	delay := dialBackoff(attempts)
 	if s.current != nil {
 		delay *= 3 // replacing a connection is less urgent than having none
 	}

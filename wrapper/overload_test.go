@@ -74,3 +74,15 @@ func TestOutputStaysWithinWindowOfNode(t *testing.T) {
 		assertOutput(t, f.firstTarget(), written)
 	})
 }
+
+func TestStandbyRedialsSoonOnlyWhileItAwaitsGrant(t *testing.T) {
+	for _, run := range []*localRun{{phase: phaseAwaitLock}, {phase: phaseRequesting}, {phase: phaseGranted}} {
+		s := &Session{standby: &standbyState{}, runs: []*localRun{run}, dialAttempts: 10}
+
+		s.scheduleRedial()
+
+		if delay := s.nextDialAt.Sub(s.now); (delay > time.Second) != (run.phase == phaseGranted) {
+			t.Errorf("in phase %d, the next dial is due in %v", run.phase, delay)
+		}
+	}
+}
