@@ -113,7 +113,8 @@ func run(args []string) int {
 	fs.StringVar(&b.profileDir, "profile", "", "write CPU profiles of the nodes into this directory")
 	fs.StringVar(&b.oldProgram, "old", "", "also measure the nodes of this other build of bench")
 	fs.BoolVar(&b.usesOldWrappers, "old-wrappers", false, "with -old: measure this commit's nodes with those wrappers")
-	fs.StringVar(&b.loads, "loads", "", "for \"overload\": none, or of 0.5x,1x,2x,5x,burst,output,handover,salt,dead")
+	fs.StringVar(&b.loads, "loads", "",
+		"for \"overload\": none, or of 0.5x,1x,2x,5x,burst,output,handover,salt,dead,slow-master")
 	fs.BoolVar(&b.longRun, "long", false, "run \"cluster-runs\" for ten minutes")
 	fs.IntVar(&b.count, "n", 0,
 		"number of trials for \"failover\" (20 of each kind), "+

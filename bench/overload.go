@@ -30,7 +30,8 @@ type load struct {
 	commands          int // that are due in each second
 	seconds           int
 	command           string
-	powersOffHalf     bool
+	off               []string // the machines that lose power just before the start
+	masterDelay       time.Duration
 	// minRate is the goal for the results per second, as a share of the capacity. Without it, all commands must run.
 	minRate float64
 	// maxTime is the goal for the time from the end of the offer to the last result, or 0.
@@ -62,7 +63,11 @@ func overloadLoads(capacity float64) (loads []load) {
 			machines: overloadMachines, commands: 3 * overloadMachines, seconds: 1, command: rig.WithoutStandby,
 		}, {
 			name: "dead", description: "half of 600 machines have just lost power",
-			machines: overloadMachines, commands: overloadMachines, seconds: 1, command: short, powersOffHalf: true,
+			machines: overloadMachines, commands: overloadMachines, seconds: 1, command: short,
+			off: rig.MachineNames(overloadMachines / 2),
+		}, {
+			name: "slow-master", description: "a job on 100 machines, through a Salt master that takes 5 s",
+			machines: 100, commands: 100, seconds: 1, command: rig.WithoutStandby, masterDelay: 5 * time.Second,
 		},
 	}...)
 }

@@ -17,7 +17,7 @@ const (
 	// overloadSetUpTime suffices for the nodes to read the jobs.
 	overloadSetUpTime = 3 * time.Second
 	// A trial ends once the nodes have stored next to nothing for maxStandstill, or after maxTrialTime.
-	maxStandstill = 40 * time.Second
+	maxStandstill = time.Minute
 	maxTrialTime  = 5 * time.Minute
 	// actionTimeout is the time that is recorded for an operator's action that fails.
 	actionTimeout = 12 * time.Second
@@ -44,8 +44,9 @@ func (b *bench) startOverloadTrial(
 	settings := baseConfig(1)
 	spare := []string{rig.MachineName(l.machines)}
 	jobs := jobConfig("victim", "never", spare, rig.Command(600, 0), true)
-	t.cluster, err = b.startCluster(ctx, l.name, clusterNodes, settings+jobs, 1,
-		rig.NodeSpec{Publish: rig.PublishStandby, StandbyMachines: l.machines + 1})
+	t.cluster, err = b.startCluster(ctx, l.name, clusterNodes, settings+jobs, 1, rig.NodeSpec{
+		Publish: rig.PublishStandby, StandbyMachines: l.machines + 1, OffMachines: l.off, MasterDelay: l.masterDelay,
+	})
 	if err != nil {
 		return nil, err
 	}
@@ -87,10 +88,7 @@ func (t *overloadTrial) begin(ctx context.Context, l *load) (err error) {
 	for _, proc := range t.fleet.procs {
 		err = errors.Join(err, t.cluster.bench.limitCPU(proc.PID(), 1.5))
 	}
-	for i := 0; l.powersOffHalf && i < l.machines; i += 2 {
-		err = errors.Join(err, t.fleet.powerOff([]string{rig.MachineName(i)}))
-	}
-	if err != nil {
+	if err := errors.Join(err, t.fleet.powerOff(l.off)); err != nil {
 		return err
 	}
 	t.countsAtStart, err = t.fleet.countsSince(nil)
@@ -155,7 +153,7 @@ func (b *bench) offerLoad(ctx context.Context, l *load, baseline capacity) error
 	if l.seconds > 1 { // the jobs are withdrawn, which needs no leader
 		countErr = errors.Join(countErr, t.cluster.writeConfig(t.configWithoutLoad))
 	}
-	hasRecovered, err := t.waitForRecovery(ctx, l)
+	hasRecovered, err := t.waitForRecovery(ctx)
 	recoveryTime := time.Since(offerEnd)
 	actionTimes := stopActions()
 	delays, delaysErr := t.fleet.delays("load-")
@@ -171,7 +169,7 @@ func (b *bench) offerLoad(ctx context.Context, l *load, baseline capacity) error
 			budget:   fmt.Sprintf("≥ %.2f ×", l.minRate), withinBudget: rate >= l.minRate*baseline.resultsPerSecond,
 		})
 	} else {
-		b.table.add(countRow(l.description+": commands", len(delays), l.wantedCommands()))
+		b.table.add(countRow(l.description+": commands", len(delays), l.commands-len(l.off)))
 	}
 	b.table.add(row{label: "  their delay, p50 / p99 / max", value: formatDelays(delays)})
 	b.table.add(recoveryRow(hasRecovered, recoveryTime, l.maxTime))
@@ -186,15 +184,8 @@ func (b *bench) offerLoad(ctx context.Context, l *load, baseline capacity) error
 	return errors.Join(t.addFleetRows(ctx, b.table), t.addNodeRows(b.table))
 }
 
-func (l *load) wantedCommands() int {
-	if l.powersOffHalf {
-		return l.commands / 2
-	}
-	return l.commands
-}
-
 // waitForRecovery waits until the load's runs have ended. It returns false if the cluster doesn't get there.
-func (t *overloadTrial) waitForRecovery(ctx context.Context, l *load) (bool, error) {
+func (t *overloadTrial) waitForRecovery(ctx context.Context) (bool, error) {
 	var atLastProgress fleetCounts
 	for lastProgress := time.Now(); time.Since(lastProgress) < maxStandstill && time.Since(t.start) < maxTrialTime; {
 		var unfinished int
@@ -203,8 +194,7 @@ func (t *overloadTrial) waitForRecovery(ctx context.Context, l *load) (bool, err
 		if err := errors.Join(callErr, err); err != nil {
 			return false, err
 		}
-		hasAllResults := l.powersOffHalf && counts[rig.Results] > int64(l.wantedCommands())
-		if hasAllResults || (unfinished == 0 && counts[rig.Commands] > 1) {
+		if unfinished == 0 && counts[rig.Commands] > 1 {
 			return true, nil
 		}
 		if counts[rig.Results] > atLastProgress[rig.Results]+200 ||

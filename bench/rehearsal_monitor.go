@@ -45,7 +45,7 @@ type rehearsalMonitor struct {
 	mostOpenFiles     []int   // of any node, at the start of each minute; nearly all are wrappers' connections
 	pageTimes         map[string][]time.Duration
 	slowRequests      []row // the requests that exceeded pageBudget
-	pageErrors        int   // includes the requests to a node that was down or starting
+	pageErrors        []row // includes the requests to a node that was down or starting
 }
 
 func startRehearsalMonitor(ctx context.Context, nodes []*benchNode, start time.Time) *rehearsalMonitor {
@@ -129,7 +129,9 @@ func (m *rehearsalMonitor) timePage(ctx context.Context, nodeURL, page, path str
 	elapsed := time.Since(start)
 	smallest := <-baseline
 	if err != nil {
-		m.pageErrors++
+		m.pageErrors = append(m.pageErrors, row{
+			label: fmt.Sprintf("  second %.0f", start.Sub(m.start).Seconds()), value: fmt.Sprintf("%.150q", err),
+		})
 		return
 	}
 	m.pageTimes[page] = append(m.pageTimes[page], elapsed)
@@ -166,7 +168,10 @@ func (m *rehearsalMonitor) addRows(t *table) {
 	for _, request := range m.slowRequests {
 		t.add(request)
 	}
-	t.add(row{label: "requests for pages that failed", value: fmt.Sprint(m.pageErrors)})
+	t.add(row{label: "requests for pages that failed", value: fmt.Sprint(len(m.pageErrors))})
+	for _, request := range m.pageErrors {
+		t.add(request)
+	}
 }
 
 func formatMiBList(sizes []int64) string {

@@ -20,6 +20,7 @@ import (
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/cluster"
 	"github.com/syscollective/saltpeter/fsm"
+	"github.com/syscollective/saltpeter/internal/sleep"
 	"github.com/syscollective/saltpeter/launcher/local"
 	"github.com/syscollective/saltpeter/scheduler"
 )
@@ -31,12 +32,13 @@ type fakeLauncher struct {
 }
 
 func (l fakeLauncher) Publish(
-	_ context.Context, launch *saltpeter.Launch, _ *saltpeter.Job, window time.Duration,
+	ctx context.Context, launch *saltpeter.Launch, _ *saltpeter.Job, window time.Duration,
 ) error {
 	switch l.node.spec.Publish {
 	case PublishAsEvent:
 		return l.node.emitLaunch(launch, window, 0)
 	case PublishStandby:
+		sleep.For(ctx, l.node.spec.MasterDelay)
 		return l.node.emitLaunch(launch, window, saltDelay)
 	case PublishInstantResults:
 		// Use the node's context, because the one passed to Publish ends as soon as every machine has its grant.

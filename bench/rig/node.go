@@ -52,6 +52,9 @@ type NodeSpec struct {
 	// StandbyMachines is the number of machines in PublishStandby mode. If it is 0, the machines are those of
 	// local_minions, which can't list 10,000.
 	StandbyMachines int
+	// OffMachines don't answer pings in that mode. MasterDelay is how long the Salt master takes to accept a publish.
+	OffMachines []string
+	MasterDelay time.Duration
 
 	// The remaining fields apply to cluster members.
 	SharedDir string   `json:"Shared"` // holds the shared config, key and machines; empty for a standalone node

@@ -2,10 +2,12 @@ package rig
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/internal/match"
+	"github.com/syscollective/saltpeter/internal/sleep"
 	"github.com/syscollective/saltpeter/scheduler"
 )
 
@@ -15,7 +17,7 @@ const (
 	saltDelay = 400 * time.Millisecond
 )
 
-// standbyLauncher behaves like Salt with minions that are all up. A fleet starts its wrappers.
+// standbyLauncher behaves like Salt. A fleet starts its wrappers.
 type standbyLauncher struct {
 	fakeLauncher
 	machines []string
@@ -65,6 +67,12 @@ func (standbyLauncher) Certain() bool { return false }
 
 func (standbyLauncher) Gathers() bool { return true }
 
-func (standbyLauncher) Ping(_ context.Context, machines []string) ([]string, error) {
-	return machines, nil
+// Ping implements scheduler.Launcher. Like Salt, it waits for machines that are off until its timeout.
+func (l standbyLauncher) Ping(ctx context.Context, machines []string) ([]string, error) {
+	isOff := func(machine string) bool { return slices.Contains(l.node.spec.OffMachines, machine) }
+	answered := slices.DeleteFunc(slices.Clone(machines), isOff)
+	if len(answered) < len(machines) {
+		sleep.For(ctx, saltpeter.DefaultSettings().PingTimeout)
+	}
+	return answered, nil
 }
