@@ -2,7 +2,6 @@ package scheduler
 
 import (
 	"context"
-	"runtime"
 	"slices"
 	"sync"
 	"time"
@@ -252,10 +251,7 @@ func (q *launchQueue) resizeWhileBusy(ctx context.Context) {
 			return
 		case <-q.isBusy:
 		}
-		start := time.Now()
-		sleep.For(ctx, resizeInterval)
-		runtime.Gosched() // a goroutine that a timer wakes goes ahead of the others
-		q.resize(time.Since(start) - resizeInterval)
+		q.resize(sleep.MeasureCPUWait(ctx, resizeInterval))
 	}
 }
 

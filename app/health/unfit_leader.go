@@ -3,7 +3,6 @@ package health
 import (
 	"context"
 	"log/slog"
-	"runtime"
 	"time"
 
 	"github.com/syscollective/saltpeter/internal/sleep"
@@ -23,7 +22,7 @@ func (v Voters) TransferIfUnfit(
 	ctx context.Context, avoidsLeading bool, writeTime func() time.Duration, log *slog.Logger,
 ) error {
 	for sleep.UntilNextPoll(ctx, fitnessCheckInterval) {
-		isSlow := isDiskSlow(writeTime(), measureCPUWait)
+		isSlow := isDiskSlow(writeTime(), func() time.Duration { return measureCPUWait(ctx) })
 		if !isSlow && !avoidsLeading {
 			continue
 		}
@@ -47,12 +46,10 @@ func isDiskSlow(writeTime time.Duration, cpuWait func() time.Duration) bool {
 }
 
 // measureCPUWait returns how long a goroutine waits for the CPU if it blocks about as often as a write to the log.
-func measureCPUWait() time.Duration {
+func measureCPUWait(ctx context.Context) (total time.Duration) {
 	const blocks, pause = 10, 5 * time.Millisecond
-	start := time.Now()
 	for range blocks {
-		time.Sleep(pause)
-		runtime.Gosched() // a goroutine that a timer wakes goes ahead of the others
+		total += sleep.MeasureCPUWait(ctx, pause)
 	}
-	return time.Since(start) - blocks*pause
+	return total
 }
