@@ -69,6 +69,9 @@ func (e *Email) Send(ctx context.Context, m *Message) error {
 
 	// If only some recipients failed, a test message returns the error. A real message only logs it.
 	err := undeliveredError(mails)
+	if !mails[len(mails)-1].isDelivered() {
+		err = cmp.Or(err, sendErr) // its session may not have begun
+	}
 	if m.isTest() {
 		return err
 	}
@@ -82,8 +85,22 @@ func (e *Email) Send(ctx context.Context, m *Message) error {
 	return nil
 }
 
-// sendMails sends all mails in one SMTP session.
-func (e *Email) sendMails(ctx context.Context, mails []recipientMail) error {
+// maxMailsPerSession keeps a session within what servers allow. By default, Exim delays further mails until its next
+// queue run.
+const maxMailsPerSession = 10
+
+// sendMails sends the mails in as many SMTP sessions as it takes. It stops if a session can't be opened.
+func (e *Email) sendMails(ctx context.Context, mails []recipientMail) (err error) {
+	for part := range slices.Chunk(mails, maxMailsPerSession) {
+		err = errors.Join(err, e.sendInOneSession(ctx, part))
+		if first := part[0].msg; !first.IsDelivered() && !first.HasSendError() {
+			break
+		}
+	}
+	return err
+}
+
+func (e *Email) sendInOneSession(ctx context.Context, mails []recipientMail) error {
 	ctx, cancel := context.WithTimeout(ctx, 2*sendTimeout)
 	defer cancel()
 	client, err := e.newClient(ctx)

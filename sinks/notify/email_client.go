@@ -41,6 +41,7 @@ func (e *Email) newClient(ctx context.Context) (*mail.Client, error) {
 	var client *mail.Client
 	options := []mail.Option{
 		mail.WithPort(port), mail.WithTimeout(sendTimeout), mail.WithTLSPolicy(policy),
+		mail.WithoutNoop(), // servers limit the commands that send no mail
 		mail.WithDialContextFunc(func(_ context.Context, network, address string) (net.Conn, error) {
 			// Use the outer ctx, which covers the whole session and not only the dial.
 			conn, err := e.dial(ctx, network, address, port == implicitTLSPort)

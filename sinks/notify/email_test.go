@@ -5,6 +5,7 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
+	"fmt"
 	"io"
 	"log/slog"
 	"net"
@@ -40,6 +41,7 @@ func (b *smtpBackend) NewSession(conn *smtp.Conn) (smtp.Session, error) {
 type smtpSession struct {
 	backend *smtpBackend
 	to      string
+	mails   int
 }
 
 func (*smtpSession) Reset()                               {}
@@ -87,6 +89,10 @@ func (l *loginServer) Next(response []byte) (challenge []byte, done bool, err er
 
 func (s *smtpSession) Rcpt(to string, _ *smtp.RcptOptions) error {
 	s.to = to
+	s.mails++
+	if s.mails > 10 {
+		return &smtp.SMTPError{Code: 421, Message: "too many messages in this connection"}
+	}
 	s.backend.mu.Lock()
 	defer s.backend.mu.Unlock()
 	return s.backend.recipientErrs[to]
@@ -392,5 +398,20 @@ func TestEmailStopsWhenContextIsDone(t *testing.T) {
 	e := &Email{Server: ln.Addr().String(), From: "a@b", To: []string{"c@d"}}
 	if err := e.Send(ctx, m); err == nil || time.Since(start) > 10*time.Second {
 		t.Errorf("Send = %v after %s, want an error within 10s", err, time.Since(start))
+	}
+}
+
+func TestEmailReachesManyRecipients(t *testing.T) {
+	backend := &smtpBackend{received: map[string][]string{}}
+	address, _ := startSMTPServer(t, backend)
+	e := &Email{Server: address, From: "saltpeter@sp-1"}
+	for i := range 25 {
+		e.To = append(e.To, fmt.Sprintf("user%d@example.org", i))
+	}
+
+	err := e.Send(t.Context(), newTestComposer("").TestMessage("n", "ops"))
+
+	if err != nil || len(backend.received) != len(e.To) {
+		t.Errorf("%d of %d recipients got the mail: %v", len(backend.received), len(e.To), err)
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net/http"
 	"os"
+	"regexp"
 )
 
 // Webhook is a Sender that posts messages as JSON. All fields except Body are required.
@@ -34,7 +35,21 @@ func (w *Webhook) Send(ctx context.Context, m *Message) error {
 	})
 }
 
-func (w *Webhook) encodeBody(m *Message) ([]byte, error) {
+// chatMarkupPattern matches what chat services act on: mentions such as <!channel>, <@U123> and @everyone, and links
+// that hide their address.
+var chatMarkupPattern = regexp.MustCompile(`(?i)<[!@#]|<[a-z]+:[^\s<>|]*\||\B@(channel|here|all|everyone)\b`)
+
+// disarmChatMarkup puts a zero-width space into such markup, so that a chat shows it as text.
+func disarmChatMarkup(text string) string {
+	return chatMarkupPattern.ReplaceAllStringFunc(text, func(markup string) string {
+		return markup[:1] + "\u200b" + markup[1:]
+	})
+}
+
+func (w *Webhook) encodeBody(original *Message) ([]byte, error) {
+	m := *original
+	m.Title = disarmChatMarkup(m.Title)
+	m.Text = disarmChatMarkup(m.Text)
 	if w.Body == nil {
 		return encodeJSON(m)
 	}

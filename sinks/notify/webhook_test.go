@@ -148,3 +148,20 @@ func TestWebhookRetriesAfterTimeout(t *testing.T) {
 		}
 	})
 }
+
+func TestChatShowsMentionsAsText(t *testing.T) {
+	const harmless = "a < b, <ops@here.example>, <https://example.org>"
+	for _, markup := range []string{"<!channel>", "<@U1>", "<!subteam^S1>", "<https://a.example|b>", "@everyone"} {
+		for _, template := range []json.RawMessage{nil, []byte(`{"text": "$title $text"}`)} {
+			text := harmless + " (" + markup + ")"
+
+			body, err := (&Webhook{Body: template}).encodeBody(&Message{Title: text, Text: text})
+
+			visible := strings.ReplaceAll(string(body), "\u200b", "")
+			if err != nil || strings.Contains(string(body), markup) || strings.Count(visible, text) != 2 ||
+				!strings.Contains(string(body), harmless) {
+				t.Errorf("body = %q, %v, want %q to look the same and have no effect", body, err, markup)
+			}
+		}
+	}
+}
