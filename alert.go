@@ -40,6 +40,10 @@ const (
 	AlertNode AlertKind = "node"
 	// AlertOverload means that the nodes have had too much work for a while, and that this has cost a start.
 	AlertOverload AlertKind = "overload"
+	// AlertDisk means that the disk of the node in [Alert.Name] is nearly full, or has failed.
+	AlertDisk AlertKind = "disk"
+	// AlertHealth means that a check of the cluster fails, and that no other kind covers it. [Alert.Name] says which.
+	AlertHealth AlertKind = "health"
 	// AlertLeader means that the node in [Alert.Name] has no leader. That node sends it, and it is never replicated.
 	AlertLeader AlertKind = "leader"
 )
@@ -82,6 +86,8 @@ type Channel struct {
 	To     []string `json:"to,omitempty"`
 	// Remind is how often the channel gets its open alerts again, or 0 if it doesn't.
 	Remind time.Duration `json:"remind,omitempty" since:"46,remind"`
+	// KnownLabel gives the alerts of jobs that are marked as known a label in Alertmanager.
+	KnownLabel bool `json:"known_label,omitempty" since:"50,known_label"`
 	// Access says how nodes authenticate to the destination. Search servers use the same settings.
 	Access SearchAccess `json:"access,omitzero"`
 }

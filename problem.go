@@ -15,7 +15,7 @@ type JobProblem struct {
 	New int `cbor:"5,keyasint,omitempty"`
 	// Canceled is the number of affected machines that never started, because the run was stopped.
 	Canceled int `cbor:"6,keyasint,omitempty"`
-	// Blocked is true if starts are skipped because Run is still in progress on the machines.
+	// Blocked is true if Run hangs on the machines, or blocks starts because they are lost.
 	Blocked bool `cbor:"7,keyasint,omitempty"`
 	// Known is true if a user's mark covers all of the problem (see [KnownFailure]).
 	Known bool `cbor:"8,keyasint,omitempty"`
@@ -49,6 +49,8 @@ const (
 	ProblemInMaintenance
 	// ProblemJobRemoved means that the job was removed from the configuration.
 	ProblemJobRemoved
+	// ProblemSuspended is like ProblemInMaintenance, but the failure is open again when the maintenance ends.
+	ProblemSuspended
 )
 
 // ProblemReport holds the details of an event about a job's alert.
@@ -68,4 +70,13 @@ type ProblemReport struct {
 	Reminder bool `cbor:"7,keyasint,omitempty"`
 	// AlertGroup is the job's group when the alert began. Alertmanager would take another group for another alert.
 	AlertGroup string `cbor:"8,keyasint,omitempty"`
+	// Others describes the job's open problems of other kinds, and Suspended the failures that maintenance suspends.
+	Others    []JobProblem `cbor:"9,keyasint,omitempty"`
+	Suspended JobProblem   `cbor:"10,keyasint,omitzero"`
+	// News identifies the newest report that has added a problem to the alert. It is 0 while the job has no problems
+	// but those of the alert's first report. EndedNews is the previous value, if that has just changed.
+	News      uint64 `cbor:"11,keyasint,omitempty"`
+	EndedNews uint64 `cbor:"12,keyasint,omitempty"`
+	// WasMarked is true if a user has marked the job as known since the alert began.
+	WasMarked bool `cbor:"13,keyasint,omitempty"`
 }

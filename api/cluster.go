@@ -34,6 +34,8 @@ type Cluster struct {
 	// Faults lists problems with the cluster itself. There are two kinds: another cluster starts the same jobs, or the
 	// responding node can't take part in elections because its address is not confirmed.
 	Faults []string `json:"faults,omitempty"`
+	// FailedChecks lists the health checks that fail.
+	FailedChecks []Check `json:"failed_checks,omitempty"`
 	// ConfigDigest is the digest of the active configuration files.
 	ConfigDigest string `json:"config_digest,omitempty"`
 	// ConfigSource is "pushed" if a user uploaded the active configuration, and empty if it came from a node's files.

@@ -1,5 +1,7 @@
 package api
 
+import "github.com/syscollective/saltpeter"
+
 // Health is the result of a cluster's health checks.
 type Health struct {
 	Healthy bool    `json:"healthy"` // true if no check failed, even if there are warnings
@@ -24,4 +26,14 @@ type Check struct {
 	Machine string `json:"machine,omitempty"`
 	Text    string `json:"text"`           // description of the finding
 	Hint    string `json:"hint,omitempty"` // suggested fix
+	// Alert is the alert that the finding raises if it lasts, or nil. Only the node that has made the check knows it.
+	Alert *saltpeter.Alert `json:"-"`
+}
+
+// Line returns the finding's text, after the name of its node if it has one.
+func (c *Check) Line() string {
+	if c.Node == "" {
+		return c.Text
+	}
+	return c.Node + ": " + c.Text
 }

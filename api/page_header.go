@@ -37,6 +37,9 @@ type Frame struct {
 	ConfigProblems int      `json:"config_problems"`
 	// ChannelsDown is the number of notification channels that can't deliver messages.
 	ChannelsDown int `json:"channels_down"`
+	// FailedChecks and Overload are described in [Status].
+	FailedChecks []Check `json:"failed_checks,omitempty"`
+	Overload     string  `json:"overload,omitempty"`
 
 	// CanLose is how many more voters can fail before the cluster stops starting jobs.
 	CanLose int      `json:"can_lose"`

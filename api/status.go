@@ -42,6 +42,8 @@ type Status struct {
 	// Retention has warnings about history that is being deleted, or soon will be, because of lowered limits or full
 	// disks.
 	Retention []string `json:"retention,omitempty"`
+	// FailedChecks lists the health checks that failed when the node last made them, a few seconds ago.
+	FailedChecks []Check `json:"failed_checks,omitempty"`
 	// Overload is a warning that the nodes have too much work, or empty.
 	Overload string `json:"overload,omitempty"`
 	// Certificate is the status of the responding node's API certificate. It is omitted if the API does not use TLS.

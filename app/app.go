@@ -180,6 +180,7 @@ func (a *App) Run(ctx context.Context) error {
 	}
 	start(a.gossip.Run)
 	start(a.newOutageReporter().Run)
+	start(a.newDiskFailureReporter().ReportRecovery)
 
 	// These run only on a working member of a cluster.
 	if a.membership.IsServing() {
@@ -298,6 +299,19 @@ func (a *App) newOutageReporter() *documents.OutageReporter {
 			return known && age < maxContactAge
 		},
 		File: filepath.Join(a.opts.Node.DataDir, "outage.json"),
+	}
+}
+
+// newDiskFailureReporter returns the component that notifies users when this node stops because of its disk.
+func (a *App) newDiskFailureReporter() *documents.DiskFailureReporter {
+	hasLeader := a.newOutageReporter().HasLeader
+	return &documents.DiskFailureReporter{
+		Forwarder: a.newEventForwarder(),
+		IsWorking: func() bool {
+			free, total := a.diskGuard.Free()
+			return hasLeader() && 100*free >= health.MinFreeDiskPercent*total
+		},
+		File: filepath.Join(a.opts.Node.DataDir, "disk-failed"),
 	}
 }
 

@@ -124,12 +124,15 @@ func (a *App) runLeaderComponents(ctx context.Context, leadership *commit.Leader
 	})
 	g.Go(func() error { return a.newEventForwarder().Lead(ctx, leadership) })
 	watcher := alerts.Watcher{
-		State:     a.state,
-		Cluster:   a.members.Inspect,
-		Salt:      a.salt.Problem,
-		Wall:      a.wallClock,
-		Retention: a.retentionWarnings,
-		Backlog:   a.members.Backlog,
+		State:         a.state,
+		Cluster:       a.members.Inspect,
+		Salt:          a.salt.Problem,
+		Wall:          a.wallClock,
+		Retention:     a.retentionWarnings,
+		Backlog:       a.members.Backlog,
+		Masters:       a.salt.Masters,
+		ProblemSince:  a.members.ProblemSince,
+		RefusesOutput: a.diskGuard.NearlyFull,
 	}
 	g.Go(func() error { return watcher.Lead(ctx, leadership) })
 	g.Go(func() error { return watcher.ReportJobs(ctx, leadership) })

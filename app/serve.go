@@ -4,13 +4,16 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
+	"syscall"
 	"time"
 
 	"github.com/coreos/go-systemd/v22/daemon"
 
 	"github.com/syscollective/saltpeter/app/internal/orphans"
 	"github.com/syscollective/saltpeter/app/member"
+	"github.com/syscollective/saltpeter/cluster"
 	"github.com/syscollective/saltpeter/internal/buildinfo"
 )
 
@@ -67,7 +70,11 @@ func (a *App) runAndClose(ctx context.Context) error {
 	done := make(chan error, 1)
 	go func() {
 		err := a.Run(ctx)
+		reporter := a.newDiskFailureReporter()
 		closeErr := a.Close()
+		if a.isDiskFailure(err) {
+			reporter.Report(ctx, err)
+		}
 		canRestart := closeErr == nil && ctx.Err() == nil
 		if errors.Is(err, ErrRestart) && !canRestart {
 			err = nil
@@ -89,4 +96,14 @@ func (a *App) runAndClose(ctx context.Context) error {
 	case <-time.After(shutdownTimeout):
 		return fmt.Errorf("%w; parts of the node had not stopped after %v", raftErr, shutdownTimeout)
 	}
+}
+
+// isDiskFailure reports whether the node has stopped with err because its disk is full or broken.
+func (a *App) isDiskFailure(err error) bool {
+	if err == nil || errors.Is(err, ErrRestart) {
+		return false
+	}
+	causes := []error{cluster.ErrStore, syscall.ENOSPC, syscall.EDQUOT, syscall.EIO, syscall.EROFS}
+	return slices.ContainsFunc(causes, func(cause error) bool { return errors.Is(err, cause) }) ||
+		a.diskGuard.NearlyFull()
 }

@@ -54,6 +54,7 @@ func (a *App) status() summary.NodeStatus {
 	if warning := a.members.Backlog().Warning(); warning != "" {
 		status.Overload = warning + "; " + backlog.Advice
 	}
+	status.FailedChecks = a.members.FailedChecks()
 	status.ClusterFaults = a.membership.Faults()
 	for _, w := range a.retentionWarnings() {
 		status.Retention = append(status.Retention, w.Text)
@@ -172,6 +173,8 @@ func (a *App) healthReport(struct{}) (health.HostReport, error) {
 	report.State = a.stateChecker.Last()
 	report.Zones = zones.Version()
 	if a.api != nil { // nil while the node is still being opened
+		report.Salt = a.salt.Problem()
+		report.Membership = a.membership.Faults()
 		if cert := a.api.Certificate(); cert != nil {
 			report.Certificate = cert.Problem
 			report.NoTLS = cert.Level == api.LevelFail // clients already reject the certificate

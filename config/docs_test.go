@@ -135,6 +135,7 @@ func TestDocsExamplesLoadCleanly(t *testing.T) {
 		"examples.md":      10,
 		"jobs.md":          2,
 		"notifications.md": 2,
+		"channels.md":      1,
 		"configuration.md": 1,
 		"quickstart.md":    1,
 		"salt.md":          1,

@@ -33,7 +33,7 @@ const channelHint = "for example, saltpeter_notify: {ops: {email: ops@example.or
 // channelKeys lists the valid keys of a channel in saltpeter_notify.
 var channelKeys = []string{
 	"email", "smtp", "from", "tls", "webhook", "webhook_file", "webhook_env", "body", "alertmanager", "user",
-	"password_file", "password_env", "token_file", "token_env", "ca_file", "insecure", "remind",
+	"password_file", "password_env", "token_file", "token_env", "ca_file", "insecure", "remind", "known_label",
 }
 
 var channelNamePattern = regexp.MustCompile(`^[A-Za-z0-9_.-]{1,64}$`)
@@ -98,6 +98,7 @@ func (r channelReader) readChannel(f yamlField) saltpeter.Channel {
 		r.readEmailChannel(&c)
 	case isAlertmanager:
 		c.Kind = saltpeter.ChannelAlertmanager
+		c.KnownLabel = r.readBool("known_label", false)
 		r.readAlertmanagerURLs(&c)
 	default:
 		r.readWebhook(f, &c)

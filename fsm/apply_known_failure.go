@@ -48,6 +48,7 @@ func (c *MarkKnown) apply(a *applier) any {
 	}
 
 	j.KnownFailure = &mark
+	j.Reports.WasMarked = j.Alert != nil && a.s.tracksNews()
 	for i := range slices.All(j.mutableProblems()) {
 		p := &j.Problems[i]
 		p.Marked = p.isOpen()
@@ -95,6 +96,11 @@ func (a *applier) clearKnownFailure(j *job, actor string) {
 		Text:  j.KnownFailure.Remark,
 	})
 	j.KnownFailure = nil
+	j.Suspended = slices.Clone(j.Suspended)
+	for i := range j.Suspended {
+		j.Suspended[i].Marked = false
+		j.Suspended[i].MarkedSaltStates = nil
+	}
 
 	if !j.hasOpenProblem(func(p *problem) bool { return p.Marked }) {
 		return

@@ -103,6 +103,7 @@ func (a *applier) applyWrapperUpdate(r *run, i uint32, update *saltpeter.Update)
 			a.recordStarted(r, i, update)
 			r.mutableTarget(i).NextSeq++
 			a.recordConfirmedResult(r, i, resultFromUpdate(update))
+			a.correctTimesOfDelayedResult(r, i, update)
 		}
 	case saltpeter.UpdateDeclined:
 		a.recordCommandNotStarted(r, i, update)
@@ -170,6 +171,25 @@ func (a *applier) commandStartMillis(t *target, update *saltpeter.Update) int64 
 		sentMillis += int64(min(update.AtMillis, math.MaxInt32))
 	}
 	return min(sentMillis, a.env.Millis)
+}
+
+// minResultDelayMillis is the delay from which an update's arrival no longer stands for the time of its event.
+const minResultDelayMillis = 5000
+
+// correctTimesOfDelayedResult gives target i the duration that its wrapper has measured, if the result or the start had
+// to wait for the cluster. A kill keeps its time, which orders it among the other kills.
+func (a *applier) correctTimesOfDelayedResult(r *run, i uint32, result *saltpeter.Update) {
+	t := r.mutableTarget(i)
+	if !a.s.usesReportedDurations() || result.AtMillis == 0 || t.State == saltpeter.Killed || t.hasFlag(flagReplaced) {
+		return
+	}
+	duration := int64(min(result.AtMillis, maxMillis))
+	switch delay := t.EndedMillis - t.StartedMillis - duration; {
+	case delay >= minResultDelayMillis:
+		t.EndedMillis -= delay
+	case delay <= -minResultDelayMillis:
+		t.StartedMillis = max(t.GrantedMillis, t.EndedMillis-duration)
+	}
 }
 
 // canStoreChunk reports whether a chunk of output is within the limits of the output store.

@@ -52,6 +52,11 @@ func (a *applier) forgetDepartedMachines(j *job, st *start, r *run) {
 			other.addDeparted(departed)
 			continue
 		}
+		// Like a repair, a departure completes no start that a newer one has superseded.
+		if last, ok := a.s.runs.Get(other.lastAttempt()); ok && other.Superseded && last.State != saltpeter.RunOK {
+			other.HasSucceeded = other.HasSucceeded ||
+				slices.ContainsFunc(other.Machines, func(m machineResult) bool { return hasLeft[m.Machine] })
+		}
 		other.Machines = slices.DeleteFunc(slices.Clone(other.Machines), func(m machineResult) bool {
 			hasJustRun := m.Ref.Run == r.Num && m.ranCommand()
 			return hasLeft[m.Machine] && !hasJustRun

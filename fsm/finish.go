@@ -59,8 +59,11 @@ func (a *applier) announceFinishedRun(r *run) saltpeter.Event {
 
 // markRunFinished sets r's final state and end time, and updates the indexes and resource queues that refer to r.
 func (a *applier) markRunFinished(r *run, state saltpeter.RunState) {
-	r.State = state
 	r.EndedMillis = a.env.Millis
+	if r.State == saltpeter.RunRunning && a.s.usesReportedDurations() {
+		r.EndedMillis = min(r.EndedMillis, r.lastTargetEndMillis()) // the results may have had to wait
+	}
+	r.State = state
 
 	// Drop the data that only an unfinished run needs.
 	r.draft = nil
@@ -80,6 +83,14 @@ func (a *applier) markRunFinished(r *run, state saltpeter.RunState) {
 	} else {
 		s.emptyRuns++ // the history_targets limit counts such a run as one target
 	}
+}
+
+func (r *run) lastTargetEndMillis() int64 {
+	last := r.ClaimedMillis
+	for i := range r.numTargets() {
+		last = max(last, r.targetAt(i).EndedMillis)
+	}
+	return last
 }
 
 // updateJobAfterRun records the outcome of a finished run in the run's job. It also plans any follow-up runs, to retry

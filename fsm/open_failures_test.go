@@ -184,6 +184,7 @@ func TestOpenFailureStaysOnSkippedMachine(t *testing.T) {
 		h.endTargets(h.launchManually("j", nil, "m1", "m2"), 0)
 		h.assertFailing("j", first.Run, "m2")
 	}
+	h.openHangs()
 	h.report(targetRef(hanging, 1), 1, resultUpdate(1, 1))
 	h.assertFailing("j", hanging.Run, "m2")
 	h.assertAlerts("alert-raised failed j ops", "alert-raised missed j ops") // three starts have skipped m2

@@ -9,15 +9,15 @@ import (
 )
 
 // A problem is one thing that is wrong with a job, on one machine or as a whole. This file opens and ends the problems
-// of failed starts. problems_overdue.go has those of starts that are missing or late, and problems_report.go notifies
-// the channels. docs/notifications.md states the rules.
+// of failed starts. The other problems_*.go files have the other kinds, and notify the channels.
+// docs/notifications.md states the rules.
 
 // problemKind is the kind of a problem. The values are stored, and a job's problems are sorted by them.
 type problemKind uint8
 
 const (
 	problemFailed  problemKind = iota // a start failed on the machine
-	problemBlocked                    // starts are skipped behind a run that is in progress on the machine
+	problemBlocked                    // a run hangs on the machine, or is lost there and blocks starts
 	problemMissed                     // no node made a start in time
 	problemLate                       // a start has exceeded finish_within
 	numProblemKinds
@@ -57,7 +57,7 @@ type problem struct {
 	// Defaults is true if one of them needs the default parameters, and OnlyOff if the machine was off in all of them.
 	Defaults bool `cbor:"19,keyasint,omitempty"`
 	OnlyOff  bool `cbor:"20,keyasint,omitempty"`
-	// Partial is true if the late start was for only some of the job's machines.
+	// Partial is true if the start was for only some of the job's machines.
 	Partial bool `cbor:"21,keyasint,omitempty"`
 
 	// Reportable is true once the problem has lasted long enough to be reported (notify_after).
@@ -72,6 +72,57 @@ type problem struct {
 	MarkedSaltStates []uint32 `cbor:"26,keyasint,omitempty"`
 	// End says why the problem has ended. It is 0 while the problem is open.
 	End saltpeter.ProblemEnd `cbor:"27,keyasint,omitempty"`
+
+	// Stage is the furthest that the starts with this failure got. It is 0 for a failure from before Rules7.
+	Stage failureStage `cbor:"28,keyasint,omitempty"`
+	// Planned is true if a planned start has had this failure since it was last reported.
+	Planned bool `cbor:"29,keyasint,omitempty"`
+	// News is the [saltpeter.ProblemReport.News] of the report that added the problem to the alert.
+	News uint64 `cbor:"30,keyasint,omitempty"`
+	// AwaitsStartUntil is the time in Unix milliseconds until which a resumed failure waits for the next start, or 0.
+	AwaitsStartUntil int64 `cbor:"31,keyasint,omitempty"`
+}
+
+// failureStage says how far a start got on a machine before it failed there. A failure at a later stage is news.
+type failureStage uint8
+
+const (
+	stageSpared failureStage = iota + 1
+	stageDown
+	stageNotStarted
+	stageCommand
+)
+
+func (m *machineResult) stage() failureStage {
+	switch {
+	case m.Canceled:
+		return stageSpared
+	case m.State == saltpeter.Unreachable || m.State == saltpeter.Lost:
+		return stageDown
+	case m.State == saltpeter.NotStarted:
+		return stageNotStarted
+	default:
+		return stageCommand
+	}
+}
+
+// advanceStage records the stage of the failure m, which follows earlier. It reports whether that makes p news again.
+func (p *problem) advanceStage(earlier *problem, m *machineResult) (isNews bool) {
+	p.Stage = m.stage()
+	if earlier == nil {
+		return false
+	}
+	before := cmp.Or(earlier.Stage, stageCommand)
+	if earlier.Stage == 0 && (earlier.OnlyOff || earlier.Canceled) {
+		before = earlier.stage()
+	}
+	if p.Stage <= before {
+		p.Stage = before
+		return false
+	}
+	p.Reported = false
+	p.Marked = false
+	return true
 }
 
 func (p *problem) isOpen() bool { return p.End == 0 }
@@ -124,6 +175,7 @@ func (a *applier) continueProblem(j *job, earlier *problem) problem {
 		p.Reportable = earlier.Reportable
 		p.Reported = earlier.Reported
 		p.SaltStates = earlier.SaltStates
+		p.News = earlier.News
 	}
 	return p
 }
@@ -136,6 +188,11 @@ func (j *job) putProblems(problems ...problem) {
 
 // openFailuresOfStart opens a problem for each machine on which a failed start counts as failed.
 func (a *applier) openFailuresOfStart(j *job, st *start, last *run, outcome *startOutcome) {
+	a.resumeFailures(j, 0, func(p *problem) bool {
+		m := st.resultOn(p.Machine)
+		return m != nil && j.countsAsFailure(st, m, outcome) && !st.hasFailedEarlyOn(p.Machine)
+	})
+
 	// With number_of_targets, the job has one problem, whichever machines failed last.
 	var shared *problem
 	if a.s.definitionOfRun(last).NumberOfTargets > 0 {
@@ -145,23 +202,32 @@ func (a *applier) openFailuresOfStart(j *job, st *start, last *run, outcome *sta
 	var opened []problem
 	for i := range st.Machines {
 		m := &st.Machines[i]
-		isTolerated := m.State == saltpeter.Unreachable && outcome.toleratesOff
-		if m.isBusy() || isTolerated || j.isRepaired(st, m.Machine) {
+		if !j.countsAsFailure(st, m, outcome) {
 			continue
 		}
 		earlier := cmp.Or(j.findProblem(problemFailed, m.Machine), shared)
+		isRepeat := st.hasFailedEarlyOn(m.Machine)
+		if isRepeat && (earlier == nil || !earlier.isOpen()) {
+			continue
+		}
 		p := a.continueProblem(j, earlier)
 		if !p.Reportable || !earlier.isOpen() {
 			p.Millis = st.FirstEndMillis
 		}
 		p.Defaults = p.Defaults || st.needsDefaults()
 		p.OnlyOff = p.OnlyOff && m.State == saltpeter.Unreachable
-		p.Streak += boolToInt(p.Start != st.number())
-		if st.Planned { // nobody watches it, and no further start will follow
+		p.Streak += boolToInt(p.Start != st.number() && !isRepeat)
+		if st.Planned && !isRepeat { // nobody watches it, and no further start will follow
 			p.Reportable = true
 			p.Reported = false
+			p.Planned = a.s.tracksNews()
 		}
 		if p.Start <= st.number() {
+			p.AwaitsStartUntil = 0
+			p.Partial = !st.Whole && a.s.tracksNews()
+			if a.s.tracksNews() && p.advanceStage(earlier, m) {
+				j.Reports.ChangedMillis = a.env.Millis
+			}
 			if p.setResult(m) {
 				j.Reports.ChangedMillis = a.env.Millis
 			}
@@ -174,6 +240,12 @@ func (a *applier) openFailuresOfStart(j *job, st *start, last *run, outcome *sta
 		opened = append(opened, p)
 	}
 	j.putProblems(opened...)
+}
+
+// countsAsFailure reports whether the result m of a failed start is a problem.
+func (j *job) countsAsFailure(st *start, m *machineResult, outcome *startOutcome) bool {
+	isTolerated := m.State == saltpeter.Unreachable && outcome.toleratesOff
+	return !m.isBusy() && !isTolerated && !j.isRepaired(st, m.Machine)
 }
 
 // takeFailuresUpTo removes the failures of starts up to the given number. It returns one of them, if possible an open
@@ -212,8 +284,13 @@ func (p *problem) setResult(m *machineResult) (changed bool) {
 	return hasNewState || hasFixedState || wasOnlySpared
 }
 
-// endProblems ends each open problem for which decide returns a reason. r is the run that ends them, or nil.
+// endProblems ends each open or suspended problem for which decide returns a reason. r is the run that ends them, or
+// nil.
 func (a *applier) endProblems(j *job, r *run, decide func(*problem) saltpeter.ProblemEnd) {
+	suspended := slices.DeleteFunc(slices.Clone(j.Suspended), func(p problem) bool {
+		end := decide(&p)
+		return end != 0 && end != saltpeter.ProblemSuspended
+	})
 	for i := range j.Problems {
 		if !j.Problems[i].isOpen() {
 			continue
@@ -225,6 +302,9 @@ func (a *applier) endProblems(j *job, r *run, decide func(*problem) saltpeter.Pr
 
 		// A problem that was held back until its end is never reported.
 		p := &j.mutableProblems()[i]
+		if end == saltpeter.ProblemSuspended {
+			suspended = append(suspended, *p)
+		}
 		p.Reportable = p.Reportable && !a.s.isHeldBack(j, p, a.env.Millis)
 		p.End = end
 		j.Reports.ChangedMillis = a.env.Millis
@@ -233,6 +313,8 @@ func (a *applier) endProblems(j *job, r *run, decide func(*problem) saltpeter.Pr
 			j.Reports.EndedBy = endingRun{Num: r.Num, ID: r.ID, Text: r.Text}
 		}
 	}
+	slices.SortFunc(suspended, compareProblems)
+	j.Suspended = suspended
 }
 
 // canBeEndedBy reports whether the results of the start can end the problem.
@@ -242,7 +324,7 @@ func (p *problem) canBeEndedBy(st *start) bool {
 
 // endProblemsAfterAttempt ends the problems that the finished run r shows to be over, whatever its outcome.
 func (a *applier) endProblemsAfterAttempt(j *job, st *start, r *run) {
-	if !j.hasOpenProblem(anyProblem) || r.numTargets() == 0 {
+	if (!j.hasOpenProblem(anyProblem) && len(j.Suspended) == 0) || r.numTargets() == 0 {
 		return
 	}
 	targets := make(map[string]*target, r.numTargets())
@@ -253,6 +335,7 @@ func (a *applier) endProblemsAfterAttempt(j *job, st *start, r *run) {
 	picksMachines := a.s.definitionOfRun(r).NumberOfTargets > 0
 	hasAllTargets := len(r.requestedMachines()) == 0 && !picksMachines
 	startedJob := st.Whole && r.Counts.Counted() > 0
+	endInMaintenance := a.s.endOfFailuresInMaintenance(j, r, targets)
 
 	a.endProblems(j, r, func(p *problem) saltpeter.ProblemEnd {
 		t := targets[p.Machine]
@@ -264,9 +347,11 @@ func (a *applier) endProblemsAfterAttempt(j *job, st *start, r *run) {
 			if t != nil {
 				isFree = t.State != saltpeter.Overlapping
 			}
-			return fixedIf(startedJob && p.Start < st.number() && isFree)
+			return fixedIf(startedJob && p.Start < st.number() && isFree && !a.s.hangsOn(j, p.Machine))
 		case p.Kind == problemFailed && picksMachines:
-			return 0 // the outcome of the start decides
+			// The outcome of the start decides, but a killed start may have none.
+			hasSucceeded := t != nil && t.State == saltpeter.OK && p.canBeEndedBy(st)
+			return fixedIf(hasSucceeded && r.State == saltpeter.RunKilled && a.s.endsFailuresInKilledRuns())
 		case p.Machine == noMachine:
 			return fixedIf(startedJob && r.State != saltpeter.RunKilled && p.canBeEndedBy(st))
 		case t != nil && t.State == saltpeter.OK:
@@ -277,8 +362,8 @@ func (a *applier) endProblemsAfterAttempt(j *job, st *start, r *run) {
 			return saltpeter.ProblemNotTargeted
 		case !startedJob: // a run that ran nowhere is no recovery
 			return 0
-		case t.State == saltpeter.InMaintenance && a.s.windows.activeForMachine(p.Machine, t.EndedMillis) != nil:
-			return saltpeter.ProblemInMaintenance // a canceled run's targets have this state too
+		case t.State == saltpeter.InMaintenance && a.isInMaintenance(t):
+			return endInMaintenance // a canceled run's targets have this state too
 		default:
 			return 0
 		}
@@ -299,7 +384,7 @@ func (a *applier) endProblemsAfterSuccess(j *job, st *start, r *run) {
 	a.endProblems(j, r, func(p *problem) saltpeter.ProblemEnd {
 		switch {
 		case p.Kind == problemBlocked:
-			return fixedIf(p.Start == st.number())
+			return fixedIf(p.Start == st.number() && !a.s.hangsOn(j, p.Machine))
 		case p.Kind != problemFailed || !p.canBeEndedBy(st):
 			return 0
 		case picksMachines:
@@ -309,6 +394,9 @@ func (a *applier) endProblemsAfterSuccess(j *job, st *start, r *run) {
 		m := st.resultOn(p.Machine)
 		if !st.Whole || m == nil {
 			return 0
+		}
+		if st.Manual && j.isRepaired(st, p.Machine) {
+			return 0 // the repair would have ended the problem, if it had had the parameters that the problem needs
 		}
 		// A busy machine has no result to tolerate. It may even be dead, with an earlier run waiting for its answer.
 		if m.isBusy() || (m.State == saltpeter.Unreachable && !p.OnlyOff) {
@@ -322,12 +410,11 @@ func (a *applier) endProblemsAfterSuccess(j *job, st *start, r *run) {
 func (a *applier) updateProblemAfterLateResult(j *job, st *start, r *run, result *machineResult) {
 	p := j.findProblem(problemFailed, result.Machine)
 	switch {
-	case p == nil:
 	case result.State == saltpeter.OK:
 		a.endProblems(j, r, func(p *problem) saltpeter.ProblemEnd {
 			return fixedIf(p.Kind == problemFailed && p.Machine == result.Machine && p.canBeEndedBy(st))
 		})
-	case p.Ref == result.Ref:
+	case p != nil && p.Ref == result.Ref:
 		corrected := *p
 		corrected.setResult(result)
 		j.putProblems(corrected)
@@ -336,7 +423,7 @@ func (a *applier) updateProblemAfterLateResult(j *job, st *start, r *run, result
 
 // settleProblems decides which of j's problems are to be reported, and forgets those that are over.
 func (a *applier) settleProblems(j *job) {
-	if len(j.Problems) == 0 && j.Alert == nil && j.KnownFailure == nil && j.FailureStreak == 0 {
+	if len(j.Problems)+len(j.Suspended) == 0 && j.Alert == nil && j.KnownFailure == nil && j.FailureStreak == 0 {
 		return
 	}
 
@@ -365,7 +452,8 @@ func (a *applier) settleProblems(j *job) {
 	if !isFailing && !j.isRetrying() {
 		j.FailureStreak = 0
 	}
-	if !j.hasOpenProblem(func(p *problem) bool { return p.Marked }) {
+	hasSuspendedMark := slices.ContainsFunc(j.Suspended, func(p problem) bool { return p.Marked })
+	if !hasSuspendedMark && !j.hasOpenProblem(func(p *problem) bool { return p.Marked }) {
 		const noActor = ""
 		a.clearKnownFailure(j, noActor)
 	}

@@ -8,8 +8,8 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// This file opens the problems of a job that doesn't get its work done in time: a start is missed, is skipped behind a
-// run that doesn't end, or exceeds finish_within.
+// This file opens the problems of a job that doesn't get its work done in time: a start is missed, or exceeds
+// finish_within.
 
 // openMissedProblem records that no node made the starts in skip. Only a later start ends the problem.
 func (a *applier) openMissedProblem(j *job, skip *saltpeter.Skip, count int) {
@@ -27,120 +27,24 @@ func (a *applier) openMissedProblem(j *job, skip *saltpeter.Skip, count int) {
 	a.markJobChanged(j, nil)
 }
 
-// minBlockedStarts is how many starts must be skipped behind one run before that is a problem.
-const minBlockedStarts = 3
-
-// blocker is a run behind which starts were skipped, wholly or on some machines.
-type blocker struct {
-	Run uint64 `cbor:"1,keyasint"`
-	// Skips counts those starts. The first was due at FirstSecond.
-	Skips       int   `cbor:"2,keyasint,omitempty"`
-	FirstSecond int64 `cbor:"3,keyasint,omitempty"`
-	// DelayedMillis is when the run was last known to wait for the nodes, or 0. Its time counts from then.
-	DelayedMillis int64 `cbor:"4,keyasint,omitempty"`
-}
-
-// markRunsDelayed forgets the starts that were skipped behind the runs which, according to claim, wait for the nodes.
-func (a *applier) markRunsDelayed(j *job, claim *saltpeter.Claim) {
-	a.s.eachActiveRun(j.Name, func(r *run) bool {
-		if r.Num >= claim.DelayedRun {
-			j.Blockers = slices.DeleteFunc(slices.Clone(j.Blockers), func(b blocker) bool { return b.Run == r.Num })
-			j.Blockers = append(j.Blockers, blocker{Run: r.Num, FirstSecond: claim.Tick, DelayedMillis: a.env.Millis})
-		}
-		return true
-	})
-}
-
-// recordBlockedStart records that a start, due at the given time, was skipped behind the run with the ID runID.
-func (a *applier) recordBlockedStart(j *job, runID string, dueSecond int64) {
-	r := a.s.runs.findByID(runID)
-	if r == nil || j.hasOpenProblem(func(p *problem) bool { return p.Kind == problemBlocked && p.Run == r.Num }) {
-		return
-	}
-	i := slices.IndexFunc(j.Blockers, func(b blocker) bool { return b.Run == r.Num })
-	j.Blockers = slices.Clone(j.Blockers) // views share the old list
-	if i < 0 {
-		i = len(j.Blockers)
-		j.Blockers = append(j.Blockers, blocker{Run: r.Num, FirstSecond: dueSecond})
-	}
-	b := &j.Blockers[i]
-	b.Skips++
-
-	// A run that isn't active blocks by a lost machine. That may last until a user acts, so it is reported at once.
-	lastsTooLong := a.env.Millis-max(r.ClaimedMillis, b.DelayedMillis) >= 2*j.SuccessDurationMillis
-	if !r.isActive() || (b.Skips >= minBlockedStarts && lastsTooLong) {
-		a.openBlockedProblems(j, r, b)
-	}
-}
-
-// recordBlockedMachines records the runs behind which the new run r has skipped machines. A machine that has not
-// answered its launch is no obstacle for long, and gets a result of its own.
-func (a *applier) recordBlockedMachines(r *run) {
-	if r.Counts[saltpeter.Overlapping] == 0 || len(r.requestedMachines()) > 0 {
-		return
-	}
-	var blockers []string
-	a.s.eachActiveRun(r.Job, func(other *run) bool {
-		runsCommand := other.Counts[saltpeter.Granted]+other.Counts[saltpeter.Started] > 0 || other.Backs > 0
-		if other.Num < r.Num && runsCommand {
-			blockers = append(blockers, other.ID)
-		}
-		return true
-	})
-	for _, id := range blockers {
-		a.recordBlockedStart(a.s.mutableJob(r.Job), id, a.s.scheduledMillis(r)/1000)
-	}
-}
-
-// openBlockedProblems opens a problem for each machine on which r's command may be running, or else one for the job.
-func (a *applier) openBlockedProblems(j *job, r *run, b *blocker) {
-	var machines []machineResult
-	for i := range r.numTargets() {
-		if t := r.targetAt(i); t.commandMayBeRunning() && (t.isInProgress() || !r.isActive()) {
-			machines = append(machines, r.machineResultAt(i))
-		}
-	}
-	if len(machines) == 0 {
-		machines = []machineResult{{Machine: noMachine}}
-	}
-
-	startNumber := a.s.firstAttemptOf(r).Num
-	problems := make([]problem, len(machines))
-	for i := range machines {
-		p := a.continueProblem(j, j.findProblem(problemBlocked, machines[i].Machine))
-		p.machineResult = machines[i]
-		p.Kind = problemBlocked
-		p.Start = startNumber
-		p.Run = r.Num
-		p.RunID = r.ID
-		p.Text = saltpeter.SkipOverlap.String()
-		p.Count = b.Skips
-		p.DueSecond = b.FirstSecond
-		p.Reportable = true
-		problems[i] = p
-	}
-	j.putProblems(problems...)
-	a.markJobChanged(j, nil)
-}
-
-// pruneBlockers forgets the runs that can block no further start.
-func (s *state) pruneBlockers(j *job) {
-	isOver := func(b blocker) bool {
-		r, ok := s.runs.Get(b.Run)
-		return !ok || (!r.isActive() && (r.assumedCount == 0 || j.startOf(r.Num) == nil))
-	}
-	if slices.ContainsFunc(j.Blockers, isOver) {
-		j.Blockers = slices.DeleteFunc(slices.Clone(j.Blockers), isOver)
-	}
-}
-
-// MarkLate is the command that records that runs have missed their job's finish_within deadline. The state machine has
-// no clock, so the leader polls LateRuns and proposes the command.
+// MarkLate is the command that opens the problems of runs that take too long. The state machine has no clock, so the
+// leader polls the view for such runs and proposes the command.
 type MarkLate struct {
+	// Runs have missed their job's finish_within deadline (see [View.LateRuns]).
 	Runs []uint64 `cbor:"1,keyasint" since:"34,finish_within"`
+	// Failing runs have failures that must not wait for the other machines any longer (see [View.FailingRuns]).
+	Failing []uint64 `cbor:"2,keyasint,omitempty" since:"50,notify"`
+	// Hanging runs take far longer than usual (see [View.RunsInProgress]).
+	Hanging []uint64 `cbor:"3,keyasint,omitempty" since:"50,notify"`
 }
 
 func (c *MarkLate) apply(a *applier) any {
+	for _, num := range c.Failing {
+		a.openEarlyFailures(num)
+	}
+	for _, num := range c.Hanging {
+		a.openHang(num)
+	}
 	for _, num := range c.Runs {
 		r, ok := a.s.runs.Get(num)
 		if !ok || !a.s.isNewlyOverdue(r, a.env.Millis) {

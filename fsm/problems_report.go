@@ -26,6 +26,17 @@ type reportLog struct {
 	LastChannels []string `cbor:"5,keyasint,omitempty"`
 	// Outdated lists the alert's channels that missed a report, because the job didn't have them at the time.
 	Outdated []string `cbor:"6,keyasint,omitempty"`
+	// News, EndedNews and WasMarked are described in [saltpeter.ProblemReport].
+	News      uint64 `cbor:"7,keyasint,omitempty"`
+	EndedNews uint64 `cbor:"8,keyasint,omitempty"`
+	WasMarked bool   `cbor:"9,keyasint,omitempty"`
+}
+
+func (l *reportLog) setNews(id uint64) {
+	if id != l.News {
+		l.EndedNews = l.News
+		l.News = id
+	}
 }
 
 type endingRun struct {
@@ -44,6 +55,10 @@ type ReportPace struct {
 	// PauseMillis is the pause before the next summary of an unsteady job. It is 0 for any other job. The recovery of
 	// an unsteady job is not reported.
 	PauseMillis int64 `cbor:"4,keyasint,omitempty"`
+	// Kinds combines the [Unreported.Kinds] of the last summary and the messages after it.
+	Kinds uint8 `cbor:"5,keyasint,omitempty" since:"50,notify"`
+	// Updates counts the partial recoveries that were sent without a long pause. Messages omits them.
+	Updates int `cbor:"6,keyasint,omitempty" since:"50,notify"`
 }
 
 // Unsteady reports whether the job is reported in summaries.
@@ -60,12 +75,20 @@ type ReportProblems struct {
 	Jobs []JobReport `cbor:"1,keyasint,omitempty" since:"46,notify"`
 	// Remind lists the channels that get all of their open alerts again.
 	Remind []string `cbor:"2,keyasint,omitempty" since:"46,remind"`
+	// Resume lists the jobs that have suspended failures to open again.
+	Resume []Resumption `cbor:"3,keyasint,omitempty" since:"50,notify"`
 }
 
 // Code implements [Command].
 func (*ReportProblems) Code() Code { return CodeReportProblems }
 
 func (c *ReportProblems) apply(a *applier) any {
+	for _, resumption := range c.Resume {
+		if j := a.s.mutableJob(resumption.Job); j != nil {
+			canResume := func(p *problem) bool { return a.s.canResume(p, a.env.Millis) }
+			a.resumeFailures(j, resumption.AwaitsStartUntil, canResume)
+		}
+	}
 	for i := range c.Jobs {
 		if j := a.s.mutableJob(c.Jobs[i].Job); j != nil {
 			a.reportJob(j, c.Jobs[i].Pace)
@@ -91,6 +114,15 @@ type Unreported struct {
 	Open int
 	// FailsAsWhole is true if one of those is a start that failed before it had machines.
 	FailsAsWhole bool
+	// Kinds has a bit for each kind of problem that is new, open or has ended, and one for a failure on all of several
+	// machines.
+	Kinds uint8
+	// Planned is true if the channels don't know that a planned start has failed.
+	Planned bool
+	// FailureStreak counts the job's failed and missed starts in a row.
+	FailureStreak int
+	// CanResume is true if the maintenance that has suspended a failure is over.
+	CanResume bool
 	// Recovered is true if the job has no open problem at all.
 	Recovered bool
 	// ChangedMillis is when a problem last began, changed or ended.
@@ -109,6 +141,9 @@ func (v *View) UnreportedJobs(nowMillis int64, yield func(Unreported) bool) {
 
 func (s *state) findUnreported(j *job, nowMillis int64) Unreported {
 	u := Unreported{Job: j.Name, Recovered: true, ChangedMillis: j.Reports.ChangedMillis, Pace: j.Reports.Pace}
+	u.FailureStreak = j.FailureStreak
+	u.CanResume = slices.ContainsFunc(j.Suspended, func(p problem) bool { return s.canResume(&p, nowMillis) })
+	failing := 0
 	for i := range j.Problems {
 		p := &j.Problems[i]
 		isNew := s.isNews(j, p, nowMillis)
@@ -118,6 +153,14 @@ func (s *state) findUnreported(j *job, nowMillis int64) Unreported {
 			u.Open++
 			u.FailsAsWhole = u.FailsAsWhole || (p.Kind == problemFailed && p.Machine == noMachine)
 		}
+		if p.Reported || isNew {
+			u.Kinds |= 1 << p.Kind
+		}
+		if p.isOpen() && p.Kind == problemFailed && !p.Partial && !p.Canceled {
+			failing++
+			u.Kinds |= uint8(boolToInt(p.Count > 1 && failing >= p.Count)) << numProblemKinds
+		}
+		u.Planned = u.Planned || (isNew && p.Planned)
 		u.Recovered = u.Recovered && !p.isOpen()
 	}
 
@@ -147,7 +190,10 @@ func (s *state) isNews(j *job, p *problem, nowMillis int64) bool {
 // isHeldBack reports whether a user's mark or maintenance covers the problem. The job's maintenance doesn't if it began
 // after the problem.
 func (s *state) isHeldBack(j *job, p *problem, nowMillis int64) bool {
-	if p.isKnown() || windowCoversFailure(s.windows.activeForJob(j.Name, j.Group, nowMillis), p.Millis) {
+	if p.isKnown() || nowMillis < p.AwaitsStartUntil {
+		return true
+	}
+	if windowCoversFailure(s.windows.activeForJob(j.Name, j.Group, nowMillis), p.Millis) {
 		return true
 	}
 	return p.Machine != noMachine && windowCoversFailure(s.windows.activeForMachine(p.Machine, nowMillis), p.Millis)
@@ -188,7 +234,8 @@ func (s *state) updateUnreportedIndex(j *job) {
 	})
 	hasRecovered := j.Alert != nil && !j.hasOpenProblem(anyProblem)
 	markExpires := j.KnownFailure != nil && j.KnownFailure.UntilMillis != 0
-	if mayNeedReport || hasRecovered || markExpires || j.Reports.Pace.Unsteady() || len(s.addedChannels(j)) > 0 {
+	changesWithTime := markExpires || j.Reports.Pace.Unsteady() || len(j.Suspended) > 0
+	if mayNeedReport || hasRecovered || changesWithTime || len(s.addedChannels(j)) > 0 {
 		s.unreportedJobs.Set(j.Name, struct{}{})
 	} else if _, isIndexed := s.unreportedJobs.Get(j.Name); isIndexed {
 		s.unreportedJobs.Delete(j.Name)
@@ -217,6 +264,9 @@ func (a *applier) reportJob(j *job, pace ReportPace) {
 	}
 
 	report.Ended, report.EndedCount = j.listEndedProblems()
+	if j.newestNews() == nil {
+		j.Reports.setNews(0)
+	}
 	switch {
 	case u.Recovered && !report.Unsteady:
 		a.reportRecovery(j, report)
@@ -238,6 +288,10 @@ func (a *applier) reportNewProblems(j *job, report saltpeter.ProblemReport) (isC
 		report.Ended, report.EndedCount = j.listEndedProblems()
 	}
 	hasEndedNews := false
+	var newsID uint64 // 0 in the alert's first report
+	if j.Alert != nil && a.s.tracksNews() {
+		newsID = a.s.FeedNext
+	}
 
 	// The last event of a job represents it in Alertmanager and in titles, so the worst kind goes last.
 	for kind := numProblemKinds; kind > 0; {
@@ -259,14 +313,17 @@ func (a *applier) reportNewProblems(j *job, report saltpeter.ProblemReport) (isC
 		if len(news) == 1 && news[0].Machine == noMachine && len(added) == 0 {
 			known = nil
 		}
+		for _, p := range news {
+			p.Reported = true
+			p.Planned = false
+			p.News = newsID
+		}
 		if len(news) > 0 {
+			j.Reports.setNews(newsID)
 			a.raiseJobAlert(j, j.newAlertEvent(news, known, report), a.s.channelsOfJob(j))
 			isComplete = true
 		} else if len(added) > 0 && slices.ContainsFunc(known, isReportedAndUnmarked) {
 			a.raiseJobAlert(j, j.newAlertEvent(known, nil, saltpeter.ProblemReport{}), added)
-		}
-		for _, p := range news {
-			p.Reported = true
 		}
 	}
 	return isComplete && !hasEndedNews
@@ -300,17 +357,20 @@ func (a *applier) raiseJobAlert(j *job, e saltpeter.Event, channels []string) {
 	j.Alert = &alert
 
 	if len(channels) > 0 {
-		a.emitAlertEvent(j.addressAlertEvent(e, channels))
+		a.emitAlertEvent(a.s.addressAlertEvent(j, e, channels))
 	}
 }
 
 // addressAlertEvent completes an event about the job's alert.
-func (j *job) addressAlertEvent(e saltpeter.Event, channels []string) saltpeter.Event {
+func (s *state) addressAlertEvent(j *job, e saltpeter.Event, channels []string) saltpeter.Event {
 	e.Job = j.Name
 	e.Group = j.Group
 	e.Channels = channels
 	e.Since = j.Alert.Millis
 	e.Report.AlertGroup = j.Reports.AlertGroup
+	if s.tracksNews() {
+		j.addContextToReport(e.Report)
+	}
 	return e
 }
 
@@ -329,11 +389,13 @@ func (a *applier) reportRecovery(j *job, report saltpeter.ProblemReport) {
 		Report: &report,
 	}
 	if channels := a.s.notifiedChannels(j); len(channels) > 0 {
-		a.emitAlertEvent(j.addressAlertEvent(e, channels))
+		a.emitAlertEvent(a.s.addressAlertEvent(j, e, channels))
 	}
 	j.Alert = nil
 	j.Reports.Outdated = nil
 	j.Reports.AlertGroup = ""
+	j.Reports.EndedNews = 0
+	j.Reports.WasMarked = false
 }
 
 // reminder records when a channel was last reminded of its open alerts.
@@ -385,7 +447,7 @@ func (a *applier) remindChannel(channel string) {
 			return isReportedAndUnmarked(p) && !isInMaintenance
 		})
 		if len(problems) > 0 {
-			a.emitEvent(j.addressAlertEvent(j.newAlertEvent(nil, problems, report), []string{channel}))
+			a.emitEvent(s.addressAlertEvent(j, j.newAlertEvent(nil, problems, report), []string{channel}))
 		}
 		return true
 	})

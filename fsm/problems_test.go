@@ -459,27 +459,14 @@ func TestJobThatPicksMachinesHasOneProblem(t *testing.T) {
 	h.assertReports("over")
 }
 
-func TestStartsSkippedBehindHangingRunAreReported(t *testing.T) {
-	h := newReportingHarness(t, nil)
-	h.finishAfter(10, h.launchManually("j", nil, "m1", "m2"), 0, 0)
-	hanging := h.launchManually("j", nil, "m1", "m2")
-	h.endTargets(hanging, 0)
-	h.requestGrant(hanging, 1, 2)
-	skipStarts := func(count int) {
-		for range count {
-			h.now += 1000
-			h.claim("j", h.now/1000)
+// openHangs acts as a leader for which any run hangs that has blocked three starts.
+func (h *harness) openHangs() {
+	h.store.View().RunsInProgress(func(r RunInProgress) bool {
+		if r.BlockedStarts >= minBlockedStarts {
+			h.applyAsLeader(&MarkLate{Hanging: []uint64{r.Run.Num}})
 		}
-	}
-
-	skipStarts(19)
-	h.assertReports()
-
-	skipStarts(5)
-	h.assertReports("blocked m2")
-
-	h.report(targetRef(hanging, 1), 2, resultUpdate(1, 0))
-	h.assertReports("over")
+		return true
+	})
 }
 
 func TestLateRunDoesNotRepeatFailure(t *testing.T) {
@@ -685,6 +672,7 @@ func TestHangingRunStaysProblemWhileItBlocksStarts(t *testing.T) {
 			h.now += time.Minute.Milliseconds()
 			h.claim("j", h.now/1000)
 		}
+		h.openHangs()
 	}
 	skipStarts()
 	h.assertReports("blocked m1")
@@ -788,6 +776,7 @@ func TestRunThatWaitsForNodesDoesNotHang(t *testing.T) {
 			claim.Tick = h.now / 1000
 			last = h.applyAsLeader(&ClaimRuns{Claims: []saltpeter.Claim{claim}}).(ClaimRunsResult).Results[0].Skip
 		}
+		h.openHangs()
 		return last
 	}
 

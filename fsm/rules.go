@@ -145,6 +145,7 @@ func (s *state) raiseHighestCommandCode(code Code) {
 	}
 	if !hadRules7 && s.rulesActive(CodeRules7) {
 		s.convertFailuresOfManualJobs()
+		s.convertMarks()
 	}
 }
 
@@ -176,3 +177,25 @@ func (v *View) RecordsBacklog() bool { return v.s.recordsBacklog() }
 
 // addsChannelsToClusterAlerts reports whether the leader can name further channels for an alert about the cluster.
 func (s *state) addsChannelsToClusterAlerts() bool { return s.rulesActive(CodeRules7) }
+
+// ordersStreakByStart reports whether the success of a superseded start leaves the job's count of failures alone.
+func (s *state) ordersStreakByStart() bool { return s.rulesActive(CodeRules7) }
+
+// endsFailuresInKilledRuns reports whether a success in a killed run ends that machine's failure, also in a job with
+// number_of_targets.
+func (s *state) endsFailuresInKilledRuns() bool { return s.rulesActive(CodeRules7) }
+
+// opensFailuresEarly reports whether an unfinished run can have open failures.
+func (s *state) opensFailuresEarly() bool { return s.rulesActive(CodeRules7) }
+
+// leavesHangsToLeader reports whether jobs record their durations, from which the leader decides that a run hangs.
+func (s *state) leavesHangsToLeader() bool { return s.rulesActive(CodeRules7) }
+
+// suspendsFailures reports whether a machine's maintenance suspends its failures, instead of ending them.
+func (s *state) suspendsFailures() bool { return s.rulesActive(CodeRules7) }
+
+// tracksNews reports whether problems and reports record what makes them news.
+func (s *state) tracksNews() bool { return s.rulesActive(CodeRules7) }
+
+// usesReportedDurations reports whether a result that arrives late gets the time at which its command ended.
+func (s *state) usesReportedDurations() bool { return s.rulesActive(CodeRules7) }

@@ -98,6 +98,7 @@ func (a *applier) settleStart(j *job, st *start, changedRun uint64) (triggers []
 		st.Open = false
 		a.s.showStartAsStatus(j, st, last)
 		a.settleLateness(j, st, last, &outcome)
+		defer j.stopAwaitingStart(st, last) // after a success has ended them, while they are still held back
 		if outcome.failed && a.recordFailedStart(j, st, last, &outcome) {
 			triggers = append(triggers, trigger{run: last.Num})
 		}
@@ -115,8 +116,8 @@ func (a *applier) recordFailedStart(j *job, st *start, last *run, outcome *start
 	if st.HasFailed {
 		return false
 	}
+	j.FailureStreak += boolToInt(!st.isCountedAsFailed())
 	st.HasFailed = true
-	j.FailureStreak++
 
 	// Catching up belongs to the scheduled start, which triggers at most once.
 	if scheduled := j.startOf(st.CatchesUp); scheduled != nil {
@@ -140,7 +141,9 @@ func (a *applier) recordSuccessfulStart(j *job, st *start, decidingRun *run, out
 	if !st.Whole {
 		return false
 	}
-	j.FailureStreak = 0
+	if !st.Superseded || !a.s.ordersStreakByStart() {
+		j.FailureStreak = 0
+	}
 	if !outcome.skippedBusy { // an earlier run may be stuck on a busy machine
 		j.LastSuccessMillis = decidingRun.EndedMillis
 	}
@@ -221,7 +224,7 @@ func (s *state) updateStatusRun(j *job) {
 		}
 	}
 	if newestFailed != 0 {
-		if r, ok := s.runs.Get(newestFailed); ok && r.Job == j.Name {
+		if r, ok := s.runs.Get(newestFailed); ok && r.Job == j.Name && (r.State.Final() || !s.opensFailuresEarly()) {
 			j.StatusRun = newestFailed
 		}
 		return

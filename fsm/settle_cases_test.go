@@ -87,6 +87,7 @@ func TestRetryOnOtherMachineDoesNotEndBlock(t *testing.T) {
 		last = h.launchManually("j", nil, "m1", "m2")
 		h.endTargets(last, code)
 	}
+	h.openHangs()
 	h.assertReports("blocked m2")
 	h.now += 60_000
 

@@ -427,6 +427,10 @@ func (sim *simulation) applyRareCommand() {
 		sim.execCommand()
 	case 13:
 		sim.apply(&MarkLate{Runs: []uint64{sim.pickRun()}})
+		if view := sim.primary.store.View(); view.RulesActive(CodeRules7) {
+			sim.apply(&MarkLate{Failing: view.FailingRuns(anyTime, anyTime, 9), Hanging: []uint64{sim.pickRun()}})
+			sim.apply(&ReportProblems{Resume: []Resumption{{Job: "a"}, {Job: "b", AwaitsStartUntil: anyTime}}})
+		}
 		if sim.primary.store.state.usesStarts() {
 			pace := ReportPace{PauseMillis: pick(sim, "pause", int64(0), 0, 1000)}
 			jobs := []JobReport{{"a", pace}, {"b", pace}, {"c", pace}}

@@ -497,10 +497,13 @@ func TestSnapshotWritesEveryField(t *testing.T) {
 		Job: "a", Kind: "changed", Keys: []string{"command"}, Revision: 1, Millis: 1, Person: "p", Node: "n",
 	}
 	withStarts.Reports = reportLog{
-		Pace:          ReportPace{Millis: 1, Open: 1, Messages: 1, PauseMillis: 1},
+		Pace:          ReportPace{Millis: 1, Open: 1, Messages: 1, PauseMillis: 1, Kinds: 1, Updates: 1},
 		EndedBy:       endingRun{Num: 1, ID: "a_1", Text: "t"},
 		ChangedMillis: 1, AlertGroup: "g", LastChannels: []string{"ops"}, Outdated: []string{"ops"},
+		News: 2, EndedNews: 1, WasMarked: true,
 	}
+	withStarts.Suspended = []problem{{}}
+	withStarts.Durations = durationLog{Longest: []datedDuration{{1, 1}}, Hang: datedDuration{1, 1}}
 
 	reader := &snapshotReader{r: bufio.NewReader(bytes.NewReader(snapshotBytes(t, h.store))), sum: sha256.New()}
 	reader.readBytes(len(snapshotMagic) + 1)

@@ -37,6 +37,10 @@ type start struct {
 	Machines []machineResult `cbor:"9,keyasint,omitempty"`
 	// Departed lists the machines that were found to have left the job while the current attempt runs, sorted.
 	Departed []string `cbor:"17,keyasint,omitempty"`
+	// FailedEarly lists the machines whose problems were opened while an attempt was running, sorted.
+	// EarlyNewsMillis is when that was last news to the job's channels.
+	FailedEarly     []string `cbor:"18,keyasint,omitempty"`
+	EarlyNewsMillis int64    `cbor:"19,keyasint,omitempty"`
 	// FirstEndMillis is when the first attempt ended.
 	FirstEndMillis int64 `cbor:"10,keyasint,omitempty"`
 
@@ -212,18 +216,14 @@ func (a *applier) recordFinishedAttempt(j *job, r *run) {
 	}
 	a.s.addResultsOfAttempt(st, r)
 
-	if st.Whole && (r.Counts.Counted() > 0 || r.FailsJob()) {
-		for i := 0; j.Starts[i].number() < st.number(); i++ {
-			j.Starts[i].Superseded = true
-		}
-	}
+	a.s.recordDuration(j, r)
 	j.recordNewerResults(st, r)
 	a.endProblemsAfterAttempt(j, st, r)
 	a.forgetDepartedMachines(j, st, r)
 
 	if duration := a.s.representativeDurationMillis(r); duration != 0 {
 		j.LastDurationMillis = duration
-		if r.State == saltpeter.RunOK {
+		if r.State == saltpeter.RunOK && !a.s.leavesHangsToLeader() {
 			j.SuccessDurationMillis = duration
 		}
 	}

@@ -61,11 +61,17 @@ func (j *job) hasOlderStart(st *start) bool {
 	})
 }
 
-// recordNewerResults remembers where the attempt r of st has run its command, if an older start needs to know.
+// recordNewerResults remembers where the attempt r of st has run its command, if an older start needs to know. A
+// whole start also supersedes the older ones.
 //
 // A catch-up shares its scheduled time with older starts, and only one of them may retry a machine. So its failures
 // count even if the command never started.
 func (j *job) recordNewerResults(st *start, r *run) {
+	if st.Whole && (r.Counts.Counted() > 0 || r.FailsJob()) {
+		for i := 0; j.Starts[i].number() < st.number(); i++ {
+			j.Starts[i].Superseded = true
+		}
+	}
 	if !j.hasOlderStart(st) {
 		return
 	}

@@ -181,6 +181,15 @@ func (s *state) convertFailuresOfManualJobs() {
 	}
 }
 
+// convertMarks records which of the open alerts have been marked as known.
+func (s *state) convertMarks() {
+	for _, name := range slices.All(s.jobs.Keys()) {
+		j := s.mutableJob(name)
+		j.Reports.WasMarked = j.Alert != nil && j.KnownFailure != nil &&
+			!j.hasOpenProblem(func(p *problem) bool { return !p.isKnown() })
+	}
+}
+
 func (s *state) attributeProblemToRun(p *problem, r *run) {
 	counts := r.CumulativeCounts()
 	p.Start = s.firstAttemptOf(r).Num
@@ -217,7 +226,7 @@ func (a *applier) abandonStarts() {
 			}
 			if outcome := j.outcomeOf(&st, a.s.definitionOfRun(last)); outcome.failed {
 				a.openFailuresOfStart(j, &st, last, &outcome)
-				j.FailureStreak += boolToInt(!st.HasFailed)
+				j.FailureStreak += boolToInt(!st.isCountedAsFailed())
 			}
 		}
 		j.Starts = nil
@@ -262,7 +271,7 @@ func (s *state) carryOverProblems(old *state) {
 	for _, name := range slices.All(s.jobs.Keys()) {
 		j := s.mutableJob(name)
 		oldJob, ok := old.jobs.Get(name)
-		if !ok || (len(oldJob.Runs) == 0 && len(oldJob.Problems) == 0 && oldJob.Alert == nil) {
+		if !ok || (len(oldJob.Runs) == 0 && len(oldJob.Problems)+len(oldJob.Suspended) == 0 && oldJob.Alert == nil) {
 			for i := range slices.All(j.mutableProblems()) {
 				j.Problems[i].Reported = j.Problems[i].Reported && j.Alert != nil
 			}
@@ -272,6 +281,7 @@ func (s *state) carryOverProblems(old *state) {
 		j.NewerResults = nil
 		j.Blockers = nil
 		j.Problems = slices.Clone(oldJob.Problems)
+		j.Suspended = oldJob.Suspended
 		j.KnownFailure = oldJob.KnownFailure
 		j.Alert = oldJob.Alert
 		j.FailureStreak = oldJob.FailureStreak

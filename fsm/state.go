@@ -178,7 +178,7 @@ type job struct {
 	Problems []problem `cbor:"29,keyasint,omitempty"`
 	Blockers []blocker `cbor:"30,keyasint,omitempty"`
 	Reports  reportLog `cbor:"31,keyasint,omitzero"`
-	// SuccessDurationMillis is the duration of the last successful run on all machines, or 0.
+	// SuccessDurationMillis is the duration of the last successful run on all machines before Rules7, or 0.
 	SuccessDurationMillis int64 `cbor:"32,keyasint,omitempty"`
 	// SkippedRuns counts the runs that were skipped on all machines.
 	SkippedRuns uint64               `cbor:"33,keyasint,omitempty"`
@@ -186,6 +186,9 @@ type job struct {
 
 	// NewestQueuedRun is the number of the newest run that was allowed to wait for earlier runs, or 0.
 	NewestQueuedRun uint64 `cbor:"35,keyasint,omitempty"`
+	// Suspended holds the failures of machines under maintenance, sorted by machine. It is never modified in place.
+	Suspended []problem   `cbor:"36,keyasint,omitempty"`
+	Durations durationLog `cbor:"37,keyasint,omitzero"`
 
 	// startsGen and problemsGen are the generations in which Starts and Problems were last copied.
 	startsGen, problemsGen uint64

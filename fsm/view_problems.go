@@ -138,6 +138,39 @@ func (j *job) listEndedProblems() (machines []saltpeter.ProblemMachine, count in
 	return machines, count
 }
 
+// newestNews returns the open problem that was added to the job's alert last. It returns nil if there are only marked
+// problems and those of the alert's first report.
+func (j *job) newestNews() (newest *problem) {
+	for i := range j.Problems {
+		p := &j.Problems[i]
+		if p.News != 0 && p.isOpen() && isReportedAndUnmarked(p) && (newest == nil || p.News > newest.News) {
+			newest = p
+		}
+	}
+	return newest
+}
+
+// addContextToReport adds what else there is to know about the job, beside the report's own problem.
+func (j *job) addContextToReport(report *saltpeter.ProblemReport) {
+	report.News = j.Reports.News
+	report.EndedNews = j.Reports.EndedNews
+	report.WasMarked = j.Reports.WasMarked
+	for kind := range numProblemKinds {
+		if kind.alertKind() == report.Problem.Kind && (kind == problemBlocked) == report.Problem.Blocked {
+			continue
+		}
+		if problems := j.openProblemsOfKind(kind, isReportedAndUnmarked); len(problems) > 0 {
+			other, _ := summarizeProblems(nil, problems)
+			report.Others = append(report.Others, other)
+		}
+	}
+
+	report.Suspended.Count = len(j.Suspended)
+	for i := range min(len(j.Suspended), maxListedMachines) {
+		report.Suspended.Machines = append(report.Suspended.Machines, j.Suspended[i].exportMachine())
+	}
+}
+
 // AlertEvent returns an event that describes the current problems of a job. It returns false if the job has no open
 // alert, or if the cluster has not activated Rules6.
 func (v *View) AlertEvent(job string) (saltpeter.Event, bool) {
@@ -146,8 +179,13 @@ func (v *View) AlertEvent(job string) (saltpeter.Event, bool) {
 		return saltpeter.Event{}, false
 	}
 	e := j.currentAlertEvent(saltpeter.ProblemReport{Unsteady: j.Reports.Pace.Unsteady()})
+	if newest := j.newestNews(); newest != nil { // Alertmanager may not have passed that on yet
+		isNews := func(p *problem) bool { return p.Reported && p.News == newest.News }
+		others := j.openProblemsOfKind(newest.Kind, func(p *problem) bool { return p.Reported && !isNews(p) })
+		e = j.newAlertEvent(j.openProblemsOfKind(newest.Kind, isNews), others, *e.Report)
+	}
 	e.Millis = max(j.Reports.Pace.Millis, j.Alert.Millis)
-	return j.addressAlertEvent(e, j.Alert.Channels), true
+	return v.s.addressAlertEvent(j, e, j.Alert.Channels), true
 }
 
 // maxFailingMachines is the maximum number of machines in [saltpeter.JobStatus.FailsOn].
@@ -155,6 +193,9 @@ const maxFailingMachines = 200
 
 // addProblemsToStatus fills in the fields of a job's status that describe its open problems.
 func (j *job) addProblemsToStatus(status *saltpeter.JobStatus) {
+	if len(j.Suspended) > 0 && !j.hasOpenProblem(anyProblem) {
+		status.Known = nil // the mark waits with the failures
+	}
 	if len(j.Problems) == 0 {
 		return
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"net/url"
 	"strconv"
+	"strings"
 	"sync"
 	"time"
 
@@ -38,11 +39,41 @@ func (p *page) DownNodesText() string {
 	return joinNames(names, len(names), maxNames) + " are down"
 }
 
-// clusterStateFingerprint combines the leader's name, the nodes that are down or stuck, and the number of configuration
-// errors into one string. An open page refreshes when this string changes.
-func clusterStateFingerprint(leader string, members []api.Member, configErrors int) string {
-	state := url.Values{"leader": {leader}, "down": downNodes(members), "errors": {strconv.Itoa(configErrors)}}
-	for _, m := range members {
+// HealthNotice returns the banner about failed health checks or too much work, or nil if there is neither.
+func (p *page) HealthNotice() *noticeBanner {
+	switch checks := p.Frame.FailedChecks; {
+	case p.Frame.Leader == "" || p.IsActiveNavLink("/ui/cluster"): // another banner, or the page itself, says more
+		return nil
+	case len(checks) > 0:
+		const maxChecks = 2
+		var lines []string
+		for i := range min(len(checks), maxChecks) {
+			lines = append(lines, checks[i].Line())
+		}
+		if more := len(checks) - maxChecks; more > 0 {
+			lines = append(lines, "and "+strconv.Itoa(more)+" more")
+		}
+		return &noticeBanner{Class: "bad", Label: "Unhealthy", Text: strings.Join(lines, "; ")}
+	case p.Frame.Overload != "":
+		return &noticeBanner{Class: "warn", Label: "Overload", Text: "The nodes have too much work, so jobs start late"}
+	default:
+		return nil
+	}
+}
+
+// clusterStateFingerprint combines those facts of a page's frame that aren't replicated into one string. An open page
+// refreshes when this string changes.
+func clusterStateFingerprint(frame *api.Frame) string {
+	state := url.Values{
+		"leader": {frame.Leader}, "down": downNodes(frame.Members), "errors": {strconv.Itoa(frame.ConfigProblems)},
+	}
+	for _, check := range frame.FailedChecks {
+		state.Add("failed", check.Check+check.Node)
+	}
+	if frame.Overload != "" {
+		state.Add("failed", "load")
+	}
+	for _, m := range frame.Members {
 		if m.Stuck != "" {
 			state.Add("stuck", m.Name)
 		}
@@ -67,7 +98,10 @@ func (c *clusterStateCache) get(ctx context.Context, pageReq *server.PageRequest
 	defer c.mu.Unlock()
 	if time.Since(c.readAt) >= clusterStateLifetime {
 		status := pageReq.NodeStatus(ctx)
-		c.state = clusterStateFingerprint(status.Leader, status.Members, status.CountConfigErrors())
+		c.state = clusterStateFingerprint(&api.Frame{
+			Leader: status.Leader, Members: status.Members, ConfigProblems: status.CountConfigErrors(),
+			FailedChecks: status.FailedChecks, Overload: status.Overload,
+		})
 		c.readAt = time.Now()
 	}
 	return c.state

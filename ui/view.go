@@ -109,7 +109,7 @@ func (u *UI) sendPageFragment(w http.ResponseWriter, r *http.Request, v *rendere
 	h := w.Header()
 	h.Set("Etag", v.etag)
 	h.Set("X-Index", strconv.FormatUint(v.index, 10))
-	h.Set("X-Cluster", clusterStateFingerprint(v.frame.Leader, v.frame.Members, v.frame.ConfigProblems))
+	h.Set("X-Cluster", clusterStateFingerprint(&v.frame))
 	h.Set("X-Node", url.PathEscape(v.frame.Node))
 	h.Set("X-Title", url.PathEscape(v.title+" · Saltpeter"))
 	h.Set("Vary", "Accept-Encoding, Cookie, X-View")
@@ -131,7 +131,7 @@ func (u *UI) sendFullPage(w http.ResponseWriter, r *http.Request, p *page, v *re
 		Title:        v.title,
 		ETag:         v.etag,
 		Index:        v.index,
-		ClusterState: clusterStateFingerprint(v.frame.Leader, v.frame.Members, v.frame.ConfigProblems),
+		ClusterState: clusterStateFingerprint(&v.frame),
 		AssetVersion: assetVersion,
 		Who:          p.pageReq.Caller(),
 		Frame:        v.frame,

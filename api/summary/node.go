@@ -205,6 +205,8 @@ type NodeStatus struct {
 	Faults []string
 	// ClusterFaults lists what is wrong outside this process: with the cluster, or with this node's membership in it.
 	ClusterFaults []string
+	// FailedChecks is described in [api.Status].
+	FailedChecks []api.Check
 	// Retention has warnings about history that is being deleted early, or will be.
 	Retention []string
 	// Overload is a warning that the nodes have too much work, or empty.

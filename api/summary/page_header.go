@@ -21,6 +21,9 @@ func (s *Summarizer) PageHeaderStatus(ctx context.Context, group string) api.Fra
 		Index:   s.View.Index(),
 		Shadow:  shadowModeStatus(s.View.Settings()),
 		Members: status.Members,
+
+		FailedChecks: status.FailedChecks,
+		Overload:     status.Overload,
 	}
 	if s.View.Settings().Auth == "none" {
 		frame.Banner = api.Banner

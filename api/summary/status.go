@@ -49,6 +49,7 @@ func (s *Summarizer) Status(ctx context.Context) api.Status {
 		Faults:      append(append([]string{}, node.Faults...), node.ClusterFaults...),
 		Shadow:      shadowModeStatus(settings),
 	}
+	status.FailedChecks = node.FailedChecks
 	status.RestoredParts = node.RestoredParts
 
 	// Forming and Launcher are texts that describe a problem, and are empty if there is none.

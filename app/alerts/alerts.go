@@ -1,5 +1,5 @@
-// Package alerts detects the conditions that only the leader can see and that users must be notified of: late runs and
-// problems of the cluster.
+// Package alerts detects the conditions that only the leader can see and that users must be notified of: overdue runs
+// and problems of the cluster.
 //
 // While this node is the leader, a [Watcher] checks for these conditions every few seconds and proposes what it finds.
 // The replicated state (package fsm) decides whether an alert is new, so a leader change does not repeat notifications.
@@ -12,7 +12,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/syscollective/saltpeter"
@@ -23,14 +22,13 @@ import (
 	"github.com/syscollective/saltpeter/fsm"
 	"github.com/syscollective/saltpeter/internal/backlog"
 	"github.com/syscollective/saltpeter/internal/sleep"
-	"github.com/syscollective/saltpeter/internal/units"
 )
 
 const (
 	// checkInterval is how often the leader checks whether to raise or clear alerts.
 	checkInterval = 10 * time.Second
-	// maxLateRuns is the maximum number of runs that one check marks as late.
-	maxLateRuns = 1000
+	// resultsWait is how long wrappers may take to deliver the results that had to wait for the cluster.
+	resultsWait = 35 * time.Second
 	// debounceDelay is how long a problem must last before its alert is raised, and how long it must be gone before the
 	// alert is cleared. That way, restarting a node or Salt master causes no notification.
 	debounceDelay = time.Minute
@@ -40,7 +38,7 @@ const (
 	maxWindowAlerts = 20
 )
 
-// Watcher periodically checks for conditions that users must be notified of. Retention and Backlog may be nil.
+// Watcher periodically checks for conditions that users must be notified of. The fields after Wall may be nil.
 type Watcher struct {
 	State *fsm.Store
 	// Cluster queries the members. It returns the cluster's status and each member's health report by node ID.
@@ -52,7 +50,17 @@ type Watcher struct {
 	Retention func() []saltpeter.Alert
 	// Backlog returns the work that waits on all nodes.
 	Backlog func() backlog.ByJob
+	// Masters returns the status of the Salt masters.
+	Masters func(context.Context) []api.SaltMaster
+	// ProblemSince returns since when this node has seen an alert's cause, even as a follower, or else the zero time.
+	ProblemSince func(saltpeter.Alert) time.Time
+	// RefusesOutput reports whether this node's disk is too full for output, behind which results then wait.
+	RefusesOutput func() bool
 
+	// resultsWaitUntil is the time until which a run that seems to be in progress may have ended long ago.
+	resultsWaitUntil time.Time
+	// stalledChannels lists the channels of the jobs whose runs are overdue while results wait.
+	stalledChannels []string
 	// pendingSince holds the alerts that are waiting to be raised or cleared, and the time at which each began to wait.
 	pendingSince map[alertKey]time.Time
 	overload     overloadPeriod
@@ -66,14 +74,17 @@ type alertKey struct {
 // Lead checks periodically for problems, and raises or clears alerts, until ctx is done. Only the leader runs it. If an
 // update can't be committed, the next check tries again.
 func (w *Watcher) Lead(ctx context.Context, proposer commit.TermProposer) error {
-	w.pendingSince = map[alertKey]time.Time{}
+	w.pendingSince = nil
+	if w.State.View().UnfinishedCount() > 0 {
+		w.resultsWaitUntil = time.Now().Add(resultsWait)
+	}
 	for sleep.For(ctx, checkInterval) {
 		view := w.State.View()
 		if !view.RulesActive(fsm.CodeRules2) {
 			continue // older clusters don't support alerts
 		}
-		if late := view.LateRuns(w.Wall().UnixMilli(), maxLateRuns); len(late) > 0 {
-			_, _ = proposer.Propose(ctx, cluster.Low, &fsm.MarkLate{Runs: late})
+		if command := w.findOverdueRuns(view); command != nil {
+			_, _ = proposer.Propose(ctx, cluster.Low, command)
 		}
 
 		active := activeClusterAlerts(view)
@@ -86,6 +97,30 @@ func (w *Watcher) Lead(ctx context.Context, proposer commit.TermProposer) error 
 		}
 	}
 	return nil
+}
+
+// findOverdueRuns is like OverdueRuns, but calls no run late or hanging while its result may be on its way.
+func (w *Watcher) findOverdueRuns(view *fsm.View) *fsm.MarkLate {
+	w.stalledChannels = nil
+	isDiskFull := w.RefusesOutput != nil && w.RefusesOutput() && view.RulesActive(fsm.CodeRules7)
+	if isDiskFull {
+		w.resultsWaitUntil = time.Now().Add(resultsWait)
+	}
+	command := OverdueRuns(view, w.Wall())
+	if command == nil || time.Now().After(w.resultsWaitUntil) {
+		return command
+	}
+
+	for _, num := range slices.Concat(command.Runs, command.Hanging) {
+		run, _ := view.Run(num)
+		if status, ok := view.Job(run.Job); ok && isDiskFull {
+			w.stalledChannels = append(w.stalledChannels, status.Job.Notify...)
+		}
+	}
+	if len(command.Failing) == 0 {
+		return nil
+	}
+	return &fsm.MarkLate{Failing: command.Failing}
 }
 
 func sameAlert(a, b saltpeter.Alert) bool { return a.Kind == b.Kind && a.Name == b.Name }
@@ -113,17 +148,19 @@ func activeClusterAlerts(view *fsm.View) (alerts []saltpeter.Alert) {
 func (w *Watcher) desiredClusterAlerts(
 	ctx context.Context, view *fsm.View, active []saltpeter.Alert,
 ) []saltpeter.Alert {
-	detected := w.detectOverload(view, active)
+	detected := slices.Concat(
+		w.detectOverload(view, active), w.detectProblems(ctx), forgottenMaintenanceAlerts(view, w.Wall()))
+	for i := range detected {
+		w.addChannels(view, &detected[i])
+	}
 	if len(view.Settings().Notify) == 0 {
-		// Only jobs have channels, so clear the other alerts at once.
+		// Only jobs have channels, so clear the alerts that can't concern them at once.
 		active = slices.DeleteFunc(slices.Clone(active), func(a saltpeter.Alert) bool {
-			return a.Kind != saltpeter.AlertOverload
+			return a.Kind != saltpeter.AlertOverload && a.Kind != saltpeter.AlertDisk
 		})
-	} else {
-		detected = slices.Concat(detected, w.detectProblems(ctx), forgottenMaintenanceAlerts(view, w.Wall()))
-		if view.RulesActive(fsm.CodeRules6) && len(view.Settings().Channels) > 1 { // a single channel has nowhere to go
-			detected = append(detected, health.FailingChannels(view.Readers(), w.Wall())...)
-		}
+		detected = slices.DeleteFunc(detected, func(a saltpeter.Alert) bool {
+			return len(a.Channels) == 0 && !containsAlert(active, a)
+		})
 	}
 
 	// debounce notes that an alert is waiting to be raised or cleared, and reports whether it has waited long enough.
@@ -135,6 +172,9 @@ func (w *Watcher) desiredClusterAlerts(
 		since, known := w.pendingSince[key]
 		if !known {
 			since = now
+			if !containsAlert(active, a) {
+				since = w.firstSeen(a)
+			}
 		}
 		pending[key] = since
 		// Alerts about maintenance windows don't wait.
@@ -175,67 +215,59 @@ func containsAlert(alerts []saltpeter.Alert, a saltpeter.Alert) bool {
 	return slices.ContainsFunc(alerts, func(b saltpeter.Alert) bool { return sameAlert(a, b) })
 }
 
-// detectProblems returns an alert for each current problem with the nodes, the Salt connection or history retention.
-func (w *Watcher) detectProblems(ctx context.Context) (alerts []saltpeter.Alert) {
-	status, hosts := w.Cluster(ctx)
-	var configErrors, certProblems, faults []string
-	for i := range status.Members {
-		m := &status.Members[i]
-		if problem := hosts[m.ID].Certificate; problem != "" {
-			certProblems = append(certProblems, m.Name+" ("+problem+")")
-		}
-		if m.Diverged {
-			text := "The state of node " + m.Name + " differs from that of the others, so the node must be replaced"
-			alerts = append(alerts, saltpeter.Alert{Kind: saltpeter.AlertState, Name: m.Name, Text: text})
-		}
-		if m.State == "unreachable" {
-			fault := m.Name + " does not answer"
-			faults = append(faults, fault)
-			// The quorum alert is not enough, because another fault may have kept it open for days.
-			if w.State.View().RulesActive(fsm.CodeRules6) {
-				alerts = append(alerts, saltpeter.Alert{Kind: saltpeter.AlertNode, Name: m.Name, Text: "Node " + fault})
-			}
-		} else if m.Stuck != "" {
-			faults = append(faults, m.Name+" "+m.Stuck)
-		}
-		if n := hosts[m.ID].Errors; n > 0 {
-			configErrors = append(configErrors, fmt.Sprintf("%s (%s)", m.Name, units.FormatCount(n, "error")))
-		}
+// firstSeen returns when a problem began that the previous check didn't find. A new leader may have seen it as a
+// follower. Without that, a fault that keeps changing the leader would never last a minute.
+func (w *Watcher) firstSeen(alert saltpeter.Alert) time.Time {
+	if isFirstCheck := w.pendingSince == nil; isFirstCheck && w.ProblemSince != nil {
+		return cmp.Or(w.ProblemSince(alert), time.Now())
 	}
+	return time.Now()
+}
 
-	if len(configErrors) > 0 {
-		alerts = append(alerts, saltpeter.Alert{
-			Kind: saltpeter.AlertConfig,
-			Text: "The configuration files have errors, so changes to them are not active. Affected nodes: " +
-				strings.Join(configErrors, ", "),
-		})
+// addChannels names all channels that should have the alert, so that one which is added later gets it too.
+func (w *Watcher) addChannels(view *fsm.View, alert *saltpeter.Alert) {
+	if !view.RulesActive(fsm.CodeRules7) {
+		return
 	}
-	if len(certProblems) > 0 {
-		alerts = append(alerts, saltpeter.Alert{
-			Kind: saltpeter.AlertCertificate,
-			Text: "The API certificate needs renewing on " + strings.Join(certProblems, ", "),
-		})
+	channels := slices.Concat(alert.Channels, view.Settings().Notify)
+	switch alert.Kind {
+	case saltpeter.AlertDisk:
+		channels = append(channels, w.stalledChannels...)
+	case saltpeter.AlertChannel:
+		channels = slices.DeleteFunc(channels, func(name string) bool { return name == alert.Name })
 	}
-	// A cluster of two can never lose a node, so that is not worth an alert.
-	if status.Voters > 2 && status.CanLose == 0 {
-		alerts = append(alerts, saltpeter.Alert{
-			Kind: saltpeter.AlertQuorum,
-			Text: fmt.Sprintf("The cluster can't lose another of its %d nodes: %s",
-				status.Voters, cmp.Or(strings.Join(faults, "; "), "a node is not ready")),
-		})
+	slices.Sort(channels)
+	alert.Channels = slices.Compact(channels)
+}
+
+// detectProblems returns the alerts of the cluster's health checks.
+func (w *Watcher) detectProblems(ctx context.Context) []saltpeter.Alert {
+	view := w.State.View()
+	status, hosts := w.Cluster(ctx)
+	facts := health.Facts{Status: &status, Hosts: hosts, SaltProblem: w.Salt()}
+	if len(view.Settings().Channels) > 1 { // the alert about a single channel has nowhere to go
+		facts.FailingChannels = health.FailingChannels(view.Readers(), w.Wall())
 	}
-	if problem := w.Salt(); problem != "" {
-		alerts = append(alerts, saltpeter.Alert{
-			Kind: saltpeter.AlertSalt, Text: "No machine can be reached: " + problem,
-		})
+	if w.Masters != nil {
+		facts.Masters = w.Masters(ctx)
 	}
 	if w.Retention != nil {
-		for _, warning := range w.Retention() {
-			warning.Text = "History: " + warning.Text
-			alerts = append(alerts, warning)
-		}
+		facts.Retention = w.Retention()
 	}
-	return alerts
+
+	// An older leader couldn't word the kinds that are newer than its rules.
+	return slices.DeleteFunc(health.AlertsOf(facts.Check().Checks), func(a saltpeter.Alert) bool {
+		switch a.Kind {
+		case saltpeter.AlertLeader, saltpeter.AlertOverload:
+			return true // each node reports the former, and detectOverload decides on the latter
+		case saltpeter.AlertNode, saltpeter.AlertChannel:
+			return !view.RulesActive(fsm.CodeRules6)
+		case saltpeter.AlertDisk, saltpeter.AlertHealth:
+			return !view.RulesActive(fsm.CodeRules7)
+		default:
+			return false
+		}
+	})
 }
 
 // forgottenMaintenanceAlerts returns an alert for each maintenance window that has been active for a day and has no end

@@ -48,6 +48,7 @@ func TestDetectProblems(t *testing.T) {
 		{3, 1, nil, "refused", saltpeter.AlertSalt, "No machine can be reached: refused"},
 	} {
 		cl = api.Cluster{
+			Leader:  "sp-1",
 			Voters:  test.voters,
 			CanLose: test.canLose,
 			Members: []api.ClusterMember{member("1", "leader"), member("2", "follower"), member("3", "unreachable")},
@@ -69,6 +70,7 @@ func TestDifferingStateRaisesAlertForItsNode(t *testing.T) {
 		{Member: api.Member{Name: "sp-2"}, Diverged: true},
 	}
 	w := Watcher{
+		State: apptest.NewStore(t, nil).Store,
 		Cluster: func(context.Context) (api.Cluster, map[string]health.HostReport) {
 			return api.Cluster{Members: members}, nil
 		},
@@ -103,7 +105,9 @@ func TestLostNodeRaisesItsOwnAlert(t *testing.T) {
 			w := Watcher{
 				State: store.Store,
 				Cluster: func(context.Context) (api.Cluster, map[string]health.HostReport) {
-					return api.Cluster{Voters: test.voters, CanLose: test.canLose, Members: members}, nil
+					return api.Cluster{
+						Leader: "sp-1", Voters: test.voters, CanLose: test.canLose, Members: members,
+					}, nil
 				},
 				Salt: func() string { return "" },
 			}
@@ -237,7 +241,7 @@ func TestHistoryAlertIsRaisedImmediately(t *testing.T) {
 		store, stop := startWatch(t, noProblem)
 		stop()
 		w := Watcher{
-			Wall: time.Now, Salt: noProblem,
+			State: store.Store, Wall: time.Now, Salt: noProblem,
 			Cluster:   func(context.Context) (api.Cluster, map[string]health.HostReport) { return api.Cluster{}, nil },
 			Retention: func() []saltpeter.Alert { return []saltpeter.Alert{{Kind: saltpeter.AlertHistory}} },
 		}

@@ -9,6 +9,7 @@ import (
 	"github.com/syscollective/saltpeter/app/commit"
 	"github.com/syscollective/saltpeter/cluster"
 	"github.com/syscollective/saltpeter/fsm"
+	"github.com/syscollective/saltpeter/internal/cronexpr"
 	"github.com/syscollective/saltpeter/internal/sleep"
 )
 
@@ -28,6 +29,13 @@ const (
 	// The pause between the summaries of an unsteady job doubles from minSummaryPause to maxSummaryPause.
 	minSummaryPause = 15 * time.Minute
 	maxSummaryPause = 4 * time.Hour
+	// maxSingleUpdates is how many partial recoveries are sent at once. Further ones come minSummaryPause apart.
+	maxSingleUpdates = 5
+	// lastingFailureStreak is how many failed starts in a row show that an unsteady job is no longer just flapping.
+	lastingFailureStreak = 3
+	// maxStartWait is how soon a start must be due for a resumed failure to wait for it, and how long that start
+	// may then take.
+	maxStartWait = time.Hour
 	// allMachines is the number of failing machines for a job that fails as a whole. No fleet is half as large.
 	allMachines = 1 << 28
 )
@@ -50,21 +58,40 @@ func DueReports(view *fsm.View, now time.Time) *fsm.ReportProblems {
 	}
 	command := &fsm.ReportProblems{Remind: channelsToRemind(view, now)}
 	view.UnreportedJobs(now.UnixMilli(), func(u fsm.Unreported) bool {
-		if pace, isDue := nextPace(&u, now.UnixMilli()); isDue {
+		if u.CanResume {
+			command.Resume = append(command.Resume, newResumption(view, u.Job, now))
+		} else if pace, isDue := nextPace(&u, now.UnixMilli(), view.RulesActive(fsm.CodeRules7)); isDue {
 			command.Jobs = append(command.Jobs, fsm.JobReport{Job: u.Job, Pace: pace})
 		}
-		return len(command.Jobs) < maxReportedJobs
+		return len(command.Jobs)+len(command.Resume) < maxReportedJobs
 	})
-	if len(command.Jobs)+len(command.Remind) == 0 {
+	if len(command.Jobs)+len(command.Remind)+len(command.Resume) == 0 {
 		return nil
 	}
 	return command
 }
 
-// nextPace decides whether to report a job now. It also returns the pace to store with the report.
-func nextPace(u *fsm.Unreported, nowMillis int64) (next fsm.ReportPace, isDue bool) {
+// newResumption opens a job's suspended failures. The maintenance may have repaired them, so their report waits for a
+// start that is due soon.
+func newResumption(view *fsm.View, job string, now time.Time) fsm.Resumption {
+	resumption := fsm.Resumption{Job: job}
+	if status, ok := view.Job(job); ok {
+		due, isDue := cronexpr.CompileCached(&status.Job.Schedule).Next(now.Add(-time.Second))
+		if isDue && due.Sub(now) <= maxStartWait && !status.PausedAt(due.UnixMilli()) {
+			resumption.AwaitsStartUntil = due.Add(maxStartWait).UnixMilli()
+		}
+	}
+	return resumption
+}
+
+// nextPace decides whether to report a job now. It also returns the pace to store with the report. hasRules7 says that
+// the pace can have Kinds and Updates.
+func nextPace(u *fsm.Unreported, nowMillis int64, hasRules7 bool) (next fsm.ReportPace, isDue bool) {
 	last := u.Pace
 	next = fsm.ReportPace{Millis: nowMillis, Open: u.Open, Messages: 1}
+	if hasRules7 {
+		next.Kinds = u.Kinds
+	}
 	if u.FailsAsWhole {
 		next.Open = allMachines
 	}
@@ -80,6 +107,13 @@ func nextPace(u *fsm.Unreported, nowMillis int64) (next fsm.ReportPace, isDue bo
 	case !last.Unsteady():
 		if !hasPassed(last.Millis, quietPeriod.Milliseconds()) {
 			next.Messages = last.Messages + 1
+			next.Updates = last.Updates
+		}
+		if isPartialRecovery := u.Ended && !u.New && !u.Recovered; isPartialRecovery && hasRules7 {
+			next.Messages--
+			next.Updates++
+			mayGo := next.Updates <= maxSingleUpdates || hasPassed(last.Millis, minSummaryPause.Milliseconds())
+			return next, mayGo || u.Requested
 		}
 		isJustRecovery := u.Recovered && !u.New
 		if next.Messages > maxSingleMessages && !isJustRecovery {
@@ -93,9 +127,18 @@ func nextPace(u *fsm.Unreported, nowMillis int64) (next fsm.ReportPace, isDue bo
 		return next, hasChanges || u.Requested
 	default:
 		next.PauseMillis = last.PauseMillis
-		hasDoubled := u.New && next.Open >= 2*max(last.Open, 1)
-		return next, hasDoubled || u.Requested
+		next.Kinds |= last.Kinds
+		return next, (u.New && isWorse(u, &next)) || u.Requested
 	}
+}
+
+// isWorse reports whether an unsteady job's news is more than what its summaries have said.
+func isWorse(u *fsm.Unreported, next *fsm.ReportPace) bool {
+	last := &u.Pace
+	hasDoubled := next.Open >= 2*max(last.Open, 1)
+	hasOtherKind := next.Kinds != last.Kinds
+	keepsFailing := last.Open == 0 && u.Open > 0 && u.FailureStreak >= lastingFailureStreak
+	return u.Planned || hasDoubled || hasOtherKind || keepsFailing
 }
 
 // channelsToRemind returns the channels whose interval has passed, both since their last reminder and since one of

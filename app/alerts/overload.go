@@ -30,7 +30,7 @@ func (w *Watcher) detectOverload(view *fsm.View, active []saltpeter.Alert) []sal
 	}
 
 	if period.since.IsZero() {
-		period.since = time.Now()
+		period.since = w.firstSeen(saltpeter.Alert{Kind: saltpeter.AlertOverload})
 	}
 	for name, share := range shares {
 		if status, ok := view.Job(name); ok && share.LostStart {

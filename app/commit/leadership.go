@@ -141,6 +141,7 @@ func (l *Leadership) FailedMachines(run *saltpeter.Run) (machines []string) {
 	if !view.RulesActive(fsm.CodeRules7) {
 		return nil
 	}
+	machines = view.SuspendedMachines(run.Job)
 	for _, failure := range view.OpenFailures(run.Job) {
 		if failure.Machine != "" {
 			machines = append(machines, failure.Machine)

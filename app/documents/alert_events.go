@@ -19,9 +19,14 @@ func (w *EventForwarder) activeAlertEvents(channel string) (records []sinks.Reco
 		if !slices.Contains(alert.Channels, channel) {
 			return true
 		}
+		status, isActive := view.Job(alert.Job)
 		if event, ok := view.AlertEvent(alert.Job); ok {
+			if isActive && !slices.Contains(status.Job.Notify, channel) { // it only awaits the end of the alert
+				event.Report.EndedNews = cmp.Or(event.Report.News, event.Report.EndedNews)
+				event.Report.News = 0
+			}
 			records = append(records, sinks.Record{Event: event})
-		} else if status, _ := view.Job(alert.Job); status.Known == nil {
+		} else if status.Known == nil {
 			records = append(records, sinks.Record{Event: newAlertRaisedEvent(view, &alert)})
 		}
 		return true

@@ -96,7 +96,7 @@ func (w *EventForwarder) newSender(c *saltpeter.Channel) (notify.Sender, error) 
 		}
 		return out, nil
 	case saltpeter.ChannelAlertmanager:
-		return &notify.Alertmanager{Addresses: c.URLs, Client: client, Authorize: bearer}, nil
+		return &notify.Alertmanager{Addresses: c.URLs, Client: client, Authorize: bearer, KnownLabel: c.KnownLabel}, nil
 	default:
 		webhookURL := func() (string, error) {
 			if len(c.URLs) > 0 {

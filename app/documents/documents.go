@@ -178,17 +178,22 @@ func (h runHistoryForIndexing) Took(e *saltpeter.Event) (cause string, elapsed t
 	}
 
 	var startMillis int64
+	endMillis := e.Millis
 	switch e.Type {
 	case saltpeter.EventMachineResult:
 		if t, ok := view.FindTarget(run.Num, e.Machine); ok {
 			startMillis = t.StartedMillis
+			if !e.Again { // a late result doesn't change the target's end
+				endMillis = cmp.Or(t.EndedMillis, endMillis)
+			}
 		}
 	case saltpeter.EventRunFinished:
 		startMillis = run.ClaimedMillis
+		endMillis = cmp.Or(run.EndedMillis, endMillis)
 	}
 	if startMillis == 0 {
 		return run.Cause, unknownDuration
 	}
-	elapsed = time.Duration(e.Millis-startMillis) * time.Millisecond
+	elapsed = time.Duration(endMillis-startMillis) * time.Millisecond
 	return run.Cause, max(elapsed, 0)
 }

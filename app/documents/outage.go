@@ -110,23 +110,14 @@ func (r *OutageReporter) reportOutage(ctx context.Context, o *outage, deliveries
 // deliver sends an outage's alert and its end to one channel. openCtx is done when the outage has ended.
 func (r *OutageReporter) deliver(ctx, openCtx context.Context, o *outage, name string) {
 	w := r.Forwarder
-	warn := func(text string) { w.Log.Warn("failed to report an outage", "channel", name, "problem", text) }
-	reporter := sinks.StatusReporter{Problem: warn, Refused: func(_ uint64, text string) { warn(text) }}
-	config := channelConfigForFeedReader(&o.Settings, saltpeter.ReaderOfChannel(name))
-	if config == nil {
-		return
-	}
-	destination, err := config.open(w)
-	if err != nil {
-		warn(err.Error())
+	channel, reporter := w.openDirectChannel(&o.Settings, name)
+	if channel == nil {
 		return
 	}
 
 	text := fmt.Sprintf("Node %s has had no leader since %s. The other nodes may be working; if not, no job starts",
 		w.Node, o.Since.UTC().Format("15:04 UTC"))
 	alert := []sinks.Record{r.newRecord(o, saltpeter.EventAlertRaised, o.Since.Add(outageDelay), text)}
-	channel := destination.(*notify.Channel)
-	channel.Composer.Name = func() string { return o.Settings.ClusterName }
 	if channel.Active != nil {
 		// Resend only this alert. The replicated ones may have ended by now.
 		channel.Active = func() []sinks.Record { return alert }
@@ -173,15 +164,42 @@ func (r *OutageReporter) saveNotified(o *outage, channel string) {
 }
 
 func (r *OutageReporter) newRecord(o *outage, eventType saltpeter.EventType, at time.Time, text string) sinks.Record {
+	return r.Forwarder.newNodeRecord(saltpeter.AlertLeader, eventType, o.Since, at, text)
+}
+
+// newNodeRecord returns an event about this node that is in no change feed.
+func (w *EventForwarder) newNodeRecord(
+	kind saltpeter.AlertKind, eventType saltpeter.EventType, since, at time.Time, text string,
+) sinks.Record {
 	return sinks.Record{
-		Stored: fmt.Append(nil, r.Forwarder.Node, eventType, o.Since.UnixMilli()), // determines the message's ID
+		Stored: fmt.Append(nil, w.Node, eventType, since.UnixMilli()), // determines the message's ID
 		Event: saltpeter.Event{
 			Type:   eventType,
 			Millis: at.UnixMilli(),
-			Since:  o.Since.UnixMilli(),
-			State:  string(saltpeter.AlertLeader),
-			Name:   r.Forwarder.Node,
+			Since:  since.UnixMilli(),
+			State:  string(kind),
+			Name:   w.Node,
 			Text:   text,
 		},
 	}
+}
+
+// openDirectChannel returns a channel for such events, or nil if it can't be opened. The reporter logs its problems.
+func (w *EventForwarder) openDirectChannel(
+	settings *saltpeter.Settings, name string,
+) (*notify.Channel, sinks.StatusReporter) {
+	warn := func(text string) { w.Log.Warn("failed to report an outage", "channel", name, "problem", text) }
+	reporter := sinks.StatusReporter{Problem: warn, Refused: func(_ uint64, text string) { warn(text) }}
+	config := channelConfigForFeedReader(settings, saltpeter.ReaderOfChannel(name))
+	if config == nil {
+		return nil, reporter
+	}
+	destination, err := config.open(w)
+	if err != nil {
+		warn(err.Error())
+		return nil, reporter
+	}
+	channel := destination.(*notify.Channel)
+	channel.Composer.Name = func() string { return settings.ClusterName }
+	return channel, reporter
 }

@@ -2,11 +2,13 @@ package health
 
 import (
 	"cmp"
+	"fmt"
 	"maps"
 	"slices"
 	"strings"
 	"time"
 
+	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/internal/backlog"
 	"github.com/syscollective/saltpeter/internal/plain"
@@ -31,6 +33,58 @@ const (
 	noHint = ""
 )
 
+// Facts is everything that the cluster's checks look at. Only Status is required.
+type Facts struct {
+	// Status, Hosts and Duplicates are the arguments of [CheckCluster].
+	Status     *api.Cluster
+	Hosts      map[string]HostReport
+	Duplicates map[string]string
+
+	Masters []api.SaltMaster
+	// SaltProblem says why this node can reach no machine.
+	SaltProblem     string
+	FailingChannels []saltpeter.Alert
+	Retention       []saltpeter.Alert
+}
+
+// Check makes all of the cluster's checks. Health, the status, the pages and the alerts all use its findings.
+func (facts *Facts) Check() api.Health {
+	f := Findings(CheckCluster(facts.Status, facts.Hosts, facts.Duplicates).Checks)
+	if facts.SaltProblem != "" {
+		f.Add(api.LevelFail, "salt", noNode, "see: spctl doctor", "%s", facts.SaltProblem)
+		f.raise(saltpeter.AlertSalt, "", "No machine can be reached: "+facts.SaltProblem)
+	}
+	f.AddMasters(facts.Masters)
+
+	// These fail the checks only of the node that has them, and so the leader would never see them.
+	for i := range facts.Status.Members {
+		m := &facts.Status.Members[i]
+		host := facts.Hosts[m.ID]
+		if host.Salt != "" && facts.SaltProblem == "" {
+			f.Add(api.LevelWarn, "salt", m.Name, "see: spctl doctor --all", "%s", host.Salt)
+			f.raise(saltpeter.AlertHealth, "Salt on "+m.Name,
+				"Node "+m.Name+" can't start jobs if it leads: "+host.Salt)
+		}
+		fault := strings.Join(host.Membership, "; ")
+		if fault != "" && len(facts.Status.Faults)+len(facts.Duplicates) == 0 {
+			f.Add(api.LevelWarn, "cluster", m.Name, "see spctl cluster health on that node", "%s", fault)
+			f.raise(saltpeter.AlertHealth, membershipAlertName, "Node "+m.Name+": "+fault)
+		}
+	}
+
+	for _, alert := range facts.FailingChannels {
+		f.Add(api.LevelFail, "notify", noNode, "see: spctl notify", "%s", alert.Text)
+		f.raise(alert.Kind, alert.Name, alert.Text)
+	}
+	for _, warning := range facts.Retention {
+		f.Add(api.LevelWarn, "history", noNode, noHint, "%s", warning.Text)
+		f.raise(warning.Kind, warning.Name, "History: "+warning.Text)
+	}
+	return f.Health()
+}
+
+const membershipAlertName = "the cluster's membership"
+
 // CheckCluster evaluates the cluster's status and its members' reports. It returns the findings, the most severe first.
 //
 // duplicates lists the nodes that use this cluster's key but belong to another cluster. It maps each node's address to
@@ -47,6 +101,7 @@ func CheckCluster(status *api.Cluster, reports map[string]HostReport, duplicates
 
 	if warning := SumBacklogs(reports).Warning(); warning != "" {
 		f.Add(api.LevelWarn, "load", noNode, backlog.Advice, "%s", warning)
+		f.raise(saltpeter.AlertOverload, "", warning)
 	} else {
 		f.checkNetworkLinks(reports) // busy nodes answer slowly on any network
 	}
@@ -65,6 +120,7 @@ func (f *Findings) checkMembership(status *api.Cluster, duplicates map[string]st
 	}
 	for _, fault := range status.Faults {
 		f.Add(api.LevelFail, "cluster", noNode, noHint, "%s", fault)
+		f.raise(saltpeter.AlertHealth, membershipAlertName, "The cluster is unhealthy: "+fault)
 	}
 	for _, addr := range slices.Sorted(maps.Keys(duplicates)) {
 		f.Add(api.LevelFail, "cluster", noNode,
@@ -127,15 +183,32 @@ func (f *Findings) checkQuorum(status *api.Cluster) {
 				"and recovering it would then run every job twice; start the nodes that are down, "+
 				"and only if most are gone for good, see \"Lost majority\" in: spctl help recovery",
 			"no leader is known")
+		f.raise(saltpeter.AlertLeader, "", "")
 		return
 	}
 	f.Add(api.LevelOK, "leader", noNode, noHint, "%s leads, term %d", status.Leader, status.Term)
 	if status.Voters > 1 && status.CanLose == 0 {
 		f.Add(api.LevelWarn, "quorum", noNode, "repair the nodes that are down or faulty, or add one",
 			"the cluster can't lose any of its %d voters", status.Voters)
+		if status.Voters > 2 { // a cluster of two can never lose a node
+			f.raise(saltpeter.AlertQuorum, "", describeMissingReserve(status))
+		}
 	} else {
 		f.Add(api.LevelOK, "quorum", noNode, noHint, "%d of %d voters may fail", status.CanLose, status.Voters)
 	}
+}
+
+func describeMissingReserve(status *api.Cluster) string {
+	var faults []string
+	for i := range status.Members {
+		if m := &status.Members[i]; m.State == "unreachable" {
+			faults = append(faults, m.Name+" does not answer")
+		} else if m.Stuck != "" {
+			faults = append(faults, m.Name+" "+m.Stuck)
+		}
+	}
+	return fmt.Sprintf("The cluster can't lose another of its %d nodes: %s",
+		status.Voters, cmp.Or(strings.Join(faults, "; "), "a node is not ready"))
 }
 
 // checkMember checks that a member responds, votes, keeps up with the log, and matches the leader's clock and version.
@@ -145,6 +218,7 @@ func (f *Findings) checkMember(m, leader *api.ClusterMember) {
 	if m.Problem != "" {
 		f.Add(api.LevelFail, "member", m.Name, "copy the key file of another node there, and restart it",
 			"answers, but %s", m.Problem)
+		f.raise(saltpeter.AlertNode, m.Name, "Node "+m.Name+" answers, but "+m.Problem)
 		return
 	}
 	if m.State == "unreachable" {
@@ -154,6 +228,7 @@ func (f *Findings) checkMember(m, leader *api.ClusterMember) {
 			hint += " if it is gone for good: " + plain.SpctlCommand("cluster remove", m.Name)
 		}
 		f.Add(api.LevelFail, "member", m.Name, hint, "does not answer")
+		f.raise(saltpeter.AlertNode, m.Name, "Node "+m.Name+" does not answer")
 		return
 	}
 
@@ -216,7 +291,9 @@ func (f *Findings) CheckClock(node string, skew time.Duration) {
 	switch {
 	case skew.Abs() > MaxClockSkew:
 		f.Add(api.LevelFail, "clock", node, hint,
-			"%s off the leader's (a node more than %s off the median does not lead)", skew, MaxClockSkew)
+			"its clock is %s off the leader's (a node more than %s off the median does not lead)", skew, MaxClockSkew)
+		f.raise(saltpeter.AlertHealth, "the clock of "+node,
+			fmt.Sprintf("The clock of node %s is %s off the leader's", node, skew))
 	case skew.Abs() > warnClockSkew:
 		f.Add(api.LevelWarn, "clock", node, hint, "%s off the leader's (limit %s)", skew, warnClockSkew)
 	}
@@ -234,10 +311,6 @@ func (f *Findings) checkTimeZones(node, nodeZones, leaderZones string) {
 
 // checkHostReport adds a finding for each problem in a node's report on its own health.
 func (f *Findings) checkHostReport(node string, report *HostReport) {
-	if len(report.Faults) > 0 {
-		f.Add(api.LevelFail, "node", node, "see its log", "%s", strings.Join(report.Faults, "; "))
-	}
-
 	if totalBytes := report.DiskAll; totalBytes > 0 {
 		freePercent := 100 * report.DiskFree / totalBytes
 		switch {
@@ -245,9 +318,17 @@ func (f *Findings) checkHostReport(node string, report *HostReport) {
 			f.Add(api.LevelFail, "disk", node,
 				"free some space before the node stops; Saltpeter deletes its old output itself",
 				"%d %% of its disk is free", freePercent)
+			f.raise(saltpeter.AlertDisk, node,
+				fmt.Sprintf("Only %d %% of the disk of node %s is free", freePercent, node))
 		case freePercent < warnFreeDiskPercent:
 			f.Add(api.LevelWarn, "disk", node, "make room; Saltpeter deletes its old output itself",
 				"%d %% of its disk is free", freePercent)
+		}
+	}
+	for _, fault := range report.Faults {
+		f.Add(api.LevelFail, "node", node, "see its log", "%s", fault)
+		if fault == diskFullProblem {
+			f.raise(saltpeter.AlertDisk, node, fault)
 		}
 	}
 
@@ -266,6 +347,7 @@ func (f *Findings) checkHostReport(node string, report *HostReport) {
 			level = api.LevelFail
 		}
 		f.Add(level, "certificate", node, api.CertificateHint, "API: %s", problem)
+		f.raise(saltpeter.AlertCertificate, "", node+" ("+problem+")")
 	}
 
 	for _, p := range report.Settings {
@@ -275,5 +357,6 @@ func (f *Findings) checkHostReport(node string, report *HostReport) {
 	if report.Errors > 0 {
 		f.Add(api.LevelWarn, "files", node, "see spctl status on that node",
 			"%s in its configuration files: the last good ones stay active", units.FormatCount(report.Errors, "error"))
+		f.raise(saltpeter.AlertConfig, "", node+" ("+units.FormatCount(report.Errors, "error")+")")
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 )
 
@@ -39,6 +40,11 @@ func (f *Findings) AddMasters(masters []api.SaltMaster) {
 			level = api.LevelFail
 		}
 		f.Add(level, "salt", "", "see: spctl doctor", "%s", m.Problem)
+		if m.Silent && !f.hasAlert(saltpeter.AlertSalt) {
+			f.raise(saltpeter.AlertHealth, "Salt master "+m.Name, m.Problem)
+		} else if m.Silent {
+			f.raise(saltpeter.AlertSalt, "", "")
+		}
 	}
 }
 

@@ -55,6 +55,9 @@ type HostReport struct {
 	Settings []saltpeter.Problem `cbor:"22,keyasint,omitempty"`
 	// Backlog is the work that waits on this node.
 	Backlog backlog.ByJob `cbor:"23,keyasint,omitempty"`
+	// Salt says why the node can reach no machine, and Membership lists the faults that it sees in its cluster.
+	Salt       string   `cbor:"24,keyasint,omitempty"`
+	Membership []string `cbor:"25,keyasint,omitempty"`
 }
 
 // SumBacklogs returns the backlog of all nodes together.

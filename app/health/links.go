@@ -3,6 +3,7 @@ package health
 import (
 	"fmt"
 
+	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
 )
 
@@ -59,16 +60,23 @@ func (r *HostReport) IsTooFar(id string) bool {
 	return r.Trips[id] > failoverRoundTripMillis*int64(max(r.Slow, 1))
 }
 
+// The results of [HostReport.Shortfall].
+const (
+	shortOfSpace = "has too little disk space to accept output"
+	slowToWrite  = "needs over a second for a write to its disk"
+	behindLeader = "doesn't keep up with the leader"
+)
+
 // Shortfall returns a reason, apart from its links, why the node could not replace a lost one. It is "" if there is
 // none.
 func (r *HostReport) Shortfall(hasLeader bool) string {
 	switch {
 	case r.DiskFree < minFreeBytes(r.DiskAll):
-		return "has too little disk space to accept output"
+		return shortOfSpace
 	case r.WriteMillis > failoverWriteMillis:
-		return "needs over a second for a write to its disk"
+		return slowToWrite
 	case r.Behind && hasLeader:
-		return "doesn't keep up with the leader"
+		return behindLeader
 	}
 	return ""
 }
@@ -79,11 +87,21 @@ func (f *Findings) CheckLinksAndDisk(m *api.ClusterMember) {
 	if m.Diverged {
 		f.Add(api.LevelFail, "state", m.Name, "keep a copy of its data directory, and replace the node",
 			"its state differs from that of the other nodes")
+		f.raise(saltpeter.AlertState, m.Name,
+			"The state of node "+m.Name+" differs from that of the others, so the node must be replaced")
 	}
 	if m.Stuck != "" && m.Voter {
 		f.Add(api.LevelFail, "member", m.Name,
 			"if this lasts, run spctl doctor --all; see \"What sites need\" in: spctl help cluster",
 			"%s, so it can't replace a lost node", m.Stuck)
+		switch text := "Node " + m.Name + " " + m.Stuck; m.Stuck {
+		case shortOfSpace:
+			f.raise(saltpeter.AlertDisk, m.Name, "")
+		case slowToWrite, behindLeader:
+			f.raise(saltpeter.AlertHealth, "the speed of "+m.Name, text)
+		default: // a broken link shows at both of its ends
+			f.raise(saltpeter.AlertHealth, "the network", text)
+		}
 	}
 	if m.WriteMillis > slowWriteMillis {
 		f.Add(api.LevelWarn, "disk", m.Name, "give it faster storage or more CPU, or elections and starts can be late",

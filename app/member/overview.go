@@ -43,6 +43,7 @@ type ClusterAdmin struct {
 
 	stuck   sync.Map     // the last results of WatchReserve, by node ID
 	backlog atomic.Value // the backlog.ByJob that the members last reported
+	checked atomic.Value // the last checkResult of WatchReserve
 }
 
 // Cluster queries every member and returns the cluster's status, including a summary of the schedules.
@@ -52,6 +53,7 @@ func (o *ClusterAdmin) Cluster(ctx context.Context) (api.Cluster, error) {
 		return status, nil
 	}
 
+	status.FailedChecks = failedChecks(o.check(ctx, status, hosts))
 	status.Schedules = SummarizeSchedules(o.Roster.State.View(), o.Wall())
 	for i := range status.Members {
 		member := &status.Members[i]
@@ -70,31 +72,27 @@ func (o *ClusterAdmin) Health(ctx context.Context) (api.Health, error) {
 	}
 
 	status, hosts := o.Inspect(ctx)
-	// Inspect also lists duplicate clusters as faults. Drop those, because CheckCluster reports them in more detail.
-	status.Faults = o.Membership.unconfirmedAddressFaults()
-	clusterHealth := health.CheckCluster(&status, hosts, o.Membership.DuplicateClusters())
+	return o.check(ctx, status, hosts), nil
+}
 
-	findings := health.Findings(clusterHealth.Checks)
+// check makes the health checks on the results of Inspect.
+func (o *ClusterAdmin) check(ctx context.Context, status api.Cluster, hosts map[string]health.HostReport) api.Health {
+	// Inspect also lists duplicate clusters as faults. Drop those, because the checks report them in more detail.
+	status.Faults = o.Membership.unconfirmedAddressFaults()
+	facts := health.Facts{Status: &status, Hosts: hosts, Duplicates: o.Membership.DuplicateClusters()}
 	if o.Masters != nil {
-		findings.AddMasters(o.Masters(ctx))
+		facts.Masters = o.Masters(ctx)
 	}
-	const noNode, noHint = "", ""
 	if o.Membership.IsServing() {
 		if o.SaltProblem != nil {
-			if problem := o.SaltProblem(); problem != "" {
-				findings.Add(api.LevelFail, "salt", noNode, "see: spctl doctor", "%s", problem)
-			}
+			facts.SaltProblem = o.SaltProblem()
 		}
-		for _, alert := range health.FailingChannels(o.Roster.State.View().Readers(), o.Wall()) {
-			findings.Add(api.LevelFail, "notify", noNode, "see: spctl notify", "%s", alert.Text)
-		}
+		facts.FailingChannels = health.FailingChannels(o.Roster.State.View().Readers(), o.Wall())
 	}
 	if o.Retention != nil {
-		for _, w := range o.Retention() {
-			findings.Add(api.LevelWarn, "history", noNode, noHint, "%s", w.Text)
-		}
+		facts.Retention = o.Retention()
 	}
-	return findings.Health(), nil
+	return facts.Check()
 }
 
 // Inspect queries every member, and returns the cluster's status and the members' host reports by node ID.

@@ -1,9 +1,14 @@
 package member
 
 import (
+	"cmp"
 	"context"
+	"slices"
 	"time"
 
+	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/app/health"
 	"github.com/syscollective/saltpeter/internal/backlog"
 	"github.com/syscollective/saltpeter/internal/sleep"
 )
@@ -15,7 +20,7 @@ const (
 	unhealthyWatchInterval = 2 * time.Second
 )
 
-// WatchReserve keeps the results of [ClusterAdmin.Stuck] and [ClusterAdmin.Backlog] up to date, until ctx ends.
+// WatchReserve keeps the results of the methods below up to date, until ctx ends.
 func (o *ClusterAdmin) WatchReserve(ctx context.Context) error {
 	var quietUntil time.Time
 	for sleep.For(ctx, unhealthyWatchInterval) {
@@ -23,7 +28,9 @@ func (o *ClusterAdmin) WatchReserve(ctx context.Context) error {
 		if time.Now().Before(quietUntil) && !hasBacklog {
 			continue
 		}
-		status, _ := o.queryMembers(ctx)
+		status, hosts := o.queryMembers(ctx)
+		result := o.check(ctx, status, hosts)
+		o.checked.Store(o.lastCheck().next(result, time.Now()))
 		for i := range status.Members {
 			m := &status.Members[i]
 			if m.State == "unreachable" && m.Seen != "gone" {
@@ -33,7 +40,7 @@ func (o *ClusterAdmin) WatchReserve(ctx context.Context) error {
 		}
 
 		quietUntil = time.Time{}
-		if status.Healthy {
+		if status.Healthy && result.Healthy {
 			quietUntil = time.Now().Add(healthyWatchInterval)
 		}
 	}
@@ -51,4 +58,54 @@ func (o *ClusterAdmin) Stuck(id string) string {
 func (o *ClusterAdmin) Backlog() backlog.ByJob {
 	last, _ := o.backlog.Load().(backlog.ByJob)
 	return last
+}
+
+// maxGapInProblem is how long a problem can be out of sight, as during an election, and still count as the same.
+const maxGapInProblem = 15 * time.Second
+
+// checkResult is the outcome of one round of health checks. It is immutable.
+type checkResult struct {
+	failed []api.Check
+	seen   map[alertKey]sighting
+}
+
+type alertKey struct {
+	kind saltpeter.AlertKind
+	name string
+}
+
+type sighting struct{ first, last time.Time }
+
+func (r checkResult) next(result api.Health, now time.Time) checkResult {
+	seen := map[alertKey]sighting{}
+	for key, s := range r.seen {
+		if now.Sub(s.last) <= maxGapInProblem {
+			seen[key] = s
+		}
+	}
+	for _, alert := range health.AlertsOf(result.Checks) {
+		key := alertKey{alert.Kind, alert.Name}
+		seen[key] = sighting{cmp.Or(r.seen[key].first, now), now}
+	}
+	return checkResult{failedChecks(result), seen}
+}
+
+// failedChecks leaves out that there is no leader, because each view knows that from a more recent source.
+func failedChecks(result api.Health) []api.Check {
+	return slices.DeleteFunc(slices.Clone(result.Checks), func(c api.Check) bool {
+		return c.Level != api.LevelFail || c.Check == "leader"
+	})
+}
+
+func (o *ClusterAdmin) lastCheck() checkResult {
+	last, _ := o.checked.Load().(checkResult)
+	return last
+}
+
+// FailedChecks returns the health checks that failed when they were last made. The caller must not modify them.
+func (o *ClusterAdmin) FailedChecks() []api.Check { return o.lastCheck().failed }
+
+// ProblemSince returns since when this node has seen the cause of an alert, or the zero time if it doesn't see it.
+func (o *ClusterAdmin) ProblemSince(alert saltpeter.Alert) time.Time {
+	return o.lastCheck().seen[alertKey{alert.Kind, alert.Name}].first
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -179,6 +180,12 @@ func clusterWarnings(cluster *api.Cluster) []string {
 		m := &cluster.Members[i]
 		if problems := describeMemberProblems(cluster, m, leader); len(problems) > 0 {
 			warnings = append(warnings, m.Name+": "+strings.Join(problems, "; ")+" — run: spctl cluster health")
+		}
+	}
+	for _, check := range cluster.FailedChecks {
+		isShown := func(line string) bool { return strings.HasPrefix(line, check.Node+": ") || line == check.Text }
+		if !slices.ContainsFunc(warnings, isShown) {
+			warnings = append(warnings, check.Line()+" — run: spctl cluster health")
 		}
 	}
 	return warnings

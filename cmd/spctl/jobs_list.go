@@ -92,7 +92,7 @@ func (c *cli) jobListRow(j *api.Job) []any {
 // isFailedRunOf reports whether r is the newest run of the given failure, and shows by its state that the job failed.
 // r may be nil.
 func isFailedRunOf(r *api.Run, failure *api.JobProblem) bool {
-	return r != nil && r.ID == failure.Run && r.State != saltpeter.RunKilled.String()
+	return r != nil && r.ID == failure.Run && r.Final() && r.State != saltpeter.RunKilled.String()
 }
 
 // hasFailuresFromOlderRuns reports whether the job has an unresolved failure that its newest run doesn't show. A

@@ -2,6 +2,7 @@ package main
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/syscollective/saltpeter"
@@ -76,6 +77,7 @@ func (c *cli) showStatusWarnings(s *api.Status, failingJobs []api.JobSummary) {
 	if !s.Config.Valid {
 		w.add(red, "the files have errors: the last good configuration stays active; see: spctl config check")
 	}
+	w.addFailedChecks(s)
 
 	for _, line := range w.lines {
 		symbol := "! "
@@ -83,6 +85,16 @@ func (c *cli) showStatusWarnings(s *api.Status, failingJobs []api.JobSummary) {
 			symbol = "→ "
 		}
 		c.stdout("%s\n", c.colorize(line.color, symbol+printable(line.text)))
+	}
+}
+
+// addFailedChecks adds the health checks that fail, except those for which the status has more recent facts.
+func (w *statusWarnings) addFailedChecks(s *api.Status) {
+	for _, check := range s.FailedChecks {
+		isShown := slices.ContainsFunc(w.lines, func(line cell) bool { return strings.Contains(line.text, check.Text) })
+		if !isShown && !slices.Contains([]string{"member", "notify", "salt"}, check.Check) {
+			w.addf(red, "%s; see: spctl cluster health", check.Line())
+		}
 	}
 }
 

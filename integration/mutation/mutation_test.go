@@ -29,6 +29,7 @@ var requiredMutations = []string{
 	"canceled-start-runs", "one-machine-hides-all", "kill-hides-failures", "success-clears-other-failures",
 	"partial-success-starts-after", "retry-undoes-newer-run", "hung-run-silent",
 	"repeated-command-applied", "restore-parts-unordered", "differing-state-silent",
+	"slow-run-hangs", "lost-block-silent", "notify-after-ignored",
 }
 
 // mutation is a parsed patch file.

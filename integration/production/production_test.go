@@ -34,6 +34,7 @@ var scenes = []scene{
 	{"role", changeRole},
 	{"retirement", retireMinion},
 	{"alerts", checkAlerts},
+	{"on-call", pageForEachNewProblem},
 	{"dead-host", killHostWithMinionsOnAllMasters},
 	{"failover", killHostWithFailoverMinions},
 	{"nginx", func(r *rig) { useBalancer(r, "nginx") }},

@@ -77,11 +77,7 @@ report: {after: archive, targets: web-1, command: record}
 	r.killHost("web-2")
 	defer func() {
 		r.acceptKey("web-2")
-		r.bootHost("web-2")
-		r.waitForSalt(masters, minions...)
-		before := len(r.readLines("web-2", "/var/log/executions"))
-		r.waitFor("web-2 to get jobs again",
-			func() bool { return len(r.readLines("web-2", "/var/log/executions")) > before })
+		r.reviveMinion("web-2")
 	}()
 	r.checkManualStart("archive", "web-1")
 	r.waitForFailureMessage("archive", "web-2")
@@ -108,4 +104,13 @@ func (r *rig) acceptKey(minion string) {
 	for _, master := range masters {
 		r.writeFile(master, "/etc/salt/pki/master/minions/"+minion, key)
 	}
+}
+
+// reviveMinion boots a minion's host, and waits until it runs jobs again.
+func (r *rig) reviveMinion(minion string) {
+	r.bootHost(minion)
+	r.waitForSalt(masters, minions...)
+	before := len(r.readLines(minion, "/var/log/executions"))
+	r.waitFor(minion+" to get jobs again",
+		func() bool { return len(r.readLines(minion, "/var/log/executions")) > before })
 }

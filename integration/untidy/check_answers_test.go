@@ -53,7 +53,7 @@ func (j *jobChecker) countFailedStarts(t instant) (least, most int) {
 			break
 		}
 		decided := j.decidedBy(s)
-		if decided <= t && len(j.certainFailures(s, decided)) > 0 && !s.hasLateResultBy(t) {
+		if decided <= t && len(j.certainFailures(s, decided)) > 0 && !s.hasLateResultBy(t) && !j.wasExcused(s) {
 			least++
 		}
 		isPlainSuccess := s.first().ended <= t && len(s.attempts) == 1 && !s.wasKilledBy(t) &&

@@ -14,6 +14,7 @@ type jobChecker struct {
 	*history
 	*jobHistory
 	problems   []*problem // caches certainProblems
+	suspended  []*problem // caches suspensions
 	violations []violation
 }
 
@@ -60,6 +61,8 @@ func (s *start) mayBeSuccess(t instant, isExcused func(result) bool) bool {
 		switch {
 		case r.outcome == succeeded:
 			count.ok++
+		case r.outcome == busy && isExcused(r): // a newer start can do the work that this one left out
+			excused++
 		case r.outcome.isSkip():
 		case isExcused(r):
 			excused++
@@ -119,8 +122,25 @@ func (s *start) hasCommandFailedOn(machine string) bool {
 	return false
 }
 
-// mayEndAt returns the earliest time at which the failure r of start s may have ended.
+// mayEndAt returns the earliest time at which the failure r of start s may have ended, or have been suspended.
 func (j *jobChecker) mayEndAt(s *start, r result) instant {
+	end := j.mayEndForGoodAt(s, r)
+	for _, other := range j.starts[s.index:] {
+		if other.first().began > end {
+			break
+		}
+		for _, next := range other.results {
+			isLater := other != s || next.at > r.at
+			if next.outcome == inMaintenance && next.machine == r.machine && isLater && other.mayBeFull() {
+				end = min(end, next.at)
+			}
+		}
+	}
+	return end
+}
+
+// mayEndForGoodAt returns the earliest time at which the failure r of start s may have ended.
+func (j *jobChecker) mayEndForGoodAt(s *start, r result) instant {
 	end := never
 	picksMachines := s.first().keys.numberOfTargets > 0
 	isAnyMachine := picksMachines || r.machine == wholeJob
@@ -128,7 +148,7 @@ func (j *jobChecker) mayEndAt(s *start, r result) instant {
 		if other.first().began > end {
 			break
 		}
-		hasOtherParameters := other.hasParameters && !s.hasParameters
+		hasOtherParameters := other.hasParameters && s.needsDefaults()
 		for a, next := range other.results {
 			isLater := other != s || next.at > r.at
 			isSuccess := next.outcome == succeeded && (isAnyMachine || next.machine == r.machine)
@@ -138,9 +158,8 @@ func (j *jobChecker) mayEndAt(s *start, r result) instant {
 			if next.machine != r.machine || !isLater {
 				continue
 			}
-			isLeftOut := next.outcome == notTargeted || (next.outcome == inMaintenance && other.mayBeFull())
 			isStoppedLater := other == s && a == s.first() && next.outcome == stopped
-			if isLeftOut || isStoppedLater {
+			if next.outcome == notTargeted || isStoppedLater {
 				end = min(end, next.at)
 			}
 		}
@@ -171,7 +190,7 @@ func (j *jobChecker) fullStartMayEndAt(full *start, r result, isAnyMachine bool)
 
 	for _, t := range j.momentsOfChange(full) {
 		next, hasResult := full.resultsAt(t)[r.machine]
-		wasNotTried := !hasResult || next.outcome == stopped || next.outcome == busy
+		wasNotTried := !hasResult || next.outcome == stopped || next.outcome == busy || next.outcome == inMaintenance
 		isInconclusive := wasNotTried || (next.outcome == off && r.outcome != off)
 		if isInconclusive && !isAnyMachine {
 			continue
@@ -195,9 +214,14 @@ func (j *jobChecker) momentsOfChange(s *start) (moments []instant) {
 		}
 	}
 	if keys := &s.last().keys; keys.successPercent < 100 || keys.unreachablePercent > 0 {
+		superseded := never // once a newer full start has ended
 		for _, other := range j.starts[s.index:] {
-			if other != s && other.isFull() && other.first().began > j.decidedBy(s) {
+			if other.first().began > superseded {
 				break
+			}
+			if other != s && other.isFull() && other.first().began > j.decidedBy(s) {
+				superseded = min(superseded, other.first().ended)
+				continue
 			}
 			for _, r := range other.results {
 				if r.outcome == succeeded && r.at > ended {
@@ -249,7 +273,9 @@ func (j *jobChecker) certainFailures(s *start, t instant) (failures []result) {
 		return nil
 	}
 
-	isExcused := func(r result) bool { return !slices.Contains(failures, r) }
+	isExcused := func(r result) bool {
+		return !slices.Contains(failures, r) && (r.outcome != busy || j.hasNewerSuccess(s, r.machine, t))
+	}
 	if s.mayBeSuccess(t, isExcused) || s.mayBeSuccess(s.first().ended, func(result) bool { return false }) {
 		return nil
 	}
@@ -302,7 +328,7 @@ func (j *jobChecker) decidedBy(s *start) instant {
 		return lastResult
 	}
 	if last.killedAt != never {
-		return max(lastResult, last.killedAt)
+		return min(max(lastResult, last.killedAt), j.removalAfter(lastResult))
 	}
 
 	// The retry waits for its delay, for a leader, and for catch-up runs.
@@ -361,7 +387,8 @@ func (j *jobChecker) certainlyEndsAt(s *start, r result) instant {
 			continue
 		}
 		next, hasResult := other.resultsAt(never)[r.machine]
-		if hasResult && next.outcome == succeeded {
+		wasAbandoned := other.first().began < j.checkedFrom && other.first().hasOutcome(interrupted)
+		if hasResult && next.outcome == succeeded && !wasAbandoned {
 			return max(j.decidedBy(other), j.decidedBy(s), r.at)
 		}
 	}
@@ -381,13 +408,12 @@ func (j *jobChecker) mayFailDuring(machine string, p period) bool {
 	return false
 }
 
-// longestSuccessBefore returns an upper limit for how long the job's last success took.
-func (j *jobChecker) longestSuccessBefore(t instant) (longest time.Duration) {
+// longestRunBefore returns an upper limit for the longest of the runs before t that count as usual.
+func (j *jobChecker) longestRunBefore(t instant) (longest time.Duration) {
 	for _, s := range j.starts {
 		for _, a := range s.attempts {
-			hasSuccess := slices.ContainsFunc(a.results, func(r result) bool { return r.outcome == succeeded })
-			if hasSuccess && a.ended <= t {
-				longest = max(longest, a.ended-s.due)
+			if a.ended <= t && (!a.wasCutShort || a.hasOutcome(lost) || a.began < j.checkedFrom) {
+				longest = max(longest, a.ended-a.began)
 			}
 		}
 	}

@@ -48,6 +48,9 @@ type jobHistory struct {
 	actions  []instant // when an operator did anything to the job
 	messages []message // oldest first
 	answers  []answer
+	// work returns how long a command takes. If it is nil, the time is short and launches can fail. The
+	// checker doesn't use it.
+	work func() time.Duration
 }
 
 // jobKeys is a job as an operator wrote it.
@@ -74,6 +77,8 @@ type jobKeys struct {
 type tick struct {
 	at    instant
 	start *start
+	// lostCommand is set if the start was skipped, and the job had nothing in progress but a lost command.
+	lostCommand *period
 }
 
 // start is a first run with its retries.
@@ -95,8 +100,13 @@ type attempt struct {
 	matchedAt    instant  // when Salt named the machines
 	matched      []string // all machines that Salt named
 	killedAt     instant  // when an operator killed the whole run
+	wasCutShort  bool     // a kill or a timeout has ended one of its commands
 	commands     map[string]*period
 	results      []result // oldest first; a lost machine can have two
+}
+
+func (a *attempt) hasOutcome(o outcome) bool {
+	return slices.ContainsFunc(a.results, func(r result) bool { return r.outcome == o })
 }
 
 // wholeJob replaces a machine's name if a run failed before it had machines.
@@ -136,6 +146,7 @@ type message struct {
 	channel string
 
 	Job        string   `json:"job"`
+	Run        string   `json:"run"`
 	Kind       string   `json:"kind"`
 	Title      string   `json:"title"`
 	Reason     string   `json:"reason"`
@@ -155,6 +166,11 @@ func (s *start) String() string { return s.first().id }
 
 // isFull reports whether the start was for all of the job's machines.
 func (s *start) isFull() bool { return len(s.named) == 0 && s.cause != "catch-up" }
+
+// needsDefaults reports whether only a start with the default parameters repairs this one.
+func (s *start) needsDefaults() bool {
+	return !s.hasParameters && s.cause != "manual" && s.cause != "rerun"
+}
 
 // mayBeFull also accepts a start that names as many machines as the job needs.
 func (s *start) mayBeFull() bool {
@@ -181,9 +197,7 @@ func (s *start) hasLateResultBy(t instant) bool {
 	return false
 }
 
-func (s *start) skippedBusyMachine() bool {
-	return slices.ContainsFunc(s.first().results, func(r result) bool { return r.outcome == busy })
-}
+func (s *start) skippedBusyMachine() bool { return s.first().hasOutcome(busy) }
 
 func (s *start) isRunningAt(t instant) bool {
 	return slices.ContainsFunc(s.attempts, func(a *attempt) bool { return a.began <= t && t < a.ended })

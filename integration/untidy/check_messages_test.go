@@ -15,6 +15,9 @@ const (
 	ruleTrueRecovery  rule = "no recovery while a problem is open"
 	ruleRecoverySent  rule = "the recovery is sent"
 	ruleTrueAlarm     rule = "only problems are reported"
+	ruleTrueHang      rule = "only unusually long runs hang"
+	ruleNotifyAfter   rule = "no message before notify_after"
+	ruleSuspended     rule = "maintenance is no recovery"
 	ruleBounded       rule = "the number of messages is bounded"
 	ruleAfterStarts   rule = "after starts for each success"
 	ruleAfterOnly     rule = "after starts only for a success"
@@ -48,6 +51,9 @@ func findViolations(h *history) (violations []violation) {
 			j.checkAlarms(channel)
 			j.checkMessageCount(channel)
 		}
+		for i := range j.messages {
+			j.checkCause(&j.messages[i])
+		}
 		j.checkRetries()
 		for i := range j.answers {
 			j.checkAnswer(&j.answers[i])
@@ -79,193 +85,6 @@ func (j *jobChecker) messagesTo(channel string) []message {
 	return slices.DeleteFunc(slices.Clone(j.messages), func(m message) bool { return m.channel != channel })
 }
 
-// problem is something that was certainly wrong during a period.
-type problem struct {
-	period
-	kind    string // "failed", "missed", "late" or "blocked"
-	machine string // wholeJob if any message of the kind will do
-	// arose runs from the first sign of the problem to the time at which it became certain.
-	arose period
-	// isReportable is false if notify_after may be holding the problem back.
-	isReportable bool
-	// wasSpared is true if a canceled run has left the machine out. Messages only count such machines.
-	wasSpared bool
-	source    string
-}
-
-func (p *problem) String() string {
-	return fmt.Sprintf("%s: %s on %s since %s", p.source, p.kind, p.machine, formatInstant(p.from))
-}
-
-func (j *jobChecker) certainProblems() []*problem {
-	if j.problems == nil {
-		j.problems = slices.Concat([]*problem{}, j.failures(), j.missedStarts(), j.lateStarts(), j.blockedStarts())
-	}
-	return j.problems
-}
-
-func (j *jobChecker) failures() (problems []*problem) {
-	for _, s := range j.starts {
-		decided := j.decidedBy(s)
-		if decided == never || !j.isChecked(s) {
-			continue
-		}
-		for _, r := range j.certainFailures(s, decided) {
-			p := &problem{
-				period: period{decided, j.endOfCertainty(s, r, decided)}, kind: "failed", machine: r.machine,
-				arose: period{s.first().began, decided}, source: s.String(),
-				wasSpared:    j.wasEverSpared(r.machine),
-				isReportable: j.isPastNotifyAfter(s, r.machine, decided),
-			}
-			if s.first().keys.numberOfTargets > 0 {
-				p.machine = wholeJob
-			}
-			problems = append(problems, p)
-		}
-	}
-	return problems
-}
-
-func (j *jobChecker) wasEverSpared(machine string) bool {
-	for _, s := range j.starts {
-		for _, r := range s.results {
-			if r.machine == machine && r.outcome == spared {
-				return true
-			}
-		}
-	}
-	return false
-}
-
-// isChecked reports whether the rules under test are responsible for the start's failures. They are not if older rules
-// had a chance to forget them.
-func (j *jobChecker) isChecked(s *start) bool {
-	isBeforeUpgrade := func(t instant) bool { return t >= s.first().began && t < j.checkedFrom }
-	hasNextStart := s.index+1 < len(j.starts) && j.starts[s.index+1].first().began < j.checkedFrom
-	return !hasNextStart && !slices.ContainsFunc(j.actions, isBeforeUpgrade) &&
-		!slices.ContainsFunc(j.restores, isBeforeUpgrade)
-}
-
-// endOfCertainty returns the time until which the failure r, which is certain at from, stays certain.
-func (j *jobChecker) endOfCertainty(s *start, r result, from instant) instant {
-	end := min(j.mayEndAt(s, r), j.removalAfter(from)+1)
-	// A late result, or the end of another failure, can put the start within what the job tolerates.
-	var moments []instant
-	for _, other := range s.resultsAt(from) {
-		if other.outcome.isFailure() {
-			moments = append(moments, j.mayEndAt(s, other))
-		}
-	}
-	for _, later := range s.results {
-		moments = append(moments, later.at)
-	}
-	for _, t := range moments {
-		isOnMachine := func(other result) bool { return other.machine == r.machine }
-		if t > from && t < end && !slices.ContainsFunc(j.certainFailures(s, t), isOnMachine) {
-			end = t
-		}
-	}
-	return end
-}
-
-func (j *jobChecker) missedStarts() (problems []*problem) {
-	for _, at := range j.missed {
-		p := &problem{
-			period: period{at, never}, kind: "missed", machine: wholeJob, source: "a start without a leader",
-			arose: period{at, at}, isReportable: j.keysAt(at).notifyAfter <= 1,
-		}
-		for _, outage := range j.outages {
-			if outage.contains(at - grace) {
-				p.arose.from = outage.from
-			}
-		}
-		for _, s := range j.starts {
-			if s.last().ended > at {
-				p.to = min(p.to, max(s.first().began, at))
-			}
-		}
-		if at >= j.checkedFrom && !j.isUnderWindow(p.arose) {
-			problems = append(problems, p)
-		}
-	}
-	return problems
-}
-
-func (j *jobChecker) lateStarts() (problems []*problem) {
-	for _, s := range j.starts {
-		limit := s.first().keys.finishWithin
-		if limit == 0 || s.cause != "tick" || s.due < j.checkedFrom {
-			continue
-		}
-		for _, a := range s.attempts {
-			from := j.deadline(max(s.due+limit, a.began, min(a.matchedAt, a.ended)))
-			if to := min(a.ended, a.killedAt); from < to {
-				problems = append(problems, &problem{
-					period: period{from, to}, kind: "late", machine: wholeJob, source: s.String(),
-					arose: period{s.due + limit, from}, isReportable: true,
-				})
-			}
-		}
-	}
-	return problems
-}
-
-// blockedStarts finds three starts in a row that were skipped, wholly or on a machine, behind one long command.
-func (j *jobChecker) blockedStarts() (problems []*problem) {
-	for _, s := range j.starts {
-		for _, a := range s.attempts {
-			for _, machine := range a.matched {
-				if p := j.startsBlockedBy(a, machine); p != nil {
-					problems = append(problems, p)
-				}
-			}
-		}
-	}
-	return problems
-}
-
-func (j *jobChecker) startsBlockedBy(a *attempt, machine string) *problem {
-	command := a.commands[machine]
-	if command == nil {
-		return nil
-	}
-	running := period{max(command.from, j.checkedFrom), min(command.to, a.ended, a.killedAt)}
-	for _, r := range a.results {
-		if r.machine == machine {
-			running.to = min(running.to, r.at)
-		}
-	}
-
-	for i := range j.versions {
-		if keys := &j.versions[i]; keys.since > a.began && !slices.Contains(keys.targets, machine) {
-			running.to = min(running.to, keys.since) // the next starts don't need the machine
-		}
-	}
-
-	var skips []instant
-	for _, t := range j.ticks {
-		if !running.contains(t.at) {
-			continue
-		}
-		at, isSkipped := t.at, t.start == nil
-		if t.start != nil {
-			r := t.start.resultsAt(t.start.first().matchedAt)[machine]
-			at, isSkipped = r.at, r.outcome == busy
-		}
-		if !isSkipped || t.at-command.from < 2*j.longestSuccessBefore(at) {
-			skips = nil
-			continue
-		}
-		if skips = append(skips, at); len(skips) == 3 && at < running.to && !j.isUnderWindow(period{skips[0], at}) {
-			return &problem{
-				period: period{at, running.to}, kind: "blocked", machine: wholeJob, source: a.id,
-				arose: period{command.from, at}, isReportable: true,
-			}
-		}
-	}
-	return nil
-}
-
 func (j *jobChecker) covers(w *window) bool {
 	return w.machine == "" && (w.job == "" || w.job == j.name)
 }
@@ -277,7 +96,7 @@ func (j *jobChecker) isUnderWindow(p period) bool {
 // holds returns the periods during which maintenance or a mark may hold the problem back.
 func (j *jobChecker) holds(p *problem) (holds []period) {
 	// A window holds back what arises under it. That includes a newer failure that takes this one's place.
-	arisings := []period{p.arose}
+	arisings := []period{{p.arose.from, max(p.arose.to, j.checkedFrom)}} // older rules kept no times
 	for _, s := range j.starts {
 		for _, r := range s.results {
 			if r.outcome.isFailure() && r.at > p.from && (p.machine == wholeJob || r.machine == p.machine) {
@@ -305,7 +124,7 @@ func (j *jobChecker) holds(p *problem) (holds []period) {
 			}
 		}
 	}
-	return append(holds, windows...)
+	return slices.Concat(holds, windows, p.awaitsStart)
 }
 
 // hasEndedBetween reports whether all failures on the machine certainly ended during p.
@@ -401,7 +220,8 @@ func (j *jobChecker) checkReported(p *problem, channel string) {
 	for _, mark := range j.marks {
 		// The mark must have covered the problem, and no other mark may have replaced it.
 		isReplaced := slices.ContainsFunc(j.marks, func(other *period) bool { return other.from == mark.to })
-		if p.kind == "failed" && mark.from > max(p.from, j.checkedFrom) && mark.to < p.to && !isReplaced {
+		coversProblem := mark.from > max(p.from, j.checkedFrom) && mark.to < p.to && !j.mayWorsen(p.machine, *mark)
+		if p.kind == "failed" && coversProblem && !isReplaced {
 			j.checkMentioned(p, channel, mark.to, " after its mark ended")
 		}
 	}
@@ -463,6 +283,11 @@ func (j *jobChecker) checkRecoveries(channel string) {
 				j.object(ruleTrueRecovery, m.at, "%s got %q despite %s", channel, m.Title, p)
 			}
 		}
+		for _, p := range j.suspensions() {
+			if p.contains(m.at) && !strings.Contains(m.Title, "suspended") {
+				j.object(ruleSuspended, m.at, "%s got %q despite %s", channel, m.Title, p)
+			}
+		}
 		for _, s := range j.starts {
 			isBeingRetried := len(s.attempts) > 1 && s.last().ended > m.at && j.isChecked(s)
 			if !isBeingRetried || j.wasRemovedDuring(period{s.first().began, m.at}) {
@@ -495,9 +320,16 @@ func (j *jobChecker) checkRecoverySent(channel string) {
 
 		isLater := func(m message) bool { return m.at > deadline }
 		earlier := slices.DeleteFunc(slices.Clone(messages), isLater)
-		if len(earlier) > 0 && !earlier[len(earlier)-1].Over && slices.Contains(j.keysAt(ended).channels, channel) {
+		if len(earlier) == 0 || !slices.Contains(j.keysAt(ended).channels, channel) {
+			continue
+		}
+		// Older rules forgot a channel that had left the job.
+		last := earlier[len(earlier)-1]
+		hasLeft := func(keys *jobKeys) bool { return !slices.Contains(keys.channels, channel) }
+		wasForgotten := last.at < j.checkedFrom && j.anyKeys(period{last.at, j.checkedFrom}, hasLeft)
+		if !last.Over && !wasForgotten {
 			j.object(ruleRecoverySent, ended, "%s succeeded everywhere, but at %s the last message to %s is still %q",
-				s, formatInstant(deadline), channel, earlier[len(earlier)-1].Title)
+				s, formatInstant(deadline), channel, last.Title)
 		}
 	}
 }
@@ -520,7 +352,8 @@ func (j *jobChecker) isCalm(s *start, p period) bool {
 				lastNews = max(lastNews, command.to)
 			}
 		}
-		if other != s && p.overlaps(period{other.first().began, lastNews}) && !other.isFlawless() {
+		isCalm := other.isFlawless() && !j.mayHang(other.first())
+		if other != s && p.overlaps(period{other.first().began, lastNews}) && !isCalm {
 			return false
 		}
 	}
@@ -528,83 +361,4 @@ func (j *jobChecker) isCalm(s *start, p period) bool {
 	isHeld := func(w *window) bool { return w.overlaps(p) }
 	return !slices.ContainsFunc(j.missed, isDuring) && !slices.ContainsFunc(j.actions, isDuring) &&
 		!slices.ContainsFunc(j.windows, isHeld)
-}
-
-// checkAlarms checks that each machine that a message names has failed, and that no message repeats the one before.
-func (j *jobChecker) checkAlarms(channel string) {
-	var previous message
-	var announced []string // an update can also name failures that are still held back, and that are reported later
-	var since instant      // when the channel last got a message, apart from those that came together with this one
-	for _, m := range j.messagesTo(channel) {
-		if previous.at < m.at {
-			since = previous.at
-		}
-		// An update is about what still fails. Other messages also report failures that have ended in the meantime.
-		during := period{since, m.at}
-		if m.Update {
-			during.from = m.at
-		}
-		for _, machine := range m.FailedOn {
-			if !j.mayFailDuring(machine, during) {
-				j.object(ruleTrueAlarm, m.at, "%s got %q, but %s doesn't fail", channel, m.Title, machine)
-			}
-		}
-		isNews := func(machine string) bool { return !slices.Contains(announced, machine) }
-		if !slices.ContainsFunc(m.FailedOn, isNews) && j.isRepeat(&previous, &m) {
-			j.object(ruleBounded, m.at, "%s got %q again", channel, m.Title)
-		}
-		if m.Over || (!m.Update && m.Kind == "failed") {
-			announced = m.FailedOn
-		}
-		previous = m
-	}
-}
-
-// isRepeat reports whether m reports the same failures as previous, although nothing has changed in between.
-func (j *jobChecker) isRepeat(previous, m *message) bool {
-	machines := slices.Sorted(slices.Values(m.FailedOn))
-	isSame := len(machines) > 0 && slices.Equal(machines, slices.Sorted(slices.Values(previous.FailedOn)))
-	if !isSame || m.NotStarted > 0 || m.Update || m.Unsteady || previous.Unsteady {
-		return false
-	}
-	between := period{previous.at, m.at}
-	isMarkEnd := func(mark *period) bool { return between.contains(mark.to) }
-	isWindowEnd := func(w *window) bool { return j.deadline(w.to) >= m.at && between.contains(w.to) }
-	if slices.ContainsFunc(j.actions, between.contains) || slices.ContainsFunc(j.marks, isMarkEnd) ||
-		slices.ContainsFunc(j.windows, isWindowEnd) {
-		return false
-	}
-	for _, machine := range machines {
-		isOpenThroughout := func(p *problem) bool {
-			return p.kind == "failed" && p.machine == machine && p.from <= between.from && p.to > between.to
-		}
-		if !slices.ContainsFunc(j.certainProblems(), isOpenThroughout) {
-			return false
-		}
-	}
-	return true
-}
-
-// checkMessageCount checks how many messages the job causes in a short and in a long period. Each action of an operator
-// may add a problem and its recovery.
-func (j *jobChecker) checkMessageCount(channel string) {
-	limits := []struct {
-		within   time.Duration
-		messages int
-	}{{time.Hour, 12}, {6 * time.Hour, 30}}
-	messages := j.messagesTo(channel)
-	for _, limit := range limits {
-		for i, first := range messages {
-			during := period{first.at, first.at + limit.within}
-			allowed := limit.messages
-			for _, t := range j.actions {
-				if during.contains(t) {
-					allowed += 2
-				}
-			}
-			if i+allowed < len(messages) && during.contains(messages[i+allowed].at) {
-				j.object(ruleBounded, first.at, "%s got more than %d messages in %s", channel, allowed, limit.within)
-			}
-		}
-	}
 }

@@ -48,7 +48,8 @@ func (j *jobChecker) checkAfter(follower *jobHistory, triggered []*start) {
 		// The run that SP_AFTER names is part of the successful start, or has repaired it.
 		candidates := slices.Clone(j.starts)
 		slices.Reverse(candidates)
-		if named := j.startOfRun(next.afterRun); named != nil && named.isFull() {
+		named := j.startOfRun(next.afterRun)
+		if named != nil && named.isFull() && len(named.last().commands) > 0 {
 			// A start that skipped a busy machine may have been waiting for that run.
 			candidates = slices.DeleteFunc(candidates, func(s *start) bool { return !s.skippedBusyMachine() })
 			candidates = slices.Insert(candidates, 0, named)
@@ -89,7 +90,8 @@ func (j *jobChecker) mayBeCompleteAt(s *start, t instant) bool {
 	if !s.mayBeFull() || s.first().ended > t || s.isRunningAt(t) || s.last().began > t {
 		return false
 	}
-	if slices.ContainsFunc(j.restores, period{s.first().began, t}.contains) {
+	// A restore abandons the start, except under older rules.
+	if slices.ContainsFunc(j.restores, period{max(s.first().began, j.checkedFrom), t}.contains) {
 		return false
 	}
 	for _, r := range s.first().results {
@@ -97,8 +99,17 @@ func (j *jobChecker) mayBeCompleteAt(s *start, t instant) bool {
 			return false
 		}
 	}
-	isRepaired := func(r result) bool { return j.mayBeRepairedAt(s, r.machine) <= t }
+	isRepaired := func(r result) bool { return j.mayBeRepairedAt(s, r.machine) <= t || j.hasLeft(s, r.machine, t) }
 	return s.mayBeSuccess(t, isRepaired) && !j.isCertainlyUndoneAt(s, t)
+}
+
+// hasLeft reports whether a machine of s had left the job by t, while no newer full start had a success anywhere.
+func (j *jobChecker) hasLeft(s *start, machine string, t instant) bool {
+	supersedes := func(newer *start) bool {
+		return newer.isFull() && newer.first().ended <= t && newer.first().hasOutcome(succeeded)
+	}
+	return machine != wholeJob && !slices.Contains(j.keysAt(t).targets, machine) &&
+		!slices.ContainsFunc(j.starts[s.index+1:], supersedes)
 }
 
 // isCertainlyUndoneAt reports whether the only start after s had failed by t on a machine where s had succeeded, in a
@@ -136,7 +147,7 @@ func (j *jobChecker) mayBeRepairedAt(s *start, machine string) instant {
 	repaired := never
 	isAnyMachine := machine == wholeJob || s.first().keys.numberOfTargets > 0
 	for _, other := range j.starts[s.index+1:] {
-		if other.isFull() || (other.hasParameters && !s.hasParameters) {
+		if other.isFull() || (other.hasParameters && s.needsDefaults()) {
 			continue
 		}
 		for _, r := range other.results {
@@ -179,6 +190,9 @@ func (j *jobChecker) certainlyCompleteDuring(s *start) (due period, isCertain bo
 		failures = slices.DeleteFunc(failures, func(r result) bool { return repair.first().commands[r.machine] != nil })
 		if len(failures) == 0 {
 			return period{over, j.deadline(over)}, true
+		}
+		if j.mayBeCompleteAt(s, over) {
+			break // the job tolerates the remaining failures
 		}
 	}
 	return period{}, false

@@ -1,6 +1,7 @@
 package untidy
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"time"
@@ -80,8 +81,8 @@ func (w *world) lead() {
 
 // report marks late runs, proposes the reports that are due, and delivers the messages.
 func (w *world) report() {
-	if late := w.store.View().LateRuns(w.wall().UnixMilli(), noLimit); len(late) > 0 {
-		w.mustApply(&fsm.MarkLate{Runs: late})
+	if command := alerts.OverdueRuns(w.store.View(), w.wall()); command != nil {
+		w.mustApply(command)
 	}
 	// The real leader looks twenty times in each step, so one report can follow another at once.
 	for range 3 {
@@ -95,7 +96,7 @@ func (w *world) report() {
 }
 
 func (w *world) claimTicks() {
-	from, until := w.tickedUntil, min(w.now, busySpan)
+	from, until := w.tickedUntil, min(w.now, w.ticksEnd)
 	w.tickedUntil = until
 	for _, job := range w.jobs {
 		every := job.keysAt(w.now).every
@@ -124,11 +125,27 @@ func (w *world) claimTick(job *jobHistory, due instant) {
 		job.missed = append(job.missed, w.now)
 		w.note(job.name, "the start at %s was missed", formatInstant(due))
 	case len(job.starts) == startsBefore:
-		job.ticks = append(job.ticks, tick{at: w.now})
+		job.ticks = append(job.ticks, tick{at: w.now, lostCommand: w.onlyLostCommand(job)})
 		w.note(job.name, "the start is skipped")
 	default:
 		job.ticks = append(job.ticks, tick{at: w.now, start: job.starts[startsBefore]})
 	}
+}
+
+// onlyLostCommand returns the job's command on a lost machine, or nil if the job has anything else in progress.
+func (w *world) onlyLostCommand(job *jobHistory) (command *period) {
+	for _, r := range w.active {
+		if r.job != job {
+			continue
+		}
+		if r.ended == never || slices.ContainsFunc(r.wrappers, func(wr *wrapper) bool { return !wr.isLost }) {
+			return nil
+		}
+		for _, wr := range r.wrappers {
+			command = wr.command
+		}
+	}
+	return command
 }
 
 // advanceRun sets the run's machines, or launches its next batch.
@@ -154,7 +171,7 @@ func (w *world) advanceRun(r *run) {
 }
 
 func (w *world) matchMachines(r *run) {
-	if r.keys.every > 0 && w.chance(2) {
+	if r.keys.every > 0 && r.job.work == nil && w.chance(2) {
 		w.apply(&fsm.EndRun{Run: r.num, State: saltpeter.RunLaunchFailed, Text: "Salt is down"}, func(any) {
 			if len(r.seen.Machines) == 0 || len(r.start.attempts) > 1 {
 				w.recordResult(r, wholeJob, failed)
@@ -233,6 +250,9 @@ func (w *world) startWrapper(r *run, launch saltpeter.LaunchID, ref saltpeter.Ta
 
 	wr := &wrapper{ref: ref, machine: m, lastSeen: w.now}
 	duration := oneOf[time.Duration](w.dice, 5, 5, 15, 30, 50, 100) * time.Second
+	if r.job.work != nil {
+		duration = cmp.Or(m.takes, r.job.work())
+	}
 	if w.chance(m.hangPercent) {
 		duration = oneOf(w.dice, w.minutes(5, 150), w.minutes(5, 150), never/2)
 	}
@@ -292,6 +312,7 @@ func (w *world) stepWrapper(r *run, wr *wrapper) (isDone bool) {
 		return false
 	}
 
+	r.wasCutShort = r.wasCutShort || (wr.cause != saltpeter.EndExit && !wr.rebooted)
 	result := failed
 	switch {
 	case r.killedAt != never && (wr.cause == saltpeter.EndKill || wr.rebooted):

@@ -39,6 +39,7 @@ type machine struct {
 	name                     string
 	off, broken              []period // its commands fail while it is broken
 	failPercent, hangPercent int
+	takes                    time.Duration // how long each command takes, if not 0
 	// rebootsWhenOff says that being off ends its commands. Otherwise it is only cut off, and they continue.
 	rebootsWhenOff bool
 }

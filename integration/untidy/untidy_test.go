@@ -14,9 +14,12 @@ import (
 
 const defaultSeeds = 300
 
-// seedsOfFixedFaults holds higher seeds that have found faults in the product.
+// seedsOfFixedFaults holds higher seeds that have found faults in the product or the checker. They get no further jobs,
+// which would change their histories.
 var seedsOfFixedFaults = []uint64{
 	405, 423, 889, 1680, 2559, 2814, 2962, 3322, 3765, 10147, 12633, 13213, 13952, 16484,
+	5227, 5325, 5706, 5920, 6048, 6942, 7845, 9246, 9612, 10008, 10434, 12996, 13923, 14282, 14343, 15345, 16950,
+	17280, 19070, 19092, 19626, 19670, 5501, 9040, 9170,
 }
 
 func numberFromEnv(t *testing.T, name string, fallback uint64) uint64 {
@@ -57,6 +60,13 @@ func TestNothingFailsUnnoticed(t *testing.T) {
 				when = upgradeMidway
 			}
 			w := newWorld(t, seed, when)
+			switch {
+			case slices.Contains(seedsOfFixedFaults, seed):
+			case seed%7 == 1:
+				w.addHealthyJob()
+			case seed%7 == 2:
+				w.addSingleMachineJob()
+			}
 
 			violations := findViolations(w.run())
 

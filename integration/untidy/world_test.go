@@ -31,7 +31,7 @@ const (
 // origin is the wall-clock time of instant 0.
 var origin = time.Date(2030, time.March, 4, 0, 0, 0, 0, time.UTC)
 
-// upgrade says when a world activates Rules6.
+// upgrade says when a world activates the newest rules.
 type upgrade int
 
 const (
@@ -59,6 +59,7 @@ type world struct {
 	nextRun  uint64 // the number of the first run that is not in runs
 	// tickedUntil is the time up to which the scheduled starts have been claimed.
 	tickedUntil instant
+	ticksEnd    instant
 	mail        mailbox
 	diary       []diaryLine
 
@@ -75,6 +76,7 @@ type diaryLine struct {
 
 func newWorld(t testing.TB, seed uint64, when upgrade) *world {
 	w := &world{t: t, dice: dice{rand.New(rand.NewPCG(seed, 9))}, term: 1, nextRun: 1, upgradeAt: never}
+	w.ticksEnd = busySpan
 	w.storeOptions = fsm.Options{FS: crashfs.New(1), Dir: "/data", PackAtOnce: w.chance(20)}
 	w.store = fsm.New(w.storeOptions)
 	w.machines = map[string]*machine{"steady": {name: "steady"}}
@@ -137,6 +139,27 @@ func (w *world) planJobs() {
 	}
 }
 
+// addHealthyJob adds a job that always succeeds, and that sometimes takes a hundred times as long as usual.
+func (w *world) addHealthyJob() {
+	keys := jobKeys{
+		every: 10 * time.Minute, targets: []string{"steady"}, channels: channelNames[:1], successPercent: 100,
+		overlap: oneOf(w.dice, "", "machine", "wait"), finishWithin: oneOf(w.dice, 0, 0, 2*time.Hour),
+	}
+	work := func() time.Duration { return oneOf[time.Duration](w.dice, 1, 1, 1, 1, 10, 70, 100) * 30 * time.Second }
+	w.jobs = append(w.jobs, &jobHistory{name: "drain", versions: []jobKeys{keys}, work: work})
+	w.activateConfig()
+}
+
+// addSingleMachineJob adds a job with long commands on any one machine, so that a lost machine often blocks it.
+func (w *world) addSingleMachineJob() {
+	keys := jobKeys{
+		every: 10 * time.Minute, targets: w.fleet, numberOfTargets: 1, channels: channelNames[:1], successPercent: 100,
+	}
+	work := func() time.Duration { return w.minutes(9, 15) }
+	w.jobs = append(w.jobs, &jobHistory{name: "export", versions: []jobKeys{keys}, work: work})
+	w.activateConfig()
+}
+
 // run simulates the whole seed, and returns its history.
 func (w *world) run() *history {
 	defer func() { w.check(w.store.Close()) }()
@@ -154,7 +177,7 @@ func (w *world) run() *history {
 			w.upgradeAt = never
 			w.mustApply(fsm.NewestRules())
 			w.checkedFrom = w.now
-			w.note("", "Rules6 is activated")
+			w.note("", "the newest rules are activated")
 		}
 		w.lead()
 		if w.now >= nextAction && w.now < busySpan {
@@ -275,6 +298,7 @@ func (w *world) activateConfig() {
 			config.Jobs = append(config.Jobs, saltpeter.JobDigest{Name: job.name, Digest: saltpeter.DigestOf(encoded)})
 		}
 	}
+	slices.SortFunc(config.Jobs, func(a, b saltpeter.JobDigest) int { return strings.Compare(a.Name, b.Name) })
 	_, err = w.commit(definitions)
 	w.check(err)
 	w.mustApply(config)

@@ -7,6 +7,7 @@ import (
 	"maps"
 	"net/http"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -16,7 +17,7 @@ import (
 
 // Alertmanager takes an alert for resolved when it has not received it again for a time that the sender chooses.
 const (
-	// jobAlertTTL is that time for a job's alert. It is long, because an outage of the cluster is no recovery.
+	// jobAlertTTL is that time for an alert about a job or a disk. It is long, because an outage is no recovery.
 	jobAlertTTL = 24 * time.Hour
 	// alertTTL is that time for all other alerts. Resolved alerts are also resent for this long, to reach Alertmanager
 	// instances that were down.
@@ -25,12 +26,24 @@ const (
 
 const maxAlertsPerRequest = 1000
 
-// Alertmanager is a Sender that posts alerts to Prometheus Alertmanager, using version 2 of its API. All fields are
-// required.
+// Alertmanager is a Sender that posts alerts to Prometheus Alertmanager, using version 2 of its API. Addresses, Client
+// and Authorize are required.
 type Alertmanager struct {
 	Addresses []string // instances of one cluster; each receives every alert
 	Client    *http.Client
 	Authorize func(*http.Request) error
+	// KnownLabel adds the label "known" to the alert of a job that a user has marked.
+	KnownLabel bool
+
+	// superseded holds the variants of each job's alert whose end has reached all instances.
+	superseded map[string][]alertVariant
+}
+
+// alertVariant holds the labels in which the alerts about one job differ. Alertmanager notifies only about new labels,
+// so each message that adds a problem has a copy of the job's alert, which replaces the previous copy.
+type alertVariant struct {
+	news  uint64 // not 0 in a copy
+	known bool
 }
 
 // alertmanagerAlert is an alert in the format of the Alertmanager API.
@@ -43,7 +56,7 @@ type alertmanagerAlert struct {
 }
 
 // alertNames maps each kind of alert to its "alertname" label in Alertmanager. Failed, missed and late runs share a
-// label, so that each job has a single alert. That alert is updated with each change, until the job has no problem.
+// label, so that a job keeps its alert from its first problem until it has none.
 var alertNames = map[saltpeter.AlertKind]string{
 	saltpeter.AlertFailed:      "SaltpeterJobFailed",
 	saltpeter.AlertMissed:      "SaltpeterJobFailed",
@@ -60,6 +73,8 @@ var alertNames = map[saltpeter.AlertKind]string{
 	saltpeter.AlertState:       "SaltpeterStateDiffers",
 	saltpeter.AlertNode:        "SaltpeterNodeDoesNotAnswer",
 	saltpeter.AlertOverload:    "SaltpeterOverloaded",
+	saltpeter.AlertDisk:        "SaltpeterDiskProblem",
+	saltpeter.AlertHealth:      "SaltpeterUnhealthy",
 	saltpeter.AlertLeader:      "SaltpeterNodeHasNoLeader",
 	kindStartDropped:           "SaltpeterStartDropped", // never resent, so it expires after alertTTL
 }
@@ -67,7 +82,7 @@ var alertNames = map[saltpeter.AlertKind]string{
 // Send posts the message's alerts to all Alertmanager instances concurrently. It succeeds if at least one instance
 // accepts them, because alerts are resent periodically. For a test message, every instance must accept.
 func (a *Alertmanager) Send(ctx context.Context, m *Message) error {
-	bodies, err := encodeAlertRequests(m)
+	bodies, err := a.encodeAlertRequests(m)
 	if err != nil {
 		return err
 	}
@@ -79,6 +94,9 @@ func (a *Alertmanager) Send(ctx context.Context, m *Message) error {
 	}
 	group.Wait()
 
+	if errors.Join(errs...) == nil {
+		a.rememberSuperseded(m.Changes)
+	}
 	anyAccepted := slices.Contains(errs, nil)
 	if anyAccepted && !m.isTest() {
 		return nil
@@ -98,13 +116,13 @@ func (a *Alertmanager) postToInstance(ctx context.Context, address string, bodie
 }
 
 // encodeAlertRequests converts the changes in m to request bodies of at most maxAlertsPerRequest alerts each.
-func encodeAlertRequests(m *Message) ([][]byte, error) {
+func (a *Alertmanager) encodeAlertRequests(m *Message) ([][]byte, error) {
+	var all []alertmanagerAlert
+	for i := range m.Changes {
+		all = append(all, a.alertsOf(m.Cluster, &m.Changes[i], time.Now())...)
+	}
 	var bodies [][]byte
-	for changes := range slices.Chunk(m.Changes, maxAlertsPerRequest) {
-		alerts := make([]alertmanagerAlert, len(changes))
-		for i := range changes {
-			alerts[i] = toAlertmanagerAlert(m.Cluster, &changes[i], time.Now())
-		}
+	for alerts := range slices.Chunk(all, maxAlertsPerRequest) {
 		body, err := encodeJSON(alerts)
 		if err != nil {
 			return nil, err
@@ -114,13 +132,70 @@ func encodeAlertRequests(m *Message) ([][]byte, error) {
 	return bodies, nil
 }
 
-func toAlertmanagerAlert(cluster string, c *Change, now time.Time) alertmanagerAlert {
+// variantsOf returns the variants of an alert that the change updates, and those that it ends because others have
+// taken their place. Once a job has been marked, its own alert stays known, and the copy has whatever is new.
+func (a *Alertmanager) variantsOf(c *Change) (current, superseded []alertVariant) {
+	report := cmp.Or(c.report, &saltpeter.ProblemReport{})
+	own := alertVariant{known: a.KnownLabel && report.WasMarked}
+	current = []alertVariant{own}
+	if own.known {
+		superseded = append(superseded, alertVariant{})
+	}
+	if report.EndedNews != 0 {
+		superseded = append(superseded, alertVariant{news: report.EndedNews})
+	}
+
+	switch news := (alertVariant{news: report.News}); {
+	case report.News == 0:
+	case own.known && c.Known:
+		superseded = append(superseded, news)
+	default:
+		current = append(current, news)
+	}
+	return current, superseded
+}
+
+func (a *Alertmanager) alertsOf(cluster string, c *Change, now time.Time) (alerts []alertmanagerAlert) {
+	current, superseded := a.variantsOf(c)
+	for _, variant := range current {
+		alerts = append(alerts, toAlertmanagerAlert(cluster, c, variant, now))
+		if slices.Contains(a.superseded[c.Job], variant) { // a resend had overtaken this change
+			delete(a.superseded, c.Job)
+		}
+	}
+
+	ended := *c
+	if !c.Over {
+		ended.Over = true
+		ended.Title = "Continued in another alert: " + c.Title
+	}
+	for _, variant := range superseded {
+		if !slices.Contains(a.superseded[c.Job], variant) {
+			alerts = append(alerts, toAlertmanagerAlert(cluster, &ended, variant, now))
+		}
+	}
+	return alerts
+}
+
+// rememberSuperseded keeps the ends of variants from being sent with each repeat of their job's alert.
+func (a *Alertmanager) rememberSuperseded(changes []Change) {
+	if a.superseded == nil {
+		a.superseded = map[string][]alertVariant{}
+	}
+	for i := range changes {
+		if c := &changes[i]; c.report != nil {
+			_, a.superseded[c.Job] = a.variantsOf(c)
+		}
+	}
+}
+
+func toAlertmanagerAlert(cluster string, c *Change, variant alertVariant, now time.Time) alertmanagerAlert {
 	out := alertmanagerAlert{
 		Labels: map[string]string{
 			"alertname": alertNames[c.Kind],
 			"cluster":   cluster,
 			"job_name":  c.Job,
-			"group":     cmp.Or(c.alertGroup, c.Group),
+			"group":     c.Group,
 			"name":      c.Name,
 			"start":     c.Start,
 		},
@@ -135,8 +210,17 @@ func toAlertmanagerAlert(cluster string, c *Change, now time.Time) alertmanagerA
 		Link:     c.Link,
 	}
 
-	if alertNames[c.Kind] == alertNames[saltpeter.AlertFailed] {
+	if alertNames[c.Kind] == alertNames[saltpeter.AlertFailed] || c.Kind == saltpeter.AlertDisk {
 		out.EndsAt = now.Add(jobAlertTTL).UTC().Format(time.RFC3339)
+	}
+	if c.report != nil {
+		out.Labels["group"] = cmp.Or(c.report.AlertGroup, c.Group)
+	}
+	if variant.news != 0 {
+		out.Labels["news"] = strconv.FormatUint(variant.news, 10)
+	}
+	if variant.known {
+		out.Labels["known"] = "true"
 	}
 	if c.Known {
 		out.Annotations["known"] = "true"

@@ -63,7 +63,7 @@ func TestDroppedStartExpiresInAlertmanager(t *testing.T) {
 		mustDeliver(t, c, []sinks.Record{droppedStartEvent(1)})
 		c.Keep(t.Context(), sinks.StatusReporter{})
 		now := time.Now()
-		alert := toAlertmanagerAlert("prod", &sender.messages[0].Changes[0], now)
+		alert := toAlertmanagerAlert("prod", &sender.messages[0].Changes[0], alertVariant{}, now)
 		wantLabels := map[string]string{
 			"alertname": "SaltpeterStartDropped", "cluster": "prod", "job_name": "back up", "group": "db",
 			"start": "backup_1",
@@ -85,7 +85,7 @@ func TestDescriptionAccompaniesEveryChangeOfJob(t *testing.T) {
 		alertEvent(1, saltpeter.AlertLate, false), outputEvent(1, 1), droppedStartEvent(1),
 	} {
 		m := c.compose([]sinks.Record{event})
-		annotations := toAlertmanagerAlert("prod", &m.Changes[0], time.Now()).Annotations
+		annotations := toAlertmanagerAlert("prod", &m.Changes[0], alertVariant{}, time.Now()).Annotations
 		if m.Changes[0].Description != want || !strings.Contains(m.Text, want) ||
 			annotations["job_description"] != want || strings.Contains(annotations["description"], want) {
 			t.Errorf("message = %+v, annotations = %q; want the description in its own fields", m, annotations)

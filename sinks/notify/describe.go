@@ -50,7 +50,7 @@ func (c *Composer) changeFromEvent(r *sinks.Record, detailed bool) Change {
 		change.Title += c.describeSkippedMachines(e.Run)
 	case e.Report != nil && e.Report.Problem.Kind == "": // an unsteady job is ok at the moment
 	case e.Report != nil && e.Report.Problem.Blocked:
-		change.fillFromBlockedStartsEvent(e)
+		c.describeBlock(&change, e)
 	case change.Kind == saltpeter.AlertLate:
 		change.fillFromLateRunEvent(e)
 	case change.Kind == saltpeter.AlertFailed:
@@ -59,6 +59,9 @@ func (c *Composer) changeFromEvent(r *sinks.Record, detailed bool) Change {
 		change.fillFromMissedRunEvent(e)
 	}
 	if e.Report != nil {
+		if !change.Over && (detailed || change.Kind != saltpeter.AlertFailed) {
+			change.Reason = strings.TrimSpace(c.describeUnfinishedRun(e) + "\n" + change.Reason)
+		}
 		change.describeReport(e)
 	}
 	return change
@@ -103,6 +106,8 @@ var clusterAlertTexts = map[saltpeter.AlertKind]struct{ command, resolvedTitle s
 	saltpeter.AlertState:       {"spctl doctor --all", "No difference is known any more in the state of "},
 	saltpeter.AlertNode:        {"spctl cluster health", "The cluster is no longer missing node "},
 	saltpeter.AlertOverload:    {"spctl cluster health", "The cluster keeps up with its work again"},
+	saltpeter.AlertDisk:        {"spctl cluster health", "There is no longer a problem with the disk of "},
+	saltpeter.AlertHealth:      {"spctl cluster health", "There is no longer a problem with "},
 	saltpeter.AlertLeader:      {command: "spctl cluster health"},
 	saltpeter.AlertMaintenance: {"spctl maintenance", "Maintenance has ended or now has an end time: "},
 }

@@ -8,7 +8,7 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// Message is one notification on a channel. Its JSON form is the default body of a webhook (see docs/notifications.md).
+// Message is one notification on a channel. Its JSON form is the default body of a webhook (see docs/channels.md).
 type Message struct {
 	ID      string   `json:"id"`
 	Cluster string   `json:"cluster"`
@@ -64,9 +64,11 @@ type Change struct {
 	Unsteady bool `json:"unsteady,omitempty"` // the job is reported in summaries
 	Reminder bool `json:"reminder,omitempty"` // the change repeats an open alert
 	Known    bool `json:"known,omitempty"`    // a user has marked the problem as known
+	// Suspended is true if the alert has ended although the job still fails on machines under maintenance.
+	Suspended bool `json:"suspended,omitempty"`
 
-	alertGroup string     // the job's group when its alert began, or "" if that is unknown
-	runOutput  *runOutput // the data from which Output was rendered; set only if Kind is kindOutput
+	report    *saltpeter.ProblemReport // nil unless the change is about a job's alert
+	runOutput *runOutput               // the data from which Output was rendered; set only if Kind is kindOutput
 }
 
 // timeLayout is the format of a date and time in the text of a message.

@@ -1,7 +1,6 @@
 package notify
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -18,7 +17,8 @@ import (
 // describeReport adds what a report says beyond the problem itself to the change.
 func (c *Change) describeReport(e *saltpeter.Event) {
 	report := e.Report
-	c.alertGroup = report.AlertGroup
+	c.report = report
+	c.Suspended = c.Over && report.Suspended.Count > 0
 	c.Update = report.Update
 	c.Unsteady = report.Unsteady
 	c.Reminder = report.Reminder
@@ -27,10 +27,19 @@ func (c *Change) describeReport(e *saltpeter.Event) {
 		c.EndedOn = append(c.EndedOn, machine.Name)
 	}
 
+	var others []string
+	for i := range report.Others {
+		others = append(others, describeOtherProblem(&report.Others[i]))
+	}
+
 	switch {
+	case c.Suspended:
+		names := joinMachineNames(report.Suspended.Machines, report.Suspended.Count)
+		c.Title = fmt.Sprintf("%s: the failure on %s is suspended until the maintenance ends", e.Job, names)
 	case report.Reminder:
 		since := units.FormatRoundedDuration(time.Duration(e.Millis-e.Since) * time.Millisecond)
-		c.Title = fmt.Sprintf("Open for %s: %s", since, c.Title)
+		c.Title = fmt.Sprintf("Open for %s: %s", since, strings.Join(slices.Insert(others, 0, c.Title), ", and "))
+		others = nil
 	case report.Unsteady && report.Problem.Kind == "":
 		c.Title = e.Job + " is unsteady, and ok at the moment"
 	case report.Unsteady:
@@ -40,6 +49,9 @@ func (c *Change) describeReport(e *saltpeter.Event) {
 	}
 
 	lines := []string{c.Reason}
+	if len(others) > 0 {
+		lines = append(lines, "Besides, the job "+strings.Join(others, ", and "))
+	}
 	if !c.isJobRemoval() {
 		lines = append(lines, describeEndedProblems(report, c.Over)...)
 	}
@@ -61,6 +73,7 @@ var problemEndTexts = []struct {
 	{saltpeter.ProblemTolerated, "Not ok, but tolerated by the last run:"},
 	{saltpeter.ProblemNotTargeted, "No longer among the job's targets:"},
 	{saltpeter.ProblemInMaintenance, "Left out for maintenance:"},
+	{saltpeter.ProblemSuspended, "Not repaired, but suspended for maintenance:"},
 }
 
 // describeEndedProblems returns lines that say on which machines the job no longer fails, and why. isRecovery omits the
@@ -120,20 +133,75 @@ func joinMachineNames(machines []saltpeter.ProblemMachine, count int) string {
 	return units.JoinNames(names, count, maxNamedMachines)
 }
 
-// fillFromBlockedStartsEvent describes starts that are skipped behind a run that doesn't end.
-func (c *Change) fillFromBlockedStartsEvent(e *saltpeter.Event) {
-	problem := &e.Report.Problem
-	where := ""
-	if problem.Count > 0 {
-		where = " on " + joinMachineNames(problem.Machines, problem.Count)
+// onMachines returns a phrase such as " on db1, db2", or "" if the problem concerns the job as a whole.
+func onMachines(problem *saltpeter.JobProblem) string {
+	if problem.Count == 0 {
+		return ""
 	}
+	return " on " + joinMachineNames(problem.Machines, problem.Count)
+}
+
+// describeOtherProblem returns words that follow the job's name, such as "fails on db1".
+func describeOtherProblem(problem *saltpeter.JobProblem) string {
+	switch {
+	case problem.Blocked:
+		return "has been blocked by " + problem.Run + onMachines(problem)
+	case problem.Kind == saltpeter.AlertMissed:
+		return "has missed a start"
+	case problem.Kind == saltpeter.AlertLate:
+		return "did not finish " + problem.Run + " in time"
+	default:
+		return "fails" + onMachines(problem)
+	}
+}
+
+// describeBlock describes a run that hangs, or that blocks starts because its machine is lost.
+func (c *Composer) describeBlock(change *Change, e *saltpeter.Event) {
+	problem := &e.Report.Problem
+	targets := c.reportedFailures(e.Job, problem)
+	mayBeRunning := func(t saltpeter.Target) bool { return !t.State.Final() || t.State == saltpeter.Lost }
+	change.Command = plain.SpctlCommand("why", e.Job)
+	if problem.Count > 0 && problem.Count == len(targets) && !slices.ContainsFunc(targets, mayBeRunning) {
+		change.Title = fmt.Sprintf("%s was blocked by %s%s", e.Job, e.Run, onMachines(problem))
+		change.Reason = "The command has ended there since."
+		return
+	}
+
 	state := "is still running"
 	if problem.Count > 0 && problem.Machines[0].State == saltpeter.Lost {
 		state = "is lost and may still be running"
 	}
+	verb, reason := "hangs", "It has no timeout, and has lasted over a day."
+	if problem.DueMillis != 0 {
+		verb = "is blocked"
+		reason = fmt.Sprintf("Its starts have been skipped since %s, wholly or on some machines.",
+			formatTimeOfDay(problem.DueMillis/1000))
+	}
+	change.Title = fmt.Sprintf("%s %s: %s %s%s", e.Job, verb, e.Run, state, onMachines(problem))
+	change.Reason = reason + " To release the job: " + plain.SpctlCommand("kill", e.Run)
+}
 
-	c.Title = fmt.Sprintf("%s is blocked: %s %s%s", e.Job, e.Run, state, where)
-	c.Reason = fmt.Sprintf("Its starts have been skipped since %s, wholly or on some machines. To release the job: %s",
-		formatTimeOfDay(cmp.Or(problem.DueMillis, e.Millis)/1000), plain.SpctlCommand("kill", e.Run))
-	c.Command = plain.SpctlCommand("why", e.Job)
+// describeUnfinishedRun returns a line about the rest of the run that an alert names, or "" if the run has ended. A
+// failure names the machines that haven't finished, and any other alert the failures so far.
+func (c *Composer) describeUnfinishedRun(e *saltpeter.Event) string {
+	if e.Run == "" || c.Targets == nil {
+		return ""
+	}
+	var failed, unfinished []string
+	c.Targets(e.Run, 0, func(t saltpeter.Target) bool {
+		if !t.State.Final() {
+			unfinished = append(unfinished, t.Machine)
+		} else if t.State.IsUnsuccessful() {
+			failed = append(failed, t.Machine)
+		}
+		return true
+	})
+	switch {
+	case len(unfinished) == 0 || len(failed) == 0:
+		return ""
+	case e.State == string(saltpeter.AlertFailed):
+		return "The run has not finished on " + units.JoinNames(unfinished, len(unfinished), maxNamedMachines)
+	default:
+		return "So far, the run has failed on " + units.JoinNames(failed, len(failed), maxNamedMachines)
+	}
 }

@@ -21,7 +21,7 @@ func TestReportIsPutIntoWords(t *testing.T) {
 	oneIsNew := failedOn("db2", "db1")
 	oneIsNew.New = 1
 	lost := saltpeter.JobProblem{
-		Kind: saltpeter.AlertMissed, Blocked: true, Count: 1,
+		Kind: saltpeter.AlertMissed, Blocked: true, Count: 1, DueMillis: 1000,
 		Machines: []saltpeter.ProblemMachine{{Name: "db1", State: saltpeter.Lost}},
 	}
 	fixed := []saltpeter.ProblemMachine{{Name: "db2", End: saltpeter.ProblemFixed}}
@@ -86,7 +86,7 @@ func TestAlertmanagerKeepsLabelsWhenJobChangesGroup(t *testing.T) {
 	e := saltpeter.Event{Type: saltpeter.EventAlertRaised, Job: "backup", Group: "new", Report: &report}
 	change := newTestComposer("").changeFromEvent(&sinks.Record{Event: e}, false)
 
-	alert := toAlertmanagerAlert("prod", &change, time.Now())
+	alert := toAlertmanagerAlert("prod", &change, alertVariant{}, time.Now())
 
 	if alert.Labels["group"] != "old" || alert.Annotations["known"] != "true" {
 		t.Errorf("alert = %+v, want the old group and the annotation known", alert)

@@ -20,7 +20,7 @@ func summaryTitle(changes []Change) string {
 	}
 
 	var clusterTitles []string // titles of the alerts that belong to no job
-	resolved, removed := 0, 0
+	resolved, suspended, removed := 0, 0, 0
 	jobsWithOutput := make(map[string]bool)
 	jobs := make(map[saltpeter.AlertKind][]string)
 	for i := range changes {
@@ -28,6 +28,8 @@ func summaryTitle(changes []Change) string {
 		switch {
 		case c.isJobRemoval():
 			removed++
+		case c.Suspended:
+			suspended++
 		case c.Over: // the alert has ended
 			resolved++
 		case c.Kind == kindOutput:
@@ -57,6 +59,9 @@ func summaryTitle(changes []Change) string {
 	}
 	if resolved > 0 {
 		parts = append(parts, fmt.Sprintf("%d ok again", resolved))
+	}
+	if suspended > 0 {
+		parts = append(parts, fmt.Sprintf("%d suspended for maintenance", suspended))
 	}
 	if removed > 0 {
 		parts = append(parts, units.FormatCount(removed, "job")+" removed")

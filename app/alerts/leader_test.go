@@ -1,0 +1,129 @@
+package alerts
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/app/apptest"
+	"github.com/syscollective/saltpeter/app/health"
+	"github.com/syscollective/saltpeter/fsm"
+)
+
+// leaderRig is a single node whose cluster alerts go to "ops". Its job "j" notifies "dba", and must end in a second.
+type leaderRig struct {
+	Watcher
+	t          *testing.T
+	store      *apptest.Store
+	isDiskFull atomic.Bool
+	checked    int
+}
+
+func newLeaderRig(t *testing.T) *leaderRig {
+	job := apptest.NewJob("j")
+	job.Notify = []string{"dba"}
+	job.FinishWithin = time.Second
+	noProblem := func() string { return "" }
+	store, stop := startWatch(t, noProblem, job)
+	stop()
+
+	r := &leaderRig{t: t, store: store, Watcher: Watcher{State: store.Store, Wall: time.Now, Salt: noProblem}}
+	r.RefusesOutput = r.isDiskFull.Load
+	r.Cluster = func(context.Context) (api.Cluster, map[string]health.HostReport) {
+		host := health.HostReport{DiskFree: 50, DiskAll: 100}
+		if r.isDiskFull.Load() {
+			host.DiskFree = 0
+		}
+		return api.Cluster{Members: []api.ClusterMember{{}}}, map[string]health.HostReport{"": host}
+	}
+	return r
+}
+
+func (r *leaderRig) lead() { go r.Lead(r.t.Context(), storeProposer{r.store}) }
+
+// expect lets time pass, and checks the kinds and channels of the messages that it brings.
+func (r *leaderRig) expect(d time.Duration, want ...string) {
+	r.t.Helper()
+	time.Sleep(d)
+	synctest.Wait()
+	if reports := DueReports(r.store.View(), time.Now()); reports != nil {
+		r.store.MustApply(reports)
+	}
+
+	var got []string
+	for _, e := range r.store.View().Told()[r.checked:] {
+		got = append(got, fmt.Sprint(e.State, e.Channels))
+	}
+	r.checked += len(got)
+	if !slices.Equal(got, want) {
+		r.t.Fatalf("messages = %q, want %q", got, want)
+	}
+}
+
+func TestNewLeaderWaitsForResultsBeforeRunIsLate(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newLeaderRig(t)
+		r.store.MustApply(&fsm.StartRun{Request: saltpeter.StartRequest{Job: "j", Key: "k"}})
+
+		r.lead()
+
+		r.expect(30 * time.Second)
+		r.expect(10*time.Second, "late[dba]")
+	})
+}
+
+func TestFullDiskIsReportedInPlaceOfTheRunsThatItDelays(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newLeaderRig(t)
+		r.lead()
+
+		r.isDiskFull.Store(true)
+		r.expect(time.Minute)
+		r.expect(10*time.Second, "disk[ops]")
+
+		r.store.MustApply(&fsm.StartRun{Request: saltpeter.StartRequest{Job: "j", Key: "k"}})
+		r.expect(time.Hour, "disk[dba]")
+
+		r.isDiskFull.Store(false)
+		r.expect(30 * time.Second)
+		r.expect(time.Minute, "disk[ops dba]", "late[dba]")
+	})
+}
+
+func TestNewLeaderCountsWhatItSawAsFollower(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newLeaderRig(t)
+		r.isDiskFull.Store(true)
+		r.ProblemSince = func(saltpeter.Alert) time.Time { return time.Now().Add(-time.Minute) }
+
+		r.lead()
+
+		r.expect(checkInterval, "disk[ops]")
+	})
+}
+
+func TestAddedChannelGetsOpenAlertAboutCluster(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newLeaderRig(t)
+		r.isDiskFull.Store(true)
+		r.lead()
+		r.expect(2*time.Minute, "disk[ops]")
+		settings := *r.store.View().Settings()
+		settings.Notify = []string{"ops", "phone"}
+		encoded, err := json.Marshal(settings)
+		if err != nil {
+			t.Fatal(err)
+		}
+
+		r.store.MustApply(&fsm.ApplyConfig{ID: "3", Last: true, Settings: encoded})
+
+		r.expect(time.Hour, "disk[phone]")
+	})
+}

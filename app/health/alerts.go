@@ -1,0 +1,63 @@
+package health
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+
+	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/api"
+)
+
+// Each check that fails is an alert about the cluster, and so are a few warnings. Findings with the same cause share
+// an alert, which its kind and name identify.
+
+// raise gives the newest finding an alert. The text may be empty if another finding describes the same alert.
+func (f *Findings) raise(kind saltpeter.AlertKind, name, text string) {
+	(*f)[len(*f)-1].Alert = &saltpeter.Alert{Kind: kind, Name: name, Text: text}
+}
+
+func (f *Findings) hasAlert(kind saltpeter.AlertKind) bool {
+	return slices.ContainsFunc(*f, func(c api.Check) bool { return c.Alert != nil && c.Alert.Kind == kind })
+}
+
+// listIntroductions begins the text of the alerts whose findings each contribute a node to a list.
+var listIntroductions = map[saltpeter.AlertKind]string{
+	saltpeter.AlertConfig: "The configuration files have errors, so changes to them are not active. " +
+		"Affected nodes: ",
+	saltpeter.AlertCertificate: "The API certificate needs renewing on ",
+}
+
+// AlertsOf returns one alert for each cause among the findings.
+func AlertsOf(checks []api.Check) (alerts []saltpeter.Alert) {
+	for i := range checks {
+		alert, ok := alertOf(&checks[i])
+		if !ok {
+			continue
+		}
+		k := slices.IndexFunc(alerts, func(a saltpeter.Alert) bool {
+			return a.Kind == alert.Kind && a.Name == alert.Name
+		})
+		introduction, isList := listIntroductions[alert.Kind]
+		switch {
+		case k < 0:
+			alert.Text = introduction + alert.Text
+			alerts = append(alerts, alert)
+		case isList:
+			alerts[k].Text += ", " + alert.Text
+		default:
+			alerts[k].Text = strings.Trim(alerts[k].Text+"; "+alert.Text, "; ")
+		}
+	}
+	return alerts
+}
+
+// alertOf returns the alert of a finding. A failed check has one even if it names none.
+func alertOf(c *api.Check) (alert saltpeter.Alert, ok bool) {
+	if c.Alert != nil {
+		return *c.Alert, true
+	}
+	name := "the check \"" + c.Check + "\" of " + cmp.Or(c.Node, "the cluster")
+	text := "The cluster is unhealthy: " + c.Line()
+	return saltpeter.Alert{Kind: saltpeter.AlertHealth, Name: name, Text: text}, c.Level == api.LevelFail
+}

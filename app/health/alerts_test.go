@@ -1,0 +1,60 @@
+package health
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/api"
+)
+
+func TestEachCauseIsOneAlert(t *testing.T) {
+	for name, test := range map[string]struct {
+		change func(f *Facts, m *api.ClusterMember, host *HostReport)
+		kind   saltpeter.AlertKind
+		text   string
+	}{
+		"full disk": {func(_ *Facts, m *api.ClusterMember, host *HostReport) {
+			*host = HostReport{DiskFree: 1, DiskAll: 100, Faults: []string{diskFullProblem}}
+			m.Stuck = host.Shortfall(true)
+		}, saltpeter.AlertDisk, "Only 1 % of the disk of node n2 is free; the leader's disk"},
+		"clock": {func(_ *Facts, m *api.ClusterMember, _ *HostReport) {
+			m.ClockMillis = new(int64(9000))
+		}, saltpeter.AlertHealth, "The clock of node n2 is 9s off"},
+		"link": {func(f *Facts, m *api.ClusterMember, _ *HostReport) {
+			f.Status.Members[0].Stuck = "has no reliable link to n2"
+			m.Stuck = "has no reliable link to n1"
+		}, saltpeter.AlertHealth, "link to n2; Node n2 has no reliable link to n1"},
+		"fault without an alert of its own": {func(_ *Facts, _ *api.ClusterMember, host *HostReport) {
+			host.Faults = []string{"the clock has jumped"}
+		}, saltpeter.AlertHealth, "n2: the clock has jumped"},
+		"second cluster that only a follower sees": {func(_ *Facts, _ *api.ClusterMember, host *HostReport) {
+			host.Membership = []string{"both clusters start the jobs"}
+		}, saltpeter.AlertHealth, "both clusters"},
+		"Salt on a follower": {func(_ *Facts, _ *api.ClusterMember, host *HostReport) {
+			host.Salt = "refused"
+		}, saltpeter.AlertHealth, "n2 can't start jobs if it leads: refused"},
+		"Salt everywhere": {func(f *Facts, _ *api.ClusterMember, host *HostReport) {
+			host.Salt = "silent"
+			f.SaltProblem = "silent"
+			f.Masters = []api.SaltMaster{{Name: "a", Problem: "silent", Silent: true}}
+		}, saltpeter.AlertSalt, "No machine can be reached: silent"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			members := []api.ClusterMember{
+				{Member: api.Member{ID: "1", Name: "n1", Voter: true, Leader: true}},
+				{Member: api.Member{ID: "2", Name: "n2", Voter: true}},
+			}
+			facts := Facts{Status: &api.Cluster{Leader: "n1", Voters: 2, Members: members}}
+			var host HostReport
+			test.change(&facts, &members[1], &host)
+			facts.Hosts = map[string]HostReport{"1": {DiskFree: 5, DiskAll: 100}, "2": host} // n1 only has a warning
+
+			got := AlertsOf(facts.Check().Checks)
+
+			if len(got) != 1 || got[0].Kind != test.kind || !strings.Contains(got[0].Text, test.text) {
+				t.Errorf("alerts = %+v, want one of the kind %s with %q", got, test.kind, test.text)
+			}
+		})
+	}
+}

@@ -1,0 +1,91 @@
+package fsm
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/syscollective/saltpeter"
+)
+
+// repeatedReport returns what Alertmanager gets each minute about the job "j".
+func (h *harness) repeatedReport() *saltpeter.ProblemReport {
+	e, _ := h.store.View().AlertEvent("j")
+	return e.Report
+}
+
+func TestEachLaterProblemReplacesTheNews(t *testing.T) {
+	h := newReportingHarness(t, func(j *saltpeter.Job) { j.FinishWithin = time.Minute })
+
+	h.runEverywhere(0, asUnreachable)
+	first := h.repeatedReport()
+	mustAccept(t, h.apply(&MarkKnown{Job: "j"}))
+	h.runEverywhere(1, asUnreachable)
+	h.runEverywhere(1, asUnreachable)
+	second := h.repeatedReport()
+	slow := h.launchManually("j", nil, "m1", "m2")
+	h.now += 61_000
+	h.applyAsLeader(&MarkLate{Runs: []uint64{slow.Run}})
+	third := h.repeatedReport()
+	h.endTargets(slow, 0, asUnreachable)
+	h.runEverywhere(0, asUnreachable)
+	repaired := h.repeatedReport()
+	h.runEverywhere(0, 0)
+	h.runEverywhere(0, 1)
+	next := h.repeatedReport()
+
+	if first.News != 0 || first.WasMarked || next.News+next.EndedNews != 0 || next.WasMarked {
+		t.Errorf("first reports = %+v and %+v, want no news and no mark", first, next)
+	}
+	if second.News == 0 || second.EndedNews != 0 || !second.WasMarked || second.Problem.Known {
+		t.Errorf("second report = %+v, want the first news, after a mark", second)
+	}
+	if third.News <= second.News || third.EndedNews != second.News || third.Problem.Kind != saltpeter.AlertLate {
+		t.Errorf("third report = %+v, want the lateness in place of news %d", third, second.News)
+	}
+	if repaired.News != 0 || repaired.EndedNews != third.News {
+		t.Errorf("report after the repair = %+v, want the end of news %d", repaired, third.News)
+	}
+}
+
+func TestUpgradeRepeatsNoFailure(t *testing.T) {
+	h := newHarnessWithRules(t, &Rules6{})
+	h.configure(saltpeter.DefaultSettings(), notifyingJob("j", 0, "ops"))
+	h.runEverywhere(1, asUnreachable)
+	h.runEverywhere(asUnreachable, asUnreachable)
+	mustAccept(t, h.apply(&MarkKnown{Job: "j"}))
+	h.assertReports("failed m1 m2")
+
+	mustAccept(t, h.apply(NewestRules()))
+	h.runEverywhere(1, asUnreachable)
+	h.assertReports()
+	if report := h.repeatedReport(); report.News != 0 || !report.WasMarked {
+		t.Errorf("report = %+v, want a mark and no news", report)
+	}
+
+	h.runEverywhere(1, 1)
+	h.assertReports("failed m2 m1")
+}
+
+func TestOutageIsNoPartOfCommandsDuration(t *testing.T) {
+	for _, isStartDelayed := range []bool{false, true} {
+		h := newReportingHarness(t, func(j *saltpeter.Job) { j.FinishWithin = time.Minute })
+		launch := h.launchManually("j", nil, "m1")
+		h.requestGrant(launch, 0, 1)
+		if !isStartDelayed {
+			h.report(targetRef(launch, 0), 1, saltpeter.Update{Kind: saltpeter.UpdateStarted})
+		}
+
+		h.now += 120_000
+		h.report(targetRef(launch, 0), 1, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 1, AtMillis: 10_000})
+
+		target, run := h.target(targetRef(launch, 0)), h.run(launch.Run)
+		got := []int64{target.EndedMillis - target.StartedMillis, run.EndedMillis - target.StartedMillis}
+		if !slices.Equal(got, []int64{10_000, 10_000}) {
+			t.Errorf("the target and the run ended after %d ms, want 10000", got)
+		}
+		if !isStartDelayed {
+			h.assertReports()
+		}
+	}
+}

@@ -1,0 +1,66 @@
+package notify
+
+import (
+	"encoding/json"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/sinks"
+)
+
+func TestAlertmanagerGetsNewLabelsOnlyForNews(t *testing.T) {
+	type report = saltpeter.ProblemReport
+	known := saltpeter.JobProblem{Known: true}
+	steps := []struct {
+		name             string
+		report           report
+		plain, withLabel string // each alert's labels "news" and "known", after + if it fires and - if it ends
+	}{
+		{"first message", report{}, "+", "+"},
+		{"news", report{News: 5}, "+ +5", "+ +5"},
+		{"mark", report{News: 5, WasMarked: true, Problem: known}, "+ +5", "+true - -5"},
+		{"further news", report{News: 8, EndedNews: 5, WasMarked: true}, "+ +8 -5", "+true +8"},
+		{"repeat", report{News: 8, EndedNews: 5, WasMarked: true}, "+ +8", "+true +8"},
+		{"recovery", report{EndedNews: 8, WasMarked: true}, "- -8", "-true -8"},
+		{"next alert", report{}, "+", "+"},
+		{"next mark", report{WasMarked: true, Problem: known}, "+", "+true -"},
+	}
+	var received []alertmanagerAlert
+	server := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		received = nil
+		if err := json.NewDecoder(r.Body).Decode(&received); err != nil {
+			t.Error(err)
+		}
+	}))
+	defer server.Close()
+
+	for _, hasLabel := range []bool{false, true} {
+		sender := &Alertmanager{
+			Addresses: []string{server.URL}, Client: server.Client(), KnownLabel: hasLabel,
+			Authorize: func(*http.Request) error { return nil },
+		}
+		for _, step := range steps {
+			event := alertEvent(1, saltpeter.AlertFailed, step.name == "recovery")
+			event.Report = &step.report
+
+			err := sender.Send(t.Context(), newTestComposer("").compose([]sinks.Record{event}))
+
+			var got []string
+			for _, alert := range received {
+				sign := "-"
+				if end, _ := time.Parse(time.RFC3339, alert.EndsAt); time.Until(end) > 0 {
+					sign = "+"
+				}
+				got = append(got, sign+alert.Labels["news"]+alert.Labels["known"])
+			}
+			want := map[bool]string{false: step.plain, true: step.withLabel}[hasLabel]
+			if err != nil || strings.Join(got, " ") != want {
+				t.Errorf("%s with known_label %t: alerts %q and error %v, want %q", step.name, hasLabel, got, err, want)
+			}
+		}
+	}
+}
