@@ -74,7 +74,7 @@ type ProblemReport struct {
 	Others    []JobProblem `cbor:"9,keyasint,omitempty"`
 	Suspended JobProblem   `cbor:"10,keyasint,omitzero"`
 	// News identifies the newest report that has added a problem to the alert. It is 0 while the job has no problems
-	// but those of the alert's first report. EndedNews is the previous value, if that has just changed.
+	// but marked ones and those of the alert's first report. EndedNews is the last value that it had before.
 	News      uint64 `cbor:"11,keyasint,omitempty"`
 	EndedNews uint64 `cbor:"12,keyasint,omitempty"`
 	// WasMarked is true if a user has marked the job as known since the alert began.

@@ -49,6 +49,7 @@ func (c *MarkKnown) apply(a *applier) any {
 
 	j.KnownFailure = &mark
 	j.Reports.WasMarked = j.Alert != nil && a.s.tracksNews()
+	j.Reports.setNews(0)
 	for i := range slices.All(j.mutableProblems()) {
 		p := &j.Problems[i]
 		p.Marked = p.isOpen()

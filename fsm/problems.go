@@ -113,7 +113,8 @@ func (p *problem) advanceStage(earlier *problem, m *machineResult) (isNews bool)
 		return false
 	}
 	before := cmp.Or(earlier.Stage, stageCommand)
-	if earlier.Stage == 0 && (earlier.OnlyOff || earlier.Canceled) {
+	hadOneResult := earlier.OnlyOff || earlier.Canceled || earlier.Streak == 1
+	if earlier.Stage == 0 && hadOneResult && earlier.Machine == m.Machine {
 		before = earlier.stage()
 	}
 	if p.Stage <= before {
@@ -255,6 +256,9 @@ func (j *job) takeFailuresUpTo(number uint64) (taken *problem) {
 		isTaken := p.Kind == problemFailed && p.Start <= number
 		if isTaken && (taken == nil || !taken.isOpen()) {
 			taken = &p
+		}
+		if isTaken {
+			taken.Stage = max(taken.Stage, p.Stage)
 		}
 		return isTaken
 	})
@@ -416,6 +420,11 @@ func (a *applier) updateProblemAfterLateResult(j *job, st *start, r *run, result
 		})
 	case p != nil && p.Ref == result.Ref:
 		corrected := *p
+		hasRebooted := r.targetAt(result.Ref.Target).hasFlag(flagRebooted) // then it has only been down
+		hasFailed := (result.State == saltpeter.Failed && !hasRebooted) || result.State == saltpeter.TimedOut
+		if hasFailed && p.isOpen() && a.s.tracksNews() && corrected.advanceStage(p, result) {
+			j.Reports.ChangedMillis = a.env.Millis
+		}
 		corrected.setResult(result)
 		j.putProblems(corrected)
 	}

@@ -89,3 +89,39 @@ func TestOutageIsNoPartOfCommandsDuration(t *testing.T) {
 		}
 	}
 }
+
+func TestJobThatPicksMachinesRepeatsNoFailure(t *testing.T) {
+	h := newReportingHarness(t, func(j *saltpeter.Job) { j.NumberOfTargets = 2 })
+
+	for range 3 {
+		h.runEverywhere(asUnreachable, 1)
+	}
+
+	h.assertReports("failed m1 m2")
+}
+
+func TestFailureOfMachineThatWasLostIsNews(t *testing.T) {
+	h := newReportingHarness(t, nil)
+	launch := h.runEverywhere(asLost)
+	mustAccept(t, h.apply(&MarkKnown{Job: "j"}))
+	h.assertReports("failed m1")
+
+	h.report(targetRef(launch, 0), 1, resultUpdate(1, 1))
+
+	h.assertReports("failed m1")
+}
+
+func TestMarkEndsTheNews(t *testing.T) {
+	h := newReportingHarness(t, nil)
+	h.runEverywhere(1, 0, 0)
+	h.runEverywhere(1, 1, 0)
+	news := h.repeatedReport().News
+
+	mustAccept(t, h.apply(&MarkKnown{Job: "j"}))
+	marked := h.repeatedReport()
+	h.runEverywhere(1, 1, 1)
+
+	if next := h.repeatedReport(); marked.News != 0 || marked.EndedNews != news || next.EndedNews != news {
+		t.Errorf("reports = %+v and %+v, want both to end the news %d", marked, next, news)
+	}
+}

@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/syscollective/saltpeter"
@@ -34,7 +35,7 @@ type reportLog struct {
 
 func (l *reportLog) setNews(id uint64) {
 	if id != l.News {
-		l.EndedNews = l.News
+		l.EndedNews = cmp.Or(l.News, l.EndedNews)
 		l.News = id
 	}
 }
@@ -166,6 +167,10 @@ func (s *state) findUnreported(j *job, nowMillis int64) Unreported {
 
 	// Good news waits while a start that has failed somewhere is being retried.
 	u.Ended = (u.Ended || (u.Recovered && j.Alert != nil && !u.Pace.Unsteady())) && !j.isRetrying()
+	if u.Ended && u.Recovered { // nor has the job recovered while another failure waits to be opened
+		isFailing := func(st start) bool { return st.Running && s.findCertainFailure(st.lastAttempt()) != nil }
+		u.Ended = !slices.ContainsFunc(j.Starts, isFailing)
+	}
 	hasNewAudience := len(s.addedChannels(j)) > 0 && j.hasOpenProblem(isReportedAndUnmarked)
 	u.Requested = hasNewAudience || j.hasExpiredMark(nowMillis)
 	u.Removed = !j.Active

@@ -489,6 +489,7 @@ func TestLostMachineBlocksJobThatPicksMachines(t *testing.T) {
 	}{
 		{"its result", func(h *harness, lost *saltpeter.Launch) {
 			h.report(targetRef(lost, 0), 1, resultUpdate(1, 1))
+			h.assertReports("failed m1")
 		}},
 		{"a kill", func(h *harness, lost *saltpeter.Launch) { mustAccept(h.t, h.apply(&Kill{Run: lost.Run})) }},
 		{"a reboot", func(h *harness, lost *saltpeter.Launch) { h.endByReboot(targetRef(lost, 0), saltpeter.Lost) }},

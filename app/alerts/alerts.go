@@ -197,7 +197,7 @@ func (w *Watcher) desiredClusterAlerts(
 		if containsAlert(detected, a) {
 			continue
 		}
-		if mayClear := debounce(a); !mayClear {
+		if mayClear := !health.IsConcealed(a, detected) && debounce(a); !mayClear {
 			next = append(next, a)
 		}
 	}

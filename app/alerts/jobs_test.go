@@ -115,3 +115,18 @@ func TestPaceFromClockThatWasAheadHoldsNothingBack(t *testing.T) {
 		t.Errorf("messages in minutes %v, want one", j.sentAt)
 	}
 }
+
+func TestEachKindInterruptsTheSummariesOnce(t *testing.T) {
+	var j pacedJob
+	j.state.Kinds = 1
+	j.pass(5, func(int) { j.failOn(1) })
+
+	j.pass(10, func(minute int) {
+		j.state.Kinds = 1 << (minute % 2)
+		j.failOn(1)
+	})
+
+	if want := []int{0, 1, 2, 3, 4, 5}; !slices.Equal(j.sentAt, want) {
+		t.Errorf("messages in minutes %v, want %v", j.sentAt, want)
+	}
+}

@@ -20,10 +20,10 @@ import (
 // leaderRig is a single node whose cluster alerts go to "ops". Its job "j" notifies "dba", and must end in a second.
 type leaderRig struct {
 	Watcher
-	t          *testing.T
-	store      *apptest.Store
-	isDiskFull atomic.Bool
-	checked    int
+	t                    *testing.T
+	store                *apptest.Store
+	isDiskFull, isSilent atomic.Bool
+	checked              int
 }
 
 func newLeaderRig(t *testing.T) *leaderRig {
@@ -41,7 +41,12 @@ func newLeaderRig(t *testing.T) *leaderRig {
 		if r.isDiskFull.Load() {
 			host.DiskFree = 0
 		}
-		return api.Cluster{Members: []api.ClusterMember{{}}}, map[string]health.HostReport{"": host}
+		status := api.Cluster{Members: []api.ClusterMember{{Member: api.Member{ID: "1", Name: "n1"}}}}
+		if r.isSilent.Load() {
+			status.Members[0].State = "unreachable"
+			return status, nil
+		}
+		return status, map[string]health.HostReport{"1": host}
 	}
 	return r
 }
@@ -125,5 +130,18 @@ func TestAddedChannelGetsOpenAlertAboutCluster(t *testing.T) {
 		r.store.MustApply(&fsm.ApplyConfig{ID: "3", Last: true, Settings: encoded})
 
 		r.expect(time.Hour, "disk[phone]")
+	})
+}
+
+func TestNodeThatStopsAnsweringKeepsItsAlerts(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newLeaderRig(t)
+		r.isDiskFull.Store(true)
+		r.lead()
+		r.expect(2*time.Minute, "disk[ops]")
+
+		r.isSilent.Store(true)
+
+		r.expect(time.Hour, "node[ops]")
 	})
 }

@@ -58,3 +58,27 @@ func TestEachCauseIsOneAlert(t *testing.T) {
 		})
 	}
 }
+
+func TestEachNodeHasItsOwnAlerts(t *testing.T) {
+	facts := Facts{Status: &api.Cluster{Leader: "n1"}, Hosts: map[string]HostReport{}}
+	for _, name := range []string{"n1", "n2"} {
+		facts.Hosts[name] = HostReport{DiskAll: 100, Faults: []string{"x"}, Salt: "refused"}
+		facts.Status.Members = append(facts.Status.Members, api.ClusterMember{
+			Member:   api.Member{ID: name, Name: name, Voter: true, Stuck: behindLeader},
+			Diverged: true, ClockMillis: new(int64(-9000)),
+		})
+	}
+
+	alerts := AlertsOf(facts.Check().Checks)
+
+	if len(alerts) != 12 {
+		t.Errorf("alerts = %+v, want six for each node", alerts)
+	}
+	for _, a := range alerts {
+		bySilence := IsConcealed(a, []saltpeter.Alert{{Kind: saltpeter.AlertNode, Name: "n2"}})
+		bySalt := IsConcealed(a, []saltpeter.Alert{{Kind: saltpeter.AlertSalt}})
+		if bySilence != strings.HasSuffix(a.Name, "n2") || bySalt != strings.HasSuffix(a.Text, "refused") {
+			t.Errorf("%+v is concealed by a silent n2: %t; by an outage of Salt: %t", a, bySilence, bySalt)
+		}
+	}
+}

@@ -326,3 +326,25 @@ func TestToleratedFailureIsNotSuspended(t *testing.T) {
 
 	s.expect(time.Hour)
 }
+
+func TestRecoveryBesideSuspendedFailure(t *testing.T) {
+	s := newSuspendedScene(t, jobKeys{}, false)
+	s.maintain("m1", day)
+
+	s.play([]string{"m2"}, "failed on 1 of 4 machines: m2")
+
+	s.play(nil, "^j is ok again, but its failure on m1 stays suspended")
+}
+
+func TestNoRecoveryWhileFurtherFailureWaits(t *testing.T) {
+	s := newScene(t, 1, jobKeys{overlap: "allow"})
+	s.machines["m2"].takes = 2 * time.Minute
+	s.machines["m5"].takes = day / 2
+	s.play([]string{"m1", "m2"}, "machines: m1\n")
+	s.expect(5 * time.Minute)
+
+	s.failOn()
+	s.start("m1")
+
+	s.expect(time.Hour, "machines: m2\n.*Ok again on m1")
+}

@@ -144,13 +144,8 @@ func (a *Alertmanager) variantsOf(c *Change) (current, superseded []alertVariant
 	if report.EndedNews != 0 {
 		superseded = append(superseded, alertVariant{news: report.EndedNews})
 	}
-
-	switch news := (alertVariant{news: report.News}); {
-	case report.News == 0:
-	case own.known && c.Known:
-		superseded = append(superseded, news)
-	default:
-		current = append(current, news)
+	if report.News != 0 {
+		current = append(current, alertVariant{news: report.News})
 	}
 	return current, superseded
 }

@@ -22,8 +22,8 @@ func TestAlertmanagerGetsNewLabelsOnlyForNews(t *testing.T) {
 	}{
 		{"first message", report{}, "+", "+"},
 		{"news", report{News: 5}, "+ +5", "+ +5"},
-		{"mark", report{News: 5, WasMarked: true, Problem: known}, "+ +5", "+true - -5"},
-		{"further news", report{News: 8, EndedNews: 5, WasMarked: true}, "+ +8 -5", "+true +8"},
+		{"mark", report{EndedNews: 5, WasMarked: true, Problem: known}, "+ -5", "+true - -5"},
+		{"further news", report{News: 8, EndedNews: 5, WasMarked: true}, "+ +8", "+true +8"},
 		{"repeat", report{News: 8, EndedNews: 5, WasMarked: true}, "+ +8", "+true +8"},
 		{"recovery", report{EndedNews: 8, WasMarked: true}, "- -8", "-true -8"},
 		{"next alert", report{}, "+", "+"},

@@ -18,7 +18,8 @@ import (
 func (c *Change) describeReport(e *saltpeter.Event) {
 	report := e.Report
 	c.report = report
-	c.Suspended = c.Over && report.Suspended.Count > 0
+	isSuspension := func(m saltpeter.ProblemMachine) bool { return m.End == saltpeter.ProblemSuspended }
+	c.Suspended = c.Over && report.Suspended.Count > 0 && slices.ContainsFunc(report.Ended, isSuspension)
 	c.Update = report.Update
 	c.Unsteady = report.Unsteady
 	c.Reminder = report.Reminder
@@ -34,8 +35,9 @@ func (c *Change) describeReport(e *saltpeter.Event) {
 
 	switch {
 	case c.Suspended:
-		names := joinMachineNames(report.Suspended.Machines, report.Suspended.Count)
-		c.Title = fmt.Sprintf("%s: the failure on %s is suspended until the maintenance ends", e.Job, names)
+		c.Title = e.Job + ": the failure" + onMachines(&report.Suspended) + " is suspended until the maintenance ends"
+	case c.Over && report.Suspended.Count > 0:
+		c.Title = e.Job + " is ok again, but its failure" + onMachines(&report.Suspended) + " stays suspended"
 	case report.Reminder:
 		since := units.FormatRoundedDuration(time.Duration(e.Millis-e.Since) * time.Millisecond)
 		c.Title = fmt.Sprintf("Open for %s: %s", since, strings.Join(slices.Insert(others, 0, c.Title), ", and "))
