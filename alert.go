@@ -40,8 +40,10 @@ const (
 	AlertNode AlertKind = "node"
 	// AlertOverload means that the nodes have had too much work for a while, and that this has cost a start.
 	AlertOverload AlertKind = "overload"
-	// AlertDisk means that the disk of the node in [Alert.Name] is nearly full, or has failed.
+	// AlertDisk means that the disk of the node in [Alert.Name] is nearly full.
 	AlertDisk AlertKind = "disk"
+	// AlertStopped means that the node in [Alert.Name] has stopped because of its disk. It is never replicated.
+	AlertStopped AlertKind = "stopped"
 	// AlertHealth means that a check of the cluster fails, and that no other kind covers it. [Alert.Name] says which.
 	AlertHealth AlertKind = "health"
 	// AlertLeader means that the node in [Alert.Name] has no leader. That node sends it, and it is never replicated.

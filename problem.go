@@ -77,6 +77,6 @@ type ProblemReport struct {
 	// but marked ones and those of the alert's first report. EndedNews is the last value that it had before.
 	News      uint64 `cbor:"11,keyasint,omitempty"`
 	EndedNews uint64 `cbor:"12,keyasint,omitempty"`
-	// WasMarked is true if a user has marked the job as known since the alert began.
+	// WasMarked is true if a user's mark has covered all of the job's problems at some time since the alert began.
 	WasMarked bool `cbor:"13,keyasint,omitempty"`
 }

@@ -1,6 +1,7 @@
 package app
 
 import (
+	"fmt"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -95,6 +96,10 @@ func TestLeaderStepsDownWhenDiskIsFull(t *testing.T) {
 		faults := newLeader.apiBackend.Status(f.t.Context()).Faults
 		if !strings.Contains(strings.Join(faults, "; "), "nearly full") {
 			f.t.Errorf("faults = %q, want a nearly full disk", faults)
+		}
+		checks := oldLeader.apiBackend.Status(f.t.Context()).FailedChecks
+		if !strings.Contains(fmt.Sprint(checks), "no node with free space") {
+			f.t.Errorf("a follower's failed checks = %v, want the leader's disk", checks)
 		}
 		free[others[1]].Store(diskSize)
 		time.Sleep(5 * time.Second)

@@ -250,3 +250,11 @@ func TestChannelRemind(t *testing.T) {
 		})
 	}
 }
+
+func TestChannelKnownLabel(t *testing.T) {
+	r := loadYAML("saltpeter_notify: {ops: {alertmanager: 'http://a.example/', known_label: true}}\n")
+
+	if !r.OK() || !r.Settings.Channels[0].KnownLabel {
+		t.Errorf("want a channel with KnownLabel; got\n%s", r)
+	}
+}

@@ -78,6 +78,10 @@ func (s *state) checkJobCanBeMarked(j *job) *Refusal {
 	return nil
 }
 
+func (j *job) hasOnlyKnownProblems() bool {
+	return j.hasOpenProblem(anyProblem) && !j.hasOpenProblem(func(p *problem) bool { return !p.isKnown() })
+}
+
 func (j *job) hasExpiredMark(nowMillis int64) bool {
 	return j.KnownFailure != nil && j.KnownFailure.UntilMillis != 0 && nowMillis >= j.KnownFailure.UntilMillis
 }

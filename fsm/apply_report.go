@@ -157,9 +157,12 @@ func (a *applier) recordStarted(r *run, i uint32, update *saltpeter.Update) {
 
 // commandStartMillis returns when t's command started, in Unix milliseconds. update must be the first update for t.
 func (a *applier) commandStartMillis(t *target, update *saltpeter.Update) int64 {
-	// A wrapper reports the start at once, so the start time is now. Clusters that haven't activated Rules5 assume this
-	// for every command.
+	// A wrapper reports the start at once, unless the cluster was down. Clusters that haven't activated Rules5 assume
+	// this for every command.
 	isWrapperless := t.nonce != nil && t.nonce.IsWrapperless()
+	if !isWrapperless && update.AtMillis >= minResultDelayMillis && a.s.usesReportedDurations() {
+		return max(t.GrantedMillis, a.env.Millis-int64(min(update.AtMillis, maxMillis)))
+	}
 	if !isWrapperless || !a.s.rulesActive(CodeRules5) {
 		return a.env.Millis
 	}

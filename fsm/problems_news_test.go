@@ -77,6 +77,7 @@ func TestOutageIsNoPartOfCommandsDuration(t *testing.T) {
 		}
 
 		h.now += 120_000
+		h.report(targetRef(launch, 0), 1, saltpeter.Update{Kind: saltpeter.UpdateStarted, AtMillis: 120_000})
 		h.report(targetRef(launch, 0), 1, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 1, AtMillis: 10_000})
 
 		target, run := h.target(targetRef(launch, 0)), h.run(launch.Run)
@@ -84,9 +85,7 @@ func TestOutageIsNoPartOfCommandsDuration(t *testing.T) {
 		if !slices.Equal(got, []int64{10_000, 10_000}) {
 			t.Errorf("the target and the run ended after %d ms, want 10000", got)
 		}
-		if !isStartDelayed {
-			h.assertReports()
-		}
+		h.assertReports()
 	}
 }
 
@@ -123,5 +122,19 @@ func TestMarkEndsTheNews(t *testing.T) {
 
 	if next := h.repeatedReport(); marked.News != 0 || marked.EndedNews != news || next.EndedNews != news {
 		t.Errorf("reports = %+v and %+v, want both to end the news %d", marked, next, news)
+	}
+}
+
+func TestAlertIsKnownOnceOnlyMarkedProblemsRemain(t *testing.T) {
+	h := newReportingHarness(t, func(j *saltpeter.Job) { j.NotifyAfter = 2 })
+	h.runEverywhere(1, 0)
+	mustAccept(t, h.apply(&MarkKnown{Job: "j"}))
+
+	h.runEverywhere(1, 1)
+	during := h.repeatedReport()
+	h.runEverywhere(1, 0)
+
+	if after := h.repeatedReport(); during.WasMarked || !after.WasMarked {
+		t.Errorf("reports = %+v and %+v, want only the second marked", during, after)
 	}
 }

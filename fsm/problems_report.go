@@ -272,6 +272,7 @@ func (a *applier) reportJob(j *job, pace ReportPace) {
 	if j.newestNews() == nil {
 		j.Reports.setNews(0)
 	}
+	j.Reports.WasMarked = j.Reports.WasMarked || (a.s.tracksNews() && j.hasOnlyKnownProblems())
 	switch {
 	case u.Recovered && !report.Unsteady:
 		a.reportRecovery(j, report)

@@ -185,8 +185,7 @@ func (s *state) convertFailuresOfManualJobs() {
 func (s *state) convertMarks() {
 	for _, name := range slices.All(s.jobs.Keys()) {
 		j := s.mutableJob(name)
-		j.Reports.WasMarked = j.Alert != nil && j.KnownFailure != nil &&
-			!j.hasOpenProblem(func(p *problem) bool { return !p.isKnown() })
+		j.Reports.WasMarked = j.Alert != nil && j.hasOnlyKnownProblems()
 	}
 }
 

@@ -112,3 +112,24 @@ func TestMachineProblemNamesJobAndLinksToFailedRuns(t *testing.T) {
 	assertPageContains(t, h, "/ui/", "dump:</span> disk is full", `<details class="fold" open>`, link+"failed run of")
 	assertPageContains(t, h, "/ui/jobs/dump", link+"See the failed run")
 }
+
+func TestPagesShowFailedChecksAndOverload(t *testing.T) {
+	for want, change := range map[string]func(*summary.NodeStatus){
+		"too much work": func(s *summary.NodeStatus) { s.Overload = "x" },
+		"n2: 1 % of its disk is free": func(s *summary.NodeStatus) {
+			s.FailedChecks = []api.Check{{Check: "disk", Node: "n2", Text: "1 % of its disk is free"}}
+		},
+	} {
+		f := newSampleFleet()
+		f.setNodes("n1", [3]string{"alive", "alive", "alive"})
+		stateBefore := get(t, newHandler(t, f), "/ui/", "X-View", "1").Header().Get("X-Cluster")
+
+		f.SetStatus(change)
+
+		h := newHandler(t, f)
+		assertOmits(t, assertPageContains(t, h, "/ui/", want), "is healthy")
+		if state := get(t, h, "/ui/", "X-View", "1").Header().Get("X-Cluster"); state == stateBefore {
+			t.Errorf("X-Cluster is still %q, so open pages would not refresh", state)
+		}
+	}
+}

@@ -113,7 +113,7 @@ func (s *Session) onCommandEnded(run *localRun, ev sessionEvent) {
 	run.finalAt = s.now
 	run.final = &wire.Message{
 		Type:     wire.TypeResult,
-		AtMillis: ev.elapsedMS,
+		AtMillis: max(ev.elapsedMS, 1), // 0 would mean that the duration is unknown
 		Code:     ev.code,
 		Signal:   ev.signal,
 		Cause:    ev.cause,

@@ -88,7 +88,8 @@ func (s *Session) nextStatusUpdate(attached *runConnectionState) *outboundMessag
 	switch {
 	case !run.startedAcked && !attached.startedSent:
 		attached.startedSent = true
-		return newRunMessage(attached, wire.Message{Type: wire.TypeStarted, PID: run.pid})
+		started := wire.Message{Type: wire.TypeStarted, PID: run.pid, AtMillis: run.elapsedMS(s.now)}
+		return newRunMessage(attached, started)
 	case run.warning != "" && !attached.warningSent:
 		attached.warningSent = true
 		return newRunMessage(attached, wire.Message{Type: wire.TypeRemark, Text: run.warning})

@@ -28,9 +28,9 @@ type DiskFailureReporter struct {
 	File string
 }
 
-// Report says that the node stops because of cause, unless the channels know of a problem with its disk.
+// Report says that the node stops because of cause, unless it has not recovered since the last time.
 func (r *DiskFailureReporter) Report(ctx context.Context, cause error) {
-	if _, err := os.Stat(r.File); err == nil || r.hasClusterAlert() {
+	if _, err := os.Stat(r.File); err == nil {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, lastMessageTimeout)
@@ -53,22 +53,12 @@ func (r *DiskFailureReporter) ReportRecovery(ctx context.Context) error {
 			workingSince = time.Now()
 		}
 		hasRecovered := time.Since(workingSince) >= outageDelay
-		if r.hasClusterAlert() || (hasRecovered && r.send(ctx, saltpeter.EventAlertEnded, info.ModTime(), "")) {
+		if hasRecovered && r.send(ctx, saltpeter.EventAlertEnded, info.ModTime(), "") {
 			_ = os.Remove(r.File) // at worst, the next start repeats the recovery
 			break
 		}
 	}
 	return nil
-}
-
-// hasClusterAlert reports whether the leader has an alert about this node's disk, and has had time to deliver it.
-func (r *DiskFailureReporter) hasClusterAlert() (found bool) {
-	r.Forwarder.State.View().Alerts(func(a saltpeter.JobAlert) bool {
-		found = a.Kind == saltpeter.AlertDisk && a.Name == r.Forwarder.Node &&
-			time.Since(time.UnixMilli(a.Millis)) >= outageDelay/2
-		return !found && a.Job == ""
-	})
-	return found
 }
 
 // send delivers an event to each of the cluster's channels. It reports whether any has received it.
@@ -77,7 +67,7 @@ func (r *DiskFailureReporter) send(
 ) bool {
 	w := r.Forwarder
 	settings := w.State.View().Settings()
-	records := []sinks.Record{w.newNodeRecord(saltpeter.AlertDisk, eventType, since, time.Now(), text)}
+	records := []sinks.Record{w.newNodeRecord(saltpeter.AlertStopped, eventType, since, time.Now(), text)}
 	received := make([]bool, len(settings.Notify))
 	var deliveries sync.WaitGroup
 	for i, name := range settings.Notify {

@@ -5,9 +5,6 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
-
-	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/fsm"
 )
 
 func (r *outageRig) newDiskFailureReporter() *DiskFailureReporter {
@@ -29,19 +26,7 @@ func TestNodeThatKeepsStoppingReportsItsDiskOnce(t *testing.T) {
 
 		r.pass(time.Minute, true)
 		r.newDiskFailureReporter().Report(t.Context(), syscall.ENOSPC)
-		r.assertReceived("ops", stopped, "no longer a problem with the disk of n", stopped)
+		r.assertReceived("ops", stopped, "works again on node n", stopped)
 		r.assertReceived("dba")
-	})
-}
-
-func TestStoppingNodeDoesNotRepeatAlertAboutItsDisk(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		r := newOutageRig(t)
-		r.store.MustApply(&fsm.SetAlerts{Alerts: []saltpeter.Alert{{Kind: saltpeter.AlertDisk, Name: "n"}}})
-		r.pass(time.Minute, true)
-
-		r.newDiskFailureReporter().Report(t.Context(), syscall.ENOSPC)
-
-		r.assertReceived("ops")
 	})
 }

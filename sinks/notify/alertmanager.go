@@ -17,7 +17,8 @@ import (
 
 // Alertmanager takes an alert for resolved when it has not received it again for a time that the sender chooses.
 const (
-	// jobAlertTTL is that time for an alert about a job or a disk. It is long, because an outage is no recovery.
+	// jobAlertTTL is that time for an alert about a job or a stopped node. It is long, because an outage is no
+	// recovery.
 	jobAlertTTL = 24 * time.Hour
 	// alertTTL is that time for all other alerts. Resolved alerts are also resent for this long, to reach Alertmanager
 	// instances that were down.
@@ -34,16 +35,6 @@ type Alertmanager struct {
 	Authorize func(*http.Request) error
 	// KnownLabel adds the label "known" to the alert of a job that a user has marked.
 	KnownLabel bool
-
-	// superseded holds the variants of each job's alert whose end has reached all instances.
-	superseded map[string][]alertVariant
-}
-
-// alertVariant holds the labels in which the alerts about one job differ. Alertmanager notifies only about new labels,
-// so each message that adds a problem has a copy of the job's alert, which replaces the previous copy.
-type alertVariant struct {
-	news  uint64 // not 0 in a copy
-	known bool
 }
 
 // alertmanagerAlert is an alert in the format of the Alertmanager API.
@@ -53,6 +44,8 @@ type alertmanagerAlert struct {
 	StartsAt    string            `json:"startsAt,omitempty"`
 	EndsAt      string            `json:"endsAt"`
 	Link        string            `json:"generatorURL,omitempty"`
+
+	isSuperseded bool // the alert ends because another variant has taken its place
 }
 
 // alertNames maps each kind of alert to its "alertname" label in Alertmanager. Failed, missed and late runs share a
@@ -73,7 +66,8 @@ var alertNames = map[saltpeter.AlertKind]string{
 	saltpeter.AlertState:       "SaltpeterStateDiffers",
 	saltpeter.AlertNode:        "SaltpeterNodeDoesNotAnswer",
 	saltpeter.AlertOverload:    "SaltpeterOverloaded",
-	saltpeter.AlertDisk:        "SaltpeterDiskProblem",
+	saltpeter.AlertDisk:        "SaltpeterDiskFull",
+	saltpeter.AlertStopped:     "SaltpeterNodeStopped",
 	saltpeter.AlertHealth:      "SaltpeterUnhealthy",
 	saltpeter.AlertLeader:      "SaltpeterNodeHasNoLeader",
 	kindStartDropped:           "SaltpeterStartDropped", // never resent, so it expires after alertTTL
@@ -82,21 +76,18 @@ var alertNames = map[saltpeter.AlertKind]string{
 // Send posts the message's alerts to all Alertmanager instances concurrently. It succeeds if at least one instance
 // accepts them, because alerts are resent periodically. For a test message, every instance must accept.
 func (a *Alertmanager) Send(ctx context.Context, m *Message) error {
-	bodies, err := a.encodeAlertRequests(m)
-	if err != nil {
-		return err
+	var alerts []alertmanagerAlert
+	for i := range m.Changes {
+		alerts = append(alerts, a.alertsOf(m.Cluster, &m.Changes[i], time.Now())...)
 	}
 
 	errs := make([]error, len(a.Addresses))
 	var group sync.WaitGroup
 	for i, address := range a.Addresses {
-		group.Go(func() { errs[i] = a.postToInstance(ctx, address, bodies) })
+		group.Go(func() { errs[i] = a.postToInstance(ctx, address, alerts) })
 	}
 	group.Wait()
 
-	if errors.Join(errs...) == nil {
-		a.rememberSuperseded(m.Changes)
-	}
 	anyAccepted := slices.Contains(errs, nil)
 	if anyAccepted && !m.isTest() {
 		return nil
@@ -104,84 +95,19 @@ func (a *Alertmanager) Send(ctx context.Context, m *Message) error {
 	return errors.Join(errs...)
 }
 
-// postToInstance posts the request bodies to one Alertmanager instance, and stops at the first error.
-func (a *Alertmanager) postToInstance(ctx context.Context, address string, bodies [][]byte) error {
+// postToInstance posts the alerts to one Alertmanager instance, and stops at the first error.
+func (a *Alertmanager) postToInstance(ctx context.Context, address string, alerts []alertmanagerAlert) error {
 	endpoint := strings.TrimSuffix(address, "/") + "/api/v2/alerts"
-	for _, body := range bodies {
+	for part := range slices.Chunk(a.omitNeedlessEnds(ctx, endpoint, alerts), maxAlertsPerRequest) {
+		body, err := encodeJSON(part)
+		if err != nil {
+			return err
+		}
 		if err := postJSON(ctx, a.Client, endpoint, body, a.Authorize); err != nil {
 			return err
 		}
 	}
 	return nil
-}
-
-// encodeAlertRequests converts the changes in m to request bodies of at most maxAlertsPerRequest alerts each.
-func (a *Alertmanager) encodeAlertRequests(m *Message) ([][]byte, error) {
-	var all []alertmanagerAlert
-	for i := range m.Changes {
-		all = append(all, a.alertsOf(m.Cluster, &m.Changes[i], time.Now())...)
-	}
-	var bodies [][]byte
-	for alerts := range slices.Chunk(all, maxAlertsPerRequest) {
-		body, err := encodeJSON(alerts)
-		if err != nil {
-			return nil, err
-		}
-		bodies = append(bodies, body)
-	}
-	return bodies, nil
-}
-
-// variantsOf returns the variants of an alert that the change updates, and those that it ends because others have
-// taken their place. Once a job has been marked, its own alert stays known, and the copy has whatever is new.
-func (a *Alertmanager) variantsOf(c *Change) (current, superseded []alertVariant) {
-	report := cmp.Or(c.report, &saltpeter.ProblemReport{})
-	own := alertVariant{known: a.KnownLabel && report.WasMarked}
-	current = []alertVariant{own}
-	if own.known {
-		superseded = append(superseded, alertVariant{})
-	}
-	if report.EndedNews != 0 {
-		superseded = append(superseded, alertVariant{news: report.EndedNews})
-	}
-	if report.News != 0 {
-		current = append(current, alertVariant{news: report.News})
-	}
-	return current, superseded
-}
-
-func (a *Alertmanager) alertsOf(cluster string, c *Change, now time.Time) (alerts []alertmanagerAlert) {
-	current, superseded := a.variantsOf(c)
-	for _, variant := range current {
-		alerts = append(alerts, toAlertmanagerAlert(cluster, c, variant, now))
-		if slices.Contains(a.superseded[c.Job], variant) { // a resend had overtaken this change
-			delete(a.superseded, c.Job)
-		}
-	}
-
-	ended := *c
-	if !c.Over {
-		ended.Over = true
-		ended.Title = "Continued in another alert: " + c.Title
-	}
-	for _, variant := range superseded {
-		if !slices.Contains(a.superseded[c.Job], variant) {
-			alerts = append(alerts, toAlertmanagerAlert(cluster, &ended, variant, now))
-		}
-	}
-	return alerts
-}
-
-// rememberSuperseded keeps the ends of variants from being sent with each repeat of their job's alert.
-func (a *Alertmanager) rememberSuperseded(changes []Change) {
-	if a.superseded == nil {
-		a.superseded = map[string][]alertVariant{}
-	}
-	for i := range changes {
-		if c := &changes[i]; c.report != nil {
-			_, a.superseded[c.Job] = a.variantsOf(c)
-		}
-	}
 }
 
 func toAlertmanagerAlert(cluster string, c *Change, variant alertVariant, now time.Time) alertmanagerAlert {
@@ -205,7 +131,7 @@ func toAlertmanagerAlert(cluster string, c *Change, variant alertVariant, now ti
 		Link:     c.Link,
 	}
 
-	if alertNames[c.Kind] == alertNames[saltpeter.AlertFailed] || c.Kind == saltpeter.AlertDisk {
+	if alertNames[c.Kind] == alertNames[saltpeter.AlertFailed] || c.Kind == saltpeter.AlertStopped {
 		out.EndsAt = now.Add(jobAlertTTL).UTC().Format(time.RFC3339)
 	}
 	if c.report != nil {

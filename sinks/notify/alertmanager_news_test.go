@@ -2,8 +2,11 @@ package notify
 
 import (
 	"encoding/json"
+	"fmt"
+	"maps"
 	"net/http"
 	"net/http/httptest"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -30,7 +33,12 @@ func TestAlertmanagerGetsNewLabelsOnlyForNews(t *testing.T) {
 		{"next mark", report{WasMarked: true, Problem: known}, "+", "+true -"},
 	}
 	var received []alertmanagerAlert
-	server := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+	firing := map[string]alertmanagerAlert{}
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.Method == http.MethodGet {
+			_ = json.NewEncoder(w).Encode(slices.Collect(maps.Values(firing)))
+			return
+		}
 		received = nil
 		if err := json.NewDecoder(r.Body).Decode(&received); err != nil {
 			t.Error(err)
@@ -52,8 +60,10 @@ func TestAlertmanagerGetsNewLabelsOnlyForNews(t *testing.T) {
 			var got []string
 			for _, alert := range received {
 				sign := "-"
+				delete(firing, fmt.Sprint(alert.Labels))
 				if end, _ := time.Parse(time.RFC3339, alert.EndsAt); time.Until(end) > 0 {
 					sign = "+"
+					firing[fmt.Sprint(alert.Labels)] = alert
 				}
 				got = append(got, sign+alert.Labels["news"]+alert.Labels["known"])
 			}

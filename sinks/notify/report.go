@@ -39,7 +39,7 @@ func (c *Change) describeReport(e *saltpeter.Event) {
 	case c.Over && report.Suspended.Count > 0:
 		c.Title = e.Job + " is ok again, but its failure" + onMachines(&report.Suspended) + " stays suspended"
 	case report.Reminder:
-		since := units.FormatRoundedDuration(time.Duration(e.Millis-e.Since) * time.Millisecond)
+		since := units.FormatRoundedDuration(max(time.Duration(e.Millis-e.Since)*time.Millisecond, time.Second))
 		c.Title = fmt.Sprintf("Open for %s: %s", since, strings.Join(slices.Insert(others, 0, c.Title), ", and "))
 		others = nil
 	case report.Unsteady && report.Problem.Kind == "":

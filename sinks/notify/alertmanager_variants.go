@@ -1,0 +1,99 @@
+package notify
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"slices"
+	"time"
+
+	"github.com/syscollective/saltpeter"
+)
+
+// Limits on asking Alertmanager for its alerts.
+const (
+	listTimeout  = 5 * time.Second
+	maxListBytes = 64 << 20
+)
+
+// alertVariant holds the labels in which the alerts about one job differ. Alertmanager notifies only about new labels,
+// so each message that adds a problem has a copy of the job's alert, which replaces the previous copy.
+type alertVariant struct {
+	news  uint64 // not 0 in a copy
+	known bool
+}
+
+// alertsOf returns the alerts that a change updates, and those that it ends because others have taken their place. Once
+// a job has been marked, its own alert stays known, and the copy has whatever is new.
+func (a *Alertmanager) alertsOf(cluster string, c *Change, now time.Time) []alertmanagerAlert {
+	report := cmp.Or(c.report, &saltpeter.ProblemReport{})
+	own := alertVariant{known: a.KnownLabel && report.WasMarked}
+	alerts := []alertmanagerAlert{toAlertmanagerAlert(cluster, c, own, now)}
+	if report.News != 0 {
+		alerts = append(alerts, toAlertmanagerAlert(cluster, c, alertVariant{news: report.News}, now))
+	}
+
+	ended := *c
+	if !c.Over {
+		ended.Over = true
+		ended.Title = "Continued in another alert: " + c.Title
+	}
+	supersede := func(variant alertVariant) {
+		alert := toAlertmanagerAlert(cluster, &ended, variant, now)
+		alert.isSuperseded = true
+		alerts = append(alerts, alert)
+	}
+	if own.known {
+		supersede(alertVariant{})
+	}
+	if report.EndedNews != 0 {
+		supersede(alertVariant{news: report.EndedNews})
+	}
+	return alerts
+}
+
+// omitNeedlessEnds leaves out the superseded alerts that the instance no longer has, because it would notify their
+// whole group again. It keeps them all if the instance doesn't say.
+func (a *Alertmanager) omitNeedlessEnds(
+	ctx context.Context, endpoint string, alerts []alertmanagerAlert,
+) []alertmanagerAlert {
+	if !slices.ContainsFunc(alerts, func(alert alertmanagerAlert) bool { return alert.isSuperseded }) {
+		return alerts
+	}
+	firing, ok := a.listJobAlerts(ctx, endpoint)
+	if !ok {
+		return alerts
+	}
+
+	mayFire := map[string]bool{}
+	for _, alert := range slices.Concat(firing, alerts) {
+		if !alert.isSuperseded {
+			mayFire[fmt.Sprint(alert.Labels)] = true
+		}
+	}
+	return slices.DeleteFunc(slices.Clone(alerts), func(alert alertmanagerAlert) bool {
+		return !mayFire[fmt.Sprint(alert.Labels)]
+	})
+}
+
+// listJobAlerts returns the alerts about jobs that an instance has. The POST that follows reports any lasting error.
+func (a *Alertmanager) listJobAlerts(ctx context.Context, endpoint string) (alerts []alertmanagerAlert, ok bool) {
+	ctx, cancel := context.WithTimeout(ctx, listTimeout)
+	defer cancel()
+	query := url.Values{"filter": {"alertname=" + alertNames[saltpeter.AlertFailed]}}
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, endpoint+"?"+query.Encode(), nil)
+	if err != nil || a.Authorize(req) != nil {
+		return nil, false
+	}
+	resp, err := a.Client.Do(req)
+	if err != nil {
+		return nil, false
+	}
+	defer resp.Body.Close()
+	err = json.NewDecoder(io.LimitReader(resp.Body, maxListBytes)).Decode(&alerts)
+	return alerts, err == nil && resp.StatusCode == http.StatusOK
+}
