@@ -104,6 +104,9 @@ func decideMissingWrapperAction(
 	unreachableAt := pingDueAt + settings.PingTimeout
 
 	lastPing := &target.machine.ping // shared by all targets on the machine
+	if at := target.machine.unansweredPingAt; at > silentSince {
+		lastPing = &lastPingState{startedAt: at, conclusive: true}
+	}
 	pingedSinceLaunch := lastPing.startedAt >= launchReachedAt
 	switch {
 	case now < pingDueAt:

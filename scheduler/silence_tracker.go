@@ -330,6 +330,9 @@ func (t *silenceTracker) recordPing(machines []string, result pingResult, now ti
 		m.ping.endedAt = now
 		m.ping.conclusive = result != pingInconclusive
 		m.ping.answered = result == pingAnswered
+		if result == pingUnanswered {
+			m.unansweredPingAt = m.ping.startedAt
+		}
 		if m.ping.answered {
 			m.lastContact = max(m.lastContact, now)
 		}

@@ -470,3 +470,19 @@ func TestMachineThatRunsOtherJobsIsAskedForItsRefusal(t *testing.T) {
 		t.Errorf("asked = %v, want only machine a", asked)
 	}
 }
+
+func TestUnansweredPingCountsWhileNextOneRuns(t *testing.T) {
+	settings := saltpeter.DefaultSettings()
+	tracker, batch := newTrackerWithBatch("a")
+	target := batch.targets[0]
+	target.reachedAt = time.Second
+	target.machine.ping = lastPingState{running: true, startedAt: 6 * time.Second}
+	tracker.recordPing([]string{"a"}, pingUnanswered, 21*time.Second)
+	target.machine.ping = lastPingState{running: true, startedAt: 21 * time.Second} // for a newer run
+
+	decision := decideSilentTargetAction(target, saltpeter.Launched, &settings, time.Minute, 22*time.Second)
+
+	if decision.end == nil || decision.end.State != saltpeter.Unreachable {
+		t.Errorf("decision = %+v, want the machine unreachable", decision)
+	}
+}

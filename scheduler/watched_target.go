@@ -66,6 +66,9 @@ type watchedMachine struct {
 	lastContact time.Duration    // last sign of life of any kind, or never
 	targets     []*watchedTarget // watched targets on this machine
 	ping        lastPingState
+	// unansweredPingAt is when the last ping began that certainly got no answer, or 0. With a frequent job, the next
+	// ping is always under way.
+	unansweredPingAt time.Duration
 
 	lastLaunch    saltpeter.LaunchID // launch of the wrapper that connected most recently
 	lastConnect   time.Duration      // when a wrapper last connected, or never

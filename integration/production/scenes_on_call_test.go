@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"time"
 )
 
 // pages returns the alerts from Saltpeter about a job that were new to the pager, and how many of them still fire.
@@ -36,7 +37,8 @@ func pageForEachNewProblem(r *rig) {
 		return r.deployJobs("on-call", "sync: {schedule: '*/5 * * * * *', targets: '*', command: '"+command+"'}\n")
 	}
 	expectPage := func(number int, text string) {
-		r.waitFor("a page with "+text, func() bool {
+		// A hang takes twice as long as the runs that have waited for the dead minion.
+		r.pollUntil(time.Now().Add(2*maxWait), func() bool {
 			pages, _ := r.pages("sync")
 			return len(pages) >= number
 		})
