@@ -157,7 +157,7 @@ func (s *state) findUnreported(j *job, nowMillis int64) Unreported {
 		if p.Reported || isNew {
 			u.Kinds |= 1 << p.Kind
 		}
-		if p.isOpen() && p.Kind == problemFailed && !p.Partial && !p.Canceled {
+		if p.isOpen() && (p.Reported || isNew) && p.Kind == problemFailed && !p.Partial && !p.Canceled {
 			failing++
 			u.Kinds |= uint8(boolToInt(p.Count > 1 && failing >= p.Count)) << numProblemKinds
 		}

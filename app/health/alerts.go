@@ -62,13 +62,17 @@ func alertOf(c *api.Check) (alert saltpeter.Alert, ok bool) {
 	return saltpeter.Alert{Kind: saltpeter.AlertHealth, Name: name, Text: text}, c.Level == api.LevelFail
 }
 
+var kindsThatNodesReport = []saltpeter.AlertKind{
+	saltpeter.AlertDisk, saltpeter.AlertState, saltpeter.AlertHealth, saltpeter.AlertConfig, saltpeter.AlertCertificate,
+}
+
 // IsConcealed reports whether a worse problem among the detected ones keeps the cause of an open alert from being
 // checked. A node that doesn't answer says nothing about its disk, for example, and that is no recovery.
 func IsConcealed(open saltpeter.Alert, detected []saltpeter.Alert) bool {
-	if open.Kind != saltpeter.AlertDisk && open.Kind != saltpeter.AlertState && open.Kind != saltpeter.AlertHealth {
+	if !slices.Contains(kindsThatNodesReport, open.Kind) {
 		return false
 	}
-	words := strings.FieldsFunc(open.Name+" "+open.Text, func(r rune) bool { return r == ' ' || r == ';' })
+	words := strings.FieldsFunc(open.Name+" "+open.Text, func(r rune) bool { return strings.ContainsRune(" ;:", r) })
 	return slices.ContainsFunc(detected, func(worse saltpeter.Alert) bool {
 		return (worse.Kind == saltpeter.AlertNode && slices.Contains(words, worse.Name)) ||
 			(worse.Kind == saltpeter.AlertSalt && strings.HasPrefix(open.Name, "Salt "))

@@ -19,7 +19,8 @@ func (c *Change) describeReport(e *saltpeter.Event) {
 	report := e.Report
 	c.report = report
 	isSuspension := func(m saltpeter.ProblemMachine) bool { return m.End == saltpeter.ProblemSuspended }
-	c.Suspended = c.Over && report.Suspended.Count > 0 && slices.ContainsFunc(report.Ended, isSuspension)
+	maySuspend := slices.ContainsFunc(report.Ended, isSuspension) || report.EndedCount > len(report.Ended)
+	c.Suspended = c.Over && report.Suspended.Count > 0 && maySuspend
 	c.Update = report.Update
 	c.Unsteady = report.Unsteady
 	c.Reminder = report.Reminder
