@@ -32,10 +32,10 @@ func (s *state) findCertainFailure(num uint64) *bestCase {
 	}
 	j, _ := s.jobs.Get(r.Job)
 	st := j.startOf(num)
-	if st == nil || !j.Active {
+	if st == nil {
 		return nil
 	}
-	if r.retryNumber() < s.definitionByDigest(j.Digest).job.Retry.Times && r.KilledBy == "" {
+	if j.Active && r.retryNumber() < s.definitionByDigest(j.Digest).job.Retry.Times && r.KilledBy == "" {
 		return nil
 	}
 
@@ -59,6 +59,10 @@ func (s *state) findCertainFailure(num uint64) *bestCase {
 	if !best.outcome.failed || len(best.unopened) == 0 {
 		return nil
 	}
+	// Only a failure that still has people's attention can stand for further ones.
+	if !j.hasOpenProblem(func(p *problem) bool { return p.Kind == problemFailed && !p.isKnown() && p.Run == num }) {
+		best.EarlyNewsMillis = 0
+	}
 	return best
 }
 
@@ -71,7 +75,7 @@ func (st *start) hasFailedEarlyOn(machine string) bool {
 func (st *start) isCountedAsFailed() bool { return st.HasFailed || len(st.FailedEarly) > 0 }
 
 // FailingRuns returns up to limit unfinished runs whose starts are certain to fail. Each has a failure that happened by
-// failedByMillis and is no problem yet, and has had no new problem to report after newsByMillis.
+// failedByMillis and is no problem yet, and no open problem that was news after newsByMillis.
 func (v *View) FailingRuns(failedByMillis, newsByMillis int64, limit int) (runs []uint64) {
 	v.s.unfinished.Scan(func(num uint64, _ struct{}) bool {
 		best := v.s.findCertainFailure(num)

@@ -10,19 +10,31 @@ import (
 )
 
 // A job keeps failing on a machine until it succeeds there. The replicated state decides that, and this file only reads
-// its decision. JobStatus.LastEnd is the last failed run while the job is failing and the history has that run.
+// its decision. JobStatus.LastEnd is the last failed run while the job is failing, if that run has ended and the
+// history has it.
 
 // haveFailuresEnded reports whether the job has no open problem, although its last finished run failed.
 func haveFailuresEnded(j *saltpeter.JobStatus) bool {
 	return j.TracksProblems && len(j.Problems) == 0 && j.LastEnd != nil && j.LastEnd.FailsJob()
 }
 
-// lastFailedRun returns the job's newest run with an open failure, or nil if the history has no such run.
+// lastFailedRun returns the job's newest run with an open failure, or nil if that run is unfinished or gone.
 func lastFailedRun(j *saltpeter.JobStatus) *saltpeter.Run {
 	if !j.HasFailed() || j.LastEnd == nil || (j.TracksProblems && j.LastEnd.ID != j.Problems[0].Run) {
 		return nil
 	}
 	return j.LastEnd
+}
+
+// unfinishedFailedRun returns the job's newest run with an open failure if that run is still in progress, or else nil.
+func unfinishedFailedRun(v View, j *saltpeter.JobStatus) *saltpeter.Run {
+	if !j.TracksProblems || !j.HasFailed() || j.Active == 0 {
+		return nil
+	}
+	if r, ok := v.RunByID(j.Problems[0].Run); ok && !r.State.Final() {
+		return r
+	}
+	return nil
 }
 
 // OpenProblems returns a job's problems in their API form.
@@ -162,7 +174,7 @@ func FindFailingMachines(v View, job string) (run string, machines []string, err
 		return "", nil, saltpeter.Errorf(saltpeter.CodeConflict, "job %q has failed on no machine", job)
 	}
 
-	if last := lastFailedRun(&j); last != nil {
+	if last := cmp.Or(lastFailedRun(&j), unfinishedFailedRun(v, &j)); last != nil {
 		run = last.ID
 	}
 	if open := openFailuresOf(v, &j); !open.isWholeJob() {

@@ -170,7 +170,7 @@ func failingMachineNames(j *saltpeter.JobStatus) (machines []string) {
 // MachinesWithOlderFailures returns the machines on which the job failed in an earlier run and has not recovered.
 // Machines that also failed in the last finished run are left out. See [api.Job.FailsElsewhere].
 func MachinesWithOlderFailures(v View, j *saltpeter.JobStatus) []string {
-	last := lastFinishedRunToReport(j)
+	last := cmp.Or(unfinishedFailedRun(v, j), lastFinishedRunToReport(j))
 	if last == nil {
 		return nil
 	}

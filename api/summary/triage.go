@@ -59,6 +59,7 @@ func (s *Summarizer) triageFailingJobs(
 	var newFailures []*failingJobAnalysis
 	var old, acknowledged []*jobWithHistory
 	for _, j := range failingJobs {
+		j = s.withUnfinishedFailureAsLastEnd(j)
 		if j.JobStatus.Known != nil { // a user has acknowledged the failure
 			acknowledged = append(acknowledged, j)
 		} else if job := s.detectNewFailure(j, since.UnixMilli()); job != nil {
@@ -97,6 +98,24 @@ func (s *Summarizer) triageFailingJobs(
 	})
 	out.Problems = s.groupByCause(newFailures)
 	return out
+}
+
+// withUnfinishedFailureAsLastEnd lets the triage treat a failing run that is still in progress as if it had ended with
+// its last failure. It returns j itself if the job has no such run.
+func (s *Summarizer) withUnfinishedFailureAsLastEnd(j *jobWithHistory) *jobWithHistory {
+	r := unfinishedFailedRun(s.View, &j.JobStatus)
+	if r == nil {
+		return j
+	}
+	ended := *r
+	ended.State = saltpeter.RunFailed
+	openFailuresOf(s.View, &j.JobStatus).eachTarget(s.View, j.Job.Name, func(t saltpeter.Target) bool {
+		ended.EndedMillis = max(ended.EndedMillis, t.EndedMillis)
+		return true
+	})
+	changed := *j
+	changed.LastEnd = &ended
+	return &changed
 }
 
 // detectNewFailure returns an analysis of the failing job j if its failure is new, and nil if not. A failure is new if

@@ -29,6 +29,8 @@ func (c *cli) showCluster(cluster *api.Cluster) {
 	health := c.colorize(green, "HEALTHY")
 	if !cluster.Healthy {
 		health = c.colorize(red, "NOT HEALTHY")
+	} else if n := len(cluster.FailedChecks); n > 0 {
+		health = c.colorize(yellow, units.FormatCount(n, "failed check"))
 	}
 	voters := units.FormatCount(cluster.Voters, "voter")
 	canLose := units.FormatCount(cluster.CanLose, "node")

@@ -132,6 +132,11 @@ func (c *cli) defaultParametersWarning(ctx context.Context, req *client.Start) (
 			return err
 		}
 		lastRun := job.Value.LastEnd
+		if failure := findFailure(job.Value.Problems); failure != nil && job.Value.Active > 0 {
+			if failed, err := cl.Run(ctx, failure.Run); err == nil { // it may be unfinished
+				lastRun = &failed.Value
+			}
+		}
 		if lastRun == nil || len(lastRun.Parameters) == 0 {
 			return nil
 		}

@@ -38,11 +38,15 @@ func (askedNode) Scan(context.Context, *grep.ScanRequest) (unreadable int, err e
 func (n askedNode) Describe(descs chan<- *prometheus.Desc) { jobmetrics.Describe(descs) }
 func (n askedNode) Collect(out chan<- prometheus.Metric)   { jobmetrics.Collect(out, n.w.store.View()) }
 
+func (w *world) summarizer() *summary.Summarizer {
+	service := summary.New(summary.Config{Node: askedNode{w: w}, Now: w.wall, Log: slog.New(slog.DiscardHandler)})
+	return service.SummarizerFor(w.store.View())
+}
+
 // ask records one answer for each job in the configuration.
 func (w *world) ask() {
 	node := askedNode{w: w}
-	service := summary.New(summary.Config{Node: node, Now: w.wall, Log: slog.New(slog.DiscardHandler)})
-	s := service.SummarizerFor(w.store.View())
+	s := w.summarizer()
 	ctx := w.t.Context()
 	overview, err := s.Overview(ctx, "", time.Time{})
 	w.check(err)

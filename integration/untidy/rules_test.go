@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/syscollective/saltpeter/api/summary"
 	"github.com/syscollective/saltpeter/fsm"
 )
 
@@ -346,5 +347,44 @@ func TestNoRecoveryWhileFurtherFailureWaits(t *testing.T) {
 	s.failOn()
 	s.start("m1")
 
-	s.expect(time.Hour, "machines: m2\n.*Ok again on m1")
+	s.expect(time.Minute, "machines: m2\n.*Ok again on m1")
+}
+
+func TestFailureOfUnfinishedRunIsNewAndCanBeRepeated(t *testing.T) {
+	s := newScene(t, 1, jobKeys{})
+	s.play(nil)
+	s.machines["m5"].takes = time.Hour
+	s.play(onM1, "failed")
+
+	overview, overviewErr := s.summarizer().Overview(t.Context(), "", time.Time{})
+	parent, _, err := summary.FindFailingMachines(s.store.View(), "j")
+
+	if overviewErr != nil || overview.Triage.NewJobs != 1 {
+		t.Errorf("triage = %+v, %v, want one new failure", overview.Triage, overviewErr)
+	}
+	if want := s.runs[1].id; err != nil || parent != want {
+		t.Errorf("a rerun takes its parameters from %q, want %q: %v", parent, want, err)
+	}
+}
+
+func TestMarkedFailureDoesNotMakeFurtherOneWait(t *testing.T) {
+	s := newScene(t, 1, jobKeys{})
+	s.machines["m2"].takes = 2 * time.Minute
+	s.machines["m5"].takes = day / 2
+	s.play([]string{"m1", "m2"}, "machines: m1\n")
+
+	s.mustApply(&fsm.MarkKnown{Job: "j"})
+
+	s.expect(2*time.Minute, "New on m2")
+}
+
+func TestFailureOfRemovedJobDoesNotWaitForHangingMachine(t *testing.T) {
+	s := newScene(t, 1, jobKeys{retries: 1, retryDelay: time.Minute})
+	s.machines["m5"].takes = time.Hour
+	s.play(onM1)
+
+	s.edit(s.jobs[0], "removes the job", func(keys *jobKeys) { keys.isRemoved = true })
+
+	s.expect(time.Minute, "failed", "removed")
+	s.expect(2 * time.Hour)
 }

@@ -74,3 +74,17 @@ func TestAlertmanagerGetsNewLabelsOnlyForNews(t *testing.T) {
 		}
 	}
 }
+
+func TestAlertThatEndsAtOnceFiresLongEnoughToPage(t *testing.T) {
+	event := alertEvent(1, saltpeter.AlertFailed, true)
+	event.Since = event.Millis
+	event.Report = &saltpeter.ProblemReport{}
+	change := newTestComposer("").changeFromEvent(&event, false)
+	endsAfter := func(d time.Duration) int {
+		return len(new(Alertmanager).alertsOf("", &change, time.UnixMilli(event.Millis).Add(d)))
+	}
+
+	if early, late := endsAfter(59*time.Second), endsAfter(time.Minute); early != 0 || late != 1 {
+		t.Errorf("%d ends are sent within a minute and %d after it, want 0 and 1", early, late)
+	}
+}

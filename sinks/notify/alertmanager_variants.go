@@ -14,6 +14,9 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
+// minAlertDuration gives Alertmanager the time to notify about a problem that had already ended when it was reported.
+const minAlertDuration = time.Minute
+
 // Limits on asking Alertmanager for its alerts.
 const (
 	listTimeout  = 5 * time.Second
@@ -30,6 +33,9 @@ type alertVariant struct {
 // alertsOf returns the alerts that a change updates, and those that it ends because others have taken their place. Once
 // a job has been marked, its own alert stays known, and the copy has whatever is new.
 func (a *Alertmanager) alertsOf(cluster string, c *Change, now time.Time) []alertmanagerAlert {
+	if now.Sub(c.endedAtOnce) < minAlertDuration {
+		return nil // a repeat brings the end
+	}
 	report := cmp.Or(c.report, &saltpeter.ProblemReport{})
 	own := alertVariant{known: a.KnownLabel && report.WasMarked}
 	alerts := []alertmanagerAlert{toAlertmanagerAlert(cluster, c, own, now)}

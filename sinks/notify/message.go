@@ -67,8 +67,10 @@ type Change struct {
 	// Suspended is true if the alert has ended although the job still fails on machines under maintenance.
 	Suspended bool `json:"suspended,omitempty"`
 
-	report    *saltpeter.ProblemReport // nil unless the change is about a job's alert
-	runOutput *runOutput               // the data from which Output was rendered; set only if Kind is kindOutput
+	report *saltpeter.ProblemReport // nil unless the change is about a job's alert
+	// endedAtOnce is the time of an alert that has ended in the report that began it, or else zero.
+	endedAtOnce time.Time
+	runOutput   *runOutput // the data from which Output was rendered; set only if Kind is kindOutput
 }
 
 // timeLayout is the format of a date and time in the text of a message.

@@ -18,6 +18,9 @@ import (
 func (c *Change) describeReport(e *saltpeter.Event) {
 	report := e.Report
 	c.report = report
+	if c.Over && e.Millis == e.Since {
+		c.endedAtOnce = time.UnixMilli(e.Millis)
+	}
 	isSuspension := func(m saltpeter.ProblemMachine) bool { return m.End == saltpeter.ProblemSuspended }
 	maySuspend := slices.ContainsFunc(report.Ended, isSuspension) || report.EndedCount > len(report.Ended)
 	c.Suspended = c.Over && report.Suspended.Count > 0 && maySuspend
