@@ -81,6 +81,8 @@ type problem struct {
 	News uint64 `cbor:"30,keyasint,omitempty"`
 	// AwaitsStartUntil is the time in Unix milliseconds until which a resumed failure waits for the next start, or 0.
 	AwaitsStartUntil int64 `cbor:"31,keyasint,omitempty"`
+	// Silent is true for the hang of a start that is late. Its lateness is the only message.
+	Silent bool `cbor:"32,keyasint,omitempty"`
 }
 
 // failureStage says how far a start got on a machine before it failed there. A failure at a later stage is news.
@@ -443,7 +445,7 @@ func (a *applier) settleProblems(j *job) {
 	}
 	problems := j.mutableProblems()
 	for i := range problems {
-		if p := &problems[i]; p.isOpen() && max(p.Streak, j.FailureStreak) >= notifyAfter {
+		if p := &problems[i]; p.isOpen() && !p.Silent && max(p.Streak, j.FailureStreak) >= notifyAfter {
 			p.Reportable = true
 		}
 	}

@@ -172,6 +172,8 @@ func (a *applier) openBlockedProblems(j *job, r *run, b *blocker) {
 	}
 
 	startNumber := a.s.firstAttemptOf(r).Num
+	st, late := j.startOf(r.Num), j.findProblem(problemLate, noMachine)
+	isLate := a.s.leavesHangsToLeader() && !r.State.Final() && st != nil && st.Late && late != nil && late.isOpen()
 	problems := make([]problem, len(machines))
 	for i := range machines {
 		p := a.continueProblem(j, j.findProblem(problemBlocked, machines[i].Machine))
@@ -183,7 +185,9 @@ func (a *applier) openBlockedProblems(j *job, r *run, b *blocker) {
 		p.Text = saltpeter.SkipOverlap.String()
 		p.Count = b.Skips
 		p.DueSecond = b.FirstSecond
-		p.Reportable = true
+		p.Silent = isLate && !p.Reportable
+		p.Reportable = !p.Silent
+		p.Marked = p.Marked || (isLate && late.Marked)
 		problems[i] = p
 	}
 	j.putProblems(problems...)

@@ -42,9 +42,6 @@ func (c *MarkLate) apply(a *applier) any {
 	for _, num := range c.Failing {
 		a.openEarlyFailures(num)
 	}
-	for _, num := range c.Hanging {
-		a.openHang(num)
-	}
 	for _, num := range c.Runs {
 		r, ok := a.s.runs.Get(num)
 		if !ok || !a.s.isNewlyOverdue(r, a.env.Millis) {
@@ -57,6 +54,9 @@ func (c *MarkLate) apply(a *applier) any {
 		}
 		j.mutableStartOf(r.Num).Late = true
 		a.openLateProblem(j, r, stillRunningAlertText)
+	}
+	for _, num := range c.Hanging {
+		a.openHang(num)
 	}
 	return Done{}
 }

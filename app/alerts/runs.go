@@ -47,9 +47,7 @@ func OverdueRuns(view *fsm.View, now time.Time) *fsm.MarkLate {
 // hangs reports whether a run takes far longer than usual.
 func hangs(r *fsm.RunInProgress, now time.Time) bool {
 	elapsed := now.Sub(time.UnixMilli(r.SinceMillis))
-	// With finish_within, the run is reported as late instead. But a run that has ended can't be late, although a lost
-	// machine may have come back with the command still running.
-	if within := r.Job.FinishWithin; within > 0 && (!r.Run.State.Final() || elapsed < within) {
+	if elapsed < r.Job.FinishWithin {
 		return false
 	}
 	runsCommand := r.Run.Counts[saltpeter.Granted]+r.Run.Counts[saltpeter.Started] > 0 || r.Run.State.Final()

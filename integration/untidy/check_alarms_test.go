@@ -180,7 +180,8 @@ func (j *jobChecker) checkHang(m *message, a *attempt) {
 		return
 	}
 	elapsed, usual := min(m.at, a.ended)-a.began, j.usualDurationBefore(a.began)
-	if a.keys.finishWithin > 0 || !j.mayHang(a) || elapsed < 2*usual {
+	isOnlyLate := a.keys.finishWithin > 0 && !m.Update && !j.wasRemovedDuring(period{a.began, m.at})
+	if isOnlyLate || !j.mayHang(a) || elapsed < 2*usual {
 		j.object(ruleTrueHang, m.at, "%q after %s, although runs have taken %s and finish_within is %s",
 			m.Title, elapsed, usual, a.keys.finishWithin)
 	}

@@ -142,6 +142,9 @@ func TestJobWithDeadlineIsOnlyLate(t *testing.T) {
 
 	s.expect(9 * time.Hour)
 	s.expect(2*day, "has not finished")
+	if status, _ := s.store.View().Job("j"); len(status.Problems) != 2 || !status.Problems[0].Blocked {
+		t.Errorf("problems = %+v, want the block to be shown too", status.Problems)
+	}
 }
 
 func TestRunWithoutTimeoutHangsAfterADay(t *testing.T) {
