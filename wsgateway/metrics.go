@@ -34,7 +34,7 @@ func newMetrics() *metrics {
 		return auto.NewCounterVec(opts, []string{label})
 	}
 
-	return &metrics{
+	m := &metrics{
 		registry: registry,
 		sessions: auto.NewGauge(prometheus.GaugeOpts{
 			Name: "saltpeter_wsgateway_sessions", Help: "Wrapper sessions on this node.",
@@ -54,6 +54,8 @@ func newMetrics() *metrics {
 			Buckets: prometheus.ExponentialBuckets(0.001, 2, 13),
 		}),
 	}
+	m.requests.WithLabelValues("granted") // so that the metric exists before a wrapper has connected
+	return m
 }
 
 func (m *metrics) observeLeaderReportCall(start time.Time, batch *reportBatch, err error) {
