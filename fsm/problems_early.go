@@ -72,7 +72,7 @@ func (st *start) hasFailedEarlyOn(machine string) bool {
 }
 
 // isCountedAsFailed reports whether the start is part of its job's FailureStreak.
-func (st *start) isCountedAsFailed() bool { return st.HasFailed || len(st.FailedEarly) > 0 }
+func (st *start) isCountedAsFailed() bool { return st.HasFailed || st.HasFailedEarly }
 
 // FailingRuns returns up to limit unfinished runs whose starts are certain to fail. Each has a failure that happened by
 // failedByMillis and is no problem yet, and no open problem that was news after newsByMillis.
@@ -103,6 +103,7 @@ func (a *applier) openEarlyFailures(num uint64) {
 	a.openFailuresOfStart(j, &best.start, best.run, &best.outcome)
 	a.endFailuresWhereSucceeded(j, &best.start, best.run)
 	j.FailureStreak += boolToInt(!st.isCountedAsFailed())
+	st.HasFailedEarly = true
 	a.settleProblems(j)
 
 	var opened []string

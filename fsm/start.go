@@ -37,10 +37,12 @@ type start struct {
 	Machines []machineResult `cbor:"9,keyasint,omitempty"`
 	// Departed lists the machines that were found to have left the job while the current attempt runs, sorted.
 	Departed []string `cbor:"17,keyasint,omitempty"`
-	// FailedEarly lists the machines whose problems were opened while an attempt was running, sorted.
+	// FailedEarly lists the machines whose problems were opened while the last attempt was running, sorted.
 	// EarlyNewsMillis is when that was last news to the job's channels.
 	FailedEarly     []string `cbor:"18,keyasint,omitempty"`
 	EarlyNewsMillis int64    `cbor:"19,keyasint,omitempty"`
+	// HasFailedEarly is true if any attempt has had such machines.
+	HasFailedEarly bool `cbor:"20,keyasint,omitempty"`
 	// FirstEndMillis is when the first attempt ended.
 	FirstEndMillis int64 `cbor:"10,keyasint,omitempty"`
 
@@ -201,6 +203,7 @@ func (s *state) recordNewAttempt(j *job, r *run) {
 		st.Attempts = append(slices.Clip(st.Attempts), r.Num)
 		st.Running = true
 		st.Open = true
+		st.FailedEarly = nil // an edit has allowed another retry, whose failures are new
 	}
 }
 
