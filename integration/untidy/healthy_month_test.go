@@ -1,6 +1,7 @@
 package untidy
 
 import (
+	"fmt"
 	"slices"
 	"testing"
 	"time"
@@ -67,6 +68,20 @@ var healthyKinds = map[string]healthyKind{
 			w.mustApply(&fsm.SetWindow{Window: (&window{machine: "m1"}).stored()})
 		},
 	},
+	"machines that are created and deleted all day": {
+		keys:  jobKeys{every: 30 * time.Minute},
+		short: time.Minute,
+		prepare: func(w *world, _ *jobHistory) {
+			w.currentMachines = func() (names []string) {
+				for i := range 3 + w.IntN(8) {
+					name := fmt.Sprintf("web-%d", int(w.now/time.Hour)+i)
+					w.machines[name] = &machine{name: name}
+					names = append(names, name)
+				}
+				return names
+			}
+		},
+	},
 	"overlapping probe": {
 		keys:  jobKeys{every: 10 * time.Minute, overlap: "allow"},
 		short: time.Minute, long: 100 * time.Minute, longPercent: 5,
@@ -101,6 +116,22 @@ func BenchmarkHealthyMonth(b *testing.B) {
 			}
 		}
 		b.ReportMetric(float64(firstWeek), "messages")
+	}
+}
+
+// BenchmarkHealthyMonthOnLargeFleet runs a job with "success: 95%" that fails on a random 2 % of 1,000 machines.
+func BenchmarkHealthyMonthOnLargeFleet(b *testing.B) {
+	var fleet []string
+	for i := range 1000 {
+		fleet = append(fleet, fmt.Sprintf("web-%d", i))
+	}
+	for b.Loop() {
+		s := newScene(b, 1, jobKeys{successPercent: 95})
+		for s.now < month {
+			s.runOnFleet(fleet, 2)
+			s.expect(time.Hour)
+		}
+		s.check(s.store.Close())
 	}
 }
 

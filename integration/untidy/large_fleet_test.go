@@ -45,9 +45,9 @@ func BenchmarkUnsteadyFleet(b *testing.B) {
 	}
 }
 
-// runOnFleet runs the job "backup" on all machines at once, and then lets the leader report for five minutes.
+// runOnFleet runs the first job on all machines at once, and then lets the leader report for five minutes.
 func (w *world) runOnFleet(fleet []string, failPercent int) {
-	started, err := w.commit(&fsm.StartRun{Request: saltpeter.StartRequest{Job: "backup", Key: w.now.String()}})
+	started, err := w.commit(&fsm.StartRun{Request: saltpeter.StartRequest{Job: w.jobs[0].name, Key: w.now.String()}})
 	w.check(err)
 	run := started.(fsm.RunStarted).Run
 	_, err = w.commit(&fsm.SetTargets{Run: run, Attempt: "1", Last: true, Machines: fleet})

@@ -189,6 +189,9 @@ func (w *world) matchMachines(r *run) {
 		r.keys = r.job.keysOf(definition, r.keys)
 	}
 	machines := slices.Clone(r.keys.targets)
+	if w.currentMachines != nil {
+		machines = w.currentMachines()
+	}
 	needsPing := r.keys.batchSize > 0 || (r.keys.numberOfTargets > 0 && len(r.seen.Machines) == 0)
 	if len(r.seen.Machines) > 0 {
 		isUnmatched := func(name string) bool { return !slices.Contains(r.keys.targets, name) }

@@ -63,6 +63,9 @@ type world struct {
 	mail        mailbox
 	diary       []diaryLine
 
+	// currentMachines replaces the jobs' targets in a fleet that keeps changing. It may be nil.
+	currentMachines func() []string
+
 	// answerTimeout is how long a launch waits for a machine that is off.
 	answerTimeout time.Duration
 	unanswered    []unansweredLaunch // oldest first
