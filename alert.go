@@ -88,7 +88,7 @@ type Channel struct {
 	To     []string `json:"to,omitempty"`
 	// Remind is how often the channel gets its open alerts again, or 0 if it doesn't.
 	Remind time.Duration `json:"remind,omitempty" since:"46,remind"`
-	// KnownLabel gives the alerts of jobs that are marked as known a label in Alertmanager.
+	// KnownLabel adds a label in Alertmanager to the alerts of jobs that are marked as known.
 	KnownLabel bool `json:"known_label,omitempty" since:"50,known_label"`
 	// Access says how nodes authenticate to the destination. Search servers use the same settings.
 	Access SearchAccess `json:"access,omitzero"`

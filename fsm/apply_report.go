@@ -176,10 +176,10 @@ func (a *applier) commandStartMillis(t *target, update *saltpeter.Update) int64 
 	return min(sentMillis, a.env.Millis)
 }
 
-// minResultDelayMillis is the delay from which an update's arrival no longer stands for the time of its event.
+// minResultDelayMillis is the delay from which an update's arrival no longer represents the time of its event.
 const minResultDelayMillis = 5000
 
-// correctTimesOfDelayedResult gives target i the duration that its wrapper has measured, if the result or the start had
+// correctTimesOfDelayedResult sets target i's duration to what its wrapper measured, if the result or the start had
 // to wait for the cluster. A kill keeps its time, which orders it among the other kills.
 func (a *applier) correctTimesOfDelayedResult(r *run, i uint32, result *saltpeter.Update) {
 	t := r.mutableTarget(i)

@@ -24,7 +24,7 @@ type blocker struct {
 	Hangs bool `cbor:"5,keyasint,omitempty"`
 }
 
-// blockerOf returns the record of a run, or the zero value if it has none.
+// blockerOf returns the entry of a run, or the zero value if it has none.
 func (j *job) blockerOf(r *run) blocker {
 	if i := slices.IndexFunc(j.Blockers, func(b blocker) bool { return b.Run == r.Num }); i >= 0 {
 		return j.Blockers[i]
@@ -32,7 +32,7 @@ func (j *job) blockerOf(r *run) blocker {
 	return blocker{}
 }
 
-// mutableBlockerOf returns the record of a run for modification, and adds one if it has none.
+// mutableBlockerOf returns the entry of a run for modification, and adds one if it has none.
 func (j *job) mutableBlockerOf(r *run) *blocker {
 	j.Blockers = slices.Clone(j.Blockers) // views share the old list
 	i := slices.IndexFunc(j.Blockers, func(b blocker) bool { return b.Run == r.Num })

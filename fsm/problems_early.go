@@ -59,7 +59,7 @@ func (s *state) findCertainFailure(num uint64) *bestCase {
 	if !best.outcome.failed || len(best.unopened) == 0 {
 		return nil
 	}
-	// Only a failure that still has people's attention can stand for further ones.
+	// Only a failure that still has people's attention may delay further ones.
 	if !j.hasOpenProblem(func(p *problem) bool { return p.Kind == problemFailed && !p.isKnown() && p.Run == num }) {
 		best.EarlyNewsMillis = 0
 	}

@@ -150,7 +150,7 @@ func (j *job) newestNews() (newest *problem) {
 	return newest
 }
 
-// addContextToReport adds what else there is to know about the job, beside the report's own problem.
+// addContextToReport adds the job's news, its other problems and its suspended failures to a report.
 func (j *job) addContextToReport(report *saltpeter.ProblemReport) {
 	report.News = j.Reports.News
 	report.EndedNews = j.Reports.EndedNews

@@ -53,7 +53,7 @@ func newLeaderRig(t *testing.T) *leaderRig {
 
 func (r *leaderRig) lead() { go r.Lead(r.t.Context(), storeProposer{r.store}) }
 
-// expect lets time pass, and checks the kinds and channels of the messages that it brings.
+// expect lets time pass, and checks the kinds and channels of the messages sent meanwhile.
 func (r *leaderRig) expect(d time.Duration, want ...string) {
 	r.t.Helper()
 	time.Sleep(d)

@@ -12,7 +12,7 @@ import (
 // Each check that fails is an alert about the cluster, and so are a few warnings. Findings with the same cause share
 // an alert, which its kind and name identify.
 
-// raise gives the newest finding an alert. The text may be empty if another finding describes the same alert.
+// raise adds an alert to the newest finding. The text may be empty if another finding describes the same alert.
 func (f *Findings) raise(kind saltpeter.AlertKind, name, text string) {
 	(*f)[len(*f)-1].Alert = &saltpeter.Alert{Kind: kind, Name: name, Text: text}
 }

@@ -60,7 +60,7 @@ func (o *ClusterAdmin) Backlog() backlog.ByJob {
 	return last
 }
 
-// maxGapInProblem is how long a problem can be out of sight, as during an election, and still count as the same.
+// maxGapInProblem is how long a problem can go undetected, as during an election, and still count as the same.
 const maxGapInProblem = 15 * time.Second
 
 // checkResult is the outcome of one round of health checks. It is immutable.

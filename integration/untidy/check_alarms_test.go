@@ -123,7 +123,7 @@ func (j *jobChecker) checkCause(m *message) {
 		j.checkHang(m, s.attempts[slices.IndexFunc(s.attempts, func(a *attempt) bool { return a.id == m.Run })])
 	case m.Kind == "late":
 		end := min(m.at, j.decidedBy(s))
-		if s.hasLateResultBy(m.at) { // it may have brought another retry
+		if s.hasLateResultBy(m.at) { // it may have caused another retry
 			end = m.at
 		}
 		if limit := s.first().keys.finishWithin; limit == 0 || end-s.due < limit {
