@@ -19,8 +19,21 @@ import (
 // The test uses a compound expression, which combines terms such as "G@os:Debian" (a grain) and "L@web1" (a list of
 // minion IDs) with "and", "or" and "not".
 
+// minionsWithoutPillar matches the minions whose cached pillar is lost or empty. To salt-api, both look the same.
+var minionsWithoutPillar = TargetExpression{Type: "compound", Text: []string{"not I@*:*"}}
+
 // Resolve returns the minions that an expression matches according to the master's caches. It contacts no minion.
 func (a *API) Resolve(ctx context.Context, e TargetExpression) (MatchResult, error) {
+	matched, err := a.match(ctx, e)
+	if err != nil || !e.needsCachedPillar() {
+		return matched, err
+	}
+	withoutPillar, err := a.match(ctx, minionsWithoutPillar)
+	matched.NoPillar = withoutPillar.Minions
+	return matched, err
+}
+
+func (a *API) match(ctx context.Context, e TargetExpression) (MatchResult, error) {
 	if err := e.validateForAPI(); err != nil {
 		return MatchResult{}, err
 	}

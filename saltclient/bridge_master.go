@@ -52,8 +52,7 @@ func (b *Bridge) Resolve(ctx context.Context, e TargetExpression) (MatchResult, 
 	if err := e.validate(); err != nil {
 		return matched, err
 	}
-	usesPillar := e.usesTermTypes("IJ") && e.termsCheckableByMinion() != nil
-	fields := map[string]any{"type": e.Type, "text": e.textForSalt(), "pillar": usesPillar}
+	fields := map[string]any{"type": e.Type, "text": e.textForSalt(), "pillar": e.needsCachedPillar()}
 	err := b.query(ctx, "resolve", fields, &matched)
 	if err == nil && e.Type == "list" { // the IDs that Salt never saw are missing too
 		matched = matchResultForListTarget(e.Text, matched.Minions)

@@ -67,3 +67,8 @@ func (e TargetExpression) listedNames() (names []string) {
 	}
 	return names
 }
+
+// needsCachedPillar reports whether e is about pillar, and a minion could check it if the masters can't.
+func (e TargetExpression) needsCachedPillar() bool {
+	return e.usesTermTypes("IJ") && e.termsCheckableByMinion() != nil
+}

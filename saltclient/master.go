@@ -65,7 +65,8 @@ func jobTargetExpression(job *saltpeter.Job) TargetExpression {
 type MatchResult struct {
 	Minions []string // sorted
 	Missing []string // IDs in a list target that have no accepted key; sorted
-	// NoPillar lists all minions with [KeyStatus.NoPillar], if the expression is about pillar.
+	// NoPillar lists all minions with [KeyStatus.NoPillar], if the expression is about pillar. Through salt-api, it
+	// includes those whose pillar is empty.
 	NoPillar []string
 
 	isKeyless bool // see masterConnection.mayHaveLostKeys

@@ -43,17 +43,7 @@ func TestClusterThroughSaltAPI(t *testing.T) {
 			unscheduled = append(unscheduled, job.Name)
 		}
 	}
-	env := newTestEnvWithSettings(t, longPingTimeout, jobs, func(o *saltrig.Options) {
-		o.API = true
-		o.MasterOpts = map[string]any{
-			"netapi_enable_clients": []string{"local_async", "runner", "wheel"},
-			"external_auth": map[string]any{"sharedsecret": map[string]any{"sp": []map[string]any{
-				{"*": []string{"test.ping", "cmd.run_all"}},
-				{"@runner": []string{"cache.mine", "cache.grains", "jobs.list_job"}},
-				{"@wheel": []string{"key.print", "key.list_all"}},
-			}}},
-		}
-	})
+	env := newTestEnvWithSettings(t, longPingTimeout, jobs, enableSaltAPI)
 	runEveryTargetType := func() error {
 		for _, job := range unscheduled {
 			env.waitForRunEnd(env.startRun(job))
@@ -68,4 +58,36 @@ func TestClusterThroughSaltAPI(t *testing.T) {
 		return errors.Join(env.salt.Kill("m1-api"), env.salt.Kill("m1"), runEveryTargetType())
 	})
 	env.stopAndVerify()
+}
+
+func enableSaltAPI(o *saltrig.Options) {
+	o.API = true
+	o.MasterOpts = map[string]any{
+		"netapi_enable_clients": []string{"local_async", "runner", "wheel"},
+		"external_auth": map[string]any{"sharedsecret": map[string]any{"sp": []map[string]any{
+			{"*": []string{"test.ping", "cmd.run_all"}},
+			{"@runner": []string{"cache.mine", "cache.grains", "jobs.list_job"}},
+			{"@wheel": []string{"key.print", "key.list_all"}},
+		}}},
+	}
+}
+
+func TestMachineStaysWhenSaltAPIMastersLoseItsPillar(t *testing.T) {
+	t.Parallel()
+	jobs := []*rig.Job{{Name: rig.JobManual, Targets: "m1", Machines: 1}}
+	env := newTestEnvWithSettings(t, longPingTimeout, jobs, func(o *saltrig.Options) {
+		enableSaltAPI(o)
+		o.Minions, o.IDs = 2, o.IDs[:2]
+	})
+	env.writeJobs("own", map[string]map[string]any{
+		"back": {"command": "false", "targets": "m1 or I@tier:back", "target_type": "compound"},
+	})
+	env.waitForState(env.startRun("back"), "m2", "failed")
+
+	for _, master := range env.salt.Masters {
+		env.runSaltCommand(env.ctx, master, "salt-run", "cache.clear_pillar", "m2")
+	}
+
+	env.waitForState(env.startRun("back"), "m2", "failed")
+	env.must(env.cluster.StopAll())
 }
