@@ -79,4 +79,6 @@ type ProblemReport struct {
 	EndedNews uint64 `cbor:"12,keyasint,omitempty"`
 	// WasMarked is true if a user's mark has covered all of the job's problems at some time since the alert began.
 	WasMarked bool `cbor:"13,keyasint,omitempty"`
+	// PastNews identifies this report if it adds only problems that have already ended. It leaves News as it is.
+	PastNews uint64 `cbor:"14,keyasint,omitempty"`
 }

@@ -138,3 +138,18 @@ func TestAlertIsKnownOnceOnlyMarkedProblemsRemain(t *testing.T) {
 		t.Errorf("reports = %+v and %+v, want only the second marked", during, after)
 	}
 }
+
+func TestProblemThatEndsBeforeItsReportIsPastNews(t *testing.T) {
+	h := newReportingHarness(t, nil)
+	h.runEverywhere(0, asUnreachable)
+	h.delaysReports = true
+
+	h.runEverywhere(1, asUnreachable)
+	h.runEverywhere(0, asUnreachable)
+	h.reportProblems(ReportPace{})
+
+	hasPastNews := func(e saltpeter.Event) bool { return e.Report != nil && e.Report.PastNews != 0 }
+	if report := h.repeatedReport(); !slices.ContainsFunc(h.events(), hasPastNews) || report.EndedNews != 0 {
+		t.Errorf("repeated report = %+v, want past news before it, which it doesn't end", report)
+	}
+}

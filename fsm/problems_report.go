@@ -325,8 +325,13 @@ func (a *applier) reportNewProblems(j *job, report saltpeter.ProblemReport) (isC
 			p.News = newsID
 		}
 		if len(news) > 0 {
-			j.Reports.setNews(newsID)
-			a.raiseJobAlert(j, j.newAlertEvent(news, known, report), a.s.channelsOfJob(j))
+			event := j.newAlertEvent(news, known, report)
+			if slices.ContainsFunc(news, (*problem).isOpen) {
+				j.Reports.setNews(newsID)
+			} else {
+				event.Report.PastNews = newsID
+			}
+			a.raiseJobAlert(j, event, a.s.channelsOfJob(j))
 			isComplete = true
 		} else if len(added) > 0 && slices.ContainsFunc(known, isReportedAndUnmarked) {
 			a.raiseJobAlert(j, j.newAlertEvent(known, nil, saltpeter.ProblemReport{}), added)

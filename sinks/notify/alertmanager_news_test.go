@@ -88,3 +88,15 @@ func TestAlertThatEndsAtOnceFiresLongEnoughToPage(t *testing.T) {
 		t.Errorf("%d ends are sent within a minute and %d after it, want 0 and 1", early, late)
 	}
 }
+
+func TestNewsThatHasEndedFiresForAMinute(t *testing.T) {
+	event := alertEvent(1, saltpeter.AlertFailed, false)
+	event.Report = &saltpeter.ProblemReport{PastNews: 5}
+	change := newTestComposer("").changeFromEvent(&event, false)
+
+	alerts := new(Alertmanager).alertsOf("", &change, time.Date(2027, 1, 1, 3, 0, 0, 0, time.UTC))
+
+	if len(alerts) != 2 || alerts[1].Labels["news"] != "5" || alerts[1].EndsAt != "2027-01-01T03:01:00Z" {
+		t.Errorf("alerts = %+v, want the job's own and a copy that ends after a minute", alerts)
+	}
+}

@@ -42,6 +42,11 @@ func (a *Alertmanager) alertsOf(cluster string, c *Change, now time.Time) []aler
 	if report.News != 0 {
 		alerts = append(alerts, toAlertmanagerAlert(cluster, c, alertVariant{news: report.News}, now))
 	}
+	if report.PastNews != 0 && report.PastNews != report.News {
+		alert := toAlertmanagerAlert(cluster, c, alertVariant{news: report.PastNews}, now)
+		alert.EndsAt = now.Add(minAlertDuration).UTC().Format(time.RFC3339)
+		alerts = append(alerts, alert)
+	}
 
 	ended := *c
 	if !c.Over {
