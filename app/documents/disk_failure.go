@@ -3,8 +3,8 @@ package documents
 import (
 	"context"
 	"fmt"
+	"net/url"
 	"os"
-	"slices"
 	"sync"
 	"time"
 
@@ -23,58 +23,63 @@ type DiskFailureReporter struct {
 	Forwarder *EventForwarder
 	// IsWorking reports whether the node has a leader, and room on its disk.
 	IsWorking func() bool
-	// File exists from the message until its recovery, so that a node which keeps restarting sends only one. It is
-	// empty, because a full disk still has room for that.
+	// File, followed by a channel's name, exists from the message to that channel until its recovery. So a node that
+	// keeps restarting sends only one. It is empty, because a full disk still has room for that.
 	File string
 }
 
-// Report says that the node stops because of cause, unless it has not recovered since the last time.
+// Report says that the node stops because of cause, to each channel that doesn't know since the last recovery.
 func (r *DiskFailureReporter) Report(ctx context.Context, cause error) {
-	if _, err := os.Stat(r.File); err == nil {
-		return
-	}
 	ctx, cancel := context.WithTimeout(ctx, lastMessageTimeout)
 	defer cancel()
 	text := fmt.Sprintf("Node %s has stopped, because its disk is full or has failed: %v", r.Forwarder.Node, cause)
-	if r.send(ctx, saltpeter.EventAlertRaised, time.Now(), text) {
-		_ = os.WriteFile(r.File, nil, 0o600) // if even that fails, the node can't start again either
+
+	var deliveries sync.WaitGroup
+	defer deliveries.Wait()
+	for _, channel := range r.Forwarder.State.View().Settings().Notify {
+		deliveries.Go(func() {
+			_, err := os.Stat(r.markerOf(channel))
+			if err != nil && r.send(ctx, channel, saltpeter.EventAlertRaised, time.Now(), text) {
+				_ = os.WriteFile(r.markerOf(channel), nil, 0o600) // if even that fails, the node can't start again
+			}
+		})
 	}
 }
 
-// ReportRecovery ends the alert of an earlier Report, once the node has worked for a while.
+func (r *DiskFailureReporter) markerOf(channel string) string {
+	return r.File + "-" + url.PathEscape(channel)
+}
+
+// ReportRecovery ends the alerts of an earlier Report, once the node has worked for a while.
 func (r *DiskFailureReporter) ReportRecovery(ctx context.Context) error {
-	info, err := os.Stat(r.File)
-	if err != nil {
-		return nil //nolint:nilerr // there is no alert
-	}
-	workingSince := time.Now()
-	for sleep.For(ctx, leaderPollInterval) {
+	for workingSince := time.Now(); time.Since(workingSince) < outageDelay; {
+		if !sleep.For(ctx, leaderPollInterval) {
+			return nil
+		}
 		if !r.IsWorking() {
 			workingSince = time.Now()
 		}
-		hasRecovered := time.Since(workingSince) >= outageDelay
-		if hasRecovered && r.send(ctx, saltpeter.EventAlertEnded, info.ModTime(), "") {
-			_ = os.Remove(r.File) // at worst, the next start repeats the recovery
-			break
-		}
+	}
+
+	var deliveries sync.WaitGroup
+	defer deliveries.Wait()
+	for _, channel := range r.Forwarder.State.View().Settings().Channels {
+		deliveries.Go(func() {
+			info, err := os.Stat(r.markerOf(channel.Name))
+			if err == nil && r.send(ctx, channel.Name, saltpeter.EventAlertEnded, info.ModTime(), "") {
+				_ = os.Remove(r.markerOf(channel.Name)) // at worst, the next start repeats the recovery
+			}
+		})
 	}
 	return nil
 }
 
-// send delivers an event to each of the cluster's channels. It reports whether any has received it.
+// send delivers an event to a channel, which retries until ctx is done. It reports whether the channel has it.
 func (r *DiskFailureReporter) send(
-	ctx context.Context, eventType saltpeter.EventType, since time.Time, text string,
+	ctx context.Context, name string, eventType saltpeter.EventType, since time.Time, text string,
 ) bool {
 	w := r.Forwarder
-	settings := w.State.View().Settings()
 	records := []sinks.Record{w.newNodeRecord(saltpeter.AlertStopped, eventType, since, time.Now(), text)}
-	received := make([]bool, len(settings.Notify))
-	var deliveries sync.WaitGroup
-	for i, name := range settings.Notify {
-		if channel, reporter := w.openDirectChannel(settings, name); channel != nil {
-			deliveries.Go(func() { received[i] = channel.Bring(ctx, records, reporter) == nil })
-		}
-	}
-	deliveries.Wait()
-	return slices.Contains(received, true)
+	channel, reporter := w.openDirectChannel(w.State.View().Settings(), name)
+	return channel != nil && channel.Bring(ctx, records, reporter) == nil
 }

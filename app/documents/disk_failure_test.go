@@ -30,3 +30,17 @@ func TestNodeThatKeepsStoppingReportsItsDiskOnce(t *testing.T) {
 		r.assertReceived("dba")
 	})
 }
+
+func TestChannelThatWasDownLearnsOfDiskFailureNextTime(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newOutageRig(t)
+
+		for _, isDown := range []bool{true, false} {
+			r.isChatDown.Store(isDown)
+			r.newDiskFailureReporter().Report(t.Context(), syscall.ENOSPC)
+		}
+
+		r.assertReceived("ops", "has stopped")
+		r.assertReceived("chat", "has stopped")
+	})
+}
