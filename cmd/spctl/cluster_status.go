@@ -185,7 +185,10 @@ func clusterWarnings(cluster *api.Cluster) []string {
 		}
 	}
 	for _, check := range cluster.FailedChecks {
-		isShown := func(line string) bool { return strings.HasPrefix(line, check.Node+": ") || line == check.Text }
+		isShown := func(line string) bool {
+			hasNewerFacts := check.Check == "member" && strings.HasPrefix(line, check.Node+": ")
+			return hasNewerFacts || strings.Contains(line, check.Text)
+		}
 		if !slices.ContainsFunc(warnings, isShown) {
 			warnings = append(warnings, check.Line()+" — run: spctl cluster health")
 		}

@@ -23,3 +23,19 @@ func TestStatusShowsEachFailedCheckOnce(t *testing.T) {
 		t.Errorf("cluster status = %q, want the fault and the disk", cluster)
 	}
 }
+
+func TestClusterStatusShowsFailedCheckBesideOtherWarningOfNode(t *testing.T) {
+	member := api.ClusterMember{Problem: "is slow"}
+	member.Name = "n2"
+
+	warnings := clusterWarnings(&api.Cluster{
+		Members: []api.ClusterMember{member},
+		FailedChecks: []api.Check{
+			{Check: "disk", Node: "n2", Text: "is full"}, {Check: "member", Node: "n2", Text: "lags"},
+		},
+	})
+
+	if len(warnings) != 2 || !strings.HasPrefix(warnings[1], "n2: is full") {
+		t.Errorf("warnings = %q, want the member's own and the disk", warnings)
+	}
+}
