@@ -15,7 +15,7 @@ const (
 	month = 30 * day
 )
 
-// healthyKind is a kind of job whose starts all succeed, though some take far longer than others.
+// healthyKind is a kind of job that has no new problem, though some of its starts take far longer than others.
 type healthyKind struct {
 	keys jobKeys
 	// A command takes up to short. With a chance of longPercent, it takes up to long.
@@ -82,6 +82,11 @@ var healthyKinds = map[string]healthyKind{
 			}
 		},
 	},
+	"drift report, with one machine that always differs": {
+		keys:  jobKeys{every: day},
+		short: time.Minute, long: 100 * time.Minute, longPercent: 5,
+		prepare: func(w *world, _ *jobHistory) { w.machines["m1"].failPercent = 100 },
+	},
 	"overlapping probe": {
 		keys:  jobKeys{every: 10 * time.Minute, overlap: "allow"},
 		short: time.Minute, long: 100 * time.Minute, longPercent: 5,
@@ -126,7 +131,7 @@ func BenchmarkHealthyMonthOnLargeFleet(b *testing.B) {
 		fleet = append(fleet, fmt.Sprintf("web-%d", i))
 	}
 	for b.Loop() {
-		s := newScene(b, 1, jobKeys{successPercent: 95})
+		s := newQuietWorld(b, 1, jobKeys{successPercent: 95})
 		for s.now < month {
 			s.runOnFleet(fleet, 2)
 			s.expect(time.Hour)
@@ -136,7 +141,7 @@ func BenchmarkHealthyMonthOnLargeFleet(b *testing.B) {
 }
 
 func runHealthyMonth(b *testing.B, kind healthyKind, seed uint64) []message {
-	s := newScene(b, seed, kind.keys)
+	s := newQuietWorld(b, seed, kind.keys)
 	defer func() { s.check(s.store.Close()) }()
 	job := s.jobs[0]
 	job.work = func() time.Duration {

@@ -11,13 +11,13 @@ import (
 	"github.com/syscollective/saltpeter/fsm"
 )
 
-// scene is a world in which only what the test says goes wrong. It has one job, "j", with one channel.
-type scene struct {
+// quietWorld is a world in which only what the test says goes wrong. It has one job, "j", with one channel.
+type quietWorld struct {
 	*world
 	checked int // the number of messages that expect has seen
 }
 
-func newScene(t testing.TB, seed uint64, keys jobKeys) *scene {
+func newQuietWorld(t testing.TB, seed uint64, keys jobKeys) *quietWorld {
 	w := newWorld(t, seed, upgradeFirst)
 	w.ticksEnd = never
 	for _, name := range w.fleet {
@@ -30,10 +30,10 @@ func newScene(t testing.TB, seed uint64, keys jobKeys) *scene {
 	}
 	w.jobs = []*jobHistory{{name: "j", versions: []jobKeys{keys}, work: func() time.Duration { return time.Second }}}
 	w.activateConfig()
-	return &scene{world: w}
+	return &quietWorld{world: w}
 }
 
-func (s *scene) pass(d time.Duration) {
+func (s *quietWorld) pass(d time.Duration) {
 	for end := s.now.Truncate(stepInterval) + d; s.now < end; {
 		s.now = s.now.Truncate(stepInterval) + stepInterval
 		s.lead()
@@ -42,7 +42,7 @@ func (s *scene) pass(d time.Duration) {
 }
 
 // expect lets time pass. It must bring one message for each pattern, which is matched against its title and reason.
-func (s *scene) expect(d time.Duration, patterns ...string) {
+func (s *quietWorld) expect(d time.Duration, patterns ...string) {
 	s.t.Helper()
 	s.pass(d)
 
@@ -58,7 +58,7 @@ func (s *scene) expect(d time.Duration, patterns ...string) {
 }
 
 // failOn makes the command fail on the given machines, and on no others.
-func (s *scene) failOn(machines ...string) {
+func (s *quietWorld) failOn(machines ...string) {
 	for name, m := range s.machines {
 		m.broken = nil
 		if slices.Contains(machines, name) {
@@ -68,7 +68,7 @@ func (s *scene) failOn(machines ...string) {
 }
 
 // start starts the job on the given machines, or on all, and returns once the first batch has been launched.
-func (s *scene) start(machines ...string) {
+func (s *quietWorld) start(machines ...string) {
 	s.request(s.jobs[0], saltpeter.StartRequest{Job: "j", Machines: machines})
 	for r := s.runs[len(s.runs)-1]; r.seen.State == saltpeter.RunClaimed; {
 		s.advanceRun(r)
@@ -76,7 +76,7 @@ func (s *scene) start(machines ...string) {
 }
 
 // play starts the job, lets it fail on the given machines, and expects the messages of the next minute.
-func (s *scene) play(failing []string, patterns ...string) {
+func (s *quietWorld) play(failing []string, patterns ...string) {
 	s.t.Helper()
 	s.failOn(failing...)
 	s.start()
@@ -84,13 +84,13 @@ func (s *scene) play(failing []string, patterns ...string) {
 }
 
 // maintain puts a machine under maintenance for a while.
-func (s *scene) maintain(machine string, d time.Duration) {
+func (s *quietWorld) maintain(machine string, d time.Duration) {
 	stored := (&window{machine: machine}).stored()
 	stored.UntilMillis = s.wall().Add(d).UnixMilli()
 	s.mustApply(&fsm.SetWindow{Window: stored})
 }
 
-func (s *scene) expectFailingOn(want ...string) {
+func (s *quietWorld) expectFailingOn(want ...string) {
 	s.t.Helper()
 	if status, _ := s.store.View().Job("j"); !slices.Equal(status.FailsOn, want) {
 		s.t.Fatalf("the job fails on %q at %s, want %q", status.FailsOn, formatInstant(s.now), want)
@@ -98,7 +98,7 @@ func (s *scene) expectFailingOn(want ...string) {
 }
 
 // startAsPlanned plans a start for a few seconds from now, and makes it when it is due.
-func (s *scene) startAsPlanned(key string) {
+func (s *quietWorld) startAsPlanned(key string) {
 	request := saltpeter.StartRequest{Job: "j", Key: key, At: s.wall().Add(stepInterval).Unix()}
 	var id string
 	s.apply(&fsm.StartRun{Request: request}, func(result any) { id = result.(fsm.RunStarted).RunID })

@@ -13,7 +13,7 @@ import (
 var onM1 = []string{"m1"}
 
 func TestCertainFailureWaitsAMinuteAndFurtherOnesAnHour(t *testing.T) {
-	s := newScene(t, 1, jobKeys{})
+	s := newQuietWorld(t, 1, jobKeys{})
 	s.failOn("m1", "m2", "m3")
 	s.machines["m2"].takes = 5 * time.Minute
 	s.machines["m3"].takes = 70 * time.Minute
@@ -31,7 +31,7 @@ func TestCertainFailureWaitsAMinuteAndFurtherOnesAnHour(t *testing.T) {
 }
 
 func TestKnownFailureDoesNotMakeNewOneWait(t *testing.T) {
-	s := newScene(t, 1, jobKeys{})
+	s := newQuietWorld(t, 1, jobKeys{})
 	s.play([]string{"m1", "m3"}, "failed")
 	s.machines["m2"].takes = 5 * time.Minute
 	s.machines["m5"].takes = day / 2
@@ -48,7 +48,7 @@ func TestUncertainFailureWaitsForOtherMachines(t *testing.T) {
 		"notify_after": {notifyAfter: 2},
 	} {
 		t.Run(name, func(t *testing.T) {
-			s := newScene(t, 1, keys)
+			s := newQuietWorld(t, 1, keys)
 			s.machines["m5"].takes = 3 * time.Hour
 
 			s.play(onM1)
@@ -60,7 +60,7 @@ func TestUncertainFailureWaitsForOtherMachines(t *testing.T) {
 }
 
 func TestLostMachineMayStillSucceed(t *testing.T) {
-	s := newScene(t, 1, jobKeys{})
+	s := newQuietWorld(t, 1, jobKeys{})
 	s.machines["m1"].off = []period{{5 * time.Second, 10 * time.Minute}}
 	s.machines["m5"].takes = time.Hour
 
@@ -69,21 +69,21 @@ func TestLostMachineMayStillSucceed(t *testing.T) {
 	s.expect(2 * time.Hour)
 }
 
-// runFor lets the next start of an hourly job take the given time on m1. The scene must be just before the hour.
-func (s *scene) runFor(d time.Duration) {
+// runFor lets the next start of an hourly job take the given time on m1. The quietWorld must be just before the hour.
+func (s *quietWorld) runFor(d time.Duration) {
 	s.machines["m1"].takes = d
 	s.pass(10 * time.Minute)
 	s.machines["m1"].takes = 0
 }
 
-func newHourlyScene(t *testing.T, keys jobKeys) *scene {
+func newHourlyScene(t *testing.T, keys jobKeys) *quietWorld {
 	keys.every = time.Hour
-	s := newScene(t, 1, keys)
+	s := newQuietWorld(t, 1, keys)
 	s.pass(55 * time.Minute)
 	return s
 }
 
-// restOfDay takes a scene from the end of runFor to just before the same hour of the next day.
+// restOfDay takes a quietWorld from the end of runFor to just before the same hour of the next day.
 const restOfDay = day - 10*time.Minute
 
 func TestRunHangsAfterThreeBlockedStarts(t *testing.T) {
@@ -173,7 +173,7 @@ func TestReminderNamesFailureAndHang(t *testing.T) {
 }
 
 func TestFailureOfMachineThatWasOnlyDownIsNewsDespiteMark(t *testing.T) {
-	s := newScene(t, 1, jobKeys{})
+	s := newQuietWorld(t, 1, jobKeys{})
 	s.machines["m1"].off = []period{{0, 90 * time.Second}, {150 * time.Second, 210 * time.Second}}
 	s.play(nil, "m1: unreachable")
 	s.mustApply(&fsm.MarkKnown{Job: "j"})
@@ -186,8 +186,8 @@ func TestFailureOfMachineThatWasOnlyDownIsNewsDespiteMark(t *testing.T) {
 }
 
 // newUnsteadyScene returns a job that has just become unsteady. It always fails on m1 to m3, and just now on m4.
-func newUnsteadyScene(t *testing.T, keys jobKeys) *scene {
-	s := newScene(t, 1, keys)
+func newUnsteadyScene(t *testing.T, keys jobKeys) *quietWorld {
+	s := newQuietWorld(t, 1, keys)
 	s.play(s.fleet[:3], "^j failed")
 	for range 3 {
 		s.play(s.fleet[:4], "^j failed")
@@ -227,7 +227,7 @@ func TestUnsteadyJobReportsEachFailedPlannedStart(t *testing.T) {
 }
 
 func TestUnsteadyJobReportsThreeFailuresInARowAfterOK(t *testing.T) {
-	s := newScene(t, 1, jobKeys{targets: onM1})
+	s := newQuietWorld(t, 1, jobKeys{targets: onM1})
 	for range 2 {
 		s.play(onM1, "^j failed")
 		s.play(nil, "ok again")
@@ -244,7 +244,7 @@ func TestUnsteadyJobReportsThreeFailuresInARowAfterOK(t *testing.T) {
 
 func TestPartialRecoveriesAreCombinedAfterFive(t *testing.T) {
 	fleet := []string{"a", "b", "c", "d", "e", "f", "g", "h", "i"}
-	s := newScene(t, 1, jobKeys{targets: fleet})
+	s := newQuietWorld(t, 1, jobKeys{targets: fleet})
 	for _, name := range fleet {
 		s.machines[name] = &machine{name: name}
 	}
@@ -261,8 +261,8 @@ func TestPartialRecoveriesAreCombinedAfterFive(t *testing.T) {
 }
 
 // newSuspendedScene returns a job whose failure on m1 is suspended until 00:30.
-func newSuspendedScene(t *testing.T, keys jobKeys, isMarked bool) *scene {
-	s := newScene(t, 1, keys)
+func newSuspendedScene(t *testing.T, keys jobKeys, isMarked bool) *quietWorld {
+	s := newQuietWorld(t, 1, keys)
 	s.play(onM1, "failed")
 	if isMarked {
 		s.mustApply(&fsm.MarkKnown{Job: "j", ForMillis: (3 * time.Hour).Milliseconds()})
@@ -283,13 +283,13 @@ func TestSuspendedFailureIsReportedAfterMaintenance(t *testing.T) {
 
 func TestResumedFailureAwaitsStartWithinAnHour(t *testing.T) {
 	for name, test := range map[string]struct {
-		change func(*scene)
+		change func(*quietWorld)
 		wait   time.Duration
 		want   []string
 	}{
-		"that succeeds": {func(s *scene) { s.failOn() }, day, nil},
-		"that fails":    {func(*scene) {}, 5 * time.Minute, []string{"m1 .2 times in a row"}},
-		"that hangs":    {func(s *scene) { s.machines["m1"].takes = day }, 65 * time.Minute, []string{"failed"}},
+		"that succeeds": {func(s *quietWorld) { s.failOn() }, day, nil},
+		"that fails":    {func(*quietWorld) {}, 5 * time.Minute, []string{"m1 .2 times in a row"}},
+		"that hangs":    {func(s *quietWorld) { s.machines["m1"].takes = day }, 65 * time.Minute, []string{"failed"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := newSuspendedScene(t, jobKeys{every: time.Hour}, false)
@@ -322,7 +322,7 @@ func TestSuspendedFailureEndsWhenMachineLeaves(t *testing.T) {
 }
 
 func TestToleratedFailureIsNotSuspended(t *testing.T) {
-	s := newScene(t, 1, jobKeys{successPercent: 75})
+	s := newQuietWorld(t, 1, jobKeys{successPercent: 75})
 	s.play(s.fleet, "failed")
 
 	s.maintain("m1", 10*time.Minute)
@@ -341,7 +341,7 @@ func TestRecoveryBesideSuspendedFailure(t *testing.T) {
 }
 
 func TestNoRecoveryWhileFurtherFailureWaits(t *testing.T) {
-	s := newScene(t, 1, jobKeys{overlap: "allow"})
+	s := newQuietWorld(t, 1, jobKeys{overlap: "allow"})
 	s.machines["m2"].takes = 2 * time.Minute
 	s.machines["m5"].takes = day / 2
 	s.play([]string{"m1", "m2"}, "machines: m1\n")
@@ -354,7 +354,7 @@ func TestNoRecoveryWhileFurtherFailureWaits(t *testing.T) {
 }
 
 func TestFailureOfUnfinishedRunIsNewAndCanBeRepeated(t *testing.T) {
-	s := newScene(t, 1, jobKeys{})
+	s := newQuietWorld(t, 1, jobKeys{})
 	s.play(nil)
 	s.machines["m5"].takes = time.Hour
 	s.play(onM1, "failed")
@@ -371,7 +371,7 @@ func TestFailureOfUnfinishedRunIsNewAndCanBeRepeated(t *testing.T) {
 }
 
 func TestMarkedFailureDoesNotMakeFurtherOneWait(t *testing.T) {
-	s := newScene(t, 1, jobKeys{})
+	s := newQuietWorld(t, 1, jobKeys{})
 	s.machines["m2"].takes = 2 * time.Minute
 	s.machines["m5"].takes = day / 2
 	s.play([]string{"m1", "m2"}, "machines: m1\n")
@@ -382,7 +382,7 @@ func TestMarkedFailureDoesNotMakeFurtherOneWait(t *testing.T) {
 }
 
 func TestFailureOfRemovedJobDoesNotWaitForHangingMachine(t *testing.T) {
-	s := newScene(t, 1, jobKeys{retries: 1, retryDelay: time.Minute})
+	s := newQuietWorld(t, 1, jobKeys{retries: 1, retryDelay: time.Minute})
 	s.machines["m5"].takes = time.Hour
 	s.play(onM1)
 
