@@ -27,6 +27,12 @@ const (
 	// ReasonAlreadyFailed means that a user killed the run, but it would have failed even if the machines that the kill
 	// stopped had succeeded.
 	ReasonAlreadyFailed
+	// ReasonRebooted means that the machine has succeeded after a reboot (see [Job.Reboot]).
+	ReasonRebooted
+	// ReasonRebootFailed means that the machine's turn ended before it had booted and passed its check.
+	ReasonRebootFailed
+	// ReasonNotRebooted means that the command has succeeded, but the machine could not be told to reboot.
+	ReasonNotRebooted
 )
 
 var endReasonNames = [...]string{
@@ -39,6 +45,9 @@ var endReasonNames = [...]string{
 	ReasonDeclined:   "declined",
 
 	ReasonAlreadyFailed: "already-failed",
+	ReasonRebooted:      "rebooted",
+	ReasonRebootFailed:  "reboot-failed",
+	ReasonNotRebooted:   "not-rebooted",
 }
 
 // String returns the reason's name as used in the API. It returns "" for the zero value and for unknown reasons.

@@ -60,6 +60,8 @@ type Job struct {
 	Success Share `json:"success,omitempty" since:"29,success"`
 	// StopAfter is the number or share of failed machines at which no more batches are launched.
 	StopAfter MachineLimit `json:"stop_after_failures,omitzero" since:"34,stop_after_failures"`
+	// Reboot extends each machine's turn until it has rebooted. It may be nil.
+	Reboot *Reboot `json:"reboot,omitempty" since:"50,reboot"`
 
 	Retry Retry `json:"retry,omitzero" since:"34,retry"`
 	// CatchUp lets a machine that was unreachable at the scheduled time run the job later. It is the longest such

@@ -57,6 +57,8 @@ type Launch struct {
 	AllMatched bool
 	// Variables is the result of [Run.Variables]. It is needed for commands that run without the wrapper.
 	Variables map[string]string
+	// IsFollowUp asks for further wrappers on machines that have run this launch. They needn't match the job any more.
+	IsFollowUp bool
 }
 
 // LaunchKey records that the cluster switched to a new secret key. The credentials of each [Launch] are derived from

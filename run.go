@@ -59,6 +59,8 @@ type Run struct {
 	PlannedFor    int64 `cbor:"53,keyasint,omitempty"`
 	// Splay tracks the progress of an unfinished run whose machines start at different times. See [Job.Splay].
 	Splay *SplayProgress `cbor:"49,keyasint,omitempty"`
+	// Reboots has an entry for each machine whose turn it is, if the job has [Job.Reboot]. It is sorted by target.
+	Reboots []*RebootProgress `cbor:"56,keyasint,omitempty"`
 	// Attempt links the run to its retries and earlier attempts. It is nil if there are none and will be none.
 	Attempt *Attempt `cbor:"36,keyasint,omitempty"`
 

@@ -227,6 +227,8 @@ type Target struct {
 	Text string
 	// EndReason explains why the target ended, if its state alone is ambiguous.
 	EndReason EndReason
+	// Reboot is set from the success of the job's command until the end of the machine's turn (see [Job.Reboot]).
+	Reboot *RebootProgress
 }
 
 // WasRequestedButUnmatched reports whether a user asked for this machine by name, but the job did not match it. The
@@ -246,4 +248,6 @@ type TargetEnd struct {
 	// rebooted.
 	State TargetState `cbor:"3,keyasint"`
 	Text  string      `cbor:"4,keyasint,omitempty"`
+	// Step is the step of a reboot that the target is expected to be in.
+	Step RebootStep `cbor:"5,keyasint,omitempty" since:"50,reboot"`
 }

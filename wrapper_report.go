@@ -27,6 +27,9 @@ type WrapperInfo struct {
 	// Remark is a warning about an earlier run that the wrapper found in its records on the machine, such as "command
 	// may still be running: …".
 	Remark string `cbor:"6,keyasint,omitempty"`
+	// InitStart is the start time of PID 1, which changes when a container boots. It is empty if the wrapper is too old
+	// for [Job.Reboot].
+	InitStart string `cbor:"7,keyasint,omitempty" since:"50,reboot"`
 }
 
 // StandbyInfo is the information that a standby wrapper sends about itself. A standby wrapper is started in advance,
@@ -42,6 +45,8 @@ type StandbyInfo struct {
 	// Since is when the wrapper started, measured from the machine's boot (CLOCK_BOOTTIME). If a machine has two
 	// standby wrappers, the newer wrapper gets the launches.
 	Since time.Duration `cbor:"6,keyasint,omitempty"`
+	// InitStart is as in [WrapperInfo]. Only the gateway needs it.
+	InitStart string `cbor:"-"`
 }
 
 // LaunchedRun describes a run to a newly launched wrapper. The wrapper receives it before asking for permission to

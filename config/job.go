@@ -35,7 +35,7 @@ var jobKeys = append([]string{
 	"hard_timeout", "kill_grace", "misfire_grace", "output_limit", "allow_overlap", "overlap", "lockfile",
 	"wait_for_children", "use_wrapper", "start", "wrapper_path", "wrapper_loglevel", "wrapper_logdir",
 	"saltpeter_server_host", "group", "utc", "notify", "notify_after", "finish_within", "heartbeat_url", "shell",
-	"notify_output",
+	"notify_output", "reboot",
 }, scheduleFields...)
 
 // jobReader fills in a Job from the keys of its YAML mapping. It uses these methods of mapReader:
@@ -91,6 +91,8 @@ func readJob(
 	r.readParameters()
 	r.warnAboutFunctionVariables()
 	r.readLaunchOptions(settings)
+	r.readReboot(settings)
+	r.warnIfCommandReboots()
 	r.readSplay()
 	r.readOrIgnore(jobReader.readCatchUp)
 	r.warnIfDelayPastStartDeadline()

@@ -138,10 +138,11 @@ func (a *applier) canKillFinishedRun(r *run, indexes []uint32) bool {
 // result. It stays true if the machine goes silent and is marked as lost.
 func (t *target) commandMayBeRunning() bool { return t.nonce != nil }
 
-// wasKilledByThisKillCommand reports whether the current Kill command killed t before t was allowed to start.
+// wasKilledByThisKillCommand reports whether the current Kill command has ended t, without asking its wrapper.
 func (a *applier) wasKilledByThisKillCommand(t *target) bool {
 	// Commands are compared by timestamp, so a retried Kill counts as the same command.
-	return t.State == saltpeter.Killed && t.GrantedMillis == 0 && t.EndedMillis == a.env.Millis
+	endsAtOnce := t.GrantedMillis == 0 || t.endReason() == saltpeter.ReasonRebootFailed
+	return t.State == saltpeter.Killed && endsAtOnce && t.EndedMillis == a.env.Millis
 }
 
 // killTargets kills the given targets of r. A target that has no permission to start yet ends immediately. If a
@@ -152,6 +153,13 @@ func (a *applier) killTargets(r *run, indexes []uint32, actor string) KillResult
 		state := r.targetAt(i).State
 		if state == saltpeter.Waiting || state == saltpeter.Launched {
 			a.endTarget(r, i, targetResult{state: saltpeter.Killed, text: "killed before it was started, by " + actor})
+		}
+		if p := r.rebootOf(i); p != nil {
+			text := killedByPrefix + actor + " after its command had succeeded"
+			if p.Step == saltpeter.StepBoot {
+				text += "; the reboot goes on"
+			}
+			a.abandonReboot(r, p, saltpeter.Killed, text)
 		}
 
 		t := r.targetAt(i)

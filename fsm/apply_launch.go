@@ -113,7 +113,9 @@ func (a *applier) pickNextBatchTargets(r *run) []uint32 {
 			case skipReason != "":
 				a.skipTarget(r, i, skipReason)
 			case slots.hasSlotFor(t.machineName(), len(picked)):
-				picked = append(picked, i)
+				if !a.endTargetIfRebooting(r, i) {
+					picked = append(picked, i)
+				}
 			default: // a shared resource has no free slot for this target
 				anyStillWaiting = true
 			}

@@ -47,7 +47,11 @@ func (a *applier) applyReport(report *saltpeter.Report) {
 		if r.targetAt(i).hasFlag(flagDone) {
 			break
 		}
-		a.applyWrapperUpdate(r, i, &report.Updates[k])
+		if p := r.rebootOf(i); p == nil {
+			a.applyWrapperUpdate(r, i, &report.Updates[k])
+		} else if r.holdsStepGrant(i, report.Nonce) {
+			a.applyStepUpdate(r, *p, report.Updates[k])
+		}
 	}
 	a.finishRunIfDone(r)
 }
@@ -60,8 +64,8 @@ func (a *applier) reasonToRejectReport(report *saltpeter.Report) string {
 	}
 
 	t := r.targetAt(report.Ref.Target)
-	// Once the result is final, accept every report, so that its wrapper gets the response "done".
-	if t.hasFlag(flagDone) {
+	// Once the command's result is final, accept every report, so that its wrapper gets the response "done".
+	if t.hasFlag(flagDone) || r.rebootOf(report.Ref.Target) != nil {
 		return ""
 	}
 	// Only one wrapper has permission to run the command. The report must carry the nonce that identifies that wrapper.
@@ -84,6 +88,10 @@ func (a *applier) reportResponse(report *saltpeter.Report) saltpeter.ReportRespo
 	resp.Done = t.hasFlag(flagDone)
 	resp.Started = t.StartedMillis != 0
 	resp.Kill = t.hasFlag(flagKilling)
+	if p := r.rebootOf(report.Ref.Target); p != nil {
+		resp.Next -= p.SeqOffset
+		resp.Done = !r.holdsStepGrant(report.Ref.Target, report.Nonce)
+	}
 	return resp
 }
 
@@ -101,8 +109,13 @@ func (a *applier) applyWrapperUpdate(r *run, i uint32, update *saltpeter.Update)
 	case saltpeter.UpdateResult:
 		if a.checkUpdateInSequence(r, i, update) {
 			a.recordStarted(r, i, update)
+			result := resultFromUpdate(update)
+			mayReboot := result.state == saltpeter.OK && a.s.definitionOfRun(r).Reboot != nil
+			if mayReboot && a.continueAfterCommand(r, i, &result) {
+				return
+			}
 			r.mutableTarget(i).NextSeq++
-			a.recordConfirmedResult(r, i, resultFromUpdate(update))
+			a.recordConfirmedResult(r, i, result)
 			a.correctTimesOfDelayedResult(r, i, update)
 		}
 	case saltpeter.UpdateDeclined:

@@ -29,6 +29,14 @@ func (c *StartTarget) apply(a *applier) any {
 	}
 
 	r = a.s.mutableRun(r.Num)
+	if r.rebootOf(req.Ref.Target) != nil {
+		if _, decided := r.decidedGrant(req.Ref.Target, wrapper, req.Nonce); !decided {
+			a.grantRebootStep(r, req)
+			a.finishRunIfDone(r)
+		}
+		result, _ := r.decidedGrant(req.Ref.Target, wrapper, req.Nonce)
+		return result
+	}
 	a.flagDuplicateMachineID(r, req.Ref.Target, wrapper)
 	if t := r.targetAt(req.Ref.Target); t.State != saltpeter.Launched {
 		return t.responseToStartRequest(req.Nonce)
@@ -67,7 +75,14 @@ func (v *View) DecidedGrant(
 	if r == nil {
 		return GrantResult{Refusal: reason}, true
 	}
-	t := r.targetAt(ref.Target)
+	return r.decidedGrant(ref.Target, wrapper, nonce)
+}
+
+func (r *run) decidedGrant(i uint32, wrapper *saltpeter.WrapperInfo, nonce saltpeter.Nonce) (GrantResult, bool) {
+	t := r.targetAt(i)
+	if p := r.rebootOf(i); p != nil {
+		return t.decidedStepGrant(p, wrapper, nonce)
+	}
 	if t.State == saltpeter.Launched || t.isOtherHostWithSameID(wrapper) {
 		return GrantResult{}, false
 	}
@@ -118,6 +133,16 @@ func (a *applier) grantCommandStart(r *run, req *saltpeter.GrantRequest) GrantRe
 		return r.targetAt(i).responseToStartRequest(req.Nonce)
 	}
 
+	if a.s.definitionOfRun(r).Reboot != nil {
+		if wrapper.InitStart == "" {
+			const text = "sp_wrapper on this machine is too old for reboot: nothing was run. Upgrade it."
+			a.endTarget(r, i, notStartedResult(saltpeter.ReasonDeclined, text))
+			a.finishRunIfDone(r)
+			return r.targetAt(i).responseToStartRequest(req.Nonce)
+		}
+		a.putReboot(r, saltpeter.RebootProgress{Target: i, Machine: wrapper.Machine, InitStart: wrapper.InitStart})
+	}
+
 	t := a.setTargetState(r, i, saltpeter.Granted)
 	nonce := req.Nonce
 	t.nonce = &nonce
@@ -150,7 +175,7 @@ func (t *target) responseToStartRequest(nonce saltpeter.Nonce) GrantResult {
 // flagDuplicateMachineID sets flagTwoHosts on target i if the wrapper's request shows that two hosts share one machine
 // ID.
 func (a *applier) flagDuplicateMachineID(r *run, i uint32, wrapper *saltpeter.WrapperInfo) {
-	if r.targetAt(i).isOtherHostWithSameID(wrapper) {
+	if r.targetAt(i).isOtherHostWithSameID(wrapper) && r.rebootOf(i) == nil {
 		r.mutableTarget(i).Flags |= flagTwoHosts
 		a.markRunChanged(r.Num)
 	}
@@ -165,5 +190,7 @@ func (t *target) isOtherHostWithSameID(wrapper *saltpeter.WrapperInfo) bool {
 		return false
 	}
 	// A different boot ID means a different host, unless the machine has rebooted.
-	return !t.hasFlag(flagRebooted) && wrapper.BootID != t.host.Value().bootID
+	reason := t.endReason()
+	mayHaveRebooted := reason == saltpeter.ReasonRebooted || reason == saltpeter.ReasonRebootFailed
+	return !t.hasFlag(flagRebooted) && !mayHaveRebooted && wrapper.BootID != t.host.Value().bootID
 }

@@ -111,6 +111,10 @@ func (c *EndTargets) apply(a *applier) any {
 		if t.State != end.From {
 			continue // the target has changed since the leader decided
 		}
+		if p := r.rebootOf(end.Target); p != nil {
+			a.applyInferredStepEnd(r, *p, end)
+			continue
+		}
 		if maySkip && t.State == saltpeter.Waiting {
 			if reason := a.targetSkipReason(t, cancelReason); reason != "" {
 				a.skipTarget(r, end.Target, reason)

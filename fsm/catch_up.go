@@ -124,7 +124,8 @@ func (s *state) machinesReadyToCatchUp(j *job, nowMillis int64) (ready []machine
 	runIDByBusyMachine := s.busyMachines(j.Name)
 	return slices.DeleteFunc(s.machinesAwaitingCatchUp(j.Name), func(m machineAwaitingCatchUp) bool {
 		isBusy := len(runIDByBusyMachine) > 0 && runIDByBusyMachine[unique.Make(m.Machine)] != ""
-		return m.Tries >= maxCatchUpTries || isBusy || s.windows.activeForMachine(m.Machine, nowMillis) != nil
+		isAway := s.windows.activeForMachine(m.Machine, nowMillis) != nil || s.describeDowntime(m.Machine) != ""
+		return m.Tries >= maxCatchUpTries || isBusy || isAway
 	})
 }
 

@@ -39,6 +39,7 @@ func (a *applier) endTarget(r *run, i uint32, result targetResult) {
 		t.Text = result.text
 	}
 	a.setExitCodeAndResultFlags(r, t, result)
+	a.forgetReboot(r, i)
 	a.s.updateFailuresFromTarget(r, t)
 	a.emitEventIfTargetEnded(r, i)
 }

@@ -44,6 +44,8 @@ func (a *applier) noRetryReason(j *job, r *run, retry *saltpeter.Retry) string {
 		return a.s.wordingForClusterVersion(jobRemovedText)
 	case a.changingEpoch: // unfinished runs are being ended after a restore or recovery
 		return "a backup was restored"
+	case a.s.hasFailedReboot(r):
+		return "a reboot has failed, and a retry would take more machines down"
 	}
 
 	// A lost machine may still be running the command, so it is retried only if the job sets retry.Lost.

@@ -192,10 +192,10 @@ func (s *state) isNews(j *job, p *problem, nowMillis int64) bool {
 	return !p.isOpen() || !s.isHeldBack(j, p, nowMillis)
 }
 
-// isHeldBack reports whether a user's mark or maintenance covers the problem. The job's maintenance doesn't if it began
-// after the problem.
+// isHeldBack reports whether a user's mark, maintenance or a reboot covers the problem. The job's maintenance doesn't
+// if it began after the problem.
 func (s *state) isHeldBack(j *job, p *problem, nowMillis int64) bool {
-	if p.isKnown() || nowMillis < p.AwaitsStartUntil {
+	if p.isKnown() || nowMillis < p.AwaitsStartUntil || s.isCoveredByReboot(j, p, nowMillis) {
 		return true
 	}
 	if windowCoversFailure(s.windows.activeForJob(j.Name, j.Group, nowMillis), p.Millis) {

@@ -10,7 +10,7 @@ func (a *applier) scheduleRetry(j *job, r *run) {
 	failedOnMachines := r.State == saltpeter.RunFailed
 	failed := failedOnMachines || r.State == saltpeter.RunLaunchFailed
 	// a.changingEpoch is true while a restore or a recovery ends the unfinished runs.
-	if !failed || r.KilledBy != "" || !j.Active || a.changingEpoch {
+	if !failed || r.KilledBy != "" || !j.Active || a.changingEpoch || a.s.hasFailedReboot(r) {
 		return
 	}
 	policy := a.s.definitionByDigest(j.Digest).job.Retry

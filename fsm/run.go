@@ -38,7 +38,7 @@ type run struct {
 	// headers of its chunks, and its pack. The headers count only once the cluster has activated version 2 of the state
 	// machine's rules (Rules2).
 	OutputOverhead uint64 `cbor:"37,keyasint,omitempty"`
-	// DownAtStart counts the machines that were known to be unreachable before the first launch.
+	// DownAtStart counts the machines that were known to be unreachable before the first launch, or to be rebooting.
 	DownAtStart int `cbor:"39,keyasint,omitempty"`
 	// OnFailureStarted is true once this run has started the jobs that depend on its failure.
 	OnFailureStarted bool `cbor:"42,keyasint,omitempty"`

@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"unique"
@@ -142,7 +143,12 @@ func (a *applier) pickTargets(r *run, def *saltpeter.Job, matched *partialMachin
 		}
 		seen[name] = true
 
-		t := a.newTarget(name, matched.Down[i])
+		// A run that picks its machines avoids one that is rebooting. Any other run decides at the machine's turn.
+		isDown := matched.Down[i]
+		if a.s.describeDowntime(name) != "" {
+			isDown = limit > 0
+		}
+		t := a.newTarget(name, isDown)
 		busyRunID := busy[t.machine]
 		if busyRunID != "" && !t.State.IsSkipped() { // maintenance takes precedence
 			t.setStateAndExitCode(saltpeter.Overlapping)
@@ -269,7 +275,7 @@ func (a *applier) newTarget(name string, down bool) target {
 	} else if down {
 		t.setStateAndExitCode(saltpeter.Unreachable)
 		t.EndedMillis = a.env.Millis
-		t.Text = "did not answer the ping before the launch"
+		t.Text = cmp.Or(a.s.describeDowntime(name), "did not answer the ping before the launch")
 	}
 	return t
 }

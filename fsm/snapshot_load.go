@@ -89,8 +89,8 @@ func (l *snapshotLoader) loadHeaderRecord(body []byte) error {
 				"it is older than what the cluster has used)",
 			ErrNewer, head.HighestCode, maxSupportedCode)
 	}
-	if slices.Contains(head.Windows, nil) {
-		return errors.New("head: an empty window")
+	if slices.Contains(head.Windows, nil) || slices.Contains(head.Downtimes, nil) {
+		return errors.New("head: an empty window or downtime")
 	}
 
 	s := l.s

@@ -88,6 +88,11 @@ func (l *snapshotLoader) finishCurrentRun() error {
 			}
 		}
 	}
+	for _, p := range r.Reboots {
+		if p == nil || p.Target >= r.numTargets() || r.targetAt(p.Target).nonce == nil {
+			return fmt.Errorf("run %d has a reboot without a grant", r.Num)
+		}
+	}
 
 	if _, err := l.indexRun(r); err != nil {
 		return fmt.Errorf("run %d: %w", r.Num, err)

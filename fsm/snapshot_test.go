@@ -504,6 +504,8 @@ func TestSnapshotWritesEveryField(t *testing.T) {
 	}
 	withStarts.Suspended = []problem{{}}
 	withStarts.Durations = durationLog{Longest: []datedDuration{{1, 1}}, Hang: datedDuration{1, 1}}
+	h.store.state.Downtimes = []*downtime{{}}
+	h.store.state.mutableRun(h.store.state.unfinished.Keys()[0]).Reboots = []*saltpeter.RebootProgress{{}}
 
 	reader := &snapshotReader{r: bufio.NewReader(bytes.NewReader(snapshotBytes(t, h.store))), sum: sha256.New()}
 	reader.readBytes(len(snapshotMagic) + 1)

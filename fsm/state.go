@@ -115,6 +115,8 @@ type clusterMetadata struct {
 	Commands      []rememberedCommand     `cbor:"36,keyasint,omitempty"` // users' recent commands, oldest first
 	// UnreachedGateways holds the last report of each machine that reaches too few nodes.
 	UnreachedGateways []SetUnreachedGateways `cbor:"37,keyasint,omitempty"`
+	// Downtimes lists the recent reboots, sorted by machine.
+	Downtimes []*downtime `cbor:"38,keyasint,omitempty"`
 }
 
 // jobDefinition is one version of a job's definition, identified by its digest.

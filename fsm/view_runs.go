@@ -159,6 +159,7 @@ func (r *run) exportTarget(i uint32) saltpeter.Target {
 		NextSeq:       t.NextSeq,
 		Stored:        t.StoredBytes,
 		LeftOut:       t.TruncatedBytes,
+		Reboot:        r.rebootOf(i),
 	}
 
 	info := t.host.Value()

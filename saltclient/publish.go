@@ -21,6 +21,9 @@ import (
 func (m *Masters) Publish(
 	ctx context.Context, launch *saltpeter.Launch, job *saltpeter.Job, window time.Duration,
 ) error {
+	if launch.IsFollowUp {
+		return m.publishFollowUp(ctx, launch, *job, window)
+	}
 	p, err := m.opts.Publication(launch, job, window)
 	if err != nil {
 		return err
@@ -28,6 +31,24 @@ func (m *Masters) Publish(
 	p.ID = launch.ID
 	isRepeat := m.history.recordAttempt(launch.ID)
 	return m.publishToAllMachines(ctx, p, launch, job, isRepeat)
+}
+
+// publishFollowUp starts further wrappers for a launch. After a reboot, a minion may have other grains, and listen to
+// another master.
+func (m *Masters) publishFollowUp(
+	ctx context.Context, launch *saltpeter.Launch, job saltpeter.Job, window time.Duration,
+) error {
+	job.TargetType = "list"
+	job.Targets = launch.Machines
+	p, err := m.opts.Publication(launch, &job, window)
+	if err != nil {
+		return err
+	}
+	p.ID = m.opts.QuestionID(launch.Machines) // a minion ignores a job ID that it has seen
+	p.payload = nil                           // each master's bundle would have another ID
+	m.history.recordAttempt(launch.ID)
+	const viaAllMasters = true
+	return m.publishToAllMachines(ctx, p, launch, &job, viaAllMasters)
 }
 
 // publishToAllMachines sends the Salt job p to all machines of a launch, through as many masters as necessary. With

@@ -173,7 +173,7 @@ func (r *rebootDetector) findSilentTargets(view View, now time.Duration) map[sal
 	consider := func(t saltpeter.Target) {
 		mayBeRunning := t.State == saltpeter.Granted || t.State == saltpeter.Started || t.State == saltpeter.Lost
 		// Won means that the wrapper may run the command and has sent no result. Back means that it has reconnected.
-		awaitsResult := t.Won && !t.Back
+		awaitsResult := t.Won && !t.Back && t.Reboot == nil
 		// If two hosts have used the same machine name, a different boot ID doesn't prove a reboot.
 		hasReliableBootID := t.BootID != "" && !t.TwoHosts
 		if mayBeRunning && awaitsResult && hasReliableBootID {
@@ -249,7 +249,9 @@ func (r *rebootDetector) probeBootIDs(ctx context.Context, view View, targets []
 	}
 
 	// Send them the original launch again. This starts a new wrapper, which reports the boot ID when it connects.
-	for _, launch := range rebuildLaunches(view, targets, sets.Of(answered)) {
+	isUp := sets.Of(answered)
+	targets = slices.DeleteFunc(targets, func(t saltpeter.Target) bool { return !isUp[t.Machine] })
+	for _, launch := range rebuildLaunches(view, targets) {
 		run, _ := view.Run(launch.Run)
 		job, ok := view.Definition(run.Digest)
 		if !ok || ctx.Err() != nil {
@@ -263,15 +265,12 @@ func (r *rebootDetector) probeBootIDs(ctx context.Context, view View, targets []
 	}
 }
 
-// rebuildLaunches reconstructs the launch requests that started the given targets. Each request includes only targets
-// whose machines are up.
-func rebuildLaunches(
-	view View, targets []saltpeter.Target, up map[string]bool,
-) map[saltpeter.LaunchID]*saltpeter.Launch {
+// rebuildLaunches reconstructs the launch requests that started the given targets.
+func rebuildLaunches(view View, targets []saltpeter.Target) map[saltpeter.LaunchID]*saltpeter.Launch {
 	launches := make(map[saltpeter.LaunchID]*saltpeter.Launch)
 	for _, t := range targets {
 		run, ok := view.Run(t.Ref.Run)
-		if !up[t.Machine] || !ok {
+		if !ok {
 			continue
 		}
 		launch := launches[t.Launch]

@@ -52,6 +52,7 @@ type runController struct {
 	publisher         *launchPublisher      // sends the newest batch to its machines; stop is safe on nil
 	lastWrapperless   saltpeter.LaunchID    // launch that adoptWrapperlessLaunch can skip
 	locatedAt         time.Time             // when locateNextBatch last finished
+	stopReboots       func()                // ends superviseReboots; nil if that doesn't run
 }
 
 func newRunController(l *leaderTermState, runNum uint64) *runController {
@@ -129,6 +130,10 @@ func (r *runController) performNextStep(ctx context.Context) (controllerStepResu
 		for _, batch := range r.batches {
 			r.recordSplayDeadlines(batch, job)
 		}
+	}
+
+	if job.Reboot != nil && r.stopReboots == nil {
+		r.startSupervisingReboots(ctx, job)
 	}
 
 	// End targets before launching more: first those with a queued outcome, then those that missed the deadline.
@@ -224,6 +229,9 @@ func (r *runController) backOffAfterError(ctx context.Context, err error) {
 // cleanUp stops sending the run's launch, and stops watching the run's targets for silence.
 func (r *runController) cleanUp() {
 	r.publisher.stop()
+	if r.stopReboots != nil {
+		r.stopReboots()
+	}
 	for _, batch := range r.batches {
 		r.leader.silence.unwatchBatch(batch)
 	}

@@ -52,6 +52,16 @@ func (t *silenceTracker) recordContact(ref saltpeter.TargetRef, now time.Duratio
 	t.targets[ref].recordContact(now) // does nothing if the target is nil (not watched)
 }
 
+// lastContactOf returns the time of the last sign of a wrapper for the target, or never if it isn't watched.
+func (t *silenceTracker) lastContactOf(ref saltpeter.TargetRef) time.Duration {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if target := t.targets[ref]; target != nil {
+		return target.lastContact
+	}
+	return never
+}
+
 // recordWrapperConnected records that the named machine has started a wrapper for the given launch, and that the
 // wrapper has connected.
 func (t *silenceTracker) recordWrapperConnected(launch saltpeter.LaunchID, name string, now time.Duration) {
@@ -266,6 +276,12 @@ func (t *silenceTracker) checkDueTargets(view View, now time.Duration) (result s
 		}
 
 		decision := decideSilentTargetAction(target, stored.State, settings, check.lostAfter, now)
+		if p := stored.Reboot; p != nil && decision.end != nil {
+			decision.end.Step = p.Step // then only the step's wrapper is lost, if it has one
+			if p.State == saltpeter.Waiting {
+				decision.end = nil
+			}
+		}
 		if decision.end != nil {
 			markUnreachableForCatchUp(view, target, decision.end) // may modify decision.end
 			result.ends[target.ref.Run] = append(result.ends[target.ref.Run], *decision.end)

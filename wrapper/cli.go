@@ -13,6 +13,7 @@ import (
 	"path/filepath"
 	"runtime/debug"
 	"slices"
+	"strconv"
 	"syscall"
 
 	"github.com/syscollective/saltpeter/internal/dnscache"
@@ -245,7 +246,11 @@ func runDetachedWrapper(
 		deps = wrapDeps(deps)
 	}
 
-	session := NewSession(opts, deps, HostInfo{BootID: currentBootID, Host: host, Build: version}, log)
+	hostInfo := HostInfo{BootID: currentBootID, Host: host, Build: version}
+	if stat, err := procfs.ReadStat(1); err == nil {
+		hostInfo.InitStart = strconv.FormatUint(stat.StartTime, 10)
+	}
+	session := NewSession(opts, deps, hostInfo, log)
 	if err := session.Run(ctx); err != nil {
 		return fmt.Errorf("run session: %w", err)
 	}

@@ -1,10 +1,12 @@
 package wrapper
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
 
+	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 
@@ -202,11 +204,12 @@ func (s *Session) resumeMessage(attached *runConnectionState) *wire.Message {
 // machine.
 func (s *Session) newMessageWithWrapperIdentity(kind wire.Type) *wire.Message {
 	return &wire.Message{
-		Type:    kind,
-		Version: wire.Version,
-		Machine: s.opts.Machine,
-		BootID:  s.hostInfo.BootID,
-		Host:    s.hostInfo.Host,
-		Build:   s.hostInfo.Build,
+		Type:      kind,
+		Version:   wire.Version,
+		Machine:   s.opts.Machine,
+		BootID:    s.hostInfo.BootID,
+		InitStart: cmp.Or(s.hostInfo.InitStart, saltpeter.UnknownInitStart),
+		Host:      s.hostInfo.Host,
+		Build:     s.hostInfo.Build,
 	}
 }

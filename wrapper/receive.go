@@ -239,6 +239,8 @@ func (s *Session) onAck(attached *runConnectionState, msg *wire.Message) {
 	lockFailureAcked := run.phase == phaseLockFailed // such a run has only its "locked" message to report
 	if lockFailureAcked || finalAcked {
 		run.finish()
+	} else if msg.Ended && run.phase == phaseRunning {
+		s.stopReportingRun(run, "the cluster no longer waits for this command")
 	}
 }
 

@@ -75,6 +75,8 @@ type HostInfo struct {
 	BootID string // changes each time the machine boots
 	Host   string // the host name
 	Build  string // the version of sp_wrapper
+	// InitStart is the start time of PID 1, or "" if it is unknown.
+	InitStart string
 }
 
 // Session is the wrapper's main loop: it connects to a gateway, runs the commands that it is given, and reports them.

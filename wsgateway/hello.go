@@ -102,13 +102,14 @@ func parseWrapperInfo(msg *wire.Message) *saltpeter.WrapperInfo {
 	}
 	return &saltpeter.WrapperInfo{
 		Launch: launch, Machine: msg.Machine, BootID: msg.BootID, Host: msg.Host, Version: msg.Build,
+		InitStart: msg.InitStart,
 	}
 }
 
-// hasValidNames reports whether msg has a machine name, and its machine name, boot ID, host and build are all within
+// hasValidNames reports whether msg has a machine name, and all fields that describe the machine are within
 // maxNameLen.
 func hasValidNames(msg *wire.Message) bool {
-	longest := max(len(msg.Machine), len(msg.BootID), len(msg.Host), len(msg.Build))
+	longest := max(len(msg.Machine), len(msg.BootID), len(msg.Host), len(msg.Build), len(msg.InitStart))
 	return msg.Machine != "" && longest <= maxNameLen
 }
 

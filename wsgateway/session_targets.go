@@ -118,11 +118,12 @@ func (s *session) targetForMessage(msg *wire.Message) (*sessionTargetState, erro
 
 	// A standby wrapper has a separate launch and nonce for each target.
 	info := saltpeter.WrapperInfo{
-		Launch:  launch,
-		Machine: standby.info.Machine,
-		BootID:  standby.info.BootID,
-		Host:    standby.info.Host,
-		Version: standby.info.Version,
+		Launch:    launch,
+		Machine:   standby.info.Machine,
+		BootID:    standby.info.BootID,
+		InitStart: standby.info.InitStart,
+		Host:      standby.info.Host,
+		Version:   standby.info.Version,
 	}
 	if msg.Type == wire.TypeStart {
 		info.Remark = msg.Text

@@ -154,12 +154,13 @@ func parseStandbyInfo(msg *wire.Message) (*saltpeter.StandbyInfo, error) {
 		return nil, newMalformedMessageError("wait without machine, or too long")
 	}
 	return &saltpeter.StandbyInfo{
-		Machine: msg.Machine,
-		BootID:  msg.BootID,
-		Host:    msg.Host,
-		Version: msg.Build,
-		Place:   msg.Place,
-		Since:   time.Duration(msg.SinceMS) * time.Millisecond,
+		Machine:   msg.Machine,
+		BootID:    msg.BootID,
+		InitStart: msg.InitStart,
+		Host:      msg.Host,
+		Version:   msg.Build,
+		Place:     msg.Place,
+		Since:     time.Duration(msg.SinceMS) * time.Millisecond,
 	}, nil
 }
 

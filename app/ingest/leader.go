@@ -106,7 +106,7 @@ func (l *Leader) Hello(ctx context.Context, info saltpeter.WrapperInfo) ([]saltp
 			Run:          run.ID,
 			Job:          run.Job,
 			Lockfile:     job.Lockfile,
-			AllowOverlap: job.AllowOverlap,
+			AllowOverlap: job.AllowOverlap || target.Reboot != nil, // a boot may leave a stale lock file
 			State:        target.State,
 			Heartbeat:    run.HeartbeatInterval(),
 			StartWindow:  delay + view.Settings().StartWindow + maxQueueTime,
@@ -120,6 +120,10 @@ func (l *Leader) Hello(ctx context.Context, info saltpeter.WrapperInfo) ([]saltp
 func (l *Leader) Start(ctx context.Context, req saltpeter.GrantRequest) (saltpeter.GrantResponse, error) {
 	if delay := l.recordStartRequest(&req); delay > 0 {
 		return saltpeter.GrantResponse{After: delay}, nil
+	}
+
+	if _, job, ok := lookupRunAndJob(l.options.State.View(), req.Ref); ok && job.Reboot == nil {
+		req.Sight.InitStart = "" // older nodes don't know it
 	}
 
 	// Commit the request, unless the answer is already known.
@@ -144,7 +148,7 @@ func (l *Leader) Start(ctx context.Context, req saltpeter.GrantRequest) (saltpet
 
 	resp := saltpeter.GrantResponse{Granted: outcome.Granted, Refusal: outcome.Refusal, Kill: outcome.Kill}
 	if outcome.Granted {
-		resp.Spec = l.buildCommandSpec(req.Ref)
+		resp.Spec = l.buildCommandSpec(req.Ref, req.Nonce)
 		if resp.Spec == nil {
 			return resp, fmt.Errorf("spec of granted target %+v is gone", req.Ref)
 		}
@@ -178,7 +182,7 @@ func (l *Leader) lookupGrantDecision(
 	// If the grant holder has gone silent and a different wrapper asks, the machine may have rebooted. Refuse at once.
 	// The state machine would mistake the two wrappers for two hosts with the same machine name.
 	target, _ := l.options.State.View().Target(ref)
-	if l.options.Scheduler.Doubts(ref) && target.Nonce != nonce {
+	if l.options.Scheduler.Doubts(ref) && target.Nonce != nonce && target.Reboot == nil {
 		return fsm.GrantResult{Refusal: "another wrapper was granted this start and is not responding"}, true, nil
 	}
 
@@ -196,16 +200,19 @@ func (l *Leader) lookupGrantDecision(
 }
 
 // buildCommandSpec returns everything that a wrapper needs to run a target's command, or nil if the replicated state no
-// longer has the run.
-func (l *Leader) buildCommandSpec(ref saltpeter.TargetRef) *saltpeter.CommandSpec {
+// longer has the run, or the step that was granted to the nonce.
+func (l *Leader) buildCommandSpec(ref saltpeter.TargetRef, nonce saltpeter.Nonce) *saltpeter.CommandSpec {
 	view := l.options.State.View()
 	run, job, ok := lookupRunAndJob(view, ref)
 	if !ok {
 		return nil
 	}
-	target, ok := view.Target(ref)
-	if !ok {
+	target, ok := targetForWrapper(view, ref, nonce)
+	if !ok || (job.Reboot != nil && !isGrantHolder(&target, nonce)) {
 		return nil
+	}
+	if target.Reboot != nil {
+		job = jobOfStep(*job, target.Reboot.Step)
 	}
 
 	spec := &saltpeter.CommandSpec{
@@ -274,7 +281,7 @@ func (l *Leader) Resume(ctx context.Context, req saltpeter.ResumeRequest) (saltp
 		return saltpeter.ResumeResponse{}, err
 	}
 
-	target, ok := l.options.State.View().Target(req.Ref)
+	target, ok := targetForWrapper(l.options.State.View(), req.Ref, req.Nonce)
 	if !ok {
 		return saltpeter.ResumeResponse{Unknown: true}, nil
 	}
@@ -293,7 +300,7 @@ func (l *Leader) Resume(ctx context.Context, req saltpeter.ResumeRequest) (saltp
 	l.options.Scheduler.Contact(req.Ref)
 	resp.Machine = target.Machine
 	if target.State == saltpeter.Granted {
-		resp.Spec = l.buildCommandSpec(req.Ref)
+		resp.Spec = l.buildCommandSpec(req.Ref, req.Nonce)
 	}
 	return resp, nil
 }
@@ -307,6 +314,7 @@ func isGrantHolder(target *saltpeter.Target, nonce saltpeter.Nonce) bool {
 // machine.
 func (l *Leader) RefuseLock(ctx context.Context, refusal saltpeter.LockRefusal) (struct{}, error) {
 	wrapper := &refusal.Sight // the wrapper that did not start
+	wrapper.InitStart = ""    // older nodes don't know it
 	l.options.Launched(*wrapper)
 
 	// If the target's start is already decided, there is nothing to record.

@@ -52,7 +52,8 @@ func TestSpecUsesTimingsOfRun(t *testing.T) {
 	if got := store.View().Settings().LostAfter; got != 3*time.Second {
 		t.Fatalf("lost_after = %s, want 3s", got)
 	}
-	if spec := leader.buildCommandSpec(ref); spec.Heartbeat != 5*time.Second || spec.ExecWithin != 20*time.Second {
+	spec := leader.buildCommandSpec(ref, saltpeter.Nonce{})
+	if spec.Heartbeat != 5*time.Second || spec.ExecWithin != 20*time.Second {
 		t.Errorf("Heartbeat = %s, ExecWithin = %s, want 5s and 20s", spec.Heartbeat, spec.ExecWithin)
 	}
 	target, _ := store.View().Target(ref)
@@ -98,7 +99,7 @@ func TestSpecOfFunctionFailsOnOlderWrappers(t *testing.T) {
 	job.Function = "state.apply"
 	job.Limits = saltpeter.Limits{"nofile": 64}
 	store.Activate(job)
-	spec := leader.buildCommandSpec(store.StartGrantedRun("j"))
+	spec := leader.buildCommandSpec(store.StartGrantedRun("j"), saltpeter.Nonce{})
 	if spec.Function != job.Function || spec.Command != saltpeter.TooOldCommand || spec.Script != "" {
 		t.Errorf("spec = %+v, want the function, TooOldCommand and no script", spec)
 	}
@@ -114,7 +115,7 @@ func TestSpecRefusesValueThatBecameAnOption(t *testing.T) {
 	store.MustApply(&fsm.StartRun{Request: request})
 	store.MustApply(&fsm.SetTargets{Run: 1, Attempt: "1", Last: true, Machines: []string{"m"}})
 
-	spec := leader.buildCommandSpec(saltpeter.TargetRef{Run: 1})
+	spec := leader.buildCommandSpec(saltpeter.TargetRef{Run: 1}, saltpeter.Nonce{})
 	output, err := exec.Command("/bin/sh", "-c", spec.Command).Output()
 
 	if spec.Function != "" || err == nil || !strings.Contains(string(output), `STATE="--it's" is not allowed`) {

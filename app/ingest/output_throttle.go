@@ -38,7 +38,7 @@ type committableReportPart struct {
 // throttleReport applies the output limits to a wrapper's report, and returns the updates to commit now. Updates over
 // the rate limit are postponed. Output over the storage limit is discarded, and only its size is recorded.
 func (l *Leader) throttleReport(view *fsm.View, report *saltpeter.Report) (result committableReportPart) {
-	target, targetExists := view.Target(report.Ref)
+	target, targetExists := targetForWrapper(view, report.Ref, report.Nonce)
 	// Won means that some wrapper has permission to run the command, and Nonce identifies that wrapper.
 	grantedToOtherWrapper := target.Won && target.Nonce != report.Nonce
 	if target.Done || grantedToOtherWrapper {

@@ -48,6 +48,12 @@ type TailReader func(maxBytes uint64) string
 func MessageForTarget(t *saltpeter.Target, tail string, readMore TailReader, usual UsualLines) string {
 	recordedReason := plain.SingleLine(t.Text, MaxMessageBytes)
 	switch {
+	case t.EndReason == saltpeter.ReasonRebootFailed || t.EndReason == saltpeter.ReasonNotRebooted:
+		// The job's own command has succeeded, so the output matters only if the reason names another one.
+		if last := LastLine(tail); last != "" && strings.Contains(recordedReason, ": reboot.") {
+			return recordedReason + "; last output: " + last
+		}
+		return recordedReason
 	case t.State == saltpeter.Failed && t.Signal != 0 && recordedReason == "":
 		// The last line may well say that all is fine.
 		return strings.TrimSuffix(fmt.Sprintf("ended by signal %d, after: %s", t.Signal, LastLine(tail)), ", after: ")

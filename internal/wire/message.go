@@ -158,6 +158,8 @@ type Message struct {
 	Nonce   Base64Bytes    `json:"nonce,omitempty"` // SHA-256 of the wrapper's secret
 	Token   string         `json:"token,omitempty"` // allows the wrapper to request starts for this launch
 	Proof   *IdentityProof `json:"proof,omitempty"`
+	// InitStart is the start time of PID 1 in clock ticks, or "unknown". With BootID, it identifies a boot.
+	InitStart string `json:"init_start,omitempty"`
 
 	// Place is set in a "wait" message. It is a key chosen by the launcher, usually the wrapper's path. The standby
 	// wrapper receives only the jobs that have the same key.

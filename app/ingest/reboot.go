@@ -1,0 +1,32 @@
+package ingest
+
+import (
+	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/fsm"
+)
+
+// stepOutputShare divides output_limit for the commands of a reboot, so that many checks fit into the stored output.
+const stepOutputShare = 64
+
+// targetForWrapper returns a target as the wrapper with the nonce must see it. To a wrapper, each step of a reboot is
+// a command like any other.
+func targetForWrapper(view *fsm.View, ref saltpeter.TargetRef, nonce saltpeter.Nonce) (saltpeter.Target, bool) {
+	target, ok := view.Target(ref)
+	if p := target.Reboot; p != nil {
+		target.Won = p.State != saltpeter.Waiting && target.Nonce == nonce
+		target.Done = !target.Won
+		target.State = p.State
+		target.NextSeq -= p.SeqOffset
+	}
+	return target, ok
+}
+
+// jobOfStep returns the job with the command of a reboot's step in place of its own.
+func jobOfStep(job saltpeter.Job, step saltpeter.RebootStep) *saltpeter.Job {
+	job.Command = job.Reboot.CommandOf(step)
+	job.Function = ""
+	job.Timeout = job.Reboot.Timeout
+	job.SoftTimeout = 0
+	job.OutputLimit = max(job.OutputLimit/stepOutputShare, 1<<10)
+	return &job
+}

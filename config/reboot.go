@@ -1,0 +1,79 @@
+package config
+
+import (
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/syscollective/saltpeter"
+)
+
+const (
+	defaultRebootTimeout = 15 * time.Minute
+	minRebootTimeout     = 5 * time.Second
+	maxRebootTimeout     = 24 * time.Hour
+	rebootHint           = "write reboot: {command: systemctl reboot}"
+)
+
+var rebootKeys = []string{"if", "command", "check", "timeout"}
+
+// readReboot reads the "reboot" key. It must follow the keys about batches, overlap and the wrapper.
+func (r jobReader) readReboot(settings *settingsWithJobDefaults) {
+	f, ok := r.lookUpKey("reboot")
+	if !ok {
+		return
+	}
+	// Earlier versions ignored the key, so only a value that is plainly meant for it may make the job invalid.
+	hasKey := func(name string) bool {
+		_, ok := f.val.field(name)
+		return ok
+	}
+	if f.val.kind != kindMap || !slices.ContainsFunc(rebootKeys, hasKey) {
+		r.warnIgnored(f, rebootHint, "is ignored, because it names no command: no machine will reboot")
+		return
+	}
+
+	sub := r.nestedMapReader(f, rebootKeys)
+	j := r.job
+	j.Reboot = &saltpeter.Reboot{
+		If:      strings.TrimSpace(sub.readString("if", "")),
+		Command: strings.TrimSpace(sub.readString("command", "")),
+		Check:   strings.TrimSpace(sub.readString("check", "")),
+		Timeout: sub.readDuration("timeout", defaultRebootTimeout, minRebootTimeout, maxRebootTimeout),
+	}
+	sub.rejectUnknownKeys("reboot", rebootKeys)
+	sub.warnEmptyKeys()
+	if j.StopAfter == (saltpeter.MachineLimit{}) {
+		j.StopAfter.Machines = 1
+	}
+
+	switch {
+	case j.Reboot.Command == "":
+		r.reportError(f, rebootHint, "has no command")
+	case j.Batch.Size == 0:
+		r.reportError(f, "add batch_size: 1, or a share such as 10%",
+			"needs batch_size, or all machines go down at once")
+	case !j.UseWrapper:
+		r.reportError(f, "leave "+r.keyThatDisabledWrapper()+" out", "needs sp_wrapper on the machines")
+	case j.AllowOverlap || j.Overlap != "" || j.Queue == saltpeter.QueueReplace:
+		r.reportError(f, "leave out overlap and allow_overlap, or write overlap: wait",
+			"can't be combined with runs that overlap or replace each other: each would take a batch down")
+	case settings.Launcher == saltpeter.LauncherLocal && rebootPattern.MatchString(j.Reboot.Command):
+		r.warn(f, "", "reboots the node's own host, because launcher: local only simulates the machines")
+	}
+}
+
+// rebootPattern matches a command that plainly reboots its machine, and Salt's function for that.
+var rebootPattern = regexp.MustCompile(`(?m)(^|[;&|({'"]|\b(then|else|do|sudo|exec|nohup)\s)\s*(/\S*/)?` +
+	`(reboot|systemctl(\s+-\S+)*\s+(reboot|kexec)|shutdown\s[^;&|]*?(-r|--reboot)|(tel)?init\s+6)` +
+	`(\s*($|[;&|)}'">#])|\s+([-+\d]|now))|\bsystem\.reboot\b`)
+
+// warnIfCommandReboots warns of a batched job that reboots in its own command, which ends the machine's turn.
+func (r jobReader) warnIfCommandReboots() {
+	f, ok := r.lookUpKey("batch_size")
+	if ok && r.job.Batch.Size > 0 && rebootPattern.MatchString(r.job.Command) {
+		r.warn(f, "take the reboot out of the command, and "+rebootHint,
+			"doesn't wait for the reboot in this job's command: the next batch can start while machines are down")
+	}
+}

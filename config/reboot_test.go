@@ -1,0 +1,60 @@
+package config
+
+import (
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/syscollective/saltpeter"
+)
+
+const batchedReboot = "batch_size: 1\nreboot: {command: c}\n"
+
+func TestRebootDefaults(t *testing.T) {
+	job := mustFindJob(t, loadYAML(jobYAML(batchedReboot)), "j")
+
+	if *job.Reboot != (saltpeter.Reboot{Command: "c", Timeout: 15 * time.Minute}) || job.StopAfter.Machines != 1 {
+		t.Errorf("reboot = %+v and stop_after_failures = %s, want 15 minutes and 1", job.Reboot, job.StopAfter)
+	}
+}
+
+func TestRebootProblems(t *testing.T) {
+	for keys, want := range map[string]string{
+		batchedReboot + "overlap: wait":      "",
+		"reboot: true":                       "warning: is ignored",
+		"reboot: {owner: ops}":               "warning: is ignored",
+		"reboot: {command: c}":               "error: needs batch_size",
+		"batch_size: 1\nreboot: {check: c}":  "error: has no command",
+		batchedReboot + "use_wrapper: false": "error: needs sp_wrapper",
+		batchedReboot + "overlap: machine":   "error: can't be combined",
+		batchedReboot + "overlap: replace":   "error: can't be combined",
+	} {
+		got := problemsAtPath(loadYAML(jobYAML(keys)), "j.reboot")
+
+		if !strings.HasPrefix(got, want) || (want == "") != (got == "") {
+			t.Errorf("%q: problems = %q, want %q", keys, got, want)
+		}
+	}
+}
+
+func TestBatchedJobThatRebootsInItsCommandGetsWarning(t *testing.T) {
+	for command, wantWarning := range map[string]bool{
+		"reboot":                                    true,
+		"apt-get -y upgrade && /sbin/reboot -f":     true,
+		"update\nsudo systemctl --no-wall reboot\n": true,
+		"if needed; then shutdown -r +1; fi":        true,
+		"(sleep 5; init 6) &":                       true,
+		"salt-call system.reboot 1":                 true,
+		"test -e /run/reboot-required":              false,
+		"last reboot | head":                        false,
+		"echo 'reboot is needed'":                   false,
+		"reboot-notifier; shutdown -c":              false,
+	} {
+		r := loadYAML("j: {schedule: never, targets: '*', batch_size: 1, command: " + strconv.Quote(command) + "}")
+
+		if got := problemsAtPath(r, "j.batch_size"); strings.Contains(got, "doesn't wait") != wantWarning {
+			t.Errorf("%q: problems = %q, want a warning: %t", command, got, wantWarning)
+		}
+	}
+}

@@ -1,0 +1,224 @@
+package fsm
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"github.com/syscollective/saltpeter"
+)
+
+// In a job with "reboot", a machine's turn goes on after its command has succeeded. The leader keeps starting wrappers
+// there, and each asks for a grant as usual. It gets the command of the next step, or a refusal if none is due. The
+// steps only move forward, so the reboot is granted at most once. The request also shows whether the machine has
+// booted.
+
+const rejectNoStepDue = "no step of the reboot is due"
+
+func (r *run) findReboot(i uint32) (index int, found bool) {
+	return slices.BinarySearchFunc(r.Reboots, i, func(p *saltpeter.RebootProgress, i uint32) int {
+		return cmp.Compare(p.Target, i)
+	})
+}
+
+// rebootOf returns the progress of target i, or nil unless its turn has gone on beyond the job's command.
+func (r *run) rebootOf(i uint32) *saltpeter.RebootProgress {
+	if k, found := r.findReboot(i); found && r.Reboots[k].Step != saltpeter.StepCommand {
+		return r.Reboots[k]
+	}
+	return nil
+}
+
+func (a *applier) putReboot(r *run, p saltpeter.RebootProgress) {
+	k, found := r.findReboot(p.Target)
+	r.Reboots = slices.Replace(slices.Clone(r.Reboots), k, k+boolToInt(found), &p) // views share the old list
+	a.markRunChanged(r.Num)
+}
+
+// forgetReboot removes the progress of a target that is ending.
+func (a *applier) forgetReboot(r *run, i uint32) {
+	k, found := r.findReboot(i)
+	if !found {
+		return
+	}
+	if r.Reboots[k].Step != saltpeter.StepCommand {
+		r.mutableTarget(i).nonce = nil // the late result of a step is no result of the target
+		a.updateDowntime(r, i, func(d *downtime) { d.EndedMillis = a.env.Millis })
+	}
+	r.Reboots = slices.Concat(r.Reboots[:k], r.Reboots[k+1:])
+}
+
+// continueAfterCommand handles the success of the job's command on target i. It returns false if the machine's turn is
+// over, and has then changed the result.
+func (a *applier) continueAfterCommand(r *run, i uint32, result *targetResult) bool {
+	t := r.targetAt(i)
+	k, isInProgress := r.findReboot(i)
+	switch {
+	case t.hasFlag(flagKilling):
+		result.state = saltpeter.Killed
+		result.text = "the command had succeeded, but the machine was not rebooted"
+	case !isInProgress:
+		*result = notRebootedResult("it was assumed lost during its command, which succeeded")
+	default:
+		p := *r.Reboots[k]
+		p.SinceMillis = a.env.Millis
+		a.beginRebootStep(r, p, saltpeter.StepIf)
+		return true
+	}
+	return false
+}
+
+func notRebootedResult(cause string) targetResult {
+	text := "was not rebooted: " + cause
+	return targetResult{state: saltpeter.Failed, code: 1, reason: saltpeter.ReasonNotRebooted, text: text, final: true}
+}
+
+// beginRebootStep makes a step due, or skips it if the job has no command for it.
+func (a *applier) beginRebootStep(r *run, p saltpeter.RebootProgress, step saltpeter.RebootStep) {
+	p.Step = step
+	p.State = saltpeter.Waiting
+	p.Code = 0
+	p.Text = ""
+	switch {
+	case a.s.definitionOfRun(r).Reboot.CommandOf(step) != "":
+		a.putReboot(r, p)
+	case step == saltpeter.StepIf:
+		a.beginRebootStep(r, p, saltpeter.StepReboot)
+	default:
+		result := targetResult{state: saltpeter.OK, final: true}
+		if p.HasBooted {
+			result.reason = saltpeter.ReasonRebooted
+		}
+		a.endTarget(r, p.Target, result)
+	}
+}
+
+// showsBoot reports whether the wrapper is the first sign that t's machine has booted since the job's command.
+func (t *target) showsBoot(p *saltpeter.RebootProgress, wrapper *saltpeter.WrapperInfo) bool {
+	isKnown := func(start string) bool { return start != "" && start != saltpeter.UnknownInitStart }
+	hasNewInit := isKnown(p.InitStart) && isKnown(wrapper.InitStart) && p.InitStart != wrapper.InitStart
+	return !p.HasBooted && (hasNewInit || wrapper.BootID != t.host.Value().bootID)
+}
+
+// decidedStepGrant returns the answer to a wrapper's request during a reboot, unless the request changes the state.
+func (t *target) decidedStepGrant(
+	p *saltpeter.RebootProgress, wrapper *saltpeter.WrapperInfo, nonce saltpeter.Nonce,
+) (result GrantResult, decided bool) {
+	hadLastGrant := *t.nonce == nonce
+	if hadLastGrant && p.State == saltpeter.Granted {
+		return GrantResult{Granted: true}, true
+	}
+	isStepDue := p.State == saltpeter.Waiting && p.Step != saltpeter.StepBoot
+	return GrantResult{Refusal: rejectNoStepDue}, hadLastGrant || !(isStepDue || t.showsBoot(p, wrapper))
+}
+
+// grantRebootStep handles a wrapper's request during a reboot. The caller answers it from the resulting state.
+func (a *applier) grantRebootStep(r *run, req *saltpeter.GrantRequest) {
+	i := req.Ref.Target
+	t, p := r.targetAt(i), *r.rebootOf(i)
+	window := a.s.windows.activeForMachine(p.Machine, a.env.Millis)
+	switch {
+	case t.hasFlag(flagTwoHosts):
+		a.endTarget(r, i, notRebootedResult("two hosts use this machine's name"))
+		return
+	case t.showsBoot(&p, &req.Sight):
+		p.HasBooted = true
+		a.updateDowntime(r, i, func(d *downtime) { d.HasBooted = true })
+		a.beginRebootStep(r, p, saltpeter.StepCheck)
+		if r.rebootOf(i) == nil {
+			return
+		}
+		p = *r.rebootOf(i)
+	case p.Step == saltpeter.StepReboot && window != nil:
+		a.endTarget(r, i, notRebootedResult(describeWindow(window)))
+		return
+	case p.Step == saltpeter.StepReboot:
+		p.Step = saltpeter.StepBoot
+		p.SinceMillis = a.env.Millis
+		a.beginDowntime(r, p.Machine)
+	}
+
+	r.mutableTarget(i).nonce = new(req.Nonce)
+	p.State = saltpeter.Granted
+	p.SeqOffset = t.NextSeq - 1
+	p.MillisOffset = uint64(max(a.env.Millis-t.StartedMillis, 0))
+	a.putReboot(r, p)
+}
+
+// holdsStepGrant reports whether the wrapper with the nonce has a step of target i's reboot to report on.
+func (r *run) holdsStepGrant(i uint32, nonce saltpeter.Nonce) bool {
+	p := r.rebootOf(i)
+	return p != nil && p.State != saltpeter.Waiting && *r.targetAt(i).nonce == nonce
+}
+
+// applyStepUpdate applies an update from the wrapper that holds the grant of a step.
+func (a *applier) applyStepUpdate(r *run, p saltpeter.RebootProgress, update saltpeter.Update) {
+	update.Seq += p.SeqOffset
+	update.AtMillis += p.MillisOffset
+	switch update.Kind {
+	case saltpeter.UpdateStarted:
+		p.State = saltpeter.Started
+		a.putReboot(r, p)
+	case saltpeter.UpdateOutput, saltpeter.UpdateSkip:
+		a.applyWrapperUpdate(r, p.Target, &update)
+	case saltpeter.UpdateResult:
+		if a.checkUpdateInSequence(r, p.Target, &update) {
+			a.endRebootStep(r, p, resultFromUpdate(&update))
+		}
+	case saltpeter.UpdateDeclined:
+		a.endRebootStep(r, p, targetResult{state: saltpeter.NotStarted, text: update.Text})
+	}
+}
+
+func (a *applier) endRebootStep(r *run, p saltpeter.RebootProgress, result targetResult) {
+	switch {
+	case result.state == saltpeter.OK && p.Step != saltpeter.StepBoot:
+		a.beginRebootStep(r, p, p.Step+1)
+	case p.Step == saltpeter.StepIf && result.state == saltpeter.Failed && result.code == 1:
+		a.beginRebootStep(r, p, saltpeter.StepCheck)
+	case p.Step == saltpeter.StepIf:
+		cause := cmp.Or(result.text, fmt.Sprintf("its exit code was %d, instead of 0 or 1", result.code))
+		a.endTarget(r, p.Target, notRebootedResult("reboot.if failed: "+cause))
+	case p.Step == saltpeter.StepBoot && result.state == saltpeter.NotStarted:
+		a.endTarget(r, p.Target, notRebootedResult("reboot.command did not start: "+result.text))
+	default: // the check is due again, or the boot is still awaited
+		p.State = saltpeter.Waiting
+		p.Code = result.code
+		p.Text = result.text
+		a.putReboot(r, p)
+	}
+}
+
+// applyInferredStepEnd handles the leader's decision that a step's wrapper is lost, or that the time is up.
+func (a *applier) applyInferredStepEnd(r *run, p saltpeter.RebootProgress, end saltpeter.TargetEnd) {
+	switch {
+	case end.Step != p.Step: // the machine has moved on since
+	case end.State == saltpeter.Lost:
+		p.State = saltpeter.Waiting
+		a.putReboot(r, p)
+	case end.State == saltpeter.Failed:
+		a.abandonReboot(r, &p, saltpeter.Failed, end.Text)
+	}
+}
+
+// abandonReboot stops waiting for a machine. A reboot that has its grant goes on.
+func (a *applier) abandonReboot(r *run, p *saltpeter.RebootProgress, state saltpeter.TargetState, text string) {
+	if p.State != saltpeter.Waiting && p.Step != saltpeter.StepBoot {
+		a.changed.Kills = append(a.changed.Kills, r.targetRef(p.Target))
+	}
+	result := targetResult{state: state, code: 1, reason: saltpeter.ReasonRebootFailed, text: text, final: true}
+	a.endTarget(r, p.Target, result)
+}
+
+// hasFailedReboot reports whether r may have left a machine down or broken. A retry would take the next batch down.
+func (s *state) hasFailedReboot(r *run) bool {
+	if s.definitionOfRun(r).Reboot == nil {
+		return false
+	}
+	for i := range r.numTargets() {
+		if r.targetAt(i).endReason() == saltpeter.ReasonRebootFailed {
+			return true
+		}
+	}
+	return false
+}

@@ -1,0 +1,100 @@
+package fsm
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/syscollective/saltpeter"
+)
+
+// Other jobs treat a machine as off from the grant of its reboot until it has booted. Their new problems there are held
+// back for longer, so that their next start or retry can end them unreported.
+
+// problemHoldMillis is how long after the machine's turn those problems are still held back.
+const problemHoldMillis = 5 * 60_000
+
+// downtime records the last reboot that a job has granted on a machine.
+type downtime struct {
+	Machine     string `cbor:"1,keyasint"`
+	Job         string `cbor:"2,keyasint"`
+	RunID       string `cbor:"3,keyasint"`
+	SinceMillis int64  `cbor:"4,keyasint"`
+	HasBooted   bool   `cbor:"5,keyasint,omitempty"`
+	EndedMillis int64  `cbor:"6,keyasint,omitempty"` // 0 during the machine's turn
+}
+
+func (d *downtime) hasExpired(nowMillis int64) bool {
+	return d.EndedMillis != 0 && nowMillis >= d.EndedMillis+problemHoldMillis
+}
+
+func (s *state) findDowntime(machine string) (index int, found bool) {
+	return slices.BinarySearchFunc(s.Downtimes, machine, func(d *downtime, machine string) int {
+		return strings.Compare(d.Machine, machine)
+	})
+}
+
+// beginDowntime records that the run r reboots the machine. Launches that are on their way there get no grant.
+func (a *applier) beginDowntime(r *run, machine string) {
+	s := a.s
+	s.Downtimes = slices.DeleteFunc(slices.Clone(s.Downtimes), func(d *downtime) bool {
+		return d.Machine == machine || d.hasExpired(a.env.Millis)
+	})
+	k, _ := s.findDowntime(machine)
+	began := &downtime{Machine: machine, Job: r.Job, RunID: r.ID, SinceMillis: a.env.Millis}
+	s.Downtimes = slices.Insert(s.Downtimes, k, began)
+
+	var launched []saltpeter.TargetRef
+	s.unfinished.Scan(func(num uint64, _ struct{}) bool {
+		other, _ := s.runs.Get(num)
+		if i, ok := other.findMachine(machine); ok && other.targetAt(i).State == saltpeter.Launched {
+			launched = append(launched, other.targetRef(i))
+		}
+		return true
+	})
+	for _, ref := range launched {
+		other := s.mutableRun(ref.Run)
+		a.endTargetIfRebooting(other, ref.Target)
+		a.finishRunIfDone(other)
+	}
+}
+
+// updateDowntime changes the record of target i's machine, if it belongs to r.
+func (a *applier) updateDowntime(r *run, i uint32, change func(*downtime)) {
+	s := a.s
+	if k, found := s.findDowntime(r.targetAt(i).machineName()); found && s.Downtimes[k].RunID == r.ID {
+		s.Downtimes = slices.Clone(s.Downtimes)
+		s.Downtimes[k] = new(*s.Downtimes[k])
+		change(s.Downtimes[k])
+	}
+}
+
+// describeDowntime says why the machine counts as off, or returns "" if it doesn't.
+func (s *state) describeDowntime(machine string) string {
+	if k, found := s.findDowntime(machine); found && !s.Downtimes[k].HasBooted && s.Downtimes[k].EndedMillis == 0 {
+		return "was being rebooted by " + s.Downtimes[k].RunID
+	}
+	return ""
+}
+
+// endTargetIfRebooting ends a target without a grant as unreachable, if its machine counts as off. A user's own
+// command is still tried, because it may be meant to find out why the machine doesn't go down.
+func (a *applier) endTargetIfRebooting(r *run, i uint32) (hasEnded bool) {
+	text := a.s.describeDowntime(r.targetAt(i).machineName())
+	if text == "" || r.Cause == saltpeter.CauseExec {
+		return false
+	}
+	r.AllSelected = false
+	r.DownAtStart++ // so it doesn't count toward stop_after_failures
+	a.endTarget(r, i, targetResult{state: saltpeter.Unreachable, text: text})
+	return true
+}
+
+// isCoveredByReboot reports whether another job's reboot holds back the problem.
+func (s *state) isCoveredByReboot(j *job, p *problem, nowMillis int64) bool {
+	k, found := s.findDowntime(p.Machine)
+	if !found {
+		return false
+	}
+	d := s.Downtimes[k]
+	return d.Job != j.Name && p.Millis >= d.SinceMillis && !d.hasExpired(nowMillis)
+}

@@ -1,0 +1,270 @@
+package fsm
+
+import (
+	"bytes"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/syscollective/saltpeter"
+)
+
+// rebootHarness runs the job "patch" on m1 and then m2. Its wrappers are on m1. The job "j" doesn't reboot.
+type rebootHarness struct {
+	*harness
+	launch            *saltpeter.Launch
+	ref               saltpeter.TargetRef
+	nonce             byte // of the newest wrapper
+	bootID, initStart string
+}
+
+var fullReboot = saltpeter.Reboot{If: "needed", Command: "go down", Check: "healthy", Timeout: time.Hour}
+
+func newRebootHarness(t *testing.T, reboot saltpeter.Reboot, editOther func(*saltpeter.Job)) *rebootHarness {
+	h := &rebootHarness{harness: newHarness(t), bootID: "first", initStart: "1"}
+	patch, other := notifyingJob("patch", 0, "ops"), notifyingJob("j", 0, "ops")
+	patch.Reboot = &reboot
+	patch.Batch.Size = 1
+	patch.StopAfter.Machines = 1
+	patch.Retry.Times = 1
+	if editOther != nil {
+		editOther(other)
+	}
+	h.configure(saltpeter.DefaultSettings(), other, patch)
+	h.launch = h.launchManually("patch", nil, "m1", "m2")
+	h.ref = targetRef(h.launch, 0)
+	return h
+}
+
+// applyTwice also checks that the command is safe to repeat, and that a snapshot holds its effect.
+func (h *rebootHarness) applyTwice(c Command) any {
+	h.t.Helper()
+	h.now++
+	h.applyAsLeader(c)
+	h.store.state.Index++ // as after the repeat
+	once := snapshotBytes(h.t, h.store)
+	h.store.state.Index--
+	result := h.applyAsLeader(c)
+	if !bytes.Equal(once, snapshotBytes(h.t, h.store)) {
+		h.t.Fatalf("repeating %+v has changed the state", c)
+	}
+	checkEqualsReloadedState(h.t, h.store.state)
+	return result
+}
+
+// ask lets a new wrapper ask for a grant.
+func (h *rebootHarness) ask(wantGrant bool) {
+	h.t.Helper()
+	h.nonce++
+	req := newGrantRequest(h.launch, 0, h.nonce)
+	req.Sight.BootID = h.bootID
+	req.Sight.InitStart = h.initStart
+	if got := h.applyTwice(&StartTarget{Ask: req}).(GrantResult); got.Granted != wantGrant {
+		h.t.Fatalf("answer = %+v with progress %+v, want a grant: %t", got, h.target(h.ref).Reboot, wantGrant)
+	}
+}
+
+// exit lets the newest wrapper report one byte of output, and an exit code.
+func (h *rebootHarness) exit(code int) {
+	h.t.Helper()
+	updates := []saltpeter.Update{outputUpdate(1, "x"), resultUpdate(2, code)}
+	report := saltpeter.Report{Ref: h.ref, Nonce: saltpeter.Nonce{h.nonce}, Updates: updates}
+	if got := h.applyTwice(&Report{Reports: []saltpeter.Report{report}}).(ReportResult); !got.Answers[0].Done {
+		h.t.Fatalf("answer = %+v, want done", got)
+	}
+}
+
+// runSteps runs the next commands, each with its exit code.
+func (h *rebootHarness) runSteps(codes ...int) {
+	h.t.Helper()
+	for _, code := range codes {
+		h.ask(true)
+		h.exit(code)
+	}
+}
+
+func (h *rebootHarness) infer(state saltpeter.TargetState, step saltpeter.RebootStep) {
+	end := saltpeter.TargetEnd{From: h.target(h.ref).State, State: state, Step: step, Text: "inferred"}
+	h.applyTwice(&EndTargets{Run: h.ref.Run, Ends: []saltpeter.TargetEnd{end}})
+}
+
+func (h *rebootHarness) assertResult(state saltpeter.TargetState, text string) {
+	h.t.Helper()
+	got := h.target(h.ref)
+	if got.State != state || !strings.Contains(got.EndReason.String()+": "+got.Text, text) {
+		h.t.Fatalf("m1 is %s (%s: %s), want %s with %q", got.State, got.EndReason, got.Text, state, text)
+	}
+}
+
+func TestTurnLastsUntilBootAndCheck(t *testing.T) {
+	boots := map[string]func(*rebootHarness){
+		"kernel":    func(h *rebootHarness) { h.bootID = "second" },
+		"container": func(h *rebootHarness) { h.initStart = "2" },
+	}
+	for name, boot := range boots {
+		t.Run(name, func(t *testing.T) {
+			h := newRebootHarness(t, fullReboot, nil)
+			h.runSteps(0, 0, 143)
+			h.initStart = saltpeter.UnknownInitStart
+			h.ask(false)
+			h.infer(saltpeter.Lost, saltpeter.StepBoot)
+			h.ask(false)
+
+			boot(h)
+			h.runSteps(7, 7)
+			mustReject(t, h.applyAsLeader(&LaunchBatch{Run: h.ref.Run, Batch: 1}), saltpeter.CodeConflict)
+			h.runSteps(0)
+
+			h.ask(false)
+			h.assertResult(saltpeter.OK, "rebooted")
+			if got := h.target(h.ref); got.Stored != 6 || got.TwoHosts {
+				t.Errorf("target = %+v, want one host, and the output of six commands", got)
+			}
+		})
+	}
+}
+
+func TestBootEndsTurnWithoutCheck(t *testing.T) {
+	h := newRebootHarness(t, saltpeter.Reboot{Command: "go down"}, nil)
+	h.runSteps(0)
+	h.ask(true)
+
+	h.bootID = "second"
+	h.ask(false)
+
+	h.assertResult(saltpeter.OK, "rebooted")
+}
+
+func TestCheckRunsWithoutRebootAndOutlivesItsWrapper(t *testing.T) {
+	h := newRebootHarness(t, fullReboot, nil)
+	h.runSteps(0, 1)
+	h.ask(true)
+	h.ask(false)
+	h.exit(0)
+	h.infer(saltpeter.Failed, saltpeter.StepIf)
+	h.infer(saltpeter.Lost, saltpeter.StepCheck)
+	h.assertResult(saltpeter.Started, "")
+
+	h.runSteps(0)
+
+	h.assertResult(saltpeter.OK, "")
+}
+
+func TestMachineGetsNoReboot(t *testing.T) {
+	kill := func(h *rebootHarness) { mustAccept(h.t, h.applyTwice(&Kill{Run: h.ref.Run})) }
+	tests := map[string]func(*rebootHarness){
+		"command fails": func(h *rebootHarness) {
+			h.runSteps(3)
+			h.assertResult(saltpeter.Failed, "")
+		},
+		"condition fails": func(h *rebootHarness) {
+			h.runSteps(0, 127)
+			h.assertResult(saltpeter.Failed, "reboot.if failed: its exit code was 127")
+		},
+		"kill during the command": func(h *rebootHarness) {
+			h.ask(true)
+			kill(h)
+			h.exit(0)
+			h.assertResult(saltpeter.Killed, "not rebooted")
+		},
+		"kill after the command": func(h *rebootHarness) {
+			h.runSteps(0, 0)
+			kill(h)
+			h.assertResult(saltpeter.Killed, "killed by")
+		},
+		"lost": func(h *rebootHarness) {
+			h.ask(true)
+			h.infer(saltpeter.Lost, saltpeter.StepCommand)
+			h.exit(0)
+			h.assertResult(saltpeter.Failed, "assumed lost")
+		},
+		"maintenance": func(h *rebootHarness) {
+			h.runSteps(0, 0)
+			mustAccept(h.t, h.apply(&SetWindow{Window: saltpeter.Window{Scope: saltpeter.ScopeMachine, Name: "m1"}}))
+			h.ask(false)
+			h.assertResult(saltpeter.Failed, "maintenance")
+		},
+		"old wrapper": func(h *rebootHarness) {
+			h.initStart = ""
+			h.ask(false)
+			h.assertResult(saltpeter.NotStarted, "too old")
+		},
+		"recovery": func(h *rebootHarness) {
+			h.runSteps(0)
+			h.ask(true)
+			h.apply(&BeginEpoch{Epoch: 5})
+			h.report(h.ref, h.nonce, outputUpdate(1, "x"), resultUpdate(2, 0))
+			h.assertResult(saltpeter.Lost, "restored")
+		},
+	}
+	for name, test := range tests {
+		t.Run(name, func(t *testing.T) {
+			h := newRebootHarness(t, fullReboot, nil)
+
+			test(h)
+
+			h.ask(false)
+			if len(h.run(h.ref.Run).Reboots)+len(h.store.state.Downtimes) > 0 {
+				t.Error("the state has a record of a reboot")
+			}
+		})
+	}
+}
+
+func TestFailedRebootStopsRunWithoutRetry(t *testing.T) {
+	h := newRebootHarness(t, fullReboot, nil)
+	h.runSteps(0, 0, 0)
+
+	h.infer(saltpeter.Failed, saltpeter.StepBoot)
+	h.applyAsLeader(&LaunchBatch{Run: h.ref.Run, Batch: 1})
+
+	h.assertReports("failed m1 m2")
+	if r := h.run(h.ref.Run); r.AwaitsRetry() || !strings.Contains(r.Attempt.Dropped, "reboot") {
+		t.Errorf("attempt = %+v, want no retry because of the reboot", r.Attempt)
+	}
+}
+
+func TestOtherJobsTreatRebootingMachineAsOff(t *testing.T) {
+	h := newRebootHarness(t, fullReboot, nil)
+	h.runSteps(0, 0)
+	onItsWay := h.launchManually("j", nil, "m1")
+	h.runSteps(0)
+	if got := h.target(targetRef(onItsWay, 0)); got.State != saltpeter.Unreachable {
+		t.Errorf("the launched machine is %s, want unreachable", got.State)
+	}
+	if launch := h.launchManually("j", nil, "m1"); launch != nil {
+		t.Errorf("launch = %+v, want none", launch)
+	}
+
+	h.now += 10 * 60_000
+	h.bootID = "second"
+	h.runSteps(0)
+	h.now += 299_000
+	h.reportProblems(ReportPace{})
+	h.assertReports()
+
+	h.now += 1000
+	h.reportProblems(ReportPace{})
+	h.assertReports("failed m1")
+}
+
+func TestSuccessAfterRebootEndsHeldProblemSilently(t *testing.T) {
+	h := newRebootHarness(t, fullReboot, nil)
+	h.runSteps(0, 0, 0)
+	h.launchManually("j", nil, "m1")
+	h.bootID = "second"
+	h.runSteps(1)
+
+	h.runEverywhere(0, 1)
+
+	h.assertReports("failed m2")
+}
+
+func TestOtherJobPicksMachineThatIsNotRebooting(t *testing.T) {
+	h := newRebootHarness(t, fullReboot, func(j *saltpeter.Job) { j.NumberOfTargets = 1 })
+	h.runSteps(0, 0, 0)
+
+	if launch := h.launchManually("j", nil, "m1", "m2"); launch == nil || launch.Machines[0] != "m2" {
+		t.Errorf("launch = %+v, want m2", launch)
+	}
+}

@@ -1,0 +1,144 @@
+package scheduler
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/sleep"
+	"github.com/syscollective/saltpeter/internal/units"
+)
+
+// In a job with "reboot", the replicated state hands each step to the next wrapper that asks (see fsm/reboot.go). The
+// leader only starts those wrappers, and enforces the timeout. Like silence, that counts from a new leader's barrier.
+
+const (
+	rebootPollInterval = 500 * time.Millisecond
+	// stepRetryInterval is the time between two attempts to reach a machine, or to pass its check. It is shorter if the
+	// timeout would otherwise allow fewer than minStepAttempts.
+	stepRetryInterval = 5 * time.Second
+	minStepAttempts   = 10
+)
+
+// rebootWait holds the leader's timers for one machine, as readings of the activeTimeClock.
+type rebootWait struct {
+	progress             *saltpeter.RebootProgress // as last seen
+	deadline, nextLaunch time.Duration
+}
+
+func retryIntervalOf(reboot *saltpeter.Reboot) time.Duration {
+	return min(stepRetryInterval, reboot.Timeout/minStepAttempts)
+}
+
+// update sets the timers according to the machine's current progress.
+func (w *rebootWait) update(p *saltpeter.RebootProgress, reboot *saltpeter.Reboot, now time.Duration) {
+	if w.progress == nil || w.progress.SinceMillis != p.SinceMillis {
+		w.deadline = now + reboot.Timeout
+	}
+	if w.progress != nil && w.progress.Step != p.Step && p.Step != saltpeter.StepBoot && !p.HasBooted {
+		w.nextLaunch = now
+	}
+	w.progress = p
+}
+
+func (r *runController) startSupervisingReboots(ctx context.Context, job *saltpeter.Job) {
+	ctx, cancel := context.WithCancel(ctx)
+	var wg sync.WaitGroup
+	wg.Go(func() { r.superviseReboots(ctx, job) })
+	r.stopReboots = func() {
+		cancel()
+		wg.Wait()
+	}
+}
+
+// superviseReboots leads the run's machines through the steps of their reboots, until ctx is done.
+func (r *runController) superviseReboots(ctx context.Context, job *saltpeter.Job) {
+	var publishes sync.WaitGroup
+	defer publishes.Wait()
+	var waits map[uint32]rebootWait
+	for sleep.For(ctx, rebootPollInterval) {
+		view := r.leader.state.View()
+		run, ok := view.Run(r.num)
+		if !ok {
+			return
+		}
+
+		now := r.leader.clock.now()
+		previous := waits
+		waits = make(map[uint32]rebootWait)
+		var due []saltpeter.Target
+		for _, p := range run.Reboots {
+			if p.Step == saltpeter.StepCommand {
+				continue
+			}
+			target, _ := view.Target(saltpeter.TargetRef{Run: r.num, Target: p.Target})
+			wait := previous[p.Target]
+			wait.update(p, job.Reboot, now)
+			needsWrapper := p.State == saltpeter.Waiting || p.Step == saltpeter.StepBoot
+			switch {
+			case now >= wait.deadline:
+				text := describeRebootTimeout(p, job.Reboot, now-r.leader.silence.lastContactOf(target.Ref))
+				r.ends.add([]saltpeter.TargetEnd{
+					{Target: p.Target, From: saltpeter.Started, State: saltpeter.Failed, Step: p.Step, Text: text},
+				})
+			case needsWrapper && now >= wait.nextLaunch:
+				wait.nextLaunch = now + retryIntervalOf(job.Reboot)
+				due = append(due, target)
+			}
+			waits[p.Target] = wait
+		}
+		for _, launch := range rebuildLaunches(view, due) {
+			publishes.Go(func() { r.publishFollowUp(ctx, launch, job) })
+		}
+	}
+}
+
+func (r *runController) publishFollowUp(ctx context.Context, launch *saltpeter.Launch, job *saltpeter.Job) {
+	settings := r.leader.state.View().Settings()
+	ctx, cancel := context.WithTimeout(ctx, publishTimeout(settings))
+	defer cancel()
+	launch.IsFollowUp = true
+	err := errNoLauncher
+	if launcher := r.leader.launcherFor(settings); launcher != nil {
+		err = launcher.Publish(ctx, launch, job, settings.StartWindow)
+	}
+	if err != nil {
+		r.leader.log.Info("can't reach rebooting machines yet", "run", launch.RunID, "err", err)
+	}
+}
+
+// describeRebootTimeout tells the user where a machine was when its time ran out. silence is the time since the last
+// sign of a wrapper there.
+func describeRebootTimeout(p *saltpeter.RebootProgress, reboot *saltpeter.Reboot, silence time.Duration) string {
+	within := " within " + units.FormatDuration(reboot.Timeout)
+	isUp := silence < 4*retryIntervalOf(reboot)
+	switch {
+	case p.Step == saltpeter.StepBoot && isUp:
+		return "did not go down" + within + describeStepResult(p, "reboot.command")
+	case p.Step == saltpeter.StepBoot:
+		return "did not come back" + within + " of its reboot"
+	case p.Step == saltpeter.StepCheck && p.HasBooted:
+		return "rebooted, but did not pass its check" + within + describeStepResult(p, "reboot.check")
+	case p.Step == saltpeter.StepCheck:
+		return "needed no reboot, but did not pass its check" + within + describeStepResult(p, "reboot.check")
+	case p.State != saltpeter.Waiting:
+		return "was not rebooted: reboot.if did not end" + within
+	default:
+		return "was not rebooted: its command succeeded, but then no wrapper could be started there" + within
+	}
+}
+
+func describeStepResult(p *saltpeter.RebootProgress, key string) string {
+	switch {
+	case p.Text != "":
+		return ": " + key + ": " + p.Text
+	case p.Code != 0:
+		return fmt.Sprintf(": %s exited with %d", key, p.Code)
+	case p.State == saltpeter.Started:
+		return ": " + key + " did not end"
+	default:
+		return ""
+	}
+}
