@@ -98,6 +98,8 @@ type Job struct {
 	Splay float64 `json:"splay,omitempty"`
 	// StopAfter is the number or share of failed machines after which no further batches are started.
 	StopAfter string `json:"stop_after_failures,omitempty"`
+	// Reboot is set if each machine's turn lasts until it has rebooted.
+	Reboot *Reboot `json:"reboot,omitempty"`
 
 	// OutputLimit is the maximum stored output for each machine, in bytes.
 	OutputLimit int64 `json:"output_limit"`

@@ -26,6 +26,10 @@ type Machine struct {
 	TwoHosts bool `json:"two_hosts,omitempty"`
 	// Killing reports whether a kill is pending.
 	Killing bool `json:"killing,omitempty"`
+	// Rebooting is set while the machine reboots. Its state is "started" then.
+	Rebooting *Rebooting `json:"rebooting,omitempty"`
+	// Rebooted is true if the machine has succeeded after a reboot.
+	Rebooted bool `json:"rebooted,omitempty"`
 
 	// The next four fields are the times of the four steps. Each is null until its step has happened.
 	Launched Time   `json:"launched"`         // the wrapper was launched

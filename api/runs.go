@@ -71,6 +71,8 @@ type Run struct {
 	KilledAfterEnd bool `json:"killed_after_end,omitempty"`
 	// Back is the number of machines that were assumed lost but are still running the command.
 	Back int `json:"back,omitempty"`
+	// Rebooting lists the started machines that are rebooting.
+	Rebooting []Rebooting `json:"rebooting,omitempty"`
 
 	// Digest identifies the version of the job definition that the run executes.
 	Digest string `json:"digest"`

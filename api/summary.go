@@ -122,6 +122,8 @@ type RunSummary struct {
 	BlockingRun string `json:"blocking_run,omitempty"`
 	// Waiting is the number of machines that are blocked as described in WaitsFor.
 	Waiting int `json:"waiting,omitempty"`
+	// Rebooting is the number of machines that are rebooting.
+	Rebooting int `json:"rebooting,omitempty"`
 
 	// Command is the beginning of the command. It is set only for runs of spctl exec.
 	Command string `json:"command,omitempty"`

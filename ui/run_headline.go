@@ -57,6 +57,9 @@ func (r *runData) describeState() string {
 // describeUnfinished returns the end of the headline for a run with unfinished machines and no failures.
 func (r *runData) describeUnfinished() string {
 	running := r.Unfinished - r.Detail.Run.Counts["waiting"]
+	if rebooting := r.Detail.Run.Rebooting; running > 0 && running == len(rebooting) {
+		return "is rebooting " + nameOrCountMachines(rebooting[0].Machine, running)
+	}
 	if running > 0 {
 		return "is running on " + r.describeMachines(running)
 	}

@@ -17,6 +17,7 @@ const (
 	outcomeFailed = iota
 	outcomeNotStarted
 	outcomeKilled
+	outcomeRebooting
 	outcomeRunning
 	outcomeWaiting
 	outcomeSkipped
@@ -30,6 +31,7 @@ var outcomeStyles = [outcomeKindCount]struct{ label, sectionClass, barClass stri
 	outcomeFailed:     {"failed", "bad", "bad"},
 	outcomeNotStarted: {"not started", "warn", "skip"},
 	outcomeKilled:     {"killed", "", "skip"},
+	outcomeRebooting:  {"rebooting", "run", "run"},
 	outcomeRunning:    {"running", "run", "run"},
 	outcomeWaiting:    {"waiting", "wait", "plan"},
 	outcomeSkipped:    {"skipped", "wait", "skip"},
@@ -51,6 +53,9 @@ func (r *runData) groupByOutcome() {
 	var countByKind [outcomeKindCount]int
 	for _, g := range r.Detail.Groups {
 		kind := r.outcomeKind(g.State)
+		if g.Rebooting != "" {
+			kind = outcomeRebooting
+		}
 		groupsByKind[kind] = append(groupsByKind[kind], g)
 		countByKind[kind] += g.Count
 	}

@@ -17,7 +17,7 @@ func stateClass(state string) string {
 	case "failed", "timeout", "lost", "unreachable", "not-started", "launch-failed", "fail", "gone", "silent", "error",
 		"late", "blocked", "quorum", "salt", "config", "certificate", "channel", "state", "node", "down":
 		return "bad"
-	case "running", "started", "granted", "launched", "claimed":
+	case "running", "rebooting", "started", "granted", "launched", "claimed":
 		return "run"
 	case "overlap", "missed", "no-targets", "no-launcher", "stale", "warn", "warning", "seeks", "start-dropped",
 		"overload":

@@ -50,6 +50,8 @@ func MachineOf(t *saltpeter.Target) api.Machine {
 		Back:           t.Back,
 		TwoHosts:       t.TwoHosts,
 		Killing:        t.Killing,
+		Rebooting:      rebootingOf(t.Reboot),
+		Rebooted:       t.EndReason == saltpeter.ReasonRebooted,
 		Launched:       api.Time(t.LaunchedMillis),
 		Granted:        api.Time(t.GrantedMillis),
 		Started:        api.Time(t.StartedMillis),
@@ -154,6 +156,7 @@ func RunOf(r *saltpeter.Run) api.Run {
 		Killed:            api.Time(r.KilledMillis),
 		KilledAfterEnd:    wasKilledAfterEnd(r),
 		Back:              r.Backs, // machines that were assumed lost, but are still running the command
+		Rebooting:         rebootingMachinesOf(r),
 		Digest:            r.Digest.String(),
 		Term:              r.Term,
 		OutputDropped:     r.OutputDropped,

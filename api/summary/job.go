@@ -106,6 +106,7 @@ func JobOf(status *saltpeter.JobStatus, now time.Time, nextStart api.Time) api.J
 		Overlap:               cmp.Or(job.Overlap, job.Queue), // both come from the job's "overlap" key
 		Splay:                 job.Splay.Seconds(),
 		StopAfter:             job.StopAfter.String(),
+		Reboot:                rebootToAPI(job.Reboot),
 		OutputLimit:           job.OutputLimit,
 		UseWrapper:            job.UseWrapper,
 		Start:                 job.Start,

@@ -187,6 +187,7 @@ func basicRunSummary(r *saltpeter.Run, usualDuration time.Duration) api.RunSumma
 		Class:       classOf(r),
 		Started:     dueTimeOf(r),
 		Ended:       api.Time(r.EndedMillis),
+		Rebooting:   len(rebootingMachinesOf(r)),
 		Cause:       r.Cause,
 		Actor:       r.Actor,
 		Note:        r.Note,

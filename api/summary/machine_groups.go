@@ -49,7 +49,9 @@ type machineGroup struct {
 type machineGroupKey struct {
 	state        saltpeter.TargetState
 	code, signal int
-	assumed      bool // Target.Presumed: the result is only assumed, because the machine went silent
+	assumed      bool   // Target.Presumed: the result is only assumed, because the machine went silent
+	rebooting    string // see api.MachineGroup
+	hasRebooted  bool
 	// normalizedDigest identifies the message and the last lines of output, ignoring the numbers in them.
 	normalizedDigest saltpeter.Digest
 	// variant separates machines whose output differs only in numbers. keyOf sets it for successful machines, and
@@ -94,6 +96,7 @@ func (g *machineGrouper) addTarget(t *saltpeter.Target) *machineGroup {
 			Same:      key.outputRead,
 			Identical: key.outputRead,
 			EndReason: t.EndReason.String(),
+			Rebooting: key.rebooting,
 		}}
 		g.groups[key] = group
 		g.order = append(g.order, key)
@@ -134,6 +137,10 @@ func (g *machineGrouper) isOutputMissing(t *saltpeter.Target) bool {
 // output lines. As a side effect, it stores the machine's parsed message in g.message.
 func (g *machineGrouper) keyOf(t *saltpeter.Target) (key machineGroupKey, tail outputTail) {
 	key = machineGroupKey{state: t.State, code: t.Code, signal: t.Signal, assumed: t.Presumed}
+	key.hasRebooted = t.EndReason == saltpeter.ReasonRebooted
+	if t.Reboot != nil {
+		key.rebooting = rebootingOf(t.Reboot).Text()
+	}
 	compareOutput := t.State.Final() || (g.compareRunning && t.State == saltpeter.Started)
 	if compareOutput && !g.isOutputMissing(t) {
 		tail, key.outputRead = g.lastLines.outputTailOf(t)
@@ -175,6 +182,9 @@ func addMachineToGroup(group *api.MachineGroup, t *saltpeter.Target) {
 	group.Machines = append(group.Machines, t.Machine)
 
 	startedMillis := cmp.Or(t.StartedMillis, t.LaunchedMillis)
+	if t.Reboot != nil {
+		startedMillis = t.Reboot.SinceMillis
+	}
 	if !t.State.Final() {
 		// All machines of a group are in the same state, so this group has no durations.
 		group.Started = minNonzero(group.Started, api.Time(startedMillis))
@@ -243,7 +253,10 @@ func (g *machineGrouper) sortedGroups() []api.MachineGroup {
 	var groups []*machineGroup
 	groupsByResult := map[machineGroupKey][]*machineGroup{}
 	for _, key := range g.order {
-		result := machineGroupKey{state: key.state, code: key.code, signal: key.signal, assumed: key.assumed}
+		result := machineGroupKey{
+			state: key.state, code: key.code, signal: key.signal, assumed: key.assumed,
+			rebooting: key.rebooting, hasRebooted: key.hasRebooted,
+		}
 		if earlier := groupsByResult[result]; len(earlier) == maxGroupsPerResult {
 			last := earlier[len(earlier)-1]
 			last.merge(g.groups[key])

@@ -244,13 +244,13 @@ func (f *runFollower) printMachineResult(m *api.Machine, width int) {
 }
 
 func (f *runFollower) printStateIfChanged(m *api.Machine, width int) {
-	if f.printedStates[m.Machine] == m.State {
+	if f.printedStates[m.Machine] == m.ShownState() {
 		return
 	}
 	if f.onlyResults && !m.Final() {
 		return
 	}
-	f.printedStates[m.Machine] = m.State
+	f.printedStates[m.Machine] = m.ShownState()
 	f.printMachineState(m, width)
 }
 

@@ -123,6 +123,7 @@ func (c *cli) showJob(j *api.Job, trend *api.Trend) {
 		{"Cwd", j.Cwd},
 		{"Shell", j.Shell},
 		{"Timeout", timeout},
+		{"Reboot", rebootPolicyLine(j.Reboot)},
 		{"Retry", retryPolicyLine(j)},
 		{"Catch up", catchUpPolicyLine(j)},
 		{"Awaits", c.awaitedMachinesLine(j.CatchUpStatus)},

@@ -44,6 +44,8 @@ func formatRunResult(r *api.Run) string {
 	}
 
 	switch {
+	case len(r.Rebooting) > 0:
+		return fmt.Sprintf("%s, %d of %d done, %d rebooting", r.State, finished, notIgnored, len(r.Rebooting))
 	case !r.Final() && notIgnored == 1: // "0 of 1 done" would add nothing
 		return r.State
 	case !r.Final():

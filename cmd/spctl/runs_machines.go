@@ -39,7 +39,8 @@ func (c *cli) showMachines(machines []api.Machine) {
 	for i := range machines {
 		m := &machines[i]
 		t.addRow(m.Machine, machineStateCell(m), formatOptional(m.Code, "%d"), c.relativeTime(m.Started),
-			c.formatElapsed(m.Started, m.Ended), formatSize(m.Stored), machineNotes(m),
+			c.formatElapsed(m.Started, m.Ended), formatSize(m.Stored),
+			joinNonEmpty(" · ", c.rebootingNote(m), machineNotes(m)),
 			c.formatTime(m.Started), c.formatTime(m.Ended), m.Host, m.WrapperVersion)
 	}
 	c.printTable(t)
@@ -50,7 +51,7 @@ func machineStateCell(m *api.Machine) cell {
 	case m.State == "ok":
 		return cell{m.State, green}
 	case !m.Final():
-		return cell{m.State, blue}
+		return cell{m.ShownState(), blue}
 	case isSkippedState(m.State):
 		return cell{m.State, yellow}
 	}
@@ -71,6 +72,7 @@ func machineNotes(m *api.Machine) string {
 			parts = append(parts, text)
 		}
 	}
+	add(m.Rebooted, "rebooted")
 	add(m.Presumed, "assumed")
 	add(m.Replaced, "replaces an assumed result")
 	add(m.Back, "came back, still running")

@@ -94,6 +94,7 @@ func (c *cli) showRun(r *api.Run, waitsFor string) {
 		{"Note", r.Note},
 		{"Parameters", formatParameters(r.Parameters)},
 		{"Machines", stateCountsLine(r)},
+		{"Rebooting", c.rebootingMachinesLine(r)},
 		c.killedRunField(r),
 		{"Retry", c.retryStatusLine(r)},
 		{"Awaits", cmp.Or(c.awaitedMachinesLine(r.CatchUpStatus), catchUpEndReasonLine(r.CatchUpStatus))},

@@ -107,8 +107,10 @@ func summarizeMachineFailures(groups []api.MachineGroup) (failures machineFailur
 // machineGroupLine describes a group of machines that have the same result, with their message if they share one.
 func machineGroupLine(group *api.MachineGroup) string {
 	state := group.State
-	if group.State == saltpeter.Failed.String() {
+	if group.HasExitCode() {
 		state += " with " + api.ExitCodeText(group.Code, group.Signal)
+	} else if group.Rebooting != "" {
+		state = "rebooting (" + group.Rebooting + ")"
 	}
 	names := joinNamesTruncated(group.Machines, group.Count)
 	text := fmt.Sprintf("  %s on %s: %s", state, units.FormatCount(group.Count, "machine"), names)

@@ -1,0 +1,51 @@
+package api
+
+import "github.com/syscollective/saltpeter"
+
+// Reboot holds a job's "reboot" key.
+type Reboot struct {
+	If      string  `json:"if,omitempty"`
+	Command string  `json:"command"`
+	Check   string  `json:"check,omitempty"`
+	Timeout float64 `json:"timeout"` // in seconds
+}
+
+// Rebooting describes a machine whose command has succeeded, and whose turn goes on because the job has [Reboot].
+type Rebooting struct {
+	Machine string `json:"machine"`
+	// Step is what the run waits for: "if", "command", "boot" or "check".
+	Step   string `json:"step"`
+	Booted bool   `json:"booted"`
+	// Since is when the reboot was allowed to begin, or until then when the job's command ended.
+	Since Time `json:"since"`
+}
+
+// Text says what the run waits for.
+func (r *Rebooting) Text() string {
+	switch {
+	case r.Step == "if":
+		return "finding out whether it needs a reboot"
+	case r.Step == "command":
+		return "about to go down"
+	case r.Step == "boot":
+		return "has not booted yet"
+	case r.Booted:
+		return "has booted, but not passed its check yet"
+	default:
+		return "needs no reboot, but has not passed its check yet"
+	}
+}
+
+// ShownState returns the machine's state as people see it: a started machine may be "rebooting".
+func (m *Machine) ShownState() string {
+	if m.Rebooting != nil {
+		return "rebooting"
+	}
+	return m.State
+}
+
+// HasExitCode reports whether the machines failed with their command's exit code, rather than in their reboot.
+func (g MachineGroup) HasExitCode() bool {
+	return g.State == saltpeter.Failed.String() && g.EndReason != saltpeter.ReasonRebootFailed.String() &&
+		g.EndReason != saltpeter.ReasonNotRebooted.String()
+}

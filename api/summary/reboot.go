@@ -1,0 +1,36 @@
+package summary
+
+import (
+	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/api"
+)
+
+var rebootStepNames = map[saltpeter.RebootStep]string{
+	saltpeter.StepIf: "if", saltpeter.StepReboot: "command", saltpeter.StepBoot: "boot", saltpeter.StepCheck: "check",
+}
+
+func rebootToAPI(r *saltpeter.Reboot) *api.Reboot {
+	if r == nil {
+		return nil
+	}
+	return &api.Reboot{If: r.If, Command: r.Command, Check: r.Check, Timeout: r.Timeout.Seconds()}
+}
+
+// rebootingOf converts a machine's progress, which may be nil. It returns nil while the job's own command runs.
+func rebootingOf(p *saltpeter.RebootProgress) *api.Rebooting {
+	if p == nil || p.Step == saltpeter.StepCommand {
+		return nil
+	}
+	return &api.Rebooting{
+		Machine: p.Machine, Step: rebootStepNames[p.Step], Booted: p.HasBooted, Since: api.Time(p.SinceMillis),
+	}
+}
+
+func rebootingMachinesOf(r *saltpeter.Run) (machines []api.Rebooting) {
+	for _, p := range r.Reboots {
+		if machine := rebootingOf(p); machine != nil {
+			machines = append(machines, *machine)
+		}
+	}
+	return machines
+}

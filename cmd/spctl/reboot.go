@@ -1,0 +1,29 @@
+package main
+
+import "github.com/syscollective/saltpeter/api"
+
+// rebootPolicyLine describes a job's "reboot" key, or returns "" if it has none.
+func rebootPolicyLine(r *api.Reboot) string {
+	if r == nil {
+		return ""
+	}
+	wait := "waits up to " + formatJobSeconds(r.Timeout) + " for the machine"
+	return joinNonEmpty(" · if: ", r.Command, r.If) + " · " + joinNonEmpty(" and for: ", wait, r.Check)
+}
+
+// rebootingMachinesLine names the run's machines that are rebooting, and says for how long.
+func (c *cli) rebootingMachinesLine(r *api.Run) string {
+	var parts []string
+	for _, m := range r.Rebooting {
+		parts = append(parts, m.Machine+" for "+c.formatElapsed(m.Since, 0))
+	}
+	return joinFirstNames(parts)
+}
+
+// rebootingNote says for how long a machine has been rebooting, and how far it has got.
+func (c *cli) rebootingNote(m *api.Machine) string {
+	if m.Rebooting == nil {
+		return ""
+	}
+	return "for " + c.formatElapsed(m.Rebooting.Since, 0) + ": " + m.Rebooting.Text()
+}
