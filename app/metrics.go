@@ -82,7 +82,7 @@ func (c stateMetricsCollector) Describe(descs chan<- *prometheus.Desc) {
 
 // Collect implements prometheus.Collector.
 func (c stateMetricsCollector) Collect(out chan<- prometheus.Metric) {
-	jobmetrics.Collect(out, c.state.View())
+	jobmetrics.Collect(out, c.state.View(), time.Now())
 
 	schedules := member.SummarizeSchedules(c.state.View(), c.wallClock())
 	out <- metric.Gauge(missedTicksDesc, schedules.Missed)

@@ -98,3 +98,14 @@ func (s *state) isCoveredByReboot(j *job, p *problem, nowMillis int64) bool {
 	d := s.Downtimes[k]
 	return d.Job != j.Name && p.Millis >= d.SinceMillis && !d.hasExpired(nowMillis)
 }
+
+// ProblemsBesideReboots reports whether the job has open problems that no reboot holds back, and whether a user's mark
+// covers all of those.
+func (v *View) ProblemsBesideReboots(job string, nowMillis int64) (hasAny, areKnown bool) {
+	j, ok := v.s.jobs.Get(job)
+	counts := func(p *problem) bool { return p.Reported || !v.s.isCoveredByReboot(j, p, nowMillis) }
+	if !ok || !j.hasOpenProblem(counts) {
+		return false, false
+	}
+	return true, !j.hasOpenProblem(func(p *problem) bool { return counts(p) && !p.isKnown() })
+}

@@ -36,7 +36,9 @@ func (askedNode) Output(context.Context, saltpeter.TargetRef) (summary.Output, e
 func (askedNode) Scan(context.Context, *grep.ScanRequest) (unreadable int, err error) { return 0, nil }
 
 func (n askedNode) Describe(descs chan<- *prometheus.Desc) { jobmetrics.Describe(descs) }
-func (n askedNode) Collect(out chan<- prometheus.Metric)   { jobmetrics.Collect(out, n.w.store.View()) }
+func (n askedNode) Collect(out chan<- prometheus.Metric) {
+	jobmetrics.Collect(out, n.w.store.View(), n.w.wall())
+}
 
 func (w *world) summarizer() *summary.Summarizer {
 	service := summary.New(summary.Config{Node: askedNode{w: w}, Now: w.wall, Log: slog.New(slog.DiscardHandler)})

@@ -3,6 +3,7 @@ package jobmetrics
 
 import (
 	"strconv"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
@@ -41,7 +42,7 @@ var (
 		"Starts that were skipped for any reason, as a whole or on each machine (spctl jobs skips JOB).",
 		jobLabel)
 	jobFailingDesc = metric.Desc("saltpeter_job_failing",
-		"1 if the job has an open problem (spctl jobs --failing), otherwise 0. "+
+		"1 if the job has an open problem (spctl jobs --failing) that no reboot holds back, otherwise 0. "+
 			"The label known is true if a user's mark covers all of its problems.",
 		jobLabel, "known")
 )
@@ -57,21 +58,25 @@ func Describe(descs chan<- *prometheus.Desc) {
 }
 
 // Collect sends the metrics of all jobs to out.
-func Collect(out chan<- prometheus.Metric, view *fsm.View) {
+func Collect(out chan<- prometheus.Metric, view *fsm.View, now time.Time) {
 	tracksSuccesses := view.RulesActive(fsm.CodeRules5) // older clusters don't record a job's last success
 	const fromFirstJob = ""
 	view.Jobs(fromFirstJob, func(status saltpeter.JobStatus) bool {
+		isFailing, isKnown := status.IsFailing(), status.Known != nil
+		if len(status.Problems) > 0 {
+			isFailing, isKnown = view.ProblemsBesideReboots(status.Job.Name, now.UnixMilli())
+		}
+		out <- metric.Gauge(jobFailingDesc, oneIf(isFailing), status.Job.Name, strconv.FormatBool(isKnown))
 		collectJob(out, &status, tracksSuccesses)
 		return true
 	})
 }
 
-// collectJob sends the metrics of one job to out.
+// collectJob sends the metrics that follow from one job's status to out.
 func collectJob(out chan<- prometheus.Metric, status *saltpeter.JobStatus, tracksSuccesses bool) {
 	job := status.Job.Name
 	out <- metric.Counter(jobSkippedTicksDesc, status.Skipped, job)
 	out <- metric.Counter(jobSkippedStartsDesc, status.Skipped+status.SkippedRuns, job)
-	out <- metric.Gauge(jobFailingDesc, oneIf(status.IsFailing()), job, strconv.FormatBool(status.Known != nil))
 
 	for _, p := range status.Problems {
 		kind := string(p.Kind)

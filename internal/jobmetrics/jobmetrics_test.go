@@ -41,7 +41,6 @@ func TestMetricsOfFailingJob(t *testing.T) {
 		}
 	}
 	want := map[string]float64{
-		"saltpeter_job_failing backup false":               1,
 		"saltpeter_job_open_problems backup failed true":   3,
 		"saltpeter_job_open_problems backup blocked false": 2,
 		"saltpeter_job_open_problems backup missed false":  1,
