@@ -167,3 +167,26 @@ func (n *Node) BlockOnResource(run *saltpeter.Run, holder *saltpeter.Run, resour
 		}}
 	})
 }
+
+// AddRebootingRun adds a run in which web-1 has rebooted, web-2 has not come back, and web-3 has been rebooting for two
+// minutes.
+func (n *Node) AddRebootingRun(job string) *saltpeter.Run {
+	run := n.AddRun(job, n.Now().Add(-time.Hour), "web-1", "web-2", "web-3")
+	progress := &saltpeter.RebootProgress{
+		Target: 2, Machine: "web-3", Step: saltpeter.StepBoot, SinceMillis: n.Now().Add(-2 * time.Minute).UnixMilli(),
+	}
+	n.UpdateRun(run.Num, func(r *saltpeter.Run) { r.Reboots = append(r.Reboots, progress) })
+	for i, result := range []saltpeter.Target{
+		{State: saltpeter.OK, EndReason: saltpeter.ReasonRebooted},
+		{State: saltpeter.Failed, Code: 1, EndReason: saltpeter.ReasonRebootFailed, Text: "did not come back"},
+		{State: saltpeter.Started, Reboot: progress},
+	} {
+		n.UpdateTarget(run.Num, i, func(t *saltpeter.Target) {
+			result.Ref = t.Ref
+			result.Machine = t.Machine
+			*t = result
+		})
+		n.AppendOutput(run.Num, i, []byte("error: this one was harmless\n"))
+	}
+	return run
+}

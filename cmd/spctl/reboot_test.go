@@ -1,0 +1,31 @@
+package main
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/api/apitest"
+)
+
+func TestScreensShowRebootingMachines(t *testing.T) {
+	n := apitest.New()
+	n.AddJob("patch", func(s *saltpeter.JobStatus) { s.Job.Reboot = &saltpeter.Reboot{Command: "go down"} })
+	run := n.AddRebootingRun("patch")
+	addr := serve(t, n)
+
+	for line, want := range map[string]string{
+		"jobs show patch":                 "go down",
+		"runs patch":                      "2 of 3 done, 1 rebooting",
+		"runs show " + run.ID:             "web-3 for 2m",
+		"runs machines " + run.ID:         "has not booted yet",
+		"runs machines -o json " + run.ID: `"step":"boot"`,
+		"why patch":                       "failed on 1 machine: web-2 — did not come back",
+	} {
+		_, out, errs := runSpctl(t.Context(), n, addr, nil, strings.Fields(line)...)
+
+		if !strings.Contains(out, want) {
+			t.Errorf("%s printed %s%s; want %q", line, out, errs, want)
+		}
+	}
+}

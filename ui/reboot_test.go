@@ -1,0 +1,13 @@
+package ui
+
+import "testing"
+
+func TestPagesShowRebootingMachines(t *testing.T) {
+	f := newUpdateJobFleet()
+	run := f.AddRebootingRun("update")
+	h := newHandler(t, f)
+
+	assertPageContains(t, h, "/ui/", "1 rebooting")
+	page := assertPageContains(t, h, "/ui/runs/"+run.ID, "1 rebooting", "has not booted yet", "rebooted, ok")
+	assertOmits(t, page, "exit code")
+}
