@@ -13,7 +13,7 @@ import (
 // problemHoldMillis is how long after the machine's turn those problems are still held back.
 const problemHoldMillis = 5 * 60_000
 
-// downtime records the last reboot that a job has granted on a machine.
+// downtime records a reboot that a job has granted on a machine.
 type downtime struct {
 	Machine     string `cbor:"1,keyasint"`
 	Job         string `cbor:"2,keyasint"`
@@ -27,19 +27,26 @@ func (d *downtime) hasExpired(nowMillis int64) bool {
 	return d.EndedMillis != 0 && nowMillis >= d.EndedMillis+problemHoldMillis
 }
 
-func (s *state) findDowntime(machine string) (index int, found bool) {
-	return slices.BinarySearchFunc(s.Downtimes, machine, func(d *downtime, machine string) int {
+// findDowntime returns the index of the machine's newest record that matches. If there is none, it returns where a new
+// record belongs.
+func (s *state) findDowntime(machine string, matches func(*downtime) bool) (index int, found bool) {
+	first, _ := slices.BinarySearchFunc(s.Downtimes, machine, func(d *downtime, machine string) int {
 		return strings.Compare(d.Machine, machine)
 	})
+	for k := first; k < len(s.Downtimes) && s.Downtimes[k].Machine == machine; k++ {
+		if matches(s.Downtimes[k]) {
+			return k, true
+		}
+	}
+	return first, false
 }
 
 // beginDowntime records that the run r reboots the machine. Launches that are on their way there get no grant.
 func (a *applier) beginDowntime(r *run, machine string) {
 	s := a.s
-	s.Downtimes = slices.DeleteFunc(slices.Clone(s.Downtimes), func(d *downtime) bool {
-		return d.Machine == machine || d.hasExpired(a.env.Millis)
-	})
-	k, _ := s.findDowntime(machine)
+	hasExpired := func(d *downtime) bool { return d.hasExpired(a.env.Millis) }
+	s.Downtimes = slices.DeleteFunc(slices.Clone(s.Downtimes), hasExpired)
+	k, _ := s.findDowntime(machine, func(*downtime) bool { return true })
 	began := &downtime{Machine: machine, Job: r.Job, RunID: r.ID, SinceMillis: a.env.Millis}
 	s.Downtimes = slices.Insert(s.Downtimes, k, began)
 
@@ -58,10 +65,10 @@ func (a *applier) beginDowntime(r *run, machine string) {
 	}
 }
 
-// updateDowntime changes the record of target i's machine, if it belongs to r.
+// updateDowntime changes the record of target i's reboot, if there is one.
 func (a *applier) updateDowntime(r *run, i uint32, change func(*downtime)) {
 	s := a.s
-	if k, found := s.findDowntime(r.targetAt(i).machineName()); found && s.Downtimes[k].RunID == r.ID {
+	if k, found := s.findDowntime(r.targetAt(i).machineName(), func(d *downtime) bool { return d.RunID == r.ID }); found {
 		s.Downtimes = slices.Clone(s.Downtimes)
 		s.Downtimes[k] = new(*s.Downtimes[k])
 		change(s.Downtimes[k])
@@ -70,7 +77,7 @@ func (a *applier) updateDowntime(r *run, i uint32, change func(*downtime)) {
 
 // describeDowntime says why the machine counts as off, or returns "" if it doesn't.
 func (s *state) describeDowntime(machine string) string {
-	if k, found := s.findDowntime(machine); found && !s.Downtimes[k].HasBooted && s.Downtimes[k].EndedMillis == 0 {
+	if k, found := s.findDowntime(machine, func(d *downtime) bool { return !d.HasBooted && d.EndedMillis == 0 }); found {
 		return "was being rebooted by " + s.Downtimes[k].RunID
 	}
 	return ""
@@ -91,12 +98,10 @@ func (a *applier) endTargetIfRebooting(r *run, i uint32) (hasEnded bool) {
 
 // isCoveredByReboot reports whether another job's reboot holds back the problem.
 func (s *state) isCoveredByReboot(j *job, p *problem, nowMillis int64) bool {
-	k, found := s.findDowntime(p.Machine)
-	if !found {
-		return false
-	}
-	d := s.Downtimes[k]
-	return d.Job != j.Name && p.Millis >= d.SinceMillis && !d.hasExpired(nowMillis)
+	_, found := s.findDowntime(p.Machine, func(d *downtime) bool {
+		return d.Job != j.Name && p.Millis >= d.SinceMillis && !d.hasExpired(nowMillis)
+	})
+	return found
 }
 
 // ProblemsBesideReboots reports whether the job has open problems that no reboot holds back, and whether a user's mark

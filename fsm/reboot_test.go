@@ -273,3 +273,19 @@ func TestOtherJobPicksMachineThatIsNotRebooting(t *testing.T) {
 		t.Errorf("launch = %+v, want m2", launch)
 	}
 }
+
+func TestNextRebootNeitherShortensNorExtendsHold(t *testing.T) {
+	h := newRebootHarness(t, saltpeter.Reboot{Command: "go down"}, nil)
+	h.runSteps(0, 0)
+	h.launchManually("j", nil, "m1")
+	mustAccept(t, h.apply(&Kill{Run: h.ref.Run}))
+
+	h.launch = h.launchManually("patch", nil, "m1")
+	h.ref = targetRef(h.launch, 0)
+	h.runSteps(0, 0)
+	h.assertReports()
+
+	h.now += 300_000
+	h.reportProblems(ReportPace{})
+	h.assertReports("failed m1")
+}
