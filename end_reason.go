@@ -57,3 +57,6 @@ func (r EndReason) String() string {
 	}
 	return ""
 }
+
+// IsRebootFailure reports whether the job's own command has succeeded, so that the exit code says nothing.
+func (r EndReason) IsRebootFailure() bool { return r == ReasonRebootFailed || r == ReasonNotRebooted }

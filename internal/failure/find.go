@@ -48,7 +48,7 @@ type TailReader func(maxBytes uint64) string
 func MessageForTarget(t *saltpeter.Target, tail string, readMore TailReader, usual UsualLines) string {
 	recordedReason := plain.SingleLine(t.Text, MaxMessageBytes)
 	switch {
-	case t.EndReason == saltpeter.ReasonRebootFailed || t.EndReason == saltpeter.ReasonNotRebooted:
+	case t.EndReason.IsRebootFailure():
 		// The job's own command has succeeded, so the output matters only if the reason names another one.
 		if last := LastLine(tail); last != "" && strings.Contains(recordedReason, ": reboot.") {
 			return recordedReason + "; last output: " + last

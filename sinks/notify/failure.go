@@ -164,6 +164,9 @@ func (c *Composer) readOutputTail(t *saltpeter.Target, maxBytes uint64) string {
 
 // failureReason returns a one-line description of how a target failed.
 func failureReason(t *saltpeter.Target) string {
+	if t.EndReason.IsRebootFailure() {
+		return t.Machine + ": " + plain.SingleLine(t.Text, maxLineBytes)
+	}
 	text := t.Machine + ": " + t.State.String()
 	if t.State == saltpeter.Failed {
 		text = fmt.Sprintf("%s: ended with code %d", t.Machine, t.Code)
