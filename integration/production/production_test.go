@@ -35,6 +35,7 @@ var scenes = []scene{
 	{"retirement", retireMinion},
 	{"alerts", checkAlerts},
 	{"on-call", pageForEachNewProblem},
+	{"patch-night", patchAndRebootEveryHost},
 	{"dead-host", killHostWithMinionsOnAllMasters},
 	{"failover", killHostWithFailoverMinions},
 	{"nginx", func(r *rig) { useBalancer(r, "nginx") }},
