@@ -34,6 +34,12 @@ func BootID() string {
 	return strings.TrimSpace(string(b))
 }
 
+// MayHaveSystemCallFilter reports whether seccomp restricts this process, or whether that is unknown.
+func MayHaveSystemCallFilter() bool {
+	status, _ := os.ReadFile("/proc/self/status")
+	return !bytes.Contains(status, []byte("\nSeccomp:\t0\n"))
+}
+
 // Stat holds the fields of /proc/PID/stat that the wrapper uses.
 type Stat struct {
 	// State is the one-letter process state, such as R for running or Z for a zombie.

@@ -3,8 +3,8 @@
 //
 // A start has two steps, so that the wrapper can write the PID to its journal before the command runs.
 // [Executor.Prepare] returns a [Process] that waits, and [Process.Exec] lets it run. [LocalExecutor] makes the process
-// wait by stopping it with ptrace. Where that fails, it starts a copy of sp_wrapper as a child, which waits in
-// [ChildProcessMain] and then replaces itself with the command.
+// wait by stopping it with ptrace. Where that fails or is unsafe, it starts a copy of sp_wrapper as a child, which
+// waits in [ChildProcessMain] and then replaces itself with the command.
 //
 // The package starts these goroutines:
 //   - One for each process that is stopped with ptrace. It exits when Exec or Close is called.

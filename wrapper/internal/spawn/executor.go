@@ -85,7 +85,7 @@ func NewLocalExecutor(
 	return &LocalExecutor{
 		ChildCommand: selfReexecCommand(),
 		Env:          withUTF8Locale(os.Environ()),
-		usePtrace:    true,
+		usePtrace:    !procfs.MayHaveSystemCallFilter(),
 		oomScore:     lowerOOMScore(),
 		unitReady:    moveToOwnSystemdUnit(ctx, launchID, log),
 		minion:       minion,

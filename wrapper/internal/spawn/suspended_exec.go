@@ -19,6 +19,9 @@ import (
 // wrapper (the tracer) detaches.
 //
 // If this fails, for example because the kernel forbids tracing, the caller uses a helper process (see child.go).
+//
+// Under a system call filter (seccomp), ptrace is never tried. The filter may kill the new process while it still
+// shares the wrapper's memory, and before Linux 5.16 that kills the wrapper too.
 
 // ptraceStoppedCommand controls a command that ptrace has stopped before its first instruction. Call resume to let the
 // command run, or close to kill it.
