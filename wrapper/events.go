@@ -52,6 +52,7 @@ type sessionEvent struct {
 	// unmatched reports that the run is a duplicate: this machine already runs the command under another name.
 	unmatched      bool
 	outputHeldOpen bool   // the command had exited before the timeout or kill, but a child kept its output open
+	survivors      string // describes the processes that the timeout or kill did not end, if any
 	elapsedMS      uint64 // how long the command ran
 }
 
@@ -131,16 +132,17 @@ func describeTermination(ev sessionEvent, timeout time.Duration) (text string) {
 	if ev.cause == wire.CauseTimeout {
 		text = fmt.Sprintf("Job exceeded timeout of %v seconds", timeout.Seconds())
 	}
+	const killed = "Job terminated by user request"
+	if ev.survivors != "" {
+		text = cmp.Or(text, killed) + "; " + ev.survivors
+	}
 	if !ev.outputHeldOpen {
 		return text
 	}
 
 	// Users often start a daemon from a job, and the daemon then keeps the output open. Explain how to avoid that.
-	if text == "" {
-		text = "Job terminated by user request"
-	}
 	return fmt.Sprintf("%s; the command itself had ended with code %d, but a child process kept its output open: "+
-		"redirect it (my-daemon >/dev/null 2>&1 &), or set wait_for_children: false", text, ev.code)
+		"redirect it (my-daemon >/dev/null 2>&1 &), or set wait_for_children: false", cmp.Or(text, killed), ev.code)
 }
 
 func (s *Session) onOutputChunk(c outputChunk) {

@@ -197,12 +197,17 @@ func (r *commandRunner) awaitExec(ctx context.Context, proc Process, done <-chan
 func (r *commandRunner) collectResult(proc Process, cause string) sessionEvent {
 	elapsedMS := r.elapsedMS()
 	cpuTime := r.cpuTime(proc)
+	var survivors string
+	if cause != wire.CauseExit {
+		survivors = spawn.DescribeSurvivors(proc)
+	}
 	status := proc.Reap()
 
 	ev := sessionEvent{
 		kind:           eventEnded,
 		code:           status.ExitStatus(),
 		cause:          cause,
+		survivors:      survivors,
 		outputHeldOpen: r.exitedBeforeKill && cause != wire.CauseExit,
 		elapsedMS:      elapsedMS,
 	}

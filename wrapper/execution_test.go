@@ -278,7 +278,7 @@ func TestExecutionTimeoutAndKill(t *testing.T) {
 				t.Errorf("got cause %s, code %d, output %q, want the case's values",
 					result.ended.cause, result.ended.code, result.out.String())
 			}
-			if len(procfs.ProcessGroupsInSession(result.started.pid)) > 0 {
+			if sessionHasProcesses(result.started.pid) {
 				t.Error("processes remain in the command's session")
 			}
 			if d := time.Duration(result.ended.elapsedMS) * time.Millisecond; d > slowHostTimeout {
@@ -311,24 +311,13 @@ func TestKillKeepsGracePeriodOfTimeout(t *testing.T) {
 	})
 }
 
-// A child that left the session and holds the output pipe must not keep a terminated run open forever.
-func TestTimeoutDoesNotWaitForEscapedChild(t *testing.T) {
-	t.Parallel()
-	spec := newSpec("setsid sleep 60 & echo $!; wait")
-	spec.Timeout = 300 * time.Millisecond
-	result := runTestExecution(t, spec)
-	killEscapedChild(result.out.String())
-	if result.ended.cause != wire.CauseTimeout || result.ended.elapsedMS > uint64(slowHostTimeout.Milliseconds()) {
-		t.Errorf("ended by %s after %d ms, want a timeout within slowHostTimeout",
-			result.ended.cause, result.ended.elapsedMS)
+func sessionHasProcesses(session int) bool {
+	for _, stat := range procfs.ProcessesStartedSince(0) {
+		if stat.Session == session {
+			return true
+		}
 	}
-}
-
-// killEscapedChild kills a child that left the command's session, if the command printed its PID.
-func killEscapedChild(output string) {
-	if pid, err := strconv.Atoi(strings.TrimSpace(output)); err == nil {
-		syscall.Kill(pid, syscall.SIGKILL)
-	}
+	return false
 }
 
 // A command that has exited while its child keeps the run open gets a different message than a command that runs too
@@ -342,7 +331,6 @@ func TestTimeoutDetectsOutputHeldOpen(t *testing.T) {
 		spec := newSpec(command)
 		spec.Timeout = 300 * time.Millisecond
 		result := runTestExecution(t, spec)
-		killEscapedChild(result.out.String())
 		text := describeTermination(*result.ended, spec.Timeout)
 		if result.ended.cause != wire.CauseTimeout || result.ended.outputHeldOpen != heldOpen ||
 			strings.Contains(text, "wait_for_children: false") != heldOpen ||
@@ -370,7 +358,7 @@ func TestExecutionWithoutWaitForChildren(t *testing.T) {
 	if result.totalBytes != 60000 {
 		t.Errorf("received %d bytes, want all 60000 buffered in the pipe", result.totalBytes)
 	}
-	if len(procfs.ProcessGroupsInSession(result.started.pid)) == 0 {
+	if !sessionHasProcesses(result.started.pid) {
 		t.Error("the child was killed, want it left running")
 	}
 	_ = syscall.Kill(-result.started.pid, syscall.SIGKILL)

@@ -15,14 +15,14 @@ import (
 //   - It reads the remaining output for a limited time. This is called draining.
 //
 // A timeout or kill request is "late" if all of the command's processes have already exited. Draining then begins at
-// once, and the command still counts as having exited on its own, unless a detached process holds its output open.
+// once, and the command still counts as having exited on its own, unless an unknown process holds its output open.
 
 const (
 	// defaultKillGrace is the time between SIGTERM and SIGKILL, unless the job or the kill request sets another.
 	defaultKillGrace = 10 * time.Second
 	// exitPollInterval is how often the wrapper checks whether a terminated command still has running processes.
 	exitPollInterval = 50 * time.Millisecond
-	// outputDrainTimeout limits the final wait for the output of a terminated command. A process that has detached, or
+	// outputDrainTimeout limits the final wait for the output of a terminated command. A process that was not found, or
 	// that survives SIGKILL, could keep the output pipe open forever.
 	outputDrainTimeout = 2 * time.Second
 	// outputChunkSize is the most bytes that one read of a command's output returns.

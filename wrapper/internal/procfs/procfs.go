@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -48,9 +47,10 @@ type Stat struct {
 	StartTime uint64
 	// CPUTime is user and system time, including that of the children that the process waited for.
 	CPUTime time.Duration
+	// Parent, Group and Session are the IDs of the parent process, the process group and the session.
+	Parent, Group, Session int
 
-	group   int // the process group ID
-	session int // the session ID
+	threads int
 }
 
 // clockTick is the unit of the times in /proc. It is the same on all architectures that Go supports.
@@ -70,10 +70,12 @@ func parseStat(b []byte) (Stat, error) {
 	// The indexes of the fields that follow the process name. See proc_pid_stat(5).
 	const (
 		stateField     = 0
+		parentField    = 1
 		groupField     = 2
 		sessionField   = 3
 		firstCPUField  = 11 // utime, followed by stime, cutime and cstime
 		lastCPUField   = 14
+		threadsField   = 17
 		startTimeField = 19
 	)
 
@@ -84,14 +86,16 @@ func parseStat(b []byte) (Stat, error) {
 		return Stat{}, fmt.Errorf("parse stat %q: %d fields", b, len(fields))
 	}
 
+	parent, parentErr := strconv.Atoi(fields[parentField])
 	group, groupErr := strconv.Atoi(fields[groupField])
 	session, sessionErr := strconv.Atoi(fields[sessionField])
 	startTime, startTimeErr := strconv.ParseUint(fields[startTimeField], 10, 64)
-	if err := errors.Join(groupErr, sessionErr, startTimeErr); err != nil {
+	if err := errors.Join(parentErr, groupErr, sessionErr, startTimeErr); err != nil {
 		return Stat{}, fmt.Errorf("parse stat: %w", err)
 	}
 
-	stat := Stat{State: fields[stateField][0], group: group, session: session, StartTime: startTime}
+	stat := Stat{State: fields[stateField][0], Parent: parent, Group: group, Session: session, StartTime: startTime}
+	stat.threads, _ = strconv.Atoi(fields[threadsField])
 	for _, field := range fields[firstCPUField : lastCPUField+1] {
 		ticks, _ := strconv.ParseInt(field, 10, 64)
 		stat.CPUTime += time.Duration(ticks) * clockTick
@@ -99,7 +103,8 @@ func parseStat(b []byte) (Stat, error) {
 	return stat, nil
 }
 
-func (s Stat) isDead() bool { return s.State == 'Z' || s.State == 'X' }
+// isDead reports whether the process has exited. It is shown as a zombie as soon as its main thread has.
+func (s Stat) isDead() bool { return s.State == 'X' || (s.State == 'Z' && s.threads <= 1) }
 
 // IsAlive reports whether the process with this PID and start time is running. The start time guards against reuse of
 // the PID. If startTime is 0, only the PID is checked.
@@ -114,9 +119,17 @@ func IsAlive(pid int, startTime uint64) bool {
 	return startTime == 0 || stat.StartTime == startTime
 }
 
-// ProcessGroupsInSession returns the IDs of the process groups in a Unix session. It omits groups whose processes have
-// all exited.
-func ProcessGroupsInSession(session int) []int {
+// FileLockLimit returns a process's soft RLIMIT_LOCKS, or 0 if it is unlimited or unknown. Unlike prlimit(2), it works
+// for the processes of all users.
+func FileLockLimit(pid int) (limit uint64) {
+	limits, _ := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/limits")
+	_, values, _ := strings.Cut(string(limits), "Max file locks")
+	_, _ = fmt.Sscan(values, &limit)
+	return limit
+}
+
+// ProcessesStartedSince returns the running processes whose start time is at least startTime, by PID.
+func ProcessesStartedSince(startTime uint64) map[int]Stat {
 	dir, err := os.Open("/proc")
 	if err != nil {
 		return nil
@@ -127,19 +140,16 @@ func ProcessGroupsInSession(session int) []int {
 		return nil
 	}
 
-	var groups []int
+	processes := map[int]Stat{}
 	for _, name := range names {
 		pid, err := strconv.Atoi(name)
 		if err != nil {
 			continue // not a process
 		}
 		stat, err := ReadStat(pid)
-		if err != nil || stat.session != session || stat.isDead() {
-			continue
-		}
-		if !slices.Contains(groups, stat.group) {
-			groups = append(groups, stat.group)
+		if err == nil && stat.StartTime >= startTime && !stat.isDead() {
+			processes[pid] = stat
 		}
 	}
-	return groups
+	return processes
 }

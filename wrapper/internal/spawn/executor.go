@@ -42,10 +42,10 @@ type Process interface {
 	// Wait blocks until the process itself has exited. The PID can't be reused until Reap is called, so it is still
 	// safe to call SignalAll.
 	Wait()
-	// SignalAll sends sig to the command and all processes that it started, except those that have detached from its
-	// Unix session.
+	// SignalAll sends sig to the command and all its descendants. It spares the daemons of a command that had ended on
+	// its own before the first signal.
 	SignalAll(sig syscall.Signal)
-	// AnyAlive reports whether any process in the command's Unix session is still running.
+	// AnyAlive reports whether any process that SignalAll would signal is still running.
 	AnyAlive() bool
 	// Reap releases the PID and returns the exit status. It must be called after Wait.
 	Reap() syscall.WaitStatus
@@ -82,6 +82,8 @@ type LocalExecutor struct {
 func NewLocalExecutor(
 	ctx context.Context, launchID, stateDir string, minion SaltMinion, log *slog.Logger,
 ) *LocalExecutor {
+	// A command may have started the minion. With a mark of its own, this wrapper survives a kill of that command.
+	_ = processID{PID: os.Getpid()}.setLimitMark()
 	return &LocalExecutor{
 		ChildCommand: selfReexecCommand(),
 		Env:          withUTF8Locale(os.Environ()),

@@ -5,7 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"os"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -25,7 +27,12 @@ type localProcess struct {
 	status    *os.File              // the pipe on which the helper process reports errors
 	out       *os.File              // the pipe that carries the command's output
 	suspended *ptraceStoppedCommand // set instead of control and status if ptrace is used
+
+	// descendants holds the processes that the last signal was sent to. It is nil until a kill has begun.
+	descendants map[int]procfs.Stat
 }
+
+func (p *localProcess) id() processID { return processID{PID: p.proc.Pid, Start: p.startTime} }
 
 // PID implements Process.
 func (p *localProcess) PID() int { return p.proc.Pid }
@@ -41,6 +48,7 @@ func (p *localProcess) Exec(deadline time.Duration) error {
 	}
 
 	// Send the parameters, for which the helper process is waiting.
+	p.params.ID = p.id()
 	p.params.Deadline = deadline
 	encoded, err := json.Marshal(p.params)
 	if err != nil {
@@ -112,18 +120,69 @@ func (p *localProcess) Wait() {
 
 // SignalAll implements Process.
 func (p *localProcess) SignalAll(sig syscall.Signal) {
-	// A negative PID signals a whole process group. Shell job control and timeout(1) create groups of their own, so
-	// signal the other groups in the command's session too.
-	_ = syscall.Kill(-p.proc.Pid, sig)
-	for _, group := range procfs.ProcessGroupsInSession(p.proc.Pid) {
-		if group != p.proc.Pid {
+	// Search first, because the signal may end the parents that identify other processes.
+	p.descendants = p.findRemainingProcesses()
+	groups := map[int]bool{p.proc.Pid: true}
+	for _, stat := range p.descendants {
+		groups[stat.Group] = true
+	}
+	for group := range groups {
+		// Signaling a whole group also reaches the children that were forked after the search.
+		if group > 1 { // kill(2) takes 0 for the wrapper's own group, and -1 for all processes
 			_ = syscall.Kill(-group, sig)
 		}
 	}
 }
 
 // AnyAlive implements Process.
-func (p *localProcess) AnyAlive() bool { return len(procfs.ProcessGroupsInSession(p.proc.Pid)) > 0 }
+func (p *localProcess) AnyAlive() bool { return len(p.findRemainingProcesses()) > 0 }
+
+// findRemainingProcesses returns the processes that a kill must end. It returns nil if the command has ended on its own
+// and left only daemons, which have their own session and don't hold its output open.
+func (p *localProcess) findRemainingProcesses() map[int]procfs.Stat {
+	found := findDescendants(p.id(), p.descendants)
+	if p.descendants != nil || p.isOutputOpen() {
+		return found
+	}
+	for _, stat := range found {
+		if stat.Session == p.proc.Pid {
+			return found
+		}
+	}
+	return nil
+}
+
+// isOutputOpen reports whether any process can still write to the command's output.
+func (p *localProcess) isOutputOpen() (isOpen bool) {
+	if raw, err := p.out.SyscallConn(); err == nil {
+		_ = raw.Control(func(fd uintptr) {
+			hangups, _ := unix.Poll([]unix.PollFd{{Fd: int32(fd)}}, 0)
+			isOpen = hangups < 1
+		})
+	}
+	return isOpen
+}
+
+// DescribeSurvivors returns a message about the processes that have survived the kill of a command, or "" if there are
+// none. It must be called before Reap.
+func DescribeSurvivors(proc Process) string {
+	const maxPIDs = 10
+	switch p := proc.(type) {
+	case *ProcessWithWarning:
+		return DescribeSurvivors(p.Process)
+	case *secretMaskingProcess:
+		return DescribeSurvivors(p.Process)
+	case *localProcess:
+		if pids := slices.Sorted(maps.Keys(p.findRemainingProcesses())); len(pids) > 0 {
+			return fmt.Sprintf("still running: %d of its processes, which could not be killed: PID %v",
+				len(pids), pids[:min(len(pids), maxPIDs)])
+		}
+		if p.isOutputOpen() {
+			return "still running: an unknown process that holds its output open"
+		}
+	}
+	return ""
+}
 
 // Reap implements Process.
 func (p *localProcess) Reap() syscall.WaitStatus {

@@ -42,7 +42,8 @@ func TestPtraceAndChildStartIdenticalCommands(t *testing.T) {
 	} {
 		outputs := map[string]string{}
 		for mode, executor := range executorsByMode() {
-			spec := newSpec("env | grep -v ^_= | sort; pwd; id; ulimit -a; umask; ls /proc/self/fd | wc -l; " +
+			spec := newSpec("env | grep -v ^_= | sort; pwd; id; ulimit -a | grep -v locks; umask; " +
+				"ls /proc/self/fd | wc -l; " +
 				"grep -E '^(Sig(Blk|Ign|Cgt)|TracerPid|NoNewPrivs|Cap)' /proc/self/status; " +
 				"cat /proc/self/oom_score_adj; cut -d' ' -f7 /proc/self/stat; " +
 				"[ $(cut -d' ' -f6 /proc/$$/stat) = $$ ] && echo leads")
