@@ -32,6 +32,16 @@ func withUTF8Locale(env []string) []string {
 	return append(rest, utf8Locale)
 }
 
+// overridesJobLocale reports whether an inherited variable would take precedence over the locale in a job's env. Salt
+// sets LANGUAGE and all categories, such as LC_TIME, to C for the wrapper.
+func overridesJobLocale(name string, jobEnv map[string]string) bool {
+	setsAllCategories := jobEnv["LANG"] != "" || jobEnv["LC_ALL"] != ""
+	if name == "LANGUAGE" {
+		return setsAllCategories || jobEnv["LC_MESSAGES"] != ""
+	}
+	return setsAllCategories && strings.HasPrefix(name, "LC_")
+}
+
 // envValue returns the value of the named variable in env, or "" if it is not set.
 func envValue(env []string, name string) string {
 	for _, entry := range slices.Backward(env) {

@@ -3,6 +3,7 @@ package spawn
 import (
 	"os"
 	"slices"
+	"strings"
 	"testing"
 )
 
@@ -23,5 +24,30 @@ func TestWithUTF8Locale(t *testing.T) {
 		if got := withUTF8Locale(tt.env); !slices.Equal(got, tt.want) || !slices.Equal(tt.env, before) {
 			t.Errorf("%q gives %q, want %q", before, got, tt.want)
 		}
+	}
+}
+
+func TestJobLocaleOverridesInheritedLocale(t *testing.T) {
+	for _, tt := range []struct {
+		name string
+		env  map[string]string
+		want string
+	}{
+		{"no locale", nil, "LANGUAGE=C LC_CTYPE=C LC_TIME=C"},
+		{"LANG", map[string]string{"LANG": "POSIX"}, "LANG=POSIX"},
+		{"LANG and a category", map[string]string{"LANG": "C", "LC_TIME": "POSIX"}, "LANG=C LC_TIME=POSIX"},
+		{"LC_ALL", map[string]string{"LC_ALL": "POSIX"}, "LC_ALL=POSIX"},
+		{"LC_MESSAGES", map[string]string{"LC_MESSAGES": "POSIX"}, "LC_CTYPE=C LC_MESSAGES=POSIX LC_TIME=C"},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			executor := newTestExecutor()
+			executor.Env = []string{"LANGUAGE=C", "LC_CTYPE=C", "LC_TIME=C"}
+			spec := newSpec("env | grep -E '^(LANG|LC_)' | sort | xargs")
+			spec.Env = tt.env
+
+			if got := strings.TrimSpace(mustRun(t, executor, spec)); got != tt.want {
+				t.Errorf("got %q, want %q", got, tt.want)
+			}
+		})
 	}
 }
