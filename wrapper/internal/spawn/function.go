@@ -1,6 +1,7 @@
 package spawn
 
 import (
+	"cmp"
 	"context"
 	_ "embed" // for the Salt executor
 	"encoding/json"
@@ -120,20 +121,34 @@ func (j *functionJob) prepareSaltCall(
 	}
 	settings.NeedsTestArgument = call.HasTestArgument()
 
-	dir, err := os.MkdirTemp("", "sp_wrapper-")
+	dir, err := j.makeExecutorDir(settings)
 	if err != nil {
 		return nil, nil, err
 	}
 	cleanUp = func() { _ = os.RemoveAll(dir) } // a leftover is harmless
-	if err := writeSaltExecutor(dir, settings); err != nil {
-		cleanUp()
-		return nil, nil, err
-	}
 
 	metadata, _ := json.Marshal(map[string]string{"saltpeter_run": j.Run}) // encoding strings can't fail
 	options = append(options, "--retcode-passthrough", "--module-dirs="+dir, "--module-executors=saltpeter",
 		"--set-metadata="+string(metadata))
 	return exec.Command(program, slices.Concat(options, extraOptions, call)...), cleanUp, nil
+}
+
+// makeExecutorDir returns a new temporary directory that holds the Salt executor. It tries several places, because a
+// full /tmp must not stop the state that would clean it. The wrapper's directory is last: other users can't enter it.
+func (j *functionJob) makeExecutorDir(settings executorSettings) (string, error) {
+	var firstErr error
+	for _, parent := range []string{os.TempDir(), "/var/tmp", "/dev/shm", filepath.Dir(j.LockPath)} {
+		dir, err := os.MkdirTemp(parent, "sp_wrapper-")
+		if err == nil {
+			err = writeSaltExecutor(dir, settings)
+		}
+		if err == nil {
+			return dir, nil
+		}
+		_ = os.RemoveAll(dir) // does nothing for ""
+		firstErr = cmp.Or(firstErr, err)
+	}
+	return "", firstErr
 }
 
 // writeSaltExecutor makes dir a directory of Salt modules that holds the executor "saltpeter". All users can read it,

@@ -102,6 +102,18 @@ func TestFunctionRunsSaltCall(t *testing.T) {
 	}
 }
 
+func TestFunctionRunsWithoutTempDir(t *testing.T) {
+	const script = `test -s "${4#*=}/executors/saltpeter.py" && echo >&3 && ` +
+		`echo '{"local": {"x_|-a_|-a_|-y": {"result": null}}}'`
+	spec := &saltpeter.CommandSpec{Function: "state.apply", Env: map[string]string{"TMPDIR": "/proc"}}
+
+	got, _ := runAndReadOutput(t, executorWithSaltCall(t, script), spec)
+
+	if want := "would change x.y a\n"; got != want {
+		t.Errorf("output = %q, want %q", got, want)
+	}
+}
+
 func TestFunctionWithoutSaltCall(t *testing.T) {
 	t.Setenv("PATH", t.TempDir())
 	var out strings.Builder

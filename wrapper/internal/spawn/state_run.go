@@ -60,13 +60,19 @@ func newStoppedResult(activity string) stateRunResult {
 // applyStates calls a function that applies Salt states, writes a summary to out, and returns the job's exit code. If
 // ctx ends first, it writes what Salt was doing instead. An error means that salt-call was not started.
 func (j *functionJob) applyStates(ctx context.Context, call saltstate.CallArgs, out io.Writer) (int, error) {
-	progressFile, err := os.CreateTemp("", "sp_wrapper-")
+	// An empty file can be created even on a full disk, so use a place that has room for the executor.
+	dir, err := j.makeExecutorDir(executorSettings{})
+	if err != nil {
+		return 0, err
+	}
+	progressFile, err := os.CreateTemp(dir, "")
+	_ = os.RemoveAll(dir) // a leftover is harmless
 	if err != nil {
 		return 0, err
 	}
 	defer progressFile.Close()
 	info, err := progressFile.Stat()
-	if err := errors.Join(err, os.Remove(progressFile.Name())); err != nil {
+	if err != nil {
 		return 0, err
 	}
 
