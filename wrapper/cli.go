@@ -3,6 +3,7 @@ package wrapper
 import (
 	"cmp"
 	"context"
+	"crypto/fips140"
 	"errors"
 	"flag"
 	"fmt"
@@ -76,6 +77,11 @@ func Main(args []string, version string, streams Streams, wrapDeps func(Dependen
 		return exitFailed
 	}
 	program, mode, modeArgs := args[0], args[1], args[2:]
+	if fips140.Enforced() && slices.Contains([]string{modeLaunch, modeWait, modeCheck}, mode) {
+		fmt.Fprintln(streams.Err,
+			"sp_wrapper: GODEBUG=fips140=only forbids SHA-1, which the WebSocket handshake needs: use fips140=on")
+		return exitFailed
+	}
 
 	var err error
 	switch mode {

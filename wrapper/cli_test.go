@@ -202,6 +202,19 @@ func TestBinaryRemarksOnAmbiguousEnvFile(t *testing.T) {
 	}
 }
 
+func TestBinaryRefusesStrictFIPSMode(t *testing.T) {
+	for _, mode := range []string{modeLaunch, modeWait, modeCheck} {
+		cmd := exec.Command(buildBinary(t, ""), mode)
+		cmd.Env = []string{"GODEBUG=fips140=only"}
+
+		out, err := cmd.CombinedOutput()
+
+		if err == nil || !strings.Contains(string(out), "use fips140=on") {
+			t.Errorf("%s: got %q, %v, want an error with advice", mode, out, err)
+		}
+	}
+}
+
 func TestBinaryRejectsBadArguments(t *testing.T) {
 	for _, args := range [][]string{{}, {"launch"}, {"launch", "--id", "x"}, {"nonsense"}} {
 		cmd := exec.Command(buildBinary(t, ""), args...)
