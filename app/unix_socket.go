@@ -7,25 +7,16 @@ import (
 	"io/fs"
 	"net"
 	"os"
-	"os/exec"
-	"os/user"
 	"path/filepath"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/syscollective/saltpeter"
-	"github.com/syscollective/saltpeter/internal/bounded"
+	"github.com/syscollective/saltpeter/internal/accounts"
 )
 
 // socketGroup names the Unix group that has admin access to the API through the unix socket. The group need not exist.
 const socketGroup = "saltpeter"
-
-// maxGetentOutputBytes limits the output of "getent group", which lists all members of the group.
-const maxGetentOutputBytes = 1 << 20
-
-// groupLookupTimeout limits how long getent may take to query a directory service.
-const groupLookupTimeout = 10 * time.Second
 
 // listenUnixSocket listens on the unix socket at path. It fails if another node is already listening there.
 //
@@ -70,31 +61,14 @@ func listenUnixSocket(path string, groupID int) (net.Listener, error) {
 
 // lookupGroupID returns the ID of the named Unix group, or 0 if there is no such group.
 func lookupGroupID(ctx context.Context, name string) int {
-	var gidText string
-	if g, err := user.LookupGroup(name); err == nil {
-		gidText = g.Gid
-	} else {
-		// A static binary can't query directory services such as LDAP, but the getent program can.
-		gidText = queryGetentForGroupID(ctx, name)
+	const gidField = 2 // as in "saltpeter:x:998:ann,bob"
+	fields, err := accounts.Lookup(ctx, "group", name)
+	if err != nil || len(fields) <= gidField {
+		return 0
 	}
-	id, err := strconv.Atoi(gidText)
+	id, err := strconv.Atoi(fields[gidField])
 	if err != nil || id < 0 {
 		return 0
 	}
 	return id
-}
-
-// queryGetentForGroupID returns the ID that the getent program prints for a group, or "" if it fails.
-func queryGetentForGroupID(ctx context.Context, name string) string {
-	ctx, cancel := context.WithTimeout(ctx, groupLookupTimeout)
-	defer cancel()
-	out, err := bounded.Output(exec.CommandContext(ctx, "getent", "group", name), maxGetentOutputBytes)
-
-	// The output looks like "saltpeter:x:998:ann,bob".
-	const gidField = 2
-	fields := strings.Split(string(out), ":")
-	if err != nil || len(fields) <= gidField {
-		return ""
-	}
-	return fields[gidField]
 }

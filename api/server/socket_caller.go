@@ -5,11 +5,17 @@ import (
 	"net"
 	"net/http"
 	"os"
-	"os/user"
 	"slices"
 	"strconv"
+	"sync"
 	"syscall"
+	"time"
+
+	"github.com/syscollective/saltpeter/internal/accounts"
 )
+
+// userNameTimeout limits how long a directory service may delay a connection's first request.
+const userNameTimeout = 2 * time.Second
 
 // socketCaller identifies the user that opened a connection to the unix socket.
 type socketCaller struct {
@@ -18,7 +24,7 @@ type socketCaller struct {
 	isAdmin  bool
 }
 
-// socketCallerKey is the context key for a connection's socketCaller.
+// socketCallerKey is the context key for a function that returns the connection's socketCaller.
 type socketCallerKey struct{}
 
 // withSocketCaller adds the user that opened conn to the context, if conn is a unix socket connection.
@@ -27,15 +33,18 @@ func (s *Server) withSocketCaller(ctx context.Context, conn net.Conn) context.Co
 	if !ok || conn.LocalAddr().Network() != "unix" {
 		return ctx
 	}
-	caller := socketCaller{name: "unknown user", limitKey: "socket"}
-	if p, ok := peerOf(rawConn); ok {
-		caller = socketCaller{
-			name:     p.name(),
+	p, ok := peerOf(rawConn)
+	// Look up the name at the first request. Here, a slow directory service would keep all other connections waiting.
+	return context.WithValue(ctx, socketCallerKey{}, sync.OnceValue(func() socketCaller {
+		if !ok {
+			return socketCaller{name: "unknown user", limitKey: "socket"}
+		}
+		return socketCaller{
+			name:     p.name(ctx),
 			limitKey: "uid " + strconv.FormatUint(uint64(p.uid), 10),
 			isAdmin:  p.isAdmin(s.cfg.Group),
 		}
-	}
-	return context.WithValue(ctx, socketCallerKey{}, caller)
+	}))
 }
 
 // socketCallerOf returns the user who sent a request over the unix socket.
@@ -43,8 +52,8 @@ func (s *Server) withSocketCaller(ctx context.Context, conn net.Conn) context.Co
 // Only [Server.Serve] identifies users. If another http.Server accepted the connection, every caller counts as an
 // admin, so that server must restrict access itself.
 func socketCallerOf(r *http.Request) socketCaller {
-	if caller, ok := r.Context().Value(socketCallerKey{}).(socketCaller); ok {
-		return caller
+	if caller, ok := r.Context().Value(socketCallerKey{}).(func() socketCaller); ok {
+		return caller()
 	}
 	return socketCaller{name: "unknown user", limitKey: "socket", isAdmin: true}
 }
@@ -63,10 +72,11 @@ func (p *socketPeer) isAdmin(adminGroup int) bool {
 	return adminGroup > 0 && slices.Contains(p.groups, uint32(adminGroup))
 }
 
-func (p *socketPeer) name() string {
-	id := strconv.FormatUint(uint64(p.uid), 10)
-	if u, err := user.LookupId(id); err == nil {
-		return u.Username
+func (p *socketPeer) name(ctx context.Context) string {
+	ctx, cancel := context.WithTimeout(ctx, userNameTimeout)
+	defer cancel()
+	if name, err := accounts.UserName(ctx, p.uid); err == nil {
+		return name
 	}
-	return "uid " + id
+	return "uid " + strconv.FormatUint(uint64(p.uid), 10)
 }

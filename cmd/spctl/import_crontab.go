@@ -7,7 +7,6 @@ import (
 	"io/fs"
 	"os"
 	"os/exec"
-	"os/user"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -17,6 +16,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/syscollective/saltpeter/cmd/spctl/internal/crontab"
+	"github.com/syscollective/saltpeter/internal/accounts"
 	"github.com/syscollective/saltpeter/internal/bounded"
 	"github.com/syscollective/saltpeter/internal/cronexpr"
 	"github.com/syscollective/saltpeter/internal/units"
@@ -122,7 +122,7 @@ func (im *crontabImportOptions) readLocalFiles(ctx context.Context, args []strin
 		if !hasEquals || strings.Contains(machine, "/") { // the whole argument is a path
 			machine, path = hostname, arg
 		}
-		found, err := readCrontabs(machine, path)
+		found, err := readCrontabs(ctx, machine, path)
 		if err != nil {
 			return nil, err
 		}
@@ -142,7 +142,7 @@ func (im *crontabImportOptions) readLocalFiles(ctx context.Context, args []strin
 
 // readCrontabs reads the file at path, or all files in the directory at path. That includes files that cron ignores,
 // which crontab.Convert recognizes later.
-func readCrontabs(machine, path string) ([]crontab.Source, error) {
+func readCrontabs(ctx context.Context, machine, path string) ([]crontab.Source, error) {
 	if path == stdioPath {
 		path = "/dev/stdin"
 	}
@@ -171,7 +171,7 @@ func readCrontabs(machine, path string) ([]crontab.Source, error) {
 			}
 		}
 		if crontab.InCronDir(abs) { // the owner and permissions of a copy don't matter
-			src.Attributes = crontabFileAttributes(info)
+			src.Attributes = crontabFileAttributes(ctx, info)
 		}
 		sources = append(sources, src)
 	}
@@ -202,14 +202,16 @@ func listCrontabFiles(path string) (files []string, isDir bool, err error) {
 }
 
 // crontabFileAttributes returns a file's owner, permissions and number of hard links, or nil if they are unknown.
-func crontabFileAttributes(info fs.FileInfo) *crontab.FileAttributes {
+func crontabFileAttributes(ctx context.Context, info fs.FileInfo) *crontab.FileAttributes {
 	stat, ok := info.Sys().(*syscall.Stat_t)
 	if !ok {
 		return nil
 	}
-	owner := strconv.Itoa(int(stat.Uid))
-	if u, err := user.LookupId(owner); err == nil {
-		owner = u.Username
+	owner, err := accounts.UserName(ctx, stat.Uid)
+	if errors.Is(err, accounts.ErrNotFound) {
+		owner = strconv.Itoa(int(stat.Uid))
+	} else if err != nil {
+		return nil
 	}
 	const permissionBits = 0o7777
 	mode := uint32(stat.Mode) //nolint:unconvert // Mode is a uint16 on macOS

@@ -46,7 +46,7 @@ var allowedImports = map[string][]string{
 	"pythonapi": {"api", "api/server", "api/summary", "internal/cronexpr", "internal/units", "internal/settingsview"},
 
 	"wrapper": {"internal/fileutil", "internal/wire", "internal/keys", "internal/dnscache",
-		"internal/bounded", "internal/saltstate", "internal/plain", "internal/sleep"},
+		"internal/bounded", "internal/saltstate", "internal/plain", "internal/sleep", "internal/accounts"},
 
 	"api/index": {},
 	"api/summary": {"api", "api/index", "internal/cronexpr", "internal/plain", "internal/suggest", "internal/grep",
@@ -54,7 +54,7 @@ var allowedImports = map[string][]string{
 		"internal/cache", "internal/sleep", "internal/sets", "internal/settingsview"},
 	"api/server": {"api", "api/index", "api/summary", "internal/cronexpr", "internal/ratelimit", "internal/plain",
 		"internal/bounded", "internal/jobparams", "internal/saltargs", "internal/grep", "internal/units",
-		"internal/sleep", "internal/cache"},
+		"internal/sleep", "internal/cache", "internal/accounts"},
 	"api/client":  {"api", "internal/bounded", "internal/sleep"},
 	"api/apitest": {"api", "api/summary", "internal/grep"},
 
@@ -92,7 +92,7 @@ var allowedImports = map[string][]string{
 	"cmd/spctl": {"docs", "internal/script", "internal/zones", "internal/backup", "api", "api/client", "config",
 		"internal/cronexpr", "internal/buildinfo", "internal/keys", "internal/plain", "internal/sleep",
 		"internal/suggest", "internal/units", "internal/fileutil", "internal/bounded", "internal/saltstate",
-		"internal/jsonyaml", "internal/sets"},
+		"internal/jsonyaml", "internal/sets", "internal/accounts"},
 	"cmd/sp_wrapper": {"wrapper", "internal/buildinfo", "integration/crash/wrapperseams"},
 }
 

@@ -1,7 +1,6 @@
 package spawn
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -12,14 +11,10 @@ import (
 	"strconv"
 	"strings"
 	"syscall"
-	"time"
 
+	"github.com/syscollective/saltpeter/internal/accounts"
 	"github.com/syscollective/saltpeter/internal/bounded"
 )
-
-// maxUserLookupBytes limits the output of the getent and id commands. It is enough for the 65,536 groups that Linux
-// allows.
-const maxUserLookupBytes = 1 << 20
 
 // userAccount is the user that a command runs as.
 type userAccount struct {
@@ -30,10 +25,9 @@ type userAccount struct {
 	Home        string `json:"home"`
 	Shell       string `json:"shell"`
 	NeedsSwitch bool   `json:"switch"` // the wrapper itself runs as a different user
-}
 
-// userLookupTimeout limits how long a directory service, such as LDAP, may take to look up a user.
-const userLookupTimeout = 10 * time.Second
+	warning string // set if Groups may be incomplete
+}
 
 // lookupAccount returns the account of the named user. It returns nil for an empty name, which means that the command
 // runs as the wrapper's own user.
@@ -41,13 +35,16 @@ func lookupAccount(ctx context.Context, name string) (*userAccount, error) {
 	if name == "" {
 		return nil, nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, userLookupTimeout)
+	ctx, cancel := context.WithTimeout(ctx, accounts.Timeout)
 	defer cancel()
-	line, err := lookupPasswdEntry(ctx, name)
-	if err != nil {
-		return nil, err
+	fields, err := accounts.Lookup(ctx, "passwd", name)
+	if errors.Is(err, accounts.ErrNotFound) {
+		err = fmt.Errorf("%w, or its directory service is down", user.UnknownUserError(name))
 	}
-	acct, err := parsePasswdEntry(line)
+	if err != nil {
+		return nil, fmt.Errorf("look up user %q: %w", name, err)
+	}
+	acct, err := parsePasswdEntry(fields)
 	if err != nil {
 		return nil, fmt.Errorf("look up user %q: %w", name, err)
 	}
@@ -63,9 +60,8 @@ func lookupAccount(ctx context.Context, name string) (*userAccount, error) {
 	return acct, err
 }
 
-// parsePasswdEntry parses a line in the format of /etc/passwd, "name:password:UID:GID:comment:home:shell".
-func parsePasswdEntry(line string) (*userAccount, error) {
-	fields := strings.Split(line, ":")
+// parsePasswdEntry parses the fields of a line in /etc/passwd, "name:password:UID:GID:comment:home:shell".
+func parsePasswdEntry(fields []string) (*userAccount, error) {
 	if len(fields) < 7 {
 		return nil, errors.New("malformed entry")
 	}
@@ -83,38 +79,18 @@ func parsePasswdEntry(line string) (*userAccount, error) {
 	}, nil
 }
 
-// lookupPasswdEntry returns a user's line from /etc/passwd, or the equivalent from a directory service such as LDAP.
-func lookupPasswdEntry(ctx context.Context, name string) (string, error) {
-	if strings.ContainsAny(name, ":\n\x00") || strings.HasPrefix(name, "-") {
-		return "", fmt.Errorf("look up user %q: malformed name", name)
-	}
-
-	text, err := os.ReadFile("/etc/passwd")
-	if err == nil {
-		for line := range bytes.Lines(text) {
-			if bytes.HasPrefix(line, []byte(name+":")) {
-				return strings.TrimRight(string(line), "\n"), nil
-			}
-		}
-	}
-
-	// A static binary can't query directory services itself, so ask getent.
-	out, err := bounded.Output(exec.CommandContext(ctx, "getent", "passwd", name), maxUserLookupBytes)
-	if err != nil || len(out) == 0 {
-		return "", fmt.Errorf("look up user %q: %w", name, user.UnknownUserError(name))
-	}
-	line, _, _ := strings.Cut(string(out), "\n")
-	return line, nil
-}
-
 // lookupGroups returns the IDs of the user's groups, as initgroups(3) would set them. It runs the id command, and falls
-// back to the local group file.
+// back to the local group file. If id exists but fails, it sets acct.warning.
 func lookupGroups(ctx context.Context, acct *userAccount) ([]int, error) {
 	var ids []string
-	out, err := bounded.Output(exec.CommandContext(ctx, "id", "-G", acct.Name), maxUserLookupBytes)
+	out, err := bounded.Output(exec.CommandContext(ctx, "id", "-G", acct.Name), accounts.MaxAnswerBytes)
 	if err == nil {
 		ids = strings.Fields(string(out))
 	} else {
+		if !errors.Is(err, exec.ErrNotFound) {
+			acct.warning = fmt.Sprintf("user %s has only its groups from /etc/group: check the directory service: "+
+				"id -G: %v", acct.Name, cmp.Or(ctx.Err(), err))
+		}
 		u := &user.User{Uid: strconv.Itoa(acct.UID), Gid: strconv.Itoa(acct.GID), Username: acct.Name}
 		if ids, err = u.GroupIds(); err != nil {
 			return nil, fmt.Errorf("look up groups of %q: %w", acct.Name, err)

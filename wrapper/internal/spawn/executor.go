@@ -119,6 +119,9 @@ func (e *LocalExecutor) Prepare(ctx context.Context, spec *saltpeter.CommandSpec
 	if err != nil {
 		return nil, err
 	}
+	if acct != nil && acct.warning != "" {
+		warnings = append(warnings, acct.warning)
+	}
 	params, err := e.newExecParams(spec, acct, secrets)
 	if err != nil {
 		return nil, err
