@@ -235,8 +235,8 @@ func (c *cli) reportCrontabImport(sources []crontab.Source, jobs []crontab.Job, 
 
 	hasUninspectedHost := slices.ContainsFunc(sources, func(s crontab.Source) bool { return s.Host == nil })
 	if hasUninspectedHost && len(jobs) > 0 {
-		const note = "cron also gave jobs the variables in /etc/environment and the limits in " +
-			"/etc/security/limits.conf; to keep them, see: spctl help crontabs"
+		const note = "cron also gave jobs the variables in /etc/environment, the limits in " +
+			"/etc/security/limits.conf and PAM's umask; to keep them, see: spctl help crontabs"
 		c.printLabeled(yellow, "note:", note)
 	}
 

@@ -18,15 +18,16 @@ import (
 //	zone Europe/Zurich
 //	cron debian
 //	variables PATH LANG                   the names of the variables that cron gives to jobs
+//	umask 077                             the umask that PAM gives to jobs, if any
 //	limits postgres                       the users that have resource limits
 //	stat 644 1 root                       mode, hard links and owner of the next file
 //	file L2V0Yy9jcm9udGFi MCAyICog...     path and content of a crontab, in base64
 
 // describeHostScript is a shell script that prints a machine's time zone, its cron implementation, and the system-wide
-// variables and limits that cron applies to jobs.
+// variables, umask and limits that cron applies to jobs.
 //
-// The first sed command extracts NAME from each line "NAME=value" or "export NAME=value". The second one extracts the
-// first word of each line that is not a comment.
+// The first sed command extracts NAME from each line "NAME=value" or "export NAME=value". The last one extracts the
+// first word of each line that is not a comment. pam_umask is searched in cron's PAM file and those that it includes.
 const describeHostScript = `zone=$(readlink -f /etc/localtime 2>/dev/null)
 case "$zone" in */zoneinfo/*) zone=${zone#*/zoneinfo/};; *) zone=$(cat /etc/timezone 2>/dev/null);; esac
 echo "zone $zone"
@@ -37,6 +38,12 @@ else
 fi
 echo variables $(sed -n 's/^[[:space:]]*\(export[[:space:]]\{1,\}\)\{0,1\}\([A-Za-z_][A-Za-z0-9_]*\)=.*/\2/p' \
   /etc/environment /etc/default/locale 2>/dev/null)
+pam=$({ cd /etc/pam.d && grep -h '^[^#]*pam_umask' cron crond \
+  $(sed -En 's/^(@|session[[:space:]]+)(include|substack)//p' cron crond); } 2>/dev/null)
+case "$pam" in
+  *umask=*) echo umask ${pam##*umask=};;
+  ?*) echo umask $(sed -n 's/^[[:space:]]*UMASK//p' /etc/login.defs 2>/dev/null);;
+esac
 echo "limits $(cat /etc/security/limits.conf /etc/security/limits.d/*.conf 2>/dev/null |
   sed -n 's/^[[:space:]]*\([^#[:space:]]\{1,\}\)[[:space:]].*/\1/p' | sort -u | tr '\n' ' ')"
 `
@@ -96,6 +103,11 @@ func (im *crontabImportOptions) parseHostReport(machine, text string) (result ho
 			result.host.Cron = strings.Join(fields[1:], " ")
 		case "variables":
 			result.host.Variables = fields[1:]
+		case "umask":
+			var umask uint
+			if _, err := fmt.Sscanf(line, "umask %o", &umask); err == nil {
+				result.host.Umask = fmt.Sprintf("%04o", umask)
+			}
 		case "limits":
 			result.host.LimitedUsers = fields[1:]
 		case "stat":

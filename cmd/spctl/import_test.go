@@ -281,6 +281,39 @@ func TestDescribeHostReadsLimitsDirectory(t *testing.T) {
 	}
 }
 
+func TestImportReportsPAMUmask(t *testing.T) {
+	for _, tc := range []struct{ name, pam, want string }{
+		{"from login.defs", "session optional pam_umask.so", "(0077)"},
+		{"from an option", "session optional pam_umask.so umask=0027", "(0027)"},
+		{"as in jobs", "session optional pam_umask.so umask=22", ""},
+		{"module not used", "# session optional pam_umask.so", ""},
+	} {
+		t.Run(tc.name, func(t *testing.T) {
+			dir := t.TempDir()
+			if err := os.Mkdir(filepath.Join(dir, "pam.d"), 0o700); err != nil {
+				t.Fatal(err)
+			}
+			mustWriteFile(t, filepath.Join(dir, "pam.d/cron"), "@include common\n")
+			mustWriteFile(t, filepath.Join(dir, "pam.d/common"), tc.pam+"\n")
+			mustWriteFile(t, filepath.Join(dir, "login.defs"), "UMASK\t077\n")
+			mustWriteFile(t, filepath.Join(dir, "describe"), strings.ReplaceAll(describeHostScript, "/etc/", dir+"/")+
+				"echo file $(printf /etc/crontab | base64) $(echo '@daily root true' | base64)")
+			salt := "#!/bin/sh\n" + `case "$*" in *preview-target*) echo '["a"]'; exit; esac; ` +
+				`printf '{"a": "%s"}' "$(sh ` + dir + `/describe | sed -z 's/\n/\\n/g')"`
+			if err := os.WriteFile(filepath.Join(dir, "salt"), []byte(salt), 0o755); err != nil {
+				t.Fatal(err)
+			}
+			t.Setenv("PATH", dir+":"+os.Getenv("PATH"))
+
+			code, _, notes := runSpctl(t.Context(), nil, "", nil, "import", "crontab", "--minions", "a")
+
+			if code != 0 || strings.Contains(notes, "PAM's umask "+tc.want) != (tc.want != "") {
+				t.Errorf("got exit code %d and %s, want the umask %q", code, notes, tc.want)
+			}
+		})
+	}
+}
+
 func TestImportExplainsSaltFailures(t *testing.T) {
 	const traceback = `printf 'Traceback (most recent call last):\n  File "salt", line 8\n%s\n' >&2 `
 	bin := t.TempDir()

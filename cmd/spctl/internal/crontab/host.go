@@ -11,6 +11,7 @@ import (
 type HostCronSetup struct {
 	Cron      string   // the installed cron implementation: Debian or Cronie
 	Variables []string // names of the variables in /etc/environment and /etc/default/locale
+	Umask     string   // the umask that PAM sets, as four digits; "" if it sets none
 	// LimitedUsers holds the first column ("domain") of /etc/security/limits.conf, which says whom each limit applies
 	// to: a user, an @group, a range of IDs, or * for all users except root.
 	LimitedUsers []string
@@ -35,10 +36,11 @@ func (h *HostCronSetup) mayHaveResourceLimits(user string) bool {
 }
 
 // lostPAMSettingsNotes returns notes about settings that the converted jobs lose. Cron gives its jobs environment
-// variables and resource limits through PAM, the system's login framework, but Saltpeter doesn't.
+// variables, a umask and resource limits through PAM, the system's login framework, but Saltpeter doesn't.
 func lostPAMSettingsNotes(entries []cronEntry) (notes []Note) {
 	lostVariables := map[string]bool{}
 	limitedUsers := map[string]bool{}
+	lostUmasks := map[string]bool{}
 	for i := range entries {
 		e := &entries[i]
 		host := e.source.Host
@@ -50,6 +52,9 @@ func lostPAMSettingsNotes(entries []cronEntry) (notes []Note) {
 				lostVariables[name] = true
 			}
 		}
+		if host.Umask != "" && host.Umask != "0022" {
+			lostUmasks[host.Umask] = true
+		}
 		if host.mayHaveResourceLimits(e.user) {
 			limitedUsers[e.user] = true
 		}
@@ -59,6 +64,12 @@ func lostPAMSettingsNotes(entries []cronEntry) (notes []Note) {
 		notes = append(notes, Note{
 			Text: "cron also gave its jobs the variables in /etc/environment and /etc/default/locale" +
 				formatNamesInParens(lostVariables) + ": add the ones a job needs to its env",
+		})
+	}
+	if len(lostUmasks) > 0 {
+		notes = append(notes, Note{
+			Text: "cron applied PAM's umask" + formatNamesInParens(lostUmasks) +
+				", but jobs get the minion's, usually 0022: to keep it, start each command with umask",
 		})
 	}
 	if len(limitedUsers) > 0 {
