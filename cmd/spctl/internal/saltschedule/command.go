@@ -82,6 +82,14 @@ func (e *scheduleEntry) buildCommand() (job crontab.Job, err error) {
 	return job, err
 }
 
+// stateJobTimeout is the timeout of jobs that apply states. Without one, a hung state would block all later runs.
+const stateJobTimeout = "1h"
+
+// appliesStates reports whether the job's function applies Salt states.
+func appliesStates(job crontab.Job) bool {
+	return saltstate.CallArgs(strings.Fields(job.Function)).AppliesStates()
+}
+
 // readFunctionCall returns the function that the entry calls, with its arguments. The caller may modify call.kwargs.
 func (e *scheduleEntry) readFunctionCall() (call saltFunctionCall, err error) {
 	for _, key := range functionKeys {

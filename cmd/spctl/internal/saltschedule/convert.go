@@ -50,6 +50,9 @@ func (c *converter) convertEntry(e *scheduleEntry) error {
 	if err != nil {
 		return err
 	}
+	if appliesStates(job) {
+		job.Timeout = stateJobTimeout
+	}
 	plan, err := e.translateStartTimes(c.Today)
 	if err != nil {
 		return err

@@ -1,6 +1,7 @@
 package saltschedule
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 )
@@ -87,5 +88,17 @@ func TestScheduleReturnerIsReported(t *testing.T) {
 	_, notes := convertPillar(t, hourlyPillar+"schedule_returner: mysql")
 	if !containsOrBothEmpty(notes, returnerNote) {
 		t.Errorf("notes = %q, want %q", notes, returnerNote)
+	}
+}
+
+func TestStateJobsGetTimeout(t *testing.T) {
+	for _, call := range []string{"state.highstate", "state.sls, args: [a]", "saltutil.runner, args: [state.orch]"} {
+		text := "schedule: {j: {hours: 1, function: " + call + "}}"
+
+		jobs, notes, err := Convert([]Source{{Name: "a", Text: []byte(text)}}, Options{})
+
+		if len(jobs) != 1 || jobs[0].Timeout != "1h" || !strings.Contains(fmt.Sprint(notes), "a state can hang") {
+			t.Errorf("%s: got %+v, %v, %v, want a timeout and a note", call, jobs, notes, err)
+		}
 	}
 }

@@ -19,6 +19,7 @@ type jobCountsByWarning struct {
 	withInterval        int // jobs whose entry ran at an interval, and not at fixed times
 	withDefaultSplay    int // jobs with a splay (random delay) that their entry didn't have
 	withCommand         int // jobs that run a shell command directly, and not through cmd.run
+	withStates          int // jobs that apply states
 
 	// uncheckedFunctions are the Salt functions that may not exist on the minions. It can contain duplicates.
 	uncheckedFunctions []string
@@ -51,6 +52,9 @@ func (n *jobCountsByWarning) add(e *scheduleEntry, job crontab.Job, plan *startP
 	if job.Command != "" && !e.master { // a master's entry called a runner, and used no minion's shell
 		n.withCommand += jobCount
 	}
+	if appliesStates(job) {
+		n.withStates += jobCount
+	}
 
 	function, _, _ := strings.Cut(job.Function, " ")
 	if !e.hasDetailsFromAllMinions() && isUnknownSaltFunction(function) {
@@ -81,6 +85,7 @@ func (n *jobCountsByWarning) notes() (notes []crontab.Note) {
 	add(n.withDefaultSplay, "the minions didn't start together under Salt, so splay now spreads the starts of %s")
 	add(n.withCommand, "Salt ran commands in the minion's shell, often bash, with LC_*=C; "+
 		"%s will use /bin/sh and the machine's locale")
+	add(n.withStates, "a state can hang, so %s will time out after "+stateJobTimeout+": raise timeout if that is short")
 
 	if len(n.uncheckedFunctions) > 0 {
 		notes = append(notes, crontab.Note{Text: "Salt ran only the functions that a minion has: use --minions, " +
