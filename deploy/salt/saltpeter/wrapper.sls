@@ -2,7 +2,7 @@
 #   saltpeter:
 #     wrapper:
 #       path: /usr/local/bin/sp_wrapper
-#       source: salt://saltpeter/files/sp_wrapper-linux-{arch}   # or https://...; {arch} is amd64 or arm64
+#       source: salt://saltpeter/files/sp_wrapper-linux-{arch}   # or https://...; {arch} is amd64, arm64 or cpuarch
 #       source_hash: ...                                         # for an https source: a hash, or the URL of a list
 #       version: 1.2.3                                           # only replaces {version} in source
 #       user: root
@@ -11,13 +11,16 @@
 {%- set path = conf.get('path', '/usr/local/bin/sp_wrapper') %}
 {%- set arches = {'x86_64': 'amd64', 'amd64': 'amd64', 'aarch64': 'arm64', 'arm64': 'arm64'} %}
 {%- set arch = arches.get(grains.get('osarch')) or arches.get(grains.get('cpuarch')) %}
+{%- set arch = arch or (conf.get('source') and grains.get('cpuarch')) %}
 {%- set source = conf.get('source', 'salt://saltpeter/files/sp_wrapper-linux-{arch}') %}
 
 {%- if not arch or grains.get('kernel') != 'Linux' %}
 
 sp_wrapper:
   test.fail_without_changes:
-    - name: there is no sp_wrapper for {{ grains.get('kernel') }} on {{ grains.get('cpuarch') }} (Linux on amd64 and arm64 only)
+    - name: >-
+        there is no sp_wrapper for {{ grains.get('kernel') }} on {{ grains.get('cpuarch') }}
+        (Linux only; except on amd64 and arm64, build it and set the pillar saltpeter:wrapper:source)
 
 {%- else %}
 

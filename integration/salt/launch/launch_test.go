@@ -21,6 +21,7 @@ func TestInstallAndLaunchOnFreshMinions(t *testing.T) {
 	env := newSaltEnv(t)
 	t.Run("what is missing is said", env.testMissingFilesAreReported)
 	t.Run("states", env.testStatesInstallWrapper)
+	t.Run("other architecture", env.testOwnSourceAllowsOtherArchitecture)
 	if t.Failed() {
 		return
 	}
@@ -58,6 +59,23 @@ func (e *saltEnv) testMissingFilesAreReported(t *testing.T) {
 	for id, got := range e.publishToAll(t, e.newPublication(t, true)) {
 		if got.Retcode == 0 || !strings.Contains(got.String(), "'saltpeter.launch' is not available") {
 			t.Errorf("%s without the module returned %v, want a \"not available\" error", id, got)
+		}
+	}
+}
+
+func (e *saltEnv) testOwnSourceAllowsOtherArchitecture(t *testing.T) {
+	for _, tt := range []struct{ wrapperPillar, want string }{
+		{`{}`, "there is no sp_wrapper"},
+		{`{"source": "salt://own-{arch}"}`, "salt://own-s390x"},
+	} {
+		template := `{% set grains = {"kernel": "Linux", "cpuarch": "s390x"} %}` +
+			`{% set salt = {"pillar.get": {"saltpeter:wrapper": ` + tt.wrapperPillar + `}.get} %}` +
+			`{% include "saltpeter/wrapper.sls" %}`
+
+		out, err := e.Call(t.Context(), e.Minions[0], "slsutil.renderer", "default_renderer=jinja", "string="+template)
+
+		if err != nil || !strings.Contains(out, tt.want) {
+			t.Errorf("pillar %s: got %s, %v, want %q", tt.wrapperPillar, out, err, tt.want)
 		}
 	}
 }
