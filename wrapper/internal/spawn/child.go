@@ -81,6 +81,7 @@ func CloseExtraFilesOnExec() {
 func execCommand(params execParams, bootTime func() time.Duration, status io.Writer) error {
 	// Some settings, such as niceness, belong to a thread. The command inherits those of the thread that executes it.
 	runtime.LockOSThread()
+	params.leaveMemoryLimitsToShell()
 	// Do this before switching users, while the process may still raise its limits.
 	if err := params.applyToProcess(syscall.Gettid()); err != nil {
 		return err

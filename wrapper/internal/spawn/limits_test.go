@@ -42,6 +42,21 @@ func TestPrepareAppliesLimitsAndSecrets(t *testing.T) {
 	}
 }
 
+func TestMemoryLimitsDoNotCrashHelper(t *testing.T) {
+	spec := newSpec("ulimit -Hv; ulimit -Sd")
+	spec.Limits = saltpeter.Limits{"as": 30 << 20, "data": 10 << 20}
+	spec.Env = map[string]string{}
+	for _, name := range "ABCDEFGHIJ" { // makes the helper allocate memory for the exec
+		spec.Env[string(name)] = strings.Repeat("x", 100_000)
+	}
+
+	for range 10 {
+		if got, err := runAndReadOutput(t, newTestExecutor(), spec); got != "30720\n10240\n" {
+			t.Fatalf("output = %.100q, %.100v, want both limits", got, err)
+		}
+	}
+}
+
 func TestCommandUnitName(t *testing.T) {
 	const want = "sp_command-d_a_1_2_x_1798020759-42.scope"
 	if got := commandUnitName("día 1/2@x_1798020759", 42); got != want {

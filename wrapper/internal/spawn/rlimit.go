@@ -65,6 +65,27 @@ func setRlimits(pid int, rlimits []rlimit) error {
 	return nil
 }
 
+// leaveMemoryLimitsToShell makes a shell lower the limits "as" and "data" just before the command. The helper process
+// can't lower them itself, because the Go runtime already exceeds most values, and crashes when it needs more memory.
+func (p *execParams) leaveMemoryLimitsToShell() {
+	ulimitOptions := map[string]string{"as": "-v", "data": "-d"}
+	var script string
+	var remaining []rlimit
+	for _, limit := range p.Limits {
+		var current unix.Rlimit
+		_ = unix.Getrlimit(rlimitResources[limit.Name], &current) // after a failure, setRlimits gets the limit
+		if option := ulimitOptions[limit.Name]; option != "" && limit.Value < current.Max {
+			script += fmt.Sprintf("ulimit %s %d && ", option, limit.Value>>10)
+		} else {
+			remaining = append(remaining, limit)
+		}
+	}
+	if script != "" {
+		p.Limits = remaining
+		p.Argv = append([]string{"/bin/sh", "-c", script + `exec "$@"`, "sh"}, p.Argv...)
+	}
+}
+
 // prlimitFunc is the signature of unix.Prlimit. Tests pass a fake in its place.
 type prlimitFunc func(pid, resource int, limit, old *unix.Rlimit) error
 
