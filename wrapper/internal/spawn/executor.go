@@ -178,7 +178,7 @@ func (e *LocalExecutor) startProcess(params execParams) (Process, error) {
 		}
 	}
 
-	// Otherwise use a helper process, which costs 3 ms of CPU time. If the problem is the user, directory or limits,
+	// Otherwise use a helper process, which costs 4 ms of CPU time. If the problem is the user, directory or limits,
 	// the helper also reports exactly what is wrong.
 	return e.startExecHelperProcess(params)
 }
