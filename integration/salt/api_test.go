@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/syscollective/saltpeter/integration/rig"
 	"github.com/syscollective/saltpeter/integration/salt/saltrig"
 )
 
