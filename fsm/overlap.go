@@ -81,7 +81,9 @@ func (s *state) findRunBlockingStart(j *job, onAllMachines bool, ignoredRun *run
 		}
 		// A claimed run has not selected its machines yet. Unless it names them, it may match any machine.
 		machinesUnknown := r.State == saltpeter.RunClaimed && len(r.Machines) == 0
-		if machinesUnknown || (onAllMachines && s.blocksNewRunsOfJob(r, millis)) {
+		// Two runs that reboot would each take a batch down, even if they share no machine.
+		mayReboot := !r.State.Final() && s.definitionOfRun(r).Reboot != nil
+		if machinesUnknown || mayReboot || (onAllMachines && s.blocksNewRunsOfJob(r, millis)) {
 			blocker = r
 		}
 		return blocker == nil
@@ -178,6 +180,9 @@ func (s *state) predictMatchedMachines(j *job, def *saltpeter.Job) (names []stri
 // overlapScope returns the machines on which r conflicts with earlier runs of its job. An empty list means all
 // machines.
 func (s *state) overlapScope(r *run) []string {
+	if s.definitionOfRun(r).Reboot != nil {
+		return nil
+	}
 	if r.Cause != saltpeter.CauseRerun {
 		return r.Machines
 	}

@@ -1,0 +1,52 @@
+package fsm
+
+import (
+	"testing"
+
+	"github.com/syscollective/saltpeter"
+)
+
+// newPartialRollout returns a harness in which the job "patch", which reboots, is running only on m1.
+func newPartialRollout(t *testing.T, queue string) (h *harness, run uint64) {
+	h = newHarness(t)
+	patch := testJob("patch")
+	patch.Reboot = new(fullReboot)
+	patch.Batch.Size = 1
+	patch.Queue = queue
+	h.configure(saltpeter.DefaultSettings(), patch)
+	return h, h.launchManually("patch", []string{"m1"}).Run
+}
+
+func TestRebootingRunBlocksStartsOnOtherMachines(t *testing.T) {
+	tests := []struct {
+		name     string
+		machines []string
+	}{
+		{"all machines", nil},
+		{"another machine", []string{"m2"}},
+	}
+	for _, tt := range tests {
+		t.Run(tt.name, func(t *testing.T) {
+			h, _ := newPartialRollout(t, "")
+
+			got := h.apply(&StartRun{Request: saltpeter.StartRequest{Job: "patch", Key: "next", Machines: tt.machines}})
+
+			mustReject(t, got, saltpeter.CodeConflict)
+		})
+	}
+}
+
+func TestQueuedRunWaitsForRebootOnOtherMachine(t *testing.T) {
+	h, first := newPartialRollout(t, saltpeter.QueueWait)
+
+	request := saltpeter.StartRequest{Job: "patch", Key: "next", Machines: []string{"m2"}}
+	queued := h.apply(&StartRun{Request: request}).(RunStarted).Run
+
+	if h.store.View().Held(queued) == nil {
+		t.Fatal("the run on m2 doesn't wait for the run on m1")
+	}
+	mustAccept(t, h.apply(&Kill{Run: first}))
+	if blocker := h.store.View().Held(queued); blocker != nil {
+		t.Errorf("the run on m2 still waits for %s", blocker.ID)
+	}
+}
