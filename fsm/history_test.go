@@ -65,8 +65,8 @@ func checkSameQueryResults(t testingT, got, unpacked *View) {
 		}
 		n := uint32(0)
 		got.Outcomes(r.Num, func(i uint32, machine string, state saltpeter.TargetState) bool {
-			if target, _ := got.FindTarget(r.Num, machine); i != n || target != r.exportTarget(i) ||
-				state != target.State {
+			target, _ := got.FindTarget(r.Num, machine)
+			if i != n || !reflect.DeepEqual(target, r.exportTarget(i)) || state != target.State {
 				t.Fatalf("target %d of run %d is %s, %+v; want %+v", i, r.Num, state, target, r.exportTarget(n))
 			}
 			n++

@@ -389,7 +389,11 @@ func (c *transitionChecker) check(t testingT, s *state, now int64, marksMayDrop 
 			c.endTimes[r.Num] = r.EndedMillis
 		}
 		for i := range r.numTargets() {
-			c.checkTarget(t, saltpeter.TargetRef{Run: r.Num, Target: i}, *r.targetAt(i))
+			ref := saltpeter.TargetRef{Run: r.Num, Target: i}
+			if r.rebootOf(i) != nil {
+				delete(c.granted, ref) // each step has its own grant; see simulation.checkReboots
+			}
+			c.checkTarget(t, ref, *r.targetAt(i))
 		}
 	}
 	for name, mark := range c.highWaterMarks {

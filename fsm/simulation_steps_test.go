@@ -22,6 +22,8 @@ func (sim *simulation) step() {
 		sim.claim()
 	case n < 36:
 		sim.driveRun()
+	case n < 44 && sim.hasRebootJob():
+		sim.advanceReboot()
 	case n < 50:
 		sim.requestGrant()
 	case n < 54:
@@ -173,6 +175,9 @@ func (sim *simulation) requestGrant() {
 		BootID:  pick(sim, "boot", "b1", "b1", "b2"),
 		Remark:  pick(sim, "remark", "", "may still run"),
 	}
+	if sim.hasRebootJob() {
+		wrapper.InitStart = pick(sim, "init", "1", "1", "2", saltpeter.UnknownInitStart, "")
+	}
 	if sim.chance(5, "wrong machine") {
 		wrapper.Machine = "other"
 	}
@@ -210,7 +215,7 @@ func (sim *simulation) report() {
 		rep := saltpeter.Report{Ref: ref, Nonce: sim.pickNonce()}
 		next := uint64(1)
 		if t, ok := sim.primary.store.View().Target(ref); ok {
-			next = t.NextSeq
+			next = t.NextSeq - seqOffsetOf(t)
 			if t.Won && sim.chance(90, "winner") {
 				rep.Nonce = t.Nonce
 			}
@@ -250,7 +255,10 @@ func (sim *simulation) recordAcceptedOutput(before *View, rep saltpeter.Report, 
 	r, _ := before.Run(rep.Ref.Run)
 	def, _ := before.Definition(r.Digest)
 	stored := t.Stored
-	for next := t.NextSeq; next < resp.Next; {
+	if after, _ := sim.primary.store.View().Target(rep.Ref); t.Reboot != nil && after.Reboot == nil {
+		resp.Next -= seqOffsetOf(t) // the response about a target that has ended counts the output of all steps
+	}
+	for next := t.NextSeq - seqOffsetOf(t); next < resp.Next; {
 		i := slices.IndexFunc(rep.Updates, func(update saltpeter.Update) bool { return update.Seq == next })
 		if i < 0 {
 			sim.t.Fatalf("%v: response %+v acknowledges an update that was not sent", rep.Ref, resp)
@@ -317,7 +325,12 @@ func (sim *simulation) endSilentTargets() {
 			if sim.chance(10, "wrong") {
 				to = pick(sim, "any", saltpeter.TargetStates()...)
 			}
-			c.Ends = append(c.Ends, saltpeter.TargetEnd{Target: i, From: from, State: to, Text: "silent"})
+			end := saltpeter.TargetEnd{Target: i, From: from, State: to, Text: "silent"}
+			if p := r.rebootOf(i); p != nil {
+				end.Step = pick(sim, "reboot step", p.Step, p.Step, p.Step-1)
+				end.State = pick(sim, "reboot end", to, saltpeter.Failed)
+			}
+			c.Ends = append(c.Ends, end)
 		}
 	}
 	sim.apply(c)

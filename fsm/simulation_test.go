@@ -93,6 +93,7 @@ type simulation struct {
 	now            int64
 	transitions    *transitionChecker
 	laterStarts    *laterStartModel
+	reboots        map[saltpeter.TargetRef]saltpeter.Nonce // the wrappers that were granted reboot.command
 	views          []savedView
 	acceptedOutput map[saltpeter.TargetRef][]byte
 	backupParts    []RestorePart // a backup that includes output
@@ -114,6 +115,7 @@ func newSimulation(t *rapid.T) *simulation {
 		transitions:    newTransitionChecker(),
 		laterStarts:    newLaterStartModel(),
 		acceptedOutput: make(map[saltpeter.TargetRef][]byte),
+		reboots:        make(map[saltpeter.TargetRef]saltpeter.Nonce),
 		commandCounts:  make(map[Code]int),
 	}
 }
@@ -159,6 +161,7 @@ func (sim *simulation) apply(c Command) any {
 	sim.transitions.check(sim.t, s, sim.now/1000, c.Code() == CodePullMarks)
 	sim.checkMaintenance(c, env, startsBefore)
 	checkCombinedKeys(sim.t, before.s, s, c, env)
+	sim.checkReboots(c, res)
 	sim.laterStarts.check(sim.t, s, c, env, res)
 	return res
 }
@@ -417,6 +420,9 @@ func (sim *simulation) configure() {
 		}
 		if sim.primary.store.View().RulesActive(CodeRules5) && name != "c" && j.StartWithin == 0 {
 			j.CatchUp = pick(sim, "catch up", time.Hour, time.Hour, time.Minute, 0)
+		}
+		if name != "b" && sim.primary.store.View().RulesActive(CodeRules7) && sim.chance(30, "reboot") {
+			sim.addReboot(j)
 		}
 		enc, err := j.Encode()
 		if err != nil {
