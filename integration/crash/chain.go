@@ -92,6 +92,8 @@ func (s *Sweep) runChain(
 		jobs = epochWorkload()
 	case byOutputLoss:
 		jobs = outputLossWorkload()
+	case byReboot:
+		jobs = nil // other jobs would reach the points first
 	}
 	for _, job := range jobs {
 		job.Every *= max(s.Slowdown, 1)
@@ -162,6 +164,9 @@ func (ch *chain) run(ctx context.Context, results []Result) ([]rig.Violation, er
 	}
 	if err := start(ctx); err != nil {
 		return nil, err
+	}
+	if results[0].trigger() == byReboot {
+		return ch.runRebootCases(ctx, results)
 	}
 	ch.history.JobsActiveAt = time.Now()
 	operatorCtx, stopOperator := context.WithCancel(ctx)

@@ -91,7 +91,20 @@ func (l testLogWriter) Write(b []byte) (int, error) {
 // TestSweepSample runs about a minute's worth of cases. "make crashpoints" runs all of them.
 func TestSweepSample(t *testing.T) {
 	t.Parallel()
-	cases := Sample(72)
+	runOnTwoClusters(t, Sample(72))
+}
+
+// TestRebootSample kills the leader as it grants a reboot, and as it learns of the boot.
+func TestRebootSample(t *testing.T) {
+	t.Parallel()
+	runOnTwoClusters(t, []Case{
+		{"propose.after.StartTarget@down", "kill", 1, false},
+		{"propose.before.StartTarget@check", "kill", 1, false},
+	})
+}
+
+func runOnTwoClusters(t *testing.T, cases []Case) {
+	t.Helper()
 	sweep := Sweep{
 		Dir:         newTestDir(t),
 		Cases:       cases,

@@ -32,6 +32,7 @@ const (
 	byOutputLoss            // output segments are lost on all nodes
 	byCatchUp               // a machine returns after it has missed a scheduled time
 	byPlannedStart          // starts are planned, and some are canceled
+	byReboot                // a job with "reboot" takes two simulated machines down
 )
 
 // retryInterval returns how long to wait for a hit before the trigger is repeated.
@@ -53,10 +54,10 @@ func (t trigger) retryInterval() time.Duration {
 }
 
 // needsOwnChain reports whether cases with this trigger must not share a cluster with other kinds of cases. These
-// triggers skew the clocks, roll back the state, delete output or change the members.
+// triggers skew the clocks, roll back the state, delete output, change the members or take machines down.
 func (t trigger) needsOwnChain() bool {
 	switch t {
-	case byClockSkew, byRestore, byRecovery, byRemoval, byOutputLoss:
+	case byClockSkew, byRestore, byRecovery, byRemoval, byOutputLoss, byReboot:
 		return true
 	default:
 		return false
@@ -131,6 +132,7 @@ func nodePoints() []crashPoint {
 	for _, name := range []string{"publish", "hand", "resolve", "snapshot", "persist", "cut"} {
 		points = append(points, crashPoint{name + ".before", byWorkload}, crashPoint{name + ".after", byWorkload})
 	}
+	points = append(points, rebootPoints()...)
 	return append(points, crashPoint{"vote.before", byNodeStart}, crashPoint{"vote.after", byNodeStart})
 }
 
@@ -147,7 +149,7 @@ func wrapperPoints() []crashPoint {
 // them.
 func (p crashPoint) reachableModes() (withStandby, withoutStandby bool) {
 	stage, _, _ := strings.Cut(p.name, ".")
-	return stage != "publish", stage != "hand"
+	return stage != "publish" && p.trigger != byReboot, stage != "hand"
 }
 
 // isInWrapper reports whether the point is in the wrapper rather than in the node.

@@ -13,6 +13,7 @@
 //   - SP_CRASHLOG names a file to which the wrapper appends "name n action pid" just before it acts.
 //   - SP_CRASHARM names a file with a setting for standby wrappers, which can't be armed at startup. The first wrapper
 //     that reaches the point claims the file, and logs that in a file with the same name plus "ed".
+//   - SP_INIT_START replaces the start time of PID 1 in the wrapper's messages, which simulates a boot.
 //
 // The package starts no goroutines.
 package wrapperseams
@@ -123,6 +124,9 @@ type crashLink struct {
 }
 
 func (l *crashLink) Send(ctx context.Context, m *wire.Message) error {
+	if simulated := os.Getenv("SP_INIT_START"); simulated != "" && m.InitStart != "" {
+		m.InitStart = simulated
+	}
 	point := map[wire.Type]string{wire.TypeStart: "claim", wire.TypeResult: "result"}[m.Type]
 	if point == "" {
 		return l.Link.Send(ctx, m)
