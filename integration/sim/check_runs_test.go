@@ -170,6 +170,7 @@ func (w *world) checkResults() {
 			if !exec.orphaned && exec.endedBy != "power" {
 				fail("its wrapper lives and has received everything")
 			}
+		case target.job == patchJobName && exec.succeeded(): // see checkReboots
 		case exec.endedBy == "itself" && len(exec.signals) == 0:
 			w.checkUnsignaledExit(exec, recorded, fail)
 		case recorded.State == saltpeter.OK && exec.code != 0,
@@ -238,6 +239,10 @@ func (w *world) checkOutput(n *node) {
 			if len(frames) > 0 {
 				w.history.failf("G3", "%s on %s has output and was never executed", target.run, target.machine)
 			}
+			continue
+		}
+		if steps := w.stepsOf(exec); len(steps) > 0 {
+			w.compareRebootOutput(target, append([]*execution{exec}, steps...), frames)
 			continue
 		}
 		w.compareOutput(target, exec, frames)

@@ -59,6 +59,8 @@ func (w *world) checkSilence(log []*committedEntry) {
 					// A lost target has already been silent for long enough. It ends now because its machine
 					// reconnected after a reboot.
 					rebooted := end.From == saltpeter.Lost && end.State != end.From
+					// checkRebootTimeout covers the time limit of a reboot.
+					rebooted = rebooted || end.Step != saltpeter.StepCommand
 					// The check also applies to a lost target that reconnected and then went silent again. It is
 					// skipped if this entry did not set the state, because then the target's own update arrived first.
 					if !jobDeleted && !tooLate && !rebooted && w.commits.stateSetAt(ref, entry.index) == end.State {

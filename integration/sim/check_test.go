@@ -27,6 +27,7 @@ func (w *world) checkAll() {
 	w.checkLocks()
 	w.checkSplay()
 	w.checkResults()
+	w.checkReboots(log)
 	for _, n := range w.nodes {
 		w.checkOutput(n)
 	}

@@ -130,6 +130,14 @@ func (c *commitLog) recordNewEntry(proc *nodeProcess, log *raft.Log, results []a
 	for _, num := range commit.affectedRuns() {
 		c.updateTargetHistories(commit, view, num)
 	}
+	if c.w.plan.traits != nil {
+		// The grant of a reboot also ends other jobs' launches on that machine.
+		for ref, target := range c.targets {
+			if target.latest.State == saltpeter.Launched {
+				c.updateTargetHistories(commit, view, ref.Run)
+			}
+		}
+	}
 	for _, j := range c.w.plan.jobs {
 		// An entry that sets a run's targets may also end earlier runs: the runs that it replaces, and the retries that
 		// it supersedes.
@@ -395,7 +403,8 @@ func (c *commitLog) checkAck(ref saltpeter.TargetRef, m *wire.Message) {
 		c.w.history.failf("G3", "run %d.%d: acked up to %d before it was committed", ref.Run, ref.Target, m.Next)
 		return
 	}
-	if m.Ended && !target.latest.State.Final() && m.Next > 0 {
+	hasCommandEnded := target.latest.State.Final() || target.latest.Reboot != nil
+	if m.Ended && !hasCommandEnded && m.Next > 0 {
 		c.w.history.failf("G3", "%s on %s: the end was acked before it was committed", target.run, target.machine)
 	}
 	c.acked[ref] = max(c.acked[ref], m.Next)

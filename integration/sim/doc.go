@@ -20,7 +20,10 @@
 //
 // TestTwoNodesAreEnough checks G10 in the same world, with slow links and one lasting fault.
 //
-// These environment variables control both tests:
+// TestSimRollingReboot adds a job with the key "reboot". Its commands take simulated machines down, some of which stay
+// up, stay down or fail their check.
+//
+// These environment variables control all three tests:
 //
 //   - SIM_SEEDS is the number of seeds to run.
 //   - SIM_FROM is the first seed.

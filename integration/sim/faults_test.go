@@ -206,4 +206,9 @@ func (w *world) markOrphans(p *wrapperProcess) {
 			e.orphaned = true
 		}
 	}
+	for _, e := range w.executions.steps {
+		if e.wrapperID == p.id && !p.exited.Load() {
+			e.orphaned = true
+		}
+	}
 }

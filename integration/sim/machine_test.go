@@ -4,7 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
+	"strconv"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -25,7 +27,9 @@ type machine struct {
 	down       bool
 	boots      int
 	bootedAt   time.Time
+	bootTimes  []time.Time // of all boots
 	pidCounter int
+	seenJobIDs map[saltpeter.LaunchID]bool // Salt jobs that the minion has received since the boot
 	journal    map[saltpeter.TargetRef]journalRecord
 	locks      map[string]*lockHolder
 	wrappers   []*wrapperProcess
@@ -55,10 +59,12 @@ func (m *machine) boot() {
 	defer m.mu.Unlock()
 	m.boots++
 	m.down, m.bootedAt = false, time.Now()
+	m.bootTimes = append(m.bootTimes, m.bootedAt)
 	m.journal = map[saltpeter.TargetRef]journalRecord{}
 	m.locks = map[string]*lockHolder{}
 	m.procs = map[*commandProcess]bool{}
 	m.wrappers = nil
+	m.seenJobIDs = map[saltpeter.LaunchID]bool{}
 }
 
 // bootTime returns the machine's CLOCK_BOOTTIME. It blocks while the machine is paused.
@@ -90,7 +96,7 @@ func (m *machine) powerOff() (wasUp bool) {
 	m.mu.Lock()
 	wasUp = !m.down
 	m.down = true
-	wrappers, procs := m.wrappers, m.procs
+	wrappers, procs := m.wrappers, maps.Clone(m.procs)
 	m.mu.Unlock()
 	m.w.net.Crash(m.name)
 	m.gate.open()
@@ -109,6 +115,7 @@ func (m *machine) powerOff() (wasUp bool) {
 type wrapperProcess struct {
 	machine  *machine
 	id       int
+	boot     int // how many times the machine had booted
 	cancel   context.CancelFunc
 	stop     chan os.Signal // nil unless this is a standby wrapper
 	killed   chan struct{}  // closed when the process is killed
@@ -222,7 +229,7 @@ func (m *machine) startSession(opts *wrapper.Options, handover wrapper.Handover)
 		p.stop = make(chan os.Signal, 1)
 	}
 	m.wrappers = append(m.wrappers, p)
-	bootID := fmt.Sprintf("%s-boot-%d", m.name, m.boots)
+	p.boot = m.boots
 	m.mu.Unlock()
 	opts.Machine = m.name
 	opts.Cluster = clusterID
@@ -233,7 +240,7 @@ func (m *machine) startSession(opts *wrapper.Options, handover wrapper.Handover)
 	session := wrapper.NewSession(opts, wrapper.Dependencies{
 		Dialer: dialer{p}, Locker: locker{p}, Journal: journal{p}, Executor: executor{p}, Boot: m.bootTime,
 		Temp: func() (*os.File, error) { return nil, errors.New("no disk here") }, Succession: handover, Stop: p.stop,
-	}, wrapper.HostInfo{BootID: bootID, Host: m.name, Build: "sim"}, w.wrapperLogger(m.name, p.id))
+	}, m.hostInfo(p.boot), w.wrapperLogger(m.name, p.id))
 	w.wg.Go(func() {
 		defer cancel()
 		err := session.Run(ctx)
@@ -243,6 +250,24 @@ func (m *machine) startSession(opts *wrapper.Options, handover wrapper.Handover)
 		}
 	})
 	return p
+}
+
+// hostInfo describes the machine after the given number of boots. A container keeps its boot ID, and a kernel always
+// starts PID 1 at the same time.
+func (m *machine) hostInfo(boot int) wrapper.HostInfo {
+	if m.traits().isContainer {
+		return wrapper.HostInfo{BootID: "shared", InitStart: strconv.Itoa(boot), Host: m.name, Build: "sim"}
+	}
+	return wrapper.HostInfo{BootID: fmt.Sprintf("%s-boot-%d", m.name, boot), InitStart: "1", Host: m.name, Build: "sim"}
+}
+
+// rememberJobID records that the minion has received a Salt job, and reports whether the job is new to it.
+func (m *machine) rememberJobID(id saltpeter.LaunchID) (isNew bool) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	isNew = !m.seenJobIDs[id]
+	m.seenJobIDs[id] = true
+	return isNew
 }
 
 // runningWrappers returns the wrappers that have neither exited nor been killed.

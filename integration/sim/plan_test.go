@@ -30,7 +30,9 @@ type plan struct {
 	events          []event
 	faultDuration   time.Duration // length of the phase with faults
 
-	unreachableAfter time.Duration // sum of silence_to_ping and ping_timeout, or 0 for their defaults
+	unreachableAfter time.Duration         // sum of silence_to_ping and ping_timeout, or 0 for their defaults
+	traits           map[string]bootTraits // by machine; only for plans with patchJob
+	onlyNodesFail    bool                  // so no reboot may fail
 }
 
 // saltFaults holds the delays of the simulated Salt and the probability of each of its faults.
@@ -55,6 +57,7 @@ type testJob struct {
 	queue        string   // value of overlap: "wait", "replace" or empty
 	startWithin  time.Duration
 	afterFailure string
+	reboot       *testReboot
 
 	extraYAML []string // additional lines of the job's definition
 }
@@ -89,6 +92,9 @@ func (j testJob) writeYAML(b *strings.Builder) {
 	}
 	if j.afterFailure != "" {
 		fmt.Fprintf(b, "  after_failure: %s\n", j.afterFailure)
+	}
+	if j.reboot != nil {
+		j.reboot.writeYAML(b)
 	}
 	for _, line := range j.extraYAML {
 		fmt.Fprintf(b, "  %s\n", line)

@@ -25,10 +25,16 @@ type commandScript struct {
 	// onSIGTERM is the command's reaction to SIGTERM: "exit" exits at once, "slow" exits after 1.5 seconds, and
 	// "ignore" keeps running.
 	onSIGTERM string
+	// step is stepIf, stepReboot or stepCheck for a command under the key "reboot", and otherwise empty.
+	step string
 }
 
 func (s commandScript) String() string {
-	return fmt.Sprintf("sim dur=%s out=%d code=%d term=%s", s.duration, s.outputBytes, s.exitCode, s.onSIGTERM)
+	text := fmt.Sprintf("sim dur=%s out=%d code=%d term=%s", s.duration, s.outputBytes, s.exitCode, s.onSIGTERM)
+	if s.step != "" {
+		text += " step=" + s.step
+	}
+	return text
 }
 
 func parseScript(command string) (s commandScript, err error) {
@@ -47,6 +53,8 @@ func parseScript(command string) (s commandScript, err error) {
 			s.exitCode, err = strconv.Atoi(value)
 		case "term":
 			s.onSIGTERM = value
+		case "step":
+			s.step = value
 		default:
 			err = fmt.Errorf("unknown key %q", key)
 		}
@@ -60,6 +68,8 @@ func parseScript(command string) (s commandScript, err error) {
 // execution records what one simulated command really did. It is guarded by executionLog.mu.
 type execution struct {
 	run, machine       string
+	step               string // see commandScript
+	boot               int    // how many times the machine had booted
 	wrapperID          int
 	startedAt, endedAt time.Time // endedAt is zero while the command runs
 	code, signal       int
@@ -77,13 +87,18 @@ type receivedSignal struct {
 
 // executionLog lists the commands that really ran. The simulated commands write it themselves.
 type executionLog struct {
-	mu    sync.Mutex // guards execs and its elements
-	execs []*execution
+	mu    sync.Mutex   // guards the lists and their elements
+	execs []*execution // the jobs' own commands
+	steps []*execution // the commands under the key "reboot"
 }
 
 func (execLog *executionLog) add(e *execution) {
 	execLog.mu.Lock()
 	defer execLog.mu.Unlock()
+	if e.step != "" {
+		execLog.steps = append(execLog.steps, e)
+		return
+	}
 	execLog.execs = append(execLog.execs, e)
 }
 
@@ -104,7 +119,7 @@ func (x executor) Prepare(_ context.Context, spec *saltpeter.CommandSpec) (wrapp
 	p := &commandProcess{
 		parent:     x.wrapper,
 		spec:       spec,
-		script:     s,
+		script:     m.adaptScript(s),
 		done:       make(chan struct{}),
 		poweredOff: make(chan struct{}),
 		signals:    make(chan syscall.Signal, 16),
@@ -161,10 +176,14 @@ func (p *commandProcess) Exec(deadline time.Duration) error {
 	w := m.w
 	p.exec = &execution{
 		run: p.spec.Run, machine: p.spec.Machine, wrapperID: p.parent.id, startedAt: time.Now(), spec: p.spec,
+		step: p.script.step, boot: p.parent.boot,
 	}
 	w.executions.add(p.exec)
 	w.history.logf("EXEC %s on %s by wrapper %d: %s", p.spec.Run, p.spec.Machine, p.parent.id, p.script)
 	w.wg.Go(p.runScript)
+	if p.script.step == stepReboot {
+		w.wg.Go(func() { m.obeyRebootCommand(p.parent.boot) })
+	}
 	return nil
 }
 
@@ -174,7 +193,7 @@ func (p *commandProcess) runScript() {
 	const step = 250 * time.Millisecond
 	hash := fnv.New64a()
 	hash.Write([]byte(p.spec.Run + " " + p.spec.Machine))
-	rng := rand.New(rand.NewPCG(hash.Sum64(), 0))
+	rng := rand.New(rand.NewPCG(hash.Sum64(), uint64(p.pid)))
 	steps := max(1, int(p.script.duration/step))
 	var slowExit <-chan time.Time // set after a SIGTERM if the script exits slowly
 	end := time.Now().Add(p.script.duration)

@@ -138,8 +138,12 @@ func (r *readChecker) checkOutputRead(n *node) {
 		// Truncated output has gaps, so it is not a prefix of what the command wrote.
 		return
 	}
+	ofCommand := got.Bytes()
+	if len(r.w.stepsOf(exec)) > 0 { // compareRebootOutput checks the rest
+		ofCommand = ofCommand[:min(len(ofCommand), len(written))]
+	}
 	switch {
-	case !bytes.HasPrefix(written, got.Bytes()):
+	case !bytes.HasPrefix(written, ofCommand):
 		r.w.history.failf("G3", "%s on %s: %s gives output that was not written so", target.run, target.machine, n.name)
 	case uint64(got.Len()) < target.latest.Stored:
 		r.w.history.failf("G6", "%s on %s: %s gives %d bytes, and %d were stored before",

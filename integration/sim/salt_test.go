@@ -77,6 +77,8 @@ func (s nodeLauncher) Publish(
 	for _, name := range launch.Machines {
 		delay := s.w.randDuration(faults.maxDelay)
 		switch {
+		case !s.w.machineByName(name).isUp(): // Salt queues nothing
+			continue
 		case s.w.shouldInjectFault(faults.dropRate):
 			s.w.history.recordFault("salt-lost", "%s for %s", launch.RunID, name)
 			continue
@@ -84,11 +86,11 @@ func (s nodeLauncher) Publish(
 			delay = s.w.randDuration(faults.maxLateDelay)
 			s.w.history.recordFault("salt-late", "%s for %s by %s", launch.RunID, name, delay)
 		}
-		s.deliverLaunch(launch.ID, name, delay, window)
+		s.deliverLaunch(launch.ID, name, delay, window, !launch.IsFollowUp) // a follow-up has its own job ID
 		if s.w.shouldInjectFault(faults.duplicateRate) {
 			duplicateDelay := s.w.randDuration(faults.maxLateDelay)
 			s.w.history.recordFault("salt-twice", "%s for %s after %s", launch.RunID, name, duplicateDelay)
-			s.deliverLaunch(launch.ID, name, duplicateDelay, window)
+			s.deliverLaunch(launch.ID, name, duplicateDelay, window, false) // as through a second master
 		}
 	}
 	if s.w.shouldInjectFault(faults.falseErrRate) {
@@ -140,10 +142,16 @@ func (s nodeLauncher) Summon(ctx context.Context, job *saltpeter.Job, machines [
 	return nil
 }
 
-func (s *fakeSalt) deliverLaunch(id saltpeter.LaunchID, name string, delay, window time.Duration) {
+// deliverLaunch starts a wrapper after the delay. With dropIfSeen, the minion ignores a launch that it has had before.
+func (s *fakeSalt) deliverLaunch(id saltpeter.LaunchID, name string, delay, window time.Duration, dropIfSeen bool) {
 	s.w.wg.Go(func() {
-		if s.w.sleepContext(s.w.ctx, delay) == nil {
-			s.w.machineByName(name).startWrapper(id, window)
+		if s.w.sleepContext(s.w.ctx, delay) != nil {
+			return
+		}
+		m := s.w.machineByName(name)
+		isNew := m.rememberJobID(id)
+		if isNew || !dropIfSeen {
+			m.startWrapper(id, window)
 		}
 	})
 }

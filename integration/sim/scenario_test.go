@@ -20,25 +20,35 @@ import (
 // runScenario runs steps in a synctest bubble, on a new cluster without random faults. It then checks the guarantees.
 func runScenario(t *testing.T, numNodes int, jobs []testJob, steps func(t *testing.T, w *world)) {
 	t.Helper()
+	runScenarioPlan(t, newScenarioPlan(numNodes, jobs), steps)
+}
+
+// newScenarioPlan returns a plan with two machines and no faults.
+func newScenarioPlan(numNodes int, jobs []testJob) *plan {
+	return &plan{
+		numNodes:        numNodes,
+		machines:        []string{"m1", "m2"},
+		jobs:            jobs,
+		maxNetworkDelay: 5 * time.Millisecond,
+		maxJitter:       time.Millisecond,
+		silenceTimeout:  time.Minute,
+		timings: cluster.Timings{
+			Heartbeat:     time.Second,
+			RPC:           2 * time.Second,
+			SnapshotLogs:  60,
+			SnapshotEvery: 5 * time.Second,
+			TrailingLogs:  20,
+		},
+	}
+}
+
+// runScenarioPlan is like runScenario, for a plan that the caller has adjusted.
+func runScenarioPlan(t *testing.T, p *plan, steps func(t *testing.T, w *world)) {
+	t.Helper()
 	t.Parallel()
 	dir := memoryTempDir(t)
 	keyring, keyFile := newClusterKey(t)
 	synctest.Test(t, func(t *testing.T) {
-		p := &plan{
-			numNodes:        numNodes,
-			machines:        []string{"m1", "m2"},
-			jobs:            jobs,
-			maxNetworkDelay: 5 * time.Millisecond,
-			maxJitter:       time.Millisecond,
-			silenceTimeout:  time.Minute,
-			timings: cluster.Timings{
-				Heartbeat:     time.Second,
-				RPC:           2 * time.Second,
-				SnapshotLogs:  60,
-				SnapshotEvery: 5 * time.Second,
-				TrailingLogs:  20,
-			},
-		}
 		w := newWorld(t, p, keyring, keyFile, dir)
 		w.startNodes()
 		w.waitFor(20*time.Second, "the configuration to be active",

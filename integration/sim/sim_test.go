@@ -46,7 +46,18 @@ func TestMain(m *testing.M) {
 }
 
 func TestSim(t *testing.T) {
-	firstSeed, numSeeds := selectedSeeds(t, testenv.Seeds(minSeeds, defaultSeeds))
+	runSeeds(t, newPlan, testenv.Seeds(minSeeds, defaultSeeds), requiredEvents)
+}
+
+// TestSimRollingReboot patches and reboots all machines, beside other jobs and under random faults.
+func TestSimRollingReboot(t *testing.T) {
+	runSeeds(t, newRebootPlan, testenv.Seeds(6, 40), []string{eventRebooted, eventRebootTimedOut})
+}
+
+// runSeeds runs the plan of each selected seed. Together, enough seeds must cause all of wantEvents.
+func runSeeds(t *testing.T, planOf func(seed uint64) *plan, defaultCount uint64, wantEvents []string) {
+	t.Helper()
+	firstSeed, numSeeds := selectedSeeds(t, defaultCount)
 	timeLimit := defaultTimeLimit
 	if os.Getenv("SIM_SEEDS") != "" {
 		timeLimit = 24 * time.Hour
@@ -72,7 +83,7 @@ func TestSim(t *testing.T) {
 				}
 				seedDir := filepath.Join(dir, strconv.FormatUint(seed, 10))
 				synctest.Test(t, func(t *testing.T) {
-					w := newWorld(t, newPlan(seed), keyring, keyFile, seedDir)
+					w := newWorld(t, planOf(seed), keyring, keyFile, seedDir)
 					w.run()
 					stats.add(w.history)
 				})
@@ -82,7 +93,7 @@ func TestSim(t *testing.T) {
 	})
 	summary := fmt.Sprintf("%d of %d seeds played", stats.seeds, numSeeds)
 	t.Logf("%s, %.1f/s; faults and acts: %s", summary, float64(stats.seeds)/time.Since(startedAt).Seconds(), &stats)
-	for _, kind := range requiredEvents {
+	for _, kind := range wantEvents {
 		if stats.seeds >= minSeedsForRequiredEvents && stats.counts[kind] == 0 {
 			t.Errorf("none of %d seeds had the event %q, so its checks had nothing to check", stats.seeds, kind)
 		}
@@ -213,7 +224,8 @@ func (w *world) quiesce() bool {
 		func() bool { return w.operator.startMaintenance("all", "", client.Span{Reason: "the end"}) }) {
 		return false
 	}
-	return w.waitFor(200*time.Second, "every run and every wrapper to end", func() bool {
+	rolloutTime := time.Duration(len(w.plan.traits)) * 2 * rebootTimeout
+	return w.waitFor(200*time.Second+rolloutTime, "every run and every wrapper to end", func() bool {
 		// Repeat this on every poll, because some standby wrappers start late.
 		for _, m := range w.machines {
 			m.stopStandbyWrappers()
