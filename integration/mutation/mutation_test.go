@@ -30,6 +30,7 @@ var requiredMutations = []string{
 	"partial-success-starts-after", "retry-undoes-newer-run", "hung-run-silent",
 	"repeated-command-applied", "restore-parts-unordered", "differing-state-silent",
 	"slow-run-hangs", "lost-block-silent", "notify-after-ignored",
+	"reboot-granted-twice", "failed-check-is-ok", "reboot-step-reuses-job-id",
 }
 
 // mutation is a parsed patch file.
