@@ -98,6 +98,10 @@ func assertHasKindsOfRuns(t *testing.T, view *fsm.View) {
 		"complete rollout": func(r *saltpeter.Run) bool {
 			return r.Parameters["VERSION"] != "" && len(r.Batches) == 3 && r.State == saltpeter.RunOK
 		},
+		"patch night": func(r *saltpeter.Run) bool {
+			last, _ := view.FindTarget(r.Num, "web-06")
+			return r.Job == "patch-rest" && r.State == saltpeter.RunOK && last.EndReason == saltpeter.ReasonRebooted
+		},
 		"stopped rollout": func(r *saltpeter.Run) bool {
 			return r.Job == "deploy-shop" && r.Counts[saltpeter.NotStarted] == 4
 		},

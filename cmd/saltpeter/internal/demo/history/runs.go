@@ -17,8 +17,8 @@ import (
 // launches them in batches. On each machine, a wrapper process asks for permission to start, runs the command and
 // reports the result. Here the simulation applies the commands of both sides directly to the state machine.
 
-// wrapperNonce is the ID with which every simulated wrapper identifies itself to the state machine.
-var wrapperNonce = saltpeter.Nonce{1}
+// bootDuration is how long a simulated machine is down when a job reboots it.
+const bootDuration = 70 * time.Second
 
 // advanceRuns does the leader's work for all unfinished runs. It assigns machines to new runs, and launches each batch
 // of machines that is ready to start.
@@ -82,24 +82,33 @@ func (s *simulation) launchNextBatch(num uint64, job *saltpeter.Job) error {
 		return nil
 	}
 	for i := range launched.Launch.Machines {
-		if err := s.startCommand(launched.Launch, i, job); err != nil {
+		if err := s.startCommand(launched.Launch, i, *job, saltpeter.StepCommand); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// startCommand simulates the job's command on launch.Machines[i]. The command starts now. Its output and result are
-// reported together, at the simulated time when it ends.
-func (s *simulation) startCommand(launch *saltpeter.Launch, i int, job *saltpeter.Job) error {
+// startCommand simulates the job's command, or a step of its reboot, on launch.Machines[i]. The command starts now. Its
+// output and result are reported together, at the simulated time when it ends.
+func (s *simulation) startCommand(launch *saltpeter.Launch, i int, job saltpeter.Job, step saltpeter.RebootStep) error {
+	initStart := "1"
+	if step == saltpeter.StepBoot { // the machine is back
+		initStart = "2"
+		step = saltpeter.StepCheck
+	}
+	if step != saltpeter.StepCommand {
+		job.Command = job.Reboot.CommandOf(step)
+	}
+	wrapperNonce := saltpeter.Nonce{1, byte(step)} // each step has its own wrapper
 	machine := launch.Machines[i]
 	ref := saltpeter.TargetRef{Run: launch.Run, Target: launch.Targets[i]}
 	report := func(updates ...saltpeter.Update) *fsm.Report {
 		return &fsm.Report{Reports: []saltpeter.Report{{Ref: ref, Nonce: wrapperNonce, Updates: updates}}}
 	}
 
-	// Schedule the end of the command, and the run's retry if the command fails.
-	result := s.simulateCommand(job, machine, launch.Variables)
+	// Schedule the end of the command, and then the run's retry or the next step of a reboot.
+	result := s.simulateCommand(&job, machine, launch.Variables)
 	result.Duration = min(result.Duration, s.end.Sub(s.now)) // no command outlasts the simulation
 	s.scheduleAt(s.now.Add(result.Duration), func() error {
 		if err := s.apply(machine, report(toWrapperUpdates(result)...)); err != nil {
@@ -108,11 +117,20 @@ func (s *simulation) startCommand(launch *saltpeter.Launch, i int, job *saltpete
 		if result.ExitCode != 0 && job.Retry.Times > 0 {
 			s.scheduleAt(s.now.Add(job.Retry.Delay), s.startDueRetries)
 		}
+		if target, _ := s.store.View().Target(ref); target.Reboot != nil {
+			due := s.now
+			if target.Reboot.Step == saltpeter.StepBoot {
+				due = due.Add(bootDuration)
+			}
+			s.scheduleAt(due, func() error { return s.startCommand(launch, i, job, target.Reboot.Step) })
+		}
 		return nil
 	})
 
 	// Ask for permission to start, as a wrapper does, and report the start.
-	wrapper := saltpeter.WrapperInfo{Launch: launch.ID, Machine: machine, BootID: "sample", Host: machine}
+	wrapper := saltpeter.WrapperInfo{
+		Launch: launch.ID, Machine: machine, BootID: "sample", InitStart: initStart, Host: machine,
+	}
 	const requestNumber = 1
 	request := saltpeter.GrantRequest{Ref: ref, Nonce: wrapperNonce, Ask: requestNumber, Sight: wrapper}
 	started := report(saltpeter.Update{Kind: saltpeter.UpdateStarted})

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/syscollective/saltpeter/config"
 )
@@ -21,14 +22,20 @@ func TestJobsCallOnlySimulatedPrograms(t *testing.T) {
 		t.Fatal(err)
 	}
 	files := config.Load(dir)
-	if len(files.Problems) > 0 || len(files.Jobs) != 30 || len(files.Settings.LocalMinions) != 20 {
-		t.Fatalf("%d machines, %s; want 20 machines and 30 jobs without problems",
+	if len(files.Problems) > 0 || len(files.Jobs) != 32 || len(files.Settings.LocalMinions) != 20 {
+		t.Fatalf("%d machines, %s; want 20 machines and 32 jobs without problems",
 			len(files.Settings.LocalMinions), files)
 	}
 	for _, job := range files.Jobs {
-		program, _, _ := strings.Cut(job.Command, " ")
-		if !slices.Contains(ProgramNames(), program) || strings.ContainsAny(job.Command, ";|&<>`(\n") {
-			t.Errorf("%s runs %q, want one simulated program", job.Name, job.Command)
+		commands := []string{job.Command}
+		if job.Reboot != nil {
+			commands = append(commands, job.Reboot.If, job.Reboot.Command, job.Reboot.Check)
+		}
+		for _, command := range commands {
+			program, _, _ := strings.Cut(command, " ")
+			if !slices.Contains(ProgramNames(), program) || strings.ContainsAny(command, ";|&<>`(\n") {
+				t.Errorf("%s runs %q, want one simulated program", job.Name, command)
+			}
 		}
 		if job.Function != "" && job.Env["PATH"] != programDir {
 			t.Errorf("%s has PATH %q, want only %q", job.Name, job.Env["PATH"], programDir)
@@ -36,6 +43,17 @@ func TestJobsCallOnlySimulatedPrograms(t *testing.T) {
 		if job.Description == "" {
 			t.Errorf("%s has no description", job.Name)
 		}
+	}
+}
+
+// A run that a visitor starts would otherwise wait for a boot that never comes.
+func TestRunningDemoNeedsNoReboot(t *testing.T) {
+	now := time.Now()
+
+	got := SimulatedProgramCall{Program: "has-new-kernel", Time: now, DemoStart: now}.Simulate()
+
+	if got.ExitCode != 1 {
+		t.Errorf("exit code = %d, want 1", got.ExitCode)
 	}
 }
 

@@ -27,6 +27,7 @@ var programs = map[string]func(*SimulatedProgramCall) ProgramResult{
 	"export-table": successfulProgram(7*time.Minute,
 		"%d orders written to /srv/export/orders.csv", 41000, 52000),
 	"flush-outbox":         successfulProgram(4*time.Second, "%d messages sent, 0 deferred", 40, 320),
+	"has-new-kernel":       simulateKernelCheck,
 	"import-stock":         simulateStockImport,
 	"index-catalog":        simulateCatalogIndexing,
 	"install-release":      simulateReleaseInstall,
@@ -37,6 +38,7 @@ var programs = map[string]func(*SimulatedProgramCall) ProgramResult{
 	"make-thumbnails":      successfulProgram(25*time.Second, "%d photos resized", 20, 90),
 	"move-to-object-store": simulateObjectStoreMove,
 	"preload-products":     successfulProgram(45*time.Second, "%d products cached", 5000, 5000),
+	"pretend-restart":      successfulProgram(time.Second, "stopping %d services", 31, 36),
 	"probe-url":            successfulProgram(200*time.Millisecond, "200 OK in %d ms", 70, 190),
 	"renew-tls":            simulateTLSRenewal,
 	"replica-lag":          successfulProgram(time.Second, "the replica is %d ms behind", 4, 380),
@@ -161,9 +163,17 @@ func simulateTLSRenewal(c *SimulatedProgramCall) ProgramResult {
 	return c.succeed(3*time.Second, fmt.Sprintf("%s is valid for %d more days", c.firstArg(), daysLeft))
 }
 
+// simulateKernelCheck asks for a reboot only in the sample history, because the running demo's machines can't boot.
+func simulateKernelCheck(c *SimulatedProgramCall) ProgramResult {
+	if c.timeBeforeDemoStart() > 0 {
+		return c.succeed(time.Second, "a new kernel is installed")
+	}
+	return c.fail(1, time.Second, "the newest kernel is already running")
+}
+
 func simulatePackageUpgrade(c *SimulatedProgramCall) ProgramResult {
 	const reading = "Reading package lists..."
-	if c.Machine == "web-04" && c.isInPastPeriod(4*day, day) {
+	if c.Machine == "web-04" && c.firstArg() == "--security" && c.isInPastPeriod(4*day, day) {
 		return c.fail(100, 5*time.Second, reading,
 			"E: Could not get lock /var/lib/dpkg/lock-frontend. It is held by process 2817 (apt-get)")
 	}

@@ -29,3 +29,23 @@ install-updates:
   command: upgrade-packages --security
   batch_size: 25%
   stop_after_failures: 3
+
+patch-first:
+  description: Upgrades one web server, and reboots it if it has a new kernel.
+  schedule: '10 3 * * sat'
+  timezone: {{.Zone}}
+  targets: web-01
+  command: upgrade-packages --all
+  batch_size: 1
+  reboot: &reboot # simulated programs; a real command here would reboot this computer
+    if: has-new-kernel
+    command: pretend-restart
+    check: probe-url http://localhost/health
+
+patch-rest:
+  description: Upgrades and reboots the other web servers, two at a time, once the first is back.
+  after: patch-first
+  targets: 'web-0[2-6]'
+  command: upgrade-packages --all
+  batch_size: 2
+  reboot: *reboot
