@@ -321,6 +321,7 @@ func (a *App) newJobLogSink() *sinks.LogFiles {
 		Feed:    output.NewFeed(a.state, a.changes),
 		Outputs: a.outputs,
 		Dir:     a.jobLogDir,
+		HasRoom: func(dir string) bool { return a.diskGuard.AllowJobLogs(dir, a.state.SnapshotSize()) },
 		Cursor:  filepath.Join(a.opts.Node.DataDir, "job-logs.cursor"),
 		Logger:  a.log.With("component", "sinks"),
 	})

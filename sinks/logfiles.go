@@ -3,6 +3,7 @@ package sinks
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"time"
@@ -14,6 +15,8 @@ type Options struct {
 	Outputs OutputStore
 	// Dir returns the log directory from the active settings. If it returns "", no logs are written.
 	Dir func() string
+	// HasRoom is asked before each batch. While it returns false, the logs pause. It may be nil.
+	HasRoom func(dir string) bool
 	// Cursor is the path of the file that records how far the logs are written. It belongs in the node's data
 	// directory.
 	Cursor string
@@ -37,6 +40,8 @@ const (
 	// applies even if nothing was written to a log file.
 	maxUnsavedEvents = 4096
 )
+
+var errNoRoom = errors.New("job logs are paused")
 
 // batchLimits holds the limits that apply while one batch is written.
 type batchLimits struct {
@@ -103,6 +108,8 @@ func (l *LogFiles) Run(ctx context.Context) error {
 		}
 
 		switch {
+		case errors.Is(err, errNoRoom):
+			waitForWakeOrTimeout(ctx, nil, l.opts.Retry)
 		case err != nil:
 			l.warnThrottled("writing job logs failed, will retry", "err", err)
 			waitForWakeOrTimeout(ctx, nil, l.opts.Retry)
@@ -136,6 +143,9 @@ func (l *LogFiles) processNewEvents(ctx context.Context) (more bool, err error) 
 
 	// Read the directory after the bounds, so that it comes from settings that are at least as new as the events.
 	dir := l.opts.Dir()
+	if l.opts.HasRoom != nil && !l.opts.HasRoom(dir) {
+		return false, cmp.Or(l.saveCursorIfNeeded(maxUnsavedEvents), errNoRoom)
+	}
 	if l.current.Next < endSeq {
 		more, err = l.writeNextBatch(ctx, dir, endSeq)
 		if err != nil || more {

@@ -324,3 +324,22 @@ func TestIdleDelayGrowsWithBatchDuration(t *testing.T) {
 		}
 	}
 }
+
+func TestPausedLogFilesCatchUp(t *testing.T) {
+	n, l := setUpLogFiles(t)
+	hasRoom := true
+	l.opts.HasRoom = func(string) bool { return hasRoom }
+	n.add(claimedEvent("a"))
+	drain(t, l)
+
+	hasRoom = false
+	n.add(finishedEvent("a"))
+	if _, err := l.processNewEvents(t.Context()); !errors.Is(err, errNoRoom) {
+		t.Errorf("processNewEvents = %v, want a pause", err)
+	}
+	assertLog(t, n, "a", startLine("a"))
+
+	hasRoom = true
+	drain(t, l)
+	assertLog(t, n, "a", startLine("a")+endLine("a"))
+}

@@ -24,8 +24,8 @@ import (
 //     leadership to a node with free space.
 //   - A reserve file holds back some space. A node that starts on a full disk deletes it.
 //
-// As free space shrinks, the oldest output is deleted first (freeBytesToMaintain). Then new output is refused
-// (minFreeBytes). The reserve is released last (emergencyReserveFileSize).
+// As free space shrinks, job logs pause first. Then the oldest output is deleted (freeBytesToMaintain), and then new
+// output is refused (minFreeBytes). The reserve is released last (emergencyReserveFileSize).
 
 const (
 	diskCheckInterval = time.Second
@@ -46,6 +46,8 @@ type DiskGuard struct {
 	nearlyFull  atomic.Bool // output is not accepted
 	lowOnSpace  atomic.Bool // free space is below freeBytesToMaintain
 	noSuccessor atomic.Bool // this node leads with a nearly full disk, because no other node has space
+
+	pausedJobLogs atomic.Value // a string; see PausedJobLogs
 }
 
 // NewDiskGuard returns a DiskGuard for a data directory. stat is optional. If it is set, the guard calls it to get the
@@ -134,8 +136,12 @@ func (g *DiskGuard) Free() (free, total uint64) {
 	if g.stat != nil {
 		return g.stat()
 	}
+	return diskSpace(g.dir)
+}
+
+func diskSpace(dir string) (free, total uint64) {
 	var disk unix.Statfs_t
-	if err := unix.Statfs(g.dir, &disk); err != nil {
+	if err := unix.Statfs(dir, &disk); err != nil {
 		return 0, 0
 	}
 

@@ -58,6 +58,8 @@ type HostReport struct {
 	// Salt says why the node can reach no machine, and Membership lists the faults that it sees in its cluster.
 	Salt       string   `cbor:"24,keyasint,omitempty"`
 	Membership []string `cbor:"25,keyasint,omitempty"`
+	// PausedJobLogs is the directory of the job logs while they are paused for lack of space.
+	PausedJobLogs string `cbor:"26,keyasint,omitempty"`
 }
 
 // SumBacklogs returns the backlog of all nodes together.
