@@ -33,6 +33,8 @@ const (
 	ReasonRebootFailed
 	// ReasonNotRebooted means that the command has succeeded, but the machine could not be told to reboot.
 	ReasonNotRebooted
+	// ReasonRepeated means that the machine had already started this run, which the cluster had forgotten.
+	ReasonRepeated
 )
 
 var endReasonNames = [...]string{
@@ -48,6 +50,7 @@ var endReasonNames = [...]string{
 	ReasonRebooted:      "rebooted",
 	ReasonRebootFailed:  "reboot-failed",
 	ReasonNotRebooted:   "not-rebooted",
+	ReasonRepeated:      "repeated",
 }
 
 // String returns the reason's name as used in the API. It returns "" for the zero value and for unknown reasons.

@@ -119,6 +119,9 @@ type CommandSpec struct {
 	// Function holds [Job.Function], and takes precedence over any command. The Command field then holds
 	// [TooOldCommand], and Script is empty.
 	Function string `cbor:"21,keyasint,omitempty" json:"function,omitempty"`
+	// StartKey identifies this start, even after the nodes were rolled back. A machine declines a key that it has seen.
+	// It is empty for a command that may be repeated.
+	StartKey string `cbor:"22,keyasint,omitempty" json:"start_key,omitempty"`
 }
 
 // Secret specifies where a machine reads the value of a secret variable. Exactly one field is set.
@@ -234,6 +237,8 @@ const (
 	// EndUnmatched means that the wrapper did not start the command, because the machine's own Salt data (grains or
 	// pillar) doesn't match the job's targets.
 	EndUnmatched
+	// EndRepeated means that the wrapper did not start the command, because of its [CommandSpec.StartKey].
+	EndRepeated
 )
 
 // The limits on the numbers in an [Update]. A correct wrapper never reaches them. They are low enough that sums of

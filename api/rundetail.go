@@ -66,8 +66,8 @@ type MachineGroup struct {
 	MoreLines        int  `json:"more_lines,omitempty"`
 	MoreLinesAtLeast bool `json:"more_lines_at_least,omitempty"`
 
-	// EndReason is "canceled", "too-late", "restored", "not-matched", "declined", "rebooted", "reboot-failed" or
-	// "not-rebooted". It is omitted if the state needs no explanation.
+	// EndReason is "canceled", "too-late", "restored", "not-matched", "declined", "repeated", "rebooted",
+	// "reboot-failed" or "not-rebooted". It is omitted if the state needs no explanation.
 	EndReason string `json:"end_reason,omitempty"`
 	// Rebooting is set if the machines are rebooting, and says what the run waits for. Started is then the earliest
 	// [Rebooting.Since].

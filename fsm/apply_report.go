@@ -301,6 +301,9 @@ func (a *applier) recordCommandNotStarted(r *run, i uint32, update *saltpeter.Up
 		result.state = saltpeter.Killed
 	case update.Cause == saltpeter.EndUnmatched && a.s.rulesActive(CodeRules2):
 		result.state = saltpeter.Unmatched
+	case update.Cause == saltpeter.EndRepeated && a.s.recordsRepeatedStarts():
+		result.state = saltpeter.NotStarted
+		result.reason = saltpeter.ReasonRepeated
 	default:
 		result.state = saltpeter.NotStarted
 		result.reason = saltpeter.ReasonDeclined

@@ -93,10 +93,24 @@ func (s *state) forgetDependencySuccess(job string) {
 // triggerOnFailureJobsOnce starts the jobs that are configured to run when r's job fails. It does so at most once per
 // run.
 func (a *applier) triggerOnFailureJobsOnce(r *run) {
-	if !r.OnFailureStarted && !a.changingEpoch {
+	if !r.OnFailureStarted && !a.changingEpoch && !r.failedOnlyByRollback() {
 		r.OnFailureStarted = true
 		a.triggerOnFailureJobs(r.Job, r.ID)
 	}
+}
+
+// failedOnlyByRollback reports whether machines have refused to repeat r, and no other failure is known. A machine
+// that was running the command at the time of the nodes' snapshot is lost.
+func (r *run) failedOnlyByRollback() (hasRefusal bool) {
+	for i := range r.numTargets() {
+		switch t := r.targetAt(i); {
+		case t.endReason() == saltpeter.ReasonRepeated:
+			hasRefusal = true
+		case t.isFailure() && t.State != saltpeter.Lost && t.endReason() != saltpeter.ReasonCanceled:
+			return false
+		}
+	}
+	return hasRefusal
 }
 
 // triggerOnFailureJobs starts the jobs that are configured to run after the named job fails. runID is the ID of the

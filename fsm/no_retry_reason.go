@@ -44,8 +44,9 @@ func (a *applier) noRetryReason(j *job, r *run, retry *saltpeter.Retry) string {
 		return a.s.wordingForClusterVersion(jobRemovedText)
 	case a.changingEpoch: // unfinished runs are being ended after a restore or recovery
 		return "a backup was restored"
-	case a.s.hasFailedReboot(r):
-		return "a reboot has failed, and a retry would take more machines down"
+	}
+	if danger := r.describeDangerOfRetry(); danger != "" {
+		return danger
 	}
 
 	// A lost machine may still be running the command, so it is retried only if the job sets retry.Lost.
@@ -61,6 +62,19 @@ func (a *applier) noRetryReason(j *job, r *run, retry *saltpeter.Retry) string {
 		return "killed machines are not retried"
 	}
 	return a.s.wordingForClusterVersion(noMachineToRetryText)
+}
+
+// describeDangerOfRetry says why a result of r forbids a retry on any machine, or returns "".
+func (r *run) describeDangerOfRetry() string {
+	for i := range r.numTargets() {
+		switch r.targetAt(i).endReason() {
+		case saltpeter.ReasonRebootFailed:
+			return "a reboot has failed, and a retry would take more machines down"
+		case saltpeter.ReasonRepeated:
+			return "the nodes were probably rolled back, and a retry could repeat the command"
+		}
+	}
+	return ""
 }
 
 // describeLostMachines names the machines that were lost during the given run or its earlier attempts, as in "web-1 and

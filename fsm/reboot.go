@@ -166,6 +166,10 @@ func (a *applier) applyStepUpdate(r *run, p saltpeter.RebootProgress, update sal
 			a.endRebootStep(r, p, resultFromUpdate(&update))
 		}
 	case saltpeter.UpdateDeclined:
+		if update.Cause == saltpeter.EndRepeated { // the reboot is already under way
+			a.endRebootStep(r, p, targetResult{state: saltpeter.OK})
+			return
+		}
 		a.endRebootStep(r, p, targetResult{state: saltpeter.NotStarted, text: update.Text})
 	}
 }
@@ -208,17 +212,4 @@ func (a *applier) abandonReboot(r *run, p *saltpeter.RebootProgress, state saltp
 	}
 	result := targetResult{state: state, code: 1, reason: saltpeter.ReasonRebootFailed, text: text, final: true}
 	a.endTarget(r, p.Target, result)
-}
-
-// hasFailedReboot reports whether r may have left a machine down or broken. A retry would take the next batch down.
-func (s *state) hasFailedReboot(r *run) bool {
-	if s.definitionOfRun(r).Reboot == nil {
-		return false
-	}
-	for i := range r.numTargets() {
-		if r.targetAt(i).endReason() == saltpeter.ReasonRebootFailed {
-			return true
-		}
-	}
-	return false
 }

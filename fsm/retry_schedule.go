@@ -10,12 +10,12 @@ func (a *applier) scheduleRetry(j *job, r *run) {
 	failedOnMachines := r.State == saltpeter.RunFailed
 	failed := failedOnMachines || r.State == saltpeter.RunLaunchFailed
 	// a.changingEpoch is true while a restore or a recovery ends the unfinished runs.
-	if !failed || r.KilledBy != "" || !j.Active || a.changingEpoch || a.s.hasFailedReboot(r) {
+	if !failed || r.KilledBy != "" || !j.Active || a.changingEpoch {
 		return
 	}
 	policy := a.s.definitionByDigest(j.Digest).job.Retry
 	maxRetries, retryLostMachines := policy.Times, policy.Lost
-	if r.retryNumber() >= maxRetries {
+	if r.retryNumber() >= maxRetries || r.describeDangerOfRetry() != "" {
 		return
 	}
 	// anyRetryable: a machine failed in a way that allows a retry. anyLeftToRetry: at least one such failure has not

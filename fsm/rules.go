@@ -199,3 +199,6 @@ func (s *state) tracksNews() bool { return s.rulesActive(CodeRules7) }
 
 // usesReportedDurations reports whether a result that arrives late gets the time at which its command ended.
 func (s *state) usesReportedDurations() bool { return s.rulesActive(CodeRules7) }
+
+// recordsRepeatedStarts reports whether a machine's refusal to repeat a run has a reason of its own.
+func (s *state) recordsRepeatedStarts() bool { return s.rulesActive(CodeRules7) }

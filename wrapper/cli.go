@@ -247,6 +247,7 @@ func runDetachedWrapper(
 		Minion:     newMinionTracker(opts),
 
 		minionReloaded: minionReloaded,
+		startedRuns:    runfiles.StartedRuns(filepath.Join(opts.State, "started")),
 	}
 	if wrapDeps != nil {
 		deps = wrapDeps(deps)

@@ -51,6 +51,7 @@ type sessionEvent struct {
 	cause  string // why the command ended, such as wire.CauseTimeout
 	// unmatched reports that the run is a duplicate: this machine already runs the command under another name.
 	unmatched      bool
+	repeated       bool   // this machine has started the command before
 	outputHeldOpen bool   // the command had exited before the timeout or kill, but a child kept its output open
 	survivors      string // describes the processes that the timeout or kill did not end, if any
 	elapsedMS      uint64 // how long the command ran
@@ -79,6 +80,7 @@ func (s *Session) onEvent(ev sessionEvent) {
 		s.declineRun(run, ev)
 		if run.final != nil { // declineRun has prepared this last message, unless reporting has stopped
 			run.final.Unmatched = ev.unmatched
+			run.final.Repeated = ev.repeated
 		}
 	case eventStarted:
 		run.phase = phaseRunning

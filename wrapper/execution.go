@@ -12,6 +12,7 @@ import (
 	"github.com/syscollective/saltpeter/internal/plain"
 	"github.com/syscollective/saltpeter/internal/wire"
 	"github.com/syscollective/saltpeter/wrapper/internal/procfs"
+	"github.com/syscollective/saltpeter/wrapper/internal/runfiles"
 	"github.com/syscollective/saltpeter/wrapper/internal/spawn"
 )
 
@@ -37,6 +38,7 @@ type commandRunner struct {
 	entry    Entry         // the command's journal entry; startCommand fills in its PID and start time
 	deadline time.Duration // latest CLOCK_BOOTTIME at which the command may start
 	journal  Journal
+	started  runfiles.StartedRuns
 	executor Executor
 	minion   MinionTracker // nil if the wrapper has no Salt key
 	events   chan<- sessionEvent
@@ -137,6 +139,13 @@ func (r *commandRunner) startCommand(ctx context.Context, proc Process) sessionE
 		if otherName := r.minion.Begin(r.entry.Run); otherName != "" {
 			return r.newDuplicateRunEvent(otherName)
 		}
+	}
+
+	if !r.started.Add(r.spec.StartKey) {
+		ev := newNotStartedEvent("this machine has already started this run, and doesn't repeat it: " +
+			"the nodes were probably rolled back, and have lost its result")
+		ev.repeated = true
+		return ev
 	}
 
 	done := make(chan error, 1)

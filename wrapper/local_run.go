@@ -368,6 +368,7 @@ func (s *Session) startCommandRunner(ctx context.Context, run *localRun) {
 		spec:     run.spec,
 		deadline: run.deadline,
 		journal:  s.deps.Journal,
+		started:  s.deps.startedRuns,
 		executor: s.deps.Executor,
 		minion:   s.deps.Minion,
 		events:   s.events,

@@ -8,6 +8,8 @@ import (
 	"os"
 	"sync"
 	"time"
+
+	"github.com/syscollective/saltpeter/wrapper/internal/runfiles"
 )
 
 const (
@@ -68,6 +70,7 @@ type Dependencies struct {
 
 	// minionReloaded receives a value when the minion of a standby wrapper has reloaded its data. It may be nil.
 	minionReloaded <-chan struct{}
+	startedRuns    runfiles.StartedRuns // may be empty
 }
 
 // HostInfo describes the wrapper and its host to the gateway.

@@ -68,6 +68,9 @@ func (s *session) handleJSONUpdate(ctx context.Context, msg *wire.Message) error
 		if msg.Unmatched { // the machine already runs the command under another name
 			cause = saltpeter.EndUnmatched
 		}
+		if msg.Repeated {
+			cause = saltpeter.EndRepeated
+		}
 		update.Kind = saltpeter.UpdateDeclined
 		update.Code = msg.Code
 		update.Cause = cause

@@ -1,6 +1,7 @@
 package ingest
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -235,6 +236,7 @@ func (l *Leader) buildCommandSpec(ref saltpeter.TargetRef, nonce saltpeter.Nonce
 		ExecWithin:      saltpeter.GrantTTL(run.LostAfter()),
 		Secrets:         job.Secrets,
 		Limits:          job.Limits,
+		StartKey:        startKey(view, run, &target),
 	}
 
 	// An old wrapper would ignore Function, Secrets and Limits, and simply run Command. If the job uses any of them,
@@ -253,6 +255,20 @@ func (l *Leader) buildCommandSpec(ref saltpeter.TargetRef, nonce saltpeter.Nonce
 		spec.Command = "printf '%s\\n' " + plain.ShellQuote("error: nothing was run: "+err.Error()) + "; exit 1"
 	}
 	return spec
+}
+
+// startKey returns the [saltpeter.CommandSpec.StartKey] of the command that a target has been granted.
+func startKey(view *fsm.View, run *saltpeter.Run, target *saltpeter.Target) string {
+	step := saltpeter.StepCommand
+	if target.Reboot != nil {
+		step = target.Reboot.Step
+	}
+	if step == saltpeter.StepIf || step == saltpeter.StepCheck {
+		return ""
+	}
+	// The ID alone would not do: once a run is deleted, a job that starts very often can get its ID again.
+	due := cmp.Or(run.Tick, run.PlannedFor, run.ClaimedMillis)
+	return fmt.Sprintf("%s %d %q %q %d %d", view.ClusterID(), view.Epoch(), target.Machine, run.ID, due, step)
 }
 
 // commandEnv returns the environment variables for a command. They are the job's variables plus the run's, and the

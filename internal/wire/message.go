@@ -220,6 +220,8 @@ type Message struct {
 	// Unmatched is set in a "declined" message if the machine is already running the command under another name. This
 	// name then doesn't count as a separate target.
 	Unmatched bool `json:"unmatched,omitempty"`
+	// Repeated is set in a "declined" message if the machine has started a command with the same start key before.
+	Repeated bool `json:"repeated,omitempty"`
 
 	// N numbers the wrapper's heartbeats. The gateway's response repeats the number.
 	N uint64 `json:"n,omitempty"`
