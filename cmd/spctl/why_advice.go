@@ -80,6 +80,10 @@ func adviceForFailuresOfSeveralRuns(ctx context.Context, cl *client.Client, diag
 // impossible, the advice says why.
 func rerunAdvice(detail *api.RunDetail) (lines []string) {
 	r := &detail.Run
+	hasRunBefore := func(g api.MachineGroup) bool { return g.EndReason == saltpeter.ReasonRepeated.String() }
+	if slices.ContainsFunc(detail.Groups, hasRunBefore) {
+		return []string{"before you run it again, see how it ended in the job's log on each machine (wrapper_logdir)"}
+	}
 	check := cmp.Or(detail.Rerun, &api.RerunCheck{}) // older nodes omit it
 	hasNewerRuns := check.Warning != ""              // the warning describes later runs on the same machines
 	if hasNewerRuns {
