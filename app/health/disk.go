@@ -217,8 +217,10 @@ func hasAmpleSpace(free, total uint64) bool {
 // freeBytesToMaintain returns how many bytes should stay free on a disk of the given size. The oldest output is deleted
 // to keep that much free.
 func freeBytesToMaintain(total uint64) uint64 {
-	// Stay well above the level at which output is refused. The margin holds a few seconds of incoming output.
-	margin := min(minFreeBytesForOutput, total/8)
+	// Stay well above the level at which output is refused. The margin holds a few seconds of incoming output, and the
+	// segments that compaction rewrites. Those are as large on a small disk as on any other.
+	const roomToCompact = 60 << 20
+	margin := max(min(minFreeBytesForOutput, total/8), min(roomToCompact, total*2/5))
 	return minFreeBytes(total) + margin
 }
 
