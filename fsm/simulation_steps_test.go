@@ -549,7 +549,9 @@ func (sim *simulation) packOutput() {
 			if sim.chance(20, "between") {
 				pick(sim, "step", sim.report, sim.retain, sim.snapshotStep, sim.advanceTime)()
 			}
-			sim.apply(&PackOutput{Parts: []OutputPackPart{part}})
+			if _, isRefused := sim.apply(&PackOutput{Parts: []OutputPackPart{part}}).(*Refusal); isRefused {
+				break // as the leader does; the next part would continue an earlier upload with parts of another size
+			}
 		}
 	}
 }
