@@ -44,7 +44,7 @@ func (a *applier) launchBatch(run uint64, batch int, method launchMethod) any {
 	// Find the targets that may start now. A job's splay setting delays the start on each machine.
 	isFirstBatch := batch == 0
 	a.releaseTargetsPastSplayDelay(r)
-	if !isFirstBatch {
+	if !isFirstBatch || (s.definitionOfRun(r).Reboot != nil && s.countMachinesLeftDown(r) > 0) {
 		a.enforceStopAfterFailures(r) // ends all waiting targets if too many have failed
 	}
 	if !isFirstBatch && s.usesStarts() {

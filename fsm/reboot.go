@@ -44,6 +44,7 @@ func (a *applier) forgetReboot(r *run, i uint32) {
 	if r.Reboots[k].Step != saltpeter.StepCommand {
 		r.mutableTarget(i).nonce = nil // the late result of a step is no result of the target
 		a.updateDowntime(r, i, func(d *downtime) { d.EndedMillis = a.env.Millis })
+		a.recordRebootOutcome(r, r.targetAt(i), r.Reboots[k].Step)
 	}
 	r.Reboots = slices.Concat(r.Reboots[:k], r.Reboots[k+1:])
 }
@@ -116,6 +117,7 @@ func (t *target) decidedStepGrant(
 func (a *applier) grantRebootStep(r *run, req *saltpeter.GrantRequest) {
 	i := req.Ref.Target
 	t, p := r.targetAt(i), *r.rebootOf(i)
+	j, _ := a.s.jobs.Get(r.Job)
 	window := a.s.windows.activeForMachine(p.Machine, a.env.Millis)
 	switch {
 	case t.hasFlag(flagTwoHosts):
@@ -131,6 +133,9 @@ func (a *applier) grantRebootStep(r *run, req *saltpeter.GrantRequest) {
 		p = *r.rebootOf(i)
 	case p.Step == saltpeter.StepReboot && window != nil:
 		a.endTarget(r, i, notRebootedResult(describeWindow(window)))
+		return
+	case p.Step == saltpeter.StepReboot && !j.Active:
+		a.endTarget(r, i, notRebootedResult(jobRemovedText.current))
 		return
 	case p.Step == saltpeter.StepReboot:
 		p.Step = saltpeter.StepBoot

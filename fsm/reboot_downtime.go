@@ -68,7 +68,8 @@ func (a *applier) beginDowntime(r *run, machine string) {
 // updateDowntime changes the record of target i's reboot, if there is one.
 func (a *applier) updateDowntime(r *run, i uint32, change func(*downtime)) {
 	s := a.s
-	if k, found := s.findDowntime(r.targetAt(i).machineName(), func(d *downtime) bool { return d.RunID == r.ID }); found {
+	isOfRun := func(d *downtime) bool { return d.RunID == r.ID }
+	if k, found := s.findDowntime(r.targetAt(i).machineName(), isOfRun); found {
 		s.Downtimes = slices.Clone(s.Downtimes)
 		s.Downtimes[k] = new(*s.Downtimes[k])
 		change(s.Downtimes[k])
@@ -77,7 +78,8 @@ func (a *applier) updateDowntime(r *run, i uint32, change func(*downtime)) {
 
 // describeDowntime says why the machine counts as off, or returns "" if it doesn't.
 func (s *state) describeDowntime(machine string) string {
-	if k, found := s.findDowntime(machine, func(d *downtime) bool { return !d.HasBooted && d.EndedMillis == 0 }); found {
+	isDown := func(d *downtime) bool { return !d.HasBooted && d.EndedMillis == 0 }
+	if k, found := s.findDowntime(machine, isDown); found {
 		return "was being rebooted by " + s.Downtimes[k].RunID
 	}
 	return ""
@@ -96,12 +98,13 @@ func (a *applier) endTargetIfRebooting(r *run, i uint32) (hasEnded bool) {
 	return true
 }
 
-// isCoveredByReboot reports whether another job's reboot holds back the problem.
+// isCoveredByReboot reports whether another job's reboot holds back the problem. It never does for a job that reboots
+// too, because a rollout that has stopped needs a person.
 func (s *state) isCoveredByReboot(j *job, p *problem, nowMillis int64) bool {
 	_, found := s.findDowntime(p.Machine, func(d *downtime) bool {
 		return d.Job != j.Name && p.Millis >= d.SinceMillis && !d.hasExpired(nowMillis)
 	})
-	return found
+	return found && (!j.Active || s.definitionByDigest(j.Digest).job.Reboot == nil)
 }
 
 // ProblemsBesideReboots reports whether the job has open problems that no reboot holds back, and whether a user's mark

@@ -184,6 +184,12 @@ func TestMachineGetsNoReboot(t *testing.T) {
 			h.ask(false)
 			h.assertResult(saltpeter.Failed, "maintenance")
 		},
+		"job removed": func(h *rebootHarness) {
+			h.runSteps(0, 0)
+			h.configure(saltpeter.DefaultSettings())
+			h.ask(false)
+			h.assertResult(saltpeter.Failed, "removed")
+		},
 		"old wrapper": func(h *rebootHarness) {
 			h.initStart = ""
 			h.ask(false)
@@ -287,5 +293,43 @@ func TestNextRebootNeitherShortensNorExtendsHold(t *testing.T) {
 
 	h.now += 300_000
 	h.reportProblems(ReportPace{})
+	h.assertReports("failed m1")
+}
+
+func TestMachineLeftDownHoldsBackLaterRunsUntilItSucceeds(t *testing.T) {
+	h := newRebootHarness(t, fullReboot, nil)
+	// In the leader's order, m1 is last.
+	startAgain := func(down ...int) *saltpeter.Launch {
+		h.now += 1000
+		run := h.claim("patch", h.now/1000).Run
+		targets := &SetTargets{Run: run, Attempt: "1", Last: true, Machines: []string{"m2", "m1"}, Down: down}
+		mustAccept(t, h.applyAsLeader(targets))
+		return h.applyAsLeader(&LaunchBatch{Run: run}).(BatchLaunched).Launch
+	}
+	h.runSteps(0, 0, 0)
+	h.apply(&Kill{Run: h.ref.Run})
+
+	if launch := startAgain(1); launch != nil {
+		t.Fatalf("while m1 is down, %v is launched", launch.Machines)
+	}
+	h.launch = startAgain()
+	if h.launch.Machines[0] != "m1" {
+		t.Fatalf("the first batch is %v, want m1", h.launch.Machines)
+	}
+
+	h.ref = targetRef(h.launch, 0)
+	h.runSteps(0, 1, 0)
+	h.apply(&Kill{Run: h.ref.Run})
+	if startAgain(1) == nil {
+		t.Error("m1 still holds back m2 after its success")
+	}
+}
+
+func TestRebootHoldsBackNoFailureOfAnotherRollout(t *testing.T) {
+	h := newRebootHarness(t, fullReboot, func(j *saltpeter.Job) { j.Reboot = &fullReboot })
+	h.runSteps(0, 0, 0)
+
+	h.launchManually("j", nil, "m1")
+
 	h.assertReports("failed m1")
 }

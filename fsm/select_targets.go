@@ -50,6 +50,9 @@ func (a *applier) selectTargets(r *run) {
 		// match it.
 		targets = append(targets, a.unmatchedTargets(r, targets)...)
 	}
+	if def.Reboot != nil {
+		a.putUnfinishedRebootsFirst(r, targets, matched.Machines)
+	}
 	a.storeSelectedTargets(r, def, targets)
 	if r.isManual() && r.Counts[saltpeter.Unmatched] == r.numTargets() && len(a.s.departedMachines(r)) > 0 {
 		r.EndReason = saltpeter.ReasonCanceled // nothing is left to repair, which is no failure

@@ -504,6 +504,7 @@ func TestSnapshotWritesEveryField(t *testing.T) {
 	}
 	withStarts.Suspended = []problem{{}}
 	withStarts.Durations = durationLog{Longest: []datedDuration{{1, 1}}, Hang: datedDuration{1, 1}}
+	withStarts.UnfinishedReboots = []string{"m1"}
 	h.store.state.Downtimes = []*downtime{{}}
 	h.store.state.mutableRun(h.store.state.unfinished.Keys()[0]).Reboots = []*saltpeter.RebootProgress{{}}
 

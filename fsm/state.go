@@ -191,6 +191,8 @@ type job struct {
 	// Suspended holds the failures of machines under maintenance, sorted by machine. It is never modified in place.
 	Suspended []problem   `cbor:"36,keyasint,omitempty"`
 	Durations durationLog `cbor:"37,keyasint,omitzero"`
+	// UnfinishedReboots is a sorted list of machines (see reboot_unfinished.go). It is never modified in place.
+	UnfinishedReboots []string `cbor:"38,keyasint,omitempty"`
 
 	// startsGen and problemsGen are the generations in which Starts and Problems were last copied.
 	startsGen, problemsGen uint64

@@ -14,6 +14,9 @@ import (
 func (a *applier) enforceStopAfterFailures(r *run) {
 	def := a.s.definitionOfRun(r)
 	failed, total := r.failedAndTotalMachines(def)
+	if def.Reboot != nil {
+		failed += a.s.countMachinesLeftDown(r)
+	}
 	if !def.StopAfter.Reached(failed, total) {
 		return
 	}
