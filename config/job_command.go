@@ -70,6 +70,9 @@ func (r jobReader) checkShellCommand(f yamlField) {
 		return
 	}
 
+	if f.val.hasDroppedNegation() {
+		r.warn(f, "put the whole value in quotes", droppedNegationText)
+	}
 	if change := r.describeLegacyEscapingBug(r.job.Command); change != "" {
 		r.noteLegacyDifference(f, "check that it does what you mean", "is run as it is written (%s)", change)
 	}
@@ -88,4 +91,16 @@ func (r jobReader) checkShellCommand(f yamlField) {
 		r.warnf(f.posAtOffset(offset), r.keyPath(f.name), "retype it",
 			"contains %s, which the shell treats as an ordinary character", found.description)
 	}
+}
+
+const droppedNegationText = "begins with a ! that YAML drops, which reverses the command's result"
+
+// hasDroppedNegation reports whether the value is written as "! command". To YAML, that is an empty tag.
+func (v *yamlValue) hasDroppedNegation() bool {
+	line := v.src.line(v.line)
+	if !strings.Contains(line, "! ") {
+		return false
+	}
+	chars := []rune(line)
+	return v.charCol >= 1 && v.charCol < len(chars) && chars[v.charCol-1] == '!' && chars[v.charCol] == ' '
 }

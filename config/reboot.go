@@ -37,13 +37,18 @@ func (r jobReader) readReboot(settings *settingsWithJobDefaults) {
 	sub := r.nestedMapReader(f, rebootKeys)
 	j := r.job
 	j.Reboot = &saltpeter.Reboot{
-		If:      strings.TrimSpace(sub.readString("if", "")),
-		Command: strings.TrimSpace(sub.readString("command", "")),
-		Check:   strings.TrimSpace(sub.readString("check", "")),
+		If:      sub.readRebootCommand("if"),
+		Command: sub.readRebootCommand("command"),
+		Check:   sub.readRebootCommand("check"),
 		Timeout: sub.readDuration("timeout", defaultRebootTimeout, minRebootTimeout, maxRebootTimeout),
 	}
 	sub.rejectUnknownKeys("reboot", rebootKeys)
 	sub.warnEmptyKeys()
+	for _, name := range []string{"if", "check"} {
+		if misplaced, ok := r.lookUpKey(name); ok {
+			r.reportError(misplaced, "indent it under reboot", "is a key of reboot, not of the job")
+		}
+	}
 	if j.StopAfter == (saltpeter.MachineLimit{}) {
 		j.StopAfter.Machines = 1
 	}
@@ -62,6 +67,17 @@ func (r jobReader) readReboot(settings *settingsWithJobDefaults) {
 	case settings.Launcher == saltpeter.LauncherLocal && rebootPattern.MatchString(j.Reboot.Command):
 		r.warn(f, "", "reboots the node's own host, because launcher: local only simulates the machines")
 	}
+}
+
+func (r *mapReader) readRebootCommand(key string) string {
+	command := strings.TrimSpace(r.readString(key, ""))
+	switch f, ok := r.lookUpKey(key); {
+	case ok && f.val.hasDroppedNegation():
+		r.reportError(f, "put the whole value in quotes", droppedNegationText)
+	case ok && command == "" && key != "command":
+		r.reportError(f, "write a command, or leave it out", "is empty")
+	}
+	return command
 }
 
 // rebootPattern matches a command that plainly reboots its machine, and Salt's function for that.

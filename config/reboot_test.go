@@ -58,3 +58,20 @@ func TestBatchedJobThatRebootsInItsCommandGetsWarning(t *testing.T) {
 		}
 	}
 }
+
+func TestSlipThatWouldRebootWronglyIsAnError(t *testing.T) {
+	for rest, wantErrorAt := range map[string]string{
+		"  if: ! needed":   "j.reboot.if",
+		"  if: ''":         "j.reboot.if",
+		"if: needed":       "j.if",
+		"  if: '! needed'": "",
+	} {
+		r := loadYAML(jobYAML("batch_size: 1\nreboot:\n  command: c\n" + rest))
+
+		for _, path := range []string{"j.reboot.if", "j.if"} {
+			if got := problemsAtPath(r, path); strings.HasPrefix(got, "error") != (path == wantErrorAt) {
+				t.Errorf("%q: problems at %s = %q, want an error only at %q", rest, path, got, wantErrorAt)
+			}
+		}
+	}
+}
