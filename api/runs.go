@@ -174,6 +174,8 @@ type Killed struct {
 	StartCanceled bool `json:"start_canceled,omitempty"`
 	// NoLongerAwaited is the number of unreachable machines that, because of the kill, won't run the job late.
 	NoLongerAwaited int `json:"no_longer_awaited,omitempty"`
+	// StillRebooting lists the killed machines whose reboot had begun, and goes on.
+	StillRebooting []string `json:"still_rebooting,omitempty"`
 }
 
 // StateUnsuccessful is an extra value for filtering runs by state. It selects the runs for which [Run.CountsAsFailed]

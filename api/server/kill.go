@@ -57,6 +57,11 @@ func (c *apiCall) killExistingRun(view summary.View, run *saltpeter.Run, machine
 		return api.Killed{}, err
 	}
 	out := api.Killed{Run: run.ID, Killed: killedCount}
+	for _, p := range run.Reboots {
+		if p.Step == saltpeter.StepBoot && (len(machines) == 0 || slices.Contains(machines, p.Machine)) {
+			out.StillRebooting = append(out.StillRebooting, p.Machine)
+		}
+	}
 	viewAfter, err := c.readStateAfterWrite()
 	killedWholeRun := len(machines) == 0
 	if err != nil || !killedWholeRun {

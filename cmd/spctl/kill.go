@@ -154,6 +154,10 @@ func (c *cli) killRun(ctx context.Context, cl *client.Client, run string, machin
 			c.stdoutUnlessQuiet("killing %s of %s; see: %s\n",
 				units.FormatCount(k.Killed, "machine"), printable(run), commandHint("runs machines", run))
 		}
+		if len(k.StillRebooting) > 0 {
+			c.stdoutUnlessQuiet("the reboot of %s goes on unwatched: check that it ends well\n",
+				printable(joinFirstNames(k.StillRebooting)))
+		}
 		if k.NoLongerAwaited > 0 {
 			c.stdoutUnlessQuiet("stopped waiting for %s to catch up\n", units.FormatCount(k.NoLongerAwaited, "machine"))
 		}

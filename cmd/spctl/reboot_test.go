@@ -29,3 +29,15 @@ func TestScreensShowRebootingMachines(t *testing.T) {
 		}
 	}
 }
+
+func TestKillSaysThatRebootGoesOn(t *testing.T) {
+	n := apitest.New()
+	n.AddJob("patch", func(*saltpeter.JobStatus) {})
+	run := n.AddRebootingRun("patch")
+
+	_, out, errs := runSpctl(t.Context(), n, serve(t, n), nil, "kill", run.ID)
+
+	if !strings.Contains(out, "the reboot of web-3 goes on") {
+		t.Errorf("kill printed %s%s; want a line about web-3", out, errs)
+	}
+}
