@@ -36,6 +36,7 @@ var scenes = []scene{
 	{"alerts", checkAlerts},
 	{"on-call", pageForEachNewProblem},
 	{"patch-night", patchAndRebootEveryHost},
+	{"timeout", endDaemonsOnTimeout},
 	{"dead-host", killHostWithMinionsOnAllMasters},
 	{"failover", killHostWithFailoverMinions},
 	{"nginx", func(r *rig) { useBalancer(r, "nginx") }},

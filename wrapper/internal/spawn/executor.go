@@ -73,6 +73,7 @@ type LocalExecutor struct {
 	// unitReady, if not nil, is closed when the wrapper has finished moving to its own systemd unit. Prepare waits for
 	// that, so that commands belong to the unit too.
 	unitReady <-chan struct{}
+	commands  commandCounter
 }
 
 // NewLocalExecutor returns the executor for a wrapper's background process. Call it only once, because it also changes
@@ -174,17 +175,21 @@ func (e *LocalExecutor) startProcess(params execParams) (Process, error) {
 	// The cheapest way is to start the command itself, stopped by ptrace.
 	if e.usePtrace {
 		if p, err := e.startSuspended(params); err == nil {
-			return p, nil
+			return p.countIn(&e.commands), nil
 		}
 	}
 
 	// Otherwise use a helper process, which costs 4 ms of CPU time. If the problem is the user, directory or limits,
 	// the helper also reports exactly what is wrong.
-	return e.startExecHelperProcess(params)
+	p, err := e.startExecHelperProcess(params)
+	if err != nil {
+		return nil, err
+	}
+	return p.countIn(&e.commands), nil
 }
 
 // startExecHelperProcess starts a copy of sp_wrapper that waits to execute the command (see ChildProcessMain).
-func (e *LocalExecutor) startExecHelperProcess(params execParams) (Process, error) {
+func (e *LocalExecutor) startExecHelperProcess(params execParams) (*localProcess, error) {
 	devNull, devNullErr := os.Open(os.DevNull)
 	outputReader, outputWriter, outputErr := newOutputPipe()
 	controlReader, controlWriter, controlErr := os.Pipe()

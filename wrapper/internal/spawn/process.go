@@ -30,6 +30,14 @@ type localProcess struct {
 
 	// descendants holds the processes that the last signal was sent to. It is nil until a kill has begun.
 	descendants map[int]procfs.Stat
+	counter     *commandCounter
+	isAlone     func() bool
+}
+
+func (p *localProcess) countIn(counter *commandCounter) *localProcess {
+	p.counter = counter
+	p.isAlone = counter.add()
+	return p
 }
 
 func (p *localProcess) id() processID { return processID{PID: p.proc.Pid, Start: p.startTime} }
@@ -140,7 +148,9 @@ func (p *localProcess) AnyAlive() bool { return len(p.findRemainingProcesses()) 
 // findRemainingProcesses returns the processes that a kill must end. It returns nil if the command has ended on its own
 // and left only daemons, which have their own session and don't hold its output open.
 func (p *localProcess) findRemainingProcesses() map[int]procfs.Stat {
-	found := findDescendants(p.id(), p.descendants)
+	known, _ := findStrays(p.id(), p.isAlone())
+	maps.Copy(known, p.descendants)
+	found := findDescendants(p.id(), known)
 	if p.descendants != nil || p.isOutputOpen() {
 		return found
 	}
@@ -177,6 +187,10 @@ func DescribeSurvivors(proc Process) string {
 			return fmt.Sprintf("still running: %d of its processes, which could not be killed: PID %v",
 				len(pids), pids[:min(len(pids), maxPIDs)])
 		}
+		if _, pids := findStrays(p.id(), p.isAlone()); len(pids) > 0 {
+			return fmt.Sprintf("still running: daemons that it may have started: PID %v",
+				pids[:min(len(pids), maxPIDs)])
+		}
 		if p.isOutputOpen() {
 			return "still running: an unknown process that holds its output open"
 		}
@@ -190,6 +204,7 @@ func (p *localProcess) Reap() syscall.WaitStatus {
 	if err != nil {
 		return 0
 	}
+	p.counter.ended.Add(1)
 	status, _ := state.Sys().(syscall.WaitStatus)
 	return status
 }
