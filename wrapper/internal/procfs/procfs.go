@@ -124,7 +124,8 @@ func IsAlive(pid int, startTime uint64) bool {
 func FileLockLimit(pid int) (limit uint64) {
 	limits, _ := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/limits")
 	_, values, _ := strings.Cut(string(limits), "Max file locks")
-	_, _ = fmt.Sscan(values, &limit)
+	soft, _, _ := strings.Cut(strings.TrimSpace(values), " ")
+	limit, _ = strconv.ParseUint(soft, 10, 64)
 	return limit
 }
 

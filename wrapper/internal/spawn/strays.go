@@ -3,7 +3,7 @@ package spawn
 import (
 	"fmt"
 	"os"
-	"regexp"
+	"strings"
 	"sync/atomic"
 
 	"github.com/syscollective/saltpeter/wrapper/internal/procfs"
@@ -12,11 +12,6 @@ import (
 // In a container, the wrapper usually can't read a timer slack. A daemon under su then shows neither mark (see
 // descendants.go), and only its cgroup says where it came from. Such a stray is the command's if it is in the wrapper's
 // own unit, and the wrapper has run nothing else meanwhile. Otherwise it is spared, and named in the result.
-
-var (
-	wrapperUnitPattern = regexp.MustCompile(fmt.Sprintf(`/sp_wrapper-[^/]*-%d\.scope`, os.Getpid()))
-	loginUnitPattern   = regexp.MustCompile(`/session-\w+\.scope`) // pam_systemd moves processes there
-)
 
 // commandCounter counts the commands of one wrapper.
 type commandCounter struct{ started, ended atomic.Int64 }
@@ -37,6 +32,8 @@ func readCgroups(pid int) string {
 func findStrays(command processID, isAlone bool) (certain map[int]procfs.Stat, possible []int) {
 	certain = map[int]procfs.Stat{}
 	ownCgroups := readCgroups(os.Getpid())
+	hasOwnUnit := strings.Contains(ownCgroups, "/sp_wrapper-") &&
+		strings.Contains(ownCgroups, fmt.Sprintf("-%d.scope", os.Getpid()))
 	for pid, stat := range procfs.ProcessesStartedSince(command.Start) {
 		if stat.Parent != 1 || procfs.FileLockLimit(pid) >= minLimitMark {
 			continue
@@ -45,9 +42,9 @@ func findStrays(command processID, isAlone bool) (certain map[int]procfs.Stat, p
 			continue
 		}
 		switch cgroups := readCgroups(pid); {
-		case isAlone && wrapperUnitPattern.MatchString(cgroups):
+		case cgroups == ownCgroups && hasOwnUnit && isAlone:
 			certain[pid] = stat
-		case cgroups == ownCgroups || loginUnitPattern.MatchString(cgroups):
+		case cgroups == ownCgroups || strings.Contains(cgroups, "/session-"): // where pam_systemd moves it
 			possible = append(possible, pid)
 		}
 	}
