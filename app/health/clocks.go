@@ -34,6 +34,8 @@ const (
 	clockAgreementTimeout = 5 * time.Second
 	// clockAgreementPollInterval is how often a new leader compares clocks while it waits for a majority to agree.
 	clockAgreementPollInterval = 500 * time.Millisecond
+	// skewedTransferAttempts is how often a new leader with a wrong clock tries to hand over before it leads anyway.
+	skewedTransferAttempts = 3
 )
 
 // errClocksDisagree means that enough voters responded, but no majority of them agrees on the time.
@@ -74,7 +76,17 @@ func (c *ClockSkewMonitor) TransferIfSkewed(ctx context.Context) (transferred bo
 	if result.noQuorum && ctx.Err() == nil {
 		c.Log.Warn("leading without a majority to confirm the time")
 	}
-	return c.handleClockSkew(ctx, result)
+	// A transfer can fail by chance, and that is no reason to start jobs by a clock that is known to be wrong.
+	for range skewedTransferAttempts {
+		if c.handleClockSkew(ctx, result) {
+			c.problem.Store(nil)
+			return true
+		}
+		if result.successor == "" || !sleep.For(ctx, clockAgreementPollInterval) {
+			break
+		}
+	}
+	return false
 }
 
 // Watch checks the leader's clock periodically until ctx ends. It transfers leadership if the clock is too far off in

@@ -22,6 +22,7 @@ type fakeCluster struct {
 	silentFor time.Duration            // no node responds until this much time has passed
 	start     time.Time
 	newLeader string // target of the leadership transfer, if any
+	failures  int    // how many transfers fail first
 }
 
 func (*fakeCluster) Members() []cluster.Member {
@@ -36,6 +37,10 @@ func (*fakeCluster) Call(context.Context, cluster.Priority, byte, any, func() ([
 }
 
 func (c *fakeCluster) TransferTo(_ context.Context, id string) error {
+	if c.failures > 0 {
+		c.failures--
+		return errors.New("no follower can take over")
+	}
 	c.newLeader = id
 	return nil
 }
@@ -63,6 +68,9 @@ func TestClockCheckAtTakeover(t *testing.T) {
 		"its own is off": {fakeCluster{
 			ahead: map[string]time.Duration{"b": 40 * s, "c": 41 * s}, newLeader: "b",
 		}, 0, false},
+		"the first transfer fails": {fakeCluster{
+			ahead: map[string]time.Duration{"b": 40 * s, "c": 41 * s}, newLeader: "b", failures: 1,
+		}, clockAgreementPollInterval, false},
 		"nobody answers": {fakeCluster{}, clockAgreementTimeout, false},
 		"they answer a little later": {fakeCluster{ahead: map[string]time.Duration{"b": 0, "c": 0}, silentFor: 2 * s},
 			2 * s, false},
