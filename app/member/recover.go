@@ -33,7 +33,8 @@ func InspectRecovery(n config.Node) (RecoveryPreview, error) {
 	return preview, explainRecoveryError(n, err)
 }
 
-// Recover makes a stopped node the only member of its cluster. Use it after the cluster has lost its majority for good.
+// Recover makes a stopped node the only member of its cluster. Use it after the cluster has lost its majority for good,
+// or after all of its nodes were rolled back.
 //
 // A crash during Recover leaves the node either unchanged or recovered, and it is safe to call Recover again.
 func Recover(n config.Node) error { return RecoverBefore(n, 0) }
@@ -48,11 +49,6 @@ func RecoverBefore(n config.Node, index uint64) error {
 	raftState, err := cluster.InspectDataDir(raftDir, id.NodeID)
 	if err != nil {
 		return explainRecoveryError(n, err)
-	}
-	// A node that is alone because of an earlier Recover may repeat the call.
-	if raftState.Alone && !id.Recovered && index == 0 {
-		return saltpeter.Errorf(saltpeter.CodeConflict, "this node is the only member of its cluster already").
-			WithHint("start it")
 	}
 	if err := raftState.CheckErasable(index); err != nil {
 		return err
