@@ -204,7 +204,9 @@ func (p *localProcess) Reap() syscall.WaitStatus {
 	if err != nil {
 		return 0
 	}
-	p.counter.ended.Add(1)
+	if p.counter != nil { // a process that could not be prepared was never counted
+		p.counter.ended.Add(1)
+	}
 	status, _ := state.Sys().(syscall.WaitStatus)
 	return status
 }

@@ -223,3 +223,11 @@ func TestPtraceFailureFallsBackToChild(t *testing.T) {
 		t.Errorf("err = %v, want a chdir error for the private directory", err)
 	}
 }
+
+// In a container, the wrapper may not set the limits of another user's process. It then falls back to the helper.
+func TestStartSuspendedSurvivesLimitThatCannotBeSet(t *testing.T) {
+	params := execParams{Argv: []string{"/bin/true"}, Dirs: []string{"/"}, Limits: []rlimit{{"nofile", 1 << 40}}}
+	if _, err := newTestExecutor().startSuspended(params); err == nil {
+		t.Error("the command was prepared without its limit")
+	}
+}
