@@ -35,14 +35,14 @@ var scenes = []scene{
 	{"retirement", retireMinion},
 	{"alerts", checkAlerts},
 	{"on-call", pageForEachNewProblem},
-	{"patch-night", patchAndRebootEveryHost},
 	{"timeout", endDaemonsOnTimeout},
 	{"dead-host", killHostWithMinionsOnAllMasters},
 	{"failover", killHostWithFailoverMinions},
 	{"nginx", func(r *rig) { useBalancer(r, "nginx") }},
 	{"haproxy", func(r *rig) { useBalancer(r, "HAProxy") }},
 	{"backup", restoreNightlyBackup},
-	{"upgrade", upgradeAndGoBack}, // must be last, because it leaves the last release installed
+	{"patch-night", patchAndRebootEveryHost}, // late, because reboots hold back messages for five minutes
+	{"upgrade", upgradeAndGoBack},            // must be last, because it leaves the last release installed
 }
 
 func TestProduction(t *testing.T) {
