@@ -62,3 +62,12 @@ func entryChecksum(log *raft.Log) uint32 {
 func valueChecksum(key, value []byte) uint32 {
 	return crc32.Update(crc32.Checksum(key, castagnoli), castagnoli, value)
 }
+
+// verifyValue checks that a value of the stable store is intact, and returns it without its checksum.
+func verifyValue(key, stored []byte) ([]byte, error) {
+	size := len(stored) - checksumSize
+	if size < 0 || binary.BigEndian.Uint32(stored[size:]) != valueChecksum(key, stored[:size]) {
+		return nil, fmt.Errorf("value of %q is damaged", key)
+	}
+	return slices.Clip(stored[:size]), nil
+}

@@ -198,12 +198,8 @@ func (s *checksumStore) Get(key []byte) (value []byte, err error) {
 		if err != nil {
 			return normalizeNotFound(err)
 		}
-		size := len(checksummed) - checksumSize
-		if size < 0 || binary.BigEndian.Uint32(checksummed[size:]) != valueChecksum(key, checksummed[:size]) {
-			return fmt.Errorf("value of %q is damaged", key)
-		}
-		value = slices.Clip(checksummed[:size])
-		return nil
+		value, err = verifyValue(key, checksummed)
+		return err
 	})
 	return value, err
 }

@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"runtime/debug"
+	"syscall"
 	"time"
 
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
@@ -62,12 +63,23 @@ func openBoltStore(dir string) (store *raftboltdb.BoltStore, err error) {
 	return store, wrapBoltOpenErr(path, err)
 }
 
+var errInUse = errors.New("is in use by another process")
+
+// isAccessFailure reports whether err says that a file can't be read now, and so nothing about what it contains.
+func isAccessFailure(err error) bool {
+	errno, ok := errors.AsType[syscall.Errno](err)
+	return (ok && errno != syscall.ENOENT) || errors.Is(err, errInUse) || errors.Is(err, berrors.ErrVersionMismatch)
+}
+
+// IsDamage reports whether [Open] has failed with err because the node has lost entries, votes or a snapshot.
+func IsDamage(err error) bool { return errors.Is(err, ErrStore) && !isAccessFailure(err) }
+
 func wrapBoltOpenErr(path string, err error) error {
 	switch {
 	case err == nil:
 		return nil
 	case errors.Is(err, berrors.ErrTimeout):
-		return fmt.Errorf("%w: %s is in use by another process", ErrStore, path)
+		return fmt.Errorf("%w: %s %w", ErrStore, path, errInUse)
 	default:
 		return fmt.Errorf("%w: open %s: %w", ErrStore, path, err)
 	}
@@ -86,12 +98,23 @@ func scanBoltPages(path string) error {
 	if err != nil {
 		return wrapBoltOpenErr(path, err)
 	}
-	err = db.View(func(tx *bbolt.Tx) error {
-		return tx.ForEach(func(_ []byte, b *bbolt.Bucket) error {
-			return b.ForEach(func(_, _ []byte) error { return nil })
+	defer db.Close() // also after a panic; nothing was written
+	return wrapBoltOpenErr(path, db.View(func(tx *bbolt.Tx) error { return tx.ForEach(scanBoltBucket) }))
+}
+
+// scanBoltBucket reads a bucket. It checks names too, because a vote or a log whose name is damaged would seem absent.
+func scanBoltBucket(name []byte, b *bbolt.Bucket) error {
+	switch string(name) {
+	case "logs":
+		return b.ForEach(func(_, _ []byte) error { return nil })
+	case "conf":
+		return b.ForEach(func(key, stored []byte) error {
+			_, err := verifyValue(key, stored)
+			return err
 		})
-	})
-	return wrapBoltOpenErr(path, errors.Join(err, db.Close()))
+	default:
+		return fmt.Errorf("the name of bucket %q is damaged", name)
+	}
 }
 
 // The layout of a bbolt meta page, as far as checkBoltFileLength needs it. A bbolt file starts with two meta pages,

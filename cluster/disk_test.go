@@ -227,6 +227,12 @@ func TestOpenRejectsSnapshotWithGapBeforeLog(t *testing.T) {
 		"state": func(t *testing.T, snapshot string) {
 			replaceInFile(t, filepath.Join(snapshot, "state.bin"), []byte(testLine(3)), []byte("lime 0003"))
 		},
+		"index": func(t *testing.T, snapshot string) {
+			replaceInFile(t, filepath.Join(snapshot, "meta.json"), []byte(`"Index":4`), []byte(`"Index":5`))
+		},
+		"members": func(t *testing.T, snapshot string) {
+			replaceInFile(t, filepath.Join(snapshot, "meta.json"), []byte(`"Suffrage":0`), []byte(`"Suffrage":1`))
+		},
 		"description": func(t *testing.T, snapshot string) {
 			if err := os.WriteFile(filepath.Join(snapshot, "meta.json"), []byte("{"), 0o600); err != nil {
 				t.Fatal(err)

@@ -23,17 +23,18 @@ const (
 
 // Node is one member of a cluster. Its methods are safe for concurrent use, from Open to Close.
 type Node struct {
-	cfg        Config
-	log        *slog.Logger
-	metrics    *metrics
-	fsmAdapter *fsmAdapter
-	store      *checksumStore
-	disk       io.Closer  // nil with Config.Memory
-	probe      *diskProbe // nil with Config.Memory
-	port       *peerPortMux
-	transport  *transport
-	raft       *raft.Raft
-	contact    leaderContactTracker
+	cfg           Config
+	log           *slog.Logger
+	metrics       *metrics
+	fsmAdapter    *fsmAdapter
+	store         *checksumStore
+	disk          io.Closer      // nil with Config.Memory
+	probe         *diskProbe     // nil with Config.Memory
+	snapshotFiles *snapshotFiles // likewise
+	port          *peerPortMux
+	transport     *transport
+	raft          *raft.Raft
+	contact       leaderContactTracker
 
 	elections electionHistory
 	probes    peerProbes

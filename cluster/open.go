@@ -116,6 +116,8 @@ func (n *Node) openStores(raftLog hclog.Logger) (*gaplessSnapshotStore, error) {
 		}
 	}
 
+	n.snapshotFiles = snapshots.files
+
 	if n.cfg.WrapLogStore != nil {
 		log = n.cfg.WrapLogStore(log)
 	}

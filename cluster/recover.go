@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 
 	"github.com/hashicorp/raft"
+	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 )
 
 // A cluster that has lost the majority of its voters for good can't commit anything, not even a membership change. To
@@ -30,13 +31,15 @@ type Lost struct {
 	LastIndex uint64
 	LastTerm  uint64
 	Alone     bool // whether this node is already the only member
+	// Damage is the reason why the node can't start, if its files are damaged. The log then ends before the damage.
+	Damage error
 
 	snapshotIndex uint64 // the last entry that the newest snapshot includes
 }
 
 // CheckErasable returns an error unless index is 0, or the commands from that entry on can be erased.
 func (l Lost) CheckErasable(index uint64) error {
-	if index != 0 && (index <= l.snapshotIndex || index > l.LastIndex) {
+	if index != 0 && (index <= l.snapshotIndex || (index > l.LastIndex && l.Damage == nil)) {
 		return fmt.Errorf("entry %d is not among entries %d to %d, which follow this node's last snapshot",
 			index, l.snapshotIndex+1, l.LastIndex)
 	}
@@ -51,7 +54,7 @@ func InspectDataDir(dir, id string) (Lost, error) {
 		return Lost{}, err
 	}
 	info, _, err := stores.readMembersAndLogEnd(id)
-	return info, errors.Join(err, stores.disk.Close())
+	return info, errors.Join(err, stores.close())
 }
 
 // Recover makes a stopped node the only member of its cluster. When the node starts, it commits all entries in its log.
@@ -72,10 +75,13 @@ func RecoverBefore(dir, id string, index uint64) (Lost, error) {
 	if err == nil {
 		err = info.CheckErasable(index)
 	}
-	if err == nil && (!info.Alone || index != 0) {
+	if err == nil && (!info.Alone || index != 0 || info.Damage != nil) {
 		err = stores.makeSoleVoter(info, self, index)
 	}
-	return info, errors.Join(err, stores.disk.Close())
+	if err == nil && info.Damage != nil {
+		err = stores.replaceDamagedLog(dir)
+	}
+	return info, errors.Join(err, stores.close())
 }
 
 // stoppedNodeStores holds the log and snapshots of a stopped node, opened by InspectDataDir or Recover.
@@ -83,19 +89,46 @@ type stoppedNodeStores struct {
 	disk      io.Closer
 	store     *checksumStore
 	snapshots *gaplessSnapshotStore
+
+	// If there is damage, the log is a copy in tempDir (see salvage).
+	damage  error
+	tempDir string
+}
+
+func (stores *stoppedNodeStores) close() error {
+	return errors.Join(stores.disk.Close(), os.RemoveAll(stores.tempDir))
+}
+
+// newOfflineStore wraps the database of a stopped node, which is both Raft's log store and its stable store.
+func newOfflineStore(disk *raftboltdb.BoltStore) *checksumStore {
+	onFailure := func(error) {} // there is no running node to stop
+	return newChecksumStore(disk, disk, onFailure)
 }
 
 func openStoppedNodeStores(dir string) (*stoppedNodeStores, error) {
-	if _, err := os.Stat(filepath.Join(dir, raftLogFileName)); errors.Is(err, fs.ErrNotExist) {
+	// Every node that has started has this directory.
+	if _, err := os.Stat(filepath.Join(dir, "snapshots")); errors.Is(err, fs.ErrNotExist) && !HasLog(dir) {
 		return nil, fmt.Errorf("%w in %s", ErrNothingToRecover, dir)
 	}
+	stores, err := openIntactStores(dir)
+	if IsDamage(err) {
+		return salvage(dir, err)
+	}
+	return stores, err
+}
+
+// HasLog reports whether a node has ever opened dir as its Config.Dir, and its log file still exists.
+func HasLog(dir string) bool {
+	_, err := os.Stat(filepath.Join(dir, raftLogFileName))
+	return !errors.Is(err, fs.ErrNotExist)
+}
+
+func openIntactStores(dir string) (*stoppedNodeStores, error) {
 	disk, err := openBoltStore(dir)
 	if err != nil {
 		return nil, err
 	}
-	onFailure := func(error) {} // there is no running node to stop
-	// The one database serves as both Raft's log store and its stable store.
-	stores := &stoppedNodeStores{disk: disk, store: newChecksumStore(disk, disk, onFailure)}
+	stores := &stoppedNodeStores{disk: disk, store: newOfflineStore(disk)}
 	if err := stores.openVerifiedSnapshots(dir); err != nil {
 		return nil, errors.Join(err, disk.Close())
 	}
@@ -114,7 +147,7 @@ func (stores *stoppedNodeStores) openVerifiedSnapshots(dir string) (err error) {
 		return err
 	}
 	if stores.snapshots.isEmpty() {
-		return fmt.Errorf("%w in %s", ErrNothingToRecover, dir)
+		return fmt.Errorf("%w: %s is empty", ErrStore, filepath.Join(dir, raftLogFileName))
 	}
 	return stores.snapshots.verify()
 }
@@ -127,7 +160,9 @@ func (stores *stoppedNodeStores) readMembersAndLogEnd(id string) (info Lost, sel
 	if err != nil {
 		return info, self, fmt.Errorf("%w: list snapshots: %w", ErrStore, err)
 	}
-	var conf raft.Configuration
+	info.Damage = stores.damage
+	// If nothing is left, the node continues alone with an empty state. Its ID serves as a placeholder for its address.
+	conf := raft.Configuration{Servers: []raft.Server{{ID: raft.ServerID(id), Address: raft.ServerAddress(id)}}}
 	if len(usable) > 0 {
 		info.LastIndex = usable[0].Index
 		info.LastTerm = usable[0].Term

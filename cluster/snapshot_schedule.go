@@ -55,9 +55,13 @@ func (n *Node) snapshotLoop(ctx context.Context) {
 	}
 }
 
-// snapshotDue reports whether to take a snapshot now: either enough bytes were applied since the last one, or
+// snapshotDue reports whether to take a snapshot now: the last one is damaged, enough bytes were applied since, or
 // Config.SnapshotDue requests it.
 func (n *Node) snapshotDue(sinceLast time.Duration) bool {
+	if _, damage := n.snapshotFiles.damage(); damage != nil && sinceLast >= snapshotRetryDelay {
+		n.log.Error("replacing a damaged snapshot: check the disk", "err", damage)
+		return true
+	}
 	threshold := n.cfg.Timings.SnapshotBytes
 	// Raise the threshold for large snapshots, unless it was set below the default to save space on a small disk.
 	sizer, ok := n.fsmAdapter.inner.(SnapshotSizer)

@@ -5,8 +5,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"slices"
-	"strings"
 	"sync/atomic"
 
 	"github.com/hashicorp/go-hclog"
@@ -22,6 +20,7 @@ import (
 // between its last entry and the start of the log.
 type gaplessSnapshotStore struct {
 	raft.SnapshotStore
+	files *snapshotFiles // the same store; nil if the snapshots are in memory
 	// firstLogIndex and lastLogIndex delimit the contiguous entries at the end of the log. Both are 0 if the log is
 	// empty.
 	firstLogIndex, lastLogIndex uint64
@@ -41,7 +40,10 @@ func openSnapshots(dir string, log hclog.Logger) (*gaplessSnapshotStore, error) 
 	if err != nil {
 		return nil, fmt.Errorf("%w: open snapshots: %w", ErrStore, err)
 	}
-	return &gaplessSnapshotStore{SnapshotStore: store, newestID: newestID}, nil
+	files := &snapshotFiles{
+		SnapshotStore: store, dir: filepath.Join(dir, "snapshots"), newestID: newestID, damaged: map[string]error{},
+	}
+	return &gaplessSnapshotStore{SnapshotStore: files, files: files, newestID: newestID}, nil
 }
 
 // verifyLogAndLoadRange reads the given store's log, and records its first and last index. It fails if the log or the
@@ -50,6 +52,10 @@ func (s *gaplessSnapshotStore) verifyLogAndLoadRange(store *checksumStore) (err 
 	if s.firstLogIndex, s.lastLogIndex, err = store.verifyLog(); err != nil {
 		return err
 	}
+	// A node stores a term before it takes or receives a snapshot.
+	if _, err := store.GetUint64([]byte(currentTermKey)); isNotFound(err) && s.newestID != "" {
+		return fmt.Errorf("%w: %s was deleted or emptied", ErrStore, raftLogFileName)
+	}
 	return store.verifyStoredTerm(s.lastLogIndex)
 }
 
@@ -57,7 +63,12 @@ func (s *gaplessSnapshotStore) verifyLogAndLoadRange(store *checksumStore) (err 
 // entries.
 func (s *gaplessSnapshotStore) List() ([]*raft.SnapshotMeta, error) {
 	all, err := s.SnapshotStore.List()
-	if err != nil || s.started.Load() {
+	if err != nil {
+		return nil, err
+	}
+	if s.started.Load() {
+		// An older snapshot could set a follower back, so the leader sends none until it has replaced a damaged one.
+		_, err := s.files.damage()
 		return all, err
 	}
 	var usable []*raft.SnapshotMeta
@@ -86,13 +97,8 @@ func (s *gaplessSnapshotStore) verify() error {
 	if err != nil {
 		return fmt.Errorf("%w: list snapshots: %w", ErrStore, err)
 	}
-	var damaged []error
-	for _, meta := range usable {
-		_, r, err := s.Open(meta.ID) // also verifies the snapshot's checksum
-		if err == nil {
-			return r.Close()
-		}
-		damaged = append(damaged, fmt.Errorf("snapshot %s: %w", meta.ID, err))
+	if meta, err := s.firstIntact(usable); meta != nil || err != nil {
+		return err
 	}
 
 	// Without a snapshot, the log must be complete. An empty log is complete only if no snapshot was ever taken.
@@ -100,9 +106,23 @@ func (s *gaplessSnapshotStore) verify() error {
 	if s.firstLogIndex <= 1 && !snapshotReplacedLog {
 		return nil
 	}
-	damaged = append(damaged,
-		fmt.Errorf("the log begins at entry %d and no local snapshot covers the earlier entries", s.firstLogIndex))
-	return fmt.Errorf("%w: %w", ErrStore, errors.Join(damaged...))
+	_, damage := s.files.damage()
+	gap := fmt.Errorf("the log begins at entry %d and no local snapshot covers the earlier entries", s.firstLogIndex)
+	return fmt.Errorf("%w: %w", ErrStore, errors.Join(damage, gap))
+}
+
+// firstIntact returns the first of the given snapshots that has the right checksum, or nil.
+func (s *gaplessSnapshotStore) firstIntact(metas []*raft.SnapshotMeta) (*raft.SnapshotMeta, error) {
+	for _, meta := range metas {
+		_, r, err := s.Open(meta.ID)
+		if err == nil {
+			return meta, r.Close()
+		}
+		if isAccessFailure(err) {
+			return nil, fmt.Errorf("%w: %w", ErrStore, err)
+		}
+	}
+	return nil, nil
 }
 
 // isEmpty reports whether there are no log entries and no snapshots.
@@ -134,20 +154,10 @@ func newestSnapshotID(dir string) (string, error) {
 		return "", fmt.Errorf("%w: list snapshots: %w", ErrStore, err)
 	}
 
-	// A snapshot's ID is the name of its directory, such as "3-1200-1767225600000". The numbers are the term, the index
-	// and the Unix time in milliseconds. Snapshots are compared by these numbers, in that order.
 	var newestID string
-	var newestKey [3]uint64
 	for _, e := range entries {
-		if strings.HasSuffix(e.Name(), ".tmp") {
-			continue
-		}
-		var key [3]uint64
-		if _, err := fmt.Sscanf(e.Name(), "%d-%d-%d", &key[0], &key[1], &key[2]); err != nil {
-			continue
-		}
-		if newestID == "" || slices.Compare(key[:], newestKey[:]) > 0 {
-			newestID, newestKey = e.Name(), key
+		if isNewerSnapshot(e.Name(), newestID) {
+			newestID = e.Name()
 		}
 	}
 	return newestID, nil

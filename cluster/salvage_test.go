@@ -1,0 +1,74 @@
+package cluster
+
+import (
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+)
+
+func TestRecoverKeepsStateBeforeDamage(t *testing.T) {
+	// The lines are numbered from 0. An empty old text deletes the log.
+	tests := map[string]struct {
+		snapshotsAt []int
+		old, new    string
+		wantLines   int
+	}{
+		"entry":                  {nil, testLine(30), "lime 0030", 30},
+		"entry after a snapshot": {[]int{20}, testLine(30), "lime 0030", 30},
+		"entry in a snapshot":    {[]int{40}, testLine(30), "lime 0030", 50},
+		"name of the vote":       {[]int{20}, "LastVoteTerm", "LastVoteTerl", 50},
+		"name of the log":        {[]int{20}, "logs", "lofs", 20},
+		"no log":                 {[]int{20}, "", "", 20},
+	}
+	for name, tt := range tests {
+		t.Run(name, func(t *testing.T) {
+			dir, id := t.TempDir(), ""
+			populateDir(t, dir, 50, func(cfg *Config) { id = cfg.ID }, tt.snapshotsAt...)
+			if path := filepath.Join(dir, raftLogFileName); tt.old != "" {
+				replaceInFile(t, path, []byte(tt.old), []byte(tt.new))
+			} else if err := os.Remove(path); err != nil {
+				t.Fatal(err)
+			}
+			if info, err := InspectDataDir(dir, id); err != nil || info.Damage == nil {
+				t.Fatalf("InspectDataDir = %+v, %v, want damage", info, err)
+			}
+			if _, _, err := openDiskNode(t, dir, nil); !IsDamage(err) {
+				t.Fatalf("Open = %v, want damage", err)
+			}
+
+			if _, err := Recover(dir, id); err != nil {
+				t.Fatal(err)
+			}
+
+			if got := readLines(t, dir, nil); len(got) != tt.wantLines {
+				t.Errorf("got %d lines, want %d", len(got), tt.wantLines)
+			}
+		})
+	}
+}
+
+func TestDamagedSnapshotIsReplaced(t *testing.T) {
+	dir := t.TempDir()
+	populateDir(t, dir, 50, nil, 20)
+	node, _, err := openDiskNode(t, dir, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer runNode(t, node)()
+	path := snapshotDirs(t, dir)[0]
+	replaceInFile(t, filepath.Join(path, "state.bin"), []byte(testLine(3)), []byte("lime 0003"))
+
+	if _, _, err := node.snapshotFiles.Open(filepath.Base(path)); err == nil {
+		t.Fatal("the damaged snapshot was opened")
+	}
+	if got := node.DamagedSnapshots(); len(got) != 1 || got[0] != path || !node.snapshotDue(time.Minute) {
+		t.Fatalf("damaged snapshots = %v, want %s, and a new one to be due", got, path)
+	}
+	if err := node.raft.Snapshot().Error(); err != nil {
+		t.Fatal(err)
+	}
+	if kept, _ := filepath.Glob(dir + "/*.damaged"); len(kept) != 1 || node.snapshotDue(time.Minute) {
+		t.Errorf("set aside %v, want one snapshot, and no further one to be due", kept)
+	}
+}
