@@ -72,6 +72,7 @@ func editIdentity(t *testing.T, dataDir string, edit func(id map[string]any)) {
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		t.Fatal(err)
 	}
+	delete(id, "checksum")
 	edit(id)
 	if text, err = json.Marshal(id); err == nil {
 		err = os.WriteFile(path, text, 0o600)

@@ -217,11 +217,12 @@ func (a *App) openCluster() (err error) {
 	if err := a.openNodePort(&cfg); err != nil {
 		return err
 	}
+	cfg.Wait = cfg.Wait || a.membership.HadLog()
 	if hooks.Cluster != nil {
 		hooks.Cluster(&cfg)
 	}
 	if a.node, err = cluster.Open(cfg); err != nil {
-		return err
+		return a.membership.AddRemedy(err)
 	}
 	if err := a.membership.Attach(a.node); err != nil {
 		return err

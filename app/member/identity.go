@@ -1,14 +1,18 @@
 package member
 
 import (
+	"bytes"
 	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"io/fs"
 	"os"
 	"path/filepath"
 
+	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/cluster"
 	"github.com/syscollective/saltpeter/internal/fileutil"
 	"github.com/syscollective/saltpeter/internal/uuid"
 )
@@ -70,13 +74,37 @@ func (id *nodeIdentity) state() State {
 
 func identityPath(dir string) string { return filepath.Join(dir, "node.json") }
 
-// save atomically writes the identity to node.json in dir.
+func raftDirOf(dataDir string) string { return filepath.Join(dataDir, "raft") }
+
+// The Raft log is useless without the identity, and no other node can supply that. So node.json has a checksum, and a
+// copy beside the log. Older versions write neither.
+
+// identityChecksumLine is the first field of node.json. The checksum covers the text that follows it.
+const identityChecksumLine = "{\n  \"checksum\": \"%08x\","
+
+func addIdentityChecksum(fields []byte) []byte {
+	return append(fmt.Appendf(nil, identityChecksumLine, crc32.ChecksumIEEE(fields)), fields...)
+}
+
+// save atomically writes the identity to node.json in dir and to its copy, unless they are up to date.
 func (id *nodeIdentity) save(dir string) error {
 	text, err := json.MarshalIndent(id, "", "  ")
 	if err != nil {
 		return fmt.Errorf("encode node identity: %w", err)
 	}
-	return fileutil.WriteAtomic(identityPath(dir), append(text, '\n'))
+	text = addIdentityChecksum(append(text[len("{"):], '\n'))
+	if err := os.MkdirAll(raftDirOf(dir), 0o700); err != nil {
+		return err
+	}
+	for _, path := range []string{identityPath(raftDirOf(dir)), identityPath(dir)} {
+		if old, err := os.ReadFile(path); err == nil && bytes.Equal(old, text) {
+			continue
+		}
+		if err := fileutil.WriteAtomic(path, text); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // loadOrCreateIdentity reads the node's identity from node.json in dir, and creates the file if it is missing.
@@ -98,33 +126,45 @@ func loadOrCreateIdentity(dir, nodeID, clusterID string, isJoining bool) (nodeId
 		}
 	}
 
-	// A node that has no cluster and isn't joining one forms a cluster by itself.
-	needsClusterID := id.ClusterID == "" && !isJoining
-	if exists && !needsClusterID {
-		return id, nil
-	}
-
 	if !exists {
 		id.NodeID = cmp.Or(nodeID, uuid.New())
 	}
-	if needsClusterID {
+	// A node that has no cluster and isn't joining one forms a cluster by itself.
+	if id.ClusterID == "" && !isJoining {
 		id.ClusterID = cmp.Or(clusterID, uuid.New())
 	}
 	return id, id.save(dir)
 }
 
-// readIdentity reads node.json from the data directory, and reports whether the file exists.
+var errDamagedIdentity = errors.New("it is damaged")
+
+// readIdentity reads node.json from the data directory, or else its copy. exists is false for a new node.
 func readIdentity(dir string) (id nodeIdentity, exists bool, err error) {
-	path := identityPath(dir)
-	text, err := os.ReadFile(path)
-	switch {
-	case errors.Is(err, fs.ErrNotExist):
+	id, err = readIdentityFile(identityPath(dir))
+	isAbsent := errors.Is(err, fs.ErrNotExist)
+	if !isAbsent && !errors.Is(err, errDamagedIdentity) {
+		return id, err == nil, err
+	}
+	if id, err := readIdentityFile(identityPath(raftDirOf(dir))); err == nil {
+		return id, true, nil
+	}
+	if isAbsent && !cluster.HasLog(raftDirOf(dir)) {
 		return id, false, nil
-	case err != nil:
-		return id, false, fmt.Errorf("read node identity: %w", err)
 	}
-	if err := json.Unmarshal(text, &id); err != nil || id.NodeID == "" {
-		return id, false, fmt.Errorf("read %s: it does not name a node and a cluster", path)
+	return id, false, saltpeter.Errorf(saltpeter.CodeConflict, "%w", err).
+		WithHint("put the file back; or move %s aside, and replace this node or restore a backup", dir)
+}
+
+func readIdentityFile(path string) (id nodeIdentity, err error) {
+	text, err := os.ReadFile(path)
+	if err != nil {
+		return id, fmt.Errorf("read node identity: %w", err)
 	}
-	return id, true, nil
+	firstField, otherFields, _ := bytes.Cut(text, []byte(","))
+	hasChecksum := bytes.Contains(firstField, []byte(`"checksum"`))
+	isChanged := hasChecksum && !bytes.Equal(text, addIdentityChecksum(otherFields))
+	if isChanged || json.Unmarshal(text, &id) != nil || id.NodeID == "" {
+		return nodeIdentity{}, fmt.Errorf("read %s: %w", path, errDamagedIdentity)
+	}
+	return id, nil
 }

@@ -3,6 +3,7 @@ package member
 import (
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -22,7 +23,21 @@ func TestLoadIdentityPersistsInDataDir(t *testing.T) {
 	if _, err := loadOrCreateIdentity(dir, "another", first.ClusterID, false); err == nil {
 		t.Fatal("the data directory was accepted for a different node ID")
 	}
-	if err := os.WriteFile(filepath.Join(dir, "node.json"), []byte("{"), 0o600); err != nil {
+	text, err := os.ReadFile(filepath.Join(dir, "node.json"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for i := range text {
+		flipped := slices.Clone(text)
+		flipped[i] ^= 1
+		if err := os.WriteFile(identityPath(dir), flipped, 0o600); err != nil {
+			t.Fatal(err)
+		}
+		if got, _, err := readIdentity(dir); err != nil || got != first {
+			t.Fatalf("identity after damage to byte %d = %+v, %v, want %+v", i, got, err, first)
+		}
+	}
+	if err := os.RemoveAll(raftDirOf(dir)); err != nil { // with the copy
 		t.Fatal(err)
 	}
 	if _, err := loadOrCreateIdentity(dir, "", "", false); err == nil || !strings.Contains(err.Error(), "node.json") {

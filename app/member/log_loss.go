@@ -2,9 +2,11 @@ package member
 
 import (
 	"context"
+	"fmt"
 
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/app/peer"
+	"github.com/syscollective/saltpeter/cluster"
 	"github.com/syscollective/saltpeter/internal/plain"
 )
 
@@ -15,7 +17,7 @@ import (
 // checkAndRecordRaftLogExists returns an error if this node has lost its Raft log. The first time that it finds entries
 // in the log, it notes this in node.json. Later calls use that note to detect the loss.
 func (m *Membership) checkAndRecordRaftLogExists() error {
-	if m.Standing != Clustered {
+	if isAlone := m.IsStandalone() && !m.opts.Static; !isAlone && m.Standing != Clustered {
 		return nil
 	}
 
@@ -54,10 +56,23 @@ func (m *Membership) checkLogNotOutdated() error {
 	return nil
 }
 
-// newDataLossError returns an error saying that this node has lost acknowledged log entries. The error's hint explains
-// how to rejoin the cluster.
+// HadLog reports whether this node has had a Raft log. It must then never begin a new one by itself.
+func (m *Membership) HadLog() bool { return m.identity().Log }
+
+// AddRemedy adds a hint to an error from cluster.Open, if the error is about damage.
+func (m *Membership) AddRemedy(err error) error {
+	if cluster.IsDamage(err) {
+		return m.newDataLossError("%w", err)
+	}
+	return err
+}
+
+// newDataLossError returns an error saying that this node has lost acknowledged log entries. Its hint names the remedy.
 func (m *Membership) newDataLossError(format string, args ...any) error {
-	return saltpeter.Errorf(saltpeter.CodeConflict, format, args...).
-		WithHint("on another node: %s; then empty this data directory and start with --join",
-			plain.SpctlCommand("cluster remove", m.opts.Node.Name))
+	hint := "run saltpeter recover with this node's flags: it keeps the state before the damage"
+	if m.Standing == Clustered || m.opts.Static {
+		hint = fmt.Sprintf("on another node: %s; then empty this data directory and start with --join\n"+
+			"only if there is no other node, %s", plain.SpctlCommand("cluster remove", m.opts.Node.Name), hint)
+	}
+	return saltpeter.Errorf(saltpeter.CodeConflict, format, args...).WithHint("%s", hint)
 }

@@ -2,7 +2,6 @@ package member
 
 import (
 	"errors"
-	"path/filepath"
 
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/cluster"
@@ -34,7 +33,7 @@ func InspectRecovery(n config.Node) (RecoveryPreview, error) {
 }
 
 // Recover makes a stopped node the only member of its cluster. Use it after the cluster has lost its majority for good,
-// or after all of its nodes were rolled back.
+// after all of its nodes were rolled back, or if its only node has a damaged log.
 //
 // A crash during Recover leaves the node either unchanged or recovered, and it is safe to call Recover again.
 func Recover(n config.Node) error { return RecoverBefore(n, 0) }
@@ -57,7 +56,7 @@ func RecoverBefore(n config.Node, index uint64) error {
 	// Set Recovered before removing the other members, because the only member must not continue in the old epoch. A
 	// crash in between is harmless: a node that still has other members ignores the flag.
 	id.Recovered = true
-	if index != 0 {
+	if index != 0 || raftState.Damage != nil {
 		id.Epoch = 0 // an earlier recovery's new epoch may be among the erased entries
 	}
 	if err := id.save(n.DataDir); err != nil {
@@ -117,7 +116,7 @@ func loadRecoverableNode(n config.Node) (nodeIdentity, string, error) {
 		return id, "", saltpeter.Errorf(saltpeter.CodeConflict,
 			"this node is not a member of a cluster: there is nothing to recover")
 	}
-	return id, filepath.Join(n.DataDir, "raft"), nil
+	return id, raftDirOf(n.DataDir), nil
 }
 
 func explainRecoveryError(n config.Node, err error) error {
@@ -127,7 +126,7 @@ func explainRecoveryError(n config.Node, err error) error {
 			WithHint("recover a node that still has its data directory")
 	case errors.Is(err, cluster.ErrStore):
 		return saltpeter.Errorf(saltpeter.CodeConflict, "%w", err).
-			WithHint("the node must be stopped, and its data directory %s intact", n.DataDir)
+			WithHint("the node must be stopped, and its data directory %s readable", n.DataDir)
 	}
 	return err
 }

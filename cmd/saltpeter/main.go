@@ -14,6 +14,7 @@ import (
 	"net/netip"
 	"os"
 	"path/filepath"
+	"strings"
 
 	"github.com/spf13/pflag"
 
@@ -120,7 +121,7 @@ func printStdout(format string, args ...any) {
 func printError(err error) {
 	fmt.Fprintf(stderr, "error: %v\n", err)
 	if e, ok := errors.AsType[*saltpeter.Error](err); ok && e.Hint != "" {
-		fmt.Fprintf(stderr, "  %s\n", e.Hint)
+		fmt.Fprintf(stderr, "  %s\n", strings.ReplaceAll(e.Hint, "\n", "\n  "))
 	}
 }
 

@@ -26,6 +26,7 @@ func runRecover(args []string) int {
 		printStdout(
 			"saltpeter recover makes this host's stopped node the only member of its cluster, "+
 				"after most members are permanently lost.\n"+
+				"If its log is damaged, the node keeps the state before the damage.\n"+
 				"It accepts the node's usual flags; --data-dir is the one that matters.\n\n%s", fs.FlagUsages())
 	}
 	if code, ok := parseFlags(fs, args); !ok {
@@ -49,7 +50,7 @@ func recoverWithConfirmation(node config.Node, before uint64, assumeYes, dryRun 
 	if err := cmp.Or(err, info.CheckErasable(before)); err != nil {
 		return err
 	}
-	if info.Pending && info.Alone && before == 0 { // the node has not been started since its recovery
+	if info.Pending && info.Alone && before == 0 && info.Damage == nil { // not started since its recovery
 		printStdout("This node is already recovered: start it.\n")
 		return nil
 	}
@@ -63,12 +64,7 @@ func recoverWithConfirmation(node config.Node, before uint64, assumeYes, dryRun 
 		}
 		printStdout("  %s  %s  %s\n", m.ID, m.Addr, status)
 	}
-	if before == 0 {
-		printStdout("Everything in this node's log is kept, even entries never confirmed by a majority. " +
-			"Entries that only the others had are LOST.\n")
-	} else {
-		printStdout("Entry %d and all later ones are LOST.\n", before)
-	}
+	printRecoveryLoss(&info, before)
 	printStdout("At its next start a new epoch begins: unfinished runs end as 253 (restored), " +
 		"earlier scheduled times are not caught up,\n" +
 		"and maintenance is on. Other nodes must join with empty data directories.\n")
@@ -87,6 +83,24 @@ func recoverWithConfirmation(node config.Node, before uint64, assumeYes, dryRun 
 	}
 	printStdout("Recovered. Start this node, check its state, then: spctl maintenance off --all\n")
 	return nil
+}
+
+// printRecoveryLoss says which entries a recovery would lose.
+func printRecoveryLoss(info *member.RecoveryPreview, before uint64) {
+	if info.Damage != nil {
+		printStdout("This node's data is damaged: %v\n"+
+			"If another node has intact data, use that one instead.\n", info.Damage)
+		before = min(cmp.Or(before, info.LastIndex+1), info.LastIndex+1)
+	}
+	switch before {
+	case 0:
+		printStdout("Everything in this node's log is kept, even entries never confirmed by a majority. " +
+			"Entries that only the others had are LOST.\n")
+	case 1:
+		printStdout("ALL runs, output, pauses and tokens are LOST. Restore a backup afterwards, if you have one.\n")
+	default:
+		printStdout("Entry %d and all later ones are LOST.\n", before)
+	}
 }
 
 // confirmClusterID prompts the user to type the cluster's UUID. It returns an error if the input differs or if standard
