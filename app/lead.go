@@ -60,24 +60,24 @@ func (a *App) serveAsLeader(ctx context.Context, term uint64) error {
 	}
 }
 
-// finishRecovery completes a pending recovery from a lost majority, if there is one. It must run before the leader's
-// other work.
+// finishRecovery completes a pending recovery from a lost majority or from damage, if there is one. It must run before
+// the leader's other work.
 func (a *App) finishRecovery(ctx context.Context, leadership *commit.Leadership) error {
-	return a.membership.FinishRecovery(a.state.View().Epoch(), func(epoch uint64) error {
+	err := a.membership.FinishRecovery(a.state.View().Epoch(), func(epoch uint64) error {
 		env := leadership.Envelope()
 		env.Actor = "saltpeter recover"
 		cmd := &fsm.BeginEpoch{Epoch: epoch, Reason: "recovered from a lost majority"}
 		if _, err := a.committer.Propose(ctx, cluster.High, env, cmd); err != nil {
 			return err
 		}
-		// Some output files (segments) may have existed only on the lost nodes. Give them up before any new output is
-		// written after them.
-		if err := a.segments.NewLossTracker().AbandonLost(ctx, leadership); err != nil {
-			return err
-		}
 		a.log.Warn("recovered: this node is the only member, maintenance is on", "index", a.state.AppliedIndex())
 		return nil
 	})
+	if err != nil || len(a.node.Members()) > 1 {
+		return err
+	}
+	// No other node can supply missing output files (segments). Give them up before new output is appended to them.
+	return a.segments.NewLossTracker().AbandonLost(ctx, leadership)
 }
 
 // errNewEpoch means that a restore or recovery has replaced the replicated state. The leader then restarts its

@@ -134,6 +134,8 @@ func (a *App) healthReport(struct{}) (health.HostReport, error) {
 	// Disk and stored output.
 	report.DiskFree, report.DiskAll = a.diskGuard.Free()
 	report.PausedJobLogs = a.diskGuard.PausedJobLogs()
+	report.DamagedFiles = append(a.segments.DamagedFiles(), a.node.DamagedSnapshots()...)
+	report.RecentLoss = a.segments.HasRecentLoss()
 	report.Missing = a.segments.MissingCount() // files that are still to be fetched from other nodes
 	if store := a.state.Output(); store != nil {
 		usage := store.Usage()

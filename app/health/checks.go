@@ -333,14 +333,7 @@ func (f *Findings) checkHostReport(node string, report *HostReport) {
 		}
 	}
 
-	if missingSegments := report.Missing; missingSegments > 0 {
-		f.Add(api.LevelWarn, "segments", node, "it fetches them from the others", "lacks %s of output",
-			units.FormatCount(missingSegments, "segment"))
-	}
-	if report.Damaged != "" {
-		f.Add(api.LevelWarn, "segments", node, "check the disk and its file system; all other output can be read",
-			"damaged output: %s", report.Damaged)
-	}
+	f.checkStoredFiles(node, report)
 
 	if problem := report.Certificate; problem != "" {
 		level := api.LevelWarn
@@ -359,5 +352,27 @@ func (f *Findings) checkHostReport(node string, report *HostReport) {
 		f.Add(api.LevelWarn, "files", node, "see spctl status on that node",
 			"%s in its configuration files: the last good ones stay active", units.FormatCount(report.Errors, "error"))
 		f.raise(saltpeter.AlertConfig, "", node+" ("+units.FormatCount(report.Errors, "error")+")")
+	}
+}
+
+// checkStoredFiles adds the findings about a node's missing and damaged files.
+func (f *Findings) checkStoredFiles(node string, report *HostReport) {
+	if missingSegments := report.Missing; missingSegments > 0 {
+		f.Add(api.LevelWarn, "segments", node, "it fetches them from the others", "lacks %s of output",
+			units.FormatCount(missingSegments, "segment"))
+	}
+	if report.Damaged != "" {
+		f.Add(api.LevelWarn, "segments", node, "check the disk and its file system; all other output can be read",
+			"damaged output: %s", report.Damaged)
+	}
+	if paths := report.DamagedFiles; len(paths) > 0 {
+		text := fmt.Sprintf("has %s, such as %s", units.FormatCount(len(paths), "damaged file"), paths[0])
+		f.Add(api.LevelWarn, "disk", node, "check the disk; the node replaces such files itself", "%s", text)
+		f.raise(saltpeter.AlertHealth, "the files of "+node, "Node "+node+" "+text)
+	}
+	if report.RecentLoss {
+		const text = "output or events were lost in the last hour, because no node had an intact copy"
+		f.Add(api.LevelWarn, "segments", node, "check the disks; runs and their results are kept", text)
+		f.raise(saltpeter.AlertHealth, "stored output", "Some "+text)
 	}
 }

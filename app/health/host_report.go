@@ -60,6 +60,10 @@ type HostReport struct {
 	Membership []string `cbor:"25,keyasint,omitempty"`
 	// PausedJobLogs is the directory of the job logs while they are paused for lack of space.
 	PausedJobLogs string `cbor:"26,keyasint,omitempty"`
+	// DamagedFiles has the paths of the files that the node has yet to fetch or write again.
+	DamagedFiles []string `cbor:"27,keyasint,omitempty"`
+	// RecentLoss is true for a while after the node has given up output or events that no node had.
+	RecentLoss bool `cbor:"28,keyasint,omitempty"`
 }
 
 // SumBacklogs returns the backlog of all nodes together.

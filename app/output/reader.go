@@ -48,12 +48,12 @@ func (s Store) Incomplete() bool {
 	return store != nil && !store.Complete()
 }
 
-// ReadAt implements io.ReaderAt. It reads from another node if this node lacks the bytes.
+// ReadAt implements io.ReaderAt. It reads from another node if this node's bytes are missing or damaged.
 func (r *Reader) ReadAt(p []byte, off int64) (int, error) {
 	if !r.store.Incomplete() {
 		// A snapshot may be installed at any time, after which this node lacks segments again.
 		n, err := r.localOutputReader.ReadAt(p, off)
-		if !errors.Is(err, outlog.ErrSegmentsMissing) {
+		if !errors.Is(err, outlog.ErrSegmentsMissing) && !outlog.IsDamage(err) {
 			return n, err
 		}
 	}
@@ -130,7 +130,7 @@ func (r *Reader) fetchChunk(off int64, size int) (outputChunk, error) {
 	}
 	return outputChunk{}, &saltpeter.Error{
 		Code:    saltpeter.CodeNoLeader,
-		Message: "this node has not fetched the output yet, and no other node answers",
+		Message: "this node's copy of the output is incomplete or damaged, and no other node answers",
 		Err:     errors.Join(errs...),
 		Hint:    "try again, or ask another node",
 	}

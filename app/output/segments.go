@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"sync/atomic"
 	"time"
 
 	"github.com/syscollective/saltpeter/app/commit"
@@ -56,14 +57,17 @@ type SegmentReplicator struct {
 	state     *fsm.Store
 	roster    commit.NodeDirectory
 	log       *slog.Logger
-	available func() uint64 // returns how many more bytes may be stored; may be nil
+	available func() uint64              // returns how many more bytes may be stored; may be nil
+	lastLoss  *atomic.Pointer[time.Time] // when this node, as the leader, last gave up segments
 }
 
 // NewSegmentReplicator returns the SegmentReplicator of a state machine.
 func NewSegmentReplicator(
 	state *fsm.Store, peers *peer.Client, roster commit.NodeDirectory, log *slog.Logger,
 ) SegmentReplicator {
-	return SegmentReplicator{state: state, peers: peers, roster: roster, log: log}
+	return SegmentReplicator{
+		state: state, peers: peers, roster: roster, log: log, lastLoss: new(atomic.Pointer[time.Time]),
+	}
 }
 
 // WithSpaceLimit returns a copy of s that fetches job output only while the disk has room for it. The given function
@@ -83,6 +87,16 @@ func (s SegmentReplicator) MissingCount() (n int) {
 		}
 	}
 	return n
+}
+
+// DamagedFiles returns the paths of the damaged segments that have been neither replaced nor given up yet.
+func (s SegmentReplicator) DamagedFiles() (paths []string) {
+	for _, isFeed := range []bool{outputSegments, feedSegments} {
+		if store := s.segmentStore(isFeed); store != nil {
+			paths = append(paths, store.Damaged()...)
+		}
+	}
+	return paths
 }
 
 // segmentStore returns the change feed's store if isFeed is true, and otherwise the output store. It returns nil before
@@ -159,6 +173,12 @@ func (s SegmentReplicator) fetchMissingSegments(ctx context.Context, store outlo
 		return true
 	}
 	log := s.log.With("component", "outlog", "feed", isFeed)
+	if err := store.VerifySuspects(); err != nil {
+		log.Debug("verified segments after a failed read", "err", err)
+	}
+	if damaged := store.Damaged(); len(damaged) > 0 {
+		log.Error("damaged files count as missing: check the disk", "files", damaged)
+	}
 	missing := store.Missing()
 	if len(missing) == 0 {
 		// All segments are here, but indexing them may have failed. If so, try again.

@@ -24,6 +24,8 @@ type unreadableStore struct {
 	failuresLeft int
 }
 
+func (*unreadableStore) VerifySuspects() error         { return nil }
+func (*unreadableStore) Damaged() []string             { return nil }
 func (*unreadableStore) Missing() []outlog.SegmentInfo { return nil }
 
 func (s *unreadableStore) Reindex() error {

@@ -238,7 +238,8 @@ func (ch *chain) isExpectedLogError(v rig.Violation) bool {
 	outputLost := ch.history.HasLostOutput()
 	isAboutClock := strings.Contains(v.Text, "scheduling is paused") ||
 		strings.Contains(v.Text, "marks are in the future")
-	isAboutOutput := strings.Contains(v.Text, "marked output segments as lost")
+	isAboutOutput := strings.Contains(v.Text, "marked output segments as lost") ||
+		strings.Contains(v.Text, "damaged files count as missing")
 	return (clocksSkewed && isAboutClock) || (outputLost && isAboutOutput)
 }
 

@@ -85,7 +85,7 @@ func (s *Store) abortCompaction(sources []*segment, merged *segment, err error) 
 	defer s.mu.Unlock()
 
 	// If a source is absent or corrupt, fetch the merged segment from a peer instead of building it.
-	if s.opts.PeersHaveCopies && isMissingOrCorrupt(err) {
+	if s.opts.PeersHaveCopies && IsDamage(err) {
 		missing := newSegment(SegmentInfo{No: merged.No, Last: merged.Last, Gen: merged.Gen, Unknown: true})
 		s.discardIndex()
 		s.replaceSegmentsLocked(sources, missing, nil) // no relocations

@@ -53,9 +53,9 @@ func (e *CorruptError) Error() string {
 // Unwrap returns ErrCorrupt and the cause.
 func (e *CorruptError) Unwrap() []error { return []error{ErrCorrupt, e.Err} }
 
-// isMissingOrCorrupt reports whether err means that a file is absent or has the wrong contents. It returns false for
+// IsDamage reports whether err means that a file is absent or has the wrong contents. It returns false for
 // other errors, such as a failing disk.
-func isMissingOrCorrupt(err error) bool {
+func IsDamage(err error) bool {
 	return errors.Is(err, fs.ErrNotExist) || errors.Is(err, ErrMismatch) || errors.Is(err, ErrCorrupt) ||
 		errors.Is(err, io.ErrUnexpectedEOF)
 }

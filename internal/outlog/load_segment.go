@@ -41,20 +41,23 @@ func (s *Store) loadSegment(info SegmentInfo, sealed, ownManifest bool) (*segmen
 		seg.synced = sealed // a sealed segment is durable once it has been recovered
 		return seg, summary, nil
 	}
-	if !isMissingOrCorrupt(err) {
+	if !IsDamage(err) {
 		return nil, nil, fmt.Errorf("examine segment %d: %w", seg.No, err)
 	}
 
-	// The file is absent or different. If this node wrote the manifest, it must still have every byte that it had then.
-	if ownManifest && seg.Hole == 0 { // it had the whole segment
-		return nil, nil, segmentMismatchError(seg.No, err)
-	}
-	if ownManifest && seg.Hole < seg.Bytes { // it had the bytes after the hole
-		return seg, nil, s.verifyPartlyMissingSegment(seg)
+	// If this node wrote the manifest, it should still have every byte that it had then.
+	if ownManifest && seg.Hole < seg.Bytes {
+		switch checkErr := s.verifyBytesAfterHole(seg); {
+		case checkErr == nil && seg.Hole == 0:
+			return nil, nil, fmt.Errorf("segment %d is intact, but has an unknown format: %w", seg.No, err)
+		case !IsDamage(checkErr):
+			return seg, nil, checkErr
+		}
+		s.setAside(seg.fileName())
+		seg.markDamaged()
 	}
 
-	// Either the manifest is from another node, or this node had none of the bytes. Mark the whole segment as missing,
-	// to be fetched from a peer.
+	// Mark the whole segment as missing, to be fetched from a peer.
 	seg.Hole = seg.Bytes
 	seg.HoleCRC = seg.CRC
 	if sealed {
@@ -106,12 +109,12 @@ func (s *Store) recoverSegmentFile(seg *segment, sealed bool) (*segmentSummary, 
 	return summary, s.writeIndexFile(seg.SegmentInfo, summary, withoutSync)
 }
 
-// verifyPartlyMissingSegment verifies the CRC of a segment file whose beginning has not been fetched yet. It reads only
-// the part after the first seg.Hole bytes. It also truncates the file to seg.Bytes.
-func (s *Store) verifyPartlyMissingSegment(seg *segment) error {
+// verifyBytesAfterHole verifies the CRC of a segment file, whose first seg.Hole bytes have not been fetched yet. If it
+// matches, the file is truncated to seg.Bytes.
+func (s *Store) verifyBytesAfterHole(seg *segment) error {
 	h, err := s.files.acquire(seg.fileName(), openExisting)
 	if err != nil {
-		return segmentMismatchError(seg.No, err)
+		return fmt.Errorf("open segment %d: %w", seg.No, err)
 	}
 	defer s.files.release(h)
 

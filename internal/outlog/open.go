@@ -14,8 +14,7 @@ import (
 // Open opens the store in dir and restores it to the state that the manifest describes. It truncates each segment file
 // to the length in the manifest, and removes unlisted segment files. A nil manifest means an empty store.
 //
-// If a listed segment is missing from the disk, Open returns ErrMismatch. The exception is a manifest from another
-// node: then Open succeeds, and Store.Missing reports the segment.
+// A listed segment that is absent or damaged is no error. Store.Missing reports it.
 func Open(fs FS, dir string, opts Options, m *Manifest) (*Store, error) {
 	opts = opts.withDefaults()
 	files := &fileCache{fs: fs, dir: dir, maxIdle: opts.MaxOpenFiles, open: map[string]*fileHandle{}, idle: list.New()}

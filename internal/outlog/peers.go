@@ -21,6 +21,8 @@ import (
 // SegmentStore is the interface through which nodes exchange segments. Store implements it.
 type SegmentStore interface {
 	Verify(segNo uint64) error
+	VerifySuspects() error
+	Damaged() []string
 	Segment(segNo uint64) (*SegmentReader, error)
 	Missing() []SegmentInfo
 	Supply(info SegmentInfo, r io.Reader) error
@@ -88,7 +90,7 @@ func (s *Store) segmentViewByNumber(segNo uint64) (*segmentView, error) {
 }
 
 // Verify checks a segment's file for damage. Call it before sending the segment to a peer. If the file is damaged,
-// Verify marks the segment as missing and returns an error. It does not check the newest segment, which still grows.
+// Verify marks the segment as missing and returns an error.
 func (s *Store) Verify(segNo uint64) error {
 	s.mu.RLock()
 	v, err := s.segmentViewByNumber(segNo)
@@ -98,7 +100,7 @@ func (s *Store) Verify(segNo uint64) error {
 		return fmt.Errorf("segment %d: %w", segNo, err)
 	}
 
-	if v.isHead || v.info.isEmpty() { // the head is the newest segment
+	if v.info.isEmpty() {
 		return nil
 	}
 	if _, err := s.scanSegmentFile(v); err != nil {

@@ -200,7 +200,7 @@ func (s *Store) visitFramesUsingPlan(k Key, plan *readPlan, visit func(*record) 
 			if s.isReadPlanStale(plan, part.view) {
 				return true, nil
 			}
-			return false, err
+			return false, s.noteReadError(part.view.info.No, err)
 		}
 		if !more {
 			return false, nil

@@ -67,7 +67,7 @@ func (s *Store) finishReindex(idx *frameIndex, indexedSegs []*segment, allStats 
 	for _, seg := range s.segs[len(indexedSegs):] {
 		summary, err := s.loadSummary(s.viewOfSegment(seg))
 		if err != nil {
-			return false, fmt.Errorf("read segment %d: %w", seg.No, err)
+			return false, fmt.Errorf("read segment %d: %w", seg.No, s.noteReadError(seg.No, err))
 		}
 		idx.addSummary(uint32(seg.No), summary)
 		allStats = append(allStats, summary.segmentStats)
@@ -128,9 +128,14 @@ func (s *Store) scanSegmentFile(v *segmentView) (*segmentSummary, error) {
 // markMissingIfDamaged handles an error from reading seg, and returns the error to report. If the file is absent or
 // corrupt, it marks the segment as missing, so that it is fetched from a peer.
 func (s *Store) markMissingIfDamaged(seg *segment, err error) error {
-	if !isMissingOrCorrupt(err) {
+	if !IsDamage(err) {
 		return fmt.Errorf("read segment %d: %w", seg.No, err)
 	}
+
+	s.mu.RLock()
+	name := seg.fileName()
+	s.mu.RUnlock()
+	s.setAside(name)
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -139,10 +144,7 @@ func (s *Store) markMissingIfDamaged(seg *segment, err error) error {
 		return fmt.Errorf("read segment %d: %w", seg.No, ErrStale)
 	}
 
-	// A hole is the part of a segment that this node lacks. Make it cover the whole segment.
-	seg.Hole = seg.Bytes
-	seg.HoleCRC = seg.CRC
-	seg.synced = false
+	seg.markDamaged()
 	s.discardIndex()
 	return segmentMismatchError(seg.No, err)
 }

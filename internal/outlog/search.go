@@ -185,7 +185,7 @@ func (sr *searcher) searchSegment(ctx context.Context, view *segmentView) error 
 			break
 		}
 		if err != nil {
-			scanErr = err
+			scanErr = sr.store.noteReadError(view.info.No, err)
 			break
 		}
 

@@ -12,6 +12,7 @@ type segment struct {
 	segmentStats
 	flushed    int64 // number of bytes written to the file; any others are buffered in Store.tail
 	synced     bool  // the segment no longer grows, and its file and index file are durable
+	damaged    bool  // the file was once found to be damaged
 	compactErr error // error that prevented compaction from reading the segment
 }
 

@@ -69,9 +69,10 @@ type Store struct {
 	failErr      error
 	searches     []*searcher // searches in progress
 
-	bufPool sync.Pool // read buffers of type *[]byte
-	chains  frameChainCache
-	packs   packDirectoryCache
+	suspects sync.Map  // numbers of the segments that VerifySuspects will check
+	bufPool  sync.Pool // read buffers of type *[]byte
+	chains   frameChainCache
+	packs    packDirectoryCache
 }
 
 // Append adds a chunk of output, f, to the output stored under the given key. It ignores f as a duplicate if f.Seq is

@@ -81,8 +81,8 @@ func TestFramesStopsWhenYieldReturnsFalse(t *testing.T) {
 	}
 }
 
-// TestOpenRejectsDamagedSegments damages the files that a node's own manifest lists.
-func TestOpenRejectsDamagedSegments(t *testing.T) {
+// TestOpenTreatsDamagedSegmentsAsMissing damages the files that a node's own manifest lists.
+func TestOpenTreatsDamagedSegmentsAsMissing(t *testing.T) {
 	for name, damage := range map[string]func(*crashfs.FS, Manifest){
 		"sealed segment gone": func(disk *crashfs.FS, m Manifest) { _ = disk.Remove(segmentPath(m.Segments[1])) },
 		"sealed segment cut": func(disk *crashfs.FS, m Manifest) {
@@ -104,21 +104,10 @@ func TestOpenRejectsDamagedSegments(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			disk := crashfs.New(1)
-			s := mustOpen(t, disk, testDir, testOpts, nil)
-			appendUntilSegment(t, s, 4, 50, Key{1, 1}, Key{1, 2})
-			must(t, s.Append(Key{2, 1}, dataFrame(1, 100)))
+			disk, s, peer, want := newTwinStores(t)
 			m := s.Manifest()
-			must(t, s.Sync(m))
 			damage(disk, m)
-			_, err := Open(disk, testDir, testOpts, &m)
-			assertErrorIs(t, err, ErrMismatch)
-			foreign := testOpts
-			foreign.Origin = "b"
-			b := mustOpen(t, disk, testDir, foreign, &m)
-			if len(b.Missing()) != 1 {
-				t.Errorf("%d segments are missing with another node's manifest, want 1", len(b.Missing()))
-			}
+			assertRepair(t, mustOpen(t, disk, testDir, testOpts, &m), peer, want)
 		})
 	}
 }

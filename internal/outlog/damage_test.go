@@ -1,0 +1,79 @@
+package outlog
+
+import (
+	"hash/crc32"
+	"testing"
+
+	"github.com/syscollective/saltpeter/internal/test/crashfs"
+)
+
+// newTwinStores returns two synced stores with the same content, and the disk of the first.
+func newTwinStores(t *testing.T) (disk *crashfs.FS, s, peer *Store, want model) {
+	t.Helper()
+	disk = crashfs.New(1)
+	s, peer = mustOpen(t, disk, testDir, testOpts, nil), mustOpen(t, crashfs.New(1), testDir, testOpts, nil)
+	for _, store := range []*Store{s, peer} {
+		want = appendUntilSegment(t, store, 4, 50, Key{1, 1})
+		last := dataFrame(want.nextSeq(Key{1, 1}), 100)
+		must(t, store.Append(Key{1, 1}, last))
+		want[Key{1, 1}] = append(want[Key{1, 1}], last)
+		must(t, store.flush())
+		must(t, store.Sync(store.Manifest()))
+	}
+	return disk, s, peer, want
+}
+
+// assertRepair checks that s reports one damaged segment until peer has supplied it.
+func assertRepair(t *testing.T, s, peer *Store, want model) {
+	t.Helper()
+	if len(s.Missing()) != 1 || len(s.Damaged()) != 1 {
+		t.Fatalf("missing %v and damaged %v, want one of each", s.Missing(), s.Damaged())
+	}
+	must(t, fetchSegment(peer, s, s.Missing()[0]))
+	want.assertMatches(t, s)
+	if got := s.Damaged(); got != nil {
+		t.Errorf("damaged after the repair: %v", got)
+	}
+}
+
+func TestFailedReadLeadsToRepair(t *testing.T) {
+	for name, index := range map[string]int{"sealed": 0, "newest": 3} {
+		t.Run(name, func(t *testing.T) {
+			disk, s, peer, want := newTwinStores(t)
+			path := segmentPath(s.Manifest().Segments[index])
+			disk.Corrupt(path, 40, 1)
+			damaged, _ := readCrashFile(t, disk, path)
+
+			assertErrorIs(t, s.Frames(Key{1, 1}, 0, func(Frame) bool { return true }), ErrCorrupt)
+			assertErrorIs(t, s.VerifySuspects(), ErrMismatch)
+
+			assertRepair(t, s, peer, want)
+			if kept, _ := readCrashFile(t, disk, path+damagedSuffix); kept != damaged {
+				t.Errorf("kept %d bytes, want the %d of the damaged file", len(kept), len(damaged))
+			}
+		})
+	}
+}
+
+func TestIntactSuspectIsKept(t *testing.T) {
+	_, s, _, want := newTwinStores(t)
+	assertErrorIs(t, s.noteReadError(1, ErrCorrupt), ErrCorrupt)
+	must(t, s.VerifySuspects())
+	want.assertMatches(t, s)
+}
+
+func TestUnknownFormatIsNoDamage(t *testing.T) {
+	disk, s, _, _ := newTwinStores(t)
+	m := s.Manifest()
+	newest := &m.Segments[len(m.Segments)-1]
+	disk.Corrupt(segmentPath(*newest), magicLen-1, 1)
+	before, _ := readCrashFile(t, disk, segmentPath(*newest))
+	newest.CRC = crc32.Checksum([]byte(before), castagnoli)
+
+	_, err := Open(disk, testDir, testOpts, &m)
+
+	assertErrorIs(t, err, errFormat)
+	if after, _ := readCrashFile(t, disk, segmentPath(*newest)); after != before {
+		t.Error("the file was changed")
+	}
+}
