@@ -98,7 +98,7 @@ func scanBoltPages(path string) error {
 	if err != nil {
 		return wrapBoltOpenErr(path, err)
 	}
-	defer db.Close() // also after a panic; nothing was written
+	defer func() { _ = db.Close() }() // also after a panic; nothing was written
 	return wrapBoltOpenErr(path, db.View(func(tx *bbolt.Tx) error { return tx.ForEach(scanBoltBucket) }))
 }
 

@@ -74,7 +74,7 @@ func readIntactEntries(path string, index uint64) (entries []*raft.Log, term uin
 	if err != nil {
 		return nil, 0
 	}
-	defer disk.Close()
+	defer func() { _ = disk.Close() }() // nothing was written
 
 	// A store refuses all reads after its first error, so the term and the entries each get one.
 	term, _ = newOfflineStore(disk).GetUint64([]byte(currentTermKey))

@@ -69,7 +69,7 @@ func TestLostMachineMayStillSucceed(t *testing.T) {
 	s.expect(2 * time.Hour)
 }
 
-// runFor lets the next start of an hourly job take the given time on m1. The quietWorld must be just before the hour.
+// runFor lets the next start of an hourly job take the given time on m1. The time must be just before the hour.
 func (s *quietWorld) runFor(d time.Duration) {
 	s.machines["m1"].takes = d
 	s.pass(10 * time.Minute)
