@@ -18,8 +18,8 @@ import (
 
 // report prints enough to fill two output files, and to make each node take a snapshot.
 const (
-	reportLines   = "5000000"
-	reportJobYAML = "report: {schedule: never, targets: m1, output_limit: 64MiB, command: seq " + reportLines + "}\n"
+	reportCommand = "seq -f %01000.0f 39000"
+	reportJobYAML = "report: {schedule: never, targets: m1, output_limit: 64MiB, command: " + reportCommand + "}\n"
 )
 
 // damages returns the new content of a file, or nil to delete it.
@@ -80,7 +80,7 @@ func TestDamagedFiles(t *testing.T) {
 func newDamageTrial(t *testing.T, role string) *damageTrial {
 	t.Helper()
 	d := &damageTrial{testCluster: newTestCluster(t), role: role, members: []int{1}, victim: 1}
-	d.wantOutput = d.command("seq", reportLines)
+	d.wantOutput = d.command("sh", "-c", reportCommand)
 	d.writeExtraConfig(reportJobYAML)
 	if role == "single" {
 		d.startNode(1)
