@@ -1,6 +1,7 @@
 package spawn
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -130,11 +131,15 @@ func (p *localProcess) Wait() {
 func (p *localProcess) SignalAll(sig syscall.Signal) {
 	// Search first, because the signal may end the parents that identify other processes.
 	p.descendants = p.findRemainingProcesses()
-	groups := map[int]bool{p.proc.Pid: true}
-	for _, stat := range p.descendants {
-		groups[stat.Group] = true
+	// The oldest go first. Otherwise a shell could see its child end, and go on to its next command.
+	byAge := func(a, b procfs.Stat) int { return cmp.Or(cmp.Compare(a.StartTime, b.StartTime), a.Group-b.Group) }
+	groups := []int{p.proc.Pid}
+	for _, stat := range slices.SortedFunc(maps.Values(p.descendants), byAge) {
+		if !slices.Contains(groups, stat.Group) {
+			groups = append(groups, stat.Group)
+		}
 	}
-	for group := range groups {
+	for _, group := range groups {
 		// Signaling a whole group also reaches the children that were forked after the search.
 		if group > 1 { // kill(2) takes 0 for the wrapper's own group, and -1 for all processes
 			_ = syscall.Kill(-group, sig)
