@@ -18,6 +18,8 @@ func (sim *simulation) step() {
 	switch {
 	case n < 8:
 		sim.advanceTime()
+	case n < 9:
+		sim.apply(&Checkpoint{})
 	case n < 24:
 		sim.claim()
 	case n < 36:

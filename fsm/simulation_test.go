@@ -320,7 +320,7 @@ func (sim *simulation) finish() {
 }
 
 // TestRandomSimulations runs simulations until every command type has been applied at least once. That may take more
-// than one series of simulations, but rarely more than two.
+// than one series of simulations.
 func TestRandomSimulations(t *testing.T) {
 	seen := make(map[Code]int)
 	missing := func() (codes []Code) {
@@ -332,7 +332,7 @@ func TestRandomSimulations(t *testing.T) {
 		return codes
 	}
 	for series := 0; len(missing()) > 0 && !t.Failed(); series++ {
-		if series == 10 {
+		if series == 50 {
 			t.Fatalf("no commands were generated for codes %v", missing())
 		}
 		runSimulations(t, seen)
