@@ -355,6 +355,9 @@ func (f *Findings) checkHostReport(node string, report *HostReport) {
 	}
 }
 
+// LossAlertName is the name of the alert about output or events that no node has any more.
+const LossAlertName = "stored output"
+
 // checkStoredFiles adds the findings about a node's missing and damaged files.
 func (f *Findings) checkStoredFiles(node string, report *HostReport) {
 	if missingSegments := report.Missing; missingSegments > 0 {
@@ -373,6 +376,6 @@ func (f *Findings) checkStoredFiles(node string, report *HostReport) {
 	if report.RecentLoss {
 		const text = "output or events were lost in the last hour, because no node had an intact copy"
 		f.Add(api.LevelWarn, "segments", node, "check the disks; runs and their results are kept", text)
-		f.raise(saltpeter.AlertHealth, "stored output", "Some "+text)
+		f.raise(saltpeter.AlertHealth, LossAlertName, "Some "+text)
 	}
 }
