@@ -81,7 +81,8 @@ func recoverWithConfirmation(node config.Node, before uint64, assumeYes, dryRun 
 	if err := member.RecoverBefore(node, before); err != nil {
 		return err
 	}
-	printStdout("Recovered. Start this node, check its state, then: spctl maintenance off --all\n")
+	printStdout("Recovered. Start this node, and check its state: recent pauses and revocations of tokens may be " +
+		"gone.\nRepeat those, then: spctl maintenance off --all\n")
 	return nil
 }
 
