@@ -28,7 +28,7 @@ var componentPackages = []string{
 var allowedImports = map[string][]string{
 	"":        {},
 	"api":     {"internal/backup", "internal/units"},
-	"cluster": {"internal/entry", "internal/keys", "internal/sleep", "internal/plain"},
+	"cluster": {"internal/fileutil", "internal/entry", "internal/keys", "internal/sleep", "internal/plain"},
 	"config": {"internal/zones", "internal/cronexpr", "internal/match", "internal/script", "internal/suggest",
 		"internal/units", "internal/plain", "internal/saltstate", "internal/saltargs", "internal/sets"},
 	"fsm": {"internal/units", "internal/backup", "internal/entry", "internal/outlog", "internal/sets",
