@@ -26,7 +26,7 @@ func (m *Membership) checkAndRecordRaftLogExists() error {
 	switch {
 	case hadLog && !hasLog:
 		return m.newDataLossError("the raft log of this node is gone from %s", m.opts.Node.DataDir)
-	case hasLog && !hadLog:
+	case hasLog && (!hadLog || m.IsFounder()):
 		return m.updateIdentity(func(id *nodeIdentity) error {
 			id.Log = true
 			id.Found = false // Found marks a cluster's founder until it has written its first entry
