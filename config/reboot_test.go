@@ -59,7 +59,7 @@ func TestBatchedJobThatRebootsInItsCommandGetsWarning(t *testing.T) {
 	}
 }
 
-func TestSlipThatWouldRebootWronglyIsAnError(t *testing.T) {
+func TestTypoThatWouldRebootWronglyIsAnError(t *testing.T) {
 	for rest, wantErrorAt := range map[string]string{
 		"  if: ! needed":   "j.reboot.if",
 		"  if: ''":         "j.reboot.if",

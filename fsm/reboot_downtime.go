@@ -107,9 +107,9 @@ func (s *state) isCoveredByReboot(j *job, p *problem, nowMillis int64) bool {
 	return found && (!j.Active || s.definitionByDigest(j.Digest).job.Reboot == nil)
 }
 
-// ProblemsBesideReboots reports whether the job has open problems that no reboot holds back, and whether a user's mark
+// ProblemsExceptReboots reports whether the job has open problems that no reboot holds back, and whether a user's mark
 // covers all of those.
-func (v *View) ProblemsBesideReboots(job string, nowMillis int64) (hasAny, areKnown bool) {
+func (v *View) ProblemsExceptReboots(job string, nowMillis int64) (hasAny, areKnown bool) {
 	j, ok := v.s.jobs.Get(job)
 	counts := func(p *problem) bool { return p.Reported || !v.s.isCoveredByReboot(j, p, nowMillis) }
 	if !ok || !j.hasOpenProblem(counts) {

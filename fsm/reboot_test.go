@@ -248,8 +248,8 @@ func TestOtherJobsTreatRebootingMachineAsOff(t *testing.T) {
 	h.now += 299_000
 	h.reportProblems(ReportPace{})
 	h.assertReports()
-	whileHeld, _ := h.store.View().ProblemsBesideReboots("j", h.now)
-	afterwards, _ := h.store.View().ProblemsBesideReboots("j", h.now+1000)
+	whileHeld, _ := h.store.View().ProblemsExceptReboots("j", h.now)
+	afterwards, _ := h.store.View().ProblemsExceptReboots("j", h.now+1000)
 	if whileHeld || !afterwards {
 		t.Errorf("Prometheus sees the problem while it is held: %t, and afterwards: %t", whileHeld, afterwards)
 	}

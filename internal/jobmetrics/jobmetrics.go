@@ -64,7 +64,7 @@ func Collect(out chan<- prometheus.Metric, view *fsm.View, now time.Time) {
 	view.Jobs(fromFirstJob, func(status saltpeter.JobStatus) bool {
 		isFailing, isKnown := status.IsFailing(), status.Known != nil
 		if len(status.Problems) > 0 {
-			isFailing, isKnown = view.ProblemsBesideReboots(status.Job.Name, now.UnixMilli())
+			isFailing, isKnown = view.ProblemsExceptReboots(status.Job.Name, now.UnixMilli())
 		}
 		out <- metric.Gauge(jobFailingDesc, oneIf(isFailing), status.Job.Name, strconv.FormatBool(isKnown))
 		collectJob(out, &status, tracksSuccesses)
