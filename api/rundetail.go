@@ -12,8 +12,14 @@ type RunDetail struct {
 	WaitsFor string `json:"waits_for,omitempty"`
 	// BlockingRun is the ID of the other run, if WaitsFor describes a run.
 	BlockingRun string `json:"blocking_run,omitempty"`
-	// Command is the command that the run executes.
-	Command string `json:"command"`
+	// Command, Function and User are those of [Job], as they were when the run was created. They outlast a change or
+	// the removal of the job.
+	Command  string `json:"command"`
+	Function string `json:"function,omitempty"`
+	User     string `json:"user,omitempty"`
+	// DefaultUser reports that the job named no user, so the command ran as the wrapper's or the minion's user. Older
+	// nodes omit both User and DefaultUser.
+	DefaultUser bool `json:"default_user,omitempty"`
 	// Active is the number of other runs of the job that would block a new run now.
 	Active int `json:"active"`
 	// Groups lists the failed machines first, then the running, waiting and successful ones.

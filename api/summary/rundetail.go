@@ -41,6 +41,9 @@ func (s *Summarizer) Run(ctx context.Context, id, query string) (api.RunDetail, 
 	// Show the settings that the run started with, even if the job has changed since.
 	if def, ok := s.View.Definition(r.Digest); ok {
 		out.Command = def.Command
+		out.Function = def.Function
+		out.User = def.User
+		out.DefaultUser = def.User == ""
 		out.Timeout = def.Timeout.Milliseconds()
 		out.KillGrace = def.KillGrace.Milliseconds()
 		out.OutputLimit = def.OutputLimit

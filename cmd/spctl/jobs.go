@@ -114,7 +114,7 @@ func (c *cli) showJob(j *api.Job, trend *api.Trend) {
 		{"Next", c.jobNextStartLine(j)},
 		{"Missing", pendingDependenciesLine(j)},
 		{"Targets", targetsLine(j)},
-		commandField(j),
+		commandField(j.Command, j.Function),
 		{"Parameters", parametersLine(j)},
 		{"Secrets", strings.Join(slices.Sorted(maps.Keys(j.Secrets)), ", ")},
 		{"Uses", strings.Join(j.Uses, ", ")},
@@ -171,12 +171,12 @@ func descriptionFields(j *api.Job) (fields []field) {
 	return fields
 }
 
-// commandField returns a label and a value that show what the job runs: a Salt function or a shell command.
-func commandField(j *api.Job) field {
-	if j.Function != "" {
-		return field{"Function", j.Function}
+// commandField shows what a job or a run executes: a Salt function, or else a shell command.
+func commandField(command, function string) field {
+	if function != "" {
+		return field{"Function", function}
 	}
-	return field{"Command", j.Command}
+	return field{"Command", command}
 }
 
 // scheduleText returns a job's schedule in words, followed by its cron expression and time zone.

@@ -46,21 +46,18 @@ func (c *cli) showRunOrPlannedStart(ctx context.Context, cl *client.Client, id s
 
 	err = c.withRunHint(ctx, cl, id, err)
 	return printResponse(c, resp, err, func(r *api.Run) {
-		waitsFor := ""
-		if !r.Final() {
-			if detail, err := cl.RunGroups(ctx, r.ID); err == nil {
-				waitsFor = detail.Value.WaitsFor
-			}
-		}
 		c.printNameOr(r.ID, func() {
-			c.showRun(r, waitsFor)
+			detail, err := cl.RunGroups(ctx, r.ID)
+			if err != nil {
+				c.printNotices("some details are missing: " + err.Error())
+			}
+			c.showRun(r, &detail.Value)
 			c.showSaltStatesOfRun(ctx, cl, r.ID)
 		})
 	})
 }
 
-// showRun prints the fields of a run. waitsFor says what is blocking the run, or is "" if nothing is.
-func (c *cli) showRun(r *api.Run, waitsFor string) {
+func (c *cli) showRun(r *api.Run, detail *api.RunDetail) {
 	planned := ""
 	if r.Planned != 0 {
 		planned = c.formatTime(r.Planned)
@@ -70,7 +67,7 @@ func (c *cli) showRun(r *api.Run, waitsFor string) {
 		reconnected = units.FormatCount(numReconnected, "machine") + " assumed lost, still running the command"
 	}
 	byLabel := "By"
-	if r.Exec != nil { // a one-off command also has the field "As user", so "By" would be ambiguous
+	if r.Exec != nil {
 		byLabel = "Started by"
 	}
 
@@ -78,10 +75,10 @@ func (c *cli) showRun(r *api.Run, waitsFor string) {
 		{"Run", r.ID},
 		{"Job", r.Job},
 		{"State", formatRunResult(r)},
-		{"Waits for", waitsFor},
+		{"Waits for", detail.WaitsFor},
 		{"Changed", jobChangeAdvice(r)},
 	})
-	c.printFields(oneOffCommandFields(r))
+	c.printFields(executedCommandFields(r, detail))
 	c.printFields([]field{
 		{"Why", joinNonEmpty("; ", missedRunLine(r), r.Text)},
 		{"Scheduled", c.formatTime(r.Scheduled)},
@@ -131,12 +128,18 @@ func describeStartedBy(r *api.Run) string {
 	}
 }
 
-// oneOffCommandFields returns the labels and values that describe a run of "spctl exec". For other runs, the values are
-// empty.
-func oneOffCommandFields(r *api.Run) []field {
+const defaultUserText = "the wrapper's user"
+
+// executedCommandFields says what a run executed, and as whom. A run of "spctl exec" has no job that would show its
+// other settings, so they are included.
+func executedCommandFields(r *api.Run, detail *api.RunDetail) []field {
 	request := r.Exec
-	if request == nil { // older nodes report only the command
-		return []field{{"Command", r.Command}}
+	if request == nil {
+		user := detail.User
+		if detail.DefaultUser {
+			user = defaultUserText
+		}
+		return []field{commandField(cmp.Or(detail.Command, r.Command), detail.Function), {"As user", user}}
 	}
 	targets := request.TargetsText()
 	if request.AtOnce > 0 {
@@ -145,7 +148,7 @@ func oneOffCommandFields(r *api.Run) []field {
 	return []field{
 		{"Command", request.Command},
 		{"Targets", targets},
-		{"As user", cmp.Or(request.User, "the wrapper's user")},
+		{"As user", cmp.Or(request.User, defaultUserText)},
 		{"Directory", cmp.Or(request.Cwd, "the user's home")},
 		{"Variables", strings.Join(request.EnvNames, ", ")},
 		{"Timeout", formatDuration(time.Duration(request.Timeout * float64(time.Second)))},
