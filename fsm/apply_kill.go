@@ -155,9 +155,12 @@ func (a *applier) killTargets(r *run, indexes []uint32, actor string) KillResult
 			a.endTarget(r, i, targetResult{state: saltpeter.Killed, text: "killed before it was started, by " + actor})
 		}
 		if p := r.rebootOf(i); p != nil {
-			text := killedByPrefix + actor + " after its command had succeeded"
-			if p.Step == saltpeter.StepBoot {
-				text += "; the reboot goes on"
+			text := killedByPrefix + actor + " after its command, before it had passed its check"
+			switch {
+			case p.Step < saltpeter.StepBoot:
+				text = killedByPrefix + actor + " after its command; it was not rebooted"
+			case p.Step == saltpeter.StepBoot:
+				text = killedByPrefix + actor + " during its reboot; check that it has come back"
 			}
 			a.abandonReboot(r, p, saltpeter.Killed, text)
 		}

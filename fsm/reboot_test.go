@@ -333,3 +333,13 @@ func TestRebootHoldsBackNoFailureOfAnotherRollout(t *testing.T) {
 
 	h.assertReports("failed m1")
 }
+
+func TestKillDoesNotHideMachineThatIsDown(t *testing.T) {
+	h := newRebootHarness(t, fullReboot, nil)
+	h.runSteps(0, 0, 0)
+
+	mustAccept(t, h.applyTwice(&Kill{Run: h.ref.Run}))
+
+	h.assertResult(saltpeter.Killed, "check that it has come back")
+	h.assertReports("failed m1")
+}

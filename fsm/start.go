@@ -287,8 +287,11 @@ func (st *start) countTarget(r *run, i uint32) (result machineResult, isUpdate b
 	}
 }
 
-// wasStoppedByUser reports whether a user's kill of the whole run has ended its target t.
+// wasStoppedByUser reports whether a user's kill of the whole run has ended its target t, and so excuses it.
 func (r *run) wasStoppedByUser(t *target) bool {
+	if t.endReason() == saltpeter.ReasonRebootFailed {
+		return false // the machine may be down or broken, and nothing watches it any more
+	}
 	return t.State == saltpeter.Killed && r.KilledBy != "" && r.EndReason != saltpeter.ReasonReplaced &&
 		t.EndedMillis >= r.KilledMillis // or else it was killed on its own, before the run
 }
