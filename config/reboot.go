@@ -52,6 +52,11 @@ func (r jobReader) readReboot(settings *settingsWithJobDefaults) {
 	if j.StopAfter == (saltpeter.MachineLimit{}) {
 		j.StopAfter.Machines = 1
 	}
+	if success, ok := r.lookUpKey("success"); ok && j.Success != 0 {
+		r.warnIgnored(success, "to continue despite failures, raise stop_after_failures",
+			"is ignored with reboot, because it would hide machines that don't come back")
+	}
+	j.Success = 0
 
 	switch {
 	case j.Reboot.Command == "":

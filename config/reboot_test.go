@@ -75,3 +75,15 @@ func TestTypoThatWouldRebootWronglyIsAnError(t *testing.T) {
 		}
 	}
 }
+
+func TestSuccessThresholdDoesNotApplyToReboots(t *testing.T) {
+	own := loadYAML(jobYAML(batchedReboot + "success: 90%"))
+	inherited := loadYAML("saltpeter_config: {success: 90%}\n" + jobYAML(batchedReboot))
+
+	if a, b := mustFindJob(t, own, "j").Success, mustFindJob(t, inherited, "j").Success; a != 0 || b != 0 {
+		t.Errorf("success = %s from the job and %s from the settings, want none", a, b)
+	}
+	if got := problemsAtPath(own, "j.success"); !strings.HasPrefix(got, "warning: is ignored") {
+		t.Errorf("problems = %q, want a warning", got)
+	}
+}
