@@ -122,6 +122,8 @@ type CommandSpec struct {
 	// StartKey identifies this start, even after the nodes were rolled back. A machine declines a key that it has seen.
 	// It is empty for a command that may be repeated.
 	StartKey string `cbor:"22,keyasint,omitempty" json:"start_key,omitempty"`
+	// FailsOnFalse makes a Function fail if it returns False, which Salt counts as a success.
+	FailsOnFalse bool `cbor:"23,keyasint,omitempty" json:"fails_on_false,omitempty"`
 }
 
 // Secret specifies where a machine reads the value of a secret variable. Exactly one field is set.

@@ -243,6 +243,7 @@ func (l *Leader) buildCommandSpec(ref saltpeter.TargetRef, nonce saltpeter.Nonce
 	// Command is replaced by one that fails. A current wrapper runs Function or Script instead.
 	if job.Function != "" {
 		spec.Function = job.Function
+		spec.FailsOnFalse = job.Reboot != nil // only a clear success may take a machine down
 		spec.Command = saltpeter.TooOldCommand
 	} else if len(spec.Secrets) > 0 || len(spec.Limits) > 0 {
 		spec.Script = spec.Command

@@ -180,3 +180,16 @@ func (e *stateEnv) assertJobCacheEntry(run string, wantSuccess bool) {
 		}
 	}
 }
+
+func TestFunctionThatReturnsFalseGetsNoReboot(t *testing.T) {
+	t.Parallel()
+	env := newStateEnv(t)
+	reboot := map[string]any{"command": "echo pretending to reboot", "timeout": "5s"}
+	env.writeJobs("states", map[string]map[string]any{
+		"ask":   {"function": "test.false", "targets": "web-1"},
+		"patch": {"function": "test.false", "targets": "web-1", "batch_size": 1, "reboot": reboot},
+	})
+
+	env.assertResult(env.startRun("ask"), "web-1", 0, `local:\s+False\n`)
+	env.assertResult(env.startRun("patch"), "web-1", 1, `error: test.false returned False\n$`)
+}

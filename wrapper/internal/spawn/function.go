@@ -34,16 +34,18 @@ var saltExecutorSource []byte
 
 // functionJob holds what SaltFunctionMain needs to know besides the function and its arguments.
 type functionJob struct {
-	Run         string
-	Minion      SaltMinion
-	SecretNames []string // the environment variables that hold secrets
-	LockPath    string   // the file that the minion's state jobs lock in turn
+	Run          string
+	Minion       SaltMinion
+	SecretNames  []string // the environment variables that hold secrets
+	LockPath     string   // the file that the minion's state jobs lock in turn
+	FailsOnFalse bool
 }
 
 // executorSettings lists what salt_executor.py must check.
 type executorSettings struct {
 	MinionID          string `json:"minion_id"` // the ID that salt-call's configuration must have; empty for any
 	NeedsTestArgument bool   `json:"needs_test_argument"`
+	FailsOnFalse      bool   `json:"fails_on_false"`
 	Waits             bool   `json:"waits"`          // wait for other state runs
 	ProgressInode     uint64 `json:"progress_inode"` // identifies the progress file; 0 if there is none
 }
@@ -51,10 +53,11 @@ type executorSettings struct {
 // saltFunctionArgv returns the command line that runs SaltFunctionMain for a job.
 func (e *LocalExecutor) saltFunctionArgv(spec *saltpeter.CommandSpec) []string {
 	job, _ := json.Marshal(functionJob{ // encoding strings can't fail
-		Run:         spec.Run,
-		Minion:      e.minion,
-		SecretNames: slices.Sorted(maps.Keys(spec.Secrets)),
-		LockPath:    filepath.Join(e.stateDir, "salt-states.lock"),
+		Run:          spec.Run,
+		Minion:       e.minion,
+		SecretNames:  slices.Sorted(maps.Keys(spec.Secrets)),
+		LockPath:     filepath.Join(e.stateDir, "salt-states.lock"),
+		FailsOnFalse: spec.FailsOnFalse,
 	})
 
 	// A shell splits the function's text into words and expands its variables, and then replaces itself with this
@@ -91,7 +94,7 @@ func (j *functionJob) callFunction(ctx context.Context, call saltstate.CallArgs,
 		return j.applyStates(ctx, call, out)
 	}
 
-	saltCall, cleanUp, err := j.prepareSaltCall(ctx, call, executorSettings{})
+	saltCall, cleanUp, err := j.prepareSaltCall(ctx, call, executorSettings{FailsOnFalse: j.FailsOnFalse})
 	if err != nil {
 		return 0, err
 	}

@@ -58,6 +58,8 @@ def execute(opts: Mapping, data: Mapping, func: Callable, args: list, kwargs: Ma
         if result is not None:
             break
     progress.report("returning")
+    if result is False and settings["fails_on_false"]:
+        _refuse(opts, function + " returned False")
     return result
 
 
