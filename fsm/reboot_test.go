@@ -285,6 +285,7 @@ func TestNextRebootNeitherShortensNorExtendsHold(t *testing.T) {
 	h.runSteps(0, 0)
 	h.launchManually("j", nil, "m1")
 	mustAccept(t, h.apply(&Kill{Run: h.ref.Run}))
+	h.assertReports("failed m1") // of the rollout itself
 
 	h.launch = h.launchManually("patch", nil, "m1")
 	h.ref = targetRef(h.launch, 0)

@@ -222,10 +222,10 @@ func TestKillDuringRebootStopsRollout(t *testing.T) {
 		reboots          int
 	}{
 		{momentCommand, "", 0},
-		{stepIf, "after its command had succeeded", 0},
-		{stepReboot, "the reboot goes on", 1},
-		{momentDown, "the reboot goes on", 1},
-		{stepCheck, "after its command had succeeded", 1},
+		{stepIf, "was not rebooted", 0},
+		{stepReboot, "during its reboot", 1},
+		{momentDown, "during its reboot", 1},
+		{stepCheck, "before it had passed its check", 1},
 	}
 	for _, tt := range tests {
 		t.Run(tt.moment, func(t *testing.T) {
