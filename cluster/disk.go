@@ -1,10 +1,8 @@
 package cluster
 
 import (
-	"encoding/binary"
 	"errors"
 	"fmt"
-	"hash/fnv"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -36,11 +34,11 @@ func openBoltStore(dir string) (store *raftboltdb.BoltStore, err error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrStore, err)
 	}
-	if err := checkBoltFileLength(path); err != nil {
+	if _, err := checkBoltFile(path); err != nil {
 		return nil, fmt.Errorf("%w: %s: %w", ErrStore, path, err)
 	}
 
-	// bbolt memory-maps the file, so damage that checkBoltFileLength missed causes a memory fault or a panic in bbolt.
+	// bbolt memory-maps the file, so damage that checkBoltFile missed causes a memory fault or a panic in bbolt.
 	// Turn both into errors.
 	oldPanicOnFault := debug.SetPanicOnFault(true)
 	defer debug.SetPanicOnFault(oldPanicOnFault)
@@ -115,98 +113,4 @@ func scanBoltBucket(name []byte, b *bbolt.Bucket) error {
 	default:
 		return fmt.Errorf("the name of bucket %q is damaged", name)
 	}
-}
-
-// The layout of a bbolt meta page, as far as checkBoltFileLength needs it. A bbolt file starts with two meta pages,
-// which describe the last two transactions. Each has a header, followed by the meta fields.
-const (
-	// metaHeaderSize is the size in bytes of the header of a bbolt meta page.
-	metaHeaderSize = 16
-	// metaSize is the size in bytes of the fields of a bbolt meta page, including their checksum.
-	metaSize = 64
-	// boltMagic is the value of the first field of every bbolt meta page.
-	boltMagic = 0xED0CDAED
-
-	metaPageSizeOffset  = 8
-	metaPageCountOffset = 40
-	metaTxIDOffset      = 48
-	metaChecksumOffset  = 56
-
-	minPageSize = 512
-	maxPageSize = 64 << 10
-)
-
-// checkBoltFileLength returns an error if a bbolt file was truncated, for example by a full disk or an incomplete copy.
-// bbolt would read past the end of such a file. A missing file is not an error.
-func checkBoltFileLength(path string) error {
-	f, err := os.Open(path)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil
-	}
-	if err != nil {
-		return err
-	}
-	defer f.Close()
-	info, err := f.Stat()
-	if err != nil || info.Size() == 0 { // bbolt initializes an empty file
-		return err
-	}
-
-	// The newest meta page states how long the file must be.
-	var newest *boltMeta
-	for _, offset := range possibleMetaPageOffsets() {
-		meta := readBoltMeta(f, offset)
-		if meta == nil {
-			continue
-		}
-		if newest == nil || meta.txID > newest.txID {
-			newest = meta
-		}
-	}
-	if newest == nil {
-		return fmt.Errorf("no valid meta page in %d bytes: the file is cut short, damaged or not a Raft log",
-			info.Size())
-	}
-	if info.Size() < newest.minFileSize {
-		return fmt.Errorf("the file is cut short: %d bytes of at least %d", info.Size(), newest.minFileSize)
-	}
-	return nil
-}
-
-// boltMeta describes a bbolt file as of one transaction. It is read from one of the file's meta pages.
-type boltMeta struct {
-	txID        uint64
-	minFileSize int64 // in bytes
-}
-
-// readBoltMeta reads the bbolt meta page at offset. It returns nil if there is no valid meta page there.
-func readBoltMeta(f *os.File, offset int64) *boltMeta {
-	page := make([]byte, metaHeaderSize+metaSize)
-	if _, err := f.ReadAt(page, offset); err != nil {
-		return nil
-	}
-	fields := page[metaHeaderSize:]
-
-	magic := binary.NativeEndian.Uint32(fields)
-	checksum := binary.NativeEndian.Uint64(fields[metaChecksumOffset:])
-	hash := fnv.New64a()
-	hash.Write(fields[:metaChecksumOffset])
-	if magic != boltMagic || checksum != hash.Sum64() {
-		return nil
-	}
-
-	pageCount := int64(binary.NativeEndian.Uint64(fields[metaPageCountOffset:]))
-	pageSize := int64(binary.NativeEndian.Uint32(fields[metaPageSizeOffset:]))
-	return &boltMeta{txID: binary.NativeEndian.Uint64(fields[metaTxIDOffset:]), minFileSize: pageCount * pageSize}
-}
-
-// possibleMetaPageOffsets returns all offsets at which a bbolt file may have one of its two meta pages.
-func possibleMetaPageOffsets() []int64 {
-	// The first meta page is at offset 0, and the second is one page later. The page size that the file records may be
-	// damaged, so try every possible size.
-	offsets := []int64{0}
-	for size := int64(minPageSize); size <= maxPageSize; size *= 2 {
-		offsets = append(offsets, size)
-	}
-	return offsets
 }

@@ -168,6 +168,22 @@ func TestOpenReportsDamage(t *testing.T) {
 	}
 }
 
+func TestLogThatCannotBeOpenedIsNoDamage(t *testing.T) {
+	dir := t.TempDir()
+	populateDir(t, dir, 3, nil)
+	path := filepath.Join(dir, raftLogFileName)
+	if err := errors.Join(os.Remove(path), os.Symlink(path, path)); err != nil { // stops even root
+		t.Fatal(err)
+	}
+
+	_, _, openErr := openDiskNode(t, dir, nil)
+	_, recoverErr := Recover(dir, "a")
+
+	if openErr == nil || IsDamage(openErr) || recoverErr == nil {
+		t.Errorf("Open = %v and Recover = %v, want both to fail without finding damage", openErr, recoverErr)
+	}
+}
+
 // replaceInFile replaces every occurrence of old with new in the file at path.
 func replaceInFile(t *testing.T, path string, old, new []byte) {
 	t.Helper()

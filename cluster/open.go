@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"path/filepath"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -104,9 +105,10 @@ func (n *Node) openStores(raftLog hclog.Logger) (*gaplessSnapshotStore, error) {
 		if err != nil {
 			return nil, err
 		}
-		n.disk = bolt
-		log = bolt
-		stable = bolt
+		file := &checkedLogFile{BoltStore: bolt, path: filepath.Join(n.cfg.Dir, raftLogFileName)}
+		n.disk = file
+		log = file
+		stable = file
 		n.probe = &diskProbe{dir: n.cfg.Dir}
 		if err := removeUnfinishedSnapshots(n.cfg.Dir); err != nil {
 			return nil, err

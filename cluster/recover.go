@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"time"
 
 	"github.com/hashicorp/raft"
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
@@ -30,7 +31,8 @@ type Lost struct {
 	Members   []Member // from the latest configuration in the log, committed or not
 	LastIndex uint64
 	LastTerm  uint64
-	Alone     bool // whether this node is already the only member
+	LastTime  time.Time // when the last entry was written; zero if unknown
+	Alone     bool      // whether this node is already the only member
 	// Damage is the reason why the node can't start, if its files are damaged. The log then ends before the damage.
 	Damage error
 
@@ -124,6 +126,9 @@ func HasLog(dir string) bool {
 }
 
 func openIntactStores(dir string) (*stoppedNodeStores, error) {
+	if !HasLog(dir) {
+		return nil, fmt.Errorf("%w: %s is gone", ErrStore, filepath.Join(dir, raftLogFileName))
+	}
 	disk, err := openBoltStore(dir)
 	if err != nil {
 		return nil, err
@@ -167,6 +172,9 @@ func (stores *stoppedNodeStores) readMembersAndLogEnd(id string) (info Lost, sel
 		info.LastIndex = usable[0].Index
 		info.LastTerm = usable[0].Term
 		info.snapshotIndex = usable[0].Index
+		if key := snapshotKey(usable[0].ID); key != nil {
+			info.LastTime = time.UnixMilli(int64(key[2]))
+		}
 		conf = usable[0].Configuration
 	}
 
@@ -179,6 +187,7 @@ func (stores *stoppedNodeStores) readMembersAndLogEnd(id string) (info Lost, sel
 		}
 		info.LastIndex = log.Index
 		info.LastTerm = log.Term
+		info.LastTime = log.AppendedAt
 		if log.Type == raft.LogConfiguration {
 			conf = raft.DecodeConfiguration(log.Data)
 		}

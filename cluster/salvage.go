@@ -30,7 +30,7 @@ func salvage(dir string, damage error) (*stoppedNodeStores, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%w: list snapshots: %w", ErrStore, err)
 	}
-	base, err := snapshots.firstIntact(all)
+	base, err := firstIntactSnapshot(snapshots, all)
 	if err != nil {
 		return nil, err
 	}
@@ -38,10 +38,10 @@ func salvage(dir string, damage error) (*stoppedNodeStores, error) {
 		base = &raft.SnapshotMeta{}
 	}
 	entries, term := readIntactEntries(filepath.Join(dir, raftLogFileName), base.Index+1)
-	if key := snapshotKey(snapshots.newestID); key != nil {
+	if key := snapshotKey(snapshots.files.newestID); key != nil {
 		term = max(term, key[0]) // so that new snapshots sort after a damaged one
 	}
-	snapshots.newestID = base.ID
+	snapshots.files.newestID = base.ID
 	snapshots.firstLogIndex, snapshots.lastLogIndex = base.Index+1, base.Index+uint64(len(entries))
 
 	stores := &stoppedNodeStores{snapshots: snapshots, damage: damage}

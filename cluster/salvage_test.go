@@ -30,8 +30,11 @@ func TestRecoverKeepsStateBeforeDamage(t *testing.T) {
 			} else if err := os.Remove(path); err != nil {
 				t.Fatal(err)
 			}
-			if info, err := InspectDataDir(dir, id); err != nil || info.Damage == nil {
-				t.Fatalf("InspectDataDir = %+v, %v, want damage", info, err)
+			if info, err := InspectDataDir(dir, id); err != nil || info.Damage == nil || info.LastTime.IsZero() {
+				t.Fatalf("InspectDataDir = %+v, %v, want damage and a time", info, err)
+			}
+			if tt.old == "" && HasLog(dir) {
+				t.Error("the inspection has created a log")
 			}
 			if _, _, err := openDiskNode(t, dir, nil); !IsDamage(err) {
 				t.Fatalf("Open = %v, want damage", err)
@@ -59,8 +62,8 @@ func TestDamagedSnapshotIsReplaced(t *testing.T) {
 	path := snapshotDirs(t, dir)[0]
 	replaceInFile(t, filepath.Join(path, "state.bin"), []byte(testLine(3)), []byte("lime 0003"))
 
-	if _, _, err := node.snapshotFiles.Open(filepath.Base(path)); err == nil {
-		t.Fatal("the damaged snapshot was opened")
+	if err := node.VerifySnapshot(); err != nil {
+		t.Fatal(err)
 	}
 	if got := node.DamagedSnapshots(); len(got) != 1 || got[0] != path || !node.snapshotDue(time.Minute) {
 		t.Fatalf("damaged snapshots = %v, want %s, and a new one to be due", got, path)

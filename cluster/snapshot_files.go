@@ -48,6 +48,16 @@ func isNewerSnapshot(id, than string) bool {
 	return slices.Compare(snapshotKey(id), snapshotKey(than)) > 0
 }
 
+// newest returns s.newestID. s may be nil.
+func (s *snapshotFiles) newest() string {
+	if s == nil {
+		return ""
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.newestID
+}
+
 // List implements raft.SnapshotStore. It omits the snapshots that are known to be damaged, or whose meta.json is.
 func (s *snapshotFiles) List() ([]*raft.SnapshotMeta, error) {
 	s.mu.Lock()
@@ -159,4 +169,17 @@ func (s *snapshotFiles) damage() (paths []string, err error) {
 func (n *Node) DamagedSnapshots() []string {
 	paths, _ := n.snapshotFiles.damage()
 	return paths
+}
+
+// VerifySnapshot reads the newest snapshot, and returns an error if it can't. Damage is no error: the node then takes a
+// new snapshot, and lists the old one in [Node.DamagedSnapshots] until then.
+func (n *Node) VerifySnapshot() error {
+	if n.snapshotFiles == nil {
+		return nil
+	}
+	all, err := n.snapshotFiles.List()
+	if err == nil && len(all) > 0 {
+		_, err = firstIntactSnapshot(n.snapshotFiles, all[:1])
+	}
+	return err
 }

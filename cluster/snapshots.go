@@ -24,8 +24,6 @@ type gaplessSnapshotStore struct {
 	// firstLogIndex and lastLogIndex delimit the contiguous entries at the end of the log. Both are 0 if the log is
 	// empty.
 	firstLogIndex, lastLogIndex uint64
-	// newestID is the ID of the newest snapshot on disk, even if it is unreadable. It is empty if there is none.
-	newestID string
 	// started is set once Raft has started. From then on, no snapshots are hidden.
 	started atomic.Bool
 }
@@ -43,7 +41,7 @@ func openSnapshots(dir string, log hclog.Logger) (*gaplessSnapshotStore, error) 
 	files := &snapshotFiles{
 		SnapshotStore: store, dir: filepath.Join(dir, "snapshots"), newestID: newestID, damaged: map[string]error{},
 	}
-	return &gaplessSnapshotStore{SnapshotStore: files, files: files, newestID: newestID}, nil
+	return &gaplessSnapshotStore{SnapshotStore: files, files: files}, nil
 }
 
 // verifyLogAndLoadRange reads the given store's log, and records its first and last index. It fails if the log or the
@@ -53,7 +51,7 @@ func (s *gaplessSnapshotStore) verifyLogAndLoadRange(store *checksumStore) (err 
 		return err
 	}
 	// A node stores a term before it takes or receives a snapshot.
-	if _, err := store.GetUint64([]byte(currentTermKey)); isNotFound(err) && s.newestID != "" {
+	if _, err := store.GetUint64([]byte(currentTermKey)); isNotFound(err) && s.files.newest() != "" {
 		return fmt.Errorf("%w: %s was deleted or emptied", ErrStore, raftLogFileName)
 	}
 	return store.verifyStoredTerm(s.lastLogIndex)
@@ -84,7 +82,7 @@ func (s *gaplessSnapshotStore) List() ([]*raft.SnapshotMeta, error) {
 func (s *gaplessSnapshotStore) isUsable(meta *raft.SnapshotMeta) bool {
 	// If the log is empty or ends before the snapshot does, it adds nothing. Only the newest snapshot is complete then.
 	if s.lastLogIndex == 0 || meta.Index > s.lastLogIndex {
-		return s.newestID == "" || meta.ID == s.newestID
+		return s.files.newest() == "" || meta.ID == s.files.newest()
 	}
 	// The log must continue where the snapshot ends.
 	return meta.Index+1 >= s.firstLogIndex
@@ -97,12 +95,12 @@ func (s *gaplessSnapshotStore) verify() error {
 	if err != nil {
 		return fmt.Errorf("%w: list snapshots: %w", ErrStore, err)
 	}
-	if meta, err := s.firstIntact(usable); meta != nil || err != nil {
+	if meta, err := firstIntactSnapshot(s, usable); meta != nil || err != nil {
 		return err
 	}
 
 	// Without a snapshot, the log must be complete. An empty log is complete only if no snapshot was ever taken.
-	snapshotReplacedLog := s.lastLogIndex == 0 && s.newestID != ""
+	snapshotReplacedLog := s.lastLogIndex == 0 && s.files.newest() != ""
 	if s.firstLogIndex <= 1 && !snapshotReplacedLog {
 		return nil
 	}
@@ -111,8 +109,8 @@ func (s *gaplessSnapshotStore) verify() error {
 	return fmt.Errorf("%w: %w", ErrStore, errors.Join(damage, gap))
 }
 
-// firstIntact returns the first of the given snapshots that has the right checksum, or nil.
-func (s *gaplessSnapshotStore) firstIntact(metas []*raft.SnapshotMeta) (*raft.SnapshotMeta, error) {
+// firstIntactSnapshot returns the first of the given snapshots that has the right checksum, or nil.
+func firstIntactSnapshot(s raft.SnapshotStore, metas []*raft.SnapshotMeta) (*raft.SnapshotMeta, error) {
 	for _, meta := range metas {
 		_, r, err := s.Open(meta.ID)
 		if err == nil {
@@ -128,7 +126,7 @@ func (s *gaplessSnapshotStore) firstIntact(metas []*raft.SnapshotMeta) (*raft.Sn
 // isEmpty reports whether there are no log entries and no snapshots.
 func (s *gaplessSnapshotStore) isEmpty() bool {
 	all, err := s.SnapshotStore.List()
-	return err == nil && len(all) == 0 && s.newestID == "" && s.lastLogIndex == 0
+	return err == nil && len(all) == 0 && s.files.newest() == "" && s.lastLogIndex == 0
 }
 
 // removeUnfinishedSnapshots deletes the partial snapshots that a crash left behind. Raft never deletes them.
