@@ -9,6 +9,8 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+
+	"github.com/syscollective/saltpeter/internal/fileutil"
 )
 
 // LogFiles writes events to the jobs' log files in batches, and keeps two cursors: l.current is the position after the
@@ -135,6 +137,9 @@ func (l *LogFiles) persistCursor(c logFilesCursor) error {
 func loadCursor(d fileSystem, path string) (logFilesCursor, error) {
 	var c logFilesCursor
 	data, err := d.read(path)
+	if fileutil.HasWrongJSONChecksum(data) { // a wrong number could skip events, or truncate a log
+		err = errors.New("it is damaged")
+	}
 	if err == nil {
 		err = json.Unmarshal(data, &c)
 	}
@@ -147,7 +152,7 @@ func loadCursor(d fileSystem, path string) (logFilesCursor, error) {
 func saveCursor(d fileSystem, path string, c *logFilesCursor) error {
 	data, err := json.Marshal(c)
 	if err == nil {
-		err = d.replace(path, append(data, '\n'))
+		err = d.replace(path, fileutil.AddJSONChecksum(append(data, '\n')))
 	}
 	if err != nil {
 		return fmt.Errorf("save log cursor: %w", err)

@@ -343,3 +343,19 @@ func TestPausedLogFilesCatchUp(t *testing.T) {
 	drain(t, l)
 	assertLog(t, n, "a", startLine("a")+endLine("a"))
 }
+
+func TestChangedCursorSkipsNoEvents(t *testing.T) {
+	n, l := setUpLogFiles(t)
+	n.add(claimedEvent("a"))
+	drain(t, l)
+	text, err := os.ReadFile(l.opts.Cursor)
+	changed := strings.Replace(string(text), `"next":`, `"next":9`, 1)
+	if err := errors.Join(err, os.WriteFile(l.opts.Cursor, []byte(changed), 0o600)); err != nil {
+		t.Fatal(err)
+	}
+
+	n.add(claimedEvent("b"))
+	drain(t, n.newLogFiles())
+
+	assertLog(t, n, "b", startLine("b"))
+}

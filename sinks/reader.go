@@ -144,7 +144,7 @@ func (r *Reader) Run(ctx context.Context) error {
 		}
 		if dropped > 0 {
 			r.cursor.Dropped += dropped
-			r.Log.Warn("events were dropped before delivery: feed_total was too small for the outage",
+			r.Log.Warn("events were dropped before delivery: feed_total was too small, or a file was lost",
 				"reader", r.Name, "events", dropped)
 		}
 

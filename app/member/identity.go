@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"hash/crc32"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -79,20 +78,13 @@ func raftDirOf(dataDir string) string { return filepath.Join(dataDir, "raft") }
 // The Raft log is useless without the identity, and no other node can supply that. So node.json has a checksum, and a
 // copy beside the log. Older versions write neither.
 
-// identityChecksumLine is the first field of node.json. The checksum covers the text that follows it.
-const identityChecksumLine = "{\n  \"checksum\": \"%08x\","
-
-func addIdentityChecksum(fields []byte) []byte {
-	return append(fmt.Appendf(nil, identityChecksumLine, crc32.ChecksumIEEE(fields)), fields...)
-}
-
 // save atomically writes the identity to node.json in dir and to its copy, unless they are up to date.
 func (id *nodeIdentity) save(dir string) error {
 	text, err := json.MarshalIndent(id, "", "  ")
 	if err != nil {
 		return fmt.Errorf("encode node identity: %w", err)
 	}
-	text = addIdentityChecksum(append(text[len("{"):], '\n'))
+	text = fileutil.AddJSONChecksum(append(text, '\n'))
 	if err := os.MkdirAll(raftDirOf(dir), 0o700); err != nil {
 		return err
 	}
@@ -160,10 +152,7 @@ func readIdentityFile(path string) (id nodeIdentity, err error) {
 	if err != nil {
 		return id, fmt.Errorf("read node identity: %w", err)
 	}
-	firstField, otherFields, _ := bytes.Cut(text, []byte(","))
-	hasChecksum := bytes.Contains(firstField, []byte(`"checksum"`))
-	isChanged := hasChecksum && !bytes.Equal(text, addIdentityChecksum(otherFields))
-	if isChanged || json.Unmarshal(text, &id) != nil || id.NodeID == "" {
+	if fileutil.HasWrongJSONChecksum(text) || json.Unmarshal(text, &id) != nil || id.NodeID == "" {
 		return nodeIdentity{}, fmt.Errorf("read %s: %w", path, errDamagedIdentity)
 	}
 	return id, nil
