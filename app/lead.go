@@ -66,7 +66,7 @@ func (a *App) finishRecovery(ctx context.Context, leadership *commit.Leadership)
 	err := a.membership.FinishRecovery(a.state.View().Epoch(), func(epoch uint64) error {
 		env := leadership.Envelope()
 		env.Actor = "saltpeter recover"
-		cmd := &fsm.BeginEpoch{Epoch: epoch, Reason: "recovered from a lost majority"}
+		cmd := &fsm.BeginEpoch{Epoch: epoch, Reason: "recovered: check the state first"}
 		if _, err := a.committer.Propose(ctx, cluster.High, env, cmd); err != nil {
 			return err
 		}

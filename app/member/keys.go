@@ -21,16 +21,15 @@ func KeyPath(n *config.Node) string {
 // uses the default path. There, LoadKeys creates the file.
 func (m *Membership) LoadKeys() (*keys.Keyring, error) {
 	path := KeyPath(m.opts.Node)
-	isDefaultPath := m.opts.Node.KeyFile == ""
-	if isDefaultPath && m.IsStandalone() {
-		keyring, err := keys.LoadOrCreate(path)
-		if err != nil {
-			return nil, fmt.Errorf("read this node's key: %w", err)
-		}
-		return keyring, nil
+	load, remedy := keys.Load, "put your copy of the key file back, or copy it from another node"
+	if isDefaultPath := m.opts.Node.KeyFile == ""; isDefaultPath && m.IsStandalone() {
+		load, remedy = keys.LoadOrCreate, "put your copy of the key file back, or delete the file to get a new key"
 	}
 
-	keyring, err := keys.Load(path)
+	keyring, err := load(path)
+	if errors.Is(err, keys.ErrKeyFile) {
+		return nil, saltpeter.Errorf(saltpeter.CodeConfig, "read the cluster's key: %w", err).WithHint("%s", remedy)
+	}
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, saltpeter.Errorf(saltpeter.CodeConfig, "the cluster's key is not at %s: %w", path, err).
 			WithHint("copy the key file of a node of the cluster there (mode 0600), or name it with --key-file\n"+

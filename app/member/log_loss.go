@@ -71,7 +71,7 @@ func (m *Membership) AddRemedy(err error) error {
 func (m *Membership) newDataLossError(format string, args ...any) error {
 	hint := "run saltpeter recover with this node's flags: it keeps the state before the damage"
 	if m.Standing == Clustered || m.opts.Static {
-		hint = fmt.Sprintf("on another node: %s; then empty this data directory and start with --join\n"+
+		hint = fmt.Sprintf("on another node: %s; then empty this data directory, except a key, and start with --join\n"+
 			"only if there is no other node, %s", plain.SpctlCommand("cluster remove", m.opts.Node.Name), hint)
 	}
 	return saltpeter.Errorf(saltpeter.CodeConflict, format, args...).WithHint("%s", hint)

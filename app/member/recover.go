@@ -18,6 +18,7 @@ type RecoveryPreview struct {
 	NodeID, ClusterID string
 	cluster.Lost           // the node's last known members, and the end of its log
 	Pending           bool // the node was already recovered, but has not started its new epoch yet
+	WasClustered      bool // the node may have had peers, even if what is left of its log names none
 }
 
 // InspectRecovery returns what [Recover] would do to the stopped node, without changing anything. Errors that are meant
@@ -28,7 +29,9 @@ func InspectRecovery(n config.Node) (RecoveryPreview, error) {
 		return RecoveryPreview{}, err
 	}
 	raftState, err := cluster.InspectDataDir(raftDir, id.NodeID)
-	preview := RecoveryPreview{NodeID: id.NodeID, ClusterID: id.ClusterID, Lost: raftState, Pending: id.Recovered}
+	preview := RecoveryPreview{
+		NodeID: id.NodeID, ClusterID: id.ClusterID, Lost: raftState, Pending: id.Recovered, WasClustered: id.Several,
+	}
 	return preview, explainRecoveryError(n, err)
 }
 

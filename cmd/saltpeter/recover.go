@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"os"
 	"strings"
+	"time"
 
 	"github.com/spf13/pflag"
 	"golang.org/x/sys/unix"
@@ -88,16 +89,24 @@ func recoverWithConfirmation(node config.Node, before uint64, assumeYes, dryRun 
 
 // printRecoveryLoss says which entries a recovery would lose.
 func printRecoveryLoss(info *member.RecoveryPreview, before uint64) {
+	if !info.LastTime.IsZero() {
+		printStdout("The last change that it can read is from %s.\n", info.LastTime.Format(time.DateTime+" MST"))
+	}
 	if info.Damage != nil {
-		printStdout("This node's data is damaged: %v\n"+
-			"If another node has intact data, use that one instead.\n", info.Damage)
+		printStdout("This node's data is damaged: %v\n", info.Damage)
 		before = min(cmp.Or(before, info.LastIndex+1), info.LastIndex+1)
 	}
-	switch before {
-	case 0:
+	if info.Damage != nil && info.WasClustered {
+		printStdout("Its cluster may have MORE members than those above. If one has intact data, replace this node " +
+			"instead:\na recovery would make a second cluster, and every job would run twice.\n")
+	}
+	switch {
+	case before == 0 && info.Alone:
+		printStdout("Everything in this node's log is kept.\n")
+	case before == 0:
 		printStdout("Everything in this node's log is kept, even entries never confirmed by a majority. " +
 			"Entries that only the others had are LOST.\n")
-	case 1:
+	case before == 1:
 		printStdout("ALL runs, output, pauses and tokens are LOST. Restore a backup afterwards, if you have one.\n")
 	default:
 		printStdout("Entry %d and all later ones are LOST.\n", before)

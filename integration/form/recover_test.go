@@ -73,7 +73,7 @@ func TestRecoverFromLostMajority(t *testing.T) {
 	})
 	tc.waitFor("maintenance", func(ctx context.Context) (bool, error) {
 		list, err := tc.nodes[3].Maintenance(ctx)
-		return len(list.Items) == 1 && list.Items[0].Reason == "recovered from a lost majority", err
+		return len(list.Items) == 1 && list.Items[0].Reason == "recovered: check the state first", err
 	})
 	tc.startNode(1, allAddrs...)
 	tc.startNode(2, allAddrs...)
