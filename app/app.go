@@ -98,6 +98,7 @@ type App struct {
 	admitter        *member.Admitter         // admits and removes members
 	clocks          *health.ClockSkewMonitor // compares the nodes' clocks
 	stateChecker    *statecheck.Checker      // hashes the state, for comparison with the other nodes
+	scrubber        *statecheck.Scrubber     // checks the stored files for damage
 	claimStats      health.ClaimStats        // measures how late scheduled runs are claimed
 
 	// Components that serve API requests. Requests about machines go to salt and doctor, through machineAPIBackend.
@@ -125,6 +126,7 @@ func New(opts Options) (*App, error) {
 	a := &App{
 		opts:         opts,
 		stateChecker: statecheck.New(),
+		scrubber:     statecheck.NewScrubber(),
 		wallClock:    opts.Seams.Wall, // nil except in tests
 		registry:     prometheus.NewRegistry(),
 		startedAt:    time.Now(),
@@ -193,6 +195,7 @@ func (a *App) Run(ctx context.Context) error {
 		start(a.segments.Fetch)
 		start(a.members.WatchReserve)
 		g.Go(func() error { return a.stateChecker.Run(ctx, a.requestCheckpoint) })
+		g.Go(func() error { return a.scrubber.Run(ctx, a.state, a.node.VerifySnapshot) })
 		start(a.newJobLogSink().Run)
 	}
 

@@ -19,6 +19,7 @@ func (a *App) recordStateChange(change fsm.Change) {
 		a.changedRuns.Record(change.Index, change.Runs, anyRunMayHaveChanged)
 	}
 	if change.Checkpoint != nil {
+		a.scrubber.Request()
 		a.stateChecker.Submit(change.Checkpoint)
 	}
 	a.changes.Record(change) // notifyComponents gets the change later, on another goroutine

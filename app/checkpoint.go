@@ -15,11 +15,13 @@ const (
 	// hashTimeout is how long a diagnosis waits for the nodes to hash their states.
 	hashTimeout      = 15 * time.Second
 	hashPollInterval = 200 * time.Millisecond
+	// scrubWait is how long it waits for the check of their files, which takes minutes if there is much output.
+	scrubWait = 5 * time.Second
 )
 
-// requestCheckpoint has all nodes hash their states, if there are several. It reports whether they will.
+// requestCheckpoint has all nodes hash their states and check their files. It reports whether they will.
 func (a *App) requestCheckpoint(ctx context.Context) bool {
-	if len(a.node.Members()) < 2 || !a.state.View().RulesActive(fsm.CodeRules6) {
+	if !a.state.View().RulesActive(fsm.CodeRules6) {
 		return false
 	}
 	_, err := commit.ProposeViaLeader[fsm.Done](ctx, a.peers, saltpeter.Actor{}, &fsm.Checkpoint{})
@@ -30,12 +32,14 @@ func (a *App) requestCheckpoint(ctx context.Context) bool {
 func (a *App) inspectAfterCheckpoint(ctx context.Context) api.Cluster {
 	waitCtx, cancel := context.WithTimeout(ctx, hashTimeout)
 	defer cancel()
+	start := time.Now()
 	before := a.state.AppliedIndex()
 	isPending := a.node.LeaderID() != "" && a.requestCheckpoint(waitCtx)
 	for isPending && sleep.For(waitCtx, hashPollInterval) {
 		isPending = false
 		for _, host := range a.healthReports.QueryHostReports(waitCtx, a.node.Members()) {
-			isPending = isPending || (host.State.Index <= before && !host.Behind)
+			awaitsScrub := host.Scrubbing && time.Since(start) < scrubWait
+			isPending = isPending || awaitsScrub || (host.State.Index <= before && !host.Behind)
 		}
 	}
 	status, _ := a.members.Inspect(ctx)

@@ -409,6 +409,9 @@ func (a *App) createAPIComponents() {
 		Nodes:     a.inspectAfterCheckpoint,
 
 		RecordReach: a.newReachRecorder().Record,
+		Hosts: func(ctx context.Context) map[string]health.HostReport {
+			return a.healthReports.QueryHostReports(ctx, a.node.Members())
+		},
 	}
 
 	a.backups = &backup.Backups{

@@ -1,9 +1,11 @@
 package app
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
@@ -134,8 +136,11 @@ func (a *App) healthReport(struct{}) (health.HostReport, error) {
 	// Disk and stored output.
 	report.DiskFree, report.DiskAll = a.diskGuard.Free()
 	report.PausedJobLogs = a.diskGuard.PausedJobLogs()
+	var scrubErr error
+	report.Scrubbing, scrubErr = a.scrubber.Status()
 	report.DamagedFiles = append(a.segments.DamagedFiles(), a.node.DamagedSnapshots()...)
-	report.RecentLoss = a.segments.HasRecentLoss()
+	sinceLoss := a.wallClock().Sub(time.UnixMilli(a.state.View().LastLossMillis()))
+	report.RecentLoss = a.leaderTerm.Load() != 0 && sinceLoss < time.Hour
 	report.Missing = a.segments.MissingCount() // files that are still to be fetched from other nodes
 	if store := a.state.Output(); store != nil {
 		usage := store.Usage()
@@ -145,7 +150,7 @@ func (a *App) healthReport(struct{}) (health.HostReport, error) {
 		}
 		// Retired files are about to be deleted, so their space is available for output.
 		report.OutputRoom = a.diskGuard.OutputCapacity(storedBytes+usage.Retired, a.state.SnapshotSize())
-		if err := store.CompactionErr(); err != nil {
+		if err := cmp.Or(scrubErr, store.CompactionErr()); err != nil {
 			report.Damaged = err.Error()
 		}
 	}

@@ -306,6 +306,7 @@ func (s *state) carryOverClusterData(old *state) {
 	s.LastLaunch = max(old.LastLaunch, s.LastLaunch)
 	s.LastOutputKey = old.LastOutputKey
 	s.LastLossRound = old.LastLossRound
+	s.LastLossMillis = old.LastLossMillis
 	s.Commands = old.Commands
 
 	// Keep the progress of retention and of the change feed's readers.

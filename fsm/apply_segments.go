@@ -16,6 +16,9 @@ func (c *LoseSegments) apply(a *applier) any {
 		return Done{}
 	}
 	a.s.LastLossRound = c.Round
+	if a.s.recordsTimeOfLoss() {
+		a.s.LastLossMillis = a.env.Millis
+	}
 
 	lost := make([]outlog.SegmentInfo, len(c.Segments))
 	for i, segment := range c.Segments {

@@ -202,3 +202,6 @@ func (s *state) usesReportedDurations() bool { return s.rulesActive(CodeRules7) 
 
 // recordsRepeatedStarts reports whether a machine's refusal to repeat a run has a reason of its own.
 func (s *state) recordsRepeatedStarts() bool { return s.rulesActive(CodeRules7) }
+
+// recordsTimeOfLoss reports whether the state remembers when segments were last given up.
+func (s *state) recordsTimeOfLoss() bool { return s.rulesActive(CodeRules7) }

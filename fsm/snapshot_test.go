@@ -506,6 +506,7 @@ func TestSnapshotWritesEveryField(t *testing.T) {
 	withStarts.Durations = durationLog{Longest: []datedDuration{{1, 1}}, Hang: datedDuration{1, 1}}
 	withStarts.UnfinishedReboots = []string{"m1"}
 	h.store.state.Downtimes = []*downtime{{}}
+	h.store.state.LastLossMillis = 1
 	h.store.state.mutableRun(h.store.state.unfinished.Keys()[0]).Reboots = []*saltpeter.RebootProgress{{}}
 
 	reader := &snapshotReader{r: bufio.NewReader(bytes.NewReader(snapshotBytes(t, h.store))), sum: sha256.New()}
@@ -571,4 +572,15 @@ func collectSetFields(isSet map[string]bool, v reflect.Value) {
 		name := v.Type().Name() + "." + field.Name
 		isSet[name] = isSet[name] || !value.IsZero()
 	}
+}
+
+func TestTimeOfLossSurvivesRestart(t *testing.T) {
+	h := newHarness(t)
+
+	mustAccept(t, h.apply(&LoseSegments{Round: 1, Segments: []LostSegment{{No: 900, Last: 900}}}))
+
+	if got := h.store.View().LastLossMillis(); got != h.now {
+		t.Errorf("time of the loss = %d, want %d", got, h.now)
+	}
+	checkEqualsReloadedState(t, h.store.state)
 }

@@ -117,6 +117,8 @@ type clusterMetadata struct {
 	UnreachedGateways []SetUnreachedGateways `cbor:"37,keyasint,omitempty"`
 	// Downtimes lists the recent reboots, sorted by machine.
 	Downtimes []*downtime `cbor:"38,keyasint,omitempty"`
+	// LastLossMillis is the time of the last LoseSegments command.
+	LastLossMillis int64 `cbor:"39,keyasint,omitempty"`
 }
 
 // jobDefinition is one version of a job's definition, identified by its digest.

@@ -43,6 +43,9 @@ func (v *View) NextRetentionNumber() uint64 { return v.s.LastRetain.Round + 1 }
 // NextLossRound returns the number to put in the Round field of the next LoseSegments command.
 func (v *View) NextLossRound() uint64 { return v.s.LastLossRound + 1 }
 
+// LastLossMillis returns when the cluster last gave up output or events that no node had, or 0.
+func (v *View) LastLossMillis() int64 { return v.s.LastLossMillis }
+
 // HighestUsedCode returns the highest command code that the cluster has ever applied. The result is at least BaseCode.
 // Every member must support the returned code.
 func (v *View) HighestUsedCode() Code { return max(v.s.HighestCode, BaseCode) }

@@ -187,8 +187,7 @@ func (w *Watcher) desiredClusterAlerts(
 		// A history alert announces a deadline, so a leader change must not delay it by another minute.
 		hasDeadline := a.Kind == saltpeter.AlertHistory
 		hasWaited := a.Kind == saltpeter.AlertChannel || a.Kind == saltpeter.AlertOverload
-		isFinal := a.Name == health.LossAlertName // it can't flap, and a restart would forget it
-		if containsAlert(active, a) || hasDeadline || hasWaited || isFinal || debounce(a) {
+		if containsAlert(active, a) || hasDeadline || hasWaited || debounce(a) {
 			next = append(next, a)
 		}
 	}

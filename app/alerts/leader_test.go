@@ -145,17 +145,3 @@ func TestNodeThatStopsAnsweringKeepsItsAlerts(t *testing.T) {
 		r.expect(time.Hour, "node[ops]")
 	})
 }
-
-func TestLostOutputIsReportedAtOnce(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		r := newLeaderRig(t)
-		status, hosts := r.Cluster(t.Context())
-		hosts["1"] = health.HostReport{RecentLoss: true}
-		r.Cluster = func(context.Context) (api.Cluster, map[string]health.HostReport) { return status, hosts }
-
-		r.lead()
-
-		r.expect(10*time.Second, "health[ops]")
-		r.expect(time.Hour)
-	})
-}

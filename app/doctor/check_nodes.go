@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/app/health"
 	"github.com/syscollective/saltpeter/internal/units"
 )
 
@@ -116,4 +117,15 @@ func isLoopbackOrUnspecified(text string) bool {
 func formatTruncatedList(names []string) string {
 	const maxShown = 5
 	return units.JoinNames(names, len(names), maxShown)
+}
+
+// checkNodeFiles reports the damage that the members have found in their files so far.
+func (f *findings) checkNodeFiles(status *api.Cluster, hosts map[string]health.HostReport) {
+	for i := range status.Members {
+		name, host := status.Members[i].Name, hosts[status.Members[i].ID]
+		f.CheckStoredFiles(name, &host)
+		if host.Scrubbing {
+			f.addOK("disk", "%s is still checking its files; spctl cluster health will name any damage", name)
+		}
+	}
 }

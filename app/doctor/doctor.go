@@ -40,6 +40,8 @@ type Doctor struct {
 	Leader func() (id string, self bool)
 	// Nodes returns the status of all nodes.
 	Nodes func(context.Context) api.Cluster
+	// Hosts returns the members' reports by node ID. It may be nil.
+	Hosts func(context.Context) map[string]health.HostReport
 	// URLs returns the gateway URLs that a job's wrappers may dial.
 	URLs func(*saltpeter.Job) []string
 	// Secrets returns what a wrapper needs to connect to a node: a token, and a pin that identifies the node's
@@ -114,6 +116,9 @@ func (d *Doctor) runClusterChecks(ctx context.Context, f *findings) {
 	f.checkNodeClocks(&clusterStatus)
 	f.checkNodeLinks(&clusterStatus)
 	f.checkNodeStates(&clusterStatus)
+	if d.Hosts != nil {
+		f.checkNodeFiles(&clusterStatus, d.Hosts(ctx))
+	}
 }
 
 // wrapperPathsAndGatewayURLs returns the paths of the wrapper binaries that jobs use, the most common first. There is

@@ -333,7 +333,7 @@ func (f *Findings) checkHostReport(node string, report *HostReport) {
 		}
 	}
 
-	f.checkStoredFiles(node, report)
+	f.CheckStoredFiles(node, report)
 
 	if problem := report.Certificate; problem != "" {
 		level := api.LevelWarn
@@ -355,18 +355,16 @@ func (f *Findings) checkHostReport(node string, report *HostReport) {
 	}
 }
 
-// LossAlertName is the name of the alert about output or events that no node has any more.
-const LossAlertName = "stored output"
-
-// checkStoredFiles adds the findings about a node's missing and damaged files.
-func (f *Findings) checkStoredFiles(node string, report *HostReport) {
+// CheckStoredFiles adds the findings about a node's missing and damaged files.
+func (f *Findings) CheckStoredFiles(node string, report *HostReport) {
 	if missingSegments := report.Missing; missingSegments > 0 {
 		f.Add(api.LevelWarn, "segments", node, "it fetches them from the others", "lacks %s of output",
 			units.FormatCount(missingSegments, "segment"))
 	}
 	if report.Damaged != "" {
 		f.Add(api.LevelWarn, "segments", node, "check the disk and its file system; all other output can be read",
-			"damaged output: %s", report.Damaged)
+			"can't read a stored file: %s", report.Damaged)
+		f.raise(saltpeter.AlertHealth, "the files of "+node, "Node "+node+" can't read a file: "+report.Damaged)
 	}
 	if paths := report.DamagedFiles; len(paths) > 0 {
 		text := fmt.Sprintf("has %s, such as %s", units.FormatCount(len(paths), "damaged file"), paths[0])
@@ -376,6 +374,6 @@ func (f *Findings) checkStoredFiles(node string, report *HostReport) {
 	if report.RecentLoss {
 		const text = "output or events were lost in the last hour, because no node had an intact copy"
 		f.Add(api.LevelWarn, "segments", node, "check the disks; runs and their results are kept", text)
-		f.raise(saltpeter.AlertHealth, LossAlertName, "Some "+text)
+		f.raise(saltpeter.AlertHealth, "stored output", "Some "+text)
 	}
 }

@@ -21,7 +21,7 @@ type HostReport struct {
 	Wrappers int `cbor:"6,keyasint,omitempty"`
 	// Leads holds the leader's statistics. It is nil if the node is not the leader.
 	Leads *LeaderStats `cbor:"7,keyasint,omitempty"`
-	// Damaged describes the node's unreadable storage files, if no other node has a copy of them.
+	// Damaged says why the node can't read a file that it has neither replaced nor given up.
 	Damaged string `cbor:"8,keyasint,omitempty"`
 	// Zones is the version of the node's time zone data. It is empty on older nodes, which use their host's data.
 	Zones string `cbor:"9,keyasint,omitempty"`
@@ -62,8 +62,10 @@ type HostReport struct {
 	PausedJobLogs string `cbor:"26,keyasint,omitempty"`
 	// DamagedFiles has the paths of the files that the node has yet to fetch or write again.
 	DamagedFiles []string `cbor:"27,keyasint,omitempty"`
-	// RecentLoss is true for a while after the node has given up output or events that no node had.
+	// RecentLoss is true on the leader for an hour after the cluster has given up output or events.
 	RecentLoss bool `cbor:"28,keyasint,omitempty"`
+	// Scrubbing is true while the node checks its files for damage.
+	Scrubbing bool `cbor:"29,keyasint,omitempty"`
 }
 
 // SumBacklogs returns the backlog of all nodes together.

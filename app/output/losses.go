@@ -3,7 +3,6 @@ package output
 import (
 	"context"
 	"errors"
-	"time"
 
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/app/commit"
@@ -69,17 +68,10 @@ func (l *LossTracker) AbandonLost(ctx context.Context, leader Leadership) error 
 		if err != nil {
 			return err
 		}
-		s.lastLoss.Store(new(time.Now()))
 		s.log.Error("marked output segments as lost: no member has a copy",
 			"component", "outlog", "count", len(cmd.Segments), "feed", isFeed)
 	}
 	return nil
-}
-
-// HasRecentLoss reports whether this node has given up segments within the last hour.
-func (s SegmentReplicator) HasRecentLoss() bool {
-	at := s.lastLoss.Load()
-	return at != nil && time.Since(*at) < time.Hour
 }
 
 // findLostSegments asks all members which storage files (segments) they lack, and returns the ones that are lost. A

@@ -130,9 +130,9 @@ func (r *Reader) fetchChunk(off int64, size int) (outputChunk, error) {
 	}
 	return outputChunk{}, &saltpeter.Error{
 		Code:    saltpeter.CodeNoLeader,
-		Message: "this node's copy of the output is incomplete or damaged, and no other node answers",
+		Message: "this node's copy of the output is incomplete or damaged, and no other node supplies it",
 		Err:     errors.Join(errs...),
-		Hint:    "try again, or ask another node",
+		Hint:    "try again, and see: spctl cluster health",
 	}
 }
 

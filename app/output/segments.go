@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
-	"sync/atomic"
 	"time"
 
 	"github.com/syscollective/saltpeter/app/commit"
@@ -57,17 +56,14 @@ type SegmentReplicator struct {
 	state     *fsm.Store
 	roster    commit.NodeDirectory
 	log       *slog.Logger
-	available func() uint64              // returns how many more bytes may be stored; may be nil
-	lastLoss  *atomic.Pointer[time.Time] // when this node, as the leader, last gave up segments
+	available func() uint64 // returns how many more bytes may be stored; may be nil
 }
 
 // NewSegmentReplicator returns the SegmentReplicator of a state machine.
 func NewSegmentReplicator(
 	state *fsm.Store, peers *peer.Client, roster commit.NodeDirectory, log *slog.Logger,
 ) SegmentReplicator {
-	return SegmentReplicator{
-		state: state, peers: peers, roster: roster, log: log, lastLoss: new(atomic.Pointer[time.Time]),
-	}
+	return SegmentReplicator{state: state, peers: peers, roster: roster, log: log}
 }
 
 // WithSpaceLimit returns a copy of s that fetches job output only while the disk has room for it. The given function

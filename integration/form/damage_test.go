@@ -22,11 +22,15 @@ const (
 	reportJobYAML = "report: {schedule: never, targets: m1, output_limit: 64MiB, command: " + reportCommand + "}\n"
 )
 
+// deletedInUse is the one kind of damage that happens while the nodes run.
+const deletedInUse = "deleted in use"
+
 // damages returns the new content of a file, or nil to delete it.
 var damages = map[string]func([]byte) []byte{
-	"deleted": func([]byte) []byte { return nil },
-	"emptied": func([]byte) []byte { return []byte{} },
-	"cut":     func(b []byte) []byte { return b[:len(b)/8] },
+	"deleted":    func([]byte) []byte { return nil },
+	deletedInUse: func([]byte) []byte { return nil },
+	"emptied":    func([]byte) []byte { return []byte{} },
+	"cut":        func(b []byte) []byte { return b[:len(b)/8] },
 	"flipped": func(b []byte) []byte {
 		if len(b) > 0 {
 			b[len(b)/2] ^= 1
@@ -39,6 +43,7 @@ var damages = map[string]func([]byte) []byte{
 var damageSample = []string{
 	"single raft.db deleted", "single raft.db cut", "single node.json flipped", "single 0000000001.0000.seg flipped",
 	"follower 0000000001.0000.seg flipped", "follower raft.db emptied", "leader meta.json flipped",
+	"single raft.db deleted in use", "follower key flipped",
 }
 
 // damageTrial is a stopped cluster with a copy of its data. The job "tick" was paused before the snapshot, and the
@@ -65,7 +70,7 @@ func TestDamagedFiles(t *testing.T) {
 					name := role + " " + filepath.Base(file) + " " + damage
 					if os.Getenv("ALL_DAMAGE") != "" || slices.Contains(damageSample, name) {
 						t.Log(file, damage)
-						trial.try(file, damages[damage])
+						trial.try(file, damage)
 						tried++
 					}
 				}
@@ -105,6 +110,8 @@ func newDamageTrial(t *testing.T, role string) *damageTrial {
 	d.killAll()
 	for _, i := range d.members {
 		d.command("rm", "-f", d.dataDir(i)+"/reserve") // large, and without content
+		d.keyFiles[i] = d.dataDir(i) + "/key"
+		d.command("cp", "-a", d.dir+"/key", d.keyFiles[i])
 		d.command("cp", "-a", d.dataDir(i), d.dataDir(i)+".copy")
 	}
 	return d
@@ -138,22 +145,26 @@ func (d *damageTrial) files() (paths []string) {
 	return paths
 }
 
-func (d *damageTrial) try(file string, damage func([]byte) []byte) {
+func (d *damageTrial) try(file, damage string) {
 	defer d.killAll()
 	for _, i := range d.members {
 		d.command("rm", "-rf", d.dataDir(i), d.logPath(i))
 		d.command("cp", "-a", d.dataDir(i)+".copy", d.dataDir(i))
 	}
 	path := filepath.Join(d.dataDir(d.victim), file)
-	if content := damage([]byte(d.command("cat", path))); content == nil {
+	content := damages[damage]([]byte(d.command("cat", path)))
+	if damage == deletedInUse {
+		d.deleteInUse(path)
+	} else if content == nil {
 		d.command("rm", path)
 	} else if err := os.WriteFile(path, content, 0o600); err != nil {
 		d.t.Fatal(err)
 	}
-	for _, i := range d.members {
-		d.startNode(i, d.join...)
-	}
+	d.startAll()
 
+	if file == "key" {
+		d.restoreKeyIfAdvised(path)
+	}
 	if !d.victimServes() {
 		d.t.Log("refused")
 		if d.role == "single" {
@@ -162,12 +173,56 @@ func (d *damageTrial) try(file string, damage func([]byte) []byte) {
 		}
 		d.replaceVictim()
 	}
-	if d.role == "leader" && d.waitHealthy(d.victim) != d.victim {
-		d.spctl(d.victim, 0, "cluster", "transfer-leader", d.Nodes[d.victim-1].Name)
-	}
+	d.restoreRole()
 	d.assertPaused("tick")
 	d.assertPaused("long")
 	d.assertOutputOrReport(path)
+}
+
+func (d *damageTrial) startAll() {
+	for _, i := range d.members {
+		d.startNode(i, d.join...)
+	}
+}
+
+func (d *damageTrial) restoreRole() {
+	if d.role == "leader" && d.waitHealthy(d.victim) != d.victim {
+		d.spctl(d.victim, 0, "cluster", "transfer-leader", d.Nodes[d.victim-1].Name)
+	}
+}
+
+// deleteInUse deletes a file of the running node. Without its log, a single node must confirm no further change.
+func (d *damageTrial) deleteInUse(path string) {
+	defer d.killAll()
+	d.startAll()
+	d.assertPaused("long")
+	d.restoreRole()
+
+	d.command("rm", "-f", path)
+	_, err := d.trySpctl(d.victim, "jobs", "pause", "report")
+
+	if err == nil && d.role == "single" && filepath.Base(path) == "raft.db" {
+		d.t.Error("the node has confirmed a change that it can't store")
+	}
+}
+
+// restoreKeyIfAdvised waits for that advice, and follows it. A flipped bit can make another valid key. A single node
+// works with that one, and in a cluster the other nodes give the advice.
+func (d *damageTrial) restoreKeyIfAdvised(path string) {
+	if d.role == "single" && d.victimServes() {
+		return
+	}
+	d.waitFor("advice about the key", func(context.Context) (bool, error) {
+		if !d.nodes[d.victim].process.Alive() {
+			d.assertRemedy("the key file")
+			return true, nil
+		}
+		health, err := d.trySpctl(d.victim%3+1, "cluster", "health")
+		return strings.Contains(health, "copy the key file"), err
+	})
+	d.killAll()
+	d.command("cp", "-a", d.dir+"/key", path)
+	d.startAll()
 }
 
 func (d *damageTrial) logPath(i int) string { return fmt.Sprintf("%s/n%d.log", d.dir, i) }
@@ -196,13 +251,17 @@ func (d *damageTrial) recoverVictim(file string) {
 	d.assertRemedy("saltpeter recover")
 	d.runRecover(d.victim, 0, "-y")
 	d.startNode(d.victim)
+	d.waitForMaintenance()
+	if !strings.Contains(file, "snapshots") {
+		d.assertPaused("tick")
+	}
+}
+
+func (d *damageTrial) waitForMaintenance() {
 	d.waitFor("the maintenance after the recovery", func(ctx context.Context) (bool, error) {
 		list, err := d.nodes[d.victim].Maintenance(ctx)
 		return len(list.Items) > 0, err
 	})
-	if !strings.Contains(file, "snapshots") {
-		d.assertPaused("tick")
-	}
 }
 
 func (d *damageTrial) replaceVictim() {
@@ -212,14 +271,13 @@ func (d *damageTrial) replaceVictim() {
 		out, err := d.trySpctl(other, "cluster", "remove", name)
 		return err == nil, fmt.Errorf("%s: %w", out, err)
 	})
-	d.command("rm", "-rf", d.dataDir(d.victim))
+	d.command("find", d.dataDir(d.victim), "-mindepth", "1", "!", "-name", "key", "-delete")
 	d.startNode(d.victim, d.join...)
 	d.waitHealthy(d.victim)
 }
 
 func (d *damageTrial) trySpctl(i int, args ...string) (string, error) {
-	args = append([]string{"--addr", fmt.Sprintf("unix://%s/n%d.sock", d.dir, i)}, args...)
-	out, err := exec.Command(d.Bin.CLI, args...).CombinedOutput()
+	out, err := d.spctlCommand(i, args...).CombinedOutput()
 	return string(out), err
 }
 
@@ -231,23 +289,35 @@ func (d *damageTrial) assertPaused(job string) {
 }
 
 // assertOutputOrReport checks that the output is whole and its file is repaired. A single node may report a loss
-// instead.
+// instead. Neither may depend on anybody reading the output.
 func (d *damageTrial) assertOutputOrReport(path string) {
-	out, err := d.trySpctl(d.victim, "logs", "report")
-	if err != nil || !strings.Contains(out, d.wantOutput) {
-		if d.role != "single" {
-			d.t.Fatalf("the output is not whole: %v: %s", err, out[max(0, len(out)-300):])
-		}
-		d.waitFor("a report of the loss", func(context.Context) (bool, error) {
-			health, err := d.trySpctl(d.victim, "cluster", "health")
-			return strings.Contains(health, "were lost"), err
-		})
-	}
-	if d.role != "single" && strings.HasSuffix(path, ".seg") {
+	isLost := false
+	if strings.HasSuffix(path, ".seg") {
+		_, _ = d.trySpctl(d.victim, "doctor") // makes the daily check of the files happen now
 		want := d.command("cat", strings.Replace(path, "/data/", "/data.copy/", 1))
-		d.waitFor("the repair of the file", func(context.Context) (bool, error) {
+		d.waitFor("the repair of the file, or a report of its loss", func(context.Context) (bool, error) {
+			health, _ := d.trySpctl(d.victim, "cluster", "health")
+			isLost = d.role == "single" && strings.Contains(health, "were lost")
 			got, err := os.ReadFile(path)
-			return strings.HasPrefix(string(got), want), err
+			return isLost || strings.HasPrefix(string(got), want), err
 		})
 	}
+	out, err := d.spctlCommand(d.victim, "logs", "report", "--raw").Output()
+	if !isLost && string(out) != d.wantOutput {
+		d.t.Fatalf("the output is not whole: %v: %s", err, out[max(0, len(out)-300):])
+	}
+}
+
+func TestRecoverKeepsIntactSingleNode(t *testing.T) {
+	d := newDamageTrial(t, "single")
+
+	out := d.runRecover(d.victim, 0, "-y")
+	d.startAll()
+
+	if strings.Contains(out, "LOST") {
+		t.Errorf("recover announces a loss:\n%s", out)
+	}
+	d.waitForMaintenance()
+	d.assertPaused("long")
+	d.assertOutputOrReport("")
 }

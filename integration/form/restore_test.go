@@ -19,11 +19,15 @@ import (
 	"github.com/syscollective/saltpeter/api/client"
 )
 
+func (tc *testCluster) spctlCommand(i int, args ...string) *exec.Cmd {
+	addr := fmt.Sprintf("unix://%s/n%d.sock", tc.dir, i)
+	return exec.Command(tc.Bin.CLI, append([]string{"--addr", addr}, args...)...)
+}
+
 // spctl runs spctl against node i and checks the exit code. It returns stdout followed by stderr.
 func (tc *testCluster) spctl(i, wantCode int, args ...string) string {
 	tc.t.Helper()
-	cmd := exec.Command(tc.Bin.CLI,
-		append([]string{"--addr", fmt.Sprintf("unix://%s/n%d.sock", tc.dir, i)}, args...)...)
+	cmd := tc.spctlCommand(i, args...)
 	var stderr bytes.Buffer
 	cmd.Stderr = &stderr
 	out, _ := cmd.Output() // the exit code is checked below

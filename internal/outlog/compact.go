@@ -94,7 +94,7 @@ func (s *Store) abortCompaction(sources []*segment, merged *segment, err error) 
 
 	// Otherwise keep the sources unchanged, and remember the error.
 	for _, seg := range sources {
-		seg.compactErr = err
+		seg.compactErr = s.noteReadError(seg.No, err)
 	}
 	return nil
 }

@@ -25,6 +25,16 @@ func (s *Store) Damaged() (paths []string) {
 	return paths
 }
 
+// SegmentNumbers returns the numbers of all segments, for Verify.
+func (s *Store) SegmentNumbers() (numbers []uint64) {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	for _, seg := range s.segs {
+		numbers = append(numbers, seg.No)
+	}
+	return numbers
+}
+
 // VerifySuspects calls Verify for each segment in which a read has met damage since the last call.
 func (s *Store) VerifySuspects() (err error) {
 	for segNo := range s.suspects.Range {

@@ -77,3 +77,14 @@ func TestUnknownFormatIsNoDamage(t *testing.T) {
 		t.Error("the file was changed")
 	}
 }
+
+func TestVerifyNoticesThatOpenFileWasDeleted(t *testing.T) {
+	for _, index := range []int{0, 3} {
+		disk, s, peer, want := newTwinStores(t)
+		must(t, disk.Remove(segmentPath(s.Manifest().Segments[index])))
+
+		assertErrorIs(t, s.Verify(s.SegmentNumbers()[index]), ErrMismatch)
+
+		assertRepair(t, s, peer, want)
+	}
+}

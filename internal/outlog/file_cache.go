@@ -94,13 +94,18 @@ func (c *fileCache) release(h *fileHandle) {
 	}
 }
 
-// remove deletes a file. It is not an error if the file does not exist.
-func (c *fileCache) remove(name string) error {
+// forget makes the next acquire open the file again.
+func (c *fileCache) forget(name string) {
 	c.mu.Lock()
+	defer c.mu.Unlock()
 	if h := c.open[name]; h != nil {
 		c.evict(h)
 	}
-	c.mu.Unlock()
+}
+
+// remove deletes a file. It is not an error if the file does not exist.
+func (c *fileCache) remove(name string) error {
+	c.forget(name)
 	if err := c.fs.Remove(filepath.Join(c.dir, name)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}

@@ -103,6 +103,7 @@ func (s *Store) Verify(segNo uint64) error {
 	if v.info.isEmpty() {
 		return nil
 	}
+	s.files.forget(v.info.fileName()) // an open file stays readable after it was deleted or replaced
 	if _, err := s.scanSegmentFile(v); err != nil {
 		return s.markMissingIfDamaged(seg, err)
 	}

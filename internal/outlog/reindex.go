@@ -3,6 +3,7 @@ package outlog
 import (
 	"errors"
 	"fmt"
+	"io/fs"
 	"slices"
 )
 
@@ -146,5 +147,8 @@ func (s *Store) markMissingIfDamaged(seg *segment, err error) error {
 
 	seg.markDamaged()
 	s.discardIndex()
+	if errors.Is(err, fs.ErrNotExist) && seg == s.segs.newest() {
+		err = errors.Join(err, s.createEmptySegmentFile(seg))
+	}
 	return segmentMismatchError(seg.No, err)
 }

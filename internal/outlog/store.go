@@ -18,8 +18,8 @@ type Options struct {
 	// MaxOpenFiles is the number of idle files that are kept open. The default is 64.
 	MaxOpenFiles int
 	// PeersHaveCopies means that other nodes have the same segments. If a compaction finds a damaged segment, its
-	// result is then fetched from them. Otherwise the damaged segment is kept, because most of its frames can still be
-	// read.
+	// result is then fetched from them. Otherwise the compaction is abandoned, so that only the damaged one of its
+	// sources is lost.
 	PeersHaveCopies bool
 }
 

@@ -163,8 +163,8 @@ func TestReadDetectsBitFlips(t *testing.T) {
 	}
 }
 
-// If no other node has a copy, compaction keeps a corrupt segment. Its intact frames stay readable, and it is not
-// proposed for compaction again.
+// If no other node has a copy, compaction keeps a corrupt segment. It is not proposed for compaction again, and
+// becomes suspect as after any failed read.
 func TestCompactKeepsCorruptSegment(t *testing.T) {
 	disk := crashfs.New(1)
 	s := mustOpen(t, disk, testDir, testOpts, nil)
@@ -189,6 +189,7 @@ func TestCompactKeepsCorruptSegment(t *testing.T) {
 	if !bytes.Equal(got, m[Key{1, 2}][0].Data) {
 		t.Error("the intact key's output changed")
 	}
+	assertErrorIs(t, s.VerifySuspects(), ErrMismatch)
 }
 
 func TestSyncRejectsCorruptSegment(t *testing.T) {

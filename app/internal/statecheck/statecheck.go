@@ -1,5 +1,5 @@
 // Package statecheck hashes a node's replicated state at the same log entry as the other nodes, so that a state that
-// has diverged is noticed. It starts no goroutines.
+// has diverged is noticed. It also checks the stored files for damage. It starts no goroutines.
 package statecheck
 
 import (

@@ -83,7 +83,7 @@ var allowedImports = map[string][]string{
 
 	"app/internal/reach":      {"fsm", "internal/wire"},
 	"app/internal/retention":  {"api", "app/health", "fsm", "internal/units"},
-	"app/internal/statecheck": {"fsm"},
+	"app/internal/statecheck": {"fsm", "internal/outlog", "internal/sleep"},
 
 	"cmd/saltpeter": {"cmd/saltpeter/internal/demo", "app", "app/member", "config",
 		"internal/buildinfo", "internal/dnscache", "integration/crash/seams"},
