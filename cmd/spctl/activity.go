@@ -40,7 +40,7 @@ func (c *cli) activityCommand() *cobra.Command {
 }
 
 func (c *cli) showActions(actions []api.Action) {
-	t := &table{header: []string{"TIME", "BY", "ACTION", "NOTE"}, nameColumn: 2, wrapLastColumn: true}
+	t := &table{header: []string{"TIME", "BY", "ACTION", "NOTE"}, nameColumn: 2, endsWithRemarks: true}
 	for i := range actions {
 		a := &actions[i]
 		text := joinNonEmpty(" ", a.Verb, a.Subject, a.CommandScope)

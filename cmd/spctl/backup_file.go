@@ -42,6 +42,7 @@ func (c *cli) saveBackup(ctx context.Context, cl *client.Client, path string, fl
 		// Only the backup may go to standard output, so send the summary to standard error.
 		stdout := c.out
 		c.out = c.errOut
+		c.termWidth = c.errWidth
 		summaryPrefix = "wrote to standard output:"
 		checked, err = runInterruptibly(ctx, func() (verifiedBackup, error) {
 			return streamBackup(ctx, cl, stdout, flags)

@@ -34,7 +34,8 @@ type processEnv struct {
 	getenv      func(string) string
 	now         func() time.Time
 	localZone   *time.Location // this host's time zone
-	termWidth   int            // terminal width in columns, or 0 if unknown
+	termWidth   int            // width of out in columns, or 0 if it is no terminal
+	errWidth    int            // the same for errOut
 	// socketPath is the node's unix socket, which spctl uses if no address is given and the user may open the socket.
 	socketPath string
 }
@@ -261,18 +262,29 @@ func (c *cli) nodeAddrs() string {
 	return "http://127.0.0.1:8888"
 }
 
+// stderr prints a message to standard error, wrapped if that is a terminal.
 func (c *cli) stderr(format string, args ...any) {
-	fmt.Fprintf(c.errOut, format, args...) //nolint:errcheck // there is nowhere to report this error
+	fmt.Fprint(c.errOut, wrapMessage(fmt.Sprintf(format, args...), c.errWidth))
 }
 
 // stdout prints text for people. Standard output holds only data in the formats for programs, so -o name moves the text
 // to standard error. JSON and YAML omit it: they have its facts, and their errors must stay valid JSON.
+// On a terminal, long lines are wrapped.
 func (c *cli) stdout(format string, args ...any) {
+	width := c.termWidth
+	if c.format == formatName {
+		width = c.errWidth
+	}
+	c.stdoutVerbatim(wrapMessage(fmt.Sprintf(format, args...), width))
+}
+
+// stdoutVerbatim is like stdout, but doesn't wrap. It is for commands, their output, and text that is already laid out.
+func (c *cli) stdoutVerbatim(text string) {
 	switch {
 	case c.isForPeople():
-		c.printData(format, args...)
+		c.printData("%s", text)
 	case c.format == formatName:
-		c.stderr("%s", sanitizeText(fmt.Sprintf(format, args...)))
+		fmt.Fprint(c.errOut, sanitizeText(text))
 	}
 }
 

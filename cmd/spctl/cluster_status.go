@@ -34,16 +34,16 @@ func (c *cli) showCluster(cluster *api.Cluster) {
 	}
 	voters := units.FormatCount(cluster.Voters, "voter")
 	canLose := units.FormatCount(cluster.CanLose, "node")
-	c.stdout("Cluster   %s (%s) · %s · can lose %s\nLeader    %s\n",
-		printable(cmp.Or(cluster.Name, shortClusterID(cluster.ID))), voters, health, canLose,
-		printable(describeClusterLeader(cluster)))
+	c.printBesideLabel("Cluster  ", fmt.Sprintf("%s (%s) · %s · can lose %s",
+		printable(cmp.Or(cluster.Name, shortClusterID(cluster.ID))), voters, health, canLose))
+	c.printBesideLabel("Leader   ", printable(describeClusterLeader(cluster)))
 
 	if len(cluster.Members) > 0 {
 		c.printTable(clusterMemberTable(cluster))
 	}
 	c.printWarnings(clusterWarnings(cluster)...)
 	if cluster.Schedules != nil {
-		c.stdout("%s\n", printable(c.scheduleSummaryLine(cluster.Schedules)))
+		c.printBesideLabel("Schedules", printable(c.scheduleSummaryLine(cluster.Schedules)))
 	}
 }
 
@@ -101,6 +101,7 @@ func clusterMemberTable(cluster *api.Cluster) *table {
 		header: []string{
 			"NODE", "ROLE", "VOTE", "ADDRESS", "VERSION", "APPLIED", "LAG", "SEEN", "CLOCK", "DISK", "WRAPPERS",
 		},
+		optional: []string{"APPLIED", "WRAPPERS", "VERSION", "CLOCK", "DISK", "VOTE"},
 	}
 	leader := findLeader(cluster)
 	for i := range cluster.Members {
@@ -158,7 +159,7 @@ func roleCell(m *api.ClusterMember) cell {
 // scheduleSummaryLine returns one line with the number of jobs, when the next job is due, and the numbers of running
 // and missed runs.
 func (c *cli) scheduleSummaryLine(s *api.Schedules) string {
-	line := "Schedules " + units.FormatCount(s.Jobs, "job")
+	line := units.FormatCount(s.Jobs, "job")
 	if s.Next != nil {
 		dueIn := "now"
 		if d := s.Next.Time().Sub(c.now()); d > 0 {

@@ -53,7 +53,7 @@ func (c *cli) printCommandHelp(cmd *cobra.Command, _ []string) {
 		}
 	}
 
-	c.printData("%s", wrapDescription(cmp.Or(cmd.Long, cmd.Short), width))
+	c.printData("%s", c.wrapDescription(cmp.Or(cmd.Long, cmd.Short), width))
 	printSection("Usage", formatUsage(cmd, width))
 	for _, group := range groupSubcommands(cmd) {
 		printSection(group.title, formatCommandList(group.commands, cmd.Commands(), width))
@@ -72,11 +72,13 @@ func (c *cli) printCommandHelp(cmd *cobra.Command, _ []string) {
 }
 
 // wrapDescription wraps a command's description to width. It doesn't wrap indented lines, which are examples or tables.
-func wrapDescription(description string, width int) string {
+func (c *cli) wrapDescription(description string, width int) string {
 	var b strings.Builder
 	for line := range strings.SplitSeq(strings.TrimSpace(description), "\n") {
 		if line == "" || line[0] == ' ' || line[0] == '\t' {
 			b.WriteString(strings.ReplaceAll(line, "\t", "  ") + "\n")
+		} else if c.termWidth > 0 {
+			b.WriteString(wrapLine(line, "", width) + "\n")
 		} else {
 			b.WriteString(wrapText(line, "", "", width))
 		}

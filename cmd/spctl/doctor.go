@@ -50,7 +50,7 @@ func (c *cli) diagnoseMachines(ctx context.Context, cl *client.Client, machines 
 // showHealthChecks prints a table of health checks. locationHeader is the title of the column that names the node or
 // machine. hintSep is printed between a check's result and its suggested fix.
 func (c *cli) showHealthChecks(h *api.Health, locationHeader, hintSep string) {
-	t := &table{header: []string{"LEVEL", "CHECK", locationHeader, "FOUND"}, nameColumn: 1, wrapLastColumn: true}
+	t := &table{header: []string{"LEVEL", "CHECK", locationHeader, "FOUND"}, nameColumn: 1, endsWithRemarks: true}
 	for i := range h.Checks {
 		check := &h.Checks[i]
 		location := check.Node + check.Machine // a check names a node or a machine, never both

@@ -55,7 +55,7 @@ type failedCheckGroup struct {
 // showFailedChecks prints one row for each distinct problem that spctl doctor found, followed by a summary line.
 func (c *cli) showFailedChecks(d *api.Diagnosis) {
 	faultyMachines := make(map[string]bool)
-	t := &table{header: []string{"LEVEL", "CHECK", "WHERE", "FOUND"}, nameColumn: 1}
+	t := &table{header: []string{"LEVEL", "CHECK", "WHERE", "FOUND"}, nameColumn: 1, endsWithRemarks: true}
 	listAll := c.format == formatWide
 	for _, group := range groupFailedChecks(d.Checks) {
 		for _, machine := range group.machines {

@@ -88,5 +88,6 @@ func (c *cli) eventLine(e *api.Event) string {
 	fields = append(fields, e.Text)
 
 	details := joinNonEmpty("  ", fields...)
-	return fmt.Sprintf("%-9s %s  %-19s %s", e.ID, c.formatTime(e.Time), e.Type, printable(details))
+	heading := fmt.Sprintf("%-9s %s  %-19s ", e.ID, c.formatTime(e.Time), e.Type)
+	return c.joinOrStack(heading, printable(details))
 }

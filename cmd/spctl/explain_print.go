@@ -138,7 +138,7 @@ func (c *cli) printExprErrors(expr string, errs cronexpr.Errors) error {
 		if !isAboutOtherFlag && isWithinExpr && strings.TrimSpace(expr) != "" {
 			indent := strings.Repeat(" ", utf8.RuneCountInString(expr[:start]))
 			underline := strings.Repeat("^", max(utf8.RuneCountInString(expr[start:end]), 1))
-			c.stderr("  %s\n  %s%s\n", printable(expr), indent, underline)
+			fmt.Fprintf(c.errOut, "  %s\n  %s%s\n", printable(expr), indent, underline)
 		}
 
 		if e.Field == "except" {

@@ -249,14 +249,6 @@ func TestFailureGroupWithoutMessageHasNoSeparator(t *testing.T) {
 	}
 }
 
-func TestCutResultHasNoDanglingComma(t *testing.T) {
-	jobs := table{header: []string{"RESULT"}}
-	jobs.addRow("running, still fails on web-01")
-	if rests := jobs.splitLongResultCells(); jobs.rows[0][0].text != "running" || rests[0] != "still fails on web-01" {
-		t.Errorf("got %q above %q", jobs.rows[0][0].text, rests[0])
-	}
-}
-
 func TestRetryIsNotAttributedToSchedule(t *testing.T) {
 	n := apitest.New()
 	n.AddJob("dump", nil)

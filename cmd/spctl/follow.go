@@ -138,7 +138,7 @@ func (f *runFollower) refreshMachines(ctx context.Context, run *api.Run) error {
 		return err
 	}
 
-	width := machinePrefixWidth(machines.Items)
+	width := f.c.machinePrefixWidth(machines.Items)
 	singleMachine := len(machines.Items) == 1 || len(f.selected) == 1
 	if f.raw && !singleMachine {
 		return rawFlagManyMachinesError(machines.Items)
@@ -275,7 +275,7 @@ func (f *runFollower) printMachineState(m *api.Machine, width int) {
 
 	f.outMu.Lock()
 	defer f.outMu.Unlock()
-	f.c.stderr("%s  %s\n", padMachineName(m.Machine, width), f.c.colorize(state.color, printable(line)))
+	f.c.stderr("%s  %s\n", f.c.padMachineName(m.Machine, width), f.c.colorize(state.color, printable(line)))
 }
 
 // backOffOnTransientError lets a polling loop survive node restarts and leader elections. Call it after each request,

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"strings"
 
 	"github.com/jedib0t/go-pretty/v6/text"
 
@@ -21,7 +22,7 @@ const maxLiveStreams = 64
 // maxLiveStreams, so that finished machines don't have to wait for running ones.
 const maxEndedStreams = 8
 
-// maxPrefixWidth is the most columns that a machine's name may take up in front of a line of output.
+// maxPrefixWidth is the width above which a machine's name may be shortened in front of a line of output.
 const maxPrefixWidth = 24
 
 // outputStream tracks the goroutine that reads one machine's output.
@@ -141,13 +142,18 @@ func (f *runFollower) printOutput(ctx context.Context, machine string, follow bo
 func (f *runFollower) newWriter(machine string, width int, omitPrefix bool) *lineWriter {
 	w := &lineWriter{out: f.c.out, mu: &f.outMu, sanitize: f.c.stdoutTTY && !f.raw}
 	if !omitPrefix {
-		w.prefix = f.c.colorize(faint, padMachineName(machine, width)+" │ ")
+		w.prefix = f.c.colorize(faint, f.c.padMachineName(machine, width)+" │ ")
 	}
 	return w
 }
 
-// padMachineName truncates a name to maxPrefixWidth columns and pads it to the given width.
-func padMachineName(name string, width int) string {
-	name = text.Trim(printable(name), maxPrefixWidth)
+// padMachineName fits a name to width, which is the result of machinePrefixWidth.
+func (c *cli) padMachineName(name string, width int) string {
+	name = printable(name)
+	if !c.stdoutTTY {
+		name = text.Trim(name, maxPrefixWidth)
+	} else if displayWidth(name) > width {
+		name, _, _ = strings.Cut(name, ".")
+	}
 	return text.Pad(name, width, ' ')
 }

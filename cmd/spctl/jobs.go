@@ -96,6 +96,9 @@ func (c *cli) showJob(j *api.Job, trend *api.Trend) {
 	last := "-"
 	if j.LastRun != nil {
 		last = j.LastRun.ID + " " + runResultCell(j.LastRun.AsStart()).text + " " + c.relativeTime(j.LastRun.Claimed)
+		if c.stdoutTTY && strings.HasPrefix(lastOK, j.LastRun.ID+" ") { // the same run
+			lastOK = ""
+		}
 	}
 	timeout := "none"
 	if j.Timeout > 0 {
@@ -301,16 +304,4 @@ func targetsLine(j *api.Job) string {
 // formatJobSeconds formats one of a job's duration settings, which the API gives in seconds.
 func formatJobSeconds(seconds float64) string {
 	return units.FormatDuration(time.Duration(seconds * float64(time.Second)))
-}
-
-// field is one line in the details of a job, a run or a planned start.
-type field struct{ label, value string }
-
-// printFields prints fields, one per line. It skips those with an empty value.
-func (c *cli) printFields(fields []field) {
-	for _, f := range fields {
-		if f.value != "" {
-			c.stdout("%s %s\n", c.colorize(faint, fmt.Sprintf("%-10s", f.label)), printable(f.value))
-		}
-	}
 }

@@ -13,7 +13,7 @@ func (c *cli) showJobs(jobs []api.Job) {
 	t := &table{
 		header:      []string{"JOB", "GROUP", "SCHEDULE", "LAST", "TOOK", "RESULT", "NEXT", "TARGETS", "COMMAND"},
 		wideColumns: 2, // the last two columns appear only with -o wide
-		optional:    []string{"TOOK", "GROUP"},
+		optional:    []string{"TOOK", "GROUP", "LAST"},
 	}
 	hasDescriptions := slices.ContainsFunc(jobs, func(j api.Job) bool { return j.Description != "" })
 	if hasDescriptions {

@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"net/url"
 	"slices"
+	"strings"
 
-	"github.com/jedib0t/go-pretty/v6/text"
 	"github.com/spf13/cobra"
 
 	"github.com/syscollective/saltpeter"
@@ -152,7 +152,7 @@ func (c *cli) showLogs(ctx context.Context, cl *client.Client, run *api.Run, f l
 	printer := newRunFollower(c, cl, run.ID, nil)
 	printer.raw = f.raw
 	printer.tail = f.tail
-	width := machinePrefixWidth(machines)
+	width := c.machinePrefixWidth(machines)
 	// Name the machine on each line if there are several, even if --failed has left only one of them.
 	omitPrefix := countBeforeFilter == 1
 	const follow = false
@@ -221,12 +221,27 @@ func rawFlagManyMachinesError(machines []api.Machine) error {
 		WithHint("name one with -m, as %s", shellQuote(machines[0].Machine))
 }
 
-func machinePrefixWidth(machines []api.Machine) int {
-	width := 0
+// machinePrefixWidth returns the width of the names in front of the machines' output. A terminal gets room for the
+// whole names, or only for their first labels if the names are long and those labels all differ.
+func (c *cli) machinePrefixWidth(machines []api.Machine) int {
+	width, hostWidth := 0, 0
+	hosts := map[string]bool{}
 	for i := range machines {
-		width = max(width, text.StringWidth(printable(machines[i].Machine)))
+		name := printable(machines[i].Machine)
+		host, _, _ := strings.Cut(name, ".")
+		hosts[host] = true
+		width = max(width, displayWidth(name))
+		hostWidth = max(hostWidth, displayWidth(host))
 	}
-	return min(width, maxPrefixWidth)
+
+	switch {
+	case !c.stdoutTTY:
+		return min(width, maxPrefixWidth)
+	case width > maxPrefixWidth && len(hosts) == len(machines):
+		return hostWidth
+	default:
+		return width
+	}
 }
 
 // followLogs prints a run's output as it arrives, until the run finishes or the machines given with -m have ended. A

@@ -91,10 +91,10 @@ func (c *cli) rankFailingMachines(
 
 func (c *cli) showMachineRanking(r *api.MachineRanking) {
 	t := &table{
-		header:         []string{"RANK", "MACHINE", "ALONE", "FAILED", "LAST", "FAILS ALONE IN", "LAST RUN"},
-		wideColumns:    1,
-		nameColumn:     1,
-		wrapLastColumn: true,
+		header:      []string{"RANK", "MACHINE", "ALONE", "FAILED", "LAST", "FAILS ALONE IN", "LAST RUN"},
+		wideColumns: 1,
+		nameColumn:  1,
+		optional:    []string{"RANK"},
 	}
 	for _, m := range r.Machines {
 		// List the jobs in which the machine failed alone, that is, while nearly all other machines succeeded.
@@ -126,7 +126,12 @@ func (c *cli) showMachineRanking(r *api.MachineRanking) {
 }
 
 func (c *cli) showFleet(machines []api.FleetMachine) {
-	t := &table{header: []string{"MACHINE", "SEEN", "LAST RUN", "STATE", "NOTE", "HOST", "WRAPPER"}, wideColumns: 2}
+	t := &table{
+		header:          []string{"MACHINE", "SEEN", "LAST RUN", "STATE", "NOTE", "HOST", "WRAPPER"},
+		wideColumns:     2,
+		endsWithRemarks: true,
+		optional:        []string{"LAST RUN"},
+	}
 	for _, m := range machines {
 		state := machineStateCell(&api.Machine{State: m.State})
 		if m.State == "" {

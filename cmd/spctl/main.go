@@ -34,6 +34,7 @@ func realMain() int {
 		now:        time.Now,
 		localZone:  time.Local,
 		termWidth:  terminalWidth(os.Stdout),
+		errWidth:   terminalWidth(os.Stderr),
 		socketPath: "/run/saltpeter/admin.sock",
 	}, os.Args[1:])
 }

@@ -50,7 +50,12 @@ func (c *cli) listMaintenance(ctx context.Context, cl *client.Client, _ []string
 }
 
 func (c *cli) showMaintenanceWindows(windows []api.Window) {
-	t := &table{header: []string{"SCOPE", "NAME", "SINCE", "UNTIL", "BY", "REASON"}, nameColumn: 1}
+	t := &table{
+		header:          []string{"SCOPE", "NAME", "SINCE", "UNTIL", "BY", "REASON"},
+		nameColumn:      1,
+		endsWithRemarks: true,
+		optional:        []string{"SINCE", "BY"},
+	}
 	for i := range windows {
 		w := &windows[i]
 		// A window without an end time lasts until a user ends it.

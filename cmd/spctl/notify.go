@@ -98,7 +98,11 @@ func (c *cli) showRecentNotifications(recent []api.Notification) {
 	}
 
 	c.stdout("\n")
-	t := &table{header: []string{"TIME", "WHAT", "JOB", "RUN", "SENT TO", "WAITS FOR"}, nameColumn: noNameColumn}
+	t := &table{
+		header:     []string{"TIME", "WHAT", "JOB", "RUN", "SENT TO", "WAITS FOR"},
+		nameColumn: noNameColumn,
+		optional:   []string{"RUN"},
+	}
 	hasUndelivered := slices.ContainsFunc(recent, func(n api.Notification) bool { return len(n.NotTold) > 0 })
 	if hasUndelivered {
 		t.header = append(t.header, "NOT SENT TO")

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"os"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -87,15 +88,28 @@ func (c *cli) stderrUnlessQuiet(format string, args ...any) {
 
 // printWarnings writes each warning on its own line, as text for people.
 func (c *cli) printWarnings(warnings ...string) {
-	for _, warning := range warnings {
+	for i, warning := range warnings {
+		if i+1 < len(warnings) {
+			warning = c.withoutRepeatedAdvice(warning, warnings[i+1])
+		}
 		c.stdout("%s\n", c.colorize(yellow, "! "+printable(warning)))
 	}
+}
+
+var closingAdvice = regexp.MustCompile(`(; see| — run): spctl .*$`)
+
+// withoutRepeatedAdvice removes the advice from the end of a line on a terminal, if the next line has the same.
+func (c *cli) withoutRepeatedAdvice(line, next string) string {
+	if !c.stdoutTTY {
+		return line
+	}
+	return strings.TrimSuffix(line, closingAdvice.FindString(next))
 }
 
 // warn prints each warning to standard error.
 func (c *cli) warn(warnings ...string) {
 	for _, text := range warnings {
-		c.stderr("%s\n", c.colorize(yellow, strings.TrimSuffix(c.wrapAdvice("! "+printable(text)), "\n")))
+		c.stderr("%s\n", c.colorize(yellow, "! "+printable(text)))
 	}
 }
 
@@ -104,7 +118,7 @@ func (c *cli) printLabeled(color, label, text string) {
 	c.stderr("%s %s\n", c.colorize(color, label), printable(text))
 }
 
-// printNotices prints each notice to standard error, after a yellow "!". Unlike warn, it doesn't wrap long lines.
+// printNotices prints each notice to standard error, after a yellow "!".
 func (c *cli) printNotices(notices ...string) {
 	for _, text := range notices {
 		c.printLabeled(yellow, "!", text)

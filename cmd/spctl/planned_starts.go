@@ -227,7 +227,7 @@ func (c *cli) plannedStartsCommand() *cobra.Command {
 }
 
 func (c *cli) showPlannedStarts(starts []api.PlannedManualStart) {
-	t := &table{header: []string{"RUN", "AT", "BY", "DETAILS"}, wrapLastColumn: true}
+	t := &table{header: []string{"RUN", "AT", "BY", "DETAILS"}, endsWithRemarks: true}
 	for i := range starts {
 		p := &starts[i]
 		details := append([]string{plannedStartDetails(p)}, p.Warnings...)

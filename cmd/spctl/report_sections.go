@@ -44,10 +44,10 @@ func (c *cli) showFailedSection(report *periodReport) {
 
 func (c *cli) showFailureGroups(groups []api.FailedRunGroup) {
 	t := &table{
-		nameColumn:     noNameColumn,
-		header:         []string{"JOB", "NOW", "RUNS", "FIRST", "LAST", "LAST RESULT", "MESSAGE"},
-		wrapLastColumn: true,
-		optional:       []string{"FIRST"},
+		nameColumn:      noNameColumn,
+		header:          []string{"JOB", "NOW", "RUNS", "FIRST", "LAST", "LAST RESULT", "MESSAGE"},
+		endsWithRemarks: true,
+		optional:        []string{"FIRST"},
 	}
 	shown := groups
 	var omitted []api.FailedRunGroup

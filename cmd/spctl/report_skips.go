@@ -20,7 +20,11 @@ func (c *cli) showSkippedSection(skips []api.JobSkip) {
 		return
 	}
 
-	t := &table{header: []string{"JOB", "REASON", "TIMES", "FIRST", "LAST", "DETAIL"}, wrapLastColumn: true}
+	t := &table{
+		header:          []string{"JOB", "REASON", "TIMES", "FIRST", "LAST", "DETAIL"},
+		endsWithRemarks: true,
+		optional:        []string{"FIRST"},
+	}
 	for _, g := range groupSkips(skips) {
 		job, detail := g.jobs[0], g.Detail
 		if len(g.jobs) > 1 {

@@ -104,8 +104,9 @@ func (c *cli) listRevisions(ctx context.Context, cl *client.Client, limit int) e
 	}
 
 	t := &table{
-		header:         []string{"REVISION", "SINCE", "FROM", "JOBS", "ADDED", "CHANGED", "REMOVED", "CHANGES"},
-		wrapLastColumn: true,
+		header:          []string{"REVISION", "SINCE", "FROM", "JOBS", "ADDED", "CHANGED", "REMOVED", "CHANGES"},
+		endsWithRemarks: true,
+		optional:        []string{"REMOVED", "CHANGED", "ADDED"},
 	}
 	for _, r := range list.Items {
 		from := r.Node

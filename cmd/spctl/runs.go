@@ -77,9 +77,9 @@ func (c *cli) runsTable(runs []api.Run) *table {
 		header: []string{
 			"RUN", "STARTED", "BY", "TOOK", "RESULT", "NOTE", "GROUP", "BEGAN", "ENDED", "CAUSE", "ORIGIN",
 		},
-		wideColumns:    5, // GROUP and the columns after it appear only with -o wide
-		wrapLastColumn: true,
-		optional:       []string{"BY", "TOOK"}, // dropped if the terminal is too narrow
+		wideColumns:     5, // GROUP and the columns after it appear only with -o wide
+		endsWithRemarks: true,
+		optional:        []string{"BY", "TOOK"}, // dropped if the terminal is too narrow
 	}
 	for i := range runs {
 		r := &runs[i]
@@ -94,12 +94,12 @@ func (c *cli) addMachineColumns(t *table, runs []api.Run) {
 	column := len(t.header) - t.wideColumns // after NOTE
 	t.header = slices.Insert(t.header, column, "THIS MACHINE", "CODE", "TOOK HERE")
 	t.optional = append(t.optional, "NOTE", "TOOK HERE")
-	t.wrapLastColumn = false
+	t.endsWithRemarks = false
 
 	for i := range runs {
 		m := cmp.Or(runs[i].Machine, &api.Machine{}) // a page of the list from an older node has no machine
 		cells := newRow(machineStateCell(m), formatOptional(m.Code, "%d"), c.formatElapsed(m.Started, m.Ended))
-		t.rows[i] = slices.Insert(t.rows[i], column, cells...)
+		t.rows[i].cells = slices.Insert(t.rows[i].cells, column, cells...)
 	}
 }
 

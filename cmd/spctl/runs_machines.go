@@ -33,8 +33,9 @@ func (c *cli) showMachines(machines []api.Machine) {
 		header: []string{
 			"MACHINE", "STATE", "CODE", "STARTED", "TOOK", "OUTPUT", "REMARK", "BEGAN", "ENDED", "HOST", "WRAPPER",
 		},
-		wideColumns:    4, // the last four are shown only with -o wide
-		wrapLastColumn: true,
+		wideColumns:     4, // the last four are shown only with -o wide
+		endsWithRemarks: true,
+		optional:        []string{"OUTPUT", "STARTED"},
 	}
 	for i := range machines {
 		m := &machines[i]

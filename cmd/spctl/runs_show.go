@@ -66,6 +66,13 @@ func (c *cli) showRun(r *api.Run, detail *api.RunDetail) {
 	if numReconnected := r.Back; numReconnected > 0 {
 		reconnected = units.FormatCount(numReconnected, "machine") + " assumed lost, still running the command"
 	}
+	scheduled, claimed := c.formatTime(r.Scheduled), c.formatTime(r.Claimed)
+	if c.stdoutTTY && r.Scheduled == 0 {
+		scheduled = ""
+	}
+	if c.stdoutTTY && claimed == c.formatTime(r.Started) {
+		claimed = ""
+	}
 	byLabel := "By"
 	if r.Exec != nil {
 		byLabel = "Started by"
@@ -81,9 +88,9 @@ func (c *cli) showRun(r *api.Run, detail *api.RunDetail) {
 	c.printFields(executedCommandFields(r, detail))
 	c.printFields([]field{
 		{"Why", joinNonEmpty("; ", missedRunLine(r), r.Text)},
-		{"Scheduled", c.formatTime(r.Scheduled)},
+		{"Scheduled", scheduled},
 		{"Planned", planned},
-		{"Claimed", c.formatTime(r.Claimed)},
+		{"Claimed", claimed},
 		{"Started", c.formatTime(r.Started)},
 		{"Ended", c.formatTime(r.Ended)},
 		{"Took", joinNonEmpty("; ", c.formatRunDuration(r), waitBeforeStartText(r))},

@@ -88,10 +88,11 @@ func (c *cli) listSaltStates(ctx context.Context, cl *client.Client, f *saltStat
 
 func (c *cli) showSaltStates(all *api.SaltStates) {
 	t := &table{
-		header:         []string{"RESULT", "FUNCTION", "ID", "RUNS", "LAST", "MACHINES", "CAUSE", "JOBS", "LAST RUN"},
-		wideColumns:    2, // the last two appear only with -o wide
-		nameColumn:     noNameColumn,
-		wrapLastColumn: true,
+		header:          []string{"RESULT", "FUNCTION", "ID", "RUNS", "LAST", "MACHINES", "CAUSE", "JOBS", "LAST RUN"},
+		wideColumns:     2, // the last two appear only with -o wide
+		nameColumn:      noNameColumn,
+		endsWithRemarks: true,
+		optional:        []string{"RUNS"},
 	}
 	for i := range all.Items {
 		s := &all.Items[i]
@@ -121,7 +122,7 @@ func (c *cli) showSaltStatesOfRun(ctx context.Context, cl *client.Client, run st
 		c.stderr("the list of Salt states is incomplete: %v\n", err)
 	}
 
-	t := &table{header: []string{"RESULT", "FUNCTION", "ID", "MACHINES", "CAUSE"}, wrapLastColumn: true}
+	t := &table{header: []string{"RESULT", "FUNCTION", "ID", "MACHINES", "CAUSE"}, endsWithRemarks: true}
 	for i := range resp.Value.Items {
 		s := &resp.Value.Items[i]
 		t.addRow(saltStateResultCell(s), s.Function, s.ID, c.formatSaltStateMachines(s), s.CauseText())

@@ -108,8 +108,8 @@ func (c *cli) showFoundRun(r *api.FoundRun) {
 		units.FormatCount(r.Matches, "line"), units.FormatCount(r.Machines, "machine"))
 	for i := range r.Lines {
 		l := &r.Lines[i]
-		c.stdout("  %s  %s  %s  %s\n",
-			c.formatTime(l.Time), printable(l.Machine), formatStateAndExitCode(l), printable(l.Line))
+		origin := fmt.Sprintf("  %s  %s  %s  ", c.formatTime(l.Time), printable(l.Machine), formatStateAndExitCode(l))
+		c.stdoutVerbatim(c.joinOrStack(origin, printable(l.Line)) + "\n")
 	}
 	if more := r.Matches - len(r.Lines); more > 0 && len(r.Lines) > 0 {
 		c.stdout("  and %d more\n", more)

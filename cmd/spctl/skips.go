@@ -88,7 +88,11 @@ func (c *cli) fetchSkippedRuns(ctx context.Context, cl *client.Client, query url
 
 // showSkipsWithJobColumn prints a table of skipped starts that may belong to different jobs.
 func (c *cli) showSkipsWithJobColumn(skips []api.JobSkip) {
-	t := &table{header: []string{"JOB", "REASON", "TIMES", "FIRST", "LAST", "DETAIL"}, wrapLastColumn: true}
+	t := &table{
+		header:          []string{"JOB", "REASON", "TIMES", "FIRST", "LAST", "DETAIL"},
+		endsWithRemarks: true,
+		optional:        []string{"FIRST"},
+	}
 	for i := range skips {
 		s := &skips[i]
 		t.addRow(s.Job, cell{s.Reason, yellow}, s.Count, c.formatShortTime(s.First),
@@ -99,7 +103,7 @@ func (c *cli) showSkipsWithJobColumn(skips []api.JobSkip) {
 
 // showSkips prints a table of one job's skipped starts.
 func (c *cli) showSkips(skips []api.Skip) {
-	t := &table{header: []string{"REASON", "TICKS", "FIRST", "LAST", "DETAIL"}, wrapLastColumn: true}
+	t := &table{header: []string{"REASON", "TICKS", "FIRST", "LAST", "DETAIL"}, endsWithRemarks: true}
 	for i := range skips {
 		s := &skips[i]
 		t.addRow(cell{s.Reason, yellow}, s.Count, c.formatTime(s.First), c.formatTime(s.Last), s.Detail)

@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"fmt"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -52,10 +51,8 @@ func findFailingJobs(ctx context.Context, cl *client.Client, s *api.Status) []ap
 }
 
 func (c *cli) showStatus(s *api.Status, failingJobs []api.JobSummary) {
-	var b strings.Builder
 	line := func(name, format string, args ...any) {
-		fmt.Fprintf(&b, "%s %s\n",
-			c.colorize(faint, fmt.Sprintf("%-11s", name)), printable(fmt.Sprintf(format, args...)))
+		c.printBesideLabel(c.colorize(faint, fmt.Sprintf("%-11s", name)), printable(fmt.Sprintf(format, args...)))
 	}
 
 	uptime := "-"
@@ -89,7 +86,6 @@ func (c *cli) showStatus(s *api.Status, failingJobs []api.JobSummary) {
 		line("Documents", "%s", c.feedReaderLagLine(&s.Readers[i]))
 	}
 
-	c.stdout("%s", b.String())
 	if len(s.Cluster.Members) > 1 {
 		c.showMembers(s)
 	}
@@ -115,7 +111,10 @@ func (c *cli) configLine(info *api.ConfigInfo) string {
 }
 
 func (c *cli) showMembers(s *api.Status) {
-	t := &table{header: []string{"NODE", "ROLE", "VOTER", "ADDRESS", "VERSION"}}
+	t := &table{
+		header:   []string{"NODE", "ROLE", "VOTER", "ADDRESS", "VERSION"},
+		optional: []string{"VERSION", "VOTER"},
+	}
 	for i := range s.Cluster.Members {
 		m := &s.Cluster.Members[i]
 		t.addRow(m.Name, observedRoleCell(s, m), yesNo(m.Voter), m.Address, m.Version)

@@ -79,7 +79,10 @@ func (c *cli) showStatusWarnings(s *api.Status, failingJobs []api.JobSummary) {
 	}
 	w.addFailedChecks(s)
 
-	for _, line := range w.lines {
+	for i, line := range w.lines {
+		if i+1 < len(w.lines) {
+			line.text = c.withoutRepeatedAdvice(line.text, w.lines[i+1].text)
+		}
 		symbol := "! "
 		if line.color == plain {
 			symbol = "→ "

@@ -5,8 +5,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-
-	"github.com/jedib0t/go-pretty/v6/text"
 )
 
 // cell is a table cell's text and color.
@@ -15,7 +13,7 @@ type cell struct{ text, color string }
 // table holds rows of text to print in aligned columns. The last column is not padded.
 type table struct {
 	header []string
-	rows   [][]cell
+	rows   []*tableRow
 	// If tight is true, the columns are separated by one space instead of two.
 	tight bool
 	// wideColumns is how many trailing columns are printed only with -o wide.
@@ -23,17 +21,26 @@ type table struct {
 	// nameColumn is the index of the column that -o name prints. If it is noNameColumn, -o name prints names instead.
 	nameColumn int
 	names      []string
-	// If wrapLastColumn is true and the table is too wide for the terminal, the last cell moves below its row.
-	wrapLastColumn bool
+	// endsWithRemarks says that the last column holds sentences, which are clear without their header.
+	endsWithRemarks bool
 	// optional names the columns that are omitted, in this order, while the table is too wide for the terminal.
 	optional []string
 }
+
+// tableRow is a row's cells, and the text that table.fit has moved out of them.
+type tableRow struct {
+	above cell
+	cells []cell
+	below []cell
+}
+
+const emptyCellText = "-"
 
 // noNameColumn marks a table in which no column holds the plain names of the command's items.
 const noNameColumn = -1
 
 // addRow appends a row, which it builds with newRow.
-func (t *table) addRow(cells ...any) { t.rows = append(t.rows, newRow(cells...)) }
+func (t *table) addRow(cells ...any) { t.rows = append(t.rows, &tableRow{cells: newRow(cells...)}) }
 
 // newRow returns a table row. An argument that is not a cell is formatted with fmt.Sprint. Empty cells become "-".
 func newRow(cells ...any) (row []cell) {
@@ -42,7 +49,7 @@ func newRow(cells ...any) (row []cell) {
 		if !ok {
 			item = cell{text: fmt.Sprint(v)}
 		}
-		item.text = cmp.Or(printable(item.text), "-")
+		item.text = cmp.Or(printable(item.text), emptyCellText)
 		row = append(row, item)
 	}
 	return row
@@ -54,54 +61,95 @@ func (c *cli) printTable(t *table) {
 		c.printNameColumn(t)
 		return
 	}
-	if t.wideColumns > 0 && c.format != formatWide {
-		t.keepFirstColumns(len(t.header) - t.wideColumns)
-	}
-
-	maxWidth := unlimitedWidth
-	if c.stdoutTTY && c.termWidth > 0 && c.format != formatWide {
-		maxWidth = c.termWidth
-	}
-	linesBelow := t.rearrangeToFit(maxWidth) // for each row, the text that was moved below it
-	naturalWidths := t.columnWidths()        // what each column needs, ignoring unusually long cells
-	sharedWidths := t.shrinkColumns(slices.Clone(naturalWidths), maxWidth)
-
-	var b strings.Builder
-	writeRow := func(row []cell) {
-		// The rows share their column widths, except for a row with an unusually long cell.
-		widths := sharedWidths
-		if rowWidths := widenColumnsForRow(sharedWidths, naturalWidths, row); rowWidths != nil {
-			widths = t.shrinkColumns(rowWidths, maxWidth)
+	if c.format != formatWide {
+		for range t.wideColumns {
+			t.removeColumn(len(t.header) - 1)
 		}
-		c.writeTableRow(&b, row, widths, t.columnGap())
 	}
-	header := make([]cell, len(t.header))
-	for i, h := range t.header {
-		header[i] = cell{h, faint}
+	if c.termWidth > 0 && c.format != formatWide {
+		c.printFittedTable(t)
+		return
 	}
-	writeRow(header)
-	for i, row := range t.rows {
-		writeRow(row)
-		b.WriteString(linesBelow[i])
+
+	widths := t.usualWidths()
+	var b strings.Builder
+	for _, row := range t.rowsWithHeader() {
+		b.WriteString(c.alignCells(row.cells, widths, t.columnGap()) + "\n")
 	}
-	c.stdout("%s", b.String())
+	c.stdoutVerbatim(b.String())
 }
 
-// writeTableRow writes one line of a table to b. It truncates or pads each cell to the width of its column, and puts
-// gap spaces between the columns.
-func (c *cli) writeTableRow(b *strings.Builder, row []cell, widths []int, gap int) {
-	for i, item := range row {
-		content := item.text
-		if text.StringWidth(content) > widths[i] {
-			content = text.Trim(content, widths[i]-1) + "…"
+func (c *cli) printFittedTable(t *table) {
+	widths, dropped := t.fit(c.termWidth)
+	var b strings.Builder
+	for _, row := range t.rowsWithHeader() {
+		if row.above.text != "" {
+			b.WriteString(wrapLine(c.colorize(row.above.color, row.above.text), "", c.termWidth) + "\n")
 		}
-		b.WriteString(c.colorize(item.color, content))
-		if i < len(row)-1 {
-			padding := max(widths[i]-text.StringWidth(content), 0)
-			b.WriteString(strings.Repeat(" ", padding+gap))
+
+		var lines [][]cell
+		for column, item := range row.cells {
+			for i, part := range t.wrapCell(row.cells, column, widths[column]) {
+				if i == len(lines) {
+					lines = append(lines, make([]cell, len(widths)))
+				}
+				lines[i][column] = cell{part, item.color}
+			}
+		}
+		for _, line := range lines {
+			b.WriteString(strings.TrimRight(c.alignCells(line, widths, t.columnGap()), " ") + "\n")
+		}
+
+		for _, item := range row.below {
+			b.WriteString(wrapLine(belowRowIndent+c.colorize(item.color, item.text), belowRowIndent, c.termWidth))
+			b.WriteByte('\n')
 		}
 	}
-	b.WriteByte('\n')
+	c.stdoutVerbatim(b.String())
+	if len(dropped) > 0 {
+		c.stdoutUnlessQuiet("%s\n", c.colorize(faint, "(-o wide also shows "+strings.Join(dropped, ", ")+")"))
+	}
+}
+
+func (t *table) rowsWithHeader() []*tableRow {
+	header := &tableRow{}
+	for _, name := range t.header {
+		header.cells = append(header.cells, cell{name, faint})
+	}
+	return append([]*tableRow{header}, t.rows...)
+}
+
+// alignCells pads each cell but the last to the width of its column, and puts gap spaces between the columns.
+func (c *cli) alignCells(cells []cell, widths []int, gap int) (line string) {
+	for i, item := range cells {
+		line += c.colorize(item.color, item.text)
+		if i < len(cells)-1 {
+			line += strings.Repeat(" ", max(widths[i]-displayWidth(item.text), 0)+gap)
+		}
+	}
+	return line
+}
+
+// usualWidths returns the width of each column, for a table that need not fit a terminal. It ignores unusually long
+// cells, because one long name would otherwise widen its column in every row.
+func (t *table) usualWidths() []int {
+	const longCellWidth = 40
+	widths := make([]int, len(t.header))
+	for i, name := range t.header {
+		var cellWidths []int
+		for _, row := range t.rows {
+			cellWidths = append(cellWidths, displayWidth(row.cells[i].text))
+		}
+		slices.Sort(cellWidths)
+
+		widths[i] = displayWidth(name)
+		for _, width := range cellWidths {
+			if median := cellWidths[(len(cellWidths)-1)/2]; width <= max(longCellWidth, 2*median) {
+				widths[i] = max(widths[i], width)
+			}
+		}
+	}
+	return widths
 }
 
 func (c *cli) printNameColumn(t *table) {
@@ -110,25 +158,14 @@ func (c *cli) printNameColumn(t *table) {
 		return
 	}
 	for _, row := range t.rows {
-		c.printData("%s\n", row[t.nameColumn].text)
+		c.printData("%s\n", row.cells[t.nameColumn].text)
 	}
 }
 
-func (t *table) keepFirstColumns(n int) {
-	t.header = t.header[:n]
-	for i := range t.rows {
-		t.rows[i] = t.rows[i][:n]
-	}
-}
-
-func (t *table) removeColumn(name string) {
-	column := slices.Index(t.header, name)
-	if column < 0 {
-		return
-	}
+func (t *table) removeColumn(column int) {
 	t.header = slices.Delete(t.header, column, column+1)
-	for i := range t.rows {
-		t.rows[i] = slices.Delete(t.rows[i], column, column+1)
+	for _, row := range t.rows {
+		row.cells = slices.Delete(row.cells, column, column+1)
 	}
 }
 

@@ -48,7 +48,7 @@ func (c *cli) showTargets(t *api.JobTargets) {
 // the machines were pinged.
 func targetTable(t *api.JobTargets) *table {
 	isSalt := t.Launcher == saltpeter.LauncherSalt
-	out := &table{header: []string{"MACHINE"}}
+	out := &table{header: []string{"MACHINE"}, endsWithRemarks: true}
 	if isSalt {
 		out.header = append(out.header, "MASTER")
 	}

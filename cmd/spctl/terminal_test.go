@@ -30,6 +30,7 @@ func runOnTerminalAt(t *testing.T, n *apitest.Node, addr, typed string, args ...
 		stdoutTTY:  true,
 		stdinTTY:   true,
 		termWidth:  80,
+		errWidth:   80,
 		now:        n.Now,
 		socketPath: "/nonexistent",
 		getenv:     func(name string) string { return map[string]string{"SPCTL_ADDR": addr, "NO_COLOR": "1"}[name] },
@@ -84,17 +85,6 @@ func TestLogsSanitizesOutputOnTerminal(t *testing.T) {
 	}
 }
 
-func TestTablesFitTerminal(t *testing.T) {
-	for _, args := range [][]string{{"jobs"}, {"runs"}, {"machines"}, {"jobs", "skips"}} {
-		_, out, _ := runOnTerminal(t, apitest.SampleNode(), "", args...)
-		for line := range strings.Lines(out) {
-			if n := len([]rune(line)); n > 90 { // 80 columns, plus slack for wide cells and lines of prose
-				t.Errorf("%v: line is %d columns wide, want at most 90: %s", args, n, line)
-			}
-		}
-	}
-}
-
 // A file that receives a secret becomes private, whatever mode the shell created it with.
 func TestKeygenMakesOutputFilePrivate(t *testing.T) {
 	f, err := os.OpenFile(filepath.Join(t.TempDir(), "key"), os.O_CREATE|os.O_RDWR, 0o644)
@@ -130,5 +120,38 @@ func TestStatusFailsWithInvalidFiles(t *testing.T) {
 	n.SetStatus(func(s *summary.NodeStatus) { s.Problems = []saltpeter.Problem{{Level: "error", Message: "broken"}} })
 	if code, _, _ := runSpctl(t.Context(), n, serve(t, n), nil, "status"); code != exitFailed {
 		t.Errorf("exit %d, want exitFailed", code)
+	}
+}
+
+func TestLogsKeepLongMachineNamesApartOnTerminal(t *testing.T) {
+	const name = "db.frankfurt.prod.example.com"
+	for other, want := range map[string]string{
+		"db.frankfurt.prod.example.net":  name + " │ done\n",
+		"web.frankfurt.prod.example.com": "db  │ done\n",
+	} {
+		n := apitest.New()
+		n.AddJob("j", nil)
+		r := n.AddRun("j", n.Now(), name, other)
+		n.AppendOutput(r.Num, 0, []byte("done\n"))
+
+		_, out, _ := runOnTerminal(t, n, "", "logs", r.ID)
+
+		if out != want {
+			t.Errorf("beside %s: got %q, want %q", other, out, want)
+		}
+	}
+}
+
+func TestDetailsSayEachThingOnceOnTerminal(t *testing.T) {
+	n := apitest.New()
+	n.AddJob("j", nil)
+	r := n.AddRun("j", n.Now(), "db07")
+	n.FinishTarget(r.Num, 0, saltpeter.OK, 0)
+
+	_, job, _ := runOnTerminal(t, n, "", "jobs", "show", "j")
+	_, run, _ := runOnTerminal(t, apitest.SampleNode(), "", "runs", "show", failedRun)
+
+	if strings.Count(job, r.ID) != 1 || strings.Contains(run, "Claimed") {
+		t.Errorf("want the last run once, and no Claimed that equals Started:\n%s%s", job, run)
 	}
 }

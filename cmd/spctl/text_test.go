@@ -9,7 +9,7 @@ import (
 
 func TestTableLongNameDoesNotPadOtherRows(t *testing.T) {
 	long := strings.Repeat("x", 100)
-	for width, want := range map[int]string{0: long + "  ok", 200: long + "  ok", 50: long[:42] + "…  ok"} {
+	for width, want := range map[int]string{0: long + "  ok", 50: long + "\n        ok"} {
 		var out syncBuffer
 		c := &cli{
 			processEnv: processEnv{
@@ -38,7 +38,7 @@ func TestTableWrapsLastColumnOnNarrowTerminal(t *testing.T) {
 	} {
 		var out syncBuffer
 		c := &cli{processEnv: processEnv{out: &out, stdoutTTY: width > 0, termWidth: width}, color: "never"}
-		states := &table{header: []string{"ID", "HOST", "CAUSE"}, wrapLastColumn: true}
+		states := &table{header: []string{"ID", "HOST", "CAUSE"}, endsWithRemarks: true}
 		states.addRow("nginx", "web-1", cause)
 		states.addRow("motd", "web-2", "")
 		c.printTable(states)

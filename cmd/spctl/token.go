@@ -54,7 +54,10 @@ func (c *cli) listTokens(ctx context.Context, cl *client.Client, includeRevoked 
 }
 
 func (c *cli) showTokens(tokens []api.Token) {
-	t := &table{header: []string{"NAME", "ROLE", "STATE", "CREATED", "BY", "EXPIRES"}}
+	t := &table{
+		header:   []string{"NAME", "ROLE", "STATE", "CREATED", "BY", "EXPIRES"},
+		optional: []string{"CREATED", "BY"},
+	}
 	for _, token := range tokens {
 		state := cell{token.State, plain}
 		expires := "never"

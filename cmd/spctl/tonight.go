@@ -37,7 +37,7 @@ func (c *cli) tonightCommand() *cobra.Command {
 // showUpcomingStarts prints a forecast of the next starts, followed by the collisions between them.
 func (c *cli) showUpcomingStarts(plan *api.Plan) {
 	c.printFilterNotes(plan.Notes)
-	t := &table{header: []string{"JOB", "NEXT", "TAKES", "MACHINES", "NOTE"}, wrapLastColumn: true}
+	t := &table{header: []string{"JOB", "NEXT", "TAKES", "MACHINES", "NOTE"}, endsWithRemarks: true}
 	addRow := func(p *api.Planned, usualMillis int64, note string) {
 		var takes, machines string
 		if usualMillis > 0 {
@@ -105,7 +105,7 @@ func (c *cli) showScheduleCollisions(plan *api.Plan) {
 		return
 	}
 	c.stdoutUnlessQuiet("\n%s\n", units.FormatCount(plan.CollisionCount, "collision"))
-	t := &table{header: []string{"JOBS", "TIME", "PROBLEM"}, nameColumn: noNameColumn, wrapLastColumn: true}
+	t := &table{header: []string{"JOBS", "TIME", "PROBLEM"}, nameColumn: noNameColumn, endsWithRemarks: true}
 	for i := range plan.Collisions {
 		collision := &plan.Collisions[i]
 		t.addRow(joinNamesTruncated(collision.Jobs, collision.JobCount), c.formatMinute(collision.At),

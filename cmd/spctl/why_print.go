@@ -72,7 +72,7 @@ func (c *cli) printDiagnosis(ctx context.Context, cl *client.Client, diag *jobDi
 // printLinesWithJobWarnings prints the lines of a diagnosis, followed by the warnings about its job.
 func (c *cli) printLinesWithJobWarnings(ctx context.Context, cl *client.Client, diag *jobDiagnosis, lines []string) {
 	for _, line := range lines {
-		c.stdout("%s", c.wrapAdvice(printable(line)))
+		c.stdout("%s\n", printable(line))
 	}
 	j := &diag.Job
 	c.warnAboutInvalidConfig(ctx, cl, j.Name)
@@ -131,7 +131,13 @@ func (c *cli) describeSkip(diag *jobDiagnosis) []string {
 		return []string{"it was due at " + c.formatTime(skip.Last) + ", and left to another scheduler (shadow: true)"}
 	}
 
-	lines := []string{c.skipSummaryLine(skip)}
+	shown := *skip
+	isByCurrentPause := skip.Reason == saltpeter.SkipPaused.String() && isPaused(&diag.Job) &&
+		diag.Job.Paused.From <= skip.First
+	if c.stdoutTTY && isByCurrentPause { // an earlier line has described the pause
+		shown.Detail = ""
+	}
+	lines := []string{c.skipSummaryLine(&shown)}
 	switch {
 	case skip.PlannedStart != "": // a "spctl start --at" request was skipped
 		if diag.Run != nil {

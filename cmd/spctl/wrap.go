@@ -1,9 +1,12 @@
 package main
 
 import (
+	"regexp"
 	"strings"
 
 	"github.com/jedib0t/go-pretty/v6/text"
+
+	plaintext "github.com/syscollective/saltpeter/internal/plain"
 )
 
 // Prose is wrapped at the terminal's width, within these limits. defaultTextWidth applies if there is no terminal.
@@ -25,42 +28,96 @@ func (c *cli) textWidth() int {
 // with firstPrefix, and the others with prefix. A word that is too long for a line stays whole, so that paths and
 // addresses can be copied.
 func wrapText(content, firstPrefix, prefix string, width int) string {
-	var b strings.Builder
-	column := 0
-	for word := range strings.FieldsSeq(content) {
-		wordWidth := text.StringWidthWithoutEscSequences(word)
-		switch {
-		case b.Len() == 0:
-			b.WriteString(firstPrefix)
-			column = text.StringWidthWithoutEscSequences(firstPrefix)
-		case column+1+wordWidth > width:
-			b.WriteString("\n" + prefix)
-			column = text.StringWidthWithoutEscSequences(prefix)
-		default:
-			b.WriteByte(' ')
-			column++
-		}
-		b.WriteString(word)
-		column += wordWidth
-	}
-	if b.Len() == 0 {
+	words := strings.Fields(content)
+	if len(words) == 0 {
 		return ""
 	}
-	return b.String() + "\n"
+	for i := range words {
+		words[i] += " "
+	}
+	words[0] = firstPrefix + words[0]
+	return strings.TrimSuffix(fillLines(words, prefix, width), " ") + "\n"
 }
 
-// wrapAdvice wraps a message to the terminal's width, and adds a final newline. It never splits a suggested spctl
-// command, so that the user can copy the command.
-func (c *cli) wrapAdvice(line string) string {
-	if !c.stdoutTTY || c.termWidth == 0 || text.StringWidth(line) <= c.termWidth {
-		return line + "\n"
+// fillLines puts as many words on each line as fit. Each word includes the spaces after it.
+func fillLines(words []string, indent string, width int) string {
+	var b strings.Builder
+	line := words[0]
+	for _, word := range words[1:] {
+		if displayWidth(line+strings.TrimRight(word, " ")) > width {
+			b.WriteString(strings.TrimRight(line, " ") + "\n")
+			line = indent
+		}
+		line += word
 	}
-	indent := line[:len(line)-len(strings.TrimLeft(line, " "))]
-	nextIndent := indent + "  "
-	// A suggested command goes on a line of its own.
-	prose, command, hasCommand := strings.Cut(line, ": spctl ")
-	if !hasCommand {
-		return wrapText(line, indent, nextIndent, c.termWidth)
+	return b.String() + line
+}
+
+func displayWidth(s string) int { return text.StringWidth(plaintext.StripEscapes(s)) }
+
+// Messages arrive from the nodes as plain text, so the commands in them are found by the names of their programs.
+const (
+	programPattern  = `\(?(?:umask \d+; |SPCTL_\w+=\S+ )?(?:spctl|saltpeter|salt|salt-(?:key|run|call)|systemctl|chmod)`
+	argumentPattern = `(?:(?:'[^']*'|\\.|[,;.)][^ ]|[^ ,;.)·—])+|\.)`
+)
+
+var (
+	// commandClause matches a command at the start of a clause. It ends where the clause does.
+	commandClause = regexp.MustCompile(`^ *` + programPattern + `(?: ` + argumentPattern + `)+\S* *`)
+	// unbreakableText matches the next word, or the next few words if they belong together.
+	unbreakableText = regexp.MustCompile(`^ *(?:` +
+		programPattern + `(?: [a-z-]+){1,2}(?: -\S+(?: ` + argumentPattern + `)?)*` + // a command within a sentence
+		`|--[a-z-]+ \S|-o \S` + // an option and its value
+		`|\d{4}-\d\d-\d\d \d[\d:]+(?: [A-Z]{3})?|\w+ ago` + // a time
+		`|\([^()]{1,16}\)` + // a short aside
+		`|\| +\^` + // the carets below a quoted line
+		`|[^ ])[^ ]*(?: [·—])? *`)
+	// brokenColor matches colored text that has a line break in it.
+	brokenColor = regexp.MustCompile(`(\x1b\[[1-9]\d*m)[^\x1b\n]*\n[^\x1b]*`)
+	// quotedSource matches the lines in which config.Format quotes a file.
+	quotedSource = regexp.MustCompile(`^ *\d+ \| `)
+)
+
+// wrapLine breaks a line between words, and begins each further line with indent. A command stays on one line however
+// long it is, so that it can be copied. A width of 0 means that there is no terminal, and changes nothing.
+func wrapLine(line, indent string, width int) string {
+	if width == 0 || displayWidth(line) <= width || strings.TrimSpace(line) == "" {
+		return line
 	}
-	return wrapText(prose+":", indent, nextIndent, c.termWidth) + nextIndent + "spctl " + command + "\n"
+
+	var words []string
+	for startsClause := true; line != ""; {
+		word := commandClause.FindString(line)
+		if word == "" || !startsClause {
+			word = unbreakableText.FindString(line)
+		}
+		words = append(words, word)
+		line = line[len(word):]
+		startsClause = strings.TrimRight(word, ":;? ") != strings.TrimRight(word, " ")
+	}
+
+	// sanitizeLine ends the color with each line, so the next line has to set it again.
+	return brokenColor.ReplaceAllStringFunc(fillLines(words, indent, width), func(colored string) string {
+		return strings.ReplaceAll(colored, "\n", "\n"+brokenColor.FindStringSubmatch(colored)[1])
+	})
+}
+
+// wrapMessage applies wrapLine to each line of a message. Further lines are indented more than the first.
+func wrapMessage(message string, width int) string {
+	lines := strings.Split(message, "\n")
+	for i, line := range lines {
+		if !quotedSource.MatchString(line) {
+			indent := strings.TrimSuffix(line, strings.TrimLeft(line, " "))
+			lines[i] = wrapLine(line, indent+"  ", width)
+		}
+	}
+	return strings.Join(lines, "\n")
+}
+
+// joinOrStack appends details to a heading, or puts them below it if the terminal is too narrow for both.
+func (c *cli) joinOrStack(heading, details string) string {
+	if c.termWidth == 0 || displayWidth(heading+details) <= c.termWidth {
+		return heading + details
+	}
+	return wrapMessage(strings.TrimRight(heading, " "), c.termWidth) + "\n" + belowRowIndent + details
 }
