@@ -150,6 +150,11 @@ func (c *cli) startRun(ctx context.Context, req client.Start, follow bool) error
 	reqCtx, cancel := c.requestContext(ctx)
 	defer cancel()
 	resp, err := cl.Start(reqCtx, req)
+	if isNotFound(err) { // a node that has just started may have activated the job since
+		if _, findErr := cl.Job(reqCtx, req.Job); findErr == nil {
+			resp, err = cl.Start(reqCtx, req)
+		}
+	}
 	if e := errorWithCode(err, saltpeter.CodeTimeout); e != nil {
 		return e.WithHint(
 			"the run may or may not have started; this command retries without starting a second run:\n%s",

@@ -88,9 +88,19 @@ func explainJobNotFound(ctx context.Context, cl *client.Client, name string, err
 			WithHint("its runs are kept: %s", commandHint("runs", name))
 	}
 
+	names := allJobNames(ctx, cl)
+	if slices.Contains(names, name) {
+		if !strings.HasPrefix(apiErr.Message, "job ") { // something else is missing
+			return err
+		}
+		return apiErr.WithHint("it has become active just now: try again")
+	}
 	problems := append(describeInvalidConfig(ctx, cl, name), describeJobWarnings(ctx, cl, name)...)
+	if status, err := cl.Status(ctx); err == nil && status.Value.Config.Revision == 0 && len(problems) == 0 {
+		return apiErr.WithHint("no configuration is active yet; see: spctl status")
+	}
 	nextStep := cmp.Or(strings.Join(problems, "\n"), "see: spctl jobs")
-	return apiErr.WithHint("%s", didYouMean(suggest.Similar(name, allJobNames(ctx, cl)), nextStep))
+	return apiErr.WithHint("%s", didYouMean(suggest.Similar(name, names), nextStep))
 }
 
 // allJobNames returns the names of all jobs, or nil if the request fails.
