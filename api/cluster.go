@@ -53,8 +53,8 @@ type Schedules struct {
 	Running int `json:"running"` // number of unfinished runs
 	// Missed is the number of scheduled starts in the last 24 hours that were recorded as missed.
 	Missed uint64 `json:"missed_24h"`
-	// Next is the next scheduled time of any job, and NextJob is a job that is due then. They are null and empty if the
-	// leader did not report them.
+	// Next is the next scheduled time of any job, outside its pauses and maintenance. NextJob is a job that is due
+	// then. They are null and empty if there is none, or if the leader did not answer.
 	Next    *Time  `json:"next"`
 	NextJob string `json:"next_job,omitempty"`
 	// LagMillis is the delay from a run's scheduled time until the leader creates the run, in milliseconds. The value

@@ -36,3 +36,16 @@ func (c *apiCall) removeMember() error {
 	}
 	return c.respondOrError(c.srv.cfg.Cluster.Remove(c.ctx(), c.actor, c.r.PathValue("node"), force))
 }
+
+// clusterStatus returns the status of every member. The leader reports its next tick even if a pause or maintenance
+// will skip it, so the next start is taken from the replicated state.
+func (c *apiCall) clusterStatus(ctx context.Context) (api.Cluster, error) {
+	cluster, err := c.srv.cfg.Cluster.Cluster(ctx)
+	if err != nil || cluster.Schedules == nil || cluster.Schedules.Next == nil {
+		return cluster, err
+	}
+	if view, err := c.node.Read(ctx, staleRead); err == nil {
+		cluster.Schedules.NextJob, cluster.Schedules.Next = c.summarizerFor(view).NextScheduledStart()
+	}
+	return cluster, nil
+}

@@ -168,7 +168,7 @@ func (p *PageRequest) Cluster(ctx context.Context) (api.Cluster, error) {
 	if p.c.srv.cfg.Cluster == nil {
 		return api.Cluster{}, nil
 	}
-	return p.c.srv.cfg.Cluster.Cluster(ctx)
+	return p.c.clusterStatus(ctx)
 }
 
 // Health runs the health checks and returns the problems that need an operator's attention.

@@ -227,7 +227,7 @@ func maintenanceRoutes() map[string]route {
 func (s *Server) clusterRoutes() map[string]route {
 	return map[string]route{
 		"GET cluster": readAccessRoute(func(c *apiCall) error {
-			return c.respondOrError(s.cfg.Cluster.Cluster(c.ctx()))
+			return c.respondOrError(c.clusterStatus(c.ctx()))
 		}).withDoc("Show the status of all nodes", api.Cluster{}),
 		"GET cluster/health": readAccessRoute(func(c *apiCall) error {
 			return c.respondOrError(s.cfg.Cluster.Health(c.ctx()))

@@ -28,6 +28,19 @@ func (s *Summarizer) NextStartTimes(ctx context.Context, jobs []*saltpeter.JobSt
 	return next, nil
 }
 
+// NextScheduledStart returns the job that is due next outside its pauses and maintenance, and when. It returns "" and
+// nil if there is none.
+func (s *Summarizer) NextScheduledStart() (job string, at *api.Time) {
+	s.View.Jobs("", func(j saltpeter.JobStatus) bool {
+		nextUnix, due := s.nextStartOfJob(j.Job, s.Now.Unix())
+		if next := unixSecondsToAPITime(nextUnix); due && (at == nil || next < *at) {
+			job, at = j.Job.Name, &next
+		}
+		return true
+	})
+	return job, at
+}
+
 // nextUnskippedStart predicts when the job will start next, or returns 0 if no start is expected. It ignores scheduled
 // times that will probably be skipped.
 //
