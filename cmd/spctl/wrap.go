@@ -66,7 +66,8 @@ var (
 	commandClause = regexp.MustCompile(`^ *` + programPattern + `(?: ` + argumentPattern + `)+\S* *`)
 	// unbreakableText matches the next word, or the next few words if they belong together.
 	unbreakableText = regexp.MustCompile(`^ *(?:` +
-		programPattern + `(?: [a-z-]+){1,2}(?: -\S+(?: ` + argumentPattern + `)?)*` + // a command within a sentence
+		programPattern + `(?:(?: -\S+)* ` + argumentPattern + `){1,3}` + // a command within a sentence,
+		`(?: -\S+(?: ` + argumentPattern + `)?)*` + // and its options
 		`|--[a-z-]+ \S|-o \S` + // an option and its value
 		`|\d{4}-\d\d-\d\d \d[\d:]+(?: [A-Z]{3})?|\w+ ago` + // a time
 		`|\([^()]{1,16}\)` + // a short aside

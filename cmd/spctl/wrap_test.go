@@ -15,7 +15,7 @@ func TestMessagesWrapBetweenWords(t *testing.T) {
 		{"wide characters", "夜間バック アップ東京", "夜間バック\n  アップ東京"},
 		{"command", "see: spctl why 'a, b; c' -m x,y; or not", "see:\n  spctl why 'a, b; c' -m x,y;\n  or not"},
 		{"dot as argument", "run: spctl config push . --yes", "run:\n  spctl config push . --yes"},
-		{"command in a sentence", "you can ask spctl cluster health now", "you can ask\n  spctl cluster health\n  now"},
+		{"command in a sentence", "run spctl cluster remove n1 now", "run\n  spctl cluster remove n1\n  now"},
 		{"quoted file", "    3 | command: echo one two three", "    3 | command: echo one two three"},
 		{"carets", "  |                   ^^ no", "  |                   ^^\n    no"},
 		{"color", "\x1b[31mthe disk of this node\x1b[0m", "\x1b[31mthe disk of this\n\x1b[31m  node\x1b[0m"},
