@@ -3,6 +3,7 @@ package ui
 import (
 	"context"
 	"net/http"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -32,7 +33,8 @@ func buildClusterPage(ctx context.Context, p *page) (string, any, error) {
 		return "", nil, err
 	}
 	for _, c := range health.Checks {
-		if c.Level != api.LevelOK {
+		repeatsHeadline := c.Check == "quorum" && c.Level == api.LevelWarn && len(p.DownNodes()) > 0
+		if c.Level != api.LevelOK && !repeatsHeadline {
 			data.Checks = append(data.Checks, c)
 		}
 	}
@@ -47,7 +49,7 @@ func buildClusterPage(ctx context.Context, p *page) (string, any, error) {
 		data.DifferingNodes = nodesWithOtherConfig(&data.Cluster, data.Config.Digest)
 	}
 
-	data.Headline = p.clusterHeadline(&data.Cluster)
+	data.Headline = capitalize(p.clusterHeadline(data))
 	p.Title = data.Headline
 	return "cluster", data, nil
 }
@@ -64,9 +66,14 @@ func nodesWithOtherConfig(c *api.Cluster, digest string) string {
 	return strings.Join(names, ", ")
 }
 
-func (p *page) clusterHeadline(c *api.Cluster) string {
+func (p *page) clusterHeadline(c *clusterData) string {
 	prefix := ""
-	if c.Healthy {
+	switch {
+	case slices.ContainsFunc(c.Checks, func(check api.Check) bool { return check.Level == api.LevelFail }):
+		prefix = "Unhealthy: "
+	case p.Frame.Overload != "":
+		prefix = "Overloaded: "
+	case c.Healthy && c.ConfigErrors == 0 && (c.CanLose > 0 || c.Voters == 1):
 		prefix = "Healthy: "
 	}
 	switch {
@@ -77,7 +84,7 @@ func (p *page) clusterHeadline(c *api.Cluster) string {
 	case c.Voters == 1:
 		return prefix + "a single node"
 	case c.CanLose == 0:
-		return "The cluster can't lose another node"
+		return prefix + "the cluster can't lose another node"
 	default:
 		return prefix + "the cluster can lose " + formatNumber(c.CanLose) + " of " + formatNumber(c.Voters) + " nodes"
 	}

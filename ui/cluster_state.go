@@ -3,6 +3,7 @@ package ui
 import (
 	"context"
 	"net/url"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -39,19 +40,26 @@ func (p *page) DownNodesText() string {
 	return joinNames(names, len(names), maxNames) + " are down"
 }
 
-// HealthNotice returns the banner about failed health checks or too much work, or nil if there is neither.
+// HealthNotice returns the banner about nodes that are down, failed health checks or too much work, or else nil.
 func (p *page) HealthNotice() *noticeBanner {
-	switch checks := p.Frame.FailedChecks; {
+	var lines []string
+	down := p.DownNodes()
+	if len(down) > 0 {
+		lines = append(lines, p.DownNodesText())
+	}
+	for _, check := range p.Frame.FailedChecks {
+		if !slices.Contains(down, check.Node) {
+			lines = append(lines, check.Line())
+		}
+	}
+
+	switch {
 	case p.Frame.Leader == "" || p.IsActiveNavLink("/ui/cluster"): // another banner, or the page itself, says more
 		return nil
-	case len(checks) > 0:
-		const maxChecks = 2
-		var lines []string
-		for i := range min(len(checks), maxChecks) {
-			lines = append(lines, checks[i].Line())
-		}
-		if more := len(checks) - maxChecks; more > 0 {
-			lines = append(lines, "and "+strconv.Itoa(more)+" more")
+	case len(lines) > 0:
+		const maxLines = 2
+		if more := len(lines) - maxLines; more > 0 {
+			lines = append(lines[:maxLines], "and "+strconv.Itoa(more)+" more")
 		}
 		return &noticeBanner{Class: "bad", Label: "Unhealthy", Text: strings.Join(lines, "; ")}
 	case p.Frame.Overload != "":

@@ -4,6 +4,7 @@ import (
 	"context"
 	"html/template"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/syscollective/saltpeter"
@@ -47,6 +48,7 @@ func buildJobPage(ctx context.Context, p *page) (string, any, error) {
 	data.Bars, data.Width = p.drawDurationChart(&detail, starts)
 	if isLastRunAnOpenFailure(&detail.JobSummary) {
 		data.FailedRun = detail.Last
+		data.omitRepeatedMessage()
 	}
 	for _, start := range starts {
 		if start.Skip == nil && isRetryPending(start.Retry) {
@@ -76,6 +78,51 @@ func isLastRunAnOpenFailure(j *api.JobSummary) bool {
 	return j.Problems[0].Kind == api.JobProblemFailed && j.Problems[0].Run == j.Last.ID
 }
 
+// omitRepeatedMessage removes the last failed run's message from the history if the list of failing machines has it.
+func (j *jobData) omitRepeatedMessage() {
+	for _, row := range j.History {
+		if row.Single != nil {
+			row.Series = []*startWithRetries{row.Single}
+		}
+		failure := row.CommonFailure()
+		if row.Series[0].ID != j.FailedRun.ID || failure == nil || failure.Line == "" {
+			continue
+		}
+		hasMessage := func(m api.FailingMachine) bool { return m.Machine == failure.Machine && m.Line == failure.Line }
+		if slices.ContainsFunc(j.FailingMachines, hasMessage) {
+			row.Series[0].First = nil // the row then has no common failure
+		}
+	}
+}
+
+// OtherProblems returns the open problems that the state of the last run doesn't already show.
+func (j *jobData) OtherProblems() []api.JobProblem {
+	if len(j.Problems) == 0 || j.FailedRun == nil || j.FailedRun.Class != api.ClassFailed {
+		return j.Problems
+	}
+	if j.Problems[0].Known && j.Known == nil { // nothing else on the page shows this mark
+		return j.Problems
+	}
+	return j.Problems[1:]
+}
+
+// LaterStarts returns the upcoming starts that the job's status doesn't name.
+func (j *jobData) LaterStarts() []api.Time {
+	if j.Paused != nil || len(j.Upcoming) == 0 {
+		return j.Upcoming
+	}
+	return j.Upcoming[1:]
+}
+
+// TimeScheduleText is like ScheduleText, but omits the jobs that start j. It returns "" if only they start it.
+func (p *page) TimeScheduleText(j api.JobSummary) string {
+	if strings.HasPrefix(j.Words, "after ") {
+		return ""
+	}
+	j.Words, _, _ = strings.Cut(j.Words, ", and after ")
+	return p.ScheduleText(&j)
+}
+
 // Predecessors returns the jobs whose success starts this job.
 func (j *jobData) Predecessors() []string {
 	if j.Job.After != "" {
@@ -89,10 +136,6 @@ func (j *jobData) IsBlockedByOverlap() bool {
 	waitsForWholeRun := j.Job.Overlap == "" // otherwise, each machine is checked separately
 	return j.Running != nil && !j.Job.AllowOverlap && waitsForWholeRun
 }
-
-// Summary returns a pointer to the embedded JobSummary. Templates need it for helpers that take a pointer, such as
-// [page.JobState].
-func (j *jobData) Summary() *api.JobSummary { return &j.JobSummary }
 
 // HasNotStartedMachines reports whether some of the failing machines never started the command.
 func (j *jobData) HasNotStartedMachines() bool {

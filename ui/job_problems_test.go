@@ -32,11 +32,11 @@ func TestPagesShowOpenProblems(t *testing.T) {
 			omits: []string{`id="j-repaired"`},
 		},
 		{path: "/ui/jobs/hung", want: []string{blocked, "spctl kill " + hung.ID, markButton}},
-		{path: "/ui/jobs/killed", want: []string{"It still fails on web1.", "See the failed run", markButton}},
+		{path: "/ui/jobs/killed", want: []string{"It still fails on web1.", "See that run", markButton}},
 		{path: "/ui/jobs/restored", want: []string{"It still fails on web1.", "Failing machines", markButton}},
 		{
 			path: "/ui/jobs/rolled-back", want: []string{"It still fails on web1."},
-			omits: []string{"See the failed run"},
+			omits: []string{"See that run"},
 		},
 		{path: "/ui/jobs?q=repaired", want: []string{"no longer failing"}},
 		{path: "/ui/jobs/repaired", want: []string{"It is no longer failing."}},

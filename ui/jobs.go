@@ -139,6 +139,14 @@ func (p *page) ScheduleText(j *api.JobSummary) string {
 	return text
 }
 
+// ShortScheduleText is like ScheduleText, but omits the time zone if it is the user's own.
+func (p *page) ShortScheduleText(j *api.JobSummary) string {
+	if j.Timezone != p.zone.String() || j.Words == "" {
+		return p.ScheduleText(j)
+	}
+	return strings.Replace(j.Words, " ("+j.Timezone+")", "", 1)
+}
+
 // JobState returns the state to display for a job: "running", "paused", or the outcome of its last run.
 func (p *page) JobState(j *api.JobSummary) string {
 	switch {

@@ -3,7 +3,6 @@ package ui
 import (
 	"context"
 	"slices"
-	"strings"
 
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/api"
@@ -47,14 +46,13 @@ func buildMaintenancePage(ctx context.Context, p *page) (string, any, error) {
 // summarizeMaintenance returns a headline and a subheading that describe the active maintenance windows and paused
 // jobs.
 func (p *page) summarizeMaintenance(active []api.WindowDetail, known namesByScope) (headline, subheading string) {
-	const restAsPlanned = "Everything else starts as planned."
 	broadest := broadestWindow(active)
 	others := describeWindowCounts(active, broadest, known)
 	if broadest == nil && others == "" {
-		return "Everything starts as planned", "No maintenance is active, and no job is paused."
+		return "Nothing is paused or in maintenance", ""
 	}
 	if broadest == nil {
-		return capitalize(others), restAsPlanned
+		return capitalize(others), ""
 	}
 
 	// The headline names the broadest window, and the subheading counts the others.
@@ -62,14 +60,10 @@ func (p *page) summarizeMaintenance(active []api.WindowDetail, known namesByScop
 	if broadest.Until != 0 {
 		headline += " until " + p.timeText(broadest.Until)
 	}
-	var sentences []string
 	if others != "" {
-		sentences = append(sentences, "Also, "+others+".")
+		subheading = "Also, " + others + "."
 	}
-	if broadest.Scope != "all" {
-		sentences = append(sentences, restAsPlanned)
-	}
-	return headline, strings.Join(sentences, " ")
+	return headline, subheading
 }
 
 // broadestWindow returns the maintenance window with the widest scope, or nil if the list has only pauses.

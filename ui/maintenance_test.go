@@ -55,7 +55,7 @@ func TestMaintenanceFormPlansWindow(t *testing.T) {
 	if w := post(newHandler(t, f), "/ui/maintenance/begin", form); w.Code != http.StatusSeeOther {
 		t.Fatalf("status = %d, want 303: %s", w.Code, w.Body)
 	}
-	assertPageContains(t, newHandler(t, f), "/ui/maintenance", "<h1>Everything starts as planned</h1>",
+	assertPageContains(t, newHandler(t, f), "/ui/maintenance", "<h1>Nothing is paused or in maintenance</h1>",
 		`Begins <time datetime="2026-11-23T22:00:00Z"`, "Cancel …", "It has not begun")
 }
 

@@ -66,10 +66,8 @@ func notificationsHeadline(channels []api.Channel) string {
 		return "1 of " + formatNumber(total) + " channels is failing"
 	case failing > 1:
 		return formatNumber(failing) + " of " + formatNumber(total) + " channels are failing"
-	case total == 1:
-		return "The only channel reports no errors"
 	default:
-		return "None of the " + formatNumber(total) + " channels reports errors"
+		return "No channel is failing"
 	}
 }
 

@@ -99,7 +99,7 @@ func (p *page) explainMissingLeader(data *overviewData) {
 	if lost := p.Frame.LeaderLost; lost != 0 {
 		data.Headline = "No job has started since " + p.timeText(lost)
 	}
-	data.NoLeaderText = "There is no leader. When enough nodes are back, jobs that have just missed a start run " +
+	data.NoLeaderText = "When enough nodes are back, jobs that have just missed a start run " +
 		"at once; the others wait for their next scheduled time."
 }
 
@@ -129,21 +129,35 @@ func (p *page) overviewHeadline(o *api.Overview) string {
 	switch {
 	case o.Jobs == 0:
 		return "No job is in group " + p.Group
+	case triage.NewJobs == 0 && p.Frame.Overload != "":
+		return "Jobs are starting late"
 	case noneFailing && o.RetryingCount > 0:
 		return formatCount(o.RetryingCount, "failed run"+suffix+" is", "failed runs"+suffix+" are") +
 			" waiting for a retry"
+	case noneFailing && slices.ContainsFunc(o.Running, func(r api.RunSummary) bool { return r.Failed > 0 }):
+		return "A run in progress" + suffix + " has failures"
+	case noneFailing && p.overviewHasWarning(o):
+		return "No job" + suffix + " is failing"
 	case noneFailing && o.Jobs == 1:
 		return "The only job" + suffix + " is fine"
 	case noneFailing:
 		return "All " + formatNumber(o.Jobs) + " jobs" + suffix + " are fine"
 	case triage.NewJobs == 0:
-		return "No new problems" + suffix + ", " + formatCount(triage.OldJobs, "job is", "jobs are") + " still failing"
+		return "No new failures" + suffix + ", " + formatCount(triage.OldJobs, "job is", "jobs are") + " still failing"
 	case triage.NewJobs == len(triage.Problems):
 		return formatCount(triage.NewJobs, "new problem", "new problems") + suffix
 	default:
 		return formatCount(len(triage.Problems), "new problem", "new problems") + suffix + ", affecting " +
 			formatNumber(triage.NewJobs) + " jobs"
 	}
+}
+
+// overviewHasWarning reports whether the page warns of something that affects jobs, so that they can't be called fine.
+func (p *page) overviewHasWarning(o *api.Overview) bool {
+	isSlow := func(r api.RunSummary) bool { return p.IsSlow(&r) }
+	isUnexpected := func(s api.SkipSummary) bool { return skippedStartSortKey(&s) == 0 }
+	return p.HealthNotice() != nil || p.Frame.ConfigProblems > 0 || len(o.Maintenance) > 0 ||
+		slices.ContainsFunc(o.Running, isSlow) || slices.ContainsFunc(o.Skipped, isUnexpected)
 }
 
 // BulkActionURL returns the URL of the page that confirms an action on several failing jobs. The action is "start" to

@@ -30,7 +30,7 @@ func TestOverviewNamesDownNodesAndLeader(t *testing.T) {
 	}{
 		{"n1", [3]string{"alive", "alive", "alive"}, []string{"can lose 1 of 3 nodes", "The leader is n1."}},
 		{"n2", [3]string{"alive", "alive", "alive"}, []string{"The leader is n2."}},
-		{"n2", [3]string{"gone", "alive", "alive"}, []string{`href="/ui/cluster">n1 is down</a>`, "The leader is n2."}},
+		{"n2", [3]string{"gone", "alive", "alive"}, []string{"<p>n1 is down.", "The leader is n2."}},
 		{"", [3]string{"gone", "gone", "alive"}, []string{`href="/ui/cluster">n1 and n2 are down</a>`}},
 	} {
 		f.setNodes(test.leader, test.seen)
@@ -109,8 +109,9 @@ func TestMachineProblemNamesJobAndLinksToFailedRuns(t *testing.T) {
 	run := f.addFailedRun("dump", time.Minute, "xo", "disk is full")
 	h := newHandler(t, f)
 	link := `href="/ui/runs/` + run.ID + `">`
-	assertPageContains(t, h, "/ui/", "dump:</span> disk is full", `<details class="fold" open>`, link+"failed run of")
-	assertPageContains(t, h, "/ui/jobs/dump", link+"See the failed run")
+	page := assertPageContains(t, h, "/ui/", "dump:</span> disk is full", link+"failed run of")
+	assertOmits(t, page, `<details class="fold"`)
+	assertPageContains(t, h, "/ui/jobs/dump", link+"See that run")
 }
 
 func TestPagesShowFailedChecksAndOverload(t *testing.T) {

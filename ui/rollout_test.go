@@ -26,7 +26,7 @@ func TestStoppedRolloutIsNotShownAsFailedEverywhere(t *testing.T) {
 		"/ui/":               "fails on 1 of 3 machines, 2 not started",
 		"/ui/jobs":           "0 of 3, 2 not started",
 		"/ui/jobs/update":    "on 1 of 3 machines, 2 not started",
-		"/ui/runs":           "failed on 1 of 3 machines, 2 not started",
+		"/ui/runs":           ">on 1 of 3 machines, 2 not started",
 		"/ui/runs/" + run.ID: "<h1>update failed on web-001 and was stopped; 2 machines were not started</h1>",
 		"/ui/timeline":       "web-001: no such package",
 		"/ui/machines":       "2 machines are fine",
@@ -110,9 +110,8 @@ func TestRunWithOneKilledMachineIsShownAsFailed(t *testing.T) {
 	f := newRolloutFleet()
 	run := f.addRun("update", f.ago(time.Hour), "ook")
 	f.UpdateRun(run.Num, func(r *saltpeter.Run) { r.State = saltpeter.RunFailed })
-	for _, path := range []string{"/ui/runs", "/ui/runs/" + run.ID} {
-		assertPageContains(t, newHandler(t, f), path, "failed on 1 of 3 machines")
-	}
+	assertPageContains(t, newHandler(t, f), "/ui/runs", `"state bad">failed<`, ">on 1 of 3 machines")
+	assertPageContains(t, newHandler(t, f), "/ui/runs/"+run.ID, "failed on 1 of 3 machines")
 }
 
 func TestPagesExplainExitCodeOfSignal(t *testing.T) {

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"html/template"
 	"io"
+	"strings"
 
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/summary"
@@ -35,6 +36,12 @@ type machinePanel struct {
 func (m *machinePanel) IsOutputMissing() bool {
 	// Back is true for a lost machine that has reconnected, and may still send output.
 	return m.Dropped && m.Stored == 0 && !m.Back
+}
+
+// IsAllOutputNew reports whether a list of the new lines would only repeat the output. NewLines must be set.
+func (m *machinePanel) IsAllOutputNew() bool {
+	lineCount := strings.Count(strings.TrimSpace(string(m.Output.HTML)), "\n") + 1
+	return m.Output.From == 0 && m.Output.Next == m.Output.Size && m.NewLines.Total == lineCount
 }
 
 // renderedOutput is a part of a machine's output, rendered as HTML.

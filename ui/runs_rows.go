@@ -22,7 +22,8 @@ func (r *runListData) RunURL(f api.FoundRun) string {
 	return buildURL(runURL(f.Run.ID), "machine", machine)
 }
 
-// MachinesText summarizes the results of a run's machines, such as "failed on 2 of 5 machines".
+// MachinesText summarizes the results of a run's machines, such as "failed on 2 of 5 machines". It omits the verb
+// if that is the run's state, which the row shows too.
 func (r *runListData) MachinesText(run api.Run) string {
 	ignored := run.Counts["ignored"] // unreachable machines that don't count as failed
 	counts := run.FailureCounts()
@@ -32,9 +33,9 @@ func (r *runListData) MachinesText(run api.Run) string {
 	case run.Counts["total"] == 0:
 		return ""
 	case counts.Killed > 0:
-		return "killed " + describeFailureCounts(counts) + unreachableSuffix(ignored)
+		return strings.TrimPrefix("killed "+describeFailureCounts(counts), run.State+" ") + unreachableSuffix(ignored)
 	case counts.Failed+counts.NotStarted > 0:
-		return "failed " + describeFailureCounts(counts) + unreachableSuffix(ignored)
+		return strings.TrimPrefix("failed "+describeFailureCounts(counts), run.State+" ") + unreachableSuffix(ignored)
 	case counts.Skipped > 0:
 		tookPart := counts.Total - counts.Skipped - ignored
 		share := formatNumber(tookPart) + " of " + formatCount(counts.Total, "machine", "machines")

@@ -136,7 +136,7 @@ func (p *page) buildUpcomingRunsPage(
 	return "tonight", data, nil
 }
 
-// upcomingHours returns a section of the Tonight page for each hour in which jobs are due or still running.
+// upcomingHours returns a section of the Tonight page for each hour in which jobs are due.
 func (p *page) upcomingHours(planned []api.PlanHour, search string) (hours []hourOfUpcomingRuns) {
 	mostStarts := 1
 	listedStarts := 0
@@ -148,8 +148,8 @@ func (p *page) upcomingHours(planned []api.PlanHour, search string) (hours []hou
 	expandedByUser := p.r.URL.Query()["hour"]
 
 	for _, h := range planned {
-		stillRunning := h.Still
-		if h.Starts+h.Skipped+stillRunning == 0 {
+		hasUnlistedRuns := h.Still > 0 && len(hours) == 0 // otherwise, an earlier hour shows what is still running
+		if h.Starts+h.Skipped == 0 && !hasUnlistedRuns {
 			continue
 		}
 		begin := p.inUserZone(h.From)

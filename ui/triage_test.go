@@ -95,7 +95,7 @@ func TestOverviewGroupsNewFailuresByCause(t *testing.T) {
 // classified correctly as new or old.
 func TestOverviewClassifiesFrequentFailures(t *testing.T) {
 	for outcome, want := range map[string]string{
-		"o": "<h1>1 new problem</h1>", "x": "<h1>No new problems, 1 job is still failing</h1>",
+		"o": "<h1>1 new problem</h1>", "x": "<h1>No new failures, 1 job is still failing</h1>",
 	} {
 		f := &fakeFleet{Node: apitest.New()}
 		f.AddJob("poll", nil)
@@ -111,7 +111,7 @@ func TestOverviewClassifiesFrequentFailures(t *testing.T) {
 // A restore resets the failure count, and a run on a subset of the machines may fix a failure completely or only in
 // part.
 func TestOverviewDatesFailureAfterPartialRerun(t *testing.T) {
-	for fixed, want := range map[string]string{"o": "<h1>No new problems", "oo": "<h1>1 new problem</h1>"} {
+	for fixed, want := range map[string]string{"o": "<h1>No new failures", "oo": "<h1>1 new problem</h1>"} {
 		f := &fakeFleet{Node: apitest.New()}
 		f.AddJob("load", func(j *saltpeter.JobStatus) { j.Failures = 1 })
 		f.addRun("load", f.ago(50*time.Hour), "xxo")

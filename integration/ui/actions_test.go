@@ -41,7 +41,7 @@ func TestActionsWithMouse(t *testing.T) {
 	page.waitForText("h1", "Group db is in maintenance until")
 	page.click("#now button")
 	page.click("[popover]:popover-open .primary")
-	page.waitForText("h1", "Everything starts as planned")
+	page.waitForText("h1", "Nothing is paused or in maintenance")
 
 	page.navigate(nodeURL(cluster.Nodes[0], "/ui/jobs/broken"))
 	page.click("[popovertarget=known]")
@@ -167,6 +167,6 @@ func TestMaintenanceIsPreviewedAgainAfterEdit(t *testing.T) {
 	page.typeInto("#begin [name=name]", "*")
 	page.click("#begin .primary")
 	page.waitForText("#covers", "Nothing has begun")
-	page.waitForText("h1", "Everything starts as planned")
+	page.waitForText("h1", "Nothing is paused or in maintenance")
 	page.assertNoErrors()
 }

@@ -198,6 +198,7 @@ func TestDemo(t *testing.T) {
 	if *pagePictureDir != "" {
 		t.Run("PagePictures", func(t *testing.T) { takePagePictures(t, d) })
 	}
+	t.Run("FirstScreen", func(t *testing.T) { checkFirstScreen(t, d) })
 	t.Run("WaitingRunFits", func(t *testing.T) { checkWaitingRunFits(t, d) })
 	t.Run("Failover", func(t *testing.T) { checkPageShowsFailover(t, d) })
 	t.Run("ListsFit", func(t *testing.T) { checkListsFit(t, d) })
@@ -216,7 +217,7 @@ func takeManualPictures(t *testing.T, d *demo) {
 		height     int64
 		shows      []string
 	}{
-		{"run", d.runPath("backup-orders", "failed"), 620, []string{"db-02", "No space left on device"}},
+		{"run", d.runPath("backup-orders", "failed"), 700, []string{"db-02", "No space left on device"}},
 		{"tonight", "/ui/tonight", 900, []string{"backup-storage", "update-synonyms"}},
 		{"overview", "/ui/", 1040, []string{"db-02", "backup-orders", "can lose 1 of 3 nodes"}},
 	} {
@@ -228,7 +229,7 @@ func takeManualPictures(t *testing.T, d *demo) {
 			page.waitForText("main", text)
 		}
 		page.waitFor("no warning",
-			"!document.querySelector('#notice, #pages .state') && document.querySelector('#cut').hidden")
+			"!document.querySelector('#notice, #health, #pages .state') && document.querySelector('#cut').hidden")
 		small := reduceColors(t, takePicture(page, chromedp.CaptureScreenshot()))
 		savePicture(t, dir, picture.name, small)
 		if len(small) > maxManualPictureBytes {
@@ -280,6 +281,36 @@ func takePagePictures(t *testing.T, d *demo) {
 	}
 }
 
+// checkFirstScreen checks that the main facts of jobs and runs are visible without scrolling, and that the cluster's
+// history has room for its text.
+func checkFirstScreen(t *testing.T, d *demo) {
+	for _, screen := range []struct{ width, height int64 }{{1280, 700}, {390, 660}} { // without the browser's bars
+		page := d.newTab(t, displayMode{width: screen.width})
+		for path, facts := range map[string][]string{
+			"/ui/jobs/backup-orders":           {"hourly at :20", "db-*", "dump-database orders"},
+			"/ui/jobs/load-warehouse":          {"after export-orders", "Targets", "Command"},
+			d.runPath("deploy-shop", "failed"): {"install-release", "User", "VERSION="},
+		} {
+			d.open(page, path)
+
+			for _, fact := range facts {
+				page.waitForText("#facts", fact)
+			}
+			bottom := eval[float64](page, "document.querySelector('#facts').getBoundingClientRect().bottom")
+			if bottom > float64(screen.height) {
+				t.Errorf("the facts of %s end at %.0f pixels, below a screen of %v", path, bottom, screen)
+			}
+		}
+
+		d.open(page, "/ui/cluster")
+
+		width := eval[int64](page, "document.querySelector('#history td.wide').offsetWidth")
+		if width < screen.width/2 {
+			t.Errorf("the changes in the history get %d of %d pixels, want at least half", width, screen.width)
+		}
+	}
+}
+
 // checkWaitingRunFits checks that the text about a run's resource doesn't make the overview too wide.
 func checkWaitingRunFits(t *testing.T, d *demo) {
 	for _, width := range []int64{390, manualPictureWidth} {
@@ -322,10 +353,10 @@ const fillJobRowJS = `{
 	const cells = document.querySelector('#j-archive-wal').cells;
 	cells[0].firstChild.textContent = 'archive-wal-of-the-primary-database-in-the-second-data-center';
 	cells[1].firstChild.textContent = 'launch failed';
-	cells[2].textContent = 'Mon-Fri 09:00-17:00 every 15 min America/Argentina/Buenos_Aires, except holidays';
-	cells[3].textContent = '2026-11-30 23:59';
-	cells[4].textContent = '23 h 59 min';
-	cells[5].textContent = '1,000 of 10,000 so far, 9,000 not started';
+	cells[6].textContent = 'Mon-Fri 09:00-17:00 every 15 min America/Argentina/Buenos_Aires, except holidays';
+	cells[2].textContent = '2026-11-30 23:59';
+	cells[3].textContent = '23 h 59 min';
+	cells[4].textContent = '1,000 of 10,000 so far, 9,000 not started';
 	cells[7].textContent = '2027-11-30 23:59 · in 338 days';
 };`
 
@@ -340,7 +371,7 @@ func checkPageShowsFailover(t *testing.T, d *demo) {
 		t.Fatalf("read %q: %v", out, err)
 	}
 	page.waitForText("main", "The leader is "+next)
-	page.waitForText("#down", killed)
+	page.waitForText("#health", killed+" is down")
 	page.waitFor("a connection", "document.querySelector('#cut').hidden")
 	if *pagePictureDir != "" {
 		savePicture(t, *pagePictureDir, "failover", takePicture(page, chromedp.CaptureScreenshot()))

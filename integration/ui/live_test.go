@@ -163,7 +163,7 @@ func TestOverviewShowsFailoverThroughLoadBalancer(t *testing.T) {
 	if err := leader.Stop(syscall.SIGKILL, 10*time.Second); err != nil {
 		t.Fatal(err)
 	}
-	page.waitForText("a#down[href='/ui/cluster']", leader.Name+" is down")
+	page.waitForText("#health", leader.Name+" is down")
 	newLeader, _ := leaderAndFollower(t, cluster)
 	page.waitForText("main", "The leader is "+newLeader.Name)
 	page.waitForText("#live", "live")

@@ -24,13 +24,13 @@ func pageHeadlines(run string) map[string]string {
 		"/ui/resources":   "No resources",
 		"/ui/timeline":    "In the last 24 hours",
 		"/ui/tonight":     "",
-		"/ui/maintenance?name=m*&for=tomorrow+06:00": "Everything starts as planned",
+		"/ui/maintenance?name=m*&for=tomorrow+06:00": "Nothing is paused or in maintenance",
 		"/ui/runs":          "",
 		"/ui/runs?q=begun":  "",
 		"/ui/activity":      "Who did what",
 		"/ui/goto?q=b":      "Go to",
 		"/ui/machines":      "",
-		"/ui/maintenance":   "Everything starts as planned",
+		"/ui/maintenance":   "Nothing is paused or in maintenance",
 		"/ui/notifications": "",
 		"/ui/cluster":       "Healthy",
 		"/ui/login":         "You are",
@@ -131,15 +131,20 @@ func TestExpandedHourIsInAddress(t *testing.T) {
 	page.waitFor("no hour", "location.search === ''")
 }
 
-// On a phone, all tabs of the navigation must be visible in one row.
-func TestNavigationFitsPhone(t *testing.T) {
-	cluster := sharedCluster(t)
-	page := sharedBrowser(t).newTab(t, displayMode{width: 390})
-	page.navigate(nodeURL(cluster.Nodes[0], "/ui/jobs"))
-	page.waitFor("the Overview tab", `document.querySelector('nav > a[href="/ui/"]').checkVisibility()`)
+// The tabs of the navigation must fit in one row, and include Overview and Cluster.
+func TestNavigationFitsOneRow(t *testing.T) {
 	const rowsJS = `new Set([...document.querySelectorAll('.top > nav > *')]
 		.filter((e) => e.checkVisibility()).map((e) => e.offsetTop)).size`
-	if rows := eval[int](page, rowsJS); rows != 1 {
-		t.Errorf("the tabs take %d rows, want 1", rows)
+	cluster := sharedCluster(t)
+	for _, width := range []int64{390, 800, 1024, 1280} {
+		page := sharedBrowser(t).newTab(t, displayMode{width: width})
+
+		page.navigate(nodeURL(cluster.Nodes[0], "/ui/jobs"))
+
+		page.waitFor("the Overview tab", `document.querySelector('nav > a[href="/ui/"]').checkVisibility()`)
+		page.waitFor("the Cluster tab", `document.querySelector('nav > a[href="/ui/cluster"]').checkVisibility()`)
+		if rows := eval[int](page, rowsJS); rows != 1 {
+			t.Errorf("at %d pixels, the tabs take %d rows, want 1", width, rows)
+		}
 	}
 }
