@@ -95,8 +95,9 @@ func TestRetryAndNotificationPages(t *testing.T) {
 	}
 
 	page.navigate(nodeURL(cluster.Nodes[2], "/ui/cluster"))
-	page.waitForText("main", "Not all notifications arrive")
-	page.click("main a[href='/ui/notifications']")
+	page.waitForText("#pages summary", "has a problem")
+	page.click("#pages summary")
+	page.click("#pages a[href='/ui/notifications']")
 	page.waitForText("h1", "1 of 2 channels is failing")
 	page.waitForText("#c-chat", "returned HTTP 502: the chat <b>is away")
 	page.waitForText("#told", "Waiting for chat")

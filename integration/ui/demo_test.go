@@ -219,7 +219,7 @@ func takeManualPictures(t *testing.T, d *demo) {
 	}{
 		{"run", d.runPath("backup-orders", "failed"), 700, []string{"db-02", "No space left on device"}},
 		{"tonight", "/ui/tonight", 900, []string{"backup-storage", "update-synonyms"}},
-		{"overview", "/ui/", 1040, []string{"db-02", "backup-orders", "can lose 1 of 3 nodes"}},
+		{"overview", "/ui/", 1090, []string{"db-02", "backup-orders", "can lose 1 of 3 nodes"}},
 	} {
 		sendCommand(page, emulation.SetDeviceMetricsOverride, emulation.SetDeviceMetricsOverrideParams{
 			Width: manualPictureWidth, Height: picture.height, DeviceScaleFactor: 1,

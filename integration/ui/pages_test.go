@@ -32,7 +32,7 @@ func pageHeadlines(run string) map[string]string {
 		"/ui/machines":      "",
 		"/ui/maintenance":   "Nothing is paused or in maintenance",
 		"/ui/notifications": "",
-		"/ui/cluster":       "Healthy",
+		"/ui/cluster":       "Unhealthy", // once the channel "chat" has failed for a minute
 		"/ui/login":         "You are",
 
 		"/ui/?group=web":                  "",
