@@ -295,6 +295,7 @@ func (d *damageTrial) assertOutputOrReport(path string) {
 	if strings.HasSuffix(path, ".seg") {
 		_, _ = d.trySpctl(d.victim, "doctor") // makes the daily check of the files happen now
 		want := d.command("cat", strings.Replace(path, "/data/", "/data.copy/", 1))
+		want = want[:len(want)*3/4] // includes the damage; the end may be in the node's write buffer
 		d.waitFor("the repair of the file, or a report of its loss", func(context.Context) (bool, error) {
 			health, _ := d.trySpctl(d.victim, "cluster", "health")
 			isLost = d.role == "single" && strings.Contains(health, "were lost")
