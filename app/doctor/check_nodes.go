@@ -38,6 +38,10 @@ func (f *findings) checkNodeClocks(status *api.Cluster) {
 func (f *findings) checkNodeLinks(status *api.Cluster) {
 	for i := range status.Members {
 		m := &status.Members[i]
+		if m.State == "unreachable" {
+			f.addProblem(api.LevelWarn, "links", "see: spctl cluster health", "node %s does not answer", m.Name)
+			continue
+		}
 		countBefore := len(f.Findings)
 		f.CheckLinksAndDisk(m)
 		if len(f.Findings) > countBefore || len(m.RoundTrips) == 0 {
