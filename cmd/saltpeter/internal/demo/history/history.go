@@ -127,6 +127,7 @@ func (s *simulation) applyAction(action sample.UserAction) error {
 		job.Group = saltpeter.ExecJob
 		job.OneOff = true
 		job.UseWrapper = true
+		job.OutputLimit = saltpeter.DefaultSettings().OutputLimit
 		encoded, err := job.Encode()
 		if err != nil {
 			return fmt.Errorf("encode a one-off command: %w", err)
