@@ -75,7 +75,7 @@ func (c *cli) channelWarnings(ch *api.Channel) (lines []string) {
 	if ch.Dropped > 0 {
 		events := units.FormatCount(int(ch.Dropped), "event")
 		lines = append(lines, fmt.Sprintf(
-			"%s may have missed notifications: feed_total dropped %s before they were read", ch.Name, events))
+			"%s may have missed notifications: feed_total or a damaged file dropped %s", ch.Name, events))
 	}
 	return lines
 }

@@ -31,7 +31,7 @@ func feedReaderWarnings(r *api.Reader) (lines []string) {
 	if r.Dropped > 0 {
 		dropped := units.FormatCount(int(r.Dropped), "event")
 		lines = append(lines,
-			fmt.Sprintf("%s is missing %s: feed_total dropped them before they were written", r.Name, dropped))
+			fmt.Sprintf("%s is missing %s: feed_total or a damaged file dropped them", r.Name, dropped))
 	}
 	return lines
 }
