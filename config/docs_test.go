@@ -105,7 +105,8 @@ func defaultCell(v any) string {
 func TestDocsHaveExampleForEveryJobKey(t *testing.T) {
 	var examples strings.Builder
 	for _, name := range []string{
-		"jobs.md", "examples.md", "rollouts.md", "notifications.md", "salt.md", "salt-states.md",
+		"jobs.md", "schedules.md", "examples.md", "retries.md", "chains.md", "rollouts.md",
+		"notifications.md", "salt.md", "salt-states.md",
 	} {
 		text, err := os.ReadFile("../docs/" + name)
 		if err != nil {
@@ -134,6 +135,7 @@ func TestDocsExamplesLoadCleanly(t *testing.T) {
 		"local.md":         1,
 		"examples.md":      10,
 		"jobs.md":          2,
+		"schedules.md":     2,
 		"notifications.md": 2,
 		"channels.md":      1,
 		"configuration.md": 1,

@@ -53,13 +53,13 @@ func TestNewCommandRequiresSupportOnAllMembers(t *testing.T) {
 
 // An operator who searches for the error message must find the page about upgrades.
 func TestTooOldErrorIsDocumented(t *testing.T) {
-	page, err := os.ReadFile("../../docs/changes.md")
+	page, err := os.ReadFile("../../docs/upgrade.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 	message := newNodeTooOldError("sp-3", "1.3.2", CommandName(fsm.CodePutToken)).Error()
 	if !strings.Contains(string(page), message) {
-		t.Errorf("docs/changes.md lacks: %s", message)
+		t.Errorf("docs/upgrade.md lacks: %s", message)
 	}
 }
 

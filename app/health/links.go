@@ -92,7 +92,7 @@ func (f *Findings) CheckLinksAndDisk(m *api.ClusterMember) {
 	}
 	if m.Stuck != "" && m.Voter {
 		f.Add(api.LevelFail, "member", m.Name,
-			"if this lasts, run spctl doctor --all; see \"What sites need\" in: spctl help cluster",
+			"if this lasts, run spctl doctor --all; see \"What sites need\" in: spctl help planning",
 			"%s, so it can't replace a lost node", m.Stuck)
 		switch text := "Node " + m.Name + " " + m.Stuck; m.Stuck {
 		case shortOfSpace:

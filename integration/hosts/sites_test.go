@@ -17,7 +17,7 @@ import (
 	"github.com/syscollective/saltpeter/integration/rig"
 )
 
-// The reference link of docs/cluster.md.
+// The reference link of docs/planning.md.
 const (
 	referenceRoundTrip = 100 * time.Millisecond
 	referenceBandwidth = 10_000_000 // bits a second

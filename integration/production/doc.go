@@ -4,5 +4,5 @@
 // on those hosts, the log that the jobs' commands write, and the messages that the chat and the pager receive. They
 // import nothing from the product, so they also run against the programs of another commit.
 //
-// Run them with "make test-production"; docs/testing.md lists the scenes and options.
+// Run them with "make test-production"; docs/testing.md lists the options.
 package production

@@ -11,7 +11,7 @@ import (
 
 const (
 	productionPage = "production.md"
-	changesPage    = "changes.md"
+	upgradePage    = "upgrade.md"
 
 	previewSection = "For each pull request"
 	deploySection  = "After each merge"

@@ -99,7 +99,7 @@ after-long: {after: long, targets: db-1, command: record}
 	r.run("salt-1", "spctl start long")
 	r.waitFor("the long command to start", func() bool { return len(r.executionsOf("long")) > 0 })
 
-	r.follow(changesPage, "Upgrade")
+	r.follow(upgradePage, "Upgrade")
 
 	r.checkVersion(newVersion)
 	r.run("db-1", "touch /run/upgraded")
@@ -109,7 +109,7 @@ after-long: {after: long, targets: db-1, command: record}
 	r.checkWorkload()
 
 	endOutage := r.beginOutage(machines...)
-	r.follow(changesPage, "Go back")
+	r.follow(upgradePage, "Go back")
 	endOutage()
 
 	r.checkVersion(oldVersion)

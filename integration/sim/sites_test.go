@@ -303,7 +303,7 @@ func (s *sites) runNoisyJob() {
 	})
 }
 
-// slowDownLinks makes the links between nodes at worst like the reference link of docs/cluster.md. With its 1 % of
+// slowDownLinks makes the links between nodes at worst like the reference link of docs/planning.md. With its 1 % of
 // loss, a TCP connection gets about 190 kB a second. slowDownLinks returns how long a copy of the backlog then takes.
 func (s *sites) slowDownLinks() (copyTime time.Duration) {
 	bytesPerSecond := []int{190_000, 400_000, 1_250_000}[s.randIntN(3)]

@@ -24,7 +24,7 @@ const (
 )
 
 // Advice says what an operator can do about a backlog.
-const Advice = `spread these jobs with splay, or see "Too much work" in: spctl help cluster`
+const Advice = `spread these jobs with splay, or see "Too much work" in: spctl help planning`
 
 // Share is one job's part of the backlog.
 type Share struct {

@@ -18,7 +18,7 @@ var nonRestrictingSettings = []string{
 // because the commands inherit them.
 func TestDropInRemovesAllRestrictions(t *testing.T) {
 	unit := readServiceSettings(t, "../../../deploy/systemd/saltpeter.service", "")
-	dropIn := readServiceSettings(t, "../../../docs/cluster.md", "**With `launcher: local`**")
+	dropIn := readServiceSettings(t, "../../../docs/local.md", "**With `launcher: local`**")
 	unrestrictedValues := map[string]string{
 		"UMask":                   "0022",
 		"CapabilityBoundingSet":   "~",
@@ -35,7 +35,7 @@ func TestDropInRemovesAllRestrictions(t *testing.T) {
 			want = "no"
 		}
 		if got, ok := dropIn[name]; !ok || got != want {
-			t.Errorf("drop-in in docs/cluster.md: %s=%q (set: %v), want %q, as commands inherit it",
+			t.Errorf("drop-in in docs/local.md: %s=%q (set: %v), want %q, as commands inherit it",
 				name, got, ok, want)
 		}
 	}
