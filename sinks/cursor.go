@@ -51,6 +51,15 @@ func (c *logFilesCursor) clone() logFilesCursor {
 	}
 }
 
+// rewindTo moves the cursor back to seq, if it is beyond that. A recovery can lose events that are already in the log
+// files, and new events then get their numbers.
+func (c *logFilesCursor) rewindTo(seq uint64) {
+	c.Next = min(c.Next, seq)
+	for name, first := range c.Blocked {
+		c.Blocked[name] = min(first, seq)
+	}
+}
+
 // markFileBlocked records that a job's log file can't be written, and that seq is the first event missing from it. It
 // does nothing if the file is already blocked.
 func (c *logFilesCursor) markFileBlocked(escapedJobName string, seq uint64) {
@@ -75,8 +84,8 @@ func (c *logFilesCursor) setCheckpoint(updated fileCheckpoint) {
 func (l *LogFiles) saveCursorIfNeeded(minAdvance uint64) error {
 	hasOldCheckpoints := len(l.saved.Files) > 0
 	blockedFilesChanged := !maps.Equal(l.saved.Blocked, l.current.Blocked) || len(l.saved.Torn) != len(l.current.Torn)
-	hasAdvanced := l.current.Next-l.saved.Next >= minAdvance
-	isOutOfDate := hasOldCheckpoints || blockedFilesChanged || hasAdvanced
+	hasMoved := l.current.Next < l.saved.Next || l.current.Next-l.saved.Next >= minAdvance
+	isOutOfDate := hasOldCheckpoints || blockedFilesChanged || hasMoved
 	if !isOutOfDate {
 		return nil
 	}

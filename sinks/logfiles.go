@@ -6,6 +6,10 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
+	"slices"
+	"sync/atomic"
+	"syscall"
 	"time"
 )
 
@@ -17,6 +21,8 @@ type Options struct {
 	Dir func() string
 	// HasRoom is asked before each batch. While it returns false, the logs pause. It may be nil.
 	HasRoom func(dir string) bool
+	// IsCaughtUp reports whether the node has applied everything from before its start. It may be nil.
+	IsCaughtUp func() bool
 	// Cursor is the path of the file that records how far the logs are written. It belongs in the node's data
 	// directory.
 	Cursor string
@@ -61,6 +67,7 @@ type LogFiles struct {
 	disk     fileSystem
 	renderer *Renderer
 	limits   batchLimits
+	problem  atomic.Value // the result of Problem
 
 	// The remaining fields are owned by the goroutine that calls Run.
 
@@ -106,6 +113,7 @@ func (l *LogFiles) Run(ctx context.Context) error {
 		if ctx.Err() != nil {
 			break
 		}
+		l.problem.Store(l.describeProblem(err))
 
 		switch {
 		case errors.Is(err, errNoRoom):
@@ -126,6 +134,23 @@ func (l *LogFiles) Run(ctx context.Context) error {
 	return nil
 }
 
+// Problem says why log files can't be written now, or returns "". It is safe to call during Run.
+func (l *LogFiles) Problem() string {
+	text, _ := l.problem.Load().(string)
+	return text
+}
+
+// describeProblem returns the text for Problem after a batch. Waiting for room or for output is reported elsewhere.
+func (l *LogFiles) describeProblem(batchErr error) string {
+	if _, isSystemError := errors.AsType[syscall.Errno](batchErr); isSystemError {
+		return batchErr.Error()
+	}
+	if names := slices.Sorted(maps.Keys(l.current.Blocked)); len(names) > 0 {
+		return names[0] + logSuffix + " can't be opened"
+	}
+	return ""
+}
+
 // processNewEvents writes at most one batch of new events, and reports whether more events are ready. Once it has
 // caught up, it also retries the files that it could not write earlier, and saves its position if necessary.
 func (l *LogFiles) processNewEvents(ctx context.Context) (more bool, err error) {
@@ -133,7 +158,11 @@ func (l *LogFiles) processNewEvents(ctx context.Context) (more bool, err error) 
 		return false, err
 	}
 
+	isCaughtUp := l.opts.IsCaughtUp != nil && l.opts.IsCaughtUp()
 	oldestSeq, endSeq := l.opts.Feed.Bounds() // endSeq is exclusive
+	if isCaughtUp && oldestSeq < endSeq {
+		l.current.rewindTo(endSeq)
+	}
 	if l.current.Next == 0 {
 		if oldestSeq == endSeq { // the feed is empty
 			return false, nil

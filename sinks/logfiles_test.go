@@ -359,3 +359,18 @@ func TestChangedCursorSkipsNoEvents(t *testing.T) {
 
 	assertLog(t, n, "b", startLine("b"))
 }
+
+func TestLogFilesContinueAfterRecoveryHasLostEvents(t *testing.T) {
+	n, l := setUpLogFiles(t)
+	l.opts.IsCaughtUp = func() bool { return true }
+	n.add(claimedEvent("a"), finishedEvent("a"))
+	drain(t, l)
+
+	n.withLock(func() { n.events = n.events[:1] })
+	drain(t, l)
+	n.add(claimedEvent("b"))
+	drain(t, l)
+
+	assertLog(t, n, "a", startLine("a")+endLine("a"))
+	assertLog(t, n, "b", startLine("b"))
+}
