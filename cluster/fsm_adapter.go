@@ -55,6 +55,8 @@ type fsmAdapter struct {
 	raftIndex uint64
 	// lastCommandIndex is the index of the last applied entry that contained commands.
 	lastCommandIndex atomic.Uint64
+	// lastEntry is the last entry that was applied from the log, or nil.
+	lastEntry atomic.Pointer[logPosition]
 
 	advanced *changeNotifier // notified when the applied index increases
 
@@ -106,6 +108,7 @@ func (a *fsmAdapter) applyLocked(log *raft.Log) applyResult {
 	}
 
 	a.stateIndex = log.Index
+	a.lastEntry.Store(&logPosition{log.Index, log.Term})
 	if len(results) > 0 {
 		a.lastCommandIndex.Store(log.Index)
 	}

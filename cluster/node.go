@@ -120,6 +120,7 @@ func (n *Node) Run(ctx context.Context) error {
 
 // startBackgroundTasks starts the goroutines that run on every node, whether or not it is the leader.
 func (n *Node) startBackgroundTasks() {
+	n.startGoroutineIfRunning(func(ctx context.Context) { n.stopOnError(n.screenRequests(ctx)) })
 	n.startGoroutineIfRunning(func(ctx context.Context) { n.stopOnError(n.port.run(ctx)) })
 	n.startGoroutineIfRunning(func(ctx context.Context) { n.stopOnError(n.watchdog(ctx)) })
 	n.startGoroutineIfRunning(n.proposer.run)

@@ -195,6 +195,7 @@ func (n *Node) setUpRaftTransport(raftLog hclog.Logger) {
 		gate:             gate,
 		addrState:        &n.addrState,
 		delayer:          delayer,
+		screened:         make(chan raft.RPC),
 		roundTrips:       rttTracker{byPeer: map[string]samples{}},
 		heartbeats:       heartbeatAcks{sentAt: map[raft.ServerID]time.Time{}},
 

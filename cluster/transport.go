@@ -26,6 +26,7 @@ type transport struct {
 	delayer    *idleAppendEntriesDelayer
 	heartbeats heartbeatAcks
 	roundTrips rttTracker
+	screened   chan raft.RPC
 	// transfers tracks the requests that a follower needs to catch up. Commits may have to wait for them.
 	transfers stuckCallMonitor
 

@@ -32,7 +32,7 @@ type DiskFailureReporter struct {
 func (r *DiskFailureReporter) Report(ctx context.Context, cause error) {
 	ctx, cancel := context.WithTimeout(ctx, lastMessageTimeout)
 	defer cancel()
-	text := fmt.Sprintf("Node %s has stopped, because its disk is full or has failed: %v", r.Forwarder.Node, cause)
+	text := fmt.Sprintf("Node %s has stopped, because of its disk or its data: %v", r.Forwarder.Node, cause)
 
 	var deliveries sync.WaitGroup
 	defer deliveries.Wait()

@@ -13,7 +13,7 @@ func (r *outageRig) newDiskFailureReporter() *DiskFailureReporter {
 
 func TestNodeThatKeepsStoppingReportsItsDiskOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		const stopped = "Node n has stopped, because its disk is full or has failed: no space left on device"
+		const stopped = "Node n has stopped, because of its disk or its data: no space left on device"
 		r := newOutageRig(t)
 
 		for range 3 {
