@@ -81,6 +81,7 @@ type App struct {
 	changedRuns   *index.ChangeTracker        // tracks changed runs for the API's summaries
 	segments      output.SegmentReplicator    // fetches the output files that this node is missing
 	outputs       output.Store                // reads the stored output of commands
+	jobLogs       *sinks.LogFiles             // writes the job log files
 	scanner       *output.Scanner             // searches the stored output
 	compactor     output.Compactor            // frees the space of deleted output
 	gateways      *ingest.Gateways            // the URLs at which wrappers reach the nodes
@@ -190,13 +191,13 @@ func (a *App) Run(ctx context.Context) error {
 		start(a.salt.Run)
 		start(a.announcer.Run)
 		g.Go(func() error { return a.gateways.Announce(ctx, a.gateway.SetURLs) })
-		start(a.launchKeys.CheckKeyFile)
+		start(a.checkKeyFile)
 		start(a.localStandbys.Run)
 		start(a.segments.Fetch)
 		start(a.members.WatchReserve)
 		g.Go(func() error { return a.stateChecker.Run(ctx, a.requestCheckpoint) })
-		g.Go(func() error { return a.scrubber.Run(ctx, a.state, a.node.VerifySnapshot) })
-		start(a.newJobLogSink().Run)
+		g.Go(func() error { return a.scrubber.Run(ctx, a.state, a.node.VerifyFiles) })
+		start(a.jobLogs.Run)
 	}
 
 	// Serve wrappers and API clients.
@@ -229,6 +230,17 @@ func (a *App) catchUpThenTrackConfig(ctx context.Context) error {
 	a.caughtUp.Store(true)
 	sleep.NotifyNonBlocking(a.settings.changed)
 	return a.files.TrackActive(ctx, func() *saltpeter.Revision { return a.state.View().Revision() })
+}
+
+// checkKeyFile stops a node that lacks the key of some runs, so that their wrappers use the other nodes. The only node
+// keeps running, because the key may be gone for good. Those runs then end as lost.
+func (a *App) checkKeyFile(ctx context.Context) error {
+	err := a.launchKeys.CheckKeyFile(ctx)
+	if err != nil && len(a.node.Members()) == 1 {
+		a.log.Error("some wrappers can't report their results: put the old key back, or kill their runs", "err", err)
+		return nil
+	}
+	return err
 }
 
 // waitForBarrier waits until this node has applied all log entries that were acknowledged before the call. If there is
@@ -327,6 +339,8 @@ func (a *App) newJobLogSink() *sinks.LogFiles {
 		HasRoom: func(dir string) bool { return a.diskGuard.AllowJobLogs(dir, a.state.SnapshotSize()) },
 		Cursor:  filepath.Join(a.opts.Node.DataDir, "job-logs.cursor"),
 		Logger:  a.log.With("component", "sinks"),
+
+		IsCaughtUp: a.caughtUp.Load,
 	})
 }
 

@@ -249,6 +249,7 @@ func (a *App) createPeerComponents() error {
 	a.segments = output.NewSegmentReplicator(a.state, a.peers, a.roster, a.log).WithSpaceLimit(a.diskGuard.Available)
 	a.scanner = output.NewScanner(a.state)
 	a.outputs = output.NewStore(a.state, a.peers, a.changes)
+	a.jobLogs = a.newJobLogSink()
 
 	// Connections to wrappers and Salt masters.
 	a.launchKeys = &ingest.LaunchKeys{

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"runtime"
+	"runtime/debug"
 	"slices"
 	"sync"
 	"time"
@@ -75,6 +76,7 @@ func (s *checksumStore) runStoreOp(op string, call func() error) (err error) {
 	}
 	endCall := s.calls.trackCall()
 	defer endCall()
+	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true)) // the mapped file may have been cut short
 	defer func() {
 		if p := recover(); p != nil { // bbolt panics on corrupt pages
 			err = s.markFailed(op, fmt.Errorf("panic: %v", p))

@@ -34,6 +34,9 @@ func openBoltStore(dir string) (store *raftboltdb.BoltStore, err error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrStore, err)
 	}
+	if _, err := os.Stat(path + lostLogSuffix); err == nil {
+		return nil, fmt.Errorf("%w: %s %w", ErrStore, path, errLostInUse)
+	}
 	if _, err := checkBoltFile(path); err != nil {
 		return nil, fmt.Errorf("%w: %s: %w", ErrStore, path, err)
 	}

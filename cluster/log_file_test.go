@@ -13,6 +13,7 @@ import (
 func TestWriteFailsOnceLogFileIsLost(t *testing.T) {
 	for name, lose := range map[string]func(path string, older []byte) error{
 		"deleted":     func(path string, _ []byte) error { return os.Remove(path) },
+		"emptied":     func(path string, _ []byte) error { return os.Truncate(path, 0) },
 		"overwritten": func(path string, older []byte) error { return os.WriteFile(path, older, 0o600) },
 		"replaced by a current copy": func(path string, _ []byte) error {
 			current, err := os.ReadFile(path)
@@ -26,7 +27,6 @@ func TestWriteFailsOnceLogFileIsLost(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			defer func() { _ = node.Close() }() // it has failed
 			older, err := os.ReadFile(path)
 			if err := errors.Join(err, node.store.StoreLog(&raft.Log{Index: 1}), lose(path, older)); err != nil {
 				t.Fatal(err)
@@ -36,6 +36,10 @@ func TestWriteFailsOnceLogFileIsLost(t *testing.T) {
 
 			if !IsDamage(err) || node.fatalError() == nil {
 				t.Errorf("write = %v, want damage that stops the node", err)
+			}
+			_ = node.Close() // it has failed
+			if _, _, err := openDiskNode(t, dir, nil); !IsDamage(err) {
+				t.Errorf("the next start = %v, want damage", err)
 			}
 		})
 	}
@@ -68,5 +72,37 @@ func TestChangedMetaPageIsDamageButTornOneIsNot(t *testing.T) {
 		if err := checkAfter(func(b []byte) { clear(b[page : page+512]) }); err != nil {
 			t.Errorf("a ruined sector at %d: %v, want the other page to be used", page, err)
 		}
+	}
+}
+
+func TestDamageFoundWhileRunningLosesNothing(t *testing.T) {
+	dir := t.TempDir()
+	populateDir(t, dir, 50, nil)
+	node, _, err := openDiskNode(t, dir, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	stopped := make(chan error)
+	go func() { stopped <- node.Run(t.Context()) }()
+	if _, err := node.Barrier(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	var entry raft.Log
+	readErr := node.store.log.GetLog(30, &entry)
+	entry.Term++
+	if err := errors.Join(readErr, node.store.log.StoreLogs([]*raft.Log{&entry})); err != nil {
+		t.Fatal(err)
+	}
+
+	if err := node.VerifyFiles(); !IsDamage(err) || !IsDamage(<-stopped) {
+		t.Fatalf("VerifyFiles = %v, want damage that stops the node", err)
+	}
+
+	_ = node.Close() // it has failed
+	if _, err := Recover(dir, "a"); err != nil {
+		t.Fatal(err)
+	}
+	if got := readLines(t, dir, nil); len(got) != 50 {
+		t.Errorf("got %d lines after the recovery, want all 50", len(got))
 	}
 }

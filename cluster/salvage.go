@@ -97,5 +97,5 @@ func (stores *stoppedNodeStores) replaceDamagedLog(dir string) error {
 	if err := os.Rename(filepath.Join(stores.tempDir, raftLogFileName), path); err != nil {
 		return err
 	}
-	return fileutil.SyncDir(dir)
+	return errors.Join(os.RemoveAll(path+lostLogSuffix), fileutil.SyncDir(dir))
 }

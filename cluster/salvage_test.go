@@ -62,7 +62,7 @@ func TestDamagedSnapshotIsReplaced(t *testing.T) {
 	path := snapshotDirs(t, dir)[0]
 	replaceInFile(t, filepath.Join(path, "state.bin"), []byte(testLine(3)), []byte("lime 0003"))
 
-	if err := node.VerifySnapshot(); err != nil {
+	if err := node.VerifyFiles(); err != nil {
 		t.Fatal(err)
 	}
 	if got := node.DamagedSnapshots(); len(got) != 1 || got[0] != path || !node.snapshotDue(time.Minute) {

@@ -170,16 +170,3 @@ func (n *Node) DamagedSnapshots() []string {
 	paths, _ := n.snapshotFiles.damage()
 	return paths
 }
-
-// VerifySnapshot reads the newest snapshot, and returns an error if it can't. Damage is no error: the node then takes a
-// new snapshot, and lists the old one in [Node.DamagedSnapshots] until then.
-func (n *Node) VerifySnapshot() error {
-	if n.snapshotFiles == nil {
-		return nil
-	}
-	all, err := n.snapshotFiles.List()
-	if err == nil && len(all) > 0 {
-		_, err = firstIntactSnapshot(n.snapshotFiles, all[:1])
-	}
-	return err
-}

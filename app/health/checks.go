@@ -325,7 +325,7 @@ func (f *Findings) checkHostReport(node string, report *HostReport) {
 				"%d %% of its disk is free", freePercent)
 		}
 	}
-	f.checkJobLogs(node, report.PausedJobLogs)
+	f.checkJobLogs(node, report.PausedJobLogs, report.JobLogProblem)
 	for _, fault := range report.Faults {
 		f.Add(api.LevelFail, "node", node, "see its log", "%s", fault)
 		if fault == diskFullProblem {

@@ -66,6 +66,8 @@ type HostReport struct {
 	RecentLoss bool `cbor:"28,keyasint,omitempty"`
 	// Scrubbing is true while the node checks its files for damage.
 	Scrubbing bool `cbor:"29,keyasint,omitempty"`
+	// JobLogProblem says why the node can't write its job logs.
+	JobLogProblem string `cbor:"30,keyasint,omitempty"`
 }
 
 // SumBacklogs returns the backlog of all nodes together.

@@ -63,7 +63,12 @@ func shareSpace(logDir, dataDir string) bool {
 	return max(freeForLogs, freeForData)-min(freeForLogs, freeForData) < sameFreeSpace
 }
 
-func (f *Findings) checkJobLogs(node, pausedDir string) {
+func (f *Findings) checkJobLogs(node, pausedDir, problem string) {
+	if problem != "" {
+		text := "can't write its job logs: " + problem
+		f.Add(api.LevelWarn, "disk", node, "they catch up once that is fixed", "%s", text)
+		f.raise(saltpeter.AlertHealth, "the job logs of "+node, "Node "+node+" "+text)
+	}
 	if pausedDir == "" {
 		return
 	}

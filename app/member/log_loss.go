@@ -69,7 +69,7 @@ func (m *Membership) AddRemedy(err error) error {
 
 // newDataLossError returns an error saying that this node has lost acknowledged log entries. Its hint names the remedy.
 func (m *Membership) newDataLossError(format string, args ...any) error {
-	hint := "run saltpeter recover with this node's flags: it keeps the state before the damage"
+	hint := "run saltpeter recover with this node's flags: it says what it can keep, and asks first"
 	if m.Standing == Clustered || m.opts.Static {
 		hint = fmt.Sprintf("on another node: %s; then empty this data directory, except a key, and start with --join\n"+
 			"only if there is no other node, %s", plain.SpctlCommand("cluster remove", m.opts.Node.Name), hint)

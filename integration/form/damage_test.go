@@ -14,6 +14,8 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"github.com/syscollective/saltpeter/internal/keys"
 )
 
 // report prints enough to fill two output files, and to make each node take a snapshot.
@@ -86,7 +88,7 @@ func newDamageTrial(t *testing.T, role string) *damageTrial {
 	t.Helper()
 	d := &damageTrial{testCluster: newTestCluster(t), role: role, members: []int{1}, victim: 1}
 	d.wantOutput = d.command("sh", "-c", reportCommand)
-	d.writeExtraConfig(reportJobYAML)
+	d.writeExtraConfig(reportJobYAML + "hello: {schedule: never, targets: m1, command: echo hello}\n")
 	if role == "single" {
 		d.startNode(1)
 		d.waitFor("the jobs", func(ctx context.Context) (bool, error) {
@@ -255,6 +257,22 @@ func (d *damageTrial) recoverVictim(file string) {
 	if !strings.Contains(file, "snapshots") {
 		d.assertPaused("tick")
 	}
+
+	d.spctl(d.victim, 0, "maintenance", "off", "--all")
+	d.assertNewRunIsLogged()
+}
+
+func (d *damageTrial) assertNewRunIsLogged() {
+	path := d.logDir(d.victim) + "/hello.log"
+	d.command("rm", "-f", path)
+	d.waitFor("a new run", func(context.Context) (bool, error) {
+		_, err := d.trySpctl(d.victim, "start", "hello", "--follow")
+		return err == nil, err
+	})
+	d.waitFor("its job log", func(context.Context) (bool, error) {
+		text, err := os.ReadFile(path)
+		return strings.Count(string(text), "Starting") == 2 && strings.Contains(string(text), "Finished"), err
+	})
 }
 
 func (d *damageTrial) waitForMaintenance() {
@@ -321,4 +339,63 @@ func TestRecoverKeepsIntactSingleNode(t *testing.T) {
 	d.waitForMaintenance()
 	d.assertPaused("long")
 	d.assertOutputOrReport("")
+}
+
+func TestOnlyNodeOutlivesKeyOfRunningCommand(t *testing.T) {
+	d := newDamageTrial(t, "single")
+	job, openGate := d.addGateJobs()
+	defer openGate()
+	d.startAll()
+	d.waitFor("a running command", func(context.Context) (bool, error) {
+		_, _ = d.trySpctl(1, "start", job) // refused until the job is active, and while it runs
+		out, err := d.trySpctl(1, "logs", job)
+		return strings.Contains(out, "waiting\nwaiting"), err
+	})
+
+	d.killAll()
+	d.writeKeyFile(1, keys.Generate())
+	d.startAll()
+
+	d.assertNewRunIsLogged()
+	d.assertRemedy("put the old key back")
+}
+
+func TestUnwritableJobLogIsReported(t *testing.T) {
+	tc := newTestCluster(t)
+	if err := os.MkdirAll(tc.logDir(1)+"/tick.log", 0o700); err != nil {
+		t.Fatal(err)
+	}
+
+	tc.startNode(1)
+
+	tc.waitFor("a warning", func(context.Context) (bool, error) {
+		out, err := tc.spctlCommand(1, "cluster", "health").Output()
+		return strings.Contains(string(out), "can't write its job logs: tick.log"), err
+	})
+}
+
+func TestRolledBackMajorityDoesNotOverwriteIntactNode(t *testing.T) {
+	d := newDamageTrial(t, "follower")
+	d.startAll()
+	d.waitHealthy(3)
+	d.spctl(3, 0, "jobs", "pause", "hello")
+	d.stopNode(3, syscall.SIGTERM)
+	d.killAll()
+	for _, i := range []int{1, 2} {
+		d.command("rm", "-rf", d.dataDir(i))
+		d.command("cp", "-a", d.dataDir(i)+".copy", d.dataDir(i))
+		d.startNode(i, d.join...)
+	}
+	d.victim = 1
+	d.assertPaused("long")
+
+	d.victim = 3
+	d.startNode(3, d.join...)
+
+	d.waitFor("the exit of n3", func(context.Context) (bool, error) { return !d.nodes[3].process.Alive(), nil })
+	d.assertRemedy("run saltpeter recover on this node")
+	d.killAll()
+	d.runRecover(3, 0, "-y")
+	d.startNode(3)
+	d.assertPaused("hello")
 }

@@ -15,7 +15,7 @@ import (
 // scrubPauseFactor keeps a scrub idle for 90% of the time.
 const scrubPauseFactor = 9
 
-// Scrubber reads a node's snapshot, output and events after each checkpoint. Damage to a file that nobody reads is
+// Scrubber reads a node's stored files after each checkpoint. Damage to a file that nobody reads is
 // then found while the other copies are still intact. The files' owners report and repair it.
 type Scrubber struct {
 	wake chan struct{}
@@ -44,14 +44,14 @@ func (s *Scrubber) Status() (isPending bool, err error) {
 }
 
 // Run does the requested scrubs until ctx is done.
-func (s *Scrubber) Run(ctx context.Context, state *fsm.Store, verifySnapshot func() error) error {
+func (s *Scrubber) Run(ctx context.Context, state *fsm.Store, verifyRaft func() error) error {
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
 		case <-s.wake:
 		}
-		err := cmp.Or(verifySnapshot(), verifySegments(ctx, state.Feed().Store), verifySegments(ctx, state.Output()))
+		err := cmp.Or(verifyRaft(), verifySegments(ctx, state.Feed().Store), verifySegments(ctx, state.Output()))
 
 		s.mu.Lock()
 		s.isPending = len(s.wake) > 0
