@@ -1,12 +1,15 @@
 package config
 
 import (
+	"os"
 	"regexp"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/saltstate"
+	"github.com/syscollective/saltpeter/internal/script"
 )
 
 const (
@@ -58,12 +61,16 @@ func (r jobReader) readReboot(settings *settingsWithJobDefaults) {
 	}
 	j.Success = 0
 
+	worstCase := os.Expand(j.Function, func(string) string { return "True" }) // for test=$DRY
+	words, _ := script.SplitWords(worstCase)                                  // an invalid function has its own error
 	switch {
 	case j.Reboot.Command == "":
 		r.reportError(f, rebootHint, "has no command")
 	case j.Batch.Size == 0:
 		r.reportError(f, "add batch_size: 1, or a share such as 10%",
 			"needs batch_size, or all machines go down at once")
+	case len(words) > 0 && (saltstate.CallArgs(words).IsTest() || saltstate.CallArgs(words).IsMock()):
+		r.reportError(f, "make the dry run a job of its own", "would really reboot the machines after a dry run")
 	case !j.UseWrapper:
 		r.reportError(f, "leave "+r.keyThatDisabledWrapper()+" out", "needs sp_wrapper on the machines")
 	case j.AllowOverlap || j.Overlap != "" || j.Queue == saltpeter.QueueReplace:
@@ -76,7 +83,8 @@ func (r jobReader) readReboot(settings *settingsWithJobDefaults) {
 
 func (r *mapReader) readRebootCommand(key string) string {
 	command := strings.TrimSpace(r.readString(key, ""))
-	switch f, ok := r.lookUpKey(key); {
+	switch f, ok := r.mapping.field(key); {
+	case ok && f.val.isListOrMap(): // readString has reported it
 	case ok && f.val.hasDroppedNegation():
 		r.reportError(f, "put the whole value in quotes", droppedNegationText)
 	case ok && command == "" && key != "command":

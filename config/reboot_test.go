@@ -63,6 +63,7 @@ func TestTypoThatWouldRebootWronglyIsAnError(t *testing.T) {
 	for rest, wantErrorAt := range map[string]string{
 		"  if: ! needed":   "j.reboot.if",
 		"  if: ''":         "j.reboot.if",
+		"  if:":            "j.reboot.if",
 		"if: needed":       "j.if",
 		"  if: '! needed'": "",
 	} {
@@ -85,5 +86,19 @@ func TestSuccessThresholdDoesNotApplyToReboots(t *testing.T) {
 	}
 	if got := problemsAtPath(own, "j.success"); !strings.HasPrefix(got, "warning: is ignored") {
 		t.Errorf("problems = %q, want a warning", got)
+	}
+}
+
+func TestDryRunCannotReboot(t *testing.T) {
+	for function, isRefused := range map[string]bool{
+		"state.apply a test=True": true, "state.test": true, "state.apply a test=$SP_DRY": true,
+		"state.apply a mock=True": true, "state.apply a test=False": false, "pkg.upgrade": false,
+	} {
+		r := loadYAML("j: {schedule: never, targets: '*', batch_size: 1, reboot: {command: c}, function: " +
+			function + "}")
+
+		if got := problemsAtPath(r, "j.reboot"); strings.HasPrefix(got, "error") != isRefused {
+			t.Errorf("%s: problems = %q, want an error: %t", function, got, isRefused)
+		}
 	}
 }
