@@ -75,11 +75,12 @@ func (c *cli) printCommandHelp(cmd *cobra.Command, _ []string) {
 func (c *cli) wrapDescription(description string, width int) string {
 	var b strings.Builder
 	for line := range strings.SplitSeq(strings.TrimSpace(description), "\n") {
-		if line == "" || line[0] == ' ' || line[0] == '\t' {
+		switch {
+		case line == "" || line[0] == ' ' || line[0] == '\t':
 			b.WriteString(strings.ReplaceAll(line, "\t", "  ") + "\n")
-		} else if c.termWidth > 0 {
+		case c.termWidth > 0:
 			b.WriteString(wrapLine(line, "", width) + "\n")
-		} else {
+		default:
 			b.WriteString(wrapText(line, "", "", width))
 		}
 	}
