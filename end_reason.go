@@ -35,6 +35,8 @@ const (
 	ReasonNotRebooted
 	// ReasonRepeated means that the machine had already started this run, which the cluster had forgotten.
 	ReasonRepeated
+	// ReasonRolloutKilled means that a kill ended the machine's turn in a job with [Job.Reboot], before any reboot.
+	ReasonRolloutKilled
 )
 
 var endReasonNames = [...]string{
@@ -51,6 +53,7 @@ var endReasonNames = [...]string{
 	ReasonRebootFailed:  "reboot-failed",
 	ReasonNotRebooted:   "not-rebooted",
 	ReasonRepeated:      "repeated",
+	ReasonRolloutKilled: "rollout-killed",
 }
 
 // String returns the reason's name as used in the API. It returns "" for the zero value and for unknown reasons.

@@ -125,6 +125,11 @@ func (a *applier) grantCommandStart(r *run, req *saltpeter.GrantRequest) GrantRe
 		a.finishRunIfDone(r)
 		return r.targetAt(i).responseToStartRequest(req.Nonce)
 	}
+	if text := a.s.describePendingShutdown(wrapper, a.env.Millis); text != "" && r.Cause != saltpeter.CauseExec {
+		a.endTarget(r, i, targetResult{state: saltpeter.Unreachable, text: text})
+		a.finishRunIfDone(r)
+		return r.targetAt(i).responseToStartRequest(req.Nonce)
+	}
 
 	// Only with allow_overlap can a newer start have run here since the retry got its targets.
 	if a.s.definitionOfRun(r).AllowOverlap && a.s.findOvertakenMachines(r)(wrapper.Machine) {

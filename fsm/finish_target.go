@@ -102,6 +102,9 @@ func (a *applier) setExitCodeAndResultFlags(r *run, t *target, result targetResu
 		t.Code = int32(result.code)
 	}
 	t.Signal = uint8(result.signal)
+	if result.state == saltpeter.Killed && result.reason == 0 && a.s.definitionOfRun(r).Reboot != nil {
+		result.reason = saltpeter.ReasonRolloutKilled
+	}
 	a.s.setTargetEndReason(t, result.reason)
 
 	t.Flags &^= flagAssumed

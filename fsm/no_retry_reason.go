@@ -45,7 +45,7 @@ func (a *applier) noRetryReason(j *job, r *run, retry *saltpeter.Retry) string {
 	case a.changingEpoch: // unfinished runs are being ended after a restore or recovery
 		return "a backup was restored"
 	}
-	if danger := r.describeDangerOfRetry(); danger != "" {
+	if danger := a.s.describeDangerOfRetry(r); danger != "" {
 		return danger
 	}
 
@@ -65,7 +65,10 @@ func (a *applier) noRetryReason(j *job, r *run, retry *saltpeter.Retry) string {
 }
 
 // describeDangerOfRetry says why a result of r forbids a retry on any machine, or returns "".
-func (r *run) describeDangerOfRetry() string {
+func (s *state) describeDangerOfRetry(r *run) string {
+	if r.Counts[saltpeter.Lost] > 0 && s.definitionOfRun(r).Reboot != nil {
+		return "a machine was lost, and a retry would take more machines down"
+	}
 	for i := range r.numTargets() {
 		switch r.targetAt(i).endReason() {
 		case saltpeter.ReasonRebootFailed:

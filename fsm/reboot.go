@@ -43,9 +43,14 @@ func (a *applier) forgetReboot(r *run, i uint32) {
 	}
 	if r.Reboots[k].Step != saltpeter.StepCommand {
 		r.mutableTarget(i).nonce = nil // the late result of a step is no result of the target
-		a.updateDowntime(r, i, func(d *downtime) { d.EndedMillis = a.env.Millis })
-		a.recordRebootOutcome(r, r.targetAt(i), r.Reboots[k].Step)
+		a.updateDowntime(r, i, func(d *downtime) {
+			d.EndedMillis = a.env.Millis
+			if t := r.targetAt(i); t.State == saltpeter.Killed {
+				d.EndingBoot = t.host.Value().bootID + r.Reboots[k].InitStart
+			}
+		})
 	}
+	a.recordRebootOutcome(r, r.targetAt(i), r.Reboots[k].Step)
 	r.Reboots = slices.Concat(r.Reboots[:k], r.Reboots[k+1:])
 }
 

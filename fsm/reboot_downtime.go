@@ -21,6 +21,8 @@ type downtime struct {
 	SinceMillis int64  `cbor:"4,keyasint"`
 	HasBooted   bool   `cbor:"5,keyasint,omitempty"`
 	EndedMillis int64  `cbor:"6,keyasint,omitempty"` // 0 during the machine's turn
+	// EndingBoot identifies the boot that the reboot is to end, if a kill has stopped the waiting.
+	EndingBoot string `cbor:"7,keyasint,omitempty"`
 }
 
 func (d *downtime) hasExpired(nowMillis int64) bool {
@@ -85,6 +87,18 @@ func (s *state) describeDowntime(machine string) string {
 	return ""
 }
 
+// describePendingShutdown says why the wrapper's machine is about to go down although no run waits for it, or returns
+// "".
+func (s *state) describePendingShutdown(wrapper *saltpeter.WrapperInfo, nowMillis int64) string {
+	k, found := s.findDowntime(wrapper.Machine, func(d *downtime) bool {
+		return d.EndingBoot != "" && d.EndingBoot == wrapper.BootID+wrapper.InitStart && !d.hasExpired(nowMillis)
+	})
+	if !found {
+		return ""
+	}
+	return "is about to be rebooted by " + s.Downtimes[k].RunID
+}
+
 // endTargetIfRebooting ends a target without a grant as unreachable, if its machine counts as off. A user's own
 // command is still tried, because it may be meant to find out why the machine doesn't go down.
 func (a *applier) endTargetIfRebooting(r *run, i uint32) (hasEnded bool) {
@@ -98,13 +112,17 @@ func (a *applier) endTargetIfRebooting(r *run, i uint32) (hasEnded bool) {
 	return true
 }
 
-// isCoveredByReboot reports whether another job's reboot holds back the problem. It never does for a job that reboots
+// isCoveredByReboot reports whether another job's reboot holds back the problem. It never does for a run that reboots
 // too, because a rollout that has stopped needs a person.
 func (s *state) isCoveredByReboot(j *job, p *problem, nowMillis int64) bool {
 	_, found := s.findDowntime(p.Machine, func(d *downtime) bool {
 		return d.Job != j.Name && p.Millis >= d.SinceMillis && !d.hasExpired(nowMillis)
 	})
-	return found && (!j.Active || s.definitionByDigest(j.Digest).job.Reboot == nil)
+	if !found {
+		return false
+	}
+	r, hasRun := s.runs.Get(p.Run)
+	return !hasRun || s.definitionOfRun(r).Reboot == nil
 }
 
 // ProblemsExceptReboots reports whether the job has open problems that no reboot holds back, and whether a user's mark

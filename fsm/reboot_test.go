@@ -285,8 +285,9 @@ func TestNextRebootNeitherShortensNorExtendsHold(t *testing.T) {
 	h.runSteps(0, 0)
 	h.launchManually("j", nil, "m1")
 	mustAccept(t, h.apply(&Kill{Run: h.ref.Run}))
-	h.assertReports("failed m1") // of the rollout itself
+	h.assertReports("failed m1 m2") // of the rollout itself
 
+	h.bootID = "second"
 	h.launch = h.launchManually("patch", nil, "m1")
 	h.ref = targetRef(h.launch, 0)
 	h.runSteps(0, 0)
@@ -313,6 +314,7 @@ func TestMachineLeftDownHoldsBackLaterRunsUntilItSucceeds(t *testing.T) {
 	if launch := startAgain(1); launch != nil {
 		t.Fatalf("while m1 is down, %v is launched", launch.Machines)
 	}
+	h.bootID = "second"
 	h.launch = startAgain()
 	if h.launch.Machines[0] != "m1" {
 		t.Fatalf("the first batch is %v, want m1", h.launch.Machines)
@@ -342,5 +344,41 @@ func TestKillDoesNotHideMachineThatIsDown(t *testing.T) {
 	mustAccept(t, h.applyTwice(&Kill{Run: h.ref.Run}))
 
 	h.assertResult(saltpeter.Killed, "check that it has come back")
+	h.assertReports("failed m1 m2") // so that --failed continues the rollout
+}
+
+func TestNothingStartsBetweenKillAndShutdown(t *testing.T) {
+	h := newRebootHarness(t, fullReboot, nil)
+	h.runSteps(0, 0, 0)
+	mustAccept(t, h.apply(&Kill{Run: h.ref.Run}))
+
+	for _, hasBooted := range []bool{false, true} {
+		h.launch = h.launchManually("j", nil, "m1")
+		h.ask(hasBooted)
+		h.initStart = "2"
+	}
+}
+
+func TestMachineLostInItsCommandStopsRollout(t *testing.T) {
+	h := newRebootHarness(t, fullReboot, nil)
+	h.ask(true)
+
+	h.infer(saltpeter.Lost, saltpeter.StepCommand)
+	h.applyAsLeader(&LaunchBatch{Run: h.ref.Run, Batch: 1})
+
+	h.assertReports("failed m1 m2")
+	if j, _ := h.store.state.jobs.Get("patch"); h.run(h.ref.Run).AwaitsRetry() || !j.hasUnfinishedReboot("m1") {
+		t.Errorf("unfinished reboots = %v, want m1, and no retry", j.UnfinishedReboots)
+	}
+}
+
+func TestEditDoesNotLetRebootHoldBackFailedRollout(t *testing.T) {
+	h := newRebootHarness(t, fullReboot, func(j *saltpeter.Job) { j.Reboot = &fullReboot })
+	h.runSteps(0, 0)
+	h.launchManually("j", nil, "m1")
+	h.configure(saltpeter.DefaultSettings(), notifyingJob("j", 0, "ops"), notifyingJob("patch", 0, "ops"))
+
+	h.runSteps(0)
+
 	h.assertReports("failed m1")
 }

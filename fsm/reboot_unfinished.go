@@ -23,7 +23,7 @@ func (a *applier) recordRebootOutcome(r *run, t *target, step saltpeter.RebootSt
 	switch k, isListed := slices.BinarySearch(list, t.machineName()); {
 	case t.State == saltpeter.OK && isListed:
 		j.UnfinishedReboots = slices.Concat(list[:k], list[k+1:])
-	case t.State != saltpeter.OK && !isListed && step >= saltpeter.StepBoot:
+	case t.State != saltpeter.OK && !isListed && (step >= saltpeter.StepBoot || t.State == saltpeter.Lost):
 		j.UnfinishedReboots = slices.Concat(list[:k], []string{t.machineName()}, list[k:])
 	}
 }

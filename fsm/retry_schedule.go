@@ -15,7 +15,7 @@ func (a *applier) scheduleRetry(j *job, r *run) {
 	}
 	policy := a.s.definitionByDigest(j.Digest).job.Retry
 	maxRetries, retryLostMachines := policy.Times, policy.Lost
-	if r.retryNumber() >= maxRetries || r.describeDangerOfRetry() != "" {
+	if r.retryNumber() >= maxRetries || a.s.describeDangerOfRetry(r) != "" {
 		return
 	}
 	// anyRetryable: a machine failed in a way that allows a retry. anyLeftToRetry: at least one such failure has not

@@ -86,12 +86,13 @@ const noMachine = ""
 
 func (r *run) machineResultAt(i uint32) machineResult {
 	t := r.targetAt(i)
+	wasSparedByKill := t.endReason() == saltpeter.ReasonRolloutKilled && t.GrantedMillis == 0
 	return machineResult{
 		Machine:  t.machineName(),
 		Ref:      r.targetRef(i),
 		State:    t.State,
 		Code:     t.Code,
-		Canceled: t.State == saltpeter.NotStarted && t.endReason() == saltpeter.ReasonCanceled,
+		Canceled: wasSparedByKill || (t.State == saltpeter.NotStarted && t.endReason() == saltpeter.ReasonCanceled),
 	}
 }
 
@@ -289,8 +290,9 @@ func (st *start) countTarget(r *run, i uint32) (result machineResult, isUpdate b
 
 // wasStoppedByUser reports whether a user's kill of the whole run has ended its target t, and so excuses it.
 func (r *run) wasStoppedByUser(t *target) bool {
-	if t.endReason() == saltpeter.ReasonRebootFailed {
-		return false // the machine may be down or broken, and nothing watches it any more
+	// A killed rollout is unfinished: some of its machines may be down, and the others have yet to follow.
+	if reason := t.endReason(); reason == saltpeter.ReasonRebootFailed || reason == saltpeter.ReasonRolloutKilled {
+		return false
 	}
 	return t.State == saltpeter.Killed && r.KilledBy != "" && r.EndReason != saltpeter.ReasonReplaced &&
 		t.EndedMillis >= r.KilledMillis // or else it was killed on its own, before the run

@@ -81,7 +81,7 @@ func endedBeforeSaltAnswered(t *saltpeter.Target, mayLackOutput bool) bool {
 
 	// If the command exited by itself, Salt's answer may be in output that is now missing.
 	exitedByItself := t.State == saltpeter.Failed && t.Code < signalExitCodeBase
-	mayHaveAnswered := mayLackOutput && exitedByItself
+	mayHaveAnswered := (mayLackOutput && exitedByItself) || t.EndReason.IsRebootFailure()
 
 	return mayHaveStarted && !mayHaveAnswered
 }
