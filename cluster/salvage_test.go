@@ -1,8 +1,10 @@
 package cluster
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
+	"syscall"
 	"testing"
 	"time"
 )
@@ -46,6 +48,34 @@ func TestRecoverKeepsStateBeforeDamage(t *testing.T) {
 
 			if got := readLines(t, dir, nil); len(got) != tt.wantLines {
 				t.Errorf("got %d lines, want %d", len(got), tt.wantLines)
+			}
+		})
+	}
+}
+
+// Root may read any file, so a symbolic link to itself stands in for a denied read.
+func TestInaccessibleFileIsNoDamage(t *testing.T) {
+	for _, pattern := range []string{raftLogFileName, "snapshots/*/state.bin", "snapshots/*/meta.json"} {
+		t.Run(filepath.Base(pattern), func(t *testing.T) {
+			dir, id := t.TempDir(), ""
+			populateDir(t, dir, 50, func(cfg *Config) { id = cfg.ID }, 20)
+			paths, _ := filepath.Glob(filepath.Join(dir, pattern))
+			path, saved := paths[0], filepath.Join(t.TempDir(), "saved")
+			if err := errors.Join(os.Rename(path, saved), os.Symlink(path, path)); err != nil {
+				t.Fatal(err)
+			}
+
+			_, recoverErr := Recover(dir, id)
+			_, _, openErr := openDiskNode(t, dir, nil)
+
+			if !errors.Is(recoverErr, syscall.ELOOP) || !errors.Is(openErr, syscall.ELOOP) || IsDamage(openErr) {
+				t.Fatalf("Recover = %v and Open = %v, want the system's error, and no damage", recoverErr, openErr)
+			}
+			if err := os.Rename(saved, path); err != nil {
+				t.Fatal(err)
+			}
+			if got := readLines(t, dir, nil); len(got) != 50 {
+				t.Errorf("got %d lines once the file is accessible, want 50", len(got))
 			}
 		})
 	}

@@ -75,6 +75,9 @@ func (s *snapshotFiles) List() ([]*raft.SnapshotMeta, error) {
 		if _, err := s.metaChecksumPath(s.newestID); isAccessFailure(err) {
 			return nil, err
 		}
+		if _, err := os.Stat(filepath.Join(s.dir, s.newestID, "state.bin")); isAccessFailure(err) {
+			return nil, err
+		}
 		s.damaged[s.newestID] = errors.New("its meta.json is damaged, or doesn't match its state.bin")
 	}
 	return all, nil

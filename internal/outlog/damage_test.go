@@ -2,6 +2,9 @@ package outlog
 
 import (
 	"hash/crc32"
+	"slices"
+	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/syscollective/saltpeter/internal/test/crashfs"
@@ -76,6 +79,31 @@ func TestUnknownFormatIsNoDamage(t *testing.T) {
 	if after, _ := readCrashFile(t, disk, segmentPath(*newest)); after != before {
 		t.Error("the file was changed")
 	}
+}
+
+// deniedFS refuses to open segments.
+type deniedFS struct{ FS }
+
+func (f deniedFS) Open(name string, create bool) (File, error) {
+	if strings.HasSuffix(name, ".seg") {
+		return nil, syscall.EACCES
+	}
+	return f.FS.Open(name, create)
+}
+
+func TestDeniedReadIsNoDamage(t *testing.T) {
+	disk, s, _, want := newTwinStores(t)
+	m := s.Manifest()
+	before, err := disk.Names(testDir)
+	must(t, err)
+
+	_, err = Open(deniedFS{disk}, testDir, testOpts, &m)
+
+	assertErrorIs(t, err, syscall.EACCES)
+	if after, _ := disk.Names(testDir); !slices.Equal(after, before) {
+		t.Errorf("files = %v, want %v", after, before)
+	}
+	want.assertMatches(t, mustOpen(t, disk, testDir, testOpts, &m))
 }
 
 func TestVerifyNoticesThatOpenFileWasDeleted(t *testing.T) {
