@@ -13,6 +13,7 @@ import (
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/app/member"
 	"github.com/syscollective/saltpeter/config"
+	"github.com/syscollective/saltpeter/internal/units"
 )
 
 // runRecover implements "saltpeter recover", which makes this host's stopped node the only member of its cluster. It is
@@ -56,8 +57,8 @@ func recoverWithConfirmation(node config.Node, before uint64, assumeYes, dryRun 
 		return nil
 	}
 
-	printStdout("Cluster %s, according to node %s: %d members, log up to index %d (term %d).\n",
-		info.ClusterID, info.NodeID, len(info.Members), info.LastIndex, info.LastTerm)
+	printStdout("Cluster %s, according to node %s: %s, log up to index %d (term %d).\n",
+		info.ClusterID, info.NodeID, units.FormatCount(len(info.Members), "member"), info.LastIndex, info.LastTerm)
 	for _, m := range info.Members {
 		status := "lost: it must never start again with its old data directory"
 		if m.Self {

@@ -86,7 +86,7 @@ var allowedImports = map[string][]string{
 	"app/internal/statecheck": {"fsm", "internal/outlog", "internal/sleep"},
 
 	"cmd/saltpeter": {"cmd/saltpeter/internal/demo", "app", "app/member", "config",
-		"internal/buildinfo", "internal/dnscache", "integration/crash/seams"},
+		"internal/buildinfo", "internal/dnscache", "internal/units", "integration/crash/seams"},
 	"cmd/saltpeter/internal/demo": {"api", "api/client", "config", "fsm", "internal/backup", "internal/cronexpr",
 		"internal/entry", "internal/keys", "internal/match", "internal/outlog", "internal/plain", "internal/saltstate",
 		"internal/sleep", "internal/zones"},
