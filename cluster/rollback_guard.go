@@ -47,11 +47,20 @@ func (n *Node) screenRequests(ctx context.Context) error {
 			rpc.Respond(nil, err)
 			return err
 		}
+		limitCommitIndex(rpc.Command)
 		select {
 		case n.transport.screened <- rpc:
 		case <-ctx.Done():
 			return nil
 		}
+	}
+}
+
+// limitCommitIndex keeps a request from committing entries beyond its own last one. The Raft library would commit up to
+// the end of the follower's log, where a deposed leader's entries may still wait to be overwritten.
+func limitCommitIndex(request any) {
+	if req, ok := request.(*raft.AppendEntriesRequest); ok {
+		req.LeaderCommitIndex = min(req.LeaderCommitIndex, req.PrevLogEntry+uint64(len(req.Entries)))
 	}
 }
 

@@ -13,6 +13,7 @@ import (
 //   - It delays AppendEntries requests that contain no entries (see append_dedup.go).
 //   - It holds back requests to a follower that is down, until the follower responds again (see follower_gate.go).
 //   - It limits the size of an AppendEntries request.
+//   - It checks incoming requests, and corrects their commit index (see rollback_guard.go).
 //   - It sends fewer heartbeats than Raft asks for, but repeats one whose response is late.
 //   - It records when heartbeats are accepted (see leader_contact.go).
 
