@@ -129,7 +129,19 @@ func (ch *chain) crashNode(ctx context.Context, p crashPoint, testCase Case) (in
 		}
 		time.Sleep(200 * time.Millisecond) // other nodes may be about to hit the point too
 	}
-	return len(hitNodes()), ch.restartOrResume(ctx, hitNodes(), testCase.Action, time.Now())
+
+	// A busy node may still hit the point before it notices that it was disarmed.
+	hits := 0
+	for nodes := hitNodes(); len(nodes) > 0; nodes = hitNodes() {
+		hits += len(nodes)
+		for _, n := range nodes {
+			hitsBefore[n] = len(readHits(nodeCrashLogPath(n)))
+		}
+		if err := ch.restartOrResume(ctx, nodes, testCase.Action, time.Now()); err != nil {
+			return hits, err
+		}
+	}
+	return hits, nil
 }
 
 // restartOrResume restarts killed nodes after a short random delay, or resumes stopped nodes after stopDuration. It
