@@ -53,7 +53,7 @@ func TestRecoverKeepsStateBeforeDamage(t *testing.T) {
 	}
 }
 
-// Root may read any file, so a symbolic link to itself stands in for a denied read.
+// Root may read any file, so the test makes reads fail with a symbolic link to itself.
 func TestInaccessibleFileIsNoDamage(t *testing.T) {
 	for _, pattern := range []string{raftLogFileName, "snapshots/*/state.bin", "snapshots/*/meta.json"} {
 		t.Run(filepath.Base(pattern), func(t *testing.T) {
