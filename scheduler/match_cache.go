@@ -36,7 +36,7 @@ type targetMatchCacheEntry struct {
 	// confirmed holds the machines that confirmed that their own grains or pillar match, each with the value of
 	// targetPrefetcher.connections when it was asked. It is used only for expressions that depend on that data.
 	confirmed map[string]uint64
-	// unrenewed holds the machines that confirmed at confirmedAt or later, but were silent when they were asked again.
+	// unrenewed holds the machines that had confirmed, but were silent when they were asked at confirmedAt or later.
 	unrenewed map[string]bool
 	// confirmedAt is the start of the last successful confirmation by all machines, or zero if there was none.
 	confirmedAt time.Time

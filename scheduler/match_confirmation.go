@@ -79,12 +79,13 @@ func (p *targetPrefetcher) confirmMatchOnMinions(
 
 		entry.confirmFailed = err != nil
 		if err == nil {
+			previous := entry.confirmed
 			if asksAll {
 				entry.confirmed = make(map[string]uint64, len(confirmed))
 				entry.unrenewed = make(map[string]bool)
 				entry.confirmedAt = start
 			}
-			entry.replaceConfirmations(asked, confirmed, number)
+			entry.replaceConfirmations(previous, asked, confirmed, number)
 		}
 	}
 	return slices.DeleteFunc(slices.Clone(matched), func(m saltpeter.ResolvedMachine) bool {
@@ -93,9 +94,11 @@ func (p *targetPrefetcher) confirmMatchOnMinions(
 	})
 }
 
-func (e *targetMatchCacheEntry) replaceConfirmations(asked, confirmed []string, connectionNumber uint64) {
+func (e *targetMatchCacheEntry) replaceConfirmations(
+	previous map[string]uint64, asked, confirmed []string, connectionNumber uint64,
+) {
 	for _, machine := range asked {
-		if _, wasConfirmed := e.confirmed[machine]; wasConfirmed {
+		if _, wasConfirmed := previous[machine]; wasConfirmed {
 			delete(e.confirmed, machine)
 			e.unrenewed[machine] = true
 		}

@@ -304,6 +304,26 @@ func TestMachineThatMissesOneConfirmationIsAskedAgain(t *testing.T) {
 	})
 }
 
+func TestMachineThatMissesRegularConfirmationIsAskedAgain(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h, _ := newStandbyHarness(t, map[string]bool{"b": true})
+		h.targetByGrain()
+		defer h.depose()
+		h.lead()
+		time.Sleep(70 * time.Second)
+
+		h.launcher.isDemoted.Store(true) // it stays silent
+		time.Sleep(grainsConfirmationInterval + time.Minute)
+		h.launcher.isDemoted.Store(false)
+		h.model.drainLog()
+		time.Sleep(2 * time.Minute)
+
+		if got := drainLogLines(h, "hand"); got == "" {
+			t.Error("no launch went to the waiting wrapper")
+		}
+	})
+}
+
 // A job that can't use standby wrappers doesn't prevent the confirmation for another job with the same targets.
 func TestPrefetchConfirmsGrainsWhenJobsShareTargets(t *testing.T) {
 	for range 30 { // the order of the jobs varies
