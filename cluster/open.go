@@ -191,6 +191,7 @@ func (n *Node) setUpRaftTransport(raftLog hclog.Logger) {
 	})
 	n.transport = &transport{
 		NetworkTransport: networkTransport,
+		store:            n.store,
 		contact:          &n.contact,
 		gate:             gate,
 		addrState:        &n.addrState,

@@ -1,15 +1,18 @@
 package cluster
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/hashicorp/raft"
 )
 
-// If most nodes return to older copies of their data, they can elect a leader that lacks committed entries. Raft would
-// let that leader overwrite them on the other nodes, which have the last copies. Those nodes stop instead.
+// If most nodes return to older copies of their data, they can elect a leader and commit entries that contradict those
+// of the other nodes. Raft would then overwrite one of the two logs, or continue both as if they were equal. A follower
+// stops instead. It can't tell which side was rolled back, because a node of either side may win the election.
 
 // logPosition identifies an entry.
 type logPosition struct{ index, term uint64 }
@@ -23,7 +26,7 @@ func (p *logPosition) isContradictedBy(index, term uint64) bool {
 // Consumer implements raft.Transport. It returns the requests that have passed Node.screenRequests.
 func (t *transport) Consumer() <-chan raft.RPC { return t.screened }
 
-// screenRequests passes incoming requests on to Raft until ctx ends, or a leader contradicts a committed entry.
+// screenRequests passes incoming requests on to Raft until ctx ends, or a leader contradicts this node's log.
 func (n *Node) screenRequests(ctx context.Context) error {
 	// The replay may not have reached this entry when the first request arrives.
 	var committed logPosition
@@ -43,7 +46,7 @@ func (n *Node) screenRequests(ctx context.Context) error {
 		if applied := n.fsmAdapter.lastEntry.Load(); applied != nil && applied.index > committed.index {
 			committed = *applied
 		}
-		if err := n.checkLeaderHasEntry(rpc.Command, committed); err != nil {
+		if err := n.checkLeaderLog(rpc.Command, committed); err != nil {
 			rpc.Respond(nil, err)
 			return err
 		}
@@ -56,31 +59,49 @@ func (n *Node) screenRequests(ctx context.Context) error {
 	}
 }
 
-// limitCommitIndex keeps a request from committing entries beyond its own last one. The Raft library would commit up to
-// the end of the follower's log, where a deposed leader's entries may still wait to be overwritten.
-func limitCommitIndex(request any) {
-	if req, ok := request.(*raft.AppendEntriesRequest); ok {
-		req.LeaderCommitIndex = min(req.LeaderCommitIndex, req.PrevLogEntry+uint64(len(req.Entries)))
-	}
-}
-
-func (n *Node) checkLeaderHasEntry(request any, committed logPosition) error {
+func (n *Node) checkLeaderLog(request any, committed logPosition) error {
 	req, ok := request.(*raft.AppendEntriesRequest)
-	if !ok || req.Term < n.raft.CurrentTerm() { // a deposed leader may well lack it
+	if !ok || req.Term < n.raft.CurrentTerm() { // a deposed leader may well lack committed entries
 		return nil
 	}
 	contradicts := func(entry *raft.Log) bool {
-		// The other nodes have forgotten their votes too, so they may have used a term again.
-		var own raft.Log
-		hasTwin := entry.Index <= committed.index && n.store.readLog(entry.Index, &own) == nil && own.Term == entry.Term
-		return committed.isContradictedBy(entry.Index, entry.Term) ||
-			(hasTwin && !own.AppendedAt.Equal(entry.AppendedAt))
+		return committed.isContradictedBy(entry.Index, entry.Term) || n.hasOtherEntryInSameTerm(entry)
 	}
-	if !committed.isContradictedBy(req.PrevLogEntry, req.PrevLogTerm) &&
-		!slices.ContainsFunc(req.Entries, contradicts) {
+	if !contradicts(previousEntry(req)) && !slices.ContainsFunc(req.Entries, contradicts) {
 		return nil
 	}
-	return fmt.Errorf("%w: the leader lacks confirmed changes up to entry %d, so the OTHER nodes were rolled back: "+
-		"stop them, run saltpeter recover on this node, and add them with empty data directories",
-		ErrStore, committed.index)
+	return fmt.Errorf("%w: the leader's log contradicts this node's, so some nodes were rolled back: stop all nodes, "+
+		"run saltpeter recover on one that was NOT rolled back, and add the others with empty data directories", ErrStore)
+}
+
+// hasOtherEntryInSameTerm reports whether this node has a different entry with the same index and term. Raft would take
+// the two for the same. They arise because nodes that are rolled back forget their votes, and so use a term again.
+func (n *Node) hasOtherEntryInSameTerm(entry *raft.Log) bool {
+	var own raft.Log
+	return !entry.AppendedAt.IsZero() && entry.Index <= n.raft.LastIndex() &&
+		n.store.readLog(entry.Index, &own) == nil && own.Term == entry.Term && !own.AppendedAt.Equal(entry.AppendedAt)
+}
+
+// previousTimePrefix starts the Leader field of a request that gives the time of its previous entry. Raft reads that
+// deprecated field only if the header has no address, so older nodes ignore the time.
+const previousTimePrefix = "previous entry at "
+
+// addPreviousTime lets the follower check the entry before the request's own, if an earlier leader has appended it.
+func (t *transport) addPreviousTime(req *raft.AppendEntriesRequest) {
+	var previous raft.Log
+	if req.PrevLogTerm == req.Term || t.store.readLog(req.PrevLogEntry, &previous) != nil {
+		return
+	}
+	if previous.Term == req.PrevLogTerm { // a new leader may have overwritten the entry by now
+		req.Leader = previous.AppendedAt.UTC().AppendFormat([]byte(previousTimePrefix), time.RFC3339Nano)
+	}
+}
+
+// previousEntry returns what a request says about the entry before its own. The time is zero if the request has none.
+func previousEntry(req *raft.AppendEntriesRequest) *raft.Log {
+	entry := &raft.Log{Index: req.PrevLogEntry, Term: req.PrevLogTerm}
+	if text, ok := bytes.CutPrefix(req.Leader, []byte(previousTimePrefix)); ok {
+		entry.AppendedAt, _ = time.Parse(time.RFC3339Nano, string(text))
+	}
+	return entry
 }

@@ -8,8 +8,17 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-func TestNodeStopsIfLeaderLacksCommittedEntries(t *testing.T) {
-	for name, restarts := range map[string]int{"term is used again": 1, "higher term": 3} {
+// Nodes a and b lose their data, and elect a leader in a term that was used before. Then the intact node c returns.
+func TestFollowerStopsIfLeaderContradictsItsLog(t *testing.T) {
+	for name, tt := range map[string]struct {
+		elections, entries int // after the rollback
+		doesIntactNodeLead bool
+	}{
+		"the first leader stays":                {elections: 1},
+		"later leader with a shorter log":       {elections: 3},
+		"later leader with a longer first term": {elections: 3, entries: 40},
+		"the intact node leads":                 {elections: 1, doesIntactNodeLead: true},
+	} {
 		t.Run(name, func(t *testing.T) {
 			runInBubble(t, func(t *testing.T) {
 				tc, leader := startThreeNodes(t, nil)
@@ -24,23 +33,35 @@ func TestNodeStopsIfLeaderLacksCommittedEntries(t *testing.T) {
 				for _, id := range []string{"a", "b"} {
 					tc.setNode(id, &testNode{memory: NewMemoryStorage()})
 				}
-				for range restarts {
+				for election := range tt.elections {
 					for _, id := range []string{"a", "b"} {
 						tc.stop(id)
 						tc.start(id)
 					}
-					tc.waitForLeader()
+					leader = tc.waitForLeader()
+					for i := 0; election == 0 && i < tt.entries; i++ {
+						tc.mustPropose(leader, testLine(100+i))
+					}
 				}
 
-				intact := tc.start("c")
+				var follower *testNode
+				if tt.doesIntactNodeLead {
+					tc.crash("a")
+					tc.crash("b")
+					follower = tc.start("a")
+					tc.start("c") // wins with its longer log
+				} else {
+					follower = tc.start("c")
+				}
 
 				select {
-				case <-intact.done:
+				case <-follower.done:
 				case <-time.After(time.Minute):
-					t.Fatal("the node keeps running")
+					t.Fatal("the follower keeps running")
 				}
-				if last := intact.raft.LastIndex(); last < 20 || !strings.Contains(intact.err.Error(), "rolled back") {
-					t.Errorf("stopped with %v at entry %d, want a rollback, and all entries", intact.err, last)
+				last := tc.nodes["c"].raft.LastIndex()
+				if last < 20 || !strings.Contains(follower.err.Error(), "rolled back") {
+					t.Errorf("stopped with %v, and c has %d entries; want a rollback, and all entries", follower.err, last)
 				}
 			})
 		})

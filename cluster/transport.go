@@ -13,7 +13,7 @@ import (
 //   - It delays AppendEntries requests that contain no entries (see append_dedup.go).
 //   - It holds back requests to a follower that is down, until the follower responds again (see follower_gate.go).
 //   - It limits the size of an AppendEntries request.
-//   - It checks incoming requests, and corrects their commit index (see rollback_guard.go).
+//   - It checks incoming requests against this node's log (see rollback_guard.go), and corrects their commit index.
 //   - It sends fewer heartbeats than Raft asks for, but repeats one whose response is late.
 //   - It records when heartbeats are accepted (see leader_contact.go).
 
@@ -21,6 +21,7 @@ import (
 // heartbeats that this node exchanges.
 type transport struct {
 	*raft.NetworkTransport
+	store      *checksumStore
 	contact    *leaderContactTracker
 	gate       *unreachableFollowerGate
 	addrState  *addressConfirmationState
@@ -80,6 +81,7 @@ func (t *transport) AppendEntries(
 	if hasFailed {
 		args.Entries = firstEntries(args.Entries, 0)
 	}
+	t.addPreviousTime(args)
 
 	// The gate waits while the follower is down, and marks it as down if the request fails.
 	err := t.gate.send(id, args.Term, func() error {
@@ -106,6 +108,14 @@ func firstEntries(entries []*raft.Log, maxBytes int) []*raft.Log {
 		}
 	}
 	return entries
+}
+
+// limitCommitIndex keeps a request from committing entries beyond its own last one. The Raft library would commit up to
+// the end of the follower's log, where a deposed leader's entries may still wait to be overwritten.
+func limitCommitIndex(request any) {
+	if req, ok := request.(*raft.AppendEntriesRequest); ok {
+		req.LeaderCommitIndex = min(req.LeaderCommitIndex, req.PrevLogEntry+uint64(len(req.Entries)))
+	}
 }
 
 // sendHeartbeat sends a heartbeat to a follower, and records its round-trip time and whether it was acknowledged.

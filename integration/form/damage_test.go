@@ -389,13 +389,17 @@ func TestRolledBackMajorityDoesNotOverwriteIntactNode(t *testing.T) {
 	d.victim = 1
 	d.assertPaused("long")
 
-	d.victim = 3
 	d.startNode(3, d.join...)
 
-	d.waitFor("the exit of n3", func(context.Context) (bool, error) { return !d.nodes[3].process.Alive(), nil })
-	d.assertRemedy("run saltpeter recover on this node")
+	// Either side may win the next election. A follower of the other side must then exit.
+	d.waitFor("the exit of a node", func(context.Context) (bool, error) {
+		d.victim = 1 + slices.IndexFunc(d.members, func(i int) bool { return !d.nodes[i].process.Alive() })
+		return d.victim > 0, nil
+	})
+	d.assertRemedy("run saltpeter recover on one that was NOT rolled back")
 	d.killAll()
 	d.runRecover(3, 0, "-y")
 	d.startNode(3)
+	d.victim = 3
 	d.assertPaused("hello")
 }
