@@ -13,4 +13,6 @@ type FleetMachine struct {
 	Wrapper string `json:"wrapper,omitempty"` // the wrapper's version
 	// Maintenance describes the active maintenance window that covers the machine. It is empty if there is none.
 	Maintenance string `json:"maintenance,omitempty"`
+	// Rebooting is set while a job reboots the machine.
+	Rebooting *Rebooting `json:"rebooting,omitempty"`
 }

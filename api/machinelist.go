@@ -25,8 +25,10 @@ type MachineList struct {
 // MachineSummary describes a machine's state and recent results.
 type MachineSummary struct {
 	Name string `json:"name"`
-	// State is "answers", "unreachable", "silent" (lost during a run) or "maintenance".
+	// State is "answers", "unreachable", "silent" (lost during a run), "rebooting" or "maintenance".
 	State string `json:"state"`
+	// Rebooting is set while a job reboots the machine.
+	Rebooting *Rebooting `json:"rebooting,omitempty"`
 	// Recent lists the machine's latest results, oldest first.
 	Recent []Start `json:"recent"`
 	// Failed7d is the number of runs that failed on this machine in the last 7 days. It includes runs that were stopped

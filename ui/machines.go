@@ -33,6 +33,7 @@ var machineStateFilters = []struct{ state, label string }{
 	{"", "All"},
 	{"unreachable", "Unreachable"},
 	{"silent", "Silent"},
+	{"rebooting", "Rebooting"},
 	{"failed", "With failures"},
 	{"maintenance", "In maintenance"},
 	{"old", "Old wrapper"},
@@ -115,6 +116,8 @@ func (m *machinesData) headline() string {
 		return "1 of " + total + " does not answer"
 	case m.UnresponsiveCount > 1:
 		return formatNumber(m.UnresponsiveCount) + " of " + total + " do not answer"
+	case m.Counts["rebooting"] > 0:
+		return formatCount(m.Counts["rebooting"], noun+" is", noun+"s are") + " rebooting"
 	case inMaintenance > 0:
 		// No job runs on a machine in maintenance, so it is unknown whether that machine responds.
 		return formatCount(m.Total-inMaintenance, noun+" answers", noun+"s answer") + ", " +

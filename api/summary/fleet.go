@@ -25,8 +25,10 @@ func (s *Summarizer) Fleet(ctx context.Context) (map[string]api.FleetMachine, er
 	// Add the details of the machines that have a history. Run IDs are cached, because thousands of machines share one
 	// run.
 	runIDs := map[uint64]string{}
+	rebooting := s.rebootingMachines()
 	err := s.service.index.ForEachMachine(ctx, s.View.Index(), func(m *index.Machine) {
 		out := api.FleetMachine{Machine: m.Name, Heard: api.Time(m.Heard), Host: m.Host, Wrapper: m.Version}
+		out.Rebooting = rebooting[m.Name]
 		if n := len(m.Results); n > 0 {
 			last := m.Results[n-1]
 			if runIDs[last.Run] == "" {

@@ -19,6 +19,7 @@ const (
 	machineUnreachable = "unreachable"
 	// machineSilent is the state of a machine that stopped responding during a run.
 	machineSilent      = "silent"
+	machineRebooting   = "rebooting"
 	machineMaintenance = "maintenance"
 )
 
@@ -32,7 +33,8 @@ const (
 
 // MachineStates lists the values by which machines can be filtered.
 var MachineStates = []string{
-	machineResponding, machineUnreachable, machineSilent, machineMaintenance, machineFailed, machineOld,
+	machineResponding, machineUnreachable, machineSilent, machineRebooting, machineMaintenance,
+	machineFailed, machineOld,
 }
 
 const (
@@ -57,13 +59,14 @@ func (s *Summarizer) Machines(ctx context.Context, query, state, group string) (
 	}
 
 	nodeVersion := s.service.Node.Status(ctx).Version
+	rebooting := s.rebootingMachines()
 	var notable []*api.MachineSummary // the machines to describe in full
 	err := s.service.index.ForEachMachine(ctx, s.View.Index(), func(m *index.Machine) {
 		if !strings.Contains(m.Name, query) {
 			return
 		}
 		out.Total++
-		machine := s.summarizeMachine(m, nodeVersion, ranking)
+		machine := s.summarizeMachine(m, nodeVersion, ranking, rebooting[m.Name])
 		if isMachineDown(&machine) {
 			out.Down = append(out.Down, m.Name)
 		}
@@ -130,12 +133,12 @@ func (s *Summarizer) addRecentResults(ctx context.Context, machines []api.Machin
 }
 
 // machineSortKey orders the list of machines, lowest key first. The list begins with machines that failed while other
-// machines in the same run succeeded. Machines that don't respond come next, and then the rest.
+// machines in the same run succeeded. Machines that don't respond or are rebooting come next, and then the rest.
 func machineSortKey(m *api.MachineSummary) int {
 	switch {
 	case m.Failures != nil && m.Failures.Alone > 0: // Alone counts the runs that succeeded on most other machines
 		return m.Failures.Rank
-	case isMachineDown(m):
+	case isMachineDown(m) || m.Rebooting != nil:
 		return math.MaxInt - 1
 	default:
 		return math.MaxInt
@@ -148,7 +151,7 @@ func isMachineDown(m *api.MachineSummary) bool {
 
 // summarizeMachine returns a machine's current state and its failures in the last week.
 func (s *Summarizer) summarizeMachine(
-	m *index.Machine, nodeVersion string, ranking *weeklyMachineFailureRanking,
+	m *index.Machine, nodeVersion string, ranking *weeklyMachineFailureRanking, rebooting *api.Rebooting,
 ) api.MachineSummary {
 	out := api.MachineSummary{
 		Name:    m.Name,
@@ -173,6 +176,10 @@ func (s *Summarizer) summarizeMachine(
 		out.Failed7d = max(out.Failed7d, out.Failures.Failed)
 	}
 
+	if rebooting != nil {
+		out.State = machineRebooting
+		out.Rebooting = rebooting
+	}
 	if w := s.windows.activeForMachine(m.Name); w != nil {
 		out.State = machineMaintenance
 		out.Window = new(WindowOf(w, s.Now))
@@ -220,7 +227,7 @@ func (s *Summarizer) Machine(ctx context.Context, name, group string) (api.Machi
 	var out api.MachineSummary
 	var results []index.MachineResult
 	err := s.service.index.Machine(ctx, name, s.View.Index(), func(m *index.Machine) {
-		out = s.summarizeMachine(m, s.service.Node.Status(ctx).Version, ranking)
+		out = s.summarizeMachine(m, s.service.Node.Status(ctx).Version, ranking, s.rebootingMachines()[name])
 		out.Recent = recentResults(m)
 		results = slices.Clone(m.Results)
 	})

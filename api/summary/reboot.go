@@ -34,3 +34,15 @@ func rebootingMachinesOf(r *saltpeter.Run) (machines []api.Rebooting) {
 	}
 	return machines
 }
+
+// rebootingMachines returns the machines that any run is rebooting, keyed by name.
+func (s *Summarizer) rebootingMachines() map[string]*api.Rebooting {
+	byName := map[string]*api.Rebooting{}
+	s.View.Unfinished(func(r *saltpeter.Run) bool {
+		for _, machine := range rebootingMachinesOf(r) {
+			byName[machine.Machine] = &machine
+		}
+		return true
+	})
+	return byName
+}

@@ -137,7 +137,11 @@ func (c *cli) showFleet(machines []api.FleetMachine) {
 		if m.State == "" {
 			state = cell{}
 		}
-		t.addRow(m.Machine, c.relativeTime(m.Heard), m.Run, state, cell{m.Maintenance, yellow}, m.Host, m.Wrapper)
+		note := m.Maintenance
+		if m.Rebooting != nil {
+			note = joinNonEmpty(" · ", "rebooting "+c.rebootingNote(m.Rebooting), note)
+		}
+		t.addRow(m.Machine, c.relativeTime(m.Heard), m.Run, state, cell{note, yellow}, m.Host, m.Wrapper)
 	}
 	c.printTable(t)
 }

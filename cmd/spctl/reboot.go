@@ -21,9 +21,9 @@ func (c *cli) rebootingMachinesLine(r *api.Run) string {
 }
 
 // rebootingNote says for how long a machine has been rebooting, and how far it has got.
-func (c *cli) rebootingNote(m *api.Machine) string {
-	if m.Rebooting == nil {
+func (c *cli) rebootingNote(r *api.Rebooting) string {
+	if r == nil {
 		return ""
 	}
-	return "for " + c.formatElapsed(m.Rebooting.Since, 0) + ": " + m.Rebooting.Text()
+	return "for " + c.formatElapsed(r.Since, 0) + ": " + r.Text()
 }

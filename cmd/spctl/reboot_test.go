@@ -20,6 +20,7 @@ func TestScreensShowRebootingMachines(t *testing.T) {
 		"runs show " + run.ID:             "web-3 for 2m",
 		"runs machines " + run.ID:         "has not booted yet",
 		"runs machines -o json " + run.ID: `"step":"boot"`,
+		"machines":                        "rebooting for 2m",
 		"why patch":                       "failed on 1 machine: web-2 — did not come back",
 	} {
 		_, out, errs := runSpctl(t.Context(), n, addr, nil, strings.Fields(line)...)

@@ -41,7 +41,7 @@ func (c *cli) showMachines(machines []api.Machine) {
 		m := &machines[i]
 		t.addRow(m.Machine, machineStateCell(m), formatOptional(m.Code, "%d"), c.relativeTime(m.Started),
 			c.formatElapsed(m.Started, m.Ended), formatSize(m.Stored),
-			joinNonEmpty(" · ", c.rebootingNote(m), machineNotes(m)),
+			joinNonEmpty(" · ", c.rebootingNote(m.Rebooting), machineNotes(m)),
 			c.formatTime(m.Started), c.formatTime(m.Ended), m.Host, m.WrapperVersion)
 	}
 	c.printTable(t)
