@@ -271,7 +271,7 @@ func (c *checker) checkTarget(job *Job, run *Run, target *Target) {
 		reportTarget("end", "it has no outcome after everything came to rest")
 	}
 	mayDie := target.State == "killed" || target.State == "timeout" || c.history.killedRuns[run.ID]
-	if len(executions) > 0 && !ended && !mayDie {
+	if len(executions) > 0 && !ended && !mayDie && !c.timedOutBeforeCrash(job, run, target, executions[0]) {
 		reportTarget("G8", "its command was started and never ended")
 	}
 }
@@ -380,6 +380,16 @@ func (c *checker) wrapperWasKilled(run *Run, target *Target) bool {
 		return crash.Machine == target.Machine && run.Claimed != nil &&
 			crash.At.After(*run.Claimed) && crash.At.Before(run.endedOr(time.Now()))
 	})
+}
+
+// timedOutBeforeCrash reports whether a lost command's time was over before its standby wrapper was killed. The wrapper
+// may then have ended the command without recording that.
+func (c *checker) timedOutBeforeCrash(job *Job, run *Run, target *Target, execution Execution) bool {
+	deadline := time.Unix(int64(job.Timeout), execution.Start.unixNano)
+	isAfterDeadline := func(crash StandbyCrash) bool {
+		return crash.Machine == target.Machine && crash.At.After(deadline) && crash.At.Before(run.endedOr(time.Now()))
+	}
+	return target.State == "lost" && job.Timeout > 0 && slices.ContainsFunc(c.KilledStandbyWrappers, isAfterDeadline)
 }
 
 // anyWrapperWasKilled reports whether wrapperWasKilled is true for any run of the job on this machine.

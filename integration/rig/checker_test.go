@@ -81,6 +81,20 @@ func TestCheckAcceptsValidEvidence(t *testing.T) {
 	}
 }
 
+func TestLostCommandMayEndOnlyByTimeoutBeforeCrash(t *testing.T) {
+	for crashSecond, wantViolations := range map[float64]int{15: 1, 15.5: 0} {
+		e := validEvidence()
+		e.jobs[1].Timeout = 1
+		e.runs[3].Ended = atSecond(16)
+		e.executions[TargetKey{"b_2", "m1"}][0].end = nil // started at 14.2
+		e.KilledStandbyWrappers = []StandbyCrash{{"m1", *atSecond(crashSecond)}}
+
+		if got := Check(e); len(got) != wantViolations {
+			t.Errorf("crash at second %v: violations = %v, want %d", crashSecond, got, wantViolations)
+		}
+	}
+}
+
 // Each kind of corrupted evidence must be detected and attributed to the promise that it breaks.
 func TestCheckReportsViolations(t *testing.T) {
 	key := TargetKey{"a_10", "m1"}
