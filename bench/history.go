@@ -56,7 +56,8 @@ func (b *bench) measureMonth(ctx context.Context, m monthHistory, emptyRestartTi
 	if err := n.restoreMonth(ctx, m); err != nil {
 		return n.withLogTail(err)
 	}
-	elapsed, err := n.restart(ctx, func(s rig.NodeState) bool { return s.Targets >= m.targets })
+	isRestored := func(s rig.NodeState) bool { return s.Targets >= m.targets }
+	elapsed, err := n.restart(ctx, isRestored)
 	if err != nil {
 		return err
 	}
@@ -68,6 +69,9 @@ func (b *bench) measureMonth(ctx context.Context, m monthHistory, emptyRestartTi
 		budget:       "≤ 5 s",
 		withinBudget: elapsed <= 5*time.Second,
 	})
+	if err := n.addMedianRestartRow(ctx, isRestored); err != nil {
+		return err
+	}
 	stopProfile := n.startProfile("history-" + m.name)
 	if err := n.addAPIPageRows(ctx, m); err != nil {
 		return n.withLogTail(err)
@@ -260,6 +264,18 @@ func (n *benchNode) restart(ctx context.Context, isRestored func(rig.NodeState) 
 	err := n.waitForState(ctx, "the state to be reloaded",
 		func(s rig.NodeState) bool { return s.Serving && isRestored(s) })
 	return time.Since(start), err
+}
+
+// addMedianRestartRow restarts the node several more times. One restart varies too much to compare two commits.
+func (n *benchNode) addMedianRestartRow(ctx context.Context, isRestored func(rig.NodeState) bool) (err error) {
+	times := make([]time.Duration, 7)
+	for i := range times {
+		if times[i], err = n.restart(ctx, isRestored); err != nil {
+			return err
+		}
+	}
+	n.bench.table.add(row{label: "  median of seven more restarts", value: formatDuration(percentile(times, 50))})
+	return nil
 }
 
 // timeEmptyRestart returns the restart time of a node whose replicated state is empty.

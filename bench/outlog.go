@@ -126,6 +126,9 @@ func (b *bench) addRestartRows(
 		budget:       "< 10 s",
 		withinBudget: slowest < 10*time.Second,
 	})
+	if err := n.addMedianRestartRow(ctx, isRestored); err != nil {
+		return err
+	}
 	b.addMemoryRows("after a restart", usage)
 	return n.stop()
 }
