@@ -71,7 +71,8 @@ func (n *Node) checkLeaderLog(request any, committed logPosition) error {
 		return nil
 	}
 	return fmt.Errorf("%w: the leader's log contradicts this node's, so some nodes were rolled back: stop all nodes, "+
-		"run saltpeter recover on one that was NOT rolled back, and add the others with empty data directories", ErrStore)
+		"run saltpeter recover on one that was NOT rolled back, and add the others with empty data directories",
+		ErrStore)
 }
 
 // hasOtherEntryInSameTerm reports whether this node has a different entry with the same index and term. Raft would take
@@ -93,6 +94,7 @@ func (t *transport) addPreviousTime(req *raft.AppendEntriesRequest) {
 		return
 	}
 	if previous.Term == req.PrevLogTerm { // a new leader may have overwritten the entry by now
+		//nolint:staticcheck // see previousTimePrefix
 		req.Leader = previous.AppendedAt.UTC().AppendFormat([]byte(previousTimePrefix), time.RFC3339Nano)
 	}
 }
@@ -100,6 +102,7 @@ func (t *transport) addPreviousTime(req *raft.AppendEntriesRequest) {
 // previousEntry returns what a request says about the entry before its own. The time is zero if the request has none.
 func previousEntry(req *raft.AppendEntriesRequest) *raft.Log {
 	entry := &raft.Log{Index: req.PrevLogEntry, Term: req.PrevLogTerm}
+	//nolint:staticcheck // see previousTimePrefix
 	if text, ok := bytes.CutPrefix(req.Leader, []byte(previousTimePrefix)); ok {
 		entry.AppendedAt, _ = time.Parse(time.RFC3339Nano, string(text))
 	}

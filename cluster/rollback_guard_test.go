@@ -61,7 +61,7 @@ func TestFollowerStopsIfLeaderContradictsItsLog(t *testing.T) {
 				}
 				last := tc.nodes["c"].raft.LastIndex()
 				if last < 20 || !strings.Contains(follower.err.Error(), "rolled back") {
-					t.Errorf("stopped with %v, and c has %d entries; want a rollback, and all entries", follower.err, last)
+					t.Errorf("stopped with %v, c has %d entries; want a rollback, and all of them", follower.err, last)
 				}
 			})
 		})
