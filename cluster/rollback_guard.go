@@ -12,7 +12,7 @@ import (
 
 // If most nodes return to older copies of their data, they can elect a leader and commit entries that contradict those
 // of the other nodes. Raft would then overwrite one of the two logs, or continue both as if they were equal. A follower
-// stops instead. It can't tell which side was rolled back, because a node of either side may win the election.
+// stops instead. It can't know which side was rolled back, because a node of either side may win the election.
 
 // logPosition identifies an entry.
 type logPosition struct{ index, term uint64 }
@@ -83,7 +83,7 @@ func (n *Node) hasOtherEntryInSameTerm(entry *raft.Log) bool {
 		n.store.readLog(entry.Index, &own) == nil && own.Term == entry.Term && !own.AppendedAt.Equal(entry.AppendedAt)
 }
 
-// previousTimePrefix starts the Leader field of a request that gives the time of its previous entry. Raft reads that
+// previousTimePrefix starts the Leader field of a request that holds the time of its previous entry. Raft reads that
 // deprecated field only if the header has no address, so older nodes ignore the time.
 const previousTimePrefix = "previous entry at "
 
@@ -94,7 +94,7 @@ func (t *transport) addPreviousTime(req *raft.AppendEntriesRequest) {
 		return
 	}
 	if previous.Term == req.PrevLogTerm { // a new leader may have overwritten the entry by now
-		//nolint:staticcheck // see previousTimePrefix
+		//nolint:staticcheck // the deprecated field is the only one that Raft leaves unused
 		req.Leader = previous.AppendedAt.UTC().AppendFormat([]byte(previousTimePrefix), time.RFC3339Nano)
 	}
 }
@@ -102,7 +102,7 @@ func (t *transport) addPreviousTime(req *raft.AppendEntriesRequest) {
 // previousEntry returns what a request says about the entry before its own. The time is zero if the request has none.
 func previousEntry(req *raft.AppendEntriesRequest) *raft.Log {
 	entry := &raft.Log{Index: req.PrevLogEntry, Term: req.PrevLogTerm}
-	//nolint:staticcheck // see previousTimePrefix
+	//nolint:staticcheck // the deprecated field is the only one that Raft leaves unused
 	if text, ok := bytes.CutPrefix(req.Leader, []byte(previousTimePrefix)); ok {
 		entry.AppendedAt, _ = time.Parse(time.RFC3339Nano, string(text))
 	}
