@@ -231,6 +231,7 @@ func (r *rehearsal) measureFullHour(ctx context.Context, t *table) error {
 		return err
 	}
 	start := time.Now()
+	stopProfile := r.cluster.startProfile("full-hour")
 	for unfinished := 1; unfinished > 0; {
 		if err := errors.Join(sleep(ctx, 2*time.Second), n.Call("unfinished", "hourly-", &unfinished)); err != nil {
 			return err
@@ -243,8 +244,9 @@ func (r *rehearsal) measureFullHour(ctx context.Context, t *table) error {
 	t.add(countRow("full hour: commands of ten jobs on all machines", len(delays), fullHourJobs*rehearsalMachines))
 	t.add(row{label: "  their delay: p50 / p99 / max", value: formatDelays(delays)})
 	t.add(countRow("  elections", int(after.Term-before.Term), 0))
+	t.add(row{label: "  wrappers that Salt started for one command", value: fmt.Sprint(counts[rig.NewWrappers])})
 	t.add(generatorRow(counts, time.Since(start)))
-	return errors.Join(stateErr, countErr, err)
+	return errors.Join(stateErr, countErr, err, stopProfile())
 }
 
 // restartLeader kills the leader n, starts it again, and waits until it has the history it had before.
