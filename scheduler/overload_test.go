@@ -23,13 +23,15 @@ type busyFleet struct {
 	mu                     sync.Mutex
 	inFlight, mostInFlight int // wrappers whose launch or request the leader has to answer
 	requests               int
-	started                map[string][]string // machines, by job
+	started                map[string][]string  // machines, by job
+	idleSince              map[string]time.Time // by machine; a standby wrapper exits five minutes later
 }
 
 // runBusyFleet leads for a while.
 func runBusyFleet(t *testing.T, machines int, hasStandbys bool, d time.Duration, jobs ...*saltpeter.Job) *busyFleet {
 	f := &busyFleet{
 		harness: newHarness(t), hasStandbys: hasStandbys, cpu: make(chan struct{}, 1), started: map[string][]string{},
+		idleSince: map[string]time.Time{},
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	f.sched.options.Waiters = busyStandbys{f, ctx.Done()}
@@ -39,6 +41,7 @@ func runBusyFleet(t *testing.T, machines int, hasStandbys bool, d time.Duration,
 	for i := range machines {
 		f.launcher.machines = append(f.launcher.machines, fmt.Sprintf("m%03d", i))
 	}
+	f.restartIdleTimeouts(f.launcher.machines)
 	for _, job := range jobs {
 		f.model.putJob(job, time.Now().Unix())
 	}
@@ -63,13 +66,38 @@ type busyStandbys struct {
 	stopped <-chan struct{}
 }
 
-func (s busyStandbys) Waits(string, string) bool       { return s.hasStandbys }
+func (s busyStandbys) Waits(machine, _ string) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.hasStandbys && !s.hasExitedLocked(machine)
+}
+
 func (busyStandbys) AwaitFirstReports(context.Context) {}
 
+func (s busyStandbys) Renew(_ context.Context, _ string, machines []string) {
+	s.restartIdleTimeouts(machines)
+}
+
 func (s busyStandbys) Hand(_ context.Context, _ string, launch *saltpeter.Launch, _ saltpeter.LaunchedRun) []uint32 {
+	s.restartIdleTimeouts(launch.Machines)
 	s.count(len(launch.Targets), 0)
 	s.startWrappers(s.stopped, launch)
 	return nil
+}
+
+func (f *busyFleet) hasExitedLocked(machine string) bool {
+	since, hasStarted := f.idleSince[machine]
+	return hasStarted && time.Since(since) >= 5*time.Minute
+}
+
+func (f *busyFleet) restartIdleTimeouts(machines []string) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	for _, machine := range machines {
+		if !f.hasExitedLocked(machine) {
+			f.idleSince[machine] = time.Now()
+		}
+	}
 }
 
 func (f *busyFleet) count(inFlight, requests int) {
@@ -149,6 +177,22 @@ func TestOverloadOnlyDelays(t *testing.T) {
 			})
 		})
 	}
+}
+
+// The last machines get their first launch after more than six minutes.
+func TestQueuedMachinesKeepTheirWrappers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var jobs []*saltpeter.Job
+		for i := range 20 {
+			jobs = append(jobs, newJobDueAt(fmt.Sprint("j", i), "1"))
+		}
+
+		f := runBusyFleet(t, 400, true, 7*time.Minute, jobs...)
+
+		if log := drainLogLines(f.harness, "publish"); log != "" || len(f.started["j0"]) != 400 {
+			t.Errorf("j0 started %d of 400 commands; want no publish, got %.200q", len(f.started["j0"]), log)
+		}
+	})
 }
 
 func TestJobsTakeTurns(t *testing.T) {

@@ -25,6 +25,8 @@ type StandbyWrappers interface {
 	// Hand sends a launch to the wrappers that are already waiting on its machines. It returns the indexes of the
 	// targets that definitely did not receive the launch.
 	Hand(ctx context.Context, place string, launch *saltpeter.Launch, run saltpeter.LaunchedRun) (undelivered []uint32)
+	// Renew keeps the wrappers that wait on the machines from exiting as idle during the next three minutes.
+	Renew(ctx context.Context, place string, machines []string)
 }
 
 // Prestarter is implemented by launchers that can start standby wrappers before a job is due.

@@ -35,8 +35,8 @@ type standbyStartBackoff struct {
 	notBefore time.Time // earliest time for the next attempt
 }
 
-// startStandbyWrappers starts a wrapper in advance on each matched machine. It skips a machine if a wrapper is already
-// waiting there, if the last attempt was too recent, or if the machine is under maintenance.
+// startStandbyWrappers starts a wrapper in advance on each matched machine. If a wrapper is already waiting there, it
+// renews that one instead. It skips a machine if the last attempt was too recent, or during the machine's maintenance.
 func (p *targetPrefetcher) startStandbyWrappers(
 	ctx context.Context, job *saltpeter.Job, wrapperPath string, matched []saltpeter.ResolvedMachine,
 ) {
@@ -47,7 +47,7 @@ func (p *targetPrefetcher) startStandbyWrappers(
 	}
 
 	nowMillis := p.leader.options.Wall().UnixMilli()
-	var machines []string
+	var machines, others []string
 	for i := range matched {
 		name := matched[i].Machine
 		if maintenanceWindow := view.KeptFrom(name, nowMillis); maintenanceWindow != "" {
@@ -55,8 +55,11 @@ func (p *targetPrefetcher) startStandbyWrappers(
 		}
 		if p.allowStandbyStartAttempt(name, wrapperPath) {
 			machines = append(machines, name)
+		} else {
+			others = append(others, name)
 		}
 	}
+	p.leader.options.Waiters.Renew(ctx, wrapperPath, others)
 	if len(machines) == 0 {
 		return
 	}

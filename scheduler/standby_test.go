@@ -31,6 +31,8 @@ func (f *fakeStandbys) Waits(machine, place string) bool {
 
 func (*fakeStandbys) AwaitFirstReports(context.Context) {}
 
+func (*fakeStandbys) Renew(context.Context, string, []string) {}
+
 func (f *fakeStandbys) Hand(
 	_ context.Context, _ string, launch *saltpeter.Launch, run saltpeter.LaunchedRun,
 ) (undelivered []uint32) {

@@ -18,6 +18,10 @@ import (
 // The timeout doesn't include the leader's reply, which can be slow under load.
 const standbyRequestTimeout = time.Second
 
+// standbyRenewalInterval is how often the wrappers of queued machines are renewed. Otherwise they would exit as idle,
+// and Salt would start a wrapper for each queued command.
+const standbyRenewalInterval = time.Minute
+
 // sendInTurns sends a launch, which may be nil, to its machines' standby wrappers. It passes the machines that don't
 // respond to onMissed, possibly from several goroutines, and returns after the last of them.
 func (p *launchPublisher) sendInTurns(ctx context.Context, launch *saltpeter.Launch, onMissed func(*saltpeter.Launch)) {
@@ -45,6 +49,7 @@ func (p *launchPublisher) sendInTurns(ctx context.Context, launch *saltpeter.Lau
 		waitCtx, cancel = context.WithTimeout(ctx, time.UnixMilli(deadline).Sub(leader.options.Wall()))
 		defer cancel()
 	}
+	var renewedAt time.Time
 	for len(waiting.Targets) > 0 {
 		places := queue.awaitPlaces(waitCtx, ticket)
 		if places == 0 {
@@ -59,6 +64,12 @@ func (p *launchPublisher) sendInTurns(ctx context.Context, launch *saltpeter.Lau
 		waiting = sliceLaunch(waiting, places, len(waiting.Targets))
 		leader.silence.markDequeued(part, leader.clock.now()-ticket.since)
 		wg.Go(func() { p.sendPart(ctx, part, onMissed) })
+
+		if queued := waiting.Machines; len(queued) > 0 && time.Since(renewedAt) >= standbyRenewalInterval {
+			renewedAt = time.Now()
+			_, wrapperPath := leader.standbyLauncherFor(leader.state.View().Settings(), p.job)
+			wg.Go(func() { leader.options.Waiters.Renew(ctx, wrapperPath, queued) })
+		}
 	}
 }
 

@@ -41,10 +41,8 @@ func (s *Session) onInboundMessage(in inboundMessage) {
 		if msg.URLs != "" {
 			s.updateGatewayURLs(msg.URLs)
 		}
-		// A node can ask an idle standby wrapper to keep running.
 		if s.standby != nil {
-			s.standby.onStayRequest(msg.Stay, s.now)
-			s.standby.handoverSpread = time.Duration(msg.SpreadMS) * time.Millisecond
+			s.standby.onHeartbeatResponse(msg, s.now)
 		}
 	case wire.TypeCheck:
 		s.onCheckMessage(l, msg)

@@ -48,7 +48,7 @@ const (
 // standbyState holds the extra session state of a standby wrapper. A standby wrapper stays connected between runs.
 type standbyState struct {
 	startBootTime    time.Duration // CLOCK_BOOTTIME when the session started
-	lastLaunchAt     time.Time     // when the last launch arrived, or else when the session started
+	idleSince        time.Time     // when the last launch or renewal arrived, or else when the session started
 	stayUntil        time.Time     // a node has asked the wrapper not to exit before this time
 	isAskedToStay    bool          // the latest heartbeat asked for that, because no master could start another wrapper
 	minionReloaded   bool          // the minion may be in blackout now (see minion_events.go)
@@ -75,11 +75,15 @@ type standbyLinkState struct {
 // receiver, which stands for an ordinary wrapper.
 func (s *standbyState) acceptsLaunches() bool { return s != nil && !s.draining }
 
-// onStayRequest records whether a node's heartbeat asks the wrapper to keep running.
-func (s *standbyState) onStayRequest(stay bool, now time.Time) {
-	s.isAskedToStay = stay
-	if stay {
+// onHeartbeatResponse records how long the node wants the wrapper to keep running.
+func (s *standbyState) onHeartbeatResponse(msg *wire.Message, now time.Time) {
+	s.handoverSpread = time.Duration(msg.SpreadMS) * time.Millisecond
+	s.isAskedToStay = msg.Stay
+	if msg.Stay {
 		s.stayUntil = now.Add(standbyStayTimeout)
+	}
+	if msg.Renew {
+		s.idleSince = now
 	}
 }
 
@@ -90,7 +94,7 @@ func (s *Session) initStandby() {
 		return
 	}
 	s.standby.startBootTime = s.deps.Boot()
-	s.standby.lastLaunchAt = s.startedAt
+	s.standby.idleSince = s.startedAt
 	if s.opts.Spread > 0 {
 		s.nextDialAt = s.startedAt.Add(rand.N(s.opts.Spread))
 	}
@@ -142,7 +146,7 @@ func (s *Session) onLaunchMessage(l *gatewayLink, msg *wire.Message) {
 		standby.orphansCheckedAt = s.now
 	}
 
-	standby.lastLaunchAt = s.now
+	standby.idleSince = s.now
 	for _, assignment := range msg.Runs {
 		run := s.findOrAddRun(assignment, msg.Launch)
 		if l.findAttachedRun(run) == nil {
@@ -197,7 +201,7 @@ func (s *Session) doDueStandbyWork(ctx context.Context) {
 		return
 	}
 
-	idleDeadline := standby.lastLaunchAt.Add(standbyIdleTimeout)
+	idleDeadline := standby.idleSince.Add(standbyIdleTimeout)
 	if standby.stayUntil.After(idleDeadline) {
 		idleDeadline = standby.stayUntil
 	}

@@ -35,6 +35,8 @@ type StandbyWrapper interface {
 	// Launch tells the wrapper to execute the given runs. It returns false if the wrapper definitely did not receive
 	// the message.
 	Launch(id saltpeter.LaunchID, runs []saltpeter.LaunchedRun) bool
+	// Renew restarts the wrapper's idle timeout.
+	Renew()
 }
 
 const (
@@ -74,6 +76,7 @@ type standbyWrapperSession struct {
 	startedAt       time.Time    // when the wait message arrived
 	acceptsLaunches bool         // the wrapper is in the StandbyRegistry; used only by the reader goroutine
 	unrequestedRuns atomic.Int32 // the number of runs that the wrapper has received but not yet asked to start
+	isRenewalDue    atomic.Bool  // the next heartbeat response restarts the wrapper's idle timeout
 }
 
 func (g *Gateway) standbyEnabled() bool { return g.cfg.Waiters != nil && g.cfg.Waiters.Wanted() }
@@ -194,6 +197,9 @@ func (sb *standbyWrapperSession) Launch(id saltpeter.LaunchID, runs []saltpeter.
 	s.shutdownOnError(err)
 	return err == nil
 }
+
+// Renew implements StandbyWrapper. It leaves the message to the next heartbeat, so that a fleet causes no burst.
+func (sb *standbyWrapperSession) Renew() { sb.isRenewalDue.Store(true) }
 
 // stopAcceptingLaunches unregisters the standby wrapper, so that it is sent no more launches.
 func (sb *standbyWrapperSession) stopAcceptingLaunches() {

@@ -159,6 +159,7 @@ func (s *session) takeOutgoingMessages() ([][]byte, *closeError) {
 			Stay:      s.standby != nil && s.gateway.cfg.Waiters.Stay(),
 		}
 		if s.standby != nil {
+			msg.Renew = s.standby.isRenewalDue.Swap(false)
 			msg.SpreadMS = s.gateway.numSessions.Load() / handoversPerSecond * 1000
 		}
 		if s.urlsDue {

@@ -3,6 +3,7 @@ package waiting
 import (
 	"context"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/syscollective/saltpeter"
@@ -23,6 +24,8 @@ const (
 	dispatchTimeout = time.Second
 	// maxReportGap is the longest time between two reports of a node that works.
 	maxReportGap = keepaliveInterval + updateTimeout
+	// minRenewalAge is how long a wrapper needs no renewal after a launch or renewal. It exits after five idle minutes.
+	minRenewalAge = 2 * time.Minute
 )
 
 // Hand implements scheduler.StandbyWrappers. It sends a run to the wrappers that are already waiting on the run's
@@ -53,6 +56,7 @@ func (r *LeaderRegistry) splitLaunchByNode(
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
+	now := time.Now()
 	dispatches = make(map[string]*Dispatch)
 	for i, machine := range launch.Machines {
 		target := launch.Targets[i] // the machine's index among the run's targets
@@ -61,6 +65,7 @@ func (r *LeaderRegistry) splitLaunchByNode(
 			missed = append(missed, target)
 		}
 		for _, entry := range entries {
+			entry.usedAt = now
 			dispatch := dispatches[entry.node]
 			if dispatch == nil {
 				dispatch = &Dispatch{Launch: launch.ID, Run: run}
@@ -74,18 +79,45 @@ func (r *LeaderRegistry) splitLaunchByNode(
 	return dispatches, missed
 }
 
+// Renew implements scheduler.StandbyWrappers.
+func (r *LeaderRegistry) Renew(ctx context.Context, place string, machines []string) {
+	var wg sync.WaitGroup
+	for node, ids := range r.takeDueRenewals(place, machines) {
+		wg.Go(func() { r.dispatchToNode(ctx, node, &Dispatch{RenewIDs: ids}) })
+	}
+	wg.Wait()
+}
+
+// takeDueRenewals returns the IDs of the machines' wrappers that need a renewal, by node, and marks them as used.
+func (r *LeaderRegistry) takeDueRenewals(place string, machines []string) map[string][]uint64 {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+
+	now := time.Now()
+	due := make(map[string][]uint64)
+	for _, machine := range machines {
+		for _, entry := range newestStandbyPerHost(r.wrappers[standbyGroupKey{machine, place}]) {
+			if now.Sub(entry.usedAt) >= minRenewalAge {
+				entry.usedAt = now
+				due[entry.node] = append(due[entry.node], entry.id)
+			}
+		}
+	}
+	return due
+}
+
 // newestStandbyPerHost returns the newest standby wrapper on each host. The given wrappers must all have the same
 // machine name, and must be sorted newest first.
-func newestStandbyPerHost(entries []registeredStandbyWrapper) []registeredStandbyWrapper {
+func newestStandbyPerHost(entries []*registeredStandbyWrapper) []*registeredStandbyWrapper {
 	if len(entries) < 2 {
 		return entries
 	}
 
 	// Normally there is only one host. If several hosts share a machine name, they have different boot IDs. All of them
 	// must get the launch, so that the conflict is detected.
-	var newest []registeredStandbyWrapper
+	var newest []*registeredStandbyWrapper
 	for _, entry := range entries {
-		onSameHost := func(other registeredStandbyWrapper) bool { return other.bootID == entry.bootID }
+		onSameHost := func(other *registeredStandbyWrapper) bool { return other.bootID == entry.bootID }
 		if !slices.ContainsFunc(newest, onSameHost) {
 			newest = append(newest, entry)
 		}

@@ -36,7 +36,7 @@ type LeaderRegistry struct {
 	leadingSince time.Time
 	nodes        map[string]*standbyWrappersOnNode // nil while this node is not the leader
 	// wrappers lists the standby wrappers of each machine and place, the newest first.
-	wrappers map[standbyGroupKey][]registeredStandbyWrapper
+	wrappers map[standbyGroupKey][]*registeredStandbyWrapper
 	lastSeq  uint64 // seq of the wrapper that was added last
 	// lastAdded holds the wrapper that connected last for each machine and place, even if it has disconnected.
 	lastAdded map[standbyGroupKey]wrapperProcess
@@ -62,6 +62,7 @@ type registeredStandbyWrapper struct {
 	bootID    string        // boot ID of the wrapper's host
 	startTime time.Duration // when the wrapper started, measured from the host's boot
 	seq       uint64        // order in which the leader learned of the wrappers
+	usedAt    time.Time     // when this leader last sent the wrapper a launch or renewal; zero if it hasn't
 }
 
 // standbyWrappersOnNode is the leader's view of the standby wrappers that are connected to one node.
@@ -79,7 +80,7 @@ func (r *LeaderRegistry) Lead(ctx context.Context) error {
 	r.leadingSince = time.Now()
 	r.ready = ready
 	r.nodes = make(map[string]*standbyWrappersOnNode)
-	r.wrappers = make(map[standbyGroupKey][]registeredStandbyWrapper)
+	r.wrappers = make(map[standbyGroupKey][]*registeredStandbyWrapper)
 	r.lastAdded = make(map[standbyGroupKey]wrapperProcess)
 	r.mu.Unlock()
 
@@ -197,7 +198,7 @@ func (r *LeaderRegistry) addWrapper(node string, state *standbyWrappersOnNode, w
 	}
 
 	r.lastSeq++
-	entries := append(slices.Clone(r.wrappers[key]), registeredStandbyWrapper{
+	entries := append(slices.Clone(r.wrappers[key]), &registeredStandbyWrapper{
 		node: node, id: wrapper.ID, bootID: info.BootID, startTime: info.Since, seq: r.lastSeq,
 	})
 	slices.SortFunc(entries, compareNewestFirst)
@@ -205,7 +206,7 @@ func (r *LeaderRegistry) addWrapper(node string, state *standbyWrappersOnNode, w
 }
 
 // compareNewestFirst orders the standby wrappers of one machine from the newest to the oldest.
-func compareNewestFirst(a, b registeredStandbyWrapper) int {
+func compareNewestFirst(a, b *registeredStandbyWrapper) int {
 	return cmp.Or(cmp.Compare(b.startTime, a.startTime), cmp.Compare(b.seq, a.seq))
 }
 
@@ -239,7 +240,7 @@ func (r *LeaderRegistry) removeWrapper(node string, state *standbyWrappersOnNode
 		return
 	}
 	delete(state.keys, id)
-	entries := slices.DeleteFunc(slices.Clone(r.wrappers[key]), func(entry registeredStandbyWrapper) bool {
+	entries := slices.DeleteFunc(slices.Clone(r.wrappers[key]), func(entry *registeredStandbyWrapper) bool {
 		return entry.node == node && entry.id == id
 	})
 	if len(entries) == 0 {

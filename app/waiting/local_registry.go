@@ -113,12 +113,15 @@ func (r *LocalRegistry) Gone(w wsgateway.StandbyWrapper) {
 //
 // It returns the targets whose wrappers definitely did not receive the run. The error is always nil.
 func (r *LocalRegistry) Deliver(dispatch Dispatch) (missed []uint32, err error) {
+	for _, id := range dispatch.RenewIDs {
+		if wrapper := r.findWrapper(id); wrapper != nil {
+			wrapper.Renew()
+		}
+	}
+
 	run := dispatch.Run
 	for i := range min(len(dispatch.IDs), len(dispatch.Targets)) {
-		r.mu.Lock()
-		wrapper := r.wrappers[dispatch.IDs[i]]
-		r.mu.Unlock()
-
+		wrapper := r.findWrapper(dispatch.IDs[i])
 		run.Ref.Target = dispatch.Targets[i]
 		delivered := wrapper != nil && wrapper.Launch(dispatch.Launch, []saltpeter.LaunchedRun{run})
 		if !delivered {
@@ -126,6 +129,12 @@ func (r *LocalRegistry) Deliver(dispatch Dispatch) (missed []uint32, err error) 
 		}
 	}
 	return missed, nil
+}
+
+func (r *LocalRegistry) findWrapper(id uint64) wsgateway.StandbyWrapper {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.wrappers[id]
 }
 
 // Run keeps the leader informed about this node's standby wrappers, until ctx is canceled.

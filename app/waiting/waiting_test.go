@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -16,14 +17,16 @@ import (
 
 // fakeWaiter is a standby wrapper that records the launches that it receives.
 type fakeWaiter struct {
-	info    saltpeter.StandbyInfo
-	rejects bool
+	info     saltpeter.StandbyInfo
+	rejects  bool
+	renewals atomic.Int32
 
 	mu      sync.Mutex
 	targets []uint32
 }
 
 func (w *fakeWaiter) Sight() saltpeter.StandbyInfo { return w.info }
+func (w *fakeWaiter) Renew()                       { w.renewals.Add(1) }
 func (w *fakeWaiter) Launch(_ saltpeter.LaunchID, runs []saltpeter.LaunchedRun) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -175,6 +178,33 @@ func TestHandDeliversToStandbyWrappers(t *testing.T) {
 		slices.Sort(c.connected)
 		if !slices.Equal(c.connected, []string{"a", "b", "deaf"}) {
 			t.Errorf("connected = %v, want [a b deaf]", c.connected)
+		}
+	})
+}
+
+func TestRenewReachesOnlyWrappersThatNeedIt(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newFakeCluster(t, "n1")
+		idle := newFakeWaiter("a", "x", 2)
+		replaced := newFakeWaiter("a", "x", 1)
+		busy := newFakeWaiter("b", "x", 1)
+		unneeded := newFakeWaiter("c", "x", 1)
+		want := map[*fakeWaiter]int32{idle: 3, replaced: 0, busy: 0, unneeded: 0}
+		for w := range want {
+			c.registries["n1"].Came(w)
+		}
+		r := c.electLeader()
+
+		for range 5 {
+			time.Sleep(time.Minute)
+			r.Hand(t.Context(), "p", newLaunch("b"), saltpeter.LaunchedRun{})
+			r.Renew(t.Context(), "p", []string{"a", "b", "nobody"})
+		}
+
+		for w, count := range want {
+			if got := w.renewals.Load(); got != count {
+				t.Errorf("%+v got %d renewals, want %d", w.info, got, count)
+			}
 		}
 	})
 }

@@ -33,6 +33,8 @@ type plan struct {
 	unreachableAfter time.Duration         // sum of silence_to_ping and ping_timeout, or 0 for their defaults
 	traits           map[string]bootTraits // by machine; only for plans with patchJob
 	onlyNodesFail    bool                  // so no reboot may fail
+
+	keepsWrapperBinary bool // so standby wrappers don't hand over at random
 }
 
 // saltFaults holds the delays of the simulated Salt and the probability of each of its faults.

@@ -228,6 +228,8 @@ type Message struct {
 	// Stay is set in a heartbeat response. It asks an idle standby wrapper to keep running, because no replacement
 	// could be started.
 	Stay bool `json:"stay,omitempty"`
+	// Renew is set in a heartbeat response. It restarts a standby wrapper's idle timeout, because a launch is coming.
+	Renew bool `json:"renew,omitempty"`
 	// SpreadMS is set in a heartbeat response. A standby wrapper delays its handover by a random part of this time.
 	SpreadMS int64 `json:"spread_ms,omitempty"`
 	// URLs lists the current gateways, in the format of the --urls flag. It is set in a heartbeat response if the list
