@@ -151,6 +151,9 @@ func (c *Restore) apply(a *applier) any {
 	result.LeftOut = a.swapInRestoredState(restored) // overwrites *s, so s is the restored state from here on
 	a.delayDeletionAfterRestore()
 	s.Epoch = result.Epoch
+	if s.recordsRestoredRevision() {
+		s.RestoredRevision = s.revision.Number
+	}
 	result.Ended = a.resetAfterRestoreOrRecovery("restored from a backup")
 	s.lastRestore = lastRestoreResult{ID: c.ID, Restored: result}
 	return result

@@ -205,3 +205,6 @@ func (s *state) recordsRepeatedStarts() bool { return s.rulesActive(CodeRules7) 
 
 // recordsTimeOfLoss reports whether the state remembers when segments were last given up.
 func (s *state) recordsTimeOfLoss() bool { return s.rulesActive(CodeRules7) }
+
+// recordsRestoredRevision reports whether the state remembers that its configuration came from a backup.
+func (s *state) recordsRestoredRevision() bool { return s.rulesActive(CodeRules7) }

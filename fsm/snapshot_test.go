@@ -507,6 +507,7 @@ func TestSnapshotWritesEveryField(t *testing.T) {
 	withStarts.UnfinishedReboots = []string{"m1"}
 	h.store.state.Downtimes = []*downtime{{}}
 	h.store.state.LastLossMillis = 1
+	h.store.state.RestoredRevision = 1
 	h.store.state.mutableRun(h.store.state.unfinished.Keys()[0]).Reboots = []*saltpeter.RebootProgress{{}}
 
 	reader := &snapshotReader{r: bufio.NewReader(bytes.NewReader(snapshotBytes(t, h.store))), sum: sha256.New()}

@@ -119,6 +119,8 @@ type clusterMetadata struct {
 	Downtimes []*downtime `cbor:"38,keyasint,omitempty"`
 	// LastLossMillis is the time of the last LoseSegments command.
 	LastLossMillis int64 `cbor:"39,keyasint,omitempty"`
+	// RestoredRevision is the number of the revision that the last restore made active, or 0.
+	RestoredRevision uint64 `cbor:"40,keyasint,omitempty"`
 }
 
 // jobDefinition is one version of a job's definition, identified by its digest.

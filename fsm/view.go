@@ -37,6 +37,11 @@ func (v *View) HasAppliedConfigDigest(digest string) bool {
 	return slices.Contains(v.s.FilesDigests, digest)
 }
 
+// IsConfigFromBackup reports whether the active revision was restored, and has not been replaced since.
+func (v *View) IsConfigFromBackup() bool {
+	return v.s.RestoredRevision != 0 && v.s.RestoredRevision == v.s.revision.Number
+}
+
 // NextRetentionNumber returns the number to put in the Round field of the next Retain command.
 func (v *View) NextRetentionNumber() uint64 { return v.s.LastRetain.Round + 1 }
 

@@ -40,8 +40,9 @@ func (c ClusterLeadership) Known(digest string) bool {
 func (c ClusterLeadership) Have(digest, activeDigest string) MembersWithSameFiles {
 	members := c.Members()
 	// The cluster records when files arrive only from version 2 of the state machine's rules. Before that, assume that
-	// the files are newer.
-	areNewer := !c.Roster.State.View().RulesActive(fsm.CodeRules2)
+	// the files are newer. They are also newer than a backup, even if another leader has restored it.
+	view := c.Roster.State.View()
+	areNewer := !view.RulesActive(fsm.CodeRules2) || view.IsConfigFromBackup()
 	withFiles := 0
 	for _, m := range members {
 		record := c.Roster.Lookup(m.ID)

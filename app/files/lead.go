@@ -56,7 +56,7 @@ type MembersWithSameFiles struct {
 	// All is set if every member has the files, and Most if a majority has them.
 	All, Most bool
 	// Came is set if the files are newer than the active configuration, because another member received them while that
-	// configuration was active.
+	// configuration was active, or because it came from a backup.
 	Came bool
 }
 
