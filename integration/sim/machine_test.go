@@ -185,7 +185,9 @@ type fakeHandover struct {
 }
 
 // Replaced implements wrapper.Handover. It reports a new binary at random, in one of 50 calls.
-func (h *fakeHandover) Replaced() bool { return !h.m.w.plan.keepsWrapperBinary && h.m.w.randIntN(50) == 0 }
+func (h *fakeHandover) Replaced() bool {
+	return !h.m.w.plan.keepsWrapperBinary && h.m.w.randIntN(50) == 0
+}
 
 // Ready implements wrapper.Handover.
 func (h *fakeHandover) Ready() {
