@@ -39,6 +39,10 @@ func (w *world) activateJobs(config *fsm.ApplyConfig, settings saltpeter.Setting
 	config.Last = true
 	config.FilesDigest = "f"
 	config.Settings = must(json.Marshal(settings))
+	if w.hasSince(fsm.CodeRules7, "files of revisions", 50) {
+		config.Files = []string{"a.yaml", w.newID() + ".yaml"}
+		config.SettingChanges = []saltpeter.SettingChange{{Type: "channel", Name: "ops", Kind: "changed"}}
+	}
 
 	put := &fsm.PutDefinitions{}
 	for _, job := range jobs {
@@ -63,6 +67,9 @@ func (w *world) settings() saltpeter.Settings {
 	}
 	if w.maxCode >= fsm.CodeRules6 && w.has("reminders", 30) {
 		s.Channels[0].Remind = time.Minute
+	}
+	if w.hasSince(fsm.CodeRules7, "known_label", 30) {
+		s.Channels[0].KnownLabel = true
 	}
 	if w.maxCode >= fsm.CodeRules3 {
 		s.Resources = map[string]saltpeter.Resource{"db": {Most: pick(w, 1, 2)}, "disk": {Most: 1, Each: true}}
@@ -106,9 +113,12 @@ func (w *world) jobs() []*saltpeter.Job {
 		c.AfterFailure, c.Retry.Times = "a", pick(w, 0, 0, 1)
 		jobs = append(jobs, c)
 	}
-	if len(a.Uses) > 0 || w.features["after all"] {
+	if len(a.Uses) > 0 || a.Reboot != nil || w.features["after all"] {
 		d := newJob("d")
 		d.Uses = a.Uses
+		if a.Reboot != nil {
+			d.Notify = []string{"ops"}
+		}
 		jobs = append(jobs, d)
 	}
 	return jobs
@@ -181,4 +191,5 @@ var jobOptions = []struct {
 		}
 	}},
 	{"no wrapper", 8, func(_ *world, j *saltpeter.Job) { j.UseWrapper = false }},
+	{"reboot", 35, addReboot},
 }

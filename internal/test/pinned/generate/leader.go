@@ -2,8 +2,10 @@ package main
 
 import (
 	"slices"
+	"time"
 
 	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/app/alerts"
 	"github.com/syscollective/saltpeter/fsm"
 )
 
@@ -44,6 +46,10 @@ func (w *world) tick(job string) {
 	}
 	w.now += 3000
 	claim := saltpeter.Claim{Job: job, Digest: status.Digest, Tick: w.now / 1000, Cause: saltpeter.CauseTick}
+	if w.hasSince(fsm.CodeRules7, "backlog", 20) && w.chance(50) {
+		claim.DelayedRun = w.pickRun().Num
+		claim.Skip = pick(w, 0, 0, saltpeter.SkipOverload)
+	}
 	claims := []saltpeter.Claim{claim}
 	if w.has("missed starts", 35) && w.chance(35) {
 		earlier := claim
@@ -69,8 +75,12 @@ func (w *world) fireTimers() {
 	if due, _ := w.store.View().Retries(w.now, 9); len(due) > 0 {
 		w.apply(&fsm.RetryRuns{Runs: due})
 	}
-	if late := w.store.View().LateRuns(w.now, 9); len(late) > 0 {
-		w.apply(&fsm.MarkLate{Runs: late})
+	if overdue := alerts.OverdueRuns(w.store.View(), time.UnixMilli(w.now)); overdue != nil {
+		w.apply(overdue)
+	}
+	if w.hasSince(fsm.CodeRules7, "impatient leader", 30) && w.chance(10) {
+		runs := []uint64{w.pickRun().Num}
+		w.apply(pick(w, &fsm.MarkLate{Failing: runs}, &fsm.MarkLate{Hanging: runs}))
 	}
 }
 
@@ -120,6 +130,9 @@ func (w *world) setTargets(r *saltpeter.Run, job *saltpeter.Job) {
 	switch {
 	case len(r.Machines) > 0:
 		c.Machines = slices.Clone(r.Machines)
+		if w.hasSince(fsm.CodeRules7, "machines leave", 50) && !slices.Contains(r.Machines, "m3") {
+			c.Left = []string{"m3"}
+		}
 	case r.Job != "a":
 		c.Machines = c.Machines[:1]
 	case w.has("two machines", 40) || w.chance(10):
@@ -170,9 +183,12 @@ func (w *world) advanceMachine() {
 		return
 	}
 
-	if t := pick(w, open...); t.State == saltpeter.Launched {
+	switch t := pick(w, open...); {
+	case t.Reboot != nil:
+		w.advanceReboot(t)
+	case t.State == saltpeter.Launched:
 		w.startCommand(t)
-	} else {
+	default:
 		w.continueCommand(t)
 	}
 }
@@ -180,9 +196,17 @@ func (w *world) advanceMachine() {
 func (w *world) startCommand(t saltpeter.Target) {
 	t.Nonce = saltpeter.Nonce{1}
 	wrapper := saltpeter.WrapperInfo{Launch: t.Launch, Machine: t.Machine, BootID: "b"}
+	if w.maxCode >= fsm.CodeRules7 && w.chance(97) {
+		wrapper.InitStart = "1"
+	}
 	ask := &fsm.StartTarget{Ask: saltpeter.GrantRequest{Sight: wrapper, Ref: t.Ref, Nonce: t.Nonce, Ask: 1}}
 	started := saltpeter.Update{Kind: saltpeter.UpdateStarted}
+	if w.hasSince(fsm.CodeRules7, "durations", 50) {
+		started.AtMillis = pick[uint64](w, 0, 0, 7000)
+	}
 	switch {
+	case w.hasSince(fsm.CodeRules7, "rollbacks", 15) && w.chance(20):
+		w.apply(ask, report(t, saltpeter.Update{Kind: saltpeter.UpdateDeclined, Cause: saltpeter.EndRepeated}))
 	case w.has("machines down", 60) && w.chance(30):
 		w.apply(endTarget(t, pick(w, saltpeter.Unreachable, saltpeter.Unreachable, saltpeter.Unreachable,
 			saltpeter.Unreachable, saltpeter.NotStarted, saltpeter.Unmatched)))
@@ -230,6 +254,9 @@ func (w *world) continueCommand(t saltpeter.Target) {
 
 func (w *world) result(t saltpeter.Target) saltpeter.Update {
 	result := saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: max(t.NextSeq, 1)}
+	if w.hasSince(fsm.CodeRules7, "durations", 50) {
+		result.AtMillis = pick[uint64](w, 10, 3000, 20_000)
+	}
 	switch {
 	case t.Killing && w.chance(80):
 		result.Code, result.Cause = 143, saltpeter.EndKill

@@ -76,9 +76,16 @@ func (w *world) activateRules(version int) {
 	if version < len(rules) {
 		w.maxCode = rules[version].Code() - 1
 	}
-	if version > 0 {
+	if version == 7 {
+		w.apply(w.store.NewRules7())
+	} else if version > 0 {
 		w.apply(rules[version-1])
 	}
+}
+
+// hasSince is like has, for a feature that needs the given rules.
+func (w *world) hasSince(rules fsm.Code, feature string, percent int) bool {
+	return w.maxCode >= rules && w.has(feature, percent)
 }
 
 // allows reports whether the active rules know every field that is set in v.

@@ -151,6 +151,9 @@ func (w *world) applyRareCommand() {
 	if w.maxCode >= fsm.CodeRules5 && w.chance(50) {
 		alerts = append(alerts, saltpeter.Alert{Kind: saltpeter.AlertChannel, Name: "ops"})
 	}
+	if w.maxCode >= fsm.CodeRules7 && w.chance(50) {
+		alerts[1].Channels = []string{"pager"}
+	}
 	lost := []fsm.LostSegment{{No: 900, Last: 900}}
 
 	w.apply(pick(w,
