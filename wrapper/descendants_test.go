@@ -22,8 +22,9 @@ type testDaemon struct {
 
 func newTestDaemon(t *testing.T) *testDaemon {
 	t.Helper()
+	testenv.RequireProgram(t, "setsid")
 	d := &testDaemon{dir: t.TempDir()}
-	script := "trap '' TERM; exec >/dev/null 2>&1; echo $$ >" + d.dir + "/pid; exec sleep 100"
+	script := "trap '' TERM; exec >/dev/null 2>&1; echo $$ >'" + d.dir + "/pid'; exec sleep 100"
 	if err := os.WriteFile(filepath.Join(d.dir, "script"), []byte(script), 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -37,7 +38,7 @@ func newTestDaemon(t *testing.T) *testDaemon {
 
 // insertInto replaces the word DAEMON in command.
 func (d *testDaemon) insertInto(command string) string {
-	return strings.ReplaceAll(command, "DAEMON", "/bin/sh "+d.dir+"/script")
+	return strings.ReplaceAll(command, "DAEMON", `/bin/sh "`+d.dir+`/script"`)
 }
 
 func (d *testDaemon) awaitStart(t *testing.T) {
@@ -53,23 +54,15 @@ func (d *testDaemon) awaitStart(t *testing.T) {
 
 func (d *testDaemon) isAlive() bool { return procfs.IsAlive(d.pid, d.start) }
 
-func TestKillEndsOnlyOwnDescendants(t *testing.T) {
-	const (
-		resetLimit = "prlimit --locks=unlimited "
-		resetMarks = "echo 50000 >/proc/self/timerslack_ns; " + resetLimit
-	)
+func TestKillEndsOnlyOwnWork(t *testing.T) {
 	for _, tt := range []struct {
 		name, command string
 		needsRoot     bool
 	}{
 		{"new session", "setsid DAEMON & wait", false},
-		{"orphan without environment", "env -i setsid -f DAEMON; sleep 100", false},
-		{"command has exited", "setsid -f DAEMON; setsid -f sleep 100", false},
-		{"child without marks", resetMarks + "setsid DAEMON & wait", false},
-		{"orphan without marks in a child's session", resetMarks + "setsid -w sh -c '(DAEMON &); sleep 100'", false},
-		{"orphan with reset limits", resetLimit + "setsid -f DAEMON; sleep 100", true},
+		{"orphan in the command's session", "(DAEMON &); sleep 100", false},
+		{"orphan in a child's session", "setsid sh -c '(DAEMON &); sleep 100' & wait", false},
 		{"su", "su -s /bin/sh -c 'DAEMON | cat'", true},
-		{"orphan of su", "su -s /bin/sh -c 'env -i setsid -f DAEMON'; sleep 100", true},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			if tt.needsRoot {
@@ -100,7 +93,7 @@ func TestKillEndsOnlyOwnDescendants(t *testing.T) {
 // A paused wrapper may handle a timeout before it notices that the command has ended.
 func TestLateKillSparesDaemon(t *testing.T) {
 	daemon := newTestDaemon(t)
-	proc, err := newTestExecutor().Prepare(t.Context(), newSpec(daemon.insertInto("setsid -f DAEMON")))
+	proc, err := newTestExecutor().Prepare(t.Context(), newSpec(daemon.insertInto("setsid DAEMON &")))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -116,22 +109,46 @@ func TestLateKillSparesDaemon(t *testing.T) {
 	waitForCondition(t, "the daemon not to count as part of the command", func() bool { return !proc.AnyAlive() })
 }
 
-func TestKillReportsUnidentifiedSurvivor(t *testing.T) {
-	t.Parallel()
-	daemon := newTestDaemon(t)
-	const command = "echo 50000 >/proc/self/timerslack_ns; prlimit --locks=unlimited setsid -f DAEMON 3>&1; "
-	orphaned := filepath.Join(daemon.dir, "orphaned")
-	h := startTestExecution(t, newSpec(daemon.insertInto(command)+"touch "+orphaned+"; sleep 100"), newTestExecutor())
-	daemon.awaitStart(t)
-	waitForCondition(t, "the daemon's parent to exit", func() bool {
-		_, err := os.Stat(orphaned)
-		return err == nil
-	})
+func TestKillSparesDaemons(t *testing.T) {
+	// START returns once the daemon has its own session, and its parent has exited.
+	const start = "(setsid DAEMON &); until [ -s pid ]; do sleep 0.01; done"
+	const keepsOutput = "still running: a daemon that holds its output open"
+	for _, tt := range []struct {
+		name, command, wantSurvivors string
+		needsRoot                    bool
+	}{
+		{name: "started earlier", command: "START; : >ready; sleep 100"},
+		{name: "started by the cleanup", command: "trap 'START; exit' TERM; : >ready; while :; do sleep 0.1; done"},
+		{name: "started under su", command: "su -s /bin/sh -c 'START; : >ready; sleep 100'", needsRoot: true},
+		{name: "holds the output", command: "exec 3>&1; START; : >ready", wantSurvivors: keepsOutput},
+		{
+			name: "keeps writing", wantSurvivors: keepsOutput,
+			command: "START; (setsid sh -c 'while echo x; do : >writes; sleep 0.001; done' &); " +
+				"until [ -e writes ]; do sleep 0.01; done; : >ready",
+		},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			t.Parallel()
+			if tt.needsRoot {
+				testenv.RequireRoot(t)
+			}
+			daemon := newTestDaemon(t)
+			spec := newSpec(daemon.insertInto(strings.ReplaceAll(tt.command, "START", start)))
+			spec.Cwd = daemon.dir
+			h := startTestExecution(t, spec, newTestExecutor())
+			waitForCondition(t, "the command to be ready", func() bool {
+				_, err := os.Stat(filepath.Join(daemon.dir, "ready"))
+				return err == nil
+			})
 
-	h.execution.kill(0)
-	text := describeTermination(*h.wait(t).ended, 0)
+			h.execution.kill(time.Hour) // a wrapper that took the daemon for work would wait this long
+			result := h.wait(t)
 
-	if want := "Job terminated by user request; still running: an unknown process"; !strings.HasPrefix(text, want) {
-		t.Errorf("text = %q, want the prefix %q", text, want)
+			daemon.awaitStart(t)
+			if !daemon.isAlive() || result.ended.survivors != tt.wantSurvivors {
+				t.Errorf("daemon alive = %t, survivors = %q, want true and %q",
+					daemon.isAlive(), result.ended.survivors, tt.wantSurvivors)
+			}
+		})
 	}
 }

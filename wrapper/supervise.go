@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/syscollective/saltpeter/internal/wire"
+	"github.com/syscollective/saltpeter/wrapper/internal/spawn"
 )
 
 // This file watches a running command and forwards its output. After a timeout or kill request, it terminates the
@@ -15,14 +16,14 @@ import (
 //   - It reads the remaining output for a limited time. This is called draining.
 //
 // A timeout or kill request is "late" if all of the command's processes have already exited. Draining then begins at
-// once, and the command still counts as having exited on its own, unless an unknown process holds its output open.
+// once, and the command still counts as having exited on its own, unless a daemon holds its output open.
 
 const (
 	// defaultKillGrace is the time between SIGTERM and SIGKILL, unless the job or the kill request sets another.
 	defaultKillGrace = 10 * time.Second
 	// exitPollInterval is how often the wrapper checks whether a terminated command still has running processes.
 	exitPollInterval = 50 * time.Millisecond
-	// outputDrainTimeout limits the final wait for the output of a terminated command. A process that was not found, or
+	// outputDrainTimeout limits the final wait for the output of a terminated command. A daemon, or a process
 	// that survives SIGKILL, could keep the output pipe open forever.
 	outputDrainTimeout = 2 * time.Second
 	// outputChunkSize is the most bytes that one read of a command's output returns.
@@ -191,6 +192,10 @@ func (t *terminationState) stopTimers() {
 // shouldKeepReadingOutput reports whether to keep reading a command's output after the command has exited. It returns
 // false if the pipe seems to be open only because the command left a detached process behind.
 func (r *commandRunner) shouldKeepReadingOutput(proc Process, term *terminationState) bool {
+	// A daemon that keeps writing would otherwise outlast the timeout.
+	if r.spec.WaitForChildren && spawn.DescribeSurvivors(proc) != "" {
+		return false
+	}
 	// Only a read that has blocked for a while shows that the pipe is idle.
 	readingSince := r.readingSince.Load() // nil while readOutput is busy with the previous chunk
 	readIsBlocked := readingSince != nil && time.Since(*readingSince) >= exitPollInterval

@@ -35,7 +35,7 @@ var scenes = []scene{
 	{"retirement", retireMinion},
 	{"alerts", checkAlerts},
 	{"on-call", pageForEachNewProblem},
-	{"timeout", endDaemonsOnTimeout},
+	{"timeout", spareDaemonsOnTimeout},
 	{"dead-host", killHostWithMinionsOnAllMasters},
 	{"failover", killHostWithFailoverMinions},
 	{"nginx", func(r *rig) { useBalancer(r, "nginx") }},

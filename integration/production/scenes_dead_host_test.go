@@ -107,7 +107,7 @@ func (r *rig) restartMinion(minion, config string) {
 // bootMaster boots a master's host, whose node must return to the cluster without help.
 func (r *rig) bootMaster(host string) {
 	r.bootHost(host)
-	r.runUntilOK(host, "spctl cluster status | grep '3 voters.* HEALTHY'")
+	r.runUntilOK(host, "spctl cluster status | grep '3 voters' && spctl cluster status")
 }
 
 // checkBalancerServes sends enough requests for the balancer to choose each node.

@@ -23,11 +23,24 @@ func SkipOrFail(t testing.TB, requirement string) {
 	t.Skipf("this test needs %s", requirement)
 }
 
-// RequireRoot skips the test unless it runs as root. With the build tag "system", it fails the test instead.
+// RequireSystemTier skips the test without the build tag "system". It is for tests whose result depends on the host,
+// such as budgets and details of the kernel.
+func RequireSystemTier(t testing.TB) {
+	t.Helper()
+	if !strict {
+		t.Skip("make test-system runs this")
+	}
+}
+
+// HasRoot reports whether tests may use root's privileges. That needs the build tag "system", because root lacks some
+// of them in a container.
+func HasRoot() bool { return strict && os.Geteuid() == 0 }
+
+// RequireRoot skips the test without the build tag "system". With the tag, the test fails unless it runs as root.
 func RequireRoot(t testing.TB) {
 	t.Helper()
-	if os.Geteuid() != 0 {
-		SkipOrFail(t, "root")
+	if !HasRoot() {
+		SkipOrFail(t, "root, and make test-system")
 	}
 }
 

@@ -119,16 +119,6 @@ func IsAlive(pid int, startTime uint64) bool {
 	return startTime == 0 || stat.StartTime == startTime
 }
 
-// FileLockLimit returns a process's soft RLIMIT_LOCKS, or 0 if it is unlimited or unknown. Unlike prlimit(2), it works
-// for the processes of all users.
-func FileLockLimit(pid int) (limit uint64) {
-	limits, _ := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/limits")
-	_, values, _ := strings.Cut(string(limits), "Max file locks")
-	soft, _, _ := strings.Cut(strings.TrimSpace(values), " ")
-	limit, _ = strconv.ParseUint(soft, 10, 64)
-	return limit
-}
-
 // ProcessesStartedSince returns the running processes whose start time is at least startTime, by PID.
 func ProcessesStartedSince(startTime uint64) map[int]Stat {
 	dir, err := os.Open("/proc")

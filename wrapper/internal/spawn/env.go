@@ -24,7 +24,7 @@ func commandEnv(inheritedEnv []string, spec *saltpeter.CommandSpec, acct *userAc
 
 	for _, entry := range inheritedEnv {
 		name, value, _ := strings.Cut(entry, "=")
-		if !isWrapperOnlyEnvVariable(name) && !overridesJobLocale(name, spec.Env) {
+		if !isWrapperOnlyEnvVariable(name) {
 			set(name, value)
 		}
 	}

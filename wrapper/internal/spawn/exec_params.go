@@ -9,7 +9,6 @@ import (
 
 // execParams describes how to execute a command. It is sent as JSON to the helper process, if one is used.
 type execParams struct {
-	ID       processID     `json:"id"` // the command's process, once it exists
 	Argv     base64Strings `json:"argv"`
 	Env      base64Strings `json:"env"`
 	Dirs     base64Strings `json:"dirs"` // the working directory is the first that can be entered
@@ -19,12 +18,9 @@ type execParams struct {
 	Deadline time.Duration `json:"deadline"` // latest CLOCK_BOOTTIME for the exec
 }
 
-// applyToProcess sets the marks, OOM score and limits of a process that has not begun the command. Both ways of
-// starting a command call it: runTracer normally, and execCommand where ptrace can't be used.
+// applyToProcess sets the OOM score and limits of a process that has not begun the command. Both ways of starting a
+// command call it: runTracer normally, and execCommand where ptrace can't be used.
 func (p *execParams) applyToProcess(pid int) error {
-	if err := p.ID.setMarks(pid); err != nil {
-		return err
-	}
 	if p.OOMScore != "" {
 		// A wrong OOM score must not prevent the run.
 		_ = os.WriteFile("/proc/"+strconv.Itoa(pid)+"/oom_score_adj", []byte(p.OOMScore), 0)

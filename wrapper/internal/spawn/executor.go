@@ -42,8 +42,7 @@ type Process interface {
 	// Wait blocks until the process itself has exited. The PID can't be reused until Reap is called, so it is still
 	// safe to call SignalAll.
 	Wait()
-	// SignalAll sends sig to the command and all its descendants. It spares the daemons of a command that had ended on
-	// its own before the first signal.
+	// SignalAll sends sig to the command and its descendants, except for daemons.
 	SignalAll(sig syscall.Signal)
 	// AnyAlive reports whether any process that SignalAll would signal is still running.
 	AnyAlive() bool
@@ -73,7 +72,6 @@ type LocalExecutor struct {
 	// unitReady, if not nil, is closed when the wrapper has finished moving to its own systemd unit. Prepare waits for
 	// that, so that commands belong to the unit too.
 	unitReady <-chan struct{}
-	commands  commandCounter
 }
 
 // NewLocalExecutor returns the executor for a wrapper's background process. Call it only once, because it also changes
@@ -83,8 +81,6 @@ type LocalExecutor struct {
 func NewLocalExecutor(
 	ctx context.Context, launchID, stateDir string, minion SaltMinion, log *slog.Logger,
 ) *LocalExecutor {
-	// A command may have started the minion. With a mark of its own, this wrapper survives a kill of that command.
-	_ = processID{PID: os.Getpid()}.setLimitMark()
 	return &LocalExecutor{
 		ChildCommand: selfReexecCommand(),
 		Env:          withUTF8Locale(os.Environ()),
@@ -123,7 +119,11 @@ func (e *LocalExecutor) Prepare(ctx context.Context, spec *saltpeter.CommandSpec
 	if acct != nil && acct.warning != "" {
 		warnings = append(warnings, acct.warning)
 	}
-	params, err := e.newExecParams(spec, acct, secrets)
+	env, warning := withoutOverridingLocale(prepareCtx, e.Env, spec.Env)
+	if warning != "" {
+		warnings = append(warnings, warning)
+	}
+	params, err := e.newExecParams(spec, env, acct, secrets)
 	if err != nil {
 		return nil, err
 	}
@@ -142,7 +142,7 @@ func (e *LocalExecutor) Prepare(ctx context.Context, spec *saltpeter.CommandSpec
 
 // newExecParams returns the command line, environment, directory and limits of a job's command.
 func (e *LocalExecutor) newExecParams(
-	spec *saltpeter.CommandSpec, acct *userAccount, secrets map[string]string,
+	spec *saltpeter.CommandSpec, inheritedEnv []string, acct *userAccount, secrets map[string]string,
 ) (execParams, error) {
 	limits, err := rlimitsFromJobLimits(spec.Limits)
 	if err != nil {
@@ -151,7 +151,7 @@ func (e *LocalExecutor) newExecParams(
 	// spec.Script, if set, holds the real command. spec.Command then only makes wrappers that are too old fail.
 	params := execParams{
 		Argv:     []string{"/bin/sh", "-c", cmp.Or(spec.Script, spec.Command)},
-		Env:      commandEnv(e.Env, spec, acct),
+		Env:      commandEnv(inheritedEnv, spec, acct),
 		Dirs:     []string{spec.Cwd},
 		User:     acct,
 		OOMScore: e.oomScore,
@@ -175,7 +175,7 @@ func (e *LocalExecutor) startProcess(params execParams) (Process, error) {
 	// The cheapest way is to start the command itself, stopped by ptrace.
 	if e.usePtrace {
 		if p, err := e.startSuspended(params); err == nil {
-			return p.countIn(&e.commands), nil
+			return p, nil
 		}
 	}
 
@@ -185,7 +185,7 @@ func (e *LocalExecutor) startProcess(params execParams) (Process, error) {
 	if err != nil {
 		return nil, err
 	}
-	return p.countIn(&e.commands), nil
+	return p, nil
 }
 
 // startExecHelperProcess starts a copy of sp_wrapper that waits to execute the command (see ChildProcessMain).

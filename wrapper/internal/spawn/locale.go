@@ -1,8 +1,11 @@
 package spawn
 
 import (
+	"bytes"
 	"cmp"
+	"context"
 	"os"
+	"os/exec"
 	"slices"
 	"strings"
 )
@@ -30,6 +33,35 @@ func withUTF8Locale(env []string) []string {
 		return strings.HasPrefix(entry, "LC_CTYPE=")
 	})
 	return append(rest, utf8Locale)
+}
+
+// withoutOverridingLocale returns the inherited environment without the variables that would override a job's locale.
+// If the machine lacks that locale, they stay, because programs would otherwise fall back to ASCII.
+func withoutOverridingLocale(
+	ctx context.Context, inherited []string, jobEnv map[string]string,
+) (env []string, warning string) {
+	var settings []string
+	for name, value := range jobEnv {
+		if name == "LANG" || name == "LOCPATH" || strings.HasPrefix(name, "LC_") {
+			settings = append(settings, name+"="+value)
+		}
+	}
+	if len(settings) == 0 {
+		return inherited, ""
+	}
+
+	env = slices.DeleteFunc(slices.Clone(inherited), func(entry string) bool {
+		name, _, _ := strings.Cut(entry, "=")
+		return overridesJobLocale(name, jobEnv)
+	})
+	// Only the C library knows where its locales are. One without this program, such as musl, accepts any name.
+	probe := exec.CommandContext(ctx, "locale", "charmap")
+	probe.Env = slices.Concat(env, settings)
+	if out, _ := probe.CombinedOutput(); !bytes.Contains(out, []byte("LC_ALL")) { // as in "Cannot set LC_ALL"
+		return env, ""
+	}
+	slices.Sort(settings)
+	return inherited, "the job's locale is not installed on this machine: " + strings.Join(settings, " ")
 }
 
 // overridesJobLocale reports whether an inherited variable would take precedence over the locale in a job's env. Salt

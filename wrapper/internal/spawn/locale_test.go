@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/syscollective/saltpeter/internal/test/testenv"
 )
 
 func TestWithUTF8Locale(t *testing.T) {
@@ -47,6 +49,28 @@ func TestJobLocaleOverridesInheritedLocale(t *testing.T) {
 
 			if got := strings.TrimSpace(mustRun(t, executor, spec)); got != tt.want {
 				t.Errorf("got %q, want %q", got, tt.want)
+			}
+		})
+	}
+}
+
+func TestMissingLocaleKeepsInheritedLocale(t *testing.T) {
+	testenv.RequireProgram(t, "localedef") // only glibc can lack a locale
+	for _, tt := range []struct {
+		name string
+		env  map[string]string
+	}{
+		{"LANG", map[string]string{"LANG": "xx_XX.UTF-8"}},
+		{"LANG and a category", map[string]string{"LANG": "POSIX", "LC_TIME": "xx_XX.UTF-8"}},
+		{"LC_ALL", map[string]string{"LC_ALL": "xx_XX.UTF-8"}},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			inherited := []string{"LC_TIME=C", utf8Locale}
+
+			env, warning := withoutOverridingLocale(t.Context(), inherited, tt.env)
+
+			if !slices.Equal(env, inherited) || !strings.Contains(warning, "xx_XX.UTF-8") {
+				t.Errorf("got %q and the warning %q, want %q and the locale's name", env, warning, inherited)
 			}
 		})
 	}

@@ -29,19 +29,9 @@ type localProcess struct {
 	out       *os.File              // the pipe that carries the command's output
 	suspended *ptraceStoppedCommand // set instead of control and status if ptrace is used
 
-	// descendants holds the processes that the last signal was sent to. It is nil until a kill has begun.
-	descendants map[int]procfs.Stat
-	counter     *commandCounter
-	isAlone     func() bool
+	// signaled holds the processes that the last signal was sent to.
+	signaled map[int]procfs.Stat
 }
-
-func (p *localProcess) countIn(counter *commandCounter) *localProcess {
-	p.counter = counter
-	p.isAlone = counter.add()
-	return p
-}
-
-func (p *localProcess) id() processID { return processID{PID: p.proc.Pid, Start: p.startTime} }
 
 // PID implements Process.
 func (p *localProcess) PID() int { return p.proc.Pid }
@@ -57,7 +47,6 @@ func (p *localProcess) Exec(deadline time.Duration) error {
 	}
 
 	// Send the parameters, for which the helper process is waiting.
-	p.params.ID = p.id()
 	p.params.Deadline = deadline
 	encoded, err := json.Marshal(p.params)
 	if err != nil {
@@ -130,11 +119,11 @@ func (p *localProcess) Wait() {
 // SignalAll implements Process.
 func (p *localProcess) SignalAll(sig syscall.Signal) {
 	// Search first, because the signal may end the parents that identify other processes.
-	p.descendants = p.findRemainingProcesses()
+	p.signaled = p.findRemainingProcesses()
 	// The oldest go first. Otherwise a shell could see its child end, and go on to its next command.
 	byAge := func(a, b procfs.Stat) int { return cmp.Or(cmp.Compare(a.StartTime, b.StartTime), a.Group-b.Group) }
 	groups := []int{p.proc.Pid}
-	for _, stat := range slices.SortedFunc(maps.Values(p.descendants), byAge) {
+	for _, stat := range slices.SortedFunc(maps.Values(p.signaled), byAge) {
 		if !slices.Contains(groups, stat.Group) {
 			groups = append(groups, stat.Group)
 		}
@@ -150,21 +139,8 @@ func (p *localProcess) SignalAll(sig syscall.Signal) {
 // AnyAlive implements Process.
 func (p *localProcess) AnyAlive() bool { return len(p.findRemainingProcesses()) > 0 }
 
-// findRemainingProcesses returns the processes that a kill must end. It returns nil if the command has ended on its own
-// and left only daemons, which have their own session and don't hold its output open.
 func (p *localProcess) findRemainingProcesses() map[int]procfs.Stat {
-	known, _ := findStrays(p.id(), p.isAlone())
-	maps.Copy(known, p.descendants)
-	found := findDescendants(p.id(), known)
-	if p.descendants != nil || p.isOutputOpen() {
-		return found
-	}
-	for _, stat := range found {
-		if stat.Session == p.proc.Pid {
-			return found
-		}
-	}
-	return nil
+	return findWork(p.proc.Pid, p.startTime, p.signaled)
 }
 
 // isOutputOpen reports whether any process can still write to the command's output.
@@ -192,12 +168,8 @@ func DescribeSurvivors(proc Process) string {
 			return fmt.Sprintf("still running: %d of its processes, which could not be killed: PID %v",
 				len(pids), pids[:min(len(pids), maxPIDs)])
 		}
-		if _, pids := findStrays(p.id(), p.isAlone()); len(pids) > 0 {
-			return fmt.Sprintf("still running: daemons that it may have started: PID %v",
-				pids[:min(len(pids), maxPIDs)])
-		}
 		if p.isOutputOpen() {
-			return "still running: an unknown process that holds its output open"
+			return "still running: a daemon that holds its output open"
 		}
 	}
 	return ""
@@ -208,9 +180,6 @@ func (p *localProcess) Reap() syscall.WaitStatus {
 	state, err := p.proc.Wait()
 	if err != nil {
 		return 0
-	}
-	if p.counter != nil { // a process that could not be prepared was never counted
-		p.counter.ended.Add(1)
 	}
 	status, _ := state.Sys().(syscall.WaitStatus)
 	return status

@@ -121,7 +121,6 @@ func (p *localProcess) runTracer(params execParams, attr *os.ProcAttr, started c
 	p.proc = proc
 	err = p.awaitPtraceStop()
 	if err == nil {
-		params.ID = p.id()
 		err = params.applyToProcess(proc.Pid)
 	}
 	if err != nil {
