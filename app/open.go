@@ -5,9 +5,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"net"
 	"os"
 	"path/filepath"
+	"slices"
+	"strings"
 
 	"github.com/hashicorp/raft"
 
@@ -53,6 +56,9 @@ func (a *App) open() error {
 		return err
 	}
 
+	if err := a.checkSegmentDirs(); err != nil {
+		return err
+	}
 	a.createStateMachine()
 	if err := a.openCluster(); err != nil {
 		return err
@@ -114,6 +120,28 @@ func (a *App) lookupHost(ctx context.Context, host string) ([]string, error) {
 		return lookup(ctx, host)
 	}
 	return net.DefaultResolver.LookupHost(ctx, host)
+}
+
+// checkSegmentDirs refuses to start a cluster's only node without its directories of output and events. A disk that
+// isn't mounted looks like that, and the node would give up for good what is still on it.
+func (a *App) checkSegmentDirs() error {
+	dataDir := a.opts.Node.DataDir
+	dirs := []string{filepath.Join(dataDir, "segments", "output"), filepath.Join(dataDir, "segments", "feed")}
+	missing := slices.DeleteFunc(dirs, func(dir string) bool {
+		_, err := os.Stat(dir)
+		return !errors.Is(err, fs.ErrNotExist)
+	})
+	raftDir := filepath.Join(dataDir, "raft")
+	snapshots, _ := os.ReadDir(filepath.Join(raftDir, "snapshots")) // without one, the log writes the files again
+	if len(missing) == 0 || len(snapshots) == 0 || a.opts.Seams.FS != nil {
+		return nil
+	}
+	if stored, _ := cluster.InspectDataDir(raftDir, a.membership.NodeID); !stored.Alone {
+		return nil
+	}
+	return saltpeter.Errorf(saltpeter.CodeNotFound, "%s is missing, and no other node has a copy", missing[0]).
+		WithHint("mount it or put it back; to give up its content instead, run as the node's user: mkdir -p %s",
+			strings.Join(missing, " "))
 }
 
 // createStateMachine creates the replicated state, which stays empty until Raft fills it.

@@ -341,6 +341,25 @@ func TestRecoverKeepsIntactSingleNode(t *testing.T) {
 	d.assertOutputOrReport("")
 }
 
+func TestOnlyNodeWaitsForItsSegments(t *testing.T) {
+	t.Parallel()
+	d := newDamageTrial(t, "single")
+	segments := d.dataDir(1) + "/segments"
+	d.command("mv", segments, segments+".away")
+	d.command("mkdir", segments) // an empty mount point
+
+	d.startAll()
+	if d.victimServes() {
+		t.Fatal("the node has started without its output")
+	}
+	d.assertRemedy("mount it or put it back")
+	d.command("mv", "-T", segments+".away", segments)
+	d.startAll()
+
+	d.assertPaused("long")
+	d.assertOutputOrReport("")
+}
+
 func TestOnlyNodeOutlivesKeyOfRunningCommand(t *testing.T) {
 	d := newDamageTrial(t, "single")
 	job, openGate := d.addGateJobs()
