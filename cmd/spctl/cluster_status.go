@@ -29,11 +29,12 @@ func (c *cli) showCluster(cluster *api.Cluster) {
 	health := c.colorize(green, "HEALTHY")
 	if !cluster.Healthy {
 		health = c.colorize(red, "NOT HEALTHY")
-	} else if n := len(cluster.FailedChecks); n > 0 {
-		health = c.colorize(yellow, units.FormatCount(n, "failed check"))
 	}
 	voters := units.FormatCount(cluster.Voters, "voter")
 	canLose := units.FormatCount(cluster.CanLose, "node")
+	if n := len(cluster.FailedChecks); n > 0 && cluster.Healthy {
+		canLose += " · " + c.colorize(yellow, units.FormatCount(n, "failed check"))
+	}
 	c.printBesideLabel("Cluster  ", fmt.Sprintf("%s (%s) · %s · can lose %s",
 		printable(cmp.Or(cluster.Name, shortClusterID(cluster.ID))), voters, health, canLose))
 	c.printBesideLabel("Leader   ", printable(describeClusterLeader(cluster)))
