@@ -4,8 +4,6 @@ import (
 	"math"
 	"unique"
 
-	"github.com/tidwall/btree"
-
 	"github.com/syscollective/saltpeter"
 )
 
@@ -24,9 +22,9 @@ type jobRunKey struct {
 	num uint64
 }
 
-func newJobRunIndex() *btree.BTreeG[jobRunKey] {
+func newJobRunIndex() orderedSet[jobRunKey] {
 	less := func(a, b jobRunKey) bool { return a.job < b.job || (a.job == b.job && a.num < b.num) }
-	return newTree(less)
+	return newOrderedSet(less)
 }
 
 // updateActiveRunIndex adds r to the index of active runs if r is active, and otherwise removes it from the index.
@@ -41,7 +39,7 @@ func (s *state) updateActiveRunIndex(r *run) {
 // eachActiveRun calls yield for each active run of the named job, oldest first.
 func (s *state) eachActiveRun(job string, yield func(*run) bool) {
 	// Ascend starts at the job's first run, and would continue into the runs of the next job.
-	s.activeRuns.Ascend(jobRunKey{job: job}, func(key jobRunKey) bool {
+	treeOfSet(s.activeRuns).Ascend(jobRunKey{job: job}, func(key jobRunKey) bool {
 		r, ok := s.runs.Get(key.num)
 		return key.job == job && ok && yield(r)
 	})

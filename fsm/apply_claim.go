@@ -219,7 +219,7 @@ func (a *applier) overlapCountsAsMissedStart(j *job, claim *saltpeter.Claim, pre
 // newestActiveRunID returns the ID of j's newest active run, or "" if it has none.
 func (s *state) newestActiveRunID(j *job) (id string) {
 	// The index is sorted by job and run number, so only the first entry that Descend visits can be the answer.
-	s.activeRuns.Descend(jobRunKey{job: j.Name, num: math.MaxUint64}, func(key jobRunKey) bool {
+	treeOfSet(s.activeRuns).Descend(jobRunKey{job: j.Name, num: math.MaxUint64}, func(key jobRunKey) bool {
 		r, ok := s.runs.Get(key.num)
 		if ok && key.job == j.Name {
 			id = r.ID

@@ -10,7 +10,6 @@ import (
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/internal/backup"
 	"github.com/syscollective/saltpeter/internal/outlog"
-	"github.com/tidwall/btree"
 )
 
 // A backup is restored through the log, so that all nodes switch to it at the same entry. RestorePart commands upload
@@ -47,7 +46,7 @@ func (c *RestorePart) apply(a *applier) any {
 				withHint("check what was restored, then start again")
 		}
 		a.discardPartialRestore()
-		draft = &partialRestoreUpload{id: c.ID, outputKeys: new(btree.Map[uint64, uint64])}
+		draft = &partialRestoreUpload{id: c.ID, outputKeys: newOrderedMap[uint64, uint64]()}
 	} else if !isSameUpload || c.Part != draft.nextPart {
 		return newRefusal(saltpeter.CodeConflict, "another restore began, or a part is missing").withHint("begin again")
 	}

@@ -4,8 +4,6 @@ import (
 	"slices"
 	"unique"
 
-	"github.com/tidwall/btree"
-
 	"github.com/syscollective/saltpeter"
 )
 
@@ -52,14 +50,14 @@ type machineAwaitingCatchUp struct {
 
 // newCatchUpMachineIndex returns an empty index of the machines that are waiting to make up a missed run. The index is
 // sorted by job and then by machine.
-func newCatchUpMachineIndex() *btree.BTreeG[machineAwaitingCatchUp] {
+func newCatchUpMachineIndex() orderedSet[machineAwaitingCatchUp] {
 	less := func(a, b machineAwaitingCatchUp) bool {
 		if a.Job != b.Job {
 			return a.Job < b.Job
 		}
 		return a.Machine < b.Machine
 	}
-	return newTree(less)
+	return newOrderedSet(less)
 }
 
 // CatchUp is the command that runs a job on machines that were unreachable at the scheduled time. The leader proposes
@@ -292,7 +290,7 @@ func (s *state) wasStoppedByFailureLimit(r *run) bool {
 // machinesAwaitingCatchUp returns the machines that missed a run of the job and are waiting to run it late. They are
 // sorted by name. The method does not check whether the catch_up deadline has passed.
 func (s *state) machinesAwaitingCatchUp(job string) (list []machineAwaitingCatchUp) {
-	s.awaited.Ascend(machineAwaitingCatchUp{Job: job}, func(m machineAwaitingCatchUp) bool {
+	treeOfSet(s.awaited).Ascend(machineAwaitingCatchUp{Job: job}, func(m machineAwaitingCatchUp) bool {
 		if m.Job != job {
 			return false
 		}
@@ -422,7 +420,7 @@ func (s *state) killWouldEndCatchUp(r *run, nowMillis int64) bool {
 // hasMachinesToCatchUp reports whether the job is still waiting for a machine that missed a scheduled run. A machine
 // that has used up its tries does not count. It does not check whether the deadline for catching up has passed.
 func (s *state) hasMachinesToCatchUp(job string) (found bool) {
-	s.awaited.Ascend(machineAwaitingCatchUp{Job: job}, func(m machineAwaitingCatchUp) bool {
+	treeOfSet(s.awaited).Ascend(machineAwaitingCatchUp{Job: job}, func(m machineAwaitingCatchUp) bool {
 		if m.Job != job {
 			return false
 		}

@@ -3,8 +3,6 @@ package fsm
 import (
 	"slices"
 
-	"github.com/tidwall/btree"
-
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/internal/spill"
 )
@@ -24,14 +22,14 @@ type runHistory struct {
 	runPackingConfig
 	count int
 	// unpacked holds the runs that are in memory, by run number.
-	unpacked *btree.Map[uint64, *run]
+	unpacked orderedMap[uint64, *run]
 	// blocks holds the blocks of packed runs, by the first run number of their range.
-	blocks *btree.Map[uint64, *runBlock]
+	blocks orderedMap[uint64, *runBlock]
 	byID   runIDIndex
 	// byEnd sorts the blocks and the finished unpacked runs by end time.
-	byEnd *btree.BTreeG[endTimeIndexKey]
+	byEnd orderedSet[endTimeIndexKey]
 	// byLaunch maps the launch IDs of unpacked runs to their run numbers.
-	byLaunch   *btree.Map[int64, uint64]
+	byLaunch   orderedMap[int64, uint64]
 	highestNum uint64
 
 	// The remaining fields are for packing. Views don't use them.
@@ -100,11 +98,11 @@ func (b *runBlock) endTimeIndexKey() endTimeIndexKey {
 func newRunHistory(p runPackingConfig) runHistory {
 	return runHistory{
 		runPackingConfig: p,
-		unpacked:         new(btree.Map[uint64, *run]),
-		blocks:           new(btree.Map[uint64, *runBlock]),
-		byID:             runIDIndex{new(btree.Map[uint16, []uint64])},
-		byEnd:            newTree(endTimeIndexKey.less),
-		byLaunch:         new(btree.Map[int64, uint64]),
+		unpacked:         newOrderedMap[uint64, *run](),
+		blocks:           newOrderedMap[uint64, *runBlock](),
+		byID:             runIDIndex{newOrderedMap[uint16, []uint64]()},
+		byEnd:            newOrderedSet(endTimeIndexKey.less),
+		byLaunch:         newOrderedMap[int64, uint64](),
 		symbols:          newStringTable(),
 	}
 }
@@ -112,11 +110,11 @@ func newRunHistory(p runPackingConfig) runHistory {
 // clone returns a read-only copy of the history in O(1).
 func (h *runHistory) clone() runHistory {
 	c := *h
-	c.unpacked = h.unpacked.Copy()
-	c.blocks = h.blocks.Copy()
-	c.byID.Map = h.byID.Copy()
-	c.byEnd = h.byEnd.Copy()
-	c.byLaunch = h.byLaunch.Copy()
+	c.unpacked = copyMap(h.unpacked)
+	c.blocks = copyMap(h.blocks)
+	c.byID.orderedMap = copyMap(h.byID.orderedMap)
+	c.byEnd = copySet(h.byEnd)
+	c.byLaunch = copyMap(h.byLaunch)
 	c.symbols = nil
 	return c
 }

@@ -2,8 +2,6 @@ package fsm
 
 import (
 	"slices"
-
-	"github.com/tidwall/btree"
 )
 
 // A map from run IDs to runs would need too much memory for millions of runs. The index here stores no IDs. It is a
@@ -16,7 +14,7 @@ import (
 
 // runIDIndex is a hash table that finds runs by ID, using eight bytes per run. It maps a bucket number to the bucket's
 // entries. Views share the buckets, so a bucket is never modified in place.
-type runIDIndex struct{ *btree.Map[uint16, []uint64] }
+type runIDIndex struct{ orderedMap[uint16, []uint64] }
 
 const (
 	runIDBuckets  = 1 << 14

@@ -76,7 +76,7 @@ func (h *runHistory) Scan(yield func(*run) bool) {
 func (h *runHistory) scanWithoutDecoding(
 	yieldUnpacked func(*run) bool, yieldRow func(*runBlock, int, *encodedRun) bool,
 ) {
-	unpacked := unpackedCursor{iter: h.unpacked.Iter()}
+	unpacked := unpackedCursor{iter: treeOfMap(h.unpacked).Iter()}
 	unpacked.hasRun = unpacked.iter.First()
 
 	proceed := true // false once a callback has stopped the scan
@@ -112,7 +112,7 @@ func (h *runHistory) scanBackwardFiltered(
 	wantsEncodedRun func(*runBlock, int, *encodedRun) bool,
 	yield func(*run) bool,
 ) {
-	unpacked := unpackedCursor{iter: h.unpacked.Iter()}
+	unpacked := unpackedCursor{iter: treeOfMap(h.unpacked).Iter()}
 	unpacked.seekAtMost(maxNum)
 
 	// scanBlock returns false if yield stops the scan.
@@ -152,7 +152,7 @@ func (h *runHistory) scanByEndTime(onlyWithOutput bool, yield func(*run) bool) {
 	// The index byEnd has only one key per block, at the block's earliest end time. The block's other runs may have
 	// ended much later. So runs first go into a sorted queue, and leave it once the scan has passed their end time.
 	less := func(a, b *run) bool { return a.endTimeIndexKey().less(b.endTimeIndexKey()) }
-	queue := newTree(less)
+	queue := newOrderedSet(less)
 	enqueue := func(r *run) bool {
 		if !onlyWithOutput || r.outputSize() > 0 {
 			queue.Set(r)
@@ -183,7 +183,7 @@ func (h *runHistory) scanByEndTime(onlyWithOutput bool, yield func(*run) bool) {
 // yieldQueuedRunsBefore pops runs from the queue in order, and passes each one to yield. It stops before the first run
 // whose key is at or past the limit. A nil limit drains the whole queue. It returns false if yield stopped the
 // iteration.
-func yieldQueuedRunsBefore(queue *btree.BTreeG[*run], limit *endTimeIndexKey, yield func(*run) bool) bool {
+func yieldQueuedRunsBefore(queue orderedSet[*run], limit *endTimeIndexKey, yield func(*run) bool) bool {
 	for {
 		r, ok := queue.Min()
 		if !ok {

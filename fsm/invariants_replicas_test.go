@@ -6,8 +6,6 @@ import (
 	"reflect"
 	"slices"
 	"testing"
-
-	"github.com/tidwall/btree"
 )
 
 // checkRefusalChangedNothing compares the states before and after the refused command c.
@@ -72,7 +70,7 @@ var uncomparedFields = []string{
 	"definitions", "jobs", "runs",
 }
 
-func treeContents[V any](tree *btree.Map[string, V]) []any { return []any{tree.Keys(), tree.Values()} }
+func treeContents[V any](tree orderedMap[string, V]) []any { return []any{tree.Keys(), tree.Values()} }
 
 func windowIndexes(set *windowSet) (contents []any) {
 	for _, scope := range set.byScope.Items() {

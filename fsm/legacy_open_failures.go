@@ -3,8 +3,6 @@ package fsm
 import (
 	"unique"
 
-	"github.com/tidwall/btree"
-
 	"github.com/syscollective/saltpeter"
 )
 
@@ -49,9 +47,9 @@ type openFailure struct {
 // anyRun is the run number that makes hasConfirmedFailure consider the failures of all runs.
 const anyRun = 0
 
-func newOpenFailures() *btree.BTreeG[openFailure] {
+func newOpenFailures() orderedSet[openFailure] {
 	less := func(a, b openFailure) bool { return a.Job < b.Job || (a.Job == b.Job && a.Machine < b.Machine) }
-	return newTree(less)
+	return newOrderedSet(less)
 }
 
 // openFailuresOf returns the job's open failures, sorted by machine.

@@ -4,8 +4,6 @@ import (
 	"cmp"
 	"slices"
 	"strings"
-
-	"github.com/tidwall/btree"
 )
 
 // A planned start is a manual start that was requested for a later time. It is pending until it is due. If it becomes a
@@ -14,15 +12,15 @@ import (
 
 // plannedStartSet holds the manual starts that were requested for a later time.
 type plannedStartSet struct {
-	byID *btree.Map[string, *plannedStart]
+	byID orderedMap[string, *plannedStart]
 	// pending holds the IDs of the starts that have yet to happen, sorted by due time.
-	pending *btree.BTreeG[timeKey[string]]
+	pending orderedSet[timeKey[string]]
 	// ended holds the IDs of the starts that were skipped or canceled, sorted by end time.
-	ended *btree.BTreeG[timeKey[string]]
+	ended orderedSet[timeKey[string]]
 	// machines is the total number of machine names in all requests.
 	machines int
 	// byGroup holds the usage of each group that has starts. A start counts for the group in which it was planned.
-	byGroup *btree.Map[string, plannedUsage]
+	byGroup orderedMap[string, plannedUsage]
 }
 
 // plannedUsage counts pending and ended starts, and the machine names in their requests.
@@ -30,15 +28,15 @@ type plannedUsage struct{ starts, machines int }
 
 func newPlannedStartSet() plannedStartSet {
 	return plannedStartSet{
-		byID:    new(btree.Map[string, *plannedStart]),
+		byID:    newOrderedMap[string, *plannedStart](),
 		pending: newTimeIndex[string](),
 		ended:   newTimeIndex[string](),
-		byGroup: new(btree.Map[string, plannedUsage]),
+		byGroup: newOrderedMap[string, plannedUsage](),
 	}
 }
 
 func (set *plannedStartSet) clone() plannedStartSet {
-	return plannedStartSet{set.byID.Copy(), set.pending.Copy(), set.ended.Copy(), set.machines, set.byGroup.Copy()}
+	return plannedStartSet{copyMap(set.byID), copySet(set.pending), copySet(set.ended), set.machines, copyMap(set.byGroup)}
 }
 
 // addUsage adds p to the counts if sign is 1, and subtracts it if sign is -1.

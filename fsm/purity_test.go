@@ -199,9 +199,8 @@ var stubSources = map[string]string{
 		func Clone[S ~[]E, E any](s S) S
 		func Concat[S ~[]E, E any](s ...S) S
 		func DeleteFunc[S ~[]E, E any](s S, del func(E) bool) S`,
-	"github.com/tidwall/btree": `package btree
-		type Map[K comparable, V any] struct{}
-		func (*Map[K, V]) Get(key K) (V, bool)`,
+	"cmp": `package cmp
+		type Ordered interface{ comparable }`,
 	"github.com/syscollective/saltpeter/internal/entry": `package entry
 		func SplitCommands(data []byte) ([][]byte, error)`,
 }

@@ -3,8 +3,6 @@ package fsm
 import (
 	"slices"
 
-	"github.com/tidwall/btree"
-
 	"github.com/syscollective/saltpeter"
 )
 
@@ -20,19 +18,21 @@ const fleetWide = ""
 // resourceUsage tracks which resource slots are in use, and which runs wait for one.
 type resourceUsage struct {
 	// inUse holds the number of slots in use, for each resource and machine (see slotUsageKey).
-	inUse *btree.Map[string, int]
+	inUse orderedMap[string, int]
 	// queues holds the queues of all resources in one tree.
-	queues *btree.BTreeG[resourceQueueEntry]
+	queues orderedSet[resourceQueueEntry]
 }
 
 func newResourceUsage() resourceUsage {
 	return resourceUsage{
-		inUse:  new(btree.Map[string, int]),
-		queues: newTree(resourceQueueEntry.less),
+		inUse:  newOrderedMap[string, int](),
+		queues: newOrderedSet(resourceQueueEntry.less),
 	}
 }
 
-func (u resourceUsage) clone() resourceUsage { return resourceUsage{u.inUse.Copy(), u.queues.Copy()} }
+func (u resourceUsage) clone() resourceUsage {
+	return resourceUsage{copyMap(u.inUse), copySet(u.queues)}
+}
 
 // slotUsageKey returns the key in resourceUsage.inUse for a resource. machine is a machine name, or fleetWide.
 func slotUsageKey(resource, machine string) string { return resource + "\x00" + machine }

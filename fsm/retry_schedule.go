@@ -61,7 +61,7 @@ func (r *run) retryTimeKey() timeKey[uint64] { return timeKey[uint64]{r.Attempt.
 
 // runsAwaitingRetry returns the job's runs that have a scheduled retry, oldest first.
 func (s *state) runsAwaitingRetry(job string) (nums []uint64) {
-	s.retriesByJob.Ascend(jobRunKey{job: job}, func(key jobRunKey) bool {
+	treeOfSet(s.retriesByJob).Ascend(jobRunKey{job: job}, func(key jobRunKey) bool {
 		if key.job != job {
 			return false
 		}

@@ -7,7 +7,6 @@ import (
 	"slices"
 
 	"github.com/syscollective/saltpeter"
-	"github.com/tidwall/btree"
 )
 
 // A snapshot stores only the essential parts of the state, as a sequence of records (see snapshot_records.go). Loading
@@ -131,7 +130,7 @@ func (l *snapshotLoader) loadRestoreStatusRecord(record *restoreStatusRecord) {
 		id:             record.DraftID,
 		nextPart:       record.NextPart,
 		lastPartMillis: record.Millis,
-		outputKeys:     new(btree.Map[uint64, uint64]),
+		outputKeys:     newOrderedMap[uint64, uint64](),
 	}
 	for _, pair := range record.Keys {
 		runNum, outputKey := pair[0], pair[1]

@@ -1,8 +1,6 @@
 package fsm
 
 import (
-	"github.com/tidwall/btree"
-
 	"github.com/syscollective/saltpeter"
 )
 
@@ -30,27 +28,27 @@ type state struct {
 	settingsJSON []byte                             // revision.Settings, as committed in the log
 	limits       HistoryLimits                      // the limits on runs, derived from activeLimits
 	configDraft  *partialConfigUpload               // the configuration that is being uploaded, or nil
-	definitions  *btree.Map[string, *jobDefinition] // keyed by digest
-	jobs         *btree.Map[string, *job]           // keyed by name
+	definitions  orderedMap[string, *jobDefinition] // keyed by digest
+	jobs         orderedMap[string, *job]           // keyed by name
 	dependents   dependentJobIndex                  // the jobs that depend on each job; never modified in place
 
 	runs            runHistory
-	unfinished      *btree.Map[uint64, struct{}]          // the numbers of the unfinished runs
-	reconnectedRuns *btree.Map[uint64, struct{}]          // runs with a lost machine that came back
-	activeRuns      *btree.BTreeG[jobRunKey]              // unfinished and reconnected runs, by job
-	assumedRuns     *btree.BTreeG[timeKey[uint64]]        // finished runs with an assumed result, by end time
-	retriesByTime   *btree.BTreeG[timeKey[uint64]]        // runs that await a retry, by due time
-	retriesByJob    *btree.BTreeG[jobRunKey]              // runs that await a retry, by job
-	openFailures    *btree.BTreeG[openFailure]            // machines on which a job is failing, before Rules6
-	unreportedJobs  *btree.Map[string, struct{}]          // jobs that may need a report (problems_report.go)
-	awaited         *btree.BTreeG[machineAwaitingCatchUp] // unreachable machines to run on later (catch_up.go)
-	planned         plannedStartSet                       // manual starts that were requested for a later time
-	overfullJobs    *btree.Map[string, struct{}]          // jobs with more runs than history_runs
-	removedJobs     *btree.Map[string, struct{}]          // inactive jobs that have no runs
-	usage           resourceUsage                         // resource slots in use, and the runs that wait for one
+	unfinished      orderedMap[uint64, struct{}]       // the numbers of the unfinished runs
+	reconnectedRuns orderedMap[uint64, struct{}]       // runs with a lost machine that came back
+	activeRuns      orderedSet[jobRunKey]              // unfinished and reconnected runs, by job
+	assumedRuns     orderedSet[timeKey[uint64]]        // finished runs with an assumed result, by end time
+	retriesByTime   orderedSet[timeKey[uint64]]        // runs that await a retry, by due time
+	retriesByJob    orderedSet[jobRunKey]              // runs that await a retry, by job
+	openFailures    orderedSet[openFailure]            // machines on which a job is failing, before Rules6
+	unreportedJobs  orderedMap[string, struct{}]       // jobs that may need a report (problems_report.go)
+	awaited         orderedSet[machineAwaitingCatchUp] // unreachable machines to run on later (catch_up.go)
+	planned         plannedStartSet                    // manual starts that were requested for a later time
+	overfullJobs    orderedMap[string, struct{}]       // jobs with more runs than history_runs
+	removedJobs     orderedMap[string, struct{}]       // inactive jobs that have no runs
+	usage           resourceUsage                      // resource slots in use, and the runs that wait for one
 	// startKeys and startKeysByTime hold the idempotency keys of manual runs.
-	startKeys       *btree.Map[string, idempotencyRecord]
-	startKeysByTime *btree.BTreeG[timeKey[string]]
+	startKeys       orderedMap[string, idempotencyRecord]
+	startKeysByTime orderedSet[timeKey[string]]
 	targetCount     int // number of targets in all runs
 	emptyRuns       int // number of finished runs without targets; history_targets counts each as one
 	namedMachines   int // number of machines requested by runs that have no targets
@@ -66,8 +64,8 @@ type state struct {
 	activeLimits retentionLimits
 
 	windows windowSet                           // maintenance windows and pauses
-	nodes   *btree.Map[string, NodeRecord]      // keyed by node ID
-	tokens  *btree.Map[string, saltpeter.Token] // keyed by hash
+	nodes   orderedMap[string, NodeRecord]      // keyed by node ID
+	tokens  orderedMap[string, saltpeter.Token] // keyed by hash
 }
 
 // clusterMetadata holds the state's cluster-wide counters and lists. Snapshots store it in their first record. Its
@@ -253,7 +251,7 @@ type partialRestoreUpload struct {
 	nextPart       int
 	lastPartMillis int64
 	stateChunks    [][]byte
-	outputKeys     *btree.Map[uint64, uint64] // maps a run number in the backup to its new output key
+	outputKeys     orderedMap[uint64, uint64] // maps a run number in the backup to its new output key
 }
 
 // lastRestoreResult holds the ID and the result of the most recent completed restore.
@@ -283,26 +281,26 @@ func newState(p runPackingConfig) *state {
 	s := &state{
 		gen:             1,
 		revision:        &saltpeter.Revision{Settings: saltpeter.DefaultSettings()},
-		definitions:     new(btree.Map[string, *jobDefinition]),
-		jobs:            new(btree.Map[string, *job]),
+		definitions:     newOrderedMap[string, *jobDefinition](),
+		jobs:            newOrderedMap[string, *job](),
 		runs:            newRunHistory(p),
-		unfinished:      new(btree.Map[uint64, struct{}]),
-		reconnectedRuns: new(btree.Map[uint64, struct{}]),
+		unfinished:      newOrderedMap[uint64, struct{}](),
+		reconnectedRuns: newOrderedMap[uint64, struct{}](),
 		assumedRuns:     newTimeIndex[uint64](),
 		retriesByTime:   newTimeIndex[uint64](),
 		retriesByJob:    newJobRunIndex(),
 		activeRuns:      newJobRunIndex(),
 		openFailures:    newOpenFailures(),
-		unreportedJobs:  new(btree.Map[string, struct{}]),
+		unreportedJobs:  newOrderedMap[string, struct{}](),
 		awaited:         newCatchUpMachineIndex(),
 		planned:         newPlannedStartSet(),
-		overfullJobs:    new(btree.Map[string, struct{}]),
-		removedJobs:     new(btree.Map[string, struct{}]),
+		overfullJobs:    newOrderedMap[string, struct{}](),
+		removedJobs:     newOrderedMap[string, struct{}](),
 		usage:           newResourceUsage(),
-		startKeys:       new(btree.Map[string, idempotencyRecord]),
+		startKeys:       newOrderedMap[string, idempotencyRecord](),
 		startKeysByTime: newTimeIndex[string](),
-		nodes:           new(btree.Map[string, NodeRecord]),
-		tokens:          new(btree.Map[string, saltpeter.Token]),
+		nodes:           newOrderedMap[string, NodeRecord](),
+		tokens:          newOrderedMap[string, saltpeter.Token](),
 		clusterMetadata: clusterMetadata{FeedNext: 1},
 		windows:         newWindowSet(nil),
 	}
@@ -314,30 +312,30 @@ func newState(p runPackingConfig) *state {
 // changes don't affect the copy.
 func (s *state) immutableCopy() *state {
 	c := *s
-	c.definitions = s.definitions.Copy()
-	c.jobs = s.jobs.Copy()
+	c.definitions = copyMap(s.definitions)
+	c.jobs = copyMap(s.jobs)
 	c.runs = s.runs.clone()
-	c.unfinished = s.unfinished.Copy()
-	c.overfullJobs = s.overfullJobs.Copy()
-	c.reconnectedRuns = s.reconnectedRuns.Copy()
-	c.retriesByTime = s.retriesByTime.Copy()
-	c.activeRuns = s.activeRuns.Copy()
-	c.retriesByJob = s.retriesByJob.Copy()
-	c.openFailures = s.openFailures.Copy()
-	c.unreportedJobs = s.unreportedJobs.Copy()
-	c.awaited = s.awaited.Copy()
+	c.unfinished = copyMap(s.unfinished)
+	c.overfullJobs = copyMap(s.overfullJobs)
+	c.reconnectedRuns = copyMap(s.reconnectedRuns)
+	c.retriesByTime = copySet(s.retriesByTime)
+	c.activeRuns = copySet(s.activeRuns)
+	c.retriesByJob = copySet(s.retriesByJob)
+	c.openFailures = copySet(s.openFailures)
+	c.unreportedJobs = copyMap(s.unreportedJobs)
+	c.awaited = copySet(s.awaited)
 	c.planned = s.planned.clone()
-	c.assumedRuns = s.assumedRuns.Copy()
-	c.removedJobs = s.removedJobs.Copy()
-	c.startKeys = s.startKeys.Copy()
-	c.nodes = s.nodes.Copy()
+	c.assumedRuns = copySet(s.assumedRuns)
+	c.removedJobs = copyMap(s.removedJobs)
+	c.startKeys = copyMap(s.startKeys)
+	c.nodes = copyMap(s.nodes)
 	c.usage = s.usage.clone()
-	c.tokens = s.tokens.Copy()
-	c.windows.byScope = s.windows.byScope.Copy()
-	c.startKeysByTime = s.startKeysByTime.Copy()
+	c.tokens = copyMap(s.tokens)
+	c.windows.byScope = copySet(s.windows.byScope)
+	c.startKeysByTime = copySet(s.startKeysByTime)
 	if s.restoreDraft != nil {
 		draft := *s.restoreDraft
-		draft.outputKeys = s.restoreDraft.outputKeys.Copy()
+		draft.outputKeys = copyMap(s.restoreDraft.outputKeys)
 		c.restoreDraft = &draft
 	}
 	s.gen++
@@ -372,7 +370,7 @@ func (s *state) definitionOfRun(r *run) *saltpeter.Job { return s.definitionByDi
 
 // definitionByDigest returns the job definition with the given digest, or nil.
 func (s *state) definitionByDigest(d saltpeter.Digest) *jobDefinition {
-	def, _ := s.definitions.Get(string(d[:]))
+	def, _ := treeOfMap(s.definitions).Get(string(d[:]))
 	return def
 }
 
@@ -386,9 +384,4 @@ func (s *state) addDefinitionRef(d saltpeter.Digest, delta int) {
 	// A definition with a count of 0 is kept until the next configuration is activated. Uploads omit the definitions
 	// that the cluster already has, so an upload in progress may rely on this one.
 	def.refs += delta
-}
-
-// newTree returns an empty B-tree without locks. Readers need none, because they work on copies.
-func newTree[T any](less func(a, b T) bool) *btree.BTreeG[T] {
-	return btree.NewBTreeGOptions(less, btree.Options{NoLocks: true})
 }

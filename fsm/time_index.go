@@ -2,8 +2,6 @@ package fsm
 
 import (
 	"cmp"
-
-	"github.com/tidwall/btree"
 )
 
 // Several parts of the state expire or become due at some time, such as retries. They are indexed by that time rather
@@ -15,19 +13,19 @@ type timeKey[T cmp.Ordered] struct {
 	id     T
 }
 
-func newTimeIndex[T cmp.Ordered]() *btree.BTreeG[timeKey[T]] {
+func newTimeIndex[T cmp.Ordered]() orderedSet[timeKey[T]] {
 	less := func(a, b timeKey[T]) bool {
 		if a.millis != b.millis {
 			return a.millis < b.millis
 		}
 		return a.id < b.id
 	}
-	return newTree(less)
+	return newOrderedSet(less)
 }
 
 // dueEntries returns the IDs of the entries that are due at nowMillis, up to the given limit. It also returns the due
 // time of the next entry after those, or 0 if there is none.
-func dueEntries[T cmp.Ordered](index *btree.BTreeG[timeKey[T]], nowMillis int64, limit int) (due []T, next int64) {
+func dueEntries[T cmp.Ordered](index orderedSet[timeKey[T]], nowMillis int64, limit int) (due []T, next int64) {
 	index.Scan(func(key timeKey[T]) bool {
 		if key.millis > nowMillis || len(due) == limit {
 			next = key.millis

@@ -3,8 +3,6 @@ package fsm
 import (
 	"slices"
 
-	"github.com/tidwall/btree"
-
 	"github.com/syscollective/saltpeter"
 )
 
@@ -15,7 +13,7 @@ import (
 type windowSet struct {
 	// list holds all windows, in the order in which they were set.
 	list    []*saltpeter.Window
-	byScope *btree.BTreeG[windowsOfScope]
+	byScope orderedSet[windowsOfScope]
 	// patterns holds the windows whose names contain wildcards, because a lookup in byScope can't match those.
 	patterns []*saltpeter.Window
 	// lastOffMillis is the latest time at which any window was canceled.
@@ -36,7 +34,7 @@ func newWindowSet(list []*saltpeter.Window) windowSet {
 		}
 		return a.name < b.name
 	}
-	ws := windowSet{list: list, byScope: newTree(less)}
+	ws := windowSet{list: list, byScope: newOrderedSet(less)}
 	for _, win := range list {
 		ws.addToIndex(win)
 	}
