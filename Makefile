@@ -1,11 +1,31 @@
 # Targets for everyday work. The test rigs and benchmarks are in integration/targets.mk.
-SHELL := /bin/bash
+SHELL := $(or $(shell command -v bash),/bin/sh)
 
 # Builds, tests and linters use the same flags, so they share compiled packages. The programs that tests build inherit
-# these flags too.
+# these flags too. The linker would drop the debug information anyway, and deploy/version replaces Go's use of Git.
 export CGO_ENABLED := 0
-export GOFLAGS := $(filter-out -trimpath,$(shell go env GOFLAGS 2> /dev/null)) -trimpath
+BUILD_FLAGS := -buildvcs=false -trimpath -gcflags=all=-dwarf=false
+export GOFLAGS := $(strip $(BUILD_FLAGS) $(filter-out $(BUILD_FLAGS),$(shell go env GOFLAGS 2> /dev/null)))
 
+# A user may lack a home, or the right to write to this checkout. A private directory then takes their place.
+is_writable = $(shell mkdir -p "$(1)" 2> /dev/null && test -w "$(1)" && echo yes)
+PRIVATE_DIR = $(shell d=/var/tmp/saltpeter-build-$$(id -u); mkdir -m 700 $$d 2> /dev/null; \
+  test -O $$d && test ! -L $$d && echo $$d || mktemp -d)
+ifeq ($(call is_writable,$(filter-out off,$(shell go env GOCACHE 2> /dev/null))),)
+export GOCACHE := $(PRIVATE_DIR)/cache
+endif
+has_modules = $(shell GOPROXY=off go mod download 2> /dev/null && echo yes)
+ifeq ($(or $(call is_writable,$(shell go env GOMODCACHE 2> /dev/null)),$(has_modules)),)
+export GOMODCACHE := $(PRIVATE_DIR)/modules
+endif
+# Go runs tests from the temporary directory, which may be mounted with noexec.
+ifeq ($(shell f=$$(mktemp) && chmod +x "$$f" && "$$f" 2> /dev/null && echo yes; rm -f "$$f"),)
+export TMPDIR := $(if $(call is_writable,bin/tmp),$(CURDIR)/bin/tmp,$(PRIVATE_DIR))
+endif
+
+# The compiler and the tests make much garbage, and keep little.
+LESS_GC := GOGC=400 GOMEMLIMIT=1GiB
+PROGRAMS := ./cmd/saltpeter ./cmd/spctl ./cmd/sp_wrapper
 VERSION ?= $(shell deploy/version)
 GOBUILD = go build -ldflags "-s -w -X github.com/syscollective/saltpeter/internal/buildinfo.version=$(VERSION)"
 GOLANGCI_VERSION := v2.15.0
@@ -34,15 +54,17 @@ help-all:
 	@$(call list_targets,#[#:])
 
 build: ## build saltpeter, spctl and sp_wrapper into bin/; VERSION=1.2.3 names the build
-	$(GOBUILD) -o bin/ ./cmd/saltpeter ./cmd/spctl ./cmd/sp_wrapper
-	GOARCH=arm64 $(GOBUILD) -o bin/sp_wrapper-linux-arm64 ./cmd/sp_wrapper
+	$(GOBUILD) -o bin/ $(PROGRAMS)
 
-demo: build ## run three nodes with sample jobs and history, until Ctrl-C
-	@deploy/demo/run
+demo: ## run three nodes with sample jobs and history, until Ctrl-C; PORT, NET
+	@echo "Building Saltpeter. The first build takes a few minutes."
+	@export DEMO_BIN=$(if $(call is_writable,bin),bin,$(PRIVATE_DIR)/bin); \
+	  $(LESS_GC) $(GOBUILD) -o "$$DEMO_BIN/" $(PROGRAMS) && exec deploy/demo/run
 
 # Many tests wait for processes and timeouts, so more packages run at once than there are cores. "make lint" runs vet.
 test: ## run the tests that need only Go; PKG=./fsm RUN='Retry|Kill' TESTFLAGS=-v
-	go test -p $$(($$(nproc) + 2)) -vet=off $(RUN_FILTER) $(TESTFLAGS) $(or $(PKG),./...)
+	$(LESS_GC) go test -p $$(($$(nproc) > 6 ? 8 : $$(nproc) + 2)) -vet=off -timeout 30m \
+	  $(RUN_FILTER) $(TESTFLAGS) $(or $(PKG),./...)
 
 # With PKG, the tests themselves say what they lack.
 SYSTEM_NEEDS = $(if $(PKG),$(if $(findstring $(UI),$(PKG)),$(UI)/node_modules/.installed),needs-root-system-ui)
@@ -92,11 +114,11 @@ image: ## build a container image with docker or podman; VERSION
 	  build -f deploy/docker/Dockerfile --build-arg VERSION=$(VERSION) \
 	  -t saltpeter:$(subst +,_,$(VERSION)) -t saltpeter:latest .
 
-salt-states: build #: collect the files that a Salt master serves in dist/salt; VERSION
+salt-states: #: collect the files that a Salt master serves in dist/salt; VERSION
 	@rm -rf dist/salt && mkdir -p dist/salt/saltpeter/files
 	@cp -r deploy/salt/_modules deploy/salt/saltpeter dist/salt/
 	@GOARCH=amd64 $(GOBUILD) -o dist/salt/saltpeter/files/sp_wrapper-linux-amd64 ./cmd/sp_wrapper
-	@install -m 0755 bin/sp_wrapper-linux-arm64 dist/salt/saltpeter/files/
+	@GOARCH=arm64 $(GOBUILD) -o dist/salt/saltpeter/files/sp_wrapper-linux-arm64 ./cmd/sp_wrapper
 	@chmod 0755 dist/salt/saltpeter/files/*
 	@echo "dist/salt is ready: copy it into the master's file_roots (/srv/salt)"
 

@@ -6,12 +6,14 @@ import (
 	"os"
 	"runtime"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 
 	"github.com/syscollective/saltpeter/config"
 	"github.com/syscollective/saltpeter/fsm"
 	"github.com/syscollective/saltpeter/internal/spill"
+	"github.com/syscollective/saltpeter/internal/test/vnet"
 )
 
 // If New can't open one component, it must close the others, so that the next attempt finds its ports and files free.
@@ -44,8 +46,19 @@ func TestNewClosesEverythingOnError(t *testing.T) {
 	}
 }
 
+// firstPort returns the first of the eight ports that two nodes need on loopbackAddr.
+var firstPort = sync.OnceValue(func() int { return vnet.FindFreePorts(loopbackAddr(), 8) })
+
+// halfFullDisk keeps a node from measuring the host's disk, and from reserving space there.
+func halfFullDisk() (free, total uint64) { return 50 << 30, 100 << 30 }
+
 // mustNodeConfig returns node settings whose paths are all inside dir. args are additional command-line flags.
 func mustNodeConfig(t *testing.T, dir string, args ...string) config.Node {
+	t.Helper()
+	return mustNodeConfigWithoutPorts(t, dir, append(vnet.PortFlags(firstPort()), args...)...)
+}
+
+func mustNodeConfigWithoutPorts(t *testing.T, dir string, args ...string) config.Node {
 	t.Helper()
 	if err := os.WriteFile(dir+"/node.yaml", []byte("{}\n"), 0o644); err != nil {
 		t.Fatal(err)

@@ -135,6 +135,7 @@ func (tc *testCluster) nodeOptions(name string) Options {
 			},
 			Lookup:  func(context.Context, string) ([]string, error) { return []string{"10.0.0.1"}, nil },
 			Cluster: func(c *cluster.Config) { c.TLS = nil },
+			Room:    halfFullDisk,
 		},
 	}
 	for _, other := range nodeNames {

@@ -6,6 +6,7 @@ import (
 
 	"github.com/syscollective/saltpeter/app/apptest"
 	"github.com/syscollective/saltpeter/app/commit"
+	_ "github.com/syscollective/saltpeter/internal/test/cleanenv"
 )
 
 // standaloneApp is a partial App whose state machine applies commands without a cluster.

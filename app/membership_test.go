@@ -4,11 +4,13 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"io/fs"
 	"net/http"
 	"net/http/httptest"
 	"os"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"sync"
 	"testing"
@@ -181,7 +183,7 @@ func TestUnadmittedNodeCanBecomeStandalone(t *testing.T) {
 // A standalone node may use the ports meant for traffic between nodes for other listeners. The conflict is an error
 // only when it initializes a cluster.
 func TestStandaloneNodeMayUseClusterPorts(t *testing.T) {
-	_, node := setUpNode(t, "-w", "8891")
+	_, node := setUpNode(t, "-w", strconv.Itoa(firstPort()+3))
 	a := mustNew(t, node)
 	if _, err := a.membership.Init(t.Context(), true); err == nil ||
 		!strings.Contains(err.Error(), "wrappers and gossip would both listen on") {
@@ -242,10 +244,11 @@ func TestInitUsesAuthSettingsFromLocalFiles(t *testing.T) {
 // If two nodes each initialize a cluster while the other is down, both start the same jobs. The health check must
 // report that.
 func TestHealthDetectsDuplicateCluster(t *testing.T) {
-	dir, first := setUpNode(t, "--join", loopbackAddr()+":8895")
-	second := mustNodeConfig(t, dir, "--key-file", dir+"/key", "--bind", loopbackAddr(), "--join", loopbackAddr(),
-		"--data-dir", dir+"/second", "--socket", dir+"/s2", "--name", "n2",
-		"-p", "8893", "-w", "8894", "--node-port", "8895", "--gossip-port", "8896")
+	secondAddr := fmt.Sprint(loopbackAddr(), ":", firstPort()+6)
+	dir, first := setUpNode(t, "--join", secondAddr)
+	second := mustNodeConfig(t, dir, append(vnet.PortFlags(firstPort()+4), "--key-file", dir+"/key",
+		"--join", fmt.Sprint(loopbackAddr(), ":", firstPort()+2),
+		"--data-dir", dir+"/second", "--socket", dir+"/s2", "--name", "n2")...)
 	initCluster := func(node config.Node) string {
 		a := mustNew(t, node)
 		defer a.Close()
@@ -261,7 +264,7 @@ func TestHealthDetectsDuplicateCluster(t *testing.T) {
 	defer stop()
 	b, stop := startNode(t, Options{Node: second})
 	defer stop()
-	want := "the node at " + loopbackAddr() + ":8895 belongs to cluster " + otherClusterID
+	want := "the node at " + secondAddr + " belongs to cluster " + otherClusterID
 	waitFor(t, want, func() bool {
 		got, err := a.members.Health(t.Context())
 		return err == nil && !got.Healthy && strings.HasPrefix(got.Checks[0].Text, want)
@@ -287,8 +290,8 @@ func TestJoinTriesAllAddressesOfName(t *testing.T) {
 	defer stop()
 	subnet := vnet.ReserveLoopbackSubnet()
 	secondAddr := subnet + ".2"
-	second := mustNodeConfig(t, dir, "--key-file", dir+"/key", "--bind", secondAddr, "--join", "sp.test",
-		"--data-dir", dir+"/second", "--socket", dir+"/s2", "--name", "n2")
+	second := mustNodeConfig(t, dir, "--key-file", dir+"/key", "--bind", secondAddr,
+		"--join", fmt.Sprint("sp.test:", firstPort()+2), "--data-dir", dir+"/second", "--socket", dir+"/s2", "--name", "n2")
 	b, err := New(Options{Node: second, Seams: Hooks{Lookup: func(_ context.Context, host string) ([]string, error) {
 		if host != "sp.test" {
 			return nil, errors.New("no such host")
@@ -299,7 +302,9 @@ func TestJoinTriesAllAddressesOfName(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer b.Close()
-	if err := b.Run(t.Context()); !errors.Is(err, ErrRestart) || b.membership.NodeID == a.membership.NodeID {
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	if err := b.Run(ctx); !errors.Is(err, ErrRestart) || b.membership.NodeID == a.membership.NodeID {
 		t.Fatal(err)
 	}
 	waitFor(t, "two members", func() bool { return len(a.node.Members()) == 2 })

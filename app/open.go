@@ -9,8 +9,6 @@ import (
 	"net"
 	"os"
 	"path/filepath"
-	"slices"
-	"strings"
 
 	"github.com/hashicorp/raft"
 
@@ -122,26 +120,29 @@ func (a *App) lookupHost(ctx context.Context, host string) ([]string, error) {
 	return net.DefaultResolver.LookupHost(ctx, host)
 }
 
-// checkSegmentDirs refuses to start a cluster's only node without its directories of output and events. A disk that
-// isn't mounted looks like that, and the node would give up for good what is still on it.
+// checkSegmentDirs refuses to start a cluster's only node if all of its output or events are gone. A disk that isn't
+// mounted looks like that, and the node would give up for good what is still on it.
 func (a *App) checkSegmentDirs() error {
 	dataDir := a.opts.Node.DataDir
-	dirs := []string{filepath.Join(dataDir, "segments", "output"), filepath.Join(dataDir, "segments", "feed")}
-	missing := slices.DeleteFunc(dirs, func(dir string) bool {
-		_, err := os.Stat(dir)
-		return !errors.Is(err, fs.ErrNotExist)
-	})
-	raftDir := filepath.Join(dataDir, "raft")
-	snapshots, _ := os.ReadDir(filepath.Join(raftDir, "snapshots")) // without one, the log writes the files again
-	if len(missing) == 0 || len(snapshots) == 0 || a.opts.Seams.FS != nil {
+	isEmpty := func(pattern string) bool {
+		found, _ := fs.Glob(os.DirFS(dataDir), pattern)
+		return len(found) == 0
+	}
+	// Without a snapshot, the log writes the files again.
+	if isEmpty("raft/snapshots/*") || a.membership.Recovering() || a.opts.Seams.FS != nil {
 		return nil
 	}
-	if stored, _ := cluster.InspectDataDir(raftDir, a.membership.NodeID); !stored.Alone {
-		return nil
+	for _, dir := range []string{"segments/output", "segments/feed"} {
+		if !isEmpty(dir + "/*.seg") {
+			continue
+		}
+		if stored, _ := cluster.InspectDataDir(filepath.Join(dataDir, "raft"), a.membership.NodeID); stored.Alone {
+			return saltpeter.Errorf(saltpeter.CodeNotFound,
+				"%s is missing, empty or unreadable, and no other node has a copy", filepath.Join(dataDir, dir)).
+				WithHint("mount it or put it back; to give up its content instead, run: saltpeter recover")
+		}
 	}
-	return saltpeter.Errorf(saltpeter.CodeNotFound, "%s is missing, and no other node has a copy", missing[0]).
-		WithHint("mount it or put it back; to give up its content instead, run as the node's user: mkdir -p %s",
-			strings.Join(missing, " "))
+	return nil
 }
 
 // createStateMachine creates the replicated state, which stays empty until Raft fills it.

@@ -16,6 +16,7 @@ import (
 // startNode creates a node and runs it in the background. The returned function stops and closes the node.
 func startNode(t *testing.T, opts Options) (*App, func()) {
 	t.Helper()
+	opts.Seams.Room = halfFullDisk
 	a, err := New(opts)
 	if err != nil {
 		t.Fatal(err)

@@ -106,13 +106,22 @@ func TestTLSSettingsApplyAtOnce(t *testing.T) {
 func TestNodeStartsDespitePushedPort(t *testing.T) {
 	for _, key := range []string{"api_ws_port", "machines_ws_port"} {
 		t.Run(key, func(t *testing.T) {
-			_, node := setUpNode(t)
+			dir, _ := setUpNode(t)
+			node := mustNodeConfigWithoutPorts(t, dir) // flags would override the pushed port
+			own := fmt.Sprintf("saltpeter_config: {launcher: local, auth: none, api_ws_port: %d, machines_ws_port: %d}",
+				firstPort(), firstPort()+1)
+			if err := os.WriteFile(dir+"/config/a.yaml", []byte(own), 0o644); err != nil {
+				t.Fatal(err)
+			}
 			taken, err := net.Listen("tcp", node.Bind+":0")
 			if err != nil {
 				t.Fatal(err)
 			}
 			defer taken.Close()
-			text := fmt.Sprintf("saltpeter_config: {%s: %d}", key, taken.Addr().(*net.TCPAddr).Port)
+			ports := map[string]int{"api_ws_port": firstPort(), "machines_ws_port": firstPort() + 1}
+			ports[key] = taken.Addr().(*net.TCPAddr).Port
+			text := fmt.Sprintf("saltpeter_config: {api_ws_port: %d, machines_ws_port: %d}",
+				ports["api_ws_port"], ports["machines_ws_port"])
 			a, stop := startConfiguredNode(t, Options{Node: node})
 			before := a.listenAddrs
 

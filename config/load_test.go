@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/syscollective/saltpeter"
+	_ "github.com/syscollective/saltpeter/internal/test/cleanenv"
 )
 
 var update = flag.Bool("update", false, "rewrite the golden files")

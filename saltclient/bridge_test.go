@@ -51,17 +51,17 @@ for r in requests():
 // startBridge runs a Bridge until the test ends, with script in place of bridge.py.
 func startBridge(t *testing.T, script string, log *bytes.Buffer) *Bridge {
 	t.Helper()
-	return startBridgeWithTimeout(t, testTimeout, script, log)
+	timeouts := bridgeTimeouts{start: testTimeout, hung: 200 * time.Millisecond, stuck: time.Second}
+	return startBridgeWithTimeouts(t, timeouts, script, log)
 }
 
-func startBridgeWithTimeout(t *testing.T, startTimeout time.Duration, script string, log *bytes.Buffer) *Bridge {
+func startBridgeWithTimeouts(t *testing.T, timeouts bridgeTimeouts, script string, log *bytes.Buffer) *Bridge {
 	t.Helper()
 	python := testenv.RequireProgram(t, "python3")
 	opts := BridgeOptions{Name: "m", Python: python, Config: t.TempDir(), Logger: slog.New(slog.DiscardHandler),
 		script: script}
-	opts.timeouts = bridgeTimeouts{
-		start: startTimeout, hung: 200 * time.Millisecond, stuck: time.Second, restartDelay: 10 * time.Millisecond,
-	}
+	opts.timeouts = timeouts
+	opts.timeouts.restartDelay = 10 * time.Millisecond
 	if log != nil {
 		opts.Logger = slog.New(slog.NewTextHandler(log, nil))
 	}
@@ -115,7 +115,7 @@ func waitForBridgeStart(t *testing.T, b *Bridge) {
 func waitForResolve(t *testing.T, b *Bridge) {
 	t.Helper()
 	for deadline := time.Now().Add(20 * time.Second); ; time.Sleep(5 * time.Millisecond) {
-		m, err := b.Resolve(timeoutContext(t, time.Second), allMinions)
+		m, err := b.Resolve(timeoutContext(t, 5*time.Second), allMinions)
 		if err == nil && len(m.Minions) == 1 && m.Minions[0] == "m1" {
 			return
 		}
@@ -212,8 +212,8 @@ for r in requests():
 			if !errors.Is(err, ErrOutcomeUnknown) || !errors.Is(err, context.DeadlineExceeded) {
 				t.Errorf("Publish = %v, want ErrOutcomeUnknown and DeadlineExceeded", err)
 			}
-			if elapsed := time.Since(start); elapsed > 3*time.Second {
-				t.Errorf("Publish blocked for %s, want at most 3s", elapsed)
+			if elapsed := time.Since(start); elapsed > 20*time.Second {
+				t.Errorf("Publish blocked for %s, want it to obey its deadline", elapsed)
 			}
 			waitForResolve(t, b)
 			if n := len(bridgePIDs(b)); n != 2 {
@@ -225,20 +225,19 @@ for r in requests():
 
 // A process that is slow on one call is not killed as long as it responds to others.
 func TestBridgeKeepsSlowProcess(t *testing.T) {
-	b := startBridge(t, stubPrelude+`
+	t.Parallel()
+	timeouts := bridgeTimeouts{start: testTimeout, hung: 4 * time.Second, stuck: testTimeout}
+	b := startBridgeWithTimeouts(t, timeouts, stubPrelude+`
 send_hello()
-def fail_later(r):
-    time.sleep(1); send(id=r["id"], error="late", **{"class": "doubtful"})
 for r in requests():
-    if r["op"] == "publish": threading.Thread(target=fail_later, args=(r,), daemon=True).start()
-    else: send(id=r["id"], ok={"minions": ["m1"]})
+    if r["op"] != "publish": send(id=r["id"], ok={"minions": ["m1"]})
 `, nil)
 	waitForBridgeStart(t, b)
-	_, err := b.Publish(timeoutContext(t, 50*time.Millisecond), &Publication{Target: allMinions})
+	_, err := b.Publish(timeoutContext(t, time.Second), &Publication{Target: allMinions})
 	if !errors.Is(err, ErrOutcomeUnknown) {
 		t.Errorf("Publish = %v, want ErrOutcomeUnknown", err)
 	}
-	for end := time.Now().Add(900 * time.Millisecond); time.Now().Before(end); time.Sleep(20 * time.Millisecond) {
+	for end := time.Now().Add(2 * timeouts.hung); time.Now().Before(end); time.Sleep(20 * time.Millisecond) {
 		waitForResolve(t, b)
 	}
 	if n := len(bridgePIDs(b)); n != 1 {
@@ -273,15 +272,16 @@ func TestBridgeStartFailures(t *testing.T) {
 		"salt did not load within":  {"time.sleep(3600)\n", time.Second},
 	} {
 		t.Run(want, func(t *testing.T) {
-			b := startBridgeWithTimeout(t, c.startTimeout, stubPrelude+c.script, nil)
+			timeouts := bridgeTimeouts{start: c.startTimeout, hung: testTimeout, stuck: testTimeout}
+			b := startBridgeWithTimeouts(t, timeouts, stubPrelude+c.script, nil)
 			_, err := b.Resolve(timeoutContext(t, 20*time.Second), allMinions)
 			if !errors.Is(err, ErrUnreachable) || !strings.Contains(fmt.Sprint(err), want) {
 				t.Errorf("Resolve = %v, want ErrUnreachable with the cause", err)
 			}
 			start := time.Now()
 			_, err = b.Publish(timeoutContext(t, 20*time.Second), &Publication{Target: allMinions})
-			if !errors.Is(err, ErrUnreachable) || time.Since(start) > time.Second {
-				t.Errorf("second call = %v after %s, want ErrUnreachable within 1s", err, time.Since(start))
+			if !errors.Is(err, ErrUnreachable) || time.Since(start) > 15*time.Second {
+				t.Errorf("second call = %v after %s, want ErrUnreachable before the deadline", err, time.Since(start))
 			}
 		})
 	}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/internal/sleep"
+	_ "github.com/syscollective/saltpeter/internal/test/cleanenv"
 )
 
 // stubMaster is a Master with configurable keys, connected minions and faults. It records its calls.

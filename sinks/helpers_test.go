@@ -12,6 +12,7 @@ import (
 
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/internal/fileutil"
+	_ "github.com/syscollective/saltpeter/internal/test/cleanenv"
 )
 
 // fakeNode implements the EventFeed and OutputStore that LogFiles needs.

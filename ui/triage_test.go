@@ -18,6 +18,7 @@ import (
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/apitest"
 	"github.com/syscollective/saltpeter/api/summary"
+	"github.com/syscollective/saltpeter/internal/zones"
 )
 
 // addFailedRun adds a run whose failed machines print line. A # in line is replaced with the machine's number.
@@ -184,7 +185,7 @@ func TestOverviewMergesRepeatedSkips(t *testing.T) {
 }
 
 func TestLastNightIncludesTheNightInProgress(t *testing.T) {
-	zurich := must(time.LoadLocation("Europe/Zurich"))
+	zurich := must(zones.Load("Europe/Zurich"))
 	for _, hour := range []int{0, 3, 9, 23} {
 		p := &page{zone: zurich, now: time.Date(2026, 3, 29, hour, 30, 0, 0, zurich)} // the clocks go forward
 		if from, target := p.lastNight(); from.Format("2 15:04")+" "+target.Format("2 15:04") != "28 18:00 29 08:00" {

@@ -20,6 +20,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/test/programs"
+	"github.com/syscollective/saltpeter/internal/test/testenv"
 	"github.com/syscollective/saltpeter/internal/wire"
 	"github.com/syscollective/saltpeter/wrapper/internal/procfs"
 	"github.com/syscollective/saltpeter/wrapper/internal/runfiles"
@@ -34,8 +36,7 @@ const (
 
 var builds sync.Map // maps build tags to a func() (string, error) that returns the binary's path
 
-// buildBinary builds sp_wrapper with the flags of a release, and returns its path. It builds only once for each set of
-// tags.
+// buildBinary builds sp_wrapper once for each set of tags, and returns its path.
 func buildBinary(t testing.TB, tags string) string {
 	t.Helper()
 	build, _ := builds.LoadOrStore(tags, sync.OnceValues(func() (string, error) {
@@ -43,14 +44,7 @@ func buildBinary(t testing.TB, tags string) string {
 		if err != nil {
 			return "", err
 		}
-		path := filepath.Join(dir, "sp_wrapper")
-		cmd := exec.Command("go", "build", "-trimpath", "-ldflags", "-s -w",
-			"-tags", tags, "-o", path, "../cmd/sp_wrapper")
-		cmd.Env = append(os.Environ(), "CGO_ENABLED=0")
-		if out, err := cmd.CombinedOutput(); err != nil {
-			return "", fmt.Errorf("%w: %s", err, out)
-		}
-		return path, nil
+		return programs.Install(dir, "cmd/sp_wrapper", tags)
 	}))
 	path, err := build.(func() (string, error))()
 	if err != nil {
@@ -383,6 +377,7 @@ func TestCrashPoints(t *testing.T) {
 }
 
 func TestBinaryBudgets(t *testing.T) {
+	testenv.RequireSystemTier(t)
 	info, err := os.Stat(buildBinary(t, ""))
 	if err != nil {
 		t.Fatal(err)

@@ -112,7 +112,7 @@ func TestLateKillSparesDaemon(t *testing.T) {
 func TestKillSparesDaemons(t *testing.T) {
 	// START returns once the daemon has its own session, and its parent has exited.
 	const start = "(setsid DAEMON &); until [ -s pid ]; do sleep 0.01; done"
-	const keepsOutput = "still running: a daemon that holds its output open"
+	const keepsOutput = "still running: a daemon, whose next write to the output will fail"
 	for _, tt := range []struct {
 		name, command, wantSurvivors string
 		needsRoot                    bool
@@ -122,7 +122,7 @@ func TestKillSparesDaemons(t *testing.T) {
 		{name: "started under su", command: "su -s /bin/sh -c 'START; : >ready; sleep 100'", needsRoot: true},
 		{name: "holds the output", command: "exec 3>&1; START; : >ready", wantSurvivors: keepsOutput},
 		{
-			name: "keeps writing", wantSurvivors: keepsOutput,
+			name: "another keeps writing", wantSurvivors: keepsOutput,
 			command: "START; (setsid sh -c 'while echo x; do : >writes; sleep 0.001; done' &); " +
 				"until [ -e writes ]; do sleep 0.01; done; : >ready",
 		},

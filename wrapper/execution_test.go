@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"testing/synctest"
@@ -33,6 +34,8 @@ type executionHarness struct {
 	stateDir  string
 	result    chan *executionResult
 	started   chan struct{}
+
+	hadSoftTimeout atomic.Bool
 }
 
 // slowHostTimeout is how long a loaded host may take for work that normally takes a second. Exact timing is tested with
@@ -107,6 +110,7 @@ func (r *executionResult) recordEvent(ev sessionEvent, h *executionHarness) {
 		close(h.started)
 	case eventSoftTimeout:
 		r.softTimeout = &ev
+		h.hadSoftTimeout.Store(true)
 	case eventEnded:
 		r.ended = &ev
 	}
@@ -241,36 +245,72 @@ func TestExecutionReportsImmediateDeathAsStarted(t *testing.T) {
 	}
 }
 
+// readyExecutor starts commands whose Exec returns only once they have created the file "ready", and have exited if
+// awaitsExit is set. A timeout then can't overtake them on a busy host.
+type readyExecutor struct {
+	dir        string
+	awaitsExit bool
+}
+
+type readyProcess struct {
+	Process
+	readyExecutor
+}
+
+func (e readyExecutor) Prepare(ctx context.Context, spec *saltpeter.CommandSpec) (Process, error) {
+	spec.Cwd = e.dir
+	proc, err := newTestExecutor().Prepare(ctx, spec)
+	return readyProcess{proc, e}, err
+}
+
+func (p readyProcess) Exec(deadline time.Duration) error {
+	if err := p.Process.Exec(deadline); err != nil {
+		return err
+	}
+	if p.awaitsExit {
+		p.Wait()
+	}
+	for ; ; time.Sleep(5 * time.Millisecond) {
+		if _, err := os.Stat(p.dir + "/ready"); err == nil || procfs.TimeSinceBoot() > deadline {
+			return err
+		}
+	}
+}
+
 func TestExecutionTimeoutAndKill(t *testing.T) {
 	t.Parallel()
+	const work = "sh -c 'echo on; : >ready; exec sleep 100'"
 	tests := []struct {
 		name, command string
-		timeout       time.Duration
+		grace         time.Duration
 		cause         string
 		code          int
 		out           string
 	}{
-		{"timeout", "echo on; sleep 100", 300 * time.Millisecond, wire.CauseTimeout, 143, "on\n"},
-		{"timeout of one that won't go", "trap '' TERM; echo on; sleep 100 & wait; wait", 300 * time.Millisecond,
+		{"timeout", work, time.Hour, wire.CauseTimeout, 143, "on\n"},
+		{"timeout of one that won't go", "trap '' TERM; " + work + " & wait; wait", time.Millisecond,
 			wire.CauseTimeout, 137, "on\n"},
-		{"timeout of one that cleans up", "trap 'echo bye; exit 3' TERM; echo on; sleep 100 & wait",
-			300 * time.Millisecond, wire.CauseTimeout, 3, "on\nbye\n"},
-		{"timeout while children hold the output", "sleep 100 & echo on; exit 0", 300 * time.Millisecond,
-			wire.CauseTimeout, 0, "on\n"},
-		{"kill", "echo on; sleep 100", 0, wire.CauseKill, 143, "on\n"},
-		{"kill of what timeout(1) runs", "timeout 100 sleep 100; echo done", 0, wire.CauseKill, 143, ""},
-		{"kill of what timeout(1) runs in a pipe", "timeout 100 sleep 100 | cat", 0, wire.CauseKill, 143, ""},
-		{"kill of a tree", "(trap '' TERM; sleep 100 & sleep 100 & wait; wait) & echo on; wait", 0, wire.CauseKill,
-			143, "on\n"},
+		{"timeout of one that cleans up", "trap 'echo bye; exit 3' TERM; " + work + " & wait", time.Hour,
+			wire.CauseTimeout, 3, "on\nbye\n"},
+		{"timeout while children hold the output", work + " & exit 0", time.Hour, wire.CauseTimeout, 0, "on\n"},
+		{"kill", work, time.Hour, wire.CauseKill, 143, "on\n"},
+		{"kill of what timeout(1) runs", "timeout 100 " + work + "; echo done", time.Hour, wire.CauseKill, 143, "on\n"},
+		{"kill of what timeout(1) runs in a pipe", "timeout 100 " + work + " >&2 | cat", time.Hour,
+			wire.CauseKill, 143, "on\n"},
+		{"kill of a tree", "(trap '' TERM; sleep 100 & " + work + " & wait; wait) & wait", time.Second,
+			wire.CauseKill, 143, "on\n"},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			spec := newSpec(tt.command)
-			spec.Timeout = tt.timeout
-			h := startTestExecution(t, spec, newTestExecutor())
+			spec.KillGrace = tt.grace
+			if tt.cause == wire.CauseTimeout {
+				spec.Timeout = time.Millisecond
+			}
+			h := startTestExecution(t, spec, readyExecutor{dir: t.TempDir(), awaitsExit: tt.code == 0})
 			<-h.started
-			if tt.timeout == 0 {
-				waitForCondition(t, "the command to run", func() bool { return h.execution.elapsedMS() > 200 })
+
+			if tt.cause == wire.CauseKill {
 				h.execution.kill(0)
 			}
 			result := h.wait(t)
@@ -325,12 +365,12 @@ func sessionHasProcesses(session int) bool {
 func TestTimeoutDetectsOutputHeldOpen(t *testing.T) {
 	t.Parallel()
 	for command, heldOpen := range map[string]bool{
-		"sleep 60 & echo on": true, "setsid sleep 60 & echo $!; exit 3": true,
+		"sleep 60 & echo on": true, "setsid sh -c 'while echo; do sleep 0.7; done' & exit 3": true,
 		"sleep 60": false, "sleep 60 & wait": false,
 	} {
-		spec := newSpec(command)
+		spec := newSpec(": >ready; " + command)
 		spec.Timeout = 300 * time.Millisecond
-		result := runTestExecution(t, spec)
+		result := startTestExecution(t, spec, readyExecutor{dir: t.TempDir(), awaitsExit: heldOpen}).wait(t)
 		text := describeTermination(*result.ended, spec.Timeout)
 		if result.ended.cause != wire.CauseTimeout || result.ended.outputHeldOpen != heldOpen ||
 			strings.Contains(text, "wait_for_children: false") != heldOpen ||
@@ -365,9 +405,17 @@ func TestExecutionWithoutWaitForChildren(t *testing.T) {
 }
 
 func TestSoftTimeoutDoesNotKill(t *testing.T) {
-	spec := newSpec("sleep 0.4")
-	spec.SoftTimeout = 100 * time.Millisecond
-	if result := runTestExecution(t, spec); result.softTimeout == nil || result.ended.code != 0 {
+	spec := newSpec("until [ -e done ]; do sleep 0.01; done")
+	spec.Cwd = t.TempDir()
+	spec.SoftTimeout = time.Millisecond
+	h := startTestExecution(t, spec, newTestExecutor())
+
+	waitForCondition(t, "the soft timeout", h.hadSoftTimeout.Load)
+	if err := os.WriteFile(spec.Cwd+"/done", nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+
+	if result := h.wait(t); result.softTimeout == nil || result.ended.code != 0 {
 		t.Errorf("soft timeout = %+v, ended = %+v, want a soft timeout and code 0", result.softTimeout, result.ended)
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/syscollective/saltpeter"
+	_ "github.com/syscollective/saltpeter/internal/test/cleanenv"
 )
 
 // sessionFixture is a Session whose nodes, executor, journal and locker are fakes.

@@ -21,6 +21,7 @@ import (
 	"github.com/coder/websocket"
 
 	"github.com/syscollective/saltpeter/internal/keys"
+	"github.com/syscollective/saltpeter/internal/test/testenv"
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 
@@ -173,9 +174,7 @@ func memoryPerSession(t testing.TB, n, kib int, mode string) float64 {
 
 // An idle session that holds a grant may use at most 1.5 times the memory of a bare WebSocket connection over TLS.
 func TestSessionMemory(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts processes")
-	}
+	testenv.RequireSystemTier(t)
 	const n = 300
 	for _, kib := range []int{0, 64} {
 		bare, ours := memoryPerSession(t, n, kib, "bare"), memoryPerSession(t, n, kib, "gateway")

@@ -15,6 +15,7 @@ import (
 	"github.com/coder/websocket"
 
 	"github.com/syscollective/saltpeter"
+	_ "github.com/syscollective/saltpeter/internal/test/cleanenv"
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 

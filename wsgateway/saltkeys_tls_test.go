@@ -15,6 +15,8 @@ import (
 
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/internal/keys"
+	"github.com/syscollective/saltpeter/internal/test/programs"
+	"github.com/syscollective/saltpeter/internal/test/testenv"
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 
@@ -114,12 +116,9 @@ func TestHelloRejectsStolenCredentials(t *testing.T) {
 // another minion's key, it never starts the command.
 func TestWrapperAuthenticatesWithSaltKey(t *testing.T) {
 	dir, user := unprivilegedHome(t)
-	binary := filepath.Join(dir, "sp_wrapper")
-	build := exec.Command("go", "build", "-trimpath", "-o", binary, "../cmd/sp_wrapper")
-	// Build it like a release, even when this test runs with the race detector.
-	build.Env = append(os.Environ(), "CGO_ENABLED=0")
-	if out, err := build.CombinedOutput(); err != nil {
-		t.Fatalf("building the wrapper failed: %v: %s", err, out)
+	binary, buildErr := programs.Install(dir, "cmd/sp_wrapper", "")
+	if buildErr != nil {
+		t.Fatal(buildErr)
 	}
 	leader := newFakeLeaderWithTarget(t)
 	gw, master := startSaltKeyGateway(t, leader)
@@ -181,7 +180,7 @@ func unprivilegedHome(t *testing.T) (string, *syscall.Credential) {
 	}
 	const nobody = 65534
 	if err := os.Chown(dir, nobody, nobody); err != nil {
-		t.Fatal(err)
+		testenv.SkipOrFail(t, "a user other than root")
 	}
 	return dir, &syscall.Credential{Uid: nobody, Gid: nobody}
 }

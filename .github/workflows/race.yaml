@@ -10,8 +10,10 @@ jobs:
   race:
     runs-on: ubuntu-24.04
     timeout-minutes: 60
-    container: golang:1.26-bookworm # has root and Python, which some tests need
+    container:
+      image: golang:1.26-bookworm # has Python, which some tests need
+      options: --privileged # for the tests of ptrace and users
     steps:
       - uses: actions/checkout@v6
-      - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - run: make race
+      - run: make race PKG=./wrapper/... TESTFLAGS='-tags=system -skip=Budgets'

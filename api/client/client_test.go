@@ -24,6 +24,7 @@ import (
 	"github.com/syscollective/saltpeter/api/apitest"
 	"github.com/syscollective/saltpeter/api/client"
 	"github.com/syscollective/saltpeter/api/server"
+	_ "github.com/syscollective/saltpeter/internal/test/cleanenv"
 )
 
 // startServer starts an API server for n and returns its URL. wrap is optional middleware.
@@ -176,7 +177,7 @@ func TestSocketPermissionDeniedIsForbidden(t *testing.T) {
 	}
 	if os.Geteuid() == 0 { // root may open every socket
 		if err := syscall.Setreuid(-1, 65534); err != nil {
-			t.Fatal(err)
+			t.Skipf("root can't become another user here: %v", err)
 		}
 		defer syscall.Setreuid(-1, 0)
 	}

@@ -17,6 +17,7 @@ import (
 	"github.com/syscollective/saltpeter/api/apitest"
 	"github.com/syscollective/saltpeter/api/server"
 	"github.com/syscollective/saltpeter/api/summary"
+	_ "github.com/syscollective/saltpeter/internal/test/cleanenv"
 )
 
 // newNodeWithTokens returns a node that requires tokens, and token secrets by name: viewer, operator, admin, expired,

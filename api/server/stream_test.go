@@ -9,7 +9,8 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
-	"os/user"
+	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -230,13 +231,13 @@ func TestServeUnixSocket(t *testing.T) {
 	if resp.StatusCode != 201 {
 		t.Errorf("start over the socket: status = %d, want 201", resp.StatusCode)
 	}
-	currentUser, err := user.Current()
-	if err != nil {
-		t.Fatal(err)
+	want := fmt.Sprint("uid ", os.Getuid())
+	if name, err := exec.Command("id", "-un").Output(); err == nil {
+		want = strings.TrimSpace(string(name))
 	}
 	actor := n.Actors()[0]
-	if actor.Name != currentUser.Username || actor.Origin != "unix socket" || actor.Request == "" {
-		t.Errorf("actor = %+v, want %s", actor, currentUser.Username)
+	if actor.Name != want || actor.Origin != "unix socket" || actor.Request == "" {
+		t.Errorf("actor = %+v, want %s", actor, want)
 	}
 	stream, err := httpClient.Get("http://node/api/v1/runs/" + run.ID + "/machines/m/output?format=raw&follow=true")
 	if err != nil {

@@ -18,6 +18,7 @@ import (
 	"github.com/syscollective/saltpeter/app/output"
 	"github.com/syscollective/saltpeter/cluster"
 	"github.com/syscollective/saltpeter/fsm"
+	_ "github.com/syscollective/saltpeter/internal/test/cleanenv"
 )
 
 // pollingFeed is a feed that signals a change every few milliseconds, so that its readers poll it.

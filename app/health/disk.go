@@ -186,6 +186,9 @@ func (g *DiskGuard) createReserveFile(size int64) {
 		return // usually because the file already exists
 	}
 
+	if g.stat != nil {
+		size = 1 // a simulated disk must not fill the real one
+	}
 	const defaultMode, offset = 0, 0
 	err = unix.Fallocate(int(f.Fd()), defaultMode, offset, size)
 	if err = errors.Join(err, f.Close()); err != nil {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/app/apptest"
+	_ "github.com/syscollective/saltpeter/internal/test/cleanenv"
 )
 
 // An endless stream of small chunks is committed at the limited rate, and no chunk is lost.

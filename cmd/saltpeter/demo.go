@@ -23,6 +23,7 @@ func runDemo(args []string) int {
 	if code, ok := parseFlags(fs, args); !ok {
 		return code
 	}
+	opts.AvoidTakenPorts(fs.Changed)
 	code, err := demo.Run(opts, os.Stdout)
 	if err != nil {
 		printError(err)

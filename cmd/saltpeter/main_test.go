@@ -4,6 +4,8 @@ import (
 	"os"
 	"strings"
 	"testing"
+
+	_ "github.com/syscollective/saltpeter/internal/test/cleanenv"
 )
 
 // Help must go to standard output, so that it can be piped to a pager or grep.

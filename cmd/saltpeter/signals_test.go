@@ -11,6 +11,8 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"github.com/syscollective/saltpeter/internal/test/testenv"
 )
 
 // lineChan is an io.Writer that sends each log line to the channel.
@@ -48,6 +50,7 @@ func TestHandleSignals(t *testing.T) {
 // TestLogWithoutReader runs itself in a subprocess whose standard error has no reader. The subprocess must survive, and
 // its own children must not inherit an ignored SIGPIPE.
 func TestLogWithoutReader(t *testing.T) {
+	testenv.RequireSystemTier(t)
 	const childEnv = "SP_TEST_LOG"
 	if os.Getenv(childEnv) != "" {
 		log := slog.New(slog.NewTextHandler(os.Stderr, nil))

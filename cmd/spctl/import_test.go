@@ -299,7 +299,7 @@ func TestImportReportsPAMUmask(t *testing.T) {
 			mustWriteFile(t, filepath.Join(dir, "describe"), strings.ReplaceAll(describeHostScript, "/etc/", dir+"/")+
 				"echo file $(printf /etc/crontab | base64) $(echo '@daily root true' | base64)")
 			salt := "#!/bin/sh\n" + `case "$*" in *preview-target*) echo '["a"]'; exit; esac; ` +
-				`printf '{"a": "%s"}' "$(sh ` + dir + `/describe | sed -z 's/\n/\\n/g')"`
+				`printf '{"a": "%s"}' "$(sh ` + dir + `/describe | sed 's/$/\\n/' | tr -d '\n')"`
 			if err := os.WriteFile(filepath.Join(dir, "salt"), []byte(salt), 0o755); err != nil {
 				t.Fatal(err)
 			}

@@ -10,9 +10,9 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"os"
-	"os/exec"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -22,6 +22,7 @@ import (
 
 	"github.com/syscollective/saltpeter/app"
 	"github.com/syscollective/saltpeter/config"
+	"github.com/syscollective/saltpeter/internal/test/programs"
 	"github.com/syscollective/saltpeter/internal/test/vnet"
 )
 
@@ -71,7 +72,7 @@ var listingCommands = map[string]string{
 	"token list":              `ci`,
 	"tonight":                 jobNamePattern,
 	"version":                 ``,
-	"whoami":                  `\S+`,
+	"whoami":                  `uid \d+|\S+`,
 	"why hung":                ``,
 }
 
@@ -190,10 +191,8 @@ func startNodeWithProblems(t *testing.T) *realNode {
 }
 
 func startRealNode(t *testing.T, dir, jobs string) *realNode {
-	// A test binary records no commit. The wrapper must not either, or doctor would report different versions.
-	build := exec.Command("go", "build", "-buildvcs=false", "-o", dir, "../sp_wrapper")
-	if out, err := build.CombinedOutput(); err != nil {
-		t.Fatalf("build the wrapper: %v: %s", err, out)
+	if _, err := programs.Install(dir, "cmd/sp_wrapper", ""); err != nil {
+		t.Fatal(err)
 	}
 	err := errors.Join(
 		os.Mkdir(dir+"/config", 0o700),
@@ -204,14 +203,17 @@ func startRealNode(t *testing.T, dir, jobs string) *realNode {
 		t.Fatal(err)
 	}
 
+	host := vnet.ReserveLoopbackSubnet() + ".1"
+	port := vnet.FindFreePorts(host, 2)
 	settings, err := config.NodeFromArgs("-c", dir+"/config", "-l", dir+"/logs", "--data-dir", dir+"/data",
 		"--local-state", dir+"/machines", "--socket", dir+"/socket", "--node-file", dir+"/node.yaml",
-		"--salt-config", dir+"/none", "--name", "n1", "--bind", vnet.ReserveLoopbackSubnet()+".1",
-		"--port", "18888", "--websocket-port", "18889")
+		"--salt-config", dir+"/none", "--name", "n1", "--bind", host,
+		"--port", strconv.Itoa(port), "--websocket-port", strconv.Itoa(port+1))
 	if err != nil {
 		t.Fatal(err)
 	}
-	node, err := app.New(app.Options{Node: settings})
+	halfFullDisk := func() (free, total uint64) { return 50 << 30, 100 << 30 }
+	node, err := app.New(app.Options{Node: settings, Seams: app.Hooks{Room: halfFullDisk}})
 	if err != nil {
 		t.Fatal(err)
 	}

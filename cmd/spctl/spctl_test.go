@@ -25,6 +25,7 @@ import (
 	"github.com/syscollective/saltpeter/api/apitest"
 	"github.com/syscollective/saltpeter/api/server"
 	"github.com/syscollective/saltpeter/api/summary"
+	_ "github.com/syscollective/saltpeter/internal/test/cleanenv"
 )
 
 // syncBuffer is a buffer that is safe for concurrent use. It captures a command's output.

@@ -152,8 +152,8 @@ type demo struct {
 
 func startDemo(t *testing.T) *demo { return startDemoOn(t, vnet.ReserveLoopbackSubnet(), "") }
 
-// startDemoOn starts the demo on a subnet. pipe is empty, or a shell pipeline for its output, such as "| head".
-func startDemoOn(t *testing.T, subnet, pipe string) *demo {
+// startDemoOn starts the demo on a subnet. rest continues its command line, with flags or a pipe such as "| head".
+func startDemoOn(t *testing.T, subnet, rest string) *demo {
 	t.Helper()
 	dir, err := os.MkdirTemp("", "sp-d.") // short, because Unix socket paths have a length limit
 	if err != nil {
@@ -162,7 +162,7 @@ func startDemoOn(t *testing.T, subnet, pipe string) *demo {
 	if err := os.Chmod(dir, 0o777); err != nil { // for normalUser
 		t.Fatal(err)
 	}
-	cmd := exec.Command("sh", "-c", `exec "$0" `+pipe, checkoutDir+"/deploy/demo/run")
+	cmd := exec.Command("sh", "-c", `exec "$0" `+rest, checkoutDir+"/deploy/demo/run")
 	cmd.Dir = dir
 	cmd.Env = append(os.Environ(), "NET="+subnet, "TMPDIR="+dir, "HOME="+dir, "TZ=Asia/Kathmandu")
 	d := &demo{startProcess(t, cmd), dir, "http://" + subnet + ".1:8888"}

@@ -64,7 +64,7 @@ func TestDemoPortInUse(t *testing.T) {
 			t.Fatal(err)
 		}
 		startTime := time.Now()
-		d := startDemoOn(t, subnet, "")
+		d := startDemoOn(t, subnet, "--port 8888 --wrapper-port 8889 --node-port 8890")
 		d.assertExitCode(1)
 		if out := d.output(); !strings.Contains(out, "n2 did not start; its log:") ||
 			!strings.Contains(out, "address already in use") || !strings.Contains(out, port) {
@@ -84,10 +84,29 @@ func TestDemoAddressInUse(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer ln.Close()
-	d := startDemoOn(t, subnet, "")
+	d := startDemoOn(t, subnet, "--port 8888")
 	d.assertExitCode(1)
 	assertContains(t, "the output", d.output(), "8888: bind: address already in use", "--net")
 	d.assertCleanedUp()
+}
+
+func TestDemoAvoidsTakenPorts(t *testing.T) {
+	t.Parallel()
+	subnet := vnet.ReserveLoopbackSubnet()
+	for _, address := range []string{".1:8888", ".12:8889", ".13:8892"} {
+		ln, err := net.Listen("tcp", subnet+address)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer ln.Close()
+	}
+
+	d := startDemoOn(t, subnet, "")
+
+	d.waitForOutput("Ctrl-C stops")
+	assertContains(t, "the output", d.output(), subnet+".1:8893")
+	d.interrupt()
+	d.assertExitCode(0)
 }
 
 func TestDemoInterruptDuringStartup(t *testing.T) {

@@ -9,6 +9,8 @@ import (
 
 	_ "github.com/syscollective/saltpeter/app" // invalidates the cached test result when the node changes
 	"github.com/syscollective/saltpeter/integration/rig"
+	_ "github.com/syscollective/saltpeter/internal/test/cleanenv"
+	"github.com/syscollective/saltpeter/internal/test/vnet"
 	_ "github.com/syscollective/saltpeter/wrapper" // invalidates the cached test result when the wrapper changes
 )
 
@@ -65,8 +67,10 @@ func startCluster(t *testing.T, job *rig.Job) *rig.Cluster {
 			t.Log(cluster.LogTails())
 		}
 	})
+	must(t, os.WriteFile(dir+"/node.yaml", nil, 0o600)) // in place of an installed node's
+	cluster.FirstPort = vnet.FindFreePorts(cluster.Nodes[0].Addr, 4)
 	for _, node := range cluster.Nodes {
-		node.Args = cluster.JoinArgs()
+		node.Args = append(cluster.JoinArgs(), "--node-file", dir+"/node.yaml")
 		must(t, node.Start())
 	}
 	must(t, cluster.Bootstrap(t.Context()))

@@ -3,31 +3,23 @@ package rig
 import (
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
+
+	"github.com/syscollective/saltpeter/internal/test/programs"
 )
 
 // Binaries holds the paths of the programs under test, and of the command that the test jobs run.
 type Binaries struct{ Node, Wrapper, CLI, TestCommand string }
 
-// Build compiles the programs into dir with the given build tags. All other build flags come from the environment, as
-// they do for the test itself, so that both builds share the build cache.
-func Build(dir, tags string) (Binaries, error) {
-	root, err := ModuleRoot()
-	if err != nil {
-		return Binaries{}, err
-	}
-	bin := Binaries{
-		Node:        filepath.Join(dir, "saltpeter"),
-		Wrapper:     filepath.Join(dir, "sp_wrapper"),
-		CLI:         filepath.Join(dir, "spctl"),
-		TestCommand: filepath.Join(dir, "testcommand"),
-	}
-	cmd := exec.Command("go", "build", "-tags", tags, "-o", dir+"/",
-		"./cmd/saltpeter", "./cmd/sp_wrapper", "./cmd/spctl", "./integration/rig/testcommand")
-	cmd.Dir = root
-	if out, err := cmd.CombinedOutput(); err != nil {
-		return bin, fmt.Errorf("build programs (tags %q): %w\n%s", tags, err, out)
+// Build compiles the programs into dir with the given build tags.
+func Build(dir, tags string) (bin Binaries, err error) {
+	for pkg, path := range map[string]*string{
+		"cmd/saltpeter": &bin.Node, "cmd/sp_wrapper": &bin.Wrapper, "cmd/spctl": &bin.CLI,
+		"integration/rig/testcommand": &bin.TestCommand,
+	} {
+		if *path, err = programs.Install(dir, pkg, tags); err != nil {
+			return bin, err
+		}
 	}
 	return bin, nil
 }

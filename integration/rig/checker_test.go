@@ -4,6 +4,8 @@ import (
 	"slices"
 	"testing"
 	"time"
+
+	_ "github.com/syscollective/saltpeter/internal/test/cleanenv"
 )
 
 // baseTime is the start of a minute, far in the past.

@@ -22,9 +22,11 @@ type Cluster struct {
 	Dir    string
 	Bin    Binaries
 	Subnet string // the first three octets of the nodes' addresses: "127.x.y"
-	Env    []string
-	Nodes  []*Node
-	jobs   []*Job
+	// FirstPort is the API's port. Those for wrappers, nodes and gossip follow it.
+	FirstPort int
+	Env       []string
+	Nodes     []*Node
+	jobs      []*Job
 	// ExecJob describes the command that the operator runs without a job, as spctl exec does. Nil means none.
 	ExecJob      *Job
 	Wrapper      string // path of the wrapper that machines run
@@ -41,6 +43,7 @@ type Cluster struct {
 func NewCluster(dir string, bin Binaries, nodeCount int, jobs []*Job, extraConfig string) (*Cluster, error) {
 	c := &Cluster{
 		Subnet:       vnet.ReserveLoopbackSubnet(),
+		FirstPort:    8888,
 		Dir:          dir,
 		Bin:          bin,
 		jobs:         jobs,
@@ -153,7 +156,7 @@ func (c *Cluster) StartAll(ctx context.Context) error {
 func (c *Cluster) JoinArgs() []string {
 	var addrs []string
 	for _, n := range c.Nodes {
-		addrs = append(addrs, n.Addr+":8890")
+		addrs = append(addrs, fmt.Sprint(n.Addr, ":", c.FirstPort+2))
 	}
 	return []string{"--join", strings.Join(addrs, ",")}
 }

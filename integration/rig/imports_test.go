@@ -15,7 +15,7 @@ func TestRigImportsNoProductCode(t *testing.T) {
 	}
 	selfCount := 0
 	for _, pkg := range strings.Fields(string(out)) {
-		if strings.HasSuffix(pkg, "/internal/test/vnet") {
+		if strings.Contains(pkg, "/saltpeter/internal/test/") {
 			continue // this package is test code too
 		}
 		switch {

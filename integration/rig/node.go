@@ -15,6 +15,8 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"github.com/syscollective/saltpeter/internal/test/vnet"
 )
 
 // Node is one saltpeter process with its settings. It can be started and stopped repeatedly.
@@ -67,7 +69,7 @@ func (n *Node) Start(env ...string) error {
 	args := slices.Concat(n.ParentCommand, n.ExecPrefix, []string{cmp.Or(n.Bin, n.Cluster.Bin.Node),
 		"-c", n.configDir(), "-l", filepath.Join(n.Dir, "log"), "--data-dir", filepath.Join(n.Dir, "data"),
 		"--local-state", filepath.Join(n.Cluster.Dir, "machines"), "--socket", n.socketPath(), "--bind", n.Addr,
-		"-p", "8888", "-w", "8889", "--name", n.Name, "--key-file", filepath.Join(n.Cluster.Dir, "key")}, n.Args)
+		"--name", n.Name, "--key-file", filepath.Join(n.Cluster.Dir, "key")}, vnet.PortFlags(n.Cluster.FirstPort), n.Args)
 	cmd := exec.Command(args[0], args[1:]...)
 	cmd.Env = slices.Concat(os.Environ(), n.Cluster.Env, n.Env, env)
 	cmd.Stdout, cmd.Stderr = logFile, logFile

@@ -217,6 +217,7 @@ func (n *node) options(proc *nodeProcess) app.Options {
 		Log:       w.logger(n.name),
 		Seams: app.Hooks{
 			Wall: n.wallClock, FS: n.disk, Memory: n.raftStorage, Listen: n.listen, Identity: acceptAllIdentity{},
+			Room: func() (free, total uint64) { return 50 << 30, 100 << 30 },
 			Dial: func(ctx context.Context, addr string) (net.Conn, error) {
 				n.gate.wait()
 				if proc.killed.Load() {

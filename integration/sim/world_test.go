@@ -8,11 +8,13 @@ import (
 	"path/filepath"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
 
 	"github.com/syscollective/saltpeter/fsm"
 	"github.com/syscollective/saltpeter/internal/keys"
+	_ "github.com/syscollective/saltpeter/internal/test/cleanenv"
 	"github.com/syscollective/saltpeter/internal/test/vnet"
 )
 
@@ -222,11 +224,12 @@ func newClusterKey(t *testing.T) (keyring *keys.Keyring, file string) {
 	return keyring, file
 }
 
-// memoryTempDir returns a temporary directory, in memory if the system supports that. The simulation does not test real
+// memoryTempDir returns a temporary directory, in memory if there is plenty of room. The simulation does not test real
 // disk syncs.
 func memoryTempDir(t *testing.T) string {
 	t.Helper()
-	if info, err := os.Stat("/dev/shm"); err == nil && info.IsDir() {
+	var disk syscall.Statfs_t
+	if err := syscall.Statfs("/dev/shm", &disk); err == nil && disk.Bavail*uint64(disk.Bsize) > 1<<30 {
 		if dir, err := os.MkdirTemp("/dev/shm", "saltpeter-sim-*"); err == nil {
 			t.Cleanup(func() { os.RemoveAll(dir) })
 			return dir

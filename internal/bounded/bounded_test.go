@@ -11,6 +11,8 @@ import (
 	"strings"
 	"testing"
 	"testing/iotest"
+
+	_ "github.com/syscollective/saltpeter/internal/test/cleanenv"
 )
 
 func TestReadAllAtTheLimit(t *testing.T) {

@@ -12,6 +12,9 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	_ "github.com/syscollective/saltpeter/internal/test/cleanenv"
+	"github.com/syscollective/saltpeter/internal/test/testenv"
 )
 
 // testKey returns a deterministic key in which every byte is b.
@@ -130,7 +133,7 @@ func TestLoadRestrictsFileMode(t *testing.T) {
 	if err := errors.Join(os.Chmod(dir, 0o755), os.WriteFile(path, []byte(testKey(1).Hex()), 0o644)); err != nil {
 		t.Fatal(err)
 	}
-	if os.Geteuid() == 0 { // only root can act as a user who does not own the file
+	if testenv.HasRoot() { // only root can act as a user who does not own the file
 		loadErr := make(chan error)
 		go func() {
 			runtime.LockOSThread() // the thread, and with it the changed user ID, ends with this goroutine

@@ -3,10 +3,12 @@ package units
 import (
 	"testing"
 	"time"
+
+	"github.com/syscollective/saltpeter/internal/zones"
 )
 
 func TestParseAndResolveTimeRange(t *testing.T) {
-	zurich, err := time.LoadLocation("Europe/Zurich")
+	zurich, err := zones.Load("Europe/Zurich")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -13,11 +13,13 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"golang.org/x/sync/errgroup"
 
 	"github.com/syscollective/saltpeter"
+	_ "github.com/syscollective/saltpeter/internal/test/cleanenv"
 )
 
 func TestResolveMatchesTargets(t *testing.T) {
@@ -245,6 +247,10 @@ func TestPublishReportsUnusableBinary(t *testing.T) {
 
 // The wrapper binary may be missing for a moment while a new version is being installed.
 func TestPublishWaitsForReinstalledBinary(t *testing.T) {
+	synctest.Test(t, testPublishWaitsForReinstalledBinary)
+}
+
+func testPublishWaitsForReinstalledBinary(t *testing.T) {
 	dir := t.TempDir()
 	path := filepath.Join(dir, "sp_wrapper")
 	l := New(Options{

@@ -7,6 +7,7 @@ import (
 	"syscall"
 	"testing"
 
+	_ "github.com/syscollective/saltpeter/internal/test/cleanenv"
 	"golang.org/x/sys/unix"
 )
 

@@ -3,6 +3,8 @@ package runfiles
 import (
 	"os"
 	"testing"
+
+	_ "github.com/syscollective/saltpeter/internal/test/cleanenv"
 )
 
 // TestMain runs a lock contender instead of the tests if a test starts this binary with the argument take-lock.

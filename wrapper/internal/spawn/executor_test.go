@@ -16,6 +16,7 @@ import (
 	"github.com/syscollective/saltpeter"
 	"github.com/syscollective/saltpeter/internal/test/testenv"
 	"github.com/syscollective/saltpeter/wrapper/internal/procfs"
+	"golang.org/x/sys/unix"
 )
 
 func newSpec(command string) *saltpeter.CommandSpec {
@@ -117,13 +118,13 @@ func TestCommandWorkingDirectory(t *testing.T) {
 // home directory, as they do under cron.
 func TestCommandDefaultsToAccountHome(t *testing.T) {
 	current, err := user.Current()
-	if err != nil {
-		t.Skip(err)
+	if err != nil || unix.Access(current.HomeDir, unix.X_OK) != nil {
+		testenv.SkipOrFail(t, "an account with a home directory")
 	}
 	executor := newTestExecutor()
 	executor.Env = []string{"PATH=" + os.Getenv("PATH")}
-	out := mustRun(t, executor, newSpec("pwd; echo $HOME"))
-	if want := current.HomeDir + "\n" + current.HomeDir + "\n"; out != want {
+	out := mustRun(t, executor, newSpec(`[ . -ef "$HOME" ] && echo "$HOME"`))
+	if want := current.HomeDir + "\n"; out != want {
 		t.Errorf("directory and HOME are %q, want %q", out, want)
 	}
 }
@@ -160,12 +161,13 @@ func TestCommandRunsAsUser(t *testing.T) {
 }
 
 func TestCommandGetsOriginalOOMScore(t *testing.T) {
+	testenv.RequireSystemTier(t)
 	before, err := os.ReadFile(oomScorePath)
 	if err != nil {
-		t.Skip(err)
+		t.Fatal(err)
 	}
 	score := strings.TrimSpace(string(before))
-	want := "77"
+	want := "977" // lowering a score needs a privilege
 	executor := newTestExecutor()
 	executor.oomScore = want
 	out := mustRun(t, executor, newSpec("cat "+oomScorePath))
@@ -177,6 +179,7 @@ func TestCommandGetsOriginalOOMScore(t *testing.T) {
 // The signals that the wrapper handles must still be able to end a command. Signals that the test's caller ignores,
 // such as SIGHUP under nohup, are inherited as usual.
 func TestCommandDoesNotIgnoreSignals(t *testing.T) {
+	testenv.RequireSystemTier(t)
 	status, err := os.ReadFile("/proc/self/status")
 	if err != nil {
 		t.Fatal(err)

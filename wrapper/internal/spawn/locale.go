@@ -56,7 +56,7 @@ func withoutOverridingLocale(
 	})
 	// Only the C library knows where its locales are. One without this program, such as musl, accepts any name.
 	probe := exec.CommandContext(ctx, "locale", "charmap")
-	probe.Env = slices.Concat(env, settings)
+	probe.Env = slices.Concat(env, []string{"LANG=C"}, settings)
 	if out, _ := probe.CombinedOutput(); !bytes.Contains(out, []byte("LC_ALL")) { // as in "Cannot set LC_ALL"
 		return env, ""
 	}

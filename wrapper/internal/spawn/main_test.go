@@ -4,6 +4,7 @@ import (
 	"os"
 	"testing"
 
+	_ "github.com/syscollective/saltpeter/internal/test/cleanenv"
 	"github.com/syscollective/saltpeter/wrapper/internal/procfs"
 )
 

@@ -169,7 +169,7 @@ func DescribeSurvivors(proc Process) string {
 				len(pids), pids[:min(len(pids), maxPIDs)])
 		}
 		if p.isOutputOpen() {
-			return "still running: a daemon that holds its output open"
+			return "still running: a daemon, whose next write to the output will fail"
 		}
 	}
 	return ""

@@ -9,11 +9,13 @@ import (
 	"testing"
 	"unsafe"
 
+	"github.com/syscollective/saltpeter/internal/test/testenv"
 	"golang.org/x/sys/unix"
 )
 
 // A process can't find out what its filter forbids, so even one that allows everything must rule out ptrace.
 func TestSystemCallFilterDisablesPtrace(t *testing.T) {
+	testenv.RequireSystemTier(t)
 	out, err := exec.Command("/proc/self/exe", "filtered").CombinedOutput()
 
 	if want := "uses ptrace: false\n"; err != nil || string(out) != want {

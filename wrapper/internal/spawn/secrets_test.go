@@ -101,7 +101,7 @@ func TestReadSecretsFromPillar(t *testing.T) {
 		{`echo '{"values": ["**********"]}' >&3`, "", "Salt's mask at a:b"},
 		{`echo '{"values": ["hunter22"], "failed": true}' >&3`, "", "pillar has errors"},
 		{`printf %s '{"values": ["hunter\u0000"]}' >&3`, "", "NUL"},
-		{`printf '{"values": ["%0'$((32 * $(getconf PAGESIZE)))'d"]}' 0 >&3`, "", "too long for an environment"},
+		{`echo '{"values": ["` + strings.Repeat("0", 32*os.Getpagesize()) + `"]}' >&3`, "", "too long for an env"},
 		{`echo '{"values": []}' >&3`, "", "no valid answer"},
 		{`echo hunter22 >&3`, "", "no valid answer"},
 		{`printf '"' >&3; tr '\0' x </dev/zero >&3`, "", "ask for the pillar"},

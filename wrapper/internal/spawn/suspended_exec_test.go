@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
-	"os/user"
 	"strings"
 	"syscall"
 	"testing"
@@ -29,21 +28,21 @@ func executorsByMode() map[string]*LocalExecutor {
 
 // A command must see the same environment, user, limits and signal state with ptrace as with a child.
 func TestPtraceAndChildStartIdenticalCommands(t *testing.T) {
+	testenv.RequireSystemTier(t)
 	CloseExtraFilesOnExec() // as `sp_wrapper launch` does with its caller's files
 	for _, modify := range []func(*saltpeter.CommandSpec){
 		func(*saltpeter.CommandSpec) {},
 		func(s *saltpeter.CommandSpec) { s.Cwd = "/usr" },
 		func(s *saltpeter.CommandSpec) { s.Env = map[string]string{"HOME": "/nowhere", "X": "a\nb"} },
 		func(s *saltpeter.CommandSpec) {
-			if os.Getuid() == 0 {
+			if testenv.HasRoot() {
 				s.User = "nobody"
 			}
 		},
 	} {
 		outputs := map[string]string{}
 		for mode, executor := range executorsByMode() {
-			spec := newSpec("env | grep -v ^_= | sort; pwd; id; ulimit -a | grep -v locks; umask; " +
-				"ls /proc/self/fd | wc -l; " +
+			spec := newSpec("env | grep -v ^_= | sort; pwd; id; ulimit -a; umask; ls /proc/self/fd | wc -l; " +
 				"grep -E '^(Sig(Blk|Ign|Cgt)|TracerPid|NoNewPrivs|Cap)' /proc/self/status; " +
 				"cat /proc/self/oom_score_adj; cut -d' ' -f7 /proc/self/stat; " +
 				"[ $(cut -d' ' -f6 /proc/$$/stat) = $$ ] && echo leads")
@@ -73,7 +72,7 @@ func TestPtraceAndChildStartIdenticalCommands(t *testing.T) {
 func TestCommandCanReopenOutput(t *testing.T) {
 	for mode, executor := range executorsByMode() {
 		spec := newSpec("echo one > /dev/stderr; echo two | tee /dev/stderr > /dev/null; echo three > /dev/fd/1")
-		if os.Getuid() == 0 {
+		if testenv.HasRoot() {
 			spec.User = "nobody"
 		}
 		out, err := runAndReadOutput(t, executor, spec)
@@ -85,6 +84,7 @@ func TestCommandCanReopenOutput(t *testing.T) {
 
 // A suspended command has not run yet. It never runs if the deadline has passed, or if the process is closed or killed.
 func TestSuspendedCommandRunsOnlyAfterExec(t *testing.T) {
+	testenv.RequireSystemTier(t)
 	executor := executorsByMode()["held"]
 	for _, tt := range []struct {
 		name   string
@@ -128,6 +128,7 @@ func TestSuspendedCommandRunsOnlyAfterExec(t *testing.T) {
 // If a wrapper is killed while it starts a command, the command must not remain. The process that inherits it would
 // become its tracer, and never release it.
 func TestSuspendedCommandDiesWithWrapper(t *testing.T) {
+	testenv.RequireSystemTier(t)
 	if out, err := exec.Command("/proc/self/exe", "kill-holders").CombinedOutput(); err != nil {
 		t.Errorf("the kill-holders helper failed: %v: %s", err, out)
 	}
@@ -135,6 +136,7 @@ func TestSuspendedCommandDiesWithWrapper(t *testing.T) {
 
 // A process that has not been reaped shows the moment in which a thread has lost its children, but is still in /proc.
 func TestPathViaDyingThreadFails(t *testing.T) {
+	testenv.RequireSystemTier(t)
 	if _, err := os.Stat(pathViaThreadProcDir(os.Getpid(), os.Getpid(), "/bin/sh")); err != nil {
 		t.Errorf("the path through a live thread: %v", err)
 	}
@@ -209,7 +211,7 @@ func TestPtraceFailureFallsBackToChild(t *testing.T) {
 	if err == nil || !strings.HasPrefix(err.Error(), "change directory: chdir /nowhere") {
 		t.Errorf("err = %v, want a chdir error for /nowhere", err)
 	}
-	if _, err := user.Lookup("nobody"); err != nil || os.Getuid() != 0 {
+	if !testenv.HasRoot() {
 		return
 	}
 	privateDir := t.TempDir()

@@ -20,12 +20,12 @@ var allNodes = []int{1, 2, 3}
 // restartDelay is how long a stopped node stays down. It is long enough to look at the cluster without that node.
 const restartDelay = 15 * time.Second
 
-func (d *demo) nodeIP(n int) string { return fmt.Sprintf("%s.%d", d.Subnet, 10+n) }
+func (opts *Options) nodeIP(n int) string { return fmt.Sprintf("%s.%d", opts.Subnet, 10+n) }
 
 // nodeAddresses returns one HOST:PORT address for each node, using the given port.
-func (d *demo) nodeAddresses(port int) (addresses []string) {
+func (opts *Options) nodeAddresses(port int) (addresses []string) {
 	for _, n := range allNodes {
-		addresses = append(addresses, net.JoinHostPort(d.nodeIP(n), strconv.Itoa(port)))
+		addresses = append(addresses, net.JoinHostPort(opts.nodeIP(n), strconv.Itoa(port)))
 	}
 	return addresses
 }

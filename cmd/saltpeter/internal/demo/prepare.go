@@ -64,7 +64,12 @@ func (d *demo) prepare() (err error) {
 		return err
 	}
 
-	if d.dir, err = os.MkdirTemp("", "saltpeter-demo."); err != nil {
+	// The directory holds sockets, whose paths are limited to 107 bytes, and its path appears in URLs and commands.
+	tempDir := os.TempDir()
+	if len(tempDir) > 60 || plain.ShellQuote(tempDir) != tempDir {
+		tempDir = "/tmp"
+	}
+	if d.dir, err = os.MkdirTemp(tempDir, "saltpeter-demo."); err != nil {
 		return fmt.Errorf("create the demo directory: %w", err)
 	}
 	var nodes []nodeEndpoints

@@ -65,7 +65,7 @@ func openProxy(address string, nodes []nodeEndpoints) (*proxy, error) {
 	listener, err := net.Listen("tcp", address)
 	if err != nil {
 		return nil, saltpeter.Errorf(saltpeter.CodeConflict, "open the demo's address: %w", err).
-			WithHint("if another demo or node is running, use other addresses: NET=127.0.7 make demo, or --net 127.0.7")
+			WithHint("without --port and --net (PORT and NET for make), the demo picks a free port itself")
 	}
 	p := &proxy{listener: listener, nodes: nodes, owners: ownerUIDs()}
 	// Don't reuse connections. An idle one may lead to a node that has died, and not every request can be repeated.

@@ -13,6 +13,8 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+
+	_ "github.com/syscollective/saltpeter/internal/test/cleanenv"
 )
 
 // fakeNode serves a node's Unix socket and API port.

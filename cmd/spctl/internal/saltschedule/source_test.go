@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+
+	_ "github.com/syscollective/saltpeter/internal/test/cleanenv"
 )
 
 const (

@@ -8,6 +8,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	_ "github.com/syscollective/saltpeter/internal/test/cleanenv"
 )
 
 // noon is the time of the first tick in these tests.
