@@ -45,6 +45,8 @@ type bench struct {
 	cgroups    []string    // directories that limitCPU has created
 
 	loads           string // those of "overload" to run, separated by commas; empty for all
+	faults, bursts  string // likewise
+	faultDelay      time.Duration
 	usesOldWrappers bool
 }
 
@@ -77,7 +79,7 @@ func allMeasurements() []measurement {
 		{"failures", "5,000 failing runs in a minute, with and without notifications", 12 * time.Minute,
 			measureFailures},
 		{"cluster-runs", "runs per second through three nodes", 20 * time.Minute, measureClusterRuns},
-		{"overload", "three nodes with a tenth of a core each, and too much work; needs root", time.Hour,
+		{"overload", "three nodes with a tenth of a core each, and too much work; needs root", 4 * time.Hour,
 			measureOverload},
 		{"cluster-push", "claims while 200 wrappers send output at full speed", 6 * time.Minute,
 			measureClusterOutputFlood},
@@ -115,11 +117,16 @@ func run(args []string) int {
 	fs.BoolVar(&b.usesOldWrappers, "old-wrappers", false, "with -old: measure this commit's nodes with those wrappers")
 	fs.StringVar(&b.loads, "loads", "",
 		"for \"overload\": none, or of 0.5x,1x,2x,5x,burst,output,handover,salt,dead,slow-master")
+	fs.StringVar(&b.faults, "faults", "",
+		"for \"overload\": of none,kill,freeze,transfer,kill-follower,freeze-follower,rolling,all; ratios need none first")
+	fs.StringVar(&b.bursts, "bursts", "",
+		"the jobs that meet those faults: of glob,grain,glob-salt,grain-salt,long; -salt has no waiting wrappers")
+	fs.DurationVar(&b.faultDelay, "at", 2*time.Second, "how long after the burst is due the fault comes")
 	fs.BoolVar(&b.longRun, "long", false, "run \"cluster-runs\" for ten minutes")
 	fs.IntVar(&b.count, "n", 0,
 		"number of trials for \"failover\" (20 of each kind), "+
 			"jobs due per second for \"cluster-runs\" (1,000), pairs for \"failures\" (5), "+
-			"seconds for \"waiting\" (60), or minutes for \"rehearsal\" (20)")
+			"seconds for \"waiting\" (60), machines for -faults (500), or minutes for \"rehearsal\" (20)")
 	fs.StringVar(&b.searchAddr, "search", "",
 		"address of a search server for \"documents\" (make search-up), with 200 runs a second")
 	fs.Usage = func() { printUsage(fs) }

@@ -72,7 +72,18 @@ func overloadLoads(capacity float64) (loads []load) {
 	}...)
 }
 
-func measureOverload(ctx context.Context, b *bench) error {
+func measureOverload(ctx context.Context, b *bench) (err error) {
+	selectsFaults := b.faults != "" || b.bursts != ""
+	if b.loads != "" || !selectsFaults {
+		err = b.measureLoads(ctx)
+	}
+	if err == nil && (selectsFaults || b.loads == "") {
+		err = b.measureFaults(ctx)
+	}
+	return err
+}
+
+func (b *bench) measureLoads(ctx context.Context) error {
 	isSelected := func(l load) bool { return b.loads == "" || slices.Contains(strings.Split(b.loads, ","), l.name) }
 	if b.loads != "none" && !slices.ContainsFunc(overloadLoads(0), isSelected) {
 		return fmt.Errorf("unknown loads %q", b.loads)

@@ -34,6 +34,7 @@ type overloadTrial struct {
 	countsAtStart fleetCounts
 
 	configWithoutLoad string
+	withoutMajority   time.Duration // for how long a fault has stopped most nodes
 }
 
 // startOverloadTrial returns at the time that it has passed to jobsFrom.
@@ -225,11 +226,16 @@ func recoveryRow(hasRecovered bool, elapsed, goal time.Duration) row {
 	return r
 }
 
-func (t *overloadTrial) addFleetRows(ctx context.Context, table *table) error {
-	// Count just before one of the small job's starts, so that the last one has had its time.
-	due := int(time.Since(t.start)/smallJobInterval) + 1
+// awaitSmallJob returns just before the small job's next start, so that the last one has had its time.
+func (t *overloadTrial) awaitSmallJob(ctx context.Context) (delays []time.Duration, due int, err error) {
+	due = int(time.Since(t.start)/smallJobInterval) + 1
 	sleepErr := sleep(ctx, time.Until(t.start.Add(time.Duration(due)*smallJobInterval)))
-	delays, delaysErr := t.fleet.delays("small")
+	delays, err = t.fleet.delays("small")
+	return delays, due, errors.Join(sleepErr, err)
+}
+
+func (t *overloadTrial) addFleetRows(ctx context.Context, table *table) error {
+	delays, due, delaysErr := t.awaitSmallJob(ctx)
 	share := float64(len(delays)) / float64(due)
 	table.add(row{
 		label: "  starts of a small job", value: fmt.Sprint(len(delays), " of ", due), ratio: share,
@@ -250,7 +256,7 @@ func (t *overloadTrial) addFleetRows(ctx context.Context, table *table) error {
 	})
 	table.add(countRow("  commands that ran twice", int(counts[rig.Duplicates]), 0))
 	table.add(generatorRow(counts, time.Since(t.start)))
-	return errors.Join(sleepErr, delaysErr, err)
+	return errors.Join(delaysErr, err)
 }
 
 func (t *overloadTrial) addNodeRows(table *table) error {

@@ -2,7 +2,9 @@ package rig
 
 import (
 	"context"
+	"errors"
 	"sync"
+	"syscall"
 
 	"github.com/syscollective/saltpeter/internal/wire"
 	"github.com/syscollective/saltpeter/wrapper"
@@ -21,6 +23,9 @@ func (d countingDialer) Dial(ctx context.Context, url string) (wrapper.Link, err
 	}
 	d.machine.fleet.count(Dials, 1)
 	link, err := d.Dialer.Dial(ctx, url)
+	if errors.Is(err, syscall.ECONNREFUSED) {
+		d.machine.fleet.count(RefusedDials, 1)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -34,7 +39,8 @@ type frameID struct {
 
 type countingLink struct {
 	wrapper.Link
-	machine *machine
+	machine  *machine
+	accepted sync.Once
 
 	mu      sync.Mutex      // guards unacked
 	unacked map[frameID]int // sizes in bytes
@@ -47,6 +53,7 @@ func (l *countingLink) Send(ctx context.Context, msg *wire.Message) error {
 	if msg.Type == wire.TypeStart {
 		l.machine.fleet.count(StartRequests, 1)
 	}
+	l.machine.fleet.count(Messages, 1)
 	return l.Link.Send(ctx, msg)
 }
 
@@ -55,6 +62,7 @@ func (l *countingLink) SendFrame(ctx context.Context, frame *wire.Frame) error {
 	l.mu.Lock()
 	l.unacked[frameID{frame.Run, frame.Seq}] = len(frame.Data)
 	l.mu.Unlock()
+	l.machine.fleet.count(Messages, 1)
 	return l.Link.SendFrame(ctx, frame)
 }
 
@@ -62,6 +70,10 @@ func (l *countingLink) Recv(ctx context.Context) (*wire.Message, error) {
 	msg, err := l.Link.Recv(ctx)
 	if err != nil {
 		return nil, err
+	}
+	l.machine.fleet.count(Messages, 1)
+	if msg.Type == wire.TypeRuns || msg.Type == wire.TypeResumed {
+		l.accepted.Do(func() { l.machine.fleet.count(Connections, 1) })
 	}
 	if msg.Spec != nil {
 		msg.Spec.LogLevel = "quiet" // all machines would write to the same file on this host

@@ -42,6 +42,10 @@ const (
 	Results        Counter = "results"    // acknowledged by a node
 	StartRequests  Counter = "start requests"
 	Dials          Counter = "dials"
+	RefusedDials   Counter = "refused dials" // those to a closed port, which cost no node anything
+	Connections    Counter = "connections"   // on which a node has accepted a wrapper
+	Messages       Counter = "messages"      // in both directions
+	NewStandbys    Counter = "new standbys"  // started by the launcher
 	BytesSent      Counter = "bytes sent"
 	BytesStored    Counter = "bytes stored" // of output that a node has acknowledged
 	NewWrappers    Counter = "new wrappers" // started for one launch
@@ -167,6 +171,8 @@ func (f *fleetRole) launch(launch LaunchInfo) (any, error) {
 				continue // a minion runs each Salt job once
 			}
 			f.count(NewWrappers, 1)
+		} else {
+			f.count(NewStandbys, 1)
 		}
 		f.startWrapper(m, opts, launch.Delay/2+rand.N(launch.Delay+1))
 	}

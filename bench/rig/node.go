@@ -310,9 +310,13 @@ func (n *nodeRole) handlers() map[string]handler {
 	return handlers
 }
 
-// countUnfinishedRuns counts the unfinished runs of the jobs whose names begin with prefix.
+// countUnfinishedRuns counts the unfinished runs of the jobs whose names begin with prefix. It returns 1 if the
+// node knows no runs yet, as just after a restart.
 func (n *nodeRole) countUnfinishedRuns(prefix string) (any, error) {
 	count := 0
+	if n.store.Load().View().NextRunNumber() == 1 {
+		return 1, nil
+	}
 	for run := range n.store.Load().View().Unfinished {
 		if strings.HasPrefix(run.Job, prefix) {
 			count++

@@ -3,6 +3,7 @@ package rig
 import (
 	"context"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/syscollective/saltpeter"
@@ -42,11 +43,11 @@ func (l standbyLauncher) Resolve(
 
 var _ scheduler.Prestarter = standbyLauncher{}
 
-// WithoutStandby is a command that never gets a standby wrapper, as if its job had been started by hand.
+// WithoutStandby is a command that never gets a standby wrapper, like that of a job with splay.
 const WithoutStandby = "true without a standby wrapper"
 
 func (standbyLauncher) Place(job *saltpeter.Job) string {
-	if job.Command == WithoutStandby {
+	if strings.HasPrefix(job.Command, WithoutStandby) {
 		return ""
 	}
 	return standbyInstallPath
@@ -57,10 +58,16 @@ func (l standbyLauncher) Summon(_ context.Context, _ *saltpeter.Job, machines []
 	return nil
 }
 
-func (standbyLauncher) Judged(*saltpeter.Job) bool { return false }
+// ByGrain ends the command of a job whose machines must confirm that they match, as for a grain target.
+const ByGrain = " # by grain"
 
-func (standbyLauncher) Judge(_ context.Context, _ *saltpeter.Job, machines []string) ([]string, error) {
-	return machines, nil
+func (standbyLauncher) Judged(job *saltpeter.Job) bool {
+	return strings.HasSuffix(job.Command, ByGrain)
+}
+
+func (l standbyLauncher) Judge(ctx context.Context, _ *saltpeter.Job, machines []string) ([]string, error) {
+	sleep.For(ctx, saltDelay)
+	return l.Ping(ctx, machines)
 }
 
 func (standbyLauncher) Certain() bool { return false }
