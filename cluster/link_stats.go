@@ -50,9 +50,10 @@ func (r *rttTracker) median(id string) time.Duration {
 
 // electionHistory records the times of recent leader elections.
 type electionHistory struct {
-	mu    sync.Mutex  // guards the fields below
-	term  uint64      // Raft term of the latest election
-	times []time.Time // oldest first
+	mu        sync.Mutex  // guards the fields below
+	term      uint64      // Raft term of the latest election
+	times     []time.Time // oldest first
+	changedAt time.Time   // of the latest election, apart from the first that this process has seen
 }
 
 // record adds an election that took place just now. It ignores repeated calls for the same term.
@@ -62,11 +63,20 @@ func (h *electionHistory) record(term uint64) {
 	if term == h.term {
 		return
 	}
+	if h.term != 0 {
+		h.changedAt = time.Now()
+	}
 	h.term = term
 	h.times = append(h.times, time.Now())
 	if len(h.times) > maxElectionHistory {
 		h.times = h.times[1:]
 	}
+}
+
+func (h *electionHistory) hasLeaderChangedWithin(period time.Duration) bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return time.Since(h.changedAt) < period
 }
 
 // countRecent returns the number of elections within electionHistoryWindow, and forgets the older ones.

@@ -37,6 +37,7 @@ type Node struct {
 	contact       leaderContactTracker
 
 	elections electionHistory
+	shortage  cpuShortage
 	probes    peerProbes
 
 	addressBook addressBook

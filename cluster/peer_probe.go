@@ -5,6 +5,8 @@ import (
 	"context"
 	"sync"
 	"time"
+
+	"github.com/hashicorp/raft"
 )
 
 // Heartbeats show only that the leader can reach a follower with small packets. To replace a lost node, a voter
@@ -92,14 +94,27 @@ func (n *Node) probeVotersLoop(ctx context.Context) {
 }
 
 // adjustRaftConfig lets elections last until the slowest voter has stored its vote, and scales the snapshot threshold.
-// Only one goroutine may call it.
+// It also applies the timeouts for a shortage of CPU. Only one goroutine may call it.
 func (n *Node) adjustRaftConfig(slowestWrite time.Duration) {
 	conf := n.raft.ReloadableConfig()
-	conf.ElectionTimeout = max(n.cfg.Timings.Election, writesPerElection*slowestWrite)
-	conf.SnapshotThreshold = n.snapshotThreshold()
-	if err := n.raft.ReloadConfig(conf); err != nil {
-		n.log.Warn("adjust the Raft settings", "err", err)
+	_, isShort := n.shortage.status()
+	wasPatient := conf.HeartbeatTimeout > n.cfg.Timings.Heartbeat
+	conf.HeartbeatTimeout = n.cfg.Timings.Heartbeat
+	conf.ElectionTimeout = n.cfg.Timings.Election
+	switch {
+	case n.raft.State() == raft.Leader: // there, the timeout limits only a transfer, which takes longer under load
+		conf.ElectionTimeout *= transferTimeoutFactor
+	case isShort && (wasPatient || n.elections.hasLeaderChangedWithin(cpuShortageMemory)):
+		conf.HeartbeatTimeout *= busyTimeoutFactor
+		conf.ElectionTimeout *= busyTimeoutFactor
 	}
+	conf.ElectionTimeout = max(conf.ElectionTimeout, writesPerElection*slowestWrite)
+	conf.SnapshotThreshold = n.snapshotThreshold()
+	lease := n.cfg.Timings.Lease
+	if isShort {
+		lease *= 2 * busyTimeoutFactor
+	}
+	n.reloadRaftConfig(conf, lease)
 }
 
 func (n *Node) probeVoter(ctx context.Context, m Member, needsConnection bool) {

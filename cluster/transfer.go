@@ -133,6 +133,9 @@ func (n *Node) fetchLogStatus(ctx context.Context, m Member) (lastIndex uint64, 
 	if len(resp) < 16 {
 		return 0, 0, fmt.Errorf("%w: peer state of %d bytes", errMalformedFrame, len(resp))
 	}
-	nanoseconds, _ := binary.Varint(resp[16:])
+	nanoseconds, size := binary.Varint(resp[16:])
+	if isShortOfCPU := size > 0 && len(resp) > 16+size && resp[16+size] == 1; isShortOfCPU {
+		n.shortage.recordReport()
+	}
 	return binary.BigEndian.Uint64(resp[8:]), time.Duration(nanoseconds), nil
 }

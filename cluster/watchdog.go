@@ -36,7 +36,8 @@ func (n *Node) watchdog(ctx context.Context) error {
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-ticker.C:
+		case due := <-ticker.C:
+			n.shortage.measure(due, n.cfg.Timings.Heartbeat/5)
 		}
 		state.updateStallCounters(n)
 
