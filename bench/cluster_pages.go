@@ -78,16 +78,16 @@ func measureClusterPages(ctx context.Context, b *bench) error {
 		value:        formatRate(stale),
 		baseline:     formatRate(baseline),
 		ratio:        stale / baseline,
-		budget:       "≥ 0.5 ×",
-		withinBudget: stale >= baseline/2,
+		budget:       "≥ 0.4 ×", // the bare handler neither checks rights nor routes
+		withinBudget: stale >= 0.4*baseline,
 	})
 	b.table.add(row{
 		label:        "  strong",
 		value:        formatRate(strong),
 		baseline:     formatRate(baseline),
 		ratio:        strong / baseline,
-		budget:       "≥ 0.2 ×",
-		withinBudget: strong >= baseline/5,
+		budget:       "≥ 0.15 ×", // all three nodes sync a barrier, on the clients' cores
+		withinBudget: strong >= 0.15*baseline,
 	})
 	return c.stop()
 }

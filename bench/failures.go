@@ -84,8 +84,8 @@ func measureFailures(ctx context.Context, b *bench) error {
 		value:        formatDuration(notifyingCPU[len(notifyingCPU)/2]),
 		baseline:     formatDuration(silentCPU[len(silentCPU)/2]) + " (no notifications)",
 		ratio:        median,
-		budget:       "≤ 1.1 ×",
-		withinBudget: median <= 1.1,
+		budget:       "≤ 1.25 ×", // each run adds an event and an HTTP request, and these runs do little else
+		withinBudget: median <= 1.25,
 	})
 	b.table.add(row{label: "  each pair", value: ratioList})
 	return b.checkNotifications(ctx, nodes, receiver, jobCount)

@@ -91,12 +91,9 @@ func (b *bench) measureMonth(ctx context.Context, m monthHistory, emptyRestartTi
 		return err
 	}
 	b.table.add(row{label: "    heap in use", value: formatMiB(float64(usage.HeapInUse))})
-	b.table.add(row{
-		label:        "  a whole garbage collection",
-		value:        formatDuration(usage.GCDuration),
-		budget:       "≤ 10 ms",
-		withinBudget: usage.GCDuration <= 10*time.Millisecond,
-	})
+	// A collection takes the node's CPU, so it must end well before the followers would miss their leader.
+	const heartbeatTimeout = 400 * time.Millisecond
+	b.table.add(ratioRow("  a whole garbage collection", usage.GCDuration, heartbeatTimeout, "Raft's timeout", 0.25))
 	b.table.add(row{label: "    longest pause of one", value: formatDuration(usage.LongestGCPause)})
 	if err := n.addWebPageRows(ctx); err != nil {
 		return n.withLogTail(err)
@@ -201,14 +198,8 @@ func (n *benchNode) addAPIPageRows(ctx context.Context, m monthHistory) error {
 		if err != nil {
 			return err
 		}
-		n.bench.table.add(row{
-			label:        "  page of " + page[0],
-			value:        formatDuration(elapsed),
-			baseline:     formatDuration(baseline) + " (GET version)",
-			ratio:        float64(elapsed) / float64(baseline),
-			budget:       "≤ 1 ms more",
-			withinBudget: elapsed-baseline <= time.Millisecond,
-		})
+		const maxRatio = 12 // a page unpacks and encodes 50 to 100 records
+		n.bench.table.add(ratioRow("  page of "+page[0], elapsed, baseline, "GET version", maxRatio))
 	}
 	return nil
 }

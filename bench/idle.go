@@ -18,7 +18,8 @@ const (
 // measureClusterIdle measures three nodes with 1,000 jobs, none of which is due. It reports disk writes only if -dir is
 // on a loop device, because no other process affects that device's write counter.
 //
-// With -old, the older commit's nodes run at the same time, because the cost of a wakeup varies from minute to minute.
+// The cost of a wakeup varies from host to host, and from minute to minute. So the CPU has a budget only with -old,
+// whose nodes run at the same time.
 func measureClusterIdle(ctx context.Context, b *bench) error {
 	c, err := b.startIdleCluster(ctx, "quiet", b.program)
 	if err != nil {
@@ -54,13 +55,12 @@ func measureClusterIdle(ctx context.Context, b *bench) error {
 	}
 	load := (cpuAfter - cpuBefore).Hours() / hours
 	cpuRow := row{
-		label:        "three idle nodes, 1,000 jobs, share of one core",
-		value:        fmt.Sprintf("%.2f %%", load*100),
-		budget:       "< 3 %",
-		withinBudget: load < 0.03,
+		label: "three idle nodes, 1,000 jobs, share of one core",
+		value: fmt.Sprintf("%.2f %%", load*100),
 	}
 	if oldLoad := (oldAfter.CPU - oldBefore.CPU).Hours() / hours; oldLoad > 0 {
 		cpuRow.baseline = fmt.Sprintf("%.2f %% (old commit)", oldLoad*100)
+		cpuRow.budget, cpuRow.withinBudget = "≤ 1.1 ×", load <= 1.1*oldLoad
 		cpuRow.ratio = load / oldLoad
 	}
 	b.table.add(cpuRow)

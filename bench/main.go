@@ -118,7 +118,8 @@ func run(args []string) int {
 	fs.StringVar(&b.loads, "loads", "",
 		"for \"overload\": none, or of 0.5x,1x,2x,5x,burst,output,handover,salt,dead,slow-master")
 	fs.StringVar(&b.faults, "faults", "",
-		"for \"overload\": of none,kill,freeze,transfer,kill-follower,freeze-follower,rolling,all; ratios need none first")
+		"for \"overload\": of none,kill,freeze,transfer,kill-follower,freeze-follower,rolling,all; "+
+			"ratios need none first")
 	fs.StringVar(&b.bursts, "bursts", "",
 		"the jobs that meet those faults: of glob,grain,glob-salt,grain-salt,long; -salt has no waiting wrappers")
 	fs.DurationVar(&b.faultDelay, "at", 2*time.Second, "how long after the burst is due the fault comes")

@@ -23,8 +23,8 @@ const (
 	fleetJob           = "job-00000" // runs on all machines; the generated history has this name
 	fleetJobInterval   = 5 * time.Minute
 
-	fullHourJobs  = 10              // each runs once on all machines
-	fullHourDelay = 5 * time.Second // after the end of the period
+	burstJobs  = 10               // each runs once on all machines
+	burstDelay = 20 * time.Second // after the jobs were written
 )
 
 // rehearsal runs the largest supported fleet on three nodes, and disturbs it as operators and failures would.
@@ -44,7 +44,7 @@ func measureRehearsal(ctx context.Context, b *bench) error {
 	// The fleet's job is due in the first minute of the period, and then every five minutes.
 	r.start = time.Now().Add(30 * time.Second).Truncate(time.Minute).Add(time.Minute)
 	r.end = r.start.Add(time.Duration(cmp.Or(b.count, rehearsalMinutes)) * time.Minute)
-	if err := r.cluster.writeConfig(rehearsalConfig(r.start) + fullHourConfig(r.end.Add(fullHourDelay))); err != nil {
+	if err := r.cluster.writeConfig(rehearsalConfig(r.start)); err != nil {
 		return err
 	}
 	if err := r.cluster.resumeAfterRestore(ctx); err != nil {
@@ -57,7 +57,7 @@ func measureRehearsal(ctx context.Context, b *bench) error {
 	r.monitor = startRehearsalMonitor(ctx, r.cluster.nodes, r.start)
 	err := r.disturb(ctx, b)
 	if err == nil {
-		err = r.measureFullHour(ctx, b.table)
+		err = r.measureBursts(ctx, b.table)
 	}
 	r.monitor.stop()
 	r.monitor.addRows(b.table)
@@ -86,10 +86,10 @@ func rehearsalConfig(start time.Time) string {
 	return config.String()
 }
 
-func fullHourConfig(at time.Time) (config string) {
-	for i := range fullHourJobs {
-		config += fmt.Sprintf("hourly-%d: {schedule: '%s', timezone: UTC, targets: '*', command: 'true'}\n",
-			i, schedulesOfSeconds(at, 1)[0])
+func burstConfig(name string, at time.Time) (config string) {
+	for i := range burstJobs {
+		config += fmt.Sprintf("%s-%d: {schedule: '%s', timezone: UTC, targets: '*', command: 'true'}\n",
+			name, i, schedulesOfSeconds(at, 1)[0])
 	}
 	return config
 }
@@ -222,31 +222,55 @@ func (r *rehearsal) addStartRows(ctx context.Context, t *table) error {
 	return nil
 }
 
-// measureFullHour waits for the jobs that are due together on all machines at the end of the period.
-func (r *rehearsal) measureFullHour(ctx context.Context, t *table) error {
-	n := r.cluster.nodes[0]
-	before, stateErr := n.state()
-	countsBefore, err := r.fleet.countsSince(nil)
-	if err := errors.Join(stateErr, err, sleep(ctx, time.Until(r.end.Add(fullHourDelay)))); err != nil {
+// measureBursts makes ten jobs due together on all machines, twice. The second time, it kills the leader for good.
+func (r *rehearsal) measureBursts(ctx context.Context, t *table) error {
+	calm, err := r.runBurst(ctx, t, "calm", func(*benchNode) error { return nil })
+	if err != nil {
 		return err
 	}
-	start := time.Now()
-	stopProfile := r.cluster.startProfile("full-hour")
-	for unfinished := 1; unfinished > 0; {
-		if err := errors.Join(sleep(ctx, 2*time.Second), n.Call("unfinished", "hourly-", &unfinished)); err != nil {
-			return err
+	r.monitor.stop()
+	withKill, err := r.runBurst(ctx, t, "kill", func(leader *benchNode) error {
+		r.cluster.nodes = slices.DeleteFunc(r.cluster.nodes, func(n *benchNode) bool { return n == leader })
+		return leader.Kill()
+	})
+	t.add(ratioRow("  the last one starts after", withKill, calm, "without the kill", 2))
+	return err
+}
+
+// runBurst returns the delay of the last command. It calls fault half a second after the jobs are due.
+func (r *rehearsal) runBurst(
+	ctx context.Context, t *table, name string, fault func(leader *benchNode) error,
+) (time.Duration, error) {
+	start := time.Now().Add(burstDelay).Truncate(time.Second)
+	configErr := r.cluster.writeConfig(rehearsalConfig(r.start) + burstConfig(name, start))
+	sleepErr := sleep(ctx, time.Until(start)-time.Second)
+	leader, leaderErr := r.cluster.waitForLeader(ctx)
+	before, stateErr := r.cluster.nodes[0].state()
+	countsBefore, err := r.fleet.countsSince(nil)
+	if err := errors.Join(configErr, sleepErr, leaderErr, stateErr, err); err != nil {
+		return 0, err
+	}
+	if err := errors.Join(sleep(ctx, time.Until(start)+500*time.Millisecond), fault(leader)); err != nil {
+		return 0, err
+	}
+
+	n := r.cluster.nodes[0]
+	stopProfile := r.cluster.startProfile(name)
+	for unfinished := 1; unfinished > 0 || time.Since(start) < burstDelay; {
+		if err := errors.Join(sleep(ctx, 2*time.Second), n.Call("unfinished", name+"-", &unfinished)); err != nil {
+			return 0, err
 		}
 	}
 
 	after, stateErr := n.state()
 	counts, countErr := r.fleet.countsSince(countsBefore)
-	delays, err := r.fleet.delays("hourly-")
-	t.add(countRow("full hour: commands of ten jobs on all machines", len(delays), fullHourJobs*rehearsalMachines))
+	delays, err := r.fleet.delays(name + "-")
+	t.add(countRow(name+": commands of ten jobs on all machines", len(delays), burstJobs*rehearsalMachines))
 	t.add(row{label: "  their delay: p50 / p99 / max", value: formatDelays(delays)})
-	t.add(countRow("  elections", int(after.Term-before.Term), 0))
-	t.add(row{label: "  wrappers that Salt started for one command", value: fmt.Sprint(counts[rig.NewWrappers])})
+	t.add(row{label: "  new Raft terms", value: fmt.Sprint(after.Term - before.Term)})
+	t.add(row{label: "  wrappers from Salt", value: fmt.Sprint(counts[rig.NewWrappers] + counts[rig.NewStandbys])})
 	t.add(generatorRow(counts, time.Since(start)))
-	return errors.Join(stateErr, countErr, err, stopProfile())
+	return percentile(delays, 100), errors.Join(stateErr, countErr, err, stopProfile())
 }
 
 // restartLeader kills the leader n, starts it again, and waits until it has the history it had before.

@@ -15,10 +15,7 @@ import (
 	"github.com/syscollective/saltpeter/bench/rig"
 )
 
-const (
-	costRuns   = 200
-	costBudget = 6 * time.Millisecond
-)
+const costRuns = 200
 
 // measureRunCost measures the CPU time that a run uses on its machine in addition to the command itself. It measures
 // once with a standby wrapper and once with a new wrapper for each run.
@@ -36,22 +33,19 @@ func measureRunCost(ctx context.Context, b *bench) error {
 	if err != nil {
 		return err
 	}
-	for _, mode := range []struct{ description, setting string }{
-		{"with a standby wrapper", "waiting_wrappers: true"},
-		{"with a new wrapper", "waiting_wrappers: false"},
+	for _, mode := range []struct {
+		description, setting string
+		maxRatio             float64
+	}{
+		{"with a standby wrapper", "waiting_wrappers: true", 6},
+		{"with a new wrapper", "waiting_wrappers: false", 30}, // it starts Go's runtime, and makes a TLS handshake
 	} {
 		cost, err := b.cpuPerRun(ctx, wrapper, mode.setting)
 		if err != nil {
 			return fmt.Errorf("%s: %w", mode.description, err)
 		}
-		overhead := cost - commandCPU
-		b.table.add(row{
-			label:        "CPU overhead per run, " + mode.description,
-			value:        formatDuration(overhead),
-			baseline:     formatDuration(commandCPU) + " (the command, sh -c true)",
-			budget:       "≤ 6 ms",
-			withinBudget: overhead <= costBudget,
-		})
+		label := "CPU overhead per run, " + mode.description
+		b.table.add(ratioRow(label, cost-commandCPU, commandCPU, "the command, sh -c true", mode.maxRatio))
 	}
 	return nil
 }

@@ -111,3 +111,12 @@ func median(values []float64) float64 {
 }
 
 func formatRate(v float64) string { return fmt.Sprintf("%.0f/s", v) }
+
+// ratioRow compares a time with a baseline from the same run.
+func ratioRow(label string, value, baseline time.Duration, baselineName string, maxRatio float64) row {
+	ratio := float64(value) / float64(baseline)
+	return row{
+		label: label, value: formatDuration(value), baseline: formatDuration(baseline) + " (" + baselineName + ")",
+		ratio: ratio, budget: fmt.Sprintf("≤ %g ×", maxRatio), withinBudget: ratio <= maxRatio,
+	}
+}

@@ -23,8 +23,8 @@ const (
 )
 
 // maxDelayRatio limits Saltpeter's delay until the last command starts, as a fraction of plain Salt's delay. The key is
-// the value of waiting_wrappers.
-var maxDelayRatio = map[bool]float64{false: 0.2, true: 0.05}
+// the value of waiting_wrappers. Without them, most of the time goes to the minions, which render each bundle.
+var maxDelayRatio = map[bool]float64{false: 0.3, true: 0.05}
 
 // plainSaltScript publishes a small command many times, each time to one minion. It prints the seconds until the last
 // publish was sent, and until the last command ran according to that command's own timestamp.
