@@ -195,6 +195,21 @@ func TestClusterStatusFitsIn80Columns(t *testing.T) {
 	}
 }
 
+func TestClusterStatusSaysHealthyBesideFailedChecks(t *testing.T) {
+	var out syncBuffer
+	c := &cli{
+		processEnv: processEnv{out: &out, now: apitest.New().Now, getenv: func(string) string { return "" }},
+		color:      "never",
+	}
+	cluster := api.Cluster{Healthy: true, FailedChecks: []api.Check{{Name: "channels"}}}
+
+	c.showCluster(&cluster)
+
+	if got := out.String(); !strings.Contains(got, "· HEALTHY") || !strings.Contains(got, "1 failed check") {
+		t.Errorf("got %q, want HEALTHY and the failed check", got)
+	}
+}
+
 func TestStatusCommandsNameStuckMember(t *testing.T) {
 	member := api.Member{Name: "sp-2", Voter: true, Seen: "alive", Stuck: "can't connect to sp-3"}
 	var status api.Status
