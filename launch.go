@@ -59,6 +59,8 @@ type Launch struct {
 	Variables map[string]string
 	// IsFollowUp asks for further wrappers on machines that have run this launch. They needn't match the job any more.
 	IsFollowUp bool
+	// IsFirstAttempt is true if these machines have not been sent the launch yet, although others may have.
+	IsFirstAttempt bool
 }
 
 // LaunchKey records that the cluster switched to a new secret key. The credentials of each [Launch] are derived from

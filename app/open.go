@@ -365,8 +365,9 @@ func (a *App) createLeaderComponents() {
 		HandAt: func(ctx context.Context, node string, dispatch waiting.Dispatch) ([]uint32, error) {
 			return peer.Ask[[]uint32](ctx, a.peers, node, peer.DispatchLaunch, dispatch)
 		},
-		Came:    func(machines []string) { a.scheduler.StandbysConnected(machines) },
-		Started: func(machine string) { a.scheduler.StandbyStarted(machine) },
+		Came:             func(machines []string) { a.scheduler.StandbysConnected(machines) },
+		Started:          func(machine string) { a.scheduler.StandbyStarted(machine) },
+		HandshakesQueued: func() { a.scheduler.HandshakesQueued() },
 		// While Salt can't start new wrappers, standby wrappers should keep running.
 		Stay: func() bool { return a.salt.Problem() != "" },
 	}

@@ -177,6 +177,8 @@ func (a *App) openGateway() error {
 		Log:        a.log,
 		Registerer: a.registry,
 		Reach:      a.newReachRecorder(),
+
+		HandshakesQueued: a.localStandbys.HandshakesQueued,
 	}
 	if a.opts.Seams.Gateway != nil {
 		a.opts.Seams.Gateway(&cfg)

@@ -70,13 +70,14 @@ func (h *launchRoutingHistory) recordPublish(id saltpeter.LaunchID, master strin
 	}
 }
 
-// recordAttempt records that a launch is about to be sent, and reports whether a master has published it before.
-func (h *launchRoutingHistory) recordAttempt(id saltpeter.LaunchID) (isRepeat bool) {
+// recordAttempt records that a launch is about to be sent, and reports whether its machines were sent it before.
+func (h *launchRoutingHistory) recordAttempt(launch *saltpeter.Launch) (isRepeat bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	record := h.getOrAddLaunch(id)
-	record.isRepeated = len(record.masters) > 0
-	return record.isRepeated
+	record := h.getOrAddLaunch(launch.ID)
+	isRepeat = len(record.masters) > 0 && !launch.IsFirstAttempt
+	record.isRepeated = record.isRepeated || isRepeat
+	return isRepeat
 }
 
 func (h *launchRoutingHistory) wasRepeated(id saltpeter.LaunchID) bool {

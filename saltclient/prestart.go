@@ -107,6 +107,15 @@ func (m *Masters) Judge(ctx context.Context, job *saltpeter.Job, machines []stri
 	return m.ping(ctx, machines, pingOptions{filter: jobTargetExpression(job), idleTimeout: pingIdleTimeout})
 }
 
+// JudgeEach is like Judge, but calls onConfirmed for each machine as it replies.
+func (m *Masters) JudgeEach(
+	ctx context.Context, job *saltpeter.Job, machines []string, onConfirmed func(machine string),
+) error {
+	opts := pingOptions{filter: jobTargetExpression(job), idleTimeout: pingIdleTimeout, onReply: onConfirmed}
+	_, err := m.ping(ctx, machines, opts)
+	return err
+}
+
 // Summon starts wrappers on the given machines before the job is due. The spread argument is the period over which the
 // wrappers connect, so that they don't all connect at once. Summon implements scheduler.Prestarter.
 func (m *Masters) Summon(ctx context.Context, job *saltpeter.Job, machines []string, spread time.Duration) error {

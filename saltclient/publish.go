@@ -29,7 +29,7 @@ func (m *Masters) Publish(
 		return err
 	}
 	p.ID = launch.ID
-	isRepeat := m.history.recordAttempt(launch.ID)
+	isRepeat := m.history.recordAttempt(launch)
 	return m.publishToAllMachines(ctx, p, launch, job, isRepeat)
 }
 
@@ -46,7 +46,7 @@ func (m *Masters) publishFollowUp(
 	}
 	p.ID = m.opts.QuestionID(launch.Machines) // a minion ignores a job ID that it has seen
 	p.payload = nil                           // each master's bundle would have another ID
-	m.history.recordAttempt(launch.ID)
+	m.history.recordAttempt(launch)
 	const viaAllMasters = true
 	return m.publishToAllMachines(ctx, p, launch, &job, viaAllMasters)
 }

@@ -26,7 +26,13 @@ const (
 func (s *Scheduler) Admit(ctx context.Context, ref saltpeter.TargetRef) (done func(), askAgainAfter time.Duration) {
 	l := s.current.Load()
 	if l == nil {
-		return func() {}, 0 // a new leader hasn't launched anything yet
+		// A new leader gets all requests that have waited for it, before it has a window.
+		select {
+		case s.earlyRequests <- struct{}{}:
+			return func() { <-s.earlyRequests }, 0
+		case <-ctx.Done():
+			return nil, time.Second
+		}
 	}
 	if l.queue.useAssignedPlace(ref) {
 		return l.queue.finishRequest, 0

@@ -21,10 +21,21 @@ const (
 func (s *Scheduler) Backlog() backlog.ByJob {
 	shares := backlog.ByJob{}
 	if l := s.current.Load(); l != nil {
-		l.queue.addBacklog(shares)
-		l.newRuns.addBacklog(shares)
+		for _, q := range l.queues() {
+			q.addBacklog(shares)
+		}
 	}
 	return shares
+}
+
+func (l *leaderTermState) queues() [3]*launchQueue {
+	return [...]*launchQueue{l.queue, l.newRuns, l.saltQueue}
+}
+
+// isBacklogLocked reports whether a job's machines have waited long for the nodes. If Salt's window has grown to its
+// limit instead, the machines are mostly off.
+func (q *launchQueue) isBacklogLocked(share backlog.Share) bool {
+	return share.LaunchAge >= backlog.MinAge && (q.isCongested == nil || q.size < maxWindowSize)
 }
 
 func (q *launchQueue) addBacklog(shares backlog.ByJob) {
@@ -39,7 +50,7 @@ func (q *launchQueue) addBacklog(shares backlog.ByJob) {
 		}
 	}
 	for name, job := range q.jobs {
-		if share := job.share(now); share.LaunchAge >= backlog.MinAge {
+		if share := job.share(now); q.isBacklogLocked(share) {
 			shares.Add(name, share)
 		}
 	}
@@ -63,7 +74,7 @@ func (q *launchQueue) backlogOf(name string) (share backlog.Share, wait time.Dur
 	}
 	now := q.clock.now()
 	share = job.share(now)
-	if share.LaunchAge < backlog.MinAge {
+	if !q.isBacklogLocked(share) {
 		return backlog.Share{}, 0
 	}
 	machinesPerRun := share.Machines / max(len(job.launches), 1)
@@ -88,9 +99,13 @@ func (l *leaderTermState) markBackloggedClaims(view View, claims []saltpeter.Cla
 	onAllNodes := l.options.ClusterBacklog()
 	for i := range claims {
 		claim := &claims[i]
-		share, wait := l.queue.backlogOf(claim.Job)
-		newShare, newWait := l.newRuns.backlogOf(claim.Job)
-		share, wait = share.Plus(newShare), wait+newWait
+		var share backlog.Share
+		var wait time.Duration
+		for _, q := range l.queues() {
+			queued, queueWait := q.backlogOf(claim.Job)
+			share = share.Plus(queued)
+			wait += queueWait
+		}
 		if reported := onAllNodes[claim.Job]; reported.UpdateAge > 0 {
 			share = share.Plus(reported)
 		}

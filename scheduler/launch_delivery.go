@@ -67,17 +67,21 @@ func (t *silenceTracker) setPublisher(batch *watchedLaunchBatch, p *launchPublis
 }
 
 // uncontactedTargetsByPublisher finds the targets on the given machines whose wrappers have not connected yet. It
-// returns the targets' indexes, grouped by their launchPublisher.
-func (t *silenceTracker) uncontactedTargetsByPublisher(machines []string) map[*launchPublisher][]uint32 {
+// returns a part of each publisher's launch.
+func (t *silenceTracker) uncontactedTargetsByPublisher(machines []string) map[*launchPublisher]*saltpeter.Launch {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	found := make(map[*launchPublisher][]uint32)
+	found := make(map[*launchPublisher]*saltpeter.Launch)
 	for _, target := range t.targetsOnMachinesLocked(machines) {
 		publisher := target.batch.publisher
-		expectsWrapper := !target.batch.wrapperless && !target.wrapperSeen && !target.isQueued
-		if publisher != nil && expectsWrapper {
-			found[publisher] = append(found[publisher], target.ref.Target)
+		expectsWrapper := !target.batch.wrapperless && !target.wrapperSeen && target.wait != awaitsStandbyTurn
+		if publisher == nil || !expectsWrapper {
+			continue
 		}
+		if found[publisher] == nil {
+			found[publisher] = emptyPartOf(publisher.launch)
+		}
+		target.addTo(found[publisher])
 	}
 	return found
 }
@@ -104,28 +108,37 @@ func (t *silenceTracker) targetsWithWrapperContact(launch *saltpeter.Launch) map
 	return contacted
 }
 
-// markQueued records that the targets of a launch, which may be nil, join the launchQueue. It returns those that were
-// not in it already, or nil.
-func (t *silenceTracker) markQueued(launch *saltpeter.Launch) *saltpeter.Launch {
+// moveTargets changes what the selected targets of a launch, which may be nil, wait for. It returns them, or nil. The
+// tracker's lock is held during isSelected.
+func (p *launchPublisher) moveTargets(
+	launch *saltpeter.Launch, to launchWait, isSelected func(*watchedTarget) bool,
+) *saltpeter.Launch {
 	if launch == nil {
 		return nil
 	}
-	var alreadyQueued []uint32
-	t.eachTarget(launch, func(target *watchedTarget) {
-		if target.isQueued {
-			alreadyQueued = append(alreadyQueued, target.ref.Target)
+	leader := p.controller.leader
+	now := leader.clock.now()
+	moved := emptyPartOf(launch)
+	leader.silence.eachTarget(launch, func(target *watchedTarget) {
+		if !isSelected(target) {
+			return
 		}
-		target.isQueued = true
+		if target.wait != notWaiting {
+			target.queueTime += now - target.waitingSince
+		}
+		target.wait = to
+		target.waitingSince = now
+		target.addTo(moved)
 	})
-	added, _ := splitLaunch(launch, alreadyQueued)
-	return added
+	if len(moved.Targets) == 0 {
+		return nil
+	}
+	return moved
 }
 
-func (t *silenceTracker) markDequeued(launch *saltpeter.Launch, queueTime time.Duration) {
-	t.eachTarget(launch, func(target *watchedTarget) {
-		target.isQueued = false
-		target.queueTime += queueTime
-	})
+// endWait ends one kind of wait for the targets of a launch.
+func (p *launchPublisher) endWait(launch *saltpeter.Launch, wait launchWait) {
+	p.moveTargets(launch, notWaiting, func(t *watchedTarget) bool { return t.wait == wait })
 }
 
 func (t *silenceTracker) longestQueueTime(launch *saltpeter.Launch) (longest time.Duration) {

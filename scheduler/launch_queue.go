@@ -15,7 +15,8 @@ import (
 // turns. Times are readings of the leader's activeTimeClock.
 
 const (
-	minWindowSize = 64
+	minWindowSize   = 64
+	firstWindowSize = 2 * minWindowSize
 	// maxWindowSize leaves room for operators' requests on the links between nodes.
 	maxWindowSize = 2000
 	// turnsPerWindow is how many turns of large jobs fill the window. Each turn costs a request to every node.
@@ -33,8 +34,11 @@ const (
 
 // launchQueue hands out the places of the window.
 type launchQueue struct {
-	clock  *activeTimeClock
-	isBusy chan struct{} // wakes resizeWhileBusy; capacity 1
+	clock   *activeTimeClock
+	minSize int
+	// isCongested is a further reason to shrink the window. It may be nil.
+	isCongested func() bool
+	isBusy      chan struct{} // wakes resizeWhileBusy; capacity 1
 
 	mu         sync.Mutex // guards the fields below, and all jobs and tickets
 	size, used int        // places of the window
@@ -96,7 +100,8 @@ func newLaunchQueue(clock *activeTimeClock) *launchQueue {
 	return &launchQueue{
 		clock:       clock,
 		isBusy:      make(chan struct{}, 1),
-		size:        2 * minWindowSize,
+		minSize:     minWindowSize,
+		size:        firstWindowSize,
 		sent:        make(map[saltpeter.TargetRef]bool),
 		jobs:        make(map[string]*queuedJob),
 		resumeAt:    make(map[string]string),
@@ -112,7 +117,7 @@ func (q *launchQueue) update(change func()) {
 
 	for job, ok := q.order.peek(); ok; job, ok = q.order.peek() {
 		ticket := job.nextTicket()
-		count := min(ticket.waiting, q.size/turnsPerWindow)
+		count := min(ticket.waiting, max(q.size/turnsPerWindow, minSaltWindowSize))
 		if q.used+count > q.size {
 			break
 		}
@@ -256,13 +261,14 @@ func (q *launchQueue) resizeWhileBusy(ctx context.Context) {
 }
 
 func (q *launchQueue) resize(cpuWait time.Duration) {
+	isCongested := q.isCongested != nil && q.isCongested()
 	q.update(func() {
 		// While nothing commits, the leader is idle only because the work piles up.
 		isStalled := q.answering > 0 && !q.hasAnswered
 		q.hasAnswered = false
 		switch {
-		case cpuWait > maxCPUWait && q.isBusyLocked():
-			q.size = max(q.size*3/4, minWindowSize)
+		case (cpuWait > maxCPUWait || isCongested) && q.isBusyLocked():
+			q.size = max(q.size*3/4, q.minSize)
 		case cpuWait < maxCPUWait/2 && len(q.jobs) > 0 && !isStalled:
 			q.size = min(q.size*9/8, maxWindowSize)
 		}

@@ -359,7 +359,7 @@ func TestTakeoverPublishesSameLaunch(t *testing.T) {
 		for _, l := range published {
 			got += fmt.Sprintf("%d %v %v %v; ", l.ID, l.Machines, l.Targets, l.AllMatched)
 		}
-		if want := "10 [a b] [0 1] true; 10 [a b] [0 1] true; 10 [b] [1] true; "; got != want {
+		if want := "10 [a b] [0 1] true; 10 [a b] [0 1] false; 10 [b] [1] false; "; got != want {
 			t.Errorf("published %s, want %s", got, want)
 		}
 	})

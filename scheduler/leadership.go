@@ -4,6 +4,7 @@ import (
 	"context"
 	"log/slog"
 	"sync"
+	"sync/atomic"
 
 	"github.com/syscollective/saltpeter"
 )
@@ -22,6 +23,9 @@ type leaderTermState struct {
 	claimLoop   *tickClaimLoop     // creates a run whenever a job is due
 	queue       *launchQueue       // limits the wrappers that await their grant
 	newRuns     *launchQueue       // limits the runs whose machines are being committed
+	saltQueue   *launchQueue       // limits the wrappers that Salt starts
+
+	handshakesQueuedAt atomic.Int64 // a reading of clock, or 0
 
 	// localResolves is a semaphore that enforces maxLocalResolves.
 	localResolves chan struct{}
@@ -46,6 +50,9 @@ func newLeaderTermState(s *Scheduler, term uint64) *leaderTermState {
 	l.controllers = &runControllerPool{leader: l, pending: newInbox[uint64](), controllers: map[uint64]*runController{}}
 	l.queue = newLaunchQueue(l.clock)
 	l.newRuns = newLaunchQueue(l.clock)
+	l.saltQueue = newLaunchQueue(l.clock)
+	l.saltQueue.minSize = minSaltWindowSize
+	l.saltQueue.isCongested = l.areNewWrappersWaiting
 	l.prefetcher = newTargetPrefetcher(l)
 	l.newStandbys = newInbox[string]()
 	l.localResolves = make(chan struct{}, maxLocalResolves)
@@ -65,6 +72,8 @@ func (l *leaderTermState) runScheduler(ctx context.Context) error {
 	wg.Go(func() { l.monitorSilentTargets(ctx) })
 	wg.Go(func() { l.queue.resizeWhileBusy(ctx) })
 	wg.Go(func() { l.newRuns.resizeWhileBusy(ctx) })
+	wg.Go(func() { l.saltQueue.resizeWhileBusy(ctx) })
+	wg.Go(func() { l.prefetcher.answerConfirmationRequests(ctx) })
 	wg.Go(func() { l.reboots.run(ctx) })
 	wg.Go(func() { l.runCatchUpLoop(ctx) })
 	wg.Go(func() { l.prefetcher.run(ctx) })

@@ -211,7 +211,13 @@ func (r *rebootDetector) findSilentTargets(view View, now time.Duration) map[sal
 }
 
 // takeTargetsDueForProbe returns the targets whose machines should be probed now, and records the time of the probe.
+// One target stands for its whole machine.
 func (r *rebootDetector) takeTargetsDueForProbe(now time.Duration) (targets []saltpeter.Target) {
+	limit := maxRebootProbesAtOnce
+	if r.leader.haveHandshakesQueued(minRebootProbeInterval) {
+		limit = minSaltWindowSize // most silent wrappers are just reconnecting
+	}
+	isProbed := map[string]bool{}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, suspect := range r.suspects {
@@ -219,9 +225,13 @@ func (r *rebootDetector) takeTargetsDueForProbe(now time.Duration) (targets []sa
 		suspectedFor := now - suspect.suspectedAt
 		interval := clamp(suspectedFor/4, minRebootProbeInterval, maxRebootProbeInterval)
 		due := suspect.lastProbe == never || now >= suspect.lastProbe+interval
-		if due && len(targets) < maxRebootProbesAtOnce {
-			suspect.lastProbe = now
+		machine := suspect.target.Machine
+		if due && !isProbed[machine] && len(targets) < limit {
+			isProbed[machine] = true
 			targets = append(targets, suspect.target)
+		}
+		if due && isProbed[machine] {
+			suspect.lastProbe = now
 		}
 	}
 	return targets

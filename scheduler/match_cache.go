@@ -33,9 +33,12 @@ type targetMatchCacheEntry struct {
 	failed       bool                // whether the last query failed with a temporary error
 	failingSince time.Time           // when queries began to fail; zero unless failed is true
 
-	// confirmed holds the machines that confirmed that their own grains or pillar match, each with the value of
-	// targetPrefetcher.connections when it was asked. It is used only for expressions that depend on that data.
-	confirmed map[string]uint64
+	// confirmed holds the machines that confirmed that their own grains or pillar match, and asked holds the last
+	// question to each machine. They are used only for expressions that depend on that data.
+	confirmed, asked map[string]matchQuestion
+	// toAsk lists the machines whose launches need a confirmation. requestedAt is when the last launch did.
+	toAsk       []string
+	requestedAt time.Time
 	// unrenewed holds the machines that had confirmed, but were silent when they were asked at confirmedAt or later.
 	unrenewed map[string]bool
 	// confirmedAt is the start of the last successful confirmation by all machines, or zero if there was none.
@@ -62,6 +65,15 @@ func targetExpressionCacheKey(job *saltpeter.Job) string {
 	return job.TargetType + " " + strings.Join(job.Targets, ",")
 }
 
+func (p *targetPrefetcher) entryLocked(key string) *targetMatchCacheEntry {
+	if p.matches[key] == nil {
+		p.matches[key] = &targetMatchCacheEntry{
+			confirmed: map[string]matchQuestion{}, asked: map[string]matchQuestion{}, unrenewed: map[string]bool{},
+		}
+	}
+	return p.matches[key]
+}
+
 // resolveTargets returns the machines that match the job's target expression. It uses the cached list if that list will
 // still be fresh at the time dueAt. Otherwise it asks the launcher. ok is false if the machines can't be determined.
 //
@@ -74,11 +86,7 @@ func (p *targetPrefetcher) resolveTargets(
 
 	// Answer from the cache if it is fresh enough, or if another query is already refreshing it.
 	p.mu.Lock()
-	entry := p.matches[key]
-	if entry == nil {
-		entry = new(targetMatchCacheEntry)
-		p.matches[key] = entry
-	}
+	entry := p.entryLocked(key)
 	now := time.Now()
 	hasValidList := entry.isValidForSettings(settings)
 	if entry.querying || (hasValidList && now.Sub(entry.resolvedAt)+untilDue <= matchRefreshAge) {

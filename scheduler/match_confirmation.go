@@ -2,10 +2,13 @@ package scheduler
 
 import (
 	"context"
+	"maps"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/sleep"
 )
 
 // Some expressions use Salt's grains or pillar, which are data about a machine. Salt lets each machine (minion) check
@@ -27,7 +30,20 @@ const (
 	unconfirmedRetryInterval = 30 * time.Second
 	// standbyConnectTime is how long the prefetcher waits for new standby wrappers before it asks their machines again.
 	standbyConnectTime = maxStandbyConnectSpread + 2*time.Second
+	// confirmationWait is how long a launch waits for a machine's confirmation, before it goes to Salt instead.
+	confirmationWait = 5 * time.Second
 )
+
+// matchQuestion records when a machine was asked to confirm its match.
+type matchQuestion struct {
+	connections uint64 // the value of targetPrefetcher.connections
+	at          time.Time
+}
+
+// streamingJudge is a Prestarter that reports each confirmation as it arrives, so a silent minion holds up no other.
+type streamingJudge interface {
+	JudgeEach(ctx context.Context, job *saltpeter.Job, machines []string, onConfirmed func(machine string)) error
+}
 
 // standbyConnection records when a machine's newest standby wrapper connected.
 type standbyConnection struct {
@@ -60,8 +76,8 @@ func (p *targetPrefetcher) confirmMatchOnMinions(
 	isRetryDue := start.Sub(entry.askedAt) >= unconfirmedRetryInterval
 	var asked []string
 	for _, m := range matched {
-		number, wasConfirmed := entry.confirmed[m.Machine]
-		isOutdated := wasConfirmed && number < p.connected[m.Machine].number
+		question, wasConfirmed := entry.confirmed[m.Machine]
+		isOutdated := wasConfirmed && question.connections < p.connected[m.Machine].number
 		if asksAll || isOutdated || (entry.unrenewed[m.Machine] && isRetryDue) {
 			asked = append(asked, m.Machine)
 		}
@@ -70,22 +86,16 @@ func (p *targetPrefetcher) confirmMatchOnMinions(
 		entry.confirmFailed = false
 	} else {
 		entry.askedAt = start
-		ctx, cancel := context.WithTimeout(ctx, prefetchLeadTime)
-		defer cancel()
-		number := p.connections
-		p.mu.Unlock()
-		confirmed, err := prestarter.Judge(ctx, job, asked)
-		p.mu.Lock()
-
+		err := p.askMachinesLocked(ctx, prestarter, entry, job, asked)
 		entry.confirmFailed = err != nil
+		if err == nil && asksAll {
+			entry.confirmedAt = start
+			clear(entry.unrenewed)
+			maps.DeleteFunc(entry.asked, func(_ string, q matchQuestion) bool { return q.at.Before(start) })
+			asked = slices.Collect(maps.Keys(entry.confirmed))
+		}
 		if err == nil {
-			previous := entry.confirmed
-			if asksAll {
-				entry.confirmed = make(map[string]uint64, len(confirmed))
-				entry.unrenewed = make(map[string]bool)
-				entry.confirmedAt = start
-			}
-			entry.replaceConfirmations(previous, asked, confirmed, number)
+			entry.dropConfirmationsBefore(start, asked)
 		}
 	}
 	return slices.DeleteFunc(slices.Clone(matched), func(m saltpeter.ResolvedMachine) bool {
@@ -94,19 +104,115 @@ func (p *targetPrefetcher) confirmMatchOnMinions(
 	})
 }
 
-func (e *targetMatchCacheEntry) replaceConfirmations(
-	previous map[string]uint64, asked, confirmed []string, connectionNumber uint64,
-) {
-	for _, machine := range asked {
-		if _, wasConfirmed := previous[machine]; wasConfirmed {
+func (e *targetMatchCacheEntry) dropConfirmationsBefore(start time.Time, machines []string) {
+	for _, machine := range machines {
+		if question, wasConfirmed := e.confirmed[machine]; wasConfirmed && question.at.Before(start) {
 			delete(e.confirmed, machine)
 			e.unrenewed[machine] = true
 		}
 	}
-	for _, machine := range confirmed {
-		e.confirmed[machine] = connectionNumber
-		delete(e.unrenewed, machine)
+}
+
+// askMachinesLocked asks machines to confirm their match, and sends them the launches that wait for it. It releases
+// p.mu meanwhile.
+func (p *targetPrefetcher) askMachinesLocked(
+	ctx context.Context, prestarter Prestarter, entry *targetMatchCacheEntry, job *saltpeter.Job, machines []string,
+) error {
+	question := matchQuestion{p.connections, time.Now()}
+	for _, machine := range machines {
+		entry.asked[machine] = question
 	}
+	p.mu.Unlock()
+	defer p.mu.Lock()
+
+	onConfirmed := func(machine string) {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		if !question.at.Before(entry.confirmed[machine].at) {
+			entry.confirmed[machine] = question
+		}
+		delete(entry.unrenewed, machine)
+		p.leader.newStandbys.add([]string{machine})
+	}
+	ctx, cancel := context.WithTimeout(ctx, prefetchLeadTime)
+	defer cancel()
+	if streamer, ok := prestarter.(streamingJudge); ok {
+		return streamer.JudgeEach(ctx, job, machines, onConfirmed)
+	}
+	confirmed, err := prestarter.Judge(ctx, job, machines)
+	for _, machine := range confirmed {
+		onConfirmed(machine)
+	}
+	return err
+}
+
+// requestConfirmations has those machines of a part asked whose standby wrappers lack only a confirmation, as under a
+// new leader. For a small launch of this leader, Salt is as quick. part may be nil.
+func (p *launchPublisher) requestConfirmations(part *saltpeter.Launch) {
+	leader := p.controller.leader
+	prestarter, wrapperPath := leader.standbyLauncherFor(leader.state.View().Settings(), p.job)
+	if part == nil || prestarter == nil || !prestarter.Judged(p.job) || !(p.isTakenOver || p.takesTurns()) {
+		return
+	}
+	prefetcher := leader.prefetcher
+	confirmed, _ := prefetcher.machinesWithConfirmedMatch(p.job, part.Machines, false)
+	machines := slices.DeleteFunc(slices.Clone(part.Machines), func(machine string) bool {
+		return confirmed[machine] || !leader.options.Waiters.Waits(machine, wrapperPath)
+	})
+
+	prefetcher.mu.Lock()
+	defer prefetcher.mu.Unlock()
+	entry := prefetcher.entryLocked(targetExpressionCacheKey(p.job))
+	for _, machine := range machines {
+		last := entry.asked[machine]
+		if last.connections < prefetcher.connected[machine].number || time.Since(last.at) > unconfirmedRetryInterval {
+			entry.asked[machine] = matchQuestion{prefetcher.connections, time.Now()}
+			entry.toAsk = append(entry.toAsk, machine)
+		}
+		entry.requestedAt = time.Now()
+	}
+	if len(entry.toAsk) > 0 {
+		prefetcher.unconfirmed.add([]*saltpeter.Job{p.job})
+	}
+}
+
+// answerConfirmationRequests asks the machines from requestConfirmations until ctx is done. Jobs with the same
+// expression share one question.
+func (p *targetPrefetcher) answerConfirmationRequests(ctx context.Context) {
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	p.unconfirmed.consume(ctx, func(jobs []*saltpeter.Job) {
+		for _, job := range jobs {
+			wg.Go(func() {
+				prestarter, _ := p.leader.standbyLauncherFor(p.leader.state.View().Settings(), job)
+				p.mu.Lock()
+				defer p.mu.Unlock()
+				entry := p.entryLocked(targetExpressionCacheKey(job))
+				machines := slices.Compact(slices.Sorted(slices.Values(entry.toAsk)))
+				entry.toAsk = nil
+				if prestarter != nil && len(machines) > 0 {
+					_ = p.askMachinesLocked(ctx, prestarter, entry, job, machines) // the publish will report it
+				}
+			})
+		}
+		sleep.For(ctx, 2*fallbackInterval)
+	})
+}
+
+// targetsBeingConfirmed returns the targets whose machines have had a standby wrapper, and have just been asked.
+func (p *targetPrefetcher) targetsBeingConfirmed(job *saltpeter.Job, part *saltpeter.Launch) (targets []uint32) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	entry := p.matches[targetExpressionCacheKey(job)]
+	if entry == nil {
+		return nil
+	}
+	for i, machine := range part.Machines {
+		if time.Since(entry.asked[machine].at) < confirmationWait && p.connected[machine].number > 0 {
+			targets = append(targets, part.Targets[i])
+		}
+	}
+	return targets
 }
 
 // machinesWithConfirmedMatch returns those of the machines whose confirmation is valid, or nil if none were asked
@@ -121,14 +227,16 @@ func (p *targetPrefetcher) machinesWithConfirmedMatch(
 		return nil, false
 	}
 	cannotAsk = hasPublishFailed || entry.confirmFailed || entry.isLauncherUnresponsive()
-	if age := time.Since(entry.confirmedAt); age > maxFallbackAge || (age > maxGrainsConfirmationAge && !cannotAsk) {
+	if cannotAsk && time.Since(entry.confirmedAt) > maxFallbackAge {
 		return nil, cannotAsk
 	}
 
 	confirmed = make(map[string]bool, len(machines))
 	for _, machine := range machines {
-		number, wasConfirmed := entry.confirmed[machine]
-		confirmed[machine] = wasConfirmed && (cannotAsk || number >= p.connected[machine].number)
+		question, wasConfirmed := entry.confirmed[machine]
+		isCurrent := question.connections >= p.connected[machine].number
+		isFresh := time.Since(question.at) <= maxGrainsConfirmationAge
+		confirmed[machine] = wasConfirmed && (cannotAsk || (isCurrent && isFresh))
 	}
 	return confirmed, cannotAsk
 }

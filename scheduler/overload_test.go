@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -19,6 +20,7 @@ type busyFleet struct {
 	hasStandbys bool
 	cpu         chan struct{}
 	wrappers    sync.WaitGroup
+	newWrappers atomic.Int64
 
 	mu                     sync.Mutex
 	inFlight, mostInFlight int // wrappers whose launch or request the leader has to answer
@@ -36,7 +38,10 @@ func runBusyFleet(t *testing.T, machines int, hasStandbys bool, d time.Duration,
 	ctx, cancel := context.WithCancel(t.Context())
 	f.sched.options.Waiters = busyStandbys{f, ctx.Done()}
 	f.launcher.uncertain = true
-	f.launcher.onPublish = func(launch *saltpeter.Launch) { f.startWrappers(ctx.Done(), launch) }
+	f.launcher.onPublish = func(launch *saltpeter.Launch) {
+		f.newWrappers.Add(int64(len(launch.Machines)))
+		f.startWrappers(ctx.Done(), launch)
+	}
 	f.launcher.machines = nil
 	for i := range machines {
 		f.launcher.machines = append(f.launcher.machines, fmt.Sprintf("m%03d", i))
@@ -145,12 +150,12 @@ func (f *busyFleet) awaitTurn(ref saltpeter.TargetRef) (done func()) {
 // The work takes longer than the start window.
 func TestOverloadOnlyDelays(t *testing.T) {
 	tests := []struct {
-		name                   string
-		hasStandbys            bool
-		publishes, maxRequests int // for all jobs, and for each command
+		name                     string
+		hasStandbys              bool
+		newWrappers, maxRequests int // for each command
 	}{
 		{"standby wrappers", true, 0, 1},
-		{"wrappers that Salt starts", false, 10, 8},
+		{"wrappers that Salt starts", false, 1, 8},
 	}
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {
@@ -170,9 +175,9 @@ func TestOverloadOnlyDelays(t *testing.T) {
 				if f.mostInFlight > 3*minWindowSize || f.requests > 2000*test.maxRequests {
 					t.Errorf("%d requests, and %d in flight", f.requests, f.mostInFlight)
 				}
-				log := drainLogLines(f.harness, "publish", "ping", "end")
-				if strings.Count(log, "+") != test.publishes {
-					t.Errorf("want only %d publishes, got %.500s", test.publishes, log)
+				log := drainLogLines(f.harness, "ping", "end")
+				if got := int(f.newWrappers.Load()); got != 2000*test.newWrappers || log != "" {
+					t.Errorf("Salt started %d wrappers; pings and ends: %.500s", got, log)
 				}
 			})
 		})
@@ -191,6 +196,39 @@ func TestQueuedMachinesKeepTheirWrappers(t *testing.T) {
 
 		if log := drainLogLines(f.harness, "publish"); log != "" || len(f.started["j0"]) != 400 {
 			t.Errorf("j0 started %d of 400 commands; want no publish, got %.200q", len(f.started["j0"]), log)
+		}
+	})
+}
+
+// The machines are off, so only the handshakes of other wrappers limit the rate.
+func TestQueuedHandshakesSlowSaltButNeverStopIt(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newHarness(t)
+		defer h.depose()
+		var published sync.Map
+		h.launcher.uncertain = true
+		h.launcher.onPublish = func(launch *saltpeter.Launch) {
+			for _, machine := range launch.Machines {
+				published.Store(machine, true)
+			}
+		}
+		for i := range 1000 {
+			h.launcher.machines = append(h.launcher.machines, fmt.Sprint("m", i))
+		}
+		h.model.putJob(newJobDueAt("j", "1"), time.Now().Unix())
+
+		h.lead()
+		for range 110 {
+			time.Sleep(100 * time.Millisecond)
+			h.sched.HandshakesQueued()
+		}
+
+		count := 0
+		for range published.Range {
+			count++
+		}
+		if waiting := h.sched.Backlog()["j"].Machines; count < 150 || count > 200 || waiting < 800 {
+			t.Errorf("Salt got %d machines in ten seconds, and the backlog has %d", count, waiting)
 		}
 	})
 }

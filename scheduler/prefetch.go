@@ -35,10 +35,11 @@ const (
 //
 // This is only an optimization. Without it, a run goes through the launcher as usual.
 type targetPrefetcher struct {
-	leader    *leaderTermState
-	upcoming  *inbox[*upcomingTick] // ticks to prepare for
-	semaphore chan struct{}         // enforces maxConcurrentPrefetches
-	hadRuns   bool                  // some job had run before this term
+	leader      *leaderTermState
+	upcoming    *inbox[*upcomingTick]  // ticks to prepare for
+	unconfirmed *inbox[*saltpeter.Job] // jobs whose launches need confirmations
+	semaphore   chan struct{}          // enforces maxConcurrentPrefetches
+	hadRuns     bool                   // some job had run before this term
 
 	mu          sync.Mutex                        // guards the fields below
 	matches     map[string]*targetMatchCacheEntry // keyed by targetExpressionCacheKey
@@ -61,13 +62,14 @@ func newTargetPrefetcher(l *leaderTermState) *targetPrefetcher {
 		return !hadRuns
 	})
 	return &targetPrefetcher{
-		hadRuns:   hadRuns,
-		leader:    l,
-		upcoming:  newInbox[*upcomingTick](),
-		semaphore: make(chan struct{}, maxConcurrentPrefetches),
-		matches:   make(map[string]*targetMatchCacheEntry),
-		backoffs:  make(map[standbyWrapperKey]*standbyStartBackoff),
-		connected: make(map[string]standbyConnection),
+		hadRuns:     hadRuns,
+		leader:      l,
+		upcoming:    newInbox[*upcomingTick](),
+		unconfirmed: newInbox[*saltpeter.Job](),
+		semaphore:   make(chan struct{}, maxConcurrentPrefetches),
+		matches:     make(map[string]*targetMatchCacheEntry),
+		backoffs:    make(map[standbyWrapperKey]*standbyStartBackoff),
+		connected:   make(map[string]standbyConnection),
 	}
 }
 
@@ -213,7 +215,7 @@ func (p *targetPrefetcher) pruneUnusedCacheEntries() {
 	}
 	p.lastPruned = time.Now()
 	maps.DeleteFunc(p.matches, func(_ string, entry *targetMatchCacheEntry) bool {
-		return !entry.querying && time.Since(entry.lastQueryAt) > maxFallbackAge
+		return !entry.querying && min(time.Since(entry.lastQueryAt), time.Since(entry.requestedAt)) > maxFallbackAge
 	})
 	maps.DeleteFunc(p.connected, func(_ string, c standbyConnection) bool { return time.Since(c.at) > maxFallbackAge })
 	maps.DeleteFunc(p.backoffs, func(_ standbyWrapperKey, backoff *standbyStartBackoff) bool {

@@ -26,6 +26,10 @@ type launchPublisher struct {
 	cancel     context.CancelFunc // nil until start is called
 	running    sync.WaitGroup
 	hasFailed  atomic.Bool // an attempt has reached no machine
+
+	held           *inbox[*saltpeter.Launch] // the machines that await Salt
+	standbyTickets atomic.Int32              // parts of the launch that queue for standby wrappers
+	isTakenOver    bool                      // an earlier leader has committed the launch
 }
 
 func (p *launchPublisher) start(ctx context.Context) {
@@ -42,43 +46,13 @@ func (p *launchPublisher) stop() {
 	p.running.Wait()
 }
 
-// fallbackInterval is the shortest time between two publishes for standby wrappers that have missed one launch.
-const fallbackInterval = 250 * time.Millisecond
-
 // deliverToMachines sends the launch to all its machines. It uses standby (pre-started) wrappers where they exist, and
 // the launcher for the other machines.
 func (p *launchPublisher) deliverToMachines(ctx context.Context) {
 	withStandby, rest := p.splitByStandby(ctx, p.launch)
-	if withStandby == nil {
-		p.publishWithRetry(ctx, rest)
-		return
-	}
-	if rest != nil {
-		p.running.Go(func() { p.publishWithRetry(ctx, rest) })
-	}
-
-	missed := newInbox[*saltpeter.Launch]()
-	startFallback := sync.OnceFunc(func() { p.running.Go(func() { p.publishMissedParts(ctx, missed) }) })
-	p.sendInTurns(ctx, withStandby, func(part *saltpeter.Launch) {
-		if part != nil {
-			missed.add([]*saltpeter.Launch{part})
-			startFallback()
-		}
-	})
-}
-
-// publishMissedParts falls back to the launcher for the standby wrappers that don't respond, until ctx is done.
-func (p *launchPublisher) publishMissedParts(ctx context.Context, missed *inbox[*saltpeter.Launch]) {
-	missed.consume(ctx, func(parts []*saltpeter.Launch) {
-		if len(parts) == 0 {
-			return
-		}
-		late := joinLaunches(parts...)
-		p.controller.leader.log.Debug("waiting wrappers did not request their start in time",
-			"run", p.launch.RunID, "machines", len(late.Machines))
-		p.running.Go(func() { p.publishWithRetry(ctx, late) })
-		sleep.For(ctx, fallbackInterval)
-	})
+	p.queueForStandbys(ctx, &p.running, withStandby)
+	p.holdForSalt(rest)
+	p.publishHeldMachines(ctx)
 }
 
 // resendDelayFactors sets how long the leader waits for wrappers to connect before it sends a launch request again.
@@ -89,8 +63,9 @@ var resendDelayFactors = [...]time.Duration{1, 2, 4}
 // which ones.
 //
 // It retries failed attempts until the start window ends. If a machine was reached but its wrapper doesn't connect, the
-// request is resent a few times.
-func (p *launchPublisher) publishWithRetry(ctx context.Context, part *saltpeter.Launch) {
+// request is resent a few times. onPublished is called after each attempt, and at the end.
+func (p *launchPublisher) publishWithRetry(ctx context.Context, part *saltpeter.Launch, onPublished func()) {
+	defer onPublished()
 	p.waitForMachineCapacity(ctx)
 
 	leader := p.controller.leader
@@ -105,13 +80,14 @@ func (p *launchPublisher) publishWithRetry(ctx context.Context, part *saltpeter.
 			return
 		}
 		// AllMatched lets the launcher send to the job's whole target expression, which includes the other machines.
-		// Allow that only if they are the minority.
-		pending.AllMatched = pending.AllMatched && 2*len(part.Targets) > len(p.launch.Targets)
+		pending.AllMatched = pending.AllMatched && len(part.Targets) == len(p.launch.Targets) && !p.isTakenOver
+		pending.IsFirstAttempt = attempt == 1
 		if resends > 0 {
 			pending = p.withoutBusyMachines(pending)
 		}
 
 		guaranteed, err := p.publishOnce(ctx, settings, pending)
+		onPublished()
 		if ctx.Err() != nil {
 			return
 		}
@@ -139,7 +115,8 @@ func (p *launchPublisher) publishWithRetry(ctx context.Context, part *saltpeter.
 			// Try the standby wrappers again. More of them may be eligible once Salt is known to be failing (see
 			// splitByStandby).
 			p.hasFailed.Store(!reachedAny)
-			p.running.Go(func() { p.retryStandbyWrappers(ctx, pending) })
+			withStandby, _ := p.splitByStandby(ctx, pending)
+			p.queueForStandbys(ctx, &p.running, withStandby)
 			sleep.For(ctx, retryDelay(attempt, pending.Run)) // the run's number seeds the jitter
 		}
 	}
@@ -253,13 +230,12 @@ func (p *launchPublisher) withoutBusyMachines(launch *saltpeter.Launch) *saltpet
 // filterLaunch returns a copy of the launch with only the targets for which keep returns true. The keep callback
 // receives each target's index in the run. The parallel lists Targets and Machines are filtered together.
 func filterLaunch(launch *saltpeter.Launch, keep func(target uint32) bool) *saltpeter.Launch {
-	part := *launch
-	part.Machines, part.Targets = nil, nil
+	part := emptyPartOf(launch)
 	for i, target := range launch.Targets {
 		if keep(target) {
 			part.Machines = append(part.Machines, launch.Machines[i])
 			part.Targets = append(part.Targets, target)
 		}
 	}
-	return &part
+	return part
 }

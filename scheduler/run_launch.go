@@ -70,11 +70,15 @@ func (r *runController) ensureNewestBatchPublished(
 // cancels the sending.
 func (r *runController) startPublishing(ctx context.Context, launch *saltpeter.Launch, job *saltpeter.Job) {
 	batch := r.getOrAddWatchedBatch(launch.ID)
+	isTakenOver := len(batch.targets) > 0
 	r.leader.silence.watchTargets(batch, r.num, launch.Targets, launch.Machines, batch.startedAt)
 	r.recordSplayDeadlines(batch, job)
 
 	r.publisher.stop()
-	r.publisher = &launchPublisher{controller: r, launch: launch, job: job, batch: batch}
+	r.publisher = &launchPublisher{
+		controller: r, launch: launch, job: job, batch: batch,
+		held: newInbox[*saltpeter.Launch](), isTakenOver: isTakenOver,
+	}
 	r.leader.silence.setPublisher(batch, r.publisher)
 	r.publisher.start(ctx)
 }

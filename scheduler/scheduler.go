@@ -56,6 +56,8 @@ type Scheduler struct {
 	options Options
 	// current is the state of the running call to Lead, or nil if this node is not the leader.
 	current atomic.Pointer[leaderTermState]
+	// earlyRequests is a semaphore for the requests to start that come before Lead.
+	earlyRequests chan struct{}
 }
 
 // New returns a Scheduler. It starts no goroutines until [Scheduler.Lead] is called.
@@ -67,7 +69,7 @@ func New(options Options) *Scheduler {
 		options.ClusterBacklog = func() backlog.ByJob { return nil }
 	}
 	options.Logger = cmp.Or(options.Logger, slog.New(slog.DiscardHandler))
-	return &Scheduler{options: options}
+	return &Scheduler{options: options, earlyRequests: make(chan struct{}, minWindowSize)}
 }
 
 // Lead does the leader's work for one Raft term. It returns nil when ctx is done. If it returns an error, another node

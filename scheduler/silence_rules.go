@@ -59,7 +59,7 @@ func decideUnstartedTargetAction(
 		return newEndTargetAction(target, saltpeter.Launched, target.failState, now, target.failReason)
 	}
 
-	if target.isQueued {
+	if target.wait != notWaiting {
 		return silentTargetAction{nextCheck: now + min(settings.StartWindow, lostAfter)}
 	}
 

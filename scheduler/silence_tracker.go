@@ -174,7 +174,8 @@ func (t *silenceTracker) silentTargets(
 	defer t.mu.Unlock()
 	limits := make(map[uint64]time.Duration) // caches maxSilence
 	for ref, target := range t.targets {
-		if now < target.lastContact+minSilenceToSuspectReboot || target.batch.wrapperless || target.isQueued {
+		hasWrapper := !target.batch.wrapperless && target.wait == notWaiting
+		if now < target.lastContact+minSilenceToSuspectReboot || !hasWrapper {
 			continue
 		}
 		if _, known := limits[ref.Run]; !known {

@@ -127,12 +127,6 @@ func (p *launchPublisher) handToStandbyWrappers(ctx context.Context, launch *sal
 	})
 }
 
-// retryStandbyWrappers sends a launch to the standby wrappers of machines that the launcher is responsible for too.
-func (p *launchPublisher) retryStandbyWrappers(ctx context.Context, launch *saltpeter.Launch) {
-	withStandby, _ := p.splitByStandby(ctx, launch)
-	p.sendInTurns(ctx, withStandby, func(*saltpeter.Launch) {})
-}
-
 // splitLaunch splits a launch into two. The second one gets restTargets, and the first one gets all other targets. A
 // result is nil if it would have no targets. splitLaunch may reorder restTargets.
 func splitLaunch(launch *saltpeter.Launch, restTargets []uint32) (dispatched, rest *saltpeter.Launch) {
@@ -187,11 +181,10 @@ func (l *leaderTermState) sendLaunchesToNewStandbys(ctx context.Context) {
 	defer wg.Wait()
 	l.newStandbys.consume(ctx, func(machines []string) {
 		// l.silence tracks the launched targets whose wrappers have not made contact.
-		for publisher, targets := range l.silence.uncontactedTargetsByPublisher(machines) {
-			forNewStandbys := filterLaunch(publisher.launch, isOneOfTargets(targets))
-			if pending := publisher.keepTargetsAwaitingWrapper(forNewStandbys); pending != nil {
-				wg.Go(func() { publisher.retryStandbyWrappers(ctx, pending) })
-			}
+		for publisher, part := range l.silence.uncontactedTargetsByPublisher(machines) {
+			withStandby, unconfirmed := publisher.splitByStandby(ctx, publisher.keepTargetsAwaitingWrapper(part))
+			publisher.queueForStandbys(ctx, &wg, withStandby)
+			publisher.requestConfirmations(unconfirmed)
 		}
 	})
 }

@@ -20,6 +20,8 @@ const (
 	// standbyReportTime is how long a new leader postpones starting wrappers. By then, those that already wait have
 	// reconnected and been reported. Otherwise each election would add a wrapper to every machine.
 	standbyReportTime = 3 * time.Second
+	// congestedConnectTime replaces standbyConnectTime while handshakes queue.
+	congestedConnectTime = time.Minute
 )
 
 // standbyStartBackoffs lists the delays between attempts to start a standby wrapper on one machine.
@@ -32,6 +34,7 @@ type standbyWrapperKey struct{ machine, wrapperPath string }
 // standbyStartBackoff spaces out the attempts to start a standby wrapper on one machine.
 type standbyStartBackoff struct {
 	attempts  int
+	startedAt time.Time // of the last attempt
 	notBefore time.Time // earliest time for the next attempt
 }
 
@@ -53,7 +56,7 @@ func (p *targetPrefetcher) startStandbyWrappers(
 		if maintenanceWindow := view.KeptFrom(name, nowMillis); maintenanceWindow != "" {
 			continue // this must not count as an attempt
 		}
-		if p.allowStandbyStartAttempt(name, wrapperPath) {
+		if !p.leader.options.Waiters.Waits(name, wrapperPath) && p.allowStandbyStartAttempt(name, wrapperPath) {
 			machines = append(machines, name)
 		} else {
 			others = append(others, name)
@@ -64,29 +67,49 @@ func (p *targetPrefetcher) startStandbyWrappers(
 		return
 	}
 
-	// Start the wrappers. They spread their connections over a period, so that they don't all connect at once.
+	// The wrappers spread their connections over a period, so that they don't all connect at once.
+	spread := min(maxStandbyConnectSpread, time.Duration(len(machines))*connectSpreadPerStandby)
+	p.summon(ctx, prestarter, job, machines, spread)
+}
+
+// summon starts standby wrappers on machines for which allowStandbyStartAttempt has returned true.
+func (p *targetPrefetcher) summon(
+	ctx context.Context, prestarter Prestarter, job *saltpeter.Job, machines []string, spread time.Duration,
+) {
 	callCtx, cancel := context.WithTimeout(ctx, prefetchLeadTime)
 	defer cancel()
-	spread := min(maxStandbyConnectSpread, time.Duration(len(machines))*connectSpreadPerStandby)
 	err := prestarter.Summon(callCtx, job, machines, spread)
 	if err != nil && ctx.Err() == nil {
 		p.leader.log.Info("can't start waiting wrappers", "job", job.Name, "machines", len(machines), "err", err)
 	}
 }
 
-// allowStandbyStartAttempt reports whether to start a standby wrapper on a machine now. It returns false if the machine
-// already has one, or if the last attempt was too recent. A true result counts as an attempt.
+// targetsWithComingStandby returns the targets on whose machines a standby wrapper has lately been started.
+func (p *targetPrefetcher) targetsWithComingStandby(job *saltpeter.Job, part *saltpeter.Launch) (targets []uint32) {
+	_, wrapperPath := p.leader.standbyLauncherFor(p.leader.state.View().Settings(), job)
+	patience := standbyConnectTime
+	if p.leader.haveHandshakesQueued(standbyConnectTime) {
+		patience = congestedConnectTime
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for i, machine := range part.Machines {
+		if b := p.backoffs[standbyWrapperKey{machine, wrapperPath}]; b != nil && time.Since(b.startedAt) < patience {
+			targets = append(targets, part.Targets[i])
+		}
+	}
+	return targets
+}
+
+// allowStandbyStartAttempt reports whether to start a standby wrapper on a machine now. It returns false if the last
+// attempt was too recent, and no wrapper has connected since. A true result counts as an attempt.
 func (p *targetPrefetcher) allowStandbyStartAttempt(machine, wrapperPath string) bool {
 	key := standbyWrapperKey{machine, wrapperPath}
-	hasStandby := p.leader.options.Waiters.Waits(machine, wrapperPath)
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	backoff := p.backoffs[key]
 	switch {
-	case hasStandby:
-		delete(p.backoffs, key)
-		return false
-	case backoff == nil:
+	case backoff == nil || p.connected[machine].at.After(backoff.startedAt):
 		backoff = new(standbyStartBackoff)
 		p.backoffs[key] = backoff
 	case time.Now().Before(backoff.notBefore):
@@ -95,6 +118,7 @@ func (p *targetPrefetcher) allowStandbyStartAttempt(machine, wrapperPath string)
 
 	step := min(backoff.attempts, len(standbyStartBackoffs)-1) // the last delay repeats
 	backoff.notBefore = time.Now().Add(standbyStartBackoffs[step])
+	backoff.startedAt = time.Now()
 	backoff.attempts++
 	return true
 }

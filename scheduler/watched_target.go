@@ -12,6 +12,15 @@ import (
 // never is a sentinel time that means that an event has not happened.
 const never = time.Duration(-1)
 
+// launchWait says what a target's launch waits for on the leader. That time doesn't count as silence.
+type launchWait uint8
+
+const (
+	notWaiting launchWait = iota
+	awaitsStandbyTurn
+	awaitsSaltTurn
+)
+
 // watchedTarget holds the liveness information for one launched target (a machine in a job run).
 type watchedTarget struct {
 	ref     saltpeter.TargetRef
@@ -21,10 +30,13 @@ type watchedTarget struct {
 	lastContact time.Duration
 	// splayEnd is the time when the wrapper's start delay ends, if the job staggers its starts (splay).
 	splayEnd time.Duration
-	// isQueued is true while the launch waits in the launchQueue. queueTime is how long it has waited there before.
-	isQueued  bool
-	queueTime time.Duration
-	// firstRequestAt is when the wrapper first asked to start without having a place in that queue's window, or 0.
+	// wait is what the launch has waited for since waitingSince. queueTime is how long it has waited before.
+	wait         launchWait
+	waitingSince time.Duration
+	queueTime    time.Duration
+	// isPublished is true once the launch was given to the launcher, which then has its own repeats.
+	isPublished bool
+	// firstRequestAt is when the wrapper first asked to start without having a place in the launch window, or 0.
 	firstRequestAt time.Duration
 	// wrapperSeen is true once the wrapper has made contact.
 	wrapperSeen bool
@@ -49,6 +61,11 @@ func (w *watchedTarget) less(other *watchedTarget) bool { return w.nextCheck < o
 
 func (w *watchedTarget) heapIndexPtr() *int { return &w.heapIndex }
 
+func (w *watchedTarget) addTo(part *saltpeter.Launch) {
+	part.Machines = append(part.Machines, w.machine.name)
+	part.Targets = append(part.Targets, w.ref.Target)
+}
+
 // recordContact records a sign of life for the target and its machine. It does nothing if w is nil, which stands for a
 // target that is not watched.
 func (w *watchedTarget) recordContact(now time.Duration) {
@@ -57,6 +74,7 @@ func (w *watchedTarget) recordContact(now time.Duration) {
 	}
 	w.lastContact = max(w.lastContact, now)
 	w.wrapperSeen = true
+	w.wait = notWaiting
 	w.machine.lastContact = max(w.machine.lastContact, now)
 }
 

@@ -67,7 +67,7 @@ type updateBatcher struct {
 
 	// collecting (capacity 1) is a lock that lets only one goroutine collect a batch at a time.
 	collecting chan struct{}
-	busyUntil  time.Time // guarded by collecting
+	busyAt     atomic.Pointer[time.Time] // see markBusy
 	// wake (capacity 1) signals that the queue is not empty.
 	wake chan struct{}
 	// batchFull (capacity 1) signals that there are enough updates for a full batch, which ends the wait for more.
@@ -156,11 +156,19 @@ func (b *updateBatcher) nextBatch(ctx context.Context) (*reportBatch, bool) {
 		}
 		if batch := b.fillBatch(); len(batch.reports) > 0 {
 			if len(batch.reports) >= busyTargets {
-				b.busyUntil = time.Now().Add(busyPeriod)
+				b.markBusy()
 			}
 			return batch, true
 		}
 	}
+}
+
+// markBusy records that the gateway has had a large batch, or a queue of handshakes.
+func (b *updateBatcher) markBusy() { b.busyAt.Store(new(time.Now())) }
+
+func (b *updateBatcher) wasBusyWithin(period time.Duration) bool {
+	at := b.busyAt.Load()
+	return at != nil && time.Since(*at) < period
 }
 
 // waitForMoreUpdates waits until a full batch is ready or Limits.BatchLinger has passed. It returns false if ctx is
@@ -175,7 +183,7 @@ func (b *updateBatcher) waitForMoreUpdates(ctx context.Context) bool {
 		return true
 	}
 	linger := b.limits.BatchLinger
-	if time.Now().Before(b.busyUntil) {
+	if b.wasBusyWithin(busyPeriod) {
 		linger = max(linger, busyLinger)
 	}
 	select {

@@ -101,6 +101,8 @@ type Config struct {
 	Limits     Limits
 	Log        *slog.Logger          // nil discards logs
 	Registerer prometheus.Registerer // nil disables metrics
+	// HandshakesQueued is called whenever a connection has had to wait for the CPU. It must not block, and may be nil.
+	HandshakesQueued func()
 }
 
 // Limits bounds the resources that wrappers can use, even if they are broken or hostile. A field that is zero gets a

@@ -67,7 +67,7 @@ type Gateway struct {
 	// can have several entries, one for each session that refers to it.
 	targets            map[saltpeter.TargetRef][]*sessionTargetState
 	sessionsPerMachine map[string]int // the number of sessions, by machine name
-	checkRoundStart    time.Time      // see reach.go
+	checkRoundEnd      time.Time      // see reach.go
 	nextCheckAt        time.Time
 	askedToCheck       map[string]bool // the machines that were asked in this round
 }

@@ -49,7 +49,14 @@ func (g *Gateway) wrapListener(ln net.Listener) net.Listener {
 	if g.cfg.TLS == nil {
 		return limited
 	}
-	return &optionalTLSListener{Listener: limited, tlsConfig: paceHandshakes(g.cfg.TLS)}
+	return &optionalTLSListener{Listener: limited, tlsConfig: paceHandshakes(g.cfg.TLS, g.onHandshakeQueued)}
+}
+
+func (g *Gateway) onHandshakeQueued() {
+	g.batcher.markBusy()
+	if g.cfg.HandshakesQueued != nil {
+		g.cfg.HandshakesQueued()
+	}
 }
 
 // handshakeLimitListener accepts a connection only while the number of handshakes in progress is below the limit. When

@@ -162,13 +162,13 @@ func TestFewHandshakesComputeAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ring, _ := keys.NewKeyring(keys.Generate())
 		config, _ := ring.GatewayServerTLS()
-		var begun atomic.Int64
+		var begun, queued atomic.Int64
 		proceed := make(chan struct{})
 		paced := paceHandshakes(&tls.Config{GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) {
 			begun.Add(1)
 			<-proceed
 			return config, nil
-		}})
+		}}, func() { queued.Add(1) })
 		cores := int64(runtime.GOMAXPROCS(0))
 
 		for range 3 * cores {
@@ -179,13 +179,16 @@ func TestFewHandshakesComputeAtOnce(t *testing.T) {
 			go tls.Client(&firstByteReplayConn{client, silence}, keys.PinnedClientTLS(ring.GatewayCAPin())).Handshake()
 			go (&optionalTLSConn{Conn: server, tlsConfig: paced}).detectTLS()
 		}
-		synctest.Wait()
+		time.Sleep(time.Second)
 		atOnce := begun.Load()
 		close(proceed)
 		synctest.Wait()
 
 		if atOnce > cores || begun.Load() != 3*cores {
 			t.Errorf("%d handshakes computed at once on %d cores, and %d in the end", atOnce, cores, begun.Load())
+		}
+		if queued.Load() < 2*cores {
+			t.Errorf("%d of %d handshakes were reported as queued", queued.Load(), 3*cores)
 		}
 	})
 }

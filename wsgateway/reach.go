@@ -13,12 +13,16 @@ import (
 // each round, the gateway asks one wrapper of each machine to open a new connection to every node.
 
 const (
-	// A round lasts minCheckRound, plus checkSpacing for each machine.
+	// A round lasts minCheckRound, plus the spacing for each machine.
 	minCheckRound = time.Minute
 	// checkSpacing is the time between the checks of two machines.
 	checkSpacing = 200 * time.Millisecond
+	// busyCheckSpacing replaces it while the gateway is busy, because a check costs as much as ten commands.
+	busyCheckSpacing = 2 * time.Second
 	// maxCheckDelay is how far ahead checks are planned. A wrapper doesn't exit before its check.
 	maxCheckDelay = time.Minute
+	// maxStandbyCheckDelay replaces it for standby wrappers, which can be asked at a later heartbeat.
+	maxStandbyCheckDelay = 5 * time.Second
 	// A failure counts only after checkAttempts in a row, because a machine may hang or lose its network for a moment.
 	checkAttempts   = 3
 	checkRetryDelay = 3 * time.Second
@@ -42,17 +46,25 @@ func (s *session) requestCheckIfDue() error {
 		return nil
 	}
 
+	spacing, maxDelay := checkSpacing, maxCheckDelay
+	if g.batcher.wasBusyWithin(busyCheckSpacing) {
+		spacing = busyCheckSpacing
+	}
+	if s.standby != nil {
+		maxDelay = maxStandbyCheckDelay
+	}
+
 	g.mu.Lock()
-	numAsked := time.Duration(len(g.askedToCheck))
-	if time.Since(g.checkRoundStart) > minCheckRound+numAsked*checkSpacing {
-		g.checkRoundStart = time.Now()
+	if time.Now().After(g.checkRoundEnd) {
+		g.checkRoundEnd = time.Now().Add(minCheckRound)
 		g.askedToCheck = map[string]bool{}
 	}
 	delay := max(time.Until(g.nextCheckAt), 0)
-	isDue := !g.askedToCheck[machine] && delay < maxCheckDelay
+	isDue := !g.askedToCheck[machine] && delay < maxDelay
 	if isDue {
 		g.askedToCheck[machine] = true
-		g.nextCheckAt = time.Now().Add(delay + checkSpacing)
+		g.nextCheckAt = time.Now().Add(delay + spacing)
+		g.checkRoundEnd = g.checkRoundEnd.Add(spacing)
 	}
 	g.mu.Unlock()
 	if !isDue {

@@ -19,14 +19,19 @@ import (
 // wrappers then leave the connection open.
 const maxHandshakeWait = 5 * time.Second
 
+// usualHandshakeWait is about when a wrapper begins to dial a second node.
+const usualHandshakeWait = 250 * time.Millisecond
+
 var errHandshakeAbandoned = errors.New("the handshake's turn came too late")
 
-// paceHandshakes returns a copy of config for connections of the type *pacedConn.
-func paceHandshakes(config *tls.Config) *tls.Config {
+// paceHandshakes returns a copy of config for connections of the type *pacedConn. It calls onQueued for each
+// handshake that waits longer than usualHandshakeWait.
+func paceHandshakes(config *tls.Config, onQueued func()) *tls.Config {
 	slots := make(chan struct{}, max(runtime.GOMAXPROCS(0)/2, 1))
 	paced := config.Clone()
 	paced.GetConfigForClient = func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 		conn := hello.Conn.(*pacedConn)
+		defer time.AfterFunc(usualHandshakeWait, onQueued).Stop()
 		select {
 		case slots <- struct{}{}:
 			conn.slots.Store(&slots)

@@ -15,7 +15,7 @@ import (
 // and asks for the full list again.
 
 // LeaderRegistry is the leader's list of standby wrappers, which wait on machines for a command to run. It records
-// which node each wrapper is connected to. All exported fields except Started are required.
+// which node each wrapper is connected to. All exported fields except Started and HandshakesQueued are required.
 type LeaderRegistry struct {
 	// Ask requests the list of standby wrappers from every node, and calls onUpdate as each response arrives.
 	Ask func(ctx context.Context, onUpdate func(StandbyListUpdate))
@@ -27,6 +27,8 @@ type LeaderRegistry struct {
 	// Started is called for a machine whose wrapper is new, and has not just reconnected, before that wrapper can get a
 	// launch. It must not call the registry.
 	Started func(machine string)
+	// HandshakesQueued is called when connections have had to wait on a node.
+	HandshakesQueued func()
 	// Stay reports whether standby wrappers should keep running even if they receive no launches.
 	Stay func() bool
 	Log  *slog.Logger
@@ -115,6 +117,9 @@ func (r *LeaderRegistry) Waits(machine, place string) bool {
 
 // HandleUpdate applies an update from a node's LocalRegistry and returns the leader's response.
 func (r *LeaderRegistry) HandleUpdate(_ context.Context, update StandbyListUpdate) (UpdateResponse, error) {
+	if update.HandshakesQueued && r.HandshakesQueued != nil {
+		r.HandshakesQueued()
+	}
 	needsFullList := !r.applyUpdateAndNotify(&update)
 	return UpdateResponse{Again: needsFullList, Stay: r.Stay()}, nil
 }

@@ -22,6 +22,8 @@ import (
 const (
 	// coalesceDelay is how long a node collects changes to its list of wrappers, before it sends them to the leader.
 	coalesceDelay = 2 * time.Millisecond
+	// busyCoalesceDelay is added while handshakes queue, so that returning wrappers share their launches' dispatches.
+	busyCoalesceDelay = 200 * time.Millisecond
 	// keepaliveInterval is how often a node reports its standby wrappers to the leader when nothing has changed.
 	// The node repeats the report because a new leader may not know about these wrappers yet.
 	keepaliveInterval = 2 * time.Second
@@ -44,10 +46,11 @@ type LocalRegistryOptions struct {
 
 // LocalRegistry tracks the standby wrappers that are connected to this node, and reports them to the leader.
 type LocalRegistry struct {
-	options     LocalRegistryOptions
-	incarnation uint64        // a random number that tells the leader when this node has restarted
-	wake        chan struct{} // signals a change to Run; capacity 1
-	stay        atomic.Bool   // the leader's last response asked idle wrappers to keep running
+	options          LocalRegistryOptions
+	incarnation      uint64        // a random number that tells the leader when this node has restarted
+	wake             chan struct{} // signals a change to Run; capacity 1
+	stay             atomic.Bool   // the leader's last response asked idle wrappers to keep running
+	handshakesQueued atomic.Bool   // since the last update
 
 	mu sync.Mutex // guards the fields below
 	// ids and wrappers map each connected wrapper to its ID, and back. The ID is the number of the change that added
@@ -108,6 +111,12 @@ func (r *LocalRegistry) Gone(w wsgateway.StandbyWrapper) {
 	sleep.NotifyNonBlocking(r.wake)
 }
 
+// HandshakesQueued reports to the leader that a connection has had to wait on this node.
+func (r *LocalRegistry) HandshakesQueued() {
+	r.handshakesQueued.Store(true)
+	sleep.NotifyNonBlocking(r.wake)
+}
+
 // Deliver sends dispatch.Run to standby wrappers. Each target in dispatch.Targets goes to the wrapper at the same index
 // in dispatch.IDs.
 //
@@ -151,6 +160,9 @@ func (r *LocalRegistry) Run(ctx context.Context) error {
 			}
 		case <-r.wake:
 			sleep.For(ctx, coalesceDelay)
+			if r.handshakesQueued.Load() {
+				sleep.For(ctx, busyCoalesceDelay)
+			}
 		}
 		r.syncWithLeader(ctx)
 	}
@@ -167,6 +179,7 @@ func (r *LocalRegistry) isIdle() bool {
 func (r *LocalRegistry) syncWithLeader(ctx context.Context) {
 	for ctx.Err() == nil {
 		update := r.nextUpdate()
+		update.HandshakesQueued = r.handshakesQueued.Swap(false)
 		callCtx, cancel := context.WithTimeout(ctx, updateTimeout)
 		resp, err := r.options.Tell(callCtx, update)
 		cancel()

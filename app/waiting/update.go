@@ -23,6 +23,8 @@ type StandbyListUpdate struct {
 	Came []StandbyWrapper `cbor:"6,keyasint,omitempty"`
 	// Gone lists the IDs of the wrappers that have disconnected.
 	Gone []uint64 `cbor:"7,keyasint,omitempty"`
+	// HandshakesQueued is true if connections have had to wait on the node since its last update.
+	HandshakesQueued bool `cbor:"8,keyasint,omitempty"`
 }
 
 // StandbyWrapper describes a wrapper process that waits on a machine for a command to run. Its ID is unique within the

@@ -3,9 +3,12 @@
 package salt
 
 import (
+	"bytes"
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
+	"syscall"
 	"testing"
 	"time"
 
@@ -77,6 +80,39 @@ func TestStandbyWrappersSurviveMasterOutage(t *testing.T) {
 		if minTicks := int(outage/interval) - 1; ticks < minTicks {
 			t.Errorf("only %d runs of %s in %s without a master, want one every %s", ticks, job, outage, interval)
 		}
+	}
+	env.stopAndVerify()
+}
+
+// The leader freezes just after it has launched many runs with a grain target.
+func TestFrozenLeaderCausesFewPublishes(t *testing.T) {
+	t.Parallel()
+	const numJobs, interval = 30, 30 * time.Second
+	var jobs []*rig.Job
+	for i := range numJobs {
+		jobs = append(jobs, &rig.Job{
+			Name: fmt.Sprint("web", i), TargetType: "grain", Targets: "role:web", Machines: 3, Every: 30,
+		})
+	}
+	env := newTestEnv(t, jobs)
+	buses := []*busRecorder{recordBus(t, env.salt, env.salt.Masters[0]), recordBus(t, env.salt, env.salt.Masters[1])}
+	countPublishes := func() int {
+		return bytes.Count(slices.Concat(buses[0].contents(), buses[1].contents()), []byte(`/new"`))
+	}
+	env.setStandbyWrappers(true)
+	due := time.Now().Truncate(interval).Add(2 * interval)
+	time.Sleep(time.Until(due) - time.Second)
+	leader, before := env.leader(), countPublishes()
+
+	time.Sleep(time.Until(due) + 15*time.Millisecond)
+	env.must(leader.Signal(syscall.SIGSTOP))
+	time.Sleep(interval - 2*time.Second)
+	publishes := countPublishes() - before
+	env.must(leader.Signal(syscall.SIGCONT))
+
+	t.Logf("%d publishes for %d runs", publishes, numJobs)
+	if publishes >= numJobs {
+		t.Errorf("%d publishes, want fewer than one for each run", publishes)
 	}
 	env.stopAndVerify()
 }

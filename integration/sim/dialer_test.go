@@ -48,6 +48,7 @@ func (d dialer) Dial(ctx context.Context, url string) (wrapper.Link, error) {
 	if err != nil {
 		return nil, fmt.Errorf("dial gateway: %w", err)
 	}
+	m.w.connections.Add(1)
 	conn.SetReadLimit(wire.MaxBytesToWrapper)
 	l := &link{wrapper: d.wrapper, conn: conn, exporter: exporter, targets: map[int]saltpeter.TargetRef{}}
 	d.wrapper.mu.Lock()

@@ -103,12 +103,15 @@ func (s nodeLauncher) Publish(
 // Place implements scheduler.Prestarter.
 func (nodeLauncher) Place(*saltpeter.Job) string { return standbyInstallPath }
 
+// grainTarget matches all machines, and stands for a grain, which the settings of the simulation don't allow.
+const grainTarget = "m?*"
+
 // Judged implements scheduler.Prestarter.
-func (nodeLauncher) Judged(*saltpeter.Job) bool { return false }
+func (nodeLauncher) Judged(job *saltpeter.Job) bool { return slices.Contains(job.Targets, grainTarget) }
 
 // Judge implements scheduler.Prestarter.
-func (nodeLauncher) Judge(_ context.Context, _ *saltpeter.Job, machines []string) ([]string, error) {
-	return machines, nil
+func (s nodeLauncher) Judge(ctx context.Context, _ *saltpeter.Job, machines []string) ([]string, error) {
+	return s.Ping(ctx, machines)
 }
 
 // Summon implements scheduler.Prestarter. As with Publish, each machine may get the request late, twice or not at all.

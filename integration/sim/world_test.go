@@ -59,6 +59,7 @@ type world struct {
 	hadNetworkLoss atomic.Bool          // connections have been set to break at random; never reset
 	faultsStopped  atomic.Bool
 	lastWrapperID  atomic.Int64
+	connections    atomic.Int64 // the wrappers' dials that a node has answered
 
 	ctx    context.Context
 	cancel context.CancelFunc

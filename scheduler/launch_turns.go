@@ -10,7 +10,8 @@ import (
 	"github.com/syscollective/saltpeter/internal/sleep"
 )
 
-// A launch goes to its standby wrappers in parts, as the launchQueue has places for them.
+// A launch goes out in parts, as a launchQueue has places for them. This file sends it to standby wrappers, and
+// salt_turns.go to the other machines.
 
 // standbyRequestTimeout is how long the leader waits for a standby wrapper to respond to a launch. The wrapper responds
 // by asking for permission to run the command. If no request arrives in time, the launcher starts another wrapper.
@@ -22,55 +23,67 @@ const standbyRequestTimeout = time.Second
 // and Salt would start a wrapper for each queued command.
 const standbyRenewalInterval = time.Minute
 
-// sendInTurns sends a launch, which may be nil, to its machines' standby wrappers. It passes the machines that don't
-// respond to onMissed, possibly from several goroutines, and returns after the last of them.
-func (p *launchPublisher) sendInTurns(ctx context.Context, launch *saltpeter.Launch, onMissed func(*saltpeter.Launch)) {
+// takeTurns queues a launch, and calls onTurn for each part that gets places. It returns the machines whose turn has
+// not come before ctx or the job's start_within ended.
+func (p *launchPublisher) takeTurns(
+	ctx context.Context, queue *launchQueue, waiting *saltpeter.Launch, onTurn func(part, rest *saltpeter.Launch),
+) *saltpeter.Launch {
 	leader := p.controller.leader
-	queue := leader.queue
-	waiting := leader.silence.markQueued(launch)
-	if waiting == nil {
-		return
-	}
 	// If the job's last run ended in the queue, begin with the machines that it left out.
-	if i := slices.Index(waiting.Machines, queue.swapResumePoint(launch.Job, "")); i > 0 {
+	if i := slices.Index(waiting.Machines, queue.swapResumePoint(waiting.Job, "")); i > 0 {
 		waiting = joinLaunches(sliceLaunch(waiting, i, len(waiting.Targets)), sliceLaunch(waiting, 0, i))
 	}
 
-	var wg sync.WaitGroup
-	defer wg.Wait()
-	ticket := leader.newTicket(launch.Run, len(waiting.Targets))
+	ticket := leader.newTicket(waiting.Run, len(waiting.Targets))
 	queue.update(func() { queue.addLocked(ticket) })
 	defer queue.leave(ticket)
 
 	waitCtx := ctx
-	deadline, lateReason := leader.state.View().StartBy(launch.Run)
+	deadline, lateReason := leader.state.View().StartBy(waiting.Run)
 	if deadline != 0 {
 		var cancel context.CancelFunc
 		waitCtx, cancel = context.WithTimeout(ctx, time.UnixMilli(deadline).Sub(leader.options.Wall()))
 		defer cancel()
 	}
-	var renewedAt time.Time
 	for len(waiting.Targets) > 0 {
 		places := queue.awaitPlaces(waitCtx, ticket)
 		if places == 0 {
-			leader.silence.markDequeued(waiting, leader.clock.now()-ticket.since)
-			queue.swapResumePoint(launch.Job, waiting.Machines[0])
+			queue.swapResumePoint(waiting.Job, waiting.Machines[0])
 			if ctx.Err() == nil {
 				p.endAsTooLate(waiting, lateReason)
 			}
-			return
+			break
 		}
 		part := sliceLaunch(waiting, 0, places)
 		waiting = sliceLaunch(waiting, places, len(waiting.Targets))
-		leader.silence.markDequeued(part, leader.clock.now()-ticket.since)
-		wg.Go(func() { p.sendPart(ctx, part, onMissed) })
+		onTurn(part, waiting)
+	}
+	return waiting
+}
 
-		if queued := waiting.Machines; len(queued) > 0 && time.Since(renewedAt) >= standbyRenewalInterval {
+// queueForStandbys queues a launch, which may be nil, for its machines' standby wrappers. A goroutine in wg sends it.
+func (p *launchPublisher) queueForStandbys(ctx context.Context, wg *sync.WaitGroup, launch *saltpeter.Launch) {
+	leader := p.controller.leader
+	launch = p.moveTargets(launch, awaitsStandbyTurn, func(t *watchedTarget) bool { return t.wait != awaitsStandbyTurn })
+	if launch == nil {
+		return
+	}
+
+	var renewedAt time.Time
+	onTurn := func(part, rest *saltpeter.Launch) {
+		p.endWait(part, awaitsStandbyTurn)
+		wg.Go(func() { p.sendPart(ctx, part) })
+		if len(rest.Machines) > 0 && time.Since(renewedAt) >= standbyRenewalInterval {
 			renewedAt = time.Now()
 			_, wrapperPath := leader.standbyLauncherFor(leader.state.View().Settings(), p.job)
-			wg.Go(func() { leader.options.Waiters.Renew(ctx, wrapperPath, queued) })
+			wg.Go(func() { leader.options.Waiters.Renew(ctx, wrapperPath, rest.Machines) })
 		}
 	}
+	p.standbyTickets.Add(1)
+	wg.Go(func() {
+		defer p.standbyTickets.Add(-1)
+		p.endWait(p.takeTurns(ctx, leader.queue, launch, onTurn), awaitsStandbyTurn)
+	})
 }
 
 // endAsTooLate ends the targets whose turn did not come within the job's start_within.
@@ -85,13 +98,13 @@ func (p *launchPublisher) endAsTooLate(part *saltpeter.Launch, reason string) {
 	p.controller.leader.queue.recordLostStart(part.Job)
 }
 
-// sendPart sends the launch to machines that have just got their places.
-func (p *launchPublisher) sendPart(ctx context.Context, part *saltpeter.Launch, onMissed func(*saltpeter.Launch)) {
+// sendPart sends the launch to machines that have just got their places. Those that don't respond go to Salt.
+func (p *launchPublisher) sendPart(ctx context.Context, part *saltpeter.Launch) {
 	leader := p.controller.leader
 	places := len(part.Targets)
 	// While they queued, machines may have been killed, or have got another wrapper.
 	part, lostStandby := p.splitByStandby(ctx, p.keepTargetsAwaitingWrapper(part))
-	onMissed(lostStandby)
+	p.holdForSalt(lostStandby)
 	if part == nil {
 		leader.queue.assignPlaces(places, p.launch.Run, nil)
 		return
@@ -102,11 +115,17 @@ func (p *launchPublisher) sendPart(ctx context.Context, part *saltpeter.Launch, 
 	delivered, undelivered := splitLaunch(part, p.handToStandbyWrappers(ctx, part))
 	if undelivered != nil {
 		leader.queue.freePlaces(part.Run, undelivered.Targets)
-		onMissed(undelivered)
+		p.holdForSalt(undelivered)
 	}
 	if delivered != nil && sleep.For(ctx, standbyRequestTimeout) {
-		onMissed(p.keepTargetsAwaitingWrapper(delivered))
+		p.holdForSalt(p.keepTargetsAwaitingWrapper(delivered))
 	}
+}
+
+func emptyPartOf(launch *saltpeter.Launch) *saltpeter.Launch {
+	part := *launch
+	part.Machines, part.Targets = nil, nil
+	return &part
 }
 
 func sliceLaunch(launch *saltpeter.Launch, from, to int) *saltpeter.Launch {
@@ -118,11 +137,10 @@ func sliceLaunch(launch *saltpeter.Launch, from, to int) *saltpeter.Launch {
 
 // joinLaunches combines parts of one launch.
 func joinLaunches(parts ...*saltpeter.Launch) *saltpeter.Launch {
-	joined := *parts[0]
-	joined.Machines, joined.Targets = nil, nil
+	joined := emptyPartOf(parts[0])
 	for _, part := range parts {
 		joined.Machines = append(joined.Machines, part.Machines...)
 		joined.Targets = append(joined.Targets, part.Targets...)
 	}
-	return &joined
+	return joined
 }
