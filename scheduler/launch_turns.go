@@ -49,8 +49,8 @@ func (p *launchPublisher) takeTurns(
 		places := queue.awaitPlaces(waitCtx, ticket)
 		if places == 0 {
 			queue.swapResumePoint(waiting.Job, waiting.Machines[0])
-			if ctx.Err() == nil {
-				p.endAsTooLate(waiting, lateReason)
+			if late := p.keepTargetsAwaitingWrapper(waiting); late != nil && ctx.Err() == nil {
+				p.endAsTooLate(late, lateReason)
 			}
 			break
 		}
@@ -64,7 +64,8 @@ func (p *launchPublisher) takeTurns(
 // queueForStandbys queues a launch, which may be nil, for its machines' standby wrappers. A goroutine in wg sends it.
 func (p *launchPublisher) queueForStandbys(ctx context.Context, wg *sync.WaitGroup, launch *saltpeter.Launch) {
 	leader := p.controller.leader
-	launch = p.moveTargets(launch, awaitsStandbyTurn, func(t *watchedTarget) bool { return t.wait != awaitsStandbyTurn })
+	launch = p.moveTargets(launch, awaitsStandbyTurn,
+		func(t *watchedTarget) bool { return t.wait != awaitsStandbyTurn })
 	if launch == nil {
 		return
 	}

@@ -190,8 +190,11 @@ func (p *targetPrefetcher) answerConfirmationRequests(ctx context.Context) {
 				entry := p.entryLocked(targetExpressionCacheKey(job))
 				machines := slices.Compact(slices.Sorted(slices.Values(entry.toAsk)))
 				entry.toAsk = nil
-				if prestarter != nil && len(machines) > 0 {
-					_ = p.askMachinesLocked(ctx, prestarter, entry, job, machines) // the publish will report it
+				if prestarter == nil || len(machines) == 0 {
+					return
+				}
+				if p.askMachinesLocked(ctx, prestarter, entry, job, machines) != nil { // the publish will report it
+					clear(entry.asked)
 				}
 			})
 		}
@@ -204,7 +207,7 @@ func (p *targetPrefetcher) targetsBeingConfirmed(job *saltpeter.Job, part *saltp
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	entry := p.matches[targetExpressionCacheKey(job)]
-	if entry == nil {
+	if entry == nil || entry.confirmFailed {
 		return nil
 	}
 	for i, machine := range part.Machines {

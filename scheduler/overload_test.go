@@ -233,6 +233,52 @@ func TestQueuedHandshakesSlowSaltButNeverStopIt(t *testing.T) {
 	})
 }
 
+func TestLargeLaunchFailsInTimeWithoutSalt(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newHarness(t)
+		defer h.depose()
+		h.launcher.uncertain = true
+		h.launcher.publishFault = "hang"
+		for i := range 5000 {
+			h.launcher.machines = append(h.launcher.machines, fmt.Sprint("m", i))
+		}
+		h.model.putJob(newJobDueAt("j", "1"), time.Now().Unix())
+
+		h.lead()
+		time.Sleep(150 * time.Second)
+
+		for run := range (modelView{h.model}).Unfinished {
+			t.Errorf("run %d has not ended: %v", run.Num, run.Counts)
+		}
+	})
+}
+
+// Only machine b confirms its grains, so the other standby wrappers are of no use.
+func TestUnconfirmedMachinesGetTheirLaunchesFromSalt(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h, standbys := newStandbyHarness(t, map[string]bool{})
+		defer h.depose()
+		for i := range 20 {
+			h.launcher.machines = append(h.launcher.machines, fmt.Sprint("m", i))
+			standbys.connected[fmt.Sprint("m", i)] = true
+		}
+		h.targetByGrain()
+		second := *h.model.jobs["j"].job
+		second.Name = "k"
+		h.model.putJob(&second, time.Now().Unix())
+
+		h.lead()
+		for range 9 {
+			time.Sleep(10 * time.Second)
+			h.sched.StandbyStarted("m0")
+		}
+
+		for run := range (modelView{h.model}).Unfinished {
+			t.Errorf("run %d has not ended: %v", run.Num, run.Counts)
+		}
+	})
+}
+
 func TestJobsTakeTurns(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		urgent := newJobDueAt("urgent", "10")

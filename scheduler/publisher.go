@@ -25,7 +25,7 @@ type launchPublisher struct {
 	batch      *watchedLaunchBatch
 	cancel     context.CancelFunc // nil until start is called
 	running    sync.WaitGroup
-	hasFailed  atomic.Bool // an attempt has reached no machine
+	hasFailed  atomic.Bool // the last attempt has reached no machine
 
 	held           *inbox[*saltpeter.Launch] // the machines that await Salt
 	standbyTickets atomic.Int32              // parts of the launch that queue for standby wrappers
@@ -71,11 +71,15 @@ func (p *launchPublisher) publishWithRetry(ctx context.Context, part *saltpeter.
 	leader := p.controller.leader
 	windowStart := p.batch.startedAt + leader.silence.longestQueueTime(part)
 	resends := 0 // how often the launch was sent again to machines that it had already reached
+	var lastErr error
 	for attempt := 1; ctx.Err() == nil; attempt++ {
 		// Select the machines that still need the launch.
 		settings := leader.state.View().Settings()
 		windowExpired := leader.clock.now() >= windowStart+settings.StartWindow
 		pending := p.keepTargetsAwaitingWrapper(part)
+		if windowExpired && lastErr != nil && p.hasFailed.Load() {
+			p.failHeldMachines(lastErr)
+		}
 		if pending == nil || windowExpired {
 			return
 		}
@@ -99,6 +103,8 @@ func (p *launchPublisher) publishWithRetry(ctx context.Context, part *saltpeter.
 
 		_, isPartialFailure := errors.AsType[saltpeter.UnreachedError](err)
 		reachedAny := err == nil || isPartialFailure
+		hadFailed := p.hasFailed.Swap(!reachedAny)
+		lastErr = err
 		mayResend := !guaranteed && resends != len(resendDelayFactors)
 		switch {
 		case reachedAny && mayResend:
@@ -106,7 +112,9 @@ func (p *launchPublisher) publishWithRetry(ctx context.Context, part *saltpeter.
 			sleep.For(ctx, resendDelayFactors[resends]*settings.SilenceToPing)
 			resends++
 			// Ask again why wrappers have not started, because a busy machine reports its errors late.
-			leader.fetchLaunchErrors(ctx, func() []*watchedTarget { return p.batch.targets })
+			var targets []*watchedTarget
+			leader.silence.eachTarget(pending, func(t *watchedTarget) { targets = append(targets, t) })
+			leader.fetchLaunchErrors(ctx, func() []*watchedTarget { return targets })
 		case err == nil:
 			return // delivery is guaranteed, or no resends are left
 		default:
@@ -114,10 +122,16 @@ func (p *launchPublisher) publishWithRetry(ctx context.Context, part *saltpeter.
 				"run", pending.RunID, "launch", pending.ID.String(), "err", err)
 			// Try the standby wrappers again. More of them may be eligible once Salt is known to be failing (see
 			// splitByStandby).
-			p.hasFailed.Store(!reachedAny)
-			withStandby, _ := p.splitByStandby(ctx, pending)
+			candidates := pending
+			if !reachedAny && !hadFailed {
+				candidates = p.keepTargetsAwaitingWrapper(p.launch)
+			}
+			withStandby, _ := p.splitByStandby(ctx, candidates)
 			p.queueForStandbys(ctx, &p.running, withStandby)
 			sleep.For(ctx, retryDelay(attempt, pending.Run)) // the run's number seeds the jitter
+			if !reachedAny && p.takesTurns() {
+				p.awaitRetryTurn(ctx, pending, windowStart+settings.StartWindow-leader.clock.now())
+			}
 		}
 	}
 }

@@ -20,6 +20,8 @@ const (
 	// wrappers in a second.
 	saltTurnTime      = time.Second
 	minSaltWindowSize = 16
+	// maxPublishWait is how long a publish keeps its places without the master's answer.
+	maxPublishWait = 6 * time.Second
 	// fallbackInterval is the shortest time between two rounds of publishes for one launch.
 	fallbackInterval = 250 * time.Millisecond
 	// maxSaltDelay is how long the run's connected machines go first. By then, the wrappers of a frozen node have left.
@@ -76,10 +78,14 @@ func (p *launchPublisher) publishHeldMachines(ctx context.Context) {
 	})
 }
 
-// awaitConnectedMachines lets the run's standby wrappers go first, for a limited time.
+// awaitConnectedMachines lets the run's standby wrappers go first, for a limited time. Under a new leader, that
+// includes those that are still reconnecting.
 func (p *launchPublisher) awaitConnectedMachines(ctx context.Context) {
-	for p.standbyTickets.Load() > 0 && p.hasTimeToWait() {
-		waited := p.controller.leader.clock.now() - p.batch.startedAt
+	leader := p.controller.leader
+	prestarter, _ := leader.standbyLauncherFor(leader.state.View().Settings(), p.job)
+	mayReconnect := func() bool { return prestarter != nil && leader.clock.now() < standbyReportTime }
+	for (p.standbyTickets.Load() > 0 || mayReconnect()) && p.hasTimeToWait() {
+		waited := leader.clock.now() - p.batch.startedAt
 		if waited >= maxSaltDelay || !sleep.For(ctx, clamp(waited/8, time.Millisecond, fallbackInterval)) {
 			return
 		}
@@ -144,13 +150,39 @@ func (p *launchPublisher) releaseToSalt(part *saltpeter.Launch) *saltpeter.Launc
 	return cmp.Or(released, emptyPartOf(p.launch))
 }
 
-// machinesWithSeveralLaunches returns the machines of a part on which another launch awaits a wrapper too.
+// awaitRetryTurn paces a part that has reached no machine. Otherwise all parts would go out together after an outage.
+func (p *launchPublisher) awaitRetryTurn(ctx context.Context, part *saltpeter.Launch, timeout time.Duration) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	q := p.controller.leader.saltQueue
+	q.update(func() { q.size = min(q.size, firstWindowSize) })
+	p.takeTurns(ctx, q, part,
+		func(turn, _ *saltpeter.Launch) { q.beginPublish(len(turn.Targets), len(turn.Targets))() })
+}
+
+// failHeldMachines gives the queued machines the error of a part that has failed for its whole start window.
+func (p *launchPublisher) failHeldMachines(err error) {
+	leader := p.controller.leader
+	held := p.releaseToSalt(p.launch)
+	now := leader.clock.now()
+	leader.silence.recordPublishAttempt(p.batch, held, now, err)
+	leader.silence.eachTarget(held, func(t *watchedTarget) {
+		t.queueTime = 0
+		leader.silence.scheduleImmediateCheckLocked(t, now)
+	})
+}
+
+// machinesWithSeveralLaunches returns the machines of a part on which another launch awaits a wrapper too. It
+// returns each target's machine only once, so that a standby wrapper that is of no use doesn't hold it forever.
 func (t *silenceTracker) machinesWithSeveralLaunches(part *saltpeter.Launch) (machines []string) {
 	t.eachTarget(part, func(target *watchedTarget) {
 		awaitsWrapper := func(other *watchedTarget) bool {
-			return other != target && !other.wrapperSeen && !other.isPublished && !other.batch.wrapperless
+			return other != target && !other.wrapperSeen && !other.batch.wrapperless
 		}
-		if slices.ContainsFunc(target.machine.targets, awaitsWrapper) {
+		if !target.hasTriedStandby && slices.ContainsFunc(target.machine.targets, awaitsWrapper) {
+			for _, each := range target.machine.targets {
+				each.hasTriedStandby = true
+			}
 			machines = append(machines, target.machine.name)
 		}
 	})
@@ -177,13 +209,15 @@ func (q *launchQueue) beginPublish(places, kept int) (done func()) {
 		q.used -= places - kept
 		q.answering++
 	})
-	return sync.OnceFunc(func() {
+	done = sync.OnceFunc(func() {
 		q.update(func() {
 			q.answering--
 			q.hasAnswered = true
 		})
 		time.AfterFunc(saltTurnTime, func() { q.update(func() { q.used -= kept }) })
 	})
+	time.AfterFunc(maxPublishWait, done)
+	return done
 }
 
 // HandshakesQueued notifies the scheduler that connections have just had to wait on some node's gateway.

@@ -35,6 +35,7 @@ type standbyWrapperKey struct{ machine, wrapperPath string }
 type standbyStartBackoff struct {
 	attempts  int
 	startedAt time.Time // of the last attempt
+	hasFailed bool
 	notBefore time.Time // earliest time for the next attempt
 }
 
@@ -81,6 +82,13 @@ func (p *targetPrefetcher) summon(
 	err := prestarter.Summon(callCtx, job, machines, spread)
 	if err != nil && ctx.Err() == nil {
 		p.leader.log.Info("can't start waiting wrappers", "job", job.Name, "machines", len(machines), "err", err)
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		for _, machine := range machines {
+			if b := p.backoffs[standbyWrapperKey{machine, prestarter.Place(job)}]; b != nil {
+				b.hasFailed = true
+			}
+		}
 	}
 }
 
@@ -94,7 +102,12 @@ func (p *targetPrefetcher) targetsWithComingStandby(job *saltpeter.Job, part *sa
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for i, machine := range part.Machines {
-		if b := p.backoffs[standbyWrapperKey{machine, wrapperPath}]; b != nil && time.Since(b.startedAt) < patience {
+		b := p.backoffs[standbyWrapperKey{machine, wrapperPath}]
+		if b == nil || b.hasFailed || b.attempts > 1 || time.Since(b.startedAt) >= patience {
+			continue
+		}
+		// A wrapper that has connected needs a moment to get its launches.
+		if at := p.connected[machine].at; at.Before(b.startedAt) || time.Since(at) < standbyReportTime {
 			targets = append(targets, part.Targets[i])
 		}
 	}

@@ -36,6 +36,8 @@ type watchedTarget struct {
 	queueTime    time.Duration
 	// isPublished is true once the launch was given to the launcher, which then has its own repeats.
 	isPublished bool
+	// hasTriedStandby is true once a standby wrapper was requested in place of that.
+	hasTriedStandby bool
 	// firstRequestAt is when the wrapper first asked to start without having a place in the launch window, or 0.
 	firstRequestAt time.Duration
 	// wrapperSeen is true once the wrapper has made contact.

@@ -64,8 +64,8 @@ func (w *world) checkBurst(t *testing.T, fault event) {
 
 	wrappers := w.lastWrapperID.Load() - wrappersBefore
 	connections := w.connections.Load() - connectionsBefore
-	t.Log(wrappers, connections)
-	if wrappers > burstMachines || connections > 4*(burstMachines+wrappers) {
+	const portChecks = 3 * burstMachines // a node that restarts asks for them at once
+	if wrappers > burstMachines || connections-portChecks > 4*burstMachines {
 		t.Errorf("%d machines started %d more wrappers, and made %d connections", burstMachines, wrappers, connections)
 	}
 }

@@ -74,6 +74,7 @@ func (s nodeLauncher) Publish(
 		s.w.history.recordFault("salt-publish-error", "%s", launch.RunID)
 		return errSalt
 	}
+	s.w.history.logf("%s publishes %s to %d machines", s.node.name, launch.RunID, len(launch.Machines))
 	for _, name := range launch.Machines {
 		delay := s.w.randDuration(faults.maxDelay)
 		switch {
@@ -121,6 +122,7 @@ func (s nodeLauncher) Summon(ctx context.Context, job *saltpeter.Job, machines [
 	if err := s.w.sleepContext(ctx, s.w.randDuration(faults.maxDelay)); err != nil {
 		return err
 	}
+	s.w.history.logf("%s starts standby wrappers on %d machines", s.node.name, len(machines))
 	for _, name := range machines {
 		delay := s.w.randDuration(faults.maxDelay)
 		if s.w.shouldInjectFault(faults.dropRate) {
