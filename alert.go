@@ -61,6 +61,8 @@ type Alert struct {
 	// Name says what the alert is about, if that is neither a job nor the whole cluster. An example is a maintenance
 	// window.
 	Name string `cbor:"6,keyasint,omitempty"`
+	// Sources has labels, such as "check=disk" and "node=sp-1", for the findings behind an alert about the cluster.
+	Sources []string `cbor:"7,keyasint,omitempty" json:"-" since:"51,the sources of alerts"`
 }
 
 // JobAlert is an [Alert] together with the name and group of its job. The job name is empty for an alert about the

@@ -44,6 +44,7 @@ func (c *SetAlerts) apply(a *applier) any {
 			Text:     sanitizeEventText(listed.Text),
 			Millis:   a.env.Millis,
 			Channels: channels,
+			Sources:  listed.Sources,
 		}
 		if a.s.addsChannelsToClusterAlerts() {
 			alert.Channels = slices.Concat(channels, channelsExcept(listed.Channels, channels))

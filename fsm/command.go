@@ -73,6 +73,7 @@ const (
 
 	CodeSetUnreachedGateways Code = 49
 	CodeRules7               Code = 50
+	CodeRules8               Code = 51
 )
 
 // Envelope holds the metadata that accompanies every command.
@@ -162,6 +163,7 @@ var commandFactories = [...]func() Command{
 
 	CodeSetUnreachedGateways: newCommand[SetUnreachedGateways],
 	CodeRules7:               newCommand[Rules7],
+	CodeRules8:               newCommand[Rules8],
 }
 
 // newCommand returns an empty command of type *C.

@@ -600,6 +600,19 @@ func TestRestoreKeepsProblemsAndMarksOfTheCluster(t *testing.T) {
 	}
 }
 
+func TestRestoreTakesProblemsFromNewerBackup(t *testing.T) {
+	newer, rolledBack := newReportingHarness(t, nil), newReportingHarness(t, nil)
+	rolledBack.runEverywhere(1, 0)
+	newer.runEverywhere(1, 0)
+	newer.runEverywhere(0, 1)
+
+	mustAccept(t, rolledBack.restore("r", newer.takeBackup(false)))
+
+	if got := rolledBack.jobStatus("j").FailsOn; !slices.Equal(got, []string{"m2"}) {
+		t.Errorf("the job fails on %q, want m2", got)
+	}
+}
+
 func TestRestoreForgetsReportThatOnlyTheBackupNeeded(t *testing.T) {
 	h := newReportingHarness(t, nil)
 	h.delaysReports = true

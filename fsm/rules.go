@@ -50,13 +50,16 @@ type Rules7 struct {
 	FailedStates []failedSaltStates `cbor:"1,keyasint,omitempty" since:"50,the upgrade"`
 }
 
+// Rules8 is the command that activates version 8 of the rules. Each change has a method at the end of this file.
+type Rules8 struct{}
+
 // AllRules returns the commands that activate each version of the rules, from Rules1 to the newest.
 func AllRules() []Command {
-	return []Command{&Rules1{}, &Rules2{}, &Rules3{}, &Rules4{}, &Rules5{}, &Rules6{}, &Rules7{}}
+	return []Command{&Rules1{}, &Rules2{}, &Rules3{}, &Rules4{}, &Rules5{}, &Rules6{}, &Rules7{}, &Rules8{}}
 }
 
 // NewestRules returns the command that activates the newest version of the rules.
-func NewestRules() Command { return &Rules7{} }
+func NewestRules() Command { return &Rules8{} }
 
 // RulesCommandForFeature returns the command, such as Rules3, that a cluster must apply before it can use a feature.
 // The argument is the code from the `since` struct tag on the feature's field.
@@ -90,6 +93,9 @@ func (*Rules6) Code() Code { return CodeRules6 }
 // Code implements [Command].
 func (*Rules7) Code() Code { return CodeRules7 }
 
+// Code implements [Command].
+func (*Rules8) Code() Code { return CodeRules8 }
+
 // The commands have little or nothing to do when they are applied. Store.applyCommand records the highest code of all
 // commands, and that alone activates the rules.
 
@@ -98,6 +104,7 @@ func (*Rules2) apply(*applier) any { return Done{} }
 func (*Rules3) apply(*applier) any { return Done{} }
 func (*Rules4) apply(*applier) any { return Done{} }
 func (*Rules6) apply(*applier) any { return Done{} }
+func (*Rules8) apply(*applier) any { return Done{} }
 
 func (*Rules5) apply(a *applier) any {
 	a.wakeAllWaitingRuns() // the new rules may change the order of the resource queues
@@ -208,3 +215,6 @@ func (s *state) recordsTimeOfLoss() bool { return s.rulesActive(CodeRules7) }
 
 // recordsRestoredRevision reports whether the state remembers that its configuration came from a backup.
 func (s *state) recordsRestoredRevision() bool { return s.rulesActive(CodeRules7) }
+
+// keepsProblemsOfNewerBackup reports whether a restore takes a job's problems from a backup that has newer results.
+func (s *state) keepsProblemsOfNewerBackup() bool { return s.rulesActive(CodeRules8) }

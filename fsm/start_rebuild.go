@@ -265,12 +265,22 @@ func (st *start) countRunningCommandsAsLost(r *run) *run {
 }
 
 // carryOverProblems keeps each job's problems and marks across a restore, together with the alert that reported them.
-// old is the state that the restored state s replaces. A job that has no history there keeps the backup's problems.
+// old is the state that the restored state s replaces. A job with newer results in the backup keeps those problems.
 func (s *state) carryOverProblems(old *state) {
 	for _, name := range slices.All(s.jobs.Keys()) {
 		j := s.mutableJob(name)
 		oldJob, ok := old.jobs.Get(name)
-		if !ok || (len(oldJob.Runs) == 0 && len(oldJob.Problems)+len(oldJob.Suspended) == 0 && oldJob.Alert == nil) {
+		isNew := !ok || (len(oldJob.Runs)+len(oldJob.Problems)+len(oldJob.Suspended) == 0 && oldJob.Alert == nil)
+		isBackupNewer := !isNew && j.Active && old.keepsProblemsOfNewerBackup() &&
+			slices.Compare(s.progressOf(j), old.progressOf(oldJob)) > 0
+		if isBackupNewer {
+			j.Reports = oldJob.Reports // they describe the alert, which stays that of this cluster
+			j.FailureStreak = 0
+			for i := range j.Problems {
+				j.FailureStreak = max(j.FailureStreak, j.Problems[i].Streak)
+			}
+		}
+		if isNew || isBackupNewer {
 			for i := range slices.All(j.mutableProblems()) {
 				j.Problems[i].Reported = j.Problems[i].Reported && j.Alert != nil
 			}
@@ -289,4 +299,14 @@ func (s *state) carryOverProblems(old *state) {
 			j.Reports.LastChannels = old.channelsOfJob(oldJob)
 		}
 	}
+}
+
+// progressOf returns when the job's newest run was created, and how many machines have reported their result in it.
+func (s *state) progressOf(j *job) []int64 {
+	if len(j.Runs) == 0 {
+		return nil
+	}
+	r, _ := s.runs.Get(j.Runs[len(j.Runs)-1])
+	reported := r.Counts[saltpeter.OK] + r.Counts[saltpeter.Failed] + r.Counts[saltpeter.TimedOut]
+	return []int64{r.ClaimedMillis, int64(reported)}
 }

@@ -89,6 +89,12 @@ func (c *Committer) proposeIfAllMembersSupport(
 	if !fsm.LocalCapabilities().Supports(cmd.Code()) {
 		return nil, newNodeTooOldError(c.Roster.Name, buildinfo.Version(), CommandName(cmd.Code()))
 	}
+	// Rules7 carries data, so later rules must not skip it.
+	if cmd.Code() > fsm.CodeRules7 && !c.view().RulesActive(fsm.CodeRules7) {
+		if _, err := c.proposeIfAllMembersSupport(ctx, prio, env, &fsm.Rules7{}); err != nil {
+			return nil, err
+		}
+	}
 	if cmd.Code() == fsm.CodeRules7 {
 		cmd = c.Roster.State.NewRules7()
 	}
