@@ -124,6 +124,10 @@ type CommandSpec struct {
 	StartKey string `cbor:"22,keyasint,omitempty" json:"start_key,omitempty"`
 	// FailsOnFalse makes a Function fail if it returns False, which Salt counts as a success.
 	FailsOnFalse bool `cbor:"23,keyasint,omitempty" json:"fails_on_false,omitempty"`
+	// Slot identifies the scheduled time that this start serves, or is empty. A machine declines a slot that it has
+	// started for another Epoch, which is a sign of two clusters after a recovery.
+	Slot  string `cbor:"24,keyasint,omitempty" json:"slot,omitempty"`
+	Epoch uint64 `cbor:"25,keyasint,omitempty" json:"epoch,omitempty"`
 }
 
 // Secret specifies where a machine reads the value of a secret variable. Exactly one field is set.
@@ -239,7 +243,8 @@ const (
 	// EndUnmatched means that the wrapper did not start the command, because the machine's own Salt data (grains or
 	// pillar) doesn't match the job's targets.
 	EndUnmatched
-	// EndRepeated means that the wrapper did not start the command, because of its [CommandSpec.StartKey].
+	// EndRepeated means that the wrapper did not start the command, because of its [CommandSpec.StartKey] or
+	// [CommandSpec.Slot].
 	EndRepeated
 )
 

@@ -141,9 +141,8 @@ func (r *commandRunner) startCommand(ctx context.Context, proc Process) sessionE
 		}
 	}
 
-	if !r.started.Add(r.spec.StartKey) {
-		ev := newNotStartedEvent("this machine has already started this run, and doesn't repeat it: " +
-			"the nodes were probably rolled back, and have lost its result")
+	if reason := r.recordStart(); reason != "" {
+		ev := newNotStartedEvent(reason)
 		ev.repeated = true
 		return ev
 	}
@@ -159,6 +158,20 @@ func (r *commandRunner) startCommand(ctx context.Context, proc Process) sessionE
 		return newKilledBeforeStartEvent()
 	default:
 		return newNotStartedEvent(err.Error())
+	}
+}
+
+// recordStart adds the start to the machine's memory. It says why the start would be a repeat, or returns "".
+func (r *commandRunner) recordStart() string {
+	switch {
+	case !r.started.ClaimSlot(r.spec.Slot, r.spec.Epoch):
+		return "this machine has already started the job for this time, and doesn't repeat it: " +
+			"after a recovery, the lost nodes are probably running again as a second cluster"
+	case !r.started.Add(r.spec.StartKey):
+		return "this machine has already started this run, and doesn't repeat it: " +
+			"the nodes were probably rolled back, and have lost its result"
+	default:
+		return ""
 	}
 }
 

@@ -237,6 +237,8 @@ func (l *Leader) buildCommandSpec(ref saltpeter.TargetRef, nonce saltpeter.Nonce
 		Secrets:         job.Secrets,
 		Limits:          job.Limits,
 		StartKey:        startKey(view, run, &target),
+		Slot:            startSlot(view, run, &target),
+		Epoch:           view.Epoch(),
 	}
 
 	// An old wrapper would ignore Function, Secrets and Limits, and simply run Command. If the job uses any of them,
@@ -270,6 +272,31 @@ func startKey(view *fsm.View, run *saltpeter.Run, target *saltpeter.Target) stri
 	// The ID alone would not do: once a run is deleted, a job that starts very often can get its ID again.
 	due := cmp.Or(run.Tick, run.PlannedFor, run.ClaimedMillis)
 	return fmt.Sprintf("%s %d %q %q %d %d", view.ClusterID(), view.Epoch(), target.Machine, run.ID, due, step)
+}
+
+// startSlot returns the [saltpeter.CommandSpec.Slot] of a target. Retries and catch-ups inherit the scheduled time of
+// their first run. Each failure that the machine has reported begins a new slot, which either epoch may take.
+func startSlot(view *fsm.View, run *saltpeter.Run, target *saltpeter.Target) string {
+	if target.Reboot != nil && target.Reboot.Step != saltpeter.StepCommand {
+		return ""
+	}
+	failures := 0
+	for run.Cause == saltpeter.CauseRetry || run.Cause == saltpeter.CauseCatchUp {
+		parent, ok := view.RunByID(run.Parent)
+		if !ok || parent.Num >= run.Num {
+			return ""
+		}
+		earlier, _ := view.FindTarget(parent.Num, target.Machine)
+		if earlier.State == saltpeter.Failed || earlier.State == saltpeter.TimedOut {
+			failures++
+		}
+		run = parent
+	}
+	if run.Tick == 0 && run.PlannedFor == 0 {
+		return ""
+	}
+	return fmt.Sprintf("%s %q %q %d %d %d",
+		view.ClusterID(), target.Machine, run.Job, run.Tick, run.PlannedFor, failures)
 }
 
 // commandEnv returns the environment variables for a command. They are the job's variables plus the run's, and the
